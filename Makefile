@@ -78,7 +78,7 @@ COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o
 # The witness is a program of its own: with core and transport, without libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
-	$(addprefix build/bin/base/,options.o token.o file_io.o text_input.o)
+	$(addprefix build/bin/base/,options.o token.o file_io.o normalize_input.o)
 WITNESS_LIBS = $(filter -lcrypto,$(LIBS))
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
@@ -132,11 +132,11 @@ endif
 build/http/http_page_parts.h: src/http/page.pl src/http/page.css src/http/page.js
 	@mkdir -p $(@D)
 	perl $^ >$@
-src/http/http_page.o src/http/http_router.o: build/http/http_page_parts.h
+src/http/http_status_page.o src/http/http_router.o: build/http/http_page_parts.h
 build/http/drill_report_style.h: src/http/page.pl src/bin/drill/report.css
 	@mkdir -p $(@D)
 	perl $^ >$@
-build/bin/drill/drill_report.o: build/http/drill_report_style.h
+build/bin/drill/drill_html_report.o: build/http/drill_report_style.h
 
 # ---- packages -----------------------------------------------------------------------------
 

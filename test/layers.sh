@@ -26,10 +26,10 @@ witness='core http net shared bin/base witness'
 # The layers within src/net.  A name stands for name.c, name.h and name_*.[ch], except for files
 # that are listed themselves.
 net_layers='
-clock report hardware_id shared_strings join_marker clone_request_file
+clock report hardware_id_unique matched_messages join_marker clone_request_file
 host.h
 replace_file
-seqlock clock.c report.c secrets state story transport
+seqlock clock.c report.c secret_file state story transport
 invitation
 '
 # The PostgreSQL headers that src/net may include.  The witness gets their functions from

@@ -5,13 +5,13 @@
  * One line for each finding: ok, WARN or FAIL, with a hint.  What was not tested is
  * said as well, so that silence never looks like success.
  */
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 #include <math.h>
 
 #include "bin/base/check_output.h"
 #include "bin/cluster/verify_checksums.h"
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
 
 #define CHECK_TIMEOUT_MS	30000	/* it resolves the names of hosts */

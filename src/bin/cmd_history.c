@@ -6,7 +6,7 @@
  * subcommand queries all members and merges the results.
  */
 #include "bin/base/parse_time.h"
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 #include <time.h>
 

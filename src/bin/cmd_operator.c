@@ -2,7 +2,7 @@
  * cmd_operator.c
  *	  pg_quorum pause, resume, set, force: what only an operator decides.
  */
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 
 #define ANSWER_MS 20000
 

@@ -2,10 +2,10 @@
  * cmd_status.c
  *	  pg_quorum status: the whole cluster on one screen, or as JSON.
  *
- * Not here: who is asked, and what follows from the answers (survey.c).
+ * Not here: who is asked, and what follows from the answers (member_survey.c).
  */
-#include "bin/cluster/survey.h"
-#include "bin/cluster/uri_format.h"
+#include "bin/cluster/member_survey.h"
+#include "bin/cluster/client_config_formats.h"
 
 #include <math.h>
 #include <sys/mman.h>
@@ -13,9 +13,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 #include "bin/base/token.h"
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
 
 #define WATCH_UNREAD 100		/* nobody reads what is printed */

@@ -3,7 +3,7 @@
  *	  pg_quorum survive: choose whether the cluster must tolerate the loss of a zone or of one
  *	  server.
  */
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 
 static const char help[] =
 "pg_quorum survive: choose what the cluster is to survive, a whole zone or a server.\n\n"

@@ -2,7 +2,7 @@
  * cmd_switchover.c
  *	  pg_quorum switchover: another node leads.
  */
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 
 #include <time.h>
 

@@ -2,11 +2,11 @@
  * cmd_uri.c
  *	  pg_quorum uri: the connection string for applications.
  */
-#include "bin/cluster/uri_format.h"
+#include "bin/cluster/client_config_formats.h"
 
 typedef struct UriOptions
 {
-	const char *format;			/* uri, conninfo, jdbc, or one of uri_format.c */
+	const char *format;			/* uri, conninfo, jdbc, or one of client_config_formats.c */
 	const char *database;		/* of the application */
 	const char *user;			/* of the application; NULL = not named */
 	bool		read_only;

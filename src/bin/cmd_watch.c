@@ -6,7 +6,7 @@
  * periodically, because a server that has disappeared sends no notification.  Every member knows
  * the current leader, so --leader simply polls one of them.
  */
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 #include <poll.h>
 

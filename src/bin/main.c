@@ -4,7 +4,7 @@
  *
  * Not here: what the subcommands do (cmd_*.c).
  */
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 #include "bin/host/local.h"
 
 #include <signal.h>

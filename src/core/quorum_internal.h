@@ -12,7 +12,7 @@
 #include "quorum_members.h"
 #include "quorum_node.h"
 #include "quorum_walpos.h"
-#include "quorum_zones.h"
+#include "quorum_zone_survival.h"
 
 /* ---- quorum_lease_duration.c: how long a lease the leader asks for (L7) ------------ */
 
@@ -43,7 +43,7 @@ extern void quorum_lease_backoff_to_max_duration(QuorumNode *node);
 extern void quorum_lease_put_backoff_and_duration(const QuorumNode *node, QuorumMessage *message);
 extern void quorum_lease_adopt_backoff_and_duration(QuorumNode *node, const QuorumMessage *message);
 
-/* ---- quorum_clock.c: what time it is, and of when the data of a follower are ---- */
+/* ---- quorum_cluster_time.c: what time it is, and of when the data of a follower are ---- */
 
 /* Into a heartbeat for that member, into an answer to one. */
 extern void quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer,
@@ -58,7 +58,7 @@ extern void quorum_clock_set_cluster_time_to_median(QuorumNode *node);
 
 extern void quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat);
 
-/* ---- quorum_degradation.c: what clients would miss with a member as their leader ---- */
+/* ---- quorum_leader_fitness.c: what clients would miss with a member as their leader ---- */
 
 extern QuorumDegradation quorum_own_degradation(const QuorumNode *node);
 extern QuorumDegradation quorum_member_health_problem_flags(const QuorumNode *node, int index);
@@ -222,7 +222,7 @@ extern bool quorum_rewind_under_way(const QuorumNode *node);
 /* An answer to a heartbeat of this term: whose turn it was may be back. */
 extern void quorum_rewind_heard(QuorumNode *node, const QuorumMessage *ack);
 
-/* ---- quorum_wal_loss.c --------------------------------------------------- */
+/* ---- quorum_wal_loss_voting.c --------------------------------------------------- */
 
 /* The end that a candidate's log is compared with; zero = this node cannot vote by its log. */
 extern QuorumWalPos quorum_voting_position(const QuorumNode *node);
@@ -238,7 +238,7 @@ extern void quorum_request_rewind_if_permitted(QuorumNode *node, QuorumUpdate *u
 extern void quorum_loss_sample_leader_wal_position(QuorumNode *node, const QuorumMessage *beat);
 extern void quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss);
 
-/* ---- quorum_forecast.c: what would become of the cluster without its leader ---- */
+/* ---- quorum_failover_forecast.c: what would become of the cluster without its leader ---- */
 
 extern void quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *outlook);
 
@@ -365,12 +365,12 @@ extern QuorumTime quorum_cutover_demotion_deadline(const QuorumNode *node);
 /* Why the set cannot say yet what members of earlier releases would drop (Z3). */
 extern QuorumRefusal quorum_check_members_support_new_fields(QuorumNode *node);
 
-/* ---- quorum_placement.c: zones and preferred members, as an operator wants them ---- */
+/* ---- quorum_placement_request.c: zones and preferred members, as an operator wants them ---- */
 
 extern void quorum_placement_handle_request(QuorumNode *node, QuorumUpdate *update,
 											const QuorumAdmin *admin);
 
-/* ---- quorum_preferred.c: a preferred member takes the leadership back ---- */
+/* ---- quorum_failback.c: a preferred member takes the leadership back ---- */
 
 extern void quorum_fail_back_to_preferred_if_ready(QuorumNode *node, QuorumUpdate *update);
 
@@ -432,7 +432,7 @@ extern void quorum_follower_facts(QuorumNode *node, QuorumUpdate *update);
 /* site: its site takes over, so its members become the voters; else all that were. */
 extern void quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site);
 
-/* ---- quorum_takeover.c: does a leader live, when a site is to take over? -- */
+/* ---- quorum_site_takeover.c: does a leader live, when a site is to take over? -- */
 
 extern void quorum_takeover_start_querying_voters(QuorumNode *node, const QuorumAdmin *admin);
 extern void quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update,

@@ -17,7 +17,7 @@
 #include <stdint.h>
 
 #include "quorum_sitelag.h"
-#include "quorum_degradation.h"
+#include "quorum_leader_fitness.h"
 #include "quorum_logevents.h"
 #include "quorum_reasons.h"
 #include "quorum_refusals.h"

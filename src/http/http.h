@@ -265,7 +265,7 @@ extern void http_server_setup_signals(void);
 
 extern void http_server_run(const char *addresses, int lifeline, const HttpCallbacks *host);
 
-/* ---- http_health.c ------------------------------------------------------ */
+/* ---- http_health_check.c ------------------------------------------------------ */
 
 /* Role of a node, as reported to load balancers and other health check clients. */
 typedef enum HttpRole
@@ -300,7 +300,7 @@ extern bool http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiv
 
 extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
 
-/* ---- http_failover.c ---------------------------------------------------- */
+/* ---- http_failover_history.c ---------------------------------------------------- */
 
 /* One completed change of leader, as a range of history events. */
 typedef struct HttpFailover

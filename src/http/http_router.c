@@ -3,14 +3,14 @@
  *	  Route an HTTP request to its handler and assemble the response.
  *
  * The paths in documents[] have their own renderers.  All other paths are passed to the health
- * checks in http_health.c.
+ * checks in http_health_check.c.
  */
 #include "http.h"
 
 #include <string.h>
 #include <time.h>
 
-#include "http_page.h"
+#include "http_status_page.h"
 
 #define JSON	"application/json"
 #define PLAIN	"text/plain; charset=utf-8"

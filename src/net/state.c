@@ -34,7 +34,7 @@
 #include "core/quorum_codec.h"
 #include "core/quorum_members.h"
 #include "core/quorum_message.h"
-#include "hardware_id.h"
+#include "hardware_id_unique.h"
 #include "state_host_id.h"
 
 #define STATE_DIR		"pg_quorum"

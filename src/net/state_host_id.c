@@ -8,8 +8,8 @@
  *
  * - The machine-id changes if the operating system is reinstalled, possibly on all hosts at once,
  *   while the data disks stay.  We recognize the member by the unique ID of its disk, which a
- *   snapshot does not share.  Many virtual disks have no such ID (see hardware_id.c); then we use
- *   the MAC addresses, which must differ between two machines on one network.  If neither is
+ *   snapshot does not share.  Many virtual disks have no such ID (see hardware_id_unique.c); then
+ *   we use the MAC addresses, which must differ between two machines on one network.  If neither is
  *   available, a different machine-id is taken to mean a copy.
  * - Machines created from one template have the same machine-id.  We then assume a copy if both the
  *   disk and the MAC addresses differ, since either alone may have been replaced.
@@ -37,7 +37,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#include "hardware_id.h"
+#include "hardware_id_unique.h"
 #include "replace_file.h"
 
 #define DISK_FILE			"pg_quorum/disk"

@@ -27,7 +27,7 @@
 #define PGQ_TRANSPORT_FRAME_H
 
 #include "core/quorum_message.h"
-#include "secrets.h"
+#include "secret_file.h"
 #include "transport.h"
 
 #define PGQ_WIRE_VERSION	1

@@ -7,8 +7,8 @@
  * (rule W7).
  *
  * The postmaster starts it in the data directory and stops it before a quorum worker starts (see
- * src/pg/rejoin/deputy.c).  Two processes acting for one node could vote twice in a term (rule S1),
- * so a deputy refuses to run if it was started in any other way.
+ * src/pg/rejoin/deputy_process.c).  Two processes acting for one node could vote twice in a term
+ * (rule S1), so a deputy refuses to run if it was started in any other way.
  */
 #include "witness.h"
 
@@ -49,8 +49,8 @@ parse_bounded_int(const char *value, int max, int *number)
 }
 
 /*
- * Apply one name=value argument, as passed by src/pg/rejoin/deputy.c.  Modifies the argument in
- * place.  Returns false if it is invalid.
+ * Apply one name=value argument, as passed by src/pg/rejoin/deputy_process.c.  Modifies the
+ * argument in place.  Returns false if it is invalid.
  */
 static bool
 parse_setting(WitnessSettings *settings, char *argument)

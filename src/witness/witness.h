@@ -6,12 +6,12 @@
  * witness_files.c (the directory, and what others see of a running witness), witness_http.c
  * (likewise, by HTTP), node.c (the core), witness_host.c and wait.c (what src/net needs).
  * deputy_main.c is the program's other life, without config.c and witness_files.c, and
- * adopt_state.c a moment of it.
+ * adopt_moved_state.c a moment of it.
  */
 #ifndef PGQ_WITNESS_H
 #define PGQ_WITNESS_H
 
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 
 #include "net/transport.h"
 
@@ -86,7 +86,7 @@ extern void witness_node_stop(void);
 /* The whole life of a deputy; arguments are settings, name=value.  An exit code. */
 extern int	deputy_main(int count, char **arguments);
 
-/* ---- adopt_state.c --------------------------------------------------------------- */
+/* ---- adopt_moved_state.c --------------------------------------------------------------- */
 
 /*
  * For "pg_quorum rejoin": prints the member that the state in the directory was written for, then

@@ -4,7 +4,7 @@
  */
 #include "harness.h"
 
-#include "net/hardware_id.h"
+#include "net/hardware_id_unique.h"
 
 static void
 test_disks(void)

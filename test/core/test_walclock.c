@@ -3,7 +3,7 @@
  *	  Which WAL is how old: never younger than it is, whatever was forgotten.
  */
 #include "harness.h"
-#include "quorum_walage.h"
+#include "quorum_lsn_time_map.h"
 
 static QuorumWalAge marks;
 

@@ -7,7 +7,7 @@
  */
 #include "harness.h"
 #include "quorum_words.h"
-#include "quorum_zones.h"
+#include "quorum_zone_survival.h"
 
 #define VOTERS	7
 #define ZONES	4

@@ -1,7 +1,7 @@
 /*
  * fuzz_accidents.c
  *	  Fuzz target: what was dropped, truncated, deleted or updated, as WAL says it
- *	  (src/features/delayed_standby/accidents.c).
+ *	  (src/features/delayed_standby/accident_scan.c).
  *
  * The input is a story of four transactions at a time and their savepoints.  Each accident in those
  * that committed is told once, with its rows, and nothing else is.
@@ -13,7 +13,7 @@
 
 #define palloc0(size) server_piece(size)
 #define pfree(piece) ((void) (piece))
-#include "../../src/features/delayed_standby/accidents.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/delayed_standby/accident_scan.c"	/* NOLINT(bugprone-suspicious-include) */
 
 MemoryContext CurrentMemoryContext;
 sigjmp_buf *PG_exception_stack;
@@ -94,7 +94,7 @@ hash_search(HTAB *table, const void *key, HASHACTION action, bool *found)
 	return memcpy(table->entries[at], key, table->key_size);
 }
 
-/* Names (pending_relnames.c) are not looked at. */
+/* Names (unreplayed_relnames.c) are not looked at. */
 void
 pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 {

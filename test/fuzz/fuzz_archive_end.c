@@ -1,12 +1,12 @@
 /*
  * fuzz_archive_end.c
  *	  Fuzz target: what a backup and its archive say of where a restore begins and ends
- *	  (src/bin/restore: backup_label.c, archive_files.c, archive_scan.c).
+ *	  (src/bin/restore: backup_label.c, archive_fetch.c, archive_scan.c).
  *
  * People name backups and restore points.  Whatever the names are, the rest is read as it was
  * written.
  */
-#include "../../src/bin/restore/archive_files.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/bin/restore/archive_fetch.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/bin/restore/archive_scan.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/bin/restore/backup_label.c" /* NOLINT(bugprone-suspicious-include) */
 

@@ -1,7 +1,7 @@
 /*
  * fuzz_conf.c
  *	  Fuzz target: the configuration files that people have written, and the command writes again
- *	  (src/bin/host/member_files.c): nothing is lost, and the server reads what was meant.
+ *	  (src/bin/host/member_config_files.c): nothing is lost, and the server reads what was meant.
  *
  * The first line of the input is a value, the second one a name, the rest a file.
  */
@@ -24,7 +24,7 @@ take_buffer(void)
 #define createPQExpBuffer take_buffer
 #define destroyPQExpBuffer(buffer) ((void) (buffer))
 /* its static functions are the parser */
-#include "bin/host/member_files.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "bin/host/member_config_files.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef destroyPQExpBuffer
 
 #include "fuzz.h"

@@ -1,8 +1,8 @@
 /*
  * fuzz_secrets.c
- *	  Fuzz target: the file of secrets (src/net/secrets.c).
+ *	  Fuzz target: the file of secrets (src/net/secret_file.c).
  */
-#include "secrets.h"
+#include "secret_file.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "quorum_members.h"
-#include "quorum_zones.h"
+#include "quorum_zone_survival.h"
 #include "sim.h"
 
 /* So long one may be left out who need not be. */

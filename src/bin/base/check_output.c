@@ -7,7 +7,7 @@
  */
 #include "check_output.h"
 
-#include "command.h"
+#include "cli_common.h"
 
 /*
  * Print one check result to stdout: the level label, then the formatted message, wrapped to the

@@ -5,7 +5,7 @@
 #ifndef PGQ_CHECK_OUTPUT_H
 #define PGQ_CHECK_OUTPUT_H
 
-#include "command.h"
+#include "cli_common.h"
 
 /* Number of warnings and failures printed so far with WARN() and FAIL(). */
 typedef struct CheckCounts

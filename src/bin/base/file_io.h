@@ -5,7 +5,7 @@
 #ifndef PGQ_FILE_IO_H
 #define PGQ_FILE_IO_H
 
-#include "command.h"
+#include "cli_common.h"
 
 extern char *file_read_text_if_exists(const char *path);
 extern char *file_read_if_possible(const char *path);

@@ -8,7 +8,7 @@
  */
 #include "postgres_fe.h"
 
-#include "command.h"
+#include "cli_common.h"
 
 #define OPTIONS_MAX 64
 

@@ -2,7 +2,7 @@
  * options.c
  *	  Reads what people type: common options, names, answers.
  */
-#include "command.h"
+#include "cli_common.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>

@@ -5,7 +5,7 @@
 #ifndef PGQ_PARSE_TIME_H
 #define PGQ_PARSE_TIME_H
 
-#include "connect.h"
+#include "parallel_connect.h"
 
 extern bool parse_time_argument(PGconn *conn, const char *text, int timeout_ms, double *epoch);
 

@@ -5,7 +5,7 @@
 #ifndef PGQ_TOKEN_H
 #define PGQ_TOKEN_H
 
-#include "command.h"
+#include "cli_common.h"
 
 typedef struct Token
 {

@@ -5,9 +5,9 @@
  * The classification itself is shared with the servers' HTTP endpoint
  * (src/http/http_cluster_health.c).  This file supplies its input from the members' responses and
  * from our own connection attempts, and adds advice on which pg_quorum command to run.  It is part
- * of every survey (survey.c).
+ * of every survey (member_survey.c).
  */
-#include "survey.h"
+#include "member_survey.h"
 
 #include "core/quorum_members.h"
 #include "http/http_health_input.h"

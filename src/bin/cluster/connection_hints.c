@@ -6,9 +6,9 @@
  * Errors that libpq detects itself have no SQLSTATE, so we match the English message text; in other
  * languages the user gets a generic hint.
  */
-#include "bin/base/connect.h"
+#include "bin/base/parallel_connect.h"
 
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 static bool
 error_contains(const Endpoint *e, const char *substring)

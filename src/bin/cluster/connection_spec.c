@@ -5,9 +5,9 @@
  * The parameters come from the command line, the environment, a cluster token, or the data
  * directory of a local member.  This file also formats the user's connection options for use in
  * hints.  Every subcommand that connects to a cluster uses it; the connections themselves are made
- * in base/connect.c.
+ * in base/parallel_connect.c.
  */
-#include "bin/base/connect.h"
+#include "bin/base/parallel_connect.h"
 
 #include <sys/stat.h>
 #include <time.h>
@@ -15,7 +15,7 @@
 
 #include "common/username.h"
 
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 #include "bin/host/local.h"
 #include "bin/host/setup.h"
 #include "bin/base/token.h"

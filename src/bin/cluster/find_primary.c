@@ -9,7 +9,7 @@
  *
  * Used by the long-running subcommands watch and hold.
  */
-#include "survey.h"
+#include "member_survey.h"
 
 #include <poll.h>
 #include <time.h>

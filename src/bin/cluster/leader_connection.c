@@ -5,7 +5,7 @@
  * With -D or a token, the members are discovered using the replication role.  The session on the
  * leader nevertheless uses the user's role, because the replication role has limited privileges.
  * If the leader does not accept a superuser of the local server, we fall back to delegated
- * authentication (delegated_session.c).
+ * authentication (delegated_superuser.c).
  *
  * Used by the subcommands that need more than the survey's connections, such as psql, settings,
  * hba, restart, rotate, undo and upgrade.
@@ -14,11 +14,11 @@
 
 #include <unistd.h>
 
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 #include "bin/host/local.h"
 #include "bin/host/setup.h"
-#include "uri_format.h"
-#include "delegated_session.h"
+#include "client_config_formats.h"
+#include "delegated_superuser.h"
 
 /*
  * Return true if -D and -U were given without -h, and the local server's Unix socket rejects that
@@ -183,7 +183,7 @@ static PGconn *delegated_conn = NULL;
 
 /*
  * Check that the leader accepts the connection string in "text".  If not, try delegated
- * authentication, in which the local server vouches for its superuser (delegated_session.c).  On
+ * authentication, in which the local server vouches for its superuser (delegated_superuser.c).  On
  * success, replace "text" with the connection string for that.  Returns false, leaving "text"
  * unchanged, if neither works.
  */
@@ -404,7 +404,7 @@ leader_conninfo(const CommonOptions *common, int *code)
 /*
  * Return a connection string for making cluster-wide changes on the leader.  Unlike
  * leader_conninfo(), it falls back to delegated authentication if the leader rejects a superuser of
- * the local server, so it must be used through leader_connect_database() or delegated_session.c.
+ * the local server, so it must be used through leader_connect_database() or delegated_superuser.c.
  * On failure, returns NULL with the exit code in *code.
  */
 char *

@@ -5,7 +5,7 @@
 #ifndef PGQ_LEADER_CONNECTION_H
 #define PGQ_LEADER_CONNECTION_H
 
-#include "survey.h"
+#include "member_survey.h"
 
 /* ---- leader_connection.c ----------------------------------------------------------- */
 
@@ -39,7 +39,7 @@ extern PGresult *leader_execute_change(PGconn *leader, const char *sql, int coun
 
 /*
  * Callback for each line of a program's output.  run_client_with_safe_options() is in
- * delegated_session.c.
+ * delegated_superuser.c.
  */
 typedef bool (*LineCallback) (const char *line, void *arg);
 extern bool run_client_with_safe_options(const char *const *arguments, const char *options,

@@ -17,7 +17,7 @@
  *
  * Used by "pg_quorum switchover --pause" and "pg_quorum pgbouncer".
  */
-#include "admin_call.h"
+#include "admin_function_call.h"
 
 #include <poll.h>
 #include <signal.h>

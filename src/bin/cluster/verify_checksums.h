@@ -6,7 +6,7 @@
 #define PGQ_VERIFY_CHECKSUMS_H
 
 #include "bin/base/check_output.h"
-#include "survey.h"
+#include "member_survey.h"
 
 #define VERIFY_DEFAULT_RATE_KB	(50 * 1024)
 

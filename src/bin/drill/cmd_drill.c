@@ -7,7 +7,7 @@
  * even after Ctrl-C, the command waits for the cluster to be healthy and drops its test table.
  *
  * This file has the options, the checks and the main loop.  See drill_round.c for one round,
- * drill_writer.c for the client, and drill_report.c for the HTML report.
+ * drill_writer.c for the client, and drill_html_report.c for the HTML report.
  */
 #include "cmd_drill.h"
 
@@ -16,7 +16,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 #define QUERY_TIMEOUT_MS		20000
 #define CLEAN_UP_SECONDS		60	/* time limit for dropping the drill's schema */

@@ -6,7 +6,7 @@
 #define PGQ_CMD_DRILL_H
 
 #include "bin/host/local.h"
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 /* Schema of the drill's test table.  The drill creates nothing else, and drops it at the end. */
 #define DRILL_SCHEMA	"quorum_drill"
@@ -65,7 +65,7 @@ extern void drill_writer_stop(DrillWriter *writer);
 extern void drill_log_free(DrillWriter *writer);
 extern int	drill_log_count(const DrillLog *log);
 
-/* ---- drill_victim.c ---- */
+/* ---- drill_restart_server.c ---- */
 
 /* The leader into which a fault is injected, and how to restart it. */
 typedef struct DrillVictim
@@ -134,7 +134,7 @@ extern bool drill_inject_fault_and_measure(Drill *drill, DrillFault fault, Drill
 
 extern bool drill_restart_victim_and_await_health(Drill *drill);
 
-/* ---- drill_report.c ---- */
+/* ---- drill_html_report.c ---- */
 
 typedef struct DrillReport
 {

@@ -11,7 +11,7 @@
 #include <poll.h>
 #include <sys/time.h>
 
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 #define WARMUP_ROWS			100	/* rows to write before the fault is injected */
 #define WARMUP_TIMEOUT_US	(20 * INT64CONST(1000000))

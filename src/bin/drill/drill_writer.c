@@ -18,7 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 
 #define SLOW_RESPONSE_US			100000	/* try other members if an INSERT takes longer */
 #define RETRY_US_MIN				3000	/* initial reconnect delay; grows by 10% per attempt */

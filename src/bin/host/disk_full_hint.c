@@ -6,7 +6,7 @@
  * WAL segments older than the redo point of the last checkpoint.  We never remove anything
  * ourselves.
  */
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 #include <dirent.h>
 #include <sys/statvfs.h>

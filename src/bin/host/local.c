@@ -14,9 +14,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bin/base/connect.h"
+#include "bin/base/parallel_connect.h"
 #include "bin/base/file_io.h"
-#include "member_files.h"
+#include "member_config_files.h"
 
 #define OUTPUT_KEPT 16384
 #define QUERIES_MS 10000		/* a standby that has not answered by then need not */

@@ -2,12 +2,12 @@
  * local.h
  *	  Run PostgreSQL programs, and find and control the servers on this host.
  *
- * The functions are defined in local.c, debian.c, systemd_unit.c and privileges.c.
+ * The functions are defined in local.c, debian.c, systemd_unit.c and drop_root.c.
  */
 #ifndef PGQ_LOCAL_H
 #define PGQ_LOCAL_H
 
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 
 /* ---- local.c ------------------------------------------------------------ */
 
@@ -125,7 +125,7 @@ extern char *config_value(const char *config_directory, const char *name);
  */
 extern char *config_system_value(const char *directory, const char *name);
 
-/* ---- privileges.c ------------------------------------------------------- */
+/* ---- drop_root.c ------------------------------------------------------- */
 
 extern int	fork_as_datadir_owner_if_root(int argc, char **argv);
 extern bool root_helper_run_systemctl(const char *action, const char *unit);

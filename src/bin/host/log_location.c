@@ -5,7 +5,7 @@
  * The --log option names either a file, to which pg_ctl redirects the server's output, or a
  * directory for the logging collector.
  */
-#include "member_files.h"
+#include "member_config_files.h"
 
 #include <sys/stat.h>
 

@@ -5,10 +5,10 @@
 #ifndef PGQ_SETUP_H
 #define PGQ_SETUP_H
 
-#include "bin/base/connect.h"
-#include "member_files.h"
+#include "bin/base/parallel_connect.h"
+#include "member_config_files.h"
 #include "local.h"
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 
 typedef struct Setup
 {
@@ -52,7 +52,7 @@ extern void setup_secrets(const Setup *setup);
 /* Is it a primary, and if it is a member, does it lead? */
 extern bool setup_takes_writes(PGconn *conn);
 
-/* role_grantees.c: false, with a message, when roles that are no superusers may use it. */
+/* check_role_grantees.c: false, with a message, when roles that are no superusers may use it. */
 extern bool check_role_granted_only_to_superusers(PGconn *conn, const char *role);
 
 /* Role, extension, bootstrap; false with a message. */

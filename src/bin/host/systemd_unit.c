@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 
 /*
  * Return the service that a process belongs to, taken from a /proc/PID/cgroup line such as
@@ -112,7 +112,7 @@ systemd_unit_of_debian_cluster(const LocalServer *server)
 }
 
 /*
- * Run "systemctl ACTION UNIT", through the root helper (see privileges.c) if there is one,
+ * Run "systemctl ACTION UNIT", through the root helper (see drop_root.c) if there is one,
  * otherwise as the current user.  Returns true on success; logs nothing.
  */
 bool

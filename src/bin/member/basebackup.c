@@ -18,13 +18,13 @@
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
 #include "common/file_utils.h"
-#include "bin/base/connect.h"
-#include "bin/cluster/uri_format.h"
-#include "bin/host/member_files.h"
+#include "bin/base/parallel_connect.h"
+#include "bin/cluster/client_config_formats.h"
+#include "bin/host/member_config_files.h"
 #include "shared/libpq_env.h"
 #include "target_directories.h"
 #include "net/join_marker.h"
-#include "interrupted_clone.h"
+#include "clone_cleanup.h"
 
 #define AUTO_CONF	"postgresql.auto.conf"
 #define BAR_CELLS	30

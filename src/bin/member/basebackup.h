@@ -5,9 +5,9 @@
 #ifndef PGQ_BASEBACKUP_H
 #define PGQ_BASEBACKUP_H
 
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 #include "bin/host/local.h"
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 #include "bin/base/token.h"
 
 #define TABLESPACES_MAX 64

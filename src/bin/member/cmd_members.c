@@ -2,7 +2,7 @@
  * cmd_members.c
  *	  pg_quorum remove, replace: members that go.
  */
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 
 static const char remove_help[] =
 "pg_quorum remove: remove a member.\n\n"

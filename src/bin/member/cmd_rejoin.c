@@ -14,9 +14,9 @@
  * The option --clone is implemented in reclone.c.
  */
 #include "bin/cluster/leader_connection.h"
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 #include "bin/host/local.h"
-#include "member_attributes.h"
+#include "inherit_attributes.h"
 #include "reclone.h"
 
 #define RESTART_TIMEOUT_MS		60000

@@ -10,7 +10,7 @@
 
 #include <unistd.h>
 
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 #include "bin/base/token.h"
 
 static const char help[] =

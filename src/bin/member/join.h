@@ -6,8 +6,8 @@
 #define PGQ_JOIN_H
 
 #include "basebackup.h"
-#include "bin/cluster/survey.h"
-#include "member_attributes.h"
+#include "bin/cluster/member_survey.h"
+#include "inherit_attributes.h"
 
 #define ALLOW_OPTIONS_MAX 16
 

@@ -5,7 +5,7 @@
 #ifndef PGQ_RECLONE_H
 #define PGQ_RECLONE_H
 
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 
 extern int	reclone_member(const AdminOptions *admin, const char *name, const char *hosts,
 						   const char *ports);

@@ -17,8 +17,8 @@
 
 #include "common/relpath.h"
 
-#include "bin/base/connect.h"
-#include "interrupted_clone.h"
+#include "bin/base/parallel_connect.h"
+#include "clone_cleanup.h"
 
 #define SET_ASIDE_SUFFIX ".before-join"
 

@@ -2,7 +2,7 @@
  * archive_scan.c
  *	  Scan a WAL archive as recovery would, to predict where a restore will end.
  *
- * We fetch the segments in batches (archive_files.c), parse the output of pg_waldump for each
+ * We fetch the segments in batches (archive_fetch.c), parse the output of pg_waldump for each
  * batch, and delete the segments again.  The scan starts where the backup does (backup_label.c) and
  * applies PostgreSQL's rules for stopping at the target (recovery_target.c).  It also detects gaps
  * and corrupt segments, which recovery would mistake for the end of the archive.
@@ -10,7 +10,7 @@
  * Used by "pg_quorum restore", and by "pg_quorum undo" to copy the archived WAL into a restored
  * backup.
  */
-#include "archive_files.h"
+#include "archive_fetch.h"
 
 #include <limits.h>
 #include <sys/stat.h>

@@ -6,7 +6,7 @@
 #ifndef PGQ_ARCHIVE_SCAN_H
 #define PGQ_ARCHIVE_SCAN_H
 
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 /* ---- recovery_target.c ----------------------------------------------------------- */
 

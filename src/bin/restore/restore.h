@@ -74,7 +74,7 @@ extern bool restore_confirm_missing_wal(const Restore *restore, const ArchiveSca
 
 extern char *restore_get_corrected_listen_addresses(const char *configured, const char *host);
 
-/* ---- isolate.c ----------------------------------------------------------- */
+/* ---- isolate_from_original.c ----------------------------------------------------------- */
 
 /*
  * Setting that we change to 0 during recovery.  This keeps the restored subscriptions from

@@ -4,9 +4,9 @@
  *
  * The backup contains the original's cluster-wide settings, both in tables and in BROADCAST_FILE.
  * Once the server is a member, it applies that file at every start, but only a leader can correct
- * the tables (see isolate.c).  We therefore remove overridden settings from the file before the
- * bootstrap.  Otherwise a restart in between could, for example, make this server write into the
- * original's archive.
+ * the tables (see isolate_from_original.c).  We therefore remove overridden settings from the file
+ * before the bootstrap.  Otherwise a restart in between could, for example, make this server write
+ * into the original's archive.
  *
  * We also correct listen_addresses, since this host may not have the addresses of the original one.
  */

@@ -5,7 +5,7 @@
 #ifndef PGQ_TARGET_TIME_H
 #define PGQ_TARGET_TIME_H
 
-#include "bin/base/command.h"
+#include "bin/base/cli_common.h"
 
 extern bool target_time_is_valid(const char *text);
 

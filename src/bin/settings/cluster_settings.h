@@ -7,7 +7,7 @@
 
 #include "bin/cluster/leader_connection.h"
 
-/* ---- member_values.c ---------------------------------------------------- */
+/* ---- query_member_settings.c ---------------------------------------------------- */
 
 /*
  * The state of the cluster-wide settings or pg_hba.conf rules on each member.  The arrays are

@@ -4,8 +4,8 @@
  *
  * A rotation has three steps: the new credentials are accepted, then they are used, and finally the
  * old ones are rejected.  Members receive each step through the WAL
- * (src/features/settings/rotation_apply.c), and this subcommand waits for all of them before it
- * starts the next.  While a member is down, the old credentials therefore stay valid.
+ * (src/features/settings/secret_rotation_apply.c), and this subcommand waits for all of them before
+ * it starts the next.  While a member is down, the old credentials therefore stay valid.
  *
  * If the wait times out, running the subcommand again completes the unfinished rotation.  It then
  * offers to start a new one, because months may have passed and the credentials of the first

@@ -7,8 +7,8 @@
  * src/features/settings).  If a parameter needs a restart, a rolling restart follows.
  */
 #include "cluster_settings.h"
-#include "local_override.h"
-#include "bin/host/member_files.h"
+#include "drop_cluster_settings.h"
+#include "bin/host/member_config_files.h"
 
 #define RESETS_MAX			32
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */

@@ -11,7 +11,7 @@
  */
 #include "extension_update.h"
 
-#include "bin/cluster/admin_call.h"
+#include "bin/cluster/admin_function_call.h"
 
 #define HEALTHY_TIMEOUT_MS		120000	/* how long to wait for the cluster to become ready */
 #define RECONNECT_TIMEOUT_MS	10000	/* enough for a restarted server to respond again */

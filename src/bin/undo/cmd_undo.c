@@ -3,13 +3,13 @@
  *	  pg_quorum undo: list accidental drops and deletions, and restore the lost data.
  *
  * This file parses the options and finds a source that still has the data: a delayed standby, or a
- * restored backup (backup_source.c).  accident_list.c implements --list, and restore_objects.c
+ * restored backup (undo_from_backup.c).  accident_list.c implements --list, and restore_objects.c
  * copies the data back.
  */
 #include "undo.h"
 
 #include "bin/cluster/leader_connection.h"
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 static const char help[] =
 "pg_quorum undo: a table as it was before an accident.\n\n"

@@ -35,7 +35,7 @@ static const char describe_table_sql[] =
 /*
  * Build the CREATE TABLE statement for a copy, named $2, of the table with OID $1.  NOT NULL is
  * omitted where the data may contain NULLs: for a NOT VALID constraint (PostgreSQL 18 and later),
- * and for a generated column, whose values may be left out (source_relations.c).
+ * and for a generated column, whose values may be left out (safe_table_read.c).
  */
 static const char create_table_sql[] =
 "SELECT pg_catalog.format('CREATE TABLE %s (%s)', $2::pg_catalog.text, pg_catalog.string_agg("

@@ -8,7 +8,7 @@
 #ifndef PGQ_UNDO_H
 #define PGQ_UNDO_H
 
-#include "bin/cluster/survey.h"
+#include "bin/cluster/member_survey.h"
 #include "bin/host/local.h"
 
 /* Options and connection details of one run of "pg_quorum undo". */

@@ -42,7 +42,7 @@ extern void report_cluster_config_differences(const Cluster *from, const Cluster
 extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster,
 										   const char *database);
 
-/* sequences.c */
+/* sync_sequences.c */
 extern bool sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative);
 
 extern bool advance_sequences_past_rows(PGconn *conn);
@@ -55,7 +55,7 @@ extern bool advance_sequences_past_rows(PGconn *conn);
 typedef bool (*ParallelJobFunc) (int first, int step, const void *job);
 extern bool split_databases_across_processes(int databases, ParallelJobFunc run, const void *job);
 
-/* slot_consumers.c */
+/* check_user_slots.c */
 extern bool check_no_user_logical_slots(const Cluster *old, int version);
 
 #endif							/* PGQ_CLUSTER_PAIR_H */

@@ -20,7 +20,7 @@ typedef struct SchemaObjects
 /* dump_normalize.c */
 extern SchemaObjects dump_split_into_normalized_objects(char *dump);
 
-/* query_digest.c */
+/* deparsed_query_hash.c */
 extern uint64 hash_dumped_query_text(const char *query);
 
 #endif							/* PGQ_DUMP_NORMALIZE_H */

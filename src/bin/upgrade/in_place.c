@@ -19,7 +19,7 @@
 
 #include "bin/base/token.h"
 #include "bin/cluster/leader_connection.h"
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 #define STATE_FILE			"pg_quorum.in_place"
 

@@ -173,7 +173,8 @@ publisher_recreate_logical_slots(UpgradeState *upgrade)
 
 /*
  * Generates the commands that reset the role settings made during the upgrade: "role = none" for
- * the apply worker (physical_copy.c), and the previous names of renamed roles (globals.c).
+ * the apply worker (physical_copy.c), and the previous names of renamed roles
+ * (sync_global_objects.c).
  */
 static const char reset_role_settings_sql[] =
 "SELECT pg_catalog.format('ALTER ROLE %I IN DATABASE %I RESET role', r.rolname, d.datname)"

@@ -14,7 +14,7 @@ extern bool schema_diff_compute(const ClusterPair *pair, const char *database,
 
 extern void schema_diff_log_first_difference(const char *database, const SchemaObjects *found);
 
-/* globals.c */
+/* sync_global_objects.c */
 extern bool sync_roles_and_global_privileges(const Cluster *from, const Cluster *to,
 											 bool caught_up);
 

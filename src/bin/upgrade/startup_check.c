@@ -12,7 +12,7 @@
 
 #include "bin/base/file_io.h"
 #include "bin/cluster/leader_connection.h"
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 /* ---- preloaded libraries ---- */
 

@@ -92,7 +92,7 @@ delete_all_rows(PGconn *to, const char *name, const char *literal)
 /*
  * Remove all rows of a table on the subscriber, in one transaction.
  *
- * Ordinary triggers and foreign key checks do not fire in our session (superuser_session.c), which
+ * Ordinary triggers and foreign key checks do not fire in our session (hardened_session.c), which
  * is fine because the same rows are copied again.  ENABLE ALWAYS triggers and rules would run an
  * untrusted owner's code as superuser, so we disable them temporarily.  For the same reason we
  * check that the owner has not replaced the table with a view.

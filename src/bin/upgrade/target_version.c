@@ -15,7 +15,7 @@
 
 #include "bin/cluster/leader_connection.h"
 #include "bin/base/file_io.h"
-#include "bin/host/member_files.h"
+#include "bin/host/member_config_files.h"
 
 /* ---- column options ---- */
 

@@ -12,8 +12,8 @@
 #ifndef PGQ_UPGRADE_H
 #define PGQ_UPGRADE_H
 
-#include "bin/cluster/survey.h"
-#include "bin/cluster/uri_format.h"
+#include "bin/cluster/member_survey.h"
+#include "bin/cluster/client_config_formats.h"
 #include "bin/member/basebackup.h"
 #include "bin/host/setup.h"
 #include "upgrade_checks.h"
@@ -21,7 +21,7 @@
 /* Name of the role, schema, publication, subscription and physical slot created for an upgrade. */
 #define UPGRADE_NAME "quorum_upgrade"
 
-/* Role-level setting that stores the previous name of a renamed role (see ddl_roles.c). */
+/* Role-level setting that stores the previous name of a renamed role (see ddl_renamed_roles.c). */
 #define FORMER_ROLE_NAME_GUC UPGRADE_NAME ".name"
 
 /* Password file for the role UPGRADE_NAME. */
@@ -71,7 +71,7 @@ typedef struct UpgradeState
 	const char *unit;			/* old server's systemd unit (--in-place), or NULL */
 } UpgradeState;
 
-/* superuser_session.c */
+/* hardened_session.c */
 extern PGconn *connect_superuser_by_conninfo(const char *conninfo, const char *database,
 											 int version);
 extern PGconn *old_cluster_connect(const UpgradeState *upgrade, const char *database);
@@ -105,7 +105,7 @@ extern bool ddl_replication_install(PGconn *conn);
 extern bool ddl_replication_truncate_queue(PGconn *conn);
 extern bool ddl_replication_uninstall(PGconn *conn);
 
-/* collations.c */
+/* reindex_collations.c */
 extern bool collations_compare_icu_versions(PGconn *old, PGconn *new, bool *differ);
 extern bool collations_reindex_if_icu_changed(const UpgradeState *upgrade);
 
@@ -115,7 +115,7 @@ extern bool table_sync_empty_unsynced(PGconn *from, PGconn *to);
 extern bool table_sync_empty_and_start_initial_copy(PGconn *from, PGconn *to);
 extern bool table_sync_wait(PGconn *to, int timeout_ms);
 
-/* triggers.c */
+/* sync_triggers.c */
 extern bool triggers_record_before_suspending(PGconn *conn);
 extern bool triggers_enable_in_target_suspend_in_source(PGconn *from, PGconn *to);
 extern bool sync_trigger_states(PGconn *from, PGconn *to);
@@ -124,7 +124,7 @@ extern bool triggers_enable_suspended(PGconn *conn);
 /* clustered_indexes.c */
 extern bool sync_clustered_indexes(PGconn *from, PGconn *to);
 
-/* large_objects.c */
+/* sync_large_objects.c */
 extern bool sync_large_objects(PGconn *from, PGconn *to);
 
 /* publication.c */
@@ -142,7 +142,7 @@ extern bool publisher_drop_upgrade_objects(const UpgradeState *upgrade);
  */
 #define SLOT_PLUGIN(release)	((release) >= 17 ? "pgoutput" : "pg_quorum")
 
-/* slot_owner.c */
+/* slots_after_failover.c */
 extern bool switchover_to_member_with_upgrade_slots(const CommonOptions *common,
 													int subscriber_version);
 extern void drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version);
@@ -179,7 +179,7 @@ extern bool new_server_write_config(const UpgradeState *upgrade, const char *dir
 /* startup_check.c */
 extern bool start_server_reporting_failure(const LocalServer *server);
 
-/* subscribe_new_cluster.c */
+/* new_cluster_setup.c */
 extern bool new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
@@ -197,15 +197,15 @@ extern bool copy_unsynced_tables(PGconn *from, PGconn *to);
 /* forced_cutover.c */
 extern bool stop_new_server_if_both_writable(const UpgradeState *upgrade);
 
-/* extensions.c */
+/* outdated_extensions.c */
 extern void report_outdated_extensions(PGconn *conn);
 extern void report_all_outdated_extensions(const UpgradeState *upgrade);
 
-/* apply_errors.c */
+/* report_apply_errors.c */
 extern void report_last_apply_error(PGconn *conn);
 extern const char *log_line_error_message(const char *line, bool fatal);
 
-/* subscribe_new_cluster.c */
+/* new_cluster_setup.c */
 extern bool cutover_has_started(const UpgradeState *upgrade);
 
 /* work_directories.c */
@@ -228,7 +228,7 @@ extern int	in_place_resume_or_roll_back(UpgradeState *upgrade, bool back);
 extern bool user_subscriptions_save(const UpgradeState *upgrade, const char *directory);
 extern bool user_subscriptions_restore(const UpgradeState *upgrade);
 
-/* service_switch.c */
+/* system_service.c */
 extern bool service_check_stop_permission(UpgradeState *upgrade);
 extern bool service_stop_old_server(const UpgradeState *upgrade);
 extern bool service_start_old_server(const UpgradeState *upgrade);

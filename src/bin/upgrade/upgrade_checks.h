@@ -10,8 +10,8 @@
 
 /*
  * Query that returns a row if pg_largeobject exceeds 100 MB.  Large objects are compared between
- * the clusters while writes are blocked for the cutover (large_objects.c).  With more data, that
- * comparison would block writes for too long.
+ * the clusters while writes are blocked for the cutover (sync_large_objects.c).  With more data,
+ * that comparison would block writes for too long.
  */
 #define TOO_MANY_LARGE_OBJECTS_SQL \
 "SELECT pg_catalog.pg_size_pretty(size) FROM" \
@@ -111,7 +111,7 @@ GENERATED_COLUMNS_SQL " AND EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.in
 "  JOIN pg_catalog.pg_collation l ON l.oid = k.id WHERE l.collprovider = 'i' OR l.collprovider = 'd' AND 'i' ="  \
 "   (SELECT datlocprovider FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()))"
 
-/* superuser_session.c */
+/* hardened_session.c */
 extern const char *no_triggers_session_options(int version);
 extern PGconn *old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database);
 
@@ -135,7 +135,7 @@ extern bool upgrade_check_preload_libraries(UpgradeEnv *env, const char *directo
 extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets,
 										const char *owner);
 
-/* service_switch.c */
+/* system_service.c */
 extern void upgrade_check_os_service_setup(UpgradeEnv *env);
 
 /* work_directories.c */

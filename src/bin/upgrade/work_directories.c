@@ -12,7 +12,7 @@
 
 #include "common/file_utils.h"
 
-#include "bin/base/connect.h"
+#include "bin/base/parallel_connect.h"
 #include "upgrade.h"
 #include "upgrade_checks.h"
 

@@ -29,7 +29,7 @@
 #include "app_lease.h"
 #include "base/compat.h"
 #include "commit/commit_level.h"
-#include "commit/gate.h"
+#include "commit/commit_gate.h"
 #include "sql/sql.h"
 
 /*
@@ -235,8 +235,8 @@ force_quorum_commit(void)
  * Return a fencing token that is larger than any previous one for this lease name (rule N4).
  *
  * The result exceeds the token in the name's row, and all tokens replicated from another cluster
- * (see app_lease_apply.c).  It is also at least the current time in microseconds.  That keeps
- * tokens increasing even if the table was restored from a backup that lacks the newest ones.
+ * (see app_lease_logical_apply.c).  It is also at least the current time in microseconds.  That
+ * keeps tokens increasing even if the table was restored from a backup that lacks the newest ones.
  */
 static int64
 next_token(const PgqAppLeaseRow *row)

@@ -139,8 +139,8 @@ read_row(PgqAppLeaseRow *row)
 
 /*
  * Return the largest token that was replicated from another cluster, or 0 if there is none.  It is
- * stored in the row with the empty name (see app_lease_apply.c).  Subscriptions write that row
- * without locking the name, so we read it with an MVCC snapshot.  row->table must be open.
+ * stored in the row with the empty name (see app_lease_logical_apply.c).  Subscriptions write that
+ * row without locking the name, so we read it with an MVCC snapshot.  row->table must be open.
  */
 int64
 pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row)

@@ -30,7 +30,7 @@
 #include "base/files.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
-#include "commit/gate.h"
+#include "commit/commit_gate.h"
 #include "commit/ledger.h"
 #include "consistency.h"
 

@@ -26,7 +26,7 @@
 #include "base/background_worker.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
-#include "commit/gate.h"
+#include "commit/commit_gate.h"
 #include "commit/ledger.h"
 #include "commit/read_level.h"
 #include "consistency.h"

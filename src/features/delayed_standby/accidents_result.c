@@ -2,7 +2,7 @@
  * accidents_result.c
  *	  Result set of quorum.accidents(), and the time range that it covers.
  *
- * accidents.c adds rows while it scans the WAL; only the last ROWS_MAX are kept.  All state is
+ * accident_scan.c adds rows while it scans the WAL; only the last ROWS_MAX are kept.  All state is
  * local to the calling backend.
  */
 #include "postgres.h"
@@ -12,7 +12,7 @@
 
 #include "delayed.h"
 #include "sql/sql.h"
-#include "accidents.h"
+#include "accident_scan.h"
 
 PG_FUNCTION_INFO_V1(pgq_get_accidents_range);
 

@@ -3,8 +3,8 @@
  *	  Delayed standby: a member that receives all WAL immediately but replays it hours later.
  *
  * Data that was dropped or deleted by accident still exists on such a standby.  The unreplayed WAL
- * can be searched for the accident (delayed_reader.c, accidents.c), and replay can be stopped just
- * before it (delayed_replay.c), so that "pg_quorum undo" can copy the data back.  The LSN at which
+ * can be searched for the accident (delayed_wal_reader.c, accident_scan.c), and replay can be
+ * stopped just before it (delayed_replay.c), so that "pg_quorum undo" can copy the data back.  The LSN at which
  * replay is stopped is called the stop point.  Released names and messages call a delayed standby a
  * "late" member.
  */
@@ -95,7 +95,7 @@ extern bool pgq_delayed_is_at_stop_point(void);
 
 extern void pgq_delayed_wake_replay(void);
 
-/* ---- delayed_stop_file.c ------------------------------------------------------- */
+/* ---- delayed_stop_point_file.c ------------------------------------------------------- */
 
 /*
  * How long replay remains stopped after the session that called quorum.stop_replay() has exited.
@@ -153,7 +153,7 @@ extern QuorumWalPos pgq_delayed_find_fork_point(const PgqTimelines *history,
 
 extern void pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWalPos end);
 
-/* ---- delayed_reader.c ------------------------------------------------------------- */
+/* ---- delayed_wal_reader.c ------------------------------------------------------------- */
 
 /* Reader for the WAL in pg_wal, including WAL not yet replayed.  All zeros means closed. */
 typedef struct PgqDelayedReader

@@ -17,7 +17,7 @@
 #include "base/guc.h"
 #include "delayed.h"
 #include "sql/sql.h"
-#include "accidents.h"
+#include "accident_scan.h"
 
 #define INVALIDATED_DBS_MAX	16	/* concurrent DROP DATABASE commands that can be tracked */
 

@@ -32,7 +32,7 @@
 #include "utils/snapmgr.h"
 
 #include "base/background_worker.h"
-#include "base/database_list.h"
+#include "base/database_list_file.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
 #include "monitor.h"

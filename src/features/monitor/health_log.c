@@ -15,7 +15,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 
-#include "commit/gate.h"
+#include "commit/commit_gate.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
 #include "monitor.h"

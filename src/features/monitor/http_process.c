@@ -22,7 +22,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "commit/standby_cluster.h"
+#include "commit/standby_cluster_readonly.h"
 #include "http/http.h"
 #include "monitor.h"
 

@@ -3,9 +3,9 @@
  *	  Prewarm the next leader with the current leader's cached pages and autovacuum counters.
  *
  * The leader writes two kinds of WAL records: the statistics counters that drive autovacuum
- * (vacuum_stats.c), and a page list, which names the 128 kB chunks of relation files that it has
- * cached (prewarm_scan.c).  Standbys that could become leader read those chunks into the operating
- * system's page cache (prewarm_load.c).
+ * (vacuum_stats_transfer.c), and a page list, which names the 128 kB chunks of relation files that
+ * it has cached (prewarm_scan.c).  Standbys that could become leader read those chunks into the
+ * operating system's page cache (prewarm_load.c).
  */
 #ifndef PGQ_PREWARM_H
 #define PGQ_PREWARM_H
@@ -98,7 +98,7 @@ extern XLogRecPtr pgq_prewarm_write_record(PgqPrewarmRecordKind kind, const char
 
 extern void pgq_prewarm_redo(XLogReaderState *record);
 
-/* ---- vacuum_stats.c -------------------------------------------------------- */
+/* ---- vacuum_stats_transfer.c -------------------------------------------------------- */
 
 extern void pgq_vacuum_stats_wal_log(bool force);
 
@@ -127,13 +127,13 @@ extern int	pgq_page_cache_map_chunk_cached_percent(const PgqFileResidency *resid
 
 extern void pgq_page_cache_map_close(PgqFileResidency *residency);
 
-/* ---- memory_limit.c ---------------------------------------------------------- */
+/* ---- available_memory.c ---------------------------------------------------------- */
 
 extern bool pgq_memory_is_under_pressure(void);
 
 extern int64 pgq_memory_available_for_cache(void);
 
-/* ---- cache_share.c ----------------------------------------------------- */
+/* ---- standby_cache_reserve.c ----------------------------------------------------- */
 
 extern uint64 pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory);
 

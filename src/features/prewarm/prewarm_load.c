@@ -8,8 +8,9 @@
  *
  * The standby's own queries take priority.  The loader uses the idle I/O class and sleeps three
  * times as long as each read took, so it backs off on a busy disk.  It leaves a share of memory to
- * local sessions (cache_share.c) and stops under memory pressure.  These limits are lifted on a
- * server that is about to become leader, or has just become leader and is missing many pages.
+ * local sessions (standby_cache_reserve.c) and stops under memory pressure.  These limits are
+ * lifted on a server that is about to become leader, or has just become leader and is missing many
+ * pages.
  *
  * The list starts with the hottest chunks, and the standby loads as much of it as fits.  The kernel
  * first evicts pages that were read only once, so chunks that are already cached are read again.

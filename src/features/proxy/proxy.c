@@ -37,7 +37,7 @@
 #include "commit/drain.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
-#include "stream/follow.h"
+#include "stream/follow_leader.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
@@ -453,7 +453,7 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 	pgq_conninfo_add(&conninfo, "user", PGQ_PROXY_ROLE);
 	pgq_conninfo_add(&conninfo, "gssencmode", "disable");	/* proxy_io.c reads the socket directly
 															 * and handles only TLS */
-	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_keepalive.c detects a lost host
+	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_peer_loss.c detects a lost host
 															 * instead */
 	pgq_proxy_derive_role_passwords(&passwords);
 	if (passwords.count > 0)

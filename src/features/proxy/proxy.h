@@ -43,7 +43,7 @@ extern bool pgq_proxy_session_requested_standby(void);
 
 extern void pgq_proxy_forward_or_recheck_on_xact(XactEvent event);
 
-/* ---- proxy_routing.c ------------------------------------------------------------------------- */
+/* ---- proxy_choose_standby.c ------------------------------------------------------------------ */
 
 extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
 									 QuorumMember *target);
@@ -53,13 +53,13 @@ extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId 
 extern void pgq_proxy_send_ticket_and_relay(struct pg_conn *conn, const char *target,
 											const StringInfoData *message, char **reason);
 
-/* ---- proxy_keepalive.c ----------------------------------------------------------------------- */
+/* ---- proxy_peer_loss.c ----------------------------------------------------------------------- */
 
 extern bool pgq_proxy_is_peer_unreachable(int sock);
 
 extern void pgq_proxy_arm_peer_check(void);
 
-/* ---- proxy_notify.c ------------------------------------------------------------------------ */
+/* ---- proxy_notify_pid.c ---------------------------------------------------------------------- */
 
 extern void pgq_proxy_set_notify_pid(uint32 pid);
 
@@ -77,11 +77,11 @@ typedef struct PgqProxyCancelKey
 
 extern void pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key);
 
-/* ---- check_proxy.c -------------------------------------------------------------------------- */
+/* ---- check_proxy_capacity.c ------------------------------------------------------------------ */
 
 extern void pgq_check_proxy_leader_max_connections(PgqReportFinding found, const QuorumView *view);
 
-/* ---- proxy_ticket.c ------------------------------------------------------------------------ */
+/* ---- proxy_client_info.c --------------------------------------------------------------------- */
 
 /*
  * Fixed fields of a ticket, in the order in which they are sent.  A ticket is the encrypted

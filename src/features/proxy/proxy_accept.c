@@ -38,8 +38,8 @@
 
 #include "auth/auth.h"
 #include "base/compat.h"
-#include "commit/gate.h"
-#include "commit/promotion_wait.h"
+#include "commit/commit_gate.h"
+#include "commit/session_promotion_wait.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 

@@ -14,7 +14,7 @@
  * dump of another cluster, DROP ROLE or a manual change.  If the members use no password, the role
  * gets none.
  *
- * Password rotation for all members is in settings/rotation_funcs.c.
+ * Password rotation for all members is in settings/secret_rotation_funcs.c.
  */
 #include "postgres.h"
 
@@ -41,7 +41,7 @@
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "commit/gate.h"
+#include "commit/commit_gate.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 

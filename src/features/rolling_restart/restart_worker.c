@@ -13,7 +13,7 @@
  * without a plan, it is started once after this server becomes the leader, to repeat the last
  * broadcast record for members that missed it (broadcast/broadcast_record.c).
  *
- * See restart_plan.c for how a plan is built, and settings/restart_step.c for how a standby
+ * See restart_plan.c for how a plan is built, and settings/rolling_restart_step.c for how a standby
  * executes its step.  The plan summary in shared memory is protected by pgq_shared->lock.
  */
 #include "postgres.h"
@@ -526,7 +526,7 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 /*
  * Write the broadcast WAL record that tells a standby to restart again, at doubling intervals.
  * This is needed because the standby ignores the request if it knows no leader at the moment it
- * replays the record (settings/restart_step.c).
+ * replays the record (settings/rolling_restart_step.c).
  */
 static void
 rebroadcast_step(Step *step)

@@ -31,7 +31,7 @@
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "settings.h"
-#include "stream/follow.h"
+#include "stream/follow_leader.h"
 #include "stream/remote_query.h"
 
 #define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for connecting, and for each query */

@@ -44,8 +44,8 @@ PG_FUNCTION_INFO_V1(pgq_settings_trial);
 										 * rules */
 
 static bool canary_active = false;	/* this session has applied a change and not yet reverted it */
-static char *canary_rotation = NULL;	/* secret rotation step being tested (see rotation_apply.c),
-										 * or NULL */
+static char *canary_rotation = NULL;	/* secret rotation step being tested (see
+										 * secret_rotation_apply.c), or NULL */
 
 /*
  * For each setting that is about to change, append its current value in postgresql.auto.conf to the

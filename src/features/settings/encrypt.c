@@ -22,7 +22,7 @@
 
 #include "base/guc.h"
 #include "net/host.h"
-#include "net/secrets.h"
+#include "net/secret_file.h"
 #include "settings.h"
 
 #define NONCE_SIZE			16

@@ -24,7 +24,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "net/shared_strings.h"
+#include "net/matched_messages.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 

@@ -40,7 +40,7 @@ extern void pgq_settings_write_auto_conf(const List *changes);
 
 extern void pgq_settings_serialize(StringInfo buf, const List *items, bool rules);
 
-/* ---- restored_settings.c --------------------------------------------------------- */
+/* ---- reset_after_restore.c --------------------------------------------------------- */
 
 extern void pgq_settings_keep_local_archive_and_pooler(void);
 
@@ -75,7 +75,7 @@ extern bool pgq_hba_file_has_rule(const char *rule);
 
 extern const char *pgq_hba_file_missing_marker(void);
 
-/* ---- rotation_apply.c -------------------------------------------------------- */
+/* ---- secret_rotation_apply.c -------------------------------------------------------- */
 
 /* Steps in the rotation of the cluster secret and the replication role's password, in order. */
 typedef enum PgqRotationStep
@@ -115,7 +115,7 @@ extern void pgq_require_superuser_or_replication(void);
 
 extern void pgq_canary_revert(void);
 
-/* ---- restart_step.c ------------------------------------------------------------ */
+/* ---- rolling_restart_step.c ------------------------------------------------------------ */
 
 /* Status of the rolling restart in progress (see rolling_restart/restart_plan.c). */
 typedef struct PgqRestartPlanStatus

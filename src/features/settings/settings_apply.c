@@ -4,8 +4,8 @@
  *
  * The broadcast record (broadcast/broadcast_record.c) carries all cluster-wide settings,
  * pg_hba.conf rules and rotated secrets.  This module writes the settings to postgresql.auto.conf,
- * and calls hba_file.c, rotation_apply.c and restart_step.c for the other items.  The SQL functions
- * that change the settings are in settings_funcs.c.
+ * and calls hba_file.c, secret_rotation_apply.c and rolling_restart_step.c for the other items.
+ * The SQL functions that change the settings are in settings_funcs.c.
  *
  * The file pg_quorum/settings records what was applied last, and only differences from it are
  * written.  A value that an operator changed locally is therefore preserved until the cluster-wide

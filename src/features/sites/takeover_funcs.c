@@ -3,8 +3,8 @@
  *	  SQL functions with which "pg_quorum takeover" moves leadership to another site.
  *
  * These functions run in regular backends and pass requests to the quorum worker.  The decisions
- * are made in src/core/quorum_takeover.c and quorum_loss_estimate.c.  The command, cmd_takeover.c,
- * determines the sequence of calls.
+ * are made in src/core/quorum_site_takeover.c and quorum_loss_estimate.c.  The command,
+ * cmd_takeover.c, determines the sequence of calls.
  */
 #include "postgres.h"
 

@@ -7,8 +7,8 @@
  * most one of them accepts writes.
  *
  * These functions run in the calling backend and pass requests to the quorum worker.  The protocol
- * is in src/core/quorum_cutover.c, and commit/standby_cluster.c rejects writes in a standby
- * cluster.
+ * is in src/core/quorum_cutover.c, and commit/standby_cluster_readonly.c rejects writes in a
+ * standby cluster.
  */
 #include "postgres.h"
 
@@ -17,7 +17,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "commit/standby_cluster.h"
+#include "commit/standby_cluster_readonly.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_demote_cluster);

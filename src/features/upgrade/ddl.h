@@ -37,8 +37,8 @@ enum
 #define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
 
 /*
- * Role-level setting that holds the previous name of a renamed role.  src/bin/upgrade/globals.c
- * removes it.
+ * Role-level setting that holds the previous name of a renamed role.
+ * src/bin/upgrade/sync_global_objects.c removes it.
  */
 #define PGQ_OLD_ROLE_NAME_SETTING		PGQ_COMMANDS_SCHEMA ".name"
 
@@ -73,7 +73,7 @@ extern char *pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt);
 extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stmt);
 extern char *pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt);
 
-/* ddl_partition.c */
+/* ddl_detach_partition.c */
 extern char *pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, Oid *owner);
 
 /* ddl_timestamp.c */
@@ -82,7 +82,7 @@ extern void pgq_ddl_forget_origin_timestamp(void);
 extern void pgq_ddl_use_origin_timestamp(TimestampTz at);
 extern bool pgq_ddl_expr_is_nondeterministic(Node *value, void *context);
 
-/* ddl_roles.c */
+/* ddl_renamed_roles.c */
 extern bool pgq_ddl_is_replicated_global_command(const Node *stmt);
 extern void pgq_ddl_run_as_superuser(const char *sql);
 extern void pgq_ddl_save_old_role_name(const char *role, const char *old_name);

@@ -36,7 +36,7 @@
 #include "utils/rel.h"
 #include "utils/timestamp.h"
 
-#include "commit/standby_cluster.h"
+#include "commit/standby_cluster_readonly.h"
 #include "ddl.h"
 #include "sql/sql.h"
 

@@ -98,8 +98,8 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
  * is outdated.  Called from ClientAuthentication_hook after successful authentication.
  *
  * The catalog of a delayed standby is hours old, and a password that has been replaced since may be
- * compromised.  During a rotation (see settings/rotation_apply.c) the password file holds both
- * passwords, and the check is skipped.
+ * compromised.  During a rotation (see settings/secret_rotation_apply.c) the password file holds
+ * both passwords, and the check is skipped.
  */
 void
 pgq_reject_stale_password_on_delayed_standby(struct Port *port)

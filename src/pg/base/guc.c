@@ -214,7 +214,7 @@ set_slot_sync_defaults(void)
 	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
 		return;
 	SetConfigOption("hot_standby_feedback", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	/* with a lower wal_level, slotsync_enable.c turns it on later */
+	/* with a lower wal_level, slotsync_auto_enable.c turns it on later */
 	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)
 		SetConfigOption("sync_replication_slots", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
 #endif

@@ -19,7 +19,7 @@
 #include "config_file.h"
 #include "conninfo.h"
 #include "guc.h"
-#include "net/secrets.h"
+#include "net/secret_file.h"
 
 static bool report_problem(PgqReport *report, const char *msg, const char *hint,
 						   const char *detail,...) pg_attribute_printf(4, 5);

@@ -33,7 +33,7 @@
 #include "storage/pmsignal.h"
 
 #include "compat.h"
-#include "environment.h"
+#include "hide_libpq_env.h"
 #include "notify.h"
 #include "program.h"
 

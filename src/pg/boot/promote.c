@@ -33,7 +33,7 @@
 #include "preflight/preflight.h"
 #include "redo/redo.h"
 #include "wal/logend.h"
-#include "wal/short_timeline.h"
+#include "wal/short_timeline_segment.h"
 #include "wal/timeline.h"
 #include "wal/walcopy.h"
 #include "wal/walfiles.h"

@@ -43,7 +43,7 @@ typedef struct PgqBroadcastItem
 											 * and whether the restart lowers limits */
 #define PGQ_ITEM_RESTART_PLAN	"(plan)"	/* version: OID of the plan's database; value: progress
 											 * text */
-#define PGQ_ITEM_SECRETS		"(secrets)"	/* value: see settings/rotation_apply.c */
+#define PGQ_ITEM_SECRETS		"(secrets)"	/* value: see settings/secret_rotation_apply.c */
 #define PGQ_ITEM_DATABASE		"(database)"	/* version: OID of the home database, which holds
 												 * the tables */
 
@@ -78,7 +78,7 @@ extern void pgq_broadcast_mark_xact_changes_config(void);
 extern bool pgq_broadcast_table_is_trusted(const char *name);
 extern bool pgq_broadcast_xact_changes_config(void);
 
-/* ---- home_database.c -------------------------------------------------------- */
+/* ---- config_tables_database.c -------------------------------------------------------- */
 
 extern void pgq_broadcast_lock(void);
 

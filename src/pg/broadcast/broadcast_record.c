@@ -140,7 +140,7 @@ pgq_broadcast_init_and_apply_saved_payload(void)
  * members.
  *
  * Raises an error if the configuration is kept in another database.  The first call in a
- * transaction also restores rows that are missing from the tables (see home_database.c).
+ * transaction also restores rows that are missing from the tables (see config_tables_database.c).
  */
 void
 pgq_broadcast_mark_xact_changes_config(void)

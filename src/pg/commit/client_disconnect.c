@@ -30,7 +30,7 @@
 #include "boot/boot.h"
 #include "client_disconnect.h"
 #include "drain.h"
-#include "gate.h"
+#include "commit_gate.h"
 #include "wal/controlfile.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
@@ -97,7 +97,7 @@ pgq_misrouted_start_window_if_was_primary(bool was_primary)
 /*
  * Return true if this TCP client may be looking for the leader, and has reached a former leader
  * that has just restarted as a standby.  That does not apply if this member is becoming the leader
- * again; promotion_wait.c then makes the client wait.
+ * again; session_promotion_wait.c then makes the client wait.
  */
 static bool
 may_be_misrouted(const Port *port)

@@ -43,8 +43,8 @@
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "drain.h"
-#include "gate.h"
-#include "standby_cluster.h"
+#include "commit_gate.h"
+#include "standby_cluster_readonly.h"
 #include "wal/wal_write_block.h"
 
 /*

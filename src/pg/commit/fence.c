@@ -3,8 +3,8 @@
  *	  In every backend: no commit without gate and lease, no acknowledgement without the quorum.
  *
  * It does not decide who leads or when the gate opens (the core, through the worker), nor what
- * makes a lease valid (gate.c).  It does not count who holds what (ledger.c), does not wait for
- * them (commit_wait.c) and does not judge reads (fence_reads.c).
+ * makes a lease valid (commit_gate.c).  It does not count who holds what (ledger.c), does not wait
+ * for them (commit_wait.c) and does not judge reads (fence_reads.c).
  *
  * Rules:
  *	S5, V2, V9	a commit is acknowledged only when the ledger (ledger.c) agrees, whatever
@@ -27,12 +27,12 @@
 #include "commit_wait.h"
 #include "drain.h"
 #include "fence.h"
-#include "gate.h"
+#include "commit_gate.h"
 #include "group_commit.h"
 #include "ledger.h"
 #include "sequence_durability.h"
-#include "site_lag.h"
-#include "standby_cluster.h"
+#include "site_lag_throttle.h"
+#include "standby_cluster_readonly.h"
 #include "stream/early_send.h"
 
 /* What the callbacks of one transaction tell each other; all zero between transactions. */

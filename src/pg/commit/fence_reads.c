@@ -28,7 +28,7 @@
 #include "client_disconnect.h"
 #include "drain.h"
 #include "fence.h"
-#include "gate.h"
+#include "commit_gate.h"
 #include "read_level.h"
 #include "sequence_durability.h"
 

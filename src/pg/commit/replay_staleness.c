@@ -3,9 +3,10 @@
  *	  Measure the age of the data that a standby shows.
  *
  * The leader's heartbeats tell a standby where the leader's WAL ended at a given time of the
- * standby's own clock (see src/core/quorum_clock.c).  Once replay has reached that LSN, a read sees
- * every commit acknowledged up to that time, which we call the data time.  Without heartbeats the
- * data time does not advance past the last sample, whatever the walreceiver receives (rule Q6).
+ * standby's own clock (see src/core/quorum_cluster_time.c).  Once replay has reached that LSN, a
+ * read sees every commit acknowledged up to that time, which we call the data time.  Without
+ * heartbeats the data time does not advance past the last sample, whatever the walreceiver receives
+ * (rule Q6).
  *
  * This is the only source of replication lag expressed as a time: quorum.lag_interval(), the HTTP
  * endpoint /replica?lag= and quorum.read_max_age all use it.
@@ -20,7 +21,7 @@
 #include "utils/wait_event.h"
 
 #include "base/shmem.h"
-#include "core/quorum_walage.h"
+#include "core/quorum_lsn_time_map.h"
 #include "replay_staleness.h"
 #include "replay_deadlock.h"
 

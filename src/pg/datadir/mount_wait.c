@@ -41,7 +41,7 @@
  *
  * The first line is the redo LSN at the time of writing, and the list is valid only while recovery
  * starts there.  Each further line is a tablespace OID.  The file is written after each checkpoint
- * and at server exit.  Files created since then are found in the WAL (see tablespace_wal.c).
+ * and at server exit.  Files created since then are found in the WAL (see tablespace_wal_scan.c).
  */
 
 #define TEMP_ONLY_FILE	"pg_quorum/temporary"

@@ -25,7 +25,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat.h"
-#include "base/damage.h"
+#include "base/damage_record.h"
 #include "base/files.h"
 #include "health.h"
 #include "http/http_reason_texts.h"

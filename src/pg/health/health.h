@@ -7,7 +7,7 @@
 
 #include "access/htup.h"
 
-#include "base/damage.h"
+#include "base/damage_record.h"
 #include "base/shmem.h"
 
 /* Limits of PostgreSQL that we learn of from the errors of sessions (see session_errors.c). */
@@ -19,7 +19,9 @@ typedef enum PgqLimit
 	PGQ_LIMIT_COUNT
 } PgqLimit;
 
-/* Results of the self-checks, in shared memory.  The quorum worker reads them in degradation.c. */
+/*
+ * Results of the self-checks, in shared memory.  The quorum worker reads them in health_report.c.
+ */
 typedef struct PgqHealthShared
 {
 	pg_atomic_uint64 last_session_at;	/* monotonic time at which a client last got a session; 0 if
@@ -55,7 +57,7 @@ extern PgqHealthShared *pgq_health_shared;
 
 extern void pgq_health_init(void);
 
-/* ---- log_pipe.c ------------------------------------------------------ */
+/* ---- log_pipe_stall.c ------------------------------------------------------ */
 
 extern void pgq_health_log_attach_worker(void);
 
@@ -63,7 +65,7 @@ extern bool pgq_health_suppress_log(const ErrorData *edata);
 
 extern uint64 pgq_health_log_blocked_us(void);
 
-/* ---- health_session.c ----------------------------------------------------------- */
+/* ---- health_probe_backend.c ----------------------------------------------------------- */
 
 extern bool pgq_health_is_probe_session(void);
 
@@ -115,7 +117,7 @@ extern void pgq_collation_check_database(HeapTuple row);
 
 extern void pgq_collation_check_index(HeapTuple row);
 
-/* ---- inspection.c ------------------------------------------------------- */
+/* ---- inspection_scheduler.c ------------------------------------------------------- */
 
 #define PGQ_INSPECTION_PROBLEMS_MAX	8
 
@@ -163,7 +165,7 @@ extern void pgq_health_describe_faults(QuorumDegradation faults, char *text);
 
 extern PGDLLEXPORT void pgq_inspection_main(Datum arg);
 
-/* ---- inspection_database.c ---------------------------------------------- */
+/* ---- inspect_database_files.c ---------------------------------------------- */
 
 extern bool pgq_inspection_library_exists(const char *name);
 

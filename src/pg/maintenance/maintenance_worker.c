@@ -17,8 +17,8 @@
 #include "utils/snapmgr.h"
 
 #include "base/background_worker.h"
-#include "base/database_list.h"
-#include "base/server_log.h"
+#include "base/database_list_file.h"
+#include "base/server_log_trim.h"
 #include "base/shmem.h"
 #include "health/health.h"
 #include "maintenance.h"

@@ -16,7 +16,7 @@
  * crash.
  *
  * The postmaster reads the file at startup, and its children inherit the result.  The quorum worker
- * monitors health.  settings/restart_step.c decides which member restarts.
+ * monitors health.  settings/rolling_restart_step.c decides which member restarts.
  */
 #include "postgres.h"
 

@@ -20,7 +20,7 @@
 #include "miscadmin.h"
 #include "utils/timestamp.h"
 
-#include "base/damage.h"
+#include "base/damage_record.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "net/clone_request_file.h"

@@ -37,7 +37,7 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
-#include "base/damage.h"
+#include "base/damage_record.h"
 #include "base/guc.h"
 #include "base/log_watch.h"
 #include "base/program.h"

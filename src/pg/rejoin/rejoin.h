@@ -162,7 +162,7 @@ extern void pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const Quoru
 extern bool pgq_rewind_fetch_segment(const PgqJournal *journal, const QuorumHardState *hard,
 									 const PgqTimelines *history, XLogSegNo segno);
 
-/* ---- deputy.c ---------------------------------------------------------- */
+/* ---- deputy_process.c ---------------------------------------------------------- */
 
 extern bool pgq_stand_in_voter_is_installed(void);
 

@@ -21,7 +21,7 @@
 
 #include "base/compat.h"
 #include "base/conninfo.h"
-#include "base/database_list.h"
+#include "base/database_list_file.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/passfile.h"

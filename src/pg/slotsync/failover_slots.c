@@ -9,7 +9,7 @@
  * that has all slots (rules T8, E14).
  *
  * These functions run in the quorum worker and in backends, and take ReplicationSlotControlLock in
- * shared mode.  The synchronization itself is in slotsync_worker.c.
+ * shared mode.  The synchronization itself is in slotsync_worker_hooks.c.
  */
 #include "postgres.h"
 

@@ -10,7 +10,7 @@
 
 #include "replication/walreceiver.h"
 
-/* ---- slotsync_worker.c -------------------------------------------------- */
+/* ---- slotsync_worker_hooks.c -------------------------------------------------- */
 
 extern void pgq_slotsync_install_walrcv_exec_wrapper(WalReceiverFunctionsType *functions);
 
@@ -20,11 +20,11 @@ extern void pgq_slotsync_wake_if_outdated(uint64 leader_hash);
 
 extern void pgq_slotsync_terminate_worker(void);
 
-/* ---- slotsync_feedback.c ------------------------------------------------ */
+/* ---- slotsync_feedback_filter.c ------------------------------------------------ */
 
 extern const char *pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length);
 
-/* ---- slotsync_enable.c -------------------------------------------------- */
+/* ---- slotsync_auto_enable.c -------------------------------------------------- */
 
 extern void pgq_slotsync_register_shmem_and_log_hooks(void);
 
@@ -51,7 +51,7 @@ extern const char *pgq_failover_slots_missing_names(uint64 member_hash);
 
 extern void pgq_enable_failover_on_all_logical_slots(void);
 
-/* ---- slot_origins.c ---------------------------------------------------- */
+/* ---- standby_created_slots.c ---------------------------------------------------- */
 
 extern void pgq_slot_origins_init(void);
 

@@ -7,9 +7,9 @@
  * standby write in parallel.  The commit still waits for the local flush as usual.
  *
  * The walsender's main loop reaches its socket only through PqCommMethods, so we install a wrapped
- * copy of that table.  The wrappers append unflushed WAL, read by walbuffers.c, to what the loop
- * has sent, and suppress the same bytes when the loop sends them after the flush.  Each byte is
- * sent once, in order.
+ * copy of that table.  The wrappers append unflushed WAL, read by wal_buffer_read.c, to what the
+ * loop has sent, and suppress the same bytes when the loop sends them after the flush.  Each byte
+ * is sent once, in order.
  *
  * Restrictions:
  *
@@ -37,9 +37,9 @@
 
 #include "base/shmem.h"
 #include "early_send.h"
-#include "sync_names.h"
+#include "sync_standby_names.h"
 #include "wal/wal_write_block.h"
-#include "wal/walbuffers.h"
+#include "wal/wal_buffer_read.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS
@@ -313,7 +313,7 @@ write_uint64_be(char *at, uint64 value)
 
 /*
  * Disable early sending until the server restarts, because the WAL buffers do not have the layout
- * that walbuffers.c assumes.
+ * that wal_buffer_read.c assumes.
  */
 static void
 disable_early_send(XLogRecPtr at)

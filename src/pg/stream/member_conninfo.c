@@ -14,10 +14,10 @@
 #include "lib/stringinfo.h"
 
 #include "base/conninfo.h"
-#include "base/environment.h"
+#include "base/hide_libpq_env.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
-#include "follow.h"
+#include "follow_leader.h"
 #include "proof.h"
 
 /*

@@ -12,7 +12,7 @@
 #include "postgres.h"
 
 #include "core/quorum_types.h"
-#include "net/secrets.h"
+#include "net/secret_file.h"
 
 struct Port;
 

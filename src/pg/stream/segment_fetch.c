@@ -29,7 +29,7 @@
 #include "base/compat.h"
 #include "base/files.h"
 #include "base/shmem.h"
-#include "follow.h"
+#include "follow_leader.h"
 #include "segment_fetch.h"
 #include "wal/walfiles.h"
 

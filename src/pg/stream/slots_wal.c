@@ -23,7 +23,7 @@
 #include "base/history.h"
 #include "base/slot_name.h"
 #include "core/quorum_members.h"
-#include "follow.h"
+#include "follow_leader.h"
 #include "slots.h"
 #include "wal/wal_space.h"
 

@@ -5,9 +5,9 @@
  * libpqwalreceiver exports a table of functions, and the walreceiver reaches the network through
  * it only.  The postmaster replaces it by a copy with our wrappers, so that the rules below hold.
  *
- * Not here: who the leader is (the core), which one may be followed (follow.c), what the position
- * of this node is (local_state.c), whether its log fits (stream_fit.c), where a stream begins
- * (stream_gap.c), the deletion of histories that lead nowhere (restart.c).
+ * Not here: who the leader is (the core), which one may be followed (follow_leader.c), what the
+ * position of this node is (local_state.c), whether its log fits (stream_fit.c), where a stream
+ * begins (stream_gap.c), the deletion of histories that lead nowhere (restart.c).
  *
  * Rules:
  * S2	no ack leaves for a term below the fence.  log_end first, then a barrier,
@@ -40,10 +40,10 @@
 
 #include "base/compat.h"
 #include "base/slot_name.h"
-#include "follow.h"
+#include "follow_leader.h"
 #include "slotsync/slotsync.h"
 #include "stream.h"
-#include "stream_wait.h"
+#include "walreceiver_wait.h"
 #include "cascade_upstream.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"

@@ -3,8 +3,8 @@
  *	  Wrap libpqwalreceiver so that the walreceiver streams from the current leader.
  *
  * There are three layers of WalReceiverFunctions.  stream.c, on top, enforces the rules for
- * acknowledgments.  stream_archive.c substitutes WAL from the archive if the leader has removed it.
- * stream_conn.c directs each call to the connection that is currently open.
+ * acknowledgments.  walreceiver_archive.c substitutes WAL from the archive if the leader has
+ * removed it.  walreceiver_reconnect.c directs each call to the connection that is currently open.
  */
 #ifndef PGQ_STREAM_H
 #define PGQ_STREAM_H
@@ -25,7 +25,7 @@
  */
 extern void pgq_stream_init(void);
 
-/* ---- stream_archive.c --------------------------------------------------- */
+/* ---- walreceiver_archive.c --------------------------------------------------- */
 
 extern const WalReceiverFunctionsType *pgq_walrcv_wrap_archive(const WalReceiverFunctionsType *real,
 															   const PgqTimelines *history,
@@ -35,7 +35,7 @@ extern bool pgq_stream_archive_request_fallback(void);
 
 extern bool pgq_stream_archive_is_reading(void);
 
-/* ---- stream_conn.c ------------------------------------------------------ */
+/* ---- walreceiver_reconnect.c ------------------------------------------------------ */
 
 /* Timeout for the commands IDENTIFY_SYSTEM, TIMELINE_HISTORY and START_REPLICATION. */
 #define PGQ_STREAM_COMMAND_MS	10000

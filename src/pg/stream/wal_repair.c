@@ -33,11 +33,11 @@
 #include "storage/ipc.h"
 
 #include "base/background_worker.h"
-#include "base/damage.h"
+#include "base/damage_record.h"
 #include "base/log_watch.h"
 #include "base/program.h"
 #include "base/shmem.h"
-#include "follow.h"
+#include "follow_leader.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "segment_fetch.h"

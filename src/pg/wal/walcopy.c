@@ -17,7 +17,7 @@
  * of the one before from this copy (walsender.c): so it is finished, or made.
  *
  * The first runs in the postmaster, the second in the worker: no ERROR leaves this file.  That
- * PostgreSQL leaves such a copy its name is seen to in short_timeline.c.
+ * PostgreSQL leaves such a copy its name is seen to in short_timeline_segment.c.
  *
  * Rules: P6, S9 (whatever cannot be read, or is no copy, stays where it is).
  */

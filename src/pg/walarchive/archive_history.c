@@ -185,7 +185,7 @@ oldest_timeline_with_wal(void)
  * Later files must not be trimmed.
  *
  * Returns 0 if the timeline recorded in the archive progress is not in our history, because all
- * history files will then be archived again (see archive_watch.c).
+ * history files will then be archived again (see archiver_watch.c).
  */
 static TimeLineID
 last_archived_history_tli(void)

@@ -13,7 +13,7 @@
  * segment.
  *
  * History files, including the new timeline's, are not marked here.  They are archived once the new
- * leader is serving (see worker/archive_watch.c).
+ * leader is serving (see worker/archiver_watch.c).
  */
 #include "postgres.h"
 

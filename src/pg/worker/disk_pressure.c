@@ -34,7 +34,7 @@
 #include "base/history.h"
 #include "base/shmem.h"
 #include "base/stat_cache.h"
-#include "session_space.h"
+#include "session_disk_usage.h"
 #include "wal/wal_space.h"
 #include "worker.h"
 

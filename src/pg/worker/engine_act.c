@@ -15,11 +15,11 @@
 #include "base/peer_info_files.h"
 #include "boot/boot.h"
 #include "commit/drain.h"
-#include "commit/gate.h"
+#include "commit/commit_gate.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "slotsync/slotsync.h"
-#include "stream/follow.h"
+#include "stream/follow_leader.h"
 #include "worker.h"
 
 #include "core/quorum_members.h"

@@ -9,7 +9,7 @@
  * A probe costs a process, about as much as a hundred heartbeats, so routine probes are rare.  A
  * failed login (see session_errors.c) or a fault of another member triggers one within a second.
  * Probes leave no lines in the server log, and end before they open a database (see
- * health_session.c).
+ * health_probe_backend.c).
  *
  * The quorum worker runs one nonblocking probe at a time over the Unix socket.  The probe succeeds
  * when the server asks for a password or sends ReadyForQuery.  If pg_hba.conf rejects a connection

@@ -7,7 +7,7 @@
  * that was never given up stays active, so with quorum.site_lag_timeout = 0 commits wait for it
  * even after a power failure at all sites.
  *
- * Used by site_watch.c in the quorum worker.
+ * Used by site_lag_watch.c in the quorum worker.
  */
 #include "postgres.h"
 

@@ -1,0 +1,95 @@
+/*
+ * admin_function_call.c
+ *	  Helpers for subcommands that call one SQL function of the extension.
+ *
+ * They provide uniform error messages for a missing privilege and an outdated extension.  Used by
+ * switchover, pause, resume, set, force and similar subcommands.
+ */
+#include "admin_function_call.h"
+
+/*
+ * Return the member name that follows the options on the command line.  Exits with a usage error if
+ * there is none.
+ */
+const char *
+admin_require_member_argument(int argc, char **argv)
+{
+	if (optind < argc)
+		return argv[optind];
+	pg_log_error("no name of a member given");
+	exit(usage_error(argv[0]));
+}
+
+/*
+ * Run a query that calls a function of the extension, and return its result.  Returns NULL on
+ * failure, after reporting any SQL error.  *lost is set to true if the connection was lost.
+ */
+PGresult *
+admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values,
+					int timeout_ms, bool *lost)
+{
+	return admin_result_or_report_error(conn, query(conn, sql, count, values, timeout_ms, NULL,
+													NULL), lost);
+}
+
+/*
+ * Return a connection to the member that has EXECUTE privilege on "function".
+ *
+ * We try the survey's connection first and then, for the local server, a Unix-socket connection as
+ * the operating system user, who needs no password there.  If neither has the privilege, returns
+ * NULL after printing an error with a hint to run "command" on the member's host.
+ */
+PGconn *
+admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member,
+									  const char *function, const char *command)
+{
+	const ConnSpec *spec = survey->spec;
+	const char *privilege_sql = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
+	PGresult   *result =
+		query_checked(member->endpoint->conn, privilege_sql, 0, NULL, spec->timeout_ms);
+	Endpoints  *socket = pg_malloc0(sizeof(Endpoints));
+	const Endpoint *owner = &socket->list[0];
+
+	if (result != NULL && is_true(result_field(result, 0, "may")))
+		return member->endpoint->conn;
+	if (member->endpoint == &survey->endpoints.list[0] &&
+		connspec_add_fallback_socket_endpoint(spec, socket))
+		endpoints_connect_and_query_all(socket, spec->fallback, privilege_sql);
+	if (socket->count > 0 && owner->error == NULL &&
+		is_true(result_field(owner->results[0], 0, "may")))
+		return owner->conn;
+	pg_log_error("role \"%s\" may not do that", PQuser(member->endpoint->conn));
+	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,
+					  survey_format_command_with_datadir(survey, member, command));
+	return NULL;
+}
+
+/*
+ * Check the result of a call to a function of the extension.  Returns the result if the call
+ * succeeded, otherwise NULL.  An SQL error is reported, with a hint if the function does not exist
+ * or permission was denied.  *lost is set to true if the connection was lost.
+ */
+PGresult *
+admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost)
+{
+	*lost = PQstatus(conn) == CONNECTION_BAD;
+	if (result == NULL || *lost)
+		return NULL;
+	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+		return result;
+	if (has_sqlstate(result, "42883"))
+	{
+		pg_log_error("the extension in this database cannot do that yet");
+		pg_log_error_hint("Install the newest release on every node, restart them, then run "
+						  "ALTER EXTENSION pg_quorum UPDATE.");
+	}
+	else if (has_sqlstate(result, "42501"))
+	{
+		pg_log_error("role \"%s\" may not do that", PQuser(conn));
+		pg_log_error_hint("Connect as a superuser with -U.");
+	}
+	else
+		report_sql_error(result);
+	PQclear(result);
+	return NULL;
+}

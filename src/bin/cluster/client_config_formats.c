@@ -1,0 +1,414 @@
+/*
+ * client_config_formats.c
+ *	  Format the cluster's connection information for drivers, connection pools and load
+ *	  balancers.
+ *
+ * Implements the formats of "pg_quorum uri" other than uri, conninfo and jdbc.  Values are escaped
+ * as the consumer of each format expects.  docs/clients.md explains how to use each one.
+ */
+#include "client_config_formats.h"
+
+#include <ctype.h>
+#include <time.h>
+#include <unistd.h>
+
+#define LEADER_PORT			5000	/* ports on which the load balancer listens */
+#define READERS_PORT		5001
+#define KEEPALIVE_OPTIONS	"keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
+
+#define UNQUOTED_NAME_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_.-"
+
+static void format_libpq(PQExpBuffer text, const UriTarget *target);
+static void format_sqlalchemy(PQExpBuffer text, const UriTarget *target);
+static void format_postgresjs(PQExpBuffer text, const UriTarget *target);
+static void format_asyncpg(PQExpBuffer text, const UriTarget *target);
+static void format_node_postgres(PQExpBuffer text, const UriTarget *target);
+static void format_pgbouncer(PQExpBuffer text, const UriTarget *target);
+static void format_haproxy(PQExpBuffer text, const UriTarget *target);
+
+static const struct
+{
+	const char *name;
+	void		(*print) (PQExpBuffer text, const UriTarget *target);
+}			formats[] = {
+	{"libpq", format_libpq},
+	{"psycopg", format_libpq},
+	{"sqlalchemy", format_sqlalchemy},
+	{"node", format_node_postgres},
+	{"postgresjs", format_postgresjs},
+	{"asyncpg", format_asyncpg},
+	{"pgbouncer", format_pgbouncer},
+	{"haproxy", format_haproxy},
+};
+
+static void
+swap(const Member **one, const Member **other)
+{
+	const Member *member = *one;
+
+	*one = *other;
+	*other = member;
+}
+
+/*
+ * Move the leader to the end of the member list and put the standbys in random order, to spread
+ * read-only clients.
+ */
+static void
+shuffle_standbys(UriTarget *target)
+{
+	int			standbys = target->count;
+
+	if (standbys > 0 && target->members[0]->accepts_writes)
+		swap(&target->members[0], &target->members[--standbys]);
+	srandom((unsigned int) (time(NULL) ^ getpid()));
+	for (int i = standbys - 1; i > 0; i--)
+		swap(&target->members[i], &target->members[random() % (i + 1)]);
+}
+
+/*
+ * Append the connection information for the servers, database and role in *target, in the named
+ * format and without a trailing newline.  Returns false if the format is unknown.  If target is
+ * NULL, only the format name is checked.  If target->read_only is set, target->members is
+ * reordered.
+ */
+bool
+uri_append_in_named_format(PQExpBuffer text, const char *format, UriTarget *target)
+{
+	for (size_t i = 0; i < lengthof(formats); i++)
+	{
+		if (strcmp(formats[i].name, format) != 0)
+			continue;
+		if (target != NULL)
+		{
+			if (target->read_only)
+				shuffle_standbys(target);
+			formats[i].print(text, target);
+		}
+		return true;
+	}
+	return false;
+}
+
+/*
+ * Append the names of all formats as a list for use in a message.
+ */
+void
+uri_append_format_names(PQExpBuffer text)
+{
+	appendPQExpBufferStr(text, "uri, conninfo, jdbc");
+	for (size_t i = 0; i < lengthof(formats); i++)
+		appendPQExpBuffer(text, "%s%s", i + 1 < lengthof(formats) ? ", " : " or ", formats[i].name);
+}
+
+/* ---- quoting and escaping ---- */
+
+/*
+ * Append the value, percent-encoding every character that is not unreserved in a URI.
+ */
+void
+append_percent_encoded(PQExpBuffer text, const char *value)
+{
+	for (; *value != '\0'; value++)
+	{
+		if (isalnum((unsigned char) *value) || strchr("-._~", *value) != NULL)
+			appendPQExpBufferChar(text, *value);
+		else
+			appendPQExpBuffer(text, "%%%02X", (unsigned char) *value);
+	}
+}
+
+/*
+ * Append the value between two "quote" characters, putting "escape" before each character that
+ * occurs in "escaped".
+ */
+static void
+append_escaped(PQExpBuffer text, char quote, const char *value, const char *escaped, char escape)
+{
+	appendPQExpBufferChar(text, quote);
+	for (; *value != '\0'; value++)
+	{
+		if (strchr(escaped, *value) != NULL)
+			appendPQExpBufferChar(text, escape);
+		appendPQExpBufferChar(text, *value);
+	}
+	appendPQExpBufferChar(text, quote);
+}
+
+/*
+ * Append keyword='value' to a libpq connection string, with escaping, and with a space before it
+ * unless the buffer is empty.
+ */
+void
+append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value)
+{
+	appendPQExpBuffer(text, "%s%s=", text->len > 0 ? " " : "", keyword);
+	append_escaped(text, '\'', value, "'\\", '\\');
+}
+
+/* Append the value as a quoted JSON string. */
+void
+append_json_string(PQExpBuffer text, const char *value)
+{
+	appendPQExpBufferChar(text, '"');
+	for (; *value != '\0'; value++)
+	{
+		if ((unsigned char) *value < ' ')
+			appendPQExpBuffer(text, "\\u%04x", (unsigned char) *value);
+		else
+			appendPQExpBuffer(text, strchr("\"\\", *value) ? "\\%c" : "%c", *value);
+	}
+	appendPQExpBufferChar(text, '"');
+}
+
+static void
+append_hex(PQExpBuffer text, const char *bytes, size_t length)
+{
+	for (size_t i = 0; i < length; i++)
+		appendPQExpBuffer(text, "%02x", (unsigned char) bytes[i]);
+}
+
+/* Append the members' ports, or their hosts if "ports" is false, separated by commas. */
+static void
+append_host_or_port_list(PQExpBuffer text, const UriTarget *target, bool ports)
+{
+	for (int i = 0; i < target->count; i++)
+		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "",
+						  ports ? target->members[i]->pg_port : target->members[i]->host);
+}
+
+/* ---- drivers ---- */
+
+/*
+ * Return true if our libpq supports load_balance_hosts, which was added in PostgreSQL 16.  If the
+ * client's libpq is older than ours, the user has to remove that option.
+ */
+static bool
+libpq_has_load_balancing(void)
+{
+	PQconninfoOption *options = PQconndefaults();
+	bool		found = false;
+
+	for (PQconninfoOption *option = options; option && option->keyword; option++)
+		found |= strcmp(option->keyword, "load_balance_hosts") == 0;
+	PQconninfoFree(options);
+	return found;
+}
+
+static void
+format_libpq(PQExpBuffer text, const UriTarget *target)
+{
+	PQExpBuffer hosts = createPQExpBuffer();
+
+	append_host_or_port_list(hosts, target, false);
+	append_conninfo_keyword(text, "host", hosts->data);
+	appendPQExpBufferStr(text, " port=");
+	append_host_or_port_list(text, target, true);
+	append_conninfo_keyword(text, "dbname", target->database);
+	if (target->user != NULL)
+		append_conninfo_keyword(text, "user", target->user);
+	appendPQExpBuffer(text, " target_session_attrs=%s%s connect_timeout=3 " KEEPALIVE_OPTIONS,
+					  target->read_only ? "prefer-standby" : "read-write",
+					  target->read_only && libpq_has_load_balancing() ? " load_balance_hosts=random" : "");
+	destroyPQExpBuffer(hosts);
+}
+
+/*
+ * Format an SQLAlchemy URL.  Everything goes into the query string, because SQLAlchemy
+ * percent-decodes query values but not the database name in the path.
+ */
+static void
+format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
+{
+	PQExpBuffer hosts = createPQExpBuffer();
+
+	append_host_or_port_list(hosts, target, false);
+	appendPQExpBufferStr(text, "postgresql+psycopg2://?host=");
+	append_percent_encoded(text, hosts->data);
+	appendPQExpBufferStr(text, "&port=");
+	append_host_or_port_list(text, target, true);
+	appendPQExpBufferStr(text, "&dbname=");
+	append_percent_encoded(text, target->database);
+	if (target->user != NULL)
+	{
+		appendPQExpBufferStr(text, "&user=");
+		append_percent_encoded(text, target->user);
+	}
+	appendPQExpBuffer(text, "&target_session_attrs=%s%s&connect_timeout=3&keepalives_idle=5"
+					  "&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000",
+					  target->read_only ? "prefer-standby" : "read-write",
+					  target->read_only && libpq_has_load_balancing() ? "&load_balance_hosts=random" : "");
+	destroyPQExpBuffer(hosts);
+}
+
+/* Append a libpq-style multi-host URL, with the driver-specific options as its query string. */
+static void
+append_url(PQExpBuffer text, const UriTarget *target, const char *options)
+{
+	appendPQExpBufferStr(text, "postgresql://");
+	if (target->user != NULL)
+	{
+		append_percent_encoded(text, target->user);
+		appendPQExpBufferChar(text, '@');
+	}
+	for (int i = 0; i < target->count; i++)
+		appendPQExpBuffer(text, strchr(target->members[i]->host, ':') ? "%s[%s]:%s" : "%s%s:%s",
+						  i > 0 ? "," : "", target->members[i]->host, target->members[i]->pg_port);
+	appendPQExpBufferChar(text, '/');
+	append_percent_encoded(text, target->database);
+	appendPQExpBuffer(text, "?%s", options);
+}
+
+/*
+ * Format a URL for Postgres.js.  We use "primary" because with "read-write" this driver checks only
+ * default_transaction_read_only, and would accept a standby.
+ */
+static void
+format_postgresjs(PQExpBuffer text, const UriTarget *target)
+{
+	append_url(text, target, target->read_only ? "target_session_attrs=prefer-standby&connect_timeout=3" :
+			   "target_session_attrs=primary&connect_timeout=3");
+}
+
+/*
+ * Format a URL for asyncpg.  It has no timeout option, because this driver sends any parameter that
+ * it does not know to the server as a setting.
+ */
+static void
+format_asyncpg(PQExpBuffer text, const UriTarget *target)
+{
+	append_url(text, target, target->read_only ? "target_session_attrs=prefer-standby" :
+			   "target_session_attrs=read-write");
+}
+
+/*
+ * Format a JSON array for node-postgres, with one configuration per member because the driver
+ * accepts only one host.
+ */
+static void
+format_node_postgres(PQExpBuffer text, const UriTarget *target)
+{
+	for (int i = 0; i < target->count; i++)
+	{
+		appendPQExpBufferStr(text, i > 0 ? ",\n {\"host\": " : "[{\"host\": ");
+		append_json_string(text, target->members[i]->host);
+		appendPQExpBuffer(text, ", \"port\": %s, \"database\": ", target->members[i]->pg_port);
+		append_json_string(text, target->database);
+		if (target->user != NULL)
+		{
+			appendPQExpBufferStr(text, ", \"user\": ");
+			append_json_string(text, target->user);
+		}
+		appendPQExpBufferStr(text, ", \"connectionTimeoutMillis\": 3000, \"keepAlive\": true}");
+	}
+	appendPQExpBufferStr(text, "]");
+}
+
+/* ---- connection pools and load balancers ---- */
+
+/*
+ * Format a PgBouncer configuration.  PgBouncer cannot find the leader, so it connects through a
+ * load balancer on its own host.
+ */
+static void
+format_pgbouncer(PQExpBuffer text, const UriTarget *target)
+{
+	appendPQExpBufferStr(text,
+						 "; pgbouncer does not know who leads: it connects through HAProxy on its host,\n"
+						 "; which is configured by pg_quorum uri --format=haproxy.\n[databases]\n");
+	if (strspn(target->database, UNQUOTED_NAME_CHARS) == strlen(target->database))
+		appendPQExpBufferStr(text, target->database);
+	else
+		append_escaped(text, '"', target->database, "\"", '"');
+	appendPQExpBuffer(text, " = host=127.0.0.1 port=%d dbname=",
+					  target->read_only ? READERS_PORT : LEADER_PORT);
+	append_escaped(text, '\'', target->database, "'", '\'');
+	appendPQExpBufferStr(text, "\n\n[pgbouncer]\n"
+						 "server_login_retry = 0.1\nserver_connect_timeout = 3\nquery_wait_timeout = 30");
+}
+
+/*
+ * Append an HAProxy tcp-check that speaks the PostgreSQL protocol.  It sends a startup packet and
+ * one boolean query, expects a DataRow with "t", and sends Terminate.
+ */
+static void
+append_sql_check(PQExpBuffer text, const UriTarget *target)
+{
+	static const char end[] = "X\0\0\0\4";
+	const char *user = target->user ? target->user : "haproxy";
+	const char *sql = target->read_only ? "SELECT pg_is_in_recovery()" : "SELECT quorum.is_leader()";
+	const char *no_proxy = target->proxy_supported ? "-cquorum.connect_to=here" : "";
+	uint32		length = 8 + 5 + strlen(user) + 1 + 9 + strlen(target->check_database) + 2 +
+		(target->proxy_supported ? 8 + strlen(no_proxy) + 1 : 0);
+
+	appendPQExpBuffer(text,
+					  "    # The role needs a line in pg_hba.conf with \"trust\" for the address of this host.\n"
+					  "    option tcp-check\n    tcp-check connect\n    tcp-check send-binary %08x00030000",
+					  length);
+	append_hex(text, "user", 5);
+	append_hex(text, user, strlen(user) + 1);
+	append_hex(text, "database", 9);
+	append_hex(text, target->check_database, strlen(target->check_database) + 1);
+	if (target->proxy_supported)
+	{
+		append_hex(text, "options", 8);
+		append_hex(text, no_proxy, strlen(no_proxy) + 1);
+	}
+	appendPQExpBuffer(text, "00\n    tcp-check send-binary 51%08x", (uint32) strlen(sql) + 5);
+	append_hex(text, sql, strlen(sql) + 1);
+	appendPQExpBufferStr(text, "\n    tcp-check expect binary 440000000b00010000000174"
+						 "\n    tcp-check send-binary ");
+	append_hex(text, end, sizeof(end) - 1);
+	appendPQExpBufferChar(text, '\n');
+}
+
+/*
+ * Format an HAProxy "listen" section for the leader or for the standbys.
+ *
+ * HAProxy considers all servers up until it has checked them.  There is only one leader, so the
+ * leader section rejects connections while more than one server is up.  It also disables HAProxy's
+ * retries, which would hold a rejected connection for a second or more; the client reaches a new
+ * leader sooner by reconnecting.
+ *
+ * One lost packet can fail an HTTP check, so a server is marked down only after three failures in
+ * quick succession.  The three checks take less time than a leader lease lasts.  A hung leader is
+ * therefore marked down before another can be elected.  An SQL check costs a backend process, so it
+ * runs less often and needs only two failures.
+ */
+static void
+format_haproxy(PQExpBuffer text, const UriTarget *target)
+{
+	const char *name = target->read_only ? "pg_quorum_readers" : "pg_quorum_leader";
+	bool		http = target->http_port != 0;
+
+	appendPQExpBuffer(text, "listen %s\n    bind :%d\n    mode tcp\n    balance %s\n",
+					  name, target->read_only ? READERS_PORT : LEADER_PORT,
+					  target->read_only ? "leastconn" : "first");
+	if (!target->read_only)
+		appendPQExpBuffer(text, "    tcp-request connection reject if { nbsrv(%s) gt 1 }\n"
+						  "    retries 0\n", name);
+	appendPQExpBuffer(text, "    timeout connect 3s\n    timeout client 1d\n    timeout server 1d\n"
+					  "    timeout check %s\n", http ? "400ms" : "1s");
+	if (http)
+		appendPQExpBuffer(text, "    option httpchk OPTIONS %s\n    http-check expect status 200\n",
+						  target->read_only ? "/replica" : "/primary");
+	else
+		append_sql_check(text, target);
+	appendPQExpBuffer(text, "    default-server %s rise 1 on-marked-down shutdown-sessions",
+					  http ? "inter 250ms fastinter 20ms downinter 100ms fall 3" :
+					  "inter 500ms fastinter 100ms fall 2");
+	for (int i = 0; i < target->count; i++)
+	{
+		const Member *member = target->members[i];
+
+		appendPQExpBuffer(text, "\n    server %s ", member->name);
+		if (member->host[0] == '/')
+			appendPQExpBuffer(text, "unix@%s/.s.PGSQL.%s", member->host, member->pg_port);
+		else
+			appendPQExpBuffer(text, strchr(member->host, ':') ? "[%s]:%s" : "%s:%s",
+							  member->host, member->pg_port);
+		appendPQExpBufferStr(text, " check");
+		if (target->http_port != 0)
+			appendPQExpBuffer(text, " port %d", target->http_port);
+	}
+}

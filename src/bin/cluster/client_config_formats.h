@@ -1,0 +1,35 @@
+/*
+ * client_config_formats.h
+ *	  Format the cluster's connection information for drivers, connection pools and load
+ *	  balancers.
+ */
+#ifndef PGQ_CLIENT_CONFIG_FORMATS_H
+#define PGQ_CLIENT_CONFIG_FORMATS_H
+
+#include "member_survey.h"
+
+/* The servers, database and role that an application wants to connect to. */
+typedef struct UriTarget
+{
+	const Member *members[MEMBERS_MAX];	/* members with data, the leader first */
+	int			count;
+	const char *database;
+	const char *user;			/* NULL if not specified */
+	const char *check_database;	/* database with the extension, for SQL health checks */
+	bool		proxy_supported;	/* members can forward sessions to the leader, so a health check
+									 * must turn that off */
+	bool		read_only;
+	int			http_port;		/* HTTP port, the same on all members; 0 if none */
+} UriTarget;
+
+extern bool uri_append_in_named_format(PQExpBuffer text, const char *format, UriTarget *target);
+
+extern void uri_append_format_names(PQExpBuffer text);
+
+extern void append_percent_encoded(PQExpBuffer text, const char *value);
+
+extern void append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value);
+
+extern void append_json_string(PQExpBuffer text, const char *value);
+
+#endif							/* PGQ_CLIENT_CONFIG_FORMATS_H */

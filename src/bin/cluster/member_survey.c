@@ -1,0 +1,794 @@
+/*
+ * member_survey.c
+ *	  Query the status of all members of a cluster.
+ *
+ * A survey starts with the servers that the user named, and adds the members that those report.  A
+ * member that responds describes itself.  For one that does not, we use the report of the leader
+ * or, without a leader, of the member that heard from it most recently.
+ *
+ * Nearly every subcommand begins with a survey.  cluster_health.c derives the cluster's health from
+ * it, and cmd_status.c displays it.
+ */
+#include "member_survey.h"
+
+#include "bin/base/file_io.h"
+#include "http/http_reason_texts.h"
+
+/*
+ * Query sent to every server.  It yields two results: the server's own status (one row), and its
+ * view of all members.
+ */
+static const char status_sql[] =
+"SELECT s.*, extract(epoch FROM s.lease_left)::float8 AS lease_left_seconds,"
+" pg_catalog.current_setting('server_version') AS version, r.stream, r.counted, r.why_not"
+" FROM quorum.status s LEFT JOIN (SELECT coalesce(state,"
+" CASE WHEN acked_term IS NOT NULL THEN 'streaming' END) AS stream, counted, why_not"
+" FROM quorum.replication WHERE direction = 'from' LIMIT 1) r ON true;"
+"SELECT m.*, extract(epoch FROM m.last_heard)::float8 AS last_heard_seconds,"
+" extract(epoch FROM m.lag_interval)::float8 AS lag_seconds, r.node IS NOT NULL AS streamed_to"
+" FROM quorum.members m LEFT JOIN (SELECT DISTINCT node FROM quorum.replication"
+" WHERE direction = 'to' AND state = 'streaming') r ON r.node = m.name ORDER BY m.node_id";
+
+/*
+ * Return a column of the server's own status row, or NULL if the value is null or the server did
+ * not respond.
+ */
+static const char *
+endpoint_status_field(const Endpoint *e, const char *column)
+{
+	return e != NULL && e->error == NULL ? result_field(e->results[0], 0, column) : NULL;
+}
+
+static bool
+is_member(const Endpoint *e)
+{
+	const char *membership = endpoint_status_field(e, "membership");
+
+	return membership != NULL && strcmp(membership, "member") == 0;
+}
+
+static bool
+is_writable_leader(const Endpoint *e)
+{
+	const char *role = endpoint_status_field(e, "role");
+	const char *gate = endpoint_status_field(e, "gate");
+
+	return is_member(e) && role != NULL && strcmp(role, "leader") == 0 &&
+		gate != NULL && strcmp(gate, "open") == 0;
+}
+
+static const char *
+endpoint_member_name(const Endpoint *e)
+{
+	return is_member(e) ? endpoint_status_field(e, "node_name") : NULL;
+}
+
+/* Return true if the server reports that it has been removed from the cluster. */
+static bool
+is_removed(const Endpoint *e)
+{
+	const char *reason = endpoint_status_field(e, "reason");
+
+	return is_member(e) && !is_writable_leader(e) && reason != NULL &&
+		strstr(reason, PGQ_REMOVED_TEXT) != NULL;
+}
+
+/* Explain why a server that responded at a member's address is not that member. */
+static char *
+describe_unexpected_server(const Endpoint *e)
+{
+	const char *reason = endpoint_status_field(e, "reason");
+
+	if (is_member(e))
+		return psprintf("it is member \"%s\"", endpoint_member_name(e));
+	return psprintf("its server is no member: %s", reason != NULL ? reason :
+					endpoint_status_field(e, "membership"));
+}
+
+/*
+ * Return the responding member with the highest term.  Within a term we prefer a leader that
+ * accepts writes, then a member that is electable, then one that has not been removed.  Its member
+ * list is the one that we use.  Returns NULL if no member responded.
+ */
+static const Endpoint *
+find_reference_endpoint(const Survey *survey)
+{
+	const Endpoint *best = NULL;
+	long		best_rank = -1;
+
+	for (int i = 0; i < survey->endpoints.count; i++)
+	{
+		const Endpoint *e = &survey->endpoints.list[i];
+		const char *term = endpoint_status_field(e, "term");
+		long		rank;
+
+		if (!is_member(e))
+			continue;
+		rank = (term != NULL ? atol(term) : 0) * 4 +
+			(is_writable_leader(e) ? 3 : is_true(endpoint_status_field(e, "electable")) ? 2 :
+			 !is_removed(e));
+		if (rank > best_rank)
+		{
+			best = e;
+			best_rank = rank;
+		}
+	}
+	return best;
+}
+
+static const Endpoint *
+find_member_endpoint(const Survey *survey, const char *name)
+{
+	for (int i = 0; i < survey->endpoints.count; i++)
+	{
+		const char *self = endpoint_member_name(&survey->endpoints.list[i]);
+
+		if (self != NULL && strcmp(self, name) == 0)
+			return &survey->endpoints.list[i];
+	}
+	return NULL;
+}
+
+/*
+ * Add an endpoint for each member that survey->reference lists in its quorum.members and that has
+ * not responded yet.  Returns true if there are new endpoints to query.
+ */
+static bool
+add_discovered_endpoints(Survey *survey)
+{
+	int			before = survey->endpoints.count;
+	const PGresult *rows = survey->reference->results[1];
+
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		const char *port = result_field(rows, i, "pg_port");
+
+		if (port != NULL && find_member_endpoint(survey, result_field(rows, i, "name")) == NULL)
+			endpoints_add(&survey->endpoints, result_field(rows, i, "host"), port);
+	}
+	return survey->endpoints.count > before;
+}
+
+/* Return the index of the named member in a server's member list, or -1. */
+static int
+find_member_row(const Endpoint *e, const char *name)
+{
+	for (int i = 0; i < PQntuples(e->results[1]); i++)
+	{
+		if (strcmp(result_field(e->results[1], i, "name"), name) == 0)
+			return i;
+	}
+	return -1;
+}
+
+/*
+ * Set member->reporter to the server whose quorum.members row we use to describe this member.  In
+ * order of preference: the leader, the member itself, the server that heard from it most recently,
+ * the responding server with the highest term.
+ */
+static void
+choose_reporter(const Survey *survey, Member *member)
+{
+	double		best = -1;
+
+	member->reporter = survey->reference;
+	member->row = find_member_row(survey->reference, member->name);
+	if (is_writable_leader(survey->reference))
+		return;
+	if (member->endpoint != NULL && find_member_row(member->endpoint, member->name) >= 0)
+	{
+		member->reporter = member->endpoint;
+		member->row = find_member_row(member->endpoint, member->name);
+		return;
+	}
+	for (int i = 0; i < survey->endpoints.count; i++)
+	{
+		const Endpoint *e = &survey->endpoints.list[i];
+		int			row = is_member(e) ? find_member_row(e, member->name) : -1;
+		const char *heard = row >= 0 ? result_field(e->results[1], row, "last_heard_seconds") : NULL;
+
+		if (heard == NULL || (best >= 0 && atof(heard) >= best))
+			continue;
+		best = atof(heard);
+		member->reporter = e;
+		member->row = row;
+	}
+}
+
+/*
+ * Return a column of the member's row in quorum.members, as read on the best-informed server
+ * (member->reporter, normally the leader).  Returns NULL if the value is null or the column does
+ * not exist.
+ */
+const char *
+member_get_members_view_column(const Member *member, const char *column)
+{
+	return result_field(member->reporter->results[1], member->row, column);
+}
+
+/*
+ * Return a column of the member's own quorum.status.  Returns NULL if the member did not respond,
+ * the value is null or the column does not exist.
+ */
+const char *
+member_get_status_view_column(const Member *member, const char *column)
+{
+	return endpoint_status_field(member->endpoint, column);
+}
+
+/*
+ * Query the member to find out whether it is a delayed standby.  Returns false if it does not
+ * respond, or runs an older release without quorum.get_late().
+ */
+bool
+member_query_is_delayed(const Survey *survey, const Member *member)
+{
+	PGresult   *result = member->endpoint == NULL ? NULL :
+		query(member->endpoint->conn, "SELECT delay FROM quorum.get_late()", 0, NULL,
+			  survey->spec->timeout_ms, NULL, NULL);
+	bool		delayed = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
+		PQntuples(result) > 0;
+
+	PQclear(result);
+	return delayed;
+}
+
+/*
+ * Return true if the survey shows that the member is a delayed standby; no query is sent.  A member
+ * running release 1.2 can be recognized only by the reason in its own status.
+ */
+bool
+member_is_delayed(const Member *member)
+{
+	const char *reason = member_get_status_view_column(member, "reason");
+
+	return member_get_members_view_column(member, "data_age") != NULL ||
+		(reason != NULL && strncmp(reason, "replays its WAL ", 16) == 0);
+}
+
+/*
+ * Return true if the member is a delayed standby that rejected our password.  It knows a new
+ * password of the replication role only after replaying the change, hours later.
+ */
+bool
+member_is_delayed_and_rejects_password(const Member *member)
+{
+	return member->denied && member->reachable && member_is_delayed(member) &&
+		strstr(member->error, "password authentication failed") != NULL;
+}
+
+/*
+ * Return the member's state in the wording of the human-readable status output.  JSON output keeps
+ * the original values, on which programs depend.
+ */
+char *
+member_state_text(const Member *member)
+{
+	static const char *const translations[][2] = {
+		{"stands", "is a candidate"},
+		{"streams, not counted", "streams, commits do not wait for it"},
+		{"needs rewind", "needs a rewind"},
+		{"replays late", "replays its WAL late"},
+	};
+	const char *out = strstr(member->state, ", left out");
+	char	   *state = out != NULL ? pnstrdup(member->state, out - member->state) :
+		pg_strdup(member->state);
+
+	for (size_t i = 0; i < lengthof(translations); i++)
+		if (strcmp(state, translations[i][0]) == 0)
+			state = pg_strdup(translations[i][1]);
+	return out != NULL ? psprintf("%s, out of sync", state) : state;
+}
+
+static bool
+status_field_equals(const Member *member, const char *column, const char *value)
+{
+	const char *found = member_get_status_view_column(member, column);
+
+	return found != NULL && strcmp(found, value) == 0;
+}
+
+/*
+ * Fill in the state of a member that did not respond to us, from our connection error and from what
+ * another server reports about it in quorum.members.
+ */
+static void
+derive_state_from_reporter(Member *member)
+{
+	const char *role = member_get_members_view_column(member, "role");
+
+	member->reachable = is_true(member_get_members_view_column(member, "reachable"));
+	member->reason = member_get_members_view_column(member, "reason");
+	member->port_closed = member->error != NULL &&
+		strncmp(member->error, strerror(ECONNREFUSED), strlen(strerror(ECONNREFUSED))) == 0;
+	member->streaming = is_true(member_get_members_view_column(member, "streamed_to"));
+
+	/*
+	 * If the server refused our connection, believe that over what the other members report.  They
+	 * consider a crashed server reachable for up to one more lease period.
+	 */
+	if (!member->reachable || member->port_closed)
+	{
+		member->state = member->reachable ? "refuses" : "unreachable";
+		member->reason = member->error;
+	}
+	else if (strcmp(member->kind, "witness") == 0)
+		member->state = "votes";
+	else if (role != NULL && strcmp(role, "leader") == 0)
+		member->state = "leads";
+	else
+		member->state = member->streaming && member_is_delayed(member) ? "replays late" : "runs";
+	if (member_is_delayed_and_rejects_password(member))
+		member->reason = "not asked: it learns the present password of the members when it replays the change";
+	else if (member->reachable && !member->port_closed && member->error != NULL)
+		member->reason = psprintf("not asked: %s", member->error);
+}
+
+/*
+ * Return true if the member is a learner that streams from another standby.  At a remote site, one
+ * member streams from the leader and the others cascade from it.
+ */
+static bool
+is_cascading_standby(const Member *member)
+{
+	const char *upstream = member_get_members_view_column(member, "upstream");
+
+	return upstream != NULL && strcmp(member->kind, "learner") == 0 &&
+		strcmp(upstream, member_get_status_view_column(member, "leader")) != 0;
+}
+
+/*
+ * Return true if the responding member receives WAL.  pg_stat_wal_receiver shows "streaming" also
+ * while the walreceiver tries to reconnect.  The connection error is then both the member's reason
+ * and the reason why it is not counted.
+ */
+static bool
+is_streaming(const Member *member)
+{
+	const char *why_not = member_get_status_view_column(member, "why_not");
+
+	return status_field_equals(member, "stream", "streaming") &&
+		(why_not == NULL || !status_field_equals(member, "reason", why_not));
+}
+
+/*
+ * Correct the reason of a responding member that asks for voters to be started which we know to be
+ * running.  Either it is cut off from the leader, or it is a learner, which hears no voter while
+ * there is no leader.
+ */
+static void
+correct_missing_voters_reason(const Survey *survey, Member *member)
+{
+	if (member->reason == NULL || strstr(member->reason, "needed to elect a leader: start ") == NULL)
+		return;
+	if (member->cut_off)
+		member->reason = psprintf("cut off from the leader %s", endpoint_member_name(member->reporter));
+	else if (strcmp(member->kind, "learner") == 0 && member->endpoint != survey->reference)
+		member->reason = "it knows no leader";
+}
+
+/*
+ * Fill in the member's WAL position, state and reason.  We use its own status if it responded, and
+ * otherwise what another server reports about it.
+ */
+static void
+derive_member_state(Member *member)
+{
+	const char *why_not;
+
+	member->timeline = member_get_members_view_column(member, "timeline");
+	member->lsn = member_get_members_view_column(member, "flush_lsn");
+	if (member->endpoint == NULL)
+	{
+		derive_state_from_reporter(member);
+		return;
+	}
+	member->reachable = true;
+	member->accepts_writes = is_writable_leader(member->endpoint);
+	member->streaming = is_streaming(member);
+	/* The member's own WAL position is more recent than what the others have heard. */
+	if (find_member_row(member->endpoint, member->name) >= 0)
+	{
+		int			row = find_member_row(member->endpoint, member->name);
+
+		member->timeline = result_field(member->endpoint->results[1], row, "timeline");
+		member->lsn = result_field(member->endpoint->results[1], row, "flush_lsn");
+	}
+	member->reason = member_get_status_view_column(member, "reason");
+	if (member->accepts_writes)
+		member->state = "serves";
+	else if (is_true(member_get_status_view_column(member, "needs_rewind")))
+		member->state = "needs rewind";
+	else if (status_field_equals(member, "role", "leader"))
+		member->state = "takes over";
+	else if (status_field_equals(member, "role", "candidate") || status_field_equals(member, "role", "pre_candidate"))
+		member->state = "stands";
+	else if (status_field_equals(member, "phase", "starting"))
+		member->state = "starts";
+
+	/*
+	 * Also require a known leader, since the WAL stream may not have noticed yet that the leader is
+	 * gone.
+	 */
+	else if (member->streaming && member_get_status_view_column(member, "leader") != NULL &&
+			 member_is_delayed(member))
+		member->state = "replays late";
+	else if (member->streaming && member_get_status_view_column(member, "leader") != NULL)
+		member->state = is_cascading_standby(member) ?
+			psprintf("streams from %s", member_get_members_view_column(member, "upstream")) :
+			is_true(member_get_status_view_column(member, "counted")) ? "streams" : "streams, not counted";
+	else
+		member->state = "waits";
+	if (is_true(member_get_members_view_column(member, "left_out")))
+		member->state = psprintf("%s, left out", member->state);
+	why_not = member->streaming &&
+		member_is_delayed(member) ? NULL : member_get_status_view_column(member, "why_not");
+	if (member->accepts_writes || status_field_equals(member, "role", "leader"))
+		why_not = NULL;
+	else if (member_get_status_view_column(member, "leader") == NULL)
+		why_not = member->reason == NULL ? "it knows no leader" : NULL;
+	if (why_not != NULL && member->reason != NULL && strcmp(why_not, member->reason) != 0)
+		member->reason = psprintf("%s; %s", member->reason, why_not);
+	else if (why_not != NULL)
+		member->reason = why_not;
+}
+
+/*
+ * Identify a leader that we could not query, for example for lack of a password.  We accept the
+ * leader named by a streaming standby whose acknowledgments count for commits.  Returns NULL if
+ * there is none.
+ */
+static const Member *
+infer_leader_from_standbys(const Survey *survey)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *follower = &survey->members[i];
+		const char *name = member_get_status_view_column(follower, "leader");
+		const Member *leader = name != NULL ? survey_find_member(survey, name) : NULL;
+
+		if (leader != NULL && leader->endpoint == NULL && leader->reachable &&
+			status_field_equals(follower, "stream", "streaming") &&
+			is_true(member_get_status_view_column(follower, "counted")))
+			return leader;
+	}
+	return NULL;
+}
+
+/* Build survey->members from the reference server's member list, and determine the leader. */
+static void
+collect_members(Survey *survey)
+{
+	const PGresult *rows = survey->reference->results[1];
+
+	for (int i = 0; i < PQntuples(rows) && survey->count < MEMBERS_MAX; i++)
+	{
+		Member	   *member = &survey->members[survey->count++];
+
+		member->name = result_field(rows, i, "name");
+		member->kind = result_field(rows, i, "kind");
+		member->host = result_field(rows, i, "host");
+		member->pg_port = result_field(rows, i, "pg_port");
+		member->endpoint = find_member_endpoint(survey, member->name);
+		for (int e = 0; e < survey->endpoints.count && member->endpoint == NULL; e++)
+		{
+			const Endpoint *endpoint = &survey->endpoints.list[e];
+
+			if (member->pg_port == NULL || endpoint->host == NULL || endpoint->port == NULL ||
+				strcmp(endpoint->host, member->host) != 0 ||
+				strcmp(endpoint->port, member->pg_port) != 0)
+				continue;
+			member->error = endpoint->error != NULL ? endpoint->error :
+				describe_unexpected_server(endpoint);
+			member->denied = endpoint->denied;
+			member->failed_endpoint = endpoint;
+		}
+		choose_reporter(survey, member);
+		derive_member_state(member);
+		if (member->accepts_writes)
+			survey->leader = member;
+	}
+	if (survey->leader == NULL)
+		survey->leader = infer_leader_from_standbys(survey);
+	for (int i = 0; i < survey->count; i++)
+	{
+		Member	   *member = &survey->members[i];
+
+		member->cut_off = member->endpoint != NULL && is_writable_leader(member->reporter) &&
+			!is_true(member_get_members_view_column(member, "reachable"));
+		correct_missing_voters_reason(survey, member);
+	}
+}
+
+/*
+ * Return the name of the member that the user asked if it has been removed, otherwise NULL.  Either
+ * it says so itself, or it was named with -D and the leader's member list lacks it.
+ */
+static const char *
+find_removed_member(const Survey *survey)
+{
+	if (is_removed(survey->reference))
+		return endpoint_member_name(survey->reference);
+	if (survey->spec->source == FROM_DIRECTORY && survey->leader != NULL)
+	{
+		const char *name = endpoint_member_name(&survey->endpoints.list[0]);
+
+		if (name != NULL && survey_find_member(survey, name) == NULL)
+			return name;
+	}
+	return NULL;
+}
+
+/*
+ * Return true if the query failed because the session was terminated or the server had a temporary
+ * problem (SQLSTATE classes 57, 53 and 40).  Such a failure does not mean that we are in the wrong
+ * database.  We must not try another one then: even if it has the extension too, its tables are not
+ * the ones that the cluster uses.
+ */
+static bool
+is_transient_failure(const Endpoint *e)
+{
+	const char *code = e->result_count == 0 ? NULL :
+		PQresultErrorField(e->results[e->result_count - 1], PG_DIAG_SQLSTATE);
+
+	return PQstatus(e->conn) != CONNECTION_OK || (code != NULL &&
+		(strncmp(code, "57", 2) == 0 || strncmp(code, "53", 2) == 0 || strncmp(code, "40", 2) == 0));
+}
+
+/*
+ * Return true if the first server is running but we seem to be in the wrong database: it does not
+ * exist, lacks the extension, or is not accessible to the role.
+ */
+static bool
+should_try_next_database(const Survey *survey)
+{
+	const Endpoint *e = &survey->endpoints.list[0];
+
+	return survey->reference == NULL && e->error != NULL && !e->hangs &&
+		(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !is_transient_failure(e)) ||
+		 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
+		 strcmp(e->sqlstate, "28000") == 0);
+}
+
+/*
+ * Query the local server through its Unix socket.  The server's owner can still log in there when
+ * the replication role is locked out.
+ */
+static void
+query_via_local_socket(Survey *survey)
+{
+	const Endpoint *refused = &survey->endpoints.list[0];
+
+	if (!connspec_add_fallback_socket_endpoint(survey->spec, &survey->endpoints))
+		return;
+	endpoints_connect_and_query_all(&survey->endpoints, survey->spec->fallback, status_sql);
+	survey->reference = find_reference_endpoint(survey);
+	if (survey->reference == NULL || refused->error == NULL || survey->rotating_passwords)
+		return;
+	pg_log_warning("could not connect as members do, only through the socket: %s", refused->error);
+	pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
+}
+
+/*
+ * If the server in the -D directory has not responded, add the other members from the file
+ * pg_quorum/members that it maintains.  Returns true if there are new endpoints to query.
+ *
+ * The first line is the server itself.  We relabel its endpoint with that address, so that it is
+ * not queried again under the name that the others use.
+ */
+static bool
+add_endpoints_from_members_file(Survey *survey, const char *directory)
+{
+	Endpoint   *local = &survey->endpoints.list[0];
+	char	   *text = local->error != NULL && directory != NULL ?
+		file_read_if_possible(psprintf("%s/pg_quorum/members", directory)) : NULL;
+	char	   *line;
+	bool		first = true;
+	int			before = survey->endpoints.count;
+
+	while (text != NULL && (line = strsep(&text, "\n")) != NULL)
+	{
+		char	   *port = strrchr(line, ' ');
+
+		if (port == NULL)
+			continue;
+		*port++ = '\0';
+		if (first)
+		{
+			local->host = line;
+			local->port = port;
+		}
+		else
+			endpoints_add(&survey->endpoints, line, port);
+		first = false;
+	}
+	return survey->endpoints.count > before;
+}
+
+/*
+ * Query the survey's endpoints and any members that they report, then evaluate the results.
+ * "directory" is the local member's data directory, or NULL.  Returns the survey, whose reference
+ * is NULL if no member responded.
+ */
+static Survey *
+run_survey(Survey *survey, const char *directory)
+{
+	survey->code = EXIT_UNREACHABLE;
+
+	/*
+	 * Each round can reveal more members.  Two rounds suffice unless the membership changes
+	 * concurrently.
+	 */
+	for (int round = 0; round < 3; round++)
+	{
+		endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
+		survey->reference = find_reference_endpoint(survey);
+		while (should_try_next_database(survey) && !interrupted() &&
+			   connspec_advance_to_next_database(survey->spec))
+		{
+			endpoints_disconnect_keep_hosts(&survey->endpoints);
+			endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
+			survey->reference = find_reference_endpoint(survey);
+		}
+		if (survey->reference == NULL && round == 0 && survey->endpoints.list[0].hangs &&
+			add_endpoints_from_members_file(survey, directory))
+			continue;
+		if (survey->reference == NULL && round == 0 && !interrupted())
+			query_via_local_socket(survey);
+		if (survey->reference == NULL && round == 0 && survey->asks_peers &&
+			add_endpoints_from_members_file(survey, directory))
+			continue;
+		if (survey->reference == NULL || interrupted() || !add_discovered_endpoints(survey))
+			break;
+		if (round == 0)
+			connspec_add_replication_role_fallback(survey->spec, survey->reference->conn);
+	}
+	if (survey->reference == NULL)
+		return survey;
+	collect_members(survey);
+	survey->removed = find_removed_member(survey);
+	survey_evaluate_health(survey);
+	return survey;
+}
+
+/*
+ * Survey the cluster like survey_collect(), but also query the given servers.  hosts and ports are
+ * comma-separated lists as in a connection string; hosts may be NULL.
+ */
+Survey *
+survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const char *ports)
+{
+	Survey	   *survey = pg_malloc0(sizeof(Survey));
+
+	survey->spec = connspec_create_from_options(common, &survey->endpoints);
+	survey->rotating_passwords = common->rotating_passwords;
+	if (hosts != NULL)
+		endpoints_add(&survey->endpoints, hosts, ports);
+	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
+}
+
+/*
+ * Connect to all members of the cluster and collect their status.  Never returns NULL; if no member
+ * responds, the survey's reference is NULL and its code is EXIT_UNREACHABLE.  Release the result
+ * with survey_free().
+ */
+Survey *
+survey_collect(const CommonOptions *common)
+{
+	return survey_collect_with_hosts(common, NULL, NULL);
+}
+
+/*
+ * Survey the cluster like survey_collect(), for a subcommand that only reports.  If the server
+ * named with -D is running but does not respond, as while it restarts, the other members are
+ * queried.
+ */
+Survey *
+survey_collect_from_any_member(const CommonOptions *common)
+{
+	Survey	   *survey = pg_malloc0(sizeof(Survey));
+
+	survey->spec = connspec_create_from_options(common, &survey->endpoints);
+	survey->asks_peers = true;
+	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
+}
+
+/*
+ * Survey the cluster like survey_collect_from_any_member().  While a standby does not stream or has
+ * just closed its port, repeat the survey for up to SURVEY_SETTLE_MS.  By then the standby is back,
+ * or the leader sees the same problem as we do.
+ */
+Survey *
+survey_collect_settled(const CommonOptions *common)
+{
+	Survey	   *survey = survey_collect_from_any_member(common);
+	int64		since = monotonic_ms();
+
+	while ((survey->not_streaming != NULL || survey->in_transition) &&
+		   monotonic_ms() - since < SURVEY_SETTLE_MS && !interrupted())
+	{
+		Survey	   *previous = survey;
+
+		pg_usleep(200 * 1000);
+		survey = survey_recollect_from_known_servers(previous);
+		survey->spec_borrowed = previous->spec_borrowed;
+		previous->spec_borrowed = true;
+		survey_free(previous);
+	}
+	survey_reevaluate_requiring_streaming(survey);
+	return survey;
+}
+
+/*
+ * Make a new survey of all servers known to the previous one, so that it works even while the
+ * server that the user named is restarting.  The new survey shares the previous one's ConnSpec,
+ * which must not be freed before it.
+ */
+Survey *
+survey_recollect_from_known_servers(const Survey *previous)
+{
+	Survey	   *survey = pg_malloc0(sizeof(Survey));
+
+	survey->spec = previous->spec;
+	survey->spec_borrowed = true;
+	for (int i = 0; i < previous->endpoints.count; i++)
+		endpoints_add(&survey->endpoints, previous->endpoints.list[i].host,
+					  previous->endpoints.list[i].port);
+	return run_survey(survey, NULL);
+}
+
+/*
+ * Close the survey's connections and free it.
+ */
+void
+survey_free(Survey *survey)
+{
+	endpoints_disconnect_and_clear(&survey->endpoints);
+	if (!survey->spec_borrowed)
+	{
+		PQconninfoFree(survey->spec->options);
+		free(survey->spec);
+	}
+	for (int i = 0; i < survey->problem_count; i++)
+		free(survey->problems[i]);
+	free(survey);
+}
+
+/*
+ * Return the member with this name, or NULL if there is none.
+ */
+const Member *
+survey_find_member(const Survey *survey, const char *name)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (strcmp(survey->members[i].name, name) == 0)
+			return &survey->members[i];
+	}
+	return NULL;
+}
+
+/*
+ * Return true if every responding member knows the parameter quorum.connect_to.
+ *
+ * A session can then set it to "here", to stay on the member that it connected to.  Without that, a
+ * member that forwards all sessions to the leader would look like the leader itself.  Members up to
+ * release 1.2 reject the parameter, and never forward sessions.
+ */
+bool
+survey_members_support_proxy(const Survey *survey)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Endpoint *endpoint = survey->members[i].endpoint;
+		PGresult   *result = endpoint == NULL ? NULL :
+			query_checked(endpoint->conn, "SELECT FROM pg_catalog.pg_settings"
+						  " WHERE name OPERATOR(pg_catalog.=) 'quorum.connect_to'", 0, NULL, survey->spec->timeout_ms);
+		bool		knows = result != NULL && PQntuples(result) > 0;
+
+		PQclear(result);
+		if (endpoint != NULL && !knows)
+			return false;
+	}
+	return true;
+}

@@ -1,0 +1,183 @@
+/*
+ * report_unreachable.c
+ *	  Report an unreachable cluster or a missing leader, and exit.
+ *
+ * This file has the error messages and hints for these cases, and the wrappers around
+ * member_survey.c for subcommands that cannot continue without a member or a leader.
+ */
+#include "member_survey.h"
+
+#include <time.h>
+
+/* Return a column of the status row of a server that has responded. */
+static const char *
+get_status_field(const Endpoint *e, const char *column)
+{
+	return result_field(e->results[0], 0, column);
+}
+
+/*
+ * Return a hint for a server that responds but is not a member.  Its membership is, for example,
+ * "none", "misconfigured" or "not preloaded".
+ */
+static const char *
+hint_for_non_member(const Survey *survey, const Endpoint *e)
+{
+	const char *membership = get_status_field(e, "membership");
+
+	if (strcmp(membership, "not preloaded") == 0)
+		return "Add pg_quorum to shared_preload_libraries of that server, and restart it.";
+	if (strcmp(membership, "none") == 0)
+		return psprintf("Make a cluster with \"%s init\", or let it join one with \"%s join\".", progname,
+						progname);
+	if (strcmp(membership, "foreign copy") == 0)
+		return e == &survey->endpoints.list[0] && survey->spec->source == FROM_DIRECTORY ?
+			psprintf("Run \"%s\".", command_line_for_hint("rejoin")) :
+			psprintf("Run \"%s rejoin\" on the host of that server, as its owner.", progname);
+	return "Fix that, and restart the server; quorum.check() there shows more.";
+}
+
+/* Return the most useful hint for a survey in which no member responded. */
+static const char *
+hint_for_unreachable_cluster(const Survey *survey)
+{
+	const Endpoint *chosen = NULL;
+
+	/* Prefer a server that is running but rejects us over one that may be down. */
+	for (int i = 0; i < survey->endpoints.count; i++)
+	{
+		const Endpoint *e = &survey->endpoints.list[i];
+
+		if (e->result_count > 0 && (has_sqlstate(e->results[0], "42P01") ||
+									has_sqlstate(e->results[0], "3F000")))
+			return psprintf("The extension is not in database \"%s\": name the one where it is "
+							"with -d, or run \"%s init\".", connspec_get_option(survey->spec, "dbname"),
+							progname);
+		if (e->error == NULL)
+			return hint_for_non_member(survey, e);
+		if (chosen == NULL || (e->denied && !chosen->denied))
+			chosen = e;
+	}
+	return chosen != NULL ? endpoint_error_hint(survey->spec, chosen) : "Name the hosts with -h or -d.";
+}
+
+/*
+ * Print an error saying that no member could be queried, with the cause for each server and a hint.
+ */
+void
+survey_report_unreachable(const Survey *survey)
+{
+	pg_log_error("no member of a cluster could be asked");
+	for (int i = 0; i < survey->endpoints.count; i++)
+	{
+		const Endpoint *e = &survey->endpoints.list[i];
+
+		if (e->error != NULL)
+			pg_log_error_detail("%s: %s", endpoint_name(e), e->error);
+		else
+			pg_log_error_detail("%s: %s%s%s", endpoint_name(e), get_status_field(e, "membership"),
+								get_status_field(e, "reason") ? ", " : "",
+								get_status_field(e, "reason") ? get_status_field(e, "reason") : "");
+	}
+	pg_log_error_hint("%s", hint_for_unreachable_cluster(survey));
+}
+
+/*
+ * Print an error saying that there is no member with this name.  Always returns false.
+ */
+bool
+report_unknown_member(const char *name)
+{
+	return refuse("there is no member \"%s\"",
+				  psprintf("\"%s\" shows their names.", command_line_for_hint("status")), name);
+}
+
+/*
+ * Exit if the user has interrupted, or with an error message if no member responded to the survey.
+ */
+void
+survey_exit_if_unreachable(const Survey *survey)
+{
+	if (interrupted())
+		exit(EXIT_INTERRUPTED);
+	if (survey->reference != NULL)
+		return;
+	survey_report_unreachable(survey);
+	exit(EXIT_UNREACHABLE);
+}
+
+/*
+ * Survey the cluster.  Exits if the user interrupts, or with an error message and EXIT_UNREACHABLE
+ * if no member responds.
+ */
+Survey *
+survey_collect_or_exit(const CommonOptions *common)
+{
+	Survey	   *survey = survey_collect(common);
+
+	survey_exit_if_unreachable(survey);
+	return survey;
+}
+
+/*
+ * Print an error saying that there is no leader, with the survey's problems as details.
+ */
+void
+survey_report_leaderless(const Survey *survey)
+{
+	pg_log_error(survey->isolated ? "there is no leader that can be reached from here" : "there is no leader");
+	for (int i = 0; i < survey->problem_count; i++)
+		pg_log_error_detail("%s.", survey->problems[i]);
+	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
+}
+
+/*
+ * Return the survey's connection to the leader.  Exits with an error message if there is no leader
+ * or we could not connect to it.  At least one member must have responded to the survey.
+ */
+PGconn *
+survey_leader_conn_or_exit(const Survey *survey)
+{
+	const Member *leader = survey->leader;
+
+	if (leader == NULL)
+	{
+		survey_report_leaderless(survey);
+		exit(EXIT_NO_LEADER);
+	}
+	if (leader->endpoint != NULL)
+		return leader->endpoint->conn;
+	pg_log_error("the leader \"%s\" does not answer here: %s", leader->name,
+				 leader->error ? leader->error : "its port is not known");
+	if (survey->spec->source == FROM_OPTIONS || leader->failed_endpoint == NULL)
+		pg_log_error_hint("Connect as a role that can reach every member, for example with --token or -D.");
+	else
+		pg_log_error_hint("%s", endpoint_error_hint(survey->spec, leader->failed_endpoint));
+	exit(EXIT_UNREACHABLE);
+}
+
+/*
+ * Survey the cluster until the leader responds, for up to wait_seconds, and return the connection
+ * to it.  *survey is set to the survey that owns the connection.  Exits with an error message if no
+ * leader responds.
+ */
+PGconn *
+survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common, int wait_seconds)
+{
+	time_t		deadline = time(NULL) + wait_seconds;
+
+	for (;;)
+	{
+		*survey = survey_collect(common);
+		if (interrupted())
+			exit(EXIT_INTERRUPTED);
+		if ((*survey)->leader != NULL && (*survey)->leader->endpoint != NULL)
+			return (*survey)->leader->endpoint->conn;
+		if (time(NULL) >= deadline)
+			break;
+		survey_free(*survey);
+		pg_usleep(200 * 1000);
+	}
+	survey_exit_if_unreachable(*survey);
+	return survey_leader_conn_or_exit(*survey);
+}

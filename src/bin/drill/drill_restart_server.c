@@ -1,0 +1,190 @@
+/*
+ * drill_restart_server.c
+ *	  Restart the server that "pg_quorum drill" has killed, or ask the operator to do so.
+ *
+ * If systemd or another supervisor restarts the server, we leave that to it.  Nothing restarts a
+ * server that was started with pg_ctl.  If such a server is on this host, we start it with its
+ * previous options and log file.
+ */
+#include "cmd_drill.h"
+
+#include <signal.h>
+#include <sys/shm.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/host/local.h"
+#include "bin/base/file_io.h"
+#include "bin/cluster/member_survey.h"
+
+#define SUPERVISOR_GRACE_US		(5 * INT64CONST(1000000))	/* time for a supervisor to restart the
+															 * server */
+#define WARN_OPERATOR_AFTER_US	(15 * INT64CONST(1000000))	/* after this downtime, ask for a manual
+															 * start */
+#define PID_LINES				7
+
+/* Read the postmaster's PID and shared memory ID from postmaster.pid.  Returns false on failure. */
+static bool
+read_pid_file(const char *directory, pid_t *postmaster, int *segment)
+{
+	char	   *text = file_read_if_possible(psprintf("%s/postmaster.pid", directory));
+	char	   *line = NULL;
+
+	*segment = -1;
+	for (int number = 1; text != NULL && number <= PID_LINES; number++)
+	{
+		line = strsep(&text, "\n");
+		if (number == 1)
+			*postmaster = atoi(line);
+	}
+	return line != NULL && sscanf(line, "%*u %d", segment) == 1 && *postmaster > 0;
+}
+
+/* Return the regular file to which the postmaster's stderr is redirected, or NULL. */
+static char *
+postmaster_log_path(pid_t postmaster)
+{
+	char		path[MAXPGPATH];
+	struct stat of_file;
+	ssize_t		length = readlink(psprintf("/proc/%d/fd/%d", (int) postmaster, STDERR_FILENO), path,
+								  sizeof(path) - 1);
+
+	path[Max(length, 0)] = '\0';
+	return path[0] == '/' && stat(path, &of_file) == 0 && S_ISREG(of_file.st_mode) ?
+		pg_strdup(path) : NULL;
+}
+
+/* Return true if we own the data directory, or are root and can use systemd or Debian's tools. */
+static bool
+can_start_server(const LocalServer *server, const char *unit)
+{
+	struct stat of_directory;
+
+	return stat(server->directory, &of_directory) == 0 &&
+		(geteuid() == of_directory.st_uid ||
+		 (geteuid() == 0 && (unit != NULL || server->config_directory != NULL)));
+}
+
+static bool
+unit_restarts_automatically(const char *unit)
+{
+	const char *arguments[] = {"/usr/bin/env", "systemctl", "show", "--property=Restart", "--value",
+	unit, NULL};
+	char	   *response;
+
+	return ask_program(arguments, &response) && response != NULL &&
+		strcmp(response, "no") != 0 && strcmp(response, "on-success") != 0;
+}
+
+/*
+ * Initialize *victim for the leader before the fault is injected, and find out how its server can
+ * be restarted.  victim->server.directory stays NULL if the server is on another host or we lack
+ * permission to start it.
+ */
+void
+drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
+{
+	PGconn	   *conn = leader->endpoint->conn;
+	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
+									   NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
+	LocalServer server = {0};
+
+	memset(victim, 0, sizeof(*victim));
+	victim->name = pg_strdup(leader->name);
+	victim->address = psprintf("%s:%s", leader->host, leader->pg_port);
+	if (result == NULL)
+		return;
+	server.directory = pg_strdup(PQgetvalue(result, 0, 0));
+	PQclear(result);
+
+	/*
+	 * The same path may exist on several hosts.  The server is local only if our backend is a child
+	 * of the postmaster in the local postmaster.pid.
+	 */
+	if (!read_pid_file(server.directory, &victim->postmaster, &victim->shmid) ||
+		process_parent(PQbackendPID(conn)) != victim->postmaster)
+		return;
+	find_config_directory(&server);
+	victim->unit = systemd_unit_of_running_server(&server);
+	if (!can_start_server(&server, victim->unit))
+		return;
+	server.log = postmaster_log_path(victim->postmaster);
+	victim->server = server;
+	victim->unit_restarts = victim->unit != NULL && unit_restarts_automatically(victim->unit);
+	victim->supervised = process_parent(victim->postmaster) > 1;
+}
+
+/* Return true if postmaster.pid names a live process other than the killed postmaster. */
+static bool
+new_postmaster_is_running(const DrillVictim *victim)
+{
+	pid_t		postmaster = 0;
+	int			segment;
+
+	(void) read_pid_file(victim->server.directory, &postmaster, &segment);
+	return postmaster > 0 && postmaster != victim->postmaster && kill(postmaster, 0) == 0;
+}
+
+/*
+ * Return true if the killed postmaster is gone and no process is attached to its shared memory.
+ * PostgreSQL refuses to start before that.
+ */
+static bool
+old_processes_have_exited(const DrillVictim *victim)
+{
+	struct shmid_ds segment;
+
+	return kill(victim->postmaster, 0) != 0 &&
+		(shmctl(victim->shmid, IPC_STAT, &segment) != 0 || segment.shm_nattch == 0);
+}
+
+static void
+warn_manual_start_needed(DrillVictim *victim)
+{
+	if (victim->unit != NULL)
+		pg_log_warning("\"%s\" is down until root runs: systemctl start %s",
+					   victim->name, victim->unit);
+	else
+		pg_log_warning("\"%s\" is down until you start the server %s again on its host",
+					   victim->name, victim->address);
+	victim->operator_warned = true;
+}
+
+/*
+ * Start the server that the drill has killed, as soon as that is possible and unless a supervisor
+ * has done so.  If we cannot start it, warn the operator once.  Called repeatedly while the cluster
+ * is unhealthy.
+ *
+ * reachable_by_peers is true if the other members hear from the server again, or from the helper
+ * process that stands in for it during a rewind.  Something else has then started it, and no
+ * warning is needed.
+ */
+void
+drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers)
+{
+	int64		down_us = drill_now_us() - victim->fault_at;
+
+	if (!victim->down || victim->operator_warned)
+		return;
+	if (victim->server.directory == NULL || victim->unit_restarts)
+	{
+		if (down_us > WARN_OPERATOR_AFTER_US && !reachable_by_peers)
+			warn_manual_start_needed(victim);
+		return;
+	}
+	if (new_postmaster_is_running(victim))
+	{
+		victim->down = false;
+		return;
+	}
+	if (!old_processes_have_exited(victim) ||
+		(victim->unit == NULL && victim->supervised && down_us < SUPERVISOR_GRACE_US))
+		return;
+	victim->down = false;
+	if (victim->unit != NULL ? systemd_control_unit("start", victim->unit) :
+		victim->server.config_directory != NULL ? server_start(&victim->server) :
+		server_restart(&victim->server))
+		return;
+	victim->down = true;
+	warn_manual_start_needed(victim);
+}

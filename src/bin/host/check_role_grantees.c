@@ -1,0 +1,35 @@
+/*
+ * check_role_grantees.c
+ *	  Check that no other role has access to a role that the members use.
+ *
+ * Since PostgreSQL 16, a role with CREATEROLE automatically becomes a member of each role that it
+ * creates.  Such a user could create our role before we do, and so obtain all privileges that we
+ * grant to it later.
+ */
+#include "postgres_fe.h"
+
+#include "setup.h"
+
+/*
+ * Return true unless "role" has been granted to a role that is not a superuser.  In that case, log
+ * an error with the REVOKE command to run, and return false.  Also returns false if the query
+ * fails.
+ */
+bool
+check_role_granted_only_to_superusers(PGconn *conn, const char *role)
+{
+	char	   *sql = psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
+							   " FROM pg_catalog.pg_auth_members a"
+							   " JOIN pg_catalog.pg_roles m ON m.oid = a.member"
+							   " WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"
+							   " AND NOT m.rolsuper", role);
+	char	   *grantees;
+
+	if (!sql_get_optional_value(conn, sql, &grantees))
+		return false;
+	if (grantees == NULL || grantees[0] == '\0')
+		return true;
+	return refuse("role \"%s\", which the members use, is also used by: %s",
+				  psprintf("If it was not made for something else, run \"REVOKE %s FROM %s CASCADE\", then the same command again.", role, grantees),
+				  role, grantees);
+}

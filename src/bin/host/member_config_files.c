@@ -1,0 +1,472 @@
+/*
+ * member_config_files.c
+ *	  Read and write the files that a member needs in its data directory.
+ *
+ * These are postgresql.auto.conf, the password file of the replication role, pg_hba.conf and
+ * pg_ident.conf.  The files are edited as text, so the server need not be running.  Used by the
+ * subcommands that create a member, such as init, join and restore.  I/O errors terminate the
+ * program.
+ */
+#include "member_config_files.h"
+
+#include <ctype.h>
+#include <fcntl.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/username.h"
+
+/*
+ * Append a setting to the list, without copying the strings.  Exits if the list is full.
+ */
+void
+settings_add(Settings *settings, const char *name, const char *value)
+{
+	if (settings->count == lengthof(settings->names))
+		pg_fatal("too many settings");
+	settings->names[settings->count] = name;
+	settings->values[settings->count++] = value;
+}
+
+/*
+ * Append a NAME=VALUE assignment from the command line to the list.  Exits with EXIT_USAGE if it is
+ * malformed.
+ */
+void
+settings_add_from_assignment(Settings *settings, const char *assignment)
+{
+	const char *equals = strchr(assignment, '=');
+
+	if (equals == NULL || equals == assignment ||
+		strspn(assignment, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.") !=
+		(size_t) (equals - assignment))
+	{
+		pg_log_error("\"%s\" is not a setting", assignment);
+		pg_log_error_hint("Write NAME=VALUE.");
+		exit(EXIT_USAGE);
+	}
+	if (!check_no_newline(psprintf("the value of %.*s", (int) (equals - assignment), assignment),
+						  equals + 1))
+		exit(EXIT_USAGE);
+	settings_add(settings, pnstrdup(assignment, equals - assignment), equals + 1);
+}
+
+/*
+ * Option handler for --set=NAME=VALUE: append the setting to the Settings at option->target.
+ */
+bool
+option_add_setting(const Option *option, char *value)
+{
+	settings_add_from_assignment(option->target, value);
+	return true;
+}
+
+/*
+ * Option handler for --http: append quorum.http_address to the Settings at option->target.
+ */
+bool
+option_set_http_address(const Option *option, char *value)
+{
+	settings_add(option->target, "quorum.http_address", value);
+	return true;
+}
+
+/*
+ * Return true if the value has no newline, which PostgreSQL's configuration files cannot represent.
+ * Otherwise log an error that names the value as "what", and return false.
+ */
+bool
+check_no_newline(const char *what, const char *value)
+{
+	if (strchr(value, '\n') == NULL)
+		return true;
+	return refuse("%s contains a line break",
+				  "The configuration files of PostgreSQL cannot hold it.", what);
+}
+
+/* ---- configuration files ---- */
+
+/*
+ * Return true if this configuration file line sets the named parameter.  As in guc-file.l, the
+ * value may follow the name without a separator.
+ */
+static bool
+line_sets_parameter(const char *line, const char *name)
+{
+	size_t		length = strlen(name);
+
+	line += strspn(line, " \t\r");
+	return pg_strncasecmp(line, name, length) == 0 &&
+		strchr("= \t\r\n'+", line[length]) != NULL;	/* strchr() also matches the terminating NUL */
+}
+
+/*
+ * Return a copy of the contents of a configuration file without the lines that set any of "names",
+ * a NULL-terminated array.
+ */
+char *
+conf_text_without_settings(const char *text, const char *const *names)
+{
+	PQExpBuffer kept = createPQExpBuffer();
+
+	while (text != NULL && *text != '\0')
+	{
+		const char *end = strchr(text, '\n');
+		size_t		length = end != NULL ? (size_t) (end - text) + 1 : strlen(text);
+		bool		drop = false;
+
+		for (int i = 0; names[i] != NULL; i++)
+			drop |= line_sets_parameter(text, names[i]);
+		if (!drop)
+			appendBinaryPQExpBuffer(kept, text, length);
+		text += length;
+	}
+	return kept->data;
+}
+
+/*
+ * Append the settings to "text" as quoted configuration file lines.
+ */
+void
+conf_append_settings(PQExpBuffer text, const Settings *settings)
+{
+	if (text->len > 0 && text->data[text->len - 1] != '\n')
+		appendPQExpBufferChar(text, '\n');
+	for (int i = 0; i < settings->count; i++)
+	{
+		appendPQExpBuffer(text, "%s = '", settings->names[i]);
+		for (const char *c = settings->values[i]; *c != '\0'; c++)
+		{
+			if (*c == '\'')
+				appendPQExpBufferChar(text, '\'');
+			else if (*c == '\\')
+				appendPQExpBufferChar(text, '\\');
+			appendPQExpBufferChar(text, *c == '\n' ? ' ' : *c);
+		}
+		appendPQExpBufferStr(text, "'\n");
+	}
+}
+
+/*
+ * Rewrite a configuration file: remove the settings named in "drop" (a NULL-terminated array, or
+ * NULL), and append "settings" in place of any earlier lines that set them.  Creates the file if
+ * necessary.
+ */
+void
+conf_update_file(const char *path, const char *const *drop, const Settings *settings)
+{
+	const char *names[lengthof(settings->names) + 1];
+	PQExpBuffer text = createPQExpBuffer();
+	char	   *old = file_read_text_if_exists(path);
+
+	if (drop != NULL && old != NULL)
+		old = conf_text_without_settings(old, drop);
+	memcpy(names, settings->names, sizeof(settings->names));
+	names[settings->count] = NULL;
+	if (old != NULL)
+		appendPQExpBufferStr(text, conf_text_without_settings(old, names));
+	conf_append_settings(text, settings);
+	file_write_durably_or_exit(path, text->data);
+	destroyPQExpBuffer(text);
+}
+
+/*
+ * Create minimal postgresql.conf, pg_hba.conf and pg_ident.conf files where they are missing.
+ * Debian keeps these files outside the data directory, so a backup of such a server lacks them.
+ */
+void
+conf_create_missing_files(const char *directory)
+{
+	char	   *hba = psprintf("%s/pg_hba.conf", directory);
+	char	   *conf = psprintf("%s/postgresql.conf", directory);
+	char	   *ident = psprintf("%s/pg_ident.conf", directory);
+
+	if (access(conf, F_OK) != 0)
+		file_write_durably_or_exit(conf, "# the settings of this node are in postgresql.auto.conf\n");
+	if (access(ident, F_OK) != 0)
+		file_write_durably_or_exit(ident, "");
+	if (access(hba, F_OK) != 0)
+		file_write_durably_or_exit(hba, "local all all peer\nlocal replication all peer\n");
+}
+
+/* ---- secrets ---- */
+
+/*
+ * Return "bytes" cryptographically random bytes (at most 64) as an allocated hex string.  Exits on
+ * failure.
+ */
+char *
+random_hex(int bytes)
+{
+	unsigned char raw[64];
+	char	   *text = pg_malloc(2 * bytes + 1);
+
+	if (bytes > (int) sizeof(raw) || getrandom(raw, bytes, 0) != bytes)
+		pg_fatal("could not get random numbers");
+	for (int i = 0; i < bytes; i++)
+		sprintf(text + 2 * i, "%02x", raw[i]);
+	return text;
+}
+
+/*
+ * Return the value with colons and backslashes escaped, for use as a field in a libpq password
+ * file.
+ */
+static char *
+passfile_escape_field(const char *value)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	for (; *value != '\0'; value++)
+	{
+		if (*value == ':' || *value == '\\')
+			appendPQExpBufferChar(text, '\\');
+		appendPQExpBufferChar(text, *value);
+	}
+	return text->data;
+}
+
+/*
+ * Return the password field of a password file line with its escapes removed, as libpq would read
+ * it.
+ */
+static char *
+passfile_unescape_field(const char *written)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	for (; *written != '\0' && *written != ':' && strcmp(written, "\r") != 0; written++)
+	{
+		if (*written == '\\' && written[1] != '\0')
+			written++;
+		appendPQExpBufferChar(text, *written);
+	}
+	return text->data;
+}
+
+/*
+ * Return the user's password from the PASSWORD_FILE in a data directory, or NULL if it has no entry
+ * for that user.
+ */
+char *
+passfile_read_password(const char *directory, const char *user)
+{
+	char	   *text = file_read_text_if_exists(psprintf("%s/" PASSWORD_FILE, directory));
+	char	   *start = psprintf("*:*:*:%s:", passfile_escape_field(user));
+	char	   *line;
+
+	while ((line = strsep(&text, "\n")) != NULL)
+	{
+		if (strncmp(line, start, strlen(start)) == 0)
+			return passfile_unescape_field(line + strlen(start));
+	}
+	return NULL;
+}
+
+/*
+ * Replace the PASSWORD_FILE in a data directory by a single entry for the user, valid for all
+ * hosts.
+ */
+void
+passfile_write(const char *directory, const char *user, const char *password)
+{
+	file_write_secret(psprintf("%s/" PASSWORD_FILE, directory),
+			   psprintf("*:*:*:%s:%s\n", passfile_escape_field(user), passfile_escape_field(password)));
+}
+
+/*
+ * Return true if the directory is empty or does not exist.  As for initdb and pg_basebackup, a
+ * directory that contains only lost+found is not empty.  Exits if the directory cannot be read.
+ */
+bool
+directory_is_empty(const char *path)
+{
+	int			found = pg_check_dir(path);
+
+	if (found < 0)
+		pg_fatal("could not open directory \"%s\": %m", path);
+	return found <= 1;
+}
+
+/* ---- network access and pg_hba.conf ---- */
+
+static bool
+is_loopback(const char *host)
+{
+	return strcmp(host, "localhost") == 0 || strncmp(host, "127.", 4) == 0 ||
+		strcmp(host, "::1") == 0;
+}
+
+/*
+ * Return the listen_addresses value that lets other members reach this server at "host", or NULL if
+ * the current value can stay.  Only an empty value, or "localhost" with a non-loopback host, is
+ * replaced.
+ */
+const char *
+listen_addresses_override_for_host(const char *host, const char *current)
+{
+	if (current[0] != '\0' && (is_loopback(host) || strcmp(current, "localhost") != 0))
+		return NULL;
+	return is_loopback(host) ? host : "*";
+}
+
+/*
+ * Format a host or network for pg_hba.conf.  A bare IP address needs a mask length; a host name
+ * must not have one.
+ */
+static char *
+hba_format_address(const char *network)
+{
+	if (strchr(network, '/') != NULL)
+		return pg_strdup(network);
+	if (strchr(network, ':') != NULL)
+		return psprintf("%s/128", network);
+	if (strspn(network, "0123456789.") == strlen(network))
+		return psprintf("%s/32", network);
+	return pg_strdup(network);
+}
+
+/* Append a pg_hba.conf regular expression that matches exactly "name". */
+static void
+append_exact_match_regex(PQExpBuffer text, const char *name)
+{
+	appendPQExpBufferStr(text, "/^");
+	for (; *name != '\0'; name++)
+	{
+		if (!IS_HIGHBIT_SET(*name) && !isalnum((unsigned char) *name))
+			appendPQExpBufferChar(text, '\\');
+		appendPQExpBufferChar(text, *name);
+	}
+	appendPQExpBufferChar(text, '$');
+}
+
+/*
+ * Return the databases to try when connecting to the member in "directory", one per line, with
+ * "postgres" first if it exists.  The server maintains the list (see src/pg/base/database_list_file.c);
+ * without it we return just "postgres".
+ */
+char *
+read_database_list(const char *directory)
+{
+	char	   *names = file_read_text_if_exists(psprintf("%s/pg_quorum/databases", directory));
+	PQExpBuffer list = createPQExpBuffer();
+	char	   *name;
+
+	while (names != NULL && (name = strsep(&names, "\n")) != NULL)
+	{
+		if (name[0] != '\0' && strcmp(name, "postgres") != 0)
+			appendPQExpBuffer(list, "%s\n", name);
+		else if (name[0] != '\0')
+			printfPQExpBuffer(list, "postgres\n%s", pg_strdup(list->data));
+	}
+	return list->len > 0 ? list->data : pg_strdup("postgres\n");
+}
+
+/*
+ * Quote a database or role name for pg_hba.conf, so that it is not taken for a keyword, a +group or
+ * an @file.  Since PostgreSQL 16 a name that starts with a slash is a regular expression even in
+ * quotes, so we write such a name as an expression that matches only itself.
+ */
+static char *
+hba_quote_name(const char *name)
+{
+	static const char *const keywords[] = {"all", "replication", "sameuser", "samerole",
+	"samegroup"};
+	bool		plain = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == strlen(name);
+	PQExpBuffer value = createPQExpBuffer();
+	PQExpBuffer text = createPQExpBuffer();
+
+	for (size_t i = 0; i < lengthof(keywords); i++)
+		plain &= strcmp(name, keywords[i]) != 0;
+	if (plain)
+		return pg_strdup(name);
+	if (PG_VERSION_NUM >= 160000 && name[0] == '/')
+		append_exact_match_regex(value, name);
+	else
+		appendPQExpBufferStr(value, name);
+	appendPQExpBufferChar(text, '"');
+	for (const char *c = value->data; *c != '\0'; c++)
+		appendPQExpBuffer(text, *c == '"' ? "\"\"" : "%c", *c);
+	appendPQExpBufferChar(text, '"');
+	return text->data;
+}
+
+/*
+ * Return true if "lines" occurs in "text" at the start of a line, so that commented-out copies do
+ * not match.  "text" may be NULL.
+ */
+static bool
+contains_whole_lines(const char *text, const char *lines)
+{
+	for (const char *at = text; at != NULL && (at = strstr(at, lines)) != NULL; at++)
+	{
+		if (at == text || at[-1] == '\n')
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Add rules to the pg_hba.conf file at "path" that let members connect from the given networks.
+ * "user" is allowed for replication and for "dbname", and PROXY_ROLE for all databases.
+ *
+ * Rules that already exist are skipped.  Returns true if the file was changed.
+ */
+bool
+hba_allow_members(const char *path, const char *user, const char *dbname,
+				  const char *const *networks, int count)
+{
+	char	   *old = file_read_text_if_exists(path);
+	PQExpBuffer text = createPQExpBuffer();
+
+	for (int i = 0; i < 2 * count; i++)
+	{
+		char	   *address = hba_format_address(networks[i / 2]);
+		char	   *lines = i % 2 == 0 ?
+			psprintf("host replication %s %s scram-sha-256\n"
+					 "host %s %s %s scram-sha-256\n", hba_quote_name(user), address, hba_quote_name(dbname),
+					 hba_quote_name(user), address) :
+			psprintf("host all " PROXY_ROLE " %s scram-sha-256\n", address);
+
+		if (contains_whole_lines(old, lines) || contains_whole_lines(text->data, lines))
+			continue;
+		if (text->len == 0)
+			appendPQExpBufferStr(text, "# members of the cluster, written by pg_quorum\n");
+		appendPQExpBufferStr(text, lines);
+	}
+	if (text->len > 0)
+	{
+		/* Put the new rules at the top, because the first matching rule wins. */
+		appendPQExpBufferStr(text, old != NULL ? old : "");
+		file_write_durably_or_exit(path, text->data);
+		destroyPQExpBuffer(text);
+		return true;
+	}
+	destroyPQExpBuffer(text);
+	return false;
+}
+
+/*
+ * Let the current operating system user connect as "role" over the Unix socket, by adding a
+ * pg_ident.conf map and peer rules that use it.  Does nothing if the two names are equal, since
+ * "local all all peer" covers that case.
+ */
+void
+hba_add_peer_map_for_os_user(const char *directory, const char *role)
+{
+	const char *owner = get_user_name_or_exit(progname);
+	char	   *hba = psprintf("%s/pg_hba.conf", directory);
+	char	   *ident = psprintf("%s/pg_ident.conf", directory);
+	char	   *map = psprintf("pg_quorum %s %s\n", hba_quote_name(owner), hba_quote_name(role));
+	char	   *old = file_read_text_if_exists(ident);
+
+	if (strcmp(owner, role) == 0 || contains_whole_lines(old, map))
+		return;
+	file_write_durably_or_exit(ident, psprintf("%s%s", map, old != NULL ? old : ""));
+	old = file_read_text_if_exists(hba);
+	file_write_durably_or_exit(hba, psprintf("# the owner of this server is its superuser\n"
+											 "local all %s peer map=pg_quorum\n"
+											 "local replication %s peer map=pg_quorum\n%s", hba_quote_name(role),
+											 hba_quote_name(role), old != NULL ? old : ""));
+}

@@ -1,0 +1,71 @@
+/*
+ * member_config_files.h
+ *	  Write a member's configuration files, password file, pg_hba.conf rules and log settings.
+ */
+#ifndef PGQ_MEMBER_CONFIG_FILES_H
+#define PGQ_MEMBER_CONFIG_FILES_H
+
+#include "bin/base/cli_common.h"
+#include "bin/base/file_io.h"
+#include "bin/host/local.h"
+
+/* ---- member_config_files.c ---------------------------------------------------------- */
+
+#define SECRET_FILE			"pg_quorum.secret"
+#define PASSWORD_FILE		"pg_quorum.pgpass"
+#define REPLICATION_ROLE	"quorum_replicator"	/* replication role; its password is in
+												 * PASSWORD_FILE */
+
+/*
+ * Role that a member logs in as when it forwards a client session.  Must match PGQ_PROXY_ROLE in
+ * src/features/settings/settings.h.
+ */
+#define PROXY_ROLE "quorum_members_log_in_by_this_name_with_the_session_of_a_client"
+
+/* A list of configuration settings, as name/value pairs.  The strings are not copied. */
+typedef struct Settings
+{
+	const char *names[64];
+	const char *values[64];
+	int			count;
+} Settings;
+
+extern void settings_add(Settings *settings, const char *name, const char *value);
+extern void settings_add_from_assignment(Settings *settings, const char *assignment);
+extern bool option_add_setting(const Option *option, char *value);
+extern bool option_set_http_address(const Option *option, char *value);
+
+extern bool check_no_newline(const char *what, const char *value);
+
+extern char *conf_text_without_settings(const char *text, const char *const *names);
+extern void conf_append_settings(PQExpBuffer text, const Settings *settings);
+extern void conf_update_file(const char *path, const char *const *drop, const Settings *settings);
+
+extern void conf_create_missing_files(const char *directory);
+
+extern char *random_hex(int bytes);
+extern bool directory_is_empty(const char *path);
+
+extern const char *listen_addresses_override_for_host(const char *host, const char *current);
+
+extern char *passfile_read_password(const char *directory, const char *user);
+extern void passfile_write(const char *directory, const char *user, const char *password);
+
+extern char *read_database_list(const char *directory);
+
+extern bool hba_allow_members(const char *path, const char *user, const char *dbname,
+							  const char *const *networks, int count);
+
+extern void hba_add_peer_map_for_os_user(const char *directory, const char *role);
+
+/* ---- log_location.c ------------------------------------------------------------- */
+
+extern char *log_prepare_pg_ctl_log_path(const LocalServer *server);
+
+extern void log_add_collector_settings(const LocalServer *server, Settings *settings);
+
+/* ---- disk_full_hint.c --------------------------------------------------------- */
+
+extern void warn_if_down_with_full_disk(const char *directory);
+
+#endif							/* PGQ_MEMBER_CONFIG_FILES_H */

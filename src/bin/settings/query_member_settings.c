@@ -1,0 +1,333 @@
+/*
+ * query_member_settings.c
+ *	  Query the state of cluster-wide settings and pg_hba.conf rules on each member.
+ *
+ * Each member reports a state such as "applied" or "differs" for each row.  The rows of one member,
+ * normally the leader, serve as the reference; a member that lacks one of them has the state
+ * "behind" for it.  Used by the subcommands settings, hba and restart.
+ */
+#include "cluster_settings.h"
+
+/*
+ * Extra time to wait for a standby to replay a change.  A query there can block replay for
+ * max_standby_streaming_delay, 30 s by default.
+ */
+#define REPLAY_TIMEOUT_MS	30000
+
+static bool
+nullable_strings_equal(const char *one, const char *other)
+{
+	return one == other || (one != NULL && other != NULL && strcmp(one, other) == 0);
+}
+
+/*
+ * Look for row number "row" of the result "rows" (normally the leader's) in another member's
+ * result, member_rows.  Returns the index of the row with the same name, member and value, or -1 if
+ * that member does not have it yet.
+ */
+static int
+find_row(const PGresult *member_rows, const PGresult *rows, int row)
+{
+	/* Both results are sorted the same way, so start at the same index. */
+	for (int i = 0; i < PQntuples(member_rows); i++)
+	{
+		int			at = (row + i) % PQntuples(member_rows);
+
+		if (nullable_strings_equal(result_field(member_rows, at, "name"),
+								   result_field(rows, row, "name")) &&
+			nullable_strings_equal(result_field(member_rows, at, "member"),
+								   result_field(rows, row, "member")) &&
+			nullable_strings_equal(result_field(member_rows, at, "value"), result_field(rows, row, "value")))
+			return at;
+	}
+	return -1;
+}
+
+/*
+ * Return true if a member's settings or HBA rules (member_rows) differ from "rows", normally the
+ * leader's.  That member has then not replayed the latest addition, change or removal.
+ */
+static bool
+has_outdated_rows(const PGresult *member_rows, const PGresult *rows)
+{
+	bool		behind = member_rows != NULL && PQntuples(member_rows) != PQntuples(rows);
+
+	for (int row = 0; member_rows != NULL && !behind && row < PQntuples(rows); row++)
+		behind = find_row(member_rows, rows, row) < 0;
+	return behind;
+}
+
+/*
+ * Return true if the member itself reports a row as "behind".  Only a delayed standby that receives
+ * no WAL does so; see query_delayed_standby().
+ */
+static bool
+reports_missing_wal(const PGresult *member_rows)
+{
+	for (int row = 0; member_rows != NULL && row < PQntuples(member_rows); row++)
+	{
+		if (nullable_strings_equal(result_field(member_rows, row, "state"), "behind"))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Return the state that a member reports, in member_rows, for the setting or HBA rule in row "row"
+ * of "rows".  Returns "behind" if the member lacks that row, or NULL if the row does not apply to
+ * it.
+ */
+static const char *
+get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
+{
+	int			at = find_row(member_rows, rows, row);
+
+	return at >= 0 ? result_field(member_rows, at, "state") : "behind";
+}
+
+/*
+ * Return a comma-separated list of the members that report "state" for the setting or HBA rule in
+ * row "row" of "rows".  Returns NULL if there are none.
+ */
+char *
+member_settings_list_members_in_state(const Survey *survey, const MemberValues *states,
+									  const PGresult *rows, int row, const char *state)
+{
+	PQExpBuffer list = createPQExpBuffer();
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (states->rows[i] != NULL &&
+			nullable_strings_equal(get_row_state(states->rows[i], rows, row), state))
+			appendPQExpBuffer(list, "%s%s", list->len > 0 ? ", " : "", survey->members[i].name);
+	}
+	return list->len > 0 ? list->data : NULL;
+}
+
+/*
+ * Return the first state starting with "prefix" that any member reports for the setting or HBA rule
+ * in row "row" of "rows".  Returns NULL if there is none.
+ */
+const char *
+member_settings_find_state_by_prefix(const Survey *survey, const MemberValues *states,
+									 const PGresult *rows, int row, const char *prefix)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const char *state = states->rows[i] != NULL ?
+			get_row_state(states->rows[i], rows, row) : NULL;
+
+		if (state != NULL && strncmp(state, prefix, strlen(prefix)) == 0)
+			return state;
+	}
+	return NULL;
+}
+
+/*
+ * Return the index of the member whose rows serve as the reference: the leader, otherwise the first
+ * responding member that is not delayed.  Returns -1 if there is none.
+ */
+static int
+find_reference_member(const Survey *survey, const MemberValues *states)
+{
+	int			found = -1;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (states->rows[i] != NULL && !states->delayed[i] &&
+			(found < 0 || &survey->members[i] == survey->leader))
+			found = i;
+	}
+	return found;
+}
+
+/*
+ * Print a warning for each member that did not respond or has not received the latest changes.
+ * Returns false if any member lags behind; a member that did not respond does not affect the
+ * result.
+ */
+bool
+member_settings_warn_silent_or_lagging(const Survey *survey, const MemberValues *states)
+{
+	const PGresult *rows = member_settings_reference_rows(survey, states);
+	bool		delayed_queried = rows != NULL && PQntuples(rows) > 0;
+	bool		replayed = true;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (states->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
+			(delayed_queried || !states->delayed[i]))
+			pg_log_warning("\"%s\" does not answer: what is in force there is not known",
+						   member->name);
+		if (reports_missing_wal(states->rows[i]))
+		{
+			replayed = false;
+			pg_log_warning("\"%s\" receives no WAL, so no change comes to it", member->name);
+			pg_log_warning_hint("\"%s\" says why.", command_line_for_hint("status"));
+		}
+		if (!has_outdated_rows(states->rows[i], rows))
+			continue;
+		replayed = false;
+		pg_log_warning("\"%s\" has not replayed the same changes as \"%s\"", member->name,
+					   survey->members[find_reference_member(survey, states)].name);
+		pg_log_warning_hint("A member takes a change when its replay comes to it. \"%s\" shows how far each one is.",
+							command_line_for_hint("status"));
+	}
+	return replayed;
+}
+
+/*
+ * Return the rows that the members are compared against: the leader's, otherwise those of the first
+ * responding member that is not delayed.  Returns NULL if there is none.
+ */
+const PGresult *
+member_settings_reference_rows(const Survey *survey, const MemberValues *states)
+{
+	int			member = find_reference_member(survey, states);
+
+	return member >= 0 ? states->rows[member] : NULL;
+}
+
+/*
+ * Ask a delayed standby for the state of the settings or HBA rules in "rows", normally the
+ * leader's.  Returns NULL on failure.
+ *
+ * The standby's configuration files are current, but its tables are hours old.  We therefore pass
+ * the rows in the query text.  If the standby is receiving no WAL, a value that differs has simply
+ * not arrived yet, and we report it as "behind".
+ */
+static PGresult *
+query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
+					  const PGresult *rows)
+{
+	static const char *const columns[] = {"name", "member", "value"};
+	PQExpBuffer sql = createPQExpBuffer();
+	PGresult   *result;
+
+	appendPQExpBufferStr(sql, "WITH common (name, member, value) AS (VALUES ");
+	for (int row = 0; row < PQntuples(rows); row++)
+	{
+		for (size_t i = 0; i < lengthof(columns); i++)
+		{
+			const char *text = result_field(rows, row, columns[i]);
+			char	   *literal = text != NULL ? PQescapeLiteral(conn, text, strlen(text)) : NULL;
+
+			appendPQExpBuffer(sql, "%s%s::text", i > 0 ? ", " : row > 0 ? "), (" : "(",
+							  literal != NULL ? literal : "NULL");
+			PQfreemem(literal);
+		}
+	}
+	appendPQExpBuffer(sql, ")) SELECT name, member, value, CASE WHEN state = 'differs' AND NOT EXISTS"
+					  " (SELECT FROM quorum.status WHERE reason ~ '^replays its WAL ') THEN 'behind'"
+					  " ELSE state END AS state FROM (%s) AS own", state_sql);
+	result = query(conn, sql->data, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
+	destroyPQExpBuffer(sql);
+	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
+		return result;
+	PQclear(result);
+	return NULL;
+}
+
+/*
+ * Query all members and fill *states.  Repeats for up to wait_ms until no responding member differs
+ * or lags behind.  If wait_ms is positive and a member has not replayed the change, waits up to
+ * REPLAY_TIMEOUT_MS longer.
+ */
+void
+member_settings_poll_until_converged(const Survey *survey, const MemberValuesQuery *queries,
+									 int wait_ms, MemberValues *states)
+{
+	int64		deadline = monotonic_ms() + wait_ms;
+	PGconn	   *conns[MEMBERS_MAX];
+	QueryTiming spans[MEMBERS_MAX];
+	bool		announced = false;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		states->delayed[i] = member_query_is_delayed(survey, member);
+		conns[i] = member->endpoint != NULL && !states->delayed[i] ? member->endpoint->conn : NULL;
+	}
+	for (;;)
+	{
+		const PGresult *rows;
+		const char *behind = NULL;
+		bool		all;
+
+		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms,
+						  states->rows, spans);
+		rows = member_settings_reference_rows(survey, states);
+		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
+		{
+			const Member *member = &survey->members[i];
+
+			if (states->delayed[i] && member->endpoint != NULL)
+				states->rows[i] = query_delayed_standby(survey, member->endpoint->conn,
+														queries->delayed_sql, rows);
+		}
+		for (int i = 0; i < survey->count; i++)
+			behind = has_outdated_rows(states->rows[i], rows) ? survey->members[i].name : behind;
+		all = behind == NULL;
+		for (int i = 0; i < survey->count; i++)
+			all &= !reports_missing_wal(states->rows[i]);
+		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
+			all &= member_settings_list_members_in_state(survey, states, rows, row, "differs") == NULL;
+		if (all || interrupted() ||
+			monotonic_ms() >= deadline + (behind != NULL && wait_ms > 0 ? REPLAY_TIMEOUT_MS : 0))
+			return;
+		if (behind != NULL && !announced && monotonic_ms() >= deadline)
+		{
+			printf("waiting for \"%s\" to replay the change\n", behind);
+			fflush(stdout);
+			announced = true;
+		}
+		pg_usleep((announced ? 250 : 50) * 1000);
+	}
+}
+
+/* Run a validation query on one member.  Returns false after printing an error if it fails. */
+static bool
+validate_on_member(const Member *member, const char *sql, int count, const char *const *values,
+				   int timeout_ms)
+{
+	PGresult   *result = query(member->endpoint->conn, sql, count, values, timeout_ms, NULL, NULL);
+
+	if (result == NULL || PQresultStatus(result) == PGRES_TUPLES_OK)
+		return result != NULL;
+	if (has_sqlstate(result, "42883"))
+		return refuse("\"%s\" runs a release of pg_quorum that cannot do that yet",
+					  "Update every member and restart it, then run ALTER EXTENSION pg_quorum UPDATE.",
+					  member->name);
+	pg_log_error("refused by \"%s\"; nothing has changed", member->name);
+	report_sql_error(result);
+	return false;
+}
+
+/*
+ * Run a validation query, which raises an error if a change is unusable, on every member with data,
+ * or just on the one named "only".
+ *
+ * Returns false if interrupted, or after printing an error that names the first member to reject
+ * the change.  An unreachable member causes only a warning.
+ */
+bool
+validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
+					const char *const *values)
+{
+	for (int i = 0; i < survey->count && !interrupted(); i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (strcmp(member->kind, "witness") == 0 || (only != NULL && strcmp(only, member->name) != 0))
+			continue;
+		if (member->endpoint == NULL)
+			pg_log_warning("\"%s\" does not answer: it tries this when it is back, and stays as it is if "
+						   "it cannot use it", member->name);
+		else if (!validate_on_member(member, sql, count, values, survey->spec->timeout_ms * 3))
+			return false;
+	}
+	return !interrupted();
+}

@@ -1,0 +1,103 @@
+/*
+ * hardened_session.c
+ *	  Open superuser sessions in databases whose owners are not trusted.
+ *
+ * "pg_quorum upgrade" connects to every database.  These sessions override database-level settings
+ * such as search_path and role, and suppress triggers, so that they do not run an owner's code as
+ * superuser.
+ */
+#include "upgrade.h"
+
+#include "bin/cluster/leader_connection.h"
+
+/*
+ * Quote a name for use as an SQL identifier.  The result is allocated by libpq.
+ */
+char *
+escape_identifier(PGconn *conn, const char *name)
+{
+	return PQescapeIdentifier(conn, name, strlen(name));
+}
+
+/*
+ * Return connection options that suppress users' triggers in a superuser session on the given major
+ * version.  Such triggers might forbid DDL, depend on search_path, or write to tables.
+ *
+ * PostgreSQL 17 added login event triggers, which are usually ENABLE ALWAYS, so we also turn off
+ * event_triggers there.
+ */
+const char *
+no_triggers_session_options(int version)
+{
+	return version >= 17 ? "-c session_replication_role=replica -c event_triggers=off" :
+		"-c session_replication_role=replica";
+}
+
+/*
+ * Open a superuser session in a database, with triggers suppressed.  The session can write even if
+ * the cluster rejects clients' writes.  Returns NULL after logging a message on failure.
+ */
+PGconn *
+connect_superuser_by_conninfo(const char *conninfo, const char *database, int version)
+{
+	const char *options =
+		psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(version));
+
+	return leader_connect_database_with_options(conninfo, database, options, STATEMENT_TIMEOUT_MS);
+}
+
+/*
+ * Open a session in a database on the old cluster's leader.  Triggers are suppressed only for a
+ * superuser, since --check may be run by a role that cannot set these options.  Returns NULL after
+ * logging a message on failure.
+ */
+PGconn *
+old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database)
+{
+	const char *superuser_setting = PQparameterStatus(env->leader, "is_superuser");
+	int			version = PQserverVersion(env->leader) / 10000;
+
+	return leader_connect_database_with_options(env->conninfo, database,
+												superuser_setting != NULL &&
+												strcmp(superuser_setting, "on") == 0 ?
+												no_triggers_session_options(version) : "",
+												env->timeout_ms);
+}
+
+/*
+ * Open a session in a database on the old cluster's leader.  If upgrade->write_in_standby is set,
+ * the session can write even while the cluster is demoted.  Returns NULL after logging a message on
+ * failure.
+ */
+PGconn *
+old_cluster_connect(const UpgradeState *upgrade, const char *database)
+{
+	int			version = PQserverVersion(upgrade->env.leader) / 10000;
+
+	return upgrade->write_in_standby ?
+		connect_superuser_by_conninfo(upgrade->env.conninfo, database, version) :
+		old_cluster_connect_for_checks(&upgrade->env, database);
+}
+
+/*
+ * Open a superuser session on a server that the upgrade has created on this host.  Its databases
+ * inherit their owners' settings, so we override those and suppress triggers.  Returns NULL after
+ * logging an error on failure.
+ */
+PGconn *
+connect_superuser_local(const char *host, const char *port, const char *user, const char *database,
+						int version)
+{
+	const char *const keywords[] = {"host", "port", "user", "dbname", "connect_timeout", "options",
+	NULL};
+	const char *const values[] = {host, port, user, database, "10",
+	psprintf(SAFE_SESSION_OPTIONS " " WRITE_IN_STANDBY_OPTION " %s",
+			 no_triggers_session_options(version)), NULL};
+	PGconn	   *conn = PQconnectdbParams(keywords, values, false);
+
+	if (PQstatus(conn) == CONNECTION_OK)
+		return conn;
+	pg_log_error("%s", PQerrorMessage(conn));
+	PQfinish(conn);
+	return NULL;
+}

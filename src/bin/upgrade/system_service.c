@@ -1,0 +1,237 @@
+/*
+ * system_service.c
+ *	  Stop, start and switch the system service during "pg_quorum upgrade --in-place".
+ *
+ * The server may be managed by systemd, by Debian's postgresql-common, or by neither.  Debian keeps
+ * one configuration directory per version and cluster name, and starts every server that has one.
+ * The new server gets its own directory there, as with pg_upgradecluster.
+ */
+#include "upgrade.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/username.h"
+
+#define PG_CREATECLUSTER_PATH	"/usr/bin/pg_createcluster"
+
+/*
+ * Return the Debian configuration directory for the new server, such as /etc/postgresql/18/main for
+ * /etc/postgresql/17/main, and set *name to the cluster name.  Returns NULL if Debian's tools do
+ * not manage the old server.
+ */
+static char *
+debian_new_config_directory(const UpgradeEnv *env, const char **name)
+{
+	const char *old = env->old_server.config_directory;
+	char	   *root;
+	char	   *version;
+
+	if (old == NULL || access(PG_CREATECLUSTER_PATH, X_OK) != 0)
+		return NULL;
+	*name = strrchr(old, '/') + 1;
+	root = pnstrdup(old, *name - 1 - old);
+	version = strrchr(root, '/');
+	if (version == NULL || atoi(version + 1) != PG_VERSION_NUM / 10000)
+		return NULL;
+	*version = '\0';
+	return psprintf("%s/%d/%s", root, env->new_version, *name);
+}
+
+/*
+ * Check a server that Debian's tools do not manage.  Its configuration must be in the data
+ * directory, where pg_ctl and the new server expect it.  Warn if a systemd unit will need editing.
+ */
+static void
+check_non_debian_service(UpgradeEnv *env)
+{
+	const char *directory = env->old_server.directory;
+	char	   *unit;
+
+	if (!exists_in_directory(directory, "postgresql.conf"))
+	{
+		FAIL(&env->report, "the configuration of the server is not in \"%s\" - copy its files there, and "
+			 "start the server with -D %s", directory, directory);
+		return;
+	}
+	unit = systemd_unit_of_running_server(&env->old_server);
+	if (unit != NULL)
+		WARN(&env->report, "\"%s\" starts the old server only - change it after the upgrade, which prints "
+			 "how", unit);
+}
+
+/*
+ * Check that the service setup permits an in-place upgrade, and add the findings to env->report.
+ * On Debian, installing the new version may have created a cluster with the name that we need.
+ */
+void
+upgrade_check_os_service_setup(UpgradeEnv *env)
+{
+	const char *name;
+	char	   *configuration;
+
+	find_config_directory(&env->old_server);
+	if (env->old_server.config_directory == NULL)
+		check_non_debian_service(env);
+	configuration = debian_new_config_directory(env, &name);
+	if (configuration != NULL && access(configuration, F_OK) == 0)
+		FAIL(&env->report, "\"%s\" belongs to another server, and the new one needs that place - remove "
+			 "it with \"pg_dropcluster --stop %d %s\", or rename it with pg_renamecluster", configuration,
+			 env->new_version, name);
+}
+
+/*
+ * Rename the old server's postgresql.conf, so that Debian's tools ignore that server.  Otherwise
+ * they would try to start it, which is unsafe after the upgrade.  They would also mistake the new
+ * server for the old one, because it uses the same port.
+ */
+static void
+disable_old_debian_config(const char *configuration)
+{
+	char	   *file = path_join(configuration, "postgresql.conf");
+
+	if (rename(file, psprintf("%s.upgraded", file)) != 0 && errno != ENOENT)
+	{
+		pg_log_warning("could not rename \"%s\": %m", file);
+		pg_log_warning_hint("As root, type \"mv %s %s\", or the old server is started with its host.",
+							shell_quote_word(file), shell_quote_word(psprintf("%s.upgraded", file)));
+	}
+}
+
+/* ---- the old server ---- */
+
+/*
+ * Set upgrade->unit to the old server's systemd unit, if any, and check that we may stop it.
+ * Returns false after logging an error if not.
+ *
+ * The server must be stopped through systemd, which would otherwise restart it.  To test our
+ * privileges before the downtime, we start the unit: that needs the same privileges, and has no
+ * effect on a running server.
+ */
+bool
+service_check_stop_permission(UpgradeState *upgrade)
+{
+	upgrade->unit = systemd_unit_of_running_server(&upgrade->env.old_server);
+	return upgrade->unit == NULL || systemd_control_unit("start", upgrade->unit) ||
+		refuse("systemd runs this server, and only root may stop it",
+			   "Type the same command as root. It continues as the owner of the server.");
+}
+
+/*
+ * Stop the old server, through systemd if it has a unit.  Returns false on failure.
+ */
+bool
+service_stop_old_server(const UpgradeState *upgrade)
+{
+	if (upgrade->unit == NULL)
+		return server_stop(&upgrade->env.old_server);
+	return systemd_control_unit("stop", upgrade->unit) ||
+		refuse("systemd could not stop \"%s\"", NULL, upgrade->unit);
+}
+
+/*
+ * Start the old server for a rollback.  If it has a custom systemd unit that we cannot start, start
+ * the server directly and warn.  Returns false if it does not start.
+ */
+bool
+service_start_old_server(const UpgradeState *upgrade)
+{
+	const LocalServer *server = &upgrade->env.old_server;
+	const char *unit = server->config_directory == NULL ? upgrade->unit : NULL;
+
+	if (unit != NULL && systemd_control_unit("start", unit))
+		return true;
+	if (!server_start(server))
+		return false;
+	if (unit != NULL)
+	{
+		pg_log_warning("systemd does not run this server any more");
+		pg_log_warning_hint("Stop it with pg_ctl, and type as root \"systemctl start %s\".", unit);
+	}
+	return true;
+}
+
+/* ---- the new server ---- */
+
+/*
+ * Print how to change a custom systemd unit so that it starts the new server.  We do not edit the
+ * unit ourselves.  Prints nothing if there is no unit, or if Debian's tools manage the server.
+ */
+void
+service_print_unit_instructions(const UpgradeState *upgrade)
+{
+	const char *bindir = upgrade->env.new_bindir;
+	const char *directory = upgrade->new_server.directory;
+
+	if (upgrade->unit == NULL || upgrade->env.old_server.config_directory != NULL)
+		return;
+	printf("\"%s\" does not start the new server yet: as root, type \"systemctl edit --full %s\", and write there\n"
+		   "  ExecStart=%s/postgres -D %s\n"
+		   "then let systemd run the server, which takes some seconds:\n"
+		   "  runuser -u %s -- %s/pg_ctl -D %s stop && systemctl start %s\n",
+		   upgrade->unit, upgrade->unit, bindir, directory, get_user_name_or_exit(progname), bindir,
+		   directory, upgrade->unit);
+}
+
+/*
+ * Disable the old server's Debian configuration, and register the new server with pg_createcluster,
+ * which moves its configuration files out of the data directory.  Must be called before the new
+ * server starts.
+ *
+ * Does nothing unless Debian's tools manage the old server.  Returns false if pg_createcluster
+ * fails.
+ */
+bool
+service_switch_debian_config(UpgradeState *upgrade)
+{
+	const char *directory = upgrade->new_server.directory;
+	const char *old = upgrade->env.old_server.config_directory;
+	const char *name;
+	char	   *configuration = debian_new_config_directory(&upgrade->env, &name);
+	char		log[MAXPGPATH];
+	ssize_t		length;
+	const char *arguments[] = {PG_CREATECLUSTER_PATH, "--quiet", "--no-status", "--datadir", directory,
+		"--port", psprintf("%d", upgrade->port), psprintf("%d", upgrade->env.new_version), NULL, NULL, NULL,
+	NULL};
+
+	if (configuration == NULL)
+		return true;
+	upgrade->new_server.config_directory = configuration;
+	disable_old_debian_config(old);
+	arguments[8] = name;
+	length = readlink(path_join(old, "log"), log, sizeof(log) - 1);
+	if (length > 0)
+	{
+		log[length] = '\0';
+		arguments[9] = "--logfile";
+		arguments[10] = log;
+	}
+	/* If postgresql.conf has left the data directory, an earlier run has registered the server. */
+	if (exists_in_directory(directory, "postgresql.conf") && !run_program(arguments, NULL, NULL))
+		return false;
+	copy_auth_include_files(directory, configuration);
+	return true;
+}
+
+/*
+ * Undo service_switch_debian_config() for a rollback: remove the new server's configuration
+ * directory, and restore the old postgresql.conf.
+ */
+void
+service_restore_debian_config(UpgradeState *upgrade)
+{
+	const char *name;
+	char	   *configuration = debian_new_config_directory(&upgrade->env, &name);
+	char	   *file;
+	char	   *directory;
+
+	upgrade->new_server.config_directory = NULL;
+	if (configuration == NULL)
+		return;
+	directory = config_value(configuration, "data_directory");
+	if (directory != NULL && strcmp(directory, upgrade->new_server.directory) == 0)
+		remove_directory_tree(configuration);
+	file = path_join(upgrade->env.old_server.config_directory, "postgresql.conf");
+	if (access(file, F_OK) != 0 && rename(psprintf("%s.upgraded", file), file) != 0)
+		pg_log_error("could not rename \"%s.upgraded\": %m", file);
+}

@@ -1,0 +1,214 @@
+/*
+ * quorum_wal_loss_voting.c
+ *	  Voting rules for a node that has lost WAL.
+ *
+ * A node's WAL can become shorter through a rewind, a clone or a restore of an older copy.  Until
+ * it has caught up, the node is "recovering" (hard.recovering; unrelated to PostgreSQL's recovery).
+ * It must not vote as if it still had everything that it acknowledged (rule S8), and it does not
+ * run for election (see quorum_standing.c).
+ *
+ * A node that rewinds itself votes with the WAL position that it had before, until its data is
+ * consistent again (rule W7).  If a permitted rewind never starts, nothing was lost (rule W3).  The
+ * leader decides which node may rewind, and when (see quorum_rewind.c).
+ *
+ * To detect other losses, the node persists hard.ack_floor, a position that its WAL is known to
+ * have reached, and compares its WAL with that position after each start.
+ */
+#include "quorum_internal.h"
+
+/*
+ * ack_floor is the persisted position that the local WAL is known to have reached.  Update it
+ * whenever replay has advanced by this much (one default WAL segment).
+ */
+#define ACK_FLOOR_STEP_BYTES	(UINT64_C(16) * 1024 * 1024)
+
+/*
+ * Mark the node as having lost WAL.  votes_by is the position to use in elections meanwhile; if it
+ * is zero, the node does not vote.
+ */
+static void
+set_recovering(QuorumNode *node, QuorumWalPos votes_by)
+{
+	node->hard.recovering = true;
+	node->hard.votes_by = votes_by;
+	node->hard_dirty = true;
+}
+
+static void
+clear_recovering(QuorumNode *node)
+{
+	node->hard.recovering = false;
+	node->hard.votes_by = (QuorumWalPos) {0, 0};
+	node->hard_dirty = true;
+}
+
+/*
+ * Return the WAL position that this node compares with a candidate's when voting.  That is the end
+ * of its WAL or, after a rewind, the end that it had before.  Returns a zero position if the node
+ * cannot vote on that basis.
+ */
+QuorumWalPos
+quorum_voting_position(const QuorumNode *node)
+{
+	return node->hard.recovering ? node->hard.votes_by : node->facts.position;
+}
+
+/*
+ * Return true if a rewound node is consistent and its WAL has reached the position that it had
+ * before the rewind (rule W7).  It can then vote with its real WAL position again.
+ *
+ * Until then it votes with the old position.  That covers everything that it ever acknowledged,
+ * because a node acknowledges nothing until it is consistent (rule W4).  Afterwards its new WAL
+ * covers all that too, because it comes from a later leader, which has all commits.  The test also
+ * succeeds if the rewind failed before it changed anything.
+ *
+ * While streaming, we count only replayed WAL, which is known to be flushed.  WAL that is merely
+ * written could be lost in a power failure.
+ */
+static bool
+is_caught_up_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
+{
+	return quorum_walpos_known(node->hard.votes_by) && node->facts.consistent &&
+		quorum_walpos_compare(node->facts.streaming ? replayed : node->facts.position,
+							  node->hard.votes_by) >= 0;
+}
+
+/*
+ * Return true if a node that lost an unknown amount of WAL has caught up (rule R14).  It must have
+ * flushed every commit that the current leader can have acknowledged.
+ *
+ * We compare with the leader's own flush position, beyond which no commit is acknowledged.  The
+ * quorum's flush position in the last heartbeat would not be enough, because commits can be
+ * acknowledged ahead of it.
+ */
+static bool
+is_caught_up_after_loss(const QuorumNode *node)
+{
+	return node->facts.stream_term == node->hard.term && node->leader != QUORUM_NO_NODE &&
+		node->following.gate_open && node->leader_lsn != 0 &&
+		node->facts.stream_flush >= node->leader_lsn;
+}
+
+/*
+ * Once after each start, compare the end of the WAL with ack_floor, the persisted position that it
+ * is known to have reached.  If the WAL is shorter, the node has lost WAL and must not vote until
+ * it has caught up.
+ */
+static void
+detect_wal_loss_at_boot(QuorumNode *node)
+{
+	if (node->floor_checked)
+		return;
+	node->floor_checked = true;
+	if (!node->hard.recovering &&
+		quorum_walpos_compare(node->facts.position, node->hard.ack_floor) < 0)
+		set_recovering(node, (QuorumWalPos) {0, 0});
+}
+
+/*
+ * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the
+ * replay position if it lags by ACK_FLOOR_STEP_BYTES or is on an older timeline.
+ */
+static void
+advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
+{
+	const QuorumWalPos *floor = &node->hard.ack_floor;
+
+	/*
+	 * Recovery stopped at damaged WAL before the end position that we have reported to the other
+	 * members, and the server will restart.  Persist that end position, so that the WAL is found to
+	 * be too short after the restart (rule R13).
+	 */
+	if (node->facts.log_damaged && quorum_walpos_compare(node->facts.position, *floor) > 0)
+	{
+		node->hard.ack_floor = node->facts.position;
+		node->hard_dirty = true;
+	}
+	if (!node->hard.recovering && quorum_walpos_known(replayed) &&
+		quorum_walpos_compare(replayed, *floor) > 0 &&
+		(replayed.tli != floor->tli || replayed.lsn - floor->lsn >= ACK_FLOOR_STEP_BYTES))
+	{
+		node->hard.ack_floor = replayed;
+		node->hard_dirty = true;
+	}
+}
+
+/*
+ * Set or clear hard.recovering, which says that this node has lost WAL and has not caught up yet.
+ * Also advances ack_floor, the persisted position that the WAL is known to have reached.
+ *
+ * The flag stays set while a rewind is pending: the rewind will remove WAL at the next restart,
+ * even if that WAL matches a new leader's history by then (rule W2).
+ */
+static void
+update_recovering_state(QuorumNode *node)
+{
+	QuorumWalPos replayed = {node->facts.replay_tli, node->facts.replay_lsn};
+
+	if (node->facts.phase != QUORUM_PHASE_STANDBY ||
+		!quorum_walpos_known(node->facts.position))
+		return;
+	detect_wal_loss_at_boot(node);
+	if (node->hard.recovering && !node->rewind_awaited && !node->facts.rewind_begun &&
+		(is_caught_up_after_rewind(node, replayed) || is_caught_up_after_loss(node)))
+	{
+		clear_recovering(node);
+		node->hard.ack_floor = replayed;
+	}
+	advance_ack_floor(node, replayed);
+}
+
+/*
+ * If a permitted rewind will not take place after all, clear hard.recovering, because no WAL was
+ * lost (rule W3).  That happens if the permission is withdrawn, or the leader that gave it is lost,
+ * before the rewind has started.  node->facts must be current, since it tells whether the rewind
+ * has started.
+ */
+static void
+cancel_unstarted_rewind(QuorumNode *node)
+{
+	if (node->facts.rewind_begun)
+		node->rewind_awaited = false;
+	if (!node->rewind_awaited || (node->following.rewind_granted && node->leader != QUORUM_NO_NODE))
+		return;
+	node->rewind_awaited = false;
+	if (node->hard.recovering)
+		clear_recovering(node);
+}
+
+/*
+ * Reevaluate whether this node has lost WAL or has caught up again, after node->facts has been
+ * refreshed from the local server.
+ */
+void
+quorum_update_recovering_and_ack_floor(QuorumNode *node)
+{
+	cancel_unstarted_rewind(node);
+	update_recovering_state(node);
+}
+
+/*
+ * Request a rewind of the local server if its WAL has diverged, automatic rewind is enabled, and
+ * the leader has given permission.  The node is durably marked as recovering before it loses any
+ * WAL.
+ */
+void
+quorum_request_rewind_if_permitted(QuorumNode *node, QuorumUpdate *update)
+{
+	if (!node->facts_known || !node->facts.diverged || !node->config.auto_rewind ||
+		node->role != QUORUM_ROLE_FOLLOWER || node->leader == QUORUM_NO_NODE ||
+		!node->following.rewind_granted || node->following.closing)
+		return;
+	if (!node->hard.recovering)
+	{
+		node->rewind_awaited = node->rewind_awaited || node->floor_checked;
+		set_recovering(node, node->floor_checked ? node->facts.position : (QuorumWalPos) {0, 0});
+	}
+
+	/*
+	 * Tell the leader now that we are recovering.  It must not permit a second member to rewind
+	 * while this one is down (rule W1).
+	 */
+	quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
+	quorum_emit_action(update, QUORUM_ACTION_REWIND, node->hard.term, node->leader);
+}

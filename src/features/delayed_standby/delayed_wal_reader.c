@@ -1,0 +1,192 @@
+/*
+ * delayed_wal_reader.c
+ *	  Read and decode WAL that a delayed standby has received but not yet replayed.
+ *
+ * The reader uses the segment files in pg_wal that recovery will read later.  The startup process
+ * uses it to look ahead for the end of a transaction, the WAL receiver to find broadcast records
+ * and the end of the WAL, and backends to search for accidents.
+ */
+#include "postgres.h"
+
+#include "access/heapam_xlog.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "catalog/pg_database.h"
+#include "catalog/pg_tablespace_d.h"
+
+#include "base/compat.h"
+#include "delayed.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "wal/walread.h"
+
+#define INVALID_DB_CONNLIMIT	(-2)	/* datconnlimit of a database that is being dropped
+										 * (DATCONNLIMIT_INVALID_DB) */
+
+/* XLogReader page_read callback: read a page from pg_wal, up to the reader's limit. */
+static int
+read_wal_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
+{
+	PgqDelayedReader *wal = reader->private_data;
+	int			available = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
+
+	(void) record;
+	if (available < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
+		return XLREAD_FAIL;
+	return available;
+}
+
+/*
+ * Open a zeroed reader at the first record that starts at or after "from".  WAL after "limit" is
+ * not read.
+ *
+ * Returns false if there is no such record or the timeline history cannot be loaded.  The caller
+ * must call pgq_delayed_reader_close() in either case.
+ */
+bool
+pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit)
+{
+	char	   *error;
+
+	wal->limit = limit;
+	if (!pgq_timeline_load(&wal->history, pgq_walfiles_newest(true)))
+		return false;
+	wal->pages = (PgqWalPages) {&wal->history, wal->history.count - 1, -1, 0};
+	wal->reader = XLogReaderAllocate(wal_segment_size, NULL,
+									 XL_ROUTINE(.page_read = read_wal_page), wal);
+	if (wal->reader == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OUT_OF_MEMORY),
+				 errmsg("out of memory")));
+	from = pgq_find_next_record(wal->reader, from, &error);
+	if (!XLogRecPtrIsInvalid(from))
+		XLogBeginRead(wal->reader, from);
+	return !XLogRecPtrIsInvalid(from);
+}
+
+/*
+ * Read the next record.  Returns NULL at the end of the valid WAL or at the reader's limit.
+ */
+XLogReaderState *
+pgq_delayed_reader_next(PgqDelayedReader *wal)
+{
+	char	   *error;
+
+	return XLogReadRecord(wal->reader, &error) != NULL ? wal->reader : NULL;
+}
+
+/*
+ * Release the memory and the file of a reader.  Also safe for a zeroed reader that was never
+ * opened.
+ */
+void
+pgq_delayed_reader_close(PgqDelayedReader *wal)
+{
+	if (wal->reader != NULL)
+		XLogReaderFree(wal->reader);
+	wal->reader = NULL;
+	pgq_walread_close(&wal->pages);
+	free(wal->history.parts);
+	wal->history = (PgqTimelines) {0};
+}
+
+/*
+ * If the record commits or aborts a transaction, set *xid and *committed and return the record's
+ * timestamp.  Returns 0 for any other record.  For a prepared transaction, *xid is the XID that was
+ * prepared.
+ */
+TimestampTz
+pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *committed)
+{
+	uint8		info = XLogRecGetInfo(record) & XLOG_XACT_OPMASK;
+	xl_xact_parsed_commit commit;
+	xl_xact_parsed_abort abort;
+
+	if (XLogRecGetRmid(record) != RM_XACT_ID)
+		return 0;
+	*committed = info == XLOG_XACT_COMMIT || info == XLOG_XACT_COMMIT_PREPARED;
+	if (*committed)
+	{
+		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
+						  &commit);
+		*xid = TransactionIdIsValid(commit.twophase_xid) ? commit.twophase_xid :
+			XLogRecGetXid(record);
+		return commit.xact_time;
+	}
+	if (info != XLOG_XACT_ABORT && info != XLOG_XACT_ABORT_PREPARED)
+		return 0;
+	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
+	*xid = TransactionIdIsValid(abort.twophase_xid) ? abort.twophase_xid : XLogRecGetXid(record);
+	return abort.xact_time;
+}
+
+/*
+ * Return the subtransaction XIDs of a commit or abort record; "committed" specifies which kind it
+ * is.  *subxacts points into the record.
+ */
+void
+pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count,
+						 TransactionId **subxacts)
+{
+	xl_xact_parsed_commit commit;
+	xl_xact_parsed_abort abort;
+
+	if (committed)
+	{
+		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
+						  &commit);
+		*count = commit.nsubxacts;
+		*subxacts = commit.subxacts;
+		return;
+	}
+	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
+	*count = abort.nsubxacts;
+	*subxacts = abort.subxacts;
+}
+
+/* ---- DROP DATABASE ---- */
+
+/*
+ * Return the new tuple of an in-place update as a pg_database row, or NULL if it is too short or
+ * unavailable.  If the record has only a full-page image, the image is restored into "page".
+ */
+static const FormData_pg_database *
+get_inplace_database_row(XLogReaderState *record, PGAlignedBlock *page)
+{
+	xl_heap_inplace *change = (xl_heap_inplace *) XLogRecGetData(record);
+	Size		length = 0;
+	char	   *row = XLogRecGetBlockData(record, 0, &length);
+	HeapTupleHeader tuple;
+
+	if (row != NULL)
+		return length >= sizeof(FormData_pg_database) ? (FormData_pg_database *) row : NULL;
+	if (!XLogRecHasBlockImage(record, 0) || !RestoreBlockImage(record, 0, page->data))
+		return NULL;
+	tuple = (HeapTupleHeader) PageGetItem((Page) page->data,
+										  PageGetItemId((Page) page->data, change->offnum));
+	return (FormData_pg_database *) ((char *) tuple + tuple->t_hoff);
+}
+
+/*
+ * Return the OID of the database that this record marks as invalid, or InvalidOid.
+ *
+ * DROP DATABASE first sets datconnlimit to -2 with a non-transactional in-place update.  Once that
+ * record is replayed, no session can connect to the database.
+ */
+Oid
+pgq_delayed_get_db_being_dropped(XLogReaderState *record)
+{
+	PGAlignedBlock page;
+	PgqRelFileLocator files;
+	const FormData_pg_database *row;
+
+	if (XLogRecGetRmid(record) != RM_HEAP_ID ||
+		(XLogRecGetInfo(record) & XLOG_HEAP_OPMASK) != XLOG_HEAP_INPLACE)
+		return InvalidOid;
+	XLogRecGetBlockTag(record, 0, &files, NULL, NULL);
+	row = pgq_locator_tablespace(&files) == GLOBALTABLESPACE_OID ?
+		get_inplace_database_row(record, &page) : NULL;
+	return row != NULL && row->datconnlimit == INVALID_DB_CONNLIMIT ? row->oid : InvalidOid;
+}

@@ -1,0 +1,56 @@
+/*
+ * proxy_notify_pid.c
+ *	  Rewrite the sender PID in the notifications of a forwarded session.
+ *
+ * Drivers and applications recognize their own notifications by comparing the sender PID with that
+ * of their session.  A forwarded client knows the PID of its backend on the proxy, to which it
+ * sends cancel requests, but PostgreSQL reports the PID on the target.  The target's backend
+ * therefore wraps PqCommMethods and substitutes the proxy's PID.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "port/pg_bswap.h"
+
+#include "proxy.h"
+
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
+#undef ENABLE_GSS
+#include "libpq/libpq.h"
+
+#define NOTIFICATION	'A'
+
+static const PQcommMethods *previous;
+static PQcommMethods methods;
+static uint32 proxy_pid;		/* PID that the client knows, in network byte order */
+
+static int
+putmessage_rewriting_pid(char type, const char *body, size_t size)
+{
+	uint32		own = pg_hton32((uint32) MyProcPid);
+	char	   *changed;
+	int			result;
+
+	if (type != NOTIFICATION || size < sizeof(own) || memcmp(body, &own, sizeof(own)) != 0)
+		return previous->putmessage(type, body, size);
+	changed = palloc(size);
+	memcpy(changed, body, size);
+	memcpy(changed, &proxy_pid, sizeof(proxy_pid));
+	result = previous->putmessage(type, changed, size);
+	pfree(changed);
+	return result;
+}
+
+/*
+ * Make the notifications that this backend sends to its own client carry the given PID instead of
+ * MyProcPid.  Call at most once per session.
+ */
+void
+pgq_proxy_set_notify_pid(uint32 pid)
+{
+	proxy_pid = pg_hton32(pid);
+	previous = PqCommMethods;
+	methods = *previous;
+	methods.putmessage = putmessage_rewriting_pid;
+	PqCommMethods = &methods;
+}

@@ -1,0 +1,104 @@
+/*
+ * proxy_peer_loss.c
+ *	  Detect the loss of the host at the other end of a forwarded session.
+ *
+ * When a proxy loses power, the sessions of all its clients remain on the target, possibly holding
+ * locks, while those clients reconnect through another member.  The kernel would retransmit
+ * unacknowledged data for 15 minutes.
+ *
+ * TCP_USER_TIMEOUT would shorten that, but it also closes connections whose peer is alive and
+ * merely not reading, such as a client that is processing a batch of rows or a server that is
+ * running a long statement.  We check the retransmission count instead, so that forwarded sessions
+ * end if and only if the host is lost (rule J11).
+ *
+ * Runs in the backends at both ends.  proxy.c detects a leader that has been replaced.
+ */
+#include "postgres.h"
+
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/socket.h>
+
+#include "miscadmin.h"
+#include "utils/timeout.h"
+#include "utils/timestamp.h"
+
+#include "proxy.h"
+
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
+#undef ENABLE_GSS
+#include "libpq/libpq.h"
+
+#define LOST_AFTER_RETRANSMITS	6	/* with exponential backoff, about 13 s on a local network */
+#define CHECK_INTERVAL_MS		5000
+
+/*
+ * TCP keepalives detect a lost host when no data is in flight.  The values match those of other
+ * connections between members (base/conninfo.c).
+ */
+#define KEEPALIVE_IDLE_S		5
+#define KEEPALIVE_INTERVAL_S	2
+#define KEEPALIVE_COUNT			3
+
+/*
+ * Return true if the peer has not acknowledged data on this TCP socket after LOST_AFTER_RETRANSMITS
+ * retransmissions.  Safe to call in a signal handler.
+ */
+bool
+pgq_proxy_is_peer_unreachable(int sock)
+{
+	struct tcp_info info = {0};
+	socklen_t	length = sizeof(info);
+
+	return getsockopt(sock, IPPROTO_TCP, TCP_INFO, &info, &length) == 0 &&
+		info.tcpi_unacked > 0 && info.tcpi_retransmits >= LOST_AFTER_RETRANSMITS;
+}
+
+/*
+ * Timeout handler: shut down the client socket if the proxy's host is lost.  This is safe at any
+ * time, and the backend then sees an ordinary client disconnect.
+ */
+static void
+shutdown_socket_if_peer_lost(void)
+{
+	if (pgq_proxy_is_peer_unreachable(MyProcPort->sock))
+		(void) shutdown(MyProcPort->sock, SHUT_RDWR);
+}
+
+/* Set a TCP keepalive option on the client socket, unless the user has configured a value. */
+static void
+set_keepalive_default(int option, int value, int configured)
+{
+	if (configured == 0)
+		(void) setsockopt(MyProcPort->sock, IPPROTO_TCP, option, &value, sizeof(value));
+}
+
+/*
+ * In a session that another member has forwarded to us, enable TCP keepalives and a periodic check
+ * that ends the session if that member's host goes down.  Must be called again at the end of each
+ * transaction, because error recovery cancels all timeouts.
+ */
+void
+pgq_proxy_arm_peer_check(void)
+{
+	static TimeoutId watch = MAX_TIMEOUTS;
+
+	if (watch == MAX_TIMEOUTS)
+	{
+		/*
+		 * Make PostgreSQL cache the system defaults before we change them, so that SHOW reports the
+		 * same values as in other sessions.
+		 */
+		(void) pq_getkeepalivesidle(MyProcPort);
+		(void) pq_getkeepalivesinterval(MyProcPort);
+		(void) pq_getkeepalivescount(MyProcPort);
+		set_keepalive_default(TCP_KEEPIDLE, KEEPALIVE_IDLE_S, MyProcPort->keepalives_idle);
+		set_keepalive_default(TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S, MyProcPort->keepalives_interval);
+		set_keepalive_default(TCP_KEEPCNT, KEEPALIVE_COUNT, MyProcPort->keepalives_count);
+		watch = RegisterTimeout(USER_TIMEOUT, shutdown_socket_if_peer_lost);
+	}
+	if (!get_timeout_active(watch))
+		enable_timeout_every(watch,
+							 TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHECK_INTERVAL_MS),
+							 CHECK_INTERVAL_MS);
+}

@@ -1,0 +1,195 @@
+/*
+ * rolling_restart_step.c
+ *	  Restart this member when a rolling restart reaches it.
+ *
+ * The leader announces the current step of a rolling restart in the broadcast record, together with
+ * the cluster-wide settings.  A standby that finds its own name there restarts in place.  No
+ * session or command on its host is needed, and systemd does not notice the restart.  The record
+ * also carries the progress of the plan, which is copied to shared memory (under an LWLock) so
+ * that every member can show it.
+ *
+ * The code runs in whichever process applies the broadcast payload (settings_apply.c).  See
+ * rolling_restart/restart_worker.c for the order of the steps, and preflight/restart_fallback.c for
+ * what happens if a member is unhealthy with its new settings.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "storage/lwlock.h"
+
+#include "base/shmem.h"
+#include "boot/boot.h"
+#include "preflight/preflight.h"
+#include "settings.h"
+
+#define BLOCK_NAME	"pg_quorum restart plan"
+
+static struct
+{
+	LWLock	   *lock;			/* protects plan */
+	PgqRestartPlanStatus plan;
+}		   *shared = NULL;
+
+static void
+init_shared_state(void)
+{
+	shared->lock = &GetNamedLWLockTranche(BLOCK_NAME)->lock;
+}
+
+/*
+ * Register the shared memory for the status of a rolling restart.  Called from _PG_init() in the
+ * postmaster.
+ */
+void
+pgq_restart_plan_register_shmem(void)
+{
+	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, init_shared_state};
+
+	pgq_shmem_register_block(&block);
+}
+
+/*
+ * Copy the status of the rolling restart into *plan.  It is all zeros if none is in progress.
+ */
+void
+pgq_restart_plan_get_status(PgqRestartPlanStatus *plan)
+{
+	LWLockAcquire(shared->lock, LW_SHARED);
+	*plan = shared->plan;
+	LWLockRelease(shared->lock);
+}
+
+/*
+ * Publish the status of the rolling restart.  Takes an LWLock, so the postmaster must not call it.
+ */
+void
+pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan)
+{
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	shared->plan = *plan;
+	LWLockRelease(shared->lock);
+}
+
+/*
+ * Fill *plan with the progress of the rolling restart, as found in "all", the items that the leader
+ * has broadcast through the WAL.  Zeroes *plan if no rolling restart is in progress.
+ */
+static void
+parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
+{
+	const PgqBroadcastItem *item = pgq_broadcast_find_item(all, PGQ_ITEM_RESTART_PLAN);
+	const PgqBroadcastItem *step = pgq_broadcast_find_item(all, PGQ_ITEM_RESTART_STEP);
+
+	memset(plan, 0, sizeof(*plan));
+	if (item == NULL)
+		return;
+	plan->database = (uint32) strtoul(item->version, NULL, 10);
+	strlcpy(plan->progress, item->value, sizeof(plan->progress));
+	if (step != NULL)
+		strlcpy(plan->member, step->member, sizeof(plan->member));
+}
+
+/*
+ * Initialize the rolling restart progress in shared memory from the items of the last broadcast.
+ * Called in the postmaster after it creates shared memory, so no lock is taken.
+ */
+void
+pgq_restart_plan_load_from_broadcast(const List *all)
+{
+	parse_restart_plan(all, &shared->plan);
+}
+
+static const PgqBroadcastItem *
+find_restart_step(const List *all, const char *member)
+{
+	ListCell   *cell;
+
+	foreach(cell, all)
+	{
+		const PgqBroadcastItem *item = lfirst(cell);
+
+		if (strcmp(item->name, PGQ_ITEM_RESTART_STEP) == 0 && strcmp(item->member, member) == 0)
+			return item;
+	}
+	return NULL;
+}
+
+/*
+ * Restart this server because a rolling restart has reached it.  We first save the running
+ * settings, to fall back to if the new ones fail, and answer clients that are still connecting.  If
+ * checks show that the server could not start again, we only log a WARNING.
+ */
+static void
+restart_for_step(const PgqRestartStep *step)
+{
+	char		problem[QUORUM_REASON_SIZE];
+
+	if (!pgq_preflight_can_start(problem))
+		ereport(WARNING,
+				(errmsg("quorum: this server does not restart, though it is its turn"),
+				 errdetail("It could not start again: %s.", problem)));
+	else if (pgq_fallback_save_settings_for_restart_step(step))
+	{
+		while (!pgq_listener_drain_advance_and_check_done())
+			;
+		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
+	}
+}
+
+/*
+ * Return true if this standby is streaming from the leader of the current term.
+ *
+ * We check this before obeying a restart request from the WAL, because the leader may have failed
+ * since it wrote the request.  The cluster then needs this member for the election, so it must not
+ * restart.  The next leader repeats the request; if we become that leader, we hand over first
+ * (rolling_restart/restart_worker.c).
+ */
+static bool
+is_streaming_from_leader(void)
+{
+	const PgqStreamReport *report = &pgq_shared->stream;
+	bool		streams;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	streams = report->connected && !report->must_disconnect &&
+		report->term == pg_atomic_read_u64(&pgq_shared->fence_term);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return streams;
+}
+
+/*
+ * Process the rolling restart information in "all", the items that the leader has broadcast through
+ * the WAL.  Stores the progress in shared memory, and restarts this server if the items contain a
+ * new restart request for "member", the local member's name.
+ *
+ * Call this after the settings from the same broadcast have been written.  Each request is executed
+ * at most once.  Only a standby restarts here; the leader's own restart is handled in
+ * rolling_restart/restart_worker.c.
+ */
+void
+pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member)
+{
+	const PgqBroadcastItem *item = find_restart_step(all, member);
+	PgqRestartStep step = {0};
+	int			smaller = 0;
+
+	if (MyProcPid != PostmasterPid)
+	{
+		PgqRestartPlanStatus plan;
+
+		parse_restart_plan(all, &plan);
+		pgq_restart_plan_set_status(&plan);
+	}
+	if (item == NULL || sscanf(item->value, "%d %d", &step.timeout_s, &smaller) != 2)
+		return;
+	step.step_id = strtoull(item->version, NULL, 10);
+	step.lowers_limits = smaller != 0;
+	if (step.step_id == pgq_fallback_last_step_id())
+		return;
+	if (MyProcPid == PostmasterPid)
+		(void) pgq_fallback_record_step_done(&step);	/* the server is starting anyway, so count
+														 * the step as done */
+	else if (RecoveryInProgress() && is_streaming_from_leader())
+		restart_for_step(&step);
+}

@@ -1,0 +1,271 @@
+/*
+ * secret_rotation_funcs.c
+ *	  SQL functions that rotate the cluster secret and the replication role's password.
+ *
+ * The old credentials must stay valid until every member has the new ones, so a rotation has
+ * several steps (PgqRotationStep).  Each call of quorum.rotate() on the leader advances the row in
+ * quorum.rotation by one step, and the broadcast record carries it to the members
+ * (secret_rotation_apply.c).  Waiting for all members between the steps is the job of "pg_quorum rotate"
+ * (src/bin/settings/cmd_rotate.c).
+ */
+#include "postgres.h"
+
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "libpq/crypt.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+
+#include "base/conninfo.h"
+#include "base/guc.h"
+#include "base/passfile.h"
+#include "settings.h"
+#include "sql/sql.h"
+
+PG_FUNCTION_INFO_V1(pgq_rotate);
+PG_FUNCTION_INFO_V1(pgq_rotation_step);
+
+#define SECRET_BYTES	32
+#define PASSWORD_BYTES	24
+
+/*
+ * Return "size" cryptographically strong random bytes, hex-encoded.  size must not exceed
+ * SECRET_BYTES.
+ */
+static char *
+random_hex_string(int size)
+{
+	uint8		bytes[SECRET_BYTES];
+	char	   *text = palloc(2 * size + 1);
+
+	if (!pg_strong_random(bytes, size))
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("could not generate a random secret")));
+	text[hex_encode((const char *) bytes, size, text)] = '\0';
+	return text;
+}
+
+/*
+ * Generate a new cluster secret and replication password, and return them as "secret\npassword".
+ * An empty part means that this credential is not changed.  Raises an error if both would be empty.
+ *
+ * The secret is not changed if the cluster has a witness, because new secrets travel in the WAL and
+ * a witness receives none.  The password is not changed if quorum.conninfo names no password file,
+ * as with certificate authentication.  A password file that is named but missing will be created.
+ */
+static char *
+generate_credentials(const QuorumView *view, const char *role)
+{
+	PgqPasswords passwords;
+	const char *secret = random_hex_string(SECRET_BYTES);
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		if (view->members[i].member.kind == QUORUM_WITNESS)
+			secret = "";
+	}
+	pgq_passfile_read_role_passwords(role, &passwords);
+	if (secret[0] == '\0' && passwords.path[0] == '\0')
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("there is nothing that could be changed from here"),
+				 errdetail("The secret is on a witness, too, and quorum.conninfo names no password file."),
+				 errhint("Change the secret by hand: first as a second line of its file on every member and witness.")));
+	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
+}
+
+/* Run a statement on quorum.rotation with value as $1.  The caller must be connected to SPI. */
+static void
+modify_rotation_table(const char *sql, const char *value)
+{
+	Oid			types[] = {TEXTOID};
+	Datum		values[] = {CStringGetTextDatum(value)};
+
+	if (SPI_execute_with_args(sql, 1, types, values, NULL, false, 0) < 0)
+		elog(ERROR, "could not change quorum.rotation");
+}
+
+static void
+set_role_password(const char *role, const char *password)
+{
+	char	   *verifier = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password);
+
+	if (SPI_execute(psprintf("ALTER ROLE %s PASSWORD %s", quote_identifier(role),
+							 quote_literal_cstr(verifier)), false, 0) != SPI_OK_UTILITY)
+		elog(ERROR, "could not change the password of role \"%s\"", role);
+}
+
+/*
+ * Set the passwords of the replication role and, if it exists, the proxy role, based on the first
+ * entry in the local password file.  The file must be updated first, because
+ * auth/protect_password.c rejects a password that is not in it.
+ */
+static void
+set_role_passwords_from_file(const char *role)
+{
+	PgqPasswords passwords;
+
+	pgq_passfile_read_role_passwords(role, &passwords);
+	if (passwords.count == 0)
+		return;
+	set_role_password(role, passwords.text[0]);
+	pgq_proxy_derive_password(passwords.text[0]);
+	if (OidIsValid(get_role_oid(PGQ_PROXY_ROLE, true)))
+		set_role_password(PGQ_PROXY_ROLE, passwords.text[0]);
+	explicit_bzero(&passwords, sizeof(passwords));
+}
+
+/*
+ * Return the step of the rotation in progress and set *value to its row in quorum.rotation.
+ * Returns PGQ_ROTATION_NONE if no rotation is in progress.
+ */
+static int
+read_current_rotation(char **value)
+{
+	if (SPI_execute("SELECT value FROM quorum.rotation", false, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not read quorum.rotation");
+	if (SPI_processed == 0)
+		return PGQ_ROTATION_NONE;
+	*value = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
+	return atoi(*value);
+}
+
+/*
+ * Repair a lost replication password at the start of a rotation.  If the password file has no entry
+ * for the replication role, we switch the role to the new password immediately, since there is no
+ * old one to keep accepting.
+ *
+ * In that case, raises an error if any member is unreachable.  That member would come back with the
+ * old password, could not connect, and so would never receive the new one.
+ */
+static void
+replace_lost_password(const char *value, const char *role, const QuorumView *view)
+{
+	PgqPasswords passwords;
+
+	pgq_passfile_read_role_passwords(role, &passwords);
+	if (passwords.path[0] == '\0' || passwords.count > 0)
+		return;
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (member->is_self || member->heard || member->member.kind == QUORUM_WITNESS)
+			continue;
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("member \"%s\" is away, and could not get a new password",
+						member->member.name),
+				 errdetail("File \"%s\" on this server has no password for role \"%s\".",
+						   passwords.path, role),
+				 errhint("Copy the file from another member, or start that one first.")));
+	}
+	(void) pgq_rotation_write_secret_and_passfile(value);
+	set_role_passwords_from_file(role);
+}
+
+static void
+delete_rotation_row(void)
+{
+	modify_rotation_table("DELETE FROM quorum.rotation WHERE $1 <> ''", "all");
+}
+
+/*
+ * Perform a rotation step on the leader and record it in quorum.rotation.
+ *
+ * The first step generates the credentials.  The second changes the role's password.  The third
+ * encrypts the credentials again, now with the new secret, because the old one is being revoked.
+ * The fourth deletes the row.
+ */
+static void
+execute_rotation_step(int step, char *value, const QuorumView *view)
+{
+	static const char update[] =
+		"UPDATE quorum.rotation SET value = $1, changed_at = clock_timestamp()";
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	if (step == PGQ_ROTATION_NEW_ACCEPTED)
+	{
+		value = psprintf("%d %s", step, pgq_encrypt_string(generate_credentials(view, role)));
+		replace_lost_password(value, role, view);
+		modify_rotation_table("INSERT INTO quorum.rotation (value) VALUES ($1)", value);
+	}
+	else if (step == PGQ_ROTATION_NEW_IN_USE)
+	{
+		value = psprintf("%d%s", step, strchr(value, ' '));
+		(void) pgq_rotation_write_secret_and_passfile(value);
+		set_role_passwords_from_file(role);
+		modify_rotation_table(update, value);
+	}
+	else if (step == PGQ_ROTATION_OLD_REVOKED)
+		modify_rotation_table(update,
+							  psprintf("%d %s", step,
+									   pgq_encrypt_string(pgq_decrypt_string(strchr(value, ' ') +
+																			 1))));
+	else
+		delete_rotation_row();
+}
+
+/*
+ * SQL function quorum.rotate(step int4): advance the secret rotation to the given step.
+ *
+ * Steps 1 to 3 are those of PgqRotationStep, and step 4 ends the rotation.  Raises an error unless
+ * a superuser calls it on the leader with the next step in order.
+ */
+Datum
+pgq_rotate(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	int			step = PG_GETARG_INT32(0);
+	char	   *value = NULL;
+	int			current_step;
+
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only a superuser may change the secrets of all members")));
+	pgq_require_leader(&view);
+	(void) SPI_connect();
+	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
+		SPI_OK_UTILITY)
+		elog(ERROR, "could not lock quorum.rotation");
+	current_step = read_current_rotation(&value);
+
+	/*
+	 * Discard a rotation that no member can decrypt: it was restored from a backup, or an operator
+	 * has replaced the secret since.
+	 */
+	if (current_step != PGQ_ROTATION_NONE && !pgq_rotation_can_decrypt(value))
+	{
+		delete_rotation_row();
+		current_step = PGQ_ROTATION_NONE;
+	}
+	if (step != current_step + 1 || step > PGQ_ROTATION_OLD_REVOKED + 1)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("step %d does not follow step %d", step, current_step),
+				 errhint("\"pg_quorum rotate\" takes the steps in their order.")));
+	execute_rotation_step(step, value, &view);
+	(void) SPI_finish();
+	pgq_broadcast_mark_xact_changes_config();
+	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.get_rotation_step(): return the step of the secret rotation that is in effect
+ * on this member, or NULL if this member knows of no rotation in progress.
+ */
+Datum
+pgq_rotation_step(PG_FUNCTION_ARGS)
+{
+	const PgqBroadcastItem *line =
+		pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_SECRETS);
+
+	(void) fcinfo;
+	if (line == NULL)
+		PG_RETURN_NULL();
+	PG_RETURN_INT32(pgq_rotation_get_step_in_effect(line->value));
+}

@@ -1,0 +1,543 @@
+/*
+ * http_status_page.c
+ *	  Render the HTML status page.
+ *
+ * The page shows the cluster's health, its problems, its members and the recent changes of leader.
+ * It consists of plain tables and lists and is readable without JavaScript; the script (page.js)
+ * only reloads it.  Every string that comes from the cluster must be added with
+ * http_buf_append_html_escaped().
+ */
+#include "http_status_page.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "http.h"
+#include "http_reason_texts.h"
+
+/*
+ * Table elements have explicit ARIA roles, because narrow screens lay them out as blocks, which
+ * drops their implicit roles.
+ */
+#define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
+
+#define CHECK_STALE_US		(5 * INT64_C(60000000))
+#define FAILOVERS_SHOWN		5
+#define FAILOVERS_EXPANDED	2
+#define LAG_WARNING_BYTES	(16 * 1024 * 1024)	/* highlight the lag bar from this size on */
+
+/* Append a size in the most readable unit, from bytes to TB. */
+static void
+add_size(HttpBuffer *body, int64_t bytes)
+{
+	static const char *const units[] = {"bytes", "kB", "MB", "GB", "TB"};
+	double		size = (double) bytes;
+	int			unit = 0;
+
+	while (size >= 1000 && unit < 4)
+	{
+		size /= 1024;
+		unit++;
+	}
+	http_buf_printf(body, unit == 0 || size >= 100 ? "%.0f %s" : "%.1f %s", size, units[unit]);
+}
+
+/* Append a duration in the most readable unit, from milliseconds to hours. */
+static void
+add_duration(HttpBuffer *body, int64_t us)
+{
+	if (us < 1000000)
+		http_buf_printf(body, "%" PRId64 " ms", (us + 500) / 1000);
+	else if (us < 120 * INT64_C(1000000))
+		http_buf_printf(body, "%.1f s", (double) us / 1000000);
+	else if (us < 120 * INT64_C(60000000))
+		http_buf_printf(body, "%" PRId64 " min", us / 60000000);
+	else
+		http_buf_printf(body, "%" PRId64 " h", (us + INT64_C(1800000000)) / INT64_C(3600000000));
+}
+
+/* ---- health summary ---- */
+
+static const char *const health_css_classes[] = {"healthy", "degraded", "down", "alone"};
+
+/* Append a one-line health summary, for use in the page heading and the window title. */
+static void
+add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+{
+	static const char *const words[] = {"Healthy: ", "Degraded: ", "Down: ", ""};
+
+	http_buf_append(body, words[report->health]);
+	if (report->health == HTTP_DOWN && report->leader == NULL && snapshot->view.removed)
+	{
+		http_buf_append(body, "this member " PGQ_REMOVED_TEXT);
+		return;
+	}
+	http_buf_append_html_escaped(body, report->health == HTTP_STANDALONE ? snapshot->name :
+								 report->leader != NULL ? report->leader : "no leader");
+	if (report->health == HTTP_STANDALONE)
+		http_buf_append(body, snapshot->membership == NULL ||
+						strcmp(snapshot->membership, "none") == 0 ?
+						" is not a member of a cluster" : " takes no part in its cluster");
+	else if (report->leader != NULL)
+		http_buf_append(body, report->health == HTTP_DOWN ? " leads, but refuses clients" : " leads");
+}
+
+/*
+ * Append a paragraph that states how many voters are reachable, and how many more can fail or how
+ * many are needed for an election.
+ */
+static void
+add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, HttpBuffer *body)
+{
+	int			spare = forecast->reachable - forecast->needed;
+
+	http_buf_printf(body, "<p>%d of %d voters %s reachable", forecast->reachable, forecast->voters,
+					forecast->reachable == 1 ? "is" : "are");
+	if (serves && forecast->heir != QUORUM_NO_NODE)
+		http_buf_printf(body, ", %d may fail.</p>\n", spare > 0 ? spare : 0);
+	else if (spare < 0)
+		http_buf_printf(body, ", %d are needed to elect a leader.</p>\n", forecast->needed);
+	else
+		http_buf_append(body, has_leader ? ".</p>\n" : ". They are enough to elect a leader, which takes some seconds.</p>\n");
+}
+
+/*
+ * Append a pg_quorum command line that can be run as is on this host.  Does nothing if command is
+ * NULL.
+ */
+static void
+add_suggested_command(const HttpSnapshot *snapshot, const char *command, HttpBuffer *body)
+{
+	if (command == NULL)
+		return;
+	http_buf_printf(body, " <code>pg_quorum %s", command);
+	if (snapshot->directory != NULL)
+	{
+		http_buf_append(body, " -D ");
+		http_buf_append_html_escaped(body, snapshot->directory);
+	}
+	http_buf_append(body, "</code>");
+}
+
+static bool
+report_contains_text(const HttpHealthReport *report, const char *text)
+{
+	for (int i = 0; i < report->problem_count; i++)
+		if (strstr(report->problems[i].text, text) != NULL)
+			return true;
+	return false;
+}
+
+/*
+ * Append the page header: the health summary, the current problems with advice, and the time of the
+ * snapshot.
+ */
+static void
+add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+{
+	http_buf_printf(body, "<header class=\"%s\">\n<h1 aria-live=\"polite\">", health_css_classes[report->health]);
+	add_headline(snapshot, report, body);
+	http_buf_append(body, "</h1>\n");
+	if (snapshot->is_member && !snapshot->view.removed)
+		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN,
+						  report->leader != NULL, body);
+	http_buf_append(body, "<ul>");
+	for (int i = 0; i < report->problem_count; i++)
+	{
+		const HttpProblem *problem = &report->problems[i];
+
+		http_buf_append(body, "<li><strong>");
+		http_buf_append_html_escaped(body, problem->text);
+		http_buf_append(body, "</strong>. ");
+		http_buf_append_html_escaped(body, problem->advice != NULL ? problem->advice : "");
+		add_suggested_command(snapshot, problem->command, body);
+		if (problem->member_command != NULL)
+			http_buf_printf(body, " <code>pg_quorum %s</code>", problem->member_command);
+		http_buf_append(body, "</li>\n");
+	}
+	if (snapshot->restart_progress[0] != '\0')
+	{
+		http_buf_append(body, "<li>Rolling restart: ");
+		http_buf_append_html_escaped(body, snapshot->restart_progress);
+		http_buf_append(body, "</li>\n");
+	}
+	if (snapshot->notice[0] != '\0' && !report_contains_text(report, snapshot->notice))
+	{
+		http_buf_append(body, "<li>");
+		http_buf_append_html_escaped(body, snapshot->name);
+		http_buf_append(body, ": ");
+		http_buf_append_html_escaped(body, snapshot->notice);
+		http_buf_append(body, "</li>\n");
+	}
+	http_buf_append(body, "</ul>\n<p class=\"quiet\">");
+	if (snapshot->is_member)
+		http_buf_printf(body, "Term %" PRIu32 ", ", snapshot->view.term);
+	http_buf_append(body, "as ");
+	http_buf_append_html_escaped(body, snapshot->name);
+	http_buf_append(body, " sees it at ");
+	http_buf_append_timestamp(body, snapshot->taken_at, 0);
+	http_buf_append(body, " UTC</p>\n</header>\n");
+}
+
+static void
+add_html_head(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+{
+	http_buf_append(body, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
+					"<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>");
+	add_headline(snapshot, report, body);
+	http_buf_append(body, " - pg_quorum</title>\n<link rel=\"icon\" href=\"data:,\">\n"
+					"<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n<style>\n");
+	http_buf_append(body, PAGE_STYLE);
+	http_buf_append(body, "</style>\n</head>\n<body>\n"
+					"<p id=\"silent\" class=\"error\" role=\"alert\" hidden>This server does not answer. What follows is old.</p>\n<main>\n");
+}
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+/* Return the width of the lag bar in percent, on a logarithmic scale from 1 kB to 1 GB. */
+static int
+lag_bar_percent(int64_t bytes)
+{
+	int			percent = 0;
+
+	for (int64_t limit = 1024; limit <= INT64_C(1) << 30 && bytes >= limit; limit *= 2)
+		percent += 5;
+	return percent > 100 ? 100 : bytes > 0 && percent == 0 ? 2 : percent;
+}
+
+/* Append a standby's lag with a bar or, for a delayed standby, the age of its data. */
+static void
+add_lag_cell(const HttpMemberStats *stats, int64_t data_age_us, HttpBuffer *body)
+{
+	if (data_age_us > 0)
+	{
+		http_buf_append(body, "<div>data of ");
+		add_duration(body, data_age_us);
+		http_buf_append(body, " ago</div>");
+		return;
+	}
+	if (!stats->lag_known)
+	{
+		http_buf_append(body, "<div class=\"quiet\">not known</div>");
+		return;
+	}
+	http_buf_append(body, "<div>");
+	add_size(body, stats->lag_bytes);
+	if (stats->delay_known && stats->delay_us >= 1000)
+	{
+		http_buf_append(body, ", ");
+		add_duration(body, stats->delay_us);
+	}
+	http_buf_printf(body, "<span class=\"bar%s\" aria-hidden=\"true\"><i%s style=\"width:%d%%\"></i></span></div>",
+					stats->lag_bytes == 0 ? " none" : "",
+					stats->lag_bytes >= LAG_WARNING_BYTES ? " class=\"far\"" : "",
+					lag_bar_percent(stats->lag_bytes));
+}
+
+static void
+add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index,
+			   HttpBuffer *body)
+{
+	static const char *const states[] = {
+		"waits", "serves", "streams, commits do not wait for it", "streams", "streams", "votes",
+		"follows another cluster"
+	};
+	static const char *const kinds[] = {"", "standby", "witness", "learner"};
+	const QuorumMemberView *member = &snapshot->view.members[index];
+	HttpRole	role = http_health_member_role(snapshot, live, index);
+	bool		reachable = http_member_is_reachable(&snapshot->view, member);
+	const char *state = !reachable ? "unreachable" : member->diverged ? "needs a rewind" :
+		member->recovering ? "recovering" : member->member.left_out ? "out of sync" :
+		http_member_lacks_stream(snapshot, live, index) ? "waits" :
+		member->data_age_us > 0 ? "replays its WAL late" : states[role];
+
+	http_buf_append(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
+	http_buf_append_html_escaped(body, member->member.name);
+	http_buf_append(body, "<small>");
+	http_buf_append_html_escaped(body, member->member.host);
+	if (member->member.pg_port != 0)
+		http_buf_printf(body, ":%d", member->member.pg_port);
+	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
+					member->is_leader ? "leader" : member->data_age_us > 0 ? "late member" :
+					kinds[member->member.kind]);
+	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",
+					!reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||
+					member->member.left_out ||
+					http_member_lacks_stream(snapshot, live, index) ? "warning" : "ok", state);
+	if (member->member.kind == QUORUM_WITNESS)
+		http_buf_append(body, "<div class=\"quiet\">has no data</div>");
+	else if (member->is_leader)
+		http_buf_append(body, "<div class=\"quiet\">the leader</div>");
+	else
+		add_lag_cell(&snapshot->members[index], member->data_age_us, body);
+	http_buf_append(body, "</td></tr>\n");
+}
+
+static void
+add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
+{
+	http_buf_append(body, "<section aria-labelledby=\"members\">\n<h2 id=\"members\">Members</h2>\n<table role=\"table\">\n"
+					"<thead role=\"rowgroup\"><tr role=\"row\">" COLUMN("Name") COLUMN("Role") COLUMN("State")
+					COLUMN("Behind the leader") "</tr></thead>\n<tbody role=\"rowgroup\">\n");
+	for (int i = 0; i < snapshot->view.member_count; i++)
+		add_member_row(snapshot, live, i, body);
+	http_buf_append(body, "</tbody>\n</table>\n");
+	if (snapshot->lease_reason != NULL)
+	{
+		http_buf_append(body, "<p>A silent leader is replaced after ");
+		add_duration(body, snapshot->view.lease_us);
+		http_buf_append(body, ": ");
+		http_buf_append_html_escaped(body, snapshot->lease_reason);
+		http_buf_append(body, ".</p>\n");
+	}
+	http_buf_append(body, "</section>\n");
+}
+
+/* ---- changes of leader ---- */
+
+/*
+ * Return a phrase that describes a history event and can follow the node name, such as "was
+ * elected".  Returns the event name itself if we have no phrase for it.
+ */
+static const char *
+describe_event(const char *event)
+{
+	static const char *const names[][2] = {
+		{"hand_over", "handed over to"},
+		{"hand_over_failed", "could not hand over"},
+		{"pre_vote", "asked whether it could win"},
+		{"candidate", "started an election"},
+		{"voted", "voted"},
+		{"refused", "refused a vote"},
+		{"elected", "was elected"},
+		{"leader_found", "heard of the new leader"},
+		{"promoted", "was promoted"},
+		{"gate_open", "accepted writes"},
+		{"gate_closed", "refused writes"},
+		{"following", "streamed from the new leader"},
+		{"stepped_down", "stepped down"},
+		{"resigned", "resigned"},
+		{"lease_lapsed", "lost its lease"},
+		{"leader_lost", "lost its leader"},
+	};
+
+	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+		if (strcmp(names[i][0], event) == 0)
+			return names[i][1];
+	return event;
+}
+
+/*
+ * Append the phases of a change of leader as a list with durations; each phase ends with a history
+ * event.  If this node took over, the list is preceded by a bar with one proportional segment per
+ * phase.
+ */
+static void
+add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)
+{
+	for (int pass = failover->took_over ? 0 : 1; pass < 2; pass++)
+	{
+		int64_t		before = snapshot->events[failover->first].at;
+		int			colour = 0;
+
+		http_buf_append(body, pass == 0 ? "<div class=\"phases\" aria-hidden=\"true\">" : "<ol>");
+		for (int i = failover->first + 1; i <= failover->last; i++)
+		{
+			const HttpEvent *event = &snapshot->events[i];
+			int64_t		took = event->at > before ? event->at - before : 0;
+
+			if (!http_is_leader_change_event(event))
+				continue;
+			if (pass == 0)
+				http_buf_printf(body, "<i class=\"c%d\" style=\"flex-grow:%" PRId64 "\"></i>",
+								colour, took / 1000 + 1);
+			else
+			{
+				http_buf_printf(body, "<li class=\"c%d\">", colour);
+				http_buf_append_html_escaped(body, describe_event(event->event));
+				http_buf_append(body, " <span class=\"quiet\">");
+				add_duration(body, took);
+				http_buf_append(body, "</span></li>");
+			}
+			colour = (colour + 1) % 5;
+			before = event->at;
+		}
+		http_buf_append(body, pass == 0 ? "</div>\n" : "</ol>\n");
+	}
+}
+
+/*
+ * Append the description of one change of leader.  The total duration is shown only if this node
+ * became the leader.  On any other node, the events do not show how long there was no leader: the
+ * node might have been down, and have started to follow much later.
+ */
+static void
+add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)
+{
+	const HttpEvent *first = &snapshot->events[failover->first];
+	const HttpEvent *last = &snapshot->events[failover->last];
+
+	http_buf_append(body, "<div class=\"failover\">\n<p><strong>");
+	http_buf_append_html_escaped(body, failover->took_over ? snapshot->name : last->node);
+	if (failover->took_over)
+	{
+		http_buf_append(body, "</strong> accepted writes ");
+		add_duration(body, failover->length_us);
+		http_buf_append(body, " after the last leader was lost");
+	}
+	else
+		http_buf_append(body, "</strong> took over");
+	http_buf_printf(body, " <span class=\"quiet\">in term %" PRIu32 ", ", last->term);
+	http_buf_append_timestamp(body, first->at, 3);
+	http_buf_append(body, " UTC</span></p>\n<p class=\"quiet\">");
+	http_buf_append_html_escaped(body, snapshot->name);
+	http_buf_append(body, " ");
+	http_buf_append_html_escaped(body, describe_event(first->event));
+	if (first->node[0] != '\0')
+	{
+		http_buf_append(body, " ");
+		http_buf_append_html_escaped(body, first->node);
+	}
+	if (first->detail[0] != '\0')
+	{
+		http_buf_append(body, ": ");
+		http_buf_append_html_escaped(body, first->detail);
+	}
+	http_buf_append(body, "</p>\n");
+	add_failover_phases(snapshot, failover, body);
+	http_buf_append(body, "</div>\n");
+}
+
+static void
+add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
+{
+	HttpFailover failovers[FAILOVERS_SHOWN];
+	int			count = http_find_recent_leader_changes(snapshot, failovers, FAILOVERS_SHOWN);
+
+	http_buf_append(body, "<section aria-labelledby=\"changes\">\n<h2 id=\"changes\">Last changes of the leader</h2>\n");
+	if (count == 0)
+		http_buf_append(body, "<p class=\"quiet\">This server has seen none.</p>\n");
+	for (int i = 0; i < count; i++)
+	{
+		if (i == FAILOVERS_EXPANDED)
+			http_buf_append(body, "<details><summary>Older ones</summary>\n");
+		add_failover(snapshot, &failovers[i], body);
+	}
+	http_buf_append(body, count > FAILOVERS_EXPANDED ? "</details>\n</section>\n" : "</section>\n");
+}
+
+/* ---- problems ------------------------------------------------------------------------------ */
+
+/*
+ * Return true if the health report already covers this quorum.check() finding.  The report is more
+ * recent, so the finding is then hidden.
+ */
+static bool
+report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding)
+{
+	if (strcmp(finding->topic, "failover") == 0 || strcmp(finding->topic, "pause") == 0)
+		return report->problem_count > 0;
+	for (int i = 0; i < report->problem_count && strcmp(finding->topic, "members") == 0; i++)
+	{
+		const char *text = report->problems[i].text;	/* starts with the member name, as the
+														 * finding does */
+
+		if (strncmp(finding->what, text, strcspn(text, " ") + 1) == 0)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Append a table row for each finding of the given severity, skipping problems that the health
+ * report covers.  Returns the number of rows.
+ */
+static int
+add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, const char *severity,
+				 HttpBuffer *body)
+{
+	int			count = 0;
+
+	for (int i = 0; i < snapshot->finding_count; i++)
+	{
+		const HttpFinding *finding = &snapshot->findings[i];
+
+		if (strcmp(finding->severity, severity) != 0 ||
+			(strcmp(severity, "ok") != 0 && report_covers_finding(report, finding)))
+			continue;
+		count++;
+		http_buf_printf(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\" class=\"%s\">%s</th><td role=\"cell\"><div>", severity, severity);
+		http_buf_append_html_escaped(body, finding->what);
+		if (finding->detail[0] != '\0' || finding->hint[0] != '\0')
+		{
+			http_buf_append(body, "<br><span class=\"quiet\">");
+			http_buf_append_html_escaped(body, finding->detail);
+			http_buf_append(body, " ");
+			http_buf_append_html_escaped(body, finding->hint);
+			http_buf_append(body, "</span>");
+		}
+		http_buf_append(body, "</div></td></tr>\n");
+	}
+	return count;
+}
+
+/*
+ * Append a warning if the findings are older than CHECK_STALE_US.  quorum.check() runs once a
+ * minute, but only while its results are being requested and a background worker slot is free.
+ */
+static void
+add_stale_check_warning(const HttpSnapshot *snapshot, HttpBuffer *body)
+{
+	int64_t		age = snapshot->taken_at - snapshot->checked_at;
+
+	if (age < CHECK_STALE_US)
+		return;
+	http_buf_append(body, "<p class=\"warning\">quorum.check() ran ");
+	add_duration(body, age);
+	http_buf_append(body, " ago. If it does not run within two minutes, raise max_worker_processes.</p>\n");
+}
+
+static void
+add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+{
+	const char *none = "";
+
+	http_buf_append(body, "<section aria-labelledby=\"findings\">\n<h2 id=\"findings\">Problems</h2>\n");
+	if (snapshot->checked_at == 0)
+		http_buf_append(body, "<p class=\"quiet\">quorum.check() has not run yet.</p>\n");
+	else
+	{
+		add_stale_check_warning(snapshot, body);
+		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
+		if (add_finding_rows(snapshot, report, "error", body) +
+			add_finding_rows(snapshot, report, "warning", body) == 0)
+			none = report->problem_count > 0 ? "Nothing else is wrong." : "None.";
+		http_buf_printf(body, "</tbody></table>\n<p class=\"ok\">%s</p>\n", none);
+		http_buf_append(body, "<details><summary>What quorum.check() finds in order</summary>\n<table role=\"table\"><tbody role=\"rowgroup\">\n");
+		(void) add_finding_rows(snapshot, report, "ok", body);
+		http_buf_append(body, "</tbody></table>\n</details>\n");
+	}
+	http_buf_append(body, "</section>\n");
+}
+
+/*
+ * Render the complete HTML status page.  This is the response to /status.
+ */
+void
+http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
+{
+	HttpHealthReport report;
+
+	http_build_health_report(snapshot, live, &report);
+	add_html_head(snapshot, &report, body);
+	add_health_banner(snapshot, &report, body);
+	if (snapshot->server.present)
+		add_findings_section(snapshot, &report, body);
+	if (snapshot->is_member)
+		add_members_section(snapshot, live, body);
+	if (snapshot->server.present)
+		add_failovers_section(snapshot, body);
+	http_buf_append(body, "</main>\n<script>");
+	http_buf_append(body, PAGE_SCRIPT);
+	http_buf_append(body, "</script>\n</body>\n</html>\n");
+}

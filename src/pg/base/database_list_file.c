@@ -1,0 +1,115 @@
+/*
+ * database_list_file.c
+ *	  Cached list of databases that accept connections.
+ *
+ * A member that rejoins needs a connection to some database on the leader, but runs before its own
+ * catalogs are readable.  It cannot rely on "postgres", which may have been dropped or be closed to
+ * the replication role.  The maintenance worker therefore saves the database names in a file while
+ * the server is running; they are the same on all members.  rejoin_source.c tries them in order.
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "access/heapam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "access/xact.h"
+#include "catalog/pg_database.h"
+#include "utils/snapmgr.h"
+
+#include "conninfo.h"
+#include "database_list_file.h"
+#include "files.h"
+#include "guc.h"
+
+#define DATABASE_LIST_FILE		"pg_quorum/databases"	/* one database name per line */
+#define DATABASE_LIST_FILE_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)
+
+static void add_database_name(PgqDatabaseList *databases, const char *name);
+
+/*
+ * Fill in the list of databases to try, most likely first: "preferred" unless it is empty, the
+ * dbname in quorum.conninfo, "postgres", the saved names, and "template1".  Needs no catalog
+ * access.
+ */
+void
+pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *preferred)
+{
+	char		configured[PGQ_CONNINFO_VALUE_SIZE];
+	char		saved[DATABASE_LIST_FILE_SIZE];
+	char	   *rest = NULL;
+
+	databases->count = 0;
+	add_database_name(databases, preferred);
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "dbname", configured, sizeof(configured));
+	add_database_name(databases, configured);
+	add_database_name(databases, "postgres");
+	(void) pgq_file_read(DATABASE_LIST_FILE, saved, DATABASE_LIST_FILE_SIZE);
+	for (char *name = strtok_r(saved, "\n", &rest); name; name = strtok_r(NULL, "\n", &rest))
+		add_database_name(databases, name);
+	add_database_name(databases, "template1");
+}
+
+/* Append a name unless it is a duplicate, the list is full, or the file cannot represent it. */
+static void
+add_database_name(PgqDatabaseList *databases, const char *name)
+{
+	if (name[0] == '\0' || strlen(name) >= NAMEDATALEN || strchr(name, '\n') != NULL ||
+		databases->count == PGQ_DATABASES_MAX)
+		return;
+	for (int i = 0; i < databases->count; i++)
+	{
+		if (strcmp(databases->names[i], name) == 0)
+			return;
+	}
+	strlcpy(databases->names[databases->count++], name, NAMEDATALEN);
+}
+
+/*
+ * Save the names of the non-template databases that allow connections, if they have changed.
+ *
+ * Scans pg_database as the autovacuum launcher does, so it needs only the shared catalogs.  Must be
+ * called outside a transaction.
+ */
+void
+pgq_database_list_save(void)
+{
+	static PgqDatabaseList current;
+	char		text[DATABASE_LIST_FILE_SIZE] = "";
+	char		saved[DATABASE_LIST_FILE_SIZE];
+	Relation	catalog;
+	TableScanDesc scan;
+	HeapTuple	tuple;
+
+	current.count = 0;
+	StartTransactionCommand();
+	(void) GetTransactionSnapshot();
+	catalog = table_open(DatabaseRelationId, AccessShareLock);
+	scan = table_beginscan_catalog(catalog, 0, NULL);
+	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+	{
+		Form_pg_database database = (Form_pg_database) GETSTRUCT(tuple);
+
+		if (!database->datallowconn || database->datistemplate)
+			continue;
+		/* If the list is full, make room for "postgres", which usually has the extension. */
+		if (current.count == PGQ_DATABASES_MAX && strcmp(NameStr(database->datname), "postgres") == 0)
+			current.count--;
+		add_database_name(&current, NameStr(database->datname));
+	}
+	table_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	CommitTransactionCommand();
+
+	for (int i = 0; i < current.count; i++)
+	{
+		strlcat(text, current.names[i], sizeof(text));
+		strlcat(text, "\n", sizeof(text));
+	}
+	(void) pgq_file_read(DATABASE_LIST_FILE, saved, DATABASE_LIST_FILE_SIZE);
+	if (strcmp(text, saved) != 0)
+		(void) pgq_file_replace(DATABASE_LIST_FILE, text, strlen(text));
+}

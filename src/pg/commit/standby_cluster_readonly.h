@@ -1,0 +1,34 @@
+/*
+ * standby_cluster_readonly.h
+ *	  Reject client writes in a standby cluster, which follows another cluster by logical
+ *	  replication.
+ */
+#ifndef PGQ_STANDBY_CLUSTER_READONLY_H
+#define PGQ_STANDBY_CLUSTER_READONLY_H
+
+#include "postgres.h"
+
+#include "core/quorum_types.h"
+
+extern void pgq_standby_cluster_init(void);
+
+extern bool pgq_standby_cluster_forbids_commit(void) pg_attribute_hot;
+
+extern void pgq_standby_cluster_reject_commit(void);
+
+extern bool pgq_standby_cluster_has_write_override(void);
+
+extern bool pgq_is_standby_cluster(void);
+
+extern bool pgq_standby_cluster_drain_writers(int64 timeout_us);
+
+extern void pgq_standby_cluster_pause_new_sessions(void);
+
+extern void pgq_standby_cluster_resume_new_sessions(void);
+
+extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void));
+
+extern void pgq_standby_cluster_disable_commits(void);
+extern void pgq_standby_cluster_apply_role_from_view(const QuorumView *view);
+
+#endif							/* PGQ_STANDBY_CLUSTER_READONLY_H */

@@ -1,0 +1,342 @@
+/*
+ * inspect_database_files.c
+ *	  Verify that this host has the files that one database needs.
+ *
+ * A background worker connects to the database and looks for the files of its permanent relations.
+ * If one is missing, or the catalogs cannot be read, the database is damaged (rule G7).  The worker
+ * then looks for files that replication does not copy: libraries of C functions, files of text
+ * search dictionaries, and locales of collations.  Users choose those, so a missing one is only
+ * reported by quorum.check().
+ *
+ * The database may belong to an untrusted role.  The worker therefore runs no SQL and loads no
+ * library.  Its owner can make the worker fail, for example with a setting or a lock, so only a
+ * storage error counts as damage.  inspection_scheduler.c starts the worker and receives its
+ * verdict.
+ */
+#include "postgres.h"
+
+#include <locale.h>
+#include <unistd.h>
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_index.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_ts_dict.h"
+#include "catalog/pg_ts_template.h"
+#include "commands/defrem.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/lmgr.h"
+#include "tcop/tcopprot.h"
+#include "tsearch/ts_public.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+#include "base/background_worker.h"
+#include "health.h"
+
+/* A role that holds a lock on a catalog must not delay the inspection of other databases. */
+#define LOCK_TIMEOUT_SETTING	"1s"
+
+/* Return a description of what the object in this catalog row lacks, or NULL. */
+typedef const char *(*RowInspector) (HeapTuple row, TupleDesc descriptor);
+
+static bool is_database_worker = false;
+
+/*
+ * Return the text column of a catalog row, or NULL if it is null.  This file avoids heap_getattr(),
+ * which in the headers of 15.20 calls a function that older minor versions do not have.
+ */
+static char *
+get_text_column(HeapTuple row, TupleDesc descriptor, int column)
+{
+	bool		null;
+	Datum		value = fastgetattr(row, column, descriptor, &null);
+
+	return null ? NULL : TextDatumGetCString(value);
+}
+
+/* Return the path of the relation's first file, or NULL if it has none or has been dropped. */
+static char *
+get_relation_path(Oid relation)
+{
+	LOCAL_FCINFO(call, 1);
+	Datum		path;
+
+	InitFunctionCallInfoData(*call, NULL, 1, InvalidOid, NULL, NULL);
+	call->args[0] = (NullableDatum) {ObjectIdGetDatum(relation), false};
+	path = pg_relation_filepath(call);
+	return call->isnull ? NULL : TextDatumGetCString(path);
+}
+
+/* RowInspector for pg_class. */
+static const char *
+inspect_relation(HeapTuple row, TupleDesc descriptor)
+{
+	Form_pg_class relation = (Form_pg_class) GETSTRUCT(row);
+	const char *problem = NULL;
+	const char *path;
+
+	(void) descriptor;
+	if (relation->relpersistence != RELPERSISTENCE_PERMANENT ||
+		!RELKIND_HAS_STORAGE(relation->relkind))
+		return NULL;
+	path = get_relation_path(relation->oid);
+	if (path == NULL || access(path, R_OK | W_OK) == 0)
+		return NULL;
+
+	/* The relation may have been dropped or rewritten meanwhile.  Look again, with a lock. */
+	if (!ConditionalLockRelationOid(relation->oid, AccessShareLock))
+		return NULL;
+	path = get_relation_path(relation->oid);
+	if (path != NULL && access(path, R_OK | W_OK) != 0)
+		problem = psprintf("could not access file \"%s\" of \"%s\": %m", path,
+						   NameStr(relation->relname));
+	UnlockRelationOid(relation->oid, AccessShareLock);
+	return problem;
+}
+
+/* RowInspector for pg_index.  A mismatch is recorded at once, and does not end the inspection. */
+static const char *
+inspect_index(HeapTuple row, TupleDesc descriptor)
+{
+	(void) descriptor;
+	pgq_collation_check_index(row);
+	return NULL;
+}
+
+/* Return true if the file exists, with or without DLSUFFIX.  The path may start with $libdir. */
+static bool
+library_file_exists(const char *path)
+{
+	if (strncmp(path, "$libdir", strlen("$libdir")) == 0)
+		path = psprintf("%s%s", pkglib_path, path + strlen("$libdir"));
+	return access(psprintf("%s%s", path, DLSUFFIX), R_OK) == 0 || access(path, R_OK) == 0;
+}
+
+/*
+ * Return true if PostgreSQL would find a library of this name, without loading it.  Like PostgreSQL
+ * 18, we also search dynamic_library_path for a name directly under $libdir.
+ */
+bool
+pgq_inspection_library_exists(const char *name)
+{
+	char	   *rest = NULL;
+
+	if (first_dir_separator(name) != NULL && library_file_exists(name))
+		return true;
+	if (strncmp(name, "$libdir/", strlen("$libdir/")) == 0)
+		name += strlen("$libdir/");
+	if (first_dir_separator(name) != NULL)
+		return false;
+	for (char *directory = strtok_r(pstrdup(Dynamic_library_path), ":", &rest); directory != NULL;
+		 directory = strtok_r(NULL, ":", &rest))
+	{
+		if (library_file_exists(psprintf("%s/%s", directory, name)))
+			return true;
+	}
+	return false;
+}
+
+/* RowInspector for pg_proc. */
+static const char *
+inspect_function(HeapTuple row, TupleDesc descriptor)
+{
+	Form_pg_proc function = (Form_pg_proc) GETSTRUCT(row);
+	const char *library = function->prolang == ClanguageId ?
+		get_text_column(row, descriptor, Anum_pg_proc_probin) : NULL;
+
+	if (library == NULL || pgq_inspection_library_exists(library))
+		return NULL;
+	return psprintf("function \"%s\" needs library \"%s\"", NameStr(function->proname), library);
+}
+
+/*
+ * Return the extension of the file that an option of a dictionary names, or NULL if the option
+ * names no file.  Covers the templates of PostgreSQL and its contrib modules.
+ */
+static const char *
+dictionary_file_extension(Oid template, const char *option)
+{
+	static const char *const extensions[][3] = {
+		{"ispell", "dictfile", "dict"}, {"ispell", "afffile", "affix"},
+		{"ispell", "stopwords", "stop"}, {"simple", "stopwords", "stop"},
+		{"snowball", "stopwords", "stop"}, {"synonym", "synonyms", "syn"},
+		{"thesaurus", "dictfile", "ths"}, {"unaccent", "rules", "rules"},
+		{"xsyn_template", "rules", "rules"}
+	};
+	HeapTuple	row = SearchSysCacheCopy1(TSTEMPLATEOID, ObjectIdGetDatum(template));
+
+	for (int i = 0; i < (int) lengthof(extensions) && row != NULL; i++)
+	{
+		if (namestrcmp(&((Form_pg_ts_template) GETSTRUCT(row))->tmplname, extensions[i][0]) == 0 &&
+			strcmp(option, extensions[i][1]) == 0)
+			return extensions[i][2];
+	}
+	return NULL;
+}
+
+/* RowInspector for pg_ts_dict. */
+static const char *
+inspect_dictionary(HeapTuple row, TupleDesc descriptor)
+{
+	Form_pg_ts_dict dictionary = (Form_pg_ts_dict) GETSTRUCT(row);
+	bool		null;
+	Datum		text = fastgetattr(row, Anum_pg_ts_dict_dictinitoption, descriptor, &null);
+	List	   *options = null ? NIL : deserialize_deflist(text);
+
+	for (int i = 0; i < list_length(options); i++)
+	{
+		DefElem    *option = list_nth(options, i);
+		const char *extension = dictionary_file_extension(dictionary->dicttemplate,
+														  option->defname);
+
+		if (extension != NULL &&
+			access(get_tsearch_config_filename(defGetString(option), extension), R_OK) != 0)
+			return psprintf("text search dictionary \"%s\" needs file \"tsearch_data/%s.%s\"",
+							NameStr(dictionary->dictname), defGetString(option), extension);
+	}
+	return NULL;
+}
+
+/* RowInspector for pg_depend.  Most collations are imported by initdb and never used. */
+static const char *
+inspect_used_collation(HeapTuple row, TupleDesc descriptor)
+{
+	Form_pg_depend dependency = (Form_pg_depend) GETSTRUCT(row);
+	HeapTuple	collation = dependency->refclassid != CollationRelationId ? NULL :
+		SearchSysCacheCopy1(COLLOID, ObjectIdGetDatum(dependency->refobjid));
+	bool		null;
+	Datum		locale;
+
+	(void) descriptor;
+	if (collation == NULL ||
+		((Form_pg_collation) GETSTRUCT(collation))->collprovider != COLLPROVIDER_LIBC)
+		return NULL;
+	locale = SysCacheGetAttr(COLLOID, collation, Anum_pg_collation_collcollate, &null);
+	if (null || !pgq_health_locale_is_missing(LC_COLLATE_MASK, TextDatumGetCString(locale)))
+		return NULL;
+	return psprintf("collation \"%s\" needs locale \"%s\"",
+					NameStr(((Form_pg_collation) GETSTRUCT(collation))->collname),
+					TextDatumGetCString(locale));
+}
+
+/* Return the first problem that the inspector finds in a row of the catalog, or NULL. */
+static const char *
+inspect_catalog(Oid catalog_oid, RowInspector inspect)
+{
+	MemoryContext row_context = AllocSetContextCreate(CurrentMemoryContext, "inspected row",
+													  ALLOCSET_DEFAULT_SIZES);
+	Relation	catalog = table_open(catalog_oid, AccessShareLock);
+	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
+	const char *problem = NULL;
+	HeapTuple	row;
+
+	while (problem == NULL && (row = systable_getnext(scan)) != NULL)
+	{
+		MemoryContext caller;
+
+		CHECK_FOR_INTERRUPTS();
+		MemoryContextReset(row_context);
+		caller = MemoryContextSwitchTo(row_context);
+		problem = inspect(row, RelationGetDescr(catalog));
+		MemoryContextSwitchTo(caller);
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return problem;
+}
+
+/* Connect to the database, inspect it, and submit the verdict. */
+static void
+connect_and_inspect(Oid database)
+{
+	static const struct
+	{
+		Oid			catalog;
+		RowInspector inspect;
+	}			steps[] = {
+		{RelationRelationId, inspect_relation},
+		{IndexRelationId, inspect_index},
+		{ProcedureRelationId, inspect_function},
+		{TSDictionaryRelationId, inspect_dictionary},
+		{DependRelationId, inspect_used_collation}
+	};
+
+	/*
+	 * The first setting covers the login; pgq_bgworker_connect_db_as_superuser() resets it
+	 * afterwards.
+	 */
+	SetConfigOption("lock_timeout", LOCK_TIMEOUT_SETTING, PGC_SUSET, PGC_S_OVERRIDE);
+	pgq_bgworker_connect_db_as_superuser(NULL, database);
+	SetConfigOption("lock_timeout", LOCK_TIMEOUT_SETTING, PGC_SUSET, PGC_S_OVERRIDE);
+	StartTransactionCommand();
+	(void) GetTransactionSnapshot();
+	for (int i = 0; i < (int) lengthof(steps); i++)
+	{
+		const char *problem = inspect_catalog(steps[i].catalog, steps[i].inspect);
+
+		if (problem != NULL)
+		{
+			pgq_inspection_submit(steps[i].catalog == RelationRelationId, problem);
+			return;
+		}
+	}
+	pgq_inspection_submit(false, "");
+}
+
+/*
+ * In the worker that inspects a database, submit a storage error as the verdict.  Returns true if
+ * the message should be left out of the server log: the coordinator reports damage only once, and
+ * warnings about the settings of the database are not news.  Called from emit_log_hook.
+ */
+bool
+pgq_inspection_capture_error(const ErrorData *edata)
+{
+	if (!is_database_worker || edata->elevel == PANIC)
+		return false;
+	if (edata->elevel >= ERROR && edata->message != NULL && pgq_health_is_storage_error(edata))
+	{
+		pgq_inspection_submit(true, edata->message);
+		return true;
+	}
+	return edata->elevel == WARNING;
+}
+
+/*
+ * Main function of the worker.  "arg" is the OID of the database.
+ */
+void
+pgq_inspection_database_main(Datum arg)
+{
+	pqsignal(SIGTERM, die);
+	BackgroundWorkerUnblockSignals();
+	is_database_worker = true;
+
+	/* emit_log_hook sees only messages that would be logged. */
+	SetConfigOption("log_min_messages", "warning", PGC_SUSET, PGC_S_OVERRIDE);
+
+	/* The postmaster would log an exit code of 1 for each repetition. */
+	PG_TRY();
+	{
+		connect_and_inspect(DatumGetObjectId(arg));
+	}
+	PG_CATCH();
+	{
+		HOLD_INTERRUPTS();
+		EmitErrorReport();
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	proc_exit(0);
+}

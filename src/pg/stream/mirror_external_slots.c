@@ -1,0 +1,319 @@
+/*
+ * mirror_external_slots.c
+ *	  Mirror the physical replication slots of external tools on every member.
+ *
+ * A physical slot exists on one server only.  After a failover, a tool such as pg_receivewal finds
+ * no slot on the new leader, which may already have removed the WAL that the tool needs.  Meanwhile
+ * the slot on the old leader retains WAL forever (hazard H231).  Each standby therefore keeps a
+ * copy of every slot that is listed in quorum.keep_slots and exists on the leader, and advances it
+ * to the leader's restart_lsn.
+ *
+ * The leader's slots are authoritative.  We never create a slot there, and a listed slot that
+ * the leader lacks is dropped on the standbys.  A local slot that is in use is left alone.
+ *
+ * The work is done by a separate background worker, because the quorum worker must not block.  It
+ * polls the leader with READ_REPLICATION_SLOT over a short-lived replication connection, which
+ * works with a leader of any release.  An error terminates it, and the quorum worker starts a new
+ * one.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "libpq-fe.h"
+#include "miscadmin.h"
+#include "postmaster/interrupt.h"
+#include "replication/slot.h"
+#include "storage/ipc.h"
+#include "storage/lwlock.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#include "base/background_worker.h"
+#include "base/compat.h"
+#include "base/guc.h"
+#include "mirror_external_slots.h"
+#include "follow_leader.h"
+#include "remote_query.h"
+#include "slots.h"
+#include "wal/old_segments.h"
+#include "wal/wal_space.h"
+
+#define SYNC_INTERVAL_MS	5000
+#define LEADER_TIMEOUT_MS	10000	/* timeout for connecting, and for each command */
+#define START_INTERVAL_US	(5 * UINT64CONST(1000000))
+#define LOG_INTERVAL_US		(300 * UINT64CONST(1000000))
+
+/* State of a slot on the leader. */
+typedef struct LeaderSlot
+{
+	bool		exists;
+	bool		physical;
+	XLogRecPtr	restart_lsn;
+} LeaderSlot;
+
+/* State of the slot with the same name on this server. */
+typedef struct LocalSlot
+{
+	bool		exists;
+	bool		in_use;			/* active, or a logical slot; we must not touch it */
+	bool		invalidated;	/* or reserves no WAL: PostgreSQL 15 cannot tell the difference */
+	XLogRecPtr	restart_lsn;
+} LocalSlot;
+
+static bool should_exit(void);
+static void sync_slots_from_leader(void);
+static PGconn *connect_to_leader(const char *conninfo, uint64 until);
+static bool read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot);
+static void log_sync_failure(const char *reason);
+static void sync_local_slot(const char *name, const LeaderSlot *remote);
+static LocalSlot read_local_slot(const char *name);
+static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
+
+/* ---- in the quorum worker ---- */
+
+/*
+ * Start the slot mirroring worker if it is not running, quorum.keep_slots is set, and this standby
+ * has a leader.  Called periodically by the quorum worker.
+ */
+void
+pgq_launch_slot_mirror_worker_if_needed(const QuorumView *view)
+{
+	static const PgqBgworkerSpec job = {"pg_quorum slots", "pgq_external_slots_main",
+	BgWorkerStart_PostmasterStart, false, 0};
+	static BackgroundWorkerHandle *process = NULL;
+	static uint64 next_start = 0;
+
+	if (pgq_bgworker_is_running(&process))
+		return;
+	if (pgq_keep_slots == NULL || pgq_keep_slots[0] == '\0' || pgq_now_mono() < next_start ||
+		view->role == QUORUM_ROLE_LEADER || view->leader == QUORUM_NO_NODE ||
+		view->phase == QUORUM_PHASE_STARTING || XLogRecPtrIsInvalid(GetRedoRecPtr()))
+		return;
+	next_start = pgq_now_mono() + START_INTERVAL_US;
+	if (!pgq_bgworker_start(&job, &process))
+		log_sync_failure("max_worker_processes leaves no room for another process");
+}
+
+/* ---- in the slot mirroring worker ---- */
+
+/*
+ * Entry point of the background worker that mirrors the slots in quorum.keep_slots.  Runs until
+ * shutdown or promotion, or until the setting is cleared.
+ */
+void
+pgq_external_slots_main(Datum arg)
+{
+	MemoryContext cycle_context;
+
+	(void) arg;
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
+	BackgroundWorkerUnblockSignals();
+	cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slots", ALLOCSET_DEFAULT_SIZES);
+	while (!should_exit())
+	{
+		MemoryContextSwitchTo(cycle_context);
+		sync_slots_from_leader();
+		MemoryContextReset(cycle_context);
+		pgq_latch_sleep(SYNC_INTERVAL_MS);
+	}
+	proc_exit(0);
+}
+
+/* Process a pending configuration reload, and return true if this worker is no longer needed. */
+static bool
+should_exit(void)
+{
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
+	return ShutdownRequestPending || pgq_keep_slots[0] == '\0' || !RecoveryInProgress();
+}
+
+/* Connect to the leader, and update the local copy of each slot in quorum.keep_slots. */
+static void
+sync_slots_from_leader(void)
+{
+	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_MS * UINT64CONST(1000);
+	char	   *names = pstrdup(pgq_keep_slots);
+	char	   *conninfo = pgq_conninfo_for_leader_replication("pg_quorum_slots");
+	PGconn	   *conn;
+
+	if (conninfo == NULL)
+		return;					/* there is no leader */
+	conn = connect_to_leader(conninfo, until);
+	for (char *name = strtok(names, PGQ_SLOT_SEPARATORS); conn != NULL && name != NULL;
+		 name = strtok(NULL, PGQ_SLOT_SEPARATORS))
+	{
+		LeaderSlot	slot = {0};
+
+		if (!read_leader_slot(conn, name, &slot))
+			break;
+		sync_local_slot(name, &slot);
+	}
+	PQfinish(conn);
+}
+
+/* ---- querying the leader ---- */
+
+static PGconn *
+connect_to_leader(const char *conninfo, uint64 until)
+{
+	PGconn	   *conn = pgq_remote_connect(conninfo, until);
+
+	if (PQstatus(conn) == CONNECTION_OK)
+		return conn;
+	if (!ShutdownRequestPending)
+		log_sync_failure(conn != NULL ? PQerrorMessage(conn) : "out of memory");
+	PQfinish(conn);
+	return NULL;
+}
+
+/*
+ * Read the state of the named slot from the leader.  Returns false if the leader does not respond.
+ * If the command fails, as it does for a logical slot, the slot is reported as existing but not
+ * physical, and is not mirrored.
+ */
+static bool
+read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot)
+{
+	char		command[NAMEDATALEN + 64];
+	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_MS * UINT64CONST(1000);
+	PGresult   *result;
+	uint32		high;
+	uint32		low;
+
+	snprintf(command, sizeof(command), "READ_REPLICATION_SLOT \"%s\"", name);
+	result = pgq_remote_query(conn, command, NULL, until);
+	if (result == NULL)
+	{
+		if (!ShutdownRequestPending)
+			log_sync_failure(PQerrorMessage(conn));
+		return false;
+	}
+	slot->exists = PQresultStatus(result) != PGRES_TUPLES_OK || !PQgetisnull(result, 0, 0);
+	slot->physical = PQresultStatus(result) == PGRES_TUPLES_OK;
+	if (!slot->physical)
+		log_sync_failure(PQresultErrorMessage(result));
+	else if (sscanf(PQgetvalue(result, 0, 1), "%X/%X", &high, &low) == 2)
+		slot->restart_lsn = (uint64) high << 32 | low;
+	PQclear(result);
+	return true;
+}
+
+/* Log why the slots could not be mirrored, at most once per LOG_INTERVAL_US. */
+static void
+log_sync_failure(const char *reason)
+{
+	static uint64 next = 0;
+
+	if (pgq_now_mono() < next)
+		return;
+	next = pgq_now_mono() + LOG_INTERVAL_US;
+	ereport(LOG,
+			(errmsg("quorum: the slots of quorum.keep_slots could not be kept here: %s",
+					pchomp(reason))));
+}
+
+/* ---- maintaining the local slots ---- */
+
+/* Create, drop or advance the local slot so that it matches the leader's slot. */
+static void
+sync_local_slot(const char *name, const LeaderSlot *remote)
+{
+	LocalSlot	local = read_local_slot(name);
+	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
+	XLogRecPtr	wanted;
+	PgqWalSpace space;
+	XLogSegNo	current_segno;
+	XLogSegNo	wanted_segno;
+
+	if (local.in_use || (remote->exists && !remote->physical))
+		return;
+	pgq_wal_get_free_space_and_thresholds(&space);
+	if (local.invalidated && space.free_bytes < space.low_threshold)
+		return;					/* invalidated to free disk space; leave it so (rule O2) */
+	if (local.exists &&
+		(!remote->exists || (reserves_wal && local.invalidated) ||
+		 (remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
+	{
+		ReplicationSlotDrop(name, true);
+		local = (LocalSlot) {0};
+	}
+	if (!remote->exists)
+		return;
+	if (!local.exists)
+	{
+		pgq_slot_create_physical(name);
+		ReplicationSlotSave();
+		ReplicationSlotRelease();
+	}
+	if (!reserves_wal)
+		return;
+
+	/*
+	 * Do not advance the slot past the local redo pointer.  Holding it there costs nothing, because
+	 * newer WAL is retained anyway.  And if the slot's client has received WAL that the next leader
+	 * lacks, it will need to restart from an earlier position.
+	 */
+	wanted = Min(remote->restart_lsn, GetRedoRecPtr());
+	XLByteToSeg(local.restart_lsn, current_segno, wal_segment_size);
+	XLByteToSeg(wanted, wanted_segno, wal_segment_size);
+	if (current_segno != wanted_segno)
+		set_slot_restart_lsn(name, wanted);
+}
+
+static LocalSlot
+read_local_slot(const char *name)
+{
+	LocalSlot	local = {0};
+	ReplicationSlot *slot;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	slot = SearchNamedReplicationSlot(name, false);
+	if (slot != NULL)
+	{
+		local.exists = true;
+		SpinLockAcquire(&slot->mutex);
+		local.in_use = !SlotIsPhysical(slot) || pgq_slot_active_pid(slot) != 0;
+		local.invalidated = pgq_slot_is_invalidated(slot);
+		local.restart_lsn = slot->data.restart_lsn;
+		SpinLockRelease(&slot->mutex);
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	return local;
+}
+
+/*
+ * Set the slot's restart_lsn to lsn, or to the start of the oldest segment in pg_wal if that is
+ * later.  The checkpointer may remove WAL before the new value takes effect, so we check afterwards
+ * and retry, as ReplicationSlotReserveWal() does.
+ */
+static void
+set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
+{
+	XLogSegNo	oldest;
+	XLogSegNo	segment;
+
+	pgq_slot_acquire_nowait(name);
+	pgq_slots_give_rows_free();
+	for (;;)
+	{
+		SpinLockAcquire(&MyReplicationSlot->mutex);
+		MyReplicationSlot->data.restart_lsn = lsn;
+		SpinLockRelease(&MyReplicationSlot->mutex);
+		ReplicationSlotMarkDirty();
+		ReplicationSlotSave();
+		ReplicationSlotsComputeRequiredLSN();
+
+		oldest = pgq_oldest_available_segment();
+		XLByteToSeg(lsn, segment, wal_segment_size);
+		if (segment >= oldest)
+			break;
+		XLogSegNoOffsetToRecPtr(oldest, 0, wal_segment_size, lsn);
+	}
+	ReplicationSlotRelease();
+}

@@ -1,0 +1,18 @@
+/*
+ * sync_standby_names.h
+ *	  Derive synchronous_standby_names from the cluster's sync rule.
+ */
+#ifndef PGQ_SYNC_STANDBY_NAMES_H
+#define PGQ_SYNC_STANDBY_NAMES_H
+
+#include "postgres.h"
+
+#include "core/quorum_types.h"
+
+#define PGQ_SYNC_NAMES_SIZE	(32 + QUORUM_MAX_NODES * 24)
+
+extern void pgq_sync_names_format(const QuorumSyncRule *rule, char *names);
+
+extern void pgq_sync_names_apply_in_walsender(void);
+
+#endif							/* PGQ_SYNC_STANDBY_NAMES_H */

@@ -1,0 +1,313 @@
+/*
+ * health_report.c
+ *	  Report local health problems to the consensus state machine.
+ *
+ * The problems are those that clients would suffer if this server were the leader.  The state
+ * machine compares them with what the other members report.  When the leader reports a fault, each
+ * standby repeats its own tests before it offers to take over, so a fault that affects all members
+ * causes no handover.
+ *
+ * Runs in the quorum worker.  Implements rules G2, G7, G9, G10 and E14; see also hazard H293.
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+
+#include "base/guc.h"
+#include "base/shmem.h"
+#include "commit/ledger.h"
+#include "feature_hooks.h"
+#include "health/health.h"
+#include "wal/wal_write_block.h"
+#include "worker.h"
+
+/* How long the server log must be blocked before a leader, or a standby, reports it. */
+#define LOG_BLOCKED_LEADER_US	UINT64CONST(5000000)
+#define LOG_BLOCKED_STANDBY_US	UINT64CONST(1000000)
+
+/*
+ * How long replication to the quorum must make no progress before we report it.  Packet loss or CPU
+ * starvation can easily cause a pause of one second.
+ */
+#define REPLICATION_STALL_US			UINT64CONST(3000000)
+
+/*
+ * A standby with more unreplayed WAL than this reports replay lag.  It takes about a second to
+ * replay.
+ */
+#define REPLAY_LAG_MAX_BYTES		(UINT64CONST(128) * 1024 * 1024)
+
+/*
+ * A standby counts as tested only this long after its leader reported a fault, and after its own
+ * fault ended.  The leader repeats its tests more often, so it notices first when a fault is gone.
+ */
+#define RETEST_MIN_US				UINT64CONST(4000000)
+
+/* Faults that are found by reading the catalogs (see inspection_scheduler.c). */
+#define CATALOG_FAULTS	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_ANY_DAMAGE)
+
+/*
+ * Return true if the quorum lacks flushed WAL and has made no progress for REPLICATION_STALL_US
+ * (rule G2).
+ *
+ * We use the walsenders' positions, as the commit wait does.  Heartbeat replies would be
+ * misleading, because a faulty network path may let small messages through but no WAL.
+ */
+static bool
+quorum_replication_is_stalled(void)
+{
+	static XLogRecPtr best = InvalidXLogRecPtr;
+	static uint64 since = 0;
+	uint64		now = pgq_now_mono();
+	XLogRecPtr	replicated = pgq_ledger_held();
+
+	/*
+	 * The most advanced member was lost.  Measure progress from the position of the remaining
+	 * members.
+	 */
+	if (replicated != InvalidXLogRecPtr && replicated < best)
+		best = replicated;
+	if (replicated > best || replicated >= GetFlushRecPtr(NULL) || pgq_wal_writes_are_blocked())
+	{
+		best = replicated;
+		since = 0;
+		return false;
+	}
+	if (since == 0)
+		since = now;
+	return now - since >= REPLICATION_STALL_US;
+}
+
+/* Return the QUORUM_DEGRADED_* flags that apply to this server. */
+static QuorumDegradation
+collect_health_problems(const QuorumFacts *facts)
+{
+	bool		is_primary = facts->phase == QUORUM_PHASE_PRIMARY;
+	uint64		timeout_us = is_primary ? LOG_BLOCKED_LEADER_US : LOG_BLOCKED_STANDBY_US;
+	QuorumDegradation problems =
+		pgq_health_wal_level_and_locale_problems() | pgq_evidence_degradation();
+
+	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
+		problems |= QUORUM_DEGRADED_SESSIONS;
+	if (!is_primary && pgq_local_state_postmaster_is_slow())
+		problems |= QUORUM_DEGRADED_SESSIONS;
+	if (is_primary && pgq_health_reached_limit() != NULL)
+		problems |= QUORUM_DEGRADED_LIMIT;
+	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
+		problems |= QUORUM_DEGRADED_FILES;
+	if (pgq_tablespace_space_is_low())
+		problems |= QUORUM_DEGRADED_TABLESPACE;
+	if (facts->space_low)
+		problems |= QUORUM_DEGRADED_SPACE;
+	if (is_primary)
+		return problems;
+	if ((!facts->late && facts->position.lsn > facts->replay_lsn + REPLAY_LAG_MAX_BYTES) ||
+		pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0)
+		problems |= QUORUM_DEGRADED_REPLAY;
+	return problems;
+}
+
+/*
+ * Return true if this standby has inspected all databases since its leader reported a fault in one.
+ * "restart" is true if that report is new.  The inspection waits for the replay of the WAL that had
+ * arrived by then, which may create the database in question.
+ */
+static bool
+has_inspected_databases(const QuorumFacts *facts, bool restart)
+{
+	static XLogRecPtr replay_target = InvalidXLogRecPtr;
+	static bool requested = false;
+	static uint32 ticket;
+
+	if (restart)
+	{
+		replay_target = facts->position.lsn;
+		requested = false;
+	}
+	if (!EnableHotStandby)
+		return true;			/* the catalogs cannot be read */
+
+	/* The received WAL may end in a partial record, so we allow for one page. */
+	if (!requested && facts->replay_lsn + XLOG_BLCKSZ >= replay_target)
+	{
+		ticket = pgq_inspection_request_full();
+		requested = true;
+	}
+	return requested && pgq_inspection_is_complete(ticket);
+}
+
+/*
+ * Test this standby for the faults that its leader reports.  Returns those faults once
+ * facts->lacks is up to date about them, and 0 before that (rule G9).
+ */
+static QuorumDegradation
+test_for_leader_faults(const QuorumFacts *facts, QuorumDegradation faults)
+{
+	static QuorumDegradation previous_faults = 0;
+	static QuorumDegradation previous_own = 0;
+	static uint64 since = 0;
+	QuorumDegradation added = faults & ~previous_faults;
+	QuorumDegradation cured = faults & previous_own & ~facts->lacks;
+	bool		tested = true;
+
+	previous_faults = faults;
+	previous_own = facts->lacks;
+	if (faults == 0)
+		return 0;
+	if (added != 0 || cured != 0)
+		since = pgq_now_mono();
+	if ((faults & CATALOG_FAULTS) != 0)
+		tested = has_inspected_databases(facts, (added & CATALOG_FAULTS) != 0 ||
+										 (cured & QUORUM_DEGRADED_ANY_DAMAGE) != 0);
+	if ((faults & QUORUM_DEGRADED_DAMAGE) != 0 &&
+		!pgq_leader_page_test_is_complete(((added | cured) & QUORUM_DEGRADED_DAMAGE) != 0))
+		tested = false;
+	if (!pgq_health_probe_has_run_since(since))
+	{
+		pgq_health_probe_request();
+		tested = false;
+	}
+
+	/* A test may have found damage after facts->lacks was collected. */
+	if ((pgq_evidence_degradation() & ~facts->lacks) != 0)
+		tested = false;
+	return tested && pgq_now_mono() - since >= RETEST_MIN_US ? faults : 0;
+}
+
+/*
+ * Return true if this leader has inspected its databases since a tested member last began to report
+ * matching collations.  A refresh of the versions cures all members, and a standby may notice it
+ * first.  That must not cause a handover (rule G10).
+ */
+static bool
+has_confirmed_collation_mismatch(const QuorumView *view, const QuorumFacts *facts)
+{
+	static uint32 previous = 0;
+	static uint32 ticket;
+	uint32		matching = 0;
+	bool		applies = view->role == QUORUM_ROLE_LEADER &&
+		(facts->lacks & QUORUM_DEGRADED_COLLATION) != 0;
+
+	for (int i = 0; i < view->member_count && applies; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (!member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
+			(member->lacks & (QUORUM_DEGRADED_COLLATION | QUORUM_DEGRADED_UNTESTED)) == 0)
+			matching |= UINT32_C(1) << i;
+	}
+	if ((matching & ~previous) != 0)
+		ticket = pgq_inspection_request_full();
+	previous = matching;
+	return matching != 0 && pgq_inspection_is_complete(ticket);
+}
+
+/*
+ * Schedule the tests that faults of this server, its sessions or other members call for, and set
+ * facts->tested_for and facts->collation_unconfirmed.
+ *
+ * The leader probes itself while a standby has no sessions, because that standby restarts unless
+ * the leader reports the same fault.
+ */
+static void
+schedule_tests(QuorumFacts *facts)
+{
+	const QuorumView *view = pgq_engine_view();
+	QuorumDegradation leader_faults = 0;
+	QuorumDegradation suspected = facts->lacks;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (member->is_leader && !member->is_self)
+			leader_faults = member->lacks & QUORUM_DEGRADED_CURABLE;
+		else if (view->role == QUORUM_ROLE_LEADER && member->heard)
+			suspected |= member->lacks & QUORUM_DEGRADED_SESSIONS;
+	}
+	if ((suspected & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_FILES)) != 0 ||
+		pg_atomic_exchange_u32(&pgq_health_shared->probe_wanted, 0) != 0)
+		pgq_health_probe_request();
+	facts->tested_for = test_for_leader_faults(facts, leader_faults);
+	facts->collation_unconfirmed = !has_confirmed_collation_mismatch(view, facts) ||
+		(pgq_evidence_degradation() & QUORUM_DEGRADED_COLLATION) == 0;
+	pgq_evidence_schedule_inspection(EnableHotStandby || facts->phase == QUORUM_PHASE_PRIMARY);
+	pgq_inspection_tick();
+}
+
+/*
+ * Add the members from which the last connection probe could not stream (see connection_probe.c).
+ * We read without the lock; a concurrent update is picked up by the next call.
+ */
+static void
+add_stream_probe_failures(QuorumFacts *facts)
+{
+	const PgqProbeResult *probe = &pgq_shared->probe_result;
+
+	for (int i = 0; i < probe->count && i < QUORUM_MAX_NODES; i++)
+	{
+		if (probe->failures[i].stream_failed)
+			facts->refused_by[facts->refused_count++] = probe->failures[i].id;
+	}
+}
+
+/*
+ * Add the reason why this standby is not streaming.  The leader shows it on its status page, since
+ * this server's log may be hard for the operator to reach.
+ */
+static void
+add_stream_error(QuorumFacts *facts)
+{
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	if (!pgq_shared->stream.connected || pgq_shared->stream.diverged_term != 0 ||
+		pgq_shared->stream.wal_missing_term != 0)
+		memcpy(facts->reason, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+}
+
+/* Log each kind of evidence when it is recorded or loaded, and the end of all damage. */
+static void
+log_damage_changes(void)
+{
+	static uint32 logged = 0;
+	uint32		kinds = pgq_damage_kinds();
+
+	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
+	{
+		char		detail[QUORUM_REASON_SIZE];
+
+		if ((kinds & ~logged & PGQ_DAMAGE_BIT(kind)) != 0 && pgq_damage_get(kind, detail))
+			ereport(WARNING,
+					(errmsg("quorum: this member is damaged: %s", detail),
+					 errdetail("It leads only if no sound member can."),
+					 errhint("%s", pgq_evidence_hint(kind))));
+	}
+	if (kinds == 0 && logged != 0)
+		ereport(LOG, (errmsg("quorum: this member is no longer damaged")));
+	logged = kinds;
+}
+
+/*
+ * Add this server's health problems to the facts.  Call after pgq_local_state_collect_facts(),
+ * whose results it uses.
+ */
+void
+pgq_add_health_problems_to_facts(QuorumFacts *facts)
+{
+	if (pgq_health_shared == NULL)
+		return;
+
+	/* We see no settings of a role or database.  A standby cluster is read-only by design. */
+	pg_atomic_write_u32(&pgq_health_shared->read_only,
+						DefaultXactReadOnly && !pgq_engine_view()->standby_cluster);
+	facts->wal_unheld = facts->phase == QUORUM_PHASE_PRIMARY && quorum_replication_is_stalled();
+	facts->lacks = collect_health_problems(facts);
+	log_damage_changes();
+	schedule_tests(facts);
+	add_stream_probe_failures(facts);
+	if (facts->phase != QUORUM_PHASE_PRIMARY)
+		add_stream_error(facts);
+	if (facts->reason[0] == '\0')
+		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, facts->reason);
+}
