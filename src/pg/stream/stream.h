@@ -48,7 +48,8 @@ typedef enum PgqStreamStart
 	PGQ_STREAM_TRY_AGAIN
 } PgqStreamStart;
 
-extern const WalReceiverFunctionsType *pgq_walrcv_wrap_reconnect(const WalReceiverFunctionsType *real);
+extern const WalReceiverFunctionsType *pgq_walrcv_wrap_reconnect(
+	const WalReceiverFunctionsType *real);
 
 extern WalReceiverConn *pgq_stream_conn_await_leader_and_connect(const char *appname,
 																 QuorumNodeId *source,
