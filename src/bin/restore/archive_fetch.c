@@ -232,7 +232,7 @@ is_valid_segment(Archive *archive, uint64 segment)
  *
  * If "lsn" is the last readable record, this distinguishes damage from the end of a partial
  * segment: a record after the unreadable one proves that the unreadable one was once complete.  The
- * old contents of a recycled segment link to earlier positions.
+ * old pages of a recycled segment are skipped, because their data could resemble such a header.
  */
 bool
 archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn)
@@ -246,6 +246,11 @@ archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 
 	for (; file != NULL && !found && fread(page, sizeof(page), 1, file) == 1;
 		 page_lsn += XLOG_BLCKSZ)
 	{
+		XLogPageHeaderData header;
+
+		memcpy(&header, page, sizeof(header));
+		if (header.xlp_magic == XLOG_PAGE_MAGIC && header.xlp_pageaddr < page_lsn)
+			continue;
 		for (size_t at = SizeOfXLogShortPHD; at + SizeOfXLogRecord <= XLOG_BLCKSZ && !found;
 			 at += MAXIMUM_ALIGNOF)
 		{
