@@ -31,6 +31,18 @@
 #define SESSION_REUSE_FACTOR	10
 #define PERIODIC_REUSE_FACTOR	5000
 
+/* The quorum worker reports that it is alive about once a second. */
+#define WORKER_STALL_US			UINT64CONST(3000000)
+
+/* Return true if the quorum worker, which starts inspections, has stopped working. */
+static bool
+quorum_worker_is_stalled(void)
+{
+	uint64		alive_at = pg_atomic_read_u64(&pgq_shared->worker_alive_at);
+
+	return alive_at != 0 && pgq_now_mono() > alive_at + WORKER_STALL_US;
+}
+
 /*
  * Have all databases inspected unless a recent result can be reused, and copy the result.  Returns
  * false if no inspection has ended in time.  The periodic check does not wait.
@@ -52,7 +64,7 @@ inspect_databases(PgqInspectionResult *result)
 	ticket = pgq_inspection_request_full();
 	pgq_shmem_wake_worker();
 	while (!is_periodic && !pgq_inspection_is_complete(ticket) &&
-		   pgq_now_mono() - begin < INSPECTION_WAIT_US)
+		   pgq_now_mono() - begin < INSPECTION_WAIT_US && !quorum_worker_is_stalled())
 	{
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
 						 INSPECTION_POLL_MS, PG_WAIT_EXTENSION);
