@@ -88,9 +88,13 @@ pgq_rewind_restore_common_wal(void)
 
 		/* An interrupted copy from a leader that ignores our option may have truncated the file. */
 		if (fstatat(dirfd(dir), entry->d_name, &status, 0) == 0 &&
-			status.st_size == wal_segment_size)
-			(void) linkat(dirfd(dir), entry->d_name,
-						  dirfd(dir), entry->d_name + strlen(LINK_PREFIX), 0);
+			status.st_size == wal_segment_size &&
+			linkat(dirfd(dir), entry->d_name,
+				   dirfd(dir), entry->d_name + strlen(LINK_PREFIX), 0) != 0 && errno != EEXIST)
+			ereport(LOG,
+					(errcode_for_file_access(),
+					 errmsg("quorum: could not link WAL segment \"%s\": %m",
+							entry->d_name + strlen(LINK_PREFIX))));
 		(void) unlinkat(dirfd(dir), entry->d_name, 0);
 	}
 	if (dir != NULL)
