@@ -43,7 +43,8 @@ quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack)
  * imprecise and is ignored.
  */
 void
-quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)
+quorum_clock_record_peer_clocks_from_ack(const QuorumNode *node, QuorumPeer *peer,
+										 const QuorumMessage *ack)
 {
 	QuorumTime	delay = node->now.boot - ack->sent_at;
 
@@ -107,7 +108,7 @@ quorum_clock_set_cluster_time_to_median(QuorumNode *node)
  * quorum_loss_sample_leader_wal_position(), which estimates when the heartbeat was sent.
  */
 void
-quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat)
+quorum_clock_update_from_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 {
 	if (beat->position.tli != beat->term || !node->facts_known)
 		return;

@@ -78,7 +78,7 @@ static QuorumVerdict
 verdict_on(const QuorumNode *node, QuorumNodeId candidate, QuorumWalPos position,
 		   QuorumSetId set_id)
 {
-	QuorumWalPos claim = quorum_voting_position(node);
+	QuorumWalPos claim = quorum_wal_position_for_voting(node);
 
 	/* A witness has no log to compare; that an election meets every commit is Y3's part. */
 	if (!quorum_is_voter(node) || !node->facts_known || !log_is_at_rest(node) ||

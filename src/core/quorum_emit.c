@@ -97,7 +97,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->slots = node->facts.slots;
 	ack->warm = node->facts.warm;
 	ack->secret = node->facts.secret;
-	ack->lacks = quorum_own_degradation(node);
+	ack->lacks = quorum_own_degraded_flags_to_report(node);
 	ack->refused_by = quorum_cannot_stream_from_mask(node);
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
 	if (node->leader == to && node->order.term == node->hard.term)

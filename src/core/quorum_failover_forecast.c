@@ -24,7 +24,7 @@ could_vote(const QuorumNode *node, int index)
 
 	if (peer->id == node->hard.node_id)
 		return node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING &&
-			(witness || quorum_walpos_known(quorum_voting_position(node)));
+			(witness || quorum_walpos_known(quorum_wal_position_for_voting(node)));
 
 	/*
 	 * Skip a peer that is unreachable.  A leader counts a peer as reachable only if it has heard

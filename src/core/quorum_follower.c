@@ -142,7 +142,7 @@ accept_leader(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 	node->following.slots = beat->slots;
 	take_gossip(node, update, beat);
 	quorum_loss_sample_leader_wal_position(node, beat);
-	quorum_clock_on_heartbeat(node, beat);
+	quorum_clock_update_from_heartbeat(node, beat);
 }
 
 void

@@ -50,17 +50,17 @@ extern void quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer
 										QuorumMessage *beat);
 extern void quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack);
 
-extern void quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer,
-								const QuorumMessage *ack);
+extern void quorum_clock_record_peer_clocks_from_ack(const QuorumNode *node, QuorumPeer *peer,
+													 const QuorumMessage *ack);
 
 /* On a leader, with each heartbeat. */
 extern void quorum_clock_set_cluster_time_to_median(QuorumNode *node);
 
-extern void quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat);
+extern void quorum_clock_update_from_heartbeat(QuorumNode *node, const QuorumMessage *beat);
 
 /* ---- quorum_leader_fitness.c: what clients would miss with a member as their leader ---- */
 
-extern QuorumDegradation quorum_own_degradation(const QuorumNode *node);
+extern QuorumDegradation quorum_own_degraded_flags_to_report(const QuorumNode *node);
 extern QuorumDegradation quorum_member_health_problem_flags(const QuorumNode *node, int index);
 extern QuorumDegradation quorum_health_problems_after_handover(const QuorumNode *node, int index);
 
@@ -225,7 +225,7 @@ extern void quorum_rewind_heard(QuorumNode *node, const QuorumMessage *ack);
 /* ---- quorum_wal_loss_voting.c --------------------------------------------------- */
 
 /* The end that a candidate's log is compared with; zero = this node cannot vote by its log. */
-extern QuorumWalPos quorum_voting_position(const QuorumNode *node);
+extern QuorumWalPos quorum_wal_position_for_voting(const QuorumNode *node);
 
 /* Has the log lost something, or is it whole again? */
 extern void quorum_update_recovering_and_ack_floor(QuorumNode *node);
@@ -387,8 +387,8 @@ extern bool quorum_can_be_replaced(const QuorumNode *node);
 
 /* ---- quorum_leader_report.c --------------------------------------------- */
 
-extern void quorum_leader_report_send(QuorumNode *node, QuorumUpdate *update);
-extern void quorum_leader_report_receive(QuorumNode *node, const QuorumMessage *message);
+extern void quorum_leader_send_problem_text(QuorumNode *node, QuorumUpdate *update);
+extern void quorum_store_leader_problem_text(QuorumNode *node, const QuorumMessage *message);
 
 /* ---- quorum_leader.c ---------------------------------------------------- */
 
@@ -437,7 +437,7 @@ extern void quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool
 extern void quorum_takeover_start_querying_voters(QuorumNode *node, const QuorumAdmin *admin);
 extern void quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update,
 										   const QuorumMessage *question);
-extern void quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *answer);
+extern void quorum_takeover_record_voter_reply(QuorumNode *node, const QuorumMessage *answer);
 extern void quorum_takeover_force_leadership_if_ready(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_takeover_deadline(const QuorumNode *node);
 

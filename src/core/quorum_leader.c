@@ -196,7 +196,7 @@ quorum_on_heartbeat_ack(QuorumNode *node, QuorumUpdate *update, const QuorumMess
 	 */
 	if (node->role != QUORUM_ROLE_LEADER || peer == NULL || message->term != node->hard.term)
 		return;
-	quorum_clock_on_ack(node, peer, message);
+	quorum_clock_record_peer_clocks_from_ack(node, peer, message);
 	peer->ordered = message->ordered;
 	if (message->replay_lsn > peer->replay_max)
 	{
@@ -374,7 +374,7 @@ quorum_leader_tick(QuorumNode *node, QuorumUpdate *update)
 		serve_what_is_held(node, update);
 	if (node->now.mono >= node->leading.heartbeat_at)
 	{
-		quorum_leader_report_send(node, update);
+		quorum_leader_send_problem_text(node, update);
 		broadcast_heartbeat(node, update);
 	}
 }

@@ -80,7 +80,7 @@ is_missing_logical_slots(const QuorumNode *node, int index)
  * flag here means nothing until this server has repeated the test (rule G9).
  */
 QuorumDegradation
-quorum_own_degradation(const QuorumNode *node)
+quorum_own_degraded_flags_to_report(const QuorumNode *node)
 {
 	int			leader = quorum_members_find(&node->hard.members, node->leader);
 

@@ -16,7 +16,7 @@
  * become empty.  Called on the leader before a regular heartbeat.
  */
 void
-quorum_leader_report_send(QuorumNode *node, QuorumUpdate *update)
+quorum_leader_send_problem_text(QuorumNode *node, QuorumUpdate *update)
 {
 	QuorumLeading *leading = &node->leading;
 	bool		has_problem = node->facts.reason[0] != '\0';
@@ -37,7 +37,7 @@ quorum_leader_report_send(QuorumNode *node, QuorumUpdate *update)
  * withdraws it can be lost.
  */
 void
-quorum_leader_report_receive(QuorumNode *node, const QuorumMessage *message)
+quorum_store_leader_problem_text(QuorumNode *node, const QuorumMessage *message)
 {
 	if (message->from != node->leader || message->term != node->hard.term ||
 		message->role != QUORUM_ROLE_LEADER || !node->following.gate_open)

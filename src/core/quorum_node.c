@@ -142,7 +142,7 @@ on_message(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 	{
 		case QUORUM_MSG_STATUS:
 			on_status(node, message);
-			quorum_leader_report_receive(node, message);
+			quorum_store_leader_problem_text(node, message);
 			break;
 		case QUORUM_MSG_PRE_VOTE_REQUEST:
 			if (message->proposed_term == 0)
@@ -152,7 +152,7 @@ on_message(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 			break;
 		case QUORUM_MSG_PRE_VOTE_REPLY:
 			if (message->proposed_term == 0)
-				quorum_takeover_on_reply(node, message);
+				quorum_takeover_record_voter_reply(node, message);
 			else
 				quorum_on_pre_vote_reply(node, update, message);
 			break;

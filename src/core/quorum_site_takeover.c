@@ -78,7 +78,7 @@ quorum_takeover_start_querying_voters(QuorumNode *node, const QuorumAdmin *admin
  * if the voter reports that a leader may still have a valid lease.
  */
 void
-quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *reply)
+quorum_takeover_record_voter_reply(QuorumNode *node, const QuorumMessage *reply)
 {
 	QuorumPeer *peer = quorum_peer_find(node, reply->from);
 

@@ -48,7 +48,7 @@ clear_recovering(QuorumNode *node)
  * cannot vote on that basis.
  */
 QuorumWalPos
-quorum_voting_position(const QuorumNode *node)
+quorum_wal_position_for_voting(const QuorumNode *node)
 {
 	return node->hard.recovering ? node->hard.votes_by : node->facts.position;
 }

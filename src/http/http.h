@@ -288,7 +288,7 @@ extern HttpRole http_health_member_role(const HttpSnapshot *snapshot, const Http
 extern int	http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot,
 									const HttpLiveStatus *live);
 
-extern bool http_health_needs_no_snapshot(const HttpRequest *request);
+extern bool http_health_status_needs_no_snapshot(const HttpRequest *request);
 
 /* ---- http_health_input.c ----------------------------------------------------- */
 

@@ -307,7 +307,7 @@ http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot
  * for /liveness and for the paths that only a leader can match.
  */
 bool
-http_health_needs_no_snapshot(const HttpRequest *request)
+http_health_status_needs_no_snapshot(const HttpRequest *request)
 {
 	if (strcmp(request->path, "/liveness") == 0)
 		return true;

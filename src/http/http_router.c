@@ -97,7 +97,7 @@ http_required_snapshot_level(const HttpRequest *request)
 
 	if (found < (int) DOCUMENTS)
 		return documents[found].need;
-	return http_health_needs_no_snapshot(request) &&
+	return http_health_status_needs_no_snapshot(request) &&
 		request->method == HTTP_OPTIONS ? HTTP_SNAPSHOT_NONE :
 		HTTP_SNAPSHOT_BASIC;
 }

@@ -18,8 +18,8 @@
  * fsync at all, and the file may be left empty.
  */
 bool
-pgq_file_replace_via(const char *temp, const char *path, const void *data, size_t length,
-					 bool sync_contents)
+pgq_file_replace_via_temp_file(const char *temp, const char *path, const void *data, size_t length,
+							   bool sync_contents)
 {
 	int			fd = pgq_host_open(temp, O_WRONLY | O_CREAT | O_TRUNC);
 	bool		written;

@@ -97,7 +97,7 @@ pgq_host_id_save_hardware_ids(uint64 machine)
 		return;
 	snprintf(text, sizeof(text), HEX " " HEX " " HEX "\n" HEX " " HEX " " HEX "\n", id.machine,
 			 id.disk, id.unique_nics, id.plain_disk, id.all_nics, id.volume);
-	(void) pgq_file_replace_via(DISK_TEMP, DISK_FILE, text, strlen(text), true);
+	(void) pgq_file_replace_via_temp_file(DISK_TEMP, DISK_FILE, text, strlen(text), true);
 }
 
 /*

@@ -135,8 +135,8 @@ write_retired_keys(const PgqSecrets *keys)
 
 	for (int i = 0; i < keys->count; i++)
 		memcpy(bytes + (ptrdiff_t) i * PGQ_MAC_SIZE, keys->item[i].bytes, PGQ_MAC_SIZE);
-	return pgq_file_replace_via(RETIRED_KEYS_TEMP, RETIRED_KEYS_FILE, bytes,
-								(size_t) keys->count * PGQ_MAC_SIZE, false);
+	return pgq_file_replace_via_temp_file(RETIRED_KEYS_TEMP, RETIRED_KEYS_FILE, bytes,
+										  (size_t) keys->count * PGQ_MAC_SIZE, false);
 }
 
 /*

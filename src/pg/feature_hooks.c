@@ -167,7 +167,7 @@ pgq_features_after_restored_bootstrap(void)
 void
 pgq_features_init_shmem_from_broadcast(const List *items)
 {
-	pgq_restart_plan_load_from_broadcast(items);
+	pgq_rolling_restart_load_initial_status(items);
 }
 
 /*
@@ -209,7 +209,7 @@ pgq_features_rolling_restart_is_active(void)
 {
 	PgqRestartPlanStatus plan;
 
-	pgq_restart_plan_get_status(&plan);
+	pgq_rolling_restart_copy_status(&plan);
 	return plan.database != 0;
 }
 
@@ -221,7 +221,7 @@ pgq_features_member_is_restarting(const char *name)
 {
 	PgqRestartPlanStatus plan;
 
-	pgq_restart_plan_get_status(&plan);
+	pgq_rolling_restart_copy_status(&plan);
 	return strcmp(plan.member, name) == 0;
 }
 
@@ -232,5 +232,5 @@ pgq_features_member_is_restarting(const char *name)
 void
 pgq_features_describe_health(bool is_primary, char *buffer)
 {
-	strlcpy(buffer, pgq_health_log_problem_for_peers(is_primary), QUORUM_REASON_SIZE);
+	strlcpy(buffer, pgq_health_get_problem_text_for_peers(is_primary), QUORUM_REASON_SIZE);
 }

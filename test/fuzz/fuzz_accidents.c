@@ -96,7 +96,7 @@ hash_search(HTAB *table, const void *key, HASHACTION action, bool *found)
 
 /* Names (unreplayed_relnames.c) are not looked at. */
 void
-pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
+pgq_relnames_get_class_and_type_filenodes(Oid database, Oid *pg_class, Oid *pg_type)
 {
 	(void) database;
 	*pg_class = RelationRelationId;
@@ -132,7 +132,7 @@ pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit, const PgqR
 }
 
 void
-pgq_relnames_on_abort(TransactionId xid)
+pgq_relnames_invalidate_aborted_rows(TransactionId xid)
 {
 	(void) xid;
 }
@@ -207,7 +207,7 @@ pgq_accident_list_add(const PgqAccident *accident)
 }
 
 void
-pgq_accident_list_extend_range(TimestampTz at, bool counts)
+pgq_accident_list_extend_scanned_time_span(TimestampTz at, bool counts)
 {
 	(void) at;
 	(void) counts;

@@ -84,7 +84,7 @@ pgq_app_lease_init(void)
  * quorum.name_prefix.
  */
 void
-pgq_app_lease_check_name(const char *name)
+pgq_app_lease_require_valid_name(const char *name)
 {
 	if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX)
 		ereport(ERROR,
@@ -105,7 +105,7 @@ pgq_app_lease_check_name(const char *name)
 Datum
 pgq_check_name(PG_FUNCTION_ARGS)
 {
-	pgq_app_lease_check_name(pgq_text_arg(fcinfo, 0, "name"));
+	pgq_app_lease_require_valid_name(pgq_text_arg(fcinfo, 0, "name"));
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
@@ -364,7 +364,7 @@ pgq_acquire(PG_FUNCTION_ARGS)
 	int64		wait_us = get_duration_arg(fcinfo, 3, "wait", 0, WAIT_MAX_US);
 	PgqAppLeaseRow row;
 
-	pgq_app_lease_check_name(name);
+	pgq_app_lease_require_valid_name(name);
 	pgq_app_lease_require_leader();
 	PreventCommandIfReadOnly("quorum.acquire()");
 	PreventInTransactionBlock(true, "quorum.acquire()");
@@ -389,7 +389,7 @@ pgq_renew(PG_FUNCTION_ARGS)
 	bool		renewed;
 	PgqAppLeaseRow row;
 
-	pgq_app_lease_check_name(name);
+	pgq_app_lease_require_valid_name(name);
 	pgq_app_lease_require_leader();
 	pgq_app_lease_row_init(&row, name);
 	row.key.token = token;
@@ -424,7 +424,7 @@ pgq_release(PG_FUNCTION_ARGS)
 	int64		token = pgq_app_lease_get_token_arg(fcinfo, 1);
 	PgqAppLeaseRow row;
 
-	pgq_app_lease_check_name(name);
+	pgq_app_lease_require_valid_name(name);
 	pgq_app_lease_require_leader();
 	PreventCommandIfReadOnly("quorum.release()");
 	PreventInTransactionBlock(true, "quorum.release()");
@@ -435,7 +435,7 @@ pgq_release(PG_FUNCTION_ARGS)
 		pgq_app_lease_row_unlock(&row, ExclusiveLock);
 		PG_RETURN_BOOL(false);
 	}
-	pgq_app_lease_release_at_commit(&row.key);
+	pgq_app_lease_schedule_removal_at_commit(&row.key);
 	force_quorum_commit();
 	pgq_app_lease_row_upsert_and_close(&row, token, row.ttl_us, NULL);
 	PG_RETURN_BOOL(true);

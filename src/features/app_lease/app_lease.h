@@ -24,7 +24,7 @@ extern void pgq_check_app_lease_count_near_limit(PgqReportFinding found, const Q
 
 extern void pgq_app_lease_init(void);
 
-extern void pgq_app_lease_check_name(const char *name);
+extern void pgq_app_lease_require_valid_name(const char *name);
 
 extern int64 pgq_app_lease_get_token_arg(FunctionCallInfo fcinfo, int arg);
 
@@ -117,6 +117,6 @@ extern void pgq_app_lease_drop_freed_entries_at_xact_end(XactEvent event);
 
 extern void pgq_app_lease_start_ttl_undo_on_abort(const PgqAppLeaseKey *key, int64 ttl_us);
 
-extern void pgq_app_lease_release_at_commit(const PgqAppLeaseKey *key);
+extern void pgq_app_lease_schedule_removal_at_commit(const PgqAppLeaseKey *key);
 
 #endif							/* PGQ_APP_LEASE_H */

@@ -139,7 +139,7 @@ pgq_assert_lease(PG_FUNCTION_ARGS)
 {
 	AssertedLease lease = {pgq_text_arg(fcinfo, 0, "name"), pgq_app_lease_get_token_arg(fcinfo, 1)};
 
-	pgq_app_lease_check_name(lease.name);
+	pgq_app_lease_require_valid_name(lease.name);
 	verify_lease_held(&lease, false);
 	remember_asserted_lease(&lease);
 	PG_RETURN_VOID();

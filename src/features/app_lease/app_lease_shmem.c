@@ -530,7 +530,7 @@ pgq_app_lease_start_ttl_undo_on_abort(const PgqAppLeaseKey *key, int64 ttl_us)
  * Arrange for the lease's shared memory entry to be removed when the current transaction commits.
  */
 void
-pgq_app_lease_release_at_commit(const PgqAppLeaseKey *key)
+pgq_app_lease_schedule_removal_at_commit(const PgqAppLeaseKey *key)
 {
 	add_pending_change(key, false);
 }

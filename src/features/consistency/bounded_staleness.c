@@ -49,7 +49,7 @@ static void
 record_xact_snapshot_age(void)
 {
 	xact_snapshot.checked_at = pgq_now_boot();
-	xact_snapshot.data_time = pgq_read_age_wait(0, 0);
+	xact_snapshot.data_time = pgq_replay_staleness_wait_until_fresh(0, 0);
 }
 
 /*
@@ -94,7 +94,8 @@ wait_for_fresh_data(uint64 now)
 {
 	uint64		wanted = read_max_age < 0 ? 0 : now - Min(now - 1, (uint64) read_max_age * 1000);
 
-	return pgq_read_age_wait(wanted, pgq_now_mono() + (uint64) pgq_read_timeout * 1000);
+	return pgq_replay_staleness_wait_until_fresh(wanted,
+												 pgq_now_mono() + (uint64) pgq_read_timeout * 1000);
 }
 
 /* Wait until the data satisfies quorum.read_max_age, or raise an ERROR. */
@@ -281,7 +282,7 @@ pgq_staleness_wait_before_first_snapshot(void)
  * Define quorum.read_max_age.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_staleness_init(void)
+pgq_staleness_define_max_age_guc(void)
 {
 	DefineCustomIntVariable("quorum.read_max_age",
 							"How old the data may be that a query on a standby sees.",

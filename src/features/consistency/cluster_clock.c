@@ -98,7 +98,7 @@ load_clock_file(void)
  * Register the shared memory of the cluster clock.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_clock_init(void)
+pgq_clock_register_shmem(void)
 {
 	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, load_clock_file};
 

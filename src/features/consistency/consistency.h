@@ -68,7 +68,7 @@ extern void pgq_position_token_update_at_commit(XactEvent event);
 
 struct QueryDesc;
 
-extern void pgq_staleness_init(void);
+extern void pgq_staleness_define_max_age_guc(void);
 
 extern void pgq_staleness_enforce_for_select(struct QueryDesc *query) pg_attribute_hot;
 
@@ -79,7 +79,7 @@ extern void pgq_staleness_reset_at_xact_end(XactEvent event) pg_attribute_hot;
 
 /* ---- cluster_clock.c --------------------------------------------------- */
 
-extern void pgq_clock_init(void);
+extern void pgq_clock_register_shmem(void);
 
 extern void pgq_clock_publish_offset(const QuorumView *view);
 extern uint64 pgq_clock_get_offset(void);

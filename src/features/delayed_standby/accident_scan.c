@@ -347,10 +347,10 @@ process_xact_end(AccidentScan *scan, bool committed)
 		xl_xact_parsed_abort abort;
 
 		ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
-		pgq_relnames_on_abort(scan->xid);
+		pgq_relnames_invalidate_aborted_rows(scan->xid);
 		for (int i = 0; i < abort.nsubxacts; i++)
 		{
-			pgq_relnames_on_abort(abort.subxacts[i]);
+			pgq_relnames_invalidate_aborted_rows(abort.subxacts[i]);
 			merge_subxact(scan, xact, abort.subxacts[i]);
 		}
 	}
@@ -366,7 +366,7 @@ get_catalog_files(AccidentScan *scan, Oid database)
 	CatalogFiles *catalog = hash_search(scan->catalogs, &database, HASH_ENTER, &found);
 
 	if (!found)
-		pgq_relnames_get_catalog_files(database, &catalog->pg_class, &catalog->pg_type);
+		pgq_relnames_get_class_and_type_filenodes(database, &catalog->pg_class, &catalog->pg_type);
 	return catalog;
 }
 
@@ -578,7 +578,8 @@ process_record(AccidentScan *scan)
 			scan->xact_time = pgq_delayed_parse_xact_end(record, &scan->xid, &committed);
 			if (scan->xact_time != 0)
 				process_xact_end(scan, committed);
-			pgq_accident_list_extend_range(scan->xact_time, record->ReadRecPtr >= scan->replay_lsn);
+			pgq_accident_list_extend_scanned_time_span(scan->xact_time,
+													   record->ReadRecPtr >= scan->replay_lsn);
 			break;
 	}
 }

@@ -32,14 +32,14 @@ typedef struct PgqAccident
 
 extern void pgq_accident_list_init(void);
 
-extern void pgq_accident_list_extend_range(TimestampTz xact_time, bool unreplayed);
+extern void pgq_accident_list_extend_scanned_time_span(TimestampTz xact_time, bool unreplayed);
 extern void pgq_accident_list_add(const PgqAccident *accident);
 
 extern void pgq_accident_list_return_as_srf_rows(FunctionCallInfo out, bool overflowed);
 
 /* ---- unreplayed_relnames.c ------------------------------------------------------ */
 
-extern void pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type);
+extern void pgq_relnames_get_class_and_type_filenodes(Oid database, Oid *pg_class, Oid *pg_type);
 
 extern void pgq_relnames_reset(void);
 extern void pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block);
@@ -50,7 +50,7 @@ extern void pgq_relnames_on_class_update(XLogReaderState *record, Oid database, 
 extern bool pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit,
 											 const PgqRelFileLocator *files);
 
-extern void pgq_relnames_on_abort(TransactionId xid);
+extern void pgq_relnames_invalidate_aborted_rows(TransactionId xid);
 
 extern void pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid database);
 

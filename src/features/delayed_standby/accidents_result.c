@@ -59,7 +59,7 @@ pgq_accident_list_init(void)
  * record lies at or after the replay LSN.  An xact_time of 0 has no effect.
  */
 void
-pgq_accident_list_extend_range(TimestampTz xact_time, bool unreplayed)
+pgq_accident_list_extend_scanned_time_span(TimestampTz xact_time, bool unreplayed)
 {
 	range_ends = Max(range_ends, xact_time);
 	if (range_begins == 0 && unreplayed)

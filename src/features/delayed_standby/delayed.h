@@ -82,7 +82,7 @@ extern bool pgq_delayed_defer_or_apply_standby_locks(XLogReaderState *record);
 
 /* ---- delayed_replay.c ------------------------------------------------------------ */
 
-extern void pgq_delayed_init(void);
+extern void pgq_delayed_register_shmem(void);
 
 extern bool pgq_delayed_enable_at_boot_if_configured(void);
 
@@ -106,7 +106,7 @@ extern void pgq_delayed_wake_replay(void);
 extern void pgq_delayed_save_stop_point(void);
 extern void pgq_delayed_load_stop_point(void);
 
-extern void pgq_delayed_remove_stop_point(void);
+extern void pgq_delayed_remove_stop_point_file(void);
 
 /* ---- delayed_broadcast.c ------------------------------------------------------- */
 
@@ -134,7 +134,7 @@ extern int	pgq_delayed_replay_stalled_seconds(void);
 extern void pgq_delayed_update_low_disk_flag(void);
 
 extern bool pgq_delayed_must_wait_for_space(XLogReaderState *record);
-extern void pgq_delayed_remember_checkpoint(XLogReaderState *record);
+extern void pgq_delayed_note_restartpoint_candidate(XLogReaderState *record);
 
 /* ---- delayed_segments.c -------------------------------------------------------- */
 

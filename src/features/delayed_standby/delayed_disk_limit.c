@@ -71,7 +71,7 @@ static XLogRecPtr last_checkpoint_redo = InvalidXLogRecPtr;	/* redo LSN of the l
  * cannot make a restartpoint then.  Called in the startup process.
  */
 void
-pgq_delayed_remember_checkpoint(XLogReaderState *record)
+pgq_delayed_note_restartpoint_candidate(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 

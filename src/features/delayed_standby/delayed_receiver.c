@@ -224,7 +224,7 @@ connect_to_leader(void)
 	char	  **err = &reason;
 	char	   *text;
 
-	pgq_follow_register_receiver(MyProcPid, MyLatch);
+	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
 	while (!pgq_follow_choose_upstream(&leader, &stream.term))
 		pgq_stream_sleep(1000);
 	text = pgq_conninfo_for_streaming_as_member(&leader, err);
@@ -456,7 +456,7 @@ on_receiver_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	pgq_follow_register_receiver(0, NULL);
+	pgq_follow_set_wal_receiver_process(0, NULL);
 	pgq_shmem_wake_worker();
 }
 
@@ -712,7 +712,7 @@ fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
 	XLogSegNo	segno = from;
 
 	while (pgq_follow_stop_reason(term) == NULL && !pgq_wal_disk_is_full() &&
-		   pgq_archive_segment_name(history, segno, leader_wal_end(), name) &&
+		   pgq_archive_segment_name_if_complete(history, segno, leader_wal_end(), name) &&
 		   (pgq_fetch_wal_segment_from_any_member(name, "this late member") ||
 			fetch_from_archive(history, segno, name)))
 	{

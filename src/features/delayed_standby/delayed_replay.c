@@ -74,7 +74,7 @@ static volatile XLogRecPtr next_record_lsn = InvalidXLogRecPtr;
  * Register the shared memory of the delayed standby.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_delayed_init(void)
+pgq_delayed_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum late", &pgq_delayed, sizeof(PgqDelayedShared), 0, NULL};
 
@@ -104,7 +104,7 @@ pgq_delayed_enable_at_boot_if_configured(void)
 	if (pgq_replay_delay == 0 || pgq_shared->boot_membership != PGQ_MEMBER ||
 		pgq_state_read(&hard, reason) != PGQ_MEMBER)
 	{
-		pgq_delayed_remove_stop_point();
+		pgq_delayed_remove_stop_point_file();
 		return false;
 	}
 	for (int i = 0; i < hard.members.count; i++)
@@ -116,7 +116,7 @@ pgq_delayed_enable_at_boot_if_configured(void)
 	}
 	if (!pgq_shared->is_delayed)
 	{
-		pgq_delayed_remove_stop_point();
+		pgq_delayed_remove_stop_point_file();
 		ereport(WARNING,
 				(errmsg("quorum: this server replays its WAL at once, although quorum.replay_delay is set"),
 				 errdetail("Only a learner can be late."),
@@ -429,7 +429,7 @@ pgq_delayed_record_progress_after_redo(XLogReaderState *record)
 	if (committed)
 		pg_atomic_write_u64(&pgq_delayed->last_commit_time, (uint64) ended);
 	next_record_lsn = next_record_start(record->EndRecPtr);
-	pgq_delayed_remember_checkpoint(record);
+	pgq_delayed_note_restartpoint_candidate(record);
 	update_min_apply_delay();
 }
 

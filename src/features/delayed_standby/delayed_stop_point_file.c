@@ -107,7 +107,7 @@ pgq_delayed_load_stop_point(void)
  * delay is configured again later.
  */
 void
-pgq_delayed_remove_stop_point(void)
+pgq_delayed_remove_stop_point_file(void)
 {
 	(void) unlink(STOP_POINT_FILE);
 }

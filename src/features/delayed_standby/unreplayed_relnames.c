@@ -70,7 +70,7 @@ static int	entry_count = 0;
  * which are their initial relfilenodes.
  */
 void
-pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
+pgq_relnames_get_class_and_type_filenodes(Oid database, Oid *pg_class, Oid *pg_type)
 {
 	HeapTuple	row = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(database));
 	char	   *path;
@@ -403,7 +403,7 @@ pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit,
  * Invalidate the row versions written by an aborted transaction or subtransaction.
  */
 void
-pgq_relnames_on_abort(TransactionId xid)
+pgq_relnames_invalidate_aborted_rows(TransactionId xid)
 {
 	for (int i = 0; i < entry_count; i++)
 	{

@@ -146,7 +146,7 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
  * quorum worker.
  */
 const char *
-pgq_health_log_problem_for_peers(bool is_primary)
+pgq_health_get_problem_text_for_peers(bool is_primary)
 {
 	return is_primary ? member_problem : own_problem;
 }

@@ -38,7 +38,7 @@ pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 
 /* ---- monitor_worker.c ------------------------------------------------------ */
 
-extern void pgq_monitor_init(void);
+extern void pgq_monitor_register_shmem(void);
 
 extern void pgq_monitor_launch_if_needed(void);
 
@@ -76,6 +76,6 @@ extern void pgq_monitor_collect_member_stats(HttpSnapshot *snapshot);
 
 extern void pgq_log_cluster_health_if_changed(const QuorumView *view);
 
-extern const char *pgq_health_log_problem_for_peers(bool is_primary);
+extern const char *pgq_health_get_problem_text_for_peers(bool is_primary);
 
 #endif							/* PGQ_MONITOR_H */

@@ -52,7 +52,7 @@ init_shared_state(void)
  * Register the shared memory of the monitoring workers.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_monitor_init(void)
+pgq_monitor_register_shmem(void)
 {
 	static const PgqBlock block =
 		{BLOCK_NAME, &pgq_monitor, sizeof(PgqMonitorShared), 0, init_shared_state};

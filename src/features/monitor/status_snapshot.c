@@ -338,7 +338,7 @@ collect_restart_progress(HttpSnapshot *snapshot)
 {
 	PgqRestartPlanStatus plan;
 
-	pgq_restart_plan_get_status(&plan);
+	pgq_rolling_restart_copy_status(&plan);
 	strlcpy(snapshot->restart_progress, plan.progress, sizeof(snapshot->restart_progress));
 }
 

@@ -384,7 +384,7 @@ pgq_prewarm_redo_save_page_list(const char *data, uint32 length)
 	}
 
 	/* No fsync is needed, since the next list replaces a lost one. */
-	if (!pgq_file_replace_via(LIST_FILE ".new", LIST_FILE, next, end - next, false))
+	if (!pgq_file_replace_via_temp_file(LIST_FILE ".new", LIST_FILE, next, end - next, false))
 		return;
 	if (target_id != 0)
 	{

@@ -119,7 +119,7 @@ check_connect_to(int *value, void **extra, GucSource source)
  * Define quorum.connect_to.  Called from _PG_init() before the "quorum" prefix is reserved.
  */
 void
-pgq_proxy_init(void)
+pgq_proxy_define_connect_to_guc(void)
 {
 	DefineCustomEnumVariable(CONNECT_TO_SETTING, "Where the sessions of clients are.",
 							 "here: on the server that the client reached; leader, standby: that "

@@ -33,7 +33,7 @@ struct pg_conn;
 
 /* ---- proxy.c ---- */
 
-extern void pgq_proxy_init(void);
+extern void pgq_proxy_define_connect_to_guc(void);
 
 extern void pgq_proxy_record_client_auth_method(const struct Port *port, bool forwarded);
 
@@ -61,7 +61,7 @@ extern void pgq_proxy_arm_peer_check(void);
 
 /* ---- proxy_notify_pid.c ---------------------------------------------------------------------- */
 
-extern void pgq_proxy_set_notify_pid(uint32 pid);
+extern void pgq_proxy_override_pid_in_notifications(uint32 pid);
 
 /* ---- proxy_cancel.c ------------------------------------------------------------------------ */
 
@@ -139,7 +139,7 @@ extern char *pgq_proxy_password_fingerprint(const char *role);
  */
 #define PGQ_PROXY_APPLICATION_NAME		"a member has a session"
 
-extern void pgq_proxy_role_init(void);
+extern void pgq_proxy_role_register_shmem(void);
 
 extern bool pgq_proxy_role_exists(void);
 

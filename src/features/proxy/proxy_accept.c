@@ -400,7 +400,8 @@ pgq_proxy_accept_session(Port *port)
 	assume_client_identity(port, &ticket);
 	MemoryContextSwitchTo(caller);
 	enforce_hba_for_client(port, &ticket, &address, member);
-	pgq_proxy_set_notify_pid((uint32) strtoul(ticket.field[PGQ_TICKET_PID], NULL, 10));
+	pgq_proxy_override_pid_in_notifications((uint32) strtoul(ticket.field[PGQ_TICKET_PID], NULL,
+															 10));
 	pgq_reinit_backend_status();
 	if (log_connections[0] != '\0' && strcmp(log_connections, "off") != 0)
 		ereport(LOG,

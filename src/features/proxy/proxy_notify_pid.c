@@ -46,7 +46,7 @@ putmessage_rewriting_pid(char type, const char *body, size_t size)
  * MyProcPid.  Call at most once per session.
  */
 void
-pgq_proxy_set_notify_pid(uint32 pid)
+pgq_proxy_override_pid_in_notifications(uint32 pid)
 {
 	proxy_pid = pg_hton32(pid);
 	previous = PqCommMethods;

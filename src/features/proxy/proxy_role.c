@@ -59,7 +59,7 @@ static pg_atomic_uint64 *last_attempt_at = NULL;
  * postmaster.
  */
 void
-pgq_proxy_role_init(void)
+pgq_proxy_role_register_shmem(void)
 {
 	static const PgqBlock block =
 		{"pg_quorum proxy role", &last_attempt_at, sizeof(*last_attempt_at), 0, NULL};

@@ -621,7 +621,7 @@ pgq_rolling_restart_main(Datum arg)
 		MemoryContextSwitchTo(context);
 		if (!read_current_step(&step))
 		{
-			pgq_restart_plan_set_status(&(PgqRestartPlanStatus) {0});
+			pgq_rolling_restart_publish_status(&(PgqRestartPlanStatus) {0});
 			break;
 		}
 		MemoryContextSwitchTo(context);
@@ -697,7 +697,7 @@ pgq_rolling_check_fallback_and_launch_worker(const QuorumView *view)
 
 	pgq_fallback_disarm_or_revert_and_restart(is_local_server_healthy(view),
 											  view->leader != QUORUM_NO_NODE);
-	pgq_restart_plan_get_status(&plan);
+	pgq_rolling_restart_copy_status(&plan);
 	database = plan.database;
 	if (database == 0 && pgq_fallback_is_lowering_limits() && view->role == QUORUM_ROLE_FOLLOWER &&
 		view->leader != QUORUM_NO_NODE && pgq_preflight_can_start(problem))

@@ -75,7 +75,7 @@ append_previous_values(StringInfo buf, const List *changes)
  * unless it is the postmaster at startup.
  */
 void
-pgq_canary_revert(void)
+pgq_canary_revert_tested_config(void)
 {
 	char	   *text = pgq_text_file_read(ROLLBACK_FILE);
 	List	   *before = text != NULL ? pgq_broadcast_parse_items(text) : NIL;
@@ -120,7 +120,7 @@ revert_session_change(int code, Datum arg)
 	canary_active = false;
 	canary_rotation = NULL;
 	LWLockAcquire(AutoFileLock, LW_EXCLUSIVE);
-	pgq_canary_revert();
+	pgq_canary_revert_tested_config();
 	LWLockRelease(AutoFileLock);
 }
 
@@ -170,7 +170,7 @@ apply_canary_change(const char *payload)
 	StringInfoData rollback;
 	char		problem[QUORUM_REASON_SIZE];
 
-	pgq_canary_revert();
+	pgq_canary_revert_tested_config();
 
 	/*
 	 * If our configuration is already broken, use an SQLSTATE that makes the leader try another
@@ -201,7 +201,7 @@ apply_canary_change(const char *payload)
 	}
 	if (rotation != NULL)
 		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", PGQ_ITEM_SECRETS, "",
-																  pgq_rotation_backup_files()});
+																  pgq_rotation_encrypted_credentials_backup()});
 	if (!pgq_file_replace(ROLLBACK_FILE, rollback.data, rollback.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),

@@ -42,7 +42,7 @@ init_shared_state(void)
  * postmaster.
  */
 void
-pgq_restart_plan_register_shmem(void)
+pgq_rolling_restart_register_shmem(void)
 {
 	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, init_shared_state};
 
@@ -53,7 +53,7 @@ pgq_restart_plan_register_shmem(void)
  * Copy the status of the rolling restart into *plan.  It is all zeros if none is in progress.
  */
 void
-pgq_restart_plan_get_status(PgqRestartPlanStatus *plan)
+pgq_rolling_restart_copy_status(PgqRestartPlanStatus *plan)
 {
 	LWLockAcquire(shared->lock, LW_SHARED);
 	*plan = shared->plan;
@@ -64,7 +64,7 @@ pgq_restart_plan_get_status(PgqRestartPlanStatus *plan)
  * Publish the status of the rolling restart.  Takes an LWLock, so the postmaster must not call it.
  */
 void
-pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan)
+pgq_rolling_restart_publish_status(const PgqRestartPlanStatus *plan)
 {
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	shared->plan = *plan;
@@ -95,7 +95,7 @@ parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
  * Called in the postmaster after it creates shared memory, so no lock is taken.
  */
 void
-pgq_restart_plan_load_from_broadcast(const List *all)
+pgq_rolling_restart_load_initial_status(const List *all)
 {
 	parse_restart_plan(all, &shared->plan);
 }
@@ -179,7 +179,7 @@ pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member
 		PgqRestartPlanStatus plan;
 
 		parse_restart_plan(all, &plan);
-		pgq_restart_plan_set_status(&plan);
+		pgq_rolling_restart_publish_status(&plan);
 	}
 	if (item == NULL || sscanf(item->value, "%d %d", &step.timeout_s, &smaller) != 2)
 		return;

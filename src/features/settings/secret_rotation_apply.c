@@ -319,7 +319,7 @@ read_file_or_empty(const char *path)
  * newline, and the contents of both files.
  */
 char *
-pgq_rotation_backup_files(void)
+pgq_rotation_encrypted_credentials_backup(void)
 {
 	char		path[MAXPGPATH];
 	const char *secret = read_file_or_empty(pgq_secret_file);
@@ -345,9 +345,9 @@ restore_file_contents(const char *path, const char *text, size_t length)
 }
 
 /*
- * Restore the secret file and the password file from a result of pgq_rotation_backup_files().  Logs
- * a WARNING and changes nothing if the backup cannot be decrypted.  Raises an error if a file
- * cannot be written.
+ * Restore the secret file and the password file from a result of
+ * pgq_rotation_encrypted_credentials_backup().  Logs a WARNING and changes nothing if the backup
+ * cannot be decrypted.  Raises an error if a file cannot be written.
  */
 void
 pgq_rotation_restore_credential_files(const char *backup)

@@ -94,7 +94,7 @@ extern bool pgq_rotation_can_decrypt(const char *value);
 
 extern PgqRotationStep pgq_rotation_get_step_in_effect(const char *value);
 
-extern char *pgq_rotation_backup_files(void);
+extern char *pgq_rotation_encrypted_credentials_backup(void);
 extern void pgq_rotation_restore_credential_files(const char *backup);
 
 extern bool pgq_rotation_wait_and_verify_step(const char *value, char *problem);
@@ -113,7 +113,7 @@ extern void pgq_require_superuser_or_replication(void);
 
 /* ---- canary_apply.c ---------------------------------------------------------- */
 
-extern void pgq_canary_revert(void);
+extern void pgq_canary_revert_tested_config(void);
 
 /* ---- rolling_restart_step.c ------------------------------------------------------------ */
 
@@ -126,12 +126,12 @@ typedef struct PgqRestartPlanStatus
 	char		member[QUORUM_NAME_SIZE];	/* member that is restarting now; empty if none */
 } PgqRestartPlanStatus;
 
-extern void pgq_restart_plan_register_shmem(void);
+extern void pgq_rolling_restart_register_shmem(void);
 
-extern void pgq_restart_plan_load_from_broadcast(const List *all);
+extern void pgq_rolling_restart_load_initial_status(const List *all);
 
-extern void pgq_restart_plan_get_status(PgqRestartPlanStatus *plan);
-extern void pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan);
+extern void pgq_rolling_restart_copy_status(PgqRestartPlanStatus *plan);
+extern void pgq_rolling_restart_publish_status(const PgqRestartPlanStatus *plan);
 
 extern void pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member);
 

@@ -230,7 +230,7 @@ static void
 revert_canary_change(ApplyState *work)
 {
 	(void) work;
-	pgq_canary_revert();
+	pgq_canary_revert_tested_config();
 }
 
 static void

@@ -55,10 +55,10 @@ typedef struct PgqDdlCommand
 	const char *followup_sql;	/* SQL to run if the command succeeds, or NULL */
 } PgqDdlCommand;
 
-extern void pgq_ddl_capture_begin_command(PgqDdlCommand *command, const PlannedStmt *stmt,
-										  const char *text,
-										  ProcessUtilityContext context) pg_attribute_hot;
-extern void pgq_ddl_capture_end_command(const PgqDdlCommand *command) pg_attribute_hot;
+extern void pgq_ddl_capture_push_and_maybe_queue(PgqDdlCommand *command, const PlannedStmt *stmt,
+												 const char *text,
+												 ProcessUtilityContext context) pg_attribute_hot;
+extern void pgq_ddl_capture_pop_current_command(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* keyless_tables.c */
 extern void pgq_keyless_unpublish_before_set_unlogged(PgqDdlCommand *command) pg_attribute_hot;
@@ -84,7 +84,7 @@ extern bool pgq_ddl_expr_is_nondeterministic(Node *value, void *context);
 
 /* ddl_renamed_roles.c */
 extern bool pgq_ddl_is_replicated_global_command(const Node *stmt);
-extern void pgq_ddl_run_as_superuser(const char *sql);
+extern void pgq_ddl_run_utility_as_superuser(const char *sql);
 extern void pgq_ddl_save_old_role_name(const char *role, const char *old_name);
 extern List *pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command);
 extern void pgq_ddl_restore_current_role_names(const List *renamed);
@@ -93,6 +93,6 @@ extern void pgq_ddl_restore_current_role_names(const List *renamed);
 extern void pgq_keyless_install_binary_equality(XactEvent event);
 
 /* ddl_apply.c */
-extern void pgq_ddl_on_relation_created(Oid relation);
+extern void pgq_ddl_apply_remember_new_relation(Oid relation);
 
 #endif							/* PGQ_DDL_H */

@@ -234,7 +234,7 @@ disable_user_event_triggers(const Node *stmt)
 
 	if (IsA(stmt, CreateEventTrigStmt) || IsA(stmt, AlterEventTrigStmt) ||
 		IsA(stmt, CreateExtensionStmt) || IsA(stmt, AlterExtensionStmt))
-		pgq_ddl_run_as_superuser(silence);
+		pgq_ddl_run_utility_as_superuser(silence);
 }
 
 /* Change a setting until the current GUC nest level is popped. */
@@ -455,7 +455,7 @@ adapt_statement_for_apply(Node *stmt)
  * object_access_hook.
  */
 void
-pgq_ddl_on_relation_created(Oid relation)
+pgq_ddl_apply_remember_new_relation(Oid relation)
 {
 	MemoryContext before;
 

@@ -67,15 +67,15 @@ static Datum build_settings_array(void);
 /*
  * Initialize *command and make it current_command, where our event trigger finds the statement's
  * text.  If the statement must be replicated but fires no event trigger, insert it into
- * quorum_upgrade.commands now.  Called from the ProcessUtility hook; pgq_ddl_capture_end_command()
- * must follow, even after an error.
+ * quorum_upgrade.commands now.  Called from the ProcessUtility hook;
+ * pgq_ddl_capture_pop_current_command() must follow, even after an error.
  *
  * A subcommand does not become current_command, because event triggers fire only for the complete
  * command.
  */
 void
-pgq_ddl_capture_begin_command(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
-							  ProcessUtilityContext context)
+pgq_ddl_capture_push_and_maybe_queue(PgqDdlCommand *command, const PlannedStmt *stmt,
+									 const char *text, ProcessUtilityContext context)
 {
 	command->outer = current_command;
 	command->stmt = stmt;
@@ -128,7 +128,7 @@ concerns_event_trigger(const Node *stmt)
  * whether it succeeded or not.
  */
 void
-pgq_ddl_capture_end_command(const PgqDdlCommand *command)
+pgq_ddl_capture_pop_current_command(const PgqDdlCommand *command)
 {
 	current_command = command->outer;
 }

@@ -85,7 +85,7 @@ push_secure_settings(void)
  * firing user event triggers.  Raises an error on failure.
  */
 void
-pgq_ddl_run_as_superuser(const char *sql)
+pgq_ddl_run_utility_as_superuser(const char *sql)
 {
 	int			level = push_secure_settings();
 	Oid			user;
@@ -105,8 +105,8 @@ pgq_ddl_run_as_superuser(const char *sql)
 static void
 rename_role(const char *from, const char *to)
 {
-	pgq_ddl_run_as_superuser(psprintf("ALTER ROLE %s RENAME TO %s", quote_identifier(from),
-									  quote_identifier(to)));
+	pgq_ddl_run_utility_as_superuser(psprintf("ALTER ROLE %s RENAME TO %s", quote_identifier(from),
+											  quote_identifier(to)));
 }
 
 /*
@@ -115,8 +115,9 @@ rename_role(const char *from, const char *to)
 void
 pgq_ddl_save_old_role_name(const char *role, const char *old_name)
 {
-	pgq_ddl_run_as_superuser(psprintf("ALTER ROLE %s SET " PGQ_OLD_ROLE_NAME_SETTING " = %s", quote_identifier(role),
-									  quote_literal_cstr(old_name)));
+	pgq_ddl_run_utility_as_superuser(psprintf("ALTER ROLE %s SET " PGQ_OLD_ROLE_NAME_SETTING " = %s",
+											  quote_identifier(role),
+											  quote_literal_cstr(old_name)));
 }
 
 static bool

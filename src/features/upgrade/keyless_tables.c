@@ -155,7 +155,7 @@ pgq_keyless_unpublish_before_set_unlogged(PgqDdlCommand *command)
 		/*
 		 * Run this as a superuser, because the table's owner has no privileges on the publication.
 		 */
-		pgq_ddl_run_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", identity_publications[i].publication, name));
+		pgq_ddl_run_utility_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", identity_publications[i].publication, name));
 		command->followup_sql = psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", name, identity_publications[i].identity);
 	}
 }
@@ -172,5 +172,5 @@ void
 pgq_ddl_run_followup_sql(const PgqDdlCommand *command)
 {
 	if (unlikely(command->followup_sql != NULL))
-		pgq_ddl_run_as_superuser(command->followup_sql);
+		pgq_ddl_run_utility_as_superuser(command->followup_sql);
 }

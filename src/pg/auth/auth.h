@@ -30,7 +30,7 @@ extern void pgq_reject_dropping_replication_role(Oid role);
 
 /* ---- delegated_auth.c --------------------------------------------------- */
 
-extern void pgq_delegated_auth_init(void);
+extern void pgq_delegated_auth_define_guc(void);
 
 extern void pgq_become_superuser_on_valid_owner_proof(struct Port *port);
 

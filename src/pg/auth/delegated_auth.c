@@ -71,7 +71,7 @@ show_proof(void)
  * reserved.
  */
 void
-pgq_delegated_auth_init(void)
+pgq_delegated_auth_define_guc(void)
 {
 	DefineCustomStringVariable(PROOF_SETTING, "Lets a superuser of this member be one on its leader, once.",
 							   "For the command pg_quorum.", &proof_setting, "", PGC_BACKEND,

@@ -107,7 +107,7 @@ load_files(void)
  * Register the shared memory.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_damage_init(void)
+pgq_damage_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum damage", &shared, sizeof(DamageShared), 0, load_files};
 
@@ -119,7 +119,7 @@ pgq_damage_init(void)
  * it (QUORUM_REASON_SIZE bytes); it is empty if there is no evidence.
  */
 bool
-pgq_damage_get(PgqDamageKind kind, char *detail)
+pgq_damage_get_detail_if_recorded(PgqDamageKind kind, char *detail)
 {
 	char		unused[QUORUM_REASON_SIZE];
 	bool		recorded;
@@ -137,12 +137,12 @@ pgq_damage_get(PgqDamageKind kind, char *detail)
  * Return the PGQ_DAMAGE_BIT() of each recorded kind; 0 if this member is not known to be damaged.
  */
 uint32
-pgq_damage_kinds(void)
+pgq_damage_recorded_kinds_mask(void)
 {
 	uint32		kinds = 0;
 
 	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
-		kinds |= pgq_damage_get(kind, NULL) ? PGQ_DAMAGE_BIT(kind) : 0;
+		kinds |= pgq_damage_get_detail_if_recorded(kind, NULL) ? PGQ_DAMAGE_BIT(kind) : 0;
 	return kinds;
 }
 
@@ -165,7 +165,7 @@ pgq_damage_record(PgqDamageKind kind, const char *detail)
 	{
 		get_file_path(kind, path);
 		snprintf(temp, sizeof(temp), "%s.%d", path, MyProcPid);
-		if (pgq_file_replace_via(temp, path, text, strlen(text), true))
+		if (pgq_file_replace_via_temp_file(temp, path, text, strlen(text), true))
 			(void) sync_directory();
 	}
 

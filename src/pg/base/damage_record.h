@@ -36,7 +36,7 @@ typedef enum PgqDamageKind
 
 #define PGQ_DAMAGE_BIT(kind)	(UINT32_C(1) << (kind))
 
-extern void pgq_damage_init(void);
+extern void pgq_damage_register_shmem(void);
 
 extern const char *pgq_damage_kind_name(PgqDamageKind kind);
 
@@ -46,8 +46,8 @@ extern bool pgq_damage_clear(PgqDamageKind kind);
 
 extern bool pgq_damage_clear_all(void);
 
-extern bool pgq_damage_get(PgqDamageKind kind, char *detail);
+extern bool pgq_damage_get_detail_if_recorded(PgqDamageKind kind, char *detail);
 
-extern uint32 pgq_damage_kinds(void);
+extern uint32 pgq_damage_recorded_kinds_mask(void);
 
 #endif							/* PGQ_DAMAGE_RECORD_H */

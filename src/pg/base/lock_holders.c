@@ -34,7 +34,7 @@ compare_locks_by_session(const void *one, const void *other)
  * session with the most locks.
  */
 PgqLockHolders
-pgq_lock_holders_count(void)
+pgq_count_locks_by_holder(void)
 {
 	LockData   *data = GetLockStatusData();
 	PgqLockHolders holders = {0};

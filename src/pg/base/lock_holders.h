@@ -19,7 +19,7 @@ typedef struct PgqLockHolders
 	int			top_count;		/* its locks, including those of its parallel workers */
 } PgqLockHolders;
 
-extern PgqLockHolders pgq_lock_holders_count(void);
+extern PgqLockHolders pgq_count_locks_by_holder(void);
 extern bool pgq_lock_holders_has_hoarder(const PgqLockHolders *holders);
 extern void pgq_lock_holders_terminate_top(const PgqLockHolders *holders);
 

@@ -132,6 +132,6 @@ pgq_peer_wal_positions_save_if_leaderless(const QuorumView *view)
 
 	/* The file need not survive a power failure, and a resigning leader cannot wait for fsync. */
 	if (strcmp(text, saved) != 0)
-		(void) pgq_file_replace_via(POSITIONS_FILE ".tmp", POSITIONS_FILE, text, strlen(text),
-									false);
+		(void) pgq_file_replace_via_temp_file(POSITIONS_FILE ".tmp", POSITIONS_FILE, text, strlen(text),
+											  false);
 }

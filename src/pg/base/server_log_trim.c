@@ -54,7 +54,7 @@ copy_until_eof(int from, int to)
  * can be slow, so the maintenance worker calls it.
  */
 void
-pgq_server_log_rotate(void)
+pgq_server_log_rotate_if_too_large(void)
 {
 	int			from;
 	int			to;

@@ -7,6 +7,6 @@
 
 #include "postgres.h"
 
-extern void pgq_server_log_rotate(void);
+extern void pgq_server_log_rotate_if_too_large(void);
 
 #endif							/* PGQ_SERVER_LOG_TRIM_H */

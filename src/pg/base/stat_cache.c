@@ -101,7 +101,7 @@ refresh_forever(void *arg)
  * fails, the failure is logged and the worker accesses the disk itself.
  */
 void
-pgq_stat_cache_start(void)
+pgq_stat_cache_start_refresh_thread(void)
 {
 	pthread_attr_t attributes;
 	pthread_t	thread;

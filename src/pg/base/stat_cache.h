@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-extern void pgq_stat_cache_start(void);
+extern void pgq_stat_cache_start_refresh_thread(void);
 
 extern int	pgq_cached_stat(const char *path, struct stat *result);
 

@@ -293,7 +293,7 @@ guard_check(TimeLineID tli)
 	{
 		pgq_short_timeline_ensure_segments();
 		pgq_archive_rebuild_status_files();
-		pgq_redo_locks_prepare_promotion();
+		pgq_redo_kill_lock_hoarders_at_promotion();
 		pgq_features_before_promote();
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;

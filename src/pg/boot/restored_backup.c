@@ -308,7 +308,7 @@ pgq_restored_is_standalone_copy(char *reason)
  * as the cluster that it was copied from.
  */
 bool
-pgq_restored_shares_archive(void)
+pgq_restored_shares_archive_with_original(void)
 {
 	char	   *now = archive_config_string();
 	char		then[8192];

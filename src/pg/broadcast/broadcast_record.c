@@ -107,7 +107,7 @@ static void store_and_apply_payload(const char *payload, XLogRecPtr end);
 void
 pgq_broadcast_revert_canary_and_load_payload(void)
 {
-	pgq_shared->boot_nonce = pgq_fallback_tag_boot_nonce_if_reverted(pgq_shared->boot_nonce);
+	pgq_shared->boot_nonce = pgq_fallback_boot_nonce_with_revert_tag(pgq_shared->boot_nonce);
 	pgq_features_apply_broadcast(NULL, NULL, NULL);
 	pgq_features_init_shmem_from_broadcast(pgq_broadcast_last_items());
 }

@@ -97,7 +97,7 @@ check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 			   problem->is_damage ? "Logins or statements fail on this member." :
 			   "Statements that use this object fail on this member.",
 			   problem->is_damage && OidIsValid(problem->database) ?
-			   pgq_evidence_hint(PGQ_DAMAGE_DATABASE_FILE) :
+			   pgq_damage_repair_hint(PGQ_DAMAGE_DATABASE_FILE) :
 			   "Install it on this host, as on the other members.",
 			   "%s lacks a file: %s", self->member.name, problem->text);
 	}
@@ -111,9 +111,9 @@ check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
 
 	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
 	{
-		if (pgq_damage_get(kind, detail) &&
+		if (pgq_damage_get_detail_if_recorded(kind, detail) &&
 			(kind != PGQ_DAMAGE_DATABASE_FILE || !pgq_inspection_found_damage()))
-			report("error", "It leads only if no sound member can.", pgq_evidence_hint(kind),
+			report("error", "It leads only if no sound member can.", pgq_damage_repair_hint(kind),
 				   "%s is damaged (%s): %s", self->member.name, pgq_damage_kind_name(kind), detail);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -121,7 +121,7 @@ check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
 	LWLockRelease(pgq_shared->lock);
 	if (detail[0] != '\0')
 		report("warning", "Queries that use the index may return wrong results on this member.",
-			   pgq_evidence_hint(PGQ_DAMAGE_COLLATION), "%s has another collation library: %s",
+			   pgq_damage_repair_hint(PGQ_DAMAGE_COLLATION), "%s has another collation library: %s",
 			   self->member.name, detail);
 }
 
@@ -138,7 +138,7 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
 
 	quorum_lacks_text(flags, description, sizeof(description));
 	if (member->is_self)
-		pgq_health_describe_cause(flags, cause);
+		pgq_health_describe_worst_fault_cause(flags, cause);
 	report((flags & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
 		   cause[0] != '\0' ? psprintf("Cause: %s. %s", cause, detail) : detail,
 		   is_limit ? NULL : "Its server log says more.",

@@ -240,7 +240,7 @@ pgq_delay_or_reject_login_on_leader_change(const struct Port *port, bool (*proxy
 		sleep_before_admission_retry(since);
 	}
 	reject_if_restarting();
-	while (!pgq_drain_admit_session() && !is_former_leader() && PostmasterIsAlive())
+	while (!pgq_drain_try_admit_new_session() && !is_former_leader() && PostmasterIsAlive())
 		sleep_before_admission_retry(since);
 	until = pgq_now_mono() + ADMISSION_TIMEOUT_US;
 	while (is_former_leader() && PostmasterIsAlive() && pgq_now_mono() < until)

@@ -279,7 +279,7 @@ static bool wait_for_switchover_abort(void);
  * Request shared memory.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_drain_init(void)
+pgq_drain_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum rest", &shared, offsetof(DrainShared, sessions),
 	sizeof(DrainSession), NULL};
@@ -338,7 +338,7 @@ pgq_drain_defer_disconnect(void)
  * transaction.  Returns false if a drain is in progress; the caller must wait and retry.
  */
 bool
-pgq_drain_admit_session(void)
+pgq_drain_try_admit_new_session(void)
 {
 	if (!pgq_is_member())
 		return true;
@@ -360,7 +360,7 @@ pgq_drain_admit_session(void)
  * switchover is abandoned.
  */
 void
-pgq_drain_terminate_self_at_xact_start(void)
+pgq_drain_terminate_self_if_draining(void)
 {
 	pgq_drain_xact.admitted = true;
 	if (MyBackendType != B_BACKEND || !pgq_is_member())
@@ -418,7 +418,7 @@ pgq_drain_update_grace_period_on_xact(XactEvent event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			if (!pgq_drain_xact.admitted && startup_xact_done)
-				pgq_drain_terminate_self_at_xact_start();
+				pgq_drain_terminate_self_if_draining();
 			break;
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_PREPARE:

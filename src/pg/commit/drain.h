@@ -23,7 +23,7 @@ extern void pgq_drain_disconnect_clients_before_restart(void);
  */
 typedef struct PgqDrainXact
 {
-	bool		admitted;		/* pgq_drain_terminate_self_at_xact_start() has run */
+	bool		admitted;		/* pgq_drain_terminate_self_if_draining() has run */
 	bool		before_drain;	/* it started while no drain was in progress */
 	bool		grace_expired;	/* it started after the previous grace period had expired */
 	bool		did_work;		/* it did more than a pool's connection test does */
@@ -31,9 +31,9 @@ typedef struct PgqDrainXact
 
 extern PgqDrainXact pgq_drain_xact;
 
-extern void pgq_drain_init(void);
+extern void pgq_drain_register_shmem(void);
 
-extern void pgq_drain_terminate_self_at_xact_start(void);
+extern void pgq_drain_terminate_self_if_draining(void);
 extern void pgq_drain_update_grace_period_on_xact(XactEvent event) pg_attribute_hot;
 
 /*
@@ -45,13 +45,13 @@ static inline void
 pgq_drain_before_statement(bool does_work)
 {
 	if (!pgq_drain_xact.admitted)
-		pgq_drain_terminate_self_at_xact_start();
+		pgq_drain_terminate_self_if_draining();
 	if (does_work)
 		pgq_drain_xact.did_work = true;
 }
 
 extern void pgq_drain_defer_disconnect(void);
 
-extern bool pgq_drain_admit_session(void);
+extern bool pgq_drain_try_admit_new_session(void);
 
 #endif							/* PGQ_DRAIN_H */

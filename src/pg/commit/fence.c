@@ -234,7 +234,7 @@ before_commit(void)
 		return;
 	pgq_sequence_force_sync_commit_if_used();
 
-	if ((pgq_sequence_was_used() || TransactionIdIsValid(GetTopTransactionIdIfAny())) &&
+	if ((pgq_sequence_xact_called_nextval() || TransactionIdIsValid(GetTopTransactionIdIfAny())) &&
 		pgq_standby_cluster_forbids_commit())
 		pgq_standby_cluster_reject_commit();
 
@@ -300,7 +300,7 @@ after_commit(XLogRecPtr lsn)
 		return;
 	if (pgq_ledger_satisfied(what_must_be_held(lsn)) && pgq_site_lag_is_within_limit())
 	{
-		pgq_group_commit_acknowledged();
+		pgq_group_commit_report_quorum_flushed();
 		return;
 	}
 
@@ -331,7 +331,7 @@ commit_over(void)
 
 	memset(&commit_fence, 0, sizeof(commit_fence));
 	pgq_fence_forget_calls();
-	pgq_sequence_reset_used();
+	pgq_sequence_reset_xact_nextval_flag();
 	if (ended.level_set)
 	{
 		synchronous_commit = ended.session_level;

@@ -58,7 +58,7 @@ void
 pgq_fence_call(Oid function)
 {
 	if (function == F_NEXTVAL)
-		pgq_sequence_mark_used();
+		pgq_sequence_mark_xact_called_nextval();
 	if (ActivePortal != NULL || !pgq_is_member() ||
 		MyBackendType != B_BACKEND || func_volatile(function) != PROVOLATILE_VOLATILE)
 		return;

@@ -301,7 +301,7 @@ pgq_group_commit_join_and_wait(void)
  * Report that the quorum has flushed this backend's commit, so that the next group can proceed.
  */
 void
-pgq_group_commit_acknowledged(void)
+pgq_group_commit_report_quorum_flushed(void)
 {
 	PgqGroupCommit *state = pgq_group_commit;
 

@@ -38,7 +38,7 @@ extern void pgq_group_commit_init(void);
 
 extern void pgq_group_commit_join_and_wait(void);
 
-extern void pgq_group_commit_acknowledged(void);
+extern void pgq_group_commit_report_quorum_flushed(void);
 
 extern void pgq_group_commit_restore_commit_delay(void);
 

@@ -48,7 +48,7 @@ init_shared_state(void)
  * Request shared memory.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_read_age_init(void)
+pgq_replay_staleness_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum read age", &shared, sizeof(*shared), 0, init_shared_state};
 
@@ -86,7 +86,7 @@ discard_old_term_samples(const QuorumView *view)
  * that wait for fresher data.  Called by the quorum worker.
  */
 void
-pgq_read_age_publish(const QuorumView *view)
+pgq_replay_staleness_publish_leader_lsn(const QuorumView *view)
 {
 	TimeLineID	tli = 0;
 	XLogRecPtr	replayed;
@@ -141,7 +141,7 @@ current_data_time(void)
  * age is unknown, for example because the leader has sent no sample since this server started.
  */
 bool
-pgq_read_age_get_standby_staleness(uint64 *age_us)
+pgq_replay_staleness_get_data_age(uint64 *age_us)
 {
 	uint64		at = shared == NULL ? 0 : current_data_time();
 
@@ -157,7 +157,7 @@ pgq_read_age_get_standby_staleness(uint64 *age_us)
  * deadline (CLOCK_MONOTONIC) has passed, or if this session blocks the replay that it waits for.
  */
 uint64
-pgq_read_age_wait(uint64 min_data_time, uint64 deadline)
+pgq_replay_staleness_wait_until_fresh(uint64 min_data_time, uint64 deadline)
 {
 	uint64		next_request_at = 0;
 	long		sleep_ms = 1;

@@ -9,12 +9,12 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_read_age_init(void);
+extern void pgq_replay_staleness_register_shmem(void);
 
-extern void pgq_read_age_publish(const QuorumView *view);
+extern void pgq_replay_staleness_publish_leader_lsn(const QuorumView *view);
 
-extern bool pgq_read_age_get_standby_staleness(uint64 *age_us);
+extern bool pgq_replay_staleness_get_data_age(uint64 *age_us);
 
-extern uint64 pgq_read_age_wait(uint64 min_data_time, uint64 deadline);
+extern uint64 pgq_replay_staleness_wait_until_fresh(uint64 min_data_time, uint64 deadline);
 
 #endif							/* PGQ_REPLAY_STALENESS_H */

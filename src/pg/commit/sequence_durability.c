@@ -29,7 +29,7 @@ static bool nextval_called = false;
  * Record that the current transaction calls nextval().
  */
 void
-pgq_sequence_mark_used(void)
+pgq_sequence_mark_xact_called_nextval(void)
 {
 	nextval_called = true;
 }
@@ -38,7 +38,7 @@ pgq_sequence_mark_used(void)
  * Return true if the current transaction has called nextval().
  */
 bool
-pgq_sequence_was_used(void)
+pgq_sequence_xact_called_nextval(void)
 {
 	return nextval_called;
 }
@@ -47,7 +47,7 @@ pgq_sequence_was_used(void)
  * Forget any call of nextval().  Called at transaction end.
  */
 void
-pgq_sequence_reset_used(void)
+pgq_sequence_reset_xact_nextval_flag(void)
 {
 	nextval_called = false;
 }

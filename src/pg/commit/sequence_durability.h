@@ -7,10 +7,10 @@
 
 #include "postgres.h"
 
-extern void pgq_sequence_mark_used(void);
-extern bool pgq_sequence_was_used(void) pg_attribute_hot;
+extern void pgq_sequence_mark_xact_called_nextval(void);
+extern bool pgq_sequence_xact_called_nextval(void) pg_attribute_hot;
 
 extern void pgq_sequence_force_sync_commit_if_used(void) pg_attribute_hot;
-extern void pgq_sequence_reset_used(void) pg_attribute_hot;
+extern void pgq_sequence_reset_xact_nextval_flag(void) pg_attribute_hot;
 
 #endif							/* PGQ_SEQUENCE_DURABILITY_H */

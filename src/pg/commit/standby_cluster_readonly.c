@@ -173,7 +173,7 @@ pgq_standby_cluster_disable_commits(void)
  * terminated.
  */
 void
-pgq_standby_cluster_apply_role_from_view(const QuorumView *view)
+pgq_standby_cluster_publish_status(const QuorumView *view)
 {
 	bool		was_standby = pg_atomic_exchange_u32(&pgq_shared->standby_cluster,
 										 view->standby_cluster) != 0;

@@ -29,6 +29,6 @@ extern void pgq_standby_cluster_resume_new_sessions(void);
 extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void));
 
 extern void pgq_standby_cluster_disable_commits(void);
-extern void pgq_standby_cluster_apply_role_from_view(const QuorumView *view);
+extern void pgq_standby_cluster_publish_status(const QuorumView *view);
 
 #endif							/* PGQ_STANDBY_CLUSTER_READONLY_H */

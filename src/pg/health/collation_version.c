@@ -54,7 +54,7 @@ static void
 record_mismatch(const char *detail)
 {
 	if (pg_atomic_exchange_u32(&pgq_health_shared->collation_mismatch_seen, 1) == 0 ||
-		!pgq_damage_get(PGQ_DAMAGE_COLLATION, NULL))
+		!pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_COLLATION, NULL))
 		pgq_damage_record(PGQ_DAMAGE_COLLATION, detail);
 }
 
@@ -62,7 +62,7 @@ record_mismatch(const char *detail)
  * Forget the mismatches found so far.  Called before all databases are inspected.
  */
 void
-pgq_collation_begin_inspection(void)
+pgq_collation_reset_mismatches(void)
 {
 	pg_atomic_write_u32(&pgq_health_shared->collation_mismatch_seen, 0);
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);

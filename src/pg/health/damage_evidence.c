@@ -91,7 +91,8 @@ record_page(const char *path, BlockNumber block)
 {
 	char		detail[QUORUM_REASON_SIZE];
 
-	if (pgq_damage_get(PGQ_DAMAGE_PAGE, detail) && find_relation_path(detail) != NULL)
+	if (pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_PAGE, detail) &&
+		find_relation_path(detail) != NULL)
 		return;
 	snprintf(detail, sizeof(detail), PAGE_DETAIL_FORMAT, block, path);
 	pgq_damage_record(PGQ_DAMAGE_PAGE, detail);
@@ -132,7 +133,7 @@ reports_unusable_shared_map(const ErrorData *edata)
  * Disregard the checksum failures that the statistics have counted so far.
  */
 void
-pgq_evidence_dismiss_checksum_failures(void)
+pgq_damage_ignore_past_checksum_failures(void)
 {
 	pg_atomic_write_u64(&pgq_health_shared->checksums_dismissed_at, (uint64) GetCurrentTimestamp());
 }
@@ -142,7 +143,7 @@ pgq_evidence_dismiss_checksum_failures(void)
  * process that has shared memory.
  */
 void
-pgq_evidence_examine_message(const ErrorData *edata)
+pgq_damage_record_from_log_message(const ErrorData *edata)
 {
 	char		path[RELATION_PATH_SIZE];
 	BlockNumber block;
@@ -153,13 +154,14 @@ pgq_evidence_examine_message(const ErrorData *edata)
 	{
 		/* A crash may tear a page of these maps, and PostgreSQL then rebuilds it. */
 		if (strstr(path, "_fsm") != NULL || strstr(path, "_vm") != NULL)
-			pgq_evidence_dismiss_checksum_failures();
+			pgq_damage_ignore_past_checksum_failures();
 		else
 			record_page(path, block);
 	}
 	else if (edata->sqlerrcode == ERRCODE_IO_ERROR && is_raised_in(edata, "basebackup.c", ""))
 		pgq_damage_record(PGQ_DAMAGE_COPY, edata->message);
-	else if (reports_unusable_shared_map(edata) && !pgq_damage_get(PGQ_DAMAGE_STARTUP_FILE, NULL))
+	else if (reports_unusable_shared_map(edata) &&
+			 !pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_STARTUP_FILE, NULL))
 		pgq_damage_record(PGQ_DAMAGE_STARTUP_FILE, edata->message);
 	else if (is_raised_in(edata, "bufpage.c", "page verification failed"))
 		pg_atomic_write_u32(&pgq_health_shared->probe_wanted, 1);	/* it reads the statistics */
@@ -171,12 +173,12 @@ pgq_evidence_examine_message(const ErrorData *edata)
  * ignored or not logged.
  */
 void
-pgq_evidence_check_statistics(Oid database)
+pgq_damage_record_from_checksum_stats(Oid database)
 {
 	TimestampTz dismissed_at = pg_atomic_read_u64(&pgq_health_shared->checksums_dismissed_at);
 	PgStat_StatDBEntry *entry;
 
-	if (!DataChecksumsEnabled() || pgq_damage_get(PGQ_DAMAGE_PAGE, NULL))
+	if (!DataChecksumsEnabled() || pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_PAGE, NULL))
 		return;
 	pgstat_clear_snapshot();
 	entry = pgstat_fetch_stat_dbentry(database);
@@ -213,7 +215,7 @@ page_is_invalid(const char *path, BlockNumber block)
  * is invalid here too.  "detail" is that member's detail of PGQ_DAMAGE_PAGE.
  */
 void
-pgq_evidence_test_page(const char *detail)
+pgq_damage_record_if_page_bad_here_too(const char *detail)
 {
 	char		path[RELATION_PATH_SIZE];
 	BlockNumber block;
@@ -278,13 +280,13 @@ find_unusable_startup_file(void)
  * health probe.  Two probes in a row must fail, because a file may be in the middle of an update.
  */
 void
-pgq_evidence_test_startup_files(void)
+pgq_damage_update_from_startup_files(void)
 {
 	const char *problem = find_unusable_startup_file();
 	bool		failed_before = pg_atomic_exchange_u32(&pgq_health_shared->startup_file_failed,
 													   problem != NULL) != 0;
 
-	if (problem == NULL && pgq_damage_get(PGQ_DAMAGE_STARTUP_FILE, NULL))
+	if (problem == NULL && pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_STARTUP_FILE, NULL))
 		(void) pgq_damage_clear(PGQ_DAMAGE_STARTUP_FILE);
 	else if (problem != NULL && failed_before)
 		pgq_damage_record(PGQ_DAMAGE_STARTUP_FILE, problem);
@@ -299,7 +301,7 @@ pgq_evidence_test_startup_files(void)
  * then as long as only an inspection can clear the evidence.  Called by the quorum worker.
  */
 void
-pgq_evidence_schedule_inspection(bool can_read_catalogs)
+pgq_damage_request_inspection_if_needed(bool can_read_catalogs)
 {
 	static uint64 requested_at = 0;
 	static uint64 started_at = 0;
@@ -318,8 +320,9 @@ pgq_evidence_schedule_inspection(bool can_read_catalogs)
 	}
 	if (requested_at != 0)
 	{
-		if (!pgq_damage_get(PGQ_DAMAGE_COLLATION, NULL) &&
-			(!pgq_damage_get(PGQ_DAMAGE_DATABASE_FILE, NULL) || pgq_inspection_found_damage()))
+		if (!pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_COLLATION, NULL) &&
+			(!pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_DATABASE_FILE, NULL) ||
+			 pgq_inspection_found_damage()))
 			return;
 		pgq_inspection_get_result(&result);
 		if (now < Max(requested_at, result.completed_at) + REINSPECTION_US +
@@ -335,7 +338,7 @@ pgq_evidence_schedule_inspection(bool can_read_catalogs)
  * state before it, and "is_complete" is true if it has covered every database.
  */
 void
-pgq_evidence_conclude_inspection(bool had_damage, bool is_complete)
+pgq_damage_update_after_inspection(bool had_damage, bool is_complete)
 {
 	PgqInspectionResult result;
 
@@ -357,9 +360,9 @@ pgq_evidence_conclude_inspection(bool had_damage, bool is_complete)
  * Return the QUORUM_DEGRADED_* flags for the recorded evidence.  Reads only shared memory.
  */
 QuorumDegradation
-pgq_evidence_degradation(void)
+pgq_damage_get_degraded_flags(void)
 {
-	uint32		kinds = pgq_damage_kinds();
+	uint32		kinds = pgq_damage_recorded_kinds_mask();
 	uint32		collation = PGQ_DAMAGE_BIT(PGQ_DAMAGE_COLLATION);
 
 	return ((kinds & ~collation) != 0 ? QUORUM_DEGRADED_DAMAGE : 0) |
@@ -370,7 +373,7 @@ pgq_evidence_degradation(void)
  * Return the hint that tells an operator how to end damage of this kind.
  */
 const char *
-pgq_evidence_hint(PgqDamageKind kind)
+pgq_damage_repair_hint(PgqDamageKind kind)
 {
 	switch (kind)
 	{

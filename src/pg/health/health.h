@@ -55,11 +55,11 @@ typedef struct PgqHealthShared
 
 extern PgqHealthShared *pgq_health_shared;
 
-extern void pgq_health_init(void);
+extern void pgq_health_register_shmem(void);
 
 /* ---- log_pipe_stall.c ------------------------------------------------------ */
 
-extern void pgq_health_log_attach_worker(void);
+extern void pgq_health_make_worker_stderr_nonblocking(void);
 
 extern bool pgq_health_suppress_log(const ErrorData *edata);
 
@@ -69,7 +69,7 @@ extern uint64 pgq_health_log_blocked_us(void);
 
 extern bool pgq_health_is_probe_session(void);
 
-extern void pgq_health_test_disk_write_in_probe_session(void);
+extern void pgq_health_run_tests_and_exit_if_probe(void);
 
 extern void pgq_health_record_session_start(void);
 
@@ -85,33 +85,33 @@ extern bool pgq_health_locale_is_missing(int category, const char *name);
 
 extern bool pgq_health_is_storage_error(const ErrorData *edata);
 
-extern void pgq_health_examine_error(const ErrorData *edata);
+extern void pgq_health_note_limit_or_fault_from_error(const ErrorData *edata);
 
-extern const char *pgq_health_reached_limit(void);
+extern const char *pgq_health_describe_reached_limit(void);
 
 /* ---- damage_evidence.c -------------------------------------------------- */
 
-extern void pgq_evidence_examine_message(const ErrorData *edata);
+extern void pgq_damage_record_from_log_message(const ErrorData *edata);
 
-extern void pgq_evidence_dismiss_checksum_failures(void);
+extern void pgq_damage_ignore_past_checksum_failures(void);
 
-extern void pgq_evidence_check_statistics(Oid database);
+extern void pgq_damage_record_from_checksum_stats(Oid database);
 
-extern void pgq_evidence_test_page(const char *detail);
+extern void pgq_damage_record_if_page_bad_here_too(const char *detail);
 
-extern void pgq_evidence_test_startup_files(void);
+extern void pgq_damage_update_from_startup_files(void);
 
-extern void pgq_evidence_schedule_inspection(bool can_read_catalogs);
+extern void pgq_damage_request_inspection_if_needed(bool can_read_catalogs);
 
-extern void pgq_evidence_conclude_inspection(bool had_damage, bool is_complete);
+extern void pgq_damage_update_after_inspection(bool had_damage, bool is_complete);
 
-extern QuorumDegradation pgq_evidence_degradation(void);
+extern QuorumDegradation pgq_damage_get_degraded_flags(void);
 
-extern const char *pgq_evidence_hint(PgqDamageKind kind);
+extern const char *pgq_damage_repair_hint(PgqDamageKind kind);
 
 /* ---- collation_version.c ------------------------------------------------ */
 
-extern void pgq_collation_begin_inspection(void);
+extern void pgq_collation_reset_mismatches(void);
 
 extern void pgq_collation_check_database(HeapTuple row);
 
@@ -139,27 +139,27 @@ typedef struct PgqInspectionResult
 	PgqDatabaseProblem problems[PGQ_INSPECTION_PROBLEMS_MAX];
 } PgqInspectionResult;
 
-extern void pgq_inspection_init(void);
+extern void pgq_inspection_register_shmem(void);
 
-extern void pgq_inspection_suspect(Oid database);
+extern void pgq_inspection_request_for_database(Oid database);
 
-extern void pgq_inspection_sample_directories(uint32 round);
+extern void pgq_inspection_request_if_db_dir_missing(uint32 round);
 
 extern uint32 pgq_inspection_request_full(void);
 
 extern bool pgq_inspection_is_complete(uint32 ticket);
 
-extern void pgq_inspection_tick(void);
+extern void pgq_inspection_launch_coordinator_if_due(void);
 
 extern bool pgq_inspection_found_damage(void);
 
 extern void pgq_inspection_get_result(PgqInspectionResult *result);
 
-extern void pgq_inspection_submit(bool is_damage, const char *problem);
+extern void pgq_inspection_store_db_verdict(bool is_damage, const char *problem);
 
 extern void pgq_health_replace_unprintable(char *text);
 
-extern void pgq_health_describe_cause(QuorumDegradation faults, char *cause);
+extern void pgq_health_describe_worst_fault_cause(QuorumDegradation faults, char *cause);
 
 extern void pgq_health_describe_faults(QuorumDegradation faults, char *text);
 
@@ -169,7 +169,7 @@ extern PGDLLEXPORT void pgq_inspection_main(Datum arg);
 
 extern bool pgq_inspection_library_exists(const char *name);
 
-extern bool pgq_inspection_capture_error(const ErrorData *edata);
+extern bool pgq_inspection_store_error_as_verdict(const ErrorData *edata);
 
 extern PGDLLEXPORT void pgq_inspection_database_main(Datum arg);
 

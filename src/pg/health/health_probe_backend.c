@@ -44,10 +44,10 @@ static PgqBlock block = {"pg_quorum serving", &pgq_health_shared, sizeof(PgqHeal
  * Register the shared memory for the health checks.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_health_init(void)
+pgq_health_register_shmem(void)
 {
 	pgq_shmem_register_block(&block);
-	pgq_inspection_init();
+	pgq_inspection_register_shmem();
 }
 
 /*
@@ -128,14 +128,14 @@ test_file_creation(void)
  * Reading pg_database also uses the lock table and the shared statistics, as every login does.
  */
 void
-pgq_health_test_disk_write_in_probe_session(void)
+pgq_health_run_tests_and_exit_if_probe(void)
 {
 	if (pgq_health_shared == NULL || !pgq_health_is_probe_session())
 		return;
 	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
 	test_file_creation();
-	pgq_evidence_test_startup_files();
-	pgq_inspection_sample_directories(pg_atomic_fetch_add_u32(&pgq_health_shared->probe_count, 1));
+	pgq_damage_update_from_startup_files();
+	pgq_inspection_request_if_db_dir_missing(pg_atomic_fetch_add_u32(&pgq_health_shared->probe_count, 1));
 	(void) pq_putmessage('Z', "I", 1);
 	(void) pq_flush();
 	proc_exit(0);

@@ -288,11 +288,11 @@ connect_and_inspect(Oid database)
 
 		if (problem != NULL)
 		{
-			pgq_inspection_submit(steps[i].catalog == RelationRelationId, problem);
+			pgq_inspection_store_db_verdict(steps[i].catalog == RelationRelationId, problem);
 			return;
 		}
 	}
-	pgq_inspection_submit(false, "");
+	pgq_inspection_store_db_verdict(false, "");
 }
 
 /*
@@ -301,13 +301,13 @@ connect_and_inspect(Oid database)
  * warnings about the settings of the database are not news.  Called from emit_log_hook.
  */
 bool
-pgq_inspection_capture_error(const ErrorData *edata)
+pgq_inspection_store_error_as_verdict(const ErrorData *edata)
 {
 	if (!is_database_worker || edata->elevel == PANIC)
 		return false;
 	if (edata->elevel >= ERROR && edata->message != NULL && pgq_health_is_storage_error(edata))
 	{
-		pgq_inspection_submit(true, edata->message);
+		pgq_inspection_store_db_verdict(true, edata->message);
 		return true;
 	}
 	return edata->elevel == WARNING;

@@ -73,7 +73,7 @@ static PgqBlock block = {"pg_quorum inspection", &shared, sizeof(InspectionShare
  * Register the shared memory for inspections.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_inspection_init(void)
+pgq_inspection_register_shmem(void)
 {
 	pgq_shmem_register_block(&block);
 }
@@ -85,7 +85,7 @@ pgq_inspection_init(void)
  * sessions preload are checked.  Takes no lock, and can be called while an error is reported.
  */
 void
-pgq_inspection_suspect(Oid database)
+pgq_inspection_request_for_database(Oid database)
 {
 	bool		listed = !OidIsValid(database);
 
@@ -159,15 +159,17 @@ pgq_health_replace_unprintable(char *text)
  * (QUORUM_REASON_SIZE bytes).  The result is empty if the flags say all that is known.
  */
 void
-pgq_health_describe_cause(QuorumDegradation faults, char *cause)
+pgq_health_describe_worst_fault_cause(QuorumDegradation faults, char *cause)
 {
-	const char *limit = (faults & QUORUM_DEGRADED_LIMIT) != 0 ? pgq_health_reached_limit() : NULL;
+	const char *limit = (faults & QUORUM_DEGRADED_LIMIT) != 0 ?
+		pgq_health_describe_reached_limit() : NULL;
 
 	strlcpy(cause, limit != NULL ? limit : "", QUORUM_REASON_SIZE);
 	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
 	{
-		if ((faults & QUORUM_DEGRADED_ANY_DAMAGE) != 0 && pgq_damage_get(kind, NULL) &&
-			pgq_damage_get(kind, cause))
+		if ((faults & QUORUM_DEGRADED_ANY_DAMAGE) != 0 &&
+			pgq_damage_get_detail_if_recorded(kind, NULL) &&
+			pgq_damage_get_detail_if_recorded(kind, cause))
 			break;
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -190,7 +192,7 @@ pgq_health_describe_faults(QuorumDegradation faults, char *text)
 	quorum_lacks_text(faults, text, QUORUM_REASON_SIZE);
 	if (faults == 0)
 		return;
-	pgq_health_describe_cause(faults, cause);
+	pgq_health_describe_worst_fault_cause(faults, cause);
 	if (cause[0] != '\0')
 	{
 		strlcat(text, ": ", QUORUM_REASON_SIZE);
@@ -203,7 +205,7 @@ pgq_health_describe_faults(QuorumDegradation faults, char *text)
  * delayed standby is not inspected, because it never becomes the leader.
  */
 void
-pgq_inspection_tick(void)
+pgq_inspection_launch_coordinator_if_due(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 started_at = 0;
@@ -229,7 +231,7 @@ pgq_inspection_tick(void)
  * by the worker in that database, possibly before it is fully connected.
  */
 void
-pgq_inspection_submit(bool is_damage, const char *problem)
+pgq_inspection_store_db_verdict(bool is_damage, const char *problem)
 {
 	/* The coordinator reads the verdict only after this process has exited. */
 	shared->verdict.is_damage = is_damage;
@@ -281,7 +283,7 @@ database_file_path(const Database *database, const char *file)
  * by the health probe, in a transaction.
  */
 void
-pgq_inspection_sample_directories(uint32 round)
+pgq_inspection_request_if_db_dir_missing(uint32 round)
 {
 	List	   *databases = list_databases();
 	int			rounds = list_length(databases) / DIRECTORIES_PER_PROBE + 1;
@@ -291,10 +293,10 @@ pgq_inspection_sample_directories(uint32 round)
 		const Database *database = list_nth(databases, i);
 
 		if (access(database_file_path(database, "pg_filenode.map"), R_OK) != 0)
-			pgq_inspection_suspect(database->oid);
-		pgq_evidence_check_statistics(database->oid);
+			pgq_inspection_request_for_database(database->oid);
+		pgq_damage_record_from_checksum_stats(database->oid);
 	}
-	pgq_evidence_check_statistics(InvalidOid);
+	pgq_damage_record_from_checksum_stats(InvalidOid);
 }
 
 /* ---- coordinator ---- */
@@ -540,7 +542,7 @@ pgq_inspection_main(Datum arg)
 	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
 	(void) pg_atomic_exchange_u32(&shared->has_suspects, 0);
 	if (is_full)
-		pgq_collation_begin_inspection();
+		pgq_collation_reset_mismatches();
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
 	pgq_health_check_wal_level_and_locales();
@@ -557,7 +559,7 @@ pgq_inspection_main(Datum arg)
 		if (is_full || list_member_oid(suspects, database->oid))
 			skipped += !inspect_database(database);
 	}
-	pgq_evidence_conclude_inspection(had_damage, is_full && skipped == 0);
+	pgq_damage_update_after_inspection(had_damage, is_full && skipped == 0);
 	if (is_full)
 	{
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);

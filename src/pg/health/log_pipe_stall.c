@@ -77,7 +77,7 @@ on_log_read(SIGNAL_ARGS)
  * for a socket, or for a pipe that belongs to another user.
  */
 void
-pgq_health_log_attach_worker(void)
+pgq_health_make_worker_stderr_nonblocking(void)
 {
 	struct stat status;
 	int			fd;

@@ -91,10 +91,10 @@ examine_failed_login(const ErrorData *edata)
 	if (edata->sqlerrcode == ERRCODE_TOO_MANY_CONNECTIONS)
 		return;
 	if (is_raised_in_file(edata, "dfmgr.c"))
-		pgq_inspection_suspect(InvalidOid);	/* a library to preload */
+		pgq_inspection_request_for_database(InvalidOid);	/* a library to preload */
 	else if (OidIsValid(MyDatabaseId) && (is_raised_in_function(edata, "InitPostgres") ||
 										  category == ERRCODE_INTERNAL_ERROR))
-		pgq_inspection_suspect(MyDatabaseId);	/* its directory, or its locale */
+		pgq_inspection_request_for_database(MyDatabaseId);	/* its directory, or its locale */
 	else if (category == ERRCODE_INSUFFICIENT_RESOURCES || category == ERRCODE_SYSTEM_ERROR)
 		pg_atomic_write_u32(&pgq_health_shared->probe_wanted, 1);
 }
@@ -104,7 +104,7 @@ examine_failed_login(const ErrorData *edata)
  * from emit_log_hook for every message.
  */
 void
-pgq_health_examine_error(const ErrorData *edata)
+pgq_health_note_limit_or_fault_from_error(const ErrorData *edata)
 {
 	PgqLimit	limit;
 
@@ -121,7 +121,7 @@ pgq_health_examine_error(const ErrorData *edata)
 	if (limit != PGQ_LIMIT_COUNT)
 		pg_atomic_write_u64(&pgq_health_shared->limit_reached_at[limit], pgq_now_mono());
 	if (OidIsValid(MyDatabaseId) && pgq_health_is_storage_error(edata))
-		pgq_inspection_suspect(MyDatabaseId);
+		pgq_inspection_request_for_database(MyDatabaseId);
 	else if (!IsNormalProcessingMode() && !pgq_health_is_probe_session())
 		examine_failed_login(edata);
 }
@@ -139,7 +139,7 @@ limit_was_reached_within(PgqLimit limit, uint64 interval_us)
  * if there is none.  Does not block.
  */
 const char *
-pgq_health_reached_limit(void)
+pgq_health_describe_reached_limit(void)
 {
 	/* Both values are read atomically, and a stale one is corrected by the next call. */
 	TransactionId next_xid = XidFromFullTransactionId(pgq_transam_variables->nextXid);

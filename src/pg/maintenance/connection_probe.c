@@ -300,7 +300,7 @@ request_probe_and_wait(int task, PgqProbeResult *result)
 		pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
 	{
 		requested_at = now;
-		if (!pgq_blocking_task_worker_start(task, &handle))
+		if (!pgq_maintenance_worker_start(task, &handle))
 			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
 	}
 	while (!copy_result_started_since(requested_at, result) &&

@@ -27,9 +27,9 @@
 #define PGQ_TASK_PROBE_ROTATING			64	/* periodic probe of a few members */
 #define PGQ_TASK_PROBE_BEST				128	/* find a usable successor before a planned stop */
 
-extern bool pgq_blocking_task_worker_start(int tasks, BackgroundWorkerHandle **handle);
+extern bool pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle);
 
-extern void pgq_blocking_task_worker_start_if_due(void);
+extern void pgq_maintenance_worker_start_if_due(void);
 
 extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 

@@ -134,7 +134,7 @@ static bool segment_check_is_due(void);
  * periodically by the quorum worker.
  */
 void
-pgq_blocking_task_worker_start_if_due(void)
+pgq_maintenance_worker_start_if_due(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static bool lists_made = false;
@@ -147,7 +147,7 @@ pgq_blocking_task_worker_start_if_due(void)
 		(follow_report_is_due() ? PGQ_TASK_REPORT_TO_LEADER : 0) |
 		(segment_check_is_due() ? PGQ_TASK_SWITCH_SEGMENT : 0) |
 		(pgq_rejoin_should_probe_leader() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
-	if (tasks != 0 && pgq_blocking_task_worker_start(tasks, &handle))
+	if (tasks != 0 && pgq_maintenance_worker_start(tasks, &handle))
 		lists_made = true;
 }
 
@@ -156,7 +156,7 @@ pgq_blocking_task_worker_start_if_due(void)
  * slot is free.
  */
 bool
-pgq_blocking_task_worker_start(int tasks, BackgroundWorkerHandle **handle)
+pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle)
 {
 	PgqBgworkerSpec spec = {"pg_quorum errand", "pgq_maintenance_main", BgWorkerStart_ConsistentState, true,
 	Int32GetDatum(tasks)};
@@ -243,7 +243,7 @@ pgq_maintenance_main(Datum arg)
 	(void) GetTransactionSnapshot();
 	pgq_health_check_wal_level_and_locales();
 	CommitTransactionCommand();
-	pgq_server_log_rotate();
+	pgq_server_log_rotate_if_too_large();
 	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_REWIND_SOURCE)
 		pgq_connection_probe_rewind_source();
 	if (DatumGetInt32(arg) & PGQ_TASK_REPORT_TO_LEADER)

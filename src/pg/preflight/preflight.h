@@ -69,7 +69,7 @@ extern bool pgq_fallback_is_lowering_limits(void);
  * nonce to 0xBACC, which is how the leader learns of the failure.
  */
 #define PGQ_NONCE_SHOWS_FALLBACK(nonce)		(((nonce) & UINT64CONST(0xFFFF)) == UINT64CONST(0xBACC))
-extern uint64 pgq_fallback_tag_boot_nonce_if_reverted(uint64 nonce);
+extern uint64 pgq_fallback_boot_nonce_with_revert_tag(uint64 nonce);
 
 extern bool pgq_fallback_revert_on_startup_failure(void);
 

@@ -232,7 +232,7 @@ pgq_fallback_begin_settings_trial_if_armed(void)
  * tell (see PGQ_NONCE_SHOWS_FALLBACK()).
  */
 uint64
-pgq_fallback_tag_boot_nonce_if_reverted(uint64 nonce)
+pgq_fallback_boot_nonce_with_revert_tag(uint64 nonce)
 {
 	return settings_reverted ? (nonce & ~UINT64CONST(0xFFFF)) | UINT64CONST(0xBACC) : nonce;
 }

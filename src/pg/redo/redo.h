@@ -32,8 +32,8 @@ extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
 extern bool pgq_redo_locks_replay(XLogReaderState *record);
 extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);
-extern void pgq_redo_locks_release(const LOCKTAG *tag);
-extern void pgq_redo_locks_prepare_promotion(void);
+extern void pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag);
+extern void pgq_redo_kill_lock_hoarders_at_promotion(void);
 
 /* ---- redo_tablespace.c ------------------------------------------------------ */
 

@@ -55,7 +55,7 @@ acquire_evicting_sessions(const LOCKTAG *tag)
 			return false;
 		if (give_up_at == 0)
 			give_up_at = now + TERMINATE_TIMEOUT_US;
-		holders = pgq_lock_holders_count();
+		holders = pgq_count_locks_by_holder();
 
 		/* If the culprit released its locks just before we counted, top_pid is innocent. */
 		if (pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL)
@@ -134,7 +134,7 @@ pgq_redo_locks_replay(XLogReaderState *record)
 /*
  * If this RM_DBASE_ID record drops a database, acquire the lock that its redo function needs.
  * Returns true if the lock was acquired; the caller must then release *tag with
- * pgq_redo_locks_release() after the record is replayed.
+ * pgq_redo_locks_release_for_dropdb() after the record is replayed.
  */
 bool
 pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag)
@@ -148,7 +148,7 @@ pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag)
 
 /* Release the lock that pgq_redo_locks_acquire_for_dropdb() has acquired. */
 void
-pgq_redo_locks_release(const LOCKTAG *tag)
+pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag)
 {
 	(void) LockRelease(tag, AccessExclusiveLock, true);
 }
@@ -159,13 +159,13 @@ pgq_redo_locks_release(const LOCKTAG *tag)
  * not fit.
  */
 void
-pgq_redo_locks_prepare_promotion(void)
+pgq_redo_kill_lock_hoarders_at_promotion(void)
 {
 	uint64		give_up_at = pgq_now_mono() + TERMINATE_TIMEOUT_US;
 
 	while (max_prepared_xacts > 0 && pgq_now_mono() < give_up_at)
 	{
-		PgqLockHolders holders = pgq_lock_holders_count();
+		PgqLockHolders holders = pgq_count_locks_by_holder();
 
 		if (!pgq_lock_holders_has_hoarder(&holders))
 			break;

@@ -282,7 +282,7 @@ drop_old(PgqJournal *journal, const PgqSource *source, const PgqCloneLinks *link
 		ereport(LOG,
 				(errmsg("quorum: checking that %s can read all of its data", source->name),
 				 errdetail("There is not enough free disk space for the old data and a copy.")));
-		if (!pgq_source_is_readable(source, why))
+		if (!pgq_rejoin_peer_verify_backup_checksums(source, why))
 			return false;
 	}
 	if (!is_leader_confirmed(journal, why))
@@ -292,7 +292,7 @@ drop_old(PgqJournal *journal, const PgqSource *source, const PgqCloneLinks *link
 	journal->phase = PGQ_REJOIN_NEEDS_CLONE;
 	if (pgq_journal_write(journal))
 	{
-		pgq_clone_command_reuse_old_data(linked);
+		pgq_clone_keep_old_files_for_delta_restore(linked);
 		return pgq_file_remove(PGQ_DAMAGED_DATA) && pgq_linked_drop();
 	}
 	journal->phase = phase;
@@ -352,7 +352,7 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 		return pgq_because(why, "%s", source.conninfo_error);
 	if (!is_leader)
-		pgq_source_allow_standby(&source);
+		pgq_rejoin_peer_allow_standby_as_source(&source);
 
 	/* Each member may have its tablespaces at other paths. */
 	if (pgq_rejoin_peer_query_leader_status(&source, &facts, why) == PGQ_SOURCE_NO_LEADER &&

@@ -72,7 +72,7 @@ pgq_clone_command_run(const PgqJournal *journal, const QuorumHardState *hard,
  * removed for lack of disk space.  Does nothing unless the command will be run and uses %d.
  */
 void
-pgq_clone_command_reuse_old_data(const PgqCloneLinks *linked)
+pgq_clone_keep_old_files_for_delta_restore(const PgqCloneLinks *linked)
 {
 	char		why[QUORUM_REASON_SIZE];
 	bool		delta;
@@ -94,7 +94,7 @@ is_usable(const PgqCloneLinks *linked, char *why)
 {
 	static PgqLinks ours;
 
-	if (pgq_damage_get(PGQ_DAMAGE_WAL, NULL))
+	if (pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, NULL))
 		return pgq_because(why, "recovery from a backup would have to replay the invalid WAL record");
 	if (pgq_file_exists(PGQ_CLONE_COMMAND_MARKER))
 		return pgq_because(why, "this member could not catch up from the backup that was restored last");

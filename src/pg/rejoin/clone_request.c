@@ -76,7 +76,7 @@ pgq_clone_is_requested_by_operator(void)
  * data have been replaced.
  */
 void
-pgq_clone_request_finish(const char *failure)
+pgq_clone_report_result_to_operator(const char *failure)
 {
 	/* A failure of the new data is a first one, even if it has the same position and message. */
 	if (failure == NULL)
@@ -97,7 +97,7 @@ pgq_clone_request_finish(const char *failure)
  * has now, so it must not acknowledge any more.
  */
 bool
-pgq_clone_request_running(char *why)
+pgq_clone_stop_stream_and_ask_leader(char *why)
 {
 	if (!RecoveryInProgress())
 		return pgq_because(why, "it is the leader");
@@ -115,14 +115,14 @@ pgq_clone_request_running(char *why)
  * Act on a request of the operator.  Called by the quorum worker at its start and at each reload.
  */
 void
-pgq_clone_request_poll(void)
+pgq_clone_handle_operator_request(void)
 {
 	char		why[QUORUM_REASON_SIZE];
 
-	if (pgq_clone_is_requested_by_operator() && !pgq_clone_request_running(why))
+	if (pgq_clone_is_requested_by_operator() && !pgq_clone_stop_stream_and_ask_leader(why))
 	{
 		ereport(WARNING, (errmsg("quorum: the requested clone is not possible: %s", why)));
-		pgq_clone_request_finish(why);
+		pgq_clone_report_result_to_operator(why);
 	}
 }
 
@@ -138,7 +138,7 @@ pgq_clone_request_drop_on_primary(void)
 	ereport(WARNING,
 			(errmsg("quorum: the requested clone is canceled, because this member has become the leader"),
 			 errhint(CLONE_HINT, DataDir)));
-	pgq_clone_request_finish("it has become the leader");
+	pgq_clone_report_result_to_operator("it has become the leader");
 	pg_atomic_write_u32(&pgq_shared->clone_requested, 0);
 }
 
@@ -150,7 +150,7 @@ pgq_clone_request_drop_on_primary(void)
  * the member as damaged, if too many clones have failed.  Called in the startup process.
  */
 bool
-pgq_clone_retry_after_unusable_copy(PgqJournal *journal, const char *message)
+pgq_clone_mark_source_bad_and_may_retry(PgqJournal *journal, const char *message)
 {
 	char		reason[QUORUM_REASON_SIZE];
 
@@ -240,7 +240,7 @@ wait_for_sound_source(PgqJournal *journal, QuorumHardState *hard, bool limited, 
  * place.  The caller must durably mark the member as recovering before it writes the journal.
  */
 bool
-pgq_clone_request_at_boot(QuorumHardState *hard, PgqJournal *journal)
+pgq_clone_fill_journal_if_requested(QuorumHardState *hard, PgqJournal *journal)
 {
 	static PgqJournal clone;
 	char		why[QUORUM_REASON_SIZE];
@@ -262,7 +262,7 @@ pgq_clone_request_at_boot(QuorumHardState *hard, PgqJournal *journal)
 	if (!found)
 	{
 		ereport(WARNING, (errmsg("quorum: the requested clone is not possible: %s", why)));
-		pgq_clone_request_finish(why);
+		pgq_clone_report_result_to_operator(why);
 		return false;
 	}
 	clone.phase = PGQ_REJOIN_WANTS_CLONE;

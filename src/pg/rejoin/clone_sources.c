@@ -77,7 +77,7 @@ has_damage(const PgqSource *source, uint32 kinds)
 	}
 	strlcat(sql, "]) AS kind WHERE (pg_stat_file('" PGQ_DAMAGE_FILE_PREFIX "' || kind, true)).size"
 			" IS NOT NULL", sizeof(sql));
-	(void) pgq_source_query(source, sql, NULL, parse_damage_line, &damaged);
+	(void) pgq_rejoin_peer_run_sql_with_callback(source, sql, NULL, parse_damage_line, &damaged);
 	return damaged;
 }
 
@@ -88,7 +88,8 @@ is_usable_standby(const QuorumMember *member, QuorumTerm term)
 	StandbyPosition position = {0};
 
 	return pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
-		pgq_source_query(&source, STANDBY_SQL, "IDENTIFY_SYSTEM", parse_position_line, &position) &&
+		pgq_rejoin_peer_run_sql_with_callback(&source, STANDBY_SQL, "IDENTIFY_SYSTEM", parse_position_line,
+											  &position) &&
 		position.system_identifier == GetSystemIdentifier() && position.tli == term &&
 		position.replayed != InvalidXLogRecPtr &&
 		position.replayed +

@@ -146,7 +146,7 @@ found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 	/* A former leader whose repair has begun is "recovering", and so would look written alone. */
 	if (!pgq_parking_in_place() ||
 		!((intact && !journal->repairs_at_boot && pgq_written_alone(hard, journal)) ||
-		  (startable && pgq_clone_request_at_boot(hard, journal))))
+		  (startable && pgq_clone_fill_journal_if_requested(hard, journal))))
 		return false;
 
 	/* Leftovers of the previous clone would be taken for the old data of this one. */
@@ -183,7 +183,7 @@ on_no_recovery(const char *message)
 		pgq_clone_request_after_recovery_failure(message);
 		return;
 	}
-	if (journal.cloned && !pgq_clone_retry_after_unusable_copy(&journal, message))
+	if (journal.cloned && !pgq_clone_mark_source_bad_and_may_retry(&journal, message))
 		return;
 	journal.phase = PGQ_REJOIN_NEEDS_CLONE;
 	strlcpy(journal.reason, message, sizeof(journal.reason));
@@ -307,7 +307,8 @@ needs_no_clone(PgqJournal *journal)
 		!pgq_fork_point_find(journal, source_history.data, why))
 		return false;
 	if (pgq_local_wal_is_prefix_of_leader_history(journal) &&
-		!pgq_clone_is_requested_by_operator() && !pgq_damage_get(PGQ_DAMAGE_WAL, NULL) &&
+		!pgq_clone_is_requested_by_operator() &&
+		!pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, NULL) &&
 		pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
 									   journal->source_port) &&
 		pgq_rejoin_peer_has_wal_segment(&source, pgq_fork_point_next_segment_tli(journal),
@@ -327,7 +328,7 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 
 	strlcpy(reason, journal->reason, sizeof(reason));
 	snprintf(needs, sizeof(needs), "needs a clone: %s; %s", reason, why);
-	pgq_clone_request_finish(why);
+	pgq_clone_report_result_to_operator(why);
 	if (pgq_journal_has_unelected_writes(journal))
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -559,7 +560,7 @@ place(const PgqJournal *journal)
 	if (journal->cloned)
 	{
 		(void) pgq_damage_clear_all();
-		pgq_clone_request_finish(NULL);
+		pgq_clone_report_result_to_operator(NULL);
 	}
 
 	/* the server has read the file that was here when it began to start */

@@ -77,19 +77,19 @@ extern bool pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHar
 
 extern bool pgq_clone_is_requested_by_operator(void);
 
-extern void pgq_clone_request_finish(const char *failure);
+extern void pgq_clone_report_result_to_operator(const char *failure);
 
-extern bool pgq_clone_request_running(char *why);
+extern bool pgq_clone_stop_stream_and_ask_leader(char *why);
 
-extern void pgq_clone_request_poll(void);
+extern void pgq_clone_handle_operator_request(void);
 
 extern void pgq_clone_request_drop_on_primary(void);
 
 extern void pgq_clone_request_after_recovery_failure(const char *message);
 
-extern bool pgq_clone_retry_after_unusable_copy(PgqJournal *journal, const char *message);
+extern bool pgq_clone_mark_source_bad_and_may_retry(PgqJournal *journal, const char *message);
 
-extern bool pgq_clone_request_at_boot(QuorumHardState *hard, PgqJournal *journal);
+extern bool pgq_clone_fill_journal_if_requested(QuorumHardState *hard, PgqJournal *journal);
 
 /* ---- clone_sources.c --------------------------------------------------- */
 
@@ -110,7 +110,7 @@ extern bool pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardSt
 extern bool pgq_clone_command_run(const PgqJournal *journal, const QuorumHardState *hard,
 								  const PgqCloneLinks *linked);
 
-extern void pgq_clone_command_reuse_old_data(const PgqCloneLinks *linked);
+extern void pgq_clone_keep_old_files_for_delta_restore(const PgqCloneLinks *linked);
 
 extern bool pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
 									const PgqCloneLinks *linked, char *why);
@@ -148,9 +148,10 @@ extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
 
 struct PgqSource;
 
-extern void pgq_rewind_exclude_common_wal(const PgqJournal *journal, struct PgqSource *source);
+extern void pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal,
+												   struct PgqSource *source);
 
-extern void pgq_rewind_restore_common_wal(void);
+extern void pgq_rewind_relink_saved_common_wal(void);
 
 /* ---- rewind_wal_fetch.c ------------------------------------------------------ */
 
@@ -325,7 +326,7 @@ typedef struct PgqSource
 	char		name[QUORUM_NAME_SIZE];	/* name of the member */
 	PgqConninfo conninfo;		/* contains no secrets, because it is visible in ps */
 	PgqConninfoSecrets secrets;
-	bool		may_be_standby; /* set by pgq_source_allow_standby() */
+	bool		may_be_standby; /* set by pgq_rejoin_peer_allow_standby_as_source() */
 	char		conninfo_error[QUORUM_REASON_SIZE];	/* set if quorum.conninfo cannot be used */
 } PgqSource;
 
@@ -359,12 +360,13 @@ typedef struct PgqSourceInfo
 extern bool pgq_rejoin_peer_init_conninfo(PgqSource *source, const char *name, const char *host,
 										  uint16 port);
 
-extern void pgq_source_allow_standby(PgqSource *source);
+extern void pgq_rejoin_peer_allow_standby_as_source(PgqSource *source);
 
-extern bool pgq_source_query(const PgqSource *source, const char *sql, const char *more,
-							 PgqProgramLineCallback line, void *arg);
+extern bool pgq_rejoin_peer_run_sql_with_callback(const PgqSource *source, const char *sql,
+												  const char *more, PgqProgramLineCallback line,
+												  void *arg);
 
-extern bool pgq_source_is_readable(const PgqSource *source, char *reason);
+extern bool pgq_rejoin_peer_verify_backup_checksums(const PgqSource *source, char *reason);
 
 extern bool pgq_rejoin_peer_run_copy_program(const PgqSource *source, const char *program,
 											 const char *const *arguments,

@@ -292,7 +292,8 @@ plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTe
 		journal->unreachable_count = last->unreachable_count;
 	}
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
-	if (leader_removed_needed_wal() || !pgq_damage_get(PGQ_DAMAGE_WAL, journal->reason))
+	if (leader_removed_needed_wal() ||
+		!pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, journal->reason))
 		strlcpy(journal->reason, "its leader has removed the WAL that comes next",
 				sizeof(journal->reason));
 	return true;

@@ -262,7 +262,7 @@ append_service_section(const char *path, const char *service, PgqConninfoSecrets
  * pgq_rejoin_peer_init_conninfo().
  */
 void
-pgq_source_allow_standby(PgqSource *source)
+pgq_rejoin_peer_allow_standby_as_source(PgqSource *source)
 {
 	source->may_be_standby = true;
 	pgq_conninfo_add(&source->conninfo, "target_session_attrs", "any");
@@ -636,8 +636,8 @@ pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
  * source.  Each output line is passed to the callback.  Returns true on success.
  */
 bool
-pgq_source_query(const PgqSource *source, const char *sql, const char *more,
-				 PgqProgramLineCallback line, void *arg)
+pgq_rejoin_peer_run_sql_with_callback(const PgqSource *source, const char *sql, const char *more,
+									  PgqProgramLineCallback line, void *arg)
 {
 	return run_psql(source, last_database, "database", sql, more, line, arg);
 }
@@ -649,7 +649,7 @@ pgq_source_query(const PgqSource *source, const char *sql, const char *more,
  * With "-X none" instead of "-X fetch", pg_basebackup would wait for WAL archiving.
  */
 bool
-pgq_source_is_readable(const PgqSource *source, char *reason)
+pgq_rejoin_peer_verify_backup_checksums(const PgqSource *source, char *reason)
 {
 	const char *arguments[] = {"--target=blackhole", "-X", "fetch", "-c", "fast", "-w", "--no-manifest",
 	"-l", "pg_quorum read test", "-d", source->conninfo.text, NULL};

@@ -38,9 +38,9 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 		strlcpy(told->error, source.conninfo_error, sizeof(told->error));
 		return false;
 	}
-	pgq_rewind_exclude_common_wal(journal, &source);
+	pgq_rewind_save_and_exclude_common_wal(journal, &source);
 	succeeded = pgq_rejoin_peer_run_copy_program(&source, "pg_rewind", arguments, note_line, told);
-	pgq_rewind_restore_common_wal();
+	pgq_rewind_relink_saved_common_wal();
 	if (succeeded && (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) &&
 		pgq_parking_sync())
 	{

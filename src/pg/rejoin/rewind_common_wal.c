@@ -35,7 +35,7 @@
  * the option.  If a link cannot be created, the option is not added, and pg_rewind copies all WAL.
  */
 void
-pgq_rewind_exclude_common_wal(const PgqJournal *journal, PgqSource *source)
+pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal, PgqSource *source)
 {
 	XLogSegNo	first_copied = journal->fork.lsn / wal_segment_size;
 	char		options[2 * PGQ_CONNINFO_VALUE_SIZE];
@@ -44,7 +44,7 @@ pgq_rewind_exclude_common_wal(const PgqJournal *journal, PgqSource *source)
 	struct dirent *entry;
 	bool		linked;
 
-	pgq_rewind_restore_common_wal();
+	pgq_rewind_relink_saved_common_wal();
 	dir = opendir(PARKED_XLOGDIR);
 	linked = dir != NULL;
 	while (linked && (entry = readdir(dir)) != NULL)
@@ -74,7 +74,7 @@ pgq_rewind_exclude_common_wal(const PgqJournal *journal, PgqSource *source)
  * name.  Called after each run of pg_rewind.  The caller must flush the directory.
  */
 void
-pgq_rewind_restore_common_wal(void)
+pgq_rewind_relink_saved_common_wal(void)
 {
 	DIR		   *dir = opendir(PARKED_XLOGDIR);
 	struct dirent *entry;

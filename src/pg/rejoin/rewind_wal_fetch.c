@@ -188,7 +188,8 @@ fetch_segment(SegmentSearch *search)
 	const QuorumMemberSet *set = &search->hard->members;
 	char		path[MAXPGPATH];
 
-	(void) pgq_archive_segment_name(&search->history, search->segno, PG_UINT64_MAX, search->name);
+	(void) pgq_archive_segment_name_if_complete(&search->history, search->segno, PG_UINT64_MAX,
+												search->name);
 	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", search->name);
 	if (pgq_file_exists(path))
 		return true;

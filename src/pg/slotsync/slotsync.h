@@ -53,7 +53,7 @@ extern void pgq_enable_failover_on_all_logical_slots(void);
 
 /* ---- standby_created_slots.c ---------------------------------------------------- */
 
-extern void pgq_slot_origins_init(void);
+extern void pgq_standby_created_slots_register_shmem(void);
 
 extern void pgq_mark_new_slots_as_created_on_standby(void);
 

@@ -156,7 +156,7 @@ pgq_mark_new_slots_as_created_on_standby(void)
  * the postmaster.
  */
 void
-pgq_slot_origins_init(void)
+pgq_standby_created_slots_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum slot origins", &boot_slots_marked, sizeof(*boot_slots_marked), 0,
 	mark_existing_slots_at_boot};

@@ -223,7 +223,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (buffer[0] == '\0')
-		pgq_health_describe_faults(pgq_evidence_degradation(), buffer);
+		pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
 		pgq_features_describe_delayed_replay(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)

@@ -88,7 +88,7 @@ static instr_time timed_flush_start;
  * reserved.
  */
 void
-pgq_early_send_init(void)
+pgq_early_send_define_guc(void)
 {
 	DefineCustomEnumVariable("quorum.early_wal",
 							 "Sends WAL to the other members while this server flushes it.",

@@ -9,7 +9,7 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_early_send_init(void);
+extern void pgq_early_send_define_guc(void);
 
 extern void pgq_early_send_wake_walsenders_for_commit(void) pg_attribute_hot;
 

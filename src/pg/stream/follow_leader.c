@@ -224,7 +224,7 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
  * unregister at exit.  The highest acknowledged WAL position stays in the stream report.
  */
 void
-pgq_follow_register_receiver(pid_t pid, Latch *latch)
+pgq_follow_set_wal_receiver_process(pid_t pid, Latch *latch)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 
@@ -357,7 +357,7 @@ pgq_follow_id_is_leader_or_no_leader(QuorumNodeId id)
  * quorum worker.
  */
 void
-pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason)
+pgq_follow_publish_rejoin_blocked_reason(QuorumTerm term, const char *reason)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 

@@ -27,7 +27,7 @@ extern bool pgq_follow_record_wal_end_unless_fenced(QuorumWalPos claim, QuorumTe
 
 extern const char *pgq_follow_stop_reason(QuorumTerm term);
 
-extern void pgq_follow_register_receiver(pid_t pid, Latch *latch);
+extern void pgq_follow_set_wal_receiver_process(pid_t pid, Latch *latch);
 
 extern bool pgq_follow_is_missing_wal_error(const char *message);
 
@@ -36,7 +36,7 @@ extern void pgq_follow_fall_back_on_missing_wal(void);
 extern void pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 											  uint64 *failing_since);
 
-extern void pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason);
+extern void pgq_follow_publish_rejoin_blocked_reason(QuorumTerm term, const char *reason);
 
 /* ---- member_conninfo.c -------------------------------------------------- */
 

@@ -87,7 +87,8 @@ pgq_fetch_wal_segment_from_any_member(const char *name, const char *purpose)
  * The contents are neither validated nor flushed.
  */
 int
-pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno, int fd)
+pgq_fetch_partial_wal_segment_to_fd(const QuorumMember *member, TimeLineID tli, XLogSegNo segno,
+									int fd)
 {
 	SegmentTransfer transfer = {tli, segno, fd, true, -1};
 

@@ -11,8 +11,8 @@
 
 #include "core/quorum_types.h"
 
-extern int	pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno,
-										int fd);
+extern int	pgq_fetch_partial_wal_segment_to_fd(const QuorumMember *member, TimeLineID tli,
+												XLogSegNo segno, int fd);
 
 extern bool pgq_fetch_wal_segment_from_any_member(const char *name, const char *purpose);
 

@@ -121,8 +121,9 @@ pgq_stream_init(void)
 
 	pgq_follow_register_error_log_hooks();
 	pgq_wal_repair_init();
-	real_functions = pgq_walrcv_wrap_archive(pgq_walrcv_wrap_reconnect(WalReceiverFunctions),
-											 &stream.history, &stream.term);
+	real_functions =
+		pgq_walrcv_wrap_funcs_to_read_archive(pgq_walrcv_wrap_funcs_to_use_current_conn(WalReceiverFunctions),
+											  &stream.history, &stream.term);
 	wrapped = *real_functions;
 	wrapped.walrcv_connect = stream_connect;
 	wrapped.walrcv_identify_system = stream_identify_system;
@@ -131,7 +132,7 @@ pgq_stream_init(void)
 	wrapped.walrcv_send = stream_send;
 	wrapped.walrcv_endstreaming = stream_endstreaming;
 	pgq_slotsync_install_walrcv_exec_wrapper(&wrapped);
-	pgq_slot_origins_init();
+	pgq_standby_created_slots_register_shmem();
 	WalReceiverFunctions = &wrapped;
 }
 
@@ -232,7 +233,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	own.slotname = slotname;
 	stream.tli = options->proto.physical.startpointTLI;
 	own.startpoint = pgq_stream_gap_start(&stream.history, stream.tli, options->startpoint);
-	pgq_wal_repair_extend_segment(stream.tli, own.startpoint);
+	pgq_wal_repair_extend_truncated_segment(stream.tli, own.startpoint);
 	stream.asking = true;
 	started = stream_start(conn, &own) == PGQ_STREAM_STARTED;
 	stream.asking = false;
@@ -297,8 +298,8 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	{
 		XLogRecPtr	start = reply_position(*buffer, WAL_START_OFFSET);
 
-		pgq_wal_repair_patch_message(stream.term, start, *buffer + WAL_HEADER_SIZE,
-									 length - WAL_HEADER_SIZE);
+		pgq_wal_repair_patch_received_wal(stream.term, start, *buffer + WAL_HEADER_SIZE,
+										  length - WAL_HEADER_SIZE);
 		stream_claim(start + length - WAL_HEADER_SIZE);
 	}
 	return length;
@@ -396,7 +397,7 @@ stream_begin(void)
 		stream.active = true;
 	}
 
-	pgq_follow_register_receiver(MyProcPid, MyLatch);
+	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
 	stream_note_local_wal();
 }
 
@@ -422,7 +423,7 @@ stream_exit(int code, Datum arg)
 		pgq_follow_stop_reason(stream.term) == NULL)
 		pgq_upstream_mark_failed(stream.source, "it serves no stream");
 	stream_arrived();
-	pgq_follow_register_receiver(0, NULL);
+	pgq_follow_set_wal_receiver_process(0, NULL);
 
 	if (pgq_stream_terminate_timeout_fired())
 		ereport(LOG,
@@ -587,7 +588,7 @@ stream_part(const char *why)
 	stream.parted = true;
 	stream.left = (QuorumWalPos) {stream.tli, stream.claimed};
 	pgq_stream_conn_close();
-	pgq_follow_register_receiver(MyProcPid, MyLatch);
+	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
 	pgq_shmem_wake_worker();
 }
 

@@ -50,7 +50,7 @@ static const PgqProbeFailure *find_stream_refusal(const PgqProbeResult *probe, Q
  * is reserved.
  */
 void
-pgq_switchover_check_init(void)
+pgq_switchover_check_define_guc(void)
 {
 	DefineCustomBoolVariable("quorum.switchover_check",
 							 "Refuses a switchover to a member that the others could not follow.",
@@ -305,7 +305,7 @@ pgq_switchover_start_or_poll_target_probe(void)
 	if (requested_at == 0)
 	{
 		requested_at = pgq_now_mono();
-		launched = switchover_check && pgq_blocking_task_worker_start(PGQ_TASK_PROBE_BEST, &handle);
+		launched = switchover_check && pgq_maintenance_worker_start(PGQ_TASK_PROBE_BEST, &handle);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	finished = pgq_shared->probe_result.best_first &&

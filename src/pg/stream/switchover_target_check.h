@@ -9,7 +9,7 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_switchover_check_init(void);
+extern void pgq_switchover_check_define_guc(void);
 
 extern void pgq_switchover_choose_target(const QuorumView *view, char *name);
 

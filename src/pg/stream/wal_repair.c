@@ -143,7 +143,7 @@ pgq_wal_repair_is_pending(void)
  * "term", and starts at "start".  Raises an error if the patch cannot be read.
  */
 void
-pgq_wal_repair_patch_message(QuorumTerm term, XLogRecPtr start, char *wal, int length)
+pgq_wal_repair_patch_received_wal(QuorumTerm term, XLogRecPtr start, char *wal, int length)
 {
 	PatchHeader header;
 	bool		complete = true;
@@ -173,7 +173,7 @@ pgq_wal_repair_patch_message(QuorumTerm term, XLogRecPtr start, char *wal, int l
  * could not read its last page.  Raises an error on failure.
  */
 void
-pgq_wal_repair_extend_segment(TimeLineID tli, XLogRecPtr lsn)
+pgq_wal_repair_extend_truncated_segment(TimeLineID tli, XLogRecPtr lsn)
 {
 	char		path[MAXPGPATH];
 	struct stat status;
@@ -208,9 +208,10 @@ load_segment(PatchBuilder *builder, XLogSegNo segno)
 	{
 		builder->segment_fd = BasicOpenFile(SEGMENT_FILE, O_RDWR | O_CREAT | O_TRUNC | PG_BINARY);
 		builder->segment_bytes = builder->segment_fd < 0 ? -1 :
-			pgq_segment_fetch_available(builder->member,
-										pgq_timeline_of(history, (segno + 1) * wal_segment_size),
-										segno, builder->segment_fd);
+			pgq_fetch_partial_wal_segment_to_fd(builder->member,
+												pgq_timeline_of(history,
+																(segno + 1) * wal_segment_size),
+												segno, builder->segment_fd);
 	}
 	else if (pgq_archive_restore_segment(history, segno, SEGMENT_FILE))
 	{
@@ -342,7 +343,7 @@ overwrite_in_segment(QuorumTerm term, TimeLineID tli, XLogRecPtr begin, XLogRecP
 	fd = BasicOpenFile(path, O_RDWR | PG_BINARY);
 	if (fd >= 0 && pread(fd, wal, length, offset) == length)
 	{
-		pgq_wal_repair_patch_message(term, begin, wal, length);
+		pgq_wal_repair_patch_received_wal(term, begin, wal, length);
 		if (pwrite(fd, wal, length, offset) != length || fsync(fd) != 0)
 			ereport(ERROR,
 					(errcode_for_file_access(),
@@ -412,7 +413,7 @@ request_clone(XLogRecPtr lsn)
 
 	snprintf(detail, sizeof(detail), DAMAGE_FORMAT, LSN_FORMAT_ARGS(lsn));
 	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
-	if (pgq_clone_request_running(why))
+	if (pgq_clone_stop_stream_and_ask_leader(why))
 		ereport(LOG, (errmsg("quorum: needs a clone: %s", detail)));
 	else
 		ereport(WARNING,
@@ -466,7 +467,7 @@ is_evidence_obsolete(void)
 	uint32		high;
 	uint32		low;
 
-	return pgq_damage_get(PGQ_DAMAGE_WAL, detail) &&
+	return pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, detail) &&
 		sscanf(detail, DAMAGE_FORMAT, &high, &low) == 2 &&
 		GetXLogReplayRecPtr(NULL) > ((uint64) high << 32 | low);
 }
@@ -487,7 +488,7 @@ is_patch_obsolete(void)
  * accesses no file.  Work that remains after a run is retried every RETRY_US.
  */
 void
-pgq_wal_repair_tick(void)
+pgq_wal_repair_launch_worker_if_needed(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static XLogRecPtr last_stuck = InvalidXLogRecPtr;

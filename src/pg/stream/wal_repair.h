@@ -15,11 +15,12 @@ extern void pgq_wal_repair_init(void);
 
 extern bool pgq_wal_repair_is_pending(void);
 
-extern void pgq_wal_repair_patch_message(QuorumTerm term, XLogRecPtr start, char *wal, int length);
+extern void pgq_wal_repair_patch_received_wal(QuorumTerm term, XLogRecPtr start, char *wal,
+											  int length);
 
-extern void pgq_wal_repair_extend_segment(TimeLineID tli, XLogRecPtr lsn);
+extern void pgq_wal_repair_extend_truncated_segment(TimeLineID tli, XLogRecPtr lsn);
 
-extern void pgq_wal_repair_tick(void);
+extern void pgq_wal_repair_launch_worker_if_needed(void);
 
 extern PGDLLEXPORT void pgq_wal_repair_main(Datum arg);
 

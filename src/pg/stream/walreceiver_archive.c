@@ -110,8 +110,8 @@ static int	switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocke
  * requests shared memory, so it must be called from _PG_init() in the postmaster.
  */
 const WalReceiverFunctionsType *
-pgq_walrcv_wrap_archive(const WalReceiverFunctionsType *real, const PgqTimelines *leader_history,
-						const QuorumTerm *term)
+pgq_walrcv_wrap_funcs_to_read_archive(const WalReceiverFunctionsType *real,
+									  const PgqTimelines *leader_history, const QuorumTerm *term)
 {
 	static WalReceiverFunctionsType wrapped;
 	static const PgqBlock block = {"pg_quorum archive", &archive_request, sizeof(*archive_request), 0, NULL};
@@ -326,7 +326,7 @@ open_next_archived_segment(void)
 	 * has only complete segments, so the restore then fails and we stream from the leader.
 	 */
 	XLByteToSeg(stream.next_lsn, segno, wal_segment_size);
-	if (!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
+	if (!pgq_archive_segment_name_if_complete(history, segno, PG_UINT64_MAX, name))
 		return false;
 	tli = pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 	if (!restore_and_validate_segment(name, tli, segno))

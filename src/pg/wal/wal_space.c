@@ -167,7 +167,7 @@ pgq_wal_space_compute_thresholds(int64 disk_bytes, PgqWalSpace *wal_space)
  * Called by disk_pressure.c.
  */
 void
-pgq_wal_space_publish(int64 free_bytes, int64 disk_bytes)
+pgq_wal_space_publish_measurement(int64 free_bytes, int64 disk_bytes)
 {
 	pg_atomic_write_u64(&shared->free_bytes, (uint64) free_bytes);
 	pg_write_barrier();

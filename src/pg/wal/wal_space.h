@@ -28,7 +28,7 @@ extern void pgq_wal_space_register_shmem_and_ckpt_hook(void);
 
 extern void pgq_wal_rate_update(void);
 extern void pgq_wal_space_compute_thresholds(int64 disk_bytes, PgqWalSpace *wal_space);
-extern void pgq_wal_space_publish(int64 free_bytes, int64 disk_bytes);
+extern void pgq_wal_space_publish_measurement(int64 free_bytes, int64 disk_bytes);
 extern void pgq_wal_get_free_space_and_thresholds(PgqWalSpace *wal_space);
 extern int64 pgq_wal_space_needed_to_receive(void);
 

@@ -56,7 +56,7 @@ static void trim_history_file(const char *name);
  * archive, or if it could not be written; a write failure is logged.
  */
 bool
-pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli)
+pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli)
 {
 	char		path[MAXPGPATH];
 	char		placeholder[PGQ_PLACEHOLDER_SIZE];

@@ -162,7 +162,7 @@ pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
  * InvalidXLogRecPtr if the progress refers to a timeline outside that history.
  */
 XLogRecPtr
-pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines *history)
+pgq_archive_get_archived_up_to_lsn(const PgqArchiveProgress *archived, const PgqTimelines *history)
 {
 	for (int i = 0; i < history->count; i++)
 	{
@@ -331,7 +331,8 @@ write_progress_file(const PgqArchiveProgress *archived)
 	snprintf(temp, sizeof(temp), ARCHIVED_FILE ".%s.tmp", AmStartupProcess() ? "replay" : "watch");
 
 	/* ENOENT means that there is no pg_quorum directory, so this server is not a member. */
-	if (!pgq_file_replace_via(temp, ARCHIVED_FILE, text, length, false) && errno != ENOENT)
+	if (!pgq_file_replace_via_temp_file(temp, ARCHIVED_FILE, text, length, false) &&
+		errno != ENOENT)
 		(void) pgq_file_complain("write file", ARCHIVED_FILE);
 }
 

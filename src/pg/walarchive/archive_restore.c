@@ -136,7 +136,7 @@ pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const 
 	TimeLineID	tli = pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 
 	if (pgq_restore_command[0] == '\0' ||
-		!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
+		!pgq_archive_segment_name_if_complete(history, segno, PG_UINT64_MAX, name))
 		return false;
 	TLHistoryFileName(history_name, tli);
 	return (tli == 1 ||

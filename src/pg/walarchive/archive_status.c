@@ -59,7 +59,7 @@ pgq_archive_rebuild_status_files(void)
 	pgq_archive_get_progress(&archived);
 	if (pgq_timeline_load(&history, pgq_walfiles_newest(true)))
 	{
-		from = pgq_archive_complete_upto(&archived, &history);
+		from = pgq_archive_get_archived_up_to_lsn(&archived, &history);
 		update_status_files(&history, &archived, from, end);
 		gap_end = from != InvalidXLogRecPtr ? find_end_of_gap(&history, from, end) : from;
 		if (gap_end != from)
@@ -134,7 +134,8 @@ update_segment_status(const PgqTimelines *history, const char *name,
 
 	XLogFromFileName(name, &tli, &segno, wal_segment_size);
 	begin = segno * wal_segment_size;
-	if (pgq_archive_segment_name(history, segno, end, wanted) && strcmp(wanted, name) == 0 &&
+	if (pgq_archive_segment_name_if_complete(history, segno, end, wanted) &&
+		strcmp(wanted, name) == 0 &&
 		(begin >= from || (archived->hole_from <= begin && begin < archived->hole_to) ||
 		 XLogArchivingAlways()))
 		correct = PGQ_ARCHIVE_STATUS_READY;
@@ -155,7 +156,7 @@ find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
 	XLogSegNo	segno;
 
 	XLByteToSeg(from, segno, wal_segment_size);
-	for (; pgq_archive_segment_name(history, segno, end, name); segno++)
+	for (; pgq_archive_segment_name_if_complete(history, segno, end, name); segno++)
 	{
 		char		path[MAXPGPATH];
 
@@ -251,8 +252,8 @@ pgq_archive_set_file_status(const char *name, PgqArchiveStatus status)
  * segment's last byte.  Returns false if the segment is incomplete because the WAL ends at wal_end.
  */
 bool
-pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr wal_end,
-						 char *name)
+pgq_archive_segment_name_if_complete(const PgqTimelines *history, XLogSegNo segno,
+									 XLogRecPtr wal_end, char *name)
 {
 	XLogRecPtr	end = (segno + 1) * wal_segment_size;
 

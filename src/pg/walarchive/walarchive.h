@@ -26,8 +26,8 @@ extern void pgq_archive_set_history_progress(TimeLineID histories);
 
 extern void pgq_archive_wal_log_progress(const PgqArchiveProgress *archived);
 
-extern XLogRecPtr pgq_archive_complete_upto(const PgqArchiveProgress *archived,
-											const PgqTimelines *history);
+extern XLogRecPtr pgq_archive_get_archived_up_to_lsn(const PgqArchiveProgress *archived,
+													 const PgqTimelines *history);
 
 extern XLogRecPtr pgq_archive_keep_lsn_for_unarchived_wal(void);
 
@@ -65,7 +65,7 @@ extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo s
 
 /* ---- archive_history.c -------------------------------------------------- */
 
-extern bool pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli);
+extern bool pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli);
 
 extern void pgq_archive_blank_out_old_history_files(void);
 
@@ -87,7 +87,7 @@ extern bool pgq_archive_first_ready_segment(XLogSegNo *segno);
 
 extern void pgq_archive_set_file_status(const char *name, PgqArchiveStatus status);
 
-extern bool pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno,
-									 XLogRecPtr wal_end, char *name);
+extern bool pgq_archive_segment_name_if_complete(const PgqTimelines *history, XLogSegNo segno,
+												 XLogRecPtr wal_end, char *name);
 
 #endif							/* PGQ_WALARCHIVE_H */

@@ -243,7 +243,7 @@ start_watching_timeline(TimeLineID tli)
 	if (!pgq_timeline_load(&watch.history, tli))
 		return false;
 	pgq_archive_get_progress(archived);
-	archived->lsn = pgq_archive_complete_upto(archived, &watch.history);
+	archived->lsn = pgq_archive_get_archived_up_to_lsn(archived, &watch.history);
 	if (archived->lsn == InvalidXLogRecPtr && !RecoveryInProgress())
 		archived->lsn = oldest_unarchived_lsn();
 
@@ -414,7 +414,7 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 	PgqArchiveStatus mark;
 
 	XLByteToSeg(begin, segno, wal_segment_size);
-	if (!pgq_archive_segment_name(&watch.history, segno, GetFlushRecPtr(NULL), name))
+	if (!pgq_archive_segment_name_if_complete(&watch.history, segno, GetFlushRecPtr(NULL), name))
 		return false;
 	mark = pgq_archive_get_file_status(name);
 	if (mark == PGQ_ARCHIVE_STATUS_NONE && now > *fetch_failed_at +
@@ -575,7 +575,7 @@ advance_archived_lsn(void)
 	char		name[MAXFNAMELEN];
 
 	XLByteToSeg(before, segno, wal_segment_size);
-	while (pgq_archive_segment_name(&watch.history, segno, flushed, name))
+	while (pgq_archive_segment_name_if_complete(&watch.history, segno, flushed, name))
 	{
 		PgqArchiveStatus mark = pgq_archive_get_file_status(name);
 
@@ -641,7 +641,7 @@ queue_history_file(TimeLineID tli)
 {
 	char		name[MAXFNAMELEN];
 
-	if (!pgq_archive_prepare_history_file(tli, watch.tli))
+	if (!pgq_archive_rewrite_history_file_if_needed(tli, watch.tli))
 		return false;
 	TLHistoryFileName(name, tli);
 	watch.pending_history_tli = tli;

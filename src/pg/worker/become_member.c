@@ -177,7 +177,7 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 		send_invitation_refusal(invite, reason);
 		return;
 	}
-	pgq_state_writer_cancel();
+	pgq_state_writer_cancel_or_await_write();
 	if (!pgq_invitation_accept(invite, &hard))
 	{
 		send_invitation_refusal(invite, "its state file could not be written");

@@ -195,7 +195,7 @@ limit_unlogged_data(FileSystem *fs, const PgqSessionSpace *usage, const PgqWalSp
 		usage->unlogged_bytes > (thresholds->low_threshold - thresholds->very_low_threshold) / 2;
 	if (!fs->too_much_unlogged)
 		return;
-	pgq_session_space_reject_unlogged(true);
+	pgq_session_disk_set_reject_unlogged(true);
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		if (usage->sessions[i].writes_unlogged)
@@ -318,7 +318,7 @@ update_free_bytes(FileSystem *fs, int64 held, uint64 now)
 static bool
 scan_sessions(FileSystem *fs, const PgqWalSpace *thresholds, uint64 now)
 {
-	const PgqSessionSpace *usage = pgq_session_space_measure(fs->device, now);
+	const PgqSessionSpace *usage = pgq_session_disk_usage_measure(fs->device, now);
 	int64		reserved = reserved_bytes(fs);
 	int64		after_scan = pgq_file_room(fs->path);
 	int64		previous = fs->free_bytes;
@@ -415,7 +415,7 @@ needs_watching(const FileSystem *fs, int64 available, uint64 now)
 {
 	int64		margin = fall_per_second(fs, available, now) * WATCH_AHEAD_SECS;
 
-	if (pgq_session_space_has_unlogged_writer())
+	if (pgq_session_disk_has_unlogged_writer())
 		margin = Max(margin, UNLOGGED_MARGIN_BYTES);
 	return available - margin < watch_threshold(fs);
 }
@@ -464,7 +464,7 @@ check_file_system(FileSystem *fs, uint64 now)
 
 	/* An incomplete scan underestimates the free space, so no WAL is discarded because of it. */
 	if (publish && fs == &file_systems[WAL_INDEX])
-		pgq_wal_space_publish(fs->free_bytes, fs->disk_bytes);
+		pgq_wal_space_publish_measurement(fs->free_bytes, fs->disk_bytes);
 	update_low_state(fs, limit);
 	if (fs->watched)
 		return CHECK_INTERVAL_MIN_US;
@@ -521,7 +521,7 @@ handed_over_recently(void)
  * time by which the caller must call again, on the clock of pgq_now_mono().
  */
 uint64
-pgq_disk_pressure_check(void)
+pgq_disk_pressure_check_and_stop_sessions(void)
 {
 	uint64		now = pgq_now_mono();
 	uint64		interval = CHECK_INTERVAL_MAX_US;
@@ -544,7 +544,7 @@ pgq_disk_pressure_check(void)
 		reject_unlogged = reject_unlogged || fs->too_much_unlogged;
 		low_tablespace = low_tablespace || (is_tablespace(fs) && fs->low);
 	}
-	pgq_session_space_reject_unlogged(reject_unlogged);
+	pgq_session_disk_set_reject_unlogged(reject_unlogged);
 	tablespace_is_low = low_tablespace;
 	disk_is_low = (file_systems[DATA_INDEX].low || file_systems[WAL_INDEX].low) &&
 		(RecoveryInProgress() || !handed_over_recently());

@@ -89,7 +89,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			rewind_against(node, action->peer, action->term);
 			break;
 		case QUORUM_ACTION_STOP:
-			pgq_planned_stop_resend_shutdown_signal();
+			pgq_shutdown_resend_deferred_signal();
 			break;
 		case QUORUM_ACTION_REST:
 			if (pgq_gate_is_open())
@@ -182,7 +182,7 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 	again_at = now + REWIND_RETRY_US;
 	if (pgq_rejoin_restart_for_rewind_or_clone(&node->hard.members.members[index], term, why))
 		return;
-	pgq_follow_report_rejoin_blocked(term, why);
+	pgq_follow_publish_rejoin_blocked_reason(term, why);
 	if (now < say_at && strcmp(said, why) == 0)
 		return;
 	say_at = now + REWIND_SAY_US;

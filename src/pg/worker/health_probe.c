@@ -120,7 +120,7 @@ pgq_health_probe_look_up_os_user(void)
 
 /* Start the next probe no later than RETRY_INTERVAL_US after the previous one. */
 void
-pgq_health_probe_request(void)
+pgq_health_probe_schedule_soon(void)
 {
 	probe.next_at = Min(probe.next_at, probe.started_at + RETRY_INTERVAL_US);
 }

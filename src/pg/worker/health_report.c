@@ -86,13 +86,13 @@ collect_health_problems(const QuorumFacts *facts)
 	bool		is_primary = facts->phase == QUORUM_PHASE_PRIMARY;
 	uint64		timeout_us = is_primary ? LOG_BLOCKED_LEADER_US : LOG_BLOCKED_STANDBY_US;
 	QuorumDegradation problems =
-		pgq_health_wal_level_and_locale_problems() | pgq_evidence_degradation();
+		pgq_health_wal_level_and_locale_problems() | pgq_damage_get_degraded_flags();
 
 	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
 		problems |= QUORUM_DEGRADED_SESSIONS;
 	if (!is_primary && pgq_local_state_postmaster_is_slow())
 		problems |= QUORUM_DEGRADED_SESSIONS;
-	if (is_primary && pgq_health_reached_limit() != NULL)
+	if (is_primary && pgq_health_describe_reached_limit() != NULL)
 		problems |= QUORUM_DEGRADED_LIMIT;
 	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
 		problems |= QUORUM_DEGRADED_FILES;
@@ -161,16 +161,16 @@ test_for_leader_faults(const QuorumFacts *facts, QuorumDegradation faults)
 		tested = has_inspected_databases(facts, (added & CATALOG_FAULTS) != 0 ||
 										 (cured & QUORUM_DEGRADED_ANY_DAMAGE) != 0);
 	if ((faults & QUORUM_DEGRADED_DAMAGE) != 0 &&
-		!pgq_leader_page_test_is_complete(((added | cured) & QUORUM_DEGRADED_DAMAGE) != 0))
+		!pgq_leader_bad_page_local_test_is_done(((added | cured) & QUORUM_DEGRADED_DAMAGE) != 0))
 		tested = false;
 	if (!pgq_health_probe_has_run_since(since))
 	{
-		pgq_health_probe_request();
+		pgq_health_probe_schedule_soon();
 		tested = false;
 	}
 
 	/* A test may have found damage after facts->lacks was collected. */
-	if ((pgq_evidence_degradation() & ~facts->lacks) != 0)
+	if ((pgq_damage_get_degraded_flags() & ~facts->lacks) != 0)
 		tested = false;
 	return tested && pgq_now_mono() - since >= RETEST_MIN_US ? faults : 0;
 }
@@ -228,12 +228,13 @@ schedule_tests(QuorumFacts *facts)
 	}
 	if ((suspected & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_FILES)) != 0 ||
 		pg_atomic_exchange_u32(&pgq_health_shared->probe_wanted, 0) != 0)
-		pgq_health_probe_request();
+		pgq_health_probe_schedule_soon();
 	facts->tested_for = test_for_leader_faults(facts, leader_faults);
 	facts->collation_unconfirmed = !has_confirmed_collation_mismatch(view, facts) ||
-		(pgq_evidence_degradation() & QUORUM_DEGRADED_COLLATION) == 0;
-	pgq_evidence_schedule_inspection(EnableHotStandby || facts->phase == QUORUM_PHASE_PRIMARY);
-	pgq_inspection_tick();
+		(pgq_damage_get_degraded_flags() & QUORUM_DEGRADED_COLLATION) == 0;
+	pgq_damage_request_inspection_if_needed(EnableHotStandby ||
+											facts->phase == QUORUM_PHASE_PRIMARY);
+	pgq_inspection_launch_coordinator_if_due();
 }
 
 /*
@@ -271,17 +272,18 @@ static void
 log_damage_changes(void)
 {
 	static uint32 logged = 0;
-	uint32		kinds = pgq_damage_kinds();
+	uint32		kinds = pgq_damage_recorded_kinds_mask();
 
 	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
 	{
 		char		detail[QUORUM_REASON_SIZE];
 
-		if ((kinds & ~logged & PGQ_DAMAGE_BIT(kind)) != 0 && pgq_damage_get(kind, detail))
+		if ((kinds & ~logged & PGQ_DAMAGE_BIT(kind)) != 0 &&
+			pgq_damage_get_detail_if_recorded(kind, detail))
 			ereport(WARNING,
 					(errmsg("quorum: this member is damaged: %s", detail),
 					 errdetail("It leads only if no sound member can."),
-					 errhint("%s", pgq_evidence_hint(kind))));
+					 errhint("%s", pgq_damage_repair_hint(kind))));
 	}
 	if (kinds == 0 && logged != 0)
 		ereport(LOG, (errmsg("quorum: this member is no longer damaged")));

@@ -48,7 +48,7 @@ pgq_lock_table_main(Datum arg)
 
 	(void) arg;
 	BackgroundWorkerUnblockSignals();
-	holders = pgq_lock_holders_count();
+	holders = pgq_count_locks_by_holder();
 	if (holders.prepared > Max(holders.total / 2, max_locks_per_xact))
 		ereport(WARNING,
 				(errmsg("quorum: new sessions fail because the lock table is full"),
@@ -59,7 +59,7 @@ pgq_lock_table_main(Datum arg)
 	{
 		pgq_lock_holders_terminate_top(&holders);
 		pg_usleep(EXIT_WAIT_US);
-		holders = pgq_lock_holders_count();
+		holders = pgq_count_locks_by_holder();
 	}
 	proc_exit(0);
 }

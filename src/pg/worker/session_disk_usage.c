@@ -63,7 +63,7 @@ static uint64 scan_deadline = 0;
 
 /* Request shared memory.  Called from _PG_init() in the postmaster. */
 void
-pgq_session_space_init(void)
+pgq_session_disk_usage_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum session space", &shared,
 	offsetof(SessionSpaceShared, backends), sizeof(BackendEntry), NULL};
@@ -137,7 +137,7 @@ has_only_unlogged_partitions(Oid table_id)
  * ERROR if such writes are currently rejected.
  */
 void
-pgq_session_space_on_statement(List *range_table)
+pgq_session_disk_check_unlogged_write(List *range_table)
 {
 	ListCell   *cell;
 
@@ -159,7 +159,7 @@ pgq_session_space_on_statement(List *range_table)
  * by a table rewrite.  Raises an ERROR if it is unlogged and such writes are currently rejected.
  */
 void
-pgq_session_space_on_relation_created(Oid relation_id)
+pgq_session_disk_track_or_reject_new_rel(Oid relation_id)
 {
 	BackendEntry *entry = &shared->backends[pgq_my_proc_number()];
 	Relation	relation = RelationIdGetRelation(relation_id);
@@ -186,7 +186,7 @@ pgq_session_space_on_relation_created(Oid relation_id)
 
 /* Clear this backend's entry at the end of a transaction. */
 void
-pgq_session_space_on_xact(XactEvent event)
+pgq_session_disk_usage_clear_at_xact_end(XactEvent event)
 {
 	if (!entry_in_use ||
 		(event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE &&
@@ -199,7 +199,7 @@ pgq_session_space_on_xact(XactEvent event)
 
 /* Return true if an open transaction has written to an unlogged relation. */
 bool
-pgq_session_space_has_unlogged_writer(void)
+pgq_session_disk_has_unlogged_writer(void)
 {
 	for (int i = 0; i < MaxBackends; i++)
 	{
@@ -211,7 +211,7 @@ pgq_session_space_has_unlogged_writer(void)
 
 /* Make backends reject, or accept again, statements that write to unlogged relations. */
 void
-pgq_session_space_reject_unlogged(bool reject)
+pgq_session_disk_set_reject_unlogged(bool reject)
 {
 	pg_atomic_write_u32(&shared->reject_unlogged, reject);
 }
@@ -401,7 +401,7 @@ visit_tablespace(const char *directory, const char *name, Oid unused)
  * Calls with the same device and the same time "now" share one scan.
  */
 const PgqSessionSpace *
-pgq_session_space_measure(dev_t device, uint64 now)
+pgq_session_disk_usage_measure(dev_t device, uint64 now)
 {
 	static uint64 scanned_at = 0;
 	Size		size = sizeof(PgqSessionFiles) * (Size) MaxBackends;

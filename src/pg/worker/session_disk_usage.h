@@ -29,14 +29,14 @@ typedef struct PgqSessionSpace
 	PgqSessionFiles *sessions;	/* MaxBackends entries, indexed like ProcGlobal->allProcs */
 } PgqSessionSpace;
 
-extern void pgq_session_space_init(void);
+extern void pgq_session_disk_usage_register_shmem(void);
 
-extern const PgqSessionSpace *pgq_session_space_measure(dev_t device, uint64 now);
-extern bool pgq_session_space_has_unlogged_writer(void);
-extern void pgq_session_space_reject_unlogged(bool reject);
+extern const PgqSessionSpace *pgq_session_disk_usage_measure(dev_t device, uint64 now);
+extern bool pgq_session_disk_has_unlogged_writer(void);
+extern void pgq_session_disk_set_reject_unlogged(bool reject);
 
-extern void pgq_session_space_on_statement(List *range_table);
-extern void pgq_session_space_on_relation_created(Oid relation_id);
-extern void pgq_session_space_on_xact(XactEvent event);
+extern void pgq_session_disk_check_unlogged_write(List *range_table);
+extern void pgq_session_disk_track_or_reject_new_rel(Oid relation_id);
+extern void pgq_session_disk_usage_clear_at_xact_end(XactEvent event);
 
 #endif							/* PGQ_SESSION_DISK_USAGE_H */

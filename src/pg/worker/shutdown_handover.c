@@ -48,7 +48,7 @@ has_writing_transactions(void)
  * or timed out.
  */
 bool
-pgq_planned_stop_is_ready_for_handover(void)
+pgq_shutdown_handover_may_start(void)
 {
 	static uint64 since = 0;
 	uint32		signo = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
@@ -71,7 +71,7 @@ pgq_planned_stop_is_ready_for_handover(void)
  * Does nothing if there is no such signal or it has already been released.
  */
 void
-pgq_planned_stop_resend_shutdown_signal(void)
+pgq_shutdown_resend_deferred_signal(void)
 {
 	uint32		signo = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
 

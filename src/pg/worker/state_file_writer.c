@@ -45,7 +45,7 @@ writer_lock(void)
  * Register the shared memory.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_state_writer_init(void)
+pgq_state_writer_register_shmem(void)
 {
 	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(StateWriterShared), 0, NULL};
 
@@ -57,7 +57,7 @@ pgq_state_writer_init(void)
  * call this before it writes the state file itself.
  */
 void
-pgq_state_writer_cancel(void)
+pgq_state_writer_cancel_or_await_write(void)
 {
 	deferred = false;
 	LWLockAcquire(writer_lock(), LW_EXCLUSIVE);
@@ -69,7 +69,7 @@ pgq_state_writer_cancel(void)
  * Note the state that is on disk.  Called in the quorum worker when the state machine starts.
  */
 void
-pgq_state_writer_reset(const QuorumHardState *hard)
+pgq_state_writer_note_on_disk_state(const QuorumHardState *hard)
 {
 	memcpy(&latest, hard, sizeof(latest));
 }
@@ -80,7 +80,7 @@ pgq_state_writer_reset(const QuorumHardState *hard)
  * periodically; it never waits.
  */
 bool
-pgq_state_writer_tick(void)
+pgq_state_writer_launch_if_write_pending(void)
 {
 	static const PgqBgworkerSpec spec = {"pg_quorum state", "pgq_state_writer_main",
 	BgWorkerStart_PostmasterStart, false, 0};
@@ -115,9 +115,9 @@ pgq_state_writer_persist(const QuorumHardState *hard, bool may_defer)
 	/* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison) */
 	deferred = memcmp(&latest, hard, sizeof(latest)) == 0 && floor_advanced && may_defer;
 	memcpy(&latest, hard, sizeof(latest));
-	if (deferred && pgq_state_writer_tick())
+	if (deferred && pgq_state_writer_launch_if_write_pending())
 		return true;
-	pgq_state_writer_cancel();
+	pgq_state_writer_cancel_or_await_write();
 	return pgq_state_write(hard);
 }
 

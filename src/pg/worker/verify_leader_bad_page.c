@@ -34,7 +34,7 @@
  * quorum worker of a standby whose leader reports damage; does not block.
  */
 bool
-pgq_leader_page_test_is_complete(bool restart)
+pgq_leader_bad_page_local_test_is_done(bool restart)
 {
 	static const PgqBgworkerSpec spec = {"pg_quorum page test", "pgq_leader_page_test_main",
 	BgWorkerStart_PostmasterStart, false, 0};
@@ -74,7 +74,7 @@ pgq_leader_page_test_main(Datum arg)
 								  psprintf(PGQ_DAMAGE_FILE_PREFIX "%s",
 										   pgq_damage_kind_name(PGQ_DAMAGE_PAGE)), deadline);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
-		pgq_evidence_test_page(PQgetvalue(result, 0, 0));
+		pgq_damage_record_if_page_bad_here_too(PQgetvalue(result, 0, 0));
 	else
 		ereport(LOG,
 				(errmsg("quorum: could not ask the leader which of its pages is invalid: %s",
