@@ -262,7 +262,7 @@ extern bool quorum_unusable_leader_resigned_recently(const QuorumNode *node);
 extern void quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
 							 QuorumResignReason resign);
 
-/* ---- quorum_reconfig.c: the steps of one change of the member set ---------- */
+/* ---- quorum_joint_reconfig.c: the steps of one change of the member set ---------- */
 
 /* First the rule of both sets, then the next one (M3). */
 extern void quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next);
@@ -342,7 +342,7 @@ extern QuorumTime quorum_transfer_deadline(const QuorumNode *node);
 extern void quorum_leave_primary(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_leave_deadline(const QuorumNode *node);
 
-/* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node
+/* ---- quorum_relayed_switchover.c: a switchover that an operator orders on another node
  * than the leader ---- */
 
 extern void quorum_remote_switchover_forward_request(QuorumNode *node, QuorumUpdate *update,
@@ -385,7 +385,7 @@ extern void quorum_stop_tick(QuorumNode *node, QuorumUpdate *update);
 /* Could somebody else lead now, be it with the vote of this node? */
 extern bool quorum_can_be_replaced(const QuorumNode *node);
 
-/* ---- quorum_leader_report.c --------------------------------------------- */
+/* ---- quorum_leader_health_text.c --------------------------------------------- */
 
 extern void quorum_leader_send_problem_text(QuorumNode *node, QuorumUpdate *update);
 extern void quorum_store_leader_problem_text(QuorumNode *node, const QuorumMessage *message);
@@ -427,7 +427,7 @@ extern void quorum_on_heartbeat(QuorumNode *node, QuorumUpdate *update,
 extern void quorum_on_resign(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message);
 extern void quorum_follower_facts(QuorumNode *node, QuorumUpdate *update);
 
-/* ---- quorum_force.c: a leader without a majority ------------------------ */
+/* ---- quorum_force_leader.c: a leader without a majority ------------------------ */
 
 /* site: its site takes over, so its members become the voters; else all that were. */
 extern void quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site);

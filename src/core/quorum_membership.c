@@ -4,7 +4,7 @@
  *
  * The set is "logless": ordered by (term, version), stored beside term and vote,
  * spread by gossip.  This file decides when a change may go on; its steps are in
- * quorum_reconfig.c.
+ * quorum_joint_reconfig.c.
  *
  * Rules (docs/internals/protocol.md):
  *	M1	Only a leader with an open gate changes the set, and only when the current one

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "quorum_assert.h"
-#include "quorum_codec.h"
+#include "quorum_codec_primitives.h"
 
 /*
  * What a made-up next version appends everywhere it may: the tests of an upgrade build a

@@ -15,7 +15,7 @@
 #include <time.h>
 
 #include "core/quorum_types.h"
-#include "http_health_input.h"
+#include "http_cluster_health_input.h"
 
 /* ---- status data ---- */
 
@@ -290,7 +290,7 @@ extern int	http_health_status_code(const HttpRequest *request, const HttpSnapsho
 
 extern bool http_health_status_needs_no_snapshot(const HttpRequest *request);
 
-/* ---- http_health_input.c ----------------------------------------------------- */
+/* ---- http_cluster_health_input.c ----------------------------------------------------- */
 
 extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 									 HttpHealthReport *report);
@@ -317,7 +317,7 @@ extern int	http_find_recent_leader_changes(const HttpSnapshot *snapshot, HttpFai
 
 extern bool http_is_leader_change_event(const HttpEvent *event);
 
-/* ---- http_json.c -------------------------------------------------------- */
+/* ---- http_status_json.c -------------------------------------------------------- */
 
 extern void http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 								  HttpBuffer *body);

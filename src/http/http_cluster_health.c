@@ -3,10 +3,10 @@
  *	  Classify a cluster as healthy, degraded or down, and list its problems.
  *
  * This file is compiled into both the server library and the pg_quorum command, so that they always
- * agree.  The input is collected by http_health_input.c in a server and by
+ * agree.  The input is collected by http_cluster_health_input.c in a server and by
  * src/bin/cluster/cluster_health.c in the command.
  */
-#include "http_health_input.h"
+#include "http_cluster_health_input.h"
 
 #include <stdarg.h>
 #include <stddef.h>

@@ -31,7 +31,7 @@
 #include "common/file_perm.h"
 #include "port/pg_crc32c.h"
 
-#include "core/quorum_codec.h"
+#include "core/quorum_codec_primitives.h"
 #include "core/quorum_members.h"
 #include "core/quorum_message.h"
 #include "hardware_id_unique.h"

@@ -10,7 +10,7 @@
 
 #include "features/consistency/consistency.h"
 #include "features/app_lease/app_lease.h"
-#include "features/monitor/monitor.h"
+#include "features/monitor/http_monitor.h"
 #include "features/proxy/proxy.h"
 #include "features/rolling_restart/rolling_restart.h"
 #include "features/settings/settings.h"

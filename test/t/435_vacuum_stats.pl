@@ -129,7 +129,7 @@ $first->safe_psql('postgres', 'DROP TABLE gone');
 undef $session;
 $first->safe_psql('postgres', $_) for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 12000)';
 
-# The names in the list of pages (prewarm_scan.c).
+# The names in the list of pages (prewarm_list_cached_pages.c).
 sub listed
 {
 	my ($node) = @_;

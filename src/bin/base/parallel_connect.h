@@ -3,7 +3,7 @@
  *	  Non-blocking connections and queries with timeouts, to one member or to many at once.
  *
  * The functions are defined in parallel_connect.c and query.c, except those that build a ConnSpec
- * or a hint, which are in cluster/connection_spec.c and cluster/connection_hints.c.
+ * or a hint, which are in cluster/connection_spec.c and cluster/connection_error_hints.c.
  */
 #ifndef PGQ_PARALLEL_CONNECT_H
 #define PGQ_PARALLEL_CONNECT_H

@@ -10,7 +10,7 @@
 #include "member_survey.h"
 
 #include "core/quorum_members.h"
-#include "http/http_health_input.h"
+#include "http/http_cluster_health_input.h"
 #include "http/http_reason_texts.h"
 
 #define REPLACE_ADVICE	"save the output of \"pg_quorum token\" as \"token\" on its host, and run there:"

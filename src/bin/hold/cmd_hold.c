@@ -5,14 +5,14 @@
  * We acquire an application lease with quorum.acquire(), start the command, and renew the lease
  * every third of its TTL, reconnecting if the leader changes.  If the lease cannot be renewed, the
  * command is terminated before the lease expires.  That deadline is enforced by
- * base/command_deadline.c, even if this process dies.
+ * base/child_command_watchdog.c, even if this process dies.
  */
 #include "bin/cluster/member_survey.h"
 
 #include <signal.h>
 #include <unistd.h>
 
-#include "bin/base/command_deadline.h"
+#include "bin/base/child_command_watchdog.h"
 
 #define DEFAULT_TTL_SECONDS		10
 #define ACQUIRE_WAIT_SECONDS	60	/* longest wait in one quorum.acquire() call; the next call can

@@ -24,7 +24,7 @@
 #include "shared/libpq_env.h"
 #include "target_directories.h"
 #include "net/join_marker.h"
-#include "clone_cleanup.h"
+#include "interrupted_clone_cleanup.h"
 
 #define AUTO_CONF	"postgresql.auto.conf"
 #define BAR_CELLS	30

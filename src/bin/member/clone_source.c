@@ -14,8 +14,8 @@
 #include "core/quorum_upstream.h"
 
 /*
- * Return true if the member has recorded evidence of damage; see src/pg/base/damage_record.h.  A
- * name with a further suffix is a temporary file, which a killed process may have left behind.
+ * Return true if the member has recorded evidence of damage; see src/pg/base/damage_marker_files.h.
+ * A name with a further suffix is a temporary file, which a killed process may have left behind.
  */
 static bool
 is_damaged(const Member *member)

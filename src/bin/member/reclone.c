@@ -2,9 +2,10 @@
  * reclone.c
  *	  pg_quorum rejoin --clone: replace the data of a member with a copy of a sound member.
  *
- * The server makes the copy, and enforces the rules for it (see src/pg/rejoin/clone_request.c).
- * This command moves the leadership away, writes the request file, and waits for the result.  It
- * also works if it cannot connect to any server, because a damaged one may reject all sessions.
+ * The server makes the copy, and enforces the rules for it (see
+ * src/pg/rejoin/clone_damaged_member.c).  This command moves the leadership away, writes the
+ * request file, and waits for the result.  It also works if it cannot connect to any server,
+ * because a damaged one may reject all sessions.
  */
 #include "reclone.h"
 

@@ -18,7 +18,7 @@
 #include "common/relpath.h"
 
 #include "bin/base/parallel_connect.h"
-#include "clone_cleanup.h"
+#include "interrupted_clone_cleanup.h"
 
 #define SET_ASIDE_SUFFIX ".before-join"
 

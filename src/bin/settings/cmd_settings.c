@@ -7,7 +7,7 @@
  * src/features/settings).  If a parameter needs a restart, a rolling restart follows.
  */
 #include "cluster_settings.h"
-#include "drop_cluster_settings.h"
+#include "offline_settings_repair.h"
 #include "bin/host/member_config_files.h"
 
 #define RESETS_MAX			32

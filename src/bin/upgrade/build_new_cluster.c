@@ -8,7 +8,7 @@
  * 2. Take a base backup, create the logical slots, and recover the backup to the LSN at which the
  *    slots start (physical_copy.c).
  * 3. Run pg_upgrade on the copy (run_pg_upgrade.c).
- * 4. Start the new server, bootstrap a cluster, subscribe and catch up (new_cluster_setup.c).
+ * 4. Start the new server, bootstrap a cluster, subscribe and catch up (bootstrap_and_subscribe.c).
  *
  * Each step detects whether it has already been done, so an interrupted run can be repeated.
  */

@@ -6,7 +6,7 @@
  * through the reverse replication.  --finish ends that replication, so the user must first move the
  * consumers to the new cluster and drop their old slots.
  */
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 
 static const char user_slots_sql[] =
 "SELECT pg_catalog.format('\"%s\" in database \"%s\" (%s), %s', slot_name, database, plugin,"

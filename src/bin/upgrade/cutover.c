@@ -358,7 +358,7 @@ check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
 
 /*
  * Return false after logging an error if a replica identity includes a generated column.
- * database_check.c has checked this too, but tables may have been created since.
+ * precheck_catalogs.c has checked this too, but tables may have been created since.
  */
 static bool
 check_no_generated_keys(const Cutover *cutover, PGconn *from)

@@ -5,7 +5,7 @@
 #ifndef PGQ_CUTOVER_H
 #define PGQ_CUTOVER_H
 
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 
 /*
  * SQL FROM and WHERE clauses for the upgrade's subscriptions (alias s) in all databases (alias d).

@@ -2,7 +2,7 @@
  * in_place.c
  *	  "pg_quorum upgrade --in-place": run pg_upgrade on the leader itself, with write downtime.
  *
- * This is for clusters that logical replication cannot copy (see database_check.c).  The old
+ * This is for clusters that logical replication cannot copy (see precheck_catalogs.c).  The old
  * cluster is demoted first, so that it rejects writes under any future leader, and two clusters
  * never accept writes at once (rule Z7).  The leader is then stopped and upgraded with "pg_upgrade
  * --link", and bootstraps a new cluster.  Until the new server first starts, the linked files are
@@ -11,7 +11,7 @@
  * Progress is recorded in a state file, because all servers may be down when a killed run is
  * resumed.
  */
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>

@@ -5,7 +5,7 @@
  * Writes are blocked during a cutover, and nearly all of that time is spent waiting for the
  * servers, one database after another.  Processing databases in parallel shortens the downtime.
  */
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 
 #include <signal.h>
 #include <sys/prctl.h>

@@ -5,7 +5,7 @@
 #ifndef PGQ_SCHEMA_DIFF_H
 #define PGQ_SCHEMA_DIFF_H
 
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 #include "dump_normalize.h"
 
 /* schema_diff.c */

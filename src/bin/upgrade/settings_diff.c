@@ -6,7 +6,7 @@
  * Databases, tablespaces and subscriptions created after the copy was taken are not replicated
  * either.  "pg_quorum upgrade" only prints these differences.
  */
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 
 /*
  * Format string of a query for arrays of setting names and their current values.  It covers the

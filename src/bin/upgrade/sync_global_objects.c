@@ -297,7 +297,8 @@ sync_roles_and_global_privileges(const Cluster *from, const Cluster *to, bool ca
 	int			count = 1;
 
 	/*
-	 * Suppress PostgreSQL 18's warning for each MD5 password; database_check.c has reported them.
+	 * Suppress PostgreSQL 18's warning for each MD5 password; precheck_catalogs.c has reported
+	 * them.
 	 */
 	if (!sql_exec(to->leader, "SET client_min_messages = error") ||
 		!sync_renamed_objects(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||

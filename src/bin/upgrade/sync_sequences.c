@@ -9,7 +9,7 @@
  * For "upgrade --lost" the source is gone, and sequences are instead advanced past the values in
  * the columns that use them.
  */
-#include "cluster_pair.h"
+#include "connect_both_clusters.h"
 
 #define FROM_USER_SEQUENCES \
 " FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " IS_USER_RELATION

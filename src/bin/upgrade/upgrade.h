@@ -109,13 +109,13 @@ extern bool ddl_replication_uninstall(PGconn *conn);
 extern bool collations_compare_icu_versions(PGconn *old, PGconn *new, bool *differ);
 extern bool collations_reindex_if_icu_changed(const UpgradeState *upgrade);
 
-/* table_sync.c */
+/* copy_missing_tables.c */
 extern bool table_sync_check_all_subscribed(PGconn *from, PGconn *to);
 extern bool table_sync_empty_unsynced(PGconn *from, PGconn *to);
 extern bool table_sync_empty_and_start_initial_copy(PGconn *from, PGconn *to);
 extern bool table_sync_wait(PGconn *to, int timeout_ms);
 
-/* sync_triggers.c */
+/* sync_trigger_states.c */
 extern bool triggers_record_before_suspending(PGconn *conn);
 extern bool triggers_enable_in_target_suspend_in_source(PGconn *from, PGconn *to);
 extern bool sync_trigger_states(PGconn *from, PGconn *to);
@@ -176,10 +176,10 @@ extern const char copy_settings_sql[];
 
 extern bool new_server_write_config(const UpgradeState *upgrade, const char *directory);
 
-/* startup_check.c */
+/* precheck_trial_start.c */
 extern bool start_server_reporting_failure(const LocalServer *server);
 
-/* new_cluster_setup.c */
+/* bootstrap_and_subscribe.c */
 extern bool new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
@@ -205,7 +205,7 @@ extern void report_all_outdated_extensions(const UpgradeState *upgrade);
 extern void report_last_apply_error(PGconn *conn);
 extern const char *log_line_error_message(const char *line, bool fatal);
 
-/* new_cluster_setup.c */
+/* bootstrap_and_subscribe.c */
 extern bool cutover_has_started(const UpgradeState *upgrade);
 
 /* work_directories.c */
@@ -224,7 +224,7 @@ extern bool in_place_is_in_progress(const UpgradeState *upgrade);
 extern int	in_place_upgrade_run(UpgradeState *upgrade);
 extern int	in_place_resume_or_roll_back(UpgradeState *upgrade, bool back);
 
-/* user_subscriptions.c */
+/* in_place_subscriptions.c */
 extern bool user_subscriptions_save(const UpgradeState *upgrade, const char *directory);
 extern bool user_subscriptions_restore(const UpgradeState *upgrade);
 

@@ -115,10 +115,10 @@ GENERATED_COLUMNS_SQL " AND EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.in
 extern const char *no_triggers_session_options(int version);
 extern PGconn *old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database);
 
-/* database_check.c */
+/* precheck_catalogs.c */
 extern void upgrade_check_databases(UpgradeEnv *env);
 
-/* target_version.c */
+/* target_version_check.c */
 extern bool upgrade_find_new_bindir(UpgradeEnv *env, const char *given);
 extern void upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env);
 
@@ -130,7 +130,7 @@ extern bool new_version_has_setting(const UpgradeEnv *env, const char *name);
 extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory,
 										   const char *options);
 
-/* startup_check.c */
+/* precheck_trial_start.c */
 extern bool upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory);
 extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets,
 										const char *owner);

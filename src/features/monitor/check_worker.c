@@ -35,7 +35,7 @@
 #include "base/database_list_file.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
-#include "monitor.h"
+#include "http_monitor.h"
 
 #define CHECK_INTERVAL_US		(60 * UINT64CONST(1000000))
 #define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000))	/* used if the last check found a

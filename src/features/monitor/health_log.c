@@ -7,7 +7,7 @@
  * logged only after it has lasted for STABLE_PERIOD_US.  This code runs in the quorum worker.
  *
  * So that all members report the same health, a standby sends its own problem to the leader, and
- * the leader sends one problem to all members (see quorum_leader_report.c).
+ * the leader sends one problem to all members (see quorum_leader_health_text.c).
  */
 #include "postgres.h"
 
@@ -18,7 +18,7 @@
 #include "commit/commit_gate.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
-#include "monitor.h"
+#include "http_monitor.h"
 #include "sql/sql.h"
 
 #define STABLE_PERIOD_US	UINT64CONST(10000000)

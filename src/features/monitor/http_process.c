@@ -24,7 +24,7 @@
 #include "base/files.h"
 #include "commit/standby_cluster_readonly.h"
 #include "http/http.h"
-#include "monitor.h"
+#include "http_monitor.h"
 
 /* /liveness fails if the quorum worker, which normally loops every second, stalls this long */
 #define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)

@@ -30,7 +30,7 @@
 
 #include "base/background_worker.h"
 #include "base/guc.h"
-#include "monitor.h"
+#include "http_monitor.h"
 
 #define RESTART_DELAY_MS	1000	/* minimum time between two starts of the HTTP process */
 #define BLOCK_NAME			"pg_quorum monitor"

@@ -31,7 +31,7 @@
 #include "features/delayed_standby/delayed.h"
 #include "features/settings/settings.h"
 #include "http/http.h"
-#include "monitor.h"
+#include "http_monitor.h"
 #include "sql/sql.h"
 #include "stream/slots.h"
 #include "walarchive/walarchive.h"

@@ -4,8 +4,8 @@
  *
  * The leader writes two kinds of WAL records: the statistics counters that drive autovacuum
  * (vacuum_stats_transfer.c), and a page list, which names the 128 kB chunks of relation files that
- * it has cached (prewarm_scan.c).  Standbys that could become leader read those chunks into the
- * operating system's page cache (prewarm_load.c).
+ * it has cached (prewarm_list_cached_pages.c).  Standbys that could become leader read those chunks
+ * into the operating system's page cache (prewarm_load_os_cache.c).
  */
 #ifndef PGQ_PREWARM_H
 #define PGQ_PREWARM_H
@@ -104,7 +104,7 @@ extern void pgq_vacuum_stats_wal_log(bool force);
 
 extern void pgq_vacuum_stats_redo(const char *data, uint32 length);
 
-/* ---- file_residency.c ---------------------------------------------------------- */
+/* ---- os_cache_residency.c ---------------------------------------------------------- */
 
 /* Files are tracked in chunks of this size, which matches the kernel's default readahead. */
 #define PGQ_CHUNK_SIZE		(128 * 1024)
@@ -137,7 +137,7 @@ extern int64 pgq_memory_available_for_cache(void);
 
 extern uint64 pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory);
 
-/* ---- prewarm_scan.c ----------------------------------------------------------- */
+/* ---- prewarm_list_cached_pages.c ----------------------------------------------------------- */
 
 /*
  * Maximum encoded size of a page list, the WAL record in which the leader lists its cached file
@@ -149,7 +149,7 @@ extern uint64 pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory);
 extern XLogRecPtr pgq_prewarm_wal_log_cached_page_list(uint32 target_id, uint64 deadline,
 													   uint64 *bytes);
 
-/* ---- prewarm_load.c ------------------------------------------------------------ */
+/* ---- prewarm_load_os_cache.c ------------------------------------------------------------ */
 
 extern void pgq_prewarm_load_pages(void);
 

@@ -120,7 +120,7 @@ extern void pgq_proxy_ticket_append(StringInfo text, const char *value);
 
 extern bool pgq_proxy_ticket_parse(char *text, PgqTicket *ticket);
 
-/* ---- proxy_accept.c ---- */
+/* ---- proxy_target_login.c ---- */
 
 extern bool pgq_proxy_accept_session(struct Port *port);
 

@@ -3,16 +3,16 @@
  *	  Maintain the proxy role, as which members log in to forward a session.
  *
  * The role is NOLOGIN, and its password is derived from that of the replication role.  PostgreSQL
- * verifies the password before it checks LOGIN, and proxy_accept.c substitutes the client's name in
- * between.  The password alone therefore opens no session, even on a server that has not loaded
- * this library.
+ * verifies the password before it checks LOGIN, and proxy_target_login.c substitutes the client's
+ * name in between.  The password alone therefore opens no session, even on a server that has not
+ * loaded this library.
  *
  * The leader creates the role, in a background worker, when it sees the first session with
  * quorum.connect_to, even if that session is not forwarded.  The role's existence tells every
- * member that clients may use a single host name for all members (client_disconnect.c).  The leader
- * also repairs the role if it is missing or has the wrong password, as after an update, a restored
- * dump of another cluster, DROP ROLE or a manual change.  If the members use no password, the role
- * gets none.
+ * member that clients may use a single host name for all members (former_leader_disconnect.c).  The
+ * leader also repairs the role if it is missing or has the wrong password, as after an update, a
+ * restored dump of another cluster, DROP ROLE or a manual change.  If the members use no password,
+ * the role gets none.
  *
  * Password rotation for all members is in settings/secret_rotation_funcs.c.
  */

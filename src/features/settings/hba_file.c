@@ -24,7 +24,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "net/matched_messages.h"
+#include "net/messages_matched_by_cli.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 

@@ -9,8 +9,9 @@
  * that every member can show it.
  *
  * The code runs in whichever process applies the broadcast payload (settings_apply.c).  See
- * rolling_restart/restart_worker.c for the order of the steps, and preflight/restart_fallback.c for
- * what happens if a member is unhealthy with its new settings.
+ * rolling_restart/restart_worker.c for the order of the steps, and
+ * preflight/restart_revert_settings.c for what happens if a member is unhealthy with its new
+ * settings.
  */
 #include "postgres.h"
 

@@ -40,7 +40,7 @@ extern void pgq_settings_write_auto_conf(const List *changes);
 
 extern void pgq_settings_serialize(StringInfo buf, const List *items, bool rules);
 
-/* ---- reset_after_restore.c --------------------------------------------------------- */
+/* ---- override_after_restore.c --------------------------------------------------------- */
 
 extern void pgq_settings_keep_local_archive_and_pooler(void);
 

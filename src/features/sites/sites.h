@@ -7,7 +7,7 @@
 
 #include "check/check.h"
 
-/* ---- sites_view.c ----------------------------------------------------- */
+/* ---- site_lag_view.c ----------------------------------------------------- */
 
 extern void pgq_check_remote_site_lag(PgqReportFinding found, const QuorumView *view);
 

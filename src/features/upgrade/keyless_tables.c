@@ -37,7 +37,7 @@
 
 /*
  * Types without an equality operator that we compare bytewise.  Keep in sync with
- * src/bin/upgrade/database_check.c.
+ * src/bin/upgrade/precheck_catalogs.c.
  */
 static const Oid types_without_equality[] = {
 	JSONOID, POINTOID, LSEGOID, PATHOID, BOXOID, POLYGONOID, LINEOID, CIRCLEOID

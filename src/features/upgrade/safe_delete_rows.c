@@ -20,8 +20,8 @@ PG_FUNCTION_INFO_V1(pgq_delete_rows);
 
 /*
  * SQL function quorum_upgrade.delete_rows(regclass).  Deletes every visible row of a plain table
- * directly in the heap.  Only superusers may call it.  Used by src/bin/upgrade/table_sync.c, which
- * has already locked the table.
+ * directly in the heap.  Only superusers may call it.  Used by
+ * src/bin/upgrade/copy_missing_tables.c, which has already locked the table.
  */
 Datum
 pgq_delete_rows(PG_FUNCTION_ARGS)

@@ -9,9 +9,9 @@
  *
  * The leader verifies the proof in ClientAuthentication_hook, and turns the session into one of the
  * bootstrap superuser.  It overwrites the user name before PostgreSQL looks up the role, as
- * proxy/proxy_accept.c does.  If the superuser's name is too long for that, or the role cannot log
- * in, the session switches to the role at the end of its startup instead.  The originating member
- * is logged.
+ * proxy/proxy_target_login.c does.  If the superuser's name is too long for that, or the role
+ * cannot log in, the session switches to the role at the end of its startup instead.  The
+ * originating member is logged.
  *
  * This grants no new privilege: the cluster secret and the replication role already suffice to add
  * a server and make it the leader (see docs/security.md).

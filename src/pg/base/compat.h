@@ -650,9 +650,9 @@ pgq_find_setting(const char *name)
  * Accessors for log_min_messages.  In PostgreSQL 19 the setting is a string with one level per
  * process type, which the check hook turns into an array.
  *
- * The "watched" level is the one that applies to the processes whose messages log_watch.c must see:
- * the postmaster, the startup process and the walreceiver.  In version 19 it is the highest of
- * their levels.
+ * The "watched" level is the one that applies to the processes whose messages log_message_hooks.c
+ * must see: the postmaster, the startup process and the walreceiver.  In version 19 it is the
+ * highest of their levels.
  */
 #if PG_VERSION_NUM >= 190000
 typedef char *PgqLogLevel;

@@ -120,7 +120,7 @@ pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_
  * GUC check hook for quorum.conninfo: reject an unusable value in a running server.
  *
  * At server start every value is accepted.  The server then starts, but does not take part in the
- * cluster (see guc_check.c).
+ * cluster (see guc_cluster_requirements.c).
  */
 bool
 pgq_conninfo_check_hook(char **value, void **extra, GucSource source)

@@ -4,8 +4,8 @@
  *	  manages.
  *
  * The settings table is in the same order as docs/configuration.md.  Whether the values allow the
- * server to take part in a cluster is decided in guc_check.c, so that an unsuitable value does not
- * prevent the server from starting.
+ * server to take part in a cluster is decided in guc_cluster_requirements.c, so that an unsuitable
+ * value does not prevent the server from starting.
  *
  * The overrides guard against hazards V8, V13, H34 and H98.
  */

@@ -8,7 +8,7 @@
  *
  * We therefore first make the listen sockets refuse new connections, so that new clients move on to
  * their next host at once.  The postmaster still accepts the queued connections, and their backends
- * reject them with SQLSTATE 57P03 (see client_disconnect.c).  The server may restart when no
+ * reject them with SQLSTATE 57P03 (see former_leader_disconnect.c).  The server may restart when no
  * pending client is left (rule T7).
  *
  * Closing a listen socket would drop the queued connections.  Instead we bind it to a network
@@ -18,8 +18,8 @@
  *
  * Only the postmaster has the listen sockets.  The process that wants the restart, usually the
  * quorum worker, sends it requests with SIGUSR2 and reads the replies from a shared memory block.
- * No locks are used.  Established sessions are handled in drain.c, and engine_act.c decides when to
- * restart.
+ * No locks are used.  Established sessions are handled in switchover_drain.c, and engine_act.c
+ * decides when to restart.
  */
 #include "postgres.h"
 

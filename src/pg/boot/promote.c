@@ -27,7 +27,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "base/log_watch.h"
+#include "base/log_message_hooks.h"
 #include "boot.h"
 #include "feature_hooks.h"
 #include "preflight/preflight.h"

@@ -39,7 +39,7 @@ extern void pgq_check_logical_slots_survive_failover(PgqReportFinding report,
 
 extern void pgq_check_subscription_workers_allowed(PgqReportFinding report);
 
-/* ---- check_history_files.c ------------------------------------------------- */
+/* ---- check_timeline_history_size.c ------------------------------------------------- */
 
 extern void pgq_check_history_file_size(PgqReportFinding report);
 

@@ -5,8 +5,8 @@
  * The slot checks report whether subscribers could continue after a failover.
  *
  * The subscription check matters after a restore, which sets max_logical_replication_workers to 0
- * (see boot/restored_backup.c).  If the restored server then leads a new cluster, PostgreSQL does
- * not report that its subscriptions are stalled, and the publishers retain WAL.
+ * (see boot/restored_backup_standalone.c).  If the restored server then leads a new cluster,
+ * PostgreSQL does not report that its subscriptions are stalled, and the publishers retain WAL.
  */
 #include "postgres.h"
 

@@ -22,10 +22,10 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
-#include "client_disconnect.h"
+#include "former_leader_disconnect.h"
 #include "commit_level.h"
 #include "commit_wait.h"
-#include "drain.h"
+#include "switchover_drain.h"
 #include "fence.h"
 #include "commit_gate.h"
 #include "group_commit.h"

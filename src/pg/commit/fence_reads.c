@@ -25,8 +25,8 @@
 #include "utils/lsyscache.h"
 
 #include "base/compat.h"
-#include "client_disconnect.h"
-#include "drain.h"
+#include "former_leader_disconnect.h"
+#include "switchover_drain.h"
 #include "fence.h"
 #include "commit_gate.h"
 #include "read_level.h"

@@ -26,7 +26,7 @@
 #include "storage/ipc.h"
 
 #include "base/files.h"
-#include "base/log_watch.h"
+#include "base/log_message_hooks.h"
 #include "base/program.h"
 #include "datadir.h"
 #include "net/state.h"

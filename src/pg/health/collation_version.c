@@ -22,7 +22,7 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "health.h"
 
 /*

@@ -7,7 +7,7 @@
 
 #include "access/htup.h"
 
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "base/shmem.h"
 
 /* Limits of PostgreSQL that we learn of from the errors of sessions (see session_errors.c). */
@@ -73,7 +73,7 @@ extern void pgq_health_run_tests_and_exit_if_probe(void);
 
 extern void pgq_health_record_session_start(void);
 
-/* ---- host_compat.c ------------------------------------------------------ */
+/* ---- locale_and_wal_level.c ------------------------------------------------------ */
 
 extern void pgq_health_check_wal_level_and_locales(void);
 
@@ -89,7 +89,7 @@ extern void pgq_health_note_limit_or_fault_from_error(const ErrorData *edata);
 
 extern const char *pgq_health_describe_reached_limit(void);
 
-/* ---- damage_evidence.c -------------------------------------------------- */
+/* ---- damage_detection.c -------------------------------------------------- */
 
 extern void pgq_damage_record_from_log_message(const ErrorData *edata);
 

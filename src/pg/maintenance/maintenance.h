@@ -33,7 +33,7 @@ extern void pgq_maintenance_worker_start_if_due(void);
 
 extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
-/* ---- connection_probe.c ----------------------------------------------------------- */
+/* ---- peer_connection_probe.c ----------------------------------------------------------- */
 
 /*
  * Which members a connection probe tests.  In a small cluster, NEXT, ROTATING and ALL each test all

@@ -4,10 +4,10 @@
  *
  * A running server tolerates many problems that would stop it from starting, and restarts are often
  * unattended.  preflight.c checks what can be checked before a restart.  For everything else,
- * restart_fallback.c reverts the settings if the restart fails.
+ * restart_revert_settings.c reverts the settings if the restart fails.
  *
  * A host that is about to join and a new major version have no running server that could do these
- * checks.  See bin/member/join_check.c and bin/upgrade/startup_check.c for them.
+ * checks.  See bin/member/join_check.c and bin/upgrade/precheck_trial_start.c for them.
  */
 #ifndef PGQ_PREFLIGHT_H
 #define PGQ_PREFLIGHT_H
@@ -36,7 +36,7 @@ extern bool pgq_worker_must_force_crash_restart(void);
 
 extern void pgq_request_restart_discard_timelines(TimeLineID last_kept_tli, const char *reason);
 
-/* ---- restart_fallback.c ------------------------------------------------------ */
+/* ---- restart_revert_settings.c ------------------------------------------------------ */
 
 /* One step of a rolling restart: the order for one member to restart. */
 typedef struct PgqRestartStep

@@ -23,11 +23,11 @@ extern void pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end);
 extern void pgq_redo_dbcopy_remember_lsn(XLogReaderState *record);
 extern void pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record);
 
-/* ---- redo_dropdb.c ---------------------------------------------------- */
+/* ---- redo_dropdb_release_slots.c ---------------------------------------------------- */
 
 extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 
-/* ---- redo_locks.c ----------------------------------------------------- */
+/* ---- redo_lock_table_full.c ----------------------------------------------------- */
 
 extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
 extern bool pgq_redo_locks_replay(XLogReaderState *record);

@@ -17,7 +17,7 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "rejoin.h"

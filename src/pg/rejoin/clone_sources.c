@@ -13,7 +13,7 @@
 
 #include "access/xlog.h"
 
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"

@@ -29,7 +29,7 @@
 #include "storage/ipc.h"
 
 #include "base/guc.h"
-#include "base/log_watch.h"
+#include "base/log_message_hooks.h"
 #include "base/program.h"
 #include "net/state.h"
 #include "rejoin.h"

@@ -37,9 +37,9 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "base/guc.h"
-#include "base/log_watch.h"
+#include "base/log_message_hooks.h"
 #include "base/program.h"
 #include "datadir/datadir.h"
 #include "net/state.h"

@@ -71,7 +71,7 @@ extern bool pgq_clone_has_other_data_member(char *why);
 extern bool pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHardState *hard,
 											char *why);
 
-/* ---- clone_request.c --------------------------------------------------- */
+/* ---- clone_damaged_member.c --------------------------------------------------- */
 
 #define PGQ_CLONE_OPERATOR_REASON	"the operator has requested it"
 

@@ -21,7 +21,7 @@
 #include "storage/ipc.h"
 #include "utils/timestamp.h"
 
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/history.h"
 #include "base/program.h"

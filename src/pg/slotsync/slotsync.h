@@ -30,7 +30,7 @@ extern void pgq_slotsync_register_shmem_and_log_hooks(void);
 
 extern void pgq_slotsync_enable_if_needed(bool wanted);
 
-/* ---- failover_slots.c --------------------------------------------------- */
+/* ---- failover_slot_readiness.c --------------------------------------------------- */
 
 /*
  * Reported instead of the slot hash (QuorumFacts.slots) by a standby whose configuration prevents

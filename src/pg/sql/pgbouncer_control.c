@@ -10,7 +10,7 @@
  * A service manager or container runtime kills all remaining processes when the postmaster exits.
  * A postmaster that is shut down during a switchover therefore waits for the helper.
  *
- * Clients that connect directly are handled in commit/drain.c.
+ * Clients that connect directly are handled in commit/switchover_drain.c.
  */
 #include "postgres.h"
 

@@ -15,7 +15,7 @@
  *
  * - Only complete, fully inserted records are sent (rule U1).
  * - They go only to members that count for commits, and not while the cluster is paused (rule U2).
- * - Nothing is sent early while wal_write_block.c blocks WAL writes (rule U3).
+ * - Nothing is sent early while block_wal_writes.c blocks WAL writes (rule U3).
  *
  * Committing backends wake the walsenders through atomic variables in shared memory.
  */
@@ -38,7 +38,7 @@
 #include "base/shmem.h"
 #include "early_send.h"
 #include "sync_standby_names.h"
-#include "wal/wal_write_block.h"
+#include "wal/block_wal_writes.h"
 #include "wal/wal_buffer_read.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */

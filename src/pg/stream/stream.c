@@ -6,8 +6,8 @@
  * it only.  The postmaster replaces it by a copy with our wrappers, so that the rules below hold.
  *
  * Not here: who the leader is (the core), which one may be followed (follow_leader.c), what the
- * position of this node is (local_state.c), whether its log fits (stream_fit.c), where a stream
- * begins (stream_gap.c), the deletion of histories that lead nowhere (restart.c).
+ * position of this node is (collect_local_facts.c), whether its log fits (stream_fit.c), where a
+ * stream begins (stream_gap.c), the deletion of histories that lead nowhere (restart.c).
  *
  * Rules:
  * S2	no ack leaves for a term below the fence.  log_end first, then a barrier,

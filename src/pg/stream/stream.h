@@ -3,7 +3,7 @@
  *	  Wrap libpqwalreceiver so that the walreceiver streams from the current leader.
  *
  * There are three layers of WalReceiverFunctions.  stream.c, on top, enforces the rules for
- * acknowledgments.  walreceiver_archive.c substitutes WAL from the archive if the leader has
+ * acknowledgments.  walreceiver_from_archive.c substitutes WAL from the archive if the leader has
  * removed it.  walreceiver_reconnect.c directs each call to the connection that is currently open.
  */
 #ifndef PGQ_STREAM_H
@@ -25,7 +25,7 @@
  */
 extern void pgq_stream_init(void);
 
-/* ---- walreceiver_archive.c --------------------------------------------------- */
+/* ---- walreceiver_from_archive.c --------------------------------------------------- */
 
 extern const WalReceiverFunctionsType *pgq_walrcv_wrap_funcs_to_read_archive(const WalReceiverFunctionsType *real,
 																		const PgqTimelines *history,

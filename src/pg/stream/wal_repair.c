@@ -33,8 +33,8 @@
 #include "storage/ipc.h"
 
 #include "base/background_worker.h"
-#include "base/damage_record.h"
-#include "base/log_watch.h"
+#include "base/damage_marker_files.h"
+#include "base/log_message_hooks.h"
 #include "base/program.h"
 #include "base/shmem.h"
 #include "follow_leader.h"

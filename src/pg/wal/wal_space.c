@@ -20,7 +20,7 @@
 
 #include "base/files.h"
 #include "base/guc.h"
-#include "base/log_watch.h"
+#include "base/log_message_hooks.h"
 #include "wal_space.h"
 
 #define MB					((int64) 1024 * 1024)

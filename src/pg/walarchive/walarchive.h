@@ -63,7 +63,7 @@ extern bool pgq_archive_run_restore_command(const char *name, const char *path, 
 extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno,
 										const char *path);
 
-/* ---- archive_history.c -------------------------------------------------- */
+/* ---- archive_timeline_history.c -------------------------------------------------- */
 
 extern bool pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli);
 

@@ -14,7 +14,7 @@
 #include "base/guc.h"
 #include "base/peer_info_files.h"
 #include "boot/boot.h"
-#include "commit/drain.h"
+#include "commit/switchover_drain.h"
 #include "commit/commit_gate.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"

@@ -211,7 +211,7 @@ start_probe(uint64 now)
 	if (probe.sock < 0)
 		return;
 
-	/* A full listen queue means that the postmaster hangs, which local_state.c detects. */
+	/* A full listen queue means that the postmaster hangs, which collect_local_facts.c detects. */
 	if (connect(probe.sock, (struct sockaddr *) &address, sizeof(address)) != 0)
 		finish_probe(RESULT_INCONCLUSIVE, now);
 	else

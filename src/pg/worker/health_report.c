@@ -19,7 +19,7 @@
 #include "commit/ledger.h"
 #include "feature_hooks.h"
 #include "health/health.h"
-#include "wal/wal_write_block.h"
+#include "wal/block_wal_writes.h"
 #include "worker.h"
 
 /* How long the server log must be blocked before a leader, or a standby, reports it. */
@@ -238,8 +238,9 @@ schedule_tests(QuorumFacts *facts)
 }
 
 /*
- * Add the members from which the last connection probe could not stream (see connection_probe.c).
- * We read without the lock; a concurrent update is picked up by the next call.
+ * Add the members from which the last connection probe could not stream (see
+ * peer_connection_probe.c).  We read without the lock; a concurrent update is picked up by the next
+ * call.
  */
 static void
 add_stream_probe_failures(QuorumFacts *facts)

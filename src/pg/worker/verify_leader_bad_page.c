@@ -16,7 +16,7 @@
 #include "tcop/tcopprot.h"
 
 #include "base/background_worker.h"
-#include "base/damage_record.h"
+#include "base/damage_marker_files.h"
 #include "health/health.h"
 #include "stream/follow_leader.h"
 #include "stream/remote_query.h"

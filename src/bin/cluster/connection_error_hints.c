@@ -1,0 +1,102 @@
+/*
+ * connection_error_hints.c
+ *	  Map connection failures to hints for the user.
+ *
+ * Where the server sent an SQLSTATE, we use it, because it does not depend on the message language.
+ * Errors that libpq detects itself have no SQLSTATE, so we match the English message text; in other
+ * languages the user gets a generic hint.
+ */
+#include "bin/base/parallel_connect.h"
+
+#include "bin/host/member_config_files.h"
+
+static bool
+error_contains(const Endpoint *e, const char *substring)
+{
+	return strstr(e->error, substring) != NULL;
+}
+
+/* Return a hint for a wrong or missing password, depending on where the password came from. */
+static const char *
+hint_for_password_failure(const ConnSpec *spec, const char *role)
+{
+	if (spec->source == FROM_TOKEN)
+		return psprintf("The password of role \"%s\" is another one since the token was made: print a "
+						"new token with \"%s token\" on a member.", role, progname);
+	if (spec->source == FROM_DIRECTORY)
+		return psprintf("The password in " PASSWORD_FILE " is not that of role \"%s\": copy the file "
+						"from a member that can stream.", role);
+	return psprintf("Look for the password of role \"%s\" in ~/.pgpass, PGPASSFILE or PGPASSWORD.",
+					role);
+}
+
+/* Return a hint for an authorization failure (SQLSTATE class 28) other than a wrong password. */
+static const char *
+hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+{
+	if (error_contains(e, "pg_hba.conf"))
+		return psprintf("Let this host in: add to pg_hba.conf of that server, and reload: "
+						"host %s %s ADDRESS scram-sha-256", dbname, role);
+	if (error_contains(e, "certificate"))
+		return spec->source == FROM_OPTIONS ?
+			"Name a certificate that the server accepts with sslcert and sslkey in -d." :
+			"Name a certificate that the server accepts with sslcert and sslkey in quorum.conninfo.";
+	if (spec->source == FROM_OPTIONS)
+		return "Name a role that the server accepts with -U, or run this as another user.";
+	return psprintf("Role \"%s\" needs LOGIN and REPLICATION: \"%s init\" makes it.", role, progname);
+}
+
+/* Return a hint for a connection that the server rejected with an SQLSTATE. */
+static const char *
+hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+{
+	if (strcmp(e->sqlstate, "28P01") == 0)
+		return hint_for_password_failure(spec, role);
+	if (strncmp(e->sqlstate, "28", 2) == 0)
+		return hint_for_auth_failure(spec, e, role, dbname);
+	if (strcmp(e->sqlstate, "3D000") == 0 && spec->source == FROM_TOKEN)
+		return psprintf("The token names a database that is gone: print a new one with \"%s token\" on "
+						"a member.", progname);
+	if (strcmp(e->sqlstate, "3D000") == 0)
+		return "Name the database where the extension is with -d.";
+	if (strcmp(e->sqlstate, "42501") == 0)
+		return psprintf("GRANT CONNECT ON DATABASE %s TO %s.", dbname, role);
+	if (strcmp(e->sqlstate, "53300") == 0)
+		return "All its connections are taken, and the places of walsenders as well: end some.";
+	if (strcmp(e->sqlstate, "57P03") == 0)
+		return "It starts or stops: try again in a moment.";
+	return "See the log of that server.";
+}
+
+/*
+ * Return a hint on what to do about a server that did not respond or rejected our connection.
+ * e->error must be set.  Never returns NULL.
+ */
+const char *
+endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
+{
+	const char *role = connspec_get_option(spec, "user");
+	const char *dbname = connspec_get_option(spec, "dbname");
+
+	if (role == NULL)
+		role = e->conn != NULL && PQuser(e->conn) != NULL ? PQuser(e->conn) : "of this user";
+	if (dbname == NULL)
+		dbname = "postgres";
+	if (e->step == STEP_SCHEMA_CHECK)
+		return "Name the database where the extension is with -d.";
+	if (e->sqlstate[0] != '\0')
+		return hint_for_sqlstate(spec, e, role, dbname);
+	if (e->conn != NULL && PQconnectionNeedsPassword(e->conn))
+		return hint_for_password_failure(spec, role);
+	if (error_contains(e, "negotiation") || error_contains(e, "expected authentication") || error_contains(e, "closed the connection"))
+		return "Is that the port of PostgreSQL? The quorum has another one.";
+	if (error_contains(e, "certificate") || error_contains(e, "SSL"))
+		return "This host must accept the certificate of the server: see sslrootcert and sslmode.";
+	if (spec->source == FROM_TOKEN)
+		return psprintf("Does a server run there? The token has the members as they were: \"%s token\" on "
+						"a member prints a new one.", progname);
+	if (spec->source == FROM_DIRECTORY)
+		return error_contains(e, strerror(ECONNREFUSED)) ? "Start that server. Its log says why it stopped." :
+			"See the log of that server.";
+	return "Name the hosts with -h and the ports with -p, for example -h alpha,beta,gamma, or with -D the data directory of a member on this host.";
+}

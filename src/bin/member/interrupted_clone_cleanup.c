@@ -1,0 +1,251 @@
+/*
+ * interrupted_clone_cleanup.c
+ *	  Clean up after an interrupted base backup, so that a new one can start.
+ *
+ * During a base backup, the lock file DATADIR.joining next to the data directory holds the label of
+ * the backup.  We flock() it, and all pg_basebackup processes inherit the descriptor.  That matters
+ * because pg_basebackup's WAL streaming process can outlive its parent by several seconds, and
+ * would write into the next clone.
+ *
+ * A later run terminates the processes that still hold the lock, and uses the label to verify that
+ * the files in the directory come from that backup before removing them.  If the lock file cannot
+ * be created, leftover files are treated like any other non-empty directory.
+ */
+#include "interrupted_clone_cleanup.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "bin/base/parallel_connect.h"
+#include "target_directories.h"
+
+#define LOCK_FILE_SUFFIX		".joining"
+#define BASEBACKUP_PROGRAM		"pg_basebackup"
+#define TERMINATE_TIMEOUT_MS	15000	/* how long to wait for processes to exit after SIGTERM */
+
+static int	lock_fd = -1;
+
+static char *
+lock_file_path(const Clone *clone)
+{
+	char	   *real = realpath(clone->server.directory, NULL);
+
+	return psprintf("%s" LOCK_FILE_SUFFIX, real != NULL ? real : clone->server.directory);
+}
+
+/*
+ * Create and lock the lock file before starting a base backup, and return the unique label to give
+ * to that backup.  Exits if another process holds the lock; failure to create the file is ignored.
+ */
+const char *
+clone_lock_and_make_backup_label(const Clone *clone)
+{
+	const char *label = psprintf("pg_quorum %s %ld %d", clone->name, (long) time(NULL),
+								 (int) getpid());
+	char	   *text = psprintf("%s\n", label);
+	char	   *file = lock_file_path(clone);
+
+	/* No O_CLOEXEC: pg_basebackup must inherit the lock. */
+	lock_fd = open(file, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW, S_IRUSR | S_IWUSR);
+	if (lock_fd >= 0 && flock(lock_fd, LOCK_EX | LOCK_NB) != 0)
+		pg_fatal("could not lock file \"%s\": %m", file);
+	if (lock_fd >= 0 && write(lock_fd, text, strlen(text)) != (ssize_t) strlen(text))
+		clone_remove_lock_file(clone);	/* the parent directory's disk is full; do without the
+										 * file */
+	return label;
+}
+
+/*
+ * Remove and release the lock file, once the base backup is complete.
+ */
+void
+clone_remove_lock_file(const Clone *clone)
+{
+	(void) unlink(lock_file_path(clone));
+	if (lock_fd >= 0)
+		close(lock_fd);
+	lock_fd = -1;
+}
+
+/* ---- terminating leftover processes ---- */
+
+static bool
+process_has_file_open(const char *process, const struct stat *file)
+{
+	char	   *files = psprintf("/proc/%s/fd", process);
+	DIR		   *dir = opendir(files);
+	struct dirent *entry;
+	struct stat status;
+	bool		found = false;
+
+	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
+		found = stat(psprintf("%s/%s", files, entry->d_name), &status) == 0 &&
+			status.st_dev == file->st_dev && status.st_ino == file->st_ino;
+	if (dir != NULL)
+		closedir(dir);
+	return found;
+}
+
+/*
+ * Send SIGTERM to the pg_basebackup processes that have the lock file open.  If some other program
+ * has it open too, that is presumably the pg_quorum command that started them, so they are not
+ * orphans.  In that case do nothing and return false.
+ */
+static bool
+terminate_orphaned_basebackups(int file)
+{
+	DIR		   *dir = opendir("/proc");
+	struct dirent *entry;
+	struct stat status;
+	pid_t		copiers[16];
+	int			count = 0;
+	bool		orphans = fstat(file, &status) == 0;
+
+	while (dir != NULL && orphans && (entry = readdir(dir)) != NULL)
+	{
+		char	   *name;
+
+		if (!isdigit((unsigned char) entry->d_name[0]) || atoi(entry->d_name) == (int) getpid() ||
+			!process_has_file_open(entry->d_name, &status))
+			continue;
+		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
+		if (name == NULL)
+			continue;			/* the process has just exited */
+		orphans = strncmp(name, BASEBACKUP_PROGRAM, strlen(BASEBACKUP_PROGRAM)) == 0;
+		if (orphans && count < (int) lengthof(copiers))
+			copiers[count++] = (pid_t) atoi(entry->d_name);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	for (int i = 0; i < count && orphans; i++)
+		(void) kill(copiers[i], SIGTERM);
+	return orphans;
+}
+
+/*
+ * Acquire the lock on the lock file, terminating orphaned pg_basebackup processes that hold it.
+ * Returns false if another run is still active or the processes do not exit in time.
+ */
+static bool
+lock_after_terminating_orphans(int file)
+{
+	int64		deadline = monotonic_ms() + TERMINATE_TIMEOUT_MS;
+
+	while (flock(file, LOCK_EX | LOCK_NB) != 0)
+	{
+		if (!terminate_orphaned_basebackups(file) || monotonic_ms() > deadline)
+			return false;
+		pg_usleep(50 * 1000);
+	}
+	return true;
+}
+
+/* ---- removing leftover files ---- */
+
+static bool
+is_pg_wal_name(const char *name)
+{
+	return strcmp(name, "pg_wal") == 0;
+}
+
+static bool
+is_tablespace_entry(const char *name)
+{
+	return strncmp(name, "PG_", 3) == 0;
+}
+
+static bool
+is_wal_directory_entry(const char *name)
+{
+	return strspn(name, "0123456789ABCDEF") >= 8 || strcmp(name, "archive_status") == 0 ||
+		strcmp(name, "summaries") == 0;
+}
+
+/*
+ * Return true if "matches" accepts the name of every entry in the directory, or if the directory
+ * cannot be opened.
+ */
+static bool
+all_entries_match(const char *directory, bool (*matches) (const char *name))
+{
+	DIR		   *dir = opendir(directory);
+	struct dirent *entry;
+	bool		only = true;
+
+	while (dir != NULL && only && (entry = readdir(dir)) != NULL)
+		only = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
+			matches(entry->d_name);
+	if (dir != NULL)
+		closedir(dir);
+	return only;
+}
+
+/*
+ * Return true if the new member's directories appear to hold nothing but the base backup with this
+ * label.  The user might have put other data there since, which we must not remove.
+ *
+ * pg_basebackup writes only pg_wal and the tablespaces before backup_label.  If there is no
+ * backup_label, anything else in the data directory is therefore not ours.
+ */
+static bool
+contains_only_interrupted_clone(const Clone *clone, const char *label)
+{
+	char	   *found = file_read_if_possible(psprintf("%s/backup_label", clone->server.directory));
+
+	if (found == NULL ? !all_entries_match(clone->server.directory, is_pg_wal_name) :
+		strstr(found, psprintf("LABEL: %s\n", label)) == NULL)
+		return false;
+	for (int i = 0; i < clone->tablespace_count; i++)
+		if (clone->tablespaces[i].name != NULL &&
+			!all_entries_match(clone->tablespaces[i].local_path, is_tablespace_entry))
+			return false;
+	return clone->wal_directory == NULL ||
+		all_entries_match(clone->wal_directory, is_wal_directory_entry);
+}
+
+/*
+ * If a base backup into this data directory was interrupted, terminate its remaining processes and
+ * remove its files.  Logs an error and returns false if another run is still copying there.
+ */
+bool
+clone_kill_and_remove_interrupted_backup(const Clone *clone)
+{
+	char	   *name = lock_file_path(clone);
+	int			file = open(name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	struct stat status;
+	char	   *text;
+	char	   *label;
+
+	if (lock_fd >= 0)
+		close(lock_fd);
+	lock_fd = -1;
+	if (file < 0)
+		return true;
+
+	/* Ignore a file that is not ours: other users may be able to write to the parent directory. */
+	if (fstat(file, &status) != 0 || status.st_uid != geteuid() || !S_ISREG(status.st_mode))
+	{
+		close(file);
+		return true;
+	}
+	if (!lock_after_terminating_orphans(file))
+	{
+		pg_log_error("another run copies to \"%s\" right now", clone->server.directory);
+		pg_log_error_hint("Wait until it has ended, or end it.");
+		close(file);
+		return false;
+	}
+	text = file_read_text_if_exists(name);
+	label = text != NULL ? strsep(&text, "\n") : NULL;
+	if (label != NULL && label[0] != '\0' && contains_only_interrupted_clone(clone, label))
+		target_dirs_delete_all_contents(clone);
+	(void) unlink(name);
+	close(file);
+	return true;
+}

@@ -1,0 +1,16 @@
+/*
+ * interrupted_clone_cleanup.h
+ *	  Clean up after an interrupted base backup.
+ */
+#ifndef PGQ_INTERRUPTED_CLONE_CLEANUP_H
+#define PGQ_INTERRUPTED_CLONE_CLEANUP_H
+
+#include "basebackup.h"
+
+extern const char *clone_lock_and_make_backup_label(const Clone *clone);
+
+extern void clone_remove_lock_file(const Clone *clone);
+
+extern bool clone_kill_and_remove_interrupted_backup(const Clone *clone);
+
+#endif							/* PGQ_INTERRUPTED_CLONE_CLEANUP_H */

@@ -1,0 +1,171 @@
+/*
+ * offline_settings_repair.c
+ *	  pg_quorum settings --own: remove the cluster-wide configuration from one server.
+ *
+ * This is the way to recover when a cluster-wide setting or pg_hba.conf rule prevents the server
+ * from starting or accepting connections, so it edits the files directly and needs no session.  The
+ * server treats the edits like an operator's, and does not write the same lines again
+ * (src/features/settings/settings_apply.c).
+ */
+#include "bin/cluster/leader_connection.h"
+#include "offline_settings_repair.h"
+
+#include "bin/base/file_io.h"
+#include "bin/host/local.h"
+#include "net/messages_matched_by_cli.h"
+
+/*
+ * Return true if the parameter name, of the given length, is listed in "written", the contents of
+ * pg_quorum/settings.  Each line of that file has the tab-separated fields member, name, version
+ * and value.
+ */
+static bool
+is_cluster_wide_setting(const char *written, const char *name, size_t length)
+{
+	for (const char *line = written; line != NULL && *line != '\0';
+		 line = strchr(line, '\n') != NULL ? strchr(line, '\n') + 1 : NULL)
+	{
+		const char *tab = line + strcspn(line, "\t\n");
+
+		if (*tab == '\t' && strcspn(tab + 1, "\t\n") == length &&
+			pg_strncasecmp(tab + 1, name, length) == 0)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Remove the cluster-wide settings from postgresql.auto.conf, printing each line.  Returns the
+ * number removed.
+ */
+static int
+remove_cluster_settings(const char *directory)
+{
+	const char *path = psprintf("%s/postgresql.auto.conf", directory);
+	char	   *written = file_read_text_if_exists(psprintf("%s/pg_quorum/settings", directory));
+	char	   *rest = file_read_text_if_exists(path);
+	PQExpBuffer text = createPQExpBuffer();
+	int			count = 0;
+	char	   *line;
+
+	while (written != NULL && (line = strsep(&rest, "\n")) != NULL)
+	{
+		size_t		length = strcspn(line, " =");
+
+		if (length == 0 || line[0] == '#' || !is_cluster_wide_setting(written, line, length))
+		{
+			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
+			continue;
+		}
+		count++;
+		printf("  without %s\n", line);
+
+		/* Keep pg_quorum preloaded, or the server would stop being a member. */
+		if (pg_strncasecmp(line, "shared_preload_libraries", length) == 0)
+			appendPQExpBufferStr(text, "shared_preload_libraries = 'pg_quorum'\n");
+	}
+	if (count > 0)
+		file_write_durably_or_exit(path, text->data);
+	destroyPQExpBuffer(text);
+	return count;
+}
+
+/*
+ * Return true if the line is the given marker, ignoring trailing whitespace that an editor may have
+ * added.
+ */
+static bool
+is_marker_line(const char *line, const char *mark)
+{
+	size_t		length = strlen(mark);
+
+	return strncmp(line, mark, length) == 0 && line[length + strspn(line + length, " \t\r")] == '\0';
+}
+
+/*
+ * Print a line that is being removed from pg_hba.conf.  On PostgreSQL 16 and later the line is an
+ * include directive; print the rules in the included file instead.
+ */
+static void
+print_removed_rules(char *line)
+{
+	static const char include[] = "include_if_exists \"";
+	char	   *rest = NULL;
+
+	if (strncmp(line, include, strlen(include)) == 0)
+	{
+		char	   *name = pg_strdup(line + strlen(include));
+
+		name[strcspn(name, "\"")] = '\0';
+		rest = file_read_if_possible(name);
+	}
+	if (rest == NULL)
+		printf("  without %s\n", line);
+	while (rest != NULL && (line = strsep(&rest, "\n")) != NULL)
+	{
+		if (line[0] != '#' && line[0] != '\0')
+			printf("  without %s\n", line);
+	}
+}
+
+/*
+ * Remove the block of cluster-wide rules from the pg_hba.conf at "path".  Returns the number of
+ * lines removed, not counting comments.
+ */
+static int
+remove_cluster_hba_rules(const char *path)
+{
+	char	   *rest = path != NULL ? file_read_text_if_exists(path) : NULL;
+	PQExpBuffer text = createPQExpBuffer();
+	bool		inside = false;
+	int			count = 0;
+	char	   *line;
+
+	while ((line = strsep(&rest, "\n")) != NULL)
+	{
+		inside |= is_marker_line(line, PGQ_HBA_BEGIN);
+		if (!inside)
+			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
+		else if (line[0] != '#')
+		{
+			count++;
+			print_removed_rules(line);
+		}
+		inside &= !is_marker_line(line, PGQ_HBA_END);
+	}
+	if (inside)
+		pg_log_warning("\"%s\" lacks the line \"%s\": all behind the common rules has gone, too", path,
+					   PGQ_HBA_END);
+	if (count > 0)
+		file_write_durably_or_exit(path, text->data);
+	destroyPQExpBuffer(text);
+	return count;
+}
+
+/*
+ * Remove the cluster-wide settings and pg_hba.conf rules from the files of the server in
+ * "directory", and make it reload them if it is running.  Needs no connection.  Returns the exit
+ * code.
+ */
+int
+remove_cluster_wide_config_from_datadir(const char *directory)
+{
+	LocalServer server = {.directory = directory};
+	char	   *rules;
+	int			count;
+
+	find_config_directory(&server);
+	rules = server_setting(&server, "hba_file");
+	count = remove_cluster_settings(directory) +
+		remove_cluster_hba_rules(rules != NULL ? rules : psprintf("%s/pg_hba.conf", directory));
+	if (count == 0)
+		puts("this server has no common settings or access rules in its files");
+	else if (server_reload(directory))
+		puts("The server reads its files again. What needs a restart is in force after one.");
+	else
+		puts("The server does not run: start it.");
+	if (count > 0)
+		printf("Other members keep them. Correct them on the leader: %s settings --reset=NAME -D DIRECTORY, %s hba remove RULE -D DIRECTORY\n",
+			   progname, progname);
+	return EXIT_FINE;
+}

@@ -1,0 +1,704 @@
+/*
+ * bootstrap_and_subscribe.c
+ *	  Bootstrap the new cluster of a major upgrade and subscribe it to the old one.
+ *
+ * After pg_upgrade, "pg_quorum upgrade" starts the new server, bootstraps a cluster on it, and
+ * demotes that cluster so that it rejects clients' writes.  It then creates a subscription in each
+ * database, rebuilds statistics and materialized views, and waits for replication to catch up.
+ * --in-place uses only the connection, bootstrap and ANALYZE functions.
+ */
+#include "upgrade.h"
+
+#include <unistd.h>
+
+#include "bin/cluster/leader_connection.h"
+
+#define MAINTENANCE_TIMEOUT_MS	(12 * 3600 * 1000)
+#define POLL_INTERVAL_MS		500
+#define BRIEF_CATCHUP_MS		5000
+#define STALL_TIMEOUT_MS		20000
+#define APPLY_ERRORS_MAX		3
+#define ELECTION_WAIT_SECONDS	30
+
+/* ---- the new server ---- */
+
+static bool
+is_in_recovery(PGconn *conn)
+{
+	return is_true(sql_get_value(conn, "SELECT pg_catalog.pg_is_in_recovery()"));
+}
+
+/* Connect to the new cluster's leader when the new server on this host is a standby. */
+static PGconn *
+find_and_connect_new_leader(const UpgradeState *upgrade, const char *database)
+{
+	CommonOptions common = upgrade->common;
+	char	   *conninfo;
+	int			code;
+
+	common.directory = upgrade->new_server.directory;
+	common.host = common.port = NULL;
+	common.username = pg_strdup(upgrade->bootstrap_superuser);
+	common.dbname = pg_strdup(upgrade->database);
+	conninfo = leader_admin_conninfo(&common, &code);
+	return conninfo != NULL ?
+		connect_superuser_by_conninfo(conninfo, database, upgrade->env.new_version) : NULL;
+}
+
+/*
+ * Open a superuser session in a database on the new cluster's leader.  That is the new server on
+ * this host, unless other members have joined and taken over.  The local server must be running.
+ * Returns NULL after logging a message on failure.
+ */
+PGconn *
+new_cluster_connect(const UpgradeState *upgrade, const char *database)
+{
+	char	   *host;
+	char	   *port;
+	PGconn	   *conn;
+
+	if (!server_address(upgrade->new_server.directory, &host, &port))
+	{
+		pg_log_error("no server runs in \"%s\"", upgrade->new_server.directory);
+		return NULL;
+	}
+	conn = connect_superuser_local(host, port, upgrade->bootstrap_superuser, database,
+								   upgrade->env.new_version);
+	if (conn == NULL || !is_in_recovery(conn))
+		return conn;
+	PQfinish(conn);
+	return find_and_connect_new_leader(upgrade, database);
+}
+
+/* Return true if the new server is in recovery, which implies that its cluster is bootstrapped. */
+static bool
+new_server_is_standby(const UpgradeState *upgrade)
+{
+	char	   *host;
+	char	   *port;
+	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
+		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database,
+								upgrade->env.new_version) : NULL;
+	bool		standby = conn != NULL && is_in_recovery(conn);
+
+	PQfinish(conn);
+	return standby;
+}
+
+/*
+ * Output filter for "pg_quorum init": hide everything except its error and warning messages.  The
+ * normal output includes the join token, which is a secret.
+ */
+static bool
+suppress_init_output(const char *line, void *arg)
+{
+	(void) arg;
+	return strncmp(line, "pg_quorum: ", strlen("pg_quorum: ")) != 0;
+}
+
+/*
+ * Bootstrap a cluster on the running new server.  This runs "pg_quorum init" from the new version's
+ * bindir, which knows the settings that its version needs.  Returns false on failure.
+ */
+bool
+new_cluster_bootstrap(const UpgradeState *upgrade)
+{
+	char	   *host;
+	char	   *port;
+	const char *arguments[] = {psprintf("%s/pg_quorum", upgrade->env.new_bindir), "init", "--yes", "-D",
+		upgrade->new_server.directory, "-h", NULL, "-p", NULL, "-U", upgrade->bootstrap_superuser, "-d",
+		upgrade->database, "--restart", "--name", upgrade->member_name, "--address",
+	format_address(upgrade->host, upgrade->quorum_port), NULL};
+
+	if (!server_address(upgrade->new_server.directory, &host, &port))
+		return false;
+	arguments[6] = host;
+	arguments[8] = port;
+	return run_client_with_safe_options(arguments, WRITE_IN_STANDBY_OPTION, run_program,
+										suppress_init_output, NULL);
+}
+
+/*
+ * Remove default_transaction_read_only from the new server's postgresql.auto.conf and reload it.
+ * We edit the file directly, because allow_alter_system may be off.  Returns false if the reload
+ * fails.
+ */
+bool
+new_server_clear_read_only(const UpgradeState *upgrade)
+{
+	static const char *const drop[] = {"default_transaction_read_only", NULL};
+
+	conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
+	return server_reload(upgrade->new_server.directory);
+}
+
+/*
+ * Demote a freshly bootstrapped new cluster, so that it rejects clients' writes under any leader.
+ * Then remove default_transaction_read_only, which kept clients away until now.
+ */
+static bool
+demote_new_cluster(const UpgradeState *upgrade)
+{
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	bool		done = conn != NULL &&
+		sql_exec(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
+		new_server_clear_read_only(upgrade);
+
+	PQfinish(conn);
+	return done;
+}
+
+/* Wait until the new cluster has elected a leader after its server was started. */
+static bool
+wait_for_new_leader(const UpgradeState *upgrade)
+{
+	CommonOptions lookup = {.directory = upgrade->new_server.directory};
+	Survey	   *survey;
+
+	return survey_connect_leader_or_exit(&survey, &lookup, ELECTION_WAIT_SECONDS) != NULL;
+}
+
+/*
+ * Start the new server if it is not running, and bootstrap its cluster if necessary.  A freshly
+ * bootstrapped cluster is demoted, so that it rejects clients' writes.  Returns false on failure.
+ */
+bool
+new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade)
+{
+	char	   *host;
+	char	   *port;
+
+	if (!server_address(upgrade->new_server.directory, &host, &port))
+	{
+		const char *old_is_demoted = query_is_standby_cluster(upgrade->env.leader);
+		Settings	settings = {0};
+
+		if (old_is_demoted == NULL)
+			return false;
+		/*
+		 * Start the server read-only, until stop_new_server_if_both_writable() has verified that it
+		 * would not accept writes alongside the old cluster.
+		 */
+		if (!is_true(old_is_demoted))
+			settings_add(&settings, "default_transaction_read_only", "on");
+		/* The user may have chosen another port because the original one is now in use. */
+		settings_add(&settings, "port", psprintf("%d", upgrade->port));
+		conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
+		printf("starting PostgreSQL %d on port %d\n", upgrade->env.new_version, upgrade->port);
+		if (!start_server_reporting_failure(&upgrade->new_server) ||
+			(!is_true(old_is_demoted) && !stop_new_server_if_both_writable(upgrade)))
+			return false;
+	}
+	return (new_server_is_standby(upgrade) ? wait_for_new_leader(upgrade) :
+			new_cluster_bootstrap(upgrade)) &&
+		demote_new_cluster(upgrade);
+}
+
+/*
+ * Return true if a cutover has begun, that is, the old cluster rejects writes or the new one has
+ * been promoted.  This includes an interrupted cutover, where neither cluster accepts writes.
+ * Returns false if the new cluster is unreachable.
+ */
+bool
+cutover_has_started(const UpgradeState *upgrade)
+{
+	const char *old_is_demoted = query_is_standby_cluster(upgrade->env.leader);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	bool		over = conn != NULL && ((old_is_demoted != NULL && is_true(old_is_demoted)) ||
+										is_true(sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
+															  " FROM quorum.get_turn()")));
+
+	PQfinish(conn);
+	return over;
+}
+
+/*
+ * Warn that a database is not replicated, because it was created after the upgrade's base backup.
+ * If the user has since copied it manually, it exists in both clusters but is not kept in sync.
+ */
+static void
+warn_database_not_replicated(PGconn *conn, const char *database)
+{
+	if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
+									 PQescapeLiteral(conn, database, strlen(database)))) == NULL)
+	{
+		pg_log_warning("database \"%s\" was made after the copy, and is not in it", database);
+		return;
+	}
+	pg_log_warning("database \"%s\" was made after the copy: its rows do not go to the other release", database);
+	pg_log_warning_hint("Copy it again with pg_dump when clients change to the other release.");
+}
+
+/*
+ * Remove the databases created after the copy was taken from upgrade->databases, with a warning for
+ * each.  They are identified by OID, which pg_upgrade preserves.  Returns false if the new cluster
+ * is unreachable.
+ */
+bool
+exclude_databases_missing_in_copy(UpgradeState *upgrade)
+{
+	PGconn	   *conn = new_cluster_connect(upgrade, "template1");
+	int			count = 0;
+
+	for (int i = 0; conn != NULL && i < upgrade->database_count; i++)
+	{
+		const Database *database = &upgrade->databases[i];
+
+		if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE oid = %s",
+										 database->oid)) != NULL)
+			upgrade->databases[count++] = *database;
+		else
+		{
+			upgrade->missing_database_count++;
+			warn_database_not_replicated(conn, database->name);
+		}
+	}
+	upgrade->database_count = count;
+	PQfinish(conn);
+	return conn != NULL;
+}
+
+/* ---- subscriptions ---- */
+
+/*
+ * Create the subscription, advance its origin to the start LSN, and enable it.  This is one
+ * transaction, so an enabled subscription always starts at the right LSN.
+ */
+static bool
+create_subscription(const UpgradeState *upgrade, const Database *database, PGconn *conn)
+{
+	char	   *conninfo = upgrade_role_leader_conninfo(upgrade, database->name, UPGRADE_PASSFILE);
+	const char *const statements[] = {
+		"BEGIN",
+		psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION " UPGRADE_NAME
+				 " WITH (create_slot = false, slot_name = '%s', copy_data = false, enabled = false%s)",
+				 PQescapeLiteral(conn, conninfo, strlen(conninfo)),
+				 publisher_slot_name(upgrade, database),
+				 PQserverVersion(upgrade->env.leader) >= 170000 ? ", failover = true" : ""),
+		psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s')"
+				 " FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
+				 " WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()",
+				 upgrade->start_lsn),
+		psprintf("ALTER SUBSCRIPTION %s ENABLE", UPGRADE_NAME),
+		"COMMIT"
+	};
+
+	for (size_t i = 0; i < lengthof(statements); i++)
+	{
+		if (!sql_exec(conn, statements[i]))
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Subscribe each database of the new cluster to the old cluster, unless it is subscribed already.
+ * Returns false on failure.
+ */
+bool
+new_cluster_subscribe(const UpgradeState *upgrade)
+{
+	static const char sql[] =
+		"SELECT 1 FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
+		" WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()";
+
+	for (int i = 0; i < upgrade->database_count; i++)
+	{
+		const Database *database = &upgrade->databases[i];
+		PGconn	   *conn = database->disallows_connections ? NULL :
+			new_cluster_connect(upgrade, database->name);
+		bool		is_new;
+		bool		done;
+
+		if (database->disallows_connections)
+			continue;
+		is_new = conn != NULL && sql_get_value(conn, sql) == NULL;
+		done = conn != NULL && subscriber_keep_apply_worker_superuser(conn) &&
+			(!is_new || create_subscription(upgrade, database, conn)) &&
+			subscriber_set_apply_options(conn, is_new);
+		PQfinish(conn);
+		if (!done)
+			return false;
+	}
+	return true;
+}
+
+/* ---- statistics and materialized views ---- */
+
+/* Query for the populated materialized views, ordered so that each follows those that it reads. */
+static const char matviews_in_order_sql[] =
+"WITH RECURSIVE uses (view, used) AS (SELECT DISTINCT r.ev_class, d.refobjid"
+"  FROM pg_catalog.pg_rewrite r JOIN pg_catalog.pg_depend d ON d.objid = r.oid"
+"  AND d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass"
+"  AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.refobjid <> r.ev_class),"
+" level (view, number) AS (SELECT oid, 0 FROM pg_catalog.pg_class WHERE relkind = 'm'"
+"  UNION SELECT u.view, l.number + 1 FROM level l JOIN uses u ON u.used = l.view)"
+" SELECT c.oid::pg_catalog.regclass FROM level l JOIN pg_catalog.pg_class c ON c.oid = l.view"
+" WHERE c.relkind = 'm' AND c.relispopulated GROUP BY c.oid ORDER BY pg_catalog.max(l.number), c.oid";
+
+/*
+ * Refresh the populated materialized views of a database; a failure is only a warning.  This is
+ * safe for a superuser, because REFRESH runs as the view's owner, as a security-restricted
+ * operation.
+ */
+static void
+refresh_matviews(PGconn *conn)
+{
+	PGresult   *rows = sql_get_rows(conn, matviews_in_order_sql);
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
+	{
+		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL,
+						   MAINTENANCE_TIMEOUT_MS))
+			pg_log_warning("%s: materialized view %s is as old as the copy", PQdb(conn),
+						   PQgetvalue(rows, i, 0));
+	}
+	PQclear(rows);
+}
+
+/*
+ * Analyze the tables that vacuumdb did not reach; vacuumdb stops at the first table whose functions
+ * raise an error.  pg_upgrade does not carry over the time of the last ANALYZE, so the remaining
+ * tables are those that have no such time.
+ */
+static void
+analyze_remaining_tables(PGconn *conn)
+{
+	PGresult   *rows = sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c"
+									" WHERE c.relkind IN ('r', 'm') AND c.relpersistence <> 't'"
+									" AND pg_catalog.pg_stat_get_last_analyze_time(c.oid) IS NULL");
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
+	{
+		const char *table = PQgetvalue(rows, i, 0);
+
+		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, MAINTENANCE_TIMEOUT_MS) &&
+			!interrupted())
+			pg_log_warning("%s: table %s has no statistics, so queries of it may be slow", PQdb(conn), table);
+	}
+	PQclear(rows);
+}
+
+static bool
+analyze_remaining_in_all_databases(const UpgradeState *upgrade)
+{
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	PGresult   *rows = conn == NULL ? NULL :
+		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+	{
+		PGconn	   *other = new_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
+
+		done = other != NULL && !interrupted();
+		if (done)
+			analyze_remaining_tables(other);
+		PQfinish(other);
+	}
+	PQclear(rows);
+	PQfinish(conn);
+	return done && !interrupted();
+}
+
+static bool
+run_vacuumdb_analyze(const UpgradeState *upgrade, const char *extra_option)
+{
+	char	   *host;
+	char	   *port;
+	const char *arguments[] = {psprintf("%s/vacuumdb", upgrade->env.new_bindir), "--all", "--analyze-only",
+	"-q", "-U", upgrade->bootstrap_superuser, "-h", NULL, "-p", NULL, extra_option, NULL};
+	const char *options =
+		psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(upgrade->env.new_version));
+
+	if (!server_address(upgrade->new_server.directory, &host, &port))
+		return false;
+	arguments[7] = host;
+	arguments[9] = port;
+	return run_client_with_safe_options(arguments, options, run_program, NULL, NULL);
+}
+
+/*
+ * Analyze all databases of the new cluster.  A table that cannot be analyzed only causes a warning.
+ * Returns false if a database is unreachable or we are interrupted.
+ *
+ * From PostgreSQL 18 on, pg_upgrade keeps planner statistics.  We still analyze all tables, because
+ * the dead row counters are not kept, and autovacuum would overlook the existing dead rows.  With
+ * --in-place, clients are already connected, so tables without statistics go first.
+ */
+bool
+new_cluster_analyze(const UpgradeState *upgrade)
+{
+	if (upgrade->env.in_place && upgrade->env.new_version >= 18)
+		(void) run_vacuumdb_analyze(upgrade, "--missing-stats-only");
+	return run_vacuumdb_analyze(upgrade, NULL) ||
+		(!interrupted() && analyze_remaining_in_all_databases(upgrade));
+}
+
+/*
+ * Analyze the new cluster, refresh its materialized views, and restore ALLOW_CONNECTIONS false
+ * where the old cluster has it.  Completion is recorded in the marker file, so later runs skip
+ * this.  Returns false on failure.
+ */
+bool
+new_cluster_analyze_and_refresh_matviews(const UpgradeState *upgrade)
+{
+	char	   *marker_path = path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
+	char	   *text = file_read_text_if_exists(marker_path);
+
+	if (text != NULL && strstr(text, "\ncomplete\n") != NULL)
+		return true;
+	printf("statistics and materialized views\n");
+	if (!new_cluster_analyze(upgrade))
+		return false;
+	for (int i = 0; i < upgrade->database_count; i++)
+	{
+		const char *name = upgrade->databases[i].name;
+		PGconn	   *conn =
+			new_cluster_connect(upgrade, upgrade->databases[i].disallows_connections ? "template1" : name);
+
+		if (conn == NULL)
+			return false;
+		if (!upgrade->databases[i].disallows_connections)
+			refresh_matviews(conn);
+		else if (!sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
+										  escape_identifier(conn, name))))
+			return false;
+		PQfinish(conn);
+	}
+	if (!interrupted())
+		file_write_durably_or_exit(marker_path, psprintf("%s\ncomplete\n", upgrade->start_lsn));
+	return !interrupted();
+}
+
+/* ---- waiting for replication to catch up ---- */
+
+static void
+print_lag_progress(double bytes)
+{
+	if (isatty(STDERR_FILENO))
+		fprintf(stderr, "\r  %.0f MB behind   ", bytes / 1e6);
+}
+
+/*
+ * Return one row about the upgrade's slots on the old leader: the largest lag behind "lsn" in
+ * bytes, the number of active slots, and the total number.  Returns NULL on error.
+ */
+static PGresult *
+query_replication_lag(const UpgradeState *upgrade, const char *lsn)
+{
+	return sql_get_rows(upgrade->env.leader,
+						psprintf("SELECT coalesce(pg_catalog.max(pg_catalog.pg_wal_lsn_diff('%s',"
+								 " confirmed_flush_lsn)), 0) AS bytes, pg_catalog.count(*) FILTER (WHERE active)"
+								 " AS active, pg_catalog.count(*) AS count FROM pg_catalog.pg_replication_slots"
+								 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'", lsn,
+								 upgrade->env.new_version));
+}
+
+/*
+ * Wait up to BRIEF_CATCHUP_MS for the new cluster to reach the old leader's current LSN.  A timeout
+ * is not a failure: returns false only on error or interrupt.
+ */
+bool
+new_cluster_catch_up_briefly(const UpgradeState *upgrade)
+{
+	char	   *lsn = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	int64		deadline = monotonic_ms() + BRIEF_CATCHUP_MS;
+	double		bytes = 1;
+
+	while (lsn != NULL && bytes > 0 && monotonic_ms() < deadline && !interrupted())
+	{
+		PGresult   *row = query_replication_lag(upgrade, lsn);
+
+		if (row == NULL)
+			return false;
+		/* Do not wait if no slot is active; the first run has no subscriptions yet. */
+		bytes = atoi(result_field(row, 0, "active")) > 0 ? atof(result_field(row, 0, "bytes")) : 0;
+		PQclear(row);
+		if (bytes > 0)
+			pg_usleep(50 * 1000);
+	}
+	return lsn != NULL && !interrupted();
+}
+
+/*
+ * Return the name of a database whose ALLOW_CONNECTIONS or IS_TEMPLATE flag has changed since the
+ * upgrade's slots were created, or NULL if there is none.  Only non-template databases that allow
+ * connections get a slot, so we look for one whose flags disagree with the existence of its slot.
+ */
+static char *
+find_database_with_changed_access(const UpgradeState *upgrade)
+{
+	PQExpBuffer copied = createPQExpBuffer();
+	char	   *slots = psprintf("pg_catalog.pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'",
+								 upgrade->env.new_version);
+	char	   *name;
+
+	for (int i = 0; i < upgrade->database_count; i++)
+		appendPQExpBuffer(copied, "%s, ", upgrade->databases[i].oid);
+	name = sql_get_value(upgrade->env.leader,
+						 psprintf("SELECT datname FROM pg_catalog.pg_database d, LATERAL (SELECT EXISTS (SELECT FROM %s"
+								  " AND database = datname)) AS s (has_slot) WHERE datconnlimit <> -2 AND EXISTS"
+								  " (SELECT FROM %s) AND has_slot <> (datallowconn AND NOT datistemplate)"
+								  " AND (has_slot OR oid IN (%s0)) LIMIT 1", slots, slots, copied->data));
+	destroyPQExpBuffer(copied);
+	return name;
+}
+
+/*
+ * Check that the old leader has a slot for each database; if not, log the likely cause.  A failover
+ * loses the slots before PostgreSQL 17, and in later versions if they had not been synchronized
+ * yet.
+ */
+static bool
+check_leader_has_slots(const UpgradeState *upgrade)
+{
+	char	   *reopened;
+
+	if (publisher_has_all_slots(upgrade, NULL))
+		return true;
+	reopened = find_database_with_changed_access(upgrade);
+	if (reopened != NULL)
+	{
+		pg_log_error("database \"%s\" has been opened or closed to connections since the copy was made", reopened);
+		pg_log_error_hint("Undo that until clients have changed, with ALTER DATABASE … ALLOW_CONNECTIONS or IS_TEMPLATE.");
+		return false;
+	}
+	pg_log_error("\"%s\" leads, and does not have the slots that the copy reads",
+				 upgrade->survey->leader->name);
+	pg_log_error_hint("Start the member that led before, and run this again: it leads again, and the copy "
+					  "continues. If that server is lost, begin again with --remove.");
+	return false;
+}
+
+/*
+ * Return the total error count of the upgrade's apply workers, or -1 if it is unknown.  After each
+ * error a worker restarts and retries the same transaction.
+ */
+static int64
+count_apply_errors(const UpgradeState *upgrade)
+{
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	char	   *count = conn == NULL ? NULL :
+		sql_get_value(conn, "SELECT pg_catalog.sum(apply_error_count) FROM pg_catalog.pg_stat_subscription_stats"
+					  " WHERE subname = '" UPGRADE_NAME "'");
+
+	PQfinish(conn);
+	return count != NULL ? atoll(count) : -1;
+}
+
+/* State that replication_is_stalled() keeps between calls. */
+typedef struct CatchupProgress
+{
+	double		min_lag_bytes;	/* smallest replication lag seen so far */
+	int64		last_progress_ms;	/* last time that replication seemed to be working */
+	int64		baseline_errors;	/* apply errors when the lag stopped shrinking, or -1 */
+	int64		last_errors;
+} CatchupProgress;
+
+/*
+ * Update *progress with the current lag, and return true if replication appears to be stuck.
+ *
+ * A constant lag alone is not a stall, because applying a large transaction takes time.  We report
+ * one after APPLY_ERRORS_MAX errors without progress, or after STALL_TIMEOUT_MS of inactive slots
+ * or continuing errors.
+ */
+static bool
+replication_is_stalled(const UpgradeState *upgrade, CatchupProgress *progress, double bytes,
+					   bool all_slots_active)
+{
+	int64		errors;
+
+	if (progress->last_progress_ms == 0 || bytes < progress->min_lag_bytes)
+	{
+		*progress = (CatchupProgress) {.min_lag_bytes = bytes,.last_progress_ms =
+									   monotonic_ms(),.baseline_errors = -1};
+		return false;
+	}
+	errors = count_apply_errors(upgrade);
+	if (progress->baseline_errors < 0)
+		progress->baseline_errors = errors;
+	else if (all_slots_active && errors == progress->last_errors)
+		progress->last_progress_ms = monotonic_ms();
+	progress->last_errors = errors;
+	return monotonic_ms() - progress->last_progress_ms > STALL_TIMEOUT_MS ||
+		(progress->baseline_errors >= 0 && errors >= progress->baseline_errors + APPLY_ERRORS_MAX);
+}
+
+/*
+ * Wait until all databases of the new cluster have reached the old leader's current LSN, showing
+ * the lag on a terminal.  Returns false if slots are missing, replication is stuck, or we are
+ * interrupted.
+ */
+bool
+new_cluster_wait_for_catchup(const UpgradeState *upgrade)
+{
+	char	   *lsn = !check_leader_has_slots(upgrade) ? NULL:
+		sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	CatchupProgress progress = {0};
+
+	while (lsn != NULL && !interrupted())
+	{
+		PGresult   *row = query_replication_lag(upgrade, lsn);
+		PGconn	   *conn;
+		double		bytes;
+		bool		all_slots_active;
+
+		if (row == NULL)
+			return false;
+		bytes = atof(result_field(row, 0, "bytes"));
+		all_slots_active = strcmp(result_field(row, 0, "active"), result_field(row, 0, "count")) == 0;
+		PQclear(row);
+		if (bytes <= 0)
+			return true;
+		print_lag_progress(bytes);
+		if (replication_is_stalled(upgrade, &progress, bytes, all_slots_active))
+		{
+			pg_log_error("the copy does not follow the cluster");
+			conn = new_cluster_connect(upgrade, upgrade->database);
+			if (conn != NULL)
+				report_last_apply_error(conn);
+			PQfinish(conn);
+			return false;
+		}
+		pg_usleep(POLL_INTERVAL_MS * 1000);
+	}
+	return false;
+}
+
+/*
+ * Copy the tables of one database that are not yet in the subscription, wait for the copy, and
+ * empty the table of replicated DDL commands.  Returns false on failure.
+ *
+ * The subscriber must have caught up, so that it has created all tables of the publisher.
+ */
+bool
+copy_unsynced_tables(PGconn *from, PGconn *to)
+{
+	return table_sync_empty_and_start_initial_copy(from, to) &&
+		table_sync_wait(to, STATEMENT_TIMEOUT_MS) &&
+		ddl_replication_truncate_queue(from);
+}
+
+/*
+ * Call "step" for each replicated database, with a session in the old cluster ("from") and one in
+ * the new cluster ("to").  Returns false at the first failure.
+ */
+bool
+for_each_database_pair(const UpgradeState *upgrade, bool (*step) (PGconn *from, PGconn *to))
+{
+	for (int i = 0; i < upgrade->database_count; i++)
+	{
+		const Database *database = &upgrade->databases[i];
+		PGconn	   *from = database->disallows_connections ? NULL :
+			old_cluster_connect(upgrade, database->name);
+		PGconn	   *to = from != NULL ? new_cluster_connect(upgrade, database->name) : NULL;
+		bool		done = database->disallows_connections || (to != NULL && step(from, to));
+
+		PQfinish(from);
+		PQfinish(to);
+		if (!done)
+			return false;
+	}
+	return true;
+}

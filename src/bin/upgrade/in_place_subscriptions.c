@@ -1,0 +1,181 @@
+/*
+ * in_place_subscriptions.c
+ *	  Preserve users' subscriptions across an in-place upgrade from PostgreSQL 15 or 16.
+ *
+ * When upgrading from a version before 17, pg_upgrade loses a subscription's table list, its
+ * replication origin's LSN, and its enabled state.  We save the tables and the state before the old
+ * server stops; pg_upgrade preserves the OIDs of databases and tables.  The LSN is read from
+ * pg_logical/replorigin_checkpoint, which the old server writes at shutdown.
+ */
+#include "upgrade.h"
+
+#include <unistd.h>
+
+#define SAVED_SUBSCRIPTIONS_FILE	"pg_quorum.subscriptions"
+#define REPLORIGIN_CHECKPOINT_FILE	"pg_logical/replorigin_checkpoint"
+#define REPLORIGIN_MAGIC			0x1257DADE
+
+/*
+ * An entry of replorigin_checkpoint; must match ReplicationStateOnDisk in PostgreSQL's origin.c.
+ * The file consists of a magic number, these entries, and a CRC.
+ */
+typedef struct OriginStateOnDisk
+{
+	uint16		origin;
+	uint64		lsn;
+} OriginStateOnDisk;
+
+#define FROM_USER_SUBSCRIPTIONS \
+" FROM pg_subscription s WHERE s.subname <> '" UPGRADE_NAME "' AND s.subdbid =" \
+" (SELECT oid FROM pg_database WHERE datname = current_database())"
+
+/*
+ * Query for one line of text per subscription: database OID, origin ID, enabled flag, hex-encoded
+ * name, and table OIDs.  "unready" names a table whose initial copy is unfinished.
+ */
+static const char subscription_state_sql[] =
+"SELECT concat_ws(' ', s.subdbid, o.roident, s.subenabled, encode(s.subname::text::bytea, 'hex'),"
+"  coalesce((SELECT array_agg(srrelid) FROM pg_subscription_rel WHERE srsubid = s.oid), '{}')) AS line,"
+" (SELECT srrelid::regclass FROM pg_subscription_rel WHERE srsubid = s.oid AND srsubstate <> 'r' LIMIT 1) AS unready"
+" FROM pg_replication_origin o, LATERAL (SELECT *" FROM_USER_SUBSCRIPTIONS ") AS s WHERE o.roname = 'pg_' || s.oid";
+
+static bool
+append_subscription_states(PGconn *conn, PQExpBuffer text)
+{
+	PGresult   *rows = sql_get_rows(conn, subscription_state_sql);
+	const char *unready = NULL;
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+	{
+		appendPQExpBuffer(text, "%s\n", result_field(rows, i, "line"));
+		if (result_field(rows, i, "unready") != NULL)
+			unready = pg_strdup(result_field(rows, i, "unready"));
+	}
+	PQclear(rows);
+	return rows != NULL &&
+		(unready == NULL || refuse("database \"%s\": a subscription still copies table %s",
+								   "Run this again when the table is there.", PQdb(conn), unready));
+}
+
+/*
+ * Save the state of users' subscriptions to a file in "directory", while the old server is still
+ * running.  Does nothing if it runs PostgreSQL 17 or later.  Returns false on error, or if a
+ * subscription is still copying a table.
+ */
+bool
+user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	bool		saved = true;
+
+	if (PQserverVersion(upgrade->env.leader) >= 170000)
+		return true;
+	for (int i = 0; saved && i < upgrade->database_count; i++)
+	{
+		PGconn	   *conn = upgrade->databases[i].disallows_connections ? NULL :
+			old_cluster_connect(upgrade, upgrade->databases[i].name);
+
+		saved = upgrade->databases[i].disallows_connections ||
+			(conn != NULL && append_subscription_states(conn, text));
+		PQfinish(conn);
+	}
+	if (saved && text->len > 0)
+		file_write_durably_or_exit(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
+	destroyPQExpBuffer(text);
+	return saved;
+}
+
+/*
+ * Return the remote LSN of a replication origin from the data directory "old", or 0 if none is
+ * recorded.  The file's trailing CRC is shorter than an entry, so the loop ends there.
+ */
+static uint64
+read_origin_lsn(const char *old, int origin)
+{
+	FILE	   *file = fopen(path_join(old, REPLORIGIN_CHECKPOINT_FILE), "rb");
+	uint32		magic = 0;
+	OriginStateOnDisk position;
+	uint64		found = 0;
+
+	if (file == NULL)
+		return 0;
+	if (fread(&magic, sizeof(magic), 1, file) == 1 && magic == REPLORIGIN_MAGIC)
+	{
+		while (fread(&position, sizeof(position), 1, file) == 1)
+		{
+			if (position.origin == origin)
+				found = position.lsn;
+		}
+	}
+	fclose(file);
+	return found;
+}
+
+/* ---- restoring subscriptions in the new server ---- */
+
+#define FROM_NAMED_SUBSCRIPTION \
+FROM_USER_SUBSCRIPTIONS " AND NOT s.subenabled AND encode(s.subname::text::bytea, 'hex') = $1"
+
+/* Adds the saved tables to the subscription in state "ready", so that they are not copied again. */
+static const char restore_tables_sql[] =
+"INSERT INTO pg_subscription_rel (srsubid, srrelid, srsubstate)"
+" SELECT s.oid, c.oid, 'r' FROM pg_class c, LATERAL (SELECT *" FROM_NAMED_SUBSCRIPTION ") AS s WHERE c.oid = ANY ($2::oid[])"
+"  AND NOT EXISTS (SELECT FROM pg_subscription_rel r WHERE r.srsubid = s.oid AND r.srrelid = c.oid)";
+
+static const char restore_origin_sql[] =
+"SELECT pg_replication_origin_advance('pg_' || s.oid, $2::pg_lsn)" FROM_NAMED_SUBSCRIPTION " AND $2::pg_lsn > '0/0'";
+
+static const char enable_command_sql[] = "SELECT format('ALTER SUBSCRIPTION %I ENABLE', s.subname)" FROM_NAMED_SUBSCRIPTION;
+
+/* Restore the tables, origin LSN and enabled state of one subscription from its saved line. */
+static bool
+restore_subscription(const UpgradeState *upgrade, const char *line)
+{
+	unsigned int database;
+	int			origin;
+	char		enabled;
+	char	   *values[2] = {pg_malloc(strlen(line) + 1), pg_malloc(strlen(line) + 1)};
+	const char *given[2] = {values[0], values[1]};
+	char	   *name;
+	uint64		lsn;
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	bool		done;
+
+	if (conn == NULL || sscanf(line, "%u %d %c %s %s", &database, &origin, &enabled, values[0], values[1]) != 5)
+		return false;
+	name = sql_get_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", database));
+	PQfinish(conn);
+	conn = name != NULL ? new_cluster_connect(upgrade, name) : NULL;
+	lsn = read_origin_lsn(upgrade->env.old_server.directory, origin);
+	done = conn != NULL && sql_exec(conn, "BEGIN") &&
+		query_command(conn, restore_tables_sql, 2, given, STATEMENT_TIMEOUT_MS);
+	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
+	done = done && query_command(conn, restore_origin_sql, 2, given, STATEMENT_TIMEOUT_MS) &&
+		(enabled != 't' ||
+		 sql_exec_statements_from_query(conn, enable_command_sql, 1, given, conn)) &&
+		sql_exec(conn, "COMMIT");
+	PQfinish(conn);
+	return done;
+}
+
+/*
+ * Restore the subscriptions saved by user_subscriptions_save(), and remove the file.  The new
+ * server must accept writes.  Returns false on failure; the call can be repeated.
+ */
+bool
+user_subscriptions_restore(const UpgradeState *upgrade)
+{
+	char	   *path = path_join(upgrade->new_server.directory, SAVED_SUBSCRIPTIONS_FILE);
+	char	   *rest = file_read_if_possible(path);
+
+	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
+	{
+		if (line[0] != '\0' && !restore_subscription(upgrade, line))
+		{
+			pg_log_error_hint("A subscription does not continue yet. Run the command again to go on.");
+			return false;
+		}
+	}
+	(void) unlink(path);
+	return true;
+}

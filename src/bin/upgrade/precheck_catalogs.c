@@ -1,0 +1,425 @@
+/*
+ * precheck_catalogs.c
+ *	  Pre-upgrade checks for objects and settings that block an upgrade or are not carried over.
+ *
+ * Each check is a catalog query that "pg_quorum upgrade" runs on the old cluster's leader.
+ * Database owners are not trusted, so we read only catalogs, with an empty search_path.  The checks
+ * of pg_upgrade are not repeated here; target_version_check.c runs "pg_upgrade --check".
+ */
+#include "upgrade_checks.h"
+
+#include "bin/cluster/leader_connection.h"
+
+#define LISTED_NAMES_MAX	"5"	/* findings listed by name per check; the rest are counted */
+
+typedef enum CheckSeverity
+{
+	SEVERITY_NOTE,				/* for information only */
+	SEVERITY_WARN,				/* the user should decide before upgrading */
+	SEVERITY_FAIL,				/* the upgrade would fail */
+	SEVERITY_FAIL_SETTING		/* failure that a setting fixes; each row ends in a tab and
+								 * NAME=VALUE for "pg_quorum settings" */
+} CheckSeverity;
+
+/* One pre-upgrade check.  Its query returns one text column, with one row per finding. */
+typedef struct CatalogCheck
+{
+	CheckSeverity severity;
+	const char *description;	/* printed before the list of findings */
+	const char *hint;
+	const char *sql;
+} CatalogCheck;
+
+/*
+ * NO_EQUALITY_COLUMNS_SQL finds columns whose type lacks an equality operator, in tables that are
+ * replicated with REPLICA IDENTITY FULL and have no primary key.  The subscriber finds such rows by
+ * comparing all columns.  Each type therefore needs a default btree or hash operator class, as do
+ * the types inside arrays, domains and composite types.  Tables whose owner has chosen FULL, for
+ * example for change data capture, are included.
+ *
+ * EXCEPT_FALLBACK_TYPES excludes the types for which the extension supplies its own comparison
+ * (src/features/upgrade/keyless_tables.c).
+ */
+#define EXCEPT_FALLBACK_TYPES	" AND a.atttypid <> ALL ('{json,point,lseg,path,box,polygon,line,circle}'::regtype[])"
+
+#define NO_EQUALITY_COLUMNS_SQL(but) \
+"WITH RECURSIVE part (relation, name, type) AS (" \
+" SELECT a.attrelid, a.attname, a.atttypid FROM pg_attribute a WHERE a.attnum > 0" \
+"  AND NOT a.attisdropped AND a.attgenerated = ''" but " AND a.attrelid IN (" KEYLESS_TABLES_SQL \
+"  UNION SELECT c.oid FROM pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.relreplident = 'f' AND " IS_USER_RELATION \
+"   AND NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary AND i.indimmediate))" \
+" UNION" \
+" SELECT p.relation, p.name, inner_type FROM part p JOIN pg_type t ON t.oid = p.type," \
+" LATERAL (SELECT t.typbasetype WHERE t.typtype = 'd'" \
+"  UNION ALL SELECT t.typelem WHERE t.typcategory = 'A' AND t.typelem <> 0" \
+"  UNION ALL SELECT a.atttypid FROM pg_attribute a WHERE t.typtype = 'c'" \
+"   AND a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped) AS x (inner_type))" \
+" SELECT DISTINCT format('%s.%I (%s)', p.relation::regclass, p.name, t.oid::regtype)" \
+" FROM part p JOIN pg_type t ON t.oid = p.type WHERE t.typtype = 'b' AND t.typcategory <> 'A'" \
+" AND NOT EXISTS (SELECT FROM pg_opclass o JOIN pg_am m ON m.oid = o.opcmethod" \
+"  WHERE o.opcdefault AND m.amname IN ('btree', 'hash') AND (o.opcintype = t.oid OR o.opcintype IN" \
+"   (SELECT k.casttarget FROM pg_cast k WHERE k.castsource = t.oid AND k.castmethod = 'b'" \
+"    AND k.castcontext = 'i')))"
+
+/*
+ * Query for the tables whose constraints, defaults, indexes or ALWAYS/REPLICA triggers call a
+ * function.  Conditions can be appended on the function (p), its owner (w) and the table's owner
+ * (r).
+ */
+#define TABLES_CALLING_FUNCTIONS_SQL \
+"SELECT DISTINCT c.oid::regclass::text FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner, LATERAL (" \
+" SELECT 'pg_constraint'::regclass, k.oid FROM pg_constraint k WHERE k.conrelid = c.oid OR k.contypid IN" \
+"  (SELECT a.atttypid FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.atttypid <> 0)" \
+" UNION ALL SELECT 'pg_attrdef'::regclass, a.oid FROM pg_attrdef a WHERE a.adrelid = c.oid" \
+" UNION ALL SELECT 'pg_class'::regclass, i.indexrelid FROM pg_index i WHERE i.indrelid = c.oid" \
+" UNION ALL SELECT 'pg_trigger'::regclass, t.oid FROM pg_trigger t WHERE t.tgrelid = c.oid" \
+"  AND t.tgenabled IN ('A', 'R')) AS part (class, id)" \
+" JOIN pg_depend d ON d.classid = part.class AND d.objid = part.id" \
+" LEFT JOIN pg_operator o ON d.refclassid = 'pg_operator'::regclass AND o.oid = d.refobjid" \
+" JOIN pg_proc p ON p.oid = o.oprcode OR d.refclassid = 'pg_proc'::regclass AND p.oid = d.refobjid" \
+" JOIN pg_roles w ON w.oid = p.proowner" \
+" WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
+
+/*
+ * Query for the tables that would make an apply worker run a non-superuser's function as superuser.
+ * The worker runs as the subscription owner, a superuser, in two cases:
+ *
+ * - Before PostgreSQL 16.  This affects the old cluster, which becomes a subscriber at the cutover.
+ * - In later versions, in databases where we set run_as_owner (see physical_copy.c).  Elsewhere the
+ *   worker switches to the table owner.
+ */
+#define UNTRUSTED_FUNCTION_TABLES_SQL \
+TABLES_CALLING_FUNCTIONS_SQL " AND NOT r.rolsuper AND NOT w.rolsuper" \
+" AND (current_setting('server_version_num')::int4 < 160000 OR EXISTS (" RESTRICTED_OWNER_TABLES_SQL "))"
+
+/*
+ * Query for the tables that call an SQL or PL/pgSQL function without its own search_path.  The
+ * apply worker has an empty search_path, so the function may fail there.  Functions of extensions
+ * are assumed to work with any search_path.
+ */
+#define NO_SEARCH_PATH_TABLES_SQL \
+TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oid >= 16384 AND p.prosqlbody IS NULL" \
+" AND p.prolang IN (SELECT oid FROM pg_language WHERE lanname IN ('sql', 'plpgsql'))" \
+" AND NOT EXISTS (SELECT FROM unnest(p.proconfig) AS one WHERE one ~ '^search_path=')" \
+" AND NOT EXISTS (SELECT FROM pg_depend e WHERE e.classid = 'pg_proc'::regclass AND e.objid = p.oid AND e.deptype = 'e')"
+
+/*
+ * Query that returns a row if the database has more tables than the shared lock table has entries
+ * (see InitLocks()).  Creating or refreshing a subscription and running pg_dump lock all tables in
+ * one transaction.
+ */
+#define LOCK_TABLE_TOO_SMALL_SQL \
+"SELECT format(E'%s tables, max_locks_per_transaction = %s, at least %s\\tmax_locks_per_transaction=%3$s'," \
+"  tables, locks, tables / sessions + 1)" \
+" FROM (SELECT count(*) AS tables FROM pg_class c WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't') AS c," \
+" (SELECT current_setting('max_locks_per_transaction')::int8 AS locks, (sum(setting::int8) + 1)::int8 AS sessions FROM pg_settings" \
+"  WHERE name IN ('max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders'," \
+"   'max_prepared_transactions')) AS s WHERE tables > locks * sessions"
+
+/* Additional per-database checks for an upgrade to PostgreSQL 18 or later. */
+static const CatalogCheck database_checks_v18[] = {
+	{SEVERITY_FAIL, "generated columns in tables without a primary key, or with REPLICA IDENTITY FULL",
+		"from PostgreSQL 18 on UPDATE and DELETE would fail there: give each table a key and REPLICA IDENTITY DEFAULT, "
+		"or use --in-place",
+	GENERATED_KEYLESS_COLUMNS_SQL},
+};
+
+/*
+ * Check for columns without an equality operator.  no_equality_checks[0] is for a cluster that runs
+ * pg_quorum 1.2; [1] is for later releases, which can compare some of these types.
+ */
+#define NO_EQUALITY_CHECK(but) \
+	{SEVERITY_FAIL, "columns that cannot be compared, in tables without a primary key", \
+		"replication would end at the first UPDATE or DELETE there: give each table a primary key", \
+	NO_EQUALITY_COLUMNS_SQL(but)}
+static const CatalogCheck no_equality_checks[] =
+	{NO_EQUALITY_CHECK(""), NO_EQUALITY_CHECK(EXCEPT_FALLBACK_TYPES)};
+
+static const char has_equality_fallback_sql[] =
+"SELECT pg_catalog.string_to_array(pg_catalog.substring(quorum.library_version(), '^[0-9]+[.][0-9]+'), '.')"
+"::pg_catalog.int4[] OPERATOR(pg_catalog.>=) '{1,3}'";
+
+/* Per-database checks for an upgrade through logical replication. */
+static const CatalogCheck database_checks[] = {
+	{SEVERITY_FAIL, "generated columns in a key",
+		"they are not replicated, so UPDATE and DELETE would fail there: give each table a key of other columns, or use --in-place",
+	GENERATED_KEY_COLUMNS_SQL},
+	{SEVERITY_WARN, "tables without a primary key",
+		"they get REPLICA IDENTITY FULL, so UPDATE and DELETE write more WAL, and the other release reads "
+		"the whole table for each row: a key avoids both",
+	"SELECT k.oid::regclass::text FROM (" KEYLESS_TABLES_SQL ") k"},
+	{SEVERITY_WARN, "tables that run functions of roles without superuser rights, for a check, an index or a trigger",
+		"the release that follows runs these as a superuser: trust the owners, or use --in-place",
+	UNTRUSTED_FUNCTION_TABLES_SQL},
+	{SEVERITY_WARN, "tables that run functions without a search_path of their own, for a check or an index",
+		"rows are replicated with an empty one, and would not arrive if a function needs it: ALTER FUNCTION … SET search_path",
+	NO_SEARCH_PATH_TABLES_SQL},
+	{SEVERITY_WARN, "domains with a constraint that is NOT VALID",
+		"replication would end at an UPDATE of a row that breaks it: correct these rows, and ALTER DOMAIN … VALIDATE CONSTRAINT",
+		"SELECT format('%s (%I)', contypid::regtype, conname) FROM pg_constraint"
+	" WHERE contypid <> 0 AND NOT convalidated"},
+	{SEVERITY_WARN, "columns with numbers of transactions or positions in the WAL",
+		"after the way back they are lower than before it: programs that continue behind such a number may miss rows then",
+		"SELECT format('%s.%I', c.oid::regclass, a.attname) FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid"
+		" LEFT JOIN pg_attrdef f ON f.adrelid = c.oid AND f.adnum = a.attnum WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
+		" AND a.attnum > 0 AND NOT a.attisdropped AND (a.atttypid IN ('xid'::regtype, 'xid8'::regtype, 'pg_snapshot'::regtype,"
+		"  'txid_snapshot'::regtype, 'pg_lsn'::regtype) OR pg_get_expr(f.adbin, f.adrelid) ~"
+	"  'txid_current|pg_current_(xact_id|snapshot|wal)')"},
+	{SEVERITY_FAIL, "extensions that make tables without a command", "the copy would not have these tables: use --in-place",
+	"SELECT extname::text FROM pg_extension WHERE extname = 'timescaledb'"},
+	{SEVERITY_FAIL_SETTING, "more tables than can be locked at a time",
+		"changes that with a restart of each member",
+	LOCK_TABLE_TOO_SMALL_SQL},
+	{SEVERITY_FAIL, "more large objects than can be copied while clients wait",
+		"use --in-place, or VACUUM FULL pg_largeobject if most of them are deleted",
+	TOO_MANY_LARGE_OBJECTS_SQL},
+	{SEVERITY_NOTE, "large objects", "the change copies those that are new or different",
+	"SELECT oid::text FROM pg_largeobject_metadata"},
+	{SEVERITY_NOTE, "triggers that work on replicated rows as well", "they work only where clients write",
+		"SELECT format('%I on %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid"
+	" WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND " IS_USER_RELATION},
+	{SEVERITY_WARN, "subscriptions to other servers",
+		"before the change disable them, and lead them over: docs/upgrade.md, \"Your own subscriptions\"",
+		"SELECT subname::text FROM pg_subscription WHERE subdbid ="
+	" (SELECT oid FROM pg_database WHERE datname = current_database())"},
+	/*
+	 * A subscription does not include unlogged tables or partitioned parents, so a replicated
+	 * TRUNCATE omits them.  If such a table has a foreign key to a truncated table, the TRUNCATE
+	 * fails on the subscriber.
+	 */
+	{SEVERITY_WARN, "tables whose foreign key is in the way of TRUNCATE",
+		"replication would end at a TRUNCATE of the table that it refers to: use DELETE there as long as a copy follows",
+		"SELECT DISTINCT c.oid::regclass::text FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid"
+		" JOIN pg_class r ON r.oid = k.confrelid WHERE k.contype = 'f' AND k.conparentid = 0 AND (c.relkind = 'p'"
+	" AND r.relkind = 'p' OR c.relpersistence = 'u' AND r.relpersistence = 'p') AND " IS_USER_RELATION},
+	{SEVERITY_NOTE, "unlogged tables", "they are empty after the change, as after a failover",
+		"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'u'"
+	" AND " IS_USER_RELATION},
+	{SEVERITY_NOTE, "materialized views", "refresh them after the change",
+	"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'm' AND " IS_USER_RELATION},
+};
+
+/* Check for ICU indexes: [0] is for an upgrade through a copy, [1] for --in-place. */
+static const CatalogCheck icu_index_checks[] = {
+	{SEVERITY_NOTE, "indexes in an order of ICU, of which the new release has another version", "the copy builds them again",
+	ICU_INDEXES_SQL},
+	{SEVERITY_WARN, "indexes in an order of ICU, of which the new release has another version",
+		"REINDEX them as soon as it accepts writes: until then queries may miss rows, and a key may come twice",
+	ICU_INDEXES_SQL},
+};
+
+#define COLLATION_VERSION_CHECK \
+	{SEVERITY_WARN, "databases with collations of another version of the operating system", \
+		"REINDEX what is sorted by them, then ALTER DATABASE … REFRESH COLLATION VERSION", \
+		"SELECT datname::text FROM pg_database" \
+	" WHERE datcollversion <> pg_database_collation_actual_version(oid)"}
+
+/* Check for physical slots of backup tools or pg_receivewal.  pg_quorum's own slots are ignored. */
+#define PHYSICAL_SLOTS_CHECK \
+	{SEVERITY_NOTE, "slots of programs that receive WAL", "they do not come along: begin with a base backup of the new " \
+		"cluster, and make new slots there", \
+		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary" \
+	" AND slot_name !~ '^quorum_([0-9]+|upgrade)$'"}
+
+/* Warn that WAL archiving is not carried over: two clusters must not share an archive. */
+#define ARCHIVE_CHECK \
+	{SEVERITY_WARN, "the new cluster has no archive", "configure another one for it, and make a base backup", \
+		"SELECT format('archive_mode = %s', setting) FROM pg_settings WHERE name = 'archive_mode'" \
+	" AND setting <> 'off'"}
+
+#define MD5_PASSWORDS_CHECK \
+	{SEVERITY_NOTE, "roles with an MD5 password", "they can connect to PostgreSQL 18, and a later release will not know " \
+		"such passwords: set them again", \
+	"SELECT rolname::text FROM pg_authid WHERE rolpassword ~ '^md5'"}
+
+/* Cluster-level checks for --in-place.  The limitations of logical replication do not apply. */
+static const CatalogCheck in_place_checks[] = {
+	{SEVERITY_WARN, "logical replication slots", "they do not come along before PostgreSQL 17: their readers "
+		"have to begin again",
+		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
+	" AND current_setting('server_version_num')::int4 < 170000"},
+	PHYSICAL_SLOTS_CHECK,
+	ARCHIVE_CHECK,
+	MD5_PASSWORDS_CHECK,
+	COLLATION_VERSION_CHECK,
+};
+
+/* Cluster-level checks for an upgrade through logical replication. */
+static const CatalogCheck cluster_checks[] = {
+	{SEVERITY_FAIL_SETTING, "the setting has to change", "does it with a restart of each member",
+		"SELECT format(E'wal_level = %s\\twal_level=logical', setting) FROM pg_settings WHERE name = 'wal_level'"
+	" AND setting <> 'logical'"},
+	{SEVERITY_FAIL_SETTING, "the setting has to name pg_quorum as well", "changes it without a restart: the copy receives only what "
+		"a majority has, so it can continue after a failover",
+		"SELECT format(E'output_plugin_libraries = %L\\toutput_plugin_libraries=%s', setting,"
+		"  concat_ws(', ', nullif(setting, ''), 'pg_quorum')) FROM pg_settings"
+		" WHERE name = 'output_plugin_libraries' AND current_setting('server_version_num')::int4 < 170000"
+	" AND NOT 'pg_quorum' = ANY (regexp_split_to_array(setting, '[\", ]+'))"},
+	{SEVERITY_FAIL_SETTING, "settings that are too small for so many databases, each of which needs a slot and a worker",
+		"changes them with a restart of each member",
+		"SELECT format(E'%s = %s, at least %s\\t%1$s=%3$s', name, setting, least) FROM (SELECT count(*) AS n FROM pg_database"
+		" WHERE NOT datistemplate AND datallowconn AND datconnlimit <> -2) AS d, LATERAL (VALUES"
+		" ('max_replication_slots', n + 1 + (SELECT count(*) FROM pg_replication_slots"
+		"  WHERE slot_name !~ '^quorum_(to_[0-9]+_|upgrade$)')),"
+		" ('max_wal_senders', n + 2 + (SELECT count(*) FROM pg_stat_replication WHERE usename <> 'quorum_upgrade')),"
+		/*
+		 * one extra worker for table synchronization; max_worker_processes below also covers the
+		 * launcher and this extension's workers
+		 */
+		" ('max_logical_replication_workers', n + 1 + (SELECT count(*) FROM pg_subscription"
+		"  WHERE subenabled AND subname <> 'quorum_upgrade')),"
+		/* exists from PostgreSQL 18 on; needed for the reverse subscriptions */
+		" ('max_active_replication_origins', n + (SELECT count(*) FROM pg_subscription"
+		"  WHERE subname <> 'quorum_upgrade')),"
+	" ('max_worker_processes', n + 4)) AS v (name, least) JOIN pg_settings USING (name) WHERE setting::int8 < least"},
+	{SEVERITY_FAIL, "databases whose CONNECTION LIMIT has no room for the copy", "it reads each database in two sessions:"
+		" ALTER DATABASE … CONNECTION LIMIT",
+		"SELECT format('%s (%s)', datname, datconnlimit) FROM pg_database d WHERE datallowconn AND NOT datistemplate"
+		" AND datconnlimit BETWEEN 0 AND 1 + (SELECT count(*) FROM pg_stat_activity a WHERE a.datid = d.oid"
+	"  AND a.backend_type IN ('client backend', 'walsender') AND a.usename <> 'quorum_upgrade')"},
+	{SEVERITY_FAIL, "prepared transactions", "a slot waits for their end: COMMIT or ROLLBACK PREPARED",
+	"SELECT format('%s since %s', gid, prepared::timestamp(0)) FROM pg_prepared_xacts"},
+	{SEVERITY_WARN, "transactions that have been writing for more than a minute", "a slot waits for their end",
+		"SELECT format('process %s since %s', pid, xact_start::timestamp(0)) FROM pg_stat_activity"
+	" WHERE backend_xid IS NOT NULL AND xact_start < now() - interval '1 minute'"},
+	{SEVERITY_NOTE, "logical replication slots", "they do not come along: their readers need new ones before "
+		"\"pg_quorum upgrade --finish\", and get all changes from the old ones until then",
+		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
+	" AND slot_name !~ '^quorum_to_[0-9]+_'"},
+	PHYSICAL_SLOTS_CHECK,
+	ARCHIVE_CHECK,
+	MD5_PASSWORDS_CHECK,
+	COLLATION_VERSION_CHECK,
+	{SEVERITY_NOTE, "tablespaces", "each needs a second place, as tables are copied",
+	"SELECT spcname::text FROM pg_tablespace WHERE oid >= 16384"},
+};
+
+/*
+ * Print the findings of one check with its hint, and count it in env->report according to its
+ * severity.  Each row has the total number of findings and the text of one finding.  "database" is
+ * NULL for a cluster-level check.
+ */
+static void
+report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *database,
+					  const PGresult *rows)
+{
+	PQExpBuffer names = createPQExpBuffer();
+	PQExpBuffer command = createPQExpBuffer();
+	int			unlisted = atoi(PQgetvalue(rows, 0, 0)) - PQntuples(rows);
+	bool		is_setting = check->severity == SEVERITY_FAIL_SETTING;
+	char	   *text;
+
+	if (is_setting)
+		appendPQExpBuffer(command, "\"%s", command_line_for_hint("settings"));
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		char	   *found = PQgetvalue(rows, i, 1);
+		size_t		length = is_setting ? strcspn(found, "\t") : strlen(found);
+
+		appendPQExpBuffer(names, "%s%.*s", i > 0 ? ", " : "", (int) length, found);
+		if (is_setting)
+			appendPQExpBuffer(command, " %s", shell_quote_word(found + length + 1));
+	}
+	if (is_setting)
+		appendPQExpBufferStr(command, "\" ");
+	if (unlisted > 0)
+		appendPQExpBuffer(names, " and %d more", unlisted);
+	text = psprintf("%s%s%s: %s - %s%s", database != NULL ? database : "",
+					database != NULL ? ": " : "", check->description, names->data, command->data,
+					check->hint);
+	if (check->severity >= SEVERITY_FAIL)
+		FAIL(&env->report, "%s", text);
+	else if (check->severity == SEVERITY_WARN)
+		WARN(&env->report, "%s", text);
+	else
+		NOTE("%s", text);
+	destroyPQExpBuffer(names);
+	destroyPQExpBuffer(command);
+	free(text);
+}
+
+/* Run the checks in one session and report their findings.  A failed query is a warning. */
+static void
+run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const CatalogCheck *checks,
+				   int count)
+{
+	for (int i = 0; i < count && !interrupted(); i++)
+	{
+		char	   *sql = psprintf("SELECT count(*) OVER () AS count, which FROM (%s) AS found (which)"
+								   " ORDER BY which LIMIT " LISTED_NAMES_MAX, checks[i].sql);
+		PGresult   *rows = query_checked(conn, sql, 0, NULL, env->timeout_ms);
+
+		if (rows == NULL)
+			WARN(&env->report, "%s%s%s could not be looked for", database != NULL ? database : "",
+				 database != NULL ? ": " : "", checks[i].description);
+		else if (PQntuples(rows) > 0)
+			report_check_findings(env, &checks[i], database, rows);
+		PQclear(rows);
+		free(sql);
+	}
+}
+
+/*
+ * Report that we could not connect to a database.  This is a failure for a superuser, who needs
+ * access for the upgrade.  For other roles, which can only run --check, it is a warning.
+ */
+static void
+report_inaccessible_database(UpgradeEnv *env, const char *database)
+{
+	const char *superuser_setting = PQparameterStatus(env->leader, "is_superuser");
+
+	if (superuser_setting != NULL && strcmp(superuser_setting, "on") == 0)
+		FAIL(&env->report, "%s: the leader lets no superuser into this database from here", database);
+	else
+		WARN(&env->report, "%s: this database could not be looked at", database);
+}
+
+static void
+run_database_checks(UpgradeEnv *env, const char *database)
+{
+	PGconn	   *conn = old_cluster_connect_for_checks(env, database);
+
+	if (conn == NULL)
+		report_inaccessible_database(env, database);
+	else
+	{
+		if (env->icu_version_differs)
+			run_catalog_checks(env, conn, database, &icu_index_checks[env->in_place], 1);
+		if (!env->in_place)
+		{
+			run_catalog_checks(env, conn, database, &no_equality_checks[env->has_equality_fallback],
+							   1);
+			run_catalog_checks(env, conn, database, database_checks, lengthof(database_checks));
+		}
+		if (!env->in_place && env->new_version >= GENERATED_IDENTITY_CHECK_VERSION)
+			run_catalog_checks(env, conn, database, database_checks_v18,
+							   lengthof(database_checks_v18));
+	}
+	PQfinish(conn);
+}
+
+/*
+ * Run the catalog checks for the old cluster and for each of its databases.  Findings are printed,
+ * and counted in env->report.  env->icu_version_differs must have been set before.
+ */
+void
+upgrade_check_databases(UpgradeEnv *env)
+{
+	PGresult   *databases;
+
+	if (env->in_place)
+		run_catalog_checks(env, env->leader, NULL, in_place_checks, lengthof(in_place_checks));
+	else
+		run_catalog_checks(env, env->leader, NULL, cluster_checks, lengthof(cluster_checks));
+	if (env->in_place && !env->icu_version_differs)
+		return;
+	env->has_equality_fallback =
+		is_true(query_value(env->leader, has_equality_fallback_sql, 0, NULL,
+							env->timeout_ms));
+	databases = query_checked(env->leader, "SELECT datname FROM pg_catalog.pg_database"
+							  " WHERE datallowconn AND datname <> 'template0' ORDER BY datname",
+							  0, NULL, env->timeout_ms);
+	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
+		run_database_checks(env, PQgetvalue(databases, i, 0));
+	PQclear(databases);
+}

@@ -1,0 +1,12 @@
+/*
+ * messages_matched_by_cli.h
+ *	  Strings that the server produces and the pg_quorum command searches for.
+ */
+#ifndef PGQ_MESSAGES_MATCHED_BY_CLI_H
+#define PGQ_MESSAGES_MATCHED_BY_CLI_H
+
+/* Marker lines that enclose the cluster-wide rules in pg_hba.conf. */
+#define PGQ_HBA_BEGIN	"# Common rules of all members: change them with \"pg_quorum hba\", not here."
+#define PGQ_HBA_END		"# End of the common rules."
+
+#endif							/* PGQ_MESSAGES_MATCHED_BY_CLI_H */

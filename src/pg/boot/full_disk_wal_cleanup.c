@@ -1,0 +1,116 @@
+/*
+ * full_disk_wal_cleanup.c
+ *	  Remove old WAL when the disk is too full to start.
+ *
+ * Recovery starts at the last checkpoint or restartpoint.  Older WAL is retained only for other
+ * members, which can be cloned instead, and it is of no use to them on a server that cannot start
+ * (rule O5).  The postmaster does this cleanup at startup and also at exit, because the next
+ * postmaster might not even be able to write its lock file.
+ *
+ * Segments that are not yet archived are kept.  Nothing is removed if backup_label exists or the
+ * last checkpoint cannot be read.
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogreader.h"
+#include "miscadmin.h"
+#include "storage/fd.h"
+
+#include "base/files.h"
+#include "base/shmem.h"
+#include "boot.h"
+#include "wal/controlfile.h"
+#include "wal/old_segments.h"
+#include "wal/timeline.h"
+#include "wal/walread.h"
+#include "walarchive/walarchive.h"
+
+#define NEEDED_SEGMENTS	2		/* free space that PostgreSQL needs until the quorum worker monitors
+								 * the disk */
+
+/*
+ * Return true if archiving is on and the segment has no .done file.  We cannot rely on .ready
+ * files, because a leader with a full disk may have failed to create them.
+ */
+static bool
+segment_needs_archiving(const char *segment)
+{
+	return XLogArchivingActive() && pgq_archive_get_file_status(segment) != PGQ_ARCHIVE_STATUS_DONE;
+}
+
+/*
+ * Return true if the last checkpoint record and the record at its redo LSN can be read.  If not,
+ * the operator may need the older WAL to rescue the data.
+ */
+static bool
+is_checkpoint_readable(const ControlFileData *control)
+{
+	PgqTimelines history = {0};
+	PgqWalPages pages = {&history, 0, -1, 0};
+	XLogReaderState *reader = NULL;
+	XLogRecord *record;
+	CheckPoint	checkpoint = {0};
+	char	   *error;
+	bool		readable = false;
+
+	if (pgq_timeline_load(&history, control->checkPointCopy.ThisTimeLineID))
+		reader = XLogReaderAllocate(wal_segment_size, NULL,
+									XL_ROUTINE(.page_read = pgq_walread_for_records), &pages);
+	if (reader != NULL)
+	{
+		pages.part = history.count - 1;
+		XLogBeginRead(reader, control->checkPoint);
+		record = XLogReadRecord(reader, &error);
+		if (record != NULL && record->xl_rmid == RM_XLOG_ID &&
+			XLogRecGetDataLen(reader) == sizeof(checkpoint))
+			memcpy(&checkpoint, XLogRecGetData(reader), sizeof(checkpoint));
+
+		/* Check the checkpoint's contents, and that the record at its redo LSN is readable too. */
+		XLogBeginRead(reader, control->checkPointCopy.redo);
+		readable = checkpoint.redo == control->checkPointCopy.redo &&
+			XLogReadRecord(reader, &error) != NULL;
+		XLogReaderFree(reader);
+	}
+	pgq_walread_close(&pages);
+	free(history.parts);
+	return readable;
+}
+
+static bool
+has_space_to_start(void)
+{
+	return pgq_file_room(XLOGDIR) >= (int64) NEEDED_SEGMENTS * wal_segment_size;
+}
+
+/*
+ * Remove the WAL segments before the last checkpoint if pg_wal has free space for fewer than
+ * NEEDED_SEGMENTS.  Called in the postmaster of a member while no other server process is running.
+ */
+void
+pgq_remove_old_wal_if_disk_full(void)
+{
+	ControlFileData control;
+	XLogSegNo	redo;
+	int			removed;
+
+	if (has_space_to_start())
+		return;
+
+	/* Temporary files that crashed sessions have left behind go first (rule O7). */
+	RemovePgTempFiles();
+	if (has_space_to_start() ||
+		access(BACKUP_LABEL_FILE, F_OK) == 0 || !pgq_controlfile_read(DataDir, &control) ||
+		!is_checkpoint_readable(&control))
+		return;
+	XLByteToSeg(control.checkPointCopy.redo, redo, wal_segment_size);
+	removed = pgq_wal_remove_segments_before(redo, segment_needs_archiving);
+	if (removed > 0)
+		ereport(LOG,
+				(errmsg("quorum: the disk is full: removed %d WAL segments from before the last checkpoint",
+						removed),
+				 errdetail("They were kept for others. A member that needs them is cloned.")));
+}

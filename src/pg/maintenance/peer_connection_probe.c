@@ -1,0 +1,340 @@
+/*
+ * peer_connection_probe.c
+ *	  Test the replication and rewind connections that this server would need after a failover.
+ *
+ * This finds a changed password or a missing pg_hba.conf line while the cluster is still healthy.
+ * We connect to possible leaders as the walreceiver and a rewind would, with the same options,
+ * files and programs.  Probes run in the maintenance worker, which maintenance_worker.c schedules
+ * and backends can request.  The result is stored in pgq_shared->probe_result under
+ * pgq_shared->lock, together with any local problem found by backup_blockers.c.
+ *
+ * Most probes test only a few members.  This server's password or certificate works equally well on
+ * all of them, and quorum.check() examines each member's pg_hba.conf locally.  A requested probe
+ * tests the next members in the member list, so checking the whole cluster covers every member at
+ * linear rather than quadratic cost.  Periodic probes rotate through the list and eventually reach
+ * all members.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+
+#include "base/compat.h"
+#include "base/program.h"
+#include "datadir/datadir.h"
+#include "maintenance.h"
+#include "rejoin/rejoin.h"
+
+#define PROBED_MEMBERS_MAX	2	/* members per probe, in addition to those that failed last time */
+#define ATTEMPTS_MAX		2	/* a restarting member rejects connections briefly */
+#define RETRY_DELAY_MS		500
+#define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* how long a backend waits for a result */
+#define RETRY_BUDGET_US		UINT64CONST(4000000)	/* stop rechecking earlier failures after this
+													 * time */
+#define POLL_MS				20
+
+static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
+static void move_best_successor_first(const QuorumMemberView **candidates, int count);
+static bool is_leader_candidate(const QuorumMemberView *member);
+static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
+static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
+static void publish_probe_result(const PgqProbeResult *result);
+
+/*
+ * Test whether this server could stream and rewind from the members selected by "scope", and
+ * publish the result.  Members that failed the previous probe are also tested if time permits.
+ * Runs in the maintenance worker, because it can block.
+ */
+void
+pgq_connection_probe_members_and_publish(PgqProbeScope scope)
+{
+	static QuorumView view;
+	static PgqProbeResult result;
+	static PgqProbeResult last;
+	const QuorumMemberView *candidates[QUORUM_MAX_NODES];
+	int			count;
+	int			first;
+
+	memset(&result, 0, sizeof(result));
+	result.started_at = pgq_now_mono();
+	if (!pgq_shmem_copy_view(&view))
+		return;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	last = pgq_shared->probe_result;
+	LWLockRelease(pgq_shared->lock);
+
+	count = list_leader_candidates(&view, candidates);
+	result.probed_all = scope == PGQ_PROBE_SCOPE_ALL || count <= PROBED_MEMBERS_MAX;
+	result.best_first = scope == PGQ_PROBE_SCOPE_BEST;
+	result.next_index =
+		last.next_index + (scope == PGQ_PROBE_SCOPE_ROTATING ? PROBED_MEMBERS_MAX : 0);
+	first = scope == PGQ_PROBE_SCOPE_ROTATING && count > 0 ? last.next_index % count : 0;
+	for (int i = 0; i < count; i++)
+	{
+		const QuorumMember *member;
+		bool		retry;
+
+		if (result.best_first)
+			move_best_successor_first(candidates + i, count - i);
+		member = &candidates[(first + i) % count]->member;
+		retry = failed_in_last_probe(&last, member->id) &&
+			pgq_now_mono() - result.started_at < RETRY_BUDGET_US;
+		if (!result.probed_all && !result.best_first && i >= PROBED_MEMBERS_MAX && !retry)
+			continue;
+		if (member_fails_probe(member, &result.failures[result.count]))
+			result.count++;
+		else if (result.best_first)
+			break;
+	}
+	pgq_find_file_that_breaks_base_backup(result.backup_blocker);
+	publish_probe_result(&result);
+}
+
+/*
+ * List the other members that could become leader, in member list order starting after this server.
+ * Returns their number.
+ */
+static int
+list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates)
+{
+	int			self = 0;
+	int			count = 0;
+
+	while (self < view->member_count && !view->members[self].is_self)
+		self++;
+	for (int i = 1; i <= view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[(self + i) % view->member_count];
+
+		if (is_leader_candidate(member))
+			candidates[count++] = member;
+	}
+	return count;
+}
+
+/*
+ * Swap the member that is best suited to be the next leader into candidates[0]. The ranking is the
+ * one used by a switchover that names no member (see quorum_transfer.c): least degraded, then
+ * highest priority, then most WAL.
+ */
+static void
+move_best_successor_first(const QuorumMemberView **candidates, int count)
+{
+	for (int i = 1; i < count; i++)
+	{
+		const QuorumMemberView *first = candidates[0];
+
+		if (candidates[i]->lacks != first->lacks ? candidates[i]->lacks > first->lacks :
+			candidates[i]->priority != first->priority ? candidates[i]->priority < first->priority :
+			candidates[i]->stream_flush <= first->stream_flush)
+			continue;
+		candidates[0] = candidates[i];
+		candidates[i] = first;
+	}
+}
+
+static bool
+failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id)
+{
+	for (int i = 0; i < last->count; i++)
+	{
+		if (last->failures[i].id == id)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Return true if the member is another voter with data and is reachable.  Unreachable members are
+ * reported elsewhere.
+ */
+static bool
+is_leader_candidate(const QuorumMemberView *member)
+{
+	return !member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
+		member->member.pg_port != 0;
+}
+
+/*
+ * Return true if the error means that the member currently rejects all connections, for example
+ * with hot_standby = off.  Such an error says nothing about this server's access.  We also compare
+ * the local translation, since members usually have the same lc_messages.
+ */
+static bool
+is_not_accepting_connections(const char *reason)
+{
+	static const char *const texts[] = {
+		"the database system is starting up",
+		"the database system is not yet accepting connections",
+		"the database system is not accepting connections",
+		"the database system is in recovery mode",
+		"the database system is shutting down"
+	};
+
+	for (int i = 0; i < (int) lengthof(texts); i++)
+	{
+		if (strstr(reason, texts[i]) != NULL || strstr(reason, _(texts[i])) != NULL)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Return true, and fill in *failure, if this server could not stream from the member or rewind from
+ * it.  A member that currently rejects all connections does not count as a failure.
+ */
+static bool
+member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
+{
+	static PgqSource source;
+	PgqSourceInfo facts;
+
+	failure->id = member->id;
+	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
+	{
+		failure->stream_failed = true;
+		strlcpy(failure->reason, source.conninfo_error, sizeof(failure->reason));
+		return true;
+	}
+	for (int tried = 0; tried < ATTEMPTS_MAX; tried++)
+	{
+		if (tried > 0)
+			pgq_program_pause(RETRY_DELAY_MS);
+		memset(&facts, 0, sizeof(facts));
+		failure->stream_failed = !pgq_rejoin_peer_accepts_repl_connection(&source, failure->reason);
+		if (failure->stream_failed)
+			continue;
+		(void) pgq_rejoin_peer_query_leader_status(&source, &facts, failure->reason);
+		if (facts.may_rewind)
+			return false;
+		if (facts.is_standby || facts.term != 0)
+			snprintf(failure->reason, sizeof(failure->reason),
+					 "%s: the role lacks the grants for pg_rewind", source.name);
+	}
+	return !failure->stream_failed || !is_not_accepting_connections(failure->reason);
+}
+
+/*
+ * Check whether the leader responds and has a connection free for a rewind.  If so, store its term
+ * in pgq_shared->rewind_source_term.  Runs in the maintenance worker.
+ */
+void
+pgq_connection_probe_rewind_source(void)
+{
+	static QuorumView view;
+	static PgqSource source;
+	PgqSourceInfo facts = {0};
+	char		reason[QUORUM_REASON_SIZE];
+
+	if (!pgq_shmem_copy_view(&view))
+		return;
+	for (int i = 0; i < view.member_count; i++)
+	{
+		const QuorumMember *member = &view.members[i].member;
+
+		if (member->id == view.leader && member->id != view.node_id &&
+			pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
+			pgq_rejoin_peer_query_leader_status(&source, &facts, reason) != PGQ_SOURCE_NO_LEADER &&
+			pgq_rejoin_peer_accepts_sql_connection(&source, reason))
+			pg_atomic_write_u32(&pgq_shared->rewind_source_term, facts.term);
+	}
+}
+
+/*
+ * Store a probe result in shared memory, and log the failures that the previous result did not
+ * have.
+ */
+static void
+publish_probe_result(const PgqProbeResult *result)
+{
+	static PgqProbeResult last;
+
+	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
+	last = pgq_shared->probe_result;
+	pgq_shared->probe_result = *result;
+	LWLockRelease(pgq_shared->lock);
+	for (int i = 0; i < result->count; i++)
+	{
+		const PgqProbeFailure *failure = &result->failures[i];
+		bool		known = false;
+
+		for (int j = 0; j < last.count; j++)
+			known |= last.failures[j].id == failure->id &&
+				strcmp(last.failures[j].reason, failure->reason) == 0;
+		if (!known)
+			ereport(LOG,
+					(errmsg("quorum: this node could not %s another leader: %s",
+							failure->stream_failed ? "follow" : "rewind against", failure->reason)));
+	}
+	if (result->backup_blocker[0] != '\0' &&
+		strcmp(result->backup_blocker, last.backup_blocker) != 0)
+		ereport(LOG,
+				(errmsg("quorum: no other node could copy this one: %s", result->backup_blocker)));
+}
+
+/* Copy the latest probe result, and return true if that probe started at or after requested_at. */
+static bool
+copy_result_started_since(uint64 requested_at, PgqProbeResult *result)
+{
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	*result = pgq_shared->probe_result;
+	LWLockRelease(pgq_shared->lock);
+	return result->started_at >= requested_at;
+}
+
+/*
+ * Start a maintenance worker for a probe, and wait up to REQUEST_TIMEOUT_US for the result.
+ * Returns false if no fresh result arrives.  Concurrent callers share one probe, to save background
+ * worker slots.
+ */
+static bool
+request_probe_and_wait(int task, PgqProbeResult *result)
+{
+	BackgroundWorkerHandle *handle = NULL;
+	uint64		now = pgq_now_mono();
+	uint64		requested_at = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
+	bool		under_way = requested_at != 0 && now - requested_at < REQUEST_TIMEOUT_US &&
+		!copy_result_started_since(requested_at, result);
+	pid_t		pid;
+
+	if (!under_way &&
+		pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
+	{
+		requested_at = now;
+		if (!pgq_maintenance_worker_start(task, &handle))
+			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
+	}
+	while (!copy_result_started_since(requested_at, result) &&
+		   pgq_now_mono() - now < REQUEST_TIMEOUT_US &&
+		   pg_atomic_read_u64(&pgq_shared->probe_requested_at) != 0)
+	{
+		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
+			break;
+		pgq_latch_sleep(POLL_MS);
+	}
+	return copy_result_started_since(requested_at, result);
+}
+
+/*
+ * Request a probe of the next few members, and wait several seconds for its result.  Returns false
+ * if no probe has finished by then.  Called in a backend.
+ */
+bool
+pgq_connection_probe_request_some_and_wait(PgqProbeResult *result)
+{
+	return request_probe_and_wait(PGQ_TASK_PROBE_NEXT, result);
+}
+
+/*
+ * Request a probe of all members that could become leader, and wait for its result.  Returns false
+ * if none finishes in time.  Called in a backend.
+ *
+ * We may get the result of a smaller probe that another session has requested; in that case we try
+ * once more.
+ */
+bool
+pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
+{
+	return request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) &&
+		(result->probed_all ||
+		 (request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) && result->probed_all));
+}

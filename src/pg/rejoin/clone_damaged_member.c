@@ -1,0 +1,274 @@
+/*
+ * clone_damaged_member.c
+ *	  Clone a member that is damaged, although its WAL has not diverged.
+ *
+ * A running standby stops streaming and reports itself as diverged.  From there on it is treated
+ * like any member that needs a clone: it waits for the leader's permission (rule W1), and votes by
+ * the former end of its WAL (rule W7).
+ *
+ * A server that is stopped, or whose recovery fails, does not know where its WAL ended.  It is
+ * cloned before recovery starts, and does not vote until it has caught up (rule S8).  That cannot
+ * be undone, so nothing is changed until a majority has confirmed a leader and a sound source is
+ * known (rule W10).
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "utils/timestamp.h"
+
+#include "base/damage_marker_files.h"
+#include "base/files.h"
+#include "base/guc.h"
+#include "net/clone_request_file.h"
+#include "net/state.h"
+#include "preflight/preflight.h"
+#include "rejoin.h"
+
+/* Holds the replay position and message of the last failure of recovery. */
+#define LAST_FAILURE_FILE	"pg_quorum/pgsql_tmp.recovery_failure"
+
+#define TEXT_SIZE			(QUORUM_REASON_SIZE + 32)
+#define SOURCE_POLL_MS		1000
+#define SOURCE_LOG_POLLS	30
+#define OPERATOR_POLLS		15	/* the operator is waiting for a result */
+
+#define CLONE_HINT	"To replace the data with a copy of another member, run \"pg_quorum rejoin --clone -D %s\"."
+
+/* Return true if the file has this request.  Its reason goes to "reason" unless that is NULL. */
+static bool
+has_request(const char *word, char *reason)
+{
+	char		text[TEXT_SIZE];
+
+	if (pgq_file_read(PGQ_CLONE_REQUEST_FILE, text, sizeof(text)) < 0 ||
+		strncmp(text, word, strlen(word)) != 0)
+		return false;
+	if (reason != NULL)
+		strlcpy(reason, text + strlen(word), QUORUM_REASON_SIZE);
+	return true;
+}
+
+static bool
+write_request(const char *word, const char *reason)
+{
+	char		text[TEXT_SIZE];
+
+	snprintf(text, sizeof(text), "%s%s", word, reason);
+	return pgq_file_replace(PGQ_CLONE_REQUEST_FILE, text, strlen(text));
+}
+
+/*
+ * Return true if the operator has requested a clone that has no result yet.  Reads a file.
+ */
+bool
+pgq_clone_is_requested_by_operator(void)
+{
+	return has_request(PGQ_CLONE_REQUEST_RUNNING, NULL) ||
+		has_request(PGQ_CLONE_REQUEST_STOPPED, NULL);
+}
+
+/*
+ * Report the result of a clone to the operator who requested it, if any.  "failure" is NULL if the
+ * data have been replaced.
+ */
+void
+pgq_clone_report_result_to_operator(const char *failure)
+{
+	/* A failure of the new data is a first one, even if it has the same position and message. */
+	if (failure == NULL)
+		(void) unlink(LAST_FAILURE_FILE);
+	if (pgq_clone_is_requested_by_operator() &&
+		!write_request(failure != NULL ? PGQ_CLONE_REQUEST_FAILED : PGQ_CLONE_REQUEST_DONE,
+					   failure != NULL ? failure : ""))
+		(void) unlink(PGQ_CLONE_REQUEST_FILE);
+}
+
+/* ---- a running standby ---- */
+
+/*
+ * Make this standby stop streaming and ask its leader for permission to clone.  Returns false, with
+ * the reason in "why" (QUORUM_REASON_SIZE bytes), if it cannot be cloned.
+ *
+ * The request lasts until the server restarts.  The member may vote by the position that its WAL
+ * has now, so it must not acknowledge any more.
+ */
+bool
+pgq_clone_stop_stream_and_ask_leader(char *why)
+{
+	if (!RecoveryInProgress())
+		return pgq_because(why, "it is the leader");
+	if (!pgq_auto_rewind && !pgq_clone_is_requested_by_operator())
+		return pgq_because(why, "quorum.auto_rewind is off");
+	if (!pgq_clone_possible(why) || !pgq_rejoin_can_rewind(why))
+		return false;
+	pg_atomic_write_u32(&pgq_shared->clone_requested, 1);
+	pg_memory_barrier();
+	pgq_shmem_wake_worker();
+	return true;
+}
+
+/*
+ * Act on a request of the operator.  Called by the quorum worker at its start and at each reload.
+ */
+void
+pgq_clone_handle_operator_request(void)
+{
+	char		why[QUORUM_REASON_SIZE];
+
+	if (pgq_clone_is_requested_by_operator() && !pgq_clone_stop_stream_and_ask_leader(why))
+	{
+		ereport(WARNING, (errmsg("quorum: the requested clone is not possible: %s", why)));
+		pgq_clone_report_result_to_operator(why);
+	}
+}
+
+/*
+ * Drop a pending request if this member has been promoted meanwhile.  Otherwise it would be cloned
+ * whenever it next becomes a standby.  Called by the quorum worker; cheap if there is no request.
+ */
+void
+pgq_clone_request_drop_on_primary(void)
+{
+	if (pg_atomic_read_u32(&pgq_shared->clone_requested) == 0 || RecoveryInProgress())
+		return;
+	ereport(WARNING,
+			(errmsg("quorum: the requested clone is canceled, because this member has become the leader"),
+			 errhint(CLONE_HINT, DataDir)));
+	pgq_clone_report_result_to_operator("it has become the leader");
+	pg_atomic_write_u32(&pgq_shared->clone_requested, 0);
+}
+
+/* ---- before recovery starts ---- */
+
+/*
+ * Handle a failure of recovery on a clone that has not streamed yet.  Returns true if another clone
+ * should be made, and adds the source to the unusable ones in *journal.  Returns false, and reports
+ * the member as damaged, if too many clones have failed.  Called in the startup process.
+ */
+bool
+pgq_clone_mark_source_bad_and_may_retry(PgqJournal *journal, const char *message)
+{
+	char		reason[QUORUM_REASON_SIZE];
+
+	if (journal->unusable_count < (int) lengthof(journal->unusable_sources))
+	{
+		journal->unusable_sources[journal->unusable_count++] = journal->source;
+		return true;
+	}
+	snprintf(reason, sizeof(reason), "recovery fails: %s", message);
+	pgq_damage_record(PGQ_DAMAGE_RECOVERY, reason);
+	ereport(LOG,
+			(errmsg("quorum: recovery has failed on %d clones in a row, so this member is not cloned again",
+					PGQ_UNUSABLE_CLONES_MAX),
+			 errdetail("The last clone was a copy of %s, and failed with: %s", journal->source_name,
+					   message),
+			 errhint("Check the storage of this host and run \"pg_quorum check --data\". Then run \"pg_quorum rejoin --clone -D %s\".",
+					 DataDir)));
+	return false;
+}
+
+/*
+ * Handle an error that ends recovery and is caused by the data.  Called in the startup process.
+ *
+ * The server restarts once, because the cause may be transient and a clone may take hours.  If
+ * recovery fails in the same way again, the member is damaged, and is cloned if that is allowed.
+ */
+void
+pgq_clone_request_after_recovery_failure(const char *message)
+{
+	char		failure[TEXT_SIZE];
+	char		previous[TEXT_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
+	char		why[QUORUM_REASON_SIZE];
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
+
+	snprintf(failure, sizeof(failure), "%X/%X %s", LSN_FORMAT_ARGS(replayed), message);
+	snprintf(reason, sizeof(reason), "recovery fails: %s", message);
+	(void) pgq_file_read(LAST_FAILURE_FILE, previous, sizeof(previous));
+	if (strcmp(previous, failure) != 0)
+	{
+		if (pgq_file_replace(LAST_FAILURE_FILE, failure, strlen(failure)))
+			pgq_request_restart(PGQ_RESTART_IMMEDIATE, reason);
+		return;
+	}
+	pgq_damage_record(PGQ_DAMAGE_RECOVERY, reason);
+	strlcpy(why, "the request could not be written", sizeof(why));
+	if (!pgq_auto_rewind && !pgq_clone_is_requested_by_operator())
+		strlcpy(why, "quorum.auto_rewind is off", sizeof(why));
+	else if (pgq_clone_possible(why) && pgq_clone_has_other_data_member(why) &&
+			 write_request(pgq_clone_is_requested_by_operator() ?
+						   PGQ_CLONE_REQUEST_STOPPED : PGQ_CLONE_REQUEST_RECOVERY, reason))
+	{
+		pgq_request_restart(PGQ_RESTART_IMMEDIATE, reason);
+		return;
+	}
+	ereport(LOG,
+			(errmsg("quorum: recovery has failed again, and this member is not cloned: %s", why),
+			 errhint(CLONE_HINT, DataDir)));
+}
+
+/*
+ * Wait until a majority has confirmed a leader and a member can be copied.  Only the wait for a
+ * request of the operator has a limit: a server whose recovery fails has nothing else to do.
+ */
+static bool
+wait_for_sound_source(PgqJournal *journal, QuorumHardState *hard, bool limited, char *why)
+{
+	for (int polls = 0; !pgq_clone_find_confirmed_source(journal, hard, why); polls++)
+	{
+		if (limited && polls == OPERATOR_POLLS)
+			return false;
+		if (polls % SOURCE_LOG_POLLS == 0)
+			ereport(LOG,
+					(errmsg("quorum: waiting for a member to clone: %s", why),
+					 errdetail("The data are unchanged. A clone is needed because %s.", journal->reason),
+					 limited ? 0 :
+					 errhint("If you can repair the data instead, stop the server, repair them and start it again.")));
+		pgq_program_pause(SOURCE_POLL_MS);
+		pgq_clone_see_members(journal, hard);
+	}
+	return true;
+}
+
+/*
+ * If a clone was requested for this start and can be made, fill *journal with a request for it and
+ * return true.  The state file is read into *hard.  Called in the postmaster, with the data in
+ * place.  The caller must durably mark the member as recovering before it writes the journal.
+ */
+bool
+pgq_clone_fill_journal_if_requested(QuorumHardState *hard, PgqJournal *journal)
+{
+	static PgqJournal clone;
+	char		why[QUORUM_REASON_SIZE];
+	bool		by_operator = has_request(PGQ_CLONE_REQUEST_STOPPED, NULL);
+	bool		found;
+
+	memset(&clone, 0, sizeof(clone));
+	if (by_operator)
+		strlcpy(clone.reason, PGQ_CLONE_OPERATOR_REASON, sizeof(clone.reason));
+	else if (has_request(PGQ_CLONE_REQUEST_RECOVERY, clone.reason))
+		(void) unlink(PGQ_CLONE_REQUEST_FILE);	/* the next start tries recovery again */
+	else
+		return false;
+
+	pgq_program_hold_signals();
+	found = pgq_state_read(hard, why) == PGQ_MEMBER && pgq_clone_possible(why) &&
+		wait_for_sound_source(&clone, hard, by_operator, why);
+	pgq_program_release_signals();
+	if (!found)
+	{
+		ereport(WARNING, (errmsg("quorum: the requested clone is not possible: %s", why)));
+		pgq_clone_report_result_to_operator(why);
+		return false;
+	}
+	clone.phase = PGQ_REJOIN_WANTS_CLONE;
+	clone.repairs_at_boot = true;
+	clone.attempts = 1;
+	clone.requested_at = GetCurrentTimestamp();
+	*journal = clone;
+	return true;
+}

@@ -1,0 +1,239 @@
+/*
+ * failover_slot_readiness.c
+ *	  Track which logical failover slots each member could serve as the leader.
+ *
+ * From version 17 on, PostgreSQL synchronizes logical slots to standbys.  A synchronized slot is
+ * useless until it has become persistent, and a promotion drops it before then.  Each member
+ * therefore reports one number, the sum of the name hashes of its usable failover slots.  The
+ * consensus state machine compares each standby's number with the leader's, and prefers a successor
+ * that has all slots (rules T8, E14).
+ *
+ * These functions run in the quorum worker and in backends, and take ReplicationSlotControlLock in
+ * shared mode.  The synchronization itself is in slotsync_worker_hooks.c.
+ */
+#include "postgres.h"
+
+#include "common/hashfn.h"
+#include "replication/slot.h"
+#include "replication/walreceiver.h"
+#include "storage/lwlock.h"
+#include "storage/spin.h"
+#include "utils/guc.h"
+
+#include "base/compat.h"
+#include "base/guc.h"
+#include "slotsync.h"
+
+#ifdef PGQ_HAVE_SLOT_SYNC
+#include "replication/slotsync.h"
+#endif
+
+#define HASH_CACHE_US	(100 * UINT64CONST(1000))
+
+/*
+ * Return true for a valid, persistent logical slot with failover enabled.  On a standby, the slot
+ * must also be a synchronized one, so that it would be usable after a promotion.
+ */
+static bool
+is_usable_failover_slot(const ReplicationSlot *slot)
+{
+	return slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT &&
+		!pgq_slot_is_invalidated(slot) && pgq_slot_has_failover(slot) &&
+		(pgq_slot_is_synced(slot) || !RecoveryInProgress());
+}
+
+static uint64
+hash_slot_name(const char *name)
+{
+	return hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0);
+}
+
+/*
+ * Return true if this server's configuration lets it synchronize logical slots from the leader,
+ * whether or not there are any now.  Always true before PostgreSQL 17, where no slot counts as a
+ * failover slot.
+ */
+bool
+pgq_slotsync_is_configured(void)
+{
+#ifdef PGQ_HAVE_SLOT_SYNC
+	return wal_level >= PGQ_LOGICAL_WAL_LEVEL && hot_standby_feedback && pgq_replay_delay == 0 &&
+		(sync_replication_slots ||
+		 (pgq_keep_logical_slots &&
+		  pgq_find_setting("sync_replication_slots")->source <= PGC_S_DYNAMIC_DEFAULT));
+#else
+	return true;
+#endif
+}
+
+/*
+ * Return false if every other reachable voter reports that its configuration prevents slot
+ * synchronization.  Returns true if there is no reachable voter, since the configuration of the
+ * others is then unknown.  Call on the leader.
+ */
+bool
+pgq_slotsync_is_configured_on_any_voter(void)
+{
+	static QuorumView view;
+	bool		any = true;
+
+	for (int i = 0; pgq_shmem_copy_view(&view) && i < view.member_count; i++)
+	{
+		const QuorumMemberView *member = &view.members[i];
+
+		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard)
+			continue;
+		if (member->slots != PGQ_SLOTS_SYNC_DISABLED)
+			return true;
+		any = false;
+	}
+	return any;
+}
+
+static uint64
+sum_failover_slot_hashes(void)
+{
+	uint64		sum = 0;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+
+		if (is_usable_failover_slot(slot))
+			sum += hash_slot_name(NameStr(slot->data.name));
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	return sum;
+}
+
+/*
+ * Compute the value that this member reports as QuorumFacts.slots: the sum of the name hashes of
+ * its usable failover slots.  A standby that cannot synchronize slots reports
+ * PGQ_SLOTS_SYNC_DISABLED.
+ *
+ * If no standby can synchronize slots, the leader reports 0, as if it had none.  A leader change
+ * loses the slots then in any case, so it must not wait for a standby to get them.
+ */
+uint64
+pgq_failover_slots_hash(void)
+{
+	if (RecoveryInProgress())
+		return pgq_slotsync_is_configured() ? sum_failover_slot_hashes() : PGQ_SLOTS_SYNC_DISABLED;
+	if (wal_level < PGQ_LOGICAL_WAL_LEVEL || !pgq_slotsync_is_configured_on_any_voter())
+		return 0;
+	return sum_failover_slot_hashes();
+}
+
+/*
+ * Return pgq_failover_slots_hash(), recomputed at most once per HASH_CACHE_US.
+ */
+uint64
+pgq_failover_slots_cached_hash(void)
+{
+	static uint64 sum = 0;
+	static uint64 next_refresh = 0;
+	uint64		now = pgq_now_mono();
+
+	if (now >= next_refresh)
+	{
+		next_refresh = now + HASH_CACHE_US;
+		sum = pgq_failover_slots_hash();
+	}
+	return sum;
+}
+
+/*
+ * Return the quoted names of the leader's failover slots that a member lacks.  member_hash is what
+ * the member reports: the sum of the name hashes of its own slots.  The result is palloc'd, or NULL
+ * if the leader has no failover slots.  Call on the leader, for a member whose sum differs from the
+ * leader's.
+ *
+ * If one or two slots are missing, the difference of the sums identifies them.  Otherwise the
+ * result is the first slot's name followed by "or others".
+ */
+const char *
+pgq_failover_slots_missing_names(uint64 member_hash)
+{
+	uint64		missing_hash =
+		sum_failover_slot_hashes() - (member_hash == PGQ_SLOTS_SYNC_DISABLED ? 0 : member_hash);
+	const char *names[64];
+	int			count = 0;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots && count < (int) lengthof(names); i++)
+	{
+		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+
+		if (is_usable_failover_slot(slot))
+			names[count++] = pstrdup(NameStr(slot->data.name));
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	for (int i = 0; i < count; i++)
+	{
+		if (hash_slot_name(names[i]) == missing_hash)
+			return psprintf("\"%s\"", names[i]);
+		for (int j = 0; j < i; j++)
+		{
+			if (hash_slot_name(names[i]) + hash_slot_name(names[j]) == missing_hash)
+				return psprintf("\"%s\" and \"%s\"", names[j], names[i]);
+		}
+	}
+	return count == 0 ? NULL : psprintf("\"%s\" or others", names[0]);
+}
+
+#ifdef PGQ_HAVE_SLOT_SYNC
+/*
+ * Set the failover flag of a logical slot if it is eligible, and return true if the flag was
+ * changed.  The caller must hold ReplicationSlotControlLock.
+ *
+ * We modify the slot directly, because ALTER_REPLICATION_SLOT would have to wait until the
+ * subscriber disconnects.  A slot that was created on a standby is skipped: its consumer reads from
+ * this server, whichever member is the leader.
+ */
+static bool
+enable_slot_failover(ReplicationSlot *slot)
+{
+	bool		changed = slot->in_use && SlotIsLogical(slot) && !slot->data.failover &&
+		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
+
+	SpinLockAcquire(&slot->mutex);
+	changed = changed && slot->data.persistency == RS_PERSISTENT &&
+		pgq_slot_can_fail_over(slot) && !pgq_slot_is_invalidated(slot);
+	if (changed)
+	{
+		slot->data.failover = true;
+		slot->just_dirtied = true;
+		slot->dirty = true;
+	}
+	SpinLockRelease(&slot->mutex);
+	return changed;
+}
+#endif
+
+/*
+ * Enable failover for all eligible logical slots, so that they survive a leader change even if
+ * their creator did not ask for that.  Does nothing if quorum.keep_logical_slots is off, or before
+ * PostgreSQL 17.  Called by the quorum worker on the leader.
+ */
+void
+pgq_enable_failover_on_all_logical_slots(void)
+{
+#ifdef PGQ_HAVE_SLOT_SYNC
+	for (int i = 0; i < max_replication_slots && pgq_keep_logical_slots; i++)
+	{
+		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+		char		name[NAMEDATALEN];
+		bool		changed;
+
+		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+		changed = enable_slot_failover(slot);
+		strlcpy(name, NameStr(slot->data.name), sizeof(name));
+		LWLockRelease(ReplicationSlotControlLock);
+		if (changed && pgq_slotsync_is_configured_on_any_voter())
+			ereport(LOG,
+					(errmsg("quorum: logical replication slot \"%s\" is kept on every member from now on",
+							name)));
+	}
+#endif
+}
