@@ -201,7 +201,7 @@ apply_canary_change(const char *payload)
 	}
 	if (rotation != NULL)
 		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", PGQ_ITEM_SECRETS, "",
-																  pgq_rotation_encrypted_credentials_backup()});
+								  pgq_rotation_encrypted_credentials_backup()});
 	if (!pgq_file_replace(ROLLBACK_FILE, rollback.data, rollback.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),

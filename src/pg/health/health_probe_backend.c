@@ -135,7 +135,8 @@ pgq_health_run_tests_and_exit_if_probe(void)
 	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
 	test_file_creation();
 	pgq_damage_update_from_startup_files();
-	pgq_inspection_request_if_db_dir_missing(pg_atomic_fetch_add_u32(&pgq_health_shared->probe_count, 1));
+	pgq_inspection_request_if_db_dir_missing(
+		pg_atomic_fetch_add_u32(&pgq_health_shared->probe_count, 1));
 	(void) pq_putmessage('Z', "I", 1);
 	(void) pq_flush();
 	proc_exit(0);

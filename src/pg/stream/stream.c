@@ -121,9 +121,8 @@ pgq_stream_init(void)
 
 	pgq_follow_register_error_log_hooks();
 	pgq_wal_repair_init();
-	real_functions =
-		pgq_walrcv_wrap_funcs_to_read_archive(pgq_walrcv_wrap_funcs_to_use_current_conn(WalReceiverFunctions),
-											  &stream.history, &stream.term);
+	real_functions = pgq_walrcv_wrap_archive(pgq_walrcv_wrap_reconnect(WalReceiverFunctions),
+											 &stream.history, &stream.term);
 	wrapped = *real_functions;
 	wrapped.walrcv_connect = stream_connect;
 	wrapped.walrcv_identify_system = stream_identify_system;

@@ -27,9 +27,9 @@ extern void pgq_stream_init(void);
 
 /* ---- walreceiver_from_archive.c --------------------------------------------------- */
 
-extern const WalReceiverFunctionsType *pgq_walrcv_wrap_funcs_to_read_archive(const WalReceiverFunctionsType *real,
-																		const PgqTimelines *history,
-																			const QuorumTerm *term);
+extern const WalReceiverFunctionsType *pgq_walrcv_wrap_archive(const WalReceiverFunctionsType *real,
+															   const PgqTimelines *history,
+															   const QuorumTerm *term);
 
 extern bool pgq_stream_archive_request_fallback(void);
 
@@ -48,7 +48,7 @@ typedef enum PgqStreamStart
 	PGQ_STREAM_TRY_AGAIN
 } PgqStreamStart;
 
-extern const WalReceiverFunctionsType *pgq_walrcv_wrap_funcs_to_use_current_conn(
+extern const WalReceiverFunctionsType *pgq_walrcv_wrap_reconnect(
 	const WalReceiverFunctionsType *real);
 
 extern WalReceiverConn *pgq_stream_conn_await_leader_and_connect(const char *appname,

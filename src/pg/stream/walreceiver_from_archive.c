@@ -110,7 +110,7 @@ static int	switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocke
  * requests shared memory, so it must be called from _PG_init() in the postmaster.
  */
 const WalReceiverFunctionsType *
-pgq_walrcv_wrap_funcs_to_read_archive(const WalReceiverFunctionsType *real,
+pgq_walrcv_wrap_archive(const WalReceiverFunctionsType *real,
 									  const PgqTimelines *leader_history, const QuorumTerm *term)
 {
 	static WalReceiverFunctionsType wrapped;

@@ -112,7 +112,7 @@ conn_disconnect(WalReceiverConn *conn)
  * Called from _PG_init() in the postmaster.
  */
 const WalReceiverFunctionsType *
-pgq_walrcv_wrap_funcs_to_use_current_conn(const WalReceiverFunctionsType *real)
+pgq_walrcv_wrap_reconnect(const WalReceiverFunctionsType *real)
 {
 	static WalReceiverFunctionsType wrapped;
 
