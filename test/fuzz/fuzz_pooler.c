@@ -88,8 +88,7 @@ fuzz_refused(int number, uint8_t *bytes)
 	static const char *const texts[] = {
 		"host=a password=b", "host=a;host=b sslpassword = 'c'", "postgresql://u:p@h/pgbouncer", "pool1",
 		"host=a password=''", "host=a pasword=b",
-		"port=;port=;port=;port=;port=;port=;port=;port=;port=;"
-		"port=;port=;port=;port=;port=;port=;port=;port=;"
+		"port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;"
 	};
 
 	if (number >= (int) lengthof(texts))

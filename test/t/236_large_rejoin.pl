@@ -119,7 +119,8 @@ ok(!-e directory(1) . '/recovery.signal' && !-e directory(1) . '/pg_quorum/pgsql
 
 backrest($leader, '--type=incr backup');
 must('pg_ctl', '-D', directory(1), 'stop');
-rename(directory(1) . '/pg_wal', "$base/wal") && symlink("$base/wal", directory(1) . '/pg_wal') or die "pg_wal: $!";
+rename(directory(1) . '/pg_wal', "$base/wal") or die "pg_wal: $!";
+symlink("$base/wal", directory(1) . '/pg_wal') or die "pg_wal: $!";
 start(1);
 wait_until('n1', sub { ask(1, 'SELECT 1') });
 

@@ -85,7 +85,8 @@ fails_on_catalogs(const Survey *survey, const Member *member)
 	if (strncmp(code, "XX", 2) == 0)
 		return true;
 	if (strcmp(code, "58P01") == 0)	/* also raised for a missing library */
-		return strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL;
+		return member->error != NULL &&
+			(strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL);
 	if (strcmp(code, "3D000") != 0 && strcmp(code, "3F000") != 0 &&
 		(strncmp(code, "42", 2) != 0 || strcmp(code, "42501") == 0))
 		return false;
