@@ -172,9 +172,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	int			version = PQserverVersion(leader) / 10000;
 	char	   *turn = sql_get_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
 	Endpoints	servers = {0};
-
-	/* Query this first, because the promotion may end our session. */
-	bool		has_upgrade_role = upgrade_role_exists(upgrade);
+	PGconn	   *new_session;
 
 	if (turn == NULL)
 		return refuse("PostgreSQL %d accepts writes already", NULL, version);
@@ -193,12 +191,17 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	}
 	printf("PostgreSQL %d accepts writes again\n", version);
 
+	/* The promotion terminates the sessions that began read-only, so continue in a new one. */
+	new_session = old_cluster_connect(upgrade, PQdb(leader));
+	if (new_session != NULL)
+		upgrade->env.leader = new_session;
+
 	/*
 	 * Record that later runs must not start the other cluster's server.  We do this last: until the
 	 * promotion above, that cluster could still have come back and served the clients.
 	 */
 	(void) mark_other_cluster_abandoned(upgrade);
-	if (has_upgrade_role)
+	if (upgrade_role_exists(upgrade))
 		printf("to remove what it has kept for the other release: %s\n", format_upgrade_remove_command_hint(upgrade));
 	return true;
 }
