@@ -78,7 +78,7 @@ COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o
 # The witness is a program of its own: with core and transport, without libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
-	$(addprefix build/bin/base/,options.o token.o file_io.o normalize_pasted_text.o)
+	$(addprefix build/bin/base/,options.o token.o file_io.o normalize_text_encoding.o)
 WITNESS_LIBS = $(filter -lcrypto,$(LIBS))
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness

@@ -5,7 +5,7 @@
  * Each member records its own events (quorum.history) with timestamps from its own clock.  This
  * subcommand queries all members and merges the results.
  */
-#include "bin/base/parse_time.h"
+#include "bin/base/parse_timestamp_argument.h"
 #include "bin/cluster/member_survey.h"
 
 #include <time.h>

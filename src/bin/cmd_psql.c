@@ -11,7 +11,7 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 static const char help[] =
 "pg_quorum psql: a session of psql on the leader, wherever it is.\n\n"

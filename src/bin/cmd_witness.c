@@ -4,7 +4,7 @@
  *
  * That one does without libpq and the libraries that come with it (src/witness).
  */
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 #include <unistd.h>
 

@@ -5,7 +5,7 @@
  * Not here: what the subcommands do (cmd_*.c).
  */
 #include "bin/base/cli_common.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 #include <signal.h>
 

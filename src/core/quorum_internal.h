@@ -43,7 +43,7 @@ extern void quorum_lease_backoff_to_max_duration(QuorumNode *node);
 extern void quorum_lease_put_backoff_and_duration(const QuorumNode *node, QuorumMessage *message);
 extern void quorum_lease_adopt_backoff_and_duration(QuorumNode *node, const QuorumMessage *message);
 
-/* ---- quorum_cluster_time.c: what time it is, and of when the data of a follower are ---- */
+/* ---- quorum_clock_and_staleness.c: what time it is, and of when the data of a follower are --- */
 
 /* Into a heartbeat for that member, into an answer to one. */
 extern void quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer,
@@ -58,7 +58,7 @@ extern void quorum_clock_set_cluster_time_to_median(QuorumNode *node);
 
 extern void quorum_clock_update_from_heartbeat(QuorumNode *node, const QuorumMessage *beat);
 
-/* ---- quorum_leader_fitness.c: what clients would miss with a member as their leader ---- */
+/* ---- quorum_degraded_leader_flags.c: what clients would miss with a member as their leader --- */
 
 extern QuorumDegradation quorum_own_degraded_flags_to_report(const QuorumNode *node);
 extern QuorumDegradation quorum_member_health_problem_flags(const QuorumNode *node, int index);
@@ -67,7 +67,7 @@ extern QuorumDegradation quorum_health_problems_after_handover(const QuorumNode 
 /* Whom this node could not follow, as its answers say it. */
 extern uint16_t quorum_cannot_stream_from_mask(const QuorumNode *node);
 
-/* ---- quorum_removed.c --------------------------------------------------- */
+/* ---- quorum_own_removal_state.c --------------------------------------------------- */
 
 /* Is there a newer set than its own, which does not name this node? */
 extern bool quorum_is_removed(const QuorumNode *node);
@@ -285,7 +285,7 @@ extern bool quorum_syncset_may_take_in(const QuorumNode *node, int index);
 extern void quorum_syncset_note(const QuorumNode *node, QuorumUpdate *update,
 								const QuorumMemberSet *old);
 
-/* ---- quorum_site.c: of which site members are ---- */
+/* ---- quorum_site_assignment.c: of which site members are ---- */
 
 /* The site of this leader, and so of the voters with data; may be empty. */
 extern const char *quorum_site_of_self(const QuorumNode *node);
@@ -365,7 +365,7 @@ extern QuorumTime quorum_cutover_demotion_deadline(const QuorumNode *node);
 /* Why the set cannot say yet what members of earlier releases would drop (Z3). */
 extern QuorumRefusal quorum_check_members_support_new_fields(QuorumNode *node);
 
-/* ---- quorum_placement_request.c: zones and preferred members, as an operator wants them ---- */
+/* ---- quorum_set_zone_site_preferred.c: zones and preferred members, as an operator wants them  */
 
 extern void quorum_placement_handle_request(QuorumNode *node, QuorumUpdate *update,
 											const QuorumAdmin *admin);

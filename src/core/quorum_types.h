@@ -17,10 +17,10 @@
 #include <stdint.h>
 
 #include "quorum_sitelag.h"
-#include "quorum_leader_fitness.h"
+#include "quorum_degraded_leader_flags.h"
 #include "quorum_logevents.h"
 #include "quorum_reasons.h"
-#include "quorum_refusals.h"
+#include "quorum_admin_refusal_codes.h"
 
 #define QUORUM_MAX_NODES		15	/* members of one cluster, all kinds together */
 #define QUORUM_NAME_SIZE		64	/* bytes of a node name, with its NUL */

@@ -300,7 +300,7 @@ extern bool http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiv
 
 extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
 
-/* ---- http_failover_history.c ---------------------------------------------------- */
+/* ---- http_find_leader_changes.c ---------------------------------------------------- */
 
 /* One completed change of leader, as a range of history events. */
 typedef struct HttpFailover

@@ -1,14 +1,14 @@
 /*
  * fuzz_late.c
  *	  Fuzz target: where a late member finds the record for all members in WAL that comes in parts
- *	  (src/features/delayed_standby/delayed_broadcast.c).
+ *	  (src/features/delayed_standby/apply_broadcast_on_receipt.c).
  *
  * The bytes of the input stand in pages, without their headers.  Byte by byte the same places are
  * found: none is missed, whatever the parts are, and no header counts.
  */
 #include "server.h"
 
-#include "../../src/features/delayed_standby/delayed_broadcast.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/delayed_standby/apply_broadcast_on_receipt.c"	/* NOLINT(bugprone-suspicious-include) */
 
 /* Nothing is read here. */
 bool

@@ -1,13 +1,13 @@
 /*
  * fuzz_packed.c
- *	  Fuzz target: the counters of relations that a leader puts into its WAL (src/features/prewarm/varint.c).
+ *	  Fuzz target: the counters of relations that a leader puts into its WAL (src/features/prewarm/varint_stats_encoding.c).
  *
  * Relations come in their order, each once.  Written again they take no more bytes, and say the
  * same.
  */
 #include "server.h"
 
-#include "../../src/features/prewarm/varint.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/prewarm/varint_stats_encoding.c"	/* NOLINT(bugprone-suspicious-include) */
 
 /* Returns how many bytes it takes. */
 static size_t

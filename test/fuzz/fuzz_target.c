@@ -1,12 +1,12 @@
 /*
  * fuzz_target.c
- *	  Fuzz target: where a recovery is to end, as people write it (src/bin/restore/recovery_target.c, target_time.c).
+ *	  Fuzz target: where a recovery is to end, as people write it (src/bin/restore/recovery_stop_rules.c, target_time.c).
  *
  * What is written for PostgreSQL means the same when it is read again.  At the very record that was
  * asked for recovery ends once: before it or behind it.  A shell sees a time as one word, and the
  * server that was asked for it says anything.
  */
-#include "../../src/bin/restore/recovery_target.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/bin/restore/recovery_stop_rules.c"	/* NOLINT(bugprone-suspicious-include) */
 
 #include "fuzz.h"
 

@@ -1,13 +1,13 @@
 /*
  * fuzz_ticket.c
- *	  Fuzz target: tickets for sessions that a member passes on (src/features/proxy/proxy_client_info.c).
+ *	  Fuzz target: tickets for sessions that a member passes on (src/features/proxy/proxy_client_info_encoding.c).
  *
  * What is read and written again is the same ticket, letter by letter, but for zeros in front of a
  * length.
  */
 #include "server.h"
 
-#include "../../src/features/proxy/proxy_client_info.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/proxy/proxy_client_info_encoding.c"	/* NOLINT(bugprone-suspicious-include) */
 
 static void
 write_all(StringInfo text, const PgqTicket *ticket)

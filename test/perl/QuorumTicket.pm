@@ -1,7 +1,7 @@
 # QuorumTicket.pm
 #	  Tickets with which members pass on the sessions of clients, made by hand: a test hands in wrong ones.
 #
-# The layout is that of src/features/proxy/proxy_client_info.c, sealed as in src/features/settings/encrypt.c.
+# The layout is that of src/features/proxy/proxy_client_info_encoding.c, sealed as in src/features/settings/encrypt.c.
 #
 #	my $ticket = QuorumTicket::text(role => 'app', purpose => $purpose, settings => [ work_mem => '5MB' ]);
 #	my $sealed = QuorumTicket::seal($ticket, $secret);

@@ -232,7 +232,7 @@ extern bool option_forward_as_server_compression(const Option *option, char *val
 	CUSTOM_OPTION("max-rate", 0, option_append_to_forwarded, passed), \
 	CUSTOM_OPTION("compress", 0, option_forward_as_server_compression, passed)
 
-/* ---- terminal_output.c ----------------------------------------------------------- */
+/* ---- terminal_text_formatting.c ----------------------------------------------------------- */
 
 /* ANSI SGR parameters for terminal_colour_escape(): green, yellow, red, reset. */
 #define COLOUR_GOOD		"32"

@@ -6,7 +6,7 @@
  * Errors that libpq detects itself have no SQLSTATE, so we match the English message text; in other
  * languages the user gets a generic hint.
  */
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 
 #include "bin/host/member_config_files.h"
 

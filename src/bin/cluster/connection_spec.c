@@ -5,9 +5,9 @@
  * The parameters come from the command line, the environment, a cluster token, or the data
  * directory of a local member.  This file also formats the user's connection options for use in
  * hints.  Every subcommand that connects to a cluster uses it; the connections themselves are made
- * in base/parallel_connect.c.
+ * in base/parallel_query.c.
  */
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 
 #include <sys/stat.h>
 #include <time.h>
@@ -16,7 +16,7 @@
 #include "common/username.h"
 
 #include "bin/host/member_config_files.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "bin/host/setup.h"
 #include "bin/base/token.h"
 #include "shared/libpq_env.h"

@@ -14,7 +14,7 @@
 #include <poll.h>
 #include <time.h>
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 #define WARNING_INTERVAL_US		(10 * INT64CONST(1000000))
 #define SERVER_START_WAIT_US	(10 * UINT64CONST(1000000))

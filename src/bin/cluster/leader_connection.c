@@ -5,7 +5,7 @@
  * With -D or a token, the members are discovered using the replication role.  The session on the
  * leader nevertheless uses the user's role, because the replication role has limited privileges.
  * If the leader does not accept a superuser of the local server, we fall back to delegated
- * authentication (delegated_superuser.c).
+ * authentication (delegated_login_on_leader.c).
  *
  * Used by the subcommands that need more than the survey's connections, such as psql, settings,
  * hba, restart, rotate, undo and upgrade.
@@ -15,10 +15,10 @@
 #include <unistd.h>
 
 #include "bin/host/member_config_files.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "bin/host/setup.h"
 #include "client_config_formats.h"
-#include "delegated_superuser.h"
+#include "delegated_login_on_leader.h"
 
 /*
  * Return true if -D and -U were given without -h, and the local server's Unix socket rejects that
@@ -183,9 +183,9 @@ static PGconn *delegated_conn = NULL;
 
 /*
  * Check that the leader accepts the connection string in "text".  If not, try delegated
- * authentication, in which the local server vouches for its superuser (delegated_superuser.c).  On
- * success, replace "text" with the connection string for that.  Returns false, leaving "text"
- * unchanged, if neither works.
+ * authentication, in which the local server vouches for its superuser
+ * (delegated_login_on_leader.c).  On success, replace "text" with the connection string for that.
+ * Returns false, leaving "text" unchanged, if neither works.
  */
 static bool
 try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
@@ -404,8 +404,8 @@ leader_conninfo(const CommonOptions *common, int *code)
 /*
  * Return a connection string for making cluster-wide changes on the leader.  Unlike
  * leader_conninfo(), it falls back to delegated authentication if the leader rejects a superuser of
- * the local server, so it must be used through leader_connect_database() or delegated_superuser.c.
- * On failure, returns NULL with the exit code in *code.
+ * the local server, so it must be used through leader_connect_database() or
+ * delegated_login_on_leader.c.  On failure, returns NULL with the exit code in *code.
  */
 char *
 leader_admin_conninfo(const CommonOptions *common, int *code)

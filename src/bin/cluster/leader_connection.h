@@ -39,7 +39,7 @@ extern PGresult *leader_execute_change(PGconn *leader, const char *sql, int coun
 
 /*
  * Callback for each line of a program's output.  run_client_with_safe_options() is in
- * delegated_superuser.c.
+ * delegated_login_on_leader.c.
  */
 typedef bool (*LineCallback) (const char *line, void *arg);
 extern bool run_client_with_safe_options(const char *const *arguments, const char *options,

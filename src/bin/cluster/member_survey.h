@@ -5,7 +5,7 @@
 #ifndef PGQ_MEMBER_SURVEY_H
 #define PGQ_MEMBER_SURVEY_H
 
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 
 /* ---- member_survey.c ----------------------------------------------------------- */
 

@@ -5,7 +5,7 @@
 #ifndef PGQ_CMD_DRILL_H
 #define PGQ_CMD_DRILL_H
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "bin/cluster/member_survey.h"
 
 /* Schema of the drill's test table.  The drill creates nothing else, and drops it at the end. */

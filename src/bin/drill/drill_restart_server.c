@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "bin/base/file_io.h"
 #include "bin/cluster/member_survey.h"
 

@@ -4,7 +4,7 @@
  *
  * Not here: how they are started (local.c).
  */
-#include "local.h"
+#include "local_server_control.h"
 
 #include <ctype.h>
 #include <dirent.h>

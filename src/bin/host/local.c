@@ -2,7 +2,7 @@
  * local.c
  *	  Runs the programs of PostgreSQL on this host, finds the servers here.
  */
-#include "local.h"
+#include "local_server_control.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 #include "bin/base/file_io.h"
 #include "member_config_files.h"
 

@@ -7,7 +7,7 @@
 
 #include "bin/base/cli_common.h"
 #include "bin/base/file_io.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 /* ---- member_config_files.c ---------------------------------------------------------- */
 

@@ -5,9 +5,9 @@
 #ifndef PGQ_SETUP_H
 #define PGQ_SETUP_H
 
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 #include "member_config_files.h"
-#include "local.h"
+#include "local_server_control.h"
 #include "bin/base/cli_common.h"
 
 typedef struct Setup

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "common/username.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "shared/libpq_env.h"
 
 #define START_SECONDS 300		/* as server_start() waits */

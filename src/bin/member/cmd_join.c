@@ -2,9 +2,9 @@
  * cmd_join.c
  *	  pg_quorum join: create a new member on this host and add it to the cluster.
  *
- * We check the preconditions (join_check.c), clone an existing member and configure the copy
- * (basebackup.c), start it as a standby, and call quorum.add_member() on the leader.  "pg_quorum
- * replace" does the same, but removes the old member before cloning.
+ * We check the preconditions (join_pre_and_post_checks.c), clone an existing member and configure
+ * the copy (clone_by_basebackup.c), start it as a standby, and call quorum.add_member() on the
+ * leader.  "pg_quorum replace" does the same, but removes the old member before cloning.
  *
  * Every step can be repeated.  If a run is interrupted after the clone is complete, the next run
  * resumes with that clone.
@@ -14,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "target_directories.h"
 #include "bin/host/setup.h"
 

@@ -15,7 +15,7 @@
  */
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "inherit_attributes.h"
 #include "reclone.h"
 

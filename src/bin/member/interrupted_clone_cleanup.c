@@ -22,7 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 #include "target_directories.h"
 
 #define LOCK_FILE_SUFFIX		".joining"

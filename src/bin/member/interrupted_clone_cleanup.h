@@ -5,7 +5,7 @@
 #ifndef PGQ_INTERRUPTED_CLONE_CLEANUP_H
 #define PGQ_INTERRUPTED_CLONE_CLEANUP_H
 
-#include "basebackup.h"
+#include "clone_by_basebackup.h"
 
 extern const char *clone_lock_and_make_backup_label(const Clone *clone);
 

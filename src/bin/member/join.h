@@ -5,7 +5,7 @@
 #ifndef PGQ_JOIN_H
 #define PGQ_JOIN_H
 
-#include "basebackup.h"
+#include "clone_by_basebackup.h"
 #include "bin/cluster/member_survey.h"
 #include "inherit_attributes.h"
 

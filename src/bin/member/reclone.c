@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "net/clone_request_file.h"
 
 #define DEFAULT_WAIT_SECONDS	(24 * 3600)

@@ -17,7 +17,7 @@
 
 #include "common/relpath.h"
 
-#include "bin/base/parallel_connect.h"
+#include "bin/base/parallel_query.h"
 #include "interrupted_clone_cleanup.h"
 
 #define SET_ASIDE_SUFFIX ".before-join"

@@ -5,7 +5,7 @@
 #ifndef PGQ_TARGET_DIRECTORIES_H
 #define PGQ_TARGET_DIRECTORIES_H
 
-#include "basebackup.h"
+#include "clone_by_basebackup.h"
 
 extern bool target_dirs_read_leader_layout(Clone *clone, PGconn *leader);
 

@@ -4,8 +4,8 @@
  *
  * We fetch the segments in batches (archive_fetch.c), parse the output of pg_waldump for each
  * batch, and delete the segments again.  The scan starts where the backup does (backup_label.c) and
- * applies PostgreSQL's rules for stopping at the target (recovery_target.c).  It also detects gaps
- * and corrupt segments, which recovery would mistake for the end of the archive.
+ * applies PostgreSQL's rules for stopping at the target (recovery_stop_rules.c).  It also detects
+ * gaps and corrupt segments, which recovery would mistake for the end of the archive.
  *
  * Used by "pg_quorum restore", and by "pg_quorum undo" to copy the archived WAL into a restored
  * backup.
@@ -19,7 +19,7 @@
 
 #include "access/xlog_internal.h"
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 #define TIME_LENGTH			26	/* length of "2026-12-31 23:59:00.000000" */
 #define BATCH_SEGMENTS		8	/* segments per run of pg_waldump */

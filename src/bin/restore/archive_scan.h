@@ -8,7 +8,7 @@
 
 #include "bin/host/member_config_files.h"
 
-/* ---- recovery_target.c ----------------------------------------------------------- */
+/* ---- recovery_stop_rules.c ----------------------------------------------------------- */
 
 typedef enum TargetKind
 {

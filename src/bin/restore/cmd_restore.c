@@ -4,8 +4,8 @@
  *	  recovery.
  *
  * An external tool restores the base backup.  We then determine the recovery target
- * (target_options.c), check that the archive can reach it (archive_scan.c), and run recovery
- * (run_recovery.c).  Finally we bootstrap a new cluster on the promoted server, as "pg_quorum init" does
+ * (determine_recovery_target.c), check that the archive can reach it (archive_scan.c), and run
+ * recovery (run_recovery.c).  Finally we bootstrap a new cluster on the promoted server, as "pg_quorum init" does
  * (member/cmd_init.c).
  *
  * Every step can be repeated, so an interrupted run is resumed by running the command again.
@@ -17,7 +17,7 @@
 
 #include "access/xlogdefs.h"
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "bin/member/target_directories.h"
 #include "restore.h"
 #include "shared/libpq_env.h"

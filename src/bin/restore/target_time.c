@@ -13,7 +13,7 @@
 
 #include "fe_utils/string_utils.h"
 
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 #define RESULT_PREFIX "moment "
 

@@ -6,7 +6,7 @@
  * update their own pg_hba.conf; a member that is down does so when it rejoins (see
  * src/features/settings).
  */
-#include "cluster_settings.h"
+#include "settings_hba_restart.h"
 
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 

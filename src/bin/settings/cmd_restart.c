@@ -3,11 +3,11 @@
  *	  pg_quorum restart: start, stop or show a rolling restart.
  *
  * The subcommand selects the members and checks that each could start again.  The leader then
- * executes the restart (see restart_progress.c).  Afterwards the extension is updated if new
- * packages were installed (extension_update.c).
+ * executes the restart (see run_rolling_restart.c).  Afterwards the extension is updated if new
+ * packages were installed (restart_and_update_extension.c).
  */
-#include "cluster_settings.h"
-#include "extension_update.h"
+#include "settings_hba_restart.h"
+#include "restart_and_update_extension.h"
 
 typedef enum RestartMode
 {

@@ -11,7 +11,7 @@
  * offers to start a new one, because months may have passed and the credentials of the first
  * attempt may have leaked.
  */
-#include "cluster_settings.h"
+#include "settings_hba_restart.h"
 
 #define ROTATION_STEPS			3
 #define DEFAULT_WAIT_SECONDS	15	/* how long to wait for the members in each step */
@@ -91,8 +91,8 @@ query_leader_flush_lsn(const Survey *survey)
  *
  * We cannot query it until it has replayed the last password change, hours later.  However, it
  * applies each rotation step as soon as it receives the WAL, without waiting for replay
- * (src/features/delayed_standby/delayed_broadcast.c).  Its WAL position is therefore sufficient
- * proof.
+ * (src/features/delayed_standby/apply_broadcast_on_receipt.c).  Its WAL position is therefore
+ * sufficient proof.
  */
 static bool
 delayed_standby_received_step(const Member *member, uint64 end)

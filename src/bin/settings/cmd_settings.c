@@ -6,7 +6,7 @@
  * then update their own postgresql.auto.conf; a member that is down does so when it rejoins (see
  * src/features/settings).  If a parameter needs a restart, a rolling restart follows.
  */
-#include "cluster_settings.h"
+#include "settings_hba_restart.h"
 #include "offline_settings_repair.h"
 #include "bin/host/member_config_files.h"
 
@@ -59,7 +59,7 @@ COMMON_HELP
  * Subquery for the cluster-wide settings and their state on a delayed standby.  Such a standby
  * cannot lower a limit such as max_connections while the old WAL that it is replaying requires a
  * higher value.  A restart would not help then, so the state is "replays with <value>" instead of
- * "needs restart" (see src/features/rolling_restart/restart_plan.c).
+ * "needs restart" (see src/features/rolling_restart/restart_plan_funcs.c).
  */
 #define DELAYED_STANDBY_ROWS \
 "(SELECT name, member, value, CASE WHEN state = 'needs restart' AND source <> 'command line'" \

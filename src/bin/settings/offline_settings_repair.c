@@ -11,7 +11,7 @@
 #include "offline_settings_repair.h"
 
 #include "bin/base/file_io.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 #include "net/messages_matched_by_cli.h"
 
 /*

@@ -6,7 +6,7 @@
  * normally the leader, serve as the reference; a member that lacks one of them has the state
  * "behind" for it.  Used by the subcommands settings, hba and restart.
  */
-#include "cluster_settings.h"
+#include "settings_hba_restart.h"
 
 /*
  * Extra time to wait for a standby to replay a change.  A query there can block replay for

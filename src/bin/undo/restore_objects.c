@@ -10,7 +10,7 @@
 
 #include <time.h>
 
-#include "bin/base/parse_time.h"
+#include "bin/base/parse_timestamp_argument.h"
 #include "bin/cluster/leader_connection.h"
 
 /* ---- Restoring one table ---- */

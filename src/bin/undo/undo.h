@@ -9,7 +9,7 @@
 #define PGQ_UNDO_H
 
 #include "bin/cluster/member_survey.h"
-#include "bin/host/local.h"
+#include "bin/host/local_server_control.h"
 
 /* Options and connection details of one run of "pg_quorum undo". */
 typedef struct Undo

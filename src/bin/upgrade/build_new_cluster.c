@@ -4,9 +4,10 @@
  *
  * This file drives the steps that precede the cutover of "pg_quorum upgrade":
  *
- * 1. Create a role and publications in the old cluster (replication_access.c, publication.c).
+ * 1. Create a role and publications in the old cluster (replication_access.c,
+ *    publications_and_slots.c).
  * 2. Take a base backup, create the logical slots, and recover the backup to the LSN at which the
- *    slots start (physical_copy.c).
+ *    slots start (copy_and_recover_to_slot_lsn.c).
  * 3. Run pg_upgrade on the copy (run_pg_upgrade.c).
  * 4. Start the new server, bootstrap a cluster, subscribe and catch up (bootstrap_and_subscribe.c).
  *

@@ -5,7 +5,7 @@
  * This file parses the options, refuses unsafe requests, and calls the other files of this
  * directory.  By default an upgrade has four stages:
  *
- * 1. Check that the upgrade is possible (upgrade_checks.h).  --check stops here.
+ * 1. Check that the upgrade is possible (prechecks_and_shared_sql.h).  --check stops here.
  * 2. Copy the member on this host and upgrade the copy with pg_upgrade.  The copy becomes a new
  *    cluster, which subscribes to the old one (build_new_cluster.c).
  * 3. Cutover: move clients' writes to the new cluster and reverse the direction of logical

@@ -44,8 +44,8 @@ cluster_connect_database(const Cluster *cluster, const char *database)
  * sessions, it is not disconnected during a cutover.
  *
  * The session must also be able to modify the extension's tables.  Those have replica triggers that
- * discard all changes (see physical_copy.c), so we set session_replication_role = origin to keep
- * the triggers from firing.
+ * discard all changes (see copy_and_recover_to_slot_lsn.c), so we set session_replication_role =
+ * origin to keep the triggers from firing.
  */
 static bool
 reconnect_with_write_access(Cluster *cluster)

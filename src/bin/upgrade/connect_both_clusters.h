@@ -36,7 +36,7 @@ extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
 
 extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);
 
-/* settings_diff.c */
+/* cluster_config_diff.c */
 extern void report_cluster_config_differences(const Cluster *from, const Cluster *to);
 
 extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster,

@@ -191,7 +191,7 @@ object_has_type(const char *name, const char *const *types, size_t count)
  * Return true if this line of a dump may differ between the clusters and must be ignored:
  *
  * - session settings, and \restrict with its random key
- * - the upgrade's publications (publication.c, replica_identity.c)
+ * - the upgrade's publications (publications_and_slots.c, replica_identity.c)
  * - trigger states, and the schema comment that records them (sync_trigger_states.c)
  * - CLUSTER ON, which is copied at the cutover (clustered_indexes.c)
  * - the replication role, which each cluster manages itself

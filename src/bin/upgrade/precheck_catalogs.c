@@ -4,9 +4,9 @@
  *
  * Each check is a catalog query that "pg_quorum upgrade" runs on the old cluster's leader.
  * Database owners are not trusted, so we read only catalogs, with an empty search_path.  The checks
- * of pg_upgrade are not repeated here; target_version_check.c runs "pg_upgrade --check".
+ * of pg_upgrade are not repeated here; precheck_with_new_binaries.c runs "pg_upgrade --check".
  */
-#include "upgrade_checks.h"
+#include "prechecks_and_shared_sql.h"
 
 #include "bin/cluster/leader_connection.h"
 
@@ -85,8 +85,8 @@ typedef struct CatalogCheck
  * The worker runs as the subscription owner, a superuser, in two cases:
  *
  * - Before PostgreSQL 16.  This affects the old cluster, which becomes a subscriber at the cutover.
- * - In later versions, in databases where we set run_as_owner (see physical_copy.c).  Elsewhere the
- *   worker switches to the table owner.
+ * - In later versions, in databases where we set run_as_owner (see copy_and_recover_to_slot_lsn.c).
+ *   Elsewhere the worker switches to the table owner.
  */
 #define UNTRUSTED_FUNCTION_TABLES_SQL \
 TABLES_CALLING_FUNCTIONS_SQL " AND NOT r.rolsuper AND NOT w.rolsuper" \

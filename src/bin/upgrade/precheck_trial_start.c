@@ -2,9 +2,10 @@
  * precheck_trial_start.c
  *	  Pre-upgrade check: start the target version once with the cluster's configuration.
  *
- * The target version may accept every setting (target_version_check.c) and still fail to start,
- * because a library is not installed for it or a line of pg_hba.conf is invalid there.  Testing
- * this in an empty data directory finds such problems before clients are waiting for the server.
+ * The target version may accept every setting (precheck_with_new_binaries.c) and still fail to
+ * start, because a library is not installed for it or a line of pg_hba.conf is invalid there.
+ * Testing this in an empty data directory finds such problems before clients are waiting for the
+ * server.
  */
 #include "upgrade.h"
 

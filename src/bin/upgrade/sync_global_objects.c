@@ -29,7 +29,7 @@
  * - giver: role that must run these commands, or NULL for the superuser
  * - first, last: sort keys for "make" and "finish"
  *
- * A superuser's per-database "role = none" is left out, because physical_copy.c sets it for the
+ * A superuser's per-database "role = none" is left out, because copy_and_recover_to_slot_lsn.c sets it for the
  * apply worker.
  */
 #define GLOBAL_FACTS_SQL \

@@ -14,9 +14,9 @@
 
 #include "bin/cluster/member_survey.h"
 #include "bin/cluster/client_config_formats.h"
-#include "bin/member/basebackup.h"
+#include "bin/member/clone_by_basebackup.h"
 #include "bin/host/setup.h"
-#include "upgrade_checks.h"
+#include "prechecks_and_shared_sql.h"
 
 /* Name of the role, schema, publication, subscription and physical slot created for an upgrade. */
 #define UPGRADE_NAME "quorum_upgrade"
@@ -127,7 +127,7 @@ extern bool sync_clustered_indexes(PGconn *from, PGconn *to);
 /* sync_large_objects.c */
 extern bool sync_large_objects(PGconn *from, PGconn *to);
 
-/* publication.c */
+/* publications_and_slots.c */
 extern bool publisher_load_databases(UpgradeState *upgrade);
 extern bool publisher_set_up_data_and_ddl_publishing(const UpgradeState *upgrade);
 extern bool publisher_has_all_slots(const UpgradeState *upgrade, const char *max_lsn);
@@ -147,7 +147,7 @@ extern bool switchover_to_member_with_upgrade_slots(const CommonOptions *common,
 													int subscriber_version);
 extern void drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version);
 
-/* physical_copy.c */
+/* copy_and_recover_to_slot_lsn.c */
 extern bool physical_copy_create_slot_and_backup(UpgradeState *upgrade);
 extern bool physical_copy_recover_prepare_and_stop(UpgradeState *upgrade);
 extern bool physical_copy_remove_with_slot_and_workdir(const UpgradeState *upgrade);
@@ -208,7 +208,7 @@ extern const char *log_line_error_message(const char *line, bool fatal);
 /* bootstrap_and_subscribe.c */
 extern bool cutover_has_started(const UpgradeState *upgrade);
 
-/* work_directories.c */
+/* directory_utils.c */
 extern char *path_join(const char *directory, const char *name);
 extern bool exists_in_directory(const char *directory, const char *name);
 extern bool is_same_directory(const char *one, const char *other);

@@ -29,7 +29,7 @@
 #include "app_lease.h"
 #include "base/compat.h"
 #include "commit/commit_level.h"
-#include "commit/commit_gate.h"
+#include "commit/commit_gate_and_lease.h"
 #include "sql/sql.h"
 
 /*

@@ -30,8 +30,8 @@
 #include "base/files.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
-#include "commit/commit_gate.h"
-#include "commit/ledger.h"
+#include "commit/commit_gate_and_lease.h"
+#include "commit/quorum_flush_check.h"
 #include "consistency.h"
 
 /*

@@ -26,8 +26,8 @@
 #include "base/background_worker.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
-#include "commit/commit_gate.h"
-#include "commit/ledger.h"
+#include "commit/commit_gate_and_lease.h"
+#include "commit/quorum_flush_check.h"
 #include "commit/read_level.h"
 #include "consistency.h"
 

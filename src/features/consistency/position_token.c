@@ -19,7 +19,7 @@
 #include "common/hashfn.h"
 
 #include "base/shmem.h"
-#include "commit/commit_gate.h"
+#include "commit/commit_gate_and_lease.h"
 #include "consistency.h"
 #include "wal/timeline.h"
 

@@ -76,7 +76,7 @@ extern void pgq_delayed_describe_replay_state(char *buffer);
 
 extern void pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view);
 
-/* ---- delayed_locks.c ------------------------------------------------------ */
+/* ---- defer_exclusive_locks.c ------------------------------------------------------ */
 
 extern bool pgq_delayed_defer_or_apply_standby_locks(XLogReaderState *record);
 
@@ -108,7 +108,7 @@ extern void pgq_delayed_load_stop_point(void);
 
 extern void pgq_delayed_remove_stop_point_file(void);
 
-/* ---- delayed_broadcast.c ------------------------------------------------------- */
+/* ---- apply_broadcast_on_receipt.c ------------------------------------------------------- */
 
 extern void pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn);
 extern void pgq_delayed_apply_broadcasts(XLogRecPtr end);

@@ -27,7 +27,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "delayed.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 
 #define MB	(1024 * 1024)
 

@@ -57,10 +57,10 @@
 #include "stream/follow_leader.h"
 #include "stream/segment_fetch.h"
 #include "stream/stream.h"
-#include "stream/walreceiver_wait.h"
+#include "stream/walreceiver_timeouts.h"
 #include "wal/timeline.h"
-#include "wal/wal_space.h"
-#include "wal/walfiles.h"
+#include "wal/wal_space_thresholds.h"
+#include "wal/history_files_and_placeholders.h"
 #include "walarchive/walarchive.h"
 
 #define CONNECT_TIMEOUT_MS	5000

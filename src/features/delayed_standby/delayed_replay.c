@@ -14,8 +14,8 @@
  * An undo sets a stop point.  Replay then runs without delay up to that LSN and stays there until
  * an hour after the requesting session has exited.
  *
- * See delayed_locks.c for the locks that precede a commit, and delayed_disk_limit.c for low disk
- * space.
+ * See defer_exclusive_locks.c for the locks that precede a commit, and delayed_disk_limit.c for low
+ * disk space.
  */
 #include "postgres.h"
 

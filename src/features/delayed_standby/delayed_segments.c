@@ -21,7 +21,7 @@
 
 #include "delayed.h"
 #include "wal/timeline.h"
-#include "wal/walfiles.h"
+#include "wal/history_files_and_placeholders.h"
 
 /* The segment file currently open for writing. */
 static struct

@@ -15,7 +15,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 
-#include "commit/commit_gate.h"
+#include "commit/commit_gate_and_lease.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
 #include "http_monitor.h"

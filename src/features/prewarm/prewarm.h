@@ -50,7 +50,7 @@ extern PgqPrewarmShared *pgq_prewarm;
 /* GUC quorum.keep_warm */
 extern bool pgq_keep_warm;
 
-/* ---- prewarm.c ------------------------------------------------------------ */
+/* ---- prewarm_schedule.c ------------------------------------------------------------ */
 
 extern void pgq_prewarm_init(void);
 

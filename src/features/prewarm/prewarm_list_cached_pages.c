@@ -6,9 +6,9 @@
  * cache or one of its pages is in shared buffers.  The latter matters because the kernel evicts the
  * hottest pages, which PostgreSQL never has to read again.
  *
- * The record consists of varints (varint.c) and paths.  It starts with the target's node ID.  Each
- * file entry has the length of the path, the path, and pairs of (chunks to skip, chunks to load),
- * ending with a pair whose second number is 0.
+ * The record consists of varints (varint_stats_encoding.c) and paths.  It starts with the target's
+ * node ID.  Each file entry has the length of the path, the path, and pairs of (chunks to skip,
+ * chunks to load), ending with a pair whose second number is 0.
  *
  * Large files are scanned first, since they hold nearly all the data and a hundred thousand small
  * files would not fit into the list.
@@ -37,7 +37,7 @@
 #include "compat_prewarm.h"
 #include "net/clock.h"
 #include "prewarm.h"
-#include "varint.h"
+#include "varint_stats_encoding.h"
 
 /* Maximum number of shared buffers to examine.  With more buffers, every nth one is sampled. */
 #define BUFFERS_MAX 1000000

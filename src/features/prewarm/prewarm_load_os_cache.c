@@ -36,7 +36,7 @@
 #include "core/quorum_members.h"
 #include "net/replace_file.h"
 #include "prewarm.h"
-#include "varint.h"
+#include "varint_stats_encoding.h"
 
 #define LIST_FILE		"pg_quorum/cached"
 

@@ -27,7 +27,7 @@
 #include "utils/pgstat_internal.h"
 
 #include "compat_prewarm.h"
-#include "varint.h"
+#include "varint_stats_encoding.h"
 #include "prewarm.h"
 
 /*

@@ -7,7 +7,7 @@
  * limits have been checked.  At the end of the session's startup transaction all settings are
  * known, including those of the role and database.  If quorum.connect_to then requires another
  * server, the backend logs in there and only copies protocol data from then on (proxy_io.c).
- * proxy_target_login.c is the target's side.
+ * proxy_accept_on_target.c is the target's side.
  *
  * - A forwarding backend holds no snapshot and no lock, so it never blocks replay (rule J3).
  * - Administrative sessions stay on the server that they connected to.  Superusers, roles that can

@@ -81,7 +81,7 @@ extern void pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key);
 
 extern void pgq_check_proxy_leader_max_connections(PgqReportFinding found, const QuorumView *view);
 
-/* ---- proxy_client_info.c --------------------------------------------------------------------- */
+/* ---- proxy_client_info_encoding.c ------------------------------------------------------------ */
 
 /*
  * Fixed fields of a ticket, in the order in which they are sent.  A ticket is the encrypted
@@ -120,7 +120,7 @@ extern void pgq_proxy_ticket_append(StringInfo text, const char *value);
 
 extern bool pgq_proxy_ticket_parse(char *text, PgqTicket *ticket);
 
-/* ---- proxy_target_login.c ---- */
+/* ---- proxy_accept_on_target.c ---- */
 
 extern bool pgq_proxy_accept_session(struct Port *port);
 

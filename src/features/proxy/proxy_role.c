@@ -3,9 +3,9 @@
  *	  Maintain the proxy role, as which members log in to forward a session.
  *
  * The role is NOLOGIN, and its password is derived from that of the replication role.  PostgreSQL
- * verifies the password before it checks LOGIN, and proxy_target_login.c substitutes the client's
- * name in between.  The password alone therefore opens no session, even on a server that has not
- * loaded this library.
+ * verifies the password before it checks LOGIN, and proxy_accept_on_target.c substitutes the
+ * client's name in between.  The password alone therefore opens no session, even on a server that
+ * has not loaded this library.
  *
  * The leader creates the role, in a background worker, when it sees the first session with
  * quorum.connect_to, even if that session is not forwarded.  The role's existence tells every
@@ -41,7 +41,7 @@
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "commit/commit_gate.h"
+#include "commit/commit_gate_and_lease.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 

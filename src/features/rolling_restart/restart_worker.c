@@ -13,8 +13,8 @@
  * without a plan, it is started once after this server becomes the leader, to repeat the last
  * broadcast record for members that missed it (broadcast/broadcast_record.c).
  *
- * See restart_plan.c for how a plan is built, and settings/rolling_restart_step.c for how a standby
- * executes its step.  The plan summary in shared memory is protected by pgq_shared->lock.
+ * See restart_plan_funcs.c for how a plan is built, and settings/rolling_restart_step.c for how a
+ * standby executes its step.  The plan summary in shared memory is protected by pgq_shared->lock.
  */
 #include "postgres.h"
 
@@ -65,7 +65,8 @@ typedef struct Step
 	int64		number;
 	char		member[QUORUM_NAME_SIZE];
 	char		successor[QUORUM_NAME_SIZE];	/* member to hand over to; empty to pick the best */
-	bool		lowers_limits;	/* restart with lower max_connections etc.; see restart_plan.c */
+	bool		lowers_limits;	/* restart with lower max_connections etc.; see
+								 * restart_plan_funcs.c */
 	int			timeout_s;
 	bool		started;
 	uint64		boot_nonce;		/* random ID of the member's server run before its restart */

@@ -16,7 +16,7 @@
  */
 #define REASON_NOT_RUNNING		"it was not running"
 
-/* ---- restart_plan.c ------------------------------------------------------------ */
+/* ---- restart_plan_funcs.c ------------------------------------------------------------ */
 
 extern void pgq_rolling_replan_if_lowering_limits(const QuorumView *view);
 

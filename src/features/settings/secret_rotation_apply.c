@@ -28,7 +28,7 @@
 #include "net/secret_file.h"
 #include "settings.h"
 #include "stream/follow_leader.h"
-#include "stream/proof.h"
+#include "stream/member_auth_proof.h"
 #include "stream/remote_query.h"
 
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)

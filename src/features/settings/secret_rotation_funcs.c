@@ -100,7 +100,7 @@ set_role_password(const char *role, const char *password)
 /*
  * Set the passwords of the replication role and, if it exists, the proxy role, based on the first
  * entry in the local password file.  The file must be updated first, because
- * auth/protect_password.c rejects a password that is not in it.
+ * auth/reject_repl_password_change.c rejects a password that is not in it.
  */
 static void
 set_role_passwords_from_file(const char *role)

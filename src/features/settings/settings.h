@@ -117,7 +117,7 @@ extern void pgq_canary_revert_tested_config(void);
 
 /* ---- rolling_restart_step.c ------------------------------------------------------------ */
 
-/* Status of the rolling restart in progress (see rolling_restart/restart_plan.c). */
+/* Status of the rolling restart in progress (see rolling_restart/restart_plan_funcs.c). */
 typedef struct PgqRestartPlanStatus
 {
 	uint32		database;		/* OID of the database that stores the plan; 0 if no restart is in

@@ -12,7 +12,7 @@
 
 struct Port;
 
-/* ---- protect_password.c ------------------------------------------------- */
+/* ---- reject_repl_password_change.c ------------------------------------------------- */
 
 extern void pgq_reject_mismatched_replication_password(const char *role, const char *new_password,
 													   PasswordType type);
@@ -28,7 +28,7 @@ extern bool pgq_repl_password_differs_from_catalog(char *role, char *source);
 extern void pgq_reject_breaking_replication_role(Oid role);
 extern void pgq_reject_dropping_replication_role(Oid role);
 
-/* ---- delegated_auth.c --------------------------------------------------- */
+/* ---- cross_member_superuser_login.c --------------------------------------------------- */
 
 extern void pgq_delegated_auth_define_guc(void);
 

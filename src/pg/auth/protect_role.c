@@ -6,7 +6,8 @@
  * REPLICATION.  The problem would stay hidden until the next leader change, when no member could
  * connect and no writes would be accepted (hazard H272).
  *
- * Runs in backends, from object_access_hook.  The role's password is checked in protect_password.c.
+ * Runs in backends, from object_access_hook.  The role's password is checked in
+ * reject_repl_password_change.c.
  */
 #include "postgres.h"
 

@@ -650,7 +650,7 @@ pgq_find_setting(const char *name)
  * Accessors for log_min_messages.  In PostgreSQL 19 the setting is a string with one level per
  * process type, which the check hook turns into an array.
  *
- * The "watched" level is the one that applies to the processes whose messages log_message_hooks.c
+ * The "watched" level is the one that applies to the processes whose messages log_event_watch.c
  * must see: the postmaster, the startup process and the walreceiver.  In version 19 it is the
  * highest of their levels.
  */

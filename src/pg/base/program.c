@@ -5,7 +5,7 @@
  * It does not know what the programs are for (rejoin_source.c, rejoin.c).
  *
  * Before the server starts this process is the postmaster, later a background worker
- * (maintenance_worker.c), which ends like any other one.
+ * (blocking_tasks_worker.c), which ends like any other one.
  *
  * The postmaster is not in its loop yet: it is kept from its signals from lock to unlock,
  * so that a shutdown request waits to be found pending.  A postmaster that is killed takes
@@ -34,7 +34,7 @@
 
 #include "compat.h"
 #include "hide_libpq_env.h"
-#include "notify.h"
+#include "systemd_notify.h"
 #include "program.h"
 
 #include "net/clock.h"

@@ -23,7 +23,7 @@
 #include "base/shmem.h"
 #include "boot.h"
 #include "net/state.h"
-#include "wal/walsync.h"
+#include "wal/durable_ack_after_fsync_off.h"
 #include "walarchive/walarchive.h"
 
 static void publish_persistent_state(PgqShared *shared);

@@ -27,16 +27,16 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "boot.h"
 #include "feature_hooks.h"
 #include "preflight/preflight.h"
 #include "redo/redo.h"
-#include "wal/logend.h"
+#include "wal/promotion_replay_check.h"
 #include "wal/short_timeline_segment.h"
 #include "wal/timeline.h"
-#include "wal/walcopy.h"
-#include "wal/walfiles.h"
+#include "wal/timeline_first_segment_repair.h"
+#include "wal/history_files_and_placeholders.h"
 #include "walarchive/walarchive.h"
 
 /* The signal is sent again when the promotion has not happened by then. */

@@ -21,7 +21,7 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "base/shmem.h"
 #include "boot.h"
 #include "net/join_marker.h"

@@ -19,7 +19,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "base/shmem.h"
 #include "boot.h"
 #include "preflight/preflight.h"

@@ -86,7 +86,7 @@ extern void pgq_broadcast_require_home_database(void);
 
 extern void pgq_broadcast_restore_missing_rows(void);
 
-/* ---- payload_file.c ---------------------------------------------------- */
+/* ---- read_stored_payload.c ---------------------------------------------------- */
 
 /*
  * File that stores the contents (payload) of the last broadcast record, which is the current

@@ -19,9 +19,9 @@
  * afterwards.
  *
  * A delayed standby processes each record twice: when it receives the WAL, and hours later when it
- * replays it (see delayed_standby/delayed_broadcast.c).  Releases before 1.2 ignore the record.
- * Each leader therefore repeats the last payload once, for members whose library has been upgraded
- * since.
+ * replays it (see delayed_standby/apply_broadcast_on_receipt.c).  Releases before 1.2 ignore the
+ * record.  Each leader therefore repeats the last payload once, for members whose library has been
+ * upgraded since.
  *
  * An LWLock protects the payload file.  Changes are serialized by pgq_broadcast_lock().
  */

@@ -16,7 +16,7 @@
 typedef void (*PgqReportFinding) (const char *severity, const char *detail, const char *hint,
 								  const char *format,...) pg_attribute_printf(4, 5);
 
-/* ---- check_archive.c --------------------------------------------------- */
+/* ---- check_archive_and_unused_slots.c --------------------------------------------------- */
 
 extern void pgq_check_archive(PgqReportFinding report);
 
@@ -25,7 +25,7 @@ extern void pgq_check_inactive_nonmember_slots(PgqReportFinding report);
 
 extern void pgq_check_certificates(PgqReportFinding report);
 
-/* ---- check_members.c --------------------------------------------------- */
+/* ---- check_member_faults.c --------------------------------------------------- */
 
 extern void pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *view);
 

@@ -20,7 +20,7 @@
 #include "base/shmem.h"
 #include "check.h"
 #include "slotsync/slotsync.h"
-#include "stream/switchover_target_check.h"
+#include "stream/switchover_target_connectable.h"
 
 /*
  * Warn if the member that is preferred as the leader cannot take over because it lacks a copy of a

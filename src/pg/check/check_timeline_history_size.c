@@ -3,8 +3,8 @@
  *	  Check of quorum.check() for the total size of the timeline history files.
  *
  * Each history file has a line for every earlier timeline, and is truncated once the WAL of its
- * timeline is gone (see walarchive/archive_timeline_history.c).  The files therefore grow large
- * only if the leader changes constantly or WAL is retained for very long.
+ * timeline is gone (see walarchive/history_file_rewrite_and_trim.c).  The files therefore grow
+ * large only if the leader changes constantly or WAL is retained for very long.
  */
 #include "postgres.h"
 

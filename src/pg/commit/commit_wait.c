@@ -12,7 +12,8 @@
  *	R22			nothing may throw: an unknown outcome cuts the connection before a byte of the
  *				acknowledgement leaves
  *	R23, V9		cancel and terminate wait until the transaction is over
- *	L6			who gives up all the same has ended the lease first, for good (commit_gate.c)
+ *	L6			who gives up all the same has ended the lease first, for good
+ *	(commit_gate_and_lease.c)
  */
 #include "postgres.h"
 
@@ -28,9 +29,9 @@
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
 
-#include "commit_wait.h"
-#include "commit_gate.h"
-#include "ledger.h"
+#include "commit_wait_signals.h"
+#include "commit_gate_and_lease.h"
+#include "quorum_flush_check.h"
 #include "site_lag_throttle.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */

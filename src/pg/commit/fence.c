@@ -3,8 +3,8 @@
  *	  In every backend: no commit without gate and lease, no acknowledgement without the quorum.
  *
  * It does not decide who leads or when the gate opens (the core, through the worker), nor what
- * makes a lease valid (commit_gate.c).  It does not count who holds what (ledger.c), does not wait
- * for them (commit_wait.c) and does not judge reads (fence_reads.c).
+ * makes a lease valid (commit_gate_and_lease.c).  It does not count who holds what (ledger.c), does
+ * not wait for them (commit_wait.c) and does not judge reads (fence_reads.c).
  *
  * Rules:
  *	S5, V2, V9	a commit is acknowledged only when the ledger (ledger.c) agrees, whatever
@@ -24,12 +24,12 @@
 #include "base/guc.h"
 #include "former_leader_disconnect.h"
 #include "commit_level.h"
-#include "commit_wait.h"
+#include "commit_wait_signals.h"
 #include "switchover_drain.h"
 #include "fence.h"
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "group_commit.h"
-#include "ledger.h"
+#include "quorum_flush_check.h"
 #include "sequence_durability.h"
 #include "site_lag_throttle.h"
 #include "standby_cluster_readonly.h"

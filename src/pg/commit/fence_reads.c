@@ -28,7 +28,7 @@
 #include "former_leader_disconnect.h"
 #include "switchover_drain.h"
 #include "fence.h"
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "read_level.h"
 #include "sequence_durability.h"
 

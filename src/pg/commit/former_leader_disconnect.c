@@ -30,7 +30,7 @@
 #include "boot/boot.h"
 #include "former_leader_disconnect.h"
 #include "switchover_drain.h"
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "wal/controlfile.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */

@@ -20,7 +20,7 @@
 #include "utils/wait_event.h"
 
 #include "base/shmem.h"
-#include "ledger.h"
+#include "quorum_flush_check.h"
 
 #define QUORUM_POLL_MS		1
 

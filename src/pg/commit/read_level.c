@@ -19,7 +19,7 @@
 #include "utils/guc.h"
 #include "utils/wait_event.h"
 
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "read_level.h"
 
 /* How long a waiting read sleeps before it asks again. */

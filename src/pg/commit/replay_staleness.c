@@ -3,8 +3,8 @@
  *	  Measure the age of the data that a standby shows.
  *
  * The leader's heartbeats tell a standby where the leader's WAL ended at a given time of the
- * standby's own clock (see src/core/quorum_cluster_time.c).  Once replay has reached that LSN, a
- * read sees every commit acknowledged up to that time, which we call the data time.  Without
+ * standby's own clock (see src/core/quorum_clock_and_staleness.c).  Once replay has reached that
+ * LSN, a read sees every commit acknowledged up to that time, which we call the data time.  Without
  * heartbeats the data time does not advance past the last sample, whatever the walreceiver receives
  * (rule Q6).
  *

@@ -20,7 +20,7 @@
 #include "catalog/pg_control.h"
 
 #include "commit_level.h"
-#include "ledger.h"
+#include "quorum_flush_check.h"
 #include "sequence_durability.h"
 
 static bool nextval_called = false;

@@ -16,7 +16,7 @@
 #include "utils/guc.h"
 #include "utils/wait_event.h"
 
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "site_lag_throttle.h"
 
 #define GATE_POLL_MS		50	/* how often a waiter checks that this is still the leader */

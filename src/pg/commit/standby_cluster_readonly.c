@@ -31,7 +31,7 @@
 
 #include "base/compat.h"
 #include "base/shmem.h"
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "standby_cluster_readonly.h"
 
 /*
@@ -125,7 +125,7 @@ pgq_is_standby_cluster(void)
 /*
  * Return true if this process must not commit writes because, during a major upgrade, clients write
  * to the other cluster.  Returns false while this server accepts no commits at all, because the
- * check in commit_gate.c reports that case.
+ * check in commit_gate_and_lease.c reports that case.
  */
 bool
 pgq_standby_cluster_forbids_commit(void)

@@ -43,7 +43,7 @@
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "switchover_drain.h"
-#include "commit_gate.h"
+#include "commit_gate_and_lease.h"
 #include "standby_cluster_readonly.h"
 #include "wal/block_wal_writes.h"
 

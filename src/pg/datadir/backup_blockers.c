@@ -9,7 +9,7 @@
  * reported a problem with them itself.
  *
  * Runs in the maintenance worker.  A rewind is not affected, because it sees only PostgreSQL's own
- * files (see rewind_file_list.c).
+ * files (see rewind_filter_source_files.c).
  */
 #include "postgres.h"
 
@@ -23,7 +23,7 @@
 #include "storage/fd.h"
 
 #include "net/host.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 
 /* Longest path, relative to the data directory, that fits into the tar header of a base backup. */
 #define NAME_MAX_BYTES	99

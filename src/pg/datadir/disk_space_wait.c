@@ -15,7 +15,7 @@
 
 #include "base/files.h"
 #include "base/program.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 
 #define POLL_MS				1000
 #define LOG_INTERVAL_MS		30000

@@ -19,7 +19,7 @@
 #include "storage/fd.h"
 
 #include "base/files.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 
 #define JOURNAL_FILE	PGQ_REJOIN_DIR "/journal"
 #define JOURNAL_TEMP	JOURNAL_FILE ".tmp"

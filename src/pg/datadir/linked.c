@@ -27,7 +27,7 @@
 #include "common/relpath.h"
 
 #include "base/files.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 
 #define NEW_DIR			"pgsql_tmp.quorum_new"
 #define IN_DIR			"pgsql_tmp.quorum_in"	/* the copy of the WAL, on its way in */

@@ -11,7 +11,7 @@
 #include "access/xlog_internal.h"
 
 #include "base/files.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 
 #define NOTE_FILE		PGQ_REJOIN_DIR "/outside"
 

@@ -26,9 +26,9 @@
 #include "storage/ipc.h"
 
 #include "base/files.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "base/program.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 #include "net/state.h"
 #include "wal/controlfile.h"
 

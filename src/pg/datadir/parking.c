@@ -31,7 +31,7 @@
 #include "access/xlog_internal.h"
 
 #include "base/files.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 #include "wal/controlfile.h"
 
 #define PARKED_OLD		PGQ_REJOIN_DIR "/old"

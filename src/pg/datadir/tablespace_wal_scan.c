@@ -14,9 +14,9 @@
 #include "commands/dbcommands_xlog.h"
 
 #include "base/compat.h"
-#include "datadir.h"
+#include "rejoin_data_files.h"
 #include "wal/timeline.h"
-#include "wal/walfiles.h"
+#include "wal/history_files_and_placeholders.h"
 #include "wal/walread.h"
 
 /*

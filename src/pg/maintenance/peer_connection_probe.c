@@ -4,8 +4,8 @@
  *
  * This finds a changed password or a missing pg_hba.conf line while the cluster is still healthy.
  * We connect to possible leaders as the walreceiver and a rewind would, with the same options,
- * files and programs.  Probes run in the maintenance worker, which maintenance_worker.c schedules
- * and backends can request.  The result is stored in pgq_shared->probe_result under
+ * files and programs.  Probes run in the maintenance worker, which blocking_tasks_worker.c
+ * schedules and backends can request.  The result is stored in pgq_shared->probe_result under
  * pgq_shared->lock, together with any local problem found by backup_blockers.c.
  *
  * Most probes test only a few members.  This server's password or certificate works equally well on
@@ -20,8 +20,8 @@
 
 #include "base/compat.h"
 #include "base/program.h"
-#include "datadir/datadir.h"
-#include "maintenance.h"
+#include "datadir/rejoin_data_files.h"
+#include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
 
 #define PROBED_MEMBERS_MAX	2	/* members per probe, in addition to those that failed last time */

@@ -6,9 +6,9 @@
  * A starting server exits on the same line, and the mistake may be on every member (hazard H242).
  *
  * The checks cover common operator mistakes.  This file checks syntax, setting names and values,
- * pg_hba.conf and the permissions of the data directory.  preflight_next_start.c checks settings
- * against each other and the host, preflight_libraries.c checks libraries and certificates, and
- * preflight_binary.c checks the installed postgres executable.
+ * pg_hba.conf and the permissions of the data directory.  preflight_settings_fit_host.c checks
+ * settings against each other and the host, preflight_libraries_and_ssl.c checks libraries and
+ * certificates, and preflight_binary.c checks the installed postgres executable.
  *
  * The checks run in the calling process.  Each returns false and writes the first problem to a
  * buffer of QUORUM_REASON_SIZE bytes.

@@ -7,7 +7,8 @@
  * restart_revert_settings.c reverts the settings if the restart fails.
  *
  * A host that is about to join and a new major version have no running server that could do these
- * checks.  See bin/member/join_check.c and bin/upgrade/precheck_trial_start.c for them.
+ * checks.  See bin/member/join_pre_and_post_checks.c and bin/upgrade/precheck_trial_start.c for
+ * them.
  */
 #ifndef PGQ_PREFLIGHT_H
 #define PGQ_PREFLIGHT_H
@@ -26,7 +27,7 @@ extern bool pgq_preflight_check_config(const ConfigVariable *changes, char *prob
 
 extern bool pgq_preflight_check_hba(const char *path, char *problem);
 
-/* ---- restart_request.c ------------------------------------------------- */
+/* ---- in_place_restart_request.c ------------------------------------------------- */
 
 extern void pgq_request_restart(PgqRestartMode mode, const char *reason);
 

@@ -18,7 +18,7 @@ extern bool pgq_redo_dbcopy_should_skip(XLogReaderState *record);
 
 extern void pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end);
 
-/* ---- redo_dbcopy.c ------------------------------------------------------- */
+/* ---- redo_dbcopy_only_once.c ------------------------------------------------------- */
 
 extern void pgq_redo_dbcopy_remember_lsn(XLogReaderState *record);
 extern void pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record);

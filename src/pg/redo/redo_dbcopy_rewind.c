@@ -3,9 +3,9 @@
  *	  Skip the replay of a database copy that a rewind already delivered.
  *
  * A rewind copies the leader's current files, but recovery starts at a checkpoint before the
- * failover.  It therefore replays every file-level database copy (see redo_dbcopy.c) made since,
- * from a source that has changed or is gone.  The result would be an empty database, or one with
- * rows that it never had (hazard H253).
+ * failover.  It therefore replays every file-level database copy (see redo_dbcopy_only_once.c) made
+ * since, from a source that has changed or is gone.  The result would be an empty database, or one
+ * with rows that it never had (hazard H253).
  *
  * We keep the existing database if the rewind copied all of it after the leader's copy was
  * complete.  The remaining WAL then makes it consistent, as for any file that changes while it is
@@ -33,7 +33,7 @@
 #include "nodes/pg_list.h"
 #include "utils/memutils.h"
 
-#include "datadir/datadir.h"
+#include "datadir/rejoin_data_files.h"
 #include "redo.h"
 #include "wal/controlfile.h"
 

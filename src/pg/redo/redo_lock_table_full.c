@@ -25,7 +25,7 @@
 #include "storage/standby.h"
 
 #include "base/compat.h"
-#include "base/find_top_lock_holder.h"
+#include "base/session_with_most_locks.h"
 #include "net/clock.h"
 #include "redo.h"
 

@@ -25,7 +25,7 @@
 #include "base/guc.h"
 #include "base/program.h"
 #include "core/quorum_members.h"
-#include "datadir/datadir.h"
+#include "datadir/rejoin_data_files.h"
 #include "net/state.h"
 #include "rejoin.h"
 

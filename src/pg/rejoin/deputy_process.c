@@ -29,7 +29,7 @@
 #include "storage/ipc.h"
 
 #include "base/guc.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "base/program.h"
 #include "net/state.h"
 #include "rejoin.h"

@@ -4,8 +4,8 @@
  *
  * The "source" is the leader that a member is rewound against or cloned from.  The "fork point" is
  * the WAL position at which the member's WAL diverges from the leader's.  A "rollback" is the saved
- * WAL after the fork point, which the rewind discards.  datadir/datadir.h explains the rejoin
- * journal and parked data.
+ * WAL after the fork point, which the rewind discards.  datadir/rejoin_data_files.h explains the
+ * rejoin journal and parked data.
  */
 #ifndef PGQ_REJOIN_H
 #define PGQ_REJOIN_H
@@ -18,7 +18,7 @@
 #include "base/conninfo.h"
 #include "base/program.h"
 #include "base/shmem.h"
-#include "datadir/datadir.h"
+#include "datadir/rejoin_data_files.h"
 #include "wal/timeline.h"
 
 /* ---- clone.c ----------------------------------------------------------- */
@@ -138,7 +138,7 @@ typedef struct PgqRewindResult
  */
 extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
 
-/* ---- rewind_common_wal.c ------------------------------------------------ */
+/* ---- rewind_skip_common_wal.c ------------------------------------------------ */
 
 /*
  * Placeholder setting in pg_rewind's session: the first WAL segment to copy, as the last 16 digits
@@ -181,11 +181,11 @@ extern bool pgq_local_wal_is_prefix_of_leader_history(const PgqJournal *journal)
 
 extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);
 
-/* ---- rewind_file_list.c --------------------------------------------------------- */
+/* ---- rewind_filter_source_files.c --------------------------------------------------------- */
 
 extern bool pgq_rewind_replace_file_list_query(const char *text, Query *query);
 
-/* ---- rewind_pg15.c ---------------------------------------------------- */
+/* ---- rewind_pg15_before_checkpoint.c ---------------------------------------------------- */
 
 extern bool pgq_rewind_replace_read_file_query(const char *text, Query *query);
 
@@ -201,7 +201,7 @@ extern bool pgq_rewind_restore_checkpoint_tli(QuorumTerm term);
  */
 extern void pgq_rejoin_boot(void);
 
-/* ---- rejoin_request.c --------------------------------------------------------- */
+/* ---- rejoin_request_and_confirm.c --------------------------------------------------------- */
 
 extern bool pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm term,
 												   char *reason);
@@ -218,7 +218,7 @@ extern void pgq_rejoin_mark_success_and_clean_up(QuorumTerm term);
 
 extern void pgq_rejoin_write_pending_history_entry(void);
 
-/* ---- reserved_connection.c -------------------------------------------------------- */
+/* ---- allow_superuser_reserved_conn.c -------------------------------------------------------- */
 
 struct Port;
 

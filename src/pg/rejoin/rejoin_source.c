@@ -44,9 +44,9 @@
  *
  * Normally that is the timeline on which recovery ended.  We then need not wait for a new leader's
  * first checkpoint, which is slow because it syncs all new files.  Before PostgreSQL 16, pg_rewind
- * sees that timeline only with the help of rewind_pg15.c on the leader.  Release 1.1, recognized by
- * the missing setting quorum.switchover_check, lacks that help, so pg_rewind sees the timeline of
- * the last checkpoint.
+ * sees that timeline only with the help of rewind_pg15_before_checkpoint.c on the leader.  Release
+ * 1.1, recognized by the missing setting quorum.switchover_check, lacks that help, so pg_rewind
+ * sees the timeline of the last checkpoint.
  */
 #define REPLAYED_TIMELINE_SQL \
 	"(SELECT greatest(timeline_id, min_recovery_end_timeline) FROM pg_control_recovery())"

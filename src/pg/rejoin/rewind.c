@@ -9,7 +9,7 @@
 #include "datatype/timestamp.h"
 #include "utils/timestamp.h"
 
-#include "datadir/datadir.h"
+#include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
 
 /* What no other attempt changes: the WAL back to the last common checkpoint is gone, or damaged. */

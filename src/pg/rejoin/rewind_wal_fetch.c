@@ -22,7 +22,7 @@
 
 #include "base/files.h"
 #include "base/guc.h"
-#include "datadir/datadir.h"
+#include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"

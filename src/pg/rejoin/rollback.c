@@ -20,7 +20,7 @@
 
 #include "base/files.h"
 #include "base/guc.h"
-#include "datadir/datadir.h"
+#include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
 
 #define ROLLBACKS_MAX	1000

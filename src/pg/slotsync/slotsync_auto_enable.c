@@ -18,7 +18,7 @@
 #include "utils/guc.h"
 
 #include "base/compat.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "base/shmem.h"
 #include "slotsync.h"
 

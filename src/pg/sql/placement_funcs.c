@@ -5,7 +5,7 @@
  * These functions set a member's zone, site and leader preference, choose which loss the cluster
  * must survive, and report these values and the expected next leader.  They run in the calling
  * backend and pass changes to the quorum worker.  The logic is in src/core:
- * quorum_placement_request.c, quorum_zone_survival.c and quorum_failback.c.
+ * quorum_set_zone_site_preferred.c, quorum_zone_survival.c and quorum_failback.c.
  */
 #include "postgres.h"
 

@@ -23,7 +23,7 @@
 #include "health/health.h"
 #include "http/http_reason_texts.h"
 #include "stream/slots.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
 
 #define REPLAY_STALL_SECONDS	30	/* time that replaying one record may take on a slow disk */

@@ -25,7 +25,7 @@
 #include "storage/pmsignal.h"
 
 #include "base/guc.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "follow_leader.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"

@@ -18,7 +18,7 @@
 #include "base/guc.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
-#include "proof.h"
+#include "member_auth_proof.h"
 
 /*
  * Append the options host and hostaddr.  We reuse the addresses that the quorum worker has resolved

@@ -37,7 +37,7 @@
 #include "remote_query.h"
 #include "slots.h"
 #include "wal/old_segments.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 
 #define SYNC_INTERVAL_MS	5000
 #define LEADER_TIMEOUT_MS	10000	/* timeout for connecting, and for each command */

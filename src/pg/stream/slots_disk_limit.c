@@ -9,7 +9,7 @@
  * invalidates the slot of a member that commits depend on (rule O3).
  *
  * This code runs in the quorum worker, except for a short-lived background worker that removes
- * segments on a standby.  The thresholds are defined in wal/wal_space.c.
+ * segments on a standby.  The thresholds are defined in wal/wal_space_thresholds.c.
  */
 #include "postgres.h"
 
@@ -31,7 +31,7 @@
 #include "core/quorum_members.h"
 #include "slots.h"
 #include "wal/old_segments.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
 
 #define MB						((int64) 1024 * 1024)

@@ -25,7 +25,7 @@
 #include "core/quorum_members.h"
 #include "follow_leader.h"
 #include "slots.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 
 #define LOW_SEGMENTS	2		/* left: warn, whatever the limit is */
 #define LOW_FRACTION	4		/* or when less than this part of the limit is left */

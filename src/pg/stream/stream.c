@@ -43,11 +43,11 @@
 #include "follow_leader.h"
 #include "slotsync/slotsync.h"
 #include "stream.h"
-#include "walreceiver_wait.h"
+#include "walreceiver_timeouts.h"
 #include "cascade_upstream.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
-#include "wal/walsync.h"
+#include "wal/durable_ack_after_fsync_off.h"
 #include "wal_repair.h"
 #include "walarchive/walarchive.h"
 

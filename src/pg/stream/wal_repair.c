@@ -34,7 +34,7 @@
 
 #include "base/background_worker.h"
 #include "base/damage_marker_files.h"
-#include "base/log_message_hooks.h"
+#include "base/log_event_watch.h"
 #include "base/program.h"
 #include "base/shmem.h"
 #include "follow_leader.h"
@@ -42,7 +42,7 @@
 #include "rejoin/rejoin.h"
 #include "segment_fetch.h"
 #include "wal/timeline.h"
-#include "wal/walfiles.h"
+#include "wal/history_files_and_placeholders.h"
 #include "wal_repair.h"
 #include "walarchive/walarchive.h"
 

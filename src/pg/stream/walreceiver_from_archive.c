@@ -37,9 +37,9 @@
 #include "base/guc.h"
 #include "follow_leader.h"
 #include "stream.h"
-#include "walreceiver_wait.h"
+#include "walreceiver_timeouts.h"
 #include "wal/timeline.h"
-#include "wal/walfiles.h"
+#include "wal/history_files_and_placeholders.h"
 #include "walarchive/walarchive.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".archive"

@@ -24,8 +24,8 @@
 #include "follow_leader.h"
 #include "net/clock.h"
 #include "stream.h"
-#include "walreceiver_wait.h"
-#include "wal/walsync.h"
+#include "walreceiver_timeouts.h"
+#include "wal/durable_ack_after_fsync_off.h"
 
 #define LEADER_WAIT_MS			60000	/* after this long, fail and let the startup process
 										 * retry */

@@ -22,7 +22,7 @@
 #include "base/program.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
-#include "proof.h"
+#include "member_auth_proof.h"
 #include "walsender_reserve.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */

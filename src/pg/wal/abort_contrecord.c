@@ -23,7 +23,7 @@
 #include "storage/fd.h"
 
 #include "abort_contrecord.h"
-#include "walfiles.h"
+#include "history_files_and_placeholders.h"
 
 /*
  * Create a one-page file for the segment that begins at "start" on timeline tli, so that recovery

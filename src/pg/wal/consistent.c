@@ -5,8 +5,8 @@
  * Data that were rewound or copied may hold pages of which the WAL comes later.  Until recovery
  * has read it the node must not count as a holder of anything: it could not lead with it.
  *
- * Not here: whether a rewind has helped (rejoin_request.c), whether what was written is on the
- * disk (walsync.c).
+ * Not here: whether a rewind has helped (rejoin_request_and_confirm.c), whether what was written is
+ * on the disk (walsync.c).
  *
  * Rules: W4.
  */

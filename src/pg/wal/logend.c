@@ -22,7 +22,7 @@
 #include "storage/pmsignal.h"
 
 #include "base/shmem.h"
-#include "logend.h"
+#include "promotion_replay_check.h"
 #include "timeline.h"
 #include "walread.h"
 

@@ -8,9 +8,9 @@
  * CleanupAfterArchiveRecovery()), and a standby does not stream an empty timeline.  A member that
  * was down during both leader changes would then be told that its WAL has been removed.
  *
- * We therefore create the missing files before a new timeline begins (rule P8).  archive_status.c
- * keeps PostgreSQL from renaming or archiving them; the archive gets these bytes in the next
- * timeline's segment.
+ * We therefore create the missing files before a new timeline begins (rule P8).
+ * archive_status_at_promotion.c keeps PostgreSQL from renaming or archiving them; the archive gets
+ * these bytes in the next timeline's segment.
  *
  * Runs in the startup process, right before the new timeline is created (see promote.c).
  */
@@ -26,8 +26,8 @@
 
 #include "short_timeline_segment.h"
 #include "timeline.h"
-#include "walcopy.h"
-#include "walfiles.h"
+#include "timeline_first_segment_repair.h"
+#include "history_files_and_placeholders.h"
 
 static bool is_within_one_segment(const PgqTimelinePart *part, XLogRecPtr end);
 static bool has_segment(TimeLineID tli, XLogRecPtr end);

@@ -28,7 +28,7 @@
 #include "base/files.h"
 #include "base/shmem.h"
 #include "controlfile.h"
-#include "walsync.h"
+#include "durable_ack_after_fsync_off.h"
 
 bool
 pgq_walsync_missed(void)

@@ -5,8 +5,8 @@
  * pg_wal/archive_status is accurate only on the leader: a standby marks every segment that it
  * receives as done.  The leader therefore WAL-logs its archiving progress, and each member keeps
  * the latest value in shared memory, under the spinlock archive_mutex, and in a small file.
- * Standbys retain the WAL after that point, and the next leader archives it (see archive_status.c;
- * rules B1, B2).
+ * Standbys retain the WAL after that point, and the next leader archives it (see
+ * archive_status_at_promotion.c; rules B1, B2).
  *
  * The record is an XLOG_NOOP with our own payload, so PostgreSQL without this library, and release
  * 1.0 of it, simply ignore it.
@@ -36,7 +36,7 @@
 #include "net/replace_file.h"
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 #include "walarchive.h"
 
 #define ARCHIVED_FILE	"pg_quorum/archived"

@@ -63,13 +63,13 @@ extern bool pgq_archive_run_restore_command(const char *name, const char *path, 
 extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno,
 										const char *path);
 
-/* ---- archive_timeline_history.c -------------------------------------------------- */
+/* ---- history_file_rewrite_and_trim.c -------------------------------------------------- */
 
 extern bool pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli);
 
 extern void pgq_archive_blank_out_old_history_files(void);
 
-/* ---- archive_status.c --------------------------------------------------- */
+/* ---- archive_status_at_promotion.c --------------------------------------------------- */
 
 extern void pgq_archive_rebuild_status_files(void);
 

@@ -35,7 +35,7 @@
 #include "base/shmem.h"
 #include "base/stat_cache.h"
 #include "session_disk_usage.h"
-#include "wal/wal_space.h"
+#include "wal/wal_space_thresholds.h"
 #include "worker.h"
 
 #define MB			((int64) 1024 * 1024)

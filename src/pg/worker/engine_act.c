@@ -15,7 +15,7 @@
 #include "base/peer_info_files.h"
 #include "boot/boot.h"
 #include "commit/switchover_drain.h"
-#include "commit/commit_gate.h"
+#include "commit/commit_gate_and_lease.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "slotsync/slotsync.h"

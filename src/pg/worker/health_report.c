@@ -16,7 +16,7 @@
 
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "commit/ledger.h"
+#include "commit/quorum_flush_check.h"
 #include "feature_hooks.h"
 #include "health/health.h"
 #include "wal/block_wal_writes.h"

@@ -14,7 +14,7 @@
 #include "storage/ipc.h"
 
 #include "base/background_worker.h"
-#include "base/find_top_lock_holder.h"
+#include "base/session_with_most_locks.h"
 #include "worker.h"
 
 #define START_INTERVAL_US	UINT64CONST(5000000)

@@ -1,0 +1,712 @@
+/*
+ * parallel_query.c
+ *	  Connect to many servers in parallel and run a query on each, under one common timeout.
+ *
+ * A frozen server still accepts TCP connections but never responds, so this file uses only libpq's
+ * non-blocking functions.  Each Endpoint goes through the steps listed in ConnectStep, driven by a
+ * single poll() loop.  All subcommands that query the cluster connect through
+ * endpoints_connect_and_query_all().
+ */
+#include "parallel_query.h"
+
+#include <netdb.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "portability/instr_time.h"
+#include "shared/libpq_env.h"
+
+#define NEXT_ADDRESS_DELAY_MS	1000	/* how long to wait before trying a host name's next
+										 * address */
+
+/*
+ * Return the time in milliseconds on a monotonic clock, for timeouts.
+ */
+int64
+monotonic_ms(void)
+{
+	instr_time	now;
+
+	INSTR_TIME_SET_CURRENT(now);
+	return (int64) INSTR_TIME_GET_MILLISEC(now);
+}
+
+/*
+ * Return CLOCK_BOOTTIME in microseconds.  This clock is monotonic and keeps running while the host
+ * is suspended, which matters for lease deadlines.
+ */
+uint64
+boottime_us(void)
+{
+	struct timespec now;
+
+	(void) clock_gettime(CLOCK_BOOTTIME, &now);
+	return (uint64) now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+/*
+ * Set a libpq connection option to a copy of "value", or unset it if "value" is NULL.  Unknown
+ * keywords are ignored.
+ */
+void
+connspec_set_option(ConnSpec *spec, const char *keyword, const char *value)
+{
+	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, keyword) == 0)
+			o->val = value != NULL ? strdup(value) : NULL;
+	}
+}
+
+/*
+ * Return the value of a libpq connection option, or NULL if it is unset or empty.
+ */
+const char *
+connspec_get_option(const ConnSpec *spec, const char *keyword)
+{
+	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, keyword) == 0)
+			return o->val != NULL && o->val[0] != '\0' ? o->val : NULL;
+	}
+	return NULL;
+}
+
+/*
+ * Append an endpoint unless it is already listed or the list is full.  An empty host or port means
+ * libpq's default.
+ */
+static void
+add_endpoint_if_new(Endpoints *endpoints, const char *host, const char *port)
+{
+	Endpoint   *e;
+
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		e = &endpoints->list[i];
+		if (strcmp(e->host ? e->host : "", host) == 0 && strcmp(e->port ? e->port : "", port) == 0)
+			return;
+	}
+	if (endpoints->count == ENDPOINTS_MAX)
+		return;
+	e = &endpoints->list[endpoints->count++];
+	memset(e, 0, sizeof(*e));
+	e->host = host[0] != '\0' ? pg_strdup(host) : NULL;
+	e->port = port[0] != '\0' ? pg_strdup(port) : NULL;
+}
+
+/*
+ * Add an endpoint for each host in a comma-separated list, skipping duplicates.  As in libpq,
+ * "ports" is either one port for all hosts or one per host.  NULL means the default.
+ */
+void
+endpoints_add(Endpoints *endpoints, const char *hosts, const char *ports)
+{
+	char	   *host_list = pg_strdup(hosts != NULL ? hosts : "");
+	char	   *port_list = pg_strdup(ports != NULL ? ports : "");
+	char	   *host;
+	const char *port = "";
+
+	while ((host = strsep(&host_list, ",")) != NULL)
+	{
+		char	   *next = port_list != NULL ? strsep(&port_list, ",") : NULL;
+
+		if (next != NULL)
+			port = next;
+		add_endpoint_if_new(endpoints, host, port);
+	}
+}
+
+/*
+ * Return "host:port" of an endpoint as an allocated string, for messages.
+ */
+char *
+endpoint_name(const Endpoint *endpoint)
+{
+	const char *host = endpoint->host ? endpoint->host : "local socket";
+
+	return psprintf(strchr(host, ':') ? "[%s]:%s" : "%s:%s", host,
+					endpoint->port ? endpoint->port : DEF_PGPORT_STR);
+}
+
+/*
+ * Return the relevant part of a libpq connection error message.
+ *
+ * If a host name has several addresses, libpq reports one failure per address.  We choose the last
+ * failure that is an error from a server, and copy its SQLSTATE to "sqlstate".  If no server
+ * responded, we choose the first failure.
+ */
+static const char *
+extract_connect_error(const char *message, char *sqlstate)
+{
+	static const char end[] = "failed: ";
+	const char *first = strstr(message, end);
+	const char *chosen = first != NULL ? first + strlen(end) : message;
+
+	for (const char *at = first; at != NULL; at = strstr(at + 1, end))
+	{
+		const char *severity = at + strlen(end);
+		const char *code = strstr(severity, ":  ");
+
+		/*
+		 * Recognize a server error by the SQLSTATE in "FATAL:  53300: ...".  This works in any
+		 * language, and for errors raised before authentication.
+		 */
+		if (code == NULL || code > severity + strcspn(severity, "\n") ||
+			strspn(code + 3, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") != 5 || code[8] != ':')
+			continue;
+		strlcpy(sqlstate, code + 3, SQLSTATE_SIZE);
+		chosen = severity;
+	}
+	return chosen;
+}
+
+/*
+ * Mark the endpoint as failed.  Stores the first line of the libpq message, without libpq's
+ * "connection to server ... failed" prefix and without the SQLSTATE.
+ */
+static void
+set_endpoint_error(Endpoint *e, const char *message)
+{
+	const char *start = extract_connect_error(message, e->sqlstate);
+	size_t		length = strcspn(start, "\n");
+	char	   *code = NULL;
+
+	e->error = pnstrdup(length > 0 ? start : "no connection", length > 0 ? length : 13);
+	if (e->sqlstate[0] != '\0')
+		code = strstr(e->error, e->sqlstate);
+	if (code != NULL)
+		memmove(code, code + SQLSTATE_SIZE + 1, strlen(code + SQLSTATE_SIZE + 1) + 1);
+
+	/*
+	 * A server that requested a password or sent an error is running and has rejected us.  The
+	 * exception is 57P03 (cannot_connect_now): that server is starting up or shutting down.
+	 */
+	e->denied = PQconnectionNeedsPassword(e->conn) || PQconnectionUsedPassword(e->conn) ||
+		(e->sqlstate[0] != '\0' && strcmp(e->sqlstate, "57P03") != 0);
+	e->done = true;
+}
+
+/*
+ * Notice processor: print server messages to stderr, but NOTICE and FATAL only in verbose mode.
+ *
+ * Notices such as "already exists, skipping" are noise.  A FATAL arrives here if the session is
+ * terminated between two queries, typically by a restart of the member; the next query reports that
+ * failure if it matters.
+ */
+static void
+print_server_notice(void *arg, const char *message)
+{
+	if (arg == NULL && (strncmp(message, "NOTICE", 6) == 0 || strncmp(message, "FATAL", 5) == 0))
+		pg_log_debug("%s", message);
+	else
+		fprintf(stderr, "%s", message);
+}
+
+/*
+ * Resolve the endpoint's host name and return its address number "index" (from 0) in numeric form,
+ * in a static buffer.  Returns NULL if there is no such address or the host is a Unix socket
+ * directory.
+ */
+static const char *
+resolve_nth_address(const Endpoint *e, int index)
+{
+	static char text[NI_MAXHOST];
+	struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+	struct addrinfo *found = NULL;
+	struct addrinfo *at;
+	bool		resolved;
+
+	if (e->host == NULL || strchr(e->host, '/') != NULL ||
+		getaddrinfo(e->host, NULL, &hints, &found) != 0)
+		return NULL;
+	for (at = found; at != NULL && index > 0; at = at->ai_next)
+		index--;
+	resolved = at != NULL && getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0,
+										 NI_NUMERICHOST) == 0;
+	freeaddrinfo(found);
+	return resolved ? text : NULL;
+}
+
+/*
+ * Start a non-blocking connection attempt to the endpoint.  If it fails immediately, the endpoint
+ * is marked as failed.
+ */
+static void
+start_connecting(Endpoint *e, const ConnSpec *spec)
+{
+	const char *keywords[64];
+	const char *values[64];
+	int			n = 0;
+
+	for (PQconninfoOption *o = spec->options; o->keyword != NULL && n < 60; o++)
+	{
+		const char *value = o->val;
+
+		if (strcmp(o->keyword, "host") == 0)
+			value = e->host;
+		else if (strcmp(o->keyword, "port") == 0)
+			value = e->port;
+		else if (strcmp(o->keyword, "hostaddr") == 0)
+			continue;
+		else if (strcmp(o->keyword, "replication") == 0 && e->use_walsender)
+			value = "database";
+		if (value == NULL || value[0] == '\0')
+			continue;
+		keywords[n] = o->keyword;
+		values[n++] = value;
+	}
+	if (e->address_index > 0)
+	{
+		keywords[n] = "hostaddr";
+		values[n++] = resolve_nth_address(e, e->address_index);
+	}
+	keywords[n] = values[n] = NULL;
+	e->connect_started_ms = monotonic_ms();
+	if (spec->as_member)
+		libpq_env_hide();
+	e->conn = PQconnectStartParams(keywords, values, 0);
+	if (spec->as_member)
+		libpq_env_restore();
+	if (e->conn == NULL)
+		pg_fatal("out of memory");
+	PQsetNoticeProcessor(e->conn, print_server_notice, NULL);
+	(void) PQsetErrorVerbosity(e->conn, PQERRORS_VERBOSE);	/* makes connection errors include the
+															 * SQLSTATE */
+	if (PQstatus(e->conn) == CONNECTION_BAD)
+		set_endpoint_error(e, PQerrorMessage(e->conn));
+}
+
+/*
+ * Return the SET commands that we run at the start of each session.
+ *
+ * The empty search_path ensures that our queries use PostgreSQL's built-in functions and operators.
+ * Otherwise a user who can create objects in schema public could have them run in our session,
+ * possibly as a superuser.  The other commands override role and database settings that could
+ * cancel or reject our queries or change the output format.
+ *
+ * We use SET rather than set_config() because SET needs no snapshot: a standby cannot take one if
+ * the default isolation level is serializable.
+ */
+static const char *
+session_setup_sql(const PGconn *conn)
+{
+	static const char all[] =
+		"SET search_path = ''; SET default_transaction_isolation = 'read committed';"
+		" SET default_transaction_read_only = off; SET statement_timeout = 0;"
+		" SET lock_timeout = 0; SET idle_session_timeout = 0; SET datestyle = 'ISO';"
+		" SET intervalstyle = 'postgres'; SET extra_float_digits = 1;"
+		" SET standard_conforming_strings = on; SET client_min_messages = notice; SET jit = off";
+
+	return psprintf("%s%s%s", is_superuser(conn) ? "" : "SET role = none; ", all,
+					PQserverVersion(conn) < 170000 ? "" : "; SET transaction_timeout = 0");
+}
+
+/*
+ * Makes our queries read the member's local state, without waiting for it to catch up with the
+ * leader.  Sent as a separate step whose errors are ignored, because pg_quorum 1.0 does not have
+ * this setting.
+ */
+static const char read_consistency_sql[] = "SET quorum.read_consistency = local";
+
+/*
+ * Returns a row, with the reason, if schema "quorum" cannot be trusted.  A database owner could
+ * create a schema of that name, with functions that a superuser would then call.  A non-superuser
+ * who became the owner of the extension's schema through REASSIGN OWNED could do the same.
+ *
+ * Errors from this query are ignored, because a pg_quorum 1.0 server that does not accept clients
+ * refuses to read the catalogs.
+ */
+static const char schema_check_sql[] =
+"SELECT 'does not belong to the extension pg_quorum'"
+" FROM pg_catalog.pg_namespace n WHERE n.nspname = 'quorum' AND NOT EXISTS (SELECT FROM"
+" pg_catalog.pg_depend d JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid"
+" WHERE d.classid = 'pg_catalog.pg_namespace'::pg_catalog.regclass AND d.objid = n.oid"
+" AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e'"
+" AND e.extname = 'pg_quorum')"
+" UNION ALL SELECT 'belongs to role \"' || o.rolname || '\", which is no superuser: see REASSIGN OWNED'"
+" FROM pg_catalog.pg_namespace n JOIN pg_catalog.pg_roles o ON o.oid = n.nspowner"
+" JOIN pg_catalog.pg_roles me ON me.rolname = current_user"
+" WHERE n.nspname = 'quorum' AND me.rolsuper AND NOT o.rolsuper";
+
+static void
+send_sql(Endpoint *e, const char *sql)
+{
+	if (!PQsendQuery(e->conn, sql))
+		set_endpoint_error(e, PQerrorMessage(e->conn));
+}
+
+/*
+ * Advance the endpoint to its next ConnectStep and send the SQL for that step.  "sql" is the
+ * caller's query, which is the last step.
+ */
+static void
+send_next_step(Endpoint *e, const char *sql)
+{
+	e->step++;
+	send_sql(e, e->step == STEP_SETTINGS ? session_setup_sql(e->conn) :
+			 e->step == STEP_READ_CONSISTENCY ? read_consistency_sql :
+			 e->step == STEP_SCHEMA_CHECK ? schema_check_sql : sql);
+}
+
+/*
+ * Handle one result of the current step: record an error or a recovery conflict, and keep the
+ * result if it belongs to the caller's query.
+ */
+static void
+process_step_result(Endpoint *e, PGresult *result)
+{
+	ExecStatusType expected = e->step == STEP_QUERY ? PGRES_TUPLES_OK : PGRES_COMMAND_OK;
+	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+
+	if (is_recovery_conflict(e->conn, result) && e->cancel_count < CONFLICT_RETRIES_MAX)
+		e->canceled = true;
+	if (e->step == STEP_SCHEMA_CHECK && PQntuples(result) > 0)
+		e->error = psprintf("schema \"quorum\" of database \"%s\" %s", PQdb(e->conn),
+							PQgetvalue(result, 0, 0));
+	else if (PQresultStatus(result) != expected && e->error == NULL &&
+			 e->step != STEP_READ_CONSISTENCY && e->step != STEP_SCHEMA_CHECK)
+	{
+		const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+
+		e->error = pg_strdup(message != NULL ? message : "no answer");
+		strlcpy(e->query_sqlstate, sqlstate != NULL ? sqlstate : "", SQLSTATE_SIZE);
+	}
+	if (e->step == STEP_QUERY && e->result_count < RESULTS_MAX)
+		e->results[e->result_count++] = result;
+	else
+		PQclear(result);
+}
+
+/*
+ * Discard the results of a step that a recovery conflict canceled, and go back one step so that it
+ * is sent again.
+ */
+static void
+prepare_step_retry(Endpoint *e)
+{
+	while (e->result_count > 0)
+		PQclear(e->results[--e->result_count]);
+	e->error = NULL;
+	e->query_sqlstate[0] = '\0';
+	e->canceled = false;
+	e->cancel_count++;
+	e->step--;
+}
+
+/*
+ * Read the available input without blocking.  When the current step is complete, send the next one
+ * or mark the endpoint as done.
+ */
+static void
+collect_results(Endpoint *e, const char *sql)
+{
+	if (!PQconsumeInput(e->conn))
+	{
+		set_endpoint_error(e, PQerrorMessage(e->conn));
+		return;
+	}
+	while (!PQisBusy(e->conn))
+	{
+		PGresult   *result = PQgetResult(e->conn);
+
+		if (result != NULL)
+		{
+			process_step_result(e, result);
+			continue;
+		}
+		if (e->canceled)
+			prepare_step_retry(e);
+		e->done = e->step == STEP_QUERY || e->error != NULL;
+		if (!e->done)
+			send_next_step(e, sql);
+		return;
+	}
+}
+
+/*
+ * If the server rejected us with "too many connections", reconnect with replication=database and
+ * return true.  Walsenders have their own connection slots and can also execute SQL.
+ */
+static bool
+retry_as_walsender(Endpoint *e, const ConnSpec *spec)
+{
+	if (strcmp(e->sqlstate, "53300") != 0 || e->use_walsender ||
+		connspec_get_option(spec, "replication") != NULL)
+		return false;
+	PQfinish(e->conn);
+	e->no_slots_error = e->error;
+	e->error = NULL;
+	e->sqlstate[0] = '\0';
+	e->done = false;
+	e->use_walsender = true;
+	start_connecting(e, spec);
+	return true;
+}
+
+/*
+ * Record a failed connection attempt, and retry as a walsender if the server is out of connection
+ * slots.
+ */
+static void
+handle_connect_failure(Endpoint *e, const ConnSpec *spec)
+{
+	set_endpoint_error(e, PQerrorMessage(e->conn));
+	if (retry_as_walsender(e, spec) || e->no_slots_error == NULL)
+		return;
+	/*
+	 * The retry as a walsender failed too.  Report the original "too many connections" error, which
+	 * is the one that the user should fix.
+	 */
+	e->error = e->no_slots_error;
+	strlcpy(e->sqlstate, "53300", SQLSTATE_SIZE);
+}
+
+/*
+ * Continue connecting or reading results on an endpoint whose socket is ready.  Returns the poll()
+ * events to wait for next.
+ */
+static short
+advance_endpoint(Endpoint *e, const ConnSpec *spec, const char *sql)
+{
+	PostgresPollingStatusType status;
+	const char *replication = connspec_get_option(spec, "replication");
+
+	if (e->step != STEP_CONNECT)
+	{
+		collect_results(e, sql);
+		return POLLIN;
+	}
+	/* libpq reads PGTZ and similar variables only now, when it builds the startup packet. */
+	if (spec->as_member)
+		libpq_env_hide();
+	status = PQconnectPoll(e->conn);
+	if (spec->as_member)
+		libpq_env_restore();
+	if (status == PGRES_POLLING_FAILED)
+	{
+		handle_connect_failure(e, spec);
+		return POLLOUT;
+	}
+	if (status != PGRES_POLLING_OK)
+		return status == PGRES_POLLING_WRITING ? POLLOUT : POLLIN;
+	(void) PQsetErrorVerbosity(e->conn, PQERRORS_DEFAULT);
+	if (replication != NULL && strcmp(replication, "true") == 0)
+		e->step = STEP_SCHEMA_CHECK;
+	send_next_step(e, sql);
+	return POLLIN;
+}
+
+/*
+ * If the TCP connection has been pending for NEXT_ADDRESS_DELAY_MS and the host name has another
+ * address, restart the attempt with that address and return true.
+ *
+ * In non-blocking mode libpq moves on only when an address fails.  That may never happen in time if
+ * packets are silently dropped, as with broken IPv6 routing.
+ */
+static bool
+try_next_address(Endpoint *e, const ConnSpec *spec)
+{
+	if (e->done || e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED ||
+		monotonic_ms() - e->connect_started_ms < NEXT_ADDRESS_DELAY_MS ||
+		resolve_nth_address(e, e->address_index + 1) == NULL)
+		return false;
+	PQfinish(e->conn);
+	e->address_index++;
+	start_connecting(e, spec);
+	return true;
+}
+
+/*
+ * Connect to all endpoints that are not done yet and run "sql" on them, in parallel.  Endpoints
+ * that have not finished by the timeout or an interrupt are marked as failed.
+ */
+static void
+connect_and_query_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
+{
+	int64		deadline = monotonic_ms() + spec->timeout_ms;
+	short		events[ENDPOINTS_MAX] = {0};
+
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		if (!endpoints->list[i].done)
+			start_connecting(&endpoints->list[i], spec);
+		events[i] = POLLOUT;
+	}
+	while (!interrupted())
+	{
+		struct pollfd fds[ENDPOINTS_MAX];
+		int			endpoint_index[ENDPOINTS_MAX] = {0};
+		int			n = 0;
+		int64		remaining_ms = deadline - monotonic_ms();
+
+		for (int i = 0; i < endpoints->count; i++)
+		{
+			if (try_next_address(&endpoints->list[i], spec))
+				events[i] = POLLOUT;
+			if (endpoints->list[i].done)
+				continue;
+			fds[n].fd = PQsocket(endpoints->list[i].conn);
+			fds[n].events = events[i];
+			endpoint_index[n++] = i;
+		}
+		if (n == 0 || remaining_ms <= 0)
+			break;
+		if (poll(fds, n, (int) Min(remaining_ms, NEXT_ADDRESS_DELAY_MS / 2)) <= 0)
+			continue;
+		for (int i = 0; i < n; i++)
+		{
+			if (fds[i].revents != 0)
+				events[endpoint_index[i]] =
+					advance_endpoint(&endpoints->list[endpoint_index[i]], spec, sql);
+		}
+	}
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		Endpoint   *e = &endpoints->list[i];
+
+		if (e->done)
+			continue;
+		e->hangs = e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED;
+		set_endpoint_error(e, psprintf(e->step != STEP_CONNECT ? "connected, but no answer within %d s" :
+									   "no connection within %d s", spec->timeout_ms / 1000));
+	}
+}
+
+#define PASSWORD_SIZE 1024
+
+static char *prompted_password;	/* in shared memory; "" until entered, NULL until allocated */
+
+/*
+ * Allocate the buffer for the prompted password in shared memory.  Call this before forking, so
+ * that a password entered in one child process is available to the others.
+ */
+void
+alloc_shared_password_prompt_buffer(void)
+{
+	prompted_password =
+		mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (prompted_password == MAP_FAILED)
+		pg_fatal("out of memory");
+}
+
+/* Return the user's password, prompting for it only on the first call. */
+static const char *
+prompt_password_once(const char *user)
+{
+	if (prompted_password == NULL)
+		alloc_shared_password_prompt_buffer();
+	if (prompted_password[0] == '\0')
+	{
+		char	   *answer = ask_text(psprintf("Password for %s: ", user), false);
+
+		if (strlcpy(prompted_password, answer, PASSWORD_SIZE) >= PASSWORD_SIZE)
+			pg_fatal("a password has at most %d bytes", PASSWORD_SIZE - 1);
+		free(answer);
+	}
+	return prompted_password;
+}
+
+/* Close the endpoint's connection and clear everything except its host and port. */
+static void
+reset_endpoint(Endpoint *e)
+{
+	for (int i = 0; i < e->result_count; i++)
+		PQclear(e->results[i]);
+	PQfinish(e->conn);
+	*e = (Endpoint) {.host = e->host, .port = e->port};
+}
+
+/*
+ * Retry the endpoints that rejected us, using the fallback connection parameters.  If a server
+ * rejects those too, we keep the first error, which is the one to fix.
+ */
+static void
+retry_denied_with_fallback(Endpoints *endpoints, const ConnSpec *fallback, const char *sql)
+{
+	Endpoint	before[ENDPOINTS_MAX];
+
+	memset(before, 0, sizeof(before));
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		before[i] = endpoints->list[i];
+		if (before[i].denied && !before[i].fallback_denied)
+			endpoints->list[i] = (Endpoint) {.host = before[i].host, .port = before[i].port};
+	}
+	connect_and_query_all(endpoints, fallback, sql);
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		Endpoint   *e = &endpoints->list[i];
+		bool		refused_again = e->error != NULL && e->denied;
+		Endpoint	discarded = refused_again ? *e : before[i];
+
+		if (!before[i].denied || before[i].fallback_denied)
+			continue;
+		if (refused_again)
+			*e = before[i];
+		e->fallback_denied = refused_again;
+		reset_endpoint(&discarded);
+	}
+}
+
+/*
+ * Connect to all endpoints that have not been queried yet, in parallel, and run "sql" on each.  The
+ * results or the error are stored in each Endpoint, and the connections stay open.
+ *
+ * Servers that reject the connection are retried with spec->fallback.  If a server requires a
+ * password that we do not have and stdin is a terminal, we prompt once and retry.
+ */
+void
+endpoints_connect_and_query_all(Endpoints *endpoints, ConnSpec *spec, const char *sql)
+{
+	bool		again = false;
+
+	connect_and_query_all(endpoints, spec, sql);
+	if (spec->fallback != NULL && !interrupted())
+		retry_denied_with_fallback(endpoints, spec->fallback, sql);
+	if (spec->asked_password || connspec_get_option(spec, "password") != NULL || !isatty(STDIN_FILENO))
+		return;
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		Endpoint   *e = &endpoints->list[i];
+
+		if (e->error == NULL || e->conn == NULL || !PQconnectionNeedsPassword(e->conn))
+			continue;
+		if (!spec->asked_password)
+			connspec_set_option(spec, "password", prompt_password_once(PQuser(e->conn)));
+		spec->asked_password = again = true;
+		reset_endpoint(e);
+	}
+	if (again)
+		connect_and_query_all(endpoints, spec, sql);
+}
+
+/*
+ * Close all connections and discard their results, but keep the list of hosts, so that it can be
+ * queried again.
+ */
+void
+endpoints_disconnect_keep_hosts(Endpoints *endpoints)
+{
+	for (int i = 0; i < endpoints->count; i++)
+		reset_endpoint(&endpoints->list[i]);
+}
+
+/*
+ * Close all connections, free their results and empty the list.
+ */
+void
+endpoints_disconnect_and_clear(Endpoints *endpoints)
+{
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		Endpoint   *e = &endpoints->list[i];
+
+		for (int r = 0; r < e->result_count; r++)
+			PQclear(e->results[r]);
+		PQfinish(e->conn);
+	}
+	endpoints->count = 0;
+}

@@ -1,0 +1,462 @@
+/*
+ * delegated_login_on_leader.c
+ *	  Open superuser sessions on the leader by delegated authentication.
+ *
+ * A superuser of the local member may have no way to log in on the leader's host.  The local server
+ * then issues a single-use proof (src/pg/auth/cross_member_superuser_login.c).  We connect to the
+ * leader as the replication role and present the proof, which turns the session into a superuser
+ * session.  Each session needs a new proof.
+ *
+ * pg_hba.conf usually admits the replication role to only one database.  To reach the others, a
+ * helper process adds a temporary cluster-wide rule, and removes it when this program exits.
+ *
+ * Used through leader_connection.c by the subcommands that change the cluster.
+ */
+#include "delegated_login_on_leader.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "leader_connection.h"
+#include "client_config_formats.h"
+
+#define PROOF_TIMEOUT_MS		3000	/* time for the other members to learn of a new leader or a
+										 * server restart; until then a login proof can fail */
+#define PROOF_REJECTED_MESSAGE	"the proof of a member's superuser is refused"
+#define RETRY_INTERVAL_US		100000
+#define CONNECT_TIMEOUT_MS		5000	/* time for a new pg_hba.conf rule to take effect */
+#define RULE_CHANGE_TIMEOUT_MS	30000	/* includes the time that the leader needs to test the rule
+										 * on one standby first */
+#define FILES_MAX				1024	/* more file descriptors than this program ever has open */
+
+/*
+ * What we need to open a superuser session on a cluster's leader without that user's password.  We
+ * log in there as the replication role ("conninfo", "password"), and present a single-use proof
+ * that the local server ("local_conninfo") issues to its own superusers.
+ */
+typedef struct Delegation
+{
+	char	   *conninfo;
+	char	   *local_conninfo;
+	const char *password;
+	CommonOptions common;
+} Delegation;
+
+/* One entry per cluster; a major upgrade works with two clusters. */
+static Delegation delegations[2];
+
+/*
+ * Helper processes, indexed like delegations[].  Each has added a temporary pg_hba.conf rule for
+ * the replication role, and removes it when we close its channel.
+ */
+static struct
+{
+	pid_t		pid;			/* 0 if no helper is running */
+	int			channel;
+}			rule_helpers[lengthof(delegations)];
+
+static pid_t parent_pid;		/* the process that forked the helpers */
+
+/*
+ * Ask the local server for a single-use proof that we are its superuser, which the leader accepts
+ * in place of a superuser login.  Returns it as a startup option, " -c quorum.owner_proof=...".
+ * Returns an empty string if the server issues none, for example because it runs an older release
+ * or the user is not a superuser.
+ */
+static char *
+fetch_proof_option(const char *server)
+{
+	PGconn	   *conn = PQconnectdb(server);
+	char	   *option = pg_strdup("");
+	int64		deadline;
+	bool		known;
+
+	if (!is_superuser(conn))
+		PQclear(PQexec(conn, "SET role = none"));	/* a default role may mask the superuser */
+	deadline = monotonic_ms() + (is_superuser(conn) ? PROOF_TIMEOUT_MS : 0);
+	do
+	{
+		PGresult   *result = PQexec(conn, "SHOW quorum.owner_proof");
+
+		known = PQresultStatus(result) == PGRES_TUPLES_OK;
+		if (known && PQgetvalue(result, 0, 0)[0] != '\0')
+			option = psprintf(" -c quorum.owner_proof=%s", PQgetvalue(result, 0, 0));
+		else if (known)
+			pg_usleep(RETRY_INTERVAL_US);
+		PQclear(result);
+	} while (known && option[0] == '\0' && monotonic_ms() < deadline && !interrupted());
+	PQfinish(conn);
+	return option;
+}
+
+/*
+ * Return the delegation whose connection string is contained in conninfo, or NULL if conninfo does
+ * not use delegated authentication.
+ */
+static const Delegation *
+find_delegation(const char *conninfo)
+{
+	for (size_t i = 0; i < lengthof(delegations); i++)
+	{
+		if (delegations[i].conninfo != NULL && strstr(conninfo, delegations[i].conninfo) != NULL)
+			return &delegations[i];
+	}
+	return NULL;
+}
+
+/*
+ * Set an environment variable, or unset it if value is NULL.  Returns a copy of the previous value,
+ * or NULL.
+ */
+static char *
+swap_env_variable(const char *name, const char *value)
+{
+	char	   *before = getenv(name) != NULL ? pg_strdup(getenv(name)) : NULL;
+
+	if (value != NULL)
+		setenv(name, value, 1);
+	else
+		unsetenv(name);
+	return before;
+}
+
+/*
+ * Connect with the given startup options.  They replace any in conninfo, since libpq uses the last
+ * value of a keyword.
+ */
+static PGconn *
+connect_with_options(const char *conninfo, const char *options)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	PGconn	   *conn;
+
+	appendPQExpBufferStr(text, conninfo);
+	append_conninfo_keyword(text, "options", options);
+	conn = PQconnectdb(text->data);
+	destroyPQExpBuffer(text);
+	return conn;
+}
+
+/*
+ * Connect with the given startup options, which take precedence over PGOPTIONS.  The caller must
+ * check PQstatus().
+ *
+ * If conninfo was registered with delegated_auth_register_and_connect(), also present a fresh proof
+ * from the local server that we are its superuser.  We then retry for up to PROOF_TIMEOUT_MS while
+ * the leader rejects the proof.
+ */
+PGconn *
+delegated_session_connect(const char *conninfo, const char *options)
+{
+	const Delegation *delegation = find_delegation(conninfo);
+	int64		deadline = monotonic_ms() + PROOF_TIMEOUT_MS;
+	PGconn	   *conn = NULL;
+	bool		refused;
+
+	if (delegation == NULL)
+		return connect_with_options(conninfo, options);
+	do
+	{
+		const char *proof = fetch_proof_option(delegation->local_conninfo);
+		char	   *before = swap_env_variable("PGPASSWORD", delegation->password);
+
+		PQfinish(conn);
+		conn = connect_with_options(conninfo, psprintf("%s%s", options, proof));
+		(void) swap_env_variable("PGPASSWORD", before);
+		refused = PQstatus(conn) != CONNECTION_OK &&
+			strstr(PQerrorMessage(conn), PROOF_REJECTED_MESSAGE) != NULL;
+		if (refused)
+			pg_usleep(RETRY_INTERVAL_US);
+	} while (refused && monotonic_ms() < deadline && !interrupted());
+	return conn;
+}
+
+/*
+ * Set up delegated authentication for a cluster, and return the first session on its leader.  In
+ * such a session we log in as the replication role, and become superuser by presenting a proof from
+ * the local server.
+ *
+ * conninfo reaches the leader as the replication role, whose password is "password" (can be NULL).
+ * "server" is the connection string for the local server's Unix socket.  Returns NULL if the local
+ * server issues no proof or the connection to the leader fails.
+ */
+PGconn *
+delegated_auth_register_and_connect(const CommonOptions *common, char *conninfo,
+									const char *password, char *server)
+{
+	const char *options = getenv("PGOPTIONS");
+	Delegation *delegation = delegations;
+	PGconn	   *conn;
+
+	if (conninfo == NULL || fetch_proof_option(server)[0] == '\0')
+		return NULL;
+	/* Reuse the entry for the same data directory, since that cluster's leader may have changed. */
+	while (delegation + 1 < delegations + lengthof(delegations) &&
+		   delegation->common.directory != NULL &&
+		   strcmp(delegation->common.directory, common->directory) != 0)
+		delegation++;
+	*delegation = (Delegation) {conninfo, server, password, *common};
+	conn = delegated_session_connect(conninfo, options != NULL ? options : "");
+	if (PQstatus(conn) == CONNECTION_OK)
+		return conn;
+	delegation->conninfo = NULL;
+	PQfinish(conn);
+	return NULL;
+}
+
+/* ---- sessions in other databases ---- */
+
+/* A cached result of get_role_startup_option(). */
+typedef struct RoleCacheEntry
+{
+	struct RoleCacheEntry *next;
+	char	   *conninfo;
+	const char *option;
+} RoleCacheEntry;
+
+static RoleCacheEntry *role_cache = NULL;
+
+static const RoleCacheEntry *
+find_cached_role(const char *text)
+{
+	const RoleCacheEntry *role = role_cache;
+
+	while (role != NULL && strstr(text, role->conninfo) == NULL)
+		role = role->next;
+	return role;
+}
+
+/*
+ * If a session opened with conninfo is a superuser session, return the startup option " -c
+ * role=..." with its current "role" setting; otherwise return "".  The result is cached.
+ *
+ * A user might be a superuser only because a default "role" setting switches to one.  Naming that
+ * role at session start permits superuser-only startup options, and overrides any role that a
+ * database's owner has configured.
+ */
+const char *
+get_role_startup_option(const char *conninfo)
+{
+	static const char *const escape[] = {"([\\\\\\s])", "\\\\\\1"};
+	PGconn	   *conn;
+	char	   *name = NULL;
+	RoleCacheEntry *role;
+
+	if (find_delegation(conninfo) != NULL)
+		return "";				/* a delegated session already runs as the bootstrap superuser */
+	if (find_cached_role(conninfo) != NULL)
+		return find_cached_role(conninfo)->option;
+	conn = PQconnectdb(conninfo);
+	if (is_superuser(conn))
+		name = query_value(conn, "SELECT pg_catalog.regexp_replace(pg_catalog.current_setting('role'), $1, $2, 'g')",
+						   lengthof(escape), escape, CONNECT_TIMEOUT_MS);
+	role = pg_malloc(sizeof(RoleCacheEntry));
+	*role = (RoleCacheEntry) {role_cache, pg_strdup(conninfo),
+							  name != NULL ? psprintf(" -c role=%s", name) : ""};
+	if (PQstatus(conn) == CONNECTION_OK)
+		role_cache = role;
+	PQfinish(conn);
+	return role->option;
+}
+
+/* Add the rule only if it is new, so that we never remove a rule that someone else added. */
+static const char add_rule_sql[] =
+"SELECT quorum.hba_add($1) WHERE NOT EXISTS (SELECT FROM quorum.hba_rules WHERE rule = $1)";
+
+/*
+ * Run a statement that adds or removes *rule on the current leader, even if the cluster is
+ * read-only for clients.  If *rule is NULL, first set it to a rule that admits the replication role
+ * from our address to all databases.  Returns false if nothing was changed.
+ */
+static bool
+change_hba_rule_on_leader(const Delegation *delegation, const char *sql, char **rule)
+{
+	char	   *before = swap_env_variable("PGOPTIONS", "-c quorum.write_in_standby=on");
+	int			code;
+	PGconn	   *leader = leader_connect_for_admin_functions(&delegation->common, &code);
+	char	   *client_address = *rule != NULL || leader == NULL ? NULL :
+		query_value(leader, "SELECT pg_catalog.inet_client_addr()::pg_catalog.text", 0, NULL, RULE_CHANGE_TIMEOUT_MS);
+	const char *values[1];
+	PGresult   *result;
+	bool		changed;
+
+	(void) swap_env_variable("PGOPTIONS", before);
+	if (client_address != NULL)
+		*rule = psprintf("%s all %s %s scram-sha-256", PQsslInUse(leader) ? "hostssl" : "host",
+						 PQuser(leader), client_address);
+	values[0] = *rule;
+	result = values[0] == NULL || leader == NULL ? NULL :
+		leader_execute_change(leader, sql, 1, values, RULE_CHANGE_TIMEOUT_MS);
+	changed = result != NULL && PQntuples(result) > 0;
+	PQclear(result);
+	PQfinish(leader);
+	return changed;
+}
+
+/*
+ * Close all inherited file descriptors except the standard streams and "kept".  Inherited sockets
+ * would keep the parent's sessions, and their locks, alive.
+ */
+static void
+close_other_descriptors(int kept)
+{
+	for (int file = STDERR_FILENO + 1; file < FILES_MAX; file++)
+	{
+		if (file != kept)
+			(void) close(file);
+	}
+}
+
+/*
+ * Main function of the helper process; does not return.  Adds the temporary pg_hba.conf rule,
+ * reports success on the channel, and removes the rule when the channel is closed.  It ignores
+ * termination signals, so the rule is removed however the parent exits.
+ */
+static void
+rule_helper_main(const Delegation *delegation, int channel)
+{
+	char	   *rule = NULL;
+	bool		added;
+	char		nothing;
+
+	(void) setsid();
+	(void) signal(SIGINT, SIG_IGN);
+	(void) signal(SIGTERM, SIG_IGN);
+	(void) signal(SIGHUP, SIG_IGN);
+	(void) signal(SIGPIPE, SIG_IGN);
+	close_other_descriptors(channel);
+	added = change_hba_rule_on_leader(delegation, add_rule_sql, &rule);
+	(void) !write(channel, &added, sizeof(added));
+	while (added && read(channel, &nothing, 1) < 0 && errno == EINTR)
+		;
+	if (added && !change_hba_rule_on_leader(delegation, "SELECT quorum.hba_remove($1)", &rule))
+	{
+		pg_log_warning("an access rule of this command is left: %s", rule);
+		pg_log_warning_hint("Remove it with %s.", command_line_for_hint(psprintf("hba remove \"%s\"", rule)));
+	}
+	_exit(0);
+}
+
+/*
+ * atexit callback: make each helper remove its temporary rule, and wait for it to exit.  Does
+ * nothing in a forked child.
+ */
+static void
+stop_rule_helpers(void)
+{
+	for (size_t i = 0; i < lengthof(rule_helpers) && getpid() == parent_pid; i++)
+	{
+		if (rule_helpers[i].pid <= 0)
+			continue;
+		(void) close(rule_helpers[i].channel);
+		while (waitpid(rule_helpers[i].pid, NULL, 0) < 0 && errno == EINTR)
+			;
+	}
+}
+
+/*
+ * Start a helper process that adds the temporary pg_hba.conf rule, and wait for its result.
+ * Returns false if a helper is already running or no rule was added; in the latter case a later
+ * call can try again.
+ */
+static bool
+add_temporary_hba_rule(const Delegation *delegation)
+{
+	size_t		index = delegation - delegations;
+	int			channel[2];
+	struct pollfd answer = {.events = POLLIN};
+	bool		added = false;
+
+	if (rule_helpers[index].pid != 0 ||
+		socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel) != 0)
+		return false;
+	fflush(NULL);
+	rule_helpers[index].pid = fork();
+	if (rule_helpers[index].pid == 0)
+		rule_helper_main(delegation, channel[1]);
+	(void) close(channel[1]);
+	rule_helpers[index].channel = channel[0];
+	if (parent_pid == 0)
+		atexit(stop_rule_helpers);
+	parent_pid = getpid();
+	answer.fd = channel[0];
+	while (poll(&answer, 1, RETRY_INTERVAL_US / 1000) <= 0 && !interrupted())
+		;
+	if (answer.revents != 0)
+		(void) !read(channel[0], &added, sizeof(added));
+	if (!added)
+	{
+		(void) close(channel[0]);
+		/* After Ctrl-C do not wait: if the helper still adds the rule, it also removes it. */
+		if (answer.revents != 0)
+			(void) waitpid(rule_helpers[index].pid, NULL, 0);
+		rule_helpers[index].pid = 0;
+	}
+	return added;
+}
+
+/*
+ * Connect to any database like delegated_session_connect().  If pg_hba.conf rejects the replication
+ * role for that database, add a cluster-wide rule for the lifetime of this program and retry.  The
+ * caller must check PQstatus().
+ */
+PGconn *
+delegated_session_connect_adding_hba_rule(const char *conninfo, const char *options)
+{
+	const Delegation *delegation = find_delegation(conninfo);
+	PGconn	   *conn = delegated_session_connect(conninfo, options);
+	int64		deadline;
+
+	if (PQstatus(conn) == CONNECTION_OK || delegation == NULL ||
+		strstr(PQerrorMessage(conn), "pg_hba.conf") == NULL || !add_temporary_hba_rule(delegation))
+		return conn;
+	deadline = monotonic_ms() + CONNECT_TIMEOUT_MS;
+	while (PQstatus(conn) != CONNECTION_OK && monotonic_ms() < deadline && !interrupted())
+	{
+		pg_usleep(RETRY_INTERVAL_US);
+		PQfinish(conn);
+		conn = delegated_session_connect(conninfo, options);
+	}
+	return conn;
+}
+
+/*
+ * Run a PostgreSQL client program, such as pg_dump, that connects to a database with a possibly
+ * untrusted owner.  "run" executes the program, and its result is returned.
+ *
+ * For the duration of the call, PGOPTIONS is set to SAFE_SESSION_OPTIONS plus "options".  If an
+ * argument contains a connection string registered with delegated_auth_register_and_connect(), the
+ * environment also gets the replication role's password and a proof that we are a superuser of the
+ * local server.
+ */
+bool
+run_client_with_safe_options(const char *const *arguments, const char *options,
+							 bool (*run) (const char *const *, LineCallback, void *),
+							 LineCallback on_line, void *arg)
+{
+	const Delegation *delegation = NULL;
+	const RoleCacheEntry *role = NULL;
+	char	   *before;
+	char	   *password = NULL;
+	bool		done;
+
+	for (int i = 0; arguments[i] != NULL && delegation == NULL && role == NULL; i++)
+	{
+		delegation = find_delegation(arguments[i]);
+		role = find_cached_role(arguments[i]);
+	}
+	before = swap_env_variable("PGOPTIONS", psprintf(SAFE_SESSION_OPTIONS "%s %s%s",
+													 role != NULL ? role->option : "", options,
+													 delegation != NULL ?
+											  fetch_proof_option(delegation->local_conninfo) : ""));
+	if (delegation != NULL)
+		password = swap_env_variable("PGPASSWORD", delegation->password);
+	done = run(arguments, on_line, arg);
+	(void) swap_env_variable("PGOPTIONS", before);
+	if (delegation != NULL)
+		(void) swap_env_variable("PGPASSWORD", password);
+	return done;
+}

@@ -1,0 +1,135 @@
+/*
+ * local_server_control.h
+ *	  Run PostgreSQL programs, and find and control the servers on this host.
+ *
+ * The functions are defined in local.c, debian.c, systemd_unit_control.c and
+ * drop_root_privileges.c.
+ */
+#ifndef PGQ_LOCAL_SERVER_CONTROL_H
+#define PGQ_LOCAL_SERVER_CONTROL_H
+
+#include "bin/base/cli_common.h"
+
+/* ---- local.c ------------------------------------------------------------ */
+
+/* A PostgreSQL server on this host. */
+typedef struct LocalServer
+{
+	const char *directory;		/* data directory */
+	const char *config_directory;	/* Debian's /etc/postgresql/VERSION/NAME; NULL = in the data
+									 * directory */
+	const char *bindir;			/* directory of its PostgreSQL programs; NULL = that of this
+								 * executable */
+	const char *log;			/* log file or directory (--log); NULL = server.log in the data
+								 * directory */
+	int			standby_port;	/* if not 0, the server counts as started once it listens on this
+								 * quorum port; for a standby that might refuse queries for hours */
+} LocalServer;
+
+/*
+ * Return the path of a PostgreSQL program in the directory of this executable.  Exits if it is not
+ * installed.
+ */
+extern char *program(const char *name);
+
+/*
+ * Run a program, wait for it, and return true if it exits with status 0.  If it fails, log an error
+ * and print its output.  on_line, if not NULL, is called for each output line, and returns true to
+ * omit that line from the failure output.
+ */
+extern bool run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
+						void *arg);
+
+/*
+ * Run a program silently, and return true if it exits with status 0.  If "answer" is not NULL, it
+ * receives the last line of output, or NULL if there was none.
+ */
+extern bool ask_program(const char *const *arguments, char **answer);
+
+/*
+ * Run a program silently, calling on_line for each line of its output.  Returns true if it exits
+ * with status 0.
+ */
+extern bool hear_program(const char *const *arguments,
+						 bool (*on_line) (const char *line, void *arg), void *arg);
+
+/*
+ * Return the value of a setting according to the server's configuration files, including included
+ * files ("postgres -C").  Returns NULL if the value is empty or cannot be determined.
+ */
+extern char *server_setting(const LocalServer *server, const char *setting);
+
+/*
+ * Start, restart or stop the server with pg_ctl, pg_ctlcluster or systemctl, as appropriate.  These
+ * log an error and return false on failure.
+ */
+extern bool server_start(const LocalServer *server);
+extern bool server_restart(const LocalServer *server);
+extern bool server_stop(const LocalServer *server);
+
+/* The first arguments of a program call that runs systemctl, found through PATH. */
+#define SYSTEMCTL "/usr/bin/env", "systemctl"
+
+extern char *systemd_unit_of_running_server(const LocalServer *server);
+
+extern char *systemd_unit_of_debian_cluster(const LocalServer *server);
+extern bool systemd_control_unit(const char *action, const char *unit);
+
+/* Return line "number" (from 1) of postmaster.pid, or NULL if the file or line does not exist. */
+extern char *pid_file_line(const char *directory, int number);
+
+/*
+ * Send SIGHUP to the postmaster of a data directory.  Returns false if no server is running there.
+ */
+extern bool server_reload(const char *directory);
+
+/*
+ * Get the host (preferably the socket directory) and port of a running server from postmaster.pid.
+ * Returns false if no server is running in that data directory.
+ */
+extern bool server_address(const char *directory, char **host, char **port);
+
+/*
+ * Return a host name or address at which this host can reach the server over TCP, according to
+ * postmaster.pid.
+ */
+extern char *server_tcp_host(const char *directory);
+
+extern bool port_is_free(int port);
+
+/* Try to open a TCP connection.  Returns NULL on success, otherwise the reason for the failure. */
+extern const char *port_refuses(const char *host, int port, int timeout_ms);
+
+/*
+ * Return the parent PID of a process, or 0 if the process does not exist or is not visible in
+ * /proc.
+ */
+extern int	process_parent(int pid);
+
+/* ---- debian.c ----------------------------------------------------------- */
+
+/*
+ * Set server->config_directory if the data directory belongs to a cluster created by Debian's
+ * pg_createcluster.
+ */
+extern void find_config_directory(LocalServer *server);
+
+/*
+ * Return the value of a setting in postgresql.conf, or NULL if it is not set there.  Does not read
+ * included files.
+ */
+extern char *config_value(const char *config_directory, const char *name);
+
+/*
+ * Return the value of a setting in a data directory's postgresql.auto.conf, or NULL if it is not
+ * set there.
+ */
+extern char *config_system_value(const char *directory, const char *name);
+
+/* ---- drop_root_privileges.c ------------------------------------------------------- */
+
+extern int	fork_as_datadir_owner_if_root(int argc, char **argv);
+extern bool root_helper_run_systemctl(const char *action, const char *unit);
+extern bool write_token_to_preopened_file(const char *path, const char *text);
+
+#endif							/* PGQ_LOCAL_SERVER_CONTROL_H */

@@ -1,0 +1,498 @@
+/*
+ * clone_by_basebackup.c
+ *	  Clone a member with pg_basebackup and configure the copy as a new member.
+ *
+ * The copy contains the source's identity: its node name, address, consensus state and recovery
+ * settings.  We remove those and write the new member's own.  A backup that an external tool has
+ * restored (--restored) can be used instead of pg_basebackup.
+ *
+ * A complete copy gets a marker file, PGQ_JOIN_MARKER_FILE, which stays until the member has joined
+ * and lets an interrupted join resume without copying again.  The overall sequence of a join is in
+ * cmd_join.c.
+ */
+#include "clone_by_basebackup.h"
+
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "catalog/pg_control.h"
+#include "common/controldata_utils.h"
+#include "common/file_utils.h"
+#include "bin/base/parallel_query.h"
+#include "bin/cluster/client_config_formats.h"
+#include "bin/host/member_config_files.h"
+#include "shared/libpq_env.h"
+#include "target_directories.h"
+#include "net/join_marker.h"
+#include "interrupted_clone_cleanup.h"
+
+#define AUTO_CONF	"postgresql.auto.conf"
+#define BAR_CELLS	30
+
+/*
+ * Settings that are specific to one server, and are removed from the copied postgresql.auto.conf.
+ */
+static const char *const node_local_settings[] = {
+	"quorum.node_name", "quorum.address", "quorum.secret_file", "quorum.priority",
+	"primary_conninfo", "primary_slot_name", "promote_trigger_file", "recovery_target",
+	"recovery_target_action", "recovery_target_inclusive", "recovery_target_lsn",
+	"recovery_target_name", "recovery_target_time", "recovery_target_xid",
+	"synchronous_standby_names", "recovery_target_timeline", "port", "listen_addresses",
+	"data_directory", "config_file", "hba_file", "ident_file", "external_pid_file",
+	"quorum.http_address", "quorum.replay_delay", NULL
+};
+
+/*
+ * Fetches the settings that must be the same throughout the cluster, or at least as high on a
+ * standby as on its primary.  We use reset_val to get the values as configured: the "setting"
+ * column would show quorum.lease_duration as a time even if it is "auto".
+ */
+static const char leader_settings_sql[] =
+"SELECT name, reset_val AS setting FROM pg_catalog.pg_settings WHERE name IN ('shared_preload_libraries',"
+" 'wal_level', 'wal_log_hints', 'max_connections', 'max_worker_processes', 'max_wal_senders',"
+" 'max_replication_slots', 'max_active_replication_origins', 'max_prepared_transactions',"
+" 'max_locks_per_transaction',"
+" 'quorum.lease_duration', 'quorum.heartbeat_interval', 'quorum.promotion_limit',"
+" 'quorum.death_proof', 'quorum.allow_local_commit', 'quorum.conninfo') AND source <> 'default'"
+" ORDER BY name";
+
+/*
+ * Fetch the leader's data directory mode and the settings that the new member must share with it.
+ * Logs an error and returns false on failure.
+ */
+bool
+clone_read_leader_settings(Clone *clone, PGconn *leader)
+{
+	PGresult   *rows = query_checked(leader, leader_settings_sql, 0, NULL, 10000);
+	PGresult   *mode = query_checked(leader, "SELECT pg_catalog.current_setting('data_directory_mode')"
+									 " AS mode", 0, NULL, 10000);
+	bool		read = rows != NULL && mode != NULL;
+
+	for (int i = 0; read && i < PQntuples(rows); i++)
+		settings_add(&clone->leader_settings, pg_strdup(result_field(rows, i, "name")),
+					 pg_strdup(result_field(rows, i, "setting")));
+	if (read)
+		clone->leader_mode = (unsigned int) strtoul(result_field(mode, 0, "mode"), NULL, 8);
+	PQclear(rows);
+	PQclear(mode);
+	return read;
+}
+
+static char *
+path_in_data_directory(const Clone *clone, const char *name)
+{
+	return psprintf("%s/%s", clone->server.directory, name);
+}
+
+/*
+ * Write the marker file that identifies a complete clone that has not joined yet.  Its first line
+ * is the member name.  The rest is postgresql.auto.conf as it was copied, from which a repeated run
+ * can configure the clone again.
+ */
+static void
+write_join_marker(const Clone *clone)
+{
+	char	   *copied = file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF));
+
+	file_write_durably_or_exit(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE),
+							   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
+}
+
+/*
+ * Return the original postgresql.auto.conf saved in the join marker, or NULL if there is no marker
+ * for this member name.
+ */
+static char *
+read_settings_from_marker(const Clone *clone)
+{
+	char	   *marker =
+		file_read_text_if_exists(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
+	char	   *name = marker != NULL ? strsep(&marker, "\n") : NULL;
+
+	return name != NULL && strcmp(name, clone->name) == 0 ? marker : NULL;
+}
+
+/*
+ * Return true if the data directory holds a complete clone that was made for this member name and
+ * has not finished joining.
+ */
+bool
+clone_has_join_marker(const Clone *clone)
+{
+	return read_settings_from_marker(clone) != NULL;
+}
+
+/*
+ * Remove the join marker, once the member has joined.
+ */
+void
+clone_remove_join_marker(const Clone *clone)
+{
+	(void) unlink(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
+	clone_remove_lock_file(clone);	/* a killed run may have left the lock file behind */
+}
+
+/* ---- running pg_basebackup ---- */
+
+/*
+ * Output callback for pg_basebackup.  Turns progress lines such as "1234/56789 kB (2%), 0/1
+ * tablespace" into a progress bar, and returns true for lines that need not be shown after a
+ * failure.
+ *
+ * Sets the bool at "arg" if the line reports a full disk on this host.  The same error can also
+ * come from the server being copied, and then concerns that server's disk.  We recognize server
+ * errors, in any language, by the two spaces after the severity.
+ */
+static bool
+process_basebackup_line(const char *line, void *arg)
+{
+	bool	   *disk_full = arg;
+	unsigned long long done;
+	unsigned long long total;
+	char		bar[BAR_CELLS + 1];
+	int			percent;
+
+	*disk_full |= strstr(line, strerror(ENOSPC)) != NULL && strstr(line, ":  ") == NULL;
+	if (sscanf(line, " %llu/%llu kB (%d%%)", &done, &total, &percent) != 3)
+		return strncmp(line, "waiting for checkpoint", 22) == 0;
+	if (!isatty(STDERR_FILENO))
+		return true;
+	for (int i = 0; i < BAR_CELLS; i++)
+		bar[i] = i * 100 < percent * BAR_CELLS ? '#' : '.';
+	bar[BAR_CELLS] = '\0';
+	fprintf(stderr, "\r  %s %3d %%  %llu of %llu MB", bar, Min(percent, 100), done / 1024,
+			total / 1024);
+	return true;
+}
+
+/*
+ * Return a connection string for the member that is being cloned, based on the options in the join
+ * token.  It never contains a password.
+ *
+ * If "secrets" is not NULL, other options that libpq marks as secret, such as sslpassword, are
+ * appended there in service file format instead of being included.
+ */
+static char *
+build_source_conninfo(const Clone *clone, const Token *token, const char *passfile,
+					  PQExpBuffer secrets)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	PQconninfoOption *options =
+		PQconninfoParse(token->conninfo != NULL ? token->conninfo : "", NULL);
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+	{
+		if (o->val == NULL || strcmp(o->keyword, "user") == 0 ||
+			strcmp(o->keyword, "passfile") == 0 || strcmp(o->keyword, "password") == 0)
+			continue;
+		if (secrets != NULL && strcmp(o->dispchar, "*") == 0)
+			appendPQExpBuffer(secrets, "%s=%s\n", o->keyword, o->val);
+		else
+			append_conninfo_keyword(text, o->keyword, o->val);
+	}
+	PQconninfoFree(options);
+	append_conninfo_keyword(text, "host", clone->source_host);
+	append_conninfo_keyword(text, "port", clone->source_port);
+	append_conninfo_keyword(text, "user", token->user);
+	if (passfile != NULL)
+		append_conninfo_keyword(text, "passfile", passfile);
+	return text->data;
+}
+
+static void
+set_or_unset_env(const char *name, const char *value)
+{
+	if (value != NULL)
+		setenv(name, value, 1);
+	else
+		unsetenv(name);
+}
+
+/*
+ * If "conninfo" or PGSERVICE names a connection service, append the options of that service to
+ * "text" in service file format.
+ */
+static void
+append_service_options(PQExpBuffer text, const char *conninfo)
+{
+	const char *named = getenv("PGSERVICE");
+	char	   *before = named != NULL ? pg_strdup(named) : NULL;
+	PQconninfoOption *given = PQconninfoParse(conninfo, NULL);
+	PQconninfoOption *options;
+
+	for (PQconninfoOption *o = given; o != NULL && o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, "service") == 0 && o->val != NULL)
+			setenv("PGSERVICE", o->val, 1);
+	}
+	options = getenv("PGSERVICE") != NULL ? PQconndefaults() : NULL;
+	set_or_unset_env("PGSERVICE", before);
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+	{
+		if (o->val != NULL && o->val[0] != '\0' && strncmp(o->keyword, "service", 7) != 0)
+			appendPQExpBuffer(text, "%s=%s\n", o->keyword, o->val);
+	}
+	PQconninfoFree(given);
+	PQconninfoFree(options);
+}
+
+/*
+ * Run pg_basebackup, passing the secret connection options in a service file.
+ * arguments[conninfo_index] is the connection string.  Returns true on success.
+ *
+ * Command-line arguments are visible to all users on the host.  The service file is an anonymous
+ * memory file, which disappears with the processes that have it open.  Because libpq reads only one
+ * service definition, we also copy into it any service that the connection string refers to.
+ */
+static bool
+run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets,
+							 bool *disk_full)
+{
+	const char *file = getenv("PGSERVICEFILE");
+	char	   *before = file != NULL ? pg_strdup(file) : NULL;
+	int			fd = memfd_create("pg_quorum", 0);
+	PQExpBuffer text = createPQExpBuffer();
+	bool		done;
+
+	appendPQExpBuffer(text, "[pg_quorum]\n%s", secrets->data);
+	append_service_options(text, arguments[conninfo_index]);
+	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t) text->len)
+		pg_fatal("could not write to memory: %m");
+	arguments[conninfo_index] = psprintf("%s service=pg_quorum", arguments[conninfo_index]);
+	setenv("PGSERVICEFILE", psprintf("/proc/self/fd/%d", fd), 1);
+	done = run_program(arguments, process_basebackup_line, disk_full);
+	set_or_unset_env("PGSERVICEFILE", before);
+	close(fd);
+	destroyPQExpBuffer(text);
+	return done;
+}
+
+/*
+ * Run pg_basebackup against the clone source, showing its progress.  On failure, logs an error,
+ * sets clone->disk_full if that was the cause, and returns false.
+ */
+static bool
+run_pg_basebackup(Clone *clone, const Token *token)
+{
+	PQExpBuffer secrets = createPQExpBuffer();
+	const char *arguments[FORWARDED_OPTIONS_MAX + 16] = {program("pg_basebackup"), "-d",
+		build_source_conninfo(clone, token, NULL, secrets), "-D", clone->server.directory, "-X",
+	"stream", "-c", "fast", "--progress", "--no-password", "--label", clone_lock_and_make_backup_label(clone)};
+	int			count = 13;
+	bool		copied;
+
+	for (int i = 0; i < clone->basebackup_options.count; i++)
+		arguments[count++] = clone->basebackup_options.arguments[i];
+	if (clone->wal_directory != NULL)
+		arguments[count++] = psprintf("--waldir=%s", clone->wal_directory);
+
+	/*
+	 * Pass the password in the environment, which other users cannot read and which leaves no file
+	 * behind.
+	 */
+	libpq_env_hide();
+	if (token->password != NULL)
+		setenv("PGPASSWORD", token->password, 1);
+	clone->disk_full = false;
+	copied = secrets->len == 0 ?
+		run_program(arguments, process_basebackup_line, &clone->disk_full) :
+		run_with_secret_service_file(arguments, 2, secrets, &clone->disk_full);
+	unsetenv("PGPASSWORD");
+	libpq_env_restore();
+	if (isatty(STDERR_FILENO))
+		fputc('\n', stderr);
+	destroyPQExpBuffer(secrets);
+	return copied;
+}
+
+/* ---- configuring the copy as a new member ---- */
+
+static void
+remove_source_member_files(const Clone *clone)
+{
+	/*
+	 * Files that describe the member that was cloned: the directory with its consensus state,
+	 * rewind journal and history, and its server log.
+	 */
+	static const char *const names[] = {"pg_quorum", "server.log", "server.log.1",
+	"postmaster.opts"};
+
+	for (size_t i = 0; i < lengthof(names); i++)
+	{
+		const char *arguments[] = {"/bin/rm", "-rf", path_in_data_directory(clone, names[i]), NULL};
+
+		(void) run_program(arguments, NULL, NULL);
+	}
+}
+
+/*
+ * Build postgresql.auto.conf from the version in the base backup, replacing the settings specific
+ * to the cloned member by those of the new member.  Returns true if the file has changed.
+ */
+static bool
+write_auto_conf(const Clone *clone, const Token *token)
+{
+	static const char *const restore_command[] = {"restore_command", NULL};
+	char	   *before = file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF));
+	Settings	settings = clone->leader_settings;
+	Settings	none = {0};
+	const char *listen = "";
+
+	file_write_durably_or_exit(path_in_data_directory(clone, AUTO_CONF),
+							   read_settings_from_marker(clone));
+	conf_update_file(path_in_data_directory(clone, AUTO_CONF), node_local_settings, &none);
+
+	/*
+	 * Keep restore_command for a restored backup, which may need archived WAL that the leader no
+	 * longer has.
+	 */
+	if (!clone->restored)
+		conf_update_file(path_in_data_directory(clone, AUTO_CONF), restore_command, &none);
+	if (clone->server.config_directory != NULL)
+		listen = server_setting(&clone->server, "listen_addresses");
+	listen = listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost");
+	if (listen != NULL)
+		settings_add(&settings, "listen_addresses", listen);
+	settings_add(&settings, "port", psprintf("%d", clone->pg_port));
+	settings_add(&settings, "quorum.node_name", clone->name);
+	settings_add(&settings, "quorum.address", clone->address);
+	settings_add(&settings, "quorum.secret_file", SECRET_FILE);
+	settings_add(&settings, "primary_conninfo",
+				 build_source_conninfo(clone, token, token->password != NULL ? PASSWORD_FILE : NULL,
+									   NULL));
+	log_add_collector_settings(&clone->server, &settings);
+	for (int i = 0; i < clone->extra.count; i++)
+		settings_add(&settings, clone->extra.names[i], clone->extra.values[i]);
+	conf_update_file(path_in_data_directory(clone, AUTO_CONF), NULL, &settings);
+	return before == NULL ||
+		strcmp(before, file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF))) != 0;
+}
+
+/*
+ * Create any missing configuration files, and add pg_hba.conf rules for the --allow networks and,
+ * if necessary, for the existing members.
+ */
+static void
+write_hba_and_missing_config(const Clone *clone, const Token *token)
+{
+	char	   *directory = pg_strdup(clone->server.config_directory ?
+									 clone->server.config_directory : clone->server.directory);
+	char	   *hba = psprintf("%s/pg_hba.conf", directory);
+
+	/*
+	 * Only a pg_hba.conf copied from a current member already admits all members.  A restored
+	 * backup may have an outdated one.
+	 */
+	bool		own_hba = access(hba, F_OK) != 0 || clone->server.config_directory != NULL ||
+		clone->restored;
+
+	conf_create_missing_files(directory);
+	(void) hba_allow_members(hba, token->user, token->dbname, clone->networks,
+							 clone->network_count + (own_hba ? clone->member_count : 0));
+}
+
+/*
+ * Take a base backup of an existing member into the new member's empty directories.  Then remove
+ * that member's own state from the copy, and write standby.signal and the marker file that shows
+ * that the copy is complete.  On failure, removes the partial copy and returns false.
+ */
+bool
+clone_create_standby_from_base_backup(Clone *clone, const Token *token)
+{
+	if (!run_pg_basebackup(clone, token))
+	{
+		(void) clone_kill_and_remove_interrupted_backup(clone);
+		target_dirs_delete_all_contents(clone);
+		return false;
+	}
+	remove_source_member_files(clone);
+	file_write_durably_or_exit(path_in_data_directory(clone, "standby.signal"), "");
+	write_join_marker(clone);
+	clone_remove_lock_file(clone);
+	return true;
+}
+
+/*
+ * Check that the data directory holds a usable backup of the cluster with the given system
+ * identifier.  Logs an error and returns false if not.
+ *
+ * The directory must have a backup_label or have last run in recovery.  We reject the data
+ * directory of a former primary, because it could contain WAL that the leader does not have.
+ */
+static bool
+check_restored_backup(const Clone *clone, const char *system_id)
+{
+	const char *directory = clone->server.directory;
+	bool		intact = false;
+	ControlFileData *control = access(path_in_data_directory(clone, "global/pg_control"), R_OK) == 0 ?
+		get_controlfile(directory, &intact) : NULL;
+
+	if (control == NULL || !intact)
+		return refuse("there is no backup in \"%s\"",
+					  "Restore one there first, or leave --restored out to copy the leader.",
+					  directory);
+	if (control->system_identifier != strtoull(system_id, NULL, 10))
+	{
+		pg_log_error("the backup in \"%s\" is that of another cluster", directory);
+		pg_log_error_detail("Its system identifier is " UINT64_FORMAT ", that of the leader is %s.",
+							control->system_identifier, system_id);
+		pg_log_error_hint("Restore one of this cluster, or leave --restored out to copy the leader.");
+		return false;
+	}
+	if (access(path_in_data_directory(clone, "backup_label"), F_OK) == 0 ||
+		control->state == DB_SHUTDOWNED_IN_RECOVERY || control->state == DB_IN_ARCHIVE_RECOVERY)
+		return true;
+	pg_log_error("what is in \"%s\" is no backup that was restored", directory);
+	pg_log_error_detail("It has no backup_label, and was a primary when it ended.");
+	pg_log_error_hint("Leave --restored out, and use --overwrite, to copy the leader.");
+	return false;
+}
+
+/*
+ * Use a backup of this cluster that an external tool has restored in place of a fresh base backup:
+ * validate it, make it a standby and write the join marker.  Logs an error and returns false if it
+ * is unsuitable or a server is running on it.
+ */
+bool
+clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
+{
+	PGresult   *rows = query_checked(leader, "SELECT system_identifier FROM pg_catalog.pg_control_system()",
+									 0, NULL, 10000);
+	char	   *host;
+	char	   *port;
+	bool		valid;
+
+	if (rows == NULL)
+		return false;
+	if (server_address(clone->server.directory, &host, &port))
+		return refuse("a server runs in \"%s\"", "Stop it first.", clone->server.directory);
+	valid = check_restored_backup(clone, result_field(rows, 0, "system_identifier"));
+	PQclear(rows);
+	if (!valid)
+		return false;
+	remove_source_member_files(clone);
+	(void) unlink(path_in_data_directory(clone, "recovery.signal"));
+	file_write_durably_or_exit(path_in_data_directory(clone, "standby.signal"), "");
+	write_join_marker(clone);
+	return true;
+}
+
+/*
+ * Write the new member's settings, cluster secret, password file and pg_hba.conf rules into the
+ * clone.  Can be repeated with different options.  Returns true if the settings or the secret
+ * changed, so that a running server needs a restart.
+ */
+bool
+clone_write_config_and_credentials(const Clone *clone, const Token *token)
+{
+	char	   *secret = psprintf("%s\n", token->secret);
+	char	   *before = file_read_text_if_exists(path_in_data_directory(clone, SECRET_FILE));
+	bool		changed = write_auto_conf(clone, token) || before == NULL ||
+		strcmp(before, secret) != 0;
+
+	file_write_secret(path_in_data_directory(clone, SECRET_FILE), secret);
+	if (token->password != NULL)
+		passfile_write(clone->server.directory, token->user, token->password);
+	write_hba_and_missing_config(clone, token);
+	return changed;
+}

@@ -1,0 +1,65 @@
+/*
+ * clone_by_basebackup.h
+ *	  Clone a member with pg_basebackup and configure the copy as a new member.
+ */
+#ifndef PGQ_CLONE_BY_BASEBACKUP_H
+#define PGQ_CLONE_BY_BASEBACKUP_H
+
+#include "bin/host/member_config_files.h"
+#include "bin/host/local_server_control.h"
+#include "bin/base/cli_common.h"
+#include "bin/base/token.h"
+
+#define TABLESPACES_MAX 64
+
+/*
+ * Location of a tablespace on the leader and on this host.  "name" is NULL for a
+ * --tablespace-mapping that matches none of the leader's tablespaces.
+ */
+typedef struct TablespaceMapping
+{
+	const char *name;
+	const char *leader_path;	/* its directory on the leader */
+	const char *local_path;		/* its directory on this host */
+} TablespaceMapping;
+
+/* Parameters and state for creating the data directory of a new member. */
+typedef struct Clone
+{
+	LocalServer server;
+	const char *name;			/* name of the new member */
+	const char *host;			/* host name or address at which other members reach it */
+	const char *address;		/* host:port of its quorum port */
+	int			pg_port;
+	const char *source_host;	/* the member that is cloned */
+	const char *source_port;
+	const char *const *networks;	/* for pg_hba.conf: the --allow networks, then the members'
+									 * hosts */
+	int			network_count;	/* number of --allow entries in "networks" */
+	int			member_count;	/* number of member hosts in "networks"; they are added to
+								 * pg_hba.conf unless that file was copied from a current member */
+	unsigned int leader_mode;	/* the leader's data_directory_mode */
+	const char *wal_directory;	/* NULL = pg_wal is inside the data directory */
+	TablespaceMapping tablespaces[TABLESPACES_MAX];
+	int			tablespace_count;
+	ForwardedOptions basebackup_options;	/* passed through to pg_basebackup */
+	bool		disk_full;		/* the last base backup failed because a disk on this host was
+								 * full */
+	bool		restored;		/* --restored: a backup tool has filled the data directory */
+	Settings	leader_settings;	/* the leader's values of settings that all members must
+									 * share */
+	Settings	extra;			/* settings given with --set */
+} Clone;
+
+extern bool clone_has_join_marker(const Clone *clone);
+
+extern bool clone_adopt_restored_backup(const Clone *clone, PGconn *leader);
+
+extern bool clone_create_standby_from_base_backup(Clone *clone, const Token *token);
+
+extern bool clone_write_config_and_credentials(const Clone *clone, const Token *token);
+extern void clone_remove_join_marker(const Clone *clone);
+
+extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
+
+#endif							/* PGQ_CLONE_BY_BASEBACKUP_H */

@@ -1,0 +1,303 @@
+/*
+ * join_pre_and_post_checks.c
+ *	  Checks before and after "pg_quorum join".
+ *
+ * Cloning can take hours, so we first check everything that we know would make the join fail
+ * afterwards.  Each check_* function logs an error with a hint and returns false if its check
+ * fails.
+ */
+#include "join.h"
+
+#include <unistd.h>
+
+#include "core/quorum_types.h"
+#include "bin/host/setup.h"
+
+#define CHECK_TIMEOUT_MS 30000	/* quorum.check() can be slow, because it resolves host names */
+
+/*
+ * Check that the leader's shared_preload_libraries are installed on this host; the new server would
+ * not start without them.
+ */
+static bool
+check_preload_libraries(const Join *join)
+{
+	const Settings *cluster = &join->clone.leader_settings;
+	const char *list = "pg_quorum";
+	char		directory[MAXPGPATH];
+	char	   *name;
+
+	get_pkglib_path(program_path, directory);
+	for (int i = 0; i < cluster->count; i++)
+	{
+		if (strcmp(cluster->names[i], "shared_preload_libraries") == 0)
+			list = cluster->values[i];
+	}
+	while ((name = next_name(&list)) != NULL)
+	{
+		const char *file = strncmp(name, "$libdir/", 8) == 0 ? name + 8 : name;
+
+		if (strchr(file, '/') != NULL || access(psprintf("%s/%s", directory, file), R_OK) == 0 ||
+			access(psprintf("%s/%s.so", directory, file), R_OK) == 0)
+			continue;
+		pg_log_error("the library %s is not installed in \"%s\"", file, directory);
+		pg_log_error_hint("The leader preloads it: install here what the other nodes have.");
+		return false;
+	}
+	return true;
+}
+
+/* Check that the new member's PostgreSQL port and quorum port are not in use on this host. */
+static bool
+check_ports_free(const Join *join)
+{
+	char	   *host;
+	char	   *port;
+
+	/* If an earlier run has started the server, that server is using the ports. */
+	if (join->resumes && server_address(join->clone.server.directory, &host, &port))
+		return true;
+	if (!port_is_free(join->clone.pg_port))
+		return refuse("port %d is in use on this host",
+					  "Choose another one with --port, or stop what uses it.",
+					  join->clone.pg_port);
+	if (!port_is_free(join->quorum_port))
+		return refuse("port %d, for the quorum, is in use on this host",
+					  "Choose another one with --address=HOST:PORT.", join->quorum_port);
+	return true;
+}
+
+static bool
+is_member_being_replaced(const Join *join, const Member *member)
+{
+	return join->replaces != NULL && strcmp(member->name, join->replaces) == 0;
+}
+
+/*
+ * Return true if the member has the same host and quorum port as the new member.
+ */
+bool
+join_has_same_address(const Join *join, const Member *member)
+{
+	return strcmp(member->host, join->clone.host) == 0 &&
+		atoi(member_get_members_view_column(member, "quorum_port")) == join->quorum_port;
+}
+
+/*
+ * Return true if the member is a learner that the leader does not hear from.  An earlier run of
+ * join leaves such an entry if the new server never responded.
+ */
+bool
+member_is_unresponsive_learner(const Member *member)
+{
+	return !member->reachable && strcmp(member->kind, "learner") == 0;
+}
+
+/*
+ * Check that the cluster does not run a newer pg_quorum version than this host.  An older member
+ * could stream and vote, but could not be queried through the SQL objects of the newer version.
+ */
+static bool
+check_extension_version(PGconn *leader)
+{
+	PGresult   *row = query_checked(leader, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1)"
+									" AS version", 0, NULL, 10000);
+	const char *version = row != NULL ? result_field(row, 0, "version") : "";
+
+	return strverscmp(version, PGQ_VERSION) <= 0 ||
+		refuse("the cluster runs pg_quorum %s, this is %s",
+			   "Install the release that the other members run.", version, PGQ_VERSION);
+}
+
+/*
+ * Check that the pg_quorum version and the PostgreSQL major version match the leader's, and that no
+ * other member has our name or address.  Otherwise the join would fail only after cloning.
+ */
+static bool
+check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *leader)
+{
+	const Member *same = survey_find_member(survey, join->clone.name);
+
+	if (!check_extension_version(leader))
+		return false;
+	if (PQserverVersion(leader) / 10000 != PG_VERSION_NUM / 10000)
+		return refuse("the cluster runs PostgreSQL %d, this is %d",
+					  psprintf("Use the command %s of PostgreSQL %d.", progname, PQserverVersion(leader) / 10000),
+					  PQserverVersion(leader) / 10000, PG_VERSION_NUM / 10000);
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (member == same || is_member_being_replaced(join, member) ||
+			!join_has_same_address(join, member))
+			continue;
+		return refuse("a member with the address %s exists already: \"%s\"",
+					  "Choose another port with --address.", join->clone.address, member->name);
+	}
+	if (same == NULL || is_member_being_replaced(join, same))
+		return true;
+
+	/*
+	 * A member with our name exists.  Accept it if an earlier run of this command could have added
+	 * it.  If we have that run's clone, the entry must have our address or be a learner that has
+	 * never responded.  Without the clone, it must meet both conditions.
+	 */
+	if (join->resumes ? join_has_same_address(join, same) || member_is_unresponsive_learner(same) :
+		join_has_same_address(join, same) && member_is_unresponsive_learner(same))
+		return true;
+	return refuse("a member named \"%s\" exists already",
+				  psprintf("Choose another name with --name, or write \"%s replace %s\" instead of \"%s join\".", progname,
+						   join->clone.name, progname),
+				  join->clone.name);
+}
+
+/*
+ * Check that the leader has enough walsenders and replication slots.  Each member needs one of
+ * each, and the base backup needs two walsenders and a slot.  A replaced member is not counted,
+ * because it is removed, with its slot, before cloning starts.
+ */
+static bool
+check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leader)
+{
+	int			members = 0;
+	PGresult   *rows = query_checked(leader, "SELECT pg_catalog.current_setting('max_wal_senders')::int4 AS"
+									 " streams, pg_catalog.current_setting('max_replication_slots')::int4"
+									 " AS slots, (SELECT pg_catalog.count(*) FROM"
+									 " pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND"
+									 " pid <> pg_catalog.pg_backend_pid()) AS taken, (SELECT pg_catalog.count(*)"
+									 " FROM pg_catalog.pg_replication_slots) AS kept", 0, NULL, 10000);
+	int			max_walsenders = rows != NULL ? atoi(result_field(rows, 0, "streams")) : 0;
+	int			slots = rows != NULL ? atoi(result_field(rows, 0, "slots")) : 0;
+	int			walsenders_used = rows != NULL ? atoi(result_field(rows, 0, "taken")) : 0;
+	int			slots_used = rows != NULL ? atoi(result_field(rows, 0, "kept")) : 0;
+
+	if (rows == NULL)
+		return false;
+	PQclear(rows);
+	for (int i = 0; i < survey->count; i++)
+		members += !is_member_being_replaced(join, &survey->members[i]) &&
+			strcmp(survey->members[i].name, join->clone.name) != 0;
+	if (members > Min(max_walsenders, slots))
+	{
+		pg_log_error("max_wal_senders or max_replication_slots is too small for another member");
+		pg_log_error_detail("They are %d and %d on the leader.", max_walsenders, slots);
+		pg_log_error_hint("On the leader: %s %s", progname,
+						  survey_format_command_with_datadir(survey, survey->leader,
+															 psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5,
+																	  members + 5)));
+		return false;
+	}
+	if (slots_used >= slots &&
+		(join->replaces == NULL || survey_find_member(survey, join->replaces) == NULL))
+		return refuse("all %d replication slots of the leader are taken, a copy needs one",
+					  psprintf("Drop a slot that nobody needs, or on the leader: %s %s", progname,
+							   survey_format_command_with_datadir(survey, survey->leader,
+																  psprintf("settings max_replication_slots=%d", slots + 5))),
+					  slots);
+	if (max_walsenders - walsenders_used >= 2)
+		return true;
+	return refuse("%d of %d streams of the leader are taken, a copy needs two",
+				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
+						   survey_format_command_with_datadir(survey, survey->leader,
+															  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
+				  walsenders_used, max_walsenders);
+}
+
+/*
+ * Check that this host can connect to the leader's quorum port.  Otherwise the leader would wait
+ * for the new member until the timeout.
+ */
+static bool
+check_quorum_port_reachable(const Survey *survey)
+{
+	const char *host = survey->leader->host;
+	int			port = atoi(member_get_members_view_column(survey->leader, "quorum_port"));
+	const char *reason = port_refuses(host, port, survey->spec->timeout_ms);
+
+	if (reason == NULL)
+		return true;
+	pg_log_error("port %d of %s, for the quorum, cannot be reached from here: %s", port, host, reason);
+	pg_log_error_hint("Let the hosts of the members connect to each other there, in both directions.");
+	return false;
+}
+
+/*
+ * Return true if the new member will be at the leader's site, which is the default without --site.
+ * Only that site has voters; members elsewhere are learners.
+ */
+bool
+join_is_at_leader_site(const Join *join, const Survey *survey)
+{
+	const char *leader_site = member_get_members_view_column(survey->leader, "site");
+
+	return join->site == NULL || (leader_site != NULL && strcmp(leader_site, join->site) == 0);
+}
+
+/*
+ * For a member at a remote site, check that the voters' site has a name and that the new member is
+ * not meant to be a voter.
+ */
+static bool
+check_site(const Join *join, const Survey *survey)
+{
+	if (join_is_at_leader_site(join, survey))
+		return true;
+	if (member_get_members_view_column(survey->leader, "site") == NULL)
+		return refuse("the site of the voters has no name yet",
+					  psprintf("Name it first, on the leader: %s %s", progname,
+							   survey_format_command_with_datadir(survey, survey->leader,
+																  psprintf("set %s --site=SITE",
+																		   survey->leader->name))));
+	if (strcmp(join->kind, "voter") != 0)
+		return true;
+	pg_log_error("all voters are at site \"%s\"", member_get_members_view_column(survey->leader, "site"));
+	pg_log_error_hint("Leave out --kind: the member becomes a learner of its site.");
+	return false;
+}
+
+/*
+ * Check, before cloning, that the join can succeed.  Logs an error and returns false if it cannot.
+ */
+bool
+join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
+{
+	if (!check_site(join, survey) || !check_versions_name_and_address(join, survey, leader) ||
+		!check_preload_libraries(join) || !check_ports_free(join))
+		return false;
+	if (join->resumes)
+		return true;
+	if (survey->count >= QUORUM_MAX_NODES && join->replaces == NULL &&
+		survey_find_member(survey, join->clone.name) == NULL)
+		return refuse("a cluster has at most %d members",
+					  psprintf("Remove one first, or write \"%s replace NAME\" instead of \"%s join\".", progname, progname),
+					  QUORUM_MAX_NODES);
+	return check_walsenders_and_slots(join, survey, leader) && check_quorum_port_reachable(survey);
+}
+
+/*
+ * Log the warnings that quorum.check() reports on the new member for one topic.
+ *
+ * This is used after two kinds of join.  For a delayed standby, a misconfiguration would otherwise
+ * go unnoticed until the standby is needed to recover a table.  A member made from a restored
+ * backup starts with settings that might be outdated.
+ */
+void
+join_log_check_warnings_for_topic(const Join *join, const char *topic)
+{
+	Survey	   *survey = survey_collect(&join->common);
+	const Member *member = survey_find_member(survey, join->clone.name);
+	PGresult   *result = member == NULL || member->endpoint == NULL ? NULL :
+		query(member->endpoint->conn, "SELECT what, detail, hint FROM quorum.check()"
+			  " WHERE topic = $1 AND severity = 'warning'", 1, &topic, CHECK_TIMEOUT_MS, NULL, NULL);
+
+	for (int i = 0; i < (result != NULL ? PQntuples(result) : 0); i++)
+	{
+		pg_log_warning("%s", result_field(result, i, "what"));
+		if (result_field(result, i, "detail") != NULL)
+			pg_log_warning_detail("%s", result_field(result, i, "detail"));
+		if (result_field(result, i, "hint") != NULL)
+			pg_log_warning_hint("%s", result_field(result, i, "hint"));
+	}
+	PQclear(result);
+	survey_free(survey);
+}

@@ -1,0 +1,312 @@
+/*
+ * restart_and_update_extension.c
+ *	  Restart members and run ALTER EXTENSION UPDATE after a package update.
+ *
+ * Used by "pg_quorum restart".  The extension is updated only after every member runs the new
+ * library.
+ *
+ * Releases 1.0 and 1.1 have no rolling restart.  However, a leader that hands over restarts in
+ * place, which loads the newly installed files.  To update such a cluster, we make each voter the
+ * leader once and have it hand over.
+ */
+#include "restart_and_update_extension.h"
+
+#include "bin/cluster/admin_function_call.h"
+
+#define HEALTHY_TIMEOUT_MS		120000	/* how long to wait for the cluster to become ready */
+#define RECONNECT_TIMEOUT_MS	10000	/* enough for a restarted server to respond again */
+
+/*
+ * Return true if the installed extension predates rolling restarts, that is, it has no
+ * quorum.restart_stop().
+ */
+bool
+extension_lacks_rolling_restart(const Survey *survey)
+{
+	PGresult   *result = query_checked(survey->reference->conn,
+									   "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
+									   0, NULL, survey->spec->timeout_ms);
+	bool		due = result != NULL && is_true(result_field(result, 0, "due"));
+
+	PQclear(result);
+	return due;
+}
+
+/*
+ * Return the version of the pg_quorum library running on the member, or "?" if it does not respond.
+ */
+static const char *
+query_library_version(const Member *member, int timeout_ms)
+{
+	PGresult   *result = member->endpoint == NULL ? NULL :
+		query_checked(member->endpoint->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
+					  0, NULL, timeout_ms);
+	char	   *version = pg_strdup(result != NULL ? result_field(result, 0, "version") : "?");
+
+	PQclear(result);
+	return version;
+}
+
+/*
+ * Return true if the member's library version differs from this program's or cannot be determined.
+ * Witnesses are ignored.
+ */
+static bool
+runs_other_version(const Member *member, int timeout_ms)
+{
+	return strcmp(member->kind, "witness") != 0 &&
+		strcmp(query_library_version(member, timeout_ms), PGQ_VERSION) != 0;
+}
+
+/*
+ * Return true if every member except witnesses responds to SQL.  Streaming alone is not enough: a
+ * former leader streams again shortly before it accepts connections.
+ */
+static bool
+all_data_members_respond(const Survey *survey)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (survey->members[i].endpoint == NULL && strcmp(survey->members[i].kind, "witness") != 0)
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Callback for wait_until_cluster_ready().  Returns true if there is a leader, and every member
+ * streams and responds.  Problems of the cluster as a whole are ignored: a cluster with only two
+ * voters always reports one, and we would wait in vain.
+ */
+static bool
+is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
+{
+	(void) previous;
+	(void) waited_ms;
+	return survey->leader != NULL && survey->member_problems == 0 &&
+		all_data_members_respond(survey);
+}
+
+/*
+ * Callback for wait_until_cluster_ready().  Returns true once the leader responds, and so does
+ * every member that responded in the previous survey.  After RECONNECT_TIMEOUT_MS, the leader alone
+ * is enough.
+ *
+ * We do not wait for members that were already down, or for a pause of automatic failover to end.
+ * The wait would usually be pointless, because most restarts need no extension update.
+ */
+static bool
+have_members_reconnected(const Survey *survey, const Survey *previous, int64 waited_ms)
+{
+	if (survey->leader == NULL || survey->leader->endpoint == NULL)
+		return false;
+	for (int i = 0; i < previous->count && waited_ms < RECONNECT_TIMEOUT_MS; i++)
+	{
+		const Member *member = survey_find_member(survey, previous->members[i].name);
+
+		if (previous->members[i].endpoint != NULL && member != NULL && member->endpoint == NULL)
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Repeat the survey until ready() accepts it, and return that survey.  Returns NULL if interrupted,
+ * or after printing an error when HEALTHY_TIMEOUT_MS has passed.
+ */
+static Survey *
+wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
+						 const Survey *previous)
+{
+	int64		started_at = monotonic_ms();
+
+	while (!interrupted())
+	{
+		Survey	   *survey = survey_recollect_from_known_servers(previous);
+
+		if (ready(survey, previous, monotonic_ms() - started_at))
+			return survey;
+		if (monotonic_ms() - started_at >= HEALTHY_TIMEOUT_MS)
+		{
+			pg_log_error("the cluster is not healthy");
+			for (int i = 0; i < survey->problem_count; i++)
+				pg_log_error_detail("%s.", survey->problems[i]);
+			pg_log_error_hint("Run the same command again when it is.");
+			return NULL;
+		}
+		survey_free(survey);
+		pg_usleep(200 * 1000);
+	}
+	return NULL;
+}
+
+/*
+ * Return a voter other than the leader that still runs another version and has not been restarted,
+ * or NULL if there is none.
+ */
+static const Member *
+next_outdated_voter(const Survey *survey, const bool *restarted)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (!restarted[i] && member != survey->leader && strcmp(member->kind, "voter") == 0 &&
+			runs_other_version(member, survey->spec->timeout_ms))
+			return member;
+	}
+	return NULL;
+}
+
+/*
+ * Restart every voter that runs another version of pg_quorum, by making it the leader and switching
+ * over again.  Used for releases that have no rolling restart.  Returns the exit code; fails if a
+ * member still runs another version after its restart.
+ */
+int
+restart_outdated_voters_by_switchover(const CommonOptions *common, const Survey *previous)
+{
+	bool		restarted[MEMBERS_MAX] = {false};	/* indexed like Survey.members, whose order is
+													 * stable */
+	Survey	   *survey;
+
+	while ((survey = wait_until_cluster_ready(is_cluster_healthy, previous)) != NULL)
+	{
+		const Member *next = next_outdated_voter(survey, restarted);
+		AdminOptions admin = {.common = *common};
+
+		if (next == NULL && !runs_other_version(survey->leader, survey->spec->timeout_ms))
+			break;
+		if (restarted[survey->leader - survey->members])
+			return refuse_exit("\"%s\" has restarted, and still runs another release than %s",
+							   "Install the new packages on its host, and run the same command again.",
+							   survey->leader->name, PGQ_VERSION);
+		restarted[survey->leader - survey->members] =
+			runs_other_version(survey->leader, survey->spec->timeout_ms);
+		admin.to = next != NULL ? next->name : NULL;
+		if (admin_switchover(&admin, 0) == NULL)
+			return EXIT_DEGRADED;
+	}
+	return survey != NULL ? EXIT_FINE : EXIT_DEGRADED;
+}
+
+/* ---- ALTER EXTENSION UPDATE ---- */
+
+static const char extension_version_sql[] =
+"SELECT installed_version, default_version FROM pg_catalog.pg_available_extensions"
+" WHERE name = 'pg_quorum' AND installed_version IS NOT NULL";
+
+/*
+ * Return true if the extension needs no update.
+ *
+ * All databases are updated together, so we check only the one that the survey is connected to;
+ * connecting to the others might need a password.  We also compare with this program's version,
+ * because the leader's host may not have the new packages yet.
+ */
+static bool
+is_extension_up_to_date(const Survey *survey, int timeout_ms)
+{
+	PGresult   *result =
+		query_checked(survey->leader->endpoint->conn, extension_version_sql, 0, NULL, timeout_ms);
+	const char *version = result_field(result, 0, "installed_version");
+	bool		current = result != NULL &&
+		(version == NULL || (strcmp(version, result_field(result, 0, "default_version")) == 0 &&
+							 strverscmp(version, PGQ_VERSION) >= 0));
+
+	PQclear(result);
+	return current;
+}
+
+/*
+ * Update pg_quorum to this program's version in one database, if it is installed there.  Returns
+ * false on failure.
+ */
+static bool
+update_extension_in_database(const char *conninfo, const char *database, int timeout_ms)
+{
+	PGconn	   *conn = leader_connect_database(conninfo, database, timeout_ms);
+	PGresult   *result;
+	const char *version;
+	bool		done;
+
+	if (conn == NULL)
+		return false;
+	result = query_checked(conn, extension_version_sql, 0, NULL, timeout_ms);
+	version = result_field(result, 0, "installed_version");
+	done = result != NULL;
+	if (version != NULL && strcmp(version, PGQ_VERSION) != 0)
+	{
+		PGresult   *update = query_checked(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
+										   timeout_ms * 10);
+
+		done = update != NULL;
+		if (done)
+			printf("database %s: extension pg_quorum %s is %s now\n", database, version, PGQ_VERSION);
+		PQclear(update);
+	}
+	PQclear(result);
+	PQfinish(conn);
+	return done;
+}
+
+/*
+ * Run ALTER EXTENSION pg_quorum UPDATE in every database that needs it, provided that all members
+ * run this program's version.  Returns the exit code.
+ *
+ * partial_restart means that the user restarted only some members.  A member with another version
+ * then causes a warning instead of an error.
+ */
+int
+extension_update_all_databases(const CommonOptions *common, const Survey *previous,
+							   bool partial_restart)
+{
+	Survey	   *survey = wait_until_cluster_ready(have_members_reconnected, previous);
+	int			timeout_ms = previous->spec->timeout_ms;
+	int			code = EXIT_DEGRADED;
+	const char *conninfo;
+	const char *home_database;
+	PGresult   *databases;
+	bool		done = true;
+
+	if (survey == NULL)
+		return EXIT_DEGRADED;
+	home_database = PQdb(survey->leader->endpoint->conn);
+	if (is_extension_up_to_date(survey, timeout_ms))
+		return EXIT_FINE;
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (!runs_other_version(&survey->members[i], timeout_ms))
+			continue;
+		if (survey->members[i].endpoint == NULL)
+			return refuse_exit("\"%s\" does not answer: the SQL objects stay as they are",
+							   "Run the same command again when it is back.", survey->members[i].name);
+		if (!partial_restart)
+			return refuse_exit("\"%s\" runs another release than %s: the SQL objects stay as they are",
+							   "Install the same packages on every host, and run the same command again.",
+							   survey->members[i].name, PGQ_VERSION);
+		pg_log_warning("\"%s\" runs another release than %s: the SQL objects stay as they are",
+					   survey->members[i].name, PGQ_VERSION);
+		return EXIT_FINE;
+	}
+	databases = query_checked(survey->leader->endpoint->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
+							  " AND datname <> 'template0'", 0, NULL, timeout_ms);
+	conninfo = databases != NULL ? leader_admin_conninfo(common, &code) : NULL;
+	if (conninfo == NULL)
+		return code;
+	for (int i = 0; i < PQntuples(databases); i++)
+	{
+		if (strcmp(PQgetvalue(databases, i, 0), home_database) != 0)
+			done &= update_extension_in_database(conninfo, PQgetvalue(databases, i, 0), timeout_ms);
+	}
+	PQclear(databases);
+
+	/*
+	 * Update the database that we query for the cluster's status last.  is_extension_up_to_date()
+	 * checks only that one, so it must not look current while others still need the update.
+	 */
+	if (done && update_extension_in_database(conninfo, home_database, timeout_ms))
+		return EXIT_FINE;
+	return refuse_exit("extension pg_quorum is not updated in every database yet",
+					   psprintf("Run \"%s\" on the host of \"%s\", which leads: its superuser gets into each.",
+								command_line_for_hint("restart --pending"), survey->leader->name));
+}

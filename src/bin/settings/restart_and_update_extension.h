@@ -1,0 +1,18 @@
+/*
+ * restart_and_update_extension.h
+ *	  Restart members and update the extension after a package update.
+ */
+#ifndef PGQ_RESTART_AND_UPDATE_EXTENSION_H
+#define PGQ_RESTART_AND_UPDATE_EXTENSION_H
+
+#include "bin/cluster/leader_connection.h"
+
+extern bool extension_lacks_rolling_restart(const Survey *survey);
+
+extern int	restart_outdated_voters_by_switchover(const CommonOptions *common,
+												  const Survey *survey);
+
+extern int	extension_update_all_databases(const CommonOptions *common, const Survey *survey,
+										   bool partial_restart);
+
+#endif							/* PGQ_RESTART_AND_UPDATE_EXTENSION_H */

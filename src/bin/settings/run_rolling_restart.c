@@ -1,0 +1,307 @@
+/*
+ * run_rolling_restart.c
+ *	  Start a rolling restart and report its progress.
+ *
+ * The leader executes the plan, and its successor continues it after a failover
+ * (src/features/rolling_restart/restart_worker.c).  This program only polls quorum.restarts, so
+ * interrupting it does not stop the restart.  Used by the subcommands restart and settings.
+ */
+#include "settings_hba_restart.h"
+
+#define POLL_INTERVAL_MS		300
+#define NO_RESPONSE_TIMEOUT_MS	60000	/* give up if no member reports progress for this long */
+#define START_TIMEOUT_MS		45000	/* longer than the leader needs to start restarting a
+										 * member, or to record why it is waiting */
+
+static const char plan_sql[] =
+"SELECT member, state, reason, round(extract(epoch FROM ended_at - begun_at)::numeric, 1) AS seconds,"
+" begun_at IS NOT NULL AS begun FROM quorum.restarts";
+
+/*
+ * Add to the request each member that has changed settings or updated packages waiting for a
+ * restart, and print what they are.  Unreachable members are skipped with a warning.  Returns false
+ * after printing an error if a query fails.
+ */
+bool
+restart_add_pending_members(RestartRequest *restart, const Survey *survey)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		PGresult   *result;
+
+		if (strcmp(member->kind, "witness") == 0)
+			continue;
+		if (member->endpoint == NULL)
+		{
+			if (member->reachable && !member->port_closed && member->error != NULL)
+				pg_log_warning("\"%s\" could not be asked, and is left out: %s", member->name, member->error);
+			else
+				pg_log_warning("\"%s\" does not answer, and is left out", member->name);
+			continue;
+		}
+		result = query(member->endpoint->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
+					   survey->spec->timeout_ms, NULL, NULL);
+		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
+		{
+			if (result != NULL)
+				report_sql_error(result);
+			return false;
+		}
+		if (result_field(result, 0, "reason") != NULL)
+		{
+			printf("  %s: %s\n", member->name, result_field(result, 0, "reason"));
+			restart->names[restart->count++] = member->name;
+		}
+		PQclear(result);
+	}
+	return true;
+}
+
+/* ---- reporting progress ---- */
+
+/*
+ * Return the rows of quorum.restarts from the leader, otherwise from any member that responds, or
+ * NULL if none does.  Delayed standbys are skipped, because their table is out of date.
+ */
+static PGresult *
+fetch_plan_steps(const Survey *survey)
+{
+	PGresult   *best = NULL;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		PGresult   *result;
+
+		if (member->endpoint == NULL || member_is_delayed(member) ||
+			(best != NULL && member != survey->leader))
+			continue;
+		result = query(member->endpoint->conn, plan_sql, 0, NULL, survey->spec->timeout_ms, NULL,
+					   NULL);
+		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
+		{
+			PQclear(result);
+			continue;
+		}
+		PQclear(best);
+		best = result;
+	}
+	return best;
+}
+
+static void
+print_step(const PGresult *rows, int row)
+{
+	const char *reason = result_field(rows, row, "reason");
+	const char *seconds = result_field(rows, row, "seconds");
+
+	printf(" %-12s %s", result_field(rows, row, "member"), result_field(rows, row, "state"));
+	if (seconds != NULL && is_true(result_field(rows, row, "begun")))
+		printf(" after %s s", seconds);
+	printf("%s%s\n", reason != NULL ? ": " : "", reason != NULL ? reason : "");
+}
+
+static bool
+is_step_unchanged(const PGresult *one, const PGresult *other, int row)
+{
+	static const char *const columns[] = {"member", "state", "reason"};
+
+	for (size_t i = 0; i < lengthof(columns); i++)
+	{
+		const char *a = result_field(one, row, columns[i]);
+		const char *b = result_field(other, row, columns[i]);
+
+		if ((a == NULL) != (b == NULL) || (a != NULL && strcmp(a, b) != 0))
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Print the steps that have changed since "before" or, if that is NULL, all steps that are not
+ * waiting.  Returns true if the plan has ended.  *failed tells whether a step failed or was
+ * canceled.
+ */
+static bool
+print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
+{
+	bool		ended = true;
+
+	*failed = false;
+	if (PQntuples(rows) == 0)
+		puts("members have not been restarted by this command yet");
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		const char *state = result_field(rows, i, "state");
+		bool		waits = strcmp(state, "waiting") == 0;
+
+		ended &= !waits && strcmp(state, "restarting") != 0;
+		*failed |= strcmp(state, "failed") == 0 || strcmp(state, "canceled") == 0;
+		if (before != NULL ? !is_step_unchanged(rows, before, i) : !waits)
+			print_step(rows, i);
+	}
+	return ended;
+}
+
+/*
+ * If a rolling restart is in progress, show it until it ends and replace *survey with a fresh one.
+ * Returns EXIT_INTERRUPTED if the user interrupts the wait, otherwise EXIT_FINE.
+ */
+int
+restart_wait_for_running_plan(Survey **survey)
+{
+	PGresult   *rows = fetch_plan_steps(*survey);
+	bool		running = false;
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+		running |= strcmp(result_field(rows, i, "state"), "waiting") == 0 ||
+			strcmp(result_field(rows, i, "state"), "restarting") == 0;
+	PQclear(rows);
+	if (!running)
+		return EXIT_FINE;
+	puts("Another rolling restart is under way, and ends first:");
+	(void) restart_show_progress(*survey, true);
+	*survey = survey_recollect_from_known_servers(*survey);
+	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
+}
+
+/*
+ * Return true if the leader has not acted on the rolling restart yet: no step has started, and none
+ * has a recorded reason for waiting.  If this persists, the leader's rolling restart worker
+ * probably cannot start, and we would wait forever.
+ */
+static bool
+is_plan_unstarted(const PGresult *rows)
+{
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		if (is_true(result_field(rows, i, "begun")) || result_field(rows, i, "reason") != NULL)
+			return false;
+	}
+	return true;
+}
+
+/* Print the new leader if it has changed, as it normally does in a rolling restart. */
+static void
+print_leader_if_changed(const Survey *before, const Survey *now)
+{
+	if (now != NULL && now->leader != NULL &&
+		(before->leader == NULL || strcmp(before->leader->name, now->leader->name) != 0))
+		printf("%s leads now\n", now->leader->name);
+}
+
+/*
+ * Print the state of the most recent rolling restart.  If wait_for_end is true, keep printing
+ * changes until it ends or the user interrupts.  Returns the exit code, which is EXIT_DEGRADED if a
+ * step failed or was canceled.
+ */
+int
+restart_show_progress(const Survey *survey, bool wait_for_end)
+{
+	int64		started_at = monotonic_ms();
+	int64		seen_at = started_at;
+	PGresult   *before = NULL;
+	Survey	   *now = NULL;
+	bool		failed = false;
+
+	while (!interrupted())
+	{
+		PGresult   *rows = fetch_plan_steps(now != NULL ? now : survey);
+
+		if (rows != NULL)
+		{
+			bool		ended = print_plan_progress(rows, before, &failed);
+
+			if (ended && wait_for_end)
+				print_leader_if_changed(survey, survey_recollect_from_known_servers(survey));
+			if (ended || !wait_for_end)
+				return failed ? EXIT_DEGRADED : EXIT_FINE;
+			if (is_plan_unstarted(rows) && monotonic_ms() - started_at > START_TIMEOUT_MS)
+			{
+				pg_log_error("the leader has begun with no member");
+				pg_log_error_hint("Its server log says why. \"%s\" ends the plan.",
+								  command_line_for_hint("restart --stop"));
+				return EXIT_DEGRADED;
+			}
+			PQclear(before);
+			before = rows;
+			seen_at = monotonic_ms();
+		}
+		else if (monotonic_ms() - seen_at > NO_RESPONSE_TIMEOUT_MS)
+		{
+			pg_log_error("no member says how far the restart is");
+			pg_log_error_hint("See \"%s\". The leader continues without this command.", command_line_for_hint("status"));
+			return EXIT_UNREACHABLE;
+		}
+		pg_usleep(POLL_INTERVAL_MS * 1000);
+		if (now != NULL)
+			survey_free(now);
+		now = survey_recollect_from_known_servers(survey);
+	}
+	pg_log_warning("the restart continues: \"%s\" shows it, \"%s\" ends it",
+				   command_line_for_hint("restart"), command_line_for_hint("restart --stop"));
+	return EXIT_INTERRUPTED;
+}
+
+/* ---- starting a rolling restart ---- */
+
+static char *
+build_name_array_literal(const RestartRequest *restart)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	/* No quoting is needed: member names contain only lowercase letters, digits, "_" and "-". */
+	for (int i = 0; i < restart->count; i++)
+		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "{", restart->names[i]);
+	appendPQExpBufferChar(text, '}');
+	return text->data;
+}
+
+/*
+ * Start a rolling restart of the requested members, without asking for confirmation, and show its
+ * progress until it ends or the user interrupts.  Returns the exit code.
+ */
+int
+restart_start_and_wait(const CommonOptions *common, const Survey *survey,
+					   const RestartRequest *restart)
+{
+	int			code = EXIT_DEGRADED;
+	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
+	const char *values[] = {build_name_array_literal(restart),
+		restart->seconds > 0 ? psprintf("%d seconds", restart->seconds) : "5 minutes"};
+	PGresult   *result;
+
+	if (leader == NULL)
+		return code;
+	result = leader_execute_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
+								   survey->spec->timeout_ms * 3);
+	PQfinish(leader);
+	if (result == NULL)
+		return EXIT_DEGRADED;
+	PQclear(result);
+	return restart_show_progress(survey, true);
+}
+
+/*
+ * Restart the requested members, then restart any members that still have changes pending.  Returns
+ * the exit code.
+ *
+ * The second round is needed because the first list can be incomplete.  A member might have been
+ * starting when we queried it.  Or the leader might have changed: only the leader reports a lowered
+ * limit, such as max_connections, as needing a restart.
+ */
+int
+restart_requested_then_still_pending(const CommonOptions *common, const Survey *survey,
+									 const RestartRequest *restart)
+{
+	RestartRequest rest = {.count = 0,.seconds = restart->seconds};
+	int			code = restart_start_and_wait(common, survey, restart);
+
+	if (code != EXIT_FINE)
+		return code;
+	survey = survey_recollect_from_known_servers(survey);
+	if (!restart_add_pending_members(&rest, survey))
+		return EXIT_DEGRADED;
+	return rest.count > 0 ? restart_start_and_wait(common, survey, &rest) : EXIT_FINE;
+}

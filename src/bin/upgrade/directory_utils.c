@@ -1,0 +1,210 @@
+/*
+ * directory_utils.c
+ *	  Directory operations for "pg_quorum upgrade", and the check for disk space and memory.
+ */
+#include "postgres_fe.h"
+
+#include <dirent.h>
+#include <fnmatch.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "common/file_utils.h"
+
+#include "bin/base/parallel_query.h"
+#include "upgrade.h"
+#include "prechecks_and_shared_sql.h"
+
+static const char resource_needs_sql[] =
+"SELECT (SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database)"
+"  AS data,"
+" pg_catalog.pg_size_bytes(pg_catalog.current_setting('shared_buffers')) AS buffers";
+
+/*
+ * Return "directory/name" as a newly allocated string.
+ */
+char *
+path_join(const char *directory, const char *name)
+{
+	return psprintf("%s/%s", directory, name);
+}
+
+/*
+ * Return true if both paths exist and refer to the same directory, following symbolic links.
+ */
+bool
+is_same_directory(const char *one, const char *other)
+{
+	struct stat a;
+	struct stat b;
+
+	return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
+		a.st_ino == b.st_ino;
+}
+
+/*
+ * Return true if "directory/name" exists.  An empty name tests the directory itself.
+ */
+bool
+exists_in_directory(const char *directory, const char *name)
+{
+	char	   *path = path_join(directory, name);
+	bool		exists = access(path, F_OK) == 0;
+
+	free(path);
+	return exists;
+}
+
+/*
+ * Remove a directory and its contents, if it exists.  A failure is not reported to the caller.
+ */
+void
+remove_directory_tree(const char *directory)
+{
+	const char *arguments[] = {"/usr/bin/find", directory, "-delete", NULL};
+
+	if (access(directory, F_OK) == 0)
+		(void) run_program(arguments, NULL, NULL);
+}
+
+/*
+ * Rename a directory and fsync both parent directories.  Exits on failure.
+ *
+ * The rename must survive a crash: once a server has run in the directory, a later run must not
+ * mistake it for an unfinished one.
+ */
+void
+rename_directory_durably(const char *from, const char *to)
+{
+	if (rename(from, to) != 0 || fsync_parent_path(to) != 0 || fsync_parent_path(from) != 0)
+		pg_fatal("could not rename \"%s\" to \"%s\": %m", from, to);
+}
+
+/* Remove the subdirectories of a tablespace (PG_<version>_<catversion>) that match a pattern. */
+static void
+remove_matching_entries(const char *tablespace, const char *pattern)
+{
+	DIR		   *dir = opendir(tablespace);
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		if (fnmatch(pattern, entry->d_name, 0) == 0)
+			remove_directory_tree(path_join(tablespace, entry->d_name));
+	}
+	if (dir != NULL)
+		closedir(dir);
+}
+
+/*
+ * In each tablespace of the data directory "data", remove the per-version subdirectories that match
+ * "pattern", such as "PG_18_*".  If remove_if_empty is true, also remove the tablespace directory
+ * if nothing else is in it.
+ */
+void
+remove_tablespace_version_dirs(const char *data, const char *pattern, bool remove_if_empty)
+{
+	char	   *links = path_join(data, "pg_tblspc");
+	DIR		   *dir = opendir(links);
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		char		target[MAXPGPATH];
+		char	   *link = path_join(links, entry->d_name);
+		ssize_t		length = readlink(link, target, sizeof(target) - 1);
+
+		if (length > 0)
+		{
+			target[length] = '\0';
+			remove_matching_entries(target, pattern);
+			if (remove_if_empty)
+				(void) rmdir(target);
+		}
+		free(link);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	free(links);
+}
+
+/*
+ * Print the tablespace subdirectories of the old major version, which the user should remove.
+ * After an in-place upgrade they contain hard links, which keep the disk space of files that the
+ * new server deletes.
+ */
+void
+report_old_tablespace_dirs(PGconn *conn, int version)
+{
+	char	   *names = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(l || '/PG_%d_*', ' ' ORDER BY l)"
+													 " FROM pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
+													 " WHERE l LIKE '/%%'", version));
+
+	if (names != NULL)
+		printf("with the data of PostgreSQL %d, remove what it has in tablespaces: %s\n", version, names);
+}
+
+/*
+ * Stop the new server, and remove its data directory and tablespace directories.  Does nothing
+ * unless the directory has our marker file.  Returns false if the server cannot be stopped.
+ */
+bool
+stop_and_remove_new_server(const UpgradeState *upgrade)
+{
+	const char *directory = upgrade->new_server.directory;
+	char	   *host;
+	char	   *port;
+
+	if (!exists_in_directory(directory, UPGRADE_MARKER_FILE))
+		return true;
+	/* Use the old version's pg_ctl, which can stop any server; the new one may be uninstalled. */
+	if (server_address(directory, &host, &port) &&
+		!server_stop(&(LocalServer) {.directory = directory}))
+		return false;
+	/* Remove only the new version's subdirectories; the old member may share the location. */
+	remove_tablespace_version_dirs(directory, psprintf("PG_%d_*", upgrade->env.new_version), true);
+	remove_directory_tree(directory);
+	return true;
+}
+
+static char *
+format_size(double bytes)
+{
+	return bytes < 1e9 ? psprintf("%.0f MB", bytes / 1e6) : psprintf("%.1f GB", bytes / 1e9);
+}
+
+/*
+ * Warn in env->report if this host lacks the free disk space for a second copy of the data, or if
+ * the shared_buffers of two servers would exceed half of its memory.
+ */
+void
+upgrade_check_disk_and_memory(UpgradeEnv *env)
+{
+	PGresult   *row = query_checked(env->leader, resource_needs_sql, 0, NULL, env->timeout_ms);
+	double		memory = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
+	char	   *parent_dir =
+		pg_strdup(env->new_pgdata != NULL ? env->new_pgdata : env->old_server.directory);
+	struct statvfs disk;
+
+	get_parent_directory(parent_dir);
+	if (row == NULL || statvfs(parent_dir, &disk) != 0 || disk.f_blocks == 0)
+		WARN(&env->report, "the room that a second copy needs could not be compared");
+	else
+	{
+		double		data = atof(result_field(row, 0, "data"));
+		double		free_bytes = (double) disk.f_bavail * disk.f_frsize;
+		double		buffers = 2 * atof(result_field(row, 0, "buffers"));
+
+		if (free_bytes < data)
+			WARN(&env->report, "a second copy needs %s in \"%s\", where %s are free - name "
+				 "another disk for it with --new-pgdata", format_size(data), parent_dir, format_size(free_bytes));
+		else
+			OK("a second copy needs %s, and %s are free", format_size(data), format_size(free_bytes));
+		if (buffers > memory / 2)
+			WARN(&env->report, "two servers need %s of shared_buffers, and this host has %s of "
+				 "memory - give the new one less until it leads", format_size(buffers), format_size(memory));
+	}
+	PQclear(row);
+	free(parent_dir);
+}

@@ -1,0 +1,548 @@
+/*
+ * precheck_with_new_binaries.c
+ *	  Find the target version of PostgreSQL on this host, and test the old cluster against it.
+ *
+ * Only the target version knows what it accepts, so the pre-upgrade checks run its programs.  Its
+ * postgres parses the old cluster's settings, and "pg_upgrade --check" compares the old server with
+ * an empty data directory in a temporary location.  The helpers for initdb and pg_upgrade are also
+ * used for the upgrade itself.
+ */
+#include "prechecks_and_shared_sql.h"
+
+#include <dirent.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/cluster/leader_connection.h"
+#include "bin/base/file_io.h"
+#include "bin/host/member_config_files.h"
+
+/* ---- column options ---- */
+
+/*
+ * Query for the names of the column options (pg_attribute.attoptions) in use, other than
+ * n_distinct.
+ *
+ * A minor release of PostgreSQL can start to set an option on all new columns.  Later major
+ * versions accept that option only from the minor release published at the same time.  For example,
+ * 18.6 rejects pg_attver, which 15.20 sets.  "pg_upgrade --check" does not detect this, so the
+ * upgrade would fail after the data has been copied.
+ */
+
+static const char column_options_sql[] =
+"SELECT DISTINCT pg_catalog.substring(o, '^[a-z_]+') FROM pg_catalog.pg_attribute,"
+" pg_catalog.unnest(attoptions) AS o WHERE o !~ '^n_distinct'";
+
+static bool
+detect_unrecognized_parameter(const char *line, void *arg)
+{
+	bool	   *refused = arg;
+
+	*refused |= strstr(line, "unrecognized parameter") != NULL;
+	return true;
+}
+
+/*
+ * Return false if the target version rejects a column option.  The test runs postgres in
+ * single-user mode in the empty data directory, so it needs no port.
+ */
+static bool
+accepts_column_option(const UpgradeEnv *env, const char *directory, const char *option)
+{
+	static const char script[] =
+		"printf 'CREATE TABLE pg_temp.t (i int)\\nALTER TABLE pg_temp.t ALTER i SET (%s = 1)\\n' \"$1\" |"
+		" \"$2\" --single -D \"$3\" template1";
+	const char *arguments[] = {"/bin/sh", "-c", script, "sh", option,
+	psprintf("%s/postgres", env->new_bindir), directory, NULL};
+	bool		refused = false;
+
+	return !hear_program(arguments, detect_unrecognized_parameter, &refused) || !refused;
+}
+
+/*
+ * Test the column options used in one database, and report a failure for a rejected one.  Each test
+ * starts a server, so options already listed in tested_options are skipped.
+ */
+static bool
+check_column_options_in_database(UpgradeEnv *env, const char *directory, const char *database,
+								 PQExpBuffer tested_options)
+{
+	PGconn	   *conn = old_cluster_connect_for_checks(env, database);
+	PGresult   *rows = conn != NULL ?
+		query_checked(conn, column_options_sql, 0, NULL, env->timeout_ms) : NULL;
+	bool		known = true;
+
+	for (int i = 0; known && rows != NULL && i < PQntuples(rows); i++)
+	{
+		const char *option = PQgetvalue(rows, i, 0);
+		const char *word = psprintf(" %s ", option);
+
+		if (strstr(tested_options->data, word) != NULL)
+			continue;
+		appendPQExpBufferStr(tested_options, word);
+		known = accepts_column_option(env, directory, option);
+		if (!known)
+			FAIL(&env->report, "this minor release of PostgreSQL %d is too old: it refuses columns with the "
+				 "option %s, which PostgreSQL %s gives them - install a newer one", env->new_version, option,
+				 PQparameterStatus(env->leader, "server_version"));
+	}
+	PQclear(rows);
+	PQfinish(conn);
+	return known;
+}
+
+/* Check that the target version accepts the column options used in all databases. */
+static void
+check_column_options(UpgradeEnv *env, const char *directory)
+{
+	PGresult   *databases = query_checked(env->leader, "SELECT datname FROM pg_catalog.pg_database"
+										  " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
+										  0, NULL, env->timeout_ms);
+	PQExpBuffer tested_options = createPQExpBuffer();
+
+	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
+	{
+		if (!check_column_options_in_database(env, directory, PQgetvalue(databases, i, 0),
+											  tested_options))
+			break;
+	}
+	PQclear(databases);
+	destroyPQExpBuffer(tested_options);
+}
+
+/* ---- locating the target version ---- */
+
+/* Program directories of the Debian packages, PGDG's Red Hat packages, and the SUSE packages. */
+static const char *const bindir_patterns[] = {
+	"/usr/lib/postgresql/%d/bin", "/usr/pgsql-%d/bin", "/usr/lib/postgresql%d/bin"
+};
+
+/* Return the major version of the postgres executable in bindir, or 0 if there is none. */
+static int
+major_version_in_bindir(const char *bindir)
+{
+	const char *arguments[] = {psprintf("%s/postgres", bindir), "--version", NULL};
+	char	   *response = NULL;
+	const char *number;
+
+	if (access(arguments[0], X_OK) != 0 || !ask_program(arguments, &response) || response == NULL)
+		return 0;
+	number = strstr(response, "(PostgreSQL) ");
+	return number != NULL ? atoi(number + strlen("(PostgreSQL) ")) : 0;
+}
+
+/*
+ * Set env->new_bindir to the directory of the target version's programs: "given" (--new-bindir) if
+ * not NULL, otherwise a standard package location.  Reports a failure and returns false if postgres
+ * of that version, pg_upgrade or initdb is missing.
+ */
+bool
+upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
+{
+	for (size_t i = 0; given == NULL && i < lengthof(bindir_patterns); i++)
+	{
+		char	   *candidate = pg_malloc(MAXPGPATH);
+
+		snprintf(candidate, MAXPGPATH, bindir_patterns[i], env->new_version);
+		if (major_version_in_bindir(candidate) == env->new_version)
+		{
+			env->new_bindir = candidate;
+			break;
+		}
+	}
+	if (given != NULL && major_version_in_bindir(given) == env->new_version)
+		env->new_bindir = given;
+	if (env->new_bindir == NULL)
+		FAIL(&env->report, "PostgreSQL %d was not found on this host - install its server and "
+			 "pg_quorum for it, or name the directory of its programs with --new-bindir", env->new_version);
+	else if (access(psprintf("%s/pg_upgrade", env->new_bindir), X_OK) != 0 ||
+			 access(psprintf("%s/initdb", env->new_bindir), X_OK) != 0)
+	{
+		FAIL(&env->report, "\"%s\" lacks pg_upgrade or initdb - install the server packages",
+			 env->new_bindir);
+		env->new_bindir = NULL;
+	}
+	else
+		OK("PostgreSQL %d is installed here: %s", env->new_version, env->new_bindir);
+	return env->new_bindir != NULL;
+}
+
+/* ---- settings ---- */
+
+/*
+ * Query for all explicitly configured settings, including those of roles and databases.  File
+ * locations are excluded, because they belong to the old server.
+ */
+static const char settings_in_use_sql[] =
+"SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings"
+" WHERE source NOT IN ('default', 'override', 'session', 'client') AND context <> 'internal'"
+" AND name NOT LIKE '%\\_file' AND name NOT LIKE '%\\_directories' AND name <> 'data_directory'"
+" UNION SELECT pg_catalog.split_part(one, '=', 1),"
+" pg_catalog.substr(one, pg_catalog.strpos(one, '=') + 1)"
+" FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) AS one"
+/* these settings name roles, which the test server does not have */
+" WHERE one !~ '^(role|session_authorization)='";
+
+#define SETTING_NAME_CHARS	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.$"
+
+typedef struct CollectedErrors
+{
+	PQExpBuffer text;
+	PQExpBuffer names;			/* names of rejected settings, as an SQL array literal */
+	int			count;
+} CollectedErrors;
+
+/*
+ * Output callback for "postgres -C": collect the LOG line that it prints for each invalid setting,
+ * and the name of the setting.
+ */
+static bool
+collect_setting_error(const char *line, void *arg)
+{
+	CollectedErrors *errors = arg;
+	const char *text = strstr(line, "LOG:  ");
+	const char *name = strstr(line, "parameter \"");
+	const char *file;			/* start of the temporary file's name, which we omit */
+
+	if (text == NULL || strstr(text, "parameter") == NULL)
+		return true;
+	text += strlen("LOG:  ");
+	file = strstr(text, " in file \"");
+	appendPQExpBuffer(errors->text, "%s%.*s", errors->count++ > 0 ? "; " : "",
+					  file != NULL ? (int) (file - text) : (int) strcspn(text, "\r\n"), text);
+	if (name != NULL)
+	{
+		name = strchr(name, '"') + 1;
+		appendPQExpBuffer(errors->names, "%s%.*s", errors->names->len > 1 ? "," : "",
+						  (int) strspn(name, SETTING_NAME_CHARS), name);
+	}
+	return true;
+}
+
+/*
+ * Return a hint on how to remove the rejected settings.  "pg_quorum settings --reset" is suggested
+ * only for cluster-wide settings, because it cannot remove others.
+ */
+static const char *
+build_settings_hint(UpgradeEnv *env, const CollectedErrors *errors)
+{
+	const char *values[] = {psprintf("%s}", errors->names->data)};
+	char	   *resets = query_value(env->leader, "SELECT pg_catalog.string_agg(DISTINCT ' --reset=' || name, '')"
+									 " FROM quorum.setting_values WHERE name = ANY ($1::text[]) AND member = ''",
+									 1, values, env->timeout_ms);
+
+	if (resets == NULL)
+		return "change them first where they are set: in a configuration file, or by ALTER ROLE or ALTER DATABASE";
+	return psprintf("\"%s%s\" sets them no more", command_line_for_hint("settings"), resets);
+}
+
+static void
+write_settings_file(const char *directory, const PGresult *rows)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	Settings	one;
+
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		one.count = 0;
+		settings_add(&one, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
+		if (strchr(one.values[0], '\n') == NULL)
+			conf_append_settings(text, &one);
+	}
+	file_write_secret(psprintf("%s/postgresql.conf", directory), text->data);
+	destroyPQExpBuffer(text);
+}
+
+/*
+ * Write the old cluster's settings to a file in "directory", and have the target version parse it.
+ * Reports the result, and returns true if all settings are accepted.
+ */
+static bool
+check_settings_accepted(UpgradeEnv *env, const char *directory)
+{
+	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
+	directory, NULL};
+	PGresult   *rows = query_checked(env->leader, settings_in_use_sql, 0, NULL, env->timeout_ms);
+	CollectedErrors errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
+	bool		accepted;
+
+	if (rows == NULL)
+	{
+		WARN(&env->report, "the settings could not be read");
+		return false;
+	}
+	write_settings_file(directory, rows);
+	appendPQExpBufferChar(errors.names, '{');
+	accepted = hear_program(arguments, collect_setting_error, &errors);
+	if (accepted)
+		OK("PostgreSQL %d knows the %d settings that are in use", env->new_version, PQntuples(rows));
+	else
+		FAIL(&env->report, "PostgreSQL %d does not take these settings: %s - %s", env->new_version,
+			 errors.text->data, build_settings_hint(env, &errors));
+	PQclear(rows);
+	destroyPQExpBuffer(errors.text);
+	destroyPQExpBuffer(errors.names);
+	return accepted;
+}
+
+/* ---- data directory ---- */
+
+const char initdb_params_sql[] =
+"SELECT (SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10) AS owner,"
+" pg_catalog.current_setting('data_checksums') AS checksums,"
+" pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')) / 1048576 AS segment,"
+" (SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots) +"
+"  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_subscription) + 10 AS positions,"
+/* output_plugin_libraries, if the old version has it, plus the plugin of each slot */
+" (SELECT pg_catalog.string_agg(name, ', ') FROM (SELECT pg_catalog.regexp_split_to_table(coalesce("
+"   pg_catalog.current_setting('output_plugin_libraries', true), 'pgoutput, test_decoding'), '[\", ]+')"
+"  UNION SELECT plugin FROM pg_catalog.pg_replication_slots UNION SELECT 'pg_quorum') AS p (name) WHERE name <> '') AS plugins";
+
+/* ---- running initdb and pg_upgrade ---- */
+
+typedef struct SettingLookup
+{
+	const char *name;
+	bool		known;
+} SettingLookup;
+
+static bool
+match_setting_name(const char *line, void *arg)
+{
+	SettingLookup *setting = arg;
+	size_t		length = strlen(setting->name);
+
+	setting->known |= strncmp(line, setting->name, length) == 0 && line[length] == '\t';
+	return true;
+}
+
+/*
+ * Return true if "postgres --describe-config" of the target version lists the setting.
+ */
+bool
+new_version_has_setting(const UpgradeEnv *env, const char *name)
+{
+	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "--describe-config", NULL};
+	SettingLookup setting = {.name = name};
+
+	(void) hear_program(arguments, match_setting_name, &setting);
+	return setting.known;
+}
+
+/*
+ * Configure an empty data directory to allow the old cluster's slots, subscriptions and output
+ * plugins.  pg_upgrade checks these limits on the new server.
+ */
+static void
+configure_slot_capacity(const UpgradeEnv *env, const char *directory, const PGresult *row)
+{
+	const char *origins = "max_active_replication_origins";
+	const char *plugins = "output_plugin_libraries";
+	Settings	settings = {0};
+
+	settings_add(&settings, "wal_level", "logical");
+	settings_add(&settings, "max_replication_slots", result_field(row, 0, "positions"));
+	if (new_version_has_setting(env, origins))
+		settings_add(&settings, origins, result_field(row, 0, "positions"));
+	if (new_version_has_setting(env, plugins))
+		settings_add(&settings, plugins, result_field(row, 0, "plugins"));
+	conf_update_file(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
+}
+
+/*
+ * Run the target version's initdb in "directory", with the bootstrap superuser, checksum setting
+ * and WAL segment size that pg_upgrade requires.  "row" is the result of initdb_params_sql on the
+ * old cluster.  Returns false if initdb fails.
+ */
+bool
+new_version_initdb(const UpgradeEnv *env, const char *directory, const PGresult *row)
+{
+	bool		checksums = strcmp(result_field(row, 0, "checksums"), "on") == 0;
+	const char *arguments[] = {psprintf("%s/initdb", env->new_bindir), "-D", directory, "-U",
+		result_field(row, 0, "owner"), "--auth=trust", "--no-sync",
+		psprintf("--wal-segsize=%s", result_field(row, 0, "segment")),
+	checksums ? "--data-checksums" : env->new_version >= 18 ? "--no-data-checksums" : NULL, NULL};
+
+	if (!run_program(arguments, NULL, NULL))
+		return false;
+	configure_slot_capacity(env, directory, row);
+	return true;
+}
+
+/* Append text, replacing each run of whitespace with a single space. */
+static void
+append_collapsing_whitespace(PQExpBuffer text, const char *words)
+{
+	size_t		length;
+
+	for (; *(words += strspn(words, " \t\r\n")) != '\0'; words += length)
+	{
+		length = strcspn(words, " \t\r\n");
+		appendPQExpBuffer(text, "%s%.*s", text->len > 0 ? " " : "", (int) length, words);
+	}
+}
+
+/* Append the first error message in the log of a program that pg_upgrade ran.  Modifies "log". */
+static void
+append_first_log_error(PQExpBuffer text, char *log)
+{
+	char	   *error = log != NULL ? strstr(log, " error: ") : NULL;
+
+	if (error != NULL)
+	{
+		error[strcspn(error, "\n")] = '\0';
+		append_collapsing_whitespace(text, error);
+	}
+}
+
+/*
+ * Append the beginning of each report (*.txt) and the first error of each log (*.log) in
+ * pg_upgrade's output directory, descending up to "depth" levels.
+ */
+static void
+append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
+{
+	DIR		   *dir = opendir(directory);
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		char	   *path = psprintf("%s/%s", directory, entry->d_name);
+		size_t		length = strlen(entry->d_name);
+
+		if (entry->d_name[0] != '.' && length > 4 && strcmp(entry->d_name + length - 4, ".txt") == 0)
+		{
+			char	   *report = file_read_if_possible(path);
+
+			if (report != NULL)
+			{
+				report[strnlen(report, 600)] = '\0';
+				append_collapsing_whitespace(text, report);
+			}
+			free(report);
+		}
+		else if (length > 4 && strcmp(entry->d_name + length - 4, ".log") == 0)
+			append_first_log_error(text, file_read_if_possible(path));
+		else if (entry->d_name[0] != '.' && depth > 0)
+			append_pg_upgrade_reports(text, path, depth - 1);
+		free(path);
+	}
+	if (dir != NULL)
+		closedir(dir);
+}
+
+/*
+ * Output callback for pg_upgrade: collect up to 12 lines, starting at the first check that does not
+ * end in "ok".  References to report files are omitted, because those files are removed.
+ */
+static bool
+collect_pg_upgrade_error(const char *line, void *arg)
+{
+	CollectedErrors *errors = arg;
+	size_t		length = strlen(line);
+
+	if (strncmp(line, "If pg_upgrade fails", 19) == 0 || strncmp(line, "new cluster before", 18) == 0)
+		return true;
+	if (errors->count == 0 && (length < 2 || strcmp(line + length - 2, "ok") == 0 ||
+							   line[0] == '-' || strncmp(line, "Performing", 10) == 0))
+		return true;
+	if (strstr(line, ".txt") == NULL && strstr(line, "is in the file") == NULL &&
+		strncmp(line, "Failure", 7) != 0 && errors->count++ < 12)
+		append_collapsing_whitespace(errors->text, line);
+	return true;
+}
+
+/*
+ * Run the pg_upgrade command line in "arguments", with the given session options.  "directory" is
+ * the new data directory.  Returns NULL on success, otherwise a one-line summary of pg_upgrade's
+ * output and reports.
+ */
+char *
+pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory,
+							  const char *options)
+{
+	CollectedErrors errors = {.text = createPQExpBuffer()};
+
+	if (run_client_with_safe_options(arguments, options, hear_program, collect_pg_upgrade_error,
+									 &errors))
+		return NULL;
+	append_pg_upgrade_reports(errors.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
+	return errors.text->data;
+}
+
+/*
+ * Create an empty data directory of the target version below "directory".  Use it to test column
+ * options, "pg_upgrade --check" and preloaded libraries, and, if the settings were accepted, a
+ * server start.
+ */
+static void
+check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_accepted)
+{
+	char	   *host;
+	char	   *port;
+	char	   *empty = psprintf("%s/new", directory);
+	const char *session_options = no_triggers_session_options(PQserverVersion(env->leader) / 10000);
+	char	   *old_bindir = pg_strdup(program("postgres"));
+	PGresult   *row;
+	char	   *error;
+
+	*strrchr(old_bindir, '/') = '\0';
+	if (!server_address(env->old_server.directory, &host, &port))
+	{
+		WARN(&env->report, "pg_upgrade was not asked: no server runs in \"%s\"",
+			 env->old_server.directory);
+		return;
+	}
+	row = query_checked(env->leader, initdb_params_sql, 0, NULL, env->timeout_ms);
+	if (row == NULL || !new_version_initdb(env, empty, row))
+		WARN(&env->report, "pg_upgrade was not asked: there is nothing to compare the data with");
+	else
+	{
+		const char *arguments[] = {psprintf("%s/pg_upgrade", env->new_bindir), "--check",
+			"--old-bindir", old_bindir, "--new-bindir", env->new_bindir,
+			"--old-datadir", env->old_server.directory, "--new-datadir", empty,
+			"--old-port", port, "--new-port", psprintf("%d", atoi(port) == 50432 ? 50433 : 50432),
+		"--username", result_field(row, 0, "owner"), "--socketdir", directory, NULL};
+
+		check_column_options(env, empty);
+		error = pg_upgrade_run_collect_errors(arguments, empty, session_options);
+		if (error == NULL)
+			OK("pg_upgrade %d finds nothing in the way", env->new_version);
+		/* Logical slots do not matter, because the physical copy will not have them. */
+		else if (!env->in_place && strstr(error, "logical replication slots") != NULL)
+			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", env->new_version);
+		else if (!env->in_place && strstr(error, "must allow connections") != NULL)
+			NOT_TESTED("pg_upgrade %d wants to connect to each database: only in a copy it can, where "
+					   "each is open", env->new_version);
+		else
+			FAIL(&env->report, "pg_upgrade %d refuses: %s", env->new_version, error);
+		if (upgrade_check_preload_libraries(env, empty) && settings_accepted)
+			upgrade_check_server_starts(env, empty, directory, result_field(row, 0, "owner"));
+	}
+	PQclear(row);
+}
+
+/*
+ * Run all pre-upgrade checks that need the target version's programs, in a temporary directory, and
+ * add the findings to env->report.  env->new_bindir must be set.  Sets LC_ALL=C for the rest of the
+ * process.
+ */
+void
+upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env)
+{
+	const char *temp = getenv("TMPDIR");
+	char	   *directory = psprintf("%s/pg_quorum-XXXXXX", temp != NULL ? temp : "/tmp");
+	const char *removal[] = {"/usr/bin/find", directory, "-delete", NULL};
+	char		here[MAXPGPATH];
+
+	if (mkdtemp(directory) == NULL || getcwd(here, sizeof(here)) == NULL || chdir(directory) != 0)
+	{
+		WARN(&env->report, "could not make a directory \"%s\": %m - settings and data were not "
+			 "tested with the new release", directory);
+		return;
+	}
+	setenv("LC_ALL", "C", 1);	/* we parse the programs' messages */
+	check_data_and_startup(env, directory, check_settings_accepted(env, directory));
+	if (chdir(here) == 0)
+		(void) run_program(removal, NULL, NULL);
+}

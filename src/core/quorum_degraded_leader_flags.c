@@ -1,0 +1,136 @@
+/*
+ * quorum_degraded_leader_flags.c
+ *	  Determine in which ways a member would be a degraded leader.
+ *
+ * Each member reports its own problems, and the members to which it could not connect as a standby.
+ * The leader combines the reports and distributes the result in its heartbeats, so that all nodes
+ * rank candidates in the same order.
+ *
+ * Implements rules E14, G7, G9 and T8.
+ */
+#include "quorum_internal.h"
+
+_Static_assert(QUORUM_MAX_NODES <= 16, "refused_by has a bit for each member");
+
+/*
+ * Return a bitmask of the members that this node tested and could not stream from.  Bit i stands
+ * for index i in this node's member set.
+ */
+uint16_t
+quorum_cannot_stream_from_mask(const QuorumNode *node)
+{
+	uint16_t	refused = 0;
+
+	for (int i = 0; i < node->facts.refused_count; i++)
+	{
+		int			index = quorum_members_find(&node->hard.members, node->facts.refused_by[i]);
+
+		if (index >= 0)
+			refused |= (uint16_t) (1 << index);
+	}
+	return refused;
+}
+
+/*
+ * Return true if, with the given member as leader, commits would block because too many standbys
+ * cannot stream from it.  The current leader (this node) is not counted, since it would be gone
+ * after a failover.
+ */
+static bool
+has_too_few_followers(const QuorumNode *node, int index)
+{
+	QuorumSyncRule rule;
+	int			able = 0;
+	int			refused = 0;
+
+	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
+	for (int i = 0; i < rule.count; i++)
+	{
+		const QuorumPeer *peer = &node->peers[quorum_members_find(&node->hard.members,
+																  rule.ids[i])];
+
+		if (peer->id == node->hard.node_id)
+			continue;
+		if (quorum_set_id_compare(peer->set_id, node->hard.members.id) == 0 &&
+			(peer->refused_by & (1 << index)) != 0)
+			refused++;
+		else
+			able++;
+	}
+	return refused > 0 && able < rule.need;
+}
+
+/*
+ * Return true if the member does not have all of this leader's logical slots (rule T8).  Releases
+ * up to 1.2 do not report their slots and are assumed to have them.
+ */
+static bool
+is_missing_logical_slots(const QuorumNode *node, int index)
+{
+	const QuorumPeer *peer = &node->peers[index];
+
+	return node->facts.slots != 0 && peer->minor >= QUORUM_DEGRADATION_MIN_MINOR &&
+		peer->slots != node->facts.slots;
+}
+
+/*
+ * Return the degradation flags that this node reports to the other members.
+ *
+ * Members test themselves at different times.  If the leader reports a fault, the absence of that
+ * flag here means nothing until this server has repeated the test (rule G9).
+ */
+QuorumDegradation
+quorum_own_degraded_flags_to_report(const QuorumNode *node)
+{
+	int			leader = quorum_members_find(&node->hard.members, node->leader);
+
+	if (leader >= 0 && node->leader != node->hard.node_id &&
+		(node->peers[leader].lacks & QUORUM_DEGRADED_CURABLE & ~node->facts.tested_for) != 0)
+		return node->facts.lacks | QUORUM_DEGRADED_UNTESTED;
+	return node->facts.lacks;
+}
+
+/*
+ * Return the QUORUM_DEGRADED_* flags of the member at the given index: the problems that it would
+ * have as the leader.  On the leader, the flags in QUORUM_DEGRADED_SET_BY_LEADER are computed here;
+ * a follower returns what it last received.
+ */
+QuorumDegradation
+quorum_member_health_problem_flags(const QuorumNode *node, int index)
+{
+	const QuorumPeer *peer = &node->peers[index];
+
+	/*
+	 * This node's own flags are those that it found itself, plus those that its leader computed for
+	 * it.  The latter are 0 if this node is the leader.
+	 */
+	if (peer->id == node->hard.node_id)
+		return node->facts.lacks | node->following.lacks;
+	if (node->role != QUORUM_ROLE_LEADER)
+		return peer->lacks;
+	return (QuorumDegradation) ((peer->lacks & ~QUORUM_DEGRADED_SET_BY_LEADER) |
+								(has_too_few_followers(node, index) ? QUORUM_DEGRADED_FOLLOWERS :
+								 0) |
+								(is_missing_logical_slots(node, index) ? QUORUM_DEGRADED_SLOTS :
+								 0));
+}
+
+/*
+ * Return the QUORUM_DEGRADED_* flags that a member would have as the leader after a planned
+ * handover from this node.
+ *
+ * Unlike in a failover, this node would remain available as a standby.  So if commits need only one
+ * standby and this node can stream from the member, it does not matter whether the others can, and
+ * QUORUM_DEGRADED_FOLLOWERS is cleared.
+ */
+QuorumDegradation
+quorum_health_problems_after_handover(const QuorumNode *node, int index)
+{
+	QuorumDegradation degradation = quorum_member_health_problem_flags(node, index);
+	QuorumSyncRule rule;
+
+	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
+	if (rule.need <= 1 && (quorum_cannot_stream_from_mask(node) & (1 << index)) == 0)
+		degradation &= (QuorumDegradation) ~QUORUM_DEGRADED_FOLLOWERS;
+	return degradation;
+}

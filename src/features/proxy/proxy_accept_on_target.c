@@ -1,0 +1,438 @@
+/*
+ * proxy_accept_on_target.c
+ *	  On the target: accept a forwarded session and assume the client's identity.
+ *
+ * This code runs in ClientAuthentication_hook, after another member has authenticated as the proxy
+ * role and before PostgreSQL looks up the session's role.  We send a login response with a
+ * challenge, and the proxy replies with a ticket that describes its client.  We then overwrite Port
+ * with the client's data.  PostgreSQL starts the session as usual, so privileges, limits, settings,
+ * logging and pg_stat_activity are all the client's, and the proxy passes the normal startup
+ * messages on.
+ *
+ * - A session is forwarded only once.  A server that cannot serve it rejects it (rule J2).
+ * - InitPostgres() holds a pointer to the user name from the startup packet, so the name is
+ *   overwritten in place.  The proxy role's name has the maximum length of 63 bytes so that any
+ *   name fits; otherwise the ticket is rejected (rule J5).
+ * - No ticket can open a session for a superuser, or for a role that can become one or copy all
+ *   data, because every base backup contains the cluster secret.  This is checked before the name
+ *   is replaced, since PostgreSQL applies the startup options with the role's privileges (rule J6).
+ * - A password that has been changed here is rejected, even if the proxy has not replayed the
+ *   change yet (rule J7).
+ * - The client's authentication method must satisfy this server's pg_hba.conf (rule J10).
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "common/hashfn.h"
+#include "common/ip.h"
+#include "libpq/pqformat.h"
+#include "miscadmin.h"
+#include "port/pg_bswap.h"
+#include "storage/ipc.h"
+#include "utils/acl.h"
+#include "utils/backend_status.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+#include "utils/ps_status.h"
+
+#include "auth/auth.h"
+#include "base/compat.h"
+#include "commit/commit_gate_and_lease.h"
+#include "commit/session_promotion_wait.h"
+#include "features/settings/settings.h"
+#include "proxy.h"
+
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
+#undef ENABLE_GSS
+#include "libpq/auth.h"
+#include "libpq/hba.h"
+#include "libpq/libpq.h"
+
+#define CHALLENGE_SIZE	32
+
+/*
+ * Reject the forwarded session with a FATAL error.  The detail goes only to the server log.
+ */
+pg_noreturn static void
+pgq_proxy_reject_forwarded_session(const char *detail)
+{
+	ereport(FATAL,
+			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
+			 errmsg("session of another member refused"),
+			 errdetail_log("%s", detail)));
+}
+
+/* ---- Ticket binding ---- */
+
+static QuorumNodeId
+local_node_id(void)
+{
+	QuorumNodeId id;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	id = pgq_shared->view.node_id;
+	LWLockRelease(pgq_shared->lock);
+	return id;
+}
+
+/*
+ * Return a member's boot nonce, the random number that identifies the current run of its server.
+ * We learn it from authenticated messages on the quorum port (rule K2).  Returns 0 if none has been
+ * received yet.
+ */
+static uint64
+get_boot_nonce(QuorumNodeId id)
+{
+	uint64		nonce = 0;
+
+	if (id == local_node_id())
+		return pgq_shared->boot_nonce;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
+	{
+		if (pgq_shared->incarnations[i].id == id)
+			nonce = pgq_shared->incarnations[i].boot_nonce;
+	}
+	LWLockRelease(pgq_shared->lock);
+	return nonce;
+}
+
+/*
+ * Return a palloc'd string that identifies one connection from proxy "from" to server "to".  The
+ * proxy includes it in its ticket (the encrypted description of the client), and the server
+ * compares it with its own result, so that a ticket cannot be replayed on another connection.
+ *
+ * The string consists of both members' IDs and boot nonces, the server's random challenge, and the
+ * database name.  Returns NULL if a boot nonce is not known yet.
+ */
+char *
+pgq_proxy_ticket_connection_binding(QuorumNodeId from, QuorumNodeId to, const char *challenge)
+{
+	uint64		nonces[2] = {get_boot_nonce(from), get_boot_nonce(to)};
+
+	if (nonces[0] == 0 || nonces[1] == 0)
+		return NULL;
+	return psprintf("%u " UINT64_FORMAT " %u " UINT64_FORMAT " %s %s", from, nonces[0], to, nonces[1],
+					challenge, MyProcPort->database_name);
+}
+
+/*
+ * Return a palloc'd hash of the role's stored password verifier, or an empty string if the role has
+ * no valid password.  When a session is forwarded, the two servers compare these hashes to detect a
+ * password change without sending the verifier.
+ */
+char *
+pgq_proxy_password_fingerprint(const char *role)
+{
+	char	   *verifier = pgq_password_get_verifier(role);
+
+	if (verifier == NULL)
+		return pstrdup("");
+	return psprintf(UINT64_FORMAT, hash_bytes_extended((const unsigned char *) verifier,
+													   (int) strlen(verifier), 0));
+}
+
+/* ---- Handshake with the proxy ---- */
+
+static void
+send_parameter_status(const char *name, const char *value)
+{
+	StringInfoData message;
+
+	pq_beginmessage(&message, 'S');
+	pq_send_ascii_string(&message, name);
+	pq_send_ascii_string(&message, value);
+	pq_endmessage(&message);
+}
+
+/*
+ * Generate a random challenge, store it in "challenge" as hex digits, and send it to the proxy.
+ * The messages imitate the end of a normal login, so that libpq considers the connection ready and
+ * has a cancel key.
+ */
+static void
+send_challenge(char *challenge)
+{
+	StringInfoData message;
+	uint8		random[CHALLENGE_SIZE];
+	uint8		key[PGQ_CANCEL_KEY_MAX];
+
+	if (!pg_strong_random(random, sizeof(random)))
+		pgq_proxy_reject_forwarded_session("There are no random numbers.");
+	challenge[hex_encode((const char *) random, sizeof(random), challenge)] = '\0';
+	pq_beginmessage(&message, 'R');
+	pq_sendint32(&message, 0);
+	pq_endmessage(&message);
+	send_parameter_status(PGQ_PROXY_CHALLENGE_PARAM, challenge);
+	send_parameter_status("in_hot_standby", RecoveryInProgress() ? "on" : "off");
+	pq_beginmessage(&message, 'K');
+	pq_sendint32(&message, MyProcPid);
+	pq_sendbytes(&message, (const char *) key, pgq_copy_cancel_key(key));
+	pq_endmessage(&message);
+	pq_beginmessage(&message, 'Z');
+	pq_sendbyte(&message, 'I');
+	pq_endmessage(&message);
+	pq_flush();
+}
+
+/*
+ * Read, decrypt and parse the ticket in which the proxy describes its client, or raise FATAL.
+ * authentication_timeout limits the wait.
+ */
+static void
+receive_ticket(PgqTicket *ticket)
+{
+	StringInfoData message;
+	char	   *text;
+	int			type;
+
+	initStringInfo(&message);
+	pq_startmsgread();
+	type = pq_getbyte();
+	if (type == EOF || type == 'X')
+		proc_exit(0);			/* the proxy lost its client or chose another server */
+	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
+		pgq_proxy_reject_forwarded_session("It sent no ticket.");
+	text = pgq_decrypt_string(message.data);
+	if (text == NULL)
+		pgq_proxy_reject_forwarded_session("Its ticket was made without the secret of the cluster.");
+	if (!pgq_proxy_ticket_parse(text, ticket))
+		pgq_proxy_reject_forwarded_session("Its ticket has another form than those of this release.");
+}
+
+/*
+ * Raise FATAL unless the ticket, the proxy's description of its client, was made for this
+ * connection and names a role that may be forwarded.  "replaced" is the current user name in Port,
+ * which the client's role name will overwrite in place.
+ */
+static void
+validate_ticket(const PgqTicket *ticket, const char *challenge, const char *replaced)
+{
+	const char *name = ticket->field[PGQ_TICKET_ROLE];
+	const char *password = ticket->field[PGQ_TICKET_PASSWORD];
+	QuorumNodeId from = (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10);
+	const char *context = pgq_proxy_ticket_connection_binding(from, local_node_id(), challenge);
+	Oid			role = get_role_oid(name, true);
+
+	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
+		pgq_proxy_reject_forwarded_session("Its ticket was made for another connection.");
+	if (strlen(name) >= NAMEDATALEN || strlen(replaced) != NAMEDATALEN - 1)
+		pgq_proxy_reject_forwarded_session("The name of its role is too long.");	/* it must fit in place (rule J5) */
+	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* never accept a privileged role (rule
+															 * J6) */
+		ereport(FATAL,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("role \"%s\" has to connect to that server itself", name),
+				 errdetail("It has REPLICATION, is a superuser, or could become one.")));
+	/*
+	 * Reject the login if the role's password here differs from the one that the proxy checked.
+	 * The proxy may be a standby that has not replayed a password change yet (rule J7).
+	 */
+	if (password[0] != '\0' && strcmp(password, pgq_proxy_password_fingerprint(name)) != 0)
+		ereport(FATAL,
+				(errcode(ERRCODE_INVALID_PASSWORD),
+				 errmsg("password authentication failed for user \"%s\"", name),
+				 errdetail_log("Its password has changed since, or has expired.")));
+}
+
+/* ---- Assuming the client's identity ---- */
+
+/* Replace the peer address in Port with the client's.  An empty host means a Unix socket. */
+static void
+set_client_address(Port *port, char *host, char *service)
+{
+	memset(&port->raddr, 0, sizeof(port->raddr));
+	if (host[0] == '\0')
+	{
+		port->raddr.addr.ss_family = AF_UNIX;
+		port->raddr.salen = sizeof(sa_family_t);
+	}
+	else
+	{
+		struct addrinfo hints = {
+			.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM
+		};
+		struct addrinfo *found = NULL;
+
+		if (pg_getaddrinfo_all(host, service, &hints, &found) != 0 || found == NULL)
+			pgq_proxy_reject_forwarded_session("The address of its client cannot be read.");
+		memcpy(&port->raddr.addr, found->ai_addr, found->ai_addrlen);
+		port->raddr.salen = found->ai_addrlen;
+		pg_freeaddrinfo_all(hints.ai_family, found);
+	}
+	port->remote_host = host[0] != '\0' ? host : "[local]";
+	port->remote_port = service;
+	port->remote_hostname = NULL;
+	port->remote_hostname_resolv = 0;
+}
+
+/*
+ * Map the authentication methods md5 and password to scram-sha-256.  We treat the three as
+ * equivalent for a forwarded session: with any of them, the proxy has checked the client against
+ * the same stored password that this server has.
+ */
+static int
+normalize_auth_method(int method)
+{
+	return method == uaMD5 || method == uaPassword ? uaSCRAM : method;
+}
+
+/*
+ * Return true if the way the client authenticated on the proxy satisfies the method and clientcert
+ * option of our pg_hba.conf line (rule J10).  "login" is the ticket's PGQ_TICKET_METHOD field.
+ */
+static bool
+auth_satisfies_hba_line(const HbaLine *line, const char *login)
+{
+	char	   *certificate;
+	int			method = (int) strtol(login, &certificate, 10);
+
+	return (line->auth_method == uaTrust ||
+			normalize_auth_method(line->auth_method) == normalize_auth_method(method)) &&
+		atoi(certificate) >= (int) line->clientcert;
+}
+
+/*
+ * Raise FATAL if this server's pg_hba.conf, which may differ from the proxy's, would not admit the
+ * client of a forwarded session.
+ *
+ * If the client reached the proxy through a Unix socket or loopback address, it must not match our
+ * rules for local clients, since it is on another host.  We then match the proxy's own address
+ * instead, which is passed as "address" and, in text form, as "member".
+ */
+static void
+enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *address, char *member)
+{
+	const char *host = ticket->field[PGQ_TICKET_HOST];
+	bool		is_local = host[0] == '\0' || strncmp(host, "127.", 4) == 0 ||
+		strcmp(host, "::1") == 0;
+	SockAddr	client = port->raddr;
+	char	   *client_host = port->remote_host;
+	bool		member_tls = port->ssl_in_use;
+
+	if (is_local)
+	{
+		port->raddr = *address;
+		port->remote_host = member;
+	}
+	else
+		port->ssl_in_use = ticket->field[PGQ_TICKET_TLS][0] != '\0';
+	hba_getauthmethod(port);
+	port->ssl_in_use = member_tls;
+	if (port->hba->auth_method == uaReject || port->hba->auth_method == uaImplicitReject)
+		ereport(FATAL,
+				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
+				 errmsg("pg_hba.conf of the other member rejects connection for host \"%s\", user \"%s\", database \"%s\"",
+						port->remote_host, port->user_name, port->database_name)));
+	if (!auth_satisfies_hba_line(port->hba, ticket->field[PGQ_TICKET_METHOD]))
+		ereport(FATAL,
+				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
+				 errmsg("pg_hba.conf of the other member demands another login for host \"%s\", user \"%s\", database \"%s\"",
+						port->remote_host, port->user_name, port->database_name),
+				 errdetail("Its method is \"%s\".", hba_authname(port->hba->auth_method)),
+				 errhint("Let the members demand the same, or connect to the other member itself.")));
+	port->raddr = client;
+	port->remote_host = client_host;
+	port->remote_hostname = NULL;
+	port->remote_hostname_resolv = 0;
+}
+
+/*
+ * Overwrite the user name, authenticated identity, options and address in Port with those of the
+ * proxy's client, as given in "ticket".  Port then points into the ticket's memory, which must last
+ * as long as the session.
+ */
+static void
+assume_client_identity(Port *port, PgqTicket *ticket)
+{
+	char	   *identity = ticket->field[PGQ_TICKET_IDENTITY];
+	char	   *options = ticket->field[PGQ_TICKET_OPTIONS];
+
+	strlcpy(port->user_name, ticket->field[PGQ_TICKET_ROLE], strlen(port->user_name) + 1);
+	pgq_set_authn_id(port, identity[0] != '\0' ? identity : NULL,
+					 atoi(ticket->field[PGQ_TICKET_METHOD]));
+	pgq_clear_scram_keys(port);	/* they belong to the proxy role */
+	port->cmdline_options = options[0] != '\0' ? options : NULL;
+	port->guc_options = NIL;
+	port->application_name = NULL;
+	for (int i = 0; i < ticket->settings; i++)
+	{
+		port->guc_options = lappend(port->guc_options, ticket->setting[i]);
+		if (i % 2 == 1 && strcmp(ticket->setting[i - 1], "application_name") == 0)
+			port->application_name = ticket->setting[i];
+	}
+	set_client_address(port, ticket->field[PGQ_TICKET_HOST], ticket->field[PGQ_TICKET_PORT]);
+}
+
+/*
+ * Accept a session that another member forwards to us.  That member logs in as the dedicated proxy
+ * role and sends a ticket describing its client; we then switch this session to the client's
+ * identity and return true.  Returns false for a login as any other role.  Raises FATAL if the
+ * ticket or the client is rejected.
+ *
+ * Called from ClientAuthentication_hook after successful authentication.
+ */
+bool
+pgq_proxy_accept_session(Port *port)
+{
+	char		challenge[2 * CHALLENGE_SIZE + 1];
+	char		member[NI_MAXHOST];
+	SockAddr	address = port->raddr;
+	const char *log_connections;
+	MemoryContext caller;
+	PgqTicket	ticket;
+
+	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
+		return false;
+
+	/*
+	 * During a failover, wait until this new leader accepts writes, instead of making the proxy
+	 * retry (rule J1).
+	 */
+	pgq_session_wait_while_becoming_leader();
+	log_connections = GetConfigOption("log_connections", false, false);
+	strlcpy(member, port->remote_host, sizeof(member));
+	send_challenge(challenge);
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	receive_ticket(&ticket);
+	validate_ticket(&ticket, challenge, port->user_name);
+	assume_client_identity(port, &ticket);
+	MemoryContextSwitchTo(caller);
+	enforce_hba_for_client(port, &ticket, &address, member);
+	pgq_proxy_override_pid_in_notifications((uint32) strtoul(ticket.field[PGQ_TICKET_PID], NULL,
+															 10));
+	pgq_reinit_backend_status();
+	if (log_connections[0] != '\0' && strcmp(log_connections, "off") != 0)
+		ereport(LOG,
+				(errmsg("quorum: member at %s passes a session on: user=%s database=%s host=%s port=%s",
+						member, port->user_name, port->database_name, port->remote_host,
+						port->remote_port)));
+	init_ps_display(psprintf("%s %s %s(%s)", port->user_name, port->database_name,
+							 port->remote_host, port->remote_port));
+	return true;
+}
+
+/*
+ * Raise FATAL if a session forwarded to this server must not continue.  Called at the end of its
+ * startup transaction.
+ */
+void
+pgq_proxy_recheck_accepted_session(void)
+{
+	/*
+	 * The role may have been made a superuser after validate_ticket() checked it.  Superuser
+	 * sessions must never be forwarded (rule J6).
+	 */
+	if (superuser_arg(GetSessionUserId()))
+		pgq_proxy_reject_forwarded_session("Its role is a superuser now.");
+
+	/*
+	 * If we have lost the leadership, reject the session so that the proxy tries the new leader
+	 * (rule J2).  This does not apply in recovery, because then the proxy asked for a standby.
+	 */
+	if (!RecoveryInProgress() && !pgq_gate_is_open_with_valid_lease())
+		ereport(FATAL,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("this server does not lead its cluster any more")));
+}

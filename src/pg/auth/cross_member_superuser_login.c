@@ -1,0 +1,171 @@
+/*
+ * cross_member_superuser_login.c
+ *	  Accept the superuser of another member as a superuser on the leader.
+ *
+ * Cluster-wide settings, access rules, secrets and rolling restarts can be changed only on the
+ * leader, which may be any member.  A superuser on a standby can obtain a single-use proof with
+ * SHOW quorum.owner_proof, and connect to the leader with it as the replication role (rules K2,
+ * K4).
+ *
+ * The leader verifies the proof in ClientAuthentication_hook, and turns the session into one of the
+ * bootstrap superuser.  It overwrites the user name before PostgreSQL looks up the role, as
+ * proxy/proxy_accept_on_target.c does.  If the superuser's name is too long for that, or the role
+ * cannot log in, the session switches to the role at the end of its startup instead.  The
+ * originating member is logged.
+ *
+ * This grants no new privilege: the cluster secret and the replication role already suffice to add
+ * a server and make it the leader (see docs/security.md).
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "catalog/pg_authid.h"
+#include "miscadmin.h"
+#include "tcop/tcopprot.h"
+#include "utils/guc.h"
+#include "utils/syscache.h"
+
+#include "auth.h"
+#include "base/conninfo.h"
+#include "base/guc.h"
+#include "base/shmem.h"
+#include "core/quorum_members.h"
+#include "stream/member_auth_proof.h"
+
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
+#undef ENABLE_GSS
+#include "libpq/auth.h"
+
+#define PROOF_SETTING			"quorum.owner_proof"
+
+static char *proof_setting = NULL;	/* never read; the GUC exists so that the server accepts the
+									 * option */
+
+/*
+ * GUC show hook for quorum.owner_proof: create a single-use token ("proof") with which a superuser
+ * of this standby can connect to the leader as a superuser.  Returns an empty string if no other
+ * member is the leader, or if this session is not entitled to a proof.
+ *
+ * Both the current user and the outer user must be superusers.  Otherwise a SECURITY DEFINER
+ * function could leak the proof to its caller.  A delayed standby issues no proofs, because its
+ * catalog may show superusers that have since lost that status.
+ */
+static const char *
+show_proof(void)
+{
+	static char text[PGQ_PROOF_TEXT_SIZE];
+	static QuorumView view;
+	const char *reason;
+
+	if (!IsTransactionState() || !superuser() || !superuser_arg(GetOuterUserId()) ||
+		!pgq_is_member() || pgq_shared->is_delayed || !pgq_shmem_copy_view(&view) ||
+		view.role == QUORUM_ROLE_LEADER || view.leader == QUORUM_NO_NODE ||
+		!pgq_proof_write(view.leader, true, text, &reason))
+		return "";
+	return text;
+}
+
+/*
+ * Define quorum.owner_proof.  Called from _PG_init() in the postmaster, before the GUC prefix is
+ * reserved.
+ */
+void
+pgq_delegated_auth_define_guc(void)
+{
+	DefineCustomStringVariable(PROOF_SETTING, "Lets a superuser of this member be one on its leader, once.",
+							   "For the command pg_quorum.", &proof_setting, "", PGC_BACKEND,
+							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+							   NULL, NULL, show_proof);
+}
+
+static bool
+role_can_login(Oid role)
+{
+	HeapTuple	tuple = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
+	bool		can_login = HeapTupleIsValid(tuple) &&
+		((Form_pg_authid) GETSTRUCT(tuple))->rolcanlogin;
+
+	if (HeapTupleIsValid(tuple))
+		ReleaseSysCache(tuple);
+	return can_login;
+}
+
+/*
+ * Overwrite the connection's user name in place with the bootstrap superuser's name.  Returns false
+ * if that name is longer than the current one, or if the role cannot log in.
+ */
+static bool
+replace_user_name(const struct Port *port, const char *superuser_name)
+{
+	size_t		size = strlen(port->user_name) + 1;
+
+	if (strlen(superuser_name) >= size || !role_can_login(BOOTSTRAP_SUPERUSERID))
+		return false;
+	strlcpy(port->user_name, superuser_name, size);
+	return true;
+}
+
+/*
+ * Transaction callback: at the end of the session's startup transaction, switch to the bootstrap
+ * superuser as SET ROLE would.  It runs before pg_quorum's other transaction callbacks.  The
+ * connection's command-line options (arg) are applied only now, because some of them require a
+ * superuser.
+ */
+static void
+set_superuser_role_at_startup(XactEvent event, void *arg)
+{
+	static bool done = false;
+	char	   *options = arg;
+	char	  **argv;
+	int			count = 0;
+
+	if (event != XACT_EVENT_PRE_COMMIT || done)
+		return;
+	done = true;
+	argv = palloc(sizeof(char *) * (strlen(options) / 2 + 3));
+	argv[count++] = "postgres";
+	pg_split_opts(argv, &count, options);
+	argv[count] = NULL;
+	process_postgres_switches(count, argv, PGC_SU_BACKEND, NULL);
+	SetCurrentRoleId(BOOTSTRAP_SUPERUSERID, true);
+}
+
+/*
+ * If the connection options contain quorum.owner_proof, a token showing that the client is a
+ * superuser on another member, verify it and make this a session of the bootstrap superuser.
+ * Raises FATAL if the token is invalid or the user is not the replication role.  Called from
+ * ClientAuthentication_hook after successful authentication.
+ */
+void
+pgq_become_superuser_on_valid_owner_proof(struct Port *port)
+{
+	const char *proof = port->cmdline_options != NULL ?
+		strstr(port->cmdline_options, PROOF_SETTING "=") : NULL;
+	QuorumNodeId id = QUORUM_NO_NODE;
+	const QuorumMemberView *member;
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+	const char *reason;
+	static QuorumView view;
+
+	if (proof == NULL || !pgq_is_member())
+		return;
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	reason = strcmp(port->user_name, role) != 0 ?
+		"Only the role of the members, which quorum.conninfo names, can use one." :
+		pgq_proof_of_owner(proof + strlen(PROOF_SETTING "="), &id);
+	if (reason != NULL)
+		ereport(FATAL,
+				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
+				 errmsg("the proof of a member's superuser is refused"),
+				 errdetail("%s", reason)));
+	if (!replace_user_name(port, GetUserNameFromId(BOOTSTRAP_SUPERUSERID, false)))
+	{
+		RegisterXactCallback(set_superuser_role_at_startup, port->cmdline_options);
+		port->cmdline_options = NULL;
+	}
+	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
+	ereport(LOG,
+			(errmsg("quorum: a superuser of member \"%s\" is let in as one, by role \"%s\"",
+					member != NULL ? member->member.name : "?", role)));
+}

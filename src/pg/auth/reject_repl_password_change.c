@@ -1,0 +1,179 @@
+/*
+ * reject_repl_password_change.c
+ *	  Reject password changes that would lock the members out.
+ *
+ * Any superuser can change the replication role's password.  Restoring a dump of another cluster
+ * does so too, because the role has the same name everywhere.  Established streams continue, so the
+ * problem would stay hidden until the next leader change, when no member could connect and no
+ * writes would be accepted (hazard H272).  A new password is therefore accepted only if this member
+ * is already configured with it.
+ *
+ * We can check only a password that is given in quorum.conninfo or in the password file that it
+ * names.  This code runs in backends.
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "catalog/pg_authid.h"
+#include "libpq/crypt.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/syscache.h"
+#include "utils/timestamp.h"
+
+#include "auth.h"
+#include "base/conninfo.h"
+#include "base/guc.h"
+#include "base/passfile.h"
+#include "base/shmem.h"
+
+/*
+ * Build without the GSSAPI headers, which the includes below would need and which may not be
+ * installed.
+ */
+#undef ENABLE_GSS
+#include "libpq/hba.h"
+#include "libpq/libpq-be.h"
+
+static bool find_configured_password(const char *role, char *password, char *source);
+
+/*
+ * Return the role's stored password (rolpassword) as a palloc'd string, or NULL if the role does
+ * not exist, has no password, or the password has expired.
+ *
+ * We avoid get_role_password() because, from PostgreSQL 19 on, it also warns the client, and fails
+ * once the session has started.
+ */
+char *
+pgq_password_get_verifier(const char *role)
+{
+	HeapTuple	tuple = SearchSysCache1(AUTHNAME, CStringGetDatum(role));
+	char	   *stored = NULL;
+	bool		is_null;
+	Datum		value;
+
+	if (!HeapTupleIsValid(tuple))
+		return NULL;
+	value = SysCacheGetAttr(AUTHNAME, tuple, Anum_pg_authid_rolvaliduntil, &is_null);
+	if (is_null || DatumGetTimestampTz(value) >= GetCurrentTimestamp())
+	{
+		value = SysCacheGetAttr(AUTHNAME, tuple, Anum_pg_authid_rolpassword, &is_null);
+		if (!is_null)
+			stored = TextDatumGetCString(value);
+	}
+	ReleaseSysCache(tuple);
+	return stored;
+}
+
+/*
+ * Raise an error if the replication role is about to get a password other than the one that this
+ * member connects with.  Called from check_password_hook.
+ */
+void
+pgq_reject_mismatched_replication_password(const char *role, const char *new_password,
+										   PasswordType type)
+{
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
+	char		configured[PGQ_PASSWORD_SIZE];
+	char		source[MAXPGPATH + 16];
+	const char *detail;
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	if (!pgq_is_member() || strcmp(user, role) != 0 ||
+		!find_configured_password(role, configured, source))
+		return;
+	if (type == PASSWORD_TYPE_PLAINTEXT)
+		new_password = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, new_password);
+	if (plain_crypt_verify(role, new_password, configured, &detail) == STATUS_OK)
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_IN_USE),
+			 errmsg("the members of the cluster have another password for role \"%s\"", role),
+			 errdetail("They connect to each other with the password in %s. With another one no member could follow the next leader.", source),
+			 errhint("\"pg_quorum rotate -D %s\" gives all of them a new one.", DataDir)));
+}
+
+/*
+ * On a delayed standby, reject a password login as the replication role if the catalog's password
+ * is outdated.  Called from ClientAuthentication_hook after successful authentication.
+ *
+ * The catalog of a delayed standby is hours old, and a password that has been replaced since may be
+ * compromised.  During a rotation (see settings/secret_rotation_apply.c) the password file holds
+ * both passwords, and the check is skipped.
+ */
+void
+pgq_reject_stale_password_on_delayed_standby(struct Port *port)
+{
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
+	PgqPasswords configured;
+	char	   *verifier;
+	const char *detail = NULL;
+
+	if (!pgq_shared->is_delayed || port->hba == NULL ||
+		(port->hba->auth_method != uaSCRAM && port->hba->auth_method != uaMD5 &&
+		 port->hba->auth_method != uaPassword))
+		return;
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	if (strcmp(port->user_name, user) != 0)
+		return;
+	pgq_passfile_read_role_passwords(user, &configured);
+	verifier = configured.count == 1 ? pgq_password_get_verifier(user) : NULL;
+	if (verifier != NULL &&
+		plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK)
+		ereport(FATAL,
+				(errcode(ERRCODE_INVALID_PASSWORD),
+				 errmsg("the members of the cluster have another password for role \"%s\" now", user),
+				 errdetail("This late member has not replayed that yet.")));
+	explicit_bzero(&configured, sizeof(configured));
+}
+
+/*
+ * Return true if the replication role's password in the catalog differs from the one that this
+ * member would send.  Must be called in a transaction.
+ *
+ * "role" (PGQ_CONNINFO_VALUE_SIZE bytes) receives the role name.  "source" (MAXPGPATH + 16 bytes)
+ * receives a description of where the password is configured.
+ */
+bool
+pgq_repl_password_differs_from_catalog(char *role, char *source)
+{
+	char		configured[PGQ_PASSWORD_SIZE];
+	PgqPasswords passwords;
+	const char *detail;
+	char	   *stored;
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_CONNINFO_VALUE_SIZE);
+	if (role[0] == '\0' || !find_configured_password(role, configured, source))
+		return false;
+	stored = pgq_password_get_verifier(role);
+	if (stored == NULL || plain_crypt_verify(role, stored, configured, &detail) == STATUS_OK)
+		return false;
+
+	/*
+	 * During a rotation the password file holds two passwords, and either may match (see
+	 * passfile.c).
+	 */
+	pgq_passfile_read_role_passwords(role, &passwords);
+	return passwords.count < 2 ||
+		plain_crypt_verify(role, stored, passwords.text[1], &detail) != STATUS_OK;
+}
+
+/*
+ * Copy the password that this member connects with into "password" (PGQ_PASSWORD_SIZE bytes), and a
+ * description of where it is configured into "source" (MAXPGPATH + 16 bytes).  Returns false if
+ * none is configured.
+ */
+static bool
+find_configured_password(const char *role, char *password, char *source)
+{
+	PgqPasswords passwords;
+
+	strlcpy(source, "quorum.conninfo", MAXPGPATH);
+	pgq_conninfo_get_value(pgq_conninfo, "password", password, PGQ_PASSWORD_SIZE);
+	if (password[0] != '\0')
+		return true;
+	pgq_passfile_read_role_passwords(role, &passwords);
+	strlcpy(password, passwords.text[0], PGQ_PASSWORD_SIZE);
+	snprintf(source, MAXPGPATH + 16, "file \"%s\"", passwords.path);
+	return passwords.count > 0;
+}

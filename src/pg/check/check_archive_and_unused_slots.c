@@ -1,0 +1,262 @@
+/*
+ * check_archive_and_unused_slots.c
+ *	  Checks of quorum.check() for the WAL archive and for unused slots that retain WAL.
+ *
+ * Archiver failures are visible only on the server that archives.  The progress of the archive is
+ * known to every member (see walarchive/archive_progress.c).
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "replication/slot.h"
+#include "storage/lwlock.h"
+#include "storage/spin.h"
+#include "utils/timestamp.h"
+
+#include "base/compat.h"
+#include "base/guc.h"
+#include "base/slot_name.h"
+#include "check.h"
+#include "core/quorum_types.h"
+#include "slotsync/slotsync.h"
+#include "wal/wal_space_thresholds.h"
+#include "walarchive/walarchive.h"
+#include "worker/worker.h"
+
+#define MAX_UNARCHIVED_AGE_S	3600
+
+static const char *disk_full_forecast_text(bool fails);
+static const char *add_standby_backup_hint(const char *hint);
+static bool check_archiver_failure(PgqReportFinding report);
+static void check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived);
+static void check_backup_after_archive_change(PgqReportFinding report,
+											  const PgqArchiveProgress *archived);
+static bool check_stale_open_segment(PgqReportFinding report);
+
+/*
+ * Report the findings of the topic "archive": gaps, differing archive commands, archiver failures
+ * and archive lag.  Reports nothing if archive_mode is off.
+ */
+void
+pgq_check_archive(PgqReportFinding report)
+{
+	PgqArchiveProgress archived;
+	char		detail[QUORUM_REASON_SIZE];
+	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
+	int64		behind;
+
+	if (!XLogArchivingActive())
+		return;
+	pgq_archive_get_progress(&archived);
+	check_archive_gap(report, &archived);
+	check_backup_after_archive_change(report, &archived);
+	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
+		archived.command_hash != pgq_archive_command_hash())
+		report("warning", "After a change of the leader WAL would go elsewhere, and a restore would end there.",
+			   "Set archive_command or archive_library alike on every member.",
+			   "the leader archives with another command than this server would");
+	if ((!RecoveryInProgress() || XLogArchivingAlways()) && check_archiver_failure(report))
+		return;
+	if (archived.lsn == InvalidXLogRecPtr)
+	{
+		report("warning", "A leader with archive_mode = on says so within a second.",
+			   "Set archive_mode and archive_command alike on every member.",
+			   "it is not known how far the WAL archive has come");
+		return;
+	}
+	behind = (int64) (end - Min(archived.lsn, end));
+	snprintf(detail, sizeof(detail), "It is complete up to %X/%X, " INT64_FORMAT " MB behind.",
+			 LSN_FORMAT_ARGS(archived.lsn), behind / (1024 * 1024));
+	if (pgq_archive_is_behind())
+		report("warning", psprintf("%s%s", detail, disk_full_forecast_text(false)),
+			   "See pg_stat_archiver on the leader, and how long one file takes.",
+			   "the WAL archive is behind");
+	else if (!check_stale_open_segment(report))
+		report("ok", detail, NULL, "the WAL archive follows");
+}
+
+/*
+ * Warn, and return true, if archive_timeout is 0 and the current WAL segment has been open for
+ * longer than MAX_UNARCHIVED_AGE_S with changes in it.  A busy cluster fills segments faster and
+ * needs no timeout.  As in CheckArchiveTimeout(), only important WAL records count as changes.
+ */
+static bool
+check_stale_open_segment(PgqReportFinding report)
+{
+	XLogRecPtr	switch_lsn;
+	pg_time_t	since;
+
+	if (RecoveryInProgress() || XLogArchiveTimeout > 0)
+		return false;
+	since = GetLastSegSwitchData(&switch_lsn);
+	if (GetLastImportantRecPtr() <= switch_lsn ||
+		timestamptz_to_time_t(GetCurrentTimestamp()) < since + MAX_UNARCHIVED_AGE_S)
+		return false;
+	report("warning", psprintf("Nothing was archived since %s: archive_timeout is 0, so a WAL segment is archived only when it is full. A restore from the archive would lose the rest.",
+							   timestamptz_to_str(time_t_to_timestamptz(since))),
+		   psprintf("Run: pg_quorum settings -D %s archive_timeout=5min", DataDir),
+		   "the last changes are not in the WAL archive");
+	return true;
+}
+
+/*
+ * Return sentences for an error detail that say when unarchived WAL will fill the disk, or "" if
+ * that is not imminent.  The estimate assumes that nothing is archived, so it is a lower bound if
+ * the archiver is merely slow ("fails" is false).
+ */
+static const char *
+disk_full_forecast_text(bool fails)
+{
+	char		when[64];
+
+	if (!pgq_format_time_until(pgq_archive_secs_until_disk_full(), when, sizeof(when)))
+		return "";
+	return psprintf(" The disk of this server is full %s%s. Then another member leads, and the archive lacks WAL.",
+					when, fails ? "" : " at the earliest");
+}
+
+/* Report an error, and return true, if the archiver of this server is failing. */
+static bool
+check_archiver_failure(PgqReportFinding report)
+{
+	PgStat_ArchiverStats *archiver = pgstat_fetch_stat_archiver();
+	char		detail[QUORUM_REASON_SIZE];
+
+	if (!pgq_archive_is_failing())
+		return false;
+	snprintf(detail, sizeof(detail), "The last failure was at %s; %s.",
+			 timestamptz_to_str(archiver->last_failed_timestamp),
+			 archiver->last_archived_timestamp == 0 ? "nothing was archived before" :
+			 psprintf("\"%s\" was archived last", archiver->last_archived_wal));
+	report("error", psprintf("%s%s", detail, disk_full_forecast_text(true)),
+		   "The server log says why. An archive must accept a file that it has already with the same contents. Until it works members keep WAL, and a restore ends there.",
+		   "the WAL archive does not take \"%s\"", archiver->last_failed_wal);
+	return true;
+}
+
+/*
+ * Return "hint", which advises taking a base backup, with a sentence added about backups of
+ * standbys.  The leader does not notice such a backup, so the operator must also start and stop an
+ * empty backup on the leader to clear the finding.
+ */
+static const char *
+add_standby_backup_hint(const char *hint)
+{
+	return psprintf("%s After a backup of a standby: pg_quorum psql -D %s -c \"SELECT pg_backup_start('of a standby')\" -c \"SELECT pg_backup_stop()\"",
+					hint, DataDir);
+}
+
+/* Report an error if a range of WAL was never archived and no member has it. */
+static void
+check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
+{
+	char		detail[QUORUM_REASON_SIZE];
+
+	if (archived->hole_from >= archived->hole_to)
+		return;
+	snprintf(detail, sizeof(detail), "WAL from %X/%X to %X/%X was not archived, and no member has it; known since %s.",
+			 LSN_FORMAT_ARGS(archived->hole_from), LSN_FORMAT_ARGS(archived->hole_to),
+			 timestamptz_to_str(archived->hole_since));
+	report("error", detail,
+		   add_standby_backup_hint("Bring back the member that led then, or make a new base backup: older ones cannot be restored beyond that point."),
+		   "the WAL archive is incomplete");
+}
+
+/*
+ * Warn if no base backup was taken since the archive command changed.  Only the leader reports
+ * this, to avoid the same finding from every member.
+ */
+static void
+check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived)
+{
+	char		detail[QUORUM_REASON_SIZE];
+
+	if (RecoveryInProgress() || archived->moved_lsn == InvalidXLogRecPtr ||
+		archived->lsn <= archived->moved_lsn)
+		return;
+	snprintf(detail, sizeof(detail), "WAL from %X/%X on was archived with another archive_command than before, since %s.",
+			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
+	report("warning", detail,
+		   add_standby_backup_hint("Make a base backup: a restore of an older one may need both archives."),
+		   "there is no base backup from after the change of the WAL archive");
+}
+
+/*
+ * Return true if this is a logical slot on a standby that remains from when the server was the
+ * leader.
+ */
+static bool
+is_leftover_logical_slot(ReplicationSlot *slot)
+{
+	return RecoveryInProgress() && SlotIsLogical(slot) && !pgq_slot_is_synced(slot) &&
+		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
+}
+
+/*
+ * Warn about inactive replication slots that retain old WAL and do not belong to a member.  Logical
+ * slots are reported only if they remain from an earlier leadership or the disk will soon be full.
+ */
+void
+pgq_check_inactive_nonmember_slots(PgqReportFinding report)
+{
+	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
+	XLogRecPtr	redo = GetRedoRecPtr();
+	PgqWalSpace space;
+	int64		seconds;
+	char		when[64];
+	bool		soon;
+
+	/*
+	 * Estimate when free disk space falls to the level at which the WAL of such slots is discarded
+	 * (rule O2).
+	 */
+	pgq_wal_get_free_space_and_thresholds(&space);
+	seconds =
+		pgq_wal_estimate_secs_to_generate(space.free_bytes -
+										  (RecoveryInProgress() ? space.very_low_threshold :
+										   space.critical_threshold));
+	soon = pgq_format_time_until(seconds, when, sizeof(when));
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+		char		name[NAMEDATALEN];
+		char		detail[QUORUM_REASON_SIZE];
+		const char *drop;
+		XLogRecPtr	from = InvalidXLogRecPtr;
+		bool		logical = false;
+		bool		leftover = false;
+
+		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+		if (slot->in_use && slot->data.persistency == RS_PERSISTENT &&
+			(SlotIsPhysical(slot) || is_leftover_logical_slot(slot) || soon))
+		{
+			logical = SlotIsLogical(slot);
+			leftover = is_leftover_logical_slot(slot);
+			SpinLockAcquire(&slot->mutex);
+			if (pgq_slot_active_pid(slot) == 0 && !pgq_slot_is_invalidated(slot))
+				from = slot->data.restart_lsn;
+			SpinLockRelease(&slot->mutex);
+			strlcpy(name, NameStr(slot->data.name), sizeof(name));
+		}
+		LWLockRelease(ReplicationSlotControlLock);
+		if (from == InvalidXLogRecPtr || pgq_slot_name_to_node_id(name) != QUORUM_NO_NODE ||
+			from + wal_segment_size > redo ||
+			(RecoveryInProgress() && pgq_guc_is_in_keep_slots(name)))
+			continue;
+		drop = psprintf("SELECT pg_drop_replication_slot('%s')", name);
+		snprintf(detail, sizeof(detail), "It keeps WAL from %X/%X on, " INT64_FORMAT " MB.%s%s%s",
+				 LSN_FORMAT_ARGS(from), (int64) (end - from) / (1024 * 1024),
+				 soon ? " The disk has no room for more " : "", soon ? when : "",
+				 soon ? ": then this WAL is removed." : "");
+		report("warning", detail,
+			   logical && !leftover ?
+			   psprintf("Start its subscriber, or drop it: %s", drop) : logical ?
+			   psprintf("Its subscriber continues with the leader, and with hot_standby_feedback it keeps VACUUM there from cleaning the system catalogs. Drop it here: %s", drop) :
+			   psprintf("If its user streams from the leader, name it in quorum.keep_slots. Else drop it here: %s", drop),
+			   "slot \"%s\" keeps WAL on this node, and is not in use", name);
+	}
+}

@@ -1,0 +1,214 @@
+/*
+ * check_member_faults.c
+ *	  Checks of quorum.check() for degraded, duplicated and misconfigured members.
+ *
+ * Reports members that lack files or would serve clients poorly as leader, node IDs that two
+ * servers claim, and members with a different cluster secret.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
+
+#include "base/shmem.h"
+#include "check.h"
+#include "core/quorum_words.h"
+#include "health/health.h"
+#include "http/http_reason_texts.h"
+#include "sql/sql.h"
+
+#define INSPECTION_WAIT_US	UINT64CONST(10000000)
+#define INSPECTION_POLL_MS	5
+
+/* An inspection that takes longer than this is not repeated for every call of quorum.check(). */
+#define QUICK_INSPECTION_US		UINT64CONST(2000000)
+
+/*
+ * How long the result of an inspection is reused, as a multiple of its duration: by a session, and
+ * by the periodic check for the HTTP metrics, which must not add to the cost of an idle server.
+ */
+#define SESSION_REUSE_FACTOR	10
+#define PERIODIC_REUSE_FACTOR	5000
+
+/* The quorum worker reports that it is alive about once a second. */
+#define WORKER_STALL_US			UINT64CONST(3000000)
+
+/* Return true if the quorum worker, which starts inspections, has stopped working. */
+static bool
+quorum_worker_is_stalled(void)
+{
+	uint64		alive_at = pg_atomic_read_u64(&pgq_shared->worker_alive_at);
+
+	return alive_at != 0 && pgq_now_mono() > alive_at + WORKER_STALL_US;
+}
+
+/*
+ * Have all databases inspected unless a recent result can be reused, and copy the result.  Returns
+ * false if no inspection has ended in time.  The periodic check does not wait.
+ */
+static bool
+inspect_databases(PgqInspectionResult *result)
+{
+	bool		is_periodic = MyBackendType == B_BG_WORKER;
+	uint64		begin = pgq_now_mono();
+	uint64		reuse_factor;
+	uint32		ticket;
+
+	pgq_inspection_get_result(result);
+	reuse_factor = is_periodic ? PERIODIC_REUSE_FACTOR :
+		result->duration_us > QUICK_INSPECTION_US ? SESSION_REUSE_FACTOR : 0;
+	if (result->completed_at != 0 &&
+		begin < result->completed_at + reuse_factor * result->duration_us)
+		return true;
+	ticket = pgq_inspection_request_full();
+	pgq_shmem_wake_worker();
+	while (!is_periodic && !pgq_inspection_is_complete(ticket) &&
+		   pgq_now_mono() - begin < INSPECTION_WAIT_US && !quorum_worker_is_stalled())
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
+						 INSPECTION_POLL_MS, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+	}
+	pgq_inspection_get_result(result);
+	return is_periodic || pgq_inspection_is_complete(ticket);
+}
+
+/* Report each database that needs a file which this server lacks. */
+static void
+check_database_files(PgqReportFinding report, const QuorumMemberView *self)
+{
+	PgqInspectionResult result;
+
+	if (!inspect_databases(&result))
+		report("warning", "The inspection continues in the background.", "Run the check again later.",
+			   "the files of the databases on %s are not inspected yet", self->member.name);
+	else if (result.skipped > 0)
+		report("warning", "A catalog was locked, the login failed, or no background worker was free.",
+			   "See the server log, and run the check again.",
+			   "the files of %d of the databases on %s could not be inspected", result.skipped,
+			   self->member.name);
+	for (int i = 0; i < result.count; i++)
+	{
+		const PgqDatabaseProblem *problem = &result.problems[i];
+
+		report(problem->is_damage ? "error" : "warning",
+			   problem->is_damage ? "Logins or statements fail on this member." :
+			   "Statements that use this object fail on this member.",
+			   problem->is_damage && OidIsValid(problem->database) ?
+			   pgq_damage_repair_hint(PGQ_DAMAGE_DATABASE_FILE) :
+			   "Install it on this host, as on the other members.",
+			   "%s lacks a file: %s", self->member.name, problem->text);
+	}
+}
+
+/* Report this server's evidence of damage, except for files that check_database_files() names. */
+static void
+check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
+{
+	char		detail[QUORUM_REASON_SIZE];
+
+	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
+	{
+		if (pgq_damage_get_detail_if_recorded(kind, detail) &&
+			(kind != PGQ_DAMAGE_DATABASE_FILE || !pgq_inspection_found_damage()))
+			report("error", "It leads only if no sound member can.", pgq_damage_repair_hint(kind),
+				   "%s is damaged (%s): %s", self->member.name, pgq_damage_kind_name(kind), detail);
+	}
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	strlcpy(detail, pgq_health_shared->outdated_index, sizeof(detail));
+	LWLockRelease(pgq_shared->lock);
+	if (detail[0] != '\0')
+		report("warning", "Queries that use the index may return wrong results on this member.",
+			   pgq_damage_repair_hint(PGQ_DAMAGE_COLLATION), "%s has another collation library: %s",
+			   self->member.name, detail);
+}
+
+/* Report that the voter serves clients in a degraded way as leader, or would do so. */
+static void
+report_degradation(PgqReportFinding report, const QuorumMemberView *member, QuorumDegradation flags)
+{
+	char		description[2 * QUORUM_REASON_SIZE];
+	char		cause[QUORUM_REASON_SIZE] = "";
+	bool		is_limit = (flags & QUORUM_DEGRADED_SEVERE) == QUORUM_DEGRADED_LIMIT;
+	const char *detail = !member->is_leader ? "Members that lack less lead first." :
+		is_limit ? "Another leader would do no better." :
+		"Another member leads as soon as one is ready that does not lack it.";
+
+	quorum_lacks_text(flags, description, sizeof(description));
+	if (member->is_self)
+		pgq_health_describe_worst_fault_cause(flags, cause);
+	report((flags & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
+		   cause[0] != '\0' ? psprintf("Cause: %s. %s", cause, detail) : detail,
+		   is_limit ? NULL : "Its server log says more.",
+		   member->is_leader ? "%s leads, and clients miss something: %s" :
+		   "clients would miss something if %s led: %s", member->member.name, description);
+}
+
+/*
+ * Report, under the topic "clients", damaged members, the files that this server lacks, and each
+ * voter that serves clients in a degraded way as leader, or would do so.  Elections prefer other
+ * members, but choose a degraded one if they must (rule E14).
+ */
+void
+pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *view)
+{
+	pgq_health_check_wal_level_and_locales();
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		QuorumDegradation flags = member->is_self ?
+			member->lacks | pgq_health_wal_level_and_locale_problems() :
+			view->role == QUORUM_ROLE_LEADER ? member->lacks & QUORUM_DEGRADED_FOLLOWERS : 0;
+
+		if (member->is_self && !pgq_shared->is_delayed)
+			check_database_files(report, member);
+		if (member->is_self)
+			check_own_damage(report, member);
+		else if (view->role == QUORUM_ROLE_LEADER && member->heard &&
+				 (member->lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0)
+			report("error", NULL, "Run the check on that member for the cause and the repair.",
+				   "%s reports that it is damaged", member->member.name);
+
+		/* Damage has been reported above, and an untested member has no known fault. */
+		flags &= ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_UNTESTED);
+		if (flags != 0 && member->member.kind == QUORUM_VOTER)
+			report_degradation(report, member, flags);
+	}
+}
+
+/*
+ * Return true if the member at this index is connected, but has a cluster secret that this server
+ * no longer accepts.  Connections survive a reload, so the mismatch would otherwise show only at
+ * the next reconnect.
+ */
+static bool
+has_mismatched_secret(const QuorumView *view, int index)
+{
+	const QuorumMemberView *member = &view->members[index];
+
+	return !member->is_self && member->heard &&
+		(pg_atomic_read_u32(&pgq_shared->secret_rejected_mask) >> index & 1) != 0;
+}
+
+/*
+ * Report, under the topic "members", each member that two servers claim to be or that has a
+ * different cluster secret.
+ */
+void
+pgq_check_duplicate_members_and_secrets(PgqReportFinding report, const QuorumView *view)
+{
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const char *name = view->members[i].member.name;
+
+		if (pgq_member_is_claimed_by_two_servers(view, &view->members[i]))
+			report("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
+				   "Stop the copy. Then restart the other one if it is refused, too.",
+				   PGQ_DUPLICATE_ID_TEXT " %s", name);
+		if (has_mismatched_secret(view, i))
+			report("error", "This server will refuse its next connection.",
+				   "Correct the files with the secret, and reload.", "%s has another secret", name);
+	}
+}

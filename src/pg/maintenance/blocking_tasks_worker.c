@@ -1,0 +1,268 @@
+/*
+ * blocking_tasks_worker.c
+ *	  Short-lived background worker for tasks that may block.
+ *
+ * The quorum worker renews the leader lease and must never block.  It starts this worker to test
+ * connections to other members, list the transactions removed by a rewind, and trim history files
+ * and the server log.  The worker needs catalog access, so it does not run on a standby without hot
+ * standby.
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "postmaster/interrupt.h"
+#include "storage/ipc.h"
+#include "utils/snapmgr.h"
+
+#include "base/background_worker.h"
+#include "base/database_list_file.h"
+#include "base/server_log_trim.h"
+#include "base/shmem.h"
+#include "health/health.h"
+#include "blocking_tasks_and_probes.h"
+#include "rejoin/rejoin.h"
+#include "wal/timeline.h"
+#include "walarchive/walarchive.h"
+
+/* ---- WAL segment switch ---- */
+
+/*
+ * Switch to a new WAL segment once this many timelines start in the current one (rule P8).
+ *
+ * Each timeline has its own copy of the segment in which it starts, and PostgreSQL removes none of
+ * them while that segment is current.  A cluster with frequent leader changes and little write
+ * traffic would accumulate gigabytes of such files, all of which a rewind copies.
+ */
+
+#define TIMELINES_PER_SEGMENT_MAX	8
+
+/* On a primary, request a WAL switch if too many timelines start in the current segment. */
+static void
+switch_segment_if_many_timelines(void)
+{
+	PgqTimelines history = {0};
+	XLogRecPtr	end;
+	int			timelines_here = 0;
+
+	if (RecoveryInProgress() || !pgq_timeline_load(&history, GetWALInsertionTimeLine()))
+		return;
+	end = GetXLogInsertRecPtr();
+	for (int i = history.count - 1; i > 0; i--)
+	{
+		if (history.parts[i].begin < end - XLogSegmentOffset(end, wal_segment_size))
+			break;
+		timelines_here++;
+	}
+	free(history.parts);
+	if (timelines_here < TIMELINES_PER_SEGMENT_MAX)
+		return;
+	ereport(LOG,
+			(errmsg("quorum: %d timelines begin in this WAL segment; the next one is begun", timelines_here)));
+	(void) RequestXLogSwitch(false);
+}
+
+/* ---- reporting replication problems to the leader ---- */
+
+/*
+ * Return true if this standby cannot follow the current leader because it has diverged or the
+ * leader lacks the WAL it needs.  Fills in *leader and "reason" (QUORUM_REASON_SIZE bytes).
+ * Returns false if there is no such problem or no leader to report it to.
+ */
+static bool
+find_follow_problem(QuorumMember *leader, char *reason)
+{
+	static QuorumView view;
+	PgqStreamReport *report = &pgq_shared->stream;
+	bool		diverged;
+
+	if (!pgq_shmem_copy_view(&view) || view.leader == view.node_id)
+		return false;
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	diverged = report->diverged_term == view.term || report->wal_missing_term == view.term;
+	memcpy(reason, report->reason, QUORUM_REASON_SIZE);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (!diverged)
+		return false;
+	for (int i = 0; i < view.member_count; i++)
+	{
+		*leader = view.members[i].member;
+		if (leader->id == view.leader)
+			return reason[0] != '\0' && leader->pg_port != 0;
+	}
+	return false;
+}
+
+/*
+ * Have the leader write to its server log why this standby cannot follow it.  The leader may be
+ * unable to accept commits without this standby, and the operator will look for the reason on the
+ * leader.
+ */
+static void
+report_follow_problem_to_leader(void)
+{
+	static PgqSource source;
+	QuorumMember leader;
+	PgqSourceInfo facts = {0};
+	char		reason[QUORUM_REASON_SIZE];
+	char		error[QUORUM_REASON_SIZE];
+
+	if (find_follow_problem(&leader, reason) &&
+		pgq_rejoin_peer_init_conninfo(&source, leader.name, leader.host, leader.pg_port) &&
+		pgq_rejoin_peer_query_leader_status(&source, &facts, error) != PGQ_SOURCE_NO_LEADER)
+		pgq_write_stream_failure_to_leader_log(&source, reason);
+}
+
+/* ---- scheduling and main function ---- */
+
+#define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000))	/* other members may still be
+																 * starting */
+#define PROBE_INTERVAL_US			(600 * UINT64CONST(1000000))
+#define FAILED_PROBE_INTERVAL_US	(60 * UINT64CONST(1000000))	/* used while the last probe has
+																 * failures */
+#define REPORT_DELAY_US				(3 * UINT64CONST(1000000))	/* the problem may be transient */
+#define SEGMENT_SWITCH_DELAY_US		(5 * UINT64CONST(1000000))	/* wait until clients have
+																 * reconnected */
+
+static bool probe_is_due(void);
+static bool follow_report_is_due(void);
+static bool segment_check_is_due(void);
+
+/*
+ * Start a maintenance worker if a task is due and the previous worker has exited.  Called
+ * periodically by the quorum worker.
+ */
+void
+pgq_maintenance_worker_start_if_due(void)
+{
+	static BackgroundWorkerHandle *handle = NULL;
+	static bool lists_made = false;
+	int			tasks;
+
+	if (pgq_bgworker_is_running(&handle))
+		return;
+	tasks = (lists_made ? 0 : PGQ_TASK_ROLLBACK_LISTS) |
+		(probe_is_due() ? PGQ_TASK_ROLLBACK_LISTS | PGQ_TASK_PROBE_ROTATING : 0) |
+		(follow_report_is_due() ? PGQ_TASK_REPORT_TO_LEADER : 0) |
+		(segment_check_is_due() ? PGQ_TASK_SWITCH_SEGMENT : 0) |
+		(pgq_rejoin_should_probe_leader() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
+	if (tasks != 0 && pgq_maintenance_worker_start(tasks, &handle))
+		lists_made = true;
+}
+
+/*
+ * Start a maintenance worker for the given PGQ_TASK_* flags.  Returns false if no background worker
+ * slot is free.
+ */
+bool
+pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle)
+{
+	PgqBgworkerSpec spec = {"pg_quorum errand", "pgq_maintenance_main", BgWorkerStart_ConsistentState, true,
+	Int32GetDatum(tasks)};
+
+	return pgq_bgworker_start(&spec, handle);
+}
+
+/* Return true if it is time for the periodic connection probe. */
+static bool
+probe_is_due(void)
+{
+	static uint64 first_call_at = 0;
+	uint64		now = pgq_now_mono();
+	uint64		at;
+	bool		failed;
+
+	if (first_call_at == 0)
+		first_call_at = now;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	at = pgq_shared->probe_result.started_at;
+	failed = pgq_shared->probe_result.count > 0;
+	LWLockRelease(pgq_shared->lock);
+	if (at == 0)
+		return now - first_call_at >= FIRST_PROBE_DELAY_US;
+	return now - at >= (failed ? FAILED_PROBE_INTERVAL_US : PROBE_INTERVAL_US);
+}
+
+/*
+ * Return true, once for each distinct reason, when a problem that keeps this standby from following
+ * the leader has lasted for REPORT_DELAY_US.  Rejected connections are not reported, because the
+ * leader logs those itself.
+ */
+static bool
+follow_report_is_due(void)
+{
+	static char reported[QUORUM_REASON_SIZE] = "";
+	static char current[QUORUM_REASON_SIZE] = "";
+	static uint64 since;
+	QuorumMember leader;
+	char		reason[QUORUM_REASON_SIZE];
+
+	if (!find_follow_problem(&leader, reason) || strcmp(reason, reported) == 0)
+		return false;
+	if (strcmp(reason, current) != 0)
+	{
+		strlcpy(current, reason, sizeof(current));
+		since = pgq_now_mono();
+	}
+	if (pgq_now_mono() - since < REPORT_DELAY_US)
+		return false;
+	strlcpy(reported, reason, sizeof(reported));
+	return true;
+}
+
+/*
+ * Return true exactly once in this process, shortly after this leader has started to accept
+ * commits.  That amounts to once per term, because a leader always restarts before it can lead
+ * again.
+ */
+static bool
+segment_check_is_due(void)
+{
+	static bool requested = false;
+	uint64		since = pg_atomic_read_u64(&pgq_shared->gate_first_opened_at);
+
+	if (requested || since == 0 || pgq_now_mono() < since + SEGMENT_SWITCH_DELAY_US)
+		return false;
+	requested = true;
+	return true;
+}
+
+/*
+ * Main function of the maintenance worker.  Runs the routine tasks and those selected by the
+ * PGQ_TASK_* flags in "arg", then exits.
+ */
+void
+pgq_maintenance_main(Datum arg)
+{
+	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
+	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
+	pgq_database_list_save();
+	StartTransactionCommand();
+	(void) GetTransactionSnapshot();
+	pgq_health_check_wal_level_and_locales();
+	CommitTransactionCommand();
+	pgq_server_log_rotate_if_too_large();
+	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_REWIND_SOURCE)
+		pgq_connection_probe_rewind_source();
+	if (DatumGetInt32(arg) & PGQ_TASK_REPORT_TO_LEADER)
+		report_follow_problem_to_leader();
+	if (DatumGetInt32(arg) & PGQ_TASK_SWITCH_SEGMENT)
+		switch_segment_if_many_timelines();
+	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_BEST)
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_BEST);
+	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ALL)
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ALL);
+	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_NEXT)
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_NEXT);
+	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ROTATING)
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ROTATING);
+	if (DatumGetInt32(arg) & PGQ_TASK_ROLLBACK_LISTS)
+		pgq_rollback_make_lists();
+
+	/* Do this last: there may be thousands of history files, and no process is waiting for it. */
+	if (pgq_is_member())
+		pgq_archive_blank_out_old_history_files();
+	proc_exit(0);
+}

@@ -1,0 +1,81 @@
+/*
+ * rewind_filter_source_files.c
+ *	  Restrict the file list that pg_rewind gets from the leader.
+ *
+ * pg_rewind lists the source's entire data directory and then copies every non-relation file.  A
+ * file that only root can read, a socket, or lost+found in a tablespace would make every rewind
+ * fail, possibly after the target was modified (hazard H250).  Server logs would be copied in vain,
+ * because only PostgreSQL's own directories are moved back after a rewind (see parking.c).  So
+ * would recycled WAL segments, up to min_wal_size, and the WAL before the fork point, which the
+ * rejoining member already has (see rewind_skip_common_wal.c).
+ *
+ * pg_rewind has no option to exclude files, so the leader's backend replaces its query with one
+ * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
+ * runs unchanged.
+ */
+#include "postgres.h"
+
+#include "common/relpath.h"
+#include "lib/stringinfo.h"
+#include "parser/analyze.h"
+#include "parser/parser.h"
+
+#include "datadir/rejoin_data_files.h"
+#include "rejoin.h"
+
+/* Start of the query with which pg_rewind lists the files of the source. */
+#define FILE_LIST_QUERY_PREFIX	"WITH RECURSIVE files (path, filename, size, isdir) AS"
+
+/*
+ * Replacement for pg_rewind's file list query, with the same columns: path, size, is-directory flag
+ * and tablespace location.  %s is the list of top-level entries to include.
+ */
+#define REPLACEMENT_SQL \
+	"WITH RECURSIVE entries AS (" \
+	"SELECT name AS path, file.size, file.isdir" \
+	" FROM unnest('{%s}'::text[]) AS name, pg_stat_file(name, true) AS file" \
+	" UNION ALL " \
+	"SELECT above.path || '/' || name, file.size, file.isdir" \
+	" FROM entries AS above, pg_ls_dir(above.path, true, false) AS name," \
+	" pg_stat_file(above.path || '/' || name, true) AS file" \
+	" WHERE above.isdir AND CASE" \
+	" WHEN above.path = 'pg_wal' AND name ~ '^[0-9A-F]{24}$' AND NOT pg_is_in_recovery()" \
+	" THEN substr(name, 9) <= substr(pg_walfile_name(pg_current_wal_insert_lsn()), 9)" \
+	" AND substr(name, 9) >= coalesce(current_setting('" PGQ_REWIND_FIRST_SEGMENT_OPTION "', true), '')" \
+	" COLLATE \"C\"" \
+	" WHEN above.path = 'pg_wal' THEN name ~ '^([0-9A-F]{8}|archive_status$|summaries$)'" \
+	" WHEN above.path ~ '^pg_tblspc/[0-9]+$' THEN name = '" TABLESPACE_VERSION_DIRECTORY "'" \
+	" ELSE true END) " \
+	"SELECT path, size, isdir, pg_tablespace_location(oid)" \
+	" FROM entries LEFT JOIN pg_tablespace ON path = 'pg_tblspc/' || oid"
+
+static Query *build_replacement_query(void);
+
+/*
+ * If "text" is pg_rewind's file list query, overwrite *query with our restricted version and return
+ * true.  Called from post_parse_analyze_hook in the session of a member's pg_rewind.
+ */
+bool
+pgq_rewind_replace_file_list_query(const char *text, Query *query)
+{
+	if (strncmp(text, FILE_LIST_QUERY_PREFIX, strlen(FILE_LIST_QUERY_PREFIX)) != 0)
+		return false;
+	*query = *build_replacement_query();
+	return true;
+}
+
+static Query *
+build_replacement_query(void)
+{
+	StringInfoData names;
+	const char *name;
+	const char *text;
+
+	initStringInfo(&names);
+	appendStringInfoString(&names, "PG_VERSION");
+	for (int i = 0; (name = pgq_parking_entry(i)) != NULL; i++)
+		appendStringInfo(&names, ",%s", name);
+	text = psprintf(REPLACEMENT_SQL, names.data);
+	return parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
+									 text, NULL, 0, NULL);
+}

@@ -1,0 +1,356 @@
+/*
+ * switchover_target_connectable.c
+ *	  Check that the other members could follow the target of a switchover.
+ *
+ * Established streams keep working after a password has changed, a certificate has expired or a
+ * pg_hba.conf line was removed.  A cluster can thus look healthy although no member could connect
+ * to a new leader.  A handover would then cause an outage that cannot be undone (hazard H272).
+ *
+ * The leader therefore probes its own connections to the candidates.  That is representative,
+ * because all members use the same replication role and equivalent configuration files.  We also
+ * check that the target is not degraded and has all logical failover slots.
+ * quorum.switchover_check = off disables these checks.
+ *
+ * The checks run in the backend that calls quorum.switchover(), or in the quorum worker of a leader
+ * that is shutting down.  The maintenance worker performs the probes.
+ */
+#include "postgres.h"
+
+#include "utils/guc.h"
+
+#include "base/guc.h"
+#include "core/quorum_members.h"
+#include "core/quorum_words.h"
+#include "maintenance/blocking_tasks_and_probes.h"
+#include "slotsync/slotsync.h"
+#include "switchover_target_connectable.h"
+
+/* How long a leader delays its shutdown to wait for the connection probe. */
+#define PROBE_TIMEOUT_US	UINT64CONST(3000000)
+
+#define POLL_MS			20
+
+/* A running member answers every heartbeat, so one that misses this many is considered down. */
+#define DOWN_HEARTBEATS	3
+#define DOWN_TIMEOUT_US	UINT64CONST(5000000)
+
+/*
+ * Hint for bypassing the checks.  It gives SQL, because the pg_quorum command opens its own
+ * session, in which the user cannot SET anything.
+ */
+#define SKIP_CHECK_HINT \
+	"To switch over without this check, run in one session: SET quorum.switchover_check = off; SELECT quorum.switchover('%s');"
+
+static bool switchover_check = true;
+
+static const PgqProbeFailure *find_stream_refusal(const PgqProbeResult *probe, QuorumNodeId id);
+
+/*
+ * Define quorum.switchover_check.  Called from _PG_init() in the postmaster, before the GUC prefix
+ * is reserved.
+ */
+void
+pgq_switchover_check_define_guc(void)
+{
+	DefineCustomBoolVariable("quorum.switchover_check",
+							 "Refuses a switchover to a member that the others could not follow.",
+							 "Off: the leader hands over without trying the connections.",
+							 &switchover_check, true, PGC_USERSET, 0, NULL, NULL, NULL);
+}
+
+/*
+ * Return true if "member" is a better choice for the next leader than "other": less degraded, then
+ * higher priority, then more WAL flushed.  This must match the order used in quorum_transfer.c.
+ */
+static bool
+is_better_target(const QuorumMemberView *member, const QuorumMemberView *other)
+{
+	if (member->lacks != other->lacks)
+		return member->lacks < other->lacks;
+	if (member->priority != other->priority)
+		return member->priority > other->priority;
+	return member->stream_flush > other->stream_flush;
+}
+
+/*
+ * Return the best reachable voter that this server could stream from according to the probe, or
+ * NULL if there is none.  If name is not empty, only that member is considered.
+ *
+ * If the probe failed for any candidate, *refusal and *refused_name describe one such failure.
+ * Otherwise *refusal is NULL.
+ */
+static const QuorumMemberView *
+find_best_target(const QuorumView *view, const PgqProbeResult *probe, const char *name,
+				 const PgqProbeFailure **refusal, const char **refused_name)
+{
+	const QuorumMemberView *best = NULL;
+
+	*refusal = NULL;
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		const PgqProbeFailure *member_refusal = find_stream_refusal(probe, member->member.id);
+
+		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard ||
+			(name[0] != '\0' && strcmp(name, member->member.name) != 0))
+			continue;
+		if (member_refusal != NULL)
+		{
+			*refusal = member_refusal;
+			*refused_name = member->member.name;
+		}
+		else if (best == NULL || is_better_target(member, best))
+			best = member;
+	}
+	return best;
+}
+
+/*
+ * Wait for a few heartbeats, and return true if the member does not answer them.  A member that has
+ * just died refuses connections, but still counts as reachable for one lease duration.
+ */
+static bool
+confirm_member_down(QuorumNodeId id)
+{
+	static QuorumView view;
+	QuorumTime	heartbeat = pgq_guc_heartbeat_us();
+	uint64		until = pgq_now_mono() + Min((DOWN_HEARTBEATS + 1) * heartbeat, DOWN_TIMEOUT_US);
+
+	while (pgq_now_mono() < until && pgq_shmem_copy_view(&view))
+	{
+		const QuorumMemberView *member = quorum_view_find(&view, id);
+
+		if (member != NULL && member->heard_ago_us >= DOWN_HEARTBEATS * heartbeat)
+			return true;
+		pgq_latch_sleep(POLL_MS);
+	}
+	return false;
+}
+
+/*
+ * Test whether this server could stream from each candidate for the next leader.  If some tests
+ * fail, store the name of the best candidate that passed in "name", or raise an error if none
+ * passed.
+ */
+static void
+choose_connectable_target(const QuorumView *view, char *name)
+{
+	static PgqProbeResult probe;
+	const QuorumMemberView *best;
+	const PgqProbeFailure *refusal;
+	const char *refused_name;
+
+	/* A probe that did not finish proves nothing, so let the switchover proceed. */
+	if (!switchover_check || !pgq_connection_probe_request_all_and_wait(&probe))
+		return;
+	best = find_best_target(view, &probe, name, &refusal, &refused_name);
+	if (refusal == NULL)
+		return;
+	if (best == NULL && confirm_member_down(refusal->id))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("member \"%s\" does not answer, so it cannot lead", refused_name),
+				 errdetail("%s", refusal->reason),
+				 errhint("Switch over when it streams again: see quorum.members.")));
+	if (best == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this member could not follow \"%s\" after a switchover", refused_name),
+				 errdetail("%s", refusal->reason),
+				 errhint("Correct that first: quorum.check() shows every such problem. " SKIP_CHECK_HINT, refused_name)));
+	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
+}
+
+/*
+ * Check whether a switchover would lose logical failover slots.  Returns NULL if some member that
+ * could take over has all of the leader's slots, or if no member could take over.  Otherwise
+ * returns one of the members that lack a slot.  If name is not empty, only that member is
+ * considered.  Call on the leader.
+ */
+const QuorumMemberView *
+pgq_switchover_find_target_if_all_lack_slots(const QuorumView *view, const char *name)
+{
+	const QuorumMemberView *lacking = NULL;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard ||
+			member->member.left_out || member->stream_term != view->term ||
+			(name[0] != '\0' && strcmp(name, member->member.name) != 0))
+			continue;
+		if ((member->lacks & QUORUM_DEGRADED_SLOTS) == 0)
+			return NULL;
+		lacking = member;
+	}
+	return lacking;
+}
+
+/*
+ * Wait until the named member, or any eligible member if name is empty, has all logical failover
+ * slots of this leader (rule T8).  If that is not the case at the deadline, raise an error that
+ * names a missing slot.
+ *
+ * Returns false without waiting if quorum.switchover_check is off, which means that slots may be
+ * lost.  Otherwise returns true.
+ */
+bool
+pgq_switchover_wait_for_slots(const char *name, uint64 until)
+{
+	static QuorumView view;
+	const QuorumMemberView *lacking;
+	const char *missing;
+
+	if (!switchover_check)
+		return false;
+	for (;;)
+	{
+		if (!pgq_shmem_copy_view(&view) || view.role != QUORUM_ROLE_LEADER)
+			return true;
+
+		/*
+		 * Compare the members with the leader only once the published hash of the leader's slots
+		 * (view.slots) is current.  It is outdated if a slot was just created and the quorum worker
+		 * has not noticed yet.
+		 */
+		if (view.slots == pgq_failover_slots_hash())
+		{
+			lacking = pgq_switchover_find_target_if_all_lack_slots(&view, name);
+			if (lacking == NULL)
+				return true;
+			if (pgq_now_mono() >= until)
+				break;
+		}
+		else if (pgq_now_mono() >= until)
+			return true;
+		pgq_latch_sleep(POLL_MS);
+	}
+	missing = pgq_failover_slots_missing_names(lacking->slots);
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("member \"%s\" does not have logical replication slot %s yet",
+					lacking->member.name, missing != NULL ? missing : "of this leader"),
+			 errdetail("After a switchover its subscriber could not continue, and would have to copy its tables again."),
+			 lacking->slots == PGQ_SLOTS_SYNC_DISABLED ?
+			 errhint("Its configuration keeps it from copying slots: set hot_standby_feedback and sync_replication_slots to on there. " SKIP_CHECK_HINT, lacking->member.name) :
+			 errhint("Try again in some seconds. If nobody needs the slot, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
+}
+
+/*
+ * Raise an error if the named member has a severe problem that would affect clients if it became
+ * the leader (rule E14).  The problem may be reported by that member, or by the members that tested
+ * their connection to it.  The switchover is allowed if this leader's own problems are at least as
+ * severe.
+ */
+static void
+reject_degraded_target(const QuorumView *view, const char *name)
+{
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+	QuorumDegradation local_degradation = self != NULL ? self->lacks & QUORUM_DEGRADED_CURABLE : 0;
+
+	/*
+	 * Ignore that other standbys could not follow the new leader, if commits need only one standby.
+	 * This server can be that standby, and its own connection is tested next.
+	 */
+	QuorumDegradation severe = QUORUM_DEGRADED_SEVERE &
+		~(view->sync.need <= 1 ? QUORUM_DEGRADED_FOLLOWERS : 0);
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		char		lacks[2 * QUORUM_REASON_SIZE];
+
+		if (strcmp(member->member.name, name) != 0 || member->is_self ||
+			(member->lacks & severe) <= local_degradation)
+			continue;
+		quorum_lacks_text(member->lacks, lacks, sizeof(lacks));
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("clients could not work with \"%s\" after a switchover", name),
+				 errdetail("%s", lacks),
+				 errhint("Correct that first: the server log there says more. " SKIP_CHECK_HINT, name)));
+	}
+}
+
+/*
+ * Validate or choose the member that takes over in a switchover, and raise an error if there is no
+ * usable one.  Called in a backend on the leader.
+ *
+ * "name" is a buffer of QUORUM_NAME_SIZE bytes that holds the requested member, or an empty string.
+ * If it is empty and only some of the candidates accept our connections, the best of those is
+ * stored in it.
+ */
+void
+pgq_switchover_choose_target(const QuorumView *view, char *name)
+{
+	if (switchover_check)
+		reject_degraded_target(view, name);
+	choose_connectable_target(view, name);
+}
+
+/*
+ * On the first call, start a probe of the connections to possible successors.  Returns true once
+ * the probe has finished, could not be started, or has exceeded PROBE_TIMEOUT_US.  Never blocks.
+ * Called by the quorum worker of a leader that is shutting down.
+ */
+bool
+pgq_switchover_start_or_poll_target_probe(void)
+{
+	static uint64 requested_at = 0;
+	static bool launched = false;
+	BackgroundWorkerHandle *handle;
+	bool		finished;
+
+	if (requested_at == 0)
+	{
+		requested_at = pgq_now_mono();
+		launched = switchover_check && pgq_maintenance_worker_start(PGQ_TASK_PROBE_BEST, &handle);
+	}
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	finished = pgq_shared->probe_result.best_first &&
+		pgq_shared->probe_result.started_at >= requested_at;
+	LWLockRelease(pgq_shared->lock);
+	return finished || !launched || pgq_now_mono() - requested_at >= PROBE_TIMEOUT_US;
+}
+
+/*
+ * Return the best successor that passed the connection probe, or QUORUM_NO_NODE to let the
+ * consensus state machine choose.  Call after pgq_switchover_start_or_poll_target_probe() has
+ * returned true.
+ *
+ * A successor is named only if some probes failed and others did not.  If all failed, the fault is
+ * on this server or common to all, so the choice makes no difference.
+ */
+QuorumNodeId
+pgq_switchover_best_probed_target(void)
+{
+	static QuorumView view;
+	static PgqProbeResult probe;
+	const QuorumMemberView *best;
+	const PgqProbeFailure *refusal;
+	const char *refused_name;
+
+	if (!switchover_check || !pgq_shmem_copy_view(&view))
+		return QUORUM_NO_NODE;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	probe = pgq_shared->probe_result;
+	LWLockRelease(pgq_shared->lock);
+	best = find_best_target(&view, &probe, "", &refusal, &refused_name);
+	return refusal != NULL && best != NULL ? best->member.id : QUORUM_NO_NODE;
+}
+
+/*
+ * Return the probe's record of a failure to stream from this member, or NULL.  A member that only
+ * lacks the privileges for pg_rewind can still be followed, and is not reported.
+ */
+static const PgqProbeFailure *
+find_stream_refusal(const PgqProbeResult *probe, QuorumNodeId id)
+{
+	for (int i = 0; i < probe->count; i++)
+	{
+		if (probe->failures[i].id == id && probe->failures[i].stream_failed)
+			return &probe->failures[i];
+	}
+	return NULL;
+}

@@ -1,0 +1,26 @@
+/*
+ * promotion_replay_check.h
+ *	  Verify at promotion that recovery has replayed all acknowledged WAL.
+ */
+#ifndef PGQ_PROMOTION_REPLAY_CHECK_H
+#define PGQ_PROMOTION_REPLAY_CHECK_H
+
+#include "postgres.h"
+
+/*
+ * Return true if recovery has replayed all WAL that this member has acknowledged since boot, except
+ * for a final incomplete record (rule R13).  Otherwise log the discrepancy and return false.
+ *
+ * Called in the startup process at the end of recovery.  Raises an error only if out of memory,
+ * which also aborts the promotion.
+ */
+extern bool pgq_logend_reached(void);
+
+/*
+ * After pgq_logend_reached() has returned false, have the quorum worker persist that acknowledged
+ * WAL was lost, so that the member does not stand for election after the restart (rule S8).
+ * Returns false if that is not durable within a minute.
+ */
+extern bool pgq_logend_keep(void);
+
+#endif							/* PGQ_PROMOTION_REPLAY_CHECK_H */

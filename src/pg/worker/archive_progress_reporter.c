@@ -1,0 +1,703 @@
+/*
+ * archive_progress_reporter.c
+ *	  Background worker that tracks the archiver's progress and reports it to the cluster.
+ *
+ * Progress is reported in a WAL record.  Writing WAL can block on the disk, which the quorum worker
+ * must never do, so this is a separate process.  It runs wherever the archiver does: on the
+ * primary, and with archive_mode = always also on standbys.
+ *
+ * The worker also queues timeline history files for archiving, once their term is settled.  A term
+ * is settled when its leader has opened the gate.  Every later leader then has that timeline in its
+ * history, so no two leaders archive different files under the same name.
+ *
+ * History files are archived newest first, one at a time.  A restore to the latest timeline fetches
+ * them in ascending order until one is missing, and would fail if the last one found were a
+ * placeholder for a term without a leader.
+ *
+ * Implements rules B1, B2 and B3.  The shared state is kept by walarchive/archive_progress.c.
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/background_worker.h"
+#include "base/files.h"
+#include "commit/commit_gate_and_lease.h"
+#include "stream/segment_fetch.h"
+#include "wal/old_segments.h"
+#include "wal/timeline.h"
+#include "walarchive/walarchive.h"
+
+#ifdef __linux__
+#include <sys/inotify.h>
+#endif
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "postmaster/interrupt.h"
+#include "storage/fd.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
+#include "utils/guc.h"
+#include "utils/timestamp.h"
+
+#include "worker.h"
+#include "base/compat.h"
+
+#define STATUS_DIR		XLOGDIR "/archive_status"
+
+#define GATE_POLL_MS		20	/* poll interval until a leader accepts commits */
+#define INOTIFY_POLL_MS		1000	/* poll interval if inotify reports status changes */
+#define FALLBACK_POLL_MS	100	/* poll interval without inotify */
+
+/*
+ * If the archive rejects a history file this many times while it accepts other files, we assume
+ * that it already has the file.
+ */
+#define REFUSALS_MAX		3
+#define HISTORY_RETRY_US	INT64CONST(60000000)
+
+/*
+ * A segment missing from the archive is requested from the other members at the fast interval for
+ * HOLE_RETENTION_US, during which they retain it, and at the slow interval afterwards.
+ */
+#define HOLE_RETENTION_US		INT64CONST(60000000)
+#define FETCH_FAST_INTERVAL_US	INT64CONST(3000000)
+#define FETCH_SLOW_INTERVAL_US	INT64CONST(60000000)
+
+/*
+ * How often to check for a new base backup while the archive has a gap or has been changed.  We
+ * detect a backup by its backup history file.  The interval is short because the next base backup,
+ * such as a clone for a member, removes that file.
+ */
+#define BACKUP_CHECK_INTERVAL_US	INT64CONST(1000000)
+#define MEMBER_BACKUP_LABEL			"\nLABEL: pg_quorum "	/* marks a clone, which does not count
+															 * as a backup */
+
+/* State for the timeline that is being watched. */
+static struct
+{
+	TimeLineID	tli;			/* 0 if none yet */
+	PgqTimelines history;
+	PgqArchiveProgress archived;
+	XLogRecPtr	reported_redo;	/* redo pointer at the time of the last progress record */
+	TimeLineID	pending_history_tli;	/* timeline whose history file is queued; 0 if none */
+	PgStat_Counter failed_count_at_queue;	/* archiver's failure count when the file was queued */
+	uint64		withdrawn_at;	/* monotonic time at which the rejected file was dequeued; 0 if it
+								 * is queued */
+	PgStat_Counter archived_count_at_withdrawal;	/* archiver's success count at withdrawn_at */
+	int			refusals;
+	bool		resending;		/* the archive command has changed, and the archive may already have
+								 * the files */
+	uint64		repair_progress_at;	/* monotonic time of the start of the watch, or of the last
+									 * progress on the hole */
+	uint64		hole_start_fetch_at;	/* monotonic times of the last failed fetch at each end of
+										 * the hole */
+	uint64		hole_end_fetch_at;
+}			watch;
+
+static int	open_status_dir_inotify(void);
+static void drain_inotify_events(int inotify_fd);
+static TimeLineID get_settled_timeline(void);
+static bool start_watching_timeline(TimeLineID tli);
+static bool wal_file_exists(const char *name);
+static XLogRecPtr oldest_unarchived_lsn(void);
+static void mark_timeline_end_segments_done(void);
+static void queue_partial_segment(void);
+static bool repair_archive_hole(void);
+static bool handle_archive_command_change(void);
+static bool clear_gaps_after_backup(void);
+static bool advance_archived_lsn(void);
+static bool archive_history_files(void);
+static bool queue_history_file(TimeLineID tli);
+static bool give_up_on_refused_history(const char *name);
+
+/*
+ * Register the archive watch worker if archiving is enabled.  Called from _PG_init() in the
+ * postmaster.
+ */
+void
+pgq_archive_watch_register_bgworker(void)
+{
+	PgqBgworkerSpec spec = {"pg_quorum archive", "pgq_archive_watch_main",
+		XLogArchivingAlways() ? BgWorkerStart_ConsistentState : BgWorkerStart_RecoveryFinished,
+	false, 0};
+
+	if (XLogArchivingActive())
+		pgq_bgworker_register(&spec);
+}
+
+/*
+ * Main function of the archive watch worker.  On the leader, it writes a progress record whenever
+ * the state of the archive changes, and after each checkpoint.  On a standby, it only handles
+ * history files.
+ */
+void
+pgq_archive_watch_main(Datum arg)
+{
+	int			inotify_fd = open_status_dir_inotify();
+
+	(void) arg;
+	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	BackgroundWorkerUnblockSignals();
+
+	while (!ShutdownRequestPending)
+	{
+		TimeLineID	tli = get_settled_timeline();
+
+		if (tli != 0 && (tli == watch.tli || start_watching_timeline(tli)))
+		{
+			bool		is_leader = !RecoveryInProgress();
+			bool		changed = is_leader && repair_archive_hole();
+
+			changed = (is_leader && handle_archive_command_change()) || changed;
+			changed = (is_leader && clear_gaps_after_backup()) || changed;
+			changed = (is_leader && advance_archived_lsn()) || changed;
+			changed = archive_history_files() || changed;
+			if (is_leader && (changed || watch.reported_redo != GetRedoRecPtr()))
+			{
+				watch.reported_redo = GetRedoRecPtr();
+				pgq_archive_wal_log_progress(&watch.archived);
+			}
+			else if (changed)
+				pgq_archive_set_history_progress(watch.archived.histories_tli);
+		}
+
+		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
+								 (inotify_fd >= 0 ? WL_SOCKET_READABLE : 0), inotify_fd,
+								 tli == 0 && pgq_is_member() ? GATE_POLL_MS :
+								 inotify_fd >= 0 ? INOTIFY_POLL_MS : FALLBACK_POLL_MS,
+								 PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		if (ConfigReloadPending)
+		{
+			ConfigReloadPending = false;
+			ProcessConfigFile(PGC_SIGHUP);
+		}
+		drain_inotify_events(inotify_fd);
+	}
+	proc_exit(0);
+}
+
+/*
+ * Return a descriptor that becomes readable when a file in archive_status is created or renamed.
+ * Returns -1 if inotify is unavailable, in which case the caller must poll.
+ */
+static int
+open_status_dir_inotify(void)
+{
+#ifdef __linux__
+	int			inotify_fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+
+	if (inotify_fd >= 0 && inotify_add_watch(inotify_fd, STATUS_DIR, IN_CREATE | IN_MOVED_TO) >= 0)
+		return inotify_fd;
+	if (inotify_fd >= 0)
+		close(inotify_fd);
+#endif
+	return -1;
+}
+
+static void
+drain_inotify_events(int inotify_fd)
+{
+	char		buffer[4096];
+
+	while (inotify_fd >= 0 && read(inotify_fd, buffer, sizeof(buffer)) > 0)
+		;
+}
+
+/*
+ * Return the newest timeline whose leader is known to have accepted commits, or 0 if there is none.
+ * Such a timeline is "settled": every later leader has it in its history.  A primary returns 0
+ * while it does not accept commits itself.
+ */
+static TimeLineID
+get_settled_timeline(void)
+{
+	PgqArchiveProgress archived;
+
+	if (!pgq_is_member())
+		return 0;
+	if (!RecoveryInProgress())
+		return pgq_gate_is_open() ? GetWALInsertionTimeLine() : 0;
+	pgq_archive_get_progress(&archived);
+	return archived.settled_tli;
+}
+
+/*
+ * Initialize the watch state for a timeline whose leader has started to accept commits, and deal
+ * with the last segments of earlier timelines.  Returns false if the timeline's history cannot be
+ * read.
+ */
+static bool
+start_watching_timeline(TimeLineID tli)
+{
+	PgqArchiveProgress *archived = &watch.archived;
+
+	if (!pgq_timeline_load(&watch.history, tli))
+		return false;
+	pgq_archive_get_progress(archived);
+	archived->lsn = pgq_archive_get_archived_up_to_lsn(archived, &watch.history);
+	if (archived->lsn == InvalidXLogRecPtr && !RecoveryInProgress())
+		archived->lsn = oldest_unarchived_lsn();
+
+	/*
+	 * If no archiving progress was ever recorded, this primary has bootstrapped the cluster.
+	 * PostgreSQL has then archived its history files already.
+	 */
+	if (archived->tli == 0)
+		archived->histories_tli = tli;
+	else if (!pgq_timeline_has(&watch.history, archived->settled_tli))
+		archived->histories_tli = 1;
+	archived->tli = tli;
+	archived->settled_tli = tli;
+	watch.tli = tli;
+	watch.reported_redo = InvalidXLogRecPtr;
+	watch.pending_history_tli = 0;
+	watch.resending = false;
+	watch.repair_progress_at = pgq_now_mono();
+	watch.hole_start_fetch_at = 0;
+	watch.hole_end_fetch_at = 0;
+	if (RecoveryInProgress())
+		mark_timeline_end_segments_done();
+	else if (archived->histories_tli < tli)
+		queue_partial_segment();
+	return true;
+}
+
+/*
+ * Mark the last segment of each earlier timeline as archived.  Such a segment is incomplete, but a
+ * standby with archive_mode = always would otherwise archive it like a complete one before removing
+ * it (see archive_status_at_promotion.c).
+ */
+static void
+mark_timeline_end_segments_done(void)
+{
+	for (int i = 0; i < watch.history.count - 1; i++)
+	{
+		const PgqTimelinePart *part = &watch.history.parts[i];
+		char		name[MAXFNAMELEN];
+		XLogSegNo	segno;
+
+		XLByteToSeg(part->end, segno, wal_segment_size);
+		XLogFileName(name, part->tli, segno, wal_segment_size);
+		if (XLogSegmentOffset(part->end, wal_segment_size) != 0 && wal_file_exists(name) &&
+			pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_NONE)
+			pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_DONE);
+	}
+}
+
+static bool
+wal_file_exists(const char *name)
+{
+	char		path[MAXPGPATH];
+
+	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
+	return access(path, F_OK) == 0;
+}
+
+/*
+ * Return the start LSN of the oldest segment that is ready for archiving, or of the current
+ * segment.
+ */
+static XLogRecPtr
+oldest_unarchived_lsn(void)
+{
+	XLogRecPtr	flushed = GetFlushRecPtr(NULL);
+	XLogSegNo	oldest;
+
+	if (!pgq_archive_first_ready_segment(&oldest))
+		oldest = Min(oldest, pgq_oldest_available_segment());	/* assume that none is archived */
+	return Min(oldest, flushed / wal_segment_size) * wal_segment_size;
+}
+
+/*
+ * Rename the last segment of the previous timeline to .partial and queue it for archiving, as
+ * PostgreSQL does at promotion.  It is useful only for recovering that timeline alone.
+ *
+ * Does nothing if the previous timeline also started in that segment, because other members may
+ * need the file under its original name (rule P8).
+ */
+static void
+queue_partial_segment(void)
+{
+	const PgqTimelinePart *part = &watch.history.parts[Max(watch.history.count - 2, 0)];
+	char		name[MAXFNAMELEN];
+	char		partial[MAXFNAMELEN + 8];
+	char		path[MAXPGPATH];
+	char		partial_path[MAXPGPATH];
+	XLogSegNo	first;
+	XLogSegNo	last;
+
+	if (watch.history.count < 2 || XLogSegmentOffset(part->end, wal_segment_size) == 0)
+		return;
+	XLByteToSeg(part->begin, first, wal_segment_size);
+	XLByteToSeg(part->end, last, wal_segment_size);
+	if (first == last && XLogSegmentOffset(part->begin, wal_segment_size) != 0)
+		return;
+	XLogFileName(name, part->tli, last, wal_segment_size);
+	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
+	snprintf(partial, sizeof(partial), "%s.partial", name);
+	snprintf(partial_path, sizeof(partial_path), XLOGDIR "/%s", partial);
+	if (!wal_file_exists(name) || durable_rename(path, partial_path, LOG) != 0)
+		return;
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_NONE);
+	pgq_archive_set_file_status(partial, PGQ_ARCHIVE_STATUS_READY);
+}
+
+static bool
+is_in_hole(XLogRecPtr lsn)
+{
+	return watch.archived.hole_from <= lsn && lsn < watch.archived.hole_to;
+}
+
+/* Return true if the status file refers to the backup history file of a member's clone. */
+static bool
+is_member_clone_backup(const char *status_file)
+{
+	char		path[MAXPGPATH];
+	char		text[BLCKSZ];
+
+	snprintf(path, sizeof(path), XLOGDIR "/%.*s", (int) (strrchr(status_file, '.') - status_file),
+			 status_file);
+	return pgq_file_read(path, text, sizeof(text)) > 0 && strstr(text, MEMBER_BACKUP_LABEL) != NULL;
+}
+
+/*
+ * Return true if a base backup has started at or after the LSN.  Such a backup needs no earlier
+ * WAL.
+ *
+ * We look for backup history files, which PostgreSQL writes only for backups of the primary; most
+ * tools make those.  A backup of a standby leaves no trace, so check_archive_and_unused_slots.c
+ * tells the user what to run after one.
+ */
+static bool
+was_backed_up_since(XLogRecPtr lsn)
+{
+	DIR		   *dir = AllocateDir(STATUS_DIR);
+	struct dirent *entry;
+	bool		found = false;
+
+	while (!found && (entry = ReadDir(dir, STATUS_DIR)) != NULL)
+	{
+		char		name[MAXFNAMELEN];
+		TimeLineID	tli;
+		XLogSegNo	segno;
+
+		strlcpy(name, entry->d_name, XLOG_FNAME_LEN + 1);
+		if (!IsXLogFileName(name) || strstr(entry->d_name, ".backup.") == NULL)
+			continue;
+		XLogFromFileName(name, &tli, &segno, wal_segment_size);
+		found = segno * wal_segment_size >= lsn && !is_member_clone_backup(entry->d_name);
+	}
+	FreeDir(dir);
+	return found;
+}
+
+/*
+ * Try to archive the missing segment that starts at "begin", fetching it from another member if
+ * necessary.  Failed fetches are rate-limited using *fetch_failed_at.  Returns true once the
+ * segment is archived.
+ */
+static bool
+repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
+{
+	uint64		now = pgq_now_mono();
+	XLogSegNo	segno;
+	char		name[MAXFNAMELEN];
+	PgqArchiveStatus mark;
+
+	XLByteToSeg(begin, segno, wal_segment_size);
+	if (!pgq_archive_segment_name_if_complete(&watch.history, segno, GetFlushRecPtr(NULL), name))
+		return false;
+	mark = pgq_archive_get_file_status(name);
+	if (mark == PGQ_ARCHIVE_STATUS_NONE && now > *fetch_failed_at +
+		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US :
+		 FETCH_SLOW_INTERVAL_US))
+	{
+		if (wal_file_exists(name) || pgq_fetch_wal_segment_from_any_member(name, "the archive"))
+			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
+		else
+			*fetch_failed_at = now;
+	}
+
+	/*
+	 * Record the progress.  As long as there is some, advance_archived_lsn() does not report the
+	 * missing WAL as archived, so the other members retain it.
+	 */
+	if (mark != PGQ_ARCHIVE_STATUS_NONE)
+		watch.repair_progress_at = now;
+	return mark == PGQ_ARCHIVE_STATUS_DONE;
+}
+
+/*
+ * Shrink the range of WAL that is missing from the archive (the "hole") by archiving its segments
+ * one at a time.  Returns true if it shrank.
+ *
+ * We work from both ends.  Only one range is recorded, so it may span several separate gaps.  A
+ * segment at its start that no member has must not prevent the repair of a later gap.
+ */
+static bool
+repair_archive_hole(void)
+{
+	PgqArchiveProgress *archived = &watch.archived;
+	bool		changed = false;
+
+	while (archived->hole_from < archived->hole_to)
+	{
+		if (repair_hole_segment(archived->hole_from, &watch.hole_start_fetch_at))
+			archived->hole_from += wal_segment_size;
+		else if (repair_hole_segment(archived->hole_to - wal_segment_size,
+									 &watch.hole_end_fetch_at))
+			archived->hole_to -= wal_segment_size;
+		else
+			break;
+		changed = true;
+	}
+	return changed;
+}
+
+static uint32
+hash_string_or_null(const char *text)
+{
+	return text == NULL ? 0 : hash_bytes((const unsigned char *) text, (int) strlen(text));
+}
+
+/*
+ * Return a nonzero hash that identifies the archive, computed from archive_command, archive_library
+ * and the library's archive_directory setting.  Returns 0 if neither a command nor a library is
+ * set.
+ */
+uint32
+pgq_archive_command_hash(void)
+{
+	char		directory[MAXPGPATH];
+
+	if (XLogArchiveCommand[0] == '\0' && XLogArchiveLibrary[0] == '\0')
+		return 0;
+	/* This setting name follows the convention of basic_archive. */
+	snprintf(directory, sizeof(directory), "%s.archive_directory", XLogArchiveLibrary);
+	return Max(hash_combine(hash_combine(hash_string_or_null(XLogArchiveCommand),
+										 hash_string_or_null(XLogArchiveLibrary)),
+							hash_string_or_null(GetConfigOption(directory, true, false))), 1);
+}
+
+/*
+ * Record that WAL now goes to a different archive, so that restoring an older backup needs both
+ * archives.  If the setting reverts to the previous archive before the new one has received a
+ * segment, forget the change instead.
+ */
+static void
+record_archive_move(uint32 archive)
+{
+	PgqArchiveProgress *archived = &watch.archived;
+	bool		unused;
+
+	(void) advance_archived_lsn();	/* count what the previous command has archived */
+	unused = archived->moved_lsn != InvalidXLogRecPtr && archived->lsn <= archived->moved_lsn;
+	if (unused && archive == archived->prev_command_hash)
+		archived->moved_lsn = InvalidXLogRecPtr;
+	else if (!unused)
+	{
+		archived->moved_lsn = archived->lsn;
+		archived->moved_since = GetCurrentTimestamp();
+		archived->prev_command_hash = archived->command_hash;
+	}
+}
+
+/*
+ * Detect a change of the archive command, which may mean a different archive.  Returns true if the
+ * stored hash has changed.
+ *
+ * After a change, archive the current timeline's history file again.  A recovery to an explicit
+ * target timeline needs that file, and it was archived only when the timeline started.
+ */
+static bool
+handle_archive_command_change(void)
+{
+	uint32		archive = pgq_archive_command_hash();
+	bool		had_archive = watch.archived.command_hash != 0;
+
+	if (archive == 0 || archive == watch.archived.command_hash)
+		return false;
+	if (had_archive)
+		record_archive_move(archive);
+	watch.archived.command_hash = archive;
+	if (!had_archive || watch.archived.histories_tli < watch.tli)
+		return true;
+	watch.archived.histories_tli = watch.tli - 1;
+	watch.pending_history_tli = 0;
+	watch.resending = true;
+	return true;
+}
+
+/*
+ * Forget a gap in the archive, or a change of the archive's location, once a later base backup
+ * exists, which does not need the earlier WAL.  Returns true if either was cleared.
+ */
+static bool
+clear_gaps_after_backup(void)
+{
+	static uint64 checked_at = 0;
+	PgqArchiveProgress *archived = &watch.archived;
+	bool		incomplete = archived->hole_from < archived->hole_to;
+	bool		moved = archived->moved_lsn != InvalidXLogRecPtr;
+
+	if ((!incomplete && !moved) || pgq_now_mono() < checked_at + BACKUP_CHECK_INTERVAL_US)
+		return false;
+	checked_at = pgq_now_mono();
+	incomplete = incomplete && was_backed_up_since(archived->hole_to);
+	moved = moved && was_backed_up_since(archived->moved_lsn);
+	if (incomplete)
+		archived->hole_from = archived->hole_to;
+	if (moved)
+		archived->moved_lsn = InvalidXLogRecPtr;
+	return incomplete || moved;
+}
+
+/*
+ * Advance the archived LSN past the segments that the archiver has finished.  Returns true if it
+ * moved.
+ */
+static bool
+advance_archived_lsn(void)
+{
+	XLogRecPtr	flushed = GetFlushRecPtr(NULL);	/* read first: segments complete by now have a
+												 * status file */
+	XLogRecPtr	before = watch.archived.lsn;
+	XLogSegNo	segno;
+	char		name[MAXFNAMELEN];
+
+	XLByteToSeg(before, segno, wal_segment_size);
+	while (pgq_archive_segment_name_if_complete(&watch.history, segno, flushed, name))
+	{
+		PgqArchiveStatus mark = pgq_archive_get_file_status(name);
+
+		/*
+		 * A segment with neither a status file nor a WAL file was removed, which implies that it
+		 * was archived.
+		 */
+		if (mark == PGQ_ARCHIVE_STATUS_READY ||
+			(mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name)))
+			break;
+		if (mark == PGQ_ARCHIVE_STATUS_NONE && is_in_hole(segno * wal_segment_size) &&
+			pgq_now_mono() < watch.repair_progress_at + HOLE_RETENTION_US)
+			break;
+		segno++;
+	}
+	watch.archived.lsn = segno * wal_segment_size;
+	return watch.archived.lsn != before;
+}
+
+/*
+ * Queue the missing history files for archiving, newest first and one per call.  Returns true when
+ * the last of them has just been archived.
+ */
+static bool
+archive_history_files(void)
+{
+	char		name[MAXFNAMELEN];
+
+	if (watch.archived.histories_tli >= watch.tli)
+		return false;
+	if (watch.pending_history_tli != 0)
+	{
+		TLHistoryFileName(name, watch.pending_history_tli);
+		if (pgq_archive_get_file_status(name) != PGQ_ARCHIVE_STATUS_DONE &&
+			!give_up_on_refused_history(name))
+			return false;
+	}
+	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 :
+		 watch.tli;
+		 next > Max(watch.archived.histories_tli, 1); next--)
+	{
+		if (queue_history_file(next))
+			return false;
+	}
+	watch.archived.histories_tli = watch.tli;
+	watch.pending_history_tli = 0;
+	return true;
+}
+
+static const PgStat_ArchiverStats *
+fetch_fresh_archiver_stats(void)
+{
+	pgstat_clear_snapshot();
+	return pgstat_fetch_stat_archiver();
+}
+
+/*
+ * Queue the history file of a timeline for archiving.  Returns false if there is nothing to
+ * archive.
+ */
+static bool
+queue_history_file(TimeLineID tli)
+{
+	char		name[MAXFNAMELEN];
+
+	if (!pgq_archive_rewrite_history_file_if_needed(tli, watch.tli))
+		return false;
+	TLHistoryFileName(name, tli);
+	watch.pending_history_tli = tli;
+	watch.failed_count_at_queue = fetch_fresh_archiver_stats()->failed_count;
+	watch.withdrawn_at = 0;
+	watch.refusals = 0;
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);
+	return true;
+}
+
+/*
+ * Handle archiver failures for the queued history file.  Returns true if we should stop trying and
+ * assume that the archive has the file.
+ *
+ * An archive that accepts other files can reject a history file for two reasons.  It may have an
+ * older timeline's file with different contents, written by a leader running release 1.0 or by one
+ * that an operator has forced out.  Or we are sending the file a second time, and the archive never
+ * overwrites files.
+ *
+ * The archiver would retry the file forever, ahead of all segments.  So we dequeue it until another
+ * file has been archived, and give up after REFUSALS_MAX rounds.
+ */
+static bool
+give_up_on_refused_history(const char *name)
+{
+	const PgStat_ArchiverStats *archiver;
+	uint64		now = pgq_now_mono();
+
+	if (watch.pending_history_tli == watch.tli && !watch.resending)
+		return false;
+	archiver = fetch_fresh_archiver_stats();
+	if (watch.withdrawn_at != 0)
+	{
+		bool		others_archived =
+			archiver->archived_count != watch.archived_count_at_withdrawal;
+
+		if (!others_archived && now < watch.withdrawn_at + HISTORY_RETRY_US)
+			return false;
+		if (!others_archived)
+			watch.refusals--;	/* nothing else was archived either, so do not count this failure */
+		watch.withdrawn_at = 0;
+		watch.failed_count_at_queue = archiver->failed_count;
+		pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);
+		return false;
+	}
+	if (strcmp(archiver->last_failed_wal, name) != 0 ||
+		archiver->failed_count == watch.failed_count_at_queue)
+		return false;
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_NONE);
+	PgArchWakeup();
+	watch.withdrawn_at = now;
+	watch.archived_count_at_withdrawal = archiver->archived_count;
+	if (++watch.refusals < REFUSALS_MAX)
+		return false;
+	ereport(LOG,
+			(errmsg("quorum: the archive refuses history file \"%s\", and accepts others: it is assumed to have that file already",
+					name)));
+	return true;
+}
