@@ -22,6 +22,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_index.h"
@@ -338,5 +339,13 @@ pgq_inspection_database_main(Datum arg)
 		FlushErrorState();
 	}
 	PG_END_TRY();
+
+	/*
+	 * Our scans may have WAL-logged hint bits, and we exit without a commit, so nothing would flush
+	 * the last record.  Standbys could then not replay up to the leader's flush position, and reads
+	 * with quorum.read_max_age would time out.
+	 */
+	if (XactLastRecEnd != InvalidXLogRecPtr)
+		XLogFlush(XactLastRecEnd);
 	proc_exit(0);
 }
