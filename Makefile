@@ -38,8 +38,9 @@ BIN_VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" control/pg_qu
 DEPENDENCIES = -MMD -MP
 # Last comes the directory of libpq: its pg_config.h may be that of a newer release.
 PG_CPPFLAGS = $(DEPENDENCIES) -Isrc -Isrc/pg -Ibuild/http -idirafter $(shell $(PG_CONFIG) --includedir) -DPGQ_VERSION='"$(BIN_VERSION)"'
+OPENSSL_LIBS = -lssl -lcrypto
 # Calls within the library go straight there: some of them are made for every statement.
-SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq)
+SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS)
 # What an older minor release has not got shows here, not when the library is loaded.
 PG_CFLAGS = -Werror=implicit-function-declaration
 ifeq ($(WERROR),1)
@@ -67,6 +68,9 @@ endif
 # PGXS knows nothing of settings that change between two runs.
 $(OBJS): build/flags
 build/flags: FORCE
+	@[ '$(with_ssl)' = openssl ] || { echo "pg_quorum requires a PostgreSQL built with OpenSSL (--with-ssl=openssl), and that of $(PG_CONFIG) is not: set PG_CONFIG" >&2; exit 1; }
+	@echo '#include <openssl/ssl.h>' | $(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -E - >/dev/null 2>&1 || \
+		{ echo "pg_quorum requires the headers of OpenSSL 1.1.1 or later: install libssl-dev or openssl-devel (sudo test/install-deps.sh)" >&2; exit 1; }
 	@mkdir -p build
 	@echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' | cmp -s - $@ || echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' > $@
 
@@ -74,18 +78,17 @@ build/flags: FORCE
 # From 17 on libpq_pgport means libpq alone.
 BIN_SRC = $(sort $(wildcard src/bin/*.c src/bin/*/*.c))
 BIN_OBJS = $(BIN_SRC:src/bin/%.c=build/bin/%.o)
-COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o
+COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o src/net/secret_keys.o
 # The witness is a program of its own: with core and transport, without libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
 	$(addprefix build/bin/base/,options.o token.o file_io.o normalize_text_encoding.o)
-WITNESS_LIBS = $(filter -lcrypto,$(LIBS))
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
 build/bin/pg_quorum: $(COMMAND_OBJS)
-	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) -lm -o $@
+	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) $(OPENSSL_LIBS) -lm -o $@
 build/bin/pg_quorum_witness: $(WITNESS_OBJS)
-	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(WITNESS_LIBS) -lm -o $@
+	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(OPENSSL_LIBS) -lm -o $@
 build/frontend/%.o: src/%.c build/flags
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) -DFRONTEND $(CPPFLAGS) -idirafter $(includedir) -c -o $@ $<

@@ -21,10 +21,11 @@ bindir=$("$pg_config" --bindir 2>/dev/null) || true
 
 have_tool() { command -v "$1" >/dev/null 2>&1; }
 have_perl() { perl "-M$1" -e 1 2>/dev/null; }
-have_headers() { echo '#include <stdio.h>' | gcc -E - >/dev/null 2>&1; }
+have_headers() { echo "#include <$1>" | gcc -E - >/dev/null 2>&1; }
 
 have_tool gcc && have_tool nm || need gcc
-have_tool gcc && have_headers || need libc6-dev
+have_tool gcc && have_headers stdio.h || need libc6-dev
+have_tool gcc && have_headers openssl/ssl.h || need libssl-dev
 have_tool perl && have_tool prove && have_perl TAP::Parser || need perl
 have_tool perl && have_perl IPC::Run || need libipc-run-perl
 [ -n "$version" ] && [ -e "$pgxs" ] && [ -e "$("$pg_config" --includedir-server)/postgres.h" ] || need server-dev

@@ -105,6 +105,9 @@ build/core-tests/test_http: test/core/test_http.c $(UNIT_HELPERS) $(CORE_OBJS) $
 build/core-tests/test_names: test/core/test_names.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/hardware_id_unique.c src/net/hardware_id_unique.h
 	@mkdir -p $(@D)
 	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^)
+build/core-tests/test_secret_keys: test/core/test_secret_keys.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/secret_keys.c src/net/secret_keys.h
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^) -lcrypto
 
 SIM_SRC = $(sort $(wildcard test/sim/*.c))
 SIM_HEADERS = $(wildcard test/sim/*.h)
