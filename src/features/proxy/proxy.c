@@ -155,24 +155,24 @@ pgq_proxy_record_client_auth_method(const Port *port, bool forwarded)
 }
 
 /*
- * Return true if this server is not of the kind that quorum.connect_to requests.  A delayed standby
- * does not satisfy "standby", because its data is hours old.
+ * Return true if this server is not of the kind that quorum.connect_to requests.  "standby" requires
+ * a standby that is fit for reads.
  */
 static bool
 session_belongs_elsewhere(void)
 {
 	return connect_to == TO_LEADER ? RecoveryInProgress() :
-		connect_to == TO_STANDBY && (!RecoveryInProgress() || pgq_shared->is_delayed);
+		connect_to == TO_STANDBY && !pgq_proxy_local_standby_is_fit();
 }
 
 /*
- * Return true if the session requested a standby, so that another standby can be tried if one
- * refuses it.
+ * Return true if the session is being forwarded to a standby, so that another member can be tried if
+ * that standby refuses it.
  */
 bool
 pgq_proxy_session_requested_standby(void)
 {
-	return connect_to == TO_STANDBY;
+	return connect_to == TO_STANDBY && target_leader == QUORUM_NO_NODE;
 }
 
 /*
@@ -227,27 +227,26 @@ may_forward_session(void)
 }
 
 /*
- * Choose the leader, or a standby not tried yet, as quorum.connect_to requests.  Returns false if
- * there is none.
+ * Choose the leader, or a standby not tried yet, as quorum.connect_to requests.  If no standby is
+ * left, a session that requested one goes to the leader too.  Returns false if there is no target.
  */
 static bool
 choose_target(QuorumMember *target)
 {
 	static QuorumView view;
 
+	target_leader = QUORUM_NO_NODE;
 	if (!pgq_shmem_copy_view(&view))
 		return false;
-	if (connect_to == TO_LEADER)
+	if (connect_to == TO_STANDBY && tried_count < QUORUM_MAX_NODES &&
+		pgq_proxy_choose_standby(&view, tried_standbys, tried_count, target))
 	{
-		bool		found = pgq_follow_find_leader(&view, target);
-
-		target_leader = found ? target->id : QUORUM_NO_NODE;
-		return found;
+		tried_standbys[tried_count++] = target->id;
+		return true;
 	}
-	if (tried_count == QUORUM_MAX_NODES ||
-		!pgq_proxy_choose_standby(&view, tried_standbys, tried_count, target))
+	if (!pgq_follow_find_leader(&view, target))
 		return false;
-	tried_standbys[tried_count++] = target->id;
+	target_leader = target->id;
 	return true;
 }
 
@@ -274,7 +273,7 @@ pgq_proxy_should_abandon_target(void)
 
 	if (is_restarting())
 		return true;
-	if (connect_to != TO_LEADER)
+	if (target_leader == QUORUM_NO_NODE)
 		return false;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	leader = pgq_shared->view.leader;
@@ -284,8 +283,8 @@ pgq_proxy_should_abandon_target(void)
 
 /*
  * Forward the session, retrying for up to FORWARD_TIMEOUT_US.  Returns only if the session stays
- * here: this server has become the leader or is about to restart, or no standby accepts the
- * session.  Raises FATAL if the leader cannot be reached.
+ * here: this server has become a suitable target or is about to restart, or it is the leader and no
+ * standby accepts the session.  Raises FATAL if the leader is needed and cannot be reached.
  */
 static void
 forward_session(void)
@@ -317,12 +316,12 @@ forward_session(void)
 
 		if (found)
 			try_forward_to(&target, &reason);
-		else if (connect_to == TO_STANDBY)
+		else if (connect_to == TO_STANDBY && !RecoveryInProgress())
 			return;
 		if (pgq_now_mono() > until || !pgq_have_free_procs(MIN_FREE_CONNECTIONS) ||
 			!pq_check_connection())
 		{
-			if (connect_to == TO_STANDBY)
+			if (connect_to == TO_STANDBY && !RecoveryInProgress())
 				return;
 			ereport(FATAL,
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
@@ -389,7 +388,7 @@ log_in_to_target(const QuorumMember *target, char **reason)
 			password_index++;
 			retry_standby_for_role();
 		}
-		else if (connect_to == TO_LEADER)
+		else if (target_leader != QUORUM_NO_NODE)
 			fail_on_permanent_error(conn);
 		PQfinish(conn);
 		return NULL;
@@ -410,7 +409,7 @@ log_in_to_target(const QuorumMember *target, char **reason)
 	in_hot_standby = PQparameterStatus(conn, "in_hot_standby");
 	if (PQsslInUse(conn) >= (int) is_client_encrypted() &&
 		PQparameterStatus(conn, PGQ_PROXY_CHALLENGE_PARAM) != NULL && in_hot_standby != NULL &&
-		strcmp(in_hot_standby, connect_to == TO_LEADER ? "off" : "on") == 0)
+		strcmp(in_hot_standby, target_leader != QUORUM_NO_NODE ? "off" : "on") == 0)
 		return conn;
 	*reason = "The server there is not ready to take the session.";
 	PQfinish(conn);
@@ -427,7 +426,7 @@ retry_standby_for_role(void)
 {
 	static int	retries_left = ROLE_RETRIES_MAX;
 
-	if (connect_to == TO_LEADER || retries_left-- <= 0)
+	if (target_leader != QUORUM_NO_NODE || retries_left-- <= 0)
 		return;
 	pgq_proxy_launch_role_repair_if_needed(MyDatabaseId);
 	tried_count--;

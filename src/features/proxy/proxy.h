@@ -45,6 +45,8 @@ extern void pgq_proxy_forward_or_recheck_on_xact(XactEvent event);
 
 /* ---- proxy_choose_standby.c ------------------------------------------------------------------ */
 
+extern bool pgq_proxy_local_standby_is_fit(void);
+
 extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
 									 QuorumMember *target);
 

@@ -8,8 +8,10 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "common/pg_prng.h"
 
+#include "base/shmem.h"
 #include "core/quorum_members.h"
 #include "proxy.h"
 
@@ -27,6 +29,19 @@ is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
 		(view->role != QUORUM_ROLE_LEADER || member->stream_term == view->term) &&
 		(member->lacks & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_DATABASE |
 						  QUORUM_DEGRADED_DAMAGE)) == 0;
+}
+
+/*
+ * Return true if this server is a standby that is fit for reads, so that a session with
+ * quorum.connect_to = standby may stay here.  Reads only shared memory.
+ */
+bool
+pgq_proxy_local_standby_is_fit(void)
+{
+	static QuorumView view;
+
+	return RecoveryInProgress() && !pgq_shared->is_delayed && pgq_shmem_copy_view(&view) &&
+		view.leader != QUORUM_NO_NODE;
 }
 
 /* Rank a standby by zone and then by replay lag.  Lower is better. */
