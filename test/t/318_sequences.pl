@@ -21,13 +21,27 @@ ok($cluster->wait_until('a number that costs no WAL', sub {
 
 # ---- a record that only the leader has -----------------------------------------------------------------
 
-$leader->safe_psql('postgres', 'CREATE SEQUENCE t');
+$leader->safe_psql('postgres', q{CREATE SEQUENCE t; ALTER SEQUENCE s RESTART; SELECT nextval('s');
+	DO $$BEGIN FOR i IN 1..200 LOOP EXECUTE 'CREATE TABLE locked_' || i || ' ()'; END LOOP; END$$});
 $cluster->wait_for_followers;
 $draw = q{SELECT nextval('t')};
 my @first = $cluster->write_alone($leader, $draw);
 my $second = $cluster->session($leader);
 $second->send($draw);
 ok(!$second->finished(1), 'nobody is told a number that the quorum does not know of');
+
+my %waiting = (
+	'a transaction that uses two sequences waits' => q{SELECT nextval('s'), nextval('t')},
+	'a call in an aborted subtransaction waits' =>
+		q{DO $$BEGIN PERFORM nextval('t'); RAISE EXCEPTION 'undo'; EXCEPTION WHEN raise_exception THEN END$$},
+	'a transaction with many locks waits' =>
+		q{DO $$BEGIN FOR i IN 1..200 LOOP EXECUTE 'TABLE locked_' || i; END LOOP; PERFORM nextval('t'); END$$});
+my %sessions = map { $_ => $cluster->session($leader) } keys %waiting;
+$sessions{$_}->send($waiting{$_}) for keys %waiting;
+ok(!$sessions{$_}->finished(0.3), $_) for sort keys %waiting;
+my $third = $cluster->session($leader);
+$third->send(q{SELECT nextval('s')});
+ok($third->finished(10), 'a value whose record is on the quorum does not wait for other WAL');
 $cluster->kill_all($leader);
 my $next = $cluster->wait_for_leader(not => $leader);
 is($cluster->ask($next, $draw), '1', '... which the next leader hands out');

@@ -76,6 +76,23 @@
 #error "pg_quorum needs a PostgreSQL that was built with spinlocks"
 #endif
 
+/* The locks of a backend: storage/proc.h and storage/lock.h. */
+#if PG_VERSION_NUM >= 180000
+#define PGQ_FAST_PATH_LOCK_SLOTS	FastPathLockSlotsPerBackend()
+#else
+#define PGQ_FAST_PATH_LOCK_SLOTS	FP_LOCK_SLOTS_PER_BACKEND
+#endif
+#if PG_VERSION_NUM >= 170000
+#define pgq_lock_held_by_me(tag, mode)	LockHeldByMe((tag), (mode), false)
+#else
+#define pgq_lock_held_by_me(tag, mode)	LockHeldByMe((tag), (mode))
+#endif
+#if PG_VERSION_NUM >= 160000
+#define pgq_proc_lock_list_is_empty(list)	dlist_is_empty(list)
+#else
+#define pgq_proc_lock_list_is_empty(list)	SHMQueueEmpty(list)
+#endif
+
 /*
  * PostgreSQL 18 replaced pg_attribute_noreturn() with pg_noreturn, which precedes the declaration.
  */
