@@ -17,6 +17,8 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "common/hashfn.h"
+#include "port/pg_bitutils.h"
+#include "utils/builtins.h"
 
 #include "base/shmem.h"
 #include "commit/commit_gate_and_lease.h"
@@ -115,6 +117,17 @@ pgq_position_token_prepare_to_format(void)
 	return true;
 }
 
+/* Write "value" in uppercase hexadecimal without leading zeros, and return the end of the text. */
+static char *
+write_hex(char *text, uint32 value)
+{
+	char	   *end = text + pg_leftmost_one_pos32(value | 1) / 4 + 1;
+
+	for (char *digit = end; digit > text; value >>= 4)
+		*--digit = "0123456789ABCDEF"[value & 0xF];
+	return end;
+}
+
 /*
  * Write the token for an LSN on the current timeline into "text", which must have PGQ_POSITION_SIZE
  * bytes.  pgq_position_token_prepare_to_format() must have succeeded.  Never raises an error, so it
@@ -123,9 +136,21 @@ pgq_position_token_prepare_to_format(void)
 void
 pgq_position_token_format(XLogRecPtr lsn, char *text)
 {
-	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (local_timeline_tag >> 32),
-			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&shared->cluster_tag),
-			 (uint32) local_timeline_tag);
+	/* This runs for every commit, where snprintf() is too slow.  The suffix rarely changes. */
+	static char suffix[sizeof(":0123456789abcdef")];
+	static uint64 suffix_tags = 0;
+	uint64		tags = (uint64) pg_atomic_read_u32(&shared->cluster_tag) << 32 |
+		(uint32) local_timeline_tag;
+
+	if (tags != suffix_tags)
+		snprintf(suffix, sizeof(suffix), ":%016llx", (unsigned long long) tags);
+	suffix_tags = tags;
+	text += pg_ultoa_n((uint32) (local_timeline_tag >> 32), text);
+	*text++ = ':';
+	text = write_hex(text, (uint32) (lsn >> 32));
+	*text++ = '/';
+	text = write_hex(text, (uint32) lsn);
+	memcpy(text, suffix, sizeof(suffix));
 }
 
 /*

@@ -2,9 +2,9 @@
  * read_your_writes.c
  *	  Report the position of each commit to the client, and wait for it on any member.
  *
- * quorum.position is a GUC_REPORT variable, so PostgreSQL sends it before the ReadyForQuery that
- * follows a commit.  We mark it as changed before the commit, while an error is still allowed.  Its
- * show hook later supplies the actual position, which is known only after the commit.
+ * The client receives quorum.position in a ParameterStatus message, before the ReadyForQuery that
+ * follows a commit.  We send that message ourselves, from a wrapper of PqCommMethods.  Changing a
+ * GUC_REPORT variable would have the same effect, but adds a fifth to the cost of a small commit.
  *
  * A client passes that position to another member with SET quorum.read_after.  The wait happens in
  * the check hook, because SET takes no snapshot and later queries therefore see the commit (rule
@@ -24,8 +24,14 @@
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
 
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
+#undef ENABLE_GSS
+#include "libpq/libpq.h"
+
 #define SQLSTATE_POSITION_TIMEOUT	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')
 #define SQLSTATE_POSITION_LOST		MAKE_SQLSTATE('Q', 'R', '0', '0', '2')
+
+#define POSITION_GUC_NAME	"quorum.position"
 
 #define TIMEOUT_MS_MAX	(10 * 60 * 1000)
 #define POLL_MS_MAX		10
@@ -35,13 +41,47 @@ static bool report_position = true;
 static char *read_after;
 static int	read_after_timeout = 5000;
 
-static char last_commit_position[PGQ_POSITION_SIZE] = "";
+/* The body of the ParameterStatus message: the name, then the position of the last commit. */
+static char status_message[sizeof(POSITION_GUC_NAME) + PGQ_POSITION_SIZE] = POSITION_GUC_NAME;
+static char *const last_commit_position = status_message + sizeof(POSITION_GUC_NAME);
+
 static bool report_this_commit = false;	/* report the position of the commit in progress */
+static bool report_pending = false;	/* the client has not received last_commit_position */
+static const PQcommMethods *previous_methods = NULL;
 
 static const char *
 show_position(void)
 {
 	return last_commit_position;
+}
+
+/* Send a message to the client.  A pending position is sent ahead of a ReadyForQuery. */
+static int
+putmessage_with_position(char type, const char *body, size_t length)
+{
+	if (type == 'Z' && report_pending)
+	{
+		report_pending = false;
+		(void) previous_methods->putmessage('S', status_message, sizeof(POSITION_GUC_NAME) +
+											strlen(last_commit_position) + 1);
+	}
+	return previous_methods->putmessage(type, body, length);
+}
+
+/* Arrange for last_commit_position to be sent with the next ReadyForQuery. */
+static void
+schedule_position_report(void)
+{
+	static PQcommMethods methods;
+
+	if (previous_methods == NULL)
+	{
+		previous_methods = PqCommMethods;
+		methods = *previous_methods;
+		methods.putmessage = putmessage_with_position;
+		PqCommMethods = &methods;
+	}
+	report_pending = true;
 }
 
 /*
@@ -53,15 +93,14 @@ void
 pgq_position_token_update_at_commit(XactEvent event)
 {
 	if (event == XACT_EVENT_PRE_COMMIT)
-	{
 		report_this_commit = report_position && whereToSendOutput == DestRemote &&
 			!RecoveryInProgress() &&
 			pgq_fence_writes() && pgq_position_token_prepare_to_format();
-		if (report_this_commit)
-			SetConfigOption("quorum.position", "on", PGC_INTERNAL, PGC_S_OVERRIDE);
-	}
 	else if (event == XACT_EVENT_COMMIT && report_this_commit)
+	{
 		pgq_position_token_format(XactLastCommitEnd, last_commit_position);
+		schedule_position_report();
+	}
 }
 
 /* Set the error fields of a GUC check hook and return false.  detail and hint may be NULL. */
@@ -153,7 +192,7 @@ void
 pgq_read_your_writes_init(void)
 {
 	pgq_position_token_register_shmem();
-	DefineCustomBoolVariable("quorum.position", "Where the last commit of this session is in the WAL.",
+	DefineCustomBoolVariable(POSITION_GUC_NAME, "Where the last commit of this session is in the WAL.",
 							 "Clients are told with the answer of each commit.",
 							 &position_guc_dummy, false, PGC_INTERNAL,
 							 GUC_REPORT | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE |
