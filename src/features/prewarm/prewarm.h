@@ -23,8 +23,8 @@ typedef struct PgqPrewarmShared
 {
 	pg_atomic_uint64 counters_end;	/* end LSN of the last WAL record with autovacuum counters; 0 =
 									 * none */
-	pg_atomic_uint64 counters_hash;	/* hash of that record's payload */
-	pg_atomic_uint32 counters_size;	/* payload size of a counters record, in bytes */
+	pg_atomic_uint64 counters_hash;	/* hash of all counters as of that record, encoded */
+	pg_atomic_uint32 counters_size;	/* size of that encoding, in bytes */
 	pg_atomic_uint64 pages_end;	/* end LSN of the last WAL record that lists the leader's cached
 								 * pages */
 	pg_atomic_uint32 pages_size;
@@ -89,7 +89,8 @@ extern PGDLLEXPORT void pgq_prewarm_main(Datum arg);
 
 typedef enum PgqPrewarmRecordKind
 {
-	PGQ_PREWARM_RECORD_COUNTERS,
+	PGQ_PREWARM_RECORD_COUNTERS,	/* of all relations */
+	PGQ_PREWARM_RECORD_COUNTER_CHANGES,	/* of the changed ones; release 1.3 ignores it */
 	PGQ_PREWARM_RECORD_PAGES
 } PgqPrewarmRecordKind;
 
@@ -102,7 +103,7 @@ extern void pgq_prewarm_redo(XLogReaderState *record);
 
 extern void pgq_vacuum_stats_wal_log(bool force);
 
-extern void pgq_vacuum_stats_redo(const char *data, uint32 length);
+extern void pgq_vacuum_stats_redo(const char *data, uint32 length, bool is_full);
 
 /* ---- os_cache_residency.c ---------------------------------------------------------- */
 

@@ -24,6 +24,7 @@
 
 static const char *const magic[] = {
 	[PGQ_PREWARM_RECORD_COUNTERS] = "pgqcount",
+	[PGQ_PREWARM_RECORD_COUNTER_CHANGES] = "pgqdelta",
 	[PGQ_PREWARM_RECORD_PAGES] = "pgqpages"
 };
 
@@ -66,7 +67,9 @@ redo_payload(void *argument)
 	switch (payload->kind)
 	{
 		case PGQ_PREWARM_RECORD_COUNTERS:
-			pgq_vacuum_stats_redo(payload->data, payload->length);
+		case PGQ_PREWARM_RECORD_COUNTER_CHANGES:
+			pgq_vacuum_stats_redo(payload->data, payload->length,
+								  payload->kind == PGQ_PREWARM_RECORD_COUNTERS);
 			break;
 		case PGQ_PREWARM_RECORD_PAGES:
 			pgq_prewarm_redo_save_page_list(payload->data, payload->length);

@@ -3,8 +3,9 @@
  *	  Replicate the statistics counters that drive autovacuum through the WAL.
  *
  * PostgreSQL keeps these counters in the shared memory of one server.  A new leader would otherwise
- * know of no dead tuples, and autovacuum would start late on every table.  Each record contains all
- * tables and indexes that have statistics.
+ * know of no dead tuples, and autovacuum would start late on every table.  A full record, written
+ * after each checkpoint and before a switchover, contains all tables and indexes that have
+ * statistics.  The periodic records in between contain only those that have changed.
  *
  * A standby's startup process overwrites its counters with the leader's.  For scans it keeps the
  * larger value, because standbys count their own scans and an index used on any member is in use.
@@ -12,7 +13,7 @@
  * interrupt it at any point.
  *
  * A table may be dropped while its counters are in transit, so that the standby creates an entry
- * for a table that no longer exists.  That entry is removed when the next record omits it.
+ * for a table that no longer exists.  That entry is removed when the next full record omits it.
  */
 #include "postgres.h"
 
@@ -20,15 +21,15 @@
 
 #include "access/xlog.h"
 #include "access/xlogdefs.h"
-#include "common/hashfn.h"
 #include "datatype/timestamp.h"
+#include "lib/qunique.h"
 #include "lib/stringinfo.h"
 #include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 
 #include "compat_prewarm.h"
-#include "varint_stats_encoding.h"
 #include "prewarm.h"
+#include "vacuum_stats_delta.h"
 
 /*
  * Maximum number of relations per record.  That many briefly need 200 MB of memory and produce 10
@@ -138,42 +139,43 @@ collect_relation_counters(int *count)
 }
 
 /*
- * Write the counters of all relations to the WAL.  Must be called on a primary.
+ * Write the counters to the WAL.  Must be called on a primary.
  *
- * The record is skipped if the counters are unchanged and the previous record follows the last
- * checkpoint's redo LSN.  With "force", it is written regardless and flushed.
+ * If the previous record follows the last checkpoint's redo LSN, only the changes are written, if
+ * there are any.  With "force", a full record is written and flushed.  No file is accessed then, as
+ * the caller may be the quorum worker.
  */
 void
 pgq_vacuum_stats_wal_log(bool force)
 {
-	static const PgqRelationCounters none = {0};
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "counters for the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
 	int			count;
 	PgqRelationCounters *all = collect_relation_counters(&count);
-	StringInfoData payload;
-	uint64		hash;
+	StringInfoData full;
+	StringInfoData changes;
+	bool		changes_only;
+	StringInfo	payload;
 
-	initStringInfo(&payload);
+	initStringInfo(&full);
 	for (int i = 0; i < count; i++)
+		pgq_vacuum_stats_append(&full, &all[i], i > 0 ? &all[i - 1] : NULL);
+	changes_only = !force && pg_atomic_read_u64(&pgq_prewarm->counters_end) > GetRedoRecPtr() &&
+		pgq_vacuum_stats_encode_changes(all, count, &changes);
+	payload = changes_only ? &changes : &full;
+	if (payload->len > 0)
 	{
-		enlargeStringInfo(&payload, PGQ_VARINT_COUNTERS_MAX_BYTES);
-		payload.len +=
-			pgq_vacuum_stats_encode_relation((unsigned char *) payload.data + payload.len, &all[i],
-											 i > 0 ? &all[i - 1] : &none);
-	}
-	hash = hash_bytes_extended((unsigned char *) payload.data, payload.len, 0);
-	if (payload.len > 0 && (force || hash != pg_atomic_read_u64(&pgq_prewarm->counters_hash) ||
-							pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr()))
-	{
-		XLogRecPtr	end =
-			pgq_prewarm_write_record(PGQ_PREWARM_RECORD_COUNTERS, payload.data, payload.len, force);
+		XLogRecPtr	end = pgq_prewarm_write_record(changes_only ? PGQ_PREWARM_RECORD_COUNTER_CHANGES :
+												   PGQ_PREWARM_RECORD_COUNTERS,
+												   payload->data, payload->len, force);
 
-		pg_atomic_write_u64(&pgq_prewarm->counters_hash, hash);
+		if (!force)
+			pgq_vacuum_stats_save_baseline(&full);
+		pg_atomic_write_u64(&pgq_prewarm->counters_hash, pgq_vacuum_stats_hash(&full));
+		pg_atomic_write_u32(&pgq_prewarm->counters_size, full.len);
 		pg_atomic_write_u64(&pgq_prewarm->counters_end, end);
 	}
-	pg_atomic_write_u32(&pgq_prewarm->counters_size, payload.len);
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }
@@ -280,57 +282,63 @@ typedef struct RelationKey
 	uint32		object;
 } RelationKey;
 
-/* The relations listed in one record, sorted by database and OID. */
+/* Relations, sorted by database and OID. */
 typedef struct RelationKeyList
 {
-	int			count;
+	Size		count;
+	Size		capacity;
 	RelationKey *list;
 } RelationKeyList;
 
+static int
+compare_keys(const void *a, const void *b)
+{
+	const RelationKey *one = a;
+	const RelationKey *other = b;
+
+	if (one->database != other->database)
+		return one->database < other->database ? -1 : 1;
+	return one->object < other->object ? -1 : one->object > other->object;
+}
+
 /*
- * Decode a record into the list of its relations.  Raises an ERROR if it is corrupt, before any of
- * it has been applied.
+ * Add the relations of a record to the list.  Raises an ERROR if the record is corrupt, before any
+ * of it has been applied; the list is then unchanged.
  */
 static void
-decode_relation_keys(const unsigned char *next, const unsigned char *end, RelationKeyList *keys)
+add_relation_keys(const unsigned char *next, const unsigned char *end, RelationKeyList *keys)
 {
 	PgqRelationCounters counters = {0};
-	Size		capacity = 0;
+	Size		count = keys->count;
 
-	keys->count = 0;
 	while (next < end)
 	{
 		if (!pgq_vacuum_stats_decode_relation(&next, end, &counters))
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
 					 errmsg("the record is damaged")));
-		if (keys->count == (int) capacity)
+		if (count == keys->capacity)
 		{
-			capacity = Max(1024, 2 * capacity);
+			Size		capacity = Max(1024, 2 * keys->capacity);
+
 			keys->list = keys->list != NULL ? repalloc(keys->list, capacity * sizeof(RelationKey)) :
 				MemoryContextAlloc(TopMemoryContext, capacity * sizeof(RelationKey));
+			keys->capacity = capacity;
 		}
-		keys->list[keys->count++] = (RelationKey) {counters.database, counters.object};
+		keys->list[count++] = (RelationKey) {counters.database, counters.object};
 	}
+	qsort(keys->list, count, sizeof(RelationKey), compare_keys);
+	keys->count = qunique(keys->list, count, sizeof(RelationKey), compare_keys);
 }
 
-/* Drop the statistics of relations that are in the previous record but not in the current one. */
+/* Drop the statistics of relations that are in the first list but not in the second. */
 static void
 drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
 {
-	int			next = 0;
-
-	for (int i = 0; i < before->count; i++)
+	for (Size i = 0; i < before->count; i++)
 	{
-		RelationKey relation = before->list[i];
-
-		while (next < now->count && (now->list[next].database < relation.database ||
-									 (now->list[next].database == relation.database &&
-									  now->list[next].object < relation.object)))
-			next++;
-		if (next == now->count || now->list[next].database != relation.database ||
-			now->list[next].object != relation.object)
-			drop_unreferenced_entry(relation.database, relation.object);
+		if (bsearch(&before->list[i], now->list, now->count, sizeof(RelationKey), compare_keys) == NULL)
+			drop_unreferenced_entry(before->list[i].database, before->list[i].object);
 	}
 }
 
@@ -354,24 +362,29 @@ require_address_space(void)
 }
 
 /*
- * Replay a counters record: update the shared statistics, and drop the entries of relations that
- * are no longer listed.  Called in the startup process.  Raises an ERROR, which the caller must
- * catch, if the record is corrupt or memory is short.
+ * Replay a counters record: update the shared statistics and, if the record is full, drop the
+ * entries of relations that are no longer listed.  Called in the startup process.  Raises an ERROR,
+ * which the caller must catch, if the record is corrupt or memory is short.
  */
 void
-pgq_vacuum_stats_redo(const char *data, uint32 length)
+pgq_vacuum_stats_redo(const char *data, uint32 length, bool is_full)
 {
-	static RelationKeyList keys[2];	/* relations of the current and the previous record, used
-									 * alternately */
-	static int	current = 0;
+	static RelationKeyList keys[2];	/* used alternately */
+	static int	current = 0;	/* lists the relations named in or since the last full record */
 	const unsigned char *next = (const unsigned char *) data;
 	const unsigned char *end = next + length;
 	PgqRelationCounters counters = {0};
 
 	require_address_space();
-	decode_relation_keys(next, end, &keys[!current]);
-	current = !current;
-	drop_unlisted_entries(&keys[!current], &keys[current]);
+	if (is_full)
+	{
+		keys[!current].count = 0;
+		add_relation_keys(next, end, &keys[!current]);
+		current = !current;
+		drop_unlisted_entries(&keys[!current], &keys[current]);
+	}
+	else
+		add_relation_keys(next, end, &keys[current]);
 	while (next < end && pgq_vacuum_stats_decode_relation(&next, end, &counters))
 		merge_into_shared_stats(&counters);
 }
