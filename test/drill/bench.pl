@@ -23,7 +23,9 @@
 # With --without there is one cluster: what a setting of sessions costs, such as
 # quorum.report_position=off, that is not there in the first turn of each pair.
 #
-# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE]
+# With --subscriber each cluster has a logical subscriber, on a server of its own, for all tables.
+#
+# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber]
 use strict;
 use warnings;
 use FindBin ();
@@ -37,12 +39,12 @@ use POSIX ();
 use Time::HiRes qw(time sleep);
 
 my %option = (pairs => 100, seconds => 1, settle => 15, clients => '1 8 16', nodes => 3, disks => '', early => 'auto', without => '');
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s')
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'subscriber')
   or die "usage: bench.pl --bindir DIR --lease-check FILE [--clients \"N …\"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS]\n";
 my @clients = grep { $_ > 0 } split /[ ,]+/, $option{clients};
 die "--clients names no number of clients\n" if !@clients;
 my @disks = grep { length } split /[ ,]+/, $option{disks};
-$option{idle} //= @disks || $option{without} ? 0 : 60;
+$option{idle} //= @disks || $option{without} || $option{subscriber} ? 0 : 60;
 
 use constant { SEED => 15, WARM_UP => 10, NEW_DISK => 3 };
 
@@ -52,6 +54,7 @@ max_wal_size = 32GB
 checkpoint_timeout = 1d
 autovacuum = off
 EOC
+$settings .= "wal_level = logical\n" if $option{subscriber};
 
 $| = 1;
 my ($workspace, $lease_check, $shim) = QuorumNodes::open_workspace('bench', $option{'lease-check'}, @disks ? $option{shim} : ());
@@ -114,6 +117,20 @@ sub fill
 	$cluster->query($cluster->{leader}, 'VACUUM ANALYZE');
 }
 
+# The subscriber starts with the same rows, so that nothing has to be copied.
+sub subscribe
+{
+	my ($cluster) = @_;
+	my $subscriber = QuorumNodes->new(bindir => $option{bindir}, extension => 0, count => 1,
+		prefix => "$cluster->{prefix}_subscriber", settings => $settings);
+	($subscriber->{leader}) = $subscriber->nodes;
+	$subscriber->init_first;
+	fill($subscriber);
+	$cluster->query($cluster->{leader}, 'CREATE PUBLICATION bench FOR TABLE pgbench_accounts, pgbench_branches, pgbench_tellers, pgbench_history');
+	$subscriber->query($subscriber->{leader}, "CREATE SUBSCRIPTION bench CONNECTION 'host=$workspace port=$cluster->{leader}{port} user=postgres dbname=postgres' " .
+		'PUBLICATION bench WITH (copy_data = false)');
+}
+
 sub wait_for_standbys
 {
 	my ($cluster) = @_;
@@ -123,6 +140,9 @@ sub wait_for_standbys
 		$cluster->wait_for(120, "$node->{name} has replayed everything",
 			sub { $cluster->query($node, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") eq 't' });
 	}
+	return if !$option{subscriber};
+	$cluster->wait_for(120, 'the subscriber has applied everything', sub {
+		$cluster->query($cluster->{leader}, "SELECT write_lsn >= '$lsn' FROM pg_stat_replication WHERE application_name = 'bench'") eq 't' });
 }
 
 # No checkpoint from here on.  One row of each page is written, so that its image is in the log.
@@ -304,7 +324,7 @@ sub report
 		printf " %s %.1f %+.1f", $kind, median(map { $_->[0]{by_kind}{$kind} } @pairs),
 		  median(map { $_->[1]{by_kind}{$kind} - $_->[0]{by_kind}{$kind} } @pairs);
 	}
-	print "\nbench: nodes=$option{nodes} ", length $disk ? "disk_ms=$disk early_wal=$option{early} " : '', "clients=$clients pairs=", scalar(@pairs), " seconds=$option{seconds}";
+	print "\nbench: nodes=$option{nodes} ", length $disk ? "disk_ms=$disk early_wal=$option{early} " : '', $option{subscriber} ? 'subscribers=1 ' : '', "clients=$clients pairs=", scalar(@pairs), " seconds=$option{seconds}";
 	for my $what (['throughput', 'tps'], ['commit_latency', 'commit'], ['cpu', 'cpu'])
 	{
 		printf ' %s=%.3f(%.3f-%.3f)', $what->[0], with_interval(map { $_->[1]{ $what->[1] } / $_->[0]{ $what->[1] } } @pairs);
@@ -333,6 +353,7 @@ my $plain = $option{without} ? bless({ %$quorum, words => "with $option{without}
 my @clusters = $option{without} ? $quorum : ($plain, $quorum);
 print_differences($plain, $quorum) if !$option{without};
 fill($_) for @clusters;
+subscribe($_) for $option{subscriber} ? @clusters : ();
 my $idle = $option{idle} ? idle($plain, $quorum) : undef;
 my $look = lease_check($quorum);
 

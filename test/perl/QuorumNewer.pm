@@ -34,12 +34,11 @@ sub program { my ($name) = @_; my $release = release(); return $release ? bindir
 
 sub why_not { return 'no newer release of PostgreSQL with pg_quorum is installed beside this one: make releases RELEASES=15+18 has both' }
 
-# What the old cluster needs; minor releases before August 2026 do not know all of it.  A worker that follows the other
+# What the old cluster needs.  A worker that follows the other
 # cluster begins again after that time: with the default of 5 s tests mostly wait, and their servers take processors.
 sub settings
 {
-	my $plugins = `postgres --describe-config` =~ /^output_plugin_libraries\t/m;
-	return ('--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms', $plugins ? '--set=output_plugin_libraries=pgoutput, pg_quorum' : ());
+	return ('--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms');
 }
 
 sub make_program

@@ -23,9 +23,7 @@ next_release() {
 
 # ready n1: what the cluster needs
 ready() {
-	local more=()
-	next_release && { [ -z "$(sql "$1" "SELECT 1 FROM pg_settings WHERE name = 'output_plugin_libraries'")" ] || more=('output_plugin_libraries=pgoutput, test_decoding, pg_quorum'); } &&
-		pg_quorum settings -D "$1" -U dba --yes wal_level=logical "${more[@]}"
+	next_release && pg_quorum settings -D "$1" -U dba --yes wal_level=logical
 }
 
 # upgrade n2 [--yes | --back --yes | …]: on that host

@@ -253,7 +253,7 @@ static const CatalogCheck cluster_checks[] = {
 		"a majority has, so it can continue after a failover",
 		"SELECT format(E'output_plugin_libraries = %L\\toutput_plugin_libraries=%s', setting,"
 		"  concat_ws(', ', nullif(setting, ''), 'pg_quorum')) FROM pg_settings"
-		" WHERE name = 'output_plugin_libraries' AND current_setting('server_version_num')::int4 < 170000"
+		" WHERE name = 'output_plugin_libraries' AND " SLOT_PLUGIN_SQL " = 'pg_quorum'"
 	" AND NOT 'pg_quorum' = ANY (regexp_split_to_array(setting, '[\", ]+'))"},
 	{SEVERITY_FAIL_SETTING, "settings that are too small for so many databases, each of which needs a slot and a worker",
 		"changes them with a restart of each member",

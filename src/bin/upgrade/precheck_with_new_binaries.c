@@ -296,7 +296,7 @@ const char initdb_params_sql[] =
 /* output_plugin_libraries, if the old version has it, plus the plugin of each slot */
 " (SELECT pg_catalog.string_agg(name, ', ') FROM (SELECT pg_catalog.regexp_split_to_table(coalesce("
 "   pg_catalog.current_setting('output_plugin_libraries', true), 'pgoutput, test_decoding'), '[\", ]+')"
-"  UNION SELECT plugin FROM pg_catalog.pg_replication_slots UNION SELECT 'pg_quorum') AS p (name) WHERE name <> '') AS plugins";
+"  UNION SELECT plugin FROM pg_catalog.pg_replication_slots) AS p (name) WHERE name <> '') AS plugins";
 
 /* ---- running initdb and pg_upgrade ---- */
 

@@ -53,6 +53,16 @@ typedef struct UpgradeEnv
 " AND d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND e.extname = 'pg_quorum'"
 
 /*
+ * SQL expression for the output plugin of the upgrade's logical slots.  A slot must send only
+ * changes that a quorum has stored (rule Z5).  With PostgreSQL 15 or 16 and release 1.3, recognized
+ * by the missing setting quorum.clone_command, only the plugin pg_quorum ensures that.
+ */
+#define SLOT_PLUGIN_SQL \
+	"CASE WHEN pg_catalog.current_setting('quorum.clone_command', true) IS NULL" \
+	" AND pg_catalog.current_setting('server_version_num')::pg_catalog.int4 OPERATOR(pg_catalog.<) 170000" \
+	" THEN 'pg_quorum' ELSE 'pgoutput' END::pg_catalog.name"
+
+/*
  * SQL condition: the pg_class row c is a user relation.  This excludes system catalogs, the
  * extension's relations (each cluster has its own), and those in the schema quorum_upgrade.
  */

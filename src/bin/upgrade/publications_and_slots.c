@@ -155,9 +155,9 @@ publisher_recreate_logical_slots(UpgradeState *upgrade)
 		if (conn == NULL)
 			return false;
 		upgrade->start_lsn = query_value(conn, psprintf("SELECT lsn FROM pg_catalog."
-														"pg_create_logical_replication_slot('%s', '%s'%s)",
+														"pg_create_logical_replication_slot('%s', %s%s)",
 														publisher_slot_name(upgrade, database),
-														SLOT_PLUGIN(version),
+														SLOT_PLUGIN_SQL,
 														version >= 17 ? ", failover => true" : ""),
 										 0, NULL, CREATE_SLOT_TIMEOUT_MS);
 		PQfinish(conn);

@@ -7,7 +7,7 @@
  * cluster therefore stops after a failover.
  *
  * The slot remains on the former leader, and the subscriber has received nothing that the next
- * leader lacks (src/pg/commit/quorum_output_plugin.c, rule Z5).  A switchover back to that member
+ * leader lacks (src/pg/commit/decoding_wait.c, rule Z5).  A switchover back to that member
  * thus lets replication continue where it stopped.
  */
 #include "upgrade.h"

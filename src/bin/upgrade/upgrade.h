@@ -135,13 +135,6 @@ extern bool publisher_recreate_logical_slots(UpgradeState *upgrade);
 extern char *publisher_slot_name(const UpgradeState *upgrade, const Database *database);
 extern bool publisher_drop_upgrade_objects(const UpgradeState *upgrade);
 
-/*
- * Output plugin for the upgrade's logical slots on a server of the given major version.  A slot
- * must send only changes that a quorum has stored.  From PostgreSQL 17 on, failover slots ensure
- * this; on older versions the pg_quorum output plugin does (rule Z5).
- */
-#define SLOT_PLUGIN(release)	((release) >= 17 ? "pgoutput" : "pg_quorum")
-
 /* slots_after_failover.c */
 extern bool switchover_to_member_with_upgrade_slots(const CommonOptions *common,
 													int subscriber_version);

@@ -41,7 +41,6 @@ static const struct
 	Restriction restriction;
 }			restricted_settings[] = {
 	{"synchronous_standby_names", RESTRICTION_MANAGED},
-	{"synchronized_standby_slots", RESTRICTION_MANAGED},
 	{"primary_conninfo", RESTRICTION_MANAGED},
 	{"primary_slot_name", RESTRICTION_MANAGED},
 	{"promote_trigger_file", RESTRICTION_MANAGED},
