@@ -32,7 +32,7 @@ standby_counts('^t', 1002, 'it has the changed table, and the standby keeps the 
 my ($dump) = run_command([
 	'pg_waldump', '--path', $leader->data_dir . '/pg_wal', '--rmgr=XLOG', '--start', $start,
 	'--timeline', $leader->safe_psql('postgres', 'SELECT timeline_id FROM pg_control_checkpoint()') ]);
-my @sizes = $dump =~ m{/\s*(\d+)\), .*NOOP}g;
+my @sizes = $dump =~ m{/\s*(\d+), tx: .*NOOP}g;
 ok(@sizes && !grep({ $_ > 2000 } @sizes), 'it is too small to name 1,000 tables') or diag "sizes: @sizes";
 
 done_testing();
