@@ -182,14 +182,14 @@ pgq_wait_for_first_gate_open(void)
 }
 
 /*
- * Reject the connection if this server is about to restart in place.  SQLSTATE 57P03 makes libpq
+ * Reject the connection as soon as a restart in place is certain.  SQLSTATE 57P03 makes libpq
  * try its next host.  The restart waits until all pending connections are gone (see
  * listener_drain.c).
  */
 static void
 reject_if_restarting(void)
 {
-	if (pg_atomic_read_u32(&pgq_shared->stepping_down) == 0)
+	if (!pgq_drain_clients_can_fail_over())
 		return;
 	ereport(FATAL,
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),

@@ -124,8 +124,8 @@ pgq_drain_in_progress(void)
  * listen sockets refuse connections or this server is about to restart.  Can be called in any
  * process.
  */
-static bool
-clients_can_fail_over(void)
+bool
+pgq_drain_clients_can_fail_over(void)
 {
 	return pgq_listener_drain_sockets_are_disabled() ||
 		pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
@@ -235,7 +235,7 @@ is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 {
 	PgqDisconnectMode mode = get_disconnect_mode(procno);
 
-	return mode != PGQ_DISCONNECT_WHEN_IDLE && !clients_can_fail_over() &&
+	return mode != PGQ_DISCONNECT_WHEN_IDLE && !pgq_drain_clients_can_fail_over() &&
 		(mode == PGQ_DISCONNECT_DEFERRED_WAITING || can_terminate_session(proc, procno));
 }
 
@@ -392,7 +392,7 @@ wait_for_switchover_abort(void)
 	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US;
 
 	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
-	while (!clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
+	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
 		   !ProcDiePending && PostmasterIsAlive() && pgq_now_mono() < until)
 	{
 		if (pgq_gate_is_open() && !pgq_drain_in_progress())

@@ -15,6 +15,8 @@ extern bool pgq_drain_kill_idle_and_check_any_active(void);
 
 extern bool pgq_drain_in_progress(void);
 
+extern bool pgq_drain_clients_can_fail_over(void);
+
 extern void pgq_drain_disconnect_clients_before_restart(void);
 
 /*
