@@ -104,7 +104,7 @@ void
 quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *forecast)
 {
 	const QuorumMemberSet *set = &node->hard.members;
-	QuorumCandidate best = {QUORUM_NO_NODE, 0, {0, 0}, 0};
+	QuorumCandidate best = {.id = QUORUM_NO_NODE};
 	int			sync_voters = 0;
 
 	memset(forecast, 0, sizeof(*forecast));

@@ -36,6 +36,7 @@ take_gossip(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 		if (gossip->id == node->hard.node_id)
 		{
 			node->following.gossip_position = gossip->position;
+			node->following.gossip_replay_lsn = gossip->replay_lsn;
 			node->following.lacks = gossip->lacks;
 			tell_of_recovery(node, update, gossip->recovering);
 		}

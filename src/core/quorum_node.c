@@ -21,6 +21,7 @@
 #include <string.h>
 
 #include "quorum_internal.h"
+#include "quorum_replay_backlog.h"
 #include "quorum_invariants.h"
 
 QuorumConfig
@@ -423,7 +424,8 @@ quorum_view_state(const QuorumNode *node, QuorumView *view)
 	view->standby_cluster = node->hard.members.standby_cluster;
 	view->turn = node->hard.members.turn;
 	view->survives_zone = node->hard.members.survives_zone;
-	view->leads_next = node->following.leads_next;
+	view->leads_next = node->following.leads_next &&
+		quorum_replay_is_current(node->facts.position.lsn, node->facts.replay_lsn);
 	view->leader_serves = node->following.gate_open;
 	view->closed = node->closed;
 	view->removed = quorum_is_removed(node);

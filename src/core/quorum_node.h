@@ -98,6 +98,8 @@ typedef struct QuorumChange
 typedef struct QuorumTransfer
 {
 	QuorumNodeId target;		/* 0 = none */
+	QuorumTime	catch_up_until; /* mono: the target may replay until then (T10); 0 = over */
+	bool		catch_up_only;	/* the transfer ends when that wait does */
 	QuorumTime	rest_until;		/* mono: transactions may end until then; 0 = the gate is shut */
 	QuorumLsn	lsn;			/* what the target must hold; 0 = not read yet */
 	QuorumTime	give_up_at;		/* mono */
@@ -114,6 +116,7 @@ typedef struct QuorumFollowing
 	bool		streamed;		/* it has been streamed from */
 	QuorumNodeId successor;		/* whom it wants to lead next; 0 = any */
 	QuorumWalPos gossip_position;	/* own position, as the leader last told it to everybody */
+	QuorumLsn	gossip_replay_lsn;	/* own replay position, from the same heartbeat */
 	uint64_t	slots;			/* the leader's logical slots: see QuorumFacts */
 	QuorumDegradation lacks;	/* what this node lacks, as the leader last told everybody */
 	QuorumTime	shown_at;		/* see QuorumView */

@@ -10,9 +10,11 @@
  *		Nor does it when its postmaster, which has to pass a promotion on, hangs (G4).
  *	E5	The node with the longest log stands first: others wait rank times a step.
  *	E14	... but for one with which clients could not work, or would miss more.
+ *	E15	A node with a large replay backlog stands after those with a smaller one.
  *	E13	Who cannot stand for a timeline that nobody leads restarts without it.
  */
 #include "quorum_internal.h"
+#include "quorum_replay_backlog.h"
 
 #define QUORUM_RANK_STEP_MIN_US		2000
 #define QUORUM_RANK_STEP_MAX_US		50000
@@ -164,11 +166,14 @@ quorum_candidate(const QuorumNode *node, int index)
 
 	if (peer->id != node->hard.node_id)
 		return (QuorumCandidate) {peer->id, peer->priority, peer->position,
-			quorum_member_health_problem_flags(node, index)};
+			quorum_member_health_problem_flags(node, index),
+			quorum_replay_backlog_class(peer->position.lsn, peer->replay_lsn)};
 	return (QuorumCandidate) {peer->id, node->config.priority,
 		quorum_walpos_known(node->following.gossip_position) ?
 		node->following.gossip_position : node->facts.position,
-							  quorum_member_health_problem_flags(node, index)};
+		quorum_member_health_problem_flags(node, index),
+		quorum_replay_backlog_class(node->following.gossip_position.lsn,
+									node->following.gossip_replay_lsn)};
 }
 
 bool
@@ -184,6 +189,8 @@ quorum_stands_before(const QuorumCandidate *a, const QuorumCandidate *b)
 	 */
 	if (first_a != first_b)
 		return first_a < first_b;
+	if (a->backlog != b->backlog)
+		return a->backlog < b->backlog;
 	if (order != 0)
 		return order > 0;
 	if (a->lacks != b->lacks)
@@ -215,22 +222,30 @@ own_rank(const QuorumNode *node)
 	return rank;
 }
 
-/* Return true if this node is damaged, and a voter that ranks before it is not. */
-static bool
-yields_to_sound_member(const QuorumNode *node)
+/*
+ * Return how much longer than its rank this node waits for a much better candidate.  On a busy
+ * host, one rank step is too short to let that one win.  A damaged node yields to a sound one (rule
+ * G10), and a node with a replay backlog to one with less (rule E15).
+ */
+static QuorumTime
+time_to_yield(const QuorumNode *node)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 	QuorumCandidate own = quorum_candidate(node, quorum_members_find(set, node->hard.node_id));
+	QuorumTime	time = 0;
 
 	for (int i = 0; i < set->count; i++)
 	{
 		QuorumCandidate other = quorum_candidate(node, i);
 
-		if ((own.lacks & ~other.lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0 &&
-			ranks_before(node, i, &own))
-			return true;
+		if (!ranks_before(node, i, &own))
+			continue;
+		if ((own.lacks & ~other.lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0)
+			return node->config.lease_us / 2;
+		if (other.backlog < own.backlog)
+			time = quorum_round_length(node);
 	}
-	return false;
+	return time;
 }
 
 static QuorumTime
@@ -262,9 +277,7 @@ quorum_plan_election(QuorumNode *node)
 	int			rank = own_rank(node);
 	QuorumTime	from = node->now.mono > node->promise_until ? node->now.mono : node->promise_until;
 
-	/* G10: on a busy host, one step is too short to let the sound member win. */
-	if (yields_to_sound_member(node))
-		rank += (int) (node->config.lease_us / 2 / step);
+	rank += (int) (time_to_yield(node) / step);
 
 	/* A switchover names its successor; the others stand only if it does not come. */
 	if (node->following.successor != QUORUM_NO_NODE)

@@ -2,7 +2,8 @@
  * quorum_transfer.c
  *	  A switchover: the leader hands its term over to a member of the operator's choice.
  *
- * The leader comes to rest first: transactions that run may end, no other begins (T6).  Then the
+ * While the leader still serves, the target replays the WAL that it has received (T10).
+ * The leader then comes to rest: transactions that run may end, no other begins (T6).  Then the
  * gate shuts and the log is held: what is flushed by then is all there will ever be of this term.
  * As soon as the target confirms it, the term is given up, with the target named as successor:
  * nobody waits for the old leader to stop.  That one votes for its successor if asked within a
@@ -12,6 +13,7 @@
 #include <string.h>
 
 #include "quorum_internal.h"
+#include "quorum_replay_backlog.h"
 
 /* A target further behind than this would keep everybody waiting. */
 #define QUORUM_TRANSFER_LAG_MAX		(UINT64_C(16) * 1024 * 1024)
@@ -30,6 +32,9 @@
  */
 #define QUORUM_REST_US				900000
 #define QUORUM_REST_STEP_US			1000
+
+/* How often the leader asks the target for its replay position while it waits for replay. */
+#define QUORUM_CATCH_UP_STEP_US		10000
 
 static QuorumRefusal
 not_ready(const QuorumNode *node, int index)
@@ -67,18 +72,22 @@ is_better_target(const QuorumNode *node, int index, int than)
 {
 	const QuorumPeer *a = &node->peers[index];
 	const QuorumPeer *b = &node->peers[than];
+	int			backlog_a = quorum_replay_backlog_class(a->position.lsn, a->replay_lsn);
+	int			backlog_b = quorum_replay_backlog_class(b->position.lsn, b->replay_lsn);
 
 	if (quorum_member_health_problem_flags(node, index) !=
 		quorum_member_health_problem_flags(node, than))
 		return quorum_member_health_problem_flags(node, index) <
 			quorum_member_health_problem_flags(node, than);
+	if (backlog_a != backlog_b)
+		return backlog_a < backlog_b;
 	return a->priority != b->priority ? a->priority > b->priority :
 		a->stream_flush > b->stream_flush;
 }
 
 /*
- * Of the ready members the one with which clients miss least (E14), then that of the highest
- * priority, then the one with the most WAL; -1 = none.
+ * Of the ready members the one with which clients miss least (E14), then the one with less to
+ * replay (E15), then that of the highest priority, then the one with the most WAL; -1 = none.
  */
 static int
 best_target(const QuorumNode *node)
@@ -134,6 +143,38 @@ come_to_rest(QuorumNode *node, QuorumUpdate *update)
 	quorum_close_gate(node, update);
 }
 
+/*
+ * Wait until the target has replayed the WAL that it has, or until the time for that is over (rule
+ * T10).  Then begin to drain the sessions, unless the request was only to catch up.
+ */
+static void
+await_replay(QuorumNode *node, QuorumUpdate *update)
+{
+	QuorumTransfer *transfer = &node->transfer;
+	int			index = quorum_members_find(&node->hard.members, transfer->target);
+	const QuorumPeer *peer = &node->peers[index];
+	QuorumTime	half_of_time_left = (transfer->give_up_at - node->now.mono) / 2;
+
+	if (node->now.mono < transfer->catch_up_until && quorum_transfer_possible(node, index) &&
+		!quorum_replay_is_current(peer->position.lsn, peer->replay_lsn))
+	{
+		if (node->leading.heartbeat_at > node->now.mono + QUORUM_CATCH_UP_STEP_US)
+			node->leading.heartbeat_at = node->now.mono + QUORUM_CATCH_UP_STEP_US;
+		return;
+	}
+	if (transfer->catch_up_only)
+	{
+		quorum_outcome_done(node, transfer->target);
+		memset(transfer, 0, sizeof(*transfer));
+		node->leading.heartbeat_at = node->now.mono;
+		return;
+	}
+	transfer->catch_up_until = 0;
+	transfer->rest_until = node->now.mono +
+		(half_of_time_left < QUORUM_REST_US ? half_of_time_left : QUORUM_REST_US);
+	come_to_rest(node, update);
+}
+
 QuorumRefusal
 quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
@@ -160,13 +201,18 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 	memset(&node->transfer, 0, sizeof(node->transfer));
 	node->transfer.target = node->hard.members.members[index].id;
 	node->transfer.give_up_at = node->now.mono + admin->limit_us;
-	node->transfer.rest_until = node->now.mono +
-		(admin->limit_us / 2 < QUORUM_REST_US ? admin->limit_us / 2 : QUORUM_REST_US);
+	node->transfer.rest_until = node->transfer.give_up_at;
+	node->transfer.catch_up_only = admin->catch_up_only;
+
+	/* A leader that cannot serve its clients gains nothing by waiting. */
+	if (admin->cause != QUORUM_HANDOVER_DISK_SPACE && admin->cause != QUORUM_HANDOVER_HEALTH)
+		node->transfer.catch_up_until = node->now.mono + admin->limit_us / 2;
 	quorum_outcome_is_about(node, node->transfer.target);
 	node->leading.heartbeat_at = node->now.mono;
-	quorum_emit_note(update, QUORUM_NOTE_HAND_OVER, node->hard.term, node->transfer.target,
-					 (int) admin->cause);
-	come_to_rest(node, update);
+	if (!admin->catch_up_only)
+		quorum_emit_note(update, QUORUM_NOTE_HAND_OVER, node->hard.term, node->transfer.target,
+						 (int) admin->cause);
+	await_replay(node, update);
 	return QUORUM_REFUSAL_NONE;
 }
 
@@ -185,7 +231,9 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 	QuorumTransfer *transfer = &node->transfer;
 	const QuorumPeer *peer;
 
-	if (transfer->target != QUORUM_NO_NODE && transfer->rest_until != 0)
+	if (transfer->catch_up_until != 0)
+		await_replay(node, update);
+	else if (transfer->target != QUORUM_NO_NODE && transfer->rest_until != 0)
 		come_to_rest(node, update);
 	if (transfer->target == QUORUM_NO_NODE || transfer->rest_until != 0)
 		return;
@@ -215,6 +263,8 @@ quorum_transfer_holds(const QuorumNode *node)
 QuorumTime
 quorum_transfer_deadline(const QuorumNode *node)
 {
+	if (node->transfer.catch_up_until != 0)
+		return node->now.mono + QUORUM_CATCH_UP_STEP_US;
 	return node->transfer.rest_until == 0 ? QUORUM_NEVER : node->now.mono + QUORUM_REST_STEP_US;
 }
 

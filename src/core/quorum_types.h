@@ -340,6 +340,7 @@ typedef struct QuorumAdmin
 	uint16_t	quorum_port;	/* ADD_MEMBER, CHANGE_ADDRESS */
 	uint32_t	turn;			/* DEMOTE_CLUSTER, DECLINE_TURN, PROMOTE_CLUSTER */
 	QuorumHandoverCause cause;	/* SWITCHOVER */
+	bool		catch_up_only;	/* SWITCHOVER: only wait for the target's replay (T10) */
 	bool		keeps_slots;	/* SWITCHOVER: not to a member that lacks logical slots (T8) */
 	QuorumTime	limit_us;		/* SWITCHOVER: back to service when the hand-over takes longer;
 								 * PAUSE: how long */
@@ -531,7 +532,7 @@ typedef struct QuorumView
 	bool		standby_cluster;	/* see QuorumMemberSet, also for the turn */
 	uint32_t	turn;
 	bool		survives_zone;
-	bool		leads_next;		/* its leader is handing over to it */
+	bool		leads_next;		/* its leader is handing over to it, and it has no backlog */
 	bool		leader_serves;	/* follower: the gate of its leader is open, as told */
 	bool		closed;			/* the node leaves the game until it restarts */
 	bool		removed;		/* there is a later set, without this node (M8) */

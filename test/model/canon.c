@@ -247,6 +247,7 @@ canon_node(QuorumNode *node)
 	node->linger_until = node->handed_over != 0 ? FAR : 0;
 	node->outcome_until = 0;
 	memset(&node->following.gossip_position, 0, sizeof(node->following.gossip_position));
+	node->following.gossip_replay_lsn = 0;
 	if (!node->hard.recovering)
 		node->leader_lsn = 0;
 	if (!node->config.auto_rewind)

@@ -59,20 +59,6 @@ pgq_switchover_check_define_guc(void)
 }
 
 /*
- * Return true if "member" is a better choice for the next leader than "other": less degraded, then
- * higher priority, then more WAL flushed.  This must match the order used in quorum_transfer.c.
- */
-static bool
-is_better_target(const QuorumMemberView *member, const QuorumMemberView *other)
-{
-	if (member->lacks != other->lacks)
-		return member->lacks < other->lacks;
-	if (member->priority != other->priority)
-		return member->priority > other->priority;
-	return member->stream_flush > other->stream_flush;
-}
-
-/*
  * Return the best reachable voter that this server could stream from according to the probe, or
  * NULL if there is none.  If name is not empty, only that member is considered.
  *
@@ -99,7 +85,7 @@ find_best_target(const QuorumView *view, const PgqProbeResult *probe, const char
 			*refusal = member_refusal;
 			*refused_name = member->member.name;
 		}
-		else if (best == NULL || is_better_target(member, best))
+		else if (best == NULL || quorum_member_is_better_successor(member, best))
 			best = member;
 	}
 	return best;

@@ -12,7 +12,8 @@
  * H240).  Even without a conflict, such processes block a ProcSignalBarrier.  Replay uses one for
  * DROP DATABASE, and PostgreSQL 19 at the end of recovery to update the effective WAL level.
  *
- * A standby that is streaming is left alone, so its queries get the configured delays.
+ * A standby that is streaming is left alone, so its queries get the configured delays.  The
+ * exception is the target of a switchover, which must catch up while the leader still serves.
  */
 #include "postgres.h"
 
@@ -137,11 +138,11 @@ track_replay_stall(const QuorumFacts *facts)
  * Also tracks replay stalls.  Called in the quorum worker; "facts" is the freshly collected state
  * of the local server.
  *
- * "elected" means that this member has won the election, and "leader_known" that there is a leader
- * to follow.
+ * "leads_next" means that this member has won the election or is the target of a switchover, and
+ * "leader_known" that there is a leader to follow.
  */
 void
-pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool elected, bool leader_known)
+pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next, bool leader_known)
 {
 	static uint64 blocked_since;
 	static uint64 stalled_since;
@@ -152,8 +153,8 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool elected, boo
 	if (facts->late)
 		return;					/* a delayed standby receives WAL regardless of replay, and never
 								 * becomes leader */
-	if (facts->phase != QUORUM_PHASE_STANDBY || facts->streaming || facts->diverged ||
-		(!elected && !leader_known))
+	if (facts->phase != QUORUM_PHASE_STANDBY || facts->diverged ||
+		(!leads_next && (facts->streaming || !leader_known)))
 	{
 		blocked_since = 0;
 		stalled_since = 0;

@@ -1,0 +1,47 @@
+/*
+ * quorum_replay_backlog.h
+ *	  Judge the WAL that a standby has received but not yet replayed.
+ *
+ * A standby must replay all its WAL before it can be promoted, and no commit succeeds meanwhile.
+ */
+#ifndef QUORUM_REPLAY_BACKLOG_H
+#define QUORUM_REPLAY_BACKLOG_H
+
+#include "quorum_types.h"
+
+/* Replaying this much takes about as long as a promotion. */
+#define QUORUM_BACKLOG_NEGLIGIBLE	(UINT64_C(1) * 1024 * 1024)
+
+/* A busy standby often lags by less than this, which says nothing about the next moment. */
+#define QUORUM_BACKLOG_SIGNIFICANT	(UINT64_C(4) * 1024 * 1024)
+
+/* Return the backlog in bytes, or 0 if the replay position is not known. */
+static inline uint64_t
+quorum_replay_backlog(QuorumLsn received, QuorumLsn replayed)
+{
+	return replayed != 0 && received > replayed ? received - replayed : 0;
+}
+
+/* Return true if a switchover need not wait for this standby's replay (rule T10). */
+static inline bool
+quorum_replay_is_current(QuorumLsn received, QuorumLsn replayed)
+{
+	return quorum_replay_backlog(received, replayed) < QUORUM_BACKLOG_NEGLIGIBLE;
+}
+
+/*
+ * Return the order of magnitude of the backlog, for ranking candidates (rule E15): 0 if it is
+ * insignificant, and 1 more for each doubling.  Similar backlogs thus leave the choice to priority.
+ */
+static inline int
+quorum_replay_backlog_class(QuorumLsn received, QuorumLsn replayed)
+{
+	int			doublings = 0;
+
+	for (uint64_t bytes = quorum_replay_backlog(received, replayed);
+		 bytes >= QUORUM_BACKLOG_SIGNIFICANT; bytes /= 2)
+		doublings++;
+	return doublings;
+}
+
+#endif							/* QUORUM_REPLAY_BACKLOG_H */

@@ -1,0 +1,69 @@
+# The next leader is the member that is ready first (E15, T10), and its promotion keeps the recycled WAL segments.
+
+use QuorumTest;
+use File::Copy qw(copy);
+
+my $cluster = QuorumCluster->new('backlog', nodes => 3);
+
+# Pause replay on a standby, and give it a backlog of some 10 MB that the leader knows of.
+sub fall_behind
+{
+	my ($leader, $standby) = @_;
+
+	$cluster->wait_for_followers;
+	$cluster->ask($standby, 'SELECT pg_wal_replay_pause()');
+	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 100000)) FROM generate_series(1, 100)});
+	my $end = $leader->lsn('flush');
+	for my $node ($leader, $cluster->followers)
+	{
+		$cluster->wait_until('all members know of the backlog', sub {
+			my $found = $cluster->ask($node, "SELECT count(*) FILTER (WHERE flush_lsn >= '$end'), count(*) FILTER (WHERE replay_lsn < '$end')
+				FROM quorum.members WHERE role <> 'leader'");
+			return ($found // '') eq '2|1';
+		});
+	}
+	return;
+}
+
+my $leader = $cluster->leader;
+my ($slow, $current) = $cluster->followers;
+$slow->safe_psql('postgres', 'ALTER SYSTEM SET quorum.priority = 200');
+$slow->reload;
+fall_behind($leader, $slow);
+$cluster->ask($leader, q{SELECT quorum.switchover(timeout => '60s')}, timeout => 70);
+is($cluster->wait_for_leader(not => $leader)->name, $current->name, 'a switchover chooses the standby that has replayed its WAL');
+
+# ---- a named target ----
+
+$leader = $current;
+fall_behind($leader, $slow);
+my $log_start = $cluster->log_size($slow);
+my $name = $cluster->ask($slow, 'SELECT name FROM quorum.members WHERE is_self');
+is($cluster->ask($leader, "SELECT quorum.switchover('$name', '60s')", timeout => 70), $name, 'a named target with a backlog takes over')
+  or die $cluster->{last_error};
+$cluster->wait_for_leader(not => $leader);
+like(slurp_file($slow->logfile, $log_start), qr/replay was paused, and continues.*leader \S+ .*lost/s,
+	'the target resumes replay while the old leader still leads');
+
+# ---- a failover, with recycled segments ----
+
+$leader = $slow;
+($slow, $current) = $cluster->followers;
+$slow->safe_psql('postgres', 'ALTER SYSTEM SET quorum.priority = 200');
+$slow->reload;
+fall_behind($leader, $slow);
+
+my $wal = $current->data_dir . '/pg_wal';
+my $segment = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())');
+my @future = map { substr($segment, 8, 8) . sprintf('%08X', hex(substr($segment, 16)) + $_) } 30 .. 32;
+copy("$wal/$segment", "$wal/" . substr($segment, 0, 8) . $_) or die "copy: $!" for @future;
+
+$cluster->kill_all($leader);
+$leader = $cluster->wait_for_leader(not => $leader);
+my ($log_of_slow) = slurp_file($slow->logfile) =~ /.*(leader \S+ .*lost.*)/s;
+unlike($log_of_slow, qr/pre-vote for term/, 'after a failure the standby with a backlog does not stand');
+is($leader->name, $current->name, 'the other one is elected');
+my $timeline = substr($leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())'), 0, 8);
+is(scalar(grep { -e "$wal/$timeline$_" } @future), 3, 'its recycled segments belong to the new timeline');
+
+done_testing();
