@@ -187,7 +187,7 @@ typedef struct QuorumCandidate
 	uint8_t		priority;
 	QuorumWalPos position;		/* as the leader told it to everybody; zero = not known */
 	QuorumDegradation lacks;			/* likewise */
-	int			backlog;		/* see quorum_replay_backlog_class() */
+	int			backlog;		/* order of magnitude; see quorum_replay_backlog.h */
 } QuorumCandidate;
 
 extern QuorumCandidate quorum_candidate(const QuorumNode *node, int index);

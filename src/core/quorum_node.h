@@ -98,7 +98,7 @@ typedef struct QuorumChange
 typedef struct QuorumTransfer
 {
 	QuorumNodeId target;		/* 0 = none */
-	QuorumTime	catch_up_until; /* mono: the target may replay until then (T10); 0 = over */
+	QuorumTime	catch_up_until; /* mono: the target may replay until then (T11); 0 = over */
 	bool		catch_up_only;	/* the transfer ends when that wait does */
 	QuorumTime	rest_until;		/* mono: transactions may end until then; 0 = the gate is shut */
 	QuorumLsn	lsn;			/* what the target must hold; 0 = not read yet */

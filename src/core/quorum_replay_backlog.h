@@ -22,7 +22,7 @@ quorum_replay_backlog(QuorumLsn received, QuorumLsn replayed)
 	return replayed != 0 && received > replayed ? received - replayed : 0;
 }
 
-/* Return true if a switchover need not wait for this standby's replay (rule T10). */
+/* Return true if a switchover need not wait for this standby's replay (rule T11). */
 static inline bool
 quorum_replay_is_current(QuorumLsn received, QuorumLsn replayed)
 {

@@ -2,7 +2,7 @@
  * quorum_transfer.c
  *	  A switchover: the leader hands its term over to a member of the operator's choice.
  *
- * While the leader still serves, the target replays the WAL that it has received (T10).
+ * While the leader still serves, the target replays the WAL that it has received (T11).
  * The leader then comes to rest: transactions that run may end, no other begins (T6).  Then the
  * gate shuts and the log is held: what is flushed by then is all there will ever be of this term.
  * As soon as the target confirms it, the term is given up, with the target named as successor:
@@ -145,7 +145,7 @@ come_to_rest(QuorumNode *node, QuorumUpdate *update)
 
 /*
  * Wait until the target has replayed the WAL that it has, or until the time for that is over (rule
- * T10).  Then begin to drain the sessions, unless the request was only to catch up.
+ * T11).  Then begin to drain the sessions, unless the request was only to catch up.
  */
 static void
 await_replay(QuorumNode *node, QuorumUpdate *update)

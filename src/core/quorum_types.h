@@ -340,7 +340,7 @@ typedef struct QuorumAdmin
 	uint16_t	quorum_port;	/* ADD_MEMBER, CHANGE_ADDRESS */
 	uint32_t	turn;			/* DEMOTE_CLUSTER, DECLINE_TURN, PROMOTE_CLUSTER */
 	QuorumHandoverCause cause;	/* SWITCHOVER */
-	bool		catch_up_only;	/* SWITCHOVER: only wait for the target's replay (T10) */
+	bool		catch_up_only;	/* SWITCHOVER: only wait for the target's replay (T11) */
 	bool		keeps_slots;	/* SWITCHOVER: not to a member that lacks logical slots (T8) */
 	QuorumTime	limit_us;		/* SWITCHOVER: back to service when the hand-over takes longer;
 								 * PAUSE: how long */

@@ -1,7 +1,7 @@
 /*
  * test_backlog.c
  *	  The member with the smaller replay backlog leads next, and a switchover waits for replay
- *	  (rules E15 and T10).
+ *	  (rules E15 and T11).
  */
 #include "harness.h"
 

@@ -1,4 +1,4 @@
-# The next leader is the member that is ready first (E15, T10), and its promotion keeps the recycled WAL segments.
+# The next leader is the member that is ready first (E15, T11), and its promotion keeps the recycled WAL segments.
 
 use QuorumTest;
 use File::Copy qw(copy);

@@ -166,9 +166,9 @@ pgq_vacuum_stats_wal_log(bool force)
 	payload = changes_only ? &changes : &full;
 	if (payload->len > 0)
 	{
-		XLogRecPtr	end = pgq_prewarm_write_record(changes_only ? PGQ_PREWARM_RECORD_COUNTER_CHANGES :
-												   PGQ_PREWARM_RECORD_COUNTERS,
-												   payload->data, payload->len, force);
+		PgqPrewarmRecordKind kind =
+			changes_only ? PGQ_PREWARM_RECORD_COUNTER_CHANGES : PGQ_PREWARM_RECORD_COUNTERS;
+		XLogRecPtr	end = pgq_prewarm_write_record(kind, payload->data, payload->len, force);
 
 		if (!force)
 			pgq_vacuum_stats_save_baseline(&full);
@@ -337,7 +337,8 @@ drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
 {
 	for (Size i = 0; i < before->count; i++)
 	{
-		if (bsearch(&before->list[i], now->list, now->count, sizeof(RelationKey), compare_keys) == NULL)
+		if (bsearch(&before->list[i], now->list, now->count, sizeof(RelationKey),
+					compare_keys) == NULL)
 			drop_unreferenced_entry(before->list[i].database, before->list[i].object);
 	}
 }

@@ -76,7 +76,7 @@
 #error "pg_quorum needs a PostgreSQL that was built with spinlocks"
 #endif
 
-/* The locks of a backend: storage/proc.h and storage/lock.h. */
+/* The locks that a backend holds, as seen in its PGPROC and its local lock table. */
 #if PG_VERSION_NUM >= 180000
 #define PGQ_FAST_PATH_LOCK_SLOTS	FastPathLockSlotsPerBackend()
 #else

@@ -5,7 +5,7 @@
  * A standby keeps up to max_wal_size of recycled segments, named for future positions of its
  * timeline.  Before a promoted server admits clients, RemoveNonParentXlogFiles() removes them, with
  * an fsync for each.  That takes about a second per gigabyte, and the new leader must then create
- * them again.  We rename them to the new timeline first, so that PostgreSQL finds nothing to remove.
+ * them again.  We rename them to the new timeline first, so that there is nothing to remove.
  *
  * The renames need not be durable: a recycled segment has no valid contents under either name.
  *
