@@ -26,7 +26,7 @@ witness='core http net shared bin/base witness'
 # The layers within src/net.  A name stands for name.c, name.h and name_*.[ch], except for files
 # that are listed themselves.
 net_layers='
-clock report hardware_id_unique messages_matched_by_cli join_marker clone_request_file
+clock report secret_keys hardware_id_unique messages_matched_by_cli join_marker clone_request_file
 host.h
 replace_file
 seqlock clock.c report.c secret_file state story transport

@@ -17,6 +17,7 @@
 
 static ssize_t read_secret_file(const char *path, char *text, size_t capacity, PgqReport *report);
 static bool ensure_file_is_private(int fd, const char *path, PgqReport *report);
+static size_t normalize_secret(uint8 *text, const uint8 *bytes, size_t length);
 static void add_encoding_variants(PgqSecrets *secrets, int line);
 static bool parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size,
 							  PgqReport *report);
@@ -47,7 +48,10 @@ pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 	explicit_bzero(text, sizeof(text));
 	secrets->lines = secrets->count;
 	for (int i = 0; i < secrets->lines && ok; i++)
-		add_encoding_variants(secrets, i);
+	{
+		if (pgq_secrets_format(secrets, i) == PGQ_SECRET_FORMAT_1)
+			add_encoding_variants(secrets, i);
+	}
 	if (ok && secrets->count == 0)
 	{
 		pgq_report(report, 0, "the file with the secret of the cluster is empty");
@@ -56,6 +60,21 @@ pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 		ok = false;
 	}
 	return ok;
+}
+
+/* Return the format of the secret at the given index. */
+PgqSecretFormat
+pgq_secrets_format(const PgqSecrets *secrets, int index)
+{
+	return pgq_secret_format(secrets->item[index].bytes, secrets->item[index].size);
+}
+
+/* Derive a key from the secret at the given index; see pgq_secret_derive_key(). */
+bool
+pgq_secrets_derive_key(uint8 *key, const PgqSecrets *secrets, int index, PgqKeyPurpose purpose)
+{
+	return pgq_secret_derive_key(key, secrets->item[index].bytes, secrets->item[index].size,
+								 purpose);
 }
 
 /*
@@ -145,9 +164,46 @@ ensure_file_is_private(int fd, const char *path, PgqReport *report)
 	return true;
 }
 
+static bool
+has_prefix(const uint8 *text, size_t size, const char *prefix)
+{
+	return size >= strlen(prefix) && memcmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/*
+ * If the last secret in the list begins like a format 2 secret or a witness key, convert it to its
+ * plain form.  Fills in the error report and returns false if it is malformed: taking a truncated
+ * line for a format 1 secret would silently turn encryption off.
+ */
+static bool
+normalize_format_2_line(const char *path, PgqSecrets *secrets, PgqReport *report)
+{
+	int			last = secrets->count - 1;
+	uint8		text[PGQ_SECRET_MAX];
+	size_t		size = normalize_secret(text, secrets->item[last].bytes, secrets->item[last].size);
+	bool		ok = true;
+
+	if (has_prefix(text, size, PGQ_SECRET_PREFIX) || has_prefix(text, size, PGQ_WITNESS_KEY_PREFIX))
+	{
+		memset(secrets->item[last].bytes, 0, PGQ_SECRET_MAX);
+		memcpy(secrets->item[last].bytes, text, size);
+		secrets->item[last].size = size;
+		ok = pgq_secret_format(text, size) != PGQ_SECRET_FORMAT_1;
+	}
+	explicit_bzero(text, sizeof(text));
+	if (!ok)
+	{
+		pgq_report(report, 0, "the secret of the cluster is malformed");
+		pgq_report_detail(report, "Secret %d of \"%s\" does not have 64 lower-case hexadecimal digits after the colon.",
+						  last + 1, path);
+		pgq_report_hint(report, "Copy the file from another member. For a witness, \"pg_quorum token --witness\" prints its contents.");
+	}
+	return ok;
+}
+
 /*
  * Add the secret on one line to the list, after trimming white space.  Empty lines are ignored.
- * Fills in the error report and returns false if there are too many secrets or the length is
+ * Fills in the error report and returns false if there are too many secrets or this one is
  * invalid.
  */
 static bool
@@ -182,7 +238,7 @@ parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_
 	memcpy(secrets->item[secrets->count].bytes, line, size);
 	secrets->item[secrets->count].size = size;
 	secrets->count++;
-	return true;
+	return normalize_format_2_line(path, secrets, report);
 }
 
 /* ---- encoding variants ---- */

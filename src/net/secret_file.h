@@ -9,11 +9,15 @@
  * UTF-16.  Release 1.0 treats those bytes as part of the secret, and an existing cluster may have
  * such a file on every node.  We therefore authenticate outgoing connections with the exact bytes
  * of the file, but accept any of these encoding variants of the same secret from a peer.
+ *
+ * A format 2 secret or a witness key (see secret_keys.c) has no such history.  It is converted to
+ * its plain form when the file is read, and has no variants.
  */
 #ifndef PGQ_SECRET_FILE_H
 #define PGQ_SECRET_FILE_H
 
 #include "host.h"
+#include "secret_keys.h"
 
 #define PGQ_SECRET_MIN			16
 #define PGQ_SECRET_MAX			1024
@@ -33,5 +37,8 @@ typedef struct PgqSecrets
 } PgqSecrets;
 
 extern bool pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report);
+extern PgqSecretFormat pgq_secrets_format(const PgqSecrets *secrets, int index);
+extern bool pgq_secrets_derive_key(uint8 *key, const PgqSecrets *secrets, int index,
+								   PgqKeyPurpose purpose);
 
 #endif							/* PGQ_SECRET_FILE_H */

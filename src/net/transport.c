@@ -6,7 +6,8 @@
  * know what a message means (src/core), nor does it stop anybody (fence.c).
  *
  * Rules:
- *	1	Nothing blocks, nothing is allocated and nothing is raised after the start.
+ *	1	Nothing blocks and nothing is raised after the start.  Only OpenSSL allocates
+ *		memory then, and a failure to do so costs a connection.
  *	2	Handlers are called from pgq_transport_wait only: the functions that a handler
  *		may call in turn leave what they find to the next turn of the loop.
  *	3	After a handler was called, the caller's deadline is old: return, do not wait.
@@ -233,11 +234,14 @@ incoming_ready(PgqLink *link, uint64 now)
 	bool		good;
 
 	pgq_link_write(link, now);
-	good = !link->broken && pgq_link_fill(link);
-	if (good && link->phase == PGQ_LINK_HELLO)
-		good = take_hello(link, now);
-	else if (good)
-		good = take_frames(link);
+	do
+	{
+		good = !link->broken && pgq_read_from_dialler(link);
+		if (good && link->phase == PGQ_LINK_HELLO)
+			good = take_hello(link, now);
+		else if (good)
+			good = take_frames(link);
+	} while (good && pgq_tls_has_pending(&link->tls));
 	if (link->counter != counter)
 		link->heard_at = now;
 	if (!good)
@@ -528,12 +532,14 @@ allocate(void)
 
 bool
 pgq_transport_start(const PgqIdentity *identity, const char *host, uint16 port,
-					const char *secret_file, const PgqTransportHandler *handler, PgqReport *why)
+					const char *secret_file, bool witness, const PgqTransportHandler *handler,
+					PgqReport *why)
 {
 	if (pgq_transport == NULL)
 		allocate();
 	Assert(!pgq_transport->started);
 	pgq_transport->identity = *identity;
+	pgq_transport->witness = witness;
 	pgq_transport->handler = *handler;
 	if (!pgq_frame_start(why) || !pgq_transport_reload_secret(secret_file, why))
 		return false;

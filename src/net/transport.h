@@ -41,13 +41,13 @@ extern void pgq_identity_set(PgqIdentity *identity, const QuorumHardState *hard)
 /*
  * Listen and get ready.  False and a report when the secret file cannot be used or
  * the address cannot be bound.  secret: up to two accepted secrets, the first is used
- * for what we send.
+ * for what we send.  witness: this node has no data, and uses only the witness key.
  */
 extern bool pgq_transport_start(const PgqIdentity *identity, const char *host, uint16 port,
-								const char *secret_file, const PgqTransportHandler *handler,
-								PgqReport *why);
+								const char *secret_file, bool witness,
+								const PgqTransportHandler *handler, PgqReport *why);
 
-/* Read the secrets anew, for connections that are made from now on; false: the old ones stay. */
+/* Read the secrets anew; false: the old ones stay. */
 extern bool pgq_transport_reload_secret(const char *secret_file, PgqReport *why);
 
 struct PgqSecrets;

@@ -59,6 +59,25 @@ dial_unanswered(PgqPeer *peer, const char *why, uint64 now)
 	dial_failed(peer, why, now);
 }
 
+/*
+ * Handle a connection that the peer has closed during the handshake.
+ *
+ * If the peer has refused our TLS key, it may have removed this node and replaced the secret since
+ * (rule M8).  It can tell us so only inside TLS, so make the next attempt with the retired key.
+ */
+static void
+dial_refused(PgqPeer *peer, uint64 now)
+{
+	const PgqTls *tls = &peer->link.tls;
+
+	if (tls->failed && pgq_transport->identity.member &&
+		(tls->key.kind == PGQ_TLS_KEY_MEMBER || tls->key.kind == PGQ_TLS_KEY_WITNESS))
+		peer->next_key = PGQ_TLS_KEY_RETIRED;
+	peer->stranger = peer->link.phase == PGQ_LINK_WELCOME;
+	dial_failed(peer, peer->stranger ? "it closed the connection; the secrets may differ" :
+				"it closed the connection", now);
+}
+
 static void
 dial(PgqPeer *peer, uint64 now)
 {
@@ -94,6 +113,8 @@ pgq_dial_due(uint64 now)
 			if (now >= peer->dial_at)
 				dial(peer, now);
 		}
+		else if (peer->link.tls.failed)
+			dial_refused(peer, now);
 		else if (peer->link.broken)
 			dial_failed(peer, "connection lost during the handshake", now);
 		else if (now >= peer->link.deadline)
@@ -166,11 +187,9 @@ pgq_dial_ready(PgqPeer *peer, uint64 now)
 	if (link->phase == PGQ_LINK_CONNECTING)
 		return connected(peer, now);
 	pgq_link_write(link, now);
-	if (!pgq_link_fill(link))
+	if (link->tls.failed || !pgq_link_fill(link))
 	{
-		peer->stranger = link->phase == PGQ_LINK_WELCOME;
-		dial_failed(peer, peer->stranger ? "it closed the connection; the secrets may differ" :
-					"it closed the connection", now);
+		dial_refused(peer, now);
 		return false;
 	}
 	peer->stranger = false;

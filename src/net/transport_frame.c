@@ -3,7 +3,7 @@
  *	  The bytes of the quorum port: handshake messages, frames, and their MACs.
  *
  * No socket, no clock, no connection state: those are in transport_link.c and above.
- * Nothing here allocates after pgq_frame_start, and no reader looks past the fixed
+ * Only key derivation allocates after pgq_frame_start, and no reader looks past the fixed
  * size its caller promised.
  */
 #include "transport_frame.h"
@@ -136,34 +136,56 @@ make_mac(uint8 *mac, const uint8 *key, size_t key_size, const void *label, size_
 		pg_hmac_final(mac_context, mac, PGQ_MAC_SIZE) == 0;
 }
 
+/* Only a format 1 secret is itself an HMAC key; for any other this returns false. */
 static bool
 secret_mac(uint8 *mac, const PgqSecrets *secrets, int secret, const char *label,
 		   const PgqNonces *nonces, const uint8 *bytes, size_t size)
 {
 	Assert(secret >= 0 && secret < secrets->count);
 	/* the label's NUL is part of it: no label can be the beginning of another */
-	return make_mac(mac, secrets->item[secret].bytes, secrets->item[secret].size,
-					label, strlen(label) + 1, nonces, bytes, size);
+	return pgq_secrets_format(secrets, secret) == PGQ_SECRET_FORMAT_1 &&
+		make_mac(mac, secrets->item[secret].bytes, secrets->item[secret].size,
+				 label, strlen(label) + 1, nonces, bytes, size);
+}
+
+/* Compute an HMAC with a format 1 secret itself, or with the key of a later one for the purpose. */
+static bool
+purpose_mac(uint8 *mac, const PgqSecrets *secrets, int secret, PgqKeyPurpose purpose,
+			const char *label, const uint8 *bytes, size_t size)
+{
+	uint8		key[PGQ_KEY_SIZE];
+	bool		good;
+
+	if (pgq_secrets_format(secrets, secret) == PGQ_SECRET_FORMAT_1)
+		return secret_mac(mac, secrets, secret, label, NULL, bytes, size);
+	good = pgq_secrets_derive_key(key, secrets, secret, purpose) &&
+		make_mac(mac, key, sizeof(key), label, strlen(label) + 1, NULL, bytes, size);
+	explicit_bzero(key, sizeof(key));
+	return good;
 }
 
 /*
- * Takes as long for any two MACs: volatile keeps the compiler from leaving at the first
- * difference.  Not timingsafe_bcmp(): the libpgport of older minor releases has none.
+ * Compute a value that identifies a secret without revealing it.  For a format 2 secret it comes
+ * from the witness port key, so that members and witnesses arrive at the same value.
  */
 static bool
-same_bytes(const uint8 *mac, const uint8 *other, size_t size)
+identify_secret(uint8 *result, const PgqSecrets *secrets, int secret, const char *label)
 {
-	volatile uint8 difference = 0;
+	uint8		key[PGQ_KEY_SIZE];
+	bool		good;
 
-	for (size_t i = 0; i < size; i++)
-		difference |= mac[i] ^ other[i];
-	return difference == 0;
+	if (pgq_secrets_format(secrets, secret) == PGQ_SECRET_FORMAT_1)
+		return secret_mac(result, secrets, secret, label, NULL, (const uint8 *) "", 0);
+	good = pgq_secrets_derive_key(key, secrets, secret, PGQ_KEY_WITNESS_PORT) &&
+		pgq_hkdf(result, PGQ_MAC_SIZE, key, sizeof(key), label);
+	explicit_bzero(key, sizeof(key));
+	return good;
 }
 
 static bool
 same_mac(const uint8 *mac, const uint8 *other)
 {
-	return same_bytes(mac, other, PGQ_MAC_SIZE);
+	return pgq_mac_equal(mac, other, PGQ_MAC_SIZE);
 }
 
 bool
@@ -188,8 +210,8 @@ pgq_stream_mac(uint8 *mac, const PgqStreamClaim *claim, const PgqSecrets *secret
 	to = put_uint(to, claim->to_boot, 8);
 	to = put_uint(to, claim->count, 8);
 	Assert(to - bytes == sizeof(bytes));
-	return secret_mac(mac, secrets, secret, claim->owner ? label_owner : label_stream, NULL, bytes,
-					  to - bytes);
+	return purpose_mac(mac, secrets, secret, claim->owner ? PGQ_KEY_OWNER : PGQ_KEY_STREAM,
+					   claim->owner ? label_owner : label_stream, bytes, to - bytes);
 }
 
 bool
@@ -209,7 +231,7 @@ pgq_secret_mark(const PgqSecrets *secrets, int secret)
 	uint8		mac[PGQ_MAC_SIZE];
 	const uint8 *from = mac;
 
-	if (!secret_mac(mac, secrets, secret, label_mark, NULL, (const uint8 *) "", 0))
+	if (!identify_secret(mac, secrets, secret, label_mark))
 		return 1;
 	return get_uint(&from, 8) | 1;
 }
@@ -217,7 +239,7 @@ pgq_secret_mark(const PgqSecrets *secrets, int secret)
 bool
 pgq_former_key(uint8 *key, const PgqSecrets *secrets, int secret)
 {
-	return secret_mac(key, secrets, secret, label_former, NULL, (const uint8 *) "", 0);
+	return identify_secret(key, secrets, secret, label_former);
 }
 
 /* ---- handshake ---------------------------------------------------------- */
@@ -315,7 +337,7 @@ pgq_hello_find_mark(const PgqHello *hello, const PgqNonces *nonces, const PgqSec
 
 	for (int i = 0; i < keys->count; i++)
 		if (hello_mark(mac, hello, nonces, keys, i) &&
-			same_bytes(mac, nonces->dialler + PGQ_MARK_AT, PGQ_MARK_SIZE))
+			pgq_mac_equal(mac, nonces->dialler + PGQ_MARK_AT, PGQ_MARK_SIZE))
 			return i;
 	return -1;
 }

@@ -22,6 +22,9 @@
  * The second half of the dialler's nonce is a mark, which releases up to 1.2 take for random.  It
  * is made with a key that is made of the secret (transport_secrets.c).  Who is recognised by it
  * alone is told by a Welcome under that key that it was removed, and nothing else.
+ *
+ * With a format 2 secret, all that follows the Challenge is inside TLS (transport_tls.c), and a key
+ * derived from the pre-shared key takes the place of the secret.
  */
 #ifndef PGQ_TRANSPORT_FRAME_H
 #define PGQ_TRANSPORT_FRAME_H

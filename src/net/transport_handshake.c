@@ -10,6 +10,23 @@
 #include "transport_log.h"
 #include "transport_duplicate_id.h"
 
+/*
+ * Return the secrets with which a Hello or Welcome on this link may be authenticated.  Inside TLS
+ * that is a single key derived from the pre-shared key.  The result is valid until the next call.
+ */
+static const PgqSecrets *
+secrets_of_link(const PgqLink *link)
+{
+	static PgqSecrets derived;
+
+	if (link->tls.ssl == NULL)
+		return &pgq_transport->secrets;
+	derived.count = link->tls.key.kind != PGQ_TLS_KEY_NONE;
+	derived.item[0].size = PGQ_KEY_SIZE;
+	memcpy(derived.item[0].bytes, link->tls.key.hmac_key, PGQ_KEY_SIZE);
+	return &derived;
+}
+
 /* ---- acceptor ----------------------------------------------------------- */
 
 bool
@@ -137,6 +154,68 @@ tell_removed(PgqLink *link, const PgqHello *hello, uint64 now)
 	return send_welcome(link, PGQ_VERDICT_NO_MEMBER, &pgq_transport->former, now);
 }
 
+static void
+log_tls_failure(const PgqLink *link)
+{
+	char		from[PGQ_ADDRESS_TEXT];
+
+	pgq_address_text(&link->from, from, sizeof(from));
+	if (link->phase == PGQ_LINK_UP)
+	{
+		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
+		pgq_log(PGQ_LOG_AUTH, "dropped the connection of node %u: a TLS record is invalid",
+				link->who.node_id);
+	}
+	else if (link->tls.key_offered)
+		log_wrong_secret(link);
+	else
+	{
+		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
+		pgq_log(PGQ_LOG_GARBAGE,
+				"dropped a connection from %s to the quorum port: it does not speak the protocol of the quorum port",
+				from);
+	}
+}
+
+/*
+ * Read once from an incoming connection, and start TLS if the dialler's first byte asks for it.
+ * Returns false if the connection must be closed.
+ */
+bool
+pgq_read_from_dialler(PgqLink *link)
+{
+	if (link->phase == PGQ_LINK_HELLO && link->tls.ssl == NULL && link->in_size == 0)
+	{
+		uint8		first;
+		ssize_t		got = recv(link->sock.fd, &first, 1, MSG_PEEK);
+
+		if (got <= 0)
+			return got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR);
+
+		/* A dialler starts TLS only after it has received the whole Challenge. */
+		if (first == PGQ_TLS_FIRST_BYTE && link->out_end == link->out_start &&
+			!pgq_tls_accept(&link->tls, &link->sock, pgq_find_accepted_key))
+			return false;
+	}
+	if (pgq_link_fill(link))
+		return true;
+	if (link->tls.failed)
+		log_tls_failure(link);
+	return false;
+}
+
+/*
+ * Return true if the link's key may authenticate the node that the Hello names.  A server accepts
+ * the witness key only from a witness, and no node accepts a retired key.
+ */
+static bool
+is_key_allowed(const PgqLink *link, const PgqHello *hello)
+{
+	if (link->tls.key.kind == PGQ_TLS_KEY_WITNESS && !pgq_transport->witness)
+		return pgq_peer_is_witness(pgq_peer_find(hello->who.node_id));
+	return link->tls.key.kind != PGQ_TLS_KEY_RETIRED;
+}
+
 /* A foreign request may be shorter than a Hello, and its sender waits for an answer. */
 bool
 pgq_hello_may_come(const PgqLink *link)
@@ -155,6 +234,7 @@ pgq_hello_may_come(const PgqLink *link)
 bool
 pgq_answer_hello(PgqLink *link, uint64 now)
 {
+	const PgqSecrets *secrets = secrets_of_link(link);
 	PgqHello	hello;
 	PgqVerdict	verdict;
 	char		from[PGQ_ADDRESS_TEXT];
@@ -168,8 +248,8 @@ pgq_answer_hello(PgqLink *link, uint64 now)
 				from);
 		return false;
 	}
-	link->secret = pgq_hello_verify(link->in, &link->nonces, &pgq_transport->secrets);
-	if (link->secret < 0)
+	link->secret = pgq_hello_verify(link->in, &link->nonces, secrets);
+	if (link->secret < 0 || !is_key_allowed(link, &hello))
 	{
 		if (!tell_removed(link, &hello, now))
 			log_wrong_secret(link);
@@ -180,18 +260,39 @@ pgq_answer_hello(PgqLink *link, uint64 now)
 	{
 		if (verdict != PGQ_VERDICT_OBSOLETE && verdict != PGQ_VERDICT_TWIN)
 			log_refused_hello(link, &hello, verdict);
-		(void) send_welcome(link, verdict, &pgq_transport->secrets, now);
+		(void) send_welcome(link, verdict, secrets, now);
 		return false;
 	}
 	link->who = hello.who;
 	link->target = hello.target;
 	link->counter = 0;
 	return pgq_session_key(link->key, &link->nonces, hello.who.node_id, hello.target,
-						   &pgq_transport->secrets, link->secret) &&
-		send_welcome(link, PGQ_VERDICT_ACCEPTED, &pgq_transport->secrets, now);
+						   secrets, link->secret) &&
+		send_welcome(link, PGQ_VERDICT_ACCEPTED, secrets, now);
 }
 
 /* ---- dialler ------------------------------------------------------------ */
+
+/* Start TLS on our connection to the peer, unless it is to be in clear text. */
+static bool
+start_tls_to_peer(PgqPeer *peer)
+{
+	PgqLink    *link = &peer->link;
+	PgqTlsKeyKind kind = peer->next_key != PGQ_TLS_KEY_NONE ? peer->next_key :
+		pgq_usual_key_for_peer(peer);
+	PgqTlsKey	key;
+	bool		good;
+
+	peer->next_key = PGQ_TLS_KEY_NONE;
+	if (kind == PGQ_TLS_KEY_NONE)
+		return true;
+
+	/* Clear text that follows the Challenge must not pass for data received inside TLS. */
+	good = link->in_size == PGQ_CHALLENGE_SIZE && pgq_get_dialling_key(kind, &key) &&
+		pgq_tls_connect(&link->tls, &link->sock, &key);
+	explicit_bzero(&key, sizeof(key));
+	return good;
+}
 
 bool
 pgq_answer_challenge(PgqPeer *peer, uint64 now)
@@ -205,15 +306,15 @@ pgq_answer_challenge(PgqPeer *peer, uint64 now)
 	uint8	   *bytes = pgq_link_reserve(link, PGQ_HELLO_SIZE);
 
 	if (bytes == NULL || !pgq_challenge_read(link->in, &link->nonces) ||
-		!pg_strong_random(link->nonces.dialler, PGQ_NONCE_SIZE))
+		!pg_strong_random(link->nonces.dialler, PGQ_NONCE_SIZE) || !start_tls_to_peer(peer))
 		return false;
 	(void) pgq_hello_mark(&link->nonces, &hello, &pgq_transport->former);
 	link->secret = 0;
 	link->target = hello.target;
 	link->counter = 0;
 	if (!pgq_session_key(link->key, &link->nonces, hello.who.node_id, hello.target,
-						 &pgq_transport->secrets, link->secret) ||
-		!pgq_hello_write(bytes, &hello, &link->nonces, &pgq_transport->secrets))
+						 secrets_of_link(link), link->secret) ||
+		!pgq_hello_write(bytes, &hello, &link->nonces, secrets_of_link(link)))
 		return false;
 	pgq_link_commit(link, PGQ_HELLO_SIZE, now);
 	return true;
@@ -253,7 +354,8 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 		*why = "it does not speak the protocol of the quorum port";
 		return false;
 	}
-	if (!pgq_welcome_verify(link->in, &link->nonces, &pgq_transport->secrets, link->secret) &&
+	if ((link->tls.key.kind == PGQ_TLS_KEY_RETIRED ||
+		 !pgq_welcome_verify(link->in, &link->nonces, secrets_of_link(link), link->secret)) &&
 		!is_told_removed(link, &welcome))
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);

@@ -25,6 +25,8 @@ set_interest(PgqLink *link)
 {
 	if (link->phase == PGQ_LINK_CONNECTING)
 		link->sock.wanted = PGQ_WRITABLE;
+	else if (link->tls.handshake_waits_for != 0)
+		link->sock.wanted = link->tls.handshake_waits_for;
 	else
 		link->sock.wanted = PGQ_READABLE |
 			(link->out_end > link->out_start ? PGQ_WRITABLE : 0);
@@ -56,6 +58,7 @@ pgq_link_open(PgqLink *link, PgqLinkPhase phase, uint64 now, uint64 deadline)
 void
 pgq_link_close(PgqLink *link)
 {
+	pgq_tls_end(&link->tls);
 	pgq_socket_close(&link->sock);
 	link->phase = PGQ_LINK_CLOSED;
 	link->broken = false;
@@ -68,11 +71,14 @@ pgq_link_close(PgqLink *link)
 bool
 pgq_link_fill(PgqLink *link)
 {
+	uint8	   *to = link->in + link->in_size;
+	size_t		room = link->in_capacity - link->in_size;
 	ssize_t		got;
 
 	Assert(link->in_size < link->in_capacity);
-	got = recv(link->sock.fd, link->in + link->in_size,
-			   link->in_capacity - link->in_size, 0);
+	got = link->tls.ssl != NULL ? pgq_tls_read(&link->tls, to, room) :
+		recv(link->sock.fd, to, room, 0);
+	set_interest(link);
 	if (got > 0)
 	{
 		link->in_size += got;
@@ -116,8 +122,10 @@ pgq_link_write(PgqLink *link, uint64 now)
 {
 	while (link->out_start < link->out_end && !link->broken)
 	{
-		ssize_t		done = send(link->sock.fd, link->out + link->out_start,
-								link->out_end - link->out_start, MSG_NOSIGNAL);
+		const uint8 *from = link->out + link->out_start;
+		size_t		size = link->out_end - link->out_start;
+		ssize_t		done = link->tls.ssl != NULL ? pgq_tls_write(&link->tls, from, size) :
+			send(link->sock.fd, from, size, MSG_NOSIGNAL);
 
 		if (done > 0)
 		{

@@ -7,6 +7,7 @@
 
 #include "transport_frame.h"
 #include "transport_socket.h"
+#include "transport_tls.h"
 
 typedef enum PgqLinkPhase
 {
@@ -33,6 +34,7 @@ typedef struct PgqLink
 	PgqIdentity who;
 	QuorumNodeId target;		/* node id the dialler looks for */
 
+	PgqTls		tls;
 	int			secret;			/* index of the secret in use */
 	PgqNonces	nonces;
 	uint8		key[PGQ_MAC_SIZE];

@@ -21,6 +21,14 @@ pgq_peer_find(QuorumNodeId id)
 	return NULL;
 }
 
+/* Return true if the peer is a witness or is being added as one.  peer may be NULL. */
+bool
+pgq_peer_is_witness(const PgqPeer *peer)
+{
+	return peer != NULL &&
+		(peer->member.kind == QUORUM_WITNESS || peer->member.becomes == QUORUM_WITNESS);
+}
+
 /* ---- identities --------------------------------------------------------- */
 
 void
@@ -308,6 +316,7 @@ add_peer(const QuorumMember *member, uint64 now)
 		pgq_peer_dial_now(peer, now);
 		peer->failing_since = 0;
 		peer->complained = false;
+		peer->next_key = PGQ_TLS_KEY_NONE;
 		return;
 	}
 }

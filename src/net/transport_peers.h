@@ -49,6 +49,7 @@ typedef struct PgqPeer
 	uint64		failing_since;	/* 0 = not failing */
 	bool		complained;		/* in the log, about this failure */
 	bool		stranger;		/* ... which is that it does not know the secret of this node */
+	PgqTlsKeyKind next_key;		/* key for the next connection only; NONE = the usual one */
 	PgqProbe	probe;
 } PgqPeer;
 
@@ -71,6 +72,7 @@ typedef struct PgqTransport
 {
 	bool		started;
 	bool		called;			/* a handler was called: the caller's deadline may be old */
+	bool		witness;		/* this node must not hold more than the witness key */
 	PgqIdentity identity;
 	QuorumNodeId declined;		/* the id of an invitation that was not for this member */
 	PgqTransportHandler handler;
@@ -96,6 +98,11 @@ extern PgqPeer *pgq_peer_find(QuorumNodeId id);
 
 /* Adds the keys of the secrets in front of the former ones, and those noted on disk behind them. */
 extern void pgq_update_removed_member_keys(const PgqSecrets *now, PgqSecrets *former);
+
+extern PgqTlsKeyKind pgq_usual_key_for_peer(const PgqPeer *peer);
+extern bool pgq_get_dialling_key(PgqTlsKeyKind kind, PgqTlsKey *key);
+extern bool pgq_find_accepted_key(const uint8 *id, PgqTlsKey *key);
+extern bool pgq_peer_is_witness(const PgqPeer *peer);
 
 /* Dial it at the next turn, and after a failure again with the shortest pause. */
 extern void pgq_peer_dial_now(PgqPeer *peer, uint64 now);

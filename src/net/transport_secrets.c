@@ -2,8 +2,12 @@
  * transport_secrets.c
  *	  Manage the current and retired cluster secrets of the transport.
  *
- * Established connections survive a change of the secret file.  To detect a mismatch before they
- * have to be reopened, each node advertises a fingerprint of its current secret
+ * The first secret in the file decides how this node connects: in clear text with format 1, and
+ * otherwise with TLS and a derived key.  It accepts the keys of every secret in the file.
+ *
+ * A TLS connection is closed when its key is no longer accepted.  Connections in clear text survive
+ * a change of the file as long as it has any format 1 secret.  To detect a mismatch before
+ * connections have to be reopened, each node advertises a fingerprint of its current secret
  * (QuorumFacts.secret).
  *
  * A member that was removed while it was down may still use a retired secret.  To tell it that it
@@ -40,21 +44,144 @@ compute_fingerprints(void)
 		pgq_transport->marks[i] = pgq_secret_mark(&pgq_transport->secrets, i);
 }
 
+/* Derive the TLS key of this kind from one secret.  Returns false if the secret has none. */
+static bool
+derive_tls_key(PgqTlsKey *key, int secret, PgqTlsKeyKind kind)
+{
+	PgqKeyPurpose purpose = kind == PGQ_TLS_KEY_MEMBER ? PGQ_KEY_MEMBER_PORT :
+		kind == PGQ_TLS_KEY_WITNESS ? PGQ_KEY_WITNESS_PORT : PGQ_KEY_MIGRATION;
+	uint8		material[PGQ_KEY_SIZE];
+	bool		good = pgq_secrets_derive_key(material, &pgq_transport->secrets, secret, purpose) &&
+		pgq_tls_key_init(key, kind, material);
+
+	explicit_bzero(material, sizeof(material));
+	return good;
+}
+
+/* Return the kind of key with which this node connects to the peer; NONE means clear text. */
+PgqTlsKeyKind
+pgq_usual_key_for_peer(const PgqPeer *peer)
+{
+	if (pgq_secrets_format(&pgq_transport->secrets, 0) == PGQ_SECRET_FORMAT_1)
+		return PGQ_TLS_KEY_NONE;
+	return pgq_transport->witness || pgq_peer_is_witness(peer) ?
+		PGQ_TLS_KEY_WITNESS : PGQ_TLS_KEY_MEMBER;
+}
+
+/* Derive the key of this kind from the secret in use.  Returns false if it has none. */
+bool
+pgq_get_dialling_key(PgqTlsKeyKind kind, PgqTlsKey *key)
+{
+	if (kind != PGQ_TLS_KEY_RETIRED)
+		return derive_tls_key(key, 0, kind);
+	return pgq_transport->former.count > 0 &&
+		pgq_tls_key_init(key, kind, pgq_transport->former.item[0].bytes);
+}
+
 /*
- * Reload the secret file; only new connections are affected.  On failure, fills in the error
- * report, keeps the old secrets and returns false.
+ * Find the key with this PSK identity among those of the accepted secrets and the retired keys.
+ * Returns false, with *key erased, if there is none.
+ */
+bool
+pgq_find_accepted_key(const uint8 *id, PgqTlsKey *key)
+{
+	for (int i = 0; i < pgq_transport->secrets.count; i++)
+	{
+		for (PgqTlsKeyKind kind = PGQ_TLS_KEY_MEMBER; kind <= PGQ_TLS_KEY_MIGRATION; kind++)
+			if (derive_tls_key(key, i, kind) && memcmp(key->id, id, sizeof(key->id)) == 0)
+				return true;
+	}
+	for (int i = 0; i < pgq_transport->former.count; i++)
+	{
+		if (pgq_tls_key_init(key, PGQ_TLS_KEY_RETIRED, pgq_transport->former.item[i].bytes) &&
+			memcmp(key->id, id, sizeof(key->id)) == 0)
+			return true;
+	}
+	explicit_bzero(key, sizeof(*key));
+	return false;
+}
+
+/*
+ * Mark a connection as broken if the secret file no longer has its key.  Otherwise the holder of a
+ * revoked key could keep its connection indefinitely.  The event loop closes it.
+ */
+static void
+break_link_if_key_revoked(PgqLink *link)
+{
+	PgqTlsKey	key;
+	bool		accepted = false;
+
+	if (link->tls.key.kind != PGQ_TLS_KEY_NONE)
+		accepted = pgq_find_accepted_key(link->tls.key.id, &key);
+	else if (link->phase != PGQ_LINK_UP && link->phase != PGQ_LINK_WELCOME)
+		return;					/* no key has been chosen yet */
+	else
+	{
+		for (int i = 0; i < pgq_transport->secrets.lines && !accepted; i++)
+			accepted = pgq_secrets_format(&pgq_transport->secrets, i) == PGQ_SECRET_FORMAT_1;
+	}
+	if (!accepted)
+		link->broken = true;
+	explicit_bzero(&key, sizeof(key));
+}
+
+/*
+ * Make the secrets fit this node.  A witness keeps only the witness key of a format 2 secret.  A
+ * server needs the secret itself; if it has a witness key, fills in the report and returns false.
+ */
+static bool
+adapt_secrets_to_node(PgqSecrets *secrets, const char *path, PgqReport *report)
+{
+	for (int i = 0; i < secrets->lines; i++)
+	{
+		PgqSecretFormat format = pgq_secrets_format(secrets, i);
+		char		line[PGQ_SECRET_LINE_SIZE];
+
+		if (format == PGQ_SECRET_WITNESS_KEY && !pgq_transport->witness)
+		{
+			pgq_report(report, 0, "the file with the secret of the cluster contains the key of a witness");
+			pgq_report_detail(report, "It is \"%s\".", path);
+			pgq_report_hint(report, "Copy the file from a member with data.");
+			return false;
+		}
+		if (format != PGQ_SECRET_FORMAT_2 || !pgq_transport->witness)
+			continue;
+		if (!pgq_secret_witness_line(line, secrets->item[i].bytes, secrets->item[i].size))
+		{
+			pgq_report(report, 0, "could not derive the key of the witness");
+			return false;
+		}
+		secrets->item[i].size = strlen(line);
+		memcpy(secrets->item[i].bytes, line, secrets->item[i].size);
+		explicit_bzero(line, sizeof(line));
+		pgq_report(report, 0, "the secret file of this witness gives access to all members");
+		pgq_report_detail(report, "\"%s\" contains the secret of the cluster, but a witness needs only its own key.", path);
+		pgq_report_hint(report, "Replace its contents with the output of \"pg_quorum token --witness\" on a member.");
+		pgq_host_log(report);
+	}
+	return true;
+}
+
+/*
+ * Reload the secret file, and close the connections whose key it no longer has.  On failure, fills
+ * in the error report, keeps the old secrets and returns false.
  */
 bool
 pgq_transport_reload_secret(const char *secret_file, PgqReport *report)
 {
 	PgqSecrets	secrets;
-	bool		good = pgq_secrets_load(secret_file, &secrets, report);
+	bool		good = pgq_secrets_load(secret_file, &secrets, report) &&
+		adapt_secrets_to_node(&secrets, secret_file, report);
 
 	if (good)
 	{
 		pgq_transport->secrets = secrets;
 		pgq_update_removed_member_keys(&secrets, &pgq_transport->former);
 		compute_fingerprints();
+		for (int i = 0; i < PGQ_MAX_INCOMING; i++)
+			break_link_if_key_revoked(&pgq_transport->in[i]);
+		for (int i = 0; i < QUORUM_MAX_NODES; i++)
+			break_link_if_key_revoked(&pgq_transport->peers[i].link);
 	}
 	explicit_bzero(&secrets, sizeof(secrets));
 	return good;

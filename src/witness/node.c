@@ -364,7 +364,7 @@ open_port(const PgqIdentity *identity)
 	bool		said = false;
 
 	while (!pgq_transport_start(identity, settings.host, (uint16) settings.port,
-								settings.secret_file, &handler, &report))
+								settings.secret_file, !settings.deputy, &handler, &report))
 	{
 		if (!settings.deputy)
 		{

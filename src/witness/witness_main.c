@@ -38,9 +38,9 @@ help(void)
 		   "  -D, --directory=DIR    its own directory; created if it does not exist\n"
 		   "      --name=NAME        its name in the cluster\n"
 		   "      --address=HOST:PORT where the other nodes reach it\n"
-		   "      --secret-file=FILE file with the secret of the cluster\n"
+		   "      --secret-file=FILE file with the output of \"pg_quorum token --witness\"\n"
 		   "                         (default: pg_quorum.secret in DIR)\n"
-		   "      --token=@FILE      take the secret out of the token of \"pg_quorum init\"; @FILE, or -\n"
+		   "      --token=@FILE      create that file from this key, or from a join token; @FILE, or -\n"
 		   "                         for standard input\n"
 		   "      --lease-duration=T quorum.lease_duration of the servers (default: 2s)\n"
 		   "      --death-proof=on|off quorum.death_proof of the servers (default: on)\n"
@@ -59,7 +59,7 @@ static void
 write_secret(const char *secret, const WitnessSettings *settings)
 {
 	if (secret != NULL && access(settings->secret_file, F_OK) != 0)
-		file_write_secret(settings->secret_file, psprintf("%s\n", secret));
+		file_write_secret(settings->secret_file, secret);
 }
 
 static int
@@ -92,7 +92,7 @@ run(Witness *witness)
 
 	umask(0077);
 	if (witness->token != NULL)
-		secret = token_read(witness->token)->secret;
+		secret = token_read_witness_keys(witness->token);
 	if (!witness_enter(witness->directory, true) ||
 		!witness_configure(&settings, witness->options, witness->count))
 		return EXIT_USAGE;

@@ -57,6 +57,18 @@ pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *why)
 	return true;
 }
 
+PgqSecretFormat
+pgq_secrets_format(const PgqSecrets *secrets, int index)
+{
+	return pgq_secret_format(secrets->item[index].bytes, secrets->item[index].size);
+}
+
+bool
+pgq_secrets_derive_key(uint8 *key, const PgqSecrets *secrets, int index, PgqKeyPurpose purpose)
+{
+	return pgq_secret_derive_key(key, secrets->item[index].bytes, secrets->item[index].size, purpose);
+}
+
 pg_hmac_ctx *
 pgq_host_hmac(void)
 {
@@ -67,12 +79,12 @@ bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
 	char	   *sealed = strndup((const char *) bytes, size);
-	char	   *text = pgq_decrypt_string(sealed);
+	char	   *text = pgq_unseal_string(PGQ_KEY_TRIAL, sealed);
 
 	if (text != NULL)
 	{
 		(void) from_digits(sealed, 2 * NONCE_SIZE, (char *) number_once);
-		fuzz_require(strcmp(pgq_encrypt_string(text), sealed) == 0);
+		fuzz_require(strcmp(pgq_seal_string(PGQ_KEY_TRIAL, text), sealed) == 0);
 		pfree(text);
 	}
 	free(sealed);
@@ -91,7 +103,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	if (number >= (int) lengthof(texts))
 		return 0;
 	memset(number_once, number, sizeof(number_once));
-	sealed = pgq_encrypt_string(texts[number]);
+	sealed = pgq_seal_string(PGQ_KEY_TRIAL, texts[number]);
 	size = strlen(sealed);
 	memcpy(bytes, sealed, size);
 	server_release();

@@ -421,7 +421,7 @@ start(void)
 	fuzz_enter_directory();
 	umask(077);
 	fuzz_write_file("secret", secrets, sizeof(secrets) - 1);
-	if (!pgq_transport_start(&self, "127.0.0.1", 0, "secret", &handler, &why))
+	if (!pgq_transport_start(&self, "127.0.0.1", 0, "secret", false, &handler, &why))
 	{
 		fprintf(stderr, "%s %s\n", why.message, why.detail);
 		abort();

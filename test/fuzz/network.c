@@ -70,7 +70,6 @@ __wrap_recv(int fd, void *buffer, size_t size, int flags)
 	Channel    *channel = network_channel_of(fd);
 	size_t		length;
 
-	(void) flags;
 	fuzz_require(channel != NULL);
 	fuzz_require(size > 0);
 	length = Min(Min(size, network.piece), channel->end - channel->start);
@@ -80,7 +79,8 @@ __wrap_recv(int fd, void *buffer, size_t size, int flags)
 		return -1;
 	}
 	memcpy(buffer, channel->bytes + channel->start, length);
-	channel->start += length;
+	if ((flags & MSG_PEEK) == 0)
+		channel->start += length;
 	return (ssize_t) length;
 }
 

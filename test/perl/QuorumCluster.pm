@@ -44,6 +44,7 @@ sub new
 	my $self = bless {
 		name => $name,
 		nodes => [],
+		secret => $options{secret} // $secret,
 		lease => $options{lease} // $default_lease,
 		initdb => $options{initdb} // [],
 		conf => $options{conf} // '',
@@ -65,7 +66,7 @@ sub node { return $_[0]{nodes}[ $_[1] - 1 ]; }
 
 sub witness { return $_[0]{witness}; }
 
-sub secret { return $secret; }
+sub secret { return $_[0]{secret}; }
 
 # Settings of one member; the rest comes from the node it was copied from.
 sub _configure
@@ -81,7 +82,7 @@ quorum.node_name = 'n$number'
 quorum.address = '$self->{host}:$port'
 port = @{[ $node->port ]}
 });
-	$self->write_secret($node, $secret);
+	$self->write_secret($node, $self->{secret});
 }
 
 sub write_secret
@@ -204,7 +205,7 @@ sub new_witness
 		name => $name,
 		host => $self->{witness_host} // '127.0.0.1',
 		port => PostgreSQL::Test::Cluster::get_free_port(),
-		secret => $secret,
+		secret => $self->{secret},
 		lease => $self->{lease});
 
 	push @{ $self->{witnesses} }, $witness;

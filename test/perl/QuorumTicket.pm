@@ -32,6 +32,9 @@ sub seal
 	return unpack 'H*', $bytes . mac($secret, 'pg_quorum sealed tag', $bytes, 0);
 }
 
+# As with a format 2 secret: the text and its tag under a derived key.
+sub sign { my ($text, $key) = @_; return unpack 'H*', $text . mac($key, 'pg_quorum sealed tag', $text, 0) }
+
 # Whoever knows what a sealed text says can put something as long in its place, but for the tag.
 sub change
 {

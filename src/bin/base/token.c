@@ -13,6 +13,7 @@
 #include "common/base64.h"
 #include "file_io.h"
 #include "lib/stringinfo.h"
+#include "net/secret_keys.h"
 
 #define TOKEN_PREFIX "pgq1."
 #define TOKEN_BYTES_MAX 16384
@@ -197,11 +198,10 @@ join_lines(char *text)
 	text[length] = '\0';
 }
 
-Token *
-token_read(const char *given)
+static Token *
+parse_token(char *text)
 {
 	Token	   *token = pg_malloc0(sizeof(Token));
-	char	   *text = token_text(given);
 	char	   *encoded;
 	char	   *line;
 	char	   *decoded;
@@ -230,4 +230,49 @@ token_read(const char *given)
 		if (fields[i].required && FIELD(token, i) == NULL)
 			bad_token(psprintf("it has no %s", fields[i].key));
 	return token;
+}
+
+Token *
+token_read(const char *given)
+{
+	return parse_token(token_text(given));
+}
+
+/*
+ * Return the contents of a witness's secret file, given those of a member's.  Each format 2 secret
+ * is replaced by its witness key, and other lines are kept.  Exits if a key cannot be derived.
+ */
+char *
+token_convert_to_witness_keys(const char *secrets)
+{
+	char	   *rest = pg_strdup(secrets);
+	char	   *line;
+	StringInfoData result;
+
+	initStringInfo(&result);
+	while ((line = strsep(&rest, "\n")) != NULL)
+	{
+		const char *secret = strstr(line, PGQ_SECRET_PREFIX);	/* may be quoted or indented */
+		char		key[PGQ_SECRET_LINE_SIZE];
+
+		if (secret != NULL && !pgq_secret_witness_line(key, secret, strcspn(secret, " \t\r\"'")))
+			pg_fatal("could not derive the key of a witness from the secret of the cluster");
+		if (line[0] != '\0')
+			appendStringInfo(&result, "%s\n", secret != NULL ? key : line);
+	}
+	return result.data;
+}
+
+/*
+ * Return the contents of a witness's secret file.  "given" is as for token_read(), but may also
+ * lead to the output of "pg_quorum token --witness".  Exits if it is neither.
+ */
+char *
+token_read_witness_keys(const char *given)
+{
+	char	   *text = token_text(given);
+	size_t		length = strcspn(text, " \t\r\n");
+
+	return token_convert_to_witness_keys(pgq_secret_format(text, length) == PGQ_SECRET_WITNESS_KEY ?
+										 text : parse_token(text)->secret);
 }

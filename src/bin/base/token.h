@@ -26,4 +26,7 @@ extern char *token_encode(const Token *token);
  */
 extern Token *token_read(const char *given);
 
+extern char *token_convert_to_witness_keys(const char *secrets);
+extern char *token_read_witness_keys(const char *given);
+
 #endif							/* PGQ_TOKEN_H */

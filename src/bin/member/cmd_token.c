@@ -12,12 +12,14 @@
 
 #include "bin/base/cli_common.h"
 #include "bin/base/token.h"
+#include "net/secret_keys.h"
 
 static const char help[] =
 "pg_quorum token: print the line with which another host joins.\n\n"
-"Usage:\n  pg_quorum token [-D DIRECTORY] [--token-file=FILE] [connection options]\n\n"
+"Usage:\n  pg_quorum token [-D DIRECTORY] [--token-file=FILE] [--witness] [connection options]\n\n"
 "      --token-file=FILE  write the token there, readable by you only, instead of\n"
-"                         printing it\n\n"
+"                         printing it\n"
+"      --witness          print only the key that a witness needs\n\n"
 COMMON_HELP
 "\nWhoever has the token can join the cluster: treat it like a password.\n"
 "Run it as the owner of the server, on a host that is a member.\n";
@@ -124,6 +126,28 @@ print_token(PGconn *conn, const char *directory)
 }
 
 /*
+ * Print the key for a witness, or write it to key_file if that is not NULL.  Logs an error and
+ * returns false on failure.
+ */
+static bool
+print_witness_key(PGconn *conn, const char *directory, const char *key_file)
+{
+	Token		token = {0};
+	const char *keys;
+
+	if (!fill_token_secrets(&token, conn, directory))
+		return false;
+	keys = token_convert_to_witness_keys(token.secret);
+	if (pgq_secret_format(keys, strcspn(keys, "\n")) != PGQ_SECRET_WITNESS_KEY)
+		return refuse("this cluster is not encrypted, so a witness has no key of its own",
+					  "Give the witness the whole token, without --witness.");
+	if (key_file == NULL)
+		return fputs(keys, stdout) >= 0 && fflush(stdout) == 0;
+	file_write_secret(key_file, keys);
+	return true;
+}
+
+/*
  * Return extra options to show in the join command.  If this server is a Debian cluster, the new
  * one probably is too, and needs --overwrite and --allow (see docs/command.md).
  */
@@ -177,10 +201,12 @@ cmd_token(int argc, char **argv)
 	ConnSpec   *spec;
 	const char *directory = getenv("PGDATA");
 	const char *file = NULL;
+	bool		witness = false;
 	bool		token_only;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		TEXT("token-file", 0, &file),
+		FLAG("witness", 0, &witness),
 		END_OF_OPTIONS
 	};
 
@@ -203,6 +229,9 @@ cmd_token(int argc, char **argv)
 		pg_log_error_hint("%s", endpoint_error_hint(spec, &endpoints.list[0]));
 		return EXIT_UNREACHABLE;
 	}
+	if (witness)
+		return print_witness_key(endpoints.list[0].conn, directory, file) ?
+			EXIT_FINE : EXIT_DEGRADED;
 	token_only = file == NULL && !isatty(STDOUT_FILENO);
 	return (token_only ? print_token(endpoints.list[0].conn, directory) :
 			print_join_line(endpoints.list[0].conn, directory, file)) ? EXIT_FINE : EXIT_DEGRADED;

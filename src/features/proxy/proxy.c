@@ -441,8 +441,8 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 {
 	static PgqConninfo conninfo;
 	PgqPasswords passwords;
-	char	   *text = pgq_conninfo_for_member_sql_session(target, MyProcPort->database_name,
-													 pgq_encrypt_string(PGQ_PROXY_APPLICATION_NAME),
+	char	   *name = pgq_seal_string(PGQ_KEY_TICKET, PGQ_PROXY_APPLICATION_NAME);
+	char	   *text = pgq_conninfo_for_member_sql_session(target, MyProcPort->database_name, name,
 														   reason);
 
 	if (text == NULL)
@@ -547,7 +547,7 @@ build_ticket_message(StringInfo message, const QuorumMember *target, const char 
 	foreach(cell, port->guc_options)
 		pgq_proxy_ticket_append(&text, lfirst(cell));
 
-	encrypted = pgq_encrypt_string(text.data);
+	encrypted = pgq_seal_string(PGQ_KEY_TICKET, text.data);
 	size = pg_hton32((uint32) (sizeof(size) + strlen(encrypted)));
 	initStringInfo(message);
 	appendStringInfoChar(message, PGQ_PROXY_TICKET_MSG);

@@ -194,7 +194,7 @@ receive_ticket(PgqTicket *ticket)
 		proc_exit(0);			/* the proxy lost its client or chose another server */
 	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
 		pgq_proxy_reject_forwarded_session("It sent no ticket.");
-	text = pgq_decrypt_string(message.data);
+	text = pgq_unseal_string(PGQ_KEY_TICKET, message.data);
 	if (text == NULL)
 		pgq_proxy_reject_forwarded_session("Its ticket was made without the secret of the cluster.");
 	if (!pgq_proxy_ticket_parse(text, ticket))

@@ -128,7 +128,7 @@ static bool
 is_login_from_member(const Port *port)
 {
 	const char *text = port->application_name != NULL ?
-		pgq_decrypt_string(port->application_name) : NULL;
+		pgq_unseal_string(PGQ_KEY_TICKET, port->application_name) : NULL;
 
 	return text != NULL && strcmp(text, PGQ_PROXY_APPLICATION_NAME) == 0;
 }

@@ -173,15 +173,16 @@ classify_canary_error(const PGresult *result, char *reason)
  * Test a configuration change on one member, the "canary": apply the change (serialized in
  * "payload") through conn, try a client connection, and revert the change.
  *
- * The member also reverts the change if the session on conn ends.  We encrypt the payload together
+ * The member also reverts the change if the session on conn ends.  We seal the payload together
  * with that session's PID, so that no other session can replay it.
  */
 static CanaryResult
 run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *reason)
 {
-	char	   *encrypted = pgq_encrypt_string(psprintf("%d\n%s", PQbackendPID(conn), payload));
+	char	   *sealed = pgq_seal_string(PGQ_KEY_TRIAL,
+										 psprintf("%d\n%s", PQbackendPID(conn), payload));
 	PGresult   *result =
-		pgq_remote_query(conn, CANARY_APPLY_SQL, encrypted, pgq_now_mono() + RESPONSE_TIMEOUT_US);
+		pgq_remote_query(conn, CANARY_APPLY_SQL, sealed, pgq_now_mono() + RESPONSE_TIMEOUT_US);
 	CanaryResult outcome = CANARY_NOT_TESTED;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)

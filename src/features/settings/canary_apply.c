@@ -9,14 +9,15 @@
  * The change is reverted when the leader requests it or its session ends.  As a safety net, it is
  * also reverted before the next broadcast payload is applied and when the server starts.
  *
- * The payload is encrypted and authenticated with the cluster secret, so permission to call the
- * function is not enough to change the configuration.  The code runs in the backend that serves the
+ * The caller needs both the members' role and a payload sealed with the cluster secret, so neither
+ * alone is enough to change the configuration.  The code runs in the backend that serves the
  * leader's connection, and holds AutoFileLock while it writes.
  */
 #include "postgres.h"
 
 #include <signal.h>
 
+#include "common/username.h"
 #include "datatype/timestamp.h"
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -27,7 +28,9 @@
 #include "utils/timestamp.h"
 
 #include "base/config_file.h"
+#include "base/conninfo.h"
 #include "base/files.h"
+#include "base/guc.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 #include "sql/sql.h"
@@ -237,11 +240,29 @@ verify_secrets_and_revert(void)
 }
 
 /*
+ * Return true if the current user is a superuser or the role with which members connect to each
+ * other.  We check this here because release 1.3 granted quorum.settings_trial() to PUBLIC, and a
+ * database may still have that version of the extension.
+ */
+static bool
+is_superuser_or_members_role(void)
+{
+	char		role[NAMEDATALEN];
+	char	   *error;
+	const char *name;
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	name = role[0] != '\0' ? role : get_user_name(&error);
+	return superuser() ||
+		(name != NULL && strcmp(name, GetUserNameFromId(GetUserId(), false)) == 0);
+}
+
+/*
  * SQL function quorum.settings_trial(sealed text), with which the leader tests a configuration
  * change on this server.
  *
  * The change stays in effect until the function is called with NULL or the session ends.  The
- * argument is encrypted with the cluster secret; its plaintext is the PID of this backend, a
+ * argument is sealed with the cluster secret; its plaintext is the PID of this backend, a
  * newline and the serialized configuration.  Returns the time of the last configuration load before
  * the change, in microseconds since the Unix epoch, or NULL if nothing changes here.
  */
@@ -249,8 +270,8 @@ Datum
 pgq_settings_trial(PG_FUNCTION_ARGS)
 {
 	static bool registered = false;
-	char	   *plaintext = PG_ARGISNULL(0) ? NULL :
-		pgq_decrypt_string(text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	char	   *plaintext = PG_ARGISNULL(0) || !is_superuser_or_members_role() ? NULL :
+		pgq_unseal_string(PGQ_KEY_TRIAL, text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	int64		loaded = PgReloadTime + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY;
 	bool		differs;
 

@@ -1,11 +1,13 @@
 /*
  * encrypt.c
- *	  Authenticated encryption of short strings with the cluster secret.
+ *	  Protect short strings that members exchange outside the quorum port.
  *
- * Used to put new secrets into the WAL, and for the payload and rollback data of a canary test.
- * The construction uses only HMAC-SHA256, because every PostgreSQL build has HMAC whereas ciphers
- * require OpenSSL.
+ * Tickets of the proxy and the payload of a canary test are sealed, so that only a member can have
+ * made them.  With a format 2 secret they travel inside TLS and need no cipher.  The result is the
+ * hex encoding of the string and its HMAC-SHA256, under the key for that purpose.
  *
+ * With a format 1 secret, strings are also encrypted, exactly as in release 1.3.  That is how such
+ * a cluster puts new secrets into the WAL, too.  The secret itself is the key for all purposes.
  * The plaintext is XORed with a keystream whose blocks are HMACs of a counter and a random nonce.
  * An HMAC tag over the nonce and the ciphertext authenticates the result.  Different labels
  * separate the two uses of the key.  The output is the hex encoding of:
@@ -33,12 +35,9 @@
 static const char keystream_label[] = "pg_quorum sealed bytes";
 static const char tag_label[] = "pg_quorum sealed tag";
 
-/*
- * Compute the HMAC-SHA256 of label, counter and bytes, keyed with the cluster secret at index
- * "secret".  result must hold HMAC_SIZE bytes.
- */
+/* Compute the HMAC of label, counter and bytes.  result must hold HMAC_SIZE bytes. */
 static void
-compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label,
+compute_hmac(uint8 *result, const uint8 *key, size_t key_size, const char *label,
 			 const uint8 *bytes, size_t size, uint32 counter)
 {
 	static pg_hmac_ctx *context = NULL;
@@ -46,8 +45,7 @@ compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *l
 
 	if (context == NULL)
 		context = pgq_host_hmac();	/* also works in the postmaster, which has no resource owner */
-	if (context == NULL ||
-		pg_hmac_init(context, secrets->item[secret].bytes, secrets->item[secret].size) < 0 ||
+	if (context == NULL || pg_hmac_init(context, key, key_size) < 0 ||
 		pg_hmac_update(context, (const uint8 *) label, strlen(label) + 1) < 0 ||
 		pg_hmac_update(context, number, sizeof(number)) < 0 ||
 		pg_hmac_update(context, bytes, size) < 0 || pg_hmac_final(context, result, HMAC_SIZE) < 0)
@@ -63,8 +61,8 @@ xor_keystream(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *se
 	for (size_t i = 0; i < size; i++)
 	{
 		if (i % HMAC_SIZE == 0)
-			compute_hmac(block, secrets, secret, keystream_label, nonce, NONCE_SIZE,
-						 (uint32) (i / HMAC_SIZE));
+			compute_hmac(block, secrets->item[secret].bytes, secrets->item[secret].size,
+						 keystream_label, nonce, NONCE_SIZE, (uint32) (i / HMAC_SIZE));
 		text[i] ^= block[i % HMAC_SIZE];
 	}
 	explicit_bzero(block, sizeof(block));
@@ -82,58 +80,129 @@ load_cluster_secrets(PgqSecrets *secrets)
 				 errmsg("%s", report.message)));
 }
 
-/*
- * Encrypt and authenticate a string with the cluster secret currently in use.  Returns a palloc'd
- * hex string.  Raises an error if the string is too long or the secret file cannot be read.
- */
-char *
-pgq_encrypt_string(const char *text)
+static char *
+encode_hex(const uint8 *bytes, size_t size)
 {
-	PgqSecrets	secrets;
-	size_t		size = strlen(text);
-	uint8	   *encrypted = palloc(size + OVERHEAD_SIZE);
-	char	   *hex = palloc(2 * (size + OVERHEAD_SIZE) + 1);
+	char	   *hex = palloc(2 * size + 1);
 
-	load_cluster_secrets(&secrets);
-	if (size + OVERHEAD_SIZE > MAX_ENCRYPTED_SIZE || !pg_strong_random(encrypted, NONCE_SIZE))
-		elog(ERROR, "could not seal a text");
-	memcpy(encrypted + NONCE_SIZE, text, size);
-	xor_keystream(encrypted + NONCE_SIZE, size, encrypted, &secrets, 0);
-	compute_hmac(encrypted + NONCE_SIZE + size, &secrets, 0, tag_label, encrypted,
-				 NONCE_SIZE + size, 0);
-	explicit_bzero(&secrets, sizeof(secrets));
-	hex[hex_encode((const char *) encrypted, size + OVERHEAD_SIZE, hex)] = '\0';
+	hex[hex_encode((const char *) bytes, size, hex)] = '\0';
 	return hex;
 }
 
+/* Encrypt and authenticate a string with the first secret, which must have format 1. */
+static char *
+encrypt_string(const PgqSecrets *secrets, const char *text, size_t size)
+{
+	uint8	   *encrypted = palloc(size + OVERHEAD_SIZE);
+
+	if (!pg_strong_random(encrypted, NONCE_SIZE))
+		elog(ERROR, "could not generate a random nonce");
+	memcpy(encrypted + NONCE_SIZE, text, size);
+	xor_keystream(encrypted + NONCE_SIZE, size, encrypted, secrets, 0);
+	compute_hmac(encrypted + NONCE_SIZE + size, secrets->item[0].bytes, secrets->item[0].size,
+				 tag_label, encrypted, NONCE_SIZE + size, 0);
+	return encode_hex(encrypted, size + OVERHEAD_SIZE);
+}
+
+/* Decrypt bytes in place with a format 1 secret.  Returns NULL if it does not authenticate them. */
+static char *
+decrypt_string(const PgqSecrets *secrets, int secret, uint8 *bytes, size_t size)
+{
+	uint8		tag[HMAC_SIZE];
+
+	if (size < OVERHEAD_SIZE)
+		return NULL;
+	compute_hmac(tag, secrets->item[secret].bytes, secrets->item[secret].size, tag_label, bytes,
+				 size - HMAC_SIZE, 0);
+	if (!pgq_mac_equal(tag, bytes + size - HMAC_SIZE, HMAC_SIZE))
+		return NULL;
+	xor_keystream(bytes + NONCE_SIZE, size - OVERHEAD_SIZE, bytes, secrets, secret);
+	return pnstrdup((const char *) bytes + NONCE_SIZE, size - OVERHEAD_SIZE);
+}
+
+/* Compute the tag of bytes with a format 2 secret.  Returns false if it has no such key. */
+static bool
+compute_tag(uint8 *tag, const PgqSecrets *secrets, int secret, PgqKeyPurpose purpose,
+			const uint8 *bytes, size_t size)
+{
+	uint8		key[PGQ_KEY_SIZE];
+
+	if (!pgq_secrets_derive_key(key, secrets, secret, purpose))
+		return false;
+	compute_hmac(tag, key, sizeof(key), tag_label, bytes, size, 0);
+	explicit_bzero(key, sizeof(key));
+	return true;
+}
+
+/* Authenticate a string with the first secret.  Returns NULL if that has no such key. */
+static char *
+sign_string(const PgqSecrets *secrets, PgqKeyPurpose purpose, const char *text, size_t size)
+{
+	uint8	   *bytes = palloc(size + HMAC_SIZE);
+
+	memcpy(bytes, text, size);
+	return compute_tag(bytes + size, secrets, 0, purpose, bytes, size) ?
+		encode_hex(bytes, size + HMAC_SIZE) : NULL;
+}
+
+/* Return the string in bytes if the format 2 secret authenticates it, otherwise NULL. */
+static char *
+verify_string(const PgqSecrets *secrets, int secret, PgqKeyPurpose purpose, const uint8 *bytes,
+			  size_t size)
+{
+	uint8		tag[HMAC_SIZE];
+
+	if (!compute_tag(tag, secrets, secret, purpose, bytes, size - HMAC_SIZE) ||
+		!pgq_mac_equal(tag, bytes + size - HMAC_SIZE, HMAC_SIZE))
+		return NULL;
+	return pnstrdup((const char *) bytes, size - HMAC_SIZE);
+}
+
 /*
- * Decrypt a result of pgq_encrypt_string(), trying every secret that this member accepts.  Returns
- * the palloc'd plaintext, or NULL if the input is malformed or no secret authenticates it.  Raises
- * an error if the secret file cannot be read.
+ * Seal a string with the cluster secret currently in use, and return a palloc'd hex string.  Raises
+ * an error if the string is too long or the secret file cannot be read.
+ *
+ * PGQ_SEAL_ENCRYPTED raises an error unless the secret has format 1.
  */
 char *
-pgq_decrypt_string(const char *encrypted)
+pgq_seal_string(PgqKeyPurpose purpose, const char *text)
 {
 	PgqSecrets	secrets;
-	size_t		length = strlen(encrypted);
+	size_t		size = strlen(text);
+	char	   *sealed = NULL;
+
+	load_cluster_secrets(&secrets);
+	if (size + OVERHEAD_SIZE <= MAX_ENCRYPTED_SIZE)
+		sealed = pgq_secrets_format(&secrets, 0) == PGQ_SECRET_FORMAT_1 ?
+			encrypt_string(&secrets, text, size) : sign_string(&secrets, purpose, text, size);
+	explicit_bzero(&secrets, sizeof(secrets));
+	if (sealed == NULL)
+		elog(ERROR, "could not seal a text");
+	return sealed;
+}
+
+/*
+ * Open a result of pgq_seal_string() for the same purpose, trying every secret that this member
+ * accepts.  Returns the palloc'd string, or NULL if the input is malformed or no secret
+ * authenticates it.  Raises an error if the secret file cannot be read.
+ */
+char *
+pgq_unseal_string(PgqKeyPurpose purpose, const char *sealed)
+{
+	PgqSecrets	secrets;
+	size_t		length = strlen(sealed);
 	uint8		bytes[MAX_ENCRYPTED_SIZE + 1];
-	uint8		tag[HMAC_SIZE];
-	size_t		size = length / 2 - OVERHEAD_SIZE;
 	char	   *text = NULL;
 
-	if (length % 2 != 0 || length / 2 < OVERHEAD_SIZE || length / 2 > MAX_ENCRYPTED_SIZE ||
-		strspn(encrypted, "0123456789abcdef") != length)
+	if (length % 2 != 0 || length / 2 < HMAC_SIZE || length / 2 > MAX_ENCRYPTED_SIZE ||
+		strspn(sealed, "0123456789abcdef") != length)
 		return NULL;
-	(void) hex_decode(encrypted, length, (char *) bytes);
+	(void) hex_decode(sealed, length, (char *) bytes);
 	load_cluster_secrets(&secrets);
 	for (int i = 0; i < secrets.count && text == NULL; i++)
-	{
-		compute_hmac(tag, &secrets, i, tag_label, bytes, NONCE_SIZE + size, 0);
-		if (memcmp(tag, bytes + NONCE_SIZE + size, HMAC_SIZE) != 0)
-			continue;
-		xor_keystream(bytes + NONCE_SIZE, size, bytes, &secrets, i);
-		text = pnstrdup((const char *) bytes + NONCE_SIZE, size);
-	}
+		text = pgq_secrets_format(&secrets, i) == PGQ_SECRET_FORMAT_1 ?
+			decrypt_string(&secrets, i, bytes, length / 2) :
+			verify_string(&secrets, i, purpose, bytes, length / 2);
 	explicit_bzero(&secrets, sizeof(secrets));
 	explicit_bzero(bytes, sizeof(bytes));
 	return text;

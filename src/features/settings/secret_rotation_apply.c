@@ -53,7 +53,7 @@ static bool
 decrypt_rotation(const char *value, Rotation *rotation)
 {
 	char	   *text = strchr(value, ' ') != NULL ?
-		pgq_decrypt_string(strchr(value, ' ') + 1) : NULL;
+		pgq_unseal_string(PGQ_SEAL_ENCRYPTED, strchr(value, ' ') + 1) : NULL;
 
 	if (text == NULL)
 		return false;
@@ -325,7 +325,8 @@ pgq_rotation_encrypted_credentials_backup(void)
 	const char *secret = read_file_or_empty(pgq_secret_file);
 
 	get_password_file_path(path);
-	return pgq_encrypt_string(psprintf("%zu\n%s%s", strlen(secret), secret, read_file_or_empty(path)));
+	return pgq_seal_string(PGQ_SEAL_ENCRYPTED,
+						   psprintf("%zu\n%s%s", strlen(secret), secret, read_file_or_empty(path)));
 }
 
 /*
@@ -353,7 +354,7 @@ void
 pgq_rotation_restore_credential_files(const char *backup)
 {
 	char		path[MAXPGPATH];
-	const char *text = pgq_decrypt_string(backup);
+	const char *text = pgq_unseal_string(PGQ_SEAL_ENCRYPTED, backup);
 	const char *files = text != NULL ? strchr(text, '\n') : NULL;
 	size_t		length = text != NULL ? strtoul(text, NULL, 10) : 0;
 

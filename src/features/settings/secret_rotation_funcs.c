@@ -189,7 +189,8 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	if (step == PGQ_ROTATION_NEW_ACCEPTED)
 	{
-		value = psprintf("%d %s", step, pgq_encrypt_string(generate_credentials(view, role)));
+		value = psprintf("%d %s", step,
+						 pgq_seal_string(PGQ_SEAL_ENCRYPTED, generate_credentials(view, role)));
 		replace_lost_password(value, role, view);
 		modify_rotation_table("INSERT INTO quorum.rotation (value) VALUES ($1)", value);
 	}
@@ -201,10 +202,12 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 		modify_rotation_table(update, value);
 	}
 	else if (step == PGQ_ROTATION_OLD_REVOKED)
+	{
+		char	   *text = pgq_unseal_string(PGQ_SEAL_ENCRYPTED, strchr(value, ' ') + 1);
+
 		modify_rotation_table(update,
-							  psprintf("%d %s", step,
-									   pgq_encrypt_string(pgq_decrypt_string(strchr(value, ' ') +
-																			 1))));
+							  psprintf("%d %s", step, pgq_seal_string(PGQ_SEAL_ENCRYPTED, text)));
+	}
 	else
 		delete_rotation_row();
 }

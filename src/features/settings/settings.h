@@ -15,6 +15,7 @@
 
 #include "broadcast/broadcast.h"
 #include "check/check.h"
+#include "net/secret_keys.h"
 
 /*
  * Role that a member logs in as when it forwards a client session to the leader (see
@@ -101,9 +102,12 @@ extern bool pgq_rotation_wait_and_verify_step(const char *value, char *problem);
 
 /* ---- encrypt.c ---------------------------------------------------------- */
 
-extern char *pgq_encrypt_string(const char *text);
+/* Purpose for a string that must be encrypted.  A format 2 secret has no such key. */
+#define PGQ_SEAL_ENCRYPTED	PGQ_KEY_MIGRATION
 
-extern char *pgq_decrypt_string(const char *encrypted);
+extern char *pgq_seal_string(PgqKeyPurpose purpose, const char *text);
+
+extern char *pgq_unseal_string(PgqKeyPurpose purpose, const char *sealed);
 
 /* ---- settings_validate.c ----------------------------------------------------------- */
 

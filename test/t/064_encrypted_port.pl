@@ -1,0 +1,131 @@
+# A cluster with a format 2 secret: TLS on the quorum port, and one key for each purpose.
+#
+# The witness holds only its own key, which is good for nothing but its links.  The bytes of the TLS
+# handshake and what travels inside are tested by test/fuzz/fuzz_tls.c.
+
+use QuorumTest;
+use Digest::SHA qw(hmac_sha256);
+use QuorumTicket;
+use QuorumWire;
+
+my $secret = 'pgq2-secret:' . '5a' x 32;
+my $cluster = QuorumCluster->new('encrypted', nodes => 2, secret => $secret);
+my $leader = $cluster->leader;
+my ($standby) = $cluster->followers;
+
+# HKDF-SHA256 without salt (RFC 5869).
+sub derive { my ($line, $purpose) = @_; return hmac_sha256("pg_quorum 2 $purpose\x01", hmac_sha256($line, '')) }
+sub witness_line { return 'pgq2-witness:' . unpack 'H*', derive($_[0], 'witness port') }
+sub counter { return $cluster->ask($leader, "SELECT $_[0] FROM quorum.transport") }
+
+sub command
+{
+	my ($out, $err) = ('', '');
+	IPC::Run::run([ 'pg_quorum', @_ ], '>', \$out, '2>', \$err, IPC::Run::timeout(60));
+	return $out . $err;
+}
+
+# ---- the key of a witness ------------------------------------------------------------------
+
+my $key = command('token', '--witness', '-D', $leader->data_dir);
+is($key, witness_line($secret) . "\n", 'token --witness prints the witness key alone');
+
+my $witness = $cluster->new_witness('w');
+for my $given ([ 'that key', $key ], [ 'a whole token', command('token', '-D', $leader->data_dir) ])
+{
+	$witness->stop;
+	unlink $witness->{secret_file}, "$witness->{directory}.token";
+	append_to_file("$witness->{directory}.token", $given->[1]);
+	local $witness->{more} = ["--token=\@$witness->{directory}.token"];
+	ok($witness->start, "a witness starts with $given->[0]") or diag($witness->log_since);
+	is(slurp_file($witness->{secret_file}), $key, '... and stores only its key');
+}
+$cluster->add_witness($witness);
+$leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT 1 AS id; CREATE ROLE app LOGIN REPLICATION');
+$cluster->wait_for_followers;
+
+# ---- refused on the quorum port ------------------------------------------------------------
+
+for my $case ([ 'the secret', $secret ], [ 'the member key', derive($secret, 'member port') ],
+	[ 'the witness key', derive($secret, 'witness port') ])
+{
+	my $wire = QuorumWire->new(port => $leader->{quorum_port}, secret => $case->[1], node_id => 2, target => 1);
+	$wire->handshake;
+	is($wire->error, 'closed by the node', "a Hello in clear text gets no answer, even with $case->[0]");
+}
+
+my $timeouts = counter('timeouts');
+my $stalled = QuorumWire->new(port => $leader->{quorum_port});
+$stalled->challenge && $stalled->send_bytes("\x16\x03\x01\x01\x00\x01") || die $stalled->error;
+ok($stalled->is_closed_by_node(30), 'a stalled TLS handshake is closed');
+cmp_ok(counter('timeouts'), '>', $timeouts, '... as a timeout');
+
+# ---- purpose keys --------------------------------------------------------------------------
+
+# Return the error, if any, of a trial whose payload is authenticated with this key.
+sub trial_error
+{
+	my ($role, $seal) = @_;
+	my $session = $cluster->session($leader);
+	$session->ask("SET SESSION AUTHORIZATION $role") if $role;
+	my $pid = $session->ask('SELECT pg_backend_pid()');
+	$session->ask("SELECT quorum.settings_trial('" . $seal->("$pid\n\twork_mem\t1\t5MB\n") . "')");
+	my $error = $session->error;
+	$session->ask('SELECT quorum.settings_trial(NULL)');
+	return $error;
+}
+
+sub signed_with { my ($with) = @_; return sub { QuorumTicket::sign($_[0], $with) } }
+
+my $refused = qr/only the leader of this cluster may try common settings/;
+is(trial_error(undef, signed_with(derive($secret, 'trial'))), '', 'a trial is accepted with its own key');
+like(trial_error('app', signed_with(derive($secret, 'trial'))), $refused, "... but not from another role than the members'");
+like(trial_error(undef, signed_with(derive($secret, $_))), $refused, "... nor with the $_ key") for 'witness port', 'ticket';
+like(trial_error(undef, sub { QuorumTicket::seal($_[0], $secret) }), $refused, '... nor encrypted with the secret itself');
+
+# ---- a failover with the vote of the witness -----------------------------------------------
+
+$cluster->kill_all($leader);
+is($cluster->wait_for_leader(not => $leader), $standby, 'the witness votes over TLS');
+is($cluster->ask($standby, 'SELECT count(*) FROM t'), '1', '... and the data is there');
+($leader, $standby) = ($standby, $leader);
+$cluster->start($standby);
+$cluster->wait_for_followers;
+
+# ---- unusable secret files -----------------------------------------------------------------
+
+for my $case ([ 'a truncated secret', substr($secret, 0, -1), qr/secret of the cluster is malformed/ ],
+	[ 'a witness key', witness_line($secret), qr/contains the key of a witness/ ])
+{
+	my $size = $cluster->log_size($standby);
+	$cluster->write_secret($standby, $case->[1]);
+	$cluster->reload($standby);
+	ok($cluster->wait_for_log($standby, $case->[2], $size), "a server refuses $case->[0]");
+}
+
+# ---- a revoked key -------------------------------------------------------------------------
+
+# The servers get a new secret by hand, once in quotes, and the witness does not.
+my $next = 'pgq2-secret:' . '6b' x 32;
+for my $lines ("$secret\n$next", "\"$next\"\n$secret", $next)
+{
+	for my $node ($standby, $leader)
+	{
+		my $loaded = $cluster->ask($node, 'SELECT pg_conf_load_time()');
+		$cluster->write_secret($node, $lines);
+		$cluster->reload($node);
+		$cluster->wait_until('the reload', sub { $cluster->ask($node, 'SELECT pg_conf_load_time()') ne $loaded });
+	}
+}
+$cluster->wait_until('the witness is disconnected', sub { $cluster->ask($leader, q{SELECT reachable FROM quorum.members WHERE name = 'w'}) eq 'f' });
+pass('a link whose key was revoked is closed');
+is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2) RETURNING id', timeout => 60), '2', '... and the servers continue with the new one');
+
+$witness->stop;
+$cluster->leader->safe_psql('postgres', q{SELECT quorum.remove_member('w')});
+my $size = $witness->log_size;
+$witness->start;
+$cluster->wait_until('the witness is told', sub { $witness->log_since($size) =~ /this witness was removed from the cluster/ });
+pass('a removed node with a former key learns that it was removed (M8)');
+
+done_testing();
