@@ -22,6 +22,12 @@ COMMON_HELP;
 #define HAND_OVER_S		5
 #define CHECKPOINT_S	600
 
+static const char uncopied_slot_sql[] =
+"SELECT slot_name, quorum.library_version() FROM pg_catalog.pg_replication_slots"
+" WHERE slot_type = 'logical' AND NOT temporary AND wal_status <> 'lost'"
+" AND quorum.library_version() ~ '^1[.][0-3]([^0-9]|$)'"
+" AND pg_catalog.current_setting('quorum.keep_logical_slots', true) IS DISTINCT FROM 'off' LIMIT 1";
+
 static bool
 awaits_checkpoint(const PGresult *result)
 {
@@ -125,6 +131,27 @@ check_target(const Survey *survey, const char *target)
 	return report_unknown_member(target);
 }
 
+/*
+ * Refuse a leader change that would silently lose a logical slot: with PostgreSQL 15 and 16,
+ * releases up to 1.3 neither copy slots nor check for them.  Returns false after printing an error.
+ */
+bool
+admin_check_old_leader_has_no_slots(PGconn *leader)
+{
+	PGresult   *result = PQserverVersion(leader) >= 170000 ? NULL :
+		query(leader, uncopied_slot_sql, 0, NULL, HAND_OVER_S * 1000, NULL, NULL);
+	bool		has_none = PQntuples(result) == 0;
+
+	if (!has_none)
+	{
+		pg_log_error("a change of the leader would lose logical replication slot \"%s\"", PQgetvalue(result, 0, 0));
+		pg_log_error_detail("The leader runs pg_quorum %s, which does not copy slots before PostgreSQL 17.", PQgetvalue(result, 0, 1));
+		pg_log_error_hint("To accept the loss, drop the slot, or (release 1.3) set quorum.keep_logical_slots = off on the leader.");
+	}
+	PQclear(result);
+	return has_none;
+}
+
 /* Asks for the hand-over, and waits for it: name of the new leader. */
 static char *
 change_leader(const AdminOptions *admin, const Survey *survey, PGconn *leader, int seconds)
@@ -219,7 +246,7 @@ admin_switchover(const AdminOptions *admin, int seconds)
 	INSTR_TIME_SET_CURRENT(begin);
 	if (carrier != NULL)
 		new = change_silent_leader(admin, survey, carrier, seconds);
-	else if (stop_poolers(admin, leader))
+	else if (admin_check_old_leader_has_no_slots(leader) && stop_poolers(admin, leader))
 		new = change_leader(admin, survey, leader, seconds);
 	if (!pgbouncer_resume_all_when_primary_up() || new == NULL)
 		return NULL;

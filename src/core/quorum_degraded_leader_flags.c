@@ -62,15 +62,12 @@ has_too_few_followers(const QuorumNode *node, int index)
 
 /*
  * Return true if the member does not have all of this leader's logical slots (rule T8).  Releases
- * up to 1.2 do not report their slots and are assumed to have them.
+ * up to 1.2 do not report their slots, and count as having none.
  */
-static bool
-is_missing_logical_slots(const QuorumNode *node, int index)
+bool
+quorum_member_lacks_slots(const QuorumNode *node, int index)
 {
-	const QuorumPeer *peer = &node->peers[index];
-
-	return node->facts.slots != 0 && peer->minor >= QUORUM_DEGRADATION_MIN_MINOR &&
-		peer->slots != node->facts.slots;
+	return node->facts.slots != 0 && node->peers[index].slots != node->facts.slots;
 }
 
 /*
@@ -111,7 +108,7 @@ quorum_member_health_problem_flags(const QuorumNode *node, int index)
 	return (QuorumDegradation) ((peer->lacks & ~QUORUM_DEGRADED_SET_BY_LEADER) |
 								(has_too_few_followers(node, index) ? QUORUM_DEGRADED_FOLLOWERS :
 								 0) |
-								(is_missing_logical_slots(node, index) ? QUORUM_DEGRADED_SLOTS :
+								(quorum_member_lacks_slots(node, index) ? QUORUM_DEGRADED_SLOTS :
 								 0));
 }
 

@@ -49,6 +49,13 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
  */
 #define QUORUM_DEGRADED_CURABLE		(QUORUM_DEGRADED_SEVERE & ~QUORUM_DEGRADED_LIMIT)
 
+/*
+ * Curable flags with which clients cannot work at all.  Only these justify an automatic handover
+ * that loses a logical slot (rule T8).
+ */
+#define QUORUM_DEGRADED_OUTAGE \
+	(QUORUM_DEGRADED_CURABLE & ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_TABLESPACE))
+
 #define QUORUM_DEGRADED_SLOTS		0x0080	/* some of the leader's logical slots are missing (rule
 											 * T8) */
 #define QUORUM_DEGRADED_SPACE		0x0040	/* its disk is nearly full */

@@ -46,9 +46,9 @@ failed_back_recently(const QuorumNode *node)
 }
 
 /*
- * Return the index of a preferred member that could take over now and would be no more degraded
- * than this leader.  The highest priority wins, then the lowest index.  Returns -1 if there is
- * none, or if this leader is itself preferred.
+ * Return the index of a preferred member that could take over now, has all logical slots, and would
+ * be no more degraded than this leader.  The highest priority wins, then the lowest index.  Returns
+ * -1 if there is none, or if this leader is itself preferred.
  */
 static int
 find_preferred_successor(const QuorumNode *node)
@@ -61,6 +61,7 @@ find_preferred_successor(const QuorumNode *node)
 	for (int i = 0; i < set->count; i++)
 	{
 		if (set->members[i].preferred && quorum_transfer_possible(node, i) &&
+			!quorum_member_lacks_slots(node, i) &&
 			quorum_health_problems_after_handover(node, i) <=
 			(node->facts.lacks & ~QUORUM_DEGRADED_LIMIT) &&
 			(successor < 0 || node->peers[i].priority > node->peers[successor].priority))
@@ -78,6 +79,7 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int index)
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
 	admin.cause = QUORUM_HANDOVER_PREFERRED;
 	admin.limit_us = FAILBACK_TIMEOUT_US;
+	admin.keeps_slots = true;
 	memcpy(admin.name, node->hard.members.members[index].name, sizeof(admin.name));
 	(void) quorum_transfer_start(node, update, &admin);
 }

@@ -104,6 +104,7 @@ typedef struct QuorumTransfer
 	QuorumLsn	lsn;			/* what the target must hold; 0 = not read yet */
 	QuorumTime	give_up_at;		/* mono */
 	bool		fails_clients;	/* why it hands over (G7) */
+	bool		keeps_slots;	/* the target must have every logical slot (T8) */
 } QuorumTransfer;
 
 /* What a node has been told by the leader that it follows; over when that one is lost. */
@@ -158,6 +159,7 @@ typedef struct QuorumLeading
 	QuorumLsn	caught_up_lsn;	/* quorum_lsn when the heartbeat before the last one left */
 	QuorumTime	unfollowed_since;	/* mono: members hear us but do not stream; 0 = they do */
 	QuorumTime	failing_since;	/* mono: clients would miss less with another one; 0 = not */
+	QuorumTime	space_low_since;	/* mono: a handover for disk space is due (G3); 0 = not */
 	bool		gave_way;		/* a hand-over to that one was tried */
 	QuorumTime	damage_retry_at;	/* mono: no handover because of damage before this (G10) */
 	bool		obeyed;			/* likewise, as another node has ordered (T9) */

@@ -74,8 +74,13 @@ quorum_remote_switchover_finish_or_expire(QuorumNode *node)
 	}
 	else if (node->now.mono >= node->outcome_until)
 	{
-		node->outcome.in_the_way = node->leader;
-		quorum_outcome_failed(node, QUORUM_REFUSAL_LEADER_TIMEOUT);
+		int			index = quorum_members_find(&node->hard.members, node->order.successor);
+		bool		lacks_slots = index >= 0 &&
+			(quorum_member_health_problem_flags(node, index) & QUORUM_DEGRADED_SLOTS) != 0;
+
+		node->outcome.in_the_way = lacks_slots ? node->order.successor : node->leader;
+		quorum_outcome_failed(node, lacks_slots ? QUORUM_REFUSAL_TARGET_SLOTS :
+							  QUORUM_REFUSAL_LEADER_TIMEOUT);
 	}
 	if (!quorum_outcome_awaited(node))
 		memset(&node->order, 0, sizeof(node->order));

@@ -39,6 +39,9 @@
 /* How long a hand-over may take because clients miss something here. */
 #define QUORUM_CLIENTS_LIMIT_US		3000000
 
+/* How much longer an urgent handover waits for a successor that has all logical slots (T8). */
+#define QUORUM_SLOTS_PATIENCE_US	5000000
+
 /* A handover because of damage interrupts commits, so a failed one is not repeated for a while. */
 #define QUORUM_DAMAGE_AGAIN_LEASES	60
 
@@ -241,7 +244,14 @@ is_free(const QuorumNode *node)
 static void
 hand_over_for_space(QuorumNode *node, QuorumUpdate *update)
 {
+	if (!node->facts.space_low)
+		node->leading.space_low_since = 0;
+	else if (node->leading.space_low_since == 0)
+		node->leading.space_low_since = node->now.mono;
 	if (!node->facts.space_low || node->now.mono < node->space_again_at || !is_free(node))
+		return;
+	if (quorum_transfer_loses_slots(node) &&
+		node->now.mono - node->leading.space_low_since < QUORUM_SLOTS_PATIENCE_US)
 		return;
 	hand_over_by_itself(node, update, QUORUM_HANDOVER_DISK_SPACE, QUORUM_SPACE_LIMIT_US);
 
@@ -257,9 +267,12 @@ is_only_damaged(const QuorumNode *node)
 	return (node->facts.lacks & QUORUM_DEGRADED_CURABLE & ~QUORUM_DEGRADED_ANY_DAMAGE) == 0;
 }
 
-/* G7: who is ready to lead, and has said that clients would miss less with it; -1 = nobody. */
+/*
+ * G7: who is ready to lead, and has said that clients would miss less with it; -1 = nobody.  With
+ * keeps_slots, only a member that has all logical slots (T8).
+ */
 static int
-find_better(const QuorumNode *node)
+find_better(const QuorumNode *node, bool keeps_slots)
 {
 	QuorumDegradation fewest = node->facts.lacks & QUORUM_DEGRADED_CURABLE;
 	int			better = -1;
@@ -273,6 +286,8 @@ find_better(const QuorumNode *node)
 
 		if ((all & QUORUM_DEGRADED_UNTESTED) != 0)
 			continue;			/* G9 */
+		if (keeps_slots && quorum_member_lacks_slots(node, i))
+			continue;
 		if (is_only_damaged(node) && (lacks & ~node->facts.lacks) != 0)
 			continue;			/* G10: one kind of damage is not traded for another */
 		if (lacks >= fewest || node->peers[i].minor < QUORUM_DEGRADATION_MIN_MINOR ||
@@ -288,9 +303,16 @@ find_better(const QuorumNode *node)
 static bool
 fails_clients(QuorumNode *node, QuorumUpdate *update)
 {
-	int			better = find_better(node);
+	bool		is_outage = (node->facts.lacks & QUORUM_DEGRADED_OUTAGE) != 0;
+	int			better = find_better(node, true);
+	QuorumTime	wait_us = patience(node, node->config.lease_us);
 	QuorumAdmin admin;
 
+	if (better < 0 && is_outage)
+	{
+		better = find_better(node, false);
+		wait_us += QUORUM_SLOTS_PATIENCE_US;
+	}
 	if (better < 0 || !is_free(node))
 	{
 		if (better < 0)
@@ -299,7 +321,7 @@ fails_clients(QuorumNode *node, QuorumUpdate *update)
 	}
 	if (node->leading.failing_since == 0)
 		node->leading.failing_since = node->now.mono;
-	if (node->now.mono - node->leading.failing_since < patience(node, node->config.lease_us))
+	if (node->now.mono - node->leading.failing_since < wait_us)
 		return false;
 	if (is_only_damaged(node))
 	{
@@ -317,6 +339,7 @@ fails_clients(QuorumNode *node, QuorumUpdate *update)
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
 	admin.cause = QUORUM_HANDOVER_HEALTH;
 	admin.limit_us = QUORUM_CLIENTS_LIMIT_US;
+	admin.keeps_slots = !is_outage;
 	memcpy(admin.name, node->hard.members.members[better].name, sizeof(admin.name));
 	if (quorum_transfer_start(node, update, &admin) == QUORUM_REFUSAL_NONE)
 		node->transfer.fails_clients = true;

@@ -108,8 +108,7 @@ quorum_transfer_loses_slots(const QuorumNode *node)
 {
 	int			best = best_target(node);
 
-	return best >= 0 &&
-		(quorum_member_health_problem_flags(node, best) & QUORUM_DEGRADED_SLOTS) != 0;
+	return best >= 0 && quorum_member_lacks_slots(node, best);
 }
 
 static void
@@ -189,8 +188,7 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 		return admin->name[0] == '\0' ? QUORUM_REFUSAL_NO_TARGET :
 			QUORUM_REFUSAL_NO_MEMBER;
 	why = not_ready(node, index);
-	if (why == QUORUM_REFUSAL_NONE && admin->keeps_slots &&
-		(quorum_member_health_problem_flags(node, index) & QUORUM_DEGRADED_SLOTS) != 0)
+	if (why == QUORUM_REFUSAL_NONE && admin->keeps_slots && quorum_member_lacks_slots(node, index))
 		why = QUORUM_REFUSAL_TARGET_SLOTS;
 	if (why != QUORUM_REFUSAL_NONE)
 	{
@@ -200,6 +198,7 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 
 	memset(&node->transfer, 0, sizeof(node->transfer));
 	node->transfer.target = node->hard.members.members[index].id;
+	node->transfer.keeps_slots = admin->keeps_slots;
 	node->transfer.give_up_at = node->now.mono + admin->limit_us;
 	node->transfer.rest_until = node->transfer.give_up_at;
 	node->transfer.catch_up_only = admin->catch_up_only;
@@ -230,6 +229,7 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 {
 	QuorumTransfer *transfer = &node->transfer;
 	const QuorumPeer *peer;
+	bool		lacks_slots;
 
 	if (transfer->catch_up_until != 0)
 		await_replay(node, update);
@@ -239,8 +239,12 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 		return;
 	quorum_assert(!node->leading.gate_open);
 	peer = quorum_peer_find(node, transfer->target);
+
+	/* T8: a slot may have been created since the handover began. */
+	lacks_slots = peer != NULL && transfer->keeps_slots &&
+		quorum_member_lacks_slots(node, (int) (peer - node->peers));
 	if (peer != NULL && transfer->lsn != 0 && peer->stream_term == node->hard.term &&
-		peer->stream_flush >= transfer->lsn)
+		peer->stream_flush >= transfer->lsn && !lacks_slots)
 	{
 		quorum_outcome_done(node, transfer->target);
 		node->handed_over = node->hard.term;
@@ -250,7 +254,8 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 	}
 	if (node->now.mono < transfer->give_up_at)
 		return;
-	give_up(node, update, QUORUM_REFUSAL_TARGET_TIMEOUT);
+	give_up(node, update,
+			lacks_slots ? QUORUM_REFUSAL_TARGET_SLOTS : QUORUM_REFUSAL_TARGET_TIMEOUT);
 }
 
 bool

@@ -237,7 +237,7 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 		"\"pg_quorum status -D %d\" says who could lead instead."},
 	[QUORUM_REFUSAL_TARGET_SLOTS] = {"55000", "member \"%n\" does not have every logical replication slot yet",
 		"The subscribers of the missing slots could not continue there.",
-		"Try again in some seconds."},
+		"Try again in some seconds. To accept the loss, SET quorum.switchover_check = off in a session on the leader, and switch over there."},
 	[QUORUM_REFUSAL_CUTOVER_ZERO] = {"22023", "the number of a turn must be greater than zero"},
 	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "that turn is over",
 		NULL, "Another change of direction has begun since: see quorum.get_turn()."},

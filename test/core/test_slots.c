@@ -54,6 +54,24 @@ hand_over(const char *name, bool keeps_slots)
 	return host.node.transfer.target;
 }
 
+/*
+ * Let time pass while the standbys report these slots.  Returns the target as soon as a new handover
+ * begins, or 0 if none does.
+ */
+static QuorumNodeId
+run_for(QuorumTime time, uint64_t second, uint64_t third)
+{
+	QuorumNodeId before = host.node.transfer.target;
+
+	for (QuorumTime passed = 0; passed < time && host.node.transfer.target == before; passed += 100 * MS)
+	{
+		(void) test_tick_at(&host, host.now.mono + 100 * MS);
+		acknowledge(second, third);
+		(void) test_facts(&host);
+	}
+	return host.node.transfer.target;
+}
+
 static void
 planned(void)
 {
@@ -73,7 +91,50 @@ planned(void)
 	test_claim(hand_over("", true) == 0, "so it is when every member lacks one");
 	lead(0, 0);
 	host.node.peers[1].minor = 2;
-	test_claim(hand_over(second, true) == 2, "an older release does not say, and is not refused");
+	test_claim(hand_over(second, true) == 0, "a release that does not report its slots is refused too");
+
+	lead(SLOTS, SLOTS);
+	(void) hand_over(second, true);
+	host.facts.slots = SLOTS + 1;
+	host.facts.wal_held = true;
+	(void) test_facts(&host);
+	(void) run_for(LEASE, SLOTS, SLOTS);
+	test_claim(host.node.role == QUORUM_ROLE_LEADER, "a handover waits for a slot that was created after it began");
+	acknowledge(SLOTS + 1, SLOTS);
+	(void) test_tick_at(&host, host.now.mono);
+	test_claim(host.node.role != QUORUM_ROLE_LEADER, "... until the target has it");
+}
+
+/* Give the leader a fault, while no standby has its slots. */
+static void
+lead_with_fault(QuorumDegradation fault, bool space_low)
+{
+	lead(0, 0);
+	host.facts.lacks = fault;
+	host.facts.space_low = space_low;
+	(void) test_facts(&host);
+}
+
+static void
+automatic(void)
+{
+	lead_with_fault(QUORUM_DEGRADED_DAMAGE, false);
+	test_claim(run_for(60000 * MS, 0, 0) == 0, "a damaged leader does not hand over at the cost of a slot");
+	test_claim(run_for(3 * LEASE, 0, SLOTS) == 3, "... but to a member that has it");
+	lead_with_fault(QUORUM_DEGRADED_SESSIONS, false);
+	test_claim(run_for(4000 * MS, 0, 0) == 0, "a leader that refuses sessions waits for a member with its slots");
+	test_claim(run_for(3 * LEASE, 0, SLOTS) == 3, "... and prefers that member");
+	lead_with_fault(QUORUM_DEGRADED_SESSIONS, false);
+	test_claim(run_for(6000 * MS + LEASE, 0, 0) != 0, "... but ends the outage if there is none");
+	lead_with_fault(0, true);
+	test_claim(run_for(4000 * MS, 0, 0) == 0, "a leader with a full disk waits for a member with its slots");
+	test_claim(run_for(2000 * MS, 0, 0) != 0, "... for a limited time");
+
+	lead_with_fault(QUORUM_DEGRADED_TABLESPACE, false);
+	host.node.hard.members.members[1].preferred = true;
+	(void) run_for(60000 * MS, 0, 0);
+	test_claim(host.node.transfer.target == 0 && host.node.hard.members.took_back_at == 0,
+			   "a preferred member that lacks a slot does not take over from a degraded leader");
 }
 
 /* The leader is told to stop; the others acknowledge for so long. */
@@ -82,13 +143,7 @@ stop_for(QuorumTime time)
 {
 	host.facts.stopping = true;
 	(void) test_facts(&host);
-	for (QuorumTime passed = 0; passed < time && host.node.transfer.target == 0; passed += 100 * MS)
-	{
-		(void) test_tick_at(&host, host.now.mono + 100 * MS);
-		acknowledge(0, 0);
-		(void) test_facts(&host);
-	}
-	return host.node.transfer.target;
+	return run_for(time, 0, 0);
 }
 
 static void
@@ -136,6 +191,7 @@ main(void)
 	QuorumTime	first = stands_after(false, false);
 
 	planned();
+	automatic();
 	stopped();
 	test_claim(stands_after(true, false) > first, "after a failure a member with every slot stands first");
 	test_claim(stands_after(true, true) == first && stands_after(false, true) == first,

@@ -63,4 +63,6 @@ extern PGresult *admin_result_or_report_error(PGconn *conn, PGresult *result, bo
  */
 extern char *admin_switchover(const AdminOptions *admin, int seconds);
 
+extern bool admin_check_old_leader_has_no_slots(PGconn *leader);
+
 #endif							/* PGQ_ADMIN_FUNCTION_CALL_H */

@@ -8,6 +8,8 @@
  */
 #include "settings_hba_restart.h"
 
+#include "bin/cluster/admin_function_call.h"
+
 #define POLL_INTERVAL_MS		300
 #define NO_RESPONSE_TIMEOUT_MS	60000	/* give up if no member reports progress for this long */
 #define START_TIMEOUT_MS		45000	/* longer than the leader needs to start restarting a
@@ -258,6 +260,20 @@ build_name_array_literal(const RestartRequest *restart)
 	return text->data;
 }
 
+/* Return true if the restart includes the leader, and another voter would take over from it. */
+static bool
+changes_leader(const Survey *survey, const RestartRequest *restart)
+{
+	bool		includes_leader = false;
+	int			voters = 0;
+
+	for (int i = 0; i < restart->count && survey->leader != NULL; i++)
+		includes_leader |= strcmp(restart->names[i], survey->leader->name) == 0;
+	for (int i = 0; i < survey->count; i++)
+		voters += strcmp(survey->members[i].kind, "voter") == 0;
+	return includes_leader && voters > 1;
+}
+
 /*
  * Start a rolling restart of the requested members, without asking for confirmation, and show its
  * progress until it ends or the user interrupts.  Returns the exit code.
@@ -270,12 +286,13 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey,
 	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
 	const char *values[] = {build_name_array_literal(restart),
 		restart->seconds > 0 ? psprintf("%d seconds", restart->seconds) : "5 minutes"};
-	PGresult   *result;
+	PGresult   *result = NULL;
 
 	if (leader == NULL)
 		return code;
-	result = leader_execute_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
-								   survey->spec->timeout_ms * 3);
+	if (!changes_leader(survey, restart) || admin_check_old_leader_has_no_slots(leader))
+		result = leader_execute_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
+									   survey->spec->timeout_ms * 3);
 	PQfinish(leader);
 	if (result == NULL)
 		return EXIT_DEGRADED;

@@ -32,6 +32,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "sql/sql.h"
+#include "stream/switchover_target_connectable.h"
 
 /*
  * A drill freezes the leader for twice the leader lease duration plus this time, so that the other
@@ -391,6 +392,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 		return call_switchover(fcinfo);
 
 	require_successor(view);
+	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SWITCHOVER_TIMEOUT_US / 2);
 	ereport(LOG,
 			(errmsg("quorum: a drill: %s, asked for by role \"%s\"",
 					fault == FAULT_KILL ? "the postmaster is killed" : "this server is frozen",

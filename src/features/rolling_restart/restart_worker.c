@@ -27,6 +27,7 @@
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
+#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
@@ -44,6 +45,7 @@
 #include "preflight/preflight.h"
 #include "rolling_restart.h"
 #include "sql/sql.h"
+#include "stream/switchover_target_connectable.h"
 
 #define POLL_MS				100
 #define REPORT_DELAY_US		(15 * UINT64CONST(1000000))	/* wait this long before recording why a
@@ -519,6 +521,8 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	else if (!call_switchover(step->successor, reason))
 	{
 		(void) pgq_fallback_record_step_skipped(&restart);
+		if (pgq_switchover_find_target_if_all_lack_slots(view, step->successor) != NULL)
+			strlcat(reason, " (quorum.switchover_check = off accepts the loss)", sizeof(reason));
 		wait_or_fail(step, reason);
 	}
 	tried_at = pgq_now_mono();
@@ -610,6 +614,7 @@ pgq_rolling_restart_main(Datum arg)
 	MemoryContext context;
 	bool		adapted = false;
 
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
 	pgq_bgworker_connect_db_as_superuser(NULL, DatumGetObjectId(arg));
@@ -637,6 +642,12 @@ pgq_rolling_restart_main(Datum arg)
 		advance_step(&step, &view);
 		MemoryContextReset(context);
 		pgq_latch_sleep(POLL_MS);
+		if (ConfigReloadPending)
+		{
+			/* A waiting step may depend on quorum.switchover_check. */
+			ConfigReloadPending = false;
+			ProcessConfigFile(PGC_SIGHUP);
+		}
 	}
 	proc_exit(0);
 }

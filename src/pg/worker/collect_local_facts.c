@@ -318,7 +318,10 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	bool		clone_requested = pg_atomic_read_u32(&pgq_shared->clone_requested) != 0;
 
 	memset(facts, 0, sizeof(*facts));
-	facts->slots = pgq_failover_slots_cached_hash();
+
+	/* The last step of a handover must see a slot that was created a moment before (rule T8). */
+	facts->slots = pgq_wal_writes_are_blocked() ? pgq_failover_slots_hash() :
+		pgq_failover_slots_cached_hash();
 
 	/*
 	 * The reads below must see everything that was acknowledged before the fence was raised (rule
