@@ -166,3 +166,42 @@ AS 'MODULE_PATHNAME', 'pgq_clear_damage';
 COMMENT ON FUNCTION quorum.clear_damage() IS
 	'remove the evidence that this member is damaged; returns whether there was any';
 REVOKE ALL ON FUNCTION quorum.clear_damage() FROM PUBLIC;
+
+-- Used by "pg_quorum check --data".  Each also requires a superuser or the REPLICATION attribute.
+CREATE FUNCTION quorum.relation_files() RETURNS TABLE (path text, blocks bigint)
+LANGUAGE C VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_relation_files';
+COMMENT ON FUNCTION quorum.relation_files() IS
+	'the main forks of the permanent relations on this member, in all databases';
+
+CREATE FUNCTION quorum.empty_pages(path text, start bigint, count bigint)
+RETURNS TABLE (first_block bigint, blocks bigint)
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_empty_pages';
+COMMENT ON FUNCTION quorum.empty_pages(text, bigint, bigint) IS
+	'the runs of uninitialized or missing pages in a range of a relation file';
+
+CREATE FUNCTION quorum.first_written_page(path text, start bigint, count bigint, up_to pg_lsn) RETURNS bigint
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_first_written_page';
+COMMENT ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) IS
+	'the first valid page in a range of a relation file that has not been modified after an LSN';
+
+CREATE FUNCTION quorum.report_lost_page(path text, block bigint) RETURNS boolean
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_report_lost_page';
+COMMENT ON FUNCTION quorum.report_lost_page(text, bigint) IS
+	'mark this member as damaged if the page is uninitialized or missing; returns whether it is';
+
+CREATE FUNCTION quorum.wal_barrier(OUT timeline bigint, OUT lsn pg_lsn)
+LANGUAGE C VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_wal_barrier';
+COMMENT ON FUNCTION quorum.wal_barrier() IS
+	'on the leader, flush all WAL and return its end; on a standby, return the replay position';
+
+REVOKE ALL ON FUNCTION quorum.relation_files(), quorum.empty_pages(text, bigint, bigint),
+	quorum.first_written_page(text, bigint, bigint, pg_lsn), quorum.report_lost_page(text, bigint),
+	quorum.wal_barrier() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.relation_files(), quorum.empty_pages(text, bigint, bigint),
+	quorum.first_written_page(text, bigint, bigint, pg_lsn), quorum.report_lost_page(text, bigint),
+	quorum.wal_barrier() TO pg_monitor;

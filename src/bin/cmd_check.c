@@ -64,7 +64,7 @@ static const char *const recovery_settings[] = {
 static const char help[] =
 "pg_quorum check: would a failover work now, who would win, what is wrong.\n\n"
 "Usage:\n  pg_quorum check [--data [--max-rate=RATE]] [connection options]\n\n"
-"      --data             also verify the data checksums on every member\n"
+"      --data             also verify checksums, and compare the members' pages\n"
 "      --max-rate=RATE    read at most RATE per second, such as 500k or 20M (default: 50M)\n\n"
 COMMON_HELP
 "\nExit codes: 0 all is well, 1 something is wrong, 2 no leader, 3 no answer.\n";
@@ -469,8 +469,12 @@ cmd_check(int argc, char **argv)
 	check_nodes(survey, &report);
 	check_verdict(survey, &report);
 	check_streams_from_here(survey);
+	if (rate_kb == 0)
+		rate_kb = VERIFY_DEFAULT_RATE_KB;
 	if (data)
-		verify_checksums(survey, rate_kb != 0 ? rate_kb : VERIFY_DEFAULT_RATE_KB, &report);
+		verify_checksums(survey, rate_kb, &report);
+	if (data && !interrupted())
+		compare_pages(survey, rate_kb, &report);
 	if (data && interrupted())
 		return EXIT_INTERRUPTED;
 	return survey->leader != NULL ? print_check_summary(&report) :

@@ -62,9 +62,6 @@ sub damage_file
 	elsif ($draw->{damage} eq 'zeroed') { print $file "\0" x length $old }
 	else { truncate($file, $offset) or die "$path: $!\n" }
 	close $file or die "$path: $!\n";
-
-	# PostgreSQL accepts a page of zeros and a shorter file.  docs/corruption.md describes this limit.
-	$draw->{evades_checksums} = $draw->{is_relation} && ($draw->{damage} eq 'truncated' || ($draw->{damage} eq 'zeroed' && $length == 8192));
 	return $draw->{damage} eq 'zeroed' ? length($old) . " bytes zeroed at $offset" : "$draw->{damage} at $offset";
 }
 
@@ -318,9 +315,6 @@ sub run_draw
 		return @{ $draw->{commands} } ? 'repaired by ' . join(', ', @{ $draw->{commands} }) : 'healthy without a command';
 	}
 
-	# Recovery creates a missing relation file again, with pages of zeros.
-	$draw->{evades_checksums} = 1 if $draw->{is_relation} && $draw->{damage} eq 'removed' && -e directory($node) . "/$path";
-
 	# The damage was not detected.  Find out whether the other members still have all rows.
 	run_printed_command($draw, 'pg_quorum rejoin --clone -D DIRECTORY');
 	follow_status($draw);
@@ -332,8 +326,7 @@ sub run_draw
 
 sub report
 {
-	my ($passed, $text, $is_known_limit) = @_;
-	local $main::TODO = $is_known_limit ? 'checksums accept a zeroed page and a truncated file' : undef;
+	my ($passed, $text) = @_;
 
 	$outcomes{ ($text =~ / => ([^(]*[^( ])/)[0] }++;
 	note("figure: $text") if $ENV{SEED};
@@ -363,16 +356,14 @@ sub run_draws
 		my %offsets = map { $_ => length log_of($_) } 1 .. 3;
 		my ($outcome, $detail) = eval { run_draw($draw) };
 		($outcome, $detail) = ('FAILED', $@) if !defined $outcome;
-		my $is_known_limit = $outcome =~ /^UNDETECTED/ && $draw->{evades_checksums};
 
 		like(log_of($draw->{node}), qr/was truncated, and is received again/, 'a truncated WAL segment is reported')
 		  if !$ENV{SEED} && $draw->{kind} eq 'wal';
 		$is_usable = $outcome !~ /FAILED|REPLICATED/;
 		report(!defined $detail,
 			sprintf('SEED=%d %s %s, %s %s: %s => %s (%.0f s%s)', @$draw{qw(seed server role kind file)}, $draw->{done} // 'not damaged',
-				$outcome, time() - $begin, defined $detail ? ': ' . $detail =~ s/\n.*//sr : ''),
-			$is_known_limit);
-		next if !defined $detail || $is_known_limit;
+				$outcome, time() - $begin, defined $detail ? ': ' . $detail =~ s/\n.*//sr : ''));
+		next if !defined $detail;
 		diag($detail);
 		diag("---- n$_\n", log_excerpt($_, $offsets{$_})) for 1 .. 3;
 	}
@@ -402,8 +393,8 @@ sub run_side_by_side
 		my @results = grep { /^(not )?ok \d+ - SEED/ } split /\n/, slurp_file("$directory/tap");
 		for my $result (@results)
 		{
-			my ($negation, $text, $todo) = $result =~ /^(not )?ok \d+ - (.*?)( # TODO.*)?$/;
-			report(!$negation, $text, $todo);
+			my ($negation, $text) = $result =~ /^(not )?ok \d+ - (.*)$/;
+			report(!$negation, $text);
 		}
 		is(scalar @results, $count, "all draws of a cluster have run; details are in $directory");
 	}

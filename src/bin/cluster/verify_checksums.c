@@ -33,9 +33,7 @@ typedef struct Verification
 {
 	const char *name;
 	PGconn	   *conn;
-	int64		total_bytes;	/* the server's estimate */
-	int64		done_bytes;
-	int64		shown_at_ms;	/* when progress was last shown; 0 = never */
+	VerifyProgress progress;
 	char	   *warnings[WARNINGS_MAX];
 	int			warning_count;
 	char	   *error;			/* NULL if the backup has succeeded */
@@ -66,18 +64,32 @@ megabytes(int64 bytes)
 	return (double) bytes / (1024 * 1024);
 }
 
-static void
-show_progress(Verification *run)
+/*
+ * Show the progress on stderr: in place on a terminal, otherwise as one line every LOG_PROGRESS_MS.
+ */
+void
+verify_progress_show(VerifyProgress *progress)
 {
 	bool		terminal = isatty(STDERR_FILENO);
-	int64		total = Max(Max(run->total_bytes, run->done_bytes), 1);
+	int64		total = Max(Max(progress->total_bytes, progress->done_bytes), 1);
 
-	if (!terminal && run->shown_at_ms != 0 && monotonic_ms() - run->shown_at_ms < LOG_PROGRESS_MS)
+	if (progress->shown_at_ms != 0 &&
+		monotonic_ms() - progress->shown_at_ms < (terminal ? POLL_MS : LOG_PROGRESS_MS))
 		return;
-	run->shown_at_ms = monotonic_ms();
-	fprintf(stderr, "%s     verifying %s: %.0f of %.0f MB (%d%%)%s", terminal ? "\r" : "", run->name,
-			megabytes(run->done_bytes), megabytes(total), (int) (100 * run->done_bytes / total),
-			terminal ? "" : "\n");
+	progress->shown_at_ms = monotonic_ms();
+	fprintf(stderr, "%s     %s %s: %.0f of %.0f MB (%d%%)%s", terminal ? "\r" : "", progress->action,
+			progress->name, megabytes(progress->done_bytes), megabytes(total),
+			(int) (100 * progress->done_bytes / total), terminal ? "" : "\n");
+}
+
+/*
+ * Erase the progress line from a terminal.
+ */
+void
+verify_progress_end(const VerifyProgress *progress)
+{
+	if (progress->shown_at_ms != 0 && isatty(STDERR_FILENO))
+		fprintf(stderr, "\r\033[K");
 }
 
 /* Notice receiver that saves the server's warnings, which name the damaged files and blocks. */
@@ -125,7 +137,7 @@ follow_progress(Verification *run)
 	char	   *message;
 	int			length;
 
-	show_progress(run);
+	verify_progress_show(&run->progress);
 	while ((length = PQgetCopyData(run->conn, &message, true)) >= 0)
 	{
 		uint64		done;
@@ -135,8 +147,8 @@ follow_progress(Verification *run)
 		if (length == 1 + (int) sizeof(done) && message[0] == 'p')
 		{
 			memcpy(&done, message + 1, sizeof(done));
-			run->done_bytes = (int64) pg_ntoh64(done);
-			show_progress(run);
+			run->progress.done_bytes = (int64) pg_ntoh64(done);
+			verify_progress_show(&run->progress);
 		}
 		PQfreemem(message);
 	}
@@ -159,7 +171,7 @@ process_result(Verification *run, const PGresult *result)
 
 	/* The list of tablespaces has their sizes in kilobytes. */
 	for (int i = 0; i < PQntuples(result) && result_field(result, i, "size") != NULL; i++)
-		run->total_bytes += strtoll(result_field(result, i, "size"), NULL, 10) * 1024;
+		run->progress.total_bytes += strtoll(result_field(result, i, "size"), NULL, 10) * 1024;
 	return true;
 }
 
@@ -184,8 +196,7 @@ run_backup(Verification *run, int rate_kb)
 		running = result != NULL && process_result(run, result);
 		PQclear(result);
 	}
-	if (run->shown_at_ms != 0 && isatty(STDERR_FILENO))
-		fprintf(stderr, "\r\033[K");
+	verify_progress_end(&run->progress);
 }
 
 static void
@@ -197,7 +208,7 @@ report_outcome(const Verification *run, CheckCounts *report)
 	else if (run->error != NULL)
 		FAIL(report, "the checksums of %s could not be verified: %s", run->name, run->error);
 	else
-		OK("%s has no checksum failure in %.0f MB", run->name, megabytes(run->done_bytes));
+		OK("%s has no checksum failure in %.0f MB", run->name, megabytes(run->progress.done_bytes));
 	for (int i = 0; i < run->warning_count; i++)
 		print_check_result("", "%s", run->warnings[i]);
 }
@@ -208,7 +219,7 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 {
 	static Endpoints endpoints;
 	const Endpoint *endpoint = &endpoints.list[0];
-	Verification run = {.name = member->name};
+	Verification run = {.name = member->name, .progress = {"verifying", member->name}};
 
 	if (strcmp(member->kind, "witness") == 0 || interrupted())
 		return;

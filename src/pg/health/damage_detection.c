@@ -85,9 +85,11 @@ parse_page_location(const char *message, char *path, BlockNumber *block)
 	return *number != '\0';
 }
 
-/* Record an invalid page, unless one is recorded already: each change costs an fsync. */
-static void
-record_page(const char *path, BlockNumber block)
+/*
+ * Record an invalid or lost page, unless one is recorded already: each change costs an fsync.
+ */
+void
+pgq_damage_record_page(const char *path, BlockNumber block)
 {
 	char		detail[QUORUM_REASON_SIZE];
 
@@ -156,7 +158,7 @@ pgq_damage_record_from_log_message(const ErrorData *edata)
 		if (strstr(path, "_fsm") != NULL || strstr(path, "_vm") != NULL)
 			pgq_damage_ignore_past_checksum_failures();
 		else
-			record_page(path, block);
+			pgq_damage_record_page(path, block);
 	}
 	else if (edata->sqlerrcode == ERRCODE_IO_ERROR && is_raised_in(edata, "basebackup.c", ""))
 		pgq_damage_record(PGQ_DAMAGE_COPY, edata->message);
@@ -221,7 +223,7 @@ pgq_damage_record_if_page_bad_here_too(const char *detail)
 	BlockNumber block;
 
 	if (parse_page_location(detail, path, &block) && page_is_invalid(path, block))
-		record_page(path, block);
+		pgq_damage_record_page(path, block);
 }
 
 /* ---- files that the server needs to start ---- */

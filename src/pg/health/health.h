@@ -6,6 +6,7 @@
 #define PGQ_HEALTH_H
 
 #include "access/htup.h"
+#include "storage/block.h"
 
 #include "base/damage_marker_files.h"
 #include "base/shmem.h"
@@ -90,6 +91,8 @@ extern void pgq_health_note_limit_or_fault_from_error(const ErrorData *edata);
 extern const char *pgq_health_describe_reached_limit(void);
 
 /* ---- damage_detection.c -------------------------------------------------- */
+
+extern void pgq_damage_record_page(const char *path, BlockNumber block);
 
 extern void pgq_damage_record_from_log_message(const ErrorData *edata);
 

@@ -1,0 +1,120 @@
+# "pg_quorum check --data" finds zeroed pages and truncated files by comparing the members, and finds
+# nothing while relations and databases are created, extended, truncated and dropped.  The cluster has a
+# witness, so each member has only one other copy.  LOAD_CHECKS=n repeats the check under load n times.
+
+use QuorumTest;
+
+my $cluster = QuorumCluster->new('lost', nodes => 2, conf => "autovacuum = off\nshared_buffers = 2MB");
+my ($n1, $n2) = $cluster->nodes;
+$cluster->join_witness('w');
+
+$n1->safe_psql('postgres', q{
+	CREATE TABLE cold AS SELECT generate_series(1, 5000) AS id;
+	CREATE UNLOGGED TABLE scratch AS TABLE cold;
+	CREATE TABLE hot (id int, filler text);
+	CREATE INDEX ON hot (id);
+	CREATE ROLE observer LOGIN IN ROLE pg_monitor;
+	GRANT USAGE ON SCHEMA quorum TO observer});
+$n1->safe_psql('postgres', 'VACUUM FREEZE cold');
+my $cold = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('cold')");
+$cluster->wait_for_followers;
+
+sub check_data
+{
+	my $output;
+
+	IPC::Run::run([ $n1->installed_command('pg_quorum'), 'check', '--data', '--max-rate=1024M', '-D', $n1->data_dir ],
+		'<', \undef, '>&', \$output);
+	return $output =~ s/\s+/ /gr;
+}
+
+sub count_sound { return scalar(() = $_[0] =~ /ok n\d has every page that the other members have/g) }
+sub damage_of { return $cluster->ask($_[0], "SELECT pg_read_file('pg_quorum/pgsql_tmp.damage.page', 0, 200, true)") }
+
+sub write_file
+{
+	my ($node, $file, $offset, $bytes) = @_;
+
+	open(my $fh, '+<:raw', $node->data_dir . "/$file") or die "$file: $!";
+	seek($fh, $offset, 0) and print $fh $bytes and close $fh or die "$file: $!";
+	return;
+}
+
+# ---- privileges and arguments ----
+
+for my $call ('relation_files()', "report_lost_page('$cold', 1000)", 'wal_barrier()')
+{
+	like(($n1->psql('postgres', "SET ROLE observer; SELECT quorum.$call"))[2], qr/permission denied to compare data pages/,
+		"pg_monitor is not enough for $call" =~ s/\(.*//r);
+}
+like(($n1->psql('postgres', "SELECT quorum.empty_pages('$cold/../../../PG_VERSION', 0, 1)"))[2], qr/invalid range of pages/,
+	'only relation files can be read');
+is($cluster->ask($n2, "SELECT quorum.report_lost_page(pg_relation_filepath('pg_am'), 0), quorum.report_lost_page('base/5/999999', 0)"), 'f|f',
+	'a page with contents, or one of a dropped relation, is not lost');
+is($cluster->ask($n1, "SELECT count(*) FROM quorum.relation_files() WHERE path = pg_relation_filepath('scratch')"), 0,
+	'unlogged relations are not compared');
+
+# ---- no false alarm ----
+
+$n1->safe_psql('postgres', 'CHECKPOINT');
+is($cluster->ask($n1, "SELECT quorum.first_written_page('$cold', 2, 5, lsn) FROM unnest(ARRAY[pg_current_wal_lsn(), '0/1000000']) lsn ORDER BY 1 NULLS FIRST"),
+	"\n2", 'a page that was modified later is no evidence');
+
+# PostgreSQL leaves such pages when it extends a relation by several at once.
+write_file($n1, $cold, -s $n1->data_dir . "/$cold", "\0" x 16384);
+
+my $script = PostgreSQL::Test::Utils::tempdir() . '/load.sql';
+append_to_file($script, <<'SQL');
+INSERT INTO hot SELECT i, repeat('x', 500) FROM generate_series(1, 1000) i;
+CREATE TABLE t:client_id AS SELECT ARRAY[i] AS a FROM generate_series(1, 3000) i;
+CREATE INDEX ON t:client_id USING gin (a);
+DELETE FROM t:client_id WHERE a[1] > 500;
+VACUUM t:client_id;
+BEGIN; CREATE TABLE aborted:client_id AS TABLE cold; ROLLBACK;
+\if random(1, 3) = 1
+VACUUM FULL t:client_id;
+CHECKPOINT;
+\elif random(1, 8) = 1
+CREATE DATABASE d:client_id STRATEGY file_copy TEMPLATE template0;
+DROP DATABASE d:client_id WITH (FORCE);
+\endif
+DROP TABLE t:client_id;
+DELETE FROM hot WHERE :client_id = 0;
+VACUUM hot;
+SQL
+my $load = IPC::Run::start([ $n1->installed_command('pgbench'), '-n', '-c', 2, '-T', 3600, '-f', $script, $n1->connstr('postgres') ],
+	'<', \undef, '>&', \my $load_output);
+$cluster->wait_until('the load', sub { $cluster->ask($n1, 'SELECT count(*) FROM hot') });
+for (1 .. $ENV{LOAD_CHECKS} // 2)
+{
+	my $output = check_data();
+	is(count_sound($output), 2, 'no page is reported as lost under load') or diag($output);
+}
+$load->kill_kill;
+unlike($load_output, qr/error/i, 'the load has run without errors');
+$cluster->wait_until('the end of the load', sub { !$cluster->ask($n1, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") });
+
+# ---- damage ----
+
+my $contents = slurp_file($n2->data_dir . "/$cold");
+for my $damage ([ 'a zeroed page', 3, sub { write_file($n2, $cold, 3 * 8192, "\0" x 8192) } ],
+	[ 'a truncated file', 5, sub { truncate($n2->data_dir . "/$cold", 5 * 8192 + 100) or die "truncate: $!" } ])
+{
+	my ($what, $block, $inflict) = @$damage;
+
+	$n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
+	$inflict->();
+	like(check_data(), qr/FAIL n2 has lost data: block $block of relation $cold is empty or missing, but n1 has it/, "$what is found");
+	is(damage_of($n2), "block $block of relation $cold is invalid", '... and the standby is damaged');
+	write_file($n2, $cold, 0, $contents);
+}
+is(damage_of($n1), '', 'the leader is not damaged');
+$n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
+
+# initdb writes this index without WAL.
+my $catalog = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('pg_ts_parser_oid_index')");
+write_file($n1, $catalog, 0, "\0" x 8192);
+like(check_data(), qr/FAIL n1 has lost data: block 0 of relation $catalog /, 'a zeroed page of a catalog is found on the leader');
+is($cluster->wait_for_leader(not => $n1), $n2, '... which hands over');
+
+done_testing();
