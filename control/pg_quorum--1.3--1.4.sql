@@ -167,7 +167,7 @@ COMMENT ON FUNCTION quorum.clear_damage() IS
 	'remove the evidence that this member is damaged; returns whether there was any';
 REVOKE ALL ON FUNCTION quorum.clear_damage() FROM PUBLIC;
 
--- Used by "pg_quorum check --data".  Each also requires a superuser or the REPLICATION attribute.
+-- Used by "pg_quorum check --data" and by standbys.  Each also requires a superuser or the REPLICATION attribute.
 CREATE FUNCTION quorum.relation_files() RETURNS TABLE (path text, blocks bigint)
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_relation_files';
@@ -193,6 +193,12 @@ AS 'MODULE_PATHNAME', 'pgq_report_lost_page';
 COMMENT ON FUNCTION quorum.report_lost_page(text, bigint) IS
 	'mark this member as damaged if the page is uninitialized or missing; returns whether it is';
 
+CREATE FUNCTION quorum.report_invalid_wal(lsn pg_lsn) RETURNS boolean
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_report_invalid_wal';
+COMMENT ON FUNCTION quorum.report_invalid_wal(pg_lsn) IS
+	'mark this leader as damaged if its WAL record at the LSN is invalid; returns whether it is';
+
 CREATE FUNCTION quorum.wal_barrier(OUT timeline bigint, OUT lsn pg_lsn)
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_wal_barrier';
@@ -201,7 +207,7 @@ COMMENT ON FUNCTION quorum.wal_barrier() IS
 
 REVOKE ALL ON FUNCTION quorum.relation_files(), quorum.empty_pages(text, bigint, bigint),
 	quorum.first_written_page(text, bigint, bigint, pg_lsn), quorum.report_lost_page(text, bigint),
-	quorum.wal_barrier() FROM PUBLIC;
+	quorum.report_invalid_wal(pg_lsn), quorum.wal_barrier() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.relation_files(), quorum.empty_pages(text, bigint, bigint),
 	quorum.first_written_page(text, bigint, bigint, pg_lsn), quorum.report_lost_page(text, bigint),
-	quorum.wal_barrier() TO pg_monitor;
+	quorum.report_invalid_wal(pg_lsn), quorum.wal_barrier() TO pg_monitor;

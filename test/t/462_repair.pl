@@ -85,6 +85,14 @@ like($log, qr/replacing the invalid WAL record at \S+ with a copy from n2/, '...
 unlike($log, qr/restarting in place/, '... and without a restart');
 my @bytes = map { substr(PostgreSQL::Test::Utils::slurp_file($_->data_dir . "/$segment"), 500_000, 64) } $n2, $n3;
 ok($bytes[0] eq $bytes[1], '... and keeps the valid copy');
+$cluster->wait_for_leader(not => $n1);
+like($cluster->log_since($n1, $before_request), qr/handing term \d+ over/, 'the leader with the invalid record hands over');
+$cluster->wait_until('the end of the damage', sub { !-e evidence($n1, 'wal') });
+$cluster->wait_for_followers;
+$cluster->let_lead($n1);
+
+# From here on the leader behaves like one of release 1.3, which cannot be notified of its invalid WAL.
+$n1->safe_psql('postgres', 'ALTER FUNCTION quorum.report_invalid_wal RENAME TO unavailable');
 
 ($offset) = start_behind_damaged_wal($n1, $n2);
 ok($cluster->wait_for_log($n3, qr/cloning n2 \(\d+\), a standby/, $offset), 'without a valid copy it clones, from a standby');
@@ -244,6 +252,22 @@ sub run_until_exit
 	$offset = $cluster->log_size($former);
 	$cluster->start_without_waiting($former);
 	$cluster->wait_for_log($former, qr/Failure 1 of/, $offset);
+
+	# Meanwhile the other standby is to be cloned too, and has no disk space for a second copy.
+	$standby->stop;
+	unlink request_file($standby);
+	PostgreSQL::Test::Utils::append_to_file(request_file($standby), "stopped\n");
+	$offset = $cluster->log_size($standby);
+	{
+		local $ENV{LD_PRELOAD} = $full_disk;
+		$cluster->start_without_waiting($standby);
+	}
+	$cluster->wait_for_log($standby, qr/Failure 1 of|the old data are removed/, $offset);
+	like($cluster->log_since($standby, $offset), qr/the old data are kept while no other standby is running/,
+		'two standbys do not remove their data at the same time');
+	unlink "$flags/full";
+	$cluster->wait_for_followers($standby);
+
 	$cluster->kill_all($former);
 	unlink request_file($former), "$flags/no_copy";
 	$former->append_conf('postgresql.conf', 'quorum.auto_clone = off');

@@ -44,7 +44,7 @@ sub write_file
 
 for my $call ('relation_files()', "report_lost_page('$cold', 1000)", 'wal_barrier()')
 {
-	like(($n1->psql('postgres', "SET ROLE observer; SELECT quorum.$call"))[2], qr/permission denied to compare data pages/,
+	like(($n1->psql('postgres', "SET ROLE observer; SELECT quorum.$call"))[2], qr/permission denied to verify the data/,
 		"pg_monitor is not enough for $call" =~ s/\(.*//r);
 }
 like(($n1->psql('postgres', "SELECT quorum.empty_pages('$cold/../../../PG_VERSION', 0, 1)"))[2], qr/invalid range of pages/,

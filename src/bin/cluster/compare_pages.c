@@ -10,11 +10,11 @@
  * 3. Wait until the other members have replayed all WAL so far.  They have then repeated every
  *    truncation and drop that step 2 has seen.
  * 4. Look on the other members for one of those pages with an LSN up to the redo LSN.
- * 5. Wait for replay again, and have the subject read that page once more.  This excludes a database
- *    that is being copied, whose pages keep their old LSNs.
+ * 5. Wait for replay again, and have the subject read that page once more.  This excludes a
+ *    database that is being copied, whose pages keep their old LSNs.
  *
  * If the page is still empty, the subject marks itself as damaged.  The SQL functions are in
- * pg/sql/page_comparison.c.
+ * pg/sql/data_verification.c.
  */
 #include "verify_checksums.h"
 
@@ -223,10 +223,13 @@ compare_member(Comparison *comparison, CheckCounts *report)
 	const char *name = comparison->subject->name;
 
 	fflush(stdout);
-	(void) (list_files(comparison) && list_empty_ranges(comparison) && wait_for_replay(comparison));
+	if (list_files(comparison) && list_empty_ranges(comparison))
+		(void) wait_for_replay(comparison);
 	for (int i = 0; i < comparison->member_count; i++)
 	{
-		for (size_t j = 0; j < comparison->range_count && comparison->members[i] != comparison->subject &&
+		if (comparison->members[i] == comparison->subject)
+			continue;
+		for (size_t j = 0; j < comparison->range_count &&
 			 comparison->error == NULL && comparison->finding == NULL; j++)
 			compare_range(comparison, comparison->members[i], &comparison->ranges[j]);
 	}

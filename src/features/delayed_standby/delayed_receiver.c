@@ -57,6 +57,7 @@
 #include "stream/follow_leader.h"
 #include "stream/segment_fetch.h"
 #include "stream/stream.h"
+#include "stream/wal_repair.h"
 #include "stream/walreceiver_timeouts.h"
 #include "wal/timeline.h"
 #include "wal/wal_space_thresholds.h"
@@ -70,6 +71,7 @@
 								 * it */
 #define PROMOTION_POLL_MS	10
 #define STATUS_INTERVAL_US	UINT64CONST(1000000)
+#define RECORD_TEST_INTERVAL_US	UINT64CONST(1000000)
 #define MB					(1024 * 1024)
 
 #define RESTORED_FILE	PGQ_WALFILES_TEMP ".restored"
@@ -84,6 +86,7 @@ static struct
 	XLogRecPtr	written;
 	XLogRecPtr	flushed;
 	uint64		last_reply_at;	/* monotonic time of the last status reply */
+	uint64		last_test_at;	/* monotonic time at which the next record to replay was tested */
 }			stream;
 
 static uint64 wal_missing_since = 0;	/* monotonic time since the next segment has been
@@ -145,8 +148,8 @@ send_status_reply(bool force)
 }
 
 /*
- * Flush the received WAL, apply its broadcast records and report progress.  Raises an ERROR if the
- * disk is nearly full.
+ * Flush the received WAL, apply its broadcast records and report progress.  Also notice if replay
+ * has reached an invalid record (rule W11).  Raises an ERROR if the disk is nearly full.
  */
 static void
 flush_and_reply(void)
@@ -159,6 +162,11 @@ flush_and_reply(void)
 		pgq_delayed_apply_broadcasts(stream.flushed);
 	}
 	send_status_reply(false);
+	if (pgq_now_mono() - stream.last_test_at >= RECORD_TEST_INTERVAL_US)
+	{
+		stream.last_test_at = pgq_now_mono();
+		pgq_wal_repair_test_next_record(&stream.history, stream.flushed);
+	}
 	if (pgq_wal_disk_is_full())
 		ereport(ERROR,
 				(errcode(ERRCODE_DISK_FULL),
@@ -307,7 +315,7 @@ fetch_timeline_histories(void)
  * requests a reply.
  */
 static void
-process_stream_message(const char *message, int length)
+process_stream_message(char *message, int length)
 {
 	const int	header = 1 + 3 * sizeof(uint64);
 	uint64		start;
@@ -322,6 +330,7 @@ process_stream_message(const char *message, int length)
 		if (!pgq_follow_record_wal_end_unless_fenced(end, stream.term))
 			error_if_stream_must_end();
 		wal_missing_since = 0;
+		pgq_wal_repair_patch_received_wal(stream.term, start, message + header, length - header);
 		pgq_delayed_write_wal(stream.tli, message + header, length - header, start);
 		pgq_delayed_scan_for_broadcasts(message + header, length - header, start);
 		stream.written = end.lsn;

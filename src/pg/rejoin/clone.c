@@ -273,7 +273,8 @@ is_full(const PgqCloneLinks *linked)
 
 /* A node that streams is worth more than old data, but nothing is worth more than the last ones. */
 static bool
-drop_old(PgqJournal *journal, const PgqSource *source, const PgqCloneLinks *linked, char *why)
+drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *source,
+		 const PgqCloneLinks *linked, char *why)
 {
 	PgqRejoinPhase phase = journal->phase;
 
@@ -285,6 +286,11 @@ drop_old(PgqJournal *journal, const PgqSource *source, const PgqCloneLinks *link
 		if (!pgq_rejoin_peer_verify_backup_checksums(source, why))
 			return false;
 	}
+
+	/* This member has not waited for its turn (W1), so another one may be here at the same time. */
+	if (phase == PGQ_REJOIN_WANTS_CLONE && journal->repairs_at_boot &&
+		!pgq_clone_other_standby_has_data(journal, hard))
+		return pgq_because(why, "there is no disk space for a second copy, and the old data are kept while no other standby is running");
 	if (!is_leader_confirmed(journal, why))
 		return false;
 	ereport(LOG,
@@ -363,7 +369,7 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 	if (!pgq_linked_arguments(linked, arguments, &count, why))
 		return false;
 	no_room = !has_room();
-	while (!no_room || drop_old(journal, &source, linked, why))
+	while (!no_room || drop_old(journal, hard, &source, linked, why))
 	{
 		bool		has_old = pgq_file_exists(PGQ_DAMAGED_DATA);
 		bool		no_space;

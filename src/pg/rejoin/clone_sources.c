@@ -1,10 +1,11 @@
 /*
  * clone_sources.c
- *	  Choose the members from which this member can be cloned (rule W10).
+ *	  Choose the members from which this member can be cloned or rewound (rules W10, W12).
  *
  * A standby at this site comes first, to spare the leader, then the leader, then the standbys at
  * other sites.  A standby qualifies if it replays the leader's timeline, so that its WAL is a
- * prefix of the leader's, and if it is neither delayed, lagging nor damaged.
+ * prefix of the leader's, and if it is neither delayed, lagging nor damaged.  A rewind has further
+ * conditions; see can_serve_rewind().
  *
  * Runs in the postmaster at startup.  There is no quorum worker then, and the extension may not be
  * installed in the database that we connect to, so the queries use PostgreSQL's functions only.
@@ -15,6 +16,7 @@
 
 #include "base/damage_marker_files.h"
 #include "base/files.h"
+#include "base/slot_name.h"
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"
 #include "rejoin.h"
@@ -29,6 +31,27 @@
 	"SELECT 'replayed ' || pg_last_wal_replay_lsn() FROM pg_stat_wal_receiver" \
 	" WHERE pg_is_in_recovery() AND NOT EXISTS" \
 	" (SELECT FROM pg_settings WHERE name = 'quorum.replay_delay' AND setting <> '0')"
+
+/*
+ * Returns a row on a standby whose last restartpoint is on the given timeline.  Older releases,
+ * which lack quorum.clone_command, would list all of their WAL segments for pg_rewind.
+ */
+#define REWIND_STANDBY_SQL \
+	"SELECT 'yes' FROM pg_control_checkpoint() WHERE timeline_id = %u AND full_page_writes" \
+	" AND current_setting('full_page_writes')::bool" \
+	" AND EXISTS (SELECT FROM pg_settings WHERE name = 'quorum.clone_command')"
+
+/* Returns the leader's streaming standbys, unless none of them can satisfy REWIND_STANDBY_SQL. */
+#define REWIND_CANDIDATES_SQL \
+	"SELECT application_name FROM pg_stat_replication, pg_control_checkpoint()" \
+	" WHERE timeline_id = %u AND current_setting('full_page_writes')::bool"
+
+/* The members that REWIND_CANDIDATES_SQL has returned. */
+typedef struct Candidates
+{
+	const QuorumMemberSet *members;
+	bool		listed[QUORUM_MAX_NODES];	/* by index in "members" */
+} Candidates;
 
 typedef struct StandbyPosition
 {
@@ -52,10 +75,20 @@ parse_position_line(const char *line, void *arg)
 }
 
 static void
-parse_damage_line(const char *line, void *arg)
+parse_yes_line(const char *line, void *arg)
 {
-	if (strcmp(line, "damaged") == 0)
+	if (strcmp(line, "yes") == 0)
 		*(bool *) arg = true;
+}
+
+static void
+parse_candidate_line(const char *line, void *arg)
+{
+	Candidates *candidates = arg;
+	int			index = quorum_members_find(candidates->members, pgq_slot_name_to_node_id(line));
+
+	if (index >= 0)
+		candidates->listed[index] = true;
 }
 
 /*
@@ -65,7 +98,7 @@ parse_damage_line(const char *line, void *arg)
 static bool
 has_damage(const PgqSource *source, uint32 kinds)
 {
-	char		sql[1024] = "SELECT 'damaged' FROM unnest(ARRAY[NULL";
+	char		sql[1024] = "SELECT 'yes' FROM unnest(ARRAY[NULL";
 	bool		damaged = false;
 
 	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
@@ -77,30 +110,70 @@ has_damage(const PgqSource *source, uint32 kinds)
 	}
 	strlcat(sql, "]) AS kind WHERE (pg_stat_file('" PGQ_DAMAGE_FILE_PREFIX "' || kind, true)).size"
 			" IS NOT NULL", sizeof(sql));
-	(void) pgq_rejoin_peer_run_sql_with_callback(source, sql, NULL, parse_damage_line, &damaged);
+	(void) pgq_rejoin_peer_run_sql_with_callback(source, sql, NULL, parse_yes_line, &damaged);
 	return damaged;
 }
 
+/* Return true if the standby can be copied.  *replayed receives its replay position. */
 static bool
-is_usable_standby(const QuorumMember *member, QuorumTerm term)
+is_usable_standby(const QuorumMember *member, QuorumTerm term, XLogRecPtr *replayed)
 {
 	static PgqSource source;
 	StandbyPosition position = {0};
 
-	return pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
-		pgq_rejoin_peer_run_sql_with_callback(&source, STANDBY_SQL, "IDENTIFY_SYSTEM", parse_position_line,
-											  &position) &&
-		position.system_identifier == GetSystemIdentifier() && position.tli == term &&
+	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) ||
+		!pgq_rejoin_peer_run_sql_with_callback(&source, STANDBY_SQL, "IDENTIFY_SYSTEM", parse_position_line,
+											   &position))
+		return false;
+	*replayed = position.replayed;
+	return position.system_identifier == GetSystemIdentifier() && position.tli == term &&
 		position.replayed != InvalidXLogRecPtr &&
 		position.replayed +
 		QUORUM_UPSTREAM_MAX_LAG_BYTES >= pgq_rejoin_peer_last_probed_insert_lsn() &&
 		!has_damage(&source, ANY_DAMAGE);
 }
 
-/* Append the usable standbys at this member's site, or those at the other sites. */
+/*
+ * Return true if pg_rewind can read from this standby (rule W12).
+ *
+ * Its last restartpoint must be on the leader's timeline.  pg_rewind then sees that timeline in
+ * pg_control, and the standby's files have all changes up to the fork point.  The standby must also
+ * have the WAL from the fork point on, and tablespaces that this host can create.
+ */
+static bool
+can_serve_rewind(const PgqJournal *journal, const QuorumMember *member)
+{
+	static PgqSource source;
+	static PgqLinks tablespaces;
+	PgqSourceInfo facts = {.tablespaces = &tablespaces};
+	char		why[QUORUM_REASON_SIZE];
+	bool		has_restartpoint = false;
+
+	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) ||
+		!pgq_rejoin_peer_run_sql_with_callback(&source, psprintf(REWIND_STANDBY_SQL, journal->term),
+											   NULL, parse_yes_line, &has_restartpoint) ||
+		!has_restartpoint)
+		return false;
+	(void) pgq_rejoin_peer_query_leader_status(&source, &facts, why);
+	return facts.is_standby && pgq_linked_fits(&tablespaces, why) &&
+		pgq_rejoin_peer_has_wal_segment(&source, pgq_fork_point_segment_tli(journal),
+										journal->fork.lsn);
+}
+
+static bool
+is_other_standby(const PgqJournal *journal, const QuorumHardState *hard, const QuorumMember *member)
+{
+	return member->id != hard->node_id && member->id != journal->source &&
+		member->kind != QUORUM_WITNESS && member->pg_port != 0;
+}
+
+/*
+ * Append the usable standbys at this member's site, or those at the other sites.  "for_rewind" is
+ * NULL for a clone.
+ */
 static void
 add_standbys(const PgqJournal *journal, const QuorumHardState *hard, bool same_site,
-			 PgqCloneSources *sources)
+			 const Candidates *for_rewind, PgqCloneSources *sources)
 {
 	int			self = quorum_members_find(&hard->members, hard->node_id);
 	const char *site = self >= 0 ? hard->members.members[self].site : "";
@@ -108,12 +181,16 @@ add_standbys(const PgqJournal *journal, const QuorumHardState *hard, bool same_s
 	for (int i = 0; i < hard->members.count; i++)
 	{
 		const QuorumMember *member = &hard->members.members[i];
+		XLogRecPtr	replayed;
 
-		if (member->id != hard->node_id && member->id != journal->source &&
-			member->kind != QUORUM_WITNESS && member->pg_port != 0 &&
+		if (is_other_standby(journal, hard, member) &&
 			(strcmp(member->site, site) == 0) == same_site &&
-			is_usable_standby(member, journal->term))
+			(for_rewind == NULL || (for_rewind->listed[i] && can_serve_rewind(journal, member))) &&
+			is_usable_standby(member, journal->term, &replayed))
+		{
 			sources->members[sources->count++] = member;
+			sources->min_lsn = Min(sources->min_lsn, replayed);
+		}
 	}
 }
 
@@ -162,11 +239,11 @@ pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
 	int			leader = quorum_members_find(&hard->members, journal->source);
 	bool		damaged = pgq_clone_leader_is_damaged(journal);
 
-	sources->count = 0;
-	add_standbys(journal, hard, true, sources);
+	*sources = (PgqCloneSources) {.min_lsn = pgq_rejoin_peer_last_probed_insert_lsn()};
+	add_standbys(journal, hard, true, NULL, sources);
 	if (leader >= 0 && !damaged)
 		sources->members[sources->count++] = &hard->members.members[leader];
-	add_standbys(journal, hard, false, sources);
+	add_standbys(journal, hard, false, NULL, sources);
 	for (int i = 0; i < journal->unusable_count; i++)
 		move_to_end(sources, journal->unusable_sources[i]);
 	if (leader >= 0 && damaged && journal->phase == PGQ_REJOIN_NEEDS_CLONE)
@@ -174,4 +251,57 @@ pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
 	return sources->count > 0 ||
 		pgq_because(why, "the leader %s is damaged, and no sound standby can be copied",
 					journal->source_name);
+}
+
+/*
+ * List the standbys that a rewind should try before the leader, best first; the entries point into
+ * *hard.  Those at other sites are listed only if the leader is damaged.  The journal must name the
+ * leader and the fork point.
+ *
+ * Only standbys that stream from the leader are queried, so an unreachable one causes no delay.
+ */
+void
+pgq_rewind_list_standbys(const PgqJournal *journal, const QuorumHardState *hard,
+						 bool leader_is_damaged, PgqCloneSources *sources)
+{
+	static PgqSource leader;
+	Candidates	candidates = {.members = &hard->members};
+
+	*sources = (PgqCloneSources) {.min_lsn = pgq_rejoin_peer_last_probed_insert_lsn()};
+	if (!pgq_rejoin_peer_init_conninfo(&leader, journal->source_name, journal->source_host,
+									   journal->source_port) ||
+		!pgq_rejoin_peer_run_sql_with_callback(&leader,
+											   psprintf(REWIND_CANDIDATES_SQL, journal->term), NULL,
+											   parse_candidate_line, &candidates))
+		return;
+	add_standbys(journal, hard, true, &candidates, sources);
+	if (leader_is_damaged)
+		add_standbys(journal, hard, false, &candidates, sources);
+}
+
+/*
+ * Return true if the leader is the only other member with data, or if another standby is running.
+ * A standby that is being cloned does not run, so of two such members neither gets true.
+ */
+bool
+pgq_clone_other_standby_has_data(const PgqJournal *journal, const QuorumHardState *hard)
+{
+	static PgqSource source;
+	bool		exists = false;
+
+	for (int i = 0; i < hard->members.count; i++)
+	{
+		const QuorumMember *member = &hard->members.members[i];
+		PgqSourceInfo facts = {0};
+		char		why[QUORUM_REASON_SIZE];
+
+		if (!is_other_standby(journal, hard, member))
+			continue;
+		exists = true;
+		if (pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
+			(void) pgq_rejoin_peer_query_leader_status(&source, &facts, why);
+		if (facts.is_standby)
+			return true;
+	}
+	return !exists;
 }

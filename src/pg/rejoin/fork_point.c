@@ -87,3 +87,14 @@ pgq_fork_point_next_segment_tli(const PgqJournal *journal)
 	}
 	return journal->end.tli;
 }
+
+/*
+ * Return the timeline in the name of the leader's segment that contains the fork point.  Call
+ * pgq_fork_point_find() first.
+ */
+TimeLineID
+pgq_fork_point_segment_tli(const PgqJournal *journal)
+{
+	return pgq_timeline_of(&leader_history,
+						   (journal->fork.lsn / wal_segment_size + 1) * wal_segment_size);
+}

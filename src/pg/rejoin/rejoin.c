@@ -13,7 +13,7 @@
  * requested	whole.  Does the source lead, and where did the logs part?
  * parking		whole, but on its way aside (parking.c), so that pg_rewind sees
  *				PostgreSQL's data and nothing else (V3, H63).
- * rewinding	may be half rewound.  Interrupted, it is repeated with the same source in
+ * rewinding	may be half rewound.  Interrupted, it is repeated with the leader of
  *				the same term only: another leader need not have what was copied.
  * rewound		on its way back.
  * placed		back.  The server boots; streaming proves it (H65), then the journal goes.
@@ -38,6 +38,7 @@
 
 #include "base/compat.h"
 #include "base/damage_marker_files.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
 #include "base/program.h"
@@ -59,13 +60,21 @@
 /* Of the source, when it was asked for it last. */
 static StringInfoData source_history;
 
+/* Standbys that the rewind tries first, and whether the leader must not be read (W12). */
+static PgqCloneSources standbys;
+static bool leader_is_unusable = false;
+
 static bool is_under_way(const PgqJournal *journal);
 static bool found_written_alone(PgqJournal *journal, QuorumHardState *hard);
 static void on_no_recovery(const char *message);
 static void carry_out(PgqJournal *journal, QuorumHardState *hard);
 static PgqRejoinPhase begin_anew(void);
 static PgqRejoinPhase examine(PgqJournal *journal, const QuorumHardState *hard);
+static bool choose_sources(const PgqJournal *journal, const QuorumHardState *hard, char *why);
+static bool must_avoid_leader(const PgqJournal *journal, const QuorumHardState *hard);
 static PgqRejoinPhase park(PgqJournal *journal);
+static bool rewind_from_standbys(const PgqJournal *journal, const QuorumHardState *hard,
+								 PgqRewindResult *told);
 static PgqRejoinPhase rewind_parked(PgqJournal *journal, QuorumHardState *hard,
 									bool interrupted);
 static PgqRejoinPhase not_begun(PgqJournal *journal, const PgqRewindResult *told);
@@ -355,7 +364,6 @@ static PgqRejoinPhase
 examine(PgqJournal *journal, const QuorumHardState *hard)
 {
 	static PgqLinks tablespaces;
-	PgqCloneSources sources;
 	char		why[QUORUM_REASON_SIZE];
 	PgqRejoinPhase phase = PGQ_REJOIN_FAILED;
 	bool		asked;
@@ -372,10 +380,9 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 	else if (!pgq_fork_point_find(journal, source_history.data, why) ||
 			 !pgq_linked_fits(&tablespaces, why))
 		phase = PGQ_REJOIN_HOPELESS;
-	else if (pgq_clone_leader_is_damaged(journal) &&
-			 pgq_clone_list_sources(journal, hard, &sources, why))
-		snprintf(why, sizeof(why), "the leader %s is damaged", journal->source_name);	/* W10 */
-	else if (!pgq_rejoin_peer_accepts_rewind_connection(journal, why))
+	else if (!choose_sources(journal, hard, why))
+		phase = PGQ_REJOIN_FAILED;
+	else if (!leader_is_unusable && !pgq_rejoin_peer_accepts_rewind_connection(journal, why))
 		pgq_journal_record_unreachable(journal);
 	else
 	{
@@ -383,6 +390,27 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 		return park(journal);
 	}
 	return give_up(journal, phase, why);
+}
+
+/* Return true if the leader is damaged, and a sound standby could be cloned instead (W10). */
+static bool
+must_avoid_leader(const PgqJournal *journal, const QuorumHardState *hard)
+{
+	PgqCloneSources sources;
+	char		why[QUORUM_REASON_SIZE];
+
+	return pgq_clone_leader_is_damaged(journal) &&
+		pgq_clone_list_sources(journal, hard, &sources, why);
+}
+
+/* Set "standbys" and "leader_is_unusable".  Returns false if no member can be read. */
+static bool
+choose_sources(const PgqJournal *journal, const QuorumHardState *hard, char *why)
+{
+	leader_is_unusable = must_avoid_leader(journal, hard);
+	pgq_rewind_list_standbys(journal, hard, leader_is_unusable, &standbys);
+	return !leader_is_unusable || standbys.count > 0 ||
+		pgq_because(why, "the leader %s is damaged", journal->source_name);
 }
 
 static PgqRejoinPhase
@@ -406,7 +434,7 @@ park(PgqJournal *journal)
 		return give_up(journal, PGQ_REJOIN_FAILED, "its WAL could not be copied aside");
 	if (!pgq_parking_has_wal() && pgq_rollback_keep_size > 0)
 		pgq_parking_save_end(journal->fork.lsn, journal->end.lsn);
-	pgq_redo_dbcopy_record_dirs_before_rewind(pgq_rejoin_peer_last_probed_insert_lsn());
+	pgq_redo_dbcopy_record_dirs_before_rewind(standbys.min_lsn);
 	enter(journal, PGQ_REJOIN_PARKING);
 	if (pgq_parking_away())
 		return PGQ_REJOIN_REWINDING;
@@ -417,19 +445,54 @@ park(PgqJournal *journal)
 	return give_up(journal, PGQ_REJOIN_FAILED, "its data could not be moved aside");
 }
 
+/*
+ * Try the standbys in turn, and return true if one has rewound the data.  *told describes the last
+ * attempt.  Once pg_rewind has written, only the leader can continue: another standby may not have
+ * replayed the pages that were copied.
+ */
+static bool
+rewind_from_standbys(const PgqJournal *journal, const QuorumHardState *hard, PgqRewindResult *told)
+{
+	for (int i = 0; i < standbys.count && !told->writing; i++)
+	{
+		const QuorumMember *standby = standbys.members[i];
+
+		ereport(LOG, (errmsg("quorum: rewinding from the standby %s", standby->name)));
+		do
+		{
+			memset(told, 0, sizeof(*told));
+			if (pgq_rewind_run(journal, standby, told) && !told->nothing_to_do)
+				return true;
+		} while (!told->writing && pgq_rewind_fetch_missing_wal(journal, hard, told));
+		if (told->error[0] == '\0')
+			strlcpy(told->error, "pg_rewind did not complete", sizeof(told->error));
+		ereport(LOG, (errmsg("quorum: could not rewind from %s: %s", standby->name, told->error)));
+	}
+	return false;
+}
+
 /* interrupted: the data were half rewound, maybe, when this server began to start. */
 static PgqRejoinPhase
 rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 {
-	PgqRewindResult told;
+	PgqRewindResult told = {0};
 	char		why[QUORUM_REASON_SIZE];
 
+	/* Without the saved WAL there is one attempt, and a recovery conflict could cancel it. */
+	if ((leader_is_unusable || pgq_parking_has_wal()) && rewind_from_standbys(journal, hard, &told))
+	{
+		pgq_rewind_fetch_recovery_wal(journal, hard);
+		return PGQ_REJOIN_REWOUND;
+	}
+	if (leader_is_unusable && !told.writing)
+		return not_begun(journal, &told);
+	interrupted |= told.writing;
 	for (int i = 0; i < RERUNS_MAX; i++)
 	{
 		if ((interrupted || i > 0) && !wait_for_source(journal, hard))
 			break;
 		memset(&told, 0, sizeof(told));
-		if (pgq_rewind_run(journal, &told) && !told.nothing_to_do)
+		if (pgq_rewind_run(journal, NULL, &told) && !told.nothing_to_do)
 		{
 			pgq_rewind_fetch_recovery_wal(journal, hard);
 			return PGQ_REJOIN_REWOUND;
@@ -521,6 +584,9 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);
 	}
+	if (must_avoid_leader(journal, hard))
+		return pgq_because(journal->reason, "the rewind was interrupted, and the leader %s is damaged",
+						   journal->source_name);
 	if (!pgq_full_disk_retry_wal_restore())
 		refuse_to_start("the WAL that was kept could not be copied back");
 	return true;

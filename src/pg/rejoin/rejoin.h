@@ -93,17 +93,23 @@ extern bool pgq_clone_fill_journal_if_requested(QuorumHardState *hard, PgqJourna
 
 /* ---- clone_sources.c --------------------------------------------------- */
 
-/* The members that can be cloned, best first. */
+/* The members that can be copied, best first. */
 typedef struct PgqCloneSources
 {
 	int			count;
 	const QuorumMember *members[QUORUM_MAX_NODES];
+	XLogRecPtr	min_lsn;		/* each of them, and the leader, has applied the WAL up to here */
 } PgqCloneSources;
 
 extern bool pgq_clone_leader_is_damaged(const PgqJournal *journal);
 
 extern bool pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
 								   PgqCloneSources *sources, char *why);
+
+extern void pgq_rewind_list_standbys(const PgqJournal *journal, const QuorumHardState *hard,
+									 bool leader_is_damaged, PgqCloneSources *sources);
+
+extern bool pgq_clone_other_standby_has_data(const PgqJournal *journal, const QuorumHardState *hard);
 
 /* ---- clone_command.c, clone_verify.c ------------------------------------ */
 
@@ -133,10 +139,12 @@ typedef struct PgqRewindResult
 } PgqRewindResult;
 
 /*
- * Run pg_rewind on the data in PGQ_PARKED_DATA, against the leader named in the journal, and fill
- * *told from its output.  Returns true if it succeeded and the data is flushed to disk.
+ * Run pg_rewind on the data in PGQ_PARKED_DATA, against "standby", or the leader named in the
+ * journal if that is NULL.  Fills *told from its output.  Returns true if it succeeded and the data
+ * is flushed to disk.
  */
-extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
+extern bool pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby,
+						   PgqRewindResult *told);
 
 /* ---- rewind_skip_common_wal.c ------------------------------------------------ */
 
@@ -178,6 +186,8 @@ extern void pgq_stand_in_voter_stop(void);
 extern bool pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason);
 
 extern bool pgq_local_wal_is_prefix_of_leader_history(const PgqJournal *journal);
+
+extern TimeLineID pgq_fork_point_segment_tli(const PgqJournal *journal);
 
 extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);
 

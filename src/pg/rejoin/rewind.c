@@ -9,8 +9,10 @@
 #include "datatype/timestamp.h"
 #include "utils/timestamp.h"
 
+#include "base/files.h"
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
+#include "wal/controlfile.h"
 
 /* What no other attempt changes: the WAL back to the last common checkpoint is gone, or damaged. */
 static const char *const hopeless_errors[] = {
@@ -19,11 +21,12 @@ static const char *const hopeless_errors[] = {
 	"could not read WAL record at"
 };
 
+static bool ends_on_timeline(TimeLineID tli, PgqRewindResult *told);
 static void note_line(const char *line, void *arg);
 static void note_missing(const char *error, char *name);
 
 bool
-pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
+pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewindResult *told)
 {
 	static PgqSource source;
 	const char *arguments[] = {"--no-ensure-shutdown", "--no-sync", "--progress",
@@ -32,15 +35,21 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 	bool		succeeded;
 
 	pgq_rewind_patch_target_timeline();
-	if (!pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+	if (standby != NULL ?
+		!pgq_rejoin_peer_init_conninfo(&source, standby->name, standby->host, standby->pg_port) :
+		!pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
 									   journal->source_port))
 	{
 		strlcpy(told->error, source.conninfo_error, sizeof(told->error));
 		return false;
 	}
+	if (standby != NULL)
+		pgq_rejoin_peer_allow_standby_as_source(&source);
 	pgq_rewind_save_and_exclude_common_wal(journal, &source);
 	succeeded = pgq_rejoin_peer_run_copy_program(&source, "pg_rewind", arguments, note_line, told);
 	pgq_rewind_relink_saved_common_wal();
+	if (succeeded && standby != NULL && !told->nothing_to_do)
+		succeeded = ends_on_timeline(journal->term, told);
 	if (succeeded && (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) &&
 		pgq_parking_sync())
 	{
@@ -50,6 +59,20 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 		return true;
 	}
 	return false;
+}
+
+/*
+ * Return true if the rewound data become consistent on this timeline.  A standby may have followed
+ * another leader, or become the leader, while it was read.
+ */
+static bool
+ends_on_timeline(TimeLineID tli, PgqRewindResult *told)
+{
+	ControlFileData control;
+
+	return (pgq_controlfile_read(PGQ_PARKED_DATA, &control) &&
+			control.minRecoveryPointTLI == tli) ||
+		pgq_because(told->error, "the source has left timeline %u", tli);
 }
 
 static void

@@ -1,6 +1,6 @@
 /*
  * rewind_filter_source_files.c
- *	  Restrict the file list that pg_rewind gets from the leader.
+ *	  Restrict the file list that pg_rewind gets from its source.
  *
  * pg_rewind lists the source's entire data directory and then copies every non-relation file.  A
  * file that only root can read, a socket, or lost+found in a tablespace would make every rewind
@@ -9,12 +9,14 @@
  * would recycled WAL segments, up to min_wal_size, and the WAL before the fork point, which the
  * rejoining member already has (see rewind_skip_common_wal.c).
  *
- * pg_rewind has no option to exclude files, so the leader's backend replaces its query with one
+ * pg_rewind has no option to exclude files, so the source's backend replaces its query with one
  * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
  * runs unchanged.
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
+#include "access/xlogrecovery.h"
 #include "common/relpath.h"
 #include "lib/stringinfo.h"
 #include "parser/analyze.h"
@@ -28,7 +30,8 @@
 
 /*
  * Replacement for pg_rewind's file list query, with the same columns: path, size, is-directory flag
- * and tablespace location.  %s is the list of top-level entries to include.
+ * and tablespace location.  The first %s is the list of top-level entries to include, the second
+ * an expression for the name of the last WAL segment.
  */
 #define REPLACEMENT_SQL \
 	"WITH RECURSIVE entries AS (" \
@@ -39,8 +42,8 @@
 	" FROM entries AS above, pg_ls_dir(above.path, true, false) AS name," \
 	" pg_stat_file(above.path || '/' || name, true) AS file" \
 	" WHERE above.isdir AND CASE" \
-	" WHEN above.path = 'pg_wal' AND name ~ '^[0-9A-F]{24}$' AND NOT pg_is_in_recovery()" \
-	" THEN substr(name, 9) <= substr(pg_walfile_name(pg_current_wal_insert_lsn()), 9)" \
+	" WHEN above.path = 'pg_wal' AND name ~ '^[0-9A-F]{24}$'" \
+	" THEN substr(name, 9) <= substr(%s, 9) COLLATE \"C\"" \
 	" AND substr(name, 9) >= coalesce(current_setting('" PGQ_REWIND_FIRST_SEGMENT_OPTION "', true), '')" \
 	" COLLATE \"C\"" \
 	" WHEN above.path = 'pg_wal' THEN name ~ '^([0-9A-F]{8}|archive_status$|summaries$)'" \
@@ -64,6 +67,18 @@ pgq_rewind_replace_file_list_query(const char *text, Query *query)
 	return true;
 }
 
+/* pg_walfile_name() cannot be used during recovery. */
+static const char *
+last_segment_expression(void)
+{
+	char		name[MAXFNAMELEN];
+
+	if (!RecoveryInProgress())
+		return "pg_walfile_name(pg_current_wal_insert_lsn())";
+	XLogFileName(name, 1, (GetXLogReplayRecPtr(NULL) - 1) / wal_segment_size, wal_segment_size);
+	return psprintf("'%s'", name);
+}
+
 static Query *
 build_replacement_query(void)
 {
@@ -75,7 +90,7 @@ build_replacement_query(void)
 	appendStringInfoString(&names, "PG_VERSION");
 	for (int i = 0; (name = pgq_parking_entry(i)) != NULL; i++)
 		appendStringInfo(&names, ",%s", name);
-	text = psprintf(REPLACEMENT_SQL, names.data);
+	text = psprintf(REPLACEMENT_SQL, names.data, last_segment_expression());
 	return parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
 									 text, NULL, 0, NULL);
 }

@@ -16,6 +16,10 @@
  *   stream starts at the beginning of a segment.
  *
  * If no source has a valid record, the member is cloned, which skips the damaged WAL.
+ *
+ * On a delayed standby, recovery reads only files and reports a failure only once, so its receiver
+ * tests the next record instead.  A leader whose copy is invalid is asked to test it too, and then
+ * counts as damaged.
  */
 #include "postgres.h"
 
@@ -27,6 +31,7 @@
 #include "access/xlog_internal.h"
 #include "access/xlogreader.h"
 #include "access/xlogrecovery.h"
+#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "replication/walreceiver.h"
 #include "storage/fd.h"
@@ -40,9 +45,11 @@
 #include "follow_leader.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
+#include "remote_query.h"
 #include "segment_fetch.h"
 #include "wal/timeline.h"
 #include "wal/history_files_and_placeholders.h"
+#include "wal/walread.h"
 #include "wal_repair.h"
 #include "walarchive/walarchive.h"
 
@@ -58,8 +65,10 @@
 #define APPLY_TRIES				25
 #define APPLY_PAUSE_MS			200
 #define RETRY_US				(30 * UINT64CONST(1000000))
+#define NOTIFY_TIMEOUT_US		(5 * UINT64CONST(1000000))
 
-#define DAMAGE_FORMAT	"the WAL record at %X/%X is invalid, and no valid copy was found"
+/* Start of the detail of PGQ_DAMAGE_WAL, which is parsed again. */
+#define DAMAGE_FORMAT	"the WAL record at %X/%X is invalid"
 
 typedef struct RepairShared
 {
@@ -87,12 +96,100 @@ typedef struct PatchBuilder
 	int			segment_bytes;	/* how much of it the source has; -1 if it is unreachable */
 } PatchBuilder;
 
+/* State of reading pg_wal. */
+typedef struct LocalWal
+{
+	PgqWalPages pages;
+	XLogRecPtr	end;
+} LocalWal;
+
 static RepairShared *shared = NULL;
 
 static off_t
 patch_offset(const PatchHeader *header, XLogRecPtr lsn)
 {
 	return XLOG_BLCKSZ + lsn - (header->begin - XLogSegmentOffset(header->begin, wal_segment_size));
+}
+
+/* Return an XLogReader for the record that follows the one ending at "lsn". */
+static XLogReaderState *
+begin_reading(XLogRecPtr lsn, XLogPageReadCB read_page, void *arg)
+{
+	XLogReaderState *reader = XLogReaderAllocate(wal_segment_size, NULL,
+												 XL_ROUTINE(.page_read = read_page), arg);
+
+	if (reader == NULL)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	if (lsn % XLOG_BLCKSZ == 0)
+		lsn += lsn % wal_segment_size == 0 ? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
+	reader->system_identifier = GetSystemIdentifier();
+	XLogBeginRead(reader, lsn);
+	return reader;
+}
+
+/* ---- testing a local record ---- */
+
+/* XLogReader callback that reads from pg_wal, up to LocalWal.end. */
+static int
+read_local_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record,
+				char *buffer)
+{
+	LocalWal   *wal = reader->private_data;
+	int			length = (int) Min(wal->end - Min(page, wal->end), XLOG_BLCKSZ);
+
+	(void) record;
+	return length >= wanted && pgq_walread_page(&wal->pages, page, buffer, length) ?
+		length : XLREAD_FAIL;
+}
+
+/*
+ * Return true if the record at "lsn" in pg_wal is invalid.  One that extends beyond "end", or whose
+ * file is missing, is not.
+ */
+static bool
+is_local_record_invalid(const PgqTimelines *history, XLogRecPtr lsn, XLogRecPtr end)
+{
+	LocalWal	wal = {{history, history->count - 1, -1, 0}, end};
+	XLogReaderState *reader = begin_reading(lsn, read_local_page, &wal);
+	char	   *error = NULL;
+	bool		invalid = XLogReadRecord(reader, &error) == NULL && error != NULL;
+
+	XLogReaderFree(reader);
+	pgq_walread_close(&wal.pages);
+	return invalid;
+}
+
+/*
+ * Request a repair if the next record to replay is invalid.  Called periodically by the receiver of
+ * a delayed standby, which has stored the WAL of "history" up to "end".
+ */
+void
+pgq_wal_repair_test_next_record(const PgqTimelines *history, XLogRecPtr end)
+{
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
+
+	if (is_local_record_invalid(history, replayed, end))
+		pg_atomic_write_u64(&shared->stuck_lsn, replayed);
+}
+
+/*
+ * On the leader, test the record at "lsn", and record the damage if it is invalid.  Returns true in
+ * that case.  WAL that this server has only replayed is not tested, because it no longer needs it.
+ */
+bool
+pgq_wal_repair_test_record_on_leader(XLogRecPtr lsn)
+{
+	static PgqTimelines history;
+	char		detail[QUORUM_REASON_SIZE];
+
+	if (RecoveryInProgress() || lsn < GetXLogReplayRecPtr(NULL) || lsn != MAXALIGN64(lsn) ||
+		lsn < (XLogRecPtr) wal_segment_size ||
+		!pgq_timeline_load(&history, GetWALInsertionTimeLine()) ||
+		!is_local_record_invalid(&history, lsn, GetFlushRecPtr(NULL)))
+		return false;
+	snprintf(detail, sizeof(detail), DAMAGE_FORMAT, LSN_FORMAT_ARGS(lsn));
+	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
+	return true;
 }
 
 /* ---- in the startup process and the walreceiver ---- */
@@ -254,18 +351,9 @@ read_source_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPt
 static void
 read_valid_records(PatchBuilder *builder)
 {
-	XLogReaderState *reader = XLogReaderAllocate(wal_segment_size, NULL,
-												 XL_ROUTINE(.page_read = read_source_page),
-												 builder);
-	XLogRecPtr	first = builder->header.begin;
+	XLogReaderState *reader = begin_reading(builder->header.begin, read_source_page, builder);
 	char	   *error;
 
-	if (reader == NULL)
-		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
-	if (first % XLOG_BLCKSZ == 0)
-		first += first % wal_segment_size == 0 ? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
-	reader->system_identifier = GetSystemIdentifier();
-	XLogBeginRead(reader, first);
 	while (XLogReadRecord(reader, &error) != NULL &&
 		   pgq_timeline_has(builder->history, reader->latestPageTLI))
 		builder->header.end = reader->EndRecPtr;
@@ -371,8 +459,13 @@ overwrite_received_wal(const PatchHeader *header, const PgqTimelines *history)
 	end = Min(end, header->end);
 	for (XLogRecPtr begin = header->begin; begin < end; begin = next)
 	{
-		next = Min(end, begin - XLogSegmentOffset(begin, wal_segment_size) + wal_segment_size);
-		overwrite_in_segment(header->term, tli, begin, next);
+		XLogRecPtr	segment_end = (begin / wal_segment_size + 1) * wal_segment_size;
+
+		/* A delayed standby may have received several timelines since. */
+		TimeLineID	file_tli = Min(tli, pgq_timeline_of(history, segment_end));
+
+		next = Min(end, segment_end);
+		overwrite_in_segment(header->term, file_tli, begin, next);
 	}
 }
 
@@ -396,8 +489,9 @@ apply_patch(const PatchHeader *header, const PgqTimelines *history)
 	/*
 	 * If recovery still cannot read the record, more of the local file is damaged, such as a page
 	 * header.  Only after a restart does recovery wait until the segment has been streamed again.
+	 * A delayed standby may simply be waiting to replay the record.
 	 */
-	if (GetCurrentReplayRecPtr(NULL) == header->begin &&
+	if (GetCurrentReplayRecPtr(NULL) == header->begin && !pgq_shared->is_delayed &&
 		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED)
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "a WAL segment is damaged, and must be received again");
 	(void) pg_atomic_compare_exchange_u64(&shared->stuck_lsn, &stuck, InvalidXLogRecPtr);
@@ -411,7 +505,8 @@ request_clone(XLogRecPtr lsn)
 	char		detail[QUORUM_REASON_SIZE];
 	char		why[QUORUM_REASON_SIZE];
 
-	snprintf(detail, sizeof(detail), DAMAGE_FORMAT, LSN_FORMAT_ARGS(lsn));
+	snprintf(detail, sizeof(detail), DAMAGE_FORMAT ", and no valid copy was found",
+			 LSN_FORMAT_ARGS(lsn));
 	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
 	if (pgq_clone_stop_stream_and_ask_leader(why))
 		ereport(LOG, (errmsg("quorum: needs a clone: %s", detail)));
@@ -421,6 +516,26 @@ request_clone(XLogRecPtr lsn)
 				 errmsg("quorum: %s", detail),
 				 errdetail("This member is not cloned automatically: %s.", why),
 				 errhint("Run \"pg_quorum rejoin --clone -D %s\".", DataDir)));
+}
+
+/* Have the leader test its copy of the record.  A leader of an older release lacks the function. */
+static void
+notify_leader(XLogRecPtr lsn)
+{
+	uint64		deadline = pgq_now_mono() + NOTIFY_TIMEOUT_US;
+	char	   *conninfo = pgq_conninfo_for_leader_database("pg_quorum WAL repair");
+	PGconn	   *conn = conninfo != NULL ? pgq_remote_connect(conninfo, deadline) : NULL;
+	PGresult   *result = NULL;
+
+	if (PQstatus(conn) == CONNECTION_OK)
+		result = pgq_remote_query(conn, "SELECT quorum.report_invalid_wal($1::pg_catalog.pg_lsn)",
+								  psprintf("%X/%X", LSN_FORMAT_ARGS(lsn)), deadline);
+	if (conn != NULL && PQresultStatus(result) != PGRES_TUPLES_OK)
+		ereport(LOG,
+				(errmsg("quorum: could not report the invalid WAL record to the leader: %s",
+						pchomp(PQerrorMessage(conn)))));
+	PQclear(result);
+	PQfinish(conn);
 }
 
 /*
@@ -456,10 +571,12 @@ try_repair(XLogRecPtr lsn)
 			 errhint("Check the storage of %s, and the archived copy of this WAL.",
 					 origin != leader.name && reached ? leader.name : "this member")));
 	apply_patch(&header, &history);
+	if (origin != leader.name && reached)
+		notify_leader(lsn);
 	return true;
 }
 
-/* Return true if the recorded evidence concerns a record that has been replayed since. */
+/* Return true if the recorded evidence concerns a record that is no longer needed. */
 static bool
 is_evidence_obsolete(void)
 {
@@ -469,7 +586,8 @@ is_evidence_obsolete(void)
 
 	return pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, detail) &&
 		sscanf(detail, DAMAGE_FORMAT, &high, &low) == 2 &&
-		GetXLogReplayRecPtr(NULL) > ((uint64) high << 32 | low);
+		(GetXLogReplayRecPtr(NULL) > ((uint64) high << 32 | low) ||
+		 XLogGetLastRemovedSegno() >= ((uint64) high << 32 | low) / wal_segment_size);
 }
 
 /* Return true if there is a patch, and no stream will start in one of its segments again. */
@@ -519,6 +637,7 @@ pgq_wal_repair_main(Datum arg)
 	{
 		if (searches == SEARCHES_BEFORE_CLONE)
 		{
+			notify_leader(lsn);
 			request_clone(lsn);
 			break;
 		}

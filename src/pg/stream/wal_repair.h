@@ -10,6 +10,11 @@
 #include "access/xlogdefs.h"
 
 #include "core/quorum_types.h"
+#include "wal/timeline.h"
+
+extern void pgq_wal_repair_test_next_record(const PgqTimelines *history, XLogRecPtr end);
+
+extern bool pgq_wal_repair_test_record_on_leader(XLogRecPtr lsn);
 
 extern void pgq_wal_repair_init(void);
 

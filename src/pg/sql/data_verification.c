@@ -1,6 +1,7 @@
 /*
- * page_comparison.c
- *	  SQL functions with which "pg_quorum check --data" finds pages that a member has lost.
+ * data_verification.c
+ *	  SQL functions with which "pg_quorum check --data" finds pages that a member has lost, and with
+ *	  which a standby reports invalid WAL to its leader.
  *
  * PostgreSQL accepts a page of zeros and a truncated file, so only another member can show that the
  * page had contents.  bin/cluster/compare_pages.c explains the comparison.  A page is "empty" here
@@ -35,11 +36,13 @@
 #include "base/files.h"
 #include "health/health.h"
 #include "sql.h"
+#include "stream/wal_repair.h"
 
 PG_FUNCTION_INFO_V1(pgq_relation_files);
 PG_FUNCTION_INFO_V1(pgq_empty_pages);
 PG_FUNCTION_INFO_V1(pgq_first_written_page);
 PG_FUNCTION_INFO_V1(pgq_report_lost_page);
+PG_FUNCTION_INFO_V1(pgq_report_invalid_wal);
 PG_FUNCTION_INFO_V1(pgq_wal_barrier);
 
 /* A range of pages of one relation, which is being read. */
@@ -61,7 +64,7 @@ require_replication_role(void)
 	if (!superuser() && !has_rolreplication(GetUserId()))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied to compare data pages"),
+				 errmsg("permission denied to verify the data of this member"),
 				 errdetail("Only superusers and roles with the REPLICATION attribute may do so."),
 				 errhint("Run \"pg_quorum check --data\" with -D on the host of a member.")));
 }
@@ -136,9 +139,12 @@ pgq_relation_files(PG_FUNCTION_ARGS)
 	directories = lcons("global", list_numbered_entries("base"));
 	tablespaces = list_numbered_entries("pg_tblspc");
 	for (int i = 0; i < list_length(tablespaces); i++)
-		directories = list_concat(directories,
-								  list_numbered_entries(psprintf("%s/" TABLESPACE_VERSION_DIRECTORY,
-																 (char *) list_nth(tablespaces, i))));
+	{
+		char	   *path = psprintf("%s/" TABLESPACE_VERSION_DIRECTORY,
+									(char *) list_nth(tablespaces, i));
+
+		directories = list_concat(directories, list_numbered_entries(path));
+	}
 	for (int i = 0; i < list_length(directories); i++)
 	{
 		List	   *paths = list_numbered_entries(list_nth(directories, i));
@@ -160,7 +166,7 @@ pgq_relation_files(PG_FUNCTION_ARGS)
 
 /* ---- reading pages ---- */
 
-/* Fill in the database and the file number.  Returns false if the path is not that of a relation. */
+/* Fill in the database and the file number.  Returns false if the path is invalid. */
 static bool
 parse_relation_path(PageRange *range)
 {
@@ -218,7 +224,8 @@ read_page(PageRange *range, BlockNumber block, PGAlignedBlock *page)
 	{
 		close_page_range(range);
 		range->segment = block / RELSEG_SIZE;
-		range->fd = OpenTransientFile(segment_path(range->path, range->segment), O_RDONLY | PG_BINARY);
+		range->fd = OpenTransientFile(segment_path(range->path, range->segment),
+									  O_RDONLY | PG_BINARY);
 		if (range->fd < 0 && errno != ENOENT)
 			length = -1;
 	}
@@ -309,7 +316,7 @@ pgq_first_written_page(PG_FUNCTION_ARGS)
 
 /* ---- recording the result ---- */
 
-/* DROP DATABASE discards dirty buffers long before it removes the files and writes its WAL record. */
+/* DROP DATABASE discards dirty buffers long before it removes the files and logs that. */
 static bool
 is_database_dropped(Oid database)
 {
@@ -336,6 +343,18 @@ pgq_report_lost_page(PG_FUNCTION_ARGS)
 	if (is_lost)
 		pgq_damage_record_page(range.path, range.first);
 	PG_RETURN_BOOL(is_lost);
+}
+
+/*
+ * quorum.report_invalid_wal(lsn): mark this leader as damaged if its WAL record at "lsn" is invalid,
+ * and return whether it is.
+ */
+Datum
+pgq_report_invalid_wal(PG_FUNCTION_ARGS)
+{
+	require_replication_role();
+	pgq_require_part(palloc(sizeof(QuorumView)));
+	PG_RETURN_BOOL(pgq_wal_repair_test_record_on_leader(PG_GETARG_LSN(0)));
 }
 
 /*

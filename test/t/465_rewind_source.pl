@@ -1,0 +1,100 @@
+# A rewind reads from a standby if one qualifies, and from the leader after a failure (rule W12).  The same
+# cluster then gets a delayed standby, which replaces invalid WAL like any other (rule W11).
+
+use QuorumTest;
+use QuorumLate;
+
+my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'],
+	conf => "log_min_messages = warning\nautovacuum = off\nwal_keep_size = 64MB");
+my $digest = 'SELECT count(*), sum(id), (SELECT sum(id) FROM kept) FROM t';
+
+$cluster->leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT generate_series(1, 5000) AS id; CREATE TABLE kept AS TABLE t; CHECKPOINT');
+
+# Let the leader diverge and fail.  Returns it, the new leader, and the standby.
+sub diverge
+{
+	my $diverged = $cluster->leader;
+
+	$cluster->wait_for_followers;
+	my @writers = $cluster->write_alone($diverged, 'UPDATE t SET id = -id; TRUNCATE kept');
+	$cluster->kill_all($diverged);
+	my $leader = $cluster->wait_for_leader(not => $diverged);
+	my ($standby) = grep { $_ != $diverged && $_ != $leader } $cluster->nodes;
+	$cluster->wait_for_followers($standby);
+	$leader->safe_psql('postgres', $_) for 'UPDATE t SET id = id + 1', 'CHECKPOINT', 'INSERT INTO kept VALUES (1)';
+	$cluster->wait_for_replay($standby);
+	return ($diverged, $leader, $standby);
+}
+
+# Start the diverged member, compare its rows, and return what it has logged.
+sub rejoin
+{
+	my ($node, $leader, $what) = @_;
+	my $offset = $cluster->log_size($node);
+
+	$cluster->start_without_waiting($node);
+	$cluster->wait_for_log($node, qr/quorum: (rewound|cloned) and following/, $offset);
+	$cluster->wait_for_replay($node);
+	is($cluster->ask($node, $digest), $leader->safe_psql('postgres', $digest), "$what: the member has the leader's rows");
+	like($cluster->log_since($node, $offset), qr/quorum: rewound and following/, '... without a clone');
+	return $cluster->log_since($node, $offset);
+}
+
+# pg_rewind copies this file, and the server does not use it.
+sub make_unreadable
+{
+	my $file = $_[0]->data_dir . '/pg_xact/unreadable';
+
+	append_to_file($file, 'x');
+	chmod(0, $file) or die "$file: $!";
+	return $file;
+}
+
+my ($node, $leader, $standby) = diverge();
+my $log = rejoin($node, $leader, 'no restartpoint since the failover');
+unlike($log, qr/rewinding from the standby/, '... and has read from the leader');
+my ($megabytes) = $log =~ /need to copy (\d+) MB/;
+
+($node, $leader, $standby) = diverge();
+$standby->safe_psql('postgres', 'CHECKPOINT');
+my $file = make_unreadable($leader);
+$log = rejoin($node, $leader, 'a standby with a restartpoint');
+like($log, qr/rewinding from the standby $standby->{quorum_name}/, '... and has read from the standby');
+cmp_ok(($log =~ /need to copy (\d+) MB/)[0], '<=', $megabytes + 3, '... and about as much as from a leader');
+unlink $file;
+
+($node, $leader, $standby) = diverge();
+$standby->safe_psql('postgres', 'CHECKPOINT');
+$file = make_unreadable($standby);
+like(rejoin($node, $leader, 'a standby that fails'), qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unreadable/s,
+	'... and the leader has completed the rewind');
+unlink $file;
+
+# The leader does not read the evidence while it runs, so it does not hand over.
+($node, $leader, $standby) = diverge();
+$standby->safe_psql('postgres', 'CHECKPOINT');
+append_to_file($file = $leader->data_dir . '/pg_quorum/pgsql_tmp.damage.page', 'by the test');
+like(rejoin($node, $leader, 'a damaged leader'), qr/rewinding from the standby/, '... and has read from the standby');
+unlink $file;
+
+# ---- a delayed standby ----
+
+my $late = QuorumLate->new($cluster, [4]);
+my ($delayed) = $late->nodes;
+
+$leader->safe_psql('postgres', 'INSERT INTO t VALUES (0); SELECT pg_switch_wal()');
+$leader->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1, 5000)');
+my ($segment, $lsn) = split /\|/, $leader->safe_psql('postgres', 'SELECT pg_walfile_name(lsn), lsn FROM pg_current_wal_lsn() lsn');
+$cluster->wait_until('the WAL', sub { ($cluster->ask($delayed, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' });
+open(my $fh, '+<:raw', $delayed->data_dir . "/pg_wal/$segment") or die "$segment: $!";
+seek($fh, 200_000, 0) and print $fh 'x' x 64 and close $fh or die "$segment: $!";
+
+my $offset = $cluster->log_size($delayed);
+my $session = $cluster->session($delayed);
+$leader->safe_psql('postgres', 'SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
+ok($cluster->seen_within(60, sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }), 'a delayed standby gets past invalid WAL');
+is($cluster->ask($delayed, $digest), $leader->safe_psql('postgres', $digest), '... and has all rows');
+like($cluster->log_since($delayed, $offset), qr/replacing the invalid WAL record at \S+ with a copy from $leader->{quorum_name}/, '... with a copy from the leader');
+is($cluster->ask($leader, "SELECT quorum.report_invalid_wal('$lsn')"), 'f', 'a leader with a valid record is not marked as damaged');
+
+done_testing();
