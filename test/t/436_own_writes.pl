@@ -4,10 +4,11 @@
 
 use QuorumTest;
 use FindBin;
+use QuorumQuery;
 use QuorumRecipes;
 use Time::HiRes qw(time);
 
-my $cluster = QuorumCluster->new('known', nodes => 3);
+my $cluster = QuorumCluster->new('known', nodes => 3, conf => 'max_connections = 30');
 my $first = $cluster->leader;
 my ($second, $third) = $cluster->followers;
 my $writer = $cluster->session($first);
@@ -56,7 +57,30 @@ is(read_after($second, $_), '22023', "\"$_\" is no position") for '0/3000148', "
 is(read_after($second, $late =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}$)/00000007/r), '22023', 'nor is one of another cluster');
 $reader->ask($_) for 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1 FROM t';
 is($reader->ask("SET quorum.read_after = '$late'"), undef, 'too late once a transaction has its snapshot');
+
+# The transaction takes no new lock after the wait, which would update its catalog caches anyway.
+$writer->ask('CREATE FUNCTION version_of_schema() RETURNS int IMMUTABLE RETURN 1');
+$cluster->wait_for_replay($second);
+$reader->ask($_) for 'ROLLBACK', 'BEGIN', ('SELECT version_of_schema()') x 2;
+my $replaced = told($writer, 'CREATE OR REPLACE FUNCTION version_of_schema() RETURNS int IMMUTABLE RETURN 2');
+$reader->ask("SET quorum.read_after = '$replaced'");
+is($reader->ask('SELECT version_of_schema()'), 2, 'read_after covers the catalogs within a transaction');
 undef $reader;
+
+# A position in the connection options is awaited during the login.
+{
+	local $ENV{PGOPTIONS} = '-cquorum.read_after_timeout=10min -cquorum.read_after=' . $late =~ s{:0/}{:7/}r;
+	my $logins = sub { delete local $ENV{PGOPTIONS}; $cluster->ask($second, q{SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass}) };
+	my $size = $cluster->log_size($second);
+	my $client = QuorumQuery::begin($second->host, $second->port, time() + 10);
+
+	$client->{socket}->syswrite(QuorumQuery::startup('postgres'));
+	$cluster->wait_until('a login that waits', $logins);
+	$client->{lost} = $client->{socket}->close;
+	$cluster->wait_until('its end', sub { $logins->() eq '0' });
+	unlike($cluster->log_since($second, $size), qr/has not arrived here in time/, 'a login stops waiting when its client disconnects');
+	like(($second->psql('postgres', 'SELECT 1', timeout => 60))[2], qr/has not arrived here in time/, '... and after a few seconds in any case');
+}
 
 # ---- a bound on age --------------------------------------------------------------------------------
 
@@ -141,8 +165,16 @@ no_older($near, 0, q{SET quorum.read_timeout = '10s'});
 $near->send('SELECT n FROM c');
 ok(!$near->finished(0.2), 'a read waits for a lock to be replayed');
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
+ok($near->finished(5) && $near->error eq '', '... before it takes a lock itself') or diag($near->error);
+$near->ask($_) for 'BEGIN', 'SELECT n FROM c';
+$second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
+$writer->ask($_) for 'BEGIN', 'LOCK TABLE c', 'COMMIT';
+$near->send('SELECT n FROM c');
+ok(!$near->finished(0.2), 'so does a transaction that holds the lock already');
+$second->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
 ok($near->finished(5), '... and gives up its own');
 like($near->error, qr/QR003.*one of its locks/s, '... and says why');
+$near->ask('ROLLBACK');
 is(no_older($near, 0, 'SELECT n FROM c'), 0, '... and can be repeated');
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $writer->ask($_) for ('UPDATE c SET n = n + 1') x 10, 'VACUUM c';
@@ -170,6 +202,9 @@ is(no_older($near, 0, 'BEGIN ISOLATION LEVEL REPEATABLE READ', $count), 'QR003',
 $near->ask('ROLLBACK');
 is(no_older($near, 0, 'SELECT 1'), 1, '... but answers who reads no table');
 is(no_older($near, 0, 'DELETE FROM t'), '25006', '... and who writes');
+is(no_older($near, 0, q{SET quorum.read_timeout = '10min'}, 'SELECT pg_is_in_recovery(), count(*) FROM quorum.members'), 't|3',
+	'... and a status query, without the full wait');
+is(no_older($near, 0, $_), 'QR003', "... but not $_") for q{SELECT 't'::regclass}, q{SELECT has_table_privilege('t', 'SELECT')};
 is(no_older($near, '1h', $count), 4, '... and who allows for more');
 is(no_older($near, -1, $count), 4, '... or for anything');
 $cluster->wait_until('a standby that is a second behind', sub { return $cluster->ask($second, q{SELECT quorum.lag_interval() > '1 s'}) eq 't' });
@@ -221,6 +256,62 @@ $cluster->wait_for_replay($_) for $second, $third;
 for my $what (sort keys %token) { is(outcome($_, $token{$what}), $what, "$_->{quorum_name}: $what") for $first, $second, $third }
 like(outcome($second, $token{committed} =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}:)/00000007/r), qr/another cluster/, 'another cluster has no answer');
 like(outcome($second, $late), qr/not the token/, 'a position is no token');
+is(outcome($second, $token{committed} =~ s/:\K0+(?=\d+$)//r), 'committed', 'a token in the format of release 1.3 is valid');
+
+# Every way to change, drop, double or cut off one character of a token.
+my %damaged;
+for my $at (0 .. length($token{committed}) - 1)
+{
+	my ($head, $character, $tail) = unpack "a$at a a*", $token{committed};
+	$damaged{$_} = 1 for $head, "$head$tail", "$head$character$character$tail", map { "$head$_$tail" } 0 .. 9, 'a' .. 'f';
+}
+delete @damaged{ grep { lc eq lc $token{committed} } keys %damaged };
+$writer->ask(<<'SQL') // die $writer->error;
+CREATE FUNCTION is_rejected(token text) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+	PERFORM quorum.outcome(token); RETURN false; EXCEPTION WHEN invalid_parameter_value THEN RETURN true; END $$
+SQL
+is($cluster->ask($first, q[SELECT token FROM unnest('{"] . join('","', sort keys %damaged) . q["}'::text[]) token WHERE NOT is_rejected(token)], timeout => 60),
+	'', 'a damaged token is an error');
+
+# ---- the owner of a token ends an abandoned transaction ---------------------------------------------
+
+$writer->ask($_) // die $writer->error for 'CREATE ROLE payer LOGIN', 'CREATE ROLE stranger LOGIN', 'CREATE ROLE tenant ROLE payer';
+$cluster->wait_for_replay($second);
+
+# A session of a role, which $node forwards to the leader unless it leads.
+sub session_of
+{
+	my ($role, $node) = @_;
+	local $ENV{PGUSER} = $role;
+	local $ENV{PGOPTIONS} = '-cquorum.connect_to=leader';
+	my $session = QuorumQuery::begin($node->host, $node->port, time() + 10);
+
+	$session->answer(time() + 30, QuorumQuery::startup('postgres'));
+	return $session;
+}
+sub answer { my ($session, $sql) = @_; my ($rows, $error) = $session->answer(time() + 30, QuorumQuery::simple($sql)); return $rows // $error }
+
+my %old = map { $_ => session_of('payer', $_ eq 'proxied' ? $second : $first) } qw(idle proxied moved_on lively foreign);
+my %old_token = map { $_ => answer($old{$_}, 'BEGIN; SELECT quorum.transaction()') } qw(moved_on lively foreign idle proxied);
+my $payer = session_of('payer', $second);
+sub ask_for { my ($name, $session) = @_; return answer($session // $payer, "SELECT quorum.outcome('$old_token{$name}')") }
+
+answer($old{moved_on}, 'COMMIT; BEGIN; SELECT quorum.transaction()');
+is(ask_for('idle'), 'in progress', 'a transaction that has just been used is left alone');
+for my $name ('idle', 'proxied')
+{
+	$cluster->wait_until("a final answer: $name", sub { answer($old{lively}, 'SELECT 1'); ask_for('lively'); return ask_for($name) ne 'in progress' });
+	is(ask_for($name), 'aborted', "the owner's question ends an abandoned transaction: $name");
+	like(answer($old{$name}, 'COMMIT'), qr/terminating connection|closed the connection/, '... with its session');
+}
+is(ask_for('moved_on') . answer($old{moved_on}, 'SELECT 1'), 'committed1', '... but not the next transaction of that session');
+is(answer($old{lively}, 'COMMIT') . ask_for('lively'), 'committed', '... nor one whose client still sends statements');
+is(ask_for('foreign', session_of('stranger', $first)), 'in progress', 'another role cannot end it');
+is(outcome($first, $old_token{foreign}), 'in progress', '... nor does a superuser');
+answer($payer, 'SET ROLE tenant');
+is(ask_for('foreign'), 'in progress', '... nor the same login under another role');
+%old = ();
+undef $payer;
 
 # ---- a leader that is lost with commits that nobody else has ----------------------------------------
 

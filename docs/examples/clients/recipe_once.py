@@ -16,6 +16,7 @@ def once(work, limit=30):
             outcome = "aborted"
             with connection, connection.cursor() as cursor:
                 if token is not None:
+                    # On the leader, this also ends the old transaction if it is still open.
                     cursor.execute("SELECT quorum.outcome(%s)", (token,))
                     outcome = cursor.fetchone()[0]
                     if outcome is None:

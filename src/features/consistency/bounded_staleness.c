@@ -2,14 +2,22 @@
  * bounded_staleness.c
  *	  quorum.read_max_age: limit how stale the data read on a standby may be.
  *
- * A query must wait for replay before it takes its snapshot, but PostgreSQL has already taken one
- * when our hook runs.  We therefore release that snapshot, wait, and take a new one; keeping it
- * could block the very replay that we wait for.  A utility command that runs queries waits once,
- * before the first of them.  Only the client's top-level statement waits, because inside a
- * function, even one called by the planner, outer snapshots are still in use.
+ * The limit covers catalogs as well as rows, so a statement must wait for replay before it is
+ * analyzed.  PostgreSQL has no hook at that point.  The earliest one is the namespace search event
+ * of object_access_hook, which fires when a statement resolves its first name: in parse analysis,
+ * in the revalidation of a prepared statement, and in a fast-path function call.  We make sure that
+ * it fires by invalidating the cached search path between statements.  The statement holds no new
+ * lock yet.  We release its snapshot, which could block the replay that we wait for, and afterwards
+ * accept invalidation messages and take a new snapshot.  Utility commands that resolve their names
+ * during execution wait in ProcessUtility_hook instead.
  *
- * A REPEATABLE READ transaction keeps its snapshot.  In that case BEGIN waits, provided that no
- * snapshot has been taken yet, and the age is measured at BEGIN.
+ * A statement can get past that event: it may fail in an earlier lookup, or use no schema at all.
+ * It then waits when it raises its error or starts to execute.  If the catalogs have changed
+ * meanwhile, its analysis may be obsolete, and it fails with a request to repeat it.
+ *
+ * Only the client's top-level statement waits, because inside a function outer snapshots are still
+ * in use.  A REPEATABLE READ transaction keeps its snapshot.  In that case BEGIN waits, provided
+ * that no snapshot has been taken yet, and the age is measured at BEGIN.
  *
  * Runs in the backends of a standby.  commit/replay_staleness.c determines the age of the data
  * (rule Q6).  A "data time" is a CLOCK_BOOTTIME value such that all commits acknowledged before it
@@ -19,12 +27,22 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_namespace.h"
+#include "common/hashfn.h"
 #include "executor/execdesc.h"
 #include "miscadmin.h"
 #include "tcop/pquery.h"
+#include "tcop/tcopprot.h"
+#include "utils/acl.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
+#include "utils/varlena.h"
 
+#include "base/compat.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
 #include "commit/replay_staleness.h"
@@ -32,11 +50,35 @@
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
 
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
+#undef ENABLE_GSS
+#include "libpq/libpq.h"
+
 #define SQLSTATE_DATA_TOO_OLD	MAKE_SQLSTATE('Q', 'R', '0', '0', '3')
 
 #define AGE_MS_MAX		(24 * 60 * 60 * 1000)
 
+/*
+ * How long any statement waits before we examine whether it reads data at all.  This spares most
+ * statements a second run of the parser, and delays a status query on a stale standby only briefly.
+ */
+#define UNCONDITIONAL_WAIT_MS	20
+
+/* Progress of the client's current statement.  Maintained only while quorum.read_max_age is set. */
+typedef enum StatementStage
+{
+	STAGE_UNRESOLVED,			/* it has neither resolved a name nor called a function */
+	STAGE_UNCHECKED,			/* it may have used the catalogs without waiting */
+	STAGE_CHECKED				/* it has waited, or need not */
+} StatementStage;
+
 static int	read_max_age = -1;
+
+static StatementStage stage = STAGE_UNRESOLVED;
+static bool catalogs_changed = false;	/* invalidations arrived during the current statement */
+static bool check_covers_next_message = false;	/* that message had arrived before the check */
+static bool is_watching_messages = false;	/* on_message_end() is going to be called */
+static TimestampTz finished_message_time = 0;	/* statement_timestamp() of the previous message */
 
 /* Freshness of the transaction snapshot under REPEATABLE READ. */
 static struct
@@ -45,22 +87,17 @@ static struct
 	uint64		data_time;		/* the snapshot sees all commits acknowledged by this time */
 }			xact_snapshot;
 
-static void
-record_xact_snapshot_age(void)
+static void watch_for_statement_end(void);
+static void watch_for_message_end(void);
+
+/* Return true if quorum.read_max_age is set and this is a client's session on a standby. */
+static inline bool
+max_age_applies(void)
 {
-	xact_snapshot.checked_at = pgq_now_boot();
-	xact_snapshot.data_time = pgq_replay_staleness_wait_until_fresh(0, 0);
+	return read_max_age >= 0 && MyBackendType == B_BACKEND && RecoveryInProgress();
 }
 
-/*
- * Transaction callback: clear the recorded snapshot age at commit or abort.
- */
-void
-pgq_staleness_reset_at_xact_end(XactEvent event)
-{
-	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT)
-		xact_snapshot.checked_at = 0;
-}
+/* ---- waiting for replay ---- */
 
 static bool
 is_within_max_age(uint64 data_time, uint64 checked_at)
@@ -82,29 +119,45 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 			 errhint("%s", hint)));
 }
 
+static void
+raise_catalogs_too_old(void)
+{
+	ereport(ERROR,
+			(errcode(SQLSTATE_DATA_TOO_OLD),
+			 errmsg("the statement used catalog entries older than quorum.read_max_age allows"),
+			 errdetail("Replay changed the catalogs after the statement had begun to use them."),
+			 errhint("Run the transaction again.")));
+}
+
 /*
  * Wait until this standby has replayed all commits that were acknowledged more than
- * quorum.read_max_age before "now".
+ * quorum.read_max_age before "now", and update the catalog caches.
  *
  * Returns the CLOCK_BOOTTIME value up to which all acknowledged commits are visible.  It is earlier
  * than requested if the wait timed out, or was abandoned because this session blocks replay.
  */
 static uint64
-wait_for_fresh_data(uint64 now)
+wait_for_fresh_data(uint64 now, int timeout_ms)
 {
 	uint64		wanted = read_max_age < 0 ? 0 : now - Min(now - 1, (uint64) read_max_age * 1000);
+	uint64		data_time;
 
-	return pgq_replay_staleness_wait_until_fresh(wanted,
-												 pgq_now_mono() + (uint64) pgq_read_timeout * 1000);
+	InvalidateCatalogSnapshot();
+	data_time = pgq_replay_staleness_wait_until_fresh(wanted,
+													  pgq_now_mono() + (uint64) timeout_ms * 1000);
+	if (IsTransactionState())
+		AcceptInvalidationMessages();
+	return data_time;
 }
 
-/* Wait until the data satisfies quorum.read_max_age, or raise an ERROR. */
+/* Wait until the data satisfies quorum.read_max_age as of "now", or raise an ERROR. */
 static void
-require_fresh_data(void)
+require_fresh_data(uint64 now)
 {
-	uint64		now = pgq_now_boot();
-	uint64		data_time = wait_for_fresh_data(now);
+	uint64		data_time;
 
+	stage = STAGE_CHECKED;
+	data_time = wait_for_fresh_data(now, pgq_read_timeout);
 	if (!is_within_max_age(data_time, now))
 		raise_data_too_old(data_time, pgq_now_boot(), pgq_session_blocks_replay() ?
 						   "Run the transaction again: replay waits for one of its locks." :
@@ -112,37 +165,175 @@ require_fresh_data(void)
 }
 
 /*
+ * Return true if the snapshot of this REPEATABLE READ transaction satisfies quorum.read_max_age.
+ * If its age has not been recorded, the snapshot has only just been taken, and we record it now.
+ */
+static bool
+is_xact_snapshot_fresh(void)
+{
+	if (xact_snapshot.checked_at == 0)
+	{
+		xact_snapshot.checked_at = pgq_now_boot();
+		xact_snapshot.data_time = pgq_replay_staleness_wait_until_fresh(0, 0);
+	}
+	return is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at);
+}
+
+/*
  * Raise an ERROR if the snapshot of this REPEATABLE READ transaction is older than
  * quorum.read_max_age allows.
  *
  * Outside a transaction block, the hint suggests BEGIN.  BEGIN can wait for replay before the
- * snapshot is taken, whereas a single statement has already taken it when our hook runs.
+ * snapshot is taken, whereas a single statement has already taken it when our hooks run.
  */
 static void
-check_xact_snapshot_age(void)
+require_fresh_xact_snapshot(void)
 {
-	if (!is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at))
+	stage = STAGE_CHECKED;
+	if (!is_xact_snapshot_fresh())
 		raise_data_too_old(xact_snapshot.data_time, xact_snapshot.checked_at, IsTransactionBlock() ?
 						   "Ask another member, or the leader." :
 						   "Begin a transaction with BEGIN, which waits for newer data.");
 }
 
-/*
- * Return true if quorum.read_max_age is set and this is a client's top-level statement on a
- * standby.  Queries run by functions or by the planner are not checked separately; the check of the
- * top-level statement covers them.
- */
-static bool
-max_age_applies(void)
+/* ---- the regular check, before the first name is resolved ---- */
+
+/* Hash the identity of a schema and whether the current role may use it. */
+static uint32
+hash_schema_access(const char *name)
 {
-	return read_max_age >= 0 && MyBackendType == B_BACKEND && RecoveryInProgress() &&
-		pgq_fence_is_outermost() && ActivePortal != NULL;
+	Oid			schema = name != NULL ? get_namespace_oid(name, true) : InvalidOid;
+
+	return hash_combine(schema, OidIsValid(schema) && pgq_has_schema_usage(schema, GetUserId()));
 }
 
 /*
- * Enforce quorum.read_max_age for a top-level SELECT: wait for replay and replace the query's
- * snapshot.  Raises an ERROR if the data is still too old.  Under REPEATABLE READ it only checks
- * the transaction snapshot.  Called from ExecutorStart_hook.
+ * Hash what PostgreSQL has already looked up when it reports a search of "schema": that schema and
+ * those of search_path, with their privileges.
+ */
+static uint32
+hash_visible_schemas(Oid schema)
+{
+	const char *schema_name = get_namespace_name(schema);
+	uint32		hash = schema_name != NULL ? string_hash(schema_name, NAMEDATALEN) : 0;
+	List	   *names;
+	ListCell   *cell;
+
+	hash = hash_combine(hash, hash_schema_access(schema_name));
+	(void) SplitIdentifierString(pstrdup(namespace_search_path), ',', &names);
+	foreach(cell, names)
+	{
+		const char *name = lfirst(cell);
+
+		if (strcmp(name, "$user") == 0)
+			name = GetUserNameFromId(GetUserId(), true);
+		hash = hash_combine(hash, hash_schema_access(name));
+	}
+	return hash;
+}
+
+/* Return true if the backend is preparing a client's statement that has used no catalog yet. */
+static bool
+is_before_first_name(void)
+{
+	/* The login, Sync and Close do not set the statement timestamp. */
+	return stage == STAGE_UNRESOLVED && max_age_applies() && ActivePortal == NULL &&
+		MessageContext != NULL && GetCurrentStatementStartTimestamp() != finished_message_time;
+}
+
+/* Return false if the current message is known to request only the server's status, or a write. */
+static bool
+message_reads_data(void)
+{
+	return debug_query_string == NULL || pgq_statement_reads_data(debug_query_string, -1);
+}
+
+/*
+ * Enforce quorum.read_max_age if the client's statement is about to resolve its first name, in
+ * "schema".  Waits for replay and replaces the active snapshot, or raises an ERROR.  Called from
+ * object_access_hook for OAT_NAMESPACE_SEARCH, possibly while the search path is being computed.
+ */
+void
+pgq_staleness_enforce_on_namespace_search(Oid schema)
+{
+	bool		had_snapshot;
+	uint32		schemas_before;
+	uint64		now;
+
+	if (!is_before_first_name())
+		return;
+	stage = STAGE_UNCHECKED;
+	watch_for_message_end();
+	if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
+	{
+		if (is_xact_snapshot_fresh() || message_reads_data())
+			require_fresh_xact_snapshot();
+		return;
+	}
+
+	schemas_before = hash_visible_schemas(schema);
+	had_snapshot = ActiveSnapshotSet();
+	if (had_snapshot)
+		PopActiveSnapshot();
+	now = pgq_now_boot();
+	if (is_within_max_age(wait_for_fresh_data(now, Min(UNCONDITIONAL_WAIT_MS, pgq_read_timeout)), now))
+		stage = STAGE_CHECKED;
+	else if (message_reads_data())
+		require_fresh_data(now);
+	if (had_snapshot)
+		PushActiveSnapshot(GetTransactionSnapshot());
+	if (hash_visible_schemas(schema) != schemas_before)
+		raise_catalogs_too_old();
+
+	/* A Bind that was sent together with its Parse need not wait for the leader again. */
+	check_covers_next_message = stage == STAGE_CHECKED && pgq_client_has_buffered_data();
+}
+
+/*
+ * Note that a function is about to run.  It may use the active snapshot and start subtransactions,
+ * so the names that it resolves must not trigger the wait.  Called from object_access_hook.
+ */
+void
+pgq_staleness_note_function_call(void)
+{
+	if (read_max_age >= 0 && stage == STAGE_UNRESOLVED)
+		stage = STAGE_UNCHECKED;
+}
+
+/* ---- statements that have not waited before their analysis ---- */
+
+/*
+ * Error context callback: replace an error that may result from stale catalogs, such as an unknown
+ * schema or enum label, if it is raised before the statement has waited.
+ */
+static void
+replace_stale_lookup_error(void *arg pg_attribute_unused())
+{
+	int			category = ERRCODE_TO_CATEGORY(geterrcode());
+
+	/* An input function has reached our hook only when it named its type in the error message. */
+	if (category == ERRCODE_DATA_EXCEPTION && stage == STAGE_CHECKED && catalogs_changed &&
+		ActivePortal == NULL && max_age_applies() && !IsolationUsesXactSnapshot())
+		raise_catalogs_too_old();
+	if (!is_before_first_name() || !IsTransactionState() || geterrcode() == ERRCODE_SYNTAX_ERROR ||
+		(category != ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION &&
+		 category != ERRCODE_INVALID_SCHEMA_NAME && category != ERRCODE_DATA_EXCEPTION))
+		return;
+	if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
+	{
+		require_fresh_xact_snapshot();
+		return;
+	}
+	if (ActiveSnapshotSet())
+		PopActiveSnapshot();
+	require_fresh_data(pgq_now_boot());
+	if (catalogs_changed)
+		raise_catalogs_too_old();
+}
+
+/*
+ * Enforce quorum.read_max_age for a top-level SELECT that has not waited yet: wait for replay and
+ * replace the query's snapshot, or raise an ERROR.  Called from ExecutorStart_hook.
  */
 void
 pgq_staleness_enforce_for_select(QueryDesc *query)
@@ -151,16 +342,18 @@ pgq_staleness_enforce_for_select(QueryDesc *query)
 	 * Skip queries that are not the portal's own.  A function used for partition pruning can run
 	 * queries while the portal's statement is still starting.
 	 */
-	if (!max_age_applies() || !list_member_ptr(ActivePortal->stmts, query->plannedstmt) ||
-		!ActiveSnapshotSet() || query->operation != CMD_SELECT)
+	if (!max_age_applies() || !pgq_fence_is_outermost() || ActivePortal == NULL ||
+		!list_member_ptr(ActivePortal->stmts, query->plannedstmt) || !ActiveSnapshotSet())
 		return;
-	if (IsolationUsesXactSnapshot() && xact_snapshot.checked_at == 0)
-		record_xact_snapshot_age();
-	if (pgq_fence_shows_only_status(query->plannedstmt))
+	watch_for_statement_end();
+	if (stage == STAGE_CHECKED || query->operation != CMD_SELECT ||
+		(IsolationUsesXactSnapshot() && is_xact_snapshot_fresh()) ||
+		(pgq_fence_shows_only_status(query->plannedstmt) &&
+		 !pgq_statement_reads_data(query->sourceText, query->plannedstmt->stmt_location)))
 		return;
 	if (IsolationUsesXactSnapshot())
 	{
-		check_xact_snapshot_age();
+		require_fresh_xact_snapshot();
 		return;
 	}
 	PopActiveSnapshot();
@@ -172,79 +365,86 @@ pgq_staleness_enforce_for_select(QueryDesc *query)
 	}
 	UnregisterSnapshot(query->snapshot);
 	query->snapshot = InvalidSnapshot;
-	InvalidateCatalogSnapshot();
-	require_fresh_data();
+	require_fresh_data(pgq_now_boot());
+	if (catalogs_changed)
+		raise_catalogs_too_old();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	query->snapshot = RegisterSnapshot(GetActiveSnapshot());
 }
 
+/* ---- utility commands ---- */
+
 /*
- * Release the portal's snapshots, wait for fresh data, and take new ones.  This is the same
- * technique that PostgreSQL uses for COMMIT inside a procedure.
+ * Wait for fresh data before a utility command, or raise an ERROR.  The portal's snapshots are
+ * released and taken again, as PostgreSQL does for COMMIT inside a procedure.
  */
 static void
-wait_without_snapshot(Portal portal)
+require_fresh_data_for_portal(Portal portal)
 {
+	bool		had_snapshot = portal->portalSnapshot != InvalidSnapshot;
 	bool		held = portal->holdSnapshot != InvalidSnapshot;
 
+	if (IsolationUsesXactSnapshot() && (FirstSnapshotSet || xact_snapshot.checked_at != 0))
+	{
+		require_fresh_xact_snapshot();
+		return;
+	}
 	if (held)
 		UnregisterSnapshotFromOwner(portal->holdSnapshot, portal->resowner);
 	portal->holdSnapshot = InvalidSnapshot;
-	ForgetPortalSnapshots();
-	InvalidateCatalogSnapshot();
-	require_fresh_data();
-	EnsurePortalSnapshotExists();
+	if (had_snapshot)
+		ForgetPortalSnapshots();
+	require_fresh_data(pgq_now_boot());
+	if (had_snapshot)
+		EnsurePortalSnapshotExists();
 	if (held)
 		portal->holdSnapshot = RegisterSnapshotOnOwner(GetActiveSnapshot(), portal->resowner);
 }
 
-static void
-enforce_max_age_for_utility(void)
+/* Return true if the command switches to a role, which it must look up in the catalogs. */
+static bool
+sets_role(const VariableSetStmt *stmt)
 {
-	if (!max_age_applies() || ActivePortal->portalSnapshot == InvalidSnapshot)
-		return;
-	if (!IsolationUsesXactSnapshot())
-		wait_without_snapshot(ActivePortal);
-	else
-	{
-		if (xact_snapshot.checked_at == 0)
-			record_xact_snapshot_age();
-		check_xact_snapshot_age();
-	}
+	return stmt->kind == VAR_SET_VALUE &&
+		(pg_strcasecmp(stmt->name, "role") == 0 ||
+		 pg_strcasecmp(stmt->name, "session_authorization") == 0);
 }
 
 /*
- * Enforce quorum.read_max_age for a top-level utility command that runs queries, raising an ERROR
- * if the data is too old.  Called from ProcessUtility_hook.
+ * Enforce quorum.read_max_age for a top-level utility command that reads data or catalogs, raising
+ * an ERROR if they are too old.  Called from ProcessUtility_hook.
  *
  * Returns true for BEGIN, START TRANSACTION and SET.  The caller must then call
- * pgq_staleness_wait_before_first_snapshot() after executing the command.
+ * pgq_staleness_wait_after_begin_or_set() after executing the command.
  */
 bool
 pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext context)
 {
 	if (context != PROCESS_UTILITY_TOPLEVEL)
 		return false;
-	switch (nodeTag(stmt))
+	if (max_age_applies() && ActivePortal != NULL)
 	{
-		case T_CallStmt:
-		case T_CopyStmt:
-		case T_DeclareCursorStmt:
-		case T_DoStmt:
-		case T_ExecuteStmt:
-		case T_ExplainStmt:
-			enforce_max_age_for_utility();
-			return false;
-		case T_TransactionStmt:
-			return ((const TransactionStmt *) stmt)->kind == TRANS_STMT_BEGIN ||
-				((const TransactionStmt *) stmt)->kind == TRANS_STMT_START;
+		bool		is_analyzed = IsA(stmt, CallStmt) || IsA(stmt, DeclareCursorStmt) ||
+			IsA(stmt, ExplainStmt);
 
-			/* SET may change the isolation level or quorum.read_max_age. */
-		case T_VariableSetStmt:
-			return true;
-		default:
-			return false;
+		watch_for_statement_end();
+		if (stage != STAGE_CHECKED &&
+			(is_analyzed || IsA(stmt, CopyStmt) || IsA(stmt, DoStmt) || IsA(stmt, ExecuteStmt) ||
+			 IsA(stmt, LockStmt) || IsA(stmt, PrepareStmt) ||
+			 (IsA(stmt, VariableSetStmt) && sets_role((const VariableSetStmt *) stmt))))
+		{
+			require_fresh_data_for_portal(ActivePortal);
+			if (is_analyzed && catalogs_changed && !IsolationUsesXactSnapshot())
+				raise_catalogs_too_old();
+		}
+		stage = STAGE_CHECKED;
 	}
+	if (IsA(stmt, TransactionStmt))
+		return ((const TransactionStmt *) stmt)->kind == TRANS_STMT_BEGIN ||
+			((const TransactionStmt *) stmt)->kind == TRANS_STMT_START;
+
+	/* SET may change the isolation level or quorum.read_max_age. */
+	return IsA(stmt, VariableSetStmt);
 }
 
 /*
@@ -255,20 +455,19 @@ pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext contex
  * raise quorum.read_max_age before then.
  */
 void
-pgq_staleness_wait_before_first_snapshot(void)
+pgq_staleness_wait_after_begin_or_set(void)
 {
 	uint64		now;
 
+	if (max_age_applies() && ActivePortal != NULL)
+		watch_for_statement_end();
 	if (!IsolationUsesXactSnapshot() || !RecoveryInProgress() || MyBackendType != B_BACKEND ||
-		!IsTransactionBlock() ||
-		(xact_snapshot.checked_at != 0 &&
-		 is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at)))
+		!IsTransactionBlock() || (xact_snapshot.checked_at != 0 && is_xact_snapshot_fresh()))
 		return;
 	now = pgq_now_boot();
 	if (!FirstSnapshotSet)
 	{
-		InvalidateCatalogSnapshot();
-		xact_snapshot.data_time = wait_for_fresh_data(now);
+		xact_snapshot.data_time = wait_for_fresh_data(now, pgq_read_timeout);
 		xact_snapshot.checked_at = now;
 	}
 	else if (xact_snapshot.checked_at == 0)	/* no age was recorded, as after COMMIT AND CHAIN */
@@ -276,6 +475,162 @@ pgq_staleness_wait_before_first_snapshot(void)
 		xact_snapshot.data_time = 0;
 		xact_snapshot.checked_at = now;
 	}
+}
+
+/* ---- statement boundaries ---- */
+
+/*
+ * PostgreSQL has no hook between statements either, so we use memory context callbacks: those of
+ * MessageContext, which is reset before each protocol message is read, and those of the portal of
+ * each statement in a simple query.
+ */
+
+/* Prepare for the client's next statement, so that its first name lookup reaches our hook. */
+static void
+expect_statement(void *arg pg_attribute_unused())
+{
+	static ErrorContextCallback error_callback = {.callback = replace_stale_lookup_error};
+
+	stage = STAGE_UNRESOLVED;
+	catalogs_changed = false;
+	check_covers_next_message = false;
+	assign_search_path(namespace_search_path, NULL);
+
+	/* Between statements the stack is empty.  PostgreSQL removes our entry after every error. */
+	if (error_context_stack == NULL)
+		error_context_stack = &error_callback;
+}
+
+/* If the active portal belongs to a simple query, which may have more statements, await its end. */
+static void
+watch_for_statement_end(void)
+{
+	MemoryContextCallback *callback;
+
+	watch_for_message_end();
+	if (ActivePortal->visible || ActivePortal->name[0] != '\0')
+		return;
+	callback = MemoryContextAllocZero(ActivePortal->portalContext, sizeof(*callback));
+	callback->func = expect_statement;
+	MemoryContextRegisterResetCallback(ActivePortal->portalContext, callback);
+}
+
+static void
+renew_message_callback(void *arg pg_attribute_unused())
+{
+	is_watching_messages = false;
+	watch_for_message_end();
+}
+
+/*
+ * Reset callback of MessageContext.  It cannot register itself again, because it would be called at
+ * once.  A child context does that when it is deleted, which is the first step of the next reset.
+ */
+static void
+on_message_end(void *arg pg_attribute_unused())
+{
+	static MemoryContextCallback renewal = {.func = renew_message_callback};
+
+	is_watching_messages = max_age_applies();
+	if (!is_watching_messages)
+	{
+		stage = STAGE_UNRESOLVED;
+		return;
+	}
+	MemoryContextRegisterResetCallback(AllocSetContextCreate(MessageContext, "quorum.read_max_age",
+															 ALLOCSET_SMALL_SIZES), &renewal);
+	finished_message_time = GetCurrentStatementStartTimestamp();
+	if (check_covers_next_message)
+		check_covers_next_message = false;
+	else
+		expect_statement(NULL);
+
+	/* Parse may have taken the transaction's snapshot without reaching one of our hooks. */
+	if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
+		(void) is_xact_snapshot_fresh();
+}
+
+/* Have on_message_end() called after each protocol message, until the setting is turned off. */
+static void
+watch_for_message_end(void)
+{
+	static MemoryContextCallback callback = {.func = on_message_end};
+
+	if (is_watching_messages || MessageContext == NULL)
+		return;
+	is_watching_messages = true;
+	MemoryContextRegisterResetCallback(MessageContext, &callback);
+}
+
+/*
+ * Transaction callback: clear the recorded snapshot age at commit or abort.  At the end of the
+ * login, prepare for the first statement.
+ */
+void
+pgq_staleness_reset_at_xact_end(XactEvent event)
+{
+	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
+		return;
+	xact_snapshot.checked_at = 0;
+	if (!max_age_applies())
+		return;
+	watch_for_message_end();
+	if (MessageContext == NULL)
+	{
+		finished_message_time = GetCurrentStatementStartTimestamp();
+		expect_statement(NULL);
+	}
+}
+
+/* ---- the setting ---- */
+
+/* Invalidation messages that are accepted at the start of a transaction precede all lookups. */
+static void
+note_relation_change(Datum arg pg_attribute_unused(), Oid relation pg_attribute_unused())
+{
+	catalogs_changed |= IsTransactionState();
+}
+
+static void
+note_catalog_change(Datum arg, PgqSysCacheId cache pg_attribute_unused(),
+					uint32 hash pg_attribute_unused())
+{
+	note_relation_change(arg, InvalidOid);
+}
+
+/* Register for changes of the objects that an analyzed statement depends on, once per process. */
+static void
+watch_for_catalog_changes(void)
+{
+	static const int caches[] = {
+		AUTHMEMROLEMEM, AUTHOID, ENUMOID, NAMESPACEOID, OPEROID, PROCOID, TYPEOID
+	};
+	static bool is_registered = false;
+
+	if (is_registered)
+		return;
+	is_registered = true;
+	CacheRegisterRelcacheCallback(note_relation_change, (Datum) 0);
+	for (size_t i = 0; i < lengthof(caches); i++)
+		CacheRegisterSyscacheCallback(caches[i], note_catalog_change, (Datum) 0);
+}
+
+/* GUC assign hook: start to follow the session's statements when the limit is turned on. */
+static void
+assign_read_max_age(int value, void *extra pg_attribute_unused())
+{
+	if (value < 0 || read_max_age >= 0)
+		return;
+	watch_for_catalog_changes();
+	if (MyBackendType != B_BACKEND || MessageContext == NULL)
+		return;
+	watch_for_message_end();
+
+	/* A reload takes effect between two statements.  Otherwise one is under way already. */
+	if (IsTransactionOrTransactionBlock())
+		stage = STAGE_UNCHECKED;
+	else
+		expect_statement(NULL);
 }
 
 /*
@@ -288,5 +643,5 @@ pgq_staleness_define_max_age_guc(void)
 							"How old the data may be that a query on a standby sees.",
 							"-1: any age; 0: it sees all that was acknowledged before it began.",
 							&read_max_age, -1, -1, AGE_MS_MAX, PGC_USERSET, GUC_UNIT_MS,
-							NULL, NULL, NULL);
+							NULL, assign_read_max_age, NULL);
 }

@@ -7,6 +7,12 @@
  * it, so PostgreSQL's own transaction status is correct.  If the record was lost in a failover, so
  * was the commit record, which would have followed it (rule Q5).
  *
+ * Members of release 1.3 must be able to read our tokens, which leaves no room for a checksum
+ * field.  But every LSN within the record is an equally good position, so we choose the one that
+ * makes the sum of all fields a multiple of CHECK_MODULUS.  That detects any one wrong digit, and a
+ * transposition of adjacent digits.  Fixed field widths detect missing and extra digits.  The XID
+ * is padded with zeros, which distinguishes these tokens from the unchecked ones of release 1.3.
+ *
  * The SQL functions run in backends.  quorum.outcome() works on any member.
  */
 #include "postgres.h"
@@ -15,6 +21,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xloginsert.h"
+#include "access/xlogrecord.h"
 #include "catalog/pg_control.h"
 #include "fmgr.h"
 #include "storage/ipc.h"
@@ -31,7 +38,16 @@
 #include "commit/read_level.h"
 #include "consistency.h"
 
-#define TOKEN_SIZE		(PGQ_POSITION_SIZE + 24)
+#define XID_DIGITS		20
+#define TOKEN_SIZE		(PGQ_POSITION_SIZE + XID_DIGITS + 4)
+
+/* A prime that exceeds 16, the base of the digits, and is less than the length of the record. */
+#define CHECK_MODULUS		31
+#define NOOP_RECORD_SIZE	32
+#define NOOP_PAYLOAD_SIZE	(NOOP_RECORD_SIZE - SizeOfXLogRecord - SizeOfXLogRecordDataHeaderShort)
+
+/* How long quorum.outcome() waits for a session to exit after terminating it. */
+#define EXIT_TIMEOUT_US		UINT64CONST(2000000)
 
 /* How long the leader waits for a quorum to confirm an outcome before it raises an ERROR. */
 #define CONFIRM_TIMEOUT_US		UINT64CONST(5000000)
@@ -40,18 +56,68 @@ PG_FUNCTION_INFO_V1(pgq_transaction);
 PG_FUNCTION_INFO_V1(pgq_outcome);
 
 /*
- * Insert an XLOG_NOOP record, which PostgreSQL and every release of pg_quorum ignore.  Returns its
- * end LSN.
+ * Insert an XLOG_NOOP record of at least NOOP_RECORD_SIZE bytes, which PostgreSQL and every release
+ * of pg_quorum ignore.  Returns its end LSN.
  */
 static XLogRecPtr
 write_noop_record(void)
 {
-	char		nothing = 0;
+	char		nothing[NOOP_PAYLOAD_SIZE] = {0};
 
 	XLogBeginInsert();
-	XLogRegisterData(&nothing, sizeof(nothing));
+	XLogRegisterData(nothing, sizeof(nothing));
 	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
 	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+}
+
+/* Return the sum of a token's fields modulo CHECK_MODULUS, which is 0 if the token is intact. */
+static uint32
+token_remainder(const PgqPosition *position, uint64 xid)
+{
+	return (uint32) (((uint64) position->tli + position->cluster + position->branch_hash +
+					  position->lsn % CHECK_MODULUS + xid % CHECK_MODULUS) % CHECK_MODULUS);
+}
+
+static void
+format_token(const PgqPosition *position, uint64 xid, char *token)
+{
+	snprintf(token, TOKEN_SIZE, "%u:%X/%08X:%08x%08x:%0*llu", position->tli,
+			 LSN_FORMAT_ARGS(position->lsn), position->cluster, position->branch_hash,
+			 XID_DIGITS, (unsigned long long) xid);
+}
+
+/* Write the WAL record for the current transaction, and store its token in "token". */
+static void
+issue_token(FullTransactionId xid, char *token)
+{
+	PgqPosition position;
+	XLogRecPtr	end;
+
+	/*
+	 * A timeline can end at a page boundary within a record, so the record must be on one page.  If
+	 * it is not, the next one almost certainly is.
+	 */
+	do
+		end = write_noop_record();
+	while (ProcLastRecPtr / XLOG_BLCKSZ != (end - 1) / XLOG_BLCKSZ);
+	pgq_position_token_format(end, token);
+	(void) pgq_position_token_parse(token, &position);
+	position.lsn -= token_remainder(&position, U64FromFullTransactionId(xid));
+	format_token(&position, U64FromFullTransactionId(xid), token);
+	pgq_abandoned_xact_advertise(xid, position.lsn);
+}
+
+/* Return true if a token that was parsed into these values is damaged.  See the file header. */
+static bool
+is_token_damaged(const char *token, const PgqPosition *position, uint64 xid)
+{
+	const char *digits = strrchr(token, ':') + 1;
+	char		expected[TOKEN_SIZE];
+
+	if (digits[0] != '0' && strlen(digits) < XID_DIGITS)
+		return false;			/* issued by release 1.3 */
+	format_token(position, xid, expected);
+	return pg_strcasecmp(token, expected) != 0 || token_remainder(position, xid) != 0;
 }
 
 /*
@@ -78,8 +144,7 @@ pgq_transaction(PG_FUNCTION_ARGS)
 		 * The record carries the current subtransaction's XID, so make sure that one is assigned.
 		 */
 		(void) GetCurrentTransactionId();
-		pgq_position_token_format(write_noop_record(), token);
-		snprintf(token + strlen(token), 24, ":" UINT64_FORMAT, U64FromFullTransactionId(top));
+		issue_token(top, token);
 		token_xid = top;
 	}
 	PG_RETURN_TEXT_P(cstring_to_text(token));
@@ -128,6 +193,27 @@ get_xact_status(FullTransactionId id, bool *is_null)
 	return status;
 }
 
+static bool
+is_in_progress(FullTransactionId xid)
+{
+	bool		is_null;
+	Datum		status = get_xact_status(xid, &is_null);
+
+	return !is_null && strcmp(TextDatumGetCString(status), "in progress") == 0;
+}
+
+/* If the caller may end the token's transaction, do so and wait briefly until it has aborted. */
+static void
+end_if_abandoned(FullTransactionId xid, const PgqPosition *position)
+{
+	uint64		deadline = pgq_now_mono() + EXIT_TIMEOUT_US;
+
+	if (RecoveryInProgress() || !pgq_abandoned_xact_terminate(xid, position->lsn))
+		return;
+	while (is_in_progress(xid) && pgq_now_mono() < deadline)
+		pgq_latch_sleep(5);
+}
+
 static void
 raise_invalid_token(const char *token, const char *reason)
 {
@@ -155,7 +241,8 @@ in_progress_or_error(void)
 /*
  * SQL function quorum.outcome(token): return "committed", "aborted" or "in progress" for a token
  * from quorum.transaction(), or NULL if the transaction is too old.  Raises an ERROR if the token
- * is malformed or from another cluster, or if no quorum confirms the result.
+ * is damaged or from another cluster, or if no quorum confirms the result.  On the leader, first
+ * ends the transaction if it belongs to the caller and is abandoned.
  */
 Datum
 pgq_outcome(PG_FUNCTION_ARGS)
@@ -165,6 +252,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 	const char *rest = pgq_position_token_parse(token, &position);
 	char	   *end = NULL;
 	uint64		id = rest != NULL && *rest == ':' ? strtoull(rest + 1, &end, 10) : 0;
+	PgqPositionStatus visibility;
 	Datum		status;
 	bool		is_null;
 
@@ -174,7 +262,10 @@ pgq_outcome(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is no member of a cluster")));
-	switch (pgq_position_token_get_visibility(&position))
+	visibility = pgq_position_token_get_visibility(&position);
+	if (visibility != PGQ_POSITION_OTHER_CLUSTER && is_token_damaged(token, &position, id))
+		raise_invalid_token(token, "is a damaged token");
+	switch (visibility)
 	{
 		case PGQ_POSITION_OTHER_CLUSTER:
 			raise_invalid_token(token, "is of a transaction in another cluster");
@@ -186,6 +277,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 		case PGQ_POSITION_VISIBLE:
 			break;
 	}
+	end_if_abandoned(FullTransactionIdFromU64(id), &position);
 	status = get_xact_status(FullTransactionIdFromU64(id), &is_null);
 	if (is_null)
 		PG_RETURN_NULL();

@@ -70,12 +70,19 @@ struct QueryDesc;
 
 extern void pgq_staleness_define_max_age_guc(void);
 
+extern void pgq_staleness_enforce_on_namespace_search(Oid schema);
+extern void pgq_staleness_note_function_call(void) pg_attribute_hot;
+
 extern void pgq_staleness_enforce_for_select(struct QueryDesc *query) pg_attribute_hot;
 
 extern bool pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext context);
-extern void pgq_staleness_wait_before_first_snapshot(void);
+extern void pgq_staleness_wait_after_begin_or_set(void);
 
 extern void pgq_staleness_reset_at_xact_end(XactEvent event) pg_attribute_hot;
+
+/* ---- status_statement.c ---------------------------------------------------------- */
+
+extern bool pgq_statement_reads_data(const char *query_string, int location);
 
 /* ---- cluster_clock.c --------------------------------------------------- */
 
@@ -88,6 +95,15 @@ extern void pgq_clock_save_bound_before_checkpoint_redo(XLogReaderState *record)
 extern void pgq_clock_redo_upper_bound_record(XLogReaderState *record);
 
 extern void pgq_clock_save_replayed_upper_bound(void);
+
+/* ---- abandoned_transaction.c -------------------------------------------------- */
+
+extern void pgq_abandoned_xact_register_shmem(void);
+
+extern void pgq_abandoned_xact_advertise(FullTransactionId xid, XLogRecPtr lsn);
+extern void pgq_abandoned_xact_withdraw_at_xact_end(XactEvent event) pg_attribute_hot;
+
+extern bool pgq_abandoned_xact_terminate(FullTransactionId xid, XLogRecPtr lsn);
 
 /* ---- commit_outcome.c --------------------------------------------------------- */
 

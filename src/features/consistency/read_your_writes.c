@@ -17,6 +17,7 @@
 #include "miscadmin.h"
 #include "tcop/dest.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/snapmgr.h"
 
 #include "base/shmem.h"
@@ -35,6 +36,9 @@
 
 #define TIMEOUT_MS_MAX	(10 * 60 * 1000)
 #define POLL_MS_MAX		10
+
+/* Limit for the wait during a login, which is not shown in pg_stat_activity or cancellable. */
+#define LOGIN_TIMEOUT_MS_MAX	5000
 
 static bool position_guc_dummy;	/* its value is unused; show_position() supplies the text */
 static bool report_position = true;
@@ -118,12 +122,13 @@ reject_guc_value(int sqlstate, const char *message, const char *detail, const ch
 
 /*
  * Poll until the position is no longer pending, the timeout expires, or this session blocks replay.
- * Returns the last status.
+ * Returns the last status.  During a login, raises FATAL if the client disconnects.
  */
 static PgqPositionStatus
-wait_for_position(const PgqPosition *wanted)
+wait_for_position(const PgqPosition *wanted, bool is_login)
 {
-	uint64		deadline = pgq_now_mono() + (uint64) read_after_timeout * 1000;
+	int			timeout_ms = Min(read_after_timeout, is_login ? LOGIN_TIMEOUT_MS_MAX : TIMEOUT_MS_MAX);
+	uint64		deadline = pgq_now_mono() + (uint64) timeout_ms * 1000;
 	PgqPositionStatus status;
 
 	InvalidateCatalogSnapshot();
@@ -131,7 +136,20 @@ wait_for_position(const PgqPosition *wanted)
 		 (status = pgq_position_token_get_visibility(wanted)) == PGQ_POSITION_PENDING &&
 		 pgq_now_mono() < deadline && !pgq_session_blocks_replay();
 		 poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
+	{
+		if (is_login && !pq_check_connection())
+			ereport(FATAL,
+					(errcode(ERRCODE_CONNECTION_FAILURE),
+					 errmsg("connection to client lost while waiting for quorum.read_after")));
 		pgq_latch_sleep(poll_ms);
+	}
+
+	/*
+	 * Within a transaction, PostgreSQL updates its catalog caches only when it takes a new lock.
+	 * Later statements must see the commit's DDL and privileges in any case.
+	 */
+	if (IsTransactionState())
+		AcceptInvalidationMessages();
 	return status;
 }
 
@@ -163,7 +181,7 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 		return reject_guc_value(ERRCODE_ACTIVE_SQL_TRANSACTION,
 								"quorum.read_after must be set before the first query of this transaction",
 								NULL, "Use SET: set_config() is called by a query.");
-	switch (wait_for_position(&wanted))
+	switch (wait_for_position(&wanted, source == PGC_S_CLIENT && MyProcPort != NULL))
 	{
 		case PGQ_POSITION_VISIBLE:
 			return true;

@@ -721,6 +721,22 @@ pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, Pgq
 #define pgq_page_is_verified(page, block)	PageIsVerifiedExtended(page, block, 0)
 #endif
 
+/* Test for the USAGE privilege on a schema.  PostgreSQL 16 merged the ACL check functions. */
+#if PG_VERSION_NUM >= 160000
+#define pgq_has_schema_usage(schema, role) \
+	(object_aclcheck(NamespaceRelationId, schema, role, ACL_USAGE) == ACLCHECK_OK)
+#else
+#define pgq_has_schema_usage(schema, role) \
+	(pg_namespace_aclcheck(schema, role, ACL_USAGE) == ACLCHECK_OK)
+#endif
+
+/* Type of the cache ID that a syscache callback receives. */
+#if PG_VERSION_NUM >= 190000
+#define PgqSysCacheId	SysCacheIdentifier
+#else
+#define PgqSysCacheId	int
+#endif
+
 /* Parameters of ExceptionalCondition().  PostgreSQL 16 removed the error type. */
 #if PG_VERSION_NUM >= 160000
 #define PGQ_EXCEPTIONAL_CONDITION_PARAMS	const char *condition, const char *file, int line
