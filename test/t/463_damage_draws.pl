@@ -11,8 +11,8 @@ use File::Path qw(remove_tree);
 use List::Util qw(first min);
 use Time::HiRes qw(time usleep);
 
-# A truncated WAL segment, a missing pg_filenode.map and a damaged state file.
-my @FIXED_DRAWS = (26, 29, 23);
+# A truncated WAL segment, a missing pg_filenode.map, a damaged state file and a truncated pg_authid.
+my @FIXED_DRAWS = (26, 29, 23, 143);
 
 my $SETTLE_SECONDS = 40;      # limit for the cluster to become healthy
 my $PATIENCE_SECONDS = 15;    # how long a running server may be unreachable before it counts as unable to start

@@ -17,11 +17,13 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
+#include "catalog/pg_authid_d.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/bufpage.h"
 #include "utils/guc.h"
+#include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 #include "base/compat.h"
@@ -243,7 +245,7 @@ control_file_is_valid(void)
 	return EQ_CRC32C(crc, control->crc);
 }
 
-/* Return a description of a file or directory that would prevent a start, or NULL. */
+/* Return a description of a file or directory that would prevent a start or a login, or NULL. */
 static const char *
 find_unusable_startup_file(void)
 {
@@ -274,12 +276,17 @@ find_unusable_startup_file(void)
 		if (length == 0 && files[i] != ConfigFileName)
 			return psprintf("file \"%s\" is empty", files[i]);
 	}
+
+	/* That role cannot be dropped.  Without roles, no session could examine this member. */
+	if (!SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(BOOTSTRAP_SUPERUSERID)))
+		return "catalog \"pg_authid\" has lost the bootstrap superuser";
 	return control_file_is_valid() ? NULL : "file \"global/pg_control\" has a wrong checksum";
 }
 
 /*
  * Test the files that the server needs to start, and record or clear the evidence.  Called by the
- * health probe.  Two probes in a row must fail, because a file may be in the middle of an update.
+ * health probe, in a transaction.  Two probes in a row must fail, because a file may be in the
+ * middle of an update.
  */
 void
 pgq_damage_update_from_startup_files(void)

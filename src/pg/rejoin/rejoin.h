@@ -109,7 +109,8 @@ extern bool pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardSt
 extern void pgq_rewind_list_standbys(const PgqJournal *journal, const QuorumHardState *hard,
 									 bool leader_is_damaged, PgqCloneSources *sources);
 
-extern bool pgq_clone_other_standby_has_data(const PgqJournal *journal, const QuorumHardState *hard);
+extern bool pgq_clone_other_standby_has_data(const PgqJournal *journal,
+											 const QuorumHardState *hard);
 
 /* ---- clone_command.c, clone_verify.c ------------------------------------ */
 
