@@ -66,8 +66,9 @@ unlink $file;
 ($node, $leader, $standby) = diverge();
 $standby->safe_psql('postgres', 'CHECKPOINT');
 $file = make_unreadable($standby);
-like(rejoin($node, $leader, 'a standby that fails'), qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unreadable/s,
-	'... and the leader has completed the rewind');
+$log = rejoin($node, $leader, 'a standby that fails');
+like($log, qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unreadable/s, '... after pg_rewind had begun to write');
+is(scalar(() = $log =~ /pg_rewind: error/g), 1, '... and the leader has completed the rewind at the first attempt') or diag($log);
 unlink $file;
 
 # The leader does not read the evidence while it runs, so it does not hand over.

@@ -74,6 +74,10 @@ static const LogPattern patterns[] = {
 	{PGQ_LOG_EVENT_INVALID_RECORD, STARTUP, LOG, "%s"},
 	{PGQ_LOG_EVENT_INVALID_RECORD, STARTUP, LOG, "unexpected timeline ID %u in"},
 
+	/* a truncated segment, in the words of PostgreSQL 15 and of later versions */
+	{PGQ_LOG_EVENT_INVALID_RECORD, STARTUP, LOG, "could not read from log segment"},
+	{PGQ_LOG_EVENT_INVALID_RECORD, STARTUP, LOG, "could not read from WAL segment"},
+
 	/* logged only with log_checkpoints, which is on by default */
 	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "checkpoint starting:"},
 	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "restartpoint starting:"},
