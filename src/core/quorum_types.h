@@ -266,6 +266,7 @@ typedef struct QuorumFacts
 	QuorumTerm	newest_tli;		/* highest timeline with a history file here */
 	QuorumTerm	replay_tli;		/* timeline of the last replayed record; 0 = not known */
 	QuorumLsn	replay_lsn;		/* its end */
+	QuorumWalPos acked_record_end;	/* end of an acknowledged record, replayed or not; 0 = none */
 	QuorumTerm	stream_term;	/* timeline of the live stream if its acks are real; else 0 */
 	QuorumLsn	stream_flush;	/* last flush position acknowledged on it */
 	bool		streaming;		/* a walreceiver gets WAL of the accepted leader */

@@ -18,7 +18,7 @@
 
 /*
  * ack_floor is the persisted position that the local WAL is known to have reached.  Update it
- * whenever replay has advanced by this much (one default WAL segment).
+ * whenever the WAL has advanced by this much (one default WAL segment).
  */
 #define ACK_FLOOR_STEP_BYTES	(UINT64_C(16) * 1024 * 1024)
 
@@ -106,13 +106,20 @@ detect_wal_loss_at_boot(QuorumNode *node)
 }
 
 /*
- * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the
- * replay position if it lags by ACK_FLOOR_STEP_BYTES or is on an older timeline.
+ * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the last
+ * acknowledged or replayed record if it lags by ACK_FLOOR_STEP_BYTES or is on an older timeline.
+ *
+ * The replay position alone is not enough: after a crash, recovery would take a damaged record in
+ * the replay backlog for the end of the WAL, and the loss would go unnoticed (rule P7).
  */
 static void
 advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 {
 	const QuorumWalPos *floor = &node->hard.ack_floor;
+	QuorumWalPos reached = replayed;
+
+	if (quorum_walpos_compare(node->facts.acked_record_end, reached) > 0)
+		reached = node->facts.acked_record_end;
 
 	/*
 	 * Recovery stopped at damaged WAL before the end position that we have reported to the other
@@ -124,11 +131,11 @@ advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 		node->hard.ack_floor = node->facts.position;
 		node->hard_dirty = true;
 	}
-	if (!node->hard.recovering && quorum_walpos_known(replayed) &&
-		quorum_walpos_compare(replayed, *floor) > 0 &&
-		(replayed.tli != floor->tli || replayed.lsn - floor->lsn >= ACK_FLOOR_STEP_BYTES))
+	if (!node->hard.recovering && quorum_walpos_known(reached) &&
+		quorum_walpos_compare(reached, *floor) > 0 &&
+		(reached.tli != floor->tli || reached.lsn - floor->lsn >= ACK_FLOOR_STEP_BYTES))
 	{
-		node->hard.ack_floor = replayed;
+		node->hard.ack_floor = reached;
 		node->hard_dirty = true;
 	}
 }

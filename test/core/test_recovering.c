@@ -62,6 +62,21 @@ damage(void)
 			   "what was acknowledged and cannot be read is, before the server starts anew (R13)");
 }
 
+/* P7 */
+static void
+backlog(void)
+{
+	const QuorumLsn segment = 16 * 1024 * 1024;
+
+	boots_with(2000);
+	host.facts.position.lsn = 3 * segment;
+	(void) test_facts(&host);
+	test_claim(host.disk.ack_floor.lsn == 2000, "a position that may lie inside a record does not raise ack_floor");
+	host.facts.acked_record_end = (QuorumWalPos) {1, 2 * segment};
+	(void) test_facts(&host);
+	test_claim(host.disk.ack_floor.lsn == 2 * segment, "an acknowledged record raises ack_floor before it is replayed");
+}
+
 static void
 returns(void)
 {
@@ -235,6 +250,7 @@ main(void)
 {
 	losses();
 	damage();
+	backlog();
 	returns();
 	is_known_to_be_whole();
 	not_begun();

@@ -48,6 +48,7 @@
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 #include "wal/durable_ack_after_fsync_off.h"
+#include "wal_ack.h"
 #include "wal_repair.h"
 #include "walarchive/walarchive.h"
 
@@ -57,7 +58,6 @@
 #define PROMOTION_USUAL_MS	500
 #define START_RETRIES		5
 #define START_RETRY_MS		25		/* first pause, doubled each time */
-#define EAGER_ACKS			4		/* acks of a stream the leader shall hear of at once */
 
 #define REPLY_WRITE_OFFSET	1		/* 'r', write, flush, apply: int64 each, then the rest */
 #define REPLY_FLUSH_OFFSET	9
@@ -76,7 +76,6 @@ static struct
 	TimeLineID	tli;			/* of the current START_REPLICATION */
 	bool		checked;		/* history holds the leader's, and our log fits into it */
 	PgqTimelines history;
-	int			acks;			/* real acks of new positions on this stream so far */
 	XLogRecPtr	claimed;		/* the message that is being written ends here */
 	bool		init_zero;		/* configured wal_init_zero while it is switched off; see below */
 	bool		parted;			/* from its leader: this process goes over to the next one */
@@ -103,7 +102,6 @@ static void stream_arrived(void);
 static void stream_check_history(WalReceiverConn *conn);
 static PgqStreamStart stream_start(WalReceiverConn *conn, const WalRcvStreamOptions *options);
 static uint64 reply_position(const char *reply, int offset);
-static bool stream_may_acknowledge(void);
 static void stream_record_ack(XLogRecPtr flush);
 static void stream_claim(XLogRecPtr end);
 static void stream_leave_if_told(void);
@@ -259,7 +257,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 		wal_init_zero = false;
 	}
 
-	stream.acks = 0;
+	pgq_ack_begin_stream();
 	if (stream.tli == stream.term)
 		pgq_shmem_wake_worker();
 	return started;
@@ -300,6 +298,7 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		pgq_wal_repair_patch_received_wal(stream.term, start, *buffer + WAL_HEADER_SIZE,
 										  length - WAL_HEADER_SIZE);
 		stream_claim(start + length - WAL_HEADER_SIZE);
+		pgq_ack_note_message(*buffer + WAL_HEADER_SIZE, start, length - WAL_HEADER_SIZE);
 	}
 	return length;
 }
@@ -331,7 +330,7 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 	memcpy(reply, buffer, nbytes);
 	pgq_stream_gap_check(flush);
 
-	if (stream_may_acknowledge())
+	if (pgq_ack_is_allowed(stream.tli, stream.term))
 		stream_record_ack(flush);
 	else
 		memset(reply + REPLY_FLUSH_OFFSET, 0, REPLY_POSITIONS_END - REPLY_FLUSH_OFFSET);
@@ -482,55 +481,14 @@ stream_start(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	}
 }
 
-static bool
-stream_may_acknowledge(void)
-{
-	if (!pgq_walsync_durable()) /* A4; first, for WAL of an earlier timeline counts later */
-		return false;
-	if (stream.tli != stream.term)	/* S3 */
-		return false;
-	if (!pgq_data_consistent()) /* W4 */
-		return false;
-	if (pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0) /* W2 */
-		return false;
-	if (pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)	/* W10 */
-		return false;
-	if (!pgq_stream_gap_closed())	/* P5 */
-		return false;
-	if (pgq_wal_repair_is_pending())	/* W11 */
-		return false;
-	return pg_atomic_read_u64(&pgq_shared->fence_term) == stream.term;	/* S2 */
-}
-
 /* Visible to a voter on this node before the ack leaves. */
 static void
 stream_record_ack(XLogRecPtr flush)
 {
-	PgqStreamReport *report = &pgq_shared->stream;
-	QuorumWalPos end;
-	bool		news;
-
 	stream_note_local_wal();
-	end.tli = pgq_timeline_of(&stream.history, flush);
-	end.lsn = flush;
+	pgq_ack_record(&stream.history, stream.term, flush);
 
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	news = report->acking_term != stream.term || report->acked_flush < flush;
-	report->acking_term = stream.term;
-	report->acked_flush = flush;
-	if (end.tli > report->acked_end.tli ||
-		(end.tli == report->acked_end.tli && end.lsn > report->acked_end.lsn))
-		report->acked_end = end;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-
-	/* the leader's gate waits for the first of them; later ones travel with heartbeats */
-	if (news && stream.acks < EAGER_ACKS)
-	{
-		stream.acks++;
-		pgq_shmem_wake_worker();
-	}
-
-	if (stream.init_zero && end.tli == stream.term)
+	if (stream.init_zero && pgq_timeline_of(&stream.history, flush) == stream.term)
 	{
 		wal_init_zero = true;
 		stream.init_zero = false;

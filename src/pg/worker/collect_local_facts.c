@@ -268,6 +268,7 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 {
 	facts->consistent = report->acked_end.tli != 0 || report->written.tli != 0 ||
 		pgq_data_consistent();
+	facts->acked_record_end = report->acked_record_end;
 	facts->late = pgq_shared->is_delayed;
 	if (!facts->late)
 		return;

@@ -2,7 +2,7 @@
  * state_file_writer.c
  *	  Write the state file for the quorum worker, in the background if no promise depends on it.
  *
- * A standby advances the lower bound of its WAL in the state file (ack_floor) as it replays.  That
+ * A standby advances the lower bound of its WAL in the state file (ack_floor) as WAL arrives.  That
  * happens continuously under write load, and the quorum worker must keep answering heartbeats even
  * if the disk stalls.  The bound only helps to detect lost WAL and lags anyway, so a short-lived
  * background worker writes it.  Any other change is durable before the state machine acts on it.
@@ -100,14 +100,13 @@ pgq_state_writer_launch_if_write_pending(void)
 
 /*
  * Persist the state, and return false on failure.  If may_defer is true and only ack_floor has
- * advanced within its timeline, the write happens in the background if possible.  Called in the
- * quorum worker.
+ * advanced, the write happens in the background if possible.  Called in the quorum worker.
  */
 bool
 pgq_state_writer_persist(const QuorumHardState *hard, bool may_defer)
 {
-	bool		floor_advanced = hard->ack_floor.tli == latest.ack_floor.tli &&
-		hard->ack_floor.lsn > latest.ack_floor.lsn;
+	bool		floor_advanced = hard->ack_floor.tli > latest.ack_floor.tli ||
+		(hard->ack_floor.tli == latest.ack_floor.tli && hard->ack_floor.lsn > latest.ack_floor.lsn);
 
 	latest.ack_floor = hard->ack_floor;
 

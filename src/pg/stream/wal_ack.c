@@ -1,0 +1,157 @@
+/*
+ * wal_ack.c
+ *	  Decide whether received WAL may be acknowledged, and record the acknowledgements.
+ *
+ * Runs in the process that receives WAL.  Each acknowledgement is stored in the stream report,
+ * under stream_mutex, before it is sent.  The quorum worker reads it there to vote (rule S2) and to
+ * advance ack_floor (rule P7).
+ *
+ * A flush position can lie inside a record, whereas after a restart the WAL ends with its last
+ * complete record.  As ack_floor, such a position would make intact WAL look too short.  We
+ * therefore also track the end of the last complete record that was acknowledged.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+
+#include "base/shmem.h"
+#include "stream.h"
+#include "wal/consistent.h"
+#include "wal/durable_ack_after_fsync_off.h"
+#include "wal_ack.h"
+#include "wal_repair.h"
+
+/*
+ * The first acknowledgements of a stream wake the quorum worker, because the leader's gate waits
+ * for its report.  Later ones travel with the heartbeats.
+ */
+#define EAGER_ACKS	4
+
+static int	acks;				/* acknowledgements of new positions on this stream */
+
+/*
+ * The two latest record ends seen on this stream.  The walreceiver flushes at the end of a segment,
+ * possibly in the middle of a message, and then only the earlier one is on disk.
+ */
+static XLogRecPtr record_end;
+static XLogRecPtr previous_record_end;
+
+/*
+ * Reset the state of this process for a new START_REPLICATION.
+ */
+void
+pgq_ack_begin_stream(void)
+{
+	acks = 0;
+	record_end = previous_record_end = InvalidXLogRecPtr;
+}
+
+/*
+ * Return the end of a complete record near the end of an XLogData message, or InvalidXLogRecPtr if
+ * the message shows none.
+ *
+ * The replication protocol splits a record across messages only at a page boundary, so a message
+ * that ends elsewhere ends with a record.  Otherwise a page header shows where the record that
+ * reaches this page ends.
+ */
+static XLogRecPtr
+find_record_end(const char *wal, XLogRecPtr start, int length)
+{
+	XLogRecPtr	end = start + length;
+
+	if (end % XLOG_BLCKSZ > SizeOfXLogLongPHD)
+		return end;
+	for (end -= end % XLOG_BLCKSZ; end >= start + XLOG_BLCKSZ; end -= XLOG_BLCKSZ)
+	{
+		XLogRecPtr	page = end - XLOG_BLCKSZ;
+		XLogPageHeaderData header;
+
+		memcpy(&header, wal + (page - start), sizeof(header));
+		if (header.xlp_magic != XLOG_PAGE_MAGIC || header.xlp_pageaddr != page ||
+			(header.xlp_info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) != 0)
+			continue;
+		if ((header.xlp_info & XLP_FIRST_IS_CONTRECORD) == 0)
+			return page;
+		if (header.xlp_rem_len <= XLOG_BLCKSZ - XLogPageHeaderSize(&header))
+			return page + XLogPageHeaderSize(&header) + MAXALIGN(header.xlp_rem_len);
+	}
+	return InvalidXLogRecPtr;
+}
+
+/*
+ * Note the WAL of an XLogData message, which begins at "start" and is about to be written.
+ */
+void
+pgq_ack_note_message(const char *wal, XLogRecPtr start, int length)
+{
+	XLogRecPtr	end = find_record_end(wal, start, length);
+
+	if (end == InvalidXLogRecPtr)
+		return;
+	previous_record_end = record_end;
+	record_end = end;
+}
+
+/*
+ * Return true if the flush position of a stream of timeline tli may be reported to the leader of
+ * "term".  Exits the process if the fsync settings have changed since it opened its file.
+ */
+bool
+pgq_ack_is_allowed(TimeLineID tli, QuorumTerm term)
+{
+	/* Check fsync first, because WAL of an earlier timeline is acknowledged later (A4). */
+	if (!pgq_walsync_durable())
+		return false;
+	if (tli != term)			/* S3: not the leader's own timeline yet */
+		return false;
+	if (!pgq_data_consistent()) /* W4 */
+		return false;
+	if (pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0) /* W2 */
+		return false;
+	if (pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)	/* W10 */
+		return false;
+	if (!pgq_stream_gap_closed())	/* P5 */
+		return false;
+	if (pgq_wal_repair_is_pending())	/* W11 */
+		return false;
+	return pg_atomic_read_u64(&pgq_shared->fence_term) == term; /* S2 */
+}
+
+static void
+advance_position(QuorumWalPos *position, QuorumWalPos to)
+{
+	if (to.tli > position->tli || (to.tli == position->tli && to.lsn > position->lsn))
+		*position = to;
+}
+
+/*
+ * Record that "flush" is about to be acknowledged to the leader of "term", which has this history.
+ *
+ * The caller must then issue a memory barrier, and send the reply only if pgq_follow_stop_reason()
+ * is NULL.  A vote thus either stops the reply or takes it into account (rule S2).
+ */
+void
+pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
+{
+	PgqStreamReport *report = &pgq_shared->stream;
+	XLogRecPtr	complete = record_end <= flush ? record_end : previous_record_end;
+	QuorumWalPos acked = {pgq_timeline_of(history, flush), flush};
+	QuorumWalPos acked_record = {pgq_timeline_of(history, complete), complete};
+	bool		advanced;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	advanced = report->acking_term != term || report->acked_flush < flush;
+	report->acking_term = term;
+	report->acked_flush = flush;
+	advance_position(&report->acked_end, acked);
+	if (complete != InvalidXLogRecPtr && complete <= flush)
+		advance_position(&report->acked_record_end, acked_record);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+
+	if (advanced && acks < EAGER_ACKS)
+	{
+		acks++;
+		pgq_shmem_wake_worker();
+	}
+}
