@@ -127,8 +127,8 @@ can_be_done_without(const QuorumNode *node)
 }
 
 /*
- * Return true if the standby is working through a replay backlog.  PostgreSQL starts a new
- * walreceiver only at the end of it, so the standby could not stream from another leader either.
+ * Return true if the standby is working through a replay backlog.  A standby that cannot receive
+ * ahead of replay (rule P10) streams only at the end of it, whichever member leads.
  */
 static bool
 is_replaying_backlog(const QuorumNode *node, const QuorumPeer *peer)

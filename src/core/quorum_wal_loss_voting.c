@@ -106,8 +106,8 @@ detect_wal_loss_at_boot(QuorumNode *node)
 }
 
 /*
- * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the last
- * acknowledged or replayed record if it lags by ACK_FLOOR_STEP_BYTES or is on an older timeline.
+ * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the
+ * last acknowledged or replayed record if it lags by ACK_FLOOR_STEP_BYTES or by a timeline.
  *
  * The replay position alone is not enough: after a crash, recovery would take a damaged record in
  * the replay backlog for the end of the WAL, and the loss would go unnoticed (rule P7).

@@ -8,11 +8,11 @@ package TortureLoads;
 
 use strict;
 use warnings;
-use Time::HiRes qw(sleep);
+use Time::HiRes qw(sleep time);
 
 my $lease = 2;            # seconds; as in TortureNemesis.pm
 
-sub load_menu { return ([ 5, 'leave_behind' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ]) }
+sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ]) }
 
 # The WAL receivers stand still while much is written, and go on when the leader is gone: with what
 # has arrived meanwhile, which nobody has acknowledged.
@@ -31,6 +31,39 @@ sub leave_behind
 		kill 'CONT', @receivers;
 	});
 	return sprintf 'much is written on %s, and the WAL receivers of the others stand still for %.1f s', $node->{name}, $seconds;
+}
+
+# Some standbys pause replay while much is written, and then the leader is killed or hands over.  The
+# failover ends the pause, so it is set again whenever a standby acknowledges the new leader: the
+# backlog then outlasts several leaders, and meets the other faults.
+sub replay_backlog
+{
+	my ($self) = @_;
+	return if $self->somebody_is_out;
+	my $node = $self->{leader}->() // return;
+	my @lagging = $self->draw(4) ? $self->pick($self->other_nodes($node)) : $self->other_nodes($node);
+	my ($writing, $seconds) = ($self->between(1, 3), $self->between(3, 12));
+	my $hand_over = !$self->draw(4);
+	my $until = time() + $writing + $seconds;
+	for my $standby (@lagging)
+	{
+		$self->in_child(30, sub {
+			local $self->{cluster}{kept} = {};
+			while (time() < $until)
+			{
+				$self->{cluster}->psql($standby, q{SELECT pg_wal_replay_pause() FROM quorum.replication WHERE direction = 'from' AND counted});
+				sleep 0.02;
+			}
+			$self->{cluster}->psql($standby, 'SELECT pg_wal_replay_resume()');
+		});
+	}
+	$self->ask($node, 'DROP TABLE IF EXISTS backlog; CREATE TABLE backlog (i int PRIMARY KEY)', 'INSERT INTO backlog SELECT generate_series(1, 200000)');
+	$self->later($writing, $hand_over ? "switchover on $node->{name}" : "kill -9 of everything of $node->{name}", sub {
+		$hand_over ? $self->ask($node, 'SELECT quorum.switchover()') : $self->{cluster}->signal_all($node, 'KILL');
+	});
+	my $names = join ', ', map { $_->{name} } @lagging;
+	$self->later($writing + $seconds + 0.5, "replay resumes on $names", sub { $self->ask($_, 'SELECT pg_wal_replay_resume()') for @lagging });
+	return sprintf 'much is written on %s, and replay pauses on %s for %.1f s', $node->{name}, $names, $writing + $seconds;
 }
 
 # One process of a server, for longer than a leader may take to be given up.

@@ -20,8 +20,8 @@ sub of
 	# magic, version, inode and birth of three files, machine, path, payload
 	my (undef, $payload) = unpack 'x8 x4 x48 x8 S</a L</a', $bytes;
 	my ($major, $minor, %state);
-	($major, $minor, @state{qw(cluster_id system_identifier node_id uuid term vote recovering promise_us)}) =
-	  unpack 'C C a16 Q< L< a16 L< L< C q<', $payload;
+	($major, $minor, @state{qw(cluster_id system_identifier node_id uuid term vote recovering promise_us floor_tli floor_lsn)}) =
+	  unpack 'C C a16 Q< L< a16 L< L< C q< L< Q<', $payload;
 	$state{format} = "$major.$minor";
 	return \%state;
 }

@@ -115,15 +115,14 @@ extern void pgq_delayed_apply_broadcasts(XLogRecPtr end);
 
 /* ---- delayed_receiver.c --------------------------------------------------------- */
 
+/* The WAL receiver reconnects if the leader has sent nothing for this long. */
+#define PGQ_DELAYED_RECEIVE_TIMEOUT_MS	10000
+
 extern void pgq_delayed_supervise_receiver_and_replay(const QuorumView *view);
 
 extern PGDLLEXPORT void pgq_delayed_receiver_main(Datum arg);
 
 /* ---- delayed_watchdog.c -------------------------------------------------------- */
-
-extern bool pgq_delayed_should_ping_leader(void);
-
-extern void pgq_delayed_check_recv_timeout(void);
 
 extern void pgq_delayed_kill_stalled_receiver(void);
 
@@ -143,10 +142,6 @@ extern TimeLineID pgq_delayed_segment_tli(const PgqTimelines *history, XLogSegNo
 extern XLogSegNo pgq_delayed_last_contiguous_segment(const PgqTimelines *history);
 
 extern QuorumWalPos pgq_delayed_find_wal_end(void);
-
-extern void pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t length, XLogRecPtr lsn);
-extern void pgq_delayed_sync_segment(void);
-extern void pgq_delayed_close_segment(void);
 
 extern QuorumWalPos pgq_delayed_find_fork_point(const PgqTimelines *history,
 												const PgqTimelines *local, XLogRecPtr end);

@@ -2,11 +2,9 @@
  * delayed_receiver.c
  *	  WAL receiver process of a delayed standby.
  *
- * PostgreSQL's walreceiver is driven by recovery, which requests a stream only after replaying the
- * local WAL, and the next timeline only after finishing the previous one.  On a delayed standby
- * that is hours too late.  This background worker therefore follows the accepted leader
- * independently of replay (rule S3).  It writes the same files and uses the same replication slot
- * and proof of membership as the walreceiver (rule K1).
+ * PostgreSQL's walreceiver would request WAL hours too late.  This background worker therefore
+ * follows the accepted leader independently of replay (rule S3), with the receiver in
+ * stream/bgworker_receiver.c.
  *
  * Each segment file has the name that it has on the leader.  Streaming starts at the beginning of
  * the last local segment, which may be incomplete.
@@ -28,32 +26,23 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "access/timeline.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
 #include "datatype/timestamp.h"
-#include "libpq/pqformat.h"
 #include "miscadmin.h"
-#include "port/pg_bswap.h"
-#include "postmaster/interrupt.h"
-#include "replication/walreceiver.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
-#include "storage/lwlock.h"
-#include "tcop/tcopprot.h"
-#include "utils/memutils.h"
 #include "utils/timestamp.h"
-#include "utils/wait_event.h"
 
 #include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/guc.h"
-#include "base/slot_name.h"
 #include "broadcast/broadcast.h"
 #include "core/quorum_members.h"
 #include "delayed.h"
 #include "preflight/preflight.h"
+#include "stream/bgworker_receiver.h"
 #include "stream/follow_leader.h"
 #include "stream/segment_fetch.h"
 #include "stream/stream.h"
@@ -64,30 +53,18 @@
 #include "wal/history_files_and_placeholders.h"
 #include "walarchive/walarchive.h"
 
-#define CONNECT_TIMEOUT_MS	5000
 #define RETRY_MS			200	/* first retry interval; doubles while no WAL arrives */
 #define RETRY_MS_MAX		2000
 #define MISSING_WAL_RETRY_S	60	/* retry interval for WAL that no member has; a new leader may have
 								 * it */
-#define PROMOTION_POLL_MS	10
-#define STATUS_INTERVAL_US	UINT64CONST(1000000)
 #define RECORD_TEST_INTERVAL_US	UINT64CONST(1000000)
-#define MB					(1024 * 1024)
 
 #define RESTORED_FILE	PGQ_WALFILES_TEMP ".restored"
 
-/* State of this process's replication connection. */
-static struct
-{
-	WalReceiverConn *conn;
-	QuorumTerm	term;
-	PgqTimelines history;		/* timeline history of the leader */
-	TimeLineID	tli;			/* timeline being streamed */
-	XLogRecPtr	written;
-	XLogRecPtr	flushed;
-	uint64		last_reply_at;	/* monotonic time of the last status reply */
-	uint64		last_test_at;	/* monotonic time at which the next record to replay was tested */
-}			stream;
+static void on_progress(const char *wal, XLogRecPtr start, int length);
+
+static PgqReceiver stream = {.is_delayed = true,.timeout_ms = PGQ_DELAYED_RECEIVE_TIMEOUT_MS,
+.on_progress = on_progress};
 
 static uint64 wal_missing_since = 0;	/* monotonic time since the next segment has been
 										 * unavailable; 0 = available */
@@ -101,76 +78,32 @@ static void
 publish_received_lsn(TimeLineID tli, XLogRecPtr end)
 {
 	pg_atomic_write_u64(&pgq_delayed->received_lsn, end);
-	SpinLockAcquire(&WalRcv->mutex);
-	WalRcv->flushedUpto = end;
-	WalRcv->receivedTLI = tli;
-	SpinLockRelease(&WalRcv->mutex);
+	pgq_receiver_publish_flush(tli, end);
 	if (pg_atomic_read_u64(&pgq_delayed->waiting_lsn) != 0)
 		pgq_delayed_wake_replay();
 }
 
 /*
- * Send a standby status update if the flush LSN has advanced, STATUS_INTERVAL_US has passed, or
- * "force" is set.
- *
- * We store the position in shared memory before sending it.  The local quorum worker thus never
- * reports less WAL in an election than we have acknowledged to the leader (rules P2, S2).
+ * Note that the leader is alive, and apply the broadcast records in newly flushed WAL.  Also notice
+ * if replay has reached an invalid record (rule W11).
  */
 static void
-send_status_reply(bool force)
+on_progress(const char *wal, XLogRecPtr start, int length)
 {
-	PgqStreamReport *report = &pgq_shared->stream;
-	QuorumWalPos end = {pgq_timeline_of(&stream.history, stream.flushed), stream.flushed};
-	StringInfoData reply;
-	bool		is_current_term = stream.tli == stream.term;
+	static uint64 tested_at = 0;
 
-	if (!force && pgq_now_mono() - stream.last_reply_at < STATUS_INTERVAL_US &&
-		report->acked_flush == end.lsn)
-		return;
-	stream.last_reply_at = pgq_now_mono();
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	report->acking_term = is_current_term ? stream.term : 0;
-	report->acked_flush = end.lsn;
-	if (end.tli > report->acked_end.tli || end.lsn > report->acked_end.lsn)
-		report->acked_end = end;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-
-	initStringInfo(&reply);
-	pq_sendbyte(&reply, 'r');
-	pq_sendint64(&reply, (int64) stream.written);
-	pq_sendint64(&reply, (int64) stream.flushed);
-	pq_sendint64(&reply, (int64) InvalidXLogRecPtr);	/* no apply LSN: commits must not wait for
-														 * replay here */
-	pq_sendint64(&reply, GetCurrentTimestamp());
-	pq_sendbyte(&reply, pgq_delayed_should_ping_leader());
-	(WalReceiverFunctions->walrcv_send) (stream.conn, reply.data, reply.len);
-	pfree(reply.data);
-}
-
-/*
- * Flush the received WAL, apply its broadcast records and report progress.  Also notice if replay
- * has reached an invalid record (rule W11).  Raises an ERROR if the disk is nearly full.
- */
-static void
-flush_and_reply(void)
-{
-	if (stream.flushed != stream.written)
+	pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
+	if (pgq_now_mono() - tested_at >= RECORD_TEST_INTERVAL_US)
 	{
-		pgq_delayed_sync_segment();
-		stream.flushed = stream.written;
-		publish_received_lsn(stream.tli, stream.flushed);
-		pgq_delayed_apply_broadcasts(stream.flushed);
-	}
-	send_status_reply(false);
-	if (pgq_now_mono() - stream.last_test_at >= RECORD_TEST_INTERVAL_US)
-	{
-		stream.last_test_at = pgq_now_mono();
+		tested_at = pgq_now_mono();
 		pgq_wal_repair_test_next_record(&stream.history, stream.flushed);
 	}
-	if (pgq_wal_disk_is_full())
-		ereport(ERROR,
-				(errcode(ERRCODE_DISK_FULL),
-				 errmsg("the disk is nearly full: receives no WAL until there is room")));
+	if (length == 0)
+		return;
+	wal_missing_since = 0;
+	publish_received_lsn(stream.tli, stream.flushed);
+	pgq_delayed_scan_for_broadcasts(wal, length, start);
+	pgq_delayed_apply_broadcasts(stream.flushed);
 }
 
 /* ---- Diverged WAL ---- */
@@ -204,217 +137,6 @@ discard_diverged_wal(void)
 
 /* ---- Streaming from one leader ---- */
 
-static void
-error_if_stream_must_end(void)
-{
-	const char *reason = pgq_follow_stop_reason(stream.term);
-
-	if (reason != NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("left the stream of term %u: %s", stream.term, reason)));
-}
-
-/*
- * Wait until the quorum worker has recognized a leader, and open a replication connection to that
- * leader.  Raises an ERROR on failure.
- */
-static void
-connect_to_leader(void)
-{
-	bool		replication pg_attribute_unused() = true;
-	bool		logical = false;
-	bool		must_use_password pg_attribute_unused() = false;
-	char		appname[NAMEDATALEN];
-	static uint64 refused_since = 0;
-	QuorumMember leader;
-	char	   *reason = NULL;
-	char	  **err = &reason;
-	char	   *text;
-
-	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
-	while (!pgq_follow_choose_upstream(&leader, &stream.term))
-		pgq_stream_sleep(1000);
-	text = pgq_conninfo_for_streaming_as_member(&leader, err);
-	if (text == NULL)
-		ereport(ERROR, (errmsg("could not connect to the leader: %s", reason)));
-	pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
-	pgq_stream_set_terminate_timeout(CONNECT_TIMEOUT_MS);
-	stream.conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
-	pgq_stream_set_terminate_timeout(0);
-	if (stream.conn == NULL)
-	{
-		pgq_follow_report_connect_failure(&leader, reason, &refused_since);
-		ereport(ERROR,
-				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("could not connect to the leader: %s", reason)));
-	}
-	refused_since = 0;
-}
-
-/*
- * Wait until the newly elected leader has been promoted.  Promotion starts the timeline whose ID
- * equals the leader's election term; until then, IDENTIFY_SYSTEM reports the old timeline.
- */
-static void
-wait_for_promotion(void)
-{
-	XLogRecPtr	lsn pg_attribute_unused() = 0;
-	XLogRecPtr *server_lsn pg_attribute_unused() = &lsn;
-	TimeLineID	tli = 0;
-	TimeLineID *primary_tli = &tli;
-	WalReceiverConn *conn = stream.conn;
-
-	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
-	for (;;)
-	{
-		pfree((WalReceiverFunctions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS()));
-		if (tli == stream.term)
-			break;
-		error_if_stream_must_end();
-		pgq_stream_sleep(PROMOTION_POLL_MS);
-	}
-	pgq_stream_set_terminate_timeout(0);
-}
-
-/*
- * Fetch the leader's timeline history, discard diverged WAL, and store any missing history files.
- * Recovery looks for the history file of every timeline up to the newest.
- */
-static void
-fetch_timeline_histories(void)
-{
-	char	   *name;
-	char	   *content = "";
-	int			length = 0;
-	TimeLineID	replayed;
-
-	(void) GetXLogReplayRecPtr(&replayed);
-	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
-	if (stream.term > 1)
-		(WalReceiverFunctions->walrcv_readtimelinehistoryfile) (stream.conn, stream.term, &name,
-																&content, &length);
-	if (!pgq_timeline_parse(&stream.history, stream.term, content, length))
-		ereport(ERROR,
-				(errcode(ERRCODE_PROTOCOL_VIOLATION),
-				 errmsg("history of timeline %u on the leader is damaged", stream.term)));
-	discard_diverged_wal();
-	for (TimeLineID tli = replayed + 1; tli <= stream.term; tli++)
-	{
-		if (existsTimeLineHistory(tli))
-			continue;
-		(WalReceiverFunctions->walrcv_readtimelinehistoryfile) (stream.conn, tli, &name, &content,
-																&length);
-		writeTimeLineHistoryFile(tli, content, length);
-	}
-	pgq_stream_set_terminate_timeout(0);
-}
-
-/*
- * Process one replication message: write the WAL data of a 'w' message, or answer a keepalive that
- * requests a reply.
- */
-static void
-process_stream_message(char *message, int length)
-{
-	const int	header = 1 + 3 * sizeof(uint64);
-	uint64		start;
-	QuorumWalPos end;
-
-	if (length > header && message[0] == 'w')
-	{
-		memcpy(&start, message + 1, sizeof(start));
-		start = pg_ntoh64(start);
-		end.lsn = start + length - header;
-		end.tli = pgq_timeline_of(&stream.history, end.lsn);
-		if (!pgq_follow_record_wal_end_unless_fenced(end, stream.term))
-			error_if_stream_must_end();
-		wal_missing_since = 0;
-		pgq_wal_repair_patch_received_wal(stream.term, start, message + header, length - header);
-		pgq_delayed_write_wal(stream.tli, message + header, length - header, start);
-		pgq_delayed_scan_for_broadcasts(message + header, length - header, start);
-		stream.written = end.lsn;
-	}
-	else if (length == 1 + 2 * (int) sizeof(uint64) + 1 && message[0] == 'k' && message[length - 1])
-		send_status_reply(true);
-}
-
-/*
- * Receive WAL until the leader ends the stream of this timeline.  Raises an ERROR if the leader is
- * lost or replaced.
- */
-static void
-receive_until_timeline_end(void)
-{
-	for (;;)
-	{
-		char	   *message;
-		pgsocket	fd = PGINVALID_SOCKET;
-		int			length;
-
-		error_if_stream_must_end();
-		while ((length = (WalReceiverFunctions->walrcv_receive) (stream.conn, &message, &fd)) > 0)
-		{
-			pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
-			process_stream_message(message, length);
-			if (stream.written - stream.flushed >= MB)
-				flush_and_reply();
-		}
-		flush_and_reply();
-		if (length < 0)
-			return;
-
-		/*
-		 * Check the timeout only if the socket has no data, so that time spent on a slow local disk
-		 * is not blamed on the leader.
-		 */
-		if ((WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT |
-							   WL_EXIT_ON_PM_DEATH, fd, STATUS_INTERVAL_US / 1000,
-							   PG_WAIT_EXTENSION) &
-			 WL_SOCKET_READABLE) == 0)
-			pgq_delayed_check_recv_timeout();
-		ResetLatch(MyLatch);
-		pgq_stream_sleep(0);
-	}
-}
-
-/*
- * Stream from the start of a segment until the end of the timeline that contains the segment's last
- * byte.
- */
-static void
-stream_from_segment(XLogSegNo segno)
-{
-	WalRcvStreamOptions options = {0};
-	char		slot[NAMEDATALEN];
-	bool		started;
-	TimeLineID	next = 0;
-
-	pgq_slot_name_for_node(pgq_shared->boot_node_id, slot);
-	stream.tli = pgq_delayed_segment_tli(&stream.history, segno);
-	stream.written = stream.flushed = segno * wal_segment_size;
-	options.slotname = slot;
-	options.startpoint = stream.written;
-	options.proto.physical.startpointTLI = stream.tli;
-	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
-	started = (WalReceiverFunctions->walrcv_startstreaming) (stream.conn, &options);
-	pgq_stream_set_terminate_timeout(0);
-
-	pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	pgq_shared->stream.tli = stream.tli;
-	pgq_shared->stream.acked_flush = InvalidXLogRecPtr;
-	pgq_shared->stream.connected = true;
-	pgq_shared->stream.in_libpq = false;
-	pgq_shared->stream.reason[0] = '\0';
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	pgq_shmem_wake_worker();
-	if (!started)
-		return;
-	receive_until_timeline_end();
-	(WalReceiverFunctions->walrcv_endstreaming) (stream.conn, &next);
-}
-
 /*
  * Return the segment at which streaming should start: the last one in pg_wal, but never one before
  * the received LSN.
@@ -433,29 +155,28 @@ choose_start_segment(void)
 }
 
 /*
- * Connect to the leader and stream WAL, timeline by timeline.  Ends only by raising an ERROR or
- * exiting.
+ * Wait for a leader, connect to it and stream WAL, timeline by timeline.  Ends only by raising an
+ * ERROR or exiting.
  */
 static void
 stream_from_leader(void)
 {
-	XLogSegNo	segno;
+	QuorumMember leader;
+	TimeLineID	replayed_tli;
 
-	connect_to_leader();
-	wait_for_promotion();
-	fetch_timeline_histories();
+	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
+	while (!pgq_follow_choose_upstream(&leader, &stream.term))
+		pgq_stream_sleep(1000);
+	pgq_receiver_connect(&stream, &leader);
+	pgq_receiver_await_promotion(&stream);
+	discard_diverged_wal();
+	(void) GetXLogReplayRecPtr(&replayed_tli);
+	pgq_receiver_store_history_files(&stream, replayed_tli + 1, stream.term);
 	if (pgq_stream_misfit(&stream.history, stream.term) != NULL)
 		ereport(ERROR, (errmsg("the data of this member do not fit the WAL of the leader")));
-	segno = choose_start_segment();
-	for (;;)
-	{
-		stream_from_segment(segno);
-		XLByteToSeg(stream.written, segno, wal_segment_size);
-		if (stream.tli == stream.term)
-			ereport(ERROR,
-					(errcode(ERRCODE_CONNECTION_FAILURE),
-					 errmsg("the leader has ended its stream")));
-	}
+	for (XLogSegNo segno = choose_start_segment();; segno = stream.flushed / wal_segment_size)
+		pgq_receiver_stream(&stream, pgq_delayed_segment_tli(&stream.history, segno),
+							segno * wal_segment_size);
 }
 
 /* ---- Receiver process ---- */
@@ -512,7 +233,7 @@ try_fetch_removed_wal(void)
 	XLogSegNo	from;
 	XLogSegNo	next;
 
-	XLByteToSeg(stream.written, from, wal_segment_size);
+	XLByteToSeg(stream.flushed, from, wal_segment_size);
 	set_stream_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
 	next = fetch_missing_wal(&stream.history, stream.term, from);
 	if (next == from)
@@ -521,35 +242,6 @@ try_fetch_removed_wal(void)
 	stream.flushed = next * wal_segment_size;
 	publish_received_lsn(pgq_timeline_of(&stream.history, stream.flushed), stream.flushed);
 	return true;
-}
-
-/*
- * Log and clear the current error, and disconnect from the leader.  Returns true if the error says
- * that the leader has removed the requested segment.
- */
-static bool
-cleanup_after_stream_error(MemoryContext context)
-{
-	ErrorData  *error;
-	bool		removed;
-
-	MemoryContextSwitchTo(context);
-	error = CopyErrorData();
-	FlushErrorState();
-	LWLockReleaseAll();
-	ereport(LOG, (errmsg("quorum: %s", pchomp(error->message))));
-	removed = pgq_follow_is_missing_wal_error(error->message);
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	pgq_shared->stream.connected = false;
-	pgq_shared->stream.acking_term = 0;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	set_stream_reason(error->message);
-	pgq_stream_set_terminate_timeout(0);
-	if (stream.conn != NULL)
-		(WalReceiverFunctions->walrcv_disconnect) (stream.conn);
-	stream.conn = NULL;
-	pgq_delayed_close_segment();
-	return removed;
 }
 
 /*
@@ -562,22 +254,14 @@ cleanup_after_stream_error(MemoryContext context)
 void
 pgq_delayed_receiver_main(Datum arg)
 {
-	MemoryContext context;
-	static long pause_ms = RETRY_MS;
-	static bool removed;
-	static XLogRecPtr before = InvalidXLogRecPtr;
+	long		pause_ms = RETRY_MS;
 	QuorumWalPos begin;
 
 	(void) arg;
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, die);
-	pgq_stream_register_terminate_timeout();
-	BackgroundWorkerUnblockSignals();
+	pgq_receiver_init_process();
 	before_shmem_exit(on_receiver_exit, (Datum) 0);
 	while (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)
 		pgq_stream_sleep(100);
-	context = AllocSetContextCreate(TopMemoryContext, "pg_quorum late", ALLOCSET_DEFAULT_SIZES);
-	MemoryContextSwitchTo(context);
 	begin = pgq_delayed_find_wal_end();
 	if (begin.lsn != InvalidXLogRecPtr)
 	{
@@ -589,23 +273,15 @@ pgq_delayed_receiver_main(Datum arg)
 
 	for (;;)
 	{
+		XLogRecPtr	before = stream.flushed;
+		const char *error;
+
 		while (pgq_wal_disk_is_full())
 			pgq_stream_sleep(1000);
-		removed = false;
-		PG_TRY();
-		{
-			stream_from_leader();
-		}
-		PG_CATCH();
-		{
-			removed = cleanup_after_stream_error(context);
-		}
-		PG_END_TRY();
-		MemoryContextReset(context);
+		error = pgq_receiver_run(&stream, stream_from_leader);
 		pause_ms = stream.flushed != before ? RETRY_MS : Min(2 * pause_ms, RETRY_MS_MAX);
-		before = stream.flushed;
 		pgq_stream_sleep(pause_ms);
-		if (removed && !try_fetch_removed_wal())
+		if (error != NULL && pgq_follow_is_missing_wal_error(error) && !try_fetch_removed_wal())
 			handle_unavailable_wal();
 	}
 }

@@ -1,6 +1,6 @@
 /*
  * delayed_segments.c
- *	  Find, write and remove the WAL segment files of a delayed standby.
+ *	  Find and remove the WAL segment files of a delayed standby.
  *
  * Each segment file has the name that it has on the leader: that of the timeline containing the
  * segment's last byte.  Recovery looks for it under that name.  Only the delayed standby's WAL
@@ -22,14 +22,6 @@
 #include "delayed.h"
 #include "wal/timeline.h"
 #include "wal/history_files_and_placeholders.h"
-
-/* The segment file currently open for writing. */
-static struct
-{
-	int			file;			/* file descriptor; -1 = none */
-	TimeLineID	tli;
-	XLogSegNo	segno;
-}			open_segment = {.file = -1};
 
 /* ---- Segment files ---- */
 
@@ -113,30 +105,6 @@ pgq_delayed_find_wal_end(void)
 }
 
 /*
- * Flush the open segment file to disk, if there is one.  PANICs on failure.
- */
-void
-pgq_delayed_sync_segment(void)
-{
-	if (open_segment.file >= 0 && pg_fdatasync(open_segment.file) != 0)
-		ereport(PANIC,
-				(errcode_for_file_access(),
-				 errmsg("could not fsync a WAL segment: %m")));
-}
-
-/*
- * Flush and close the open segment file, if there is one.
- */
-void
-pgq_delayed_close_segment(void)
-{
-	pgq_delayed_sync_segment();
-	if (open_segment.file >= 0)
-		close(open_segment.file);
-	open_segment.file = -1;
-}
-
-/*
  * Close a file before raising an ERROR.  The receiver survives errors and must not leak
  * descriptors.
  */
@@ -148,72 +116,6 @@ close_preserving_errno(int fd)
 	if (fd >= 0)
 		(void) close(fd);
 	errno = saved_errno;
-}
-
-/*
- * Open a segment file for writing, creating it if necessary.  An existing file is overwritten in
- * place, which is safe because the stream repeats the bytes that it already contains.
- */
-static void
-open_or_create_segment(TimeLineID tli, XLogSegNo segno)
-{
-	static const char temp[] = PGQ_WALFILES_TEMP ".late";
-	char		path[MAXPGPATH];
-	struct stat status;
-
-	if (open_segment.file >= 0 && open_segment.tli == tli && open_segment.segno == segno)
-		return;
-	pgq_delayed_close_segment();
-	XLogFilePath(path, tli, segno, wal_segment_size);
-	if (stat(path, &status) != 0 || status.st_size != wal_segment_size)
-	{
-		int			fd;
-
-		(void) unlink(temp);
-		fd = BasicOpenFile(temp, O_RDWR | O_CREAT | O_EXCL | PG_BINARY);
-		if (fd < 0 || ftruncate(fd, wal_segment_size) != 0 || pg_fsync(fd) != 0)
-		{
-			close_preserving_errno(fd);
-			ereport(ERROR,
-					(errcode_for_file_access(),
-					 errmsg("could not write file \"%s\": %m", temp)));
-		}
-		(void) close(fd);
-		(void) durable_rename(temp, path, ERROR);
-	}
-	open_segment.file = BasicOpenFile(path, O_RDWR | PG_BINARY);
-	if (open_segment.file < 0)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not open file \"%s\": %m", path)));
-	open_segment.tli = tli;
-	open_segment.segno = segno;
-}
-
-/*
- * Write received WAL, starting at lsn, to the segment files of timeline tli.  The caller must call
- * pgq_delayed_sync_segment() to make it durable.  Raises an ERROR on failure.
- */
-void
-pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t length, XLogRecPtr lsn)
-{
-	while (length > 0)
-	{
-		uint32		offset = XLogSegmentOffset(lsn, wal_segment_size);
-		size_t		part = Min(length, wal_segment_size - offset);
-		XLogSegNo	segno;
-
-		XLByteToSeg(lsn, segno, wal_segment_size);
-		open_or_create_segment(tli, segno);
-		errno = ENOSPC;			/* a short write does not set errno; assume a full disk */
-		if (pwrite(open_segment.file, bytes, part, offset) != (ssize_t) part)
-			ereport(ERROR,
-					(errcode_for_file_access(),
-					 errmsg("could not write WAL at %X/%X: %m", LSN_FORMAT_ARGS(lsn))));
-		bytes += part;
-		length -= part;
-		lsn += part;
-	}
 }
 
 /* ---- Diverged WAL ---- */

@@ -16,11 +16,8 @@
 
 #include "delayed.h"
 
-#define PING_AFTER_US		UINT64CONST(3000000)	/* request a reply after this much silence; the
-													 * leader answers immediately */
-#define RECEIVE_TIMEOUT_US	UINT64CONST(10000000)
-#define RECEIVER_STALL_US	UINT64CONST(15000000)	/* longer than RECEIVE_TIMEOUT_US, which a
-													 * working receiver enforces itself */
+/* Longer than the receive timeout, which a working receiver enforces itself. */
+#define RECEIVER_STALL_US	(PGQ_DELAYED_RECEIVE_TIMEOUT_MS * UINT64CONST(1500))
 #define REPLAY_STALL_S		30	/* time allowed for one record on a slow disk */
 
 static uint64
@@ -30,29 +27,6 @@ time_since_message_us(void)
 	uint64		now = pgq_now_mono();
 
 	return now > message_at ? now - message_at : 0;
-}
-
-/*
- * Return true if the leader has been silent for so long that the next status update should request
- * a reply.  Called in the delayed standby's WAL receiver.
- */
-bool
-pgq_delayed_should_ping_leader(void)
-{
-	return time_since_message_us() >= PING_AFTER_US;
-}
-
-/*
- * Raise an ERROR if the leader has sent nothing for RECEIVE_TIMEOUT_US.  Called in the delayed
- * standby's WAL receiver, which then reconnects.
- */
-void
-pgq_delayed_check_recv_timeout(void)
-{
-	if (time_since_message_us() >= RECEIVE_TIMEOUT_US)
-		ereport(ERROR,
-				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("the leader has sent nothing for %d s", (int) (time_since_message_us() / 1000000))));
 }
 
 /*

@@ -66,8 +66,11 @@ collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
 	SpinLockRelease(&WalRcv->mutex);
 
-	/* A member's walreceiver is in WALRCV_STREAMING also while it fails to connect. */
-	if (pgq_delayed_is_active() || (server->streams && pgq_is_member()))
+	/*
+	 * A member's walreceiver is in WALRCV_STREAMING also while it fails to connect, and a
+	 * background worker may receive the WAL instead.
+	 */
+	if (pgq_is_member())
 	{
 		SpinLockAcquire(&pgq_shared->stream_mutex);
 		server->streams = pgq_shared->stream.connected;

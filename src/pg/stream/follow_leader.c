@@ -8,7 +8,7 @@
  * the leader has removed, must not connect.  It also handles the case in which a newer timeline's
  * empty segment hides acknowledged WAL (hazard V4).
  *
- * Most functions run in the walreceiver, or in the WAL receiver process of a delayed standby.  They
+ * Most functions run in the walreceiver, or in the background worker that replaces it.  They
  * communicate with the quorum worker through the stream report (PgqStreamReport) in shared memory,
  * under the spinlock stream_mutex.
  *
@@ -24,6 +24,7 @@
 #include "miscadmin.h"
 #include "storage/pmsignal.h"
 
+#include "backlog_receiver.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
 #include "follow_leader.h"
@@ -32,6 +33,7 @@
 #include "shared/libpq_env.h"
 #include "stream.h"
 #include "cascade_upstream.h"
+#include "wal/promotion_replay_check.h"
 
 #define MISSING_WAL_RETRY_US	(10 * UINT64CONST(1000000))
 
@@ -400,14 +402,24 @@ pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
  * member has acknowledged.  Recovery would then fail at every start.  No record of the newer
  * timeline has been replayed, so nothing is lost by reading the older file instead (hazards V4,
  * V12).
+ *
+ * If that timeline was received ahead of replay, its first segment is damaged and its files may
+ * hold acknowledged WAL.  The loss must then be durable before they are removed (rule P7).
  */
 static void
 on_hidden_wal_error(const char *message)
 {
 	TimeLineID	tli = 0;
+	TimeLineID	acked_tli;
 
 	(void) message;
-	if (pgq_is_member() && GetXLogReplayRecPtr(&tli) != InvalidXLogRecPtr && tli != 0)
+	if (!pgq_is_member() || GetXLogReplayRecPtr(&tli) == InvalidXLogRecPtr || tli == 0)
+		return;
+	pgq_backlog_stop_receiver();
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	acked_tli = pgq_shared->stream.acked_end.tli;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (acked_tli <= tli || pgq_logend_keep())
 		pgq_request_restart_discard_timelines(tli, "a newer timeline without records hides a part of the WAL");
 }
 

@@ -7,7 +7,8 @@
  *
  * Not here: who the leader is (the core), which one may be followed (follow_leader.c), what the
  * position of this node is (collect_local_facts.c), whether its log fits (stream_fit.c), where a
- * stream begins (stream_gap.c), the deletion of histories that lead nowhere (restart.c).
+ * stream begins (stream_gap.c), the deletion of histories that lead nowhere (restart.c),
+ * receiving while replay is behind (backlog_receiver.c), which WAL may be acknowledged (wal_ack.c).
  *
  * Rules:
  * S2	no ack leaves for a term below the fence.  log_end first, then a barrier,
@@ -38,6 +39,7 @@
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
+#include "backlog_receiver.h"
 #include "base/compat.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
@@ -47,6 +49,7 @@
 #include "cascade_upstream.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
+#include "wal/timeline_first_segment_repair.h"
 #include "wal/durable_ack_after_fsync_off.h"
 #include "wal_ack.h"
 #include "wal_repair.h"
@@ -81,6 +84,7 @@ static struct
 	bool		parted;			/* from its leader: this process goes over to the next one */
 	bool		asking;			/* the source has not answered yet whether it streams */
 	QuorumWalPos left;			/* where it did, until PostgreSQL knows of the next one */
+	TimeLineID	resume_tli;		/* the backlog receiver has written it up to the replay position */
 }			stream;
 
 static const WalReceiverFunctionsType *real_functions;
@@ -104,6 +108,8 @@ static PgqStreamStart stream_start(WalReceiverConn *conn, const WalRcvStreamOpti
 static uint64 reply_position(const char *reply, int offset);
 static void stream_record_ack(XLogRecPtr flush);
 static void stream_claim(XLogRecPtr end);
+static XLogRecPtr stream_skip_local_wal(XLogRecPtr start);
+static void stream_leave_if_behind(void);
 static void stream_leave_if_told(void);
 pg_noreturn static void stream_leave(const char *why);
 
@@ -119,6 +125,7 @@ pgq_stream_init(void)
 
 	pgq_follow_register_error_log_hooks();
 	pgq_wal_repair_init();
+	pgq_backlog_register_shmem();
 	real_functions = pgq_walrcv_wrap_archive(pgq_walrcv_wrap_reconnect(WalReceiverFunctions),
 											 &stream.history, &stream.term);
 	wrapped = *real_functions;
@@ -166,6 +173,7 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 		 PASSED_ON_WAIT_MS);
 	char		own_sysid[32];
 	char	   *sysid;
+	QuorumWalPos replayed;
 
 	if (!stream.active)
 		return (real_functions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS());
@@ -192,6 +200,10 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 					 errmsg("node %u is on timeline %u in term %u", stream.source, *primary_tli,
 							stream.term)));
 		pfree(sysid);
+
+		/* P12: use the time of the leader's promotion to copy our part of the segment */
+		replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
+		pgq_walcopy_prepare(replayed.tli, replayed.lsn);
 		pgq_stream_sleep(pgq_now_mono() < usual ? PROMOTION_POLL_MS : 10 * PROMOTION_POLL_MS);
 	}
 
@@ -231,6 +243,10 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	stream.tli = options->proto.physical.startpointTLI;
 	own.startpoint = pgq_stream_gap_start(&stream.history, stream.tli, options->startpoint);
 	pgq_wal_repair_extend_truncated_segment(stream.tli, own.startpoint);
+	if (own.startpoint == options->startpoint)
+		own.startpoint = stream_skip_local_wal(own.startpoint);
+	if (stream.tli == stream.term)
+		pgq_walcopy_discard();
 	stream.asking = true;
 	started = stream_start(conn, &own) == PGQ_STREAM_STARTED;
 	stream.asking = false;
@@ -273,6 +289,7 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		return (real_functions->walrcv_receive) (conn, buffer, wait_fd);
 	if (stream.parted)
 	{
+		stream_leave_if_behind();
 		stream_go_over(conn);
 		return -1;
 	}
@@ -373,6 +390,7 @@ stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	 */
 	if (stream.tli == stream.term)
 		stream_leave("the leader has ended it");
+	stream_leave_if_behind();
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.in_libpq = true;
@@ -390,6 +408,7 @@ stream_begin(void)
 {
 	if (!stream.active)
 	{
+		stream.resume_tli = pgq_backlog_take_over();
 		pgq_stream_register_terminate_timeout();
 		before_shmem_exit(stream_exit, (Datum) 0);
 		stream.active = true;
@@ -421,6 +440,8 @@ stream_exit(int code, Datum arg)
 		pgq_follow_stop_reason(stream.term) == NULL)
 		pgq_upstream_mark_failed(stream.source, "it serves no stream");
 	stream_arrived();
+	pgq_walcopy_discard();
+	pgq_backlog_hand_over(stream.tli);
 	pgq_follow_set_wal_receiver_process(0, NULL);
 
 	if (pgq_stream_terminate_timeout_fired())
@@ -457,6 +478,29 @@ stream_check_history(WalReceiverConn *conn)
 }
 
 /* ---- streaming ---------------------------------------------------------- */
+
+/*
+ * Recovery requests a stream from the start of a segment.  Return the replay position instead, if
+ * the segment's file has the WAL before it or we can copy that from the parent timeline (P12).
+ * Commits would otherwise wait until up to a whole segment has been received again.
+ */
+static XLogRecPtr
+stream_skip_local_wal(XLogRecPtr start)
+{
+	TimeLineID	tli;
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(&tli);
+	bool		resumes = stream.resume_tli == stream.tli && tli == stream.tli;
+
+	stream.resume_tli = 0;
+	if (replayed <= start || replayed - start >= (uint64) wal_segment_size ||
+		!(resumes || pgq_walcopy_begin_timeline(&stream.history, tli, stream.tli, replayed)))
+		return start;
+
+	SpinLockAcquire(&WalRcv->mutex);
+	WalRcv->flushedUpto = Max(WalRcv->flushedUpto, replayed);
+	SpinLockRelease(&WalRcv->mutex);
+	return replayed;
+}
 
 /*
  * A slot that is still held by our previous connection, or not made yet, is worth a second try
@@ -506,6 +550,14 @@ stream_claim(XLogRecPtr end)
 	if (!pgq_follow_record_wal_end_unless_fenced(claim, stream.term))
 		stream_leave_if_told();
 	stream.claimed = end;
+}
+
+/* P10: at the end of a stream, PostgreSQL would wait for replay.  stream_exit() hands over. */
+static void
+stream_leave_if_behind(void)
+{
+	if (pgq_backlog_is_worth_handover(stream.tli))
+		stream_leave("replay is behind, so a background worker receives the next timeline");
 }
 
 static void

@@ -13,6 +13,8 @@
 
 #include "access/xlogdefs.h"
 
+#include "timeline.h"
+
 /*
  * Remove the first segment file of each timeline from pg_wal if its leading part, the copy of the
  * parent timeline's WAL, is incomplete.  Recovery would read that file instead of the parent's, and
@@ -39,5 +41,12 @@ extern bool pgq_walcopy_finish(XLogRecPtr redo);
  * false.
  */
 extern bool pgq_walcopy_make(TimeLineID from, TimeLineID to, XLogRecPtr end);
+
+extern void pgq_walcopy_prepare(TimeLineID from, XLogRecPtr end);
+
+extern void pgq_walcopy_discard(void);
+
+extern bool pgq_walcopy_begin_timeline(const PgqTimelines *history, TimeLineID from, TimeLineID to,
+									   XLogRecPtr end);
 
 #endif							/* PGQ_TIMELINE_FIRST_SEGMENT_REPAIR_H */

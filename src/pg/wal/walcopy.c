@@ -51,6 +51,14 @@ typedef struct Candidate
 	PgqWalPages pages;			/* while it is read */
 } Candidate;
 
+/* The temporary file of this process.  It is a durable copy of this timeline up to this LSN. */
+static struct
+{
+	char		path[MAXPGPATH];
+	TimeLineID	tli;			/* 0 if there is no such file */
+	XLogRecPtr	end;
+}			temp;
+
 static bool copy_of(const PgqTimelines *history, int part, XLogRecPtr redo, Candidate *copy,
 					Candidate *source);
 static bool finish_copy(const PgqTimelines *history, int part, XLogRecPtr redo);
@@ -62,6 +70,7 @@ static int	read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogR
 					  char *buffer);
 static bool same_bytes(const Candidate *a, const Candidate *b, XLogRecPtr from, XLogRecPtr to);
 static bool remove_segment(TimeLineID tli, XLogSegNo segno);
+static bool write_copy(TimeLineID from, XLogRecPtr end);
 static bool copy_bytes(int source, int target, size_t length);
 
 /* The oldest first: a copy that was taken away is not what a later one is compared with. */
@@ -311,47 +320,115 @@ remove_segment(TimeLineID tli, XLogSegNo segno)
 	return pgq_directory_sync(XLOGDIR);
 }
 
+/*
+ * Copy timeline "from"'s segment up to "end" into a temporary file, so that pgq_walcopy_make() in
+ * this process has little left to do.  Does nothing if there is such a copy already.  Failures are
+ * ignored.  The caller must call pgq_walcopy_discard() before it exits.
+ */
+void
+pgq_walcopy_prepare(TimeLineID from, XLogRecPtr end)
+{
+	static XLogRecPtr failed_at = InvalidXLogRecPtr;
+
+	if (temp.tli == 0 && end != failed_at && XLogSegmentOffset(end, wal_segment_size) != 0 &&
+		!write_copy(from, end))
+	{
+		failed_at = end;
+		(void) unlink(temp.path);
+	}
+}
+
+/*
+ * Remove the file of pgq_walcopy_prepare(), if it has not been used.
+ */
+void
+pgq_walcopy_discard(void)
+{
+	if (temp.tli != 0)
+		(void) unlink(temp.path);
+	temp.tli = 0;
+}
+
+/*
+ * Create the first segment of timeline "to", which recovery has requested after replaying timeline
+ * "from" up to "end".  Returns false if it cannot be written, if "to" does not branch off there, or
+ * if a later timeline has a file of this segment: recovery may then not have read the source.
+ */
+bool
+pgq_walcopy_begin_timeline(const PgqTimelines *history, TimeLineID from, TimeLineID to,
+						   XLogRecPtr end)
+{
+	XLogSegNo	segno = end / wal_segment_size;
+
+	for (int i = history->count - 1; i > 0 && !has_segment(history, i, segno); i--)
+	{
+		if (history->parts[i].tli == to)
+			return history->parts[i].begin == end && history->parts[i - 1].tli == from &&
+				pgq_walcopy_make(from, to, end);
+	}
+	return false;
+}
+
 bool
 pgq_walcopy_make(TimeLineID from, TimeLineID to, XLogRecPtr end)
 {
 	char		path[MAXPGPATH];
-	char		temp[MAXPGPATH];
-	XLogSegNo	segno;
-	int			source;
-	int			target;
-	bool		written;
+	bool		made;
 
-	XLByteToSeg(end, segno, wal_segment_size);
-	snprintf(temp, sizeof(temp), PGQ_WALFILES_TEMP ".%d", MyProcPid);
-	(void) unlink(temp);
-	XLogFilePath(path, from, segno, wal_segment_size);
-	source = BasicOpenFile(path, O_RDONLY | PG_BINARY);
-	target = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_EXCL | PG_BINARY);
-
-	written = source >= 0 && target >= 0 &&
-		copy_bytes(source, target, XLogSegmentOffset(end, wal_segment_size)) &&
-		ftruncate(target, wal_segment_size) == 0 && fsync(target) == 0;
-	if (source >= 0)
-		close(source);
-	if (target >= 0 && close(target) != 0)
-		written = false;
-
-	XLogFilePath(path, to, segno, wal_segment_size);
-	if (!written || rename(temp, path) != 0)
+	XLogFilePath(path, to, end / wal_segment_size, wal_segment_size);
+	made = write_copy(from, end) && rename(temp.path, path) == 0;
+	temp.tli = 0;
+	if (!made)
 	{
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("could not write file \"%s\": %m", path)));
-		(void) unlink(temp);
+		(void) unlink(temp.path);
 		return false;
 	}
 	return pgq_directory_sync(XLOGDIR);
 }
 
+/* Make the temporary file a durable copy up to "end", reusing what it has of the same segment. */
+static bool
+write_copy(TimeLineID from, XLogRecPtr end)
+{
+	char		path[MAXPGPATH];
+	XLogSegNo	segno = end / wal_segment_size;
+	off_t		kept = 0;
+	int			source;
+	int			target;
+	bool		written;
+
+	if (temp.tli == from && temp.end == end)
+		return true;
+	if (temp.tli == from && temp.end / wal_segment_size == segno)
+		kept = XLogSegmentOffset(Min(temp.end, end), wal_segment_size);
+	temp.tli = 0;
+	snprintf(temp.path, sizeof(temp.path), PGQ_WALFILES_TEMP ".%d", MyProcPid);
+	if (kept == 0)
+		(void) unlink(temp.path);
+	XLogFilePath(path, from, segno, wal_segment_size);
+	source = BasicOpenFile(path, O_RDONLY | PG_BINARY);
+	target = BasicOpenFile(temp.path, O_WRONLY | (kept == 0 ? O_CREAT | O_EXCL : 0) | PG_BINARY);
+
+	written = source >= 0 && target >= 0 && ftruncate(target, kept) == 0 &&
+		lseek(source, kept, SEEK_SET) == kept && lseek(target, kept, SEEK_SET) == kept &&
+		copy_bytes(source, target, XLogSegmentOffset(end, wal_segment_size) - kept) &&
+		ftruncate(target, wal_segment_size) == 0 && fsync(target) == 0;
+	if (source >= 0)
+		close(source);
+	if (target >= 0 && close(target) != 0)
+		written = false;
+	temp.tli = written ? from : 0;
+	temp.end = end;
+	return written;
+}
+
 static bool
 copy_bytes(int source, int target, size_t length)
 {
-	char		bytes[XLOG_BLCKSZ];
+	static char bytes[16 * XLOG_BLCKSZ];
 
 	while (length > 0)
 	{

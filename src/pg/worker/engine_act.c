@@ -19,6 +19,7 @@
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "slotsync/slotsync.h"
+#include "stream/backlog_receiver.h"
 #include "stream/follow_leader.h"
 #include "worker.h"
 
@@ -63,6 +64,8 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 		case QUORUM_ACTION_PROMOTE:
 			pgq_slotsync_terminate_worker();
 			pgq_mark_new_slots_as_created_on_standby();
+			if (pgq_backlog_delays_promotion())
+				break;			/* the state machine repeats the action */
 			if (promotion_failed_term != action->term && !pgq_promote(action->term, why))
 			{
 				promotion_failed_term = action->term;

@@ -1,0 +1,586 @@
+/*
+ * backlog_receiver.c
+ *	  Continue to receive WAL after a lost stream, while replay is still behind.
+ *
+ * Recovery requests a stream only when it has replayed all local WAL.  After a failover, commits
+ * would therefore wait for the replay backlog of a standby, although they need only its disk.  The
+ * walreceiver cannot switch timelines on its own: recovery opens each streamed segment under the
+ * timeline that was received last, and would PANIC at the older ones.
+ *
+ * So a walreceiver that loses its stream while replay is behind hands over: it notes the end of the
+ * flushed WAL here and exits.  The quorum worker starts a background worker, which continues from
+ * that position with bgworker_receiver.c, and follows any further leaders (rule P10).  Recovery
+ * reads its files from pg_wal.  At their end it requests a walreceiver, which takes over again
+ * (rule P11).
+ *
+ * If the background worker cannot follow a leader, it waits for the next term.  Nothing else is
+ * needed, because the walreceiver deals with rewinds, cascading and the archive after replay.
+ *
+ * The shared state is protected by stream_mutex.  At any time, at most one of the two processes
+ * owns the stream report.
+ */
+#include "postgres.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogarchive.h"
+#include "access/xlogreader.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/proc.h"
+#include "utils/wait_event.h"
+
+#include "backlog_receiver.h"
+#include "base/background_worker.h"
+#include "base/passfile.h"
+#include "base/shmem.h"
+#include "bgworker_receiver.h"
+#include "follow_leader.h"
+#include "stream.h"
+#include "wal/abort_contrecord.h"
+#include "wal/consistent.h"
+#include "wal/history_files_and_placeholders.h"
+#include "wal/timeline_first_segment_repair.h"
+#include "wal/wal_space_thresholds.h"
+#include "wal/walread.h"
+#include "wal_repair.h"
+#include "walreceiver_timeouts.h"
+
+#define REPLAY_GRACE_MS		10	/* replay that catches up this soon is faster than a handover */
+#define EARLY_REQUESTS_MAX	2	/* walreceivers that are turned away at one replay position */
+#define RETRY_MS			10	/* first pause after an error; doubles while no WAL arrives */
+#define RETRY_MS_MAX		1000
+#define RELAUNCH_US			UINT64CONST(100000)
+
+typedef struct BacklogShared
+{
+	QuorumWalPos end;			/* End of the flushed WAL, with the timeline of its segment file.
+								 * The timeline is 0 while the walreceiver is in charge. */
+	pid_t		pid;			/* the background worker; 0 if it is not running */
+	bool		stop;			/* the background worker must exit */
+	QuorumTerm	declined_term;	/* term whose leader only the walreceiver may follow */
+	QuorumWalPos requested_at;	/* end.tli and the replay LSN at recovery's last early request */
+	int			early_requests; /* number of requests at that position */
+} BacklogShared;
+
+static BacklogShared *shared = NULL;
+
+static void on_progress(const char *wal, XLogRecPtr start, int length);
+
+/* In the background worker, which alone changes shared->end and so reads it without the lock. */
+static PgqReceiver receiver = {.on_progress = on_progress};
+static QuorumMember upstream;
+
+/*
+ * Register the shared memory.  Called from _PG_init() in the postmaster.
+ */
+void
+pgq_backlog_register_shmem(void)
+{
+	static const PgqBlock block = {"pg_quorum backlog", &shared, sizeof(BacklogShared), 0, NULL};
+
+	pgq_shmem_register_block(&block);
+}
+
+static BacklogShared
+copy_shared_state(void)
+{
+	BacklogShared copy;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	copy = *shared;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return copy;
+}
+
+/* ---- In the walreceiver ---- */
+
+/*
+ * Return the flush position of the stream of timeline tli, if replay has not reached it and all WAL
+ * in between is known to be usable.  Otherwise return InvalidXLogRecPtr.
+ *
+ * Recovery stops the walreceiver at an invalid record and for a promotion.  It has no backlog then.
+ */
+static XLogRecPtr
+unreplayed_wal_end(TimeLineID tli)
+{
+	XLogRecPtr	flushed;
+
+	SpinLockAcquire(&WalRcv->mutex);
+	flushed = WalRcv->walRcvState == WALRCV_STREAMING && WalRcv->receivedTLI == tli ?
+		WalRcv->flushedUpto : InvalidXLogRecPtr;
+	SpinLockRelease(&WalRcv->mutex);
+
+	if (flushed <= GetXLogReplayRecPtr(NULL) || pgq_shared->is_delayed || !pgq_data_consistent() ||
+		!pgq_stream_gap_closed() || pgq_wal_repair_is_pending())
+		return InvalidXLogRecPtr;
+	return flushed;
+}
+
+/* Return true if the startup process is waiting for more WAL, such as the rest of a record. */
+static bool
+recovery_waits_for_stream(void)
+{
+	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
+	{
+		const volatile PGPROC *proc = &ProcGlobal->allProcs[MaxBackends + i];
+
+		if (proc->pid != 0 && proc->wait_event_info == WAIT_EVENT_RECOVERY_WAL_STREAM)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Return true if the walreceiver, whose stream of timeline tli has ended, should exit because
+ * replay is behind.  Waits up to REPLAY_GRACE_MS for replay to catch up.
+ */
+bool
+pgq_backlog_is_worth_handover(TimeLineID tli)
+{
+	uint64		deadline = pgq_now_mono() + REPLAY_GRACE_MS * UINT64CONST(1000);
+
+	while (unreplayed_wal_end(tli) != InvalidXLogRecPtr)
+	{
+		if (pgq_now_mono() >= deadline)
+			return !recovery_waits_for_stream();
+		pgq_stream_sleep(1);
+	}
+	return false;
+}
+
+/*
+ * If replay is behind, let the background worker continue the stream of timeline tli.  Called by an
+ * exiting walreceiver, before it gives up the stream report and wakes the quorum worker.
+ */
+void
+pgq_backlog_hand_over(TimeLineID tli)
+{
+	XLogRecPtr	flushed = unreplayed_wal_end(tli);
+
+	if (flushed == InvalidXLogRecPtr || recovery_waits_for_stream())
+		return;
+
+	/*
+	 * Make recovery's next request reset flushedUpto, as PostgreSQL does at the end of a timeline.
+	 * Recovery would otherwise blame a damaged record on each new walreceiver, and stop it at once.
+	 */
+	SpinLockAcquire(&WalRcv->mutex);
+	WalRcv->receiveStart = InvalidXLogRecPtr;
+	SpinLockRelease(&WalRcv->mutex);
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	*shared = (BacklogShared) {.end = {tli, flushed}};
+	SpinLockRelease(&pgq_shared->stream_mutex);
+}
+
+/* Return true if there is WAL in a later segment or timeline than "replayed".  Needs the lock. */
+static bool
+has_later_files(QuorumWalPos replayed)
+{
+	return shared->end.tli > replayed.tli ||
+		shared->end.lsn / wal_segment_size > replayed.lsn / wal_segment_size;
+}
+
+/*
+ * Count a request for a walreceiver that has come before the last segment, and return true if it
+ * should be turned away.  Needs the lock.
+ *
+ * Recovery looks for new timelines only after a stream has failed.  If it keeps asking at the same
+ * position, the record there is incomplete or damaged, and the walreceiver has to fetch it.
+ */
+static bool
+count_early_request(XLogRecPtr replayed)
+{
+	if (shared->requested_at.tli != shared->end.tli || shared->requested_at.lsn != replayed)
+		shared->early_requests = 0;
+	shared->requested_at = (QuorumWalPos) {shared->end.tli, replayed};
+	if (shared->early_requests == EARLY_REQUESTS_MAX)
+		return false;
+	shared->early_requests++;
+	return true;
+}
+
+/*
+ * Stop the background worker, and wait until it has exited.  Called by a new walreceiver before it
+ * uses the stream report.  Exits the process instead if recovery has more to read in pg_wal.
+ *
+ * Returns the timeline of the handover if recovery has reached its last segment, otherwise 0.
+ */
+TimeLineID
+pgq_backlog_take_over(void)
+{
+	for (;;)
+	{
+		QuorumWalPos replayed;
+		BacklogShared found;
+		bool		early;
+
+		replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
+		SpinLockAcquire(&pgq_shared->stream_mutex);
+		early = has_later_files(replayed);
+		shared->stop = !early || !count_early_request(replayed.lsn);
+		found = *shared;
+		if (found.stop && found.pid == 0)
+			shared->end = (QuorumWalPos) {0, InvalidXLogRecPtr};
+		SpinLockRelease(&pgq_shared->stream_mutex);
+
+		if (!found.stop)
+			proc_exit(0);
+		if (found.pid == 0)
+			return early ? 0 : found.end.tli;
+		pgq_backlog_stop_receiver();
+		pgq_stream_sleep(1);
+	}
+}
+
+/* ---- In other processes ---- */
+
+/*
+ * Tell the background worker to exit, if it is running.  Does not wait, but any acknowledgement
+ * that the worker still sends is already in the stream report.
+ */
+void
+pgq_backlog_stop_receiver(void)
+{
+	PgqStreamReport *report = &pgq_shared->stream;
+	pid_t		pid;
+	Latch	   *latch;
+	bool		in_libpq;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	shared->stop = true;
+	pid = shared->pid;
+	latch = report->latch;
+	in_libpq = report->in_libpq;
+	if (pid != 0)
+		report->must_disconnect = true;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+
+	if (pid == 0)
+		return;
+	(void) kill(pid, SIGCONT);
+	if (in_libpq)
+		(void) kill(pid, SIGTERM);
+	else if (latch != NULL)
+		SetLatch(latch);
+}
+
+/*
+ * Start the background worker if a walreceiver has handed over and the worker is not running.
+ * Called by the quorum worker whenever it wakes up; never waits.
+ */
+void
+pgq_backlog_launch_receiver_if_needed(void)
+{
+	static const PgqBgworkerSpec spec = {"pg_quorum backlog receiver", "pgq_backlog_receiver_main",
+	BgWorkerStart_PostmasterStart, false, 0};
+	static BackgroundWorkerHandle *handle = NULL;
+	static uint64 launched_at = 0;
+	bool		needed;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	needed = shared->end.tli != 0 && !shared->stop && pgq_shared->stream.pid == 0;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+
+	if (!needed || !RecoveryInProgress() || pgq_now_mono() < launched_at + RELAUNCH_US ||
+		pgq_bgworker_is_running(&handle))
+		return;
+	launched_at = pgq_now_mono();
+	(void) pgq_bgworker_start(&spec, &handle);
+}
+
+/*
+ * Return true if this elected member must not request its promotion yet (rule P11).  With a request
+ * pending, recovery would stop at the end of the timeline that it knows, before the WAL of later
+ * ones.  The background worker must also have stopped creating files for the last leader.
+ */
+bool
+pgq_backlog_delays_promotion(void)
+{
+	const PgqStreamReport *report = &pgq_shared->stream;
+	TimeLineID	replayed_tli = 0;
+	bool		delays;
+
+	(void) GetXLogReplayRecPtr(&replayed_tli);
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	delays = shared->end.tli != 0 &&
+		(report->written.tli > replayed_tli || (shared->pid != 0 && report->term != 0));
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return delays;
+}
+
+/*
+ * Return true if the background worker is streaming, so that there is no walreceiver.
+ */
+bool
+pgq_backlog_is_streaming(void)
+{
+	bool		streaming;
+
+	if (shared == NULL)
+		return false;
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	streaming = shared->pid != 0 && pgq_shared->stream.connected;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return streaming;
+}
+
+/* ---- In the background worker ---- */
+
+static void
+set_wal_end(TimeLineID tli, XLogRecPtr lsn)
+{
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	shared->end = (QuorumWalPos) {tli, lsn};
+	SpinLockRelease(&pgq_shared->stream_mutex);
+}
+
+static void
+on_progress(const char *wal, XLogRecPtr start, int length)
+{
+	(void) wal;
+	set_wal_end(receiver.tli, start + length);
+}
+
+/* Leave the leader of this term to the walreceiver. */
+static void
+decline_leader(const char *reason)
+{
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	shared->declined_term = receiver.term;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	ereport(LOG,
+			(errmsg("quorum: must replay the local WAL before following the leader of term %u",
+					receiver.term),
+			 errdetail_internal("%s", reason)));
+}
+
+/* Return true if the local files have a complete record where this part of the history ends. */
+static bool
+has_record_at_switch_point(int part)
+{
+	PgqWalPages pages = {&receiver.history, part, -1, 0};
+	XLogRecPtr	switch_point = receiver.history.parts[part].end;
+	XLogReaderState *reader;
+	char	   *error;
+	bool		found;
+
+	reader = XLogReaderAllocate(wal_segment_size, NULL,
+								XL_ROUTINE(.page_read = pgq_walread_for_records), &pages);
+	if (reader == NULL)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	XLogBeginRead(reader, switch_point);
+	found = XLogReadRecord(reader, &error) != NULL;
+	XLogReaderFree(reader);
+	pgq_walread_close(&pages);
+
+	/* A restartpoint may have removed the segment of a record that was replayed. */
+	return found || GetCurrentReplayRecPtr(NULL) > switch_point;
+}
+
+/*
+ * Check that all WAL which recovery can reach belongs to the leader's history (rule S3).  "part" is
+ * the index of our last timeline in that history, or -1.  Returns NULL if so, otherwise the reason.
+ */
+static const char *
+check_local_wal(int part)
+{
+	const PgqTimelines *history = &receiver.history;
+
+	if (part < 0 || !pgq_timeline_contains_ours(history, shared->end.tli, InvalidXLogRecPtr) ||
+		!pgq_timeline_contains_ours(history, pgq_walfiles_newest(true), InvalidXLogRecPtr))
+		return "A local timeline is not in the history of the leader.";
+	if (part < history->count - 1 && has_record_at_switch_point(part))
+		return "The local WAL has records that the leader does not have.";
+	return NULL;
+}
+
+/*
+ * If the WAL of timeline tli ends after its switch point, with an incomplete record at a segment
+ * boundary, make recovery abandon that record.  It would otherwise wait for the next segment
+ * instead of reading the next timeline (rule P5).  Returns false on failure.
+ */
+static bool
+abort_incomplete_record(TimeLineID tli, XLogRecPtr switch_point)
+{
+	QuorumWalPos written;
+	char		path[MAXPGPATH];
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	written = pgq_shared->stream.written;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (written.tli != tli || written.lsn <= switch_point ||
+		XLogSegmentOffset(written.lsn, wal_segment_size) != 0)
+		return true;
+
+	/* The file needs its full size, because PostgreSQL may recycle it at the timeline switch. */
+	XLogFilePath(path, tli, written.lsn / wal_segment_size, wal_segment_size);
+	(void) unlink(path);
+	return pgq_contrecord_create_abort_page(tli, written.lsn) &&
+		truncate(path, wal_segment_size) == 0;
+}
+
+/*
+ * Store the history files and the first segment of the next timeline.  All WAL before it must be on
+ * disk.  Returns NULL on success, otherwise the reason.
+ */
+static const char *
+begin_timeline(const PgqTimelinePart *next)
+{
+	TimeLineID	parent = shared->end.tli;
+	XLogSegNo	segno = next->begin / wal_segment_size;
+	char		path[MAXPGPATH];
+	char		name[MAXFNAMELEN];
+
+	/* After a damaged record, the walreceiver went back to WAL that we had already passed. */
+	XLogFilePath(path, next->tli, segno, wal_segment_size);
+	if (access(path, F_OK) == 0)
+		return "The first segment of the next timeline already exists.";
+	if (!abort_incomplete_record(parent, next->begin))
+		return "The incomplete record at the end of the local WAL could not be aborted.";
+
+	pgq_receiver_store_history_files(&receiver, parent + 1, next->tli);
+	if (XLogSegmentOffset(next->begin, wal_segment_size) != 0)
+	{
+		if (!pgq_walcopy_make(parent, next->tli, next->begin))
+			return "The first segment of the next timeline could not be created.";
+
+		/* The segment in which a timeline ends is not archived under its own name (rule B3). */
+		XLogFileName(name, parent, segno, wal_segment_size);
+		XLogArchiveForceDone(name);
+	}
+	set_wal_end(next->tli, next->begin);
+	return NULL;
+}
+
+/*
+ * Stream the leader's WAL from the end of ours, timeline by timeline.  Raises an ERROR when the
+ * stream is lost.  Returns only if this leader cannot be followed, with the reason.
+ */
+static const char *
+stream_timelines(void)
+{
+	const PgqTimelines *history = &receiver.history;
+	int			part = history->count - 1;
+	const char *obstacle;
+
+	while (part >= 0 && history->parts[part].tli != shared->end.tli)
+		part--;
+	for (obstacle = check_local_wal(part); obstacle == NULL; part++)
+	{
+		bool		is_last = part == history->count - 1;
+
+		if (is_last || shared->end.lsn < history->parts[part].end)
+		{
+			ereport(LOG,
+					(errmsg("quorum: receiving timeline %u from %X/%X, ahead of replay at %X/%X",
+							shared->end.tli, LSN_FORMAT_ARGS(shared->end.lsn),
+							LSN_FORMAT_ARGS(GetXLogReplayRecPtr(NULL)))));
+			pgq_receiver_stream(&receiver, shared->end.tli, shared->end.lsn);
+		}
+		if (is_last || shared->end.lsn < history->parts[part].end)
+			return "The leader has sent less WAL than its history contains.";
+		obstacle = begin_timeline(&history->parts[part + 1]);
+	}
+	return obstacle;
+}
+
+/* Callback of pgq_receiver_run(): connect to "upstream" and follow it. */
+static void
+follow_upstream(void)
+{
+	if (!pgq_follow_id_is_leader_or_no_leader(upstream.id))
+	{
+		decline_leader("This member streams from another standby.");
+		return;
+	}
+	receiver.timeout_ms = wal_receiver_timeout;
+	pgq_receiver_connect(&receiver, &upstream);
+	if (receiver.term > shared->end.tli)
+		pgq_walcopy_prepare(shared->end.tli, shared->end.lsn);
+	pgq_receiver_await_promotion(&receiver);
+	decline_leader(stream_timelines());
+}
+
+/* Follow the current leader once.  Returns false without waiting if there is none to follow. */
+static bool
+try_to_follow_leader(void)
+{
+	const char *error;
+
+	if (copy_shared_state().declined_term >= pg_atomic_read_u64(&pgq_shared->fence_term) ||
+		pgq_wal_disk_is_full() || !pgq_follow_choose_upstream(&upstream, &receiver.term))
+		return false;
+
+	/* Choosing the upstream has cleared any request to disconnect, so check again. */
+	if (copy_shared_state().stop)
+		return true;
+	error = pgq_receiver_run(&receiver, follow_upstream);
+	pgq_walcopy_discard();
+	if (error != NULL && pgq_follow_is_missing_wal_error(error))
+		decline_leader("The leader has removed the WAL that comes next.");
+	else if (error != NULL)
+		(void) pgq_passfile_swap_on_auth_error(error);
+	return true;
+}
+
+static void
+on_receiver_exit(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	pgq_walcopy_discard();
+	pgq_follow_set_wal_receiver_process(0, NULL);
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	shared->pid = 0;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	pgq_shmem_wake_worker();
+}
+
+/*
+ * Main function of the background worker.  Follows each leader until the walreceiver takes over or
+ * recovery ends.  Does not return.
+ */
+void
+pgq_backlog_receiver_main(Datum arg)
+{
+	long		pause_ms = RETRY_MS;
+	bool		in_charge;
+
+	(void) arg;
+	pgq_receiver_init_process();
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	in_charge = shared->end.tli != 0 && shared->pid == 0 && pgq_shared->stream.pid == 0;
+	if (in_charge)
+		pgq_shared->stream.pid = shared->pid = MyProcPid;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (!in_charge)
+		proc_exit(0);
+	before_shmem_exit(on_receiver_exit, (Datum) 0);
+	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
+
+	while (!copy_shared_state().stop && RecoveryInProgress())
+	{
+		XLogRecPtr	before = shared->end.lsn;
+		QuorumTerm	term = receiver.term;
+		bool		tried = try_to_follow_leader();
+
+		pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
+		if (tried)
+		{
+			pause_ms = shared->end.lsn != before || receiver.term != term ? RETRY_MS :
+				Min(2 * pause_ms, RETRY_MS_MAX);
+			pgq_shmem_wake_worker();
+		}
+
+		/* The quorum worker sets our latch when there is a new leader. */
+		if (!copy_shared_state().stop)
+			pgq_stream_sleep(tried ? pause_ms : RETRY_MS_MAX);
+	}
+	proc_exit(0);
+}
