@@ -77,7 +77,7 @@ typedef struct PgqProxyCancelKey
 	char		bytes[4 + 256];
 } PgqProxyCancelKey;
 
-extern void pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key);
+extern void pgq_proxy_forward_cancel(struct pg_conn *conn, const PgqProxyCancelKey *key);
 
 /* ---- check_proxy_capacity.c ------------------------------------------------------------------ */
 

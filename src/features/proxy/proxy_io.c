@@ -412,13 +412,13 @@ process_proxy_interrupts(PGconn *conn)
 	if (QueryCancelPending)
 	{
 		QueryCancelPending = false;
-		pgq_proxy_forward_cancel(PQsocket(conn), &cancel_key);
+		pgq_proxy_forward_cancel(conn, &cancel_key);
 	}
 	if (ProcDiePending)
 	{
 		/* Cancel a running statement, which would not notice that its client is gone. */
 		if (pending_ready_count > 0)
-			pgq_proxy_forward_cancel(PQsocket(conn), &cancel_key);
+			pgq_proxy_forward_cancel(conn, &cancel_key);
 		if (writing_to_client || pending_ready_count > 0 || !at_message_boundary(&server))
 
 			/*
