@@ -211,3 +211,16 @@ REVOKE ALL ON FUNCTION quorum.relation_files(), quorum.empty_pages(text, bigint,
 GRANT EXECUTE ON FUNCTION quorum.relation_files(), quorum.empty_pages(text, bigint, bigint),
 	quorum.first_written_page(text, bigint, bigint, pg_lsn), quorum.report_lost_page(text, bigint),
 	quorum.report_invalid_wal(pg_lsn), quorum.wal_barrier() TO pg_monitor;
+
+-- In an encrypted cluster the replication role has these instead of pg_read_binary_file().
+CREATE FUNCTION quorum.read_data_file(path text)
+RETURNS bytea
+LANGUAGE C STRICT VOLATILE PARALLEL SAFE AS 'MODULE_PATHNAME', 'pgq_read_data_file';
+CREATE FUNCTION quorum.read_data_file(path text, start bigint, length bigint, missing_ok boolean)
+RETURNS bytea
+LANGUAGE C STRICT VOLATILE PARALLEL SAFE AS 'MODULE_PATHNAME', 'pgq_read_data_file';
+COMMENT ON FUNCTION quorum.read_data_file(text) IS
+	'like pg_read_binary_file(), but limited to the data files of PostgreSQL';
+COMMENT ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean) IS
+	'like pg_read_binary_file(), but limited to the data files of PostgreSQL';
+REVOKE ALL ON FUNCTION quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean) FROM PUBLIC;

@@ -112,6 +112,13 @@
 #define PGQ_ORIGINS_SETTING	"max_replication_slots"
 #endif
 
+/* PostgreSQL 16 merged the privilege checks of all object types. */
+#if PG_VERSION_NUM >= 160000
+#define pgq_function_aclcheck(oid, role, mode)	object_aclcheck(ProcedureRelationId, oid, role, mode)
+#else
+#define pgq_function_aclcheck(oid, role, mode)	pg_proc_aclcheck(oid, role, mode)
+#endif
+
 /* promote_trigger_file was removed in PostgreSQL 16. */
 #if PG_VERSION_NUM < 160000
 #define PGQ_HAVE_PROMOTE_TRIGGER_FILE 1

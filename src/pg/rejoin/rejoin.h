@@ -192,6 +192,11 @@ extern TimeLineID pgq_fork_point_segment_tli(const PgqJournal *journal);
 
 extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);
 
+/* ---- read_data_file.c --------------------------------------------------------------------- */
+
+extern bool pgq_read_data_file_applies_to(const char *role_name);
+extern void pgq_read_data_file_redirect(Query *query);
+
 /* ---- rewind_filter_source_files.c --------------------------------------------------------- */
 
 extern bool pgq_rewind_replace_file_list_query(const char *text, Query *query);

@@ -61,13 +61,15 @@
  * a primary.  Every output line is identified by its first word, so the order of lines does not
  * matter.
  *
- * <may_rewind> is 1 if our role may read files, as pg_rewind must.  That privilege is granted per
- * database.
+ * <may_rewind> is 1 if our role may read files, as pg_rewind must (see read_data_file.c).  That
+ * privilege is granted per database.
  */
 #define STATUS_SQL \
 	"SELECT CASE WHEN pg_is_in_recovery() THEN 'follows' ELSE 'leads ' ||" \
 	" pg_walfile_name(pg_current_wal_lsn()) || ' ' || %s END || ' ' ||" \
-	" has_function_privilege('pg_read_binary_file(text, bigint, bigint, boolean)', 'execute')::int" \
+	" (has_function_privilege('pg_read_binary_file(text, bigint, bigint, boolean)', 'execute') OR" \
+	" EXISTS (SELECT FROM pg_proc p WHERE p.prosrc = 'pgq_read_data_file' AND p.probin IS NOT NULL" \
+	" AND p.proname = 'read_data_file' AND has_function_privilege(p.oid, 'execute')))::int" \
 	" || CASE WHEN pg_is_in_recovery() THEN '' ELSE ' ' || pg_current_wal_insert_lsn()::text END" \
 	" FROM pg_control_checkpoint()"
 /*

@@ -34,7 +34,7 @@
 
 /*
  * Replacement for READ_FILE_QUERY that returns the patched contents for pg_control.  It reveals
- * nothing new, because the session's role has REPLICATION and can read all files.
+ * nothing new, because the session's role has REPLICATION and can read all data files.
  */
 #define REPLACEMENT_SQL \
 	"SELECT CASE WHEN $1 = 'global/pg_control' THEN decode('%s' || repeat('00', %d), 'hex')" \
