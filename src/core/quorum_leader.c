@@ -33,6 +33,7 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 	beat->bound = node->facts.bound;
 	beat->slots = node->facts.slots;
 	beat->secret = node->facts.secret;
+	beat->foreign_certificate = node->facts.foreign_certificate;
 	quorum_clock_fill_heartbeat(node, receiver, beat);
 	for (int i = 0; i < node->hard.members.count; i++)
 	{

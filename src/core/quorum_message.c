@@ -253,6 +253,8 @@ acknowledgement(QuorumCodec *b, QuorumMessage *message)
 		QUORUM_NUMBER(b, message->secret, 8);
 		quorum_codec_put_or_get_string(b, message->reason, QUORUM_REASON_SIZE);
 	}
+	if (since(b, 4))
+		QUORUM_BOOL(b, message->foreign_certificate);
 }
 
 static void
@@ -291,6 +293,8 @@ body(QuorumCodec *b, QuorumMessage *message)
 				QUORUM_TIME(b, message->wall);
 				QUORUM_NUMBER(b, message->secret, 8);
 			}
+			if (since(b, 4))
+				QUORUM_BOOL(b, message->foreign_certificate);
 			break;
 		case QUORUM_MSG_HEARTBEAT_ACK:
 		case QUORUM_MSG_STATUS:

@@ -377,6 +377,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 		view->slots = node->facts.slots;
 		view->warm = node->facts.warm;
 		view->secret = node->facts.secret;
+		quorum_text_copy(view->reason, node->facts.reason, QUORUM_REASON_SIZE);
 		return;
 	}
 	view->heard_ago_us = heard_at == 0 ? QUORUM_NEVER : node->now.mono - heard_at;

@@ -228,6 +228,7 @@ typedef struct QuorumMessage
 	uint64_t	slots;			/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
 	uint8_t		warm;			/* ACK, STATUS: QuorumFacts.warm */
 	uint64_t	secret;			/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
+	bool		foreign_certificate;	/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
 	QuorumTime	data_age_us;	/* ACK, STATUS: how old the data of a late member are */
 	QuorumTime	clock;			/* ACK: the sender's boot clock; HEARTBEAT: the receiver's, from an
 								 * answer that came before `position` was read; 0 = none (Q6) */
@@ -276,6 +277,8 @@ typedef struct QuorumFacts
 								 * standby for those that it could serve; 0 = none */
 	uint8_t		warm;			/* percent of the leader's pages in its memory, and 1; 0: unknown */
 	uint64_t	secret;			/* stands for the one that its next connection is made with */
+	bool		foreign_certificate;	/* the cluster has not issued this server's certificate; on
+										 * a leader, that of any member */
 	QuorumSiteBound bound;		/* of a leader */
 	bool		consistent;		/* a server could start with its data: before, it holds nothing */
 	bool		diverged;		/* cannot follow the accepted leader without a rewind */
@@ -485,7 +488,8 @@ typedef struct QuorumMemberView
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; 0 = not told */
 	QuorumDegradation lacks;			/* as its leader has added it up (E14) */
-	char		reason[QUORUM_REASON_SIZE]; /* leader's view only: its QuorumFacts.reason */
+	char		reason[QUORUM_REASON_SIZE]; /* its QuorumFacts.reason; of another member, only in the
+											 * leader's view */
 	bool		answered;		/* it has said that it knows of no leader (F4) */
 	bool		in_sync_rule;
 } QuorumMemberView;

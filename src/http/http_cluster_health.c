@@ -69,7 +69,8 @@ http_reason_is_problem(const char *reason, bool serving_leader)
 			!starts_with(reason, QUORUM_PAUSED_TEXT);
 	return starts_with(reason, PGQ_REPLAY_STALLED_TEXT) || starts_with(reason, PGQ_ARCHIVE_TEXT) ||
 		starts_with(reason, PGQ_DUPLICATE_ID_TEXT) || strcmp(reason, QUORUM_FULL_TEXT) == 0 ||
-		starts_with(reason, QUORUM_DAMAGE_TEXT) || starts_with(reason, QUORUM_COLLATION_TEXT);
+		starts_with(reason, QUORUM_DAMAGE_TEXT) || starts_with(reason, QUORUM_COLLATION_TEXT) ||
+		starts_with(reason, PGQ_UNFOLLOWABLE_TEXT);
 }
 
 /* Report an unreachable member, with what else is known about it. */

@@ -32,6 +32,9 @@
 /* Start of the status reason of a member that listens on another address than the others use. */
 #define PGQ_ADDRESS_MISMATCH_TEXT	"quorum.address is"
 
+/* Start of the status reason of a member whose certificate the others would reject. */
+#define PGQ_UNFOLLOWABLE_TEXT	"other members could not follow it"
+
 /* Start of the reason in quorum.members for a silent member.  More about that member follows. */
 #define PGQ_NOT_HEARD_TEXT	"not heard: "
 

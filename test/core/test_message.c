@@ -101,6 +101,7 @@ fill_answer(QuorumMessage *message)
 	message->late = some(0, 1) == 1;
 	message->source = (QuorumNodeId) some(0, 99);
 	message->passes_on = some(0, 1) == 1;
+	message->foreign_certificate = some(0, 1) == 1;
 	message->warm = message->secret = some(0, 255);
 	message->lacks = (QuorumDegradation) some(0, UINT16_MAX);
 	message->ordered = message->refused_by = (uint16_t) some(0, UINT16_MAX);
@@ -511,22 +512,27 @@ try_released(void)
 	test_claim(quorum_hard_state_decode(&back, bytes, size - 12) &&
 			   memcmp(&hard, &back, sizeof(hard)) == 0, "hard state of version 1.0 is read");
 	fill(&message, QUORUM_MSG_HEARTBEAT_ACK);
+	message.foreign_certificate = false;
+	size = quorum_message_encode(&message, bytes, sizeof(bytes));
+	bytes[MINOR_AT] = 3;
+	test_claim(quorum_message_decode(&heard, bytes, size - 1) &&
+			   is_as_sent(&message, &heard), "an acknowledgement of release 1.3 is decoded");
 	message.data_age_us = message.clock = message.wall = message.slots = message.secret = 0;
 	message.ordered = message.lacks = message.refused_by = message.warm = 0;
 	memset(message.reason, 0, sizeof(message.reason));
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 2;
-	test_claim(quorum_message_decode(&heard, bytes, size - 51) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 52) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.2 say is understood");
 	message.careful_until = message.source = message.late = message.passes_on = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 1;
-	test_claim(quorum_message_decode(&heard, bytes, size - 65) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 66) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.1 say is understood");
 	message.votes = message.deputy = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 0;
-	test_claim(quorum_message_decode(&heard, bytes, size - 67) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 68) &&
 			   memcmp(&message, &heard, sizeof(message)) == 0, "... and what those of version 1.0 say");
 }
 

@@ -79,6 +79,7 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 	}
 	message->source = (QuorumNodeId) fuzz_some(0, 15);
 	message->passes_on = fuzz_some(0, 1) == 1;
+	message->foreign_certificate = fuzz_some(0, 1) == 1;
 	message->slots = fuzz_some(0, UINT64_MAX);
 	message->warm = fuzz_some(0, 255);
 	message->data_age_us = (QuorumTime) fuzz_some(0, INT64_MAX);

@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include <ctype.h>
+#include <unistd.h>
 
 #include "libpq-fe.h"
 #include "miscadmin.h"
@@ -19,6 +20,7 @@
 #include "compat.h"
 #include "conninfo.h"
 #include "guc.h"
+#include "shared/key_directory.h"
 
 /*
  * Session options that keep the remote server's defaults, including those of the database and role,
@@ -96,6 +98,19 @@ pgq_conninfo_is_valid(const char *text, const char **error, const char **hint)
 }
 
 /*
+ * Return the value to use for an option.  passfile=pg_quorum.pgpass still names the member's own
+ * password file if that is in the key directory.
+ */
+static const char *
+effective_value(const PQconninfoOption *option)
+{
+	if (strcmp(option->keyword, "passfile") == 0 && strcmp(option->val, PGQ_PLAIN_PASSFILE) == 0 &&
+		access(PGQ_PLAIN_PASSFILE, F_OK) != 0 && access(PGQ_KEY_DIR_PASSFILE, F_OK) == 0)
+		return PGQ_KEY_DIR_PASSFILE;
+	return option->val;
+}
+
+/*
  * Copy the last value of a keyword into "value".  Returns false, with an empty string, if the
  * keyword is absent or the text is not a keyword/value connection string.
  */
@@ -110,7 +125,7 @@ pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_
 	{
 		found = o->val != NULL && strcmp(o->keyword, keyword) == 0;
 		if (found)
-			strlcpy(value, o->val, size);
+			strlcpy(value, effective_value(o), size);
 	}
 	PQconninfoFree(options);
 	return found;
@@ -176,7 +191,7 @@ pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 		if (strcmp(o->keyword, "options") == 0)
 			strlcpy(builder->options, o->val, sizeof(builder->options));
 		else if (secrets == NULL || !is_secret_keyword(o->keyword))
-			pgq_conninfo_add(builder, o->keyword, o->val);
+			pgq_conninfo_add(builder, o->keyword, effective_value(o));
 		else if (strcmp(o->keyword, "password") == 0)
 			strlcpy(secrets->password, o->val, sizeof(secrets->password));
 		else

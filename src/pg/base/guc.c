@@ -17,6 +17,7 @@
 #include "postmaster/postmaster.h"
 #include "utils/guc.h"
 
+#include "certificate_files.h"
 #include "compat.h"
 #include "conninfo.h"
 #include "files.h"
@@ -74,6 +75,7 @@ typedef struct Setting
 } Setting;
 
 static GucStringCheckHook check_hook_for(const Setting *setting);
+static GucStringAssignHook assign_hook_for(const Setting *setting);
 static bool check_lease_duration(char **value, void **extra, GucSource source);
 static void assign_lease_duration(const char *value, void *extra);
 static const char *show_lease_duration(void);
@@ -90,7 +92,7 @@ static const Setting settings[] = {
 	PGC_POSTMASTER, 0, &pgq_address, NULL, NULL, 0, 0},
 	{"quorum.secret_file", "File with the secret that the nodes of a cluster share.",
 		"Relative to the data directory. Readable by the owner of the server only.",
-	PGC_POSTMASTER, 0, &pgq_secret_file, NULL, NULL, 0, 0},
+	PGC_SIGHUP, 0, &pgq_secret_file, NULL, NULL, 0, 0},
 	{"quorum.conninfo", "Connection options for the streams between nodes.",
 		"libpq keywords such as user, password or sslmode; host and port come from the member set.",
 	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_conninfo, NULL, NULL, 0, 0},
@@ -176,8 +178,7 @@ pgq_guc_init(bool preloaded)
 		if (s->string_var != NULL)
 			DefineCustomStringVariable(s->name, s->short_desc, s->long_desc, s->string_var,
 									   *s->string_var, s->context, s->flags, check_hook_for(s),
-									   s->string_var == &pgq_lease_setting ?
-									   assign_lease_duration : NULL,
+									   assign_hook_for(s),
 									   s->string_var == &pgq_lease_setting ? show_lease_duration :
 									   NULL);
 		else if (s->int_var != NULL)
@@ -201,6 +202,25 @@ check_hook_for(const Setting *setting)
 	if (setting->string_var == &pgq_lease_setting)
 		return check_lease_duration;
 	return setting->string_var == &pgq_keep_slots ? check_keep_slots : NULL;
+}
+
+/* This is called during each reload, even if the value stays the same. */
+static void
+assign_conninfo(const char *value, void *extra)
+{
+	(void) value;
+	(void) extra;
+	if (!process_shared_preload_libraries_in_progress)
+		pgq_certificate_set_guc_defaults();
+}
+
+/* Return the assign hook for a string setting, or NULL if it has none. */
+static GucStringAssignHook
+assign_hook_for(const Setting *setting)
+{
+	if (setting->string_var == &pgq_conninfo)
+		return assign_conninfo;
+	return setting->string_var == &pgq_lease_setting ? assign_lease_duration : NULL;
 }
 
 /*

@@ -14,10 +14,12 @@
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
+#include "base/certificate_files.h"
 #include "base/config_file.h"
 #include "base/files.h"
 #include "core/quorum_types.h"
 #include "preflight.h"
+#include "shared/key_directory.h"
 
 /* The libpq headers below would include the GSSAPI headers, which may not be installed. */
 #undef ENABLE_GSS
@@ -114,14 +116,17 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 static bool
 try_load_ssl_files(const ConfigVariable *settings)
 {
+	bool		ours = pgq_certificate_is_default();
 	const struct
 	{
 		const char *name;
 		char	  **value;
+		const char *by_default;
 	}			files[] = {
-		{"ssl_cert_file", &ssl_cert_file}, {"ssl_key_file", &ssl_key_file},
-		{"ssl_ca_file", &ssl_ca_file}, {"ssl_crl_file", &ssl_crl_file},
-		{"ssl_crl_dir", &ssl_crl_dir}, {"ssl_dh_params_file", &ssl_dh_params_file}
+		{"ssl_cert_file", &ssl_cert_file, ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE},
+		{"ssl_key_file", &ssl_key_file, ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE},
+		{"ssl_ca_file", &ssl_ca_file, ""}, {"ssl_crl_file", &ssl_crl_file, ""},
+		{"ssl_crl_dir", &ssl_crl_dir, ""}, {"ssl_dh_params_file", &ssl_dh_params_file, ""}
 	};
 	char	   *before[lengthof(files)];
 	bool		usable;
@@ -130,8 +135,7 @@ try_load_ssl_files(const ConfigVariable *settings)
 	{
 		before[i] = *files[i].value;
 		*files[i].value = pstrdup(pgq_config_get_next_start_string(settings, files[i].name,
-																   i == 0 ? "server.crt" :
-																   i == 1 ? "server.key" : ""));
+																   files[i].by_default));
 	}
 	usable = secure_initialize(false) == 0;
 	for (size_t i = 0; i < lengthof(files); i++)
@@ -149,9 +153,10 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 {
 	bool		needs_passphrase = ssl_passphrase_command[0] != '\0' &&
 		!ssl_passphrase_command_supports_reload;
+	const char *by_default = pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM) ? "on" : "off";
 	bool		on;
 
-	if (!parse_bool(pgq_config_get_next_start_string(settings, "ssl", "off"), &on) || !on ||
+	if (!parse_bool(pgq_config_get_next_start_string(settings, "ssl", by_default), &on) || !on ||
 		needs_passphrase || try_load_ssl_files(settings))
 		return true;
 	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");

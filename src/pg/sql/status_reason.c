@@ -237,6 +237,9 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	self = quorum_view_find(view, view->node_id);
 	if (buffer[0] == '\0' && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, buffer);
+	if (buffer[0] == '\0' && self != NULL &&
+		strncmp(self->reason, PGQ_UNFOLLOWABLE_TEXT, strlen(PGQ_UNFOLLOWABLE_TEXT)) == 0)
+		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
 		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')

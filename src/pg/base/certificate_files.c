@@ -1,0 +1,337 @@
+/*
+ * certificate_files.c
+ *	  Maintain the certificates in the key directory, and make PostgreSQL use them by default.
+ *
+ * server.pem and root.crt follow from the secret file.  The postmaster writes them at startup if
+ * they are missing or outdated, and the quorum worker does so after each reload.  They are not
+ * synced to disk, since the next startup would replace a damaged file.
+ *
+ * We change the defaults of ssl, ssl_cert_file and ssl_key_file instead of writing settings.  Any
+ * certificate that the user configures therefore takes precedence, and a base backup, which lacks
+ * the key directory, also starts on a host without this library.
+ */
+#include "postgres.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "access/parallel.h"
+#include "access/xact.h"
+#include "utils/guc.h"
+
+#include "certificate_files.h"
+#include "conninfo.h"
+#include "files.h"
+#include "guc.h"
+#include "http/http_reason_texts.h"
+#include "net/replace_file.h"
+#include "shared/cluster_certificates.h"
+#include "shared/key_directory.h"
+
+static const char *
+get_setting(const char *name)
+{
+	return GetConfigOption(name, false, false);
+}
+
+static bool
+ssl_is_on(void)
+{
+	return strcmp(get_setting("ssl"), "on") == 0;
+}
+
+/* Return true if the user has put a certificate and a key where PostgreSQL expects them. */
+static bool
+has_user_certificate(void)
+{
+	return pgq_file_exists(PGQ_DEFAULT_CERT_FILE) && pgq_file_exists(PGQ_DEFAULT_KEY_FILE);
+}
+
+/* Replace a file in the key directory, with mode 0600.  Logs a message on failure. */
+static bool
+write_key_file(const char *path, const char *text)
+{
+	char		temp[MAXPGPATH];
+	mode_t		mask = umask(S_IRWXG | S_IRWXO);
+	bool		written;
+
+	snprintf(temp, sizeof(temp), "%s.tmp", path);
+	written = pgq_file_replace_via_temp_file(temp, path, text, strlen(text), false);
+	(void) umask(mask);
+	return written || pgq_file_complain("write file", path);
+}
+
+/*
+ * Create the key directory with its README, unless it exists.  Logs a message and returns false on
+ * failure.
+ */
+bool
+pgq_key_directory_create(void)
+{
+	if (mkdir(PGQ_KEY_DIR, S_IRWXU) != 0)
+		return errno == EEXIST || pgq_file_complain("create directory", PGQ_KEY_DIR);
+	return write_key_file(PGQ_KEY_DIR_README, PGQ_KEY_DIR_README_TEXT);
+}
+
+static void
+collect_root_secrets(PgqRootSecrets *roots, const PgqSecrets *secrets)
+{
+	roots->count = 0;
+	for (int i = 0; i < secrets->lines; i++)
+		pgq_root_secrets_add(roots, secrets->item[i].bytes, secrets->item[i].size);
+}
+
+/*
+ * Issue server.pem with the root of "secret", unless that has been done.  Without a secret, any
+ * usable file is kept, and a new one gets a random root.  Returns true if the file was replaced.
+ */
+static bool
+update_server_certificate(const char *secret)
+{
+	char		pem[PGQ_PEM_SIZE];
+	char		random_secret[PGQ_SECRET_LINE_SIZE];
+	struct stat status;
+	bool		replaced = false;
+
+	/* PostgreSQL rejects a key with group access, which Kubernetes may grant on a volume. */
+	if (pgq_file_read(PGQ_KEY_DIR_SERVER_PEM, pem, sizeof(pem)) < 0 ||
+		!pgq_server_certificate_is_current(secret, pem) ||
+		stat(PGQ_KEY_DIR_SERVER_PEM, &status) != 0 || (status.st_mode & (S_IRWXG | S_IRWXO)) != 0)
+	{
+		if ((secret != NULL || pgq_secret_generate(random_secret)) &&
+			pgq_server_certificate_make(secret != NULL ? secret : random_secret, pem))
+			replaced = pgq_key_directory_create() && write_key_file(PGQ_KEY_DIR_SERVER_PEM, pem);
+		else
+			ereport(WARNING, (errmsg("quorum: OpenSSL could not create the server certificate")));
+	}
+	explicit_bzero(pem, sizeof(pem));
+	return replaced;
+}
+
+/* Write root.crt if it is outdated, or remove it while verification is off. */
+static void
+update_root_certificates(const PgqRootSecrets *roots)
+{
+	char		pem[PGQ_PEM_SIZE];
+
+	if (pgq_certificate_verification_is_off())
+	{
+		(void) pgq_file_remove(PGQ_KEY_DIR_ROOT_CERT);
+		return;
+	}
+	(void) pgq_file_read(PGQ_KEY_DIR_ROOT_CERT, pem, sizeof(pem));
+	if (roots->count == 0 || pgq_root_certificates_are_current(roots, pem))
+		return;
+	if (!pgq_root_certificates_make(roots, pem))
+		ereport(WARNING, (errmsg("quorum: OpenSSL could not create the root certificate")));
+	else if (pgq_key_directory_create())
+		(void) write_key_file(PGQ_KEY_DIR_ROOT_CERT, pem);
+}
+
+/*
+ * Bring root.crt and server.pem in line with the secrets.  root.crt has one root for each format 2
+ * secret, and the first of them signs server.pem.  Returns true if server.pem was replaced; the
+ * postmaster loads it at the next reload.  Failures are logged.
+ */
+bool
+pgq_certificate_files_update(const PgqSecrets *secrets)
+{
+	PgqRootSecrets roots;
+	bool		replaced = false;
+
+	collect_root_secrets(&roots, secrets);
+	if (roots.count > 0)
+	{
+		update_root_certificates(&roots);
+		replaced = update_server_certificate(roots.line[0]);
+	}
+	explicit_bzero(&roots, sizeof(roots));
+	return replaced;
+}
+
+/*
+ * Create the certificates that the server needs to start.  Called in the postmaster, before
+ * PostgreSQL initializes SSL.
+ *
+ * A restored backup has no secret, but its settings may require SSL all the same.  It gets a
+ * certificate that no member accepts.
+ */
+void
+pgq_certificate_files_init(void)
+{
+	PgqSecrets	secrets;
+	PgqReport	ignored;		/* guc_cluster_requirements.c reports an unusable secret */
+
+	if (pgq_secrets_load(pgq_secret_file, &secrets, &ignored))
+		(void) pgq_certificate_files_update(&secrets);
+	explicit_bzero(&secrets, sizeof(secrets));
+	if (pgq_conninfo_uses_cluster_root() ||
+		strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) == 0 ||
+		(ssl_is_on() && pgq_file_exists(PGQ_KEY_DIR)))
+		(void) update_server_certificate(NULL);
+	pgq_certificate_set_guc_defaults();
+}
+
+/*
+ * Return true if ssl_cert_file and ssl_key_file default to server.pem.
+ */
+bool
+pgq_certificate_is_default(void)
+{
+	return pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM) && !has_user_certificate();
+}
+
+/*
+ * If the key directory has a certificate, turn SSL on by default, with that certificate unless the
+ * user has provided server.crt and server.key.
+ *
+ * Called at startup, and in every process during a reload.  PostgreSQL has no hook between reading
+ * the configuration files and loading the certificate, so the assign hook of quorum.conninfo serves
+ * as one.  Parallel workers receive the values from their leader.
+ */
+void
+pgq_certificate_set_guc_defaults(void)
+{
+	bool		use_ours;
+
+	if (IsParallelWorker() || IsInParallelMode() || !pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM))
+		return;
+	use_ours = !has_user_certificate();
+	SetConfigOption("ssl_cert_file", use_ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE,
+					PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
+	SetConfigOption("ssl_key_file", use_ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE,
+					PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
+	if (access(get_setting("ssl_cert_file"), R_OK) == 0)
+		SetConfigOption("ssl", "on", PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
+}
+
+/*
+ * Return true if this server has a certificate of the cluster, but presents a different one.
+ */
+bool
+pgq_certificate_is_foreign(void)
+{
+	return strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0 &&
+		pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM);
+}
+
+/*
+ * Return true if quorum.conninfo verifies servers with the cluster's root certificate.
+ */
+bool
+pgq_conninfo_uses_cluster_root(void)
+{
+	char		path[PGQ_CONNINFO_VALUE_SIZE];
+
+	pgq_conninfo_get_value(pgq_conninfo, "sslrootcert", path, sizeof(path));
+	return strcmp(path, PGQ_KEY_DIR_ROOT_CERT) == 0;
+}
+
+/*
+ * Return true if root.crt is withheld because a member has a foreign certificate.
+ */
+bool
+pgq_certificate_verification_is_off(void)
+{
+	return pgq_file_exists(PGQ_KEY_DIR_UNVERIFIED);
+}
+
+/*
+ * Write or remove root.crt, and remember the choice across restarts.  With sslmode=require, libpq
+ * verifies the server only if that file exists.  Called by the quorum worker.
+ */
+void
+pgq_certificate_set_verification(bool enabled, const PgqSecrets *secrets)
+{
+	PgqRootSecrets roots;
+
+	if (enabled)
+		(void) pgq_file_remove(PGQ_KEY_DIR_UNVERIFIED);
+	else if (pgq_key_directory_create())
+		(void) write_key_file(PGQ_KEY_DIR_UNVERIFIED, "");
+	collect_root_secrets(&roots, secrets);
+	update_root_certificates(&roots);
+	explicit_bzero(&roots, sizeof(roots));
+}
+
+/* ---- would the other members accept our certificate? ---- */
+
+/* Return the certificates in a PEM file, or NULL if memory is short. */
+static STACK_OF(X509) *
+read_certificate_chain(const char *path)
+{
+	STACK_OF(X509) *chain = sk_X509_new_null();
+	BIO		   *input = BIO_new_file(path, "r");
+	X509	   *cert;
+
+	while (chain != NULL && input != NULL && (cert = PEM_read_bio_X509(input, NULL, NULL, NULL)) != NULL)
+		if (sk_X509_push(chain, cert) == 0)
+			X509_free(cert);
+	BIO_free(input);
+	return chain;
+}
+
+/* Return why the roots in a file reject the chain, or NULL if they accept it or cannot be read. */
+static const char *
+verify_chain(STACK_OF(X509) *chain, const char *root_file)
+{
+	X509_STORE *store = X509_STORE_new();
+	X509_STORE_CTX *context = X509_STORE_CTX_new();
+	const char *error = NULL;
+
+	if (store != NULL && context != NULL && X509_STORE_load_locations(store, root_file, NULL) &&
+		X509_STORE_CTX_init(context, store, sk_X509_value(chain, 0), chain) &&
+		X509_verify_cert(context) == 0)
+		error = X509_verify_cert_error_string(X509_STORE_CTX_get_error(context));
+	X509_STORE_CTX_free(context);
+	X509_STORE_free(store);
+	return error;
+}
+
+static bool
+is_issued_for_host(X509 *cert, const char *host)
+{
+	return X509_check_ip_asc(cert, host, 0) == 1 || X509_check_host(cert, host, 0, 0, NULL) == 1;
+}
+
+/*
+ * Return true unless a member with our quorum.conninfo would reject this server's certificate.
+ * Otherwise "problem" (QUORUM_REASON_SIZE bytes) receives the reason.
+ */
+bool
+pgq_certificate_passes_verification(char *problem)
+{
+	char		mode[PGQ_CONNINFO_VALUE_SIZE];
+	char		root_file[PGQ_CONNINFO_VALUE_SIZE];
+	char		host[QUORUM_HOST_SIZE];
+	uint16		port;
+	STACK_OF(X509) *chain;
+	const char *error = NULL;
+
+	pgq_conninfo_get_value(pgq_conninfo, "sslmode", mode, sizeof(mode));
+	if (strcmp(mode, "require") != 0 && strncmp(mode, "verify-", strlen("verify-")) != 0)
+		return true;
+	if (!ssl_is_on())
+		return pgq_because(problem, PGQ_UNFOLLOWABLE_TEXT ": ssl is off, but quorum.conninfo requires it");
+	if (pgq_conninfo_uses_cluster_root())
+		return true;
+
+	pgq_conninfo_get_value(pgq_conninfo, "sslrootcert", root_file, sizeof(root_file));
+	chain = read_certificate_chain(get_setting("ssl_cert_file"));
+	if (sk_X509_num(chain) > 0)
+	{
+		error = verify_chain(chain, root_file);
+		if (error == NULL && strcmp(mode, "verify-full") == 0 &&
+			pgq_guc_split_address(pgq_address, host, &port) &&
+			!is_issued_for_host(sk_X509_value(chain, 0), host))
+			error = "not issued for the host in quorum.address";
+	}
+	sk_X509_pop_free(chain, X509_free);
+	ERR_clear_error();
+	return error == NULL ||
+		pgq_because(problem, PGQ_UNFOLLOWABLE_TEXT ": its certificate fails verification (%s)",
+					error);
+}

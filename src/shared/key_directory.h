@@ -1,0 +1,34 @@
+/*
+ * key_directory.h
+ *	  Names of the files that hold a member's secrets, relative to its data directory.
+ *
+ * pg_basebackup, pg_rewind, pgBackRest and Barman skip every name that starts with "pgsql_tmp", so
+ * the key directory is in no backup and is never copied to another member.  PostgreSQL removes such
+ * names at startup only below base/ and in tablespaces.
+ */
+#ifndef PGQ_KEY_DIRECTORY_H
+#define PGQ_KEY_DIRECTORY_H
+
+#define PGQ_KEY_DIR				"pgsql_tmp.quorum"
+#define PGQ_KEY_DIR_SECRET		PGQ_KEY_DIR "/secret"
+#define PGQ_KEY_DIR_PASSFILE	PGQ_KEY_DIR "/pgpass"
+#define PGQ_KEY_DIR_SERVER_PEM	PGQ_KEY_DIR "/server.pem"	/* certificate and private key */
+#define PGQ_KEY_DIR_ROOT_CERT	PGQ_KEY_DIR "/root.crt"
+#define PGQ_KEY_DIR_README		PGQ_KEY_DIR "/README"
+
+/* Exists instead of root.crt while a member uses a certificate that the cluster has not issued. */
+#define PGQ_KEY_DIR_UNVERIFIED	PGQ_KEY_DIR "/unverified"
+
+/* Where a cluster without encryption keeps its secret and password, as releases 1.0 to 1.3 do. */
+#define PGQ_PLAIN_SECRET		"pg_quorum.secret"
+#define PGQ_PLAIN_PASSFILE		"pg_quorum.pgpass"
+
+/* PostgreSQL's defaults for ssl_cert_file and ssl_key_file. */
+#define PGQ_DEFAULT_CERT_FILE	"server.crt"
+#define PGQ_DEFAULT_KEY_FILE	"server.key"
+
+#define PGQ_KEY_DIR_README_TEXT \
+	"Do not delete this directory: it is not temporary.  It holds the secrets of this\n" \
+	"pg_quorum member.  Its name keeps it out of base backups.  See docs/security.md.\n"
+
+#endif							/* PGQ_KEY_DIRECTORY_H */
