@@ -3,6 +3,7 @@
  *	  pg_quorum uri: the connection string for applications.
  */
 #include "bin/cluster/client_config_formats.h"
+#include "bin/host/member_keys.h"
 
 typedef struct UriOptions
 {
@@ -13,6 +14,7 @@ typedef struct UriOptions
 	int			http_port;		/* of every member; 0 = none */
 	char	   *host;			/* leads to any member; NULL = each one is named */
 	int			port;			/* there; 0 = that of the leader */
+	const char *sslmode;		/* see choose_sslmode() */
 } UriOptions;
 
 static const char help[] =
@@ -85,6 +87,8 @@ print_conninfo(const Survey *survey, const UriOptions *wanted)
 		append_conninfo_keyword(text, "user", wanted->user);
 	appendPQExpBuffer(text, " target_session_attrs=%s connect_timeout=3",
 					  wanted->read_only ? "prefer-standby" : "read-write");
+	if (wanted->sslmode != NULL)
+		appendPQExpBuffer(text, " sslmode=%s", wanted->sslmode);
 	puts(text->data);
 	destroyPQExpBuffer(text);
 }
@@ -114,6 +118,8 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 	else
 		appendPQExpBuffer(text, "?target_session_attrs=%s&connect_timeout=3",
 						  wanted->read_only ? "prefer-standby" : "read-write");
+	if (wanted->sslmode != NULL)
+		appendPQExpBuffer(text, "&sslmode=%s", wanted->sslmode);
 	if (jdbc && wanted->user != NULL)
 	{
 		appendPQExpBufferStr(text, "&user=");
@@ -127,7 +133,7 @@ static void
 print_other(const Survey *survey, const UriOptions *wanted)
 {
 	UriTarget		target = {.database = wanted->database, .user = wanted->user,
-	.read_only = wanted->read_only, .http_port = wanted->http_port};
+	.read_only = wanted->read_only, .http_port = wanted->http_port, .sslmode = wanted->sslmode};
 	PQExpBuffer text = createPQExpBuffer();
 
 	target.count = order(survey, wanted, target.members);
@@ -136,6 +142,24 @@ print_other(const Survey *survey, const UriOptions *wanted)
 	(void) uri_append_in_named_format(text, wanted->format, &target);
 	puts(text->data);
 	destroyPQExpBuffer(text);
+}
+
+/*
+ * Return the sslmode for applications, or NULL to leave the driver's default.  If the members
+ * require TLS of each other, every member offers it, and if they verify certificates with the
+ * user's PKI, applications can too.  A role that may not read quorum.conninfo gets its own mode.
+ */
+static const char *
+choose_sslmode(const Survey *survey)
+{
+	const char *conninfo = survey->reference == NULL ? NULL :
+		query_value(survey->reference->conn, "SELECT setting FROM pg_catalog.pg_settings"
+					" WHERE name OPERATOR(pg_catalog.=) 'quorum.conninfo'", 0, NULL, survey->spec->timeout_ms);
+	const char *mode = conninfo != NULL ? conninfo_get_option(conninfo, "sslmode") :
+		connspec_get_option(survey->spec, "sslmode");
+
+	return mode != NULL && (strcmp(mode, "require") == 0 || strcmp(mode, "verify-ca") == 0 ||
+							strcmp(mode, "verify-full") == 0) ? mode : NULL;
 }
 
 static int
@@ -147,6 +171,7 @@ print_it(const CommonOptions *common, UriOptions *wanted)
 		pg_log_warning("there is no leader at the moment; the string names all members");
 	if (wanted->database == NULL)
 		wanted->database = connspec_get_option(survey->spec, "dbname");
+	wanted->sslmode = choose_sslmode(survey);
 	if (strcmp(wanted->format, "conninfo") == 0)
 		print_conninfo(survey, wanted);
 	else if (uri_append_in_named_format(NULL, wanted->format, NULL))

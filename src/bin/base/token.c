@@ -33,6 +33,7 @@ static const struct
 	{"password", offsetof(Token, password), false},
 	{"secret", offsetof(Token, secret), true},
 	{"conninfo", offsetof(Token, conninfo), false},
+	{"unverified", offsetof(Token, unverified), false},
 };
 
 #define FIELD(token, i) (*(char **) ((char *) (token) + fields[i].offset))

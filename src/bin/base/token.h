@@ -16,6 +16,7 @@ typedef struct Token
 	char	   *password;		/* its password; NULL = none needed or found elsewhere */
 	char	   *secret;			/* of the quorum ports: contents of quorum.secret_file */
 	char	   *conninfo;		/* quorum.conninfo of the cluster */
+	char	   *unverified;		/* not NULL if members do not verify each other's certificates */
 } Token;
 
 extern char *token_encode(const Token *token);

@@ -196,6 +196,13 @@ libpq_has_load_balancing(void)
 }
 
 static void
+append_sslmode(PQExpBuffer text, char separator, const UriTarget *target)
+{
+	if (target->sslmode != NULL)
+		appendPQExpBuffer(text, "%csslmode=%s", separator, target->sslmode);
+}
+
+static void
 format_libpq(PQExpBuffer text, const UriTarget *target)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
@@ -210,6 +217,7 @@ format_libpq(PQExpBuffer text, const UriTarget *target)
 	appendPQExpBuffer(text, " target_session_attrs=%s%s connect_timeout=3 " KEEPALIVE_OPTIONS,
 					  target->read_only ? "prefer-standby" : "read-write",
 					  target->read_only && libpq_has_load_balancing() ? " load_balance_hosts=random" : "");
+	append_sslmode(text, ' ', target);
 	destroyPQExpBuffer(hosts);
 }
 
@@ -238,6 +246,7 @@ format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
 					  "&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000",
 					  target->read_only ? "prefer-standby" : "read-write",
 					  target->read_only && libpq_has_load_balancing() ? "&load_balance_hosts=random" : "");
+	append_sslmode(text, '&', target);
 	destroyPQExpBuffer(hosts);
 }
 
@@ -257,6 +266,7 @@ append_url(PQExpBuffer text, const UriTarget *target, const char *options)
 	appendPQExpBufferChar(text, '/');
 	append_percent_encoded(text, target->database);
 	appendPQExpBuffer(text, "?%s", options);
+	append_sslmode(text, '&', target);
 }
 
 /*
@@ -299,6 +309,9 @@ format_node_postgres(PQExpBuffer text, const UriTarget *target)
 			appendPQExpBufferStr(text, ", \"user\": ");
 			append_json_string(text, target->user);
 		}
+		if (target->sslmode != NULL)
+			appendPQExpBuffer(text, ", \"ssl\": {\"rejectUnauthorized\": %s}",
+							  strcmp(target->sslmode, "require") == 0 ? "false" : "true");
 		appendPQExpBufferStr(text, ", \"connectionTimeoutMillis\": 3000, \"keepAlive\": true}");
 	}
 	appendPQExpBufferStr(text, "]");
@@ -325,6 +338,9 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 	append_escaped(text, '\'', target->database, "'", '\'');
 	appendPQExpBufferStr(text, "\n\n[pgbouncer]\n"
 						 "server_login_retry = 0.1\nserver_connect_timeout = 3\nquery_wait_timeout = 30");
+	/* Verification would need a CA file, and a certificate for HAProxy's address. */
+	if (target->sslmode != NULL)
+		appendPQExpBufferStr(text, "\nserver_tls_sslmode = require");
 }
 
 /*

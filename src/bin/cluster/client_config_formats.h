@@ -20,6 +20,7 @@ typedef struct UriTarget
 									 * must turn that off */
 	bool		read_only;
 	int			http_port;		/* HTTP port, the same on all members; 0 if none */
+	const char *sslmode;		/* "require", "verify-ca" or "verify-full"; NULL for the default */
 } UriTarget;
 
 extern bool uri_append_in_named_format(PQExpBuffer text, const char *format, UriTarget *target);

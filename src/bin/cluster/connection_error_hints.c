@@ -24,8 +24,9 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 		return psprintf("The password of role \"%s\" is another one since the token was made: print a "
 						"new token with \"%s token\" on a member.", role, progname);
 	if (spec->source == FROM_DIRECTORY)
-		return psprintf("The password in " PASSWORD_FILE " is not that of role \"%s\": copy the file "
-						"from a member that can stream.", role);
+		return psprintf("The password in %s is not that of role \"%s\": copy the file "
+						"from a member that can stream.",
+						spec->passfile_name != NULL ? spec->passfile_name : PGQ_PLAIN_PASSFILE, role);
 	return psprintf("Look for the password of role \"%s\" in ~/.pgpass, PGPASSFILE or PGPASSWORD.",
 					role);
 }
@@ -90,6 +91,11 @@ endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 		return hint_for_password_failure(spec, role);
 	if (error_contains(e, "negotiation") || error_contains(e, "expected authentication") || error_contains(e, "closed the connection"))
 		return "Is that the port of PostgreSQL? The quorum has another one.";
+	if (spec->source == FROM_TOKEN && error_contains(e, "certificate file"))
+		return "Put that file into the current directory. join copies it from there into the data directory.";
+	if (spec->source == FROM_TOKEN && error_contains(e, "certificate verify failed"))
+		return psprintf("The secret or a certificate may have changed since the token was made: print a "
+						"new token with \"%s token\" on a member.", progname);
 	if (error_contains(e, "certificate") || error_contains(e, "SSL"))
 		return "This host must accept the certificate of the server: see sslrootcert and sslmode.";
 	if (spec->source == FROM_TOKEN)

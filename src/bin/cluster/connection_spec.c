@@ -16,6 +16,7 @@
 #include "common/username.h"
 
 #include "bin/host/member_config_files.h"
+#include "bin/host/member_keys.h"
 #include "bin/host/local_server_control.h"
 #include "bin/host/setup.h"
 #include "bin/base/token.h"
@@ -106,10 +107,26 @@ spec_ignore_environment(ConnSpec *spec)
 	spec->as_member = true;
 }
 
-/* Take the hosts, ports, database, role and password from a cluster token. */
+/*
+ * Stop requiring channel binding if the server is verified anyway.  Binding needs TLS and SCRAM, and
+ * pg_hba.conf may treat this program differently from members: for example, "trust" for localhost.
+ */
+static void
+spec_relax_channel_binding(ConnSpec *spec)
+{
+	const char *binding = connspec_get_option(spec, "channel_binding");
+	const char *root = connspec_get_option(spec, "sslrootcert");
+
+	if (binding != NULL && strcmp(binding, "require") == 0 && root != NULL && access(root, R_OK) == 0)
+		connspec_set_option(spec, "channel_binding", "prefer");
+}
+
+/* Take the hosts, ports, database, role, password and root certificate from a cluster token. */
 static void
 spec_use_token(ConnSpec *spec, const Token *token)
 {
+	const char *root = token_root_certificate_path(token);
+
 	spec_ignore_environment(spec);
 	if (token->conninfo != NULL)
 	{
@@ -117,6 +134,9 @@ spec_use_token(ConnSpec *spec, const Token *token)
 		/* The passfile path is relative to a member's data directory, so it is useless here. */
 		connspec_set_option(spec, "passfile", NULL);
 	}
+	if (root != NULL)
+		connspec_set_option(spec, "sslrootcert", root);
+	spec_relax_channel_binding(spec);
 	connspec_set_option(spec, "host", token->hosts);
 	connspec_set_option(spec, "hostaddr", NULL);
 	connspec_set_option(spec, "port", token->ports);
@@ -167,8 +187,12 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 			connspec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
+	spec->passfile_name = passfile_locate(server->directory) + strlen(server->directory) + 1;
 	if (known)
+	{
 		connspec_set_option(spec, "user", REPLICATION_ROLE);
+		spec_relax_channel_binding(spec);
+	}
 	if (password != NULL)
 		connspec_set_option(spec, "password", password);
 	return known;
@@ -376,7 +400,7 @@ connspec_add_replication_role_fallback(ConnSpec *spec, PGconn *conn)
 	rows = query(conn, "SELECT setting FROM pg_catalog.pg_settings WHERE name = 'data_directory'",
 				 0, NULL, spec->timeout_ms, NULL, NULL);
 	directory = rows != NULL && PQntuples(rows) == 1 ? result_field(rows, 0, "setting") : NULL;
-	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
+	if (directory != NULL && access(passfile_locate(directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
 		spec->fallback =
 			connspec_create_from_options(&(CommonOptions) {.directory = pg_strdup(directory)},
@@ -575,6 +599,10 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 		connspec_set_option(spec, "port", common->port);
 	if (common->username != NULL)
 		connspec_set_option(spec, "user", common->username);
+
+	/* The members' requirement of channel binding holds neither for other roles nor on a socket. */
+	if (spec->as_member && (common->username != NULL || (common->host != NULL && common->host[0] == '/')))
+		connspec_set_option(spec, "channel_binding", "prefer");
 	connspec_set_option(spec, "target_session_attrs", "any");
 	connspec_set_option(spec, "fallback_application_name", "pg_quorum");
 	if (endpoints != NULL)

@@ -377,7 +377,7 @@ options_with_local_datadir_default(const CommonOptions *common)
 	conn = PQconnectdb(text->data);
 	result = PQexec(conn, "SELECT pg_catalog.current_setting('data_directory')");
 	directory = PQresultStatus(result) == PGRES_TUPLES_OK ? PQgetvalue(result, 0, 0) : NULL;
-	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
+	if (directory != NULL && access(passfile_locate(directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
 	{
 		local = *common;

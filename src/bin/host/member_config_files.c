@@ -246,13 +246,25 @@ passfile_unescape_field(const char *written)
 }
 
 /*
- * Return the user's password from the PASSWORD_FILE in a data directory, or NULL if it has no entry
+ * Return the path of the password file in a data directory: the one in the key directory if it
+ * exists, otherwise that of a cluster without encryption.
+ */
+char *
+passfile_locate(const char *directory)
+{
+	char	   *path = psprintf("%s/" PGQ_KEY_DIR_PASSFILE, directory);
+
+	return access(path, F_OK) == 0 ? path : psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
+}
+
+/*
+ * Return the user's password from the password file in a data directory, or NULL if it has no entry
  * for that user.
  */
 char *
 passfile_read_password(const char *directory, const char *user)
 {
-	char	   *text = file_read_text_if_exists(psprintf("%s/" PASSWORD_FILE, directory));
+	char	   *text = file_read_text_if_exists(passfile_locate(directory));
 	char	   *start = psprintf("*:*:*:%s:", passfile_escape_field(user));
 	char	   *line;
 
@@ -265,13 +277,13 @@ passfile_read_password(const char *directory, const char *user)
 }
 
 /*
- * Replace the PASSWORD_FILE in a data directory by a single entry for the user, valid for all
+ * Replace the password file "name" in a data directory by a single entry for the user, valid for all
  * hosts.
  */
 void
-passfile_write(const char *directory, const char *user, const char *password)
+passfile_write(const char *directory, const char *name, const char *user, const char *password)
 {
-	file_write_secret(psprintf("%s/" PASSWORD_FILE, directory),
+	file_write_secret(psprintf("%s/%s", directory, name),
 			   psprintf("*:*:*:%s:%s\n", passfile_escape_field(user), passfile_escape_field(password)));
 }
 
@@ -291,8 +303,11 @@ directory_is_empty(const char *path)
 
 /* ---- network access and pg_hba.conf ---- */
 
-static bool
-is_loopback(const char *host)
+/*
+ * Return true if the host name or address refers to the loopback interface.
+ */
+bool
+is_loopback_host(const char *host)
 {
 	return strcmp(host, "localhost") == 0 || strncmp(host, "127.", 4) == 0 ||
 		strcmp(host, "::1") == 0;
@@ -306,9 +321,9 @@ is_loopback(const char *host)
 const char *
 listen_addresses_override_for_host(const char *host, const char *current)
 {
-	if (current[0] != '\0' && (is_loopback(host) || strcmp(current, "localhost") != 0))
+	if (current[0] != '\0' && (is_loopback_host(host) || strcmp(current, "localhost") != 0))
 		return NULL;
-	return is_loopback(host) ? host : "*";
+	return is_loopback_host(host) ? host : "*";
 }
 
 /*

@@ -8,19 +8,23 @@
 #include "bin/base/cli_common.h"
 #include "bin/base/file_io.h"
 #include "bin/host/local_server_control.h"
+#include "shared/key_directory.h"
 
 /* ---- member_config_files.c ---------------------------------------------------------- */
 
-#define SECRET_FILE			"pg_quorum.secret"
-#define PASSWORD_FILE		"pg_quorum.pgpass"
-#define REPLICATION_ROLE	"quorum_replicator"	/* replication role; its password is in
-												 * PASSWORD_FILE */
+#define REPLICATION_ROLE	"quorum_replicator"	/* the role that members use for each other */
 
 /*
  * Role that a member logs in as when it forwards a client session.  Must match PGQ_PROXY_ROLE in
  * src/features/settings/settings.h.
  */
 #define PROXY_ROLE "quorum_members_log_in_by_this_name_with_the_session_of_a_client"
+
+/* What REPLICATION_ROLE may execute for pg_rewind: without encryption, and with it. */
+#define READ_ANY_FILE_FUNCTIONS \
+	"pg_catalog.pg_read_binary_file(text), pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)"
+#define READ_DATA_FILE_FUNCTIONS \
+	"quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean)"
 
 /* A list of configuration settings, as name/value pairs.  The strings are not copied. */
 typedef struct Settings
@@ -46,10 +50,13 @@ extern void conf_create_missing_files(const char *directory);
 extern char *random_hex(int bytes);
 extern bool directory_is_empty(const char *path);
 
+extern bool is_loopback_host(const char *host);
 extern const char *listen_addresses_override_for_host(const char *host, const char *current);
 
+extern char *passfile_locate(const char *directory);
 extern char *passfile_read_password(const char *directory, const char *user);
-extern void passfile_write(const char *directory, const char *user, const char *password);
+extern void passfile_write(const char *directory, const char *name, const char *user,
+						   const char *password);
 
 extern char *read_database_list(const char *directory);
 

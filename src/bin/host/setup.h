@@ -25,6 +25,10 @@ typedef struct Setup
 	bool		yes;
 	bool		restart;		/* may restart the server */
 	const char *token_file;		/* NULL = print */
+	bool		no_encrypt;		/* --no-encrypt */
+	const char *secret_file;	/* value for quorum.secret_file; see setup_choose_secret() */
+	bool		encrypted;		/* that file has or will have a format 2 secret */
+	bool		tls_configured; /* the SSL settings and quorum.conninfo are written already */
 } Setup;
 
 /* cmd_init.c: the options --address and --allow. */
@@ -46,8 +50,12 @@ extern bool setup_apply(const Setup *setup, PGconn *conn, const Settings *change
 /* The settings of a new data directory. */
 extern void setup_new_directory(Setup *setup, int pg_port);
 
-/* Secret and password file, if they are not there yet. */
+/* setup_encryption.c */
+extern const char *setup_given_value(const Setup *setup, const char *name, const char *otherwise);
+extern void setup_choose_secret(Setup *setup, const char *configured);
 extern void setup_secrets(const Setup *setup);
+extern const char *setup_complete_conninfo(const Setup *setup, PGconn *conn, const char *given);
+extern bool setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *changes);
 
 /* Is it a primary, and if it is a member, does it lead? */
 extern bool setup_takes_writes(PGconn *conn);

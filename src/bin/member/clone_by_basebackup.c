@@ -21,6 +21,7 @@
 #include "bin/base/parallel_query.h"
 #include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_config_files.h"
+#include "bin/host/member_keys.h"
 #include "shared/libpq_env.h"
 #include "target_directories.h"
 #include "net/join_marker.h"
@@ -57,7 +58,7 @@ static const char leader_settings_sql[] =
 " ORDER BY name";
 
 /*
- * Fetch the leader's data directory mode and the settings that the new member must share with it.
+ * Fetch the leader's file locations and the settings that the new member must share with it.
  * Logs an error and returns false on failure.
  */
 bool
@@ -65,14 +66,21 @@ clone_read_leader_settings(Clone *clone, PGconn *leader)
 {
 	PGresult   *rows = query_checked(leader, leader_settings_sql, 0, NULL, 10000);
 	PGresult   *mode = query_checked(leader, "SELECT pg_catalog.current_setting('data_directory_mode')"
-									 " AS mode", 0, NULL, 10000);
+									 " AS mode, pg_catalog.current_setting('data_directory') AS directory,"
+									 " pg_catalog.current_setting('ssl_cert_file') AS cert,"
+									 " pg_catalog.current_setting('ssl_key_file') AS key", 0, NULL, 10000);
 	bool		read = rows != NULL && mode != NULL;
 
 	for (int i = 0; read && i < PQntuples(rows); i++)
 		settings_add(&clone->leader_settings, pg_strdup(result_field(rows, i, "name")),
 					 pg_strdup(result_field(rows, i, "setting")));
 	if (read)
+	{
 		clone->leader_mode = (unsigned int) strtoul(result_field(mode, 0, "mode"), NULL, 8);
+		clone->leader_directory = pg_strdup(result_field(mode, 0, "directory"));
+		clone->leader_cert_file = pg_strdup(result_field(mode, 0, "cert"));
+		clone->leader_key_file = pg_strdup(result_field(mode, 0, "key"));
+	}
 	PQclear(rows);
 	PQclear(mode);
 	return read;
@@ -275,8 +283,10 @@ static bool
 run_pg_basebackup(Clone *clone, const Token *token)
 {
 	PQExpBuffer secrets = createPQExpBuffer();
+	const char *root = token_root_certificate_path(token);
+	const char *source = build_source_conninfo(clone, token, NULL, secrets);
 	const char *arguments[FORWARDED_OPTIONS_MAX + 16] = {program("pg_basebackup"), "-d",
-		build_source_conninfo(clone, token, NULL, secrets), "-D", clone->server.directory, "-X",
+		root != NULL ? psprintf("%s sslrootcert=%s", source, root) : source, "-D", clone->server.directory, "-X",
 	"stream", "-c", "fast", "--progress", "--no-password", "--label", clone_lock_and_make_backup_label(clone)};
 	int			count = 13;
 	bool		copied;
@@ -323,17 +333,29 @@ remove_source_member_files(const Clone *clone)
 
 		(void) run_program(arguments, NULL, NULL);
 	}
+	clone_remove_source_keys(clone);
+}
+
+static const char *
+secret_file_name(const Token *token)
+{
+	return secret_enables_encryption(token->secret) ? PGQ_KEY_DIR_SECRET : PGQ_PLAIN_SECRET;
+}
+
+static const char *
+passfile_name(const Token *token)
+{
+	return secret_enables_encryption(token->secret) ? PGQ_KEY_DIR_PASSFILE : PGQ_PLAIN_PASSFILE;
 }
 
 /*
  * Build postgresql.auto.conf from the version in the base backup, replacing the settings specific
- * to the cloned member by those of the new member.  Returns true if the file has changed.
+ * to the cloned member by those of the new member.
  */
-static bool
+static void
 write_auto_conf(const Clone *clone, const Token *token)
 {
 	static const char *const restore_command[] = {"restore_command", NULL};
-	char	   *before = file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF));
 	Settings	settings = clone->leader_settings;
 	Settings	none = {0};
 	const char *listen = "";
@@ -356,16 +378,14 @@ write_auto_conf(const Clone *clone, const Token *token)
 	settings_add(&settings, "port", psprintf("%d", clone->pg_port));
 	settings_add(&settings, "quorum.node_name", clone->name);
 	settings_add(&settings, "quorum.address", clone->address);
-	settings_add(&settings, "quorum.secret_file", SECRET_FILE);
+	settings_add(&settings, "quorum.secret_file", secret_file_name(token));
 	settings_add(&settings, "primary_conninfo",
-				 build_source_conninfo(clone, token, token->password != NULL ? PASSWORD_FILE : NULL,
+				 build_source_conninfo(clone, token, token->password != NULL ? passfile_name(token) : NULL,
 									   NULL));
 	log_add_collector_settings(&clone->server, &settings);
 	for (int i = 0; i < clone->extra.count; i++)
 		settings_add(&settings, clone->extra.names[i], clone->extra.values[i]);
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), NULL, &settings);
-	return before == NULL ||
-		strcmp(before, file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF))) != 0;
 }
 
 /*
@@ -485,14 +505,24 @@ clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 bool
 clone_write_config_and_credentials(const Clone *clone, const Token *token)
 {
+	char	   *auto_conf = path_in_data_directory(clone, AUTO_CONF);
+	char	   *secret_file = path_in_data_directory(clone, secret_file_name(token));
 	char	   *secret = psprintf("%s\n", token->secret);
-	char	   *before = file_read_text_if_exists(path_in_data_directory(clone, SECRET_FILE));
-	bool		changed = write_auto_conf(clone, token) || before == NULL ||
-		strcmp(before, secret) != 0;
+	char	   *old_settings = file_read_text_if_exists(auto_conf);
+	char	   *old_secret = file_read_text_if_exists(secret_file);
+	Settings	tls_settings = {0};
 
-	file_write_secret(path_in_data_directory(clone, SECRET_FILE), secret);
+	write_auto_conf(clone, token);
+	if (secret_enables_encryption(token->secret))
+		key_directory_create(clone->server.directory);
+	if (token->unverified != NULL && secret_enables_encryption(token->secret))
+		file_write_secret(path_in_data_directory(clone, PGQ_KEY_DIR_UNVERIFIED), "");
+	file_write_secret(secret_file, secret);
 	if (token->password != NULL)
-		passfile_write(clone->server.directory, token->user, token->password);
+		passfile_write(clone->server.directory, passfile_name(token), token->user, token->password);
 	write_hba_and_missing_config(clone, token);
-	return changed;
+	clone_install_tls_files(clone, &tls_settings);
+	conf_update_file(auto_conf, NULL, &tls_settings);
+	return old_settings == NULL || strcmp(old_settings, file_read_text_if_exists(auto_conf)) != 0 ||
+		old_secret == NULL || strcmp(old_secret, secret) != 0;
 }

@@ -39,6 +39,9 @@ typedef struct Clone
 	int			member_count;	/* number of member hosts in "networks"; they are added to
 								 * pg_hba.conf unless that file was copied from a current member */
 	unsigned int leader_mode;	/* the leader's data_directory_mode */
+	const char *leader_directory;	/* the leader's data_directory */
+	const char *leader_cert_file;	/* its ssl_cert_file */
+	const char *leader_key_file;	/* its ssl_key_file */
 	const char *wal_directory;	/* NULL = pg_wal is inside the data directory */
 	TablespaceMapping tablespaces[TABLESPACES_MAX];
 	int			tablespace_count;
@@ -61,5 +64,11 @@ extern bool clone_write_config_and_credentials(const Clone *clone, const Token *
 extern void clone_remove_join_marker(const Clone *clone);
 
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
+
+/* ---- join_tls_files.c ---- */
+
+extern void clone_remove_source_keys(const Clone *clone);
+extern void clone_install_tls_files(const Clone *clone, Settings *settings);
+extern char *clone_find_tls_error(const Clone *clone);
 
 #endif							/* PGQ_CLONE_BY_BASEBACKUP_H */

@@ -11,6 +11,7 @@
 
 #include "common/username.h"
 #include "bin/host/local_server_control.h"
+#include "bin/host/member_keys.h"
 #include "shared/libpq_env.h"
 
 #define START_SECONDS 300		/* as server_start() waits */
@@ -36,6 +37,7 @@ static const char help[] =
 "                         (default: the one that names DIRECTORY)\n"
 "      --log=FILE         log of the server (default: DIRECTORY/server.log); a\n"
 "                         directory: a file there for each day of the week\n"
+"      --no-encrypt       clear text between members, as in release 1.3\n"
 "      --restart          restart the server if that is needed\n"
 "  -y, --yes              do not ask before changing settings\n"
 "      --token-file=FILE  write the token there instead of printing it\n\n"
@@ -238,9 +240,17 @@ static bool
 confirm(const Setup *setup, const Settings *changes, bool secrets)
 {
 	for (int i = 0; i < changes->count; i++)
+	{
 		printf("  ALTER SYSTEM SET %s = '%s'\n", changes->names[i], changes->values[i]);
+		if (strcmp(changes->names[i], "ssl_key_file") == 0 &&
+			strcmp(changes->values[i], PGQ_KEY_DIR_SERVER_PEM) == 0)
+			printf("    (the cluster's certificate replaces the configured one, such as Debian's snakeoil)\n");
+	}
 	if (secrets)
-		printf("  new files %s and %s in the data directory\n", SECRET_FILE, PASSWORD_FILE);
+		printf("  new files %s and %s in the data directory\n", setup->secret_file,
+			   setup->encrypted ? PGQ_KEY_DIR_PASSFILE : PGQ_PLAIN_PASSFILE);
+	if (secrets && setup->encrypted)
+		printf("  members connect with TLS, and the server offers it to all clients\n");
 	for (int i = 0; i < setup->network_count; i++)
 		printf("  pg_hba.conf: %s may stream from %s\n", REPLICATION_ROLE, setup->networks[i]);
 	if (changes->count == 0 && !secrets && setup->network_count == 0)
@@ -321,14 +331,15 @@ init_running(Setup *setup, const CommonOptions *common)
 	if (!setup_plan(setup, conn, &changes))
 		return EXIT_DEGRADED;
 	secrets = setup->server.directory != NULL &&
-		access(psprintf("%s/" SECRET_FILE, setup->server.directory), F_OK) != 0;
+		access(resolve_in_directory(setup->server.directory, setup->secret_file), F_OK) != 0;
 	if (!confirm(setup, &changes, secrets))
 		return EXIT_DEGRADED;
 	if (setup->server.directory != NULL)
 		setup_secrets(setup);
 	if (!setup_apply(setup, conn, &changes) || !allow_networks(setup, conn))
 		return EXIT_DEGRADED;
-	if (restart_is_needed(conn, &changes))
+	/* A library that is loaded already reads a new secret only at a restart. */
+	if (secrets || restart_is_needed(conn, &changes))
 	{
 		if (!setup->restart || setup->server.directory == NULL)
 		{
@@ -344,6 +355,11 @@ init_running(Setup *setup, const CommonOptions *common)
 	}
 	if (!setup_finish(setup, conn))
 		return EXIT_DEGRADED;
+	if (!setup->encrypted && !setup->no_encrypt && setup->server.directory != NULL)
+	{
+		pg_log_warning("the cluster is not encrypted, because its secret has the format of release 1.3");
+		pg_log_warning_hint("Run \"%s encrypt\".", progname);
+	}
 	if (setup->host == NULL || strncmp(setup->host, "127.", 4) != 0)
 		warn_of_hba(conn);
 	if (setup->server.directory != NULL)
@@ -423,6 +439,7 @@ cmd_init(int argc, char **argv)
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup.extra),
 		DIRECTORY("config-dir", 0, &setup.server.config_directory),
 		DIRECTORY("log", 0, &setup.server.log),
+		FLAG("no-encrypt", 0, &setup.no_encrypt),
 		FLAG("restart", 0, &setup.restart),
 		TEXT("token-file", 0, &setup.token_file),
 		INITDB_OPTIONS(&setup.passed),

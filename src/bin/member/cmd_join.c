@@ -477,6 +477,31 @@ wait_until_member(const Join *join)
 }
 
 /*
+ * Check that the other members could connect to the new one.  If they would reject its certificate,
+ * its election would stop all commits.  It is then added as a learner, and we log an error and
+ * return false.  The next run makes it a voter.
+ */
+static bool
+check_certificate_or_add_as_learner(const Join *join, const Survey *survey, PGconn *leader)
+{
+	const char *error = clone_find_tls_error(&join->clone);
+	const Member *same = survey_find_member(survey, join->clone.name);
+	Join		learner = *join;
+
+	if (error == NULL)
+		return true;
+	learner.kind = learner.attributes.kind = "learner";
+	if ((same == NULL || member_is_unresponsive_learner(same)) &&
+		!add_member_on_leader(&learner, survey, leader))
+		return false;
+	pg_log_error("\"%s\" stays a learner, because the other members would reject its certificate",
+				 join->clone.name);
+	pg_log_error_detail("%s", error);
+	pg_log_error_hint("Install a certificate and key for this host (see ssl_cert_file and ssl_key_file), and reload its server.");
+	return false;
+}
+
+/*
  * Run all checks, prepare the directories, remove the replaced member and clone the data.  Returns
  * false on failure.  The connection to the leader may be dead afterwards, because cloning can take
  * long.
@@ -528,7 +553,8 @@ run_join(Join *join)
 	{
 		/* Cloning may have taken long, so look up the current leader. */
 		leader = survey_connect_leader_or_exit(&survey, &join->common, 60);
-		joined = add_member_on_leader(join, survey, leader) &&
+		joined = check_certificate_or_add_as_learner(join, survey, leader) &&
+			add_member_on_leader(join, survey, leader) &&
 			member_attributes_apply(&join->attributes, join->clone.name, leader,
 									join->wait_seconds) &&
 			wait_until_member(join);

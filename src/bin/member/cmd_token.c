@@ -83,6 +83,8 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 					  "Run this on the host of a member, as the owner of the server, with -D.",
 					  file);
 	token->conninfo = pg_strdup(result_field(rows, 0, "c"));
+	if (access(psprintf("%s/" PGQ_KEY_DIR_UNVERIFIED, directory), F_OK) == 0)
+		token->unverified = "yes";
 	options = PQconninfoParse(token->conninfo, NULL);
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{

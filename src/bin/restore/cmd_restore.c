@@ -11,6 +11,7 @@
  * Every step can be repeated, so an interrupted run is resumed by running the command again.
  */
 #include "bin/host/setup.h"
+#include "bin/host/member_keys.h"
 
 #include <sys/wait.h>
 #include <unistd.h>
@@ -289,7 +290,7 @@ configure_for_recovery(Restore *restore)
 {
 	Settings	settings = restore->setup.extra;
 	const char *clean[] = {"/bin/rm", "-rf", restore_path(restore, "pg_quorum"),
-	restore_path(restore, "standby.signal"), restore_path(restore, SECRET_FILE), NULL};
+	restore_path(restore, "standby.signal"), NULL};
 	const char *directory = restore->setup.server.config_directory;
 	const char *listened = restore_get_effective_setting(restore, "listen_addresses");
 	const char *listen = restore_get_corrected_listen_addresses(listened, restore->setup.host);
@@ -297,6 +298,9 @@ configure_for_recovery(Restore *restore)
 	restore->original_logical_workers = restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
 	restore_write_marker(restore);
 	(void) run_program(clean, NULL, NULL);
+	member_keys_remove(restore->setup.server.directory);
+	setup_choose_secret(&restore->setup, "");
+	settings_add(&settings, "quorum.secret_file", restore->setup.secret_file);
 	settings_add(&settings, "restore_command", restore->target.kind != TARGET_NONE ?
 				 restore->restore_command :
 				 restore_wrap_command_to_pause_at_wal_gap(restore->restore_command));

@@ -186,7 +186,8 @@ static void
 convert_to_undo_copy(const Undo *undo, const char *databases)
 {
 	const char *clean[] = {"/bin/rm", "-rf", backup_path(undo, STATE_DIRECTORY),
-	backup_path(undo, "recovery.signal"), backup_path(undo, SECRET_FILE), NULL};
+	backup_path(undo, "recovery.signal"), backup_path(undo, PGQ_PLAIN_SECRET),
+	backup_path(undo, PGQ_KEY_DIR_SECRET), NULL};
 
 	(void) run_program(clean, NULL, NULL);
 	if (mkdir(backup_path(undo, STATE_DIRECTORY), S_IRWXU) != 0)

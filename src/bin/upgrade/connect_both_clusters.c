@@ -136,6 +136,7 @@ cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, c
 	UpgradeState other = *pair->upgrade;
 
 	other.survey = cluster->survey;
+	other.env.old_server.directory = NULL;	/* keep the root certificate of that survey */
 	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL),
 					upgrade_role_read_password(&other));
 }

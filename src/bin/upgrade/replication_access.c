@@ -26,12 +26,20 @@ append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 		append_conninfo_keyword(text, keyword, value);
 }
 
-/* Append the sslmode and sslrootcert used for the members; they are valid for any role. */
+/*
+ * Append the sslmode and sslrootcert used for the members; they are valid for any role.  Servers use
+ * the result too, so the root certificate that we derive from a token is replaced by the old server's.
+ */
 static void
 append_ssl_options(PQExpBuffer text, const UpgradeState *upgrade)
 {
+	const char *root = connspec_get_option(upgrade->survey->spec, "sslrootcert");
+
+	if (root != NULL && upgrade->env.old_server.directory != NULL &&
+		(path_is_prefix_of_path("/proc/self", root) || strcmp(root, PGQ_KEY_DIR_ROOT_CERT) == 0))
+		root = path_join(upgrade->env.old_server.directory, PGQ_KEY_DIR_ROOT_CERT);
 	append_conninfo_option(text, "sslmode", connspec_get_option(upgrade->survey->spec, "sslmode"));
-	append_conninfo_option(text, "sslrootcert", connspec_get_option(upgrade->survey->spec, "sslrootcert"));
+	append_conninfo_option(text, "sslrootcert", root);
 }
 
 static char *

@@ -14,6 +14,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "bin/host/member_keys.h"
 
 #define EARLIER_RUN_TIMEOUT_MS	120000
 #define WAL_SKIP_XLOGIDS		256	/* 256 units of 4 GB: the new WAL starts 1 TB ahead */
@@ -232,7 +233,8 @@ create_parent_directory(const char *directory, const char *name)
 
 /*
  * Add the old server's SSL and Kerberos file settings.  Files with a relative path are copied into
- * the new data directory; the setting is omitted if such a file cannot be read.
+ * the new data directory; the setting is omitted if such a file cannot be read.  The new cluster
+ * issues its own certificate in place of the old cluster's.
  */
 static void
 copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Settings *settings)
@@ -245,7 +247,7 @@ copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Se
 		const char *value = server_setting(&upgrade->env.old_server, names[i]);
 		char	   *text;
 
-		if (value == NULL || value[0] == '\0')
+		if (value == NULL || value[0] == '\0' || strcmp(value, PGQ_KEY_DIR_SERVER_PEM) == 0)
 			continue;
 		text = value[0] == '/' ? NULL :
 			file_read_if_possible(path_join(upgrade->env.old_server.directory, value));
@@ -257,6 +259,17 @@ copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Se
 		if (value[0] == '/' || text != NULL)
 			settings_add(settings, names[i], value);
 	}
+}
+
+/* Return true if the old cluster has a format 2 secret.  The new cluster gets the same format. */
+static bool
+old_cluster_is_encrypted(const UpgradeState *upgrade)
+{
+	const char *path = server_setting(&upgrade->env.old_server, "quorum.secret_file");
+	char	   *text = file_read_if_possible(resolve_in_directory(upgrade->env.old_server.directory,
+																  path != NULL ? path : PGQ_PLAIN_SECRET));
+
+	return text != NULL && secret_enables_encryption(text);
 }
 
 static void copy_referenced_files(const char *source_dir, const char *directory, const char *text);
@@ -390,6 +403,7 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 									INHERITED_SETTINGS_SQL : copy_settings_sql);
 	char	   *host;
 	char	   *port;
+	Setup		setup = {.server.directory = directory};
 	Settings	settings = {0};
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -413,10 +427,14 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	settings_add(&settings, "default_transaction_read_only", "on");
 	add_replication_settings(upgrade, &settings);
 	copy_certificate_settings(upgrade, directory, &settings);
+	setup.no_encrypt = !old_cluster_is_encrypted(upgrade);
+	setup_choose_secret(&setup, "");
+	if (setup.encrypted)
+		settings_add(&settings, "quorum.secret_file", setup.secret_file);
 	conf_append_settings(text, &settings);
 	file_write_durably_or_exit(path_join(directory, "postgresql.auto.conf"), text->data);
 	copy_auth_config_files(upgrade, directory);
-	setup_secrets(&(Setup) {.server.directory = directory});
+	setup_secrets(&setup);
 	if (!upgrade->env.in_place)
 		file_write_secret(path_join(directory, UPGRADE_PASSFILE),
 						  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", upgrade->password));

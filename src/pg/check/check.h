@@ -24,6 +24,7 @@ extern void pgq_check_inactive_nonmember_slots(PgqReportFinding report);
 /* ---- check_certificates.c ---------------------------------------------- */
 
 extern void pgq_check_certificates(PgqReportFinding report);
+extern void pgq_check_encryption(PgqReportFinding report);
 
 /* ---- check_member_faults.c --------------------------------------------------- */
 

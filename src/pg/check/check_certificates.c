@@ -1,6 +1,6 @@
 /*
  * check_certificates.c
- *	  Checks of quorum.check() for the SSL certificates of this server.
+ *	  Checks of quorum.check() for the SSL certificates of this server, and for clear text.
  *
  * An expired certificate does not affect established streams, but it breaks the next failover, when
  * all members reconnect.  We therefore warn while there is time to renew it.  The warning period
@@ -16,13 +16,18 @@
 #include <openssl/x509.h>
 #include <sys/stat.h>
 
+#include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "base/certificate_files.h"
 #include "base/conninfo.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "check.h"
+#include "shared/key_directory.h"
+#include "net/secret_keys.h"
 
 #define SECONDS_PER_DAY			INT64CONST(86400)
 #define WARN_MAX_SECONDS		(21 * SECONDS_PER_DAY)
@@ -148,6 +153,8 @@ check_server_ssl_files(PgqReportFinding report)
 	{
 		const char *path = GetConfigOption(files[i].setting, false, false);
 
+		if (strcmp(path, PGQ_KEY_DIR_SERVER_PEM) == 0)	/* maintained by the quorum worker */
+			continue;
 		check_file_changed_since_reload(report, path, files[i].setting);
 		if (files[i].certificate)
 			check_certificate_expiry(report, path, files[i].authorities, files[i].setting);
@@ -169,6 +176,93 @@ pgq_check_certificates(PgqReportFinding report)
 	pgq_conninfo_get_value(conninfo, "sslcert", path, sizeof(path));
 	check_certificate_expiry(report, path, false, "sslcert in quorum.conninfo");
 	pgq_conninfo_get_value(conninfo, "sslrootcert", path, sizeof(path));
-	if (strcmp(path, "system") != 0)
+	if (strcmp(path, "system") != 0 && strcmp(path, PGQ_KEY_DIR_ROOT_CERT) != 0)
 		check_certificate_expiry(report, path, true, "sslrootcert in quorum.conninfo");
+}
+
+/* ---- encryption between members ---- */
+
+/* Report whether the quorum port uses TLS.  It accepts clear text while any secret has format 1. */
+static void
+check_quorum_port(PgqReportFinding report)
+{
+	PgqSecrets	secrets;
+	PgqReport	ignored;		/* an unusable secret file is reported with the settings */
+	bool		loaded = pgq_secrets_load(pgq_secret_file, &secrets, &ignored);
+	bool		encrypted = true;
+
+	for (int i = 0; loaded && i < secrets.lines; i++)
+		encrypted &= pgq_secret_format(secrets.item[i].bytes, secrets.item[i].size) == PGQ_SECRET_FORMAT_2;
+	explicit_bzero(&secrets, sizeof(secrets));
+	if (loaded && encrypted)
+		report("ok", NULL, NULL, "the quorum port is encrypted");
+	else if (loaded)
+		report("warning", "The cluster secret has the format of release 1.3.",
+			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
+			   "traffic on the quorum port is clear text");
+}
+
+/* Report whether connections to other members require TLS and verify the server. */
+static void
+check_member_connections(PgqReportFinding report)
+{
+	char		mode[PGQ_CONNINFO_VALUE_SIZE];
+	char		root_file[PGQ_CONNINFO_VALUE_SIZE];
+	char		gss_mode[PGQ_CONNINFO_VALUE_SIZE];
+	bool		always_verifies;
+
+	pgq_conninfo_get_value(pgq_conninfo, "sslmode", mode, sizeof(mode));
+	pgq_conninfo_get_value(pgq_conninfo, "sslrootcert", root_file, sizeof(root_file));
+	pgq_conninfo_get_value(pgq_conninfo, "gssencmode", gss_mode, sizeof(gss_mode));
+	always_verifies = strncmp(mode, "verify-", strlen("verify-")) == 0 ||
+		strcmp(root_file, "system") == 0 || strcmp(gss_mode, "require") == 0;
+	if (always_verifies || (strcmp(mode, "require") == 0 && pgq_file_exists(root_file)))
+		report("ok", NULL, NULL, "connections to other members are encrypted and verified");
+	else if (strcmp(mode, "require") != 0)
+		report("warning", "quorum.conninfo does not require TLS.",
+			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
+			   "WAL and sessions may travel between members as clear text");
+	else if (pgq_conninfo_uses_cluster_root() && !pgq_certificate_verification_is_off())
+		report("warning", "The file \"" PGQ_KEY_DIR_ROOT_CERT "\" is missing.", "Reload the server.",
+			   "the certificates of other members are not verified");
+	else
+		report("warning", psprintf("%s  A base backup and control of the network suffice to pose as a member.",
+								   pgq_conninfo_uses_cluster_root() ?
+								   "A member uses a certificate that the cluster has not issued." :
+								   "quorum.conninfo names no root certificate."),
+			   "Set sslmode=verify-full and sslrootcert in quorum.conninfo.",
+			   "the certificates of other members are not verified");
+}
+
+/* Warn if a private key is in the data directory, but not in the key directory. */
+static void
+check_key_is_not_in_backups(PgqReportFinding report, const char *path, const char *setting)
+{
+	if (path[0] == '\0' || strstr(path, PGQ_KEY_DIR "/") != NULL || !pgq_file_exists(path) ||
+		!(is_absolute_path(path) ? path_is_prefix_of_path(DataDir, path) :
+		  path_is_relative_and_below_cwd(path)))
+		return;
+	report("warning", psprintf("It is the file of %s, in the data directory.", setting),
+		   "Move it out of the data directory, and change the setting.",
+		   "every base backup contains the private key \"%s\"", path);
+}
+
+/*
+ * Report the findings of the topic "encryption".
+ */
+void
+pgq_check_encryption(PgqReportFinding report)
+{
+	char		problem[QUORUM_REASON_SIZE];
+	char		path[PGQ_CONNINFO_VALUE_SIZE];
+
+	check_quorum_port(report);
+	check_member_connections(report);
+	if (!pgq_certificate_passes_verification(problem))
+		report("warning", NULL, "Correct ssl, ssl_cert_file and ssl_key_file here, and reload the server.",
+			   "%s", problem);
+	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
+		check_key_is_not_in_backups(report, GetConfigOption("ssl_key_file", false, false), "ssl_key_file");
+	pgq_conninfo_get_value(pgq_conninfo, "sslkey", path, sizeof(path));
+	check_key_is_not_in_backups(report, path, "sslkey in quorum.conninfo");
 }

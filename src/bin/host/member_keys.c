@@ -1,0 +1,175 @@
+/*
+ * member_keys.c
+ *	  Locate and create a member's secret files, and configure TLS for its connections.
+ *
+ * A member of an encrypted cluster keeps its secret and password in the key directory (see
+ * shared/key_directory.h).  The server derives its certificates from the secret, so the command
+ * creates a certificate only to connect with a token.  I/O errors terminate the program.
+ */
+#include "member_keys.h"
+
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/file_utils.h"
+#include "shared/cluster_certificates.h"
+
+/*
+ * Return the path as the server resolves it: relative to the data directory, unless it is absolute.
+ */
+char *
+resolve_in_directory(const char *directory, const char *path)
+{
+	return is_absolute_path(path) ? pg_strdup(path) : psprintf("%s/%s", directory, path);
+}
+
+/*
+ * Return the value of a keyword in a connection string, or NULL if it has none.  conninfo may be
+ * NULL.
+ */
+char *
+conninfo_get_option(const char *conninfo, const char *keyword)
+{
+	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
+	char	   *value = NULL;
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+		if (o->val != NULL && o->val[0] != '\0' && strcmp(o->keyword, keyword) == 0)
+			value = pg_strdup(o->val);
+	PQconninfoFree(options);
+	return value;
+}
+
+/*
+ * Return true if the connection string verifies servers with the root that the secret yields.
+ */
+bool
+conninfo_uses_cluster_root(const char *conninfo)
+{
+	const char *path = conninfo_get_option(conninfo, "sslrootcert");
+
+	return path != NULL && strcmp(path, PGQ_KEY_DIR_ROOT_CERT) == 0;
+}
+
+static void
+collect_root_secrets(PgqRootSecrets *roots, const char *text)
+{
+	static const char space[] = " \t\r\n";
+
+	roots->count = 0;
+	for (text += strspn(text, space); *text != '\0'; text += strspn(text, space))
+	{
+		size_t		length = strcspn(text, space);
+
+		pgq_root_secrets_add(roots, text, length);
+		text += length;
+	}
+}
+
+/*
+ * Return true if the contents of a secret file include a format 2 secret.
+ */
+bool
+secret_enables_encryption(const char *text)
+{
+	PgqRootSecrets roots;
+
+	collect_root_secrets(&roots, text);
+	return roots.count > 0;
+}
+
+/*
+ * Return the contents of a new secret file: format 2 if "encrypted", otherwise format 1.
+ */
+char *
+secret_generate(bool encrypted)
+{
+	char		line[PGQ_SECRET_LINE_SIZE];
+
+	if (encrypted && !pgq_secret_generate(line))
+		pg_fatal("could not get random numbers");
+	return psprintf("%s\n", encrypted ? line : random_hex(32));
+}
+
+/*
+ * Durably create the key directory in a data directory, unless it exists.
+ */
+void
+key_directory_create(const char *directory)
+{
+	char	   *path = resolve_in_directory(directory, PGQ_KEY_DIR);
+
+	if (mkdir(path, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", path);
+	file_write_secret(resolve_in_directory(directory, PGQ_KEY_DIR_README), PGQ_KEY_DIR_README_TEXT);
+	if (fsync_parent_path(path) != 0)
+		exit(EXIT_DEGRADED);
+}
+
+/*
+ * Remove the secrets of the member from which a data directory was copied.  A base backup contains
+ * them if the cluster was not encrypted, and a volume snapshot always does.
+ */
+void
+member_keys_remove(const char *directory)
+{
+	const char *arguments[] = {"/bin/rm", "-rf", resolve_in_directory(directory, PGQ_KEY_DIR),
+		resolve_in_directory(directory, PGQ_PLAIN_SECRET),
+	resolve_in_directory(directory, PGQ_PLAIN_PASSFILE), NULL};
+
+	(void) run_program(arguments, NULL, NULL);
+}
+
+/*
+ * Return true for the certificate that Debian configures by default.  All hosts that were made from
+ * one image share its key, so we replace it.  path may be NULL.
+ */
+bool
+is_snakeoil_certificate(const char *path)
+{
+	return path != NULL && strstr(path, "ssl-cert-snakeoil") != NULL;
+}
+
+/*
+ * Add the settings that select the certificate in the key directory.  They are needed only to
+ * override other settings, because the library makes this certificate the default.
+ */
+void
+settings_add_cluster_certificate(Settings *settings)
+{
+	settings_add(settings, "ssl_cert_file", PGQ_KEY_DIR_SERVER_PEM);
+	settings_add(settings, "ssl_key_file", PGQ_KEY_DIR_SERVER_PEM);
+}
+
+/*
+ * Return the value of sslrootcert for connecting with a token, or NULL to keep that of its
+ * connection options.  The root certificate is derived from the token's secret into an anonymous
+ * file, which child processes inherit.
+ */
+const char *
+token_root_certificate_path(const Token *token)
+{
+	static char *path = NULL;
+	static char *cached_secret = NULL;
+	PgqRootSecrets roots;
+	char		pem[PGQ_PEM_SIZE];
+	int			fd;
+
+	if (token->unverified != NULL || token->secret == NULL ||
+		!conninfo_uses_cluster_root(token->conninfo))
+		return NULL;
+	collect_root_secrets(&roots, token->secret);
+	if (roots.count == 0)
+		return NULL;
+	if (path != NULL && strcmp(cached_secret, token->secret) == 0)
+		return path;
+	if (!pgq_root_certificates_make(&roots, pem))
+		pg_fatal("OpenSSL could not create the root certificate of the cluster");
+	fd = memfd_create("pg_quorum root certificate", 0);
+	if (fd < 0 || write(fd, pem, strlen(pem)) != (ssize_t) strlen(pem))
+		pg_fatal("could not write to memory: %m");
+	cached_secret = pg_strdup(token->secret);
+	path = psprintf("/proc/self/fd/%d", fd);
+	return path;
+}

@@ -1,0 +1,31 @@
+/*
+ * member_keys.h
+ *	  Locate and create a member's secret files, and configure TLS for its connections.
+ */
+#ifndef PGQ_MEMBER_KEYS_H
+#define PGQ_MEMBER_KEYS_H
+
+#include "member_config_files.h"
+#include "bin/base/token.h"
+#include "shared/key_directory.h"
+
+/* Options of quorum.conninfo that encrypt connections and verify the server with the derived root. */
+#define TLS_CONNINFO_OPTIONS	"sslmode=require gssencmode=disable sslrootcert=" PGQ_KEY_DIR_ROOT_CERT
+#define CHANNEL_BINDING_OPTION	"channel_binding=require"
+
+extern char *resolve_in_directory(const char *directory, const char *path);
+extern char *conninfo_get_option(const char *conninfo, const char *keyword);
+extern bool conninfo_uses_cluster_root(const char *conninfo);
+
+extern bool secret_enables_encryption(const char *text);
+extern char *secret_generate(bool encrypted);
+
+extern void key_directory_create(const char *directory);
+extern void member_keys_remove(const char *directory);
+
+extern bool is_snakeoil_certificate(const char *path);
+extern void settings_add_cluster_certificate(Settings *settings);
+
+extern const char *token_root_certificate_path(const Token *token);
+
+#endif							/* PGQ_MEMBER_KEYS_H */

@@ -1,0 +1,147 @@
+/*
+ * setup_encryption.c
+ *	  Decide whether a new cluster is encrypted, and plan the files and settings for that.
+ *
+ * A new cluster is encrypted unless the user passes --no-encrypt or supplies a secret of format 1.
+ * Settings that the user has made are kept: a certificate of the user's, and a quorum.conninfo that
+ * specifies an sslmode.  Used by init, restore and upgrade.
+ */
+#include "setup.h"
+
+#include <unistd.h>
+
+#include "member_keys.h"
+
+/*
+ * Finds a pg_hba.conf rule that would admit a member without SCRAM, which channel binding requires.
+ * Rules for loopback addresses count only if $1 is true.
+ */
+static const char rule_without_scram_sql[] =
+"SELECT EXISTS (SELECT FROM pg_catalog.pg_hba_file_rules WHERE type LIKE 'host%'"
+" AND auth_method NOT IN ('scram-sha-256', 'md5', 'reject')"
+" AND user_name && '{all," REPLICATION_ROLE "}'"
+" AND ($1::pg_catalog.bool OR address NOT IN ('127.0.0.1', '::1')))";
+
+static bool
+exists_in_data_directory(const Setup *setup, const char *path)
+{
+	return access(resolve_in_directory(setup->server.directory, path), F_OK) == 0;
+}
+
+/*
+ * Return the value that --set gives a setting, or "otherwise" if there is none.
+ */
+const char *
+setup_given_value(const Setup *setup, const char *name, const char *otherwise)
+{
+	for (int i = setup->extra.count - 1; i >= 0; i--)
+		if (pg_strcasecmp(setup->extra.names[i], name) == 0)
+			return setup->extra.values[i];
+	return otherwise;
+}
+
+/*
+ * Set setup->secret_file and setup->encrypted.  "configured" is the server's quorum.secret_file, or
+ * an empty string.  An existing secret is kept, and its format decides.
+ */
+void
+setup_choose_secret(Setup *setup, const char *configured)
+{
+	const char *path = setup_given_value(setup, "quorum.secret_file", configured);
+	char	   *text;
+
+	setup->secret_file = path[0] != '\0' ? path : PGQ_PLAIN_SECRET;
+	setup->encrypted = false;
+	if (setup->server.directory == NULL)
+		return;
+	if (strcmp(setup->secret_file, PGQ_PLAIN_SECRET) == 0 && !setup->no_encrypt &&
+		!exists_in_data_directory(setup, PGQ_PLAIN_SECRET) &&
+		setup_given_value(setup, "quorum.secret_file", NULL) == NULL)
+		setup->secret_file = PGQ_KEY_DIR_SECRET;
+	text = file_read_if_possible(resolve_in_directory(setup->server.directory, setup->secret_file));
+	setup->encrypted = text != NULL ? secret_enables_encryption(text) : !setup->no_encrypt;
+}
+
+/*
+ * Create the secret file and the password file, unless they exist.  setup_choose_secret() must have
+ * been called.
+ */
+void
+setup_secrets(const Setup *setup)
+{
+	const char *directory = setup->server.directory;
+
+	if (setup->encrypted)
+		key_directory_create(directory);
+	if (!exists_in_data_directory(setup, setup->secret_file))
+		file_write_secret(resolve_in_directory(directory, setup->secret_file),
+						  secret_generate(setup->encrypted));
+	if (passfile_read_password(directory, REPLICATION_ROLE) == NULL)
+		passfile_write(directory, setup->encrypted ? PGQ_KEY_DIR_PASSFILE : PGQ_PLAIN_PASSFILE,
+					   REPLICATION_ROLE, random_hex(24));
+}
+
+/*
+ * Return true if members will authenticate with SCRAM.  Our own pg_hba.conf rules use it, and they
+ * precede all others.
+ */
+static bool
+members_use_scram(const Setup *setup, PGconn *conn)
+{
+	const char *values[] = {setup->host == NULL || is_loopback_host(setup->host) ? "true" : "false"};
+
+	return conn == NULL || setup->network_count > 0 ||
+		!is_true(query_value(conn, rule_without_scram_sql, 1, values, STATEMENT_TIMEOUT_MS));
+}
+
+/*
+ * Return quorum.conninfo for the new cluster, based on the user's value, which may be empty.  conn
+ * is NULL for a data directory that we have just created.
+ */
+const char *
+setup_complete_conninfo(const Setup *setup, PGconn *conn, const char *given)
+{
+	static const char plain_default[] = "user=" REPLICATION_ROLE " passfile=" PGQ_PLAIN_PASSFILE;
+	bool		is_default = given[0] == '\0' || strcmp(given, plain_default) == 0;
+	const char *ssl = setup_given_value(setup, "ssl", "on");
+
+	if (is_default)
+		given = setup->encrypted && !exists_in_data_directory(setup, PGQ_PLAIN_PASSFILE) ?
+			"user=" REPLICATION_ROLE " passfile=" PGQ_KEY_DIR_PASSFILE : plain_default;
+	if (!setup->encrypted || pg_strcasecmp(ssl, "off") == 0 || pg_strcasecmp(ssl, "false") == 0 ||
+		conninfo_get_option(given, "sslmode") != NULL || conninfo_get_option(given, "sslrootcert") != NULL ||
+		conninfo_get_option(given, "gssencmode") != NULL || conninfo_get_option(given, "service") != NULL)
+		return given;
+	return psprintf("%s " TLS_CONNINFO_OPTIONS "%s", given,
+					is_default && members_use_scram(setup, conn) ? " " CHANNEL_BINDING_OPTION : "");
+}
+
+/*
+ * Add the SSL settings that a running server needs in an encrypted cluster.  A certificate that the
+ * server uses already is kept, except Debian's snakeoil.  Returns false if a query fails.
+ */
+bool
+setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *changes)
+{
+	PGresult   *now;
+	const char *certificate;
+	bool		ssl_is_on;
+
+	if (!setup->encrypted || setup->tls_configured || setup_given_value(setup, "ssl", NULL) != NULL)
+		return true;
+	now = sql_get_rows(conn, "SELECT setting AS ssl, source, pg_catalog.current_setting('ssl_cert_file')"
+					   " AS certificate FROM pg_catalog.pg_settings WHERE name = 'ssl'");
+	if (now == NULL)
+		return false;
+	certificate = result_field(now, 0, "certificate");
+	ssl_is_on = strcmp(result_field(now, 0, "ssl"), "on") == 0;
+	if (!ssl_is_on && strcmp(result_field(now, 0, "source"), "default") != 0)
+		settings_add(changes, "ssl", "on");
+	if (setup_given_value(setup, "ssl_cert_file", NULL) == NULL &&
+		strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0 &&
+		(ssl_is_on ? is_snakeoil_certificate(certificate) :
+		 strcmp(certificate, PGQ_DEFAULT_CERT_FILE) != 0 || exists_in_data_directory(setup, certificate)))
+		settings_add_cluster_certificate(changes);
+	PQclear(now);
+	return true;
+}
