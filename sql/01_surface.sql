@@ -13,7 +13,7 @@ ORDER BY pg_describe_object(classid, objid, objsubid) COLLATE "C";
 SELECT proname, pg_get_function_arguments(oid) AS arguments, provolatile, proparallel, proretset
 FROM pg_proc
 WHERE pronamespace = 'quorum'::regnamespace AND proname NOT LIKE 'get\_%'
-ORDER BY proname COLLATE "C";
+ORDER BY proname COLLATE "C", pronargs;
 
 SELECT c.relname, a.attname, format_type(a.atttypid, a.atttypmod) AS type
 FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid

@@ -488,8 +488,8 @@ typedef struct QuorumMemberView
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; 0 = not told */
 	QuorumDegradation lacks;			/* as its leader has added it up (E14) */
-	char		reason[QUORUM_REASON_SIZE]; /* its QuorumFacts.reason; of another member, only in the
-											 * leader's view */
+	char		reason[QUORUM_REASON_SIZE]; /* its QuorumFacts.reason; of another member, only in
+											 * the leader's view */
 	bool		answered;		/* it has said that it knows of no leader (F4) */
 	bool		in_sync_rule;
 } QuorumMemberView;

@@ -8,8 +8,8 @@
  * depend on a correct clock.  The curve is not Ed25519, because libpq cannot compute the channel
  * binding for such a certificate.
  *
- * The same object file is linked into the library and the command, so it uses only libc and OpenSSL.
- * Certificates are passed as PEM text in buffers of PGQ_PEM_SIZE bytes.
+ * The same object file is linked into the library and the command, so it uses only libc and
+ * OpenSSL.  Certificates are passed as PEM text in buffers of PGQ_PEM_SIZE bytes.
  */
 #define OPENSSL_API_COMPAT 0x10100000L	/* EC_KEY is the only interface common to 1.1.1 and 3 */
 

@@ -121,7 +121,7 @@ is_deeply([ asked() ], ["0 --no-ask-password restart postgresql\@$major-one.serv
 isnt(main_process('one'), $before, '... and knows the new process');
 unlike($text, qr/as root/, '... nothing is left to type');
 is(of("$base/home/token"), 'nobody 0600', 'the token belongs to the user of sudo');
-is(of("$base/one/pg_quorum.secret"), "$owner 0600", '... and the secret to the owner of the server');
+is(of("$base/one/pgsql_tmp.quorum/secret"), "$owner 0600", '... and the secret to the owner of the server');
 
 QuorumNodes::write_file("$base/asked", '>', '');
 chown 0, 0, "$base/home/token";
@@ -129,7 +129,7 @@ chown 0, 0, "$base/home/token";
 is($status, 0, 'root joins another server with one command, and a token that only root can read') or diag($text);
 is_deeply([ grep { !/ show / } asked() ], ["0 --no-ask-password start postgresql\@$major-two.service"], '... systemd starts it, asked by root');
 unlike($text, qr/as root/, '... nothing is left to type');
-is(of("$base/two/pg_quorum.secret"), "$owner 0600", '... and its files belong to the owner of the server');
+is(of("$base/two/pgsql_tmp.quorum/secret"), "$owner 0600", '... and its files belong to the owner of the server');
 ($status, $text) = typed('runuser', '-u', $owner, '--', "$bindir/pg_quorum", 'status', '-D', "$base/one");
 like($text, qr/2 voters/, 'both are members');
 

@@ -85,7 +85,7 @@ refused('no backup', qr/there is no backup in/, @restored);
 
 # The cluster has a past of more segments than are read ahead, and the leader has not kept what the backup begins with.
 as_dba(q{SELECT count(pg_logical_emit_message(true, 'a', repeat('past', 250000))) FROM generate_series(1, 70)});
-$ENV{PGPASSFILE} = directory(1) . '/pg_quorum.pgpass';
+$ENV{PGPASSFILE} = directory(1) . '/pgsql_tmp.quorum/pgpass';
 my ($rc, $out, $err) = run_it('pg_basebackup', '-D', directory(3), '-X', 'none', '-c', 'fast', '-h', '127.0.0.1', '-p', $port{1}[0], '-U', 'quorum_replicator',
 	'-T', "$space.1=$space.3", "--waldir=$wal.3");
 delete $ENV{PGPASSFILE};

@@ -61,7 +61,7 @@ cmp_ok($alerts, '>', 10, "the page has a command for $alerts alerts");
 # A server looks when its page is read first, and then once a minute: so these two come before the others.
 my $leader = leader();
 my ($other, $third) = grep { $_ != $leader } 1 .. 3;
-my $file = '/pg_quorum.pgpass';
+my $file = '/pgsql_tmp.quorum/pgpass';
 my $right = slurp_file(directory($other) . $file);
 sub write_password { my ($text) = @_; open(my $out, '>', directory($other) . $file) or die "$!\n"; print $out $text; close $out or die "$!\n"; return }
 write_password($right =~ s/:[^:]+$/:wrong\n/r);

@@ -161,7 +161,7 @@ like(log_of($old, $offset), qr/pg_rewind: Done/, 'when it is let in it is rewoun
 sub write_password
 {
 	my ($number, $password) = (@_, 'changed');
-	my $passfile = directory($number) . '/pg_quorum.pgpass';
+	my $passfile = directory($number) . '/pgsql_tmp.quorum/pgpass';
 
 	open(my $to, '>', $passfile) or die "$passfile: $!";
 	print $to "*:*:*:quorum_replicator:$password\n";

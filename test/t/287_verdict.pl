@@ -137,7 +137,7 @@ wait_until_healthy();
 
 # ---- a standby that cannot stream --------------------------------------------------------------
 
-my $passfile = directory(3) . '/pg_quorum.pgpass';
+my $passfile = directory(3) . '/pgsql_tmp.quorum/pgpass';
 my $passwords = slurp_file($passfile);
 truncate $passfile, 0;
 ask(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication});

@@ -3,7 +3,7 @@
 use QuorumTest;
 use QuorumByCommand;
 
-my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), "--token-file=$token", '--allow=127.0.0.1/32', @settings);
+my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), "--token-file=$token", '--allow=127.0.0.1/32', @settings);
 is($rc, 0, 'a cluster') or BAIL_OUT($out . $err . log_of(1));
 ($rc, $out, $err) = run_it('pg_quorum', 'join', place(2), '--delay=1h', '--allow=127.0.0.1/32', @settings, "\@$token");
 is($rc, 0, 'with a late member') or BAIL_OUT($out . $err . log_of(2));
@@ -64,7 +64,7 @@ wait_until('the late member has them', sub { file_of(2, 'pg_quorum.secret') eq f
 # ---- text of people -------------------------------------------------------------------------
 
 my $other = PostgreSQL::Test::Utils::tempdir() . '/other';
-my @init = ('pg_quorum', 'init', '--initdb', '-D', $other, '--name=n9', "--port=$port{3}[0]", @settings);
+my @init = ('pg_quorum', 'init', '--initdb', '--no-encrypt', '-D', $other, '--name=n9', "--port=$port{3}[0]", @settings);
 ($rc, $out, $err) = run_it(@init, "--address=127.0.0.1:$port{3}[1]", '--allow=10.0.0');
 like($err, qr/"10\.0\.0" is not a network/, 'a part of an address is no network');
 ($rc, $out, $err) = run_it(@init, "--address=no-such-host.invalid:$port{3}[1]");

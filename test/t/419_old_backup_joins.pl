@@ -12,7 +12,7 @@ done('init', '--initdb', place(1), @settings, '--set=max_prepared_transactions=2
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 done('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');
 {
-	local $ENV{PGPASSFILE} = directory(1) . '/pg_quorum.pgpass';
+	local $ENV{PGPASSFILE} = directory(1) . '/pgsql_tmp.quorum/pgpass';
 	my ($rc, @said) = run_it('pg_basebackup', '-D', directory(2), '-c', 'fast', '-h', '127.0.0.1', '-p', $port{1}[0], '-U', 'quorum_replicator');
 	is($rc, 0, 'a backup') or BAIL_OUT("@said");
 }

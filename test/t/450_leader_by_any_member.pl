@@ -25,7 +25,7 @@ my $role = 'quorum_members_log_in_by_this_name_with_the_session_of_a_client';
 my $leader = leader();
 my ($near, $far) = grep { $_ != $leader } 1 .. 3;
 my %password = (app => 'geheim', quiet => 'leise', chief => 'alles', copier => 'kopie');
-my $own = (slurp_file(directory(1) . '/pg_quorum.pgpass') =~ /([^:\n]+)\n/)[0];
+my $own = (slurp_file(directory(1) . '/pgsql_tmp.quorum/pgpass') =~ /([^:\n]+)\n/)[0];
 
 sub replayed
 {
@@ -213,7 +213,7 @@ is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), "t|$por
 
 # ---- tickets --------------------------------------------------------------------------------------------
 
-my ($secret) = split /\n/, slurp_file(directory($leader) . '/pg_quorum.secret');
+my ($secret) = split /\n/, slurp_file(directory($leader) . '/pgsql_tmp.quorum/secret');
 my (%id, %life, $ticket, $sealed, $guest);
 for my $number (1 .. 3)
 {

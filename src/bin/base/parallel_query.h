@@ -41,7 +41,7 @@ typedef struct ConnSpec
 								 * = none */
 	const char *command_line_options;	/* command-line options that select these parameters, each
 										 * preceded by a space; used in hints */
-	const char *passfile_name;	/* with -D: the member's password file, relative to that directory */
+	const char *passfile_name;	/* with -D: the member's password file, as a relative path */
 } ConnSpec;
 
 /* The steps of setting up a connection and running the caller's query, in order. */

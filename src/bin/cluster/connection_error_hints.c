@@ -26,7 +26,8 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 	if (spec->source == FROM_DIRECTORY)
 		return psprintf("The password in %s is not that of role \"%s\": copy the file "
 						"from a member that can stream.",
-						spec->passfile_name != NULL ? spec->passfile_name : PGQ_PLAIN_PASSFILE, role);
+						spec->passfile_name != NULL ? spec->passfile_name : PGQ_PLAIN_PASSFILE,
+						role);
 	return psprintf("Look for the password of role \"%s\" in ~/.pgpass, PGPASSFILE or PGPASSWORD.",
 					role);
 }

@@ -108,8 +108,9 @@ spec_ignore_environment(ConnSpec *spec)
 }
 
 /*
- * Stop requiring channel binding if the server is verified anyway.  Binding needs TLS and SCRAM, and
- * pg_hba.conf may treat this program differently from members: for example, "trust" for localhost.
+ * Stop requiring channel binding if the server is verified anyway.  Binding needs TLS and SCRAM,
+ * and pg_hba.conf may treat this program differently from members: for example, "trust" for
+ * localhost.
  */
 static void
 spec_relax_channel_binding(ConnSpec *spec)
@@ -601,7 +602,8 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 		connspec_set_option(spec, "user", common->username);
 
 	/* The members' requirement of channel binding holds neither for other roles nor on a socket. */
-	if (spec->as_member && (common->username != NULL || (common->host != NULL && common->host[0] == '/')))
+	if (spec->as_member &&
+		(common->username != NULL || (common->host != NULL && common->host[0] == '/')))
 		connspec_set_option(spec, "channel_binding", "prefer");
 	connspec_set_option(spec, "target_session_attrs", "any");
 	connspec_set_option(spec, "fallback_application_name", "pg_quorum");

@@ -9,7 +9,9 @@
 #include "bin/base/token.h"
 #include "shared/key_directory.h"
 
-/* Options of quorum.conninfo that encrypt connections and verify the server with the derived root. */
+/*
+ * Options of quorum.conninfo that encrypt connections and verify the server with the derived root.
+ */
 #define TLS_CONNINFO_OPTIONS	"sslmode=require gssencmode=disable sslrootcert=" PGQ_KEY_DIR_ROOT_CERT
 #define CHANNEL_BINDING_OPTION	"channel_binding=require"
 

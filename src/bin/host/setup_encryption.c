@@ -140,7 +140,8 @@ setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *changes)
 	if (setup_given_value(setup, "ssl_cert_file", NULL) == NULL &&
 		strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0 &&
 		(ssl_is_on ? is_snakeoil_certificate(certificate) :
-		 strcmp(certificate, PGQ_DEFAULT_CERT_FILE) != 0 || exists_in_data_directory(setup, certificate)))
+		 strcmp(certificate, PGQ_DEFAULT_CERT_FILE) != 0 ||
+		 exists_in_data_directory(setup, certificate)))
 		settings_add_cluster_certificate(changes);
 	PQclear(now);
 	return true;

@@ -380,7 +380,8 @@ write_auto_conf(const Clone *clone, const Token *token)
 	settings_add(&settings, "quorum.address", clone->address);
 	settings_add(&settings, "quorum.secret_file", secret_file_name(token));
 	settings_add(&settings, "primary_conninfo",
-				 build_source_conninfo(clone, token, token->password != NULL ? passfile_name(token) : NULL,
+				 build_source_conninfo(clone, token,
+									   token->password != NULL ? passfile_name(token) : NULL,
 									   NULL));
 	log_add_collector_settings(&clone->server, &settings);
 	for (int i = 0; i < clone->extra.count; i++)

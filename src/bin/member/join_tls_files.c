@@ -3,9 +3,9 @@
  *	  Give a new member its own certificates and keys, never those of the member that was cloned.
  *
  * A base backup contains every key that the user keeps in the data directory.  We remove those as
- * soon as the copy is complete.  Files that the settings name by a relative path are then taken from
- * the current directory, where libpq also looks for them while the command connects.  If there is no
- * server certificate, the member starts with the one in its key directory.
+ * soon as the copy is complete.  Files that the settings name by a relative path are then taken
+ * from the current directory, where libpq also looks for them while the command connects.  If there
+ * is no server certificate, the member starts with the one in its key directory.
  */
 #include "clone_by_basebackup.h"
 
@@ -45,15 +45,16 @@ remove_copied_file(const Clone *clone, const char *path)
 {
 	const char *source = clone->leader_directory;
 
-	if (path != NULL && source != NULL && path_is_prefix_of_path(source, path) && path[strlen(source)] == '/')
+	if (path != NULL && source != NULL && path_is_prefix_of_path(source, path) &&
+		path[strlen(source)] == '/')
 		path += strlen(source) + 1;
 	if (is_user_file(path))
 		(void) unlink(resolve_in_directory(clone->server.directory, path));
 }
 
 /*
- * Remove all secrets, private keys and their certificates from a fresh copy of another member.  That
- * member may be a standby, so the copied configuration is consulted as well as the leader's.
+ * Remove all secrets, private keys and their certificates from a fresh copy of another member.
+ * That member may be a standby, so the copied configuration is consulted as well as the leader's.
  */
 void
 clone_remove_source_keys(const Clone *clone)
@@ -79,7 +80,8 @@ clone_remove_source_keys(const Clone *clone)
 static bool
 install_file(const Clone *clone, const char *path)
 {
-	char	   *target = is_user_file(path) ? resolve_in_directory(clone->server.directory, path) : NULL;
+	char	   *target =
+		is_user_file(path) ? resolve_in_directory(clone->server.directory, path) : NULL;
 	char	   *parent;
 	char	   *text;
 
@@ -156,7 +158,9 @@ clone_find_tls_error(const Clone *clone)
 	conn = PQconnectdb(text->data);
 	libpq_env_restore();
 
-	/* An error from the server, which comes after the handshake, has two spaces after its severity. */
+	/*
+	 * An error from the server, which comes after the handshake, has two spaces after its severity.
+	 */
 	if (PQstatus(conn) != CONNECTION_OK && strstr(PQerrorMessage(conn), ":  ") == NULL &&
 		(strstr(PQerrorMessage(conn), "certificate") != NULL || strstr(PQerrorMessage(conn), "SSL") != NULL))
 		error = pnstrdup(PQerrorMessage(conn), strcspn(PQerrorMessage(conn), "\n"));

@@ -27,8 +27,9 @@ append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 }
 
 /*
- * Append the sslmode and sslrootcert used for the members; they are valid for any role.  Servers use
- * the result too, so the root certificate that we derive from a token is replaced by the old server's.
+ * Append the sslmode and sslrootcert used for the members; they are valid for any role.  Servers
+ * use the result too, so the root certificate that we derive from a token is replaced by the old
+ * server's.
  */
 static void
 append_ssl_options(PQExpBuffer text, const UpgradeState *upgrade)

@@ -266,9 +266,11 @@ static bool
 old_cluster_is_encrypted(const UpgradeState *upgrade)
 {
 	const char *path = server_setting(&upgrade->env.old_server, "quorum.secret_file");
-	char	   *text = file_read_if_possible(resolve_in_directory(upgrade->env.old_server.directory,
-																  path != NULL ? path : PGQ_PLAIN_SECRET));
+	char	   *text;
 
+	path = resolve_in_directory(upgrade->env.old_server.directory,
+								path != NULL ? path : PGQ_PLAIN_SECRET);
+	text = file_read_if_possible(path);
 	return text != NULL && secret_enables_encryption(text);
 }
 

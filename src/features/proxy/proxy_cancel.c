@@ -68,7 +68,9 @@ wait_for_close(pgsocket sock, uint64 until)
 	return true;
 }
 
-/* After a failed OpenSSL call, wait until it can be repeated.  Returns false on error or timeout. */
+/*
+ * After a failed OpenSSL call, wait until it can be repeated.  Returns false on error or timeout.
+ */
 static bool
 wait_for_tls(SSL *tls, int result, uint64 until)
 {
@@ -76,7 +78,8 @@ wait_for_tls(SSL *tls, int result, uint64 until)
 
 	return (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) &&
 		wait_for_socket(SSL_get_fd(tls),
-						error == SSL_ERROR_WANT_READ ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE, until);
+						error == SSL_ERROR_WANT_READ ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE,
+						until);
 }
 
 /*
@@ -149,7 +152,8 @@ pgq_proxy_forward_cancel(PGconn *conn, const PgqProxyCancelKey *key)
 	if (session == NULL)
 		sent = sent && connect_and_send(sock, &address, length, packet, size, until);
 	else
-		sent = sent && connect_and_send(sock, &address, length, ssl_request, sizeof(ssl_request), until) &&
+		sent = sent &&
+			connect_and_send(sock, &address, length, ssl_request, sizeof(ssl_request), until) &&
 			send_in_tls(sock, session, packet, (int) size, until);
 	if (!sent || !wait_for_close(sock, until))
 		ereport(LOG,

@@ -105,7 +105,7 @@ update_server_certificate(const char *secret)
 			pgq_server_certificate_make(secret != NULL ? secret : random_secret, pem))
 			replaced = pgq_key_directory_create() && write_key_file(PGQ_KEY_DIR_SERVER_PEM, pem);
 		else
-			ereport(WARNING, (errmsg("quorum: OpenSSL could not create the server certificate")));
+			ereport(LOG, (errmsg("quorum: OpenSSL could not create the server certificate")));
 	}
 	explicit_bzero(pem, sizeof(pem));
 	return replaced;
@@ -126,7 +126,7 @@ update_root_certificates(const PgqRootSecrets *roots)
 	if (roots->count == 0 || pgq_root_certificates_are_current(roots, pem))
 		return;
 	if (!pgq_root_certificates_make(roots, pem))
-		ereport(WARNING, (errmsg("quorum: OpenSSL could not create the root certificate")));
+		ereport(LOG, (errmsg("quorum: OpenSSL could not create the root certificate")));
 	else if (pgq_key_directory_create())
 		(void) write_key_file(PGQ_KEY_DIR_ROOT_CERT, pem);
 }
@@ -267,7 +267,8 @@ read_certificate_chain(const char *path)
 	BIO		   *input = BIO_new_file(path, "r");
 	X509	   *cert;
 
-	while (chain != NULL && input != NULL && (cert = PEM_read_bio_X509(input, NULL, NULL, NULL)) != NULL)
+	while (chain != NULL && input != NULL &&
+		   (cert = PEM_read_bio_X509(input, NULL, NULL, NULL)) != NULL)
 		if (sk_X509_push(chain, cert) == 0)
 			X509_free(cert);
 	BIO_free(input);

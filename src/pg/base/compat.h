@@ -114,7 +114,8 @@
 
 /* PostgreSQL 16 merged the privilege checks of all object types. */
 #if PG_VERSION_NUM >= 160000
-#define pgq_function_aclcheck(oid, role, mode)	object_aclcheck(ProcedureRelationId, oid, role, mode)
+#define pgq_function_aclcheck(oid, role, mode) \
+	object_aclcheck(ProcedureRelationId, oid, role, mode)
 #else
 #define pgq_function_aclcheck(oid, role, mode)	pg_proc_aclcheck(oid, role, mode)
 #endif

@@ -192,7 +192,8 @@ check_quorum_port(PgqReportFinding report)
 	bool		encrypted = true;
 
 	for (int i = 0; loaded && i < secrets.lines; i++)
-		encrypted &= pgq_secret_format(secrets.item[i].bytes, secrets.item[i].size) == PGQ_SECRET_FORMAT_2;
+		encrypted &= pgq_secret_format(secrets.item[i].bytes, secrets.item[i].size) ==
+			PGQ_SECRET_FORMAT_2;
 	explicit_bzero(&secrets, sizeof(secrets));
 	if (loaded && encrypted)
 		report("ok", NULL, NULL, "the quorum port is encrypted");

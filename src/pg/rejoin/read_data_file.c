@@ -74,8 +74,8 @@ pgq_read_data_file(PG_FUNCTION_ARGS)
 				 errmsg("permission denied for file \"%s\"", path),
 				 errdetail("Only PostgreSQL's data files can be read, by their path relative to the data directory."),
 				 errhint("Use pg_read_binary_file() as a superuser.")));
-	fmgr_info(PG_NARGS() == 1 ? F_PG_READ_BINARY_FILE_TEXT : F_PG_READ_BINARY_FILE_TEXT_INT8_INT8_BOOL,
-			  &builtin);
+	fmgr_info(PG_NARGS() == 1 ? F_PG_READ_BINARY_FILE_TEXT :
+			  F_PG_READ_BINARY_FILE_TEXT_INT8_INT8_BOOL, &builtin);
 	return builtin.fn_addr(fcinfo);
 }
 
@@ -118,7 +118,8 @@ redirect_walker(Node *node, void *context)
 		FuncExpr   *call = (FuncExpr *) node;
 
 		if ((call->funcid == F_PG_READ_BINARY_FILE_TEXT ||
-			 call->funcid == F_PG_READ_BINARY_FILE_TEXT_INT8_INT8_BOOL) && !may_execute(call->funcid))
+			 call->funcid == F_PG_READ_BINARY_FILE_TEXT_INT8_INT8_BOOL) &&
+			!may_execute(call->funcid))
 		{
 			Oid			replacement = find_replacement(list_length(call->args));
 
@@ -142,8 +143,8 @@ pgq_read_data_file_applies_to(const char *role_name)
 }
 
 /*
- * In a SELECT, replace each call of pg_read_binary_file() by quorum.read_data_file(), if the current
- * user may execute only the latter.  Called from post_parse_analyze_hook.
+ * In a SELECT, replace each call of pg_read_binary_file() by quorum.read_data_file(), if the
+ * current user may execute only the latter.  Called from post_parse_analyze_hook.
  */
 void
 pgq_read_data_file_redirect(Query *query)

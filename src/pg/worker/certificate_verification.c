@@ -5,10 +5,10 @@
  * Members verify each other with the cluster's root certificate.  A user may install another
  * certificate on a member for the sake of applications, and the others must still be able to follow
  * that member after a failover.  Each standby therefore reports on the quorum port whether its
- * certificate is foreign.  If one is, the leader turns verification off, and its heartbeats make all
- * standbys do the same.  The leader turns it on again when every member with data has reported the
- * cluster's certificate.  Reports of witnesses are ignored, so that a witness's key cannot be used
- * to turn verification off.
+ * certificate is foreign.  If one is, the leader turns verification off, and its heartbeats make
+ * all standbys do the same.  The leader turns it on again when every member with data has reported
+ * the cluster's certificate.  Reports of witnesses are ignored, so that a witness's key cannot be
+ * used to turn verification off.
  *
  * Runs in the quorum worker.  Files are accessed only at a reload and when the state changes.
  */
@@ -56,7 +56,8 @@ all_members_confirmed(const QuorumView *view)
 	{
 		const QuorumMemberView *other = &view->members[i];
 
-		if (!other->is_self && other->member.kind != QUORUM_WITNESS && confirmed[i] != other->member.id)
+		if (!other->is_self && other->member.kind != QUORUM_WITNESS &&
+			confirmed[i] != other->member.id)
 			return false;
 	}
 	return true;
@@ -102,7 +103,8 @@ pgq_certificate_on_peer_message(const QuorumMessage *message)
 	}
 	else if (message->type == QUORUM_MSG_HEARTBEAT_ACK && view->leader == view->node_id)
 	{
-		confirmed[sender - view->members] = message->foreign_certificate ? QUORUM_NO_NODE : message->from;
+		confirmed[sender - view->members] =
+			message->foreign_certificate ? QUORUM_NO_NODE : message->from;
 		if (message->foreign_certificate)
 			set_verification(false);
 	}

@@ -1,0 +1,128 @@
+# Nothing that members send to each other reveals a row, a name or a secret.
+#
+# A preloaded library records every byte that the servers, the command and their child programs write to
+# a TCP socket, during a join, streaming, a forwarded session, a cancel request, a failover and a rewind.
+# The test's own sessions use Unix sockets.  A cluster made with --no-encrypt is the control.
+
+use QuorumTest;
+use QuorumByCommand;
+use QuorumPreload;
+
+my $recordings = PostgreSQL::Test::Utils::tempdir();
+my $recorder = QuorumPreload::library('recorder', <<'C', qq{-DRECORDING="$recordings/traffic"}) // plan skip_all => 'there is no compiler';
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+#define NEXT(name) ((__typeof__(&name)) dlsym(RTLD_NEXT, #name))
+static void record(int fd, const struct iovec *parts, int count)
+{
+	struct sockaddr_storage address;
+	socklen_t length = sizeof(address);
+	int saved = errno, file;
+
+	if (getsockname(fd, (struct sockaddr *) &address, &length) == 0 &&
+		(address.ss_family == AF_INET || address.ss_family == AF_INET6) &&
+		(file = open(RECORDING, O_WRONLY | O_APPEND | O_CREAT, 0600)) >= 0)
+	{
+		syscall(SYS_writev, file, parts, count);
+		close(file);
+	}
+	errno = saved;
+}
+#define RECORD(fd, data, size) record(fd, &(struct iovec) {(void *) data, size}, 1)
+ssize_t write(int fd, const void *data, size_t size) { RECORD(fd, data, size); return NEXT(write)(fd, data, size); }
+ssize_t send(int fd, const void *data, size_t size, int flags) { RECORD(fd, data, size); return NEXT(send)(fd, data, size, flags); }
+ssize_t writev(int fd, const struct iovec *parts, int count) { record(fd, parts, count); return NEXT(writev)(fd, parts, count); }
+ssize_t sendmsg(int fd, const struct msghdr *message, int flags)
+{
+	record(fd, message->msg_iov, message->msg_iovlen);
+	return NEXT(sendmsg)(fd, message, flags);
+}
+C
+
+sub succeeds
+{
+	my (@command) = @_;
+	my ($rc, $out, $err) = run_it(@command);
+	die "@command: $out$err" if $rc != 0;
+	return $out;
+}
+
+sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) // 0 }
+
+# A session that a standby forwards to the leader, with a statement that the client cancels.
+sub forward_session
+{
+	my ($standby, $leader) = @_;
+	my @psql = ('psql', '-XAtq', '-d', "host=$sockets port=$port{$standby}[0] user=app dbname=postgres options=-cquorum.connect_to=leader");
+	my ($out, $err) = ('', '');
+
+	is(succeeds(@psql, '-c', q{SELECT 'forwarded-row', pg_is_in_recovery()}), "forwarded-row|f\n", 'a session is forwarded');
+	my $session = IPC::Run::start([ @psql, '-c', 'SELECT pg_sleep(170)' ], '>', \$out, '2>', \$err, IPC::Run::timeout(160));
+	my $pid = wait_until('the statement', sub { ask($leader, q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
+	$session->signal('INT');
+	$session->finish;
+	like($err, qr/canceling statement due to user request/, '... and so is its cancel request');
+	return pack('NN', 80877102, $pid);
+}
+
+# The leader dies with WAL that no other member has, and returns.
+sub fail_over_and_rewind
+{
+	my ($old, @others) = @_;
+
+	kill 'STOP', split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication');
+	ask($old, q{SELECT pg_logical_emit_message(false, 'lost', repeat('x', 100000)); SELECT pg_switch_wal()});
+	kill_node($old);
+	my $new = wait_until('a new leader', sub { (grep { (ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } @others)[0] });
+	wait_until('a commit', sub { defined ask($new, q{INSERT INTO t VALUES ('row-after-' || 'failover')}) });
+	succeeds('pg_ctl', '-D', directory($old), '-l', directory($old) . '/server.log', '-w', 'start');
+	wait_until('the former leader streams', sub { streams($new) == 2 });
+	like(log_of($old), qr/pg_rewind took/, 'the former leader is rewound');
+	unlike(log_of($old), qr/pg_basebackup/, '... and not cloned');
+	return;
+}
+
+# Run a cluster of these three nodes, and return the names of the things that its traffic reveals.
+sub revealed_by
+{
+	my ($nodes, $secret_file, $password_file, @options) = @_;
+	my ($first, @others) = @$nodes;
+	local $ENV{LD_PRELOAD} = $recorder;
+
+	unlink "$recordings/traffic";
+	succeeds('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token", @options);
+	my $hba = directory($first) . '/pg_hba.conf';
+	my $rules = slurp_file($hba);
+	unlink $hba;
+	append_to_file($hba, "local all app trust\n${rules}host all app 127.0.0.1/32 trust\n" =~ s/^host +all +all .*//gmr);
+	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text; SELECT pg_reload_conf()});
+	succeeds('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
+	ask($first, q{INSERT INTO t VALUES ('streamed-' || 'row')});
+	my $cancel_request = forward_session($others[0], $first);
+	fail_over_and_rewind($first, @others);
+	kill_node($_) for @$nodes;
+
+	my $traffic = slurp_file("$recordings/traffic");
+	my %searched = (
+		'base backup' => 'row-before-join', 'cancel key' => $cancel_request, 'forwarded session' => 'forwarded-row',
+		'member name' => 'member_name_', 'password' => slurp_file(directory($first) . "/$password_file") =~ /([^:\n]+)$/,
+		'rewind' => 'pg_read_binary_file(path', 'role' => 'quorum_replicator',
+		'secret' => slurp_file(directory($first) . "/$secret_file") =~ /([0-9a-f]{64})/, 'stream' => 'streamed-row',
+		'stream after failover' => 'row-after-failover', 'stream proof' => 'quorum.stream_proof=');
+	cmp_ok(length $traffic, '>', 20_000_000, 'the recording includes two base backups');
+	return [ grep { index($traffic, $searched{$_}) >= 0 } sort keys %searched ];
+}
+
+is_deeply(revealed_by([ 1, 2, 3 ], 'pgsql_tmp.quorum/secret', 'pgsql_tmp.quorum/pgpass'), [], 'the traffic of a new cluster reveals nothing');
+is_deeply(revealed_by([ 4, 5, 6 ], 'pg_quorum.secret', 'pg_quorum.pgpass', '--no-encrypt'),
+	[ 'base backup', 'cancel key', 'forwarded session', 'member name', 'password', 'rewind', 'role', 'secret', 'stream', 'stream after failover', 'stream proof' ],
+	'with --no-encrypt it reveals everything');
+ok(!-e directory($_) . '/pgsql_tmp.quorum', "... and n$_ has no key directory") for 4, 5;
+
+done_testing();

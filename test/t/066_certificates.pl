@@ -1,0 +1,190 @@
+# Certificates and keys of an encrypted cluster: the derived root, what backups and the replication role
+# can see, a certificate for applications only, and the user's own PKI.
+
+use QuorumTest;
+use Cwd ();
+use QuorumByCommand;
+
+plan skip_all => 'openssl is not installed' if system('command -v openssl >/dev/null') != 0;
+
+my $work = PostgreSQL::Test::Utils::tempdir();
+my $started_in = Cwd::getcwd();
+
+sub succeeds
+{
+	my (@command) = @_;
+	my ($rc, $out, $err) = run_it(@command);
+	die "@command: $out$err" if $rc != 0;
+	return $out;
+}
+
+sub key_file { return directory($_[0]) . "/pgsql_tmp.quorum/$_[1]" }
+sub write_file { my ($path, $text) = @_; unlink $path; append_to_file($path, $text); chmod 0600, $path; return }
+sub reload { ask($_, 'SELECT pg_reload_conf()') for @_; return }
+sub start { return succeeds('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-w', 'start') }
+sub warnings { return ask($_[0], q{SELECT string_agg(what, E'\n') FROM quorum.check() WHERE topic = 'encryption' AND severity <> 'ok'}) // 'no answer' }
+sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state = 'streaming' AND ssl}) // 0 }
+
+# Output and errors of a statement, run as the replication role with the files of node 1.
+sub as_member
+{
+	my ($node, $sql, $options) = @_;
+	return join '', (run_it('psql', '-XAtqw', '-c', $sql, '-d', "host=127.0.0.1 port=$port{$node}[0] dbname=postgres user=quorum_replicator sslmode=require"
+		. ' channel_binding=require passfile=' . key_file(1, 'pgpass') . ' sslrootcert=' . key_file(1, 'root.crt') . ' ' . ($options // '')))[1, 2];
+}
+
+# Write server.crt and server.key for 127.0.0.1, issued by the test's own authority.
+sub certify
+{
+	my ($directory, $name) = @_;
+	my @key = qw(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes);
+
+	succeeds('openssl', 'req', '-x509', @key, '-keyout', "$work/ca.key", '-out', "$work/root.crt", '-subj', '/CN=authority') if !-e "$work/ca.key";
+	my $request = succeeds('openssl', 'req', @key, '-keyout', "$directory/server.key", '-subj', '/CN=' . ($name // '127.0.0.1'));
+	succeeds(\$request, 'openssl', 'x509', '-req', '-CA', "$work/root.crt", '-CAkey', "$work/ca.key", '-set_serial', 1 + int rand 1e9, '-out', "$directory/server.crt");
+	chmod 0600, "$directory/server.key";
+	return;
+}
+
+# ---- the derived root ----------------------------------------------------------------------
+
+my $secret = 'pgq2-secret:' . unpack 'H*', pack 'C*', 0 .. 31;
+write_file("$work/secret", "$secret\n");
+succeeds('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token", "--set=quorum.secret_file=$work/secret");
+succeeds('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
+is(streams(1), 2, 'with a secret of the user in format 2, all streams use TLS');
+is(warnings(2), '', '... and check has no warning');
+
+# Computed with Python's hmac and integers, following RFC 5869 and FIPS 186-5.
+like(succeeds('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr, qr/pub043362c7a1f19be6e5c05e8f960e43173cad59c25cc183708cebfa6f091f621428/, 'the root has the known public key');
+like(succeeds('openssl', 'x509', '-in', key_file(2, 'server.pem'), '-noout', '-dates'), qr/1970 GMT\n.*9999 GMT/, 'a certificate is valid from 1970 to 9999');
+is(scalar keys %{ { map { slurp_file(key_file($_, 'server.pem')) =~ /(-----BEGIN PRIVATE KEY.*)/s, 1 } 1 .. 3 } }, 3, 'each member has its own key');
+is(as_member(2, 'SELECT 1'), "1\n", "one member's root verifies another member");
+
+# ---- the replication role ------------------------------------------------------------------
+
+is(as_member(2, q{SELECT length(pg_read_binary_file('global/pg_control'))}, $_), "8192\n", "the replication role reads data files $_") for '', 'replication=database';
+for my $path ('pgsql_tmp.quorum/secret', key_file(2, 'secret'), 'base/../pgsql_tmp.quorum/secret', 'pg_tblspc/1/secret')
+{
+	like(as_member(2, "SELECT $_"), qr/permission denied for file/, "... but not $_") for "pg_read_binary_file('$path')", "quorum.read_data_file('$path', 0, 99, true)";
+}
+like(as_member(2, q{SELECT pg_read_binary_file('pgsql_tmp.quorum/secret', 0, 99)}), qr/permission denied for function/, '... nor with another function');
+
+# ---- a base backup -------------------------------------------------------------------------
+
+succeeds('pg_basebackup', '-D', directory(4), '-c', 'fast', '-h', $sockets, '-p', $port{1}[0]);
+my ($password) = slurp_file(key_file(1, 'pgpass')) =~ /([^:\n]+)$/;
+is((run_it('grep', '-rlF', '-e', substr($secret, 12), '-e', $password, '-e', 'PRIVATE KEY', directory(4)))[1], '', 'a base backup has no secret, password or private key');
+append_to_file(directory(4) . '/postgresql.auto.conf', "port = $port{4}[0]\nquorum.address = '127.0.0.1:$port{4}[1]'\nquorum.secret_file = 'none'\n");
+start(4);
+like(as_member(4, 'SELECT 1'), qr/certificate verify failed/, 'a server that runs on it cannot pose as a member');
+kill_node(4);
+append_to_file(directory(4) . '/postgresql.auto.conf', "shared_preload_libraries = ''\n");
+succeeds('rm', '-r', key_file(4, ''));
+start(4);
+is(ask(4, 'SHOW ssl'), 'off', 'it also starts without the library');
+kill_node(4);
+
+# ---- the files follow the secret -----------------------------------------------------------
+
+my $next = 'pgq2-secret:' . 'ab' x 32;
+my $before = slurp_file(key_file(3, 'server.pem'));
+for my $lines ([ $secret, $next ], [ $next, $secret ], [$next])
+{
+	write_file($_, join '', map { "$_\n" } @$lines) for "$work/secret", key_file(2, 'secret'), key_file(3, 'secret');
+	reload(1 .. 3);
+	wait_until('the roots', sub { !grep { (() = slurp_file(key_file($_, 'root.crt')) =~ /BEGIN/g) != @$lines } 1 .. 3 });
+	wait_until('a verified connection', sub { as_member(3, 'SELECT 1') eq "1\n" });
+}
+isnt(slurp_file(key_file(3, 'server.pem')), $before, 'a new secret signs the certificate again');
+is(slurp_file(key_file(3, 'server.pem')) =~ s/.*END CERTIFICATE//sr, $before =~ s/.*END CERTIFICATE//sr, '... and the key stays');
+like((run_it('pg_quorum', 'status', "--token=\@$token"))[2], qr/certificate verify failed.*print a new token/s, '... and the old token is useless');
+
+my %saved = map { $_ => slurp_file(key_file(3, $_)) } qw(secret pgpass);
+succeeds('rm', '-r', key_file(3, ''));
+like(warnings(3), qr/certificates of other members are not verified/, 'check notices that the key directory was deleted');
+reload(3);
+wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 'SELECT 1') eq "1\n" });
+kill_node(3);
+succeeds('rm', '-r', key_file(3, ''));
+start(3);
+like(wait_until('the reason', sub { ask(3, 'SELECT reason FROM quorum.status') }), qr/secret/, 'a stopped member starts without the directory, and reports the missing secret');
+kill_node(3);
+write_file(key_file(3, $_), $saved{$_}) for keys %saved;
+start(3);
+wait_until('n3 streams', sub { streams(leader()) == 2 && as_member(3, 'SELECT 1') eq "1\n" });
+pass('... and works again with a copy of secret and password');
+
+# ---- a certificate for applications only ---------------------------------------------------
+
+my $old = leader();
+my ($own, $third) = grep { $_ != $old } 1 .. 3;
+certify(directory($own), 'db.example.com');
+reload($own);
+wait_until('no member verifies', sub { !grep { -e key_file($_, 'root.crt') } 1 .. 3 });
+like(log_of($third), qr/WARNING:  quorum: the certificates of other members are no longer verified/, "one member's own certificate turns verification off on all");
+like(warnings($third), qr/certificates of other members are not verified/, '... which check reports');
+like(warnings($own), qr/every base backup contains the private key "server.key"/, '... as well as the key in the data directory');
+succeeds('pg_quorum', 'switchover', "n$own", '-D', directory($old));
+wait_until('streams from it', sub { streams($own) == 2 });
+pass('the others follow that member');
+succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
+is((run_it('pg_quorum', 'uri', "--token=\@$token"))[0], 0, '... and a new token works');
+unlink map { directory($own) . "/server.$_" } qw(crt key);
+reload($own);
+wait_until('all members verify', sub { !grep { !-e key_file($_, 'root.crt') } 1 .. 3 });
+is(warnings($third), '', 'verification returns when the certificate is removed');
+
+# ---- the user's own PKI --------------------------------------------------------------------
+
+for my $node (1 .. 3)
+{
+	certify(directory($node));
+	write_file(directory($node) . '/root.crt', slurp_file("$work/root.crt"));
+	ask($node, q{ALTER SYSTEM SET quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass sslmode=verify-full sslrootcert=root.crt'});
+}
+reload(1 .. 3);
+wait_until('verify-full', sub { (run_it('pg_quorum', 'uri', '-D', directory($own)))[1] =~ /&sslmode=verify-full$/ });
+succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
+my @join = ('pg_quorum', 'join', place(5), @settings, "\@$token");
+like((run_it(@join))[2], qr/"root.crt" does not exist.*current directory/s, 'join says where the root certificate has to be');
+
+chdir $work or die "chdir: $!";
+my ($rc, $out, $err) = run_it(@join);
+like("$rc $err", qr/^1 .*"n5" stays a learner, because the other members would reject its certificate/s, 'without a certificate, the new member stays a learner');
+ok(!-e directory(5) . '/server.key', "... and has not the leader's key");
+wait_until('the reason', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /could not follow it: its certificate fails verification/ });
+like((run_it('pg_quorum', 'status', '-D', directory($own)))[1], qr/n5.*certificate/, '... which status explains');
+
+certify(directory(5), 'another.host');
+reload(5);
+wait_until('the host name', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /not issued for the host/ });
+certify(directory(5));
+reload(5);
+wait_until('no reason', sub { (ask(5, q{SELECT coalesce(reason, '') FROM quorum.status}) // 'follow') !~ /follow/ });
+like(succeeds(@join), qr/"n5" is a voter now/, 'with a certificate, the same command makes it a voter');
+
+certify($work);
+like(succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"), qr/using "server.key" from the current directory.*is a voter now/s, 'join takes the files from the current directory');
+chdir $started_in or die "chdir: $!";
+kill_node($_) for 1 .. 6;
+
+# ---- init on a running server --------------------------------------------------------------
+
+for my $node (1, 2)
+{
+	succeeds('rm', '-r', directory($node));
+	succeeds('initdb', '-N', '-A', 'trust', '-D', directory($node));
+	append_to_file(directory($node) . '/postgresql.conf', "port = $port{$node}[0]\nunix_socket_directories = '$sockets'\n");
+}
+rename("$work/server.$_", "$work/ssl-cert-snakeoil.$_") or die "rename: $!" for qw(crt key);
+append_to_file(directory(1) . '/postgresql.conf', "ssl = on\nssl_cert_file = '$work/ssl-cert-snakeoil.crt'\nssl_key_file = '$work/ssl-cert-snakeoil.key'\n");
+write_file(directory(2) . '/pg_quorum.secret', 'f' x 64 . "\n");
+start($_) for 1, 2;
+like(succeeds('pg_quorum', 'init', place(1), '--yes', '--restart', "--token-file=$token"), qr/replaces the configured one, such as Debian's snakeoil/, "init announces that it replaces Debian's certificate");
+is(ask(1, 'SHOW ssl_cert_file') . warnings(1), 'pgsql_tmp.quorum/server.pem', '... and does');
+unlike(ask(1, 'SHOW quorum.conninfo'), qr/channel_binding/, 'channel binding is not required where pg_hba.conf trusts the members');
+like((run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token"))[2],
+	qr/the cluster is not encrypted, because its secret has the format of release 1.3/, 'init keeps an existing secret of format 1, and warns');
+
+done_testing();
