@@ -6,6 +6,7 @@
  */
 #include "bin/base/cli_common.h"
 #include "bin/host/local_server_control.h"
+#include "shared/libpq_env.h"
 
 #include <signal.h>
 
@@ -135,6 +136,7 @@ run(int argc, char **argv)
 		if (code >= 0)
 			return code;
 	}
+	libpq_env_drop_inaccessible_home();
 	for (size_t i = 0; i < lengthof(subcommands); i++)
 	{
 		if (subcommands[i].run != NULL && strcmp(argv[0], subcommands[i].name) == 0)

@@ -13,6 +13,8 @@
  */
 #include "c.h"
 
+#include <unistd.h>
+
 #include "libpq-fe.h"
 
 #include "libpq_env.h"
@@ -107,4 +109,18 @@ libpq_env_unset_permanently(void)
 		}
 	}
 	libpq_env_restore();
+}
+
+/*
+ * Unset HOME if this user may not enter that directory, as after "su" or "sudo -E" from root.  libpq
+ * would fail every TLS connection while it looks for ~/.postgresql/postgresql.crt.  Without HOME it
+ * uses the home directory in the password database.
+ */
+void
+libpq_env_drop_inaccessible_home(void)
+{
+	const char *home = getenv("HOME");
+
+	if (home != NULL && access(home, X_OK) != 0 && errno == EACCES)
+		unsetenv("HOME");
 }

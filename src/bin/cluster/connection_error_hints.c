@@ -92,7 +92,7 @@ endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 		return hint_for_password_failure(spec, role);
 	if (error_contains(e, "negotiation") || error_contains(e, "expected authentication") || error_contains(e, "closed the connection"))
 		return "Is that the port of PostgreSQL? The quorum has another one.";
-	if (spec->source == FROM_TOKEN && error_contains(e, "certificate file"))
+	if (spec->source == FROM_TOKEN && error_contains(e, "root certificate file"))
 		return "Put that file into the current directory. join copies it from there into the data directory.";
 	if (spec->source == FROM_TOKEN && error_contains(e, "certificate verify failed"))
 		return psprintf("The secret or a certificate may have changed since the token was made: print a "
