@@ -12,6 +12,7 @@
 #   torture                         MINUTES of every fault at once, SEED, NODES, WITNESS=1, PACE=1, LOAD=bulk, FSYNC_MS=n, FAULTS="name …": nothing acknowledged
 #                                   may be missing, and a majority serves
 #   bench                           cost beside plain PostgreSQL, 20 minutes: CLIENTS="1 8 16" PAIRS=n SECONDS=n of a turn, DISKS="0 0.5 1 2" ms an fsync, SUBSCRIBER=1, TMPDIR=where
+#                                   bench and drill encrypt the traffic between servers, also of plain PostgreSQL; ENCRYPT=0 does not
 #                                   WAYS=1: a session by another member, by pgbouncer and by HAProxy, beside a direct one; TLS=1
 #   warm                            how fast a new leader reads in each of its first SECONDS=60, with TIMES="4 8" as much data as shared_buffers, ROUNDS of changes, HUGE_PAGES=1, UPDATED=1, MEMORY=megabytes of each server
 #   vacuums                         runs of autovacuum in 11 minutes with CHANGES=10 of the leader, beside a server that never changes; FAULT=kill
@@ -237,12 +238,12 @@ drill-run: apart
 	@perl test/drill/drill.pl --bindir "$(BINDIR)" --root build/drill/pg --writer build/drill/writer --fault "$(FAULT)" --rounds "$(ROUNDS)" \
 	 $(if $(NODES),--nodes "$(NODES)") $(if $(filter-out 0,$(WITNESS)),--witness) $(if $(LOAD),--load "$(LOAD)") \
 	 $(if $(FSYNC_MS),--fsync-ms "$(FSYNC_MS)" --shim build/fault/shim.so) $(if $(CLIENTS),--clients "$(CLIENTS)") \
-	 $(if $(SEED),--draw "$(SEED)")
+	 $(if $(SEED),--draw "$(SEED)") $(if $(ENCRYPT),--encrypt "$(ENCRYPT)")
 
 bench-run: installed build/drill/lease_check.so build/fault/shim.so
 	@perl test/drill/$(if $(WAYS),ways.pl --bindir "$(BINDIR)" $(if $(PAIRS),--rounds "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(TLS),--tls),$(bench))
 bench = bench.pl --bindir "$(BINDIR)" --lease-check build/drill/lease_check.so $(if $(CLIENTS),--clients "$(CLIENTS)") \
-	 $(if $(PAIRS),--pairs "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(SUBSCRIBER),--subscriber) \
+	 $(if $(PAIRS),--pairs "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(SUBSCRIBER),--subscriber) $(if $(ENCRYPT),--encrypt "$(ENCRYPT)") \
 	 $(if $(DISKS),--disks "$(DISKS)" --shim build/fault/shim.so) $(if $(EARLY),--early "$(EARLY)") $(if $(WITHOUT),--without "$(WITHOUT)")
 warm-run: installed
 	@perl test/drill/warm.pl --bindir "$(BINDIR)" $(if $(TIMES),--times "$(TIMES)") $(if $(filter command,$(origin FAULT)),--fault "$(FAULT)") \

@@ -15,7 +15,7 @@ use Time::HiRes qw(time);
 sub new
 {
 	my ($class, %options) = @_;
-	my $servers = QuorumNodes->new(%options, extension => 0, count => 1, prefix => 'plain');
+	my $servers = QuorumNodes->new(%options, extension => 0, encrypt => 0, count => 1, prefix => 'plain');
 	($servers->nodes)[0]{environment} = $options{environment};
 	my $node = $servers->init_first;
 	$servers->query($node, 'CREATE TABLE promoted (at timestamptz)');

@@ -38,9 +38,10 @@ use List::Util qw(max sum0 uniq);
 use POSIX ();
 use Time::HiRes qw(time sleep);
 
-my %option = (pairs => 100, seconds => 1, settle => 15, clients => '1 8 16', nodes => 3, disks => '', early => 'auto', without => '');
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'subscriber')
-  or die "usage: bench.pl --bindir DIR --lease-check FILE [--clients \"N …\"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS]\n";
+my %option = (pairs => 100, seconds => 1, settle => 15, clients => '1 8 16', nodes => 3, disks => '', early => 'auto', without => '', encrypt => 1);
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber')
+  or die "usage: bench.pl --bindir DIR --lease-check FILE [--clients \"N …\"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--encrypt 0|1]\n";
+$QuorumNodes::encrypt = $option{encrypt};
 my @clients = grep { $_ > 0 } split /[ ,]+/, $option{clients};
 die "--clients names no number of clients\n" if !@clients;
 my @disks = grep { length } split /[ ,]+/, $option{disks};

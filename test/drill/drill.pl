@@ -37,11 +37,12 @@ my $bulk = 40;            # megabytes of a bulk load at one time
 my @arguments = @ARGV;
 my @all = qw(kill killall freeze partition power switchover restart);
 my @more = qw(behind hang);    # of the leader only, and not in all
-my %option = (fault => 'kill', rounds => 3, nodes => 0, load => '', 'fsync-ms' => 0, clients => 1);
+my %option = (fault => 'kill', rounds => 3, nodes => 0, load => '', 'fsync-ms' => 0, clients => 1, encrypt => 1);
 my $usage = "usage: drill.pl --bindir DIR [--root DIR] --writer FILE [--fault " . join('|', @all, 'all', @more) .
-  "] [--rounds N] [--nodes N] [--witness] [--load pgbench|bulk|open] [--fsync-ms N --shim FILE] [--clients N] [--draw SEED] [--keep]\n";
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'fault=s', 'rounds=i', 'nodes=i', 'witness', 'load=s', 'fsync-ms=i', 'shim=s', 'clients=i', 'draw=i', 'keep')
+  "] [--rounds N] [--nodes N] [--witness] [--load pgbench|bulk|open] [--fsync-ms N --shim FILE] [--clients N] [--draw SEED] [--encrypt 0|1] [--keep]\n";
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'fault=s', 'rounds=i', 'nodes=i', 'witness', 'load=s', 'fsync-ms=i', 'shim=s', 'clients=i', 'draw=i', 'encrypt=i', 'keep')
   or die $usage;
+$QuorumNodes::encrypt = $option{encrypt};
 grep { $_ eq $option{fault} } @all, 'all', @more or die "FAULT is one of @all, all, @more, not $option{fault}\n";
 $option{load} =~ /^(pgbench|bulk|open|)$/ or die "LOAD is pgbench, bulk, open or nothing, not $option{load}\n";
 !$option{'fsync-ms'} || $option{shim} or die "FSYNC_MS needs the shim\n";

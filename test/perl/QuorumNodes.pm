@@ -203,6 +203,11 @@ sub free_ports
 
 # ---- servers ------------------------------------------------------------------------------
 
+# The default of the option "encrypt": a format 2 secret for members, and TLS on all streams, also of
+# plain PostgreSQL.
+our $encrypt = 0;
+my $tls = 'sslmode=require gssencmode=disable sslcert=/dev/null/none';    # HOME may still be root's
+
 # copy_options: more options for the copy of (from, node); conninfo: quorum.conninfo of every node
 # bindir; extension (1: members of a quorum, 0: plain PostgreSQL); count; prefix of the
 # directories; settings (lines for every server); initdb (more options for it).
@@ -213,6 +218,8 @@ sub new
 	my @ports = free_ports(2 * $self->{count} + 1);
 
 	$self->{prefix} //= 'n';
+	$self->{encrypt} //= $encrypt;
+	$self->{secret_file} = $self->{encrypt} ? 'pgsql_tmp.quorum/secret' : 'pg_quorum.secret';
 	for my $i (1 .. $self->{count})
 	{
 		my $name = "$self->{prefix}$i";
@@ -277,8 +284,9 @@ EOC
 shared_preload_libraries = 'pg_quorum'
 quorum.node_name = '$node->{name}'
 quorum.address = '$node->{known}:$node->{quorum_port}'
-quorum.conninfo = '@{[$self->{conninfo} // 'user=postgres']}'
+quorum.conninfo = '@{[$self->{conninfo} // 'user=postgres']}@{[$self->{encrypt} ? " $tls sslrootcert=pgsql_tmp.quorum/root.crt" : '']}'
 EOC
+	$text .= $self->{extension} ? "quorum.secret_file = '$self->{secret_file}'\n" : "ssl = on\n" if $self->{encrypt};
 	write_file("$node->{dir}/servers.conf", '>', $text);
 }
 
@@ -331,6 +339,15 @@ sub run_server
 # Collect ended children.
 sub reap { 1 while waitpid(-1, POSIX::WNOHANG) > 0 }
 
+sub write_secret
+{
+	my ($self, $node) = @_;
+
+	mkdir "$node->{dir}/pgsql_tmp.quorum" if $self->{encrypt};
+	write_file("$node->{dir}/$self->{secret_file}", '>', "$self->{secret}\n");
+	return;
+}
+
 sub init_first
 {
 	my ($self) = @_;
@@ -342,7 +359,13 @@ sub init_first
 	write_file("$node->{dir}/pg_hba.conf", '>>', "host all,replication all 10.99.0.0/16 trust\nhost all,replication all fd99::/16 trust\n") if $network;
 	if ($self->{extension})
 	{
-		write_file("$node->{dir}/pg_quorum.secret", '>', join('', map { sprintf '%02x', rand 256 } 1 .. 32) . "\n");
+		$self->{secret} = ($self->{encrypt} ? 'pgq2-secret:' : '') . join('', map { sprintf '%02x', rand 256 } 1 .. 32);
+		$self->write_secret($node);
+	}
+	elsif ($self->{encrypt})
+	{
+		run_or_die(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=plain),
+			'-keyout', "$node->{dir}/server.key", '-out', "$node->{dir}/server.crt");
 	}
 	$self->configure($node);
 	$self->start($node);
@@ -356,7 +379,8 @@ sub clone
 	run_or_die($self->bin('pg_basebackup'), '-D', $node->{dir}, '-h', $from->{host}, '-p', $from->{port},
 		'-U', 'postgres', '-X', 'stream', '-R', '--checkpoint=fast', '--no-sync',
 		$self->{extension} ? () : ('-C', '-S', "slot_$node->{name}"),
-		$self->{copy_options} ? $self->{copy_options}->($from, $node) : ());
+		$self->{encrypt} ? ('-d', $tls) : (), $self->{copy_options} ? $self->{copy_options}->($from, $node) : ());
+	$self->write_secret($node) if $self->{extension} && $self->{encrypt};
 	$self->configure($node);
 	$self->start($node);
 }
@@ -395,7 +419,7 @@ sub join_witness
 	my ($self, $leader) = @_;
 	my $witness = $self->{witness};
 
-	write_file("$witness->{dir}.secret", '>', join("\n", read_lines("$leader->{dir}/pg_quorum.secret")) . "\n");
+	write_file("$witness->{dir}.secret", '>', join("\n", read_lines("$leader->{dir}/$self->{secret_file}")) . "\n");
 	$self->start_witness;
 	$self->query($leader, "SELECT quorum.add_member('$witness->{name}', '$witness->{known}:$witness->{quorum_port}', kind => 'witness')");
 }
