@@ -104,7 +104,7 @@ commands() { echo 'cd /root'; sed -n '/^## Under systemd/,/^- /s/^# //p' docs/wi
 [ "$(commands | wc -l)" = 6 ] || fail "witness.md has other commands"
 
 say 'the witness of the package'
-on alpha cat "$data/pg_quorum.secret" | on gamma sh -c 'cat >/root/secret'
+on alpha cat "$data/pgsql_tmp.quorum/secret" | on gamma sh -c 'cat >/root/secret'
 on gamma sh -euc 'dpkg -i /built/pg-quorum_*.deb /built/pg-quorum-witness_*.deb'
 commands | grep -v ^cp | on gamma sh -eux
 as_owner alpha "psql -d postgres -c \"SELECT quorum.add_member('gamma', '10.0.0.3:7432', kind => 'witness')\""

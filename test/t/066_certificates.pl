@@ -126,7 +126,7 @@ wait_until('no member verifies', sub { !grep { -e key_file($_, 'root.crt') } 1 .
 like(log_of($third), qr/WARNING:  quorum: the certificates of other members are no longer verified/, "one member's own certificate turns verification off on all");
 like(warnings($third), qr/certificates of other members are not verified/, '... which check reports');
 like(warnings($own), qr/every base backup contains the private key "server.key"/, '... as well as the key in the data directory');
-succeeds('pg_quorum', 'switchover', "n$own", '-D', directory($old));
+succeeds('pg_quorum', 'switchover', "--to=n$own", '-D', directory($old));
 wait_until('streams from it', sub { streams($own) == 2 });
 pass('the others follow that member');
 succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
