@@ -39,6 +39,7 @@ INIT
 		'--set=max_wal_senders=12', '--set=quorum.lease_duration=1000');
 	delete @ENV{ grep { /^PG(DATA|HOST|PORT|USER|DATABASE|PASS|SERVICE|_QUORUM)/ } keys %ENV };
 	$ENV{LC_ALL} = 'C';
+	$ENV{HOME} = $base;    # for TLS, libpq must be able to look for certificates there
 }
 
 sub directory { return "$base/n$_[0]"; }

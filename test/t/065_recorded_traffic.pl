@@ -119,6 +119,10 @@ sub revealed_by
 	return [ grep { index($traffic, $searched{$_}) >= 0 } sort keys %searched ];
 }
 
+# As after "su": TLS has to work although libpq cannot look into the home directory.
+mkdir "$recordings/home", 0 or die "mkdir: $!";
+local $ENV{HOME} = "$recordings/home";
+
 is_deeply(revealed_by([ 1, 2, 3 ], 'pgsql_tmp.quorum/secret', 'pgsql_tmp.quorum/pgpass'), [], 'the traffic of a new cluster reveals nothing');
 is_deeply(revealed_by([ 4, 5, 6 ], 'pg_quorum.secret', 'pg_quorum.pgpass', '--no-encrypt'),
 	[ 'base backup', 'cancel key', 'forwarded session', 'member name', 'password', 'rewind', 'role', 'secret', 'stream', 'stream after failover', 'stream proof' ],

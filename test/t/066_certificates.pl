@@ -8,7 +8,6 @@ use QuorumByCommand;
 plan skip_all => 'openssl is not installed' if system('command -v openssl >/dev/null') != 0;
 
 my $work = PostgreSQL::Test::Utils::tempdir();
-local $ENV{HOME} = $work;    # libpq looks for certificates there
 my $started_in = Cwd::getcwd();
 
 sub succeeds
