@@ -66,6 +66,12 @@ unlink $file;
 ($node, $leader, $standby) = diverge();
 $standby->safe_psql('postgres', 'CHECKPOINT');
 $file = make_unreadable($standby);
+
+# A standby may have recycled segments with the names of the diverged ones.  pg_rewind then overwrites those.
+for my $name (map { m{/([0-9A-F]{24})$} } glob($node->data_dir . '/pg_wal/*'))
+{
+	append_to_file($standby->data_dir . "/pg_wal/$name", "\0" x (1024 * 1024)) if !-e $standby->data_dir . "/pg_wal/$name";
+}
 $log = rejoin($node, $leader, 'a standby that fails');
 like($log, qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unreadable/s, '... after pg_rewind had begun to write');
 is(scalar(() = $log =~ /pg_rewind: error/g), 1, '... and the leader has completed the rewind at the first attempt') or diag($log);
