@@ -257,14 +257,11 @@ passfile_locate(const char *directory)
 	return access(path, F_OK) == 0 ? path : psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
 }
 
-/*
- * Return the user's password from the password file in a data directory, or NULL if it has no entry
- * for that user.
- */
-char *
-passfile_read_password(const char *directory, const char *user)
+/* Return the user's password from a password file, or NULL if it has no entry for that user. */
+static char *
+read_password_from_file(const char *path, const char *user)
 {
-	char	   *text = file_read_text_if_exists(passfile_locate(directory));
+	char	   *text = file_read_text_if_exists(path);
 	char	   *start = psprintf("*:*:*:%s:", passfile_escape_field(user));
 	char	   *line;
 
@@ -274,6 +271,19 @@ passfile_read_password(const char *directory, const char *user)
 			return passfile_unescape_field(line + strlen(start));
 	}
 	return NULL;
+}
+
+/*
+ * Return the user's password from the password files in a data directory, or NULL if there is none.
+ * A role that the user has created may be in pg_quorum.pgpass even if the cluster is encrypted.
+ */
+char *
+passfile_read_password(const char *directory, const char *user)
+{
+	char	   *password = read_password_from_file(passfile_locate(directory), user);
+
+	return password != NULL ? password :
+		read_password_from_file(psprintf("%s/" PGQ_PLAIN_PASSFILE, directory), user);
 }
 
 /*

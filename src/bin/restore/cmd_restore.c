@@ -278,6 +278,24 @@ check_first_segment_available(const Restore *restore, const BackupInfo *backup)
 /* ---- recovery ---- */
 
 /*
+ * Remove the secret and the password of the original cluster, and choose the file for the new
+ * secret.  The password of a role that the user has created is kept, because we would not set a new
+ * one.
+ */
+static void
+discard_original_secrets(Restore *restore)
+{
+	const char *directory = restore->setup.server.directory;
+	char	   *own_passwords = passfile_read_password(directory, REPLICATION_ROLE) != NULL ? NULL :
+		file_read_text_if_exists(restore_path(restore, PGQ_PLAIN_PASSFILE));
+
+	member_keys_remove(directory);
+	if (own_passwords != NULL)
+		file_write_secret(restore_path(restore, PGQ_PLAIN_PASSFILE), own_passwords);
+	setup_choose_secret(&restore->setup, "");
+}
+
+/*
  * Write the marker file, the recovery settings and recovery.signal.  The consensus state, cluster
  * secret and standby.signal belong to the original cluster and are removed; a new secret is
  * generated.
@@ -298,8 +316,7 @@ configure_for_recovery(Restore *restore)
 	restore->original_logical_workers = restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
 	restore_write_marker(restore);
 	(void) run_program(clean, NULL, NULL);
-	member_keys_remove(restore->setup.server.directory);
-	setup_choose_secret(&restore->setup, "");
+	discard_original_secrets(restore);
 	settings_add(&settings, "quorum.secret_file", restore->setup.secret_file);
 	settings_add(&settings, "restore_command", restore->target.kind != TARGET_NONE ?
 				 restore->restore_command :

@@ -170,6 +170,8 @@ advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 "synchronized_standby_slots,promote_trigger_file,quorum.node_name,quorum.address," \
 "max_logical_replication_workers,max_worker_processes,max_replication_slots," \
 "default_transaction_read_only}')" \
+/* with the cluster's certificate, ssl is on by default */ \
+" AND (name <> 'ssl' OR pg_catalog.current_setting('ssl_cert_file') <> '" PGQ_KEY_DIR_SERVER_PEM "')" \
 /* skip Debian's default cluster_name, "<version>/<name>" */ \
 " AND (name <> 'cluster_name' OR setting !~ '^[0-9]+/')"
 
