@@ -109,11 +109,12 @@ WHERE CASE WHEN has_database_privilege(oid, 'CONNECT') IS NOT NULL
 	THEN datcollversion <> pg_database_collation_actual_version(oid) END
 UNION ALL
 SELECT 'warning', 'slots', format('logical slot "%s" does not survive a change of the leader', slot_name),
-	'Its subscriber may also be sent commits that the next leader does not have.',
-	'On PostgreSQL 17 or later make it with failover = true, and set sync_replication_slots on every member.'
+	'The standbys do not copy it.',
+	'Set quorum.keep_logical_slots = on.'
 FROM pg_replication_slots s
 WHERE slot_type = 'logical' AND NOT temporary AND NOT pg_is_in_recovery()
 	AND NOT coalesce((to_jsonb(s) ->> 'failover')::bool, false)
+	AND current_setting('quorum.keep_logical_slots', true) = 'off'
 UNION ALL
 SELECT 'warning', 'clocks', format('the clocks of this node and of its leader differ by %s s',
 		abs(round(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)))),

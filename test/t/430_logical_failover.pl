@@ -7,14 +7,16 @@ use PostgreSQL::Test::Cluster;
 use Time::HiRes qw(time usleep);
 
 my $version = int(`pg_config --version` =~ /(\d+)/ ? $1 : 0);
-plan skip_all => 'PostgreSQL copies logical slots from 17 on' if $version < 17;
+my $is_ready = $version >= 17 ? 'synced AND NOT temporary' : 'NOT temporary';
 
 my $changes = $ENV{CHANGES} || 4;
 my $seed = $ENV{SEED} || 52;
 srand($seed);
 note("SEED=$seed CHANGES=$changes");
 
-my $cluster = QuorumCluster->new('published', nodes => 3, conf => "log_min_messages = warning\n" . ($version < 19 ? "wal_level = logical\n" : ''));
+my $cluster = QuorumCluster->new('published', nodes => 3, conf => "log_min_messages = warning\n" . ($version < 19 ? "wal_level = logical\n" : '') .
+	# PostgreSQL's own synchronization must not interfere.
+	($version >= 17 ? "sync_replication_slots = on\nhot_standby_feedback = on\n" : ''));
 my @nodes = $cluster->nodes;
 my $anywhere = 'host=' . join(',', ($nodes[0]->host) x 3) . ' port=' . join(',', map { $_->port } @nodes) .
 	' dbname=postgres target_session_attrs=read-write connect_timeout=3';
@@ -108,9 +110,8 @@ sub change_leader
 	return;
 }
 
-my $ready = q{SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('s', 'reader') AND synced AND NOT temporary};
+my $ready = qq{SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('s', 'reader') AND $is_ready};
 $cluster->wait_until('each standby has copies of both slots', sub { !grep { ($cluster->ask($_, $ready) // 0) != 2 } $cluster->followers });
-is(scalar(grep { $cluster->log_since($_, 0) =~ /slotsync worker.*no leader is known/ } $cluster->followers), 0, 'what copies slots waits for a leader when its server starts');
 for my $change (1 .. $changes)
 {
 	write_for(rand(2));
@@ -134,67 +135,50 @@ waitpid($reader, 0);
 # Its slot belongs to that server, whoever leads; and the leader may have one of the same name.
 my ($standby) = $cluster->followers;
 my $leader = $cluster->leader;
-my $peek = q{SELECT count(*) > 0 FROM pg_logical_slot_peek_binary_changes('here', NULL, NULL, 'proto_version', '1', 'publication_names', 'pub')};
-my $making = fork() // die "fork: $!";
-if ($making == 0)
+SKIP:
 {
-	exec('psql', '-XqAt', '-h', $standby->host, '-p', $standby->port, '-d', 'postgres', '-c', "SELECT pg_create_logical_replication_slot('here', 'pgoutput')") or POSIX::_exit(1);
+	skip 'a standby can decode from PostgreSQL 16 on', 4 if $version < 16;
+	my $peek = q{SELECT count(*) > 0 FROM pg_logical_slot_peek_binary_changes('here', NULL, NULL, 'proto_version', '1', 'publication_names', 'pub')};
+	my $making = fork() // die "fork: $!";
+	if ($making == 0)
+	{
+		exec('psql', '-XqAt', '-h', $standby->host, '-p', $standby->port, '-d', 'postgres', '-c', "SELECT pg_create_logical_replication_slot('here', 'pgoutput')") or POSIX::_exit(1);
+	}
+	ok($cluster->seen_within(60, sub { $cluster->ask($leader, 'SELECT pg_log_standby_snapshot()'); waitpid($making, POSIX::WNOHANG()) == $making }), 'a slot is made on a standby');
+	$cluster->wait_until("$standby->{quorum_name} notes who made it", sub { -e $standby->data_dir . '/pg_replslot/here/pg_quorum.standby' });
+	$cluster->let_lead($standby);
+	write_for(0);
+	$standby->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('there', 'pgoutput')");
+	$cluster->wait_until('the leader has logged its slots', sub { ($cluster->ask($leader, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'there'") // 0) > 0 });
+	is($cluster->ask($leader, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'here'"), '0', 'when that standby leads, the slot is not copied');
+	$cluster->let_lead($leader);
+	$cluster->wait_for_followers;
+	$leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_', 'pgoutput')") for 'here', 'elsewhere';
+	ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('there', 'elsewhere') AND $is_ready") // 0) == 2 }), 'other slots are copied to it');
+	is($cluster->ask($standby, $peek), 't', '... and its own one has every change, also when the leader has one of that name') or diag($cluster->log_since($standby, 0) =~ /(.*"here".*)/g);
+	$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('$_')") for 'here', 'there', 'elsewhere';
+	$standby->safe_psql('postgres', "SELECT pg_drop_replication_slot('here')");
 }
-ok($cluster->seen_within(60, sub { $cluster->ask($leader, 'SELECT pg_log_standby_snapshot()'); waitpid($making, POSIX::WNOHANG()) == $making }), 'a slot is made on a standby');
-$cluster->wait_until("$standby->{quorum_name} notes who made it", sub { -e $standby->data_dir . '/pg_replslot/here/pg_quorum.standby' });
-$cluster->let_lead($standby);
-write_for(0);
-$standby->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('there', 'pgoutput')");
-$cluster->wait_until('the new leader has looked at its slots', sub { ($cluster->ask($standby, "SELECT failover FROM pg_replication_slots WHERE slot_name = 'there'") // '') eq 't' });
-is($cluster->ask($standby, "SELECT failover FROM pg_replication_slots WHERE slot_name = 'here'"), 'f', 'when that standby leads, the slot does not go along with the next leader');
-$cluster->let_lead($leader);
-$cluster->wait_for_followers;
-$leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_', 'pgoutput')") for 'here', 'elsewhere';
-ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('there', 'elsewhere') AND synced AND NOT temporary") // 0) == 2 }), 'other slots are copied to it');
-is($cluster->ask($standby, $peek), 't', '... and its own one has every change, also when the leader has one of that name') or diag($cluster->log_since($standby, 0) =~ /(.*"here".*)/g);
-$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('$_')") for 'here', 'there', 'elsewhere';
-
-# ---- a configuration that keeps the members from copying slots ------------------------------------
-
-my $complaint = qr/replication slot synchronization requires/;
-sub complaints { my ($node, $from) = @_; my $count = () = $cluster->log_since($node, $from) =~ /$complaint/g; return $count }
-sub set_on_all { my ($sql) = @_; for my $node (@nodes) { $node->safe_psql('postgres', $sql); $node->reload } return }
-
-($standby) = $cluster->followers;
-$leader = $cluster->leader;
-my $from = $cluster->log_size($standby);
-cmp_ok(complaints($standby, 0), '<', 5, 'a standby does not complain again and again that it cannot copy slots');
-set_on_all('ALTER SYSTEM SET hot_standby_feedback = off');
-ok($cluster->wait_for_log($leader, qr/slot "\w+" does not survive a change of the leader\n.*configuration of the standbys/), 'the leader says that no standby copies its slots');
-like($cluster->ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots'}), qr/no standby copies logical replication slot/, '... and so does the check');
-$standby->safe_psql('postgres', 'SELECT 1') for 1 .. 10;
-cmp_ok(complaints($standby, $from), '<', 3, 'the standby says once what is missing, not with every connection');
-change_leader(1);
-$cluster->wait_for_followers;
-set_on_all('ALTER SYSTEM SET hot_standby_feedback = on');
-$cluster->leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('later', 'pgoutput')");
-ok($cluster->seen_within(60, sub { 2 == grep { ($cluster->ask($_, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'later' AND synced AND NOT temporary") // 0) > 0 } $cluster->followers }),
-	'when they may, the standbys copy slots again, without a restart');
 $subscriber->stop('immediate');
 
 # ---- a database that is dropped and made again --------------------------------------------------
 
-# A standby that is behind knows the old one only, and begins to copy the slot of the new one there.
+# A standby that is behind has a copy in the old database when the slot is created in the new one.
 $leader = $cluster->leader;
 ($standby) = $cluster->followers;
 $leader->safe_psql('postgres', 'CREATE DATABASE nightly');
-$cluster->wait_for_replay($standby);
+$leader->safe_psql('nightly', "SELECT pg_create_logical_replication_slot('stale', 'pgoutput')");
+$cluster->wait_until('a copy', sub { $cluster->ask($standby, "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'stale' AND $is_ready") });
 my $life = $cluster->ask($standby, 'SELECT pg_postmaster_start_time()');
 my ($receiver) = $cluster->process($standby, qr/walreceiver/);
 kill 'STOP', $receiver;
 $leader->safe_psql('postgres', 'DROP DATABASE nightly');
 $leader->safe_psql('postgres', 'CREATE DATABASE nightly');
 $leader->safe_psql('nightly', "SELECT pg_create_logical_replication_slot('fresh', 'pgoutput')");
-ok($cluster->seen_within(30, sub { ($cluster->ask($standby, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'fresh'") // 0) > 0 }), 'a standby that is behind begins to copy a slot');
 $leader->safe_psql('postgres', "SELECT quorum.set_member_preferred('$standby->{quorum_name}')");
 my $said;
 ok($cluster->seen_within(30, sub { $said = $cluster->ask($leader, q{SELECT string_agg(what || ': ' || detail, '; ') FROM quorum.check() WHERE topic = 'slots'}, timeout => 20) // '';
-	$said =~ /a logical replication slot keeps "$standby->{quorum_name}" from leading: .*"fresh"/ }), '... which keeps it from leading, as the check says') or diag($said);
+	$said =~ /a logical replication slot keeps "$standby->{quorum_name}" from leading: / }), 'a missing slot keeps a member from leading, as the check says') or diag($said);
 $leader->safe_psql('postgres', "SELECT quorum.set_member_preferred('$standby->{quorum_name}', false)");
 kill 'CONT', $receiver;
 $cluster->wait_for_followers;
@@ -204,35 +188,52 @@ ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "SELECT count(*) FRO
 # ---- a subscriber that is far behind --------------------------------------------------------------
 
 # The WAL that its slot needs has gone from the standbys.  So their copies begin later, and have to wait for it there.
+sub set_on_all { my ($sql) = @_; for my $node (@nodes) { $node->safe_psql('postgres', $sql); $node->reload } return }
 my $copies = q{SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical'};
 sub next_segment
 {
 	write_for(0);
-	$leader->safe_psql('postgres', $_) for 'SELECT pg_log_standby_snapshot()', 'SELECT pg_switch_wal()', 'CHECKPOINT';
+	$leader->safe_psql('postgres', $_) for 'CHECKPOINT', 'SELECT pg_switch_wal()', 'CHECKPOINT';
 	$cluster->wait_for_replay($standby);
 	return $standby->safe_psql('postgres', 'CHECKPOINT');
 }
 
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical'});
 $cluster->wait_until('no copy is left', sub { ($cluster->ask($standby, $copies) // '') eq '0' });
-set_on_all('ALTER SYSTEM SET hot_standby_feedback = off');
-$cluster->wait_until('nobody copies slots', sub { !$cluster->process($standby, qr/slotsync/) });
+set_on_all('ALTER SYSTEM SET quorum.keep_logical_slots = off');
+$cluster->wait_until('the setting is in effect', sub { ($cluster->ask($leader, 'SHOW quorum.keep_logical_slots') // '') eq 'off' && !$cluster->process($leader, qr/slot logger/) });
 $leader->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('behind', 'pgoutput')});
 my $needed = $leader->safe_psql('postgres', q{SELECT pg_walfile_name(restart_lsn) FROM pg_replication_slots WHERE slot_name = 'behind'});
 $cluster->wait_until('the WAL has gone', sub { next_segment(); return ($cluster->ask($standby, "SELECT count(*) FROM pg_ls_waldir() WHERE name = '$needed'") // '') eq '0' });
-set_on_all('ALTER SYSTEM SET hot_standby_feedback = on');
+set_on_all('ALTER SYSTEM RESET quorum.keep_logical_slots');
 $cluster->wait_until('a copy begins', sub { ($cluster->ask($standby, "$copies AND temporary") // '') eq '1' });
 my @reached = map { next_segment(); $leader->safe_psql('postgres', 'SELECT pg_current_wal_lsn()') } 1 .. 3;
-for (1 .. 3)
-{
-	next_segment();
-	my $now = $leader->safe_psql('postgres', 'SELECT clock_timestamp()');
-	$cluster->wait_until('the standbys look at the slots again', sub { ($cluster->ask($leader, "SELECT min(query_start) > '$now' FROM pg_stat_activity WHERE query ~ 'pg_catalog.pg_current_wal_flush' AND pid <> pg_backend_pid()") // '') eq 't' });
-}
+next_segment() for 1 .. 3;
+is($cluster->ask($standby, "$copies AND temporary"), '1', 'a copy without the WAL of its slot is not ready');
 
 # What a slot needs follows what it has confirmed, one step behind.
 $leader->safe_psql('postgres', "SELECT pg_replication_slot_advance('behind', '$_')") for @reached;
 ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "$copies AND NOT temporary") // '') eq '1' }), 'the copy of a slot that is far behind is ready when its subscriber has come to where the copy begins') or
 	diag($cluster->ask($standby, 'SELECT s::text FROM pg_replication_slots s'), $cluster->ask($leader, 'SELECT s::text FROM pg_replication_slots s'));
+
+# ---- a configuration that keeps the standbys from copying slots -----------------------------------
+
+$leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('behind')});
+SKIP:
+{
+	skip 'from 19 on every wal_level allows logical slots', 2 if $version >= 19;
+	for my $node ($cluster->followers)
+	{
+		$cluster->wait_until('no copy is left', sub { ($cluster->ask($node, $copies) // '') eq '0' });
+		$node->append_conf('postgresql.conf', "wal_level = replica\n" . ($version >= 17 ? 'sync_replication_slots = off' : ''));
+		$node->restart;
+		$cluster->wait_for_followers;
+	}
+	$leader->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('alone', 'pgoutput')});
+	ok($cluster->seen_within(30, sub { ($cluster->ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots'}) // '') =~
+		/no standby copies logical replication slot "alone"/ }), 'the check reports that no standby copies a slot');
+	$cluster->wait_for_replay($standby);
+	is($cluster->ask($standby, $copies), '0', 'a standby does not create a copy with which it could not start');
+}
 
 done_testing();

@@ -259,8 +259,8 @@ static const CatalogCheck cluster_checks[] = {
 		"changes them with a restart of each member",
 		"SELECT format(E'%s = %s, at least %s\\t%1$s=%3$s', name, setting, least) FROM (SELECT count(*) AS n FROM pg_database"
 		" WHERE NOT datistemplate AND datallowconn AND datconnlimit <> -2) AS d, LATERAL (VALUES"
-		" ('max_replication_slots', n + 1 + (SELECT count(*) FROM pg_replication_slots"
-		"  WHERE slot_name !~ '^quorum_(to_[0-9]+_|upgrade$)')),"
+		" ('max_replication_slots', n + 2 + (SELECT count(*) FROM pg_replication_slots"
+		"  WHERE slot_name !~ '^quorum_(to_[0-9]+_|upgrade$)' AND slot_name <> 'pg_quorum_catalog_xmin')),"
 		" ('max_wal_senders', n + 2 + (SELECT count(*) FROM pg_stat_replication WHERE usename <> 'quorum_upgrade')),"
 		/*
 		 * one extra worker for table synchronization; max_worker_processes below also covers the

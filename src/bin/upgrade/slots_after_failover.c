@@ -2,9 +2,8 @@
  * slots_after_failover.c
  *	  Handle the upgrade's logical slots after a failover in the publishing cluster.
  *
- * Before PostgreSQL 17, a logical slot exists only on the server that created it.  In later
- * versions that is also the case until the slot has been synchronized.  Replication to the other
- * cluster therefore stops after a failover.
+ * Normally the next leader has copies of the slots.  Members of release 1.3 make none before
+ * PostgreSQL 17, so that replication to the other cluster stops after a failover.
  *
  * The slot remains on the former leader, and the subscriber has received nothing that the next
  * leader lacks (src/pg/commit/decoding_wait.c, rule Z5).  A switchover back to that member

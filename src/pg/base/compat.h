@@ -216,19 +216,21 @@
 #endif
 
 /*
- * Create a persistent physical replication slot.  ReplicationSlotCreate() gained the parameters
- * failover and synced in PostgreSQL 17, and repack in 19.
+ * Create a physical replication slot, persistent or temporary.  ReplicationSlotCreate() gained the
+ * parameters failover and synced in PostgreSQL 17, and repack in 19.
  */
 #if PG_VERSION_NUM >= 190000
-#define pgq_slot_create_physical(name) \
-	ReplicationSlotCreate((name), false, RS_PERSISTENT, false, false, false, false)
+#define pgq_slot_create(name, persistency) \
+	ReplicationSlotCreate((name), false, (persistency), false, false, false, false)
 #elif PG_VERSION_NUM >= 170000
-#define pgq_slot_create_physical(name) \
-	ReplicationSlotCreate((name), false, RS_PERSISTENT, false, false, false)
+#define pgq_slot_create(name, persistency) \
+	ReplicationSlotCreate((name), false, (persistency), false, false, false)
 #else
-#define pgq_slot_create_physical(name) \
-	ReplicationSlotCreate((name), false, RS_PERSISTENT, false)
+#define pgq_slot_create(name, persistency) \
+	ReplicationSlotCreate((name), false, (persistency), false)
 #endif
+#define pgq_slot_create_physical(name)	pgq_slot_create((name), RS_PERSISTENT)
+#define pgq_slot_create_temporary(name)	pgq_slot_create((name), RS_TEMPORARY)
 
 /*
  * Return the PID of the process that has acquired the slot, or 0 if the slot is inactive.
@@ -245,21 +247,52 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 }
 
 /*
- * Accessors for failover slots.  PostgreSQL 17 and later synchronize logical slots that have the
- * failover flag to standbys.  Earlier versions have neither failover slots nor synced slots.
+ * Release MyReplicationSlot, a temporary slot, so that it has no owner.  It then exists until it is
+ * dropped or the server restarts.
+ */
+static inline void
+pgq_slot_release_and_disown(void)
+{
+	ReplicationSlot *slot = MyReplicationSlot;
+
+	ReplicationSlotRelease();
+	SpinLockAcquire(&slot->mutex);
+#if PG_VERSION_NUM >= 190000
+	slot->active_proc = INVALID_PROC_NUMBER;
+#else
+	slot->active_pid = 0;
+#endif
+	SpinLockRelease(&slot->mutex);
+}
+
+/*
+ * Accessors for failover slots.  PostgreSQL 17 and later can synchronize logical slots that have
+ * the failover flag to standbys, and refuse to use or drop a synced slot during recovery.  Earlier
+ * versions have neither flag.
  */
 #if PG_VERSION_NUM >= 170000
 #define pgq_slot_has_failover(slot)	((slot)->data.failover)
-#define pgq_slot_is_unsynced_failover(slot) ((slot)->data.failover && !(slot)->data.synced)
 #define pgq_slot_is_synced(slot)	((slot)->data.synced)
+#define pgq_slot_set_synced(slot, has_failover) \
+	((slot)->data.synced = true, (slot)->data.failover = (has_failover))
 #define PGQ_HAVE_SLOT_SYNC 1
 #define PGQ_SLOTS_HINT \
 	"Set quorum.keep_logical_slots = on, or make it with failover = true."
 #else
 #define pgq_slot_has_failover(slot)	((void) (slot), false)
 #define pgq_slot_is_synced(slot)	((void) (slot), false)
-#define PGQ_SLOTS_HINT \
-	"PostgreSQL 17 or later can keep it; here, create it again on the next leader, and copy the tables again."
+#define pgq_slot_set_synced(slot, has_failover)	((void) 0)
+#define PGQ_SLOTS_HINT	"Set quorum.keep_logical_slots = on."
+#endif
+
+/* PostgreSQL 16 added logical decoding on standbys, and recovery conflicts for logical slots. */
+#define PGQ_STANDBY_CAN_DECODE	(PG_VERSION_NUM >= 160000)
+
+/* Write all modified slots to disk, without acquiring them. */
+#if PG_VERSION_NUM >= 170000
+#define pgq_slots_save_dirty()	CheckPointReplicationSlots(false)
+#else
+#define pgq_slots_save_dirty()	CheckPointReplicationSlots()
 #endif
 
 /*
@@ -273,18 +306,21 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 #endif
 
 /*
- * Create and drop a logical slot that PostgreSQL's slot synchronization treats as one of its own
- * synced slots.  The slot is created as temporary, so it disappears when this process exits.
+ * Drop a slot that is not in use, even if it is synced.  PostgreSQL 19 added a parameter that
+ * disables logical decoding if no logical slot is left, which only the leader may do.
  */
 #if PG_VERSION_NUM >= 190000
-#define pgq_slot_create_synced(name, two_phase) \
-	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), false, true, true)
-/* false: leave it to the leader to disable logical decoding when no slot is left */
-#define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired(false)
+#define pgq_slot_drop_even_if_synced(name) \
+	(ReplicationSlotAcquire((name), true, false), \
+	 ReplicationSlotDropAcquired(!RecoveryInProgress()))
+#elif PG_VERSION_NUM >= 180000
+#define pgq_slot_drop_even_if_synced(name) \
+	(ReplicationSlotAcquire((name), true, false), ReplicationSlotDropAcquired())
 #elif PG_VERSION_NUM >= 170000
-#define pgq_slot_create_synced(name, two_phase) \
-	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), true, true)
-#define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired()
+#define pgq_slot_drop_even_if_synced(name) \
+	(ReplicationSlotAcquire((name), true), ReplicationSlotDropAcquired())
+#else
+#define pgq_slot_drop_even_if_synced(name)	ReplicationSlotDrop((name), true)
 #endif
 
 /*

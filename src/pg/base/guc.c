@@ -224,8 +224,8 @@ assign_hook_for(const Setting *setting)
 }
 
 /*
- * Enable the settings that PostgreSQL needs for synchronizing logical slots, unless the user has
- * set them (hazard H98).  Skipped on a delayed standby, whose replay is always behind the slots.
+ * Enable hot_standby_feedback unless the user has set it.  PostgreSQL's slot synchronization needs
+ * it while the leader runs release 1.3 (builtin_slotsync.c).  A delayed standby copies no slots.
  */
 static void
 set_slot_sync_defaults(void)
@@ -234,9 +234,6 @@ set_slot_sync_defaults(void)
 	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
 		return;
 	SetConfigOption("hot_standby_feedback", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	/* with a lower wal_level, slotsync_auto_enable.c turns it on later */
-	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)
-		SetConfigOption("sync_replication_slots", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
 #endif
 }
 

@@ -193,6 +193,7 @@ static bool
 is_leftover_logical_slot(ReplicationSlot *slot)
 {
 	return RecoveryInProgress() && SlotIsLogical(slot) && !pgq_slot_is_synced(slot) &&
+		!pgq_slot_is_copy(NameStr(slot->data.name)) &&
 		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
 }
 

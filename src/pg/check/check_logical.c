@@ -75,7 +75,7 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else
 		report("warning", "After a failover its subscriber could not continue, and would have to copy its tables again.",
-			   "A new slot is ready within seconds. If this stays, look for \"could not synchronize replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
+			   "A new slot is ready within seconds. A rewound or cloned member may have to wait until the consumer advances. Otherwise look for \"could not copy logical replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
 			   "no standby has logical replication slot %s yet", missing);
 	check_preferred_member_has_slots(report, view);
 }

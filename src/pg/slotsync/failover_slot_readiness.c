@@ -2,44 +2,58 @@
  * failover_slot_readiness.c
  *	  Track which logical failover slots each member could serve as the leader.
  *
- * From version 17 on, PostgreSQL synchronizes logical slots to standbys.  A synchronized slot is
- * useless until it has become persistent, and a promotion drops it before then.  Each member
- * therefore reports one number, the sum of the name hashes of its usable failover slots.  The
+ * A standby's copy of a slot is useless until it is ready, and a promotion drops it before then.
+ * Each member therefore reports one number, the sum of the name hashes of its usable slots.  The
  * consensus state machine compares each standby's number with the leader's, and prefers a successor
  * that has all slots (rules T8, E14).
  *
+ * Names suffice, because the state of the slots is in the WAL, which the successor of a switchover
+ * replays completely (see slot_logger.c).  Release 1.3 computes the same number.
+ *
  * These functions run in the quorum worker and in backends, and take ReplicationSlotControlLock in
- * shared mode.  The synchronization itself is in slotsync_worker_hooks.c.
+ * shared mode.
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "common/hashfn.h"
 #include "replication/slot.h"
-#include "replication/walreceiver.h"
 #include "storage/lwlock.h"
 #include "storage/spin.h"
-#include "utils/guc.h"
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "slot_record.h"
 #include "slotsync.h"
-
-#ifdef PGQ_HAVE_SLOT_SYNC
-#include "replication/slotsync.h"
-#endif
 
 #define HASH_CACHE_US	(100 * UINT64CONST(1000))
 
-/*
- * Return true for a valid, persistent logical slot with failover enabled.  On a standby, the slot
- * must also be a synchronized one, so that it would be usable after a promotion.
- */
-static bool
-is_usable_failover_slot(const ReplicationSlot *slot)
+/* Return true if the configuration or the slot's failover flag asks for copies on the standbys. */
+bool
+pgq_slot_is_eligible_for_copy(const ReplicationSlot *slot)
 {
-	return slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT &&
-		!pgq_slot_is_invalidated(slot) && pgq_slot_has_failover(slot) &&
-		(pgq_slot_is_synced(slot) || !RecoveryInProgress());
+	return pgq_keep_logical_slots || pgq_slot_has_failover(slot);
+}
+
+/*
+ * On the leader, return true if the slot is one that the standbys copy.  On a standby, return true
+ * if it is a ready copy of such a slot.  The caller must hold ReplicationSlotControlLock.
+ *
+ * A slot that was created on a standby is not copied: its consumer reads from that server,
+ * whichever member is the leader.
+ */
+bool
+pgq_slot_is_copied_to_standbys(const ReplicationSlot *slot)
+{
+	if (!slot->in_use || !SlotIsLogical(slot) || slot->data.persistency != RS_PERSISTENT ||
+		pgq_slot_is_invalidated(slot))
+		return false;
+#ifdef PGQ_HAVE_SLOT_SYNC
+	if (RecoveryInProgress() && !pgq_slot_is_synced(slot) && !pgq_slot_has_failover(slot))
+		return false;
+#endif
+	return pgq_slot_is_eligible_for_copy(slot) &&
+		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
 }
 
 static uint64
@@ -49,21 +63,14 @@ hash_slot_name(const char *name)
 }
 
 /*
- * Return true if this server's configuration lets it synchronize logical slots from the leader,
- * whether or not there are any now.  Always true before PostgreSQL 17, where no slot counts as a
- * failover slot.
+ * Return true if this server's configuration lets it keep copies of logical slots, whether or not
+ * there are any now.  PostgreSQL would refuse to start with a logical slot if wal_level or
+ * hot_standby did not allow it.  A delayed standby never becomes the leader.
  */
 bool
 pgq_slotsync_is_configured(void)
 {
-#ifdef PGQ_HAVE_SLOT_SYNC
-	return wal_level >= PGQ_LOGICAL_WAL_LEVEL && hot_standby_feedback && pgq_replay_delay == 0 &&
-		(sync_replication_slots ||
-		 (pgq_keep_logical_slots &&
-		  pgq_find_setting("sync_replication_slots")->source <= PGC_S_DYNAMIC_DEFAULT));
-#else
-	return true;
-#endif
+	return wal_level >= PGQ_LOGICAL_WAL_LEVEL && EnableHotStandby && pgq_replay_delay == 0;
 }
 
 /*
@@ -100,11 +107,18 @@ sum_failover_slot_hashes(void)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
-		if (is_usable_failover_slot(slot))
+		if (pgq_slot_is_copied_to_standbys(slot))
 			sum += hash_slot_name(NameStr(slot->data.name));
 	}
 	LWLockRelease(ReplicationSlotControlLock);
 	return sum;
+}
+
+/* Return true if this leader has a slot that the standbys copy. */
+bool
+pgq_has_slots_to_copy(void)
+{
+	return sum_failover_slot_hashes() != 0;
 }
 
 /*
@@ -165,7 +179,7 @@ pgq_failover_slots_missing_names(uint64 member_hash)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
-		if (is_usable_failover_slot(slot))
+		if (pgq_slot_is_copied_to_standbys(slot))
 			names[count++] = pstrdup(NameStr(slot->data.name));
 	}
 	LWLockRelease(ReplicationSlotControlLock);
@@ -184,56 +198,41 @@ pgq_failover_slots_missing_names(uint64 member_hash)
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 /*
- * Set the failover flag of a logical slot if it is eligible, and return true if the flag was
- * changed.  The caller must hold ReplicationSlotControlLock.
+ * Set the failover flag of a logical slot if PostgreSQL can synchronize it, and clear it otherwise.
+ * A subscription enables two_phase only after its initial copy, so the answer can change.  The
+ * caller must hold ReplicationSlotControlLock.
  *
  * We modify the slot directly, because ALTER_REPLICATION_SLOT would have to wait until the
- * subscriber disconnects.  A slot that was created on a standby is skipped: its consumer reads from
- * this server, whichever member is the leader.
+ * subscriber disconnects.
  */
-static bool
-enable_slot_failover(ReplicationSlot *slot)
+static void
+update_failover_flag(ReplicationSlot *slot)
 {
-	bool		changed = slot->in_use && SlotIsLogical(slot) && !slot->data.failover &&
-		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
-
+	if (!pgq_slot_is_copied_to_standbys(slot))
+		return;
 	SpinLockAcquire(&slot->mutex);
-	changed = changed && slot->data.persistency == RS_PERSISTENT &&
-		pgq_slot_can_fail_over(slot) && !pgq_slot_is_invalidated(slot);
-	if (changed)
+	if (slot->data.failover != pgq_slot_can_fail_over(slot))
 	{
-		slot->data.failover = true;
+		slot->data.failover = pgq_slot_can_fail_over(slot);
 		slot->just_dirtied = true;
 		slot->dirty = true;
 	}
 	SpinLockRelease(&slot->mutex);
-	return changed;
 }
 #endif
 
 /*
- * Enable failover for all eligible logical slots, so that they survive a leader change even if
- * their creator did not ask for that.  Does nothing if quorum.keep_logical_slots is off, or before
- * PostgreSQL 17.  Called by the quorum worker on the leader.
+ * Enable failover for all eligible logical slots.  Standbys of release 1.3 copy only such slots.
+ * Does nothing if quorum.keep_logical_slots is off, or before PostgreSQL 17.  Called by the quorum
+ * worker on the leader.
  */
 void
 pgq_enable_failover_on_all_logical_slots(void)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots && pgq_keep_logical_slots; i++)
-	{
-		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
-		char		name[NAMEDATALEN];
-		bool		changed;
-
-		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-		changed = enable_slot_failover(slot);
-		strlcpy(name, NameStr(slot->data.name), sizeof(name));
-		LWLockRelease(ReplicationSlotControlLock);
-		if (changed && pgq_slotsync_is_configured_on_any_voter())
-			ereport(LOG,
-					(errmsg("quorum: logical replication slot \"%s\" is kept on every member from now on",
-							name)));
-	}
+		update_failover_flag(&ReplicationSlotCtl->replication_slots[i]);
+	LWLockRelease(ReplicationSlotControlLock);
 #endif
 }

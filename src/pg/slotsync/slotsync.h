@@ -1,34 +1,34 @@
 /*
  * slotsync.h
- *	  Keep logical replication slots across leader changes, using PostgreSQL's slot
- *	  synchronization (version 17 and later).
+ *	  Keep logical replication slots across leader changes.  See slot_logger.c for the design.
  */
 #ifndef PGQ_SLOTSYNC_H
 #define PGQ_SLOTSYNC_H
 
 #include "postgres.h"
 
-#include "replication/walreceiver.h"
+#include "access/xlogreader.h"
 
-/* ---- slotsync_worker_hooks.c -------------------------------------------------- */
+struct QuorumView;
+struct ReplicationSlot;
 
-extern void pgq_slotsync_install_walrcv_exec_wrapper(WalReceiverFunctionsType *functions);
+/* ---- slot_logger.c ------------------------------------------------------------ */
 
-extern void pgq_slotsync_wait_for_leader(void);
+extern void pgq_slot_logger_register_shmem(void);
 
-extern void pgq_slotsync_wake_if_outdated(uint64 leader_hash);
+extern void pgq_slot_logger_launch_if_needed(void);
 
-extern void pgq_slotsync_terminate_worker(void);
+extern bool pgq_slot_logger_flush_for_switchover(bool draining, bool sessions_ended);
 
-/* ---- slotsync_feedback_filter.c ------------------------------------------------ */
+extern PGDLLEXPORT void pgq_slot_logger_main(Datum arg);
 
-extern const char *pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length);
+/* ---- slot_redo.c -------------------------------------------------------------- */
 
-/* ---- slotsync_auto_enable.c -------------------------------------------------- */
+extern void pgq_slot_redo(XLogReaderState *record);
 
-extern void pgq_slotsync_register_shmem_and_log_hooks(void);
+extern void pgq_slot_redo_before_row_removal(XLogReaderState *record);
 
-extern void pgq_slotsync_enable_if_needed(bool wanted);
+extern void pgq_drop_pending_slot_copies(void);
 
 /* ---- failover_slot_readiness.c --------------------------------------------------- */
 
@@ -37,11 +37,13 @@ extern void pgq_slotsync_enable_if_needed(bool wanted);
  * slot synchronization.
  */
 #define PGQ_SLOTS_SYNC_DISABLED	PG_UINT64_MAX
-#define PGQ_SLOTSYNC_HINT		"Set hot_standby_feedback and sync_replication_slots to on on every member."
+#define PGQ_SLOTSYNC_HINT		"Set wal_level = logical and hot_standby = on on every member."
 
 extern bool pgq_slotsync_is_configured(void);
 
 extern bool pgq_slotsync_is_configured_on_any_voter(void);
+
+extern bool pgq_has_slots_to_copy(void);
 
 extern uint64 pgq_failover_slots_hash(void);
 
@@ -49,14 +51,32 @@ extern uint64 pgq_failover_slots_cached_hash(void);
 
 extern const char *pgq_failover_slots_missing_names(uint64 member_hash);
 
+extern bool pgq_slot_is_eligible_for_copy(const struct ReplicationSlot *slot);
+
 extern void pgq_enable_failover_on_all_logical_slots(void);
 
-/* ---- standby_created_slots.c ---------------------------------------------------- */
+/* ---- slot_marker.c ------------------------------------------------------------ */
 
-extern void pgq_standby_created_slots_register_shmem(void);
+extern void pgq_slot_marker_register_shmem(void);
 
 extern void pgq_mark_new_slots_as_created_on_standby(void);
 
 extern bool pgq_slot_was_created_on_standby(const char *name);
+
+extern bool pgq_slot_is_copy(const char *name);
+
+/* ---- builtin_slotsync.c ------------------------------------------------------- */
+
+extern void pgq_builtin_slotsync_init(void);
+
+extern void pgq_builtin_slotsync_update(const struct QuorumView *view);
+
+extern void pgq_builtin_slotsync_wait_until_needed(void);
+
+extern void pgq_builtin_slotsync_terminate_worker(void);
+
+/* ---- slotsync_feedback_filter.c ------------------------------------------------ */
+
+extern const char *pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length);
 
 #endif							/* PGQ_SLOTSYNC_H */

@@ -135,8 +135,9 @@ pgq_stream_init(void)
 	wrapped.walrcv_receive = stream_receive;
 	wrapped.walrcv_send = stream_send;
 	wrapped.walrcv_endstreaming = stream_endstreaming;
-	pgq_slotsync_install_walrcv_exec_wrapper(&wrapped);
-	pgq_standby_created_slots_register_shmem();
+	pgq_builtin_slotsync_init();
+	pgq_slot_marker_register_shmem();
+	pgq_slot_logger_register_shmem();
 	WalReceiverFunctions = &wrapped;
 }
 
@@ -148,7 +149,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		/* 17: the copying of logical slots means the leader when it says primary */
 		char	   *to_leader;
 
-		pgq_slotsync_wait_for_leader();
+		pgq_builtin_slotsync_wait_until_needed();
 		to_leader = pgq_conninfo_for_leader_database(appname);
 		if (to_leader != NULL)
 			return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(to_leader));

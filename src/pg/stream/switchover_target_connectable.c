@@ -219,7 +219,7 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 					lacking->member.name, missing != NULL ? missing : "of this leader"),
 			 errdetail("After a switchover its subscriber could not continue, and would have to copy its tables again."),
 			 lacking->slots == PGQ_SLOTS_SYNC_DISABLED ?
-			 errhint("Its configuration keeps it from copying slots: set hot_standby_feedback and sync_replication_slots to on there. " SKIP_CHECK_HINT, lacking->member.name) :
+			 errhint("Its configuration keeps it from copying slots: set wal_level = logical and hot_standby = on there. " SKIP_CHECK_HINT, lacking->member.name) :
 			 errhint("Try again in some seconds. If nobody needs the slot, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
 }
 

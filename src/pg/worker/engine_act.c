@@ -62,7 +62,8 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 	switch (action->type)
 	{
 		case QUORUM_ACTION_PROMOTE:
-			pgq_slotsync_terminate_worker();
+			pgq_builtin_slotsync_terminate_worker();
+			pgq_slot_logger_launch_if_needed();
 			pgq_mark_new_slots_as_created_on_standby();
 			if (pgq_backlog_delays_promotion())
 				break;			/* the state machine repeats the action */

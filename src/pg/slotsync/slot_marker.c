@@ -1,13 +1,14 @@
 /*
- * standby_created_slots.c
- *	  Distinguish logical slots created on a standby from those created on the leader.
+ * slot_marker.c
+ *	  Record where a logical slot comes from, in a marker file in the slot's directory.
  *
  * From PostgreSQL 16 on, clients can decode on a standby to offload the leader.  Such a slot
  * belongs to this server, whichever member is the leader.  A slot created on the leader moves with
- * the leadership instead, and what remains of it on a former leader is obsolete.
+ * the leadership instead.  The marker of such a slot, or of a copy, contains a SlotMarker; release
+ * 1.3 left it empty.
  *
- * PostgreSQL does not record where a slot was created, so we put a marker file into the slot's
- * directory.  PostgreSQL ignores the file, and removes it together with the slot.
+ * PostgreSQL ignores the file, and removes it together with the slot.  A slot that is created again
+ * under the same name therefore starts without a marker.
  *
  * A slot without a marker at server start was created on a leader, possibly by an older release.  A
  * slot that appears later during recovery was created on a standby.  That can happen before the
@@ -20,23 +21,33 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
+#include "miscadmin.h"
 #include "replication/slot.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
 
 #include "base/compat.h"
+#include "base/files.h"
 #include "base/shmem.h"
 #include "base/slot_name.h"
 #include "base/stat_cache.h"
+#include "slot_record.h"
 #include "slotsync.h"
+#include "wal/controlfile.h"
 
 #define STANDBY_MARKER	"pg_quorum.standby"
 #define LEADER_MARKER	"pg_quorum.leader"
 
 #define SLOT_DIR		"pg_replslot"
+#define MARKER_FORMAT	"%llx %u %llx\n"
 
-/* In shared memory: nonzero once all slots that existed at boot have a marker file. */
-static pg_atomic_uint32 *boot_slots_marked;
+typedef struct SlotMarkerShared
+{
+	pg_atomic_uint32 boot_slots_marked; /* all slots that existed at boot have a marker file */
+	TimeLineID	led_before_boot;	/* 0 if this server last ran as a standby */
+} SlotMarkerShared;
+
+static SlotMarkerShared *shared;
 
 /* The quorum worker checks once a second, so it passes "cached" to avoid waiting for the disk. */
 static bool
@@ -80,8 +91,85 @@ has_origin_marker(const char *name, bool cached)
 }
 
 /*
- * Mark each slot that has no marker yet as created on a leader.  Runs in the postmaster, before any
- * session exists.
+ * Read the marker of a slot that was created on a leader, or of a copy.  Returns false if there is
+ * none.  *marker is zeroed if the file is missing or empty.
+ */
+bool
+pgq_slot_marker_read(const char *name, SlotMarker *marker)
+{
+	char		path[MAXPGPATH];
+	char		text[64];
+	unsigned long long id;
+	unsigned long long lsn;
+	TimeLineID	tli;
+	bool		exists;
+
+	snprintf(path, sizeof(path), SLOT_DIR "/%s/" LEADER_MARKER, name);
+	exists = pgq_file_read(path, text, sizeof(text)) >= 0;
+	*marker = sscanf(text, MARKER_FORMAT, &id, &tli, &lsn) == 3 ?
+		(SlotMarker) {id, tli, lsn} : (SlotMarker) {0};
+	return exists;
+}
+
+/* Durably replace the marker of a slot.  On failure, returns false with errno set. */
+bool
+pgq_slot_marker_write(const char *name, const SlotMarker *marker)
+{
+	char		path[MAXPGPATH];
+	char		text[64];
+
+	snprintf(path, sizeof(path), SLOT_DIR "/%s/" LEADER_MARKER, name);
+	snprintf(text, sizeof(text), MARKER_FORMAT, (unsigned long long) marker->id, marker->tli,
+			 (unsigned long long) marker->lsn);
+	return pgq_file_try_replace(path, text, strlen(text));
+}
+
+/*
+ * On a standby, return true if the named slot was created on a leader or is a copy, and read its
+ * marker.
+ */
+bool
+pgq_slot_was_created_on_leader(const char *name, SlotMarker *marker)
+{
+	return pgq_slot_marker_read(name, marker) ||
+		(pg_atomic_read_u32(&shared->boot_slots_marked) == 0 &&
+		 !has_marker_file(name, STANDBY_MARKER, false));
+}
+
+/* On a standby, return true if the named slot is a copy that the slot records maintain. */
+bool
+pgq_slot_is_copy(const char *name)
+{
+	SlotMarker	marker;
+
+	return pgq_slot_marker_read(name, &marker) && marker.id != 0 && marker.lsn != SLOT_MARKER_OWN;
+}
+
+/* Return the timeline that this server wrote when it last ran, or 0 if it ran as a standby. */
+TimeLineID
+pgq_timeline_led_before_boot(void)
+{
+	return shared->led_before_boot;
+}
+
+/* Mark a slot as created on a leader, unless it was created on a standby. */
+static bool
+mark_slot_at_boot(const char *name)
+{
+	SlotMarker	marker;
+	bool		exists = pgq_slot_marker_read(name, &marker);
+
+	if (has_marker_file(name, STANDBY_MARKER, false))
+		return true;
+	if (shared->led_before_boot > marker.tli &&
+		pgq_slot_marker_write(name,
+							  &(SlotMarker) {marker.id, shared->led_before_boot, SLOT_MARKER_OWN}))
+		return true;
+	return exists || create_marker_file(name, LEADER_MARKER);
+}
+
+/*
+ * Mark the slots that exist at boot.  Runs in the postmaster, before any session exists.
  *
  * We do not parse the slots' state files, so physical slots other than the members' are marked too.
  * If marking fails, for example on a full disk, the quorum worker's first pass completes it.
@@ -91,17 +179,24 @@ mark_existing_slots_at_boot(void)
 {
 	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(SLOT_DIR) : NULL;
 	struct dirent *entry;
+	ControlFileData control;
 	bool		all_marked = directory != NULL;
 
+	/* Until the first checkpoint after a promotion, only minRecoveryPointTLI is current. */
+	if (directory != NULL && pgq_controlfile_read(DataDir, &control) &&
+		(control.state == DB_IN_PRODUCTION || control.state == DB_SHUTDOWNING ||
+		 control.state == DB_SHUTDOWNED) && access("backup_label", F_OK) != 0)
+		shared->led_before_boot =
+			Max(control.checkPointCopy.ThisTimeLineID, control.minRecoveryPointTLI);
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
-		if (strchr(entry->d_name, '.') == NULL && !has_origin_marker(entry->d_name, false) &&
+		if (strchr(entry->d_name, '.') == NULL &&
 			pgq_slot_name_to_node_id(entry->d_name) == QUORUM_NO_NODE)
-			all_marked &= create_marker_file(entry->d_name, LEADER_MARKER);
+			all_marked &= mark_slot_at_boot(entry->d_name);
 	}
 	if (directory != NULL)
 		closedir(directory);
-	pg_atomic_write_u32(boot_slots_marked, all_marked ? 1 : 0);
+	pg_atomic_write_u32(&shared->boot_slots_marked, all_marked ? 1 : 0);
 }
 
 /*
@@ -125,7 +220,7 @@ pgq_slot_was_created_on_standby(const char *name)
 void
 pgq_mark_new_slots_as_created_on_standby(void)
 {
-	const char *marker = pg_atomic_read_u32(boot_slots_marked) == 0 ?
+	const char *marker = pg_atomic_read_u32(&shared->boot_slots_marked) == 0 ?
 		LEADER_MARKER : STANDBY_MARKER;
 	bool		all_marked = true;
 
@@ -148,7 +243,7 @@ pgq_mark_new_slots_as_created_on_standby(void)
 			all_marked &= create_marker_file(name, marker);
 	}
 	if (all_marked)
-		pg_atomic_write_u32(boot_slots_marked, 1);
+		pg_atomic_write_u32(&shared->boot_slots_marked, 1);
 }
 
 /*
@@ -156,9 +251,9 @@ pgq_mark_new_slots_as_created_on_standby(void)
  * the postmaster.
  */
 void
-pgq_standby_created_slots_register_shmem(void)
+pgq_slot_marker_register_shmem(void)
 {
-	static const PgqBlock block = {"pg_quorum slot origins", &boot_slots_marked, sizeof(*boot_slots_marked), 0,
+	static const PgqBlock block = {"pg_quorum slot origins", &shared, sizeof(*shared), 0,
 	mark_existing_slots_at_boot};
 
 	pgq_shmem_register_block(&block);

@@ -1,0 +1,547 @@
+/*
+ * slot_redo.c
+ *	  Maintain a standby's copies of the leader's logical slots during WAL replay.
+ *
+ * The startup process applies the records of slot_logger.c, which explains why a copy is complete.
+ * A copy is an ordinary logical slot in one of two states:
+ *
+ * - A pending copy only reserves WAL and rewrite mappings.  It is temporary and has no output
+ *   plugin, so nothing can be decoded from it, and a restart or a promotion drops it.
+ * - A ready copy is persistent, and is used as it stands after a promotion.  Becoming ready does
+ *   not require the consumer to advance (hazard H290).
+ *
+ * A ready copy is saved by restartpoints.  After a crash, replay repeats the records since the last
+ * restartpoint, so a copy can be newer than a record.  So can a former leader's own slot, if it
+ * advanced after its last record.  The marker file tells whether both are the same slot, in which
+ * case we keep the later value of each position.
+ *
+ * The startup process must not own a slot that reserves WAL, because a restartpoint that
+ * invalidates the slot would terminate its owner.  So we change slots without acquiring them.
+ */
+#include "postgres.h"
+
+#include <signal.h>
+
+#include "access/nbtxlog.h"
+#include "access/transam.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogrecovery.h"
+#include "catalog/pg_control.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#include "base/compat.h"
+#include "base/shmem.h"
+#include "base/try_catch.h"
+#include "slot_record.h"
+#include "slotsync.h"
+#include "wal/old_segments.h"
+#include "wal/wal_space_thresholds.h"
+
+#define WARNING_INTERVAL_US		(60 * UINT64CONST(1000000))
+
+/* The record being replayed. */
+typedef struct SlotRecord
+{
+	SlotRecordHeader header;
+	XLogRecPtr	lsn;
+	LoggedSlot *slots;
+} SlotRecord;
+
+/* The arguments of one step of the replay, which concerns one slot. */
+typedef struct RedoStep
+{
+	const SlotRecord *record;
+	const char *name;
+	const LoggedSlot *logged;	/* NULL if the record does not list the slot */
+	const char *snapshot;
+} RedoStep;
+
+/*
+ * For each element of PostgreSQL's slot array, the confirmed_flush that this process stored there
+ * last, or 0.  Before PostgreSQL 17, a session on the standby is able to advance a copy.
+ */
+static XLogRecPtr *stored_positions = NULL;
+
+/* Has replay reached a timeline on which invalidate_unprotected_slots() has not run yet? */
+static bool timeline_is_unchecked = true;
+
+/* ---- access to the local slots ---- */
+
+/* Copy element "index" of the slot array to *copy.  Returns false if it is not a logical slot. */
+static bool
+read_logical_slot(int index, ReplicationSlot *copy)
+{
+	ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[index];
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	SpinLockAcquire(&slot->mutex);
+	*copy = *slot;
+	SpinLockRelease(&slot->mutex);
+	LWLockRelease(ReplicationSlotControlLock);
+	return copy->in_use && SlotIsLogical(copy);
+}
+
+/* Copy the named slot to *copy.  Returns its index, or -1 if there is no such logical slot. */
+static int
+read_named_logical_slot(const char *name, ReplicationSlot *copy)
+{
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		if (read_logical_slot(i, copy) && strcmp(NameStr(copy->data.name), name) == 0)
+			return i;
+	}
+	return -1;
+}
+
+/*
+ * Store "state" in the slot of that name, as a pending or ready copy.  Does nothing if the slot was
+ * dropped or invalidated concurrently.
+ */
+static void
+store_copy(const LoggedSlot *state, bool ready)
+{
+	ReplicationSlot *slot;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	slot = SearchNamedReplicationSlot(NameStr(state->name), false);
+	if (slot != NULL)
+	{
+		SpinLockAcquire(&slot->mutex);
+		if (SlotIsPhysical(slot) || !pgq_slot_is_invalidated(slot))
+		{
+			slot->data.database = state->database;
+			slot->data.restart_lsn = state->restart_lsn;
+			pgq_slot_set_synced(slot, state->failover);
+			if (ready)
+			{
+				slot->data.persistency = RS_PERSISTENT;
+				slot->data.plugin = state->plugin;
+				slot->data.confirmed_flush = state->confirmed_flush;
+				slot->data.catalog_xmin = slot->effective_catalog_xmin = state->catalog_xmin;
+				slot->data.two_phase = state->two_phase;
+				slot->data.two_phase_at = state->two_phase_at;
+				slot->just_dirtied = slot->dirty = true;
+			}
+			stored_positions[ReplicationSlotIndex(slot)] = slot->data.confirmed_flush;
+		}
+		SpinLockRelease(&slot->mutex);
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	ReplicationSlotsComputeRequiredLSN();
+	ReplicationSlotsComputeRequiredXmin(false);
+}
+
+/* Invalidate the named logical slot, and terminate its owner.  Returns false if it had an owner. */
+static bool
+invalidate_slot(const char *name)
+{
+	ReplicationSlot *slot;
+	pid_t		owner = 0;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	slot = SearchNamedReplicationSlot(name, false);
+	if (slot != NULL && SlotIsLogical(slot))
+	{
+		SpinLockAcquire(&slot->mutex);
+		if (!pgq_slot_is_invalidated(slot))
+			pgq_slot_invalidate(slot);
+		slot->data.catalog_xmin = slot->effective_catalog_xmin = InvalidTransactionId;
+		slot->just_dirtied = slot->dirty = true;
+		owner = pgq_slot_active_pid(slot);
+		SpinLockRelease(&slot->mutex);
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	ReplicationSlotsComputeRequiredLSN();
+	ReplicationSlotsComputeRequiredXmin(false);
+
+	/* The checkpointer owns a slot for a moment while it invalidates it, and ignores SIGTERM. */
+	if (owner != 0 && owner != MyProcPid)
+		(void) kill(owner, SIGTERM);
+	return owner == 0;
+}
+
+/* Drop the named logical slot.  If it is in use, only invalidate it, and return false. */
+static bool
+drop_slot(const char *name)
+{
+	if (!invalidate_slot(name))
+		return false;
+	pgq_slot_drop_even_if_synced(name);
+	return true;
+}
+
+/* ---- applying a record ---- */
+
+static bool
+is_newer_than_record(const SlotMarker *marker, const SlotRecord *record)
+{
+	return marker->tli > record->header.tli ||
+		(marker->tli == record->header.tli && marker->lsn > record->lsn);
+}
+
+static void
+write_marker(const RedoStep *step)
+{
+	SlotMarker	marker = {step->logged->id, step->record->header.tli, step->record->lsn};
+
+	if (!pgq_slot_marker_write(step->name, &marker))
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write its marker file: %m")));
+}
+
+/*
+ * Make a pending copy reserve the WAL from the slot's restart_lsn on, or all WAL that is still
+ * present.  "reserved" is what it has reserved so far.  Returns the new value.
+ */
+static XLogRecPtr
+reserve_wal(const LoggedSlot *logged, XLogRecPtr reserved)
+{
+	LoggedSlot	state = *logged;
+
+	state.restart_lsn = Max(logged->restart_lsn, reserved);
+	store_copy(&state, false);
+	return state.restart_lsn;
+}
+
+static void
+create_pending_copy(const RedoStep *step)
+{
+	PgqWalSpace space;
+
+	/* The copy would be invalidated again at once to free disk space (rule O2). */
+	pgq_wal_get_free_space_and_thresholds(&space);
+	if (space.free_bytes < space.very_low_threshold)
+		return;
+	pgq_slot_create_temporary(step->name);
+	pgq_slot_release_and_disown();
+	PG_TRY();
+	{
+		write_marker(step);
+	}
+	PG_CATCH();
+	{
+		/* Without a marker, we would not recognize the slot as ours again. */
+		ReplicationSlotDrop(step->name, true);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	(void) reserve_wal(step->logged, pgq_oldest_available_segment() * wal_segment_size);
+}
+
+/* Advance a pending copy, and make it ready if the record proves that it has all it needs. */
+static void
+advance_pending_copy(const RedoStep *step, const ReplicationSlot *local)
+{
+	const LoggedSlot *logged = step->logged;
+	const SlotRecord *record = step->record;
+
+	if (reserve_wal(logged, local->data.restart_lsn) != logged->restart_lsn ||
+		record->header.kind != SLOT_RECORD_PROOF ||
+		!pgq_wal_range_is_present(logged->restart_lsn, record->lsn, record->header.tli) ||
+		pgq_rewrite_mappings_checksum(logged->restart_lsn) != logged->mappings_checksum)
+		return;
+	pgq_decoding_snapshot_write(logged->restart_lsn, step->snapshot, logged->snapshot_size);
+	store_copy(logged, true);
+	pgq_slots_save_dirty();
+	ereport(LOG, (errmsg("quorum: the copy of logical replication slot \"%s\" is ready", step->name)));
+}
+
+/*
+ * Advance a ready copy.  A restart_lsn or catalog_xmin that was sufficient for some confirmed_flush
+ * is sufficient for every later one, so each field can be advanced by itself.
+ */
+static void
+advance_ready_copy(const RedoStep *step, const ReplicationSlot *local)
+{
+	LoggedSlot	state = *step->logged;
+
+	if (step->record->header.kind == SLOT_RECORD_POSITIONS ||
+		state.restart_lsn < local->data.restart_lsn)
+		state.restart_lsn = local->data.restart_lsn;
+	else
+		pgq_decoding_snapshot_write(state.restart_lsn, step->snapshot, state.snapshot_size);
+	if (TransactionIdPrecedes(state.catalog_xmin, local->data.catalog_xmin))
+		state.catalog_xmin = local->data.catalog_xmin;
+	if (state.confirmed_flush < local->data.confirmed_flush)
+	{
+		state.confirmed_flush = local->data.confirmed_flush;
+		state.two_phase = local->data.two_phase;
+		state.two_phase_at = local->data.two_phase_at;
+	}
+	store_copy(&state, true);
+}
+
+/* Return true if the local slot at "index" is a valid copy of the logged slot. */
+static bool
+is_intact_copy(int index, const ReplicationSlot *local, const SlotMarker *marker,
+			   const LoggedSlot *logged)
+{
+	return marker->id == logged->id && local->data.database == logged->database &&
+		!pgq_slot_is_invalidated(local) && pgq_slot_active_pid(local) == 0 &&
+		(XLogRecPtrIsInvalid(stored_positions[index]) ||
+		 stored_positions[index] == local->data.confirmed_flush);
+}
+
+/* Create, replace or advance the copy of a slot that the record lists. */
+static void
+redo_listed_slot(void *argument)
+{
+	const RedoStep *step = argument;
+	ReplicationSlot local;
+	SlotMarker	marker = {0};
+	int			index = read_named_logical_slot(step->name, &local);
+
+	if (index >= 0 && !pgq_slot_was_created_on_leader(step->name, &marker) &&
+		!pgq_slot_is_synced(&local))
+		ereport(ERROR,
+				(errcode(ERRCODE_DUPLICATE_OBJECT),
+				 errmsg("a slot of the same name was created on this standby")));
+	if (index >= 0 && is_newer_than_record(&marker, step->record))
+		return;
+	if (index >= 0 && is_intact_copy(index, &local, &marker, step->logged))
+	{
+		if (local.data.persistency == RS_PERSISTENT)
+			advance_ready_copy(step, &local);
+		else
+			advance_pending_copy(step, &local);
+		if (marker.tli != step->record->header.tli)
+			write_marker(step);
+	}
+	else if ((index < 0 || drop_slot(step->name)) &&
+			 step->record->header.kind != SLOT_RECORD_POSITIONS)
+		create_pending_copy(step);
+}
+
+/*
+ * Drop a local slot that the record does not list, if it is a copy, or if this server would have
+ * had it copied as the leader.
+ */
+static void
+redo_unlisted_slot(void *argument)
+{
+	const RedoStep *step = argument;
+	ReplicationSlot local;
+	SlotMarker	marker;
+
+	if (read_named_logical_slot(step->name, &local) < 0 ||
+		(!pgq_slot_was_created_on_leader(step->name, &marker) && !pgq_slot_is_synced(&local)) ||
+		is_newer_than_record(&marker, step->record))
+		return;
+	if ((marker.id != 0 || pgq_slot_has_failover(&local) ||
+		 (marker.tli != 0 && pgq_slot_is_eligible_for_copy(&local))) && drop_slot(step->name))
+		ereport(LOG,
+				(errmsg("quorum: dropped the copy of logical replication slot \"%s\"", step->name)));
+}
+
+/*
+ * Run one step.  An error must not stop replay, but a copy that has missed a record is no longer
+ * protected, so we invalidate it.  The startup process holds no LWLock between records.
+ */
+static void
+run_step(void (*function) (void *), RedoStep *step)
+{
+	static uint64 next_warning = 0;
+	const ErrorData *error = pgq_try_catch(function, step);
+	SlotMarker	marker;
+
+	if (error == NULL)
+		return;
+	LWLockReleaseAll();
+	if (MyReplicationSlot != NULL)
+		pgq_slot_release_and_disown();
+	if (error->sqlerrcode != ERRCODE_DUPLICATE_OBJECT ||
+		pgq_slot_was_created_on_leader(step->name, &marker))
+		(void) invalidate_slot(step->name);
+	if (pgq_now_mono() < next_warning)
+		return;
+	next_warning = pgq_now_mono() + WARNING_INTERVAL_US;
+	ereport(WARNING,
+			(errcode(error->sqlerrcode),
+			 errmsg("quorum: could not copy logical replication slot \"%s\"", step->name),
+			 errdetail("%s.", error->message),
+			 errhint("%s", error->hint != NULL ? error->hint :
+					 "Until this is corrected, the slot would be lost if this member became the leader.")));
+}
+
+static bool
+is_listed(const SlotRecord *record, const char *name)
+{
+	for (uint32 i = 0; i < record->header.count; i++)
+	{
+		if (strcmp(NameStr(record->slots[i].name), name) == 0)
+			return true;
+	}
+	return false;
+}
+
+static void
+apply_record(const SlotRecord *record, const char *snapshots)
+{
+	ReplicationSlot local;
+
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		if (read_logical_slot(i, &local) && !is_listed(record, NameStr(local.data.name)))
+			run_step(redo_unlisted_slot,
+					 &(RedoStep) {record, NameStr(local.data.name), NULL, NULL});
+	}
+	for (uint32 i = 0; i < record->header.count; i++)
+	{
+		const LoggedSlot *slot = &record->slots[i];
+
+		run_step(redo_listed_slot, &(RedoStep) {record, NameStr(slot->name), slot, snapshots});
+		snapshots += slot->snapshot_size;
+	}
+}
+
+/*
+ * Parse the payload of a slot record.  Returns the start of the snapshots, or NULL if the sizes in
+ * the payload do not add up to its length.
+ */
+static const char *
+parse_record(const char *data, uint32 length, SlotRecord *record)
+{
+	uint64		slots_size;
+	uint64		size;
+
+	memcpy(&record->header, data, sizeof(record->header));
+	slots_size = (uint64) record->header.count * sizeof(LoggedSlot);
+	size = sizeof(record->header) + slots_size;
+	if (size > length)
+		return NULL;
+	record->slots = palloc(slots_size);
+	memcpy(record->slots, data + sizeof(record->header), slots_size);
+	for (uint32 i = 0; i < record->header.count; i++)
+		size += record->slots[i].snapshot_size;
+	return size == length ? data + sizeof(record->header) + slots_size : NULL;
+}
+
+static void
+redo_slot_record(XLogReaderState *reader)
+{
+	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "pg_quorum slot redo",
+												  ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	SlotRecord	record = {.lsn = reader->ReadRecPtr};
+	const char *snapshots =
+		parse_record(XLogRecGetData(reader), XLogRecGetDataLen(reader), &record);
+
+	if (stored_positions == NULL)
+		stored_positions = MemoryContextAllocZero(TopMemoryContext,
+												  max_replication_slots * sizeof(XLogRecPtr));
+	pgq_builtin_slotsync_note_slot_record(record.header.tli);
+	if (snapshots == NULL || !pgq_is_member() || !pgq_slotsync_is_configured())
+		record.header.count = 0;
+
+	/* A former leader's slots are newer than its own records. */
+	if (record.header.tli > pgq_timeline_led_before_boot())
+		apply_record(&record, snapshots);
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+}
+
+/* ---- timelines whose leader does not protect our slots ---- */
+
+static TimeLineID
+current_timeline(void)
+{
+	TimeLineID	tli;
+
+	(void) GetCurrentReplayRecPtr(&tli);
+	return tli;
+}
+
+/*
+ * Invalidate the slots whose catalog rows may have been removed, or are about to be.  "tli" is the
+ * timeline on which replay is going to remove rows, or 0 to consider only the past.
+ *
+ * A leader protects the slots of its last record.  Before its first record it protects none, and a
+ * leader of release 1.3 never writes one.  PostgreSQL 15 would decode from such a slot without an
+ * error, and skip changes.  PostgreSQL 16 detects pruning, but not VACUUM FULL.  PostgreSQL 15 also
+ * overlooks a leader whose wal_level is too low.
+ *
+ * Release 1.3 wrote no timeline into the marker, so nothing is known about the past of such a slot.
+ * On PostgreSQL 16 it may belong to a consumer on this standby, and is left to PostgreSQL.
+ */
+static void
+invalidate_unprotected_slots(TimeLineID tli)
+{
+	for (int i = 0; i < max_replication_slots && pgq_is_member(); i++)
+	{
+		ReplicationSlot local;
+		SlotMarker	marker;
+
+		if (!read_logical_slot(i, &local) || pgq_slot_is_invalidated(&local) ||
+			local.data.persistency != RS_PERSISTENT ||
+			!pgq_slot_was_created_on_leader(NameStr(local.data.name), &marker) ||
+			(marker.tli == 0 ? PGQ_STANDBY_CAN_DECODE : marker.tli >= tli))
+			continue;
+		(void) invalidate_slot(NameStr(local.data.name));
+		ereport(LOG,
+				(errmsg("quorum: invalidated logical replication slot \"%s\"", NameStr(local.data.name)),
+				 errdetail("Another leader has not preserved the catalog rows or the WAL data that the slot needs."),
+				 errhint("If the leader has this slot, it is copied again automatically.")));
+	}
+}
+
+/*
+ * Call before the redo of a record of RM_HEAP2_ID, RM_BTREE_ID or RM_SMGR_ID.  Catalog rows are
+ * removed by such records only: by pruning, by deleting index entries, or by a rewrite.
+ */
+void
+pgq_slot_redo_before_row_removal(XLogReaderState *record)
+{
+	uint8		info;
+
+	if (likely(!timeline_is_unchecked))
+		return;
+	info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+	if (XLogRecGetRmid(record) == RM_BTREE_ID &&
+		info != XLOG_BTREE_DELETE && info != XLOG_BTREE_VACUUM)
+		return;
+	timeline_is_unchecked = false;
+	invalidate_unprotected_slots(current_timeline());
+}
+
+/* Call after the redo of each RM_XLOG_ID record.  Failures are reported as warnings. */
+void
+pgq_slot_redo(XLogReaderState *record)
+{
+	static bool is_first = true;
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+
+	if (max_replication_slots == 0)
+		return;
+	if (is_first && !PGQ_STANDBY_CAN_DECODE)
+		invalidate_unprotected_slots(0);
+	is_first = false;
+	if (info == XLOG_PARAMETER_CHANGE && !PGQ_STANDBY_CAN_DECODE &&
+		((const xl_parameter_change *) XLogRecGetData(record))->wal_level < WAL_LEVEL_LOGICAL)
+		invalidate_unprotected_slots(current_timeline());
+	else if (info == XLOG_END_OF_RECOVERY || info == XLOG_CHECKPOINT_SHUTDOWN)
+		timeline_is_unchecked = true;
+	else if (info == XLOG_NOOP && XLogRecGetDataLen(record) >= sizeof(SlotRecordHeader) &&
+			 memcmp(XLogRecGetData(record), SLOT_RECORD_MAGIC, strlen(SLOT_RECORD_MAGIC)) == 0)
+		redo_slot_record(record);
+}
+
+/*
+ * Drop the copies that did not become ready.  Call after a promotion.  Other temporary slots always
+ * have an owner.
+ */
+void
+pgq_drop_pending_slot_copies(void)
+{
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		ReplicationSlot local;
+
+		if (read_logical_slot(i, &local) && local.data.persistency == RS_TEMPORARY &&
+			pgq_slot_active_pid(&local) == 0 && drop_slot(NameStr(local.data.name)))
+			ereport(WARNING,
+					(errmsg("quorum: logical replication slot \"%s\" is lost", NameStr(local.data.name)),
+					 errdetail("Its copy on this member was not ready when the member became the leader."),
+					 errhint("Create the slot again, and resynchronize its consumer.")));
+	}
+}

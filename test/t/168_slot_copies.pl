@@ -1,0 +1,227 @@
+# A standby's copy of a logical slot is complete whenever it counts as ready: it has the slot's
+# current state, its catalog rows, its serialized snapshot and its rewrite mappings.
+
+use QuorumTest;
+
+my $version = int(`pg_config --version` =~ /(\d+)/ ? $1 : 0);
+my $cluster = QuorumCluster->new('copies', nodes => 3, initdb => ['--wal-segsize=1'], conf => q{
+wal_level = logical
+wal_keep_size = 100MB
+max_replication_slots = 6
+max_prepared_transactions = 2
+hot_standby_feedback = off
+autovacuum = off
+log_min_messages = warning
+});
+my ($n1, $n2, $n3) = $cluster->nodes;
+my $leader = $n1;
+
+sub sql { return (map { $leader->safe_psql('postgres', $_) } @_)[-1] }
+sub create_slot { return sql("SELECT pg_create_logical_replication_slot('$_[0]', 'test_decoding')") }
+sub drop_slot { return sql("SELECT pg_drop_replication_slot('$_[0]')") }
+
+sub slot_field
+{
+	my ($node, $slot, $expression) = @_;
+	return $cluster->ask($node, "SELECT $expression FROM pg_replication_slots WHERE slot_name = '$slot'") // '?';
+}
+
+# One of 'ready', 'pending', 'invalid', and '' if there is no such slot.
+sub copy_state
+{
+	return slot_field(@_, q{CASE WHEN wal_status = 'lost' THEN 'invalid' WHEN temporary THEN 'pending' ELSE 'ready' END});
+}
+
+sub becomes
+{
+	my ($state, $slot, @nodes) = @_;
+	return $cluster->seen_within(60, sub { !grep { copy_state($_, $slot) ne $state } @nodes });
+}
+
+# The rows that a slot returns; $how is 'get' or 'peek'.
+sub rows
+{
+	my ($how, $slot) = @_;
+	return sql("SELECT string_agg(regexp_replace(data, '^.*INSERT: |\\[\\w+\\]', '', 'g'), ', ')
+		FROM pg_logical_slot_${how}_changes('$slot', NULL, NULL) WHERE data LIKE 'table public.t:%'");
+}
+
+# restart_lsn and catalog_xmin follow the consumer only at a record of the running transactions.
+sub advance
+{
+	my ($slot) = @_;
+	sql('SELECT pg_current_xact_id()', 'CHECKPOINT'), rows('get', $slot) for 1 .. 3;
+	return;
+}
+
+sub switch_to
+{
+	($leader) = @_;
+	$cluster->let_lead($leader);
+	return;
+}
+
+sub fail_over
+{
+	my $old = $leader;
+
+	$cluster->kill_all($old);
+	$leader = $cluster->wait_for_leader(not => $old);
+	return $old;
+}
+
+sub wait_for_state_of
+{
+	my ($slot, @nodes) = @_;
+	my $state = '(restart_lsn, catalog_xmin, confirmed_flush_lsn)';
+
+	$cluster->wait_until('the copies are current', sub { !grep { slot_field($_, $slot, $state) ne slot_field($leader, $slot, $state) } @nodes });
+	return;
+}
+
+# ---- a switchover carries the current state ----
+
+sql('CREATE TABLE t (id int)');
+create_slot('s');
+ok(becomes('ready', 's', $n2, $n3), 'a new slot is ready on the standbys before its consumer reads');
+
+# The second call follows the first record too closely for a periodic one.
+sql('INSERT INTO t VALUES (1)');
+rows('get', 's');
+wait_for_state_of('s', $n2);
+$leader->psql('postgres', q{
+	INSERT INTO t VALUES (2);
+	SELECT pg_replication_slot_advance('s', pg_current_wal_lsn());
+	SELECT quorum.switchover('n2')});
+$leader = $cluster->wait_for_leader(not => $n1);
+is(rows('peek', 's'), '', 'after a switchover, a consumer does not receive rows again');
+$cluster->wait_for_followers;
+
+sql('INSERT INTO t VALUES (3)', q{SELECT pg_copy_logical_replication_slot('s', 'saved')});
+advance('s');
+wait_for_state_of('s', $n1, $n3);
+sql(q{SELECT pg_drop_replication_slot('s'), pg_copy_logical_replication_slot('saved', 's')});
+switch_to($n1);
+is(rows('get', 's'), 'id:3', 'a slot that was created again at an earlier position replaces the copy');
+drop_slot('saved');
+ok(becomes('', 'saved', $n2, $n3), 'the copies of a dropped slot are dropped');
+
+# ---- two_phase ----
+
+sql(q{SELECT pg_create_logical_replication_slot('prepared', 'test_decoding', false, true)},
+	q{BEGIN; INSERT INTO t VALUES (4); PREPARE TRANSACTION 'p'});
+is(rows('get', 'prepared'), 'id:4', 'a slot with two_phase returns a prepared transaction');
+switch_to($n2);
+sql(q{COMMIT PREPARED 'p'});
+like(sql(q{SELECT string_agg(data, ', ') FROM pg_logical_slot_get_changes('prepared', NULL, NULL) WHERE data ~ 'PREPARE|public.t:'}),
+	qr/^COMMIT PREPARED 'p', txid \d+$/, '... and only its commit after a switchover');
+drop_slot('prepared');
+
+# ---- the serialized snapshot ----
+
+# Transactions overlap from restart_lsn on, so decoding could not build a snapshot by itself.
+my @sessions = map { $cluster->session($leader) } 1 .. 2;
+$sessions[0]->ask('BEGIN; SELECT pg_current_xact_id()');
+advance('s');
+$sessions[1]->ask('BEGIN; INSERT INTO t VALUES (5)');
+$sessions[0]->ask('COMMIT');
+advance('s');
+$sessions[1]->ask('COMMIT');
+undef @sessions;
+switch_to($n1);
+is(rows('get', 's'), 'id:5', 'a transaction that was running at the position of the slot is decoded');
+
+# ---- catalog rows ----
+
+# The logger is stopped, so the standbys do not learn that the slot has advanced.
+$cluster->wait_for_followers;
+sql('INSERT INTO t VALUES (6)');
+wait_for_state_of('s', $n2, $n3);
+my ($logger) = $cluster->process($leader, qr/slot logger/);
+kill 'STOP', $logger;
+sql('ALTER TABLE t RENAME id TO n');
+advance('s');
+sql('VACUUM pg_attribute', 'INSERT INTO t VALUES (7)');
+my $old = fail_over();
+is(rows('get', 's'), 'id:6, n:7', 'after a failover, a copy that is behind still has its catalog rows');
+$cluster->start($old);
+$cluster->wait_for_followers;
+
+# ---- rewrite mappings ----
+
+switch_to($n1);
+sql('BEGIN; ALTER TABLE t ADD price int; INSERT INTO t VALUES (8, 100); COMMIT', 'VACUUM FULL pg_class',
+	'VACUUM FULL pg_attribute', 'CHECKPOINT');
+$cluster->wait_for_replay($_) for $n2, $n3;
+
+# As after a rewind, n2 and n3 have the WAL but no copy.  Only n3 has lost its mappings.
+for my $node ($n2, $n3)
+{
+	$node->safe_psql('postgres', 'CHECKPOINT');
+	$node->stop;
+	File::Path::rmtree($node->data_dir . '/pg_replslot/s');
+	unlink glob($node->data_dir . '/pg_logical/mappings/*') if $node == $n3;
+	$cluster->start($node);
+	$cluster->wait_for_followers;
+}
+ok(becomes('ready', 's', $n2), 'a new copy of a lagging slot is ready if the standby has all mappings');
+ok(becomes('pending', 's', $n3), 'a copy without them is pending');
+switch_to($n2);
+is(rows('peek', 's'), 'n:8 price:100', 'the ready copy decodes the same changes');
+$cluster->wait_for_replay($n3);
+is(copy_state($n3, 's'), 'pending', 'the other one stays pending');
+advance('s');
+ok(becomes('ready', 's', $n3), '... until the slot no longer needs the mappings');
+
+# ---- a restart of all members ----
+
+sql('INSERT INTO t VALUES (9)');
+$cluster->wait_for_replay($_) for $n1, $n3;
+$cluster->kill_all($_) for $n1, $n3, $n2;
+$cluster->start_without_waiting($_) for $n1, $n3;
+$leader = $cluster->wait_for_leader;
+is(rows('get', 's'), 'n:9 price:null', 'copies survive a crash of the standbys');
+$cluster->start($n2);
+$cluster->wait_for_followers;
+
+# ---- a standby without a free slot ----
+
+my ($full) = $cluster->followers;
+$full->safe_psql('postgres', "SELECT pg_create_physical_replication_slot('filler_$_')") for 1 .. 3;
+create_slot('more');
+ok($cluster->wait_for_log($full, qr/could not copy logical replication slot "more"\n.*all replication slots are in use/),
+	'a standby reports that it has no free slot');
+$full->safe_psql('postgres', "SELECT pg_drop_replication_slot('filler_$_')") for 1 .. 3;
+ok(becomes('ready', 'more', $full), '... and copies the slot when it has one');
+drop_slot('more');
+
+# ---- a leader without a free slot ----
+
+drop_slot('s');
+ok(becomes('', 'pg_quorum_catalog_xmin', $leader), 'without slots to copy, the leader holds back no catalog rows');
+sql(map { "SELECT pg_create_physical_replication_slot('filler_$_')" } 1 .. 3);
+create_slot('s');
+ok($cluster->wait_for_log($leader, qr/could not copy the logical replication slots to the standbys\n.*one more replication slot/),
+	'the leader reports that it has no slot to protect the copies');
+drop_slot("filler_$_") for 1 .. 3;
+ok(becomes('ready', 's', $cluster->followers), '... and has the slot copied when it has one');
+
+# ---- a former leader's slot that is not copied ----
+
+for my $node ($cluster->nodes)
+{
+	$node->append_conf('postgresql.conf', 'quorum.keep_logical_slots = off');
+	$node->reload;
+}
+drop_slot('s');
+$cluster->wait_until('the logger has exited', sub { !$cluster->process($leader, qr/slot logger/) });
+create_slot('local');
+ok($cluster->wait_for_log($leader, qr/slot "local" does not survive a change of the leader/), 'the leader names a slot that is not copied');
+$old = $leader;
+fail_over();
+$cluster->start($old);
+$cluster->wait_for_followers;
+sql('ALTER TABLE t DROP price', 'VACUUM pg_attribute');
+ok($cluster->seen_within(60, sub { copy_state($old, 'local') =~ /^(invalid)?$/ }), 'the slot is unusable once the next leader has removed its catalog rows');
+
+done_testing();
