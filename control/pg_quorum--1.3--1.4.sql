@@ -225,3 +225,27 @@ COMMENT ON FUNCTION quorum.read_data_file(text) IS
 COMMENT ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean) IS
 	'like pg_read_binary_file(), but limited to the data files of PostgreSQL';
 REVOKE ALL ON FUNCTION quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean) FROM PUBLIC;
+
+CREATE FUNCTION quorum.deliver_secret() RETURNS text
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_deliver_secret';
+COMMENT ON FUNCTION quorum.deliver_secret() IS
+	'on the leader, for "pg_quorum rotate": send the new secret to the nodes; returns those that have not confirmed the current step';
+REVOKE ALL ON FUNCTION quorum.deliver_secret() FROM PUBLIC;
+COMMENT ON COLUMN quorum.rotation.value IS
+	'the step, and the fingerprint of the new secret; without encryption: the new credentials, encrypted with the secret in use';
+
+CREATE FUNCTION quorum.is_encrypted() RETURNS boolean
+LANGUAGE C VOLATILE PARALLEL RESTRICTED
+AS 'MODULE_PATHNAME', 'pgq_is_encrypted';
+COMMENT ON FUNCTION quorum.is_encrypted() IS
+	'does this server have the secret of an encrypted cluster, and use TLS on the quorum port?';
+REVOKE ALL ON FUNCTION quorum.is_encrypted() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.is_encrypted() TO pg_monitor;
+
+CREATE FUNCTION quorum.encrypt() RETURNS boolean
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_encrypt';
+COMMENT ON FUNCTION quorum.encrypt() IS
+	'on the leader, for "pg_quorum encrypt": step 1 of a rotation that turns on encryption; false if it is on already';
+REVOKE ALL ON FUNCTION quorum.encrypt() FROM PUBLIC;

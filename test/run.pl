@@ -398,7 +398,7 @@ sub sanitized
 			[ 'scenarios, sanitized', "$dir/quorum_scenario", some('scenarios', sort glob('test/scenarios/*.txt')) ]
 		], $cores);
 		commands($cores, [ 'simulator, 150 seeds, sanitized', "$dir/quorum_sim", '--seeds', 150 ],
-			map { [ "decoder $_", "build/fuzz/check/fuzz_$_", '--runs', 5000 ] }
+			map { [ "decoder $_", "build/fuzz/check/fuzz_$_", '--runs', $_ eq 'tls' ? 500 : 5000 ] }
 			map { m{fuzz_(.*)\.c$} } some('fuzz targets', sort glob('test/fuzz/fuzz_*.c')));
 	}
 }

@@ -46,6 +46,7 @@ static const Subcommand subcommands[] = {
 	{"hba", cmd_hba, "access rules that all members have in common"},
 	{"restart", cmd_restart, "restart members one after the other, the leader last"},
 	{"rotate", cmd_rotate, "a new secret and a new password for all members"},
+	{"encrypt", cmd_encrypt, "encrypt the traffic between the members of an older cluster"},
 	{"upgrade", cmd_upgrade, "change to another major release of PostgreSQL, with a way back"},
 	{"set", cmd_set, "change the kind, address, zone or site of a member, or prefer it as leader"},
 	{"survive", cmd_survive, "choose what the cluster survives: the loss of a zone, or of a server"},

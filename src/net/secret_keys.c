@@ -32,6 +32,7 @@ static const char *const purpose_labels[] = {
 	[PGQ_KEY_OWNER] = "pg_quorum 2 owner",
 	[PGQ_KEY_TICKET] = "pg_quorum 2 ticket",
 	[PGQ_KEY_TRIAL] = "pg_quorum 2 trial",
+	[PGQ_KEY_PASSWORD] = "pg_quorum 2 password",
 	[PGQ_KEY_MIGRATION] = "pg_quorum 2 migration",
 };
 

@@ -32,6 +32,7 @@ typedef enum PgqKeyPurpose
 	PGQ_KEY_OWNER,				/* HMAC key of quorum.owner_proof */
 	PGQ_KEY_TICKET,				/* HMAC key of the proxy's tickets */
 	PGQ_KEY_TRIAL,				/* HMAC key of trials of settings */
+	PGQ_KEY_PASSWORD,			/* password of the members' role after a rotation */
 	PGQ_KEY_MIGRATION			/* TLS pre-shared key for replacing a format 1 secret */
 } PgqKeyPurpose;
 

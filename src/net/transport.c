@@ -18,6 +18,7 @@
 #include <limits.h>
 
 #include "transport_accept.h"
+#include "transport_delivery.h"
 #include "transport_dial.h"
 #include "transport_handshake.h"
 #include "transport_log.h"
@@ -163,6 +164,7 @@ take_frame(PgqLink *link, size_t size)
 {
 	static uint8 payload[QUORUM_ENCODED_MAX];
 	PgqFrameCheck check = pgq_frame_check(link->in, size, link->counter + 1, link->key);
+	PgqFrameType type = pgq_frame_type(link->in);
 
 	if (check == PGQ_FRAME_FORGED)
 	{
@@ -183,6 +185,8 @@ take_frame(PgqLink *link, size_t size)
 	link->counter++;
 	memcpy(payload, link->in + PGQ_FRAME_HEADER, size - PGQ_FRAME_MIN);
 	pgq_link_consume(link, size);
+	if (type != PGQ_FRAME_MESSAGE)
+		return pgq_delivery_handle_frame(link, type, payload, size - PGQ_FRAME_MIN);
 	take_message(link, payload, size - PGQ_FRAME_MIN);
 	return true;
 }
@@ -417,34 +421,12 @@ pgq_transport_wait(QuorumTime deadline)
 void
 pgq_transport_send(const QuorumMessage *message)
 {
+	static uint8 payload[QUORUM_ENCODED_MAX];
 	PgqPeer    *peer = pgq_peer_find(message->to);
-	static uint8 frame[PGQ_FRAME_MAX];
-	uint64		now = pgq_now_mono();
-	uint8	   *room;
-	size_t		size;
 
-	if (peer == NULL || peer->link.phase != PGQ_LINK_UP || peer->link.broken)
-		return;
-	size = quorum_message_encode(message, frame + PGQ_FRAME_HEADER, QUORUM_ENCODED_MAX);
-	room = pgq_link_reserve(&peer->link, PGQ_FRAME_MIN + size);
-	if (room == NULL)
-	{
-		pgq_host_count(PGQ_COUNT_DROPPED_SLOW);
-		pgq_log(PGQ_LOG_SLOW,
-				"node \"%s\" (%u) does not read fast enough: a message was dropped",
-					   peer->member.name, peer->member.id);
-		return;
-	}
-	memcpy(room + PGQ_FRAME_HEADER, frame + PGQ_FRAME_HEADER, size);
-	size = pgq_frame_seal(room, size, peer->link.counter + 1, peer->link.key);
-	if (size == 0)
-	{
-		peer->link.broken = true;
-		return;
-	}
-	peer->link.counter++;
-	pgq_host_count(PGQ_COUNT_FRAMES_OUT);
-	pgq_link_commit(&peer->link, size, now);
+	if (peer != NULL && peer->link.phase == PGQ_LINK_UP)
+		pgq_peer_send_frame(peer, PGQ_FRAME_MESSAGE, payload,
+							quorum_message_encode(message, payload, sizeof(payload)));
 }
 
 void

@@ -10,6 +10,32 @@
 #define PGQ_TRANSPORT_H
 
 #include "host.h"
+#include "secret_keys.h"
+
+/* Steps in the rotation of the cluster secret and the replication role's password, in order. */
+typedef enum PgqRotationStep
+{
+	PGQ_ROTATION_NONE,
+	PGQ_ROTATION_NEW_ACCEPTED,	/* old credentials in use, new ones also accepted */
+	PGQ_ROTATION_NEW_IN_USE,	/* new credentials in use, old ones still accepted */
+	PGQ_ROTATION_OLD_REVOKED	/* only the new credentials are accepted */
+} PgqRotationStep;
+
+/* A new secret on its way from the leader to a node (transport_delivery.c). */
+typedef struct PgqDelivery
+{
+	uint64		request;
+	PgqRotationStep step;		/* the step that the rotation has reached */
+	char		line[PGQ_SECRET_LINE_SIZE];	/* the secret; a witness receives its key instead */
+} PgqDelivery;
+
+/* A node's answer to a delivery. */
+typedef struct PgqReceipt
+{
+	uint64		request;
+	PgqRotationStep step;		/* the step that the node has loaded */
+	bool		stored;			/* the node has accepted the delivery */
+} PgqReceipt;
 
 /* What happens on the wire, in the order it happens.  Called from pgq_transport_wait. */
 typedef struct PgqTransportHandler
@@ -23,6 +49,10 @@ typedef struct PgqTransportHandler
 
 	/* peer says that this node has left; set_id: of the set that tells it, 0 = not told */
 	void		(*disowned) (QuorumNodeId peer, QuorumSetId set_id);
+
+	/* a member with data has sent a new secret; the result becomes PgqReceipt.stored */
+	bool		(*delivery) (QuorumNodeId peer, const PgqDelivery *delivery);
+	void		(*receipt) (QuorumNodeId peer, const PgqReceipt *receipt);
 } PgqTransportHandler;
 
 typedef struct PgqIdentity
@@ -58,6 +88,11 @@ extern uint64 pgq_transport_secret_fingerprint(void);
 
 /* Would this node accept what is made with that one?  0 = not known: no reason to doubt it. */
 extern bool pgq_transport_accepts_fingerprint(uint64 mark);
+
+extern uint64 pgq_secret_line_fingerprint(const char *line);
+extern PgqRotationStep pgq_transport_rotation_step(const char *line);
+extern void pgq_transport_require_tls(QuorumNodeId id);
+extern void pgq_transport_deliver(QuorumNodeId id, const PgqDelivery *delivery);
 
 /* Identity or member set changed: dial the new ones, drop those that are gone. */
 extern void pgq_transport_set_members(const PgqIdentity *identity, const QuorumMemberSet *members);

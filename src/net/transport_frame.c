@@ -405,7 +405,8 @@ pgq_frame_size(const uint8 *bytes)
 }
 
 size_t
-pgq_frame_seal(uint8 *bytes, size_t payload_size, uint64 counter, const uint8 *key)
+pgq_frame_seal(uint8 *bytes, PgqFrameType type, size_t payload_size, uint64 counter,
+			   const uint8 *key)
 {
 	size_t		size = PGQ_FRAME_MIN + payload_size;
 	uint8	   *to = bytes;
@@ -413,7 +414,7 @@ pgq_frame_seal(uint8 *bytes, size_t payload_size, uint64 counter, const uint8 *k
 	Assert(payload_size <= QUORUM_ENCODED_MAX);
 	to = put_uint(to, size - 4, 4);
 	to = put_uint(to, PGQ_WIRE_VERSION, 1);
-	to = put_uint(to, PGQ_FRAME_MESSAGE, 1);
+	to = put_uint(to, type, 1);
 	to = put_uint(to, counter, 8);
 	to += payload_size;
 	return make_mac(to, key, PGQ_MAC_SIZE, NULL, 0, NULL, bytes, to - bytes) ? size : 0;
@@ -435,6 +436,13 @@ pgq_frame_check(const uint8 *bytes, size_t size, uint64 counter, const uint8 *ke
 	type = get_uint(&from, 1);
 	if (get_uint(&from, 8) != counter)
 		return PGQ_FRAME_FORGED;
-	return version == PGQ_WIRE_VERSION && type == PGQ_FRAME_MESSAGE ?
+	return version == PGQ_WIRE_VERSION && type >= PGQ_FRAME_MESSAGE && type <= PGQ_FRAME_RECEIPT ?
 		PGQ_FRAME_GOOD : PGQ_FRAME_GARBAGE;
+}
+
+/* Return the type of a frame.  It is valid only if pgq_frame_check() accepts the frame. */
+PgqFrameType
+pgq_frame_type(const uint8 *bytes)
+{
+	return (PgqFrameType) bytes[4 + 1];
 }

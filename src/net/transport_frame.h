@@ -50,7 +50,14 @@
 #define PGQ_FRAME_HEADER	(4 + 1 + 1 + 8)
 #define PGQ_FRAME_MIN		(PGQ_FRAME_HEADER + PGQ_MAC_SIZE)
 #define PGQ_FRAME_MAX		(PGQ_FRAME_MIN + QUORUM_ENCODED_MAX)
-#define PGQ_FRAME_MESSAGE	1	/* the only type of frame so far */
+
+/* Releases up to 1.3 know only messages, and close the connection on any other type. */
+typedef enum PgqFrameType
+{
+	PGQ_FRAME_MESSAGE = 1,
+	PGQ_FRAME_DELIVERY,			/* see transport_delivery.c */
+	PGQ_FRAME_RECEIPT
+} PgqFrameType;
 
 /* Both nonces of a connection. */
 typedef struct PgqNonces
@@ -166,8 +173,9 @@ extern size_t pgq_frame_size(const uint8 *bytes);
  * Turn the payload that stands at bytes + PGQ_FRAME_HEADER into a frame; returns its
  * size, 0 when no MAC could be made.
  */
-extern size_t pgq_frame_seal(uint8 *bytes, size_t payload_size, uint64 counter,
+extern size_t pgq_frame_seal(uint8 *bytes, PgqFrameType type, size_t payload_size, uint64 counter,
 							 const uint8 *key);
+extern PgqFrameType pgq_frame_type(const uint8 *bytes);
 extern PgqFrameCheck pgq_frame_check(const uint8 *bytes, size_t size, uint64 counter,
 									 const uint8 *key);
 

@@ -206,7 +206,7 @@ pgq_read_from_dialler(PgqLink *link)
 
 /*
  * Return true if the link's key may authenticate the node that the Hello names.  A server accepts
- * the witness key only from a witness, and no node accepts a retired key.
+ * the witness key only from a witness (rule K6), and no node accepts a retired key.
  */
 static bool
 is_key_allowed(const PgqLink *link, const PgqHello *hello)

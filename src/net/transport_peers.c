@@ -8,6 +8,7 @@
 #include "transport_peers.h"
 
 #include "core/quorum_members.h"
+#include "transport_log.h"
 #include "transport_probe.h"
 
 PgqPeer *
@@ -27,6 +28,38 @@ pgq_peer_is_witness(const PgqPeer *peer)
 {
 	return peer != NULL &&
 		(peer->member.kind == QUORUM_WITNESS || peer->member.becomes == QUORUM_WITNESS);
+}
+
+/*
+ * Queue a frame on our connection to the peer, and send as much as the socket takes.  The frame is
+ * dropped if peer is NULL, there is no connection, or the peer does not read.
+ */
+void
+pgq_peer_send_frame(PgqPeer *peer, PgqFrameType type, const uint8 *payload, size_t size)
+{
+	uint8	   *room;
+
+	if (peer == NULL || peer->link.phase != PGQ_LINK_UP || peer->link.broken)
+		return;
+	room = pgq_link_reserve(&peer->link, PGQ_FRAME_MIN + size);
+	if (room == NULL)
+	{
+		pgq_host_count(PGQ_COUNT_DROPPED_SLOW);
+		pgq_log(PGQ_LOG_SLOW,
+				"node \"%s\" (%u) does not read fast enough: a message was dropped",
+				peer->member.name, peer->member.id);
+		return;
+	}
+	memcpy(room + PGQ_FRAME_HEADER, payload, size);
+	size = pgq_frame_seal(room, type, size, peer->link.counter + 1, peer->link.key);
+	if (size == 0)
+	{
+		peer->link.broken = true;
+		return;
+	}
+	peer->link.counter++;
+	pgq_host_count(PGQ_COUNT_FRAMES_OUT);
+	pgq_link_commit(&peer->link, size, pgq_now_mono());
 }
 
 /* ---- identities --------------------------------------------------------- */

@@ -103,6 +103,8 @@ extern PgqTlsKeyKind pgq_usual_key_for_peer(const PgqPeer *peer);
 extern bool pgq_get_dialling_key(PgqTlsKeyKind kind, PgqTlsKey *key);
 extern bool pgq_find_accepted_key(const uint8 *id, PgqTlsKey *key);
 extern bool pgq_peer_is_witness(const PgqPeer *peer);
+extern void pgq_peer_send_frame(PgqPeer *peer, PgqFrameType type, const uint8 *payload,
+								size_t size);
 
 /* Dial it at the next turn, and after a failure again with the shortest pause. */
 extern void pgq_peer_dial_now(PgqPeer *peer, uint64 now);

@@ -103,7 +103,7 @@ pgq_find_accepted_key(const uint8 *id, PgqTlsKey *key)
 
 /*
  * Mark a connection as broken if the secret file no longer has its key.  Otherwise the holder of a
- * revoked key could keep its connection indefinitely.  The event loop closes it.
+ * revoked key could keep its connection indefinitely (rule K7).  The event loop closes it.
  */
 static void
 break_link_if_key_revoked(PgqLink *link)

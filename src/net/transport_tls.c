@@ -6,7 +6,7 @@
  * format 2 then starts TLS, and Hello, Welcome and frames travel inside it.  The key authenticates
  * both ends, and ECDHE keeps recorded traffic secret if the key leaks later.  The node IDs in the
  * Hello prevent a connection from being reflected to its sender (RFC 9257, section 8).  There are
- * no certificates, session tickets or early data.
+ * no certificates, session tickets or early data.  Implements rule K5.
  *
  * The functions never block: the handshake advances with each read and write.  OpenSSL allocates
  * memory for each connection, and a failure to do so costs only that connection.  Its error queue

@@ -62,6 +62,35 @@ pgq_features_publish_view(const QuorumView *view)
 }
 
 /*
+ * Send a new cluster secret to the other nodes if a backend has asked for that.  Called in the
+ * quorum worker when its latch was set.
+ */
+void
+pgq_features_deliver_secret(const QuorumView *view)
+{
+	pgq_delivery_send_if_requested(view);
+}
+
+/*
+ * Store a new cluster secret that the leader has sent.  Returns false on failure.  Called in the
+ * quorum worker.
+ */
+bool
+pgq_features_store_delivered_secret(const char *line)
+{
+	return pgq_delivery_store_secret(line);
+}
+
+/*
+ * Record a node's answer to a new cluster secret.  Called in the quorum worker.
+ */
+void
+pgq_features_on_secret_receipt(QuorumNodeId from, const PgqReceipt *receipt)
+{
+	pgq_delivery_on_receipt(from, receipt);
+}
+
+/*
  * Pass the cluster ID to the features.  Called in the quorum worker when the member set changes.
  */
 void

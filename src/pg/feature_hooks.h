@@ -14,6 +14,7 @@
 
 #include "check/check.h"
 #include "core/quorum_types.h"
+#include "net/transport.h"
 
 extern void pgq_features_tick(const QuorumView *view);
 
@@ -34,6 +35,10 @@ extern void pgq_features_validate_broadcast(const char *payload);
 
 extern void pgq_features_apply_broadcast(const char *payload, const char *previous_payload,
 										 const char *source);
+
+extern void pgq_features_deliver_secret(const QuorumView *view);
+extern bool pgq_features_store_delivered_secret(const char *line);
+extern void pgq_features_on_secret_receipt(QuorumNodeId from, const PgqReceipt *receipt);
 
 extern void pgq_features_after_restored_bootstrap(void);
 

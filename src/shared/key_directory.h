@@ -27,6 +27,12 @@
 #define PGQ_DEFAULT_CERT_FILE	"server.crt"
 #define PGQ_DEFAULT_KEY_FILE	"server.key"
 
+/*
+ * Options of quorum.conninfo that encrypt connections and verify the server with the derived root.
+ */
+#define TLS_CONNINFO_OPTIONS	"sslmode=require gssencmode=disable sslrootcert=" PGQ_KEY_DIR_ROOT_CERT
+#define CHANNEL_BINDING_OPTION	"channel_binding=require"
+
 #define PGQ_KEY_DIR_README_TEXT \
 	"Do not delete this directory: it is not temporary.  It holds the secrets of this\n" \
 	"pg_quorum member.  Its name keeps it out of base backups.  See docs/security.md.\n"

@@ -307,8 +307,28 @@ on_disowned(QuorumNodeId peer, QuorumSetId set_id)
 			settings.deputy ? "node" : "witness");
 }
 
+/* A deputy ignores a new secret: its member receives it again when the server is back. */
+static bool
+on_delivery(QuorumNodeId peer, const PgqDelivery *delivery)
+{
+	if (settings.deputy || !running || peer != node.leader ||
+		!witness_apply_delivery(settings.secret_file, delivery))
+		return false;
+	drive_facts();				/* the others hear which secret it has */
+	return true;
+}
+
+/* Only a leader delivers secrets, so there is no receipt to wait for. */
+static void
+on_receipt(QuorumNodeId peer, const PgqReceipt *receipt)
+{
+	(void) peer;
+	(void) receipt;
+}
+
 static const PgqTransportHandler handler = {
-	on_message, on_connected, on_lost, on_incarnation, on_restarted, on_dead, on_disowned
+	on_message, on_connected, on_lost, on_incarnation, on_restarted, on_dead, on_disowned,
+	on_delivery, on_receipt
 };
 
 /* ---- its life --------------------------------------------------------------------------- */

@@ -69,6 +69,10 @@ extern bool witness_disk_is_full(void);
 /* systemd, when it is there and wants to know. */
 extern void witness_notify(const char *state);
 
+/* ---- key_update.c ---------------------------------------------------------- */
+
+extern bool witness_apply_delivery(const char *secret_file, const PgqDelivery *delivery);
+
 /* ---- node.c ---------------------------------------------------------------- */
 
 /* Read the state, open the port, take part; false: said why. */

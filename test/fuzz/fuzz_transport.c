@@ -113,6 +113,14 @@ on_disowned(QuorumNodeId peer, QuorumSetId set_id)
 	on_peer(peer);
 }
 
+/* Deliveries and receipts are the subject of fuzz_tls.c; here a frame may get such a type by chance. */
+static void
+on_receipt(QuorumNodeId peer, const PgqReceipt *receipt)
+{
+	(void) receipt;
+	on_peer(peer);
+}
+
 static void
 on_incarnation(QuorumNodeId peer, uint64 boot_nonce)
 {
@@ -293,7 +301,7 @@ say_frame(Channel *channel, Play *play)
 	length = Min(length, QUORUM_ENCODED_MAX);
 	memcpy(bytes + PGQ_FRAME_HEADER, play->bytes + play->used, length);
 	play->used += length;
-	size = pgq_frame_seal(bytes, length, channel->counter + 1 + (kind == 4), channel->key);
+	size = pgq_frame_seal(bytes, PGQ_FRAME_MESSAGE, length, channel->counter + 1 + (kind == 4), channel->key);
 	fuzz_require(size > 0);
 	if (kind >= 1 && kind <= 3)
 	{
@@ -392,7 +400,8 @@ start(void)
 {
 	static const PgqTransportHandler handler = {
 		.message = on_message,.connected = on_connected,.lost = on_peer,
-		.incarnation = on_incarnation,.restarted = on_peer,.dead = on_peer,.disowned = on_disowned
+		.incarnation = on_incarnation,.restarted = on_peer,.dead = on_peer,.disowned = on_disowned,
+		.receipt = on_receipt
 	};
 	static const char secrets[] = "0123456789abcdef\nfedcba9876543210\n";
 	PgqReport	why;

@@ -20,7 +20,7 @@ use strict;
 use warnings;
 
 my @fast = qw(unit scenario sim turns model);
-my %known = map { $_ => 1 } @fast, qw(tap torture year);
+my %known = map { $_ => 1 } @fast, qw(fuzz tap torture year);
 
 # Rules whose loss lost commits or made two leaders in other systems: none may be without a mutant.
 my @indispensable = qw(A4 D1 M4 R5 R25 S1 S2 S3 S5 S6 S7 S8 V1 V2 V3 V7 V8 V9);
@@ -223,7 +223,7 @@ sub complaints
 
 # ---- for people ---------------------------------------------------------------------------
 
-my %title = (unit => 'test_%s', scenario => 'scenario %s', sim => 'simulator%s', turns => 'two clusters%s', model => 'model%s', tap => '%s', torture => 'torture%s', year => 'a year%s');
+my %title = (fuzz => 'fuzz_%s', unit => 'test_%s', scenario => 'scenario %s', sim => 'simulator%s', turns => 'two clusters%s', model => 'model%s', tap => '%s', torture => 'torture%s', year => 'a year%s');
 
 sub told
 {

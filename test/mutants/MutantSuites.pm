@@ -15,7 +15,7 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
-my %limit = (unit => 60, scenario => 60, sim => 400, turns => 400, model => 900, tap => 900, year => 1800, build => 600);
+my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, turns => 400, model => 900, tap => 900, year => 1800, build => 600);
 
 # Waits of the tests on real servers: short, for most mutants die of one that is in vain.
 my $patience = 60;
@@ -191,7 +191,7 @@ sub program
 sub build_shared
 {
 	my ($self, @kills) = @_;
-	$self->program($_->{kind}, $_->{words}[0]) for grep { $_->{kind} !~ /^(?:tap|torture|year)$/ } @kills;
+	$self->program($_->{kind}, $_->{words}[0]) for grep { $_->{kind} !~ /^(?:fuzz|tap|torture|year)$/ } @kills;
 }
 
 # ---- real servers -------------------------------------------------------------------------
@@ -266,6 +266,11 @@ sub command_of
 	  if $kind eq 'turns';
 	return ($self->program('model'), map({ ('--set', $_) } grep { !/^break=/ } @{ $kill->{words} }), @break,
 		'--set', 'seconds=' . ($self->{changed} || $break ? 600 : 5)) if $kind eq 'model';
+	if ($kind eq 'fuzz')    # its seeds, and the inputs that it must refuse
+	{
+		$self->make("build/fuzz/check/fuzz_$word");
+		return ('env', 'ASAN_OPTIONS=detect_leaks=0', "$self->{tree}/build/fuzz/check/fuzz_$word", '--runs', 0);
+	}
 	if ($kind eq 'tap')
 	{
 		$self->install;

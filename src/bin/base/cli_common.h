@@ -128,6 +128,7 @@ extern int	cmd_history(int argc, char **argv);
 extern int	cmd_settings(int argc, char **argv);
 extern int	cmd_restart(int argc, char **argv);
 extern int	cmd_rotate(int argc, char **argv);
+extern int	cmd_encrypt(int argc, char **argv);
 extern int	cmd_hba(int argc, char **argv);
 extern int	cmd_psql(int argc, char **argv);
 extern int	cmd_pause_pgbouncers_until_stdin_eof(int argc, char **argv);

@@ -9,12 +9,6 @@
 #include "bin/base/token.h"
 #include "shared/key_directory.h"
 
-/*
- * Options of quorum.conninfo that encrypt connections and verify the server with the derived root.
- */
-#define TLS_CONNINFO_OPTIONS	"sslmode=require gssencmode=disable sslrootcert=" PGQ_KEY_DIR_ROOT_CERT
-#define CHANNEL_BINDING_OPTION	"channel_binding=require"
-
 extern char *resolve_in_directory(const char *directory, const char *path);
 extern char *conninfo_get_option(const char *conninfo, const char *keyword);
 extern bool conninfo_uses_cluster_root(const char *conninfo);

@@ -5,7 +5,8 @@
  * A rotation has three steps: the new credentials are accepted, then they are used, and finally the
  * old ones are rejected.  Members receive each step through the WAL
  * (src/features/settings/secret_rotation_apply.c), and this subcommand waits for all of them before
- * it starts the next.  While a member is down, the old credentials therefore stay valid.
+ * it starts the next.  While a member is down, the old credentials therefore stay valid.  In an
+ * encrypted cluster the secret itself travels over the quorum port, and witnesses take part too.
  *
  * If the wait times out, running the subcommand again completes the unfinished rotation.  It then
  * offers to start a new one, because months may have passed and the credentials of the first
@@ -14,8 +15,9 @@
 #include "settings_hba_restart.h"
 
 #define ROTATION_STEPS			3
-#define DEFAULT_WAIT_SECONDS	15	/* how long to wait for the members in each step */
 #define POLL_INTERVAL_MS		100
+#define RECONNECT_DELAY_MS		1000
+#define DELIVERY_TIMEOUT_MS		10000	/* the leader waits for other nodes within one statement */
 
 /* Progress messages, indexed by the step that all members have completed. */
 static const char *const step_messages[ROTATION_STEPS + 1] = {
@@ -127,6 +129,47 @@ list_members_missing_step(const Survey *survey, int step, uint64 end)
 }
 
 /*
+ * Have the leader send the new secret and the current step to the nodes that lack them.  Returns a
+ * comma-separated list of the nodes that have not confirmed the step, or NULL if all have.  In a
+ * cluster without encryption there is nothing to send, and the result is always NULL.
+ */
+static char *
+deliver_secret(const CommonOptions *common, const Survey *survey)
+{
+	static PGconn *leader = NULL;	/* kept between calls */
+	int			code;
+	PGresult   *result;
+	const char *names;
+	char	   *missing;
+
+	if (survey->leader == NULL)
+		return pg_strdup("there is no leader");
+	if (leader == NULL)
+		leader = leader_connect_for_admin_functions(common, &code);
+	if (leader == NULL)
+	{
+		sleep_ms(RECONNECT_DELAY_MS);
+		return pg_strdup("there is no connection to the leader");
+	}
+	result = query(leader, "SELECT quorum.deliver_secret() AS missing", 0, NULL,
+				   survey->spec->timeout_ms + DELIVERY_TIMEOUT_MS, NULL, NULL);
+	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+		names = result_field(result, 0, "missing");
+	else if (result != NULL && (has_sqlstate(result, "42883") || has_sqlstate(result, "42501")))
+		names = NULL;			/* an extension before 1.4; or the next step reports that we are no
+								 * superuser */
+	else
+	{
+		names = "the leader has changed, or does not respond";
+		PQfinish(leader);
+		leader = NULL;
+	}
+	missing = names != NULL ? pg_strdup(names) : NULL;
+	PQclear(result);
+	return missing;
+}
+
+/*
  * Return a description of a host that is currently being cloned to join the cluster, or NULL.  We
  * detect it by its temporary replication slot on the member being cloned (member/cmd_join.c).
  *
@@ -191,9 +234,11 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	for (;;)
 	{
 		char	   *joining = step == 1 ? find_joining_host(*survey) : NULL;
+		char	   *undelivered = step > 0 ? deliver_secret(common, *survey) : NULL;
 
 		waits_for_join = joining != NULL;
-		missing = joining != NULL ? joining : list_members_missing_step(*survey, step, end);
+		missing = joining != NULL ? joining :
+			undelivered != NULL ? undelivered : list_members_missing_step(*survey, step, end);
 		if (missing == NULL || monotonic_ms() >= deadline || interrupted())
 			break;
 		pg_usleep(POLL_INTERVAL_MS * 1000);
@@ -235,16 +280,33 @@ start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 
 	if (leader == NULL)
 		return code;
-	result = leader_execute_change(leader, "SELECT quorum.rotate($1)", 1, values, timeout_ms);
+	result = leader_execute_change(leader, "SELECT quorum.rotate($1)", 1, values,
+								   timeout_ms + DELIVERY_TIMEOUT_MS);
 	PQclear(result);
 	PQfinish(leader);
 	return result != NULL ? EXIT_FINE : EXIT_DEGRADED;
 }
 
-/* If the cluster has a witness, warn that only the password will change, not the cluster secret. */
+/* Return true if the member that described the cluster uses a format 2 secret. */
+bool
+cluster_is_encrypted(const Survey *survey)
+{
+	PGresult   *result = survey->reference == NULL ? NULL :
+		query(survey->reference->conn, "SELECT quorum.is_encrypted()", 0, NULL,
+			  survey->spec->timeout_ms, NULL, NULL);
+	bool		encrypted = PQresultStatus(result) == PGRES_TUPLES_OK &&
+		is_true(PQgetvalue(result, 0, 0));
+
+	PQclear(result);
+	return encrypted;
+}
+
+/* If the cluster has a witness but no encryption, warn that only the password will change. */
 static void
 warn_about_witnesses(const Survey *survey)
 {
+	if (cluster_is_encrypted(survey))
+		return;
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (strcmp(survey->members[i].kind, "witness") == 0)
@@ -257,8 +319,8 @@ warn_about_witnesses(const Survey *survey)
  * Complete a rotation whose given step has been started: wait for all members, start the next step,
  * and repeat.  Returns the exit code.
  */
-static int
-complete_rotation(const CommonOptions *common, Survey **survey, int step, int seconds)
+int
+rotation_complete(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
 	int			timeout_ms = (*survey)->spec->timeout_ms * 3;
 	int			code = EXIT_FINE;
@@ -273,6 +335,31 @@ complete_rotation(const CommonOptions *common, Survey **survey, int step, int se
 }
 
 /*
+ * Complete a rotation that an earlier command has begun, and set *begun if there was one.  Returns
+ * the exit code.
+ */
+int
+rotation_complete_if_begun(const CommonOptions *common, Survey **survey, int seconds, bool *begun)
+{
+	int			step = (*survey)->leader != NULL ?
+		query_rotation_step((*survey)->leader, (*survey)->spec->timeout_ms) : 0;
+
+	*begun = step > 0;
+	return *begun ? rotation_complete(common, survey, step, seconds) : EXIT_FINE;
+}
+
+/*
+ * Wait until all members have replayed the end of the previous rotation.  A member that has not
+ * would still report a step of that rotation, and we would mistake that for progress in the next
+ * one.  Returns false after printing an error.
+ */
+bool
+rotation_wait_for_previous(const CommonOptions *common, Survey **survey, int seconds)
+{
+	return wait_for_step_on_members(common, survey, 0, seconds);
+}
+
+/*
  * Complete any unfinished rotation, then ask for confirmation and perform a new one.  Returns the
  * exit code.
  */
@@ -282,31 +369,22 @@ run_rotation(const CommonOptions *common, int seconds, bool yes)
 	CommonOptions rotating = *common;
 	Survey	   *survey = survey_collect_or_exit(common);
 	int			timeout_ms = survey->spec->timeout_ms;
-	int			current_step = survey->leader != NULL ?
-		query_rotation_step(survey->leader, timeout_ms) : 0;
+	bool		resumed;
 	int			code;
 
 	rotating.rotating_passwords = true;
-	if (current_step > 0)
-	{
-		code = complete_rotation(&rotating, &survey, current_step, seconds);
-		if (code != EXIT_FINE)
-			return code;
+	code = rotation_complete_if_begun(&rotating, &survey, seconds, &resumed);
+	if (code != EXIT_FINE)
+		return code;
+	if (resumed)
 		puts("This was the change that an earlier command had begun.");
-	}
 	warn_about_witnesses(survey);
 	if (!yes && !ask_yes("Give every member a new secret and password?"))
-		return current_step > 0 ? EXIT_FINE : EXIT_DEGRADED;
-
-	/*
-	 * First wait until all members have replayed the end of the previous rotation.  A member that
-	 * has not would still report a step of that rotation, and we would mistake that for progress in
-	 * ours.
-	 */
-	if (!wait_for_step_on_members(&rotating, &survey, 0, seconds))
+		return resumed ? EXIT_FINE : EXIT_DEGRADED;
+	if (!rotation_wait_for_previous(&rotating, &survey, seconds))
 		return EXIT_DEGRADED;
 	code = start_step_on_leader(&rotating, 1, timeout_ms * 3);
-	return code == EXIT_FINE ? complete_rotation(&rotating, &survey, 1, seconds) : code;
+	return code == EXIT_FINE ? rotation_complete(&rotating, &survey, 1, seconds) : code;
 }
 
 /*
@@ -316,7 +394,7 @@ int
 cmd_rotate(int argc, char **argv)
 {
 	CommonOptions common = {0};
-	int			seconds = DEFAULT_WAIT_SECONDS;
+	int			seconds = ROTATION_WAIT_SECONDS;
 	bool		yes = false;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),

@@ -1,6 +1,6 @@
 /*
  * settings_hba_restart.h
- *	  Declarations shared by the subcommands settings, hba and restart.
+ *	  Declarations shared by the subcommands settings, hba, restart, rotate and encrypt.
  */
 #ifndef PGQ_SETTINGS_HBA_RESTART_H
 #define PGQ_SETTINGS_HBA_RESTART_H
@@ -53,6 +53,19 @@ extern const char *member_settings_find_state_by_prefix(const Survey *survey,
 
 extern bool validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 								const char *const *values);
+
+/* ---- cmd_rotate.c --------------------------------------------------------------- */
+
+#define ROTATION_WAIT_SECONDS	15	/* default for how long to wait for the nodes in each step */
+
+extern bool cluster_is_encrypted(const Survey *survey);
+
+extern bool rotation_wait_for_previous(const CommonOptions *common, Survey **survey, int seconds);
+
+extern int	rotation_complete(const CommonOptions *common, Survey **survey, int step, int seconds);
+
+extern int	rotation_complete_if_begun(const CommonOptions *common, Survey **survey, int seconds,
+									   bool *begun);
 
 /* ---- run_rolling_restart.c ---------------------------------------------------------- */
 

@@ -75,8 +75,8 @@ copy_single_line_reason(char *reason, const char *message)
  * Connect to a member.  During a password rotation the password file holds two passwords, only one
  * of which is valid, so retry with the other one if authentication fails.
  */
-static PGconn *
-connect_with_either_password(const char *conninfo, uint64 deadline)
+PGconn *
+pgq_canary_connect(const char *conninfo, uint64 deadline)
 {
 	PGconn	   *conn = pgq_remote_connect(conninfo, deadline);
 
@@ -131,7 +131,7 @@ can_connect_as_client(const char *conninfo, const char *prev_load_time, char *re
 
 	while (ok && !loaded && pgq_now_mono() < deadline)
 	{
-		PGconn	   *conn = connect_with_either_password(as_client, deadline);
+		PGconn	   *conn = pgq_canary_connect(as_client, deadline);
 		PGresult   *result = NULL;
 
 		if (PQstatus(conn) == CONNECTION_OK)
@@ -225,7 +225,7 @@ test_change_on_member(const QuorumMember *member, const char *payload, char *rea
 		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
 											"pg_quorum trial", &conninfo_error);
 	PGconn	   *conn = conninfo != NULL ?
-		connect_with_either_password(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
+		pgq_canary_connect(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	volatile CanaryResult outcome = CANARY_NOT_TESTED;
 
 	PG_TRY();
@@ -288,7 +288,7 @@ first_matching_check_reason(const QuorumMember *member, const MemberCheck *check
 		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
 											"pg_quorum trial", &conninfo_error);
 	PGconn	   *conn = conninfo != NULL ?
-		connect_with_either_password(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
+		pgq_canary_connect(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	const char *volatile reason = NULL;
 
 	PG_TRY();
@@ -350,13 +350,13 @@ is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 /*
  * Return true if this item of a configuration change must be tried on one member before it is
  * distributed.  That applies to everything that ends up in a file on each member: a setting, a
- * pg_hba.conf rule, or new secrets that we can decrypt.
+ * pg_hba.conf rule, or new secrets that we have.
  */
 static bool
 needs_canary_test(const PgqBroadcastItem *item)
 {
 	return item->name[0] != '(' ||
-		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_can_decrypt(item->value));
+		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_is_readable(item->value));
 }
 
 /*

@@ -155,6 +155,21 @@ wait_for_previous_rotation_step(const char *payload)
 }
 
 /*
+ * Return the item with a step of a secret rotation that is new to this server, or NULL.  The first
+ * step of "pg_quorum encrypt" is not tested: it takes nothing away, and it moves files.
+ */
+static const PgqBroadcastItem *
+find_rotation_step_to_test(const List *all)
+{
+	const PgqBroadcastItem *item = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS);
+
+	if (item == NULL || (int) pgq_rotation_get_step_in_effect(item->value) >= atoi(item->value) ||
+		(pgq_migration_is_requested(item->value) && atoi(item->value) == PGQ_ROTATION_NEW_ACCEPTED))
+		return NULL;
+	return item;
+}
+
+/*
  * Apply a configuration change temporarily, so that the leader can test it on this server.  We
  * validate the change (serialized in "payload"), save the current state in ROLLBACK_FILE, write the
  * change and request a reload.
@@ -168,7 +183,7 @@ apply_canary_change(const char *payload)
 	List	   *all = pgq_broadcast_parse_items(pstrdup(payload));
 	List	   *written;
 	List	   *changes;
-	const PgqBroadcastItem *rotation = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *rotation;
 	bool		rules;
 	StringInfoData rollback;
 	char		problem[QUORUM_REASON_SIZE];
@@ -190,9 +205,10 @@ apply_canary_change(const char *payload)
 		!pgq_hba_rules_equal(all, pgq_broadcast_last_items());
 	if (rules)
 		pgq_hba_validate_file_with_rules(all);
-	if (rotation != NULL &&
-		(int) pgq_rotation_get_step_in_effect(rotation->value) >= atoi(rotation->value))
-		rotation = NULL;
+	rotation = find_rotation_step_to_test(all);
+	if (rotation != NULL)
+		changes = list_concat(changes, pgq_migration_setting_changes(rotation->value,
+																	 atoi(rotation->value)));
 	if (changes == NIL && rotation == NULL && !rules)
 		return false;
 	initStringInfo(&rollback);
@@ -204,7 +220,7 @@ apply_canary_change(const char *payload)
 	}
 	if (rotation != NULL)
 		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", PGQ_ITEM_SECRETS, "",
-								  pgq_rotation_encrypted_credentials_backup()});
+								  pgq_rotation_save_credential_files(rotation->value)});
 	if (!pgq_file_replace(ROLLBACK_FILE, rollback.data, rollback.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),

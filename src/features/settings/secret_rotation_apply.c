@@ -3,14 +3,19 @@
  *	  Apply a step of a secret rotation on this member.
  *
  * A rotation replaces the cluster secret, which protects the quorum port, and the password of the
- * replication role.  The new credentials arrive in the broadcast record, encrypted with the secret
- * in use, so a member that was down finds them in the WAL when it rejoins (hazard H276).  The
- * "rotation value" in that record is the step number (PgqRotationStep), a space, and the encryption
- * of "secret\npassword".
+ * replication role.  Each step arrives in the broadcast record, so a member that was down finds it
+ * in the WAL when it rejoins (hazard H276).  The "rotation value" in that record starts with the
+ * step number (PgqRotationStep).
+ *
+ * A format 2 secret is delivered over the quorum port (secret_delivery.c).  The value only names
+ * it, as in "1 key=0123456789abcdef password", and the new password is derived from the secret.
+ *
+ * With format 1, the step is followed by a space and the encryption of "secret\npassword" with the
+ * secret in use.  If such a cluster has a witness, only the password changes, because a witness
+ * receives no WAL.
  *
  * Each step defines the resulting contents of the secret file and the password file, so applying a
- * step twice is harmless.  In a cluster with a witness only the password changes, because a witness
- * receives no WAL.
+ * step twice is harmless.
  *
  * The code runs in whichever process applies a broadcast payload or a canary test, and in the
  * backend that calls quorum.rotate() (secret_rotation_funcs.c), which advances the steps.
@@ -20,23 +25,28 @@
 #include "access/xlog.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
+#include "utils/builtins.h"
 
+#include "base/certificate_files.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/passfile.h"
 #include "net/secret_file.h"
 #include "settings.h"
+#include "shared/key_directory.h"
 #include "stream/follow_leader.h"
 #include "stream/member_auth_proof.h"
-#include "stream/remote_query.h"
 
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)
 #define POLL_INTERVAL_MS	20
 
+/* Holds the secret file and the password file from before a canary test of a delivered secret. */
+#define SAVED_CREDENTIALS_FILE	PGQ_KEY_DIR "/saved"
+
 /*
  * One step in the replacement ("rotation") of the cluster secret and replication password, with the
- * decrypted new credentials.
+ * new credentials.
  */
 typedef struct Rotation
 {
@@ -46,34 +56,66 @@ typedef struct Rotation
 } Rotation;
 
 /*
- * Parse the description of a secret rotation step, "<step number> <encrypted new credentials>",
- * into *rotation.  Returns false if none of this member's secrets decrypts it.
+ * Return the fingerprint of the delivered secret that a rotation value names, or 0 if the value
+ * contains the encrypted credentials instead.
+ */
+uint64
+pgq_rotation_get_fingerprint(const char *value)
+{
+	const char *key = strstr(value, PGQ_ROTATION_KEY);
+
+	return key != NULL ? strtoull(key + strlen(PGQ_ROTATION_KEY), NULL, 16) : 0;
+}
+
+/* Fill in the credentials for a value that names a delivered secret.  Returns false without it. */
+static bool
+find_delivered_credentials(const char *value, Rotation *rotation)
+{
+	uint8		key[PGQ_KEY_SIZE];
+
+	rotation->secret = palloc(PGQ_SECRET_LINE_SIZE);
+	rotation->password = palloc0(2 * sizeof(key) + 1);
+	if (!pgq_delivery_find_secret(pgq_rotation_get_fingerprint(value), rotation->secret) ||
+		!pgq_secret_derive_key(key, rotation->secret, strlen(rotation->secret), PGQ_KEY_PASSWORD))
+		return false;
+	if (strstr(value, PGQ_ROTATION_PASSWORD) != NULL)
+		(void) hex_encode((const char *) key, sizeof(key), rotation->password);
+	explicit_bzero(key, sizeof(key));
+	return true;
+}
+
+/*
+ * Parse a rotation value into *rotation.  Returns false if this member has not received the secret
+ * that it names, or cannot decrypt it.
  */
 static bool
-decrypt_rotation(const char *value, Rotation *rotation)
+read_rotation(const char *value, Rotation *rotation)
 {
-	char	   *text = strchr(value, ' ') != NULL ?
-		pgq_unseal_string(PGQ_SEAL_ENCRYPTED, strchr(value, ' ') + 1) : NULL;
+	char	   *text;
 
+	rotation->step = (PgqRotationStep) atoi(value);
+	if (pgq_rotation_get_fingerprint(value) != 0)
+		return find_delivered_credentials(value, rotation);
+	text = strchr(value, ' ') != NULL ?
+		pgq_unseal_string(PGQ_SEAL_ENCRYPTED, strchr(value, ' ') + 1) : NULL;
 	if (text == NULL)
 		return false;
-	rotation->step = (PgqRotationStep) atoi(value);
 	rotation->secret = strsep(&text, "\n");
 	rotation->password = text != NULL ? text : "";
 	return true;
 }
 
 /*
- * Return true if this member can decrypt the new credentials in "value", which describes a step of
- * a secret rotation.  It cannot if the value comes from another cluster, or if the cluster secret
- * has been replaced since.
+ * Return true if this member can obtain the new credentials for "value", which describes a step of
+ * a secret rotation.  It cannot if it has missed their delivery, if the value comes from another
+ * cluster, or if the cluster secret has been replaced since.
  */
 bool
-pgq_rotation_can_decrypt(const char *value)
+pgq_rotation_is_readable(const char *value)
 {
 	Rotation	rotation;
 
-	return decrypt_rotation(value, &rotation);
+	return read_rotation(value, &rotation);
 }
 
 /*
@@ -134,12 +176,14 @@ string_arrays_equal(const char *const *one, int count, const char *const *other,
 }
 
 /*
- * Rewrite the secret file as the rotation step requires.  Returns true if it changed, and raises an
- * error if it cannot be read or written.
+ * Write the secret file at "path" as the rotation step requires.  Returns true if it changed, and
+ * raises an error if it cannot be read or written.  path differs from quorum.secret_file only while
+ * "pg_quorum encrypt" moves the file.
  */
 static bool
-update_secret_file(const Rotation *rotation)
+update_secret_file(const Rotation *rotation, const char *path)
 {
+	const char *source = pgq_file_exists(pgq_secret_file) ? pgq_secret_file : path;
 	PgqSecrets	secrets;
 	PgqReport	report;
 	char	   *lines[PGQ_MAX_SECRETS];
@@ -150,22 +194,28 @@ update_secret_file(const Rotation *rotation)
 
 	if (rotation->secret[0] == '\0')
 		return false;
-	if (!pgq_secrets_load(pgq_secret_file, &secrets, &report))
+	if (!pgq_secrets_load(source, &secrets, &report))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("%s", report.message)));
 	count = copy_secret_lines(&secrets, lines);
+	if (strlen(lines[0]) != secrets.item[0].size)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("the secret in file \"%s\" contains zero bytes", source),
+				 errhint("If the file is in UTF-16, convert it to UTF-8.")));
 	next = order_credentials_for_step(wanted, rotation->step,
 									  find_old_credential(rotation->secret,
 														  (const char *const *) lines, count),
 									  rotation->secret);
-	if (string_arrays_equal(wanted, next, (const char *const *) lines, count))
+	if (strcmp(source, path) == 0 &&
+		string_arrays_equal(wanted, next, (const char *const *) lines, count))
 		return false;
 	text = psprintf("%s\n%s%s", wanted[0], next > 1 ? wanted[1] : "", next > 1 ? "\n" : "");
-	if (!pgq_file_replace_secret(pgq_secret_file, text, strlen(text)))
+	if (!pgq_file_replace_secret(path, text, strlen(text)))
 		ereport(ERROR,
 				(errcode_for_file_access(),
-				 errmsg("could not write file \"%s\"", pgq_secret_file)));
+				 errmsg("could not write file \"%s\"", path)));
 	return true;
 }
 
@@ -210,7 +260,7 @@ update_password_file(const Rotation *rotation)
 /*
  * Update the secret file and the password file for the secret rotation step described by "value".
  * Returns true if either changed; the caller must then request a reload.  Raises an error if the
- * value cannot be decrypted or a file cannot be written.
+ * credentials are not available or a file cannot be written.
  */
 bool
 pgq_rotation_write_secret_and_passfile(const char *value)
@@ -218,17 +268,21 @@ pgq_rotation_write_secret_and_passfile(const char *value)
 	Rotation	rotation;
 	bool		changed;
 
-	if (!decrypt_rotation(value, &rotation))
+	if (!read_rotation(value, &rotation))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 pgq_rotation_get_fingerprint(value) != 0 ?
+				 errmsg("this member has not received the new secret yet") :
 				 errmsg("the new secrets cannot be read with the secret of this member")));
-	changed = update_secret_file(&rotation);
+	if (pgq_migration_is_requested(value))
+		pgq_migration_prepare_files();
+	changed = update_secret_file(&rotation, pgq_migration_secret_file(value));
 	return update_password_file(&rotation) || changed;
 }
 
 /*
  * Return how far this server has progressed in the secret rotation described by "value".  Returns
- * PGQ_ROTATION_NONE if it has not begun or the value cannot be decrypted.
+ * PGQ_ROTATION_NONE if it has not begun or the credentials are not available.
  *
  * The result is the latest step whose credentials match those of this server, but never a later
  * step than the one in "value".  That limit is needed if only the password changes, as in a cluster
@@ -245,7 +299,7 @@ pgq_rotation_get_step_in_effect(const char *value)
 	Rotation	rotation;
 	int			count;
 
-	if (!decrypt_rotation(value, &rotation))
+	if (!read_rotation(value, &rotation))
 		return PGQ_ROTATION_NONE;
 	pgq_proof_copy_secrets(&secrets);	/* use the secrets in memory, which lag behind the file
 										 * until the next reload */
@@ -260,6 +314,9 @@ pgq_rotation_get_step_in_effect(const char *value)
 		int			next = order_credentials_for_step(wanted, step, old, rotation.secret);
 		bool		secret_matches = rotation.secret[0] == '\0' ||
 			string_arrays_equal(wanted, next, (const char *const *) lines, count);
+
+		if (pgq_migration_setting_changes(value, step) != NIL)
+			continue;
 
 		/*
 		 * Accept two passwords in either order, since each failed login swaps them
@@ -290,11 +347,18 @@ bool
 pgq_rotation_apply_step_from_broadcast(const List *all)
 {
 	const PgqBroadcastItem *line = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS);
+	Rotation	rotation;
+	bool		changed;
 
-	return line != NULL && (pgq_rotation_write_secret_and_passfile(line->value) ||
-							(MyProcPid != PostmasterPid &&
-							 (int) pgq_rotation_get_step_in_effect(line->value) !=
-							 atoi(line->value)));
+	if (line == NULL)
+		return false;
+	changed = pgq_rotation_write_secret_and_passfile(line->value);
+	if (pgq_migration_is_requested(line->value) && pgq_migration_apply_step(line->value))
+		changed = true;
+	if (pgq_rotation_get_fingerprint(line->value) != 0 && read_rotation(line->value, &rotation))
+		pgq_delivery_forget_secret(rotation.secret);
+	return changed || (MyProcPid != PostmasterPid &&
+					   (int) pgq_rotation_get_step_in_effect(line->value) != atoi(line->value));
 }
 
 /* ---- support for canary tests (canary_apply.c) ---- */
@@ -314,19 +378,30 @@ read_file_or_empty(const char *path)
 }
 
 /*
- * Return an encrypted backup of the secret file and the password file, for
- * pgq_rotation_restore_credential_files().  The plaintext is the length of the secret file, a
- * newline, and the contents of both files.
+ * Save the secret file and the password file before the rotation step in "value" is tested.
+ * Returns a string for pgq_rotation_restore_credential_files(), or raises an error.
+ *
+ * The saved text is the length of the secret file, a newline, and the contents of both files.  The
+ * result ends up in base backups.  It is therefore that text encrypted for a rotation of format 1,
+ * and otherwise only the name of a file in the key directory.
  */
 char *
-pgq_rotation_encrypted_credentials_backup(void)
+pgq_rotation_save_credential_files(const char *value)
 {
 	char		path[MAXPGPATH];
 	const char *secret = read_file_or_empty(pgq_secret_file);
+	const char *text;
 
 	get_password_file_path(path);
-	return pgq_seal_string(PGQ_SEAL_ENCRYPTED,
-						   psprintf("%zu\n%s%s", strlen(secret), secret, read_file_or_empty(path)));
+	text = psprintf("%zu\n%s%s", strlen(secret), secret, read_file_or_empty(path));
+	if (pgq_rotation_get_fingerprint(value) == 0)
+		return pgq_seal_string(PGQ_SEAL_ENCRYPTED, text);
+	if (!pgq_key_directory_create() ||
+		!pgq_file_replace_secret(SAVED_CREDENTIALS_FILE, text, strlen(text)))
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not write file \"%s\"", SAVED_CREDENTIALS_FILE)));
+	return pstrdup(SAVED_CREDENTIALS_FILE);
 }
 
 /*
@@ -347,22 +422,23 @@ restore_file_contents(const char *path, const char *text, size_t length)
 
 /*
  * Restore the secret file and the password file from a result of
- * pgq_rotation_encrypted_credentials_backup().  Logs a WARNING and changes nothing if the backup
- * cannot be decrypted.  Raises an error if a file cannot be written.
+ * pgq_rotation_save_credential_files().  Logs a WARNING and changes nothing if the saved text
+ * cannot be read.  Raises an error if a file cannot be written.
  */
 void
 pgq_rotation_restore_credential_files(const char *backup)
 {
 	char		path[MAXPGPATH];
-	const char *text = pgq_unseal_string(PGQ_SEAL_ENCRYPTED, backup);
+	const char *text = strcmp(backup, SAVED_CREDENTIALS_FILE) == 0 ?
+		pgq_text_file_read(SAVED_CREDENTIALS_FILE) : pgq_unseal_string(PGQ_SEAL_ENCRYPTED, backup);
 	const char *files = text != NULL ? strchr(text, '\n') : NULL;
 	size_t		length = text != NULL ? strtoul(text, NULL, 10) : 0;
 
 	if (files == NULL || strlen(++files) < length)
 	{
 		/*
-		 * The backup cannot be decrypted.  An operator may have replaced the secret after the
-		 * server crashed during the test, so leave the current files alone.
+		 * An operator may have replaced the secret after the server crashed during the test, so
+		 * leave the current files alone.
 		 */
 		ereport(WARNING,
 				(errmsg("quorum: the secrets of this member stay as they are: those from before a trial cannot be read")));
@@ -371,6 +447,7 @@ pgq_rotation_restore_credential_files(const char *backup)
 	get_password_file_path(path);
 	restore_file_contents(path, files + length, strlen(files + length));
 	restore_file_contents(pgq_secret_file, files, length);
+	(void) pgq_file_remove(SAVED_CREDENTIALS_FILE);
 }
 
 /*
@@ -378,8 +455,8 @@ pgq_rotation_restore_credential_files(const char *backup)
  * connect to.  Otherwise store the error in problem.
  *
  * An established WAL stream never authenticates again, so only a new connection proves that the new
- * password works.  This is checked in the last rotation step only, because the role still has its
- * old password on the leader while the earlier steps are tested.
+ * password works.  In the last step that is the only one; while earlier steps are tested, the role
+ * still has its old password on the leader.
  */
 static bool
 can_connect_to_leader(char *problem)
@@ -391,7 +468,7 @@ can_connect_to_leader(char *problem)
 
 	if (conninfo == NULL)
 		return true;
-	conn = pgq_remote_connect(conninfo, pgq_now_mono() + VERIFY_TIMEOUT_US);
+	conn = pgq_canary_connect(conninfo, pgq_now_mono() + VERIFY_TIMEOUT_US);
 	connected = PQstatus(conn) == CONNECTION_OK;
 	if (!connected)
 		strlcpy(problem, PQerrorMessage(conn), QUORUM_REASON_SIZE);
@@ -400,9 +477,9 @@ can_connect_to_leader(char *problem)
 }
 
 /*
- * Wait until this server has loaded the rotation step that was just written, and for the last step
- * check that it can still connect to the leader.  On failure, returns false with the reason in
- * problem (QUORUM_REASON_SIZE bytes).
+ * Wait until this server has loaded the rotation step that was just written, and check that it
+ * can still connect to the leader after the last step or a change of quorum.conninfo.  On failure,
+ * returns false with the reason in problem (QUORUM_REASON_SIZE bytes).
  */
 bool
 pgq_rotation_wait_and_verify_step(const char *value, char *problem)
@@ -415,5 +492,7 @@ pgq_rotation_wait_and_verify_step(const char *value, char *problem)
 			return pgq_because(problem, "The server does not take them from its files.");
 		pgq_latch_sleep(POLL_INTERVAL_MS);
 	}
+	if (pgq_migration_is_requested(value))
+		return can_connect_to_leader(problem);
 	return atoi(value) != PGQ_ROTATION_OLD_REVOKED || can_connect_to_leader(problem);
 }

@@ -7,6 +7,10 @@
  * quorum.rotation by one step, and the broadcast record carries it to the members
  * (secret_rotation_apply.c).  Waiting for all members between the steps is the job of "pg_quorum rotate"
  * (src/bin/settings/cmd_rotate.c).
+ *
+ * A format 2 secret reaches the nodes over the quorum port instead (secret_delivery.c), and so does
+ * each step for a witness.  quorum.rotate() serves the nodes that are reachable at that time, and
+ * quorum.deliver_secret() those that return later.
  */
 #include "postgres.h"
 
@@ -24,10 +28,17 @@
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_rotate);
+PG_FUNCTION_INFO_V1(pgq_encrypt);
+PG_FUNCTION_INFO_V1(pgq_deliver_secret);
+PG_FUNCTION_INFO_V1(pgq_is_encrypted);
 PG_FUNCTION_INFO_V1(pgq_rotation_step);
 
 #define SECRET_BYTES	32
 #define PASSWORD_BYTES	24
+
+/* How long to wait for reachable nodes: before a step, and in one call of deliver_secret(). */
+#define STEP_TIMEOUT_US	UINT64CONST(5000000)
+#define POLL_TIMEOUT_US	UINT64CONST(1000000)
 
 /*
  * Return "size" cryptographically strong random bytes, hex-encoded.  size must not exceed
@@ -48,7 +59,7 @@ random_hex_string(int size)
 }
 
 /*
- * Generate a new cluster secret and replication password, and return them as "secret\npassword".
+ * Generate a new format 1 secret and a replication password, and return them as "secret\npassword".
  * An empty part means that this credential is not changed.  Raises an error if both would be empty.
  *
  * The secret is not changed if the cluster has a witness, because new secrets travel in the WAL and
@@ -74,6 +85,71 @@ generate_credentials(const QuorumView *view, const char *role)
 				 errdetail("The secret is on a witness, too, and quorum.conninfo names no password file."),
 				 errhint("Change the secret by hand: first as a second line of its file on every member and witness.")));
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
+}
+
+/* Return true if the secret in use has format 2.  Raises an error if the file cannot be read. */
+static bool
+uses_format_2_secret(void)
+{
+	PgqSecrets	secrets;
+	PgqReport	report;
+	bool		result;
+
+	if (!pgq_secrets_load(pgq_secret_file, &secrets, &report))
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("%s", report.message)));
+	result = pgq_secrets_format(&secrets, 0) == PGQ_SECRET_FORMAT_2;
+	explicit_bzero(&secrets, sizeof(secrets));
+	return result;
+}
+
+/*
+ * Generate a format 2 secret and deliver it to the reachable nodes.  Returns the rotation value for
+ * the first step.  The password changes too if quorum.conninfo names a password file.
+ */
+static char *
+generate_and_deliver_secret(const char *role, PgqDeliveryResult *delivery)
+{
+	char		line[PGQ_SECRET_LINE_SIZE];
+	PgqPasswords passwords;
+	uint64		fingerprint;
+
+	if (!pgq_secret_generate(line))
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("could not generate a random secret")));
+	if (!pgq_delivery_store_secret(line))
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not store the new secret"),
+				 errhint("The server log has the reason.")));
+	fingerprint = pgq_secret_line_fingerprint(line);
+	explicit_bzero(line, sizeof(line));
+	pgq_delivery_run(fingerprint, PGQ_ROTATION_NONE, STEP_TIMEOUT_US, delivery);
+	pgq_passfile_read_role_passwords(role, &passwords);
+	return psprintf("%d" PGQ_ROTATION_KEY "%016llx%s", PGQ_ROTATION_NEW_ACCEPTED,
+					(unsigned long long) fingerprint,
+					passwords.path[0] != '\0' ? PGQ_ROTATION_PASSWORD : "");
+}
+
+/*
+ * Raise an error unless all reachable nodes confirm the step in "value" of a rotation to a
+ * delivered secret.  The next step would lock out a node that has not.
+ */
+static void
+require_step_on_reachable_nodes(const char *value)
+{
+	PgqDeliveryResult delivery;
+
+	pgq_delivery_run(pgq_rotation_get_fingerprint(value), (PgqRotationStep) atoi(value),
+					 STEP_TIMEOUT_US, &delivery);
+	if (delivery.missing_reachable.len > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("step %d is not in effect on all nodes yet", atoi(value)),
+				 errdetail("It has not been confirmed by: %s.", delivery.missing_reachable.data),
+				 errhint("Run \"pg_quorum rotate\", which waits for them.")));
 }
 
 /* Run a statement on quorum.rotation with value as $1.  The caller must be connected to SPI. */
@@ -172,12 +248,19 @@ delete_rotation_row(void)
 	modify_rotation_table("DELETE FROM quorum.rotation WHERE $1 <> ''", "all");
 }
 
+static void
+begin_rotation(const char *value, const char *role, const QuorumView *view)
+{
+	replace_lost_password(value, role, view);
+	modify_rotation_table("INSERT INTO quorum.rotation (value) VALUES ($1)", value);
+}
+
 /*
  * Perform a rotation step on the leader and record it in quorum.rotation.
  *
- * The first step generates the credentials.  The second changes the role's password.  The third
- * encrypts the credentials again, now with the new secret, because the old one is being revoked.
- * The fourth deletes the row.
+ * The first step generates the credentials.  The second changes the role's password.  With format
+ * 1, the third encrypts the credentials again, now with the new secret, because the old one is
+ * being revoked.  The fourth deletes the row.
  */
 static void
 execute_rotation_step(int step, char *value, const QuorumView *view)
@@ -185,22 +268,31 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 	static const char update[] =
 		"UPDATE quorum.rotation SET value = $1, changed_at = clock_timestamp()";
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
+	bool		delivered = step != PGQ_ROTATION_NEW_ACCEPTED &&
+		pgq_rotation_get_fingerprint(value) != 0;
+	PgqDeliveryResult delivery;
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	if (delivered)
+		require_step_on_reachable_nodes(value);
 	if (step == PGQ_ROTATION_NEW_ACCEPTED)
 	{
-		value = psprintf("%d %s", step,
-						 pgq_seal_string(PGQ_SEAL_ENCRYPTED, generate_credentials(view, role)));
-		replace_lost_password(value, role, view);
-		modify_rotation_table("INSERT INTO quorum.rotation (value) VALUES ($1)", value);
+		value = uses_format_2_secret() ? generate_and_deliver_secret(role, &delivery) :
+			psprintf("%d %s", step,
+					 pgq_seal_string(PGQ_SEAL_ENCRYPTED, generate_credentials(view, role)));
+		begin_rotation(value, role, view);
 	}
 	else if (step == PGQ_ROTATION_NEW_IN_USE)
 	{
-		value = psprintf("%d%s", step, strchr(value, ' '));
+		bool		binding = pgq_migration_is_requested(value) && pgq_migration_test_members(view);
+
+		value = psprintf("%d%s%s", step, strchr(value, ' '), binding ? PGQ_ROTATION_BINDING : "");
 		(void) pgq_rotation_write_secret_and_passfile(value);
 		set_role_passwords_from_file(role);
 		modify_rotation_table(update, value);
 	}
+	else if (step == PGQ_ROTATION_OLD_REVOKED && delivered)
+		modify_rotation_table(update, psprintf("%d%s", step, strchr(value, ' ')));
 	else if (step == PGQ_ROTATION_OLD_REVOKED)
 	{
 		char	   *text = pgq_unseal_string(PGQ_SEAL_ENCRYPTED, strchr(value, ' ') + 1);
@@ -210,6 +302,42 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 	}
 	else
 		delete_rotation_row();
+}
+
+/*
+ * Connect to SPI and lock quorum.rotation against other rotations.  Raises an error unless a
+ * superuser calls this on the leader.
+ */
+static void
+lock_rotation_table(QuorumView *view)
+{
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only a superuser may change the secrets of all members")));
+	pgq_require_leader(view);
+	(void) SPI_connect();
+	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
+		SPI_OK_UTILITY)
+		elog(ERROR, "could not lock quorum.rotation");
+}
+
+/*
+ * Like read_current_rotation(), but first discard a rotation whose credentials we lack.  It was
+ * restored from a backup, an operator has replaced the secret since, or we became the leader before
+ * the secret was delivered to us.
+ */
+static int
+read_usable_rotation(char **value)
+{
+	int			current_step = read_current_rotation(value);
+
+	if (current_step != PGQ_ROTATION_NONE && !pgq_rotation_is_readable(*value))
+	{
+		delete_rotation_row();
+		current_step = PGQ_ROTATION_NONE;
+	}
+	return current_step;
 }
 
 /*
@@ -226,26 +354,8 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	char	   *value = NULL;
 	int			current_step;
 
-	if (!superuser())
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only a superuser may change the secrets of all members")));
-	pgq_require_leader(&view);
-	(void) SPI_connect();
-	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
-		SPI_OK_UTILITY)
-		elog(ERROR, "could not lock quorum.rotation");
-	current_step = read_current_rotation(&value);
-
-	/*
-	 * Discard a rotation that no member can decrypt: it was restored from a backup, or an operator
-	 * has replaced the secret since.
-	 */
-	if (current_step != PGQ_ROTATION_NONE && !pgq_rotation_can_decrypt(value))
-	{
-		delete_rotation_row();
-		current_step = PGQ_ROTATION_NONE;
-	}
+	lock_rotation_table(&view);
+	current_step = read_usable_rotation(&value);
 	if (step != current_step + 1 || step > PGQ_ROTATION_OLD_REVOKED + 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -255,6 +365,81 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	(void) SPI_finish();
 	pgq_broadcast_mark_xact_changes_config();
 	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.encrypt(): take the first step of a rotation that also turns on encryption
+ * (encryption_migration.c).  quorum.rotate() takes the others.
+ *
+ * Returns false, and does nothing, if the leader is configured for encryption already.  Raises an
+ * error unless every node accepts the new secret, which proves that it runs release 1.4 or later.
+ * Requires a superuser on the leader.
+ */
+Datum
+pgq_encrypt(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+	PgqDeliveryResult delivery;
+	char	   *value = NULL;
+
+	(void) fcinfo;
+	lock_rotation_table(&view);
+	if (read_usable_rotation(&value) != PGQ_ROTATION_NONE)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("a rotation of the secret is in progress"),
+				 errhint("\"pg_quorum encrypt\" completes it.")));
+	if (uses_format_2_secret() && pgq_conninfo_requires_encryption())
+	{
+		(void) SPI_finish();
+		PG_RETURN_BOOL(false);
+	}
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	value = psprintf("%s" PGQ_ROTATION_ENCRYPT, generate_and_deliver_secret(role, &delivery));
+	if (delivery.missing.len > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("not all nodes have accepted the new secret"),
+				 errdetail("It has not been confirmed by: %s.", delivery.missing.data),
+				 errhint("Each member and witness must be running release 1.4 or later, and be able to replace its secret file.")));
+	begin_rotation(value, role, &view);
+	(void) SPI_finish();
+	pgq_broadcast_mark_xact_changes_config();
+	PG_RETURN_BOOL(true);
+}
+
+/*
+ * SQL function quorum.deliver_secret(): send the secret and the step of the current rotation to the
+ * nodes that lack them.
+ *
+ * Returns the names of the nodes that have not confirmed the step within POLL_TIMEOUT_US.  Returns
+ * NULL if all have, or if no rotation to a delivered secret is in progress.  Requires a superuser
+ * on the leader.
+ */
+Datum
+pgq_deliver_secret(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	MemoryContext caller = CurrentMemoryContext;
+	PgqDeliveryResult delivery = {0};
+	char	   *value = NULL;
+	int			step;
+
+	lock_rotation_table(&view);
+	step = read_current_rotation(&value);
+	MemoryContextSwitchTo(caller);
+	if (step != PGQ_ROTATION_NONE && pgq_rotation_get_fingerprint(value) != 0)
+		pgq_delivery_run(pgq_rotation_get_fingerprint(value), (PgqRotationStep) step,
+						 POLL_TIMEOUT_US, &delivery);
+	(void) SPI_finish();
+
+	/* A member that got the step before the secret needs the broadcast record again. */
+	if (delivery.needs_broadcast)
+		pgq_broadcast_mark_xact_changes_config();
+	if (delivery.missing.len == 0)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(delivery.missing.data));
 }
 
 /*
@@ -271,4 +456,15 @@ pgq_rotation_step(PG_FUNCTION_ARGS)
 	if (line == NULL)
 		PG_RETURN_NULL();
 	PG_RETURN_INT32(pgq_rotation_get_step_in_effect(line->value));
+}
+
+/*
+ * SQL function quorum.is_encrypted(): return true if this server uses a format 2 secret, and
+ * therefore TLS on the quorum port.
+ */
+Datum
+pgq_is_encrypted(PG_FUNCTION_ARGS)
+{
+	(void) fcinfo;
+	PG_RETURN_BOOL(pgq_shmem_is_attached() && uses_format_2_secret());
 }

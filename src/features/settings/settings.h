@@ -15,7 +15,7 @@
 
 #include "broadcast/broadcast.h"
 #include "check/check.h"
-#include "net/secret_keys.h"
+#include "net/transport.h"
 
 /*
  * Role that a member logs in as when it forwards a client session to the leader (see
@@ -53,6 +53,8 @@ extern void pgq_settings_check_drift(PgqReportFinding found, const QuorumView *v
 
 extern void pgq_canary_test_change(const char *payload);
 
+extern struct pg_conn *pgq_canary_connect(const char *conninfo, uint64 deadline);
+
 extern bool pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason);
 
 extern const char *pgq_member_describe_running_backup_or_undo(const QuorumMember *member,
@@ -76,29 +78,66 @@ extern bool pgq_hba_file_has_rule(const char *rule);
 
 extern const char *pgq_hba_file_missing_marker(void);
 
+/* ---- secret_delivery.c -------------------------------------------------------------- */
+
+/* Outcome of pgq_delivery_run().  The lists of names are comma-separated. */
+typedef struct PgqDeliveryResult
+{
+	StringInfoData missing;		/* nodes that have not confirmed the secret and the step */
+	StringInfoData missing_reachable;	/* those of them that the leader can reach */
+	bool		needs_broadcast;	/* one of them has the secret, but has applied no step */
+} PgqDeliveryResult;
+
+extern void pgq_delivery_register_shmem(void);
+
+extern bool pgq_delivery_find_secret(uint64 fingerprint, char *line);
+extern bool pgq_delivery_store_secret(const char *line);
+extern void pgq_delivery_forget_secret(const char *line);
+
+extern void pgq_delivery_send_if_requested(const QuorumView *view);
+extern void pgq_delivery_on_receipt(QuorumNodeId from, const PgqReceipt *receipt);
+
+extern void pgq_delivery_run(uint64 fingerprint, PgqRotationStep step, uint64 timeout_us,
+							 PgqDeliveryResult *result);
+
 /* ---- secret_rotation_apply.c -------------------------------------------------------- */
 
-/* Steps in the rotation of the cluster secret and the replication role's password, in order. */
-typedef enum PgqRotationStep
-{
-	PGQ_ROTATION_NONE,
-	PGQ_ROTATION_NEW_ACCEPTED,	/* old credentials in use, new ones also accepted */
-	PGQ_ROTATION_NEW_IN_USE,	/* new credentials in use, old ones still accepted */
-	PGQ_ROTATION_OLD_REVOKED	/* only the new credentials are accepted */
-} PgqRotationStep;
+/* Words in the value of a rotation whose secret is delivered over the quorum port. */
+#define PGQ_ROTATION_KEY		" key="		/* followed by the secret's fingerprint in hex */
+#define PGQ_ROTATION_PASSWORD	" password"	/* the password changes too */
+#define PGQ_ROTATION_ENCRYPT	" encrypt"	/* see encryption_migration.c */
+#define PGQ_ROTATION_BINDING	" binding"	/* quorum.conninfo is to require channel binding */
+
+extern uint64 pgq_rotation_get_fingerprint(const char *value);
 
 extern bool pgq_rotation_write_secret_and_passfile(const char *value);
 
 extern bool pgq_rotation_apply_step_from_broadcast(const List *all);
 
-extern bool pgq_rotation_can_decrypt(const char *value);
+extern bool pgq_rotation_is_readable(const char *value);
 
 extern PgqRotationStep pgq_rotation_get_step_in_effect(const char *value);
 
-extern char *pgq_rotation_encrypted_credentials_backup(void);
+extern char *pgq_rotation_save_credential_files(const char *value);
 extern void pgq_rotation_restore_credential_files(const char *backup);
 
 extern bool pgq_rotation_wait_and_verify_step(const char *value, char *problem);
+
+/* ---- encryption_migration.c --------------------------------------------------------- */
+
+extern bool pgq_migration_is_requested(const char *value);
+
+extern const char *pgq_migration_secret_file(const char *value);
+
+extern void pgq_migration_prepare_files(void);
+
+extern bool pgq_conninfo_requires_encryption(void);
+
+extern List *pgq_migration_setting_changes(const char *value, PgqRotationStep step);
+
+extern bool pgq_migration_apply_step(const char *value);
+
+extern bool pgq_migration_test_members(const QuorumView *view);
 
 /* ---- encrypt.c ---------------------------------------------------------- */
 
