@@ -99,10 +99,17 @@ make_root_name(char *name, const char *secret)
 	return true;
 }
 
+/* Set the issuer or the subject of a certificate, depending on "setter", to a common name. */
 static bool
-set_common_name(X509_NAME *name, const char *text)
+set_common_name(X509 *cert, __typeof__(X509_set_subject_name) *setter, const char *text)
 {
-	return X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const uint8_t *) text, -1, -1, 0);
+	X509_NAME  *name = X509_NAME_new();
+	bool		ok = name != NULL &&
+		X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const uint8_t *) text, -1, -1, 0) &&
+		setter(cert, name);
+
+	X509_NAME_free(name);
+	return ok;
 }
 
 /* Write a certificate for server_key that the root signs, or the root's own if that is NULL. */
@@ -123,8 +130,8 @@ write_certificate(BIO *output, const char *secret, EVP_PKEY *server_key)
 		BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(cert)) != NULL &&
 		ASN1_TIME_set_string(X509_getm_notBefore(cert), "700101000000Z") &&
 		ASN1_TIME_set_string(X509_getm_notAfter(cert), "99991231235959Z") &&
-		set_common_name(X509_get_issuer_name(cert), root_name) &&
-		set_common_name(X509_get_subject_name(cert), is_root ? root_name : SERVER_NAME) &&
+		set_common_name(cert, X509_set_issuer_name, root_name) &&
+		set_common_name(cert, X509_set_subject_name, is_root ? root_name : SERVER_NAME) &&
 		X509_set_pubkey(cert, is_root ? root_key : server_key) &&
 		X509_add_ext(cert, constraints, -1) && X509_sign(cert, root_key, EVP_sha256()) > 0 &&
 		PEM_write_bio_X509(output, cert);
