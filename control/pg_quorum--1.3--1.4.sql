@@ -249,3 +249,10 @@ AS 'MODULE_PATHNAME', 'pgq_encrypt';
 COMMENT ON FUNCTION quorum.encrypt() IS
 	'on the leader, for "pg_quorum encrypt": step 1 of a rotation that turns on encryption; false if it is on already';
 REVOKE ALL ON FUNCTION quorum.encrypt() FROM PUBLIC;
+
+CREATE FUNCTION quorum.forget_lost_slot(slot_name text) RETURNS boolean
+LANGUAGE C VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_forget_lost_slot';
+COMMENT ON FUNCTION quorum.forget_lost_slot(text) IS
+	'stop reporting that a leader change lost this logical replication slot; returns whether it was reported';
+REVOKE ALL ON FUNCTION quorum.forget_lost_slot(text) FROM PUBLIC;

@@ -149,6 +149,9 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 		return;
 	report->problems[first].member = member->name;
 	advise_on_damage(&report->problems[first]);
+	if (strstr(report->problems[first].text, ": " PGQ_LOST_SLOT_TEXT) != NULL)
+		report->problems[first].advice = "Create the slot again and resynchronize its consumer, "
+			"or run on the leader: SELECT quorum.forget_lost_slot('NAME')";
 }
 
 /*

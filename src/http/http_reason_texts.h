@@ -29,6 +29,9 @@
  */
 #define PGQ_DUPLICATE_ID_TEXT	"two servers run as"
 
+/* Start of the status reason of a leader that lacks a logical slot.  The name follows. */
+#define PGQ_LOST_SLOT_TEXT	"a leader change lost logical replication slot"
+
 /* Start of the status reason of a member that listens on another address than the others use. */
 #define PGQ_ADDRESS_MISMATCH_TEXT	"quorum.address is"
 

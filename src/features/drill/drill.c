@@ -253,6 +253,9 @@ freeze_server(int ms)
 /* ---- quorum.drill() ---- */
 
 #define SWITCHOVER_TIMEOUT_US		(30 * USECS_PER_SEC)
+
+/* How long a drill waits for a member that has all logical slots. */
+#define SLOTS_TIMEOUT_US	(3 * USECS_PER_SEC)
 #define POSTMASTER_DEATH_WAIT_MS	10000	/* how long the backend waits to be terminated after the
 											 * kill */
 
@@ -392,7 +395,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 		return call_switchover(fcinfo);
 
 	require_successor(view);
-	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SWITCHOVER_TIMEOUT_US / 2);
+	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SLOTS_TIMEOUT_US);
 	ereport(LOG,
 			(errmsg("quorum: a drill: %s, asked for by role \"%s\"",
 					fault == FAULT_KILL ? "the postmaster is killed" : "this server is frozen",

@@ -20,7 +20,24 @@
 #include "base/shmem.h"
 #include "check.h"
 #include "slotsync/slotsync.h"
+#include "http/http_reason_texts.h"
 #include "stream/switchover_target_connectable.h"
+
+#define SLOT_AT_RISK_DETAIL \
+	"A failover would lose the slot. Planned leader changes are refused unless quorum.switchover_check is off, and a leader that still serves clients does not hand over."
+
+/* Report each slot that a leader change has lost. */
+static void
+check_lost_slots(PgqReportFinding report)
+{
+	List	   *names = pgq_lost_slots_get_names();
+	ListCell   *cell;
+
+	foreach(cell, names)
+		report("error", "The new leader had no complete copy of it. Its consumer receives no changes.",
+			   psprintf(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell)),
+			   PGQ_LOST_SLOT_TEXT " \"%s\"", (char *) lfirst(cell));
+}
 
 /*
  * Warn if the member that is preferred as the leader cannot take over because it lacks a copy of a
@@ -49,8 +66,8 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 }
 
 /*
- * On the leader, report whether its logical slots are copied to a standby and would thus survive a
- * failover.
+ * On the leader, report lost logical slots, and whether the existing ones are copied to a standby
+ * and would thus survive a failover.
  */
 void
 pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumView *view)
@@ -60,13 +77,15 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 
 	if (view->role != QUORUM_ROLE_LEADER)
 		return;
+	check_lost_slots(report);
 	if (view->slots == 0)
+		return;
+	missing = pgq_slotsync_is_configured_on_any_voter() ? NULL :
+		pgq_failover_slots_missing_names(PGQ_SLOTS_SYNC_DISABLED);
+	if (missing != NULL)
 	{
-		missing = pgq_slotsync_is_configured_on_any_voter() ? NULL :
-			pgq_failover_slots_missing_names(PGQ_SLOTS_SYNC_DISABLED);
-		if (missing != NULL)
-			report("warning", "After a change of the leader its subscriber has to copy its tables again.",
-				   PGQ_SLOTSYNC_HINT, "no standby copies logical replication slot %s", missing);
+		report("warning", SLOT_AT_RISK_DETAIL, PGQ_SLOTSYNC_HINT,
+			   "no standby copies logical replication slot %s", missing);
 		return;
 	}
 	lacking = pgq_switchover_find_target_if_all_lack_slots(view, "");
@@ -74,7 +93,7 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 	if (missing == NULL)
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else
-		report("warning", "After a failover its subscriber could not continue, and would have to copy its tables again.",
+		report("warning", SLOT_AT_RISK_DETAIL,
 			   "A new slot is ready within seconds. A rewound or cloned member may have to wait until the consumer advances. Otherwise look for \"could not copy logical replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
 			   "no standby has logical replication slot %s yet", missing);
 	check_preferred_member_has_slots(report, view);

@@ -125,18 +125,13 @@ pgq_has_slots_to_copy(void)
  * Compute the value that this member reports as QuorumFacts.slots: the sum of the name hashes of
  * its usable failover slots.  A standby that cannot synchronize slots reports
  * PGQ_SLOTS_SYNC_DISABLED.
- *
- * If no standby can synchronize slots, the leader reports 0, as if it had none.  A leader change
- * loses the slots then in any case, so it must not wait for a standby to get them.
  */
 uint64
 pgq_failover_slots_hash(void)
 {
 	if (RecoveryInProgress())
 		return pgq_slotsync_is_configured() ? sum_failover_slot_hashes() : PGQ_SLOTS_SYNC_DISABLED;
-	if (wal_level < PGQ_LOGICAL_WAL_LEVEL || !pgq_slotsync_is_configured_on_any_voter())
-		return 0;
-	return sum_failover_slot_hashes();
+	return wal_level < PGQ_LOGICAL_WAL_LEVEL ? 0 : sum_failover_slot_hashes();
 }
 
 /*

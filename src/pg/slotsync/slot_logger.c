@@ -379,6 +379,7 @@ log_slots_if_due(void *argument)
 	else if ((urgent || pgq_now_mono() >= logged_at + POSITIONS_INTERVAL_US) &&
 			 has_new_positions(&current))
 		log_positions(&current);
+	pgq_lost_slots_update();
 	*is_current = true;
 }
 
@@ -485,6 +486,8 @@ pgq_slot_logger_main(Datum arg)
 static bool
 is_logger_needed(void)
 {
+	if (pgq_lost_slots_need_update())
+		return true;
 	return max_replication_slots > 0 && wal_level >= PGQ_LOGICAL_WAL_LEVEL &&
 		(pg_atomic_read_u32(&shared->has_logged) == 0 ||
 		 pg_atomic_read_u32(&shared->listed_count) > 0 || pgq_has_slots_to_copy());

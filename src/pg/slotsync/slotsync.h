@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "access/xlogreader.h"
+#include "nodes/pg_list.h"
 
 struct QuorumView;
 struct ReplicationSlot;
@@ -54,6 +55,28 @@ extern const char *pgq_failover_slots_missing_names(uint64 member_hash);
 extern bool pgq_slot_is_eligible_for_copy(const struct ReplicationSlot *slot);
 
 extern void pgq_enable_failover_on_all_logical_slots(void);
+
+/* ---- lost_slots.c ------------------------------------------------------------- */
+
+/* The hint of a message about a lost slot.  The argument is the slot's name. */
+#define PGQ_LOST_SLOT_HINT \
+	"Create the slot again and resynchronize its consumer, or run on the leader: SELECT quorum.forget_lost_slot('%s')"
+
+extern void pgq_lost_slots_register_shmem(void);
+
+extern bool pgq_lost_slots_need_update(void);
+
+extern void pgq_lost_slots_update(void);
+
+extern void pgq_lost_slots_redo(XLogReaderState *record);
+
+extern List *pgq_lost_slots_get_names(void);
+
+extern void pgq_lost_slots_describe(char *buffer);
+
+extern bool pgq_lost_slots_forget(const char *name);
+
+extern void pgq_lost_slots_reset(void);
 
 /* ---- slot_marker.c ------------------------------------------------------------ */
 

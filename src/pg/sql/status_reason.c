@@ -22,6 +22,7 @@
 #include "feature_hooks.h"
 #include "health/health.h"
 #include "http/http_reason_texts.h"
+#include "slotsync/slotsync.h"
 #include "stream/slots.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
@@ -244,6 +245,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
 		describe_archive_backlog(buffer);
+	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
+		pgq_lost_slots_describe(buffer);
 
 	/* This reason does not degrade the cluster, so it must not hide one that does. */
 	if (buffer[0] == '\0')

@@ -138,6 +138,7 @@ pgq_stream_init(void)
 	pgq_builtin_slotsync_init();
 	pgq_slot_marker_register_shmem();
 	pgq_slot_logger_register_shmem();
+	pgq_lost_slots_register_shmem();
 	WalReceiverFunctions = &wrapped;
 }
 

@@ -1,0 +1,297 @@
+/*
+ * lost_slots.c
+ *	  Detect and remember logical slots that a leader change has lost.
+ *
+ * A failover can elect a member that has no ready copy of a slot.  To notice that, all members keep
+ * a list of the slots that the cluster should have.  The leader writes the list to WAL whenever it
+ * changes, and each member stores the latest one in a file that rewinds and clones copy.
+ *
+ * A listed slot that a new leader lacks is marked as lost.  A slot that disappears later in the
+ * term was dropped, and leaves the list.  The mark remains, across further leader changes, until a
+ * slot of that name exists again or quorum.forget_lost_slot() is called (rule T8).
+ *
+ * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  On the
+ * leader it is changed by the slot logger and by backends, under an LWLock.
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "catalog/pg_control.h"
+#include "common/hashfn.h"
+#include "replication/slot.h"
+#include "utils/builtins.h"
+
+#include "base/compat.h"
+#include "base/files.h"
+#include "base/shmem.h"
+#include "http/http_reason_texts.h"
+#include "slotsync.h"
+
+#define LIST_FILE		"pg_logical/quorum_slots"
+#define LOCK_NAME		"pg_quorum lost slots"
+#define RECORD_MAGIC	"pgqlost1"
+#define MAGIC_SIZE		(sizeof(RECORD_MAGIC) - 1)
+#define MARK_PRESENT	'+'
+#define MARK_LOST		'-'
+
+typedef struct LostSlotsShared
+{
+	pg_atomic_uint32 checked;	/* this leader has compared the list with its slots */
+	pg_atomic_uint64 names_hash;	/* hash_names() of its slots when it last did */
+
+	/* A summary for the status, which must not wait for the LWLock. */
+	slock_t		mutex;
+	int			lost_count;
+	NameData	first_lost;
+} LostSlotsShared;
+
+static LostSlotsShared *shared;
+
+/* Return the names of the valid, persistent logical slots that were created on a leader. */
+static List *
+get_existing_names(void)
+{
+	List	   *names = NIL;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+
+		if (slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT &&
+			!pgq_slot_is_invalidated(slot) &&
+			!pgq_slot_was_created_on_standby(NameStr(slot->data.name)))
+			names = lappend(names, pstrdup(NameStr(slot->data.name)));
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	return names;
+}
+
+static uint64
+hash_names(const List *names)
+{
+	uint64		sum = 0;
+	ListCell   *cell;
+
+	foreach(cell, names)
+		sum += hash_bytes_extended(lfirst(cell), (int) strlen(lfirst(cell)), 0);
+	return sum;
+}
+
+static bool
+contains_name(const List *names, const char *name)
+{
+	ListCell   *cell;
+
+	foreach(cell, names)
+	{
+		if (strcmp(lfirst(cell), name) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Return the names in the stored list that have the given mark. */
+static List *
+read_names(char mark)
+{
+	char	   *text = pgq_text_file_read(LIST_FILE);
+	List	   *names = NIL;
+	char	   *rest;
+
+	if (text == NULL)
+		return NIL;
+	for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
+	{
+		if (line[0] == mark)
+			names = lappend(names, pstrdup(line + 1));
+	}
+	pfree(text);
+	return names;
+}
+
+/* Store the list in its file; an empty list has none.  Returns false with errno set on failure. */
+static bool
+write_file(const char *text, size_t length)
+{
+	if (length > 0)
+		return pgq_file_try_replace(LIST_FILE, text, length);
+	return unlink(LIST_FILE) == 0 ? pgq_directory_sync("pg_logical") : errno == ENOENT;
+}
+
+/* Store a new list locally, in WAL and in the summary.  The caller must hold the LWLock. */
+static void
+publish_list(const List *present, const List *lost)
+{
+	StringInfoData text;
+	NameData	first_lost;
+	ListCell   *cell;
+
+	initStringInfo(&text);
+	foreach(cell, present)
+		appendStringInfo(&text, "%c%s\n", MARK_PRESENT, (char *) lfirst(cell));
+	foreach(cell, lost)
+		appendStringInfo(&text, "%c%s\n", MARK_LOST, (char *) lfirst(cell));
+	if (!write_file(text.data, text.len))
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not write file \"%s\": %m", LIST_FILE)));
+
+	XLogBeginInsert();
+	XLogRegisterData(RECORD_MAGIC, MAGIC_SIZE);
+	if (text.len > 0)
+		XLogRegisterData(text.data, text.len);
+	XLogFlush(XLogInsert(RM_XLOG_ID, XLOG_NOOP));
+
+	namestrcpy(&first_lost, lost != NIL ? linitial(lost) : "");
+	SpinLockAcquire(&shared->mutex);
+	shared->lost_count = list_length(lost);
+	shared->first_lost = first_lost;
+	SpinLockRelease(&shared->mutex);
+}
+
+/* Append to "missing" those of the listed names that do not exist, and return it. */
+static List *
+append_missing(List *missing, const List *listed, const List *existing)
+{
+	ListCell   *cell;
+
+	foreach(cell, listed)
+	{
+		if (!contains_name(existing, lfirst(cell)))
+			missing = lappend(missing, lfirst(cell));
+	}
+	return missing;
+}
+
+/* Return true if pgq_lost_slots_update() has work to do.  Called by the leader's workers. */
+bool
+pgq_lost_slots_need_update(void)
+{
+	List	   *existing = get_existing_names();
+	uint64		hash = hash_names(existing);
+
+	list_free_deep(existing);
+	return hash != pg_atomic_read_u64(&shared->names_hash) ||
+		(pg_atomic_read_u32(&shared->checked) == 0 && pgq_file_exists(LIST_FILE));
+}
+
+/*
+ * Bring the list up to date with this leader's slots.  The first update after a promotion marks the
+ * missing slots as lost, and logs them.  Called by the slot logger.  Raises an error if the file
+ * cannot be written.
+ */
+void
+pgq_lost_slots_update(void)
+{
+	List	   *existing;
+	List	   *newly_lost = NIL;
+	ListCell   *cell;
+
+	if (!pgq_lost_slots_need_update())
+		return;
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	existing = get_existing_names();
+	if (pg_atomic_read_u32(&shared->checked) == 0)
+		newly_lost = append_missing(NIL, read_names(MARK_PRESENT), existing);
+	publish_list(existing, append_missing(list_copy(newly_lost), read_names(MARK_LOST), existing));
+	pg_atomic_write_u64(&shared->names_hash, hash_names(existing));
+	pg_atomic_write_u32(&shared->checked, 1);
+	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+
+	foreach(cell, newly_lost)
+		ereport(WARNING,
+				(errmsg("quorum: logical replication slot \"%s\" was lost in the change of the leader",
+						(char *) lfirst(cell)),
+				 errdetail("This member had no complete copy of the slot."),
+				 errhint(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell))));
+}
+
+/* Return the palloc'd names of the lost slots. */
+List *
+pgq_lost_slots_get_names(void)
+{
+	return read_names(MARK_LOST);
+}
+
+/*
+ * If this leader has lost slots, write its status reason to "buffer" (QUORUM_REASON_SIZE bytes).
+ */
+void
+pgq_lost_slots_describe(char *buffer)
+{
+	NameData	name;
+	int			count;
+
+	SpinLockAcquire(&shared->mutex);
+	count = shared->lost_count;
+	name = shared->first_lost;
+	SpinLockRelease(&shared->mutex);
+	if (count == 1)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_LOST_SLOT_TEXT " \"%s\"", NameStr(name));
+	else if (count > 1)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_LOST_SLOT_TEXT " \"%s\" and %d more",
+				 NameStr(name), count - 1);
+}
+
+/* On the leader, remove a lost slot from the list.  Returns false if it is not listed as lost. */
+bool
+pgq_lost_slots_forget(const char *name)
+{
+	List	   *lost;
+	bool		found;
+
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	lost = read_names(MARK_LOST);
+	found = contains_name(lost, name);
+	if (found)
+		publish_list(read_names(MARK_PRESENT),
+					 append_missing(NIL, lost, list_make1(pstrdup(name))));
+	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+	return found;
+}
+
+/*
+ * Discard the list before this server founds a cluster.  A restored backup has the list of the
+ * original cluster, but none of its slots.
+ */
+void
+pgq_lost_slots_reset(void)
+{
+	if (!write_file(NULL, 0))
+		(void) pgq_file_complain("remove file", LIST_FILE);
+}
+
+/*
+ * If the record carries the list, store it.  Called in the startup process after the redo of each
+ * RM_XLOG_ID record.  A failure is only logged.
+ */
+void
+pgq_lost_slots_redo(XLogReaderState *record)
+{
+	const char *data = XLogRecGetData(record);
+	uint32		length = XLogRecGetDataLen(record);
+
+	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) == XLOG_NOOP && length >= MAGIC_SIZE &&
+		memcmp(data, RECORD_MAGIC, MAGIC_SIZE) == 0 &&
+		!write_file(data + MAGIC_SIZE, length - MAGIC_SIZE))
+		(void) pgq_file_complain("write file", LIST_FILE);
+}
+
+static void
+init_shared(void)
+{
+	SpinLockInit(&shared->mutex);
+}
+
+/* Request shared memory and the LWLock.  Called from _PG_init() in the postmaster. */
+void
+pgq_lost_slots_register_shmem(void)
+{
+	static const PgqBlock block = {LOCK_NAME, &shared, sizeof(*shared), 0, init_shared};
+
+	pgq_shmem_register_block(&block);
+}

@@ -1,0 +1,127 @@
+# No planned leader change loses a logical slot unless the operator accepts that.  After a loss, status
+# and check name the slot until it exists again or is acknowledged.
+
+use QuorumTest;
+
+my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nlog_min_messages = warning\nquorum.allow_drills = on");
+my $leader = $cluster->leader;
+
+# The exit code and the output of a pg_quorum command.
+sub command
+{
+	my ($node, @arguments) = @_;
+	my $output = '';
+
+	IPC::Run::run([ 'pg_quorum', @arguments, '-d', $node->connstr('postgres') ], '>&', \$output, IPC::Run::timeout(120));
+	return ($? >> 8) . ": $output";
+}
+
+sub reason { return $cluster->ask($leader, 'SELECT reason FROM quorum.status') // 'no answer' }
+sub findings { return $cluster->ask($leader, q{SELECT concat_ws(' ', severity, what, hint) FROM quorum.check() WHERE topic = 'slots'}, timeout => 30) // '' }
+sub create_slot { return $leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_[0]', 'pgoutput')") }
+
+# Wait until the slot list in each member's data directory matches.
+sub wait_for_list
+{
+	my ($pattern) = @_;
+
+	return $cluster->wait_until("every member lists $pattern", sub {
+		!grep { !-e $_ || PostgreSQL::Test::Utils::slurp_file($_) !~ $pattern } map { $_->data_dir . '/pg_logical/quorum_slots' } $cluster->nodes });
+}
+
+# Use up max_replication_slots, so that the standby cannot create another copy.
+sub fill_slots
+{
+	my ($node) = @_;
+
+	return $node->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('filler' || n)
+		FROM generate_series(1, 12 - (SELECT count(*) FROM pg_replication_slots)) n});
+}
+
+sub free_slots { return $_[0]->safe_psql('postgres', q{SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ '^filler'}) }
+
+$cluster->wait_for_followers;
+my @standbys = $cluster->followers;
+create_slot('kept');
+$cluster->wait_until('the standbys have the first slot', sub {
+	!grep { $cluster->ask($_, q{SELECT count(*) FROM pg_replication_slots WHERE NOT temporary AND slot_name ~ '^kept$|^quorum_'}) < 3 } @standbys });
+fill_slots($_) for @standbys;
+create_slot($_) for qw(first second dropped);
+wait_for_list(qr/dropped/);
+$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('dropped')");
+wait_for_list(qr/\A(?!.*dropped)/s);
+
+# ---- planned changes ----
+
+my $refusal = qr/logical replication slot "(?:first|second)".*quorum\.switchover_check = off/s;
+my $target = $standbys[0]{quorum_name};
+like(command($leader, 'switchover', '--wait=1'), qr/^1: .*$refusal/s, 'switchover refuses to lose a slot, and names the setting that accepts it');
+like(command($leader, 'restart', $leader->{quorum_name}, '--yes', '--wait=3'), qr/^1: .*$refusal/s, 'so does a restart of the leader');
+$cluster->ask($leader, "SELECT quorum.drill('kill')", timeout => 60);
+like($cluster->{last_error}, qr/does not have logical replication slot/, '... and a drill');
+$cluster->ask($standbys[0], "SELECT quorum.switchover('$target', '1 s')", timeout => 60);
+like($cluster->{last_error}, qr/"$target" does not have every logical replication slot/, '... and a switchover that is requested on a standby');
+SKIP:
+{
+	skip 'release 1.3 copies slots from PostgreSQL 17 on', 2 if $cluster->ask($leader, 'SHOW server_version_num') >= 170000;
+
+	# A leader of release 1.3 would not refuse, so the command does.  It knows the release from this function.
+	$leader->safe_psql('postgres', q{ALTER FUNCTION quorum.library_version() RENAME TO real_version;
+		CREATE FUNCTION quorum.library_version() RETURNS text RETURN '1.3'});
+	my $old_release = qr/^1: .*would lose logical replication slot.*quorum\.keep_logical_slots = off/s;
+	like(command($leader, 'switchover'), $old_release, 'switchover refuses to replace a leader whose release does not copy slots');
+	like(command($leader, 'restart', $leader->{quorum_name}, '--yes', '--wait=3'), $old_release, '... and so does restart');
+	$leader->safe_psql('postgres', 'DROP FUNCTION quorum.library_version(); ALTER FUNCTION quorum.real_version() RENAME TO library_version');
+}
+is($cluster->leader, $leader, 'the leader has not changed');
+
+# ---- an unplanned loss ----
+
+my $old = $leader;
+$cluster->kill_all($old);
+$leader = $cluster->wait_for_leader(not => $old);
+free_slots($_) for @standbys;
+$cluster->start_without_waiting($old);
+$cluster->wait_for_followers;
+$cluster->seen_within(20, sub { reason() =~ /slot/ });
+like(command($leader, 'status'), qr/^1: .*degraded.*lost logical replication slot "(?:first|second)" and 1 more.*forget_lost_slot/s,
+	'status names a slot that a failover lost');
+is_deeply([ sort(findings() =~ /^error a leader change lost logical replication slot "(\w+)" .*forget_lost_slot\('\1'\)/mg) ], [qw(first second)],
+	'check names each lost slot, but none that was kept or dropped');
+like($cluster->log_since($leader, 0), qr/WARNING: .*logical replication slot "first" was lost in the change of the leader/, '... and so does the server log');
+
+my ($next) = grep { $_ != $leader } @standbys;
+$cluster->let_lead($next);
+$leader = $next;
+ok($cluster->seen_within(20, sub { reason() =~ /and 1 more$/ }), 'the next leader reports them too');
+create_slot('first');
+ok($cluster->seen_within(20, sub { reason() =~ /slot "second"$/ }), 'a slot that exists again is no longer reported');
+
+$leader->safe_psql('postgres', 'CREATE ROLE tenant; GRANT USAGE ON SCHEMA quorum TO tenant');
+$cluster->ask($leader, "SET ROLE tenant; SELECT quorum.forget_lost_slot('second')");
+like($cluster->{last_error}, qr/permission denied/, 'an unprivileged role cannot acknowledge a loss');
+is($cluster->ask($old, "SELECT quorum.forget_lost_slot('second')"), undef, '... nor can a standby');
+is($cluster->ask($leader, "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('second')"), 'f|t', 'only a lost slot can be acknowledged');
+is(reason(), '', '... which ends the report');
+
+# ---- an accepted loss, with standbys whose configuration prevents copies ----
+
+$leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical'});
+@standbys = $cluster->followers;
+for my $standby (@standbys)
+{
+	$cluster->wait_until('the copies are dropped', sub { ($cluster->ask($standby, q{SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical'}) // '') eq '0' });
+	$standby->append_conf('postgresql.conf', 'hot_standby = off');
+	$standby->restart;
+	$cluster->wait_for_followers;
+}
+create_slot('alone');
+wait_for_list(qr/\A\+alone\n\z/);
+like(command($leader, 'switchover', '--wait=1'), qr/^1: .*slot "alone".*quorum\.switchover_check = off/s,
+	'switchover refuses to lose a slot that no standby is configured to copy');
+$old = $leader;
+$cluster->ask($old, 'SET quorum.switchover_check = off; SELECT quorum.switchover()', timeout => 60);
+$leader = $cluster->wait_for_leader(not => $old);
+ok($cluster->seen_within(20, sub { reason() =~ /slot "alone"$/ }), 'with the check off it proceeds, and the new leader reports the loss');
+
+done_testing();
