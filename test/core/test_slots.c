@@ -133,7 +133,7 @@ automatic(void)
 	lead_with_fault(QUORUM_DEGRADED_TABLESPACE, false);
 	host.node.hard.members.members[1].preferred = true;
 	(void) run_for(60000 * MS, 0, 0);
-	test_claim(host.node.transfer.target == 0 && host.node.hard.members.took_back_at == 0,
+	test_claim(host.node.transfer.target == 0 && host.node.leading.preferred == 0,
 			   "a preferred member that lacks a slot does not take over from a degraded leader");
 }
 
