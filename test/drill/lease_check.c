@@ -23,7 +23,7 @@ lease_check_ns(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				errmsg("the number of calls is between 1 and 100000000"));
-	may_serve = (bool (*) (void)) load_external_function("pg_quorum", "pgq_gate_may_serve", true, NULL);
+	may_serve = (bool (*) (void)) load_external_function("pg_quorum", "pgq_gate_is_open_with_valid_lease", true, NULL);
 	INSTR_TIME_SET_CURRENT(begin);
 	for (int64 i = 0; i < calls; i++)
 		yes += may_serve();
