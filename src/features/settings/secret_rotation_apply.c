@@ -199,7 +199,7 @@ update_secret_file(const Rotation *rotation, const char *path)
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("%s", report.message)));
 	count = copy_secret_lines(&secrets, lines);
-	if (strlen(lines[0]) != secrets.item[0].size)
+	if (memchr(secrets.item[0].bytes, '\0', secrets.item[0].size) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("the secret in file \"%s\" contains zero bytes", source),
