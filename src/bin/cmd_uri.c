@@ -11,6 +11,7 @@ typedef struct UriOptions
 	const char *database;		/* of the application */
 	const char *user;			/* of the application; NULL = not named */
 	bool		read_only;
+	bool		request_standby;	/* read_only, and all members know quorum.connect_to */
 	int			http_port;		/* of every member; 0 = none */
 	char	   *host;			/* leads to any member; NULL = each one is named */
 	int			port;			/* there; 0 = that of the leader */
@@ -83,6 +84,8 @@ print_conninfo(const Survey *survey, const UriOptions *wanted)
 	for (int i = 0; i < count; i++)
 		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "", list[i]->pg_port);
 	append_conninfo_keyword(text, "dbname", wanted->database);
+	if (wanted->request_standby)
+		append_conninfo_keyword(text, "options", STANDBY_OPTIONS);
 	if (wanted->user != NULL)
 		append_conninfo_keyword(text, "user", wanted->user);
 	appendPQExpBuffer(text, " target_session_attrs=%s connect_timeout=3",
@@ -120,6 +123,8 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 						  wanted->read_only ? "prefer-standby" : "read-write");
 	if (wanted->sslmode != NULL)
 		appendPQExpBuffer(text, "&sslmode=%s", wanted->sslmode);
+	if (wanted->request_standby)
+		appendPQExpBufferStr(text, STANDBY_OPTIONS_IN_URL);
 	if (jdbc && wanted->user != NULL)
 	{
 		appendPQExpBufferStr(text, "&user=");
@@ -139,6 +144,7 @@ print_other(const Survey *survey, const UriOptions *wanted)
 	target.count = order(survey, wanted, target.members);
 	target.check_database = connspec_get_option(survey->spec, "dbname");
 	target.proxy_supported = survey_members_support_proxy(survey);
+	target.request_standby = wanted->request_standby;
 	(void) uri_append_in_named_format(text, wanted->format, &target);
 	puts(text->data);
 	destroyPQExpBuffer(text);
@@ -169,6 +175,7 @@ print_it(const CommonOptions *common, UriOptions *wanted)
 
 	if (survey->leader == NULL)
 		pg_log_warning("there is no leader at the moment; the string names all members");
+	wanted->request_standby = wanted->read_only && survey_members_support_proxy(survey);
 	if (wanted->database == NULL)
 		wanted->database = connspec_get_option(survey->spec, "dbname");
 	wanted->sslmode = choose_sslmode(survey);

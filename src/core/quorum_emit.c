@@ -94,6 +94,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->data_age_us = node->facts.data_age_us;
 	ack->source = node->facts.source;
 	ack->passes_on = node->facts.passes_on;
+	ack->read_obstacle = node->facts.read_obstacle;
 	ack->slots = node->facts.slots;
 	ack->warm = node->facts.warm;
 	ack->secret = node->facts.secret;

@@ -180,6 +180,8 @@ gossip(QuorumCodec *b, QuorumMessage *message)
 			QUORUM_NUMBER(&block, message->gossip[i].lacks, 2);
 			QUORUM_TIME(&block, message->gossip[i].data_age_us);
 		}
+		if (since(&block, 4))
+			QUORUM_NUMBER(&block, message->gossip[i].read_obstacle, 1);
 		block_end(b, &block);
 	}
 }
@@ -254,7 +256,10 @@ acknowledgement(QuorumCodec *b, QuorumMessage *message)
 		quorum_codec_put_or_get_string(b, message->reason, QUORUM_REASON_SIZE);
 	}
 	if (since(b, 4))
+	{
 		QUORUM_BOOL(b, message->foreign_certificate);
+		QUORUM_NUMBER(b, message->read_obstacle, 1);
+	}
 }
 
 static void

@@ -374,6 +374,8 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 		view->data_age_us = node->facts.data_age_us;
 		view->source = node->facts.source;
 		view->passes_on = node->facts.passes_on;
+		view->read_obstacle = node->facts_known ? node->facts.read_obstacle :
+			(uint8_t) QUORUM_READS_NOT_READY;
 		view->slots = node->facts.slots;
 		view->warm = node->facts.warm;
 		view->secret = node->facts.secret;
@@ -394,6 +396,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	view->data_age_us = peer->data_age_us;
 	view->source = peer->source;
 	view->passes_on = peer->passes_on;
+	view->read_obstacle = peer->read_obstacle;
 	view->slots = peer->slots;
 	view->warm = peer->warm;
 	view->secret = peer->secret;

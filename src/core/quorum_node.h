@@ -35,6 +35,7 @@ typedef struct QuorumPeer
 	QuorumTime	data_age_us;	/* late: how old its data are; 0 = not known */
 	QuorumNodeId source;		/* the member that it streams from; 0 = none, or not known */
 	bool		passes_on;		/* others may stream from it (I1) */
+	uint8_t		read_obstacle;	/* QuorumFacts.read_obstacle */
 	uint64_t	slots;			/* the logical slots that it could serve: see QuorumFacts */
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; releases up to 1.2 do not tell it */

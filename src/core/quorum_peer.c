@@ -148,6 +148,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->data_age_us = message->data_age_us;
 		peer->source = message->source;
 		peer->passes_on = message->passes_on;
+		peer->read_obstacle = message->read_obstacle;
 		peer->slots = message->slots;
 		peer->warm = message->warm;
 		peer->lacks = message->lacks | (peer->lacks & QUORUM_DEGRADED_SET_BY_LEADER);

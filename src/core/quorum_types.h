@@ -165,6 +165,21 @@ typedef enum QuorumMessageType
 	QUORUM_MSG_INVITE_REPLY = 11
 } QuorumMessageType;
 
+/* Why a member is not fit for reads (Q9).  The values are sent to other members. */
+typedef enum QuorumReadObstacle
+{
+	QUORUM_READS_FIT = 0,
+	QUORUM_READS_NOT_STANDBY,
+	QUORUM_READS_NO_LEADER,
+	QUORUM_READS_NOT_READY,
+	QUORUM_READS_FAULTY,
+	QUORUM_READS_EXCLUDED,
+	QUORUM_READS_NOT_STREAMING,
+	QUORUM_READS_DELAYED,
+	QUORUM_READS_PAUSED,
+	QUORUM_READS_STALLED
+} QuorumReadObstacle;
+
 /* What the leader last heard of each member, gossiped so that ranks are known. */
 typedef struct QuorumGossip
 {
@@ -176,6 +191,7 @@ typedef struct QuorumGossip
 	bool		deputy;			/* somebody speaks for it meanwhile */
 	QuorumNodeId source;		/* the member that it streams from; 0 = none, or not known */
 	bool		passes_on;		/* others may stream from it (I1) */
+	uint8_t		read_obstacle;	/* QuorumFacts.read_obstacle */
 	QuorumDegradation lacks;
 	QuorumTime	heard_ago_us;	/* QUORUM_NEVER = never heard */
 	QuorumTime	data_age_us;	/* of a late member; 0 = it replays at once, or is not known */
@@ -225,6 +241,7 @@ typedef struct QuorumMessage
 	bool		late;			/* ACK, STATUS: it replays its WAL hours later, on purpose */
 	QuorumNodeId source;		/* ACK, STATUS: whom it streams from, or did last; 0 = none */
 	bool		passes_on;		/* ACK, STATUS: others may stream from it (I1) */
+	uint8_t		read_obstacle;	/* ACK, STATUS: QuorumFacts.read_obstacle */
 	uint64_t	slots;			/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
 	uint8_t		warm;			/* ACK, STATUS: QuorumFacts.warm */
 	uint64_t	secret;			/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
@@ -273,6 +290,7 @@ typedef struct QuorumFacts
 	bool		streaming;		/* a walreceiver gets WAL of the accepted leader */
 	QuorumNodeId source;		/* from which member it does, or did last; 0 = none since boot */
 	bool		passes_on;		/* others could stream from this server */
+	uint8_t		read_obstacle;	/* a QuorumReadObstacle that only this server can see */
 	uint64_t	slots;			/* stands for the logical slots that the next leader needs, on a
 								 * standby for those that it could serve; 0 = none */
 	uint8_t		warm;			/* percent of the leader's pages in its memory, and 1; 0: unknown */
@@ -484,6 +502,7 @@ typedef struct QuorumMemberView
 	QuorumTime	data_age_us;	/* late: how old its data are; 0 = not known */
 	QuorumNodeId source;		/* the member that it streams from; 0 = none, or not known */
 	bool		passes_on;		/* others may stream from it */
+	uint8_t		read_obstacle;	/* as it reports; see quorum_read_obstacle() */
 	uint64_t	slots;			/* leader's view only: see QuorumFacts */
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; 0 = not told */

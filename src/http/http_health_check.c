@@ -222,23 +222,28 @@ is_within_lag_limit(const HttpSnapshot *snapshot, LagLimit limit, bool received_
 }
 
 /*
- * Return true if this node is a delayed standby.  Its data may be hours old, so it passes a standby
- * check only if the request has an explicit lag limit.
+ * Return true if this standby is fit for reads.  If the request has a lag limit, that limit decides
+ * about a standby whose replay is delayed, paused or stalled.
  */
 static bool
-is_delayed_standby(const QuorumView *view)
+is_fit_for_reads(const QuorumView *view, LagLimit limit)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
-		if (view->members[i].is_self)
-			return view->members[i].late;
+		QuorumReadObstacle obstacle;
+
+		if (!view->members[i].is_self)
+			continue;
+		obstacle = quorum_read_obstacle(view, &view->members[i]);
+		return obstacle == QUORUM_READS_FIT ||
+			((limit.bytes >= 0 || limit.us >= 0) && quorum_read_obstacle_is_replay_lag(obstacle));
 	}
 	return false;
 }
 
 /*
- * Return 200 if this standby meets the request's "replication_state" and "lag" conditions,
- * otherwise 503.
+ * Return 200 if this standby is fit for reads and meets the request's "replication_state" and "lag"
+ * conditions, otherwise 503.
  */
 static int
 standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
@@ -249,7 +254,7 @@ standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 	if (http_request_get_parameter(request, "replication_state", state, sizeof(state)) &&
 		!(strcmp(state, "streaming") == 0 && snapshot->server.streams))
 		return 503;
-	if (limit.bytes < 0 && limit.us < 0 && is_delayed_standby(&snapshot->view))
+	if (!is_fit_for_reads(&snapshot->view, limit))
 		return 503;
 	return is_within_lag_limit(snapshot, limit, false) ? 200 : 503;
 }

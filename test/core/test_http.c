@@ -224,6 +224,16 @@ test_health(void)
 	test_claim(answers("/replica /read-only /quorum /replica?replication_state=streaming /replica?lag=2kB /health",
 					   "503 503 503 503 200 200"), "readers who do not say how old data may be do not get a late member");
 	snapshot.view.members[1].late = false;
+	snapshot.view.members[1].read_obstacle = QUORUM_READS_PAUSED;
+	test_claim(answers("/replica /read-only /replica?lag=2kB /readiness", "503 503 200 200"),
+			   "a standby with paused replay passes only a check with a lag limit");
+	snapshot.view.members[1].read_obstacle = QUORUM_READS_EXCLUDED;
+	test_claim(answers("/replica /read-only /quorum /replica?lag=2kB /health /readiness", "503 503 503 503 200 200"),
+			   "a standby that is excluded from reads is still healthy and ready");
+	snapshot.view.members[1].read_obstacle = QUORUM_READS_FIT;
+	snapshot.view.members[0].heard = false;
+	test_claim(answers("/replica /replica?lag=2kB", "503 503"), "a standby must hear its leader");
+	snapshot.view.members[0].heard = true;
 	snapshot.members[1].delay_known = true;
 	snapshot.members[1].delay_us = 1500000;
 	test_claim(answers("/replica?lag=2s /replica?lag=1500ms /replica?lag=1s /replica?lag=.02min /readiness?lag=1h",

@@ -102,6 +102,7 @@ fill_answer(QuorumMessage *message)
 	message->source = (QuorumNodeId) some(0, 99);
 	message->passes_on = some(0, 1) == 1;
 	message->foreign_certificate = some(0, 1) == 1;
+	message->read_obstacle = (uint8_t) some(0, 255);
 	message->warm = message->secret = some(0, 255);
 	message->lacks = (QuorumDegradation) some(0, UINT16_MAX);
 	message->ordered = message->refused_by = (uint16_t) some(0, UINT16_MAX);
@@ -135,7 +136,8 @@ fill_body(QuorumMessage *message)
 				message->gossip[i] = (QuorumGossip) {(QuorumNodeId) some(0, 99),
 					(uint8_t) some(0, 255), {(QuorumTerm) some(0, 99), some(0, INT64_MAX)},
 				some(0, INT64_MAX), some(0, 1) == 1, some(0, 1) == 1, (QuorumNodeId) some(0, 99),
-				some(0, 1) == 1, (QuorumDegradation) some(0, UINT16_MAX), some(0, INT64_MAX), some(0, INT64_MAX)};
+				some(0, 1) == 1, (uint8_t) some(0, 255),
+				(QuorumDegradation) some(0, UINT16_MAX), some(0, INT64_MAX), some(0, INT64_MAX)};
 			fill_bound(&message->bound);
 			message->wall = message->bound.timeout_us;
 			break;
@@ -513,26 +515,27 @@ try_released(void)
 			   memcmp(&hard, &back, sizeof(hard)) == 0, "hard state of version 1.0 is read");
 	fill(&message, QUORUM_MSG_HEARTBEAT_ACK);
 	message.foreign_certificate = false;
+	message.read_obstacle = 0;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 3;
-	test_claim(quorum_message_decode(&heard, bytes, size - 1) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 2) &&
 			   is_as_sent(&message, &heard), "an acknowledgement of release 1.3 is decoded");
 	message.data_age_us = message.clock = message.wall = message.slots = message.secret = 0;
 	message.ordered = message.lacks = message.refused_by = message.warm = 0;
 	memset(message.reason, 0, sizeof(message.reason));
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 2;
-	test_claim(quorum_message_decode(&heard, bytes, size - 52) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 53) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.2 say is understood");
 	message.careful_until = message.source = message.late = message.passes_on = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 1;
-	test_claim(quorum_message_decode(&heard, bytes, size - 66) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 67) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.1 say is understood");
 	message.votes = message.deputy = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 0;
-	test_claim(quorum_message_decode(&heard, bytes, size - 68) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 69) &&
 			   memcmp(&message, &heard, sizeof(message)) == 0, "... and what those of version 1.0 say");
 }
 

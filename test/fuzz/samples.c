@@ -66,7 +66,7 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 		message->gossip[i] = (QuorumGossip) {(QuorumNodeId) i, (uint8_t) fuzz_some(0, 255),
 			message->position, fuzz_some(0, UINT64_MAX), fuzz_some(0, 1) == 1,
 			fuzz_some(0, 1) == 1, (QuorumNodeId) fuzz_some(0, 15), fuzz_some(0, 1) == 1,
-			fuzz_some(0, 1) == 1, (QuorumTime) fuzz_some(0, INT64_MAX),
+			(uint8_t) fuzz_some(0, 255), fuzz_some(0, 1) == 1, (QuorumTime) fuzz_some(0, INT64_MAX),
 			(QuorumTime) fuzz_some(0, INT64_MAX)};
 	message->bound.max_lag_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->bound.timeout_us = (QuorumTime) fuzz_some(0, INT64_MAX);
@@ -80,6 +80,7 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 	message->source = (QuorumNodeId) fuzz_some(0, 15);
 	message->passes_on = fuzz_some(0, 1) == 1;
 	message->foreign_certificate = fuzz_some(0, 1) == 1;
+	message->read_obstacle = (uint8_t) fuzz_some(0, 255);
 	message->slots = fuzz_some(0, UINT64_MAX);
 	message->warm = fuzz_some(0, 255);
 	message->data_age_us = (QuorumTime) fuzz_some(0, INT64_MAX);

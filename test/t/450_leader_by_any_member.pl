@@ -125,16 +125,9 @@ sub reads_on
 	return is(join('', map { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') } 1 .. 6), "t|$port{$there}[0]\n" x 6, $name);
 }
 
-my %seen;
-wait_until('readers on both standbys', sub { $seen{ client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') } = 1; return keys %seen == 2 });
-ask($near, 'SELECT pg_wal_replay_pause()');
-ask($leader, $_) for q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 3000000))}, 'CREATE TABLE behind (i int)';
-wait_until('a standby that is behind', sub { return ask($leader, "SELECT l.flush_lsn - s.replay_lsn > 2500000 AND l.flush_lsn - o.replay_lsn < 500000 FROM quorum.members l, quorum.members s, quorum.members o "
-	. "WHERE l.is_self AND s.name = 'n$near' AND o.name = 'n$far'") eq 't' });
-reads_on($far, 'readers go to the standby that is less behind');
+# 471 has the choice among standbys that are fit for reads.
 for (["n$leader", 'a'], ["n$near", 'a'], ["n$far", 'b']) { is((run_it('pg_quorum', 'set', $_->[0], "--zone=$_->[1]", '-D', directory($leader)))[0], 0, "$_->[0] is in zone $_->[1]") }
-reads_on($near, '... unless another one is in their zone');
-ask($near, 'SELECT pg_wal_replay_resume()');
+reads_on($near, 'readers prefer the zone of the member that they reached');
 my $kept = wire($near);
 my @frozen = QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($near)));
 kill 'STOP', @frozen;

@@ -212,6 +212,8 @@ format_libpq(PQExpBuffer text, const UriTarget *target)
 	appendPQExpBufferStr(text, " port=");
 	append_host_or_port_list(text, target, true);
 	append_conninfo_keyword(text, "dbname", target->database);
+	if (target->request_standby)
+		append_conninfo_keyword(text, "options", STANDBY_OPTIONS);
 	if (target->user != NULL)
 		append_conninfo_keyword(text, "user", target->user);
 	appendPQExpBuffer(text, " target_session_attrs=%s%s connect_timeout=3 " KEEPALIVE_OPTIONS,
@@ -237,6 +239,8 @@ format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
 	append_host_or_port_list(text, target, true);
 	appendPQExpBufferStr(text, "&dbname=");
 	append_percent_encoded(text, target->database);
+	if (target->request_standby)
+		appendPQExpBufferStr(text, STANDBY_OPTIONS_IN_URL);
 	if (target->user != NULL)
 	{
 		appendPQExpBufferStr(text, "&user=");
@@ -267,6 +271,8 @@ append_url(PQExpBuffer text, const UriTarget *target, const char *options)
 	append_percent_encoded(text, target->database);
 	appendPQExpBuffer(text, "?%s", options);
 	append_sslmode(text, '&', target);
+	if (target->request_standby)
+		appendPQExpBufferStr(text, STANDBY_OPTIONS_IN_URL);
 }
 
 /*
@@ -304,6 +310,8 @@ format_node_postgres(PQExpBuffer text, const UriTarget *target)
 		append_json_string(text, target->members[i]->host);
 		appendPQExpBuffer(text, ", \"port\": %s, \"database\": ", target->members[i]->pg_port);
 		append_json_string(text, target->database);
+		if (target->request_standby)
+			appendPQExpBufferStr(text, ", \"options\": \"" STANDBY_OPTIONS "\"");
 		if (target->user != NULL)
 		{
 			appendPQExpBufferStr(text, ", \"user\": ");

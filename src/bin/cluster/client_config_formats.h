@@ -8,6 +8,10 @@
 
 #include "member_survey.h"
 
+/* The "options" of a connection for reads, which override the role's quorum.connect_to. */
+#define STANDBY_OPTIONS			"-cquorum.connect_to=standby"
+#define STANDBY_OPTIONS_IN_URL	"&options=-cquorum.connect_to%3Dstandby"
+
 /* The servers, database and role that an application wants to connect to. */
 typedef struct UriTarget
 {
@@ -19,6 +23,7 @@ typedef struct UriTarget
 	bool		proxy_supported;	/* members can forward sessions to the leader, so a health check
 									 * must turn that off */
 	bool		read_only;
+	bool		request_standby;	/* add STANDBY_OPTIONS */
 	int			http_port;		/* HTTP port, the same on all members; 0 if none */
 	const char *sslmode;		/* "require", "verify-ca" or "verify-full"; NULL for the default */
 } UriTarget;

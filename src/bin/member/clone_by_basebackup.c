@@ -40,7 +40,7 @@ static const char *const node_local_settings[] = {
 	"recovery_target_name", "recovery_target_time", "recovery_target_xid",
 	"synchronous_standby_names", "recovery_target_timeline", "port", "listen_addresses",
 	"data_directory", "config_file", "hba_file", "ident_file", "external_pid_file",
-	"quorum.http_address", "quorum.replay_delay", NULL
+	"quorum.http_address", "quorum.replay_delay", "quorum.serve_reads", NULL
 };
 
 /*

@@ -181,7 +181,7 @@ advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
  */
 #define EXCEPT_PER_SERVER_SETTINGS \
 " AND name !~ '_directory$' AND name <> ALL ('{listen_addresses,cluster_name," \
-"quorum.http_address,quorum.priority}')"
+"quorum.http_address,quorum.priority,quorum.serve_reads}')"
 
 const char copy_settings_sql[] = INHERITED_SETTINGS_SQL EXCEPT_PER_SERVER_SETTINGS;
 

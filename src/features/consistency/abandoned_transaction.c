@@ -97,7 +97,8 @@ pgq_abandoned_xact_withdraw_at_xact_end(XactEvent event)
 	bool		must_exit;
 
 	if (!is_advertised ||
-		(event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE && event != XACT_EVENT_ABORT))
+		(event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE &&
+		 event != XACT_EVENT_ABORT))
 		return;
 	is_advertised = false;
 	entry = &entries[pgq_my_proc_number()];

@@ -276,7 +276,8 @@ pgq_staleness_enforce_on_namespace_search(Oid schema)
 	if (had_snapshot)
 		PopActiveSnapshot();
 	now = pgq_now_boot();
-	if (is_within_max_age(wait_for_fresh_data(now, Min(UNCONDITIONAL_WAIT_MS, pgq_read_timeout)), now))
+	if (is_within_max_age(wait_for_fresh_data(now, Min(UNCONDITIONAL_WAIT_MS, pgq_read_timeout)),
+						  now))
 		stage = STAGE_CHECKED;
 	else if (message_reads_data())
 		require_fresh_data(now);

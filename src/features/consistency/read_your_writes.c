@@ -127,7 +127,8 @@ reject_guc_value(int sqlstate, const char *message, const char *detail, const ch
 static PgqPositionStatus
 wait_for_position(const PgqPosition *wanted, bool is_login)
 {
-	int			timeout_ms = Min(read_after_timeout, is_login ? LOGIN_TIMEOUT_MS_MAX : TIMEOUT_MS_MAX);
+	int			timeout_ms = Min(read_after_timeout,
+								 is_login ? LOGIN_TIMEOUT_MS_MAX : TIMEOUT_MS_MAX);
 	uint64		deadline = pgq_now_mono() + (uint64) timeout_ms * 1000;
 	PgqPositionStatus status;
 

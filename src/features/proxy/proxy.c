@@ -166,8 +166,8 @@ session_belongs_elsewhere(void)
 }
 
 /*
- * Return true if the session is being forwarded to a standby, so that another member can be tried if
- * that standby refuses it.
+ * Return true if the session is being forwarded to a standby, so that another member can be tried
+ * if that standby refuses it.
  */
 bool
 pgq_proxy_session_requested_standby(void)

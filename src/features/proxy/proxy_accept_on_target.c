@@ -435,4 +435,10 @@ pgq_proxy_recheck_accepted_session(void)
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this server does not lead its cluster any more")));
+
+	/* The proxy's information may be old, or lack the obstacle if its release is older (Q9). */
+	if (RecoveryInProgress() && !pgq_proxy_local_standby_is_fit())
+		ereport(FATAL,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("this standby is not fit for reads")));
 }

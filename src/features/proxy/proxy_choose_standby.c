@@ -2,91 +2,99 @@
  * proxy_choose_standby.c
  *	  Choose the target for a session with quorum.connect_to = standby.
  *
- * Only healthy standbys are eligible.  We prefer the zone of this server, since the client chose to
- * connect here, and then the lowest replay lag.  Standbys with similar lag are chosen at random.
- * Runs in the forwarding backend.
+ * Only standbys that are fit for reads are eligible (rule Q9).  We prefer the zone of this server,
+ * since the client chose to connect here, and then standbys without a large replay backlog.
+ *
+ * Among equal standbys, rendezvous hashing of the client's address and role decides.  The sessions
+ * of one client thus reach the same standby and can share a snapshot, as in "pg_dump --jobs", and
+ * the loss of a standby moves only its own clients.  The exact replay lag is deliberately ignored,
+ * because it changes from one session to the next.  Runs in the forwarding backend.
  */
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "common/pg_prng.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
 
 #include "base/shmem.h"
 #include "core/quorum_members.h"
 #include "proxy.h"
 
-/* Replay lag is compared in units of this size, so that small differences do not matter. */
-#define LAG_BUCKET_BYTES		(1024 * 1024)
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
+#undef ENABLE_GSS
+#include "common/ip.h"
+#include "libpq/libpq-be.h"
 
-#define OTHER_ZONE_PENALTY	(UINT64CONST(1) << 60)
-
-static bool
-is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
-{
-	return !member->is_self && member->heard && member->member.pg_port != 0 &&
-		member->member.kind != QUORUM_WITNESS && !member->late && !member->recovering &&
-		!member->diverged && !member->is_leader &&
-		(view->role != QUORUM_ROLE_LEADER || member->stream_term == view->term) &&
-		(member->lacks & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_DATABASE |
-						  QUORUM_DEGRADED_DAMAGE)) == 0;
-}
+/* These exceed any hash value. */
+#define BACKLOG_PENALTY		(UINT64CONST(1) << 32)
+#define OTHER_ZONE_PENALTY	(UINT64CONST(1) << 33)
 
 /*
  * Return true if this server is a standby that is fit for reads, so that a session with
- * quorum.connect_to = standby may stay here.  Reads only shared memory.
+ * quorum.connect_to = standby may run here.  Reads only shared memory.
  */
 bool
 pgq_proxy_local_standby_is_fit(void)
 {
 	static QuorumView view;
+	const QuorumMemberView *self;
 
-	return RecoveryInProgress() && !pgq_shared->is_delayed && pgq_shmem_copy_view(&view) &&
-		view.leader != QUORUM_NO_NODE;
+	if (!RecoveryInProgress() || !pgq_shmem_copy_view(&view))
+		return false;
+	self = quorum_view_find(&view, view.node_id);
+	return self != NULL && quorum_read_obstacle(&view, self) == QUORUM_READS_FIT;
 }
 
-/* Rank a standby by zone and then by replay lag.  Lower is better. */
-static uint64
-rank_standby(const QuorumMemberView *member, const QuorumMemberView *self,
-			 const QuorumMemberView *leader)
+/* Hash the address and role of this session's client.  The port differs for each connection. */
+static uint32
+hash_client(void)
 {
-	uint64		behind = leader->replay_lsn > member->replay_lsn ?
-		leader->replay_lsn - member->replay_lsn : 0;
+	char		host[NI_MAXHOST] = "";
+
+	(void) pg_getnameinfo_all(&MyProcPort->raddr.addr, MyProcPort->raddr.salen, host, sizeof(host),
+							  NULL, 0, NI_NUMERICHOST);
+	return hash_combine(string_hash(host, sizeof(host)),
+						string_hash(MyProcPort->user_name, NAMEDATALEN));
+}
+
+/* Rank a standby for the client with the given hash.  Lower is better. */
+static uint64
+rank_standby(const QuorumMemberView *member, const QuorumMemberView *self, uint32 client)
+{
 	bool		near = strcmp(member->member.zone, self->member.zone) == 0 &&
 		strcmp(member->member.site, self->member.site) == 0;
 
-	return behind / LAG_BUCKET_BYTES + (near ? 0 : OTHER_ZONE_PENALTY);
+	return (near ? 0 : OTHER_ZONE_PENALTY) +
+		((member->lacks & QUORUM_DEGRADED_REPLAY) != 0 ? BACKLOG_PENALTY : 0) +
+		murmurhash32(client ^ hash_bytes_uint32(member->member.id));
 }
 
 /*
- * Store in *target the best healthy standby that is not among the first "tries" entries of "tried".
- * Returns false if there is none or no leader is known.
+ * Store in *target the best other standby that is fit for reads and not among the first "tries"
+ * entries of "tried".  Returns false if there is none.
  */
 bool
 pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
 						 QuorumMember *target)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
-	const QuorumMemberView *leader = quorum_view_find(view, view->leader);
-	const QuorumMemberView *best = NULL;
+	uint32		client = hash_client();
 	uint64		best_rank = PG_UINT64_MAX;
-	uint32		ties = 0;
 
-	for (int i = 0; i < view->member_count && self != NULL && leader != NULL; i++)
+	for (int i = 0; i < view->member_count && self != NULL; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		uint64		its_rank = rank_standby(member, self, leader);
-		bool		already_tried = false;
+		uint64		rank = rank_standby(member, self, client);
+		bool		is_eligible = !member->is_self && member->member.pg_port != 0 &&
+			quorum_read_obstacle(view, member) == QUORUM_READS_FIT;
 
 		for (int j = 0; j < tries; j++)
-			already_tried |= tried[j] == member->member.id;
-		if (already_tried || !is_eligible_standby(view, member) || its_rank > best_rank)
-			continue;
-		ties = its_rank < best_rank ? 1 : ties + 1;
-		best_rank = its_rank;
-		if (pg_prng_double(&pg_global_prng_state) * ties < 1.0)
-			best = member;
+			is_eligible &= tried[j] != member->member.id;
+		if (is_eligible && rank < best_rank)
+		{
+			best_rank = rank;
+			*target = member->member;
+		}
 	}
-	if (best != NULL)
-		*target = best->member;
-	return best != NULL;
+	return best_rank != PG_UINT64_MAX;
 }

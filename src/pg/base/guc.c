@@ -58,6 +58,7 @@ char	   *pgq_clone_command = "";
 int			pgq_replay_delay = 0;
 char	   *pgq_http_address = "";
 bool		pgq_allow_drills = false;
+bool		pgq_serve_reads = true;
 
 /* Definition of one setting, as passed to the DefineCustom*Variable() functions. */
 typedef struct Setting
@@ -152,6 +153,9 @@ static const Setting settings[] = {
 	{"quorum.http_address", "Where load balancers, probes and monitoring reach this node by HTTP.",
 		"host:port, with commas between several; * for every address of this host. Empty: nowhere.",
 	PGC_SIGHUP, 0, &pgq_http_address, NULL, NULL, 0, 0},
+	{"quorum.serve_reads", "Offers this member to clients that look for a standby.",
+		"Affects quorum.connect_to = standby and the HTTP health checks for standbys.",
+	PGC_SIGHUP, 0, NULL, NULL, &pgq_serve_reads, 0, 0},
 	{"quorum.allow_drills", "Lets quorum.drill() kill, freeze or demote this server.",
 		"For servers on which failovers are rehearsed.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_drills, 0, 0},

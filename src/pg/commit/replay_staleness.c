@@ -18,6 +18,7 @@
 
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
+#include "storage/standby.h"
 #include "utils/wait_event.h"
 
 #include "base/shmem.h"
@@ -28,6 +29,8 @@
 /* How often a waiting read asks the leader for a new sample. */
 #define REQUEST_INTERVAL_MS	20
 #define POLL_MAX_MS			5
+
+#define REPLAY_STALL_SECONDS	30	/* time that replaying one record may take on a slow disk */
 
 static struct
 {
@@ -147,6 +150,21 @@ pgq_replay_staleness_get_data_age(uint64 *age_us)
 
 	*age_us = pgq_now_boot() - at;
 	return at != 0;
+}
+
+/*
+ * Return for how many seconds replay has made no progress although there is WAL to replay, or 0 if
+ * that is not yet abnormal.  The limit includes max_standby_streaming_delay, for which queries may
+ * legitimately block replay.
+ */
+int
+pgq_replay_stalled_seconds(void)
+{
+	uint64		since = pg_atomic_read_u64(&pgq_shared->replay_stalled_since);
+	int			limit = REPLAY_STALL_SECONDS + Max(max_standby_streaming_delay, 0) / 1000;
+	int			seconds = since != 0 ? (int) ((pgq_now_mono() - since) / 1000000) : 0;
+
+	return seconds >= limit ? seconds : 0;
 }
 
 /*

@@ -15,6 +15,8 @@ extern void pgq_replay_staleness_publish_leader_lsn(const QuorumView *view);
 
 extern bool pgq_replay_staleness_get_data_age(uint64 *age_us);
 
+extern int	pgq_replay_stalled_seconds(void);
+
 extern uint64 pgq_replay_staleness_wait_until_fresh(uint64 min_data_time, uint64 deadline);
 
 #endif							/* PGQ_REPLAY_STALENESS_H */

@@ -11,11 +11,11 @@
  */
 #include "sql.h"
 
-#include "storage/standby.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
+#include "commit/replay_staleness.h"
 #include "core/quorum_members.h"
 #include "core/quorum_walpos.h"
 #include "core/quorum_words.h"
@@ -26,8 +26,6 @@
 #include "stream/slots.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
-
-#define REPLAY_STALL_SECONDS	30	/* time that replaying one record may take on a slow disk */
 
 static void
 describe_pause(const QuorumView *view, char *buffer)
@@ -159,19 +157,29 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 	}
 }
 
-/*
- * Write a message if WAL replay has been stalled for too long.  The limit includes
- * max_standby_streaming_delay, for which queries may legitimately block replay.
- */
+/* Write a message if WAL replay has been stalled for too long. */
 static void
 describe_stalled_replay(char *buffer)
 {
-	uint64		since = pg_atomic_read_u64(&pgq_shared->replay_stalled_since);
-	int			limit = REPLAY_STALL_SECONDS + Max(max_standby_streaming_delay, 0) / 1000;
-	int			seconds = since != 0 ? (int) ((pgq_now_mono() - since) / 1000000) : 0;
+	int			seconds = pgq_replay_stalled_seconds();
 
-	if (seconds >= limit)
+	if (seconds > 0)
 		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %u s", (unsigned int) seconds);
+}
+
+/*
+ * Write a message if this standby is excluded from reads or its replay is paused.  The other
+ * obstacles to reads have their own messages.
+ */
+static void
+describe_read_obstacle(const QuorumView *view, const QuorumMemberView *self, char *buffer)
+{
+	QuorumReadObstacle obstacle = self != NULL ? quorum_read_obstacle(view, self) :
+		QUORUM_READS_FIT;
+
+	if (obstacle == QUORUM_READS_EXCLUDED || obstacle == QUORUM_READS_PAUSED)
+		snprintf(buffer, QUORUM_REASON_SIZE, "not used for reads: %s",
+				 quorum_read_obstacle_text(obstacle));
 }
 
 /* Write a message if WAL that waits for archiving is going to fill the disk. */
@@ -195,6 +203,7 @@ const char *
 pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 {
 	const QuorumMemberView *self;
+	bool		is_read_replica;
 
 	if (pgq_shared == NULL)
 		return "pg_quorum is not in shared_preload_libraries";
@@ -225,6 +234,15 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (buffer[0] == '\0')
 		pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
+
+	/* That a read replica cannot be elected is normal, and must not hide why it gets no reads. */
+	self = quorum_view_find(view, view->node_id);
+	is_read_replica = self != NULL && self->member.kind == QUORUM_LEARNER &&
+		!pgq_shared->is_delayed;
+	if (buffer[0] == '\0' && is_read_replica)
+		describe_stalled_replay(buffer);
+	if (buffer[0] == '\0' && is_read_replica)
+		describe_read_obstacle(view, self, buffer);
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
 		pgq_features_describe_delayed_replay(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
@@ -235,7 +253,6 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_stalled_replay(buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
 		describe_closed_gate(view, buffer);
-	self = quorum_view_find(view, view->node_id);
 	if (buffer[0] == '\0' && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, buffer);
 	if (buffer[0] == '\0' && self != NULL &&
@@ -248,9 +265,11 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
 		pgq_lost_slots_describe(buffer);
 
-	/* This reason does not degrade the cluster, so it must not hide one that does. */
+	/* These reasons do not degrade the cluster, so they must not hide one that does. */
 	if (buffer[0] == '\0')
 		describe_address_mismatch(view, buffer);
+	if (buffer[0] == '\0')
+		describe_read_obstacle(view, self, buffer);
 	return buffer;
 }
 

@@ -31,6 +31,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "boot/boot.h"
+#include "commit/replay_staleness.h"
 #include "feature_hooks.h"
 #include "slotsync/slotsync.h"
 #include "wal/consistent.h"
@@ -291,6 +292,26 @@ can_cascade_wal(const QuorumFacts *facts)
 }
 
 /*
+ * Return what keeps this server from serving reads, among the conditions that other members cannot
+ * see.  Those that only make the data old come last, as quorum_read_obstacle() requires (rule Q9).
+ */
+static QuorumReadObstacle
+find_read_obstacle(const QuorumFacts *facts)
+{
+	if (facts->phase != QUORUM_PHASE_STANDBY || !HotStandbyActive())
+		return QUORUM_READS_NOT_READY;
+	if (!pgq_serve_reads)
+		return QUORUM_READS_EXCLUDED;
+	if (!facts->streaming)
+		return QUORUM_READS_NOT_STREAMING;
+	if (facts->late)
+		return QUORUM_READS_DELAYED;
+	if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)
+		return QUORUM_READS_PAUSED;
+	return pgq_replay_stalled_seconds() > 0 ? QUORUM_READS_STALLED : QUORUM_READS_FIT;
+}
+
+/*
  * Fill in the facts about the WAL stream.  A walreceiver that was told to disconnect no longer
  * counts as streaming, even if it is still running.
  */
@@ -304,6 +325,7 @@ collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 		facts->stream_term = report->acking_term;
 		facts->stream_flush = report->acked_flush;
 	}
+	facts->read_obstacle = (uint8_t) find_read_obstacle(facts);
 }
 
 /*

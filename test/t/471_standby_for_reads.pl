@@ -1,0 +1,89 @@
+# Which standbys get readers.  The proxy, the HTTP health check and the status must agree, for the member that a client
+# reached and for the others.
+
+use QuorumTest;
+use QuorumHttp;
+use QuorumQuery;
+use QuorumRecipes;
+use Time::HiRes qw(time);
+
+my $cluster = QuorumCluster->new('readers', nodes => 3, conf => 'max_connections = 30');
+my $leader = $cluster->leader;
+my @standbys = $cluster->followers;
+my @roles = map { "reader$_" } 1 .. 12;
+
+http_open($cluster, $_) for @standbys;
+$leader->safe_psql('postgres', join '', map { "CREATE ROLE $_ LOGIN; ALTER ROLE $_ SET quorum.connect_to = 'standby';" } @roles);
+$leader->safe_psql('postgres', q{CREATE ROLE app LOGIN; ALTER ROLE app SET quorum.connect_to = 'leader'});
+$cluster->wait_for_replay($_) for @standbys;
+
+# The member on which a session of this role runs if the client connects to $node, or the error.
+sub place
+{
+	my ($node, $role) = @_;
+	local $ENV{PGUSER} = $role;
+	my ($name, $error) = QuorumQuery::ask($node->host, $node->port, 'postgres', 'SHOW quorum.node_name', 60);
+	return $name // $error;
+}
+
+sub configure
+{
+	my ($node, $sql) = @_;
+	$node->safe_psql('postgres', $_) for $sql, 'SELECT pg_reload_conf()';
+	return;
+}
+
+# ---- one client, one standby ----
+
+$cluster->wait_until('the proxy reaches a standby', sub { place($leader, $roles[0]) =~ /^n\d$/ && place($leader, $roles[0]) ne $leader->{quorum_name} });
+my %place = map { $_ => place($leader, $_) } @roles;
+is_deeply({ map { $_ => place($leader, $_) } @roles }, \%place, 'the sessions of one client reach the same standby');
+my %role_on = reverse %place;
+is_deeply([ sort keys %role_on ], [ sort map { $_->{quorum_name} } @standbys ], 'different clients spread over the standbys');
+
+# ---- a standby that is not fit ----
+
+my ($unfit, $other) = @standbys;
+my $role = $role_on{ $unfit->{quorum_name} };
+
+for (
+	[ 'excluded', 'ALTER SYSTEM SET quorum.serve_reads = off', 'ALTER SYSTEM RESET quorum.serve_reads', 'quorum.serve_reads is off' ],
+	[ 'paused', 'SELECT pg_wal_replay_pause()', 'SELECT pg_wal_replay_resume()', 'its replay is paused' ])
+{
+	my ($name, $begin, $end, $reason) = @$_;
+
+	configure($unfit, $begin);
+	$cluster->wait_until("$name: /replica fails", sub { http_status($unfit, '/replica') == 503 });
+	is($cluster->ask($unfit, 'SELECT reason FROM quorum.status'), "not used for reads: $reason", "$name: the status gives the reason");
+	is(place($_, $role), $other->{quorum_name}, "... and a client of $_->{quorum_name} gets the other standby") for $unfit, $leader;
+	$cluster->wait_until("$name: the leader does not try it", sub {
+		my $size = $cluster->log_size($unfit);
+		return place($leader, $role) && $cluster->log_since($unfit, $size) !~ /not fit for reads/;
+	});
+	configure($unfit, $end);
+	$cluster->wait_until("$name: readers return", sub { http_status($unfit, '/replica') == 200 && place($leader, $role) eq $unfit->{quorum_name} });
+}
+
+# ---- the connection string for readers ----
+
+for my $format (qw(uri conninfo libpq))
+{
+	my $string = QuorumRecipes::uri($leader, "--format=$format", '--read-only', '--user=app', '--database=postgres');
+	is(($leader->psql('postgres', 'SELECT pg_is_in_recovery()', connstr => $string))[1], 't', "uri --read-only overrides connect_to = leader: $format");
+}
+like(QuorumRecipes::uri($leader, "--format=$_", '--read-only'), qr/options\W+-cquorum\.connect_to(=|%3D)standby/, "... and $_")
+  for qw(jdbc sqlalchemy node postgresjs asyncpg);
+
+# ---- no standby is fit ----
+
+configure($_, 'ALTER SYSTEM SET quorum.serve_reads = off') for @standbys;
+$cluster->wait_until('both are excluded', sub { !grep { http_status($_, '/replica') != 503 } @standbys });
+is(place($_, $role), $leader->{quorum_name}, "without a fit standby, a client of $_->{quorum_name} gets the leader") for $unfit, $leader;
+configure($unfit, 'ALTER SYSTEM RESET quorum.serve_reads');
+$cluster->wait_until('one is back', sub { http_status($unfit, '/replica') == 200 });
+
+$cluster->kill_all($_) for $other, $leader;
+$cluster->wait_until('no leader', sub { http_status($unfit, '/replica') == 503 });
+like(place($unfit, $role), qr/leader.*cannot be reached/, 'a standby without a leader rejects readers');
+
+done_testing();
