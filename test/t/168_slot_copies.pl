@@ -42,7 +42,7 @@ sub becomes
 sub rows
 {
 	my ($how, $slot) = @_;
-	return sql("SELECT string_agg(regexp_replace(data, '^.*INSERT: |\\[\\w+\\]', '', 'g'), ', ')
+	return $cluster->ask($leader, "SELECT string_agg(regexp_replace(data, '^.*INSERT: |\\[\\w+\\]', '', 'g'), ', ')
 		FROM pg_logical_slot_${how}_changes('$slot', NULL, NULL) WHERE data LIKE 'table public.t:%'");
 }
 
@@ -85,16 +85,16 @@ sql('CREATE TABLE t (id int)');
 create_slot('s');
 ok(becomes('ready', 's', $n2, $n3), 'a new slot is ready on the standbys before its consumer reads');
 
-# The second call follows the first record too closely for a periodic one.
-sql('INSERT INTO t VALUES (1)');
-rows('get', 's');
-wait_for_state_of('s', $n2);
-$leader->psql('postgres', q{
-	INSERT INTO t VALUES (2);
-	SELECT pg_replication_slot_advance('s', pg_current_wal_lsn());
-	SELECT quorum.switchover('n2')});
+# The consumer reads until the switchover ends its session.
+my $operator = $cluster->session($n1);
+my $script = join('', map { "INSERT INTO t VALUES ($_); SELECT $_ FROM pg_replication_slot_advance('s', pg_current_wal_lsn());\n" } 1000 .. 20000);
+my $file = PostgreSQL::Test::Utils::tempdir() . '/consumer.sql';
+append_to_file($file, $script);
+$operator->send(q{DO 'BEGIN WHILE NOT EXISTS (SELECT FROM t) LOOP PERFORM pg_sleep(0.01); END LOOP; END'; SELECT quorum.switchover('n2')});
+my (undef, $consumed) = $n1->psql('postgres', "\\i $file");
+my ($last) = $consumed =~ /(\d+)\s*$/ or die 'the consumer has read nothing';
 $leader = $cluster->wait_for_leader(not => $n1);
-is(rows('peek', 's'), '', 'after a switchover, a consumer does not receive rows again');
+is(join(' ', grep { $_ <= $last } rows('get', 's') =~ /\d+/g), '', 'after a switchover, a consumer does not receive rows again');
 $cluster->wait_for_followers;
 
 sql('INSERT INTO t VALUES (3)', q{SELECT pg_copy_logical_replication_slot('s', 'saved')});
