@@ -256,3 +256,24 @@ AS 'MODULE_PATHNAME', 'pgq_forget_lost_slot';
 COMMENT ON FUNCTION quorum.forget_lost_slot(text) IS
 	'stop reporting that a leader change lost this logical replication slot; returns whether it was reported';
 REVOKE ALL ON FUNCTION quorum.forget_lost_slot(text) FROM PUBLIC;
+
+CREATE FUNCTION quorum.get_proxied_sessions(
+	OUT pid integer, OUT member text, OUT member_pid integer, OUT client_host text, OUT client_port integer,
+	OUT client_ssl boolean)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL SAFE ROWS 100
+AS 'MODULE_PATHNAME', 'pgq_get_proxied_sessions';
+COMMENT ON FUNCTION quorum.get_proxied_sessions() IS 'the rows of quorum.proxied_sessions';
+REVOKE ALL ON FUNCTION quorum.get_proxied_sessions() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.get_proxied_sessions() TO pg_monitor;
+
+CREATE VIEW quorum.proxied_sessions AS SELECT * FROM quorum.get_proxied_sessions();
+COMMENT ON VIEW quorum.proxied_sessions IS
+	'sessions that other members have forwarded to this server, with the member and the client';
+COMMENT ON COLUMN quorum.proxied_sessions.pid IS 'the backend on this server';
+COMMENT ON COLUMN quorum.proxied_sessions.member IS 'the member that the client connected to';
+COMMENT ON COLUMN quorum.proxied_sessions.member_pid IS 'the backend on that member';
+COMMENT ON COLUMN quorum.proxied_sessions.client_host IS 'the address of the client; [local] for a Unix socket';
+COMMENT ON COLUMN quorum.proxied_sessions.client_port IS 'the port of the client; null for a Unix socket';
+COMMENT ON COLUMN quorum.proxied_sessions.client_ssl IS 'whether the connection of the client uses TLS';
+GRANT SELECT ON quorum.proxied_sessions TO pg_monitor;

@@ -37,6 +37,7 @@ static const struct
 	{"sites", pgq_check_remote_site_lag},
 	{"settings", pgq_settings_check_drift},
 	{"settings", pgq_check_proxy_leader_max_connections},
+	{"settings", pgq_check_proxy_privileged_roles},
 	{"replay", pgq_check_delayed_standby},
 	{"leases", pgq_check_app_lease_count_near_limit},
 };
@@ -59,6 +60,7 @@ void
 pgq_features_publish_view(const QuorumView *view)
 {
 	pgq_clock_publish_offset(view);
+	pgq_proxy_publish_leader(view);
 }
 
 /*

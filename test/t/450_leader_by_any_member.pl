@@ -13,7 +13,8 @@ use Time::HiRes qw(time usleep);
 
 $ENV{HOME} = PostgreSQL::Test::Utils::tempdir();    # libpq looks for certificates there, and may not look into that of root
 push @settings, '--set=max_connections=30';
-my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token");
+# Without encryption, so that the test can make tickets of release 1.3 and turn TLS on and off.
+my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), @settings, "--token-file=$token");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 for my $number (2, 3)
 {
@@ -25,7 +26,7 @@ my $role = 'quorum_members_log_in_by_this_name_with_the_session_of_a_client';
 my $leader = leader();
 my ($near, $far) = grep { $_ != $leader } 1 .. 3;
 my %password = (app => 'geheim', quiet => 'leise', chief => 'alles', copier => 'kopie');
-my $own = (slurp_file(directory(1) . '/pgsql_tmp.quorum/pgpass') =~ /([^:\n]+)\n/)[0];
+my $own = (slurp_file(directory(1) . '/pg_quorum.pgpass') =~ /([^:\n]+)\n/)[0];
 
 sub replayed
 {
@@ -80,7 +81,8 @@ for my $number (1 .. 3)
 	my $rules = slurp_file($file);
 	open(my $to, '>', $file) or die $!;
 	print $to "host all loose 127.0.0.1/32 trust\n" if $number == $near;
-	print $to "local all loose trust\nhost all wire,far 127.0.0.1/32 trust\nhost all wire,far,$role 127.0.0.9/32 trust\n$rules";
+	print $to "local all loose trust\nhost all wire,far 127.0.0.1/32 trust\nlocal all far trust\nhost all plain 127.0.0.1/32 password\nhost all legacy 127.0.0.1/32 md5\n"
+	  . "hostssl all staff 127.0.0.1/32 cert map=staff\nhost all wire,far,$role 127.0.0.9/32 trust\n$rules";
 	close $to or die $!;
 	ask($number, 'SELECT pg_reload_conf()');
 }
@@ -107,8 +109,11 @@ is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), "f|$por
 is(client($near, 'app', $where, 'options=-cquorum.connect_to=here'), "t|$port{$near}[0]\n", '... or the other way round');
 like(client($leader, 'quiet', $where, 'options=-cquorum.connect_to=standby'), qr/^t\|$port{$near}[0]$|^t\|$port{$far}[0]$/m, 'from the leader to a standby');
 is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=standby'), "t|$port{$near}[0]\n", '... where it is one already');
-is(client($near, 'chief', $where, 'options=-cquorum.connect_to=leader'), "t|$port{$near}[0]\n", 'a superuser stays whatever it says');
-is(client($near, 'copier', $where, 'options=-cquorum.connect_to=leader'), "t|$port{$near}[0]\n", '... and a role that can copy all data');
+my $stays = qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored for privileged role/;
+like(client($near, 'chief', $where, 'options=-cquorum.connect_to=leader'), $stays, 'a superuser stays whatever it says');
+like(client($leader, 'chief', q{ALTER ROLE copier SET quorum.connect_to = 'leader'}), qr/WARNING: .*is ignored for privileged role "copier"/, 'ALTER ROLE warns of an ignored value');
+is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE what ~ 'ignored for privileged role "copier"'}), 1, 'check() reports an ignored value');
+like(client($near, 'copier', $where, 'options=-cquorum.connect_to=leader'), $stays, '... and a role that can copy all data');
 like(client($near, 'app', q{SET quorum.connect_to = 'here'}), qr/cannot be changed in a session/, 'too late in a session');
 on_leader(q{ALTER ROLE quiet SET quorum.connect_to = 'standby'});
 {
@@ -158,6 +163,11 @@ for (['quorum.connect_to=leader', $leader, 'one command for all clients'], ['--r
 my $seen = q{SELECT session_user, current_setting('application_name'), current_setting('work_mem'), inet_client_addr(), usename, client_port > 0
 	FROM pg_stat_activity WHERE pid = pg_backend_pid()};
 is(client($near, 'app', $seen, "application_name='a b' options='-c work_mem=5MB'"), "app|a b|5MB|127.0.0.1|app|t\n", 'name, settings and address');
+is(client($near, 'far', 'SELECT inet_client_addr()', "host=$sockets"), "127.0.0.1\n", 'a client of the socket of a member has the address of that member');
+{
+	my $shown = wire($near);
+	is(ask($leader, "SELECT member, client_host, client_ssl FROM quorum.proxied_sessions WHERE client_port = " . $shown->{socket}->sockport), "n$near|127.0.0.1|f", 'the view names the member and the client');
+}
 my $all = 'SELECT name, setting, source FROM pg_settings ORDER BY name';
 is(client($near, 'app', $all), client($leader, 'app', $all), 'each setting is that of a direct connection');
 on_leader(q{ALTER ROLE app SET search_path = 'of the role'}, 'ALTER ROLE app CONNECTION LIMIT 0');
@@ -194,19 +204,35 @@ like(client($near, 'loose', $where, "host=$sockets options=-cquorum.connect_to=l
 ask($near, 'SELECT pg_wal_replay_pause()');
 ask($leader, $_) // die for "ALTER ROLE app PASSWORD 'neu'", 'GRANT pg_write_server_files TO quiet', 'ALTER ROLE wire NOLOGIN', 'REVOKE INSERT ON t FROM far';
 like(client($near, 'app', $where), qr/FATAL:  password authentication failed for user "app"/, 'a password that has changed');
-like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), qr/FATAL:  role "quiet" has to connect to that server itself/, 'a role that can become a superuser now');
+like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $stays, 'a role that can become a superuser now');
 like(client($near, 'wire', $where), qr/FATAL:  role "wire" is not permitted to log in/, 'a role that is locked');
 like(client($near, 'far', 'INSERT INTO t VALUES (1)'), qr/ERROR:  42501: permission denied for table t/, 'a right that is revoked');
-ask($leader, $_) // die for 'ALTER ROLE wire LOGIN', 'GRANT INSERT ON t TO far';
+
+@password{qw(fresh plain legacy)} = qw(one two three);
+ask($leader, $_) // die for "CREATE ROLE fresh LOGIN PASSWORD 'one'", "CREATE ROLE plain LOGIN PASSWORD 'two'",
+  "SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'three'", 'CREATE DATABASE tenant',
+  "ALTER DATABASE tenant SET quorum.connect_to = 'leader'", "ALTER ROLE far SET quorum.connect_to = 'here'",
+  q{DO $$ BEGIN EXECUTE format('ALTER DATABASE tenant SET app.toasted = %L', (SELECT string_agg(md5(i::text), '') FROM generate_series(1, 400) i)); END $$};
+is(client($near, $_, $where, 'dbname=tenant'), "f|$port{$leader}[0]\n", "new role $_ and a new database work while replay is paused") for qw(fresh plain legacy);
+{
+	local @password{qw(app plain legacy)} = qw(neu wrong wrong);
+	is(client($near, 'app', $where), "f|$port{$leader}[0]\n", 'a new password works while replay is paused');
+	like(client($near, $_, $where, 'dbname=tenant'), qr/password authentication failed/, "a wrong password of new role $_ is rejected") for qw(plain legacy);
+}
+is(client($near, 'far', $where), "t|$port{$near}[0]\n", 'quorum.connect_to = here applies before it is replayed');
+ask($leader, $_) // die for "ALTER ROLE far SET quorum.connect_to = 'leader'", 'ALTER ROLE far SET quorum.allow_proxy = off';
+like(client($near, 'far', $where, 'options=-cquorum.connect_to=leader'), qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored because quorum.allow_proxy is off/, 'quorum.allow_proxy = off keeps a role on the member');
+like(client($near, 'far', $where, 'options=-cquorum.allow_proxy=on'), qr/permission denied to set parameter/, 'a client cannot override quorum.allow_proxy');
+ask($leader, $_) // die for 'ALTER ROLE far RESET quorum.allow_proxy', 'ALTER ROLE wire LOGIN', 'GRANT INSERT ON t TO far';
 ask($near, 'SELECT pg_wal_replay_resume()');
 replayed();
 $password{app} = 'neu';
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... gets in when it is there');
-is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), "t|$port{$near}[0]\n", '... and stays');
+like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $stays, '... and stays');
 
 # ---- tickets --------------------------------------------------------------------------------------------
 
-my ($secret) = split /\n/, slurp_file(directory($leader) . '/pgsql_tmp.quorum/secret');
+my ($secret) = split /\n/, slurp_file(directory($leader) . '/pg_quorum.secret');
 my (%id, %life, $ticket, $sealed, $guest);
 for my $number (1 .. 3)
 {
@@ -246,6 +272,11 @@ like(by_ticket(forged => [ "4:wire\n", "4:loos\n" ]), qr/without the secret/, '.
 like(by_ticket(secret => 'x' x 64), qr/without the secret/, '... not by a stranger');
 like(by_ticket(settings => [ 'work_mem' ]), qr/another form/, '... not if a part is missing');
 like(by_ticket(role => $_), qr/role "$_" has to connect to that server itself/, "... not for $_") for qw(chief copier maker runner heir);
+
+like(by_ticket(role => 'app', password => 4711), qr/password authentication failed/, 'a ticket for an outdated password is rejected');
+ask($leader, 'ALTER ROLE far SET quorum.allow_proxy = off') // die;
+like(by_ticket(role => 'far'), qr/cannot be forwarded to this server/, 'the target enforces quorum.allow_proxy too');
+on_leader('ALTER ROLE far RESET quorum.allow_proxy');
 
 # The settings of the role are read behind the look at it: here that waits.
 my $chief = QuorumQuery::begin($sockets, $port{$leader}[0], time() + 20);
@@ -304,6 +335,25 @@ is(client($near, 'app', $encrypted, 'sslmode=disable'), "f\n", '... and what did
 set_tls('on', $leader);
 is(client($near, 'app', $encrypted, 'sslmode=require channel_binding=require'), "t\n", 'TLS between the members, too');
 is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(1, 20000) i) TO STDOUT') =~ tr/\n//, 20000, '... with much data');
+
+# The client's certificate is self-signed, and serves as the authority of both servers.
+my $cert = "$ENV{HOME}/alice";
+system_or_bail(qw(openssl req -new -x509 -days 9 -nodes -subj /CN=alice -keyout), "$cert.key", '-out', "$cert.crt");
+chmod 0600, "$cert.key";
+on_leader('CREATE ROLE staff LOGIN', q{ALTER ROLE staff SET quorum.connect_to = 'leader'});
+
+sub certificate_login
+{
+	my ($number, $authority, $map, $expected, $name) = @_;
+
+	append_to_file(directory($number) . '/pg_ident.conf', $map);
+	ask($number, $_) for "ALTER SYSTEM SET ssl_ca_file = '$authority'", 'SELECT pg_reload_conf()';
+	return ok(wait_until($name, sub { client($near, 'staff', $where, "sslmode=require sslcert=$cert.crt sslkey=$cert.key") =~ $expected }), $name);
+}
+certificate_login($near, "$cert.crt", "staff alice staff\n", qr/does not accept the client certificate/, 'the leader verifies the client certificate');
+certificate_login($leader, "$cert.crt", '', qr/does not map the name/, 'pg_ident.conf of the leader applies');
+certificate_login($leader, "$cert.crt", "staff alice staff\n", qr/^f/, 'a certificate that both accept opens a session');
+ask($_, 'ALTER SYSTEM RESET ssl_ca_file') for $near, $leader;
 set_tls('off', $near, $leader);
 
 # ---- cancel requests ------------------------------------------------------------------------------------
@@ -356,6 +406,13 @@ shown('active', 'a copy that is not over');
 ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'wire'});
 is(($session->message(time() + 20))[0], undef, 'who waits for an answer gets none from a member that ends the session');
 wait_until('the statement ends, too', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'wire'}) eq '0' });
+$session = wire($near);
+
+# Execute can commit without a Sync, so a client that has only sent Flush waits for an answer too.
+$session->{socket}->syswrite($bytes->("P\0SELECT pg_sleep(99)\0\0\0", "B\0\0" . "\0" x 6, "E\0" . "\0" x 4, 'H'));
+shown('active', 'a statement without Sync');
+ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'wire'});
+is(($session->message(time() + 20))[0], undef, 'a client that waits after Flush gets no error');
 $session = wire($near);
 
 # As on a direct connection: the server finds out when it answers.
@@ -462,6 +519,18 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and sessions are 
 is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
 wait_until('a lost host leaves no session and no lock behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
 
+# ---- a planned restart of the member ---------------------------------------------------------------------
+
+{
+	my ($idle, $open) = map { wire($near) } 1, 2;
+	$open->answer(time() + 20, QuorumQuery::simple('BEGIN'));
+	my $restart = IPC::Run::start([ 'pg_quorum', 'restart', "n$near", '--yes', '-D', directory($leader) ], '<', \'', '>', \$out, '2>', \$err);
+	like(($idle->message(time() + 60))[1] // 'nothing', qr/57P01/, 'a restart ends an idle session');
+	is(join('|', ($open->answer(time() + 20, QuorumQuery::simple('COMMIT')))[ 1, 2 ]), '|Z', 'a restart lets a transaction commit');
+	like(($open->message(time() + 20))[1] // 'nothing', qr/57P01/, 'the session ends after its transaction');
+	$restart->finish or diag($out, $err);
+}
+
 # ---- the leader changes ---------------------------------------------------------------------------------
 
 # One that stands still closes no connection.
@@ -484,5 +553,9 @@ wait_until('a statement', sub { return ask($leader, q{SELECT count(*) FROM pg_st
 kill_node($leader);
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest hears why it ends');
 is(($working->message(time() + 20))[0], undef, '... and one that waits for an answer does not');
+
+# The last member has no leader.  libpq goes on to its next host, where nothing listens.
+like(client($near, 'far', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
+	qr/cannot be reached from this member.*port $port{$leader}[0] failed/s, 'a member without a leader sends libpq to the next host');
 
 done_testing();

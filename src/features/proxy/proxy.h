@@ -14,11 +14,14 @@
 
 #include "access/xact.h"
 #include "lib/stringinfo.h"
+#include "nodes/parsenodes.h"
+#include "utils/guc.h"
 
 #include "base/passfile.h"
 #include "check/check.h"
 #include "core/quorum_types.h"
 
+struct HbaLine;
 struct Port;
 struct pg_conn;
 
@@ -31,17 +34,117 @@ struct pg_conn;
 #define PGQ_PROXY_TICKET_MSG		'd'
 #define PGQ_PROXY_TICKET_MAX_BYTES	65536
 
+/* Further ParameterStatus messages of the handshake, which release 1.3 does not send. */
+#define PGQ_PROXY_TICKET_VERSION_PARAM	"quorum.ticket_version"
+#define PGQ_PROXY_PROFILE_PARAM		"quorum.login_profile"
+
+/* How long to keep trying to forward a session.  A normal election finishes well within this. */
+#define PGQ_PROXY_FORWARD_TIMEOUT_US	UINT64CONST(10000000)
+
 /* ---- proxy.c ---- */
 
-extern void pgq_proxy_define_connect_to_guc(void);
+extern void pgq_proxy_install_login_interception(void);
 
-extern void pgq_proxy_record_client_auth_method(const struct Port *port, bool forwarded);
-
-extern bool pgq_proxy_should_abandon_target(void);
-
-extern bool pgq_proxy_session_requested_standby(void);
+extern void pgq_proxy_begin_client_auth_hook(const struct Port *port, int status);
+extern void pgq_proxy_on_auth_failure(const struct Port *port);
+extern void pgq_proxy_forward_after_auth(const struct Port *port, bool forwarded);
 
 extern void pgq_proxy_forward_or_recheck_on_xact(XactEvent event);
+
+/* ---- role_settings_scan.c ---- */
+
+typedef void (*PgqRoleSettingCallback) (const char *name, const char *value, GucSource source,
+										void *arg);
+
+extern void pgq_role_settings_scan(Oid role, Oid database, PgqRoleSettingCallback callback,
+								   void *arg);
+
+/* ---- proxy_route.c ---- */
+
+/* The values of quorum.connect_to.  Members send these numbers to each other. */
+typedef enum PgqRoute
+{
+	PGQ_ROUTE_HERE,
+	PGQ_ROUTE_LEADER,
+	PGQ_ROUTE_STANDBY
+} PgqRoute;
+
+/* What one server's catalogs contain about the logins of one role to one database. */
+typedef struct PgqLoginProfile
+{
+	Oid			role;			/* InvalidOid if the role does not exist */
+	Oid			database;		/* InvalidOid if the database does not exist */
+	char	   *verifier;		/* stored password; NULL if there is none or it has expired */
+	PgqRoute	connect_to;
+	GucSource	connect_to_source;	/* PGC_S_DEFAULT if not set for the role or database */
+	bool		allow_proxy;
+	GucSource	allow_source;	/* PGC_S_DEFAULT if allow_proxy is the server's value */
+	bool		is_privileged;	/* see pgq_role_is_privileged() */
+	bool		is_monitor;		/* has the privileges of pg_monitor */
+} PgqLoginProfile;
+
+/* GUC variables */
+extern int	pgq_connect_to;
+extern bool pgq_allow_proxy;
+
+extern void pgq_proxy_define_gucs(void);
+extern void pgq_proxy_save_server_settings(void);
+
+extern void pgq_proxy_read_profile(const char *role, const char *database,
+								   PgqLoginProfile *profile);
+extern void pgq_proxy_read_privileges(PgqLoginProfile *profile);
+
+extern bool pgq_proxy_client_requests_here(void);
+extern bool pgq_proxy_is_allowed(const PgqLoginProfile *profile);
+extern PgqRoute pgq_proxy_route(const PgqLoginProfile *profile);
+
+extern void pgq_proxy_warn_if_session_ignores_setting(const PgqLoginProfile *profile);
+extern void pgq_proxy_warn_if_alter_role_is_ignored(const AlterRoleSetStmt *statement);
+extern void pgq_check_proxy_privileged_roles(PgqReportFinding found, const QuorumView *view);
+
+/* ---- proxy_inquiry.c ---- */
+
+extern char *pgq_proxy_build_inquiry_option(void);
+extern char *pgq_proxy_answer_inquiry(const struct Port *port);
+extern bool pgq_proxy_parse_answer(const char *answer, PgqLoginProfile *profile);
+
+/* ---- proxy_password_exchange.c ---- */
+
+extern void pgq_proxy_authenticate_with_verifier(struct Port *port, char *verifier);
+
+/* ---- proxy_connect.c ---- */
+
+/* The server that is to run a forwarded session. */
+typedef struct PgqProxyTarget
+{
+	QuorumMember member;
+	bool		is_leader;		/* it was chosen as the leader, not as a standby */
+	struct pg_conn *conn;		/* NULL if not connected */
+} PgqProxyTarget;
+
+/* Result of a login as the proxy role. */
+typedef enum PgqProxyLoginResult
+{
+	PGQ_LOGIN_OK,
+	PGQ_LOGIN_RETRY,			/* no response, or the server is not ready */
+	PGQ_LOGIN_WRONG_PASSWORD,	/* the proxy role is missing or has another password */
+	PGQ_LOGIN_NO_ACCESS,		/* pg_hba.conf rejects the proxy role */
+	PGQ_LOGIN_TARGET_FULL,		/* no connection slot is free */
+	PGQ_LOGIN_NO_TLS			/* the client's connection is encrypted, and ours is not */
+} PgqProxyLoginResult;
+
+extern void pgq_proxy_connect_register_shmem(void);
+extern void pgq_proxy_publish_leader(const QuorumView *view);
+
+extern bool pgq_proxy_leader_port_is_unreachable(void);
+extern const char *pgq_proxy_leader_unreachable_reason(void);
+extern QuorumNodeId pgq_proxy_current_leader(void);
+extern bool pgq_proxy_server_is_restarting(void);
+
+extern bool pgq_proxy_inquire(const PgqProxyTarget *leader, PgqLoginProfile *profile);
+extern PgqProxyLoginResult pgq_proxy_log_in(PgqProxyTarget *target, const char *options,
+											char **reason);
+extern void pgq_proxy_disconnect(PgqProxyTarget *target);
 
 /* ---- proxy_choose_standby.c ------------------------------------------------------------------ */
 
@@ -52,8 +155,8 @@ extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId 
 
 /* ---- proxy_io.c -------------------------------------------------------------------------- */
 
-extern void pgq_proxy_send_ticket_and_relay(struct pg_conn *conn, const char *target,
-											const StringInfoData *message, char **reason);
+extern void pgq_proxy_send_ticket_and_relay(const PgqProxyTarget *target, const char *ticket,
+											const PgqLoginProfile *profile, char **reason);
 
 /* ---- proxy_peer_loss.c ----------------------------------------------------------------------- */
 
@@ -105,24 +208,52 @@ typedef enum PgqTicketField
 								 * major version */
 	PGQ_TICKET_IDENTITY,		/* authenticated identity; empty for trust */
 	PGQ_TICKET_OPTIONS,
+
+	/* Version 1, that of release 1.3, ends here. */
+	PGQ_TICKET_AUTH_OPTIONS,	/* see pgq_proxy_auth_options_fingerprint() */
+	PGQ_TICKET_CERTIFICATES,	/* client certificate and its chain, in PEM format */
+	PGQ_TICKET_CERT_CN,			/* common name in the client certificate */
+	PGQ_TICKET_CERT_DN,			/* distinguished name in the client certificate */
 	PGQ_TICKET_FIELDS
 } PgqTicketField;
 
+#define PGQ_TICKET_VERSION	2
 #define PGQ_TICKET_SETTINGS	256
 
 typedef struct PgqTicket
 {
+	int			version;
 	char	   *field[PGQ_TICKET_FIELDS];
 	int			settings;		/* length of setting[], in which names and values alternate */
 	char	   *setting[PGQ_TICKET_SETTINGS];
 } PgqTicket;
 
-extern void pgq_proxy_ticket_init(StringInfo text);
 extern void pgq_proxy_ticket_append(StringInfo text, const char *value);
+extern char *pgq_proxy_ticket_next_value(char **rest);
 
+extern char *pgq_proxy_ticket_format(const PgqTicket *ticket, const List *settings);
 extern bool pgq_proxy_ticket_parse(char *text, PgqTicket *ticket);
 
+/* ---- proxy_access_rules.c ---- */
+
+extern bool pgq_proxy_is_password_method(int method);
+extern char *pgq_proxy_auth_options_fingerprint(const struct HbaLine *line);
+extern bool pgq_proxy_certificate_name_matches(const struct HbaLine *line, const char *role,
+											   const char *common_name,
+											   const char *distinguished_name);
+extern char *pgq_proxy_client_certificates_pem(const struct Port *port);
+
+extern void pgq_proxy_enforce_access_rules(struct Port *port, const PgqTicket *ticket,
+										   bool client_tls);
+
+/* ---- proxy_sessions_view.c ---- */
+
+extern void pgq_proxy_sessions_register_shmem(void);
+extern void pgq_proxy_publish_session(const PgqTicket *ticket);
+
 /* ---- proxy_accept_on_target.c ---- */
+
+extern void pgq_proxy_answer_inquiry_and_exit_if_asked(const struct Port *port);
 
 extern bool pgq_proxy_accept_session(struct Port *port);
 
@@ -131,7 +262,9 @@ extern void pgq_proxy_recheck_accepted_session(void);
 extern char *pgq_proxy_ticket_connection_binding(QuorumNodeId from, QuorumNodeId to,
 												 const char *challenge);
 
-extern char *pgq_proxy_password_fingerprint(const char *role);
+extern QuorumNodeId pgq_proxy_local_node_id(void);
+
+extern char *pgq_proxy_password_fingerprint(const char *verifier);
 
 /* ---- proxy_role.c -------------------------------------------------------------------------- */
 

@@ -18,13 +18,15 @@
  *   is replaced, since PostgreSQL applies the startup options with the role's privileges (rule J6).
  * - A password that has been changed here is rejected, even if the proxy has not replayed the
  *   change yet (rule J7).
- * - The client's authentication method must satisfy this server's pg_hba.conf (rule J10).
+ * - The client must satisfy this server's access rules (rule J10, proxy_access_rules.c).
+ * - quorum.allow_proxy must be on here too (rule J14).
  */
 #include "postgres.h"
 
 #include "access/xlog.h"
 #include "common/hashfn.h"
 #include "common/ip.h"
+#include "common/string.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
@@ -33,13 +35,18 @@
 #include "utils/backend_status.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/ps_status.h"
+#include "utils/wait_event.h"
 
 #include "auth/auth.h"
 #include "base/compat.h"
+#include "base/conninfo.h"
+#include "base/guc.h"
 #include "commit/commit_gate_and_lease.h"
 #include "commit/session_promotion_wait.h"
+#include "core/quorum_members.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 
@@ -50,6 +57,12 @@
 #include "libpq/libpq.h"
 
 #define CHALLENGE_SIZE	32
+
+/*
+ * How long we keep a connection slot for a proxy that is still authenticating its client.  The
+ * proxy connects again if the client takes longer.
+ */
+#define CLIENT_AUTH_WAIT_MS	2000
 
 /*
  * Reject the forwarded session with a FATAL error.  The detail goes only to the server log.
@@ -65,8 +78,9 @@ pgq_proxy_reject_forwarded_session(const char *detail)
 
 /* ---- Ticket binding ---- */
 
-static QuorumNodeId
-local_node_id(void)
+/* Return the node ID of this member. */
+QuorumNodeId
+pgq_proxy_local_node_id(void)
 {
 	QuorumNodeId id;
 
@@ -86,7 +100,7 @@ get_boot_nonce(QuorumNodeId id)
 {
 	uint64		nonce = 0;
 
-	if (id == local_node_id())
+	if (id == pgq_proxy_local_node_id())
 		return pgq_shared->boot_nonce;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
@@ -118,15 +132,12 @@ pgq_proxy_ticket_connection_binding(QuorumNodeId from, QuorumNodeId to, const ch
 }
 
 /*
- * Return a palloc'd hash of the role's stored password verifier, or an empty string if the role has
- * no valid password.  When a session is forwarded, the two servers compare these hashes to detect a
- * password change without sending the verifier.
+ * Return a palloc'd hash of a role's password verifier, or an empty string if "verifier" is NULL.
+ * When a session is forwarded, the two servers compare these hashes to detect a password change.
  */
 char *
-pgq_proxy_password_fingerprint(const char *role)
+pgq_proxy_password_fingerprint(const char *verifier)
 {
-	char	   *verifier = pgq_password_get_verifier(role);
-
 	if (verifier == NULL)
 		return pstrdup("");
 	return psprintf(UINT64_FORMAT, hash_bytes_extended((const unsigned char *) verifier,
@@ -147,24 +158,26 @@ send_parameter_status(const char *name, const char *value)
 }
 
 /*
- * Generate a random challenge, store it in "challenge" as hex digits, and send it to the proxy.
- * The messages imitate the end of a normal login, so that libpq considers the connection ready and
- * has a cancel key.
+ * Send the challenge and the answer to an inquiry, either of which may be NULL.  The messages
+ * imitate the end of a normal login, so that libpq considers the connection ready and has a cancel
+ * key.
  */
 static void
-send_challenge(char *challenge)
+send_handshake(const char *challenge, const char *answer)
 {
 	StringInfoData message;
-	uint8		random[CHALLENGE_SIZE];
 	uint8		key[PGQ_CANCEL_KEY_MAX];
 
-	if (!pg_strong_random(random, sizeof(random)))
-		pgq_proxy_reject_forwarded_session("There are no random numbers.");
-	challenge[hex_encode((const char *) random, sizeof(random), challenge)] = '\0';
 	pq_beginmessage(&message, 'R');
 	pq_sendint32(&message, 0);
 	pq_endmessage(&message);
-	send_parameter_status(PGQ_PROXY_CHALLENGE_PARAM, challenge);
+	if (challenge != NULL)
+	{
+		send_parameter_status(PGQ_PROXY_CHALLENGE_PARAM, challenge);
+		send_parameter_status(PGQ_PROXY_TICKET_VERSION_PARAM, CppAsString2(PGQ_TICKET_VERSION));
+	}
+	if (answer != NULL)
+		send_parameter_status(PGQ_PROXY_PROFILE_PARAM, answer);
 	send_parameter_status("in_hot_standby", RecoveryInProgress() ? "on" : "off");
 	pq_beginmessage(&message, 'K');
 	pq_sendint32(&message, MyProcPid);
@@ -174,6 +187,49 @@ send_challenge(char *challenge)
 	pq_sendbyte(&message, 'I');
 	pq_endmessage(&message);
 	pq_flush();
+}
+
+/*
+ * If a member has logged in as the replication role only to ask about a role and a database (see
+ * proxy_inquiry.c), answer and exit.  Called from ClientAuthentication_hook after successful
+ * authentication.
+ */
+void
+pgq_proxy_answer_inquiry_and_exit_if_asked(const Port *port)
+{
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+	const char *answer;
+
+	if (port->cmdline_options == NULL || !pgq_is_member())
+		return;
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	answer = strcmp(port->user_name, role) == 0 ? pgq_proxy_answer_inquiry(port) : NULL;
+	if (answer == NULL)
+		return;
+	send_handshake(NULL, answer);
+	proc_exit(0);
+}
+
+/*
+ * Generate a random challenge, store it in "challenge" as hex digits, and send it to the proxy.
+ *
+ * A proxy that has sent an inquiry has yet to authenticate its client.  We exit if that takes long,
+ * so that clients without a password cannot occupy the leader's connection slots through a standby.
+ */
+static void
+send_challenge(const Port *port, char *challenge)
+{
+	const char *answer = pgq_proxy_answer_inquiry(port);
+	uint8		random[CHALLENGE_SIZE];
+
+	if (!pg_strong_random(random, sizeof(random)))
+		pgq_proxy_reject_forwarded_session("There are no random numbers.");
+	challenge[hex_encode((const char *) random, sizeof(random), challenge)] = '\0';
+	send_handshake(challenge, answer);
+	if (answer != NULL &&
+		WaitLatchOrSocket(NULL, WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, port->sock,
+						  CLIENT_AUTH_WAIT_MS, WAIT_EVENT_CLIENT_READ) == WL_TIMEOUT)
+		proc_exit(0);
 }
 
 /*
@@ -199,6 +255,7 @@ receive_ticket(PgqTicket *ticket)
 		pgq_proxy_reject_forwarded_session("Its ticket was made without the secret of the cluster.");
 	if (!pgq_proxy_ticket_parse(text, ticket))
 		pgq_proxy_reject_forwarded_session("Its ticket has another form than those of this release.");
+	AcceptInvalidationMessages();	/* the role may have changed since the inquiry */
 }
 
 /*
@@ -212,7 +269,8 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 	const char *name = ticket->field[PGQ_TICKET_ROLE];
 	const char *password = ticket->field[PGQ_TICKET_PASSWORD];
 	QuorumNodeId from = (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10);
-	const char *context = pgq_proxy_ticket_connection_binding(from, local_node_id(), challenge);
+	const char *context = pgq_proxy_ticket_connection_binding(from, pgq_proxy_local_node_id(),
+															  challenge);
 	Oid			role = get_role_oid(name, true);
 
 	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
@@ -229,7 +287,8 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 	 * Reject the login if the role's password here differs from the one that the proxy checked.
 	 * The proxy may be a standby that has not replayed a password change yet (rule J7).
 	 */
-	if (password[0] != '\0' && strcmp(password, pgq_proxy_password_fingerprint(name)) != 0)
+	if (password[0] != '\0' &&
+		strcmp(password, pgq_proxy_password_fingerprint(pgq_password_get_verifier(name))) != 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("password authentication failed for user \"%s\"", name),
@@ -238,108 +297,61 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 
 /* ---- Assuming the client's identity ---- */
 
-/* Replace the peer address in Port with the client's.  An empty host means a Unix socket. */
-static void
-set_client_address(Port *port, char *host, char *service)
+/* Return true if a numeric host address is a loopback address. */
+static bool
+is_loopback(const char *host)
 {
-	memset(&port->raddr, 0, sizeof(port->raddr));
-	if (host[0] == '\0')
-	{
-		port->raddr.addr.ss_family = AF_UNIX;
-		port->raddr.salen = sizeof(sa_family_t);
-	}
-	else
-	{
-		struct addrinfo hints = {
-			.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM
-		};
-		struct addrinfo *found = NULL;
+	return strncmp(host, "127.", 4) == 0 || strncmp(host, "::ffff:127.", 11) == 0 ||
+		strcmp(host, "::1") == 0;
+}
 
-		if (pg_getaddrinfo_all(host, service, &hints, &found) != 0 || found == NULL)
-			pgq_proxy_reject_forwarded_session("The address of its client cannot be read.");
-		memcpy(&port->raddr.addr, found->ai_addr, found->ai_addrlen);
-		port->raddr.salen = found->ai_addrlen;
-		pg_freeaddrinfo_all(hints.ai_family, found);
-	}
-	port->remote_host = host[0] != '\0' ? host : "[local]";
-	port->remote_port = service;
+/* Replace the peer address in Port with the TCP address of the ticket's client. */
+static void
+set_client_address(Port *port, const PgqTicket *ticket)
+{
+	struct addrinfo hints = {
+		.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM
+	};
+	struct addrinfo *found = NULL;
+
+	port->remote_host = ticket->field[PGQ_TICKET_HOST];
+	port->remote_port = ticket->field[PGQ_TICKET_PORT];
+	if (pg_getaddrinfo_all(port->remote_host, port->remote_port, &hints, &found) != 0 ||
+		found == NULL)
+		pgq_proxy_reject_forwarded_session("The address of its client cannot be read.");
+	memset(&port->raddr, 0, sizeof(port->raddr));
+	memcpy(&port->raddr.addr, found->ai_addr, found->ai_addrlen);
+	port->raddr.salen = found->ai_addrlen;
+	pg_freeaddrinfo_all(hints.ai_family, found);
 	port->remote_hostname = NULL;
 	port->remote_hostname_resolv = 0;
 }
 
 /*
- * Map the authentication methods md5 and password to scram-sha-256.  We treat the three as
- * equivalent for a forwarded session: with any of them, the proxy has checked the client against
- * the same stored password that this server has.
- */
-static int
-normalize_auth_method(int method)
-{
-	return method == uaMD5 || method == uaPassword ? uaSCRAM : method;
-}
-
-/*
- * Return true if the way the client authenticated on the proxy satisfies the method and clientcert
- * option of our pg_hba.conf line (rule J10).  "login" is the ticket's PGQ_TICKET_METHOD field.
- */
-static bool
-auth_satisfies_hba_line(const HbaLine *line, const char *login)
-{
-	char	   *certificate;
-	int			method = (int) strtol(login, &certificate, 10);
-
-	return (line->auth_method == uaTrust ||
-			normalize_auth_method(line->auth_method) == normalize_auth_method(method)) &&
-		atoi(certificate) >= (int) line->clientcert;
-}
-
-/*
- * Raise FATAL if this server's pg_hba.conf, which may differ from the proxy's, would not admit the
- * client of a forwarded session.
+ * Give the session the client's address, and apply this server's access rules to it.
  *
- * If the client reached the proxy through a Unix socket or loopback address, it must not match our
- * rules for local clients, since it is on another host.  We then match the proxy's own address
- * instead, which is passed as "address" and, in text form, as "member".
+ * A client that reached the proxy through a Unix socket or a loopback address must not pass for a
+ * client of this host, neither in pg_hba.conf nor in pg_stat_activity.  It keeps the address of the
+ * proxy.
  */
 static void
-enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *address, char *member)
+admit_client_address(Port *port, const PgqTicket *ticket)
 {
 	const char *host = ticket->field[PGQ_TICKET_HOST];
-	bool		is_local = host[0] == '\0' || strncmp(host, "127.", 4) == 0 ||
-		strcmp(host, "::1") == 0;
-	SockAddr	client = port->raddr;
-	char	   *client_host = port->remote_host;
-	bool		member_tls = port->ssl_in_use;
+	bool		is_remote = host[0] != '\0' && !is_loopback(host);
 
-	if (is_local)
-	{
-		port->raddr = *address;
-		port->remote_host = member;
-	}
-	else
-		port->ssl_in_use = ticket->field[PGQ_TICKET_TLS][0] != '\0';
-	hba_getauthmethod(port);
-	port->ssl_in_use = member_tls;
-	if (port->hba->auth_method == uaReject || port->hba->auth_method == uaImplicitReject)
-		ereport(FATAL,
-				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-				 errmsg("pg_hba.conf of the other member rejects connection for host \"%s\", user \"%s\", database \"%s\"",
-						port->remote_host, port->user_name, port->database_name)));
-	if (!auth_satisfies_hba_line(port->hba, ticket->field[PGQ_TICKET_METHOD]))
-		ereport(FATAL,
-				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-				 errmsg("pg_hba.conf of the other member demands another login for host \"%s\", user \"%s\", database \"%s\"",
-						port->remote_host, port->user_name, port->database_name),
-				 errdetail("Its method is \"%s\".", hba_authname(port->hba->auth_method)),
-				 errhint("Let the members demand the same, or connect to the other member itself.")));
-	port->raddr = client;
-	port->remote_host = client_host;
-	port->remote_hostname = NULL;
-	port->remote_hostname_resolv = 0;
+	if (is_remote)
+		set_client_address(port, ticket);
+	pgq_proxy_enforce_access_rules(port, ticket, is_remote ?
+								   ticket->field[PGQ_TICKET_TLS][0] != '\0' : port->ssl_in_use);
+
+	/* If the proxy runs on this host, the client's loopback address is valid here too. */
+	if (is_loopback(host) && is_loopback(port->remote_host))
+		set_client_address(port, ticket);
 }
 
 /*
- * Overwrite the user name, authenticated identity, options and address in Port with those of the
+ * Overwrite the user name, authenticated identity and options in Port with those of the
  * proxy's client, as given in "ticket".  Port then points into the ticket's memory, which must last
  * as long as the session.
  */
@@ -360,9 +372,28 @@ assume_client_identity(Port *port, PgqTicket *ticket)
 	{
 		port->guc_options = lappend(port->guc_options, ticket->setting[i]);
 		if (i % 2 == 1 && strcmp(ticket->setting[i - 1], "application_name") == 0)
-			port->application_name = ticket->setting[i];
+			port->application_name = pgq_clean_ascii_copy(ticket->setting[i]);
 	}
-	set_client_address(port, ticket->field[PGQ_TICKET_HOST], ticket->field[PGQ_TICKET_PORT]);
+}
+
+/* If log_connections is on, log the proxy and the client of a forwarded session. */
+static void
+log_forwarded_session(const Port *port, const PgqTicket *ticket, const char *proxy_address)
+{
+	static QuorumView view;
+	const char *log_connections = GetConfigOption("log_connections", false, false);
+	const char *host = ticket->field[PGQ_TICKET_HOST];
+	const QuorumMemberView *proxy;
+
+	if (log_connections[0] == '\0' || strcmp(log_connections, "off") == 0)
+		return;
+	proxy = !pgq_shmem_copy_view(&view) ? NULL :
+		quorum_view_find(&view, (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10));
+	ereport(LOG,
+			(errmsg("quorum: member at %s passes a session on: user=%s database=%s host=%s port=%s member=%s",
+					proxy_address, port->user_name, port->database_name,
+					host[0] != '\0' ? host : "[local]", ticket->field[PGQ_TICKET_PORT],
+					proxy != NULL ? proxy->member.name : "?")));
 }
 
 /*
@@ -378,8 +409,6 @@ pgq_proxy_accept_session(Port *port)
 {
 	char		challenge[2 * CHALLENGE_SIZE + 1];
 	char		member[NI_MAXHOST];
-	SockAddr	address = port->raddr;
-	const char *log_connections;
 	MemoryContext caller;
 	PgqTicket	ticket;
 
@@ -391,23 +420,19 @@ pgq_proxy_accept_session(Port *port)
 	 * retry (rule J1).
 	 */
 	pgq_session_wait_while_becoming_leader();
-	log_connections = GetConfigOption("log_connections", false, false);
 	strlcpy(member, port->remote_host, sizeof(member));
-	send_challenge(challenge);
+	send_challenge(port, challenge);
 	caller = MemoryContextSwitchTo(TopMemoryContext);
 	receive_ticket(&ticket);
 	validate_ticket(&ticket, challenge, port->user_name);
 	assume_client_identity(port, &ticket);
+	admit_client_address(port, &ticket);
 	MemoryContextSwitchTo(caller);
-	enforce_hba_for_client(port, &ticket, &address, member);
 	pgq_proxy_override_pid_in_notifications((uint32) strtoul(ticket.field[PGQ_TICKET_PID], NULL,
 															 10));
 	pgq_reinit_backend_status();
-	if (log_connections[0] != '\0' && strcmp(log_connections, "off") != 0)
-		ereport(LOG,
-				(errmsg("quorum: member at %s passes a session on: user=%s database=%s host=%s port=%s",
-						member, port->user_name, port->database_name, port->remote_host,
-						port->remote_port)));
+	pgq_proxy_publish_session(&ticket);
+	log_forwarded_session(port, &ticket, member);
 	init_ps_display(psprintf("%s %s %s(%s)", port->user_name, port->database_name,
 							 port->remote_host, port->remote_port));
 	return true;
@@ -420,12 +445,24 @@ pgq_proxy_accept_session(Port *port)
 void
 pgq_proxy_recheck_accepted_session(void)
 {
+	PgqLoginProfile profile;
+
 	/*
 	 * The role may have been made a superuser after validate_ticket() checked it.  Superuser
 	 * sessions must never be forwarded (rule J6).
 	 */
 	if (superuser_arg(GetSessionUserId()))
 		pgq_proxy_reject_forwarded_session("Its role is a superuser now.");
+
+	/* The proxy may have outdated settings, or run release 1.3 (rule J14). */
+	pgq_proxy_read_profile(MyProcPort->user_name, MyProcPort->database_name, &profile);
+	if (!pgq_proxy_is_allowed(&profile))
+		ereport(FATAL,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("sessions of role \"%s\" cannot be forwarded to this server",
+						MyProcPort->user_name),
+				 errdetail("quorum.allow_proxy is off."),
+				 errhint("Connect to the server directly, or set quorum.connect_to to \"here\".")));
 
 	/*
 	 * If we have lost the leadership, reject the session so that the proxy tries the new leader

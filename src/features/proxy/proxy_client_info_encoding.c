@@ -13,22 +13,16 @@
 #include "proxy.h"
 
 /*
- * First line of a ticket, the description of a forwarded session's client.  It must not start with
- * a digit, because the messages that settings/canary.c encrypts with the same secret start with
- * one, and must not be mistaken for tickets.
+ * First line of a ticket, the description of a forwarded session's client, by version.  It must not
+ * start with a digit, because the messages that settings/canary.c encrypts with the same secret
+ * start with one, and must not be mistaken for tickets.
  */
-static const char ticket_header[] = "session 1\n";
+static const char *const ticket_headers[PGQ_TICKET_VERSION + 1] = {NULL, "session 1\n", "session 2\n"};
 
-/*
- * Initialize "text" as an empty ticket, the description of a client that is sent along with a
- * forwarded session.  The caller then appends the fields in the order of PgqTicketField, followed
- * by the name and value of each setting.
- */
-void
-pgq_proxy_ticket_init(StringInfo text)
+static int
+field_count(int version)
 {
-	initStringInfo(text);
-	appendStringInfoString(text, ticket_header);
+	return version == 1 ? PGQ_TICKET_AUTH_OPTIONS : PGQ_TICKET_FIELDS;
 }
 
 /*
@@ -44,8 +38,8 @@ pgq_proxy_ticket_append(StringInfo text, const char *value)
  * NUL-terminate and return the next value, advancing *rest.  Returns NULL if it is missing or
  * malformed.
  */
-static char *
-parse_next_value(char **rest)
+char *
+pgq_proxy_ticket_next_value(char **rest)
 {
 	char	   *value = *rest;
 	size_t		length = 0;
@@ -61,26 +55,51 @@ parse_next_value(char **rest)
 }
 
 /*
+ * Return the palloc'd text of a ticket in the format of ticket->version.  A NULL field is written
+ * as an empty one.  The settings are taken from "settings", in which names and values alternate.
+ */
+char *
+pgq_proxy_ticket_format(const PgqTicket *ticket, const List *settings)
+{
+	StringInfoData text;
+	ListCell   *cell;
+
+	initStringInfo(&text);
+	appendStringInfoString(&text, ticket_headers[ticket->version]);
+	for (int i = 0; i < field_count(ticket->version); i++)
+		pgq_proxy_ticket_append(&text, ticket->field[i] != NULL ? ticket->field[i] : "");
+	foreach(cell, settings)
+		pgq_proxy_ticket_append(&text, lfirst(cell));
+	return text.data;
+}
+
+/*
  * Parse a decrypted ticket, the description of a forwarded session's client.  Parsing is done in
- * place, leaving *ticket pointing into "text".  Returns false if the text is not well-formed in
- * this release's format.
+ * place, leaving *ticket pointing into "text".  Fields that the ticket's version lacks are NULL.
+ * Returns false if the text is not a well-formed ticket of a known version.
  */
 bool
 pgq_proxy_ticket_parse(char *text, PgqTicket *ticket)
 {
-	if (strncmp(text, ticket_header, strlen(ticket_header)) != 0)
-		return false;
-	text += strlen(ticket_header);
-	for (int i = 0; i < PGQ_TICKET_FIELDS; i++)
+	ticket->version = PGQ_TICKET_VERSION;
+	while (strncmp(text, ticket_headers[ticket->version],
+				   strlen(ticket_headers[ticket->version])) != 0)
 	{
-		ticket->field[i] = parse_next_value(&text);
+		if (--ticket->version == 0)
+			return false;
+	}
+	text += strlen(ticket_headers[ticket->version]);
+	memset(ticket->field, 0, sizeof(ticket->field));
+	for (int i = 0; i < field_count(ticket->version); i++)
+	{
+		ticket->field[i] = pgq_proxy_ticket_next_value(&text);
 		if (ticket->field[i] == NULL)
 			return false;
 	}
 	ticket->settings = 0;
 	while (*text != '\0' && ticket->settings < PGQ_TICKET_SETTINGS)
 	{
-		ticket->setting[ticket->settings] = parse_next_value(&text);
+		ticket->setting[ticket->settings] = pgq_proxy_ticket_next_value(&text);
 		if (ticket->setting[ticket->settings++] == NULL)
 			return false;
 	}

@@ -5,8 +5,9 @@
  * This code runs in the forwarding backend; "server" means the target.  We track message boundaries
  * in both directions, so that a local error is never inserted into the middle of a message and we
  * know whether the client is waiting for a response.  Of the server's startup messages, the client
- * receives all but the authentication messages, and the cancel key is replaced by that of this
- * backend.
+ * receives AuthenticationOk only if it has not had one yet, and the cancel key is replaced by that
+ * of this backend.  While we copy, whereToSendOutput is DestNone, because PostgreSQL would
+ * otherwise write notices from its signal handlers into the stream.
  *
  * Writing to the server must never block, because the server may be waiting for us to read.  We do
  * wait for a client that does not read, as any backend does, but keep processing interrupts: replay
@@ -15,9 +16,13 @@
  * If the server is lost or this backend is terminated while the client waits for a response, the
  * connection is closed without an error message, because the transaction may have committed.  An
  * idle client receives SQLSTATE 57P01 (rule J8).
+ *
+ * When this server shuts down or restarts as planned, the session ends between two transactions, or
+ * after SHUTDOWN_GRACE_US at the latest (rule J15).
  */
 #include "postgres.h"
 
+#include <signal.h>
 #include <sys/socket.h>
 #ifdef USE_OPENSSL
 #include <openssl/err.h>
@@ -25,10 +30,12 @@
 #endif
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/pg_bswap.h"
+#include "postmaster/postmaster.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/sinval.h"
@@ -36,9 +43,12 @@
 #include "utils/backend_status.h"
 #include "utils/memutils.h"
 #include "utils/ps_status.h"
+#include "utils/timeout.h"
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
+#include "base/shmem.h"
+#include "commit/switchover_drain.h"
 #include "proxy.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
@@ -53,6 +63,8 @@
 									 * server are still there */
 #define IDLE_CHECK_MS			1000	/* without traffic for this long, check whether the server
 										 * is replaced or lost */
+#define SHUTDOWN_GRACE_US		UINT64CONST(5000000)
+#define SHUTDOWN_POLL_MS		100
 
 /* Current position within the protocol messages sent by the client or by the server. */
 typedef struct MessageTracker
@@ -66,6 +78,7 @@ typedef struct MessageTracker
 static MessageTracker client;
 static MessageTracker server;
 static int	pending_ready_count = 0;	/* ReadyForQuery messages that the client is waiting for */
+static bool sync_outstanding = false;	/* an extended-protocol request awaits its Sync */
 static char xact_status = 'I';	/* status in the last ReadyForQuery: 'I', 'T' or 'E' */
 
 /* Data read from the client.  The bytes between "from" and "to" are not yet sent to the server. */
@@ -78,6 +91,8 @@ static struct
 
 static bool client_gone = false;
 static bool writing_to_client = false;	/* the client may have received a partial message */
+static volatile sig_atomic_t shutdown_requested = false;
+static struct sigaction previous_sigterm;
 static PgqProxyCancelKey cancel_key;	/* cancel key of the backend on the server */
 
 #ifdef USE_OPENSSL
@@ -167,8 +182,10 @@ client_write(PGconn *conn, char *bytes, int size)
 			client_gone = true;
 			break;
 		}
-		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | WL_SOCKET_WRITEABLE,
-								 MyProcPort->sock, -1, WAIT_EVENT_CLIENT_WRITE);
+		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
+								 WL_SOCKET_WRITEABLE,
+								 MyProcPort->sock, IDLE_CHECK_MS,
+								 WAIT_EVENT_CLIENT_WRITE);
 		process_proxy_interrupts(conn);
 	}
 	writing_to_client = false;
@@ -214,11 +231,23 @@ at_message_boundary(const MessageTracker *tracker)
 	return tracker->header_length == 0 && tracker->body_remaining == 0;
 }
 
+/*
+ * Return true if the server may be working for the client.  A request in the extended protocol
+ * counts from its first message: Execute runs a COMMIT, and Flush returns the result, without any
+ * Sync.
+ */
+static bool
+has_request_in_progress(void)
+{
+	return pending_ready_count > 0 || sync_outstanding;
+}
+
 /* Return true if all client requests have been answered and no message is partially transferred. */
 static bool
 is_session_idle(void)
 {
-	return pending_ready_count == 0 && at_message_boundary(&client) && at_message_boundary(&server);
+	return !has_request_in_progress() && at_message_boundary(&client) &&
+		at_message_boundary(&server);
 }
 
 /*
@@ -233,10 +262,18 @@ static void
 update_pending_ready_count(const MessageTracker *tracker, char previous_type)
 {
 	if (tracker == &server)
+	{
 		pending_ready_count -= tracker->type == 'Z' && pending_ready_count > 0;
-	else if (tracker->type == 'Q' || tracker->type == 'F' ||
-			 (tracker->type == 'S' &&
-			  (pending_ready_count == 0 || (previous_type != 'c' && previous_type != 'f'))))
+		return;
+	}
+	if (tracker->type == 'P' || tracker->type == 'B' || tracker->type == 'E' ||
+		tracker->type == 'D' || tracker->type == 'C')
+		sync_outstanding = true;
+	else if (tracker->type == 'S' || tracker->type == 'Q' || tracker->type == 'F')
+		sync_outstanding = false;
+	if (tracker->type == 'Q' || tracker->type == 'F' ||
+		(tracker->type == 'S' &&
+		 (pending_ready_count == 0 || (previous_type != 'c' && previous_type != 'f'))))
 		pending_ready_count++;
 }
 
@@ -288,24 +325,29 @@ append_local_backend_key(StringInfo response)
 }
 
 /*
- * Return true if the fields of an ErrorResponse show that another server might accept the session.
- * That is the case for SQLSTATE 57P0x (shutting down, or no longer the leader).  It is also the
- * case for 53300 (too many connections) if the client asked for a standby, since there may be other
- * standbys.
+ * Return true if the fields of an ErrorResponse have SQLSTATE 57P0x: the server is shutting down,
+ * or is no longer the leader.
  */
 static bool
-is_retryable_error(const char *fields, uint32 size)
+is_shutdown_error(const char *fields, uint32 size)
 {
 	const char *end = fields + size;
 
 	for (const char *at = fields; at < end && *at != '\0'; at += strnlen(at, end - at) + 1)
 	{
 		if (*at == 'C')
-			return end - at > 5 && (strncmp(at + 1, "57P0", 4) == 0 ||
-									(strncmp(at + 1, "53300", 5) == 0 &&
-									 pgq_proxy_session_requested_standby()));
+			return end - at > 5 && strncmp(at + 1, "57P0", 4) == 0;
 	}
 	return false;
+}
+
+/* Return true if the target was chosen as the leader, and another leader has been elected. */
+static bool
+is_target_deposed(const PgqProxyTarget *target)
+{
+	QuorumNodeId leader = pgq_proxy_current_leader();
+
+	return target->is_leader && leader != QUORUM_NO_NODE && leader != target->member.id;
 }
 
 /* Outcome of starting the session on the server. */
@@ -319,11 +361,13 @@ typedef enum StartupResult
 
 /*
  * Move the complete messages in "received" to the response for the client, up to ReadyForQuery or
- * an error.  Authentication messages are dropped, and the server's cancel key is saved and replaced
- * by ours.
+ * an error.  The server's cancel key is saved and replaced by ours.
+ *
+ * Only the leader's rejection is final.  A standby may be full, or may not have replayed a new
+ * role, database or privilege yet (rule J12).
  */
 static StartupResult
-filter_startup_messages(StringInfo received, StringInfo response)
+filter_startup_messages(bool from_leader, StringInfo received, StringInfo response)
 {
 	while (received->len - received->cursor >= 5)
 	{
@@ -337,7 +381,7 @@ filter_startup_messages(StringInfo received, StringInfo response)
 		if ((uint32) (received->len - received->cursor) < size + 1)
 			return STARTUP_INCOMPLETE;
 		received->cursor += (int) size + 1;
-		if (message[0] == 'E' && is_retryable_error(message + 5, size - 4))
+		if (message[0] == 'E' && (!from_leader || is_shutdown_error(message + 5, size - 4)))
 			return STARTUP_RETRY;
 		if (message[0] == 'K')
 		{
@@ -345,7 +389,7 @@ filter_startup_messages(StringInfo received, StringInfo response)
 			memcpy(cancel_key.bytes, message + 5, cancel_key.size);
 			append_local_backend_key(response);
 		}
-		else if (message[0] != 'R')
+		else if (message[0] != 'R' || ClientAuthInProgress)
 			appendBinaryStringInfo(response, message, (int) size + 1);
 		if (message[0] == 'E')
 			return STARTUP_REJECTED;
@@ -356,17 +400,23 @@ filter_startup_messages(StringInfo received, StringInfo response)
 }
 
 /*
- * Send "message", which describes our client, to the remote server, and collect that server's
- * startup messages.  Exits if the client disconnects.
+ * Send the ticket, which describes our client, to the target, and collect the target's startup
+ * messages.  Exits if the client disconnects.
  */
 static StartupResult
-start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo response,
+start_remote_session(const PgqProxyTarget *target, const char *ticket, StringInfo response,
 					 StringInfo received)
 {
 	static char bytes[CHUNK_SIZE];
 	StartupResult state = STARTUP_INCOMPLETE;
+	PGconn	   *conn = target->conn;
+	uint32		size = pg_hton32((uint32) (sizeof(size) + strlen(ticket)));
+	StringInfo	message = makeStringInfo();
 	int			sent = 0;
 
+	appendStringInfoChar(message, PGQ_PROXY_TICKET_MSG);
+	appendBinaryStringInfo(message, (const char *) &size, sizeof(size));
+	appendStringInfoString(message, ticket);
 	while (state == STARTUP_INCOMPLETE && received->len < STARTUP_RESPONSE_MAX)
 	{
 		int			written = sent < message->len ?
@@ -378,7 +428,7 @@ start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo res
 		if (n < 0)
 			return STARTUP_RETRY;
 		appendBinaryStringInfo(received, bytes, n);
-		state = filter_startup_messages(received, response);
+		state = filter_startup_messages(target->is_leader, received, response);
 		if (n > 0 || written > 0)
 			continue;
 		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
@@ -389,13 +439,53 @@ start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo res
 		CHECK_FOR_INTERRUPTS();
 		if (!pq_check_connection())
 			proc_exit(0);
-		if (pgq_proxy_should_abandon_target())
+		if (pgq_proxy_server_is_restarting() || is_target_deposed(target) ||
+			pgq_proxy_leader_unreachable_reason() != NULL)
 			return STARTUP_RETRY;
 	}
 	return state == STARTUP_INCOMPLETE ? STARTUP_RETRY : state;
 }
 
 /* ---- Interrupts ---- */
+
+/*
+ * SIGTERM handler.  The postmaster's signal means a fast shutdown or restart, which lets the
+ * running transaction finish.  That of pg_terminate_backend() takes effect at once.
+ */
+static void
+handle_sigterm(int signal, siginfo_t *info, void *context)
+{
+	int			saved_errno = errno;
+
+	if (info->si_pid == PostmasterPid)
+	{
+		shutdown_requested = true;
+		SetLatch(MyLatch);
+	}
+	else if ((previous_sigterm.sa_flags & SA_SIGINFO) != 0)
+		previous_sigterm.sa_sigaction(signal, info, context);
+	else
+		previous_sigterm.sa_handler(signal);
+	errno = saved_errno;
+}
+
+/*
+ * Turn a shutdown request into a pending termination once the session is between transactions or
+ * the grace period is over (rule J15).  The drain before a switchover is treated likewise, but has
+ * its own deadline.
+ */
+static void
+terminate_if_drained(void)
+{
+	static uint64 deadline = 0;
+
+	if (shutdown_requested && deadline == 0)
+		deadline = pgq_now_mono() + SHUTDOWN_GRACE_US;
+	if ((is_session_idle() && xact_status == 'I' && !writing_to_client &&
+		 (shutdown_requested || pgq_drain_in_progress())) ||
+		(deadline != 0 && pgq_now_mono() > deadline))
+		InterruptPending = ProcDiePending = true;
+}
 
 /*
  * Process pending interrupts, forwarding a query cancel to the remote server.
@@ -414,18 +504,18 @@ process_proxy_interrupts(PGconn *conn)
 		QueryCancelPending = false;
 		pgq_proxy_forward_cancel(conn, &cancel_key);
 	}
+	terminate_if_drained();
 	if (ProcDiePending)
 	{
-		/* Cancel a running statement, which would not notice that its client is gone. */
-		if (pending_ready_count > 0)
+		/*
+		 * Cancel a running statement, which would not notice that its client is gone.  Send the
+		 * error message only if no transaction can have committed unanswered, and the client has
+		 * no partial message (rule J8).
+		 */
+		if (has_request_in_progress())
 			pgq_proxy_forward_cancel(conn, &cancel_key);
-		if (writing_to_client || pending_ready_count > 0 || !at_message_boundary(&server))
-
-			/*
-			 * Send no error message: the transaction may have committed, or the client may have a
-			 * partial message (rule J8).
-			 */
-			whereToSendOutput = DestNone;
+		else if (!writing_to_client && at_message_boundary(&server))
+			whereToSendOutput = DestRemote;
 	}
 	CHECK_FOR_INTERRUPTS();
 	if (catchupInterruptPending)
@@ -460,13 +550,13 @@ create_wait_set(PGconn *conn, bool with_client)
 pg_noreturn static void
 pgq_proxy_exit_after_server_loss(void)
 {
-	if (is_session_idle() && !client_gone && client.type != 'X' && server.type != 'E')
-		ereport(FATAL,
-				(errcode(ERRCODE_ADMIN_SHUTDOWN),
-				 errmsg("terminating connection: the leader has ended this session"),
-				 errhint("Reconnect.")));
-	whereToSendOutput = DestNone;
-	proc_exit(0);
+	if (!is_session_idle() || client_gone || client.type == 'X' || server.type == 'E')
+		proc_exit(0);
+	whereToSendOutput = DestRemote;
+	ereport(FATAL,
+			(errcode(ERRCODE_ADMIN_SHUTDOWN),
+			 errmsg("terminating connection: the leader has ended this session"),
+			 errhint("Reconnect.")));
 }
 
 /*
@@ -543,11 +633,24 @@ report_session_activity(const char *activity)
 }
 
 /*
+ * Return the wait event to report while we wait for either side.  The drain before a switchover
+ * terminates backends that wait in ClientRead and have no transaction.  On the leader we therefore
+ * hide that event while the forwarded session is in a transaction.
+ */
+static uint32
+current_wait_event(void)
+{
+	return is_session_idle() && (xact_status == 'I' || RecoveryInProgress()) ?
+		WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION;
+}
+
+/*
  * Copy data in both directions until either side disconnects, then exit.
  */
 pg_noreturn static void
-pgq_proxy_relay_until_disconnect(PGconn *conn, const char *activity)
+pgq_proxy_relay_until_disconnect(const PgqProxyTarget *target, const char *activity)
 {
+	PGconn	   *conn = target->conn;
 	WaitEventSet *both = create_wait_set(conn, true);
 	WaitEventSet *only_server = create_wait_set(conn, false);
 	bool		client_has_more = true;
@@ -562,22 +665,18 @@ pgq_proxy_relay_until_disconnect(PGconn *conn, const char *activity)
 			client_has_more = forward_to_server(conn, &server_has_more);
 		if (server_has_more)
 			server_has_more = forward_to_client(conn);
+		terminate_if_drained();
 		if (InterruptPending)
 			process_proxy_interrupts(conn);
 		if (client_has_more || server_has_more)
 			continue;
 
 		report_session_activity(activity);
-
-		/*
-		 * When idle, report the ClientRead wait event.  The code that disconnects sessions before a
-		 * switchover recognizes idle sessions by that event, and should treat us as one.
-		 */
-		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both, IDLE_CHECK_MS,
-								 events, lengthof(events),
-								 is_session_idle() ? WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION);
+		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both,
+								 shutdown_requested ? SHUTDOWN_POLL_MS : IDLE_CHECK_MS, events,
+								 lengthof(events), current_wait_event());
 		if (count == 0 &&
-			(pgq_proxy_should_abandon_target() || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
+			(is_target_deposed(target) || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
 			pgq_proxy_exit_after_server_loss();
 		for (int i = 0; i < count; i++)
 		{
@@ -591,17 +690,41 @@ pgq_proxy_relay_until_disconnect(PGconn *conn, const char *activity)
 }
 
 /*
- * Run the client's session on another server.  We send "message", the encrypted description of the
- * client, on conn.  We then copy data between client and server until either disconnects, and exit.
- * "target" is the server's address, for display.
+ * Finish the startup of a backend that forwards its session during authentication, in place of the
+ * rest of InitPostgres().  The backend appears in pg_stat_activity with the client's role and
+ * database, although this standby may not have replayed their creation yet.  It does not attach to
+ * the database, so the replay of DROP DATABASE for an earlier one of that name cannot affect it.
+ */
+static void
+finish_startup_without_database(const PgqLoginProfile *profile)
+{
+	disable_timeout(STATEMENT_TIMEOUT, false);	/* implements authentication_timeout */
+	ClientAuthInProgress = false;
+	if (!OidIsValid(profile->role))
+		return;					/* a new role, and a leader of release 1.3 */
+	MyProc->roleId = profile->role;
+	SetSessionAuthorization(profile->role, false);
+	MyDatabaseId = profile->database;
+	pgq_complete_backend_status();
+	MyDatabaseId = InvalidOid;
+	if (MyProcPort->application_name != NULL)
+		pgstat_report_appname(MyProcPort->application_name);
+}
+
+/*
+ * Run the client's session on the target, which must be connected.  We send it the ticket, the
+ * encrypted description of the client, then copy data between client and target until either
+ * disconnects, and exit.  "profile" names the client's role and database.
  *
- * Returns only if the server cannot accept the session at present.  The client has then received
+ * Returns only if the target cannot accept the session at present.  The client has then received
  * nothing, and *reason is set.
  */
 void
-pgq_proxy_send_ticket_and_relay(PGconn *conn, const char *target, const StringInfoData *message,
-								char **reason)
+pgq_proxy_send_ticket_and_relay(const PgqProxyTarget *target, const char *ticket,
+								const PgqLoginProfile *profile, char **reason)
 {
+	PGconn	   *conn = target->conn;
+	struct sigaction action = {.sa_sigaction = handle_sigterm, .sa_flags = SA_SIGINFO | SA_RESTART};
 	StringInfoData received;
 	StringInfoData response;
 	char		activity[256];
@@ -612,8 +735,9 @@ pgq_proxy_send_ticket_and_relay(PGconn *conn, const char *target, const StringIn
 #endif
 	initStringInfo(&received);
 	initStringInfo(&response);
-	snprintf(activity, sizeof(activity), "quorum: session on %s, process %d", target, PQbackendPID(conn));
-	state = start_remote_session(conn, message, &response, &received);
+	snprintf(activity, sizeof(activity), "quorum: session on %s:%u, process %d", target->member.host,
+			 target->member.pg_port, PQbackendPID(conn));
+	state = start_remote_session(target, ticket, &response, &received);
 	if (state == STARTUP_RETRY)
 	{
 		*reason = "The server there did not take the session.";
@@ -621,12 +745,13 @@ pgq_proxy_send_ticket_and_relay(PGconn *conn, const char *target, const StringIn
 	}
 	HOLD_CANCEL_INTERRUPTS();
 	(void) pq_flush();
+	whereToSendOutput = DestNone;
+	if (state == STARTUP_READY && ClientAuthInProgress)
+		finish_startup_without_database(profile);
+	(void) sigaction(SIGTERM, &action, &previous_sigterm);
 	client_write(conn, response.data, response.len);
 	if (state == STARTUP_REJECTED)
-	{
-		whereToSendOutput = DestNone;
 		proc_exit(0);
-	}
 	track_messages(&server, received.data + received.cursor, received.len - received.cursor);
 	client_write(conn, received.data + received.cursor, received.len - received.cursor);
 	to_server.to = read_buffered_client_bytes(to_server.bytes, CHUNK_SIZE);
@@ -636,5 +761,5 @@ pgq_proxy_send_ticket_and_relay(PGconn *conn, const char *target, const StringIn
 	AbortOutOfAnyTransaction();
 	MemoryContextSwitchTo(TopMemoryContext);
 	set_ps_display(activity);
-	pgq_proxy_relay_until_disconnect(conn, activity);
+	pgq_proxy_relay_until_disconnect(target, activity);
 }

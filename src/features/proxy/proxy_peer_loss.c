@@ -11,7 +11,7 @@
  * running a long statement.  We check the retransmission count instead, so that forwarded sessions
  * end if and only if the host is lost (rule J11).
  *
- * Runs in the backends at both ends.  proxy.c detects a leader that has been replaced.
+ * Runs in the backends at both ends.  proxy_io.c detects a leader that has been replaced.
  */
 #include "postgres.h"
 
@@ -73,6 +73,16 @@ set_keepalive_default(int option, int value, int configured)
 		(void) setsockopt(MyProcPort->sock, IPPROTO_TCP, option, &value, sizeof(value));
 }
 
+/* Subtransaction callback: an error inside a savepoint cancels all timeouts too. */
+static void
+rearm_after_subxact_abort(SubXactEvent event, SubTransactionId id pg_attribute_unused(),
+						  SubTransactionId parent pg_attribute_unused(),
+						  void *arg pg_attribute_unused())
+{
+	if (event == SUBXACT_EVENT_ABORT_SUB)
+		pgq_proxy_arm_peer_check();
+}
+
 /*
  * In a session that another member has forwarded to us, enable TCP keepalives and a periodic check
  * that ends the session if that member's host goes down.  Must be called again at the end of each
@@ -96,6 +106,7 @@ pgq_proxy_arm_peer_check(void)
 		set_keepalive_default(TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S, MyProcPort->keepalives_interval);
 		set_keepalive_default(TCP_KEEPCNT, KEEPALIVE_COUNT, MyProcPort->keepalives_count);
 		watch = RegisterTimeout(USER_TIMEOUT, shutdown_socket_if_peer_lost);
+		RegisterSubXactCallback(rearm_after_subxact_abort, NULL);
 	}
 	if (!get_timeout_active(watch))
 		enable_timeout_every(watch,

@@ -13,6 +13,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
+#include "auth/auth.h"
 #include "settings.h"
 #include "sql/sql.h"
 
@@ -30,8 +31,9 @@ static uint64
 modify_hba_rules_table(const char *sql, const char *rule)
 {
 	static QuorumView view;
-	Oid			types[] = {TEXTOID};
-	Datum		values[] = {CStringGetTextDatum(rule)};
+	Oid			types[] = {TEXTOID, TEXTOID};
+	Datum		values[] = {CStringGetTextDatum(rule),
+	CStringGetTextDatum(pgq_change_author_name())};
 	uint64		rows;
 
 	if (!superuser())
@@ -43,7 +45,7 @@ modify_hba_rules_table(const char *sql, const char *rule)
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.setting_values, quorum.hba_rules IN SHARE ROW EXCLUSIVE MODE",
 					false, 0) != SPI_OK_UTILITY ||
-		SPI_execute_with_args(sql, 1, types, values, NULL, false, 0) < 0)
+		SPI_execute_with_args(sql, 2, types, values, NULL, false, 0) < 0)
 		elog(ERROR, "could not change quorum.hba_rules");
 	rows = SPI_processed;
 	(void) SPI_finish();
@@ -60,7 +62,7 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 
 	pgq_hba_validate_rule(rule);
 	if (modify_hba_rules_table("INSERT INTO quorum.hba_rules (rule, added_at, added_by)"
-							   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
+							   " VALUES ($1, pg_catalog.clock_timestamp(), $2)"
 							   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
 	{
 		/*

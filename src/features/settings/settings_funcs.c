@@ -19,6 +19,7 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 
+#include "auth/auth.h"
 #include "base/compat.h"
 #include "base/config_file.h"
 #include "preflight/preflight.h"
@@ -181,6 +182,7 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 				 errdetail("A name has letters, digits, \"_\" and \".\" only, and a value has no line break.")));
 	if (pg_strncasecmp(setting->name, "quorum.", 7) == 0 &&
 		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
+		pg_strcasecmp(setting->name, "quorum.allow_proxy") != 0 &&
 		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
 		/* these quorum.* settings are allowed because any future leader needs them */
 		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)
@@ -313,24 +315,25 @@ store_setting_row(const PgqBroadcastItem *setting)
 {
 	static const char set[] =
 		"INSERT INTO quorum.setting_values AS s (name, member, version, value, changed_at, changed_by)"
-		" VALUES ($1, $2, 1, $3, pg_catalog.clock_timestamp(), session_user)"
+		" VALUES ($1, $2, 1, $3, pg_catalog.clock_timestamp(), $4)"
 		" ON CONFLICT ON CONSTRAINT setting_values_pkey DO UPDATE SET"
 		" version = s.version OPERATOR(pg_catalog.+) 1, value = excluded.value,"
 		" changed_at = excluded.changed_at, changed_by = excluded.changed_by";
 	static const char reset[] =
 		"DELETE FROM quorum.setting_values"
 		" WHERE name OPERATOR(pg_catalog.=) $1 AND member OPERATOR(pg_catalog.=) $2";
-	Oid			types[] = {TEXTOID, TEXTOID, TEXTOID};
+	Oid			types[] = {TEXTOID, TEXTOID, TEXTOID, TEXTOID};
 	Datum		values[] = {CStringGetTextDatum(setting->name),
 		CStringGetTextDatum(setting->member),
-	setting->value != NULL ? CStringGetTextDatum(setting->value) : (Datum) 0};
+		setting->value != NULL ? CStringGetTextDatum(setting->value) : (Datum) 0,
+	CStringGetTextDatum(pgq_change_author_name())};
 	bool		is_set = setting->value != NULL;
 
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.setting_values IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
 		SPI_OK_UTILITY)
 		elog(ERROR, "could not lock quorum.setting_values");
-	if (SPI_execute_with_args(is_set ? set : reset, is_set ? 3 : 2, types, values, NULL, false,
+	if (SPI_execute_with_args(is_set ? set : reset, is_set ? 4 : 2, types, values, NULL, false,
 							  0) < 0)
 		elog(ERROR, "could not change quorum.setting_values");
 	if (SPI_processed == 0)

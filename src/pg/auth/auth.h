@@ -32,6 +32,8 @@ extern void pgq_reject_dropping_replication_role(Oid role);
 
 extern void pgq_delegated_auth_define_guc(void);
 
+extern const char *pgq_change_author_name(void);
+
 extern void pgq_become_superuser_on_valid_owner_proof(struct Port *port);
 
 #endif							/* PGQ_AUTH_H */

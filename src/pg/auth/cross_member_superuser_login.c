@@ -11,7 +11,10 @@
  * bootstrap superuser.  It overwrites the user name before PostgreSQL looks up the role, as
  * proxy/proxy_accept_on_target.c does.  If the superuser's name is too long for that, or the role
  * cannot log in, the session switches to the role at the end of its startup instead.  The
- * originating member is logged.
+ * originating member and role are logged, and the role is recorded as the author of changes.
+ *
+ * The role's name follows the proof in hex, after a period, where release 1.3 ignores it.  It needs
+ * no MAC, because a superuser can assume any role's name anyway.
  *
  * This grants no new privilege: the cluster secret and the replication role already suffice to add
  * a server and make it the leader (see docs/security.md).
@@ -23,6 +26,8 @@
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "tcop/tcopprot.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/syscache.h"
 
@@ -42,6 +47,8 @@
 static char *proof_setting = NULL;	/* never read; the GUC exists so that the server accepts the
 									 * option */
 
+static char delegating_role[NAMEDATALEN];	/* the superuser on the other member; empty if none */
+
 /*
  * GUC show hook for quorum.owner_proof: create a single-use token ("proof") with which a superuser
  * of this standby can connect to the leader as a superuser.  Returns an empty string if no other
@@ -54,15 +61,22 @@ static char *proof_setting = NULL;	/* never read; the GUC exists so that the ser
 static const char *
 show_proof(void)
 {
-	static char text[PGQ_PROOF_TEXT_SIZE];
+	static char text[PGQ_PROOF_TEXT_SIZE + 2 * NAMEDATALEN];
 	static QuorumView view;
 	const char *reason;
+	const char *role;
+	char	   *end;
 
 	if (!IsTransactionState() || !superuser() || !superuser_arg(GetOuterUserId()) ||
 		!pgq_is_member() || pgq_shared->is_delayed || !pgq_shmem_copy_view(&view) ||
 		view.role == QUORUM_ROLE_LEADER || view.leader == QUORUM_NO_NODE ||
 		!pgq_proof_write(view.leader, true, text, &reason))
 		return "";
+	role = GetUserNameFromId(superuser_arg(GetSessionUserId()) ? GetSessionUserId() :
+							 GetOuterUserId(), false);
+	end = text + strlen(text);
+	*end++ = '.';
+	end[hex_encode(role, strlen(role), end)] = '\0';
 	return text;
 }
 
@@ -132,6 +146,35 @@ set_superuser_role_at_startup(XactEvent event, void *arg)
 }
 
 /*
+ * Store the role name that follows a valid proof in delegating_role.  Returns NULL, or the reason
+ * if that role is not a superuser here, as can happen when the standby lags.  A proof of release
+ * 1.3 has no name.
+ */
+static const char *
+read_delegating_role(const char *proof)
+{
+	char		hex[2 * NAMEDATALEN];
+
+	StaticAssertStmt(NAMEDATALEN >= 64, "the format below reads up to 63 bytes");
+	if (sscanf(proof, "%*[0-9].%*[0-9].%*[0-9a-f].%126[0-9a-f]", hex) != 1)
+		return NULL;
+	(void) hex_decode(hex, strlen(hex) / 2 * 2, delegating_role);
+	return superuser_arg(get_role_oid(delegating_role, true)) ? NULL :
+		"Its role is not a superuser on the leader.";
+}
+
+/*
+ * Return the name of the role to record as the author of a change: the superuser of another member
+ * on whose behalf this session runs, or else the session user.
+ */
+const char *
+pgq_change_author_name(void)
+{
+	return delegating_role[0] != '\0' ? delegating_role :
+		GetUserNameFromId(GetSessionUserId(), false);
+}
+
+/*
  * If the connection options contain quorum.owner_proof, a token showing that the client is a
  * superuser on another member, verify it and make this a session of the bootstrap superuser.
  * Raises FATAL if the token is invalid or the user is not the replication role.  Called from
@@ -154,6 +197,8 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 	reason = strcmp(port->user_name, role) != 0 ?
 		"Only the role of the members, which quorum.conninfo names, can use one." :
 		pgq_proof_of_owner(proof + strlen(PROOF_SETTING "="), &id);
+	if (reason == NULL)
+		reason = read_delegating_role(proof + strlen(PROOF_SETTING "="));
 	if (reason != NULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
@@ -167,5 +212,7 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
 	ereport(LOG,
 			(errmsg("quorum: a superuser of member \"%s\" is let in as one, by role \"%s\"",
-					member != NULL ? member->member.name : "?", role)));
+					member != NULL ? member->member.name : "?", role),
+			 delegating_role[0] != '\0' ?
+			 errdetail("The superuser is role \"%s\".", delegating_role) : 0));
 }

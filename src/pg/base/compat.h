@@ -139,7 +139,8 @@
  * pgq_have_free_procs(n) returns true if at least n connection slots are free.  PostgreSQL 16 added
  * an output parameter to HaveNFreeProcs(), which we ignore.
  *
- * pgq_reserved_connections() is the number of slots that an ordinary role cannot use.
+ * pgq_reserved_connections() is the number of slots that an ordinary role cannot use, and
+ * pgq_superuser_reserved_connections() the number that only superusers can use.
  */
 #if PG_VERSION_NUM >= 160000
 #define pgq_allow_reserved_connections(but) \
@@ -147,10 +148,12 @@
 	 SuperuserReservedConnections = Min(SuperuserReservedConnections, (but)))
 #define pgq_have_free_procs(n)	HaveNFreeProcs((n), &(int) {0})
 #define pgq_reserved_connections()	(SuperuserReservedConnections + ReservedConnections)
+#define pgq_superuser_reserved_connections()	SuperuserReservedConnections
 #else
 #define pgq_allow_reserved_connections(but) (ReservedBackends = Min(ReservedBackends, (but)))
 #define pgq_have_free_procs(n)	HaveNFreeProcs(n)
 #define pgq_reserved_connections()	ReservedBackends
+#define pgq_superuser_reserved_connections()	ReservedBackends
 #endif
 
 /* The shared transaction ID counters and limits.  PostgreSQL 17 renamed the variable. */
@@ -598,6 +601,7 @@ extern PGDLLIMPORT XLogRecPtr WalRcvIdentifySystemLsn __attribute__((weak));
 #include "storage/relfilelocator.h"
 typedef RelFileLocator PgqRelFileLocator;
 #define pgq_mapped_relfilenumber(path, catalog) RelationMapOidToFilenumberForDatabase(path, catalog)
+#define pgq_shared_catalog_relfilenumber(catalog) RelationMapOidToFilenumber(catalog, true)
 #define pgq_locator_tablespace(files) ((files)->spcOid)
 #define pgq_locator_database(files)	((files)->dbOid)
 #define pgq_locator_relnumber(files)	((files)->relNumber)
@@ -607,6 +611,7 @@ typedef RelFileLocator PgqRelFileLocator;
 #include "storage/relfilenode.h"
 typedef RelFileNode PgqRelFileLocator;
 #define pgq_mapped_relfilenumber(path, catalog) RelationMapOidToFilenodeForDatabase(path, catalog)
+#define pgq_shared_catalog_relfilenumber(catalog) RelationMapOidToFilenode(catalog, true)
 #define pgq_locator_tablespace(files) ((files)->spcNode)
 #define pgq_locator_database(files)	((files)->dbNode)
 #define pgq_locator_relnumber(files)	((files)->relNode)
@@ -645,14 +650,69 @@ typedef RelFileNode PgqRelFileLocator;
 #define pgq_clear_scram_keys(port) ((void) (port))
 #endif
 
+/* Open the files of a relation that is not temporary.  PostgreSQL 17 replaced backend IDs. */
+#if PG_VERSION_NUM >= 170000
+#define pgq_smgropen_permanent(locator)	smgropen((locator), INVALID_PROC_NUMBER)
+#else
+#define pgq_smgropen_permanent(locator)	smgropen((locator), InvalidBackendId)
+#endif
+
+/* Return a palloc'd copy of a string without control or non-ASCII characters. */
+#if PG_VERSION_NUM >= 160000
+#define pgq_clean_ascii_copy(text)	pg_clean_ascii((text), 0)
+#else
+#include "common/string.h"
+static inline char *
+pgq_clean_ascii_copy(const char *text)
+{
+	char	   *copy = pstrdup(text);
+
+	pg_clean_ascii(copy);
+	return copy;
+}
+#endif
+
+/* Run a SCRAM exchange with the client.  PostgreSQL 19 added an output parameter for OAuth. */
+#if PG_VERSION_NUM >= 190000
+#define pgq_check_scram_auth(port, verifier, detail) \
+	CheckSASLAuth(&pg_be_scram_mech, (port), (verifier), (detail), NULL)
+#else
+#define pgq_check_scram_auth(port, verifier, detail) \
+	CheckSASLAuth(&pg_be_scram_mech, (port), (verifier), (detail))
+#endif
+
+/*
+ * The string options of an HbaLine that only some releases have: PostgreSQL 18 added OAuth, and 19
+ * removed RADIUS.  pgq_hba_maps_oauth_identity() is true if the line applies a user name map to the
+ * identity that the OAuth validator returns.
+ */
+#if PG_VERSION_NUM >= 190000
+#define PGQ_HBA_RELEASE_OPTIONS(line) \
+	(line)->oauth_issuer, (line)->oauth_scope, (line)->oauth_validator
+#elif PG_VERSION_NUM >= 180000
+#define PGQ_HBA_RELEASE_OPTIONS(line) \
+	(line)->radiusservers_s, (line)->oauth_issuer, (line)->oauth_scope, (line)->oauth_validator
+#else
+#define PGQ_HBA_RELEASE_OPTIONS(line) (line)->radiusservers_s
+#endif
+#if PG_VERSION_NUM >= 180000
+#define pgq_hba_maps_oauth_identity(line) \
+	((line)->auth_method == uaOAuth && !(line)->oauth_skip_usermap)
+#else
+#define pgq_hba_maps_oauth_identity(line) false
+#endif
+
 /*
  * Initialize this backend's pg_stat_activity entry again.  Only needed since PostgreSQL 18, which
- * creates the entry before authentication.
+ * creates the entry before authentication.  pgq_complete_backend_status() fills in the rest of the
+ * entry after authentication.
  */
 #if PG_VERSION_NUM >= 180000
 #define pgq_reinit_backend_status()		pgstat_bestart_initial()
+#define pgq_complete_backend_status()	(pgstat_bestart_security(), pgstat_bestart_final())
 #else
 #define pgq_reinit_backend_status()		((void) 0)
+#define pgq_complete_backend_status()	pgstat_bestart()
 #endif
 
 /*

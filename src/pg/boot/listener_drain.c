@@ -315,7 +315,7 @@ scan_pending_clients(PendingClients *found)
 
 		/* The first MaxConnections PGPROC entries belong to client backends. */
 		if (proc->pid != 0 && (i >= (uint32) MaxConnections ||
-							   (OidIsValid(proc->databaseId) && !shared->session_starting[i])))
+							   (OidIsValid(proc->roleId) && !shared->session_starting[i])))
 			known[count++] = proc->pid;
 	}
 	qsort(known, count, sizeof(pid_t), compare_pids);

@@ -44,6 +44,8 @@ extern char *pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, ch
 
 extern char *pgq_conninfo_for_wal_fetch(const QuorumMember *member, char **error);
 
+extern char *pgq_conninfo_for_proxy(const QuorumMember *member, const char *database,
+									const char *appname, const char *options, char **error);
 extern char *pgq_conninfo_for_member_sql_session(const QuorumMember *member, const char *database,
 												 const char *appname, char **error);
 

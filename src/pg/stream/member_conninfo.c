@@ -160,6 +160,20 @@ pgq_conninfo_for_member_sql_session(const QuorumMember *member, const char *data
 }
 
 /*
+ * Return a palloc'd connection string with which the proxy logs in to the given member.  "options"
+ * is appended to the server options.  On failure, returns NULL and sets *error.
+ */
+char *
+pgq_conninfo_for_proxy(const QuorumMember *member, const char *database, const char *appname,
+					   const char *options, char **error)
+{
+	PgqConninfo *builder = start_member_conninfo(member, appname);
+
+	pgq_conninfo_add(builder, "dbname", database);
+	return finish_conninfo(builder, options, error);
+}
+
+/*
  * Return a palloc'd connection string for running replication commands on the leader, or NULL if
  * there is no leader or quorum.conninfo is unusable.
  */
