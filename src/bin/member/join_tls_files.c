@@ -110,19 +110,27 @@ clone_install_tls_files(const Clone *clone, Settings *settings)
 	const char *certificate = server_setting(&clone->server, "ssl_cert_file");
 	const char *key = server_setting(&clone->server, "ssl_key_file");
 	const char *conninfo = server_setting(&clone->server, "quorum.conninfo");
+	bool		has_default_files = certificate != NULL && key != NULL &&
+		strcmp(certificate, PGQ_DEFAULT_CERT_FILE) == 0 && strcmp(key, PGQ_DEFAULT_KEY_FILE) == 0;
+
+	/* server_setting() does not see that the library turns ssl on in an encrypted cluster. */
+	bool		uses_ssl = (ssl != NULL && strcmp(ssl, "on") == 0) ||
+		access(resolve_in_directory(clone->server.directory, PGQ_KEY_DIR_SECRET), F_OK) == 0;
 
 	for (size_t i = 0; i < lengthof(conninfo_file_options); i++)
 		(void) install_file(clone, conninfo_get_option(conninfo, conninfo_file_options[i]));
 	if (is_snakeoil_certificate(certificate) && conninfo_uses_cluster_root(conninfo))
 		settings_add_cluster_certificate(settings);
-	if (ssl == NULL || strcmp(ssl, "on") != 0 ||
-		(install_file(clone, certificate) && install_file(clone, key)))
+
+	/* An unrelated server.crt must not replace the cluster's certificate and end verification. */
+	if (has_default_files && conninfo_uses_cluster_root(conninfo))
+		return;
+	if (!uses_ssl || (install_file(clone, certificate) && install_file(clone, key)))
 		return;
 
 	/* The server creates a certificate there, and uses it in place of the default files. */
 	key_directory_create(clone->server.directory);
-	if (certificate == NULL || strcmp(certificate, PGQ_DEFAULT_CERT_FILE) != 0 ||
-		key == NULL || strcmp(key, PGQ_DEFAULT_KEY_FILE) != 0)
+	if (!has_default_files)
 		settings_add_cluster_certificate(settings);
 }
 

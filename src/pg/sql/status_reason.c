@@ -194,6 +194,18 @@ describe_archive_backlog(char *buffer)
 				 PGQ_ARCHIVE_TEXT " is behind: the disk is full %s at the earliest", when);
 }
 
+/* Describe damage to this member's data, or else a certificate that other members would reject. */
+static void
+describe_own_faults(const QuorumView *view, char *buffer)
+{
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+
+	pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
+	if (buffer[0] == '\0' && self != NULL &&
+		strncmp(self->reason, PGQ_UNFOLLOWABLE_TEXT, strlen(PGQ_UNFOLLOWABLE_TEXT)) == 0)
+		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
+}
+
 /*
  * Return the most serious problem of this server, for the column "reason" of quorum.status, or an
  * empty string if there is none.  "view" may be NULL.  The result is a constant or points to
@@ -233,7 +245,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (buffer[0] == '\0')
-		pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
+		describe_own_faults(view, buffer);
 
 	/* That a read replica cannot be elected is normal, and must not hide why it gets no reads. */
 	self = quorum_view_find(view, view->node_id);
@@ -255,9 +267,6 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_closed_gate(view, buffer);
 	if (buffer[0] == '\0' && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, buffer);
-	if (buffer[0] == '\0' && self != NULL &&
-		strncmp(self->reason, PGQ_UNFOLLOWABLE_TEXT, strlen(PGQ_UNFOLLOWABLE_TEXT)) == 0)
-		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
 		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
