@@ -9,7 +9,7 @@ local $ENV{LD_PRELOAD} = hold_library() // plan skip_all => 'gcc could not build
 
 my $archive = QuorumArchive->new;
 my $cluster = QuorumCluster->new('ahead', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,
-	conf => $archive->conf('always') . "\nhot_standby_feedback = on\nlog_replication_commands = on\nwal_keep_size = 64MB");
+	conf => $archive->conf('always') . "\nhot_standby_feedback = on\nlog_replication_commands = on\nwal_keep_size = 64MB\nmax_wal_size = 256MB");
 my $leader = $cluster->leader;
 my ($lagging) = $cluster->followers;
 my ($old, $offset);
@@ -126,14 +126,18 @@ my $learner = $cluster->copy_of_leader(4);
 $learner->start;
 $leader->safe_psql('postgres', "SELECT quorum.add_member('n4', '127.0.0.1:$learner->{quorum_port}', kind => 'learner')");
 
-# Without the WAL writer, a large record is flushed only up to the last segment boundary.
-$leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
-commit_row($cluster, $leader);
-hold_replay($cluster, $learner, 200_000);
+# Without the WAL writer, a large record is flushed only up to the last segment boundary.  Try again
+# if another process happens to flush the rest.
 kill 'STOP', map { ($cluster->process($leader, $_))[0] // () } qr/walwriter/, qr/pg_quorum archive/;
-$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(false, 'x', repeat('x', 2900000))});
-wait_for_sql($cluster, $leader, 'the WAL on all members', 'count(*) = 3 FROM pg_stat_replication WHERE flush_lsn = pg_current_wal_flush_lsn()');
-note 'the WAL ends at ', $leader->safe_psql('postgres', 'SELECT pg_current_wal_flush_lsn()');
+$cluster->wait_until('WAL that ends within a record', sub {
+	release_replay($learner);
+	$leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
+	commit_row($cluster, $leader);
+	hold_replay($cluster, $learner, 200_000);
+	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(false, 'x', repeat('x', 2900000))});
+	wait_for_sql($cluster, $leader, 'the WAL on all members', 'count(*) = 3 FROM pg_stat_replication WHERE flush_lsn = pg_current_wal_flush_lsn()');
+	return lsn_number($leader->safe_psql('postgres', 'SELECT pg_current_wal_flush_lsn()')) % 2**20 == 0;
+});
 $cluster->kill_all($old = $leader);
 $leader = $cluster->wait_for_leader;
 $end = commit_row($cluster, $leader);

@@ -12,8 +12,8 @@
  * - The background worker overwrites the WAL that has been received, because recovery does not wait
  *   for a stream to deliver that again.  It writes nothing beyond, so the member's WAL position in
  *   elections does not change.
- * - The walreceiver overwrites the same range in the messages that it receives, because every
- *   stream starts at the beginning of a segment.
+ * - The walreceiver overwrites the same range in the messages that it receives, because it
+ *   streams the segment with the invalid record from its beginning.
  *
  * If no source has a valid record, the member is cloned, which skips the damaged WAL.
  *

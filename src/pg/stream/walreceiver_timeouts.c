@@ -6,7 +6,7 @@
  * connections of libpqwalreceiver.  Callers therefore set a timeout around each request, which
  * terminates the process if the leader does not respond.
  *
- * Used by the walreceiver and by the WAL receiver process of a delayed standby.
+ * Used by the walreceiver and by the background workers that replace it (bgworker_receiver.c).
  */
 #include "postgres.h"
 
