@@ -277,3 +277,24 @@ COMMENT ON COLUMN quorum.proxied_sessions.client_host IS 'the address of the cli
 COMMENT ON COLUMN quorum.proxied_sessions.client_port IS 'the port of the client; null for a Unix socket';
 COMMENT ON COLUMN quorum.proxied_sessions.client_ssl IS 'whether the connection of the client uses TLS';
 GRANT SELECT ON quorum.proxied_sessions TO pg_monitor;
+
+CREATE FUNCTION quorum.failover(timeout interval DEFAULT '30s') RETURNS text
+LANGUAGE C VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_failover';
+COMMENT ON FUNCTION quorum.failover(interval) IS
+	'let this member run for election although automatic failover is off; returns the leader';
+REVOKE ALL ON FUNCTION quorum.failover(interval) FROM PUBLIC;
+
+-- A role that may end a pause may also request an election.  That includes the members' role.
+DO $$
+DECLARE
+	role regrole;
+BEGIN
+	FOR role IN
+		SELECT a.grantee FROM pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
+		WHERE p.oid = 'quorum.resume()'::pg_catalog.regprocedure AND a.grantee <> 0
+	LOOP
+		EXECUTE pg_catalog.format('GRANT EXECUTE ON FUNCTION quorum.failover(interval) TO %s', role);
+	END LOOP;
+END
+$$;

@@ -116,7 +116,7 @@ SCENARIOS = $(sort $(wildcard test/scenarios/*.txt))
 
 sim-build: build/sim/quorum_sim
 sim: sim-build
-	build/sim/quorum_sim $(if $(SEED),--seed $(SEED) $(if $(LOG),--log $(LOG)),--seeds $(or $(SEEDS),200)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ZONES),--zones) $(if $(SITES),--sites)
+	build/sim/quorum_sim $(if $(SEED),--seed $(SEED) $(if $(LOG),--log $(LOG)),--seeds $(or $(SEEDS),200)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ZONES),--zones) $(if $(SITES),--sites) $(if $(MANUAL),--manual)
 
 scenarios-build: build/sim/quorum_scenario
 scenarios: scenarios-build

@@ -30,6 +30,7 @@ my $jobs_most = $ENV{JOBS} || $cores + 8;         # ... as many while there is r
 my $sim_seeds = 1200;
 my $turns_seeds = 60;
 my $site_seeds = 180;
+my $manual_seeds = 300;
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_draws = ('--draws', 20);              # makes up its seed, and prints it
 my @only = @ARGV;
@@ -275,6 +276,7 @@ sub computing
 	{
 		commands($cores, [ "simulator, $sim_seeds seeds", 'build/sim/quorum_sim', '--seeds', $sim_seeds, '--base', 1 ],
 			[ "two clusters that follow each other, seeds 1 to $turns_seeds", 'build/sim/quorum_turns', '--seeds', $turns_seeds, '--base', 1 ],
+			[ "simulator, manual failover, $manual_seeds seeds", 'build/sim/quorum_sim', '--manual', '--seeds', $manual_seeds, '--base', 1 ],
 			[ "simulator, two sites, $site_seeds seeds", 'build/sim/quorum_sim', '--sites', '--seeds', $site_seeds, '--base', 1 ],
 			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } qw(quick lengths));
 	}

@@ -123,6 +123,14 @@ groups:
           description: Look for crashes, and for pauses of hosts, disks or the network. "pg_quorum history" has the reasons.
           runbook_url: docs/runbook.md#quorummanyelections
 
+      - alert: QuorumFailoverWithheld
+        expr: sum by (job) (increase(pg_quorum_withheld_failovers_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A failover would have happened, but automatic failover is off.
+          description: If there is no leader, start the last one or run "pg_quorum failover". "pg_quorum history" has the cause.
+          runbook_url: docs/runbook.md#quorumfailoverwithheld
+
       - alert: QuorumPaused
         expr: max by (job) (pg_quorum_paused) == 1
         for: 1h

@@ -39,6 +39,7 @@ static const Subcommand subcommands[] = {
 	{"watch", cmd_watch, "print who leads, or a value of quorum.config, whenever it changes"},
 	{"Change:", NULL, NULL},
 	{"switchover", cmd_switchover, "make another member the leader"},
+	{"failover", cmd_failover, "elect a new leader when automatic failover is off"},
 	{"remove", cmd_remove, "remove a member"},
 	{"replace", cmd_replace, "remove a lost member, and join in its place"},
 	{"rejoin", cmd_rejoin, "let a member in again whose data or system were moved"},

@@ -107,6 +107,14 @@ reply(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, QuorumNode
 		message->retry_after_us = node->promise_until - node->now.mono;
 }
 
+/* Refusing a shorter log lets this node stand in a pause (E10), but not in manual mode (E16). */
+static void
+choose_if_ahead(QuorumNode *node, QuorumVerdict verdict)
+{
+	if (verdict == QUORUM_REFUSED_BEHIND && !node->config.manual_failover)
+		node->chosen = true;
+}
+
 void
 quorum_on_pre_vote_request(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 {
@@ -130,8 +138,12 @@ quorum_on_pre_vote_request(QuorumNode *node, QuorumUpdate *update, const QuorumM
 		}
 	}
 
+	/* E17: one member records the failover that would have happened. */
+	if (verdict == QUORUM_GRANTED && node->role == QUORUM_ROLE_FOLLOWER)
+		node->standing.withheld = true;
+
 	/* E5: who is refused for a shorter log shows that ours should stand, now or after its vote. */
-	node->chosen = node->chosen || verdict == QUORUM_REFUSED_BEHIND;
+	choose_if_ahead(node, verdict);
 	if (verdict == QUORUM_REFUSED_BEHIND && node->role == QUORUM_ROLE_FOLLOWER &&
 		node->leader == QUORUM_NO_NODE &&
 		(node->hard.vote == QUORUM_NO_NODE || node->hard.vote == node->hard.node_id) &&
@@ -217,6 +229,12 @@ static void
 become_candidate(QuorumNode *node, QuorumUpdate *update)
 {
 	quorum_assert(node->role == QUORUM_ROLE_PRE_CANDIDATE);
+	if (quorum_manual_failover_forbids_candidacy(node))
+	{
+		quorum_become_follower(node, node->hard.term);
+		quorum_manual_failover_withhold_election(node, update);
+		return;
+	}
 	quorum_become_follower(node, node->hard.term + 1);
 	node->pending_vote.candidate = node->hard.node_id;
 	node->pending_vote.set_id = node->hard.members.id;
@@ -389,7 +407,7 @@ quorum_election_facts(QuorumNode *node, QuorumUpdate *update)
 		quorum_emit_note(update, QUORUM_NOTE_REFUSED, node->hard.term, pending.candidate,
 						 (int) verdict);
 	reply(node, update, QUORUM_MSG_VOTE_REPLY, pending.candidate, node->hard.term, verdict);
-	node->chosen = node->chosen || verdict == QUORUM_REFUSED_BEHIND;
+	choose_if_ahead(node, verdict);
 	if (verdict == QUORUM_REFUSED_BEHIND && quorum_may_stand(node, NULL))
 		node->standing.election_at = node->now.mono;
 }
@@ -479,6 +497,8 @@ quorum_election_tick(QuorumNode *node, QuorumUpdate *update)
 		ask_for_set(node, update);
 		return;
 	}
+	if (quorum_manual_failover_awaits_operator(node))
+		return;
 	if (node->standing.election_at == QUORUM_NEVER)
 		quorum_plan_election(node);
 	if (node->now.mono >= node->standing.election_at && quorum_peer_with_later_set(node) != NULL)
@@ -513,6 +533,8 @@ quorum_election_deadline(const QuorumNode *node)
 		return quorum_forget_deadline(node) < quorum_pause_deadline(node) ?
 			quorum_forget_deadline(node) : quorum_pause_deadline(node);
 	}
+	if (quorum_manual_failover_awaits_operator(node))
+		return QUORUM_NEVER;
 	if (standing->election_at == QUORUM_NEVER)
 		return node->now.mono < node->promise_until ? node->promise_until : node->now.mono;
 	return standing->election_at > node->promise_until ? standing->election_at :

@@ -27,7 +27,8 @@ can_fail_back_now(const QuorumNode *node)
 {
 	return node->leading.gate_open && node->transfer.target == QUORUM_NO_NODE &&
 		node->change.step == QUORUM_CHANGE_NONE && !quorum_outcome_awaited(node) &&
-		!quorum_paused(node) && !node->facts.occupied && !node->facts.stopping &&
+		!quorum_paused(node) && !node->config.manual_failover &&
+		!node->facts.occupied && !node->facts.stopping &&
 		node->leading.gives_turn == 0 && !node->hard.members.standby_cluster &&
 		!quorum_has_voters_at_other_site(node);
 }

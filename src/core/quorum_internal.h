@@ -176,6 +176,13 @@ extern bool quorum_pause_holds(const QuorumNode *node);
 /* Mono: when it ends; QUORUM_NEVER = not paused. */
 extern QuorumTime quorum_pause_deadline(const QuorumNode *node);
 
+/* ---- quorum_manual_failover.c -------------------------------------------- */
+
+extern bool quorum_manual_failover_forbids_candidacy(const QuorumNode *node);
+extern bool quorum_manual_failover_awaits_operator(const QuorumNode *node);
+extern void quorum_manual_failover_withhold_election(QuorumNode *node, QuorumUpdate *update);
+extern void quorum_manual_failover_request(QuorumNode *node, const QuorumAdmin *admin);
+
 /* ---- quorum_standing.c -------------------------------------------------- */
 
 /* May this node stand now?  reason (may be NULL) gets a text when not. */

@@ -40,7 +40,9 @@ typedef enum QuorumNoteType
 	QUORUM_NOTE_FORCED,			/* an operator forced peer to become leader without a majority */
 	QUORUM_NOTE_CLUSTER_DEMOTED,	/* client writes moved to another cluster; why is the cutover
 									 * number */
-	QUORUM_NOTE_CLUSTER_PROMOTED
+	QUORUM_NOTE_CLUSTER_PROMOTED,
+	QUORUM_NOTE_ELECTION_WITHHELD,	/* in automatic mode, peer would have been elected */
+	QUORUM_NOTE_HANDOVER_WITHHELD	/* in automatic mode, this leader would have given way */
 } QuorumNoteType;
 
 /* Why a follower considers its leader lost, or why a leader stepped down. */

@@ -448,6 +448,8 @@ quorum_view_state(const QuorumNode *node, QuorumView *view)
 	view->electable = quorum_may_stand(node, &reason);
 	if (reason != NULL)
 		quorum_text_copy(view->not_electable, reason, QUORUM_REASON_SIZE);
+	view->manual_failover = node->config.manual_failover;
+	view->awaits_failover = quorum_manual_failover_awaits_operator(node);
 	view->paused_until = quorum_paused(node) ? node->hard.members.paused_until : 0;
 	quorum_current_rule(node, &view->sync);
 	view->bound = node->role == QUORUM_ROLE_LEADER ? node->facts.bound : node->bound;

@@ -139,6 +139,8 @@ typedef struct QuorumStanding
 	int			lost_rounds;	/* since a leader was last known */
 	int			lost_votes;		/* of those, the ones that had cost a term */
 	int			late;			/* rounds that were over before their answers came, of late */
+	QuorumTime	requested_until;	/* mono: an operator wants an election until then (E16) */
+	bool		withheld;		/* manual mode: it has won or granted a pre-vote (E17) */
 } QuorumStanding;
 
 /* What a leader does with its term; all zero while this node does not lead. */
@@ -175,6 +177,7 @@ typedef struct QuorumLeading
 	QuorumNodeId preferred;		/* shall lead instead; 0 = nobody */
 	QuorumTime	preferred_since;	/* mono: it could take over at any time since then */
 	bool		takes_back;		/* it does as soon as the set says so */
+	bool		withheld;		/* manual mode: it has recorded that it would give way (E17) */
 } QuorumLeading;
 
 /* How long a lease this node would ask for; outlives the role. */

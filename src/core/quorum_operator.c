@@ -385,7 +385,7 @@ static bool
 needs_leader(const QuorumNode *node, const QuorumAdmin *admin)
 {
 	if (admin->type == QUORUM_ADMIN_FORCE || admin->type == QUORUM_ADMIN_TAKE_OVER ||
-		admin->type == QUORUM_ADMIN_ORDER)
+		admin->type == QUORUM_ADMIN_ORDER || admin->type == QUORUM_ADMIN_FAILOVER)
 		return false;
 	if (admin->type == QUORUM_ADMIN_CHANGE_ADDRESS)
 		return node->leader != QUORUM_NO_NODE;
@@ -428,6 +428,9 @@ quorum_on_admin(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin
 		case QUORUM_ADMIN_CHANGE_KIND:
 		case QUORUM_ADMIN_CHANGE_ADDRESS:
 			ask_about_member(node, update, admin);
+			break;
+		case QUORUM_ADMIN_FAILOVER:
+			quorum_manual_failover_request(node, admin);
 			break;
 		case QUORUM_ADMIN_PAUSE:
 			if (needs_leader(node, admin))

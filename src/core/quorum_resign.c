@@ -299,29 +299,37 @@ find_better(const QuorumNode *node, bool keeps_slots)
 	return better;
 }
 
-/* G7: true when a hand-over has come to nothing, and the others have to elect. */
-static bool
-fails_clients(QuorumNode *node, QuorumUpdate *update)
+/* Like find_better(), but return -1 until there has been a better member for a while (G8). */
+static int
+find_better_for_long(QuorumNode *node)
 {
-	bool		is_outage = (node->facts.lacks & QUORUM_DEGRADED_OUTAGE) != 0;
 	int			better = find_better(node, true);
 	QuorumTime	wait_us = patience(node, node->config.lease_us);
-	QuorumAdmin admin;
 
-	if (better < 0 && is_outage)
+	if (better < 0 && (node->facts.lacks & QUORUM_DEGRADED_OUTAGE) != 0)
 	{
 		better = find_better(node, false);
 		wait_us += QUORUM_SLOTS_PATIENCE_US;
 	}
+	if (better < 0)
+		node->leading.failing_since = 0;
 	if (better < 0 || !is_free(node))
-	{
-		if (better < 0)
-			node->leading.failing_since = 0;
-		return false;
-	}
+		return -1;
 	if (node->leading.failing_since == 0)
 		node->leading.failing_since = node->now.mono;
 	if (node->now.mono - node->leading.failing_since < wait_us)
+		return -1;
+	return better;
+}
+
+/* G7: true when a hand-over has come to nothing, and the others have to elect. */
+static bool
+fails_clients(QuorumNode *node, QuorumUpdate *update)
+{
+	int			better = find_better_for_long(node);
+	QuorumAdmin admin;
+
+	if (better < 0)
 		return false;
 	if (is_only_damaged(node))
 	{
@@ -339,7 +347,7 @@ fails_clients(QuorumNode *node, QuorumUpdate *update)
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
 	admin.cause = QUORUM_HANDOVER_HEALTH;
 	admin.limit_us = QUORUM_CLIENTS_LIMIT_US;
-	admin.keeps_slots = !is_outage;
+	admin.keeps_slots = (node->facts.lacks & QUORUM_DEGRADED_OUTAGE) == 0;
 	memcpy(admin.name, node->hard.members.members[better].name, sizeof(admin.name));
 	if (quorum_transfer_start(node, update, &admin) == QUORUM_REFUSAL_NONE)
 		node->transfer.fails_clients = true;
@@ -424,7 +432,7 @@ quorum_stop_tick(QuorumNode *node, QuorumUpdate *update)
 			node->transfer.give_up_at = node->now.mono;
 		return;
 	}
-	if (node->role != QUORUM_ROLE_LEADER || quorum_paused(node) ||
+	if (node->role != QUORUM_ROLE_LEADER || quorum_paused(node) || node->config.manual_failover ||
 		!is_replaced_soon(node) || is_left_alone(node))
 		node->stop_by = 0;
 	else if (node->stop_by == 0 || node->now.mono >= node->stop_by + QUORUM_STOP_PATIENCE_US)
@@ -436,6 +444,37 @@ quorum_stop_tick(QuorumNode *node, QuorumUpdate *update)
 			  (node->now.mono >= node->stop_by - QUORUM_STOP_PATIENCE_US / 2 &&
 			   can_be_done_without(node))))
 		hand_over_by_itself(node, update, QUORUM_HANDOVER_PLANNED_STOP, QUORUM_STOP_LIMIT_US);
+}
+
+/* Return true if some member is ready to take over in a handover. */
+static bool
+has_handover_target(const QuorumNode *node)
+{
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		if (quorum_transfer_possible(node, i))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * In manual mode, record it when this leader would resign or hand over in automatic mode because of
+ * a fault (rule E17).
+ */
+static void
+record_withheld_handover(QuorumNode *node, QuorumUpdate *update)
+{
+	bool		would_give_way = (node->facts.postmaster_hangs && has_responsive_successor(node)) ||
+		(node->facts.wal_stalled && quorum_can_be_replaced(node)) ||
+		(node->leading.promoted && is_unfollowed_for_long(node)) ||
+		(node->leading.gate_open &&
+		 (find_better_for_long(node) >= 0 || (node->facts.space_low && has_handover_target(node))));
+
+	if (would_give_way && !node->leading.withheld)
+		quorum_emit_note(update, QUORUM_NOTE_HANDOVER_WITHHELD, node->hard.term,
+						 node->hard.node_id, 0);
+	node->leading.withheld = would_give_way;
 }
 
 bool
@@ -459,6 +498,11 @@ quorum_resign_tick(QuorumNode *node, QuorumUpdate *update)
 	if ((!node->leading.gate_open && node->leading.opened) || quorum_paused(node))
 	{
 		node->leading.unfollowed_since = 0;
+		return false;
+	}
+	if (node->config.manual_failover)
+	{
+		record_withheld_handover(node, update);
 		return false;
 	}
 	later = left_behind(node);

@@ -305,6 +305,8 @@ quorum_standing_over(QuorumNode *node)
 	node->standing.election_at = QUORUM_NEVER;
 	node->standing.round_ends_at = QUORUM_NEVER;
 	node->standing.unfit_since = 0;
+	node->standing.requested_until = 0;
+	node->standing.withheld = false;
 	node->standing.lost_rounds = 0;
 	node->standing.lost_votes = 0;
 	node->standing.late -= node->standing.late > 0 ? 1 : 0;

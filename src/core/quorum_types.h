@@ -34,6 +34,7 @@
 #define QUORUM_TERM_GAP_MAX		1000	/* V18: a candidacy never skips more terms */
 #define QUORUM_FORCE_TERM_GAP	10	/* what a forced leader is ahead of the others, at least */
 #define QUORUM_PAUSE_MAX_US		(INT64_C(86400) * 1000000)
+#define QUORUM_MANUAL_TEXT		"automatic failover is off, and there is no leader"
 #define QUORUM_PAUSED_TEXT		"the cluster is paused"	/* why a node is not electable */
 
 typedef int64_t QuorumTime;		/* microseconds */
@@ -144,6 +145,7 @@ typedef struct QuorumConfig
 	bool		auto_rewind;	/* a diverged node rewinds itself against the leader */
 	bool		strict;			/* commits never go on without another data node (Y6) */
 	bool		deputy;			/* somebody votes for this node while its server is rewound (W8) */
+	bool		manual_failover;	/* no other member is elected unless an operator asks (E16) */
 	QuorumTime	take_back_us;	/* how long a preferred member is healthy before it does (G6) */
 	bool		bootstrapped;	/* init: this running primary leads its own term (cluster of one) */
 } QuorumConfig;
@@ -351,7 +353,8 @@ typedef enum QuorumAdminType
 	QUORUM_ADMIN_SET_SITE,		/* of a learner; or of all voters */
 	QUORUM_ADMIN_PREFER,		/* a member, or no more */
 	QUORUM_ADMIN_SURVIVE_ZONE,	/* or a server only */
-	QUORUM_ADMIN_ORDER			/* SWITCHOVER, on a node that does not lead */
+	QUORUM_ADMIN_ORDER,			/* SWITCHOVER, on a node that does not lead */
+	QUORUM_ADMIN_FAILOVER		/* for limit_us, run for election in spite of manual mode */
 } QuorumAdminType;
 
 typedef struct QuorumAdmin
@@ -575,6 +578,8 @@ typedef struct QuorumView
 	char		leader_report[QUORUM_REASON_SIZE];	/* follower: its leader's QuorumFacts.reason */
 	QuorumOutlook outlook;
 	QuorumLoss	loss;
+	bool		manual_failover;	/* as in QuorumConfig */
+	bool		awaits_failover;	/* a leader could be elected, but only if an operator asks */
 	QuorumTime	paused_until;	/* wall; 0 = not paused */
 	QuorumSyncRule sync;
 	QuorumSiteBound bound;		/* follower: as told */

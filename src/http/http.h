@@ -91,6 +91,7 @@ typedef struct HttpCounts
 	uint64_t	rewinds;
 	uint64_t	clones;
 	uint64_t	refused_commits;
+	uint64_t	withheld_failovers;
 	uint64_t	frames_in;		/* frames received on the quorum port */
 	uint64_t	frames_out;
 	uint64_t	rejected_frames;

@@ -162,6 +162,13 @@ static void
 report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 {
 	report->health = HTTP_DOWN;
+	if (cluster->no_leader_reason != NULL &&
+		starts_with(cluster->no_leader_reason, QUORUM_MANUAL_TEXT))
+	{
+		add_problem(report, "Start the last leader, or elect another one:", "failover", "%s",
+					QUORUM_MANUAL_TEXT);
+		return;
+	}
 	if (cluster->no_leader_reason != NULL && cluster->paused == NULL)
 		add_problem(report, NULL, NULL, "%s", cluster->no_leader_reason);
 	else if (cluster->leader == NULL && cluster->reachable < cluster->needed)

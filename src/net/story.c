@@ -59,6 +59,10 @@ static const struct
 	"standby cluster from turn %w on: it refuses commits of clients", LEAVES_CLOCK},
 	[QUORUM_NOTE_CLUSTER_PROMOTED] = {"cluster_promoted",
 	"turn %w: this cluster accepts commits of clients", LEAVES_CLOCK},
+	[QUORUM_NOTE_ELECTION_WITHHELD] = {"failover_withheld",
+	"automatic failover is off: %p would have been elected after term %t", LEAVES_CLOCK},
+	[QUORUM_NOTE_HANDOVER_WITHHELD] = {"failover_withheld",
+	"automatic failover is off: %p would have given up term %t because of a fault", LEAVES_CLOCK},
 };
 
 const char *

@@ -169,6 +169,7 @@ sim_ask(Sim *sim, QuorumAdminType type, SimNode *node, SimTime limit, QuorumMemb
 	operator->leader = leader->index;
 	operator->life = leader->life;
 	operator->asked_at = sim->now;
+	operator->pause_requests += type == QUORUM_ADMIN_PAUSE;
 	if (type == QUORUM_ADMIN_PAUSE &&
 		sim->now + limit + 2 * sim->options.wall_off > operator->paused_until)
 		operator->paused_until = sim->now + limit + 2 * sim->options.wall_off;

@@ -209,6 +209,7 @@ sim_check_publish(Sim *sim, SimNode *node, const QuorumView *view)
 						 view->term);
 			check_election(sim, node, view->term);
 			sim_check_winner(sim, node, view);
+			sim_manual_check_winner(sim, node);
 			sim->oracle.elections++;
 			sim->oracle.elected_at = sim->now;
 		}

@@ -128,6 +128,7 @@ make_node(Sim *sim, int index, QuorumHardState *hard)
 	node->config.pg_port = 5432;
 	node->config.auto_rewind = options->auto_rewind;
 	node->config.strict = options->strict;
+	node->config.manual_failover = options->manual;
 	node->config.deputy = true;
 	node->witness = index < options->members && index >= options->members - options->witnesses;
 	hard->node_id = node->id;
@@ -166,6 +167,8 @@ sim_start(Sim *sim, const SimOptions *options)
 		sim_after(sim, options->change_every, SIM_EV_OPERATOR, NULL);
 	if (options->sites)
 		sim_after(sim, SIM_SECOND, SIM_EV_SITES, NULL);
+	if (options->manual)
+		sim_manual_start(sim);
 	if (options->heal_at > 0)
 		sim_at(sim, options->heal_at, SIM_EV_HEAL, NULL);
 	sim_majority_look(sim);
@@ -332,6 +335,9 @@ host_event(Sim *sim, SimNode *node, const SimEvent *event)
 			break;
 		case SIM_EV_SITES:
 			sim_sites_event(sim);
+			break;
+		case SIM_EV_MANUAL:
+			sim_manual_operator(sim);
 			break;
 		case SIM_EV_FAULT:
 			sim_fault_draw(sim);

@@ -35,6 +35,7 @@ typedef struct Arguments
 	bool		determinism;
 	bool		zones;			/* in every run */
 	bool		sites;			/* likewise */
+	bool		manual;			/* manual failover in every run */
 	SimBreak	broken;
 } Arguments;
 
@@ -57,8 +58,8 @@ static void
 usage(void)
 {
 	fprintf(stderr,
-			"usage: quorum_sim --seeds N [--base S] [--seconds 60] [--jobs 2] [--keep-going] [--zones|--sites]\n"
-			"       quorum_sim --seed S [--log full|notes] [--from MS] [--seconds 60] [--zones|--sites]\n"
+			"usage: quorum_sim --seeds N [--base S] [--seconds 60] [--jobs 2] [--keep-going] [--zones|--sites|--manual]\n"
+			"       quorum_sim --seed S [--log full|notes] [--from MS] [--seconds 60] [--zones|--sites|--manual]\n"
 			"       quorum_sim --check-determinism [--base S]\n"
 			"       --break NAME takes a protection of the server's side out:\n"
 			"      ");
@@ -106,6 +107,8 @@ parse(int argc, char **argv, Arguments *arguments)
 
 		if (strcmp(argv[i], "--keep-going") == 0)
 			arguments->keep_going = true;
+		else if (strcmp(argv[i], "--manual") == 0)
+			arguments->manual = true;
 		else if (strcmp(argv[i], "--zones") == 0)
 			arguments->zones = true;
 		else if (strcmp(argv[i], "--sites") == 0)
@@ -154,6 +157,7 @@ run_seed(Sim *sim, const Arguments *arguments, uint64_t seed)
 		sim_zones_draw(&options, true);
 	if (arguments->sites)
 		sim_sites_draw(&options);
+	options.manual = arguments->manual;
 	options.broken = arguments->broken;
 	return sim_run(sim, &options);
 }
@@ -206,9 +210,10 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 		if (!arguments->log_notes)
 			sim_trace_print(sim, stdout);
 		printf("[%9.3f] %s %s\n", (double) sim->now / 1000.0, verdict_name(verdict), sim->why);
-		printf("repeat: make sim SEED=0x%llx SECONDS=%lld%s%s          exit %d\n",
+		printf("repeat: make sim SEED=0x%llx SECONDS=%lld%s%s%s          exit %d\n",
 			   (unsigned long long) seed, (long long) (arguments->duration / SIM_SECOND),
-			   arguments->zones ? " ZONES=1" : "", arguments->sites ? " SITES=1" : "", (int) verdict);
+			   arguments->zones ? " ZONES=1" : "", arguments->sites ? " SITES=1" : "",
+			   arguments->manual ? " MANUAL=1" : "", (int) verdict);
 	}
 	sim_destroy(sim);
 	return verdict;

@@ -124,6 +124,7 @@ typedef struct SimOptions
 	char		zone[SIM_NODES];
 	bool		survives_zone;	/* that is to be survived, if it can be */
 	SimTime		zone_every;		/* mean, between two losses */
+	bool		manual;			/* automatic failover is off for most of the run */
 	bool		sites;			/* members have sites, and these take over from each other */
 	char		site[SIM_NODES];	/* 'e' or 'w'; 't' = a third place */
 	SimTime		site_every;		/* mean, between two events of them */

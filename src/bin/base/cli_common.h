@@ -112,6 +112,7 @@ extern int	cmd_restore(int argc, char **argv);
 extern int	cmd_token(int argc, char **argv);
 extern int	cmd_switchover(int argc, char **argv);
 extern int	cmd_pause(int argc, char **argv);
+extern int	cmd_failover(int argc, char **argv);
 extern int	cmd_resume(int argc, char **argv);
 extern int	cmd_force(int argc, char **argv);
 extern int	cmd_set(int argc, char **argv);

@@ -388,7 +388,9 @@ survey_evaluate_health(Survey *survey)
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
 	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
-		could_others_have_leader(survey);
+		could_others_have_leader(survey) &&
+		(cluster.no_leader_reason == NULL ||
+		 strstr(cluster.no_leader_reason, QUORUM_MANUAL_TEXT) == NULL);
 	cluster.isolated = survey->isolated ? result_field(status, 0, "node_name") : NULL;
 	cluster.removed = survey->removed;
 	fill_successor_health(survey, &cluster);

@@ -272,6 +272,7 @@ collect_counters(HttpCounts *counts)
 	counts->elections = pg_atomic_read_u64(&shared_counts->elections_won);
 	counts->unplanned = pg_atomic_read_u64(&shared_counts->unplanned_failovers);
 	counts->leaders_lost = pg_atomic_read_u64(&shared_counts->leaders_lost);
+	counts->withheld_failovers = pg_atomic_read_u64(&shared_counts->withheld_failovers);
 	counts->rewinds = pg_atomic_read_u64(&shared_counts->rewinds);
 	counts->clones = pg_atomic_read_u64(&shared_counts->clones);
 	counts->refused_commits = pg_atomic_read_u64(&shared_counts->refused_commits);

@@ -184,6 +184,7 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
 		pg_strcasecmp(setting->name, "quorum.allow_proxy") != 0 &&
 		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
+		pg_strcasecmp(setting->name, "quorum.automatic_failover") != 0 &&
 		/* these quorum.* settings are allowed because any future leader needs them */
 		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)
 		reject_restricted_setting(setting->name, RESTRICTION_PER_HOST);

@@ -43,6 +43,7 @@ int			pgq_heartbeat_interval = 0;
 int			pgq_promotion_limit = 60000;
 int			pgq_priority = 100;
 int			pgq_take_back_after = 60;
+static bool automatic_failover = true;
 bool		pgq_death_proof = true;
 bool		pgq_allow_local_commit = false;
 bool		pgq_strict = false;
@@ -111,6 +112,9 @@ static const Setting settings[] = {
 	{"quorum.take_back_after", "How long a preferred member is healthy before it takes the leadership back.",
 		"See \"pg_quorum set NAME --preferred\". Not twice within ten minutes.",
 	PGC_SIGHUP, GUC_UNIT_S, NULL, &pgq_take_back_after, NULL, 1, SECS_PER_DAY},
+	{"quorum.automatic_failover", "Elects another leader automatically when the leader fails.",
+		"When off, the cluster waits for the last leader or for \"pg_quorum failover\".",
+	PGC_SIGHUP, 0, NULL, NULL, &automatic_failover, 0, 0},
 	{"quorum.death_proof", "Two refused connections prove that a leader is dead.",
 		"Turn it off where a firewall refuses connections on behalf of hosts that are alive.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_death_proof, 0, 0},
@@ -343,6 +347,7 @@ pgq_guc_build_core_config(QuorumConfig *config)
 	config->priority = (uint8) pgq_priority;
 	config->take_back_us = pgq_take_back_after * USECS_PER_SEC;
 	config->pg_port = (uint16) PostPortNumber;
+	config->manual_failover = !automatic_failover;
 	config->strict = pgq_strict;
 	config->auto_rewind = pgq_auto_rewind;
 

@@ -109,6 +109,7 @@ count_event(const char *event)
 		{"candidate", &counts->candidacies},
 		{"elected", &counts->elections_won},
 		{"leader_lost", &counts->leaders_lost},
+		{"failover_withheld", &counts->withheld_failovers},
 		{"rewound", &counts->rewinds},
 		{"cloned", &counts->clones},
 	};

@@ -108,6 +108,8 @@ describe_request(const QuorumAdmin *request)
 			return errdetail("Member \"%s\" is being changed.", request->name);
 		case QUORUM_ADMIN_PAUSE:
 			return errdetail("A pause is being started or ended.");
+		case QUORUM_ADMIN_FAILOVER:
+			return errdetail("An election is being requested.");
 		case QUORUM_ADMIN_SURVIVE_ZONE:
 			return errdetail("What the cluster survives is being changed.");
 		case QUORUM_ADMIN_FORCE:

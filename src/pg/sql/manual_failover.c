@@ -1,0 +1,60 @@
+/*
+ * manual_failover.c
+ *	  quorum.failover(): let this member run for election although failover is manual.
+ *
+ * The election is an ordinary one.  It needs a majority, and a member that lacks an acknowledged
+ * commit cannot win it (see core/quorum_manual_failover.c).  Runs in a backend on a standby.
+ */
+#include "postgres.h"
+
+#include "utils/builtins.h"
+
+#include "core/quorum_members.h"
+#include "sql.h"
+
+#define POLL_MS		10
+
+PG_FUNCTION_INFO_V1(pgq_failover);
+
+/* Raise the error for an election that has not produced a leader in time. */
+static void
+report_no_leader(const QuorumView *view)
+{
+	char		buffer[QUORUM_REASON_SIZE];
+	const char *reason = pgq_reason_for_node_status(view, buffer);
+
+	if (!view->electable)
+		reason = view->not_electable;
+	else if (reason[0] == '\0' || view->awaits_failover)
+		reason = "too few voters answer, or another member has more WAL";
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("no leader was elected in time"),
+			 errdetail("This member was not elected: %s.", reason),
+			 errhint("\"pg_quorum failover\" without a name lets every member run for election.")));
+}
+
+/*
+ * quorum.failover(timeout interval): return the name of the leader as soon as there is one.  That
+ * may be another member, and it may have been the leader before the call.
+ */
+Datum
+pgq_failover(PG_FUNCTION_ARGS)
+{
+	QuorumAdmin	request = {.type = QUORUM_ADMIN_FAILOVER,.limit_us = pgq_timeout_arg(fcinfo, 0)};
+	uint64		give_up_at = pgq_now_mono() + request.limit_us;
+	QuorumView *view = palloc(sizeof(QuorumView));
+	bool		requested = false;
+	const QuorumMemberView *leader;
+
+	pgq_require_part(view);
+	while ((leader = quorum_view_find(view, view->leader)) == NULL)
+	{
+		if (pgq_now_mono() >= give_up_at)
+			report_no_leader(view);
+		requested = requested || pgq_try_worker(&request, request.limit_us);
+		pgq_latch_sleep(POLL_MS);
+		pgq_require_part(view);
+	}
+	PG_RETURN_TEXT_P(cstring_to_text(leader->member.name));
+}

@@ -1,0 +1,94 @@
+# With quorum.automatic_failover = off, only the last leader or a member that an operator asks becomes the leader (E16, E17).
+
+use QuorumTest;
+use HTTP::Tiny;
+use PostgreSQL::Test::Cluster;
+use QuorumAlerts;
+use QuorumByCommand;
+
+my %http = map { $_ => PostgreSQL::Test::Cluster::get_free_port() } 1 .. 3;
+
+sub command { my (@arguments) = @_; my ($status, @output) = run_it('pg_quorum', @arguments); return ($status, join '', @output) }
+sub must_work { my (@arguments) = @_; my ($status, $output) = command(@arguments); return $status == 0 ? $output : die "@arguments: $output\n" }
+sub start { my ($number) = @_; return run_it('pg_ctl', 'start', '-D', directory($number), '-l', directory($number) . '/server.log') }
+sub wait_until_healthy { my ($number) = @_; return wait_until('a healthy cluster', sub { (command('status', '-D', directory($number)))[0] == 0 }) }
+sub metrics { my (@numbers) = @_; return { map { ("n$_" => HTTP::Tiny->new(timeout => 5)->get("http://127.0.0.1:$http{$_}/metrics")->{content}) } @numbers } }
+
+sub count_events
+{
+	my ($event, @numbers) = @_;
+	my $count = 0;
+
+	$count += ask($_, "SELECT count(*) FROM quorum.history WHERE event = '$event'") // 0 for @numbers;
+	return $count;
+}
+
+sub wait_for_operator_hint
+{
+	my (@numbers) = @_;
+
+	for my $number (@numbers)
+	{
+		wait_until("n$number waits for an operator", sub { (ask($number, 'SELECT reason FROM quorum.status') // '') =~ /pg_quorum failover/ });
+	}
+	return;
+}
+
+must_work('init', '--initdb', place(1), @settings, "--http=127.0.0.1:$http{1}", "--token-file=$token");
+must_work('join', place($_), @settings, "--http=127.0.0.1:$http{$_}", "\@$token") for 2, 3;
+must_work('settings', '-D', directory(1), '--yes', 'quorum.automatic_failover=off');
+ask(1, 'CREATE TABLE t AS SELECT 1 AS i; CREATE ROLE tenant');
+wait_until_healthy(1);
+like(must_work('check', '-D', directory(1)), qr/automatic failover is off/, 'check names the mode');
+like((command('failover', '-D', directory(2)))[1], qr/"n1" is the leader.*switchover/s, 'with a leader, the command refers to switchover');
+is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)', 'EXECUTE')}), 'f', 'an ordinary role may not request an election');
+
+# ---- the leader fails and returns ----
+
+my $before = metrics(2, 3);
+kill_node(1);
+wait_for_operator_hint(2, 3);
+cmp_ok(count_events('failover_withheld', 2, 3), '>=', 1, 'the history records the failover that would have happened');
+ok(eval { wait_until('the alert', sub { fires('QuorumFailoverWithheld', $before, metrics(2, 3)) }) }, 'QuorumFailoverWithheld fires');
+my ($status, $output) = command('status', '-D', directory(2));
+is($status, 2, 'status reports that the cluster is down');
+like($output, qr/automatic failover is off.*pg_quorum failover/s, 'it names the command');
+unlike($output, qr/force|cut off/, 'it suggests neither force nor a partition');
+start(1);
+wait_until_healthy(1);
+is(leader(), 1, 'the last leader leads again');
+
+# ---- a planned stop hands nothing over, and the operator elects ----
+
+ask(1, 'INSERT INTO t VALUES (2)');
+run_it('pg_ctl', 'stop', '-D', directory(1), '-m', 'fast');
+wait_for_operator_hint(2, 3);
+is(count_events('candidate', 2, 3), 0, 'no standby has run for election');
+like(must_work('failover', 'n3', '-D', directory(2)), qr/^n3 is the leader$/m, 'the operator elects the member of its choice');
+wait_until('writes', sub { defined ask(3, 'INSERT INTO t VALUES (3)') });
+is(ask(3, 'SELECT count(DISTINCT i) FROM t'), 3, 'no row is lost');
+start(1);
+wait_until_healthy(3);
+
+# ---- a switchover works, and an election needs a majority ----
+
+must_work('switchover', '--to=n1', '-D', directory(3));
+is(leader(), 1, 'a switchover works');
+wait_until_healthy(1);
+kill_node(3);
+ask(1, 'INSERT INTO t VALUES (4)');
+kill_node(1);
+wait_until('n2 has lost its leader', sub { ask(2, q{SELECT count(*) = 0 FROM quorum.members WHERE role = 'leader'}) eq 't' });
+($status, $output) = command('failover', '--wait=1', '-D', directory(2));
+is($status, 1, 'without a majority the command fails');
+like($output, qr/1 of 3 voters is reachable/, 'it says why');
+
+# ---- a member that lacks a commit cannot be chosen ----
+
+start(3);
+wait_for_operator_hint(2);
+is((command('failover', 'n3', '--wait=1', '-D', directory(2)))[0], 1, 'a member that lacks a commit is not elected');
+is(count_events('candidate', 2), 0, 'the member that refused it does not run for election by itself');
+like(must_work('failover', '-D', directory(3)), qr/^n2 is the leader$/m, 'without a name, the member with the most WAL is elected');
+
+done_testing();
