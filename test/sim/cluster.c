@@ -269,6 +269,8 @@ liveness_event(Sim *sim, const SimEvent *event)
 		sim_heal(sim);
 	else if (event->type == SIM_EV_DEADLINE && !sim->over)
 		sim_liveness_deadline(sim);
+	else if (event->type == SIM_EV_MANUAL)
+		sim_manual_operator(sim);
 	else if (event->type == SIM_EV_MAJORITY)
 		sim_majority_look(sim);
 	else if (event->type == SIM_EV_LACKS_OVER)
@@ -335,9 +337,6 @@ host_event(Sim *sim, SimNode *node, const SimEvent *event)
 			break;
 		case SIM_EV_SITES:
 			sim_sites_event(sim);
-			break;
-		case SIM_EV_MANUAL:
-			sim_manual_operator(sim);
 			break;
 		case SIM_EV_FAULT:
 			sim_fault_draw(sim);

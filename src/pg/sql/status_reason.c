@@ -230,7 +230,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (view->removed)
 		return "it " PGQ_REMOVED_TEXT;
 	if (view->awaits_failover && view->electable)
-		return QUORUM_MANUAL_TEXT ": start the last leader, or run \"pg_quorum failover\"";
+		return QUORUM_MANUAL_TEXT ": start the last leader, or run pg_quorum failover";
 	describe_duplicated_member(view, buffer);
 	/* A wrong address explains why no leader is known, so report it before missing voters. */
 	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
