@@ -175,9 +175,18 @@ ok(becomes('ready', 's', $n3), '... until the slot no longer needs the mappings'
 
 # ---- a restart of all members ----
 
+# No checkpoint saves this position.
+sql('INSERT INTO t VALUES (0)');
+rows('get', 's');
+my $confirmed = slot_field($n2, 's', 'confirmed_flush_lsn');
+wait_for_state_of('s', $n1, $n3);
 sql('INSERT INTO t VALUES (9)');
 $cluster->wait_for_replay($_) for $n1, $n3;
 $cluster->kill_all($_) for $n1, $n3, $n2;
+$cluster->start_without_waiting($n2);
+ok($cluster->seen_within(30, sub { slot_field($n2, 's', 'confirmed_flush_lsn') eq $confirmed }),
+	'a crashed leader recovers the position of its slot');
+$cluster->kill_all($n2);
 $cluster->start_without_waiting($_) for $n1, $n3;
 $leader = $cluster->wait_for_leader;
 is(rows('get', 's'), 'n:9 price:null', 'copies survive a crash of the standbys');

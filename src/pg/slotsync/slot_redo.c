@@ -13,7 +13,7 @@
  * A ready copy is saved by restartpoints.  After a crash, replay repeats the records since the last
  * restartpoint, so a copy can be newer than a record.  So can a former leader's own slot, if it
  * advanced after its last record.  The marker file tells whether both are the same slot, in which
- * case we keep the later value of each position.
+ * case we keep the later value of each position.  That also restores what a slot had not saved.
  *
  * The startup process must not own a slot that reserves WAL, because a restartpoint that
  * invalidates the slot would terminate its owner.  So we change slots without acquiring them.
@@ -174,10 +174,15 @@ drop_slot(const char *name)
 
 /* ---- applying a record ---- */
 
+/*
+ * Return true if the local slot, or its absence, is more recent than the record.  A former leader
+ * knows better than its own records which slots exist.
+ */
 static bool
 is_newer_than_record(const SlotMarker *marker, const SlotRecord *record)
 {
-	return marker->tli > record->header.tli ||
+	return pgq_timeline_led_before_boot() >= record->header.tli ||
+		marker->tli > record->header.tli ||
 		(marker->tli == record->header.tli && marker->lsn > record->lsn);
 }
 
@@ -297,8 +302,14 @@ redo_listed_slot(void *argument)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("a slot of the same name was created on this standby")));
-	if (index >= 0 && is_newer_than_record(&marker, step->record))
+	if (is_newer_than_record(&marker, step->record))
+	{
+		/* The marker is saved at once, but the positions may date from the last checkpoint. */
+		if (index >= 0 && local.data.persistency == RS_PERSISTENT &&
+			is_intact_copy(index, &local, &marker, step->logged))
+			advance_ready_copy(step, &local);
 		return;
+	}
 	if (index >= 0 && is_intact_copy(index, &local, &marker, step->logged))
 	{
 		if (local.data.persistency == RS_PERSISTENT)
@@ -433,10 +444,7 @@ redo_slot_record(XLogReaderState *reader)
 	pgq_builtin_slotsync_note_slot_record(record.header.tli);
 	if (snapshots == NULL || !pgq_is_member() || !pgq_slotsync_is_configured())
 		record.header.count = 0;
-
-	/* A former leader's slots are newer than its own records. */
-	if (record.header.tli > pgq_timeline_led_before_boot())
-		apply_record(&record, snapshots);
+	apply_record(&record, snapshots);
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }
