@@ -193,6 +193,18 @@ is(rows('get', 's'), 'n:9 price:null', 'copies survive a crash of the standbys')
 $cluster->start($n2);
 $cluster->wait_for_followers;
 
+# ---- a rolling restart that lowers a limit ----
+
+# The next leader runs with hot_standby off.
+sql('INSERT INTO t VALUES (10)');
+$old = $leader;
+$cluster->wait_for_replay($_) for $cluster->followers;
+ok(PostgreSQL::Test::Utils::run_log([ 'pg_quorum', 'settings', 'max_locks_per_transaction=60', '--yes', '-d', $leader->connstr('postgres') ]),
+	'a limit can be lowered while there is a slot');
+$leader = $cluster->wait_for_leader(not => $old);
+is(rows('get', 's'), 'n:10 price:null', '... and the consumer continues on the new leader');
+$cluster->wait_for_followers;
+
 # ---- a standby without a free slot ----
 
 my ($full) = $cluster->followers;

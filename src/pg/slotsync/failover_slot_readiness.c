@@ -23,6 +23,7 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "preflight/preflight.h"
 #include "slot_record.h"
 #include "slotsync.h"
 
@@ -66,11 +67,15 @@ hash_slot_name(const char *name)
  * Return true if this server's configuration lets it keep copies of logical slots, whether or not
  * there are any now.  PostgreSQL would refuse to start with a logical slot if wal_level or
  * hot_standby did not allow it.  A delayed standby never becomes the leader.
+ *
+ * A standby that has hot_standby forced off by a rolling restart is the next leader, so it needs
+ * the copies.  slot_marker.c removes them whenever they would prevent its start.
  */
 bool
 pgq_slotsync_is_configured(void)
 {
-	return wal_level >= PGQ_LOGICAL_WAL_LEVEL && EnableHotStandby && pgq_replay_delay == 0;
+	return wal_level >= PGQ_LOGICAL_WAL_LEVEL && pgq_replay_delay == 0 &&
+		(EnableHotStandby || pgq_fallback_is_lowering_limits());
 }
 
 /*

@@ -169,6 +169,25 @@ mark_slot_at_boot(const char *name)
 }
 
 /*
+ * Discard the named slot if it is a copy and hot_standby is off, because PostgreSQL 16 and later
+ * would refuse to start as a standby.  The startup process removes directories that end in ".tmp".
+ * If this server is to keep copies, replay creates them again before the next restartpoint.
+ */
+static void
+discard_copy_if_it_prevents_startup(const char *name)
+{
+	char		path[MAXPGPATH];
+	char		discarded[MAXPGPATH];
+
+	if (!PGQ_STANDBY_CAN_DECODE || EnableHotStandby || !pgq_slot_is_copy(name))
+		return;
+	snprintf(path, sizeof(path), SLOT_DIR "/%s", name);
+	snprintf(discarded, sizeof(discarded), SLOT_DIR "/%s.tmp", name);
+	if (rename(path, discarded) != 0)
+		(void) pgq_file_complain("rename directory", path);
+}
+
+/*
  * Mark the slots that exist at boot.  Runs in the postmaster, before any session exists.
  *
  * We do not parse the slots' state files, so physical slots other than the members' are marked too.
@@ -190,9 +209,11 @@ mark_existing_slots_at_boot(void)
 			Max(control.checkPointCopy.ThisTimeLineID, control.minRecoveryPointTLI);
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
-		if (strchr(entry->d_name, '.') == NULL &&
-			pgq_slot_name_to_node_id(entry->d_name) == QUORUM_NO_NODE)
-			all_marked &= mark_slot_at_boot(entry->d_name);
+		if (strchr(entry->d_name, '.') != NULL ||
+			pgq_slot_name_to_node_id(entry->d_name) != QUORUM_NO_NODE)
+			continue;
+		all_marked &= mark_slot_at_boot(entry->d_name);
+		discard_copy_if_it_prevents_startup(entry->d_name);
 	}
 	if (directory != NULL)
 		closedir(directory);

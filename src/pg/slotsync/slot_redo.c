@@ -528,7 +528,13 @@ pgq_slot_redo(XLogReaderState *record)
 		((const xl_parameter_change *) XLogRecGetData(record))->wal_level < WAL_LEVEL_LOGICAL)
 		invalidate_unprotected_slots(current_timeline());
 	else if (info == XLOG_END_OF_RECOVERY || info == XLOG_CHECKPOINT_SHUTDOWN)
+	{
 		timeline_is_unchecked = true;
+
+		/* From version 17 on we rely on recovery conflicts, which only a hot standby detects. */
+		if (!EnableHotStandby)
+			invalidate_unprotected_slots(current_timeline());
+	}
 	else if (info == XLOG_NOOP && XLogRecGetDataLen(record) >= sizeof(SlotRecordHeader) &&
 			 memcmp(XLogRecGetData(record), SLOT_RECORD_MAGIC, strlen(SLOT_RECORD_MAGIC)) == 0)
 		redo_slot_record(record);
