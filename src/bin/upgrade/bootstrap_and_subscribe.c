@@ -547,8 +547,7 @@ find_database_with_changed_access(const UpgradeState *upgrade)
 
 /*
  * Check that the old leader has a slot for each database; if not, log the likely cause.  A failover
- * loses the slots before PostgreSQL 17, and in later versions if they had not been synchronized
- * yet.
+ * loses the slots if the new leader had no ready copies of them.
  */
 static bool
 check_leader_has_slots(const UpgradeState *upgrade)
@@ -566,8 +565,7 @@ check_leader_has_slots(const UpgradeState *upgrade)
 	}
 	pg_log_error("\"%s\" leads, and does not have the slots that the copy reads",
 				 upgrade->survey->leader->name);
-	pg_log_error_hint("Start the member that led before, and run this again: it leads again, and the copy "
-					  "continues. If that server is lost, begin again with --remove.");
+	pg_log_error_hint("Remove the copy with --remove, and make it again.");
 	return false;
 }
 

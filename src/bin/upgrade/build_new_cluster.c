@@ -386,7 +386,7 @@ catch_up_and_sync_globals(const UpgradeState *upgrade)
 {
 	ClusterPair pair = {0};
 	bool		synced = new_cluster_catch_up_briefly(upgrade) &&
-		cluster_pair_connect_switching_if_needed(upgrade, &pair) &&
+		cluster_pair_connect(upgrade, &pair) &&
 		sync_roles_and_global_privileges(&pair.old, &pair.new, false);
 
 	PQfinish(pair.old.leader);

@@ -277,7 +277,7 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 {
 	ClusterPair pair;
 
-	if (!cluster_pair_connect_switching_if_needed(&opts->upgrade, &pair))
+	if (!cluster_pair_connect(&opts->upgrade, &pair))
 		return exit_code_for(false);
 	if (opts->finish)
 		return exit_code_for(confirm(opts, "End the way back?") && cutover_finalize_and_drop_replication(&pair));
@@ -340,22 +340,6 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 	pg_log_error_hint("Type the command there. If that copy is of no use any more, remove it with --remove, "
 					  "there or here.");
 	return true;
-}
-
-/*
- * Make the member that has the upgrade's logical slots the leader, and reconnect to it.  This lets
- * replication continue after a failover in the old cluster.
- */
-static bool
-reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
-{
-	UpgradeEnv *env = &opts->upgrade.env;
-
-	*code = EXIT_DEGRADED;
-	if (!switchover_to_member_with_upgrade_slots(&opts->upgrade.common, env->new_version))
-		return false;
-	PQfinish(env->leader);
-	return connect_old_leader(env, &opts->upgrade.common, code);
 }
 
 /*
@@ -485,9 +469,6 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 		PQfinish(env->leader);
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&env->report);
 	}
-	if (!opts->remove && copy_is_complete_and_running(upgrade) &&
-		!reconnect_to_slot_owner(opts, &code))
-		return code;
 	if (!upgrade_lock_and_init_state(upgrade))
 		return EXIT_DEGRADED;
 	if (opts->lost)

@@ -78,14 +78,11 @@ connect_cluster(const CommonOptions *common, Cluster *cluster)
 }
 
 /*
- * Connect to the leaders of the old and the new cluster, and fill in *pair.
- *
- * After a failover in the new cluster, the logical slots from which the old cluster replicates can
- * be on a standby.  In that case, make that standby the leader first.  Returns false after logging
- * an error if a cluster has no leader, or if both clusters accept writes.
+ * Connect to the leaders of the old and the new cluster, and fill in *pair.  Returns false after
+ * logging an error if a cluster has no leader, or if both clusters accept writes.
  */
 bool
-cluster_pair_connect_switching_if_needed(const UpgradeState *upgrade, ClusterPair *pair)
+cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 {
 	CommonOptions common = upgrade->common;
 
@@ -97,7 +94,6 @@ cluster_pair_connect_switching_if_needed(const UpgradeState *upgrade, ClusterPai
 	pair->old.version = PQserverVersion(upgrade->env.leader) / 10000;
 	pair->new.version = upgrade->env.new_version;
 	return connect_cluster(&upgrade->common, &pair->old) &&
-		switchover_to_member_with_upgrade_slots(&common, pair->old.version) &&
 		connect_cluster(&common, &pair->new) &&
 		(pair->old.is_standby_cluster || pair->new.is_standby_cluster ||
 		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",

@@ -27,8 +27,7 @@ typedef struct ClusterPair
 } ClusterPair;
 
 /* connect_both_clusters.c */
-extern bool cluster_pair_connect_switching_if_needed(const UpgradeState *upgrade,
-													 ClusterPair *pair);
+extern bool cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair);
 
 extern PGconn *cluster_connect_database(const Cluster *cluster, const char *database);
 

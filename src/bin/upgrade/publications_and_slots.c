@@ -7,6 +7,7 @@
  */
 #include "cutover.h"
 
+#define STANDBY_QUERY_TIMEOUT_MS		5000
 #define CREATE_SLOT_TIMEOUT_MS			(12 * 3600 * 1000)	/* waits for running write
 															 * transactions */
 
@@ -210,6 +211,47 @@ drop_upgrade_objects_in_database(PGconn *conn)
 		sql_exec(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && ddl_replication_uninstall(conn) &&
 		replica_identity_restore_and_drop_schema(conn) &&
 		sql_exec_statements_from_query(conn, reset_role_settings_sql, 0, NULL, conn);
+}
+
+/* Return the member's number of valid upgrade slots as a string, or NULL if it is unreachable. */
+static char *
+count_upgrade_slots(const Member *member, int subscriber_version)
+{
+	if (member->endpoint == NULL || member->endpoint->error != NULL)
+		return NULL;
+	return query_value(member->endpoint->conn,
+						 psprintf("SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots"
+								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'"
+								  " AND wal_status IS DISTINCT FROM 'lost'", subscriber_version), 0, NULL, STANDBY_QUERY_TIMEOUT_MS);
+}
+
+/*
+ * Drop the upgrade's inactive slots on all reachable standbys.  Release 1.3 leaves them on a former
+ * leader, where they would retain WAL.  Synchronized slots cannot be dropped, and disappear
+ * automatically.  A failure is only a warning.
+ */
+static void
+drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		char	   *count = member == survey->leader ? NULL :
+			count_upgrade_slots(member, subscriber_version);
+
+		if (count != NULL && atoi(count) > 0 &&
+			!query_command(member->endpoint->conn,
+							psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
+									 " FROM pg_catalog.pg_replication_slots"
+									 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active%s", subscriber_version,
+									 PQserverVersion(member->endpoint->conn) >= 170000 ? " AND NOT synced" : ""),
+							0, NULL, STANDBY_QUERY_TIMEOUT_MS))
+		{
+			pg_log_warning("\"%s\" keeps the slots \"quorum_to_%d_…\"", member->name, subscriber_version);
+			pg_log_warning_hint("There, run \"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
+								" WHERE slot_name ~ '^quorum_to_%d_'\".", subscriber_version);
+		}
+	}
 }
 
 /*

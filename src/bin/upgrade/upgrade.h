@@ -135,11 +135,6 @@ extern bool publisher_recreate_logical_slots(UpgradeState *upgrade);
 extern char *publisher_slot_name(const UpgradeState *upgrade, const Database *database);
 extern bool publisher_drop_upgrade_objects(const UpgradeState *upgrade);
 
-/* slots_after_failover.c */
-extern bool switchover_to_member_with_upgrade_slots(const CommonOptions *common,
-													int subscriber_version);
-extern void drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version);
-
 /* copy_and_recover_to_slot_lsn.c */
 extern bool physical_copy_create_slot_and_backup(UpgradeState *upgrade);
 extern bool physical_copy_recover_prepare_and_stop(UpgradeState *upgrade);
