@@ -298,3 +298,19 @@ BEGIN
 	END LOOP;
 END
 $$;
+
+CREATE FUNCTION quorum.hba_move(rule text, before text) RETURNS void
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_hba_move';
+COMMENT ON FUNCTION quorum.hba_move(text, text) IS
+	'on the leader: place a cluster-wide access rule directly before another one, or last if that is null';
+REVOKE ALL ON FUNCTION quorum.hba_move(text, text) FROM PUBLIC;
+
+CREATE FUNCTION quorum.get_hidden_hba_rules(OUT rule text, OUT hidden_by text, OUT completely boolean)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10
+AS 'MODULE_PATHNAME', 'pgq_get_hidden_hba_rules';
+COMMENT ON FUNCTION quorum.get_hidden_hba_rules() IS
+	'cluster-wide access rules that an earlier line of this server''s pg_hba.conf hides';
+REVOKE ALL ON FUNCTION quorum.get_hidden_hba_rules() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.get_hidden_hba_rules() TO pg_monitor;

@@ -17,6 +17,8 @@
 
 #include "common/username.h"
 
+#include "bin/base/config_syntax.h"
+
 /*
  * Append a setting to the list, without copying the strings.  Exits if the list is full.
  */
@@ -30,26 +32,53 @@ settings_add(Settings *settings, const char *name, const char *value)
 }
 
 /*
- * Append a NAME=VALUE assignment from the command line to the list.  Exits with EXIT_USAGE if it is
- * malformed.
+ * Parse a setting and append it to the list.  "location" is the file name and line number, or NULL
+ * for a command-line argument.  Exits with EXIT_USAGE if the setting is malformed.
+ */
+static void
+parse_and_add_setting(Settings *settings, const char *line, const char *location)
+{
+	char	   *name;
+	char	   *value;
+	const char *hint = config_parse_setting(line, location != NULL, &name, &value);
+
+	if (hint == NULL && (pg_strcasecmp(name, "include") == 0 || pg_strncasecmp(name, "include_", 8) == 0))
+		hint = "Include directives are not supported. Specify the settings of the included file instead.";
+	if (hint != NULL)
+	{
+		pg_log_error("%s\"%s\" is not a setting", location != NULL ? location : "", config_trim(line));
+		pg_log_error_hint("%s", hint);
+		exit(EXIT_USAGE);
+	}
+	if (!check_no_newline(psprintf("the value of %s", name), value))
+		exit(EXIT_USAGE);
+	settings_add(settings, name, value);
+}
+
+/*
+ * Append a setting from the command line to the list: NAME=VALUE, or a line of postgresql.conf.
+ * Exits with EXIT_USAGE if it is malformed.
  */
 void
 settings_add_from_assignment(Settings *settings, const char *assignment)
 {
-	const char *equals = strchr(assignment, '=');
+	parse_and_add_setting(settings, assignment, NULL);
+}
 
-	if (equals == NULL || equals == assignment ||
-		strspn(assignment, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.") !=
-		(size_t) (equals - assignment))
+/*
+ * Append the settings in "text", the contents of a file in the syntax of postgresql.conf, to the
+ * list.  "path" is for messages.  Exits with EXIT_USAGE if a line is malformed.
+ */
+void
+settings_add_from_file_text(Settings *settings, char *text, const char *path)
+{
+	char	   *line;
+
+	for (int number = 1; (line = strsep(&text, "\n")) != NULL; number++)
 	{
-		pg_log_error("\"%s\" is not a setting", assignment);
-		pg_log_error_hint("Write NAME=VALUE.");
-		exit(EXIT_USAGE);
+		if (!config_line_is_empty(line))
+			parse_and_add_setting(settings, line, psprintf("%s, line %d: ", path, number));
 	}
-	if (!check_no_newline(psprintf("the value of %.*s", (int) (equals - assignment), assignment),
-						  equals + 1))
-		exit(EXIT_USAGE);
-	settings_add(settings, pnstrdup(assignment, equals - assignment), equals + 1);
 }
 
 /*

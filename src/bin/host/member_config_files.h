@@ -26,16 +26,19 @@
 #define READ_DATA_FILE_FUNCTIONS \
 	"quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean)"
 
+#define SETTINGS_MAX	512	/* enough for a complete postgresql.conf */
+
 /* A list of configuration settings, as name/value pairs.  The strings are not copied. */
 typedef struct Settings
 {
-	const char *names[64];
-	const char *values[64];
+	const char *names[SETTINGS_MAX];
+	const char *values[SETTINGS_MAX];
 	int			count;
 } Settings;
 
 extern void settings_add(Settings *settings, const char *name, const char *value);
 extern void settings_add_from_assignment(Settings *settings, const char *assignment);
+extern void settings_add_from_file_text(Settings *settings, char *text, const char *path);
 extern bool option_add_setting(const Option *option, char *value);
 extern bool option_set_http_address(const Option *option, char *value);
 

@@ -8,7 +8,20 @@
  */
 #include "settings_hba_restart.h"
 
+#include "bin/base/config_syntax.h"
+#include "bin/base/file_io.h"
+
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
+
+/* The change requested on the command line. */
+typedef struct HbaChange
+{
+	bool		adds;			/* add the rules; otherwise remove them */
+	const char **rules;
+	int			count;			/* 0 = only list the rules */
+	bool		first;			/* place the rules before all other cluster-wide rules */
+	const char *before;			/* place the rules before this one; NULL = append new rules */
+} HbaChange;
 
 static const MemberValuesQuery rules_query = {
 	.table_sql = "SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place",
@@ -18,9 +31,12 @@ static const MemberValuesQuery rules_query = {
 static const char help[] =
 "pg_quorum hba: access rules that all members have in common.\n\n"
 "Usage:\n  pg_quorum hba [list] [connection options]\n"
-"  pg_quorum hba add RULE [connection options]\n"
-"  pg_quorum hba remove RULE [connection options]\n\n"
+"  pg_quorum hba add RULE | --file=FILE [--first | --before=RULE] [connection options]\n"
+"  pg_quorum hba remove RULE | --file=FILE [connection options]\n\n"
 "RULE is a line of pg_hba.conf, such as \"host shop app 10.0.0.0/24 scram-sha-256\".\n\n"
+"  -f, --file=FILE        read rules in the syntax of pg_hba.conf; - is standard input\n"
+"      --first            place the rules before all other cluster-wide rules\n"
+"      --before=RULE      place the rules before this cluster-wide rule\n\n"
 COMMON_HELP
 "\nThe rules are the last lines of pg_hba.conf: lines that a member has itself count first.\n"
 "To change them, be a superuser of the server in -D, or name one of the leader with -U.\n"
@@ -58,77 +74,331 @@ print_rules(const Survey *survey, const MemberValues *states)
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 
-static void
-print_members_with_rule(const Survey *survey, const MemberValues *states, const char *rule)
+/* Return the number of the row that holds this rule, ignoring whitespace and comments, or -1. */
+static int
+find_rule(const PGresult *rows, const char *rule)
 {
-	const PGresult *rows = member_settings_reference_rows(survey, states);
+	int			found = -1;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		const char *members = strcmp(result_field(rows, i, "value"), rule) == 0 ?
-			member_settings_list_members_in_state(survey, states, rows, i, "applied") : NULL;
+		const char *stored = result_field(rows, i, "value");
 
-		if (members != NULL)
-			printf("added on %s\n", members);
+		if (strcmp(stored, rule) == 0 || (found < 0 && config_hba_rules_equal(stored, rule)))
+			found = i;
 	}
+	return found;
+}
+
+/* Return the members that report "state" for the rule, or NULL if there are none. */
+static const char *
+list_members_with_rule_state(const Survey *survey, const MemberValues *states, const char *rule,
+							 const char *state)
+{
+	const PGresult *rows = member_settings_reference_rows(survey, states);
+	int			row = find_rule(rows, rule);
+
+	if (row < 0)
+		return NULL;
+	return member_settings_list_members_in_state(survey, states, rows, row, state);
+}
+
+static bool
+change_has_rule(const HbaChange *change, const char *rule)
+{
+	for (int i = 0; i < change->count; i++)
+	{
+		if (config_hba_rules_equal(change->rules[i], rule))
+			return true;
+	}
+	return false;
+}
+
+/* ---- warnings about hidden rules ---- */
+
+/* Return true if a result of quorum.get_hidden_hba_rules() has the same finding as this row. */
+static bool
+has_same_finding(const PGresult *findings, const PGresult *rows, int row)
+{
+	for (int i = 0; findings != NULL && i < PQntuples(findings); i++)
+	{
+		if (strcmp(result_field(findings, i, "rule"), result_field(rows, row, "rule")) == 0 &&
+			strcmp(result_field(findings, i, "hidden_by"), result_field(rows, row, "hidden_by")) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Print the warning for findings[member], row "row", unless an earlier member has it too. */
+static void
+warn_hidden_rule(const Survey *survey, PGresult *const *findings, int member, int row,
+				 const PGresult *cluster_rules)
+{
+	const char *rule = result_field(findings[member], row, "rule");
+	const char *hidden_by = result_field(findings[member], row, "hidden_by");
+	const char *members = survey->members[member].name;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (i == member || !has_same_finding(findings[i], findings[member], row))
+			continue;
+		if (i < member)
+			return;
+		members = psprintf("%s, %s", members, survey->members[i].name);
+	}
+	if (is_true(result_field(findings[member], row, "completely")))
+		pg_log_warning("rule \"%s\" has no effect on %s", rule, members);
+	else
+		pg_log_warning("rule \"%s\" does not reject all matching connections on %s", rule, members);
+	pg_log_warning_detail("The earlier rule \"%s\" takes precedence.", hidden_by);
+	if (find_rule(cluster_rules, hidden_by) >= 0 && !config_hba_rules_equal(rule, hidden_by))
+		pg_log_warning_hint("To change the order: %s",
+							command_line_for_hint(psprintf("hba add --before=%s %s", shell_quote_word(hidden_by),
+														   shell_quote_word(rule))));
+	else
+		pg_log_warning_hint("A member's own lines precede the cluster-wide rules. Edit its pg_hba.conf if the order is wrong.");
 }
 
 /*
- * Perform the action "add" or "remove", or none if rule is NULL, and then list the rules.  Returns
- * the exit code.
+ * Warn about each cluster-wide rule that an earlier line hides completely, and about "reject" rules
+ * that it hides in part if the change added one of the two.  A member that cannot run the query,
+ * for example one of release 1.3, is skipped.
+ */
+static void
+warn_hidden_rules(const Survey *survey, const MemberValues *states, const HbaChange *change)
+{
+	const PGresult *rules = member_settings_reference_rows(survey, states);
+	PGresult   *findings[MEMBERS_MAX] = {NULL};
+
+	/* An error result has no rows. */
+	for (int i = 0; i < survey->count && !interrupted(); i++)
+	{
+		if (states->rows[i] != NULL)
+			findings[i] = query(survey->members[i].endpoint->conn, "SELECT * FROM quorum.get_hidden_hba_rules()",
+								0, NULL, survey->spec->timeout_ms, NULL, NULL);
+	}
+	for (int i = 0; i < survey->count; i++)
+	{
+		for (int row = 0; findings[i] != NULL && row < PQntuples(findings[i]); row++)
+		{
+			if (is_true(result_field(findings[i], row, "completely")) ||
+				change_has_rule(change, result_field(findings[i], row, "rule")) ||
+				change_has_rule(change, result_field(findings[i], row, "hidden_by")))
+				warn_hidden_rule(survey, findings, i, row, rules);
+		}
+	}
+}
+
+/* ---- changing rules ---- */
+
+/* Return the rule as it is spelled in "stored", the leader's rules, or unchanged if it is new. */
+static const char *
+stored_spelling(const PGresult *stored, const char *rule)
+{
+	int			row = find_rule(stored, rule);
+
+	return row >= 0 ? result_field(stored, row, "value") : rule;
+}
+
+/*
+ * Replace the rules in the change by their stored spelling, and translate --first into the rule to
+ * place them before.  That remains NULL if there is no other rule.
+ */
+static void
+resolve_change(HbaChange *change, const PGresult *stored)
+{
+	for (int i = 0; i < change->count; i++)
+		change->rules[i] = stored_spelling(stored, change->rules[i]);
+	if (change->before != NULL)
+		change->before = stored_spelling(stored, change->before);
+	for (int i = 0; change->first && change->before == NULL && i < PQntuples(stored); i++)
+	{
+		if (!change_has_rule(change, result_field(stored, i, "value")))
+			change->before = result_field(stored, i, "value");
+	}
+}
+
+/* Return true if the change requests a position that its rules do not all have in "stored". */
+static bool
+needs_move(const HbaChange *change, const PGresult *stored)
+{
+	int			end = change->before != NULL ? find_rule(stored, change->before) :
+		PQntuples(stored);
+	bool		in_place = end >= change->count;
+
+	for (int i = 0; in_place && i < change->count; i++)
+		in_place = find_rule(stored, change->rules[i]) == end - change->count + i;
+	return (change->first || change->before != NULL) && !in_place;
+}
+
+/* Add, move or remove all rules in one transaction.  Returns false after printing an error. */
+static bool
+commit_change(PGconn *leader, const HbaChange *change, bool moves, int timeout_ms)
+{
+	const char *values[] = {build_array_literal(change->rules, change->count), change->before};
+	const char *sql = psprintf("SELECT quorum.%s(rule)%s FROM pg_catalog.unnest($1::pg_catalog.text[]) AS rule",
+							   change->adds ? "hba_add" : "hba_remove",
+							   moves ? ", quorum.hba_move(rule, $2)" : "");
+	PGresult   *result = leader_execute_change(leader, sql, moves ? 2 : 1, values, timeout_ms);
+	bool		done = result != NULL;
+
+	PQclear(result);
+	return done;
+}
+
+/*
+ * Validate and commit the change, wait for the members, and print the rules and what has changed.
+ * Returns the exit code.
+ *
+ * An existing rule is added again nevertheless, because that restores it on a member whose file has
+ * lost it.
  */
 static int
-run_hba_action(const CommonOptions *common, const char *action, const char *rule)
+change_rules(const CommonOptions *common, const Survey *survey, HbaChange *change)
 {
-	Survey	   *survey = survey_collect_or_exit(common);
-	bool		adds = strcmp(action, "add") == 0;
-	const char *values[] = {rule};
-	PGresult   *result;
+	int			timeout_ms = survey->spec->timeout_ms * 3;
+	MemberValues before;
+	MemberValues after;
+	PGresult   *stored;
 	PGconn	   *leader;
-	MemberValues states;
+	bool		moves;
+	bool		changed = false;
 	int			code;
 
-	if (rule != NULL)
+	for (int i = 0; change->adds && i < change->count; i++)
 	{
-		if (adds && !validate_on_members(survey, NULL, "SELECT quorum.hba_try($1)", 1, values))
+		if (!validate_on_members(survey, NULL, "SELECT quorum.hba_try($1)", 1, &change->rules[i]))
+		{
+			if (change->count > 1 && !interrupted())
+				pg_log_error_detail("The rule is \"%s\".", change->rules[i]);
 			return EXIT_DEGRADED;
-		leader = leader_connect_for_admin_functions(common, &code);
-		if (leader == NULL)
-			return code;
-		result = leader_execute_change(leader, adds ? "SELECT quorum.hba_add($1)" : "SELECT quorum.hba_remove($1)",
-									   1, values, survey->spec->timeout_ms * 3);
-		if (result == NULL)
-			return EXIT_DEGRADED;
-		PQclear(result);
-		PQfinish(leader);
+		}
 	}
-	member_settings_poll_until_converged(survey, &rules_query, rule != NULL ? APPLY_TIMEOUT_MS : 0,
-										 &states);
-	code = print_rules(survey, &states);
-	if (adds && rule != NULL)
-		print_members_with_rule(survey, &states, rule);
+	leader = leader_connect_for_admin_functions(common, &code);
+	if (leader == NULL)
+		return code;
+	stored = leader_execute_change(leader, rules_query.table_sql, 0, NULL, timeout_ms);
+	if (stored == NULL)
+		return EXIT_DEGRADED;
+	resolve_change(change, stored);
+	moves = needs_move(change, stored);
+	member_settings_poll_until_converged(survey, &rules_query, 0, &before);
+	if (!commit_change(leader, change, moves, timeout_ms))
+		return EXIT_DEGRADED;
+	PQfinish(leader);
+
+	member_settings_poll_until_converged(survey, &rules_query, APPLY_TIMEOUT_MS, &after);
+	code = print_rules(survey, &after);
+	for (int i = 0; change->adds && i < change->count; i++)
+	{
+		const char *members = list_members_with_rule_state(survey, &after, change->rules[i], "applied");
+		bool		added = find_rule(stored, change->rules[i]) < 0 ||
+			list_members_with_rule_state(survey, &before, change->rules[i], "differs") != NULL;
+
+		changed |= added || moves;
+		if (members != NULL && (added || moves))
+			printf("%s on %s%s%s\n", added ? "added" : "moved", members, change->count > 1 ? ": " : "",
+				   change->count > 1 ? change->rules[i] : "");
+	}
+	if (!change->adds)
+		printf("removed %d rule%s\n", change->count, change->count == 1 ? "" : "s");
+	else if (!changed)
+		printf("nothing changed: the rule%s already in place\n", change->count == 1 ? " was" : "s were");
+	fflush(stdout);
+	warn_hidden_rules(survey, &after, change);
 	return code;
 }
 
+static int
+list_rules(const Survey *survey)
+{
+	MemberValues states;
+	int			code;
+
+	member_settings_poll_until_converged(survey, &rules_query, 0, &states);
+	code = print_rules(survey, &states);
+	fflush(stdout);
+	warn_hidden_rules(survey, &states, &(HbaChange) {.count = 0});
+	return code;
+}
+
+/* ---- command line ---- */
+
+/* Return a command-line argument as one line, without a line ending or surrounding whitespace. */
+static char *
+normalize_rule_argument(const char *argument)
+{
+	char	   *text = normalize_text_input(argument, strlen(argument));
+
+	return config_trim(config_join_continued_lines(text));
+}
+
+/* Append a rule to the change, unless it is a duplicate. */
+static void
+append_rule(HbaChange *change, const char *rule)
+{
+	if (change_has_rule(change, rule))
+		return;
+	change->rules = pg_realloc(change->rules, (change->count + 1) * sizeof(char *));
+	change->rules[change->count++] = rule;
+}
+
+static void
+append_rules_from_file(HbaChange *change, const char *path)
+{
+	char	   *text = config_join_continued_lines(read_input_file_or_exit(path));
+	char	   *line;
+
+	while ((line = strsep(&text, "\n")) != NULL)
+	{
+		if (!config_line_is_empty(line))
+			append_rule(change, config_trim(line));
+	}
+}
+
 /*
- * Run "pg_quorum hba [list | add RULE | remove RULE]".  Returns the exit code.
+ * Run "pg_quorum hba [list | add | remove]".  Returns the exit code.
  */
 int
 cmd_hba(int argc, char **argv)
 {
 	CommonOptions common = {0};
+	HbaChange	change = {0};
 	const char *action = "list";
-	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
+	const char *file = NULL;
+	const Option options[] = {
+		COMMON_OPTIONS(&common),
+		TEXT("file", 'f', &file),
+		FLAG("first", 0, &change.first),
+		TEXT("before", 0, &change.before),
+		END_OF_OPTIONS
+	};
+	int			sources;
 
 	read_options(argc, argv, options, help, ANY_ARGUMENTS);
 	if (optind < argc)
 		action = argv[optind++];
-	if (strcmp(action, "list") == 0 && optind == argc)
-		return run_hba_action(&common, action, NULL);
-	if ((strcmp(action, "add") == 0 || strcmp(action, "remove") == 0) && optind == argc - 1)
-		return run_hba_action(&common, action, argv[optind]);
-	pg_log_error("\"%s\" takes %s", action, strcmp(action, "list") == 0 ? "no rule" :
-				 strcmp(action, "add") == 0 || strcmp(action, "remove") == 0 ?
-				 "one rule, in quotes" : "no part: use add, remove or list");
-	return usage_error("hba");
+	sources = argc - optind + (file != NULL);
+	change.adds = strcmp(action, "add") == 0;
+	if (change.first + (change.before != NULL) > change.adds)
+		return refuse_usage("hba", "only \"add\" takes a position, either --first or --before", NULL);
+	if (strcmp(action, "list") == 0)
+		return sources == 0 ? list_rules(survey_collect_or_exit(&common)) :
+			refuse_usage("hba", "\"list\" takes no rule", NULL);
+	if (!change.adds && strcmp(action, "remove") != 0)
+		return refuse_usage("hba", "unknown action \"%s\"", "Use add, remove or list.", action);
+	if (sources != 1)
+		return refuse_usage("hba", "\"%s\" takes one rule, in quotes, or --file", NULL, action);
+
+	if (file != NULL)
+		append_rules_from_file(&change, file);
+	else
+		append_rule(&change, normalize_rule_argument(argv[optind]));
+	if (change.count == 0)
+		return refuse_usage("hba", "file \"%s\" contains no rules", NULL, file);
+	if (change.before != NULL)
+		change.before = normalize_rule_argument(change.before);
+	if (change.before != NULL && change_has_rule(&change, change.before))
+		return refuse_usage("hba", "a rule cannot be placed before itself", NULL);
+	return change_rules(&common, survey_collect_or_exit(&common), &change);
 }

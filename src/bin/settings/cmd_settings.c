@@ -11,6 +11,7 @@
 #include "bin/host/member_config_files.h"
 
 #define RESETS_MAX			32
+#define ALIGNED_WIDTH_MAX	50	/* longer settings do not widen the other rows of the list */
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 
 /* The change requested on the command line. */
@@ -28,8 +29,11 @@ static const char help[] =
 "pg_quorum settings: settings of PostgreSQL that all members have in common.\n\n"
 "Usage:\n  pg_quorum settings [connection options]\n"
 "  pg_quorum settings NAME=VALUE... [--member=NAME] [--yes] [connection options]\n"
+"  pg_quorum settings --file=FILE [--member=NAME] [--yes] [connection options]\n"
 "  pg_quorum settings --reset=NAME [--member=NAME] [--yes] [connection options]\n"
 "  pg_quorum settings --own -D DIRECTORY\n\n"
+"A setting can also be written as in postgresql.conf: \"search_path = 'app, public'\".\n\n"
+"  -f, --file=FILE        read settings in the syntax of postgresql.conf; - is standard input\n"
 "      --member=NAME      on this member only; it beats the common value\n"
 "      --reset=NAME       set it no more; may be repeated\n"
 "      --own              the server of -D goes without the common ones, also when it lets\n"
@@ -153,9 +157,13 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 	if (PQntuples(rows) == 0)
 		puts("members have no settings in common");
 	for (int i = 0; i < PQntuples(rows); i++)
-		width =
-			Max(width,
-				(int) (strlen(result_field(rows, i, "name")) + strlen(result_field(rows, i, "value")) + 3));
+	{
+		int			length = (int) (strlen(result_field(rows, i, "name")) + strlen(" = ") +
+									strlen(result_field(rows, i, "value")));
+
+		if (length <= ALIGNED_WIDTH_MAX)
+			width = Max(width, length);
+	}
 	for (int i = 0; i < PQntuples(rows); i++)
 		everywhere &= print_setting_row(survey, states, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
@@ -165,27 +173,6 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 }
 
 /* ---- changing settings ---- */
-
-static char *
-build_array_literal(const char *const *values, int count)
-{
-	PQExpBuffer text = createPQExpBuffer();
-
-	appendPQExpBufferChar(text, '{');
-	for (int i = 0; i < count; i++)
-	{
-		appendPQExpBufferStr(text, i > 0 ? ",\"" : "\"");
-		for (const char *c = values[i]; *c != '\0'; c++)
-		{
-			if (*c == '"' || *c == '\\')
-				appendPQExpBufferChar(text, '\\');
-			appendPQExpBufferChar(text, *c);
-		}
-		appendPQExpBufferChar(text, '"');
-	}
-	appendPQExpBufferChar(text, '}');
-	return text->data;
-}
 
 /*
  * Have each affected member check that it could start with the new values.  Returns false after
@@ -268,6 +255,45 @@ is_reset_redundant(PGconn *leader, const char *name, const char *member, int tim
 }
 
 /*
+ * Return true if, according to "states", the parameter already has this cluster-wide value and no
+ * member deviates from it.  A NULL value asks whether the parameter has no cluster-wide value.
+ */
+static bool
+is_already_set(const Survey *survey, const MemberValues *states, const char *member,
+			   const char *name, const char *value)
+{
+	const PGresult *rows = member_settings_reference_rows(survey, states);
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+	{
+		const char *scope = result_field(rows, i, "member");
+
+		if (pg_strcasecmp(result_field(rows, i, "name"), name) == 0 &&
+			strcmp(scope != NULL ? scope : "", member != NULL ? member : "") == 0)
+			return value != NULL && strcmp(result_field(rows, i, "value"), value) == 0 &&
+				member_settings_list_members_in_state(survey, states, rows, i, "differs") == NULL;
+	}
+	return rows != NULL && value == NULL;
+}
+
+/* Print which parameters a committed change has affected.  "before" is the state before it. */
+static void
+print_changed_names(const Survey *survey, const MemberValues *before, const Change *change)
+{
+	int			changed = 0;
+
+	for (int i = 0; i < change->settings.count + change->reset_count; i++)
+	{
+		bool		reset = i >= change->settings.count;
+		const char *name = reset ? change->resets[i - change->settings.count] : change->settings.names[i];
+
+		if (!is_already_set(survey, before, change->member, name, reset ? NULL : change->settings.values[i]))
+			printf("%s%s", changed++ == 0 ? "changed: " : ", ", name);
+	}
+	puts(changed > 0 ? "" : "nothing changed: the settings already had these values");
+}
+
+/*
  * Apply all new values and resets in one transaction on the leader.  Returns false after printing
  * an error.
  */
@@ -341,9 +367,11 @@ show_or_change_settings(const CommonOptions *common, Change *change)
 	leader = leader_connect_for_admin_functions(common, &code);
 	if (leader == NULL)
 		return code;
+	member_settings_poll_until_converged(survey, &settings_query, 0, &states);
 	if (!commit_change(leader, change, survey->spec->timeout_ms * 3))
 		return EXIT_DEGRADED;
 	PQfinish(leader);
+	print_changed_names(survey, &states, change);
 	member_settings_poll_until_converged(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
 	if (change->restarts)
 	{
@@ -367,6 +395,35 @@ parse_reset_option(const Option *option, char *value)
 	return true;
 }
 
+/* Option handler for --file: append the settings in the file to the Settings at option->target. */
+static bool
+parse_file_option(const Option *option, char *path)
+{
+	Settings   *settings = option->target;
+	int			count = settings->count;
+
+	settings_add_from_file_text(settings, read_input_file_or_exit(path), path);
+	return settings->count > count || refuse("file \"%s\" contains no settings", NULL, path);
+}
+
+/* Keep only the last value of each parameter, as PostgreSQL does when it reads a file. */
+static void
+remove_overridden_settings(Settings *settings)
+{
+	int			count = settings->count;
+
+	settings->count = 0;
+	for (int i = 0; i < count; i++)
+	{
+		bool		overridden = false;
+
+		for (int later = i + 1; later < count; later++)
+			overridden |= pg_strcasecmp(settings->names[i], settings->names[later]) == 0;
+		if (!overridden)
+			settings_add(settings, settings->names[i], settings->values[i]);
+	}
+}
+
 /*
  * Run "pg_quorum settings".  Returns the exit code.
  */
@@ -379,6 +436,7 @@ cmd_settings(int argc, char **argv)
 	bool		own = false;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
+		CUSTOM_OPTION("file", 'f', parse_file_option, &change.settings),
 		TEXT("member", 0, &change.member),
 		CUSTOM_OPTION("reset", 0, parse_reset_option, &change),
 		FLAG("no-restart", 0, &no_restart),
@@ -391,6 +449,7 @@ cmd_settings(int argc, char **argv)
 	change.restarts = !no_restart;
 	while (optind < argc)
 		settings_add_from_assignment(&change.settings, argv[optind++]);
+	remove_overridden_settings(&change.settings);
 	if (change.member != NULL && change.settings.count + change.reset_count == 0)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))

@@ -8,6 +8,8 @@
  */
 #include "settings_hba_restart.h"
 
+#include "bin/base/file_io.h"
+
 /*
  * Extra time to wait for a standby to replay a change.  A query there can block replay for
  * max_standby_streaming_delay, 30 s by default.
@@ -286,6 +288,47 @@ member_settings_poll_until_converged(const Survey *survey, const MemberValuesQue
 		}
 		pg_usleep((announced ? 250 : 50) * 1000);
 	}
+}
+
+/*
+ * Return the strings as the text of an SQL array, for use as a query parameter.
+ */
+char *
+build_array_literal(const char *const *values, int count)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	appendPQExpBufferChar(text, '{');
+	for (int i = 0; i < count; i++)
+	{
+		appendPQExpBufferStr(text, i > 0 ? ",\"" : "\"");
+		for (const char *c = values[i]; *c != '\0'; c++)
+		{
+			if (*c == '"' || *c == '\\')
+				appendPQExpBufferChar(text, '\\');
+			appendPQExpBufferChar(text, *c);
+		}
+		appendPQExpBufferChar(text, '"');
+	}
+	appendPQExpBufferChar(text, '}');
+	return text->data;
+}
+
+/*
+ * Return the text of the file given with --file, or of standard input if the path is "-", as UTF-8
+ * with LF line endings.  Exits with EXIT_USAGE if it cannot be read.
+ */
+char *
+read_input_file_or_exit(const char *path)
+{
+	char	   *text = file_read_normalized(strcmp(path, "-") == 0 ? "/dev/stdin" : path);
+
+	if (text == NULL)
+	{
+		pg_log_error("could not read file \"%s\": %m", path);
+		exit(EXIT_USAGE);
+	}
+	return text;
 }
 
 /* Run a validation query on one member.  Returns false after printing an error if it fails. */

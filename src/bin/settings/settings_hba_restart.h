@@ -51,6 +51,10 @@ extern const char *member_settings_find_state_by_prefix(const Survey *survey,
 														const PGresult *rows, int row,
 														const char *prefix);
 
+extern char *build_array_literal(const char *const *values, int count);
+
+extern char *read_input_file_or_exit(const char *path);
+
 extern bool validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 								const char *const *values);
 

@@ -19,6 +19,7 @@
 
 PG_FUNCTION_INFO_V1(pgq_hba_add);
 PG_FUNCTION_INFO_V1(pgq_hba_remove);
+PG_FUNCTION_INFO_V1(pgq_hba_move);
 PG_FUNCTION_INFO_V1(pgq_hba_try);
 PG_FUNCTION_INFO_V1(pgq_hba_state);
 
@@ -76,6 +77,15 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+static void
+report_unknown_rule(const char *rule)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_OBJECT),
+			 errmsg("there is no common access rule \"%s\"", rule),
+			 errhint("The view quorum.hba lists the rules.")));
+}
+
 /*
  * SQL function quorum.hba_remove(rule text): remove a rule from all members.  Raises an error if
  * there is no such rule.
@@ -86,10 +96,54 @@ pgq_hba_remove(PG_FUNCTION_ARGS)
 	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
 
 	if (modify_hba_rules_table("DELETE FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.=) $1", rule) == 0)
+		report_unknown_rule(rule);
+	PG_RETURN_VOID();
+}
+
+/* Make the rule the last one.  Raises an error if there is no such rule. */
+static void
+move_rule_to_end(const char *rule)
+{
+	if (modify_hba_rules_table("UPDATE quorum.hba_rules SET place = DEFAULT"
+							   " WHERE rule OPERATOR(pg_catalog.=) $1", rule) == 0)
+		report_unknown_rule(rule);
+}
+
+/*
+ * SQL function quorum.hba_move(rule text, before text): place a rule directly before another one,
+ * or last if "before" is NULL.  Raises an error if either rule does not exist.
+ *
+ * "place" is an identity column, so a rule can only move to the end.  We move the rule there, and
+ * then each rule that must follow it.
+ */
+Datum
+pgq_hba_move(PG_FUNCTION_ARGS)
+{
+	static const char following_sql[] =
+		"SELECT rule FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.<>) $1 AND place OPERATOR(pg_catalog.>=)"
+		" (SELECT place FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.=) $2) ORDER BY place";
+	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
+	const char *before = PG_ARGISNULL(1) ? NULL : pgq_text_arg(fcinfo, 1, "before");
+	Oid			types[] = {TEXTOID, TEXTOID};
+	Datum		values[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)};
+	const SPITupleTable *following;
+
+	if (before != NULL && strcmp(rule, before) == 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no common access rule \"%s\"", rule),
-				 errhint("quorum.hba has those that there are.")));
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("an access rule cannot be placed before itself")));
+	move_rule_to_end(rule);
+	if (before == NULL)
+		PG_RETURN_VOID();
+	(void) SPI_connect();
+	if (SPI_execute_with_args(following_sql, 2, types, values, NULL, false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read quorum.hba_rules");
+	following = SPI_tuptable;
+	if (following->numvals == 0)
+		report_unknown_rule(before);
+	for (uint64 i = 0; i < following->numvals; i++)
+		move_rule_to_end(SPI_getvalue(following->vals[i], following->tupdesc, 1));
+	(void) SPI_finish();
 	PG_RETURN_VOID();
 }
 

@@ -1,0 +1,17 @@
+/*
+ * config_syntax.h
+ *	  Parse user input in the syntax of postgresql.conf and pg_hba.conf.
+ */
+#ifndef PGQ_CONFIG_SYNTAX_H
+#define PGQ_CONFIG_SYNTAX_H
+
+#include "cli_common.h"
+
+extern bool config_line_is_empty(const char *line);
+extern const char *config_parse_setting(const char *line, bool in_file, char **name, char **value);
+
+extern char *config_join_continued_lines(const char *text);
+extern char *config_trim(const char *text);
+extern bool config_hba_rules_equal(const char *one, const char *other);
+
+#endif							/* PGQ_CONFIG_SYNTAX_H */
