@@ -182,6 +182,14 @@ take_frame(PgqLink *link, size_t size)
 				link->who.node_id);
 		return false;
 	}
+	if (pgq_server_uses_witness_key(link))
+	{
+		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
+		pgq_log(PGQ_LOG_AUTH,
+				"dropped the connection of node %u: it uses the witness key, but is no witness",
+				link->who.node_id);
+		return false;
+	}
 	link->counter++;
 	memcpy(payload, link->in + PGQ_FRAME_HEADER, size - PGQ_FRAME_MIN);
 	pgq_link_consume(link, size);

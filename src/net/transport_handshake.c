@@ -216,6 +216,20 @@ is_key_allowed(const PgqLink *link, const PgqHello *hello)
 	return link->tls.key.kind != PGQ_TLS_KEY_RETIRED;
 }
 
+/*
+ * Return true if an incoming connection was opened with the witness key, but the member set now
+ * lists its node as a server.  No legitimate change does that, but a witness can forge a member set
+ * (rule K6).
+ */
+bool
+pgq_server_uses_witness_key(const PgqLink *link)
+{
+	const PgqPeer *peer = pgq_peer_find(link->who.node_id);
+
+	return link->tls.key.kind == PGQ_TLS_KEY_WITNESS && !pgq_transport->witness && peer != NULL &&
+		!pgq_peer_is_witness(peer);
+}
+
 /* A foreign request may be shorter than a Hello, and its sender waits for an answer. */
 bool
 pgq_hello_may_come(const PgqLink *link)

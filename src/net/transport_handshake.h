@@ -15,6 +15,7 @@ extern bool pgq_answer_challenge(PgqPeer *peer, uint64 now);
 extern bool pgq_hello_may_come(const PgqLink *link);
 extern bool pgq_read_from_dialler(PgqLink *link);
 extern bool pgq_answer_hello(PgqLink *link, uint64 now);
+extern bool pgq_server_uses_witness_key(const PgqLink *link);
 extern bool pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why);
 
 #endif							/* PGQ_TRANSPORT_HANDSHAKE_H */

@@ -33,6 +33,7 @@ typedef enum Role
 	/* The peer connects, and sends a Hello and then items. */
 	MEMBER_KEY,
 	WITNESS_KEY,
+	WITNESS_TURNED_VOTER,		/* after the Hello, a member set lists the witness as a voter */
 	MIGRATION_KEY,
 	RETIRED_KEY,
 	UNKNOWN_KEY,
@@ -278,7 +279,7 @@ start_tls_as_dialler(PgqSecrets *secrets)
 		derive_key(&key, OLD_SECRET, PGQ_KEY_MIGRATION);
 	else
 		derive_key(&key, SECRET, role == MEMBER_KEY ? PGQ_KEY_MEMBER_PORT :
-				   role == WITNESS_KEY ? PGQ_KEY_WITNESS_PORT : PGQ_KEY_TICKET);
+				   role == UNKNOWN_KEY ? PGQ_KEY_TICKET : PGQ_KEY_WITNESS_PORT);
 	fuzz_require(pgq_tls_connect(&peer_tls, &peer_socket, &key));
 	use_as_secret(secrets, key.hmac_key, sizeof(key.hmac_key));
 }
@@ -342,7 +343,12 @@ connect_to_node(const uint8 *bytes, size_t size)
 	fuzz_require(pgq_hello_write(message, &hello, &nonces, &secrets));
 	fuzz_require(pgq_session_key(key, &nonces, claimed, SELF, &secrets, 0));
 	send_to_node(message, sizeof(message));
+	if (node_link->phase == PGQ_LINK_UP && node_link->tls.key.kind == PGQ_TLS_KEY_WITNESS)
+		fuzz_require(claimed == WITNESS);
+	if (role == WITNESS_TURNED_VOTER)
+		pgq_peer_find(WITNESS)->member.kind = QUORUM_VOTER;
 	send_items(bytes, size, key);
+	pgq_peer_find(WITNESS)->member.kind = QUORUM_WITNESS;
 }
 
 /* The peer has no key, and completes the handshake with a certificate if the node lets it. */
@@ -508,6 +514,7 @@ fuzz_refused(int number, uint8_t *bytes)
 	static const Seed seeds[] = {
 		{WITNESS_KEY, VOTER, 0, 0, RECEIPT},
 		{WITNESS_KEY, WITNESS, 0, 0, DELIVERY(SECRET)},
+		{WITNESS_TURNED_VOTER, WITNESS, 0, 0, DELIVERY(SECRET)},
 		{RETIRED_KEY, VOTER, 0, 0, RECEIPT},
 		{UNKNOWN_KEY, VOTER, 0, 0, RECEIPT},
 		{CLEAR_TEXT, VOTER, 0, 0, DELIVERY(SECRET)},
