@@ -99,7 +99,7 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
  *
  * The catalog of a delayed standby is hours old, and a password that has been replaced since may be
  * compromised.  During a rotation (see settings/secret_rotation_apply.c) the password file holds
- * both passwords, and the check is skipped.
+ * two passwords, and either may match.
  */
 void
 pgq_reject_stale_password_on_delayed_standby(struct Port *port)
@@ -117,9 +117,11 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 	if (strcmp(port->user_name, user) != 0)
 		return;
 	pgq_passfile_read_role_passwords(user, &configured);
-	verifier = configured.count == 1 ? pgq_password_get_verifier(user) : NULL;
+	verifier = configured.count > 0 ? pgq_password_get_verifier(user) : NULL;
 	if (verifier != NULL &&
-		plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK)
+		plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK &&
+		(configured.count < 2 ||
+		 plain_crypt_verify(user, verifier, configured.text[1], &detail) != STATUS_OK))
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster have another password for role \"%s\" now", user),
