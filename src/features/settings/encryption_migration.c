@@ -28,6 +28,7 @@
 
 #include "base/certificate_files.h"
 #include "base/compat.h"
+#include "base/config_file.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
@@ -122,15 +123,20 @@ pgq_conninfo_requires_encryption(void)
 }
 
 static List *
-add_change(List *changes, const char *name, const char *value)
+append_setting(List *changes, const char *name, const char *value)
 {
-	PgqBroadcastItem *change;
+	PgqBroadcastItem *change = palloc(sizeof(PgqBroadcastItem));
 
-	if (strcmp(GetConfigOption(name, false, false), value) == 0)
-		return changes;
-	change = palloc(sizeof(PgqBroadcastItem));
 	*change = (PgqBroadcastItem) {"", name, "", value};
 	return lappend(changes, change);
+}
+
+/* Append a setting unless this process has that value. */
+static List *
+add_change(List *changes, const char *name, const char *value)
+{
+	return strcmp(GetConfigOption(name, false, false), value) == 0 ? changes :
+		append_setting(changes, name, value);
 }
 
 /*
@@ -194,6 +200,22 @@ pgq_migration_setting_changes(const char *value, PgqRotationStep step)
 }
 
 /*
+ * Add quorum.conninfo to the changes if this process has the wanted value but the configuration
+ * files do not.  The value then stems from a canary test, which is reverted just before the step
+ * arrives, and we have not reloaded since.
+ */
+static List *
+add_reverted_conninfo(List *changes)
+{
+	const char *in_files = pgq_config_find_value(pgq_config_read_files(), "quorum.conninfo");
+
+	if (pgq_broadcast_find_item(changes, "quorum.conninfo") != NULL ||
+		(in_files != NULL && strcmp(in_files, pgq_conninfo) == 0))
+		return changes;
+	return append_setting(changes, "quorum.conninfo", pgq_conninfo);
+}
+
+/*
  * Write the certificates and settings for the step in "value", whose secrets must be in their file.
  * Returns true if the server has to reload.  Raises an error if it could not start with these
  * settings.  The caller must hold AutoFileLock, unless it is the postmaster at startup.
@@ -207,6 +229,8 @@ pgq_migration_apply_step(const char *value)
 	PgqSecrets	secrets;
 	PgqReport	ignored;		/* the settings are validated below */
 
+	if (step >= PGQ_ROTATION_NEW_IN_USE)
+		changes = add_reverted_conninfo(changes);
 	if (pgq_secrets_load(secret_file, &secrets, &ignored))
 		(void) pgq_certificate_files_update(&secrets);
 	explicit_bzero(&secrets, sizeof(secrets));
@@ -296,6 +320,7 @@ pgq_migration_test_members(const QuorumView *view)
 		const QuorumMemberView *member = &view->members[i];
 		char	   *error;
 		const char *conninfo;
+		const char *replication;
 
 		if (member->member.kind == QUORUM_WITNESS || member->late)
 			continue;
@@ -304,9 +329,11 @@ pgq_migration_test_members(const QuorumView *view)
 													   "pg_quorum trial", &error);
 		if (conninfo == NULL)
 			return false;
+		replication = psprintf("%s replication=true", conninfo);
 		require_tls_on_member(&member->member, conninfo);
+		require_tls_on_member(&member->member, replication);
 		binding = binding && can_connect(conninfo, with_binding, RULE_WITHOUT_SCRAM_SQL, ignored) &&
-			can_connect(psprintf("%s replication=true", conninfo), with_binding, NULL, ignored);
+			can_connect(replication, with_binding, NULL, ignored);
 	}
 	return binding;
 }
