@@ -32,6 +32,7 @@ WITH role AS MATERIALIZED (
 	SELECT o.name, o.host, a.address, d.database, (
 		SELECT h.auth_method FROM pg_hba_file_rules h
 		WHERE h.error IS NULL AND h.type <> 'local'
+			AND (h.type <> 'hostnossl' OR current_setting('quorum.conninfo') !~ 'sslmode *= *''?(require|verify-)')
 			AND (d.database = ANY (h.database) OR d.database <> 'replication' AND 'all' = ANY (h.database))
 			AND EXISTS (SELECT FROM unnest(h.user_name) u WHERE u IN ('all', r.name)
 				OR u LIKE '+%' AND EXISTS (SELECT FROM pg_roles g JOIN pg_roles s ON s.rolname = r.name

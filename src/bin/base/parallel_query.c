@@ -206,12 +206,11 @@ print_server_notice(void *arg, const char *message)
 }
 
 /*
- * Resolve the endpoint's host name and return its address number "index" (from 0) in numeric form,
- * in a static buffer.  Returns NULL if there is no such address or the host is a Unix socket
- * directory.
+ * Resolve a host name and return its address number "index" (from 0) in numeric form, in a static
+ * buffer.  Returns NULL if there is no such address, or the host is NULL or a Unix socket directory.
  */
-static const char *
-resolve_nth_address(const Endpoint *e, int index)
+const char *
+resolve_nth_address(const char *host, int index)
 {
 	static char text[NI_MAXHOST];
 	struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -219,8 +218,7 @@ resolve_nth_address(const Endpoint *e, int index)
 	struct addrinfo *at;
 	bool		resolved;
 
-	if (e->host == NULL || strchr(e->host, '/') != NULL ||
-		getaddrinfo(e->host, NULL, &hints, &found) != 0)
+	if (host == NULL || strchr(host, '/') != NULL || getaddrinfo(host, NULL, &hints, &found) != 0)
 		return NULL;
 	for (at = found; at != NULL && index > 0; at = at->ai_next)
 		index--;
@@ -261,7 +259,7 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 	if (e->address_index > 0)
 	{
 		keywords[n] = "hostaddr";
-		values[n++] = resolve_nth_address(e, e->address_index);
+		values[n++] = resolve_nth_address(e->host, e->address_index);
 	}
 	keywords[n] = values[n] = NULL;
 	e->connect_started_ms = monotonic_ms();
@@ -511,7 +509,7 @@ try_next_address(Endpoint *e, const ConnSpec *spec)
 {
 	if (e->done || e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED ||
 		monotonic_ms() - e->connect_started_ms < NEXT_ADDRESS_DELAY_MS ||
-		resolve_nth_address(e, e->address_index + 1) == NULL)
+		resolve_nth_address(e->host, e->address_index + 1) == NULL)
 		return false;
 	PQfinish(e->conn);
 	e->address_index++;

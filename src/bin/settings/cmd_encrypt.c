@@ -53,6 +53,92 @@ static const char clear_text_streams_sql[] =
 static const char stream_is_back_sql[] =
 "SELECT EXISTS (SELECT" MEMBER_STREAMS " AND s.slot_name = $1 AND r.pid <> $2 AND r.state = 'streaming')";
 
+/*
+ * Find a login of another member, from address $1, that pg_hba.conf admits only without TLS.
+ *
+ * We cannot evaluate groups, patterns and host names.  Such a rule is assumed to match only where
+ * that avoids a false alarm; the leader tests real connections before TLS becomes required.
+ */
+static const char login_without_tls_sql[] =
+"WITH rules AS MATERIALIZED (SELECT pg_catalog.row_number() OVER () AS number, type, database, user_name,"
+"  auth_method <> 'reject' AS admits, pg_catalog.array_to_string(user_name, ',') ~ '(^|,)[+/]' AS has_pattern,"
+"  CASE WHEN address = 'all' THEN true WHEN netmask IS NULL THEN NULL"
+"   WHEN pg_catalog.family(address::inet) <> pg_catalog.family($1::inet) THEN false"
+"   ELSE (address::inet & netmask::inet) = ($1::inet & netmask::inet) END AS matches"
+" FROM pg_catalog.pg_hba_file_rules)"
+" SELECT l.role, l.database FROM (VALUES (quorum.get_stream_role(), 'replication'),"
+"  (quorum.get_stream_role(), pg_catalog.current_database()::text),"
+"  ('" PROXY_ROLE "', pg_catalog.current_database()::text)) AS l (role, database),"
+" LATERAL (SELECT pg_catalog.array_agg(coalesce((SELECT r.admits FROM rules r"
+"   WHERE r.type IN ('host', 'hostnogssenc', t.type)"
+"   AND (l.database = ANY (r.database) OR l.database <> 'replication' AND 'all' = ANY (r.database))"
+"   AND (r.user_name && ARRAY['all', l.role] OR r.has_pattern AND r.admits AND t.tls)"
+"   AND coalesce(r.matches, r.admits AND (t.tls OR l.role <> '" PROXY_ROLE "'))"
+"   ORDER BY r.number LIMIT 1), false) ORDER BY t.tls)"
+"  FROM (VALUES (false, 'hostnossl'), (true, 'hostssl')) AS t (tls, type)) AS a (admitted)"
+" WHERE a.admitted = '{t,f}' AND l.role IS NOT NULL"
+" AND pg_catalog.current_setting('quorum.conninfo') !~ 'mode *= *''?(require|verify-)'";
+
+/*
+ * Print an error and return false if the member's pg_hba.conf would lock out the host of "peer" once
+ * TLS is required.  Passes if our role may not read the rules.
+ */
+static bool
+check_access_rules(const Member *member, const Member *peer)
+{
+	const char *address;
+	bool		ok = true;
+
+	for (int i = 0; ok && (address = resolve_nth_address(peer->host, i)) != NULL; i++)
+	{
+		PGresult   *logins = query(member->endpoint->conn, login_without_tls_sql, 1, &address,
+								   STATEMENT_TIMEOUT_MS, NULL, NULL);
+
+		if (PQresultStatus(logins) == PGRES_TUPLES_OK && PQntuples(logins) > 0)
+		{
+			pg_log_error("pg_hba.conf of member \"%s\" admits other members only without TLS",
+						 member->name);
+			pg_log_error_detail("This concerns role \"%s\" and database \"%s\", from address %s.",
+								PQgetvalue(logins, 0, 0), PQgetvalue(logins, 0, 1), address);
+			pg_log_error_hint("Replace \"hostnossl\" by \"host\" in that rule, or remove the \"hostssl\" rule that rejects it, and reload.");
+			ok = false;
+		}
+		PQclear(logins);
+	}
+	return ok;
+}
+
+/*
+ * Print an error and return false if the member is not ready for the migration.  An older library
+ * could no longer rewind, or serve a rewind, once we have restricted the members' role.
+ */
+static bool
+check_member(const Survey *survey, const Member *member)
+{
+	const char *is_old;
+
+	/* A delayed standby, or a member in an interrupted rotation, may reject our password. */
+	if (member->endpoint == NULL)
+		return member->denied || member_is_delayed(member) ||
+			refuse("member \"%s\" does not answer queries",
+				   psprintf("It must run release 1.4 or later. See \"%s\".", command_line_for_hint("status")),
+				   member->name);
+	is_old = sql_get_value(member->endpoint->conn,
+						   "SELECT quorum.library_version() ~ '^1[.][0-3]([^0-9]|$)'");
+	if (is_old == NULL)
+		return false;
+	if (is_true(is_old))
+		return refuse("member \"%s\" runs a release before 1.4",
+					  "Install this release on its host, and restart it.", member->name);
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (strcmp(survey->members[i].kind, "witness") != 0 &&
+			!check_access_rules(member, &survey->members[i]))
+			return false;
+	}
+	return true;
+}
+
 /* Print an error and return false unless the cluster is ready for the migration. */
 static bool
 check_cluster(const Survey *survey)
@@ -68,10 +154,14 @@ check_cluster(const Survey *survey)
 							   command_line_for_hint("restart")));
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (!survey->members[i].reachable)
+		const Member *member = &survey->members[i];
+
+		if (!member->reachable)
 			return refuse("node \"%s\" is unreachable",
 						  psprintf("Start it, or remove it with \"%s\".", command_line_for_hint("remove NAME")),
-						  survey->members[i].name);
+						  member->name);
+		if (strcmp(member->kind, "witness") != 0 && !check_member(survey, member))
+			return false;
 	}
 	return true;
 }
@@ -150,21 +240,12 @@ restart_clear_text_streams(const Survey *survey)
 
 /* Tell the user what the migration cannot change. */
 static void
-print_remaining_tasks(const Survey *survey)
+print_remaining_tasks(void)
 {
 	printf("The secret and the password are now in the directory " PGQ_KEY_DIR ", which backups skip.\n"
 		   "Programs that use " PGQ_PLAIN_PASSFILE " need " PGQ_KEY_DIR_PASSFILE " instead.\n"
 		   "Earlier tokens are invalid. Sessions that a member forwarded before now stay in clear text\n"
 		   "until they end.\n");
-	for (int i = 0; i < survey->count; i++)
-	{
-		if (!member_is_delayed(&survey->members[i]))
-			continue;
-		pg_log_warning("delayed standby \"%s\" accepts the old password until its delay has passed",
-					   survey->members[i].name);
-		pg_log_warning_hint("Until then, that password can read the new secret there. If it may have leaked, run \"%s\" afterwards.",
-							command_line_for_hint("rotate"));
-	}
 }
 
 static int
@@ -198,7 +279,7 @@ run_migration(const CommonOptions *common, int seconds, bool yes)
 		return EXIT_DEGRADED;
 	puts(started || resumed ? "The cluster is encrypted." : "The cluster is already encrypted.");
 	if (started || resumed)
-		print_remaining_tasks(survey);
+		print_remaining_tasks();
 	return EXIT_FINE;
 }
 
