@@ -5,10 +5,12 @@
 
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256);
+use QuorumQuery;
 use QuorumTicket;
 use QuorumWire;
 
 my $secret = 'pgq2-secret:' . '5a' x 32;
+my $proxy_role = 'quorum_members_log_in_by_this_name_with_the_session_of_a_client';
 my $cluster = QuorumCluster->new('encrypted', nodes => 2, secret => $secret);
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;
@@ -82,6 +84,55 @@ is(trial_error(undef, signed_with(derive($secret, 'trial'))), '', 'a trial is ac
 like(trial_error('app', signed_with(derive($secret, 'trial'))), $refused, "... but not from another role than the members'");
 like(trial_error(undef, signed_with(derive($secret, $_))), $refused, "... nor with the $_ key") for 'witness port', 'ticket';
 like(trial_error(undef, sub { QuorumTicket::seal($_[0], $secret) }), $refused, '... nor encrypted with the secret itself');
+
+# Return why the leader rejects a ticket that is authenticated with this key.
+sub ticket_error
+{
+	my ($with) = @_;
+	my $size = $cluster->log_size($leader);
+	my $ticket = QuorumTicket::sign(QuorumTicket::text(role => 'app'), $with);
+	my $session = QuorumQuery::begin($leader->host, $leader->port, time() + 30);
+
+	local $ENV{PGUSER} = $proxy_role;
+	$session->answer(time() + 30, $_) for QuorumQuery::startup('postgres'), 'd' . pack('N', 4 + length $ticket) . $ticket;
+	$cluster->wait_for_log($leader, qr/Its ticket .*\n/, $size);
+	return $cluster->log_since($leader, $size);
+}
+
+$leader->safe_psql('postgres', qq{SELECT 'CREATE ROLE $proxy_role' WHERE to_regrole('$proxy_role') IS NULL \\gexec});
+like(ticket_error(derive($secret, 'ticket')), qr/made for another connection/, 'a ticket with its own key passes authentication');
+like(ticket_error(derive($secret, $_)), qr/made without the secret/, "... but not with the $_ key") for 'witness port', 'trial';
+
+# A stream proof covers the boot nonces, which a witness knows.  A second secret lets us read them too.
+my $plain = 'a second secret, of format 1';
+my %identity;
+for my $node ($leader, $standby)
+{
+	$cluster->write_secret($node, "$secret\n$plain");
+	$cluster->reload($node);
+	$identity{$node} = $cluster->wait_until('the identity', sub {
+		my $wire = QuorumWire->new(port => $node->{quorum_port}, secret => $plain, node_id => 1000);
+		$wire->handshake;
+		return $wire->{peer}{boot_nonce} && $wire->{peer};
+	});
+	$cluster->write_secret($node, $secret);
+	$cluster->reload($node);
+}
+
+# Return why the leader rejects the standby's first stream proof, made again with this key.
+sub proof_error
+{
+	my ($with) = @_;
+	my ($from, $to) = @identity{ $standby, $leader };
+	my $claim = pack 'Q< L< L< Q< Q< Q<', $to->{system_identifier}, $from->{node_id}, $to->{node_id}, $from->{boot_nonce}, $to->{boot_nonce}, 1;
+
+	local $ENV{PGOPTIONS} = "-c quorum.stream_proof=$from->{node_id}.1." . unpack 'H*', hmac_sha256("pg_quorum stream\0$claim", $with);
+	return ($leader->psql('postgres', 'IDENTIFY_SYSTEM', replication => 'true'))[2];
+}
+
+like(proof_error(derive($secret, 'stream')), qr/has been used before/, 'a stream proof with its own key passes authentication');
+like(proof_error($_->[1]), qr/or with another secret/, "... but not with $_->[0]")
+  for [ 'the witness key', derive($secret, 'witness port') ], [ 'the line of a witness', witness_line($secret) ], [ 'the secret itself', $secret ];
 
 # ---- a failover with the vote of the witness -----------------------------------------------
 

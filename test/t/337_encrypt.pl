@@ -6,6 +6,7 @@ use QuorumByCommand;
 use QuorumRotation;
 
 make_cluster('--no-encrypt');
+my ($old_password) = slurp_file(directory(1) . '/pg_quorum.pgpass') =~ /([^:\n]+)$/;
 
 sub encrypt { return run_it('pg_quorum', 'encrypt', '-D', directory(leader()), '--yes') }
 sub confirmed { return wait_until('all nodes confirm the step', sub { (ask(leader(), 'SELECT quorum.deliver_secret() IS NULL') // '') eq 't' }) }
@@ -25,6 +26,20 @@ sub set_access
 	return ask($number, 'SELECT pg_reload_conf()');
 }
 
+# Leave a member as a trial of step 2 does until the next reload: its processes have the new
+# quorum.conninfo, and its files the old one.
+sub imitate_reverted_trial
+{
+	my ($number) = @_;
+	my $tried = 'user=quorum_replicator passfile=pgsql_tmp.quorum/pgpass sslmode=require gssencmode=disable sslrootcert=pgsql_tmp.quorum/root.crt channel_binding=require';
+	my $old = ask($number, 'SHOW quorum.conninfo');
+
+	ask($number, $_) // die $_ for "ALTER SYSTEM SET quorum.conninfo = '$tried'", 'SELECT pg_reload_conf()';
+	wait_until('the tried value', sub { ask($number, 'SHOW quorum.conninfo') eq $tried });
+	ask($number, "ALTER SYSTEM SET quorum.conninfo = '$old'") // die;
+	return;
+}
+
 is(streams() . ' ' . reads_any_file(), 'false false t', 'streams are in clear text, and the role of the members can read any file');
 
 $witness->stop;
@@ -34,10 +49,20 @@ is(ask(1, 'SELECT quorum.encrypt()'), undef, '... and so does the SQL function')
 $witness->start;
 healthy();
 
-# ---- step 1, and a member that refuses TLS ---------------------------------------------------
+# ---- access rules that admit members only without TLS ----------------------------------------
 
 my $rules = slurp_file(directory(2) . '/pg_hba.conf');
-set_access(2, "hostssl all all all reject\n$rules");
+for my $case ([ 'replication', qr/"quorum_replicator" and database "replication"/ ], [ 'all', qr/"quorum_replicator" and database "postgres"/ ])
+{
+	set_access(2, $rules =~ s/^host(?=\s+$case->[0]\s)/hostnossl/mgr);
+	like((encrypt())[2], qr/member "n2" admits other members only without TLS.*$case->[1].*Replace "hostnossl"/s, "encrypt refuses hostnossl $case->[0]");
+	is(reads_any_file() . ' ' . ask(1, 'SHOW quorum.secret_file'), 't pg_quorum.secret', '... before it has changed anything');
+}
+
+# ---- step 1, and a member that refuses TLS ---------------------------------------------------
+
+# Only a real connection shows that a rule for a group applies.
+set_access(2, "hostssl replication +quorum_replicator all reject\n$rules");
 without_failed_commit('step 1', sub {
 	like((encrypt())[2], qr/member "n2" does not accept connections of other members with TLS/, 'TLS is tested before it is required');
 });
@@ -52,14 +77,16 @@ for my $step (2, 3)
 	kill_and_restart_leader();
 	without_failed_commit("step $step", sub {
 		confirmed();
+		imitate_reverted_trial($delayed) if $step == 2;
 		is(ask(leader(), "SELECT quorum.rotate($step)"), '', "the next leader takes step $step");
 		confirmed();
+		like(slurp_file(directory($delayed) . '/postgresql.auto.conf'), qr/sslmode=require/, '... which a member writes even just after its trial')
+		  if $step == 2;
 	});
 }
 kill_and_restart_leader();
 my ($rc, $out, $err) = encrypt();
 like("$rc $out", qr/^0 .*The cluster is encrypted/s, 'the command completes the migration') or diag($err);
-like($err, qr/delayed standby "n$delayed" accepts the old password until its delay has passed/, '... and warns about the delayed standby');
 
 all_use_only('after encrypt');
 is(leaks_of(leader()), '', '... also not in the WAL, a log or any file that a backup copies');
@@ -69,9 +96,28 @@ like(ask($_, 'SHOW quorum.conninfo'), qr{passfile=pgsql_tmp.quorum/pgpass sslmod
 	"n$_ requires TLS and verifies the other members") for 1, 2, $delayed;
 is(ask(leader(), q{SELECT string_agg(DISTINCT severity, ' ') FROM quorum.check() WHERE topic = 'encryption'}), 'ok', 'check finds no clear text');
 
+my $standby = 3 - leader();
+my $access_errors = q{SELECT count(*) FROM quorum.check() WHERE topic = 'access' AND severity = 'error'};
+$rules = slurp_file(directory($standby) . '/pg_hba.conf');
+is(ask($standby, $access_errors), 0, 'check accepts the access rules');
+set_access($standby, $rules =~ s/^host(?=\s+replication\s)/hostnossl/mgr);
+cmp_ok(ask($standby, $access_errors), '>', 0, '... but not hostnossl, now that TLS is required');
+set_access($standby, $rules);
+
 my $secret = secret_of(1);
 like((encrypt())[1], qr/already encrypted/, 'another run finds nothing to do');
 is(secret_of(1), $secret, '... and changes nothing');
+
+# The catalogs of the delayed standby still have the old password, and the right to read any file.
+for my $when ('after encrypt', 'during the next rotation')
+{
+	local $ENV{PGPASSWORD} = $old_password;
+	like((run_it('psql', '-XAtqw', '-c', 'SELECT 1', '-d', "host=127.0.0.1 port=$port{$delayed}[0] user=quorum_replicator dbname=postgres"))[2],
+		qr/have another password for role/, "the delayed standby rejects the old password $when");
+	next if $when ne 'after encrypt';
+	ask(leader(), 'SELECT quorum.rotate(1)') // die;
+	confirmed();
+}
 
 # ---- without an interruption -----------------------------------------------------------------
 

@@ -1,14 +1,25 @@
 # A rewind reads from a standby if one qualifies, and from the leader after a failure (rule W12).  The same
 # cluster then gets a delayed standby, which replaces invalid WAL like any other (rule W11).
+# The cluster is encrypted, and the members' role has only the rights that init would give it.
 
 use QuorumTest;
 use QuorumLate;
 
-my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'],
+my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'], secret => 'pgq2-secret:' . '5a' x 32,
 	conf => "log_min_messages = warning\nautovacuum = off\nwal_keep_size = 64MB");
 my $digest = 'SELECT count(*), sum(id), (SELECT sum(id) FROM kept) FROM t';
 
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT generate_series(1, 5000) AS id; CREATE TABLE kept AS TABLE t; CHECKPOINT');
+$cluster->leader->safe_psql('postgres', q{
+	CREATE ROLE member LOGIN REPLICATION IN ROLE pg_monitor;
+	GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+		quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean) TO member});
+for my $node ($cluster->nodes)
+{
+	$cluster->wait_for_replay($node) if $node != $cluster->leader;
+	$node->append_conf('postgresql.conf', "quorum.conninfo = 'user=member sslmode=require sslrootcert=pgsql_tmp.quorum/root.crt'");
+	$cluster->reload($node);
+}
 
 # Let the leader diverge and fail.  Returns it, the new leader, and the standby.
 sub diverge
