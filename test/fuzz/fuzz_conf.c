@@ -195,7 +195,7 @@ check_password(const char *password)
 {
 	if (password[0] != '\0' && password[strlen(password) - 1] == '\r')
 		return;
-	passfile_write(".", "user:name", password);
+	passfile_write(".", PGQ_PLAIN_PASSFILE, "user:name", password);
 	fuzz_require(strcmp(passfile_read_password(".", "user:name"), password) == 0);
 	fuzz_require(passfile_read_password(".", "name") == NULL);
 }
