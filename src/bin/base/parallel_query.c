@@ -207,7 +207,7 @@ print_server_notice(void *arg, const char *message)
 
 /*
  * Resolve a host name and return its address number "index" (from 0) in numeric form, in a static
- * buffer.  Returns NULL if there is no such address, or the host is NULL or a Unix socket directory.
+ * buffer.  Returns NULL if there is no such address, or the host is NULL or a socket directory.
  */
 const char *
 resolve_nth_address(const char *host, int index)
