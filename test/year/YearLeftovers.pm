@@ -87,7 +87,7 @@ sub open_to_others { my ($directory) = @_; return grep { !/\.crt$/ && !-l && -e 
 # ---- in the end --------------------------------------------------------------------------------------------------
 
 my $known = qr/^(?:base|global|pg_(?:commit_ts|dynshmem|logical|multixact|notify|replslot|serial|snapshots|stat|stat_tmp|subtrans|tblspc|twophase|wal|xact)|PG_VERSION|postgresql(?:\.auto)?\.conf|pg_hba\.conf|pg_ident\.conf
-	|postmaster\.(?:opts|pid)|standby\.signal|backup_label\.old|backup_manifest|current_logfiles|server\.log(?:\.1)?|pg_quorum(?:\.secret|\.pgpass)?|root\.crt|server\.(?:crt|key))$/x;
+	|postmaster\.(?:opts|pid)|standby\.signal|backup_label\.old|backup_manifest|current_logfiles|server\.log(?:\.1)?|pg_quorum|pgsql_tmp\.quorum|root\.crt|server\.(?:crt|key))$/x;
 
 sub in_the_end
 {

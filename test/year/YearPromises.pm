@@ -64,13 +64,12 @@ my %done = (
 		return map { ($command->{all} || $named{"n$_"}) && ($before->{started}{$_} // '') eq started($_) ? "n$_ has not restarted" : () } @there;
 	},
 	switchover => sub { my ($command) = @_; my $leader = serving() // 'nobody'; return $command->{to} && "n$leader" ne $command->{to} ? "n$leader leads" : () },
-	# A witness has no WAL, and so the old secret.
 	rotate => sub { my (undef, $before, @there) = @_; return map { secrets($_) eq ($before->{secret}{$_} // '') ? "n$_ has the old ones" : () } @there },
 	set => sub { my ($command) = @_; my %members = members(); return map { s/^n//r } grep { $command->{kind} && ($members{s/^n//r} // '') ne $command->{kind} } @{ $command->{words} } },
 	remove => sub { my ($command) = @_; my %members = members(); return map { $members{s/^n//r} ? "$_ is still a member" : () } @{ $command->{words} } },
 );
 
-sub secrets { my ($number) = @_; return file("n$number/pg_quorum." . (file('w.pid') eq '' ? 'secret' : 'pgpass')) }
+sub secrets { my ($number) = @_; return file("n$number/pgsql_tmp.quorum/secret") }
 sub started { my ($number) = @_; return ask($number, 'SELECT pg_postmaster_start_time()') // 'no answer' }
 
 sub without { my ($command, $before, @there) = @_; my $check = $command && $done{ $command->{name} }; return $check ? $check->($command, $before, @there) : () }

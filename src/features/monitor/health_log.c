@@ -18,6 +18,7 @@
 #include "commit/commit_gate_and_lease.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
+#include "http/http_reason_texts.h"
 #include "http_monitor.h"
 #include "sql/sql.h"
 
@@ -131,7 +132,12 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	if (XLogArchivingActive())
 		pgstat_clear_snapshot();	/* the archiver's statistics are cached otherwise */
 	reason = pgq_reason_for_node_status(view, buffer);
-	strlcpy(own_problem, http_reason_is_problem(reason, false) ? reason : "", sizeof(own_problem));
+	own_problem[0] = '\0';
+
+	/* A certificate problem comes from QuorumFacts.reason; copied back, it would never end. */
+	if (http_reason_is_problem(reason, false) &&
+		strncmp(reason, PGQ_UNFOLLOWABLE_TEXT, strlen(PGQ_UNFOLLOWABLE_TEXT)) != 0)
+		strlcpy(own_problem, reason, sizeof(own_problem));
 	member_problem[0] = '\0';
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())
 		return;
