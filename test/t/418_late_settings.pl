@@ -52,10 +52,10 @@ like((command('hba', @as_dba))[1], qr/^ host "it's" .* is missing on n4$/m, 'a r
 
 # ---- without WAL ----------------------------------------------------------------------------------------------
 
-ask($late, $_) for q{ALTER SYSTEM SET quorum.conninfo = 'sslmode=require'}, 'SELECT pg_reload_conf()';
+ask($late, $_) for q{ALTER SYSTEM SET quorum.conninfo = 'sslmode=verify-full sslrootcert=missing.crt'}, 'SELECT pg_reload_conf()';
 wait_until('it receives no WAL', sub {
 	ask(leader(), q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'quorum_4'});
-	return (ask($late, 'SELECT reason FROM quorum.status') // '') =~ /SSL/;
+	return (ask($late, 'SELECT reason FROM quorum.status') // '') =~ /root certificate file/;
 });
 ($rc, $said) = command('settings', @as_dba, '--yes', 'random_page_cost=2');
 like($said, qr/^ random_page_cost = 2 +all +not yet on n4$/m, 'what cannot come to it is not blamed on its files');
