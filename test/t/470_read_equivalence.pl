@@ -7,6 +7,7 @@
 
 use QuorumTest;
 use Digest::MD5 qw(md5);
+use IO::Select;
 use QuorumQuery;
 use Time::HiRes qw(time);
 
@@ -264,6 +265,20 @@ for (1 .. $ROUNDS)
 is_deeply($differences{proxied}, [], "a session through a lagging member gets the leader's answers");
 is_deeply($differences{standby}, [], "a standby with read_max_age = 0 gives the leader's answers");
 note("figure: $ROUNDS rounds, $repeated of them repeated after QR003");
+
+# This warning has the SQLSTATE of a failed lookup, and is raised before the statement has resolved a name.
+my %warned = map { $_ => exchange($session{$_}, query('SELECT CURRENT_TIMESTAMP(9) IS NULL')) } 'leader', 'standby';
+is($warned{standby}, $warned{leader}, 'a statement continues after a warning in its analysis');
+
+# The leader sends whole buffers, so the end of the first row stays there while the second row is computed.
+my $socket = $session{proxied}{socket};
+my $received = '';
+send_requests($session{proxied}, query(q{COPY (SELECT repeat('7', 8240) || CASE WHEN i = 2 THEN pg_sleep(100)::text ELSE '' END FROM generate_series(1, 2) i) TO STDOUT}));
+sub receive { return IO::Select->new($socket)->can_read(60) && $socket->sysread($received, 65536, length $received) }
+1 while length $received < 8192 && receive();
+$lagging->stop('immediate');
+1 while receive();
+is($received =~ s/^.*?7{8000,}//sr, '', 'an immediate shutdown of the proxy puts no notice into a row');
 
 close_sessions();
 done_testing();

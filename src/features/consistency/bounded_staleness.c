@@ -38,6 +38,7 @@
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 #include "utils/varlena.h"
@@ -303,9 +304,25 @@ pgq_staleness_note_function_call(void)
 
 /* ---- statements that have not waited before their analysis ---- */
 
+/* Return true if the message being reported is an ERROR.  Called in an error context callback. */
+static bool
+is_reporting_error(void)
+{
+	MemoryContext caller = MemoryContextSwitchTo(MessageContext);
+	ErrorData  *message = CopyErrorData();
+	bool		is_error = message->elevel == ERROR;
+
+	FreeErrorData(message);
+	MemoryContextSwitchTo(caller);
+	return is_error;
+}
+
 /*
  * Error context callback: replace an error that may result from stale catalogs, such as an unknown
  * schema or enum label, if it is raised before the statement has waited.
+ *
+ * Notices and warnings come here too, with the same SQLSTATEs.  The statement continues after them,
+ * and still needs its snapshot.
  */
 static void
 replace_stale_lookup_error(void *arg pg_attribute_unused())
@@ -314,11 +331,13 @@ replace_stale_lookup_error(void *arg pg_attribute_unused())
 
 	/* An input function has reached our hook only when it named its type in the error message. */
 	if (category == ERRCODE_DATA_EXCEPTION && stage == STAGE_CHECKED && catalogs_changed &&
-		ActivePortal == NULL && max_age_applies() && !IsolationUsesXactSnapshot())
+		ActivePortal == NULL && max_age_applies() && !IsolationUsesXactSnapshot() &&
+		is_reporting_error())
 		raise_catalogs_too_old();
 	if (!is_before_first_name() || !IsTransactionState() || geterrcode() == ERRCODE_SYNTAX_ERROR ||
 		(category != ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION &&
-		 category != ERRCODE_INVALID_SCHEMA_NAME && category != ERRCODE_DATA_EXCEPTION))
+		 category != ERRCODE_INVALID_SCHEMA_NAME && category != ERRCODE_DATA_EXCEPTION) ||
+		!is_reporting_error())
 		return;
 	if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
 	{
