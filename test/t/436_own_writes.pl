@@ -3,6 +3,7 @@
 # with commits that nobody else has.
 
 use QuorumTest;
+use IO::Select;
 use FindBin;
 use QuorumQuery;
 use QuorumRecipes;
@@ -291,11 +292,14 @@ sub session_of
 }
 sub answer { my ($session, $sql) = @_; my ($rows, $error) = $session->answer(time() + 30, QuorumQuery::simple($sql)); return $rows // $error }
 
-my %old = map { $_ => session_of('payer', $_ eq 'proxied' ? $second : $first) } qw(idle proxied moved_on lively foreign);
-my %old_token = map { $_ => answer($old{$_}, 'BEGIN; SELECT quorum.transaction()') } qw(moved_on lively foreign idle proxied);
+my %old = map { $_ => session_of('payer', $_ eq 'proxied' ? $second : $first) } qw(idle proxied moved_on lively foreign blocked copying);
+my %old_token = map { $_ => answer($old{$_}, 'BEGIN; SELECT quorum.transaction()') } qw(moved_on lively foreign blocked copying idle proxied);
 my $payer = session_of('payer', $second);
 sub ask_for { my ($name, $session) = @_; return answer($session // $payer, "SELECT quorum.outcome('$old_token{$name}')") }
 
+answer($old{foreign}, 'SELECT pg_advisory_xact_lock(1)');
+$old{blocked}{socket}->syswrite(QuorumQuery::simple('SELECT pg_advisory_xact_lock(1)'));
+$old{copying}{socket}->syswrite(QuorumQuery::simple('CREATE TEMP TABLE copied (n int); COPY copied FROM STDIN'));
 answer($old{moved_on}, 'COMMIT; BEGIN; SELECT quorum.transaction()');
 is(ask_for('idle'), 'in progress', 'a transaction that has just been used is left alone');
 for my $name ('idle', 'proxied')
@@ -306,6 +310,16 @@ for my $name ('idle', 'proxied')
 }
 is(ask_for('moved_on') . answer($old{moved_on}, 'SELECT 1'), 'committed1', '... but not the next transaction of that session');
 is(answer($old{lively}, 'COMMIT') . ask_for('lively'), 'committed', '... nor one whose client still sends statements');
+
+$cluster->wait_until('two long statements', sub {
+	$cluster->ask($first, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'payer' AND state = 'active' AND now() - state_change > '5s'}) == 2 });
+is(ask_for('blocked'), 'in progress', 'a statement that waits for a lock is not ended');
+$payer->{socket}->syswrite(QuorumQuery::simple("SELECT quorum.outcome('$old_token{copying}')"));
+$old{copying}{socket}->syswrite('d' . pack('N', 6) . "1\n") until IO::Select->new($payer->{socket})->can_read(0.01);
+is(($payer->answer(time() + 30, ''))[0], 'in progress', 'a COPY that receives data is not ended');
+$cluster->wait_until('a final answer: copying', sub { ask_for('copying') ne 'in progress' });
+is(ask_for('copying'), 'aborted', 'a COPY whose data has stopped is ended');
+
 is(ask_for('foreign', session_of('stranger', $first)), 'in progress', 'another role cannot end it');
 is(outcome($first, $old_token{foreign}), 'in progress', '... nor does a superuser');
 answer($payer, 'SET ROLE tenant');

@@ -4,7 +4,7 @@
  *
  * If a client's network fails, the server keeps its transaction open until TCP keepalives expire,
  * by default for two hours.  quorum.outcome() therefore terminates the old session if its owner
- * asks and the session has been silent for a few seconds (rule Q5).
+ * asks and the session has been waiting for its client for a few seconds (rule Q5).
  *
  * Each backend on the leader advertises the transaction for which it has issued a token.  The
  * asking backend marks that entry under its spinlock, and the holder clears it before it commits or
@@ -16,16 +16,22 @@
 #include <signal.h>
 
 #include "miscadmin.h"
+#include "storage/proc.h"
+#include "storage/procarray.h"
 #include "storage/spin.h"
 #include "utils/backend_status.h"
 #include "utils/timestamp.h"
+#include "utils/wait_event.h"
 
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "consistency.h"
 
 /* A session counts as abandoned if it has neither begun nor finished a statement for this long. */
-#define SILENCE_MS	5000
+#define SILENCE_MS			5000
+
+/* How long a running statement must wait for its client without making progress. */
+#define TRANSFER_PROBE_MS	500
 
 typedef struct TokenHolder
 {
@@ -125,21 +131,59 @@ is_owned_by_caller(const TokenHolder *holder)
 		(GetOuterUserId() == holder->role || GetOuterUserId() == holder->session_user);
 }
 
-/* Return true if the holder's state in pg_stat_activity has not changed for SILENCE_MS. */
+/* Copy the current pg_stat_activity entry of a process.  Returns false if it has none. */
 static bool
-is_silent(const TokenHolder *holder)
+read_backend_status(pid_t pid, PgBackendStatus *status)
 {
-	TimestampTz last_change = holder->issued_at;
-
 	pgstat_clear_backend_activity_snapshot();
 	for (int i = 1; i <= pgstat_fetch_stat_numbackends(); i++)
 	{
 		const LocalPgBackendStatus *backend = pgq_backend_status(i);
 
-		if (backend != NULL && backend->backendStatus.st_procpid == holder->pid)
-			last_change = Max(last_change, backend->backendStatus.st_state_start_timestamp);
+		if (backend != NULL && backend->backendStatus.st_procpid == pid)
+		{
+			*status = backend->backendStatus;
+			return true;
+		}
 	}
-	return TimestampDifferenceExceeds(last_change, GetCurrentTimestamp(), SILENCE_MS);
+	return false;
+}
+
+static bool
+is_waiting_for_client(pid_t pid)
+{
+	volatile PGPROC *proc = BackendPidGetProc(pid);
+	uint32		event = proc != NULL ? proc->wait_event_info : 0;
+
+	return event == WAIT_EVENT_CLIENT_READ || event == WAIT_EVENT_CLIENT_WRITE;
+}
+
+/*
+ * Return true if the holder waits for its client, and has neither begun nor finished a statement
+ * for SILENCE_MS.  Without track_activities that is unknown, and the result is false.
+ *
+ * A running statement that transfers data also waits for its client much of the time.  We therefore
+ * watch it for TRANSFER_PROBE_MS.  COPY reports its progress, which advances st_changecount.
+ */
+static bool
+is_silent(const TokenHolder *holder)
+{
+	uint64		probe_end = pgq_now_mono() + TRANSFER_PROBE_MS * 1000;
+	PgBackendStatus before;
+	PgBackendStatus after;
+
+	if (!read_backend_status(holder->pid, &before) || before.st_state == STATE_DISABLED ||
+		!TimestampDifferenceExceeds(Max(holder->issued_at, before.st_state_start_timestamp),
+									GetCurrentTimestamp(), SILENCE_MS))
+		return false;
+	while (is_waiting_for_client(holder->pid))
+	{
+		if (before.st_state != STATE_RUNNING || pgq_now_mono() >= probe_end)
+			return read_backend_status(holder->pid, &after) &&
+				after.st_changecount == before.st_changecount;
+		pgq_latch_sleep(1);
+	}
+	return false;
 }
 
 /* Terminate the entry's backend if it still runs the holder's transaction, and report that. */
