@@ -43,7 +43,6 @@
 #include "auth/auth.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
-#include "base/guc.h"
 #include "commit/commit_gate_and_lease.h"
 #include "commit/session_promotion_wait.h"
 #include "core/quorum_members.h"
@@ -193,17 +192,22 @@ send_handshake(const char *challenge, const char *answer)
  * If a member has logged in as the replication role only to ask about a role and a database (see
  * proxy_inquiry.c), answer and exit.  Called from ClientAuthentication_hook after successful
  * authentication.
+ *
+ * quorum.conninfo need not name the role, so we accept any role that could read the password
+ * verifiers anyway.
  */
 void
 pgq_proxy_answer_inquiry_and_exit_if_asked(const Port *port)
 {
-	char		role[PGQ_CONNINFO_VALUE_SIZE];
+	Oid			role;
 	const char *answer;
 
 	if (port->cmdline_options == NULL || !pgq_is_member())
 		return;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	answer = strcmp(port->user_name, role) == 0 ? pgq_proxy_answer_inquiry(port) : NULL;
+	role = get_role_oid(port->user_name, true);
+	if (!OidIsValid(role) || !(has_rolreplication(role) || superuser_arg(role)))
+		return;
+	answer = pgq_proxy_answer_inquiry(port);
 	if (answer == NULL)
 		return;
 	send_handshake(NULL, answer);
