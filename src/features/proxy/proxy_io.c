@@ -439,8 +439,12 @@ start_remote_session(const PgqProxyTarget *target, const char *ticket, StringInf
 		CHECK_FOR_INTERRUPTS();
 		if (!pq_check_connection())
 			proc_exit(0);
-		if (pgq_proxy_server_is_restarting() || is_target_deposed(target) ||
-			pgq_proxy_leader_unreachable_reason() != NULL)
+		if (pgq_proxy_server_is_restarting() || is_target_deposed(target))
+			return STARTUP_RETRY;
+
+		/* A standby can serve the session even if we cannot connect to the leader's port. */
+		if (pgq_proxy_leader_unreachable_reason() != NULL &&
+			(target->is_leader || pgq_proxy_current_leader() == QUORUM_NO_NODE))
 			return STARTUP_RETRY;
 	}
 	return state == STARTUP_INCOMPLETE ? STARTUP_RETRY : state;
