@@ -71,6 +71,29 @@ sub forward_session
 	return pack('NN', 80877102, $pid);
 }
 
+# Logins with a role, a password and a database that the standby has to ask the leader about.
+sub log_in_during_replay_lag
+{
+	my ($standby, $leader, $tls) = @_;
+	my $where = sub {
+		my ($node, $more) = @_;
+		local $ENV{HOME} = $recordings;    # psql must be able to look for certificates there
+		return join '', (run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$port{$node}[0] user=fresh password=right dbname=tenant $tls $more",
+			'-c', 'SELECT inet_server_port(), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'))[ 1, 2 ];
+	};
+	my $ssl = $tls ? 't' : 'f';
+
+	ask($standby, 'SELECT pg_wal_replay_pause()');
+	ask($leader, $_) // die for "CREATE ROLE fresh LOGIN PASSWORD 'right'", 'CREATE DATABASE tenant', "ALTER ROLE fresh SET quorum.connect_to = 'leader'";
+	is($where->($standby, ''), "$port{$leader}[0]|$ssl\n", 'a new role logs in through a standby that has not replayed it');
+	like($where->($standby, 'password=wrong'), qr/password authentication failed/, 'a wrong password is rejected there');
+	is($where->($standby, 'options=-cquorum.connect_to=leader'), "$port{$leader}[0]|$ssl\n", 'the inquiry also works on the connection that carries the session');
+	ask($standby, 'SELECT pg_wal_replay_resume()');
+	ok(wait_until('a reader on a standby', sub { $where->($leader, 'options=-cquorum.connect_to=standby') =~ /^(?!$port{$leader}[0]\|)\d+\|$ssl$/ }),
+		'the leader forwards a reader to a standby');
+	return;
+}
+
 # The leader dies with WAL that no other member has, and returns.
 sub fail_over_and_rewind
 {
@@ -100,11 +123,12 @@ sub revealed_by
 	my $hba = directory($first) . '/pg_hba.conf';
 	my $rules = slurp_file($hba);
 	unlink $hba;
-	append_to_file($hba, "local all app trust\n${rules}host all app 127.0.0.1/32 trust\n" =~ s/^host +all +all .*//gmr);
+	append_to_file($hba, "local all app trust\n${rules}host all app 127.0.0.1/32 trust\nhost all fresh 127.0.0.1/32 scram-sha-256\n" =~ s/^host +all +all .*//gmr);
 	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text; SELECT pg_reload_conf()});
 	succeeds('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
 	ask($first, q{INSERT INTO t VALUES ('streamed-' || 'row')});
 	my $cancel_request = forward_session($others[0], $first);
+	log_in_during_replay_lag($others[0], $first, @options ? '' : 'sslmode=require channel_binding=require');
 	fail_over_and_rewind($first, @others);
 	kill_node($_) for @$nodes;
 
@@ -114,7 +138,8 @@ sub revealed_by
 		'member name' => 'member_name_', 'password' => slurp_file(directory($first) . "/$password_file") =~ /([^:\n]+)$/,
 		'rewind' => 'pg_read_binary_file(path', 'role' => 'quorum_replicator',
 		'secret' => slurp_file(directory($first) . "/$secret_file") =~ /([0-9a-f]{64})/, 'stream' => 'streamed-row',
-		'stream after failover' => 'row-after-failover', 'stream proof' => 'quorum.stream_proof=');
+		'stream after failover' => 'row-after-failover', 'stream proof' => 'quorum.stream_proof=',
+		'verifier inquiry' => 'pg_quorum.login_inquiry=', 'verifier reply' => 'quorum.login_profile');
 	cmp_ok(length $traffic, '>', 20_000_000, 'the recording includes two base backups');
 	return [ grep { index($traffic, $searched{$_}) >= 0 } sort keys %searched ];
 }
@@ -125,7 +150,8 @@ local $ENV{HOME} = "$recordings/home";
 
 is_deeply(revealed_by([ 1, 2, 3 ], 'pgsql_tmp.quorum/secret', 'pgsql_tmp.quorum/pgpass'), [], 'the traffic of a new cluster reveals nothing');
 is_deeply(revealed_by([ 4, 5, 6 ], 'pg_quorum.secret', 'pg_quorum.pgpass', '--no-encrypt'),
-	[ 'base backup', 'cancel key', 'forwarded session', 'member name', 'password', 'rewind', 'role', 'secret', 'stream', 'stream after failover', 'stream proof' ],
+	[ 'base backup', 'cancel key', 'forwarded session', 'member name', 'password', 'rewind', 'role', 'secret', 'stream', 'stream after failover', 'stream proof',
+		'verifier inquiry', 'verifier reply' ],
 	'with --no-encrypt it reveals everything');
 ok(!-e directory($_) . '/pgsql_tmp.quorum', "... and n$_ has no key directory") for 4, 5;
 
