@@ -64,6 +64,22 @@ for (
 	$cluster->wait_until("$name: readers return", sub { http_status($unfit, '/replica') == 200 && place($leader, $role) eq $unfit->{quorum_name} });
 }
 
+# ---- a standby that must not forward ----
+
+$leader->safe_psql('postgres', 'CREATE ROLE exempt LOGIN');
+$cluster->wait_for_replay($unfit);
+configure($unfit, 'SELECT pg_wal_replay_pause()');
+$leader->safe_psql('postgres', q{ALTER ROLE exempt SET quorum.connect_to = 'leader'; ALTER ROLE exempt SET quorum.allow_proxy = on});
+$cluster->wait_until('the standby asks the leader', sub { place($unfit, 'exempt') eq $leader->{quorum_name} });
+configure($unfit, 'ALTER SYSTEM SET quorum.allow_proxy = off');
+$cluster->wait_until('the reload', sub { $cluster->ask($unfit, 'SHOW quorum.allow_proxy') eq 'off' });
+is(place($unfit, 'exempt'), $unfit->{quorum_name}, 'with quorum.allow_proxy = off, a lagging standby does not ask the leader');
+configure($unfit, 'SELECT pg_wal_replay_resume()');
+$cluster->wait_for_replay($unfit);
+is(place($unfit, 'exempt'), $leader->{quorum_name}, 'an exception for a role applies once it is replayed');
+configure($unfit, 'ALTER SYSTEM RESET quorum.allow_proxy');
+$cluster->wait_until('the standby is fit again', sub { http_status($unfit, '/replica') == 200 });
+
 # ---- the connection string for readers ----
 
 for my $format (qw(uri conninfo libpq))

@@ -187,7 +187,8 @@ adopt_leader_profile(const PgqLoginProfile *leader)
  * again.
  *
  * A session that stays here does not involve the leader, unless replay lags or the role or database
- * is unknown.  If the leader does not answer then, the local catalogs decide.
+ * is unknown.  If the leader does not answer then, the local catalogs decide.  They also decide if
+ * quorum.allow_proxy is off for this server, so that its clients cannot cause load on the leader.
  */
 static void
 plan_login(const Port *port)
@@ -216,6 +217,8 @@ plan_login(const Port *port)
 	InvalidateCatalogSnapshot();
 	is_current = wait_for_replay();
 	pgq_proxy_read_profile(port->user_name, port->database_name, &login.profile);
+	if (!login.profile.allow_proxy && login.profile.allow_source == PGC_S_DEFAULT)
+		return;
 	if (pgq_proxy_route(&login.profile) != PGQ_ROUTE_HERE)
 		pgq_proxy_read_privileges(&login.profile);
 	login.route = pgq_proxy_route(&login.profile);

@@ -6,7 +6,8 @@
  * acknowledged.  The standby therefore puts an "inquiry" into the options of a connection to the
  * leader, and the leader returns the profile in a ParameterStatus message (rule J12).  Both are
  * sealed like tickets (settings/encrypt.c).  The answer repeats the inquiry, which is unique, so an
- * old answer cannot be replayed.
+ * old answer cannot be replayed.  A format 2 secret only signs them: like the WAL, which contains
+ * the same verifiers, they then rely on TLS between the members.
  *
  * A leader of release 1.3 takes the inquiry for a custom setting and does not answer.
  */
