@@ -10,6 +10,7 @@
 #include <math.h>
 
 #include "bin/base/check_output.h"
+#include "bin/cluster/compare_config.h"
 #include "bin/cluster/verify_checksums.h"
 #include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
@@ -398,6 +399,7 @@ check_nodes(const Survey *survey, CheckCounts *report)
 		check_same(survey, present, recovery_settings[i], recovery_settings[i],
 				   "a standby restarts when its leader has more", report);
 	check_rules(survey, conns, rows, report);
+	compare_member_config(survey, conns, report);
 	check_clocks(survey, clocks, spans, report);
 }
 

@@ -16,9 +16,10 @@ static jmp_buf refused;
 #define ereport(level, ...) ((void) (level), (void) sizeof(__typeof__((__VA_ARGS__, 0))), longjmp(refused, 1))
 #define elog(...) longjmp(refused, 1)
 #include "base/compat.h"
-/* as if it were one of a library that is not loaded */
+/* Treat every name as a known parameter. */
 #undef pgq_find_setting
-#define pgq_find_setting(name) ((const struct config_generic *) NULL)
+static const struct config_generic known_setting = {.context = PGC_SIGHUP};
+#define pgq_find_setting(name) (&known_setting)
 #include "../../src/features/settings/settings_funcs.c" /* NOLINT(bugprone-suspicious-include) */
 
 /* As people write them into commands; behind each of them something else may stand. */

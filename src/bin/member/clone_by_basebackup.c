@@ -22,6 +22,7 @@
 #include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_config_files.h"
 #include "bin/host/member_keys.h"
+#include "bin/host/setup.h"
 #include "shared/libpq_env.h"
 #include "target_directories.h"
 #include "net/join_marker.h"
@@ -54,8 +55,40 @@ static const char leader_settings_sql[] =
 " 'max_replication_slots', 'max_active_replication_origins', 'max_prepared_transactions',"
 " 'max_locks_per_transaction',"
 " 'quorum.lease_duration', 'quorum.heartbeat_interval', 'quorum.promotion_limit',"
-" 'quorum.death_proof', 'quorum.allow_local_commit', 'quorum.conninfo') AND source <> 'default'"
-" ORDER BY name";
+" 'quorum.death_proof', 'quorum.allow_local_commit', 'quorum.conninfo', 'quorum.http_address')"
+" AND source <> 'default' ORDER BY name";
+
+/*
+ * Derive the new member's quorum.http_address from the leader's.  Wildcard and loopback entries are
+ * copied, and an entry for the leader's host gets the new member's host.  Other entries are
+ * dropped, and so are all if both members are on the same host, where the ports would conflict.
+ */
+static const char *
+inherit_http_address(const Clone *clone, const char *leader_list)
+{
+	const char *list = "";
+	char	   *entry;
+
+	if (strcmp(clone->host, clone->source_host) == 0)
+		return "";
+	while ((entry = next_name(&leader_list)) != NULL)
+	{
+		const char *colon = strrchr(entry, ':');
+		int			bracket = entry[0] == '[';
+		const char *host;
+
+		if (colon == NULL)
+			continue;
+		host = pnstrdup(entry + bracket, colon - entry - 2 * bracket);
+		if (strcmp(host, clone->source_host) == 0)
+			entry = format_address(clone->host, atoi(colon + 1));
+		else if (strcmp(host, "*") != 0 && strcmp(host, "0.0.0.0") != 0 && strcmp(host, "::") != 0 &&
+				 !is_loopback_host(host))
+			continue;
+		list = psprintf("%s%s%s", list, list[0] != '\0' ? ", " : "", entry);
+	}
+	return list;
+}
 
 /*
  * Fetch the leader's file locations and the settings that the new member must share with it.
@@ -72,8 +105,13 @@ clone_read_leader_settings(Clone *clone, PGconn *leader)
 	bool		read = rows != NULL && mode != NULL;
 
 	for (int i = 0; read && i < PQntuples(rows); i++)
-		settings_add(&clone->leader_settings, pg_strdup(result_field(rows, i, "name")),
-					 pg_strdup(result_field(rows, i, "setting")));
+	{
+		char	   *name = pg_strdup(result_field(rows, i, "name"));
+		char	   *value = pg_strdup(result_field(rows, i, "setting"));
+
+		settings_add(&clone->leader_settings, name,
+					 strcmp(name, "quorum.http_address") == 0 ? inherit_http_address(clone, value) : value);
+	}
 	if (read)
 	{
 		clone->leader_mode = (unsigned int) strtoul(result_field(mode, 0, "mode"), NULL, 8);

@@ -285,12 +285,35 @@ print_changed_names(const Survey *survey, const MemberValues *before, const Chan
 	for (int i = 0; i < change->settings.count + change->reset_count; i++)
 	{
 		bool		reset = i >= change->settings.count;
-		const char *name = reset ? change->resets[i - change->settings.count] : change->settings.names[i];
+		const char *name = reset ? change->resets[i - change->settings.count] :
+			change->settings.names[i];
+		const char *value = reset ? NULL : change->settings.values[i];
 
-		if (!is_already_set(survey, before, change->member, name, reset ? NULL : change->settings.values[i]))
+		if (!is_already_set(survey, before, change->member, name, value))
 			printf("%s%s", changed++ == 0 ? "changed: " : ", ", name);
 	}
 	puts(changed > 0 ? "" : "nothing changed: the settings already had these values");
+}
+
+/* Warn for each witness if the change affects a setting that witnesses have in witness.conf. */
+static void
+warn_about_witness_settings(const Survey *survey, const Change *change)
+{
+	for (int i = 0; change->member == NULL && i < change->settings.count + change->reset_count; i++)
+	{
+		const char *name = i < change->settings.count ? change->settings.names[i] :
+			change->resets[i - change->settings.count];
+
+		if (pg_strcasecmp(name, "quorum.lease_duration") != 0 && pg_strcasecmp(name, "quorum.death_proof") != 0)
+			continue;
+		for (int m = 0; m < survey->count; m++)
+		{
+			if (strcmp(survey->members[m].kind, "witness") != 0)
+				continue;
+			pg_log_warning("witness \"%s\" does not receive %s", survey->members[m].name, name);
+			pg_log_warning_hint("Set %s in its witness.conf too.", strchr(name, '.') + 1);
+		}
+	}
 }
 
 /*
@@ -372,6 +395,7 @@ show_or_change_settings(const CommonOptions *common, Change *change)
 		return EXIT_DEGRADED;
 	PQfinish(leader);
 	print_changed_names(survey, &states, change);
+	warn_about_witness_settings(survey, change);
 	member_settings_poll_until_converged(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
 	if (change->restarts)
 	{

@@ -33,6 +33,7 @@ typedef enum Restriction
 {
 	RESTRICTION_MANAGED,		/* pg_quorum manages the parameter itself */
 	RESTRICTION_PER_HOST,		/* each host needs its own value */
+	RESTRICTION_PER_SESSION,	/* the value makes sense for one session only */
 	RESTRICTION_SECRET			/* the value may contain a password */
 } Restriction;
 
@@ -61,6 +62,18 @@ static const struct
 	{"listen_addresses", RESTRICTION_PER_HOST},
 	{"port", RESTRICTION_PER_HOST},
 	{"unix_socket_directories", RESTRICTION_PER_HOST},
+	{"quorum.address", RESTRICTION_PER_HOST},
+	{"quorum.conninfo", RESTRICTION_PER_HOST},
+	{"quorum.node_name", RESTRICTION_PER_HOST},
+	{"quorum.priority", RESTRICTION_PER_HOST},
+	{"quorum.replay_delay", RESTRICTION_PER_HOST},
+	{"quorum.secret_file", RESTRICTION_PER_HOST},
+	{"quorum.serve_reads", RESTRICTION_PER_HOST},
+	{"quorum.owner_proof", RESTRICTION_PER_SESSION},
+	{"quorum.position", RESTRICTION_PER_SESSION},
+	{"quorum.read_after", RESTRICTION_PER_SESSION},
+	{"quorum.stream_proof", RESTRICTION_PER_SESSION},
+	{"quorum.write_in_standby", RESTRICTION_PER_SESSION},
 	{"ssl_passphrase_command", RESTRICTION_SECRET},
 };
 
@@ -72,8 +85,9 @@ reject_restricted_setting(const char *name, Restriction restriction)
 			 errmsg("\"%s\" cannot be a common setting", name),
 			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum sets it on each member.") :
 			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value.") :
+			 restriction == RESTRICTION_PER_SESSION ? errdetail("It applies to a single session.") :
 			 errdetail("It may contain a password, which every copy of the data would have."),
-			 restriction == RESTRICTION_MANAGED ? 0 :
+			 restriction == RESTRICTION_MANAGED || restriction == RESTRICTION_PER_SESSION ? 0 :
 			 errhint("Set it on the host itself with ALTER SYSTEM.")));
 }
 
@@ -164,6 +178,13 @@ has_password(const char *value)
 	return has_curl_password(value) || has_uri_password(value);
 }
 
+/* Return true if each entry in a value of quorum.http_address has the form *:PORT. */
+static bool
+is_wildcard_address(const char *value)
+{
+	return value[strspn(value, "*:0123456789, ")] == '\0';
+}
+
 /*
  * Raise an error if this parameter or value cannot be set cluster-wide.  A reset (NULL value) is
  * always allowed.
@@ -180,14 +201,15 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a configuration file cannot hold that"),
 				 errdetail("A name has letters, digits, \"_\" and \".\" only, and a value has no line break.")));
-	if (pg_strncasecmp(setting->name, "quorum.", 7) == 0 &&
-		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
-		pg_strcasecmp(setting->name, "quorum.allow_proxy") != 0 &&
-		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
-		pg_strcasecmp(setting->name, "quorum.automatic_failover") != 0 &&
-		/* these quorum.* settings are allowed because any future leader needs them */
-		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)
-		reject_restricted_setting(setting->name, RESTRICTION_PER_HOST);
+	if (guc == NULL && pg_strncasecmp(setting->name, "quorum.", 7) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("unrecognized configuration parameter \"%s\"", setting->name)));
+	if (pg_strcasecmp(setting->name, "quorum.http_address") == 0 && !is_wildcard_address(setting->value))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("a cluster-wide \"%s\" cannot name a host", setting->name),
+				 errhint("Write *:PORT, or set it on the host itself with ALTER SYSTEM.")));
 	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
 	{
 		if (pg_strcasecmp(setting->name, restricted_settings[i].name) == 0)
