@@ -67,6 +67,23 @@ works('join', @join, '--overwrite');
 is(slurp_file("$space.2.before-join/old"), 'of a former life', '... keeps what was in the tablespace');
 is(readlink(directory(2) . '/pg_wal'), "$wal.2", '... has its WAL where it was told');
 
+# ---- a data directory whose parent is not writable ------------------------------------------------
+
+{
+	my ($parent, $home) = ("$base/srv", "$base/home");
+	mkdir $_ for $parent, "$parent/pg", $home;
+	append_to_file("$parent/pg/old", 'old data');
+	chmod 0555, $parent;
+	# The invalid rate ends the join after the directories are prepared.
+	my @into = ('join', place(3), '-D', "$parent/pg", '--overwrite', "--tablespace-mapping=$space.1=$space.9", '--max-rate=none', "\@$token");
+	local $ENV{HOME} = $parent;
+	refused('a directory that cannot be moved anywhere', qr/parent is not writable\n.*hint: Run this as root/, @into);
+	$ENV{HOME} = $home;
+	run_it('pg_quorum', @into);
+	is_deeply([ map { slurp_file($_) } glob("$home/*srv_pg.before-join/old") ], ['old data'], '--overwrite keeps the old data in the home directory');
+	chmod 0755, $parent;
+}
+
 # ---- it leaves, and joins anew ------------------------------------------------------------------
 
 works('remove', 'remove', 'n2', '-D', directory(1), '--yes');

@@ -4,7 +4,9 @@
  *
  * A clone needs a data directory and possibly separate directories for tablespaces and WAL.  With
  * --overwrite, existing contents are not deleted but set aside, by renaming the directory to
- * NAME.before-join.  We never move a directory that a running server on this host is using.
+ * NAME.before-join.  If its parent is not writable, as with /srv/pg, the contents are moved below
+ * the user's home directory instead.  We never move a directory that a running server on this host
+ * is using.
  *
  * "pg_quorum restore" also uses this file, to check the tablespace locations of a backup.
  */
@@ -30,14 +32,29 @@ realpath_or_copy(const char *path)
 	return real != NULL ? real : pg_strdup(path);
 }
 
+/* Return true if the current user can rename the directory within its parent. */
+static bool
+has_writable_parent(const char *directory)
+{
+	return access(psprintf("%s/..", directory), W_OK | X_OK) == 0;
+}
+
 /*
- * Return the name under which a directory is set aside.  Symbolic links are resolved first, so that
- * the rename stays within one file system.
+ * Return the name under which a directory is set aside: next to it if possible, otherwise in the
+ * home directory, where /srv/pg becomes srv_pg.before-join.  Symbolic links are resolved first, so
+ * that a rename stays within one file system.
  */
 static char *
 set_aside_path(const char *path)
 {
-	return psprintf("%s" SET_ASIDE_SUFFIX, realpath_or_copy(path));
+	char	   *real = realpath_or_copy(path);
+	char		home[MAXPGPATH];
+
+	if (has_writable_parent(real) || !get_home_path(home))
+		return psprintf("%s" SET_ASIDE_SUFFIX, real);
+	for (char *slash = strchr(real, '/'); slash != NULL; slash = strchr(slash, '/'))
+		*slash = '_';
+	return psprintf("%s/%s" SET_ASIDE_SUFFIX, realpath_or_copy(home), real + 1);
 }
 
 static bool
@@ -408,9 +425,26 @@ is_mount_point(const char *directory)
 }
 
 /*
- * Check that we can rename a non-empty directory out of the way: no running server uses it,
- * --overwrite was given, it is not a mount point, and the new name is free.  Logs an error and
- * returns false if not.  "purpose" and "option_hint" are inserted into the messages.
+ * Return true if the current user owns the directory, and can rename its entries into a new
+ * directory "kept".
+ */
+static bool
+can_move_contents(const char *directory, const char *kept)
+{
+	char	   *parent = pg_strdup(kept);
+	struct stat source;
+	struct stat target;
+
+	get_parent_directory(parent);
+	return stat(directory, &source) == 0 && stat(parent, &target) == 0 &&
+		source.st_uid == geteuid() && source.st_dev == target.st_dev &&
+		access(parent, W_OK | X_OK) == 0 && !is_path_within(parent, realpath_or_copy(directory));
+}
+
+/*
+ * Check that we can move a non-empty directory out of the way: no running server uses it,
+ * --overwrite was given, it is not a mount point, and the new name is free and usable.  Logs an
+ * error and returns false if not.  "purpose" and "option_hint" are inserted into the messages.
  */
 static bool
 check_can_set_aside(const char *directory, const char *purpose, const char *option_hint,
@@ -430,6 +464,15 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 		return refuse("directory \"%s\"%s is a mount point: what is in it cannot be kept as \"%s\"",
 					  psprintf("Move what is in it away, or name a directory in it%s.", option_hint),
 					  directory, purpose, kept);
+	if (!has_writable_parent(directory) && !can_move_contents(directory, kept))
+	{
+		const char *real = shell_quote_word(realpath_or_copy(directory));
+
+		return refuse("directory \"%s\"%s cannot be renamed, because its parent is not writable",
+					  psprintf("Run this as root, and try again: mv -T %s %s" SET_ASIDE_SUFFIX " && install -d -m 700 -o %d -g %d %s",
+							   real, real, (int) geteuid(), (int) getegid(), real),
+					  directory, purpose);
+	}
 	if (access(kept, F_OK) == 0)
 		return refuse("\"%s\" exists already", "Remove it, if it is not needed.", kept);
 	return true;
@@ -555,6 +598,41 @@ rename_directory_or_exit(const char *directory, const char *kept)
 	exit(1);
 }
 
+/* Rename each entry of one directory into another.  Logs an error and returns false on failure. */
+static bool
+move_directory_entries(const char *from, const char *to)
+{
+	char	  **names = pgfnames(from);
+	bool		moved = names != NULL;
+
+	for (int i = 0; moved && names[i] != NULL; i++)
+	{
+		moved = rename(psprintf("%s/%s", from, names[i]), psprintf("%s/%s", to, names[i])) == 0 ||
+			refuse("could not move \"%s/%s\" to \"%s\": %m", NULL, from, names[i], to);
+	}
+	return moved;
+}
+
+/*
+ * Make "kept" hold the contents of a directory, and leave the directory empty.  "mode" applies if
+ * it has to be created again.  On failure, moves back what was moved, and exits.
+ */
+static void
+set_aside_contents(const char *directory, const char *kept, mode_t mode)
+{
+	bool		renames = has_writable_parent(directory);
+
+	if (renames)
+		rename_directory_or_exit(directory, kept);
+	if (mkdir(renames ? directory : kept, mode) != 0)
+		pg_fatal("could not create directory \"%s\": %m", renames ? directory : kept);
+	if (renames || move_directory_entries(directory, kept))
+		return;
+	if (move_directory_entries(kept, directory))
+		(void) rmdir(kept);
+	exit(1);
+}
+
 /*
  * If "path" is a symbolic link to "from", make it point to "to".  This keeps the old data directory
  * usable when its tablespace or WAL directory is set aside.
@@ -589,9 +667,7 @@ set_aside_external_directory(const char *directory, const char *old_data)
 		retarget_symlink(psprintf("%s/%s", links, entry->d_name), real, kept);
 	if (dir != NULL)
 		closedir(dir);
-	rename_directory_or_exit(real, kept);
-	if (mkdir(real, S_IRWXU) != 0)
-		pg_fatal("could not create directory \"%s\": %m", real);
+	set_aside_contents(real, kept, S_IRWXU);
 	printf("what was in %s is kept as %s\n", directory, kept);
 }
 
@@ -613,15 +689,12 @@ target_dirs_move_aside_nonempty(const Clone *clone)
 			set_aside_external_directory(clone->tablespaces[i].local_path, directory);
 	if (clone->wal_directory != NULL)
 		set_aside_external_directory(clone->wal_directory, directory);
-	if (directory_is_empty(directory))
+	if (!directory_is_empty(directory))
 	{
-		restrict_directory_mode(clone, directory);
-		return true;
+		set_aside_contents(directory, kept, clone->leader_mode);
+		printf("the old data directory is kept as %s\n", kept);
 	}
-	rename_directory_or_exit(directory, kept);
-	if (mkdir(directory, clone->leader_mode) != 0)
-		pg_fatal("could not create directory \"%s\": %m", directory);
-	printf("the old data directory is kept as %s\n", kept);
+	restrict_directory_mode(clone, directory);
 	return true;
 }
 
