@@ -146,6 +146,7 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 		join_has_same_address(join, same) && member_is_unresponsive_learner(same))
 		return true;
 	return refuse("a member named \"%s\" exists already",
+				  same == survey->leader ? "That member is the leader. Choose another name with --name." :
 				  psprintf("Choose another name with --name, or write \"%s replace %s\" instead of \"%s join\".", progname,
 						   join->clone.name, progname),
 				  join->clone.name);

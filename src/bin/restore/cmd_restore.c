@@ -55,7 +55,8 @@ static const char help[] =
 "      --dry-run          only say what would be there\n"
 "      --no-archive       the old cluster keeps running: do not write into its archive,\n"
 "                         stop its pgbouncers or take what is published for it\n"
-"      --name=NAME        name of the node (default: as in the backup)\n"
+"      --name=NAME        name of the member (default: the name of the host, or as in\n"
+"                         the backup if the address is that of the backup)\n"
 "      --address=HOST[:PORT]  where other nodes reach this one (default: as in the backup)\n"
 "  -p, --port=PORT        port of PostgreSQL (default: as in the backup)\n"
 "      --allow=NETWORK    let other nodes in from there: writes pg_hba.conf; repeatable\n"
@@ -356,15 +357,23 @@ restart_without_recovery_settings(Restore *restore)
 	Settings	settings = {0};
 
 	restore_remove_overridden_broadcast_items(restore, &own);
-	if (setup->name != NULL)
-		settings_add(&settings, "quorum.node_name", setup->name);
 	if (setup->host != NULL)
 	{
+		const char *address;
+
 		if (setup->quorum_port == 0)
 			setup->quorum_port =
 				default_quorum_port(atoi(restore_get_effective_setting(restore, "port")));
-		settings_add(&settings, "quorum.address", format_address(setup->host, setup->quorum_port));
+		address = format_address(setup->host, setup->quorum_port);
+		settings_add(&settings, "quorum.address", address);
+
+		/* At another address, leave the backup's name to the member that will join again. */
+		if (setup->name == NULL &&
+			strcmp(address, restore_get_configured_setting(restore, "quorum.address")) != 0)
+			setup->name = default_node_name();
 	}
+	if (setup->name != NULL)
+		settings_add(&settings, "quorum.node_name", setup->name);
 	restore_apply_no_archive_settings(restore, &settings);
 	conf_update_file(restore_path(restore, AUTO_CONF), recovery_only_settings, &settings);
 	if (strcmp(restore_get_configured_setting(restore, LOGICAL_WORKERS_GUC), workers) != 0)
