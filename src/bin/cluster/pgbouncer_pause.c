@@ -9,7 +9,8 @@
  * PgBouncer does not look for the leader itself; a load balancer behind it does, usually HAProxy.
  * If PgBouncer logs in to a server that is not the leader yet, its clients get the error.  So
  * before resuming, the resumer waits until each route (a server address in PgBouncer's
- * configuration) leads to the primary.
+ * configuration) leads to the primary.  Routes that did not lead to a primary before the pause,
+ * such as those of a pool for readers, are ignored.
  *
  * If members forward sessions (quorum.connect_to), a route through the old leader reaches the
  * primary too.  But HAProxy closes those connections as soon as it notices the leader change, so we
@@ -43,6 +44,8 @@ typedef struct Route
 	char	   *password;
 	char	   *database;
 	bool		load_balanced;	/* the address is a load balancer, not a PostgreSQL server */
+	bool		to_primary;		/* it led to a primary before the pause */
+	char	   *reason;			/* why it did not; NULL until it has been tested */
 } Route;
 
 static const char *consoles[PGBOUNCERS_MAX];
@@ -126,12 +129,13 @@ is_loopback(const char *host)
 
 /*
  * Add the server address in a row of SHOW DATABASES to routes[], unless it is already there.
+ * Returns its route, or NULL if the row has no address or routes[] is full.
  *
  * A loopback address refers to PgBouncer's host, so it is replaced with the console's address.  The
  * route is tested with the credentials of the leader connection, or with the console's if "leader"
  * is NULL.
  */
-static void
+static Route *
 add_route(const PGconn *console, const PGconn *leader, const PGresult *databases, int row)
 {
 	const PGconn *role = leader != NULL ? leader : console;
@@ -141,18 +145,21 @@ add_route(const PGconn *console, const PGconn *leader, const PGresult *databases
 	const char *address = PQhostaddr(console);
 
 	if (host == NULL || host[0] == '\0' || port == NULL)
-		return;
+		return NULL;
 
 	if (is_loopback(host) && address != NULL && address[0] != '\0')
 		host = address;
 	for (int i = 0; i < route_count; i++)
 	{
 		if (strcmp(routes[i].host, host) == 0 && strcmp(routes[i].port, port) == 0)
-			return;
+			return &routes[i];
 	}
-	if (route_count < ROUTES_MAX)
-		routes[route_count++] = (Route) {pg_strdup(host), pg_strdup(port), pg_strdup(PQuser(role)),
-		pg_strdup(PQpass(role)), pg_strdup(database), false};
+	if (route_count == ROUTES_MAX)
+		return NULL;
+	routes[route_count] = (Route) {.host = pg_strdup(host), .port = pg_strdup(port),
+	.user = pg_strdup(PQuser(role)), .password = pg_strdup(PQpass(role)),
+	.database = pg_strdup(database)};
+	return &routes[route_count++];
 }
 
 /*
@@ -219,16 +226,16 @@ probe_route(Route *route, char **reason)
 }
 
 /*
- * Add the server addresses of one PgBouncer to routes[], and check that each reaches the primary.
- * On failure, prints an error, adds nothing and returns false.
+ * Add the server addresses of one PgBouncer to routes[], and test which reach a primary.  If
+ * none does, prints an error and returns false.
  */
 static bool
 discover_routes(const char *conninfo, const PGconn *leader)
 {
 	PGconn	   *console = open_console(conninfo);
 	PGresult   *databases;
-	int			known = route_count;
-	char	   *reason;
+	const Route *failed = NULL;
+	bool		found = false;
 
 	if (PQstatus(console) != CONNECTION_OK)
 	{
@@ -240,22 +247,30 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	}
 	databases = run_show_command(console, "SHOW DATABASES");
 	for (int i = 0; databases != NULL && i < PQntuples(databases); i++)
-		add_route(console, leader, databases, i);
+	{
+		Route	   *route = add_route(console, leader, databases, i);
+
+		if (route == NULL)
+			continue;
+		if (!route->to_primary && route->reason == NULL)
+		{
+			route->to_primary = probe_route(route, &route->reason);
+			if (!route->to_primary)
+				pg_log_info("skipping host=%s port=%s of pgbouncer: %s", route->host, route->port, route->reason);
+		}
+		found |= route->to_primary;
+		if (!route->to_primary && failed == NULL)
+			failed = route;
+	}
 	PQclear(databases);
 	PQfinish(console);
-	for (int i = known; databases != NULL && i < route_count; i++)
-	{
-		if (probe_route(&routes[i], &reason))
-			continue;
-		pg_log_error("the way of pgbouncer does not lead to the leader: host=%s port=%s",
-					 routes[i].host, routes[i].port);
-		pg_log_error_detail("%s", reason);
-		pg_log_error_hint("Role \"%s\" must be accepted there, as pgbouncer continues when it finds "
-						  "the new leader in that way.", routes[i].user);
-		route_count = known;
-		return false;
-	}
-	return databases != NULL;
+	if (found || failed == NULL)
+		return databases != NULL;
+	pg_log_error("the way of pgbouncer does not lead to the leader: host=%s port=%s", failed->host, failed->port);
+	pg_log_error_detail("%s", failed->reason);
+	pg_log_error_hint("Role \"%s\" must be accepted there, as pgbouncer continues when it finds "
+					  "the new leader in that way.", failed->user);
+	return false;
 }
 
 /* Return true if the result is an error whose message contains the substring. */
@@ -329,7 +344,8 @@ resumer_main(int pipe_fd)
 	ended_at = monotonic_ms();
 	for (int i = 0; i < route_count; i++)
 	{
-		while (!route_reaches_primary(&routes[i], routes[i].load_balanced &&
+		while (routes[i].to_primary &&
+			   !route_reaches_primary(&routes[i], routes[i].load_balanced &&
 									  monotonic_ms() < ended_at + SETTLE_MS,
 									  &direct, &reason) &&
 			   monotonic_ms() < ended_at + ROUTE_TIMEOUT_MS)
@@ -426,8 +442,8 @@ check_pause_result(PGconn *console, unsigned char number)
  * Pause the PgBouncer instances with the given admin console connection strings, and start the
  * process that will resume them.  Returns false if interrupted, or after printing an error.
  *
- * Each server address of each PgBouncer must lead to the leader when tested from this host.  If
- * "leader" is given, the test uses that connection's role, and nothing is paused if any test fails.
+ * One server address of each PgBouncer must lead to the leader when tested from this host.  If
+ * "leader" is given, the test uses that connection's role, and nothing is paused if one fails it.
  * If it is NULL, the test uses the console's role, and the instances that pass are paused
  * regardless of the others.
  */
