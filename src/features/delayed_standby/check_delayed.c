@@ -41,15 +41,18 @@ pgq_delayed_describe_replay_state(char *buffer)
 /*
  * Query that lists the members from whose hosts no superuser could log in to this server.
  *
- * For each member address and role, the subquery "way" finds the first matching pg_hba.conf line,
- * as quorum.check() does for replication connections.  The role must have the kind of password that
- * this line requires.  Roles and passwords are those that this delayed standby has replayed so far.
+ * For each member address, role and kind of encryption, the subquery "way" finds the first matching
+ * pg_hba.conf line.  The role must have the kind of password that this line requires.  Roles and
+ * passwords are those that this delayed standby has replayed so far.
  */
 static const char locked_out_members_sql[] =
 "SELECT string_agg(m.name, ', ' ORDER BY m.name) FROM quorum.get_members() m"
 " WHERE NOT m.is_self AND m.kind <> 'witness' AND NOT EXISTS (SELECT FROM pg_authid r"
-"  CROSS JOIN unnest(quorum.get_addresses(m.host)) a(address) CROSS JOIN LATERAL ("
-"  SELECT h.auth_method FROM pg_hba_file_rules h WHERE h.error IS NULL AND h.type <> 'local'"
+"  CROSS JOIN unnest(quorum.get_addresses(m.host)) a(address)"
+"  JOIN (VALUES ('{host,hostnossl,hostnogssenc}'::text[], true), ('{hostgssenc}', true),"
+"   ('{host,hostssl,hostnogssenc}', current_setting('ssl')::bool)) t(types, available) ON t.available"
+"  CROSS JOIN LATERAL ("
+"  SELECT h.auth_method FROM pg_hba_file_rules h WHERE h.error IS NULL AND h.type = ANY (t.types)"
 "   AND (current_database() = ANY (h.database) OR 'all' = ANY (h.database))"
 "   AND EXISTS (SELECT FROM unnest(h.user_name) u WHERE u IN ('all', r.rolname)"
 "    OR u LIKE '/%' AND r.rolname ~ substr(u, 2) OR u LIKE '+%' AND EXISTS (SELECT FROM pg_roles g"
