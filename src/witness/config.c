@@ -13,6 +13,7 @@
 #include "bin/base/file_io.h"
 #include "http/http.h"
 
+#define LEASE_MS_DEFAULT	2000	/* the longest lease of quorum.lease_duration = auto */
 #define LEASE_MS_MIN		100
 #define LEASE_MS_MAX		(10 * 60 * 1000)
 
@@ -30,13 +31,18 @@ set_address(WitnessSettings *settings, const char *value)
 	return true;
 }
 
-/* As quorum.lease_duration: milliseconds, or with a unit. */
+/* As quorum.lease_duration: milliseconds, with a unit, or "auto". */
 static bool
 set_lease(WitnessSettings *settings, const char *value)
 {
 	char	   *unit;
 	double		number = strtod(value, &unit);
 
+	if (pg_strcasecmp(value, "auto") == 0)
+	{
+		settings->lease_ms = LEASE_MS_DEFAULT;
+		return true;
+	}
 	if (unit != value)
 		unit += strspn(unit, " ");
 	if (unit != value && strcmp(unit, "s") == 0)
@@ -204,7 +210,7 @@ witness_configure(WitnessSettings *settings, const char *const *options, int cou
 {
 	memset(settings, 0, sizeof(*settings));
 	settings->port = default_quorum_port(DEF_PGPORT);
-	settings->lease_ms = 2000;
+	settings->lease_ms = LEASE_MS_DEFAULT;
 	settings->death_proof = true;
 	strlcpy(settings->secret_file, WITNESS_SECRET, sizeof(settings->secret_file));
 	if (!read_conf(settings))

@@ -31,7 +31,7 @@ confirm(const Survey *survey, const Member *member, bool yes)
 {
 	int			voters = survey->voters - (strcmp(member->kind, "learner") != 0);
 
-	printf("%s (%s, %s) is removed; %d of %d voters stay\n", member->name, member->kind,
+	printf("removing %s (%s, %s) would leave %d of %d voters\n", member->name, member->kind,
 		   member->state, voters, survey->voters);
 	if (voters < 3)
 		pg_log_warning("fewer than three voters cannot lose one");
