@@ -172,6 +172,12 @@ check_node(const Survey *survey, const Member *m, const PGresult *rows, CheckCou
 				 failover ? "" : ": ", result_field(rows, i, "what"),
 				 detail != NULL ? " - " : "", detail != NULL ? detail : "",
 				 hint != NULL ? " " : "", hint != NULL ? hint : "");
+		/* A name in the finding must not forge further lines, or colours. */
+		for (char *c = text; *c != '\0'; c++)
+		{
+			if ((unsigned char) *c < ' ')
+				*c = *c == '\n' || *c == '\t' ? ' ' : '?';
+		}
 		if (strcmp(result_field(rows, i, "severity"), "error") == 0)
 			FAIL(report, "%s", text);
 		else

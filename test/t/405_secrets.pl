@@ -80,12 +80,13 @@ is((run_it('pg_quorum', 'token', '-D', directory(1)))[1], $shown, 'a password fi
 
 SKIP:
 {
-	skip 'IO::Pty is missing', 2 if !eval { require IO::Pty; 1 };
+	skip 'IO::Pty is missing', 3 if !eval { require IO::Pty; 1 };
 	my $seen = '';
-	my $run = IPC::Run::start([ 'pg_quorum', "a\e]0;title\ab\xc2\x9b1mc\e[1mname" ], '>pty>', \$seen, IPC::Run::timer(60));
+	my $run = IPC::Run::start([ 'pg_quorum', "a\e]0;title\ab\xc2\x9b1mc\e[1mname\e[8m\e[1;30m" ], '>pty>', \$seen, IPC::Run::timer(60));
 	$run->finish;
 	like($seen, qr/no subcommand "a\?\]0;title\?b/, 'a terminal gets text, and nothing that it obeys');
 	like($seen, qr/\xc2\?1mc\e\[1mname/, '... but colours');
+	like($seen, qr/name\?\[8m\?\[1;30m/, '... except those that hide text');
 }
 
 done_testing();

@@ -89,7 +89,10 @@ typedef struct Terminal
 	unsigned char last_byte;
 } Terminal;
 
-/* Return the length of the colour escape sequence at the start of "text", or 0 if there is none. */
+/*
+ * Return the length of the colour escape sequence at the start of "text", or 0 if there is none.
+ * Only reset, bold and the foreground colours other than black count; others could hide text.
+ */
 static size_t
 colour_escape_length(const char *text, size_t size)
 {
@@ -97,10 +100,18 @@ colour_escape_length(const char *text, size_t size)
 
 	if (size < 3 || text[0] != ESCAPE || text[1] != '[')
 		return 0;
-	while (length < Min(size, COLOUR_MAX) && strchr("0123456789;", text[length]) != NULL &&
-		   text[length] != '\0')
-		length++;
-	return length < size && text[length] == 'm' ? length + 1 : 0;
+	for (int parameter = 0; length < Min(size, COLOUR_MAX); length++)
+	{
+		if (text[length] >= '0' && text[length] <= '9' && parameter < 10)
+			parameter = parameter * 10 + (text[length] - '0');
+		else if (parameter > 1 && (parameter < 31 || parameter > 37))
+			return 0;
+		else if (text[length] == ';')
+			parameter = 0;
+		else
+			return text[length] == 'm' ? length + 1 : 0;
+	}
+	return 0;
 }
 
 /*
