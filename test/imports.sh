@@ -52,7 +52,7 @@ check()
 
 check libpgport '
 	canonicalize_path escape_single_quotes_ascii first_dir_separator get_home_path get_parent_directory get_pkglib_path
-	get_progname last_dir_separator pg_check_dir pg_comp_crc32c pg_fprintf pg_mkdir_p pg_printf pg_qsort pg_set_noblock pg_snprintf pg_sprintf
+	get_progname last_dir_separator path_is_prefix_of_path path_is_relative_and_below_cwd pg_check_dir pg_comp_crc32c pg_fprintf pg_mkdir_p pg_printf pg_qsort pg_set_noblock pg_snprintf pg_sprintf
 	pg_strcasecmp pg_strerror pg_strncasecmp pg_strong_random pg_tolower pg_usleep pg_vprintf pg_vsnprintf
 	strlcat strlcpy'
 
@@ -65,7 +65,7 @@ check libpgcommon '
 	pg_global_prng_state pg_hmac_create pg_hmac_final pg_hmac_free pg_hmac_init pg_hmac_update
 	pg_log_generic pg_log_generic_v pg_logging_increase_verbosity pg_logging_init pg_malloc pg_malloc0 pg_prng_double
 	pg_prng_seed_check pg_realloc pg_strdup pg_strip_crlf pnstrdup psprintf pstrdup resetStringInfo set_pglocale_pgservice
-	simple_prompt update_controlfile'
+	hash_bytes_uint32 makeStringInfo pg_clean_ascii simple_prompt string_hash update_controlfile'
 
 check libpgfeutils '
 	CancelRequested ResetCancelConn SetCancelConn appendShellString appendStringLiteralConn

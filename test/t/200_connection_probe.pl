@@ -55,7 +55,7 @@ wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
 
 # ---- grants --------------------------------------------------------------------------------------
 
-my $grant = 'EXECUTE ON FUNCTION pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)';
+my $grant = 'EXECUTE ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean)';
 ask(1, "REVOKE $grant FROM quorum_replicator");
 like(ways(1), qr/^warning: if n\d led, this member could not rewind against it: n\d: the role lacks the grants for pg_rewind$/m, 'a grant is missing');
 ask(1, "GRANT $grant TO quorum_replicator");

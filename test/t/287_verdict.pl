@@ -42,7 +42,7 @@ my @connecting = (
 	[qw(replace n2 --yes)], [qw(rejoin)], [qw(settings)], [qw(settings work_mem=8MB --yes)], [qw(hba list)],
 	[ 'hba', 'add', 'host all all 127.0.0.1/32 reject' ], [qw(restart)], [qw(restart --all --yes)], [qw(rotate --yes --wait=1)],
 	[qw(set n2 --zone=a)], [qw(survive server)], [qw(takeover --site=a)], [qw(pause)], [qw(resume)], [qw(force n2)],
-	[qw(drill --yes)], [qw(upgrade --lost)]);
+	[qw(failover n9 --wait=1)], [qw(encrypt --yes --wait=1)], [qw(drill --yes)], [qw(upgrade --lost)]);
 
 # Run all subcommands at once against the server with this number.  The exit code of "status" is given.
 sub run_all_subcommands
