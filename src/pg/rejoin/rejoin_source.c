@@ -69,7 +69,8 @@
 	" pg_walfile_name(pg_current_wal_lsn()) || ' ' || %s END || ' ' ||" \
 	" (has_function_privilege('pg_read_binary_file(text, bigint, bigint, boolean)', 'execute') OR" \
 	" EXISTS (SELECT FROM pg_proc p WHERE p.prosrc = 'pgq_read_data_file' AND p.probin IS NOT NULL" \
-	" AND p.proname = 'read_data_file' AND has_function_privilege(p.oid, 'execute')))::int" \
+	" AND p.proname = 'read_data_file' AND p.pronargs = 4" \
+	" AND has_function_privilege(p.oid, 'execute')))::int" \
 	" || CASE WHEN pg_is_in_recovery() THEN '' ELSE ' ' || pg_current_wal_insert_lsn()::text END" \
 	" FROM pg_control_checkpoint()"
 /*
