@@ -76,7 +76,7 @@ sub damage
 	my $bytes;
 
 	open(my $wal, '+<:raw', $path) or die "$path: $!\n";
-	seek($wal, $lsn % $segment, 0) && read($wal, $bytes, 64) == 64 && seek($wal, $lsn % $segment, 0) or die "$path: $!\n";
+	seek($wal, $lsn % $segment, 0) and read($wal, $bytes, 64) == 64 and seek($wal, $lsn % $segment, 0) or die "$path: $!\n";
 	print {$wal} ~$bytes;
 	close($wal) or die "$path: $!\n";
 }

@@ -279,7 +279,7 @@ sub has_all_rows
 	my ($name, $get_rows) = @_;
 	my %rows;
 
-	$cluster->seen_within(60, sub { %rows = map { $_ => 1 } $get_rows->(); $rows{$final_id} or usleep(200_000) && 0 });
+	$cluster->seen_within(60, sub { %rows = map { $_ => 1 } $get_rows->(); usleep(200_000) if !$rows{$final_id}; return $rows{$final_id} });
 	is_deeply({ missing => [ sort grep { !$rows{$_} } keys %expected ], surplus => [ sort grep { !$expected{$_} } keys %rows ] },
 		{ missing => [], surplus => [] }, "$name has exactly the cluster's rows after $rounds leader changes") or
 	  diag(map { substr(PostgreSQL::Test::Utils::slurp_file($_), -1000) } "$directory/errors", $subscriber->logfile);

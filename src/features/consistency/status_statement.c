@@ -63,7 +63,7 @@ is_status_function(List *name)
 	const char *builtin = possible_builtin_name(name);
 
 	if (builtin == NULL)
-		return strcmp(strVal(linitial(name)), STATUS_SCHEMA) == 0;
+		return list_length(name) > 1 && strcmp(strVal(linitial(name)), STATUS_SCHEMA) == 0;
 	for (size_t i = 0; i < lengthof(server_state_functions); i++)
 	{
 		if (strcmp(builtin, server_state_functions[i]) == 0)

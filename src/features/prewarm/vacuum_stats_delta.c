@@ -30,17 +30,15 @@ pgq_vacuum_stats_hash(const StringInfoData *encoded)
 
 /*
  * Append the counters of a relation to "encoded".  "previous" is the relation that was appended
- * last, or NULL for the first.
+ * last, or all zeros for the first.
  */
 void
 pgq_vacuum_stats_append(StringInfo encoded, const PgqRelationCounters *counters,
 						const PgqRelationCounters *previous)
 {
-	static const PgqRelationCounters none = {0};
-
 	enlargeStringInfo(encoded, PGQ_VARINT_COUNTERS_MAX_BYTES);
 	encoded->len += pgq_vacuum_stats_encode_relation((unsigned char *) encoded->data + encoded->len,
-													 counters, previous != NULL ? previous : &none);
+													 counters, previous);
 }
 
 /*
@@ -79,7 +77,7 @@ pgq_vacuum_stats_encode_changes(const PgqRelationCounters *all, int count, Strin
 {
 	StringInfoData baseline;
 	PgqRelationCounters old = {0};
-	const PgqRelationCounters *previous = NULL;
+	PgqRelationCounters previous = {0};
 	const unsigned char *next;
 	const unsigned char *end;
 
@@ -98,8 +96,8 @@ pgq_vacuum_stats_encode_changes(const PgqRelationCounters *all, int count, Strin
 		if (pgq_vacuum_stats_compare_relation_oids(&old, &all[i]) == 0 &&
 			memcmp(old.values, all[i].values, sizeof(old.values)) == 0)
 			continue;
-		pgq_vacuum_stats_append(changes, &all[i], previous);
-		previous = &all[i];
+		pgq_vacuum_stats_append(changes, &all[i], &previous);
+		previous = all[i];
 	}
 	return true;
 }

@@ -148,6 +148,7 @@ collect_relation_counters(int *count)
 void
 pgq_vacuum_stats_wal_log(bool force)
 {
+	static const PgqRelationCounters none = {0};
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "counters for the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
@@ -160,7 +161,7 @@ pgq_vacuum_stats_wal_log(bool force)
 
 	initStringInfo(&full);
 	for (int i = 0; i < count; i++)
-		pgq_vacuum_stats_append(&full, &all[i], i > 0 ? &all[i - 1] : NULL);
+		pgq_vacuum_stats_append(&full, &all[i], i > 0 ? &all[i - 1] : &none);
 	changes_only = !force && pg_atomic_read_u64(&pgq_prewarm->counters_end) > GetRedoRecPtr() &&
 		pgq_vacuum_stats_encode_changes(all, count, &changes);
 	payload = changes_only ? &changes : &full;
