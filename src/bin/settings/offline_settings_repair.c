@@ -110,7 +110,7 @@ print_removed_rules(char *line)
 
 /*
  * Remove the block of cluster-wide rules from the pg_hba.conf at "path".  Returns the number of
- * lines removed, not counting comments.
+ * lines removed, not counting comments and empty lines.
  */
 static int
 remove_cluster_hba_rules(const char *path)
@@ -126,7 +126,7 @@ remove_cluster_hba_rules(const char *path)
 		inside |= is_marker_line(line, PGQ_HBA_BEGIN);
 		if (!inside)
 			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
-		else if (line[0] != '#')
+		else if (line[0] != '#' && line[0] != '\0')
 		{
 			count++;
 			print_removed_rules(line);
