@@ -233,8 +233,10 @@ sub run_round
 	$answer{standby} //= transcript($session{standby});
 	compare('proxied', $title, @answer{qw(leader proxied)});
 
-	if ($answer{standby} =~ /^E QR003 /m && ($fault eq 'outage' || $change->{repeats} || $path->{repeats}))
+	# Each cause allows one QR003.  After a timeout, the second attempt may be the first to see the change replayed.
+	for my $cause (grep { $_ } $fault eq 'outage', $change->{repeats} || $path->{repeats})
 	{
+		last if $answer{standby} !~ /^E QR003 /m;
 		$repeated++;
 		for my $name ('leader', 'standby')
 		{
@@ -264,11 +266,25 @@ for (1 .. $ROUNDS)
 }
 is_deeply($differences{proxied}, [], "a session through a lagging member gets the leader's answers");
 is_deeply($differences{standby}, [], "a standby with read_max_age = 0 gives the leader's answers");
-note("figure: $ROUNDS rounds, $repeated of them repeated after QR003");
+note("figure: $ROUNDS rounds, $repeated repetitions after QR003");
 
 # This warning has the SQLSTATE of a failed lookup, and is raised before the statement has resolved a name.
 my %warned = map { $_ => exchange($session{$_}, query('SELECT CURRENT_TIMESTAMP(9) IS NULL')) } 'leader', 'standby';
 is($warned{standby}, $warned{leader}, 'a statement continues after a warning in its analysis');
+
+# The first statement of a pipeline reads no data and does not wait.  Its snapshot must not block the replay of a VACUUM,
+# for which the second statement waits, and its portal must remain usable.
+must_run($admin, 'CREATE TABLE vacuumed AS SELECT 1 AS n');
+$cluster->wait_for_replay($lagging);
+my $resume = pause_replay();
+must_run($admin, 'UPDATE vacuumed SET n = 2', 'VACUUM vacuumed', 'INSERT INTO vacuumed VALUES (3)');
+my $pipeline = synced(extended('SELECT 1'), parse('SELECT sum(n) FROM vacuumed'), describe('P'), execute(), bind_to(), execute());
+send_requests($session{standby}, $pipeline);
+$cluster->wait_until('the second statement waits', sub {
+	return exchange($replay_control, query(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query ~ '^SELECT sum'})) =~ /^D 1$/m;
+});
+$resume->();
+is(transcript($session{standby}), exchange($session{leader}, $pipeline), 'a finished statement of a pipeline does not block replay');
 
 # The leader sends whole buffers, so the end of the first row stays there while the second row is computed.
 my $socket = $session{proxied}{socket};

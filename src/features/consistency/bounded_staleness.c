@@ -29,6 +29,7 @@
 #include "access/xlog.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_namespace.h"
+#include "commands/portalcmds.h"
 #include "common/hashfn.h"
 #include "executor/execdesc.h"
 #include "miscadmin.h"
@@ -250,6 +251,24 @@ message_reads_data(void)
 }
 
 /*
+ * Release the snapshot of the previous SELECT in a pipeline or transaction block, if the client has
+ * fetched all its rows.  PostgreSQL keeps it in the unnamed portal until the next Bind, where it
+ * could block the replay that we wait for.  The client may still use the portal, so we shut down
+ * only its executor, as COMMIT does for a holdable cursor.  There are no rows left to store.
+ */
+static void
+release_finished_portal_snapshot(void)
+{
+	Portal		portal = GetPortalByName("");
+
+	if (portal == NULL || portal->status != PORTAL_READY || portal->queryDesc == NULL ||
+		!portal->atEnd || (portal->cursorOptions & CURSOR_OPT_SCROLL) != 0)
+		return;
+	PortalCreateHoldStore(portal);
+	PersistHoldablePortal(portal);
+}
+
+/*
  * Enforce quorum.read_max_age if the client's statement is about to resolve its first name, in
  * "schema".  Waits for replay and replaces the active snapshot, or raises an ERROR.  Called from
  * object_access_hook for OAT_NAMESPACE_SEARCH, possibly while the search path is being computed.
@@ -273,6 +292,7 @@ pgq_staleness_enforce_on_namespace_search(Oid schema)
 	}
 
 	schemas_before = hash_visible_schemas(schema);
+	release_finished_portal_snapshot();
 	had_snapshot = ActiveSnapshotSet();
 	if (had_snapshot)
 		PopActiveSnapshot();
