@@ -71,7 +71,7 @@ backlog(void)
 	boots_with(2000);
 	host.facts.position.lsn = 3 * segment;
 	(void) test_facts(&host);
-	test_claim(host.disk.ack_floor.lsn == 2000, "a position that may lie inside a record does not raise ack_floor");
+	test_claim(host.node.hard.ack_floor.lsn == 2000, "a position that may lie inside a record does not raise ack_floor");
 	host.facts.acked_record_end = (QuorumWalPos) {1, 2 * segment};
 	(void) test_facts(&host);
 	test_claim(host.disk.ack_floor.lsn == 2 * segment, "an acknowledged record raises ack_floor before it is replayed");
