@@ -3,7 +3,7 @@
  *	  A switchover: the leader hands its term over to a member of the operator's choice.
  *
  * While the leader still serves, the target replays the WAL that it has received (T11).
- * The leader then comes to rest: transactions that run may end, no other begins (T6).  Then the
+ * The leader then drains: transactions that run may end, no other begins (T6).  Then the
  * gate shuts and the log is held: what is flushed by then is all there will ever be of this term.
  * As soon as the target confirms it, the term is given up, with the target named as successor:
  * nobody waits for the old leader to stop.  That one votes for its successor if asked within a
