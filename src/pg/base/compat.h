@@ -179,6 +179,13 @@
 #endif
 
 /*
+ * Whether a child of the postmaster may call secure_initialize().  In PostgreSQL 19 that function
+ * deletes the memory context of its previous call, which a child has already freed together with
+ * PostmasterContext.
+ */
+#define PGQ_CAN_REPEAT_SECURE_INITIALIZE	(PG_VERSION_NUM < 190000)
+
+/*
  * Disable transaction_timeout, with a connection option or in the current process.  The timeout was
  * added in PostgreSQL 17, and also runs during session startup.
  */

@@ -7,6 +7,9 @@
  */
 #include "postgres.h"
 
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
@@ -15,6 +18,7 @@
 #include "utils/varlena.h"
 
 #include "base/certificate_files.h"
+#include "base/compat.h"
 #include "base/config_file.h"
 #include "base/files.h"
 #include "core/quorum_types.h"
@@ -109,8 +113,61 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
+/* OpenSSL password callback that provides no passphrase, and sets the bool at "requested". */
+static int
+note_passphrase_request(char *buffer, int size, int writing, void *requested)
+{
+	(void) buffer;
+	(void) size;
+	(void) writing;
+	*(bool *) requested = true;
+	return -1;
+}
+
+/* Return true if ssl_dh_params_file has parameters.  PostgreSQL ignores it if it cannot be opened. */
+static bool
+dh_params_are_usable(void)
+{
+	BIO		   *file = ssl_dh_params_file[0] != '\0' ? BIO_new_file(ssl_dh_params_file, "r") : NULL;
+	EVP_PKEY   *parameters = file != NULL ? PEM_read_bio_Parameters(file, NULL) : NULL;
+	bool		usable = file == NULL || parameters != NULL;
+
+	EVP_PKEY_free(parameters);
+	BIO_free(file);
+	return usable;
+}
+
 /*
- * Return true if secure_initialize() succeeds with the SSL files that the next start would use.
+ * Return true if the files in the ssl_ settings can be loaded into a private OpenSSL context.  This
+ * replaces secure_initialize() where we must not call it.  An encrypted key is assumed to be valid.
+ */
+static bool
+ssl_files_load_into_private_context(void)
+{
+	SSL_CTX    *context = SSL_CTX_new(TLS_method());
+	const char *crl_file = ssl_crl_file[0] != '\0' ? ssl_crl_file : NULL;
+	const char *crl_dir = ssl_crl_dir[0] != '\0' ? ssl_crl_dir : NULL;
+	bool		encrypted = false;
+	bool		usable;
+
+	if (context == NULL)
+		return false;
+	SSL_CTX_set_default_passwd_cb(context, note_passphrase_request);
+	SSL_CTX_set_default_passwd_cb_userdata(context, &encrypted);
+	usable = SSL_CTX_use_certificate_chain_file(context, ssl_cert_file) == 1 &&
+		(SSL_CTX_use_PrivateKey_file(context, ssl_key_file, SSL_FILETYPE_PEM) == 1 ?
+		 SSL_CTX_check_private_key(context) == 1 : encrypted) &&
+		(ssl_ca_file[0] == '\0' || SSL_CTX_load_verify_locations(context, ssl_ca_file, NULL) == 1) &&
+		((crl_file == NULL && crl_dir == NULL) ||
+		 X509_STORE_load_locations(SSL_CTX_get_cert_store(context), crl_file, crl_dir) == 1) &&
+		dh_params_are_usable();
+	SSL_CTX_free(context);
+	ERR_clear_error();
+	return usable && check_ssl_key_file_permissions(ssl_key_file, false);
+}
+
+/*
+ * Return true if the SSL files that the next start would use can be loaded.
  * The variables with the file names are changed temporarily and then restored.
  */
 static bool
@@ -137,7 +194,8 @@ try_load_ssl_files(const ConfigVariable *settings)
 		*files[i].value = pstrdup(pgq_config_get_next_start_string(settings, files[i].name,
 																   files[i].by_default));
 	}
-	usable = secure_initialize(false) == 0;
+	usable = PGQ_CAN_REPEAT_SECURE_INITIALIZE ? secure_initialize(false) == 0 :
+		ssl_files_load_into_private_context();
 	for (size_t i = 0; i < lengthof(files); i++)
 		*files[i].value = before[i];
 	return usable;
@@ -146,7 +204,8 @@ try_load_ssl_files(const ConfigVariable *settings)
 /*
  * Check that the SSL certificate and key can be loaded, if ssl will be on.  The check is skipped if
  * the key needs a passphrase and ssl_passphrase_command_supports_reload is off: that command must
- * not be run after startup, so we cannot load the key now.
+ * not be run after startup, so we cannot load the key now.  It is also skipped if ssl_sni
+ * (PostgreSQL 19) is on, because the files are then named in pg_hosts.conf.
  */
 static bool
 check_ssl_files(const ConfigVariable *settings, char *problem)
@@ -157,7 +216,8 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 	bool		on;
 
 	if (!parse_bool(pgq_config_get_next_start_string(settings, "ssl", by_default), &on) || !on ||
-		needs_passphrase || try_load_ssl_files(settings))
+		needs_passphrase || pgq_config_get_next_start_bool(settings, "ssl_sni", false) ||
+		try_load_ssl_files(settings))
 		return true;
 	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");
 }
