@@ -124,7 +124,7 @@ note_passphrase_request(char *buffer, int size, int writing, void *requested)
 	return -1;
 }
 
-/* Return true if ssl_dh_params_file has parameters.  PostgreSQL ignores it if it cannot be opened. */
+/* Return true if ssl_dh_params_file is valid.  PostgreSQL ignores it if it cannot be opened. */
 static bool
 dh_params_are_usable(void)
 {
@@ -157,7 +157,8 @@ ssl_files_load_into_private_context(void)
 	usable = SSL_CTX_use_certificate_chain_file(context, ssl_cert_file) == 1 &&
 		(SSL_CTX_use_PrivateKey_file(context, ssl_key_file, SSL_FILETYPE_PEM) == 1 ?
 		 SSL_CTX_check_private_key(context) == 1 : encrypted) &&
-		(ssl_ca_file[0] == '\0' || SSL_CTX_load_verify_locations(context, ssl_ca_file, NULL) == 1) &&
+		(ssl_ca_file[0] == '\0' ||
+		 SSL_CTX_load_verify_locations(context, ssl_ca_file, NULL) == 1) &&
 		((crl_file == NULL && crl_dir == NULL) ||
 		 X509_STORE_load_locations(SSL_CTX_get_cert_store(context), crl_file, crl_dir) == 1) &&
 		dh_params_are_usable();
