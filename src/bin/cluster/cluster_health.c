@@ -117,6 +117,8 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 		info->unelectable_reason = member_get_members_view_column(member, "reason");
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
 		member_get_status_view_column(member, "reason");
+	if (member->endpoint == NULL && electable)
+		info->own_reason = member_get_members_view_column(member, "reason");
 	if (info->votes && info->reachable)
 		survey->voters_reachable++;
 	if (survey->leader != NULL && member->reachable && member->port_closed && electable)
