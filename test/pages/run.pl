@@ -259,7 +259,7 @@ my (%stages, @pages);
 for (split /\n/, read_file("$FindBin::RealBin/stages.txt"))
 {
 	next if /^\s*(?:#.*)?$/;
-	if (/^(\S+)(?: (.*))?$/) { push @pages, $1; $stages{$1} = { hosts => [ grep { !/^(?:cluster|plain|moved)$/ } split ' ', $2 // '' ], map { $_ => 1 } split ' ', $2 // '' } }
+	if (/^(\S+)(?: (.*))?$/) { push @pages, $1; $stages{$1} = { hosts => [ grep { !/^(?:cluster|plain|discard)$/ } split ' ', $2 // '' ], map { $_ => 1 } split ' ', $2 // '' } }
 	elsif (/^\t(\w+) (.*?)(?: :: (.*))?$/) { push @{ $stages{ $pages[-1] }{do} }, [ $1, $2, $3 // '' ] }
 	else { die "stages.txt: $_\n" }
 }
@@ -443,11 +443,8 @@ sub run_page
 	my @blocks = blocks($page);
 
 	if ($stage->{cluster}) { cluster() }
-	else
-	{
-		end_host($_) for @names;
-		start_host($_, !$stage->{plain}) for @{ $stage->{hosts} };
-	}
+	else { end_host($_) for @names }
+	start_host($_, !$stage->{plain}) for @{ $stage->{hosts} };
 	while (my $block = shift @blocks)
 	{
 		my ($first) = $block->{text} =~ /^(.{0,70})/;
@@ -463,7 +460,7 @@ sub run_page
 		my $shown = @blocks && $blocks[0]{language} eq 'text' && $blocks[0]{section} == $block->{section} ? $blocks[0]{text} : undef;
 		result($name, run_block($stage, $block, $shown));
 	}
-	if ($stage->{moved}) { end_host($_) for @names }
+	if ($stage->{discard}) { end_host($_) for @names }
 	for my $order (grep { !$_->[3] } @{ $stage->{do} }) { result("$page: stages.txt has no more than it needs", "$order->[0] $order->[1]") }
 	return;
 }
