@@ -1,37 +1,50 @@
-# rules.mk: the test targets.  The top-level Makefile includes this file.
+# rules.mk
+#	  The test targets.  "make help" prints the list below; docs/internals/testing.md has all options.
 #
-#   sudo make drill                 three servers, a writer, a killed leader: see a failover happen
-#   sudo make test                  every test; the last line says how many passed and failed; ONLY="sql 051" these on servers
-#
-#   core  unit  scenarios  sim  turns  model   the consensus core alone, no PostgreSQL needed
-#   sanitize  fuzz                  the same sanitized; every decoder fuzzed (docs/internals/fuzzing.md)
-#   mutants                         protections taken out of a copy: does a test notice?  LIST=1 prints them; ONLY="name …" SUITES=fast JOBS=n ALL=1 LOGS=dir
-#   tidy                            layout, sizes, comments, and the dependencies between folders
-#   map                             what each file of src is for; ONLY=src/pg/wal
-#   lint                            clang-tidy, perlcritic and shellcheck on files newer than release 1.0; or FILES="name …"
-#   torture                         MINUTES of every fault at once, SEED, NODES, WITNESS=1, PACE=1, LOAD=bulk, FSYNC_MS=n, FAULTS="name …": nothing acknowledged
-#                                   may be missing, and a majority serves
-#   bench                           cost beside plain PostgreSQL, 20 minutes: CLIENTS="1 8 16" PAIRS=n SECONDS=n of a turn, DISKS="0 0.5 1 2" ms an fsync, SUBSCRIBER=1, TMPDIR=where
-#                                   bench and drill encrypt the traffic between servers, also of plain PostgreSQL; ENCRYPT=0 does not
-#                                   WAYS=1: a session by another member, by pgbouncer and by HAProxy, beside a direct one; TLS=1
-#   warm                            how fast a new leader reads in each of its first SECONDS=60, with TIMES="4 8" as much data as shared_buffers, ROUNDS of changes, HUGE_PAGES=1, UPDATED=1, MEMORY=megabytes of each server
-#   vacuums                         runs of autovacuum in 11 minutes with CHANGES=10 of the leader, beside a server that never changes; FAULT=kill
-#   releases                        RELEASES="15 16 17 18 19", or 15+18 for the tests of a major upgrade, each in a Debian of its own below ROOTS=directory: ONLY="sql 051" or all
-#   suites                          PostgreSQL's own tests, on a build with assertions: RELEASE=18, ONLY="regress compare", ROOTS=directory
-#   packages-test                   builds the packages on bare Debians, and uses them there: DEBIANS="bookworm trixie", ONLY="build walk", ROOTS=directory
-#   pages                           types the commands of README.md and docs on hosts of their own: ONLY="backup.md security.md", LOG=1; as root
-#   rolling                         ROUNDS of settings that every member restarts for, up and down under writes: LIMIT of a pause in ms, STORY=1; KILLS=1: the
-#                                   leader is killed in each step of such a plan, once, then twice
-#   calm                            MINUTES of pgbench without any fault: nobody else may lead; CLIENTS, LEASE in milliseconds; PAUSES=1 [SEED=n]: the leader
-#                                   stands still for a moment, again and again: one change of the leader at most; FREEZES=1, as root: file systems
-#                                   are frozen for up to 1.5 s: no change of the leader
-#   small-disks                     SIZES="1000 1000 1000" MB of each disk, AWAY=n members while WRITE=2400 MB are written, WITNESS=1 SLOT=1 LATE=1 ARCHIVE=n:
-#                                   writes go on, and pause for LIMIT ms at most; STORY=1
-#   leases                          100 workers on 10 names for MINUTES, while leaders are killed, frozen and cut off
-#   archive-draws                   random histories of a cluster that archives, each restored to its end and to random moments: DRAWS=n, SEED=n
-#   rejoin-kills                    kill -9 while nodes come back: ROUNDS=n rewinds, CLONES=n clones, SEED=n
-#
-# drill: FAULT=kill|killall|freeze|partition|power|switchover|restart|all|behind|hang  ROUNDS=n  NODES=n  WITNESS=1  LOAD=pgbench|bulk  FSYNC_MS=n  CLIENTS=n  SEED=n      sim: SEEDS=n [SECONDS=n] or SEED=n [LOG=full]
+##
+## Try and test (as root)
+##   drill             start three servers, kill the leader and watch the failover; FAULT=freeze ROUNDS=10
+##   test              run the test suite; ONLY="sql 051" selects programs, LONG=1 adds the long ones
+##   release-check     run everything else that a release needs; resumable, prints one table
+##
+## Checks that need no server
+##   tidy              layout, file sizes, links, dependencies between folders
+##   lint              clang-tidy, perlcritic and shellcheck; FILES="name ..."
+##   map               print the purpose of each source file; ONLY=src/pg/wal
+##   core              check that the consensus core calls no library
+##   unit              unit tests of the core
+##   scenarios         scripted elections, switchovers and membership changes
+##   sim               the simulator; SEEDS=2000, or SEED=0x5eed LOG=full
+##   turns             the simulator with the two clusters of a major upgrade
+##   model             the model checker; SCOPE=witness
+##   sanitize          unit tests, scenarios and simulator with sanitizers
+##   fuzz-check        every decoder with mutated input; fuzz uses libFuzzer
+##
+## Long tests with real servers (as root)
+##   torture           concurrent faults of every kind; MINUTES=10
+##   year              a simulated year of operations; YEARS=10 WITH=any
+##   calm              load without faults, during which the leader must not change; MINUTES=30
+##   rolling           rolling restarts under writes; KILLS=1
+##   small-disks       absent members while WAL exceeds the disks; AWAY=1
+##   rejoin-kills      kill -9 during rewinds and clones; ROUNDS=50
+##   archive-draws     restores from random WAL archives; DRAWS=20
+##   leases            application locks during failovers; MINUTES=30
+##   mutants           remove one protection at a time and expect a test to fail; ONLY="name ..."
+##   sanitize-servers  the server tests with sanitizers; TESTS="010 020"
+##
+## Other releases, tools and platforms (as root)
+##   releases          PostgreSQL 15 to 19; RELEASES="17 18", or 15+18 for a major upgrade
+##   suites            PostgreSQL's own test suites, with assertions
+##   drivers           drivers, connection pools and load balancers
+##   pages             run the commands of the manual; ONLY=backup.md
+##   packages-test     build, install and upgrade the Debian packages
+##
+## Benchmarks (as root)
+##   bench             commit rate relative to plain PostgreSQL
+##   warm              read rate of a new leader
+##   vacuums           autovacuum across leader changes
+
+SRC_HEADERS = $(sort $(wildcard src/core/*.h src/net/*.h src/http/*.h src/shared/*.h src/pg/*.h src/pg/*/*.h src/features/*/*.h))
 
 # ---- other versions, for the tests of upgrades --------------------------------------------
 
@@ -179,7 +192,8 @@ map:
 
 # Those that want no server: SUITES=fast.  Servers of the others run as an unprivileged user.
 mutants:
-	@perl test/mutants/run.pl $(if $(LIST),--page) --suites "$(or $(SUITES),all)" $(if $(JOBS),--jobs $(JOBS)) $(if $(ALL),--all) $(if $(LOGS),--logs "$(LOGS)") $(ONLY)
+	@perl test/mutants/run.pl $(if $(SET),--set "$(SET)") $(if $(SINCE),--since "$(SINCE)") $(if $(SAMPLE),--sample "$(SAMPLE)") $(if $(SEED),--seed "$(SEED)") \
+	 $(if $(LIST),--page) --suites "$(or $(SUITES),all)" $(if $(JOBS),--jobs $(JOBS)) $(if $(ALL),--all) $(if $(LOGS),--logs "$(LOGS)") $(ONLY)
 
 # ---- real servers -------------------------------------------------------------------------
 
@@ -301,6 +315,9 @@ torture-run: installed
 drivers-run:
 	@FAULTS="$(or $(FAULTS),switchover kill freeze)" perl test/run.pl 292 293
 
+release-check:
+	@perl test/release_check.pl $(if $(RESTART),--restart) $(if $(LIST),--list) $(ONLY); status=$$?; $(give_back); exit $$status
+
 test-run:
 	@perl test/run.pl $(ONLY)
 
@@ -322,5 +339,5 @@ suites:
 packages-test:
 	@test/packages.sh
 
-.PHONY: packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
+.PHONY: release-check packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
 	writer next released older installed apart drill-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites

@@ -1,0 +1,44 @@
+# pgxs.mk
+#	  Includes PGXS, and handles what PGXS does not: a missing installation, a PG_CONFIG path that
+#	  contains a space, changed compiler flags, and builds under sudo.
+
+all:
+
+CC = gcc
+
+# make cannot handle such a path; pg_config.sh reaches the installation through a symbolic link.
+ifneq ($(word 2,$(PG_CONFIG)),)
+override PG_CONFIG := $(shell control/pg_config.sh '$(subst ','\'',$(PG_CONFIG))')
+endif
+export PG_CONFIG
+
+# Files created under sudo go back to the owner of the directory, whose next make would otherwise fail.
+give_back = [ -z "$$SUDO_UID" ] || [ "$$(stat -c %u .)" != "$$SUDO_UID" ] || find . -xdev -user root -exec chown -h "$$SUDO_UID:$$SUDO_GID" {} +
+
+PGXS := $(wildcard $(shell $(PG_CONFIG) --pgxs 2>/dev/null))
+ifneq ($(PGXS),)
+include $(PGXS)
+
+# Installed files must name the real path, not that link.  The result is quoted for use between single quotes.
+lasting = $(subst ','\'',$(subst $(CURDIR)/build/postgresql/,$(shell readlink build/postgresql)/,$(1)))
+rpathdir = $(call lasting,$(libdir))
+ifneq ($(and $(DESTDIR),$(findstring $(CURDIR)/build/postgresql/,$(libdir))),)
+$(error DESTDIR needs a path of PostgreSQL without a blank or quote: install without it)
+endif
+
+# Rebuild every object when the installation or the flags change.
+$(OBJS): build/flags
+build/flags: FORCE
+	@[ '$(with_ssl)' = openssl ] || { echo "pg_quorum requires a PostgreSQL built with OpenSSL (--with-ssl=openssl), and that of $(PG_CONFIG) is not: set PG_CONFIG" >&2; exit 1; }
+	@echo '#include <openssl/ssl.h>' | $(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -E - >/dev/null 2>&1 || \
+		{ echo "pg_quorum requires the headers of OpenSSL 1.1.1 or later: install libssl-dev or openssl-devel (sudo test/install-deps.sh)" >&2; exit 1; }
+	@mkdir -p build
+	@echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' | cmp -s - $@ || echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' > $@
+else
+all install uninstall installcheck:
+	@echo "$(PG_CONFIG) does not name a PostgreSQL with PGXS: install postgresql-server-dev-NN (sudo test/install-deps.sh) or set PG_CONFIG" >&2; exit 1
+clean:
+	rm -rf $(OBJS) $(MODULE_big).so $(EXTRA_CLEAN)
+endif
+
+.PHONY: all FORCE
