@@ -4,6 +4,7 @@
 #
 # perl test/mutants/run.pl [--suites fast|all|KIND,…] [--jobs N] [--all] [--logs DIR] [NAME…]
 #	prints a table.  --all: every suite of the list, not only the first that notices.
+#	--set safety|new|rest [--since COMMIT], --sample N [--seed N]: a subset, see MutantSelection.pm.
 #	A suite must pass on the unchanged sources before it may kill anybody.
 # perl test/mutants/run.pl --check		does every edit of the list still apply?
 # perl test/mutants/run.pl --page		prints the list as a page
@@ -17,6 +18,7 @@ use lib "$FindBin::RealBin", "$FindBin::RealBin/../perl";
 use Getopt::Long ();
 use IO::Handle;
 use MutantList;
+use MutantSelection;
 use MutantSuites;
 use POSIX ();
 use QuorumNodes;
@@ -24,10 +26,12 @@ use Socket ();
 use Storable ();
 use Time::HiRes qw(time);
 
-my $usage = "usage: run.pl [--check | --page | --record] [--suites fast|all|KIND,...] [--jobs N] [--all] [--logs DIR] [NAME...]\n";
+my $usage = "usage: run.pl [--check | --page | --record] [--suites fast|all|KIND,...] [--jobs N] [--all] [--logs DIR]\n"
+  . "              [--set safety|new|rest] [--since COMMIT] [--sample N] [--seed N] [NAME...]\n";
 my $source = "$FindBin::RealBin/../..";
-my %option = (suites => 'all', jobs => 1);
-Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'logs=s') or do { print STDERR $usage; exit 2 };
+my %option = (suites => 'all', jobs => 1, since => '819b2f78', seed => 1);
+Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'logs=s', 'set=s', 'since=s', 'sample=i', 'seed=i')
+  or do { print STDERR $usage; exit 2 };
 chdir $source or die "$source: $!\n";
 chomp($source = `pwd`);
 $| = 1;
@@ -55,6 +59,8 @@ if ($option{suites} ne 'all')
 	$without = grep { !@{ $_->{kills} } } @mutants;
 	@mutants = grep { @{ $_->{kills} } } @mutants;
 }
+@mutants = MutantSelection::in_set($option{set}, $option{since}, @mutants) if defined $option{set};
+@mutants = MutantSelection::sample($option{sample}, $option{seed}, @mutants) if defined $option{sample};
 die "no mutant is left to run\n" if !@mutants;
 
 my @kills = map { @{ $_->{kills} } } @mutants;
