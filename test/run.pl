@@ -1,13 +1,14 @@
 #!/usr/bin/perl
 # run.pl
-#	  Every test in one go, cheapest first, and one line at the end: N passed, N failed.
+#	  Runs the test suite.  The last line is "N passed, N failed".
 #
 # What needs no server runs as the caller (root, mostly: it installs); servers run as an
 # unprivileged user in a workspace of their own.  These mostly wait, so what only computes runs beside
 # them, and takes what they leave of the cores.  Started by `make test`.
 #
 # usage: run.pl [NAME …]     only these: "sql", or the number of a program in test/t
-#        RECORD=1            notes how long each program took, for the order of the next runs: test/seconds
+#        LONG=1              includes the programs of test/long, and more seeds
+#        RECORD=1            with LONG=1: notes how long each program took, for the order of the next runs: test/seconds
 use strict;
 use warnings;
 use feature 'state';
@@ -27,17 +28,18 @@ my $make = $ENV{MAKE} || 'make';
 chomp(my $cores = `nproc`);                       # side by side: what only computes
 my $jobs = $ENV{JOBS} || $cores + 3;              # and programs on servers: they mostly wait
 my $jobs_most = $ENV{JOBS} || $cores + 8;         # ... as many while there is room
-my $sim_seeds = 1200;
-my $turns_seeds = 60;
-my $site_seeds = 180;
-my $manual_seeds = 300;
+my $long = $ENV{LONG};
+my ($sim_seeds, $turns_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
+my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
-my @archive_draws = ('--draws', 20);              # makes up its seed, and prints it
+my @archive_draws = ('--draws', $long ? 20 : 5);  # makes up its seed, and prints it
 my @only = @ARGV;
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
 my ($passed, $failed, $skipped) = (0, 0, 0);
 my @failures;
+my %skip_reasons;                                 # reason => number of tests
+my %left_out = map { $_ => 1 } $long || @only ? () : grep { !/^#/ } QuorumNodes::read_lines('test/long');
 my @unsteady;                                     # failed beside another one
 my $workspace;
 my @clearing;                                     # processes that remove what is not needed any more
@@ -211,6 +213,7 @@ sub tap_end
 	  $skip || $reason ? ', ' . ($skip || 'all') . ' skipped' : '', time() - $suite->{begin}, $suite->{cpu} ? ", $suite->{cpu} s of a core" : '';
 	$cpu += $suite->{cpu} // 0;
 	return $bad if $bad && !$suite->{counts};
+	$skip_reasons{$_}++ for map { /^skipped: (.*)/ } @{ $suite->{shown} };
 	return count($name, $ok, $bad, $reason ? 1 : $skip);
 }
 
@@ -278,7 +281,7 @@ sub computing
 			[ "two clusters that follow each other, seeds 1 to $turns_seeds", 'build/sim/quorum_turns', '--seeds', $turns_seeds, '--base', 1 ],
 			[ "simulator, manual failover, $manual_seeds seeds", 'build/sim/quorum_sim', '--manual', '--seeds', $manual_seeds, '--base', 1 ],
 			[ "simulator, two sites, $site_seeds seeds", 'build/sim/quorum_sim', '--sites', '--seeds', $site_seeds, '--base', 1 ],
-			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } qw(quick lengths));
+			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } @model_scopes);
 	}
 	sanitized();
 
@@ -429,10 +432,10 @@ sub with_servers
 	my $bindir = pg_config('bindir');
 	my $pg_test = $pgxs =~ s{/makefiles/pgxs\.mk$}{/test}r;
 	my @sql = map { m{sql/(.*)\.sql} } some('SQL tests', sort glob('sql/*.sql'));
-	my @programs = longest_first(map { m{([^/]+)\.pl$} } grep { wanted(m{/(\d+)_}) } some('tests on real clusters', sort glob('test/t/*.pl')));
+	my @programs = longest_first(grep { !$left_out{$_} } map { m{([^/]+)\.pl$} } grep { wanted(m{/(\d+)_}) } some('tests on real clusters', sort glob('test/t/*.pl')));
 
 	my $record;                                       # opened while this process may
-	if ($ENV{RECORD} && !@only) { open($record, '>', 'test/seconds') or die "test/seconds: $!\n" }
+	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/seconds') or die "test/seconds: $!\n" }
 	$ENV{TMPDIR} ||= in_memory() ? '/dev/shm' : '/tmp';
 	($workspace) = QuorumNodes::open_workspace('test', grep { -e } qw(sql expected test build/drill/writer build/next/pg_quorum.so build/released build/older control docs src Makefile));
 	chdir $workspace;
@@ -480,7 +483,7 @@ sub record_seconds
 {
 	my ($out) = @_;
 
-	print $out "# Seconds that each program of test/t took beside others: make test RECORD=1\n",
+	print $out "# Seconds that each program of test/t took beside others: make test LONG=1 RECORD=1\n",
 		map { "$_ $took{$_}\n" } sort keys %took;
 	return close $out;
 }
@@ -562,7 +565,15 @@ sub show_end
 	print "   --- end of $file\n", map { "   | $_\n" } @lines;
 }
 
-print "every test: some 20 minutes on two cores\n" if !@only;
+sub report_skipped
+{
+	print "\n$skipped tests were skipped:\n" if $skipped;
+	printf "%5d  %s\n", $skip_reasons{$_}, $_ for sort keys %skip_reasons;
+	printf "%d long programs (test/long) were left out: make test LONG=1 includes them.\n", scalar keys %left_out if %left_out;
+	print "make release-check runs all of these, with the tools and PostgreSQL releases that they need.\n" if !@only && ($skipped || %left_out);
+	return;
+}
+
 my $built = installed();
 if (@only) { with_servers() if $built }
 elsif (!$built) { style() }
@@ -576,7 +587,8 @@ else
 waitpid($_, 0) for @clearing;
 QuorumNodes::close_workspace(!@failures);
 print "\nwhat the servers of the failed tests left is in $workspace\n" if @failures && $workspace;
-printf "\n%.0f s%s%s\n", time() - $started, $cpu ? sprintf(', programs on servers %.0f s of a core', $cpu) : '', $skipped ? ", $skipped skipped" : '';
+report_skipped();
+printf "\n%.0f s%s\n", time() - $started, $cpu ? sprintf(', programs on servers %.0f s of a core', $cpu) : '';
 print map { "failed beside another one: $_\n" } @unsteady;
 print map { "failed: $_\n" } @failures;
 print "$passed passed, $failed failed\n";
