@@ -99,6 +99,8 @@ witness_set(WitnessSettings *settings, const char *name, const char *value, cons
 	}
 	else if (strcmp(name, "address") == 0)
 		good = set_address(settings, value);
+	else if (strcmp(name, "listen_all") == 0)
+		good = set_flag(&settings->listen_all, name, value);
 	else if (strcmp(name, "secret_file") == 0)
 		strlcpy(settings->secret_file, value, sizeof(settings->secret_file));
 	else if (strcmp(name, "lease_duration") == 0)
@@ -110,7 +112,7 @@ witness_set(WitnessSettings *settings, const char *name, const char *value, cons
 	else
 	{
 		pg_log_error("a witness has no setting \"%s\"", name);
-		pg_log_error_hint("It has name, address, secret_file, lease_duration, death_proof and http_address.");
+		pg_log_error_hint("It has name, address, listen_all, secret_file, lease_duration, death_proof and http_address.");
 		good = false;
 	}
 	if (!good && where != NULL)

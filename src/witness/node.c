@@ -383,8 +383,9 @@ open_port(const PgqIdentity *identity)
 	PgqReport	report;
 	bool		said = false;
 
-	while (!pgq_transport_start(identity, settings.host, (uint16) settings.port,
-								settings.secret_file, !settings.deputy, &handler, &report))
+	while (!pgq_transport_start(identity, settings.listen_all ? "*" : settings.host,
+								(uint16) settings.port, settings.secret_file, !settings.deputy,
+								&handler, &report))
 	{
 		if (!settings.deputy)
 		{
@@ -473,7 +474,7 @@ witness_node_reconfigure(const WitnessSettings *changed)
 	PgqReport	report;
 
 	if (strcmp(changed->name, settings.name) != 0 || strcmp(changed->host, settings.host) != 0 ||
-		changed->port != settings.port)
+		changed->port != settings.port || changed->listen_all != settings.listen_all)
 		pgq_say("name and address change when the witness is started again");
 	settings.lease_ms = changed->lease_ms;
 	settings.death_proof = changed->death_proof;

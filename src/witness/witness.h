@@ -23,6 +23,7 @@ typedef struct WitnessSettings
 	char		name[QUORUM_NAME_SIZE];
 	char		host[QUORUM_HOST_SIZE];
 	int			port;
+	bool		listen_all;	/* as quorum.listen_all */
 	char		secret_file[MAXPGPATH]; /* relative to the directory of the witness */
 	int			lease_ms;		/* as quorum.lease_duration on the servers */
 	bool		death_proof;	/* likewise */

@@ -38,6 +38,7 @@ help(void)
 		   "  -D, --directory=DIR    its own directory; created if it does not exist\n"
 		   "      --name=NAME        its name in the cluster\n"
 		   "      --address=HOST:PORT where the other nodes reach it\n"
+		   "      --listen-all=on|off listen on all addresses, not only on HOST (default: off)\n"
 		   "      --secret-file=FILE file with the output of \"pg_quorum token --witness\"\n"
 		   "                         (default: pg_quorum.secret in DIR)\n"
 		   "      --token=@FILE      create that file from this key, or from a join token; @FILE, or -\n"
@@ -140,11 +141,12 @@ parse(Witness *witness, int argc, char **argv)
 		{"token", required_argument, NULL, 6},
 		{"status", no_argument, NULL, 7},
 		{"http-address", required_argument, NULL, 8},
+		{"listen-all", required_argument, NULL, 9},
 		{NULL, 0, NULL, 0}
 	};
 	static const char *const names[] = {
 		NULL, "name", "address", "secret_file", "lease_duration", "death_proof", NULL, NULL,
-		"http_address"
+		"http_address", "listen_all"
 	};
 	int			option;
 
@@ -154,7 +156,7 @@ parse(Witness *witness, int argc, char **argv)
 			witness->directory = optarg;
 		else if (option == 3)
 			take_setting(witness, names[option], absolute_path(optarg));
-		else if ((option >= 1 && option <= 5) || option == 8)
+		else if ((option >= 1 && option <= 5) || option == 8 || option == 9)
 			take_setting(witness, names[option], optarg);
 		else if (option == 6)
 			witness->token = optarg;

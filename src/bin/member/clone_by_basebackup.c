@@ -55,7 +55,8 @@ static const char leader_settings_sql[] =
 " 'max_replication_slots', 'max_active_replication_origins', 'max_prepared_transactions',"
 " 'max_locks_per_transaction',"
 " 'quorum.lease_duration', 'quorum.heartbeat_interval', 'quorum.promotion_limit',"
-" 'quorum.death_proof', 'quorum.allow_local_commit', 'quorum.conninfo', 'quorum.http_address')"
+" 'quorum.death_proof', 'quorum.allow_local_commit', 'quorum.conninfo', 'quorum.http_address',"
+" 'quorum.listen_all')"
 " AND source <> 'default' ORDER BY name";
 
 /*

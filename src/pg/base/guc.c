@@ -34,6 +34,7 @@
 
 char	   *pgq_node_name = "";
 char	   *pgq_address = "";
+bool		pgq_listen_all = false;
 char	   *pgq_secret_file = "pg_quorum.secret";
 char	   *pgq_conninfo = "";
 char	   *pgq_lease_setting = "auto";
@@ -92,6 +93,9 @@ static const Setting settings[] = {
 	{"quorum.address", "Host and port where the other nodes reach the quorum port of this one.",
 		"host:port, or [address]:port for IPv6. The port is not that of PostgreSQL.",
 	PGC_POSTMASTER, 0, &pgq_address, NULL, NULL, 0, 0},
+	{"quorum.listen_all", "Opens the quorum port on all addresses of this host.",
+		"When off, only on the addresses of the host in quorum.address.",
+	PGC_POSTMASTER, 0, NULL, NULL, &pgq_listen_all, 0, 0},
 	{"quorum.secret_file", "File with the secret that the nodes of a cluster share.",
 		"Relative to the data directory. Readable by the owner of the server only.",
 	PGC_SIGHUP, 0, &pgq_secret_file, NULL, NULL, 0, 0},

@@ -9,6 +9,7 @@
 
 extern char *pgq_node_name;		/* quorum.node_name */
 extern char *pgq_address;		/* quorum.address: host:port of the quorum port */
+extern bool pgq_listen_all;	/* quorum.listen_all */
 extern char *pgq_secret_file;	/* quorum.secret_file, relative to the data directory */
 extern char *pgq_conninfo;		/* quorum.conninfo: libpq options for streams between members */
 extern char *pgq_lease_setting; /* quorum.lease_duration as it was written */

@@ -126,6 +126,7 @@ pgq_stand_in_voter_start(void)
 		path, "--deputy",
 		psprintf("name=%s", pgq_node_name),
 		psprintf("address=%s", pgq_address),
+		psprintf("listen_all=%s", pgq_listen_all ? "on" : "off"),
 		psprintf("secret_file=%s", pgq_secret_file),
 		psprintf("lease_duration=%dms", pgq_lease_duration),
 		psprintf("death_proof=%s", pgq_death_proof ? "on" : "off"),
