@@ -114,6 +114,15 @@ if [ -n "${WAYS:-}" ]; then
 	have_admin_tool haproxy || need haproxy
 fi
 
+if [ -n "${PATRONI:-}" ]; then
+	have_tool patroni || need patroni
+	/usr/bin/python3 -c 'import etcd' 2>/dev/null || need python3-etcd
+	[ -x /usr/bin/etcd ] || [ -x "$tools/etcd" ] || need etcd-server
+	have_tool curl || need curl
+fi
+
+[ -z "${VALGRIND:-}" ] || have_tool valgrind || need valgrind
+
 if [ -n "${MONITORING_TOOLS:-}" ]; then
 	have_admin_tool haproxy || need haproxy
 	have_tool prometheus && have_tool promtool || need prometheus
@@ -205,6 +214,13 @@ case $list in *" prometheus-postgres-exporter"*)
 	mkdir -p "$tools"
 	dpkg-deb --fsys-tarfile "$fetched"/prometheus-postgres-exporter_*.deb | tar -xO ./usr/bin/prometheus-postgres-exporter >"$fetched/exporter"
 	install "$fetched/exporter" "$tools/prometheus-postgres-exporter" ;;
+esac
+case $list in *" etcd-server"*)
+	list=$(echo "$list" | sed 's/ etcd-server//')
+	download etcd-server
+	mkdir -p "$tools"
+	dpkg-deb --fsys-tarfile "$fetched"/etcd-server_*.deb | tar -xO ./usr/bin/etcd >"$fetched/etcd"
+	install "$fetched/etcd" "$tools" ;;
 esac
 case $list in *" check-patroni"*)
 	if ! apt-cache show check-patroni >/dev/null 2>&1; then

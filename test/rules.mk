@@ -40,7 +40,9 @@
 ##   packages-test     build, install and upgrade the Debian packages
 ##
 ## Benchmarks (as root)
-##   bench             commit rate relative to plain PostgreSQL
+##   drill-in-use      failovers on a busy 1 GB database, beside a plain promotion and Patroni; ROUNDS=10
+##   bench             commit rate relative to plain PostgreSQL; NEXTVAL=1: rate of nextval()
+##   instructions      instructions per statement relative to plain PostgreSQL
 ##   warm              read rate of a new leader
 ##   vacuums           autovacuum across leader changes
 
@@ -203,11 +205,12 @@ FAULT ?= kill
 ROUNDS ?= 3
 BINDIR = $(shell $(PG_CONFIG) --bindir)
 
-drill rolling year small-disks bench warm vacuums calm leases archive-draws rejoin-kills torture test drivers lint: %: deps
+drill drill-in-use instructions rolling year small-disks bench warm vacuums calm leases archive-draws rejoin-kills torture test drivers lint: %: deps
 	@status=0; $(MAKE) --no-print-directory $*-run || status=$$?; $(give_back); exit $$status
 
 deps:
 	@FAULT="$(if $(filter torture test,$(MAKECMDGOALS)),all,$(FAULT))" LINT="$(filter lint,$(MAKECMDGOALS))" \
+	 PATRONI="$(if $(filter 0,$(PATRONI)),,$(filter drill-in-use,$(MAKECMDGOALS)))" VALGRIND="$(filter instructions,$(MAKECMDGOALS))" \
 	 DRIVERS="$(DRIVERS)$(filter drivers,$(MAKECMDGOALS))" test/install-deps.sh
 
 writer: build/drill/writer build/fault/client build/fault/relay build/fault/shim.so build/leases/workers build/drill/pool build/drill/rows
@@ -254,10 +257,17 @@ drill-run: apart
 	 $(if $(FSYNC_MS),--fsync-ms "$(FSYNC_MS)" --shim build/fault/shim.so) $(if $(CLIENTS),--clients "$(CLIENTS)") \
 	 $(if $(SEED),--draw "$(SEED)") $(if $(ENCRYPT),--encrypt "$(ENCRYPT)")
 
+drill-in-use-run: apart
+	@perl test/drill/in_use.pl --bindir "$(BINDIR)" --root build/drill/pg --writer build/drill/writer \
+	 $(if $(filter-out file,$(origin ROUNDS)),--rounds "$(ROUNDS)") $(if $(SCALE),--scale "$(SCALE)") $(if $(filter 0,$(PATRONI)),--no-patroni)
+
+instructions-run: apart
+	@perl test/drill/instructions.pl --bindir "$(BINDIR)" --root build/drill/pg
+
 bench-run: installed build/drill/lease_check.so build/fault/shim.so
 	@perl test/drill/$(if $(WAYS),ways.pl --bindir "$(BINDIR)" $(if $(PAIRS),--rounds "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(TLS),--tls),$(bench))
 bench = bench.pl --bindir "$(BINDIR)" --lease-check build/drill/lease_check.so $(if $(CLIENTS),--clients "$(CLIENTS)") \
-	 $(if $(PAIRS),--pairs "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(SUBSCRIBER),--subscriber) $(if $(ENCRYPT),--encrypt "$(ENCRYPT)") \
+	 $(if $(PAIRS),--pairs "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(SUBSCRIBER),--subscriber) $(if $(NEXTVAL),--nextval) $(if $(ENCRYPT),--encrypt "$(ENCRYPT)") \
 	 $(if $(DISKS),--disks "$(DISKS)" --shim build/fault/shim.so) $(if $(EARLY),--early "$(EARLY)") $(if $(WITHOUT),--without "$(WITHOUT)")
 warm-run: installed
 	@perl test/drill/warm.pl --bindir "$(BINDIR)" $(if $(TIMES),--times "$(TIMES)") $(if $(filter command,$(origin FAULT)),--fault "$(FAULT)") \
@@ -340,4 +350,4 @@ packages-test:
 	@test/packages.sh
 
 .PHONY: release-check packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
-	writer next released older installed apart drill-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites
+	writer next released older installed apart drill-run drill-in-use drill-in-use-run instructions instructions-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites

@@ -35,11 +35,18 @@ sub stop
 
 # Milliseconds from the request to promote until the first write is there.  The server stops then:
 # what it starts and writes after its promotion would be a part of the gap that is measured next.
+# If $prepare is given, the server first runs as a primary, and $prepare is called with the servers and the node.
 sub measure
 {
-	my ($self) = @_;
+	my ($self, $prepare) = @_;
 	my ($servers, $node) = @$self{qw(servers node)};
 
+	if ($prepare)
+	{
+		$servers->start($node);
+		$prepare->($servers, $node);
+		$self->stop;
+	}
 	QuorumNodes::write_file("$node->{dir}/standby.signal", '>', '');
 	$servers->start($node);
 	my $psql = IPC::Open2::open2(my $answers, my $requests, $servers->bin('psql'), '-XAtq', '-v', 'ON_ERROR_STOP=1',

@@ -25,7 +25,9 @@
 #
 # With --subscriber each cluster has a logical subscriber, on a server of its own, for all tables.
 #
-# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber]
+# With --nextval a transaction is one call of nextval().
+#
+# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber] [--nextval]
 use strict;
 use warnings;
 use FindBin ();
@@ -39,13 +41,13 @@ use POSIX ();
 use Time::HiRes qw(time sleep);
 
 my %option = (pairs => 100, seconds => 1, settle => 15, clients => '1 8 16', nodes => 3, disks => '', early => 'auto', without => '', encrypt => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber')
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber', 'nextval')
   or die "usage: bench.pl --bindir DIR --lease-check FILE [--clients \"N …\"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--encrypt 0|1]\n";
 $QuorumNodes::encrypt = $option{encrypt};
 my @clients = grep { $_ > 0 } split /[ ,]+/, $option{clients};
 die "--clients names no number of clients\n" if !@clients;
 my @disks = grep { length } split /[ ,]+/, $option{disks};
-$option{idle} //= @disks || $option{without} || $option{subscriber} ? 0 : 60;
+$option{idle} //= @disks || $option{without} || $option{subscriber} || $option{nextval} ? 0 : 60;
 
 use constant { SEED => 15, WARM_UP => 10, NEW_DISK => 3 };
 
@@ -63,9 +65,10 @@ my $parent = getppid();
 $SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
 END { my $status = $?; QuorumNodes::close_workspace($status == 0); $? = $status }
 
-my $scale = @disks ? 8 : 2 * max(@clients);
-my $update = "$workspace/update.sql";
-QuorumNodes::write_file($update, '>', "\\set aid random(1, 100000 * $scale)\nUPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;\n") if @disks;
+my $scale = $option{nextval} ? 1 : @disks ? 8 : 2 * max(@clients);
+my $script = $option{nextval} || @disks ? "$workspace/script.sql" : undef;    # replaces the transaction of pgbench
+QuorumNodes::write_file($script, '>', $option{nextval} ? "SELECT nextval('numbers');\n" :
+	  "\\set aid random(1, 100000 * $scale)\nUPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;\n") if $script;
 
 my $ticks = POSIX::sysconf(POSIX::_SC_CLK_TCK());
 srand(SEED);
@@ -115,6 +118,7 @@ sub fill
 	my ($cluster) = @_;
 	QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', $scale, '-h', $workspace,
 		'-p', $cluster->{leader}{port}, '-U', 'postgres', 'postgres');
+	$cluster->query($cluster->{leader}, 'CREATE SEQUENCE numbers') if $option{nextval};
 	$cluster->query($cluster->{leader}, 'VACUUM ANALYZE');
 }
 
@@ -277,7 +281,7 @@ sub pgbench
 	my ($cluster, $clients, $seconds) = @_;
 	local $ENV{PGOPTIONS} = $cluster->{options} // '';
 	return QuorumNodes::run_or_die($cluster->bin('pgbench'), '-n', '-r', '-c', $clients, '-j', $clients > 1 ? 2 : 1, '-T', $seconds,
-		@disks ? ('-M', 'prepared', '-f', $update) : (),
+		$script ? ('-M', 'prepared', '-f', $script) : (),
 		'-h', $workspace, '-p', $cluster->{leader}{port}, '-U', 'postgres', 'postgres');
 }
 
@@ -294,7 +298,7 @@ sub turn
 	my $used = difference($before, cpu_seconds($cluster));
 	my ($count) = $text =~ /^number of transactions actually processed: (\d+)/m or die $text;
 	my ($tps) = $text =~ /^tps = ([\d.]+)/m or die $text;
-	my ($commit) = $text =~ (@disks ? qr/^latency average = ([\d.]+)/m : qr/^\s+([\d.]+)\s.*END;/m) or die $text;
+	my ($commit) = $text =~ ($script ? qr/^latency average = ([\d.]+)/m : qr/^\s+([\d.]+)\s.*END;/m) or die $text;
 	exit 130 if getppid() != $parent;
 	return { tps => $tps, commit => $commit, cpu => 1e6 * total($used) / $count,
 		by_kind => { map { $_ => 1e6 * $used->{$_} / $count } @kinds } };

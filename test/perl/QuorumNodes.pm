@@ -210,7 +210,8 @@ my $tls = 'sslmode=require gssencmode=disable sslcert=/dev/null/none';    # HOME
 
 # copy_options: more options for the copy of (from, node); conninfo: quorum.conninfo of every node
 # bindir; extension (1: members of a quorum, 0: plain PostgreSQL); count; prefix of the
-# directories; settings (lines for every server); initdb (more options for it).
+# directories; settings (lines for every server); initdb (more options for it); template (a data
+# directory from init_first, which is copied instead of running initdb).
 sub new
 {
 	my ($class, %self) = @_;
@@ -353,9 +354,16 @@ sub init_first
 	my ($self) = @_;
 	my ($node) = $self->nodes;
 
-	run_or_die($self->bin('initdb'), '-D', $node->{dir}, '-k', '-N', '-A', 'trust', '-U', 'postgres', '--locale=C', '-E', 'UTF8',
-		@{ $self->{initdb} // [] });
-	write_file("$node->{dir}/postgresql.conf", '>>', "include 'servers.conf'\n");
+	if ($self->{template})
+	{
+		run_or_die('cp', '-a', $self->{template}, $node->{dir});
+	}
+	else
+	{
+		run_or_die($self->bin('initdb'), '-D', $node->{dir}, '-k', '-N', '-A', 'trust', '-U', 'postgres', '--locale=C', '-E', 'UTF8',
+			@{ $self->{initdb} // [] });
+		write_file("$node->{dir}/postgresql.conf", '>>', "include 'servers.conf'\n");
+	}
 	write_file("$node->{dir}/pg_hba.conf", '>>', "host all,replication all 10.99.0.0/16 trust\nhost all,replication all fd99::/16 trust\n") if $network;
 	if ($self->{extension})
 	{

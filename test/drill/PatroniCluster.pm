@@ -1,0 +1,117 @@
+# PatroniCluster.pm
+#	  Three servers under Patroni, with the settings that give its shortest failover.
+#
+# loop_wait has its documented minimum.  primary_start_timeout = 0 makes Patroni fail over as soon as
+# it finds PostgreSQL dead, so the ttl never has to expire.  Synchronous mode is not strict: the new
+# primary does not wait for a standby.  etcd has one member, which saves its own round trips.
+package PatroniCluster;
+
+use strict;
+use warnings;
+use JSON::PP ();
+use List::Util qw(first max);
+use QuorumNodes;
+use Time::HiRes ();
+
+my $etcd = first { -x } '/usr/bin/etcd', '/usr/local/lib/pg_quorum-tools/etcd';    # see install-deps.sh
+my %fastest = (loop_wait => 1, retry_timeout => 3, ttl => 20, primary_start_timeout => 0, synchronous_mode => JSON::PP::true);
+
+# Return the versions of Patroni and etcd as text, or undef if one of them is not installed.
+sub versions
+{
+	my @versions = map { (QuorumNodes::run($_, '--version'))[1] =~ /^(?:patroni|etcd Version:) (\S+)/ } 'patroni', $etcd // ();
+	return @versions == 2 ? "Patroni $versions[0] with etcd $versions[1]" : undef;
+}
+
+# Start the cluster.  Takes the workspace, and bindir, template and settings as QuorumNodes->new does.
+sub new
+{
+	my ($class, $workspace, %options) = @_;
+	my $servers = QuorumNodes->new(%options, extension => 0, count => 3, prefix => 'patroni');
+	my $self = bless { servers => $servers, workspace => $workspace, certificate => "$workspace/patroni.crt", key => "$workspace/patroni.key" }, $class;
+
+	QuorumNodes::run_or_die(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=patroni),
+		'-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', $self->{key}, '-out', $self->{certificate});
+	$self->start_etcd;
+	my ($first, @others) = $servers->nodes;
+	$servers->init_first;
+	$self->start_patroni($first);
+	$servers->wait_for(60, 'Patroni has a leader', sub { $self->has_role($first, 'primary') }, \&pause);
+	$self->start_patroni($_) for @others;
+	$self->wait_until_ready($first);
+	return $self;
+}
+
+sub servers { my ($self) = @_; return $self->{servers} }
+
+sub start_etcd
+{
+	my ($self) = @_;
+	local $ENV{QUORUM_PORTS} = 1 + max map { $_->{quorum_port} } $self->{servers}->nodes;
+	my ($client_port, $peer_port) = QuorumNodes::free_ports(2);
+	my ($client, $peer) = ("https://127.0.0.1:$client_port", "http://127.0.0.1:$peer_port");
+
+	$self->{etcd} = "127.0.0.1:$client_port";
+	QuorumNodes::run_server({ log => "$self->{workspace}/etcd.log" }, $etcd, "--data-dir=$self->{workspace}/etcd",
+		"--listen-client-urls=$client", "--advertise-client-urls=$client", "--cert-file=$self->{certificate}", "--key-file=$self->{key}",
+		"--listen-peer-urls=$peer", "--initial-advertise-peer-urls=$peer", "--initial-cluster=default=$peer");
+	return;
+}
+
+# Patroni adopts the first server, and clones the others from it.
+sub start_patroni
+{
+	my ($self, $node) = @_;
+	my ($api, $address) = map { "$node->{host}:$node->{$_}" } qw(quorum_port port);
+	my %login = (username => 'postgres', sslmode => 'require');
+	my %config = (
+		scope => 'drill',
+		name => $node->{name},
+		etcd3 => { host => $self->{etcd}, protocol => 'https', cacert => $self->{certificate} },
+		restapi => { listen => $api, connect_address => $api, certfile => $self->{certificate}, keyfile => $self->{key} },
+		ctl => { cacert => $self->{certificate} },
+		watchdog => { mode => 'off' },
+		bootstrap => { dcs => { %fastest, postgresql => { use_pg_rewind => JSON::PP::true, parameters => { max_wal_senders => 20, max_replication_slots => 20 } } } },
+		postgresql => {
+			listen => $address,
+			connect_address => $address,
+			data_dir => $node->{dir},
+			bin_dir => $self->{servers}{bindir},
+			pgpass => "$node->{dir}.pgpass",
+			authentication => { superuser => \%login, replication => \%login },
+			basebackup => [ { checkpoint => 'fast' }, 'no-sync' ]
+		});
+
+	QuorumNodes::write_file("$node->{dir}.yml", '>', JSON::PP->new->pretty->encode(\%config));
+	QuorumNodes::run_server({ log => $node->{log}, environment => ["HOME=$self->{workspace}"] }, 'patroni', "$node->{dir}.yml");
+	return;
+}
+
+# Wait until both standbys stream, and Patroni has recorded one of them as synchronous.
+sub wait_until_ready
+{
+	my ($self, $leader) = @_;
+	my $servers = $self->{servers};
+
+	$servers->wait_for(300, "Patroni's standbys stream", sub { $servers->all_stream($leader) }, \&pause);
+	$servers->wait_for(60, 'Patroni has a synchronous standby', sub { first { $self->has_role($_, 'sync') } $servers->nodes }, \&pause);
+	return;
+}
+
+# Query a health check of the REST API.
+sub has_role
+{
+	my ($self, $node, $role) = @_;
+	my ($status) = QuorumNodes::run('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate}, "https://$node->{host}:$node->{quorum_port}/$role");
+	return $status == 0;
+}
+
+# Patroni cannot restart a killed server before its processes have been reaped.
+sub pause
+{
+	QuorumNodes::reap();
+	Time::HiRes::sleep(0.1);
+	return;
+}
+
+1;

@@ -1,0 +1,101 @@
+# Workload.pm
+#	  The clients of in_use.pl: pgbench as the load, and the writer (writer.c) that measures the gap.
+#
+# They are the same for pg_quorum and for Patroni.  pgbench ends when it loses its connections.
+package Workload;
+
+use strict;
+use warnings;
+use List::Util qw(max);
+use QuorumNodes;
+use Time::HiRes qw(time sleep);
+use Writers;
+
+my $rows_per_second = 200;
+my $answer_limit_ms = 30_000;
+my $pgbench_clients = 8;
+my $load_seconds = 0.5;      # of pgbench before a fault; a random time of up to as much is added
+my $watch_seconds = 0.3;     # a stall this soon after the first write on the new leader counts as the gap
+my $segment_size = 16 * 1024 * 1024;
+
+# $servers is a QuorumNodes, $writer the path of the program.
+sub new
+{
+	my ($class, $servers, $writer) = @_;
+	return bless { servers => $servers, writer => $writer, next_id => 1, acknowledged => [] }, $class;
+}
+
+# Write a random amount of WAL, so that the current segment is filled to a random point.
+sub fill_segment
+{
+	my ($servers, $node) = @_;
+	$servers->query($node, sprintf q{SELECT pg_logical_emit_message(true, 'drill', repeat('x', %d))}, rand $segment_size);
+	return;
+}
+
+# Start the clients, call $fault, and return the longest time in milliseconds between two acknowledged writes.
+sub gap_after
+{
+	my ($self, $leader, $fault) = @_;
+	my $servers = $self->{servers};
+
+	fill_segment($servers, $leader);
+	$self->start_clients($leader);
+	sleep $load_seconds * (1 + rand);
+	my $fault_at = 1000 * time();
+	$fault->();
+	sleep $watch_seconds;    # polling would take processor time from the failover
+	$servers->wait_for(120, 'another server accepts writes', sub { ($self->writes)[-1]{port} != $leader->{port} }, sub { sleep 0.1 });
+	sleep $watch_seconds;
+
+	my @writes = $self->stop_clients;
+	$self->{leader} = $servers->by_port($writes[-1]{port});
+	return max map { $writes[$_]{ms} - $writes[ $_ - 1 ]{ms} } grep { $writes[$_]{ms} > $fault_at } 1 .. $#writes;
+}
+
+# The server that acknowledged the last write of gap_after().
+sub leader { my ($self) = @_; return $self->{leader} }
+
+# Return how many acknowledged rows the leader lacks, and how many there were.
+sub lost_rows
+{
+	my ($self) = @_;
+	my %present = map { $_ => 1 } split /\n/, $self->{servers}->query($self->{leader}, 'SELECT id FROM drill');
+	return (scalar(grep { !$present{$_} } @{ $self->{acknowledged} }), scalar @{ $self->{acknowledged} });
+}
+
+sub start_clients
+{
+	my ($self, $leader) = @_;
+	my $servers = $self->{servers};
+
+	$self->{writers} = Writers->start(program => $self->{writer}, output => "$leader->{log}.writer", rate => $rows_per_second,
+		first => $self->{next_id}, patience => $answer_limit_ms, clients => 1, servers => [ map { "$_->{host}:$_->{port}" } $servers->nodes ]);
+	QuorumNodes::run_server({ log => "$leader->{log}.pgbench" }, $servers->bin('pgbench'), '-n', '-c', $pgbench_clients, '-T', 600,
+		"host=$leader->{host} port=$leader->{port} user=postgres dbname=postgres sslmode=disable");
+	$servers->wait_for(60, 'the clients write', sub {
+		$self->writes && $servers->query($leader, q{SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'}) >= $pgbench_clients;
+	});
+	return;
+}
+
+sub stop_clients
+{
+	my ($self) = @_;
+
+	$self->{writers}->stop;
+	my @writes = $self->writes;
+	push @{ $self->{acknowledged} }, map { $_->{id} } @writes;
+	$self->{next_id} = $writes[-1]{id} + 1_000_000;    # beyond any row whose outcome is unknown
+	return @writes;
+}
+
+# The writes that were acknowledged since start_clients().
+sub writes
+{
+	my ($self) = @_;
+	my @writes = map { /^A (\S+) (\d+) (\d+)$/ ? { ms => $1, port => $2, id => $3 } : () } QuorumNodes::read_lines($self->{writers}{output});
+	return @writes;
+}
+
+1;
