@@ -74,7 +74,7 @@ is(join('', map { $_->{err} } @runs) =~ s/^(?:FATAL|HINT):.*\n//gmr, '', 'client
 is(scalar @{ $lines{did} }, $count, '... all of them');
 my %why = map { (/.*failed: (.{0,80})/ ? $1 : $_) => 1 } @{ $lines{refused} };
 note("figure: $_") for sort keys %why;
-# PostgreSQL refuses clients for some milliseconds of each start, and libpq then asks no other address of the same name (clients.md).
+# PostgreSQL refuses clients for some milliseconds of each start, and libpq then asks no other address of the same name (proxy.md).
 my $starts = qr/at "members" .*FATAL:  the database system is starting up/;
 is(join("\n", grep { !/$starts/ } @{ $lines{refused} }), '', 'nobody is refused by a member that runs');
 cmp_ok(scalar(grep { /$starts/ } @{ $lines{refused} }), '<=', $changes * $count / 1000, '... and one of a thousand at most by one that starts');
