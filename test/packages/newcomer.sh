@@ -18,7 +18,7 @@ block()
 {
 	awk -v text="$2" '
 		/^```/ { if (inside && index(lines, text)) { printf "%s", lines; found = 1; exit } inside = !inside; lines = ""; next }
-		{ sub(/^\$ /, ""); lines = lines $0 "\n" }
+		{ sub(/^[a-z]*\$ /, ""); lines = lines $0 "\n" }
 		END { exit !found }' "$clone/$1" || echo "echo '$1 has no such block'; false"
 }
 as_reader() { su - reader -c "bash -ec 'cd $clone; $(cat)'"; }
@@ -58,14 +58,14 @@ reached 'an application that has lost its primary'
 
 install -d -m 700 -o postgres /archive /backup /restore
 here='s,/srv/pg/,a/,; s,/srv/pg,a,; s/host=beta/host=127.0.0.1 port=6002/'
-block docs/backup.md 'archive_command=' | sed "$here; s/ settings / settings --yes /" | as_postgres
+block docs/backup.md 'archive_command=' | head -2 | sed "$here; s/ settings / settings --yes /" | as_postgres
 block docs/backup.md 'pg_basebackup -D' | sed "$here" | as_postgres
 as_postgres <<'END'
 pg_quorum psql -D a -d app -c "CREATE TABLE later AS SELECT 'behind the backup' AS written" -c 'SELECT pg_switch_wal()'
 cp -a /backup/monday/. /restore
 END
 soon 'grep -r "behind the backup" /archive'
-block docs/backup.md '--dry-run --from' | head -1 | as_postgres
+block docs/backup.md '--dry-run --from' | grep ^pg_quorum | as_postgres
 as_postgres <<'END'
 pg_quorum restore -D /restore --from='cp /archive/%f %p' --no-archive -p 6004 --address=127.0.0.1 --allow=127.0.0.0/8 --token-file=restored
 psql -XAt -p 6004 app -c 'SELECT written FROM later WHERE EXISTS (SELECT FROM beat)' | grep 'behind the backup'

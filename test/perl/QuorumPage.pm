@@ -1,7 +1,7 @@
 # QuorumPage.pm
 #	  Commands as a page of docs has them, for a test to run: word for word, but for the places that they name.
 #
-#	my $page = QuorumPage->new('backup.md');		# undef when it is not beside the tests
+#	my $page = QuorumPage->new('backup.md', 'pitr.md');	# undef if a page is not beside the tests
 #	$page->command('pg_quorum join', '/srv/pg' => $directory);
 #	$page->file('[global]', '/repo' => $repository);	# a configuration
 #	$page->option('--command=', '/srv/pg' => $directory);	# in a table: `--option='value'`
@@ -16,24 +16,29 @@ use FindBin ();
 
 sub new
 {
-	my ($class, $name) = @_;
-	my ($file) = grep { -f } map { "$FindBin::RealBin/../../$_" } "docs/$name", $name;
+	my ($class, @names) = @_;
+	my $text = '';
 
-	return if !defined $file;
-	open(my $in, '<', $file) or croak "$file: $!";
-	my $text = do { local $/; <$in> };
-	close $in;
+	for my $name (@names)
+	{
+		my ($file) = grep { -f } map { "$FindBin::RealBin/../../$_" } "docs/$name", $name;
+
+		return if !defined $file;
+		open(my $in, '<', $file) or croak "$file: $!";
+		$text .= do { local $/; <$in> };
+		close $in;
+	}
 	my @blocks = grep { defined } $text =~ /^```(?:(?!ini)\w+\n.*?|(?:ini)?\n(.*?))^```$/msg;
 	my @options = $text =~ /\| `(--[^`]*)` \|/g;
-	return bless { name => $name, options => \@options, blocks => \@blocks, commands => [ map { commands_of($_) } @blocks ], run => {} }, $class;
+	return bless { name => "@names", options => \@options, blocks => \@blocks, commands => [ map { commands_of($_) } @blocks ], run => {} }, $class;
 }
 
-# Behind "$ ", where there are such lines: the others are what the commands say.
+# If a block has prompts, such as "alpha$ ", its other lines are output.
 sub commands_of
 {
 	my ($block) = @_;
 	my @lines = split /\n/, $block =~ s/\\\n\s*//gr;
-	my @typed = map { /^\$ (.*)/ ? $1 : () } @lines;
+	my @typed = map { /^[a-z]*\$ +(.*)/ ? $1 : () } @lines;
 
 	return @typed ? @typed : grep { /^(?:pg_|barman |pgbackrest )/ } @lines;
 }

@@ -227,7 +227,7 @@ connect_to_extension_db(Undo *undo, char *databases)
 	}
 	pg_log_error("the backup does not have version 1.2 of the extension pg_quorum");
 	pg_log_error_hint("Restore one that was made after ALTER EXTENSION pg_quorum UPDATE, or a copy beside "
-					  "the cluster: see docs/backup.md.");
+					  "the cluster: see docs/pitr.md.");
 	return NULL;
 }
 
