@@ -37,7 +37,7 @@ sub parse
 
 sub shown { my ($number, $name) = @_; return ask_anew($number, "SHOW $name") // 'no answer' }
 
-# A late member keeps a larger value that its old WAL asks for (operations.md).
+# A late member keeps a larger value that its old WAL asks for (settings.md).
 sub has_value
 {
 	my ($number, $name, $value) = @_;
@@ -111,7 +111,7 @@ sub remember
 
 sub is_by_hand { my ($name) = @_; return $by_hand{$name} }
 
-# The value that a server has, or would have after a restart that waits. A late member has as much as its old WAL asks for (operations.md).
+# The value that a server has, or would have after a restart that waits. A late member has as much as its old WAL asks for (settings.md).
 sub settings_of
 {
 	my ($number) = @_;

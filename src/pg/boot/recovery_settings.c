@@ -9,7 +9,7 @@
  *
  * So what pg_control asks for is in force from the boot on, whatever the configuration says, and
  * the server boots again when recovery asks for more.  With hot_standby off it asks for nothing:
- * that is how a cluster comes to smaller values (docs/operations.md).
+ * that is how a cluster comes to smaller values (docs/settings.md).
  *
  * Rules: H48.
  */
