@@ -45,7 +45,8 @@ install-bin: build/bin/pg_quorum build/bin/pg_quorum_witness
 	$(MKDIR_P) '$(DESTDIR)$(bindir)' '$(DESTDIR)$(datadir)/pg_quorum'
 	$(INSTALL_PROGRAM) $^ '$(DESTDIR)$(bindir)'
 	BINDIR='$(call lasting,$(bindir))' perl src/witness/unit.pl src/witness/pg_quorum-witness.service >build/pg_quorum-witness.service
-	$(INSTALL_DATA) build/pg_quorum-witness.service docs/monitoring/alerts.yml docs/monitoring/dashboard.json docs/monitoring/exporter.yml '$(DESTDIR)$(datadir)/pg_quorum'
+	$(INSTALL_DATA) build/pg_quorum-witness.service docs/monitoring/alerts.yml docs/monitoring/dashboard.json docs/monitoring/exporter.yml \
+		src/bin/completion/pg_quorum.bash src/bin/completion/_pg_quorum '$(DESTDIR)$(datadir)/pg_quorum'
 	@$(give_back)
 uninstall: uninstall-bin
 uninstall-bin:

@@ -150,6 +150,13 @@ parse(Witness *witness, int argc, char **argv)
 	};
 	int			option;
 
+	if (argc > 1 && strcmp(argv[1], "--list-options") == 0)
+	{
+		/* for shell completion, as read_options() of pg_quorum */
+		for (const struct option *entry = long_options; entry->name != NULL; entry++)
+			printf("--%s%s\n", entry->name, entry->has_arg == required_argument ? "=" : "");
+		exit(EXIT_FINE);
+	}
 	while ((option = getopt_long(argc, argv, "D:", long_options, NULL)) != -1)
 	{
 		if (option == 'D')

@@ -100,12 +100,23 @@ find_option_by_code(const Option *options, int code)
 }
 
 /*
+ * Print the long options for shell completion, one per line.  Those that require a value end in "=".
+ */
+static void
+list_options(const Option *options)
+{
+	puts("--help");
+	for (; options->name != NULL; options++)
+		printf("--%s%s\n", options->name, options->has_arg == required_argument ? "=" : "");
+}
+
+/*
  * Parse the options of the subcommand argv[0], calling the handler of each one.  On return, optind
  * is the index of the first non-option argument.
  *
  * max_args is the maximum number of non-option arguments, or ANY_ARGUMENTS or COMMAND_ARGUMENTS.
- * If the first argument is --help, prints "help" and exits.  Exits with EXIT_USAGE if the command
- * line is invalid.
+ * If the first argument is --help or --list-options, prints "help" or the table and exits.  Exits
+ * with EXIT_USAGE if the command line is invalid.
  */
 void
 read_options(int argc, char **argv, const Option *options, const char *help, int max_args)
@@ -118,6 +129,11 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 	if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-?") == 0))
 	{
 		fputs(help, stdout);
+		exit(fflush(stdout) == 0 ? EXIT_FINE : EXIT_DEGRADED);
+	}
+	if (argc > 1 && strcmp(argv[1], "--list-options") == 0)
+	{
+		list_options(options);
 		exit(fflush(stdout) == 0 ? EXIT_FINE : EXIT_DEGRADED);
 	}
 	if (max_args == COMMAND_ARGUMENTS)
