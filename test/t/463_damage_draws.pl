@@ -2,7 +2,7 @@
 # must become healthy, either automatically or with the command that "pg_quorum status" prints.
 #
 # DRAWS=200 SEED=1 runs the draws 1 to 200, and CLUSTERS=4 spreads them over four clusters.  A draw depends
-# only on its number, so SEED=n repeats it alone.  See docs/internals/testing.md.
+# only on its number, so SEED=n repeats it alone.  See docs/internals/long-tests.md.
 
 use QuorumTest;
 use QuorumByCommand;
