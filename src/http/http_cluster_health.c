@@ -177,7 +177,7 @@ report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 					cluster->needed);
 	if (cluster->leader == NULL && cluster->isolated != NULL)
 		add_problem(report, "Run \"pg_quorum status\" on their hosts. If these are down and will not return, "
-					"see \"The majority is lost for good\" in the runbook.", NULL,
+					"see \"Disaster recovery\" in the manual.", NULL,
 					"%s may be cut off: the voters that it cannot reach could have a leader", cluster->isolated);
 }
 
