@@ -1,10 +1,15 @@
 # rules.mk
-#	  Packages and release archives; see docs/packages.md.
+#	  Packages, release archives and the manual as a site; see docs/packages.md.
 #
 ##
-## Packages
+## Packages and manual
+##   docs              build the manual as a site in build/site
 ##   deb               build Debian packages in build/deb
 ##   dist              build the release archives of the last commit in build/dist
+
+docs:
+	@DOCS=1 test/install-deps.sh
+	@control/site.sh
 
 deb:
 	@PACKAGING=1 test/install-deps.sh
@@ -13,4 +18,4 @@ deb:
 dist:
 	@control/dist.sh
 
-.PHONY: deb dist
+.PHONY: docs deb dist

@@ -131,11 +131,18 @@ if [ -n "${MONITORING_TOOLS:-}" ]; then
 	have_tool chromedriver || need chromium-driver
 fi
 
+[ -z "${SHELLS:-}" ] || have_tool zsh || need zsh
+
 if [ -n "${LINT:-}" ]; then
 	have_tool clang-tidy || need clang-tidy
 	have_tool perlcritic || need libperl-critic-perl
 	have_tool shellcheck || need shellcheck
 	have_tool git || need git
+fi
+
+if [ -n "${DOCS:-}" ]; then
+	have_tool mkdocs || need mkdocs
+	/usr/bin/python3 -c 'import material, pymdownx' 2>/dev/null || { need mkdocs-material; need python3-pymdownx; }
 fi
 
 if [ -n "${PACKAGING:-}" ]; then

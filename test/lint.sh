@@ -30,7 +30,7 @@ language()
 	case ${1##*/} in
 		*.c) echo c ;;
 		*.pl | *.pm) echo perl ;;
-		*.sh) echo shell ;;
+		*.sh | *.bash) echo shell ;;
 		*.*[a-z]) ;;
 		*) case $(head -c 100 "$1" | tr -d '\0' | head -1) in
 				'#!'*perl*) echo perl ;;

@@ -268,11 +268,21 @@ sub style
 	return;
 }
 
+sub manual
+{
+	if (system('command -v mkdocs >/dev/null') == 0) { return command('the manual builds as a site', 'control/site.sh') }
+	print "skipped: mkdocs is not installed: make docs installs it\n";
+	$skipped++;
+	return;
+}
+
 sub computing
 {
 	style();
 	tap([ [ 'dependencies between folders', 'test/layers.sh' ] ], 1);
 	tap([ [ 'what is used of PostgreSQL\'s static libraries', 'test/imports.sh' ] ], 1);
+
+	manual();
 
 	heading('the core alone');
 	if (commands($cores, [ 'simulator builds', @quiet, 'sim-build', 'turns-build' ], [ 'model builds', @quiet, 'model-build' ]))

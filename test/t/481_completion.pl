@@ -35,7 +35,7 @@ for my $subcommand (@subcommands)
 
 SKIP:
 {
-	skip 'zsh is not installed: DOCS=1 test/install-deps.sh does it', 3 if !grep { -x "$_/zsh" } split /:/, $ENV{PATH};
+	skip 'zsh is not installed: SHELLS=1 test/install-deps.sh does it', 3 if !grep { -x "$_/zsh" } split /:/, $ENV{PATH};
 
 	# zsh completes only in its line editor, so type the line and a tab into a pseudo-terminal.
 	my $type = <<'END';
