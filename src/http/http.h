@@ -108,6 +108,7 @@ typedef struct HttpPostgresStatus
 	bool		recovery;
 	bool		streams;		/* standby only: WAL is being streamed to it */
 	bool		counts_for_quorum;	/* standby only: its acknowledgements count toward commits */
+	bool		unreachable;	/* standby only: a running voter cannot connect to it */
 	bool		replay_paused;
 	int			version;		/* server_version_num, such as 150016 */
 	int64_t		started_at;		/* postmaster start time, in microseconds since the Unix epoch */

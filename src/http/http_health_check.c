@@ -261,7 +261,8 @@ standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 
 /*
  * Return the status code for /readiness.  A leader or witness is always ready; a standby must be
- * streaming and within the lag limit.
+ * streaming and within the lag limit.  The running voters must also be able to connect to it,
+ * because a rolling update stops the leader as soon as the standbys are ready.
  */
 static int
 readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, HttpRole role)
@@ -273,6 +274,7 @@ readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, 
 	if (role == HTTP_PRIMARY || role == HTTP_STANDBY_LEADER || role == HTTP_WITNESS)
 		return 200;
 	return ((1 << role) & STANDBY) != 0 && snapshot->server.streams &&
+		!snapshot->server.unreachable &&
 		is_within_lag_limit(snapshot, limit, strcmp(mode, "write") == 0) ? 200 : 503;
 }
 

@@ -88,6 +88,11 @@ incoming_is_up(PgqLink *link, uint64 now)
 		pgq_transport->handler.incarnation(id, link->who.boot_nonce);
 	lose_older_links(link, restarted, now);
 	peer = pgq_peer_find(id);
+	if (peer != NULL && link->who.member && !pgq_is_invitation(link))
+	{
+		peer->has_connected = true;
+		pgq_address_learn(&peer->address, &link->from);
+	}
 	if (peer != NULL)
 		pgq_dial_alive(peer, now);
 	if (restarted)
@@ -535,7 +540,7 @@ pgq_transport_start(const PgqIdentity *identity, const char *host, uint16 port,
 		return false;
 	pgq_address_set(&pgq_transport->own, host);
 	pgq_transport->port = port;
-	pgq_transport->own_at = pgq_now_mono() + PGQ_COMPLAIN_US;
+	pgq_transport->own_at = pgq_now_mono() + PGQ_OWN_NAME_US;
 	pgq_transport->started =
 		pgq_socket_listen(pgq_transport->listener, PGQ_MAX_LISTENERS, host, port, why) > 0;
 	return pgq_transport->started;

@@ -112,6 +112,9 @@ extern void pgq_transport_flush(void);
 /* What the host of a peer resolves to, "address,address"; how many, 0 = not known. */
 extern int	pgq_transport_addresses(QuorumNodeId peer, char *text, size_t size);
 
+extern uint32 pgq_transport_route_changes(QuorumNodeId id);
+extern bool pgq_transport_peer_cannot_connect(QuorumNodeId id, bool heard);
+
 /* For some seconds it has answered, and not known the secret of this node. */
 extern bool pgq_transport_is_stranger(QuorumNodeId peer);
 

@@ -7,23 +7,8 @@
  */
 #include "transport_accept.h"
 
-#include <netinet/in.h>
-
 #include "transport_handshake.h"
 #include "transport_log.h"
-
-static bool
-is_same_host(const struct sockaddr_storage *one, const struct sockaddr_storage *other)
-{
-	if (one->ss_family != other->ss_family)
-		return false;
-	if (one->ss_family == AF_INET6)
-		return memcmp(&((const struct sockaddr_in6 *) one)->sin6_addr,
-					  &((const struct sockaddr_in6 *) other)->sin6_addr,
-					  sizeof(struct in6_addr)) == 0;
-	return ((const struct sockaddr_in *) one)->sin_addr.s_addr ==
-		((const struct sockaddr_in *) other)->sin_addr.s_addr;
-}
 
 static int
 count_strangers_from(const struct sockaddr_storage *host)
@@ -32,7 +17,7 @@ count_strangers_from(const struct sockaddr_storage *host)
 
 	for (int i = 0; i < PGQ_MAX_INCOMING; i++)
 		count += pgq_transport->in[i].phase == PGQ_LINK_HELLO &&
-			is_same_host(&pgq_transport->in[i].from, host);
+			pgq_address_equal(&pgq_transport->in[i].from, host);
 	return count;
 }
 
@@ -136,12 +121,8 @@ is_missed(void)
 	for (int i = 0; i < QUORUM_MAX_NODES; i++)
 	{
 		QuorumNodeId id = pgq_transport->peers[i].member.id;
-		bool		found = id == QUORUM_NO_NODE;
 
-		for (int j = 0; j < PGQ_MAX_INCOMING && !found; j++)
-			found = pgq_transport->in[j].phase == PGQ_LINK_UP &&
-				pgq_transport->in[j].who.node_id == id;
-		if (!found)
+		if (id != QUORUM_NO_NODE && !pgq_peer_has_incoming(id))
 			return true;
 	}
 	return false;
@@ -165,7 +146,7 @@ find_listener(void)
 			return listener;
 		(void) getsockname(listener->fd, (struct sockaddr *) &at, &size);
 		for (int j = 0; j < own->count; j++)
-			wanted = wanted || is_same_host(&at, &own->at[j]);
+			wanted = wanted || pgq_address_equal(&at, &own->at[j]);
 		if (!wanted)
 			goes = listener;
 	}
@@ -180,9 +161,10 @@ follow_own_name(uint64 now)
 
 	if (now < pgq_transport->own_at || own->numeric || strcmp(own->host, "*") == 0)
 		return;
-	pgq_transport->own_at = now + PGQ_COMPLAIN_US;
-	if (!is_missed() || !pgq_address_resolve(own, true, now))
+	pgq_transport->own_at = now + PGQ_OWN_NAME_US;
+	if (!is_missed())
 		return;
+	(void) pgq_address_refresh(own, now);
 	for (int i = 0; i < own->count; i++)
 	{
 		PgqSocket	fresh;

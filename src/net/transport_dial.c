@@ -38,7 +38,11 @@ static void
 dial_failed(PgqPeer *peer, const char *why, uint64 now)
 {
 	pgq_link_close(&peer->link);
-	pgq_address_rotate(&peer->address);
+
+	/* The fallback address is worth trying only while the peer is known to be running. */
+	if (!peer->asked_to_retry)
+		pgq_address_rotate(&peer->address, pgq_peer_has_incoming(peer->member.id));
+	peer->asked_to_retry = false;
 	schedule(peer, now);
 	if (peer->failing_since == 0)
 		peer->failing_since = now;
@@ -81,22 +85,32 @@ dial_refused(PgqPeer *peer, uint64 now)
 static void
 dial(PgqPeer *peer, uint64 now)
 {
-	bool		again = peer->failing_since != 0 && now >= peer->failing_since + PGQ_COMPLAIN_US;
+	const PgqAddress *address = &peer->address;
+	uint64		timeout = address->fallback_untried && address->current < address->resolved &&
+		pgq_peer_has_incoming(peer->member.id) ? PGQ_CONNECT_SHORT_US : PGQ_CONNECT_US;
 	int			error;
 
-	if (!pgq_address_resolve(&peer->address, again, now))
+	if (address->count == 0)
 	{
-		dial_unanswered(peer, peer->address.lookup != NULL ?
-						"no answer yet to what the address of its host is" :
-						"its host name cannot be translated to an address", now);
+		dial_unanswered(peer, "its host name has not been translated to an address", now);
 		return;
 	}
-	error = pgq_socket_connect(&peer->link.sock, &peer->address, peer->address.current,
+	if (peer->remote.ss_family == AF_UNSPEC)
+		peer->remote = address->at[address->current];
+	error = pgq_socket_connect(&peer->link.sock, address, address->current,
 							   peer->member.quorum_port);
 	if (error != 0)
 		dial_unanswered(peer, strerror(error), now);
 	else
-		pgq_link_open(&peer->link, PGQ_LINK_CONNECTING, now, now + PGQ_CONNECT_US);
+		pgq_link_open(&peer->link, PGQ_LINK_CONNECTING, now, now + timeout);
+}
+
+/* Return true unless we are connected to the peer at an address of its host name. */
+static bool
+needs_lookups(const PgqPeer *peer)
+{
+	return peer->member.id != QUORUM_NO_NODE &&
+		(peer->link.phase != PGQ_LINK_UP || !pgq_address_is_confirmed(&peer->address));
 }
 
 void
@@ -106,6 +120,13 @@ pgq_dial_due(uint64 now)
 	{
 		PgqPeer    *peer = &pgq_transport->peers[i];
 
+		/* Do not wait for an attempt at the old address, which may drop all packets. */
+		if (needs_lookups(peer) && pgq_address_refresh(&peer->address, now) &&
+			peer->link.phase != PGQ_LINK_UP)
+		{
+			pgq_link_close(&peer->link);
+			pgq_peer_dial_now(peer, now);
+		}
 		if (peer->member.id == QUORUM_NO_NODE || peer->link.phase == PGQ_LINK_UP)
 			continue;
 		if (peer->link.phase == PGQ_LINK_CLOSED)
@@ -135,6 +156,8 @@ pgq_dial_deadline(void)
 	{
 		PgqPeer    *peer = &pgq_transport->peers[i];
 
+		if (needs_lookups(peer))
+			next = Min(next, peer->address.poll_at);
 		if (peer->member.id == QUORUM_NO_NODE || peer->link.phase == PGQ_LINK_UP)
 			continue;
 		next = Min(next, peer->link.phase == PGQ_LINK_CLOSED ?
@@ -149,6 +172,11 @@ pgq_dial_alive(PgqPeer *peer, uint64 now)
 	/* an attempt that has waited for long may be stuck in the kernel's own backoff */
 	if (peer->link.phase == PGQ_LINK_CONNECTING &&
 		now > peer->link.opened_at + PGQ_BACKOFF_MIN_US)
+		pgq_link_close(&peer->link);
+
+	/* an attempt at the previous fallback address must not count for the new one */
+	if (peer->address.fallback_untried && peer->address.current == peer->address.resolved &&
+		peer->link.phase != PGQ_LINK_UP)
 		pgq_link_close(&peer->link);
 	if (peer->link.phase == PGQ_LINK_CLOSED)
 		pgq_peer_dial_now(peer, now);
@@ -175,6 +203,29 @@ connected(PgqPeer *peer, uint64 now)
 	else if (error != EINPROGRESS)
 		dial_unanswered(peer, strerror(error), now);
 	return false;
+}
+
+/* Record the two ends of the connection that has just been authenticated. */
+static void
+note_route(PgqPeer *peer)
+{
+	const struct sockaddr_storage *remote = &peer->address.at[peer->address.current];
+	struct sockaddr_storage local = {0};
+	socklen_t	size = sizeof(local);
+
+	(void) getsockname(peer->link.sock.fd, (struct sockaddr *) &local, &size);
+	if (!pgq_address_equal(&peer->remote, remote))
+	{
+		char		text[PGQ_ADDRESS_TEXT];
+
+		pgq_address_text(remote, text, sizeof(text));
+		pgq_say("quorum: reached node \"%s\" at address %s", peer->member.name, text);
+		peer->route_changes++;
+	}
+	else if (peer->local.ss_family != AF_UNSPEC && !pgq_address_equal(&peer->local, &local))
+		peer->route_changes++;
+	peer->local = local;
+	peer->remote = *remote;
 }
 
 bool
@@ -215,7 +266,8 @@ pgq_dial_ready(PgqPeer *peer, uint64 now)
 	link->phase = link->phase == PGQ_LINK_CHALLENGE ? PGQ_LINK_WELCOME : PGQ_LINK_UP;
 	if (link->phase != PGQ_LINK_UP)
 		return false;
-	pgq_address_proved(&peer->address);
+	note_route(peer);
+	pgq_address_proved(&peer->address, now);
 	peer->failing_since = 0;
 	peer->complained = false;
 	peer->stranger = false;

@@ -335,7 +335,7 @@ pgq_answer_challenge(PgqPeer *peer, uint64 now)
 }
 
 static void
-log_refused_welcome(const PgqPeer *peer, const char *whose, PgqVerdict verdict)
+log_refused_welcome(const PgqPeer *peer, const char *whose, PgqVerdict verdict, bool removed)
 {
 	PgqReport	report;
 
@@ -344,6 +344,8 @@ log_refused_welcome(const PgqPeer *peer, const char *whose, PgqVerdict verdict)
 			   peer->member.name, peer->member.id, peer->member.host,
 			   peer->member.quorum_port);
 	pgq_report_detail(&report, "%s: %s.", whose, pgq_verdict_text(verdict));
+	if (removed)
+		pgq_report_hint(&report, "This node was removed from the cluster. Stop it. To make it a member again, empty its directory (in a container: delete its volume) and add it as a new member.");
 	pgq_log_report(PGQ_LOG_IDENTITY, &report);
 }
 
@@ -377,29 +379,34 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 		return false;
 	}
 	*why = "identity refused";
-	if (welcome.verdict == PGQ_VERDICT_OBSOLETE)
+	peer->asked_to_retry = welcome.verdict == PGQ_VERDICT_OBSOLETE;
+	if (peer->asked_to_retry)
 		return false;
 	if (welcome.verdict != PGQ_VERDICT_ACCEPTED)
 	{
-		log_refused_welcome(peer, "It says about this node", welcome.verdict);
+		bool		removed = welcome.verdict == PGQ_VERDICT_NO_MEMBER &&
+			pgq_transport->identity.member;
+
+		log_refused_welcome(peer, "It says about this node", welcome.verdict, removed);
 		if (welcome.verdict == PGQ_VERDICT_TWIN)
 			pgq_transport->refused_as_twin = now;
-		if (welcome.verdict == PGQ_VERDICT_NO_MEMBER && pgq_transport->identity.member)
+		if (removed)
 			pgq_transport->handler.disowned(peer->member.id, named_set(peer, &welcome.who));
 		return false;
 	}
 	verdict = pgq_judge_welcome(peer, &welcome.who);
 	if (verdict != PGQ_VERDICT_ACCEPTED)
 	{
-		log_refused_welcome(peer, "This node says about it", verdict);
+		log_refused_welcome(peer, "This node says about it", verdict, false);
 		return false;
 	}
 
 	/* it was on its way when its sender restarted, and is no second restart */
-	if (welcome.who.member &&
+	peer->asked_to_retry = welcome.who.member &&
 		(pgq_boot_is_obsolete(welcome.who.node_id, welcome.who.boot_nonce, now) ||
 		 pgq_handshake_check_duplicate_node_id(&welcome.who, &link->sock, peer->member.host,
-											   now) != PGQ_VERDICT_ACCEPTED))
+											   now) != PGQ_VERDICT_ACCEPTED);
+	if (peer->asked_to_retry)
 		return false;
 	link->who = welcome.who;
 	return true;

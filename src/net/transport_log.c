@@ -23,6 +23,7 @@ static struct
 {
 	uint64		written_at;		/* 0 = never */
 	uint64		held_back;		/* since then */
+	char		hint[PGQ_REPORT_SIZE];	/* of the last report that was held back */
 }			kinds[PGQ_LOG_KINDS];
 
 bool
@@ -44,6 +45,8 @@ pgq_log_report(PgqLogKind kind, const PgqReport *report)
 {
 	if (pgq_log_due(kind))
 		pgq_host_log(report);
+	else
+		strlcpy(kinds[kind].hint, report->hint, sizeof(kinds[kind].hint));
 }
 
 uint64
@@ -57,9 +60,15 @@ pgq_log_flush(uint64 now)
 			continue;
 		if (now >= kinds[i].written_at + INTERVAL_US)
 		{
-			pgq_say("quorum port: %s: " UINT64_FORMAT " more times in the last %d seconds",
-					kind_names[i], kinds[i].held_back,
-					(int) ((now - kinds[i].written_at) / 1000000));
+			PgqReport	report;
+
+			/* While a fault lasts, this is the only line about it, so it repeats the remedy. */
+			pgq_report(&report, 0, "quorum port: %s: " UINT64_FORMAT " more times in the last %d seconds",
+					   kind_names[i], kinds[i].held_back,
+					   (int) ((now - kinds[i].written_at) / 1000000));
+			pgq_report_hint(&report, "%s", kinds[i].hint);
+			pgq_host_log(&report);
+			kinds[i].hint[0] = '\0';
 			kinds[i].held_back = 0;
 			kinds[i].written_at = now;
 		}

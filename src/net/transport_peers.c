@@ -30,6 +30,18 @@ pgq_peer_is_witness(const PgqPeer *peer)
 		(peer->member.kind == QUORUM_WITNESS || peer->member.becomes == QUORUM_WITNESS);
 }
 
+/* Return true if the node has an authenticated connection to this one. */
+bool
+pgq_peer_has_incoming(QuorumNodeId id)
+{
+	for (int i = 0; i < PGQ_MAX_INCOMING; i++)
+	{
+		if (pgq_transport->in[i].phase == PGQ_LINK_UP && pgq_transport->in[i].who.node_id == id)
+			return true;
+	}
+	return false;
+}
+
 /*
  * Queue a frame on our connection to the peer, and send as much as the socket takes.  The frame is
  * dropped if peer is NULL, there is no connection, or the peer does not read.
@@ -303,6 +315,33 @@ pgq_transport_addresses(QuorumNodeId peer, char *text, size_t size)
 	return text[0] != '\0' ? written->count : 0;
 }
 
+/*
+ * Return a counter that advances when our connection to the peer is made again with another IP
+ * address at either end.  Other connections to that peer are then probably dead.
+ */
+uint32
+pgq_transport_route_changes(QuorumNodeId id)
+{
+	const PgqPeer *peer = pgq_peer_find(id);
+
+	return peer != NULL ? peer->route_changes : 0;
+}
+
+/*
+ * Return true if the peer is running, but has no connection to this node.
+ *
+ * "heard" says that the cluster has heard from the peer recently.  That remains true for a while
+ * after the peer has stopped, so we rely on it only until the peer has connected once.
+ */
+bool
+pgq_transport_peer_cannot_connect(QuorumNodeId id, bool heard)
+{
+	const PgqPeer *peer = pgq_peer_find(id);
+
+	return peer != NULL && (peer->link.phase == PGQ_LINK_UP || (heard && !peer->has_connected)) &&
+		!pgq_peer_has_incoming(id);
+}
+
 bool
 pgq_transport_is_stranger(QuorumNodeId id)
 {
@@ -350,6 +389,8 @@ add_peer(const QuorumMember *member, uint64 now)
 		peer->failing_since = 0;
 		peer->complained = false;
 		peer->next_key = PGQ_TLS_KEY_NONE;
+		peer->has_connected = false;
+		peer->local.ss_family = peer->remote.ss_family = AF_UNSPEC;
 		return;
 	}
 }

@@ -13,6 +13,8 @@
 #define PGQ_MAX_BOOTS			32
 
 #define PGQ_CONNECT_US			(1000 * 1000)
+#define PGQ_CONNECT_SHORT_US	(300 * 1000)	/* before a newly learned address is tried */
+#define PGQ_OWN_NAME_US			(250 * 1000)	/* between checks of this node's own name */
 #define PGQ_HANDSHAKE_US		(2 * 1000 * 1000)
 #define PGQ_STALL_US			(5 * 1000 * 1000)
 #define PGQ_PROBE_US			(1000 * 1000)
@@ -50,6 +52,11 @@ typedef struct PgqPeer
 	bool		complained;		/* in the log, about this failure */
 	bool		stranger;		/* ... which is that it does not know the secret of this node */
 	PgqTlsKeyKind next_key;		/* key for the next connection only; NONE = the usual one */
+	bool		asked_to_retry; /* it answered this attempt, so its address is right */
+	bool		has_connected;	/* it has connected to us since this process started */
+	struct sockaddr_storage local;	/* the two ends of our last connection to it */
+	struct sockaddr_storage remote;
+	uint32		route_changes;	/* how often one of them has changed */
 	PgqProbe	probe;
 } PgqPeer;
 
@@ -103,6 +110,7 @@ extern PgqTlsKeyKind pgq_usual_key_for_peer(const PgqPeer *peer);
 extern bool pgq_get_dialling_key(PgqTlsKeyKind kind, PgqTlsKey *key);
 extern bool pgq_find_accepted_key(const uint8 *id, PgqTlsKey *key);
 extern bool pgq_peer_is_witness(const PgqPeer *peer);
+extern bool pgq_peer_has_incoming(QuorumNodeId id);
 extern void pgq_peer_send_frame(PgqPeer *peer, PgqFrameType type, const uint8 *payload,
 								size_t size);
 

@@ -5,7 +5,8 @@
  * One refused port is no proof: the worker may be gone while backends live, or the
  * other way round.  Silence is none either, nor is a refusal at an address that has not led
  * to the node itself: a name may lead to another host, or to one address of several where the
- * node does not listen.  What follows from the proof is decided elsewhere.
+ * node does not listen.  Nor is one at the fallback address, where PostgreSQL need not listen.
+ * What follows from the proof is decided elsewhere.
  */
 #include "transport_probe.h"
 
@@ -32,7 +33,7 @@ start_one(PgqPeer *peer, PgqSocket *sock, uint16 port)
 {
 	int			error;
 
-	if (port == 0 || peer->address.proven < 0)
+	if (port == 0 || !pgq_address_is_confirmed(&peer->address))
 		return PGQ_PROBE_NO_PROOF;
 	error = pgq_socket_connect(sock, &peer->address, peer->address.proven, port);
 	return outcome_of(error == 0 ? EINPROGRESS : error);

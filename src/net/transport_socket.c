@@ -4,9 +4,8 @@
  *
  * Nothing here knows who is at the other end.  Waiting is the host's business.
  *
- * The name of a peer is looked up beside the loop (transport_lookup.c): when the member
- * becomes known, and then only while it cannot be reached.  The own name is looked up, and waited
- * for, at the start, and beside the loop while a peer does not find this node (transport_accept.c).
+ * The own name is looked up, and waited for, at the start, and beside the loop while a peer does
+ * not find this node (transport_accept.c).  The names of peers are in transport_address.c.
  */
 #include "transport_socket.h"
 
@@ -19,19 +18,14 @@
 #include <unistd.h>
 
 #include "transport_log.h"
-#include "transport_lookup.h"
 
 #define LISTEN_BACKLOG		64
 #define USER_TIMEOUT_MS		2000	/* unacknowledged data for that long: connection is dead */
-#define KEEPALIVE_IDLE_S	5
+#define KEEPALIVE_IDLE_S	1		/* so that an idle connection dies as soon as a busy one */
 #define KEEPALIVE_COUNT		3
 
 /* A peer that was frozen shall not find megabytes of old news when it goes on. */
 #define KERNEL_BUFFER		(64 * 1024)
-
-#define RESOLVE_AGAIN_US	(30 * 1000 * 1000)
-#define RESOLVE_FAILED_US	(1000 * 1000)
-#define RESOLVE_SLOW_US		(3 * 1000 * 1000)	/* an answer is seen at the next attempt to dial */
 
 /* An option that this platform does not know is no reason to do without a connection. */
 static void
@@ -164,7 +158,7 @@ cannot_listen(const char *host, uint16 port, int error, PgqReport *why)
 		pgq_report_hint(why, "If it is SELinux that forbids the port, run as root: semanage port -a -t postgresql_port_t -p tcp %u",
 						port);
 	else
-		pgq_report_hint(why, "Check the address of this node: its host must be an address of this machine.");
+		pgq_report_hint(why, "Check the address of this node: its host must be an address of this machine, unless listen_all is on.");
 }
 
 static bool
@@ -219,9 +213,9 @@ pgq_socket_listen(PgqSocket *socks, int max, const char *host, uint16 port, PgqR
 
 	if (outcome != 0)
 	{
-		pgq_report(why, 0, "could not translate host \"%s\" of this node's address: %s",
+		pgq_report(why, EADDRNOTAVAIL, "could not translate host \"%s\" of this node's address: %s",
 				   host, gai_strerror(outcome));
-		pgq_report_hint(why, "Its host must be an address of this machine.");
+		pgq_report_hint(why, "Its host must be an address of this machine, unless listen_all is on.");
 		return 0;
 	}
 	for (struct addrinfo *at = found; at != NULL && count < max; at = at->ai_next)
@@ -265,7 +259,7 @@ pgq_socket_listen_at(PgqSocket *fresh, const PgqAddress *address, int index, uin
 {
 	struct sockaddr_storage at = with_port(address, index, port);
 	struct addrinfo where = {.ai_family = at.ss_family,.ai_addr = (struct sockaddr *) &at,
-	.ai_addrlen = address->size[index]};
+	.ai_addrlen = pgq_address_size(&at)};
 
 	fresh->fd = listen_on(&where);
 	return fresh->fd != PGINVALID_SOCKET;
@@ -294,7 +288,7 @@ int
 pgq_socket_connect(PgqSocket *sock, const PgqAddress *address, int index, uint16 port)
 {
 	struct sockaddr_storage at = with_port(address, index, port);
-	socklen_t	size = address->size[index];
+	socklen_t	size = pgq_address_size(&at);
 	pgsocket	fd;
 
 	Assert(index >= 0 && index < address->count);
@@ -346,120 +340,4 @@ pgq_socket_connect_result(const PgqSocket *sock)
 	if (getpeername(sock->fd, (struct sockaddr *) &far, &far_size) != 0)
 		return errno == ENOTCONN ? EINPROGRESS : errno;
 	return is_connected_to_itself(sock->fd) ? EADDRINUSE : 0;
-}
-
-/* ---- addresses ---------------------------------------------------------- */
-
-static void
-take_addresses(PgqAddress *address, const struct addrinfo *found)
-{
-	address->count = 0;
-	address->current = 0;
-	address->proven = -1;
-	for (; found != NULL && address->count < PGQ_MAX_ADDRESSES; found = found->ai_next)
-	{
-		if (found->ai_family != AF_INET && found->ai_family != AF_INET6)
-			continue;
-		memcpy(&address->at[address->count], found->ai_addr, found->ai_addrlen);
-		address->size[address->count] = found->ai_addrlen;
-		address->count++;
-	}
-}
-
-void
-pgq_address_set(PgqAddress *address, const char *host)
-{
-	struct addrinfo hints = {.ai_flags = AI_NUMERICHOST,.ai_socktype = SOCK_STREAM};
-	struct addrinfo *found = NULL;
-
-	if (address->lookup != NULL)
-		pgq_lookup_forget(address->lookup);
-	memset(address, 0, sizeof(*address));
-	strlcpy(address->host, host, sizeof(address->host));
-	address->proven = -1;
-	address->numeric = getaddrinfo(host, NULL, &hints, &found) == 0;
-	if (address->numeric)
-	{
-		take_addresses(address, found);
-		freeaddrinfo(found);
-	}
-}
-
-void
-pgq_address_proved(PgqAddress *address)
-{
-	address->proven = address->current;
-	if (address->lookup != NULL)
-		pgq_lookup_forget(address->lookup);
-	address->lookup = NULL;
-}
-
-static void
-complain_of_lookup(const char *host, uint64 took)
-{
-	PgqReport	report;
-
-	pgq_report(&report, 0, "looking up host \"%s\" of a node took %d ms",
-			   host, (int) (took / 1000));
-	pgq_report_hint(&report,
-					"A node whose address is not known cannot be reached: use numeric addresses or /etc/hosts.");
-	pgq_log_report(PGQ_LOG_SOCKET, &report);
-}
-
-/* What was asked before may have been answered since. */
-static void
-take_answer(PgqAddress *address, uint64 now)
-{
-	struct addrinfo *found = NULL;
-
-	if (address->lookup == NULL || !pgq_lookup_over(address->lookup, &found))
-		return;
-	address->lookup = NULL;
-	address->resolve_at = now + (found != NULL ? RESOLVE_AGAIN_US : RESOLVE_FAILED_US);
-	if (found != NULL)
-	{
-		take_addresses(address, found);
-		freeaddrinfo(found);
-	}
-	if (now - address->asked_at > RESOLVE_SLOW_US)
-		complain_of_lookup(address->host, now - address->asked_at);
-}
-
-/* A number stays the same. */
-static bool
-may_ask(const PgqAddress *address, bool again, uint64 now)
-{
-	return !address->numeric && address->lookup == NULL && now >= address->resolve_at &&
-		(address->count == 0 || again);
-}
-
-/* An old answer is better than none, and than a wait: it is kept until it fails. */
-bool
-pgq_address_resolve(PgqAddress *address, bool again, uint64 now)
-{
-	take_answer(address, now);
-	if (may_ask(address, again, now))
-	{
-		address->asked_at = now;
-		address->lookup = pgq_lookup_start(address->host);
-	}
-	return address->count > 0;
-}
-
-void
-pgq_address_rotate(PgqAddress *address)
-{
-	if (address->count > 1)
-		address->current = (address->current + 1) % address->count;
-}
-
-void
-pgq_address_text(const struct sockaddr_storage *from, char *text, size_t size)
-{
-	socklen_t	length = from->ss_family == AF_INET6 ?
-		sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
-
-	if (getnameinfo((const struct sockaddr *) from, length, text, size, NULL, 0,
-					NI_NUMERICHOST) != 0)
-		strlcpy(text, "unknown address", size);
 }

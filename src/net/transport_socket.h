@@ -5,13 +5,9 @@
 #ifndef PGQ_TRANSPORT_SOCKET_H
 #define PGQ_TRANSPORT_SOCKET_H
 
-#include "host.h"
-
-#include <sys/socket.h>
+#include "transport_address.h"
 
 #define PGQ_MAX_LISTENERS	4
-#define PGQ_MAX_ADDRESSES	4
-#define PGQ_ADDRESS_TEXT	64
 
 /* What a socket is waited for, and what it is ready for. */
 #define PGQ_READABLE		1
@@ -35,21 +31,6 @@ typedef struct PgqSocket
 	int			pos;			/* the host's: where it has it; -1 = nowhere */
 	bool		fresh;			/* opened since the last wait: no event can be about it */
 } PgqSocket;
-
-/* A host, and what its name resolves to. */
-typedef struct PgqAddress
-{
-	char		host[QUORUM_HOST_SIZE];
-	bool		numeric;		/* it is an address itself, not a name */
-	int			count;
-	int			current;		/* index to try next */
-	int			proven;			/* index that led to the right node last; -1 = none yet */
-	uint64		resolve_at;		/* not to be resolved before */
-	struct PgqLookup *lookup;	/* under way; NULL = none */
-	uint64		asked_at;		/* when it began */
-	socklen_t	size[PGQ_MAX_ADDRESSES];
-	struct sockaddr_storage at[PGQ_MAX_ADDRESSES];
-} PgqAddress;
 
 /* Make `sock` known to the wait loop, closed.  At most once per socket. */
 extern void pgq_socket_init(PgqSocket *sock, PgqSocketKind kind, void *owner);
@@ -75,17 +56,6 @@ extern int	pgq_socket_connect_result(const PgqSocket *sock);
 
 /* Has the other end closed the connection?  What it had said before may still be unread. */
 extern bool pgq_socket_has_ended(const PgqSocket *sock);
-
-/* address: all zero, or set before. */
-extern void pgq_address_set(PgqAddress *address, const char *host);
-
-/* False when there is no address to try yet.  again: those we have do not work. */
-extern bool pgq_address_resolve(PgqAddress *address, bool again, uint64 now);
-
-/* A node has answered there: what is still being asked is of no interest. */
-extern void pgq_address_proved(PgqAddress *address);
-extern void pgq_address_rotate(PgqAddress *address);
-extern void pgq_address_text(const struct sockaddr_storage *from, char *text, size_t size);
 
 /* Called for each socket that is ready. */
 typedef void (*PgqSocketReady) (PgqSocket *sock, uint32 events);

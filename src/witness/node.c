@@ -17,7 +17,7 @@
 #include "net/state.h"
 #include "net/story.h"
 
-#define RETRY_MS	1000			/* of the port of a deputy */
+#define RETRY_MS	1000			/* of opening the port */
 #define LOOK_US		1000000			/* at the clock, at least as often */
 
 static WitnessSettings settings;
@@ -376,7 +376,10 @@ read_state(QuorumHardState *hard, PgqMembership *membership)
 	return *membership == PGQ_STATE_FOREIGN;
 }
 
-/* The address of the host may be there later than the server: a deputy waits, as a worker does. */
+/*
+ * The address of the host may be there later than the server: a deputy waits, as a worker does.  So
+ * does a witness that is a member, because its address has worked before.
+ */
 static bool
 open_port(const PgqIdentity *identity)
 {
@@ -387,7 +390,9 @@ open_port(const PgqIdentity *identity)
 								(uint16) settings.port, settings.secret_file, !settings.deputy,
 								&handler, &report))
 	{
-		if (!settings.deputy)
+		if (witness_shall_stop())
+			return false;
+		if (!settings.deputy && !(identity->member && report.error == EADDRNOTAVAIL))
 		{
 			witness_fail(&report);
 			return false;

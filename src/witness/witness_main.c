@@ -105,7 +105,7 @@ run(Witness *witness)
 	pgq_say("witness \"%s\" listens on %s, port %d, pg_quorum %s", settings.name, settings.host,
 			settings.port, PGQ_VERSION);
 	if (!witness_node_start(&settings))
-		return EXIT_DEGRADED;
+		return witness_shall_stop() ? EXIT_FINE : EXIT_DEGRADED;
 	witness_notify("READY=1");
 	code = loop(witness);
 	witness_notify("STOPPING=1");

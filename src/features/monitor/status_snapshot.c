@@ -43,6 +43,23 @@
 
 /* ---- PostgreSQL ---------------------------------------------------------------------------- */
 
+/* Return true if a running voter or witness has no connection to this server's quorum port. */
+static bool
+some_voter_cannot_connect(void)
+{
+	bool		found = false;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	for (int i = 0; i < pgq_shared->view.member_count; i++)
+	{
+		if (pgq_shared->member_addresses[i].cannot_connect &&
+			pgq_shared->view.members[i].member.kind != QUORUM_LEARNER)
+			found = true;
+	}
+	LWLockRelease(pgq_shared->lock);
+	return found;
+}
+
 /*
  * Fill in the replay and streaming status of a server in recovery.  A delayed standby does not use
  * the walreceiver, so its streaming state comes from pgq_shared.
@@ -75,6 +92,7 @@ collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 		SpinLockAcquire(&pgq_shared->stream_mutex);
 		server->streams = pgq_shared->stream.connected;
 		SpinLockRelease(&pgq_shared->stream_mutex);
+		server->unreachable = some_voter_cannot_connect();
 	}
 }
 

@@ -68,9 +68,12 @@ pgq_follow_register_error_log_hooks(void)
  * Stop a stream that belongs to an older term or comes from the wrong server, and wake a
  * walreceiver that is waiting for a leader.  Called by the quorum worker after this member has
  * entered a newer term or accepted another leader.
+ *
+ * If upstream_moved is true, the upstream server or this one has a new IP address.  The stream, or
+ * the attempt to start it, would then hang until a timeout, so it is stopped too.
  */
 void
-pgq_follow_stop_stale_stream_or_wake_walrcv(void)
+pgq_follow_stop_stale_stream_or_wake_walrcv(bool upstream_moved)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	uint64		fence = pg_atomic_read_u64(&pgq_shared->fence_term);
@@ -89,11 +92,11 @@ pgq_follow_stop_stale_stream_or_wake_walrcv(void)
 	latch = report->latch;
 
 	/*
-	 * Stop the stream only if there is a newer term or we should stream from another member.  A
-	 * leader that merely misses heartbeats is no reason to stop.
+	 * Stop the stream only if there is a newer term, or we should stream from another member or
+	 * address.  A leader that merely misses heartbeats is no reason to stop.
 	 */
 	if (report->pid != 0 && report->term != 0 &&
-		(fence > report->term || term > report->term ||
+		(fence > report->term || term > report->term || upstream_moved ||
 		 (upstream != QUORUM_NO_NODE && upstream != report->source)))
 	{
 		report->must_disconnect = true;

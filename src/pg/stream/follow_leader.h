@@ -13,7 +13,7 @@
 
 extern void pgq_follow_register_error_log_hooks(void);
 
-extern void pgq_follow_stop_stale_stream_or_wake_walrcv(void);
+extern void pgq_follow_stop_stale_stream_or_wake_walrcv(bool upstream_moved);
 
 extern void pgq_follow_ensure_quorum_worker_running(void);
 

@@ -25,6 +25,8 @@
  */
 extern void pgq_slots_keep(const QuorumView *view);
 
+extern void pgq_slots_end_previous_stream(QuorumNodeId id);
+
 /*
  * Tell pgq_slots_keep() whether disk space is low.  If so, it advances inactive slots beyond the
  * local redo pointer, as far as their members have replayed.  Called by the quorum worker.
