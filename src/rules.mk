@@ -5,7 +5,8 @@
 ifneq ($(PGXS),)
 BIN_SRC = $(sort $(wildcard src/bin/*.c src/bin/*/*.c))
 BIN_OBJS = $(BIN_SRC:src/bin/%.c=build/bin/%.o)
-COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o src/net/secret_keys.o
+COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) src/net/secret_keys.o \
+	build/frontend/net/transport_tls.o
 # The witness links the consensus core and the transport, but not libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \

@@ -19,14 +19,14 @@ library='core http net shared
 	features/prewarm features/proxy
 	pg'
 command='core http net shared bin/base bin/host bin/cluster bin
-	bin/settings bin/member bin/restore bin/undo bin/upgrade bin/drill bin/hold bin/takeover
+	bin/settings bin/member bin/restore bin/undo bin/upgrade bin/drill bin/hold bin/takeover bin/up
 	bin/main.c'
 witness='core http net shared bin/base witness'
 
 # The layers within src/net.  A name stands for name.c, name.h and name_*.[ch], except for files
 # that are listed themselves.
 net_layers='
-clock report secret_keys hardware_id_unique messages_matched_by_cli join_marker clone_request_file
+clock report secret_keys hardware_id_unique messages_matched_by_cli join_marker forming_marker clone_request_file
 host.h
 replace_file
 seqlock clock.c report.c secret_file state story transport

@@ -22,6 +22,7 @@ typedef struct Subcommand
 
 static const Subcommand subcommands[] = {
 	{"Make a cluster:", NULL, NULL},
+	{"up", cmd_up, "start, join, replace or create: the same command on every host"},
 	{"init", cmd_init, "turn a running server, or an empty directory, into a cluster of one"},
 	{"join", cmd_join, "make this host a member: clone, configure, start, add"},
 	{"restore", cmd_restore, "make a new cluster out of a backup"},

@@ -105,6 +105,7 @@ typedef struct HttpPostgresStatus
 {
 	bool		present;
 	bool		accepts_queries;	/* it is a primary, or hot standby is active */
+	bool		forming;		/* a new cluster that still rejects clients */
 	bool		recovery;
 	bool		streams;		/* standby only: WAL is being streamed to it */
 	bool		counts_for_quorum;	/* standby only: its acknowledgements count toward commits */

@@ -291,7 +291,7 @@ http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot
 	if (strcmp(request->path, "/liveness") == 0)
 		return live->worker_alive ? 200 : 503;
 	if (strcmp(request->path, "/readiness") == 0)
-		return readiness_status_code(request, snapshot, role);
+		return snapshot->server.forming ? 503 : readiness_status_code(request, snapshot, role);
 	if (strcmp(request->path, "/health") == 0)
 		return (snapshot->server.accepts_queries || role == HTTP_WITNESS) &&
 			!has_tag_parameter(request) ? 200 : 503;

@@ -33,6 +33,7 @@ static const char *const purpose_labels[] = {
 	[PGQ_KEY_TICKET] = "pg_quorum 2 ticket",
 	[PGQ_KEY_TRIAL] = "pg_quorum 2 trial",
 	[PGQ_KEY_PASSWORD] = "pg_quorum 2 password",
+	[PGQ_KEY_DISCOVERY] = "pg_quorum 2 discovery",
 	[PGQ_KEY_MIGRATION] = "pg_quorum 2 migration",
 };
 

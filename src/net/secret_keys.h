@@ -33,6 +33,7 @@ typedef enum PgqKeyPurpose
 	PGQ_KEY_TICKET,				/* HMAC key of the proxy's tickets */
 	PGQ_KEY_TRIAL,				/* HMAC key of trials of settings */
 	PGQ_KEY_PASSWORD,			/* password of the members' role after a rotation */
+	PGQ_KEY_DISCOVERY,			/* TLS pre-shared key between runs of "pg_quorum up" */
 	PGQ_KEY_MIGRATION			/* TLS pre-shared key for replacing a format 1 secret */
 } PgqKeyPurpose;
 

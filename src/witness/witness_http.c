@@ -148,7 +148,9 @@ void
 witness_http_mark_alive_and_respawn(void)
 {
 	__atomic_store_n(&shared_status->last_loop_at, pgq_now_mono(), __ATOMIC_RELAXED);
-	if (http_pid >= 0 && waitpid(http_pid, NULL, WNOHANG) == http_pid)
+
+	/* "pg_quorum up --exec" leaves us another child, which must be reaped too. */
+	if (waitpid(-1, NULL, WNOHANG) == http_pid && http_pid >= 0)
 	{
 		(void) close(lifeline);
 		http_pid = -1;

@@ -33,6 +33,9 @@ sub all_report
 
 # ---- every subcommand in every output format ---------------------------------------------------
 
+my $secret_file = "$scratch/secret";
+append_to_file($secret_file, join('', 'a' .. 'z', 0 .. 9));
+
 # These take the connection options.
 my @connecting = (
 	[qw(status)], [qw(status --json)], [qw(check)], [qw(history)], [qw(history --json)], [qw(token)],
@@ -55,6 +58,7 @@ sub run_all_subcommands
 		[ 'hold', @where, qw(--wait=1 name true) ], [ 'psql', @where, '-Xw', '-c', 'SELECT 1' ],
 		[ 'init', @where, "--address=127.0.0.1:$port{$number}[1]" ],
 		[ 'restore', @where, '--dry-run' ], [ 'witness', '-D', "$scratch/witness", '--status' ],
+		[ 'up', '-D', "$scratch/up", "--members=127.0.0.1:$port{6}[1]", "--port=$port{6}[0]", "--secret-file=$secret_file", '--wait=1' ],
 		[ 'join', place(5), @settings, "\@$token" ]);
 	my %tried = map { $_->[0] => 1 } @commands;
 	my (@runs, @wrong);

@@ -106,6 +106,7 @@ extern void refuse_root(const char *subcommand);
 /* Subcommand entry points.  argv[0] is the subcommand name; the result is the exit code. */
 extern int	cmd_status(int argc, char **argv);
 extern int	cmd_uri(int argc, char **argv);
+extern int	cmd_up(int argc, char **argv);
 extern int	cmd_init(int argc, char **argv);
 extern int	cmd_join(int argc, char **argv);
 extern int	cmd_restore(int argc, char **argv);

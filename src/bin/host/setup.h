@@ -72,6 +72,8 @@ extern char *format_address(const char *host, int port);
 /* cmd_init.c: a running server founds a cluster.  An exit code. */
 extern int	init_running(Setup *setup, const CommonOptions *common);
 
+extern bool setup_run_initdb(const Setup *setup, const char *directory);
+
 /* cmd_token.c: false with a message. */
 extern bool print_join_line(PGconn *conn, const char *directory, const char *token_file);
 

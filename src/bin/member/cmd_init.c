@@ -76,17 +76,23 @@ check_ports(Setup *setup, int port)
 	return true;
 }
 
-static bool
-run_initdb(const Setup *setup)
+/* Run initdb for a new member in the given directory.  Returns false after logging an error. */
+bool
+setup_run_initdb(const Setup *setup, const char *directory)
 {
 	const char *arguments[FORWARDED_OPTIONS_MAX + 9] =
-		{program("initdb"), "-D", setup->server.directory, "-k",
+		{program("initdb"), "-D", directory, "-k",
 	"--auth-local=peer", "--auth-host=scram-sha-256", "-U", setup->superuser};
 
 	memcpy(arguments + 8, setup->passed.arguments, sizeof(setup->passed.arguments));
+	return run_program(arguments, NULL, NULL);
+}
 
+static bool
+run_initdb(const Setup *setup)
+{
 	printf("making a new server in %s\n", setup->server.directory);
-	if (!run_program(arguments, NULL, NULL))
+	if (!setup_run_initdb(setup, setup->server.directory))
 		return false;
 	file_write_durably_or_exit(mark_of(setup), "");
 	return true;

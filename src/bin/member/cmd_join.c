@@ -289,6 +289,8 @@ configure_new_member(Join *join, const Survey *survey)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 
+	if (join->keeps_configuration)
+		return true;
 	if (join->resumes && same != NULL && !member_is_unresponsive_learner(same))
 		return true;
 	join->clone.networks = join->networks;
@@ -316,6 +318,8 @@ start_or_restart_server(Join *join)
 	char	   *host;
 	char	   *port;
 
+	if (join->start_server != NULL)
+		return join->start_server(join->start_server_arg);
 	join->clone.server.standby_port = join->quorum_port;
 	if (server_address(join->clone.server.directory, &host, &port))
 	{
@@ -697,6 +701,17 @@ option_add_tablespace_mapping(const Option *option, char *value)
 	const Option forwarded = {.name = option->name, .target = &clone->basebackup_options};
 
 	return option_append_to_forwarded(&forwarded, value) && target_dirs_add_mapping(clone, value);
+}
+
+/*
+ * Run a join whose options the caller has filled in.  Returns the exit code, or exits.
+ */
+int
+join_with_token(Join *join, Token *token)
+{
+	join->token = token;
+	join->common.token = token_encode(token);
+	return check_options(join) ? run_join(join) : EXIT_USAGE;
 }
 
 /*

@@ -73,6 +73,15 @@ clone_remove_lock_file(const Clone *clone)
 	lock_fd = -1;
 }
 
+/*
+ * Return true if a base backup into the data directory has begun and not ended.
+ */
+bool
+clone_lock_file_exists(const Clone *clone)
+{
+	return access(lock_file_path(clone), F_OK) == 0;
+}
+
 /* ---- terminating leftover processes ---- */
 
 static bool
@@ -90,6 +99,31 @@ process_has_file_open(const char *process, const struct stat *file)
 	if (dir != NULL)
 		closedir(dir);
 	return found;
+}
+
+/*
+ * Kill all other processes that have the same file open as this descriptor.  PostgreSQL processes
+ * get SIGQUIT instead of SIGKILL, so that they release their shared memory.
+ */
+void
+kill_processes_with_file_open(int file)
+{
+	struct stat status;
+	DIR		   *dir = fstat(file, &status) == 0 ? opendir("/proc") : NULL;
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		pid_t		pid = (pid_t) atoi(entry->d_name);
+		const char *name;
+
+		if (pid <= 0 || pid == getpid() || !process_has_file_open(entry->d_name, &status))
+			continue;
+		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
+		(void) kill(pid, name != NULL && strcmp(name, "postgres\n") == 0 ? SIGQUIT : SIGKILL);
+	}
+	if (dir != NULL)
+		closedir(dir);
 }
 
 /*

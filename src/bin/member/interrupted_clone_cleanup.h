@@ -10,6 +10,9 @@
 extern const char *clone_lock_and_make_backup_label(const Clone *clone);
 
 extern void clone_remove_lock_file(const Clone *clone);
+extern bool clone_lock_file_exists(const Clone *clone);
+
+extern void kill_processes_with_file_open(int file);
 
 extern bool clone_kill_and_remove_interrupted_backup(const Clone *clone);
 

@@ -33,7 +33,14 @@ typedef struct Join
 	bool		replaced_removed;	/* this run has removed the member named in "replaces" */
 	MemberAttributes attributes;	/* attributes to give to the new member */
 	bool		yes;			/* --yes: remove the replaced member even if it is still running */
+
+	/* For "pg_quorum up", which may have to become the server itself. */
+	bool		(*start_server) (const void *arg);	/* NULL = use pg_ctl or systemd */
+	const void *start_server_arg;
+	bool		keeps_configuration;	/* the server is running and must not be restarted */
 } Join;
+
+extern int	join_with_token(Join *join, Token *token);
 
 extern bool join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader);
 

@@ -599,7 +599,7 @@ rename_directory_or_exit(const char *directory, const char *kept)
 }
 
 /* Rename each entry of one directory into another.  Logs an error and returns false on failure. */
-static bool
+bool
 move_directory_entries(const char *from, const char *to)
 {
 	char	  **names = pgfnames(from);

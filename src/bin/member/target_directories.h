@@ -26,5 +26,6 @@ extern bool target_dirs_check_new_tablespace(const char *directory, uint32 oid, 
 
 extern void target_dirs_delete_all_contents(const Clone *clone);
 extern void remove_directory_contents(const char *directory);
+extern bool move_directory_entries(const char *from, const char *to);
 
 #endif							/* PGQ_TARGET_DIRECTORIES_H */

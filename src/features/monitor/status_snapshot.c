@@ -23,6 +23,7 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "auth/auth.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/history.h"
@@ -123,6 +124,7 @@ collect_postgres_status(HttpPostgresStatus *server, const QuorumView *view)
 	server->system_identifier = GetSystemIdentifier();
 	server->recovery = RecoveryInProgress();
 	server->accepts_queries = !server->recovery || HotStandbyActive();
+	server->forming = pgq_cluster_is_forming();
 	if (server->recovery)
 		collect_standby_status(server, view);
 	else

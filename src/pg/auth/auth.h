@@ -23,6 +23,14 @@ extern void pgq_reject_stale_password_on_delayed_standby(struct Port *port);
 
 extern bool pgq_repl_password_differs_from_catalog(char *role, char *source);
 
+/* ---- forming_cluster.c -------------------------------------------------- */
+
+struct QuorumMemberSet;
+
+extern bool pgq_cluster_is_forming(void);
+extern void pgq_forming_end_if_complete(const struct QuorumMemberSet *set);
+extern void pgq_reject_client_while_forming(const char *user_name);
+
 /* ---- protect_role.c ----------------------------------------------------- */
 
 extern void pgq_reject_breaking_replication_role(Oid role);

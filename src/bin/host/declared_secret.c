@@ -1,0 +1,142 @@
+/*
+ * declared_secret.c
+ *	  Derive the cluster's credentials from a secret file that the user supplies.
+ *
+ * Deployment tools generate random text, not secrets in our format.  We therefore derive a format 2
+ * secret from the text, and the password of the members' role from that secret.  Used by the option
+ * --secret-file of up, rotate and check.
+ */
+#include "declared_secret.h"
+
+#include <limits.h>
+
+#include "member_keys.h"
+#include "net/secret_keys.h"
+
+#define SECRET_LENGTH_MIN	32
+#define SECRET_DISTINCT_MIN	8		/* 32 random hex digits have fewer once in 10^7 times */
+#define GENERATE_HINT		"Create one with \"openssl rand -hex 32\", and copy it to every host."
+
+static char *
+key_to_hex(const uint8 *key)
+{
+	char	   *text = pg_malloc(2 * (size_t) PGQ_KEY_SIZE + 1);
+
+	for (size_t i = 0; i < PGQ_KEY_SIZE; i++)
+		sprintf(text + 2 * i, "%02x", key[i]);
+	return text;
+}
+
+/* Remove all white space and quotes, which editors, shells and templates add or drop. */
+static void
+strip_decoration(char *text)
+{
+	char	   *to = text;
+
+	for (; *text != '\0'; text++)
+		if (strchr(" \t\n\"'", *text) == NULL)
+			*to++ = *text;
+	*to = '\0';
+}
+
+/* Return why the text cannot be the source of a secret, or NULL if it can. */
+static const char *
+find_weakness(const char *text)
+{
+	bool		seen[UCHAR_MAX + 1] = {0};
+	int			distinct = 0;
+
+	if (strncmp(text, "pgq1.", 5) == 0 || strstr(text, PGQ_WITNESS_KEY_PREFIX) != NULL)
+		return "it is a join token or the key of a witness";
+	if (strstr(text, PGQ_SECRET_PREFIX) != NULL)
+		return "\"" PGQ_SECRET_PREFIX "\" is not followed by 64 hexadecimal digits";
+	for (const unsigned char *c = (const unsigned char *) text; *c != '\0'; c++)
+	{
+		if (*c < ' ' || *c > '~')
+			return "it is not ASCII text";
+		distinct += !seen[*c];
+		seen[*c] = true;
+	}
+	if (strlen(text) < SECRET_LENGTH_MIN)
+		return "it has fewer than " CppAsString2(SECRET_LENGTH_MIN) " characters";
+	return distinct < SECRET_DISTINCT_MIN ? "it is not random" : NULL;
+}
+
+/*
+ * Return the format 2 secret that a file yields, without a newline.  If the file contains such
+ * secrets itself, the first is returned.  Logs an error and returns NULL if the file is missing or
+ * its contents are too weak.
+ */
+char *
+declared_secret_read(const char *path)
+{
+	char	   *text = file_read_normalized(path);
+	const char *line;
+	const char *weakness;
+	uint8		key[PGQ_KEY_SIZE];
+
+	if (text == NULL)
+	{
+		(void) refuse("could not read secret file \"%s\": %m",
+					  "Every host of a cluster needs the same file.", path);
+		return NULL;
+	}
+	line = strstr(text, PGQ_SECRET_PREFIX);
+	if (line != NULL && pgq_secret_format(line, strcspn(line, " \t\n\"'")) == PGQ_SECRET_FORMAT_2)
+		return pnstrdup(line, strcspn(line, " \t\n\"'"));
+	strip_decoration(text);
+	weakness = find_weakness(text);
+	if (weakness != NULL)
+	{
+		(void) refuse("the secret in \"%s\" cannot be used: %s", GENERATE_HINT, path, weakness);
+		return NULL;
+	}
+	if (!pgq_hkdf(key, sizeof(key), text, strlen(text), "pg_quorum 2 declared secret"))
+		pg_fatal("could not derive the secret of the cluster");
+	return psprintf(PGQ_SECRET_PREFIX "%s", key_to_hex(key));
+}
+
+/*
+ * Return the password of the members' role for a format 2 secret.  A rotation derives the same one.
+ */
+char *
+declared_secret_password(const char *secret)
+{
+	uint8		key[PGQ_KEY_SIZE];
+
+	if (!pgq_secret_derive_key(key, secret, strlen(secret), PGQ_KEY_PASSWORD))
+		pg_fatal("could not derive the password of the members");
+	return key_to_hex(key);
+}
+
+/*
+ * Return true if the member in a data directory is known to use another secret than this one.
+ */
+bool
+declared_secret_differs(const char *directory, const char *secret)
+{
+	LocalServer server = {.directory = directory};
+	const char *path;
+	char	   *in_use;
+
+	find_config_directory(&server);
+	path = server_setting(&server, "quorum.secret_file");
+	in_use = file_read_normalized(resolve_in_directory(directory,
+													   path != NULL ? path : PGQ_PLAIN_SECRET));
+	if (in_use == NULL)
+		return false;
+	strip_decoration(in_use);
+	return strncmp(in_use, secret, strlen(secret)) != 0;
+}
+
+/*
+ * Warn that the cluster uses another secret than that of the file.
+ */
+void
+declared_secret_warn_of_difference(const char *path)
+{
+	pg_log_warning("the cluster does not use the secret in \"%s\"", path);
+	pg_log_warning_detail("A member that loses its data could not join again.");
+	pg_log_warning_hint("Run \"%s rotate --secret-file=%s\", or restore the previous file.", progname,
+						path);
+}

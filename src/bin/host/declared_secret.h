@@ -1,0 +1,15 @@
+/*
+ * declared_secret.h
+ *	  Derive the cluster's credentials from a secret file that the user supplies.
+ */
+#ifndef PGQ_DECLARED_SECRET_H
+#define PGQ_DECLARED_SECRET_H
+
+#include "bin/base/cli_common.h"
+
+extern char *declared_secret_read(const char *path);
+extern char *declared_secret_password(const char *secret);
+extern bool declared_secret_differs(const char *directory, const char *secret);
+extern void declared_secret_warn_of_difference(const char *path);
+
+#endif							/* PGQ_DECLARED_SECRET_H */

@@ -1,0 +1,267 @@
+/*
+ * up_create.c
+ *	  Create the first member of a declared cluster, completely or not at all.
+ *
+ * The marker directory PGQ_CREATING_MARKER_DIR is the first entry of the data directory, and its
+ * removal commits the creation.  Until then the server has no TCP port, so no client or member can
+ * depend on its data.  A run that finds the marker discards everything and starts over.
+ *
+ * All processes of a creation inherit a lock on a file in the marker directory.  That is how a
+ * later run finds those that have outlived the command.
+ */
+#include "up.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/host/declared_secret.h"
+#include "bin/host/member_keys.h"
+#include "bin/member/interrupted_clone_cleanup.h"
+#include "bin/member/target_directories.h"
+#include "common/file_perm.h"
+#include "common/file_utils.h"
+#include "common/username.h"
+#include "net/forming_marker.h"
+#include "shared/libpq_env.h"
+
+#define LOCK_FILE		PGQ_CREATING_MARKER_DIR "/lock"
+#define STAGING_DIR		PGQ_CREATING_MARKER_DIR "/data"	/* initdb needs an empty directory */
+#define LOG_FILE		PGQ_CREATING_MARKER_DIR "/server.log"
+#define COMMITTED_DIR	"pgsql_tmp.created" /* the marker after the commit; in no base backup */
+#define TERMINATE_MS	15000
+
+static char *
+path_of(const Up *up, const char *name)
+{
+	return resolve_in_directory(up->setup.server.directory, name);
+}
+
+/* Terminate all processes that hold the lock of a creation.  Returns false if some remain. */
+static bool
+terminate_creation_processes(const Up *up)
+{
+	int			fd = open(path_of(up, LOCK_FILE), O_RDONLY | O_CLOEXEC);
+	int64		deadline = monotonic_ms() + TERMINATE_MS;
+	bool		locked = fd < 0;
+
+	while (!locked && monotonic_ms() < deadline)
+	{
+		locked = flock(fd, LOCK_EX | LOCK_NB) == 0;
+		if (locked)
+			break;
+		kill_processes_with_file_open(fd);
+		pg_usleep(20 * 1000L);
+	}
+	if (fd >= 0)
+		close(fd);
+	return locked;
+}
+
+/*
+ * If a creation in the directory has not finished, terminate its processes and remove its data.
+ * Logs an error and returns false if that fails.
+ */
+bool
+up_discard_unfinished_creation(const Up *up)
+{
+	const char *directory = up->setup.server.directory;
+	const char *remove_all_but_marker[] = {"/usr/bin/find", "-H", directory, "-mindepth", "1",
+		"-maxdepth", "1", "!", "-name", PGQ_CREATING_MARKER_DIR, "-exec", "rm", "-rf", "{}", "+",
+	NULL};
+
+	if (!up_directory_has_entry(up, PGQ_CREATING_MARKER_DIR))
+		return true;
+	printf("discarding the unfinished cluster in %s\n", directory);
+	if (!terminate_creation_processes(up) ||
+		(up_server_is_running(up) && !server_stop(&up->setup.server)))
+		return refuse("processes of an earlier run are still using \"%s\"",
+					  "Terminate them, and run the command again.", directory);
+
+	/* With --waldir these are symbolic links. */
+	remove_directory_contents(path_of(up, "pg_wal/"));
+	remove_directory_contents(path_of(up, STAGING_DIR "/pg_wal/"));
+	if (!run_program(remove_all_but_marker, NULL, NULL) || fsync_fname(directory, true) != 0)
+		return false;
+	return rmtree(path_of(up, PGQ_CREATING_MARKER_DIR), true);
+}
+
+/* Run initdb in the staging directory, and move the result into the data directory. */
+static bool
+run_initdb_and_move(const Up *up, const Setup *setup)
+{
+	const char *staging = path_of(up, STAGING_DIR);
+	struct stat status;
+
+	printf("creating the cluster in %s\n", setup->server.directory);
+	return setup_run_initdb(setup, staging) && stat(staging, &status) == 0 &&
+		chmod(setup->server.directory, status.st_mode & 0777) == 0 &&
+		move_directory_entries(staging, setup->server.directory);
+}
+
+/* Write the secret, the settings, and the list of nodes that must join before any client. */
+static void
+configure_first_member(const Up *up, Setup *setup)
+{
+	const char *directory = setup->server.directory;
+	const char *config_directory = setup->server.config_directory;
+	const char *nodes = "";
+
+	key_directory_create(directory);
+	file_write_secret(path_of(up, PGQ_KEY_DIR_SECRET), psprintf("%s\n", up->secret));
+	passfile_write(directory, PGQ_KEY_DIR_PASSFILE, REPLICATION_ROLE,
+				   declared_secret_password(up->secret));
+	if (config_directory != NULL)
+	{
+		if (is_snakeoil_certificate(config_value(config_directory, "ssl_cert_file")) &&
+			setup_given_value(setup, "ssl_cert_file", NULL) == NULL)
+			settings_add_cluster_certificate(&setup->extra);
+		hba_add_peer_map_for_os_user(config_directory, setup->superuser);
+		(void) hba_allow_members(psprintf("%s/pg_hba.conf", config_directory), REPLICATION_ROLE,
+								 setup->dbname, setup->networks, setup->network_count);
+	}
+	setup_new_directory(setup, up->self.pg_port);
+
+	/* As pg_createcluster does, leave no configuration files that would not be read. */
+	if (config_directory != NULL)
+	{
+		(void) unlink(path_of(up, "postgresql.conf"));
+		(void) unlink(path_of(up, "pg_hba.conf"));
+		(void) unlink(path_of(up, "pg_ident.conf"));
+	}
+	for (int i = 0; i < up->count; i++)
+		nodes = psprintf("%s%s %d\n", nodes, up->nodes[i].host, up->nodes[i].quorum_port);
+	file_write_durably_or_exit(path_of(up, PGQ_FORMING_MARKER_FILE), nodes);
+	up_record_declaration(up);
+}
+
+/*
+ * Start a server that listens only on an abstract Unix socket with a random name, and point libpq's
+ * environment variables to it.  Logs an error and returns false on failure.
+ */
+static bool
+start_private_server(const Up *up, const Setup *setup)
+{
+	const char *socket_name = psprintf("@pg_quorum-%s", random_hex(8));
+	const char *config = setup->server.config_directory;
+	const char *options = psprintf("-c listen_addresses= -c quorum.http_address= -c logging_collector=off"
+								   " -c unix_socket_directories=%s%s%s", socket_name,
+								   config != NULL ? " -c config_file=" : "",
+								   config != NULL ? shell_quote_word(psprintf("%s/postgresql.conf", config)) : "");
+	const char *arguments[] = {program("pg_ctl"), "start", "-D", setup->server.directory, "-l",
+	path_of(up, LOG_FILE), "-w", "-t", "300", "-s", "-o", options, NULL};
+	const char *log;
+
+	libpq_env_unset_permanently();
+	unsetenv("NOTIFY_SOCKET");
+	setenv("PGDATA", setup->server.directory, 1);
+	setenv("PGHOST", socket_name, 1);
+	setenv("PGPORT", psprintf("%d", up->self.pg_port), 1);
+	setenv("PGUSER", setup->superuser, 1);
+	setenv("PGDATABASE", setup->dbname, 1);
+	if (up->password != NULL)
+		setenv("PGPASSWORD", up->password, 1);
+	if (run_program(arguments, NULL, NULL))
+		return true;
+	log = file_read_if_possible(path_of(up, LOG_FILE));
+	fputs(log != NULL ? log : "", stderr);
+	return false;
+}
+
+/* Set the superuser's password, install the extension and bootstrap the cluster. */
+static bool
+bootstrap_cluster(const Up *up, const Setup *setup)
+{
+	PGconn	   *conn = PQconnectdb("");
+	const char *verifier;
+	bool		done;
+
+	if (PQstatus(conn) != CONNECTION_OK)
+		return refuse("could not connect to the new server: %s", NULL, PQerrorMessage(conn));
+	verifier = up->password == NULL ? NULL :
+		PQencryptPasswordConn(conn, up->password, setup->superuser, "scram-sha-256");
+	done = (up->password == NULL ||
+			(verifier != NULL &&
+			 sql_exec(conn, psprintf("ALTER ROLE CURRENT_USER PASSWORD '%s'", verifier)))) &&
+		setup_finish(setup, conn);
+	PQfinish(conn);
+	return done;
+}
+
+static bool
+run_init_command(const Up *up)
+{
+	int			status;
+
+	if (up->init_command == NULL)
+		return true;
+	printf("running the init command\n");
+	fflush(NULL);
+	signal(SIGPIPE, SIG_DFL);
+	status = system(up->init_command);
+	return status == 0 || refuse("the init command failed: %s", NULL, wait_result_to_str(status));
+}
+
+/* Stop the server, and flush what the init command has written to the data directory. */
+static bool
+stop_private_server(const Setup *setup)
+{
+	const char *arguments[] = {program("pg_ctl"), "stop", "-D", setup->server.directory, "-w",
+	"-t", "3600", "-s", NULL};
+	int			fd = open(setup->server.directory, O_RDONLY | O_CLOEXEC);
+
+	return run_program(arguments, NULL, NULL) &&
+		(syncfs(fd) == 0 || refuse("could not synchronize \"%s\": %m", NULL, setup->server.directory));
+}
+
+/* Perform all steps of the creation except the commit.  Runs in a child process. */
+static bool
+build_first_member(const Up *up)
+{
+	Setup		setup = up->setup;
+
+	/* No O_CLOEXEC: every program that we start must inherit the lock. */
+	int			lock = open(path_of(up, LOCK_FILE), O_RDONLY | O_CREAT, PG_FILE_MODE_OWNER);
+
+	if (lock < 0 || flock(lock, LOCK_EX) != 0)
+		return refuse("could not lock file \"%s\": %m", NULL, path_of(up, LOCK_FILE));
+	signal(SIGTERM, SIG_DFL);
+	if (setup.superuser == NULL)
+		setup.superuser = pg_strdup(get_user_name_or_exit(progname));
+	if (!run_initdb_and_move(up, &setup))
+		return false;
+	configure_first_member(up, &setup);
+	return start_private_server(up, &setup) && bootstrap_cluster(up, &setup) &&
+		run_init_command(up) && stop_private_server(&setup);
+}
+
+/*
+ * Create the first member in the empty directory, and leave its server stopped.  On failure, logs
+ * an error, empties the directory and returns false.
+ */
+bool
+up_create_cluster(const Up *up)
+{
+	const char *marker = path_of(up, PGQ_CREATING_MARKER_DIR);
+	pid_t		pid;
+
+	/* The marker permits the removal of everything, so check once more. */
+	if (!directory_is_empty(up->setup.server.directory))
+		return refuse("directory \"%s\" is not empty", NULL, up->setup.server.directory);
+	if (mkdir(marker, PG_DIR_MODE_OWNER) != 0 || fsync_parent_path(marker) != 0)
+		return refuse("could not create directory \"%s\": %m", NULL, marker);
+	pid = up_fork();
+	if (pid == 0)
+		exit(build_first_member(up) ? EXIT_FINE : EXIT_DEGRADED);
+	if (!up_wait_for_child(pid))
+	{
+		(void) up_discard_unfinished_creation(up);
+		return false;
+	}
+	if (rename(marker, path_of(up, COMMITTED_DIR)) != 0 || fsync_parent_path(marker) != 0)
+		return refuse("could not rename directory \"%s\": %m", NULL, marker);
+	(void) rmtree(path_of(up, COMMITTED_DIR), true);
+	return true;
+}

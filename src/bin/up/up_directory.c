@@ -1,0 +1,260 @@
+/*
+ * up_directory.c
+ *	  Lock the directory of "pg_quorum up", and find out what it contains.
+ *
+ * Only files that this command has demonstrably written count as anything but foreign data, because
+ * only those may be removed.
+ */
+#include "up.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/member/interrupted_clone_cleanup.h"
+#include "bin/member/target_directories.h"
+#include "common/file_perm.h"
+
+#define LOCK_WAIT_MS	10000	/* the children of a killed run need a moment to exit */
+
+static char *
+path_of(const Up *up, const char *name)
+{
+	return psprintf("%s/%s", up->setup.server.directory, name);
+}
+
+/*
+ * Return true if the directory has an entry with this name.
+ */
+bool
+up_directory_has_entry(const Up *up, const char *name)
+{
+	char	   *path = path_of(up, name);
+	bool		exists = access(path, F_OK) == 0;
+
+	free(path);
+	return exists;
+}
+
+/* Return true if the directory is readable and "matches" accepts each of its entries. */
+static bool
+has_only(const char *directory, bool (*matches) (const char *name))
+{
+	char	  **names = pgfnames(directory);
+	bool		only = names != NULL;
+
+	for (int i = 0; only && names[i] != NULL; i++)
+		only = matches(names[i]);
+	if (names != NULL)
+		pgfnames_cleanup(names);
+	return only;
+}
+
+static bool
+is_lost_and_found(const char *name)
+{
+	return strcmp(name, "lost+found") == 0;
+}
+
+/*
+ * Create the directory if necessary, and lock it against other runs of this command.  The lock ends
+ * with this process and its forked children; no program inherits it.  Logs an error and returns
+ * false on failure.
+ */
+bool
+up_directory_prepare_and_lock(const Up *up)
+{
+	char	   *directory = pg_strdup(up->setup.server.directory);
+	int64		deadline = monotonic_ms() + LOCK_WAIT_MS;
+	struct stat status;
+	int			fd;
+
+	if (access(directory, F_OK) != 0 && pg_mkdir_p(directory, PG_DIR_MODE_OWNER) != 0)
+		return refuse("could not create directory \"%s\": %m", NULL, up->setup.server.directory);
+	fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd < 0 || fstat(fd, &status) != 0)
+		return refuse("could not open directory \"%s\": %m", NULL, directory);
+	if (status.st_uid != geteuid())
+		return refuse("directory \"%s\" belongs to another user",
+					  "Change its owner. If it is the root of a volume, use a subdirectory.", directory);
+	while (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+	{
+		if (interrupted() || monotonic_ms() >= deadline)
+			return refuse("another \"%s up\" is running in \"%s\"", NULL, progname, directory);
+		up_sleep(50);
+	}
+
+	/*
+	 * initdb and pg_basebackup reject lost+found.  rmdir() fails if it has any contents, and fsck
+	 * creates it again when it is needed.
+	 */
+	if (has_only(directory, is_lost_and_found))
+	{
+		(void) rmdir(path_of(up, "lost+found"));
+		(void) fchmod(fd, PG_DIR_MODE_OWNER);
+	}
+
+	/* Kubernetes adds group permissions at each mount, with which PostgreSQL does not start. */
+	if ((status.st_mode & S_IWGRP) != 0 && up_directory_has_entry(up, "pg_quorum/state"))
+		(void) fchmod(fd, PG_DIR_MODE_OWNER);
+	return true;
+}
+
+/*
+ * Return the process ID in postmaster.pid, or 0 if that process is no server of this directory.
+ * In a new container the number often belongs to another process, or to this one.
+ */
+static int
+find_postmaster(const Up *up)
+{
+	const char *line = pid_file_line(up->setup.server.directory, 1);
+	int			pid = line != NULL ? abs(atoi(line)) : 0;
+	const char *name = pid > 0 ? file_read_if_possible(psprintf("/proc/%d/comm", pid)) : NULL;
+	struct stat own;
+	struct stat its;
+
+	if (name == NULL || strncmp(name, "post", 4) != 0 || stat(up->setup.server.directory, &own) != 0)
+		return 0;
+	if (stat(psprintf("/proc/%d/cwd", pid), &its) != 0)
+		return errno == EACCES && kill(pid, 0) == 0 ? pid : 0;
+	return own.st_dev == its.st_dev && own.st_ino == its.st_ino ? pid : 0;
+}
+
+/*
+ * Return true if the server or witness of the directory is running.
+ */
+bool
+up_server_is_running(const Up *up)
+{
+	return up->self.is_witness ? up_witness_is_running(up) : find_postmaster(up) != 0;
+}
+
+/* Output callback for "pg_quorum_witness --members": store the name of the member. */
+static bool
+store_own_name(const char *line, void *arg)
+{
+	if (strncmp(line, "self ", 5) == 0)
+		*(char **) arg = pg_strdup(line + 5);
+	return true;
+}
+
+/*
+ * Return true if the directory has a state file that was written for it, and set *name to the name
+ * of the member.  The file can seem invalid while a server is replacing it.
+ */
+static bool
+has_own_state(const Up *up, char **name)
+{
+	const char *arguments[] = {program("pg_quorum_witness"), "--members",
+	up->setup.server.directory, NULL};
+
+	return up_directory_has_entry(up, "pg_quorum/state") &&
+		(hear_program(arguments, store_own_name, name) || up_server_is_running(up));
+}
+
+static Clone *
+make_clone(const Up *up)
+{
+	static Clone clone;
+
+	clone.server = up->setup.server;
+	clone.name = up->setup.name;
+	return &clone;
+}
+
+static bool
+is_written_before_label(const char *name)
+{
+	return strcmp(name, "pg_wal") == 0 || strcmp(name, "backup_label") == 0;
+}
+
+/*
+ * Return true if the directory holds the beginning of a base backup that was taken for this member.
+ * pg_basebackup writes only pg_wal before backup_label.  Until then we rely on the lock file of
+ * "pg_quorum join", which is beside the directory.
+ */
+static bool
+has_partial_copy(const Up *up)
+{
+	const char *directory = up->setup.server.directory;
+	const char *label = file_read_if_possible(path_of(up, "backup_label"));
+
+	if (label != NULL && label[0] != '\0')
+		return strstr(label, psprintf("\nLABEL: pg_quorum %s ", up->setup.name)) != NULL;
+	return clone_lock_file_exists(make_clone(up)) && has_only(directory, is_written_before_label);
+}
+
+/*
+ * Return what the directory contains.  For a member, *member_name is set to its name if that can be
+ * read, or to "-" if the member knows that it was removed.
+ */
+DirectoryState
+up_directory_classify(const Up *up, char **member_name)
+{
+	const char *directory = up->setup.server.directory;
+	bool		joining = !up->self.is_witness && clone_has_join_marker(make_clone(up));
+
+	if (directory_is_empty(directory))
+		return DIRECTORY_EMPTY;
+	if (up->self.is_witness && up_directory_has_entry(up, "PG_VERSION"))
+		return DIRECTORY_FOREIGN;
+	if (has_own_state(up, member_name))
+		return joining ? DIRECTORY_INVITED : DIRECTORY_MEMBER;
+	if (up->self.is_witness)
+		return has_only(directory, up_witness_is_own_file) &&
+			!up_directory_has_entry(up, "pg_quorum/state") ? DIRECTORY_EMPTY : DIRECTORY_FOREIGN;
+	if (joining && !up_directory_has_entry(up, "pg_quorum/state"))
+		return DIRECTORY_COPIED;
+	return has_partial_copy(up) ? DIRECTORY_COPY_BEGUN : DIRECTORY_FOREIGN;
+}
+
+/*
+ * Log why a directory with foreign data is not used, and the remedy.
+ */
+void
+up_directory_report_foreign(const Up *up)
+{
+	const char *directory = up->setup.server.directory;
+
+	pg_log_error("directory \"%s\" is not empty, and does not belong to a member", directory);
+	if (up_directory_has_entry(up, "pg_quorum/state"))
+	{
+		pg_log_error_detail("Its state file is damaged, or was written for another directory or host.");
+		pg_log_error_hint("%s", up->self.is_witness ? "Empty the directory to replace this witness." :
+						  "If the member was moved, run \"pg_quorum rejoin\". To replace it, move the directory away.");
+	}
+	else if (up_directory_has_entry(up, "PG_VERSION") && !up->self.is_witness)
+		pg_log_error_hint("To build the cluster on this data, run \"pg_quorum init\" and \"pg_quorum rotate --secret-file\". Otherwise move the data away.");
+	else
+		pg_log_error_hint("Move its contents away, or use a subdirectory.");
+}
+
+/*
+ * Remove the partial base backup of an interrupted run, if there is one.  Call this only if the
+ * cluster has a leader: until then the files are evidence that a cluster exists.
+ */
+void
+up_directory_remove_partial_copy(const Up *up)
+{
+	char	   *name;
+	DirectoryState state = up_directory_classify(up, &name);
+
+	if (state == DIRECTORY_COPY_BEGUN && clone_kill_and_remove_interrupted_backup(make_clone(up)))
+		remove_directory_contents(up->setup.server.directory);
+}
+
+/*
+ * Remove a postmaster.pid whose process ID has been reused.  PostgreSQL would not start, and
+ * pg_ctl would send its signals to an unrelated process.
+ */
+void
+up_directory_remove_stale_pid_file(const Up *up)
+{
+	char	   *host;
+	char	   *port;
+
+	if (server_address(up->setup.server.directory, &host, &port) && find_postmaster(up) == 0)
+		(void) unlink(path_of(up, "postmaster.pid"));
+}

@@ -1,0 +1,171 @@
+/*
+ * up_process.c
+ *	  Child processes of "pg_quorum up", and the start of the server.
+ *
+ * Each step that can block, leak memory or exit runs in a child, so that the command can repeat it
+ * for days and still react to a signal at once.
+ *
+ * With --exec, the original process only waits, and a child does the work.  When the directory is
+ * ready, the child tells its parent to become the server.  The child then adds that server to the
+ * cluster and exits.  A new member therefore runs under its final process ID from the start.
+ */
+#include "up.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define POLL_MS			10
+#define TERMINATE_MS	2000	/* how long an interrupted child may clean up */
+#define EXEC_WAIT_MS	300000	/* how long the server may take to start, as for pg_ctl */
+#define EXEC_REQUEST	255		/* other bytes in the pipe are exit codes */
+
+static int	pipe_to_parent = -1;
+
+/*
+ * Fork a child that is interrupted if this process dies.  Exits on failure.
+ */
+pid_t
+up_fork(void)
+{
+	pid_t		parent = getpid();
+	pid_t		pid;
+
+	fflush(NULL);
+	pid = fork();
+	if (pid < 0)
+		pg_fatal("could not start another process: %m");
+	if (pid == 0 && (prctl(PR_SET_PDEATHSIG, SIGTERM) != 0 || getppid() != parent))
+		_exit(EXIT_DEGRADED);
+	return pid;
+}
+
+/*
+ * Wait for a child, and return true if it exits with status 0.  After an interrupt the child gets
+ * SIGTERM, and SIGKILL if it does not exit in time.
+ */
+bool
+up_wait_for_child(pid_t pid)
+{
+	int64		kill_at = 0;
+	int			status = -1;
+
+	while (waitpid(pid, &status, WNOHANG) == 0)
+	{
+		if (interrupted() && kill_at == 0)
+		{
+			(void) kill(pid, SIGTERM);
+			kill_at = monotonic_ms() + TERMINATE_MS;
+		}
+		if (kill_at != 0 && monotonic_ms() >= kill_at)
+			(void) kill(pid, SIGKILL);
+		pg_usleep(POLL_MS * 1000L);
+	}
+	return status == 0;
+}
+
+/*
+ * Sleep, unless the command is interrupted.
+ */
+void
+up_sleep(int ms)
+{
+	int64		until = monotonic_ms() + ms;
+
+	while (!interrupted() && monotonic_ms() < until)
+		pg_usleep(Min(ms, 10 * POLL_MS) * 1000L);
+}
+
+/*
+ * Replace this process by the postmaster or the witness.  Returns an exit code on failure.
+ */
+int
+up_exec_server(const Up *up)
+{
+	const LocalServer *server = &up->setup.server;
+	const char *arguments[6] = {program(up->self.is_witness ? "pg_quorum_witness" : "postgres"),
+	"-D", server->directory};
+
+	if (server->config_directory != NULL)
+	{
+		arguments[3] = "-c";
+		arguments[4] = psprintf("config_file=%s/postgresql.conf", server->config_directory);
+	}
+	fflush(NULL);
+	signal(SIGPIPE, SIG_DFL);
+	if (interrupted())
+		return EXIT_INTERRUPTED;
+	execv(arguments[0], (char *const *) arguments);
+	return refuse_exit("could not run \"%s\": %m", NULL, arguments[0]);
+}
+
+static bool
+send_to_parent(unsigned char byte)
+{
+	return write(pipe_to_parent, &byte, 1) == 1;
+}
+
+/*
+ * Run "prepare" in a child, and become the server when that child calls up_start_server().  If it
+ * ends without doing so, return its exit code.
+ */
+int
+up_exec_when_ready(const Up *up, int (*prepare) (const Up *up))
+{
+	int			ends[2];
+	struct pollfd polled = {.events = POLLIN};
+	unsigned char byte = EXIT_DEGRADED;
+	pid_t		pid;
+
+	if (pipe2(ends, O_CLOEXEC) != 0)
+		pg_fatal("could not create a pipe: %m");
+	pid = up_fork();
+	if (pid == 0)
+	{
+		close(ends[0]);
+		pipe_to_parent = ends[1];
+		(void) send_to_parent((unsigned char) prepare(up));
+
+		/* A postmaster takes the failure of any child for a crash. */
+		exit(EXIT_FINE);
+	}
+	close(ends[1]);
+	polled.fd = ends[0];
+
+	/* As process 1 of a container we inherit orphans, such as the server used for the creation. */
+	while (!interrupted() && poll(&polled, 1, 10 * POLL_MS) <= 0)
+		while (waitpid(-1, NULL, WNOHANG) > 0)
+			;
+	if (!interrupted() && read(ends[0], &byte, 1) == 1 && byte == EXEC_REQUEST)
+		return up_exec_server(up);
+	(void) up_wait_for_child(pid);
+	return byte;
+}
+
+/*
+ * Start the server or witness unless it is running, and wait until it has taken its directory.
+ * With --exec, the original process becomes that server.  Logs an error and returns false on
+ * failure.
+ */
+bool
+up_start_server(const Up *up)
+{
+	LocalServer server = up->setup.server;
+	int64		deadline = monotonic_ms() + EXEC_WAIT_MS;
+
+	up_http_stop();
+	if (up_server_is_running(up))
+		return true;
+	printf("starting the %s\n", up->self.is_witness ? "witness" : "server");
+	server.standby_port = up->self.quorum_port;
+	if (!up->exec && !up->self.is_witness)
+		return server_start(&server);
+	if (!(up->exec ? send_to_parent(EXEC_REQUEST) : up_witness_start(up)))
+		return false;
+	while (!up_server_is_running(up) && !interrupted() && monotonic_ms() < deadline)
+		up_sleep(POLL_MS);
+	return up_server_is_running(up);
+}

@@ -1,0 +1,391 @@
+/*
+ * up_run.c
+ *	  Main loop of "pg_quorum up": observe, decide, act.
+ *
+ * A member is started at once.  Any other node repeats the decision of up_decision.c until it has
+ * become a member.  Each action can be interrupted at any point, and the next run continues from
+ * what it finds in the directory.
+ */
+#include "up.h"
+
+#include <fcntl.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "bin/host/declared_secret.h"
+#include "bin/member/join.h"
+#include "net/forming_marker.h"
+
+#define FIRST_PAUSE_MS		100
+#define PAUSE_MAX_MS		1000
+#define REPEAT_LOG_MS		60000
+#define JOIN_ATTEMPTS_MAX	5		/* without --exec */
+#define RETRY_PAUSE_MAX_MS	30000
+#define CATCH_UP_SECONDS	600
+
+/* How long a member of this name at another address must be unreachable before we replace it. */
+#define NAMESAKE_GRACE_MS	30000
+
+/* State of the loop. */
+typedef struct Progress
+{
+	UpFacts		facts;
+	Observation seen;
+	int64		deadline;		/* monotonic_ms() at which waiting ends; 0 = never */
+	int64		namesake_missing_since; /* 0 = it is not missing */
+	int			failed_joins;
+	int			pause_ms;
+} Progress;
+
+static void
+append_answers(PQExpBuffer text, const Up *up, const Observation *seen)
+{
+	for (int i = 0; i < up->count; i++)
+		if (i != up->self_index)
+			appendPQExpBuffer(text, "\n  %s: %s", up->nodes[i].address, seen->details[i]);
+}
+
+/* Describe what the command waits for, and what the operator can do about it. */
+static void
+describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction action)
+{
+	if (action == UP_WAIT_FOR_ADDRESS)
+		appendPQExpBuffer(text, "waiting until the address %s leads to this process: %s", up->self.address,
+						  seen->own_answer.kind != ANSWER_NONE ? "another one answers" : seen->own_detail);
+	else if (action == UP_WAIT_FOR_NAMESAKE)
+		appendPQExpBuffer(text, "waiting because a member named \"%s\" is running, or was a moment ago\n"
+						  "  If this is another server, give it another --name.", up->setup.name);
+	else if (action == UP_WAIT_FOR_FIRST)
+		appendPQExpBuffer(text, "all members are empty: waiting for %s to create the cluster",
+						  up->nodes[0].address);
+	else if (action == UP_WAIT_FOR_PERMISSION)
+		appendPQExpBuffer(text, "all members are empty, but --create-before is %s: waiting\n"
+						  "  If the data was lost, run \"pg_quorum restore\" and \"pg_quorum rotate --secret-file\".\n"
+						  "  To create an empty cluster, set --create-before to a time in the future.",
+						  up->create_before != 0 ? "in the past" : "not set");
+	else if (action == UP_WAIT_FOR_ANSWERS)
+	{
+		appendPQExpBufferStr(text, "waiting for a leader, or for all members to report that they are empty");
+		append_answers(text, up, seen);
+	}
+	else if (seen->has_leader)
+		appendPQExpBufferStr(text, "waiting until the servers have joined");
+	else
+	{
+		appendPQExpBufferStr(text, "waiting for a leader, because a cluster exists");
+		append_answers(text, up, seen);
+		if (seen->leader_error[0] != '\0')
+			appendPQExpBuffer(text, "\n  %s\n  If that persists, check --secret-file and --allow.",
+							  seen->leader_error);
+		appendPQExpBufferStr(text, "\n  If a majority is lost for good, an operator must run \"pg_quorum force\" or \"pg_quorum restore\".");
+	}
+}
+
+/* Print the reason for waiting if it has changed, or was printed long ago. */
+static void
+report_wait(const Up *up, const Observation *seen, UpAction action)
+{
+	static PQExpBuffer printed = NULL;
+	static int64 printed_at;
+	PQExpBuffer text = createPQExpBuffer();
+
+	describe_wait(text, up, seen, action);
+	if (printed == NULL || strcmp(printed->data, text->data) != 0 ||
+		monotonic_ms() - printed_at >= REPEAT_LOG_MS)
+	{
+		puts(text->data);
+		printed_at = monotonic_ms();
+	}
+	destroyPQExpBuffer(printed);
+	printed = text;
+}
+
+/*
+ * Classify the member that has this node's name.  If it has our address, which leads to us, it is
+ * lost.  At another address it may only be restarting.
+ */
+static Namesake
+classify_namesake(Progress *progress)
+{
+	const Observation *seen = &progress->seen;
+
+	if (!seen->has_leader || !seen->name_is_member || seen->name_is_reachable)
+	{
+		progress->namesake_missing_since = 0;
+		return seen->name_is_member ? NAMESAKE_RUNNING : NAMESAKE_NONE;
+	}
+	if (progress->namesake_missing_since == 0)
+		progress->namesake_missing_since = monotonic_ms();
+	return seen->name_has_own_address ||
+		monotonic_ms() - progress->namesake_missing_since >= NAMESAKE_GRACE_MS ?
+		NAMESAKE_LOST : NAMESAKE_RUNNING;
+}
+
+/* Answer the other nodes, ask them, and return the next action. */
+static UpAction
+observe_and_decide(const Up *up, Progress *progress, bool is_running)
+{
+	UpFacts    *facts = &progress->facts;
+	Observation *seen = &progress->seen;
+	int			error = is_running ||
+		up_responder_start(up, facts->directory == DIRECTORY_EMPTY) ? 0 : errno;
+
+	up_observe(up, seen);
+	if (error != 0)
+		snprintf(seen->own_detail, UP_DETAIL_SIZE, "could not listen: %s", strerror(error));
+	memcpy(facts->previous, facts->answers, sizeof(facts->previous));
+	memcpy(facts->answers, seen->answers, sizeof(facts->answers));
+	facts->count = up->count;
+	facts->address_is_own = is_running || up_responder_gave(&seen->own_answer);
+	facts->is_first = up->self_index == 0;
+	facts->may_create = time(NULL) < up->create_before;
+	facts->namesake = classify_namesake(progress);
+
+	/* With a single server, a witness would only add a way to lose the majority. */
+	facts->has_leader = seen->has_leader && (!up->self.is_witness || seen->data_voters >= 2);
+	return up_decide(facts);
+}
+
+/* Callback of the join, when the copy has been configured. */
+static bool
+start_copied_server(const void *arg)
+{
+	up_record_declaration(arg);
+	return up_start_server(arg);
+}
+
+/* Run "pg_quorum join" or "pg_quorum replace", and return its exit code. */
+static int
+join_as_server(const Up *up, bool replace, bool is_running)
+{
+	static Join join;
+	const Setup *setup = &up->setup;
+
+	up_directory_remove_partial_copy(up);
+	join.clone.server = setup->server;
+	join.clone.name = setup->name;
+	join.clone.host = up->self.host;
+	join.clone.pg_port = up->self.pg_port;
+	join.clone.extra = setup->extra;
+	join.quorum_port = up->self.quorum_port;
+	join.kind = up->self_index >= 0 ? "voter" : NULL;
+	join.replaces = replace ? setup->name : NULL;
+	join.wait_seconds = CATCH_UP_SECONDS;
+	join.network_count = setup->network_count;
+	memcpy(join.networks, setup->networks, sizeof(setup->networks));
+	join.keeps_configuration = is_running;
+	join.start_server = start_copied_server;
+	join.start_server_arg = up;
+	return join_with_token(&join, up_make_token(up));
+}
+
+/* Make one attempt to join, in a child process.  Returns true on success. */
+static bool
+try_to_join(const Up *up, bool replace, bool is_running)
+{
+	pid_t		pid = up_fork();
+	int			code;
+
+	if (pid != 0)
+		return up_wait_for_child(pid);
+
+	/* No question may be asked: a member that is running is never removed. */
+	(void) dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
+	if (up->self.is_witness)
+		code = up_witness_join(up, replace) ? EXIT_FINE : EXIT_DEGRADED;
+	else
+		code = join_as_server(up, replace, is_running);
+	exit(code);
+}
+
+/* Pause before the next round.  Returns false if the time for waiting is over. */
+static bool
+pause_between_rounds(const Up *up, Progress *progress)
+{
+	if (progress->deadline != 0 && monotonic_ms() >= progress->deadline)
+		return refuse("gave up waiting after %d seconds",
+					  "Run the command on all hosts at the same time, or increase --wait.",
+					  up->wait_seconds);
+	up_sleep(progress->pause_ms);
+	progress->pause_ms = Min(progress->pause_ms + FIRST_PAUSE_MS / 4, PAUSE_MAX_MS);
+	return true;
+}
+
+/* Without --exec, wait until a new cluster accepts clients.  Returns the exit code. */
+static int
+wait_until_formed(const Up *up, Progress *progress)
+{
+	if (up->exec || !up_directory_has_entry(up, PGQ_FORMING_MARKER_FILE))
+		return EXIT_FINE;
+	printf("waiting until all declared members are voters\n");
+	while (up_directory_has_entry(up, PGQ_FORMING_MARKER_FILE) && !interrupted())
+	{
+		progress->pause_ms = FIRST_PAUSE_MS;
+		if (!pause_between_rounds(up, progress))
+			return EXIT_NO_LEADER;
+	}
+	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
+}
+
+/*
+ * Update the state of the directory.  Once this process has tried to join, it knows that a cluster
+ * exists, and never reports "empty" again.
+ */
+static void
+inspect_directory(const Up *up, Progress *progress)
+{
+	char	   *name;
+
+	progress->facts.directory = up_directory_classify(up, &name);
+	if (progress->facts.directory == DIRECTORY_EMPTY && progress->failed_joins > 0)
+		progress->facts.directory = DIRECTORY_COPY_BEGUN;
+}
+
+/* Repeat the decision until this node is a member.  Returns the exit code. */
+static int
+become_member(const Up *up, Progress *progress)
+{
+	bool		is_running = up_server_is_running(up);
+
+	while (!interrupted() && progress->facts.directory != DIRECTORY_MEMBER)
+	{
+		UpAction	action = observe_and_decide(up, progress, is_running);
+
+		if (interrupted() || action == UP_ASK_AGAIN)
+			continue;
+		if (action != UP_CREATE && action != UP_JOIN && action != UP_REPLACE &&
+			action != UP_REFUSE_FOREIGN)
+		{
+			report_wait(up, &progress->seen, action);
+			if (!pause_between_rounds(up, progress))
+				return EXIT_NO_LEADER;
+			if (is_running)
+				inspect_directory(up, progress);	/* the leader may have invited it */
+			continue;
+		}
+		up_responder_stop();
+		if (action == UP_REFUSE_FOREIGN)
+		{
+			up_directory_report_foreign(up);
+			return EXIT_DEGRADED;
+		}
+		if (action == UP_CREATE)
+			return up_create_cluster(up) && up_start_server(up) ? EXIT_FINE : EXIT_DEGRADED;
+		if (try_to_join(up, action == UP_REPLACE, is_running))
+			return EXIT_FINE;
+		if (++progress->failed_joins == JOIN_ATTEMPTS_MAX && !up->exec)
+			return EXIT_DEGRADED;
+		up_sleep(Min(progress->failed_joins, RETRY_PAUSE_MAX_MS / 1000) * 1000);
+		inspect_directory(up, progress);
+		is_running = up_server_is_running(up);
+	}
+	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
+}
+
+static int64
+wait_deadline(const Up *up)
+{
+	return up->wait_seconds != 0 ? monotonic_ms() + up->wait_seconds * INT64CONST(1000) : 0;
+}
+
+/* Make a node a member that is none yet, and start it.  Returns the exit code. */
+static int
+bring_up_new_member(const Up *up)
+{
+	static Progress progress = {.pause_ms = FIRST_PAUSE_MS};
+	int			code = EXIT_DEGRADED;
+
+	progress.deadline = wait_deadline(up);
+	inspect_directory(up, &progress);
+	if (!up_server_is_running(up))
+		up_http_start(up);
+	if (progress.facts.directory != DIRECTORY_INVITED || up_start_server(up))
+		code = become_member(up, &progress);
+	up_responder_stop();
+	up_http_stop();
+	progress.deadline = wait_deadline(up);
+	return code == EXIT_FINE ? wait_until_formed(up, &progress) : code;
+}
+
+/*
+ * Return true if the member has been removed from its cluster.  A member that was down at the time
+ * does not know, so we ask the leader if it answers promptly.
+ */
+static bool
+is_removed(const Up *up, const char *name)
+{
+	static Observation seen;
+	UpFacts		facts = {.directory = DIRECTORY_MEMBER};
+
+	if (name == NULL || strcmp(name, "-") == 0)
+		return name != NULL;
+	if (up->secret != NULL)
+		up_observe_leader_briefly(up, name, &seen);
+	facts.has_leader = seen.has_leader;
+	facts.namesake = seen.name_is_member ? NAMESAKE_RUNNING : NAMESAKE_NONE;
+	return up_decide(&facts) == UP_REFUSE_REMOVED;
+}
+
+/* Apply the declaration to a member and start it.  Returns the exit code, and sets *changed. */
+static int
+bring_up_member(const Up *up, const char *name, bool *changed)
+{
+	static Progress progress;
+
+	if (is_removed(up, name))
+		return refuse_exit("the member in \"%s\" has been removed from its cluster",
+						   "To add this host again, stop its server, and move the directory away or delete its volume.",
+						   up->setup.server.directory);
+	if (up->secret == NULL)
+		pg_log_warning("starting the member with the secret that it has stored");
+	else if (!up->self.is_witness &&
+			 declared_secret_differs(up->setup.server.directory, up->secret))
+		declared_secret_warn_of_difference(up->secret_file);
+	if (up->self.is_witness)
+		*changed = up_witness_configure(up);
+	else if (!up_apply_declaration(up, changed))
+		return EXIT_DEGRADED;
+	if (up->exec)
+		return up_exec_server(up);
+	*changed |= !up_server_is_running(up);
+	if (!up_start_server(up))
+		return EXIT_DEGRADED;
+	progress.deadline = wait_deadline(up);
+	return wait_until_formed(up, &progress);
+}
+
+/*
+ * Bring this node up as declared.  Returns the exit code; with --exec, only on failure.
+ */
+int
+up_run(const Up *up)
+{
+	char	   *name = NULL;
+	bool		changed = true;
+	DirectoryState state;
+	int			code;
+
+	if (!up_discard_unfinished_creation(up))
+		return EXIT_DEGRADED;
+	if (up->exec && up_server_is_running(up))
+		return refuse_exit("a server is running in \"%s\" already", "Stop it, or leave out --exec.",
+						   up->setup.server.directory);
+	state = up_directory_classify(up, &name);
+	if (state == DIRECTORY_FOREIGN)
+	{
+		up_directory_report_foreign(up);
+		return EXIT_DEGRADED;
+	}
+	up_directory_remove_stale_pid_file(up);
+
+	/* Without the secret a join cannot be completed, but the leader continues it. */
+	if (state == DIRECTORY_MEMBER || (state == DIRECTORY_INVITED && up->secret == NULL))
+		code = bring_up_member(up, name, &changed);
+	else if (up->secret == NULL)
+		code = EXIT_USAGE;
+	else
+		code = up->exec ? up_exec_when_ready(up, bring_up_new_member) : bring_up_new_member(up);
+	if (code == EXIT_FINE && !up->exec)
+		puts(changed ? "changed" : "unchanged");
+	return code;
+}

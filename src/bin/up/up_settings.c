@@ -1,0 +1,108 @@
+/*
+ * up_settings.c
+ *	  Apply changes of --set and --allow to an existing member.
+ *
+ * We record the declared settings in the key directory, which is not copied to other members.  A
+ * later run writes only what has changed in the declaration since.  It therefore does not undo
+ * ALTER SYSTEM or "pg_quorum settings" at each start.
+ */
+#include "up.h"
+
+#include "bin/host/member_keys.h"
+
+#define RECORD_FILE		PGQ_KEY_DIR "/declared.conf"
+
+static char *
+path_of(const Up *up, const char *name)
+{
+	return resolve_in_directory(up->setup.server.directory, name);
+}
+
+/*
+ * Record the settings that have been written to the member's configuration.
+ */
+void
+up_record_declaration(const Up *up)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	conf_append_settings(text, &up->setup.extra);
+	key_directory_create(up->setup.server.directory);
+	file_write_secret(path_of(up, RECORD_FILE), text->data);
+	destroyPQExpBuffer(text);
+}
+
+/*
+ * Compare the declaration with the record.  Stores the new and changed settings in *changes, and
+ * the names of those that are no longer declared in "dropped".  Returns true if there are any.
+ */
+static bool
+compare_with_record(const Up *up, Settings *changes, const char **dropped)
+{
+	static Setup recorded;
+	const Settings *declared = &up->setup.extra;
+	int			count = 0;
+
+	settings_add_from_file_text(&recorded.extra, file_read_text_if_exists(path_of(up, RECORD_FILE)),
+								RECORD_FILE);
+	for (int i = 0; i < declared->count; i++)
+	{
+		const char *name = declared->names[i];
+		const char *value = setup_given_value(&up->setup, name, NULL);
+		const char *before = setup_given_value(&recorded, name, NULL);
+
+		if (before == NULL || strcmp(before, value) != 0)
+			settings_add(changes, name, value);
+	}
+	for (int i = 0; i < recorded.extra.count; i++)
+		if (setup_given_value(&up->setup, recorded.extra.names[i], NULL) == NULL)
+			dropped[count++] = recorded.extra.names[i];
+	dropped[count] = NULL;
+	return count + changes->count > 0;
+}
+
+/* Write the changes, unless PostgreSQL would not start with them. */
+static bool
+write_settings(const Up *up, const Settings *changes, const char *const *dropped)
+{
+	const char *path = path_of(up, "postgresql.auto.conf");
+	const char *before = file_read_text_if_exists(path);
+
+	conf_update_file(path, dropped, changes);
+	if (server_setting(&up->setup.server, "port") == NULL)
+	{
+		file_write_durably_or_exit(path, before != NULL ? before : "");
+		return refuse("PostgreSQL does not accept the declared settings",
+					  "Check the names and values of --set. The configuration is unchanged.");
+	}
+	for (int i = 0; i < changes->count; i++)
+		printf("set %s\n", changes->names[i]);
+	for (int i = 0; dropped[i] != NULL; i++)
+		printf("reset %s\n", dropped[i]);
+	up_record_declaration(up);
+	return true;
+}
+
+/*
+ * Write what has changed in the declaration to the member's files, and reload its server if it is
+ * running.  Sets *changed if there was a change.  Logs an error and returns false on failure.
+ */
+bool
+up_apply_declaration(const Up *up, bool *changed)
+{
+	const Setup *setup = &up->setup;
+	Settings	changes = {0};
+	const char *dropped[SETTINGS_MAX + 1];
+	const char *hba;
+
+	*changed = compare_with_record(up, &changes, dropped);
+	if (*changed && !write_settings(up, &changes, dropped))
+		return false;
+	hba = setup->network_count > 0 ? server_setting(&setup->server, "hba_file") : NULL;
+	if (hba != NULL)
+		*changed |= hba_allow_members(hba, REPLICATION_ROLE, setup->dbname, setup->networks,
+									  setup->network_count);
+	if (*changed && up_server_is_running(up))
+		(void) server_reload(setup->server.directory);
+	return true;
+}

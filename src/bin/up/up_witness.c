@@ -1,0 +1,168 @@
+/*
+ * up_witness.c
+ *	  Configure, start and add the witness of a declared cluster.
+ *
+ * The witness adds itself through SQL, for which the command needs the cluster secret.  Only the
+ * witness key is stored, so the secret file can be removed from the host afterwards.
+ */
+#include "up.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include "bin/cluster/member_survey.h"
+#include "bin/host/member_keys.h"
+#include "bin/member/inherit_attributes.h"
+
+#define PACKAGE_DIRECTORY	"/var/lib/pg_quorum"	/* see witness/pg_quorum-witness.service */
+#define PACKAGE_UNIT		"pg_quorum-witness.service"
+#define CHANGE_SECONDS		60
+#define START_MS			10000
+
+static char *
+path_of(const Up *up, const char *name)
+{
+	return resolve_in_directory(up->setup.server.directory, name);
+}
+
+/*
+ * Return true if a witness that is not a member yet can have a directory entry of this name.
+ */
+bool
+up_witness_is_own_file(const char *name)
+{
+	return strncmp(name, "witness.", 8) == 0 || strncmp(name, "pg_quorum", 9) == 0;
+}
+
+/*
+ * Return true if the witness of the directory is running.
+ */
+bool
+up_witness_is_running(const Up *up)
+{
+	const char *line = file_read_if_possible(path_of(up, "witness.pid"));
+	const char *name = line != NULL ? file_read_if_possible(psprintf("/proc/%d/comm", atoi(line))) :
+		NULL;
+
+	/* Testing the lock of that file instead could make a starting witness fail to get it. */
+	return name != NULL && strncmp(name, "pg_quorum_witn", 14) == 0 &&
+		access(psprintf("/proc/%d/cwd/witness.pid", atoi(line)), F_OK) == 0;
+}
+
+static void
+reload_witness(const Up *up)
+{
+	if (up_witness_is_running(up))
+		(void) kill(atoi(file_read_if_possible(path_of(up, "witness.pid"))), SIGHUP);
+}
+
+/*
+ * Write the declared settings to witness.conf, and reload a running witness.  Returns true if the
+ * file has changed.
+ */
+bool
+up_witness_configure(const Up *up)
+{
+	static const char *const shared[] = {"lease_duration", "death_proof", "http_address"};
+	const char *path = path_of(up, "witness.conf");
+	const char *before = file_read_text_if_exists(path);
+	Settings	settings = {0};
+
+	settings_add(&settings, "name", up->setup.name);
+	settings_add(&settings, "address", up->self.address);
+	for (size_t i = 0; i < lengthof(shared); i++)
+	{
+		const char *value = setup_given_value(&up->setup, psprintf("quorum.%s", shared[i]), NULL);
+
+		if (value != NULL)
+			settings_add(&settings, shared[i], value);
+	}
+	conf_update_file(path, NULL, &settings);
+	if (before != NULL && strcmp(before, file_read_text_if_exists(path)) == 0)
+		return false;
+	reload_witness(up);
+	return true;
+}
+
+/* Start the witness as a daemon that logs to a file. */
+static void
+start_in_background(const Up *up)
+{
+	const char *log = up->setup.server.log != NULL ? up->setup.server.log : path_of(up, "witness.log");
+	pid_t		pid = up_fork();
+	int			fd;
+
+	if (pid != 0)
+	{
+		(void) up_wait_for_child(pid);
+		return;
+	}
+	fd = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+	if (fd < 0 || daemon(1, 0) != 0 || dup2(fd, STDERR_FILENO) < 0)
+		pg_fatal("could not start the witness with log file \"%s\": %m", log);
+	exit(up_exec_server(up));
+}
+
+/*
+ * Start the witness through its systemd unit, or else in the background.  Logs an error and returns
+ * false on failure.
+ */
+bool
+up_witness_start(const Up *up)
+{
+	const char *unit = up->unit;
+	int64		deadline = monotonic_ms() + START_MS;
+
+	if (unit == NULL && strcmp(up->setup.server.directory, PACKAGE_DIRECTORY) == 0 &&
+		access("/run/systemd/system", F_OK) == 0)
+		unit = PACKAGE_UNIT;
+	if (unit == NULL)
+		start_in_background(up);
+	else if (!systemd_control_unit("start", unit))
+		return refuse("could not start unit \"%s\"", "Run this as root.", unit);
+	while (!up_witness_is_running(up) && !interrupted() && monotonic_ms() < deadline)
+		up_sleep(10);
+	return up_witness_is_running(up) ||
+		refuse("the witness has not started", "See its log, witness.log or the journal.");
+}
+
+static bool
+change_membership(PGconn *leader, const char *sql, int count, const char *const *values)
+{
+	PGresult   *result = change_membership_with_retry(leader, sql, count, values, CHANGE_SECONDS,
+													  NULL);
+	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
+
+	if (!done && result != NULL)
+		report_sql_error(result);
+	PQclear(result);
+	return done;
+}
+
+/*
+ * Start a witness that has no state, and add it to the cluster.  With "replace", the lost witness
+ * of that name is removed first.  Logs an error and returns false, or exits, on failure.
+ */
+bool
+up_witness_join(const Up *up, bool replace)
+{
+	CommonOptions common = {.token = token_encode(up_make_token(up)), .no_prompt = true};
+	const char *values[] = {up->setup.name, up->self.address};
+	Survey	   *survey;
+	PGconn	   *leader = survey_connect_leader_or_exit(&survey, &common, 0);
+	const Member *old = replace ? survey_find_member(survey, up->setup.name) : NULL;
+
+	if (old != NULL && old->pg_port != NULL)
+		return refuse("member \"%s\" is a server with data, not a witness",
+					  "Choose another name with --name.", old->name);
+	(void) up_witness_configure(up);
+	file_write_secret(path_of(up, PGQ_PLAIN_SECRET), token_convert_to_witness_keys(up->secret));
+	reload_witness(up);
+	if (old != NULL && !change_membership(leader, "SELECT quorum.remove_member($1)", 1, values))
+		return false;
+	if (!up_start_server(up))
+		return false;
+	printf("adding it as witness \"%s\"\n", up->setup.name);
+	return change_membership(leader, "SELECT quorum.add_member($1, $2, 'witness')", 2, values);
+}

@@ -1,0 +1,111 @@
+# pg_quorum up --exec: the life of a cluster of three, from the first start to the loss of all volumes.
+
+use QuorumTest;
+use QuorumByCommand;
+use QuorumUp;
+use IO::Socket::INET;
+use File::Path qw(make_path);
+
+my $http = PostgreSQL::Test::Cluster::get_free_port();
+my $permit = '--create-before=2999-01-01T00:00:00+01:00';
+my ($second, $third) = map { quotemeta address($_) } 2, 3;
+my $hold = "$token.hold";
+my $hook = qq{psql -Xqc 'CREATE TABLE t (n int)' && echo 'host all all 127.0.0.1/32 scram-sha-256' >>"\$PGDATA/pg_hba.conf" &&}
+  . qq{ echo hook ran && while test -e $hold; do sleep 0.1; done};
+my @first = ('--exec', "--http=127.0.0.1:$http", '-U', 'boss', "--pwfile=$token.password", "--init-command=$hook");
+
+local $ENV{PGUSER} = 'boss';
+append_to_file("$token.password", "it's me\n");
+
+sub http_code
+{
+	my ($path) = @_;
+	my $socket = IO::Socket::INET->new("127.0.0.1:$http") or return 0;
+
+	print $socket "GET $path HTTP/1.0\r\n\r\n";
+	return (readline($socket) // '') =~ m{^HTTP/1.1 (\d+)} ? $1 : 0;
+}
+
+sub as_boss
+{
+	my ($number, $sql) = @_;
+	my (undef, $out, $err) = run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$port{$number}[0] dbname=postgres password='it\\'s me'", '-c', $sql);
+
+	return "$out$err" =~ s/\n$//r;
+}
+
+sub wait_for_rows
+{
+	my ($number) = @_;
+
+	return wait_until("the row on n$number", sub { as_boss($number, 'TABLE t') eq '1' });
+}
+
+# ---- creation needs the consent of all ----
+
+make_path(directory(1) . '/lost+found');
+up_start(1, @first, $permit);
+up_start(2, '--exec');
+ok(up_wait_for(1, qr/$second: it is empty\n.*$third: Connection refused/), 'a majority of empty servers creates nothing');
+is(http_code('/liveness') . ' ' . http_code('/readiness'), '200 503', '... and is alive, but not ready');
+
+append_to_file("$token.other", "another secret, which is long enough for a cluster\n");
+my $pid = up_start(3, '--exec', "--secret-file=$token.other");
+ok(up_wait_for(1, qr/$third: it has another secret/), 'an answer without the secret does not count');
+kill 'TERM', $pid;
+is(up_finish(3), 130, 'SIGTERM ends the wait');
+
+up_start(3, '--exec', members(3, 2, 1), $permit);
+ok(up_wait_for(1, qr/$third: it has another member list/), 'an answer with another member list does not count');
+up_kill(3);
+
+# ---- a creation is complete, or starts over ----
+
+append_to_file($hold, '');
+up_start(3, '--exec');
+up_wait_for(1, qr/hook ran/);
+like(as_boss(1, 'SELECT'), qr/Connection refused/, 'no client connects during the init command');
+up_kill(1, 'only the command');
+up_start(1, @first);
+ok(up_wait_for(1, qr/discarding the unfinished.*--create-before is not set/s), 'a killed creation is discarded');
+is_deeply([ glob(directory(1) . '/*'), QuorumProcesses::inside(directory(1)) ], [], '... with its files and processes');
+up_kill(1);
+
+$pid = up_start(1, @first, $permit);
+up_wait_for(1, qr/hook ran/);
+up_kill(3);
+unlink $hold;
+up_wait_for(2, qr/"n2" is a voter now/);
+like(as_boss($_, 'SELECT'), qr/the cluster is being created/, "n$_ rejects clients while a declared server is missing") for 1, 2;
+is(http_code('/readiness'), 503, '... and the leader is not ready');
+
+up_start(3, '--exec');
+up_wait_for(3, qr/"n3" is a voter now/);
+wait_until('the first write', sub { as_boss(leader(), 'INSERT INTO t VALUES (1)') eq '' });
+ok(wait_for_rows(3), 'the complete cluster has the superuser, table and access rule of its creation');
+is(QuorumProcesses::postmaster_of(directory(1)), $pid, 'the command has become the postmaster');
+ok(wait_until('no agent', sub { !grep { QuorumProcesses::title($_) =~ /^pg_quorum\0up/ } map { QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($_))) } 1 .. 3 }),
+	'... and no agent remains');
+is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
+
+# ---- lost volumes ----
+
+lose_volume(1);
+up_start(1, @first, $permit);
+ok(up_wait_for(1, qr/n1 is not a member any longer.*"n1" is a voter now/s) && wait_for_rows(1), 'the first server is replaced, not created again');
+
+up_kill(3);
+lose_volume($_) for 1, 2;
+up_start($_, '--exec', $permit) for 1, 2;
+up_wait_for(1, qr/$second: it is empty/);
+up_start(3, '--exec', '--secret-file=/nonexistent');
+ok(up_wait_for(1, qr/waiting for a leader, because a cluster exists.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
+like(up_output(3), qr/starting the member with the secret that it has stored/, 'a member starts without the secret file');
+
+lose_volume(3);
+up_kill(1);
+up_start($_, '--exec', '--create-before=2020-01-01') for 1, 3;
+ok(up_wait_for(1, qr/--create-before is in the past.*pg_quorum restore/s), 'after the loss of all volumes, an expired permission creates nothing');
+is_deeply([ glob(directory(1) . '/*') ], [], '... and the directory stays empty');
+
+done_testing();

@@ -1,0 +1,95 @@
+# pg_quorum up without --exec, for two servers and a witness: repeated runs, secret files, and refusals.
+
+use QuorumTest;
+use QuorumByCommand;
+use QuorumUp;
+use Encode qw(encode);
+use File::Path qw(make_path);
+
+my @declared = (members(1, 2), '--witness=' . address(3), '--create-before=@99999999999');
+
+# The exit code and the output of a run.
+sub up
+{
+	my ($number, @options) = @_;
+	my ($rc, $out, $err) = run_it(up_command($number, @declared, @options));
+
+	return "$rc $err$out";
+}
+
+sub file_with
+{
+	my ($contents) = @_;
+	my $path = "$token.file";
+
+	unlink $path;
+	append_to_file($path, $contents);
+	return "--secret-file=$path";
+}
+
+sub member_kinds { return ask(leader(), q{SELECT string_agg(name || ' ' || kind, ', ' ORDER BY name) FROM quorum.members WHERE reachable}) }
+
+# ---- refusals ----
+
+like(up(1, '--secret-file=/nonexistent'), qr/^4 .*could not read secret file/, 'a missing secret is an error');
+like(up(1, file_with($_->[0])), qr/^4 .*cannot be used: .*$_->[1]/, "a secret is rejected: $_->[1]")
+  for [ "hunter2\n", 'fewer than 32' ], [ 'ab' x 40, 'not random' ], [ 'pgq2-secret:' . '0123456789abcdef' x 3, 'hexadecimal' ],
+  [ "\x81\x02" . 'abcdefghij' x 4, 'not ASCII' ];
+like(up(1, "--create-before=$_"), qr/^4 .*is not a date and time/, "--create-before=$_ is rejected") for '1h', '2030-01-01T10:00 soon';
+like(up(1, members(1, 2, 1)), qr/^4 .*is listed twice/, 'an address is listed only once');
+like(up(1, '--wait=1'), qr/^2 .*gave up waiting/, '--wait limits the wait');
+like(up(1, members(1), '--witness=', '--init-command=false'), qr/^1 .*the init command failed/, 'a failed init command is an error');
+is_deeply([ glob(directory(1) . '/*') ], [], '... and leaves nothing');
+
+make_path(directory(4) . '/lost+found/precious');
+like(up(4), qr/^1 .*is not empty, and does not belong to a member/, 'other data is an error');
+ok(-d directory(4) . '/lost+found/precious', '... and is kept');
+
+# ---- creation ----
+
+my $text = slurp_file($secret_file) =~ s/\n//r;
+up_start(1, @declared);
+up_start(2, @declared, file_with(encode('UTF-16', qq{"$text"\r\n})));
+up_start(3, @declared);
+is(up_finish($_) . ' ' . (split /\n/, up_output($_))[-1], '0 changed', "n$_ is up") for 1 .. 3;
+is(member_kinds(), 'n1 voter, n2 voter, n3 witness', 'two servers and a witness, with the secret in any encoding');
+like(slurp_file(directory(3) . '/pg_quorum.secret'), qr/\Apgq2-witness:\w+\n\z/, 'the witness stores only its own key');
+is(up($_), "0 unchanged\n", "a second run changes nothing on n$_") for 1 .. 3;
+
+# ---- settings ----
+
+is(up(2, '--set=work_mem=7MB'), "0 set work_mem\nchanged\n", 'a new setting is a change');
+ok(wait_until('the setting', sub { ask(2, 'SHOW work_mem') eq '7MB' }), '... and takes effect');
+ask(2, q{ALTER SYSTEM SET work_mem = '8MB'});
+is(up(2, '--set=work_mem=7MB'), "0 unchanged\n", 'the same declaration does not undo ALTER SYSTEM');
+like(up(2, '--set=work_mem=much'), qr/^1 .*does not accept the declared settings/, 'an invalid setting is not written');
+is(up(2), "0 reset work_mem\nchanged\n", 'a setting that is no longer declared is removed');
+
+# ---- a new secret ----
+
+my $new_secret = file_with(join '', 'A' .. 'Z', 0 .. 9);
+like(up(1, $new_secret), qr/^0 .*the cluster does not use the secret in.*unchanged/s, 'a changed secret file causes a warning');
+
+# ---- lost and additional nodes ----
+
+lose_volume(3);
+like(up(3), qr/^0 .*adding it as witness.*\nchanged\n\z/s, 'a witness that lost its directory is replaced');
+is(member_kinds(), 'n1 voter, n2 voter, n3 witness', '... and votes');
+
+like(up(5, '--name=n2', '--wait=1'), qr/^2 .*a member named "n2" is running/s, 'a running member is not replaced');
+
+up_start(5, @declared);
+up_wait_for(5, qr/copying/);
+wait_until('a part of the copy', sub { -s directory(5) . '/backup_label' || -e directory(5) . '/standby.signal' });
+up_kill(5);
+unlink directory(5) . '.joining';    # as if the directory were a volume of a container
+like(up(5), qr/^0 .*"n5" is a voter now\nchanged\n\z/s, 'a server that is not listed joins, also after an interrupted copy');
+
+up_kill(5);
+like(up(5), qr/^0 .*starting the server\nchanged\n\z/s, 'a member that is down is started');
+up_kill(5);
+ask(leader(), q{SELECT quorum.remove_member('n5')});
+like(up(5), qr/^1 .*has been removed from its cluster/, 'a removed member is an error');
+ok(-f directory(5) . '/PG_VERSION', '... and keeps its data');
+
+done_testing();
