@@ -291,7 +291,7 @@ configure_new_member(Join *join, const Survey *survey)
 
 	if (join->keeps_configuration)
 		return true;
-	if (join->resumes && same != NULL && !member_is_unresponsive_learner(same))
+	if (join->resumes && same != NULL && !member_is_pending_invitation(same))
 		return true;
 	join->clone.networks = join->networks;
 	join->clone.network_count = join->network_count;
@@ -387,7 +387,7 @@ is_pending_at_own_address(const Join *join)
 {
 	Survey	   *survey = survey_collect(&join->common);
 	const Member *member = survey_find_member(survey, join->clone.name);
-	bool		invited = member != NULL && member_is_unresponsive_learner(member) &&
+	bool		invited = member != NULL && member_is_pending_invitation(member) &&
 		join_has_same_address(join, member);
 
 	survey_free(survey);
@@ -420,7 +420,7 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 		strcmp(member_attributes_get(survey, same).kind, join->kind) != 0)
 		return true;
 	/* An earlier run registered the member with a different address.  Remove that entry first. */
-	if (same != NULL && member_is_unresponsive_learner(same) &&
+	if (same != NULL && member_is_pending_invitation(same) &&
 		!join_has_same_address(join, same) && !remove_member(leader, same->name))
 		return false;
 	printf("adding it as %s \"%s\"\n", join->kind, join->clone.name);
@@ -495,7 +495,7 @@ check_certificate_or_add_as_learner(const Join *join, const Survey *survey, PGco
 	if (error == NULL)
 		return true;
 	learner.kind = learner.attributes.kind = "learner";
-	if ((same == NULL || member_is_unresponsive_learner(same)) &&
+	if ((same == NULL || member_is_pending_invitation(same)) &&
 		!add_member_on_leader(&learner, survey, leader))
 		return false;
 	pg_log_error("\"%s\" stays a learner, because the other members would reject its certificate",

@@ -51,6 +51,6 @@ extern bool join_is_at_leader_site(const Join *join, const Survey *survey);
 extern int	join_list_clone_sources(const Join *join, const Survey *survey, const Member **sources);
 
 extern bool join_has_same_address(const Join *join, const Member *member);
-extern bool member_is_unresponsive_learner(const Member *member);
+extern bool member_is_pending_invitation(const Member *member);
 
 #endif							/* PGQ_JOIN_H */

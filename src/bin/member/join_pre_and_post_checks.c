@@ -84,13 +84,15 @@ join_has_same_address(const Join *join, const Member *member)
 }
 
 /*
- * Return true if the member is a learner that the leader does not hear from.  An earlier run of
- * join leaves such an entry if the new server never responded.
+ * Return true if the member is a learner that has never answered its invitation, as an earlier run
+ * of join may leave it.  The answer contains the PostgreSQL port, so a member that has joined and
+ * was lost has one.
  */
 bool
-member_is_unresponsive_learner(const Member *member)
+member_is_pending_invitation(const Member *member)
 {
-	return !member->reachable && strcmp(member->kind, "learner") == 0;
+	return !member->reachable && strcmp(member->kind, "learner") == 0 &&
+		member_get_members_view_column(member, "pg_port") == NULL;
 }
 
 /*
@@ -142,8 +144,8 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	 * it.  If we have that run's clone, the entry must have our address or be a learner that has
 	 * never responded.  Without the clone, it must meet both conditions.
 	 */
-	if (join->resumes ? join_has_same_address(join, same) || member_is_unresponsive_learner(same) :
-		join_has_same_address(join, same) && member_is_unresponsive_learner(same))
+	if (join->resumes ? join_has_same_address(join, same) || member_is_pending_invitation(same) :
+		join_has_same_address(join, same) && member_is_pending_invitation(same))
 		return true;
 	return refuse("a member named \"%s\" exists already",
 				  same == survey->leader ? "That member is the leader. Choose another name with --name." :
