@@ -11,6 +11,7 @@
 
 #include "bin/base/check_output.h"
 #include "bin/cluster/compare_config.h"
+#include "bin/cluster/leader_connection.h"
 #include "bin/cluster/verify_checksums.h"
 #include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
@@ -411,6 +412,20 @@ check_nodes(const Survey *survey, CheckCounts *report)
 
 /* ---- what else -------------------------------------------------------------------------- */
 
+/* Check the systemd unit of the member on this host, if the options select one. */
+static void
+check_local_unit(const CommonOptions *common, CheckCounts *report)
+{
+	const char *directory = options_with_local_datadir_default(common)->directory;
+	char	   *host;
+	char	   *port;
+
+	if (directory == NULL && common->host == NULL && common->token == NULL)
+		directory = getenv("PGDATA");
+	if (directory != NULL && server_address(directory, &host, &port))
+		systemd_check_member(directory, report);
+}
+
 /* Would a stream be let in?  From this host and as this role only, which is said. */
 static void
 check_streams_from_here(const Survey *survey)
@@ -475,6 +490,7 @@ cmd_check(int argc, char **argv)
 		report_no_leader(survey, &report);
 	check_members(survey, &report);
 	check_nodes(survey, &report);
+	check_local_unit(&common, &report);
 	check_verdict(survey, &report);
 	check_streams_from_here(survey);
 	if (rate_kb == 0)

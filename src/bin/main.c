@@ -5,7 +5,6 @@
  * Not here: what the subcommands do (cmd_*.c).
  */
 #include "bin/base/cli_common.h"
-#include "bin/host/local_server_control.h"
 #include "shared/libpq_env.h"
 
 #include <signal.h>
@@ -129,16 +128,6 @@ on_end(int number)
 static int
 run(int argc, char **argv)
 {
-	static const char *const as_owner[] = {"init", "join", "replace", "restore", "rejoin", "upgrade"};
-
-	for (size_t i = 0; i < lengthof(as_owner); i++)
-	{
-		int			code = strcmp(argv[0], as_owner[i]) == 0 ?
-			fork_as_datadir_owner_if_root(argc, argv) : -1;
-
-		if (code >= 0)
-			return code;
-	}
 	libpq_env_drop_inaccessible_home();
 	for (size_t i = 0; i < lengthof(subcommands); i++)
 	{

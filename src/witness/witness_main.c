@@ -13,6 +13,7 @@
 
 #include "common/pg_prng.h"
 #include "bin/base/file_io.h"
+#include "bin/base/os_user.h"
 #include "bin/base/token.h"
 
 #define OPTIONS_MAX			32
@@ -84,6 +85,21 @@ loop(const Witness *witness)
 	return seen < 0 ? EXIT_DEGRADED : EXIT_FINE;
 }
 
+/* If running as root, become the owner of the directory.  "create" creates a missing one. */
+static void
+switch_to_owner_if_root(const char *directory, bool create)
+{
+	const struct passwd *owner;
+
+	if (geteuid() != 0)
+		return;
+	owner = find_directory_owner_or_exit("witness", directory);
+	if (create && mkdir(directory, 0700) == 0 &&
+		lchown(directory, owner->pw_uid, owner->pw_gid) != 0)
+		pg_fatal("could not change the owner of \"%s\": %m", directory);
+	switch_to_user(owner);
+}
+
 static int
 run(Witness *witness)
 {
@@ -94,6 +110,7 @@ run(Witness *witness)
 	umask(0077);
 	if (witness->token != NULL)
 		secret = token_read_witness_keys(witness->token);
+	switch_to_owner_if_root(witness->directory, true);
 	if (!witness_enter(witness->directory, true) ||
 		!witness_configure(&settings, witness->options, witness->count))
 		return EXIT_USAGE;
@@ -208,7 +225,9 @@ main(int argc, char **argv)
 		return EXIT_USAGE;
 	}
 	if (witness.status)
+	{
+		switch_to_owner_if_root(witness.directory, false);
 		return witness_enter(witness.directory, false) ? witness_status_print() : EXIT_UNREACHABLE;
-	refuse_root("witness");
+	}
 	return run(&witness);
 }

@@ -104,7 +104,7 @@ commands() { echo 'cd /root'; sed -n '/^## Run the witness under systemd/,/^- /s
 [ "$(commands | wc -l)" = 6 ] || fail "witness.md has other commands"
 
 say 'the witness of the package'
-on alpha cat "$data/pgsql_tmp.quorum/secret" | on gamma sh -c 'cat >/root/secret'
+on alpha pg_quorum token -D "$data" --witness | on gamma sh -c 'cat >/root/secret'
 on gamma sh -euc 'dpkg -i /built/pg-quorum_*.deb /built/pg-quorum-witness_*.deb'
 commands | grep -v ^cp | on gamma sh -eux
 as_owner alpha "psql -d postgres -c \"SELECT quorum.add_member('gamma', '10.0.0.3:7432', kind => 'witness')\""
@@ -144,19 +144,34 @@ on alpha sh -c "$drill" >"$work/said" 2>&1 || { cat "$work/said"; fail "the dril
 is_not_told
 wait_until 20 'the unit runs it' is_active alpha "$server"
 
-say 'with the lines of services.md systemd does'
-# add_lines <host> <unit>
-add_lines()
-{
-	sed -n '/^## systemd/,/^## /{/^\[Service\]/,/^```/p}' docs/services.md | grep -v '^```' | on "$1" sh -euc "
-		mkdir /etc/systemd/system/$2.service.d
-		cat >/etc/systemd/system/$2.service.d/member.conf
-		systemctl daemon-reload"
-}
-for name in alpha beta; do add_lines $name postgresql@; done
+say 'after init as root, systemd starts it'
+as_owner alpha pg_quorum check -D "$data" | grep "^WARN $server does not restart"
+wait_until 60 'the cluster is healthy' is_healthy
+leads beta || as_owner alpha pg_quorum switchover -D "$data"
+on beta pg_quorum init -D "$data" --token-file=/root/token --yes
+wait_until 60 'the cluster is healthy' is_healthy
 as_owner beta "$drill" >"$work/said" 2>&1 || { cat "$work/said"; fail "the drill failed"; }
 is_not_told
 wait_until 20 'the unit runs it' is_active beta "$server"
+
+say 'it stays down if its owner stops it'
+wait_until 60 'the cluster is healthy' is_healthy
+as_owner beta "pg_ctlcluster $release main stop"
+is_stopped() { [ "$(on beta systemctl show --property=SubState --value "$server")" = dead ]; }
+wait_until 20 'the unit has stopped' is_stopped
+on beta systemctl start "$server"
+
+say 'root runs the subcommands that need a superuser, with its own files'
+wait_until 60 'the cluster is healthy' is_healthy
+on beta sh -euc "cd /root; umask 077
+	echo 'work_mem = 8MB' >settings
+	echo 'host all app 10.0.0.0/24 scram-sha-256' >rules
+	pg_quorum settings --file=settings --yes
+	pg_quorum hba add --file=rules -D $data
+	pg_quorum token --token-file=token
+	pg_quorum status --token=@token
+	pg_quorum hold name sh -c 'test \$(id -u) = 0'
+	pg_quorum restart --all --yes -D $data"
 
 say 'a host is switched off, and comes back'
 wait_until 60 'the cluster is healthy' is_healthy
@@ -166,17 +181,12 @@ boot_host alpha "$layers" "$volumes"
 wait_until 60 'the cluster is healthy' is_healthy
 is_active alpha "$server"
 
-say 'a unit that somebody has written runs a server'
+say 'init finds the unit of services.md'
 on beta install -d -o postgres /srv/pg
-as_owner beta "/usr/lib/postgresql/$release/bin/initdb -D /srv/pg --auth-local=peer --auth-host=scram-sha-256 && echo port=5433 >>/srv/pg/postgresql.conf"
-printf '[Service]\nType=notify\nUser=postgres\nExecStart=/usr/lib/postgresql/%s/bin/postgres -D /srv/pg\n' "$release" |
+sed -n '/^   \[Unit\]/,/^   WantedBy/s/^   //p' docs/services.md | sed "s,/usr/local/pgsql,/usr/lib/postgresql/$release," |
 	on beta sh -c 'cat >/etc/systemd/system/own.service'
-add_lines beta own
-on beta systemctl start own
-init="pg_quorum init -D /srv/pg --name=own --address=10.0.0.2:7433 --token-file=own --restart --yes"
-! as_owner beta "$init" >"$work/said" 2>&1 || fail "the owner may restart the server"
-obey beta
-as_owner beta "$init"
+on beta pg_quorum init --initdb -D /srv/pg --port=5433 --name=own --address=10.0.0.2:7433 --token-file=/root/own
+is_active beta own
 process=$(main_process beta own)
 on beta sh -c "kill -9 $process"
 wait_until 20 'it is started again after kill -9' is_another beta own "$process"

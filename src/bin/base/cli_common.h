@@ -84,6 +84,7 @@ extern int	default_quorum_port(int pg_port);
 extern bool port_option(const char *value, int *port);
 extern bool valid_network(const char *network);
 extern char *absolute_path(const char *path);
+extern bool is_connection_string(const char *text);
 
 /*
  * Log an error with an optional hint (NULL for none).  The variable arguments are formatted into
@@ -99,9 +100,6 @@ extern int	refuse_exit(const char *message, const char *hint,...) pg_attribute_p
  */
 extern int	refuse_usage(const char *subcommand, const char *message, const char *hint,...)
 			pg_attribute_printf(2, 4);
-
-/* Exit with an error if running as root, because root must not own a server or its files. */
-extern void refuse_root(const char *subcommand);
 
 /* Subcommand entry points.  argv[0] is the subcommand name; the result is the exit code. */
 extern int	cmd_status(int argc, char **argv);
@@ -250,5 +248,6 @@ extern void terminal_print_wrapped(int indent, const char *text);
 extern void terminal_install_control_char_filter(void);
 
 extern void terminal_clear(void);
+extern const char *shell_quote_word(const char *word);
 
 #endif							/* PGQ_CLI_COMMON_H */

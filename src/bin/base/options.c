@@ -230,17 +230,6 @@ default_quorum_port(int pg_port)
 	return pg_port + (pg_port + QUORUM_PORT_OFFSET <= 65535 ? 1 : -1) * QUORUM_PORT_OFFSET;
 }
 
-void
-refuse_root(const char *subcommand)
-{
-	if (geteuid() != 0)
-		return;
-	pg_log_error("\"%s %s\" cannot be run as root", progname, subcommand);
-	pg_log_error_hint("Run it as the user that owns the server, for example: "
-					  "sudo -u postgres %s %s …", progname, subcommand);
-	exit(EXIT_USAGE);
-}
-
 char *
 absolute_path(const char *path)
 {
@@ -251,4 +240,14 @@ absolute_path(const char *path)
 	if (getcwd(here, sizeof(here)) == NULL)
 		pg_fatal("could not get the current directory: %m");
 	return psprintf("%s/%s", here, path);
+}
+
+/*
+ * Return true if a -d argument is a connection string or URI rather than a database name.
+ */
+bool
+is_connection_string(const char *text)
+{
+	return strchr(text, '=') != NULL || strncmp(text, "postgres://", 11) == 0 ||
+		strncmp(text, "postgresql://", 13) == 0;
 }

@@ -15,6 +15,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "os_user.h"
 #include "portability/instr_time.h"
 #include "shared/libpq_env.h"
 
@@ -238,6 +239,8 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 	const char *keywords[64];
 	const char *values[64];
 	int			n = 0;
+	const struct passwd *owner = spec->as_socket_owner ? find_socket_owner(e->host, e->port) : NULL;
+	uid_t		own_uid = geteuid();
 
 	for (PQconninfoOption *o = spec->options; o->keyword != NULL && n < 60; o++)
 	{
@@ -247,6 +250,8 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 			value = e->host;
 		else if (strcmp(o->keyword, "port") == 0)
 			value = e->port;
+		else if (strcmp(o->keyword, "user") == 0 && owner != NULL)
+			value = pg_strdup(owner->pw_name);
 		else if (strcmp(o->keyword, "hostaddr") == 0)
 			continue;
 		else if (strcmp(o->keyword, "replication") == 0 && e->use_walsender)
@@ -265,7 +270,13 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 	e->connect_started_ms = monotonic_ms();
 	if (spec->as_member)
 		libpq_env_hide();
+
+	/* Peer authentication sees the effective user ID at the time of connect(). */
+	if (owner != NULL && seteuid(owner->pw_uid) != 0)
+		pg_log_debug("could not act as the owner of the server: %m");
 	e->conn = PQconnectStartParams(keywords, values, 0);
+	if (owner != NULL && seteuid(own_uid) != 0)
+		pg_fatal("could not restore the effective user ID: %m");
 	if (spec->as_member)
 		libpq_env_restore();
 	if (e->conn == NULL)

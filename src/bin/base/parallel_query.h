@@ -32,6 +32,7 @@ typedef struct ConnSpec
 {
 	SpecSource	source;
 	PQconninfoOption *options;
+	bool		as_socket_owner;	/* root named no role: on a Unix socket, act as its owner */
 	bool		as_member;		/* uses a member's credentials: ignore libpq's environment
 								 * variables */
 	bool		asked_password;
@@ -85,10 +86,6 @@ typedef struct Endpoints
 	Endpoint	list[ENDPOINTS_MAX];
 	int			count;
 } Endpoints;
-
-extern bool is_connection_string(const char *text);
-
-extern const char *shell_quote_word(const char *word);
 
 extern const char *command_line_for_hint(const char *subcommand);
 

@@ -215,3 +215,21 @@ terminal_clear(void)
 	fflush(stdout);
 	(void) write_all(STDOUT_FILENO, clear, strlen(clear));
 }
+
+/*
+ * Quote a word for a POSIX shell.  Returns the argument itself if it needs no quoting.
+ */
+const char *
+shell_quote_word(const char *word)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	if (word[0] != '\0' && word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+									 "0123456789_@%+=:,./-")] == '\0')
+		return word;
+	appendPQExpBufferChar(text, '\'');
+	for (; *word != '\0'; word++)
+		appendPQExpBuffer(text, *word == '\'' ? "'\\''" : "%c", *word);
+	appendPQExpBufferChar(text, '\'');
+	return text->data;
+}

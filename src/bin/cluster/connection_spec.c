@@ -478,34 +478,6 @@ warn_if_port_count_differs(const char *hosts, const char *ports)
 }
 
 /*
- * Return true if a -d argument is a connection string or URI rather than a database name.
- */
-bool
-is_connection_string(const char *text)
-{
-	return strchr(text, '=') != NULL || strncmp(text, "postgres://", 11) == 0 ||
-		strncmp(text, "postgresql://", 13) == 0;
-}
-
-/*
- * Quote a word for a POSIX shell.  Returns the argument itself if it needs no quoting.
- */
-const char *
-shell_quote_word(const char *word)
-{
-	PQExpBuffer text = createPQExpBuffer();
-
-	if (word[0] != '\0' && word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-									 "0123456789_@%+=:,./-")] == '\0')
-		return word;
-	appendPQExpBufferChar(text, '\'');
-	for (; *word != '\0'; word++)
-		appendPQExpBuffer(text, *word == '\'' ? "'\\''" : "%c", *word);
-	appendPQExpBufferChar(text, '\'');
-	return text->data;
-}
-
-/*
  * Format the user's connection options for use in a hint, each preceded by a space.  A literal
  * token is a secret, so it is shown as TOKEN; a token file is shown by name.
  */
@@ -605,6 +577,8 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 	if (spec->as_member &&
 		(common->username != NULL || (common->host != NULL && common->host[0] == '/')))
 		connspec_set_option(spec, "channel_binding", "prefer");
+	spec->as_socket_owner = geteuid() == 0 && common->username == NULL && getenv("PGUSER") == NULL &&
+		!has_explicit_role(spec);
 	connspec_set_option(spec, "target_session_attrs", "any");
 	connspec_set_option(spec, "fallback_application_name", "pg_quorum");
 	if (endpoints != NULL)

@@ -297,6 +297,8 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 	bool		as_member;
 	bool		may_need_password;	/* the user's role might need a password on that server */
 
+	continue_as_server_owner(common, NULL);
+
 	/* Do not use the user's database for the survey: the extension may be in another one. */
 	if (common->dbname != NULL && !is_connection_string(common->dbname))
 	{
@@ -370,6 +372,7 @@ options_with_local_datadir_default(const CommonOptions *common)
 		return common;
 	if (local.directory != NULL)
 		return &local;
+	continue_as_server_owner(common, NULL);
 	append_conninfo_keyword(text, "dbname", "postgres");
 	append_conninfo_keyword(text, "connect_timeout", "3");
 	if (common->port != NULL)

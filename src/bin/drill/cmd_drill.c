@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "bin/cluster/member_survey.h"
+#include "bin/host/local_server_control.h"
 
 #define QUERY_TIMEOUT_MS		20000
 #define CLEAN_UP_SECONDS		60	/* time limit for dropping the drill's schema */
@@ -555,6 +556,7 @@ cmd_drill(int argc, char **argv)
 	if (!confirm_drill(&options, survey) ||
 		(options.report != NULL && (report = open_report_file(options.report, &created)) < 0))
 		return EXIT_DEGRADED;
+	continue_as_server_owner(&options.common, NULL);	/* to start a killed server */
 	code = run_drill(&options, survey, report);
 
 	/* Remove the report file if we created it but wrote nothing. */

@@ -68,12 +68,9 @@ can_start_server(const LocalServer *server, const char *unit)
 static bool
 unit_restarts_automatically(const char *unit)
 {
-	const char *arguments[] = {"/usr/bin/env", "systemctl", "show", "--property=Restart", "--value",
-	unit, NULL};
-	char	   *response;
+	const char *restart = systemd_unit_property(unit, "Restart");
 
-	return ask_program(arguments, &response) && response != NULL &&
-		strcmp(response, "no") != 0 && strcmp(response, "on-success") != 0;
+	return restart[0] != '\0' && strcmp(restart, "no") != 0 && strcmp(restart, "on-success") != 0;
 }
 
 /*

@@ -68,8 +68,9 @@ config_system_value(const char *directory, const char *name)
 	return value_in(psprintf("%s/postgresql.auto.conf", directory), name);
 }
 
-static bool
-same_directory(const char *a, const char *b)
+/* Return true if both paths exist and lead to the same directory. */
+bool
+is_same_directory(const char *a, const char *b)
 {
 	struct stat of_a;
 	struct stat of_b;
@@ -100,7 +101,7 @@ find_config_directory(LocalServer *server)
 			access(psprintf("%s/postgresql.conf", config), R_OK) != 0)
 			continue;
 		data = config_value(config, "data_directory");
-		if (data != NULL && same_directory(data, server->directory))
+		if (data != NULL && is_same_directory(data, server->directory))
 			server->config_directory = config;
 	}
 	if (dir != NULL)

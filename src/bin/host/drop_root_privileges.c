@@ -3,19 +3,18 @@
  *	  Drop root privileges, keeping a root helper process for systemctl.
  *
  * Root must not own a server or its files, but only root can restart a server that systemd manages.
- * If root runs a subcommand that works on a data directory, we therefore fork.  The child switches
- * to the owner of the data directory and executes the subcommand.  The parent stays root and serves
- * the child's requests on a socket pair: it starts, stops or restarts a systemd unit of that owner,
- * and renames the token file into place.
+ * A subcommand that works on a data directory, or needs the owner's database role, therefore forks
+ * if root runs it.  The child switches to the owner and continues.  The parent stays root and
+ * serves the child's requests on a socket pair: it controls a systemd unit of that owner, and
+ * renames the token file into place.
  *
- * Files named on the command line may be accessible to root only, so they are read or opened before
- * the fork.
+ * Files named on the command line may be accessible to root only, so subcommands read or open them
+ * before the switch.
  */
 #include "local_server_control.h"
 
 #include <fcntl.h>
-#include <grp.h>
-#include <pwd.h>
+#include <poll.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -23,95 +22,28 @@
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
+#include "bin/base/os_user.h"
+#include "bin/base/parallel_query.h"
 
-#define DEFAULT_OWNER	"postgres"
-#define REQUEST_SIZE	256
+#define REQUEST_SIZE	320
+#define POLL_MS			20
 
-/* asks the root helper to rename the token file into place; other requests are "ACTION UNIT" */
-#define INSTALL_TOKEN_REQUEST		"keep token"
+/*
+ * Requests have the form "ACTION UNIT", except for these two.  The helper answers each request
+ * with "y" or "n".  A cancel request ends the wait for systemctl, and has no answer of its own.
+ */
+#define INSTALL_TOKEN_REQUEST	"keep token"
+#define CANCEL_REQUEST			"cancel"
 
-static int	helper_socket = -1;	/* connection to the root helper; -1 = none */
-static const struct passwd *owner;
+static int	helper_socket = -1; /* either end of the socket pair; -1 = no helper */
+static pid_t child_pid;
+static uid_t owner_uid;
+static const char *owner_name;
 static const char *token_path = NULL;
 static char *token_temp_path;	/* used until the token is completely written */
 static int	token_fd = -1;
 
-/*
- * Return the value of an option such as -D or --pgdata from a command line that has not been parsed
- * yet, or NULL if it is absent.  The last occurrence wins.
- */
-static const char *
-find_option_value(int argc, char **argv, const char *name, char letter)
-{
-	size_t		length = strlen(name);
-	const char *value = NULL;
-
-	for (int i = 1; i < argc; i++)
-	{
-		if (strncmp(argv[i], "--", 2) == 0 && strncmp(argv[i] + 2, name, length) == 0)
-		{
-			if (argv[i][2 + length] == '=')
-				value = argv[i] + 3 + length;
-			else if (argv[i][2 + length] == '\0' && i + 1 < argc)
-				value = argv[i + 1];
-		}
-		else if (letter != '\0' && argv[i][0] == '-' && argv[i][1] == letter)
-			value = argv[i][2] != '\0' ? argv[i] + 2 : i + 1 < argc ? argv[i + 1] : value;
-	}
-	return value;
-}
-
-/*
- * Return the owner of the directory or, if it does not exist yet, of its nearest existing ancestor.
- * If that is root, return the "postgres" user that packages create.  Returns NULL if there is no
- * such user.
- */
-static const struct passwd *
-find_directory_owner(const char *directory)
-{
-	char	   *path = absolute_path(directory);
-	struct stat st;
-
-	while (path[0] != '\0' && stat(path, &st) != 0)
-		*strrchr(path, '/') = '\0';
-	if (path[0] != '\0' && st.st_uid != 0)
-		return getpwuid(st.st_uid);
-	return getpwnam(DEFAULT_OWNER);
-}
-
 /* ---- root helper process ---- */
-
-/*
- * Return true if the action is start, stop or restart and the unit is a well-formed service name
- * that is safe to put on a command line.
- */
-static bool
-is_valid_systemctl_request(const char *action, const char *unit)
-{
-	static const char *const actions[] = {"start", "stop", "restart"};
-	size_t		length = strlen(unit);
-
-	if (unit[0] == '-' || length < 9 || strcmp(unit + length - 8, ".service") != 0 ||
-		strspn(unit, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789@:._\\-") != length)
-		return false;
-	for (size_t i = 0; i < lengthof(actions); i++)
-	{
-		if (strcmp(action, actions[i]) == 0)
-			return true;
-	}
-	return false;
-}
-
-/* Return a property of a systemd unit, or an empty string on failure. */
-static const char *
-get_unit_property(const char *property, const char *unit)
-{
-	const char *arguments[] = {SYSTEMCTL, "show", psprintf("--property=%s", property), "--value",
-	unit, NULL};
-	char	   *value;
-
-	return ask_program(arguments, &value) && value != NULL ? value : "";
-}
 
 /* Return true if the process runs under the user ID of the data directory's owner. */
 static bool
@@ -126,7 +58,7 @@ runs_as_owner(const char *pid)
 		found = sscanf(text, "Uid: %u", &user) == 1;
 	if (status != NULL)
 		fclose(status);
-	return found && user == owner->pw_uid;
+	return found && user == owner_uid;
 }
 
 /*
@@ -140,29 +72,40 @@ runs_as_owner(const char *pid)
 static bool
 is_unit_of_owner(const char *unit)
 {
-	const char *pid = get_unit_property("MainPID", unit);
+	const char *pid = systemd_unit_property(unit, "MainPID");
 
 	if (atoi(pid) > 0)
 		return runs_as_owner(pid);
-	return strcmp(get_unit_property("User", unit), owner->pw_name) == 0 ||
-		strncmp(unit, "postgresql@", 11) == 0;
+	return strcmp(systemd_unit_property(unit, "User"), owner_name) == 0 ||
+		is_debian_unit(unit);
 }
 
-/* Output callback: pass a message of systemctl on to the user. */
-static bool
-print_to_stderr(const char *line, void *arg)
-{
-	(void) arg;
-	fprintf(stderr, "%s\n", line);
-	return true;
-}
-
+/*
+ * Run "systemctl ACTION UNIT", and return true if it succeeds.  A cancel request terminates
+ * systemctl, but not the job that it has queued.
+ */
 static bool
 run_systemctl(const char *action, const char *unit)
 {
 	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
+	struct pollfd request = {helper_socket, POLLIN, 0};
+	int			status = 0;
+	pid_t		pid = fork();
 
-	return hear_program(arguments, print_to_stderr, NULL);
+	if (pid == 0)
+	{
+		execv(arguments[0], (char *const *) arguments);
+		_exit(127);
+	}
+	while (pid > 0 && waitpid(pid, &status, WNOHANG) == 0)
+	{
+		if (poll(&request, 1, POLL_MS) > 0)
+		{
+			(void) kill(pid, SIGKILL);
+			request.fd = -1;
+		}
+	}
+	return pid > 0 && status == 0;
 }
 
 /*
@@ -189,29 +132,57 @@ execute_root_request(char *request)
 	if (unit == NULL)
 		return false;
 	*unit++ = '\0';
-	return is_valid_systemctl_request(request, unit) && is_unit_of_owner(unit) &&
-		run_systemctl(request, unit);
+	if (!is_valid_unit_name(unit) || !is_unit_of_owner(unit))
+		return false;
+	if (strcmp(request, ADD_DROP_IN_ACTION) == 0)
+		return systemd_write_drop_in(unit);
+	if (strcmp(request, REMOVE_DROP_IN_ACTION) == 0)
+		return systemd_remove_drop_in(unit);
+	return (strcmp(request, "start") == 0 || strcmp(request, "stop") == 0 ||
+			strcmp(request, "restart") == 0) && run_systemctl(request, unit);
 }
 
 /*
- * Serve the child's requests until it closes the socket, then wait for it and return its exit code.
+ * Signal handler: forward a signal that was sent with kill() to the child.  Signals from the
+ * terminal reach the child directly.
  */
-static int
-root_helper_main(int socket, pid_t pid)
+static void
+forward_signal(int number, siginfo_t *info, void *context)
 {
+	int			saved_errno = errno;
+
+	(void) context;
+	if (info->si_code == SI_USER)
+		(void) kill(child_pid, number);
+	errno = saved_errno;
+}
+
+/*
+ * Serve the child's requests until it closes the socket, then exit with the child's exit code.
+ */
+static void
+root_helper_main(void)
+{
+	struct sigaction forward = {.sa_sigaction = forward_signal,
+	.sa_flags = SA_SIGINFO | SA_RESTART};
 	char		request[REQUEST_SIZE];
 	ssize_t		length;
 	int			status = 0;
 
-	signal(SIGINT, SIG_IGN);	/* the child handles Ctrl-C, and we exit after it */
-	while ((length = recv(socket, request, sizeof(request) - 1, 0)) > 0)
+	(void) sigaction(SIGINT, &forward, NULL);
+	(void) sigaction(SIGTERM, &forward, NULL);
+	(void) sigaction(SIGHUP, &forward, NULL);
+	while ((length = recv(helper_socket, request, sizeof(request) - 1, 0)) > 0)
 	{
 		request[length] = '\0';
-		(void) send(socket, execute_root_request(request) ? "y" : "n", 1, MSG_NOSIGNAL);
+		if (strcmp(request, CANCEL_REQUEST) != 0)
+			(void) send(helper_socket, execute_root_request(request) ? "y" : "n", 1, MSG_NOSIGNAL);
 	}
-	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-		;
-	return WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_DEGRADED;
+	(void) waitpid(child_pid, &status, 0);
+	if (token_fd >= 0)
+		(void) unlink(token_temp_path); /* the child never wrote a token */
+	fflush(NULL);
+	_exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_DEGRADED);
 }
 
 /*
@@ -235,111 +206,123 @@ open_token_file(const char *path)
 		pg_fatal("could not write \"%s\": %m", path);
 }
 
-/*
- * Replace each "@FILE" argument by the contents of that file, which may be readable by root only.
- */
-static void
-expand_file_arguments(int argc, char **argv)
-{
-	for (int i = 1; i < argc; i++)
-	{
-		char	   *text = argv[i][0] == '@' ? file_read_normalized(argv[i] + 1) : NULL;
-
-		if (text != NULL)
-			argv[i] = text;
-	}
-}
-
 /* ---- unprivileged process ---- */
 
-/*
- * Irrevocably switch to the given user, and set HOME, USER and LOGNAME to match.  Exits on failure.
- */
+/* Fork, and return in a child that runs as the given user.  The parent becomes the root helper. */
 static void
-switch_to_user(const struct passwd *owner)
+fork_as_user(const struct passwd *owner, const char *token_file)
 {
-	if (initgroups(owner->pw_name, owner->pw_gid) != 0 || setgid(owner->pw_gid) != 0 ||
-		setuid(owner->pw_uid) != 0 || setuid(0) == 0)
-		pg_fatal("could not become user \"%s\": %m", owner->pw_name);
-	setenv("HOME", owner->pw_dir, 1);
-	setenv("USER", owner->pw_name, 1);
-	setenv("LOGNAME", owner->pw_name, 1);
-}
-
-/*
- * If running as root, fork a child that continues as the owner of the data directory (-D or
- * PGDATA).
- *
- * Returns -1 if the caller should go on to execute the subcommand: in the child, or if we did not
- * fork.  The parent acts as the root helper until the child exits, and returns the child's exit
- * code.
- */
-int
-fork_as_datadir_owner_if_root(int argc, char **argv)
-{
-	const char *directory = find_option_value(argc, argv, "pgdata", 'D');
-	const char *token_file = find_option_value(argc, argv, "token-file", '\0');
 	int			sockets[2];
-	pid_t		pid;
 
-	if (directory == NULL)
-		directory = getenv("PGDATA");
-	if (geteuid() != 0 || directory == NULL)
-		return -1;
-	owner = find_directory_owner(directory);
-	if (owner == NULL || owner->pw_uid == 0)
-		return -1;				/* the subcommand's refuse_root() call reports this */
+	owner_uid = owner->pw_uid;
+	owner_name = pg_strdup(owner->pw_name);
 	if (token_file != NULL)
 		open_token_file(token_file);
-	expand_file_arguments(argc, argv);
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) != 0)
 		pg_fatal("could not create a socket: %m");
 	fflush(NULL);
-	pid = fork();
-	if (pid < 0)
+	child_pid = fork();
+	if (child_pid < 0)
 		pg_fatal("could not start another process: %m");
-	if (pid > 0)
-	{
-		int			code;
-
-		close(sockets[1]);
-		code = root_helper_main(sockets[0], pid);
-		if (token_fd >= 0)
-			(void) unlink(token_temp_path);	/* the child never wrote a token */
-		return code;
-	}
-	close(sockets[0]);
-	helper_socket = sockets[1];
+	helper_socket = sockets[child_pid == 0];
+	close(sockets[child_pid != 0]);
+	if (child_pid > 0)
+		root_helper_main();
 	switch_to_user(owner);
-	pg_log_info("going on as user \"%s\"", owner->pw_name);
-	return -1;
 }
 
 /*
- * Send a request to the root helper and wait for the reply.  Returns false if the request failed or
- * there is no helper.
+ * If running as root, continue as the owner of the data directory, which need not exist yet.
+ * token_file is the value of --token-file, or NULL.  Exits if there is no suitable user.
+ */
+void
+continue_as_owner(const char *subcommand, const char *directory, const char *token_file)
+{
+	const struct passwd *owner;
+
+	if (geteuid() != 0)
+		return;
+	systemd_load_server_units();	/* without D-Bus, only root can query systemd */
+	owner = find_directory_owner_or_exit(subcommand, directory);
+	fork_as_user(owner, token_file);
+	pg_log_info("going on as user \"%s\"", owner_name);
+}
+
+/*
+ * If running as root, continue as the owner of the local server that the connection options select,
+ * so that peer authentication accepts our sessions and those of the programs that we run.  Does
+ * nothing if the options name a role, a token or another host.  token_file is the value of
+ * --token-file, or NULL.
+ */
+void
+continue_as_server_owner(const CommonOptions *common, const char *token_file)
+{
+	const char *directory = common->directory;
+	char	   *host = common->host;
+	char	   *port = common->port;
+	const struct passwd *owner;
+
+	if (geteuid() != 0 || common->username != NULL || common->token != NULL ||
+		getenv("PGUSER") != NULL || getenv("PGSERVICE") != NULL ||
+		(common->dbname != NULL && is_connection_string(common->dbname)))
+		return;
+	if (directory == NULL && port == NULL && getenv("PGHOST") == NULL)
+		directory = getenv("PGDATA");
+	if (directory != NULL && host == NULL)
+		(void) server_address(directory, &host, &port);
+	owner = find_socket_owner(host != NULL ? host : getenv("PGHOST"),
+							  port != NULL ? port : getenv("PGPORT"));
+	if (owner != NULL)
+		fork_as_user(owner, token_file);
+}
+
+/* Return true if root started this command, so that root_helper_request() can succeed. */
+bool
+has_root_helper(void)
+{
+	return helper_socket >= 0;
+}
+
+/*
+ * Send a request to the root helper and wait for the answer.  Returns false if the request fails or
+ * we are interrupted.  If "starting" is not NULL, returns true as soon as that server counts as
+ * started.
  */
 static bool
-send_root_request(const char *verb, const char *argument)
+send_root_request(const char *request, const LocalServer *starting)
 {
-	char		request[REQUEST_SIZE];
+	struct pollfd reply = {helper_socket, POLLIN, 0};
+	bool		cleaning_up = interrupted();
+	bool		started = false;
+	int64		since = monotonic_ms();
 	char		answer = 'n';
-	int			length = snprintf(request, sizeof(request), "%s%s", verb, argument);
 
-	return helper_socket >= 0 && length < (int) sizeof(request) &&
-		send(helper_socket, request, length, MSG_NOSIGNAL) == length &&
-		recv(helper_socket, &answer, 1, 0) == 1 &&
-		answer == 'y';
+	if (!has_root_helper() || strlen(request) >= REQUEST_SIZE ||
+		send(helper_socket, request, strlen(request), MSG_NOSIGNAL) < 0)
+		return false;
+	while (poll(&reply, 1, POLL_MS) <= 0)
+	{
+		started = server_listens_as_standby(starting, since);
+		if (started || (interrupted() && !cleaning_up))
+		{
+			(void) send(helper_socket, CANCEL_REQUEST, strlen(CANCEL_REQUEST), MSG_NOSIGNAL);
+			break;
+		}
+	}
+	while (recv(helper_socket, &answer, 1, 0) < 0 && errno == EINTR)
+		;
+	return started || answer == 'y';
 }
 
 /*
- * Have the root helper run "systemctl ACTION UNIT", where the action is start, stop or restart.
- * Returns false if that fails or the command was not started by root.
+ * Have the root helper apply an action to a unit: start, stop, restart, ADD_DROP_IN_ACTION or
+ * REMOVE_DROP_IN_ACTION.  "starting" is the server that the action starts, or NULL.  Returns false
+ * if the action fails or there is no helper.
  */
 bool
-root_helper_run_systemctl(const char *action, const char *unit)
+root_helper_request(const char *action, const char *unit, const LocalServer *starting)
 {
-	return send_root_request(psprintf("%s ", action), unit);
+	return send_root_request(psprintf("%s %s", action, unit), starting);
 }
 
 /*
@@ -356,7 +339,7 @@ write_token_to_preopened_file(const char *path, const char *text)
 		return false;
 	if (ftruncate(token_fd, 0) != 0 || lseek(token_fd, 0, SEEK_SET) != 0 ||
 		write(token_fd, text, length) != (ssize_t) length || fsync(token_fd) != 0 ||
-		!send_root_request(INSTALL_TOKEN_REQUEST, ""))
+		!send_root_request(INSTALL_TOKEN_REQUEST, NULL))
 		pg_fatal("could not write \"%s\": %m", path);
 	return true;
 }

@@ -14,11 +14,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/username.h"
 #include "bin/base/parallel_query.h"
 #include "bin/base/file_io.h"
 #include "member_config_files.h"
 
 #define OUTPUT_KEPT 16384
+#define START_MS 300000			/* as "pg_ctl -t" below */
 #define QUERIES_MS 10000		/* a standby that has not answered by then need not */
 
 char *
@@ -93,9 +95,12 @@ split_lines(PQExpBuffer pending, PQExpBuffer kept, bool (*on_line) (const char *
 	}
 }
 
-/* Has the server begun to work for which a program waits? */
-static bool
-is_enough(const LocalServer *server, int64 since)
+/*
+ * Return true if a standby that was started at "since" (monotonic_ms()) counts as started although
+ * it accepts no queries yet.  Returns false if server is NULL.
+ */
+bool
+server_listens_as_standby(const LocalServer *server, int64 since)
 {
 	return server != NULL && server->standby_port != 0 && monotonic_ms() - since > QUERIES_MS &&
 		!port_is_free(server->standby_port);
@@ -131,7 +136,7 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 		/* A server it started may keep the pipe open: its own end is what counts. */
 		if (ended)
 			break;
-		if (is_enough(waits_for, since) && kill(pid, SIGTERM) == 0)
+		if (server_listens_as_standby(waits_for, since) && kill(pid, SIGTERM) == 0)
 		{
 			(void) waitpid(pid, &status, 0);
 			status = 0;
@@ -268,32 +273,85 @@ run_ctl(const LocalServer *server, const char *action)
 	return started;
 }
 
+/*
+ * Wait until a server that systemd has started accepts connections.  For a unit of type "simple",
+ * systemctl returns before that.  Returns false if the server does not run.
+ */
+static bool
+wait_for_unit_start(const LocalServer *server)
+{
+	int64		since = monotonic_ms();
+	bool		has_run = false;
+
+	while (!interrupted() && monotonic_ms() - since < START_MS)
+	{
+		char	   *host;
+		char	   *port;
+		bool		runs = server_address(server->directory, &host, &port);
+		const char *status = pid_file_line(server->directory, 8);
+
+		if (runs && status != NULL && (strncmp(status, "ready", 5) == 0 || strncmp(status, "standby", 7) == 0))
+			return true;
+		if (runs && server_listens_as_standby(server, since))
+			return true;
+		if (!runs && (has_run || monotonic_ms() - since > QUERIES_MS))
+			break;
+		has_run |= runs;
+		pg_usleep(100 * 1000);
+	}
+	return false;
+}
+
+/* Run "systemctl start" or "systemctl restart" for the server.  Returns true on success. */
+static bool
+run_unit(const LocalServer *server, const char *action, const char *unit)
+{
+	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
+
+	return has_root_helper() ? root_helper_request(action, unit, server) :
+		run(arguments, NULL, NULL, createPQExpBuffer(), server);
+}
+
+static bool
+report_unit_failure(const char *unit)
+{
+	return !interrupted() &&
+		refuse("systemd unit \"%s\" did not start the server",
+			   psprintf("See the server log, and \"journalctl -u %s\".", unit), unit);
+}
+
+/* Start or stop the server as its owner, without systemd. */
+static bool
+run_without_unit(const LocalServer *server, const char *action)
+{
+	return server->config_directory != NULL ? run_ctlcluster(server, action) :
+		run_ctl(server, action);
+}
+
 /* The unit neither stops nor restarts a server that its owner has started. */
 static void
-tell_of_unit(const char *unit)
+tell_of_unit(const LocalServer *server, const char *unit)
 {
-	char	   *cluster = pg_strdup(strchr(unit, '@') + 1);
-
-	*strrchr(cluster, '.') = '\0';
 	pg_log_warning("systemd does not run this server: only root may start it there");
 	pg_log_warning_hint("When this command is done, run this as root: "
-						"pg_ctlcluster %s stop && systemctl start %s", cluster, unit);
+						"runuser -u %s -- %s -D %s stop && systemctl start %s",
+						get_user_name_or_exit(progname), shell_quote_word(program("pg_ctl")),
+						shell_quote_word(server->directory), unit);
 }
 
 bool
 server_start(const LocalServer *server)
 {
-	const char *unit = systemd_unit_of_debian_cluster(server);
+	const char *unit = systemd_unit_of_server(server);
 
-	if (server->config_directory == NULL)
-		return run_ctl(server, "start");
-	if (unit != NULL && systemd_control_unit("start", unit) &&
-		systemd_unit_of_running_server(server) != NULL)
-		return true;
-	if (!run_ctlcluster(server, "start"))
+	if (unit != NULL && run_unit(server, "start", unit))
+		return wait_for_unit_start(server) || report_unit_failure(unit);
+	if (unit != NULL && has_root_helper())
+		return report_unit_failure(unit);
+	if (!run_without_unit(server, "start"))
 		return false;
 	if (unit != NULL)
-		tell_of_unit(unit);
+		tell_of_unit(server, unit);
 	return true;
 }
 
@@ -301,12 +359,19 @@ bool
 server_restart(const LocalServer *server)
 {
 	const char *unit = systemd_unit_of_running_server(server);
+	char	   *host;
+	char	   *port;
 
+	/* If the server runs outside its unit, this is the opportunity to move it there. */
+	if (unit == NULL && has_root_helper() && systemd_unit_of_server(server) != NULL)
+		return (!server_address(server->directory, &host, &port) || server_stop(server)) &&
+			server_start(server);
 	if (unit == NULL)
-		return server->config_directory ? run_ctlcluster(server, "restart") :
-			run_ctl(server, "restart");
-	if (systemd_control_unit("restart", unit))
-		return true;
+		return run_without_unit(server, "restart");
+	if (run_unit(server, "restart", unit))
+		return wait_for_unit_start(server) || report_unit_failure(unit);
+	if (has_root_helper())
+		return report_unit_failure(unit);
 	return refuse("systemd runs this server, and only root may restart it",
 				  psprintf("Run this as root, then the same again: systemctl restart %s", unit));
 }
@@ -314,7 +379,9 @@ server_restart(const LocalServer *server)
 bool
 server_stop(const LocalServer *server)
 {
-	return server->config_directory ? run_ctlcluster(server, "stop") : run_ctl(server, "stop");
+	const char *unit = systemd_unit_of_running_server(server);
+
+	return (unit != NULL && systemd_control_unit("stop", unit)) || run_without_unit(server, "stop");
 }
 
 char *

@@ -8,6 +8,7 @@
 #ifndef PGQ_LOCAL_SERVER_CONTROL_H
 #define PGQ_LOCAL_SERVER_CONTROL_H
 
+#include "bin/base/check_output.h"
 #include "bin/base/cli_common.h"
 
 /* ---- local.c ------------------------------------------------------------ */
@@ -22,6 +23,7 @@ typedef struct LocalServer
 								 * executable */
 	const char *log;			/* log file or directory (--log); NULL = server.log in the data
 								 * directory */
+	const char *unit;			/* systemd unit (--unit); NULL = find it */
 	int			standby_port;	/* if not 0, the server counts as started once it listens on this
 								 * quorum port; for a standby that might refuse queries for hours */
 } LocalServer;
@@ -67,13 +69,7 @@ extern bool server_start(const LocalServer *server);
 extern bool server_restart(const LocalServer *server);
 extern bool server_stop(const LocalServer *server);
 
-/* The first arguments of a program call that runs systemctl, found through PATH. */
-#define SYSTEMCTL "/usr/bin/env", "systemctl"
-
-extern char *systemd_unit_of_running_server(const LocalServer *server);
-
-extern char *systemd_unit_of_debian_cluster(const LocalServer *server);
-extern bool systemd_control_unit(const char *action, const char *unit);
+extern bool server_listens_as_standby(const LocalServer *server, int64 since);
 
 /* Return line "number" (from 1) of postmaster.pid, or NULL if the file or line does not exist. */
 extern char *pid_file_line(const char *directory, int number);
@@ -126,10 +122,43 @@ extern char *config_value(const char *config_directory, const char *name);
  */
 extern char *config_system_value(const char *directory, const char *name);
 
-/* ---- drop_root_privileges.c ------------------------------------------------------- */
+extern bool is_same_directory(const char *a, const char *b);
 
-extern int	fork_as_datadir_owner_if_root(int argc, char **argv);
-extern bool root_helper_run_systemctl(const char *action, const char *unit);
+/* ---- systemd_unit_control.c --------------------------------------------- */
+
+/* The first arguments of a program call that runs systemctl, found through PATH. */
+#define SYSTEMCTL "/usr/bin/env", "systemctl"
+
+/* Option table entry for --unit. */
+#define UNIT_OPTION(server) CUSTOM_OPTION("unit", 0, option_set_unit, &(server)->unit)
+#define UNIT_HELP \
+	"      --unit=NAME        systemd unit of the server (default: the one that names\n" \
+	"                         its data directory)\n"
+
+extern bool option_set_unit(const Option *option, char *value);
+extern bool is_valid_unit_name(const char *unit);
+extern bool is_debian_unit(const char *unit);
+extern const char *systemd_unit_property(const char *unit, const char *property);
+extern void systemd_load_server_units(void);
+extern char *systemd_unit_of_running_server(const LocalServer *server);
+extern const char *systemd_unit_of_server(const LocalServer *server);
+extern bool systemd_control_unit(const char *action, const char *unit);
+extern bool systemd_write_drop_in(const char *unit);
+extern bool systemd_remove_drop_in(const char *unit);
+extern bool systemd_enable_restart(const LocalServer *server);
+extern void systemd_disable_restart(const LocalServer *server);
+extern void systemd_check_member(const char *directory, CheckCounts *report);
+
+/* ---- drop_root_privileges.c --------------------------------------------- */
+
+#define ADD_DROP_IN_ACTION		"add-drop-in"
+#define REMOVE_DROP_IN_ACTION	"remove-drop-in"
+
+extern void continue_as_owner(const char *subcommand, const char *directory,
+							  const char *token_file);
+extern void continue_as_server_owner(const CommonOptions *common, const char *token_file);
+extern bool has_root_helper(void);
+extern bool root_helper_request(const char *action, const char *unit, const LocalServer *starting);
 extern bool write_token_to_preopened_file(const char *path, const char *text);
 
 #endif							/* PGQ_LOCAL_SERVER_CONTROL_H */

@@ -2,15 +2,101 @@
  * systemd_unit_control.c
  *	  Find and control the systemd unit of a local server.
  *
- * A server that systemd manages must be restarted with systemctl.  After "pg_ctl restart", systemd
- * would no longer supervise it.
+ * A server that has a unit must be started, stopped and restarted with systemctl.  After "pg_ctl
+ * start", systemd would not supervise it, and "systemctl stop" would have no effect.
+ *
+ * The unit of a running server is found through its control group.  The unit of a stopped server is
+ * Debian's postgresql@VERSION-NAME, or the service that runs PostgreSQL on the data directory.
+ *
+ * Distributions do not restart a server whose postmaster was killed.  A member always starts as a
+ * standby, so a restart is safe, and we enable it with a drop-in file.
  */
 #include "local_server_control.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
 #include "bin/base/cli_common.h"
+#include "fe_utils/simple_list.h"
+
+#define DROP_IN_DIRECTORY	"/etc/systemd/system/%s.d"
+
+/* The name sorts before override.conf, so that "systemctl edit" takes precedence. */
+#define DROP_IN_FILE		DROP_IN_DIRECTORY "/10-pg_quorum.conf"
+
+#define UNIT_PROPERTIES		"--property=Id,ExecStart,Environment,EnvironmentFiles"
+
+/* A service that runs postgres, postmaster or pg_ctl. */
+typedef struct ServerUnit
+{
+	struct ServerUnit *next;
+	char	   *name;
+	char	   *bindir;			/* directory of that program, with links resolved */
+	char	   *directory;		/* data directory */
+} ServerUnit;
+
+static ServerUnit *server_units = NULL;
+
+static const char drop_in_text[] =
+"# Written by pg_quorum.  Use \"systemctl edit\" to override these settings.\n"
+"[Service]\n"
+"Restart=on-failure\n"
+"RestartSec=5s\n"
+"TimeoutStartSec=infinity\n"
+"OOMPolicy=continue\n";
+
+/*
+ * Debian's stop command fails if the owner has already stopped the server.  systemd would count
+ * that as a failure of the unit, and start the server again.
+ */
+static const char debian_drop_in_text[] =
+"ExecStop=\n"
+"ExecStop=-/usr/bin/pg_ctlcluster --skip-systemctl-redirect -m fast %i stop\n";
+
+/* Return true if the text is a well-formed service name that is safe to put on a command line. */
+bool
+is_valid_unit_name(const char *unit)
+{
+	size_t		length = strlen(unit);
+
+	return unit[0] != '-' && length > 8 && strcmp(unit + length - 8, ".service") == 0 &&
+		strspn(unit, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789@:._\\-") == length;
+}
+
+/*
+ * Option handler for --unit: store the name, with the suffix ".service", in the char pointer at
+ * option->target.  Logs an error and returns false if the name is invalid.
+ */
+bool
+option_set_unit(const Option *option, char *value)
+{
+	char	   *unit = is_valid_unit_name(value) ? value : psprintf("%s.service", value);
+
+	*(char **) option->target = unit;
+	return is_valid_unit_name(unit) || refuse("\"%s\" is not the name of a systemd service", NULL, value);
+}
+
+/* Return a property of a unit, or an empty string if systemd cannot be queried. */
+const char *
+systemd_unit_property(const char *unit, const char *property)
+{
+	const char *arguments[] = {SYSTEMCTL, "show", psprintf("--property=%s", property), "--value",
+	unit, NULL};
+	char	   *value;
+
+	return ask_program(arguments, &value) && value != NULL ? value : "";
+}
+
+/* Return true if the unit is an instance of Debian's template, which runs pg_ctlcluster. */
+bool
+is_debian_unit(const char *unit)
+{
+	return strncmp(unit, "postgresql@", 11) == 0 &&
+		strstr(systemd_unit_property(unit, "ExecStart"), "path=/usr/bin/pg_ctlcluster ") != NULL;
+}
+
+/* ---- the unit of a running server ---- */
 
 /*
  * Return the service that a process belongs to, taken from a /proc/PID/cgroup line such as
@@ -75,7 +161,7 @@ systemd_unit_of_running_server(const LocalServer *server)
 {
 	char	   *pid = pid_file_line(server->directory, 1);
 	char	   *group = pid != NULL ? systemd_unit_of_process(pid) : NULL;
-	char	   *unit = pid != NULL && server->config_directory != NULL ?
+	char	   *unit = pid != NULL && server->config_directory != NULL && server->unit == NULL ?
 		debian_unit_name(server->config_directory) : group;
 	const char *arguments[] = {SYSTEMCTL, "show", "--property=MainPID", "--value", unit, NULL};
 	char	   *main_pid;
@@ -98,27 +184,356 @@ systemd_unit_of_running_server(const LocalServer *server)
 	return strcmp(main_pid, pid) == 0 ? unit : NULL;
 }
 
+/* ---- the unit of a data directory ---- */
+
 /*
- * Return the systemd unit that starts this Debian cluster at boot.  Returns NULL if the server is
- * not a Debian cluster under /etc/postgresql, or the host does not run systemd.
+ * Return the value of the last assignment to a variable in "text", or NULL.  Assignments are
+ * separated by white space; a whole assignment or its value may be in quotes.
  */
-char *
-systemd_unit_of_debian_cluster(const LocalServer *server)
+static char *
+find_variable(const char *text, const char *name)
 {
-	if (server->config_directory == NULL || getenv("PG_CLUSTER_CONF_ROOT") != NULL ||
-		access("/run/systemd/system", F_OK) != 0)
-		return NULL;
-	return debian_unit_name(server->config_directory);
+	char	   *assignment = psprintf("%s=", name);
+	char	   *value = NULL;
+
+	for (const char *at = text; (at = strstr(at, assignment)) != NULL; at++)
+	{
+		const char *start = at + strlen(assignment);
+		bool		quoted = at > text && at[-1] == '"';
+
+		if (at > text && strchr(" \n\"", at[-1]) == NULL)
+			continue;
+		if (*start == '"' || *start == '\'')
+		{
+			quoted = true;
+			start++;
+		}
+		value = pnstrdup(start, strcspn(start, quoted ? "\"'\n" : " \n"));
+	}
+	return value;
 }
 
 /*
- * Run "systemctl ACTION UNIT", through the root helper (see drop_root_privileges.c) if there is one,
- * otherwise as the current user.  Returns true on success; logs nothing.
+ * Return the data directory of an ExecStart property, or NULL.  That is the argument of -D, with a
+ * leading variable expanded, or else PGDATA.  The property does not quote arguments, so the
+ * argument ends before the next option, pg_ctl's action, or the end of the command.
+ */
+static char *
+find_data_directory(const char *exec_start, const char *environment)
+{
+	static const char *const options[] = {" -D", " --pgdata=", " --pgdata "};
+	static const char *const ends[] = {" -", " ;", " start"};
+	char	   *argument = NULL;
+	char	   *value;
+	size_t		length;
+
+	for (size_t i = 0; i < lengthof(options) && argument == NULL; i++)
+	{
+		const char *at = strstr(exec_start, options[i]);
+
+		if (at != NULL)
+			argument = pg_strdup(at + strlen(options[i]));
+	}
+	if (argument == NULL)
+		return find_variable(environment, "PGDATA");
+	argument += strspn(argument, " ");
+	for (size_t i = 0; i < lengthof(ends); i++)
+	{
+		char	   *end = strstr(argument, ends[i]);
+
+		if (end != NULL)
+			*end = '\0';
+	}
+	if (argument[0] != '$')
+		return argument;
+	argument += strspn(argument, "${");
+	length = strcspn(argument, "}");
+	value = find_variable(environment, pnstrdup(argument, length));
+	argument += length + (argument[length] == '}');
+	return value != NULL ? psprintf("%s%s", value, argument) : NULL;
+}
+
+/*
+ * Add a service to server_units if it runs a PostgreSQL server.  Other services, such as a backup
+ * job or Patroni, may name the same data directory, and must not be started in its place.
+ */
+static void
+add_server_unit(const char *name, const char *exec_start, const char *environment)
+{
+	const char *path = strstr(exec_start, "path=");
+	const char *end = path != NULL ? strstr(path, " ;") : NULL;
+	char	   *program = end != NULL ? realpath(pnstrdup(path + 5, end - path - 5), NULL) : NULL;
+	char	   *file = program != NULL ? strrchr(program, '/') : NULL;
+	ServerUnit *unit;
+
+	if (file == NULL || (strcmp(file, "/postgres") != 0 && strcmp(file, "/pg_ctl") != 0))
+		return;					/* postmaster is a link to postgres */
+	*file = '\0';
+	unit = pg_malloc(sizeof(ServerUnit));
+	*unit = (ServerUnit) {server_units, pg_strdup(name), program,
+	find_data_directory(exec_start, environment)};
+	server_units = unit;
+}
+
+/* Output callback: append the line to the SimpleStringList in "arg". */
+static bool
+collect_line(const char *line, void *arg)
+{
+	simple_string_list_append(arg, line);
+	return true;
+}
+
+/* Run "systemctl show" with these arguments, and add its units.  Returns false if it fails. */
+static bool
+add_shown_units(const char *const *arguments)
+{
+	SimpleStringList lines = {0};
+	const char *exec_start = "";
+	const char *environment = "";
+	bool		shown = hear_program(arguments, collect_line, &lines);
+
+	/* systemd prints the properties of the service before those of the unit, so Id comes last. */
+	for (SimpleStringListCell *line = lines.head; line != NULL; line = line->next)
+	{
+		char	   *value = line->val;
+		const char *property = strsep(&value, "=");
+
+		if (value == NULL)
+			continue;
+		if (strcmp(property, "ExecStart") == 0)
+			exec_start = value;
+		else if (strcmp(property, "Environment") == 0)
+			environment = psprintf("%s\n%s", environment, value);
+		else if (strcmp(property, "EnvironmentFiles") == 0 && exec_start[0] != '\0')
+		{
+			const char *text = file_read_if_possible(strsep(&value, " "));
+
+			environment = psprintf("%s\n%s", environment, text != NULL ? text : "");
+		}
+		else if (strcmp(property, "Id") == 0)
+		{
+			add_server_unit(value, exec_start, environment);
+			exec_start = environment = "";
+		}
+	}
+	return shown;
+}
+
+/*
+ * Read the services that run PostgreSQL from systemd, unless that has been done.  Finds none on a
+ * host without systemd.
+ */
+void
+systemd_load_server_units(void)
+{
+	static bool loaded = false;
+	const char *show[] = {SYSTEMCTL, "show", "--all", UNIT_PROPERTIES, "*.service", NULL};
+	const char *list[] = {SYSTEMCTL, "list-unit-files", "--type=service", "--state=disabled,static",
+	"--no-legend", "--full", NULL};
+	SimpleStringList files = {0};
+	const char **arguments;
+	size_t		count = lengthof(show) - 2;
+	size_t		size = lengthof(show);
+
+	if (loaded)
+		return;
+	loaded = true;
+
+	/* A pattern matches only loaded units.  A stopped unit that is not enabled must be named. */
+	if (!add_shown_units(show) || !hear_program(list, collect_line, &files))
+		return;
+	for (SimpleStringListCell *file = files.head; file != NULL; file = file->next)
+		size++;
+	arguments = pg_malloc0(size * sizeof(char *));
+	memcpy(arguments, show, count * sizeof(char *));
+	for (SimpleStringListCell *file = files.head; file != NULL; file = file->next)
+	{
+		file->val[strcspn(file->val, " ")] = '\0';
+		if (is_valid_unit_name(file->val) && strstr(file->val, "@.") == NULL)	/* no templates */
+			arguments[count++] = file->val;
+	}
+	if (count > lengthof(show) - 2)
+		(void) add_shown_units(arguments);
+}
+
+/*
+ * Return the service that runs the server's programs on its data directory, or NULL.  The programs
+ * matter during a major upgrade, which runs the old release in the new release's directory.
+ */
+static const char *
+find_server_unit(const LocalServer *server)
+{
+	char		bindir[MAXPGPATH];
+
+	strlcpy(bindir, program_path, sizeof(bindir));
+	get_parent_directory(bindir);
+	systemd_load_server_units();
+	for (const ServerUnit *unit = server_units; unit != NULL; unit = unit->next)
+	{
+		if (unit->directory != NULL && is_same_directory(unit->directory, server->directory) &&
+			is_same_directory(unit->bindir, server->bindir != NULL ? server->bindir : bindir))
+			return unit->name;
+	}
+	return NULL;
+}
+
+/*
+ * Return the systemd unit that should run this server, whether or not it does.  Returns NULL if
+ * there is none.
+ */
+const char *
+systemd_unit_of_server(const LocalServer *server)
+{
+	if (server->unit != NULL)
+		return server->unit;
+	if (server->config_directory == NULL)
+		return find_server_unit(server);
+	return getenv("PG_CLUSTER_CONF_ROOT") == NULL && access("/run/systemd/system", F_OK) == 0 ?
+		debian_unit_name(server->config_directory) : NULL;
+}
+
+/*
+ * Run "systemctl ACTION UNIT", through the root helper (see drop_root_privileges.c) if there is
+ * one, otherwise as the current user.  Returns true on success.
  */
 bool
 systemd_control_unit(const char *action, const char *unit)
 {
 	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
 
-	return root_helper_run_systemctl(action, unit) || ask_program(arguments, NULL);
+	return has_root_helper() ? root_helper_request(action, unit, NULL) :
+		ask_program(arguments, NULL);
+}
+
+/* ---- restart after a crash ---- */
+
+/* Return true if systemd reports that it does not restart the unit after a crash. */
+static bool
+stays_down_after_crash(const char *unit)
+{
+	const char *restart = systemd_unit_property(unit, "Restart");
+
+	return strcmp(restart, "no") == 0 || strcmp(restart, "on-success") == 0;
+}
+
+static bool
+has_drop_in(const char *unit)
+{
+	struct stat st;
+
+	return stat(psprintf(DROP_IN_FILE, unit), &st) == 0 && st.st_size > 0;
+}
+
+static bool
+reload_units(void)
+{
+	const char *arguments[] = {SYSTEMCTL, "daemon-reload", NULL};
+
+	return run_program(arguments, NULL, NULL);
+}
+
+/*
+ * Write the drop-in file, unless the unit already restarts the server.  Runs in the root helper.
+ * Logs an error and returns false on failure.
+ */
+bool
+systemd_write_drop_in(const char *unit)
+{
+	const char *path = psprintf(DROP_IN_FILE, unit);
+	FILE	   *file;
+
+	if (!stays_down_after_crash(unit))
+		return true;
+	umask(S_IWGRP | S_IWOTH);
+	(void) mkdir(psprintf(DROP_IN_DIRECTORY, unit), 0755);
+	file = fopen(path, "w");
+	if (file == NULL ||
+		fprintf(file, "%s%s", drop_in_text, is_debian_unit(unit) ? debian_drop_in_text : "") < 0 ||
+		fclose(file) != 0)
+		return refuse("could not write \"%s\": %m", NULL, path);
+	printf("wrote %s: systemd restarts the server after a crash\n", path);
+	return reload_units();
+}
+
+/*
+ * Remove the drop-in file if it exists.  Runs in the root helper.  Logs an error and returns false
+ * on failure.
+ */
+bool
+systemd_remove_drop_in(const char *unit)
+{
+	const char *path = psprintf(DROP_IN_FILE, unit);
+
+	if (unlink(path) != 0)
+		return errno == ENOENT || refuse("could not remove \"%s\": %m", NULL, path);
+	(void) rmdir(psprintf(DROP_IN_DIRECTORY, unit));
+	printf("removed %s\n", path);
+	return reload_units();
+}
+
+/*
+ * Make systemd restart this running member after a crash, or warn if that needs root.  Does nothing
+ * if systemd does not run the server.  Returns true if the drop-in file is new.
+ */
+bool
+systemd_enable_restart(const LocalServer *server)
+{
+	const char *unit = systemd_unit_of_running_server(server);
+
+	if (unit == NULL || has_drop_in(unit))
+		return false;
+	if (!root_helper_request(ADD_DROP_IN_ACTION, unit, NULL) && stays_down_after_crash(unit))
+	{
+		pg_log_warning("systemd does not restart this server after a crash");
+		pg_log_warning_hint("Set Restart=on-failure with \"systemctl edit %s\".", unit);
+	}
+	return has_drop_in(unit);
+}
+
+/*
+ * Undo systemd_enable_restart() for a server that is no longer a member.  If that needs root, print
+ * the command for root.
+ */
+void
+systemd_disable_restart(const LocalServer *server)
+{
+	const char *unit = systemd_unit_of_running_server(server);
+
+	if (unit == NULL)
+		unit = systemd_unit_of_server(server);
+	if (unit != NULL && has_drop_in(unit) &&
+		!root_helper_request(REMOVE_DROP_IN_ACTION, unit, NULL))
+		printf("To restore the settings of the unit, run this as root: rm " DROP_IN_FILE
+			   " && systemctl daemon-reload\n", unit);
+}
+
+/*
+ * Report for "pg_quorum check" whether systemd supervises the running member in this data
+ * directory.  Reports nothing if the member has no unit.
+ */
+void
+systemd_check_member(const char *directory, CheckCounts *report)
+{
+	LocalServer server = {.directory = directory};
+	const char *unit;
+	int			warnings = report->warnings;
+
+	find_config_directory(&server);
+	unit = systemd_unit_of_running_server(&server);
+	if (unit == NULL)
+	{
+		unit = systemd_unit_of_server(&server);
+		if (unit != NULL)
+			WARN(report, "the server in %s runs outside its unit, so systemd cannot stop or restart it - "
+				 "stop the server, then run \"systemctl start %s\"", directory, unit);
+		return;
+	}
+	if (stays_down_after_crash(unit))
+		WARN(report, "%s does not restart the server after a crash - set Restart=on-failure with "
+			 "\"systemctl edit %s\"", unit, unit);
+	if (server.config_directory == NULL &&
+		strcmp(systemd_unit_property(unit, "UnitFileState"), "disabled") == 0)
+		WARN(report, "%s does not start with this host - run \"systemctl enable %s\"", unit, unit);
+	if (report->warnings == warnings)
+		OK("%s runs the server on this host", unit);
 }

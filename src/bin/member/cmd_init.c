@@ -35,6 +35,7 @@ static const char help[] =
 "      --set=NAME=VALUE   another setting; repeatable\n"
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
 "                         (default: the one that names DIRECTORY)\n"
+UNIT_HELP
 "      --log=FILE         log of the server (default: DIRECTORY/server.log); a\n"
 "                         directory: a file there for each day of the week\n"
 "      --no-encrypt       clear text between members, as in release 1.3\n"
@@ -369,7 +370,10 @@ init_running(Setup *setup, const CommonOptions *common)
 	if (setup->host == NULL || strncmp(setup->host, "127.", 4) != 0)
 		warn_of_hba(conn);
 	if (setup->server.directory != NULL)
+	{
+		(void) systemd_enable_restart(&setup->server);
 		(void) unlink(mark_of(setup));
+	}
 	return print_join_line(conn, setup->server.directory, setup->token_file) ?
 		EXIT_FINE : EXIT_DEGRADED;
 }
@@ -385,8 +389,10 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 		common->dbname : "postgres";
 	if (!check_no_newline("the name of the database", setup->dbname))
 		return EXIT_USAGE;
-	if (setup->server.directory != NULL || initdb)
-		refuse_root("init");
+	if (setup->server.directory != NULL)
+		continue_as_owner("init", setup->server.directory, setup->token_file);
+	else
+		continue_as_server_owner(common, setup->token_file);
 	if (initdb)
 	{
 		if (setup->server.directory == NULL)
@@ -444,6 +450,7 @@ cmd_init(int argc, char **argv)
 		CUSTOM_OPTION("set", 0, option_add_setting, &setup.extra),
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup.extra),
 		DIRECTORY("config-dir", 0, &setup.server.config_directory),
+		UNIT_OPTION(&setup.server),
 		DIRECTORY("log", 0, &setup.server.log),
 		FLAG("no-encrypt", 0, &setup.no_encrypt),
 		FLAG("restart", 0, &setup.restart),

@@ -55,6 +55,7 @@ static const char help[] =
 "      --tablespace-mapping=OLD=NEW  a tablespace that is elsewhere here; repeatable\n"
 "      --max-rate=RATE    of the copy, as pg_basebackup takes it\n"
 "      --compress=METHOD  of the copy, as pg_basebackup takes it\n"
+UNIT_HELP
 "      --log=FILE         log of the server (default: DIRECTORY/server.log); a\n"
 "                         directory: a file there for each day of the week\n"
 "      --wait=SECONDS     how long the node may take to catch up (default: 600)\n"
@@ -578,6 +579,7 @@ run_join(Join *join)
 		print_attribute_retry_hint(join);
 		return EXIT_DEGRADED;
 	}
+	(void) systemd_enable_restart(&join->clone.server);
 	clone_remove_join_marker(&join->clone);
 	printf("\"%s\" is a %s now\n", join->clone.name, join->kind);
 	fflush(stdout);
@@ -747,6 +749,7 @@ cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 		CUSTOM_OPTION("http", 0, option_set_http_address, &clone->extra),
 		DIRECTORY("config-dir", 0, &clone->server.config_directory),
 		FLAG("overwrite", 0, &join.overwrite),
+		UNIT_OPTION(&clone->server),
 		DIRECTORY("log", 0, &clone->server.log),
 		SECONDS("wait", 0, &join.wait_seconds),
 		FLAG("yes", 'y', &join.yes),
@@ -760,10 +763,10 @@ cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 	if (getenv("PGDATA") != NULL)
 		clone->server.directory = absolute_path(getenv("PGDATA"));
 	read_options(argc, argv, options, help, 1);
-	refuse_root(argv[0]);
 	if (!check_options(&join))
 		return usage_error(argv[0]);
 	join.token = token_read(optind < argc ? argv[optind] : NULL);
+	continue_as_owner(argv[0], clone->server.directory, NULL);
 	/* A token on stdin can be read only once, so pass it on as text. */
 	join.common.token = token_encode(join.token);
 	return run_join(&join);

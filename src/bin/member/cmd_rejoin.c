@@ -13,6 +13,7 @@
  *
  * The option --clone is implemented in reclone.c.
  */
+#include "bin/base/token.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/local_server_control.h"
@@ -39,6 +40,7 @@ static const char help[] =
 "pg_quorum rejoin: let a member in again whose data or operating system were moved.\n\n"
 "Usage:\n  pg_quorum rejoin [-D DIRECTORY] [OPTION]... [connection options]\n\n"
 "      --clone            replace the data of a damaged member with a copy of a sound one\n"
+UNIT_HELP
 "  -y, --yes              do not ask\n"
 "      --wait=SECONDS     how long it may take (default: 60; with --clone: a day)\n"
 "\nFor a server whose status is \"foreign copy\". If there is a leader, the server becomes a\n"
@@ -300,7 +302,13 @@ cmd_rejoin(int argc, char **argv)
 	Survey	   *survey;
 	const Member *duplicate;
 	bool		clone = false;
-	const Option options[] = {CHANGE_OPTIONS(&admin), FLAG("clone", 0, &clone), END_OF_OPTIONS};
+	LocalServer server = {0};
+	const Option options[] = {
+		CHANGE_OPTIONS(&admin),
+		FLAG("clone", 0, &clone),
+		UNIT_OPTION(&server),
+		END_OF_OPTIONS
+	};
 
 	read_options(argc, argv, options, help, 0);
 	if (admin.common.directory == NULL)
@@ -309,11 +317,15 @@ cmd_rejoin(int argc, char **argv)
 		admin.common.directory = options_with_local_datadir_default(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Use -D.");
+	if (admin.common.token != NULL)
+		admin.common.token = token_encode(token_read(admin.common.token));	/* may be root's file */
+	server.directory = admin.common.directory;
+	continue_as_owner("rejoin", server.directory, NULL);
 	if (!run_witness_state_tool(clone ? "--members" : "--whose", admin.common.directory, &stored) ||
 		stored.name == NULL)
 		return EXIT_DEGRADED;
 	if (clone)
-		return reclone_member(&admin, stored.name, stored.hosts, stored.ports);
+		return reclone_member(&admin, &server, stored.name, stored.hosts, stored.ports);
 	survey = survey_for_running_duplicate(&admin.common, &stored, &duplicate);
 	if (interrupted())
 		return EXIT_INTERRUPTED;

@@ -169,9 +169,10 @@ wait_for_result(const Reclone *reclone)
  * the other members.  Returns the exit code.
  */
 int
-reclone_member(const AdminOptions *admin, const char *name, const char *hosts, const char *ports)
+reclone_member(const AdminOptions *admin, const LocalServer *server, const char *name,
+			   const char *hosts, const char *ports)
 {
-	Reclone		reclone = {admin, {.directory = admin->common.directory}, name, hosts, ports,
+	Reclone		reclone = {admin, *server, name, hosts, ports,
 	psprintf("%s/" PGQ_CLONE_REQUEST_FILE, admin->common.directory), false};
 	bool		running = is_server_running(&reclone);
 

@@ -6,8 +6,9 @@
 #define PGQ_RECLONE_H
 
 #include "bin/cluster/admin_function_call.h"
+#include "bin/host/local_server_control.h"
 
-extern int	reclone_member(const AdminOptions *admin, const char *name, const char *hosts,
-						   const char *ports);
+extern int	reclone_member(const AdminOptions *admin, const LocalServer *server, const char *name,
+						   const char *hosts, const char *ports);
 
 #endif							/* PGQ_RECLONE_H */

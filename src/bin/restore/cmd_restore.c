@@ -65,6 +65,7 @@ static const char help[] =
 "      --set=NAME=VALUE   another setting; repeatable\n"
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
 "                         (default: the one that names DIRECTORY)\n"
+UNIT_HELP
 "      --log=FILE         log of the server (default: DIRECTORY/server.log)\n"
 "      --token-file=FILE  write the token there instead of printing it\n"
 "  -d, --dbname=NAME      database with the extension (default: as in the backup)\n"
@@ -658,6 +659,7 @@ cmd_restore(int argc, char **argv)
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup->extra),
 		CUSTOM_OPTION("set", 0, option_add_restore_setting, &restore),
 		DIRECTORY("config-dir", 0, &setup->server.config_directory),
+		UNIT_OPTION(&setup->server),
 		DIRECTORY("log", 0, &setup->server.log),
 		TEXT("token-file", 0, &setup->token_file),
 		END_OF_OPTIONS
@@ -668,6 +670,6 @@ cmd_restore(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (restore.setup.server.directory == NULL)
 		return refuse_usage("restore", "no data directory given", "Use -D.");
-	refuse_root("restore");
+	continue_as_owner("restore", setup->server.directory, setup->token_file);
 	return run_restore(&restore);
 }

@@ -154,6 +154,7 @@ remove_cluster_wide_config_from_datadir(const char *directory)
 	char	   *rules;
 	int			count;
 
+	continue_as_owner("settings", directory, NULL);
 	find_config_directory(&server);
 	rules = server_setting(&server, "hba_file");
 	count = remove_cluster_settings(directory) +

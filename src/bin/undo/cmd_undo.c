@@ -190,7 +190,7 @@ undo_from_backup(Undo *undo)
 	PGconn	   *leader;
 	PGconn	   *standby;
 
-	refuse_root("undo");
+	continue_as_owner("undo", undo->restored.directory, NULL);
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)
 		return code;

@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "bin/base/os_user.h"
 #include "bin/host/declared_secret.h"
 
 #define DEFAULT_WAIT_SECONDS	600
@@ -32,7 +33,7 @@ static const char help[] =
 "      --address=HOST[:PORT]  its address (default: the entry with its host name)\n"
 "      --name=NAME        its name (default: the first label of its address)\n"
 "      --exec             become the server, instead of starting it in the background\n"
-"      --unit=NAME        systemd unit that runs the server\n"
+UNIT_HELP
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
 "      --log=FILE         log of the server (default: DIRECTORY/server.log)\n"
 "      --wait=SECONDS     how long to wait for the other hosts (default: 600; with\n"
@@ -302,7 +303,7 @@ cmd_up(int argc, char **argv)
 		TEXT("address", 0, &given.address),
 		TEXT("name", 0, &setup->name),
 		FLAG("exec", 0, &up.exec),
-		TEXT("unit", 0, &up.unit),
+		UNIT_OPTION(&setup->server),
 		DIRECTORY("config-dir", 0, &setup->server.config_directory),
 		DIRECTORY("log", 0, &setup->server.log),
 		SECONDS("wait", 0, &up.wait_seconds),
@@ -320,8 +321,10 @@ cmd_up(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (!resolve_declaration(&up, &given))
 		return usage_error("up");
-	refuse_root("up");
 	up.secret = declared_secret_read(up.secret_file);
+	if (up.exec && geteuid() == 0)	/* no root helper may remain */
+		switch_to_user(find_directory_owner_or_exit("up", setup->server.directory));
+	continue_as_owner("up", setup->server.directory, NULL);
 	if (!up_directory_prepare_and_lock(&up))
 		return EXIT_DEGRADED;
 	if (!up.self.is_witness)

@@ -385,7 +385,10 @@ up_run(const Up *up)
 		code = EXIT_USAGE;
 	else
 		code = up->exec ? up_exec_when_ready(up, bring_up_new_member) : bring_up_new_member(up);
-	if (code == EXIT_FINE && !up->exec)
-		puts(changed ? "changed" : "unchanged");
-	return code;
+	if (code != EXIT_FINE || up->exec)
+		return code;
+	if (!up->self.is_witness)
+		changed |= systemd_enable_restart(&up->setup.server);
+	puts(changed ? "changed" : "unchanged");
+	return EXIT_FINE;
 }

@@ -111,7 +111,7 @@ start_in_background(const Up *up)
 bool
 up_witness_start(const Up *up)
 {
-	const char *unit = up->unit;
+	const char *unit = up->setup.server.unit;
 	int64		deadline = monotonic_ms() + START_MS;
 
 	if (unit == NULL && strcmp(up->setup.server.directory, PACKAGE_DIRECTORY) == 0 &&

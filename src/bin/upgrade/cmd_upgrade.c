@@ -449,9 +449,10 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 
 	if (!resolve_data_directories(opts))
 		return EXIT_USAGE;
+	if (env->old_server.directory != NULL)
+		continue_as_owner("upgrade", env->old_server.directory, NULL);
 	if (!opts->check)
 	{
-		refuse_root("upgrade");
 		upgrade->common.directory = env->old_server.directory;
 		if (!opts->lost && in_place_is_in_progress(upgrade))
 			return resume_in_place_upgrade(opts);

@@ -31,19 +31,6 @@ path_join(const char *directory, const char *name)
 }
 
 /*
- * Return true if both paths exist and refer to the same directory, following symbolic links.
- */
-bool
-is_same_directory(const char *one, const char *other)
-{
-	struct stat a;
-	struct stat b;
-
-	return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
-		a.st_ino == b.st_ino;
-}
-
-/*
  * Return true if "directory/name" exists.  An empty name tests the directory itself.
  */
 bool

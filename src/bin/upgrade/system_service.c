@@ -130,25 +130,16 @@ service_stop_old_server(const UpgradeState *upgrade)
 }
 
 /*
- * Start the old server for a rollback.  If it has a custom systemd unit that we cannot start, start
- * the server directly and warn.  Returns false if it does not start.
+ * Start the old server for a rollback, through the systemd unit that ran it, if any.
+ * Returns false if it does not start.
  */
 bool
 service_start_old_server(const UpgradeState *upgrade)
 {
-	const LocalServer *server = &upgrade->env.old_server;
-	const char *unit = server->config_directory == NULL ? upgrade->unit : NULL;
+	LocalServer server = upgrade->env.old_server;
 
-	if (unit != NULL && systemd_control_unit("start", unit))
-		return true;
-	if (!server_start(server))
-		return false;
-	if (unit != NULL)
-	{
-		pg_log_warning("systemd does not run this server any more");
-		pg_log_warning_hint("Stop it with pg_ctl, and type as root \"systemctl start %s\".", unit);
-	}
-	return true;
+	server.unit = upgrade->unit;
+	return server_start(&server);
 }
 
 /* ---- the new server ---- */

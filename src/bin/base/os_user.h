@@ -1,0 +1,17 @@
+/*
+ * os_user.h
+ *	  Switch from root to the operating system user that owns a server or a witness.
+ */
+#ifndef PGQ_OS_USER_H
+#define PGQ_OS_USER_H
+
+#include "cli_common.h"
+
+#include <pwd.h>
+
+extern const struct passwd *find_directory_owner_or_exit(const char *subcommand,
+														 const char *directory);
+extern const struct passwd *find_socket_owner(const char *host, const char *port);
+extern void switch_to_user(const struct passwd *user);
+
+#endif							/* PGQ_OS_USER_H */
