@@ -315,3 +315,10 @@ COMMENT ON FUNCTION quorum.get_hidden_hba_rules() IS
 	'cluster-wide access rules that an earlier line of this server''s pg_hba.conf hides';
 REVOKE ALL ON FUNCTION quorum.get_hidden_hba_rules() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_hidden_hba_rules() TO pg_monitor;
+
+CREATE FUNCTION quorum.rotate_to(secret text) RETURNS boolean
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_rotate_to';
+COMMENT ON FUNCTION quorum.rotate_to(text) IS
+	'on the leader, for "pg_quorum rotate --secret-file": step 1 of a rotation to this secret; false if it is in use already';
+REVOKE ALL ON FUNCTION quorum.rotate_to(text) FROM PUBLIC;

@@ -121,6 +121,9 @@ build/core-tests/test_http: test/core/test_http.c $(UNIT_HELPERS) $(CORE_OBJS) $
 build/core-tests/test_names: test/core/test_names.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/hardware_id_unique.c src/net/hardware_id_unique.h
 	@mkdir -p $(@D)
 	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^)
+build/core-tests/test_up_decision: test/core/test_up_decision.c $(UNIT_HELPERS) $(CORE_OBJS) src/bin/up/up_decision.c src/bin/up/up_decision.h
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^)
 build/core-tests/test_secret_keys: test/core/test_secret_keys.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/secret_keys.c src/net/secret_keys.h
 	@mkdir -p $(@D)
 	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^) -lcrypto

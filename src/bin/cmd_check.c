@@ -8,11 +8,13 @@
 #include "bin/cluster/member_survey.h"
 
 #include <math.h>
+#include <unistd.h>
 
 #include "bin/base/check_output.h"
 #include "bin/cluster/compare_config.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/verify_checksums.h"
+#include "bin/host/declared_secret.h"
 #include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
 
@@ -65,9 +67,10 @@ static const char *const recovery_settings[] = {
 
 static const char help[] =
 "pg_quorum check: would a failover work now, who would win, what is wrong.\n\n"
-"Usage:\n  pg_quorum check [--data [--max-rate=RATE]] [connection options]\n\n"
+"Usage:\n  pg_quorum check [--data [--max-rate=RATE]] [--secret-file=FILE] [connection options]\n\n"
 "      --data             also verify checksums, and compare the members' pages\n"
-"      --max-rate=RATE    read at most RATE per second, such as 500k or 20M (default: 50M)\n\n"
+"      --max-rate=RATE    read at most RATE per second, such as 500k or 20M (default: 50M)\n"
+"      --secret-file=FILE with -D: check that the cluster uses this file of \"pg_quorum up\"\n\n"
 COMMON_HELP
 "\nExit codes: 0 all is well, 1 something is wrong, 2 no leader, 3 no answer.\n";
 
@@ -426,6 +429,28 @@ check_local_unit(const CommonOptions *common, CheckCounts *report)
 		systemd_check_member(directory, report);
 }
 
+/*
+ * Compare the secret of the member in a data directory with that of a file for "pg_quorum up".  If
+ * "path" is NULL, use the file that this member was last started with, if any.
+ */
+static void
+check_secret_file(const char *directory, const char *path, CheckCounts *report)
+{
+	const char *secret;
+
+	if (path == NULL && directory != NULL)
+		path = declared_secret_recorded_path(directory);
+	if (path == NULL)
+		return;
+	secret = declared_secret_read(path);
+	if (secret == NULL || declared_secret_differs(directory, secret))
+		WARN(report, "the cluster does not use the secret in %s - a member that loses its data could not "
+			 "join again. Run \"%s\", or restore the previous file.", path,
+			 command_line_for_hint(psprintf("rotate --secret-file=%s", shell_quote_word(path))));
+	else
+		OK("the cluster uses the secret in %s", path);
+}
+
 /* Would a stream be let in?  From this host and as this role only, which is said. */
 static void
 check_streams_from_here(const Survey *survey)
@@ -469,9 +494,12 @@ cmd_check(int argc, char **argv)
 	Survey	   *survey;
 	bool		data = false;
 	int			rate_kb = 0;
+	const char *secret_file = NULL;
+	const char *directory;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		FLAG("data", 0, &data),
+		TEXT("secret-file", 0, &secret_file),
 		CUSTOM_OPTION("max-rate", 0, option_set_verify_rate, &rate_kb),
 		END_OF_OPTIONS
 	};
@@ -479,6 +507,11 @@ cmd_check(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (rate_kb != 0 && !data)
 		return refuse_usage("check", "--max-rate needs --data", NULL);
+	directory = common.directory;
+	if (directory == NULL && common.host == NULL && common.token == NULL)
+		directory = getenv("PGDATA");
+	if (secret_file != NULL && (directory == NULL || access(directory, R_OK) != 0))
+		return refuse_usage("check", "--secret-file needs -D, and access to that directory", NULL);
 	survey = survey_collect_settled(&common);
 	survey_exit_if_unreachable(survey);
 	if (survey->removed != NULL)
@@ -491,6 +524,7 @@ cmd_check(int argc, char **argv)
 	check_members(survey, &report);
 	check_nodes(survey, &report);
 	check_local_unit(&common, &report);
+	check_secret_file(directory, secret_file, &report);
 	check_verdict(survey, &report);
 	check_streams_from_here(survey);
 	if (rate_kb == 0)

@@ -14,7 +14,7 @@ use QuorumByCommand;
 use QuorumProcesses;
 use Test::More;
 
-our @EXPORT = qw($secret_file address members up_command up_start up_output up_wait_for up_finish up_kill lose_volume);
+our @EXPORT = qw($secret_file address members up_command up_start up_output up_wait_for up_has_ended up_finish up_kill lose_volume);
 
 our $secret_file;
 my (%pid, %status, %started);
@@ -79,13 +79,20 @@ sub up_wait_for
 	return wait_until("$pattern from n$number", sub { up_output($number) =~ $pattern });
 }
 
+sub up_has_ended
+{
+	my ($number) = @_;
+
+	$status{$number} = $? >> 8 if !defined $status{$number} && waitpid($pid{$number}, POSIX::WNOHANG()) > 0;
+	return defined $status{$number};
+}
+
 # Wait until the command has ended, and return its exit code.
 sub up_finish
 {
 	my ($number) = @_;
 
-	wait_until("the end of n$number", sub { waitpid($pid{$number}, POSIX::WNOHANG()) > 0 && defined($status{$number} = $? >> 8) })
-	  if !defined $status{$number};
+	wait_until("the end of n$number", sub { up_has_ended($number) });
 	return $status{$number};
 }
 

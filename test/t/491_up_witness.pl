@@ -69,6 +69,15 @@ is(up(2), "0 reset work_mem\nchanged\n", 'a setting that is no longer declared i
 
 my $new_secret = file_with(join '', 'A' .. 'Z', 0 .. 9);
 like(up(1, $new_secret), qr/^0 .*the cluster does not use the secret in.*unchanged/s, 'a changed secret file causes a warning');
+like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster does not use the secret/m, '... also in check');
+
+my @rotate = ('pg_quorum', 'rotate', '-D', directory(2), $new_secret, '--yes', '--wait=90');
+ask(leader(), $_) for q{ALTER SYSTEM SET log_statement = 'all'}, 'SELECT pg_reload_conf()';
+like(join('', run_it(@rotate)), qr/^0.*the old ones are refused/s, 'rotate changes to the secret of the file');
+unlike(log_of(1) . log_of(2), qr/pgq2-secret:/, '... without logging it');
+is(join('', run_it(@rotate)), "0the cluster uses this secret already\n", '... once');
+like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^ok   the cluster uses the secret/m, '... and check is content');
+push @declared, $new_secret;
 
 # ---- lost and additional nodes ----
 

@@ -9,12 +9,14 @@
 #include "declared_secret.h"
 
 #include <limits.h>
+#include <unistd.h>
 
 #include "member_keys.h"
 #include "net/secret_keys.h"
 
 #define SECRET_LENGTH_MIN	32
 #define SECRET_DISTINCT_MIN	8		/* 32 random hex digits have fewer once in 10^7 times */
+#define PATH_RECORD			PGQ_KEY_DIR "/secret_source"	/* names the file that "up" was given */
 #define GENERATE_HINT		"Create one with \"openssl rand -hex 32\", and copy it to every host."
 
 static char *
@@ -127,6 +129,36 @@ declared_secret_differs(const char *directory, const char *secret)
 		return false;
 	strip_decoration(in_use);
 	return strncmp(in_use, secret, strlen(secret)) != 0;
+}
+
+/*
+ * Record the path of the secret file in a member's key directory, which must exist.  A pipe or file
+ * descriptor is not recorded, because it cannot be read again.
+ */
+void
+declared_secret_record_path(const char *directory, const char *path)
+{
+	const char *record = resolve_in_directory(directory, PATH_RECORD);
+	const char *before = file_read_if_possible(record);
+
+	path = absolute_path(path);
+	if (strncmp(path, "/dev/fd/", 8) == 0 || strncmp(path, "/proc/", 6) == 0 ||
+		strcmp(path, "/dev/stdin") == 0)
+		(void) unlink(record);
+	else if (before == NULL || strcmp(before, path) != 0)
+		file_write_secret(record, path);
+}
+
+/*
+ * Return the recorded path of a member's secret file, or NULL if there is none or we may not read
+ * that file.
+ */
+const char *
+declared_secret_recorded_path(const char *directory)
+{
+	const char *path = file_read_if_possible(resolve_in_directory(directory, PATH_RECORD));
+
+	return path != NULL && access(path, R_OK) == 0 ? path : NULL;
 }
 
 /*

@@ -14,6 +14,8 @@
  */
 #include "settings_hba_restart.h"
 
+#include "bin/host/declared_secret.h"
+
 #define ROTATION_STEPS			3
 #define POLL_INTERVAL_MS		100
 #define RECONNECT_DELAY_MS		1000
@@ -26,7 +28,8 @@ static const char *const step_messages[ROTATION_STEPS + 1] = {
 
 static const char help[] =
 "pg_quorum rotate: a new secret and a new password for all members.\n\n"
-"Usage:\n  pg_quorum rotate [--wait=SECONDS] [--yes] [connection options]\n\n"
+"Usage:\n  pg_quorum rotate [--secret-file=FILE] [--wait=SECONDS] [--yes] [connection options]\n\n"
+"      --secret-file=FILE derive both from this file, as \"pg_quorum up\" does\n"
 "      --wait=SECONDS     how long to wait for a member that is away (default: 15)\n"
 "  -y, --yes              do not ask\n\n"
 COMMON_HELP
@@ -287,6 +290,33 @@ start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 	return result != NULL ? EXIT_FINE : EXIT_DEGRADED;
 }
 
+/*
+ * Start a rotation to the given secret on the leader, and return the exit code.  *started is set to
+ * false if the cluster uses that secret already.
+ */
+static int
+start_rotation_to_secret(const CommonOptions *common, const char *secret, int timeout_ms,
+						 bool *started)
+{
+	int			code = EXIT_DEGRADED;
+	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
+	PGresult   *result = NULL;
+
+	if (leader == NULL)
+		return code;
+
+	/* Keep the secret out of the server log. */
+	if (sql_exec(leader, "SET log_parameter_max_length = 0") &&
+		sql_exec(leader, "SET log_parameter_max_length_on_error = 0"))
+		result = leader_execute_change(leader, "SELECT quorum.rotate_to($1)", 1, &secret,
+									   timeout_ms + DELIVERY_TIMEOUT_MS);
+	*started = result != NULL && is_true(PQgetvalue(result, 0, 0));
+	code = result != NULL ? EXIT_FINE : EXIT_DEGRADED;
+	PQclear(result);
+	PQfinish(leader);
+	return code;
+}
+
 /* Return true if the member that described the cluster uses a format 2 secret. */
 bool
 cluster_is_encrypted(const Survey *survey)
@@ -360,16 +390,17 @@ rotation_wait_for_previous(const CommonOptions *common, Survey **survey, int sec
 }
 
 /*
- * Complete any unfinished rotation, then ask for confirmation and perform a new one.  Returns the
- * exit code.
+ * Complete any unfinished rotation, then ask for confirmation and perform a new one.  "secret" is
+ * the new secret, or NULL for a random one.  Returns the exit code.
  */
 static int
-run_rotation(const CommonOptions *common, int seconds, bool yes)
+run_rotation(const CommonOptions *common, const char *secret, int seconds, bool yes)
 {
 	CommonOptions rotating = *common;
 	Survey	   *survey = survey_collect_or_exit(common);
 	int			timeout_ms = survey->spec->timeout_ms;
 	bool		resumed;
+	bool		started = true;
 	int			code;
 
 	rotating.rotating_passwords = true;
@@ -383,8 +414,11 @@ run_rotation(const CommonOptions *common, int seconds, bool yes)
 		return resumed ? EXIT_FINE : EXIT_DEGRADED;
 	if (!rotation_wait_for_previous(&rotating, &survey, seconds))
 		return EXIT_DEGRADED;
-	code = start_step_on_leader(&rotating, 1, timeout_ms * 3);
-	return code == EXIT_FINE ? rotation_complete(&rotating, &survey, 1, seconds) : code;
+	code = secret == NULL ? start_step_on_leader(&rotating, 1, timeout_ms * 3) :
+		start_rotation_to_secret(&rotating, secret, timeout_ms * 3, &started);
+	if (code == EXIT_FINE && !started)
+		puts("the cluster uses this secret already");
+	return code == EXIT_FINE && started ? rotation_complete(&rotating, &survey, 1, seconds) : code;
 }
 
 /*
@@ -396,13 +430,18 @@ cmd_rotate(int argc, char **argv)
 	CommonOptions common = {0};
 	int			seconds = ROTATION_WAIT_SECONDS;
 	bool		yes = false;
+	const char *secret_file = NULL;
+	const char *secret = NULL;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
+		TEXT("secret-file", 0, &secret_file),
 		SECONDS("wait", 0, &seconds),
 		FLAG("yes", 'y', &yes),
 		END_OF_OPTIONS
 	};
 
 	read_options(argc, argv, options, help, 0);
-	return run_rotation(&common, seconds, yes);
+	if (secret_file != NULL && (secret = declared_secret_read(secret_file)) == NULL)
+		return EXIT_USAGE;
+	return run_rotation(&common, secret, seconds, yes);
 }

@@ -8,6 +8,7 @@
  */
 #include "up.h"
 
+#include "bin/host/declared_secret.h"
 #include "bin/host/member_keys.h"
 
 #define RECORD_FILE		PGQ_KEY_DIR "/declared.conf"
@@ -19,7 +20,8 @@ path_of(const Up *up, const char *name)
 }
 
 /*
- * Record the settings that have been written to the member's configuration.
+ * Record the settings that have been written to the member's configuration, and the path of the
+ * secret file for "pg_quorum check".
  */
 void
 up_record_declaration(const Up *up)
@@ -30,6 +32,7 @@ up_record_declaration(const Up *up)
 	key_directory_create(up->setup.server.directory);
 	file_write_secret(path_of(up, RECORD_FILE), text->data);
 	destroyPQExpBuffer(text);
+	declared_secret_record_path(up->setup.server.directory, up->secret_file);
 }
 
 /*
@@ -98,7 +101,9 @@ up_apply_declaration(const Up *up, bool *changed)
 	*changed = compare_with_record(up, &changes, dropped);
 	if (*changed && !write_settings(up, &changes, dropped))
 		return false;
-	hba = setup->network_count > 0 ? server_setting(&setup->server, "hba_file") : NULL;
+	if (up->secret != NULL && up_directory_has_entry(up, PGQ_KEY_DIR))
+		declared_secret_record_path(setup->server.directory, up->secret_file);
+	hba = server_setting(&setup->server, "hba_file");
 	if (hba != NULL)
 		*changed |= hba_allow_members(hba, REPLICATION_ROLE, setup->dbname, setup->networks,
 									  setup->network_count);

@@ -28,6 +28,7 @@
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_rotate);
+PG_FUNCTION_INFO_V1(pgq_rotate_to);
 PG_FUNCTION_INFO_V1(pgq_encrypt);
 PG_FUNCTION_INFO_V1(pgq_deliver_secret);
 PG_FUNCTION_INFO_V1(pgq_is_encrypted);
@@ -104,33 +105,56 @@ uses_format_2_secret(void)
 	return result;
 }
 
+/* Return true if this line is the secret in use. */
+static bool
+is_secret_in_use(const char *line)
+{
+	PgqSecrets	secrets;
+	PgqReport	report;
+	bool		result = pgq_secrets_load(pgq_secret_file, &secrets, &report) &&
+		secrets.item[0].size == strlen(line) &&
+		pgq_mac_equal(secrets.item[0].bytes, line, strlen(line));
+
+	explicit_bzero(&secrets, sizeof(secrets));
+	return result;
+}
+
 /*
- * Generate a format 2 secret and deliver it to the reachable nodes.  Returns the rotation value for
- * the first step.  The password changes too if quorum.conninfo names a password file.
+ * Deliver a new format 2 secret to the reachable nodes.  Returns the rotation value for the first
+ * step.  The password changes too if quorum.conninfo names a password file.
  */
 static char *
-generate_and_deliver_secret(const char *role, PgqDeliveryResult *delivery)
+deliver_new_secret(const char *line, const char *role, PgqDeliveryResult *delivery)
 {
-	char		line[PGQ_SECRET_LINE_SIZE];
+	uint64		fingerprint = pgq_secret_line_fingerprint(line);
 	PgqPasswords passwords;
-	uint64		fingerprint;
 
-	if (!pgq_secret_generate(line))
-		ereport(ERROR,
-				(errcode(ERRCODE_INTERNAL_ERROR),
-				 errmsg("could not generate a random secret")));
 	if (!pgq_delivery_store_secret(line))
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not store the new secret"),
 				 errhint("The server log has the reason.")));
-	fingerprint = pgq_secret_line_fingerprint(line);
-	explicit_bzero(line, sizeof(line));
 	pgq_delivery_run(fingerprint, PGQ_ROTATION_NONE, STEP_TIMEOUT_US, delivery);
 	pgq_passfile_read_role_passwords(role, &passwords);
 	return psprintf("%d" PGQ_ROTATION_KEY "%016llx%s", PGQ_ROTATION_NEW_ACCEPTED,
 					(unsigned long long) fingerprint,
 					passwords.path[0] != '\0' ? PGQ_ROTATION_PASSWORD : "");
+}
+
+/* Call deliver_new_secret() with a random secret, and return its result. */
+static char *
+generate_and_deliver_secret(const char *role, PgqDeliveryResult *delivery)
+{
+	char		line[PGQ_SECRET_LINE_SIZE];
+	char	   *value;
+
+	if (!pgq_secret_generate(line))
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("could not generate a random secret")));
+	value = deliver_new_secret(line, role, delivery);
+	explicit_bzero(line, sizeof(line));
+	return value;
 }
 
 /*
@@ -365,6 +389,50 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	(void) SPI_finish();
 	pgq_broadcast_mark_xact_changes_config();
 	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.rotate_to(secret text): take the first step of a rotation to the given
+ * format 2 secret.  quorum.rotate() takes the others.
+ *
+ * Returns false, and does nothing, if that secret is in use.  Requires a superuser on the leader of
+ * an encrypted cluster.
+ */
+Datum
+pgq_rotate_to(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	const char *line = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+	PgqDeliveryResult delivery;
+	char	   *value = NULL;
+	bool		is_new;
+
+	lock_rotation_table(&view);
+	if (pgq_secret_format(line, strlen(line)) != PGQ_SECRET_FORMAT_2)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the new secret has an invalid format"),
+				 errhint("Use \"pg_quorum rotate --secret-file\".")));
+	if (!uses_format_2_secret())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("only an encrypted cluster can change to a given secret"),
+				 errhint("Run \"pg_quorum encrypt\" first.")));
+	if (read_usable_rotation(&value) != PGQ_ROTATION_NONE)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("a rotation of the secret is in progress"),
+				 errhint("\"pg_quorum rotate\" completes it.")));
+	is_new = !is_secret_in_use(line);
+	if (is_new)
+	{
+		pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+		begin_rotation(deliver_new_secret(line, role, &delivery), role, &view);
+		pgq_broadcast_mark_xact_changes_config();
+	}
+	(void) SPI_finish();
+	PG_RETURN_BOOL(is_new);
 }
 
 /*

@@ -1,0 +1,147 @@
+# Seeded starts of three servers with "pg_quorum up --exec" in random order, with kills and lost volumes.  The permission
+# to create never expires here, so only the answers of the servers prevent a second cluster.
+#
+# DRAWS=200 SEED=1 runs the draws 1 to 200.  The faults of a draw depend only on its number; their exact timing does not.
+
+use QuorumTest;
+use QuorumByCommand;
+use QuorumUp;
+use List::Util qw(any shuffle uniq);
+use Time::HiRes qw(time usleep);
+
+my @FIXED_DRAWS = (1, 2, 3);
+my $STALLED_SECONDS = 1;    # how long a cluster that may be unable to proceed runs before the next fault
+my $ledger = "$token.creations";
+
+# A fault strikes shortly after a node has printed one of these.  The last two stand for a complete cluster.
+my @MILESTONES = (qr/waiting/, qr/creating the cluster/, qr/running the init command/, qr/starting the server/, qr/copying/,
+	qr/adding it as voter/, qr/is a voter now/, undef, undef);
+
+# The init command records what the other volumes contain at the time of each creation.
+my @options = ('--exec', '--create-before=2999-01-01', '--initdb-arg=--no-sync',
+	"--init-command=psql -Xqc 'CREATE TABLE t (n int)' && find " . join(' ', map { directory($_) } 2, 3) . " -mindepth 1 >>$ledger");
+
+my (%running, @faults, $losses, $must_recover, $acknowledged, %outcomes);
+
+sub pick { my (@items) = @_; return $items[ rand @items ] }
+
+sub system_identifier
+{
+	my ($number) = @_;
+
+	open(my $control, '<:raw', directory($number) . '/global/pg_control') or return;
+	return read($control, my $bytes, 8) == 8 ? unpack('Q', $bytes) : ();
+}
+
+sub check_invariants
+{
+	die "two clusters exist\n" if uniq(map { system_identifier($_) } 1 .. 3) > 1;
+	die "a cluster was created although a volume had data\n" if -s $ledger;
+	up_has_ended($_) and die "the command of n$_ has ended\n" for keys %running;
+	return;
+}
+
+sub start_missing
+{
+	my (@order) = @_;
+
+	for my $number (grep { !$running{$_} } @order)
+	{
+		up_start($number, @options);
+		$running{$number} = 1;
+	}
+	return;
+}
+
+sub is_complete
+{
+	return !any { (ask($_, q{SELECT count(*) FROM quorum.members WHERE kind = 'voter' AND reachable}) // '') ne '3' } 1 .. 3;
+}
+
+# Wait for the milestone.  If a volume is lost or a node is down, it may never come.
+sub advance_to
+{
+	my ($milestone) = @_;
+	my $until = $must_recover && keys %running == 3 ? undef : time() + $STALLED_SECONDS;
+
+	wait_until('the next milestone', sub {
+		check_invariants();
+		return 1 if defined $until && time() > $until || $milestone && any { up_output($_) =~ $milestone } keys %running;
+		return is_complete() && ($acknowledged ||= any { defined ask($_, 'INSERT INTO t VALUES (1)') } 1 .. 3);
+	});
+	return;
+}
+
+sub strike
+{
+	my ($fault) = @_;
+
+	for my $number (@{ $fault->{victims} })
+	{
+		$fault->{loses} ? lose_volume($number) : up_kill($number);
+		delete $running{$number};
+		next if !$fault->{loses};
+		mkdir directory($number);
+
+		# Only a complete cluster is certain to survive a loss, and only one.
+		$must_recover = 0 if ++$losses > 1 || !$acknowledged;
+	}
+	return;
+}
+
+# The cluster becomes complete, or after a loss that it need not survive, a node reports that it waits for an operator.
+sub settle
+{
+	return wait_until('the end of the draw', sub {
+		check_invariants();
+		return 'complete' if is_complete();
+		return !$must_recover && (any { up_output($_) =~ /an operator must run/ } 1 .. 3) && 'not awaited after the loss of volumes';
+	});
+}
+
+sub run_draw
+{
+	my ($seed) = @_;
+
+	srand($seed);
+	@faults = map { {
+		milestone => $MILESTONES[$_], delay => int(rand(150_000)), loses => rand() < 0.4, stays_down => rand() < 0.3,
+		victims => [ (shuffle 1 .. 3)[ 0 .. pick(0, 0, 0, 1, 1, 2) ] ], order => [ shuffle 1 .. 3 ]
+	} } sort { $a <=> $b } map { int rand @MILESTONES } 1 .. 3;
+	my @order = shuffle 1 .. 3;
+
+	($losses, $must_recover, $acknowledged, %running) = (0, 1, 0);
+	unlink $ledger;
+	for my $number (@order)
+	{
+		lose_volume($number);
+		mkdir directory($number);
+	}
+	start_missing(@order);
+	for my $fault (@faults)
+	{
+		advance_to($fault->{milestone});
+		usleep($fault->{delay});
+		strike($fault);
+		start_missing(@{ $fault->{order} }) if !$fault->{stays_down};
+	}
+	start_missing(@order);
+
+	my $outcome = settle();
+	wait_until('the acknowledged row', sub { ask(leader(), 'SELECT count(*) FROM t') }) if $acknowledged && $must_recover;
+	return $outcome;
+}
+
+my $first = $ENV{SEED} ||= $ENV{DRAWS} ? 1 + int(rand(1 << 30)) : 0;
+my @seeds = $first ? ($first .. $first + ($ENV{DRAWS} || 1) - 1) : @FIXED_DRAWS;
+
+for my $seed (@seeds)
+{
+	my $outcome = eval { run_draw($seed) };
+
+	$outcomes{ $outcome // 'failed' }++;
+	next if ok(defined $outcome, "draw $seed gives one cluster at most");
+	diag($@, explain(\@faults), map { "---- n$_\n" . substr(up_output($_), -3000) } 1 .. 3);
+}
+note("figure: $outcomes{$_} of " . @seeds . " draws: $_") for sort keys %outcomes;
+done_testing();
