@@ -415,20 +415,6 @@ check_nodes(const Survey *survey, CheckCounts *report)
 
 /* ---- what else -------------------------------------------------------------------------- */
 
-/* Check the systemd unit of the member on this host, if the options select one. */
-static void
-check_local_unit(const CommonOptions *common, CheckCounts *report)
-{
-	const char *directory = options_with_local_datadir_default(common)->directory;
-	char	   *host;
-	char	   *port;
-
-	if (directory == NULL && common->host == NULL && common->token == NULL)
-		directory = getenv("PGDATA");
-	if (directory != NULL && server_address(directory, &host, &port))
-		systemd_check_member(directory, report);
-}
-
 /*
  * Compare the secret of the member in a data directory with that of a file for "pg_quorum up".  If
  * "path" is NULL, use the file that this member was last started with, if any.
@@ -438,7 +424,7 @@ check_secret_file(const char *directory, const char *path, CheckCounts *report)
 {
 	const char *secret;
 
-	if (path == NULL && directory != NULL)
+	if (path == NULL)
 		path = declared_secret_recorded_path(directory);
 	if (path == NULL)
 		return;
@@ -449,6 +435,24 @@ check_secret_file(const char *directory, const char *path, CheckCounts *report)
 			 command_line_for_hint(psprintf("rotate --secret-file=%s", shell_quote_word(path))));
 	else
 		OK("the cluster uses the secret in %s", path);
+}
+
+/* Check the systemd unit and the secret of the member on this host, if the options select one. */
+static void
+check_local_member(const CommonOptions *common, const char *secret_file, CheckCounts *report)
+{
+	const char *directory = options_with_local_datadir_default(common)->directory;
+	char	   *host;
+	char	   *port;
+
+	if (directory == NULL && common->host == NULL && common->token == NULL)
+		directory = getenv("PGDATA");
+	if (directory != NULL && server_address(directory, &host, &port))
+		systemd_check_member(directory, report);
+	if (directory != NULL && access(directory, R_OK) == 0)
+		check_secret_file(directory, secret_file, report);
+	else if (secret_file != NULL)
+		NOT_TESTED("the secret file is not compared - use -D, as the owner of that directory");
 }
 
 /* Would a stream be let in?  From this host and as this role only, which is said. */
@@ -495,7 +499,6 @@ cmd_check(int argc, char **argv)
 	bool		data = false;
 	int			rate_kb = 0;
 	const char *secret_file = NULL;
-	const char *directory;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		FLAG("data", 0, &data),
@@ -507,11 +510,6 @@ cmd_check(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (rate_kb != 0 && !data)
 		return refuse_usage("check", "--max-rate needs --data", NULL);
-	directory = common.directory;
-	if (directory == NULL && common.host == NULL && common.token == NULL)
-		directory = getenv("PGDATA");
-	if (secret_file != NULL && (directory == NULL || access(directory, R_OK) != 0))
-		return refuse_usage("check", "--secret-file needs -D, and access to that directory", NULL);
 	survey = survey_collect_settled(&common);
 	survey_exit_if_unreachable(survey);
 	if (survey->removed != NULL)
@@ -523,8 +521,7 @@ cmd_check(int argc, char **argv)
 		report_no_leader(survey, &report);
 	check_members(survey, &report);
 	check_nodes(survey, &report);
-	check_local_unit(&common, &report);
-	check_secret_file(directory, secret_file, &report);
+	check_local_member(&common, secret_file, &report);
 	check_verdict(survey, &report);
 	check_streams_from_here(survey);
 	if (rate_kb == 0)

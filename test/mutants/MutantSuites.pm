@@ -165,7 +165,8 @@ sub sources_of
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources('test/scenarios')) if $kind eq 'scenario';
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources('test/turns')) if $kind eq 'turns';
 	return ($self->sources('src/core'), $self->sources('test/model')) if $kind eq 'model';
-	return ($self->sources('src/core'), $word eq 'http' ? $self->sources('src/http') : (), $word eq 'names' ? 'src/net/hardware_id_unique.c' : (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
+	my %tested = (names => 'src/net/hardware_id_unique.c', up_decision => 'src/bin/up/up_decision.c');
+	return ($self->sources('src/core'), $word eq 'http' ? $self->sources('src/http') : (), $tested{$word} // (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
 }
 
 # The program of a suite, with the changed files of the mutant in it.

@@ -69,7 +69,11 @@ up_kill(1, 'only the command');
 up_start(1, @first);
 ok(up_wait_for(1, qr/discarding the unfinished.*--create-before is not set/s), 'a killed creation is discarded');
 is_deeply([ glob(directory(1) . '/*'), QuorumProcesses::inside(directory(1)) ], [], '... with its files and processes');
-up_kill(1);
+
+# A second process with the address of the first must not create a cluster, too.
+up_start(4, '--exec', '--address=' . address(1), $permit);
+ok(up_wait_for(4, qr/waiting until the address .* leads to this process/), 'a process waits until its address leads to itself');
+up_kill($_) for 4, 1;
 
 $pid = up_start(1, @first, $permit);
 up_wait_for(1, qr/hook ran/);
@@ -96,11 +100,16 @@ ok(up_wait_for(1, qr/n1 is not a member any longer.*"n1" is a voter now/s) && wa
 
 up_kill(3);
 lose_volume($_) for 1, 2;
-up_start($_, '--exec', $permit) for 1, 2;
+$pid = up_start($_, '--exec', $permit) for 1, 2;
 up_wait_for(1, qr/$second: it is empty/);
+
+# In a new container, files may have become writable by their group, and another process may have the old process ID.
+run_it('chmod', '-R', 'g+rw', directory(3));
+unlink directory(3) . '/postmaster.pid';
+append_to_file(directory(3) . '/postmaster.pid', join("\n", $pid, directory(3), 0, $port{3}[0], ''));
 up_start(3, '--exec', '--secret-file=/nonexistent');
 ok(up_wait_for(1, qr/waiting for a leader, because a cluster exists.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
-like(up_output(3), qr/starting the member with the secret that it has stored/, 'a member starts without the secret file');
+like(up_output(3), qr{the secret file "/nonexistent" is missing or unusable.*starting PostgreSQL}s, 'a member starts in a new container, without the secret file');
 
 lose_volume(3);
 up_kill(1);

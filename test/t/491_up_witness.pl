@@ -31,12 +31,13 @@ sub member_kinds { return ask(leader(), q{SELECT string_agg(name || ' ' || kind,
 
 # ---- refusals ----
 
-like(up(1, '--secret-file=/nonexistent'), qr/^4 .*could not read secret file/, 'a missing secret is an error');
+like(up(1, '--secret-file=/nonexistent'), qr/^4 .*is missing or unusable/, 'a missing secret is an error');
 like(up(1, file_with($_->[0])), qr/^4 .*cannot be used: .*$_->[1]/, "a secret is rejected: $_->[1]")
   for [ "hunter2\n", 'fewer than 32' ], [ 'ab' x 40, 'not random' ], [ 'pgq2-secret:' . '0123456789abcdef' x 3, 'hexadecimal' ],
   [ "\x81\x02" . 'abcdefghij' x 4, 'not ASCII' ];
 like(up(1, "--create-before=$_"), qr/^4 .*is not a date and time/, "--create-before=$_ is rejected") for '1h', '2030-01-01T10:00 soon';
 like(up(1, members(1, 2, 1)), qr/^4 .*is listed twice/, 'an address is listed only once');
+like(up(1, '--set=quorum.address=x:1'), qr/^4 .*cannot be changed with --set/, 'the address is no setting');
 like(up(1, '--wait=1'), qr/^2 .*gave up waiting/, '--wait limits the wait');
 like(up(1, members(1), '--witness=', '--init-command=false'), qr/^1 .*the init command failed/, 'a failed init command is an error');
 is_deeply([ glob(directory(1) . '/*') ], [], '... and leaves nothing');
@@ -64,6 +65,11 @@ ask(2, q{ALTER SYSTEM SET work_mem = '8MB'});
 is(up(2, '--set=work_mem=7MB'), "0 unchanged\n", 'the same declaration does not undo ALTER SYSTEM');
 like(up(2, '--set=work_mem=much'), qr/^1 .*does not accept the declared settings/, 'an invalid setting is not written');
 is(up(2), "0 reset work_mem\nchanged\n", 'a setting that is no longer declared is removed');
+for my $options ([ '--set=shared_preload_libraries=plpgsql' ], [])
+{
+	up(2, @$options);
+	like(slurp_file(directory(2) . '/postgresql.auto.conf'), qr/^shared_preload_libraries = '.*pg_quorum'$/m, "pg_quorum stays preloaded (@$options)");
+}
 
 # ---- a new secret ----
 

@@ -19,7 +19,7 @@ my @MILESTONES = (qr/waiting/, qr/creating the cluster/, qr/running the init com
 
 # The init command records what the other volumes contain at the time of each creation.
 my @options = ('--exec', '--create-before=2999-01-01', '--initdb-arg=--no-sync',
-	"--init-command=psql -Xqc 'CREATE TABLE t (n int)' && find " . join(' ', map { directory($_) } 2, 3) . " -mindepth 1 >>$ledger");
+	"--init-command=psql -Xqc 'CREATE TABLE t (n int)' && { find " . join(' ', map { directory($_) } 2, 3) . " -mindepth 1 >>$ledger; true; }");
 
 my (%running, @faults, $losses, $must_recover, $acknowledged, %outcomes);
 
@@ -30,7 +30,8 @@ sub system_identifier
 	my ($number) = @_;
 
 	open(my $control, '<:raw', directory($number) . '/global/pg_control') or return;
-	return read($control, my $bytes, 8) == 8 ? unpack('Q', $bytes) : ();
+	read($control, my $bytes, 8) == 8 or return;
+	return unpack('Q', $bytes);
 }
 
 sub check_invariants
@@ -55,6 +56,7 @@ sub start_missing
 
 sub is_complete
 {
+	return 0 if any { !-e directory($_) . '/pg_quorum/state' || -e directory($_) . '/pg_quorum.forming' } 1 .. 3;
 	return !any { (ask($_, q{SELECT count(*) FROM quorum.members WHERE kind = 'voter' AND reachable}) // '') ne '3' } 1 .. 3;
 }
 
@@ -89,13 +91,23 @@ sub strike
 	return;
 }
 
-# The cluster becomes complete, or after a loss that it need not survive, a node reports that it waits for an operator.
+# All other nodes have answered, and this node has decided to wait.
+sub waits_for_leader
+{
+	my ($number) = @_;
+
+	return up_output($number) =~ /because a cluster exists\n(?:  \S+: it (?:is|has begun) .*\n){2}  If none is elected.*\n\z/;
+}
+
+# The cluster becomes complete.  After a loss that it need not survive, the empty nodes may wait for a leader instead.
 sub settle
 {
 	return wait_until('the end of the draw', sub {
 		check_invariants();
 		return 'complete' if is_complete();
-		return !$must_recover && (any { up_output($_) =~ /an operator must run/ } 1 .. 3) && 'not awaited after the loss of volumes';
+		my @without_server = grep { !-e directory($_) . '/postmaster.pid' } 1 .. 3;
+		return !$must_recover && @without_server && !(any { !waits_for_leader($_) } @without_server) &&
+		  'waiting for a leader after the loss of volumes';
 	});
 }
 

@@ -160,15 +160,3 @@ declared_secret_recorded_path(const char *directory)
 
 	return path != NULL && access(path, R_OK) == 0 ? path : NULL;
 }
-
-/*
- * Warn that the cluster uses another secret than that of the file.
- */
-void
-declared_secret_warn_of_difference(const char *path)
-{
-	pg_log_warning("the cluster does not use the secret in \"%s\"", path);
-	pg_log_warning_detail("A member that loses its data could not join again.");
-	pg_log_warning_hint("Run \"%s rotate --secret-file=%s\", or restore the previous file.", progname,
-						path);
-}

@@ -12,6 +12,5 @@ extern char *declared_secret_password(const char *secret);
 extern bool declared_secret_differs(const char *directory, const char *secret);
 extern void declared_secret_record_path(const char *directory, const char *path);
 extern const char *declared_secret_recorded_path(const char *directory);
-extern void declared_secret_warn_of_difference(const char *path);
 
 #endif							/* PGQ_DECLARED_SECRET_H */

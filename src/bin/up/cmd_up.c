@@ -274,11 +274,12 @@ resolve_declaration(Up *up, const UpOptions *options)
 	setup->dbname = "postgres";
 	if (setup->name == NULL)
 		setup->name = name_for_host(setup->host);
-	if (setup->network_count == 0)
+	up->has_allow_option = setup->network_count > 0;
+	if (!up->has_allow_option)
 		setup->networks[setup->network_count++] = "all";
 	if (up->wait_seconds == 0 && !up->exec)
 		up->wait_seconds = DEFAULT_WAIT_SECONDS;
-	return valid_node_name(setup->name);
+	return valid_node_name(setup->name) && up_complete_settings(&setup->extra);
 }
 
 /*
@@ -321,7 +322,10 @@ cmd_up(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (!resolve_declaration(&up, &given))
 		return usage_error("up");
-	up.secret = declared_secret_read(up.secret_file);
+
+	/* Whether a missing file is an error depends on the contents of the directory. */
+	if (access(up.secret_file, F_OK) == 0 || errno != ENOENT)
+		up.secret = declared_secret_read(up.secret_file);
 	if (up.exec && geteuid() == 0)	/* no root helper may remain */
 		switch_to_user(find_directory_owner_or_exit("up", setup->server.directory));
 	continue_as_owner("up", setup->server.directory, NULL);

@@ -27,8 +27,9 @@ typedef struct Up
 	int			count;
 	DeclaredNode self;
 	int			self_index;		/* position in "nodes"; -1 = this node is not listed */
+	bool		has_allow_option;	/* if false, setup.networks has the default */
 	const char *secret_file;
-	const char *secret;			/* format 2; NULL = the file is unusable */
+	const char *secret;			/* format 2; NULL = the file is missing or unusable */
 	int64		create_before;	/* Unix time; 0 = never create */
 	const char *password;		/* of the superuser; NULL = none */
 	const char *init_command;
@@ -55,12 +56,13 @@ typedef struct Observation
 extern int	up_run(const Up *up);
 
 /* up_directory.c */
+extern char *up_path(const Up *up, const char *name);
 extern bool up_directory_prepare_and_lock(const Up *up);
 extern DirectoryState up_directory_classify(const Up *up, char **member_name);
 extern bool up_directory_has_entry(const Up *up, const char *name);
-extern void up_directory_report_foreign(const Up *up);
+extern bool up_directory_report_foreign(const Up *up);
 extern void up_directory_remove_partial_copy(const Up *up);
-extern void up_directory_remove_stale_pid_file(const Up *up);
+extern void up_directory_prepare_start(const Up *up);
 extern bool up_server_is_running(const Up *up);
 
 /* up_discovery.c */
@@ -80,6 +82,7 @@ extern bool up_create_cluster(const Up *up);
 extern bool up_discard_unfinished_creation(const Up *up);
 
 /* up_settings.c */
+extern bool up_complete_settings(Settings *settings);
 extern bool up_apply_declaration(const Up *up, bool *changed);
 extern void up_record_declaration(const Up *up);
 
@@ -96,6 +99,7 @@ extern bool up_wait_for_child(pid_t pid);
 extern void up_sleep(int ms);
 extern int	up_exec_when_ready(const Up *up, int (*prepare) (const Up *up));
 extern int	up_exec_server(const Up *up);
+extern bool up_server_is_started(const Up *up);
 extern bool up_start_server(const Up *up);
 
 #endif							/* PGQ_UP_H */

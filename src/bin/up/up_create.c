@@ -33,17 +33,11 @@
 #define COMMITTED_DIR	"pgsql_tmp.created" /* the marker after the commit; in no base backup */
 #define TERMINATE_MS	15000
 
-static char *
-path_of(const Up *up, const char *name)
-{
-	return resolve_in_directory(up->setup.server.directory, name);
-}
-
 /* Terminate all processes that hold the lock of a creation.  Returns false if some remain. */
 static bool
 terminate_creation_processes(const Up *up)
 {
-	int			fd = open(path_of(up, LOCK_FILE), O_RDONLY | O_CLOEXEC);
+	int			fd = open(up_path(up, LOCK_FILE), O_RDONLY | O_CLOEXEC);
 	int64		deadline = monotonic_ms() + TERMINATE_MS;
 	bool		locked = fd < 0;
 
@@ -81,18 +75,18 @@ up_discard_unfinished_creation(const Up *up)
 					  "Terminate them, and run the command again.", directory);
 
 	/* With --waldir these are symbolic links. */
-	remove_directory_contents(path_of(up, "pg_wal/"));
-	remove_directory_contents(path_of(up, STAGING_DIR "/pg_wal/"));
+	remove_directory_contents(up_path(up, "pg_wal/"));
+	remove_directory_contents(up_path(up, STAGING_DIR "/pg_wal/"));
 	if (!run_program(remove_all_but_marker, NULL, NULL) || fsync_fname(directory, true) != 0)
 		return false;
-	return rmtree(path_of(up, PGQ_CREATING_MARKER_DIR), true);
+	return rmtree(up_path(up, PGQ_CREATING_MARKER_DIR), true);
 }
 
 /* Run initdb in the staging directory, and move the result into the data directory. */
 static bool
 run_initdb_and_move(const Up *up, const Setup *setup)
 {
-	const char *staging = path_of(up, STAGING_DIR);
+	const char *staging = up_path(up, STAGING_DIR);
 	struct stat status;
 
 	printf("creating the cluster in %s\n", setup->server.directory);
@@ -110,7 +104,7 @@ configure_first_member(const Up *up, Setup *setup)
 	const char *nodes = "";
 
 	key_directory_create(directory);
-	file_write_secret(path_of(up, PGQ_KEY_DIR_SECRET), psprintf("%s\n", up->secret));
+	file_write_secret(up_path(up, PGQ_KEY_DIR_SECRET), psprintf("%s\n", up->secret));
 	passfile_write(directory, PGQ_KEY_DIR_PASSFILE, REPLICATION_ROLE,
 				   declared_secret_password(up->secret));
 	if (config_directory != NULL)
@@ -127,13 +121,13 @@ configure_first_member(const Up *up, Setup *setup)
 	/* As pg_createcluster does, leave no configuration files that would not be read. */
 	if (config_directory != NULL)
 	{
-		(void) unlink(path_of(up, "postgresql.conf"));
-		(void) unlink(path_of(up, "pg_hba.conf"));
-		(void) unlink(path_of(up, "pg_ident.conf"));
+		(void) unlink(up_path(up, "postgresql.conf"));
+		(void) unlink(up_path(up, "pg_hba.conf"));
+		(void) unlink(up_path(up, "pg_ident.conf"));
 	}
 	for (int i = 0; i < up->count; i++)
 		nodes = psprintf("%s%s %d\n", nodes, up->nodes[i].host, up->nodes[i].quorum_port);
-	file_write_durably_or_exit(path_of(up, PGQ_FORMING_MARKER_FILE), nodes);
+	file_write_durably_or_exit(up_path(up, PGQ_FORMING_MARKER_FILE), nodes);
 	up_record_declaration(up);
 }
 
@@ -151,7 +145,7 @@ start_private_server(const Up *up, const Setup *setup)
 								   config != NULL ? " -c config_file=" : "",
 								   config != NULL ? shell_quote_word(psprintf("%s/postgresql.conf", config)) : "");
 	const char *arguments[] = {program("pg_ctl"), "start", "-D", setup->server.directory, "-l",
-	path_of(up, LOG_FILE), "-w", "-t", "300", "-s", "-o", options, NULL};
+	up_path(up, LOG_FILE), "-w", "-t", "300", "-s", "-o", options, NULL};
 	const char *log;
 
 	libpq_env_unset_permanently();
@@ -165,7 +159,7 @@ start_private_server(const Up *up, const Setup *setup)
 		setenv("PGPASSWORD", up->password, 1);
 	if (run_program(arguments, NULL, NULL))
 		return true;
-	log = file_read_if_possible(path_of(up, LOG_FILE));
+	log = file_read_if_possible(up_path(up, LOG_FILE));
 	fputs(log != NULL ? log : "", stderr);
 	return false;
 }
@@ -223,10 +217,10 @@ build_first_member(const Up *up)
 	Setup		setup = up->setup;
 
 	/* No O_CLOEXEC: every program that we start must inherit the lock. */
-	int			lock = open(path_of(up, LOCK_FILE), O_RDONLY | O_CREAT, PG_FILE_MODE_OWNER);
+	int			lock = open(up_path(up, LOCK_FILE), O_RDONLY | O_CREAT, PG_FILE_MODE_OWNER);
 
 	if (lock < 0 || flock(lock, LOCK_EX) != 0)
-		return refuse("could not lock file \"%s\": %m", NULL, path_of(up, LOCK_FILE));
+		return refuse("could not lock file \"%s\": %m", NULL, up_path(up, LOCK_FILE));
 	signal(SIGTERM, SIG_DFL);
 	if (setup.superuser == NULL)
 		setup.superuser = pg_strdup(get_user_name_or_exit(progname));
@@ -244,7 +238,7 @@ build_first_member(const Up *up)
 bool
 up_create_cluster(const Up *up)
 {
-	const char *marker = path_of(up, PGQ_CREATING_MARKER_DIR);
+	const char *marker = up_path(up, PGQ_CREATING_MARKER_DIR);
 	pid_t		pid;
 
 	/* The marker permits the removal of everything, so check once more. */
@@ -260,8 +254,8 @@ up_create_cluster(const Up *up)
 		(void) up_discard_unfinished_creation(up);
 		return false;
 	}
-	if (rename(marker, path_of(up, COMMITTED_DIR)) != 0 || fsync_parent_path(marker) != 0)
+	if (rename(marker, up_path(up, COMMITTED_DIR)) != 0 || fsync_parent_path(marker) != 0)
 		return refuse("could not rename directory \"%s\": %m", NULL, marker);
-	(void) rmtree(path_of(up, COMMITTED_DIR), true);
+	(void) rmtree(up_path(up, COMMITTED_DIR), true);
 	return true;
 }

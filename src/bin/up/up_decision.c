@@ -48,10 +48,10 @@ decide_without_leader(const UpFacts *facts)
 		return UP_WAIT_FOR_LEADER;
 	if (count_answers(facts, ANSWER_EMPTY) < facts->count)
 		return UP_WAIT_FOR_ANSWERS;
-	if (!facts->is_first)
-		return UP_WAIT_FOR_FIRST;
 	if (!facts->may_create)
 		return UP_WAIT_FOR_PERMISSION;
+	if (!facts->is_first)
+		return UP_WAIT_FOR_FIRST;
 	return is_confirmed(facts) ? UP_CREATE : UP_ASK_AGAIN;
 }
 

@@ -19,8 +19,11 @@
 
 #define LOCK_WAIT_MS	10000	/* the children of a killed run need a moment to exit */
 
-static char *
-path_of(const Up *up, const char *name)
+/*
+ * Return the path of an entry of this node's directory.
+ */
+char *
+up_path(const Up *up, const char *name)
 {
 	return psprintf("%s/%s", up->setup.server.directory, name);
 }
@@ -31,7 +34,7 @@ path_of(const Up *up, const char *name)
 bool
 up_directory_has_entry(const Up *up, const char *name)
 {
-	char	   *path = path_of(up, name);
+	char	   *path = up_path(up, name);
 	bool		exists = access(path, F_OK) == 0;
 
 	free(path);
@@ -92,13 +95,9 @@ up_directory_prepare_and_lock(const Up *up)
 	 */
 	if (has_only(directory, is_lost_and_found))
 	{
-		(void) rmdir(path_of(up, "lost+found"));
+		(void) rmdir(up_path(up, "lost+found"));
 		(void) fchmod(fd, PG_DIR_MODE_OWNER);
 	}
-
-	/* Kubernetes adds group permissions at each mount, with which PostgreSQL does not start. */
-	if ((status.st_mode & S_IWGRP) != 0 && up_directory_has_entry(up, "pg_quorum/state"))
-		(void) fchmod(fd, PG_DIR_MODE_OWNER);
 	return true;
 }
 
@@ -179,7 +178,7 @@ static bool
 has_partial_copy(const Up *up)
 {
 	const char *directory = up->setup.server.directory;
-	const char *label = file_read_if_possible(path_of(up, "backup_label"));
+	const char *label = file_read_if_possible(up_path(up, "backup_label"));
 
 	if (label != NULL && label[0] != '\0')
 		return strstr(label, psprintf("\nLABEL: pg_quorum %s ", up->setup.name)) != NULL;
@@ -211,9 +210,9 @@ up_directory_classify(const Up *up, char **member_name)
 }
 
 /*
- * Log why a directory with foreign data is not used, and the remedy.
+ * Log why a directory with foreign data is not used, and the remedy.  Returns false.
  */
-void
+bool
 up_directory_report_foreign(const Up *up)
 {
 	const char *directory = up->setup.server.directory;
@@ -229,6 +228,7 @@ up_directory_report_foreign(const Up *up)
 		pg_log_error_hint("To build the cluster on this data, run \"pg_quorum init\" and \"pg_quorum rotate --secret-file\". Otherwise move the data away.");
 	else
 		pg_log_error_hint("Move its contents away, or use a subdirectory.");
+	return false;
 }
 
 /*
@@ -246,15 +246,26 @@ up_directory_remove_partial_copy(const Up *up)
 }
 
 /*
- * Remove a postmaster.pid whose process ID has been reused.  PostgreSQL would not start, and
- * pg_ctl would send its signals to an unrelated process.
+ * Undo what a new container does to a directory that is ours.
+ *
+ * The process ID in postmaster.pid may have been reused.  PostgreSQL would then not start, and
+ * pg_ctl would signal an unrelated process.  Kubernetes can make all files of a volume writable by
+ * their group, which is not accepted for the data directory and for secrets.
  */
 void
-up_directory_remove_stale_pid_file(const Up *up)
+up_directory_prepare_start(const Up *up)
 {
+	static const char *const private[] = {".", PGQ_KEY_DIR, PGQ_KEY_DIR_SECRET,
+	PGQ_KEY_DIR_PASSFILE, PGQ_KEY_DIR_SERVER_PEM, PGQ_PLAIN_SECRET, PGQ_PLAIN_PASSFILE};
+	struct stat status;
 	char	   *host;
 	char	   *port;
 
 	if (server_address(up->setup.server.directory, &host, &port) && find_postmaster(up) == 0)
-		(void) unlink(path_of(up, "postmaster.pid"));
+		(void) unlink(up_path(up, "postmaster.pid"));
+	for (size_t i = 0; i < lengthof(private); i++)
+	{
+		if (stat(up_path(up, private[i]), &status) == 0 && (status.st_mode & S_IWGRP) != 0)
+			(void) chmod(up_path(up, private[i]), status.st_mode & S_IRWXU);
+	}
 }

@@ -31,7 +31,10 @@
 #define CHALLENGE_MAGIC		"pgquorum"	/* see net/transport_frame.c */
 #define EXCHANGE_MS			2000	/* time limit for one connection */
 #define ROUND_MS			120000	/* time limit for a round, which includes DNS lookups */
-#define BRIEF_ROUND_MS		1000	/* how long the start of a member may be delayed */
+
+/* How long the start of a member may be delayed.  Containers restart with every update. */
+#define BRIEF_ROUND_MS		10000
+#define BRIEF_EXEC_ROUND_MS	1000
 
 /* The responder's message.  It consists of bytes only, so it is the same on all platforms. */
 typedef struct Report
@@ -307,9 +310,7 @@ up_make_token(const Up *up)
 								up->nodes[i].pg_port);
 	}
 	setup.encrypted = true;
-	token->conninfo =
-		pg_strdup(setup_complete_conninfo(&setup, NULL,
-										  setup_given_value(&setup, "quorum.conninfo", "")));
+	token->conninfo = pg_strdup(setup_complete_conninfo(&setup, NULL, ""));
 	token->dbname = pg_strdup(setup.dbname);
 	token->user = pg_strdup(REPLICATION_ROLE);
 	token->password = declared_secret_password(up->secret);
@@ -394,10 +395,10 @@ up_observe(const Up *up, Observation *seen)
 }
 
 /*
- * Ask only the leader about the named member, and give up after BRIEF_ROUND_MS.
+ * Ask only the leader about the named member, and give up if it does not answer promptly.
  */
 void
 up_observe_leader_briefly(const Up *up, const char *name, Observation *seen)
 {
-	observe_in_child(up, name, BRIEF_ROUND_MS, seen, ask_leader);
+	observe_in_child(up, name, up->exec ? BRIEF_EXEC_ROUND_MS : BRIEF_ROUND_MS, seen, ask_leader);
 }

@@ -109,6 +109,19 @@ send_to_parent(unsigned char byte)
 }
 
 /*
+ * Return true if the server is running, or the original process has become that server.  A server
+ * that restarts in place briefly has no postmaster.pid.
+ */
+bool
+up_server_is_started(const Up *up)
+{
+	struct pollfd polled = {.fd = pipe_to_parent};
+
+	/* execv() has closed the other end of the pipe, which poll() reports as an error. */
+	return poll(&polled, 1, 0) > 0 || up_server_is_running(up);
+}
+
+/*
  * Run "prepare" in a child, and become the server when that child calls up_start_server().  If it
  * ends without doing so, return its exit code.
  */
@@ -157,7 +170,7 @@ up_start_server(const Up *up)
 	int64		deadline = monotonic_ms() + EXEC_WAIT_MS;
 
 	up_http_stop();
-	if (up_server_is_running(up))
+	if (up_server_is_started(up))
 		return true;
 	printf("starting the %s\n", up->self.is_witness ? "witness" : "server");
 	server.standby_port = up->self.quorum_port;

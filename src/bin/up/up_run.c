@@ -33,6 +33,7 @@ typedef struct Progress
 	Observation seen;
 	int64		deadline;		/* monotonic_ms() at which waiting ends; 0 = never */
 	int64		namesake_missing_since; /* 0 = it is not missing */
+	bool		is_running;		/* the server or witness has been started */
 	int			failed_joins;
 	int			pause_ms;
 } Progress;
@@ -77,7 +78,7 @@ describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction 
 		if (seen->leader_error[0] != '\0')
 			appendPQExpBuffer(text, "\n  %s\n  If that persists, check --secret-file and --allow.",
 							  seen->leader_error);
-		appendPQExpBufferStr(text, "\n  If a majority is lost for good, an operator must run \"pg_quorum force\" or \"pg_quorum restore\".");
+		appendPQExpBufferStr(text, "\n  If none is elected because a majority is lost for good, run \"pg_quorum force\" or \"pg_quorum restore\".");
 	}
 }
 
@@ -123,11 +124,11 @@ classify_namesake(Progress *progress)
 
 /* Answer the other nodes, ask them, and return the next action. */
 static UpAction
-observe_and_decide(const Up *up, Progress *progress, bool is_running)
+observe_and_decide(const Up *up, Progress *progress)
 {
 	UpFacts    *facts = &progress->facts;
 	Observation *seen = &progress->seen;
-	int			error = is_running ||
+	int			error = progress->is_running ||
 		up_responder_start(up, facts->directory == DIRECTORY_EMPTY) ? 0 : errno;
 
 	up_observe(up, seen);
@@ -136,7 +137,7 @@ observe_and_decide(const Up *up, Progress *progress, bool is_running)
 	memcpy(facts->previous, facts->answers, sizeof(facts->previous));
 	memcpy(facts->answers, seen->answers, sizeof(facts->answers));
 	facts->count = up->count;
-	facts->address_is_own = is_running || up_responder_gave(&seen->own_answer);
+	facts->address_is_own = progress->is_running || up_responder_gave(&seen->own_answer);
 	facts->is_first = up->self_index == 0;
 	facts->may_create = time(NULL) < up->create_before;
 	facts->namesake = classify_namesake(progress);
@@ -228,56 +229,61 @@ wait_until_formed(const Up *up, Progress *progress)
 }
 
 /*
- * Update the state of the directory.  Once this process has tried to join, it knows that a cluster
- * exists, and never reports "empty" again.
+ * Update the state of the directory, and start a server that may already have a vote.  Returns
+ * false, after logging an error, if this node cannot become a member.
  */
-static void
+static bool
 inspect_directory(const Up *up, Progress *progress)
 {
 	char	   *name;
+	DirectoryState state = up_directory_classify(up, &name);
 
-	progress->facts.directory = up_directory_classify(up, &name);
-	if (progress->facts.directory == DIRECTORY_EMPTY && progress->failed_joins > 0)
-		progress->facts.directory = DIRECTORY_COPY_BEGUN;
+	if (state == DIRECTORY_FOREIGN)
+		return up_directory_report_foreign(up);
+	if (state == DIRECTORY_INVITED && !up_start_server(up))
+		return false;
+
+	/* Once this process has tried to join, it knows that a cluster exists. */
+	progress->facts.directory =
+		state == DIRECTORY_EMPTY && progress->failed_joins > 0 ? DIRECTORY_COPY_BEGUN : state;
+	progress->is_running = up_server_is_started(up);
+	return true;
 }
 
 /* Repeat the decision until this node is a member.  Returns the exit code. */
 static int
 become_member(const Up *up, Progress *progress)
 {
-	bool		is_running = up_server_is_running(up);
-
 	while (!interrupted() && progress->facts.directory != DIRECTORY_MEMBER)
 	{
-		UpAction	action = observe_and_decide(up, progress, is_running);
+		UpAction	action = observe_and_decide(up, progress);
 
 		if (interrupted() || action == UP_ASK_AGAIN)
 			continue;
-		if (action != UP_CREATE && action != UP_JOIN && action != UP_REPLACE &&
-			action != UP_REFUSE_FOREIGN)
+		if (action == UP_CREATE)
+		{
+			up_responder_stop();
+			return up_create_cluster(up) && up_start_server(up) ? EXIT_FINE : EXIT_DEGRADED;
+		}
+		if (action == UP_JOIN || action == UP_REPLACE)
+		{
+			up_responder_stop();
+			if (try_to_join(up, action == UP_REPLACE, progress->is_running))
+				return EXIT_FINE;
+			if (++progress->failed_joins == JOIN_ATTEMPTS_MAX && !up->exec)
+				return EXIT_DEGRADED;
+			up_sleep(Min(progress->failed_joins, RETRY_PAUSE_MAX_MS / 1000) * 1000);
+		}
+		else
 		{
 			report_wait(up, &progress->seen, action);
 			if (!pause_between_rounds(up, progress))
 				return EXIT_NO_LEADER;
-			if (is_running)
-				inspect_directory(up, progress);	/* the leader may have invited it */
-			continue;
+			if (!progress->is_running)
+				continue;		/* the directory has not changed */
 		}
-		up_responder_stop();
-		if (action == UP_REFUSE_FOREIGN)
-		{
-			up_directory_report_foreign(up);
+		if (!inspect_directory(up, progress))
 			return EXIT_DEGRADED;
-		}
-		if (action == UP_CREATE)
-			return up_create_cluster(up) && up_start_server(up) ? EXIT_FINE : EXIT_DEGRADED;
-		if (try_to_join(up, action == UP_REPLACE, is_running))
-			return EXIT_FINE;
-		if (++progress->failed_joins == JOIN_ATTEMPTS_MAX && !up->exec)
-			return EXIT_DEGRADED;
-		up_sleep(Min(progress->failed_joins, RETRY_PAUSE_MAX_MS / 1000) * 1000);
-		inspect_directory(up, progress);
-		is_running = up_server_is_running(up);
 	}
 	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
 }
@@ -293,14 +299,14 @@ static int
 bring_up_new_member(const Up *up)
 {
 	static Progress progress = {.pause_ms = FIRST_PAUSE_MS};
-	int			code = EXIT_DEGRADED;
+	int			code;
 
 	progress.deadline = wait_deadline(up);
-	inspect_directory(up, &progress);
-	if (!up_server_is_running(up))
+	if (!inspect_directory(up, &progress))
+		return EXIT_DEGRADED;
+	if (!progress.is_running)
 		up_http_start(up);
-	if (progress.facts.directory != DIRECTORY_INVITED || up_start_server(up))
-		code = become_member(up, &progress);
+	code = become_member(up, &progress);
 	up_responder_stop();
 	up_http_stop();
 	progress.deadline = wait_deadline(up);
@@ -326,6 +332,21 @@ is_removed(const Up *up, const char *name)
 	return up_decide(&facts) == UP_REFUSE_REMOVED;
 }
 
+/* A member does not need the secret file, but its successor would. */
+static void
+warn_if_secret_differs(const Up *up)
+{
+	if (up->secret == NULL)
+		pg_log_warning("the secret file \"%s\" is missing or unusable", up->secret_file);
+	else if (declared_secret_differs(up->setup.server.directory, up->secret))
+		pg_log_warning("the cluster does not use the secret in \"%s\"", up->secret_file);
+	else
+		return;
+	pg_log_warning_detail("A member that loses its data could not join again.");
+	pg_log_warning_hint("Restore the previous file, or change to a new one with \"%s rotate --secret-file\".",
+						progname);
+}
+
 /* Apply the declaration to a member and start it.  Returns the exit code, and sets *changed. */
 static int
 bring_up_member(const Up *up, const char *name, bool *changed)
@@ -336,11 +357,8 @@ bring_up_member(const Up *up, const char *name, bool *changed)
 		return refuse_exit("the member in \"%s\" has been removed from its cluster",
 						   "To add this host again, stop its server, and move the directory away or delete its volume.",
 						   up->setup.server.directory);
-	if (up->secret == NULL)
-		pg_log_warning("starting the member with the secret that it has stored");
-	else if (!up->self.is_witness &&
-			 declared_secret_differs(up->setup.server.directory, up->secret))
-		declared_secret_warn_of_difference(up->secret_file);
+	if (!up->self.is_witness)
+		warn_if_secret_differs(up);
 	if (up->self.is_witness)
 		*changed = up_witness_configure(up);
 	else if (!up_apply_declaration(up, changed))
@@ -371,18 +389,19 @@ up_run(const Up *up)
 		return refuse_exit("a server is running in \"%s\" already", "Stop it, or leave out --exec.",
 						   up->setup.server.directory);
 	state = up_directory_classify(up, &name);
-	if (state == DIRECTORY_FOREIGN)
+	if (up_decide(&(UpFacts) {.directory = state}) == UP_REFUSE_FOREIGN)
 	{
-		up_directory_report_foreign(up);
+		(void) up_directory_report_foreign(up);
 		return EXIT_DEGRADED;
 	}
-	up_directory_remove_stale_pid_file(up);
+	up_directory_prepare_start(up);
 
 	/* Without the secret a join cannot be completed, but the leader continues it. */
 	if (state == DIRECTORY_MEMBER || (state == DIRECTORY_INVITED && up->secret == NULL))
 		code = bring_up_member(up, name, &changed);
 	else if (up->secret == NULL)
-		code = EXIT_USAGE;
+		code = refuse_usage("up", "the secret file \"%s\" is missing or unusable",
+							"Every host of a cluster needs the same file.", up->secret_file);
 	else
 		code = up->exec ? up_exec_when_ready(up, bring_up_new_member) : bring_up_new_member(up);
 	if (code != EXIT_FINE || up->exec)

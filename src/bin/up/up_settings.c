@@ -13,10 +13,29 @@
 
 #define RECORD_FILE		PGQ_KEY_DIR "/declared.conf"
 
-static char *
-path_of(const Up *up, const char *name)
+/*
+ * Check the values of --set, and add pg_quorum to shared_preload_libraries if that is declared.
+ * Logs an error and returns false for a setting that the command derives from other options.
+ */
+bool
+up_complete_settings(Settings *settings)
 {
-	return resolve_in_directory(up->setup.server.directory, name);
+	static const char *const derived[] = {"port", "quorum.address", "quorum.node_name",
+	"quorum.conninfo", "quorum.secret_file"};
+
+	for (int i = 0; i < settings->count; i++)
+	{
+		const char *value = settings->values[i];
+
+		for (size_t j = 0; j < lengthof(derived); j++)
+			if (pg_strcasecmp(settings->names[i], derived[j]) == 0)
+				return refuse("%s cannot be changed with --set",
+							  "Use --port, --address, --name or --secret-file.", derived[j]);
+		if (pg_strcasecmp(settings->names[i], "shared_preload_libraries") == 0 &&
+			!library_list_has_pg_quorum(value))
+			settings->values[i] = psprintf("%s%spg_quorum", value, value[0] != '\0' ? ", " : "");
+	}
+	return true;
 }
 
 /*
@@ -30,7 +49,7 @@ up_record_declaration(const Up *up)
 
 	conf_append_settings(text, &up->setup.extra);
 	key_directory_create(up->setup.server.directory);
-	file_write_secret(path_of(up, RECORD_FILE), text->data);
+	file_write_secret(up_path(up, RECORD_FILE), text->data);
 	destroyPQExpBuffer(text);
 	declared_secret_record_path(up->setup.server.directory, up->secret_file);
 }
@@ -46,7 +65,7 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 	const Settings *declared = &up->setup.extra;
 	int			count = 0;
 
-	settings_add_from_file_text(&recorded.extra, file_read_text_if_exists(path_of(up, RECORD_FILE)),
+	settings_add_from_file_text(&recorded.extra, file_read_text_if_exists(up_path(up, RECORD_FILE)),
 								RECORD_FILE);
 	for (int i = 0; i < declared->count; i++)
 	{
@@ -58,8 +77,20 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 			settings_add(changes, name, value);
 	}
 	for (int i = 0; i < recorded.extra.count; i++)
-		if (setup_given_value(&up->setup, recorded.extra.names[i], NULL) == NULL)
-			dropped[count++] = recorded.extra.names[i];
+	{
+		const char *name = recorded.extra.names[i];
+
+		if (setup_given_value(&up->setup, name, NULL) != NULL)
+			continue;
+
+		/* A member does not work with PostgreSQL's defaults for these two. */
+		if (pg_strcasecmp(name, "shared_preload_libraries") == 0)
+			settings_add(changes, name, "pg_quorum");
+		else if (pg_strcasecmp(name, "listen_addresses") == 0)
+			settings_add(changes, name, listen_addresses_override_for_host(up->self.host, ""));
+		else
+			dropped[count++] = name;
+	}
 	dropped[count] = NULL;
 	return count + changes->count > 0;
 }
@@ -68,7 +99,7 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 static bool
 write_settings(const Up *up, const Settings *changes, const char *const *dropped)
 {
-	const char *path = path_of(up, "postgresql.auto.conf");
+	const char *path = up_path(up, "postgresql.auto.conf");
 	const char *before = file_read_text_if_exists(path);
 
 	conf_update_file(path, dropped, changes);
@@ -103,7 +134,7 @@ up_apply_declaration(const Up *up, bool *changed)
 		return false;
 	if (up->secret != NULL && up_directory_has_entry(up, PGQ_KEY_DIR))
 		declared_secret_record_path(setup->server.directory, up->secret_file);
-	hba = server_setting(&setup->server, "hba_file");
+	hba = up->has_allow_option ? server_setting(&setup->server, "hba_file") : NULL;
 	if (hba != NULL)
 		*changed |= hba_allow_members(hba, REPLICATION_ROLE, setup->dbname, setup->networks,
 									  setup->network_count);

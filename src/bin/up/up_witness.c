@@ -12,19 +12,12 @@
 #include <unistd.h>
 
 #include "bin/cluster/member_survey.h"
-#include "bin/host/member_keys.h"
 #include "bin/member/inherit_attributes.h"
 
 #define PACKAGE_DIRECTORY	"/var/lib/pg_quorum"	/* see witness/pg_quorum-witness.service */
 #define PACKAGE_UNIT		"pg_quorum-witness.service"
 #define CHANGE_SECONDS		60
 #define START_MS			10000
-
-static char *
-path_of(const Up *up, const char *name)
-{
-	return resolve_in_directory(up->setup.server.directory, name);
-}
 
 /*
  * Return true if a witness that is not a member yet can have a directory entry of this name.
@@ -41,7 +34,7 @@ up_witness_is_own_file(const char *name)
 bool
 up_witness_is_running(const Up *up)
 {
-	const char *line = file_read_if_possible(path_of(up, "witness.pid"));
+	const char *line = file_read_if_possible(up_path(up, "witness.pid"));
 	const char *name = line != NULL ? file_read_if_possible(psprintf("/proc/%d/comm", atoi(line))) :
 		NULL;
 
@@ -54,7 +47,7 @@ static void
 reload_witness(const Up *up)
 {
 	if (up_witness_is_running(up))
-		(void) kill(atoi(file_read_if_possible(path_of(up, "witness.pid"))), SIGHUP);
+		(void) kill(atoi(file_read_if_possible(up_path(up, "witness.pid"))), SIGHUP);
 }
 
 /*
@@ -65,7 +58,7 @@ bool
 up_witness_configure(const Up *up)
 {
 	static const char *const shared[] = {"lease_duration", "death_proof", "http_address"};
-	const char *path = path_of(up, "witness.conf");
+	const char *path = up_path(up, "witness.conf");
 	const char *before = file_read_text_if_exists(path);
 	Settings	settings = {0};
 
@@ -89,7 +82,7 @@ up_witness_configure(const Up *up)
 static void
 start_in_background(const Up *up)
 {
-	const char *log = up->setup.server.log != NULL ? up->setup.server.log : path_of(up, "witness.log");
+	const char *log = up->setup.server.log != NULL ? up->setup.server.log : up_path(up, "witness.log");
 	pid_t		pid = up_fork();
 	int			fd;
 
@@ -157,7 +150,7 @@ up_witness_join(const Up *up, bool replace)
 		return refuse("member \"%s\" is a server with data, not a witness",
 					  "Choose another name with --name.", old->name);
 	(void) up_witness_configure(up);
-	file_write_secret(path_of(up, PGQ_PLAIN_SECRET), token_convert_to_witness_keys(up->secret));
+	file_write_secret(up_path(up, PGQ_PLAIN_SECRET), token_convert_to_witness_keys(up->secret));
 	reload_witness(up);
 	if (old != NULL && !change_membership(leader, "SELECT quorum.remove_member($1)", 1, values))
 		return false;
