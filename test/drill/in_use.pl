@@ -36,19 +36,24 @@ my $recycled_segments = ceil(64 * $option{scale} / $full_scale);
 my $backlog_mb = ceil(124 * $option{scale} / $full_scale);
 my $recycled_mb = 16 * $recycled_segments;
 
+# The standby with the long query must be elected if it alone has the last WAL.  The suffixes _reader and
+# _other select the rounds in which that did and did not happen.
 my @series = (
 	[ kill => 'postmaster killed' ],
+	[ kill_other => '... the standby without a backlog was elected' ],
+	[ kill_reader => '... the standby with the backlog was elected' ],
 	[ switchover => 'pg_quorum switchover' ],
 	[ no_backlog => 'postmaster killed, no long query' ],
 	[ no_recycled => 'postmaster killed, no recycled WAL' ],
+	[ no_recycled_other => '... the standby without a backlog was elected' ],
 	[ plain => 'plain promotion' ],
 	[ plain_no_recycled => 'plain promotion, no recycled WAL' ],
 	[ patroni => 'Patroni, no long query, no recycled WAL' ]);
 my @ratios = (
 	[ qw(kill plain), 'kill / plain promotion' ],
 	[ qw(switchover plain), 'switchover / plain promotion' ],
-	[ qw(kill no_backlog), "kill with $backlog_mb MB of backlog / without" ],
-	[ qw(kill no_recycled), "kill with $recycled_mb MB of recycled WAL / without" ],
+	[ qw(kill_other no_backlog), "kill with $backlog_mb MB of backlog on the other standby / without" ],
+	[ qw(kill_other no_recycled_other), "kill with $recycled_mb MB of recycled WAL / without" ],
 	[ qw(patroni kill), 'Patroni / pg_quorum, after a kill' ],
 	[ qw(kill plain_no_recycled), 'kill / plain promotion without recycled WAL' ],
 	[ qw(switchover plain_no_recycled), 'switchover / plain promotion without recycled WAL' ]);
@@ -119,6 +124,7 @@ sub measure_quorum
 	QuorumNodes::note_segments($postmaster);
 	push @{ $gaps{$series} }, $workload->gap_after($leader, $series ne 'switchover' ? sub { kill 'KILL', $postmaster } :
 		  sub { QuorumNodes::run_or_die($cluster->bin('pg_quorum'), 'switchover', '-h', $leader->{host}, '-p', $leader->{port}, '-U', 'postgres') });
+	push @{ $gaps{ $workload->leader == $reader ? "${series}_reader" : "${series}_other" } }, $gaps{$series}[-1];
 
 	# A rewind and the replay of a timeline switch would delete the recycled segments.
 	$segment = current_segment($cluster, $workload->leader);
@@ -165,13 +171,14 @@ sub run_quorum_and_plain
 	my $workload = Workload->new($cluster, $writer);
 	my $leader = $cluster->create;
 	my $plain = PlainPromotion->new(%options);
-	my @names = map { $_->[0] } @series;
+	my @quorum_series = qw(kill switchover no_backlog no_recycled);
+	my @plain_series = qw(plain plain_no_recycled);
 
 	for my $round (1 .. $option{rounds})
 	{
-		$leader = measure_quorum($cluster, $workload, $leader, $_) for grep { !/^plain|^patroni/ } @names;
-		measure_plain($plain, $_) for grep { /^plain/ } @names;
-		printf "round %d: %s\n", $round, join ', ', map { sprintf '%s %.0f ms', $_, $gaps{$_}[-1] } grep { $gaps{$_} } @names;
+		$leader = measure_quorum($cluster, $workload, $leader, $_) for @quorum_series;
+		measure_plain($plain, $_) for @plain_series;
+		printf "round %d: %s\n", $round, join ', ', map { sprintf '%s %.0f ms', $_, $gaps{$_}[-1] } @quorum_series, @plain_series;
 	}
 	my $lost = check_rows('pg_quorum', $workload);
 	$cluster->destroy if !$lost && !$option{keep};
@@ -204,10 +211,18 @@ sub run_patroni
 
 sub print_results
 {
-	print "\n| gap in ms, $option{rounds} rounds | median | min | max |\n|---|---|---|---|\n";
-	printf "| %s | %.0f | %.0f | %.0f |\n", $_->[1], map { (median(@$_), min(@$_), max(@$_)) } $gaps{ $_->[0] } for grep { $gaps{ $_->[0] } } @series;
-	print "\n| ratio of medians | |\n|---|---|\n";
-	printf "| %s | %.2f |\n", $_->[2], median(@{ $gaps{ $_->[0] } }) / median(@{ $gaps{ $_->[1] } }) for grep { $gaps{ $_->[0] } } @ratios;
+	print "\n| Gap in ms | Rounds | Median | Min | Max |\n|---|---|---|---|---|\n";
+	for my $series (@series)
+	{
+		my $gaps = $gaps{ $series->[0] } // next;
+		printf "| %s | %d | %.0f | %.0f | %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps), min(@$gaps), max(@$gaps);
+	}
+	print "\n| Gaps compared | Ratio of medians |\n|---|---|\n";
+	for my $ratio (@ratios)
+	{
+		my ($dividend, $divisor) = @gaps{ @$ratio[ 0, 1 ] };
+		printf "| %s | %.2f |\n", $ratio->[2], median(@$dividend) / median(@$divisor) if $dividend && $divisor;
+	}
 	return;
 }
 
