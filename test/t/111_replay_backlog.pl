@@ -1,4 +1,4 @@
-# The next leader is the member that is ready first (E15, T11), and its promotion keeps the recycled WAL segments.
+# The next leader is the member that is ready first (E15, E18, T11), and its promotion keeps the recycled WAL segments.
 
 use QuorumTest;
 use File::Copy qw(copy);
@@ -52,6 +52,21 @@ $leader = $slow;
 $slow->safe_psql('postgres', 'ALTER SYSTEM SET quorum.priority = 200');
 $slow->reload;
 fall_behind($leader, $slow);
+
+# The standby with the backlog gets WAL after the other one (E18), unless that one stalls.
+$leader->safe_psql('postgres', 'ALTER SYSTEM SET log_min_messages = debug1');
+$leader->reload;
+my ($receiver) = $cluster->process($current, qr/walreceiver/);
+my $commit = q{SELECT pg_logical_emit_message(true, 'x', 'x')};
+ok($cluster->wait_until('the walsender waits for the other standby', sub {
+	$cluster->wait_for_replay($current);
+	$log_start = $cluster->log_size($leader);
+	kill 'STOP', $receiver;
+	my $committed = defined $cluster->ask($leader, $commit, timeout => 30);
+	kill 'CONT', $receiver;
+	return $committed && $cluster->log_since($leader, $log_start) =~ /sending WAL to a standby with a replay backlog first/;
+}), 'a standby with a backlog receives WAL first only after a wait for the other one');
+$cluster->wait_for_replay($current);
 
 my $wal = $current->data_dir . '/pg_wal';
 my $segment = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())');

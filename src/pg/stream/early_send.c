@@ -37,6 +37,7 @@
 
 #include "base/shmem.h"
 #include "early_send.h"
+#include "send_order.h"
 #include "sync_standby_names.h"
 #include "wal/block_wal_writes.h"
 #include "wal/wal_buffer_read.h"
@@ -397,7 +398,7 @@ try_send_early(void)
 		MyWalSnd->state == WALSNDSTATE_STREAMING && !RecoveryInProgress() &&
 		pg_atomic_read_u32(&pgq_shared->early_send.paused) == 0 &&
 		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 &&
-		is_synchronous_standby();
+		is_synchronous_standby() && !pgq_send_order_applies();
 
 	set_latch_registered(allowed);
 	if (!allowed || real_methods->is_send_pending())
@@ -439,7 +440,7 @@ early_putmessage(char type, const char *data, size_t size)
 
 /*
  * Wrapper for pq_putmessage_noblock(), through which the walsender sends flushed WAL.  Drops or
- * trims an XLogData message whose WAL we have already sent early.
+ * trims an XLogData message whose WAL we have already sent early, and applies send_order.c.
  */
 static void
 early_putmessage_noblock(char type, const char *data, size_t size)
@@ -461,6 +462,7 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 	end = start + (size - HEADER_SIZE);
 	if (end <= sent_upto)
 		return;
+	pgq_send_order_await_other_standby(start, end);
 	if (start >= sent_upto)
 		real_methods->putmessage_noblock(type, data, size);
 	else
