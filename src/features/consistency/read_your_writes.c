@@ -24,6 +24,7 @@
 #include "commit/fence.h"
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
+#include "redo/replay_batching.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
@@ -142,6 +143,7 @@ wait_for_position(const PgqPosition *wanted, bool is_login)
 			ereport(FATAL,
 					(errcode(ERRCODE_CONNECTION_FAILURE),
 					 errmsg("connection to client lost while waiting for quorum.read_after")));
+		pgq_replay_batching_suspend();
 		pgq_latch_sleep(poll_ms);
 	}
 

@@ -48,6 +48,7 @@ static const LogPattern patterns[] = {
 
 	/* logged before any file of the new timeline is written (hazard V8) */
 	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, "selected new timeline ID: %u"},
+	{PGQ_LOG_EVENT_TIMELINE_CREATED, STARTUP, LOG, "archive recovery complete"},
 
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG, "recovery has paused"},
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG,
@@ -95,7 +96,7 @@ static bool is_damage_in_recovery(const ErrorData *edata);
 
 /*
  * Set the callback for an event, replacing any earlier one.  Call from _PG_init() in the
- * postmaster.
+ * postmaster, or in the process that logs the message.
  */
 void
 pgq_log_watch_register(PgqLogEvent event, PgqLogWatcher watcher)

@@ -23,6 +23,7 @@
 
 #include "base/shmem.h"
 #include "core/quorum_lsn_time_map.h"
+#include "redo/replay_batching.h"
 #include "replay_staleness.h"
 #include "replay_deadlock.h"
 
@@ -183,6 +184,7 @@ pgq_replay_staleness_wait_until_fresh(uint64 min_data_time, uint64 deadline)
 
 	if (data_time >= min_data_time)
 		return data_time;
+	pgq_replay_batching_suspend();
 	ConditionVariablePrepareToSleep(&shared->sample_added);
 	while ((data_time = current_data_time()) < min_data_time)
 	{

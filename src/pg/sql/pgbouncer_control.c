@@ -23,6 +23,7 @@
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
+#include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/program.h"
 #include "net/clock.h"
@@ -129,6 +130,17 @@ wait_until_paused(int output)
 		   !ProcDiePending)
 		;
 	return line.revents != 0 && read(output, &answer, 1) == 1 && answer == 'y';
+}
+
+/*
+ * Return true if this session has cleared quorum.pgbouncer, as "pg_quorum switchover --pause" does.
+ * Clients are then waiting already, and gain nothing from work that is done ahead of the handover.
+ */
+bool
+pgq_pgbouncer_paused_by_caller(void)
+{
+	return pgbouncer_conninfos[0] == '\0' &&
+		pgq_find_setting("quorum.pgbouncer")->source == PGC_S_SESSION;
 }
 
 /*

@@ -1,0 +1,16 @@
+/*
+ * replay_batching.h
+ *	  Replay a rapid stream of commits in batches.
+ */
+#ifndef PGQ_REPLAY_BATCHING_H
+#define PGQ_REPLAY_BATCHING_H
+
+#include "postgres.h"
+
+#include "access/xlogreader.h"
+
+extern void pgq_replay_batching_register_shmem(void);
+extern void pgq_replay_batching_suspend(void);
+extern void pgq_replay_batching_after_xact_redo(XLogReaderState *record);
+
+#endif							/* PGQ_REPLAY_BATCHING_H */
