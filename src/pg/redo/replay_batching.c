@@ -7,8 +7,8 @@
  * thousands of commits per second these wakeups cost more than the replay, and they delay the
  * acknowledgements that commits wait for.
  *
- * So if the startup process catches up twice within BATCH_US, it sleeps for BATCH_US without waiting
- * on its latch.  Commits that arrive meanwhile become visible that much later.  Batching is
+ * So if the startup process catches up twice within BATCH_US, it sleeps for BATCH_US, ignoring its
+ * latch.  Commits that arrive meanwhile become visible up to that much later.  Batching is
  * suspended while sessions wait for replay, here or with remote_apply on the leader.
  */
 #include "postgres.h"

@@ -100,8 +100,8 @@ pgq_send_order_applies(void)
 
 /*
  * If the order applies, wait until a standby without a backlog has flushed the WAL from "start" to
- * "end", which this walsender is about to send.  Does not wait if no such standby has the WAL before
- * "start".  Exits if the postmaster dies.
+ * "end", which this walsender is about to send.  Does not wait if no such standby has the WAL
+ * before "start".  Exits if the postmaster dies.
  */
 void
 pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end)

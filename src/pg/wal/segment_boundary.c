@@ -30,7 +30,7 @@
 #include "segment_boundary.h"
 #include "wal_space_thresholds.h"
 
-/* The most that a switch may skip.  Replicating more would take as long as the copy that it saves. */
+/* The most that a switch may skip.  Replicating much more would cost as much as the copy. */
 #define SWITCH_MAX_BYTES	(wal_segment_size / 16)
 
 /* The padding leaves this much space, plus what the clients write in the usual time of a drain. */
@@ -124,8 +124,9 @@ pgq_segment_boundary_approach(int64 time_left_us)
 	{
 		uint64		client_bytes = GetXLogInsertRecPtr() - end_without_clients;
 		uint64		reserve = RESERVE_MIN_BYTES + client_bytes * DRAIN_US / (now - started_at + 1);
-		int			excess = bytes_left_in_segment() - (int) Min(reserve, (uint64) SWITCH_MAX_BYTES);
+		int			excess = bytes_left_in_segment();
 
+		excess -= (int) Min(reserve, (uint64) SWITCH_MAX_BYTES);
 		if (excess > 0)
 			write_padding(Min(excess, RECORD_MAX_BYTES), deadline);
 		if (excess <= RECORD_MAX_BYTES)
@@ -135,7 +136,7 @@ pgq_segment_boundary_approach(int64 time_left_us)
 }
 
 /*
- * Keep padding out of this standby's WAL rate, which would raise its thresholds for free disk space.
+ * Keep padding out of this standby's WAL rate, which would raise its free space thresholds.
  * Called in the startup process for each RM_XLOG_ID record.
  */
 void

@@ -48,7 +48,7 @@ start_writeback(void)
 		close(fd);
 	}
 
-	/* If these calls are slow, as they can be on NFS, leave at least half of the time to the copy. */
+	/* If these calls are slow, as on NFS, leave at least half of the time to the copy. */
 	not_before = started_at + 2 * (pgq_now_mono() - started_at);
 }
 
@@ -69,6 +69,5 @@ pgq_segment_writeback_start(void)
 	snprintf(temp_path, sizeof(temp_path), XLOGDIR "/xlogtemp.%d", MyProcPid);
 	timeout_id = RegisterTimeout(USER_TIMEOUT, start_writeback);
 	pgq_log_watch_register(PGQ_LOG_EVENT_TIMELINE_CREATED, on_timeline_created);
-	enable_timeout_every(timeout_id, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), INTERVAL_MS),
-						 INTERVAL_MS);
+	enable_timeout_every(timeout_id, GetCurrentTimestamp(), INTERVAL_MS);
 }
