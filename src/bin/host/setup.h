@@ -29,6 +29,7 @@ typedef struct Setup
 	const char *secret_file;	/* value for quorum.secret_file; see setup_choose_secret() */
 	bool		encrypted;		/* that file has or will have a format 2 secret */
 	bool		tls_configured; /* the SSL settings and quorum.conninfo are written already */
+	bool		check_patroni;	/* refuse a server that an unpaused Patroni manages */
 } Setup;
 
 /* cmd_init.c: the options --address and --allow. */
@@ -55,6 +56,7 @@ extern void setup_new_directory(Setup *setup, int pg_port);
 extern const char *setup_given_value(const Setup *setup, const char *name, const char *otherwise);
 extern void setup_choose_secret(Setup *setup, const char *configured);
 extern void setup_secrets(const Setup *setup);
+extern bool setup_load_new_secret(PGconn *conn);
 extern const char *setup_complete_conninfo(const Setup *setup, PGconn *conn, const char *given);
 extern bool setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *changes);
 

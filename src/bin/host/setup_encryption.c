@@ -12,6 +12,8 @@
 
 #include "member_keys.h"
 
+#define RELOAD_TIMEOUT_MS	10000
+
 /*
  * Finds a pg_hba.conf rule that would admit a member without SCRAM, which channel binding requires.
  * Rules for loopback addresses count only if $1 is true.
@@ -79,6 +81,32 @@ setup_secrets(const Setup *setup)
 	if (passfile_read_password(directory, REPLICATION_ROLE) == NULL)
 		passfile_write(directory, setup->encrypted ? PGQ_KEY_DIR_PASSFILE : PGQ_PLAIN_PASSFILE,
 					   REPLICATION_ROLE, random_hex(24));
+}
+
+/*
+ * Make a server that has preloaded the library read its new secret and settings, and wait until
+ * this session has them too.  Returns false if the server must be restarted instead.  That is so
+ * for a library before release 1.4, which we recognize by its lack of quorum.automatic_failover.
+ */
+bool
+setup_load_new_secret(PGconn *conn)
+{
+	const char *requested_at[] = {sql_get_value(conn, "SELECT pg_catalog.now() FROM pg_catalog.pg_settings"
+												" WHERE name = 'quorum.automatic_failover'")};
+	int64		deadline = monotonic_ms() + RELOAD_TIMEOUT_MS;
+
+	if (requested_at[0] == NULL || !sql_exec(conn, "SELECT pg_catalog.pg_reload_conf()"))
+		return false;
+	while (monotonic_ms() < deadline && !interrupted())
+	{
+		const char *loaded = query_value(conn, "SELECT pg_catalog.pg_conf_load_time() >= $1", 1,
+										 requested_at, STATEMENT_TIMEOUT_MS);
+
+		if (loaded == NULL || is_true(loaded))
+			return loaded != NULL;
+		pg_usleep(20 * 1000);
+	}
+	return false;
 }
 
 /*

@@ -22,6 +22,7 @@
 #include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_config_files.h"
 #include "bin/host/member_keys.h"
+#include "bin/host/patroni.h"
 #include "bin/host/setup.h"
 #include "shared/libpq_env.h"
 #include "target_directories.h"
@@ -409,7 +410,7 @@ write_auto_conf(const Clone *clone, const Token *token)
 	 */
 	if (!clone->restored)
 		conf_update_file(path_in_data_directory(clone, AUTO_CONF), restore_command, &none);
-	if (clone->server.config_directory != NULL)
+	if (clone->server.config_directory != NULL || clone_is_existing_standby(clone))
 		listen = server_setting(&clone->server, "listen_addresses");
 	listen = listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost");
 	if (listen != NULL)
@@ -509,6 +510,18 @@ check_restored_backup(const Clone *clone, const char *system_id)
 }
 
 /*
+ * Return true if the data directory holds a standby that has run on this host, rather than a backup
+ * or a copy of a member.  Its keys, server log and port are its own.
+ */
+bool
+clone_is_existing_standby(const Clone *clone)
+{
+	return clone->restored && access(path_in_data_directory(clone, "postmaster.opts"), F_OK) == 0 &&
+		access(path_in_data_directory(clone, "backup_label"), F_OK) != 0 &&
+		access(path_in_data_directory(clone, "pg_quorum/state"), F_OK) != 0;
+}
+
+/*
  * Use a backup of this cluster that an external tool has restored in place of a fresh base backup:
  * validate it, make it a standby and write the join marker.  Logs an error and returns false if it
  * is unsuitable or a server is running on it.
@@ -530,7 +543,10 @@ clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 	PQclear(rows);
 	if (!valid)
 		return false;
-	remove_source_member_files(clone);
+	if (!clone_is_existing_standby(clone))
+		remove_source_member_files(clone);
+	else if (!patroni_allows_join(clone->server.directory))
+		return false;
 	(void) unlink(path_in_data_directory(clone, "recovery.signal"));
 	file_write_durably_or_exit(path_in_data_directory(clone, "standby.signal"), "");
 	write_join_marker(clone);

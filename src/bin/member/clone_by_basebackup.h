@@ -56,6 +56,7 @@ typedef struct Clone
 
 extern bool clone_has_join_marker(const Clone *clone);
 
+extern bool clone_is_existing_standby(const Clone *clone);
 extern bool clone_adopt_restored_backup(const Clone *clone, PGconn *leader);
 
 extern bool clone_create_standby_from_base_backup(Clone *clone, const Token *token);

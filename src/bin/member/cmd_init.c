@@ -12,6 +12,7 @@
 #include "common/username.h"
 #include "bin/host/local_server_control.h"
 #include "bin/host/member_keys.h"
+#include "bin/host/patroni.h"
 #include "shared/libpq_env.h"
 
 #define START_SECONDS 300		/* as server_start() waits */
@@ -332,6 +333,8 @@ init_running(Setup *setup, const CommonOptions *common)
 	if (!check_server(conn) || !check_no_newline("the name of the database", PQdb(conn)))
 		return EXIT_DEGRADED;
 	find_directory(setup, conn);
+	if (setup->check_patroni && !patroni_allows_init(conn, setup->server.directory))
+		return EXIT_DEGRADED;
 	if (setup->network_count > 0 && setup->server.directory == NULL)
 		return refuse_exit("pg_hba.conf of that server cannot be written from here",
 						   "Run this on the host of the server, as its owner, or without --allow.");
@@ -345,8 +348,7 @@ init_running(Setup *setup, const CommonOptions *common)
 		setup_secrets(setup);
 	if (!setup_apply(setup, conn, &changes) || !allow_networks(setup, conn))
 		return EXIT_DEGRADED;
-	/* A library that is loaded already reads a new secret only at a restart. */
-	if (secrets || restart_is_needed(conn, &changes))
+	if (restart_is_needed(conn, &changes) || (secrets && !setup_load_new_secret(conn)))
 	{
 		if (!setup->restart || setup->server.directory == NULL)
 		{
@@ -407,6 +409,7 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 		common->host = common->port = NULL;
 		setup->yes = true;
 	}
+	setup->check_patroni = true;
 	return init_running(setup, common);
 }
 

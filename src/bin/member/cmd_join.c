@@ -50,7 +50,8 @@ static const char help[] =
 "                         DIRECTORY)\n"
 "      --overwrite        the directory is not empty: keep it as DIRECTORY.before-join;\n"
 "                         so for the directories of tablespaces and WAL\n"
-"      --restored         a tool for backups has filled the directory: copy nothing\n"
+"      --restored         the directory holds a restored backup or a stopped standby:\n"
+"                         copy nothing\n"
 "      --waldir=DIR       WAL goes there (default: as before, or as on the leader)\n"
 "      --tablespace-mapping=OLD=NEW  a tablespace that is elsewhere here; repeatable\n"
 "      --max-rate=RATE    of the copy, as pg_basebackup takes it\n"
@@ -592,12 +593,16 @@ run_join(Join *join)
 
 /* ---- options ---- */
 
-/* Return the port configured for a Debian cluster, or else PostgreSQL's default port. */
+/*
+ * Return the port configured for an existing standby or a Debian cluster, or else PostgreSQL's
+ * default port.
+ */
 static int
-default_port(const LocalServer *server)
+default_port(const Clone *clone)
 {
-	const char *port = server->config_directory != NULL ?
-		config_value(server->config_directory, "port") : NULL;
+	const LocalServer *server = &clone->server;
+	const char *port = clone_is_existing_standby(clone) ? server_setting(server, "port") :
+		server->config_directory != NULL ? config_value(server->config_directory, "port") : NULL;
 
 	return port != NULL && atoi(port) > 0 ? atoi(port) : DEF_PGPORT;
 }
@@ -615,7 +620,7 @@ check_options(Join *join)
 		return refuse("no data directory given", "Use -D.");
 	find_config_directory(&clone->server);
 	if (clone->pg_port == 0)
-		clone->pg_port = default_port(&clone->server);
+		clone->pg_port = default_port(clone);
 	if (clone->name == NULL)
 		clone->name = join->replaces != NULL ? join->replaces : default_node_name();
 	if (!valid_node_name(clone->name))

@@ -33,6 +33,8 @@ extern void pgq_check_voters_degraded_as_leader(PgqReportFinding report, const Q
 extern void pgq_check_duplicate_members_and_secrets(PgqReportFinding report,
 													const QuorumView *view);
 
+extern void pgq_check_patroni_session(PgqReportFinding report);
+
 /* ---- check_logical.c --------------------------------------------- */
 
 extern void pgq_check_logical_slots_survive_failover(PgqReportFinding report,

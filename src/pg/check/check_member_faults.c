@@ -3,14 +3,16 @@
  *	  Checks of quorum.check() for degraded, duplicated and misconfigured members.
  *
  * Reports members that lack files or would serve clients poorly as leader, node IDs that two
- * servers claim, and members with a different cluster secret.
+ * servers claim, members with a different cluster secret, and a Patroni that manages this member.
  */
 #include "postgres.h"
 
 #include "miscadmin.h"
+#include "pgstat.h"
 #include "storage/latch.h"
 #include "utils/wait_event.h"
 
+#include "base/compat.h"
 #include "base/shmem.h"
 #include "check.h"
 #include "core/quorum_words.h"
@@ -210,5 +212,28 @@ pgq_check_duplicate_members_and_secrets(PgqReportFinding report, const QuorumVie
 		if (has_mismatched_secret(view, i))
 			report("error", "This server will refuse its next connection.",
 				   "Correct the files with the secret, and reload.", "%s has another secret", name);
+	}
+}
+
+/*
+ * Warn if Patroni has a session on this member.  It cannot promote a member, but once resumed it
+ * would stop the leader and drop the members' slots.  Any role can choose its application_name, so
+ * only superusers count.
+ */
+void
+pgq_check_patroni_session(PgqReportFinding report)
+{
+	for (int i = 1; i <= pgstat_fetch_stat_numbackends(); i++)
+	{
+		const PgBackendStatus *backend = &pgq_backend_status(i)->backendStatus;
+
+		if ((strcmp(backend->st_appname, "Patroni") != 0 &&
+			 strncmp(backend->st_appname, "Patroni ", strlen("Patroni ")) != 0) ||
+			!superuser_arg(backend->st_userid))
+			continue;
+		report("warning", "Unless it is paused, Patroni stops a leader that it has not chosen, and drops the members' slots.",
+			   "Keep Patroni paused, and stop it as soon as all standbys have joined.",
+			   "Patroni is connected to this member");
+		return;
 	}
 }
