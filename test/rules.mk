@@ -41,6 +41,7 @@
 ##
 ## Benchmarks (as root)
 ##   drill-in-use      failovers on a busy 1 GB database, beside a plain promotion and Patroni; ROUNDS=10
+##   patroni-migration longest pause of writes in a migration from Patroni, against its own switchover
 ##   bench             commit rate relative to plain PostgreSQL; NEXTVAL=1: rate of nextval()
 ##   instructions      instructions per statement relative to plain PostgreSQL
 ##   warm              read rate of a new leader
@@ -213,7 +214,7 @@ drill drill-in-use instructions rolling year small-disks bench warm vacuums calm
 
 deps:
 	@FAULT="$(if $(filter torture test,$(MAKECMDGOALS)),all,$(FAULT))" LINT="$(filter lint,$(MAKECMDGOALS))" \
-	 PATRONI="$(if $(filter 0,$(PATRONI)),,$(filter drill-in-use,$(MAKECMDGOALS)))" VALGRIND="$(filter instructions,$(MAKECMDGOALS))" \
+	 PATRONI="$(if $(filter 0,$(PATRONI)),,$(PATRONI)$(filter drill-in-use,$(MAKECMDGOALS)))" VALGRIND="$(filter instructions,$(MAKECMDGOALS))" \
 	 DRIVERS="$(DRIVERS)$(filter drivers,$(MAKECMDGOALS))" test/install-deps.sh
 
 writer: build/drill/writer build/fault/client build/fault/relay build/fault/shim.so build/leases/workers build/drill/pool build/drill/rows
@@ -263,6 +264,9 @@ drill-run: apart
 drill-in-use-run: apart
 	@perl test/drill/in_use.pl --bindir "$(BINDIR)" --root build/drill/pg --writer build/drill/writer \
 	 $(if $(filter-out file,$(origin ROUNDS)),--rounds "$(ROUNDS)") $(if $(SCALE),--scale "$(SCALE)") $(if $(filter 0,$(PATRONI)),--no-patroni)
+
+patroni-migration:
+	@COMPARE_PAUSES=1 $(MAKE) --no-print-directory test ONLY=145 PATRONI=1
 
 instructions-run: apart
 	@perl test/drill/instructions.pl --bindir "$(BINDIR)" --root build/drill/pg
@@ -353,4 +357,4 @@ packages-test:
 	@test/packages.sh
 
 .PHONY: release-check packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
-	writer next released older installed apart drill-run drill-in-use drill-in-use-run instructions instructions-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites
+	writer next released older installed apart drill-run drill-in-use drill-in-use-run patroni-migration instructions instructions-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites

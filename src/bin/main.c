@@ -56,6 +56,7 @@ static const Subcommand subcommands[] = {
 	{"resume", cmd_resume, "turn it on again"},
 	{"force", cmd_force, "make a member the leader without a majority: data may be lost"},
 	{"drill", cmd_drill, "rehearse failovers on this cluster, and measure them"},
+	{"uninstall", cmd_uninstall, "turn the member on this host into a plain PostgreSQL server"},
 	{"pgbouncer", cmd_pause_pgbouncers_until_stdin_eof, NULL},
 };
 

@@ -57,7 +57,7 @@ sub run_all_subcommands
 		(map { [ @$_, '-h', '127.0.0.1', '-p', $port{6}[0] ] } [qw(status --json)], [qw(history --json)]),
 		[ 'hold', @where, qw(--wait=1 name true) ], [ 'psql', @where, '-Xw', '-c', 'SELECT 1' ],
 		[ 'init', @where, "--address=127.0.0.1:$port{$number}[1]" ],
-		[ 'restore', @where, '--dry-run' ], [ 'witness', '-D', "$scratch/witness", '--status' ],
+		[ 'restore', @where, '--dry-run' ], [ 'uninstall', @where, '--dry-run' ], [ 'witness', '-D', "$scratch/witness", '--status' ],
 		[ 'up', '-D', "$scratch/up", "--members=127.0.0.1:$port{6}[1]", "--port=$port{6}[0]", "--secret-file=$secret_file", '--wait=1' ],
 		[ 'join', place(5), @settings, "\@$token" ]);
 	my %tried = map { $_->[0] => 1 } @commands;

@@ -486,7 +486,7 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
 		if (contains_whole_lines(old, lines) || contains_whole_lines(text->data, lines))
 			continue;
 		if (text->len == 0)
-			appendPQExpBufferStr(text, "# members of the cluster, written by pg_quorum\n");
+			appendPQExpBufferStr(text, HBA_MEMBERS_COMMENT "\n");
 		appendPQExpBufferStr(text, lines);
 	}
 	if (text->len > 0)

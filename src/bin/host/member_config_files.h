@@ -20,6 +20,9 @@
  */
 #define PROXY_ROLE "quorum_members_log_in_by_this_name_with_the_session_of_a_client"
 
+/* Precedes the pg_hba.conf rules for these two roles. */
+#define HBA_MEMBERS_COMMENT "# members of the cluster, written by pg_quorum"
+
 /* What REPLICATION_ROLE may execute for pg_rewind: without encryption, and with it. */
 #define READ_ANY_FILE_FUNCTIONS \
 	"pg_catalog.pg_read_binary_file(text), pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)"

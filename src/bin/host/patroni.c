@@ -14,7 +14,6 @@
 #include "patroni.h"
 
 #include <dirent.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
@@ -60,11 +59,7 @@ check_paused(const char *directory)
 static bool
 process_path_is_directory(const char *pid, const char *path, const char *directory)
 {
-	struct stat one;
-	struct stat other;
-
-	return stat(resolve_in_directory(psprintf("/proc/%s/cwd", pid), path), &one) == 0 &&
-		stat(directory, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino;
+	return is_same_directory(resolve_in_directory(psprintf("/proc/%s/cwd", pid), path), directory);
 }
 
 /* Return the value of data_dir in a Patroni configuration file, or NULL. */

@@ -1,0 +1,352 @@
+/*
+ * cmd_uninstall.c
+ *	  pg_quorum uninstall: turn the member on this host into a plain PostgreSQL server.
+ *
+ * The leader becomes a primary, and any other member a streaming standby of it.  The steps are:
+ *
+ * 1. Change the membership, so that no remaining member counts on this one (leave_cluster.c).
+ * 2. Write the settings that the server needs without the library (plain_config.c), and restart it.
+ * 3. Remove slots, settings, SQL objects and files.  The library would recreate some of them, and
+ *    this step is the only one that cannot be undone.
+ *
+ * Every step can be repeated.  A marker file, written before step 2 and removed last, tells a later
+ * run that the library is missing on purpose, and whether the server was the primary.
+ */
+#include "uninstall.h"
+
+#include <unistd.h>
+
+#include "bin/cluster/client_config_formats.h"
+#include "bin/cluster/leader_connection.h"
+#include "bin/host/member_keys.h"
+#include "common/file_utils.h"
+
+/* Base backups omit this name.  A copy of the primary's marker would promote the copy. */
+#define MARKER_FILE		"pgsql_tmp.uninstall"
+#define MARKER_PRIMARY	"primary\n"
+#define MARKER_KEEP_ROLE	"keep role\n"
+
+#define START_TIMEOUT_MS	300000
+#define STREAM_TIMEOUT_MS	60000
+#define POLL_MS				100
+
+static const char help[] =
+"pg_quorum uninstall: turn the member on this host into a plain PostgreSQL server.\n\n"
+"Usage:\n  pg_quorum uninstall -D DIRECTORY [OPTION]...\n\n"
+"Run it on each standby, which continues as a streaming standby, and last on the leader.\n"
+"It restarts the server once, and can be run again after an interruption.\n\n"
+"  -D, --pgdata=DIRECTORY data directory of the running server\n"
+"  -U, --username=NAME    superuser of that server\n"
+"      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
+"                         (default: the one that names DIRECTORY)\n"
+UNIT_HELP
+"      --log=FILE         log of the server (default: DIRECTORY/server.log)\n"
+"      --remove-standbys  on the leader: also remove the standbys that are still running\n"
+"                         as members; they stop receiving WAL\n"
+"      --dry-run          only check, and print the steps\n"
+"  -y, --yes              do not ask\n"
+"  -v, --verbose          say more\n\n"
+"Exit codes: 0 done, 1 refused or failed, 3 the server is not running, 4 invalid options,\n"
+"5 restart the server, then run the same command again.\n";
+
+/*
+ * Open a superuser session in a database of the local server.  Logs a message and returns NULL on
+ * failure.
+ */
+PGconn *
+uninstall_connect_database(const Uninstall *uninstall, const char *database)
+{
+	return leader_connect_database_with_options(uninstall->conninfo, database, "-c quorum.connect_to=here",
+												STATEMENT_TIMEOUT_MS);
+}
+
+/*
+ * Return the value of a setting in the running server, or "" if the setting does not exist.  Exits
+ * if the query fails, because a wrong answer would lead to a wrong configuration.
+ */
+const char *
+uninstall_current_setting(const Uninstall *uninstall, const char *name)
+{
+	const char *value = query_value(uninstall->local, "SELECT coalesce(current_setting($1, true), '')",
+									1, &name, STATEMENT_TIMEOUT_MS);
+
+	if (value == NULL)
+		exit(interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED);
+	return value;
+}
+
+static bool
+is_starting(const Uninstall *uninstall)
+{
+	const char *status = pid_file_line(uninstall->server.directory, 8);
+
+	return status != NULL && strncmp(status, "starting", strlen("starting")) == 0;
+}
+
+/* Connect to the local server once it has started, and set is_primary and library_loaded. */
+static bool
+connect_local(Uninstall *uninstall)
+{
+	char	   *databases = read_database_list(uninstall->server.directory);
+	int64		deadline = monotonic_ms() + START_TIMEOUT_MS;
+	PQExpBuffer conninfo = createPQExpBuffer();
+	PGresult   *row;
+	char	   *host;
+	char	   *port;
+
+	wait_for_local_server(uninstall->server.directory);
+	if (!server_address(uninstall->server.directory, &host, &port))
+		return refuse("no server runs in \"%s\"", "See the server log.", uninstall->server.directory);
+	append_conninfo_keyword(conninfo, "host", host);
+	append_conninfo_keyword(conninfo, "port", port);
+	appendPQExpBufferStr(conninfo, " hostaddr='' target_session_attrs=any connect_timeout=30");
+	if (uninstall->username != NULL)
+		append_conninfo_keyword(conninfo, "user", uninstall->username);
+	uninstall->conninfo = conninfo->data;
+	while (is_starting(uninstall) && monotonic_ms() < deadline && !interrupted())
+		sleep_ms(POLL_MS);
+
+	PQfinish(uninstall->local);
+	uninstall->local = uninstall_connect_database(uninstall, strsep(&databases, "\n"));
+	if (uninstall->local == NULL || !is_superuser(uninstall->local))
+		return refuse("could not connect to the server as a superuser", "Specify one with -U.");
+	row = sql_get_rows(uninstall->local, "SELECT NOT pg_is_in_recovery() AS is_primary,"
+					   " EXISTS (SELECT FROM pg_settings WHERE name = 'quorum.node_name') AS loaded");
+	if (row == NULL)
+		return false;
+	uninstall->is_primary = is_true(result_field(row, 0, "is_primary"));
+	uninstall->library_loaded = is_true(result_field(row, 0, "loaded"));
+	PQclear(row);
+	return true;
+}
+
+/* List the databases that have the extension.  Returns false if one cannot be examined. */
+static bool
+find_databases(Uninstall *uninstall)
+{
+	PGresult   *names = sql_get_rows(uninstall->local, "SELECT datname FROM pg_database"
+									 " WHERE datallowconn AND datconnlimit <> -2 ORDER BY oid");
+
+	for (int i = 0; i < PQntuples(names); i++)
+	{
+		PGconn	   *conn = uninstall_connect_database(uninstall, PQgetvalue(names, i, 0));
+		const char *found = conn == NULL ? NULL :
+			sql_get_value(conn, "SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_quorum')");
+
+		PQfinish(conn);
+		if (found == NULL)
+			return refuse("could not search database \"%s\" for the extension", NULL, PQgetvalue(names, i, 0));
+		if (is_true(found))
+			simple_string_list_append(&uninstall->databases, PQgetvalue(names, i, 0));
+	}
+	return names != NULL;
+}
+
+static bool
+exists(const char *path)
+{
+	return access(path, F_OK) == 0;
+}
+
+static bool
+has_anything_to_remove(const Uninstall *uninstall)
+{
+	return uninstall->library_loaded || exists(MARKER_FILE) || exists("pg_quorum") ||
+		exists(PGQ_KEY_DIR) || exists(PGQ_PLAIN_SECRET) ||
+		(uninstall->is_primary && uninstall->databases.head != NULL);
+}
+
+/* Run all checks, and print the steps.  Changes nothing. */
+static bool
+check_and_print_plan(Uninstall *uninstall, bool was_primary)
+{
+	bool		is_primary = uninstall->is_primary || (was_primary && !uninstall->library_loaded);
+
+	if (!uninstall->library_loaded && exists("pg_quorum/state") && !exists(MARKER_FILE))
+		return refuse("this server is a member, but has not loaded pg_quorum",
+					  "Add pg_quorum to shared_preload_libraries again, and restart the server.");
+	if (!plain_config_check(uninstall))
+		return false;
+	printf("This server becomes a plain %s:\n", is_primary ? "primary" : "standby");
+	if (uninstall->library_loaded)
+	{
+		if (!leave_cluster_plan(uninstall))
+			return false;
+		printf("  remove pg_quorum from shared_preload_libraries, and restart the server\n");
+	}
+	printf("  remove the slots, settings and files of pg_quorum; keep all other settings and access rules\n");
+	return !uninstall->is_primary || drop_objects_plan(uninstall);
+}
+
+/* Durably remove a file from the data directory, if it exists. */
+static void
+remove_file(const char *path)
+{
+	if (unlink(path) != 0 && errno != ENOENT)
+		pg_fatal("could not remove file \"%s\": %m", path);
+	if (fsync_parent_path(path) != 0)
+		exit(EXIT_DEGRADED);
+}
+
+/* Restart the server, as a primary if it was one, and connect again.  Returns an exit code. */
+static int
+restart_without_library(Uninstall *uninstall, bool as_primary)
+{
+	/* A member always has this file, so that it starts as a standby. */
+	if (as_primary)
+		remove_file("standby.signal");
+	printf("restarting the server\n");
+	if (!server_restart(&uninstall->server))
+		return systemd_unit_of_running_server(&uninstall->server) != NULL ?
+			EXIT_RESTART : EXIT_DEGRADED;
+	if (!connect_local(uninstall))
+		return EXIT_DEGRADED;
+	if (uninstall->library_loaded)
+		return refuse_exit("the server has loaded pg_quorum again",
+						   "Remove it from shared_preload_libraries, and run this command again.");
+	return EXIT_FINE;
+}
+
+/* Wait until a former member streams from its new slot.  A delayed standby connects much later. */
+static bool
+wait_until_streaming(const Uninstall *uninstall)
+{
+	const char *slot = uninstall_current_setting(uninstall, "primary_slot_name");
+	int64		deadline = monotonic_ms() + STREAM_TIMEOUT_MS;
+
+	if (strncmp(slot, STANDBY_SLOT_PREFIX, strlen(STANDBY_SLOT_PREFIX)) != 0 ||
+		strcmp(uninstall_current_setting(uninstall, "recovery_min_apply_delay"), "0") != 0)
+		return true;
+	while (monotonic_ms() < deadline && !interrupted() &&
+		   PQstatus(uninstall->local) == CONNECTION_OK)
+	{
+		if (is_true(sql_get_value(uninstall->local, "SELECT status = 'streaming' FROM pg_stat_wal_receiver")))
+			return true;
+		sleep_ms(POLL_MS);
+	}
+	return refuse("pg_quorum is removed, but this standby does not stream yet",
+				  psprintf("See the server log. If the standby cannot follow the primary, copy it again with pg_basebackup, or drop slot \"%s\" on the primary.", slot));
+}
+
+/* Perform the steps that follow the restart. */
+static bool
+remove_remains(Uninstall *uninstall)
+{
+	static const char *const files[] = {"pg_quorum.hba", "pg_quorum.joining", "pg_quorum.founding"};
+
+	if (!drop_member_slots(uninstall) ||
+		(uninstall->is_primary && !drop_extension_and_roles(uninstall)))
+		return false;
+	plain_config_clean_up(uninstall);
+	(void) server_reload(uninstall->server.directory);
+	systemd_disable_restart(&uninstall->server);
+	member_keys_remove(uninstall->server.directory);
+	for (size_t i = 0; i < lengthof(files); i++)
+		remove_file(files[i]);
+	if (exists("pg_quorum") && !rmtree("pg_quorum", true))
+		return refuse("could not remove directory \"%s/pg_quorum\"", NULL, uninstall->server.directory);
+	remove_file(MARKER_FILE);
+	return true;
+}
+
+/* Perform all steps that are left.  was_primary is what an earlier run has recorded. */
+static int
+execute(Uninstall *uninstall, bool was_primary)
+{
+	int			code = EXIT_FINE;
+
+	if (uninstall->library_loaded || !exists(MARKER_FILE))
+	{
+		was_primary = uninstall->is_primary;
+		if (!leave_cluster(uninstall))
+			return EXIT_DEGRADED;
+		file_write_durably_or_exit(resolve_in_directory(uninstall->server.directory, MARKER_FILE),
+								   psprintf("%s%s", was_primary ? MARKER_PRIMARY : "",
+											uninstall->keep_role ? MARKER_KEEP_ROLE : ""));
+	}
+	plain_config_prepare_restart(uninstall);
+
+	/* A crash before the restart may have put standby.signal back on the primary. */
+	if (uninstall->library_loaded || (was_primary && !uninstall->is_primary))
+		code = restart_without_library(uninstall, was_primary);
+	if (code != EXIT_FINE)
+		return code;
+	if (!remove_remains(uninstall) || (!uninstall->is_primary && !wait_until_streaming(uninstall)))
+		return EXIT_DEGRADED;
+	printf(uninstall->is_primary ? "this server is a plain primary now; there is no automatic failover\n" :
+		   "this server is a plain standby now\n");
+	return EXIT_FINE;
+}
+
+static int
+run_uninstall(Uninstall *uninstall)
+{
+	const char *marker = file_read_text_if_exists(MARKER_FILE);
+	bool		was_primary = marker != NULL && strstr(marker, MARKER_PRIMARY) != NULL;
+	char	   *host;
+	char	   *port;
+	int			code;
+
+	if (!server_address(uninstall->server.directory, &host, &port))
+	{
+		pg_log_error("no server runs in \"%s\"", uninstall->server.directory);
+		pg_log_error_hint("Start it first.");
+		return EXIT_UNREACHABLE;
+	}
+	uninstall->keep_role = marker != NULL && strstr(marker, MARKER_KEEP_ROLE) != NULL;
+	if (!connect_local(uninstall) || !find_databases(uninstall))
+		return EXIT_DEGRADED;
+	if (!has_anything_to_remove(uninstall))
+	{
+		printf("pg_quorum is not installed on this server\n");
+		return EXIT_FINE;
+	}
+	if (!check_and_print_plan(uninstall, was_primary))
+		return EXIT_DEGRADED;
+	if (uninstall->dry_run)
+		return EXIT_FINE;
+	if (!uninstall->yes && !ask_yes("Uninstall pg_quorum?"))
+		return EXIT_DEGRADED;
+	code = execute(uninstall, was_primary);
+	if (code == EXIT_DEGRADED && exists(MARKER_FILE))
+		pg_log_error_hint("When the cause is removed, run the command again: it continues where it stopped.");
+	return interrupted() ? EXIT_INTERRUPTED : code;
+}
+
+/*
+ * Entry point of "pg_quorum uninstall".  Returns the exit code.
+ */
+int
+cmd_uninstall(int argc, char **argv)
+{
+	Uninstall	uninstall = {0};
+	const Option options[] = {
+		DIRECTORY("pgdata", 'D', &uninstall.server.directory),
+		TEXT("username", 'U', &uninstall.username),
+		DIRECTORY("config-dir", 0, &uninstall.server.config_directory),
+		UNIT_OPTION(&uninstall.server),
+		DIRECTORY("log", 0, &uninstall.server.log),
+		FLAG("remove-standbys", 0, &uninstall.remove_standbys),
+		FLAG("dry-run", 0, &uninstall.dry_run),
+		FLAG("yes", 'y', &uninstall.yes),
+		VERBOSE,
+		END_OF_OPTIONS
+	};
+
+	if (getenv("PGDATA") != NULL)
+		uninstall.server.directory = absolute_path(getenv("PGDATA"));
+	read_options(argc, argv, options, help, 0);
+	if (uninstall.server.directory == NULL)
+		return refuse_usage("uninstall", "no data directory given", "Use -D.");
+	continue_as_owner("uninstall", uninstall.server.directory, NULL);
+
+	/* quorum.conninfo names files relative to the data directory. */
+	if (chdir(uninstall.server.directory) != 0)
+		return refuse_exit("could not open directory \"%s\": %m", NULL, uninstall.server.directory);
+	if (!exists("PG_VERSION") && exists("pg_quorum/state"))
+		return refuse_exit("\"%s\" belongs to a witness",
+						   "Run this command on the servers, which removes the witness from the cluster. Then stop the witness, and delete its directory.",
+						   uninstall.server.directory);
+	find_config_directory(&uninstall.server);
+	return run_uninstall(&uninstall);
+}

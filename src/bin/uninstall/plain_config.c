@@ -1,0 +1,306 @@
+/*
+ * plain_config.c
+ *	  Rewrite a member's configuration files for running without the library.
+ *
+ * The library supplies some settings in memory only: the primary to stream from, the certificate,
+ * the replay delay, and the limits that recovery requires.  We write their equivalents to
+ * postgresql.auto.conf, where the cluster-wide settings already are.  postgresql.conf belongs to
+ * the user, so a value there is overridden, never edited.
+ *
+ * All relative paths are in the data directory.  I/O errors terminate the program.
+ */
+#include "uninstall.h"
+
+#include <unistd.h>
+
+#include "bin/cluster/client_config_formats.h"
+#include "bin/host/member_keys.h"
+#include "bin/host/setup.h"
+#include "catalog/pg_control.h"
+#include "common/controldata_utils.h"
+#include "net/messages_matched_by_cli.h"
+
+/* Copies of files in the key directory that the plain server still needs. */
+#define SERVER_CERTIFICATE	"server.pem"
+#define STANDBY_PASSFILE	"standby.pgpass"
+#define STANDBY_ROOT_CERT	"standby_root.crt"
+
+#define LIBRARIES_SETTING	"shared_preload_libraries"
+
+static bool
+is_set_to(const char *value, const char *expected)
+{
+	return value != NULL && strcmp(value, expected) == 0;
+}
+
+static bool
+uses_cluster_certificate(const Uninstall *uninstall)
+{
+	return is_set_to(uninstall_current_setting(uninstall, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) &&
+		access(PGQ_KEY_DIR_SERVER_PEM, F_OK) == 0;
+}
+
+/*
+ * Check that the configuration can be rewritten.  Logs an error and returns false if not.
+ */
+bool
+plain_config_check(const Uninstall *uninstall)
+{
+	const char *certificate = file_read_if_possible(SERVER_CERTIFICATE);
+
+	if (server_setting(&uninstall->server, "hba_file") == NULL)
+		return refuse("the configuration files of this server cannot be read",
+					  "Correct the errors that pg_file_settings shows, or use --config-dir.");
+	if (uninstall->library_loaded &&
+		is_true(sql_get_value(uninstall->local, "SELECT source = 'command line' FROM pg_settings"
+							  " WHERE name = '" LIBRARIES_SETTING "'")))
+		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
+					  "Move it to postgresql.conf, and restart the server.");
+	if (certificate != NULL && uses_cluster_certificate(uninstall) &&
+		!is_set_to(file_read_if_possible(PGQ_KEY_DIR_SERVER_PEM), certificate))
+		return refuse("file \"%s/" SERVER_CERTIFICATE "\" exists already",
+					  "Rename it. The server's current certificate will be stored there.",
+					  uninstall->server.directory);
+	return true;
+}
+
+/* Copy a secret file within the data directory.  Returns false if the source does not exist. */
+static bool
+copy_secret(const Uninstall *uninstall, const char *from, const char *to)
+{
+	const char *text = file_read_text_if_exists(from);
+
+	if (text != NULL)
+		file_write_secret(resolve_in_directory(uninstall->server.directory, to), text);
+	return text != NULL;
+}
+
+static void
+update_auto_conf(const Uninstall *uninstall, const char *const *drop, const Settings *settings)
+{
+	const char *path = resolve_in_directory(uninstall->server.directory, AUTO_CONF_FILE);
+
+	conf_update_file(path, drop, settings);
+}
+
+/*
+ * Give a setting its default value, the empty string.  We remove it from postgresql.auto.conf,
+ * unless that would expose a value in postgresql.conf.
+ */
+static void
+clear_setting(const Uninstall *uninstall, const char *name)
+{
+	const char *const drop[] = {name, NULL};
+	Settings	settings = {0};
+
+	update_auto_conf(uninstall, drop, &settings);
+	if (server_setting(&uninstall->server, name) == NULL)
+		return;
+	settings_add(&settings, name, "");
+	update_auto_conf(uninstall, NULL, &settings);
+	printf("%s = '' in " AUTO_CONF_FILE " overrides the value in postgresql.conf\n", name);
+}
+
+/* ---- before the restart ---- */
+
+/* Keep TLS on, with the same certificate, so that clients and standbys can still connect. */
+static void
+add_tls_settings(const Uninstall *uninstall, Settings *settings)
+{
+	if (uses_cluster_certificate(uninstall))
+	{
+		(void) copy_secret(uninstall, PGQ_KEY_DIR_SERVER_PEM, SERVER_CERTIFICATE);
+		settings_add(settings, "ssl_cert_file", SERVER_CERTIFICATE);
+		settings_add(settings, "ssl_key_file", SERVER_CERTIFICATE);
+	}
+	if (is_set_to(uninstall_current_setting(uninstall, "ssl"), "on") &&
+		!is_set_to(server_setting(&uninstall->server, "ssl"), "on"))
+		settings_add(settings, "ssl", "on");
+}
+
+/* Derive primary_conninfo from quorum.conninfo, copying the files of pg_quorum that it names. */
+static char *
+build_primary_conninfo(const Uninstall *uninstall)
+{
+	PQconninfoOption *options = PQconninfoParse(uninstall_current_setting(uninstall, "quorum.conninfo"), NULL);
+	PQExpBuffer text = createPQExpBuffer();
+
+	append_conninfo_keyword(text, "host", uninstall->primary_host);
+	append_conninfo_keyword(text, "port", uninstall->primary_port);
+	append_conninfo_keyword(text, "application_name", uninstall->node_name);
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+	{
+		const char *value = o->val;
+
+		if (is_set_to(value, PGQ_KEY_DIR_PASSFILE) || is_set_to(value, PGQ_PLAIN_PASSFILE))
+			value = copy_secret(uninstall, value, STANDBY_PASSFILE) ? STANDBY_PASSFILE : NULL;
+		else if (is_set_to(value, PGQ_KEY_DIR_ROOT_CERT))
+			value = copy_secret(uninstall, value, STANDBY_ROOT_CERT) ? STANDBY_ROOT_CERT : NULL;
+		if (value != NULL)
+			append_conninfo_keyword(text, o->keyword, value);
+	}
+	PQconninfoFree(options);
+	return text->data;
+}
+
+/* A hot standby does not start if one of these settings is lower than on its primary. */
+static void
+add_recovery_limits(const Uninstall *uninstall, Settings *settings)
+{
+	bool		intact;
+	ControlFileData *control = get_controlfile(uninstall->server.directory, &intact);
+	const struct
+	{
+		const char *name;
+		int			needed;
+	}			limits[] = {
+		{"max_connections", control->MaxConnections},
+		{"max_worker_processes", control->max_worker_processes},
+		{"max_wal_senders", control->max_wal_senders},
+		{"max_prepared_transactions", control->max_prepared_xacts},
+		{"max_locks_per_transaction", control->max_locks_per_xact}
+	};
+
+	for (size_t i = 0; intact && i < lengthof(limits); i++)
+	{
+		const char *configured = server_setting(&uninstall->server, limits[i].name);
+
+		if (configured != NULL && atoi(configured) < limits[i].needed)
+			settings_add(settings, limits[i].name, psprintf("%d", limits[i].needed));
+	}
+}
+
+static void
+add_standby_settings(const Uninstall *uninstall, Settings *settings)
+{
+	const char *delay = uninstall_current_setting(uninstall, "quorum.replay_delay");
+
+	settings_add(settings, "primary_conninfo", build_primary_conninfo(uninstall));
+	settings_add(settings, "primary_slot_name", uninstall->standby_slot);
+	if (atoi(delay) > 0)
+		settings_add(settings, "recovery_min_apply_delay", delay);
+	add_recovery_limits(uninstall, settings);
+}
+
+/* Remove pg_quorum from shared_preload_libraries, keeping all other libraries. */
+static void
+remove_from_preload_libraries(const Uninstall *uninstall)
+{
+	const char *list = server_setting(&uninstall->server, LIBRARIES_SETTING);
+	PQExpBuffer kept = createPQExpBuffer();
+	Settings	settings = {0};
+	bool		found = false;
+	char	   *name;
+
+	while (list != NULL && (name = next_name(&list)) != NULL)
+	{
+		const char *file = last_dir_separator(name) != NULL ? last_dir_separator(name) + 1 : name;
+
+		if (is_set_to(file, "pg_quorum") || is_set_to(file, "pg_quorum.so"))
+			found = true;
+		else
+			appendPQExpBuffer(kept, strchr(name, ',') ? "%s\"%s\"" : "%s%s", kept->len > 0 ? ", " : "", name);
+	}
+	if (!found)
+		return;
+	settings_add(&settings, LIBRARIES_SETTING, kept->data);
+	if (kept->len > 0)
+		update_auto_conf(uninstall, NULL, &settings);
+	else
+		clear_setting(uninstall, LIBRARIES_SETTING);
+}
+
+/*
+ * Write the settings with which the server runs without the library after its next restart.  The
+ * quorum.* settings stay, because the running library still needs them.
+ */
+void
+plain_config_prepare_restart(const Uninstall *uninstall)
+{
+	static const char *const certificate_settings[] = {"ssl_cert_file", "ssl_key_file", NULL};
+	bool		names_cluster_certificate =
+		is_set_to(config_system_value(uninstall->server.directory, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM);
+	Settings	settings = {0};
+
+	add_tls_settings(uninstall, &settings);
+	if (uninstall->standby_slot != NULL)
+		add_standby_settings(uninstall, &settings);
+	update_auto_conf(uninstall, names_cluster_certificate ? certificate_settings : NULL, &settings);
+	remove_from_preload_libraries(uninstall);
+}
+
+/* ---- after the restart ---- */
+
+static bool
+starts_with(const char *line, const char *prefix)
+{
+	return pg_strncasecmp(line + strspn(line, " \t"), prefix, strlen(prefix)) == 0;
+}
+
+static void
+remove_quorum_settings(const Uninstall *uninstall)
+{
+	const char *path = resolve_in_directory(uninstall->server.directory, AUTO_CONF_FILE);
+	char	   *rest = file_read_text_if_exists(path);
+	PQExpBuffer text = createPQExpBuffer();
+	char	   *line;
+
+	while ((line = strsep(&rest, "\n")) != NULL)
+	{
+		if (!starts_with(line, "quorum."))
+			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
+	}
+	file_write_durably_or_exit(path, text->data);
+}
+
+/* Return true if the pg_hba.conf line is a rule for exactly this role. */
+static bool
+is_rule_for_role(const char *line, const char *role)
+{
+	return starts_with(line, "host") && strstr(line, psprintf(" %s ", role)) != NULL &&
+		strchr(line, ',') == NULL && strchr(line, '#') == NULL;
+}
+
+/*
+ * Append the lines of a pg_hba.conf file to "text", except our marker lines and the rules for dropped
+ * roles.  The cluster-wide rules become ordinary lines, also if they are in an included file.
+ */
+static void
+append_plain_rules(PQExpBuffer text, char *rest, bool keep_role)
+{
+	char	   *included = NULL;
+	char	   *line;
+
+	while ((line = strsep(included != NULL ? &included : &rest, "\n")) != NULL)
+	{
+		if (starts_with(line, "include_if_exists ") && strstr(line, "/pg_quorum.hba\"") != NULL)
+			included = file_read_text_if_exists("pg_quorum.hba");
+		else if (!starts_with(line, PGQ_HBA_BEGIN) && !starts_with(line, PGQ_HBA_END) &&
+				 !starts_with(line, HBA_MEMBERS_COMMENT) && !is_rule_for_role(line, PROXY_ROLE) &&
+				 (keep_role || !is_rule_for_role(line, REPLICATION_ROLE)))
+			appendPQExpBuffer(text, "%s%s", line, rest != NULL || included != NULL ? "\n" : "");
+	}
+}
+
+/*
+ * Remove what only the library needed from postgresql.auto.conf and pg_hba.conf.  The caller must
+ * reload the server.
+ */
+void
+plain_config_clean_up(const Uninstall *uninstall)
+{
+	const char *path = uninstall_current_setting(uninstall, "hba_file");
+	const char *rules = file_read_text_if_exists(path);
+	PQExpBuffer text = createPQExpBuffer();
+
+	/* On a standby, the role's rules are needed after a promotion. */
+	append_plain_rules(text, rules != NULL ? pg_strdup(rules) : NULL,
+					   uninstall->keep_role || !uninstall->is_primary);
+	if (rules != NULL && strcmp(rules, text->data) != 0)
+		file_write_durably_or_exit(path, text->data);
+
+	/* A server that never was a member has its own value. */
+	if (access("pg_quorum/state", F_OK) == 0)
+		clear_setting(uninstall, "synchronous_standby_names");
+	remove_quorum_settings(uninstall);
+}

@@ -1,0 +1,291 @@
+# The migration from Patroni of docs/migrate.md and the way back, with a real Patroni and etcd, while
+# a client writes.
+#
+# LONG=1 adds the way back from the middle of the migration, and a Patroni that is resumed afterwards.
+# COMPARE_PAUSES=1 ("make patroni-migration") asserts that the migration pauses writes no longer than
+# Patroni's own switchover.
+
+use QuorumTest;
+use JSON::PP ();
+use List::Util qw(first);
+use QuorumByCommand;
+use QuorumWriter;
+use Time::HiRes qw(time);
+
+my $etcd = first { -x } '/usr/bin/etcd', '/usr/local/lib/pg_quorum-tools/etcd';
+plan skip_all => 'Patroni or etcd is not installed: PATRONI=1 test/install-deps.sh installs both'
+  if !$etcd || system('command -v patroni >/dev/null') != 0;
+
+delete $ENV{PGAPPNAME};    # Patroni's sessions are recognized by their name
+
+my $base = PostgreSQL::Test::Utils::tempdir();
+my $superuser = getpwuid $<;
+my $preloads = 0;
+my %process;    # etcd, and the Patroni of each server
+
+sub start_process
+{
+	my ($name, @command) = @_;
+	$process{$name} = IPC::Run::start(\@command, '<', '/dev/null', '>>', "$base/$name.log", '2>&1');
+	return;
+}
+
+sub stop_process
+{
+	my ($name) = @_;
+	my $process = delete $process{$name};
+	$process->signal('TERM');
+	$process->finish;
+	return;
+}
+
+END
+{
+	local $? = $?;
+	$_->signal('KILL') for values %process;
+	for my $log (defined $base && !Test::More->builder->is_passing ? glob "$base/[123].log" : ())
+	{
+		diag("---- Patroni $log\n", (grep { !/no action|Lock owner/ } split /^/, slurp_file($log))[ -40 .. -1 ]);
+	}
+}
+
+sub write_configuration
+{
+	my ($number) = @_;
+	my ($api, $address) = map { "127.0.0.1:$_" } $port{ $number + 3 }[0], $port{$number}[0];
+	my %preload = (shared_preload_libraries => 'pg_quorum', 'quorum.node_name' => "n$number", 'quorum.address' => "127.0.0.1:$port{$number}[1]");
+	my $parameters = JSON::PP->new->encode({ unix_socket_directories => $sockets, shared_buffers => '16MB', $preloads ? %preload : () });
+	chomp(my $bindir = `pg_config --bindir`);
+
+	unlink "$base/$number.yml";
+	append_to_file("$base/$number.yml", <<"END");
+scope: shop
+name: n$number
+etcd3: {host: "127.0.0.1:$port{4}[1]"}
+restapi: {listen: "$api", connect_address: "$api"}
+watchdog: {mode: "off"}
+bootstrap:
+  dcs: {loop_wait: 1, retry_timeout: 9, ttl: 20, synchronous_mode: true, postgresql: {use_pg_rewind: true}}
+  initdb: [no-sync]
+postgresql:
+  listen: $address
+  connect_address: $address
+  data_dir: @{[ directory($number) ]}
+  bin_dir: $bindir
+  pgpass: $base/$number.pgpass
+  authentication:
+    superuser: {username: $superuser, password: one}
+    replication: {username: replicator, password: two}
+  basebackup: [{checkpoint: fast}, no-sync]
+  pg_hba: [local all all trust, host all all 127.0.0.1/32 md5, host replication replicator 127.0.0.1/32 md5]
+  parameters: $parameters
+END
+	return;
+}
+
+sub start_patroni { start_process($_, 'patroni', "$base/$_.yml") for @_; return; }
+sub command { return run_it('pg_quorum', @_); }
+sub pg_ctl { my ($number, $action) = @_; return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', $action); }
+sub primaries { return grep { (ask($_, 'SELECT pg_is_in_recovery()') // '') eq 'f' } 1 .. 3; }
+sub others { my ($number) = @_; return grep { $_ != $number } 1 .. 3; }
+sub patroni_log { return slurp_file("$base/$_[0].log"); }
+
+sub works
+{
+	my ($what, $rc, $out, $err) = @_;
+	is($rc, 0, $what) or diag($out, $err);
+	return $out;
+}
+
+sub patronictl { my (@arguments) = @_; return works("patronictl @arguments", run_it('patronictl', '-c', "$base/1.yml", @arguments)); }
+
+# Wait until the Patronis of these servers have each finished two more cycles, and so have saved their state.
+sub wait_for_cycles
+{
+	for my $number (@_)
+	{
+		my $offset = length patroni_log($number);
+		wait_until("Patroni on n$number", sub { (() = substr(patroni_log($number), $offset) =~ /INFO: (?:PAUSE: )?(?:no action|continue)/g) >= 2 });
+	}
+	return;
+}
+
+# Wait until Patroni has a primary with two standbys.  Returns the primary and the synchronous standby.
+sub wait_for_patroni
+{
+	return @{ wait_until('Patroni is healthy', sub {
+		my ($primary) = primaries() or return;
+		my $states = ask($primary, q(SELECT string_agg(application_name || sync_state, ' ') FROM pg_stat_replication
+			WHERE state = 'streaming' AND usename = 'replicator' HAVING count(*) = 2)) // '';
+		my ($synchronous) = $states =~ /n(\d)sync/ or return;
+		wait_for_cycles(1 .. 3);
+		return [ $primary, $synchronous ];
+	}) };
+}
+
+start_process('etcd', $etcd, "--data-dir=$base/etcd", "--initial-cluster=default=http://127.0.0.1:$port{5}[1]",
+	(map { "--$_-urls=http://127.0.0.1:$port{4}[1]" } qw(listen-client advertise-client)),
+	(map { "--$_-urls=http://127.0.0.1:$port{5}[1]" } qw(listen-peer initial-advertise-peer)));
+write_configuration($_) for 1 .. 3;
+start_patroni(1 .. 3);
+my ($primary, $synchronous) = wait_for_patroni();
+ask($primary, 'CREATE TABLE written (id int PRIMARY KEY)');
+my $writer = QuorumWriter->new('host=' . join(',', ($sockets) x 3) . ' port=' . join(',', map { $port{$_}[0] } 1 .. 3) . ' dbname=postgres');
+
+# Wait for a new row, check that the only primary has all rows, and return the time.
+sub check_rows
+{
+	my ($what) = @_;
+	my $now = time();
+
+	wait_until("$what: the client writes", sub { $writer->last_time > $now });
+	is(join(' ', primaries()), $primary, "$what: n$primary is the only primary");
+	is($writer->missing(sub { ask($primary, @_) }), '', "$what: no row is lost");
+	return time();
+}
+
+# Returns how long writes paused, in milliseconds.
+sub patroni_switchover
+{
+	my $from = check_rows("before Patroni's switchover");
+
+	($primary, $synchronous) = wait_for_patroni();
+	patronictl('switchover', "--leader=n$primary", "--candidate=n$synchronous", '--force');
+	$primary = $synchronous;
+	wait_for_patroni();
+	return $writer->longest_pause($from, check_rows("after Patroni's switchover"));
+}
+
+# Patroni's rolling restart.  The switchover restarts the old primary.
+sub preload_library
+{
+	$preloads = 1;
+	write_configuration($_), $process{$_}->signal('HUP') for 1 .. 3;
+	wait_for_cycles(1 .. 3);
+	patronictl('restart', 'shop', "n$_", '--force') for others($primary);
+	my $pause = patroni_switchover();
+	is(join(' ', map { ask($_, 'SHOW quorum.node_name') . ask($_, 'SHOW shared_preload_libraries') } 1 .. 3),
+		'n1pg_quorum n2pg_quorum n3pg_quorum', 'Patroni works with the library on all servers');
+	return $pause;
+}
+
+sub wait_for_cluster { return wait_until('a healthy cluster', sub { (command('status', '-D', directory($primary)))[0] == 0 }); }
+sub init { return command('init', '-D', directory($primary), '--allow=127.0.0.1/32', "--token-file=$token", '--yes'); }
+
+sub join_standby
+{
+	my ($number) = @_;
+	pg_ctl($number, 'stop');
+	return command('join', '-D', directory($number), "--name=n$number", "--address=127.0.0.1:$port{$number}[1]", '--restored', "\@$token");
+}
+
+sub pause { patronictl('pause', '--wait'); return wait_for_cycles(grep { $process{$_} } 1 .. 3); }
+
+sub back_to_patroni
+{
+	my (@members) = @_;
+
+	for my $number (@members, $primary)
+	{
+		works("uninstall on n$number", command('uninstall', '-D', directory($number), '--yes'));
+		ask($number, "ALTER SYSTEM RESET $_") for qw(shared_preload_libraries synchronous_standby_names);
+		ask($number, 'SELECT pg_reload_conf()');
+	}
+	$preloads = 0;
+	write_configuration($_) for 1 .. 3;
+	$process{$_}->signal('HUP') for grep { $process{$_} } 1 .. 3;
+	for my $number (grep { !$process{$_} } $primary, others($primary))
+	{
+		start_patroni($number);
+		wait_for_cycles($number);
+	}
+	patronictl('resume', '--wait');
+	(undef, $synchronous) = wait_for_patroni();
+	check_rows('back with Patroni');
+	wait_until("only Patroni's slots", sub { ask($primary, q(SELECT bool_and(slot_name ~ '^n\d$') FROM pg_replication_slots)) eq 't' });
+	return;
+}
+
+my $patroni_pause = preload_library();
+
+if ($ENV{LONG})
+{
+	my ($joined) = others($primary);
+
+	pause();
+	stop_process($_) for others($primary);
+	works('init', init());
+	works('one standby joins', join_standby($joined));
+	back_to_patroni($joined);
+	preload_library();
+}
+
+# ---- the migration -------------------------------------------------------------------------
+
+my $from = check_rows('before the migration');
+my $started = ask($primary, 'SELECT pg_postmaster_start_time()');
+my ($one, $other) = others($primary);
+like(join(' ', init()), qr/^1 .*Patroni manages this server, and is not paused/s, 'init refuses while Patroni is active');
+ok(!-e directory($primary) . '/pgsql_tmp.quorum', '... and changes nothing');
+pause();
+stop_process($one);
+works('init, without --restart', init());
+like((command('check', '-D', directory($primary)))[1], qr/Patroni is connected/, 'check warns of Patroni');
+
+# Patroni still runs on the primary and on one standby.
+patronictl('resume', '--wait');
+wait_for_cycles($primary, $other);
+check_rows('Patroni is resumed by mistake');
+pause();
+
+my %inode = map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other;
+works('the first standby joins', join_standby($one));
+like(join(' ', join_standby($other)), qr/^1 .*Patroni is still running/s, 'join refuses while Patroni runs on its host');
+stop_process($other);
+works('the second standby joins', join_standby($other));
+is_deeply({ map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other }, \%inode, '... both without a new copy');
+stop_process($primary);
+ask($primary, q(SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ '^n\d$'));
+is(ask($primary, 'SELECT pg_postmaster_start_time()'), $started, 'the primary was not restarted');
+
+my $former = $primary;
+works('switchover', command('switchover', '-D', directory($primary), "--to=n$one"));
+$primary = $one;
+wait_for_cluster();
+works("$_ of the old primary", pg_ctl($former, $_)) for qw(stop start);
+wait_for_cluster();
+is(ask($former, q(SELECT count(*) FROM pg_settings WHERE name = 'max_connections' AND source = 'command line')), '0',
+	"Patroni's command-line options are gone");
+my $migration_pause = $writer->longest_pause($from, check_rows('after the migration'));
+diag("longest pause of writes: Patroni's switchover $patroni_pause ms, migration to pg_quorum $migration_pause ms");
+cmp_ok($migration_pause, '<=', $patroni_pause, "the migration pauses writes no longer than Patroni's switchover") if $ENV{COMPARE_PAUSES};
+
+if ($ENV{LONG})
+{
+	# Patroni has recorded $former as its leader, and takes its lock back.  It also rewrites pg_hba.conf.
+	my $hba = directory($former) . '/pg_hba.conf';
+	my $rules = slurp_file($hba);
+	start_patroni($former);
+	wait_until('Patroni runs', sub { (ask($former, q(SELECT count(*) FROM pg_stat_activity WHERE application_name ~ '^Patroni')) // 0) > 0 });
+	patronictl('resume');
+	ok(wait_until('a promotion', sub { log_of($former) =~ /promotion to timeline \d+ stopped/ }), "a member stops Patroni's promotion");
+	check_rows('Patroni is resumed after the migration');
+	patronictl('pause');
+	wait_until('Patroni is paused', sub { slurp_file(directory($former) . '/patroni.dynamic.json') =~ /"pause": true/ });
+	stop_process($former);
+	unlink $hba;
+	append_to_file($hba, $rules);
+	pg_ctl($former, 'restart');
+	wait_for_cluster();
+}
+
+# ---- the way back --------------------------------------------------------------------------
+
+works("switchover to Patroni's last leader", command('switchover', '-D', directory($primary), "--to=n$former"));
+$primary = $former;
+wait_for_cluster();
+back_to_patroni(others($primary));
+patroni_switchover();
+$writer->stop;
+
+done_testing();
