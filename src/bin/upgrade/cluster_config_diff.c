@@ -1,6 +1,6 @@
 /*
  * cluster_config_diff.c
- *	  Report settings, HBA rules and objects that differ between the clusters before a cutover.
+ *	  Report settings, HBA rules and objects that differ between the old and the new cluster.
  *
  * Each cluster has its own settings, so that the new version can be tested with different ones.
  * Databases, tablespaces and subscriptions created after the copy was taken are not replicated
@@ -8,19 +8,78 @@
  */
 #include "connect_both_clusters.h"
 
-/*
- * Format string of a query for arrays of setting names and their current values.  It covers the
- * settings configured on this server (subquery %s) and those named in $1.
- */
-static const char setting_values_template[] =
-"SELECT array_agg(name) AS names, array_agg(current_setting(name, true)) AS list"
-" FROM (SELECT name FROM (%s) AS own UNION SELECT unnest($1::text[])) AS s"
-" WHERE name NOT IN ('output_plugin_libraries', 'max_active_replication_origins', 'autovacuum_worker_slots')";
+/* ---- settings ---- */
 
+/*
+ * Format string of a query for all settings of a server, as a JSON array.  %s is
+ * configured_settings_sql.
+ *
+ * "running" is the value that the server uses.  It is NULL if this session cannot see that value,
+ * because the session, a role or a database overrides it.  "configured" is the text in the
+ * configuration, or NULL.
+ */
+static const char settings_snapshot_template[] =
+"SELECT json_agg(s) FROM (SELECT name, c.value AS configured,"
+"  CASE WHEN p.source IN ('default', 'environment variable', 'configuration file', 'command line', 'override')"
+"   OR p.source IS NULL AND NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS one"
+"    WHERE starts_with(lower(one), name || '=')) THEN current_setting(name, true) END AS running"
+" FROM (SELECT lower(name) AS name, source, context FROM pg_settings) AS p FULL JOIN (%s) AS c USING (name)"
+" WHERE p.context IS DISTINCT FROM 'internal') AS s";
+
+/*
+ * Query for the differences between the snapshots of the old ($1) and the new server ($2).  It
+ * deliberately does not use the conditions that choose the inherited settings.  It skips only what
+ * must differ between two clusters, and what the upgrade raises for logical replication.
+ */
 static const char differing_settings_sql[] =
-"SELECT string_agg(format('%s = %s', name, value), ', ' ORDER BY name)"
-" FROM ROWS FROM (unnest($1::text[]), unnest($2::text[])) AS f (name, value)"
-" WHERE current_setting(name, true) <> value";
+"SELECT name, coalesce(old, 'not set') AS old, coalesce(new, 'not set') AS new, is_default FROM"
+" json_to_recordset($1) AS o (name text, configured text, running text) FULL JOIN"
+" json_to_recordset($2) AS n (name text, configured text, running text) USING (name),"
+" LATERAL (SELECT o.running IS NOT NULL AND n.running IS NOT NULL AS is_visible,"
+"  o.configured IS NULL AND n.configured IS NULL AS is_default) AS f,"
+" LATERAL (SELECT quote_literal(CASE WHEN is_visible THEN o.running ELSE o.configured END) AS old,"
+"  quote_literal(CASE WHEN is_visible THEN n.running ELSE n.configured END) AS new) AS v"
+" WHERE old IS DISTINCT FROM new"
+/* a setting that only the new version has */
+" AND (o.name IS NOT NULL OR name LIKE '%.%')"
+" AND name !~ '^(primary_|transaction_)(?!timeout)' AND name <> ALL ('{port,data_directory,config_file,hba_file,"
+"ident_file,external_pid_file,synchronous_standby_names,synchronized_standby_slots,promote_trigger_file,"
+"quorum.node_name,quorum.address,quorum.position,default_transaction_read_only,output_plugin_libraries,"
+"max_logical_replication_workers,max_worker_processes,max_replication_slots,max_active_replication_origins}')"
+" ORDER BY is_default, name";
+
+/*
+ * Return the settings of a server, for report_differing_settings().  Returns NULL after logging an
+ * error on failure.  "conn" must be a superuser's session.
+ */
+char *
+settings_snapshot_take(PGconn *conn)
+{
+	return sql_get_value(conn, psprintf(settings_snapshot_template, configured_settings_sql));
+}
+
+/*
+ * Print each setting whose value on the new server differs from that in old_snapshot, which
+ * settings_snapshot_take() returned for the old server.  Warns if the comparison is not possible.
+ */
+void
+report_differing_settings(const char *old_snapshot, int old_version, PGconn *new, int new_version)
+{
+	const char *values[] = {old_snapshot, new != NULL ? settings_snapshot_take(new) : NULL};
+	PGresult   *rows = values[0] == NULL || values[1] == NULL ? NULL :
+		query_checked(new, differing_settings_sql, lengthof(values), values, STATEMENT_TIMEOUT_MS);
+
+	if (rows == NULL)
+		pg_log_warning("could not compare the settings of the two releases");
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+		printf("%s %s differs: %s on PostgreSQL %d, %s on PostgreSQL %d\n",
+			   is_true(result_field(rows, i, "is_default")) ? "the default of" : "setting",
+			   result_field(rows, i, "name"), result_field(rows, i, "old"), old_version,
+			   result_field(rows, i, "new"), new_version);
+	PQclear(rows);
+}
+
+/* ---- access rules ---- */
 
 #define HBA_RULES_SQL \
 "SELECT array_agg(rule) FROM quorum.hba_rules WHERE rule !~ ' " UPGRADE_NAME " '"
@@ -28,30 +87,6 @@ static const char differing_settings_sql[] =
 static const char missing_rules_sql[] =
 "SELECT string_agg(rule, '; ') FROM unnest($1::text[]) AS r (rule)"
 " WHERE rule NOT IN (SELECT rule FROM quorum.hba_rules)";
-
-static void
-report_differing_settings(const Cluster *from, const Cluster *to)
-{
-	char	   *sql = psprintf(setting_values_template, copy_settings_sql);
-	const char *values[2] = {"{}", NULL};
-	PGresult   *to_settings = query_checked(to->leader, sql, 1, values, STATEMENT_TIMEOUT_MS);
-	PGresult   *from_settings;
-	char	   *found;
-
-	values[0] = to_settings != NULL ? result_field(to_settings, 0, "names") : NULL;
-	from_settings = values[0] != NULL ?
-		query_checked(from->leader, sql, 1, values, STATEMENT_TIMEOUT_MS) : NULL;
-	if (from_settings != NULL)
-	{
-		values[0] = result_field(from_settings, 0, "names");
-		values[1] = result_field(from_settings, 0, "list");
-		found = query_value(to->leader, differing_settings_sql, 2, values, STATEMENT_TIMEOUT_MS);
-		if (found != NULL)
-			printf("PostgreSQL %d has other values of these settings: %s\n", to->version, found);
-	}
-	PQclear(to_settings);
-	PQclear(from_settings);
-}
 
 static void
 report_missing_hba_rules(const Cluster *from, const Cluster *to)
@@ -117,12 +152,16 @@ report_unreplicated_objects(const Cluster *from, const Cluster *to)
 
 /*
  * Print the databases, tablespaces, subscriptions, settings and HBA rules that clients would find
- * missing or different after a cutover from "from" to "to".
+ * missing or different after a cutover to the new cluster, or to the old one if to_new is false.
  */
 void
-report_cluster_config_differences(const Cluster *from, const Cluster *to)
+report_cluster_config_differences(const ClusterPair *pair, bool to_new)
 {
+	const Cluster *from = to_new ? &pair->old : &pair->new;
+	const Cluster *to = to_new ? &pair->new : &pair->old;
+
 	report_unreplicated_objects(from, to);
-	report_differing_settings(from, to);
+	report_differing_settings(settings_snapshot_take(pair->old.leader), pair->old.version,
+							  pair->new.leader, pair->new.version);
 	report_missing_hba_rules(from, to);
 }

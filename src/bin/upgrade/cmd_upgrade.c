@@ -282,13 +282,13 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	if (opts->finish)
 		return exit_code_for(confirm(opts, "End the way back?") && cutover_finalize_and_drop_replication(&pair));
 	if (opts->back && pair.old.is_standby_cluster)
-		report_cluster_config_differences(&pair.new, &pair.old);
+		report_cluster_config_differences(&pair, false);
 	if (opts->back)
 		return exit_code_for(confirm_cutover(opts, "Back", pair.old.version) &&
 							 cutover_switch_writes_to_cluster(&pair, false));
 	if (pair.new.is_standby_cluster)
 	{
-		report_cluster_config_differences(&pair.old, &pair.new);
+		report_cluster_config_differences(&pair, true);
 		cluster_pair_print_client_conninfo(&pair);
 	}
 	if (pair.new.is_standby_cluster && !opts->yes && !isatty(STDIN_FILENO))

@@ -36,7 +36,10 @@ extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
 extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);
 
 /* cluster_config_diff.c */
-extern void report_cluster_config_differences(const Cluster *from, const Cluster *to);
+extern char *settings_snapshot_take(PGconn *conn);
+extern void report_differing_settings(const char *old_snapshot, int old_version, PGconn *new,
+									  int new_version);
+extern void report_cluster_config_differences(const ClusterPair *pair, bool to_new);
 
 extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster,
 										   const char *database);

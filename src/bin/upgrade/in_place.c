@@ -28,6 +28,7 @@
  * server.
  */
 #define MEMBER_STATE_CLEARED_FILE	"forgotten"
+#define OLD_SETTINGS_FILE			"settings.json"	/* in the work directory */
 #define CONTROL_FILE				"global/pg_control"
 #define CONTROL_BYTES				8192
 #define CHECKPOINT_TIMEOUT_MS		(3600 * 1000)
@@ -235,6 +236,17 @@ check_same_file_system(const UpgradeState *upgrade)
 	return false;
 }
 
+/* Save the old server's settings, to compare them with the new server's even in a resumed run. */
+static bool
+save_old_settings(const UpgradeState *upgrade)
+{
+	char	   *snapshot = settings_snapshot_take(upgrade->env.leader);
+
+	if (snapshot != NULL)
+		file_write_secret(path_join(upgrade->work_dir, OLD_SETTINGS_FILE), snapshot);
+	return snapshot != NULL;
+}
+
 /*
  * Do all work that takes time or needs the old server running: initdb, writing the new
  * configuration, and saving the state of users' subscriptions.
@@ -257,6 +269,7 @@ prepare_before_downtime(UpgradeState *upgrade)
 	/* The final CHECKPOINT shortens the shutdown checkpoint, and thus the downtime. */
 	ready = row != NULL && new_version_initdb(&upgrade->env, new, row) &&
 		new_server_write_config(upgrade, conf) && user_subscriptions_save(upgrade, conf) &&
+		save_old_settings(upgrade) &&
 		query_command(upgrade->env.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_TIMEOUT_MS);
 	PQclear(row);
 	return ready;
@@ -552,12 +565,14 @@ bootstrap_and_allow_writes(const UpgradeState *upgrade)
 	return new_cluster_bootstrap(upgrade) && new_server_clear_read_only(upgrade);
 }
 
-/* Print the extensions to update and the old tablespace directories to remove. */
+/* Print the settings that differ, extensions to update, and tablespace directories to remove. */
 static void
-report_remaining_cleanup(const UpgradeState *upgrade)
+report_remaining_tasks(const UpgradeState *upgrade)
 {
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 
+	report_differing_settings(file_read_if_possible(path_join(upgrade->work_dir, OLD_SETTINGS_FILE)),
+							  PG_VERSION_NUM / 10000, conn, upgrade->env.new_version);
 	report_all_outdated_extensions(upgrade);
 	if (conn != NULL)
 		report_old_tablespace_dirs(conn, PG_VERSION_NUM / 10000);
@@ -600,7 +615,7 @@ start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 	printf("statistics\n");
 	if (!new_cluster_analyze(upgrade))
 		return EXIT_DEGRADED;
-	report_remaining_cleanup(upgrade);
+	report_remaining_tasks(upgrade);
 	remove_work_directories(upgrade);
 	(void) unlink(path_join(directory, STATE_FILE));
 	printf("it has no standby yet: on each other host stop the old server, and type\n"

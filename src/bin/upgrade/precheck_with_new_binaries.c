@@ -169,19 +169,12 @@ upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
 
 /* ---- settings ---- */
 
-/*
- * Query for all explicitly configured settings, including those of roles and databases.  File
- * locations are excluded, because they belong to the old server.
- */
-static const char settings_in_use_sql[] =
-"SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings"
-" WHERE source NOT IN ('default', 'override', 'session', 'client') AND context <> 'internal'"
-" AND name NOT LIKE '%\\_file' AND name NOT LIKE '%\\_directories' AND name <> 'data_directory'"
-" UNION SELECT pg_catalog.split_part(one, '=', 1),"
-" pg_catalog.substr(one, pg_catalog.strpos(one, '=') + 1)"
+/* Query for the settings of roles and databases, which pg_upgrade restores on the new server. */
+static const char role_settings_sql[] =
+"SELECT pg_catalog.split_part(one, '=', 1), pg_catalog.substr(one, pg_catalog.strpos(one, '=') + 1)"
 " FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) AS one"
-/* these settings name roles, which the test server does not have */
-" WHERE one !~ '^(role|session_authorization)='";
+/* the test server has no roles, and a configuration file allows only one dot in a name */
+" WHERE one !~ '^(role|session_authorization)=' AND one !~ '^[^=]*[.][^=]*[.]'";
 
 #define SETTING_NAME_CHARS	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.$"
 
@@ -262,7 +255,9 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 {
 	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
 	directory, NULL};
-	PGresult   *rows = query_checked(env->leader, settings_in_use_sql, 0, NULL, env->timeout_ms);
+	PGresult   *rows = query_checked(env->leader,
+									 psprintf("(%s) UNION %s", inherited_settings_query(env), role_settings_sql),
+									 0, NULL, env->timeout_ms);
 	CollectedErrors errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
 	bool		accepted;
 
@@ -271,6 +266,12 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 		WARN(&env->report, "the settings could not be read");
 		return false;
 	}
+	if (!inherited_settings_check_files(env, &env->report))
+	{
+		PQclear(rows);
+		return false;
+	}
+	inherited_settings_report_exceptions(env);
 	write_settings_file(directory, rows);
 	appendPQExpBufferChar(errors.names, '{');
 	accepted = hear_program(arguments, collect_setting_error, &errors);

@@ -125,6 +125,12 @@ GENERATED_COLUMNS_SQL " AND EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.in
 extern const char *no_triggers_session_options(int version);
 extern PGconn *old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database);
 
+/* inherited_settings.c */
+extern const char configured_settings_sql[];
+extern char *inherited_settings_query(const UpgradeEnv *env);
+extern bool inherited_settings_check_files(const UpgradeEnv *env, CheckCounts *report);
+extern void inherited_settings_report_exceptions(UpgradeEnv *env);
+
 /* precheck_catalogs.c */
 extern void upgrade_check_databases(UpgradeEnv *env);
 

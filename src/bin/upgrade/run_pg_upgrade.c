@@ -158,34 +158,6 @@ advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 /* ---- configuration of the new server ---- */
 
 /*
- * Query for the explicitly configured settings that the new server inherits.  File locations,
- * replication and recovery settings, and those that we set ourselves are excluded.  So are the
- * archive settings, because two clusters must not share an archive.
- */
-#define INHERITED_SETTINGS_SQL \
-"SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings" \
-" WHERE source IN ('configuration file', 'command line') AND context <> 'internal'" \
-" AND name !~ '(_file|_directories)$' AND name !~ '^((quorum.)?restore_|archive_|recovery_|primary_)'" \
-" AND name <> ALL ('{port,data_directory,synchronous_standby_names," \
-"synchronized_standby_slots,promote_trigger_file,quorum.node_name,quorum.address," \
-"max_logical_replication_workers,max_worker_processes,max_replication_slots," \
-"default_transaction_read_only}')" \
-/* with the cluster's certificate, ssl is on by default */ \
-" AND (name <> 'ssl' OR pg_catalog.current_setting('ssl_cert_file') <> '" PGQ_KEY_DIR_SERVER_PEM "')" \
-/* skip Debian's default cluster_name, "<version>/<name>" */ \
-" AND (name <> 'cluster_name' OR setting !~ '^[0-9]+/')"
-
-/*
- * Additional condition for an upgrade without --in-place, where the old and the new server run on
- * one host at the same time: exclude the settings that they cannot share.
- */
-#define EXCEPT_PER_SERVER_SETTINGS \
-" AND name !~ '_directory$' AND name <> ALL ('{listen_addresses,cluster_name," \
-"quorum.http_address,quorum.priority,quorum.serve_reads}')"
-
-const char copy_settings_sql[] = INHERITED_SETTINGS_SQL EXCEPT_PER_SERVER_SETTINGS;
-
-/*
  * Add the settings that logical replication and the new version require.  Each database needs an
  * apply worker and a replication origin, in addition to the old cluster's limits.
  */
@@ -199,11 +171,13 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	char	   *slots;
 	PGresult   *row;
 
+	/* The files may have a higher value than the running server, if a restart is pending. */
 	for (size_t i = 0; i < lengthof(names); i++)
 		settings_add(settings, names[i],
 					 sql_get_value(upgrade->env.leader,
-								   psprintf("SELECT pg_catalog.current_setting('%s')::int4 + %d", names[i],
-											more)));
+								   psprintf("SELECT greatest(current_setting('%s')::int4, (SELECT value::int4"
+											" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$')) + %d",
+											names[i], configured_settings_sql, names[i], more)));
 	slots = upgrade->env.new_version < 18 ? NULL :
 		sql_get_value(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
@@ -403,16 +377,20 @@ copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 bool
 new_server_write_config(const UpgradeState *upgrade, const char *directory)
 {
-	PGresult   *rows = sql_get_rows(upgrade->env.leader, upgrade->env.in_place ?
-									INHERITED_SETTINGS_SQL : copy_settings_sql);
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, inherited_settings_query(&upgrade->env));
 	char	   *host;
 	char	   *port;
 	Setup		setup = {.server.directory = directory};
 	Settings	settings = {0};
 	PQExpBuffer text = createPQExpBuffer();
 
-	if (rows == NULL || !server_address(upgrade->env.old_server.directory, &host, &port))
+	if (rows == NULL || !inherited_settings_check_files(&upgrade->env, &(CheckCounts) {0}) ||
+		!server_address(upgrade->env.old_server.directory, &host, &port))
 		return false;
+	/* An inherited unix_socket_directories comes later, and replaces this one. */
+	if (host[0] == '/')
+		settings_add(&settings, "unix_socket_directories", host);
+	conf_append_settings(text, &settings);
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		settings.count = 0;
@@ -423,8 +401,6 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	settings_add(&settings, "port", psprintf("%d", upgrade->port));
 	if (!upgrade->env.in_place)
 		settings_add(&settings, "listen_addresses", listen_addresses_override_for_host(upgrade->host, ""));
-	if (host[0] == '/')
-		settings_add(&settings, "unix_socket_directories", host);
 	settings_add(&settings, "quorum.node_name", upgrade->member_name);
 	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));
 	/* Make clients with target_session_attrs=read-write skip the new server for now. */

@@ -156,12 +156,6 @@ extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *
 
 extern void copy_auth_include_files(const char *from, const char *to);
 
-/*
- * Query for the names and values of the settings that the new server inherits from the old cluster,
- * in an upgrade without --in-place.
- */
-extern const char copy_settings_sql[];
-
 extern bool new_server_write_config(const UpgradeState *upgrade, const char *directory);
 
 /* precheck_trial_start.c */
