@@ -28,14 +28,14 @@ my %often = (
 my %of_features = (released => {}, encrypted => { new_certificates => 4 }, late => { accident => 10, late_away => 3, readers => 3, payment => 3, rotate => 3 }, archive => { restore => 5, archive_away => 5, begun => 4, undone_by_backup => 1 },
 	pgbackrest => { restore => 4, archive_away => 3, begun => 2 }, witness => { witness_away => 5 }, site => { takeover => 4, site_away => 3 }, zones => {},
 	pool => { switchover => 5, any_name => 5 }, feed => { orders => 8, orders_meanwhile => 5 }, subscriber => { prices => 8 }, major => { next_release => 2 },
-	tenant => { tenant => 60 }, unattended => {});
+	tenant => { tenant => 60 }, manual => { withheld => 15 }, unattended => {});
 # With "unattended" these replace all others.  The switchovers give each member a turn as the leader.
 my %unattended = (tenant => 30, switchover => 1);
 # What one person types while another one does so, too. Who is refused types it again.
 my @at_once = qw(switchover setting restart_setting own_setting unset rule restart rotate reboot busy looks);
 my %at_once = (late => ['lost'], archive => ['from_archive'], pgbackrest => ['from_archive'], feed => ['orders'], pool => ['any_name']);
 # Each list: one of them, or none.
-my @choices = ([qw(released)], [qw(encrypted)], [qw(witness site zones)], [qw(late)], [qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber major)], [qw(tenant)]);
+my @choices = ([qw(released)], [qw(encrypted)], [qw(witness site zones)], [qw(late)], [qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber major)], [qw(tenant)], [qw(manual)]);
 
 my %settings = (
 	work_mem => [ map { "${_}MB" } 5 .. 60 ], random_page_cost => [qw(1.1 1.5 2 3)], log_min_duration_statement => [qw(250ms 1s 5s)],
@@ -383,6 +383,9 @@ sub begin_tenant
 	return ('pg_quorum settings -D n1 -U dba --yes wal_level=logical', 'create_tenant', $year->{exposed} ? 'expose_postgres' : ());
 }
 sub begin_unattended { return }
+
+sub begin_manual { return 'manual_mode n1' }
+sub withheld { return may_lose_one() ? 'withheld ' . one_of(qw(crash stop)) . ' ' . one_of(qw(failover failover start)) : quiet() }
 
 sub tenant
 {

@@ -45,12 +45,21 @@ sub judge
 
 	return [ 'it hangs', "$line\nhas not ended after $done->{seconds} s" ] if $done->{hangs};
 	return after_tenant($line, $before, $done) if $before->{tenant};
+	call_operator() if -e 'manual';
 	YearPromises::remember($line, $before->{command}, $done->{code});
 	my @ended = $line =~ /\b(?:stop|crash) \S+$/ ? () : ended(@{ $before->{up} });
 	return [ 'a server has ended by itself', "@ended\n$done->{said}" ] if @ended;
 	compare_next($before->{next}) if $before->{next};
 	return promised($line, $before, $done) // serves() // whole() if $line =~ /^quiet\b/;    # most days are like this
 	return promised($line, $before, $done) // serves() // paused($before, $done) // whole() // pages() // smooth($before, $done) // kept() // left($done) // (rand() < 0.2 && !leaves_restart($line) ? checked() : undef);
+}
+
+# With manual failover, an operator notices after a few seconds that there is no leader.  serves() then judges the result.
+sub call_operator
+{
+	return if within(3, \&serving);
+	print "         $_\n" for split /\n/, type('leader >/dev/null')->{said};
+	return;
 }
 
 # After a tenant's action, and on the quiet days that follow it.  A disturbance explains other findings, so it is reported first.

@@ -12,6 +12,8 @@
 . "${BASH_SOURCE[0]%/*}/major.sh"
 # shellcheck source=test/year/tenant.sh
 . "${BASH_SOURCE[0]%/*}/tenant.sh"
+# shellcheck source=test/year/manual.sh
+. "${BASH_SOURCE[0]%/*}/manual.sh"
 # That password, hashed once instead of 4,096 times: each line of a year connects often.
 quick_password='SCRAM-SHA-256$1:YSB5ZWFyIG9mIGRheXMhIQ==$jGMCWFlgkYfDapeJ15nCsS2F9n56TMojLQjy1ILn0rA=:R8lAIq4FuIKxwLie6Bip7WhmVMFEPeZHIVAn7RDQw4w='
 read -ra ports <<<"${PORTS:-$(echo {23101..23122})}"
@@ -49,6 +51,7 @@ leader() {
 		for server in $(cat led 2>/dev/null) $(servers); do
 			runs "$server" && [ "$(sql "$server" "SELECT role || ' ' || gate FROM quorum.status" 2>/dev/null)" = 'leader open' ] && echo "$server" >led && echo "$server" && return
 		done
+		[ $((try % 50)) != 0 ] || fail_over_if_asked >&2
 		sleep 0.1
 	done
 	echo 'no server accepts writes' >&2
