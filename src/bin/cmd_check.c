@@ -175,7 +175,8 @@ check_node(const Survey *survey, const Member *m, const PGresult *rows, CheckCou
 		snprintf(text, sizeof(text), "%s%s%s%s%s%s%s", failover ? "" : m->name,
 				 failover ? "" : ": ", result_field(rows, i, "what"),
 				 detail != NULL ? " - " : "", detail != NULL ? detail : "",
-				 hint != NULL ? " " : "", hint != NULL ? hint : "");
+				 hint == NULL ? "" : detail != NULL ? " " : " - ",
+				 hint != NULL ? hint : "");
 		/* A name in the finding must not forge further lines, or colours. */
 		for (char *c = text; *c != '\0'; c++)
 		{

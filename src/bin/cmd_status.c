@@ -249,14 +249,15 @@ print_survey(const Survey *survey)
 	if (survey->removed != NULL)
 		printf(" %sthis member, %s, " PGQ_REMOVED_TEXT "%s\n", terminal_colour_escape(COLOUR_BAD),
 			   survey->removed, terminal_colour_escape(COLOUR_PLAIN));
-	printf(" %s%s%s: %s%sterm %s, %d voters, %d elect a leader   %s\n\n",
+	printf(" %s%s%s: %s%sterm %s, %d voter%s, %d elect%s a leader   %s\n\n",
 		   terminal_colour_escape(survey->code == EXIT_FINE ? COLOUR_GOOD :
 								  survey->code == EXIT_DEGRADED ? COLOUR_WARNING : COLOUR_BAD),
 		   survey->leader == NULL && (survey->isolated || survey->removed != NULL) ?
 		   "no leader is reachable from here" : verdict(survey), terminal_colour_escape(COLOUR_PLAIN),
 		   survey->leader ? psprintf("leader %s", survey->leader->name) : "", survey->leader ? ", " : "",
 		   survey->term ? survey->term : "?",
-		   survey->voters, survey->quorum, clock);
+		   survey->voters, survey->voters == 1 ? "" : "s",
+		   survey->quorum, survey->quorum == 1 ? "s" : "", clock);
 	for (int c = 0; c < COLUMNS; c++)
 		table->cells[0][c] = pg_strdup(titles[c]);
 	table->rows = 1;

@@ -210,7 +210,7 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 		return;
 	}
 	if (cluster->voters == 1)
-		add_problem(report, NULL, NULL, "one voter cannot fail: use three");
+		add_problem(report, NULL, NULL, "no failover is possible with one voter: add two");
 	else if (cluster->voters == 2)
 		add_problem(report, NULL, NULL, "with two voters none may fail: use three, or a witness");
 	else if (cluster->reachable <= cluster->needed || cluster->successor == NULL)

@@ -383,7 +383,7 @@ add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuf
 	{
 		http_buf_append(body, "</strong> accepted writes ");
 		add_duration(body, failover->length_us);
-		http_buf_append(body, " after the last leader was lost");
+		http_buf_append(body, " after the change of leader began");
 	}
 	else
 		http_buf_append(body, "</strong> took over");

@@ -294,6 +294,7 @@ static void
 on_disowned(QuorumNodeId peer, QuorumSetId set_id)
 {
 	static QuorumNodeId said;
+	int			index = quorum_members_find(&node.hard.members, peer);
 
 	event.type = QUORUM_EVENT_DISOWNED;
 	event.now = pgq_now();
@@ -303,7 +304,8 @@ on_disowned(QuorumNodeId peer, QuorumSetId set_id)
 		(set_id.term != 0 && quorum_set_id_compare(set_id, node.hard.members.id) <= 0))
 		return;
 	said = peer;
-	pgq_say("node %u says that this %s was removed from the cluster", peer,
+	pgq_say("%s says that this %s was removed from the cluster",
+			index >= 0 ? node.hard.members.members[index].name : "another member",
 			settings.deputy ? "node" : "witness");
 }
 

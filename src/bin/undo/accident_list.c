@@ -181,7 +181,11 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
 		name = "";
 	if (name != NULL && name[0] != '\0')
 	{
-		name = psprintf("%s.%s", result_field(result, row, "datname"), name);
+		const char *database = result_field(result, row, "datname");
+		const char *quoted = query_value(conn, "SELECT pg_catalog.quote_ident($1)", 1, &database,
+										 STATEMENT_TIMEOUT_MS);
+
+		name = psprintf("%s.%s", quoted != NULL ? quoted : database, name);
 		if (remember_if_new(printed, what, name))
 			print_row(result, row, rows, name);
 	}

@@ -37,7 +37,8 @@ static const char help[] =
 "      --from=COMMAND     restore_command: how to get WAL out of the archive (default:\n"
 "                         what the backup tool has written into the configuration)\n\n"
 COMMON_HELP
-"\n-d names the database of the table. Only --list works without superuser rights.\n"
+"\n-d names the database, unless --table has the form DATABASE.SCHEMA.TABLE, as in --list.\n"
+"Only --list works without superuser rights.\n"
 "\nExit codes: 0 done, 1 failed, 2 no leader, 3 no answer, 4 invalid options.\n";
 
 /*

@@ -609,6 +609,61 @@ undo_target_database(const Undo *undo)
 	return "postgres";
 }
 
+/* Return true if the table exists in that database of the source, or if we cannot tell. */
+static bool
+source_may_have_table(const Undo *undo, const char *database)
+{
+	PGconn	   *conn = connect_for_copy(undo->source_conninfo, database);
+	char	   *found = conn == NULL ? NULL :
+		query_value(conn, "SELECT pg_catalog.to_regclass($1) IS NOT NULL", 1, &undo->table,
+					STATEMENT_TIMEOUT_MS);
+
+	PQfinish(conn);
+	return found == NULL || is_true(found);
+}
+
+/*
+ * Return the database to restore into, or NULL after printing an error.
+ *
+ * Without -d, --table may name the database, as --list prints it.  If it does not, and only another
+ * database has the table, -d was probably forgotten.  We refuse now, because replay cannot be
+ * reversed.
+ */
+static const char *
+choose_database(const Undo *undo, PGconn *source)
+{
+	const char *database = undo_target_database(undo);
+	const char *values[] = {undo->table, database};
+	PGresult   *result;
+
+	if (undo->table == NULL || undo->common.dbname != NULL)
+		return database;
+	result = query_checked(source, "SELECT pg_catalog.cardinality(p) AS parts, p[1] AS first, datname"
+						   " FROM pg_catalog.parse_ident($1) p LEFT JOIN pg_catalog.pg_database"
+						   " ON datallowconn AND datconnlimit <> -2 AND datname <> $2",
+						   2, values, STATEMENT_TIMEOUT_MS);
+	if (result == NULL)
+		return NULL;
+	if (atoi(result_field(result, 0, "parts")) == 3)
+		database = pg_strdup(result_field(result, 0, "first"));
+	else if (atoi(result_field(result, 0, "parts")) == 2 && !source_may_have_table(undo, database))
+	{
+		for (int i = 0; database != NULL && i < PQntuples(result); i++)
+		{
+			const char *other = result_field(result, i, "datname");
+
+			if (other == NULL || !source_may_have_table(undo, other))
+				continue;
+			pg_log_error("database \"%s\" has no table %s, but \"%s\" may have it", database,
+						 undo->table, other);
+			pg_log_error_hint("Name the database with -d.");
+			database = NULL;
+		}
+	}
+	PQclear(result);
+	return database;
+}
+
 /*
  * Restore the requested table, schema or query result under a new name on the leader, leaving
  * existing objects unchanged.  Returns an exit code, or UNDO_TRY_NEXT_STANDBY if the --before point
@@ -617,13 +672,13 @@ undo_target_database(const Undo *undo)
 int
 undo_restore_objects_under_new_name(const Undo *undo)
 {
-	const char *database = undo_target_database(undo);
+	const char *database;
 	RestoreState state = {0};
 	bool		done;
 
 	state.control = connect_for_copy(undo->source_conninfo, undo->extension_db);
-	state.copy.to = state.control != NULL ?
-		connect_for_copy(undo->leader_conninfo, database) : NULL;
+	database = state.control != NULL ? choose_database(undo, state.control) : NULL;
+	state.copy.to = database != NULL ? connect_for_copy(undo->leader_conninfo, database) : NULL;
 	done = state.copy.to != NULL && stop_replay_and_restore(undo, &state, database);
 	if (done)
 		warn_if_restored_table_is_published(&state.copy);

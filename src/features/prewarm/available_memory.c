@@ -2,10 +2,10 @@
  * available_memory.c
  *	  Memory available for the page cache, including cgroup limits.
  *
- * A systemd unit (MemoryMax) or a container may limit the server to less memory than the host has.
- * Inside a container, the server's cgroup appears as the root, and /proc/self/cgroup may show a
- * host path that does not exist there.  We therefore check the root as well as every level of that
- * path.  Runs in the prewarm background worker.
+ * A systemd unit (MemoryMax, MemoryHigh) or a container may give the server less memory than the
+ * host has.  Inside a container, the server's cgroup appears as the root, and /proc/self/cgroup may
+ * show a host path that does not exist there.  We therefore check the root as well as every level
+ * of that path.  Runs in the prewarm background worker.
  */
 #include "postgres.h"
 
@@ -20,7 +20,7 @@
  */
 #define PRESSURE_MAX	10.0
 
-/* File names and keys of one cgroup version (v2 or v1). */
+/* File names and keys of one cgroup limit (v2 or v1) above which the kernel reclaims the cache. */
 typedef struct CgroupLayout
 {
 	const char *line;			/* start of its line in /proc/self/cgroup, after the hierarchy ID */
@@ -31,6 +31,7 @@ typedef struct CgroupLayout
 
 static const CgroupLayout cgroup_layouts[] = {
 	{"::/", CGROUP_ROOT, "memory.max", {"\nanon ", "\nshmem "}},
+	{"::/", CGROUP_ROOT, "memory.high", {"\nanon ", "\nshmem "}},
 	{":memory:/", CGROUP_ROOT "/memory", "memory.limit_in_bytes", {"\ntotal_rss ", "\ntotal_shmem "}},
 };
 

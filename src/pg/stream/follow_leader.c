@@ -21,6 +21,7 @@
 
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "storage/pmsignal.h"
 
@@ -303,18 +304,22 @@ pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	const char *cause = strstr(err, " failed: ");
-	char		reason[QUORUM_REASON_SIZE];
+	char		message[1024];
+	char		reason[QUORUM_REASON_SIZE] = "";
 
 	cause = cause != NULL ? cause + strlen(" failed: ") : err;
-	snprintf(reason, sizeof(reason), "cannot follow %s: %.*s", upstream->name,
+	snprintf(message, sizeof(message), "cannot follow %s: %.*s", upstream->name,
 			 (int) strcspn(cause, "\n"), cause);
+	/* The server log gets the whole message, so mark a shortened one. */
+	if (strlcpy(reason, message, sizeof(reason)) >= sizeof(reason))
+		strcpy(reason + pg_mbcliplen(reason, sizeof(reason) - 1, sizeof(reason) - sizeof("...")), "...");
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	report->in_libpq = false;
 	memcpy(report->reason, reason, sizeof(reason));
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (!pgq_follow_id_is_leader_or_no_leader(upstream->id))
 		pgq_upstream_mark_failed(upstream->id, reason);
-	log_connect_failure_once(reason, failing_since);
+	log_connect_failure_once(message, failing_since);
 }
 
 /*
