@@ -29,8 +29,8 @@ check_no_user_logical_slots(const Cluster *old, int version)
 	if (count > 0)
 	{
 		pg_log_error_detail("After the end of the way back a reader gets no more changes there.");
-		pg_log_error_hint("Make slots for the readers in PostgreSQL %d, and drop these: docs/upgrade.md, "
-						  "\"Readers of your own slots\". Then run this again.", version);
+		pg_log_error_hint("Make slots for the readers in PostgreSQL %d, and drop these: "
+						  "docs/upgrade-replication.md. Then run this again.", version);
 	}
 	PQclear(rows);
 	return rows != NULL && count == 0;

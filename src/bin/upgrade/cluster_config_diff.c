@@ -118,7 +118,7 @@ static const struct
 	"lacks these tablespaces: %s\n  make them there, with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'\n", NULL},
 	{"SELECT array_agg(format('%I in %I', subname, datname)) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"
 		" WHERE subname <> '" UPGRADE_NAME "'",
-		"lacks these subscriptions: %s\n  lead them over: docs/upgrade.md, \"Your own subscriptions\"\n",
+		"lacks these subscriptions: %s\n  lead them over: docs/upgrade-replication.md\n",
 	"still has these subscriptions: %s\n  drop them there, after ALTER SUBSCRIPTION … SET (slot_name = NONE)\n"},
 };
 

@@ -226,7 +226,7 @@ check_no_user_subscriptions(const Cluster *from)
 		return true;
 	pg_log_error("PostgreSQL %d has the subscription %s", from->version, name);
 	pg_log_error_detail("It would go on there, and clients of the other release would not see what it brings.");
-	pg_log_error_hint("Disable it, and lead it over: docs/upgrade.md, \"Your own subscriptions\".");
+	pg_log_error_hint("Disable it, and lead it over: docs/upgrade-replication.md.");
 	return false;
 }
 

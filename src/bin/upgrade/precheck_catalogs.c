@@ -179,7 +179,7 @@ static const CatalogCheck database_checks[] = {
 		"SELECT format('%I on %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid"
 	" WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND " IS_USER_RELATION},
 	{SEVERITY_WARN, "subscriptions to other servers",
-		"before the change disable them, and lead them over: docs/upgrade.md, \"Your own subscriptions\"",
+		"before the change disable them, and lead them over: docs/upgrade-replication.md",
 		"SELECT subname::text FROM pg_subscription WHERE subdbid ="
 	" (SELECT oid FROM pg_database WHERE datname = current_database())"},
 	/*
