@@ -15,12 +15,13 @@
  * configured_settings_sql.
  *
  * "running" is the value that the server uses.  It is NULL if this session cannot see that value,
- * because the session, a role or a database overrides it.  "configured" is the text in the
- * configuration, or NULL.
+ * because the session, a role or a database overrides it, or because it is read from the session's
+ * socket (tcp_*).  "configured" is the text in the configuration, or NULL.
  */
 static const char settings_snapshot_template[] =
 "SELECT json_agg(s) FROM (SELECT name, c.value AS configured,"
 "  CASE WHEN p.source IN ('default', 'environment variable', 'configuration file', 'command line', 'override')"
+"    AND name !~ '^tcp_'"
 "   OR p.source IS NULL AND NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS one"
 "    WHERE starts_with(lower(one), name || '=')) THEN current_setting(name, true) END AS running"
 " FROM (SELECT lower(name) AS name, source, context FROM pg_settings) AS p FULL JOIN (%s) AS c USING (name)"
@@ -42,9 +43,10 @@ static const char differing_settings_sql[] =
 " WHERE old IS DISTINCT FROM new"
 /* a setting that only the new version has */
 " AND (o.name IS NOT NULL OR name LIKE '%.%')"
-" AND name !~ '^(primary_|transaction_)(?!timeout)' AND name <> ALL ('{port,data_directory,config_file,hba_file,"
-"ident_file,external_pid_file,synchronous_standby_names,synchronized_standby_slots,promote_trigger_file,"
-"quorum.node_name,quorum.address,quorum.position,default_transaction_read_only,output_plugin_libraries,"
+" AND name <> ALL ('{port,data_directory,config_file,hba_file,ident_file,external_pid_file,"
+"primary_conninfo,primary_slot_name,promote_trigger_file,synchronous_standby_names,"
+"synchronized_standby_slots,quorum.node_name,quorum.address,quorum.position,transaction_isolation,"
+"transaction_read_only,transaction_deferrable,default_transaction_read_only,output_plugin_libraries,"
 "max_logical_replication_workers,max_worker_processes,max_replication_slots,max_active_replication_origins}')"
 " ORDER BY is_default, name";
 
