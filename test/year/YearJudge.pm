@@ -58,7 +58,7 @@ sub judge
 sub call_operator
 {
 	return if within(3, \&serving);
-	print "         $_\n" for split /\n/, type('leader >/dev/null')->{said};
+	print "         $_\n" for split /\n/, type('fail_over_if_asked; leader >/dev/null')->{said};
 	return;
 }
 
