@@ -229,7 +229,11 @@ accustomed() {
 drilled() {
 	local server
 	for server in $(servers); do sql "$server" 'ALTER SYSTEM SET quorum.allow_drills = on' 'SELECT pg_reload_conf()' >/dev/null || return; done
-	pg_quorum drill -D "$1" -U dba --yes --fault=switchover,kill
+	if [ -e manual ]; then
+		refused pg_quorum drill -D "$1" -U dba --yes --fault=kill && pg_quorum drill -D "$1" -U dba --yes --fault=switchover
+	else
+		pg_quorum drill -D "$1" -U dba --yes --fault=switchover,kill
+	fi
 }
 
 # What every table of that member has, in each database

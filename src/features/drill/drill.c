@@ -289,7 +289,7 @@ parse_fault(const char *name)
  * Raise an error if drills are not allowed on this server, or if the fault cannot be injected here.
  */
 static void
-require_permission(Fault fault)
+require_permission(const QuorumView *view, Fault fault)
 {
 	if (!pgq_allow_drills)
 		ereport(ERROR,
@@ -298,6 +298,13 @@ require_permission(Fault fault)
 				 errdetail("quorum.allow_drills is off."),
 				 errhint("Where a failover may be rehearsed, a superuser runs ALTER SYSTEM SET "
 						 "quorum.allow_drills = on, then SELECT pg_reload_conf().")));
+
+	if (fault != FAULT_SWITCHOVER && view->manual_failover)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("no member would take over from a killed or frozen leader"),
+				 errdetail("quorum.automatic_failover is off."),
+				 errhint("Rehearse a switchover with --fault=switchover, or turn automatic failover on.")));
 
 	/*
 	 * The kernel ignores SIGKILL and SIGSTOP for PID 1 when they come from inside its PID
@@ -387,7 +394,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 	Fault		fault = parse_fault(name);
 
 	pgq_require_part(view);
-	require_permission(fault);
+	require_permission(view, fault);
 	if (PG_ARGISNULL(1) || PG_GETARG_BOOL(1))
 		PG_RETURN_NULL();
 	pgq_require_leader(view);
