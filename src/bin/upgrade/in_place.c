@@ -570,9 +570,9 @@ static void
 report_remaining_tasks(const UpgradeState *upgrade)
 {
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	char	   *snapshot = file_read_if_possible(path_join(upgrade->work_dir, OLD_SETTINGS_FILE));
 
-	report_differing_settings(file_read_if_possible(path_join(upgrade->work_dir, OLD_SETTINGS_FILE)),
-							  PG_VERSION_NUM / 10000, conn, upgrade->env.new_version);
+	report_differing_settings(snapshot, PG_VERSION_NUM / 10000, conn, upgrade->env.new_version);
 	report_all_outdated_extensions(upgrade);
 	if (conn != NULL)
 		report_old_tablespace_dirs(conn, PG_VERSION_NUM / 10000);

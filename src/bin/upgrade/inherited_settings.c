@@ -110,7 +110,8 @@ inherited_settings_report_exceptions(UpgradeEnv *env)
 											   " WHERE NOT (%s) AND (%s)", configured_settings_sql,
 											   IS_REPLACED, omitted_condition(env)),
 									  0, NULL, env->timeout_ms);
-	char	   *of_members = query_value(env->leader, member_settings_sql, 0, NULL, env->timeout_ms);
+	char	   *of_members =
+		query_value(env->leader, member_settings_sql, 0, NULL, env->timeout_ms);
 	char	   *locks = env->new_version < 19 || PQserverVersion(env->leader) >= 190000 ? NULL :
 		query_value(env->leader, psprintf("SELECT value FROM (%s) AS c WHERE name = 'max_locks_per_transaction'",
 										  configured_settings_sql), 0, NULL, env->timeout_ms);
