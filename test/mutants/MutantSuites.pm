@@ -125,7 +125,7 @@ sub checked
 # ---- what needs no server -----------------------------------------------------------------
 
 my %include = ('test/sim' => '-Itest/sim', 'test/scenarios' => '-Itest/sim', 'test/turns' => '-Itest/sim', 'test/model' => '-Itest/model', 'test/core' => '-Itest/core -Isrc -Ibuild/http',
-	'src/http' => '-Isrc -Ibuild/http', 'src/net' => '-Isrc');
+	'src/http' => '-Isrc -Ibuild/http', 'src/net' => '-Isrc', 'src/bin/up' => '-Isrc');
 
 # Objects of these sources in $into, made when they are not there.
 sub objects

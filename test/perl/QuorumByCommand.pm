@@ -26,6 +26,7 @@ our ($sockets, $token);
 our $database = 'postgres';    # where they are asked
 our %port;        # number => [ of PostgreSQL, of the quorum ]
 our @settings;    # what init and join set on each node
+our $wait_seconds = 90;    # limit of wait_until
 our $kept;        # sessions of who waits: QuorumQuery
 
 # Behind that of PostgreSQL::Test::Utils, which says where directories are.
@@ -78,7 +79,7 @@ sub ask
 sub wait_until
 {
 	my ($what, $check) = @_;
-	my $until = time() + 90;
+	my $until = time() + $wait_seconds;
 
 	local $kept = $kept // {};
 	while (time() < $until)

@@ -11,6 +11,7 @@ use Time::HiRes qw(time usleep);
 
 my @FIXED_DRAWS = (1, 2, 3);
 my $STALLED_SECONDS = 1;    # how long a cluster that may be unable to proceed runs before the next fault
+$QuorumByCommand::wait_seconds = 300;    # one wait can include a creation and two joins
 my $ledger = "$token.creations";
 
 # A fault strikes shortly after a node has printed one of these.  The last two stand for a complete cluster.

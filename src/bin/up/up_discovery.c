@@ -29,7 +29,8 @@
 #define GREETING			"pgq-up/1"
 #define GREETING_SIZE		(sizeof(GREETING) - 1)
 #define CHALLENGE_MAGIC		"pgquorum"	/* see net/transport_frame.c */
-#define EXCHANGE_MS			2000	/* time limit for one connection */
+#define CONNECT_MS			2000	/* time limit for connecting and for the greeting */
+#define REPORT_MS			5000	/* time limit for the TLS handshake and the report */
 #define ROUND_MS			120000	/* time limit for a round, which includes DNS lookups */
 
 /* How long the start of a member may be delayed.  Containers restart with every update. */
@@ -154,7 +155,7 @@ serve_reports(int listener, Report *report)
 		}
 		if (send(sock.fd, GREETING, GREETING_SIZE, MSG_NOSIGNAL) == GREETING_SIZE &&
 			pgq_tls_accept(&tls, &sock, look_up_key))
-			(void) transfer_record(&tls, report, true, monotonic_ms() + EXCHANGE_MS / 2);
+			(void) transfer_record(&tls, report, true, monotonic_ms() + REPORT_MS);
 		pgq_tls_end(&tls);
 		close(sock.fd);
 	}
@@ -216,7 +217,7 @@ up_responder_gave(const Answer *answer)
 static int
 connect_and_read_greeting(const struct addrinfo *address, char *greeting)
 {
-	int64		deadline = monotonic_ms() + EXCHANGE_MS;
+	int64		deadline = monotonic_ms() + CONNECT_MS;
 	int			fd = socket(address->ai_family, SOCK_STREAM | SOCK_NONBLOCK, 0);
 
 	if (fd < 0)
@@ -241,7 +242,7 @@ read_report(const Up *up, const DeclaredNode *node, int fd, Answer *answer)
 	Report		report;
 	uint8		expected[PGQ_KEY_SIZE];
 	bool		received = pgq_tls_connect(&tls, &sock, &discovery_key) &&
-		transfer_record(&tls, &report, false, monotonic_ms() + EXCHANGE_MS);
+		transfer_record(&tls, &report, false, monotonic_ms() + REPORT_MS);
 	bool		rejected = tls.failed;
 
 	pgq_tls_end(&tls);
