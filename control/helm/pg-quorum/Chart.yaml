@@ -1,0 +1,8 @@
+apiVersion: v2
+name: pg-quorum
+description: PostgreSQL with automatic failover, without an operator
+type: application
+version: 1.4.0
+appVersion: "1.4"
+kubeVersion: ">=1.27.0-0"
+keywords: [postgresql, database, high-availability]

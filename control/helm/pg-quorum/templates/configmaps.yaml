@@ -1,0 +1,28 @@
+{{- $name := include "pg-quorum.name" . }}
+{{- $members := list }}
+{{- range until (int .Values.replicas) }}
+{{- $members = append $members (printf "%s-%d.%s-members" $name . $name) }}
+{{- end }}
+# The list has every pod, so that any remaining volume prevents a second cluster.  It is not part of the pod template,
+# so that scaling restarts no member.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-members
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "pg-quorum.labels" . | nindent 4 }}
+data:
+  PG_QUORUM_MEMBERS: {{ join "," $members }}
+{{- with .Values.bootstrap.scripts }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-bootstrap
+  namespace: {{ $.Release.Namespace }}
+  labels:
+    {{- include "pg-quorum.labels" $ | nindent 4 }}
+data:
+  {{- toYaml . | nindent 2 }}
+{{- end }}

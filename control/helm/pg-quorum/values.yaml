@@ -1,0 +1,83 @@
+# docs/kubernetes.md describes the installation and the operations.
+
+# The number of members.  Before you reduce it, remove the highest members with "pg_quorum remove".
+replicas: 3
+
+# The name of the StatefulSet and of the Service for writes.  Default: the name of the release.
+fullnameOverride: ""
+
+# Build the image from control/container/Dockerfile, and push it to your registry.
+image:
+  repository: pg-quorum
+  tag: 1.4-pg15
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# These values apply only when the cluster is created.
+bootstrap:
+  database: app
+  # An ordinary role that owns the database.  Every member forwards its sessions to the leader.
+  user: app
+  # Options for initdb, such as "--locale=C.UTF-8".
+  initdbArgs: ""
+  # File names and contents for /docker-entrypoint-initdb.d.  They run as the superuser, in the database above.
+  scripts: {}
+  # How long after the installation empty members may create a cluster.  The time is stored in the generated Secret.
+  window: 1h
+
+# A Secret with the keys cluster-secret, superuser-password, app-password and, for a new cluster, create-before.
+# If empty, the chart generates one.  Required with "helm template" and Argo CD, which cannot read the generated one.
+existingSecret: ""
+
+# Settings of PostgreSQL and pg_quorum, such as "shared_buffers: 2GB".  A change restarts the members one by one.
+settings: {}
+
+persistence:
+  size: 10Gi
+  # null selects the default storage class.
+  storageClass: null
+
+resources:
+  requests:
+    cpu: 100m
+    memory: 256Mi
+
+service:
+  write:
+    type: ClusterIP
+    annotations: {}
+  read:
+    type: ClusterIP
+    annotations: {}
+
+# Each member serves /metrics on port 8008.  These values make it known to Prometheus.
+metrics:
+  # The prometheus.io/* annotations on the pods.
+  podAnnotations: false
+  # A PodMonitor for the Prometheus Operator.
+  podMonitor:
+    enabled: false
+    labels: {}
+    interval: 15s
+
+# "required" allows one member per node, and is the right choice for production.  "preferred" also fits fewer nodes.
+podAntiAffinity: preferred
+topologySpreadConstraints: []
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# The image runs under any user ID.  If the platform assigns the IDs, set these three to null.
+podSecurityContext:
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+
+# A leader hands over before it stops, and a standby writes a checkpoint.
+terminationGracePeriodSeconds: 300
+
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
