@@ -38,6 +38,8 @@
 ##   drivers           drivers, connection pools and load balancers
 ##   pages             run the commands of the manual; ONLY=backup.md
 ##   packages-test     build, install and upgrade the Debian packages
+##   podman-test       the container image and the Compose file; ONLY="first_write lose_volume"
+##   kubernetes-test   the Helm chart on three nodes; ONLY="rolling_update scale", TIMING=1
 ##
 ## Benchmarks (as root)
 ##   drill-in-use      failovers on a busy 1 GB database, beside a plain promotion and Patroni; ROUNDS=10
@@ -355,6 +357,10 @@ suites:
 # On bare Debians in directories of their own.
 packages-test:
 	@test/packages.sh
+
+podman-test kubernetes-test:
+	@test/deploy/lab.sh test $(@:-test=.sh) $(ONLY)
+.PHONY: podman-test kubernetes-test
 
 .PHONY: release-check packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
 	writer next released older installed apart drill-run drill-in-use drill-in-use-run patroni-migration instructions instructions-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites

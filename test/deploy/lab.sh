@@ -1,0 +1,213 @@
+#!/bin/sh
+# lab.sh
+#	An isolated Debian system with podman and Kubernetes, for the tests of the container image and the Helm chart.
+#
+# usage, as root: [LAB=directory] lab.sh ACTION
+#   test SCRIPT [STEP...]   install, image, start, run the script of this directory, stop; KEEP=1 leaves the lab running
+#   install                 installs what is missing below $LAB, from the machine's Debian mirror and conda-forge
+#   image                   builds control/container/Dockerfile, with a cache of its layers
+#   start, stop             stop ends every process of the lab, and removes its control groups and volumes
+#   run COMMAND...          runs a command in the started lab, such as kubectl or podman
+#
+# Only "install" and "image" use the network, and no container registry is needed.  The started lab has its own mount,
+# network, PID and cgroup namespaces, and no route to the machine.  /sys and /proc/sys are read-only, except for the
+# settings of its own network.  In the lab, $LAB is /lab and the sources are /sources.
+set -eu
+sources=$(cd "$(dirname "$0")/../.." && pwd)
+. "$sources/test/deploy/lab_common.sh"
+root=$LAB/tools
+suite=bookworm
+
+packages='buildah catatonit conntrack containerd containernetworking-plugins aardvark-dns iproute2 iptables jq netavark
+	openssl podman postgresql-client procps runc'
+conda_packages='coredns docker-compose etcd kubernetes-client=1.34 kubernetes-helm kubernetes-node=1.34 kubernetes-server=1.34'
+
+in_clean_environment()
+{
+	exec env -i HOME=/root LAB=/lab LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive KUBECONFIG=/lab/state/admin.conf \
+		TIMING="${TIMING:-}" PATH=/usr/sbin:/usr/bin:/sbin:/bin:/lab/kubernetes/bin "$@"
+}
+
+# Mounts the lab's file systems, and makes it the root directory.  Requires new mount and PID namespaces.
+enter_root()
+{
+	mkdir -p "$root/lab" "$root/sources"
+	mount --bind "$root" "$root"
+	mount -t proc proc "$root/proc"
+	protect_sysctls "$root"
+	mount -t sysfs -o ro sysfs "$root/sys"
+	mount -t tmpfs -o mode=755 tmpfs "$root/run"
+	mount -t tmpfs -o mode=755 tmpfs "$root/dev"
+	for device in null zero full random urandom tty; do cp -a "/dev/$device" "$root/dev"; done
+	mkdir "$root/dev/pts" "$root/dev/shm"
+	mount -t devpts -o newinstance,ptmxmode=666 devpts "$root/dev/pts"
+	mount -t tmpfs tmpfs "$root/dev/shm"
+	ln -s pts/ptmx "$root/dev/ptmx"
+	ln -s /proc/self/fd "$root/dev/fd"
+	ln -s fd/0 "$root/dev/stdin"
+	ln -s fd/1 "$root/dev/stdout"
+	ln -s fd/2 "$root/dev/stderr"
+	mount --bind "$LAB" "$root/lab"
+	mount --bind -o ro "$sources" "$root/sources"
+	cd "$root"
+	pivot_root . mnt
+	umount -l /mnt
+}
+
+# Runs a command in the lab's file system, with the network of the machine.
+online() { unshare --mount --uts --ipc --pid --fork --kill-child --propagation private "$0" _online "$@"; }
+
+# The result of debootstrap stands in for the image debian:bookworm-slim.
+install_base()
+{
+	command -v debootstrap >/dev/null || { apt-get update && apt-get install -y --no-install-recommends debootstrap; }
+	# shellcheck disable=SC2016
+	mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
+	new=$LAB/base.new
+	rm -rf "$new"
+	unshare --mount --pid --fork --mount-proc --propagation private debootstrap --variant=minbase $suite "$new" "$mirror"
+	apt-config dump | grep -E '^Acquire::(Check-|http|ftp|Retries|Force)' >"$new/etc/apt/apt.conf.d/90machine" || :
+	# pg_quorum requires a recent minor release of PostgreSQL, which may be in the security suite only.
+	# shellcheck disable=SC2016
+	apt-get indextargets --format "deb \$(REPO_URI) $suite-security main" 'Created-By: Packages' 'Label: Debian-Security' |
+		head -1 >>"$new/etc/apt/sources.list"
+	echo force-unsafe-io >"$new/etc/dpkg/dpkg.cfg.d/fast"
+	printf '#!/bin/sh\nexit 101\n' >"$new/usr/sbin/policy-rc.d"
+	chmod 755 "$new/usr/sbin/policy-rc.d"
+	rm -f "$new"/var/cache/apt/archives/*.deb
+	mv "$new" "$LAB/base"
+}
+
+install_missing()
+{
+	[ -d "$LAB/base" ] || install_base
+	if [ ! -e "$root/installed" ]; then
+		rm -rf "$root"
+		cp -a "$LAB/base" "$root"
+		# shellcheck disable=SC2086
+		online sh -ec 'apt-get update; apt-get install -y --no-install-recommends "$@"; apt-get clean; touch /installed' sh $packages
+	fi
+	if [ ! -x "$LAB/kubernetes/bin/kubelet" ]; then
+		command -v micromamba >/dev/null || fail "micromamba is required, to install Kubernetes from conda-forge"
+		# shellcheck disable=SC2086
+		micromamba create -y -p "$LAB/kubernetes" -c conda-forge $conda_packages
+	fi
+}
+
+# Runs in the lab.  podman uses the same image store; the nodes of Kubernetes import the archives.
+build_images()
+{
+	export BUILDAH_ISOLATION=chroot BUILDAH_FORMAT=docker
+	mkdir -p /lab/images
+	if [ ! -e /lab/images/pause.tar ]; then
+		container=$(buildah from scratch)
+		buildah add "$container" /lab/base /
+		buildah commit --rm "$container" docker.io/library/debian:$suite-slim
+		container=$(buildah from scratch)
+		buildah add "$container" /usr/bin/catatonit /pause
+		buildah config --entrypoint '["/pause", "-P"]' "$container"
+		buildah commit --rm "$container" localhost/pause:1
+		buildah push localhost/pause:1 docker-archive:/lab/images/pause.tar:localhost/pause:1
+	fi
+	buildah build --layers --pull-never --network=host --iidfile /run/image-id -t $IMAGE \
+		-f /sources/control/container/Dockerfile /sources
+	if ! cmp -s /run/image-id /lab/images/id; then
+		rm -f /lab/images/pg-quorum.tar
+		buildah push $IMAGE docker-archive:/lab/images/pg-quorum.tar:$IMAGE
+		cp /run/image-id /lab/images/id
+	fi
+}
+
+process_1() { pid=$(child_of "$LAB/lab.pid" 2>/dev/null) && [ -e "/proc/$pid/root/run/lab-is-ready" ] && echo "$pid"; }
+
+start()
+{
+	! process_1 >/dev/null || fail "the lab is running already"
+	grep -q '^[1-9][0-9]*:memory:' /proc/self/cgroup || fail "the lab requires cgroup v1 controllers"
+	stop
+	mkdir "$LAB/state"
+	make_cgroups pg_quorum-lab >"$LAB/cgroups"
+	# On a busy machine, the whole lab would get the CPU time of one process.  Give it that of four.
+	while read -r group; do [ ! -e "$group/cpu.shares" ] || echo 4096 >"$group/cpu.shares"; done <"$LAB/cgroups"
+	setsid "$0" _unshare >"$LAB/logs/lab.log" 2>&1 </dev/null &
+	wait_until 30 'the lab starts' process_1
+}
+
+# Process 1 of the lab.
+init()
+{
+	enter_root
+	mount_cgroups ''
+	echo 'nameserver 10.0.0.254' >/run/resolv.conf
+	mount --bind /run/resolv.conf /etc/resolv.conf
+	hostname lab
+	ip link set lo up
+	ip link add hub type bridge
+	ip link set hub address 02:00:00:00:00:fe up
+	ip address add 10.0.0.254/24 dev hub
+	mount --make-rshared /
+	: >/run/lab-is-ready
+	exec env -i /usr/bin/catatonit -P
+}
+
+stop()
+{
+	if target=$(process_1); then
+		kill -9 "$target"
+		wait_until 60 'the lab ends' test ! -e "/proc/$target"
+	fi
+	[ ! -e "$LAB/cgroups" ] || while read -r group; do
+		[ ! -e "$group" ] || wait_until 30 "$group is removed" find "$group" -depth -type d -exec rmdir {} +
+	done <"$LAB/cgroups"
+	rm -rf "$LAB/cgroups" "$LAB/lab.pid" "$LAB/state"
+}
+
+# logged ACTION: runs an action of this script, and shows its output only if it fails.
+logged()
+{
+	echo "# $1: see $LAB/logs/$1.log"
+	"$0" "$1" >"$LAB/logs/$1.log" 2>&1 || { tail -n 30 "$LAB/logs/$1.log"; fail "\"$1\" failed"; }
+}
+
+run_test()
+{
+	script=$1
+	shift
+	! process_1 >/dev/null || fail "the lab is running; end it with \"$0 stop\""
+	logged install
+	logged image
+	[ -n "${KEEP:-}" ] || trap stop EXIT
+	trap 'exit 130' INT TERM HUP
+	start
+	"$0" run "/sources/test/deploy/$script" "$@"
+}
+
+[ "$(id -u)" = 0 ] || fail "only root can create the lab; use sudo"
+mkdir -p "$LAB/logs"
+action=${1:-}
+[ $# = 0 ] || shift
+case $action in
+	test) run_test "$@" ;;
+	install) install_missing ;;
+	image) online /sources/test/deploy/lab.sh _build ;;
+	start) start ;;
+	stop) stop ;;
+	run)
+		target=$(process_1) || fail "the lab is not running"
+		join_cgroups "$LAB/cgroups"
+		in_clean_environment nsenter --target "$target" --mount --net --uts --ipc --pid --cgroup --root --wd "$@"
+		;;
+	# The script calls itself with the following actions, in other namespaces.
+	_online)
+		enter_root
+		in_clean_environment "$@"
+		;;
+	_build) build_images ;;
+	_unshare)
+		join_cgroups "$LAB/cgroups"
+		echo $$ >"$LAB/lab.pid"
+		exec unshare --cgroup --mount --net --uts --ipc --pid --fork --kill-child --propagation private "$0" _init
+		;;
+	_init) init ;;
+	*) fail "usage: lab.sh test SCRIPT [STEP...] | install | image | start | run COMMAND... | stop" ;;
+esac
