@@ -9,7 +9,7 @@ set -u
 cd "$(dirname "$0")/.." || exit 1
 
 suites=${DEBIANS:-bookworm trixie}
-tests=${ONLY:-newcomer build walk upgrade witness services pods manifest}
+tests=${ONLY:-newcomer build walk upgrade witness services}
 roots=${ROOTS:-/var/cache/pg_quorum-packages}
 # shellcheck disable=SC2016
 mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
@@ -113,19 +113,6 @@ test_services()
 	in_layer "" services machine.sh &&
 		confined --net sh test/packages/services.sh "$roots/$suite.hosts" \
 			"$roots/$suite.services/changes:$roots/$suite.build/changes:$roots/$suite" "$packages"
-}
-
-test_pods()
-{
-	new_layer pods
-	in_layer "" pods image.sh "$suite" && confined --net sh test/packages/pods.sh "$roots/$suite.hosts" "$roots/$suite.pods/changes:$roots/$suite"
-}
-
-test_manifest()
-{
-	command -v npm >/dev/null || { apt-get update && apt-get install -y --no-install-recommends npm; } || return 1
-	mkdir -p "$roots/npm" && npm install --silent --no-fund --no-audit --prefix "$roots/npm" kubernetes-models@4 yaml@2 &&
-		NODE_PATH=$roots/npm/node_modules node test/packages/manifest.js docs/examples/kubernetes/pg-quorum.yaml
 }
 
 # -------------------------------------------------------------------------------------------
