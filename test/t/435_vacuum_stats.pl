@@ -118,6 +118,19 @@ $third->safe_psql('postgres', 'ALTER SYSTEM RESET exit_on_error');
 $third->reload;
 knows($third, $entries, 5000, 'it takes them when there is memory again');
 
+# ---- a standby that ignores the records ---------------------------------------------------------
+
+$fourth->safe_psql('postgres', 'ALTER SYSTEM SET quorum.transfer_stats = off');
+$fourth->reload;
+$cluster->wait_until('the setting', sub { return $cluster->ask($fourth, 'SHOW quorum.transfer_stats') eq 'off' });
+$first->safe_psql('postgres', 'CREATE TABLE ignored AS SELECT generate_series(1, 7)');
+my $ignored = q{SELECT n_live_tup FROM pg_stat_user_tables WHERE relname = 'ignored'};
+knows($third, $ignored, 7, 'the counters of a new table arrive');
+$cluster->wait_for_replay($fourth);
+is($cluster->ask($fourth, $ignored), 0, '... except on a standby with quorum.transfer_stats = off');
+$fourth->safe_psql('postgres', 'ALTER SYSTEM RESET quorum.transfer_stats');
+$fourth->reload;
+
 # ---- planned, there and back --------------------------------------------------------------------
 
 $first->safe_psql('postgres', 'CREATE TABLE gone AS SELECT generate_series(1, 3)');

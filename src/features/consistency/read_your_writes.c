@@ -20,6 +20,7 @@
 #include "utils/inval.h"
 #include "utils/snapmgr.h"
 
+#include "base/server_layout.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
 #include "commit/replay_deadlock.h"
@@ -77,14 +78,14 @@ putmessage_with_position(char type, const char *body, size_t length)
 static void
 schedule_position_report(void)
 {
-	static PQcommMethods methods;
+	static PGQ_FUNCTION_TABLE(PQcommMethods, methods);
 
 	if (previous_methods == NULL)
 	{
 		previous_methods = PqCommMethods;
-		methods = *previous_methods;
-		methods.putmessage = putmessage_with_position;
-		PqCommMethods = &methods;
+		methods.copy = *previous_methods;
+		methods.copy.putmessage = putmessage_with_position;
+		PqCommMethods = &methods.copy;
 	}
 	report_pending = true;
 }

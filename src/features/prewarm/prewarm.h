@@ -47,8 +47,9 @@ typedef struct PgqPrewarmShared
 
 extern PgqPrewarmShared *pgq_prewarm;
 
-/* GUC quorum.keep_warm */
+/* GUCs quorum.keep_warm and quorum.transfer_stats */
 extern bool pgq_keep_warm;
+extern bool pgq_transfer_stats;
 
 /* ---- prewarm_schedule.c ------------------------------------------------------------ */
 
@@ -103,6 +104,7 @@ extern void pgq_prewarm_redo(XLogReaderState *record);
 
 extern void pgq_vacuum_stats_wal_log(bool force);
 
+extern bool pgq_vacuum_stats_enabled(void);
 extern void pgq_vacuum_stats_redo(const char *data, uint32 length, bool is_full);
 
 /* ---- os_cache_residency.c ---------------------------------------------------------- */

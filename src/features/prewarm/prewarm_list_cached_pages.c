@@ -34,6 +34,7 @@
 #include "storage/bufmgr.h"
 #include "utils/memutils.h"
 
+#include "base/server_layout.h"
 #include "compat_prewarm.h"
 #include "net/clock.h"
 #include "prewarm.h"
@@ -95,7 +96,7 @@ sample_shared_buffers(PageScan *scan)
 
 	scan->buffered = palloc(sizeof(ChunkTag) * (NBuffers / step + 1));
 	scan->buffered_count = 0;
-	for (int i = 0; i < NBuffers; i += step)
+	for (int i = 0; i < NBuffers && pgq_layout_buffers_match; i += step)
 	{
 		BufferDesc *buffer = GetBufferDescriptor(i);
 		PgqRelFileLocator files;

@@ -4,7 +4,8 @@
  *
  * These are XLOG_NOOP records whose payload starts with a magic string.  Plain PostgreSQL, releases
  * before 1.3 and archive recovery ignore them.  They only affect performance, so an error while
- * replaying one must not end recovery.
+ * replaying one must not end recovery.  A crash cannot be caught and would repeat at every start,
+ * so with quorum.transfer_stats = off a standby does not decode them at all.
  */
 #include "postgres.h"
 
@@ -68,11 +69,15 @@ redo_payload(void *argument)
 	{
 		case PGQ_PREWARM_RECORD_COUNTERS:
 		case PGQ_PREWARM_RECORD_COUNTER_CHANGES:
-			pgq_vacuum_stats_redo(payload->data, payload->length,
-								  payload->kind == PGQ_PREWARM_RECORD_COUNTERS);
+			if (pgq_vacuum_stats_enabled())
+				pgq_vacuum_stats_redo(payload->data, payload->length,
+									  payload->kind == PGQ_PREWARM_RECORD_COUNTERS);
 			break;
 		case PGQ_PREWARM_RECORD_PAGES:
-			pgq_prewarm_redo_save_page_list(payload->data, payload->length);
+			if (pgq_transfer_stats)
+				pgq_prewarm_redo_save_page_list(payload->data, payload->length);
+			else
+				pg_atomic_write_u32(&pgq_prewarm->level, 0);
 			break;
 	}
 }
@@ -93,7 +98,8 @@ redo_payload_catching_errors(RecordPayload payload)
 	if (error != NULL && !failed)
 		ereport(LOG,
 				(errmsg("quorum: could not take over what the leader tells: %s", error->message),
-				 errdetail("Replication continues.  If this server leads next, autovacuum may come late, and reads may be slow at first.")));
+				 errdetail("Replication continues.  If this server leads next, autovacuum may come late, and reads may be slow at first."),
+				 errhint("To ignore these records, set quorum.transfer_stats = off on this server.")));
 	failed = error != NULL;
 }
 

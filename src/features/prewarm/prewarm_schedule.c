@@ -81,6 +81,7 @@
 
 PgqPrewarmShared *pgq_prewarm = NULL;
 bool		pgq_keep_warm = true;
+bool		pgq_transfer_stats = true;
 static int	warm_up_timeout_ms = 10000;
 
 /*
@@ -95,6 +96,10 @@ pgq_prewarm_init(void)
 							 "The next leader keeps the pages in memory that the leader uses.",
 							 "Off on a standby: its memory is for its own readers.",
 							 &pgq_keep_warm, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
+	DefineCustomBoolVariable("quorum.transfer_stats",
+							 "Sends the autovacuum counters to the standbys through the WAL.",
+							 "Off on a standby: it ignores these counters and the lists of cached pages.",
+							 &pgq_transfer_stats, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("quorum.warm_up_timeout",
 							"How long a switchover waits until its target has these pages in memory.",
 							"The leader serves meanwhile.  0: it does not wait.",
@@ -127,6 +132,8 @@ counters_are_due(uint64 now, uint64 logged_at)
 	uint64		pause =
 		rate_limit_interval_us(end, pg_atomic_read_u32(&pgq_prewarm->counters_size));
 
+	if (!pgq_vacuum_stats_enabled())
+		return false;
 	if (end <= GetRedoRecPtr())
 		return now >= logged_at + COUNTERS_RETRY_US;
 	return now >= logged_at + Max(COUNTERS_INTERVAL_US, pause) && end != GetXLogInsertRecPtr();
@@ -219,7 +226,7 @@ is_counters_record_small(void)
 void
 pgq_prewarm_wal_log_final_vacuum_stats(void)
 {
-	if (!RecoveryInProgress() && is_counters_record_small())
+	if (!RecoveryInProgress() && pgq_vacuum_stats_enabled() && is_counters_record_small())
 		pgq_vacuum_stats_wal_log(true);
 }
 
@@ -296,7 +303,7 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 	XLogRecPtr	list;
 	uint64		bytes;
 
-	if (!is_counters_record_small())
+	if (pgq_vacuum_stats_enabled() && !is_counters_record_small())
 		pgq_vacuum_stats_wal_log(true);
 	if (warm_up_timeout_ms == 0 || !pgq_shmem_copy_view(view) ||
 		(member = find_successor(view, successor)) == NULL)

@@ -10,6 +10,7 @@
 
 #include "utils/pgstat_internal.h"
 
+#include "base/server_layout.h"
 #include "compat_prewarm.h"
 #include "prewarm.h"
 
@@ -58,7 +59,7 @@ total_buffer_miss_bytes(void)
 /*
  * Return how many of the available "memory" bytes prewarming must leave to this standby's own
  * sessions.  The result is based on how much they have read recently, or is half of "memory" if
- * track_counts is off.
+ * the statistics are not available.
  *
  * Each call decays the sum of recent reads, so call this exactly once for each list of cached pages
  * that the leader sends.
@@ -66,7 +67,7 @@ total_buffer_miss_bytes(void)
 uint64
 pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory)
 {
-	uint64		total = total_buffer_miss_bytes();
+	uint64		total = pgq_layout_statistics_match ? total_buffer_miss_bytes() : 0;
 	uint64		before = pg_atomic_exchange_u64(&pgq_prewarm->session_bytes_total, total);
 	uint64		recent = pg_atomic_read_u64(&pgq_prewarm->session_bytes_recent);
 
@@ -77,7 +78,7 @@ pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory)
 	recent += total - (total >= before ? before : 0) - recent / DECAY_DIVISOR;
 	recent = Min(recent, memory);
 	pg_atomic_write_u64(&pgq_prewarm->session_bytes_recent, recent);
-	if (!pgstat_track_counts)
+	if (!pgstat_track_counts || !pgq_layout_statistics_match)
 		return memory / MAX_SHARE_DIVISOR;
 	return Min(Max(recent, memory / MIN_SHARE_DIVISOR), memory / MAX_SHARE_DIVISOR);
 }

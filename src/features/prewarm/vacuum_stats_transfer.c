@@ -27,6 +27,7 @@
 #include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 
+#include "base/server_layout.h"
 #include "compat_prewarm.h"
 #include "prewarm.h"
 #include "vacuum_stats_delta.h"
@@ -82,6 +83,13 @@ static int64 *
 stats_field_ptr(PgStat_StatTabEntry *entry, int i)
 {
 	return (int64 *) ((char *) entry + fields[i].offset);
+}
+
+/* Return true if this server writes and replays the counters. */
+bool
+pgq_vacuum_stats_enabled(void)
+{
+	return pgq_transfer_stats && pgq_layout_statistics_match;
 }
 
 /* ---- On the leader ---- */

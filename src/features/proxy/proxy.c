@@ -38,6 +38,7 @@
 #include "auth/auth.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
+#include "base/server_layout.h"
 #include "base/shmem.h"
 #include "commit/switchover_drain.h"
 #include "features/settings/settings.h"
@@ -82,7 +83,7 @@ static struct
 }			login;
 
 static const PQcommMethods *previous_methods;
-static PQcommMethods intercepting_methods;
+static PGQ_FUNCTION_TABLE(PQcommMethods, intercepting_methods);
 
 static void forward_session(void);
 
@@ -273,9 +274,9 @@ void
 pgq_proxy_install_login_interception(void)
 {
 	previous_methods = PqCommMethods;
-	intercepting_methods = *previous_methods;
-	intercepting_methods.putmessage = intercept_password_request;
-	PqCommMethods = &intercepting_methods;
+	intercepting_methods.copy = *previous_methods;
+	intercepting_methods.copy.putmessage = intercept_password_request;
+	PqCommMethods = &intercepting_methods.copy;
 }
 
 /*
@@ -286,7 +287,7 @@ pgq_proxy_install_login_interception(void)
 void
 pgq_proxy_begin_client_auth_hook(const Port *port, int status)
 {
-	if (PqCommMethods == &intercepting_methods)
+	if (PqCommMethods == &intercepting_methods.copy)
 		PqCommMethods = previous_methods;
 	if (status == STATUS_OK)
 		plan_login(port);

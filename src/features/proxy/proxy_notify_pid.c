@@ -16,12 +16,13 @@
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
+#include "base/server_layout.h"
 #include "libpq/libpq.h"
 
 #define NOTIFICATION	'A'
 
 static const PQcommMethods *previous;
-static PQcommMethods methods;
+static PGQ_FUNCTION_TABLE(PQcommMethods, methods);
 static uint32 proxy_pid;		/* PID that the client knows, in network byte order */
 
 static int
@@ -50,7 +51,7 @@ pgq_proxy_override_pid_in_notifications(uint32 pid)
 {
 	proxy_pid = pg_hton32(pid);
 	previous = PqCommMethods;
-	methods = *previous;
-	methods.putmessage = putmessage_rewriting_pid;
-	PqCommMethods = &methods;
+	methods.copy = *previous;
+	methods.copy.putmessage = putmessage_rewriting_pid;
+	PqCommMethods = &methods.copy;
 }

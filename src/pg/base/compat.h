@@ -93,6 +93,16 @@
 #define pgq_proc_lock_list_is_empty(list)	SHMQueueEmpty(list)
 #endif
 
+/* The version of the headers, for comparison with that of the running server. */
+#define PGQ_BUILD_VERSION_NUM	PG_VERSION_NUM
+
+/* Length of ReplicationSlotCtl->replication_slots.  PostgreSQL 19 appends slots for REPACK. */
+#if PG_VERSION_NUM >= 190000
+#define PGQ_ALLOCATED_SLOTS	(max_replication_slots + max_repack_replication_slots)
+#else
+#define PGQ_ALLOCATED_SLOTS	max_replication_slots
+#endif
+
 /*
  * PostgreSQL 18 replaced pg_attribute_noreturn() with pg_noreturn, which precedes the declaration.
  */

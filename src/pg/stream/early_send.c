@@ -35,6 +35,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "base/server_layout.h"
 #include "base/shmem.h"
 #include "early_send.h"
 #include "send_order.h"
@@ -499,14 +500,14 @@ on_walsender_exit(int code, Datum arg)
 void
 pgq_early_send_wrap_pq_comm_methods(QuorumNodeId id)
 {
-	static PQcommMethods wrapped;
+	static PGQ_FUNCTION_TABLE(PQcommMethods, wrapped);
 
 	standby_id = id;
 	real_methods = PqCommMethods;
-	wrapped = *real_methods;
-	wrapped.flush_if_writable = early_flush_if_writable;
-	wrapped.putmessage = early_putmessage;
-	wrapped.putmessage_noblock = early_putmessage_noblock;
-	PqCommMethods = &wrapped;
+	wrapped.copy = *real_methods;
+	wrapped.copy.flush_if_writable = early_flush_if_writable;
+	wrapped.copy.putmessage = early_putmessage;
+	wrapped.copy.putmessage_noblock = early_putmessage_noblock;
+	PqCommMethods = &wrapped.copy;
 	before_shmem_exit(on_walsender_exit, (Datum) 0);
 }

@@ -41,6 +41,7 @@
 
 #include "backlog_receiver.h"
 #include "base/compat.h"
+#include "base/server_layout.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
 #include "slotsync/slotsync.h"
@@ -116,7 +117,7 @@ pg_noreturn static void stream_leave(const char *why);
 void
 pgq_stream_init(void)
 {
-	static WalReceiverFunctionsType wrapped;
+	static PGQ_FUNCTION_TABLE(WalReceiverFunctionsType, wrapped);
 
 	/* the walreceiver's own load_file() finds the library loaded, so it does nothing */
 	load_file("libpqwalreceiver", false);
@@ -128,18 +129,18 @@ pgq_stream_init(void)
 	pgq_backlog_register_shmem();
 	real_functions = pgq_walrcv_wrap_archive(pgq_walrcv_wrap_reconnect(WalReceiverFunctions),
 											 &stream.history, &stream.term);
-	wrapped = *real_functions;
-	wrapped.walrcv_connect = stream_connect;
-	wrapped.walrcv_identify_system = stream_identify_system;
-	wrapped.walrcv_startstreaming = stream_startstreaming;
-	wrapped.walrcv_receive = stream_receive;
-	wrapped.walrcv_send = stream_send;
-	wrapped.walrcv_endstreaming = stream_endstreaming;
+	wrapped.copy = *real_functions;
+	wrapped.copy.walrcv_connect = stream_connect;
+	wrapped.copy.walrcv_identify_system = stream_identify_system;
+	wrapped.copy.walrcv_startstreaming = stream_startstreaming;
+	wrapped.copy.walrcv_receive = stream_receive;
+	wrapped.copy.walrcv_send = stream_send;
+	wrapped.copy.walrcv_endstreaming = stream_endstreaming;
 	pgq_builtin_slotsync_init();
 	pgq_slot_marker_register_shmem();
 	pgq_slot_logger_register_shmem();
 	pgq_lost_slots_register_shmem();
-	WalReceiverFunctions = &wrapped;
+	WalReceiverFunctions = &wrapped.copy;
 }
 
 static WalReceiverConn *
