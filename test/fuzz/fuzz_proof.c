@@ -25,6 +25,13 @@ pgq_early_send_wrap_pq_comm_methods(QuorumNodeId member)
 	(void) member;
 }
 
+/* There are no replication slots here. */
+void
+pgq_slots_end_previous_stream(QuorumNodeId id)
+{
+	(void) id;
+}
+
 /* As src/backend/utils/adt/encode.c, of an even number of digits that were looked at before. */
 uint64
 hex_decode(const char *text, size_t length, char *bytes)
