@@ -58,6 +58,7 @@ check libpgport '
 
 # add_size and mul_size are the server's own wherever the library of the extension is loaded.
 check libpgcommon '
+	fsync_fname pgfnames_cleanup rmtree wait_result_to_str
 	GetDatabasePath add_size mul_size BuildRestoreCommand __pg_log_level appendBinaryStringInfo appendStringInfo appendStringInfoChar appendStringInfoString
 	durable_rename enlargeStringInfo find_my_exec forkNames fsync_parent_path get_controlfile get_user_name get_user_name_or_exit hash_bytes hash_bytes_extended initStringInfo palloc palloc0 pfree repalloc
 	pg_b64_dec_len pg_b64_decode pg_b64_enc_len pg_b64_encode pg_dir_create_mode pg_file_create_mode
