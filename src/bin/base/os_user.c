@@ -58,7 +58,9 @@ find_socket_owner(const char *host, const char *port)
 }
 
 /*
- * Irrevocably switch to the given user, and set HOME, USER and LOGNAME to match.  Exits on failure.
+ * Irrevocably switch to the given user, and set HOME, USER and LOGNAME to match.  Leaves a
+ * working directory that the user cannot access, about which PostgreSQL's programs would complain.
+ * Exits on failure.
  */
 void
 switch_to_user(const struct passwd *user)
@@ -66,6 +68,8 @@ switch_to_user(const struct passwd *user)
 	if (initgroups(user->pw_name, user->pw_gid) != 0 || setgid(user->pw_gid) != 0 ||
 		setuid(user->pw_uid) != 0 || setuid(0) == 0)
 		pg_fatal("could not become user \"%s\": %m", user->pw_name);
+	if (access(".", X_OK) != 0 && chdir("/") != 0)
+		pg_fatal("could not change directory to \"/\": %m");
 	setenv("HOME", user->pw_dir, 1);
 	setenv("USER", user->pw_name, 1);
 	setenv("LOGNAME", user->pw_name, 1);

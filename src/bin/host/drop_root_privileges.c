@@ -24,6 +24,7 @@
 #include "bin/base/file_io.h"
 #include "bin/base/os_user.h"
 #include "bin/base/parallel_query.h"
+#include "bin/base/token.h"
 
 #define REQUEST_SIZE	320
 #define POLL_MS			20
@@ -204,6 +205,17 @@ open_token_file(const char *path)
 	if (token_fd < 0 ||
 		(user != NULL && fchown(token_fd, (uid_t) atoi(user), (gid_t) -1) != 0))
 		pg_fatal("could not write \"%s\": %m", path);
+}
+
+/*
+ * If running as root, replace --token=@FILE by the token, because the owner may not be able to read
+ * that file.  Call before continue_as_owner().
+ */
+void
+read_token_as_root(CommonOptions *common)
+{
+	if (geteuid() == 0 && common->token != NULL)
+		common->token = token_encode(token_read(common->token));
 }
 
 /* ---- unprivileged process ---- */

@@ -21,6 +21,7 @@
 
 #define OUTPUT_KEPT 16384
 #define START_MS 300000			/* as "pg_ctl -t" below */
+#define NO_PID_FILE_MS 3000		/* a restart in place removes the file for a moment */
 #define QUERIES_MS 10000		/* a standby that has not answered by then need not */
 
 char *
@@ -281,22 +282,23 @@ static bool
 wait_for_unit_start(const LocalServer *server)
 {
 	int64		since = monotonic_ms();
-	bool		has_run = false;
+	int64		give_up_at = since + QUERIES_MS;
 
-	while (!interrupted() && monotonic_ms() - since < START_MS)
+	while (!interrupted() && monotonic_ms() < Min(give_up_at, since + START_MS))
 	{
 		char	   *host;
 		char	   *port;
-		bool		runs = server_address(server->directory, &host, &port);
-		const char *status = pid_file_line(server->directory, 8);
 
-		if (runs && status != NULL && (strncmp(status, "ready", 5) == 0 || strncmp(status, "standby", 7) == 0))
-			return true;
-		if (runs && server_listens_as_standby(server, since))
-			return true;
-		if (!runs && (has_run || monotonic_ms() - since > QUERIES_MS))
-			break;
-		has_run |= runs;
+		if (server_address(server->directory, &host, &port))
+		{
+			const char *status = pid_file_line(server->directory, 8);
+
+			if (server_listens_as_standby(server, since) ||
+				(status != NULL &&
+				 (strncmp(status, "ready", 5) == 0 || strncmp(status, "standby", 7) == 0)))
+				return true;
+			give_up_at = monotonic_ms() + NO_PID_FILE_MS;
+		}
 		pg_usleep(100 * 1000);
 	}
 	return false;

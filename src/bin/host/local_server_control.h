@@ -154,6 +154,7 @@ extern void systemd_check_member(const char *directory, CheckCounts *report);
 #define ADD_DROP_IN_ACTION		"add-drop-in"
 #define REMOVE_DROP_IN_ACTION	"remove-drop-in"
 
+extern void read_token_as_root(CommonOptions *common);
 extern void continue_as_owner(const char *subcommand, const char *directory,
 							  const char *token_file);
 extern void continue_as_server_owner(const CommonOptions *common, const char *token_file);

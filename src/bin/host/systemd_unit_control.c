@@ -47,12 +47,14 @@ static const char drop_in_text[] =
 "OOMPolicy=continue\n";
 
 /*
- * Debian's stop command fails if the owner has already stopped the server.  systemd would count
- * that as a failure of the unit, and start the server again.
+ * Debian's unit ignores the exit status of the postmaster, and its stop command fails whenever the
+ * server has already exited.  systemd would thus also restart a server that its owner has stopped.
+ * Make the exit status decide instead.
  */
 static const char debian_drop_in_text[] =
 "ExecStop=\n"
-"ExecStop=-/usr/bin/pg_ctlcluster --skip-systemctl-redirect -m fast %i stop\n";
+"ExecStop=-/usr/bin/pg_ctlcluster --skip-systemctl-redirect -m fast %i stop\n"
+"ExecStopPost=/bin/sh -c 'test \"$$EXIT_STATUS\" = 0'\n";
 
 /* Return true if the text is a well-formed service name that is safe to put on a command line. */
 bool

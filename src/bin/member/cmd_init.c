@@ -391,6 +391,7 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 		common->dbname : "postgres";
 	if (!check_no_newline("the name of the database", setup->dbname))
 		return EXIT_USAGE;
+	read_token_as_root(common);
 	if (setup->server.directory != NULL)
 		continue_as_owner("init", setup->server.directory, setup->token_file);
 	else

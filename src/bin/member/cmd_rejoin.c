@@ -13,7 +13,6 @@
  *
  * The option --clone is implemented in reclone.c.
  */
-#include "bin/base/token.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/local_server_control.h"
@@ -317,8 +316,7 @@ cmd_rejoin(int argc, char **argv)
 		admin.common.directory = options_with_local_datadir_default(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Use -D.");
-	if (admin.common.token != NULL)
-		admin.common.token = token_encode(token_read(admin.common.token));	/* may be root's file */
+	read_token_as_root(&admin.common);
 	server.directory = admin.common.directory;
 	continue_as_owner("rejoin", server.directory, NULL);
 	if (!run_witness_state_tool(clone ? "--members" : "--whose", admin.common.directory, &stored) ||

@@ -191,6 +191,7 @@ undo_from_backup(Undo *undo)
 	PGconn	   *leader;
 	PGconn	   *standby;
 
+	read_token_as_root(&undo->common);
 	continue_as_owner("undo", undo->restored.directory, NULL);
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)
