@@ -1,0 +1,58 @@
+---
+pg_quorum_is_witness: "{{ inventory_hostname in pg_quorum_witness_hosts }}"
+
+pg_quorum_layouts:
+  debian:
+    bindir: /usr/lib/postgresql/{{ pg_quorum_postgresql_version }}/bin
+    directory: /var/lib/postgresql/{{ pg_quorum_postgresql_version }}/main
+    unit: postgresql@{{ pg_quorum_postgresql_version }}-main
+    packages: [pg-quorum, "postgresql-{{ pg_quorum_postgresql_version }}-quorum"]
+    witness_package: pg-quorum-witness
+  pgdg:
+    bindir: /usr/pgsql-{{ pg_quorum_postgresql_version }}/bin
+    directory: /var/lib/pgsql/{{ pg_quorum_postgresql_version }}/data
+    unit: postgresql-{{ pg_quorum_postgresql_version }}
+    packages: [pg_quorum-common, "pg_quorum_{{ pg_quorum_postgresql_version }}"]
+    witness_package: pg_quorum-witness
+pg_quorum_paths: "{{ pg_quorum_layouts[pg_quorum_layout] }}"
+
+pg_quorum_directory: "{{ '/var/lib/pg_quorum' if pg_quorum_is_witness else pg_quorum_paths.directory }}"
+pg_quorum_unit: "{{ 'pg_quorum-witness' if pg_quorum_is_witness else pg_quorum_paths.unit }}"
+
+# A witness stores only its own key.  It has the cluster secret in memory, while pg_quorum up runs.
+pg_quorum_secret_file: "{{ '/run' if pg_quorum_is_witness else '/etc' }}/pg_quorum.secret"
+
+pg_quorum_packages: "{{ pg_quorum_paths.packages + ([pg_quorum_paths.witness_package] if pg_quorum_is_witness else []) }}"
+pg_quorum_package_cache: /var/cache/pg_quorum
+
+# In the order of their dependencies.  A file name has the package name, "_" (Debian) or "-" (RPM), and the version.
+pg_quorum_own_package_files: >-
+  {%- set files = [] -%}
+  {%- for package in pg_quorum_packages -%}
+  {%- set _ = files.extend(pg_quorum_package_files | select('search', '/' + package + '(_[0-9][^/]*[.]deb|-[0-9][^/]*[.]rpm)$')) -%}
+  {%- endfor -%}
+  {{ files }}
+pg_quorum_copied_package_files: "{{ pg_quorum_own_package_files | map('basename') | map('regex_replace', '^', pg_quorum_package_cache + '/') | list }}"
+
+pg_quorum_addresses: >-
+  {%- set addresses = {} -%}
+  {%- for host in pg_quorum_server_hosts + pg_quorum_witness_hosts -%}
+  {%- set address = hostvars[host].pg_quorum_address | default(hostvars[host].ansible_host) | default(host) -%}
+  {%- set _ = addresses.update({host: '[' + address + ']' if ':' in address else address}) -%}
+  {%- endfor -%}
+  {{ addresses }}
+
+pg_quorum_arguments:
+  - --pgdata={{ pg_quorum_directory }}
+  - --unit={{ pg_quorum_unit }}
+  - --members={{ pg_quorum_server_hosts | map('extract', pg_quorum_addresses) | join(',') }}
+  - "{{ pg_quorum_witness_hosts | map('extract', pg_quorum_addresses) | map('regex_replace', '^', '--witness=') | list }}"
+  - --address={{ pg_quorum_addresses[inventory_hostname] }}
+  - --port={{ pg_quorum_port }}
+  - --secret-file={{ pg_quorum_secret_file }}
+  - --create-before={{ pg_quorum_create_before }}
+  - --wait={{ pg_quorum_wait }}
+  - "{{ pg_quorum_allow | map('regex_replace', '^', '--allow=') | list }}"
+  - "{{ ['--http=' + pg_quorum_http] if pg_quorum_http else [] }}"
+  - "{{ pg_quorum_settings.items() | map('join', '=') | map('regex_replace', '^', '--set=') | list }}"
+  - "{{ pg_quorum_extra_arguments }}"

@@ -1,0 +1,167 @@
+#!/bin/sh
+# ansible.sh
+#	Runs the example playbook over SSH against hosts that boot systemd: make ansible-test.
+#
+# usage: ansible.sh DIRECTORY LAYERS PACKAGES, from test/packages.sh
+# The Red Hat hosts are imitated: Debian's programs with the paths and the unit of PGDG's packages.
+set -eu
+. test/packages/hosts.sh
+work=$1
+
+layers=$2 volumes="$3:/built $PWD:/sources"
+release=$(ls "$3" | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
+hosts='alpha beta gamma'
+
+say() { echo "== $1"; }
+in_project() { on control env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/bin ANSIBLE_PIPELINING=true sh -euc "cd /root/ansible; $1"; }
+main_process() { on "$1" systemctl show --property=MainPID --value "$unit"; }
+runs_another_process() { [ "$(main_process "$1")" != "$2" ] && [ "$(main_process "$1")" != 0 ]; }
+is_healthy() { on beta pg_quorum status -D "$data" | grep '^ healthy: .* 3 voters'; }
+sql() { on "$1" su - postgres -c "psql -XAtc \"$2\""; }
+has_row() { [ "$(sql "$1" 'TABLE written')" = 1 ]; }
+
+# play [OPTION...]: the output is in $work/play.
+play()
+{
+	status=0
+	in_project "ansible-playbook -i inventory.yml -e pg_quorum_postgresql_version=$release $* playbook.yml" \
+		</dev/null >"$work/play" 2>&1 || status=$?
+	cat "$work/play"
+	return $status
+}
+
+# changes_only HOSTS [OPTION...]: a run succeeds, and reports changes on exactly these hosts.
+changes_only()
+{
+	expected=$1
+	shift
+	play "$@"
+	changed=$(sed -n 's/^\([a-z]*\) *: ok=.* changed=[1-9].*/\1/p' "$work/play" | xargs)
+	[ "$changed" = "$expected" ] || fail "the run changed \"$changed\", not \"$expected\""
+}
+
+# write_secret TIME: as docs/ansible.md does.
+write_secret()
+{
+	printf 'pg_quorum_secret: "%s"\npg_quorum_create_before: "%s"\n' "$secret" "$(date -u -d "$1" +%FT%TZ)" |
+		in_project 'cat >secret.yml'
+}
+
+# reinstall HOST...: a power failure, and a new disk.
+reinstall()
+{
+	for host; do
+		end_hosts "$host"
+		rm -rf "${work:?}/$host"
+		boot_host "$host" "$layers" "$volumes"
+		# A short boot may finish before the SSH server listens.
+		wait_until 30 "$host accepts SSH" on "$host" systemctl is-active ssh
+	done
+}
+
+# check_cluster: on each of $servers the unit runs the member, and starts it again after a crash.
+check_cluster()
+{
+	wait_until 60 'the cluster is healthy' is_healthy
+	for host in $servers; do
+		on "$host" pg_quorum check -D "$data" | grep "^ok  *$unit.service runs the server"
+	done
+	process=$(main_process alpha)
+	on alpha systemctl kill --signal=KILL "$unit"
+	wait_until 60 'a killed member is restarted' runs_another_process alpha "$process"
+	wait_until 120 'the cluster is healthy' is_healthy
+}
+
+imitate_pgdg()
+{
+	on "$1" sh -euc "
+		dpkg -i /built/pg-quorum_*.deb /built/postgresql-$release-quorum_*.deb
+		ln -s /usr/lib/postgresql/$release /usr/pgsql-$release
+		install -d -m 0700 -o postgres -g postgres /var/lib/pgsql ${data%/data} $data
+		cat >/usr/lib/systemd/system/$unit.service
+		systemctl daemon-reload" <<-END
+	[Service]
+	Type=notify
+	User=postgres
+	Group=postgres
+	Environment=PGDATA=$data/
+	ExecStart=/usr/pgsql-$release/bin/postgres -D \${PGDATA}
+	KillMode=mixed
+	KillSignal=SIGINT
+	TimeoutStartSec=0
+	[Install]
+	WantedBy=multi-user.target
+	END
+}
+
+trap 'end_hosts $hosts control' EXIT
+open_network "$1"
+for name in $hosts control; do
+	number=$((${number:-0} + 1))
+	add_host "$name" $number
+done
+start_host control "$layers" "$volumes" sleep infinity
+for name in $hosts; do boot_host "$name" "$layers" "$volumes"; done
+on control sh -euc 'cp -R /sources/control/ansible /root; mkdir /root/ansible/packages; cp /built/*.deb /root/ansible/packages'
+secret=$(od -An -N 32 -tx1 /dev/urandom | tr -d ' \n')
+write_secret '+1 hour'
+
+# ---- three Debian servers ---------------------------------------------------------------------
+
+servers=$hosts data=/var/lib/postgresql/$release/main unit=postgresql@$release-main
+
+say 'the first run creates a cluster, and does not print the secret'
+changes_only "$hosts" -vvv
+! grep -q "$secret" "$work/play" || fail "the secret is in the output"
+on gamma pg_quorum psql -D "$data" -U quorum_replicator -XAtc 'SELECT 1'
+sql alpha 'CREATE TABLE written AS SELECT 1'
+check_cluster
+
+say 'a second run changes nothing'
+changes_only ''
+
+say 'a reinstalled first host is replaced, although a cluster may still be created'
+reinstall alpha
+changes_only alpha
+wait_until 60 'the cluster is healthy' is_healthy
+wait_until 20 'it has the data' has_row alpha
+
+say 'after the creation window, empty hosts do not create a cluster'
+# shellcheck disable=SC2086
+reinstall $hosts
+write_secret '-1 hour'
+! play -e pg_quorum_wait=5 || fail "the run succeeded"
+grep -q -e --create-before "$work/play"
+for name in $hosts; do on "$name" test ! -e "$data/PG_VERSION"; done
+
+# ---- two servers in the layout of PGDG, and a witness -----------------------------------------
+
+servers='alpha beta' data=/var/lib/pgsql/$release/data unit=postgresql-$release
+
+say 'the layout of PGDG, with a witness'
+# shellcheck disable=SC2086
+reinstall $hosts
+for name in $servers; do imitate_pgdg "$name"; done
+write_secret '+1 hour'
+in_project 'cat >inventory.yml' <<'END'
+pg_quorum_servers:
+  hosts: {alpha: {ansible_host: 10.0.0.1}, beta: {ansible_host: 10.0.0.2}}
+  vars: {pg_quorum_layout: pgdg, pg_quorum_install: false}
+pg_quorum_witness:
+  hosts: {gamma: {ansible_host: 10.0.0.3}}
+END
+changes_only "$hosts"
+check_cluster
+on gamma systemctl is-active pg_quorum-witness
+! on gamma grep -rs "$secret" /etc /run /var/lib/pg_quorum /root || fail "the witness has the cluster secret"
+changes_only ''
+
+say 'join finds a unit that is disabled and not loaded'
+on beta systemctl disable --now "$unit"
+on beta find "$data" -mindepth 1 -delete
+on alpha pg_quorum token -D "$data" | on beta pg_quorum replace beta -D "$data" --address=10.0.0.2 --yes -
+on beta systemctl is-active "$unit"
+on beta pg_quorum check -D "$data" | grep "^WARN $unit.service does not start with this host"
+
+say 'ansible-lint finds nothing'
+in_project 'ansible-lint --offline --strict --profile=production playbook.yml roles/pg_quorum' </dev/null
