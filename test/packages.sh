@@ -9,7 +9,7 @@ set -u
 cd "$(dirname "$0")/.." || exit 1
 
 suites=${DEBIANS:-bookworm trixie}
-tests=${ONLY:-newcomer build walk upgrade witness services}
+tests=${ONLY:-newcomer build walk upgrade witness services production}
 roots=${ROOTS:-/var/cache/pg_quorum-packages}
 # shellcheck disable=SC2016
 mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
@@ -78,14 +78,23 @@ test_newcomer()
 	in_layer "" newcomer newcomer.sh
 }
 
-# From a clone, as a user without rights; the compiler stays from run to run.
-test_build()
+# A clone of the last commit, and a layer with the compiler, which stays from run to run.
+prepare_build()
 {
 	below=
-	rm -rf "${packages:?}"/*
-	git clone -q --bare . "$packages/sources.git" &&
-		in_layer "" build compiler.sh && in_layer --net build build.sh
+	rm -rf "$packages/sources.git"
+	git clone -q --bare . "$packages/sources.git" && in_layer "" build compiler.sh
 }
+
+# From a clone, as a user without rights.
+test_build()
+{
+	rm -rf "${packages:?}"/*
+	prepare_build && in_layer --net build build.sh "$@"
+}
+
+# The packages alone, for the tests that only need them.
+test_deb() { test_build packages; }
 
 # README's two commands, with packages only.
 test_walk()
@@ -107,12 +116,28 @@ test_witness()
 }
 
 # On hosts that boot; the compiler is there as well.
-test_services()
+on_booted_hosts()
 {
-	new_layer services build
-	in_layer "" services machine.sh &&
-		confined --net sh test/packages/services.sh "$roots/$suite.hosts" \
-			"$roots/$suite.services/changes:$roots/$suite.build/changes:$roots/$suite" "$packages"
+	new_layer "$1" build
+	in_layer "" "$1" machine.sh &&
+		confined --net sh "test/packages/$1.sh" "$roots/$suite.hosts" \
+			"$roots/$suite.$1/changes:$roots/$suite.build/changes:$roots/$suite" "$packages"
+}
+
+test_services() { on_booted_hosts services; }
+test_production() { on_booted_hosts production; }
+
+test_ansible()
+{
+	below=build
+	in_layer "" ansible ../deploy/ansible_setup.sh &&
+		confined --net sh test/deploy/ansible.sh "$roots/$suite.ansible-hosts" \
+			"$roots/$suite.ansible/changes:$roots/$suite.build/changes:$roots/$suite" "$packages"
+}
+
+test_rpm()
+{
+	prepare_build && below=build && in_layer "" rpm ../deploy/rpm_setup.sh && in_layer --net rpm ../deploy/rpm.sh
 }
 
 # -------------------------------------------------------------------------------------------

@@ -40,6 +40,8 @@
 ##   packages-test     build, install and upgrade the Debian packages
 ##   podman-test       the container image and the Compose file; ONLY="first_write lose_volume"
 ##   kubernetes-test   the Helm chart on three nodes; ONLY="rolling_update scale", TIMING=1
+##   ansible-test      the Ansible role, on hosts that boot systemd
+##   rpm-test          build, lint and install the RPMs, on Debian
 ##
 ## Benchmarks (as root)
 ##   drill-in-use      failovers on a busy 1 GB database, beside a plain promotion and Patroni; ROUNDS=10
@@ -361,6 +363,13 @@ packages-test:
 podman-test kubernetes-test:
 	@test/deploy/lab.sh test $(@:-test=.sh) $(ONLY)
 .PHONY: podman-test kubernetes-test
+
+ansible-test:
+	@DEBIANS=bookworm ONLY='deb ansible' test/packages.sh
+
+rpm-test:
+	@DEBIANS=bookworm ONLY=rpm test/packages.sh
+.PHONY: ansible-test rpm-test
 
 .PHONY: release-check packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
 	writer next released older installed apart drill-run drill-in-use drill-in-use-run patroni-migration instructions instructions-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites

@@ -10,6 +10,7 @@ git config --system safe.directory '*'
 check 'packages, from a clone'
 run 'cd && git clone -q file:///built/sources.git clone && cd clone && make --no-print-directory deb && cp build/deb/*/*.deb build/deb/*/*.changes build/deb/*/*.buildinfo /built'
 run 'cd clone && test -z "$(git status --porcelain)"'
+[ "${1:-}" != packages ] || exit 0
 
 check 'lintian has nothing to say'
 run 'lintian --no-cfg --fail-on error,warning --display-info /built/*.changes'

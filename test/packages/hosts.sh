@@ -66,7 +66,7 @@ start_host()
 remove_group()
 {
 	mountpoint -q "$work/groups" || { mkdir "$work/groups" && mount -t cgroup2 cgroup2 "$work/groups"; }
-	group=$work/groups$(sed -n 's/^0:://p' /proc/self/cgroup)/pg_quorum-$1
+	group=$work/groups$(sed -n 's/^0:://p' /proc/self/cgroup)/pg_quorum-${work##*/}-$1
 	[ ! -e "$group" ] || find "$group" -depth -type d -exec rmdir {} +
 }
 
@@ -91,7 +91,7 @@ boot_host()
 end_hosts()
 {
 	for name; do kill -9 "$(process_1 "$name")" || true; done 2>/dev/null
-	wait
+	for name; do wait "$(cat "$work/$name.pid")" || true; done 2>/dev/null
 	for name; do remove_group "$name"; done
 }
 
