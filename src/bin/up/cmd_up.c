@@ -205,7 +205,7 @@ name_for_host(const char *host)
 		return default_node_name();
 	name = pnstrdup(host, strcspn(host, "."));
 	for (char *c = name; *c != '\0'; c++)
-		*c = (char) pg_ascii_tolower((unsigned char) *c);
+		*c = (char) pg_tolower((unsigned char) *c);
 	return name;
 }
 

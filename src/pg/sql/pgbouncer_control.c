@@ -23,7 +23,6 @@
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
-#include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/program.h"
 #include "net/clock.h"
@@ -130,17 +129,6 @@ wait_until_paused(int output)
 		   !ProcDiePending)
 		;
 	return line.revents != 0 && read(output, &answer, 1) == 1 && answer == 'y';
-}
-
-/*
- * Return true if this session has cleared quorum.pgbouncer, as "pg_quorum switchover --pause" does.
- * Clients are then waiting already, and gain nothing from work that is done ahead of the handover.
- */
-bool
-pgq_pgbouncer_paused_by_caller(void)
-{
-	return pgbouncer_conninfos[0] == '\0' &&
-		pgq_find_setting("quorum.pgbouncer")->source == PGC_S_SESSION;
 }
 
 /*
