@@ -38,6 +38,10 @@ sub switch_over
 
 	$cluster->wait_for_followers;
 	commit_row($cluster, $leader);
+
+	# Remove recycled segments, so that the promotion has to provide a file.
+	my $current = substr $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())'), 8;
+	unlink grep { m{/[0-9A-F]{8}([0-9A-F]{16})$} && $1 gt $current } glob($target->data_dir . '/pg_wal/*');
 	return trace_startup($target, sub {
 		$cluster->ask($leader, ($prefix // '') . "SELECT quorum.switchover('$target->{quorum_name}', '60s')", timeout => 70);
 		$leader = $cluster->wait_for_leader(not => $leader);
