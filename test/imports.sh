@@ -70,7 +70,7 @@ check libpgcommon '
 
 check libpgfeutils '
 	CancelRequested ResetCancelConn SetCancelConn appendShellString appendStringLiteralConn
-	setup_cancel_handler'
+	setup_cancel_handler simple_string_list_append'
 
 # Of the server the library may use what an older minor release has (make older).  Nobody need have named
 # a newer function: inline functions of the headers call some.
