@@ -15,7 +15,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No server of the cluster accepts writes.
-          description: A majority of the voters must run and reach each other. "pg_quorum status" on any of them shows which are missing.
+          description: A majority of the voters must be running and able to reach each other. Run "pg_quorum status" on any member to see which are missing.
           runbook_url: docs/runbook.md#quorumnoprimary
 
       - alert: QuorumTwoPrimaries
@@ -24,7 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Two servers of one job accept writes.
-          description: Two clusters share a job without a label that tells them apart, or an old leader still runs after pg_quorum force.
+          description: Either two clusters share a Prometheus job without a label that distinguishes them, or an old leader is still running after "pg_quorum force" (split brain).
           runbook_url: docs/runbook.md#quorumtwoprimaries
 
       - alert: QuorumNodeDown
@@ -50,7 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "quorum.check() finds an error on {{ $labels.instance }}, topic {{ $labels.topic }}."
-          description: Clients may notice nothing before the next failover. "pg_quorum check" there says what to do.
+          description: Clients may not be affected until the next failover. Run "pg_quorum check" on that member for the cause and the fix.
           runbook_url: docs/runbook.md#quorumcheckerror
 
       - alert: QuorumCheckStopped
@@ -58,8 +58,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "quorum.check() does not run any more on {{ $labels.instance }}."
-          description: Its findings are old. It needs a free background worker.
+          summary: "quorum.check() has stopped running on {{ $labels.instance }}."
+          description: Its findings are out of date. The check needs a free background worker slot (max_worker_processes).
           runbook_url: docs/runbook.md#quorumcheckstopped
 
       - alert: QuorumCheckWarning
@@ -68,7 +68,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "quorum.check() has a warning on {{ $labels.instance }}, topic {{ $labels.topic }}."
-          description: For example a certificate that expires soon, or a setting that waits for a restart. "pg_quorum check" there says what to do.
+          description: For example a certificate that expires soon, or a setting that requires a restart. Run "pg_quorum check" on that member for the cause and the fix.
           runbook_url: docs/runbook.md#quorumcheckwarning
 
       - alert: QuorumMemberBehind
@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} receives no WAL."
-          description: It cannot lead, or brings nothing back with "pg_quorum undo". "pg_quorum status" says why.
+          description: It cannot become the leader or, if it is a delayed standby, be used for "pg_quorum undo". Run "pg_quorum status" for the cause.
           runbook_url: docs/runbook.md#quorummemberreceivesnowal
 
       - alert: QuorumSlotLow
@@ -93,8 +93,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.member }} is away or far behind. It has to be cloned in {{ $value | humanizeDuration }}."
-          description: Then the leader removes the WAL that this member needs. Start it before that if it is down. Otherwise raise max_slot_wal_keep_size, or make room on the disk of the leader.
+          summary: "{{ $labels.member }} is unreachable or far behind. The WAL that it needs will be removed in {{ $value | humanizeDuration }}."
+          description: After that, the member has to be cloned. Start it if it is down. Otherwise raise max_slot_wal_keep_size, or free disk space on the leader.
           runbook_url: docs/runbook.md#quorumslotlow
 
       - alert: QuorumMemberDiverged
@@ -103,7 +103,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} cannot follow the leader."
-          description: It has WAL that the leader does not have, and its rewind fails. "pg_quorum check" there says why.
+          description: It has WAL that the leader does not have, and its rewind fails. Run "pg_quorum check" on that member for the cause.
           runbook_url: docs/runbook.md#quorummemberdiverged
 
       - alert: QuorumMemberDamaged
@@ -119,7 +119,7 @@ groups:
         expr: sum by (job) (increase(pg_quorum_unplanned_elections_won_total[1h])) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize }} unplanned changes of the leader within an hour."
+          summary: "{{ $value | humanize }} unplanned leader changes within an hour."
           description: Look for crashes, and for pauses of hosts, disks or the network. "pg_quorum history" has the reasons.
           runbook_url: docs/runbook.md#quorummanyelections
 
@@ -154,7 +154,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The WAL archive is incomplete.
-          description: Backups from before that cannot be restored to the present. Make a new one.
+          description: Older base backups cannot be recovered past the gap. Take a new base backup.
           runbook_url: docs/runbook.md#quorumarchiveincomplete
 
       - alert: QuorumArchiveFillsDisk
@@ -162,6 +162,6 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The WAL archive fails or is behind. The disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }} at the earliest."
-          description: Then another member leads, and the archive lacks WAL.
+          summary: "The WAL archive fails or is behind. The disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }} at the earliest."
+          description: Another member will then take over, and the archive will lack WAL.
           runbook_url: docs/runbook.md#quorumarchivefillsdisk

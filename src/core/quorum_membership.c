@@ -193,7 +193,7 @@ quorum_on_invite_reply(QuorumNode *node, QuorumUpdate *update, const QuorumMessa
 		return;
 	}
 	take_back_invitation(node, update, index, message->accepted ?
-						 "it runs a release of pg_quorum that does not know standby clusters, zones and sites" :
+						 "its pg_quorum release does not support standby clusters, zones and sites" :
 						 message->reason);
 }
 

@@ -81,5 +81,5 @@ quorum_read_obstacle_text(QuorumReadObstacle obstacle)
 		case QUORUM_READS_STALLED:
 			return "its replay has stalled";
 	}
-	return "it reports an obstacle of a later release";
+	return "it reports a reason that this release does not know";
 }

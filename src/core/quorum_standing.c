@@ -21,7 +21,7 @@
 #define QUORUM_ROUND_MIN_US			50000
 #define QUORUM_ROUND_MAX_US			1000000
 
-static const char unfit_history[] = "the timeline history on its disk does not fit its WAL";
+static const char unfit_history[] = "its timeline history does not match its WAL";
 
 static QuorumTime
 clamp(QuorumTime value, QuorumTime low, QuorumTime high)
@@ -102,7 +102,7 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 	else if (node->facts.fsync_off)
 		why = "fsync or full_page_writes is off";
 	else if (node->facts.postmaster_hangs)
-		why = "its postmaster or its recovery hangs";
+		why = "its postmaster or startup process is hung";
 	else if (!node->facts.promotable)
 		why = unfit_history;
 	else if (too_many_terms(node))

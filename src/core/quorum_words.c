@@ -12,7 +12,7 @@ quorum_loss_text(QuorumLossReason reason)
 		case QUORUM_LOSS_RESIGNED:
 			return "resigned";
 		case QUORUM_LOSS_DEAD:
-			return "both ports refuse";
+			return "both ports refuse connections";
 		case QUORUM_LOSS_RESTARTED:
 			return "restarted";
 		case QUORUM_LOSS_SILENT:
@@ -24,7 +24,7 @@ quorum_loss_text(QuorumLossReason reason)
 		case QUORUM_LOSS_HANDED_OVER:
 			return "handed over";
 		case QUORUM_LOSS_FACTS:
-			return "the local PostgreSQL is not what a leader needs";
+			return "the local PostgreSQL server cannot act as the primary";
 	}
 	return "reason not known";
 }
@@ -47,19 +47,19 @@ quorum_resign_text(QuorumResignReason reason)
 		case QUORUM_RESIGN_NOT_DURABLE:
 			return "fsync or full_page_writes was switched off";
 		case QUORUM_RESIGN_WAL_STALLED:
-			return "its WAL does not get to its disk";
+			return "its WAL cannot be flushed to disk";
 		case QUORUM_RESIGN_UNFOLLOWED:
-			return "the others hear it but cannot stream from it";
+			return "the other members can reach it but cannot stream from it";
 		case QUORUM_RESIGN_HANDED_OVER:
 			return "handed over";
 		case QUORUM_RESIGN_LATER_TERM:
-			return "a member has promised a later term and cannot follow";
+			return "a member has voted in a later term and cannot follow";
 		case QUORUM_RESIGN_POSTMASTER_HANGS:
-			return "its postmaster or its recovery hangs";
+			return "its postmaster or startup process is hung";
 		case QUORUM_RESIGN_SAME_TERM:
 			return "another leader has the same term";
 		case QUORUM_RESIGN_FAILS_CLIENTS:
-			return "clients cannot work with it, and another member has said that they could there";
+			return "it cannot serve clients, and another member reports that it can";
 		case QUORUM_RESIGN_ORDERED:
 			return "an operator has ordered a switchover on another member";
 	}
@@ -138,7 +138,7 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 	}			all[] = {
 		{QUORUM_DEGRADED_SESSIONS, "new sessions hang or are refused"},
 		{QUORUM_DEGRADED_FOLLOWERS, "other members cannot stream from it"},
-		{QUORUM_DEGRADED_FILES, "no file can be made in its data directory"},
+		{QUORUM_DEGRADED_FILES, "files cannot be created in its data directory"},
 		{QUORUM_DEGRADED_DATABASE, "its host lacks the locale of a database"},
 		{QUORUM_DEGRADED_DAMAGE, QUORUM_DAMAGE_TEXT},
 		{QUORUM_DEGRADED_LIMIT, "it refuses logins or writes"},
@@ -165,28 +165,28 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 }
 
 #define HAND_OVER \
-	"Hand its term over with quorum.switchover() first, then call this on the new leader."
+	"Switch over with quorum.switchover() first, then call this function on the new leader."
 
 static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_CUSTOM] = {"55000", "the request was refused"},
 	[QUORUM_REFUSAL_NOT_LEADER] = {"55000", "this node does not lead its cluster",
 		NULL, "See quorum.leader()."},
 	[QUORUM_REFUSAL_LEADS_NO_MORE] = {"55000", "this node does not lead its cluster any more",
-		NULL, "See quorum.members for what has become of the request."},
-	[QUORUM_REFUSAL_HANDS_OVER] = {"55000", "this node is about to hand its term over",
-		NULL, "Ask the next leader: see quorum.leader()."},
-	[QUORUM_REFUSAL_OTHER_CHANGE] = {"55006", "another change of the member set is under way",
-		NULL, "The member set changes one step at a time: try again later."},
-	[QUORUM_REFUSAL_OTHER_REQUEST] = {"55006", "another request is under way",
+		NULL, "See quorum.members for the outcome of the request."},
+	[QUORUM_REFUSAL_HANDS_OVER] = {"55000", "this member is about to hand over leadership",
+		NULL, "Repeat the request on the next leader; see quorum.leader()."},
+	[QUORUM_REFUSAL_OTHER_CHANGE] = {"55006", "another membership change is in progress",
+		NULL, "Only one membership change can run at a time. Try again later."},
+	[QUORUM_REFUSAL_OTHER_REQUEST] = {"55006", "another request is in progress",
 		NULL, "Try again later."},
-	[QUORUM_REFUSAL_NOT_DONE_YET] = {"55000", "it is not done yet and continues; see quorum.members"},
-	[QUORUM_REFUSAL_NOT_REPLICATED] = {"55000", "the members that stay do not hold all WAL in time"},
+	[QUORUM_REFUSAL_NOT_DONE_YET] = {"55000", "the request is still in progress; see quorum.members"},
+	[QUORUM_REFUSAL_NOT_REPLICATED] = {"55000", "the remaining members did not receive all WAL in time"},
 	[QUORUM_REFUSAL_NO_MEMBER] = {"42704", "no member has that name",
 		NULL, "See quorum.members."},
-	[QUORUM_REFUSAL_SET_FULL] = {"53400", "the cluster has as many members as it can"},
+	[QUORUM_REFUSAL_SET_FULL] = {"53400", "the cluster already has the maximum number of members"},
 	[QUORUM_REFUSAL_INCOMPLETE] = {"22023", "name and address must not be empty"},
 	[QUORUM_REFUSAL_NAME_TAKEN] = {"42710", "a member named \"%n\" exists already",
-		"It is node %i at %a.", "Give the new server another quorum.node_name."},
+		"It is node %i at %a.", "Set a different quorum.node_name on the new server."},
 	[QUORUM_REFUSAL_NAME_OF_LOST] = {"42710", "a member named \"%n\" exists already",
 		"It is node %i at %a.", "It does not answer. If it is gone, or if its data were copied to "
 		"another disk or host, run quorum.remove_member('%n') first. Otherwise give the new server "
@@ -196,57 +196,59 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_WITNESSES] = {"55000", "there must be fewer witnesses than voters with data",
 		NULL, "Add another voter with data first."},
 	[QUORUM_REFUSAL_WITNESS_NEEDED] = {"55000", "the witness is needed now",
-		"Commits continue without member \"%n\" because of it.",
-		"Wait until that member has caught up, or remove that one first."},
+		"The witness allows commits to continue without member \"%n\".",
+		"Wait until that member has caught up, or remove that member first."},
 	[QUORUM_REFUSAL_WITNESS_STAYS] = {"55000", "that member is a witness and has no data",
 		NULL, "Remove it, and add a server instead."},
 	[QUORUM_REFUSAL_KIND] = {"22023", "a member can become a voter or a learner"},
 	[QUORUM_REFUSAL_NOT_JOINED] = {"55000", "that member has not joined yet"},
-	[QUORUM_REFUSAL_TOO_FEW_INTACT] = {"55000", "too many of the members that stay are being rewound or copied",
+	[QUORUM_REFUSAL_TOO_FEW_INTACT] = {"55000", "too many of the remaining members are being rewound or cloned",
 		NULL, "Wait until they have caught up."},
 	[QUORUM_REFUSAL_LEADER_REMOVED] = {"55006", "the leader cannot be removed",
 		NULL, HAND_OVER},
 	[QUORUM_REFUSAL_LEADER_LEARNER] = {"55006", "the leader cannot become a learner",
 		NULL, HAND_OVER},
-	[QUORUM_REFUSAL_DELAYED_STANDBY] = {"55000", "member \"%n\" replays its WAL late, and cannot become a voter",
-		NULL, "Set quorum.replay_delay to 0 there, and restart it first."},
+	[QUORUM_REFUSAL_DELAYED_STANDBY] = {"55000", "member \"%n\" is a delayed standby and cannot become a voter",
+		NULL, "Set quorum.replay_delay to 0 on that member and restart it first."},
 	[QUORUM_REFUSAL_LEADER_MOVED] = {"55006", "the address of the leader cannot change",
 		NULL, HAND_OVER},
-	[QUORUM_REFUSAL_LONG_PAUSE] = {"22023", "a pause lasts one day at most"},
-	[QUORUM_REFUSAL_LEADS_ALREADY] = {"55000", "this node leads already"},
+	[QUORUM_REFUSAL_LONG_PAUSE] = {"22023", "a pause can last at most one day"},
+	[QUORUM_REFUSAL_LEADS_ALREADY] = {"55000", "this member is already the leader"},
 	[QUORUM_REFUSAL_REMOVED] = {"55000", "this node was removed from the cluster"},
 	[QUORUM_REFUSAL_NO_DATA_VOTER] = {"55000", "this node is not a voter with data",
-		NULL, "Force a voter. If all of them are lost, \"pg_quorum takeover --site=SITE -D %d\" lets another site lead."},
+		NULL, "Run the command on a voter. If all voters are lost, \"pg_quorum takeover "
+			  "--site=SITE -D %d\" moves leadership to another site."},
 	[QUORUM_REFUSAL_FOLLOWS] = {"55000", "this node follows a leader",
 		NULL, "Use quorum.switchover() on the leader."},
 	[QUORUM_REFUSAL_OLD_LEASE] = {"55000", "an earlier leader may still have its lease",
-		NULL, "Try again in some seconds."},
+		NULL, "Try again in a few seconds."},
 	[QUORUM_REFUSAL_NO_TARGET] = {"55000", "no other voter is ready to lead",
 		NULL, "See column reason of quorum.members."},
 	[QUORUM_REFUSAL_TARGET_LEADS] = {"55000", "member \"%n\" leads already"},
 	[QUORUM_REFUSAL_TARGET_NO_VOTER] = {"55000", "that member is not a voter"},
 	[QUORUM_REFUSAL_TARGET_LEFT_OUT] = {"55000", "commits do not wait for that member: it has not caught up yet"},
-	[QUORUM_REFUSAL_TARGET_SILENT] = {"55000", "that member was not heard within one lease"},
+	[QUORUM_REFUSAL_TARGET_SILENT] = {"55000", "that member has not responded within the lease duration"},
 	[QUORUM_REFUSAL_TARGET_RECOVERS] = {"55000", "that member is recovering"},
 	[QUORUM_REFUSAL_TARGET_FULL] = {"55000", "the disk of that member is nearly full"},
 	[QUORUM_REFUSAL_TARGET_IDLE] = {"55000", "that member does not stream from this leader"},
 	[QUORUM_REFUSAL_TARGET_BEHIND] = {"55000", "that member is too far behind"},
 	[QUORUM_REFUSAL_TARGET_TIMEOUT] = {"55000", "the target did not confirm the last WAL in time; this node stays the leader"},
-	[QUORUM_REFUSAL_LEADER_TIMEOUT] = {"55000", "the leader has not handed its term over in time",
-		"Member \"%n\" leads, and was asked through its quorum port.",
-		"\"pg_quorum status -D %d\" says who could lead instead."},
+	[QUORUM_REFUSAL_LEADER_TIMEOUT] = {"55000", "the leader did not hand over leadership in time",
+		"Member \"%n\" is the leader and received the request on its quorum port.",
+		"\"pg_quorum status -D %d\" shows which members can become the leader."},
 	[QUORUM_REFUSAL_TARGET_SLOTS] = {"55000", "member \"%n\" does not have every logical replication slot yet",
 		"The subscribers of the missing slots could not continue there.",
-		"Try again in some seconds. To accept the loss, SET quorum.switchover_check = off in a session on the leader, and switch over there."},
+		"Try again in a few seconds. To accept the loss, SET quorum.switchover_check = off in a "
+		"session on the leader, and switch over there."},
 	[QUORUM_REFUSAL_CUTOVER_ZERO] = {"22023", "the number of a turn must be greater than zero"},
-	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "that turn is over",
-		NULL, "Another change of direction has begun since: see quorum.get_turn()."},
-	[QUORUM_REFUSAL_NO_STANDBY_CLUSTER] = {"55000", "this cluster accepts writes of clients already"},
-	[QUORUM_REFUSAL_OLDER_RELEASE] = {"55000", "member \"%n\" is away, or runs an older release of pg_quorum",
-		"Only members of release 1.2 and later know of standby clusters, zones and sites.",
+	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "that turn has been superseded",
+		NULL, "The replication direction between the clusters has changed again; see quorum.get_turn()."},
+	[QUORUM_REFUSAL_NO_STANDBY_CLUSTER] = {"55000", "this cluster already accepts client writes"},
+	[QUORUM_REFUSAL_OLDER_RELEASE] = {"55000", "member \"%n\" is unreachable or runs an older release of pg_quorum",
+		"Standby clusters, zones and sites require release 1.2 or later on every member.",
 		"Start or upgrade that member first, or remove it."},
 	[QUORUM_REFUSAL_ZONE_MISSING] = {"55000", "member \"%n\" has no zone",
-		"The cluster is to survive the loss of a zone: each voter needs one.",
+		"To survive the loss of a zone, the cluster needs a zone for each voter.",
 		"Set it with \"pg_quorum set %n --zone=ZONE -D %d\"."},
 	[QUORUM_REFUSAL_ZONE_LARGE] = {"55000", "zone \"%z\" has %v of %t votes",
 		"If it is lost, the other members cannot elect a leader.",
@@ -258,16 +260,16 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_SITE_UNNAMED] = {"55000", "the site of the voters has no name yet",
 		"Member \"%n\" and all other voters with data are at one site.",
 		"Name it first: \"pg_quorum set %n --site=SITE -D %d\"."},
-	[QUORUM_REFUSAL_SITE_TAKEN] = {"55000", "site \"%s\" has members that do not vote, such as \"%n\"",
-		"All voters with data are at one site, so its new name is that of all of them.",
+	[QUORUM_REFUSAL_SITE_TAKEN] = {"55000", "site \"%s\" has non-voting members, such as \"%n\"",
+		"All voters with data are at one site, so a new site name applies to all of them.",
 		"To move one voter only, make it a learner first: \"pg_quorum set NAME --kind=learner -D %d\"."},
 	[QUORUM_REFUSAL_SITE_NEEDED] = {"55000", "the site of the voters needs a name",
 		"Member \"%n\" is at another site, \"%s\"."},
-	[QUORUM_REFUSAL_LEADER_ALIVE] = {"55000", "a leader lives, or did a moment ago",
-		"Member \"%n\" has heard from it, or is the leader.",
-		"Run the same command where the leader can be reached: then no commit is lost."},
+	[QUORUM_REFUSAL_LEADER_ALIVE] = {"55000", "a leader is running, or was running a moment ago",
+		"Member \"%n\" is the leader or has recently been in contact with it.",
+		"Run the same command where the leader is reachable, so that no commit is lost."},
 	[QUORUM_REFUSAL_CAN_ELECT] = {"55000", "enough voters are reachable to elect a leader",
-		NULL, "Wait until they have one, then run the same command again: no commit is lost."},
+		NULL, "Wait until they have elected a leader, then run the same command again, so that no commit is lost."},
 	[QUORUM_REFUSAL_OTHER_SITE] = {"55000", "member \"%n\" is at site \"%s\", and cannot become a voter",
 		"All voters with data are at one site.",
 		"To let the whole site take over, run \"pg_quorum takeover --site=%s -D %d\"."},

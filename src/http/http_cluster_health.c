@@ -127,18 +127,18 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 	if (member->leader_report != NULL)
 		add_problem(report, NULL, NULL, "%s", member->leader_report);
 	else if (member->refuses)
-		add_problem(report, "Start it, if it stays so. Its server log says why.", NULL, "%s refuses connections", member->name);
+		add_problem(report, "Start it if this persists. Its server log shows the cause.", NULL, "%s refuses connections", member->name);
 	else if (member->catalog_error != NULL)
 		add_problem(report, NULL, NULL, "%s " CATALOG_ERROR_TEXT ": %s", member->name,
 					member->catalog_error);
 	else if (member->connect_error != NULL)
-		add_problem(report, "If clients get no answer either, let another member lead:", "switchover",
+		add_problem(report, "If clients get no answer either, switch over to another member:", "switchover",
 					"%s leads, and does not answer here: %s", member->name, member->connect_error);
 	else if (member->votes && !member->leads && member->unelectable_reason != NULL &&
 			 cluster->paused == NULL)
 		add_problem(report, NULL, NULL, "%s could not take over: %s", member->name, member->unelectable_reason);
 	else if (member->not_streaming)
-		add_problem(report, member->reason != NULL ? NULL : "Its server log says why.", NULL,
+		add_problem(report, member->reason != NULL ? NULL : "Its server log shows the cause.", NULL,
 					"%s" HTTP_NO_WAL_TEXT "%s%s", member->name, member->reason != NULL ? ": " : "",
 					member->reason != NULL ? member->reason : "");
 	else if (http_reason_is_problem(member->own_reason, member->leads && cluster->serves))
@@ -194,12 +194,13 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 	{
 		/* What a removed member knows about the others is obsolete. */
 		report->health = HTTP_DOWN;
-		add_problem(report, "Ask one of the remaining members. Stop this server, or join it again.", NULL,
+		add_problem(report, "Query one of the remaining members. Stop this server, or join it to "
+							"the cluster again.", NULL,
 					"%s " PGQ_REMOVED_TEXT, cluster->removed);
 		return;
 	}
 	if (cluster->paused != NULL)
-		add_problem(report, "This ends the pause:", "resume", "automatic failover is paused until %s",
+		add_problem(report, "To end the pause, run:", "resume", "automatic failover is paused until %s",
 					cluster->paused);
 	for (int i = 0; i < cluster->count; i++)
 		check_member(cluster, &cluster->members[i], report);
@@ -212,13 +213,13 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 	if (cluster->voters == 1)
 		add_problem(report, NULL, NULL, "no failover is possible with one voter: add two");
 	else if (cluster->voters == 2)
-		add_problem(report, NULL, NULL, "with two voters none may fail: use three, or a witness");
+		add_problem(report, NULL, NULL, "no failover is possible with two voters: add a third voter or a witness");
 	else if (cluster->reachable <= cluster->needed || cluster->successor == NULL)
 		add_problem(report, NULL, NULL, "if one more of the %d reachable voters fails, the cluster stops",
 					cluster->reachable);
 	else if (cluster->successor_problems != NULL)
-		add_problem(report, "\"pg_quorum check\" says more.", NULL,
-					"if %s fails, %s leads, and clients cannot work there: %s", cluster->leader, cluster->successor,
+		add_problem(report, "Run \"pg_quorum check\" for details.", NULL,
+					"if %s fails, %s will lead, but cannot serve clients: %s", cluster->leader, cluster->successor,
 					cluster->successor_problems);
 	if (cluster->fatal_zone != NULL)
 		add_problem(report, NULL, NULL, "the loss of zone \"%s\" would stop the cluster now",

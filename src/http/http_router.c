@@ -128,7 +128,7 @@ http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
 	{
 		status = 404;
 		type = PLAIN;
-		http_buf_append(&body, "There is nothing of this name.\n");
+		http_buf_append(&body, "Not found.\n");
 	}
 	else if (snapshot == NULL)
 		http_buf_printf(&body, "{\"state\": \"%s\"}\n", live->serves ? "running" : "not known");

@@ -77,7 +77,7 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 	if (report->health == HTTP_STANDALONE)
 		http_buf_append(body, snapshot->membership == NULL ||
 						strcmp(snapshot->membership, "none") == 0 ?
-						" is not a member of a cluster" : " takes no part in its cluster");
+						" is not a member of a cluster" : " is inactive in its cluster");
 	else if (report->leader != NULL)
 		http_buf_append(body, report->health == HTTP_DOWN ? " leads, but refuses clients" : " leads");
 }
@@ -98,7 +98,8 @@ add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, H
 	else if (spare < 0)
 		http_buf_printf(body, ", %d are needed to elect a leader.</p>\n", forecast->needed);
 	else
-		http_buf_append(body, has_leader ? ".</p>\n" : ". They are enough to elect a leader, which takes some seconds.</p>\n");
+		http_buf_append(body, has_leader ? ".</p>\n" : ". That is enough to elect a leader, which "
+													   "takes a few seconds.</p>\n");
 }
 
 /*
@@ -188,8 +189,9 @@ add_html_head(const HttpSnapshot *snapshot, const HttpHealthReport *report, Http
 	http_buf_append(body, " - pg_quorum</title>\n<link rel=\"icon\" href=\"data:,\">\n"
 					"<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n<style>\n");
 	http_buf_append(body, PAGE_STYLE);
-	http_buf_append(body, "</style>\n</head>\n<body>\n"
-					"<p id=\"silent\" class=\"error\" role=\"alert\" hidden>This server does not answer. What follows is old.</p>\n<main>\n");
+	http_buf_append(body, "</style>\n</head>\n<body>\n<p id=\"silent\" class=\"error\" "
+						  "role=\"alert\" hidden>This server does not answer. The information "
+						  "below is out of date.</p>\n<main>\n");
 }
 
 /* ---- members ------------------------------------------------------------------------------- */
@@ -258,7 +260,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	if (member->member.pg_port != 0)
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
-					member->is_leader ? "leader" : member->data_age_us > 0 ? "late member" :
+					member->is_leader ? "leader" : member->data_age_us > 0 ? "delayed standby" :
 					kinds[member->member.kind]);
 	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",
 					!reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||
@@ -284,7 +286,7 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 	http_buf_append(body, "</tbody>\n</table>\n");
 	if (snapshot->lease_reason != NULL)
 	{
-		http_buf_append(body, "<p>A silent leader is replaced after ");
+		http_buf_append(body, "<p>An unresponsive leader is replaced after ");
 		add_duration(body, snapshot->view.lease_us);
 		http_buf_append(body, ": ");
 		http_buf_append_html_escaped(body, snapshot->lease_reason);
@@ -305,12 +307,12 @@ describe_event(const char *event)
 	static const char *const names[][2] = {
 		{"hand_over", "handed over to"},
 		{"hand_over_failed", "could not hand over"},
-		{"pre_vote", "asked whether it could win"},
+		{"pre_vote", "started a pre-vote"},
 		{"candidate", "started an election"},
 		{"voted", "voted"},
 		{"refused", "refused a vote"},
 		{"elected", "was elected"},
-		{"leader_found", "heard of the new leader"},
+		{"leader_found", "learned of the new leader"},
 		{"promoted", "was promoted"},
 		{"gate_open", "accepted writes"},
 		{"gate_closed", "refused writes"},
@@ -416,7 +418,7 @@ add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 
 	http_buf_append(body, "<section aria-labelledby=\"changes\">\n<h2 id=\"changes\">Last changes of the leader</h2>\n");
 	if (count == 0)
-		http_buf_append(body, "<p class=\"quiet\">This server has seen none.</p>\n");
+		http_buf_append(body, "<p class=\"quiet\">This server has not seen a leader change.</p>\n");
 	for (int i = 0; i < count; i++)
 	{
 		if (i == FAILOVERS_EXPANDED)
@@ -513,7 +515,8 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 			add_finding_rows(snapshot, report, "warning", body) == 0)
 			none = report->problem_count > 0 ? "Nothing else is wrong." : "None.";
 		http_buf_printf(body, "</tbody></table>\n<p class=\"ok\">%s</p>\n", none);
-		http_buf_append(body, "<details><summary>What quorum.check() finds in order</summary>\n<table role=\"table\"><tbody role=\"rowgroup\">\n");
+		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
+							  "role=\"table\"><tbody role=\"rowgroup\">\n");
 		(void) add_finding_rows(snapshot, report, "ok", body);
 		http_buf_append(body, "</tbody></table>\n</details>\n");
 	}

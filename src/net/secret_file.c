@@ -54,9 +54,10 @@ pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 	}
 	if (ok && secrets->count == 0)
 	{
-		pgq_report(report, 0, "the file with the secret of the cluster is empty");
-		pgq_report_detail(report, "It is \"%s\".", path);
-		pgq_report_hint(report, "Copy it from another node, or make the first one with openssl rand -hex 32.");
+		pgq_report(report, 0, "the cluster secret file is empty");
+		pgq_report_detail(report, "The file is \"%s\".", path);
+		pgq_report_hint(report, "Copy the file from another member. For a new cluster, generate a "
+								"secret with openssl rand -hex 32.");
 		ok = false;
 	}
 	return ok;
@@ -97,17 +98,17 @@ read_secret_file(const char *path, char *text, size_t capacity, PgqReport *repor
 		size += got;
 	if (got < 0)
 	{
-		pgq_report(report, errno, "the file with the secret of the cluster cannot be read: %m");
-		pgq_report_detail(report, "It is \"%s\".", path);
+		pgq_report(report, errno, "the cluster secret file cannot be read: %m");
+		pgq_report_detail(report, "The file is \"%s\".", path);
 		pgq_report_hint(report, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
 	}
 	if (fd >= 0)
 		close(fd);
 	if (got > 0)
 	{
-		pgq_report(report, 0, "the file with the secret of the cluster is too long");
+		pgq_report(report, 0, "the cluster secret file is too long");
 		pgq_report_detail(report, "\"%s\" has more than %zu bytes.", path, capacity - 1);
-		pgq_report_hint(report, "Write one secret, or two, one on each line.");
+		pgq_report_hint(report, "The file must contain one or two secrets, each on its own line.");
 		explicit_bzero(text, capacity);
 	}
 	return got == 0 ? (ssize_t) size : -1;
@@ -128,9 +129,9 @@ revoke_group_access(int fd, const char *path, const struct stat *status)
 	if (status->st_uid != geteuid() || (status->st_mode & S_IRWXO) != 0 ||
 		fchmod(fd, status->st_mode & S_IRWXU) != 0)
 		return false;
-	pgq_report(&notice, 0, "the file with the secret of the cluster was open to its group: its mode is %04o now",
+	pgq_report(&notice, 0, "the cluster secret file was accessible to its group: changed its mode to %04o",
 			   (unsigned) (status->st_mode & S_IRWXU));
-	pgq_report_detail(&notice, "It is \"%s\".", path);
+	pgq_report_detail(&notice, "The file is \"%s\".", path);
 	pgq_report_hint(&notice, "In Kubernetes, set fsGroupChangePolicy to OnRootMismatch.");
 	pgq_host_log(&notice);
 	return true;
@@ -147,18 +148,19 @@ ensure_file_is_private(int fd, const char *path, PgqReport *report)
 
 	if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))
 	{
-		pgq_report(report, 0, "the file with the secret of the cluster is not a regular file");
-		pgq_report_detail(report, "It is \"%s\".", path);
+		pgq_report(report, 0, "the cluster secret file is not a regular file");
+		pgq_report_detail(report, "The file is \"%s\".", path);
 		pgq_report_hint(report, "Name a file that holds the secret.");
 		return false;
 	}
 	if ((status.st_uid != geteuid() || (status.st_mode & (S_IRWXG | S_IRWXO)) != 0) &&
 		!revoke_group_access(fd, path, &status))
 	{
-		pgq_report(report, 0, "the file with the secret of the cluster is open to others");
+		pgq_report(report, 0, "the cluster secret file is accessible to other users");
 		pgq_report_detail(report, "\"%s\" has mode %04o and belongs to user id %u.", path,
 						  (unsigned) (status.st_mode & 07777), (unsigned) status.st_uid);
-		pgq_report_hint(report, "Give it to the user that runs this node, chmod 600; make a new secret if others may have read it.");
+		pgq_report_hint(report, "Make the server's user the owner of the file, and run chmod 600. "
+								"Rotate the secret if other users may have read it.");
 		return false;
 	}
 	return true;
@@ -193,7 +195,7 @@ normalize_format_2_line(const char *path, PgqSecrets *secrets, PgqReport *report
 	explicit_bzero(text, sizeof(text));
 	if (!ok)
 	{
-		pgq_report(report, 0, "the secret of the cluster is malformed");
+		pgq_report(report, 0, "the cluster secret is malformed");
 		pgq_report_detail(report, "Secret %d of \"%s\" does not have 64 lower-case hexadecimal digits after the colon.",
 						  last + 1, path);
 		pgq_report_hint(report, "Copy the file from another member. For a witness, \"pg_quorum token --witness\" prints its contents.");
@@ -221,15 +223,16 @@ parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_
 		return true;
 	if (secrets->count == PGQ_MAX_SECRETS)
 	{
-		pgq_report(report, 0, "the file with the secret of the cluster holds more than %d secrets",
+		pgq_report(report, 0, "the cluster secret file contains more than %d secrets",
 				   PGQ_MAX_SECRETS);
-		pgq_report_detail(report, "It is \"%s\".", path);
-		pgq_report_hint(report, "Write one secret on each line: the one in use, then one still accepted.");
+		pgq_report_detail(report, "The file is \"%s\".", path);
+		pgq_report_hint(report, "Put the current secret on the first line, and optionally another "
+								"accepted secret on the second.");
 		return false;
 	}
 	if (size < PGQ_SECRET_MIN || size > PGQ_SECRET_MAX)
 	{
-		pgq_report(report, 0, "the secret of the cluster is too short or too long");
+		pgq_report(report, 0, "the cluster secret is too short or too long");
 		pgq_report_detail(report, "Secret %d of \"%s\" has %zu bytes, %d to %d are accepted.",
 						  secrets->count + 1, path, size, PGQ_SECRET_MIN, PGQ_SECRET_MAX);
 		pgq_report_hint(report, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");

@@ -422,7 +422,7 @@ same_instance(const Binding *written, const Binding *here, char *why)
 			 !same_file(&written->state_file, &here->state_file))
 		strlcpy(why, "pg_quorum/state is a copy or was restored", QUORUM_REASON_SIZE);
 	else if (!differs && pgq_host_id_is_other_disk(here->machine))
-		strlcpy(why, "pg_quorum/state was written on another disk: this one may be made of a snapshot",
+		strlcpy(why, "pg_quorum/state was written on another disk: this disk may be a snapshot copy",
 				QUORUM_REASON_SIZE);
 	else if (differs && !pgq_host_id_is_same_hardware(written->machine))
 		strlcpy(why, "pg_quorum/state was written on another machine (other machine-id and disk)",

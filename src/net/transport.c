@@ -135,7 +135,7 @@ complain_about_message(const PgqLink *link, const uint8 *payload, size_t size)
 	pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 	if (quorum_message_other_major(payload, size, &major))
 	{
-		pgq_report(&report, 0, "node %u speaks version %d of the protocol, this node version %d",
+		pgq_report(&report, 0, "node %u uses protocol version %d, but this node uses version %d",
 				   link->who.node_id, major, QUORUM_FORMAT_MAJOR);
 		pgq_report_hint(&report, "Install the same release of pg_quorum on all nodes.");
 	}
@@ -328,7 +328,7 @@ incoming_due(uint64 now)
 			pgq_host_count(PGQ_COUNT_TIMEOUTS);
 			pgq_address_text(&link->from, from, sizeof(from));
 			pgq_log(PGQ_LOG_TIMEOUT,
-					"a connection from %s to the quorum port took too long to say who it is", from);
+					"a connection from %s to the quorum port did not authenticate in time", from);
 			pgq_link_close(link);
 		}
 		else if (link->phase != PGQ_LINK_CLOSED && link->broken)

@@ -133,10 +133,11 @@ log_slow_lookup(const char *host, uint64 elapsed_us)
 {
 	PgqReport	report;
 
-	pgq_report(&report, 0, "looking up host \"%s\" of a node took %d ms",
+	pgq_report(&report, 0, "resolving host name \"%s\" of a member took %d ms",
 			   host, (int) (elapsed_us / 1000));
 	pgq_report_hint(&report,
-					"A node whose address is not known cannot be reached: use numeric addresses or /etc/hosts.");
+					"A member is unreachable until its host name is resolved. Use numeric "
+					"addresses or /etc/hosts.");
 	pgq_log_report(PGQ_LOG_SOCKET, &report);
 }
 

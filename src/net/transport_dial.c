@@ -92,7 +92,7 @@ dial(PgqPeer *peer, uint64 now)
 
 	if (address->count == 0)
 	{
-		dial_unanswered(peer, "its host name has not been translated to an address", now);
+		dial_unanswered(peer, "its host name has not been resolved", now);
 		return;
 	}
 	if (peer->remote.ss_family == AF_UNSPEC)
@@ -252,7 +252,7 @@ pgq_dial_ready(PgqPeer *peer, uint64 now)
 	}
 	if (link->in_size < expected_size(link->phase))
 		return false;
-	why = "no answer could be made";
+	why = "the handshake reply could not be created";
 	if (link->phase == PGQ_LINK_CHALLENGE)
 		good = pgq_answer_challenge(peer, now);
 	else

@@ -52,7 +52,7 @@ log_refused_hello(const PgqLink *link, const PgqHello *hello, PgqVerdict verdict
 	pgq_report(&report, 0, "refused a connection of node %u from %s to the quorum port: %s",
 			   hello->who.node_id, from, pgq_verdict_text(verdict));
 	if (verdict == PGQ_VERDICT_OTHER_NODE)
-		pgq_report_detail(&report, "It looks for node %u, this is node %u.",
+		pgq_report_detail(&report, "The connection is meant for node %u, but this is node %u.",
 						  hello->target, pgq_transport->identity.node_id);
 	else if (verdict == PGQ_VERDICT_OTHER_SYSTEM)
 		pgq_report_detail(&report, "Its system identifier is " UINT64_FORMAT ", here it is "
@@ -135,7 +135,8 @@ log_wrong_secret(const PgqLink *link)
 	pgq_address_text(&link->from, from, sizeof(from));
 	pgq_report(&report, 0, "a connection from %s to the quorum port does not know the secret",
 			   from);
-	pgq_report_hint(&report, "A new secret is the second line of the file on every node, and reloaded there, before it is the first on any.");
+	pgq_report_hint(&report, "To rotate the secret, add the new one as the second line on every "
+							 "member and reload, before you make it the first line on any member.");
 	pgq_log_report(PGQ_LOG_AUTH, &report);
 }
 
@@ -340,7 +341,7 @@ log_refused_welcome(const PgqPeer *peer, const char *whose, PgqVerdict verdict, 
 	PgqReport	report;
 
 	pgq_host_count(PGQ_COUNT_REJECTED_IDENTITY);
-	pgq_report(&report, 0, "node \"%s\" (%u) at host \"%s\", port %u cannot be talked to",
+	pgq_report(&report, 0, "cannot communicate with node \"%s\" (%u) at host \"%s\", port %u",
 			   peer->member.name, peer->member.id, peer->member.host,
 			   peer->member.quorum_port);
 	pgq_report_detail(&report, "%s: %s.", whose, pgq_verdict_text(verdict));
@@ -387,7 +388,7 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 		bool		removed = welcome.verdict == PGQ_VERDICT_NO_MEMBER &&
 			pgq_transport->identity.member;
 
-		log_refused_welcome(peer, "It says about this node", welcome.verdict, removed);
+		log_refused_welcome(peer, "Reason given by the other node", welcome.verdict, removed);
 		if (welcome.verdict == PGQ_VERDICT_TWIN)
 			pgq_transport->refused_as_twin = now;
 		if (removed)
@@ -397,7 +398,7 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 	verdict = pgq_judge_welcome(peer, &welcome.who);
 	if (verdict != PGQ_VERDICT_ACCEPTED)
 	{
-		log_refused_welcome(peer, "This node says about it", verdict, false);
+		log_refused_welcome(peer, "Reason given by this node", verdict, false);
 		return false;
 	}
 

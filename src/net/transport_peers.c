@@ -192,13 +192,13 @@ pgq_verdict_text(PgqVerdict verdict)
 		case PGQ_VERDICT_OTHER_NODE:
 			return "another node answers at this address";
 		case PGQ_VERDICT_SAME_NODE:
-			return "it uses the node id of the node it talks to";
+			return "it uses the same node id as its peer";
 		case PGQ_VERDICT_NO_MEMBER:
 			return "it is not a member of the cluster";
 		case PGQ_VERDICT_OBSOLETE:
 			return "it has been restarted since";
 		case PGQ_VERDICT_TWIN:
-			return "another server says that it is the same member";
+			return "another server claims to be the same member";
 	}
 	return "unknown reason";
 }

@@ -139,8 +139,8 @@ adapt_secrets_to_node(PgqSecrets *secrets, const char *path, PgqReport *report)
 
 		if (format == PGQ_SECRET_WITNESS_KEY && !pgq_transport->witness)
 		{
-			pgq_report(report, 0, "the file with the secret of the cluster contains the key of a witness");
-			pgq_report_detail(report, "It is \"%s\".", path);
+			pgq_report(report, 0, "the cluster secret file contains a witness key");
+			pgq_report_detail(report, "The file is \"%s\".", path);
 			pgq_report_hint(report, "Copy the file from a member with data.");
 			return false;
 		}
@@ -295,7 +295,8 @@ pgq_update_removed_member_keys(const PgqSecrets *current, PgqSecrets *retired)
 	if (memcmp(&keys, &on_disk, sizeof(keys)) == 0 || write_retired_keys(&keys) || errno == ENOENT)
 		return;
 	pgq_report(&report, errno, "could not write file \"%s\": %m", RETIRED_KEYS_FILE);
-	pgq_report_detail(&report, "After a restart with another secret, members that were removed while they were away could not be told so.");
+	pgq_report_detail(&report, "After a restart with another secret, members that were removed "
+							   "while they were down could not be notified of their removal.");
 	pgq_report_hint(&report, "Correct this, and reload.");
 	pgq_host_log(&report);
 }

@@ -153,9 +153,10 @@ cannot_listen(const char *host, uint16 port, int error, PgqReport *why)
 {
 	pgq_report(why, error, "could not listen for other nodes on \"%s\", port %u: %m", host, port);
 	if (error == EADDRINUSE)
-		pgq_report_hint(why, "If the previous process of this node uses the port, it ends soon.");
+		pgq_report_hint(why, "If the previous process of this member still uses the port, it will exit soon.");
 	else if (error == EACCES && port >= IPPORT_RESERVED)
-		pgq_report_hint(why, "If it is SELinux that forbids the port, run as root: semanage port -a -t postgresql_port_t -p tcp %u",
+		pgq_report_hint(why, "If SELinux denies access to the port, run as root: semanage port -a "
+							 "-t postgresql_port_t -p tcp %u",
 						port);
 	else
 		pgq_report_hint(why, "Check the address of this node: its host must be an address of this machine, unless listen_all is on.");

@@ -111,7 +111,7 @@ adopt_state_main(const char *directory, bool adopt)
 						   psprintf("\"%s status\" shows whether it follows.", progname),
 						   directory);
 	if (pgq_state_read_any(&hard, reason) != PGQ_MEMBER)
-		return refuse_exit("the data in \"%s\" are not those of a member: %s",
+		return refuse_exit("the data in \"%s\" do not belong to a member: %s",
 						   psprintf("Let the server join with \"%s join\".", progname), directory,
 						   reason);
 	if (!adopt)

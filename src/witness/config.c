@@ -112,7 +112,8 @@ witness_set(WitnessSettings *settings, const char *name, const char *value, cons
 	else
 	{
 		pg_log_error("a witness has no setting \"%s\"", name);
-		pg_log_error_hint("It has name, address, listen_all, secret_file, lease_duration, death_proof and http_address.");
+		pg_log_error_hint("The valid settings are name, address, listen_all, secret_file, "
+						  "lease_duration, death_proof and http_address.");
 		good = false;
 	}
 	if (!good && where != NULL)

@@ -33,7 +33,7 @@ is_child_of_postmaster(void)
 
 	free(text);
 	if (!ours)
-		pg_log_error("only the server of a data directory starts its deputy");
+		pg_log_error("this mode can only be started by the server of the data directory");
 	return ours;
 }
 

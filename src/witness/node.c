@@ -152,7 +152,7 @@ drive(void)
 		return;
 	running = false;
 	failed = true;
-	pgq_report(&report, 0, "quorum: the state of this %s could not be written: it ends",
+	pgq_report(&report, 0, "quorum: the state of this %s could not be written, exiting",
 			   witness_title);
 	pgq_report_hint(&report, "Repair the file system of its directory, then start it again.");
 	witness_fail(&report);
@@ -343,10 +343,10 @@ read_state_of_member(QuorumHardState *hard, PgqMembership *membership)
 
 	*membership = pgq_state_read(hard, why);
 	if (*membership == PGQ_MEMBER)
-		pgq_say("quorum: speaks for node %u while its server is down, term %u%s",
+		pgq_say("quorum: voting on behalf of node %u while its server is down, term %u%s",
 				hard->node_id, hard->term, hard->votes_by.lsn != 0 ? "" : ", without a vote");
 	else
-		pgq_say("quorum: answers no member: %s", why);
+		pgq_say("quorum: not responding to other members: %s", why);
 	return *membership == PGQ_MEMBER;
 }
 
@@ -365,10 +365,10 @@ read_state(QuorumHardState *hard, PgqMembership *membership)
 	}
 	if (*membership == PGQ_NO_MEMBER)
 	{
-		pgq_say("quorum: this witness is no member yet: it waits to be invited");
+		pgq_say("quorum: this witness is not a member yet: waiting to be added to a cluster");
 		return true;
 	}
-	pgq_report(&report, 0, "quorum: this witness takes no part: %s", why);
+	pgq_report(&report, 0, "quorum: this witness cannot participate in its cluster: %s", why);
 	pgq_report_hint(&report, "Remove it from the cluster, remove the directory pg_quorum in its "
 					"directory, start it, and add it again.");
 	if (*membership == PGQ_STATE_FOREIGN)
@@ -482,7 +482,7 @@ witness_node_reconfigure(const WitnessSettings *changed)
 
 	if (strcmp(changed->name, settings.name) != 0 || strcmp(changed->host, settings.host) != 0 ||
 		changed->port != settings.port || changed->listen_all != settings.listen_all)
-		pgq_say("name and address change when the witness is started again");
+		pgq_say("a new name or address takes effect when the witness is restarted");
 	settings.lease_ms = changed->lease_ms;
 	settings.death_proof = changed->death_proof;
 	witness_http_set_addresses(changed->http_address);

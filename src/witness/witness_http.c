@@ -154,7 +154,7 @@ witness_http_mark_alive_and_respawn(void)
 	{
 		(void) close(lifeline);
 		http_pid = -1;
-		pgq_say("the process of the HTTP port has ended: starting another");
+		pgq_say("the HTTP server process has exited, restarting it");
 	}
 	if ((QuorumTime) pgq_now_mono() >= witness_http_restart_deadline())
 		start_http_process();

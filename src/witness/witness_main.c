@@ -80,7 +80,7 @@ loop(const Witness *witness)
 		if (witness_configure(&settings, witness->options, witness->count))
 			witness_node_reconfigure(&settings);
 		else
-			pgq_say("the settings stay as they are");
+			pgq_say("the settings were not changed");
 	}
 	return seen < 0 ? EXIT_DEGRADED : EXIT_FINE;
 }

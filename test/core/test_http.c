@@ -414,7 +414,7 @@ test_verdict(void)
 	test_claim(PAGE_HAS("quorum.check() ran 10 min ago", "an error"), "... with their age, when they are old");
 	snapshot.taken_at = snapshot.checked_at;
 	snprintf(snapshot.successor_problems, sizeof(snapshot.successor_problems), "no file can be made");
-	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b leads, and clients cannot work there: no file"),
+	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will lead, but cannot serve clients: no file"),
 			   "a successor with which clients could not work makes it degraded");
 	snapshot.successor_problems[0] = '\0';
 	snprintf(snapshot.notice, sizeof(snapshot.notice), "a new kind of fault");
@@ -458,7 +458,7 @@ test_verdict(void)
 	snapshot.membership = "none";
 	test_claim(PAGE_HAS("class=\"alone\"", "b is not a member of a cluster"), "a server alone is no cluster");
 	snapshot.membership = "foreign copy";
-	test_claim(PAGE_HAS("class=\"alone\"", "b takes no part in its cluster"), "a copy of a member is none either");
+	test_claim(PAGE_HAS("class=\"alone\"", "b is inactive in its cluster"), "a copy of a member is none either");
 }
 
 /* quorum.check() becomes metrics: every topic once, also when all is well there. */

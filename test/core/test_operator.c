@@ -275,7 +275,7 @@ force(void)
 	beat = test_from(&host, 2, QUORUM_MSG_MEMBERS, host.node.hard.term + 1);
 	beat.members = host.node.hard.members;
 	beat.members.id.term = beat.term;
-	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "leads already"), "once is enough");
+	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "is already the leader"), "once is enough");
 	beat.set_id = beat.members.id;
 	(void) test_message(&host, &beat);
 	test_claim(host.node.role == QUORUM_ROLE_FOLLOWER,

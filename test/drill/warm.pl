@@ -229,7 +229,7 @@ sub wait_for_standbys
 sub warmth
 {
 	my ($cluster, $leader) = @_;
-	my ($name, $percent) = $cluster->query($leader, q{SELECT what FROM quorum.check() WHERE what ~ 'of the pages in memory'}) =~ /^(\S+) has (\d+) %/;
+	my ($name, $percent) = $cluster->query($leader, q{SELECT what FROM quorum.check() WHERE what ~ 'of the pages that the leader uses'}) =~ /^(\S+) has cached (\d+) %/;
 	return ($name, $percent // -1);
 }
 

@@ -79,7 +79,7 @@ sub start
 	while (time() < $until)
 	{
 		last if waitpid($pid, WNOHANG) == $pid && ($self->{code} = $? >> 8, $self->{pid} = undef, 1);
-		return 1 if $self->log_since($from) =~ /LOG:  quorum: this witness (?:is|takes)/;
+		return 1 if $self->log_since($from) =~ /LOG:  quorum: this witness (?:is|cannot|takes)/;
 		usleep(10_000);
 	}
 	return 0;

@@ -79,7 +79,7 @@ sub trial_error
 
 sub signed_with { my ($with) = @_; return sub { QuorumTicket::sign($_[0], $with) } }
 
-my $refused = qr/only the leader of this cluster may try common settings/;
+my $refused = qr/only the leader of this cluster may test cluster-wide settings/;
 is(trial_error(undef, signed_with(derive($secret, 'trial'))), '', 'a trial is accepted with its own key');
 like(trial_error('app', signed_with(derive($secret, 'trial'))), $refused, "... but not from another role than the members'");
 like(trial_error(undef, signed_with(derive($secret, $_))), $refused, "... nor with the $_ key") for 'witness port', 'ticket';
@@ -145,8 +145,8 @@ $cluster->wait_for_followers;
 
 # ---- unusable secret files -----------------------------------------------------------------
 
-for my $case ([ 'a truncated secret', substr($secret, 0, -1), qr/secret of the cluster is malformed/ ],
-	[ 'a witness key', witness_line($secret), qr/contains the key of a witness/ ])
+for my $case ([ 'a truncated secret', substr($secret, 0, -1), qr/the cluster secret is malformed/ ],
+	[ 'a witness key', witness_line($secret), qr/contains a witness key/ ])
 {
 	my $size = $cluster->log_size($standby);
 	$cluster->write_secret($standby, $case->[1]);

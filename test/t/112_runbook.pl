@@ -106,10 +106,10 @@ append_to_file(directory($third) . '/postgresql.auto.conf', "quorum.replay_delay
 chmod 0640, directory($other) . $file;
 start($_) for $other, $third;
 healthy('QuorumNoPrimary');
-like(log_of($other), qr/the file with the password of the members' role was open to its group: its mode is 0600 now$/m, 'a password file that a group can read is closed');
+like(log_of($other), qr/the password file of the replication role was accessible to its group: changed its mode to 0600$/m, 'a password file that a group can read is closed');
 is((stat directory($other) . $file)[2] & 07777, 0600, '... as the log says');
 my $late = $third;
-my ($make_late) = log_of($third) =~ /this server replays its WAL at once, although quorum.replay_delay is set\n.*Only a learner can be late\.\n.*HINT:  Run "(.+)", and restart this server\.$/m;
+my ($make_late) = log_of($third) =~ /this server replays its WAL without delay, although quorum.replay_delay is set\n.*Only a learner can be a delayed standby\.\n.*HINT:  Run "(.+)", and restart this server\.$/m;
 ok(defined $make_late, 'a voter that is told to be late says what to type') or diag(log_of($third));
 
 # ---- replay that somebody has paused -------------------------------------------------------------------
@@ -131,7 +131,7 @@ ask($leader, 'SELECT pg_switch_wal()');
 alert('QuorumArchiveFails');
 like(typed('QuorumArchiveFails', $other), qr/^(?:FAIL|WARN) .*archive/m, '... the command says so');
 archive('true');
-sure('... until the archive works', sub { typed('QuorumArchiveFails', $other) !~ /archive does not take/ });
+sure('... until the archive works', sub { typed('QuorumArchiveFails', $other) !~ /WAL archiving fails for/ });
 
 # ---- changes of the leader ---------------------------------------------------------------------------------
 

@@ -65,7 +65,7 @@ is(errors_of($leader, 'user=tenant', q{ALTER DATABASE postgres SET local_preload
 $cluster->wait_until('the standby has the setting', sub { errors_of($standby, '', 'SELECT 1') =~ /missing/ });
 my $size = $cluster->log_size($standby);
 $standby->restart;
-$cluster->wait_for_log($standby, qr/this server lets its own worker in/, $size);
+$cluster->wait_for_log($standby, qr/this server accepts the health check connection of its quorum worker/, $size);
 $cluster->wait_until('the standby streams', sub { ($holder->ask('SELECT count(*) FROM pg_stat_replication') // 0) == 2 });
 unlike($cluster->log_since($standby, $size), qr/could not access file "\S*missing"/, '... which the health probe does not notice');
 $holder->ask('ALTER DATABASE postgres RESET ALL');
@@ -131,7 +131,7 @@ on($leader, q{UPDATE pg_database SET datfrozenxid = (txid_current() + 2147483648
 on($leader, 'VACUUM (FREEZE)');
 like(errors_of($leader, '', 'SELECT txid_current()'), qr/to avoid wraparound/, 'PostgreSQL assigns no more transaction IDs');
 reason_becomes($leader, qr/refuses logins or writes: transaction ID wraparound/, '... which the leader reports');
-like(findings($leader), qr/^error .* Cause: transaction ID wraparound.* Another leader would do no better/m, '... and so does check');
+like(findings($leader), qr/^error .* Cause: transaction ID wraparound.* A leader change would not help/m, '... and so does check');
 like(findings($leader), qr/^warning the files of 1 of the databases .* could not be inspected/m, 'a locked catalog is no damage, and check does not wait for it');
 ok(!leader_has_moved(), 'limits move no leader');
 on($leader, "SELECT pg_terminate_backend($sleeper)");

@@ -64,7 +64,7 @@ for my $case ([ 'replication', qr/"quorum_replicator" and database "replication"
 # Only a real connection shows that a rule for a group applies.
 set_access(2, "hostssl replication +quorum_replicator all reject\n$rules");
 without_failed_commit('step 1', sub {
-	like((encrypt())[2], qr/member "n2" does not accept connections of other members with TLS/, 'TLS is tested before it is required');
+	like((encrypt())[2], qr/member "n2" does not accept TLS connections from other members/, 'TLS is tested before it is required');
 });
 unlike(ask(1, 'SHOW quorum.conninfo'), qr/sslmode/, '... and is not required yet');
 is(reads_any_file(), 'f', 'the role has lost its right to read any file');
@@ -113,7 +113,7 @@ for my $when ('after encrypt', 'during the next rotation')
 {
 	local $ENV{PGPASSWORD} = $old_password;
 	like((run_it('psql', '-XAtqw', '-c', 'SELECT 1', '-d', "host=127.0.0.1 port=$port{$delayed}[0] user=quorum_replicator dbname=postgres"))[2],
-		qr/have another password for role/, "the delayed standby rejects the old password $when");
+		qr/use a different password for role/, "the delayed standby rejects the old password $when");
 	next if $when ne 'after encrypt';
 	ask(leader(), 'SELECT quorum.rotate(1)') // die;
 	confirmed();

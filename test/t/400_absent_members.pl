@@ -75,7 +75,7 @@ $cluster->wait_for_replay($standby);
 $standby->safe_psql('postgres', 'CHECKPOINT');
 ok(comes(sub { ask($leader, "SELECT reason FROM quorum.members WHERE name = '$away->{quorum_name}'") =~ /has to be cloned in \d+ (minutes|hours|days)/ }),
 	'the leader says until when the member may be away');
-like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots'}), qr/the WAL that $away->{quorum_name} needs will be gone here in/,
+like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots'}), qr/the WAL that $away->{quorum_name} needs will be removed from this server in/,
 	'... and so does the check');
 sub alert { my ($name) = @_; return fires($name, { leader => (http_get($leader, '/metrics'))[1] }) }
 ok(alert('QuorumSlotLow'), '... and the alert QuorumSlotLow fires');
@@ -89,9 +89,9 @@ ok(comes(sub { oldest($standby) gt $first }), 'the standby removes the WAL witho
 room($leader, $ROOM{leader});
 ok(comes(sub { slot($leader, $slot) eq 'lost' }), 'then the leader does');
 ok(comes(sub { oldest($leader) gt $first }), '... and removes the WAL');
-like($cluster->log_since($leader), qr/WARNING:  quorum: the disk is short of room: keeps no more WAL for member "$away->{quorum_name}"\n.*\d+ MB of WAL were kept for it, and \d+ MB are free\.\n.*Start it\. It is cloned automatically/,
+like($cluster->log_since($leader), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for member "$away->{quorum_name}"\n.*\d+ MB of WAL were retained for it, and \d+ MB are free\.\n.*Start the member. It is cloned automatically/,
 	'... as its log says, with what to do');
-like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'}), qr/the WAL that $away->{quorum_name} needs is gone here/,
+like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'}), qr/the WAL that $away->{quorum_name} needs has been removed from this server/,
 	'... and the check says so');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (2)');
 
@@ -120,7 +120,7 @@ room($_, $ROOM{plenty}) for $leader, $standby;
 $leader->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('backup', true)});
 write_wal();
 room($leader, $ROOM{leader});
-like(ask($leader, q{SELECT string_agg(what || ' ' || detail, '; ') FROM quorum.check() WHERE what LIKE '%"backup"%'}), qr/keeps WAL.*no room for more in/s,
+like(ask($leader, q{SELECT string_agg(what || ' ' || detail, '; ') FROM quorum.check() WHERE what LIKE '%"backup"%'}), qr/retains WAL.*disk will be full in/s,
 	'the check names a slot that nobody uses, and how long it may');
 isnt(slot($leader, 'backup'), 'lost', 'programs keep their WAL for longer than members');
 room($leader, "$ROOM{plenty} $ROOM{programs}");
@@ -140,7 +140,7 @@ cmp_ok($checkpoints, '<', 3, '... and the leader does not make one checkpoint af
 archive_with('true');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (5); SELECT pg_switch_wal()');    # the archiver tries again
 ok(comes(sub { slot($leader, 'backup') eq 'lost' }), '... otherwise it is not kept until the disk is full');
-like($cluster->log_since($leader, $log), qr/WARNING:  quorum: the disk is short of room: keeps no more WAL for replication slot "backup"\n.*\n.*Drop the slot if nobody uses it/, '... and the log says so');
+like($cluster->log_since($leader, $log), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for replication slot "backup"\n.*\n.*Drop the slot if it is unused/, '... and the log says so');
 is(ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'quorum%' AND wal_status <> 'lost'}), 2, '... and members that stream keep theirs');
 room($leader, $ROOM{plenty});
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('backup')});
@@ -161,7 +161,7 @@ room($standby, $ROOM{full});
 $leader->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1, 100000)');
 ok(comes(sub { ask($standby, 'SELECT reason FROM quorum.status') =~ /nearly full: receives no WAL/ }), 'a standby whose disk is full receives no WAL, and says so');
 is(ask($leader, "SELECT reachable FROM quorum.members WHERE name = '$standby->{quorum_name}'"), 't', '... and is there');
-like(ask($standby, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}), qr/clients would miss something if $standby->{quorum_name} led: .*its disk is nearly full/,
+like(ask($standby, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}), qr/$standby->{quorum_name} could not serve clients fully as the leader: .*its disk is nearly full/,
 	'... which clients would miss if it led');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (4)');
 my ($code, $out, $error) = $leader->psql('postgres', "SELECT quorum.switchover('$standby->{quorum_name}')");
@@ -241,7 +241,7 @@ $leader->safe_psql('postgres', 'ALTER SYSTEM SET max_wal_size = 1000');
 $leader->reload;
 room($standby, $ROOM{full});
 $leader->safe_psql('postgres', q{SELECT pg_create_restore_point('x'); SELECT pg_switch_wal()}) for 1 .. 6;
-ok(!$cluster->seen_within(5, sub { $cluster->log_since($leader, $log) =~ /its place is reserved/ }), '... and keeps it');
+ok(!$cluster->seen_within(5, sub { $cluster->log_since($leader, $log) =~ /its connection slot is reserved/ }), '... and keeps it');
 unlike($cluster->log_since($leader, $log), qr/checkpoint starting: (immediate|fast)/, 'a leader makes no checkpoints for a standby that receives nothing');
 room($standby, $ROOM{plenty});
 $clone->kill_kill;

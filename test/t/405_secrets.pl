@@ -7,7 +7,7 @@ my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', p
 is($rc, 0, 'a cluster') or BAIL_OUT($out . $err . log_of(1));
 ($rc, $out, $err) = run_it('pg_quorum', 'join', place(2), '--delay=1h', '--allow=127.0.0.1/32', @settings, "\@$token");
 is($rc, 0, 'with a late member') or BAIL_OUT($out . $err . log_of(2));
-like($err, qr/"pg_quorum undo" could not connect to this late member\n.*from the host of n1\..*\n.*pg_quorum hba add/, '... where no superuser has a password, which join says') or diag($out, $err);
+like($err, qr/"pg_quorum undo" could not connect to this delayed standby\n.*from the host of n1\..*\n.*pg_quorum hba add/, '... where no superuser has a password, which join says') or diag($out, $err);
 
 sub file_of { my ($number, $name) = @_; return slurp_file(directory($number) . "/$name"); }
 sub says { my ($sql) = @_; return join '', (run_it('psql', '-XAtq', '-h', $sockets, '-p', $port{1}[0], '-d', $database, '-c', $sql))[1, 2]; }
@@ -19,14 +19,14 @@ is(says('CREATE ROLE watcher IN ROLE pg_monitor'), '', 'a role that watches');
 for my $blank ('\r', '\t', ' ', 'x,')
 {
 	my $answer = says(qq{SELECT quorum.hba_try(E'local all all$blank\@../pg_quorum.secret')});
-	like($answer, qr/cannot name a file|is no access rule/, "a rule that is tried names no file, behind \"$blank\"");
+	like($answer, qr/cannot refer to a file|is not a valid access rule/, "a rule that is tried names no file, behind \"$blank\"");
 	unlike($answer, qr/\Q$secret\E/, '... nor does the answer quote one');
 }
 like(says('SET ROLE watcher; ' . $_), qr/only a superuser or a role with REPLICATION/, "a role that watches learns nothing of the files: $_")
   for q{SELECT quorum.hba_try('local all all trust')}, q{SELECT quorum.settings_try('{shared_preload_libraries}', '{/etc/shadow}')};
 like(says("SELECT quorum.takeover_vote('n1', NULL)"), qr/must not be null/, 'a vote is not taken by NULL');
 
-like(says("SELECT quorum.settings_set('archive_command', '$_')"), qr/cannot be a common setting/, "every copy of the data would have it: $_")
+like(says("SELECT quorum.settings_set('archive_command', '$_')"), qr/cannot be a cluster-wide setting/, "every copy of the data would have it: $_")
   for 'curl -u backup:geheim -T %p https://wal/%f', 'AWS_SECRET_ACCESS_KEY=wJalr aws s3 cp %p s3://wal/%f';
 
 # ---- new secrets, settings and rules on a late member ---------------------------------------
@@ -53,7 +53,7 @@ is($rc, 0, 'new secrets, with a late member') or diag($out, $err, log_of(2));
 is(file_of(2, 'pg_quorum.secret'), file_of(1, 'pg_quorum.secret'), '... which has the new one');
 unlike(file_of(2, 'pg_quorum.secret'), qr/\Q$secret\E/, '... and not the old one');
 like(with_password(1, $old), qr/authentication failed/, 'the old password is refused');
-like(with_password(2, $old), qr/have another password/, '... by the late member, too, whose data still have it');
+like(with_password(2, $old), qr/use a different password/, '... by the late member, too, whose data still have it');
 is(ask(2, q{SELECT to_regclass('looks') IS NULL}), 't', '... as it has replayed nothing of all that');
 my $replaced = file_of(1, 'pg_quorum.secret');
 ($rc, $out, $err) = run_it('pg_quorum', 'rotate', '-D', directory(1), '--yes');

@@ -45,7 +45,7 @@ has_it_all('it has the WAL of its leader');
 
 # A standby that kept the old command would archive into the old archive one day.
 my ($standby) = $cluster->followers;
-my $differs = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'the leader archives with another command%'};
+my $differs = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'the archive command of this server differs%'};
 for my $command ([ q{SET archive_command = 'false'}, 1 ], [ 'RESET archive_command', 0 ])
 {
 	$standby->safe_psql('postgres', $_) for "ALTER SYSTEM $command->[0]", 'SELECT pg_reload_conf()';
@@ -86,7 +86,7 @@ sub removed_by
 my $leader = $cluster->leader;
 my $offset = removed_by($leader);
 has_it_all('it gets WAL from other members that the leader has removed');
-like($cluster->log_since($late, $offset), qr/got WAL segment "\w+" from n\d for this late member/, '... as its log says');
+like($cluster->log_since($late, $offset), qr/got WAL segment "\w+" from n\d for this delayed standby/, '... as its log says');
 
 # ---- what it says about itself, and about a time that it does not know ----------------------------------------
 
@@ -153,7 +153,7 @@ $offset = $cluster->log_size($late);
 kill 'STOP', $frozen;
 $cluster->wait_until('a new process', sub { my ($pid) = $cluster->process($late, qr/pg_quorum late/); $pid && $pid != $frozen });
 has_it_all('the process that receives WAL is stopped: another one does its work');
-like($cluster->log_since($late, $offset), qr/WARNING:  quorum: the process that receives WAL has stood still for \d+ s, and is started again\n.*It is process $frozen\./, '... as its log says');
+like($cluster->log_since($late, $offset), qr/WARNING:  quorum: restarting the WAL receiver process, which has stalled for \d+ s\n.*It is process $frozen\./, '... as its log says');
 
 $offset = removed_by($cluster->nodes);
 has_it_all('and from the archive what all have removed');

@@ -48,7 +48,7 @@ archives_with(archive_to($second, 'cp -p'));
 ask(1, 'SELECT pg_sleep(2)');
 archived($second) for 1 .. 2;
 pass('an archive that takes no file twice gets on after another change of the command');
-my $missed = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'there is no base backup from after the change%'};
+my $missed = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'no base backup has been taken since%'};
 wait_until('check asks for a backup', sub { (ask(1, $missed) // '') eq '1' });
 
 # ---- a backup, with the archive of then --------------------------------------------------------------------
@@ -186,7 +186,7 @@ like($out, qr/^listen_addresses was "192\.0\.2\.1", .* it is "127\.0\.0\.1" now$
 is(ask(2, 'SHOW listen_addresses'), '127.0.0.1', '... and it does');
 is(ask(2, 'SHOW quorum.http_address'), "127.0.0.1:$port{3}[0]", '... and answers monitoring where it was told');
 is(ask(2, 'SELECT id FROM placed'), '1', 'a restore beside the member has the tablespace') or diag($out, $err, log_of(2));
-like(log_of(2), qr/WARNING:  quorum: this copy has tablespace \d+ in "\S+"\n.*"\Q$space\E" is for the server that was backed up/, '... in a directory of its own, as its log says');
+like(log_of(2), qr/WARNING:  quorum: this copy has tablespace \d+ in "\S+"\n.*"\Q$space\E" belongs to the server that was backed up/, '... in a directory of its own, as its log says');
 ok(files() eq $files, '... and leaves those files alone, too');
 kill_node(2);
 system_or_bail('rm', '-r', directory(2));

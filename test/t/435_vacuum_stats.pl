@@ -109,7 +109,7 @@ my $session = $cluster->session($first);
 $session->ask(q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP EXECUTE format('CREATE TEMP TABLE m%s AS SELECT generate_series(1, 3)', i); COMMIT; END LOOP; END $$}, 120);
 $session->ask('SELECT pg_stat_force_next_flush()', 20);
 $first->safe_psql('postgres', 'CHECKPOINT');
-$cluster->wait_for_log($third, qr/could not take over what the leader tells: .*memory/, $log);
+$cluster->wait_for_log($third, qr/could not apply the cache and vacuum statistics of the leader: .*memory/, $log);
 $first->safe_psql('postgres', 'CREATE TABLE later ()');
 $cluster->wait_for_replay($third);
 is($cluster->ask($third, q{SELECT count(*) FROM pg_class WHERE relname = 'later'}), 1, 'a standby without memory for counters replays on');
@@ -221,7 +221,7 @@ cmp_ok(blocks($first), '>', 1800, 'a standby without readers takes most of its m
 cmp_ok(blocks($first), '<=', 2700, '... and leaves a tenth of it');
 cmp_ok(blocks($fourth), '<=', 1500, 'one with readers leaves them half of it');
 is(pieces($third), 0, 'another one reads none while memory is short');
-$cluster->wait_until('a percentage', sub { return ($cluster->ask($second, 'SELECT what FROM quorum.check()') // '') =~ /^\S+ has \d+ % of the pages in memory/m });
+$cluster->wait_until('a percentage', sub { return ($cluster->ask($second, 'SELECT what FROM quorum.check()') // '') =~ /^\S+ has cached \d+ % of the pages that the leader uses/m });
 forget($_, 'pieces_read') for $first, $third, $fourth;
 $cluster->kill_all($second);
 my $next = $cluster->leader;

@@ -79,8 +79,8 @@ undef $reader;
 	$cluster->wait_until('a login that waits', $logins);
 	$client->{lost} = $client->{socket}->close;
 	$cluster->wait_until('its end', sub { $logins->() eq '0' });
-	unlike($cluster->log_since($second, $size), qr/has not arrived here in time/, 'a login stops waiting when its client disconnects');
-	like(($second->psql('postgres', 'SELECT 1', timeout => 60))[2], qr/has not arrived here in time/, '... and after a few seconds in any case');
+	unlike($cluster->log_since($second, $size), qr/was not replayed on this server in time/, 'a login stops waiting when its client disconnects');
+	like(($second->psql('postgres', 'SELECT 1', timeout => 60))[2], qr/was not replayed on this server in time/, '... and after a few seconds in any case');
 }
 
 # ---- a bound on age --------------------------------------------------------------------------------
@@ -256,7 +256,7 @@ $open->ask('INSERT INTO t VALUES (6)');
 $cluster->wait_for_replay($_) for $second, $third;
 for my $what (sort keys %token) { is(outcome($_, $token{$what}), $what, "$_->{quorum_name}: $what") for $first, $second, $third }
 like(outcome($second, $token{committed} =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}:)/00000007/r), qr/another cluster/, 'another cluster has no answer');
-like(outcome($second, $late), qr/not the token/, 'a position is no token');
+like(outcome($second, $late), qr/not a transaction token/, 'a position is no token');
 is(outcome($second, $token{committed} =~ s/:\K0+(?=\d+$)//r), 'committed', 'a token in the format of release 1.3 is valid');
 
 # Every way to change, drop, double or cut off one character of a token.

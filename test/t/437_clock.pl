@@ -71,7 +71,7 @@ $first->safe_psql('postgres', $_) for 'CREATE TABLE told (at timestamptz PRIMARY
 is_later('at first');
 $cluster->wait_for_followers;
 is($cluster->ask($second, 'SELECT quorum.clock()'), undef, 'a standby has no clock');
-like($cluster->{last_error}, qr/only the leader/, '... and says so');
+like($cluster->{last_error}, qr/available only on the leader/, '... and says so');
 
 my @sessions = map { $cluster->session($first) } 1, 2;
 $_->send('INSERT INTO told SELECT quorum.clock() FROM generate_series(1, 20000)') for @sessions;

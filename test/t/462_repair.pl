@@ -116,7 +116,7 @@ ok(!-e evidence($n3, 'wal'), '... and has no evidence of damage any more');
 
 PostgreSQL::Test::Utils::append_to_file(evidence($_, 'page'), 'by the test') for $n1, $n2;
 ($output, $log) = reclone($n3);
-like($output, qr/the leader n1 is damaged, and no sound standby can be copied.*exit 1$/s, 'members that are known to be damaged are not copied');
+like($output, qr/the leader n1 is damaged, and no undamaged standby can be copied.*exit 1$/s, 'members that are known to be damaged are not copied');
 has_all_rows($n3, '... and the member continues with its data');
 unlink evidence($n1, 'page');
 
@@ -147,8 +147,8 @@ $cluster->wait_for_followers($n3);
 PostgreSQL::Test::Utils::append_to_file("$flags/full", '');
 flip($n1, $cold, 12_000);
 ($output, $log) = reclone($n3);
-like($output, qr/n1 cannot read its data: .*checksum.*exit 1$/s, 'a source is read before the old data are removed');
-unlike($log, qr/the old data are removed/, '... and they stay if that fails');
+like($output, qr/n1 cannot read its data: .*checksum.*exit 1$/s, 'a source is read before removing the old data');
+unlike($log, qr/removing the old data/, '... and they stay if that fails');
 has_all_rows($n3, '... with all rows');
 
 # ---- the leader, and a stopped member ----
@@ -163,7 +163,7 @@ like($log, qr/cloning n2/, '... which is a source again');
 has_all_rows($_, "$_->{quorum_name} has sound pages again") for $n1, $n2;
 ($output, $log) = reclone($n3);
 like($output, qr/leads now instead of n3.*n3 has been cloned.*exit 0$/s, 'a leader hands over first');
-like($log, qr/can read all of its data.*the old data are removed/s, '... and removes its old data for a readable source');
+like($log, qr/can read all of its data.*removing the old data/s, '... and removes its old data for a readable source');
 has_all_rows($n3, '... and has all rows');
 
 # ---- recovery cannot start ----
@@ -262,7 +262,7 @@ sub run_until_exit
 		local $ENV{LD_PRELOAD} = $full_disk;
 		$cluster->start_without_waiting($standby);
 	}
-	$cluster->wait_for_log($standby, qr/Failure 1 of|the old data are removed/, $offset);
+	$cluster->wait_for_log($standby, qr/Failure 1 of|removing the old data/, $offset);
 	like($cluster->log_since($standby, $offset), qr/the old data are kept while no other standby is running/,
 		'two standbys do not remove their data at the same time');
 	unlink "$flags/full";

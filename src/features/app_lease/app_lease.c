@@ -71,8 +71,8 @@ void
 pgq_app_lease_init(void)
 {
 	DefineCustomStringVariable("quorum.name_prefix",
-							   "What a session may hold, and set in quorum.config, begins with this.",
-							   "For ALTER ROLE ... SET. Empty: any name.",
+							   "Required prefix for the application locks and quorum.config keys of a session.",
+							   "Set it with ALTER ROLE ... SET. An empty string allows any name.",
 							   &name_prefix, "", PGC_SUSET, 0, NULL, NULL, NULL);
 	pgq_app_lease_shmem_request();
 }
@@ -89,7 +89,7 @@ pgq_app_lease_require_valid_name(const char *name)
 	if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a name has between 1 and %d bytes", NAME_SIZE_MAX)));
+				 errmsg("a name must be between 1 and %d bytes long", NAME_SIZE_MAX)));
 	if (strncmp(name, name_prefix, strlen(name_prefix)) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -125,8 +125,8 @@ pgq_check_value(PG_FUNCTION_ARGS)
 	if (size > VALUE_SIZE_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("a value of quorum.config has at most %d bytes", VALUE_SIZE_MAX),
-				 errdetail("This one has %zu.", size),
+				 errmsg("a value in quorum.config can be at most %d bytes long", VALUE_SIZE_MAX),
+				 errdetail("The value is %zu bytes long.", size),
 				 errhint("Keep it in a table of your own, and its key in quorum.config.")));
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
@@ -209,7 +209,7 @@ pgq_app_lease_require_leader(void)
 			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 			 errmsg("this node does not lead its cluster"),
 			 errdetail_internal("%s", pgq_gate_refusal_reason()),
-			 errhint("Reconnect with a connection string that names all nodes and "
+			 errhint("Reconnect with a connection string that lists all members and has "
 					 "target_session_attrs=read-write.")));
 }
 

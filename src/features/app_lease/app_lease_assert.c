@@ -45,11 +45,11 @@ verify_lease_held(const AssertedLease *lease, bool at_commit)
 	if (!pgq_app_lease_row_is_held_by(&row, lease->token))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the lease of \"%s\" with token " INT64_FORMAT " is over", lease->name,
+				 errmsg("application lock \"%s\" with token " INT64_FORMAT " is no longer held", lease->name,
 						lease->token),
 				 row.key.token > lease->token ?
 				 errdetail("The newest token of that name is " INT64_FORMAT ".", row.key.token) :
-				 errdetail("It was not renewed in time, or was given back."),
+				 errdetail("The lock was released, or was not renewed in time."),
 				 at_commit ? errhint("The transaction was rolled back.") : 0));
 	if (at_commit)
 		pgq_app_lease_row_close_keep_lock(&row);
@@ -121,7 +121,7 @@ remember_asserted_lease(const AssertedLease *lease)
 		if (list_length(asserted_leases) >= ASSERTED_MAX)
 			ereport(ERROR,
 					(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-					 errmsg("a transaction can assert at most %d leases", ASSERTED_MAX)));
+					 errmsg("a transaction can assert at most %d application locks", ASSERTED_MAX)));
 		copy = palloc(sizeof(AssertedLease));
 		copy->name = pstrdup(lease->name);
 		copy->token = lease->token;

@@ -87,7 +87,7 @@ merge_replicated_row(const char *statement, Relation table, HeapTuple row)
 
 	(void) SPI_connect();
 	if (SPI_execute_with_args(statement, 1, &type, &value, NULL, false, 0) != SPI_OK_INSERT)
-		elog(ERROR, "could not take a row of another cluster");
+		elog(ERROR, "could not apply a row replicated from another cluster");
 	(void) SPI_finish();
 }
 

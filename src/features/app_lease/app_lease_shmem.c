@@ -243,9 +243,9 @@ pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
 	if (index == INVALID_INDEX)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("%d leases are held: there is no room for another one", PGQ_APP_LEASE_MAX),
-				 errdetail("The limit is one for all roles and databases."),
-				 errhint("View quorum.leases of each database shows who holds them.")));
+				 errmsg("cannot acquire another application lock: the maximum of %d is reached", PGQ_APP_LEASE_MAX),
+				 errdetail("The limit is shared by all roles and databases."),
+				 errhint("The view quorum.leases in each database shows the holders.")));
 }
 
 /*

@@ -19,7 +19,8 @@ pgq_check_app_lease_count_near_limit(PgqReportFinding found, const QuorumView *v
 
 	(void) view;
 	if (held * 100 >= PGQ_APP_LEASE_MAX * WARN_PERCENT)
-		found("warning", "When all are, no other name can be acquired, in any database.",
-			  "View quorum.leases of each database shows their holders. Give back what is not needed, or use a shorter ttl.",
-			  "%d of %d leases are held", held, PGQ_APP_LEASE_MAX);
+		found("warning", "When the limit is reached, no further lock can be acquired in any database.",
+			  "The view quorum.leases in each database shows the holders. Release unneeded locks, "
+			  "or use a shorter ttl.",
+			  "%d of %d application locks are held", held, PGQ_APP_LEASE_MAX);
 }

@@ -115,8 +115,8 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the data of this server are older than quorum.read_max_age allows"),
-			 data_time == 0 ? errdetail("It is not known how old they are.") :
-			 errdetail("They are " UINT64_FORMAT " ms old, and %d ms are allowed.",
+			 data_time == 0 ? errdetail("The age of the data is unknown.") :
+			 errdetail("The data are " UINT64_FORMAT " ms old, and the limit is %d ms.",
 					   (checked_at - data_time + 999) / 1000, read_max_age),
 			 errhint("%s", hint)));
 }
@@ -163,7 +163,7 @@ require_fresh_data(uint64 now)
 	if (!is_within_max_age(data_time, now))
 		raise_data_too_old(data_time, pgq_now_boot(), pgq_session_blocks_replay() ?
 						   "Run the transaction again: replay waits for one of its locks." :
-						   "Ask another member, or the leader.");
+						   "Run the query on another member or on the leader.");
 }
 
 /*
@@ -194,7 +194,7 @@ require_fresh_xact_snapshot(void)
 	stage = STAGE_CHECKED;
 	if (!is_xact_snapshot_fresh())
 		raise_data_too_old(xact_snapshot.data_time, xact_snapshot.checked_at, IsTransactionBlock() ?
-						   "Ask another member, or the leader." :
+						   "Run the query on another member or on the leader." :
 						   "Begin a transaction with BEGIN, which waits for newer data.");
 }
 
@@ -680,8 +680,9 @@ void
 pgq_staleness_define_max_age_guc(void)
 {
 	DefineCustomIntVariable("quorum.read_max_age",
-							"How old the data may be that a query on a standby sees.",
-							"-1: any age; 0: it sees all that was acknowledged before it began.",
+							"Sets the maximum age of the data that a query on a standby may read.",
+							"-1 allows any age. With 0, a query sees every commit that was "
+							"acknowledged before it began.",
 							&read_max_age, -1, -1, AGE_MS_MAX, PGC_USERSET, GUC_UNIT_MS,
 							NULL, assign_read_max_age, NULL);
 }

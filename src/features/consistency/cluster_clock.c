@@ -294,7 +294,7 @@ require_serving_leader(void)
 	}
 	ereport(ERROR,
 			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
-			 errmsg("only the leader of a cluster has its clock"),
+			 errmsg("the cluster clock is available only on the leader"),
 			 errhint("Connect with target_session_attrs=read-write.")));
 }
 
@@ -313,9 +313,10 @@ get_cluster_time_us(void)
 		if (pgq_now_mono() - begun >= CLUSTER_TIME_WAIT_US)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("the cluster does not know the time yet"),
-					 errdetail("A majority of the members has to say what time it is there."),
-					 errhint("Install release 1.3 of pg_quorum on every member, and start those that are away.")));
+					 errmsg("the cluster clock is not available yet"),
+					 errdetail("A majority of the members must report their system time first."),
+					 errhint("Install pg_quorum 1.3 or later on every member, and start the "
+							 "members that are down.")));
 		require_serving_leader();
 		pgq_latch_sleep(1);
 	}

@@ -138,7 +138,7 @@ pgq_transaction(PG_FUNCTION_ARGS)
 		if (!pgq_position_token_prepare_to_format())
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("this server is no member of a cluster")));
+					 errmsg("this server is not a member of a cluster")));
 
 		/*
 		 * The record carries the current subtransaction's XID, so make sure that one is assigned.
@@ -171,7 +171,7 @@ wait_for_quorum_confirmation(void)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("no majority has confirmed the outcome of the transaction"),
-					 errhint("Ask again, on the leader or on another member.")));
+					 errhint("Try again on the leader or on another member.")));
 		pgq_latch_sleep(1);
 	}
 }
@@ -220,7 +220,7 @@ raise_invalid_token(const char *token, const char *reason)
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("\"%s\" %s", token, reason),
-			 errhint("Pass what quorum.transaction() has returned in the transaction.")));
+			 errhint("Pass the value that quorum.transaction() returned in the transaction.")));
 }
 
 /*
@@ -233,8 +233,8 @@ in_progress_or_error(void)
 	if (pgq_shared->is_delayed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this member replays its WAL late, and does not know the outcome yet"),
-				 errhint("Ask the leader, or another member.")));
+				 errmsg("this member is a delayed standby and does not know the outcome yet"),
+				 errhint("Call the function on the leader or on another member.")));
 	return CStringGetTextDatum("in progress");
 }
 
@@ -257,18 +257,18 @@ pgq_outcome(PG_FUNCTION_ARGS)
 	bool		is_null;
 
 	if (end == NULL || *end != '\0' || !TransactionIdIsNormal((TransactionId) id))
-		raise_invalid_token(token, "is not the token of a transaction");
+		raise_invalid_token(token, "is not a transaction token");
 	if (!pgq_is_member())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no member of a cluster")));
+				 errmsg("this server is not a member of a cluster")));
 	visibility = pgq_position_token_get_visibility(&position);
 	if (visibility != PGQ_POSITION_OTHER_CLUSTER && is_token_damaged(token, &position, id))
 		raise_invalid_token(token, "is a damaged token");
 	switch (visibility)
 	{
 		case PGQ_POSITION_OTHER_CLUSTER:
-			raise_invalid_token(token, "is of a transaction in another cluster");
+			raise_invalid_token(token, "belongs to a transaction in another cluster");
 			break;
 		case PGQ_POSITION_LOST:
 			PG_RETURN_TEXT_P(cstring_to_text("aborted"));

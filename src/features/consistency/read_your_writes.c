@@ -176,8 +176,8 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 	rest = pgq_position_token_parse(*value, &wanted);
 	if (rest == NULL || *rest != '\0')
 		return reject_guc_value(ERRCODE_INVALID_PARAMETER_VALUE,
-								psprintf("\"%s\" is no position in the WAL of a cluster", *value),
-								"It is what quorum.position was after a commit.", NULL);
+								psprintf("\"%s\" is not a valid WAL position token", *value),
+								"Use the value of quorum.position after a commit.", NULL);
 	if (source < PGC_S_CLIENT || source == PGC_S_TEST || !IsUnderPostmaster ||
 		InitializingParallelWorker)
 		return true;
@@ -191,14 +191,14 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 			return true;
 		case PGQ_POSITION_PENDING:
 			return reject_guc_value(SQLSTATE_POSITION_TIMEOUT,
-									psprintf("the commit at %s has not arrived here in time", *value), NULL,
+									psprintf("the commit at %s was not replayed on this server in time", *value), NULL,
 									ActiveSnapshotSet() ?
 									"Use SET: replay may have to wait for a query that calls set_config()." :
-									"Ask another member, or the leader.");
+									"Run the query on another member or on the leader.");
 		case PGQ_POSITION_LOST:
 			return reject_guc_value(SQLSTATE_POSITION_LOST,
-									psprintf("the commit at %s was lost in a change of the leader", *value),
-									"The present leader does not have it.", NULL);
+									psprintf("the commit at %s was lost in a leader change", *value),
+									"The current leader does not have this commit.", NULL);
 		case PGQ_POSITION_OTHER_CLUSTER:
 			break;
 	}
@@ -214,21 +214,22 @@ void
 pgq_read_your_writes_init(void)
 {
 	pgq_position_token_register_shmem();
-	DefineCustomBoolVariable(POSITION_GUC_NAME, "Where the last commit of this session is in the WAL.",
-							 "Clients are told with the answer of each commit.",
+	DefineCustomBoolVariable(POSITION_GUC_NAME, "Shows the WAL position of the last commit of this session.",
+							 "The value is reported to the client after each commit.",
 							 &position_guc_dummy, false, PGC_INTERNAL,
 							 GUC_REPORT | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE |
 							 GUC_NO_RESET_ALL,
 							 NULL, NULL, show_position);
 	DefineCustomBoolVariable("quorum.report_position",
-							 "Clients are told where each commit is in the WAL.",
+							 "Reports the WAL position of each commit to the client.",
 							 NULL, &report_position, true, PGC_USERSET, 0, NULL, NULL, NULL);
 	DefineCustomStringVariable("quorum.read_after",
-							   "Reads see the commit at this position: SET waits until it is here.",
+							   "Makes reads see the commit at this position. SET waits until the "
+							   "commit has been replayed.",
 							   "A value of quorum.position.", &read_after, "", PGC_USERSET, 0,
 							   check_read_after, NULL, NULL);
 	DefineCustomIntVariable("quorum.read_after_timeout",
-							"How long SET quorum.read_after waits.",
+							"Sets the maximum time that SET quorum.read_after waits.",
 							NULL, &read_after_timeout, 5000, 1, TIMEOUT_MS_MAX, PGC_USERSET,
 							GUC_UNIT_MS, NULL, NULL, NULL);
 }

@@ -33,7 +33,7 @@ pgq_delayed_describe_replay_state(char *buffer)
 		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %d s", stalled_s);
 	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0 &&
 			 pg_atomic_read_u64(&pgq_delayed->stop_lsn) == 0)
-		strlcpy(buffer, "replays its WAL at once: the disk is short of room", QUORUM_REASON_SIZE);
+		strlcpy(buffer, "replays its WAL without delay: disk space is low", QUORUM_REASON_SIZE);
 	else
 		snprintf(buffer, QUORUM_REASON_SIZE, "replays its WAL %s late", replay_delay_string());
 }
@@ -86,10 +86,12 @@ check_superuser_access(PgqReportFinding found)
 	if (SPI_execute(locked_out_members_sql, true, 1) == SPI_OK_SELECT && SPI_processed == 1)
 		names = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
 	if (names != NULL)
-		found("warning", psprintf("No superuser has a password and an access rule here that let it in from the host of %s. This member knows roles and passwords as they were %s ago.",
+		found("warning", psprintf("No superuser has a password and a pg_hba.conf rule that allow "
+								  "it to connect from the host of %s. This member has the roles "
+								  "and passwords of %s ago.",
 								  names, replay_delay_string()),
-			  "Make such a role on the leader, and a rule with \"pg_quorum hba add\": see docs/undo.md.",
-			  "\"pg_quorum undo\" could not connect to this late member");
+			  "Create such a role on the leader, and add a rule with \"pg_quorum hba add\"; see docs/undo.md.",
+			  "\"pg_quorum undo\" could not connect to this delayed standby");
 	(void) SPI_finish();
 	AtEOXact_GUC(true, level);
 }
@@ -107,16 +109,16 @@ pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view)
 		return;
 	check_superuser_access(found);
 	if (pg_atomic_read_u32(&pgq_delayed->stopped_by) != 0)
-		found("warning", "It continues an hour after the end of that session.", NULL,
+		found("warning", "Replay resumes one hour after that session ends.", NULL,
 			  "replay is stopped on this node by \"pg_quorum undo\" (process %u)",
 			  pg_atomic_read_u32(&pgq_delayed->stopped_by));
 	else if (pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0)
 		found("ok", NULL, NULL,
-			  "replay stays where \"pg_quorum undo\" has stopped it, for an hour after the last undo");
+			  "replay stays paused for one hour after the last \"pg_quorum undo\"");
 	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0)
-		found("warning", "Its disk is short of room for the WAL of that time.",
-			  "Make room, or set a smaller quorum.replay_delay.",
-			  "this late node replays its WAL at once");
+		found("warning", "There is not enough disk space to retain the WAL for the whole delay.",
+			  "Free disk space, or reduce quorum.replay_delay.",
+			  "this delayed standby replays its WAL without delay");
 	else
 		found("ok", NULL, NULL, "this node replays its WAL %s late", replay_delay_string());
 }

@@ -45,7 +45,7 @@ pgq_delayed_update_low_disk_flag(void)
 	if (low_space && space.free_bytes >= space.low_threshold + space.low_threshold / 4)
 	{
 		pg_atomic_write_u32(&pgq_delayed->low_disk_space, 0);
-		ereport(LOG, (errmsg("quorum: there is enough room again: WAL is replayed late")));
+		ereport(LOG, (errmsg("quorum: enough disk space is free again, resuming delayed replay")));
 	}
 	else if (!low_space && space.free_bytes < space.low_threshold)
 	{
@@ -53,10 +53,10 @@ pgq_delayed_update_low_disk_flag(void)
 		RequestCheckpoint(CHECKPOINT_FAST);
 		pgq_delayed_wake_replay();
 		ereport(WARNING,
-				(errmsg("quorum: the disk is short of room: this late member replays its WAL at once"),
-				 errdetail("%d MB are left. It begins below %d MB.",
+				(errmsg("quorum: disk space is low, so this delayed standby replays its WAL without delay"),
+				 errdetail("%d MB are free. The delay is suspended below %d MB.",
 						   (int) (space.free_bytes / MB), (int) (space.low_threshold / MB)),
-				 errhint("Make room, or set a smaller quorum.replay_delay.")));
+				 errhint("Free disk space, or reduce quorum.replay_delay.")));
 	}
 }
 

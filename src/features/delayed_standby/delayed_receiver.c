@@ -130,7 +130,7 @@ discard_diverged_wal(void)
 	ereport(LOG,
 			(errmsg("quorum: removed WAL from %X/%X on, which the leader does not have",
 					LSN_FORMAT_ARGS(common.lsn)),
-			 errdetail("This late member has not replayed it.")));
+			 errdetail("This delayed standby had not replayed that WAL.")));
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "recovery may have read WAL that the leader does not have");
 	proc_exit(0);
 }
@@ -173,7 +173,7 @@ stream_from_leader(void)
 	(void) GetXLogReplayRecPtr(&replayed_tli);
 	pgq_receiver_store_history_files(&stream, replayed_tli + 1, stream.term);
 	if (pgq_stream_misfit(&stream.history, stream.term) != NULL)
-		ereport(ERROR, (errmsg("the data of this member do not fit the WAL of the leader")));
+		ereport(ERROR, (errmsg("the data of this member do not match the WAL of the leader")));
 	for (XLogSegNo segno = choose_start_segment();; segno = stream.flushed / wal_segment_size)
 		pgq_receiver_stream(&stream, pgq_delayed_segment_tli(&stream.history, segno),
 							segno * wal_segment_size);
@@ -215,7 +215,7 @@ handle_unavailable_wal(void)
 		wal_missing_since = pgq_now_mono();
 	if (pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0 ||
 		pgq_now_mono() - wal_missing_since < pgq_replay_delay * UINT64CONST(1000000))
-		set_stream_reason("no member has the WAL that comes next: is cloned when quorum.replay_delay has passed");
+		set_stream_reason("no member has the next WAL segment: will be cloned when quorum.replay_delay has passed");
 	else
 		pgq_follow_fall_back_on_missing_wal();
 	for (int i = 0; i < Min(MISSING_WAL_RETRY_S, pgq_replay_delay); i++)
@@ -234,7 +234,7 @@ try_fetch_removed_wal(void)
 	XLogSegNo	next;
 
 	XLByteToSeg(stream.flushed, from, wal_segment_size);
-	set_stream_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
+	set_stream_reason("the leader has removed the next WAL segment: searching other sources");
 	next = fetch_missing_wal(&stream.history, stream.term, from);
 	if (next == from)
 		return pgq_follow_stop_reason(stream.term) != NULL;
@@ -330,7 +330,7 @@ pgq_delayed_supervise_receiver_and_replay(const QuorumView *view)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		if (view->members[i].is_self && view->members[i].member.kind == QUORUM_VOTER)
-			pgq_request_restart(PGQ_RESTART_IMMEDIATE, "a voter does not replay its WAL late");
+			pgq_request_restart(PGQ_RESTART_IMMEDIATE, "a voter cannot be a delayed standby");
 	}
 	if (!pgq_bgworker_is_running(&process))
 		(void) pgq_bgworker_start(&job, &process);
@@ -398,7 +398,7 @@ fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
 
 	while (pgq_follow_stop_reason(term) == NULL && !pgq_wal_disk_is_full() &&
 		   pgq_archive_segment_name_if_complete(history, segno, leader_wal_end(), name) &&
-		   (pgq_fetch_wal_segment_from_any_member(name, "this late member") ||
+		   (pgq_fetch_wal_segment_from_any_member(name, "this delayed standby") ||
 			fetch_from_archive(history, segno, name)))
 	{
 		segno++;

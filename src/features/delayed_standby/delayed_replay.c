@@ -118,8 +118,8 @@ pgq_delayed_enable_at_boot_if_configured(void)
 	{
 		pgq_delayed_remove_stop_point_file();
 		ereport(WARNING,
-				(errmsg("quorum: this server replays its WAL at once, although quorum.replay_delay is set"),
-				 errdetail("Only a learner can be late."),
+				(errmsg("quorum: this server replays its WAL without delay, although quorum.replay_delay is set"),
+				 errdetail("Only a learner can be a delayed standby."),
 				 errhint("Run \"pg_quorum set %s --kind=learner -D %s\", and restart this server.",
 						 pgq_node_name, DataDir)));
 	}

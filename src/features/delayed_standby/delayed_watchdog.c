@@ -47,16 +47,16 @@ pgq_delayed_kill_stalled_receiver(void)
 		stalled_pid = report->pid;
 		report->connected = false;
 		report->acking_term = 0;
-		strlcpy(report->reason, "the process that receives WAL stands still", QUORUM_REASON_SIZE);
+		strlcpy(report->reason, "the WAL receiver process has stalled", QUORUM_REASON_SIZE);
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (stalled_pid == 0)
 		return;
 	ereport(WARNING,
-			(errmsg("quorum: the process that receives WAL has stood still for %d s, and is started again",
+			(errmsg("quorum: restarting the WAL receiver process, which has stalled for %d s",
 					seconds),
 			 errdetail("It is process %d.", (int) stalled_pid),
-			 errhint("If this happens again, look whether the disk of the WAL hangs.")));
+			 errhint("If this happens again, check the disk that holds the WAL.")));
 	(void) kill(stalled_pid, SIGTERM);
 	(void) kill(stalled_pid, SIGCONT);
 }

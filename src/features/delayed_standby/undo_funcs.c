@@ -43,8 +43,9 @@ pgq_delayed_check_is_delayed_standby(int elevel)
 		return true;
 	ereport(elevel,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("this server replays its WAL at once"),
-			 errhint("Ask a late member: one that has joined with \"pg_quorum join --delay\".")));
+			 errmsg("this server is not a delayed standby"),
+			 errhint("Connect to a delayed standby, which is a member that joined with \"pg_quorum "
+					 "join --delay\".")));
 	return false;
 }
 
@@ -262,8 +263,8 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(0) && before <= replayed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this late member has replayed its WAL beyond that moment"),
-				 errdetail("It is at %s.", timestamptz_to_str(replayed)),
+				 errmsg("this delayed standby has already replayed WAL past that time"),
+				 errdetail("Replay has reached %s.", timestamptz_to_str(replayed)),
 				 errhint("If \"pg_quorum undo --list\" still shows the accident, use --before with its transaction. Otherwise restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
 	point = find_undo_lsn(before, xid);
 	if (point == InvalidXLogRecPtr)
@@ -319,7 +320,7 @@ pgq_stop_replay(PG_FUNCTION_ARGS)
 	if (GetXLogReplayRecPtr(NULL) > lsn)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this late member has replayed its WAL beyond that position"),
+				 errmsg("this delayed standby has already replayed WAL past that position"),
 				 errhint("Restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
 	if (pg_atomic_compare_exchange_u32(&pgq_delayed->stopped_by, &owner_pid, (uint32) MyProcPid))
 		before_shmem_exit(release_stop_point, (Datum) 0);

@@ -296,8 +296,8 @@ require_permission(const QuorumView *view, Fault fault)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server does not allow drills"),
 				 errdetail("quorum.allow_drills is off."),
-				 errhint("Where a failover may be rehearsed, a superuser runs ALTER SYSTEM SET "
-						 "quorum.allow_drills = on, then SELECT pg_reload_conf().")));
+				 errhint("To allow drills, run ALTER SYSTEM SET quorum.allow_drills = on and "
+						 "SELECT pg_reload_conf() as a superuser.")));
 
 	if (fault != FAULT_SWITCHOVER && view->manual_failover)
 		ereport(ERROR,
@@ -404,7 +404,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 	require_successor(view);
 	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SLOTS_TIMEOUT_US);
 	ereport(LOG,
-			(errmsg("quorum: a drill: %s, asked for by role \"%s\"",
+			(errmsg("quorum: drill: %s, requested by role \"%s\"",
 					fault == FAULT_KILL ? "the postmaster is killed" : "this server is frozen",
 					GetUserNameFromId(GetSessionUserId(), false))));
 	if (fault == FAULT_KILL)

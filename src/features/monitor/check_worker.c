@@ -151,7 +151,7 @@ run_quorum_check(PgqCheckResults *result)
 	SetUserIdAndSecContext(ROLE_PG_MONITOR, context | SECURITY_LOCAL_USERID_CHANGE |
 						   SECURITY_RESTRICTED_OPERATION);
 	if (SPI_execute(query, false, HTTP_FINDINGS_MAX) != SPI_OK_SELECT)
-		elog(ERROR, "quorum.check() gives no rows");
+		elog(ERROR, "quorum.check() returned no rows");
 	SetUserIdAndSecContext(user, context);
 	result->count = (int) SPI_processed;
 	for (int i = 0; i < result->count; i++)

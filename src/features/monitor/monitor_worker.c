@@ -98,7 +98,7 @@ start_http_process(const char *address)
 	started_at = pgq_now_mono();
 	child_pid = pgq_http_process_start(address, http_shared, &child_sock);
 	if (child_pid < 0)
-		ereport(LOG, (errmsg("quorum: could not start the process of the HTTP port: %m")));
+		ereport(LOG, (errmsg("quorum: could not start the HTTP server process: %m")));
 }
 
 /*
@@ -118,7 +118,7 @@ handle_child_message(MemoryContext context, const char *address)
 	if (length <= 0)
 	{
 		stop_http_process();
-		ereport(LOG, (errmsg("quorum: the process of the HTTP port has ended: starting another")));
+		ereport(LOG, (errmsg("quorum: the HTTP server process has exited, restarting it")));
 		if (pgq_now_mono() - started_at > RESTART_DELAY_MS * UINT64CONST(1000))
 			start_http_process(address);
 		return;

@@ -20,6 +20,6 @@ pgq_check_successor_prewarm_percent(PgqReportFinding found, const QuorumView *vi
 
 	if (view->role == QUORUM_ROLE_LEADER && percent >= 0)
 		found("ok", pg_atomic_read_u32(&pgq_prewarm->pages_truncated) == 0 ? NULL :
-			  "There are too many files to count all: most small ones are left out.", NULL, "%s has %d %% of the pages in memory that are in use on the leader",
+			  "There are too many files to examine all of them, so most small files were skipped.", NULL, "%s has cached %d %% of the pages that the leader uses",
 			  successor->member.name, percent);
 }

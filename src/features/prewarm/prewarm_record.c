@@ -97,8 +97,9 @@ redo_payload_catching_errors(RecordPayload payload)
 		LWLockReleaseAll();
 	if (error != NULL && !failed)
 		ereport(LOG,
-				(errmsg("quorum: could not take over what the leader tells: %s", error->message),
-				 errdetail("Replication continues.  If this server leads next, autovacuum may come late, and reads may be slow at first."),
+				(errmsg("quorum: could not apply the cache and vacuum statistics of the leader: %s", error->message),
+				 errdetail("Replication continues.  If this server becomes the leader, autovacuum "
+						   "may be delayed and reads may be slow at first."),
 				 errhint("To ignore these records, set quorum.transfer_stats = off on this server.")));
 	failed = error != NULL;
 }

@@ -93,16 +93,16 @@ pgq_prewarm_init(void)
 	static const PgqBlock block = {"pg_quorum warm", &pgq_prewarm, sizeof(PgqPrewarmShared), 0, NULL};
 
 	DefineCustomBoolVariable("quorum.keep_warm",
-							 "The next leader keeps the pages in memory that the leader uses.",
-							 "Off on a standby: its memory is for its own readers.",
+							 "Keeps the pages that the leader uses in the cache of the next leader.",
+							 "Turn it off on a standby to reserve its cache for its own queries.",
 							 &pgq_keep_warm, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("quorum.transfer_stats",
 							 "Sends the autovacuum counters to the standbys through the WAL.",
 							 "Off on a standby: it ignores these counters and the lists of cached pages.",
 							 &pgq_transfer_stats, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("quorum.warm_up_timeout",
-							"How long a switchover waits until its target has these pages in memory.",
-							"The leader serves meanwhile.  0: it does not wait.",
+							"Sets the maximum time that a switchover waits for its target to warm its cache.",
+							"The leader serves clients while it waits.  0 disables the wait.",
 							&warm_up_timeout_ms, 10000, 0, 3600000, PGC_USERSET, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 	pgq_shmem_register_block(&block);
@@ -318,15 +318,15 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 		if (pgq_now_mono() >= until)
 		{
 			ereport(NOTICE,
-					(errmsg("\"%s\" has %d %% of the pages in memory that are in use here; the switchover begins",
+					(errmsg("\"%s\" has cached %d %% of the pages that the leader uses; the switchover begins",
 							member->member.name, pgq_prewarm_level_to_percent(member->warm)),
-					 errhint("To let it wait longer, set quorum.warm_up_timeout.")));
+					 errhint("To wait longer, increase quorum.warm_up_timeout.")));
 			return;
 		}
 		if (!notified && pgq_now_mono() - began >= NOTICE_AFTER_US)
 		{
 			ereport(NOTICE,
-					(errmsg("\"%s\" reads the pages that are in use here, before the switchover begins",
+					(errmsg("\"%s\" is warming its cache before the switchover begins",
 							member->member.name)));
 			notified = true;
 		}

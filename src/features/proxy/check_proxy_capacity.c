@@ -29,7 +29,7 @@ pgq_check_proxy_leader_max_connections(PgqReportFinding found, const QuorumView 
 	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->is_delayed || !pgq_proxy_role_exists() ||
 		!pgq_controlfile_read(DataDir, &control) || control.MaxConnections >= MaxConnections)
 		return;
-	found("warning", "A session that this member passes on takes a connection on both.",
+	found("warning", "A forwarded session uses a connection on this member and another on the leader.",
 		  psprintf("\"pg_quorum settings -D %s max_connections=%d\" sets it on every member.", DataDir,
 				   MaxConnections),
 		  "max_connections is %d on the leader, and %d on this member", control.MaxConnections,

@@ -304,7 +304,8 @@ pgq_proxy_on_auth_failure(const Port *port)
 	pgq_proxy_repair_role_on_auth_failure(port);
 	if (login.route != PGQ_ROUTE_HERE && !login.from_leader &&
 		(login.target.conn == NULL || !wait_for_replay()))
-		reject_for_unreachable_leader("Password authentication failed here, and the leader could not be asked whether the password has changed.");
+		reject_for_unreachable_leader("Password authentication failed on this member, and the "
+									  "leader was not reachable to check for a newer password.");
 }
 
 /* Enforce the reserved connection slots, as InitPostgres() would after authentication. */
@@ -474,7 +475,7 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 	if (result == PGQ_LOGIN_NO_TLS)
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this member cannot pass the session on without TLS"),
+				 errmsg("this member cannot forward the session without TLS"),
 				 errhint("Turn ssl on for each member, and add sslmode=require to quorum.conninfo.")));
 	if (!login.target.is_leader)
 	{
@@ -488,14 +489,15 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 	else if (result == PGQ_LOGIN_TARGET_FULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),
-				 errmsg("the leader has no connection left for this session"),
+				 errmsg("the leader has no free connection slot for this session"),
 				 errdetail_log("%s", reason)));
 	else if (result == PGQ_LOGIN_NO_ACCESS)
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("the leader does not let this member pass sessions on"),
+				 errmsg("the leader does not accept forwarded sessions from this member"),
 				 errdetail_log("%s", reason),
-				 errhint("Write as the first line of pg_hba.conf on each member: host all %s NETWORK scram-sha-256",
+				 errhint("Add this as the first line of pg_hba.conf on each member: host all %s "
+						 "NETWORK scram-sha-256",
 						 PGQ_PROXY_ROLE)));
 }
 

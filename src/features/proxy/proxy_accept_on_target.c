@@ -71,7 +71,7 @@ pgq_proxy_reject_forwarded_session(const char *detail)
 {
 	ereport(FATAL,
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-			 errmsg("session of another member refused"),
+			 errmsg("session forwarded by another member was rejected"),
 			 errdetail_log("%s", detail)));
 }
 
@@ -227,7 +227,7 @@ send_challenge(const Port *port, char *challenge)
 	uint8		random[CHALLENGE_SIZE];
 
 	if (!pg_strong_random(random, sizeof(random)))
-		pgq_proxy_reject_forwarded_session("There are no random numbers.");
+		pgq_proxy_reject_forwarded_session("Random numbers could not be generated.");
 	challenge[hex_encode((const char *) random, sizeof(random), challenge)] = '\0';
 	send_handshake(challenge, answer);
 	if (answer != NULL &&
@@ -258,7 +258,7 @@ receive_ticket(PgqTicket *ticket)
 	if (text == NULL)
 		pgq_proxy_reject_forwarded_session("Its ticket was made without the secret of the cluster.");
 	if (!pgq_proxy_ticket_parse(text, ticket))
-		pgq_proxy_reject_forwarded_session("Its ticket has another form than those of this release.");
+		pgq_proxy_reject_forwarded_session("Its ticket has a format that this release does not support.");
 	AcceptInvalidationMessages();	/* the role may have changed since the inquiry */
 }
 
@@ -285,8 +285,8 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 															 * J6) */
 		ereport(FATAL,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("role \"%s\" has to connect to that server itself", name),
-				 errdetail("It has REPLICATION, is a superuser, or could become one.")));
+				 errmsg("role \"%s\" must connect to that server directly", name),
+				 errdetail("The role has REPLICATION, is a superuser, or could become one.")));
 	/*
 	 * Reject the login if the role's password here differs from the one that the proxy checked.
 	 * The proxy may be a standby that has not replayed a password change yet (rule J7).
@@ -296,7 +296,7 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("password authentication failed for user \"%s\"", name),
-				 errdetail_log("Its password has changed since, or has expired.")));
+				 errdetail_log("The password of the role has changed or expired.")));
 }
 
 /* ---- Assuming the client's identity ---- */
@@ -394,7 +394,7 @@ log_forwarded_session(const Port *port, const PgqTicket *ticket, const char *pro
 	proxy = !pgq_shmem_copy_view(&view) ? NULL :
 		quorum_view_find(&view, (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10));
 	ereport(LOG,
-			(errmsg("quorum: member at %s passes a session on: user=%s database=%s host=%s port=%s member=%s",
+			(errmsg("quorum: member at %s forwards a session: user=%s database=%s host=%s port=%s member=%s",
 					proxy_address, port->user_name, port->database_name,
 					host[0] != '\0' ? host : "[local]", ticket->field[PGQ_TICKET_PORT],
 					proxy != NULL ? proxy->member.name : "?")));

@@ -216,7 +216,8 @@ pgq_proxy_enforce_access_rules(Port *port, const PgqTicket *ticket, bool client_
 	if (mismatch != NULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-				 errmsg("pg_hba.conf of the other member demands another login for host \"%s\", user \"%s\", database \"%s\"",
+				 errmsg("pg_hba.conf of the other member requires different authentication for "
+						"host \"%s\", user \"%s\", database \"%s\"",
 						port->remote_host, port->user_name, port->database_name),
 				 errdetail("%s", mismatch),
 				 errhint("Use the same authentication rules on all members, or connect to the other member directly.")));

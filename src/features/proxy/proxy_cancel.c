@@ -157,7 +157,7 @@ pgq_proxy_forward_cancel(PGconn *conn, const PgqProxyCancelKey *key)
 			send_in_tls(sock, session, packet, (int) size, until);
 	if (!sent || !wait_for_close(sock, until))
 		ereport(LOG,
-				(errmsg("quorum: could not pass on a cancel request: %m")));
+				(errmsg("quorum: could not forward a cancel request: %m")));
 	if (sock >= 0)
 		close(sock);
 }

@@ -147,7 +147,7 @@ pgq_proxy_leader_unreachable_reason(void)
 		if (!view.members[i].is_self && view.members[i].heard)
 			return NULL;
 	}
-	return "This member hears no other member.";
+	return "This member cannot reach any other member.";
 }
 
 /*
@@ -319,13 +319,13 @@ pgq_proxy_log_in(PgqProxyTarget *target, const char *options, char **reason)
 	explicit_bzero(conninfo, strlen(conninfo));
 	if (PQstatus(target->conn) == CONNECTION_OK)
 	{
-		*reason = "The server there is not ready to take the session.";
+		*reason = "The target server is not ready to accept the session.";
 		result = check_target_connection(target);
 	}
 	else
 	{
 		*reason = PQstatus(target->conn) == CONNECTION_BAD ? pstrdup(PQerrorMessage(target->conn)) :
-			"The server there did not respond in time.";
+			"The target server did not respond in time.";
 		result = classify_login_error(*reason);
 	}
 	password_index += result == PGQ_LOGIN_WRONG_PASSWORD;

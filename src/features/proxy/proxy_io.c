@@ -744,7 +744,7 @@ pgq_proxy_send_ticket_and_relay(const PgqProxyTarget *target, const char *ticket
 	state = start_remote_session(target, ticket, &response, &received);
 	if (state == STARTUP_RETRY)
 	{
-		*reason = "The server there did not take the session.";
+		*reason = "The target server did not accept the session.";
 		return;
 	}
 	HOLD_CANCEL_INTERRUPTS();

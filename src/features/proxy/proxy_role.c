@@ -179,7 +179,7 @@ pgq_proxy_launch_role_repair_if_needed(Oid database)
 	if (!is_role_up_to_date(&passwords) && try_claim_role_update() &&
 		!pgq_bgworker_start(&job, &process))
 		ereport(LOG,
-				(errmsg("quorum: role \"%s\" could not be made ready for the members",
+				(errmsg("quorum: could not set up role \"%s\" for forwarded sessions",
 						PGQ_PROXY_ROLE),
 				 errhint("max_worker_processes may be too low.")));
 	explicit_bzero(&passwords, sizeof(passwords));
@@ -189,7 +189,7 @@ static void
 execute_role_ddl(const char *sql)
 {
 	if (SPI_execute(sql, false, 0) != SPI_OK_UTILITY)
-		elog(ERROR, "could not make role \"%s\"", PGQ_PROXY_ROLE);
+		elog(ERROR, "could not create role \"%s\"", PGQ_PROXY_ROLE);
 }
 
 /*
@@ -230,7 +230,7 @@ pgq_proxy_role_main(Datum database)
 		execute_role_ddl("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
 						 " 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'");
 		ereport(LOG,
-				(errmsg("quorum: role \"%s\" is ready for sessions that members pass on",
+				(errmsg("quorum: role \"%s\" is ready for forwarded sessions",
 						PGQ_PROXY_ROLE)));
 	}
 	explicit_bzero(&passwords, sizeof(passwords));

@@ -42,7 +42,7 @@
 #define PRIVILEGED_DETAIL \
 	"Sessions of a role that has SUPERUSER, CREATEROLE or REPLICATION, or can become a superuser, are never forwarded."
 #define PRIVILEGED_HINT \
-	"Connect with a string that names all members and has target_session_attrs, as \"pg_quorum uri\" prints it."
+	"Use a connection string that lists all members and has target_session_attrs, as printed by \"pg_quorum uri\"."
 
 static const struct config_enum_entry connect_to_options[] = {
 	{"here", PGQ_ROUTE_HERE, false}, {"leader", PGQ_ROUTE_LEADER, false},
@@ -76,9 +76,10 @@ check_connect_to(int *value, void **extra, GucSource source)
 void
 pgq_proxy_define_gucs(void)
 {
-	DefineCustomEnumVariable(CONNECT_TO_SETTING, "Where the sessions of clients are.",
-							 "here: on the server that the client reached; leader, standby: that "
-							 "server passes the session on.",
+	DefineCustomEnumVariable(CONNECT_TO_SETTING, "Selects the server on which a client session runs.",
+							 "With \"here\", the session runs on the server that the client "
+							 "connected to. With \"leader\" or \"standby\", that server forwards "
+							 "it.",
 							 &pgq_connect_to, PGQ_ROUTE_HERE, connect_to_options, PGC_USERSET, 0,
 							 check_connect_to, NULL, NULL);
 	DefineCustomBoolVariable(ALLOW_PROXY_SETTING, "Allows members to forward sessions to each other.",

@@ -231,7 +231,7 @@ choose_members(RollingPlan *plan, ArrayType *names)
 	if (names != NULL && count == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("no member is named")));
+				 errmsg("no member was specified")));
 }
 
 /*
@@ -308,8 +308,8 @@ pgq_restart(PG_FUNCTION_ARGS)
 	if (SPI_processed > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("a rolling restart is under way"),
-				 errhint("quorum.restarts shows how far it is, quorum.restart_stop() ends it.")));
+				 errmsg("a rolling restart is in progress"),
+				 errhint("quorum.restarts shows its progress, and quorum.restart_stop() cancels it.")));
 	if (SPI_execute("DELETE FROM quorum.restart_steps", false, 0) != SPI_OK_DELETE)
 		elog(ERROR, "could not change quorum.restart_steps");
 	build_plan_steps(&plan);

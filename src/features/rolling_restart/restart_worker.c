@@ -192,7 +192,7 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 	commit_spi_transaction();
 	if (strcmp(state, "failed") == 0)
 		ereport(WARNING,
-				(errmsg("quorum: the rolling restart ends at member \"%s\"", step->member),
+				(errmsg("quorum: the rolling restart stopped at member \"%s\"", step->member),
 				 errdetail("%s.", reason)));
 }
 
@@ -254,9 +254,9 @@ revert_pending_settings(void)
 			continue;
 		count++;
 		ereport(WARNING,
-				(errmsg("quorum: the common setting \"%s\" is %s again", setting->name,
+				(errmsg("quorum: cluster-wide setting \"%s\" was reverted and is now %s", setting->name,
 						is_default ? "unset" : setting->value),
-				 errdetail("A member did not start with the new value, or did not serve with it.")));
+				 errdetail("A member did not start with the new value, or did not accept clients with it.")));
 	}
 	commit_spi_transaction();
 	return count;
@@ -432,7 +432,10 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 		 * those through the WAL only after it has started.
 		 */
 		if (pgq_now_mono() - step->since > MEMBER_DOWN_US)
-			update_step_state(step, "done", NULL, REASON_NOT_RUNNING ": when it is back, \"pg_quorum restart --pending\" restarts it if a setting waits for that");
+			update_step_state(step, "done", NULL, REASON_NOT_RUNNING ": when it is back, "
+																	 "\"pg_quorum restart "
+																	 "--pending\" restarts it if a "
+																	 "setting requires a restart");
 	}
 	else if (pgq_rolling_member_can_restart(view, member, reason) &&
 			 (blocker = get_restart_blocker(member)) == NULL)
@@ -516,7 +519,7 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	{
 		while (!pgq_listener_drain_advance_and_check_done())
 			;
-		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
+		pgq_request_restart(PGQ_RESTART_FAST, "a rolling restart has reached this member");
 	}
 	else if (!call_switchover(step->successor, reason))
 	{
@@ -566,12 +569,14 @@ advance_step(Step *step, const QuorumView *view)
 	else if (pgq_member_boot_nonce(member) == step->boot_nonce)
 	{
 		rebroadcast_step(step);
-		wait_or_fail(step, "it has not restarted: the server log there says why; a member with an older release of pg_quorum has to be restarted by hand");
+		wait_or_fail(step, "it did not restart: see its server log; a member with an older release "
+						   "of pg_quorum must be restarted manually");
 	}
 	else if (PGQ_NONCE_SHOWS_FALLBACK(pgq_member_boot_nonce(member)))
 	{
 		revert_pending_settings();
-		update_step_state(step, "failed", NULL, "it was not healthy with its new settings, and has the old ones again: the server log there says why");
+		update_step_state(step, "failed", NULL, "it was not healthy with the new settings and "
+												"reverted to the old ones: see its server log");
 	}
 	else if (!pgq_rolling_member_is_healthy(view, member, reason))
 	{
@@ -592,7 +597,7 @@ advance_step(Step *step, const QuorumView *view)
 	{
 		bool		reverted = revert_pending_settings() > 0;
 
-		update_step_state(step, "failed", NULL, psprintf("it lets no client in: %s", reason));
+		update_step_state(step, "failed", NULL, psprintf("it rejects all clients: %s", reason));
 		if (reverted)
 			append_restart_step(step);
 	}
@@ -713,7 +718,7 @@ pgq_rolling_check_fallback_and_launch_worker(const QuorumView *view)
 	database = plan.database;
 	if (database == 0 && pgq_fallback_is_lowering_limits() && view->role == QUORUM_ROLE_FOLLOWER &&
 		view->leader != QUORUM_NO_NODE && pgq_preflight_can_start(problem))
-		pgq_request_restart(PGQ_RESTART_FAST, "it answers no queries, and is not the next leader after all");
+		pgq_request_restart(PGQ_RESTART_FAST, "it does not answer queries, and did not become the leader");
 	if (view->role != QUORUM_ROLE_LEADER || !view->gate_open || pgq_bgworker_is_running(&runner) ||
 		(database == 0 && !is_rebroadcast_due()))
 		return;

@@ -316,7 +316,7 @@ const char *
 pgq_member_describe_running_backup_or_undo(const QuorumMember *member, bool delayed)
 {
 	static const MemberCheck checks[] = {
-		{BACKUP_RUNNING_SQL, "a base backup is made of it"},
+		{BACKUP_RUNNING_SQL, "it is the source of a running base backup"},
 		{UNDO_RUNNING_SQL, "\"pg_quorum undo\" copies from it"},
 	};
 
@@ -438,9 +438,11 @@ pgq_canary_test_change(const char *payload)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg(outcome == CANARY_CLIENTS_LOCKED_OUT ?
-						"member \"%s\" let no client in with these common settings, access rules and secrets" :
-						"member \"%s\" cannot use these common settings, access rules and secrets",
+						"member \"%s\" rejected all clients with these cluster-wide settings, "
+						"access rules and secrets" :
+						"member \"%s\" cannot use these cluster-wide settings, access rules and secrets",
 						member->member.name),
 				 errdetail("%s", reason),
-				 errhint("Nothing has changed: that member has its old ones again, and no other member has had the new ones.")));
+				 errhint("Nothing has changed: that member has reverted to its old configuration, "
+						 "and no other member received the new one.")));
 }

@@ -149,7 +149,7 @@ wait_for_previous_rotation_step(const char *payload)
 		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("this server has not taken the step before")));
+					 errmsg("this server has not completed the previous step")));
 		pgq_latch_sleep(ROTATION_POLL_MS);
 	}
 }
@@ -197,7 +197,7 @@ apply_canary_change(const char *payload)
 	if (!pgq_preflight_check_config(NULL, problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server could not start with its files as they are"),
+				 errmsg("this server could not start with its current configuration files"),
 				 errdetail("%s.", problem)));
 	changes = pgq_settings_compute_auto_conf_changes(all, &written);
 	pgq_settings_require_startable_with_changes(changes);
@@ -299,7 +299,7 @@ pgq_settings_trial(PG_FUNCTION_ARGS)
 	if (plaintext == NULL || atoi(plaintext) != MyProcPid || strchr(plaintext, '\n') == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only the leader of this cluster may try common settings here")));
+				 errmsg("only the leader of this cluster may test cluster-wide settings on this server")));
 	if (!registered)
 		before_shmem_exit(revert_session_change, (Datum) 0);
 	registered = true;

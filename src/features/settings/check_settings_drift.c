@@ -48,14 +48,15 @@ report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting,
 		return;
 	found("warning",
 		  file_value == NULL ?
-		  psprintf("The configuration files here do not have it, the common value is %s.",
+		  psprintf("The local configuration files do not set it, but the cluster-wide value is %s.",
 				   setting->value) :
-		  psprintf("The configuration files here say %s, the common value is %s.", file_value,
+		  psprintf("The local configuration files have %s, but the cluster-wide value is %s.", file_value,
 				   setting->value),
 		  file_value == NULL ?
 		  psprintf("To set it here again: pg_quorum settings -D %s %s%s", DataDir, member_option,
 				   shell_quote_assignment(setting->name, setting->value)) :
-		  psprintf("To have the common value here: pg_quorum settings -D %s %s%s. To keep this one: pg_quorum settings -D %s --member=%s %s",
+		  psprintf("To restore the cluster-wide value: pg_quorum settings -D %s %s%s. To keep the "
+				   "local value: pg_quorum settings -D %s --member=%s %s",
 				   DataDir, member_option, shell_quote_assignment(setting->name, setting->value),
 				   DataDir, pgq_node_name, shell_quote_assignment(setting->name, file_value)),
 		  "%s was changed by hand", setting->name);
@@ -82,8 +83,8 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 	}
 	if (missing_marker != NULL)
 		found("warning", psprintf("It lacks the line \"%s\".", missing_marker),
-			  "Write that line there again: the common rules are between it and the other one.",
-			  "pg_hba.conf has lost a line that belongs to the common access rules");
+			  "Add that line again. It is one of the two comment lines that enclose the cluster-wide rules.",
+			  "pg_hba.conf lacks a marker line of the cluster-wide access rules");
 	foreach(cell, missing_marker == NULL ? all : NIL)
 	{
 		const PgqBroadcastItem *rule = lfirst(cell);
@@ -91,6 +92,6 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 		if (strcmp(rule->name, PGQ_ITEM_HBA_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
 			found("warning", rule->value,
 				  psprintf("To write it there again: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),
-				  "pg_hba.conf lacks a common access rule");
+				  "pg_hba.conf lacks a cluster-wide access rule");
 	}
 }

@@ -293,7 +293,7 @@ require_tls_on_member(const QuorumMember *member, const char *conninfo)
 		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_CONFIG_FILE_ERROR),
-					 errmsg("member \"%s\" does not accept connections of other members with TLS",
+					 errmsg("member \"%s\" does not accept TLS connections from other members",
 							member->name),
 					 errdetail_internal("%s", pchomp(error)),
 					 errhint("Correct its ssl settings or pg_hba.conf, and run \"pg_quorum encrypt\" again.")));

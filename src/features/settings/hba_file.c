@@ -74,14 +74,14 @@ pgq_hba_validate_rule(const char *rule)
 		(strncmp(rule, "host", 4) != 0 && strncmp(rule, "local", 5) != 0))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("\"%s\" is no access rule", rule),
+				 errmsg("\"%s\" is not a valid access rule", rule),
 				 errhint("Write it as in pg_hba.conf, for example: host shop app 10.0.0.0/24 scram-sha-256")));
 	if (has_file_reference(rule))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a common access rule cannot name a file"),
-				 errdetail("Each host may have another one, or none."),
-				 errhint("Write the names themselves into the rule.")));
+				 errmsg("a cluster-wide access rule cannot refer to a file"),
+				 errdetail("The file may differ between hosts, or be missing on some."),
+				 errhint("List the names in the rule itself.")));
 	if (rule[strlen(rule) - 1] == '\\')
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -93,8 +93,8 @@ pgq_hba_validate_rule(const char *rule)
 		if (strstr(rule, password_options[i]) != NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("a common access rule cannot have \"%s\"", password_options[i]),
-					 errdetail("Every copy of the data would have the password."),
+					 errmsg("a cluster-wide access rule cannot contain \"%s\"", password_options[i]),
+					 errdetail("Every backup and standby would contain the password."),
 					 errhint("Write this line into pg_hba.conf of each member.")));
 	}
 	if (!pgq_file_replace(path, rule, strlen(rule)))
@@ -218,9 +218,10 @@ find_managed_block(char *text, char **begin, char **end)
 	if ((*begin == NULL) != (*end == NULL))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("file \"%s\" has lost a line that belongs to the common access rules", HbaFileName),
+				 errmsg("file \"%s\" lacks a marker line of the cluster-wide access rules", HbaFileName),
 				 errdetail("It lacks the line \"%s\".", *begin == NULL ? PGQ_HBA_BEGIN : PGQ_HBA_END),
-				 errhint("Remove the common rules and the line that is left from the file. Then add a rule again with \"pg_quorum hba add\".")));
+				 errhint("Remove the cluster-wide rules and the remaining marker line from the "
+						 "file. Then add a rule again with \"pg_quorum hba add\".")));
 	return *begin != NULL;
 }
 
@@ -278,7 +279,7 @@ report_unwritable_file(const char *path)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("this server cannot write common access rules"),
+			 errmsg("this server cannot write cluster-wide access rules"),
 			 errdetail("File \"%s\" cannot be written.", path)));
 }
 
@@ -316,7 +317,7 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 	if (!usable)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("this server could not read its pg_hba.conf with the common access rules"),
+				 errmsg("this server could not read its pg_hba.conf with the cluster-wide access rules"),
 				 errdetail("%s.", problem)));
 }
 

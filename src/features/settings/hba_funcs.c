@@ -82,7 +82,7 @@ report_unknown_rule(const char *rule)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
-			 errmsg("there is no common access rule \"%s\"", rule),
+			 errmsg("there is no cluster-wide access rule \"%s\"", rule),
 			 errhint("The view quorum.hba lists the rules.")));
 }
 

@@ -54,7 +54,7 @@ pgq_settings_keep_local_archive_and_pooler(void)
 	for (int i = 0; i < (int) lengthof(statements); i++)
 	{
 		if (SPI_execute(statements[i], false, 0) != SPI_OK_SELECT)
-			elog(ERROR, "could not change common settings");
+			elog(ERROR, "could not change cluster-wide settings");
 	}
 	(void) SPI_finish();
 	SetUserIdAndSecContext(user, context);

@@ -441,7 +441,7 @@ pgq_rotation_restore_credential_files(const char *backup)
 		 * leave the current files alone.
 		 */
 		ereport(WARNING,
-				(errmsg("quorum: the secrets of this member stay as they are: those from before a trial cannot be read")));
+				(errmsg("quorum: could not restore the previous secrets of this member after a trial")));
 		return;
 	}
 	get_password_file_path(path);
@@ -489,7 +489,7 @@ pgq_rotation_wait_and_verify_step(const char *value, char *problem)
 	while ((int) pgq_rotation_get_step_in_effect(value) < atoi(value))
 	{
 		if (pgq_now_mono() > deadline)
-			return pgq_because(problem, "The server does not take them from its files.");
+			return pgq_because(problem, "The server could not load them from its files.");
 		pgq_latch_sleep(POLL_INTERVAL_MS);
 	}
 	if (pgq_migration_is_requested(value))

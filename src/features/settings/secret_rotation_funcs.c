@@ -82,9 +82,10 @@ generate_credentials(const QuorumView *view, const char *role)
 	if (secret[0] == '\0' && passwords.path[0] == '\0')
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("there is nothing that could be changed from here"),
-				 errdetail("The secret is on a witness, too, and quorum.conninfo names no password file."),
-				 errhint("Change the secret by hand: first as a second line of its file on every member and witness.")));
+				 errmsg("neither the secret nor the password can be rotated automatically"),
+				 errdetail("A witness also has the secret, and quorum.conninfo names no password file."),
+				 errhint("Rotate the secret manually. First add the new secret as a second line of "
+						 "the secret file on every member and witness.")));
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
 }
 
@@ -256,11 +257,11 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 			continue;
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("member \"%s\" is away, and could not get a new password",
+				 errmsg("member \"%s\" is unreachable and could not receive a new password",
 						member->member.name),
 				 errdetail("File \"%s\" on this server has no password for role \"%s\".",
 						   passwords.path, role),
-				 errhint("Copy the file from another member, or start that one first.")));
+				 errhint("Copy the file from another member, or start the unreachable member first.")));
 	}
 	(void) pgq_rotation_write_secret_and_passfile(value);
 	set_role_passwords_from_file(role);
@@ -384,7 +385,7 @@ pgq_rotate(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("step %d does not follow step %d", step, current_step),
-				 errhint("\"pg_quorum rotate\" takes the steps in their order.")));
+				 errhint("Run \"pg_quorum rotate\", which performs the steps in order.")));
 	execute_rotation_step(step, value, &view);
 	(void) SPI_finish();
 	pgq_broadcast_mark_xact_changes_config();

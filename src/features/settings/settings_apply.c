@@ -90,8 +90,8 @@ pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payl
 	}
 	else
 		ereport(WARNING,
-				(errmsg("quorum: common settings are not written: an ALTER SYSTEM is under way"),
-				 errhint("They are written with the next change, or when this server starts again.")));
+				(errmsg("quorum: could not write cluster-wide settings because an ALTER SYSTEM is in progress"),
+				 errhint("They will be written at the next change or the next server start.")));
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }
@@ -123,10 +123,11 @@ run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
 	if (error != NULL)
 		ereport(work != NULL && work->retry_singly ? DEBUG1 : WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("quorum: this server keeps its settings instead of the common ones"),
+				 errmsg("quorum: could not apply the cluster-wide settings, so this server keeps "
+						"its current settings"),
 				 errdetail("%s%s%s", error->message, error->detail ? ": " : ".",
 						   error->detail ? error->detail : ""),
-				 errhint("quorum.settings has the common ones.")));
+				 errhint("The view quorum.settings shows the cluster-wide settings.")));
 	return error == NULL;
 }
 
@@ -220,7 +221,7 @@ read_applied_items(const char *prev_payload, const char *source)
 static void
 request_config_reload(const char *what)
 {
-	ereport(LOG, (errmsg("quorum: common %s have changed", what)));
+	ereport(LOG, (errmsg("quorum: cluster-wide %s have changed", what)));
 	(void) kill(PostmasterPid, SIGHUP);
 }
 

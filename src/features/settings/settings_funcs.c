@@ -82,11 +82,11 @@ reject_restricted_setting(const char *name, Restriction restriction)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("\"%s\" cannot be a common setting", name),
+			 errmsg("\"%s\" cannot be a cluster-wide setting", name),
 			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum sets it on each member.") :
 			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value.") :
 			 restriction == RESTRICTION_PER_SESSION ? errdetail("It applies to a single session.") :
-			 errdetail("It may contain a password, which every copy of the data would have."),
+			 errdetail("It may contain a password, which would be stored in every backup and standby."),
 			 restriction == RESTRICTION_MANAGED || restriction == RESTRICTION_PER_SESSION ? 0 :
 			 errhint("Set it on the host itself with ALTER SYSTEM.")));
 }
@@ -199,8 +199,9 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 	if (strpbrk(setting->name, "\t\n ='\"#") != NULL || strchr(setting->value, '\n') != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a configuration file cannot hold that"),
-				 errdetail("A name has letters, digits, \"_\" and \".\" only, and a value has no line break.")));
+				 errmsg("this name or value cannot be stored in a configuration file"),
+				 errdetail("A name may contain only letters, digits, \"_\" and \".\". A value must "
+						   "not contain a line break.")));
 	if (guc == NULL && pg_strncasecmp(setting->name, "quorum.", 7) == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
@@ -305,10 +306,10 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 	if (is_update && !IsLogicalWorker())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("common settings and access rules are not changed in their table"),
+				 errmsg("cluster-wide settings and access rules cannot be changed directly in their table"),
 				 errhint("Use \"pg_quorum settings\" or \"pg_quorum hba\".")));
 	ereport(NOTICE,
-			(errmsg("a common setting or access rule of another cluster is left out"),
+			(errmsg("skipping a cluster-wide setting or access rule of another cluster"),
 			 errhint("Set it here with \"pg_quorum settings\" or \"pg_quorum hba\".")));
 	PG_RETURN_POINTER(NULL);
 }
@@ -362,9 +363,9 @@ store_setting_row(const PgqBroadcastItem *setting)
 	if (SPI_processed == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no common setting \"%s\"%s%s", setting->name,
+				 errmsg("there is no cluster-wide setting \"%s\"%s%s", setting->name,
 						setting->member[0] != '\0' ? " of member " : "", setting->member),
-				 errhint("quorum.settings has those that there are.")));
+				 errhint("The view quorum.settings lists the cluster-wide settings.")));
 	(void) SPI_finish();
 }
 

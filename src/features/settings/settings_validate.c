@@ -65,7 +65,7 @@ pgq_settings_require_startable_with_changes(const List *changes)
 		if (setting->value != NULL)
 			validate_setting_value(setting);
 		first = pgq_config_prepend(setting->name, setting->value, first);
-		first->filename = pstrdup("common settings");
+		first->filename = pstrdup("cluster-wide settings");
 	}
 	if (!pgq_preflight_check_config(first, problem))
 		ereport(ERROR,

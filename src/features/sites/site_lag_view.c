@@ -135,8 +135,10 @@ pgq_check_remote_site_lag(PgqReportFinding found, const QuorumView *view)
 		const QuorumSiteLag *lag = &bound->sites[i];
 
 		if (lag->given_up_at != 0)
-			found("error", "The loss of this site can cost more than quorum.site_max_lag now.",
-				  "Repair the line, or start the members there. Commits wait for the site again as soon as it has caught up.",
+			found("error", "If the leader's site is lost now, more than quorum.site_max_lag of "
+						   "commits can be lost.",
+				  "Repair the network link, or start the members of that site. Commits will wait "
+				  "for the site again when it has caught up.",
 				  "commits do not wait for site %s any more", lag->site);
 		else
 			found("ok", NULL, NULL, "site %s is at most " INT64_FORMAT " ms behind", lag->site,

@@ -54,7 +54,7 @@ request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("this server is not at site \"%s\"", site),
-				 errhint("Call this on a member of that site: see quorum.members.")));
+				 errhint("Call this function on a member of that site; see quorum.members.")));
 	(void) pgq_ask_worker(&request, REQUEST_TIMEOUT_US);
 	pgq_require_part(view);
 }

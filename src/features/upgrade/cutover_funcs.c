@@ -60,8 +60,8 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 	if (!pgq_standby_cluster_drain_writers(timeout_us))
 		ereport(ERROR,
 				(errcode(ERRCODE_QUERY_CANCELED),
-				 errmsg("transactions of clients have not ended yet"),
-				 errdetail("This is a standby cluster already: they cannot commit any more."),
+				 errmsg("client transactions are still running"),
+				 errdetail("This is already a standby cluster, so they can no longer commit."),
 				 errhint("Call quorum.demote_cluster() again with the same turn.")));
 	PG_RETURN_VOID();
 }

@@ -83,7 +83,7 @@ pgq_run_command(PG_FUNCTION_ARGS)
 		RelationGetNumberOfAttributes(data->tg_relation) != PGQ_COMMAND_COLUMNS)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-				 errmsg("this function works for a subscription only")));
+				 errmsg("this function can only be called by a subscription")));
 	id = DatumGetInt64(get_command_column(data, PGQ_COMMAND_ID));
 	if (is_command_marked_done(id))
 		return PointerGetDatum(NULL);
@@ -316,7 +316,7 @@ try_global_command(PlannedStmt *planned, const char *text)
 		error = CopyErrorData();
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
-		ereport(LOG, (errmsg("quorum: a command about roles is left to pg_quorum upgrade: %s", error->message)));
+		ereport(LOG, (errmsg("quorum: skipping a role command, which pg_quorum upgrade will apply: %s", error->message)));
 		FreeErrorData(error);
 	}
 	PG_END_TRY();

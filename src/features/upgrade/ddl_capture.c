@@ -171,7 +171,7 @@ pgq_note_command(PG_FUNCTION_ARGS)
 	if (!CALLED_AS_EVENT_TRIGGER(fcinfo))
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
-				 errmsg("this function works in an event trigger only")));
+				 errmsg("this function can only be called by an event trigger")));
 	if (current_command == NULL || creating_extension || pgq_standby_cluster_has_write_override() ||
 		is_excluded_from_replication(data->parsetree))
 		PG_RETURN_NULL();
@@ -212,7 +212,7 @@ query_returns_rows(const char *sql)
 
 	SPI_connect();
 	if (SPI_execute(sql, true, 1) != SPI_OK_SELECT)
-		elog(ERROR, "could not see what a command has changed");
+		elog(ERROR, "could not determine what a command has changed");
 	found = SPI_processed > 0;
 	SPI_finish();
 	return found;
@@ -363,7 +363,7 @@ insert_command_row(const PgqDdlCommand *command)
 	bool		nulls[PGQ_COMMAND_COLUMNS] = {false};
 
 	if (RelationGetNumberOfAttributes(table) != PGQ_COMMAND_COLUMNS)
-		elog(ERROR, "table %s.%s has other columns than it was made with", PGQ_COMMANDS_SCHEMA,
+		elog(ERROR, "the columns of table %s.%s differ from those that it was created with", PGQ_COMMANDS_SCHEMA,
 			 PGQ_COMMANDS_TABLE);
 	values[PGQ_COMMAND_ID - 1] = Int64GetDatum(GetCurrentTimestamp());
 	values[PGQ_COMMAND_ROLE - 1] = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));

@@ -87,8 +87,9 @@ show_proof(void)
 void
 pgq_delegated_auth_define_guc(void)
 {
-	DefineCustomStringVariable(PROOF_SETTING, "Lets a superuser of this member be one on its leader, once.",
-							   "For the command pg_quorum.", &proof_setting, "", PGC_BACKEND,
+	DefineCustomStringVariable(PROOF_SETTING, "Carries a one-time proof that lets a superuser of a "
+											  "member log in to the leader.",
+							   "For internal use by the pg_quorum command.", &proof_setting, "", PGC_BACKEND,
 							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
 							   NULL, NULL, show_proof);
 }
@@ -195,7 +196,7 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 		return;
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	reason = strcmp(port->user_name, role) != 0 ?
-		"Only the role of the members, which quorum.conninfo names, can use one." :
+		"Only the replication role in quorum.conninfo can present such a proof." :
 		pgq_proof_of_owner(proof + strlen(PROOF_SETTING "="), &id);
 	if (reason == NULL)
 		reason = read_delegating_role(proof + strlen(PROOF_SETTING "="));
@@ -211,7 +212,7 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 	}
 	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
 	ereport(LOG,
-			(errmsg("quorum: a superuser of member \"%s\" is let in as one, by role \"%s\"",
+			(errmsg("quorum: a superuser of member \"%s\" logged in as a superuser through role \"%s\"",
 					member != NULL ? member->member.name : "?", role),
 			 delegating_role[0] != '\0' ?
 			 errdetail("The superuser is role \"%s\".", delegating_role) : 0));

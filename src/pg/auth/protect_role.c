@@ -73,8 +73,9 @@ reject_role_change(const char *user)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
-			 errmsg("the members of the cluster stream as role \"%s\"", user),
-			 errdetail("Without this name, LOGIN and REPLICATION no member could follow the next leader."),
+			 errmsg("the members of the cluster use role \"%s\" for replication", user),
+			 errdetail("The role must keep its name, LOGIN and REPLICATION, or no member could "
+					   "follow the next leader."),
 			 errhint("To use another role, name it in quorum.conninfo of every member first, and reload.")));
 }
 

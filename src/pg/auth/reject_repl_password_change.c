@@ -88,9 +88,10 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
-			 errmsg("the members of the cluster have another password for role \"%s\"", role),
-			 errdetail("They connect to each other with the password in %s. With another one no member could follow the next leader.", source),
-			 errhint("\"pg_quorum rotate -D %s\" gives all of them a new one.", DataDir)));
+			 errmsg("the members of the cluster use a different password for role \"%s\"", role),
+			 errdetail("The members connect to each other with the password in %s. If the role had "
+					   "another password, no member could follow the next leader.", source),
+			 errhint("Run \"pg_quorum rotate -D %s\" to change the password on all members.", DataDir)));
 }
 
 /*
@@ -124,8 +125,8 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 		 plain_crypt_verify(user, verifier, configured.text[1], &detail) != STATUS_OK))
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
-				 errmsg("the members of the cluster have another password for role \"%s\" now", user),
-				 errdetail("This late member has not replayed that yet.")));
+				 errmsg("the members of the cluster now use a different password for role \"%s\"", user),
+				 errdetail("This delayed standby has not replayed the password change yet.")));
 	explicit_bzero(&configured, sizeof(configured));
 }
 

@@ -78,7 +78,7 @@ log_no_free_worker_slot(const PgqBgworkerSpec *spec)
 		return;
 	logged_at = now;
 	ereport(LOG,
-			(errmsg("quorum: no background worker is left for \"%s\"", spec->name),
+			(errmsg("quorum: no background worker slot is free for \"%s\"", spec->name),
 			 errhint("Raise max_worker_processes.")));
 }
 

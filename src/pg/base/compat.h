@@ -297,7 +297,7 @@ pgq_slot_release_and_disown(void)
 	((slot)->data.synced = true, (slot)->data.failover = (has_failover))
 #define PGQ_HAVE_SLOT_SYNC 1
 #define PGQ_SLOTS_HINT \
-	"Set quorum.keep_logical_slots = on, or make it with failover = true."
+	"Set quorum.keep_logical_slots = on, or create the slot with failover = true."
 #else
 #define pgq_slot_has_failover(slot)	((void) (slot), false)
 #define pgq_slot_is_synced(slot)	((void) (slot), false)

@@ -36,7 +36,8 @@
 #define SERVICE_LINE_MAX	1022
 
 #define SYNTAX_HINT \
-	"Write keywords and values, such as user=replicator sslmode=verify-full; hosts and ports are those of the members."
+	"Use keywords and values, such as user=replicator sslmode=verify-full. The host and port come " \
+	"from the member list."
 
 static bool is_secret_keyword(const char *keyword);
 static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets,

@@ -227,7 +227,7 @@ pgq_text_file_read(const char *path)
 		ereport(WARNING,
 				(errmsg("quorum: file \"%s\" cannot be read, or has more than %d bytes", path,
 						PGQ_TEXT_FILE_SIZE),
-				 errhint("Correct that, then set one of the common settings or access rules again.")));
+				 errhint("Correct the problem, then set any cluster-wide setting or access rule again.")));
 	pfree(text);
 	return NULL;
 }

@@ -87,79 +87,85 @@ static bool check_http_address(char **value, void **extra, GucSource source);
 
 /* Each setting's default is the initial value of its variable. */
 static const Setting settings[] = {
-	{"quorum.node_name", "Name of this node, unique in its cluster.",
-		"Lower case letters, digits, _ and -, at most 63. Empty: the node takes no part.",
+	{"quorum.node_name", "Sets the name of this member, which must be unique in the cluster.",
+		"Up to 63 lower case letters, digits, _ and -. If empty, the server does not join a cluster.",
 	PGC_POSTMASTER, 0, &pgq_node_name, NULL, NULL, 0, 0},
-	{"quorum.address", "Host and port where the other nodes reach the quorum port of this one.",
-		"host:port, or [address]:port for IPv6. The port is not that of PostgreSQL.",
+	{"quorum.address", "Sets the host and port at which other members reach the quorum port of this member.",
+		"host:port, or [address]:port for IPv6. The port must differ from the PostgreSQL port.",
 	PGC_POSTMASTER, 0, &pgq_address, NULL, NULL, 0, 0},
 	{"quorum.listen_all", "Opens the quorum port on all addresses of this host.",
-		"When off, only on the addresses of the host in quorum.address.",
+		"When off, the port is opened only on the addresses of the host in quorum.address.",
 	PGC_POSTMASTER, 0, NULL, NULL, &pgq_listen_all, 0, 0},
-	{"quorum.secret_file", "File with the secret that the nodes of a cluster share.",
+	{"quorum.secret_file", "Sets the file that contains the cluster secret.",
 		"Relative to the data directory. Readable by the owner of the server only.",
 	PGC_SIGHUP, 0, &pgq_secret_file, NULL, NULL, 0, 0},
-	{"quorum.conninfo", "Connection options for the streams between nodes.",
-		"libpq keywords such as user, password or sslmode; host and port come from the member set.",
+	{"quorum.conninfo", "Sets the connection options for replication between members.",
+		"libpq keywords such as user, password or sslmode. The host and port come from the member list.",
 	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_conninfo, NULL, NULL, 0, 0},
-	{"quorum.lease_duration", "How long a leader may serve after a majority last heard it.",
-		"Also how long a silent leader is waited for. auto: as short as the members answer, up to 2 s. The same on every node.",
+	{"quorum.lease_duration", "Sets how long the leader may serve clients after its last contact with a majority.",
+		"An unresponsive leader is replaced after this time. \"auto\" adapts to the response times "
+		"of the members, up to 2 s. Use the same value on every member.",
 	PGC_SIGHUP, 0, &pgq_lease_setting, NULL, NULL, 0, 0},
-	{"quorum.heartbeat_interval", "Time between two heartbeats of the leader.",
-		"0 means a tenth of quorum.lease_duration. At most a third of it.",
+	{"quorum.heartbeat_interval", "Sets the time between heartbeats of the leader.",
+		"0 means a tenth of quorum.lease_duration. The maximum is a third of quorum.lease_duration.",
 	PGC_SIGHUP, GUC_UNIT_MS, NULL, &pgq_heartbeat_interval, NULL, 0, LEASE_MS_MAX / 3},
 	{"quorum.promotion_limit", "A new leader resigns if its promotion makes no progress for this time.", NULL,
 	PGC_SIGHUP, GUC_UNIT_MS, NULL, &pgq_promotion_limit, NULL, LEASE_MS_MIN, PROMOTION_MS_MAX},
 	{"quorum.priority", "Of two members with the same WAL, the one with the higher priority becomes leader.",
-		"More WAL always beats a higher priority.",
+		"A member with more WAL always wins, regardless of priority.",
 	PGC_SIGHUP, 0, NULL, &pgq_priority, NULL, 0, 255},
-	{"quorum.take_back_after", "How long a preferred member is healthy before it takes the leadership back.",
-		"See \"pg_quorum set NAME --preferred\". Not twice within ten minutes.",
+	{"quorum.take_back_after", "Sets how long a preferred member must be healthy before leadership returns to it.",
+		"See \"pg_quorum set NAME --preferred\". Failback happens at most once in ten minutes.",
 	PGC_SIGHUP, GUC_UNIT_S, NULL, &pgq_take_back_after, NULL, 1, SECS_PER_DAY},
 	{"quorum.automatic_failover", "Elects another leader automatically when the leader fails.",
 		"When off, the cluster waits for the last leader or for \"pg_quorum failover\".",
 	PGC_SIGHUP, 0, NULL, NULL, &automatic_failover, 0, 0},
-	{"quorum.death_proof", "Two refused connections prove that a leader is dead.",
-		"Turn it off where a firewall refuses connections on behalf of hosts that are alive.",
+	{"quorum.death_proof", "Treats the leader as dead when both of its ports refuse connections.",
+		"Turn it off if a firewall rejects connections on behalf of running hosts.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_death_proof, 0, 0},
 	{"quorum.allow_local_commit", "Honours synchronous_commit = local and off.",
 		"When off, no commit is acknowledged before a quorum of the voters holds it.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_local_commit, 0, 0},
-	{"quorum.strict", "Commits always wait for another server with data.",
-		"Of use with a witness: when on, writes wait until the lost data node is back.",
+	{"quorum.strict", "Makes every commit wait for another member with data.",
+		"Relevant with a witness: when on, writes wait until the failed data member is back.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_strict, 0, 0},
 	{"quorum.auto_rewind", "Rewinds this server automatically if it has WAL that the leader does not have.",
-		"With pg_rewind, in a restart in place. When off, such a node waits for an operator.",
+		"Uses pg_rewind during a restart in place. When off, the member waits for an operator.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_auto_rewind, 0, 0},
-	{"quorum.min_free_space", "A leader with less room for WAL and data hands its term over.",
-		"To a member that has more. 0 turns it off.",
+	{"quorum.min_free_space", "Sets the free disk space for WAL and data below which the leader hands over.",
+		"The leader hands over only to a member with more free space. 0 disables this.",
 	PGC_SIGHUP, GUC_UNIT_MB, NULL, &pgq_min_free_space, NULL, 0, INT_MAX / 2},
 	{"quorum.auto_clone", "Copies all data from the leader if a rewind is not possible.",
-		"With pg_basebackup. When off, a server whose rewind failed half way does not start.",
+		"Uses pg_basebackup. When off, a server does not start after an incomplete rewind.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_auto_clone, 0, 0},
-	{"quorum.rollback_keep_size", "How much of the WAL that rewinds took out is kept.",
-		"The oldest goes first, the newest stays whatever its size. 0 keeps nothing.",
+	{"quorum.rollback_keep_size", "Sets how much of the WAL that rewinds have discarded is retained.",
+		"The oldest WAL is deleted first. That of the latest rewind is retained regardless of its "
+		"size. 0 retains nothing.",
 	PGC_SIGHUP, GUC_UNIT_MB, NULL, &pgq_rollback_keep_size, NULL, 0, INT_MAX},
-	{"quorum.rollback_keep_age", "How long the WAL that a rewind took out is kept.",
+	{"quorum.rollback_keep_age", "Sets how long the WAL that a rewind has discarded is retained.",
 		"0 keeps it until quorum.rollback_keep_size is reached.",
 	PGC_SIGHUP, GUC_UNIT_MIN, NULL, &pgq_rollback_keep_age, NULL, 0, INT_MAX / 60},
-	{"quorum.keep_slots", "Physical replication slots that outlive a change of the leader.",
-		"Names of slots on the leader that others use, such as backup tools. Every member keeps them.",
+	{"quorum.keep_slots", "Lists physical replication slots that are preserved across leader changes.",
+		"For slots on the leader that other programs use, such as backup tools. Every member "
+		"maintains a copy of them.",
 	PGC_SIGHUP, GUC_LIST_INPUT, &pgq_keep_slots, NULL, NULL, 0, 0},
-	{"quorum.keep_logical_slots", "Logical replication slots outlive a change of the leader.",
-		"From PostgreSQL 17 on. Off: only those that were made with failover = true.",
+	{"quorum.keep_logical_slots", "Preserves logical replication slots across leader changes.",
+		"On PostgreSQL 17 and later, when off, only slots created with failover = true are preserved.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_keep_logical_slots, 0, 0},
-	{"quorum.restore_command", "Gets WAL that the leader has removed out of the archive.",
-		"As restore_command: %f is the name of the file, %p where it is to be put. Empty: a member that was away for too long copies all data again.",
+	{"quorum.restore_command", "Sets the command that fetches WAL from the archive when the leader has removed it.",
+		"As in restore_command, %f is the file name and %p the destination path. If empty, a "
+		"member that was down for too long is cloned.",
 	PGC_SIGHUP, 0, &pgq_restore_command, NULL, NULL, 0, 0},
 	{"quorum.clone_command", "Restores a base backup when this member needs a new copy of the data.",
 		"%p is an empty target directory, %d a target directory with the old data for a delta restore. If the command is empty or fails, pg_basebackup makes the copy.",
 	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_clone_command, NULL, NULL, 0, 0},
-	{"quorum.replay_delay", "A learner replays its WAL so much later than the leader wrote it.",
-		"It has all WAL at once. What was dropped or deleted meanwhile can be brought back from it. 0: no delay.",
+	{"quorum.replay_delay", "Sets the delay with which a learner replays WAL, making it a delayed standby.",
+		"WAL is still received immediately. Data dropped or deleted within the delay can be "
+		"recovered from this member. 0 disables the delay.",
 	PGC_POSTMASTER, GUC_UNIT_S, NULL, &pgq_replay_delay, NULL, 0, 24 * 24 * 3600},
-	{"quorum.http_address", "Where load balancers, probes and monitoring reach this node by HTTP.",
-		"host:port, with commas between several; * for every address of this host. Empty: nowhere.",
+	{"quorum.http_address", "Sets the HTTP addresses for load balancers, health checks and monitoring.",
+		"A comma-separated list of host:port, where * means all addresses of this host. An empty "
+		"string disables HTTP.",
 	PGC_SIGHUP, 0, &pgq_http_address, NULL, NULL, 0, 0},
 	{"quorum.serve_reads", "Offers this member to clients that look for a standby.",
 		"Affects quorum.connect_to = standby and the HTTP health checks for standbys.",
@@ -410,7 +416,7 @@ check_lease_duration(char **value, void **extra, GucSource source)
 	(void) source;
 	if (!parse_lease_duration(*value, &lease_ms, &hint))
 	{
-		GUC_check_errdetail("It is \"auto\", or a time such as 500ms or 2s.");
+		GUC_check_errdetail("The value must be \"auto\", or a time such as 500ms or 2s.");
 		if (hint != NULL)
 			GUC_check_errhint("%s", _(hint));
 		return false;
@@ -469,7 +475,8 @@ check_http_address(char **value, void **extra, GucSource source)
 	(void) source;
 	if (*value == NULL || http_address_parse_list(*value, addresses) >= 0)
 		return true;
-	GUC_check_errdetail("It is host:port, [address]:port for IPv6 or *:port, at most %d of them with commas between them.",
+	GUC_check_errdetail("The value must be a comma-separated list of at most %d entries of the "
+						"form host:port, [address]:port or *:port.",
 						HTTP_ADDRESSES_MAX);
 	return false;
 }
@@ -499,12 +506,12 @@ check_keep_slots(char **value, void **extra, GucSource source)
 		if (length >= NAMEDATALEN ||
 			strspn(slot_name, "abcdefghijklmnopqrstuvwxyz0123456789_") != length)
 		{
-			GUC_check_errdetail("\"%.*s\" is no name of a replication slot.", (int) length, name);
+			GUC_check_errdetail("\"%.*s\" is not a valid replication slot name.", (int) length, name);
 			return false;
 		}
 		if (pgq_slot_name_to_node_id(slot_name) != QUORUM_NO_NODE)
 		{
-			GUC_check_errdetail("\"%s\" is the slot of a member, which is kept anyway.", slot_name);
+			GUC_check_errdetail("\"%s\" is the slot of a member, which is always preserved.", slot_name);
 			return false;
 		}
 		name += length;

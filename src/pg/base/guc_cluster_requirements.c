@@ -109,14 +109,14 @@ check_name_and_address(const ConfigVariable *next, PgqReport *report)
 	if (address[0] == '\0')
 		return report_problem(report, "quorum.address is not set",
 							  "Set quorum.address, for example to '10.0.0.1:6543', and restart.",
-							  "The other nodes reach this one there.");
+							  "Other members use this address to reach this member.");
 	if (!pgq_guc_split_address(address, host, &port))
 		return report_problem(report, "quorum.address is not valid",
 							  "Write host:port, or [address]:port for IPv6, and restart.",
 							  "The address is \"%s\".", address);
 	if (strcmp(host, "0.0.0.0") == 0 || strspn(host, "0:") == strlen(host))
 		return report_problem(report, "quorum.address is not an address that other nodes can reach",
-							  "Name the host as the other nodes know it, and restart.",
+							  "Use a host name or address that the other members can reach, and restart.",
 							  "The host is \"%s\".", host);
 	if (port == pg_port)
 		return report_problem(report, "quorum.address names the port of PostgreSQL",
@@ -180,7 +180,7 @@ check_durability_settings(const ConfigVariable *next, PgqReport *report)
 	if (!pgq_config_get_next_start_bool(next, "fsync", true))
 		return report_problem(report, "fsync is off",
 							  "Set fsync = on, and restart.",
-							  "A node that lets others count on its WAL must have it on disk.");
+							  "A member must flush WAL to disk before it acknowledges the WAL.");
 	if (!pgq_config_get_next_start_bool(next, "full_page_writes", true))
 		return report_problem(report, "full_page_writes is off",
 							  "Set full_page_writes = on, and restart.",
@@ -188,11 +188,11 @@ check_durability_settings(const ConfigVariable *next, PgqReport *report)
 	if (pgq_config_get_next_start_bool(next, "data_sync_retry", false))
 		return report_problem(report, "data_sync_retry is on",
 							  "Set data_sync_retry = off, and restart.",
-							  "After a failed fsync the data on disk is not what the server believes.");
+							  "Retrying a failed fsync can report success although data were lost.");
 	if (!hints)
 		return report_problem(report, "neither wal_log_hints nor data checksums are on",
 							  "Set wal_log_hints = on, or run pg_checksums --enable, and restart.",
-							  "pg_rewind needs one of them to bring a former leader back.");
+							  "pg_rewind needs one of them to rewind a former leader.");
 	return true;
 }
 
@@ -206,7 +206,7 @@ check_replication_settings(const ConfigVariable *next, PgqReport *report)
 	if (pg_strcasecmp(pgq_config_get_next_start_string(next, "wal_level", "replica"), "minimal") == 0)
 		return report_problem(report, "wal_level is too low",
 							  "Set wal_level = replica or logical, and restart.",
-							  "The WAL holds too little for a standby.");
+							  "At this level the WAL lacks information that a standby needs.");
 	if (senders < PGQ_STREAMS_MIN)
 		return report_problem(report, "max_wal_senders is too small",
 							  "Set max_wal_senders to 10 on every node, and restart.",

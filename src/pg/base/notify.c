@@ -91,7 +91,7 @@ pgq_notify_busy(void)
 		on_proc_exit(forget_pid, 0);
 	}
 	snprintf(text, sizeof(text), "EXTEND_TIMEOUT_USEC=" INT64_FORMAT "%s", EXTEND_US,
-			 busy ? "" : "\nSTATUS=Bringing the data of this server back; the server log has more");
+			 busy ? "" : "\nSTATUS=Rewinding or cloning this server; see the server log");
 	busy = true;
 	said_at = now;
 	say(text);

@@ -86,9 +86,10 @@ pgq_passfile_fix_permissions(void)
 		(status.st_mode & S_IRWXO) != 0 || chmod(path, status.st_mode & S_IRWXU) != 0)
 		return;
 	ereport(WARNING,
-			(errmsg("quorum: the file with the password of the members' role was open to its group: its mode is %04o now",
+			(errmsg("quorum: the password file of the replication role was accessible to its "
+					"group: changed its mode to %04o",
 					(unsigned) (status.st_mode & S_IRWXU)),
-			 errdetail("It is \"%s\".", path),
+			 errdetail("The file is \"%s\".", path),
 			 errhint("In Kubernetes, set fsGroupChangePolicy to OnRootMismatch.")));
 }
 

@@ -421,8 +421,8 @@ end_server(pid_t pid)
 	if (MyProcPid != PostmasterPid)
 		proc_exit(0);
 	ereport(LOG,
-			(errmsg("quorum: shut down on request before this node was brought back"),
-			 errdetail("The next start continues it.")));
+			(errmsg("quorum: shut down on request before the rewind or clone was complete"),
+			 errdetail("The operation will continue at the next start.")));
 	proc_exit(0);
 }
 
@@ -459,8 +459,8 @@ pgq_program_lock(const char *file)
 		if (waited % LOCK_SAY_MS == 0)
 		{
 			ereport(LOG,
-					(errmsg("quorum: a program of the last start of this server is still at work"),
-					 errhint("If it does not end, end it: it has the file \"%s\" open.", file)));
+					(errmsg("quorum: a program from the previous start of this server is still running"),
+					 errhint("If it does not exit, terminate it. It has the file \"%s\" open.", file)));
 			end_holders(lock_fd);
 		}
 		pgq_program_pause(POLL_MS);

@@ -56,9 +56,11 @@ pgq_wait_for_listen_address(void)
 	{
 		if (waited % LOG_INTERVAL_MS == 0)
 			ereport(LOG,
-					(errmsg("quorum: waiting for an address: this host has not got \"%s\", which listen_addresses names",
+					(errmsg("quorum: waiting for an address: \"%s\" in listen_addresses is not "
+							"available on this host",
 							missing),
-					 errhint("Bring its network and its name service up, or correct listen_addresses and start this server again.")));
+					 errhint("Bring up the network and name resolution, or correct "
+							 "listen_addresses and start this server again.")));
 		pfree(missing);
 		pgq_program_pause(POLL_MS);
 		missing = find_missing_address();

@@ -115,7 +115,7 @@ pgq_promote(QuorumTerm term, char *why)
 		if (readiness == LOG_BEING_WRITTEN)
 			return true;		/* the core asks again */
 		if (readiness == LOG_NOT_READABLE)
-			return pgq_because(why, "the first segment of a timeline could not be made whole");
+			return pgq_because(why, "the first segment of a timeline could not be completed");
 		if (!prepare_timeline(term, why))
 			return false;
 	}
@@ -328,7 +328,8 @@ guard_check(TimeLineID tli)
 			 to_target ?
 			 errhint("A member of a cluster must not have a recovery target: remove \"recovery_target...\" from its settings.") :
 			 pgq_is_member() ?
-			 errhint("The members of the cluster elect the primary; see quorum.members for what keeps them from it.") :
+			 errhint("The cluster elects its primary. See quorum.members for the reason why no "
+					 "leader is elected.") :
 			 errhint(PGQ_INDEPENDENT_HINT)));
 
 	/* the postmaster takes it for a failed startup, exits, and comes back as a standby */

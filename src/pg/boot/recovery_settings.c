@@ -60,7 +60,7 @@ pgq_recovery_settings_init(void)
 		ereport(LOG,
 				(errmsg("quorum: \"%s\" is %d instead of %d", pgq_recovery_settings[i],
 						needed[i], in_force(i)),
-				 errdetail("A standby must not have less than the server whose WAL it reads.")));
+				 errdetail("On a standby, this setting must be at least as high as on the primary.")));
 		snprintf(value, sizeof(value), "%d", needed[i]);
 		SetConfigOption(pgq_recovery_settings[i], value, PGC_POSTMASTER, PGC_S_OVERRIDE);
 	}
@@ -82,7 +82,7 @@ on_replay_stopped(const char *message)
 	if (!pgq_is_member() || !is_too_small())
 		return;
 	pgq_wait_for_lower_id_voters_to_restart();
-	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL asks for larger settings");
+	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL requires higher settings");
 }
 
 static bool

@@ -60,7 +60,7 @@ on_origin_slots_exhausted(const char *message)
 	if (!pgq_file_replace(CAPACITY_FILE, text, strlen(text)))
 		return;
 	pgq_wait_for_lower_id_voters_to_restart();
-	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL has more replication origins than this server has places for");
+	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL has more replication origins than this server can track");
 }
 
 /*
@@ -86,7 +86,7 @@ pgq_raise_replication_origin_limit_if_needed(void)
 		return;
 	ereport(LOG,
 			(errmsg("quorum: \"%s\" is %d instead of %d", PGQ_ORIGINS_SETTING, needed, current_origin_capacity()),
-			 errdetail("The WAL has more replication origins.")));
+			 errdetail("The WAL uses more replication origins than the configured value allows.")));
 	snprintf(text, sizeof(text), "%d", needed);
 	SetConfigOption(PGQ_ORIGINS_SETTING, text, PGC_POSTMASTER, PGC_S_OVERRIDE);
 }

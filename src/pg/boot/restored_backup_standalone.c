@@ -98,9 +98,9 @@ pgq_restored_detect_and_adjust_membership(PgqMembership membership, QuorumHardSt
 	}
 	if (!convert_to_standalone())
 		ereport(FATAL,
-				(errmsg("quorum: could not make an ordinary server of a restored member"),
-				 errdetail("The log says above which file could not be changed."),
-				 errhint("The data directory must be writable, and have some room.")));
+				(errmsg("quorum: could not convert a restored member into a standalone server"),
+				 errdetail("An earlier log message names the file that could not be changed."),
+				 errhint("The data directory must be writable and have free disk space.")));
 	log_standalone_conversion();
 	(void) pgq_restored_is_standalone_copy(reason);
 	return PGQ_NO_MEMBER;
@@ -130,7 +130,7 @@ persist_recovering_flag(QuorumHardState *hard)
 		ereport(FATAL,
 				(errmsg("quorum: the data of this member come from a backup, and its state could not be written")));
 	ereport(LOG,
-			(errmsg("quorum: the data of this member come from a backup: it does not vote before it has caught up")));
+			(errmsg("quorum: this member was restored from a backup, and will not vote until it has caught up")));
 }
 
 static bool
@@ -281,10 +281,15 @@ log_standalone_conversion(void)
 	bool		archives = XLogArchiveMode != ARCHIVE_MODE_OFF;
 
 	ereport(LOG,
-			(errmsg("quorum: this server is a copy, restored from a backup of a member: it becomes an ordinary primary, and belongs to no cluster"),
+			(errmsg("quorum: this server was restored from a backup of a member, and starts as a "
+					"standalone primary"),
 			 archives ? 0 :
-			 errdetail("archive_mode is off, so that it does not write into the archive of the cluster. max_logical_replication_workers is 0, so that it takes nothing from the publishers of the cluster."),
-			 errhint("Turn both on again when the cluster is gone for good, or archive_mode when this server has an archive of its own. When it accepts writes, \"SELECT quorum.bootstrap()\" makes a new cluster of it.")));
+			 errdetail("archive_mode is off, so that the server does not write to the archive of "
+					   "the cluster. max_logical_replication_workers is 0, so that its "
+					   "subscriptions do not consume changes meant for the cluster."),
+			 errhint("Enable both again if the original cluster is permanently gone, or only "
+					 "archive_mode if this server has its own archive. When the server accepts "
+					 "writes, \"SELECT quorum.bootstrap()\" creates a new cluster from it.")));
 }
 
 /* ---- after the conversion ---------------------------------------------------------------- */

@@ -190,7 +190,7 @@ pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event)
 		case XACT_EVENT_PRE_PREPARE:
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("cannot PREPARE a transaction that has changed common settings")));
+					 errmsg("cannot PREPARE a transaction that has changed cluster-wide settings")));
 			break;
 		case XACT_EVENT_ABORT:
 			tables_changed = false;
@@ -219,7 +219,7 @@ static void
 append_query_rows(StringInfo payload, const char *query, const QuorumView *members)
 {
 	if (SPI_execute(query, true, 0) != SPI_OK_SELECT)
-		elog(ERROR, "could not read common settings");
+		elog(ERROR, "could not read cluster-wide settings");
 	for (uint64 i = 0; i < SPI_processed; i++)
 	{
 		HeapTuple	row = SPI_tuptable->vals[i];
@@ -275,7 +275,7 @@ build_payload_from_tables(void)
 	if (payload.len >= PGQ_BROADCAST_PAYLOAD_SIZE)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("common settings take more than %d bytes", PGQ_BROADCAST_PAYLOAD_SIZE)));
+				 errmsg("cluster-wide settings exceed the limit of %d bytes", PGQ_BROADCAST_PAYLOAD_SIZE)));
 	return payload.data;
 }
 
@@ -378,9 +378,9 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
 		LWLockReleaseAll();
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("quorum: this server could not take what all members have in common"),
+				 errmsg("quorum: this server could not apply the cluster-wide configuration"),
 				 errdetail("%s.", error->message),
-				 errhint("It takes that when it starts again.")));
+				 errhint("The server will apply it at the next start.")));
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);

@@ -80,7 +80,9 @@ require_trusted_tables(void)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("table quorum.%s does not belong to a superuser and to the extension pg_quorum", tables[i]),
 					 errdetail("Its owner could run commands as a superuser here."),
-					 errhint("DROP EXTENSION pg_quorum, then CREATE EXTENSION pg_quorum, makes the tables anew. Common settings come back; leases and values of quorum.config do not.")));
+					 errhint("Run DROP EXTENSION pg_quorum and CREATE EXTENSION pg_quorum to "
+							 "recreate the tables. Cluster-wide settings are restored; application "
+							 "locks and the values in quorum.config are not.")));
 	}
 }
 
@@ -100,9 +102,11 @@ pgq_broadcast_require_home_database(void)
 	if (name != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("what all members have in common is in database \"%s\"", name),
-				 errdetail("From here every member would lose its common settings and access rules."),
-				 errhint("Connect to that database for this change, with \"-d %s\" for example. If the extension is not there any more, create it first.", name)));
+				 errmsg("the cluster-wide configuration is stored in database \"%s\"", name),
+				 errdetail("A change from this database would discard the cluster-wide settings "
+						   "and access rules on every member."),
+				 errhint("Connect to that database, for example with \"-d %s\". If the extension "
+						 "was dropped there, create it first.", name)));
 	require_trusted_tables();
 }
 
@@ -118,7 +122,7 @@ execute_with_item(const char *statement, const PgqBroadcastItem *item)
 	CStringGetTextDatum(item->version), CStringGetTextDatum(item->value)};
 
 	if (SPI_execute_with_args(statement, 4, types, values, NULL, false, 0) < 0)
-		elog(ERROR, "could not compare common settings");
+		elog(ERROR, "could not compare cluster-wide settings");
 	return SPI_processed;
 }
 
@@ -204,7 +208,7 @@ pgq_broadcast_restore_missing_rows(void)
 	{
 		if (SPI_execute("LOCK TABLE quorum.setting_values, quorum.hba_rules"
 						" IN SHARE ROW EXCLUSIVE MODE", false, 0) < 0)
-			elog(ERROR, "could not lock common settings");
+			elog(ERROR, "could not lock cluster-wide settings");
 		(void) for_each_missing_item(insert_item_row);
 	}
 	(void) SPI_finish();

@@ -56,16 +56,17 @@ pgq_check_archive(PgqReportFinding report)
 	check_backup_after_archive_change(report, &archived);
 	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
 		archived.command_hash != pgq_archive_command_hash())
-		report("warning", "After a change of the leader WAL would go elsewhere, and a restore would end there.",
-			   "Set archive_command or archive_library alike on every member.",
-			   "the leader archives with another command than this server would");
+		report("warning", "After a leader change, WAL would go to another archive, and "
+						  "point-in-time recovery would stop at that change.",
+			   "Use the same archive_command or archive_library on every member.",
+			   "the archive command of this server differs from the leader's");
 	if ((!RecoveryInProgress() || XLogArchivingAlways()) && check_archiver_failure(report))
 		return;
 	if (archived.lsn == InvalidXLogRecPtr)
 	{
-		report("warning", "A leader with archive_mode = on says so within a second.",
-			   "Set archive_mode and archive_command alike on every member.",
-			   "it is not known how far the WAL archive has come");
+		report("warning", "A leader with archive_mode = on reports its progress within a second.",
+			   "Use the same archive_mode and archive_command on every member.",
+			   "the progress of WAL archiving is unknown");
 		return;
 	}
 	behind = (int64) (end - Min(archived.lsn, end));
@@ -73,10 +74,10 @@ pgq_check_archive(PgqReportFinding report)
 			 LSN_FORMAT_ARGS(archived.lsn), behind / (1024 * 1024));
 	if (pgq_archive_is_behind())
 		report("warning", psprintf("%s%s", detail, disk_full_forecast_text(false)),
-			   "See pg_stat_archiver on the leader, and how long one file takes.",
+			   "Check pg_stat_archiver on the leader, and the time needed to archive one file.",
 			   "the WAL archive is behind");
 	else if (!check_stale_open_segment(report))
-		report("ok", detail, NULL, "the WAL archive follows");
+		report("ok", detail, NULL, "the WAL archive is up to date");
 }
 
 /*
@@ -115,7 +116,8 @@ disk_full_forecast_text(bool fails)
 
 	if (!pgq_format_time_until(pgq_archive_secs_until_disk_full(), when, sizeof(when)))
 		return "";
-	return psprintf(" The disk of this server is full %s%s. Then another member leads, and the archive lacks WAL.",
+	return psprintf(" The disk of this server will be full %s%s. Another member will then take "
+					"over, and the archive will lack WAL.",
 					when, fails ? "" : " at the earliest");
 }
 
@@ -133,8 +135,10 @@ check_archiver_failure(PgqReportFinding report)
 			 archiver->last_archived_timestamp == 0 ? "nothing was archived before" :
 			 psprintf("\"%s\" was archived last", archiver->last_archived_wal));
 	report("error", psprintf("%s%s", detail, disk_full_forecast_text(true)),
-		   "The server log says why. An archive must accept a file that it has already with the same contents. Until it works members keep WAL, and a restore ends there.",
-		   "the WAL archive does not take \"%s\"", archiver->last_failed_wal);
+		   "See the server log for the cause. The archive command must succeed for a file that is "
+		   "already archived with the same contents. Until archiving works, the members retain "
+		   "WAL, and a restore cannot go past this file.",
+		   "WAL archiving fails for \"%s\"", archiver->last_failed_wal);
 	return true;
 }
 
@@ -162,7 +166,9 @@ check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 			 LSN_FORMAT_ARGS(archived->hole_from), LSN_FORMAT_ARGS(archived->hole_to),
 			 timestamptz_to_str(archived->hole_since));
 	report("error", detail,
-		   add_standby_backup_hint("Bring back the member that led then, or make a new base backup: older ones cannot be restored beyond that point."),
+		   add_standby_backup_hint("Start the member that was the leader at that time, or take a "
+								   "new base backup: older backups cannot be restored beyond that "
+								   "point."),
 		   "the WAL archive is incomplete");
 }
 
@@ -181,8 +187,8 @@ check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgr
 	snprintf(detail, sizeof(detail), "WAL from %X/%X on was archived with another archive_command than before, since %s.",
 			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
 	report("warning", detail,
-		   add_standby_backup_hint("Make a base backup: a restore of an older one may need both archives."),
-		   "there is no base backup from after the change of the WAL archive");
+		   add_standby_backup_hint("Take a base backup: restoring an older one may need both archives."),
+		   "no base backup has been taken since the WAL archive was changed");
 }
 
 /*
@@ -249,15 +255,16 @@ pgq_check_inactive_nonmember_slots(PgqReportFinding report)
 			(RecoveryInProgress() && pgq_guc_is_in_keep_slots(name)))
 			continue;
 		drop = psprintf("SELECT pg_drop_replication_slot('%s')", name);
-		snprintf(detail, sizeof(detail), "It keeps WAL from %X/%X on, " INT64_FORMAT " MB.%s%s%s",
+		snprintf(detail, sizeof(detail), "It retains WAL from %X/%X on, " INT64_FORMAT " MB.%s%s%s",
 				 LSN_FORMAT_ARGS(from), (int64) (end - from) / (1024 * 1024),
-				 soon ? " The disk has no room for more " : "", soon ? when : "",
-				 soon ? ": then this WAL is removed." : "");
+				 soon ? " The disk will be full " : "", soon ? when : "",
+				 soon ? ": this WAL will then be removed." : "");
 		report("warning", detail,
 			   logical && !leftover ?
 			   psprintf("Start its subscriber, or drop it: %s", drop) : logical ?
 			   psprintf("Its subscriber continues with the leader, and with hot_standby_feedback it keeps VACUUM there from cleaning the system catalogs. Drop it here: %s", drop) :
-			   psprintf("If its user streams from the leader, name it in quorum.keep_slots. Else drop it here: %s", drop),
-			   "slot \"%s\" keeps WAL on this node, and is not in use", name);
+			   psprintf("If its consumer streams from the leader, add it to quorum.keep_slots. "
+						"Otherwise drop it here: %s", drop),
+			   "slot \"%s\" is not in use, but retains WAL on this member", name);
 	}
 }

@@ -96,7 +96,7 @@ check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_f
 
 	if (path == NULL || path[0] == '\0' || !read_certificate_validity(path, is_ca_file, &validity))
 		return;
-	snprintf(detail, sizeof(detail), "It is the file of %s.", setting);
+	snprintf(detail, sizeof(detail), "The file is set by %s.", setting);
 	if (validity.remaining_s < 0)
 		report("error", detail, "Replace the file, and reload the server.",
 			   "the certificate \"%s\" has expired", path);
@@ -108,7 +108,7 @@ check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_f
 			   validity.remaining_s / SECONDS_PER_DAY,
 			   validity.remaining_s < 2 * SECONDS_PER_DAY ? "hours" : "days");
 	else
-		report("ok", detail, NULL, "the certificate \"%s\" is valid for " INT64_FORMAT " days more", path,
+		report("ok", detail, NULL, "the certificate \"%s\" is valid for " INT64_FORMAT " more days", path,
 			   validity.remaining_s / SECONDS_PER_DAY);
 }
 
@@ -125,7 +125,7 @@ check_file_changed_since_reload(PgqReportFinding report, const char *path, const
 	if (path == NULL || path[0] == '\0' || stat(path, &file) != 0 ||
 		time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000 <= PgReloadTime)
 		return;
-	snprintf(detail, sizeof(detail), "It is the file of %s.", setting);
+	snprintf(detail, sizeof(detail), "The file is set by %s.", setting);
 	report("warning", detail, "Reload the server.",
 		   "the file \"%s\" was replaced, and is not in use yet", path);
 }
@@ -243,7 +243,7 @@ check_key_is_not_in_backups(PgqReportFinding report, const char *path, const cha
 		!(is_absolute_path(path) ? path_is_prefix_of_path(DataDir, path) :
 		  path_is_relative_and_below_cwd(path)))
 		return;
-	report("warning", psprintf("It is the file of %s, in the data directory.", setting),
+	report("warning", psprintf("The file is set by %s, and is in the data directory.", setting),
 		   "Move it out of the data directory, and change the setting.",
 		   "every base backup contains the private key \"%s\"", path);
 }

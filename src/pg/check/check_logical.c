@@ -59,9 +59,9 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 			lacking = pgq_switchover_find_target_if_all_lack_slots(view, member->member.name);
 	}
 	if (lacking != NULL)
-		report("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
+		report("warning", psprintf("It is the preferred leader, but failback waits until it has a copy of %s.",
 								   pgq_failover_slots_missing_names(lacking->slots)),
-			   "A new slot is ready within seconds. If nobody needs the slot, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
+			   "A new slot is ready within seconds. If the slot is unused, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
 			   "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
 }
 
@@ -94,7 +94,7 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else
 		report("warning", SLOT_AT_RISK_DETAIL,
-			   "A new slot is ready within seconds. A rewound or cloned member may have to wait until the consumer advances. Otherwise look for \"could not copy logical replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
+			   "A new slot is ready within seconds. A rewound or cloned member may have to wait until the consumer advances. Otherwise look for \"could not copy logical replication slot\" in the logs of the standbys, or drop the slot if it is unused.",
 			   "no standby has logical replication slot %s yet", missing);
 	check_preferred_member_has_slots(report, view);
 }

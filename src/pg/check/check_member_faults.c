@@ -115,7 +115,7 @@ check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
 	{
 		if (pgq_damage_get_detail_if_recorded(kind, detail) &&
 			(kind != PGQ_DAMAGE_DATABASE_FILE || !pgq_inspection_found_damage()))
-			report("error", "It leads only if no sound member can.", pgq_damage_repair_hint(kind),
+			report("error", "It becomes the leader only if no undamaged member can.", pgq_damage_repair_hint(kind),
 				   "%s is damaged (%s): %s", self->member.name, pgq_damage_kind_name(kind), detail);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -134,18 +134,18 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
 	char		description[2 * QUORUM_REASON_SIZE];
 	char		cause[QUORUM_REASON_SIZE] = "";
 	bool		is_limit = (flags & QUORUM_DEGRADED_SEVERE) == QUORUM_DEGRADED_LIMIT;
-	const char *detail = !member->is_leader ? "Members that lack less lead first." :
-		is_limit ? "Another leader would do no better." :
-		"Another member leads as soon as one is ready that does not lack it.";
+	const char *detail = !member->is_leader ? "Members with fewer problems are preferred in an election." :
+		is_limit ? "A leader change would not help." :
+		"The leader will hand over as soon as a member without this problem is ready.";
 
 	quorum_lacks_text(flags, description, sizeof(description));
 	if (member->is_self)
 		pgq_health_describe_worst_fault_cause(flags, cause);
 	report((flags & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
 		   cause[0] != '\0' ? psprintf("Cause: %s. %s", cause, detail) : detail,
-		   is_limit ? NULL : "Its server log says more.",
-		   member->is_leader ? "%s leads, and clients miss something: %s" :
-		   "clients would miss something if %s led: %s", member->member.name, description);
+		   is_limit ? NULL : "See its server log for details.",
+		   member->is_leader ? "%s is the leader, but cannot serve clients fully: %s" :
+		   "%s could not serve clients fully as the leader: %s", member->member.name, description);
 }
 
 /*
@@ -206,12 +206,13 @@ pgq_check_duplicate_members_and_secrets(PgqReportFinding report, const QuorumVie
 		const char *name = view->members[i].member.name;
 
 		if (pgq_member_is_claimed_by_two_servers(view, &view->members[i]))
-			report("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
-				   "Stop the copy. Then restart the other one if it is refused, too.",
+			report("error", "One of them is a copy, possibly of the whole machine. The server log "
+							"shows its address.",
+				   "Stop the copy. Then restart the original if it is also refused.",
 				   PGQ_DUPLICATE_ID_TEXT " %s", name);
 		if (has_mismatched_secret(view, i))
 			report("error", "This server will refuse its next connection.",
-				   "Correct the files with the secret, and reload.", "%s has another secret", name);
+				   "Use the same secret file on all members, and reload.", "%s has another secret", name);
 	}
 }
 

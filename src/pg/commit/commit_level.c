@@ -33,14 +33,15 @@ static int	max_lag_kb = 16 * 1024;
 void
 pgq_commit_level_init(void)
 {
-	DefineCustomEnumVariable("quorum.commit", "What an acknowledged commit is worth.",
-							 "quorum: a quorum of the voters holds it; async: the leader holds it, "
-							 "and a failover takes back at most quorum.max_lag.",
+	DefineCustomEnumVariable("quorum.commit", "Sets the durability of an acknowledged commit.",
+							 "With \"quorum\", a quorum of the voters has flushed it. With "
+							 "\"async\", only the leader has, and a failover can lose up to "
+							 "quorum.max_lag.",
 							 &commit_level, COMMIT_QUORUM, levels, PGC_SUSET, 0,
 							 NULL, NULL, NULL);
 	DefineCustomIntVariable("quorum.max_lag",
-							"How far the quorum may be behind an asynchronous commit.",
-							"The most WAL that a failover takes back of what was acknowledged.",
+							"Sets how far the quorum may lag behind an asynchronous commit.",
+							"This is the maximum amount of acknowledged WAL that a failover can lose.",
 							&max_lag_kb, 16 * 1024, 0, MAX_KILOBYTES, PGC_SUSET, GUC_UNIT_KB,
 							NULL, NULL, NULL);
 }

@@ -335,7 +335,7 @@ cut_connection(const char *reason)
 			(TransactionIdIsValid(xid) ?
 			 errmsg("connection cut, outcome of transaction %u unknown", xid) :
 			 errmsg("connection cut, outcome of prepared transaction \"%s\" unknown", prepared_gid),
-			 errdetail_internal("It is committed here, but the quorum is not known to hold it. %s",
+			 errdetail_internal("The transaction is committed locally, but a quorum has not confirmed it. %s",
 								reason)));
 	InterruptPending = true;
 	ProcDiePending = true;

@@ -377,8 +377,10 @@ refuse_commit(bool prepared)
 			 errmsg("this node does not lead its cluster: commit refused"),
 			 errdetail_internal("%s", pgq_gate_refusal_reason()),
 			 prepared ?
-			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write; the transaction stays prepared.") :
-			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write; the transaction was rolled back.")));
+			 errhint("Reconnect with a connection string that lists all members and has "
+					 "target_session_attrs=read-write; the transaction stays prepared.") :
+			 errhint("Reconnect with a connection string that lists all members and has "
+					 "target_session_attrs=read-write; the transaction was rolled back.")));
 }
 
 /*

@@ -235,7 +235,8 @@ refuse(const char *what)
 			 errmsg("terminating connection: this node does not lead its cluster: %s refused", what) :
 			 errmsg("this node does not lead its cluster: %s refused", what),
 			 errdetail_internal("%s", pgq_gate_refusal_reason()),
-			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write.")));
+			 errhint("Reconnect with a connection string that lists all members and has "
+					 "target_session_attrs=read-write.")));
 }
 
 /*

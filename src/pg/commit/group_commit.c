@@ -143,8 +143,8 @@ pgq_group_commit_init(void)
 
 	pgq_shmem_register_block(&block);
 	DefineCustomBoolVariable("quorum.gather_commits",
-							 "Commits of clients that come back together share one flush.",
-							 "Only where early WAL is worth it.",
+							 "Lets concurrent commits share one WAL flush.",
+							 "Applies only while WAL is sent to standbys before it is flushed locally.",
 							 &gather_commits, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
 }
 

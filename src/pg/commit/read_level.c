@@ -52,13 +52,13 @@ int			pgq_read_timeout = 5000;
 void
 pgq_read_level_init(void)
 {
-	DefineCustomEnumVariable("quorum.read_consistency", "How sure a read is of being the newest.",
-							 "local: what is here; lease: this node leads, by its lease; committed: "
-							 "on a standby, what no failover takes back; quorum: a majority has "
-							 "confirmed it after the read.",
+	DefineCustomEnumVariable("quorum.read_consistency", "Sets the consistency guarantee for reads.",
+							 "\"local\" reads without a check. \"lease\" requires a valid leader "
+							 "lease. \"committed\" on a standby reads only what no failover can "
+							 "discard. \"quorum\" has a majority confirm the read.",
 							 &read_consistency, READ_LEASE, levels, PGC_USERSET, 0,
 							 NULL, NULL, NULL);
-	DefineCustomIntVariable("quorum.read_timeout", "How long a read waits to be confirmed.",
+	DefineCustomIntVariable("quorum.read_timeout", "Sets the maximum time that a read waits for confirmation.",
 							"For quorum.read_consistency = committed or quorum.",
 							&pgq_read_timeout, 5000, 1, TIMEOUT_MS_MAX, PGC_USERSET, GUC_UNIT_MS,
 							NULL, NULL, NULL);
@@ -86,9 +86,10 @@ give_up(bool standby)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("the read was not confirmed within %d ms", pgq_read_timeout),
 			 standby ?
-			 errdetail("What it saw is not known to be held by the quorum.") :
-			 errdetail("No majority of the voters has answered since."),
-			 errhint("Try again, or see quorum.status; quorum.read_consistency and quorum.read_timeout say what a read waits for.")));
+			 errdetail("A quorum has not confirmed the data that the statement read.") :
+			 errdetail("No majority of the voters has responded since the read."),
+			 errhint("Try again, or see quorum.status. The wait is controlled by "
+					 "quorum.read_consistency and quorum.read_timeout.")));
 }
 
 /* Whether its gate is open or not: a majority goes by this leader. */

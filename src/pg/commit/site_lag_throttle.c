@@ -46,13 +46,14 @@ pgq_site_lag_init(void)
 	static const PgqBlock block = {"pg_quorum site lag", &shared, sizeof(*shared), 0, init_shared_state};
 
 	DefineCustomIntVariable("quorum.site_max_lag",
-							"Commits wait while another site is further behind.",
-							"The most that the loss of the leader's site costs.  0: no bound.",
+							"Makes commits wait while another site lags by more than this.",
+							"This limits the data loss (RPO) if the leader's site is lost.  0 disables the limit.",
 							&pgq_site_max_lag, 0, 0, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("quorum.site_lag_timeout",
-							"Commits no longer wait for a site that got no WAL for so long.",
-							"Until it has caught up.  0: they wait for ever.",
+							"Sets how long commits wait for a site that receives no WAL.",
+							"After this time, commits ignore the site until it has caught up.  0 "
+							"waits indefinitely.",
 							&pgq_site_lag_timeout, 10000, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 	pgq_shmem_register_block(&block);

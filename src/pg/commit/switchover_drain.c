@@ -376,7 +376,8 @@ pgq_drain_terminate_self_if_draining(void)
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),
 			 errmsg("terminating connection: the leader of this cluster is about to change"),
-			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write.")));
+			 errhint("Reconnect with a connection string that lists all members and has "
+					 "target_session_attrs=read-write.")));
 }
 
 /*

@@ -44,7 +44,8 @@ pgq_full_disk_wait_for_space(int64 needed_bytes)
 			break;
 		if (waited % LOG_INTERVAL_MS == 0)
 			ereport(LOG,
-					(errmsg("quorum: waiting for room on the disk to bring this node back: " INT64_FORMAT " MB are free, up to " INT64_FORMAT " MB are needed",
+					(errmsg("quorum: waiting for disk space to rewind or clone this member: "
+							INT64_FORMAT " MB are free, up to " INT64_FORMAT " MB are needed",
 							free_bytes / (1024 * 1024), max_needed / (1024 * 1024))));
 	}
 }

@@ -74,7 +74,7 @@ pgq_linked_arguments(PgqCloneLinks *linked, const char **arguments, int *count, 
 	const PgqLink *wal;
 
 	if (!pgq_linked_read_note(&ours))
-		return pgq_because(why, "what lies outside of the data directory is not known");
+		return pgq_because(why, "the locations of its tablespaces and WAL are unknown");
 	places->count = 0;
 	places->overflow = theirs->overflow;
 	for (int i = 0; i < theirs->count; i++)
@@ -122,10 +122,10 @@ static bool
 has_place(const PgqLink *leader_link, char *why)
 {
 	if (mkdir(leader_link->path, pg_dir_create_mode) != 0 && errno != EEXIST)
-		return pgq_because(why, "tablespace %s belongs at \"%.80s\", which cannot be made: %s",
+		return pgq_because(why, "tablespace %s belongs at \"%.80s\", which cannot be created: %s",
 						   leader_link->name, leader_link->path, strerror(errno));
 	if (is_in(leader_link->path, TABLESPACE_VERSION_DIRECTORY))
-		return pgq_because(why, "tablespace %s belongs at \"%.80s\", where other data are",
+		return pgq_because(why, "tablespace %s belongs at \"%.80s\", which contains other data",
 						   leader_link->name, leader_link->path);
 	return true;
 }

@@ -87,7 +87,7 @@ pgq_parking_possible(char *why)
 		ssize_t		length = readlink(name, target, sizeof(target));
 
 		if (length > 0 && target[0] != '/' && realpath(name, target) == NULL)
-			snprintf(why, QUORUM_REASON_SIZE, "\"%s\" in its data directory is a link that leads nowhere", name);
+			snprintf(why, QUORUM_REASON_SIZE, "\"%s\" in its data directory is a dangling symbolic link", name);
 		else if (length < 0 && is_mount_point(name))
 			snprintf(why, QUORUM_REASON_SIZE, "\"%s\" in its data directory is a mount point", name);
 		else
@@ -173,8 +173,8 @@ pgq_parking_save(XLogRecPtr from, XLogRecPtr to)
 	if (save(PGQ_PARKED_WAL, from, to))
 		return true;
 	ereport(LOG,
-			(errmsg("quorum: the WAL of this node could not be kept"),
-			 errdetail("A rewind that is interrupted becomes a clone.")));
+			(errmsg("quorum: could not save a copy of the WAL before the rewind"),
+			 errdetail("If the rewind is interrupted, this member will have to be cloned.")));
 	return save(PGQ_PARKED_WAL, PG_UINT64_MAX, 0);
 }
 
@@ -185,7 +185,7 @@ pgq_parking_save_end(XLogRecPtr from, XLogRecPtr to)
 		return;
 	(void) pgq_file_remove(PGQ_PARKED_END);
 	ereport(WARNING,
-			(errmsg("quorum: there is no room to keep the commits that only this node has"),
+			(errmsg("quorum: not enough disk space to save the commits that only this member has"),
 			 errdetail("The rewind removes them, and quorum.rollbacks will not show them.")));
 }
 

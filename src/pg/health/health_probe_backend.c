@@ -114,11 +114,11 @@ test_file_creation(void)
 	errno = (int) error;
 	if (error != 0 && before == 0)
 		ereport(WARNING,
-				(errmsg("quorum: no file can be made in the data directory: %m"),
-				 errdetail("A leader in this state hands its term over to a member where that works."),
-				 errhint("See quotas, inodes, and whether the file system has become read-only.")));
+				(errmsg("quorum: could not create a file in the data directory: %m"),
+				 errdetail("A leader in this state hands over to a member that can create files."),
+				 errhint("Check quotas, free inodes, and whether the file system has become read-only.")));
 	else if (error == 0 && before != 0)
-		ereport(NOTICE, (errmsg("quorum: files can be made in the data directory again")));
+		ereport(NOTICE, (errmsg("quorum: files can be created in the data directory again")));
 }
 
 /*
@@ -132,7 +132,8 @@ pgq_health_run_tests_and_exit_if_probe(void)
 {
 	if (pgq_health_shared == NULL || !pgq_health_is_probe_session())
 		return;
-	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
+	ereport(DEBUG1, (errmsg_internal("quorum: this server accepts the health check connection of "
+									 "its quorum worker")));
 	test_file_creation();
 	pgq_damage_update_from_startup_files();
 	pgq_inspection_request_if_db_dir_missing(

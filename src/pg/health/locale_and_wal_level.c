@@ -136,7 +136,7 @@ pgq_health_check_wal_level_and_locales(void)
 		ereport(WARNING,
 				(errmsg("quorum: database \"%s\" cannot be opened on this host: it has no locale \"%s\"",
 						unusable, locale),
-				 errdetail("Other members lead before this one."),
+				 errdetail("Other members are preferred in an election."),
 				 errhint("Install the locale, as on the host of the leader, and restart this server.")));
 }
 

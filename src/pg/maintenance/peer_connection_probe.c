@@ -268,7 +268,7 @@ publish_probe_result(const PgqProbeResult *result)
 	if (result->backup_blocker[0] != '\0' &&
 		strcmp(result->backup_blocker, last.backup_blocker) != 0)
 		ereport(LOG,
-				(errmsg("quorum: no other node could copy this one: %s", result->backup_blocker)));
+				(errmsg("quorum: no other member could be cloned from this one: %s", result->backup_blocker)));
 }
 
 /* Copy the latest probe result, and return true if that probe started at or after requested_at. */

@@ -57,8 +57,8 @@ force_crash_restart(const char *reason, const char *problem)
 	crash_restart_pending = true;
 	ereport(LOG,
 			(errmsg("quorum: restarting as a standby: %s", reason),
-			 errdetail("This server could not start again, and continues as it is: %s.", problem),
-			 errhint("Correct that, and reload, before this server is restarted.")));
+			 errdetail("This server keeps running, because it would fail to start again: %s.", problem),
+			 errhint("Correct the problem and reload before this server is restarted.")));
 	if (MyProcPid != pgq_shared->worker_pid)
 		_exit(2);
 }

@@ -123,7 +123,7 @@ pgq_preflight_check_binary(char *problem)
 	if (!get_installed_version(&installed))
 		return pgq_because(problem, "the installed program \"postgres\" does not run");
 	if (installed.major != running.major)
-		return pgq_because(problem, "PostgreSQL %d is installed, the data are of %d", installed.major,
+		return pgq_because(problem, "PostgreSQL %d is installed, but the data directory is of version %d", installed.major,
 						   running.major);
 	if (first_compatible_minor(&running, &installed) == installed.minor)
 		return true;

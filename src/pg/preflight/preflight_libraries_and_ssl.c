@@ -92,7 +92,7 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 		ListCell   *cell;
 
 		if (!SplitDirectoriesString(list, ',', &names))
-			return pgq_because(problem, "%s is no list of names", lists[i]);
+			return pgq_because(problem, "%s is not a valid list of names", lists[i]);
 		foreach(cell, names)
 		{
 			const char *name = lfirst(cell);

@@ -75,7 +75,7 @@ check_membership_settings(const ConfigVariable *settings, char *problem)
 	PgqReport	report;
 
 	if (strstr(libraries, "pg_quorum") == NULL)
-		return pgq_because(problem, "shared_preload_libraries is \"%.60s\", which would make it no member",
+		return pgq_because(problem, "shared_preload_libraries is \"%.60s\", which does not include pg_quorum",
 						   libraries);
 	if (pgq_guc_next_start_allows_membership(settings, &report))
 		return true;
@@ -156,11 +156,11 @@ check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 
 	/* PostgreSQL accepts a numeric group ID without looking it up. */
 	if (group[strspn(group, "0123456789")] != '\0' && getgrnam(group) == NULL)
-		return pgq_because(problem, "unix_socket_group is \"%.60s\", which this host has not", group);
+		return pgq_because(problem, "unix_socket_group is \"%.60s\", which does not exist on this host", group);
 
 	/* This catches 777 written without the leading 0, which is read as decimal. */
 	if ((mode & S_IWUSR) == 0)
-		return pgq_because(problem, "unix_socket_permissions is %04o, which would let no local client in",
+		return pgq_because(problem, "unix_socket_permissions is %04o, which would reject all local clients",
 						   (unsigned) mode);
 	(void) SplitDirectoriesString(directory_list, ',', &directories);
 	foreach(cell, directories)
@@ -185,7 +185,7 @@ check_listen_addresses(const ConfigVariable *settings, char *problem)
 
 	if (missing == NULL)
 		return true;
-	return pgq_because(problem, "listen_addresses names \"%.60s\", which this host has not",
+	return pgq_because(problem, "listen_addresses names \"%.60s\", which is not an address of this host",
 					   missing);
 }
 
@@ -289,7 +289,7 @@ check_log_file_writable(const ConfigVariable *settings, char *problem)
 	snprintf(path, sizeof(path), "%s/%s", directory, name);
 	if (pattern[0] == '\0' || access(path, W_OK) == 0 || errno == ENOENT)
 		return true;
-	return pgq_because(problem, "the log would be \"%.80s\": %s", path, strerror(errno));
+	return pgq_because(problem, "the log file would be \"%.80s\": %s", path, strerror(errno));
 }
 
 /*
@@ -360,7 +360,7 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 	needed = now + (long) ceil(extra_bytes / size);
 	if (needed <= available)
 		return true;
-	return pgq_because(problem, "huge_pages is on, and of %ld pages this host has %ld", needed,
+	return pgq_because(problem, "huge_pages is on and %ld pages are needed, but this host has %ld", needed,
 					   Max(available, 0));
 }
 

@@ -303,7 +303,7 @@ revert_settings(const char *reason)
 	error = pgq_try_catch(swap_auto_conf_settings, &lines);
 	if (error != NULL)
 		ereport(WARNING,
-				(errmsg("quorum: this server cannot go back to its settings from before the restart"),
+				(errmsg("quorum: this server cannot revert to its settings from before the restart"),
 				 errdetail("%s.", error->message)));
 	if (error != NULL || !write_fallback_file(&saved.step, FALLBACK_REVERTED, lines.old_values))
 		return false;
@@ -313,7 +313,7 @@ revert_settings(const char *reason)
 		appendStringInfo(&names, "%s%s = %s", names.len > 0 ? ", " : "", setting->name,
 						 setting->value != NULL ? setting->value : "not set here");
 	ereport(WARNING,
-			(errmsg("quorum: this server goes back to its settings from before the restart"),
+			(errmsg("quorum: this server reverts to its settings from before the restart"),
 			 errdetail("%s: %s.", reason, names.data),
 			 errhint("\"pg_quorum settings -D %s\" shows where members differ.", DataDir)));
 	return true;
@@ -374,7 +374,8 @@ can_start_with_old_settings(void)
 		return true;
 	if (strcmp(problem, last_problem) != 0)
 		ereport(WARNING,
-				(errmsg("quorum: this server is not healthy after a planned restart, and cannot go back to its old settings"),
+				(errmsg("quorum: this server is not healthy after a planned restart, and cannot "
+						"revert to its old settings"),
 				 errdetail("It could not start with them: %s.", problem),
 				 errhint("Correct that: the server then restarts automatically.")));
 	strlcpy(last_problem, problem, sizeof(last_problem));

@@ -91,7 +91,7 @@ create_location_if_missing(const char *location)
 	strlcpy(path, location, sizeof(path));
 	if (pg_mkdir_p(path, pg_dir_create_mode) == 0)
 		ereport(LOG,
-				(errmsg("quorum: made directory \"%s\" for a tablespace of the leader", location)));
+				(errmsg("quorum: created directory \"%s\" for a tablespace of the leader", location)));
 	else
 		ereport(LOG,
 				(errcode_for_file_access(),
@@ -125,10 +125,10 @@ relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
 		if (pg_mkdir_p(path, pg_dir_create_mode) != 0 || symlink(relocated, link) != 0)
 			ereport(FATAL,
 					(errcode_for_file_access(),
-					 errmsg("could not make directory \"%s\" for a tablespace: %m", relocated)));
+					 errmsg("could not create directory \"%s\" for a tablespace: %m", relocated)));
 		ereport(WARNING,
 				(errmsg("quorum: this copy has tablespace %u in \"%s\"", create->ts_id, relocated),
-				 errdetail("\"%s\" is for the server that was backed up.", create->ts_path)));
+				 errdetail("\"%s\" belongs to the server that was backed up.", create->ts_path)));
 	}
 	create->ts_path[0] = '\0';
 }

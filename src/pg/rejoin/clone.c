@@ -211,7 +211,7 @@ find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 		}
 		if (facts.term < oldest)
 		{
-			snprintf(older, sizeof(older), "%s leads term %u, but this node has promised term %u",
+			snprintf(older, sizeof(older), "%s leads term %u, but this member has voted in term %u",
 					 member->name, facts.term, hard->term);
 			continue;
 		}
@@ -294,7 +294,8 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 	if (!is_leader_confirmed(journal, why))
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: the old data are removed: there is no room for them and a copy")));
+			(errmsg("quorum: removing the old data, because there is not enough disk space for "
+					"both them and a copy")));
 	journal->phase = PGQ_REJOIN_NEEDS_CLONE;
 	if (pgq_journal_write(journal))
 	{

@@ -249,7 +249,7 @@ pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
 	if (leader >= 0 && damaged && journal->phase == PGQ_REJOIN_NEEDS_CLONE)
 		sources->members[sources->count++] = &hard->members.members[leader];
 	return sources->count > 0 ||
-		pgq_because(why, "the leader %s is damaged, and no sound standby can be copied",
+		pgq_because(why, "the leader %s is damaged, and no undamaged standby can be copied",
 					journal->source_name);
 }
 

@@ -191,7 +191,8 @@ pgq_stand_in_voter_stop(void)
 
 	/* Death by SIGTERM is not a failure: it happens if the deputy is still waiting for its port. */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
-		ereport(LOG, (errmsg("quorum: the deputy of this node has failed")));
+		ereport(LOG, (errmsg("quorum: the process that votes for this member during a rewind or "
+							 "clone has failed")));
 	make_state_file_durable();
 }
 

@@ -265,7 +265,7 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 
 	take_back(journal, &linked);
 	ereport(LOG,
-			(errmsg("quorum: this node needs a new copy of the leader's data: %s",
+			(errmsg("quorum: this member needs to be cloned: %s",
 					journal->reason)));
 	for (int failures = 0; failures < FAILURES_MAX; failures++)
 	{
@@ -512,7 +512,7 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 		}
 		if (told.disk_full)
 			pgq_full_disk_wait_for_space(told.needed_bytes);
-		strlcpy(journal->reason, told.error[0] != '\0' ? told.error : "pg_rewind was ended",
+		strlcpy(journal->reason, told.error[0] != '\0' ? told.error : "pg_rewind was terminated",
 				sizeof(journal->reason));
 		enter(journal, PGQ_REJOIN_REWINDING);
 		interrupted = true;
@@ -530,7 +530,7 @@ static PgqRejoinPhase
 not_begun(PgqJournal *journal, const PgqRewindResult *told)
 {
 	char		why[QUORUM_REASON_SIZE];
-	const char *reason = told->nothing_to_do ? "pg_rewind saw nothing to rewind" : told->error;
+	const char *reason = told->nothing_to_do ? "pg_rewind found nothing to rewind" : told->error;
 
 	/* its log is not the leader's, as streaming found, whatever pg_rewind makes of it */
 	bool		hopeless = told->permanent_failure || told->nothing_to_do;
@@ -644,7 +644,7 @@ give_up(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 	ereport(LOG,
 			(errmsg("quorum: this node was not rewound: %s", why),
 			 journal->unreachable_count > 0 ?
-			 errdetail("That was no attempt: its leader could not be asked.") :
+			 errdetail("This does not count as an attempt, because the leader was unreachable.") :
 			 errdetail("Attempt %d in term %u.", journal->attempts, journal->term)));
 	return phase;
 }
@@ -695,8 +695,8 @@ refuse_to_start(const char *why)
 	ereport(FATAL,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("quorum: this data directory cannot be started: %s", why),
-			 errdetail("Its rewind has not come to an end; \"%s\" has more.",
+			 errdetail("The rewind is incomplete; see \"%s\" for details.",
 					   PGQ_REJOIN_DIR "/journal"),
-			 errhint("Start it again when the cause is gone, or make a new base backup of the leader.")));
+			 errhint("Remove the cause and start the server again, or take a new base backup of the leader.")));
 	pg_unreachable();
 }

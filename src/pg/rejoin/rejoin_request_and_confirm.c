@@ -107,11 +107,11 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
 		return true;
 	reason[0] = '\0';
 	if (!RecoveryInProgress())
-		strlcpy(reason, "it is no standby yet", QUORUM_REASON_SIZE);
+		strlcpy(reason, "it is not a standby yet", QUORUM_REASON_SIZE);
 	else if (source->id == pgq_shared->boot_node_id || source->pg_port == 0)
 		strlcpy(reason, "no leader to rewind from is known", QUORUM_REASON_SIZE);
 	else if (term < pg_atomic_read_u64(&pgq_shared->fence_term))
-		strlcpy(reason, "a newer term than that of the leader was promised", QUORUM_REASON_SIZE);
+		strlcpy(reason, "this member has voted in a later term than the leader's", QUORUM_REASON_SIZE);
 	else if (!pgq_journal_read(&last))
 		strlcpy(reason, "the journal of the last rewind cannot be read", QUORUM_REASON_SIZE);
 	if (reason[0] != '\0' || !pgq_rejoin_can_rewind(reason))
@@ -294,7 +294,7 @@ plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTe
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
 	if (leader_removed_needed_wal() ||
 		!pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, journal->reason))
-		strlcpy(journal->reason, "its leader has removed the WAL that comes next",
+		strlcpy(journal->reason, "its leader has removed the next WAL segment",
 				sizeof(journal->reason));
 	return true;
 }
@@ -440,9 +440,9 @@ write_history_entry(void)
 
 	pgq_rollback_id(journal, id);
 	if (journal->fork.tli == 0)
-		strlcpy(lost, "where its WAL had left the leader's is not known", sizeof(lost));
+		strlcpy(lost, "the point where its WAL diverged from the leader's is unknown", sizeof(lost));
 	else if (journal->fork.tli == journal->end.tli && journal->end.lsn <= journal->fork.lsn)
-		strlcpy(lost, "nothing of its WAL was lost", sizeof(lost));
+		strlcpy(lost, "none of its WAL was lost", sizeof(lost));
 	else if (pgq_rollback_read(id, &rollback) && rollback.commits >= 0)
 		snprintf(lost, sizeof(lost),
 				 "lost " INT64_FORMAT " commits, " UINT64_FORMAT " bytes from %X/%X to %X/%X, kept as %s",

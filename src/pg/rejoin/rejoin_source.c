@@ -448,7 +448,7 @@ pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, StringInfo hi
 			return true;
 		pgq_program_pause(READY_POLL_MS);
 	}
-	return pgq_because(reason, "%s has made no checkpoint yet", journal->source_name);
+	return pgq_because(reason, "%s has not completed a checkpoint yet", journal->source_name);
 }
 
 /*

@@ -88,7 +88,7 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 	}
 	if (pgq_file_room(PGQ_REJOIN_DIR) < (int64) MIN_FREE_SEGMENTS * wal_segment_size)
 	{
-		snprintf(result->error, sizeof(result->error), "there is no room here for WAL segment %s",
+		snprintf(result->error, sizeof(result->error), "there is not enough disk space for WAL segment %s",
 				 result->missing_segment);
 		result->permanent_failure = false;
 		return false;

@@ -77,7 +77,7 @@ pgq_rollback_keep(const PgqJournal *journal)
 	{
 		(void) write_about(path, &rollback);
 		ereport(LOG,
-				(errmsg("quorum: what this node held from %X/%X of timeline %u on is kept in \"%s\"",
+				(errmsg("quorum: the discarded WAL from %X/%X of timeline %u on is saved in \"%s\"",
 						LSN_FORMAT_ARGS(journal->fork.lsn), journal->fork.tli, path)));
 	}
 	pgq_rollback_trim();

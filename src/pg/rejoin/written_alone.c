@@ -50,8 +50,8 @@ pgq_written_alone(QuorumHardState *hard, PgqJournal *journal)
 	if (pgq_state_read(hard, why) != PGQ_MEMBER || !was_written_alone(hard, why))
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: the WAL of this node is not the cluster's any more: %s", why),
-			 errdetail("It neither votes nor leads before it has a new copy of the leader's data.")));
+			(errmsg("quorum: the WAL of this member has diverged from the cluster: %s", why),
+			 errdetail("The member will not vote or lead until it has been cloned.")));
 	memset(journal, 0, sizeof(*journal));
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
 	journal->term = hard->term;

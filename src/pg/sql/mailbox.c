@@ -61,12 +61,12 @@ wait_for_outcome(uint64 id, int64 timeout_us, PgqRequest *outcome)
 			if (pgq_now_mono() >= give_up_at)
 				ereport(ERROR,
 						(errcode(ERRCODE_QUERY_CANCELED),
-						 errmsg("the worker of pg_quorum is not done yet"),
+						 errmsg("the pg_quorum worker has not completed the request yet"),
 						 request_taken(id) ?
 						 errdetail("The request continues.") :
-						 errdetail("The worker did not take the request; it is withdrawn."),
-						 errhint("The same call made again waits for it; quorum.members shows how "
-								 "far it is.")));
+						 errdetail("The worker did not accept the request, so it was withdrawn."),
+						 errhint("Repeat the call to wait for the request. quorum.members shows "
+								 "its progress.")));
 			pgq_latch_sleep(POLL_MS);
 		}
 	}
@@ -99,7 +99,7 @@ describe_request(const QuorumAdmin *request)
 			return errdetail("Member \"%s\" is being removed.", request->name);
 		case QUORUM_ADMIN_SWITCHOVER:
 		case QUORUM_ADMIN_ORDER:
-			return errdetail("A switchover is under way.");
+			return errdetail("A switchover is in progress.");
 		case QUORUM_ADMIN_CHANGE_KIND:
 		case QUORUM_ADMIN_CHANGE_ADDRESS:
 		case QUORUM_ADMIN_SET_ZONE:
@@ -111,7 +111,7 @@ describe_request(const QuorumAdmin *request)
 		case QUORUM_ADMIN_FAILOVER:
 			return errdetail("An election is being requested.");
 		case QUORUM_ADMIN_SURVIVE_ZONE:
-			return errdetail("What the cluster survives is being changed.");
+			return errdetail("The failure tolerance of the cluster (server or zone) is being changed.");
 		case QUORUM_ADMIN_FORCE:
 		case QUORUM_ADMIN_TAKE_OVER:
 			return errdetail("This node is being forced to lead.");
@@ -167,9 +167,9 @@ put_request(const QuorumAdmin *wanted)
 	if (id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("another request is under way"),
+				 errmsg("another request is in progress"),
 				 describe_request(&under_way.admin),
-				 errhint("The member set changes one step at a time: try again later.")));
+				 errhint("Only one membership change can run at a time. Try again later.")));
 	return id;
 }
 

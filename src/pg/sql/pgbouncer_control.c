@@ -72,7 +72,7 @@ validate_conninfo(const char *conninfo)
 
 	if (pgq_conninfo_get_value(conninfo, "password", unused, sizeof(unused)) ||
 		pgq_conninfo_get_value(conninfo, "sslpassword", unused, sizeof(unused)))
-		return "A password belongs into the password file of the user that runs the server.";
+		return "Put the password into the password file of the user that runs the server.";
 	if (pgq_conninfo_is_valid(conninfo, &error, &hint))
 		return NULL;
 	return "A connection string has keywords and values, such as \"host=pool1 port=6432 user=admin\".";
@@ -92,7 +92,7 @@ check_pgbouncer_setting(char **value, void **extra, GucSource source)
 	(void) source;
 	while (error == NULL && (conninfo = next_conninfo(&text)) != NULL)
 	{
-		error = ++count > POOLERS_MAX ? "It can have 16 connection strings." :
+		error = ++count > POOLERS_MAX ? "At most 16 connection strings are allowed." :
 			validate_conninfo(conninfo);
 	}
 	pfree(copy);
@@ -108,8 +108,10 @@ void
 pgq_pgbouncer_define_guc(void)
 {
 	DefineCustomStringVariable("quorum.pgbouncer",
-							   "Admin consoles of the pgbouncers that wait while the leader changes as planned.",
-							   "Connection strings without a password, with semicolons between them. Empty: none.",
+							   "Lists the admin consoles of PgBouncer instances to pause during a "
+							   "planned leader change.",
+							   "A semicolon-separated list of connection strings without "
+							   "passwords. An empty string disables this.",
 							   &pgbouncer_conninfos, "", PGC_SUSET, GUC_SUPERUSER_ONLY,
 							   check_pgbouncer_setting, NULL, NULL);
 }
@@ -157,8 +159,8 @@ pgq_pgbouncer_pause_all(void)
 	CHECK_FOR_INTERRUPTS();
 	if (!done)
 		ereport(WARNING,
-				(errmsg("a pgbouncer of quorum.pgbouncer does not wait for the new leader"),
-				 errdetail("Its clients may see errors. The server log says why.")));
+				(errmsg("could not pause a pgbouncer in quorum.pgbouncer for the leader change"),
+				 errdetail("Its clients may see errors. See the server log for the cause.")));
 }
 
 /*
@@ -223,7 +225,7 @@ wait_for_pause_helper_exit(int code, Datum arg)
 	while (pgq_program_signal(is_pause_helper, 0) > 0 && pgq_now_mono() < until)
 	{
 		if (!logged)
-			ereport(LOG, (errmsg("quorum: waiting until the pgbouncers of quorum.pgbouncer go on")));
+			ereport(LOG, (errmsg("quorum: waiting for the pgbouncers in quorum.pgbouncer to resume")));
 		logged = true;
 		pg_usleep(POLL_MS * 1000);
 	}

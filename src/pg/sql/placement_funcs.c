@@ -99,7 +99,7 @@ pgq_survive(PG_FUNCTION_ARGS)
 	if (!request.on && strcmp(what, "server") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("\"%s\" is not a loss that a cluster can be made to survive", what),
+				 errmsg("\"%s\" is not a valid failure domain", what),
 				 errhint("Use zone or server.")));
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 	PG_RETURN_VOID();

@@ -102,10 +102,10 @@ const char *
 pgq_nonparticipant_hint(void)
 {
 	if (pgq_shared == NULL)
-		return "Put it into shared_preload_libraries, and restart.";
+		return "Add pg_quorum to shared_preload_libraries, and restart.";
 	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && !pgq_is_member())
 		return "Start a cluster on its primary with quorum.bootstrap().";
 	if (pgq_shared->boot_membership == PGQ_STATE_FOREIGN)
 		return psprintf("Run \"pg_quorum rejoin -D %s\" on this host.", DataDir);
-	return "Correct what the detail names, and restart.";
+	return "Correct the problem described in the detail, and restart.";
 }

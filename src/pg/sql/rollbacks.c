@@ -104,8 +104,9 @@ pgq_get_rollback_transactions(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("there is no rollback \"%s\" on this node", id),
-				 errdetail("Each node keeps what it lost itself, within quorum.rollback_keep_size and quorum.rollback_keep_age."),
-				 errhint("View quorum.rollbacks lists what there is.")));
+				 errdetail("Each member retains only its own discarded WAL, limited by "
+						   "quorum.rollback_keep_size and quorum.rollback_keep_age."),
+				 errhint("The view quorum.rollbacks lists the available rollbacks.")));
 	snprintf(path, sizeof(path), PGQ_ROLLBACK_DIR "/%s/list", rollback->id);
 	file = AllocateFile(path, PG_BINARY_R);
 	if (file == NULL)

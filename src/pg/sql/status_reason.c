@@ -68,7 +68,7 @@ describe_closed_gate(const QuorumView *view, char *buffer)
 			member->stream_term != view->term)
 		{
 			snprintf(buffer, QUORUM_REASON_SIZE,
-					 "accepts no writes yet: %s runs, but does not stream; its own reason says why",
+					 "accepts no writes yet: %s is running but does not stream; see its reason",
 					 member->member.name);
 			return;
 		}
@@ -190,8 +190,8 @@ describe_archive_backlog(char *buffer)
 
 	if (pgq_format_time_until(pgq_archive_secs_until_disk_full(), when, sizeof(when)))
 		snprintf(buffer, QUORUM_REASON_SIZE, pgq_archive_is_failing() ?
-				 PGQ_ARCHIVE_TEXT " fails: the disk is full %s" :
-				 PGQ_ARCHIVE_TEXT " is behind: the disk is full %s at the earliest", when);
+				 PGQ_ARCHIVE_TEXT " fails: the disk will be full %s" :
+				 PGQ_ARCHIVE_TEXT " is behind: the disk will be full %s at the earliest", when);
 }
 
 /* Describe damage to this member's data, or else a certificate that other members would reject. */
@@ -326,7 +326,7 @@ pgq_reason_not_in_commit_quorum(const QuorumView *view, const QuorumMemberView *
 	if (member->member.kind == QUORUM_LEARNER)
 		return "learner: does not vote";
 	if (!member->in_sync_rule)
-		return "not in the rule for commits";
+		return "not in the commit quorum";
 	if (strcmp(state, "streaming") != 0)
 		return "still catching up";
 	if (member->diverged)

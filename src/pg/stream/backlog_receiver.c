@@ -523,7 +523,7 @@ try_to_follow_leader(void)
 	error = pgq_receiver_run(&receiver, follow_upstream);
 	pgq_walcopy_discard();
 	if (error != NULL && pgq_follow_is_missing_wal_error(error))
-		decline_leader("The leader has removed the WAL that comes next.");
+		decline_leader("The leader has removed the next WAL segment.");
 	else if (error != NULL)
 		(void) pgq_passfile_swap_on_auth_error(error);
 	return true;

@@ -590,7 +590,7 @@ receive_until_stream_ends(PgqReceiver *receiver)
 		if (pgq_wal_disk_is_full())
 			ereport(ERROR,
 					(errcode(ERRCODE_DISK_FULL),
-					 errmsg("the disk is nearly full: receives no WAL until there is room")));
+					 errmsg("the disk is nearly full: receives no WAL until space is freed")));
 		if (length == 0)
 			wait_for_message(receiver, &state, fd);
 	}

@@ -60,7 +60,7 @@ pgq_upstream_select(const QuorumView *view)
 	upstream = quorum_upstream_choose(view, failed);
 	if (!is_upstream_stalled(view, upstream))
 		return upstream;
-	pgq_upstream_mark_failed(upstream, "it has sent no WAL for some seconds");
+	pgq_upstream_mark_failed(upstream, "it has sent no WAL for several seconds");
 	get_failed_upstreams(view, failed);
 	return quorum_upstream_choose(view, failed);
 }
@@ -131,7 +131,7 @@ pgq_upstream_mark_failed(QuorumNodeId id, const char *reason)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (is_new_failure)
 		ereport(LOG,
-				(errmsg("quorum: does not stream from node %u of this site for a while: %s", id, reason)));
+				(errmsg("quorum: temporarily not streaming from node %u of this site: %s", id, reason)));
 	pgq_shmem_wake_worker();
 }
 

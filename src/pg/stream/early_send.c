@@ -94,7 +94,7 @@ pgq_early_send_define_guc(void)
 {
 	DefineCustomEnumVariable("quorum.early_wal",
 							 "Sends WAL to the other members while this server flushes it.",
-							 "auto: where a flush takes long enough to be worth it.",
+							 "\"auto\" enables this when WAL flushes are slow enough to benefit.",
 							 &early_wal, EARLY_AUTO, early_wal_options, PGC_SIGHUP, 0, NULL, NULL,
 							 NULL);
 }
@@ -282,9 +282,9 @@ record_flush_duration(int64 duration)
 	}
 	pg_atomic_write_u32(&pgq_shared->early_send.flush_us, (uint32) Min(shortest, 1000000));
 	if (slow >= FLUSH_SAMPLES_TO_AGREE && pg_atomic_exchange_u32(worth_it, 1) == 0)
-		elog(DEBUG1, "a flush of WAL takes long enough to send it before");
+		elog(DEBUG1, "WAL flushes are slow, so WAL is sent to standbys during the flush");
 	if (fast >= FLUSH_SAMPLES_TO_AGREE && pg_atomic_exchange_u32(worth_it, 0) == 1)
-		elog(DEBUG1, "a flush of WAL is too fast to send it before");
+		elog(DEBUG1, "WAL flushes are fast, so WAL is sent to standbys after the flush");
 }
 
 /*
@@ -322,7 +322,7 @@ disable_early_send(XLogRecPtr at)
 {
 	if (pg_atomic_exchange_u32(&pgq_shared->early_send.layout_mismatch, 1) == 0)
 		ereport(LOG,
-				(errmsg("WAL is sent only when it has been flushed: it is not where it was expected before"),
+				(errmsg("WAL is now sent only after the flush, because it was not found in the WAL buffers"),
 				 errdetail("The WAL buffers have no valid records before %X/%X.",
 						   LSN_FORMAT_ARGS(at))));
 }

@@ -145,7 +145,7 @@ pgq_follow_ensure_quorum_worker_running(void)
 	LWLockRelease(pgq_shared->lock);
 	missing = running ? 0 : missing + 1;
 	if (missing > WORKER_MISSING_MAX)
-		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "its worker is gone and is not started again");
+		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "its quorum worker has exited and was not restarted");
 	else if (missing > 0)
 		SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
 }
@@ -281,14 +281,14 @@ pgq_follow_stop_reason(QuorumTerm term)
 	bool		leave;
 
 	if (pg_atomic_read_u64(&pgq_shared->fence_term) > term)
-		return "a newer term has been promised";
+		return "this member has voted in a later term";
 	if (pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)
 		return "this member will be cloned";
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	leave = pgq_shared->stream.must_disconnect;
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	return leave ? "this node streams from another one now" : NULL;
+	return leave ? "this member now streams from another member" : NULL;
 }
 
 /*
@@ -340,9 +340,10 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
 	ereport(LOG,
 			(errmsg("quorum: %s", reason),
 			 libpq_env_has_hidden() ?
-			 errdetail("The environment of this server has variables of libpq, such as PGPASSWORD. Connections between members do not use them.") : 0,
+			 errdetail("The environment of this server has libpq variables, such as PGPASSWORD. "
+					   "Connections between members ignore them.") : 0,
 			 libpq_env_has_hidden() ?
-			 errhint("If the members need one, write its keyword into quorum.conninfo.") : 0));
+			 errhint("If the members need such a value, add its keyword to quorum.conninfo.") : 0));
 }
 
 /*
@@ -481,7 +482,7 @@ pgq_follow_fall_back_on_missing_wal(void)
 
 	if (!pgq_follow_id_is_leader_or_no_leader(source))
 	{
-		pgq_upstream_mark_failed(source, "it has removed the WAL that comes next");
+		pgq_upstream_mark_failed(source, "it has removed the next WAL segment");
 		return;					/* the leader may still have the WAL (hazard H280) */
 	}
 	if (pgq_stream_archive_request_fallback())
@@ -494,7 +495,7 @@ pgq_follow_fall_back_on_missing_wal(void)
 	if (can_clone)
 		report->diverged_term = report->term;
 	snprintf(report->reason, QUORUM_REASON_SIZE,
-			 "needs a clone: its leader has removed the WAL that comes next%s%.80s",
+			 "needs a clone: its leader has removed the next WAL segment%s%.80s",
 			 can_clone ? "" : "; ", can_clone ? "" : clone_obstacle);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }

@@ -92,7 +92,7 @@ pgq_launch_slot_mirror_worker_if_needed(const QuorumView *view)
 		return;
 	next_start = pgq_now_mono() + START_INTERVAL_US;
 	if (!pgq_bgworker_start(&job, &process))
-		log_sync_failure("max_worker_processes leaves no room for another process");
+		log_sync_failure("no background worker slot is free (max_worker_processes)");
 }
 
 /* ---- in the slot mirroring worker ---- */

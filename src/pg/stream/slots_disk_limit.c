@@ -317,17 +317,17 @@ log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining,
 
 	if (member != NULL)
 		ereport(view->role == QUORUM_ROLE_LEADER ? WARNING : LOG,
-				(errmsg("quorum: the disk is short of room: keeps no more WAL for member \"%s\"",
+				(errmsg("quorum: disk space is low: no longer retaining WAL for member \"%s\"",
 						member->member.name),
-				 errdetail("%d MB of WAL were kept for it, and %d MB are free.", retained_mb, free_mb),
+				 errdetail("%d MB of WAL were retained for it, and %d MB are free.", retained_mb, free_mb),
 				 view->role == QUORUM_ROLE_LEADER ?
-				 errhint("Start it. It is cloned automatically if it needs WAL that is gone.") : 0));
+				 errhint("Start the member. It is cloned automatically if it needs WAL that was removed.") : 0));
 	else
 		ereport(WARNING,
-				(errmsg("quorum: the disk is short of room: keeps no more WAL for replication slot \"%s\"",
+				(errmsg("quorum: disk space is low: no longer retaining WAL for replication slot \"%s\"",
 						retaining->name),
-				 errdetail("%d MB of WAL were kept for it, and %d MB are free.", retained_mb, free_mb),
-				 errhint("Drop the slot if nobody uses it. Otherwise set up again what reads from it.")));
+				 errdetail("%d MB of WAL were retained for it, and %d MB are free.", retained_mb, free_mb),
+				 errhint("Drop the slot if it is unused. Otherwise reinitialize its consumer.")));
 }
 
 /*
@@ -433,7 +433,7 @@ pgq_slots_release_wal_main(Datum keep_segno)
 	BackgroundWorkerUnblockSignals();
 	removed = pgq_wal_remove_segments_before((XLogSegNo) keep_segno, segment_awaits_archiving);
 	ereport(LOG,
-			(errmsg("quorum: the disk is short of room: removed %d WAL segments that nobody needs",
+			(errmsg("quorum: disk space is low: removed %d unneeded WAL segments",
 					removed)));
 	proc_exit(0);
 }

@@ -218,16 +218,17 @@ say_low(const QuorumMember *member, const PgqSlotWal *wal, QuorumTerm term)
 	int64		left = Max(wal->left, 0) / (1024 * 1024);
 
 	ereport(WARNING,
-			(errmsg("quorum: member %s is far behind: the WAL it needs goes when " INT64_FORMAT " MB more are written",
+			(errmsg("quorum: member %s is far behind: the WAL it needs will be removed when "
+					INT64_FORMAT " MB more are written",
 					member->name, left),
 			 wal->by_disk ?
-			 errdetail("It needs WAL from %X/%X on, and the disk has no room for more.",
+			 errdetail("It needs WAL from %X/%X on, and free disk space limits how much can be retained.",
 					   LSN_FORMAT_ARGS(wal->from)) :
 			 errdetail("It needs WAL from %X/%X on; max_slot_wal_keep_size is %d MB.",
 					   LSN_FORMAT_ARGS(wal->from), max_slot_wal_keep_size_mb),
-			 errhint("Start it if it is down. Otherwise %s. Later it needs a new copy of the leader's data.",
-					 wal->by_disk ? "make room" : "raise max_slot_wal_keep_size")));
-	snprintf(detail, sizeof(detail), "needs WAL from %X/%X on, " INT64_FORMAT " MB before it goes",
+			 errhint("Start it if it is down. Otherwise %s. Once that WAL is removed, it has to be cloned.",
+					 wal->by_disk ? "free disk space" : "raise max_slot_wal_keep_size")));
+	snprintf(detail, sizeof(detail), "needs WAL from %X/%X on, which is removed after " INT64_FORMAT " MB more",
 			 LSN_FORMAT_ARGS(wal->from), left);
 	pgq_history_tell("wal_low", term, member->name, detail, -1);
 }
@@ -236,10 +237,11 @@ static void
 say_lost(const QuorumMember *member, QuorumTerm term)
 {
 	ereport(WARNING,
-			(errmsg("quorum: the WAL that member %s needs is gone: it needs a new copy of the leader's data",
+			(errmsg("quorum: the WAL that member %s needs has been removed: it has to be cloned",
 					member->name),
 			 max_slot_wal_keep_size_mb < 0 ? 0 :
 			 errdetail("max_slot_wal_keep_size is %d MB.", max_slot_wal_keep_size_mb),
-			 errhint("With quorum.auto_clone = on it makes one when it is back; with quorum.restore_command it reads the archive first.")));
+			 errhint("With quorum.auto_clone = on, it is cloned when it returns. With "
+					 "quorum.restore_command, it tries the archive first.")));
 	pgq_history_tell("wal_lost", term, member->name, "needs a clone", -1);
 }

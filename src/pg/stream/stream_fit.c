@@ -27,7 +27,7 @@ const char *
 pgq_stream_misfit(const PgqTimelines *history, QuorumTerm term)
 {
 	static const char lost[] =
-		"a timeline known here has no part in the WAL of the leader";
+		"a local timeline is not in the history of the leader";
 	TimeLineID	tli;
 	XLogRecPtr	lsn = GetXLogReplayRecPtr(&tli);
 	QuorumWalPos needed = pgq_data_needed_log();

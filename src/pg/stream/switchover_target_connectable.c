@@ -143,7 +143,7 @@ choose_connectable_target(const QuorumView *view, char *name)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this member could not follow \"%s\" after a switchover", refused_name),
 				 errdetail("%s", refusal->reason),
-				 errhint("Correct that first: quorum.check() shows every such problem. " SKIP_CHECK_HINT, refused_name)));
+				 errhint("Correct that first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused_name)));
 	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
 }
 
@@ -219,8 +219,9 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 					lacking->member.name, missing != NULL ? missing : "of this leader"),
 			 errdetail("After a switchover its subscriber could not continue, and would have to copy its tables again."),
 			 lacking->slots == PGQ_SLOTS_SYNC_DISABLED ?
-			 errhint("Its configuration keeps it from copying slots: set wal_level = logical and hot_standby = on there. " SKIP_CHECK_HINT, lacking->member.name) :
-			 errhint("Try again in some seconds. If nobody needs the slot, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
+			 errhint("Its configuration prevents it from copying slots. Set wal_level = logical "
+					 "and hot_standby = on there. " SKIP_CHECK_HINT, lacking->member.name) :
+			 errhint("Try again in a few seconds. If the slot is unused, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
 }
 
 /*
@@ -253,9 +254,9 @@ reject_degraded_target(const QuorumView *view, const char *name)
 		quorum_lacks_text(member->lacks, lacks, sizeof(lacks));
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("clients could not work with \"%s\" after a switchover", name),
+				 errmsg("member \"%s\" could not serve clients after a switchover", name),
 				 errdetail("%s", lacks),
-				 errhint("Correct that first: the server log there says more. " SKIP_CHECK_HINT, name)));
+				 errhint("Correct that first. See the server log of that member for details. " SKIP_CHECK_HINT, name)));
 	}
 }
 

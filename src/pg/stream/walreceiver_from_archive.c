@@ -263,7 +263,7 @@ accept_archive_request(void)
 	stream.is_retry = request->tries > 0;
 	if (request->tries++ == 0)
 		ereport(LOG,
-				(errmsg("quorum: the leader has removed WAL from %X/%X on: the archive is asked for it",
+				(errmsg("quorum: the leader has removed WAL from %X/%X on: fetching it from the archive",
 						LSN_FORMAT_ARGS(stream.next_lsn))));
 	return true;
 }
@@ -442,7 +442,7 @@ switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		ereport(LOG,
 				(errmsg("quorum: got WAL up to %X/%X from the archive, the rest comes from the leader",
 						LSN_FORMAT_ARGS(stream.next_lsn)),
-				 errdetail_plural("It was %d segment.", "It was %d segments.", stream.segments,
+				 errdetail_plural("%d segment was fetched.", "%d segments were fetched.", stream.segments,
 								  stream.segments)));
 	stream.options.startpoint = stream.next_lsn;
 	pgq_stream_set_terminate_timeout(START_TIMEOUT_MS);

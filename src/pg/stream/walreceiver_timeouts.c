@@ -91,7 +91,7 @@ pgq_stream_has_disk_space(XLogRecPtr written)
 void
 pgq_stream_wait_for_disk_space(QuorumTerm term)
 {
-	static const char reason[] = "the disk is nearly full: receives no WAL until there is room";
+	static const char reason[] = "the disk is nearly full: receives no WAL until space is freed";
 	bool		reported = false;
 
 	for (; pgq_wal_disk_is_full() && pgq_follow_stop_reason(term) == NULL; pgq_stream_sleep(1000))
@@ -104,14 +104,14 @@ pgq_stream_wait_for_disk_space(QuorumTerm term)
 		SpinLockRelease(&pgq_shared->stream_mutex);
 		ereport(WARNING,
 				(errmsg("quorum: %s", reason),
-				 errhint("Make room. This member keeps its vote, and continues by itself.")));
+				 errhint("Free disk space. This member keeps its vote, and will resume automatically.")));
 	}
 	if (!reported)
 		return;
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.reason[0] = '\0';
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	ereport(LOG, (errmsg("quorum: there is room for WAL again")));
+	ereport(LOG, (errmsg("quorum: enough disk space is free to receive WAL again")));
 }
 
 /*

@@ -142,7 +142,7 @@ pgq_walsender_reject_if_only_reserved_left(const struct Port *port)
 		ereport(FATAL,
 				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),
 				 errmsg("remaining replication connections are reserved for members of the cluster"),
-				 errdetail("max_wal_senders is %d, and %d programs stream already.",
+				 errdetail("max_wal_senders is %d, and %d other clients are already streaming.",
 						   max_wal_senders, max_external),
 				 errhint("Raise max_wal_senders on every member.")));
 }
@@ -159,7 +159,7 @@ pgq_walsender_terminate_excess_nonmember(const QuorumView *view)
 	if (count_external_walsenders(view, &last_pid) <= max_external_walsenders(view))
 		return;
 	ereport(LOG,
-			(errmsg("ending walsender %d: its place is reserved for a member of the cluster",
+			(errmsg("terminating walsender %d: its connection slot is reserved for a member of the cluster",
 					(int) last_pid),
 			 errhint("Raise max_wal_senders on every member.")));
 	(void) kill(last_pid, SIGTERM);

@@ -76,7 +76,8 @@ pgq_logend_reached(void)
 				 errmsg("quorum: recovery ended at %X/%X, but this node acknowledged WAL up to %X/%X of timeline %u",
 						LSN_FORMAT_ARGS(replayed), LSN_FORMAT_ARGS(said.lsn), said.tli),
 				 errdetail("The record in between cannot be read: the disk may have damaged it."),
-				 errhint("Nothing is lost while another member has it. This node votes again when a leader has sent it once more.")));
+				 errhint("No data are lost if another member has this WAL. This member will vote "
+						 "again after it has received the WAL from a leader.")));
 	return reached;
 }
 

@@ -173,7 +173,7 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 
 	if (!same_bytes(&copy, &source, copy.begin, copy.end))
 		ereport(LOG,
-				(errmsg("quorum: timelines %u and %u differ before %X/%X, where they should be one",
+				(errmsg("quorum: timelines %u and %u differ before %X/%X, where they should be identical",
 						history->parts[part].tli, history->parts[source.part].tli,
 						LSN_FORMAT_ARGS(copy.end)),
 				 errdetail("Both files stay as they are.")));
@@ -181,7 +181,7 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 		ereport(LOG,
 				(errmsg("quorum: removed a segment of timeline %u: its copy of timeline %u was not finished",
 						history->parts[part].tli, history->parts[source.part].tli),
-				 errdetail("Nothing behind %X/%X can be read of it, and what it was copied from ends at %X/%X.",
+				 errdetail("It is unreadable after %X/%X, and its source segment ends at %X/%X.",
 						   LSN_FORMAT_ARGS(copy.end), LSN_FORMAT_ARGS(source.end))));
 }
 

@@ -64,14 +64,14 @@ pgq_walsync_make_durable(void)
 	if (!pgq_data_sync(DataDir, &paths))
 		ereport(data_sync_elevel(ERROR),
 				(errcode(ERRCODE_IO_ERROR),
-				 errmsg("quorum: what was written and not synced may not be on the disk"),
-				 errdetail("The server log says what failed.")));
+				 errmsg("quorum: data that were written but not synced may not be on disk"),
+				 errdetail("See the server log for the operation that failed.")));
 	pg_atomic_write_u32(&pgq_shared->wal_unsynced, 0);
 	pgq_shmem_wake_worker();	/* it may stand for election now */
 	ereport(LOG,
-			(errmsg("quorum: what was written and not synced is on the disk now"),
-			 pgq_syncfs_is_enabled() ? errdetail("Synced were the file systems of %s.", paths.data) :
-			 errdetail("Synced was each file in %s.", paths.data)));
+			(errmsg("quorum: all previously unsynced data are now on disk"),
+			 pgq_syncfs_is_enabled() ? errdetail("The file systems of %s were synced.", paths.data) :
+			 errdetail("Each file in %s was synced.", paths.data)));
 	pfree(paths.data);
 }
 

@@ -199,8 +199,9 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 	has_space = space.free_bytes >= space.low_threshold;
 	if (had_space && !has_space && archived->lsn + wal_segment_size < GetRedoRecPtr())
 		ereport(LOG,
-				(errmsg("quorum: the disk is short of room: keeps no more WAL for the archive"),
-				 errdetail("The archive has WAL up to %X/%X. It gets the rest only if the leader has that.",
+				(errmsg("quorum: disk space is low: no longer retaining WAL for the archive"),
+				 errdetail("The archive has WAL up to %X/%X. Later WAL can be archived only if the "
+						   "leader still has it.",
 						   LSN_FORMAT_ARGS(archived->lsn))));
 	had_space = has_space;
 	return has_space;

@@ -158,7 +158,7 @@ pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int f
 	struct stat st;
 
 	if (fstat(fd, &st) != 0 || st.st_size != wal_segment_size)
-		return "it has not the size of a segment";
+		return "its size is not that of a WAL segment";
 	for (int offset = 0; offset < wal_segment_size; offset += XLOG_BLCKSZ)
 	{
 		XLogLongPageHeaderData page;
@@ -166,7 +166,7 @@ pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int f
 		if (pread(fd, &page, sizeof(page), offset) != sizeof(page))
 			return "it cannot be read";
 		if (offset == 0 && !page_belongs_to_cluster(&page))
-			return "it is of another cluster";
+			return "it belongs to another cluster";
 		if (offset > 0 && page.std.xlp_magic == 0)
 			break;				/* the rest of the segment is unused after an XLOG_SWITCH */
 		if (page.std.xlp_magic != XLOG_PAGE_MAGIC || page.std.xlp_pageaddr != begin + offset)
@@ -175,7 +175,7 @@ pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int f
 			return "it has WAL of a timeline that the leader does not have there";
 	}
 	return matches_local_wal(history, begin, fd, replayed) ? NULL :
-		"it is not the same as what is here";
+		"it differs from the local WAL";
 }
 
 /*

@@ -65,9 +65,10 @@ pgq_archive_rebuild_status_files(void)
 		if (gap_end != from)
 		{
 			ereport(LOG,
-					(errmsg("quorum: WAL from %X/%X to %X/%X is not known to be in the archive, and not here",
+					(errmsg("quorum: WAL from %X/%X to %X/%X is missing on this server, and may "
+							"not be in the archive",
 							LSN_FORMAT_ARGS(from), LSN_FORMAT_ARGS(gap_end)),
-					 errdetail("It is asked for from the other members.")));
+					 errdetail("It will be requested from the other members.")));
 			if (archived.hole_from == archived.hole_to)
 				archived.hole_from = from;
 			archived.hole_to = gap_end;

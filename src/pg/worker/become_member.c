@@ -51,7 +51,7 @@ pgq_bootstrap_start_one_member_cluster(PgqRequest *request)
 								   "this server is a member of a cluster already", "");
 	if (RecoveryInProgress())
 		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-								   "a standby cannot found a cluster", "Run it on the primary.");
+								   "a cluster cannot be created on a standby", "Run it on the primary.");
 	if (!pgq_guc_current_values_allow_membership(&report))
 		return set_bootstrap_error(request, ERRCODE_INVALID_PARAMETER_VALUE, report.message,
 								   report.hint);
@@ -114,7 +114,7 @@ find_invitation_problem(const QuorumMessage *invite, char *buffer)
 	if (flaw != NULL)
 		return flaw;
 	if (invite->system_identifier != GetSystemIdentifier())
-		return "the server is no copy of this cluster: its system identifier differs";
+		return "the server is not a copy of this cluster: its system identifier differs";
 	if (!RecoveryInProgress())
 		return "the server is not a standby";
 	if (!pgq_guc_current_values_allow_membership(&report))
@@ -216,11 +216,11 @@ pgq_join_restart_if_foreign_copy_confirmed(void)
 		return;
 	if (!pgq_preflight_can_start(reason))
 	{
-		pgq_because(notice, "it takes part again after a restart, and could not start again: %s", reason);
+		pgq_because(notice, "it needs a restart to rejoin, but would fail to start: %s", reason);
 		pgq_shmem_set_status_problem(notice);
 		return;
 	}
 	restart_requested = true;
 	ereport(LOG, (errmsg("quorum: the operator confirms that this is node %u", hard.node_id)));
-	pgq_request_restart(PGQ_RESTART_FAST, "this server takes part in its cluster again");
+	pgq_request_restart(PGQ_RESTART_FAST, "this server rejoins its cluster");
 }

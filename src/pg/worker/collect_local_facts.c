@@ -126,7 +126,8 @@ postmaster_ignores_signals(void)
 				(errmsg("quorum: the postmaster of this server has not answered for %d ms",
 						(int) (unanswered * interval / 1000)),
 				 errdetail("No client can connect. A leader in this state resigns if the others can elect without it."),
-				 errhint("It is stopped, or waits for a disk. If it does not continue, end it with SIGKILL and start the server again.")));
+				 errhint("The process is stopped or waiting for disk I/O. If it does not recover, "
+						 "kill it with SIGKILL and start the server again.")));
 	else if (hung && unanswered == 0)
 		ereport(LOG, (errmsg("quorum: the postmaster of this server answers again")));
 	return unanswered >= FAILED_CHECKS_MAX;
@@ -218,8 +219,9 @@ startup_process_is_hung(void)
 		ereport(LOG,
 				(errmsg("quorum: the startup process of this server has not run for %d ms",
 						(int) (stuck_checks * interval / 1000)),
-				 errdetail("Nothing is replayed, and this server cannot be promoted: others lead when they can."),
-				 errhint("It is stopped, or its disk hangs.")));
+				 errdetail("No WAL is replayed, and this server cannot be promoted. Other members "
+						   "are preferred in an election."),
+				 errhint("The process is stopped or waiting for disk I/O.")));
 	else if (hung && stuck_checks == 0)
 		ereport(LOG, (errmsg("quorum: the startup process of this server continues")));
 	return stuck_checks >= FAILED_CHECKS_MAX;

@@ -357,7 +357,7 @@ update_low_state(FileSystem *fs, int64 limit)
 		(fs == &file_systems[WAL_INDEX] && fs->device == file_systems[DATA_INDEX].device))
 		return;
 	if (!fs->low)
-		ereport(LOG, (errmsg("quorum: there is enough room on the disk again")));
+		ereport(LOG, (errmsg("quorum: enough disk space is free again")));
 	else if (is_tablespace(fs))
 		ereport(WARNING,
 				(errmsg("quorum: less than %d MB are free for the tablespace in \"%s\"",
@@ -367,10 +367,10 @@ update_low_state(FileSystem *fs, int64 limit)
 	else
 		ereport(WARNING,
 				(errmsg("quorum: less than %d MB are left for WAL or data", (int) (limit / MB)),
-				 errdetail("A leader in this state hands its term over to a member that has more room."),
+				 errdetail("A leader in this state hands over to a member with more free disk space."),
 				 limit > (int64) pgq_min_free_space * MB * role_factor() ?
-				 errhint("Make room: WAL is written fast.") :
-				 errhint("Make room, or lower quorum.min_free_space.")));
+				 errhint("Free disk space soon, because WAL is being written at a high rate.") :
+				 errhint("Free disk space, or lower quorum.min_free_space.")));
 }
 
 /* Compute the thresholds of a file system, and return its handover limit. */

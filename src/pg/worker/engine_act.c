@@ -165,7 +165,7 @@ hand_over(QuorumTerm term)
 		return;
 	pgq_drain_disconnect_clients_before_restart();
 	if (pgq_listener_drain_advance_and_check_done())
-		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed its term over");
+		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed over leadership");
 }
 
 /* Asked again as long as the node is diverged. */

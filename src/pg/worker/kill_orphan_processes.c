@@ -63,7 +63,7 @@ pgq_terminate_orphans(void)
 			pgq_program_signal(is_orphan, escalation_steps[i].signal);
 		if (remaining > 0 && escalation_steps[i].signal != 0)
 			ereport(LOG,
-					(errmsg("quorum: ending %d processes that the postmaster has left behind", remaining)));
+					(errmsg("quorum: terminating %d orphaned processes of the postmaster", remaining)));
 		for (int ms = 0; remaining > 0 && ms < escalation_steps[i].limit_ms; ms += POLL_INTERVAL_MS)
 		{
 			pg_usleep(POLL_INTERVAL_MS * 1000);
@@ -73,8 +73,8 @@ pgq_terminate_orphans(void)
 			return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: %d processes of this server do not end", remaining),
-			 errhint("It cannot be started before they have.")));
+			(errmsg("quorum: %d processes of this server do not exit", remaining),
+			 errhint("The server cannot be started until they have exited.")));
 }
 
 /*

@@ -104,9 +104,9 @@ terminate_or_resume_stalled(void)
 	}
 	if (terminated > 0)
 		ereport(LOG,
-				(errmsg("quorum: ended %d sessions whose clients do not read", terminated),
-				 errdetail("The leader has changed, and this node cannot take over before they have "
-						   "gone on.")));
+				(errmsg("quorum: terminated %d sessions whose clients do not read their results", terminated),
+				 errdetail("The leader has changed, and these sessions prevented this member from "
+						   "taking over.")));
 }
 
 /*

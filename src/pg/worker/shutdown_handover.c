@@ -58,7 +58,7 @@ pgq_shutdown_handover_may_start(void)
 	if (since == 0)
 	{
 		since = pgq_now_mono();
-		ereport(LOG, (errmsg("quorum: this server was told to stop")));
+		ereport(LOG, (errmsg("quorum: this server received a shutdown request")));
 	}
 	if (!pgq_switchover_start_or_poll_target_probe())
 		return false;

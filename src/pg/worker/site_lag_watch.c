@@ -372,8 +372,10 @@ log_site_given_up(const QuorumView *view, const char *site, const char *reason)
 
 	ereport(WARNING,
 			(errmsg("quorum: commits do not wait for site \"%s\" any more", site),
-			 errdetail("It %s. The loss of this site can cost more than quorum.site_max_lag now.", reason),
-			 errhint("Repair the line, or start the members there. Commits wait for the site again as soon as it has caught up.")));
+			 errdetail("It %s. If the leader's site is lost now, more than quorum.site_max_lag of "
+					   "commits can be lost.", reason),
+			 errhint("Repair the network link, or start the members of that site. Commits will "
+					 "wait for the site again when it has caught up.")));
 	snprintf(detail, sizeof(detail), "site %s %s: commits do not wait for it", site, reason);
 	pgq_history_tell("site_given_up", view->term, "", detail, -1);
 }
