@@ -228,14 +228,13 @@ wait_until_streaming(const Uninstall *uninstall)
 				  psprintf("See the server log. If the standby cannot follow the primary, copy it again with pg_basebackup, or drop slot \"%s\" on the primary.", slot));
 }
 
-/* Perform the steps that follow the restart. */
+/* Remove the SQL objects, settings and files of a server that runs without the library. */
 static bool
 remove_remains(Uninstall *uninstall)
 {
 	static const char *const files[] = {"pg_quorum.hba", "pg_quorum.joining", "pg_quorum.founding"};
 
-	if (!drop_member_slots(uninstall) ||
-		(uninstall->is_primary && !drop_extension_and_roles(uninstall)))
+	if (uninstall->is_primary && !drop_extension_and_roles(uninstall))
 		return false;
 	plain_config_clean_up(uninstall);
 	(void) server_reload(uninstall->server.directory);
@@ -254,6 +253,7 @@ static int
 execute(Uninstall *uninstall, bool was_primary)
 {
 	int			code = EXIT_FINE;
+	bool		restart_again = false;
 
 	if (uninstall->library_loaded || !exists(MARKER_FILE))
 	{
@@ -269,6 +269,10 @@ execute(Uninstall *uninstall, bool was_primary)
 	/* A crash before the restart may have put standby.signal back on the primary. */
 	if (uninstall->library_loaded || (was_primary && !uninstall->is_primary))
 		code = restart_without_library(uninstall, was_primary);
+	if (code == EXIT_FINE && !drop_member_slots(uninstall, &restart_again))
+		return EXIT_DEGRADED;
+	if (restart_again)
+		code = restart_without_library(uninstall, false);
 	if (code != EXIT_FINE)
 		return code;
 	if (!remove_remains(uninstall) || (!uninstall->is_primary && !wait_until_streaming(uninstall)))

@@ -77,18 +77,32 @@ is_copy_of_leader_slot(const char *name, const char *keep_slots)
 /*
  * Drop the slots that pg_quorum has created on this server, and which nothing advances any more.
  * The library must not be loaded.  Logs an error and returns false on failure.
+ *
+ * From PostgreSQL 17 on, a standby refuses to drop a slot that is marked as synced.  We give its
+ * directory the suffix of a dropped slot, which the server removes at startup, and set
+ * *needs_restart.
  */
 bool
-drop_member_slots(const Uninstall *uninstall)
+drop_member_slots(const Uninstall *uninstall, bool *needs_restart)
 {
 	const char *keep_slots = uninstall_current_setting(uninstall, "quorum.keep_slots");
 	PGresult   *slots = sql_get_rows(uninstall->local, "SELECT slot_name, slot_name ~ '^quorum_[0-9]+$'"
-									 " OR slot_name = 'pg_quorum_catalog_xmin' AS ours FROM pg_replication_slots");
+									 " OR slot_name = 'pg_quorum_catalog_xmin' AS ours,"
+									 " to_jsonb(s)->'synced' = 'true' AS synced FROM pg_replication_slots s");
 
 	for (int i = 0; i < PQntuples(slots); i++)
 	{
 		const char *name = result_field(slots, i, "slot_name");
 
+		if (!uninstall->is_primary && is_true(result_field(slots, i, "synced")))
+		{
+			char	   *path = psprintf("pg_replslot/%s", name);
+
+			if (rename(path, psprintf("%s.tmp", path)) != 0 && errno != ENOENT)
+				return refuse("could not rename directory \"%s\": %m", NULL, path);
+			*needs_restart = true;
+			continue;
+		}
 		if (is_true(result_field(slots, i, "ours")) ||
 			(!uninstall->is_primary && is_copy_of_leader_slot(name, keep_slots)))
 		{

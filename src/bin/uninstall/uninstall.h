@@ -53,7 +53,7 @@ extern void plain_config_clean_up(const Uninstall *uninstall);
 
 /* drop_objects.c */
 extern bool drop_objects_plan(Uninstall *uninstall);
-extern bool drop_member_slots(const Uninstall *uninstall);
+extern bool drop_member_slots(const Uninstall *uninstall, bool *needs_restart);
 extern bool drop_extension_and_roles(const Uninstall *uninstall);
 
 #endif							/* PGQ_UNINSTALL_H */
