@@ -429,6 +429,11 @@ check_secret_file(const char *directory, const char *path, CheckCounts *report)
 		path = declared_secret_recorded_path(directory);
 	if (path == NULL)
 		return;
+	if (access(path, R_OK) != 0 && errno == EACCES)
+	{
+		NOT_TESTED("the secret file %s is not compared - run this as root, with -D", path);
+		return;
+	}
 	secret = declared_secret_read(path);
 	if (secret == NULL || declared_secret_differs(directory, secret))
 		WARN(report, "the cluster does not use the secret in %s - a member that loses its data could not "

@@ -64,7 +64,9 @@ check_cluster()
 {
 	wait_until 60 'the cluster is healthy' is_healthy
 	for host in $servers; do
-		on "$host" pg_quorum check -D "$data" | grep "^ok  *$unit.service runs the server"
+		on "$host" pg_quorum check >"$work/check" || cat "$work/check"
+		grep "^ok  *$unit.service runs the server" "$work/check"
+		grep '^ok  *the cluster uses the secret' "$work/check"
 	done
 	process=$(main_process alpha)
 	on alpha systemctl kill --signal=KILL "$unit"

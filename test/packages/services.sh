@@ -170,7 +170,6 @@ on beta sh -euc "cd /root; umask 077
 	pg_quorum hba add --file=rules -D $data
 	pg_quorum token --token-file=token
 	pg_quorum status --token=@token
-	pg_quorum hold name sh -c 'test \$(id -u) = 0'
 	pg_quorum restart --all --yes -D $data"
 
 say 'a host is switched off, and comes back'

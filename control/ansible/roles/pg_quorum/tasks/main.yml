@@ -28,8 +28,8 @@
         content: "{{ pg_quorum_secret }}\n"
         dest: "{{ pg_quorum_secret_file }}"
         owner: root
-        group: root
-        mode: "0600"
+        group: "{{ 'root' if pg_quorum_is_witness else 'postgres' }}"  # for pg_quorum check
+        mode: "0640"
       register: pg_quorum_secret_copy
       changed_when: pg_quorum_secret_copy.changed and not pg_quorum_is_witness
       no_log: true
