@@ -146,7 +146,8 @@ quorum_on_pre_vote_request(QuorumNode *node, QuorumUpdate *update, const QuorumM
 	choose_if_ahead(node, verdict);
 	if (verdict == QUORUM_REFUSED_BEHIND && node->role == QUORUM_ROLE_FOLLOWER &&
 		node->leader == QUORUM_NO_NODE &&
-		(node->hard.vote == QUORUM_NO_NODE || node->hard.vote == node->hard.node_id) &&
+		(node->hard.vote == QUORUM_NO_NODE || node->hard.vote == node->hard.node_id ||
+		 node->hard.vote == QUORUM_VOTE_LOST) &&
 		quorum_may_stand(node, NULL))
 		node->standing.election_at = node->now.mono;
 }

@@ -100,7 +100,8 @@ quorum_check_delta(const QuorumBefore *before, const QuorumNode *node)
 {
 	quorum_assert(node->hard.term >= before->term);
 	if (node->hard.term == before->term && before->vote != QUORUM_NO_NODE)
-		quorum_assert(node->hard.vote == before->vote);
+		quorum_assert(node->hard.vote == before->vote ||
+					  (before->vote == node->hard.node_id && node->hard.vote == QUORUM_VOTE_LOST));
 	quorum_assert(quorum_set_id_compare(node->hard.members.id, before->set_id) >= 0);
 	if (before->closed)
 		quorum_assert(node->closed);

@@ -175,6 +175,7 @@ who_stands_in_a_pause(void)
 {
 	QuorumMessage message;
 	QuorumHardState hard;
+	QuorumHardState loser;
 
 	follow_paused();
 	host.facts.streaming = true;
@@ -194,7 +195,25 @@ who_stands_in_a_pause(void)
 	host.facts.phase = QUORUM_PHASE_STANDBY;
 	(void) test_facts(&host);
 	test_claim(stands(), "who led stands again after its restart");
+
+	/* A candidate of the same term learns the member set of the winner, node 2. */
+	message = test_from(&host, 2, QUORUM_MSG_MEMBERS, hard.term);
+	message.members = hard.members;
+	message.set_id = hard.members.id;
 	hard.members.id.term--;
+	test_boot(&host, &hard);
+	(void) test_message(&host, &message);
+	loser = host.disk;
+	test_boot(&host, &loser);
+	(void) test_facts(&host);
+	test_claim(loser.members.id.term == loser.term && !stands(),
+			   "a candidate that lost does not take itself for the last leader after a restart");
+	message = test_from(&host, 3, QUORUM_MSG_VOTE_REQUEST, hard.term);
+	message.set_id = loser.members.id;
+	wait_us(3 * LEASE);
+	(void) test_message(&host, &message);
+	test_claim(host.disk.vote == QUORUM_VOTE_LOST, "and it casts no second vote in that term");
+
 	test_boot(&host, &hard);
 	(void) test_facts(&host);
 	test_claim(!stands(), "who only stood does not");

@@ -235,7 +235,8 @@ do_persist(void *arg, const QuorumHardState *hard)
 {
 	(void) arg;
 	if (hard->term < local.disk.term ||
-		(hard->term == local.disk.term && local.disk.vote != 0 && hard->vote != local.disk.vote))
+		(hard->term == local.disk.term && local.disk.vote != 0 && hard->vote != local.disk.vote &&
+		 !(local.disk.vote == hard->node_id && hard->vote == QUORUM_VOTE_LOST)))
 		quorum_assert_failed("term and vote on disk never go back", "drive", 0);
 	if (step_now->sent_count > 0 && !torn_now)
 	{

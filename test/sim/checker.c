@@ -80,6 +80,12 @@ sim_check_persist(Sim *sim, SimNode *node, const QuorumHardState *hard)
 	if (hard->term < disk.term)
 		sim_fail(sim, SIM_SAFETY, "S1: node %u goes back from term %u to %u", node->id,
 				 disk.term, hard->term);
+	if (hard->term == disk.term && disk.vote == node->id && hard->vote == QUORUM_VOTE_LOST)
+	{
+		if (sim->oracle.leader[hard->term] == node->id)
+			sim_fail(sim, SIM_SAFETY, "E10: node %u forgets that it led term %u", node->id, hard->term);
+		return;
+	}
 	if (hard->term == disk.term && disk.vote != QUORUM_NO_NODE && hard->vote != disk.vote)
 		sim_fail(sim, SIM_SAFETY, "S1: node %u changes its vote in term %u from %u to %u",
 				 node->id, hard->term, disk.vote, hard->vote);
