@@ -66,13 +66,13 @@ static const char *const recovery_settings[] = {
 };
 
 static const char help[] =
-"pg_quorum check: would a failover work now, who would win, what is wrong.\n\n"
+"pg_quorum check: test whether a failover would work, and report problems.\n\n"
 "Usage:\n  pg_quorum check [--data [--max-rate=RATE]] [--secret-file=FILE] [connection options]\n\n"
 "      --data             also verify checksums, and compare the members' pages\n"
 "      --max-rate=RATE    read at most RATE per second, such as 500k or 20M (default: 50M)\n"
-"      --secret-file=FILE with -D: check that the cluster uses this file of \"pg_quorum up\"\n\n"
+"      --secret-file=FILE with -D: verify that the cluster uses this secret file\n\n"
 COMMON_HELP
-"\nExit codes: 0 all is well, 1 something is wrong, 2 no leader, 3 no answer.\n";
+"\nExit codes: 0 healthy, 1 a check failed, 2 no leader, 3 no member reachable.\n";
 
 /* ---- members ---------------------------------------------------------------------------- */
 

@@ -17,10 +17,11 @@
 static const char failover_help[] =
 "pg_quorum failover: elect a new leader when quorum.automatic_failover is off.\n\n"
 "Usage:\n  pg_quorum failover [NAME] [--wait=SECONDS] [connection options]\n\n"
-"      --wait=SECONDS     how long it may take (default: 30)\n"
-"\nThe election needs a majority, and no acknowledged commit is lost. With NAME only that member\n"
-"runs for election; it loses if a voter has more WAL.\n"
-"Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --wait=SECONDS     time limit (default: 30)\n\n"
+"The election needs a majority, and loses no acknowledged commit. With NAME, only that member\n"
+"runs for election; it loses if a voter has more WAL.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 
 /* Return true if the member answers, is a voter with data, and is the one named, if any is. */

@@ -22,14 +22,14 @@ typedef struct Event
 } Event;
 
 static const char help[] =
-"pg_quorum history: what happened on all members, in order of time.\n\n"
+"pg_quorum history: list the events of all members in chronological order.\n\n"
 "Usage:\n  pg_quorum history [--since=TIME] [--json] [connection options]\n\n"
-"      --since=TIME       \"8 hours\", \"yesterday\" or \"2026-12-21 22:00\"\n"
-"                         (default: the last day)\n"
-"      --json             print one JSON array, keys as in quorum.history\n\n"
+"      --since=TIME       show events since TIME, such as \"8 hours\", \"yesterday\" or\n"
+"                         \"2026-12-21 22:00\" (default: the last day)\n"
+"      --json             print a JSON array with the columns of quorum.history as keys\n\n"
 COMMON_HELP
-"\nTimes are those of this host's time zone. A member has only what it saw itself.\n"
-"\nExit codes: 0 done, 1 a member did not answer, 3 no answer, 4 invalid options.\n";
+"\nTimes are shown in this host's time zone. Each member records only the events that it observed.\n\n"
+"Exit codes: 0 success, 1 a member did not respond, 3 no member reachable, 4 invalid options.\n";
 
 /* ---- collecting and printing events ---- */
 

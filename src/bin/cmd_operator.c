@@ -7,38 +7,41 @@
 #define ANSWER_MS 20000
 
 static const char pause_help[] =
-"pg_quorum pause: turn automatic failover off for a while, for maintenance.\n\n"
+"pg_quorum pause: suspend automatic failover, for example during maintenance.\n\n"
 "Usage:\n  pg_quorum pause [--for=TIME] [connection options]\n\n"
-"      --for=TIME         when the pause ends, such as 30min (default: 1h, at most 1d)\n"
-"\nDuring a pause no other member takes over when the leader fails; the leader continues when\n"
-"it is back. A switchover works. Run the command again to make the pause longer or shorter.\n"
-"Exit codes: 0 done, 1 refused, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --for=TIME         duration of the pause, such as 30min (default: 1h, at most 1d)\n\n"
+"If the leader fails during a pause, no other member takes over until the leader returns.\n"
+"A switchover still works. Run the command again to extend or shorten the pause.\n\n"
+"Exit codes: 0 success, 1 refused, 2 no leader, 3 no member reachable, 4 invalid options.\n\n"
 COMMON_HELP;
 static const char resume_help[] =
-"pg_quorum resume: end a pause.\n\nUsage:\n  pg_quorum resume [connection options]\n\n"
-"Without a leader, the members that answer may take over in spite of the pause.\n"
-"Exit codes: 0 done, 1 refused, 3 no answer, 4 invalid options.\n\n"
+"pg_quorum resume: resume automatic failover after a pause.\n\n"
+"Usage:\n  pg_quorum resume [connection options]\n\n"
+"This also works while there is no leader: the reachable members may then elect one.\n\n"
+"Exit codes: 0 success, 1 refused, 3 no member reachable, 4 invalid options.\n\n"
 COMMON_HELP;
 static const char set_help[] =
 "pg_quorum set: change the kind, address, zone or site of a member, or prefer it as leader.\n\n"
 "Usage:\n  pg_quorum set NAME [OPTION]... [connection options]\n\n"
-"      --kind=KIND        voter or learner\n"
-"      --address=HOST:PORT  of its quorum port; its quorum.address must be the same\n"
-"      --zone=ZONE        what fails as a whole, such as a room; empty: none\n"
-"      --site=SITE        the data centre; that of a voter is that of all voters\n"
-"      --preferred        it takes the leadership back when it has been healthy for a while\n"
-"      --no-preferred     it does not\n"
-"      --wait=SECONDS     how long it may take (default: 60)\n"
-"\nThe kind and the address of the leader cannot change: switch over first.\n"
-"Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --kind=KIND        voter, or learner (a read replica that does not vote)\n"
+"      --address=HOST:PORT  new address of its quorum port; must match its quorum.address\n"
+"      --zone=ZONE        group of servers that can fail together, such as a room;\n"
+"                         an empty value removes the zone\n"
+"      --site=SITE        data centre; setting it for a voter sets it for all voters\n"
+"      --preferred        make it the leader whenever it has been healthy for a while\n"
+"      --no-preferred     remove that preference\n"
+"      --wait=SECONDS     time limit (default: 60)\n\n"
+"The kind and the address of the leader cannot be changed: switch over first.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 static const char force_help[] =
 "pg_quorum force: make a member the leader without a majority. Data may be lost.\n\n"
 "Usage:\n  pg_quorum force NAME [connection options]\n\n"
-"For the day when most voters are lost for good. It shows what may be lost, then asks for\n"
-"the name of the member. The others follow it when they return, and vote again when they\n"
-"have caught up.\n"
-"Exit codes: 0 done, 1 refused or failed, 3 no answer, 4 invalid options.\n\n"
+"Use this only if most voters are permanently lost. The command shows what may be lost, and\n"
+"asks you to confirm by typing the member's name. Members that return follow the new leader,\n"
+"and vote again when they have caught up.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 3 no member reachable, 4 invalid options.\n\n"
 COMMON_HELP;
 
 /* ---- pause and resume ----------------------------------------------------------------------- */

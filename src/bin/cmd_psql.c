@@ -14,13 +14,14 @@
 #include "bin/host/local_server_control.h"
 
 static const char help[] =
-"pg_quorum psql: a session of psql on the leader, wherever it is.\n\n"
+"pg_quorum psql: open a psql session on the current leader.\n\n"
 "Usage:\n  pg_quorum psql [OPTION]... [DATABASE [USER]]\n\n"
-"Where to connect; any member will do:\n"
-"  -D, --pgdata=DIRECTORY a member on this host; the role is your own, or that of -U\n"
-"      --token=@FILE      the token of the cluster: @FILE, or - for standard input\n"
-"      --timeout=SECONDS  how long a member may take to answer\n\n"
-"All other options, -d, -h, -p and -U among them, are those of psql:\n"
+"Where to connect (any member is enough to find the leader):\n"
+"  -D, --pgdata=DIRECTORY data directory of a member on this host; the session still\n"
+"                         uses your own role, or the one given with -U\n"
+"      --token=@FILE      join token: @FILE, or - for standard input\n"
+"      --timeout=SECONDS  time to wait for a member's response\n\n"
+"All other options, including -d, -h, -p and -U, have the same meaning as in psql:\n"
 "see \"psql --help\". The exit code is that of psql.\n";
 
 /* The argument vector being built for psql. */

@@ -33,14 +33,14 @@ typedef struct Table
 } Table;
 
 static const char help[] =
-"pg_quorum status: every member on one screen.\n\n"
+"pg_quorum status: show the state of the cluster and of each member.\n\n"
 "Usage:\n  pg_quorum status [--watch[=SECONDS]] [--json] [connection options]\n\n"
-"      --json             print one JSON object, keys as in docs/command.md\n"
-"      --watch[=SECONDS]  show it again and again, every second by default\n\n"
+"      --json             print a JSON object; docs/command.md describes the keys\n"
+"      --watch[=SECONDS]  refresh the output at this interval (default: 1)\n\n"
 COMMON_HELP
-"\nAny member will do, also when it is not the leader. A member that does not answer\n"
-"is shown as another one sees it, marked with *.\n"
-"\nExit codes: 0 healthy, 1 degraded (no redundancy), 2 no leader, 3 no answer.\n";
+"\nA member that does not respond is marked with *. Its row shows the last information that\n"
+"another member has about it.\n\n"
+"Exit codes: 0 healthy, 1 degraded, 2 no leader, 3 no member reachable.\n";
 
 /* ---- for people ------------------------------------------------------------------------- */
 

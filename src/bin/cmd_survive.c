@@ -6,12 +6,13 @@
 #include "bin/cluster/admin_function_call.h"
 
 static const char help[] =
-"pg_quorum survive: choose what the cluster is to survive, a whole zone or a server.\n\n"
+"pg_quorum survive: set whether the cluster must survive the loss of a zone or of a server.\n\n"
 "Usage:\n  pg_quorum survive zone|server [connection options]\n\n"
-"      --wait=SECONDS     how long it may take (default: 60)\n"
-"\nGive each member its zone first, with \"pg_quorum set NAME --zone=ZONE\". If the members\n"
-"could not survive the loss of one of these zones, nothing changes, and the reason is shown.\n"
-"Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --wait=SECONDS     time limit (default: 60)\n\n"
+"First assign a zone to each member with \"pg_quorum set NAME --zone=ZONE\". If the cluster\n"
+"could not survive the loss of one of the zones, the command prints why and changes nothing.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 
 /*

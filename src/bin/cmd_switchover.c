@@ -9,14 +9,15 @@
 #include "portability/instr_time.h"
 
 static const char switchover_help[] =
-"pg_quorum switchover: hand over to another node.\n\n"
+"pg_quorum switchover: make another member the leader, without losing a commit.\n\n"
 "Usage:\n  pg_quorum switchover [--to=NAME] [OPTION]... [connection options]\n\n"
-"      --to=NAME          the next leader (default: the best one)\n"
-"      --wait=SECONDS     give up after that: the old leader continues\n"
-"                         (default: 5 after the checkpoint of the leader)\n"
-"      --pause=CONNSTR    admin console of a pgbouncer that stops meanwhile, so that\n"
-"                         its clients see no error; may be given several times\n"
-"\nExit codes: 0 done, 1 refused or given up, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --to=NAME          the new leader (default: chosen automatically)\n"
+"      --wait=SECONDS     cancel the switchover after this time\n"
+"                         (default: 5 seconds after the leader's checkpoint)\n"
+"      --pause=CONNSTR    pause the pgbouncer with this admin console during the\n"
+"                         switchover, so that its clients see no error; may be repeated\n\n"
+"Exit codes: 0 success, 1 refused or timed out, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 
 #define HAND_OVER_S		5

@@ -19,19 +19,20 @@ typedef struct UriOptions
 } UriOptions;
 
 static const char help[] =
-"pg_quorum uri: print the connection string for applications.\n\n"
+"pg_quorum uri: print a connection string for applications.\n\n"
 "Usage:\n  pg_quorum uri [OPTION]... [connection options]\n\n"
-"      --database=NAME    database of the application (default: the one asked)\n"
-"      --user=NAME        role of the application (default: not named)\n"
+"      --database=NAME    database of the application (default: the database that this\n"
+"                         command connects to)\n"
+"      --user=NAME        role of the application (default: omitted)\n"
 "      --format=FORMAT    uri (default), conninfo, libpq, psycopg, sqlalchemy, jdbc,\n"
 "                         node, postgresjs, asyncpg, pgbouncer or haproxy\n"
-"      --read-only        for reads: standbys first, which may be behind\n"
-"      --http-port=PORT   haproxy: what members answer GET /primary on\n"
-"      --address=HOST     only this name or address, which leads to any member:\n"
+"      --read-only        prefer standbys, whose data may lag behind the leader\n"
+"      --http-port=PORT   for haproxy: the members' HTTP port, used for health checks\n"
+"      --address=HOST     use this single address, which may point to any member;\n"
 "                         for roles with quorum.connect_to = leader\n\n"
 COMMON_HELP
-"\nIt names every member with data, the leader first, and no password. Clients try\n"
-"them in turn and stay where they can write.\n";
+"\nThe string lists all members except witnesses, the leader first, and contains no password.\n"
+"Clients try the members in turn until they find one that accepts writes.\n";
 
 /* What --address says. */
 static const Member *

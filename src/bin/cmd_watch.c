@@ -29,16 +29,16 @@ typedef struct WatchState
 } WatchState;
 
 static const char help[] =
-"pg_quorum watch: print a value of quorum.config, or who leads, now and whenever it changes.\n\n"
+"pg_quorum watch: print a value of quorum.config, or the leader, whenever it changes.\n\n"
 "Usage:\n  pg_quorum watch [--version] [--once] [--wait=SECONDS] [connection options] KEY\n"
 "  pg_quorum watch --leader [--once] [--wait=SECONDS] [connection options]\n\n"
-"      --leader           print name, host and port of the leader instead of a value\n"
+"      --leader           print the leader's name, host and port instead of a value\n"
 "      --version          begin each line with the version of the value and a tab\n"
-"      --once             end after the next change\n"
-"      --wait=SECONDS     end with exit code 2 when there is no leader for so long\n\n"
+"      --once             exit after the next change\n"
+"      --wait=SECONDS     exit with code 2 if there is no leader for this long\n\n"
 COMMON_HELP
-"\nAn empty line: there is no such key. After a failover it continues with the next leader,\n"
-"and prints the newest value if that has changed meanwhile.\n";
+"\nThe first line is the current value. An empty line means that the key does not exist. After a\n"
+"failover, the command reconnects to the new leader, and prints the value if it has changed.\n";
 
 /*
  * Read the watched entry of quorum.config, and print its value on the first call or if its version

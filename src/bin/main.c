@@ -20,42 +20,42 @@ typedef struct Subcommand
 } Subcommand;
 
 static const Subcommand subcommands[] = {
-	{"Make a cluster:", NULL, NULL},
-	{"up", cmd_up, "start, join, replace or create: the same command on every host"},
-	{"init", cmd_init, "turn a running server, or an empty directory, into a cluster of one"},
-	{"join", cmd_join, "make this host a member: clone, configure, start, add"},
-	{"restore", cmd_restore, "make a new cluster out of a backup"},
-	{"witness", cmd_witness, "run a witness: the third vote for two servers with data"},
-	{"token", cmd_token, "print the token that join needs once more"},
-	{"Look:", NULL, NULL},
-	{"status", cmd_status, "every member on one screen, also when some are down"},
-	{"check", cmd_check, "would a failover work now, who wins, what is wrong"},
-	{"uri", cmd_uri, "print the connection string for applications"},
-	{"history", cmd_history, "what happened on all members, in order of time"},
-	{"psql", cmd_psql, "a session on the leader, wherever it is"},
-	{"undo", cmd_undo, "what was dropped or deleted by accident, and a table as it was before"},
+	{"Create a cluster:", NULL, NULL},
+	{"up", cmd_up, "start this member; first create or join the cluster if necessary"},
+	{"init", cmd_init, "create a one-member cluster from a running server or an empty directory"},
+	{"join", cmd_join, "add a member on this host, with a copy of the cluster's data"},
+	{"restore", cmd_restore, "create a new cluster from a base backup and the WAL archive"},
+	{"witness", cmd_witness, "run a witness, which votes but stores no data"},
+	{"token", cmd_token, "print the join token"},
+	{"Inspect and connect:", NULL, NULL},
+	{"status", cmd_status, "show the state of the cluster and of each member"},
+	{"check", cmd_check, "test whether a failover would work, and report problems"},
+	{"uri", cmd_uri, "print a connection string for applications"},
+	{"history", cmd_history, "list the events of all members in chronological order"},
+	{"psql", cmd_psql, "open a psql session on the current leader"},
+	{"undo", cmd_undo, "list accidental drops and deletions, and recover tables"},
 	{"For applications:", NULL, NULL},
-	{"hold", cmd_hold, "run a command on one host at a time"},
-	{"watch", cmd_watch, "print who leads, or a value of quorum.config, whenever it changes"},
-	{"Change:", NULL, NULL},
+	{"hold", cmd_hold, "run a command under an application lock, on one host at a time"},
+	{"watch", cmd_watch, "print the leader, or a value of quorum.config, whenever it changes"},
+	{"Change the cluster:", NULL, NULL},
 	{"switchover", cmd_switchover, "make another member the leader"},
 	{"failover", cmd_failover, "elect a new leader when automatic failover is off"},
 	{"remove", cmd_remove, "remove a member"},
-	{"replace", cmd_replace, "remove a lost member, and join in its place"},
-	{"rejoin", cmd_rejoin, "let a member in again whose data or system were moved"},
-	{"settings", cmd_settings, "settings of PostgreSQL that all members have in common"},
-	{"hba", cmd_hba, "access rules that all members have in common"},
-	{"restart", cmd_restart, "restart members one after the other, the leader last"},
-	{"rotate", cmd_rotate, "a new secret and a new password for all members"},
-	{"encrypt", cmd_encrypt, "encrypt the traffic between the members of an older cluster"},
-	{"upgrade", cmd_upgrade, "change to another major release of PostgreSQL, with a way back"},
+	{"replace", cmd_replace, "remove a lost member, and join this host in its place"},
+	{"rejoin", cmd_rejoin, "readmit a member whose data was moved, or replace damaged data"},
+	{"settings", cmd_settings, "show or change cluster-wide settings"},
+	{"hba", cmd_hba, "show or change the cluster-wide rules of pg_hba.conf"},
+	{"restart", cmd_restart, "restart members one at a time, the leader last"},
+	{"rotate", cmd_rotate, "replace the cluster secret and the replication password"},
+	{"encrypt", cmd_encrypt, "turn on encryption in an unencrypted cluster"},
+	{"upgrade", cmd_upgrade, "upgrade to another major release of PostgreSQL"},
 	{"set", cmd_set, "change the kind, address, zone or site of a member, or prefer it as leader"},
-	{"survive", cmd_survive, "choose what the cluster survives: the loss of a zone, or of a server"},
-	{"takeover", cmd_takeover, "let another site lead, also when the first one is lost"},
-	{"pause", cmd_pause, "turn automatic failover off for a while"},
-	{"resume", cmd_resume, "turn it on again"},
+	{"survive", cmd_survive, "set whether the cluster must survive the loss of a zone or of a server"},
+	{"takeover", cmd_takeover, "move the leader and the votes to another site"},
+	{"pause", cmd_pause, "suspend automatic failover"},
+	{"resume", cmd_resume, "resume automatic failover"},
 	{"force", cmd_force, "make a member the leader without a majority: data may be lost"},
-	{"drill", cmd_drill, "rehearse failovers on this cluster, and measure them"},
+	{"drill", cmd_drill, "rehearse failovers, and report their effect on a client"},
 	{"uninstall", cmd_uninstall, "turn the member on this host into a plain PostgreSQL server"},
 	{"pgbouncer", cmd_pause_pgbouncers_until_stdin_eof, NULL},
 };
@@ -72,12 +72,12 @@ help(void)
 		else if (subcommands[i].what != NULL)
 			printf("  %-12s %s\n", subcommands[i].name, subcommands[i].what);
 	}
-	printf("\n%s SUBCOMMAND --help shows the options of each.\n"
+	printf("\n%s SUBCOMMAND --help shows the options of a subcommand.\n"
 		   "\nExit codes:\n"
-		   "  0    done; status and check: healthy\n"
-		   "  1    failed; status and check: degraded, the next failure may stop the cluster\n"
+		   "  0    success; status and check: healthy\n"
+		   "  1    failed; status and check: degraded, another failure may stop the cluster\n"
 		   "  2    there is no leader\n"
-		   "  3    no member could be asked\n"
+		   "  3    no member could be reached\n"
 		   "  4    invalid options or an invalid token\n"
 		   "  5    restart the server, then run the same command again\n"
 		   "  130  interrupted\n", progname);

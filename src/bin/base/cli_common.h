@@ -44,16 +44,16 @@ typedef struct CommonOptions
 } CommonOptions;
 
 #define COMMON_HELP \
-	"Where to connect; several hosts may be given, any member will do:\n" \
-	"  -D, --pgdata=DIRECTORY a member on this host, and its role and password for the others\n" \
+	"Where to connect (one reachable member is enough):\n" \
+	"  -D, --pgdata=DIRECTORY data directory of a member on this host; use its replication role\n" \
 	"  -d, --dbname=CONNSTR   database, connection string or URI, without a password\n" \
-	"  -h, --host=HOST[,…]    hosts, or the directory of the socket\n" \
-	"  -p, --port=PORT[,…]    ports\n" \
-	"  -U, --username=NAME    role\n" \
-	"      --token=@FILE      the token of the cluster: @FILE, or - for standard input\n" \
-	"  -t, --timeout=SECONDS  how long to wait for an answer\n" \
-	"  -v, --verbose          say more\n" \
-	"Passwords come from ~/.pgpass, PGPASSFILE, PGPASSWORD or a prompt.\n"
+	"  -h, --host=HOST[,…]    host names, or the socket directory\n" \
+	"  -p, --port=PORT[,…]    ports to connect to\n" \
+	"  -U, --username=NAME    role to connect as\n" \
+	"      --token=@FILE      join token: @FILE, or - for standard input\n" \
+	"  -t, --timeout=SECONDS  time to wait for a member's response\n" \
+	"  -v, --verbose          print more details\n" \
+	"Passwords are read from ~/.pgpass, PGPASSFILE, PGPASSWORD or a prompt.\n"
 
 extern const char *progname;
 #define QUORUM_PORT_OFFSET 2000	/* default quorum port = PostgreSQL port + this offset */

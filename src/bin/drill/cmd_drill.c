@@ -40,18 +40,19 @@ typedef struct Options
 } Options;
 
 static const char help[] =
-"pg_quorum drill: rehearse failovers on a cluster, and show what its clients would see.\n\n"
+"pg_quorum drill: rehearse failovers, and report their effect on a client.\n\n"
 "Usage:\n  pg_quorum drill [OPTION]... [connection options]\n\n"
-"      --fault=FAULT[,…]  switchover, kill (SIGKILL to the leader's postmaster), freeze (all its\n"
-"                         processes stand still for a while); default: each of them\n"
-"      --rounds=N         how often each of them (default: 1)\n"
-"      --max-gap=TIME     fail when writes stand still for longer, such as 500ms or 3s\n"
-"      --report=FILE      write a page in HTML, with a picture of each failover\n"
-"      --wait=SECONDS     how long a member may take to be healthy again (default: 300)\n"
-"  -y, --yes              do not ask\n"
-"\nOnly on servers with quorum.allow_drills = on, as a superuser. Every round ends the connections\n"
-"of all clients, and stops their writes for a moment.\n"
-"Exit codes: 0 passed, 1 not passed or refused, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --fault=FAULT[,…]  switchover, kill (send SIGKILL to the leader's postmaster) or\n"
+"                         freeze (suspend its processes for a while); default: all three\n"
+"      --rounds=N         number of rounds for each fault (default: 1)\n"
+"      --max-gap=TIME     fail if writes stop for longer than TIME, such as 500ms or 3s\n"
+"      --report=FILE      write an HTML report with a chart of each failover\n"
+"      --wait=SECONDS     time to wait for a member to become healthy again (default: 300)\n"
+"  -y, --yes              do not ask for confirmation\n\n"
+"All servers need quorum.allow_drills = on, and the role must be a superuser or have the\n"
+"privileges in docs/drill.md. Every round disconnects all clients and briefly stops writes.\n\n"
+"Exit codes: 0 passed, 1 failed or refused, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 
 /* ---- options ---- */

@@ -44,20 +44,20 @@ typedef struct Hold
 static volatile pid_t command_group = 0;	/* process group to forward signals to; 0 = none */
 
 static const char help[] =
-"pg_quorum hold: run a command on one host at a time.\n\n"
+"pg_quorum hold: run a command under the application lock NAME, on one host at a time.\n\n"
 "Usage:\n  pg_quorum hold [OPTION]... NAME [--] COMMAND [ARGUMENT]...\n\n"
-"      --ttl=SECONDS      another host may take over when this one is silent for so\n"
+"      --ttl=SECONDS      the lock expires if this host does not renew it for this\n"
 "                         long (default: " CppAsString2(DEFAULT_TTL_SECONDS) ")\n"
-"  -w, --wait=SECONDS     give up when others hold the name for so long (default: never)\n"
-"  -n, --no-wait          the same as --wait=0\n"
-"      --keep             do not release the name at the end: it stays taken until\n"
-"                         the ttl is over\n"
-"  -E, --conflict-exit-code=CODE  when the name is not, or no longer, held (default: 1)\n\n"
+"  -w, --wait=SECONDS     give up if the lock is not free within this time (default: never)\n"
+"  -n, --no-wait          same as --wait=0\n"
+"      --keep             do not release the lock when COMMAND exits, but let it expire\n"
+"  -E, --conflict-exit-code=CODE  exit code if the lock is not acquired, or is lost\n"
+"                         (default: 1)\n\n"
 COMMON_HELP
-"\nThe command finds its token in QUORUM_TOKEN, and the name in QUORUM_NAME. It is ended,\n"
-"by SIGTERM and then SIGKILL, before another host can hold the name.\n"
-"\nExit codes: that of the command; 128 + N when signal N has ended it; 126, 127 when it\n"
-"could not be run.\n";
+"\nCOMMAND receives the fencing token in QUORUM_TOKEN, and the name of the lock in QUORUM_NAME.\n"
+"It is terminated, by SIGTERM and then SIGKILL, before another host can acquire the lock.\n\n"
+"Exit codes: that of COMMAND; 128 + N if signal N terminated it; 126 or 127 if it could\n"
+"not be run.\n";
 
 /* ---- lease requests ---- */
 

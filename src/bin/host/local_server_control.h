@@ -132,7 +132,7 @@ extern bool is_same_directory(const char *a, const char *b);
 /* Option table entry for --unit. */
 #define UNIT_OPTION(server) CUSTOM_OPTION("unit", 0, option_set_unit, &(server)->unit)
 #define UNIT_HELP \
-	"      --unit=NAME        systemd unit of the server (default: the one that names\n" \
+	"      --unit=NAME        systemd unit of the server (default: the unit that refers to\n" \
 	"                         its data directory)\n"
 
 extern bool option_set_unit(const Option *option, char *value);

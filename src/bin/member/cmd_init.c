@@ -18,35 +18,36 @@
 #define START_SECONDS 300		/* as server_start() waits */
 
 static const char help[] =
-"pg_quorum init: turn a running server, or an empty directory, into a cluster of one.\n\n"
+"pg_quorum init: create a one-member cluster from a running server or an empty directory.\n\n"
 "Usage:\n"
 "  pg_quorum init [-D DIRECTORY] --address=HOST:PORT [OPTION]... [connection options]\n"
 "  pg_quorum init --initdb -D DIRECTORY --address=HOST:PORT [OPTION]...\n\n"
-"      --initdb           make a new server in the empty DIRECTORY\n"
-"      --locale=LOCALE    of that server; and --lc-…, --locale-provider, --icu-…\n"
-"                         (--encoding, --text-search-config, --allow-group-access)\n"
-"                         as initdb takes them\n"
-"      --wal-segsize=MB   of that server\n"
-"      --waldir=DIR       of that server\n"
-"      --name=NAME        name of the node (default: the name of the host)\n"
-"      --address=HOST[:PORT]  where other nodes reach this one; PORT is for the quorum\n"
-"                         (default: that of PostgreSQL + 2000)\n"
-"      --allow=NETWORK    let other nodes in from there: writes pg_hba.conf; repeatable\n"
-"      --http=HOST:PORT   for load balancers, probes and monitoring; *: every address\n"
-"      --set=NAME=VALUE   another setting; repeatable\n"
+"      --initdb           initialize a new server in the empty DIRECTORY\n"
+"      --locale=LOCALE    passed to initdb, like the other locale options (--lc-…, --icu-…,\n"
+"                         and --locale-provider), --encoding, --text-search-config\n"
+"                         and --allow-group-access\n"
+"      --wal-segsize=MB   passed to initdb\n"
+"      --waldir=DIR       passed to initdb\n"
+"      --name=NAME        name of the member (default: the host name)\n"
+"      --address=HOST[:PORT]  address at which other members reach this one; PORT is\n"
+"                         the quorum port (default: PostgreSQL's port + 2000)\n"
+"      --allow=NETWORK    accept members from NETWORK in pg_hba.conf; may be repeated\n"
+"      --http=HOST:PORT   HTTP address for load balancers, probes and monitoring;\n"
+"                         the host * means all addresses\n"
+"      --set=NAME=VALUE   additional setting for this server; may be repeated\n"
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
-"                         (default: the one that names DIRECTORY)\n"
+"                         (default: the one that refers to DIRECTORY)\n"
 UNIT_HELP
-"      --log=FILE         log of the server (default: DIRECTORY/server.log); a\n"
-"                         directory: a file there for each day of the week\n"
-"      --no-encrypt       clear text between members, as in release 1.3\n"
-"      --restart          restart the server if that is needed\n"
+"      --log=FILE         server log (default: DIRECTORY/server.log); if FILE is a\n"
+"                         directory, it gets one file for each day of the week\n"
+"      --no-encrypt       do not encrypt the traffic between members\n"
+"      --restart          restart the server if necessary\n"
 "  -y, --yes              do not ask before changing settings\n"
-"      --token-file=FILE  write the token there instead of printing it\n\n"
+"      --token-file=FILE  write the join token to FILE instead of printing it\n\n"
 COMMON_HELP
-"\nIt needs a superuser, and write access to the data directory for the secret.\n"
-"Exit codes: 0 done, 1 failed, 3 no server there, 4 invalid options, 5 restart the\n"
-"server, then run the same again.\n";
+"\nThe command needs a superuser, and write access to the data directory to store the secret.\n\n"
+"Exit codes: 0 success, 1 failed, 3 server not reachable, 4 invalid options, 5 restart the\n"
+"server and run the command again.\n";
 
 /* ---- an empty directory ----------------------------------------------------------------- */
 

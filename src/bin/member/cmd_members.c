@@ -5,24 +5,26 @@
 #include "bin/cluster/admin_function_call.h"
 
 static const char remove_help[] =
-"pg_quorum remove: remove a member.\n\n"
+"pg_quorum remove: remove a member from the cluster.\n\n"
 "Usage:\n  pg_quorum remove NAME [OPTION]... [connection options]\n\n"
-"  -y, --yes              do not ask\n"
-"      --wait=SECONDS     how long it may take (default: 60)\n"
-"\nThe node may be down. The leader hands over first. Its data directory stays.\n"
-"Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"  -y, --yes              do not ask for confirmation\n"
+"      --wait=SECONDS     time limit (default: 60)\n\n"
+"The member may be down. If it is the leader, it switches over first. Its data directory is\n"
+"not deleted.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 static const char replace_help[] =
-"pg_quorum replace: remove a member that is gone, and join in its place.\n\n"
+"pg_quorum replace: remove a lost member, and join this host in its place.\n\n"
 "Usage:\n  pg_quorum replace NAME -D DIRECTORY --address=HOST[:PORT] [OPTION]... TOKEN\n"
 "  pg_quorum replace NAME [OPTION]... [connection options]\n\n"
-"With --address it is run on the new host and does what join does, whose options and token\n"
-"it takes; the new node has the old name unless --name is given. Without, it only removes\n"
-"the member and shows how its successor joins.\n\n"
-"  -y, --yes              do not ask\n"
-"      --wait=SECONDS     how long it may take (default: 60, with a join 600)\n"
-"\nWhen the old node still works, join the new one first and remove the old one then:\n"
-"so there is always the same redundancy. Replace is for a member that is lost.\n\n"
+"Run the first form on the new host. It takes the options and the token of \"pg_quorum join\".\n"
+"The new member inherits the old name unless --name is given. Without --address, the command\n"
+"only removes the member, and prints how to join a replacement.\n\n"
+"  -y, --yes              do not ask for confirmation\n"
+"      --wait=SECONDS     time limit (default: 60, or 600 with --address)\n\n"
+"If the old member still works, join the new member first and remove the old one afterwards,\n"
+"so that redundancy is never reduced.\n\n"
 COMMON_HELP;
 
 /* What the loss of this member would leave; false when the user does not want that. */

@@ -36,19 +36,20 @@ typedef struct StoredMembership
 } StoredMembership;
 
 static const char help[] =
-"pg_quorum rejoin: let a member in again whose data or operating system were moved.\n\n"
+"pg_quorum rejoin: readmit a member whose data was moved, or replace damaged data.\n\n"
 "Usage:\n  pg_quorum rejoin [-D DIRECTORY] [OPTION]... [connection options]\n\n"
-"      --clone            replace the data of a damaged member with a copy of a sound one\n"
+"      --clone            replace the data of a damaged member with a copy of a healthy one\n"
 UNIT_HELP
-"  -y, --yes              do not ask\n"
-"      --wait=SECONDS     how long it may take (default: 60; with --clone: a day)\n"
-"\nFor a server whose status is \"foreign copy\". If there is a leader, the server becomes a\n"
-"member again and receives what it lacks. If there is none, because the same happened on\n"
-"several hosts, run this on each of them: it asks whether these are the newest data of the\n"
-"member. As soon as a majority is back, a leader is elected.\n"
-"\nWith --clone, a leader hands over first, and a stopped server is started. The old data are\n"
-"kept until the copy has been verified, unless there is not enough disk space for both.\n"
-"Exit codes: 0 done, 1 refused or failed, 4 invalid options.\n\n"
+"  -y, --yes              do not ask for confirmation\n"
+"      --wait=SECONDS     time limit (default: 60, or one day with --clone)\n\n"
+"A server has the status \"foreign copy\" after its data directory was copied or its operating\n"
+"system was reinstalled. If the cluster has a leader, this command makes the server a member\n"
+"again. If there is no leader because several servers have this status, run the command on\n"
+"each of them, and confirm that it has the member's newest data. A leader is elected as soon\n"
+"as a majority has rejoined.\n\n"
+"With --clone, a leader switches over first, and a stopped server is started. The old data is\n"
+"kept until the copy has been verified, unless there is not enough disk space for both.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 4 invalid options.\n\n"
 COMMON_HELP;
 
 /* ---- reading the stored state ---- */

@@ -15,14 +15,14 @@
 #include "net/secret_keys.h"
 
 static const char help[] =
-"pg_quorum token: print the line with which another host joins.\n\n"
+"pg_quorum token: print the token with which another host joins the cluster.\n\n"
 "Usage:\n  pg_quorum token [-D DIRECTORY] [--token-file=FILE] [--witness] [connection options]\n\n"
-"      --token-file=FILE  write the token there, readable by you only, instead of\n"
+"      --token-file=FILE  write the token to FILE, readable only by you, instead of\n"
 "                         printing it\n"
 "      --witness          print only the key that a witness needs\n\n"
 COMMON_HELP
-"\nWhoever has the token can join the cluster: treat it like a password.\n"
-"Run it as the owner of the server, on a host that is a member.\n";
+"\nRun the command on a member's host, as the owner of the server. The token lets any server\n"
+"join the cluster and copy its data, so protect it like a superuser's password.\n";
 
 /*
  * Set the token's host and port lists to the members that run PostgreSQL, leader first.  Logs an

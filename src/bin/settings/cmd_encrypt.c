@@ -20,15 +20,15 @@
 static const char help[] =
 "pg_quorum encrypt: encrypt all traffic between the members of a running cluster.\n\n"
 "Usage:\n  pg_quorum encrypt [--wait=SECONDS] [--yes] [connection options]\n\n"
-"      --wait=SECONDS     how long to wait for the nodes in each step (default: 15)\n"
-"  -y, --yes              do not ask\n\n"
+"      --wait=SECONDS     time to wait for the members in each step (default: 15)\n"
+"  -y, --yes              do not ask for confirmation\n\n"
 COMMON_HELP
-"\nIt is for clusters made by releases up to 1.3, or with init --no-encrypt. All members\n"
-"and witnesses must be running this release. The cluster gets a new secret and password,\n"
-"and keeps serving clients. After an interruption, run the command again. It needs a\n"
-"superuser of the server in -D, or one of the leader named with -U.\n"
-"\nExit codes: 0 done, 1 refused, or a node is missing, 2 no leader,\n"
-"3 no member answers, 4 wrong options.\n";
+"\nUse this for a cluster that was created by release 1.3 or earlier, or with \"init --no-encrypt\".\n"
+"All members and witnesses must run this release. The cluster gets a new secret and password,\n"
+"and keeps serving clients. After an interruption, run the command again.\n"
+"Changes need a superuser: use -D on a member's host, or name one with -U.\n\n"
+"Exit codes: 0 success, 1 refused or a member is unreachable, 2 no leader,\n"
+"3 no member reachable, 4 invalid options.\n";
 
 /* Replace the role's right on pg_read_binary_file() by one on quorum.read_data_file(). */
 static const char restrict_role_sql[] =

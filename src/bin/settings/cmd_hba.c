@@ -29,7 +29,7 @@ static const MemberValuesQuery rules_query = {
 };
 
 static const char help[] =
-"pg_quorum hba: access rules that all members have in common.\n\n"
+"pg_quorum hba: show or change the cluster-wide rules of pg_hba.conf.\n\n"
 "Usage:\n  pg_quorum hba [list] [connection options]\n"
 "  pg_quorum hba add RULE | --file=FILE [--first | --before=RULE] [connection options]\n"
 "  pg_quorum hba remove RULE | --file=FILE [connection options]\n\n"
@@ -38,10 +38,10 @@ static const char help[] =
 "      --first            place the rules before all other cluster-wide rules\n"
 "      --before=RULE      place the rules before this cluster-wide rule\n\n"
 COMMON_HELP
-"\nThe rules are the last lines of pg_hba.conf: lines that a member has itself count first.\n"
-"To change them, be a superuser of the server in -D, or name one of the leader with -U.\n"
-"\nExit codes: 0 done, 1 refused, or a member does not have a rule, 2 no leader,\n"
-"3 no answer, 4 invalid options.\n";
+"\nCluster-wide rules are the last lines of pg_hba.conf, so a member's own lines take precedence.\n"
+"Changes need a superuser: use -D on a member's host, or name one with -U.\n\n"
+"Exit codes: 0 success, 1 refused or a member lacks a rule, 2 no leader,\n"
+"3 no member reachable, 4 invalid options.\n";
 
 /*
  * Print each rule and the members that lack it.  Returns the exit code, which is EXIT_DEGRADED if a

@@ -19,22 +19,21 @@ typedef enum RestartMode
 } RestartMode;
 
 static const char help[] =
-"pg_quorum restart: members restart one after the other, the leader last.\n\n"
+"pg_quorum restart: restart members one at a time, the leader last.\n\n"
 "Usage:\n  pg_quorum restart --pending | --all | NAME... [--yes] [connection options]\n"
 "  pg_quorum restart [--stop] [connection options]\n\n"
-"      --pending          those for which a restart has something new: a setting,\n"
-"                         or newly installed packages\n"
-"      --all              every member that has data\n"
-"      --stop             no further member restarts\n"
-"      --keep-extension   the SQL objects stay as they are, so that members can go back to the\n"
-"                         release of before\n"
-"      --wait=SECONDS     how long a member may take until it is healthy (default: 300)\n"
-"  -y, --yes              do not ask\n\n"
+"      --pending          restart the members that need it to apply a setting or newly\n"
+"                         installed packages\n"
+"      --all              restart all members except witnesses\n"
+"      --stop             stop the rolling restart after the current member\n"
+"      --keep-extension   do not update the extension, so that a downgrade remains possible\n"
+"      --wait=SECONDS     time to wait for each member to become healthy (default: 300)\n"
+"  -y, --yes              do not ask for confirmation\n\n"
 COMMON_HELP
-"\nWithout a member it shows the last plan. The leader carries the plan out, also when\n"
-"this command is interrupted, and so does the next leader after a failover.\n"
-"\nExit codes: 0 done, 1 refused, or a member was not healthy in time, 2 no leader,\n"
-"3 no answer, 4 invalid options.\n";
+"\nWithout arguments, the command shows the progress of the latest rolling restart. The leader\n"
+"carries out the restarts, so they continue if you interrupt the command, and after a failover.\n\n"
+"Exit codes: 0 success, 1 refused or a member did not become healthy, 2 no leader,\n"
+"3 no member reachable, 4 invalid options.\n";
 
 /* Cancel the steps that have not started and print their number.  Returns the exit code. */
 static int

@@ -27,18 +27,17 @@ static const char *const step_messages[ROTATION_STEPS + 1] = {
 };
 
 static const char help[] =
-"pg_quorum rotate: a new secret and a new password for all members.\n\n"
+"pg_quorum rotate: replace the cluster secret and the replication password.\n\n"
 "Usage:\n  pg_quorum rotate [--secret-file=FILE] [--wait=SECONDS] [--yes] [connection options]\n\n"
 "      --secret-file=FILE derive both from this file, as \"pg_quorum up\" does\n"
-"      --wait=SECONDS     how long to wait for a member that is away (default: 15)\n"
-"  -y, --yes              do not ask\n\n"
+"      --wait=SECONDS     time to wait for an unreachable member (default: 15)\n"
+"  -y, --yes              do not ask for confirmation\n\n"
 COMMON_HELP
-"\nIt changes the secret of the quorum ports and the password of the members' role.\n"
-"Clients notice nothing. While a member is away, the old ones stay in force: run the\n"
-"command again when it is back, or let it wait. To change them, be a superuser of the server\n"
-"in -D, or name one of the leader with -U.\n"
-"\nExit codes: 0 done, 1 refused, or a member is missing, 2 no leader,\n"
-"3 no member answers, 4 wrong options.\n";
+"\nClients are not affected. The old secret and password remain valid while a member is\n"
+"unreachable: increase --wait, or run the command again when the member is back.\n"
+"Changes need a superuser: use -D on a member's host, or name one with -U.\n\n"
+"Exit codes: 0 success, 1 refused or a member is unreachable, 2 no leader,\n"
+"3 no member reachable, 4 invalid options.\n";
 
 /*
  * Return the rotation step in effect on the member: 0 if there is none, or -1 if the member does

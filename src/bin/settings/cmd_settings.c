@@ -26,7 +26,7 @@ typedef struct Change
 } Change;
 
 static const char help[] =
-"pg_quorum settings: settings of PostgreSQL that all members have in common.\n\n"
+"pg_quorum settings: show or change cluster-wide settings.\n\n"
 "Usage:\n  pg_quorum settings [connection options]\n"
 "  pg_quorum settings NAME=VALUE... [--member=NAME] [--yes] [connection options]\n"
 "  pg_quorum settings --file=FILE [--member=NAME] [--yes] [connection options]\n"
@@ -34,17 +34,17 @@ static const char help[] =
 "  pg_quorum settings --own -D DIRECTORY\n\n"
 "A setting can also be written as in postgresql.conf: \"search_path = 'app, public'\".\n\n"
 "  -f, --file=FILE        read settings in the syntax of postgresql.conf; - is standard input\n"
-"      --member=NAME      on this member only; it beats the common value\n"
-"      --reset=NAME       set it no more; may be repeated\n"
-"      --own              the server of -D goes without the common ones, also when it lets\n"
-"                         nobody in\n"
-"      --no-restart       also where a change needs one; see \"restart --pending\"\n"
-"  -y, --yes              do not ask\n\n"
+"      --member=NAME      change only this member; overrides the cluster-wide value\n"
+"      --reset=NAME       remove this setting; may be repeated\n"
+"      --own              remove cluster-wide settings and rules from the files of the\n"
+"                         server in -D; works even if that server rejects all clients\n"
+"      --no-restart       do not restart members; run \"restart --pending\" later\n"
+"  -y, --yes              do not ask for confirmation\n\n"
 COMMON_HELP
-"\nWithout a change it shows them, and where one is not in force. To change them, be a\n"
-"superuser of the server in -D, or name one of the leader with -U.\n"
-"\nExit codes: 0 done, 1 refused, or not in force on a member, 2 no leader,\n"
-"3 no answer, 4 invalid options.\n";
+"\nWithout arguments, the command lists the settings, and the members that have not applied them.\n"
+"Changes need a superuser: use -D on a member's host, or name one with -U.\n\n"
+"Exit codes: 0 success, 1 refused or not applied on a member, 2 no leader,\n"
+"3 no member reachable, 4 invalid options.\n";
 
 /*
  * Build a query for the settings in "rows" (a table or subquery) and their state on this member.

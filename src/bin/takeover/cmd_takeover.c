@@ -19,15 +19,16 @@
 									 * leader */
 
 static const char help[] =
-"pg_quorum takeover: let another site (data centre) lead.\n\n"
+"pg_quorum takeover: move the leader and the votes to another site (data centre).\n\n"
 "Usage:\n  pg_quorum takeover --site=SITE [OPTION]... [connection options]\n\n"
-"      --site=SITE        the site that shall lead\n"
-"  -y, --yes              do not ask, also when commits may be lost\n"
-"      --wait=SECONDS     how long each step may take (default: 60)\n"
-"\nIf the leader lives, it hands over, and no commit is lost. If its site is lost, the command\n"
-"says what is lost at most, and asks. Run it on a member of the site that shall lead. It can be\n"
-"run again when it was interrupted.\n"
-"Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+"      --site=SITE        the site that takes over\n"
+"  -y, --yes              do not ask for confirmation, even if commits may be lost\n"
+"      --wait=SECONDS     time limit for each step (default: 60)\n\n"
+"Run the command on a member at SITE. If the leader is running, it switches over, and no commit\n"
+"is lost. If the leader's site is lost, the command shows the maximum data loss, and asks for\n"
+"confirmation. After an interruption, run the command again to continue.\n\n"
+"Exit codes: 0 success, 1 refused or failed, 2 no leader, 3 no member reachable,\n"
+"4 invalid options.\n\n"
 COMMON_HELP;
 
 /* Return true if the member is at the given site and is not a witness. */

@@ -12,7 +12,7 @@
 #include "bin/host/member_config_files.h"
 
 static const char help[] =
-"pg_quorum undo: a table as it was before an accident.\n\n"
+"pg_quorum undo: recover data as it was before an accidental change.\n\n"
 "Usage:\n  pg_quorum undo --list [--rows=NUMBER] [connection options]\n"
 "  pg_quorum undo --table=SCHEMA.TABLE --before=TIME|TRANSACTION [--as=NAME]\n"
 "                 [connection options]\n"
@@ -20,26 +20,27 @@ static const char help[] =
 "                 [connection options]\n"
 "  pg_quorum undo --query=QUERY --before=TIME|TRANSACTION --as=SCHEMA.TABLE\n"
 "                 [connection options]\n\n"
-"It needs a late member, one that has joined with --delay, or a backup.\n\n"
-"      --list             what was dropped, truncated, deleted or updated in bulk\n"
-"      --rows=NUMBER      from so many rows of one transaction on (default: 1000)\n"
-"      --table=SCHEMA.TABLE  this table comes back, beside the present one\n"
-"      --schema=SCHEMA    all tables of this schema come back, in a new one\n"
-"      --query=QUERY      what this query returned then comes into a new table;\n"
-"                         it names tables with their schemas\n"
-"      --before=TIME      as it was at that time: \"10:42\", \"2 hours\" (ago) or\n"
+"The command needs a delayed standby (see \"join --delay\") or a backup.\n\n"
+"      --list             list drops, truncations, and bulk deletes and updates\n"
+"      --rows=NUMBER      list changes of at least NUMBER rows in one transaction\n"
+"                         (default: 1000)\n"
+"      --table=SCHEMA.TABLE  recover this table into a new table\n"
+"      --schema=SCHEMA    recover all tables of this schema into a new schema\n"
+"      --query=QUERY      run QUERY on the old data, and store the result in a new table;\n"
+"                         table names must be schema-qualified\n"
+"      --before=TIME      recover the data as of this time: \"10:42\", \"2 hours\" (ago) or\n"
 "                         \"2026-12-21 22:00\"\n"
-"      --before=TRANSACTION  as it was before that transaction of the list\n"
-"      --as=[SCHEMA.]NAME name of the new table, by default in the same schema, or of\n"
-"                         the new schema (default: that of the old one and _before)\n\n"
-"Without a late member:\n"
-"      --restored=DIRECTORY  where your backup tool has restored a backup, for this only\n"
-"      --from=COMMAND     restore_command: how to get WAL out of the archive (default:\n"
-"                         what the backup tool has written into the configuration)\n\n"
+"      --before=TRANSACTION  recover the data as it was before this transaction from --list\n"
+"      --as=[SCHEMA.]NAME name of the new table or schema (default: the old name with the\n"
+"                         suffix _before; a table stays in its schema)\n\n"
+"Without a delayed standby:\n"
+"      --restored=DIRECTORY  directory with a base backup that was restored for this purpose\n"
+"      --from=COMMAND     restore_command that fetches WAL from the archive (default: the\n"
+"                         one that the backup tool configured)\n\n"
 COMMON_HELP
 "\n-d names the database, unless --table has the form DATABASE.SCHEMA.TABLE, as in --list.\n"
-"Only --list works without superuser rights.\n"
-"\nExit codes: 0 done, 1 failed, 2 no leader, 3 no answer, 4 invalid options.\n";
+"All forms except --list need a superuser.\n\n"
+"Exit codes: 0 success, 1 failed, 2 no leader, 3 no member reachable, 4 invalid options.\n";
 
 /*
  * Print the connection error of each unreachable learner, since any of them may be a delayed
