@@ -93,10 +93,10 @@ check_members(const Survey *survey, CheckCounts *report)
 		else if (m == survey->leader && m->problem != NULL)
 			FAIL(report, "%s", m->problem);
 		else if (m->endpoint == NULL && member_is_delayed_and_rejects_password(m))
-			NOT_TESTED("%s replays its WAL late, and does not have the present password of the members "
-					   "yet: name another role with -U", m->name);
+			NOT_TESTED("%s is a delayed standby and has not replayed the current replication "
+					   "password yet - use another role with -U", m->name);
 		else if (m->endpoint == NULL && strcmp(m->kind, "witness") != 0)
-			WARN(report, "%s could not be asked from here: %s - its settings are not tested",
+			WARN(report, "%s could not be queried from here: %s - its settings are not tested",
 				 m->name, reason);
 		else if (strcmp(m->state, "replays late") == 0)
 			OK("%s %s", m->name, reason);
@@ -245,7 +245,8 @@ check_clocks(const Survey *survey, PGresult *const *rows, const QueryTiming *spa
 		first = false;
 	}
 	if (ahead_least - behind_most > 5)
-		WARN(report, "clocks differ by up to %.0f s - run a time service: now() jumps when the leader changes",
+		WARN(report, "clocks differ by up to %.0f s - synchronize them with NTP, or now() will "
+					 "jump when the leader changes",
 			 ahead_most - behind_least);
 	else if (!first)
 		OK("clocks agree within %.1f s", ahead_most - behind_least);
@@ -263,8 +264,9 @@ check_objects(const Survey *survey, PGresult *const *rows, CheckCounts *report)
 		if (objects == NULL || files == NULL || strcmp(objects, files) == 0 ||
 			member_is_delayed(&survey->members[i]))
 			continue;
-		WARN(report, "%s has pg_quorum %s, its SQL objects are those of %s - when every member has "
-			 "it, \"%s\"", survey->members[i].name, files, objects, command_line_for_hint("restart --pending"));
+		WARN(report, "%s runs pg_quorum %s, but the extension is still at version %s - when every "
+					 "member runs the new release, run \"%s\"",
+					 survey->members[i].name, files, objects, command_line_for_hint("restart --pending"));
 		return;
 	}
 }
@@ -318,8 +320,8 @@ compare_rules(const Member *one, const PGresult *rules, const Member *other,
 	int			missing = count_missing(rules, others, &rule);
 
 	if (missing > 0)
-		WARN(report, "pg_hba.conf of %s lacks what that of %s has: %s%s - clients that it accepts are "
-			 "locked out when %s leads", other->name, one->name, rule,
+		WARN(report, "pg_hba.conf of %s lacks rules that %s has: %s%s - these clients will be "
+					 "rejected if %s becomes the leader", other->name, one->name, rule,
 			 missing > 1 ? psprintf(", and %d more", missing - 1) : "", other->name);
 	return missing == 0;
 }
@@ -363,8 +365,8 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, C
 		equal = compare_rules(one, rules[first], other, rules[i], report);
 		equal &= compare_rules(other, rules[i], one, rules[first], report);
 		if (equal && !same_order(rules[first], rules[i]))
-			WARN(report, "pg_hba.conf of %s has another order than that of %s - the first line that "
-				 "fits counts", other->name, one->name);
+			WARN(report, "pg_hba.conf of %s has a different order than that of %s - PostgreSQL "
+						 "uses the first matching line", other->name, one->name);
 		same &= equal && same_order(rules[first], rules[i]);
 	}
 	if (first >= 0 && same)
@@ -396,19 +398,19 @@ check_nodes(const Survey *survey, CheckCounts *report)
 			check_node(survey, &survey->members[i], found[i], report);
 	if (interrupted())
 		return;
-	check_same(survey, rows, "version", "the release", "update every node", report);
-	check_same(survey, rows, "files", "the release of pg_quorum", "update every node", report);
+	check_same(survey, rows, "version", "the release", "update every member", report);
+	check_same(survey, rows, "files", "the release of pg_quorum", "update every member", report);
 	check_objects(survey, rows, report);
 	check_same(survey, rows, "lease", "quorum.lease_duration", "set the same value everywhere",
 			   report);
 	check_same(survey, rows, "collation_version", "the version of the collation",
-			   "indexes may be wrong after a failover; use the same operating system", report);
+			   "indexes may return wrong results after a failover; use the same operating system version", report);
 	/* A late member has as much as its old WAL asks for. */
 	for (int i = 0; i < survey->count; i++)
 		present[i] = member_is_delayed(&survey->members[i]) ? NULL : rows[i];
 	for (size_t i = 0; i < lengthof(recovery_settings); i++)
 		check_same(survey, present, recovery_settings[i], recovery_settings[i],
-				   "a standby restarts when its leader has more", report);
+				   "a standby must restart if the leader has a higher value", report);
 	check_rules(survey, conns, rows, report);
 	compare_member_config(survey, conns, report);
 	check_clocks(survey, clocks, spans, report);
@@ -484,9 +486,9 @@ check_streams_from_here(const Survey *survey)
 		const Endpoint *e = &endpoints.list[i];
 
 		if (e->error == NULL)
-			OK("%s accepts streams from this host as role %s", endpoint_name(e), PQuser(e->conn));
+			OK("%s accepts replication connections from this host as role %s", endpoint_name(e), PQuser(e->conn));
 		else
-			NOT_TESTED("whether %s lets streams in could not be tested from here: %s",
+			NOT_TESTED("could not test from here whether %s accepts replication connections: %s",
 					   endpoint_name(e), e->error);
 	}
 	for (size_t i = 0; i < lengthof(ways); i++)

@@ -52,7 +52,7 @@ request_election(const Survey *survey, const char *name, int seconds)
 		last = survey->members[i].endpoint->conn;
 	}
 	if (last == NULL)
-		return refuse_exit(name != NULL ? "\"%s\" is not a voter that answers" : "no voter answers%s",
+		return refuse_exit(name != NULL ? "\"%s\" is not a reachable voter" : "no voter answers%s",
 						   psprintf("\"%s\" shows the members.", command_line_for_hint("status")),
 						   name != NULL ? name : "");
 	if (admin_call_function(last, FAILOVER_SQL, 1, values, seconds * 1000 + ANSWER_MARGIN_MS,

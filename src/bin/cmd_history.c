@@ -98,7 +98,7 @@ print_events(const Event *events, int count, bool json)
 	if (json)
 		puts(count == 0 ? "[]" : "]");
 	else if (count == 0)
-		pg_log_warning("nothing has happened since then");
+		pg_log_warning("no events in this period");
 }
 
 /*

@@ -114,7 +114,7 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 			continue;
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
-		printf("%s may take over\n", member->name);
+		printf("%s may now run for election\n", member->name);
 		told++;
 	}
 	if (told == 0)
@@ -224,16 +224,16 @@ tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 		if (member == chosen || strcmp(member->kind, "witness") == 0)
 			continue;
 		if (member->lsn == NULL || member->timeline == NULL)
-			printf("  %s is %s; how far its WAL reaches is not known here\n", member->name,
+			printf("  %s is %s; its WAL position is unknown\n", member->name,
 				   member->reachable ? "reachable" : "unreachable");
 		else
 			printf(member->reachable ? "  %s is reachable, with WAL up to %s on timeline %s\n" :
 				   "  %s is unreachable; its WAL was known to reach %s on timeline %s\n",
 				   member->name, member->lsn, member->timeline);
 	}
-	printf("Commits that %s does not have are lost, also acknowledged ones. If a server that has them\n"
-		   "returns, it keeps them aside (quorum.rollbacks).\n"
-		   "Make sure that no other server accepts writes: there would be two leaders.\n", chosen->name);
+	printf("Commits that %s does not have will be lost, even acknowledged ones. If a server that "
+		   "has them\nreturns, it saves them for inspection (quorum.rollbacks).\nMake sure that no "
+		   "other server accepts writes, or there will be two leaders (split brain).\n", chosen->name);
 }
 
 static int
@@ -247,9 +247,10 @@ force(const AdminOptions *admin, const Survey *survey)
 
 	if (chosen == NULL || chosen->endpoint == NULL)
 		return refuse_exit(chosen == NULL ? "there is no member \"%s\"" : "\"%s\" does not answer",
-						   psprintf("\"%s\" shows who does.", command_line_for_hint("status")), admin->argument);
+						   psprintf("\"%s\" shows which members are reachable.",
+									command_line_for_hint("status")), admin->argument);
 	if (survey->leader != NULL)
-		return refuse_exit("\"%s\" leads: there is nothing to force",
+		return refuse_exit("\"%s\" is already the leader, so there is nothing to force",
 						   psprintf("Use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
 	if (survey->voters_reachable >= survey->quorum)
 		pg_log_warning("%d of %d voters are reachable, enough to elect a leader: see \"%s\" first",

@@ -20,7 +20,8 @@ cmd_pause_pgbouncers_until_stdin_eof(int argc, char **argv)
 	char		byte;
 
 	if (argc < 2 || isatty(STDIN_FILENO))
-		return refuse_usage("switchover", "a server runs \"%s %s\", for its setting quorum.pgbouncer",
+		return refuse_usage("switchover", "\"%s %s\" is an internal subcommand, which the server "
+										  "runs for quorum.pgbouncer",
 							NULL, progname, argv[0]);
 	argc = Min(argc, PGBOUNCERS_MAX + 1);
 	byte = pgbouncer_pause_all_with_auto_resume((const char *const *) argv + 1, argc - 1, NULL) ?

@@ -200,7 +200,7 @@ print_footnotes(const Survey *survey)
 		const char *teller = result_field(member->reporter->results[0], 0, "node_name");
 
 		if (is_silent(member))
-			printf(" * %s does not answer here; this is what %s knows of it\n", member->name, teller);
+			printf(" * %s does not answer here; its row shows the last information from %s\n", member->name, teller);
 	}
 	for (int i = 0; i < survey->problem_count; i++)
 	{
@@ -249,7 +249,7 @@ print_survey(const Survey *survey)
 	if (survey->removed != NULL)
 		printf(" %sthis member, %s, " PGQ_REMOVED_TEXT "%s\n", terminal_colour_escape(COLOUR_BAD),
 			   survey->removed, terminal_colour_escape(COLOUR_PLAIN));
-	printf(" %s%s%s: %s%sterm %s, %d voter%s, %d elect%s a leader   %s\n\n",
+	printf(" %s%s%s: %s%sterm %s, %d voter%s (quorum: %d)   %s\n\n",
 		   terminal_colour_escape(survey->code == EXIT_FINE ? COLOUR_GOOD :
 								  survey->code == EXIT_DEGRADED ? COLOUR_WARNING : COLOUR_BAD),
 		   survey->leader == NULL && (survey->isolated || survey->removed != NULL) ?
@@ -257,7 +257,7 @@ print_survey(const Survey *survey)
 		   survey->leader ? psprintf("leader %s", survey->leader->name) : "", survey->leader ? ", " : "",
 		   survey->term ? survey->term : "?",
 		   survey->voters, survey->voters == 1 ? "" : "s",
-		   survey->quorum, survey->quorum == 1 ? "s" : "", clock);
+		   survey->quorum, clock);
 	for (int c = 0; c < COLUMNS; c++)
 		table->cells[0][c] = pg_strdup(titles[c]);
 	table->rows = 1;

@@ -31,14 +31,14 @@ cmd_survive(int argc, char **argv)
 	read_options(argc, argv, options, help, 1);
 	values[0] = argc > optind ? argv[optind] : NULL;
 	if (values[0] == NULL || (strcmp(values[0], "zone") != 0 && strcmp(values[0], "server") != 0))
-		return refuse_usage("survive", "what is to be survived: the loss of a zone, or of a server?", NULL);
+		return refuse_usage("survive", "specify \"zone\" or \"server\"", NULL);
 	if (admin.seconds == 0)
 		admin.seconds = 60;
 	values[1] = psprintf("%d s", admin.seconds);
 	if (admin_call_function(survey_connect_leader_or_exit(&survey, &admin.common, 0), "SELECT quorum.survive($1, $2::interval)",
 							2, values, (admin.seconds + 5) * 1000, &lost) == NULL)
 		return EXIT_DEGRADED;
-	printf(strcmp(values[0], "zone") == 0 ? "the loss of any one zone is survived\n" :
-		   "the loss of a server is survived; zones do not matter\n");
+	printf(strcmp(values[0], "zone") == 0 ? "the cluster now survives the loss of any one zone\n" :
+		   "the cluster now survives the loss of a server; zones are ignored\n");
 	return EXIT_FINE;
 }

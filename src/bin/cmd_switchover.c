@@ -64,7 +64,7 @@ ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *
 			return admin_result_or_report_error(leader, result, lost);
 		PQclear(result);
 		if (!told)
-			pg_log_info("\"%s\" writes a checkpoint first, and serves its clients meanwhile", name);
+			pg_log_info("\"%s\" performs a checkpoint first, and keeps serving clients meanwhile", name);
 		told = true;
 	}
 }
@@ -113,12 +113,12 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 	}
 	if (found != NULL && !serves)
 	{
-		pg_log_warning("\"%s\" leads, and no client can write there yet", found);
+		pg_log_warning("\"%s\" is the leader, but does not accept writes yet", found);
 		pg_log_warning_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	else if (found == NULL && !interrupted())
 	{
-		pg_log_error("no other node than \"%s\" leads after %d s", old, seconds);
+		pg_log_error("no member has taken over from \"%s\" after %d s", old, seconds);
 		pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	return serves ? found : NULL;
@@ -215,9 +215,9 @@ change_silent_leader(const AdminOptions *admin, const Survey *survey, const Memb
 
 	pg_log_warning("the leader \"%s\" does not answer here: %s", survey->leader->name,
 				   survey->leader->error != NULL ? survey->leader->error : "its port is not known");
-	pg_log_warning_detail("\"%s\" tells it through the quorum port to hand over.", carrier->name);
+	pg_log_warning_detail("\"%s\" forwards the switchover request through the quorum port.", carrier->name);
 	if (admin->pause_count > 0)
-		pg_log_warning("--pause does nothing here: the clients of pgbouncer may see errors");
+		pg_log_warning("--pause has no effect in this case, so the clients of pgbouncer may see errors");
 	if (admin_call_function(carrier->endpoint->conn, "SELECT quorum.switchover($1, $2::interval) AS leader", 2, values,
 							((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000, &lost) == NULL &&
 		(!lost || interrupted()))
@@ -263,7 +263,7 @@ take_pooler(const Option *option, char *value)
 	AdminOptions *admin = option->target;
 
 	if (admin->pause_count == PGBOUNCERS_MAX)
-		return refuse("--pause can be given %d times", NULL, PGBOUNCERS_MAX);
+		return refuse("--pause can be given at most %d times", NULL, PGBOUNCERS_MAX);
 	admin->pause[admin->pause_count++] = value;
 	return true;
 }

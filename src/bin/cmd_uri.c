@@ -214,7 +214,7 @@ cmd_uri(int argc, char **argv)
 		PQExpBuffer names = createPQExpBuffer();
 
 		uri_append_format_names(names);
-		pg_log_error("there is no format \"%s\"", wanted.format);
+		pg_log_error("unknown format \"%s\"", wanted.format);
 		pg_log_error_hint("Use %s.", names->data);
 		destroyPQExpBuffer(names);
 		return usage_error("uri");
@@ -222,7 +222,7 @@ cmd_uri(int argc, char **argv)
 	if (address != NULL && (strcmp(wanted.format, "haproxy") == 0 ||
 							strcmp(wanted.format, "pgbouncer") == 0))
 	{
-		pg_log_error("--format=%s names every member, and takes no --address", wanted.format);
+		pg_log_error("--format=%s lists all members, and cannot be used with --address", wanted.format);
 		return usage_error("uri");
 	}
 	if (address != NULL && !split_address(address, &wanted.host, &wanted.port))

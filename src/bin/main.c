@@ -135,7 +135,7 @@ run(int argc, char **argv)
 		if (subcommands[i].run != NULL && strcmp(argv[0], subcommands[i].name) == 0)
 			return subcommands[i].run(argc, argv);
 	}
-	return refuse_usage(NULL, "there is no subcommand \"%s\"", NULL, argv[0]);
+	return refuse_usage(NULL, "unknown subcommand \"%s\"", NULL, argv[0]);
 }
 
 int

@@ -163,7 +163,7 @@ on beta systemctl disable --now "$unit"
 on beta find "$data" -mindepth 1 -delete
 on alpha pg_quorum token -D "$data" | on beta pg_quorum replace beta -D "$data" --address=10.0.0.2 --yes -
 on beta systemctl is-active "$unit"
-on beta pg_quorum check -D "$data" | grep "^WARN $unit.service does not start with this host"
+on beta pg_quorum check -D "$data" | grep "^WARN $unit.service is not started at boot"
 
 say 'ansible-lint finds nothing'
 in_project 'ansible-lint --offline --strict --profile=production playbook.yml roles/pg_quorum' </dev/null

@@ -34,7 +34,7 @@ sub as_dba
 
 # ---- a new server as people want it --------------------------------------------------------
 
-refused('an option of initdb without --initdb', qr/--locale=C is for a new server only/, 'init', place(1), '--locale=C');
+refused('an option of initdb without --initdb', qr/--locale=C applies only to a new server/, 'init', place(1), '--locale=C');
 works('init', 'init', '--initdb', '-U', 'dba', place(1), @settings, '--locale=C', '--encoding=UTF8', '--wal-segsize=1', "--waldir=$wal.1", "--log=$base/log/",
 	"--token-file=$token");
 is(as_dba(q(SELECT datcollate, pg_encoding_to_char(encoding), current_setting('wal_segment_size'), current_user FROM pg_database WHERE datname = 'postgres')),
@@ -49,7 +49,7 @@ as_dba("CREATE TABLESPACE fast LOCATION '$space.1'", 'CREATE TABLE t (n int) TAB
 my @join = ('join', place(2), @settings, "\@$token");
 like((run_it('pg_quorum', @join, map { "--tablespace-mapping=/old$_=/new$_" } 1 .. 33))[2], qr/too many options/, 'join rejects the 33rd --tablespace-mapping');
 like((run_it('pg_quorum', @join, map { "--allow=127.0.$_.0/24" } 1 .. 17))[2], qr/--allow may be given at most 16 times/, 'join rejects the 17th --allow');
-refused('a tablespace that another server uses', qr/"fast".* is that of the server in "\S+n1"/, @join, '--overwrite');
+refused('a tablespace that another server uses', qr/"fast".* is in use by the server in "\S+n1"/, @join, '--overwrite');
 mkdir "$space.2";
 append_to_file("$space.2/old", 'of a former life');
 push @join, "--tablespace-mapping=$space.1=$space.2", "--waldir=$wal.2", '--max-rate=500M', '--compress=gzip';

@@ -22,7 +22,7 @@ $secret = secret_of(1);
 $witness->stop;
 run_it('pg_ctl', '-D', directory($delayed), '-w', 'stop');
 my ($rc, $out, $err) = rotate('--wait=1');
-like("$rc $err", qr/^1 .*not yet: n$delayed, w$/ms, 'a rotation waits for a member and a witness that are down');
+like("$rc $err", qr/^1 .*the rotation is still waiting for: n$delayed, w$/ms, 'a rotation waits for a member and a witness that are down');
 like(secret_of(1), qr/^\Q$secret\E./, '... and the old secret stays in use');
 like(ask(leader(), 'SELECT value FROM quorum.rotation'), qr/^1 key=[0-9a-f]{16} password$/, 'the WAL only names the new one');
 

@@ -68,7 +68,7 @@ my @init = ('pg_quorum', 'init', '--initdb', '--no-encrypt', '-D', $other, '--na
 ($rc, $out, $err) = run_it(@init, "--address=127.0.0.1:$port{3}[1]", '--allow=10.0.0');
 like($err, qr/"10\.0\.0" is not a network/, 'a part of an address is no network');
 ($rc, $out, $err) = run_it(@init, "--address=no-such-host.invalid:$port{3}[1]");
-like($err, qr/host "no-such-host\.invalid" of --address is not known here/, 'a host that nobody knows is refused');
+like($err, qr/could not resolve host "no-such-host\.invalid" of --address/, 'a host that nobody knows is refused');
 ok(!-e $other, '... before a server is made');
 
 my $shown = (run_it('pg_quorum', 'token', '-D', directory(1)))[1];
@@ -84,7 +84,7 @@ SKIP:
 	my $seen = '';
 	my $run = IPC::Run::start([ 'pg_quorum', "a\e]0;title\ab\xc2\x9b1mc\e[1mname\e[8m\e[1;30m" ], '>pty>', \$seen, IPC::Run::timer(60));
 	$run->finish;
-	like($seen, qr/no subcommand "a\?\]0;title\?b/, 'a terminal gets text, and nothing that it obeys');
+	like($seen, qr/unknown subcommand "a\?\]0;title\?b/, 'a terminal gets text, and nothing that it obeys');
 	like($seen, qr/\xc2\?1mc\e\[1mname/, '... but colours');
 	like($seen, qr/name\?\[8m\?\[1;30m/, '... except those that hide text');
 }

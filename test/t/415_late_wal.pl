@@ -107,7 +107,7 @@ like($cluster->ask($cluster->leader, q{SELECT string_agg(concat_ws(' ', name, la
 	my $port = $late->safe_psql('postgres', 'SHOW port', extra_params => [ '-U', 'reader' ]);
 	ok((grep { $_->port == $port } $cluster->followers), 'who wants a standby gets another one');
 }
-like(command('undo', '--list'), qr/^nothing was .* between \S+ \S+ and \S+ \S+ \(from 1000 rows on\)\n0$/, 'nothing was dropped, between two moments');
+like(command('undo', '--list'), qr/^nothing was .* between \S+ \S+ and \S+ \S+ \(threshold: 1000 rows\)\n0$/, 'nothing was dropped, between two moments');
 
 # The leader refuses its stream, and it does not see the end of a table.
 sub connects_with
@@ -124,11 +124,11 @@ connects_with('sslmode=require');
 $leader->safe_psql('postgres', q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'quorum_4'});
 $cluster->wait_until('it receives no WAL', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /SSL/ });
 $leader->safe_psql('postgres', 'DROP TABLE dropped');
-$cluster->wait_until('the list ends', sub { ($said = command('undo', '--list')) =~ /does not know what happened after/ }, 90);
+$cluster->wait_until('the list ends', sub { ($said = command('undo', '--list')) =~ /has no WAL after .*, so later changes are not listed/ }, 90);
 unlike($said, qr/^nothing was [^\n]*replayed its WAL$|^0$/m, 'the list does not claim what it cannot know');
 like(command('status'), qr/^ degraded:.*n4 receives no WAL/s, '... and status is degraded');
 connects_with('');
-$cluster->wait_until('the accident is in the list', sub { ($said = command('undo', '--list')) =~ /^ \S+ \S+ +\d+ +drop .*\nthat is all .*\n0$/m });
+$cluster->wait_until('the accident is in the list', sub { ($said = command('undo', '--list')) =~ /^ \S+ \S+ +\d+ +drop .*\nno other changes .*\n0$/m });
 pass('when it has the WAL the accident is in the list');
 
 # ---- what stands still ------------------------------------------------------------------------------------

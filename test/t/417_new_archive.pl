@@ -123,7 +123,7 @@ for my $when ('of more segments than 16', 'before the leader has changed')
 	($rc, $out, $err) = run_it('pg_quorum', 'restore', '-D', directory(2), "--from=cp $second/%f %p", '--dry-run');
 	like("$rc $out", qr/^1 .*^missing +$name /ms, "the dry run finds a hole $when") or diag($out, $err);
 	($rc, $out, $err) = run_it('pg_quorum', 'restore', place(2), "--from=cp $second/%f %p", '--no-archive');
-	like($err, qr/would lack all that is behind the missing WAL/, '... and a restore does not end there without being asked') or diag($out, $err, log_of(2));
+	like($err, qr/would lack all changes after the missing WAL/, '... and a restore does not end there without being asked') or diag($out, $err, log_of(2));
 	like($out, qr/^missing +$name /m, '... and names it');
 	ok(!-e directory(2) . '/postmaster.pid', '... its server has stopped');
 	last if $when !~ /more/;
@@ -182,7 +182,7 @@ like("$rc $out", qr{^0 .*^tablespace \Q$space\E, made after the backup, is in us
 # The server of a lost host has listened at an address that is not here.
 append_to_file(directory(2) . '/postgresql.auto.conf', "listen_addresses = '192.0.2.1'\n");
 ($rc, $out, $err) = run_it('pg_quorum', 'restore', place(2), @settings, "--from=cp $second/%f %p", "--until=$moment", '--no-archive', "--http=127.0.0.1:$port{3}[0]", "--token-file=$token");
-like($out, qr/^listen_addresses was "192\.0\.2\.1", .* it is "127\.0\.0\.1" now$/m, 'a restore on another host says where its server listens') or diag($out, $err);
+like($out, qr/^listen_addresses was "192\.0\.2\.1", .* it is now "127\.0\.0\.1"$/m, 'a restore on another host says where its server listens') or diag($out, $err);
 is(ask(2, 'SHOW listen_addresses'), '127.0.0.1', '... and it does');
 is(ask(2, 'SHOW quorum.http_address'), "127.0.0.1:$port{3}[0]", '... and answers monitoring where it was told');
 is(ask(2, 'SELECT id FROM placed'), '1', 'a restore beside the member has the tablespace') or diag($out, $err, log_of(2));
@@ -196,7 +196,7 @@ symlink $space, directory(2) . '/pg_tblspc/99999' or die "symlink: $!";
 for my $command (\@undo, [ 'pg_quorum', 'restore', place(2), "--from=cp $second/%f %p", '--no-archive' ])
 {
 	($rc, $out, $err) = run_it(@{$command});
-	like($err, qr/tablespace "\Q$space\E" of this backup is that of the server in/, "$command->[1] refuses a backup that leads into them");
+	like($err, qr/tablespace "\Q$space\E" of this backup is in use by the server in/, "$command->[1] refuses a backup that leads into them");
 }
 
 done_testing();

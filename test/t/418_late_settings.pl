@@ -59,7 +59,7 @@ wait_until('it receives no WAL', sub {
 });
 ($rc, $said) = command('settings', @as_dba, '--yes', 'random_page_cost=2');
 like($said, qr/^ random_page_cost = 2 +all +not yet on n4$/m, 'what cannot come to it is not blamed on its files');
-like($said, qr/warning: "n4" receives no WAL, so no change comes to it/, '... but on the WAL');
+like($said, qr/warning: "n4" receives no WAL, so changes do not reach it/, '... but on the WAL');
 is($rc, 1, '... and is not done');
 
 # ---- without an answer ----------------------------------------------------------------------------------------

@@ -79,7 +79,7 @@ like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster
 
 my @rotate = ('pg_quorum', 'rotate', '-D', directory(2), $new_secret, '--yes', '--wait=90');
 ask(leader(), $_) for q{ALTER SYSTEM SET log_statement = 'all'}, 'SELECT pg_reload_conf()';
-like(join('', run_it(@rotate)), qr/^0.*the old ones are refused/s, 'rotate changes to the secret of the file');
+like(join('', run_it(@rotate)), qr/^0.*the old credentials are revoked/s, 'rotate changes to the secret of the file');
 unlike(log_of(1) . log_of(2), qr/pgq2-secret:/, '... without logging it');
 is(join('', run_it(@rotate)), "0the cluster uses this secret already\n", '... once');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^ok   the cluster uses the secret/m, '... and check is content');

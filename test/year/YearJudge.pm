@@ -296,7 +296,7 @@ my @reasons = (
 	[ qr/^WARN .*hostssl record cannot match/, sub { return !-e 'root.crt' } ],
 	[ qr/^WARN pg_hba\.conf of /, sub { return grep { file("n$_/pg_hba.conf") =~ /# typed/ } up() } ],
 	[ qr/^WARN .* (?:has little room|is low on free space) - /, sub { return 1 } ],    # true, of the host that lives the year
-	[ qr/^WARN .* its SQL objects are those of /, sub { return -d 'programs' } ],    # "one_release" looks when that is over
+	[ qr/^WARN .* (?:its SQL objects are those of|but the extension is still at version) /, sub { return -d 'programs' } ],    # "one_release" looks when that is over
 	[ qr/^WARN (\w+) differs: /, sub { return YearPromises::is_by_hand($_[0]) } ]);
 
 sub checked

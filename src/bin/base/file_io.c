@@ -82,7 +82,7 @@ file_read_text_if_exists(const char *path)
 	}
 	/* A caller that rewrites the file would lose everything after a NUL byte. */
 	if (strlen(text.data) != (size_t) text.len)
-		pg_fatal("\"%s\" is no text: byte %zu is 0", path, strlen(text.data) + 1);
+		pg_fatal("\"%s\" is not a text file: byte %zu is a null byte", path, strlen(text.data) + 1);
 	return text.data;
 }
 

@@ -96,8 +96,8 @@ ask_yes(const char *question)
 	bool		yes;
 
 	if (!isatty(STDIN_FILENO))
-		return refuse("there is no terminal to ask \"%s\"",
-					  "Use --yes to continue without a question.", question);
+		return refuse("cannot ask \"%s\" without a terminal",
+					  "Use --yes to continue without confirmation.", question);
 	answer = ask_text(psprintf("%s [y/N] ", question), true);
 	yes = answer != NULL && (strcmp(answer, "y") == 0 || strcmp(answer, "yes") == 0);
 	free(answer);
@@ -113,7 +113,7 @@ valid_node_name(const char *name)
 	if (length > 0 && length < 64 &&
 		strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_-") == length)
 		return true;
-	return refuse("\"%s\" is not a valid node name",
+	return refuse("\"%s\" is not a valid member name",
 				  "Use lower case letters, digits, _ and -, at most 63 of them.", name);
 }
 

@@ -81,7 +81,7 @@ static pg_noinline void
 bad_token(const char *why)
 {
 	pg_log_error("the token is not valid: %s", why);
-	pg_log_error_hint("Copy the whole token, or let \"%s token\" print it again on a member.",
+	pg_log_error_hint("Copy the whole token, or print it again with \"%s token\" on a member.",
 					  progname);
 	exit(EXIT_USAGE);
 }
@@ -217,7 +217,7 @@ parse_token(char *text)
 	encoded = strchr(text + strlen(TOKEN_PREFIX), '.');
 	if (encoded == NULL || checksum(encoded + 1) !=
 		(uint32) strtoul(text + strlen(TOKEN_PREFIX), NULL, 16))
-		bad_token("its check sum is wrong, it was changed or cut off");
+		bad_token("its checksum is wrong, so it was modified or truncated");
 	encoded++;
 	length = pg_b64_dec_len((int) strlen(encoded));
 	decoded = pg_malloc0(length + 1);

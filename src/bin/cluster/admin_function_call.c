@@ -16,7 +16,7 @@ admin_require_member_argument(int argc, char **argv)
 {
 	if (optind < argc)
 		return argv[optind];
-	pg_log_error("no name of a member given");
+	pg_log_error("no member name given");
 	exit(usage_error(argv[0]));
 }
 
@@ -58,7 +58,7 @@ admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member
 	if (socket->count > 0 && owner->error == NULL &&
 		is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
-	pg_log_error("role \"%s\" may not do that", PQuser(member->endpoint->conn));
+	pg_log_error("permission denied for role \"%s\"", PQuser(member->endpoint->conn));
 	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,
 					  survey_format_command_with_datadir(survey, member, command));
 	return NULL;
@@ -79,13 +79,13 @@ admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost)
 		return result;
 	if (has_sqlstate(result, "42883"))
 	{
-		pg_log_error("the extension in this database cannot do that yet");
-		pg_log_error_hint("Install the newest release on every node, restart them, then run "
-						  "ALTER EXTENSION pg_quorum UPDATE.");
+		pg_log_error("the extension in this database is too old for this operation");
+		pg_log_error_hint("Install the latest release on every member, restart the members, then "
+						  "run ALTER EXTENSION pg_quorum UPDATE.");
 	}
 	else if (has_sqlstate(result, "42501"))
 	{
-		pg_log_error("role \"%s\" may not do that", PQuser(conn));
+		pg_log_error("permission denied for role \"%s\"", PQuser(conn));
 		pg_log_error_hint("Connect as a superuser with -U.");
 	}
 	else

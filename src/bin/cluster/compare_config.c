@@ -111,8 +111,9 @@ compare_mappings(const Survey *survey, PGresult *const *mappings, int from, int 
 			found = strcmp(mapping, PQgetvalue(mappings[to], k, 0)) == 0;
 		if (!found)
 		{
-			WARN(report, "pg_ident.conf of %s lacks the mapping \"%s\" that %s has - clients that need it are "
-				 "locked out when %s leads", survey->members[to].name, mapping, survey->members[from].name,
+			WARN(report, "pg_ident.conf of %s lacks the mapping \"%s\" that %s has - clients that "
+						 "need it will be rejected if %s becomes the leader",
+						 survey->members[to].name, mapping, survey->members[from].name,
 				 survey->members[to].name);
 			return false;
 		}

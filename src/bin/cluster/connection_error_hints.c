@@ -21,14 +21,14 @@ static const char *
 hint_for_password_failure(const ConnSpec *spec, const char *role)
 {
 	if (spec->source == FROM_TOKEN)
-		return psprintf("The password of role \"%s\" is another one since the token was made: print a "
-						"new token with \"%s token\" on a member.", role, progname);
+		return psprintf("The password of role \"%s\" has changed since the token was created. "
+						"Print a new token with \"%s token\" on a member.", role, progname);
 	if (spec->source == FROM_DIRECTORY)
-		return psprintf("The password in %s is not that of role \"%s\": copy the file "
-						"from a member that can stream.",
+		return psprintf("The password in %s is wrong for role \"%s\". Copy the file from a member "
+						"that is streaming.",
 						spec->passfile_name != NULL ? spec->passfile_name : PGQ_PLAIN_PASSFILE,
 						role);
-	return psprintf("Look for the password of role \"%s\" in ~/.pgpass, PGPASSFILE or PGPASSWORD.",
+	return psprintf("Check the password of role \"%s\" in ~/.pgpass, PGPASSFILE or PGPASSWORD.",
 					role);
 }
 
@@ -37,15 +37,15 @@ static const char *
 hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
 {
 	if (error_contains(e, "pg_hba.conf"))
-		return psprintf("Let this host in: add to pg_hba.conf of that server, and reload: "
-						"host %s %s ADDRESS scram-sha-256", dbname, role);
+		return psprintf("Add this line to pg_hba.conf of that server, and reload it: host %s %s "
+						"ADDRESS scram-sha-256", dbname, role);
 	if (error_contains(e, "certificate"))
 		return spec->source == FROM_OPTIONS ?
 			"Name a certificate that the server accepts with sslcert and sslkey in -d." :
 			"Name a certificate that the server accepts with sslcert and sslkey in quorum.conninfo.";
 	if (spec->source == FROM_OPTIONS)
 		return "Name a role that the server accepts with -U, or run this as another user.";
-	return psprintf("Role \"%s\" needs LOGIN and REPLICATION: \"%s init\" makes it.", role, progname);
+	return psprintf("Role \"%s\" needs LOGIN and REPLICATION. \"%s init\" creates it.", role, progname);
 }
 
 /* Return a hint for a connection that the server rejected with an SQLSTATE. */
@@ -57,16 +57,17 @@ hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, con
 	if (strncmp(e->sqlstate, "28", 2) == 0)
 		return hint_for_auth_failure(spec, e, role, dbname);
 	if (strcmp(e->sqlstate, "3D000") == 0 && spec->source == FROM_TOKEN)
-		return psprintf("The token names a database that is gone: print a new one with \"%s token\" on "
-						"a member.", progname);
+		return psprintf("The database in the token no longer exists. Print a new token with \"%s "
+						"token\" on a member.", progname);
 	if (strcmp(e->sqlstate, "3D000") == 0)
-		return "Name the database where the extension is with -d.";
+		return "Use -d to specify the database that contains the extension.";
 	if (strcmp(e->sqlstate, "42501") == 0)
 		return psprintf("GRANT CONNECT ON DATABASE %s TO %s.", dbname, role);
 	if (strcmp(e->sqlstate, "53300") == 0)
-		return "All its connections are taken, and the places of walsenders as well: end some.";
+		return "All connection slots of that server are in use, including those for WAL senders. "
+			   "Close some connections.";
 	if (strcmp(e->sqlstate, "57P03") == 0)
-		return "It starts or stops: try again in a moment.";
+		return "The server is starting or stopping. Try again in a moment.";
 	return "See the log of that server.";
 }
 
@@ -85,13 +86,13 @@ endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 	if (dbname == NULL)
 		dbname = "postgres";
 	if (e->step == STEP_SCHEMA_CHECK)
-		return "Name the database where the extension is with -d.";
+		return "Use -d to specify the database that contains the extension.";
 	if (e->sqlstate[0] != '\0')
 		return hint_for_sqlstate(spec, e, role, dbname);
 	if (e->conn != NULL && PQconnectionNeedsPassword(e->conn))
 		return hint_for_password_failure(spec, role);
 	if (error_contains(e, "negotiation") || error_contains(e, "expected authentication") || error_contains(e, "closed the connection"))
-		return "Is that the port of PostgreSQL? The quorum has another one.";
+		return "Check that this is the port of PostgreSQL, not the quorum port.";
 	if (spec->source == FROM_TOKEN && error_contains(e, "root certificate file"))
 		return "Put that file into the current directory. join copies it from there into the data directory.";
 	if (spec->source == FROM_TOKEN && error_contains(e, "certificate verify failed"))
@@ -100,10 +101,11 @@ endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 	if (error_contains(e, "certificate") || error_contains(e, "SSL"))
 		return "This host must accept the certificate of the server: see sslrootcert and sslmode.";
 	if (spec->source == FROM_TOKEN)
-		return psprintf("Does a server run there? The token has the members as they were: \"%s token\" on "
-						"a member prints a new one.", progname);
+		return psprintf("Check that a server is running there. If the members have changed since "
+						"the token was created, print a new one with \"%s token\" on a member.", progname);
 	if (spec->source == FROM_DIRECTORY)
-		return error_contains(e, strerror(ECONNREFUSED)) ? "Start that server. Its log says why it stopped." :
+		return error_contains(e, strerror(ECONNREFUSED)) ? "Start that server. Its log shows why it stopped." :
 			"See the log of that server.";
-	return "Name the hosts with -h and the ports with -p, for example -h alpha,beta,gamma, or with -D the data directory of a member on this host.";
+	return "Specify the hosts with -h and the ports with -p, for example -h alpha,beta,gamma, or "
+		   "use -D with the data directory of a member on this host.";
 }

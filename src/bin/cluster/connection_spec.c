@@ -310,7 +310,7 @@ spec_check_local_server(const CommonOptions *common)
 		if (!may_be_restarting(common->directory) || monotonic_ms() >= give_up_at || interrupted())
 		{
 			pg_log_error("no server runs in \"%s\"", common->directory);
-			pg_log_error_hint("Start it, or name another member with -h, or the token of the cluster with --token.");
+			pg_log_error_hint("Start it, or connect to another member with -h or --token.");
 			warn_if_down_with_full_disk(common->directory);
 			return false;
 		}

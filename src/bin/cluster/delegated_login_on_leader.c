@@ -334,7 +334,7 @@ rule_helper_main(const Delegation *delegation, int channel)
 		;
 	if (added && !change_hba_rule_on_leader(delegation, "SELECT quorum.hba_remove($1)", &rule))
 	{
-		pg_log_warning("an access rule of this command is left: %s", rule);
+		pg_log_warning("could not remove the temporary pg_hba.conf rule of this command: %s", rule);
 		pg_log_warning_hint("Remove it with %s.", command_line_for_hint(psprintf("hba remove \"%s\"", rule)));
 	}
 	_exit(0);

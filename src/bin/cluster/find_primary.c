@@ -191,7 +191,7 @@ connect_to_primary(ConnSpec *spec)
 	 * it rejects even this query.
 	 */
 	return find_server(spec, "SELECT pg_is_in_recovery()", choose_primary,
-					   "no server takes writes now", "it is a standby");
+					   "no server currently accepts writes", "it is a standby");
 }
 
 static Endpoint *
@@ -220,6 +220,6 @@ choose_highest_term(Endpoints *endpoints)
 PGconn *
 connect_to_member_knowing_newest_leader(ConnSpec *spec, const char *leader_sql)
 {
-	return find_server(spec, leader_sql, choose_highest_term, "no server knows a leader now",
-					   "it knows none");
+	return find_server(spec, leader_sql, choose_highest_term, "no server currently knows a leader",
+					   "it knows no leader");
 }

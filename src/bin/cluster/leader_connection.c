@@ -235,10 +235,11 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 	if (PQstatus(conn) != CONNECTION_OK &&
 		(PQconnectionNeedsPassword(conn) || strstr(PQerrorMessage(conn), "pg_hba.conf") != NULL))
 	{
-		pg_log_warning("\"%s\" leads, and does not let role \"%s\" in from this host without a password",
+		pg_log_warning("the leader \"%s\" does not accept role \"%s\" from this host without a password",
 					   survey->leader->name, PQuser(conn));
-		pg_log_warning_hint("Run this on the host of \"%s\", or name a role that has a password with -U. "
-							"\"-U %s\" needs none here: it can look at the cluster and change its leader.",
+		pg_log_warning_hint("Run this on the host of \"%s\", or use -U with a role that has a "
+							"password. \"-U %s\" needs no password here, and can inspect the "
+							"cluster and change its leader.",
 							survey->leader->name, connspec_get_option(survey->spec, "user") ?
 							connspec_get_option(survey->spec, "user") : REPLICATION_ROLE);
 	}
@@ -493,7 +494,7 @@ reset_session_and_check_extension(PGconn *conn)
 	if (result != NULL && !ours)
 	{
 		pg_log_error("database \"%s\" does not have the extension pg_quorum", PQdb(conn));
-		pg_log_error_hint("Name the one where it is with -d.");
+		pg_log_error_hint("Use -d to specify the database that contains the extension.");
 	}
 	PQclear(result);
 	return ours;
@@ -550,14 +551,15 @@ cancel_timed_out_change(PGconn *leader)
 
 	if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK)
 	{
-		pg_log_error_hint("The answer came a moment later: it is done.");
+		pg_log_error_hint("The response arrived late, and the change was made.");
 		return result;
 	}
 	if (result != NULL && !has_sqlstate(result, "57014"))
 		report_sql_error(result);
 	else
 		pg_log_error_hint(result != NULL ? "Nothing has changed. Run the same command again." :
-						  "The leader may still do it: look before you run the same command again.");
+						  "The leader may still make the change. Check the result before you run "
+						  "the same command again.");
 	PQclear(result);
 	return NULL;
 }
@@ -603,7 +605,7 @@ leader_connect_database_with_options(const char *conninfo, const char *database,
 	if (PQstatus(conn) == CONNECTION_OK)
 		result = query_checked(conn, "SET search_path = ''", 0, NULL, timeout_ms);
 	else
-		pg_log_warning("database \"%s\" cannot be looked at: %s", database, PQerrorMessage(conn));
+		pg_log_warning("could not inspect database \"%s\": %s", database, PQerrorMessage(conn));
 	PQclear(result);
 	if (result != NULL)
 		return conn;

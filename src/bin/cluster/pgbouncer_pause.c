@@ -203,7 +203,7 @@ route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **re
 		result = query(conn, sql, 0, NULL, CONSOLE_TIMEOUT_MS, NULL, NULL);
 		leads = PQresultStatus(result) == PGRES_TUPLES_OK && *PQgetvalue(result, 0, 0) == 'f';
 		*direct = leads && is_direct_connection(conn, result);
-		*reason = pg_strdup("it leads to a standby");
+		*reason = pg_strdup("the server there is a standby");
 	}
 	PQclear(result);
 	PQfinish(conn);
@@ -240,8 +240,8 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	if (PQstatus(console) != CONNECTION_OK)
 	{
 		pg_log_error("could not connect to pgbouncer: %s", PQerrorMessage(console));
-		pg_log_error_hint("The connection string of its admin console is such as \"host=pool1 port=6432 "
-						  "user=admin\". The password comes from the password file.");
+		pg_log_error_hint("Specify its admin console as in \"host=pool1 port=6432 user=admin\". "
+						  "The password is read from the password file.");
 		PQfinish(console);
 		return false;
 	}
@@ -266,10 +266,11 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	PQfinish(console);
 	if (found || failed == NULL)
 		return databases != NULL;
-	pg_log_error("the way of pgbouncer does not lead to the leader: host=%s port=%s", failed->host, failed->port);
+	pg_log_error("pgbouncer's server address does not point to the leader: host=%s port=%s",
+				 failed->host, failed->port);
 	pg_log_error_detail("%s", failed->reason);
-	pg_log_error_hint("Role \"%s\" must be accepted there, as pgbouncer continues when it finds "
-					  "the new leader in that way.", failed->user);
+	pg_log_error_hint("Role \"%s\" must be accepted at that address, which is used to detect the "
+					  "new leader before pgbouncer is resumed.", failed->user);
 	return false;
 }
 
@@ -356,7 +357,7 @@ resumer_main(int pipe_fd)
 		if (skip_resume[i] || send_resume(consoles[i]))
 			continue;
 		pg_log_error("could not resume pgbouncer: %s", consoles[i]);
-		pg_log_error_hint("Its clients wait. Run RESUME in its admin console.");
+		pg_log_error_hint("Its clients are waiting. Run RESUME in its admin console.");
 		failed++;
 	}
 	fflush(stderr);
@@ -427,7 +428,7 @@ check_pause_result(PGconn *console, unsigned char number)
 	if (!paused || already_paused)
 		(void) !write(resumer_pipe, &number, 1);
 	if (already_paused)
-		pg_log_info("a pgbouncer was paused already, and stays so: %s", consoles[number]);
+		pg_log_info("a pgbouncer was already paused, and will not be resumed: %s", consoles[number]);
 	else if (!paused)
 	{
 		pg_log_error("could not pause pgbouncer: %s", result != NULL ?
@@ -480,7 +481,7 @@ pgbouncer_pause_all_with_auto_resume(const char *const *conninfos, int count, PG
 		if (wait_for_console_response(opened[i], drain_deadline))
 			held = check_pause_result(opened[i], (unsigned char) i) && held;
 		else if (!interrupted())
-			pg_log_info("transactions still run in a pgbouncer: the leader ends them");
+			pg_log_info("transactions are still running through a pgbouncer; the leader will terminate them");
 	}
 	return held && console_count == count && !interrupted();
 }

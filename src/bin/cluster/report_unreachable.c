@@ -28,13 +28,13 @@ hint_for_non_member(const Survey *survey, const Endpoint *e)
 	if (strcmp(membership, "not preloaded") == 0)
 		return "Add pg_quorum to shared_preload_libraries of that server, and restart it.";
 	if (strcmp(membership, "none") == 0)
-		return psprintf("Make a cluster with \"%s init\", or let it join one with \"%s join\".", progname,
+		return psprintf("Create a cluster with \"%s init\", or join one with \"%s join\".", progname,
 						progname);
 	if (strcmp(membership, "foreign copy") == 0)
 		return e == &survey->endpoints.list[0] && survey->spec->source == FROM_DIRECTORY ?
 			psprintf("Run \"%s\".", command_line_for_hint("rejoin")) :
 			psprintf("Run \"%s rejoin\" on the host of that server, as its owner.", progname);
-	return "Fix that, and restart the server; quorum.check() there shows more.";
+	return "Fix the problem and restart the server. quorum.check() on that server shows details.";
 }
 
 /* Return the most useful hint for a survey in which no member responded. */
@@ -50,8 +50,8 @@ hint_for_unreachable_cluster(const Survey *survey)
 
 		if (e->result_count > 0 && (has_sqlstate(e->results[0], "42P01") ||
 									has_sqlstate(e->results[0], "3F000")))
-			return psprintf("The extension is not in database \"%s\": name the one where it is "
-							"with -d, or run \"%s init\".", connspec_get_option(survey->spec, "dbname"),
+			return psprintf("The extension is not in database \"%s\". Specify its database with "
+							"-d, or run \"%s init\".", connspec_get_option(survey->spec, "dbname"),
 							progname);
 		if (e->error == NULL)
 			return hint_for_non_member(survey, e);
@@ -67,7 +67,7 @@ hint_for_unreachable_cluster(const Survey *survey)
 void
 survey_report_unreachable(const Survey *survey)
 {
-	pg_log_error("no member of a cluster could be asked");
+	pg_log_error("no member of a cluster could be reached");
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];

@@ -76,11 +76,11 @@ parse_fault_option(const Option *option, char *value)
 			if ((int) options->faults[i] != found)
 				continue;
 			return refuse("--fault names \"%s\" twice",
-						  "--rounds=2 does each of them twice.", name);
+						  "Use --rounds=2 to run each fault twice.", name);
 		}
 		if (found == DRILL_FAULTS)
-			return refuse("there is no fault \"%s\"",
-						  "Use switchover, kill, freeze, or several with commas between them.",
+			return refuse("unknown fault \"%s\"",
+						  "Use switchover, kill or freeze, or a comma-separated list of them.",
 						  name);
 		options->faults[options->fault_count++] = (DrillFault) found;
 	}
@@ -97,7 +97,7 @@ parse_rounds_option(const Option *option, char *value)
 	if (end != value && *end == '\0' && number >= 1 && number <= DRILL_ROUNDS_MAX)
 		return true;
 	pg_log_error("--rounds must be a number between 1 and %d, not \"%s\"", DRILL_ROUNDS_MAX, value);
-	pg_log_error_hint("Each round takes some seconds, in which the clients of the cluster wait.");
+	pg_log_error_hint("Each round takes several seconds, and interrupts the clients of the cluster.");
 	return false;
 }
 
@@ -161,8 +161,8 @@ check_member_allows_drill(const Options *options, const Member *member)
 							"GRANT CREATE ON DATABASE %s TO %s.", PQuser(member->endpoint->conn),
 							PQdb(member->endpoint->conn), PQuser(member->endpoint->conn));
 		else if (has_sqlstate(result, "42883"))
-			hint = "Install the newest release on every node, restart them, then run "
-				"ALTER EXTENSION pg_quorum UPDATE.";
+			hint = "Install the latest release on every member, restart the members, then run "
+				   "ALTER EXTENSION pg_quorum UPDATE.";
 		if (hint != NULL)
 			pg_log_error_hint("%s", hint);
 		PQclear(result);
@@ -221,9 +221,10 @@ check_no_all_tables_publication(PGconn *leader)
 
 	if (result != NULL && !none_found)
 	{
-		pg_log_error("publication \"%s\" has all tables of database \"%s\"",
+		pg_log_error("publication \"%s\" publishes all tables of database \"%s\"",
 					 result_field(result, 0, "pubname"), result_field(result, 0, "name"));
-		pg_log_error_detail("Its subscribers would stop at the table that a drill writes to.");
+		pg_log_error_detail("Its subscribers would stop with an error, because they lack the table "
+							"that a drill writes to.");
 		pg_log_error_hint("Run CREATE EXTENSION pg_quorum in another database, and name that with -d.");
 	}
 	PQclear(result);
@@ -249,7 +250,7 @@ check_no_other_drill(PGconn *leader)
 	if (result == NULL || !schema_exists)
 		return result != NULL;
 	if (!is_true(PQgetvalue(result, 0, 0)))
-		return refuse("there is a schema \"%s\" that no drill has made",
+		return refuse("schema \"%s\" already exists, and was not created by a drill",
 					  "Rename it, or name another database with -d.", DRILL_SCHEMA);
 	PQclear(result);
 	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
@@ -258,9 +259,9 @@ check_no_other_drill(PGconn *leader)
 	busy = result == NULL || is_true(PQgetvalue(result, 0, 0));
 	if (result != NULL && busy)
 	{
-		pg_log_error("another drill writes to this cluster");
-		pg_log_error_detail("Schema \"%s\" has rows of the last minute.", DRILL_SCHEMA);
-		pg_log_error_hint("Wait for its end. What a killed one has left is removed a minute later.");
+		pg_log_error("another drill is running on this cluster");
+		pg_log_error_detail("Schema \"%s\" has rows that were written in the last minute.", DRILL_SCHEMA);
+		pg_log_error_hint("Wait until it has finished. If it was killed, try again in a minute.");
 	}
 	PQclear(result);
 	return !busy;
@@ -292,10 +293,10 @@ confirm_drill(const Options *options, const Survey *survey)
 	if (options->yes || all_members_on_loopback(survey))
 		return true;
 	if (!isatty(STDIN_FILENO))
-		return refuse("there is no terminal to ask whether these servers may be hit",
-					  "Use --yes to continue without a question.");
-	printf("The leader will fail %d times. Each time all clients of this cluster lose their\n"
-		   "connections, and no write is possible for up to some seconds:\n",
+		return refuse("cannot ask for confirmation of the drill without a terminal",
+					  "Use --yes to continue without confirmation.");
+	printf("The leader will fail %d times. Each time, all clients of this cluster will lose "
+		   "their\nconnections, and writes will stop for up to several seconds:\n",
 		   options->fault_count * options->rounds);
 	for (int i = 0; i < survey->count; i++)
 		printf("  %s (%s)%s\n", survey->members[i].name, survey->members[i].host,
@@ -381,7 +382,7 @@ print_round(const DrillRound *round, int number, int count)
 		printf(INT64_FORMAT " ARE LOST; ", round->lost);
 	printf("%s was back after %s\n", round->old_leader, drill_format_duration(round->recovery_us));
 	if (round->later_gap_us > round->gap_us)
-		printf("  later writes stood still for %s\n", drill_format_duration(round->later_gap_us));
+		printf("  later, writes stopped again for %s\n", drill_format_duration(round->later_gap_us));
 }
 
 /*
@@ -400,7 +401,7 @@ summarize_rounds(const DrillRound *rounds, int count, int64 max_gap, bool *passe
 		lost += rounds[i].lost;
 	}
 	*passed = lost == 0 && (max_gap == 0 || longest <= max_gap);
-	return psprintf("Writes stood still for %s at most%s, %s lost", drill_format_duration(longest),
+	return psprintf("Writes stopped for at most %s%s, %s lost", drill_format_duration(longest),
 					max_gap == 0 ? "" : psprintf(" (the limit is %s)", drill_format_duration(max_gap)),
 					lost == 0 ? "no acknowledged row is" :
 					psprintf(INT64_FORMAT " acknowledged rows are", lost));
@@ -456,7 +457,7 @@ drop_drill_schema(const Survey *initial_survey)
 	}
 	if (!done)
 	{
-		pg_log_error("schema \"%s\" is still there", DRILL_SCHEMA);
+		pg_log_error("could not drop schema \"%s\"", DRILL_SCHEMA);
 		pg_log_error_hint("Run on the leader: DROP SCHEMA %s CASCADE", DRILL_SCHEMA);
 	}
 	return done;

@@ -232,7 +232,7 @@ append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 	append_html_escaped(page, round->old_leader);
 	appendPQExpBuffer(page, " was back after %s.", drill_format_duration(round->recovery_us));
 	if (round->later_gap_us > round->gap_us)
-		appendPQExpBuffer(page, " Later writes stood still for %s.", drill_format_duration(round->later_gap_us));
+		appendPQExpBuffer(page, " Later, writes stopped again for %s.", drill_format_duration(round->later_gap_us));
 	appendPQExpBufferStr(page, "</p>\n</section>\n");
 }
 

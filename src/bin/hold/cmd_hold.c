@@ -316,7 +316,7 @@ hold_and_run(Hold *hold, char **command)
 	code = run_command_while_renewing(hold, command, &lease_expired);
 	if (lease_expired)
 	{
-		pg_log_error("\"%s\" could not be held any longer: the command was ended", hold->name);
+		pg_log_error("lost the lock \"%s\", so the command was terminated", hold->name);
 		code = hold->conflict_code;
 	}
 	if (lease_expired || !hold->keep)
@@ -354,7 +354,7 @@ option_set_exit_code(const Option *option, char *value)
 	*(int *) option->target = code;
 	if (code >= 0 && code <= 255 && strspn(value, "0123456789") == strlen(value))
 		return true;
-	return refuse("an exit code is a number from 0 to 255", NULL);
+	return refuse("the exit code must be a number from 0 to 255", NULL);
 }
 
 /*

@@ -29,7 +29,8 @@ check_role_granted_only_to_superusers(PGconn *conn, const char *role)
 		return false;
 	if (grantees == NULL || grantees[0] == '\0')
 		return true;
-	return refuse("role \"%s\", which the members use, is also used by: %s",
-				  psprintf("If it was not made for something else, run \"REVOKE %s FROM %s CASCADE\", then the same command again.", role, grantees),
+	return refuse("the replication role \"%s\" is also granted to: %s",
+				  psprintf("Unless the role has another purpose, run \"REVOKE %s FROM %s "
+						   "CASCADE\", then the same command again.", role, grantees),
 				  role, grantees);
 }

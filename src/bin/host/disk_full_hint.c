@@ -128,9 +128,9 @@ warn_if_down_with_full_disk(const char *directory)
 							"\"%s\".", command);
 		return;
 	}
-	pg_log_warning_hint("Make room on this disk, then start the server.");
+	pg_log_warning_hint("Free some space on this disk, then start the server.");
 	command = wal_is_full ? build_wal_cleanup_command(directory, false) : NULL;
 	if (command != NULL)
-		pg_log_warning_hint("The archive lacks WAL that is here. To remove this WAL, and make a new "
-							"base backup later: \"%s\".", command);
+		pg_log_warning_hint("Some WAL on this server has not been archived. To remove it anyway, "
+							"run \"%s\", and take a new base backup afterwards.", command);
 }

@@ -257,7 +257,7 @@ continue_as_owner(const char *subcommand, const char *directory, const char *tok
 	systemd_load_server_units();	/* without D-Bus, only root can query systemd */
 	owner = find_directory_owner_or_exit(subcommand, directory);
 	fork_as_user(owner, token_file);
-	pg_log_info("going on as user \"%s\"", owner_name);
+	pg_log_info("continuing as user \"%s\"", owner_name);
 }
 
 /*

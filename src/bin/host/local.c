@@ -270,7 +270,7 @@ run_ctl(const LocalServer *server, const char *action)
 	bool		started = run_without_secrets(arguments, server);
 
 	if (!started && !interrupted())
-		pg_log_error_hint("See \"%s\" for what the server said.", log);
+		pg_log_error_hint("See the server log in \"%s\".", log);
 	return started;
 }
 
@@ -334,7 +334,7 @@ run_without_unit(const LocalServer *server, const char *action)
 static void
 tell_of_unit(const LocalServer *server, const char *unit)
 {
-	pg_log_warning("systemd does not run this server: only root may start it there");
+	pg_log_warning("the server is running outside systemd, because only root may start its unit");
 	pg_log_warning_hint("When this command is done, run this as root: "
 						"runuser -u %s -- %s -D %s stop && systemctl start %s",
 						get_user_name_or_exit(progname), shell_quote_word(program("pg_ctl")),
@@ -375,7 +375,7 @@ server_restart(const LocalServer *server)
 	if (has_root_helper())
 		return report_unit_failure(unit);
 	return refuse("systemd runs this server, and only root may restart it",
-				  psprintf("Run this as root, then the same again: systemctl restart %s", unit));
+				  psprintf("Run this as root, then repeat the command: systemctl restart %s", unit));
 }
 
 bool

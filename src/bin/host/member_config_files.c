@@ -111,7 +111,7 @@ check_no_newline(const char *what, const char *value)
 	if (strchr(value, '\n') == NULL)
 		return true;
 	return refuse("%s contains a line break",
-				  "The configuration files of PostgreSQL cannot hold it.", what);
+				  "PostgreSQL's configuration files do not support line breaks in values.", what);
 }
 
 /* ---- configuration files ---- */

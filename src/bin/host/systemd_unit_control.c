@@ -535,7 +535,7 @@ systemd_check_member(const char *directory, CheckCounts *report)
 			 "\"systemctl edit %s\"", unit, unit);
 	if (server.config_directory == NULL &&
 		strcmp(systemd_unit_property(unit, "UnitFileState"), "disabled") == 0)
-		WARN(report, "%s does not start with this host - run \"systemctl enable %s\"", unit, unit);
+		WARN(report, "%s is not started at boot - run \"systemctl enable %s\"", unit, unit);
 	if (report->warnings == warnings)
 		OK("%s runs the server on this host", unit);
 }

@@ -490,22 +490,22 @@ check_restored_backup(const Clone *clone, const char *system_id)
 
 	if (control == NULL || !intact)
 		return refuse("there is no backup in \"%s\"",
-					  "Restore one there first, or leave --restored out to copy the leader.",
+					  "Restore a backup there first, or omit --restored to copy the leader.",
 					  directory);
 	if (control->system_identifier != strtoull(system_id, NULL, 10))
 	{
-		pg_log_error("the backup in \"%s\" is that of another cluster", directory);
+		pg_log_error("the backup in \"%s\" belongs to another cluster", directory);
 		pg_log_error_detail("Its system identifier is " UINT64_FORMAT ", that of the leader is %s.",
 							control->system_identifier, system_id);
-		pg_log_error_hint("Restore one of this cluster, or leave --restored out to copy the leader.");
+		pg_log_error_hint("Restore a backup of this cluster, or omit --restored to copy the leader.");
 		return false;
 	}
 	if (access(path_in_data_directory(clone, "backup_label"), F_OK) == 0 ||
 		control->state == DB_SHUTDOWNED_IN_RECOVERY || control->state == DB_IN_ARCHIVE_RECOVERY)
 		return true;
-	pg_log_error("what is in \"%s\" is no backup that was restored", directory);
-	pg_log_error_detail("It has no backup_label, and was a primary when it ended.");
-	pg_log_error_hint("Leave --restored out, and use --overwrite, to copy the leader.");
+	pg_log_error("\"%s\" contains neither a restored backup nor a standby", directory);
+	pg_log_error_detail("It has no backup_label, and was a primary when it was stopped.");
+	pg_log_error_hint("To copy the leader, use --overwrite instead of --restored.");
 	return false;
 }
 

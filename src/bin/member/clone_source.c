@@ -43,7 +43,7 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 	if (!member->streaming || member_get_status_view_column(member, "leader") == NULL || lag == NULL)
 		return member->reason != NULL ? member->reason : "it does not stream";
 	if (member_query_is_delayed(survey, member))
-		return "it replays its WAL later";
+		return "it is a delayed standby";
 	if (atoll(lag) > (long long) QUORUM_UPSTREAM_MAX_LAG_BYTES)
 		return psprintf("it is %lld MB behind", atoll(lag) / (1024 * 1024));
 	return is_damaged(member) ? "it is damaged" : NULL;

@@ -66,7 +66,7 @@ check_ports(Setup *setup, int port)
 	if (ports[1] == 0)
 		ports[1] = default_quorum_port(port);
 	if (ports[0] == ports[1])
-		return refuse("PostgreSQL and the quorum cannot have the same port",
+		return refuse("PostgreSQL's port and the quorum port must differ",
 					  "Choose another one with --address=HOST:PORT.");
 	for (int i = 0; i < 2; i++)
 	{
@@ -94,7 +94,7 @@ setup_run_initdb(const Setup *setup, const char *directory)
 static bool
 run_initdb(const Setup *setup)
 {
-	printf("making a new server in %s\n", setup->server.directory);
+	printf("initializing a new server in %s\n", setup->server.directory);
 	if (!setup_run_initdb(setup, setup->server.directory))
 		return false;
 	file_write_durably_or_exit(mark_of(setup), "");
@@ -112,7 +112,7 @@ is_known_host(const char *host)
 	if (found != NULL)
 		freeaddrinfo(found);
 	return error == 0 ||
-		refuse("host \"%s\" of --address is not known here: %s",
+		refuse("could not resolve host \"%s\" of --address: %s",
 			   "Other members reach this server by that name: add it to DNS or to /etc/hosts first.",
 			   host, gai_strerror(error));
 }
@@ -126,13 +126,13 @@ make_directory(Setup *setup, const CommonOptions *common)
 	char	   *running;
 
 	if (setup->host == NULL)
-		return refuse("the address of this node is not known",
-					  "Use --address=HOST:PORT: the host as the other nodes know it.");
+		return refuse("the address of this member is not known",
+					  "Use --address=HOST:PORT, with a host that the other members can reach.");
 	if (!begun && !is_known_host(setup->host))
 		return false;
 	if (!begun && !directory_is_empty(setup->server.directory))
 		return refuse("directory \"%s\" is not empty",
-					  "Without --initdb a running server is turned into a cluster.",
+					  "To turn an existing server into a cluster, start it and omit --initdb.",
 					  setup->server.directory);
 	if (begun && server_address(setup->server.directory, &host, &running))
 		return true;
@@ -143,7 +143,7 @@ make_directory(Setup *setup, const CommonOptions *common)
 	printf("starting it\n");
 	if (server_start(&setup->server))
 		return true;
-	pg_log_error_hint("When the cause is removed, run the command again, with the right options.");
+	pg_log_error_hint("Fix the cause, then run the command again.");
 	return false;
 }
 
@@ -232,11 +232,11 @@ check_server(PGconn *conn)
 	if (is_true(result_field(result, 0, "standby")))
 	{
 		pg_log_error("this server is a standby");
-		pg_log_error_hint("Run it on the primary; this one can join afterwards.");
+		pg_log_error_hint("Run the command on the primary. This standby can join afterwards.");
 	}
 	else if (strcmp(result_field(result, 0, "super"), "on") != 0)
 	{
-		pg_log_error("role \"%s\" is no superuser", PQuser(conn));
+		pg_log_error("role \"%s\" is not a superuser", PQuser(conn));
 		pg_log_error_hint("Connect as a superuser with -U.");
 	}
 	else
@@ -295,7 +295,7 @@ warn_of_hba(PGconn *conn)
 
 	if (result != NULL && strcmp(result_field(result, 0, "rules"), "0") == 0)
 	{
-		pg_log_warning("pg_hba.conf lets no other host in for replication");
+		pg_log_warning("pg_hba.conf accepts no replication connections from other hosts");
 		pg_log_warning_hint("Run this again with --allow=NETWORK, for example "
 							"--allow=10.0.0.0/24.");
 	}
@@ -353,7 +353,7 @@ init_running(Setup *setup, const CommonOptions *common)
 	{
 		if (!setup->restart || setup->server.directory == NULL)
 		{
-			printf("The settings are written. Restart the server, then run the same again%s.\n",
+			printf("The settings are written. Restart the server, then run the same command again%s.\n",
 				   setup->server.directory != NULL ? " (--restart does both)" : "");
 			return EXIT_RESTART;
 		}
@@ -468,7 +468,7 @@ cmd_init(int argc, char **argv)
 		setup.server.directory = absolute_path(getenv("PGDATA"));
 	read_options(argc, argv, options, help, 0);
 	if (setup.passed.count > 0 && !initdb)
-		return refuse_usage("init", "%s is for a new server only",
+		return refuse_usage("init", "%s applies only to a new server",
 							"Use it with --initdb.", setup.passed.arguments[0]);
 	return init(&setup, &common, initdb);
 }

@@ -93,14 +93,16 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 		return true;
 	if (strcmp(old->kind, "witness") == 0 && join->kind_unspecified)
 		return refuse("\"%s\" is a witness, which has no data",
-					  "To bring it back or to move it, see docs/witness.md. For a server with data in its place, add --kind=voter.", old->name);
+					  "To restore or move the witness, see docs/witness.md. To replace it with a "
+					  "database server, add --kind=voter.", old->name);
 	if (old == survey->leader)
 		return refuse("\"%s\" leads",
 					  psprintf("Use \"%s\" first, or join the new one before the old one is removed.",
 							   command_line_for_hint("switchover")),
 					  old->name);
 	if (old->reachable)
-		pg_log_warning("\"%s\" is still running; until the new member has caught up there is one voter less",
+		pg_log_warning("\"%s\" is still running; the cluster will have one voter fewer until the "
+					   "new member has caught up",
 					   old->name);
 	return !old->reachable || join->yes || ask_yes("Remove it now?");
 }
@@ -120,8 +122,8 @@ inherit_replaced_attributes(Join *join, const Survey *survey)
 	if (old == NULL || strcmp(old->kind, "witness") == 0)
 		return true;
 	if (join->kind_unspecified && member_is_delayed(old))
-		return refuse("\"%s\" replays its WAL late",
-					  "Use --delay=TIME for another late member, or --kind.", old->name);
+		return refuse("\"%s\" is a delayed standby",
+					  "Use --delay=TIME to replace it with another delayed standby, or specify --kind.", old->name);
 	join->attributes = member_attributes_get(survey, old);
 	if (join->site == NULL)
 		join->site = join->attributes.site;
@@ -210,7 +212,7 @@ clone_from_member(Join *join, const Member *source)
 	if (clone_create_standby_from_base_backup(clone, join->token))
 		return true;
 	if (interrupted())
-		printf("interrupted: nothing is left of the copy\n");
+		printf("interrupted: the unfinished copy was removed\n");
 	return false;
 }
 
@@ -357,8 +359,8 @@ reason_queries_refused(const Join *join)
 	if (status != NULL && strncmp(status, "standby", 7) == 0)
 		return HOT_STANDBY_OFF;
 	if (status != NULL && strncmp(status, "starting", 8) == 0)
-		return "a transaction of the leader with many subtransactions (savepoints, exception blocks) "
-			"has to end first";
+		return "a transaction on the leader with many subtransactions (savepoints, exception "
+			   "blocks) must finish first";
 	return NULL;
 }
 
@@ -436,7 +438,7 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 	{
 		report_sql_error(result);
 		if (is_pending_at_own_address(join))
-			pg_log_error_detail("\"%s\" looks for this server at %s, its quorum port.",
+			pg_log_error_detail("\"%s\" connects to this server's quorum port at %s.",
 								survey->leader->name, join->clone.address);
 	}
 	PQclear(result);
@@ -466,7 +468,7 @@ wait_until_member(const Join *join)
 				  time(NULL) - closed_since >= HOT_STANDBY_WAIT_SECONDS) &&
 				 has_joined_with_requested_kind(join, false))
 		{
-			printf("\"%s\" answers no queries yet: %s\n", join->clone.name, reason);
+			printf("\"%s\" does not accept queries yet: %s\n", join->clone.name, reason);
 			return true;
 		}
 		if (time(NULL) - begin > MEMBER_RESPONSE_SECONDS)
@@ -574,8 +576,8 @@ run_join(Join *join)
 	if (!joined)
 	{
 		if (!interrupted())
-			pg_log_error_hint("When the cause is removed, run the command again, with the right "
-							  "options: it continues where it stopped.");
+			pg_log_error_hint("Fix the cause, then run the command again: it continues where it "
+							  "stopped.");
 		print_attribute_retry_hint(join);
 		return EXIT_DEGRADED;
 	}
@@ -625,20 +627,20 @@ check_options(Join *join)
 	if (!valid_node_name(clone->name))
 		return false;
 	if (clone->host == NULL)
-		return refuse("the address of this node is not known",
-					  "Use --address=HOST:PORT: the host as the other nodes know it.");
+		return refuse("the address of this member is not known",
+					  "Use --address=HOST:PORT, with a host that the other members can reach.");
 	join->kind_unspecified = join->kind == NULL && !join->delayed;
 	if (join->kind == NULL)
 		join->kind = join->delayed ? "learner" : "voter";
 	if (join->delayed && strcmp(join->kind, "voter") == 0)
-		return refuse("a voter cannot be late", "Leave out --kind or --delay.");
+		return refuse("a delayed standby cannot be a voter", "Leave out --kind or --delay.");
 	if (strcmp(join->kind, "voter") != 0 && strcmp(join->kind, "learner") != 0)
 		return refuse("\"%s\" is not a kind of member that can be added",
 					  "Use voter or learner.", join->kind);
 	if (join->quorum_port == 0)
 		join->quorum_port = default_quorum_port(clone->pg_port);
 	if (join->quorum_port == clone->pg_port || join->quorum_port > 65535)
-		return refuse("port %d cannot be that of the quorum",
+		return refuse("port %d cannot be the quorum port",
 					  "Choose another one with --address=HOST:PORT.", join->quorum_port);
 	clone->address = psprintf(strchr(clone->host, ':') ? "[%s]:%d" : "%s:%d", clone->host,
 							  join->quorum_port);
@@ -692,7 +694,7 @@ option_set_delay(const Option *option, char *value)
 		if (number <= 0 || strcmp(unit, units[i].name) != 0)
 			continue;
 		if (number > units[i].most)
-			return refuse("\"%s\" is too long", "A member can be 24 days late.", value);
+			return refuse("\"%s\" is too long", "The maximum delay is 24 days.", value);
 		join->delayed = true;
 	}
 	if (join->delayed)

@@ -36,7 +36,7 @@ confirm(const Survey *survey, const Member *member, bool yes)
 	printf("removing %s (%s, %s) would leave %d of %d voters\n", member->name, member->kind,
 		   member->state, voters, survey->voters);
 	if (voters < 3)
-		pg_log_warning("fewer than three voters cannot lose one");
+		pg_log_warning("with fewer than three voters, the cluster cannot survive the loss of a voter");
 	return yes || ask_yes("Remove it?");
 }
 
@@ -67,7 +67,7 @@ remove_member(const AdminOptions *admin)
 								 (seconds + 5) * 1000, &lost);
 	PQclear(result);
 	if (lost && !interrupted())
-		pg_log_error_hint("See \"%s\" for whether it is done.", command_line_for_hint("status"));
+		pg_log_error_hint("Run \"%s\" to see whether the member was removed.", command_line_for_hint("status"));
 	if (result != NULL)
 		printf("%s is not a member any longer; its server and its data stay as they are\n",
 			   admin->argument);
@@ -105,8 +105,8 @@ cmd_replace(int argc, char **argv)
 	admin.argument = admin_require_member_argument(argc, argv);
 	if (!remove_member(&admin))
 		return EXIT_DEGRADED;
-	printf("\nOn a member, as the owner of its server:\n\n  %s token\n\n"
-		   "prints the line with which its successor joins; the name \"%s\" is free again.\n",
+	printf("\nTo add a replacement, run this on a member, as the owner of its server:\n\n  %s "
+		   "token\n\nIt prints the join command. The name \"%s\" can be used again.\n",
 		   progname, admin.argument);
 	return EXIT_FINE;
 }

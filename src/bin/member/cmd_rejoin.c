@@ -194,18 +194,19 @@ confirm_newest_data(const Survey *survey, const char *name)
 {
 	char	   *answer;
 
-	printf("This directory has the data of member \"%s\". No leader was found that could check them.\n",
+	printf("This directory contains the data of member \"%s\". There is no leader that could verify it.\n",
 		   name);
 	for (int i = 1; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];
 
 		if (e->error != NULL)
-			printf("  %s could not be asked: %s\n", endpoint_name(e), e->error);
+			printf("  %s could not be queried: %s\n", endpoint_name(e), e->error);
 	}
-	printf("If they are not its newest data, commits may be lost. If another copy of them runs, there may be\n"
-		   "two leaders.\n");
-	answer = ask_text("If they are the newest, and no other copy runs, type the name of the member: ", true);
+	printf("If this is not the member's newest data, commits may be lost. If another copy of it is "
+		   "running,\nthere may be two leaders.\n");
+	answer = ask_text("If this is the newest data, and no other copy is running, type the name of the member: ",
+					  true);
 	if (answer != NULL && strcmp(answer, name) == 0)
 		return true;
 	return refuse("not confirmed, nothing was changed", NULL);
@@ -241,13 +242,14 @@ check_leaderless_rejoin_allowed(const Survey *survey, bool yes)
 	const Endpoint *refusing = find_refusing_endpoint(survey);
 
 	if (survey->leader != NULL)
-		return refuse("member \"%s\" leads, but could not be asked: %s",
+		return refuse("member \"%s\" is the leader, but could not be queried: %s",
 					  "Let this host connect to that server, then run the same command again.",
 					  survey->leader->name,
 					  survey->leader->error != NULL ? survey->leader->error : "no answer");
 	if (!yes || refusing == NULL)
 		return true;
-	pg_log_error("%s runs, but refuses this host: it may know a leader", endpoint_name(refusing));
+	pg_log_error("%s is running, but rejects connections from this host; it may know a leader",
+				 endpoint_name(refusing));
 	pg_log_error_detail("%s", refusing->error);
 	pg_log_error_hint("%s", endpoint_error_hint(survey->spec, refusing));
 	return false;
@@ -278,7 +280,7 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 
 		if (self != NULL && self->endpoint != NULL)
 		{
-			printf("%s takes part again\n", stored->name);
+			printf("%s participates in the cluster again\n", stored->name);
 			for (int i = 1; i < survey->endpoints.count; i++)
 				if (reports_foreign_copy(&survey->endpoints.list[i]))
 					printf("Run the same command on the host of %s.\n",
@@ -288,7 +290,7 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 		survey_free(survey);
 		pg_usleep(200 * 1000);
 	}
-	return refuse_exit("the server does not take part yet", "Its log says why.");
+	return refuse_exit("the server does not participate in the cluster yet", "Its log shows the reason.");
 }
 
 /*

@@ -39,7 +39,7 @@ fill_token_hosts(Token *token, PGconn *conn)
 	if (rows == NULL)
 		return false;
 	if (result_field(rows, 0, "hosts") == NULL)
-		return refuse("this server is no member of a cluster",
+		return refuse("this server is not a member of a cluster",
 					  psprintf("Run \"%s init\" first.", progname));
 	token->hosts = pg_strdup(result_field(rows, 0, "hosts"));
 	token->ports = pg_strdup(result_field(rows, 0, "ports"));
@@ -79,7 +79,7 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 		((unsigned char) token->secret[0] >= 0xfe || token->secret[1] == '\0'))
 		token->secret = file_read_normalized(file);
 	if (token->secret == NULL)
-		return refuse("the secret of the cluster is not on this host, in \"%s\"",
+		return refuse("the cluster secret was not found on this host in \"%s\"",
 					  "Run this on the host of a member, as the owner of the server, with -D.",
 					  file);
 	token->conninfo = pg_strdup(result_field(rows, 0, "c"));

@@ -270,8 +270,8 @@ clone_kill_and_remove_interrupted_backup(const Clone *clone)
 	}
 	if (!lock_after_terminating_orphans(file))
 	{
-		pg_log_error("another run copies to \"%s\" right now", clone->server.directory);
-		pg_log_error_hint("Wait until it has ended, or end it.");
+		pg_log_error("another pg_quorum command is copying to \"%s\"", clone->server.directory);
+		pg_log_error_hint("Wait until it has finished, or stop it.");
 		close(file);
 		return false;
 	}

@@ -41,7 +41,7 @@ check_preload_libraries(const Join *join)
 			access(psprintf("%s/%s.so", directory, file), R_OK) == 0)
 			continue;
 		pg_log_error("the library %s is not installed in \"%s\"", file, directory);
-		pg_log_error_hint("The leader preloads it: install here what the other nodes have.");
+		pg_log_error_hint("The leader preloads this library. Install the same packages as on the other members.");
 		return false;
 	}
 	return true;
@@ -62,7 +62,7 @@ check_ports_free(const Join *join)
 					  "Choose another one with --port, or stop what uses it.",
 					  join->clone.pg_port);
 	if (!port_is_free(join->quorum_port))
-		return refuse("port %d, for the quorum, is in use on this host",
+		return refuse("quorum port %d is already in use on this host",
 					  "Choose another one with --address=HOST:PORT.", join->quorum_port);
 	return true;
 }
@@ -192,14 +192,14 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 	}
 	if (slots_used >= slots &&
 		(join->replaces == NULL || survey_find_member(survey, join->replaces) == NULL))
-		return refuse("all %d replication slots of the leader are taken, a copy needs one",
-					  psprintf("Drop a slot that nobody needs, or on the leader: %s %s", progname,
+		return refuse("all %d replication slots of the leader are in use, and the copy needs one",
+					  psprintf("Drop an unused slot, or run on the leader: %s %s", progname,
 							   survey_format_command_with_datadir(survey, survey->leader,
 																  psprintf("settings max_replication_slots=%d", slots + 5))),
 					  slots);
 	if (max_walsenders - walsenders_used >= 2)
 		return true;
-	return refuse("%d of %d streams of the leader are taken, a copy needs two",
+	return refuse("%d of %d WAL senders of the leader are in use, and the copy needs two",
 				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
 						   survey_format_command_with_datadir(survey, survey->leader,
 															  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
@@ -219,8 +219,8 @@ check_quorum_port_reachable(const Survey *survey)
 
 	if (reason == NULL)
 		return true;
-	pg_log_error("port %d of %s, for the quorum, cannot be reached from here: %s", port, host, reason);
-	pg_log_error_hint("Let the hosts of the members connect to each other there, in both directions.");
+	pg_log_error("quorum port %d of %s cannot be reached from here: %s", port, host, reason);
+	pg_log_error_hint("Allow connections to this port between all members, in both directions.");
 	return false;
 }
 

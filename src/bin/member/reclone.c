@@ -83,7 +83,8 @@ release_running_member(Reclone *reclone)
 					  psprintf("Run \"%s\" to see why.", command_line_for_hint("status")));
 	if (!reclone->admin->yes && strcmp(self->kind, "voter") == 0 && self->reachable &&
 		survey->voters > 1 && survey->voters_reachable - 1 < survey->quorum &&
-		!ask_yes("The other voters are no majority, so commits will wait until the copy is complete. Continue?"))
+		!ask_yes("The other voters do not form a majority, so commits will wait until the copy is "
+				 "complete. Continue?"))
 		return refuse("not confirmed, nothing was changed", NULL);
 
 	/* A damaged leader hands over automatically, and may not have restarted as a standby yet. */
@@ -97,7 +98,7 @@ release_running_member(Reclone *reclone)
 	/* A switchover needs a session on the leader.  A planned stop also hands over. */
 	if (self->endpoint == NULL && survey->electable > 0)
 	{
-		printf("stopping %s, which leads but accepts no session\n", reclone->name);
+		printf("stopping %s, which is the leader but accepts no connections\n", reclone->name);
 		find_config_directory(&reclone->server);
 		reclone->was_stopped = server_stop(&reclone->server);
 		return reclone->was_stopped;

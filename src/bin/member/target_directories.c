@@ -91,7 +91,7 @@ target_dirs_add_mapping(Clone *clone, const char *mapping)
 	const char *equals = strchr(mapping, '=');
 
 	if (equals == NULL || mapping[0] != '/' || equals[1] != '/')
-		return refuse("\"%s\" does not say where a tablespace goes",
+		return refuse("invalid tablespace mapping \"%s\"",
 					  "Write --tablespace-mapping=/ON/THE/LEADER=/ON/THIS/HOST.", mapping);
 	if (clone->tablespace_count == TABLESPACES_MAX)
 		pg_fatal("too many tablespaces");
@@ -168,7 +168,7 @@ choose_wal_directory(Clone *clone, PGconn *leader)
 			 access(pnstrdup(leader_path, strrchr(leader_path, '/') - leader_path), W_OK) == 0)
 		clone->wal_directory = pg_strdup(leader_path);
 	else if (leader_path != NULL)
-		printf("the leader has its WAL in %s, which is not free here: --waldir names another place\n",
+		printf("the leader's WAL directory %s is not available on this host; use --waldir to choose a location\n",
 			   leader_path);
 	PQclear(known);
 	PQclear(rows);
@@ -319,8 +319,8 @@ check_tablespace_not_in_use(const char *path, const char *directory)
 	if (is_path_within(path, directory))
 		return true;
 	if (user != NULL)
-		return refuse("tablespace \"%s\" of this backup is that of the server in \"%s\"",
-					  "Restore the backup again, with another place for the tablespace.", path, user);
+		return refuse("tablespace \"%s\" of this backup is in use by the server in \"%s\"",
+					  "Restore the backup again, with a different location for the tablespace.", path, user);
 	printf("tablespace %s: the restored server writes there\n", path);
 	return true;
 }
@@ -406,7 +406,7 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 		printf("tablespace %s, made after the backup: the restored server writes there\n", path);
 	else
 		return refuse("directory \"%s\" cannot be used by this user, for a tablespace that was made after the backup",
-					  "Make it, and this user its owner.", path);
+					  "Create the directory, and make this user its owner.", path);
 	return true;
 }
 
@@ -454,15 +454,15 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 	char	   *user = find_server_using_directory(directory);
 
 	if (user != NULL)
-		return refuse("directory \"%s\"%s is that of the server in \"%s\"",
+		return refuse("directory \"%s\"%s is in use by the server in \"%s\"",
 					  psprintf("Name another one%s.", option_hint), directory, purpose, user);
 	if (!overwrite)
 		return refuse("directory \"%s\"%s is not empty",
 					  psprintf("Name another one%s, or use --overwrite: it is then kept as \"%s\".", option_hint, kept),
 					  directory, purpose);
 	if (is_mount_point(directory))
-		return refuse("directory \"%s\"%s is a mount point: what is in it cannot be kept as \"%s\"",
-					  psprintf("Move what is in it away, or name a directory in it%s.", option_hint),
+		return refuse("directory \"%s\"%s is a mount point, so its contents cannot be kept as \"%s\"",
+					  psprintf("Move its contents elsewhere, or specify a subdirectory%s.", option_hint),
 					  directory, purpose, kept);
 	if (!has_writable_parent(directory) && !can_move_contents(directory, kept))
 	{
@@ -494,7 +494,7 @@ check_external_directory(const char *directory, const char *purpose, const char 
 	if (can_create_directory(directory))
 		return true;
 	pg_log_error("directory \"%s\"%s cannot be used by this user", directory, purpose);
-	pg_log_error_hint("Make it, and this user its owner, or name another one%s.", option_hint);
+	pg_log_error_hint("Create it and make this user its owner, or specify another directory%s.", option_hint);
 	return false;
 }
 
@@ -593,8 +593,8 @@ rename_directory_or_exit(const char *directory, const char *kept)
 	image = errno == EXDEV;
 	pg_log_error("could not rename \"%s\": %m", directory);
 	if (image)
-		pg_log_error_hint("Its file system cannot move it, as when it comes with the image of a container. "
-						  "Copy it to \"%s\", remove it, and try again.", kept);
+		pg_log_error_hint("The file system cannot move it, for example because it is part of a "
+						  "container image. Copy it to \"%s\", remove it, and try again.", kept);
 	exit(1);
 }
 
@@ -668,7 +668,7 @@ set_aside_external_directory(const char *directory, const char *old_data)
 	if (dir != NULL)
 		closedir(dir);
 	set_aside_contents(real, kept, S_IRWXU);
-	printf("what was in %s is kept as %s\n", directory, kept);
+	printf("the old contents of %s are kept as %s\n", directory, kept);
 }
 
 /*

@@ -174,7 +174,7 @@ archive_read_timeline_history(Archive *archive)
 		begin++;
 	if (archive->failed || parts[begin].timeline == backup->timeline)
 		return !archive->failed;
-	return refuse("timeline %u does not come from the backup, which is of timeline %u",
+	return refuse("timeline %u does not descend from the backup, which is on timeline %u",
 				  "Restore another backup, or go to another timeline with --timeline.", timeline,
 				  backup->timeline);
 }

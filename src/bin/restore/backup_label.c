@@ -47,8 +47,8 @@ parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
 	uint32		low;
 
 	if (find_label_value(text, "INCREMENTAL FROM LSN: ") != NULL)
-		return refuse("the backup has only what had changed since an earlier one",
-					  "Make a whole backup of both with pg_combinebackup, and restore that one.");
+		return refuse("the backup is incremental",
+					  "Create a full backup with pg_combinebackup, and restore that.");
 	if (start == NULL || timeline == NULL || sscanf(start, "%X/%X", &high, &low) != 2)
 		return refuse("backup_label cannot be read", NULL);
 	backup->start_lsn = backup->backup_start_lsn = (uint64) high << 32 | low;

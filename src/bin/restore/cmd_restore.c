@@ -129,7 +129,7 @@ run_backup_command(const Restore *restore)
 
 	if (!directory_is_empty(directory))
 		return refuse("directory \"%s\" is not empty",
-					  "Without --command a backup that has been restored there is used.",
+					  "Omit --command to use a backup that is already restored there.",
 					  directory);
 	printf("restoring the backup: %s\n", restore->backup_command);
 	fflush(stdout);
@@ -158,7 +158,7 @@ resolve_restore_command(Restore *restore)
 	restore->restore_command += strspn(restore->restore_command, " ");
 	if (restore->restore_command[0] != '\0')
 		return true;
-	return refuse("it is not known how to get WAL out of the archive",
+	return refuse("no restore_command is configured to fetch WAL from the archive",
 				  "Use --from=COMMAND, for example --from='cp /archive/%f %p'.");
 }
 
@@ -192,7 +192,7 @@ print_scan_result(const Restore *restore, const ArchiveScanResult *found)
 {
 	printf("WAL        %d segment%s, to %X/%X of timeline %u\n", found->segments,
 		   found->segments == 1 ? "" : "s", LSN_FORMAT_ARGS(found->end_lsn), found->timeline);
-	printf("commits    %s%s\n", found->last_commit_time[0] != '\0' ? "up to " : "none behind the backup",
+	printf("commits    %s%s\n", found->last_commit_time[0] != '\0' ? "up to " : "none after the backup",
 		   found->last_commit_time);
 	restore_print_excluded_commit_hints(found);
 	restore_print_archive_problems(restore, found);
@@ -334,7 +334,7 @@ configure_for_recovery(Restore *restore)
 	if (listen != NULL)
 	{
 		settings_add(&settings, "listen_addresses", listen);
-		printf("listen_addresses was \"%s\", which this host has not: it is \"%s\" now\n", listened,
+		printf("listen_addresses was \"%s\", which is not an address of this host; it is now \"%s\"\n", listened,
 			   listen);
 	}
 	conf_update_file(restore_path(restore, AUTO_CONF), old_replication_settings, &settings);
@@ -465,7 +465,7 @@ wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restor
 		pg_usleep(POLL_MS * 1000);
 	}
 	return !interrupted() &&
-		refuse("the restored server does not accept writes", "Its log says why.");
+		refuse("the restored server does not accept writes", "Its log shows the reason.");
 }
 
 /*
@@ -536,7 +536,7 @@ run_restore(Restore *restore)
 									 * environment variables */
 	if (restore->marker == NULL && server_address(setup->server.directory, &host, &port))
 		return refuse_exit("a server runs in \"%s\"",
-						   psprintf("\"%s init\" makes a cluster of a server that runs.", progname),
+						   psprintf("Use \"%s init\" to turn a running server into a cluster.", progname),
 						   setup->server.directory);
 
 	/*

@@ -20,7 +20,7 @@
 static bool
 confirm_old_cluster_is_gone(const char *consequence)
 {
-	printf("The new cluster will %s. While the old one runs, use\n--no-archive instead.\n", consequence);
+	printf("The new cluster will %s. If the old cluster is still running, use\n--no-archive instead.\n", consequence);
 	return ask_yes("Is the old cluster gone for good?");
 }
 
@@ -49,8 +49,8 @@ restore_confirm_replacing_cluster(const Restore *restore)
 	if (restore->no_archive || restore->setup.yes || restore->marker != NULL)
 		return true;
 	if (is_archiving_enabled(restore))
-		return confirm_old_cluster_is_gone("write into the archive of the old one");
-	return !has_pgbouncer_configured(restore) || confirm_old_cluster_is_gone("stop the pgbouncers of the old one");
+		return confirm_old_cluster_is_gone("write to the old cluster's WAL archive");
+	return !has_pgbouncer_configured(restore) || confirm_old_cluster_is_gone("pause the old cluster's pgbouncers");
 }
 
 /*
@@ -138,7 +138,7 @@ confirm_keeping_subscriptions(const Restore *restore, PGconn *conn)
 	return enabled != NULL &&
 		(!is_true(enabled) || restore->setup.yes || is_archiving_enabled(restore) ||
 		 has_pgbouncer_configured(restore) ||
-		 confirm_old_cluster_is_gone("take what publishers have for the old one"));
+		 confirm_old_cluster_is_gone("consume the old cluster's subscriptions"));
 }
 
 /*
@@ -154,8 +154,8 @@ disable_subscriptions(PGconn *conn)
 	bool		done = result != NULL;
 
 	for (int i = 0; done && i < PQntuples(result); i++)
-		printf("subscription \"%s\" is disabled: its publisher sends each change once, to the old cluster,\n"
-			   "which has the slot \"%s\" there\n",
+		printf("subscription \"%s\" is disabled, because the old cluster still uses\nits slot "
+			   "\"%s\" on the publisher\n",
 			   PQgetvalue(result, i, 0), PQgetvalue(result, i, 1));
 	PQclear(result);
 	return done;
@@ -229,8 +229,9 @@ bool
 restore_override_cluster_settings(const Restore *restore)
 {
 	const Settings own = restore_setting_overrides(restore);
-	PGconn	   *conn = restore_connect(restore, "Run the same command again: common settings of the old "
-										   "cluster would replace those of this one.");
+	PGconn	   *conn = restore_connect(restore, "Run the same command again. Otherwise the old "
+												"cluster's cluster-wide settings would override "
+												"the new ones.");
 	char	   *endpoint = conn == NULL ? NULL :
 		sql_get_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
 	bool		done = endpoint != NULL && sql_exec(conn, "BEGIN");

@@ -97,7 +97,7 @@ restore_find_extension_database(Restore *restore)
 		conn != NULL && (name == NULL || strcmp(name, PQdb(conn)) == 0);
 
 	if (given != NULL && name != NULL && !fits)
-		(void) refuse("what the members have in common is in database \"%s\"",
+		(void) refuse("the cluster-wide settings are stored in database \"%s\"",
 					  psprintf("Run the same command again with -d %s.", shell_quote_word(name)), name);
 	if (given == NULL)
 		restore->common.dbname = name;

@@ -110,16 +110,16 @@ void
 restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *found)
 {
 	if (found->unreachable)
-		printf("archive    does not answer: it has brought WAL before, and now it does not\n");
+		printf("archive    stopped responding after it had returned some WAL\n");
 	if (found->nothing_fetched)
-		printf("archive    has not brought any WAL\n");
+		printf("archive    has not returned any WAL\n");
 	if (found->stopped_early)
-		printf("unread     WAL behind %s: recovery ended there, though the archive has more\n",
+		printf("unread     WAL after %s: recovery ended there, though the archive has more\n",
 			   found->missing_segment);
 	else if (found->damaged)
 		printf("damaged    %s: recovery ends there, though there is more WAL\n", found->missing_segment);
 	else if (found->missing_count > 0)
-		printf("missing    %s%s: recovery ends there, though there is more WAL behind it\n",
+		printf("missing    %s%s: recovery ends there, though there is more WAL after it\n",
 			   found->missing_segment, found->missing_count == 1 ? "" :
 			   psprintf(" and up to %d more", found->missing_count - 1));
 	if (!found->target_reached)
@@ -140,10 +140,11 @@ void
 restore_print_excluded_commit_hints(const ArchiveScanResult *found)
 {
 	if (found->bypassed_timeline != 0)
-		printf("timeline   an earlier restore ended %s. What came later is on --timeline=%u\n",
+		printf("timeline   an earlier restore ended %s. For the changes after that, use --timeline=%u\n",
 			   found->bypass_reason, found->bypassed_timeline);
 	if (found->skewed_commit_lsn[0] != '\0')
-		printf("clocks     differed: commits from before this time come later. --until=%s has them, too\n",
+		printf("clocks     differed: some commits before the target time come later in the WAL. "
+			   "--until=%s includes them\n",
 			   found->skewed_commit_lsn);
 }
 
@@ -187,8 +188,8 @@ restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *fou
 		return true;
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
 		return ask_yes("Restore only what is before the missing WAL?");
-	return refuse("the restore would lack all that is behind the missing WAL",
-				  "If the archive will never have it, use --without-missing-wal.");
+	return refuse("the restore would lack all changes after the missing WAL",
+				  "If the WAL is permanently lost, use --without-missing-wal.");
 }
 
 /*
@@ -221,7 +222,7 @@ check_end_of_archive(const Restore *restore, const char *name, bool already_repl
 	*ends = found.consistent && restore_confirm_missing_wal(restore, &found);
 	if (!*ends && (found.missing_count > 0 || found.unreachable || found.nothing_fetched) &&
 		!interrupted())
-		printf("When the archive has it, run the same command again: it continues.\n");
+		printf("When the archive has the missing WAL, run the same command again to continue.\n");
 	return *ends;
 }
 
@@ -260,7 +261,7 @@ handle_missing_segment_request(const Restore *restore)
 	if (already_replayed)
 		name = read_wal_name_from_file(restore, LAST_SEGMENT_FILE);
 	if (name == NULL || strlen(name) != XLOG_FNAME_LEN)
-		return refuse("restore_command has left no name of a segment", NULL);
+		return refuse("restore_command did not record the name of the requested segment", NULL);
 
 	/*
 	 * Check the archive on the first request, and again if recovery has got past the segment that
@@ -325,7 +326,7 @@ raise_max_prepared_transactions(const Restore *restore)
 		return false;
 	settings_add(&settings, name[0], psprintf("%d", control->max_prepared_xacts));
 	conf_update_file(restore_path(restore, AUTO_CONF), name, &settings);
-	printf("%s is %s now, as it was after the backup\n", name[0], settings.values[0]);
+	printf("%s is now %s, because it was raised after the backup\n", name[0], settings.values[0]);
 	return true;
 }
 
@@ -352,7 +353,7 @@ wait_for_primary(const Restore *restore, pid_t *starter)
 		else if (*starter == 0 && !server_address(directory, &host, &port))
 			return status == 0 &&
 				refuse("the server ended before the end of recovery",
-					   "Its log says why. Use --dry-run to see what the archive holds.");
+					   "Its log shows the reason. Use --dry-run to see what the archive contains.");
 		if (!handle_missing_segment_request(restore))
 			return false;
 		show_recovery_spinner();

@@ -157,7 +157,7 @@ check_cluster(const Survey *survey)
 		const Member *member = &survey->members[i];
 
 		if (!member->reachable)
-			return refuse("node \"%s\" is unreachable",
+			return refuse("member \"%s\" is unreachable",
 						  psprintf("Start it, or remove it with \"%s\".", command_line_for_hint("remove NAME")),
 						  member->name);
 		if (strcmp(member->kind, "witness") != 0 && !check_member(survey, member))

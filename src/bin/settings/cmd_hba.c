@@ -56,7 +56,7 @@ print_rules(const Survey *survey, const MemberValues *states)
 	if (rows == NULL)
 		return EXIT_DEGRADED;
 	if (PQntuples(rows) == 0)
-		puts("members have no access rules in common");
+		puts("there are no cluster-wide access rules");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		const char *differs = member_settings_list_members_in_state(survey, states, rows, i, "differs");

@@ -48,7 +48,7 @@ stop_rolling_restart(const CommonOptions *common, const Survey *survey)
 	result = query_checked(leader, "SELECT quorum.restart_stop()", 0, NULL, survey->spec->timeout_ms * 3);
 	if (result == NULL)
 		return EXIT_DEGRADED;
-	printf("left out: %s\n", PQgetvalue(result, 0, 0));
+	printf("skipped: %s\n", PQgetvalue(result, 0, 0));
 	PQclear(result);
 	PQfinish(leader);
 	return EXIT_FINE;
@@ -79,7 +79,7 @@ select_members(const Survey *survey, RestartMode mode, RestartRequest *restart)
 static bool
 confirm_restart(const RestartRequest *restart)
 {
-	printf("These members restart, one after the other, the leader last:");
+	printf("These members will restart one at a time, the leader last:");
 	for (int i = 0; i < restart->count; i++)
 		printf(" %s", restart->names[i]);
 	putchar('\n');
@@ -107,7 +107,7 @@ update_old_release(const CommonOptions *common, const Survey *survey, bool yes, 
 {
 	int			code;
 
-	puts("The members run an older release. Each one leads once, as that restarts it.");
+	puts("The members run an older release. Each one becomes the leader once, which triggers its restart.");
 	if (!yes && !ask_yes("Go on?"))
 		return EXIT_DEGRADED;
 	code = restart_outdated_voters_by_switchover(common, survey);
@@ -189,6 +189,6 @@ cmd_restart(int argc, char **argv)
 	while (optind < argc && restart.count < MEMBERS_MAX)
 		restart.names[restart.count++] = argv[optind++];
 	if (mode_count > 1)
-		return refuse_usage("restart", "--pending, --all, --stop and names exclude each other", NULL);
+		return refuse_usage("restart", "--pending, --all, --stop and member names are mutually exclusive", NULL);
 	return run_restart_command(&common, mode, &restart, yes, keep_extension);
 }

@@ -23,7 +23,8 @@
 
 /* Progress messages, indexed by the step that all members have completed. */
 static const char *const step_messages[ROTATION_STEPS + 1] = {
-	NULL, "every member accepts the new ones", "the new ones are in use", "the old ones are refused"
+	NULL, "every member accepts the new credentials", "the new credentials are in use",
+	"the old credentials are revoked"
 };
 
 static const char help[] =
@@ -257,13 +258,16 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 			puts(step_messages[step]);
 		return true;
 	}
-	pg_log_error("not yet: %s", missing);
-	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new ones are in use." :
-						"The old secret and password stay in force until every member has the new ones.");
+	pg_log_error("the rotation is still waiting for: %s", missing);
+	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new credentials are in use." :
+						"The old secret and password remain valid until every member has the new ones.");
 	if (waits_for_join)
-		pg_log_error_hint("Run the same command when it has joined. If nobody lets a server join, end that process with pg_terminate_backend().");
+		pg_log_error_hint("Run the same command when it has joined. If no server is being joined, "
+						  "terminate that process with pg_terminate_backend().");
 	else
-		pg_log_error_hint("Run the same command when every member is healthy again. If a healthy one stays behind, restart it; \"%s\" gives up one that is gone.",
+		pg_log_error_hint("Run the same command when every member is healthy again. Restart a "
+						  "healthy member that does not catch up, and remove a lost member with "
+						  "\"%s\".",
 						  command_line_for_hint("remove NAME"));
 	return false;
 }
@@ -339,7 +343,8 @@ warn_about_witnesses(const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (strcmp(survey->members[i].kind, "witness") == 0)
-			pg_log_warning("the secret stays as it is, only the password changes: witness \"%s\" has a file of its own",
+			pg_log_warning("only the password changes, not the secret, because witness \"%s\" has "
+						   "its own secret file",
 						   survey->members[i].name);
 	}
 }
@@ -407,7 +412,7 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 	if (code != EXIT_FINE)
 		return code;
 	if (resumed)
-		puts("This was the change that an earlier command had begun.");
+		puts("Completed the rotation that an earlier command had started.");
 	warn_about_witnesses(survey);
 	if (!yes && !ask_yes("Give every member a new secret and password?"))
 		return resumed ? EXIT_FINE : EXIT_DEGRADED;

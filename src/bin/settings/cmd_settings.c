@@ -101,13 +101,13 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 
 	printf(" %-*s  %-12s", width, setting, member != NULL ? member : "all");
 	if (restart != NULL)
-		printf(restarted ? " not in force on %s" : " after a restart of %s", restart);
+		printf(restarted ? " not applied on %s" : " after a restart of %s", restart);
 	if (differs != NULL)
 		printf("%s differs on %s", restart != NULL ? ";" : "", differs);
 	if (behind != NULL)
 		printf("%s not yet on %s", restart != NULL || differs != NULL ? ";" : "", behind);
 	if (keeps != NULL)
-		printf(" %s on %s, as members manage it", keeps + strlen("keeps "),
+		printf(" %s on %s, because pg_quorum manages it", keeps + strlen("keeps "),
 			   member_settings_list_members_in_state(survey, states, rows, row, keeps));
 	if (replays != NULL)
 		printf("%s %s on %s, for its old WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
@@ -132,13 +132,14 @@ print_drift_hint(const Survey *survey, const MemberValues *states, const PGresul
 	if (differs == NULL)
 		return;
 	value = shell_quote_word(psprintf("%s=%s", name, result_field(rows, row, "value")));
-	printf("\n %s has another value of %s in its configuration files. To have this one there:\n"
-		   "   %s\n", differs, name,
+	printf("\n %s has a different value of %s in its configuration files. To apply the "
+		   "cluster-wide value:\n   %s\n", differs, name,
 		   command_line_for_hint(psprintf("settings %s%s%s%s", member != NULL ? "--member=" : "",
 										  member != NULL ? member : "", member != NULL ? " " : "",
 										  value)));
 	if (member == NULL)
-		printf(" To keep the other one: %s\n", command_line_for_hint(psprintf("settings --member=NAME %s=VALUE", name)));
+		printf(" To keep the member's value: %s\n",
+			   command_line_for_hint(psprintf("settings --member=NAME %s=VALUE", name)));
 }
 
 /*
@@ -155,7 +156,7 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 	if (rows == NULL)
 		return EXIT_DEGRADED;
 	if (PQntuples(rows) == 0)
-		puts("members have no settings in common");
+		puts("there are no cluster-wide settings");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		int			length = (int) (strlen(result_field(rows, i, "name")) + strlen(" = ") +
@@ -220,10 +221,10 @@ confirm_change(const Change *change)
 	for (int i = 0; i < change->settings.count; i++)
 		printf("  %s = %s on %s\n", change->settings.names[i], change->settings.values[i], where);
 	for (int i = 0; i < change->reset_count; i++)
-		printf("  %s: no common value on %s\n", change->resets[i], where);
+		printf("  %s: reset on %s\n", change->resets[i], where);
 	if (change->restarts)
-		printf("  Then %s, as that is in force only after a restart.\n", change->member != NULL ?
-			   "this member restarts" : "the members restart one after the other, the leader last");
+		printf("  Then %s, because the change needs a restart.\n", change->member != NULL ?
+			   "this member restarts" : "the members restart one at a time, the leader last");
 	return change->yes || ask_yes("Make these changes?");
 }
 
@@ -359,7 +360,7 @@ restart_pending_members(const CommonOptions *common, Survey *survey)
 
 	if (restart_wait_for_running_plan(&survey) != EXIT_FINE)
 		return EXIT_INTERRUPTED;
-	puts("Restarting what waits for it:");
+	puts("Restarting the members that have pending changes:");
 	if (!restart_add_pending_members(&restart, survey))
 		return EXIT_DEGRADED;
 	return restart.count > 0 ?
@@ -477,7 +478,7 @@ cmd_settings(int argc, char **argv)
 	if (change.member != NULL && change.settings.count + change.reset_count == 0)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))
-		return refuse_usage("settings", "--own needs the data directory with -D, and changes nothing else", NULL);
+		return refuse_usage("settings", "--own needs -D, and cannot be combined with other changes", NULL);
 	return own ? remove_cluster_wide_config_from_datadir(common.directory) :
 		show_or_change_settings(&common, &change);
 }

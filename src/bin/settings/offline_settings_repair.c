@@ -134,7 +134,8 @@ remove_cluster_hba_rules(const char *path)
 		inside &= !is_marker_line(line, PGQ_HBA_END);
 	}
 	if (inside)
-		pg_log_warning("\"%s\" lacks the line \"%s\": all behind the common rules has gone, too", path,
+		pg_log_warning("\"%s\" lacks the line \"%s\", so all lines after the cluster-wide rules "
+					   "were removed too", path,
 					   PGQ_HBA_END);
 	if (count > 0)
 		file_write_durably_or_exit(path, text->data);
@@ -160,13 +161,14 @@ remove_cluster_wide_config_from_datadir(const char *directory)
 	count = remove_cluster_settings(directory) +
 		remove_cluster_hba_rules(rules != NULL ? rules : psprintf("%s/pg_hba.conf", directory));
 	if (count == 0)
-		puts("this server has no common settings or access rules in its files");
+		puts("this server has no cluster-wide settings or access rules in its files");
 	else if (server_reload(directory))
-		puts("The server reads its files again. What needs a restart is in force after one.");
+		puts("The server is reloading its configuration. Some settings may need a restart.");
 	else
-		puts("The server does not run: start it.");
+		puts("The server is not running. Start it.");
 	if (count > 0)
-		printf("Other members keep them. Correct them on the leader: %s settings --reset=NAME -D DIRECTORY, %s hba remove RULE -D DIRECTORY\n",
+		printf("The other members still have these settings and rules. Correct them on the leader: "
+			   "%s settings --reset=NAME -D DIRECTORY, %s hba remove RULE -D DIRECTORY\n",
 			   progname, progname);
 	return EXIT_FINE;
 }

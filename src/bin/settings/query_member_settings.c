@@ -161,12 +161,12 @@ member_settings_warn_silent_or_lagging(const Survey *survey, const MemberValues 
 
 		if (states->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
 			(delayed_queried || !states->delayed[i]))
-			pg_log_warning("\"%s\" does not answer: what is in force there is not known",
+			pg_log_warning("\"%s\" does not answer, so its current values are unknown",
 						   member->name);
 		if (reports_missing_wal(states->rows[i]))
 		{
 			replayed = false;
-			pg_log_warning("\"%s\" receives no WAL, so no change comes to it", member->name);
+			pg_log_warning("\"%s\" receives no WAL, so changes do not reach it", member->name);
 			pg_log_warning_hint("\"%s\" says why.", command_line_for_hint("status"));
 		}
 		if (!has_outdated_rows(states->rows[i], rows))
@@ -174,7 +174,7 @@ member_settings_warn_silent_or_lagging(const Survey *survey, const MemberValues 
 		replayed = false;
 		pg_log_warning("\"%s\" has not replayed the same changes as \"%s\"", member->name,
 					   survey->members[find_reference_member(survey, states)].name);
-		pg_log_warning_hint("A member takes a change when its replay comes to it. \"%s\" shows how far each one is.",
+		pg_log_warning_hint("A member applies a change when it replays it. \"%s\" shows the lag of each member.",
 							command_line_for_hint("status"));
 	}
 	return replayed;
@@ -341,7 +341,7 @@ validate_on_member(const Member *member, const char *sql, int count, const char 
 	if (result == NULL || PQresultStatus(result) == PGRES_TUPLES_OK)
 		return result != NULL;
 	if (has_sqlstate(result, "42883"))
-		return refuse("\"%s\" runs a release of pg_quorum that cannot do that yet",
+		return refuse("\"%s\" runs a release of pg_quorum that is too old for this operation",
 					  "Update every member and restart it, then run ALTER EXTENSION pg_quorum UPDATE.",
 					  member->name);
 	pg_log_error("refused by \"%s\"; nothing has changed", member->name);
@@ -367,8 +367,8 @@ validate_on_members(const Survey *survey, const char *only, const char *sql, int
 		if (strcmp(member->kind, "witness") == 0 || (only != NULL && strcmp(only, member->name) != 0))
 			continue;
 		if (member->endpoint == NULL)
-			pg_log_warning("\"%s\" does not answer: it tries this when it is back, and stays as it is if "
-						   "it cannot use it", member->name);
+			pg_log_warning("\"%s\" does not answer; it will test the change when it is back, and "
+						   "apply it only if the test succeeds", member->name);
 		else if (!validate_on_member(member, sql, count, values, survey->spec->timeout_ms * 3))
 			return false;
 	}

@@ -241,7 +241,7 @@ update_extension_in_database(const char *conninfo, const char *database, int tim
 
 		done = update != NULL;
 		if (done)
-			printf("database %s: extension pg_quorum %s is %s now\n", database, version, PGQ_VERSION);
+			printf("database %s: extension pg_quorum updated from %s to %s\n", database, version, PGQ_VERSION);
 		PQclear(update);
 	}
 	PQclear(result);
@@ -278,13 +278,13 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 		if (!runs_other_version(&survey->members[i], timeout_ms))
 			continue;
 		if (survey->members[i].endpoint == NULL)
-			return refuse_exit("\"%s\" does not answer: the SQL objects stay as they are",
+			return refuse_exit("\"%s\" does not answer, so the extension is not updated",
 							   "Run the same command again when it is back.", survey->members[i].name);
 		if (!partial_restart)
-			return refuse_exit("\"%s\" runs another release than %s: the SQL objects stay as they are",
+			return refuse_exit("\"%s\" runs a different release than %s, so the extension is not updated",
 							   "Install the same packages on every host, and run the same command again.",
 							   survey->members[i].name, PGQ_VERSION);
-		pg_log_warning("\"%s\" runs another release than %s: the SQL objects stay as they are",
+		pg_log_warning("\"%s\" runs a different release than %s, so the extension is not updated",
 					   survey->members[i].name, PGQ_VERSION);
 		return EXIT_FINE;
 	}
@@ -307,6 +307,7 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 	if (done && update_extension_in_database(conninfo, home_database, timeout_ms))
 		return EXIT_FINE;
 	return refuse_exit("extension pg_quorum is not updated in every database yet",
-					   psprintf("Run \"%s\" on the host of \"%s\", which leads: its superuser gets into each.",
+					   psprintf("Run \"%s\" on the host of the leader \"%s\", where the superuser "
+								"can connect to every database.",
 								command_line_for_hint("restart --pending"), survey->leader->name));
 }

@@ -37,9 +37,9 @@ restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 		if (member->endpoint == NULL)
 		{
 			if (member->reachable && !member->port_closed && member->error != NULL)
-				pg_log_warning("\"%s\" could not be asked, and is left out: %s", member->name, member->error);
+				pg_log_warning("\"%s\" could not be queried, and is skipped: %s", member->name, member->error);
 			else
-				pg_log_warning("\"%s\" does not answer, and is left out", member->name);
+				pg_log_warning("\"%s\" does not answer, and is skipped", member->name);
 			continue;
 		}
 		result = query(member->endpoint->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
@@ -132,7 +132,7 @@ print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
 
 	*failed = false;
 	if (PQntuples(rows) == 0)
-		puts("members have not been restarted by this command yet");
+		puts("no rolling restart has been run yet");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		const char *state = result_field(rows, i, "state");
@@ -162,7 +162,7 @@ restart_wait_for_running_plan(Survey **survey)
 	PQclear(rows);
 	if (!running)
 		return EXIT_FINE;
-	puts("Another rolling restart is under way, and ends first:");
+	puts("Waiting for another rolling restart to finish:");
 	(void) restart_show_progress(*survey, true);
 	*survey = survey_recollect_from_known_servers(*survey);
 	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
@@ -221,8 +221,8 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 				return failed ? EXIT_DEGRADED : EXIT_FINE;
 			if (is_plan_unstarted(rows) && monotonic_ms() - started_at > START_TIMEOUT_MS)
 			{
-				pg_log_error("the leader has begun with no member");
-				pg_log_error_hint("Its server log says why. \"%s\" ends the plan.",
+				pg_log_error("the leader has not started the rolling restart");
+				pg_log_error_hint("Its server log shows the reason. \"%s\" cancels the rolling restart.",
 								  command_line_for_hint("restart --stop"));
 				return EXIT_DEGRADED;
 			}
@@ -232,7 +232,7 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 		}
 		else if (monotonic_ms() - seen_at > NO_RESPONSE_TIMEOUT_MS)
 		{
-			pg_log_error("no member says how far the restart is");
+			pg_log_error("no member reports the progress of the restart");
 			pg_log_error_hint("See \"%s\". The leader continues without this command.", command_line_for_hint("status"));
 			return EXIT_UNREACHABLE;
 		}
@@ -241,7 +241,7 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 			survey_free(now);
 		now = survey_recollect_from_known_servers(survey);
 	}
-	pg_log_warning("the restart continues: \"%s\" shows it, \"%s\" ends it",
+	pg_log_warning("the restart continues: \"%s\" shows its progress, \"%s\" stops it",
 				   command_line_for_hint("restart"), command_line_for_hint("restart --stop"));
 	return EXIT_INTERRUPTED;
 }

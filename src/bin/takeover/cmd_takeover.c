@@ -89,7 +89,7 @@ choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
 	}
 	if (best == NULL && delayed != NULL)
 	{
-		pg_log_error("only \"%s\" answers at site \"%s\", and it replays its WAL late", delayed->name, site);
+		pg_log_error("only \"%s\" answers at site \"%s\", and it is a delayed standby", delayed->name, site);
 		pg_log_error_hint("Set quorum.replay_delay to 0 there, and restart it. Then run the command again.");
 	}
 	else if (best == NULL)
@@ -141,7 +141,8 @@ switch_over_to_site(AdminOptions *admin, const Survey *survey, PGconn *leader)
 		return false;
 	if (survives != NULL && strcmp(survives, "zone") == 0)
 	{
-		printf("the loss of a zone is not survived any more: see \"%s\" afterwards\n", command_line_for_hint("survive zone"));
+		printf("the cluster no longer survives the loss of a zone; run \"%s\" afterwards\n",
+			   command_line_for_hint("survive zone"));
 		if (!change_membership_step(admin, leader, "SELECT quorum.survive($1, $2::interval)", "server"))
 			return false;
 	}
@@ -256,7 +257,7 @@ take_over_planned(AdminOptions *admin)
 			return EXIT_INTERRUPTED;
 		if (!fine)
 		{
-			pg_log_error_hint("The cluster serves as it is. Run the command again to finish.");
+			pg_log_error_hint("The cluster is serving clients. Run the command again to finish the takeover.");
 			return EXIT_DEGRADED;
 		}
 	}
@@ -278,11 +279,11 @@ print_data_loss_estimate(const PGresult *found, const Member *next)
 	if (seconds != NULL)
 		printf("at most %s s of commits (%s) are lost", seconds, result_field(found, 0, "lost_size"));
 	else
-		printf("how much is lost is not known, as %s has not caught up with the last leader", next->name);
-	printf(last != NULL ? "; the last one there is of %s\n" : "\n", last);
+		printf("the data loss is unknown, because %s has not caught up with the last leader", next->name);
+	printf(last != NULL ? "; the last commit at this site is from %s\n" : "\n", last);
 	if (seconds != NULL && !is_true(result_field(found, 0, "certain")))
-		printf("  if the leader failed when it was heard last, at %s; what it committed after that is\n"
-			   "  lost, too\n", result_field(found, 0, "heard"));
+		printf("  This assumes that the leader failed at its last contact, %s. Later commits "
+			   "are\n  also lost.\n", result_field(found, 0, "heard"));
 }
 
 /*
@@ -318,10 +319,10 @@ print_split_brain_risk(const Survey *survey, const PGresult *found)
 	const char *silent = filter_out_witnesses(survey, result_field(found, 0, "silent"));
 
 	if (answered != NULL)
-		printf("%s: reachable, and hears no leader either\n", answered);
+		printf("%s: reachable, but has no contact with a leader either\n", answered);
 	else
-		printf("No voter and no witness is reachable. If a leader still runs, nothing can stop it:\n"
-			   "there would be two.\n");
+		printf("No voter or witness is reachable. If the old leader is still running, nothing can "
+			   "stop it,\nand there will be two leaders (split brain).\n");
 	if (silent[0] != '\0')
 		printf("Make sure that these servers are off, or stay cut off from all clients: %s\n", silent);
 }
@@ -388,7 +389,7 @@ cmd_takeover(int argc, char **argv)
 	if (admin.site == NULL)
 	{
 		pg_log_error("no site given");
-		pg_log_error_hint("Use --site=SITE: the one that shall lead.");
+		pg_log_error_hint("Use --site=SITE to name the site that takes over.");
 		return usage_error("takeover");
 	}
 	survey = survey_collect_or_exit(&admin.common);

@@ -229,19 +229,19 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 		(ends != NULL && atof(ends) > (double) time(NULL) - UP_TO_DATE_S);
 
 	if (ends != NULL && begins != NULL)
-		printf("%s between %s and %s (from %s rows on)\n", nothing ? none : "that is all",
+		printf("%s between %s and %s (threshold: %s rows)\n", nothing ? none : "no other changes",
 			   format_local_time(atof(begins)), format_local_time(atof(ends)), undo->rows);
 	else if (nothing && ends != NULL)
 		printf("%s in the WAL that \"%s\" has not replayed, up to %s\n", none, undo->source_name,
 			   format_local_time(atof(ends)));
 	fflush(stdout);
 	if (!complete && ends != NULL)
-		pg_log_warning("\"%s\" does not know what happened after %s", undo->source_name,
+		pg_log_warning("\"%s\" has no WAL after %s, so later changes are not listed", undo->source_name,
 					   format_local_time(atof(ends)));
 	else if (!complete)
-		pg_log_warning("\"%s\" does not know up to when it has all WAL", undo->source_name);
+		pg_log_warning("\"%s\" cannot determine how recent its WAL is", undo->source_name);
 	if (!complete)
-		pg_log_warning_hint("It gets no WAL, or not fast enough: \"%s\" shows why.", command_line_for_hint("status"));
+		pg_log_warning_hint("It receives no WAL, or is lagging. \"%s\" shows why.", command_line_for_hint("status"));
 	PQclear(range);
 	return complete;
 }

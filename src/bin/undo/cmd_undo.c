@@ -50,8 +50,8 @@ COMMON_HELP
 static const char *
 report_unreachable_learners(const Survey *survey)
 {
-	const char *hint = "Without one, restore a backup into an empty directory, and use --restored=DIRECTORY. "
-		"\"%s join --delay=6h\" makes a late member for the next time.";
+	const char *hint = "Restore a backup into an empty directory, and use --restored=DIRECTORY. "
+					   "For the future, create a delayed standby with \"%s join --delay=6h\".";
 	bool		denied = false;
 
 	for (int i = 0; i < survey->count; i++)
@@ -62,10 +62,11 @@ report_unreachable_learners(const Survey *survey)
 			continue;
 		pg_log_error_detail("\"%s\": %s", member->name, member->error);
 		if (!denied)
-			hint = "If this is a late member, start it: it still has what was lost. Without one, "
-				"restore a backup into an empty directory, and use --restored=DIRECTORY.";
+			hint = "If this is a delayed standby, start it: it still has the lost data. Otherwise "
+				   "restore a backup into an empty directory, and use --restored=DIRECTORY.";
 		if (member->denied)
-			hint = "A late member knows the roles and passwords of hours ago: use one of these.";
+			hint = "A delayed standby has the roles and passwords of its replay position. Use a "
+				   "role and password that were valid then.";
 		denied |= member->denied;
 	}
 	return hint;
@@ -200,7 +201,7 @@ undo_from_backup(Undo *undo)
 	leader = connect_to_leader(undo);
 	if (leader != NULL && !undo->list && !leader_is_writable(leader))
 	{
-		pg_log_error_hint("Name a server of that one with -h, instead of -D.");
+		pg_log_error_hint("Instead of -D, use -h with a server of that cluster.");
 		return EXIT_DEGRADED;
 	}
 	standby = leader != NULL ? undo_start_backup_as_delayed_standby(undo, leader) : NULL;
@@ -281,7 +282,7 @@ undo_from_delayed_standbys(Undo *undo)
 	standby = choose_delayed_standby(survey, tried);
 	if (standby == NULL)
 	{
-		pg_log_error("no late member answers");
+		pg_log_error("no delayed standby is reachable");
 		pg_log_error_hint(report_unreachable_learners(survey), progname);
 	}
 	for (; standby != NULL && code == UNDO_TRY_NEXT_STANDBY;

@@ -97,13 +97,13 @@ describe_table(const TableCopy *copy, const char *name)
 		return result;
 	if (PQntuples(result) == 0)
 	{
-		pg_log_error("there was no table %s in database \"%s\" then", name, PQdb(copy->from));
+		pg_log_error("there was no table %s in database \"%s\" at that time", name, PQdb(copy->from));
 		pg_log_error_hint("Write names as in SQL, with capitals in quotes: 'shop.\"Orders\"'. -d names the database.");
 	}
 	else
 	{
-		pg_log_error("%s cannot come back: it has no rows in the WAL", name);
-		pg_log_error_hint("Unlogged tables and views are not on standbys.");
+		pg_log_error("%s cannot be recovered, because its rows are not in the WAL", name);
+		pg_log_error_hint("Unlogged tables and views have no data on standbys.");
 	}
 	PQclear(result);
 	return NULL;
@@ -158,7 +158,7 @@ restore_table_extras(const TableCopy *copy, const char *oid)
 			query_checked(copy->to, statement, 0, NULL, LONG_STATEMENT_MS) : NULL;
 
 		if (added == NULL && !interrupted() && sql_exec(copy->to, "ROLLBACK TO addition"))
-			pg_log_warning("left out: %s", statement);
+			pg_log_warning("skipped: %s", statement);
 		else
 			done = added != NULL;
 		PQclear(added);
@@ -287,7 +287,7 @@ find_undo_point(const Undo *undo, RestoreState *state)
 	if (point != NULL)
 		return point;
 	state->point_not_found = true;
-	pg_log_error(is_xid ? "transaction %s is not in the WAL that \"%s\" has not replayed yet" :
+	pg_log_error(is_xid ? "transaction %s is not in the unreplayed WAL of \"%s\"" :
 				 "nothing was committed since %s, as far as \"%s\" knows", undo->before, undo->source_name);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("undo --list"));
 	return NULL;
@@ -303,9 +303,10 @@ warn_replay_stalled(const Undo *undo, const RestoreState *state)
 	char	   *event = query_value(state->control, "SELECT coalesce((SELECT wait_event FROM pg_catalog.pg_stat_activity"
 									" WHERE backend_type = 'startup'), 'nothing')", 0, NULL, STATEMENT_TIMEOUT_MS);
 
-	pg_log_warning("replay on \"%s\" has not moved for %d s: it waits for %s", undo->source_name,
+	pg_log_warning("replay on \"%s\" has made no progress for %d s: it waits for %s", undo->source_name,
 				   STALL_WARNING_MS / 1000, event != NULL ? event : "something");
-	pg_log_warning_hint("If this is a lock or a conflict, end the sessions there that have been open for long: see pg_stat_activity.");
+	pg_log_warning_hint("If this is a lock or a recovery conflict, terminate the long-running "
+						"sessions there; see pg_stat_activity.");
 }
 
 static const char start_time_sql[] = "SELECT pg_catalog.pg_postmaster_start_time()";
@@ -326,7 +327,7 @@ reconnect_after_restart(const Undo *undo, RestoreState *state, const char *befor
 
 	if (PQstatus(state->control) != CONNECTION_BAD)
 		return false;
-	pg_log_info("\"%s\" may be restarting: this goes on when it is back", undo->source_name);
+	pg_log_info("\"%s\" may be restarting; the command continues when it is back", undo->source_name);
 	do
 		pg_usleep(POLL_MS * 1000);
 	while (PQping(psprintf("%s connect_timeout=2", undo->source_conninfo)) != PQPING_OK &&
@@ -352,7 +353,7 @@ stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
 	int			waited = 0;
 
 	printf("\"%s\" replays its WAL up to %s%s\n", undo->source_name, point,
-		   undo->socket_dir != NULL ? "" : ", and stays there for an hour after this undo");
+		   undo->socket_dir != NULL ? "" : ", and pauses there for an hour after this undo");
 	while (start_time != NULL && !interrupted())
 	{
 		char	   *reply = query_value(state->control, "SELECT quorum.stop_replay($1::pg_catalog.pg_lsn)",
@@ -437,14 +438,14 @@ choose_target_names(const Undo *undo, RestoreState *state)
 	{
 		pg_log_error(undo->schema != NULL ? "%s is not the name of a schema" :
 					 result_field(result, 0, "schema") == NULL ? "%s has no schema" :
-					 "%s is no table of database \"%s\"", undo->query != NULL ? undo->as : old,
+					 "%s is not a table of database \"%s\"", undo->query != NULL ? undo->as : old,
 					 PQdb(state->copy.to));
 		pg_log_error_hint("Write names as in SQL: shop, shop.orders, or 'shop.\"Orders\"'. -d names the database.");
 	}
 	else if (taken)
 	{
 		pg_log_error("the new %s exists already", undo->schema != NULL ? "schema" : "table");
-		pg_log_error_hint("Choose another name with --as, or rename the one that is there.");
+		pg_log_error_hint("Choose another name with --as, or rename the existing object.");
 	}
 	else if (valid)
 	{
@@ -477,7 +478,7 @@ restore_schema(const Undo *undo, RestoreState *state)
 	bool		done = result != NULL && PQntuples(result) > 0;
 
 	if (result != NULL && !done)
-		pg_log_error("there was no table in schema %s of database \"%s\" then", undo->schema,
+		pg_log_error("there was no table in schema %s of database \"%s\" at that time", undo->schema,
 					 PQdb(state->copy.from));
 	for (int i = 0; done && i < PQntuples(result); i++)
 		done = restore_table(&state->copy, PQgetvalue(result, i, 0), state->schema, NULL);
@@ -515,7 +516,7 @@ restore_query_result(const Undo *undo, RestoreState *state)
 	if (!done)
 	{
 		report_sql_error(result);
-		pg_log_error_hint("The query names tables with their schemas: shop.orders.");
+		pg_log_error_hint("Table names in the query must be schema-qualified, as in shop.orders.");
 	}
 	PQclear(result);
 	result = done ? PQdescribePrepared(copy->from, "") : NULL;

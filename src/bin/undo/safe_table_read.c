@@ -55,9 +55,9 @@ static const char sources_sql[] =
 static void
 warn_data_omitted(const char *what, const PGresult *table)
 {
-	pg_log_warning("left out: %s of %s", what, result_field(table, 0, "name"));
-	pg_log_warning_detail("To read it PostgreSQL would call functions of an index, of statistics or of a partition "
-						  "key with your rights.");
+	pg_log_warning("skipped: %s of %s", what, result_field(table, 0, "name"));
+	pg_log_warning_detail("Reading it would run functions of an index, of statistics or of a "
+						  "partition key with your privileges.");
 	pg_log_warning_hint("If you trust the owner of the table, use --query='SELECT * FROM %s' --as=NAME.",
 						result_field(table, 0, "name"));
 }

@@ -65,7 +65,7 @@ warn_if_restored_table_is_published(const TableCopy *copy)
 {
 	if (copy->publications == NULL)
 		return;
-	pg_log_warning("subscribers of publication %s did not get the rows that are back",
+	pg_log_warning("subscribers of publication %s did not receive the recovered rows",
 				   copy->publications);
 	pg_log_warning_detail("The publication sends later changes of the new table. A subscriber without "
 						  "this table stops at the first one.");

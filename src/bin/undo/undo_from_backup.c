@@ -92,7 +92,7 @@ switch_wal_and_await_archive(PGconn *leader)
 			pg_usleep(POLL_MS * 1000);
 	}
 	if (!archived_all && !interrupted())
-		pg_log_warning("the newest WAL is not in the archive yet: what happened last is not known");
+		pg_log_warning("the newest WAL is not in the archive yet, so the latest changes are unknown");
 	PQclear(result);
 }
 
@@ -118,7 +118,7 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 	printf("WAL        %d segment%s of the archive\n", found.segments,
 		   found.segments == 1 ? "" : "s");
 	if (found.missing_count > 0)
-		pg_log_warning("%s is missing in the archive: nothing is known of what came later",
+		pg_log_warning("%s is missing from the archive, so later changes are unknown",
 					   found.missing_segment);
 	if (found.segments > 0)
 		return true;
@@ -241,7 +241,7 @@ start_backup_server(Undo *undo, char *databases)
 	char	   *host;
 	char	   *port;
 
-	printf("starting the server of the backup\n");
+	printf("starting a temporary server on the backup\n");
 	fflush(stdout);
 	(void) server_start(&undo->restored);	/* ignore a pg_ctl timeout; a large backup may take
 											 * longer */
@@ -254,8 +254,8 @@ start_backup_server(Undo *undo, char *databases)
 		pg_usleep(POLL_MS * 1000);
 	}
 	if (!interrupted())
-		(void) refuse("the server of the backup has ended: see \"%s\"",
-					  "If the WAL asks for larger settings, run the same command again: it takes them.",
+		(void) refuse("the temporary server has exited: see \"%s\"",
+					  "If recovery needs higher settings, run the same command again, which raises them.",
 					  undo->restored.log);
 	return NULL;
 }
@@ -299,7 +299,7 @@ undo_start_backup_as_delayed_standby(Undo *undo, PGconn *leader)
 			server_setting(&undo->restored, is_rerun ? RESTORE_COMMAND_SETTING : "restore_command");
 	if (undo->restore_command == NULL || undo->restore_command[0] == '\0')
 	{
-		pg_log_error("it is not known how to get WAL out of the archive");
+		pg_log_error("no restore_command is configured to fetch WAL from the archive");
 		pg_log_error_hint("Use --from=COMMAND, for example --from='cp /archive/%%f %%p'.");
 		return NULL;
 	}

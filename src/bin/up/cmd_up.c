@@ -128,7 +128,7 @@ parse_node(const char *text, int pg_port, DeclaredNode *node)
 		node->quorum_port = default_quorum_port(node->pg_port);
 	node->address = format_address(node->host, node->quorum_port);
 	return (node->pg_port > 0 && node->pg_port != node->quorum_port) ||
-		refuse("port %d cannot be that of the quorum",
+		refuse("port %d cannot be the quorum port",
 			   "An address has the quorum port. Specify the port of PostgreSQL with --port.",
 			   node->quorum_port);
 }

@@ -222,11 +222,12 @@ warn_database_not_replicated(PGconn *conn, const char *database)
 	if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
 									 PQescapeLiteral(conn, database, strlen(database)))) == NULL)
 	{
-		pg_log_warning("database \"%s\" was made after the copy, and is not in it", database);
+		pg_log_warning("database \"%s\" was created after the copy, and is missing from it", database);
 		return;
 	}
-	pg_log_warning("database \"%s\" was made after the copy: its rows do not go to the other release", database);
-	pg_log_warning_hint("Copy it again with pg_dump when clients change to the other release.");
+	pg_log_warning("database \"%s\" was created after the copy, and is not replicated to the other release",
+				   database);
+	pg_log_warning_hint("Copy it with pg_dump at the cutover.");
 }
 
 /*
@@ -350,7 +351,7 @@ refresh_matviews(PGconn *conn)
 	{
 		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL,
 						   MAINTENANCE_TIMEOUT_MS))
-			pg_log_warning("%s: materialized view %s is as old as the copy", PQdb(conn),
+			pg_log_warning("%s: materialized view %s has not been refreshed since the copy was made", PQdb(conn),
 						   PQgetvalue(rows, i, 0));
 	}
 	PQclear(rows);
@@ -448,7 +449,7 @@ new_cluster_analyze_and_refresh_matviews(const UpgradeState *upgrade)
 
 	if (text != NULL && strstr(text, "\ncomplete\n") != NULL)
 		return true;
-	printf("statistics and materialized views\n");
+	printf("updating statistics and materialized views\n");
 	if (!new_cluster_analyze(upgrade))
 		return false;
 	for (int i = 0; i < upgrade->database_count; i++)
@@ -563,7 +564,7 @@ check_leader_has_slots(const UpgradeState *upgrade)
 		pg_log_error_hint("Undo that until clients have changed, with ALTER DATABASE … ALLOW_CONNECTIONS or IS_TEMPLATE.");
 		return false;
 	}
-	pg_log_error("\"%s\" leads, and does not have the slots that the copy reads",
+	pg_log_error("the leader \"%s\" does not have the replication slots that the copy reads",
 				 upgrade->survey->leader->name);
 	pg_log_error_hint("Remove the copy with --remove, and make it again.");
 	return false;
@@ -652,7 +653,7 @@ new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 		print_lag_progress(bytes);
 		if (replication_is_stalled(upgrade, &progress, bytes, all_slots_active))
 		{
-			pg_log_error("the copy does not follow the cluster");
+			pg_log_error("the copy does not replicate from the cluster");
 			conn = new_cluster_connect(upgrade, upgrade->database);
 			if (conn != NULL)
 				report_last_apply_error(conn);

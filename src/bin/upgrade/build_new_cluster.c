@@ -46,7 +46,7 @@ upgrade_acquire_lock(const UpgradeState *upgrade)
 	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
 		return true;
 	pg_log_error(fd < 0 ? "could not open directory \"%s\": %m" :
-				 "another upgrade of \"%s\" is under way", upgrade->env.old_server.directory);
+				 "another upgrade of \"%s\" is in progress", upgrade->env.old_server.directory);
 	return false;
 }
 
@@ -205,7 +205,7 @@ upgrade_lock_and_init_state(UpgradeState *upgrade)
 	superuser_setting = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
 	if (superuser_setting == NULL || strcmp(superuser_setting, "on") != 0)
 	{
-		pg_log_error("role \"%s\" is no superuser", PQuser(upgrade->env.leader));
+		pg_log_error("role \"%s\" is not a superuser", PQuser(upgrade->env.leader));
 		pg_log_error_hint("Connect as a superuser with -U.");
 		return false;
 	}
@@ -272,7 +272,7 @@ reuse_or_create_slots(UpgradeState *upgrade)
 		return true;
 	if (exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE))
 	{
-		printf("the slots of an earlier run are gone: beginning again\n");
+		printf("the slots of an earlier run no longer exist; starting over\n");
 		if (!physical_copy_remove_with_slot_and_workdir(upgrade))
 			return false;
 		upgrade_create_work_dir(upgrade);
@@ -314,7 +314,7 @@ check_copy_has_all_tablespaces(const UpgradeState *upgrade)
 	PQclear(rows);
 	return rows != NULL &&
 		(missing == NULL || refuse("tablespace \"%s\" was made after the copy had begun",
-								   "Type this with --remove, and then again without.", missing));
+								   "Run this command with --remove, and then again without it.", missing));
 }
 
 /* Set up the publisher, take and recover the physical copy, and run pg_upgrade on it. */
@@ -363,12 +363,13 @@ report_result(const UpgradeState *upgrade, bool done)
 	{
 		printf("PostgreSQL %d on port %s has everything that the cluster has%s, and follows it\n",
 			   upgrade->env.new_version, port,
-			   upgrade->missing_database_count > 0 ? " but for new databases" : "");
+			   upgrade->missing_database_count > 0 ? " except new databases" : "");
 		return EXIT_FINE;
 	}
 	if (interrupted())
 		return EXIT_INTERRUPTED;
-	pg_log_error_hint("Run the command again to go on. With --remove it removes all that it has made.");
+	pg_log_error_hint("Run the command again to continue, or add --remove to remove everything "
+					  "that it has created.");
 	return EXIT_DEGRADED;
 }
 
@@ -438,7 +439,7 @@ upgrade_drop_new_server_slots_pubs_role(UpgradeState *upgrade)
 		!physical_copy_remove_with_slot_and_workdir(upgrade) ||
 		!publisher_drop_upgrade_objects(upgrade) || !upgrade_role_drop(upgrade))
 		return report_result(upgrade, false);
-	printf("removed: the copy on PostgreSQL %d, and what the cluster kept for it\n",
+	printf("removed: the copy on PostgreSQL %d, and the cluster's replication objects for it\n",
 		   upgrade->env.new_version);
 	return EXIT_FINE;
 }

@@ -28,9 +28,9 @@ check_no_user_logical_slots(const Cluster *old, int version)
 		pg_log_error("PostgreSQL %d has the logical slot %s", old->version, PQgetvalue(rows, i, 0));
 	if (count > 0)
 	{
-		pg_log_error_detail("After the end of the way back a reader gets no more changes there.");
-		pg_log_error_hint("Make slots for the readers in PostgreSQL %d, and drop these: "
-						  "docs/upgrade-replication.md. Then run this again.", version);
+		pg_log_error_detail("After --finish, its consumer would receive no more changes.");
+		pg_log_error_hint("Create slots for the consumers in PostgreSQL %d and drop the old ones "
+						  "(see docs/upgrade-replication.md), then run this again.", version);
 	}
 	PQclear(rows);
 	return rows != NULL && count == 0;

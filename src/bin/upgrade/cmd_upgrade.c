@@ -106,8 +106,8 @@ check_new_port_is_free(UpgradeOptions *opts)
 	if (wanted == 0 && server_address(env->old_server.directory, &host, &port))
 		wanted = atoi(port) + 1;
 	if (wanted != 0 && !port_is_free(wanted))
-		FAIL(&env->report, "another server has port %d, which the copy would get - name another one with "
-			 "--new-port", wanted);
+		FAIL(&env->report, "port %d, which the copy would use, is in use by another server - "
+						   "choose another one with --new-port", wanted);
 }
 
 /* Run all pre-upgrade checks and print their findings.  Returns true if none failed. */
@@ -117,7 +117,8 @@ run_preflight_checks(UpgradeOptions *opts)
 	UpgradeEnv *env = &opts->upgrade.env;
 
 	if (env->old_server.directory == NULL)
-		NOT_TESTED("whether this host has the new release and room for it: name a member here with -D");
+		NOT_TESTED("the new release and the free disk space on this host are not checked - use -D "
+				   "with a member on this host");
 	else
 	{
 		if (upgrade_find_new_bindir(env, opts->bindir))
@@ -146,7 +147,7 @@ old_cluster_is_demoted(const UpgradeState *upgrade)
 
 	if (old_is_demoted != NULL)
 		return is_true(old_is_demoted);
-	pg_log_error("the leader does not say which cluster clients write to");
+	pg_log_error("could not determine which cluster accepts client writes");
 	pg_log_error_hint("Run the same command again.");
 	exit(EXIT_DEGRADED);
 }
@@ -162,7 +163,7 @@ refuse_if_copy_is_active(const UpgradeState *upgrade)
 	if (!old_cluster_is_demoted(upgrade))
 		return false;
 	pg_log_error("clients write to the copy");
-	pg_log_error_hint("Lead them back with --back first, or end the way back with --finish.");
+	pg_log_error_hint("Switch them back with --back first, or complete the upgrade with --finish.");
 	return true;
 }
 
@@ -179,14 +180,15 @@ static bool
 refuse_if_copy_abandoned(const UpgradeState *upgrade)
 {
 	const char *directory = upgrade->new_server.directory;
-	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", format_upgrade_remove_command_hint(upgrade));
+	const char *remove = psprintf("If one of its servers is running, stop it immediately. Then run \"%s\".",
+								  format_upgrade_remove_command_hint(upgrade));
 
 	if (get_abandoned_cluster_comment(upgrade) != NULL)
-		return !refuse("the servers of the other release were given up with --lost, and must not start again",
+		return !refuse("the servers of the other release were declared lost with --lost, and must not start again",
 					   remove);
 	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&
 		!old_cluster_is_demoted(upgrade) &&
-		!refuse("this cluster keeps nothing any more for the copy \"%s\", which must not start again",
+		!refuse("this cluster no longer retains changes for the copy \"%s\", which must not start again",
 				remove, directory);
 }
 
@@ -200,8 +202,9 @@ refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 	if (!old_cluster_is_demoted(upgrade))
 		return false;
 	pg_log_error("clients write to another cluster, which has taken over from this one");
-	pg_log_error_hint("Let this host join that one: \"pg_quorum token\" there prints what \"pg_quorum join\" needs. "
-					  "If all of its servers are lost for good, type \"%s\".", command_line_for_hint("upgrade --lost"));
+	pg_log_error_hint("Join this host to that cluster with \"pg_quorum token\" and \"pg_quorum "
+					  "join\". If all of its servers are permanently lost, run \"%s\".",
+					  command_line_for_hint("upgrade --lost"));
 	return true;
 }
 
@@ -222,8 +225,8 @@ confirm_and_remove_copy(UpgradeOptions *opts)
 		return EXIT_DEGRADED;
 	if (!opts->yes &&
 		!ask_yes(other != NULL && get_abandoned_cluster_comment(&opts->upgrade) != NULL ?
-				 "Remove what this cluster keeps for the other release?" : other != NULL ?
-				 psprintf("Remove what the cluster keeps for %s? That is of no use then.", other) :
+				 "Remove this cluster's replication objects for the other release?" : other != NULL ?
+				 psprintf("Remove the replication objects for %s? That copy cannot be used afterwards.", other) :
 				 psprintf("Remove the copy in \"%s\", with everything that was written there?",
 						  opts->upgrade.new_server.directory)))
 		return EXIT_DEGRADED;
@@ -266,7 +269,7 @@ warn_if_no_systemd_unit(const UpgradeState *upgrade)
 
 	if (unit == NULL || systemd_unit_of_running_server(&upgrade->new_server) != NULL)
 		return;
-	pg_log_warning("\"%s\" starts the old server with this host, and nothing starts the new one yet", unit);
+	pg_log_warning("\"%s\" starts the old server at boot, and nothing starts the new one yet", unit);
 	pg_log_warning_hint("Make a unit for each new server: docs/upgrade.md, \"Start with the host\".");
 }
 
@@ -282,7 +285,8 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	if (!cluster_pair_connect(&opts->upgrade, &pair))
 		return exit_code_for(false);
 	if (opts->finish)
-		return exit_code_for(confirm(opts, "End the way back?") && cutover_finalize_and_drop_replication(&pair));
+		return exit_code_for(confirm(opts, "Finish the upgrade? You cannot switch back afterwards.") &&
+							 cutover_finalize_and_drop_replication(&pair));
 	if (opts->back && pair.old.is_standby_cluster)
 		report_cluster_config_differences(&pair, false);
 	if (opts->back)
@@ -338,9 +342,9 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 
 	if (other == NULL)
 		return false;
-	pg_log_error("%s follows this cluster already", other);
-	pg_log_error_hint("Type the command there. If that copy is of no use any more, remove it with --remove, "
-					  "there or here.");
+	pg_log_error("%s already replicates from this cluster", other);
+	pg_log_error_hint("Run the command there. If that copy is no longer needed, remove it with "
+					  "--remove, on either host.");
 	return true;
 }
 
@@ -355,14 +359,14 @@ check_and_upgrade_in_place(UpgradeOptions *opts)
 
 	if (upgrade_copy_is_started(upgrade) || exists_in_directory(upgrade->new_server.directory, ""))
 	{
-		pg_log_error("\"%s\" is there already", exists_in_directory(upgrade->new_server.directory, "") ?
+		pg_log_error("\"%s\" already exists", exists_in_directory(upgrade->new_server.directory, "") ?
 					 upgrade->new_server.directory : upgrade->work_dir);
 		pg_log_error_hint("If an upgrade has made it, remove it with --remove, and without --in-place.");
 		return EXIT_DEGRADED;
 	}
 	if (upgrade->local_member != upgrade->survey->leader)
 	{
-		pg_log_error("\"%s\" does not lead", upgrade->local_member->name);
+		pg_log_error("\"%s\" is not the leader", upgrade->local_member->name);
 		pg_log_error_hint("Run \"%s\" first, or this on the host of \"%s\".",
 						  command_line_for_hint(psprintf("switchover --to=%s", upgrade->local_member->name)),
 						  upgrade->survey->leader->name);
@@ -422,7 +426,7 @@ resolve_data_directories(UpgradeOptions *opts)
 
 	if (directory == NULL && !opts->check)
 	{
-		pg_log_error("no member of this host given");
+		pg_log_error("no data directory given");
 		pg_log_error_hint("Use -D.");
 		return false;
 	}
@@ -462,7 +466,7 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 	}
 	if (env->in_place && (opts->back || opts->finish || opts->remove))
 	{
-		pg_log_error("no upgrade in place is under way");
+		pg_log_error("no in-place upgrade is in progress");
 		return EXIT_DEGRADED;
 	}
 	if (!connect_old_leader(env, &upgrade->common, &code))
@@ -492,7 +496,7 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 				run_cutover_or_finish(opts) : EXIT_DEGRADED;
 	if (opts->back || opts->finish)
 	{
-		pg_log_error("there is no server of PostgreSQL %d that runs and is ready", env->new_version);
+		pg_log_error("no server of PostgreSQL %d is running and ready", env->new_version);
 		return EXIT_DEGRADED;
 	}
 	if (refuse_if_other_copy_exists(upgrade))
@@ -512,8 +516,8 @@ parse_version_option(const Option *option, char *value)
 	*version = strspn(value, "0123456789") == strlen(value) ? atoi(value) : 0;
 	if (*version >= 10 && *version <= 99)
 		return true;
-	pg_log_error("\"%s\" is no major release of PostgreSQL", value);
-	pg_log_error_hint("Write --%s=17 or the like.", option->name);
+	pg_log_error("\"%s\" is not a major release of PostgreSQL", value);
+	pg_log_error_hint("For example, use --%s=17.", option->name);
 	return false;
 }
 
@@ -568,8 +572,7 @@ cmd_upgrade(int argc, char **argv)
 	if (upgrade->env.new_version == 0 && !opts.lost)
 		pg_log_error("no release given");
 	else
-		pg_log_error("--check, --back, --finish, --remove and --lost exclude each other");
-	pg_log_error_hint("Write %s upgrade --check --to=17 or the like. How to upgrade is in "
-					  "docs/upgrade.md.", progname);
+		pg_log_error("--check, --back, --finish, --remove and --lost are mutually exclusive");
+	pg_log_error_hint("For example, run %s upgrade --check --to=17. See docs/upgrade.md.", progname);
 	return usage_error("upgrade");
 }

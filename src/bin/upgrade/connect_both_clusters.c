@@ -97,8 +97,8 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 		connect_cluster(&common, &pair->new) &&
 		(pair->old.is_standby_cluster || pair->new.is_standby_cluster ||
 		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",
-				"Stop the servers of one of them at once, and remove its data before you type this again. Rows that clients "
-				"have written there are in no other cluster.",
+				"Stop the servers of one cluster immediately, and remove its data before you run "
+				"this again. Rows that clients have written there exist in no other cluster.",
 				pair->old.version, pair->new.version));
 }
 
@@ -149,8 +149,8 @@ cluster_pair_print_client_conninfo(const ClusterPair *pair)
 
 	append_member_hosts_and_ports(hosts, ports, pair->old.survey);
 	append_member_hosts_and_ports(hosts, ports, pair->new.survey);
-	printf("before the change, applications need the servers of both releases:\n"
-		   "  host=%s port=%s target_session_attrs=read-write\n", hosts->data, ports->data);
+	printf("before the cutover, applications must list the servers of both releases:\n  host=%s "
+		   "port=%s target_session_attrs=read-write\n", hosts->data, ports->data);
 	destroyPQExpBuffer(hosts);
 	destroyPQExpBuffer(ports);
 }

@@ -63,7 +63,7 @@ check_still_plain_table(PGconn *to, const char *name, const char *literal)
 	if (sql_get_value(to, psprintf("SELECT 1 FROM pg_catalog.pg_class WHERE relkind = 'r' AND oid = %s::pg_catalog.regclass",
 								   literal)) != NULL)
 		return true;
-	pg_log_error("database \"%s\": %s is no table any more", PQdb(to), name);
+	pg_log_error("database \"%s\": %s is no longer a table", PQdb(to), name);
 	pg_log_error_hint("Run the same command again.");
 	return false;
 }
@@ -206,7 +206,7 @@ table_sync_wait(PGconn *to, int timeout_ms)
 		if (monotonic_ms() >= deadline)
 		{
 			pg_log_error("database \"%s\": table %s is still being copied", PQdb(to), table);
-			pg_log_error_hint("Run this again when it is there.");
+			pg_log_error_hint("Run this again when the table has been copied.");
 			return false;
 		}
 		free(table);

@@ -225,8 +225,8 @@ check_no_user_subscriptions(const Cluster *from)
 	if (name == NULL)
 		return true;
 	pg_log_error("PostgreSQL %d has the subscription %s", from->version, name);
-	pg_log_error_detail("It would go on there, and clients of the other release would not see what it brings.");
-	pg_log_error_hint("Disable it, and lead it over: docs/upgrade-replication.md.");
+	pg_log_error_detail("It would keep running there, and clients of the other release would not see its changes.");
+	pg_log_error_hint("Disable it, and move it as described in docs/upgrade-replication.md.");
 	return false;
 }
 
@@ -373,7 +373,7 @@ check_no_generated_keys(const Cutover *cutover, PGconn *from)
 	if (column == NULL)
 		return true;
 	pg_log_error("database \"%s\": UPDATE and DELETE of a table could not be replicated", PQdb(from));
-	pg_log_error_detail("Its rows are known by column %s, which is generated.", column);
+	pg_log_error_detail("Its rows are identified by column %s, which is generated.", column);
 	pg_log_error_hint("Give the table a primary key of other columns.");
 	return false;
 }
@@ -527,7 +527,7 @@ report_stale_matviews(const Cutover *cutover, PGconn *from, PGconn *to)
 
 	(void) cutover;
 	if (names != NULL)
-		printf("%s: these materialized views are older, refresh them: %s\n", PQdb(to), names);
+		printf("%s: these materialized views are out of date, refresh them: %s\n", PQdb(to), names);
 	return true;
 }
 
@@ -726,7 +726,7 @@ cutover_finalize_and_drop_replication(ClusterPair *pair)
 		!remove_upgrade_objects(pair, &pair->new, pair->old.version) ||
 		!remove_upgrade_objects(pair, &pair->old, pair->new.version))
 		return false;
-	printf("the way back has ended: stop the members of PostgreSQL %d, and remove their data\n",
+	printf("the upgrade is finished: stop the members of PostgreSQL %d, and remove their data\n",
 		   pair->old.version);
 	report_old_tablespace_dirs(pair->old.leader, pair->old.version);
 	return for_each_database(&cutover, report_outdated_extensions_step);

@@ -129,7 +129,8 @@ report_old_tablespace_dirs(PGconn *conn, int version)
 													 " WHERE l LIKE '/%%'", version));
 
 	if (names != NULL)
-		printf("with the data of PostgreSQL %d, remove what it has in tablespaces: %s\n", version, names);
+		printf("when you remove the data of PostgreSQL %d, also remove its tablespace directories: %s\n",
+			   version, names);
 }
 
 /*
@@ -176,7 +177,7 @@ upgrade_check_disk_and_memory(UpgradeEnv *env)
 
 	get_parent_directory(parent_dir);
 	if (row == NULL || statvfs(parent_dir, &disk) != 0 || disk.f_blocks == 0)
-		WARN(&env->report, "the room that a second copy needs could not be compared");
+		WARN(&env->report, "could not check the free disk space for a second copy");
 	else
 	{
 		double		data = atof(result_field(row, 0, "data"));

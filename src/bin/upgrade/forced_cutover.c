@@ -65,8 +65,9 @@ check_servers_are_down(const Endpoints *servers)
 
 		if (port_refuses(server->host, server->port != NULL ? atoi(server->port) : DEF_PGPORT,
 						 PORT_PROBE_TIMEOUT_MS) == NULL)
-			return refuse("a server answers on port %s of \"%s\", and is no member of this cluster now",
-						  "If clients write there, nothing is lost: lead them back with --back. Else stop it first.",
+			return refuse("a server responds on port %s of \"%s\", but is not a member of this cluster",
+						  "If clients write there, nothing is lost: switch them back with --back. "
+						  "Otherwise stop that server first.",
 						  server->port, server->host);
 	}
 	return true;
@@ -186,7 +187,8 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 		!sql_exec(leader, "SELECT quorum.resume()") ||
 		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
-		pg_log_error_hint("Run the command again to go on. If the other servers are back, lead clients here with --back.");
+		pg_log_error_hint("Run the command again to continue. If the other servers are back, "
+						  "switch clients to this cluster with --back.");
 		return false;
 	}
 	printf("PostgreSQL %d accepts writes again\n", version);
@@ -202,7 +204,8 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	 */
 	(void) mark_other_cluster_abandoned(upgrade);
 	if (upgrade_role_exists(upgrade))
-		printf("to remove what it has kept for the other release: %s\n", format_upgrade_remove_command_hint(upgrade));
+		printf("to remove its replication objects for the other release: %s\n",
+			   format_upgrade_remove_command_hint(upgrade));
 	return true;
 }
 
@@ -240,7 +243,7 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 		return true;
 	(void) server_stop(&upgrade->new_server);
 	if (writes == NULL)
-		return refuse("the copy does not say whether clients have written to it", NULL);
+		return refuse("could not determine whether clients have written to the copy", NULL);
 	return mark_other_cluster_abandoned(upgrade) &&
 		refuse("clients have written to the copy in \"%s\", and write to this cluster now",
 			   psprintf("Its server was stopped again, and must not start. If you need none of its rows, type \"%s\".",

@@ -288,7 +288,7 @@ check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 
 	if (name != NULL && strcmp(name, upgrade->member_name) == 0)
 		return true;
-	pg_log_error("\"%s\" leads no longer", upgrade->member_name);
+	pg_log_error("\"%s\" is no longer the leader", upgrade->member_name);
 	return false;
 }
 
@@ -485,13 +485,13 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 {
 	char	   *response;
 
-	printf("%s does not say whether clients write to the old release: %s\n"
-		   "If they do, there would be two clusters that accept writes.\n", endpoint_name(silent),
-		   silent->error != NULL ? silent->error : "it is no member");
+	printf("could not determine from %s whether clients write to the old release: %s\nIf they do, "
+		   "there would be two clusters that accept writes.\n", endpoint_name(silent),
+		   silent->error != NULL ? silent->error : "it is not a member");
 	response = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", upgrade->env.new_version), true);
 	return (response != NULL && strcmp(response, upgrade->member_name) == 0) ||
 		refuse("not confirmed, PostgreSQL %d was not started",
-			   "See \"pg_quorum status\" on the other hosts. With --back the server of this host follows them.",
+			   "See \"pg_quorum status\" on the other hosts. Use --back to return this server to their cluster.",
 			   upgrade->env.new_version);
 }
 
@@ -532,8 +532,8 @@ check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 			query_is_standby_cluster(endpoint->conn) : NULL;
 
 		if (is_demoted != NULL && !is_true(is_demoted))
-			return refuse("clients write to the old release again, as %s says",
-						  "With --back the server of this host follows it.", endpoint_name(endpoint));
+			return refuse("%s reports that clients write to the old release again",
+						  "Use --back to return this server to that cluster.", endpoint_name(endpoint));
 		if (is_demoted != NULL)
 			demotion_confirmed = true;
 		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port),
@@ -605,7 +605,7 @@ start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 	if (!started || !bootstrap_and_allow_writes(upgrade) ||
 		!server_address(directory, &host, &port))
 	{
-		pg_log_error_hint("Run the command again to go on. There is no way back.");
+		pg_log_error_hint("Run the command again to continue. The upgrade can no longer be reverted.");
 		return EXIT_DEGRADED;
 	}
 	printf("PostgreSQL %d accepts writes on port %s", upgrade->env.new_version, port);
@@ -651,7 +651,7 @@ in_place_upgrade_run(UpgradeState *upgrade)
 	turn = 1 + atoll(last_turn);
 	write_state_file(upgrade, upgrade->work_dir, turn);
 	since = monotonic_ms();
-	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(upgrade->env.leader) / 10000);
+	printf("PostgreSQL %d no longer accepts writes\n", PQserverVersion(upgrade->env.leader) / 10000);
 	if (!demote_and_pause_old_cluster(upgrade, turn) || !service_stop_old_server(upgrade) ||
 		!upgrade_old_data_directory(upgrade) || interrupted())
 	{
@@ -684,7 +684,7 @@ in_place_resume_or_roll_back(UpgradeState *upgrade, bool back)
 		if (!roll_back_upgrade(upgrade, turn))
 			return EXIT_DEGRADED;
 		if (!back)
-			pg_log_info("the upgrade was interrupted: run the command again to begin it again");
+			pg_log_info("the upgrade was interrupted: run the command again to start over");
 		return back ? EXIT_FINE : EXIT_DEGRADED;
 	}
 	if (!back)

@@ -54,7 +54,7 @@ append_subscription_states(PGconn *conn, PQExpBuffer text)
 	PQclear(rows);
 	return rows != NULL &&
 		(unready == NULL || refuse("database \"%s\": a subscription still copies table %s",
-								   "Run this again when the table is there.", PQdb(conn), unready));
+								   "Run this again when the table has been copied.", PQdb(conn), unready));
 }
 
 /*
@@ -172,7 +172,7 @@ user_subscriptions_restore(const UpgradeState *upgrade)
 	{
 		if (line[0] != '\0' && !restore_subscription(upgrade, line))
 		{
-			pg_log_error_hint("A subscription does not continue yet. Run the command again to go on.");
+			pg_log_error_hint("A subscription has not resumed yet. Run the command again to continue.");
 			return false;
 		}
 	}

@@ -148,38 +148,43 @@ static const CatalogCheck database_checks[] = {
 		"they get REPLICA IDENTITY FULL, so UPDATE and DELETE write more WAL, and the other release reads "
 		"the whole table for each row: a key avoids both",
 	"SELECT k.oid::regclass::text FROM (" KEYLESS_TABLES_SQL ") k"},
-	{SEVERITY_WARN, "tables that run functions of roles without superuser rights, for a check, an index or a trigger",
-		"the release that follows runs these as a superuser: trust the owners, or use --in-place",
+	{SEVERITY_WARN, "tables whose constraints, indexes or triggers call functions owned by non-superusers",
+		"the replicating release runs these functions as a superuser: make sure that you trust the "
+		"owners, or use --in-place",
 	UNTRUSTED_FUNCTION_TABLES_SQL},
-	{SEVERITY_WARN, "tables that run functions without a search_path of their own, for a check or an index",
-		"rows are replicated with an empty one, and would not arrive if a function needs it: ALTER FUNCTION … SET search_path",
+	{SEVERITY_WARN, "tables whose constraints or indexes call functions that do not set search_path",
+		"rows are applied with an empty search_path, so replication would fail if a function "
+		"depends on it: use ALTER FUNCTION … SET search_path",
 	NO_SEARCH_PATH_TABLES_SQL},
 	{SEVERITY_WARN, "domains with a constraint that is NOT VALID",
-		"replication would end at an UPDATE of a row that breaks it: correct these rows, and ALTER DOMAIN … VALIDATE CONSTRAINT",
+		"replication would stop at an UPDATE of a row that violates it: correct these rows, and "
+		"ALTER DOMAIN … VALIDATE CONSTRAINT",
 		"SELECT format('%s (%I)', contypid::regtype, conname) FROM pg_constraint"
 	" WHERE contypid <> 0 AND NOT convalidated"},
-	{SEVERITY_WARN, "columns with numbers of transactions or positions in the WAL",
-		"after the way back they are lower than before it: programs that continue behind such a number may miss rows then",
+	{SEVERITY_WARN, "columns that store transaction IDs or WAL positions",
+		"new values are lower after switching back, so programs that resume from such a value may miss rows",
 		"SELECT format('%s.%I', c.oid::regclass, a.attname) FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid"
 		" LEFT JOIN pg_attrdef f ON f.adrelid = c.oid AND f.adnum = a.attnum WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
 		" AND a.attnum > 0 AND NOT a.attisdropped AND (a.atttypid IN ('xid'::regtype, 'xid8'::regtype, 'pg_snapshot'::regtype,"
 		"  'txid_snapshot'::regtype, 'pg_lsn'::regtype) OR pg_get_expr(f.adbin, f.adrelid) ~"
 	"  'txid_current|pg_current_(xact_id|snapshot|wal)')"},
-	{SEVERITY_FAIL, "extensions that make tables without a command", "the copy would not have these tables: use --in-place",
+	{SEVERITY_FAIL, "extensions that create tables without a DDL command",
+		"the copy would not have these tables: use --in-place",
 	"SELECT extname::text FROM pg_extension WHERE extname = 'timescaledb'"},
 	{SEVERITY_FAIL_SETTING, "more tables than can be locked at a time",
-		"changes that with a restart of each member",
+		"changes that with a rolling restart",
 	LOCK_TABLE_TOO_SMALL_SQL},
 	{SEVERITY_FAIL, "more large objects than can be copied while clients wait",
 		"use --in-place, or VACUUM FULL pg_largeobject if most of them are deleted",
 	TOO_MANY_LARGE_OBJECTS_SQL},
-	{SEVERITY_NOTE, "large objects", "the change copies those that are new or different",
+	{SEVERITY_NOTE, "large objects", "the cutover copies those that are new or different",
 	"SELECT oid::text FROM pg_largeobject_metadata"},
-	{SEVERITY_NOTE, "triggers that work on replicated rows as well", "they work only where clients write",
+	{SEVERITY_NOTE, "triggers that also fire for replicated rows", "they fire only in the "
+																	 "cluster that clients write to",
 		"SELECT format('%I on %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid"
 	" WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND " IS_USER_RELATION},
 	{SEVERITY_WARN, "subscriptions to other servers",
-		"before the change disable them, and lead them over: docs/upgrade-replication.md",
+		"disable them before the cutover, and move them as described in docs/upgrade-replication.md",
 		"SELECT subname::text FROM pg_subscription WHERE subdbid ="
 	" (SELECT oid FROM pg_database WHERE datname = current_database())"},
 	/*
@@ -187,37 +192,41 @@ static const CatalogCheck database_checks[] = {
 	 * TRUNCATE omits them.  If such a table has a foreign key to a truncated table, the TRUNCATE
 	 * fails on the subscriber.
 	 */
-	{SEVERITY_WARN, "tables whose foreign key is in the way of TRUNCATE",
-		"replication would end at a TRUNCATE of the table that it refers to: use DELETE there as long as a copy follows",
+	{SEVERITY_WARN, "tables whose foreign key would block a replicated TRUNCATE",
+		"replication would stop at a TRUNCATE of the referenced table: use DELETE instead until "
+		"the upgrade is finished",
 		"SELECT DISTINCT c.oid::regclass::text FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid"
 		" JOIN pg_class r ON r.oid = k.confrelid WHERE k.contype = 'f' AND k.conparentid = 0 AND (c.relkind = 'p'"
 	" AND r.relkind = 'p' OR c.relpersistence = 'u' AND r.relpersistence = 'p') AND " IS_USER_RELATION},
-	{SEVERITY_NOTE, "unlogged tables", "they are empty after the change, as after a failover",
+	{SEVERITY_NOTE, "unlogged tables", "they are empty after the cutover, as after a failover",
 		"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'u'"
 	" AND " IS_USER_RELATION},
-	{SEVERITY_NOTE, "materialized views", "refresh them after the change",
+	{SEVERITY_NOTE, "materialized views", "refresh them after the cutover",
 	"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'm' AND " IS_USER_RELATION},
 };
 
 /* Check for ICU indexes: [0] is for an upgrade through a copy, [1] for --in-place. */
 static const CatalogCheck icu_index_checks[] = {
-	{SEVERITY_NOTE, "indexes in an order of ICU, of which the new release has another version", "the copy builds them again",
+	{SEVERITY_NOTE, "indexes with an ICU collation whose version differs in the new release",
+		"they are rebuilt in the copy",
 	ICU_INDEXES_SQL},
-	{SEVERITY_WARN, "indexes in an order of ICU, of which the new release has another version",
-		"REINDEX them as soon as it accepts writes: until then queries may miss rows, and a key may come twice",
+	{SEVERITY_WARN, "indexes with an ICU collation whose version differs in the new release",
+		"REINDEX them as soon as the server accepts writes: until then queries may miss rows, and "
+		"duplicate keys may be accepted",
 	ICU_INDEXES_SQL},
 };
 
 #define COLLATION_VERSION_CHECK \
 	{SEVERITY_WARN, "databases with collations of another version of the operating system", \
-		"REINDEX what is sorted by them, then ALTER DATABASE … REFRESH COLLATION VERSION", \
+		"REINDEX the indexes that use them, then ALTER DATABASE … REFRESH COLLATION VERSION", \
 		"SELECT datname::text FROM pg_database" \
 	" WHERE datcollversion <> pg_database_collation_actual_version(oid)"}
 
 /* Check for physical slots of backup tools or pg_receivewal.  pg_quorum's own slots are ignored. */
 #define PHYSICAL_SLOTS_CHECK \
-	{SEVERITY_NOTE, "slots of programs that receive WAL", "they do not come along: begin with a base backup of the new " \
-		"cluster, and make new slots there", \
+	{SEVERITY_NOTE, "slots of programs that receive WAL", "they are not carried over: take a base " \
+														  "backup of the new cluster, and create " \
+														  "new slots there", \
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary" \
 	" AND slot_name !~ '^quorum_([0-9]+|upgrade)$'"}
 
@@ -234,8 +243,8 @@ static const CatalogCheck icu_index_checks[] = {
 
 /* Cluster-level checks for --in-place.  The limitations of logical replication do not apply. */
 static const CatalogCheck in_place_checks[] = {
-	{SEVERITY_WARN, "logical replication slots", "they do not come along before PostgreSQL 17: their readers "
-		"have to begin again",
+	{SEVERITY_WARN, "logical replication slots", "they are not carried over before PostgreSQL 17: "
+												 "their consumers must start over",
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 	" AND current_setting('server_version_num')::int4 < 170000"},
 	PHYSICAL_SLOTS_CHECK,
@@ -246,7 +255,7 @@ static const CatalogCheck in_place_checks[] = {
 
 /* Cluster-level checks for an upgrade through logical replication. */
 static const CatalogCheck cluster_checks[] = {
-	{SEVERITY_FAIL_SETTING, "the setting has to change", "does it with a restart of each member",
+	{SEVERITY_FAIL_SETTING, "the setting has to change", "changes it with a rolling restart",
 		"SELECT format(E'wal_level = %s\\twal_level=logical', setting) FROM pg_settings WHERE name = 'wal_level'"
 	" AND setting <> 'logical'"},
 	{SEVERITY_FAIL_SETTING, "the setting has to name pg_quorum as well", "changes it without a restart: the copy receives only what "
@@ -256,7 +265,7 @@ static const CatalogCheck cluster_checks[] = {
 		" WHERE name = 'output_plugin_libraries' AND " SLOT_PLUGIN_SQL " = 'pg_quorum'"
 	" AND NOT 'pg_quorum' = ANY (regexp_split_to_array(setting, '[\", ]+'))"},
 	{SEVERITY_FAIL_SETTING, "settings that are too small for so many databases, each of which needs a slot and a worker",
-		"changes them with a restart of each member",
+		"changes them with a rolling restart",
 		"SELECT format(E'%s = %s, at least %s\\t%1$s=%3$s', name, setting, least) FROM (SELECT count(*) AS n FROM pg_database"
 		" WHERE NOT datistemplate AND datallowconn AND datconnlimit <> -2) AS d, LATERAL (VALUES"
 		" ('max_replication_slots', n + 2 + (SELECT count(*) FROM pg_replication_slots"
@@ -272,25 +281,27 @@ static const CatalogCheck cluster_checks[] = {
 		" ('max_active_replication_origins', n + (SELECT count(*) FROM pg_subscription"
 		"  WHERE subname <> 'quorum_upgrade')),"
 	" ('max_worker_processes', n + 4)) AS v (name, least) JOIN pg_settings USING (name) WHERE setting::int8 < least"},
-	{SEVERITY_FAIL, "databases whose CONNECTION LIMIT has no room for the copy", "it reads each database in two sessions:"
-		" ALTER DATABASE … CONNECTION LIMIT",
+	{SEVERITY_FAIL, "databases whose CONNECTION LIMIT is too low for the copy",
+		"the copy needs two sessions in each database: ALTER DATABASE … CONNECTION LIMIT",
 		"SELECT format('%s (%s)', datname, datconnlimit) FROM pg_database d WHERE datallowconn AND NOT datistemplate"
 		" AND datconnlimit BETWEEN 0 AND 1 + (SELECT count(*) FROM pg_stat_activity a WHERE a.datid = d.oid"
 	"  AND a.backend_type IN ('client backend', 'walsender') AND a.usename <> 'quorum_upgrade')"},
-	{SEVERITY_FAIL, "prepared transactions", "a slot waits for their end: COMMIT or ROLLBACK PREPARED",
+	{SEVERITY_FAIL, "prepared transactions", "a new slot waits until they end: COMMIT or ROLLBACK PREPARED",
 	"SELECT format('%s since %s', gid, prepared::timestamp(0)) FROM pg_prepared_xacts"},
-	{SEVERITY_WARN, "transactions that have been writing for more than a minute", "a slot waits for their end",
+	{SEVERITY_WARN, "transactions that have been writing for more than a minute", "a new slot waits until they end",
 		"SELECT format('process %s since %s', pid, xact_start::timestamp(0)) FROM pg_stat_activity"
 	" WHERE backend_xid IS NOT NULL AND xact_start < now() - interval '1 minute'"},
-	{SEVERITY_NOTE, "logical replication slots", "they do not come along: their readers need new ones before "
-		"\"pg_quorum upgrade --finish\", and get all changes from the old ones until then",
+	{SEVERITY_NOTE, "logical replication slots", "they are not carried over: their consumers need "
+												 "new slots before \"pg_quorum upgrade --finish\", "
+												 "and receive all changes from the old slots until "
+												 "then",
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 	" AND slot_name !~ '^quorum_to_[0-9]+_'"},
 	PHYSICAL_SLOTS_CHECK,
 	ARCHIVE_CHECK,
 	MD5_PASSWORDS_CHECK,
 	COLLATION_VERSION_CHECK,
-	{SEVERITY_NOTE, "tablespaces", "each needs a second place, as tables are copied",
+	{SEVERITY_NOTE, "tablespaces", "each needs a second location for the copy",
 	"SELECT spcname::text FROM pg_tablespace WHERE oid >= 16384"},
 };
 
@@ -350,7 +361,7 @@ run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const Ca
 		PGresult   *rows = query_checked(conn, sql, 0, NULL, env->timeout_ms);
 
 		if (rows == NULL)
-			WARN(&env->report, "%s%s%s could not be looked for", database != NULL ? database : "",
+			WARN(&env->report, "%s%s%s could not be checked", database != NULL ? database : "",
 				 database != NULL ? ": " : "", checks[i].description);
 		else if (PQntuples(rows) > 0)
 			report_check_findings(env, &checks[i], database, rows);
@@ -369,9 +380,10 @@ report_inaccessible_database(UpgradeEnv *env, const char *database)
 	const char *superuser_setting = PQparameterStatus(env->leader, "is_superuser");
 
 	if (superuser_setting != NULL && strcmp(superuser_setting, "on") == 0)
-		FAIL(&env->report, "%s: the leader lets no superuser into this database from here", database);
+		FAIL(&env->report, "%s: the leader accepts no superuser connection to this database from this host",
+			 database);
 	else
-		WARN(&env->report, "%s: this database could not be looked at", database);
+		WARN(&env->report, "%s: this database could not be checked", database);
 }
 
 static void

@@ -177,7 +177,7 @@ start_server_reporting_failure(const LocalServer *server)
 		return true;
 	reason = read_startup_failure_reason(path_join(server->directory, "server.log"));
 	if (reason != NULL)
-		pg_log_error_detail("It says: %s", reason);
+		pg_log_error_detail("The server reported: %s", reason);
 	return false;
 }
 

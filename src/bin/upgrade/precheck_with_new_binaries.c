@@ -226,7 +226,7 @@ build_settings_hint(UpgradeEnv *env, const CollectedErrors *errors)
 
 	if (resets == NULL)
 		return "change them first where they are set: in a configuration file, or by ALTER ROLE or ALTER DATABASE";
-	return psprintf("\"%s%s\" sets them no more", command_line_for_hint("settings"), resets);
+	return psprintf("\"%s%s\" resets them", command_line_for_hint("settings"), resets);
 }
 
 static void
@@ -278,7 +278,7 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 	if (accepted)
 		OK("PostgreSQL %d knows the %d settings that are in use", env->new_version, PQntuples(rows));
 	else
-		FAIL(&env->report, "PostgreSQL %d does not take these settings: %s - %s", env->new_version,
+		FAIL(&env->report, "PostgreSQL %d rejects these settings: %s - %s", env->new_version,
 			 errors.text->data, build_settings_hint(env, &errors));
 	PQclear(rows);
 	destroyPQExpBuffer(errors.text);
@@ -490,13 +490,14 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 	*strrchr(old_bindir, '/') = '\0';
 	if (!server_address(env->old_server.directory, &host, &port))
 	{
-		WARN(&env->report, "pg_upgrade was not asked: no server runs in \"%s\"",
+		WARN(&env->report, "pg_upgrade --check was not run: no server runs in \"%s\"",
 			 env->old_server.directory);
 		return;
 	}
 	row = query_checked(env->leader, initdb_params_sql, 0, NULL, env->timeout_ms);
 	if (row == NULL || !new_version_initdb(env, empty, row))
-		WARN(&env->report, "pg_upgrade was not asked: there is nothing to compare the data with");
+		WARN(&env->report, "pg_upgrade --check was not run: could not create a temporary cluster "
+						   "of the new release");
 	else
 	{
 		const char *arguments[] = {psprintf("%s/pg_upgrade", env->new_bindir), "--check",
@@ -508,13 +509,14 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 		check_column_options(env, empty);
 		error = pg_upgrade_run_collect_errors(arguments, empty, session_options);
 		if (error == NULL)
-			OK("pg_upgrade %d finds nothing in the way", env->new_version);
+			OK("pg_upgrade %d finds no obstacles", env->new_version);
 		/* Logical slots do not matter, because the physical copy will not have them. */
 		else if (!env->in_place && strstr(error, "logical replication slots") != NULL)
-			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", env->new_version);
+			OK("pg_upgrade %d finds no obstacles except logical slots, which remain in the old cluster",
+			   env->new_version);
 		else if (!env->in_place && strstr(error, "must allow connections") != NULL)
-			NOT_TESTED("pg_upgrade %d wants to connect to each database: only in a copy it can, where "
-					   "each is open", env->new_version);
+			NOT_TESTED("pg_upgrade %d must connect to every database, which is possible only in "
+					   "the copy", env->new_version);
 		else
 			FAIL(&env->report, "pg_upgrade %d refuses: %s", env->new_version, error);
 		if (upgrade_check_preload_libraries(env, empty) && settings_accepted)

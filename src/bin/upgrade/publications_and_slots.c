@@ -144,7 +144,7 @@ publisher_recreate_logical_slots(UpgradeState *upgrade)
 
 	if (!drop_upgrade_slots(upgrade, psprintf("%d", upgrade->env.new_version)))
 		return false;
-	printf("making a slot for each database: it begins when every transaction that writes now has ended\n");
+	printf("creating a slot for each database; this waits for all running write transactions to end\n");
 	for (int i = 0; i < upgrade->database_count; i++)
 	{
 		const Database *database = &upgrade->databases[i];

@@ -434,7 +434,8 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
 		{
 			pg_log_error("role \"" UPGRADE_NAME "\" cannot connect to \"%s\": %s", member->name, message);
 			if (strstr(message, "pg_hba.conf") != NULL)
-				pg_log_error_hint("A line of pg_hba.conf there refuses it: let it in from this host.");
+				pg_log_error_hint("A rule in pg_hba.conf on that server rejects the role. Allow it "
+								  "to connect from this host.");
 		}
 		free(message);
 		pg_usleep(200 * 1000);

@@ -123,8 +123,8 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 		pg_log_error("pg_upgrade %d refuses the %s: %s", upgrade->env.new_version,
 					 upgrade->env.in_place ? "server" : "copy", error);
 		if (!upgrade->env.in_place)
-			pg_log_error_hint("The cluster is as it was. Correct the cause there, then run this with --remove, "
-						  "and again without.");
+			pg_log_error_hint("The cluster is unchanged. Correct the cause there, then run this "
+							  "with --remove, and again without it.");
 	}
 	return false;
 }

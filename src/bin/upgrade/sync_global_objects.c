@@ -209,7 +209,7 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 	if (has_sqlstate(error, "42704"))
 	{
 		if (caught_up)
-			pg_log_warning("PostgreSQL %d cannot have this: %s", to->version, statement);
+			pg_log_warning("PostgreSQL %d does not support this statement: %s", to->version, statement);
 		return true;
 	}
 	if (strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) != 0 ||
@@ -218,7 +218,8 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 		report_sql_error(error);
 		return false;
 	}
-	pg_log_warning("role %s is gone in the other cluster, and still owns something here", statement + strlen(drop_role_prefix));
+	pg_log_warning("role %s was dropped in the other cluster, but still owns objects here",
+				   statement + strlen(drop_role_prefix));
 	pg_log_warning_detail("It cannot log in any more: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
 	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
@@ -275,8 +276,8 @@ report_not_converged(const Cluster *to, const char *statement, bool caught_up)
 	const char *secret = strstr(statement, " PASSWORD ");
 	int			length = secret != NULL ? (int) (secret - statement) : (int) strlen(statement);
 
-	pg_log_generic(level, PG_LOG_PRIMARY, "PostgreSQL %d does not get the same roles and rights", to->version);
-	pg_log_generic(level, PG_LOG_DETAIL, "It has carried this out, and still differs: %.*s",
+	pg_log_generic(level, PG_LOG_PRIMARY, "could not give PostgreSQL %d the same roles and privileges", to->version);
+	pg_log_generic(level, PG_LOG_DETAIL, "They still differ after this statement was run: %.*s",
 				   length, statement);
 	return caught_up ? -1 : 0;
 }

@@ -178,7 +178,9 @@ advance_sequences_past_rows(PGconn *conn)
 	for (int i = 0; i < PQntuples(standalone); i++)
 		appendPQExpBuffer(later, "  %s\n", result_field(standalone, i, "typed"));
 	if (later->len > 0)
-		printf("%s: these sequences may give numbers again that were given since the change. Set them soon, each in a session of the owner of its table, whose functions it may call:\n%s",
+		printf("%s: these sequences may repeat values that were issued since the cutover. Set them "
+			   "soon, each in a session of its table's owner, because that may call the owner's "
+			   "functions:\n%s",
 			   PQdb(conn), later->data);
 	destroyPQExpBuffer(later);
 	PQclear(rows);

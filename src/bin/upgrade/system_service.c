@@ -93,7 +93,7 @@ disable_old_debian_config(const char *configuration)
 	if (rename(file, psprintf("%s.upgraded", file)) != 0 && errno != ENOENT)
 	{
 		pg_log_warning("could not rename \"%s\": %m", file);
-		pg_log_warning_hint("As root, type \"mv %s %s\", or the old server is started with its host.",
+		pg_log_warning_hint("As root, run \"mv %s %s\". Otherwise the old server will be started at boot.",
 							shell_quote_word(file), shell_quote_word(psprintf("%s.upgraded", file)));
 	}
 }
@@ -114,7 +114,7 @@ service_check_stop_permission(UpgradeState *upgrade)
 	upgrade->unit = systemd_unit_of_running_server(&upgrade->env.old_server);
 	return upgrade->unit == NULL || systemd_control_unit("start", upgrade->unit) ||
 		refuse("systemd runs this server, and only root may stop it",
-			   "Type the same command as root. It continues as the owner of the server.");
+			   "Run the same command as root. It continues as the owner of the server.");
 }
 
 /*
