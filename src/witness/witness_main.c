@@ -33,12 +33,12 @@ typedef struct Witness
 static void
 help(void)
 {
-	printf("witness: the third vote for two servers with data; it has none itself.\n\n"
+	printf("pg_quorum witness: run a member that votes but stores no data.\n\n"
 		   "Usage:\n  pg_quorum witness -D DIRECTORY [OPTION]...\n"
 		   "  pg_quorum witness -D DIRECTORY --status\n\n"
-		   "  -D, --directory=DIR    its own directory; created if it does not exist\n"
-		   "      --name=NAME        its name in the cluster\n"
-		   "      --address=HOST:PORT where the other nodes reach it\n"
+		   "  -D, --directory=DIR    state directory of the witness; created if it does not exist\n"
+		   "      --name=NAME        name of the witness\n"
+		   "      --address=HOST:PORT address at which the other members reach it\n"
 		   "      --listen-all=on|off listen on all addresses, not only on HOST (default: off)\n"
 		   "      --secret-file=FILE file with the output of \"pg_quorum token --witness\"\n"
 		   "                         (default: pg_quorum.secret in DIR)\n"
@@ -46,14 +46,14 @@ help(void)
 		   "                         for standard input\n"
 		   "      --lease-duration=T quorum.lease_duration of the servers (default: 2s)\n"
 		   "      --death-proof=on|off quorum.death_proof of the servers (default: on)\n"
-		   "      --http-address=HOST:PORT  for probes and monitoring; *: every address\n"
-		   "      --status           what the witness of this directory knows\n"
-		   "\nDIR/witness.conf can have the same settings, as name = value; options come first.\n"
-		   "SIGHUP reads that file and the secret again, SIGTERM ends it. Log: standard error.\n"
-		   "To make it a member, on the leader: SELECT quorum.add_member('NAME', 'HOST:PORT',\n"
+		   "      --http-address=HOST:PORT  for probes and monitoring; * means all addresses\n"
+		   "      --status           print the state of the witness that runs in DIR\n"
+		   "\nDIR/witness.conf accepts the same settings as name = value; options take precedence.\n"
+		   "SIGHUP reloads that file and the secret. SIGTERM stops the witness. It logs to stderr.\n"
+		   "To add it to the cluster, run on the leader: SELECT quorum.add_member('NAME', 'HOST:PORT',\n"
 		   "kind => 'witness').\n"
-		   "Exit codes: 0 stopped as asked, 1 failed, 4 invalid options; --status: 0 it knows a\n"
-		   "leader, 2 it knows none, 3 it does not run.\n");
+		   "Exit codes: 0 stopped on request, 1 failed, 4 invalid options. With --status: 0 it knows a\n"
+		   "leader, 2 it knows no leader, 3 it is not running.\n");
 }
 
 /* The secret out of a token, once: whoever changes the file later has the last word. */

@@ -38,15 +38,15 @@ static const char help[] =
 "  -D, --pgdata=DIRECTORY data directory of the running server\n"
 "  -U, --username=NAME    superuser of that server\n"
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
-"                         (default: the one that names DIRECTORY)\n"
+"                         (default: the one that refers to DIRECTORY)\n"
 UNIT_HELP
-"      --log=FILE         log of the server (default: DIRECTORY/server.log)\n"
+"      --log=FILE         server log (default: DIRECTORY/server.log)\n"
 "      --remove-standbys  on the leader: also remove the standbys that are still running\n"
 "                         as members; they stop receiving WAL\n"
 "      --dry-run          only check, and print the steps\n"
-"  -y, --yes              do not ask\n"
-"  -v, --verbose          say more\n\n"
-"Exit codes: 0 done, 1 refused or failed, 3 the server is not running, 4 invalid options,\n"
+"  -y, --yes              do not ask for confirmation\n"
+"  -v, --verbose          print more details\n\n"
+"Exit codes: 0 success, 1 refused or failed, 3 server not running, 4 invalid options,\n"
 "5 restart the server, then run the same command again.\n";
 
 /*

@@ -16,36 +16,36 @@
 #define DEFAULT_WAIT_SECONDS	600
 
 static const char help[] =
-"pg_quorum up: start this member; join, replace or create if its directory is empty.\n\n"
+"pg_quorum up: start this member; first create or join the cluster if necessary.\n\n"
 "Usage:\n  pg_quorum up -D DIRECTORY --members=HOST[:PORT],... --secret-file=FILE [OPTION]...\n\n"
-"The same on every host:\n"
+"Options that are the same on every host:\n"
 "  -D, --pgdata=DIRECTORY data directory\n"
-"      --members=LIST     the servers; PORT is for the quorum (default: that of\n"
-"                         PostgreSQL + 2000)\n"
+"      --members=LIST     the servers; PORT is the quorum port (default:\n"
+"                         PostgreSQL's port + 2000)\n"
 "      --witness=HOST[:PORT]  a witness; on that host the command runs the witness\n"
-"      --secret-file=FILE at least 32 random characters\n"
+"      --secret-file=FILE file with at least 32 random characters\n"
 "      --create-before=TIME  until then, create the cluster if all hosts are empty\n"
-"  -p, --port=PORT        port of PostgreSQL (default: that of the quorum - 2000)\n"
-"      --allow=NETWORK    accept members only from there; repeatable\n"
-"      --http=HOST:PORT   for load balancers, probes and monitoring; *: every address\n"
-"      --set=NAME=VALUE   another setting; repeatable\n\n"
-"This host:\n"
+"  -p, --port=PORT        port of PostgreSQL (default: the quorum port - 2000)\n"
+"      --allow=NETWORK    accept members only from NETWORK; may be repeated\n"
+"      --http=HOST:PORT   for load balancers, probes and monitoring; * means all addresses\n"
+"      --set=NAME=VALUE   additional setting; may be repeated\n\n"
+"Options for this host:\n"
 "      --address=HOST[:PORT]  its address (default: the entry with its host name)\n"
 "      --name=NAME        its name (default: the first label of its address)\n"
 "      --exec             become the server, instead of starting it in the background\n"
 UNIT_HELP
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
-"      --log=FILE         log of the server (default: DIRECTORY/server.log)\n"
+"      --log=FILE         server log (default: DIRECTORY/server.log)\n"
 "      --wait=SECONDS     how long to wait for the other hosts (default: 600; with\n"
 "                         --exec no limit)\n"
-"  -v, --verbose          say more\n\n"
+"  -v, --verbose          print more details\n\n"
 "Only when the cluster is created:\n"
-"  -U, --username=NAME    name of the superuser (default: that of this user)\n"
+"  -U, --username=NAME    name of the superuser (default: the operating system user)\n"
 "      --pwfile=FILE      file with its password\n"
-"      --initdb-arg=ARG   argument for initdb; repeatable; also --locale etc. as for init\n"
+"      --initdb-arg=ARG   argument for initdb; may be repeated; init's --locale etc. work too\n"
 "      --init-command=COMMAND  shell command to run before any client is accepted\n\n"
 "Without --exec, the last line of the output is \"changed\" or \"unchanged\". Exit codes:\n"
-"0 done, 1 failed, 2 the wait has ended, 4 invalid options or secret.\n";
+"0 success, 1 failed, 2 timed out, 4 invalid options or secret.\n";
 
 /* Options that are only needed to fill in an Up. */
 typedef struct UpOptions
