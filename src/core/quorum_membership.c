@@ -123,7 +123,7 @@ quorum_on_members(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *m
 		if (set->id.term > node->hard.term)
 			quorum_become_follower(node, set->id.term);
 
-		/* Another node leads this term.  After a restart, we must not conclude that we did (E10). */
+		/* Another node won this term.  After a restart, we must not assume that we did (E10). */
 		if (set->id.term == node->hard.term && node->hard.vote == node->hard.node_id)
 			node->hard.vote = QUORUM_VOTE_LOST;
 		quorum_peers_adopt_set(node, set);
