@@ -76,6 +76,9 @@ is(file_of(2, 'postgresql.auto.conf') . members(), "${before}n1 n2 n3 n4 n5", '.
 # A copy of a member has that member's name and state.
 run_it('pg_basebackup', '-h', $sockets, '-p', $port{2}[0], '-D', directory(6), '-c', 'fast', '--no-sync');
 append_to_file(directory(6) . '/postgresql.auto.conf', "port = $port{6}[0]\nquorum.address = '127.0.0.1:$port{6}[1]'\n");
+append_to_file(directory(6) . '/postmaster.pid', file_of(2, 'postmaster.pid'));
+refused('a copied postmaster.pid is detected', 'server of another directory', uninstall(6, '--dry-run'));
+unlink directory(6) . '/postmaster.pid';
 pg_ctl(6, 'start');
 unlike(works('a copy of n2 can be converted', uninstall(6, '--dry-run')), qr/from the cluster/, '... without removing n2');
 kill_node(6);
@@ -103,7 +106,11 @@ refused('the leader does not start again', 'run the command again', uninstall(1,
 append_to_file(directory(1) . '/postgresql.auto.conf', "ssl_ca_file = ''\n");
 append_to_file(directory(1) . '/standby.signal', '');
 is((uninstall(1, '--yes'))[0], 3, 'a stopped server is reported');
+append_to_file(directory(1) . '/postgresql.auto.conf', "primary_conninfo = 'host=$sockets port=$port{6}[0]'\n");
 pg_ctl(1, 'start');
+refused('a primary that was made a standby meanwhile is not promoted', 'now has a primary_conninfo', uninstall(1, '--dry-run'));
+ask(1, $_) for 'ALTER SYSTEM RESET primary_conninfo', 'SELECT pg_reload_conf()';
+wait_until('the reload', sub { ask(1, 'SHOW primary_conninfo') eq '' });
 works('a second run continues', uninstall(1, '--yes'));
 like(works('a third run', uninstall(1, '--yes')), qr/not installed/, '... has nothing to do');
 

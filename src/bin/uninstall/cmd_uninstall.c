@@ -110,6 +110,12 @@ connect_local(Uninstall *uninstall)
 	uninstall->local = uninstall_connect_database(uninstall, strsep(&databases, "\n"));
 	if (uninstall->local == NULL || !is_superuser(uninstall->local))
 		return refuse("could not connect to the server as a superuser", "Specify one with -U.");
+
+	/* A copy of a running server's directory has that server's postmaster.pid. */
+	if (!is_same_directory(uninstall_current_setting(uninstall, "data_directory"), "."))
+		return refuse("postmaster.pid in \"%s\" belongs to the server of another directory",
+					  "Check -D. If this directory is a copy, remove that file and start its own server.",
+					  uninstall->server.directory);
 	row = sql_get_rows(uninstall->local, "SELECT NOT pg_is_in_recovery() AS is_primary,"
 					   " EXISTS (SELECT FROM pg_settings WHERE name = 'quorum.node_name') AS loaded");
 	if (row == NULL)
@@ -165,6 +171,10 @@ check_and_print_plan(Uninstall *uninstall, bool was_primary)
 	if (!uninstall->library_loaded && exists("pg_quorum/state") && !exists(MARKER_FILE))
 		return refuse("this server is a member, but has not loaded pg_quorum",
 					  "Add pg_quorum to shared_preload_libraries again, and restart the server.");
+	if (is_primary && !uninstall->is_primary &&
+		uninstall_current_setting(uninstall, "primary_conninfo")[0] != '\0')
+		return refuse("this server was the primary when the uninstallation began, but now has a primary_conninfo",
+					  "If it is meant to be a standby, remove the file " MARKER_FILE ". Otherwise promote it. Then run this command again.");
 	if (!plain_config_check(uninstall))
 		return false;
 	printf("This server becomes a plain %s:\n", is_primary ? "primary" : "standby");
@@ -204,6 +214,8 @@ restart_without_library(Uninstall *uninstall, bool as_primary)
 	if (uninstall->library_loaded)
 		return refuse_exit("the server has loaded pg_quorum again",
 						   "Remove it from shared_preload_libraries, and run this command again.");
+	if (as_primary && !uninstall->is_primary)
+		return refuse_exit("the server has started as a standby", "See the server log.");
 	return EXIT_FINE;
 }
 
