@@ -151,12 +151,12 @@ declared_secret_record_path(const char *directory, const char *path)
 
 /*
  * Return the recorded path of a member's secret file, or NULL if there is none or we may not read
- * that file.
+ * that file.  Root gets NULL, because the owner of the directory could have recorded any path.
  */
 const char *
 declared_secret_recorded_path(const char *directory)
 {
 	const char *path = file_read_if_possible(resolve_in_directory(directory, PATH_RECORD));
 
-	return path != NULL && access(path, R_OK) == 0 ? path : NULL;
+	return path != NULL && geteuid() != 0 && access(path, R_OK) == 0 ? path : NULL;
 }
