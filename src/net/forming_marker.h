@@ -11,7 +11,10 @@
 /* A file with one line "HOST QUORUM_PORT" for each node that must be a voter. */
 #define PGQ_FORMING_MARKER_FILE		"pg_quorum.forming"
 
-/* A directory that exists until the first member is complete.  Its data is discarded otherwise. */
-#define PGQ_CREATING_MARKER_DIR		"pg_quorum.creating"
+/*
+ * A directory that exists until the first member is complete.  Its data is discarded otherwise, so
+ * the name is one that base backups omit.
+ */
+#define PGQ_CREATING_MARKER_DIR		"pgsql_tmp.creating"
 
 #endif							/* PGQ_FORMING_MARKER_H */

@@ -46,6 +46,29 @@ make_path(directory(4) . '/lost+found/precious');
 like(up(4), qr/^1 .*is not empty, and does not belong to a member/, 'other data is an error');
 ok(-d directory(4) . '/lost+found/precious', '... and is kept');
 
+# A backup of the user, with a label that resembles that of a clone.
+append_to_file(directory(4) . '/backup_label', "START TIMELINE: 1\nLABEL: pg_quorum n4 20300131\n");
+like(up(4, '--wait=1'), qr/^1 .*does not belong to a member/, 'a restored backup is no interrupted copy');
+
+# ---- a directory that is used after an interrupted creation ----
+
+my @alone = (members(1), '--witness=', '--wait=1');
+my $identifier = directory(1) . '/pgsql_tmp.creating/identifier';
+my $is_used = qr/^1 .*has been used since a creation in it was interrupted/;
+
+make_path(directory(4) . '/pgsql_tmp.creating');
+like(up(4, '--wait=1'), $is_used, 'files beside an interrupted initdb are kept');
+
+up_start(1, @declared, @alone, '--wait=60', '--init-command=echo hook ran; sleep 600');
+up_wait_for(1, qr/hook ran/);
+up_kill(1);
+ok(rename(directory(1) . '/pg_quorum.forming', "$token.forming"), 'a cluster of one rejects clients until it is created');
+like(up(1, @alone, '--create-before='), $is_used, 'data that clients could reach is kept');
+rename "$token.forming", directory(1) . '/pg_quorum.forming';
+append_to_file($identifier, '0');
+like(up(1, @alone, '--create-before='), $is_used, 'the data of another cluster is kept');
+lose_volume(1);
+
 # ---- creation ----
 
 my $text = slurp_file($secret_file) =~ s/\n//r;
@@ -93,12 +116,13 @@ is(member_kinds(), 'n1 voter, n2 voter, n3 witness', '... and votes');
 
 like(up(5, '--name=n2', '--wait=1'), qr/^2 .*a member named "n2" is running/s, 'a running member is not replaced');
 
+push @declared, '--set=quorum.replay_delay=1s';
 up_start(5, @declared);
 up_wait_for(5, qr/copying/);
 wait_until('a part of the copy', sub { -s directory(5) . '/backup_label' || -e directory(5) . '/standby.signal' });
 up_kill(5);
 unlink directory(5) . '.joining';    # as if the directory were a volume of a container
-like(up(5), qr/^0 .*"n5" is a voter now\nchanged\n\z/s, 'a server that is not listed joins, also after an interrupted copy');
+like(up(5), qr/^0 .*"n5" is a learner now\n.*changed\n\z/s, 'a delayed standby that is not listed joins, also after an interrupted copy');
 
 up_kill(5);
 like(up(5), qr/^0 .*starting the server\nchanged\n\z/s, 'a member that is down is started');

@@ -62,6 +62,22 @@ clone_lock_and_make_backup_label(const Clone *clone)
 }
 
 /*
+ * Return true if the text of a backup_label file has a label that
+ * clone_lock_and_make_backup_label() has made for this member.  The label of a user's backup may
+ * begin with the same words.
+ */
+bool
+clone_is_own_backup_label(const Clone *clone, const char *text)
+{
+	const char *prefix = psprintf("\nLABEL: pg_quorum %s ", clone->name);
+	const char *line = strstr(text, prefix);
+	char		end = '\0';
+
+	return line != NULL && sscanf(line + strlen(prefix), "%*[0-9]%*[ ]%*[0-9]%c", &end) == 1 &&
+		end == '\n';
+}
+
+/*
  * Remove and release the lock file, once the base backup is complete.
  */
 void

@@ -9,6 +9,7 @@
 
 extern const char *clone_lock_and_make_backup_label(const Clone *clone);
 
+extern bool clone_is_own_backup_label(const Clone *clone, const char *text);
 extern void clone_remove_lock_file(const Clone *clone);
 extern bool clone_lock_file_exists(const Clone *clone);
 

@@ -4,7 +4,8 @@
  *
  * The marker directory PGQ_CREATING_MARKER_DIR is the first entry of the data directory, and its
  * removal commits the creation.  Until then the server has no TCP port, so no client or member can
- * depend on its data.  A run that finds the marker discards everything and starts over.
+ * depend on its data.  A run that finds the marker discards everything and starts over, unless the
+ * directory has been put to another use in between.
  *
  * All processes of a creation inherit a lock on a file in the marker directory.  That is how a
  * later run finds those that have outlived the command.
@@ -21,6 +22,8 @@
 #include "bin/host/member_keys.h"
 #include "bin/member/interrupted_clone_cleanup.h"
 #include "bin/member/target_directories.h"
+#include "catalog/pg_control.h"
+#include "common/controldata_utils.h"
 #include "common/file_perm.h"
 #include "common/file_utils.h"
 #include "common/username.h"
@@ -30,7 +33,8 @@
 #define LOCK_FILE		PGQ_CREATING_MARKER_DIR "/lock"
 #define STAGING_DIR		PGQ_CREATING_MARKER_DIR "/data"	/* initdb needs an empty directory */
 #define LOG_FILE		PGQ_CREATING_MARKER_DIR "/server.log"
-#define COMMITTED_DIR	"pgsql_tmp.created" /* the marker after the commit; in no base backup */
+#define IDENTIFIER_FILE PGQ_CREATING_MARKER_DIR "/identifier"	/* of the cluster from initdb */
+#define COMMITTED_DIR	"pgsql_tmp.created" /* the marker after the commit */
 #define TERMINATE_MS	15000
 
 /* Terminate all processes that hold the lock of a creation.  Returns false if some remain. */
@@ -54,9 +58,43 @@ terminate_creation_processes(const Up *up)
 	return locked;
 }
 
+/* Return the system identifier of a data directory as text.  Exits if it cannot be read. */
+static char *
+read_system_identifier(const char *directory)
+{
+	bool		intact;
+
+	return psprintf(UINT64_FORMAT, get_controlfile(directory, &intact)->system_identifier);
+}
+
+static bool
+is_creating_marker(const char *name)
+{
+	return strcmp(name, PGQ_CREATING_MARKER_DIR) == 0;
+}
+
+/*
+ * Return true if the data beside the marker comes from our initdb, and no client can have written
+ * to it.  A server leaves postmaster.opts behind, and only the forming marker keeps its clients out.
+ */
+static bool
+is_unused_creation(const Up *up)
+{
+	const char *directory = up->setup.server.directory;
+	const char *identifier = file_read_if_possible(up_path(up, IDENTIFIER_FILE));
+
+	if (identifier == NULL)
+		return up_directory_has_only(up, is_creating_marker);
+	if (up_directory_has_entry(up, "global/pg_control") &&
+		strcmp(read_system_identifier(directory), identifier) != 0)
+		return false;
+	return !up_directory_has_entry(up, "postmaster.opts") ||
+		up_directory_has_entry(up, PGQ_FORMING_MARKER_FILE);
+}
+
 /*
  * If a creation in the directory has not finished, terminate its processes and remove its data.
- * Logs an error and returns false if that fails.
+ * Logs an error and returns false if that fails, or if the directory may contain other data.
  */
 bool
 up_discard_unfinished_creation(const Up *up)
@@ -68,11 +106,18 @@ up_discard_unfinished_creation(const Up *up)
 
 	if (!up_directory_has_entry(up, PGQ_CREATING_MARKER_DIR))
 		return true;
+	if (!is_unused_creation(up))
+		return refuse("directory \"%s\" has been used since a creation in it was interrupted",
+					  "To keep its data, remove the subdirectory " PGQ_CREATING_MARKER_DIR ". To start over, empty the directory.",
+					  directory);
 	printf("discarding the unfinished cluster in %s\n", directory);
 	if (!terminate_creation_processes(up) ||
 		(up_server_is_running(up) && !server_stop(&up->setup.server)))
 		return refuse("processes of an earlier run are still using \"%s\"",
 					  "Terminate them, and run the command again.", directory);
+
+	/* This file goes first, so that an interrupted removal passes is_unused_creation() again. */
+	(void) unlink(up_path(up, "postmaster.opts"));
 
 	/* With --waldir these are symbolic links. */
 	remove_directory_contents(up_path(up, "pg_wal/"));
@@ -90,7 +135,10 @@ run_initdb_and_move(const Up *up, const Setup *setup)
 	struct stat status;
 
 	printf("creating the cluster in %s\n", setup->server.directory);
-	return setup_run_initdb(setup, staging) && stat(staging, &status) == 0 &&
+	if (!setup_run_initdb(setup, staging))
+		return false;
+	file_write_durably_or_exit(up_path(up, IDENTIFIER_FILE), read_system_identifier(staging));
+	return stat(staging, &status) == 0 &&
 		chmod(setup->server.directory, status.st_mode & 0777) == 0 &&
 		move_directory_entries(staging, setup->server.directory);
 }

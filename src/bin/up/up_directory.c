@@ -41,11 +41,13 @@ up_directory_has_entry(const Up *up, const char *name)
 	return exists;
 }
 
-/* Return true if the directory is readable and "matches" accepts each of its entries. */
-static bool
-has_only(const char *directory, bool (*matches) (const char *name))
+/*
+ * Return true if the directory is readable and "matches" accepts each of its entries.
+ */
+bool
+up_directory_has_only(const Up *up, bool (*matches) (const char *name))
 {
-	char	  **names = pgfnames(directory);
+	char	  **names = pgfnames(up->setup.server.directory);
 	bool		only = names != NULL;
 
 	for (int i = 0; only && names[i] != NULL; i++)
@@ -93,7 +95,7 @@ up_directory_prepare_and_lock(const Up *up)
 	 * initdb and pg_basebackup reject lost+found.  rmdir() fails if it has any contents, and fsck
 	 * creates it again when it is needed.
 	 */
-	if (has_only(directory, is_lost_and_found))
+	if (up_directory_has_only(up, is_lost_and_found))
 	{
 		(void) rmdir(up_path(up, "lost+found"));
 		(void) fchmod(fd, PG_DIR_MODE_OWNER);
@@ -177,12 +179,12 @@ is_written_before_label(const char *name)
 static bool
 has_partial_copy(const Up *up)
 {
-	const char *directory = up->setup.server.directory;
 	const char *label = file_read_if_possible(up_path(up, "backup_label"));
 
 	if (label != NULL && label[0] != '\0')
-		return strstr(label, psprintf("\nLABEL: pg_quorum %s ", up->setup.name)) != NULL;
-	return clone_lock_file_exists(make_clone(up)) && has_only(directory, is_written_before_label);
+		return clone_is_own_backup_label(make_clone(up), label);
+	return clone_lock_file_exists(make_clone(up)) &&
+		up_directory_has_only(up, is_written_before_label);
 }
 
 /*
@@ -202,7 +204,7 @@ up_directory_classify(const Up *up, char **member_name)
 	if (has_own_state(up, member_name))
 		return joining ? DIRECTORY_INVITED : DIRECTORY_MEMBER;
 	if (up->self.is_witness)
-		return has_only(directory, up_witness_is_own_file) &&
+		return up_directory_has_only(up, up_witness_is_own_file) &&
 			!up_directory_has_entry(up, "pg_quorum/state") ? DIRECTORY_EMPTY : DIRECTORY_FOREIGN;
 	if (joining && !up_directory_has_entry(up, "pg_quorum/state"))
 		return DIRECTORY_COPIED;
@@ -242,7 +244,7 @@ up_directory_remove_partial_copy(const Up *up)
 	DirectoryState state = up_directory_classify(up, &name);
 
 	if (state == DIRECTORY_COPY_BEGUN && clone_kill_and_remove_interrupted_backup(make_clone(up)))
-		remove_directory_contents(up->setup.server.directory);
+		remove_directory_contents(up_path(up, "")); /* the slash follows a symbolic link */
 }
 
 /*

@@ -170,6 +170,7 @@ join_as_server(const Up *up, bool replace, bool is_running)
 	join.clone.extra = setup->extra;
 	join.quorum_port = up->self.quorum_port;
 	join.kind = up->self_index >= 0 ? "voter" : NULL;
+	join.delayed = atoi(setup_given_value(setup, "quorum.replay_delay", "0")) > 0;
 	join.replaces = replace ? setup->name : NULL;
 	join.wait_seconds = CATCH_UP_SECONDS;
 	join.network_count = setup->network_count;

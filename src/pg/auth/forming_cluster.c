@@ -54,6 +54,9 @@ pgq_cluster_is_forming(void)
  * Remove the marker file if each node that it lists is a voter of the member set.  Called in the
  * quorum worker before it publishes a view.  The removal need not be durable, because it is
  * repeated after a restart.
+ *
+ * A cluster of one is complete while it is still being created.  It keeps the file until the
+ * creation is committed, because its data may be discarded.
  */
 void
 pgq_forming_end_if_complete(const QuorumMemberSet *set)
@@ -63,7 +66,8 @@ pgq_forming_end_if_complete(const QuorumMemberSet *set)
 	char	   *rest = text;
 	char	   *line;
 
-	if (set->id.term == checked.term && set->id.version == checked.version)
+	if ((set->id.term == checked.term && set->id.version == checked.version) ||
+		access(PGQ_CREATING_MARKER_DIR, F_OK) == 0)
 		return;
 	if (pgq_file_read(PGQ_FORMING_MARKER_FILE, text, sizeof(text)) <= 0)
 	{
@@ -106,5 +110,6 @@ pgq_reject_client_while_forming(const char *user_name)
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 			 errmsg("the cluster is being created and does not accept clients yet"),
 			 errdetail("Not all declared members are voters yet."),
-			 errhint("Run \"pg_quorum up\" on every declared host.")));
+			 errhint("Run \"pg_quorum up\" on every declared host. If one will never join, remove the file \"%s\" on every member.",
+					 PGQ_FORMING_MARKER_FILE)));
 }
