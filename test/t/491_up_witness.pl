@@ -99,6 +99,9 @@ for my $options ([ '--set=shared_preload_libraries=plpgsql' ], [])
 my $new_secret = file_with(join '', 'A' .. 'Z', 0 .. 9);
 like(up(1, $new_secret), qr/^0 .*the cluster does not use the secret in.*unchanged/s, 'a changed secret file causes a warning');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster does not use the secret/m, '... also in check');
+chmod 0, "$token.file";
+like((run_it('pg_quorum', 'check', '-D', directory(1), $new_secret))[1], qr/^-- +the secret file .* is not compared/m, '... but not for a file that only root can read');
+chmod 0600, "$token.file";
 
 my @rotate = ('pg_quorum', 'rotate', '-D', directory(2), $new_secret, '--yes', '--wait=90');
 ask(leader(), $_) for q{ALTER SYSTEM SET log_statement = 'all'}, 'SELECT pg_reload_conf()';
