@@ -111,7 +111,7 @@ watch_config_key(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 	{
 		bool		connected;
 
-		if (fflush(stdout) != 0 || (changed && watched->initialized && watched->once))
+		if (ferror(stdout) || (changed && watched->initialized && watched->once))
 			return true;
 		watched->initialized = true;
 		connected = wait_for_change(conn, watched->key);
@@ -152,7 +152,7 @@ watch_leader(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 			watched->initialized = true;
 		}
 		PQclear(result);
-		if (fflush(stdout) != 0 || done)
+		if (ferror(stdout) || done)
 			return true;
 		if (leader == NULL)
 			return false;
