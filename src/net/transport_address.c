@@ -258,3 +258,14 @@ pgq_address_is_confirmed(const PgqAddress *address)
 {
 	return address->proven >= 0 && address->proven < address->resolved;
 }
+
+/*
+ * Return how many of the first addresses may be used for connections to PostgreSQL.  The fallback
+ * address counts only if the node has answered there: it may belong to a NAT gateway or a proxy,
+ * where another server listens or nothing answers.
+ */
+int
+pgq_address_trusted_count(const PgqAddress *address)
+{
+	return address->proven == address->resolved ? address->count : address->resolved;
+}

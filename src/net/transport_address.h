@@ -44,6 +44,7 @@ extern void pgq_address_learn(PgqAddress *address, const struct sockaddr_storage
 extern void pgq_address_rotate(PgqAddress *address, bool use_fallback);
 extern void pgq_address_proved(PgqAddress *address, uint64 now);
 extern bool pgq_address_is_confirmed(const PgqAddress *address);
+extern int	pgq_address_trusted_count(const PgqAddress *address);
 extern bool pgq_address_equal(const struct sockaddr_storage *a, const struct sockaddr_storage *b);
 extern socklen_t pgq_address_size(const struct sockaddr_storage *at);
 extern void pgq_address_text(const struct sockaddr_storage *at, char *text, size_t size);

@@ -298,16 +298,18 @@ int
 pgq_transport_addresses(QuorumNodeId peer, char *text, size_t size)
 {
 	PgqPeer    *found = peer != QUORUM_NO_NODE ? pgq_peer_find(peer) : NULL;
+	int			count = found != NULL ? pgq_address_trusted_count(&found->address) : 0;
 	PgqAddress *written;
 
 	text[0] = '\0';
-	if (found == NULL || found->address.count == 0)
+	if (count == 0)
 		return 0;
 	written = &found->written;
-	if (written->count != found->address.count || written->proven != found->address.proven ||
+	if (written->count != count || written->proven != found->address.proven ||
 		memcmp(written->at, found->address.at, written->count * sizeof(written->at[0])) != 0)
 	{
 		*written = found->address;
+		written->count = count;
 		write_addresses(written, found->numbers, sizeof(found->numbers));
 	}
 	if (strlcpy(text, found->numbers, size) >= size)
