@@ -30,8 +30,11 @@
 #include "segment_boundary.h"
 #include "wal_space_thresholds.h"
 
-/* The most that a switch may skip.  Replicating much more would cost as much as the copy. */
-#define SWITCH_MAX_BYTES	(wal_segment_size / 16)
+/*
+ * The most that a switch may skip.  Replicating much more would cost as much as the copy.
+ * The fixed limit is for large segments: the quorum worker cannot renew its lease while it writes.
+ */
+#define SWITCH_MAX_BYTES	Min(wal_segment_size / 16, 4 * 1024 * 1024)
 
 /* The padding leaves this much space, plus what the clients write in the usual time of a drain. */
 #define RESERVE_MIN_BYTES	(64 * 1024)
