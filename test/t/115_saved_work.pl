@@ -119,4 +119,19 @@ $cluster->wait_for_replay($standby);
 is(is_replay_batched('remote_apply', 2), 'f', 'commits that wait for replay are replayed immediately');
 is(is_replay_batched('on', 60), 't', 'other rapid commits are replayed in batches');
 
+# ---- quorum.optimize_recovery = off ----
+
+$standby->safe_psql('postgres', 'ALTER SYSTEM SET quorum.optimize_recovery = off');
+$standby->reload;
+wait_for_sql($cluster, $standby, 'the setting', q{NOT current_setting('quorum.optimize_recovery')::bool});
+commit_row($cluster, $leader);
+$cluster->wait_for_replay($standby);
+is(is_replay_batched('on', 2), 'f', '... unless quorum.optimize_recovery is off');
+$trace = switch_over(q{SET quorum.pgbouncer = ''; });
+SKIP:
+{
+	skip 'strace is missing or cannot attach', 1 if !defined $trace;
+	unlike($trace, qr/^sync_file_range\(\d+<[^>]*xlogtemp/m, '... which also leaves the segment of a promotion to PostgreSQL');
+}
+
 done_testing();

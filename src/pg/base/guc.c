@@ -46,6 +46,7 @@ int			pgq_priority = 100;
 int			pgq_take_back_after = 60;
 static bool automatic_failover = true;
 bool		pgq_death_proof = true;
+bool		pgq_optimize_recovery = true;
 bool		pgq_allow_local_commit = false;
 bool		pgq_strict = false;
 bool		pgq_auto_rewind = true;
@@ -123,6 +124,9 @@ static const Setting settings[] = {
 	{"quorum.death_proof", "Treats the leader as dead when both of its ports refuse connections.",
 		"Turn it off if a firewall rejects connections on behalf of running hosts.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_death_proof, 0, 0},
+	{"quorum.optimize_recovery", "Replays rapid commits in batches, and shortens promotions.",
+		"Affects only performance.",
+	PGC_SIGHUP, 0, NULL, NULL, &pgq_optimize_recovery, 0, 0},
 	{"quorum.allow_local_commit", "Honours synchronous_commit = local and off.",
 		"When off, no commit is acknowledged before a quorum of the voters holds it.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_local_commit, 0, 0},

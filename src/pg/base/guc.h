@@ -19,6 +19,7 @@ extern int	pgq_promotion_limit;	/* quorum.promotion_limit, ms */
 extern int	pgq_priority;		/* quorum.priority */
 extern int	pgq_take_back_after;	/* quorum.take_back_after, s */
 extern bool pgq_death_proof;	/* quorum.death_proof: refused ports prove death */
+extern bool pgq_optimize_recovery;	/* quorum.optimize_recovery */
 extern bool pgq_allow_local_commit; /* quorum.allow_local_commit */
 extern bool pgq_strict;			/* quorum.strict */
 extern bool pgq_auto_rewind;	/* quorum.auto_rewind */

@@ -27,6 +27,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
+#include "base/guc.h"
 #include "base/log_event_watch.h"
 #include "boot.h"
 #include "feature_hooks.h"
@@ -296,11 +297,14 @@ guard_check(TimeLineID tli)
 	{
 		pgq_short_timeline_ensure_segments();
 		pgq_archive_rebuild_status_files();
-		pgq_recycled_segments_move_to_timeline(tli);
-		pgq_segment_boundary_allocate_first_segment(tli);
 		pgq_redo_kill_lock_hoarders_at_promotion();
 		pgq_features_before_promote();
-		pgq_segment_writeback_start();
+		if (pgq_optimize_recovery)
+		{
+			pgq_recycled_segments_move_to_timeline(tli);
+			pgq_segment_boundary_allocate_first_segment(tli);
+			pgq_segment_writeback_start();
+		}
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;
 	}

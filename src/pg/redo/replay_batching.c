@@ -17,6 +17,7 @@
 #include "replication/walreceiver.h"
 #include "utils/wait_event.h"
 
+#include "base/guc.h"
 #include "base/shmem.h"
 #include "replay_batching.h"
 
@@ -73,6 +74,8 @@ pgq_replay_batching_after_xact_redo(XLogReaderState *record)
 	static uint64 caught_up_at = 0;
 	uint64		now;
 
+	if (!pgq_optimize_recovery)
+		return;
 	if (waits_for_apply(record))
 		pgq_replay_batching_suspend();
 	if (record->EndRecPtr != GetWalRcvFlushRecPtr(NULL, NULL))
