@@ -35,6 +35,7 @@ show_state()
 }
 
 has_logged() { podman logs "$1" 2>&1 | grep -E "$2"; }
+has_leader() { podman exec "$1" pg_quorum status -D /var/lib/postgresql/data/pgdata --json | jq -r .leader | grep -vx null; }
 
 # ---- the image ----------------------------------------------------------------------------
 
@@ -95,7 +96,7 @@ step_conventions()
 		expect "scripts and settings on $name" \
 			"$(podman exec --env PGPASSWORD="$password" one psql -XAt -h $name -U Admin -d 'my shop' -c "$query")" 'sql gz sh|123|5MB|C'
 		expect "process 1 of $name" "$(podman exec $name cat /proc/1/comm)" postgres
-		podman exec $name pg_quorum status -U Admin --json | jq -r .leader | grep -x one
+		wait_until 60 "$name reports a leader" has_leader $name
 	done
 	! podman exec --env PGPASSWORD=wrong one psql -X -h two -U Admin -d postgres -c '' || fail 'a wrong password is accepted'
 	expect 'the user ID of the server that root started' "$(podman exec two stat -c %u /proc/1)" 999

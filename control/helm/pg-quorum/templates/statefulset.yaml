@@ -78,7 +78,7 @@ spec:
             - {name: POSTGRES_PASSWORD_FILE, value: /etc/pg_quorum/superuser-password}
             - {name: POSTGRES_DB, value: {{ .Values.bootstrap.database | quote }}}
             - {name: POSTGRES_INITDB_ARGS, value: {{ .Values.bootstrap.initdbArgs | quote }}}
-            # The role for "kubectl exec", whatever the user ID is.
+            # The role for psql in "kubectl exec", whatever the user ID is.
             - {name: PGUSER, value: postgres}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
