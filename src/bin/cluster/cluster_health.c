@@ -53,8 +53,12 @@ is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 	if (survey->leader == NULL || member == survey->leader || member->streaming ||
 		!member->reachable || member->port_closed || strcmp(member->kind, "witness") == 0)
 		return false;
-	return strcmp(member->kind, "voter") == 0 ? is_true(member_get_members_view_column(member, "electable")) :
-		is_streaming_state_known(survey, member);
+	if (strcmp(member->kind, "voter") != 0)
+		return is_streaming_state_known(survey, member);
+
+	/* A standby does not know whether another voter streams. */
+	return (member->endpoint != NULL || member->reporter == survey->leader->endpoint) &&
+		is_true(member_get_members_view_column(member, "electable"));
 }
 
 /*
