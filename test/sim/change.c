@@ -362,6 +362,7 @@ order(Sim *sim, const SimNode *leader)
 	if (node == leader || !node->worker || sim_frozen(sim, node) || sim->now < node->busy_until)
 		return;
 	sim_trace(sim, node, "is told that n%u shall lead", successor->id);
+	sim->oracle.ordered[successor->index] = true;
 	memset(admin, 0, sizeof(*admin));
 	sim->event.type = QUORUM_EVENT_ADMIN;
 	admin->type = QUORUM_ADMIN_ORDER;

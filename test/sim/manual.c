@@ -111,6 +111,13 @@ sim_manual_on_note(Sim *sim, const SimNode *node, const QuorumNote *note)
 {
 	if (note->type == QUORUM_NOTE_LEADER_FOUND)
 		sim->oracle.may_stand[node->index] = sim->oracle.named_in[node->index] >= note->term;
+
+	/* A leader that hangs cannot hand over.  It resigns in favor of the operator's target (T9). */
+	if (note->type == QUORUM_NOTE_RESIGNED && note->why == QUORUM_RESIGN_ORDERED)
+	{
+		for (int i = 0; i < sim->options.nodes; i++)
+			sim->oracle.may_stand[i] |= sim->oracle.ordered[i];
+	}
 	if (note->type != QUORUM_NOTE_HAND_OVER)
 		return;
 	if (node->config.manual_failover && note->why != QUORUM_HANDOVER_REQUESTED &&

@@ -202,6 +202,10 @@ sim_check_zones(Sim *sim, const SimNode *leader)
 	if (sim->oracle.elected_at > sim->spare_since ||
 		sim->now - sim->oracle.acked_at > sim->options.lease)
 		sim->spare_since = sim->now;
+
+	/* A leader that believes that its WAL does not arrive resigns, but not in manual mode. */
+	if (leader->unheld && leader->config.manual_failover)
+		sim->spare_since = sim->now;
 	if (out == 0 || able <= sim_set_need(set) || !leader->core.hard.members.survives_zone ||
 		leader->core.change.step != QUORUM_CHANGE_NONE || (well >> leader->index & 1) == 0)
 		sim->spare_since = sim->now;
