@@ -14,12 +14,14 @@ use Getopt::Long ();
 use QuorumNodes;
 
 my ($few, $many) = (20, 320);    # transactions
-my @statements = ([ 'INSERT and commit' => 'INSERT INTO inserted VALUES (1)' ], [ 'SELECT by key' => 'SELECT j FROM selected WHERE i = 5' ]);
+my @statements = ([ 'INSERT and commit' => 'INSERT INTO inserted VALUES (1)' ], [ 'SELECT by key' => 'SELECT j FROM selected WHERE i = 5' ],
+	[ 'nextval()' => q{SELECT nextval('counter')} ]);
 my $schema = <<'SQL';
 CREATE TABLE inserted (i int);
 CREATE TABLE selected (i int PRIMARY KEY, j int);
 INSERT INTO selected SELECT generate_series(1, 1000), 1;
 ANALYZE selected;
+CREATE SEQUENCE counter;
 CREATE ROLE app LOGIN IN ROLE pg_read_all_data, pg_write_all_data
 SQL
 

@@ -75,7 +75,7 @@ is_creating_marker(const char *name)
 
 /*
  * Return true if the data beside the marker comes from our initdb, and no client can have written
- * to it.  A server leaves postmaster.opts behind, and only the forming marker keeps its clients out.
+ * to it.  A server leaves postmaster.opts behind, and only the forming marker keeps clients out.
  */
 static bool
 is_unused_creation(const Up *up)
