@@ -44,7 +44,7 @@ is(streams() . ' ' . reads_any_file(), 'false false t', 'streams are in clear te
 
 $witness->stop;
 wait_until('the witness is missed', sub { ask(1, q{SELECT reachable FROM quorum.members WHERE name = 'w'}) eq 'f' });
-like((encrypt())[2], qr/node "w" is unreachable/, 'encrypt refuses while a node is down');
+like((encrypt())[2], qr/member "w" is unreachable/, 'encrypt refuses while a node is down');
 is(ask(1, 'SELECT quorum.encrypt()'), undef, '... and so does the SQL function');
 $witness->start;
 healthy();
