@@ -23,9 +23,9 @@ my ($bindir) = @ARGV;
 my ($owner, $uid, $gid) = QuorumNodes::unprivileged_user();
 my $other = getpwnam('nobody');
 my ($major) = `'$bindir/postgres' --version` =~ /(\d+)/;
-plan skip_all => 'there is no /etc/postgresql' if !-d '/etc/postgresql';
-system('mount', '-t', 'tmpfs', 'tmpfs', $_) == 0 or die "cannot mount $_\n" for '/etc/postgresql', '/run';
-File::Path::make_path('/run/systemd/system', "/etc/postgresql/$major");
+-d or plan skip_all => "there is no $_" for '/etc/postgresql', '/etc/systemd';
+system('mount', '-t', 'tmpfs', 'tmpfs', $_) == 0 or die "cannot mount $_\n" for '/etc/postgresql', '/run', '/etc/systemd';
+File::Path::make_path('/etc/systemd/system', '/run/systemd/system', "/etc/postgresql/$major");
 
 my $base = File::Temp::mkdtemp(($ENV{TMPDIR} || '/tmp') . '/pg_quorum-root-XXXX');
 my %port;
@@ -47,9 +47,15 @@ name=\${unit#postgresql\@$major-} name=\${name%.service}
 main=\$(cat '$base/'\$name.main 2>/dev/null)
 control() { runuser -u $owner -- '$bindir/pg_ctl' -D '$base/'\$name -o "-c config_file=/etc/postgresql/$major/\$name/postgresql.conf" -l '$base/'\$name.log -w "\$\@" >/dev/null; }
 is_up() { [ -n "\$main" ] && kill -0 "\$main" 2>/dev/null; }
-case "\$*" in *MainPID*) echo \${main:-0}; exit ;; esac
+case "\$*" in
+	*MainPID*) echo \${main:-0}; exit ;;
+	*=ExecStart*) echo '{ path=/usr/bin/pg_ctlcluster ; }'; exit ;;
+	*=Restart*) grep -qs ^Restart=on-failure /etc/systemd/system/\$unit.d/*.conf && echo on-failure || echo no; exit ;;
+	show* | list-unit-files*) exit ;;
+esac
 [ "\$(id -u)" = 0 ] || { echo 'Interactive authentication required.' >&2; exit 4; }
 case "\$*" in
+	daemon-reload) exit ;;
 	*restart*) ! is_up || control -m fast stop ;;
 	*start*) ! is_up || exit 0 ;;
 	*) exit 1 ;;
@@ -105,7 +111,7 @@ sub typed
 }
 
 sub of { my ($file) = @_; my @is = stat $file; return @is ? sprintf('%s %04o', scalar getpwuid($is[4]), $is[2] & 07777) : 'missing' }
-sub asked { return grep { !/MainPID/ } QuorumNodes::read_lines("$base/asked") }
+sub asked { return grep { !/^\d+ (?:show|list-unit-files|daemon-reload)\b/ } QuorumNodes::read_lines("$base/asked") }
 sub main_process { my ($name) = @_; return (QuorumNodes::read_lines("$base/$name.main"))[0] }
 
 create($_) for qw(one two);
@@ -127,11 +133,12 @@ QuorumNodes::write_file("$base/asked", '>', '');
 chown 0, 0, "$base/home/token";
 ($status, $text) = typed('pg_quorum', 'join', @{ $place[1] }, '--overwrite', '@token');
 is($status, 0, 'root joins another server with one command, and a token that only root can read') or diag($text);
-is_deeply([ grep { !/ show / } asked() ], ["0 --no-ask-password start postgresql\@$major-two.service"], '... systemd starts it, asked by root');
+is_deeply([ asked() ], ["0 --no-ask-password start postgresql\@$major-two.service"], '... systemd starts it, asked by root');
 unlike($text, qr/as root/, '... nothing is left to type');
 is(of("$base/two/pgsql_tmp.quorum/secret"), "$owner 0600", '... and its files belong to the owner of the server');
 ($status, $text) = typed('runuser', '-u', $owner, '--', "$bindir/pg_quorum", 'status', '-D', "$base/one");
 like($text, qr/2 voters/, 'both are members');
+is(of("/etc/systemd/system/postgresql\@$major-$_.service.d/10-pg_quorum.conf"), 'root 0644', "systemd restarts $_ after a crash") for qw(one two);
 
 # With this key libpq would load a library that the owner of the server has named.
 my ($key, $certificate) = map { "$base/one/server.$_" } qw(key crt);
