@@ -142,7 +142,8 @@ fi
 
 if [ -n "${DOCS:-}" ]; then
 	have_tool mkdocs || need mkdocs
-	/usr/bin/python3 -c 'import material, pymdownx' 2>/dev/null || { need mkdocs-material; need python3-pymdownx; }
+	[ -d /usr/share/mkdocs/themes/material ] || /usr/bin/python3 -c 'import material' 2>/dev/null || need mkdocs-material
+	/usr/bin/python3 -c 'import pymdownx' 2>/dev/null || need python3-pymdownx
 fi
 
 if [ -n "${PACKAGING:-}" ]; then
