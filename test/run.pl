@@ -412,7 +412,7 @@ sub sanitized
 			map({ [ "$_, sanitized", "$dir/unit/$_" ] } map { m{.*/(.*)\.c$} } some('unit tests', sort glob('test/core/test_*.c'))),
 			[ 'scenarios, sanitized', "$dir/quorum_scenario", some('scenarios', sort glob('test/scenarios/*.txt')) ]
 		], $cores);
-		commands($cores, [ 'simulator, 150 seeds, sanitized', "$dir/quorum_sim", '--seeds', 150 ],
+		commands($cores, [ 'simulator, 150 seeds, sanitized', "$dir/quorum_sim", '--seeds', 150, '--base', 1 ],
 			map { [ "decoder $_", "build/fuzz/check/fuzz_$_", '--runs', $_ eq 'tls' ? 500 : 5000 ] }
 			map { m{fuzz_(.*)\.c$} } some('fuzz targets', sort glob('test/fuzz/fuzz_*.c')));
 	}
