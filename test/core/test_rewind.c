@@ -232,6 +232,24 @@ one_waits_recovering(void)
 	test_claim(second, "... and then the other one");
 }
 
+/* Two members have diverged again before they finished recovering from a rewind. */
+static void
+both_wait_recovering(void)
+{
+	bool		second = false;
+	bool		third = false;
+
+	test_lead(&host, 1090);
+	for (int i = 0; i < 4; i++)
+	{
+		answer_from(2, host.node.hard.members.id, true, true);
+		answer_from(3, host.node.hard.members.id, true, true);
+		second = lets_go(2) || second;
+		third = third || host.node.leading.rewinding == 3;
+	}
+	test_claim(second && !third, "of two recovering members that wait, exactly one may rewind");
+}
+
 /* The first one has its permission, and waits for an operator. */
 static void
 turn_passes(void)
@@ -279,6 +297,7 @@ main(void)
 	turn_passes();
 	gate_shut_for_long();
 	one_waits_recovering();
+	both_wait_recovering();
 	set_changes();
 	both_diverged();
 	one_is_away();

@@ -403,10 +403,19 @@ sim_check_allows(Sim *sim, const SimNode *node, const QuorumMessage *message)
 {
 	uint32_t   *allowed = sim->oracle.allowed[node->index][message->to - 1];
 	bool		changes = node->core.change.step == QUORUM_CHANGE_WAIT_SET;
+	uint32_t	known;
 
 	if (message->type != QUORUM_MSG_HEARTBEAT || !message->rewind_granted)
 		return;
-	sim->oracle.known[node->index][message->to - 1] = known_to_recover(sim, node);
+
+	/*
+	 * If several recovering members wait for another rewind, one must go first.  That costs no
+	 * vote, so the others that only wait do not count against it.
+	 */
+	known = known_to_recover(sim, node);
+	if ((known >> (message->to - 1) & 1) != 0)
+		known &= ~sim->oracle.told_diverged[node->index];
+	sim->oracle.known[node->index][message->to - 1] = known;
 	allowed[0] = sim_set_of(&node->core.hard.members).votes;
 	allowed[1] = changes ? sim_set_of(&node->core.change.old).votes : allowed[0];
 }
@@ -418,7 +427,13 @@ sim_check_told(Sim *sim, const SimNode *node, const QuorumMessage *message)
 	SimTime    *told_at = sim->oracle.told_at[node->index];
 
 	if (message->type == QUORUM_MSG_HEARTBEAT_ACK || message->type == QUORUM_MSG_STATUS)
+	{
+		uint32_t   *diverged = &sim->oracle.told_diverged[node->index];
+		uint32_t	sender = UINT32_C(1) << (message->from - 1);
+
 		told_at[message->from - 1] = message->recovering ? sim->now : 0;
+		*diverged = message->diverged ? *diverged | sender : *diverged & ~sender;
+	}
 	for (int i = 0; message->type == QUORUM_MSG_HEARTBEAT && i < message->gossip_count; i++)
 	{
 		if (message->gossip[i].recovering)
