@@ -32,7 +32,7 @@ my $long = $ENV{LONG};
 my ($sim_seeds, $turns_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
-my @archive_draws = ('--draws', $long ? 20 : 5);  # makes up its seed, and prints it
+my @archive_draws = ('--draws', $long ? 20 : 5, '--seed', 1);
 my @only = @ARGV;
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
@@ -40,7 +40,6 @@ my ($passed, $failed, $skipped) = (0, 0, 0);
 my @failures;
 my %skip_reasons;                                 # reason => number of tests
 my %left_out = map { $_ => 1 } $long || @only ? () : grep { !/^#/ } QuorumNodes::read_lines('test/long');
-my @unsteady;                                     # failed beside another one
 my $workspace;
 my @clearing;                                     # processes that remove what is not needed any more
 my %took;                                         # seconds of each program on servers
@@ -145,13 +144,11 @@ sub has_room
 }
 
 # Programs that print TAP: [ name, command … ], and $jobs of them at a time.  What one says beside is
-# shown when something failed, and then $show_logs is called with its name.  Who has failed then beside
-# another one is run once more alone, since its moments may have been taken: that run counts.
+# shown when something failed, and then $show_logs is called with its name.
 sub tap
 {
 	my ($programs, $jobs, $show_logs) = @_;
 	my @waiting = @$programs;
-	my @again;
 	my $running = TAP::Parser::Multiplexer->new;
 
 	while (@waiting || $running->parsers)
@@ -159,24 +156,15 @@ sub tap
 		while (@waiting && ($running->parsers < $jobs || ($show_logs && $jobs > 1 && $running->parsers < $jobs_most && has_room())))
 		{
 			my ($name, @command) = @{ shift @waiting };
-			my $suite = { name => $name, begin => time(), ok => 0, bad => 0, skip => 0, said => [], shown => [],
-				counts => $jobs == 1 || !$show_logs };
+			my $suite = { name => $name, begin => time(), ok => 0, bad => 0, skip => 0, said => [], shown => [] };
 			$running->add(TAP::Parser->new({ exec => \@command, merge => 1 }), $suite);
 		}
 		my ($parser, $suite, $result) = $running->next;
 		if ($result) { tap_line($suite, $result) }
 		elsif (!tap_end($suite, $parser)) { clear_away($suite->{name}) if $show_logs }
-		elsif ($show_logs)
-		{
-			$show_logs->($suite->{name});
-			push @again, grep { $_->[0] eq $suite->{name} } @$programs if !$suite->{counts};
-		}
+		elsif ($show_logs) { $show_logs->($suite->{name}) }
 	}
-	return if !@again;
-	push @unsteady, map { $_->[0] } @again;
-	heading('once more, one at a time');
-	keep_first($_->[0]) for @again;
-	return tap(\@again, 1, $show_logs);
+	return;
 }
 
 sub tap_line
@@ -201,7 +189,7 @@ sub tap_end
 	my $reason = $parser->skip_all;
 	my @why = $parser->parse_errors;
 
-	$took{$1} //= int(time() - $suite->{begin} + 0.5) if $name =~ m{^test/t/(.*)\.pl$};
+	$took{$1} = int(time() - $suite->{begin} + 0.5) if $name =~ m{^test/t/(.*)\.pl$};
 	push @{ $suite->{shown} }, "skipped: $reason" if $reason;
 	push @why, 'exit status ' . $parser->exit if $parser->exit && !$bad;
 	push @why, 'said nothing' if !@said;
@@ -212,7 +200,6 @@ sub tap_end
 	printf "%s - %s: %d passed%s%s (%.0f s%s)\n", $bad ? 'not ok' : 'ok', $name, $ok, $bad ? ", $bad failed" : '',
 	  $skip || $reason ? ', ' . ($skip || 'all') . ' skipped' : '', time() - $suite->{begin}, $suite->{cpu} ? ", $suite->{cpu} s of a core" : '';
 	$cpu += $suite->{cpu} // 0;
-	return $bad if $bad && !$suite->{counts};
 	$skip_reasons{$_}++ for map { /^skipped: (.*)/ } @{ $suite->{shown} };
 	return count($name, $ok, $bad, $reason ? 1 : $skip);
 }
@@ -300,12 +287,9 @@ sub computing
 	return;
 }
 
-# Hosts of their own need root, which the programs on servers give up.  What fails beside them runs once more
-# when they have ended, and that run counts.
+# Hosts of their own need root, which the programs on servers give up.
 sub hosts
 {
-	my ($wait_for_quiet) = @_;
-
 	heading('hosts of their own, under faults');
 	if (defined(my $why = QuorumNet::missing()))
 	{
@@ -314,18 +298,11 @@ sub hosts
 		return;
 	}
 	my @bindir = ('--bindir', pg_config('bindir'), '--writer', 'build/drill/writer');
-	my @commands = (
+	commands(1,
 		[ "torture @torture", $^X, 'test/fault/torture.pl', @bindir, '--client', 'build/fault/client',
 			'--relay', 'build/fault/relay', '--shim', 'build/fault/shim.so', @torture ],
 		[ "archive draws @archive_draws", $^X, 'test/fault/archive_draws.pl', @bindir, @archive_draws ],
 		[ 'init and join typed by root', qw(unshare --mount --propagation private), $^X, 'test/fault/typed_by_root.pl', pg_config('bindir') ]);
-	my @again = grep { !commands(1, $_) } @commands;
-
-	return if !@again;
-	$failed -= @again;
-	@failures = ();
-	$wait_for_quiet->();
-	commands(1, @again);
 	return;
 }
 
@@ -337,23 +314,22 @@ sub beside_begin
 
 	unlink $said->filename;                           # later nobody here may
 	pipe(my $told, my $counts) or die "pipe: $!\n";
-	pipe(my $quiet, my $busy) or die "pipe: $!\n";
 	pipe(my $ended, my $alive) or die "pipe: $!\n";
 	defined(my $pid = fork()) or die "fork: $!\n";
 	if ($pid == 0)
 	{
-		close $_ for $busy, $alive, $told;
+		close $_ for $alive, $told;
 		($passed, $failed, $skipped, @failures) = (0, 0, 0);
 		$SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
 		setpgrp(0, 0);
 		end_group_with($ended);
 		open(STDOUT, '>&', $said);
-		$work->(sub { sysread($quiet, my $nothing, 1) });    # returns when the programs have ended
+		$work->();
 		syswrite($counts, join("\n", $passed, $failed, $skipped, @failures));
 		POSIX::_exit(0);
 	}
 	close $counts;
-	push @beside, { pid => $pid, said => $said, busy => $busy, alive => $alive, counts => $told };
+	push @beside, { pid => $pid, said => $said, alive => $alive, counts => $told };
 	return;
 }
 
@@ -361,7 +337,6 @@ sub beside_end
 {
 	while (my $one = shift @beside)
 	{
-		syswrite($one->{busy}, 'x');
 		waitpid($one->{pid}, 0);
 		my $status = $?;
 		seek($one->{said}, 0, 0);                     # of root, and this process is not root any more
@@ -520,15 +495,6 @@ sub clear_away
 	POSIX::_exit(127);
 }
 
-# What a program has left, before it runs once more.
-sub keep_first
-{
-	my ($name) = $_[0] =~ m{([^/]+)\.pl$};
-
-	rename "$workspace/$name", "$workspace/$name.first" or die "$workspace/$name: $!\n";
-	return mkdir "$workspace/$name";
-}
-
 # On a server of ours: one that pg_regress makes runs without fsync, which no member may.
 sub sql_tests
 {
@@ -599,7 +565,6 @@ QuorumNodes::close_workspace(!@failures);
 print "\nwhat the servers of the failed tests left is in $workspace\n" if @failures && $workspace;
 report_skipped();
 printf "\n%.0f s%s\n", time() - $started, $cpu ? sprintf(', programs on servers %.0f s of a core', $cpu) : '';
-print map { "failed beside another one: $_\n" } @unsteady;
 print map { "failed: $_\n" } @failures;
 print "$passed passed, $failed failed\n";
 exit($failed > 0);
