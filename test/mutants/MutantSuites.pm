@@ -20,7 +20,7 @@ my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, turns => 400, m
 # Waits of the tests on real servers: short, for most mutants die of one that is in vain.
 my $patience = 60;
 
-# objects: the objects of the unchanged tree; pg: what pg_config says, undef = no servers.
+# objects: the objects of the unchanged tree; shared: a directory for all workers; pg: what pg_config says, undef = no servers.
 sub new
 {
 	my ($class, %place) = @_;
@@ -240,10 +240,11 @@ sub server_command
 	my ($self, @program) = @_;
 	my $pg_test = $self->{pgxs} =~ s{/makefiles/pgxs\.mk$}{/test}r;
 	my $dir = "$self->{dir}/tap";
-	make_path($dir);
+	make_path($dir, "$self->{shared}/initdb");
 	my %env = (HOME => $dir, LC_ALL => 'C', PATH => "$self->{bindir}:$ENV{PATH}", PERL5LIB => "$pg_test/perl:$self->{tree}/test/perl",
 		PG_REGRESS => "$pg_test/regress/pg_regress", PG_TEST_TIMEOUT_DEFAULT => $patience, PGPORT => 65432, PG_CONFIG => $self->{pg_config},
 		QUORUM_NEXT_LIBRARY => "$self->{tree}/build/next/pg_quorum.so", TMPDIR => "$self->{dir}/tmp",
+		QUORUM_INITDB => "$self->{shared}/initdb", PG_TEST_PORT_DIR => "$self->{shared}/ports",
 		TESTDIR => $dir, TESTDATADIR => "$dir/data", TESTLOGDIR => "$dir/log");
 	return ('env', '-i', map({ "$_=$env{$_}" } sort keys %env), 'perl', @program);
 }

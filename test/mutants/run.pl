@@ -124,7 +124,7 @@ $SIG{$_} = sub { print "\ninterrupted\n"; kill 'TERM', @children; exit 130 } for
 mkdir "$workspace/tree";
 rename "$workspace/$_", "$workspace/tree/$_" for map { s{.*/}{}r } @parts;
 
-my %place = (tree => "$workspace/tree", objects => "$workspace/objects", logs => $logs, make => $ENV{MAKE} || 'make',
+my %place = (tree => "$workspace/tree", objects => "$workspace/objects", shared => $workspace, logs => $logs, make => $ENV{MAKE} || 'make',
 	pg => $slow ? \%pg : undef, root => $root, lock => "$workspace/torture.lock");
 MutantSuites->new(%place, dir => $workspace)->build_shared(@kills);
 

@@ -149,12 +149,24 @@ sub _initdb
 		if (!-e $made)
 		{
 			$run->(@_);
+			_drop_comments($node->data_dir . '/postgresql.conf');
 			$run->('cp', '-a', $node->data_dir, "$made.new");
 			return rename("$made.new", $made) || croak "$made: $!";
 		}
 		return $run->('cp', '-a', $made, $node->data_dir);
 	};
 	return $node->init(%options);
+}
+
+# Servers and commands parse this file very often, and nearly all of it is comments.
+sub _drop_comments
+{
+	my ($file) = @_;
+	my $settings = PostgreSQL::Test::Utils::slurp_file($file) =~ s/^[ \t]*(?:#.*)?\n//gmr;
+
+	truncate($file, 0) or croak "$file: $!";
+	PostgreSQL::Test::Utils::append_to_file($file, $settings);
+	return;
 }
 
 # A copy of the leader's data directory, as a standby that belongs to nobody yet.
