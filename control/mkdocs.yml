@@ -14,6 +14,7 @@ theme:
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
+extra_css: [site.css]
 markdown_extensions:
   - sane_lists
   - pymdownx.superfences

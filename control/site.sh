@@ -13,6 +13,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 cp -R docs "$work/docs"
+cp control/site.css "$work/docs"
 cp LICENSE "$work/docs/LICENSE.txt"
 sed -e 's,](docs/,](,g' -e 's,](LICENSE),](LICENSE.txt),' README.md >"$work/docs/index.md"
 sed -i 's,](\.\./README\.md,](index.md,g' "$work"/docs/*.md
@@ -32,4 +33,5 @@ sed -i 's,](\.\./\.\./README\.md,](../index.md,g' "$work"/docs/internals/*.md
 mkdocs build --strict --config-file "$work/mkdocs.yml" --site-dir "$site" >"$work/log" 2>&1 || { cat "$work/log"; exit 1; }
 # mkdocs 1.4 only mentions a page that the navigation lacks.
 ! sed -n '/not included in the "nav"/,/^[A-Z]/p' "$work/log" | grep . || exit 1
-echo "the manual is in $site/index.html"
+echo "The manual is in $site/index.html.  Its search needs a web server, for example:"
+echo "  python3 -m http.server --bind 127.0.0.1 --directory $site"
