@@ -108,7 +108,7 @@ wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 
 kill_node(3);
 succeeds('rm', '-r', key_file(3, ''));
 start(3);
-like(wait_until('the reason', sub { ask(3, 'SELECT reason FROM quorum.status') }), qr/secret/, 'a stopped member starts without the directory, and reports the missing secret');
+ok(wait_until('the reason', sub { (ask(3, 'SELECT reason FROM quorum.status') // '') =~ /secret/ }), 'a stopped member starts without the directory, and reports the missing secret');
 kill_node(3);
 write_file(key_file(3, $_), $saved{$_}) for keys %saved;
 start(3);
@@ -122,7 +122,8 @@ my ($own, $third) = grep { $_ != $old } 1 .. 3;
 certify(directory($own), 'db.example.com');
 reload($own);
 wait_until('no member verifies', sub { !grep { -e key_file($_, 'root.crt') } 1 .. 3 });
-like(log_of($third), qr/WARNING:  quorum: the certificates of other members are no longer verified/, "one member's own certificate turns verification off on all");
+ok(wait_until('the warning', sub { log_of($third) =~ /WARNING:  quorum: the certificates of other members are no longer verified/ }),
+	"one member's own certificate turns verification off on all");
 like(warnings($third), qr/certificates of other members are not verified/, '... which check reports');
 like(warnings($own), qr/every base backup contains the private key "server.key"/, '... as well as the key in the data directory');
 succeeds('pg_quorum', 'switchover', "--to=n$own", '-D', directory($old));

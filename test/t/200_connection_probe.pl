@@ -57,6 +57,7 @@ wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
 
 my $grant = 'EXECUTE ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean)';
 ask(1, "REVOKE $grant FROM quorum_replicator");
+wait_until('a standby has replayed that', sub { return ways(1) !~ /^ok/ });
 like(ways(1), qr/^warning: if n\d led, this member could not rewind against it: n\d: the role lacks the grants for pg_rewind$/m, 'a grant is missing');
 ask(1, "GRANT $grant TO quorum_replicator");
 wait_until('the grant', sub { return ways(1) =~ /^ok/ });
@@ -173,7 +174,8 @@ write_password($new);
 ask($new, "ALTER ROLE quorum_replicator PASSWORD 'changed'");
 wait_until('the role on the old leader', sub { return ways($old) !~ /^ok/ });
 like(ways($old), qr/^error: if n\d led, this member could not follow it: n\d: FATAL: +password authentication failed for user "quorum_replicator"$/m, 'a forgotten password is found before the failover');
-like(log_of($old), qr/quorum: this node could not follow another leader: n\d: FATAL: +password authentication failed/, '... and logged');
+ok(wait_until('the log', sub { return log_of($old) =~ /quorum: this node could not follow another leader: n\d: FATAL: +password authentication failed/ }),
+	'... and logged');
 kill_node($new);
 my @left = grep { $_ != $new } 1 .. 3;
 my $next = wait_until('a leader that does not serve', sub {
@@ -192,7 +194,7 @@ like(log_of($next), qr/FATAL: +password authentication failed for user "quorum_r
 write_password($_) for 1 .. 3;
 is(leader(), $next, 'with the new password in the files the cluster serves');
 streams($other);
-is(ask($other, $reason) // '', '', 'nothing is wrong any more');
+ok(wait_until('no reason', sub { return (ask($other, $reason) // 'no answer') eq '' }), 'nothing is wrong any more');
 
 # ---- a switchover after which this member could follow nobody ----------------------------------------
 
