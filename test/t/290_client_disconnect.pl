@@ -45,8 +45,9 @@ sub connects
 sub comes_back
 {
 	my ($node) = @_;
-	my $tries = q{until psql -XAtqd "$0" -v VERBOSITY=sqlstate -c "SELECT CASE WHEN clock_timestamp() - pg_postmaster_start_time() > '0.9 s' THEN 'late' ELSE 'early' END
-		|| ' with ' || (SELECT count(*) FROM t) || ' rows' WHERE pg_is_in_recovery()" -c 'INSERT INTO t VALUES (5)' 2>&1 | tee /dev/stderr | grep -q rows; do :; done};
+	my $tries = q{until psql -XAtqd "$0" -v VERBOSITY=sqlstate -c "SELECT CASE WHEN backend_start - pg_postmaster_start_time() > '1 s' THEN 'late'
+		WHEN clock_timestamp() - pg_postmaster_start_time() > '0.9 s' THEN 'between' ELSE 'early' END
+		|| ' with ' || (SELECT count(*) FROM t) || ' rows' FROM pg_stat_get_activity(pg_backend_pid()) WHERE pg_is_in_recovery()" -c 'INSERT INTO t VALUES (5)' 2>&1 | tee /dev/stderr | grep -q rows; do :; done};
 	my %comes = (err => '');
 
 	$comes{run} = IPC::Run::start([ 'timeout', 60, 'sh', '-c', $tries, 'host=127.0.0.1 dbname=postgres port=' . $node->port ], '<', \undef, '2>', \$comes{err});
@@ -81,9 +82,12 @@ $connects->{run}->finish;
 unlike($connects->{err}, qr/^psql: error/m, 'who connects during it gets in at the first try') or diag($connects->{err});
 
 $comes->{run}->finish;
-my ($when, $rows, $refused) = $comes->{err} =~ /(early|late) with (\d+) rows\n\w+:\s+(\w{5})$/m or diag($comes->{err});
+my ($when, $rows, $refused) = $comes->{err} =~ /(early|between|late) with (\d+) rows\n\w+:\s+(\w{5})$/m or diag($comes->{err});
 cmp_ok($rows, '>', 0, 'a former leader serves readers as soon as it follows');
-is($refused, $when eq 'early' ? '57P01' : '25006', '... and a client that a load balancer sends there to write connects again');
+
+# The server decides at the login, so a session that began at the end of its first second may get either error.
+my %expected = (early => qr/^57P01$/, between => qr/^(?:57P01|25006)$/, late => qr/^25006$/);
+like($refused, $expected{$when}, '... and a client that a load balancer sends there to write connects again');
 
 # One whose commit was under way learns nothing of its outcome: its connection is cut without an error.
 my $writer_saw = errors($writer);
