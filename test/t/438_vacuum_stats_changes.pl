@@ -16,10 +16,24 @@ sub standby_counts
 	return ok($cluster->wait_until($what, sub { ($cluster->ask($standby, $query) // '') eq $rows }, 120), $what);
 }
 
+# The sizes of the records with counters, from that position on.
+sub record_sizes
+{
+	my ($start) = @_;
+	my ($dump) = run_command([
+		'pg_waldump', '--path', $leader->data_dir . '/pg_wal', '--rmgr=XLOG', '--start', $start,
+		'--timeline', $leader->safe_psql('postgres', 'SELECT timeline_id FROM pg_control_checkpoint()') ]);
+	return $dump =~ m{/\s*(\d+), tx: .*NOOP}g;
+}
+
 $leader->safe_psql('postgres',
 	q{DO $$BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE t%s AS SELECT 1 AS i', i); END LOOP; END$$; SELECT pg_stat_force_next_flush()});
 $leader->safe_psql('postgres', 'CHECKPOINT');
 standby_counts('^t', 1000, 'the record after a checkpoint has all tables');
+
+# The counters may have come with the record for an earlier checkpoint.
+my $redo = $leader->safe_psql('postgres', 'SELECT redo_lsn FROM pg_control_checkpoint()');
+$cluster->wait_until('the record for this checkpoint', sub { grep { $_ > 2000 } record_sizes($redo) });
 
 my $start = $leader->lsn('insert');
 $leader->safe_psql('postgres', 'INSERT INTO t500 VALUES (2), (3); CREATE TABLE added AS SELECT generate_series(1, 7)');
@@ -29,10 +43,7 @@ $leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'filler', 
 standby_counts('^added$', 7, 'the periodic record has a new table');
 standby_counts('^t', 1002, 'it has the changed table, and the standby keeps the counters of the others');
 
-my ($dump) = run_command([
-	'pg_waldump', '--path', $leader->data_dir . '/pg_wal', '--rmgr=XLOG', '--start', $start,
-	'--timeline', $leader->safe_psql('postgres', 'SELECT timeline_id FROM pg_control_checkpoint()') ]);
-my @sizes = $dump =~ m{/\s*(\d+), tx: .*NOOP}g;
+my @sizes = record_sizes($start);
 ok(@sizes && !grep({ $_ > 2000 } @sizes), 'it is too small to name 1,000 tables') or diag "sizes: @sizes";
 
 done_testing();
