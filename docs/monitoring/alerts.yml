@@ -1,6 +1,6 @@
 # Alerts for a pg_quorum cluster; docs/monitoring.md tells how to load them.
 # Every member and every witness is a target of one job, here "pg_quorum".  With several clusters
-# give each target a label "cluster", and replace "by (job)" by "by (cluster)".  runbook_url is a page of
+# give each target a label "cluster", and replace "by (job" with "by (cluster".  runbook_url is a page of
 # this manual: put the address in front of it where your copy can be read.
 groups:
   - name: pg_quorum
