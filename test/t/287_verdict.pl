@@ -122,10 +122,11 @@ wait_until_healthy();
 
 # ---- clients cannot write, and no other member would do better ---------------------------------
 
+# The order matters: the leader hands over if it is read-only and another member is not.
 sub set_read_only
 {
-	my ($value) = @_;
-	for my $number (3, 2, 1)
+	my ($value, @numbers) = @_;
+	for my $number (@numbers)
 	{
 		ask($number, "ALTER SYSTEM SET default_transaction_read_only = $value");
 		ask($number, 'SELECT pg_reload_conf()');
@@ -133,10 +134,10 @@ sub set_read_only
 	return;
 }
 
-set_read_only('on');
+set_read_only('on', 3, 2, 1);
 all_report('read-only', qr/n1: [^\n]*default_transaction_read_only/, 1 .. 3);
 like((on(3, 'check'))[1], qr/^FAIL n1: .*default_transaction_read_only/m, '... check names it');
-set_read_only('off');
+set_read_only('off', 1, 2, 3);
 wait_until_healthy();
 
 # ---- a standby that cannot stream --------------------------------------------------------------

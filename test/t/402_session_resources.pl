@@ -221,7 +221,7 @@ for my $node ($standby, $other, $leader)
 	set_file($node, 'free_tablespace', 0);
 	ok(comes(sub { ask($node, 'SELECT reason FROM quorum.status') =~ /a tablespace is nearly full/ }), "the status of $node->{quorum_name} reports a full tablespace");
 }
-like($cluster->log_since($leader), qr/WARNING:  quorum: less than \d+ MB are free for the tablespace in "pg_tblspc/, 'so does the server log');
+ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: less than \d+ MB are free for the tablespace in "pg_tblspc/), 'so does the server log');
 like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE severity = 'error'}), qr/tablespace "archive" is nearly full/, 'the check names it');
 ok(!$cluster->seen_within(3, sub { term() != $term }), 'the leader stays while it is full on all members');
 

@@ -185,6 +185,7 @@ ok(grep({ $_ eq $once } @names[ $small[-1] + 1 .. $#names ]), '... and last what
 is($second->safe_psql('postgres', $counters), '900 200 300 100 1 t', 'after a planned change the new leader knows all that the old one did');
 is($second->safe_psql('postgres', $gone), 'f', '... and has no entry for a table that is gone');
 cmp_ok($second->safe_psql('postgres', $scans), '>=', $uses, '... and that the index is in use');
+$cluster->wait_for_replay($first);
 is($cluster->ask($first, $counters), '900 200 300 100 1 t', 'so does the old one');
 
 # Of the 20 pieces for which there is memory most are there.

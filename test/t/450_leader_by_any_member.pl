@@ -359,6 +359,7 @@ set_tls('off', $near, $leader);
 # ---- cancel requests ------------------------------------------------------------------------------------
 
 # One or two of them, while a statement runs and right behind it: what comes next is not cancelled.
+srand($ENV{SEED} // 1);
 my $session = wire($near);
 my ($rounds, $cancelled, $ended, $wrong) = ($ENV{CANCELS} // 50, 0, 0, 0);
 for my $round (1 .. 10 * $rounds)
