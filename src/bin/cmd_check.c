@@ -88,7 +88,7 @@ check_members(const Survey *survey, CheckCounts *report)
 			FAIL(report, "%s is unreachable: %s - start it%s", m->name, reason,
 				 survey->leader != NULL ? ", or remove it" : "");
 		else if (m->cut_off)
-			FAIL(report, "%s is unreachable for the leader: %s - check the network and its quorum port",
+			FAIL(report, "the leader cannot reach %s: %s - check the network and the member's quorum port",
 				 m->name, reason);
 		else if (m == survey->leader && m->problem != NULL)
 			FAIL(report, "%s", m->problem);
@@ -96,7 +96,7 @@ check_members(const Survey *survey, CheckCounts *report)
 			NOT_TESTED("%s is a delayed standby and has not replayed the current replication "
 					   "password yet - use another role with -U", m->name);
 		else if (m->endpoint == NULL && strcmp(m->kind, "witness") != 0)
-			WARN(report, "%s could not be queried from here: %s - its settings are not tested",
+			WARN(report, "%s could not be queried from this host: %s - its settings were not checked",
 				 m->name, reason);
 		else if (strcmp(m->state, "replays late") == 0)
 			OK("%s %s", m->name, reason);
@@ -111,7 +111,7 @@ check_members(const Survey *survey, CheckCounts *report)
 		else if (m->problem != NULL)
 			FAIL(report, "%s", m->problem);
 		else if (m->endpoint != NULL && m != survey->leader)
-			OK("%s streams, %s bytes behind", m->name,
+			OK("%s is streaming, %s bytes behind", m->name,
 			   member_get_members_view_column(m, "lag_bytes") ? member_get_members_view_column(m, "lag_bytes") : "?");
 	}
 }
@@ -154,7 +154,7 @@ static void
 check_node(const Survey *survey, const Member *m, const PGresult *rows, CheckCounts *report)
 {
 	if (rows == NULL)
-		WARN(report, "%s: quorum.check() does not answer - its settings are not tested", m->name);
+		WARN(report, "%s: quorum.check() did not return a result - the member's settings were not checked", m->name);
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
 		const char *detail = result_field(rows, i, "detail");
@@ -214,7 +214,7 @@ check_same(const Survey *survey, PGresult *const *rows, const char *column, cons
 		}
 	}
 	if (first >= 0)
-		OK("%s is the same on every member that answers: %s", what, result_field(rows[first], 0, column));
+		OK("%s is the same on every reachable member: %s", what, result_field(rows[first], 0, column));
 }
 
 /* A clock was read at some moment between question and answer: that is no difference. */
@@ -350,8 +350,9 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, C
 			first = i;
 	}
 	if (closed[0] != '\0')
-		NOT_TESTED("pg_hba.conf of %s is not compared: this role may not read pg_hba_file_rules - "
-				   "connect as a superuser with -U, or run \"%s init\" on the leader again", closed,
+		NOT_TESTED("pg_hba.conf of %s was not compared: the current role may not read "
+				   "pg_hba_file_rules - connect as a superuser with -U, or run \"%s init\" on the "
+				   "leader again", closed,
 				   progname);
 	query_in_parallel(may, survey->count, rules_question, survey->spec->timeout_ms, rules, ignored);
 	for (int i = 0; i < survey->count && first >= 0 && rules[first] != NULL; i++)
@@ -398,19 +399,20 @@ check_nodes(const Survey *survey, CheckCounts *report)
 			check_node(survey, &survey->members[i], found[i], report);
 	if (interrupted())
 		return;
-	check_same(survey, rows, "version", "the release", "update every member", report);
-	check_same(survey, rows, "files", "the release of pg_quorum", "update every member", report);
+	check_same(survey, rows, "version", "the PostgreSQL version", "install the same version on every member", report);
+	check_same(survey, rows, "files", "the pg_quorum version", "install the same version on every member", report);
 	check_objects(survey, rows, report);
-	check_same(survey, rows, "lease", "quorum.lease_duration", "set the same value everywhere",
+	check_same(survey, rows, "lease", "quorum.lease_duration", "set the same value on every member",
 			   report);
-	check_same(survey, rows, "collation_version", "the version of the collation",
+	check_same(survey, rows, "collation_version", "the collation version",
 			   "indexes may return wrong results after a failover; use the same operating system version", report);
 	/* A late member has as much as its old WAL asks for. */
 	for (int i = 0; i < survey->count; i++)
 		present[i] = member_is_delayed(&survey->members[i]) ? NULL : rows[i];
 	for (size_t i = 0; i < lengthof(recovery_settings); i++)
 		check_same(survey, present, recovery_settings[i], recovery_settings[i],
-				   "a standby must restart if the leader has a higher value", report);
+				   "set the same value on every member; a standby with a lower value than the "
+				   "leader must be restarted", report);
 	check_rules(survey, conns, rows, report);
 	compare_member_config(survey, conns, report);
 	check_clocks(survey, clocks, spans, report);
@@ -433,7 +435,8 @@ check_secret_file(const char *directory, const char *path, CheckCounts *report)
 		return;
 	if (access(path, R_OK) != 0 && errno == EACCES)
 	{
-		NOT_TESTED("the secret file %s is not compared - run this as root, with -D", path);
+		NOT_TESTED("the secret file %s was not compared with the cluster secret - run the command "
+				   "as root, with -D", path);
 		return;
 	}
 	secret = declared_secret_read(path);
@@ -460,7 +463,8 @@ check_local_member(const CommonOptions *common, const char *secret_file, CheckCo
 	if (directory != NULL && access(directory, R_OK) == 0)
 		check_secret_file(directory, secret_file, report);
 	else if (secret_file != NULL)
-		NOT_TESTED("the secret file is not compared - use -D, as the owner of that directory");
+		NOT_TESTED("the secret file was not compared with the cluster secret - use -D, and run the "
+				   "command as the owner of the data directory");
 }
 
 /* Would a stream be let in?  From this host and as this role only, which is said. */
@@ -488,7 +492,7 @@ check_streams_from_here(const Survey *survey)
 		if (e->error == NULL)
 			OK("%s accepts replication connections from this host as role %s", endpoint_name(e), PQuser(e->conn));
 		else
-			NOT_TESTED("could not test from here whether %s accepts replication connections: %s",
+			NOT_TESTED("could not test from this host whether %s accepts replication connections: %s",
 					   endpoint_name(e), e->error);
 	}
 	for (size_t i = 0; i < lengthof(ways); i++)

@@ -52,7 +52,7 @@ request_election(const Survey *survey, const char *name, int seconds)
 		last = survey->members[i].endpoint->conn;
 	}
 	if (last == NULL)
-		return refuse_exit(name != NULL ? "\"%s\" is not a reachable voter" : "no voter answers%s",
+		return refuse_exit(name != NULL ? "\"%s\" is not a reachable voter" : "no voting member is reachable%s",
 						   psprintf("\"%s\" shows the members.", command_line_for_hint("status")),
 						   name != NULL ? name : "");
 	if (admin_call_function(last, FAILOVER_SQL, 1, values, seconds * 1000 + ANSWER_MARGIN_MS,
@@ -77,7 +77,7 @@ cmd_failover(int argc, char **argv)
 	admin.argument = optind < argc ? argv[optind] : NULL;
 	survey = survey_collect_or_exit(&admin.common);
 	if (survey->leader != NULL)
-		return refuse_exit("\"%s\" is the leader, so there is nothing to elect",
+		return refuse_exit("\"%s\" is the leader, so no election is needed",
 						   psprintf("To change the leader, use \"%s\".",
 									command_line_for_hint("switchover")), survey->leader->name);
 	status = request_election(survey, admin.argument, admin.seconds);

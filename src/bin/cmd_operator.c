@@ -114,11 +114,11 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 			continue;
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
-		printf("%s may now run for election\n", member->name);
+		printf("%s is no longer paused, and can be elected leader\n", member->name);
 		told++;
 	}
 	if (told == 0)
-		pg_log_error("no member could end the pause");
+		pg_log_error("could not resume automatic failover on any member");
 	return told > 0 ? EXIT_FINE : EXIT_DEGRADED;
 }
 
@@ -190,7 +190,7 @@ cmd_set(int argc, char **argv)
 	admin.argument = admin_require_member_argument(argc, argv);
 	if (admin.kind == NULL && admin.address == NULL && admin.zone == NULL &&
 		admin.site == NULL && admin.preferred == admin.not_preferred)
-		return refuse_usage("set", "nothing to set",
+		return refuse_usage("set", "no change was specified",
 							"Use --kind, --address, --zone, --site, --preferred or --no-preferred.");
 	leader = survey_connect_leader_or_exit(&survey, &admin.common, 0);
 	if (admin.address != NULL &&
@@ -215,7 +215,7 @@ tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 	if (survey->voters_reachable < survey->quorum &&
 		survey->problem_count > survey->member_problems)
 		printf("%s.\n", survey->problems[survey->member_problems]);
-	printf("%s would lead with WAL up to %s on timeline %s.\n", chosen->name,
+	printf("%s would become the leader, with WAL up to %s on timeline %s.\n", chosen->name,
 		   chosen->lsn ? chosen->lsn : "?", chosen->timeline ? chosen->timeline : "?");
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -246,14 +246,15 @@ force(const AdminOptions *admin, const Survey *survey)
 	bool		lost;
 
 	if (chosen == NULL || chosen->endpoint == NULL)
-		return refuse_exit(chosen == NULL ? "there is no member \"%s\"" : "\"%s\" does not answer",
+		return refuse_exit(chosen == NULL ? "there is no member \"%s\"" : "member \"%s\" does not respond",
 						   psprintf("\"%s\" shows which members are reachable.",
 									command_line_for_hint("status")), admin->argument);
 	if (survey->leader != NULL)
 		return refuse_exit("\"%s\" is already the leader, so there is nothing to force",
 						   psprintf("Use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
 	if (survey->voters_reachable >= survey->quorum)
-		pg_log_warning("%d of %d voters are reachable, enough to elect a leader: see \"%s\" first",
+		pg_log_warning("%d of %d voters are reachable, which is enough to elect a leader; check "
+					   "\"%s\" before you force one",
 					   survey->voters_reachable, survey->voters, command_line_for_hint("check"));
 	session = admin_get_conn_with_execute_privilege(survey, chosen, "quorum.force(text, interval)",
 													psprintf("force %s", chosen->name));
@@ -265,7 +266,7 @@ force(const AdminOptions *admin, const Survey *survey)
 		return refuse_exit("not confirmed, nothing was changed", NULL);
 	if (admin_call_function(session, "SELECT quorum.force($1)", 1, values, 70000, &lost) == NULL)
 		return EXIT_DEGRADED;
-	printf("%s leads and accepts writes; the others are learners until they have caught up\n", chosen->name);
+	printf("%s is now the leader and accepts writes; the other members do not vote until they have caught up\n", chosen->name);
 	return EXIT_FINE;
 }
 

@@ -92,7 +92,7 @@ lag_text(const Member *member)
 	if (strcmp(role_text(member), "leader") == 0 || strcmp(member->kind, "witness") == 0)
 		return pg_strdup("");
 	if (member_get_members_view_column(member, "data_age") != NULL)
-		return seconds != NULL ? psprintf("data of %s ago", human_seconds(atof(seconds))) : pg_strdup("?");
+		return seconds != NULL ? psprintf("data is %s old", human_seconds(atof(seconds))) : pg_strdup("?");
 	if (bytes == NULL)
 		return pg_strdup("?");
 	cells = atof(bytes) <= 0 ? 0 : 1 + (int) Max(0, log2(atof(bytes) / 1024.0) / 2);
@@ -200,7 +200,7 @@ print_footnotes(const Survey *survey)
 		const char *teller = result_field(member->reporter->results[0], 0, "node_name");
 
 		if (is_silent(member))
-			printf(" * %s does not answer here; its row shows the last information from %s\n", member->name, teller);
+			printf(" * %s could not be queried from this host; its row shows the last information from %s\n", member->name, teller);
 	}
 	for (int i = 0; i < survey->problem_count; i++)
 	{

@@ -147,7 +147,8 @@ admin_check_old_leader_has_no_slots(PGconn *leader)
 	{
 		pg_log_error("a change of the leader would lose logical replication slot \"%s\"", PQgetvalue(result, 0, 0));
 		pg_log_error_detail("The leader runs pg_quorum %s, which does not copy slots before PostgreSQL 17.", PQgetvalue(result, 0, 1));
-		pg_log_error_hint("To accept the loss, drop the slot, or (release 1.3) set quorum.keep_logical_slots = off on the leader.");
+		pg_log_error_hint("To accept the loss, drop the slot. With release 1.3, you can instead "
+						  "set quorum.keep_logical_slots = off on the leader.");
 	}
 	PQclear(result);
 	return has_none;
@@ -213,7 +214,7 @@ change_silent_leader(const AdminOptions *admin, const Survey *survey, const Memb
 	const char *values[] = {admin->to, psprintf("%d s", seconds > 0 ? seconds : HAND_OVER_S)};
 	bool		lost;
 
-	pg_log_warning("the leader \"%s\" does not answer here: %s", survey->leader->name,
+	pg_log_warning("could not connect to the leader \"%s\" from this host: %s", survey->leader->name,
 				   survey->leader->error != NULL ? survey->leader->error : "its port is not known");
 	pg_log_warning_detail("\"%s\" forwards the switchover request through the quorum port.", carrier->name);
 	if (admin->pause_count > 0)
@@ -241,7 +242,7 @@ admin_switchover(const AdminOptions *admin, int seconds)
 		return NULL;
 	if (admin->to != NULL && strcmp(admin->to, old) == 0)
 	{
-		printf("%s leads already\n", old);
+		printf("%s is already the leader\n", old);
 		return old;
 	}
 	INSTR_TIME_SET_CURRENT(begin);
@@ -253,7 +254,7 @@ admin_switchover(const AdminOptions *admin, int seconds)
 		return NULL;
 	INSTR_TIME_SET_CURRENT(end);
 	INSTR_TIME_SUBTRACT(end, begin);
-	printf("%s leads now instead of %s, after %.0f ms\n", new, old, INSTR_TIME_GET_MILLISEC(end));
+	printf("%s is now the leader instead of %s; the switchover took %.0f ms\n", new, old, INSTR_TIME_GET_MILLISEC(end));
 	return new;
 }
 

@@ -175,7 +175,7 @@ print_it(const CommonOptions *common, UriOptions *wanted)
 	Survey	   *survey = survey_collect_or_exit(common);
 
 	if (survey->leader == NULL)
-		pg_log_warning("there is no leader at the moment; the string names all members");
+		pg_log_warning("there is no leader at the moment; the connection string lists all members");
 	wanted->request_standby = wanted->read_only && survey_members_support_proxy(survey);
 	if (wanted->database == NULL)
 		wanted->database = connspec_get_option(survey->spec, "dbname");

@@ -192,7 +192,7 @@ cmd_watch(int argc, char **argv)
 
 	read_options(argc, argv, options, help, 1);
 	if ((optind == argc) != leader || (leader && watched.with_version))
-		return refuse_usage("watch", leader ? "--leader takes neither a key nor --version" :
+		return refuse_usage("watch", leader ? "--leader cannot be combined with a key or with --version" :
 							"no key given", NULL);
 	watched.key = argv[optind];
 	if (!watched.once)

@@ -203,7 +203,7 @@ step_lose_two_volumes()
 	podman rm --force --time 0 "$(container pg-0)" "$(container pg-1)"
 	podman volume rm pg-quorum_pg-0 pg-quorum_pg-1
 	compose up --detach
-	wait_until 120 'pg-0 waits for a leader' has_logged "$(container pg-0)" 'because a cluster exists'
+	wait_until 120 'pg-0 waits for a leader' has_logged "$(container pg-0)" 'waiting for the existing cluster'
 	wait_until 60 'pg-2 is forced to lead' sh -c "echo pg-2 | podman exec -i $(container pg-2) pg_quorum force pg-2"
 	verify
 }

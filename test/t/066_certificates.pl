@@ -98,7 +98,7 @@ for my $lines ([ $secret, $next ], [ $next, $secret ], [$next])
 }
 isnt(slurp_file(key_file(3, 'server.pem')), $before, 'a new secret signs the certificate again');
 is(slurp_file(key_file(3, 'server.pem')) =~ s/.*END CERTIFICATE//sr, $before =~ s/.*END CERTIFICATE//sr, '... and the key stays');
-like((run_it('pg_quorum', 'status', "--token=\@$token"))[2], qr/certificate verify failed.*print a new token/s, '... and the old token is useless');
+like((run_it('pg_quorum', 'status', "--token=\@$token"))[2], qr/certificate verify failed.*Print a new token/s, '... and the old token is useless');
 
 my %saved = map { $_ => slurp_file(key_file(3, $_)) } qw(secret pgpass);
 succeeds('rm', '-r', key_file(3, ''));
@@ -163,10 +163,10 @@ wait_until('the host name', sub { (ask(5, 'SELECT reason FROM quorum.status') //
 certify(directory(5));
 reload(5);
 wait_until('no reason', sub { (ask(5, q{SELECT coalesce(reason, '') FROM quorum.status}) // 'follow') !~ /follow/ });
-like(succeeds(@join), qr/"n5" is a voter now/, 'with a certificate, the same command makes it a voter');
+like(succeeds(@join), qr/"n5" is now a voter/, 'with a certificate, the same command makes it a voter');
 
 certify($work);
-like(succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"), qr/using "server.key" from the current directory.*is a voter now/s, 'join takes the files from the current directory');
+like(succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"), qr/using "server.key" from the current directory.*is now a voter/s, 'join takes the files from the current directory');
 chdir $started_in or die "chdir: $!";
 kill_node($_) for 1 .. 6;
 

@@ -47,7 +47,7 @@ as_dba("CREATE TABLESPACE fast LOCATION '$space.1'", 'CREATE TABLE t (n int) TAB
 # ---- a copy, with the other member's tablespace on the same host ------------------------------
 
 my @join = ('join', place(2), @settings, "\@$token");
-like((run_it('pg_quorum', @join, map { "--tablespace-mapping=/old$_=/new$_" } 1 .. 33))[2], qr/too many options/, 'join rejects the 33rd --tablespace-mapping');
+like((run_it('pg_quorum', @join, map { "--tablespace-mapping=/old$_=/new$_" } 1 .. 33))[2], qr/too many command-line options/, 'join rejects the 33rd --tablespace-mapping');
 like((run_it('pg_quorum', @join, map { "--allow=127.0.$_.0/24" } 1 .. 17))[2], qr/--allow may be given at most 16 times/, 'join rejects the 17th --allow');
 refused('a tablespace that another server uses', qr/"fast".* is in use by the server in "\S+n1"/, @join, '--overwrite');
 mkdir "$space.2";
@@ -117,7 +117,7 @@ append_to_file(directory(3) . '/base/of_the_backup', '');
 my $told = works('a restored backup joins', @restored, "--set=quorum.restore_command=cp $base/archive/%f %p", '--wait=60');
 like(join('', map { slurp_file($_) } glob("$base/log/*.log")), qr/got WAL up to \S+ from the archive/, '... with WAL from the archive');
 unlike($told, qr/copying/, '... without a copy of the leader');
-like($told, qr/"n3" is a voter now/, '... with a vote, also where the backup is one of a late member');
+like($told, qr/"n3" is now a voter/, '... with a vote, also where the backup is one of a late member');
 ok(-e directory(3) . '/base/of_the_backup', '... and is the data of the member');
 wait_until('all are there', sub { (run_it('pg_quorum', 'status', '-D', directory(3)))[0] == 0 });
 

@@ -94,11 +94,11 @@ healthy('QuorumPaused');
 
 stop($third);
 alert('QuorumVoterLost');
-like(typed('QuorumVoterLost', $leader), qr/^ ! n$third is unreachable\n +Start it/m, '... the command names the member, and what to do');
+like(typed('QuorumVoterLost', $leader), qr/^ ! n$third is unreachable\n +Start the member's server/m, '... the command names the member, and what to do');
 alert('QuorumMemberReceivesNoWal');
 like(typed('QuorumMemberReceivesNoWal', $leader), qr/n$third .*unreachable/, '... the command names it as well');
 alert('QuorumNodeDown');
-like(typed('QuorumNodeDown', $third), qr/no server runs in/, '... on that host it says that no server runs');
+like(typed('QuorumNodeDown', $third), qr/no server is running in/, '... on that host it says that no server runs');
 stop($other);
 alert('QuorumNoPrimary');
 sure('... the command names the servers to start', sub { typed('QuorumNoPrimary', $leader) =~ /^ no leader: .*: start n[123] or n[123]$/ms });

@@ -77,7 +77,7 @@ is(file_of(2, 'postgresql.auto.conf') . members(), "${before}n1 n2 n3 n4 n5", '.
 run_it('pg_basebackup', '-h', $sockets, '-p', $port{2}[0], '-D', directory(6), '-c', 'fast', '--no-sync');
 append_to_file(directory(6) . '/postgresql.auto.conf', "port = $port{6}[0]\nquorum.address = '127.0.0.1:$port{6}[1]'\n");
 append_to_file(directory(6) . '/postmaster.pid', file_of(2, 'postmaster.pid'));
-refused('a copied postmaster.pid is detected', 'server of another directory', uninstall(6, '--dry-run'));
+refused('a copied postmaster.pid is detected', 'server that runs in another data directory', uninstall(6, '--dry-run'));
 unlink directory(6) . '/postmaster.pid';
 pg_ctl(6, 'start');
 unlike(works('a copy of n2 can be converted', uninstall(6, '--dry-run')), qr/from the cluster/, '... without removing n2');
@@ -153,7 +153,7 @@ append_to_file($patroni_file, '{"pause": false, "failsafe_mode": true}');
 refused('init refuses a server of an active Patroni', 'is not paused', command(@init));
 unlink $patroni_file;
 append_to_file($patroni_file, '{"ttl": 30, "pause": true}');
-like(join(' ', command(@init)), qr/^0 .*Patroni does not hold its leader lock/s, 'init works again, and warns if that Patroni is stopped');
+like(join(' ', command(@init)), qr/^0 .*Patroni is not running on this host, so it does not hold its leader lock/s, 'init works again, and warns if that Patroni is stopped');
 works('a plain standby joins with its data', command('join', '-D', directory(2), '--name=n2', "--address=127.0.0.1:$port{2}[1]", '--restored', "\@$token"));
 ok(-e directory(2) . '/server.pem' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
 works('the leader with --remove-standbys', uninstall(1, '--remove-standbys', '--yes'));
@@ -163,7 +163,7 @@ is(ask(2, 'SELECT pg_is_in_recovery()'), 't', 'the removed member remains a stan
 refused('... and has no primary to follow', 'could not connect to a primary', uninstall(2, '--yes'));
 
 ask(1, 'CREATE EXTENSION pg_quorum; CREATE ROLE quorum_replicator; ALTER TABLE written OWNER TO quorum_replicator');
-like(join(' ', uninstall(1, '--yes')), qr/^0 .*is kept with its privileges, because it owns objects/s, 'a role that owns a table is kept');
+like(join(' ', uninstall(1, '--yes')), qr/^0 .*was not dropped and keeps its privileges, because it owns objects/s, 'a role that owns a table is kept');
 is($writer->missing(sub { ask(1, @_) }), '', '... and so is the table');
 
 done_testing();

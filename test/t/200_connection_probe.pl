@@ -49,7 +49,7 @@ like(ways(2), qr/^error: if n3 led, this member could not follow it: n3: FATAL: 
 reload(3, $hba, "host all quorum_replicator all reject\n$lines");
 wait_until('the file is in force', sub { return ways(2) !~ /replication connection/ });
 like(ways(2), qr/^warning: if n3 led, this member could not rewind against it: n3: FATAL: .*pg_hba\.conf rejects connection/, 'a line that rejects rewinds');
-like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN n3 could not be queried from here: .*pg_hba\.conf rejects.* its settings are not tested/m, '... and "pg_quorum check"');
+like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN n3 could not be queried from this host: .*pg_hba\.conf rejects.* its settings were not checked/m, '... and "pg_quorum check"');
 reload(3, $hba, $lines);
 wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
 

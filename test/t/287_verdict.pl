@@ -204,7 +204,7 @@ run_all_subcommands('a starting cluster', 2, 3);
 kill_node(2);
 mkdir directory(4);
 run_all_subcommands('no cluster', 4, 3);
-like((on(4, 'token'))[2], qr/no server runs in/, 'token does not fall back to the default server');
+like((on(4, 'token'))[2], qr/no server is running in/, 'token does not fall back to the default server');
 like((on(4, 'restore', '--dry-run'))[2], qr/there is no backup in/, 'restore recognizes an empty directory');
 is(join(' ', glob(directory(4) . '/*')), '', 'the directory is still empty');
 
@@ -222,7 +222,7 @@ for my $command ('status', 'check')
 {
 	($rc, $out) = on($removed, $command);
 	like("$rc $out", qr/\A[2] .*this member, n$removed, was removed from the cluster/, "$command says so also if no other member answers");
-	unlike($out, qr/force|lost for good/, '... and does not advise force');
+	unlike($out, qr/force|permanently lost/, '... and does not advise force');
 }
 
 done_testing();

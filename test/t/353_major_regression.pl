@@ -45,11 +45,11 @@ my $before = QuorumNewer::dump_of($port{1}[0], 'regression');
 is($rc, 0, 'the copy is ready') or diag($out, $err);
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 is($rc, 0, 'clients change to it') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after \S+ s)/;
+diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
 QuorumDumps::same(map({ QuorumNewer::dump_of($_, 'regression') } $port{1}[0], $new_port), '... and find the same there', follows => 1);
 ($rc, $out, $err) = run_it(@upgrade, '--yes', '--back');
 is($rc, 0, '... and back') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after \S+ s)/;
+diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
 QuorumDumps::same($before, QuorumNewer::in_place($release, \@upgrade, 'regression')->{regression}, 'the copy has left nothing behind');
 
 done_testing();

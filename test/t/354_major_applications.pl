@@ -77,12 +77,12 @@ works('Zabbix gives its tables of values a key', load_zabbix($port{1}[0], 'histo
 works('somebody writes', edit_page($port{1}[0], 'Written meanwhile.'));
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 is($rc, 0, 'clients change to it') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after \S+ s)/;
+diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
 same('the same dumps');
 works('MediaWiki works there', edit_page($new_port, 'Written in the new release.'));
 ($rc, $out, $err) = run_it(@upgrade, '--yes', '--back');
 is($rc, 0, '... and back') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after \S+ s)/;
+diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
 same('the same dumps again');
 works('MediaWiki works as before', edit_page($port{1}[0], 'Written in the old release.'));
 

@@ -47,10 +47,10 @@ for my $to ([ $port{1}[0], $new_port ], [ $new_port, $port{1}[0], '--back' ])
 	my ($from_port, $to_port, @back) = @$to;
 	at($from_port, "d$_", "INSERT INTO t (at) VALUES ($from_port)") for 1, $count;
 	my $seconds = int(($count + 2 + 5) / 10);
-	like((run_it(@upgrade, @back))[2], qr/Writes wait for about $seconds seconds\./, 'the question counts the databases') if @back && $seconds > 1;
+	like((run_it(@upgrade, @back))[2], qr/Writes will pause for about $seconds seconds\./, 'the question counts the databases') if @back && $seconds > 1;
 	($rc, $out, $err) = timed('a change', @upgrade, '--yes', @back);
 	is($rc, 0, 'clients change') or diag($out, $err);
-	diag($1) if $out =~ /(accepts writes after \S+ s)/;
+	diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
 	is(at($to_port, "d$_", 'SELECT max(id) FROM t'), @back ? 2 : 1, "... and database $_ has its rows") for 1, $count;
 }
 

@@ -194,7 +194,7 @@ $standby->append_conf('postgresql.conf', 'wal_keep_size = 1GB');
 $standby->reload;
 $standby->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('reader', true)});
 my $before = stop_with_old_wal($ROOM{plenty});
-like($from_label->(), qr/disk of .* is full, and no server runs there\n.*hint: Free some space on this disk/, 'no command removes WAL from data that begin with a backup label');
+like($from_label->(), qr/disk that holds .* is full, and the server is not running\n.*hint: Free some space on this disk/, 'no command removes WAL from data that begin with a backup label');
 my ($command) = status() =~ /"(\S*pg_archivecleanup [^"]+)"/;
 ok(defined $command, 'when no server runs on a full disk, the command says what to type');
 my ($ready) = sort { $a cmp $b } segments();

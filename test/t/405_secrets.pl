@@ -66,7 +66,7 @@ wait_until('the late member has them', sub { file_of(2, 'pg_quorum.secret') eq f
 my $other = PostgreSQL::Test::Utils::tempdir() . '/other';
 my @init = ('pg_quorum', 'init', '--initdb', '--no-encrypt', '-D', $other, '--name=n9', "--port=$port{3}[0]", @settings);
 ($rc, $out, $err) = run_it(@init, "--address=127.0.0.1:$port{3}[1]", '--allow=10.0.0');
-like($err, qr/"10\.0\.0" is not a network/, 'a part of an address is no network');
+like($err, qr/"10\.0\.0" is not a valid network/, 'a part of an address is no network');
 ($rc, $out, $err) = run_it(@init, "--address=no-such-host.invalid:$port{3}[1]");
 like($err, qr/could not resolve host "no-such-host\.invalid" of --address/, 'a host that nobody knows is refused');
 ok(!-e $other, '... before a server is made');

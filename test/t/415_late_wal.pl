@@ -100,7 +100,7 @@ sub command
 	return $out . $err . ($? >> 8);
 }
 my $said = command('status');
-like($said, qr/^ healthy:.*^ n4 .* replays its WAL late .* data of .* ago /ms, 'status says how old its data are') or diag($said);
+like($said, qr/^ healthy:.*^ n4 .* replays its WAL late .* data is .* old /ms, 'status says how old its data are') or diag($said);
 like($cluster->ask($cluster->leader, q{SELECT string_agg(concat_ws(' ', name, lag_bytes), ',' ORDER BY name) FROM quorum.members WHERE data_age > '0'}), qr/^n4$/, '... and quorum.members on the leader');
 {
 	local $ENV{PGOPTIONS} = '-cquorum.connect_to=standby';

@@ -101,7 +101,7 @@ for my $command ([ '--command=cp -a ' . $backup . ' ' . directory(2) . '; exit 3
 	($rc, $out, $err) = run_it('pg_quorum', 'restore', place(2), "--from=cp $second/%f %p", '--no-archive', @{$command});
 	is($rc, 1, @{$command} ? 'the command for the backup fails' : '... and what it has left is no backup') or diag($out, $err);
 }
-like($err, qr/an earlier --command has not restored the whole backup/, '... as the message says');
+like($err, qr/the --command of an earlier run did not finish restoring the backup/, '... as the message says');
 system_or_bail('rm', '-r', directory(2), directory(2) . '.pg_quorum.unfinished');
 
 # ---- WAL that is missing -----------------------------------------------------------------------------------
@@ -174,10 +174,10 @@ system_or_bail('cp', '-a', $backup, directory(2));
 my @dry_run = ('pg_quorum', 'restore', '-D', directory(2), "--from=cp $second/%f %p", '--dry-run');
 chmod 0500, $above;
 ($rc, $out, $err) = run_it(@dry_run);
-like("$rc $err", qr{^1 .*directory "\Q$above\E/gone" cannot be used}s, 'a dry run finds a tablespace that cannot be made') or diag($out, $err);
+like("$rc $err", qr{^1 .*cannot use directory "\Q$above\E/gone"}s, 'a dry run finds a tablespace that cannot be made') or diag($out, $err);
 chmod 0700, $above;
 ($rc, $out, $err) = run_it(@dry_run);
-like("$rc $out", qr{^0 .*^tablespace \Q$space\E, made after the backup, is in use here}ms, '... and names those that the backup has not') or diag($out, $err);
+like("$rc $out", qr{^0 .*^tablespace directory \Q$space\E \(created after the backup\) is in use on this host}ms, '... and names those that the backup has not') or diag($out, $err);
 
 # The server of a lost host has listened at an address that is not here.
 append_to_file(directory(2) . '/postgresql.auto.conf', "listen_addresses = '192.0.2.1'\n");

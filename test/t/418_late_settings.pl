@@ -37,7 +37,7 @@ is(ask($late, 'SHOW max_files_per_process'), '900', '... and has the value after
 my $since = started();
 $said = done('settings', @as_dba, '--yes', 'max_locks_per_transaction=64');
 is(join(' ', map { ask($_, 'SHOW max_locks_per_transaction') } 1 .. 4), '64 64 64 128', 'it keeps a larger value that its WAL asks for');
-like($said, qr/^ max_locks_per_transaction = 64 +all +128 on n4, for its old WAL$/m, '... as the command says');
+like($said, qr/^ max_locks_per_transaction = 64 +all +128 on n4, which needs that value to replay older WAL$/m, '... as the command says');
 is(started(), $since, '... and does not restart in vain');
 like(done('restart', @as_dba, '--yes', '--pending'), qr/^no member needs a restart$/m, '... later either');
 
@@ -58,8 +58,8 @@ wait_until('it receives no WAL', sub {
 	return (ask($late, 'SELECT reason FROM quorum.status') // '') =~ /root certificate file/;
 });
 ($rc, $said) = command('settings', @as_dba, '--yes', 'random_page_cost=2');
-like($said, qr/^ random_page_cost = 2 +all +not yet on n4$/m, 'what cannot come to it is not blamed on its files');
-like($said, qr/warning: "n4" receives no WAL, so changes do not reach it/, '... but on the WAL');
+like($said, qr/^ random_page_cost = 2 +all +not yet applied on n4$/m, 'what cannot come to it is not blamed on its files');
+like($said, qr/warning: member "n4" is not receiving WAL, so changes do not reach it/, '... but on the WAL');
 is($rc, 1, '... and is not done');
 
 # ---- without an answer ----------------------------------------------------------------------------------------
@@ -67,6 +67,6 @@ is($rc, 1, '... and is not done');
 # Only the question about settings reads the configuration files, and waits at this pipe.
 append_to_file(directory($late) . '/postgresql.auto.conf', "include 'a_pipe'\n");
 POSIX::mkfifo(directory($late) . '/a_pipe', 0644) or die "mkfifo: $!";
-like((command('settings', @as_dba))[1], qr/warning: "n4" does not answer/, 'a late member whose answer does not come is named');
+like((command('settings', @as_dba))[1], qr/"n4" does not respond/, 'a late member whose answer does not come is named');
 
 done_testing();

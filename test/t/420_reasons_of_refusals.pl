@@ -15,7 +15,7 @@ done('survive', 'zone', '-D', directory(1));
 
 my ($rc, $said) = command('join', place(4), @slow, "\@$token");
 like($said, qr/member "n4" has no zone/, 'a join is refused for a missing zone');
-unlike($said, qr/connects to this server's quorum port/, '... and does not blame the address');
+unlike($said, qr/must be able to connect to this server's quorum port/, '... and does not blame the address');
 
 kill_node(3);
 ($rc, $said) = command('switchover', '--to=n3', '-D', directory(1));

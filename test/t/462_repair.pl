@@ -162,7 +162,7 @@ like($output, qr/n2 has been cloned.*exit 0$/s, 'the command starts and clones a
 like($log, qr/cloning n2/, '... which is a source again');
 has_all_rows($_, "$_->{quorum_name} has sound pages again") for $n1, $n2;
 ($output, $log) = reclone($n3);
-like($output, qr/leads now instead of n3.*n3 has been cloned.*exit 0$/s, 'a leader hands over first');
+like($output, qr/is now the leader instead of n3.*n3 has been cloned.*exit 0$/s, 'a leader hands over first');
 like($log, qr/can read all of its data.*removing the old data/s, '... and removes its old data for a readable source');
 has_all_rows($n3, '... and has all rows');
 

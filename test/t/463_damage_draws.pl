@@ -246,7 +246,7 @@ sub follow_status
 		my ($advice, $command) = $out =~ /^ ! n$node\b.*\n((?: {3}\S.*\n)*)(?: {5}(pg_quorum .*)\n)?/m;
 
 		# That advice has two steps: start the server, and run the command only if that fails.
-		if (($advice // '') =~ /Start it/)
+		if (($advice // '') =~ /\b[Ss]tart (?:it|the (?:member|server))\b/)
 		{
 			start_server($node), next if !is_running($node) && $starts++ < 2;
 			undef $command if is_running($node) && time() < $begin + $PATIENCE_SECONDS;

@@ -46,17 +46,17 @@ sub wait_for_rows
 make_path(directory(1) . '/lost+found');
 up_start(1, @first, $permit);
 up_start(2, '--exec');
-ok(up_wait_for(1, qr/$second: it is empty\n.*$third: Connection refused/), 'a majority of empty servers creates nothing');
+ok(up_wait_for(1, qr/$second: it has no data yet\n.*$third: Connection refused/), 'a majority of empty servers creates nothing');
 is(http_code('/liveness') . ' ' . http_code('/readiness'), '200 503', '... and is alive, but not ready');
 
 append_to_file("$token.other", "another secret, which is long enough for a cluster\n");
 my $pid = up_start(3, '--exec', "--secret-file=$token.other");
-ok(up_wait_for(1, qr/$third: it has another secret/), 'an answer without the secret does not count');
+ok(up_wait_for(1, qr/$third: it uses a different secret file/), 'an answer without the secret does not count');
 kill 'TERM', $pid;
 is(up_finish(3), 130, 'SIGTERM ends the wait');
 
 up_start(3, '--exec', members(3, 2, 1), $permit);
-ok(up_wait_for(1, qr/$third: it has another member list/), 'an answer with another member list does not count');
+ok(up_wait_for(1, qr/$third: it was started with a different member list/), 'an answer with another member list does not count');
 up_kill(3);
 
 # ---- a creation is complete, or starts over ----
@@ -67,24 +67,24 @@ up_wait_for(1, qr/hook ran/);
 like(as_boss(1, 'SELECT'), qr/Connection refused/, 'no client connects during the init command');
 up_kill(1, 'only the command');
 up_start(1, @first);
-ok(up_wait_for(1, qr/discarding the unfinished.*--create-before is not set/s), 'a killed creation is discarded');
+ok(up_wait_for(1, qr/removing the incomplete.*--create-before is not set/s), 'a killed creation is discarded');
 is_deeply([ glob(directory(1) . '/*'), QuorumProcesses::inside(directory(1)) ], [], '... with its files and processes');
 
 # A second process with the address of the first must not create a cluster, too.
 up_start(4, '--exec', '--address=' . address(1), $permit);
-ok(up_wait_for(4, qr/waiting until the address .* leads to this process/), 'a process waits until its address leads to itself');
+ok(up_wait_for(4, qr/waiting until this member's address .* reaches this process/), 'a process waits until its address leads to itself');
 up_kill($_) for 4, 1;
 
 $pid = up_start(1, @first, $permit);
 up_wait_for(1, qr/hook ran/);
 up_kill(3);
 unlink $hold;
-up_wait_for(2, qr/"n2" is a voter now/);
+up_wait_for(2, qr/"n2" is now a voter/);
 like(as_boss($_, 'SELECT'), qr/the cluster is being created/, "n$_ rejects clients while a declared server is missing") for 1, 2;
 is(http_code('/readiness'), 503, '... and the leader is not ready');
 
 up_start(3, '--exec');
-up_wait_for(3, qr/"n3" is a voter now/);
+up_wait_for(3, qr/"n3" is now a voter/);
 wait_until('the first write', sub { as_boss(leader(), 'INSERT INTO t VALUES (1)') eq '' });
 ok(wait_for_rows(3), 'the complete cluster has the superuser, table and access rule of its creation');
 is(QuorumProcesses::postmaster_of(directory(1)), $pid, 'the command has become the postmaster');
@@ -96,19 +96,19 @@ is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
 
 lose_volume(1);
 up_start(1, @first, $permit);
-ok(up_wait_for(1, qr/n1 is not a member any longer.*"n1" is a voter now/s) && wait_for_rows(1), 'the first server is replaced, not created again');
+ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1), 'the first server is replaced, not created again');
 
 up_kill(3);
 lose_volume($_) for 1, 2;
 $pid = up_start($_, '--exec', $permit) for 1, 2;
-up_wait_for(1, qr/$second: it is empty/);
+up_wait_for(1, qr/$second: it has no data yet/);
 
 # In a new container, files may have become writable by their group, and another process may have the old process ID.
 run_it('chmod', '-R', 'g+rw', directory(3));
 unlink directory(3) . '/postmaster.pid';
 append_to_file(directory(3) . '/postmaster.pid', join("\n", $pid, directory(3), 0, $port{3}[0], ''));
 up_start(3, '--exec', '--secret-file=/nonexistent');
-ok(up_wait_for(1, qr/waiting for a leader, because a cluster exists.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
+ok(up_wait_for(1, qr/waiting for the existing cluster to elect a leader.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
 like(up_output(3), qr{the secret file "/nonexistent" is missing or unusable.*starting PostgreSQL}s, 'a member starts in a new container, without the secret file');
 
 lose_volume(3);

@@ -35,26 +35,26 @@ like(up(1, '--secret-file=/nonexistent'), qr/^4 .*is missing or unusable/, 'a mi
 like(up(1, file_with($_->[0])), qr/^4 .*cannot be used: .*$_->[1]/, "a secret is rejected: $_->[1]")
   for [ "hunter2\n", 'fewer than 32' ], [ 'ab' x 40, 'not random' ], [ 'pgq2-secret:' . '0123456789abcdef' x 3, 'hexadecimal' ],
   [ "\x81\x02" . 'abcdefghij' x 4, 'not ASCII' ];
-like(up(1, "--create-before=$_"), qr/^4 .*is not a date and time/, "--create-before=$_ is rejected") for '1h', '2030-01-01T10:00 soon';
+like(up(1, "--create-before=$_"), qr/^4 .*is not a valid date and time/, "--create-before=$_ is rejected") for '1h', '2030-01-01T10:00 soon';
 like(up(1, members(1, 2, 1)), qr/^4 .*is listed twice/, 'an address is listed only once');
 like(up(1, '--set=quorum.address=x:1'), qr/^4 .*cannot be changed with --set/, 'the address is no setting');
 like(up(1, '--wait=1'), qr/^2 .*gave up waiting/, '--wait limits the wait');
-like(up(1, members(1), '--witness=', '--init-command=false'), qr/^1 .*the init command failed/, 'a failed init command is an error');
+like(up(1, members(1), '--witness=', '--init-command=false'), qr/^1 .*the command given with --init-command failed/, 'a failed init command is an error');
 is_deeply([ glob(directory(1) . '/*') ], [], '... and leaves nothing');
 
 make_path(directory(4) . '/lost+found/precious');
-like(up(4), qr/^1 .*is not empty, and does not belong to a member/, 'other data is an error');
+like(up(4), qr/^1 .*is not empty, and is not the data directory of a cluster member/, 'other data is an error');
 ok(-d directory(4) . '/lost+found/precious', '... and is kept');
 
 # A backup of the user, with a label that resembles that of a clone.
 append_to_file(directory(4) . '/backup_label', "START TIMELINE: 1\nLABEL: pg_quorum n4 20300131\n");
-like(up(4, '--wait=1'), qr/^1 .*does not belong to a member/, 'a restored backup is no interrupted copy');
+like(up(4, '--wait=1'), qr/^1 .*is not the data directory of a cluster member/, 'a restored backup is no interrupted copy');
 
 # ---- a directory that is used after an interrupted creation ----
 
 my @alone = (members(1), '--witness=', '--wait=1');
 my $identifier = directory(1) . '/pgsql_tmp.creating/identifier';
-my $is_used = qr/^1 .*has been used since a creation in it was interrupted/;
+my $is_used = qr/^1 .*was interrupted, but a server has run there since/;
 
 make_path(directory(4) . '/pgsql_tmp.creating');
 like(up(4, '--wait=1'), $is_used, 'files beside an interrupted initdb are kept');
@@ -86,7 +86,7 @@ is(up(2, '--set=work_mem=7MB'), "0 set work_mem\nchanged\n", 'a new setting is a
 ok(wait_until('the setting', sub { ask(2, 'SHOW work_mem') eq '7MB' }), '... and takes effect');
 ask(2, q{ALTER SYSTEM SET work_mem = '8MB'});
 is(up(2, '--set=work_mem=7MB'), "0 unchanged\n", 'the same declaration does not undo ALTER SYSTEM');
-like(up(2, '--set=work_mem=much'), qr/^1 .*does not accept the declared settings/, 'an invalid setting is not written');
+like(up(2, '--set=work_mem=much'), qr/^1 .*does not accept the settings given with --set/, 'an invalid setting is not written');
 is(up(2), "0 reset work_mem\nchanged\n", 'a setting that is no longer declared is removed');
 for my $options ([ '--set=shared_preload_libraries=plpgsql' ], [])
 {
@@ -100,24 +100,24 @@ my $new_secret = file_with(join '', 'A' .. 'Z', 0 .. 9);
 like(up(1, $new_secret), qr/^0 .*the cluster does not use the secret in.*unchanged/s, 'a changed secret file causes a warning');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster does not use the secret/m, '... also in check');
 chmod 0, "$token.file";
-like((run_it('pg_quorum', 'check', '-D', directory(1), $new_secret))[1], qr/^-- +the secret file .* is not compared/m, '... but not for a file that only root can read');
+like((run_it('pg_quorum', 'check', '-D', directory(1), $new_secret))[1], qr/^-- +the secret file .* was not compared/m, '... but not for a file that only root can read');
 chmod 0600, "$token.file";
 
 my @rotate = ('pg_quorum', 'rotate', '-D', directory(2), $new_secret, '--yes', '--wait=90');
 ask(leader(), $_) for q{ALTER SYSTEM SET log_statement = 'all'}, 'SELECT pg_reload_conf()';
 like(join('', run_it(@rotate)), qr/^0.*the old credentials are revoked/s, 'rotate changes to the secret of the file');
 unlike(log_of(1) . log_of(2), qr/pgq2-secret:/, '... without logging it');
-is(join('', run_it(@rotate)), "0the cluster uses this secret already\n", '... once');
+is(join('', run_it(@rotate)), "0the cluster already uses this secret\n", '... once');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^ok   the cluster uses the secret/m, '... and check is content');
 push @declared, $new_secret;
 
 # ---- lost and additional nodes ----
 
 lose_volume(3);
-like(up(3), qr/^0 .*adding it as witness.*\nchanged\n\z/s, 'a witness that lost its directory is replaced');
+like(up(3), qr/^0 .*adding this host to the cluster as witness.*\nchanged\n\z/s, 'a witness that lost its directory is replaced');
 is(member_kinds(), 'n1 voter, n2 voter, n3 witness', '... and votes');
 
-like(up(5, '--name=n2', '--wait=1'), qr/^2 .*a member named "n2" is running/s, 'a running member is not replaced');
+like(up(5, '--name=n2', '--wait=1'), qr/^2 .*a member named "n2" is already running/s, 'a running member is not replaced');
 
 push @declared, '--set=quorum.replay_delay=1s';
 up_start(5, @declared);
@@ -125,7 +125,7 @@ up_wait_for(5, qr/copying/);
 wait_until('a part of the copy', sub { -s directory(5) . '/backup_label' || -e directory(5) . '/standby.signal' });
 up_kill(5);
 unlink directory(5) . '.joining';    # as if the directory were a volume of a container
-like(up(5), qr/^0 .*"n5" is a learner now\n.*changed\n\z/s, 'a delayed standby that is not listed joins, also after an interrupted copy');
+like(up(5), qr/^0 .*"n5" is now a learner\n.*changed\n\z/s, 'a delayed standby that is not listed joins, also after an interrupted copy');
 
 up_kill(5);
 like(up(5), qr/^0 .*starting the server\nchanged\n\z/s, 'a member that is down is started');

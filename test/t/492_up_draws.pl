@@ -15,8 +15,8 @@ $QuorumByCommand::wait_seconds = 300;    # one wait can include a creation and t
 my $ledger = "$token.creations";
 
 # A fault strikes shortly after a node has printed one of these.  The last two stand for a complete cluster.
-my @MILESTONES = (qr/waiting/, qr/creating the cluster/, qr/running the init command/, qr/starting the server/, qr/copying/,
-	qr/adding it as voter/, qr/is a voter now/, undef, undef);
+my @MILESTONES = (qr/waiting/, qr/creating the cluster/, qr/running the command given with --init-command/, qr/starting the server/, qr/copying/,
+	qr/adding this server to the cluster as voter/, qr/is now a voter/, undef, undef);
 
 # The init command records what the other volumes contain at the time of each creation.
 my @options = ('--exec', '--create-before=2999-01-01', '--initdb-arg=--no-sync',
@@ -97,7 +97,7 @@ sub waits_for_leader
 {
 	my ($number) = @_;
 
-	return up_output($number) =~ /because a cluster exists\n(?:  \S+: it (?:is|has begun) .*\n){2}  If none is elected.*\n\z/;
+	return up_output($number) =~ /to elect a leader\n(?:  \S+: it (?:is|has) .*\n){2}  If no leader is elected.*\n\z/;
 }
 
 # The cluster becomes complete.  After a loss that it need not survive, the empty nodes may wait for a leader instead.

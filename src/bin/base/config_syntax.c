@@ -159,7 +159,7 @@ config_parse_setting(const char *line, bool in_file, char **name, char **value)
 		return NULL;
 	}
 	else if (!free_form || (!verbatim && strchr(text, '#') != NULL))
-		return "Write NAME = 'VALUE', with the value in single quotes.";
+		return "Use the form NAME = 'VALUE', with the value in single quotes.";
 
 	length = strlen(text);
 	if (length > 0 && text[length - 1] == '\r')

@@ -1,6 +1,6 @@
 /*
  * file_io.c
- *	  Read small files into memory and replace them atomically.
+ *	  Test for files, read small ones into memory, and replace them atomically.
  *
  * This file is also linked into the witness, so it must not depend on libpq.
  */
@@ -11,6 +11,19 @@
 #include <unistd.h>
 
 #include "lib/stringinfo.h"
+
+/*
+ * Return true if "directory/name" exists.  An empty name tests the directory itself.
+ */
+bool
+exists_in_directory(const char *directory, const char *name)
+{
+	char	   *path = psprintf("%s/%s", directory, name);
+	bool		exists = access(path, F_OK) == 0;
+
+	free(path);
+	return exists;
+}
 
 /* Initialize "text" with the contents of the file.  Returns false, with errno set, on failure. */
 static bool

@@ -1,11 +1,13 @@
 /*
  * file_io.h
- *	  Read small files into memory and replace them atomically.
+ *	  Test for files, read small ones into memory, and replace them atomically.
  */
 #ifndef PGQ_FILE_IO_H
 #define PGQ_FILE_IO_H
 
 #include "cli_common.h"
+
+extern bool exists_in_directory(const char *directory, const char *name);
 
 extern char *file_read_text_if_exists(const char *path);
 extern char *file_read_if_possible(const char *path);

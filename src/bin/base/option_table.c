@@ -158,7 +158,7 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 	}
 	if (max_args >= 0 && argc - optind > max_args)
 	{
-		pg_log_error("too many arguments (first is \"%s\")", argv[optind + max_args]);
+		pg_log_error("too many command-line arguments (first is \"%s\")", argv[optind + max_args]);
 		exit(usage_error(argv[0]));
 	}
 }
@@ -173,7 +173,7 @@ option_append_to_forwarded(const Option *option, char *value)
 	ForwardedOptions *forwarded = option->target;
 
 	if (forwarded->count == FORWARDED_OPTIONS_MAX)
-		pg_fatal("too many options");
+		pg_fatal("too many command-line options");
 	forwarded->arguments[forwarded->count++] = value == NULL ? psprintf("--%s", option->name) :
 		psprintf("--%s=%s", option->name, value);
 	return true;

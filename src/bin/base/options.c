@@ -63,7 +63,7 @@ seconds_option(const char *name, const char *value, int max)
 		return (int) number * units[i].seconds;
 	}
 	pg_log_error("%s must be a time between 1 and %d seconds, not \"%s\"", name, max, value);
-	pg_log_error_hint("Write for example 30, 30s, 5min or 1h.");
+	pg_log_error_hint("Specify a number of seconds or a time with a unit, such as 30, 30s, 5min or 1h.");
 	exit(EXIT_USAGE);
 }
 
@@ -96,7 +96,7 @@ ask_yes(const char *question)
 	bool		yes;
 
 	if (!isatty(STDIN_FILENO))
-		return refuse("cannot ask \"%s\" without a terminal",
+		return refuse("cannot ask the question \"%s\" because there is no terminal",
 					  "Use --yes to continue without confirmation.", question);
 	answer = ask_text(psprintf("%s [y/N] ", question), true);
 	yes = answer != NULL && (strcmp(answer, "y") == 0 || strcmp(answer, "yes") == 0);
@@ -159,7 +159,7 @@ split_address(const char *address, char **host, int *port)
 
 wrong:
 	return refuse("\"%s\" is not a valid address",
-				  "Write host:port, or [address]:port for IPv6.", address);
+				  "Use the form host:port, or [address]:port for IPv6.", address);
 }
 
 bool
@@ -171,7 +171,7 @@ port_option(const char *value, int *port)
 	*port = (int) number;
 	if (end != value && *end == '\0' && number > 0 && number <= 65535)
 		return true;
-	return refuse("\"%s\" is not a port", NULL, value);
+	return refuse("\"%s\" is not a valid port number", NULL, value);
 }
 
 /* The bits of an address in numbers, as the server reads it; 0: it is none. */
@@ -217,9 +217,9 @@ valid_network(const char *network)
 	free(address);
 	if (!valid)
 	{
-		pg_log_error("\"%s\" is not a network", network);
-		pg_log_error_hint("Write address/length such as 10.0.0.0/24, an address, or the name of a "
-						  "host.");
+		pg_log_error("\"%s\" is not a valid network", network);
+		pg_log_error_hint("Specify a network in CIDR notation such as 10.0.0.0/24, an IP address, "
+						  "or a host name.");
 	}
 	return valid;
 }

@@ -273,7 +273,7 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 
 	/* Peer authentication sees the effective user ID at the time of connect(). */
 	if (owner != NULL && seteuid(owner->pw_uid) != 0)
-		pg_log_debug("could not act as the owner of the server: %m");
+		pg_log_debug("could not switch to the operating system user that owns the server: %m");
 	e->conn = PQconnectStartParams(keywords, values, 0);
 	if (owner != NULL && seteuid(own_uid) != 0)
 		pg_fatal("could not restore the effective user ID: %m");
@@ -335,7 +335,7 @@ static const char schema_check_sql[] =
 " WHERE d.classid = 'pg_catalog.pg_namespace'::pg_catalog.regclass AND d.objid = n.oid"
 " AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e'"
 " AND e.extname = 'pg_quorum')"
-" UNION ALL SELECT 'belongs to role \"' || o.rolname || '\", which is no superuser: see REASSIGN OWNED'"
+" UNION ALL SELECT 'belongs to role \"' || o.rolname || '\", which is not a superuser; change the owner with REASSIGN OWNED'"
 " FROM pg_catalog.pg_namespace n JOIN pg_catalog.pg_roles o ON o.oid = n.nspowner"
 " JOIN pg_catalog.pg_roles me ON me.rolname = current_user"
 " WHERE n.nspname = 'quorum' AND me.rolsuper AND NOT o.rolsuper";
@@ -612,7 +612,7 @@ prompt_password_once(const char *user)
 		char	   *answer = ask_text(psprintf("Password for %s: ", user), false);
 
 		if (strlcpy(prompted_password, answer, PASSWORD_SIZE) >= PASSWORD_SIZE)
-			pg_fatal("a password has at most %d bytes", PASSWORD_SIZE - 1);
+			pg_fatal("the password is too long (maximum %d bytes)", PASSWORD_SIZE - 1);
 		free(answer);
 	}
 	return prompted_password;

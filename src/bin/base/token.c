@@ -130,8 +130,8 @@ token_text(const char *given)
 	if (given == NULL)
 	{
 		pg_log_error("no token given");
-		pg_log_error_hint("Give it as @FILE, as - for standard input, or in PG_QUORUM_TOKEN; "
-						  "\"%s token\" prints it on a member.", progname);
+		pg_log_error_hint("Pass the join token as @FILE, as - for standard input, or in "
+						  "PG_QUORUM_TOKEN. To print the token, run \"%s token\" on a member.", progname);
 		exit(EXIT_USAGE);
 	}
 	if (strcmp(given, "-") == 0)
@@ -229,7 +229,7 @@ parse_token(char *text)
 		parse_line(token, line);
 	for (size_t i = 0; i < lengthof(fields); i++)
 		if (fields[i].required && FIELD(token, i) == NULL)
-			bad_token(psprintf("it has no %s", fields[i].key));
+			bad_token(psprintf("it lacks the field \"%s\"", fields[i].key));
 	return token;
 }
 
@@ -257,7 +257,7 @@ token_convert_to_witness_keys(const char *secrets)
 		char		key[PGQ_SECRET_LINE_SIZE];
 
 		if (secret != NULL && !pgq_secret_witness_line(key, secret, strcspn(secret, " \t\r\"'")))
-			pg_fatal("could not derive the key of a witness from the secret of the cluster");
+			pg_fatal("could not derive the witness key from the cluster secret");
 		if (line[0] != '\0')
 			appendStringInfo(&result, "%s\n", secret != NULL ? key : line);
 	}

@@ -59,7 +59,7 @@ admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member
 		is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
 	pg_log_error("permission denied for role \"%s\"", PQuser(member->endpoint->conn));
-	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,
+	pg_log_error_hint("Run this on the host of \"%s\", as the operating system user that owns the server: %s %s", member->name, progname,
 					  survey_format_command_with_datadir(survey, member, command));
 	return NULL;
 }

@@ -335,8 +335,9 @@ static void
 format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 {
 	appendPQExpBufferStr(text,
-						 "; pgbouncer does not know who leads: it connects through HAProxy on its host,\n"
-						 "; which is configured by pg_quorum uri --format=haproxy.\n[databases]\n");
+						 "; pgbouncer does not know which member is the leader. It connects "
+						 "through HAProxy on its host,\n; which is configured by pg_quorum uri "
+						 "--format=haproxy.\n[databases]\n");
 	if (strspn(target->database, UNQUOTED_NAME_CHARS) == strlen(target->database))
 		appendPQExpBufferStr(text, target->database);
 	else

@@ -13,7 +13,7 @@
 #include "http/http_cluster_health_input.h"
 #include "http/http_reason_texts.h"
 
-#define REPLACE_ADVICE	"save the output of \"pg_quorum token\" as \"token\" on its host, and run there:"
+#define REPLACE_ADVICE	"save the output of \"pg_quorum token\" in the file \"token\" on its host, and run there:"
 
 /*
  * Append a problem to the survey, unless the list is full.  The text is copied.  advice and command
@@ -215,8 +215,8 @@ advise_takeover(Survey *survey)
 		if (member->endpoint == NULL || strcmp(member->kind, "learner") != 0 || site == NULL ||
 			strcmp(site, voter_site) == 0 || member_query_is_delayed(survey, member))
 			continue;
-		add_problem(survey, psprintf("if site %s is lost, site %s can take over", voter_site, site),
-					psprintf("On the host of %s:", member->name),
+		add_problem(survey, psprintf("if site %s is permanently lost, site %s can take over", voter_site, site),
+					psprintf("Run on the host of %s:", member->name),
 					survey_format_command_with_datadir(survey, member, psprintf("takeover --site=%s", site)));
 		return;
 	}
@@ -273,13 +273,14 @@ advise_force(Survey *survey)
 	if (survey->isolated)
 		return;
 	if (lost != NULL && has_more_wal(lost, best))
-		text = psprintf("if they are lost for good, %s can lead without the commits behind %s (%s had "
-						"WAL to %s)", best->name, best->lsn ? best->lsn : "its WAL", lost->name,
+		text = psprintf("if the unreachable voters are permanently lost, %s can be forced to "
+						"become the leader; commits after %s will be lost (%s had WAL up to %s)", best->name, best->lsn ? best->lsn : "its WAL", lost->name,
 						lost->lsn ? lost->lsn : "more");
 	else
-		text = psprintf("if they are lost for good, %s can lead without the commits that only they have",
+		text = psprintf("if the unreachable voters are permanently lost, %s can be forced to "
+						"become the leader; commits that only they have will be lost",
 						best->name);
-	add_problem(survey, text, psprintf("On the host of %s:", best->name),
+	add_problem(survey, text, psprintf("Run on the host of %s:", best->name),
 				survey_format_command_with_datadir(survey, best, psprintf("force %s", best->name)));
 }
 
@@ -294,8 +295,9 @@ note_standby_cluster(Survey *survey)
 
 	if (reason != NULL &&
 		strncmp(reason, PGQ_STANDBY_CLUSTER_TEXT, strlen(PGQ_STANDBY_CLUSTER_TEXT)) == 0)
-		add_problem(survey, "clients cannot write here: they write to another cluster, which this one follows",
-					psprintf("If all servers of that one are lost for good, on the host of %s:", survey->leader->name),
+		add_problem(survey, "this cluster is read-only because of a major upgrade: it replicates "
+							"from another cluster, which accepts the writes",
+					psprintf("If all servers of the other cluster are permanently lost, run on the host of %s:", survey->leader->name),
 					survey_format_command_with_datadir(survey, survey->leader, "upgrade --lost"));
 }
 
@@ -337,11 +339,12 @@ add_classified_problem(Survey *survey, const HttpProblem *problem, const Member 
 		strcmp(member->kind, "witness") != 0;
 
 	if (can_replace && has_unreadable_state(member))
-		add_problem(survey, problem->text, "It cannot read its state file. If that is damaged or lost, "
-					"stop the server, " REPLACE_ADVICE, replace_command(member));
+		add_problem(survey, problem->text, "The member cannot read its state file. If the file is "
+										   "damaged or lost, stop the server, " REPLACE_ADVICE, replace_command(member));
 	else if (can_replace && member->port_closed)
-		add_problem(survey, problem->text, "Start it, or repair the network between the members.\n   "
-					"If damaged files prevent the start, " REPLACE_ADVICE, replace_command(member));
+		add_problem(survey, problem->text, "Start the member's server, or repair the network "
+										   "between the members.\n   If damaged files prevent the "
+										   "start, " REPLACE_ADVICE, replace_command(member));
 	else if (problem->command == NULL)
 		add_problem(survey, problem->text, problem->advice, problem->member_command);
 	else

@@ -90,8 +90,8 @@ check_http_ports(const Survey *survey, PGresult *const *rows, CheckCounts *repor
 			without = append_name(without, survey->members[i].name);
 	}
 	if (with != NULL && without != NULL)
-		WARN(report, "quorum.http_address is set on %s, but not on %s - a load balancer cannot find a leader "
-			 "that has no HTTP port; set it there too", with, without);
+		WARN(report, "quorum.http_address is set on %s, but not on %s - a load balancer cannot "
+					 "find a leader that has no HTTP port; set it on every member", with, without);
 }
 
 /*
@@ -143,8 +143,9 @@ check_ident_files(const Survey *survey, PGconn *const *conns, PGresult *const *r
 			skipped = append_name(skipped, survey->members[i].name);
 	}
 	if (skipped != NULL)
-		NOT_TESTED("pg_ident.conf of %s is not compared: this role may not read pg_ident_file_mappings - "
-				   "connect as a superuser with -U, or run \"%s init\" on the leader again", skipped, progname);
+		NOT_TESTED("pg_ident.conf of %s was not compared: the current role may not read "
+				   "pg_ident_file_mappings - connect as a superuser with -U, or run \"%s init\" on "
+				   "the leader again", skipped, progname);
 	query_in_parallel(readable, survey->count, mappings_sql, survey->spec->timeout_ms, mappings,
 					  ignored);
 	for (int i = 0; i < survey->count; i++)

@@ -258,7 +258,7 @@ can_compare(const Survey *survey, const Member *member)
 	else if (member->endpoint == NULL)
 		reason = "it does not respond";
 	else if (member != survey->leader && !member->streaming)
-		reason = "it does not stream";
+		reason = "it is not streaming WAL";
 	else
 	{
 		PGresult   *result = query_member(&probe, member,
@@ -289,7 +289,8 @@ compare_pages(const Survey *survey, int rate_kb, CheckCounts *report)
 	}
 	if (survey->leader == NULL || !can_compare(survey, survey->leader) || count == 0)
 	{
-		NOT_TESTED("zeroed pages and truncated files are found only with a leader and a standby to compare");
+		NOT_TESTED("the check for zeroed pages and truncated files was skipped, because it needs a "
+				   "leader and a standby to compare");
 		return;
 	}
 

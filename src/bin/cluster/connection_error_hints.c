@@ -41,11 +41,12 @@ hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role,
 						"ADDRESS scram-sha-256", dbname, role);
 	if (error_contains(e, "certificate"))
 		return spec->source == FROM_OPTIONS ?
-			"Name a certificate that the server accepts with sslcert and sslkey in -d." :
-			"Name a certificate that the server accepts with sslcert and sslkey in quorum.conninfo.";
+			"Specify a client certificate that the server accepts, with sslcert and sslkey in -d." :
+			"Specify a client certificate that the server accepts, with sslcert and sslkey in quorum.conninfo.";
 	if (spec->source == FROM_OPTIONS)
-		return "Name a role that the server accepts with -U, or run this as another user.";
-	return psprintf("Role \"%s\" needs LOGIN and REPLICATION. \"%s init\" creates it.", role, progname);
+		return "Use -U to specify a role that the server accepts, or run the command as another "
+			   "operating system user.";
+	return psprintf("Role \"%s\" needs the attributes LOGIN and REPLICATION. \"%s init\" creates this role.", role, progname);
 }
 
 /* Return a hint for a connection that the server rejected with an SQLSTATE. */
@@ -94,12 +95,14 @@ endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 	if (error_contains(e, "negotiation") || error_contains(e, "expected authentication") || error_contains(e, "closed the connection"))
 		return "Check that this is the port of PostgreSQL, not the quorum port.";
 	if (spec->source == FROM_TOKEN && error_contains(e, "root certificate file"))
-		return "Put that file into the current directory. join copies it from there into the data directory.";
+		return "Put the root certificate file into the current directory. \"pg_quorum join\" "
+			   "copies it from there into the data directory.";
 	if (spec->source == FROM_TOKEN && error_contains(e, "certificate verify failed"))
-		return psprintf("The secret or a certificate may have changed since the token was made: print a "
-						"new token with \"%s token\" on a member.", progname);
+		return psprintf("The cluster secret or a certificate may have changed since the token was "
+						"created. Print a new token with \"%s token\" on a member.", progname);
 	if (error_contains(e, "certificate") || error_contains(e, "SSL"))
-		return "This host must accept the certificate of the server: see sslrootcert and sslmode.";
+		return "The certificate of the server must be trusted on this host. Check the connection "
+			   "parameters sslrootcert and sslmode.";
 	if (spec->source == FROM_TOKEN)
 		return psprintf("Check that a server is running there. If the members have changed since "
 						"the token was created, print a new one with \"%s token\" on a member.", progname);

@@ -75,8 +75,9 @@ spec_merge_conninfo(ConnSpec *spec, const char *conninfo, bool from_command_line
 			continue;
 		if (from_command_line && strcmp(o->keyword, "password") == 0)
 		{
-			pg_log_error("a password on a command line can be read by everyone on this host");
-			pg_log_error_hint("Use ~/.pgpass, PGPASSFILE or PGPASSWORD, or wait to be asked.");
+			pg_log_error("a password is not allowed on the command line, where other users of this "
+						 "host could read it");
+			pg_log_error_hint("Use ~/.pgpass, PGPASSFILE or PGPASSWORD, or enter the password at the prompt.");
 			exit(EXIT_USAGE);
 		}
 		connspec_set_option(spec, o->keyword, o->val);
@@ -309,8 +310,8 @@ spec_check_local_server(const CommonOptions *common)
 			return true;
 		if (!may_be_restarting(common->directory) || monotonic_ms() >= give_up_at || interrupted())
 		{
-			pg_log_error("no server runs in \"%s\"", common->directory);
-			pg_log_error_hint("Start it, or connect to another member with -h or --token.");
+			pg_log_error("no server is running in data directory \"%s\"", common->directory);
+			pg_log_error_hint("Start the server, or connect to another member with -h or --token.");
 			warn_if_down_with_full_disk(common->directory);
 			return false;
 		}

@@ -220,6 +220,7 @@ choose_highest_term(Endpoints *endpoints)
 PGconn *
 connect_to_member_knowing_newest_leader(ConnSpec *spec, const char *leader_sql)
 {
-	return find_server(spec, leader_sql, choose_highest_term, "no server currently knows a leader",
-					   "it knows no leader");
+	return find_server(spec, leader_sql, choose_highest_term, "no server currently knows which "
+															  "member is the leader",
+					   "it does not know which member is the leader");
 }

@@ -237,9 +237,9 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 	{
 		pg_log_warning("the leader \"%s\" does not accept role \"%s\" from this host without a password",
 					   survey->leader->name, PQuser(conn));
-		pg_log_warning_hint("Run this on the host of \"%s\", or use -U with a role that has a "
-							"password. \"-U %s\" needs no password here, and can inspect the "
-							"cluster and change its leader.",
+		pg_log_warning_hint("Run the command on the host of \"%s\", or use -U with a role that has "
+							"a password. With \"-U %s\", which needs no password here, you can "
+							"inspect the cluster and change its leader.",
 							survey->leader->name, connspec_get_option(survey->spec, "user") ?
 							connspec_get_option(survey->spec, "user") : REPLICATION_ROLE);
 	}
@@ -551,7 +551,7 @@ cancel_timed_out_change(PGconn *leader)
 
 	if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK)
 	{
-		pg_log_error_hint("The response arrived late, and the change was made.");
+		pg_log_error_hint("The leader responded after the timeout, and the change has been made.");
 		return result;
 	}
 	if (result != NULL && !has_sqlstate(result, "57014"))

@@ -80,8 +80,8 @@ describe_unexpected_server(const Endpoint *e)
 	const char *reason = endpoint_status_field(e, "reason");
 
 	if (is_member(e))
-		return psprintf("it is member \"%s\"", endpoint_member_name(e));
-	return psprintf("its server is no member: %s", reason != NULL ? reason :
+		return psprintf("the server at its address is member \"%s\"", endpoint_member_name(e));
+	return psprintf("the server at its address is not a cluster member: %s", reason != NULL ? reason :
 					endpoint_status_field(e, "membership"));
 }
 
@@ -319,9 +319,10 @@ derive_state_from_reporter(Member *member)
 	else
 		member->state = member->streaming && member_is_delayed(member) ? "replays late" : "runs";
 	if (member_is_delayed_and_rejects_password(member))
-		member->reason = "not asked: it learns the present password of the members when it replays the change";
+		member->reason = "could not be queried: this delayed standby has not replayed the change "
+						 "of the replication password yet";
 	else if (member->reachable && !member->port_closed && member->error != NULL)
-		member->reason = psprintf("not asked: %s", member->error);
+		member->reason = psprintf("could not be queried: %s", member->error);
 }
 
 /*
@@ -364,7 +365,7 @@ correct_missing_voters_reason(const Survey *survey, Member *member)
 	if (member->cut_off)
 		member->reason = psprintf("cut off from the leader %s", endpoint_member_name(member->reporter));
 	else if (strcmp(member->kind, "learner") == 0 && member->endpoint != survey->reference)
-		member->reason = "it knows no leader";
+		member->reason = "it does not know which member is the leader";
 }
 
 /*
@@ -426,7 +427,7 @@ derive_member_state(Member *member)
 	if (member->accepts_writes || status_field_equals(member, "role", "leader"))
 		why_not = NULL;
 	else if (member_get_status_view_column(member, "leader") == NULL)
-		why_not = member->reason == NULL ? "it knows no leader" : NULL;
+		why_not = member->reason == NULL ? "it does not know which member is the leader" : NULL;
 	if (why_not != NULL && member->reason != NULL && strcmp(why_not, member->reason) != 0)
 		member->reason = psprintf("%s; %s", member->reason, why_not);
 	else if (why_not != NULL)
@@ -565,7 +566,7 @@ query_via_local_socket(Survey *survey)
 	survey->reference = find_reference_endpoint(survey);
 	if (survey->reference == NULL || refused->error == NULL || survey->rotating_passwords)
 		return;
-	pg_log_warning("could not connect as members do, only through the socket: %s", refused->error);
+	pg_log_warning("could not connect with the replication role, so the Unix socket is used instead: %s", refused->error);
 	pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
 }
 

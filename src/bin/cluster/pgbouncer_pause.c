@@ -269,8 +269,8 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	pg_log_error("pgbouncer's server address does not point to the leader: host=%s port=%s",
 				 failed->host, failed->port);
 	pg_log_error_detail("%s", failed->reason);
-	pg_log_error_hint("Role \"%s\" must be accepted at that address, which is used to detect the "
-					  "new leader before pgbouncer is resumed.", failed->user);
+	pg_log_error_hint("Role \"%s\" must be able to log in at that address. The command connects "
+					  "there to detect the new leader before it resumes pgbouncer.", failed->user);
 	return false;
 }
 
@@ -357,7 +357,7 @@ resumer_main(int pipe_fd)
 		if (skip_resume[i] || send_resume(consoles[i]))
 			continue;
 		pg_log_error("could not resume pgbouncer: %s", consoles[i]);
-		pg_log_error_hint("Its clients are waiting. Run RESUME in its admin console.");
+		pg_log_error_hint("The clients of pgbouncer are waiting. Run RESUME in its admin console.");
 		failed++;
 	}
 	fflush(stderr);
@@ -433,7 +433,7 @@ check_pause_result(PGconn *console, unsigned char number)
 	{
 		pg_log_error("could not pause pgbouncer: %s", result != NULL ?
 					 PQresultErrorMessage(result) : PQerrorMessage(console));
-		pg_log_error_hint("The user of its admin console must be in admin_users.");
+		pg_log_error_hint("The user that connects to the admin console must be listed in pgbouncer's admin_users.");
 	}
 	PQclear(result);
 	return paused;

@@ -58,7 +58,7 @@ hint_for_unreachable_cluster(const Survey *survey)
 		if (chosen == NULL || (e->denied && !chosen->denied))
 			chosen = e;
 	}
-	return chosen != NULL ? endpoint_error_hint(survey->spec, chosen) : "Name the hosts with -h or -d.";
+	return chosen != NULL ? endpoint_error_hint(survey->spec, chosen) : "Specify the hosts with -h or -d.";
 }
 
 /*
@@ -89,7 +89,7 @@ bool
 report_unknown_member(const char *name)
 {
 	return refuse("there is no member \"%s\"",
-				  psprintf("\"%s\" shows their names.", command_line_for_hint("status")), name);
+				  psprintf("\"%s\" lists the members.", command_line_for_hint("status")), name);
 }
 
 /*
@@ -125,7 +125,7 @@ survey_collect_or_exit(const CommonOptions *common)
 void
 survey_report_leaderless(const Survey *survey)
 {
-	pg_log_error(survey->isolated ? "there is no leader that can be reached from here" : "there is no leader");
+	pg_log_error(survey->isolated ? "no leader is reachable from this host" : "there is no leader");
 	for (int i = 0; i < survey->problem_count; i++)
 		pg_log_error_detail("%s.", survey->problems[i]);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
@@ -147,7 +147,7 @@ survey_leader_conn_or_exit(const Survey *survey)
 	}
 	if (leader->endpoint != NULL)
 		return leader->endpoint->conn;
-	pg_log_error("the leader \"%s\" does not answer here: %s", leader->name,
+	pg_log_error("could not connect to the leader \"%s\" from this host: %s", leader->name,
 				 leader->error ? leader->error : "its port is not known");
 	if (survey->spec->source == FROM_OPTIONS || leader->failed_endpoint == NULL)
 		pg_log_error_hint("Connect as a role that can reach every member, for example with --token or -D.");

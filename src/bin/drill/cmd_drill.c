@@ -75,7 +75,7 @@ parse_fault_option(const Option *option, char *value)
 		{
 			if ((int) options->faults[i] != found)
 				continue;
-			return refuse("--fault names \"%s\" twice",
+			return refuse("fault \"%s\" is listed twice in --fault",
 						  "Use --rounds=2 to run each fault twice.", name);
 		}
 		if (found == DRILL_FAULTS)
@@ -123,7 +123,7 @@ parse_max_gap_option(const Option *option, char *value)
 		return true;
 	}
 	return refuse("--max-gap must be a time between 1 ms and one hour, not \"%s\"",
-				  "Write for example 500ms, 3s or 1min.", value);
+				  "Specify a time with a unit, such as 500ms, 3s or 1min.", value);
 }
 
 /* ---- preconditions ---- */
@@ -151,14 +151,14 @@ check_member_allows_drill(const Options *options, const Member *member)
 			PQclear(result);
 			continue;
 		}
-		pg_log_error("\"%s\" refuses a drill: %s", member->name,
+		pg_log_error("a failover drill is not allowed on member \"%s\": %s", member->name,
 					 PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
 		if (detail != NULL)
 			pg_log_error_detail("%s", detail);
 		if (has_sqlstate(result, "42501"))
-			hint = psprintf("Connect as a superuser with -U, or allow it to this role: "
-							"GRANT EXECUTE ON FUNCTION quorum.drill TO %s; "
-							"GRANT CREATE ON DATABASE %s TO %s.", PQuser(member->endpoint->conn),
+			hint = psprintf("Connect as a superuser with -U, or grant the privileges to this role: "
+							"GRANT EXECUTE ON FUNCTION quorum.drill TO %s; GRANT CREATE ON "
+							"DATABASE %s TO %s.", PQuser(member->endpoint->conn),
 							PQdb(member->endpoint->conn), PQuser(member->endpoint->conn));
 		else if (has_sqlstate(result, "42883"))
 			hint = "Install the latest release on every member, restart the members, then run "
@@ -183,7 +183,7 @@ check_all_members_allow_drill(const Options *options, const Survey *survey)
 			continue;
 		if (member->endpoint == NULL)
 		{
-			pg_log_error("\"%s\" does not answer here: %s", member->name,
+			pg_log_error("could not connect to member \"%s\" from this host: %s", member->name,
 						 member->error != NULL ? member->error : "its port is not known");
 			pg_log_error_hint("Connect as a role that can reach every member, for example with -D.");
 			allowed = false;
@@ -199,7 +199,7 @@ check_cluster_is_healthy(const Survey *survey)
 {
 	if (survey->code == EXIT_FINE)
 		return true;
-	pg_log_error("the cluster is not healthy: a drill could stop it");
+	pg_log_error("the cluster is not healthy, so a failover drill could cause an outage");
 	for (int i = 0; i < survey->problem_count; i++)
 		pg_log_error_detail("%s.", survey->problems[i]);
 	pg_log_error_hint("\"%s\" and \"%s\" show what to fix first.", command_line_for_hint("status"),
@@ -225,7 +225,7 @@ check_no_all_tables_publication(PGconn *leader)
 					 result_field(result, 0, "pubname"), result_field(result, 0, "name"));
 		pg_log_error_detail("Its subscribers would stop with an error, because they lack the table "
 							"that a drill writes to.");
-		pg_log_error_hint("Run CREATE EXTENSION pg_quorum in another database, and name that with -d.");
+		pg_log_error_hint("Run CREATE EXTENSION pg_quorum in another database, and specify that database with -d.");
 	}
 	PQclear(result);
 	return none_found;
@@ -251,7 +251,7 @@ check_no_other_drill(PGconn *leader)
 		return result != NULL;
 	if (!is_true(PQgetvalue(result, 0, 0)))
 		return refuse("schema \"%s\" already exists, and was not created by a drill",
-					  "Rename it, or name another database with -d.", DRILL_SCHEMA);
+					  "Rename the schema, or specify another database with -d.", DRILL_SCHEMA);
 	PQclear(result);
 	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
 											" pg_catalog.clock_timestamp() - interval '%d s')",
@@ -261,7 +261,7 @@ check_no_other_drill(PGconn *leader)
 	{
 		pg_log_error("another drill is running on this cluster");
 		pg_log_error_detail("Schema \"%s\" has rows that were written in the last minute.", DRILL_SCHEMA);
-		pg_log_error_hint("Wait until it has finished. If it was killed, try again in a minute.");
+		pg_log_error_hint("Wait until the other drill has finished. If it was killed, try again in a minute.");
 	}
 	PQclear(result);
 	return !busy;
@@ -327,7 +327,7 @@ open_report_file(const char *path, bool *created)
 	if (file >= 0)
 		return file;
 	pg_log_error("could not open the report \"%s\" for writing: %m", path);
-	pg_log_error_hint("Name a file in a directory that you may write to.");
+	pg_log_error_hint("Specify a file in a writable directory.");
 	return -1;
 }
 
@@ -370,17 +370,17 @@ wall_clock_us(void)
 static void
 print_round(const DrillRound *round, int number, int count)
 {
-	printf("round %d of %d, %s of %s: no write for %s, then %s served\n", number, count,
+	printf("round %d of %d, %s of %s: writes stopped for %s, then %s accepted them\n", number, count,
 		   drill_fault_names[round->fault], round->old_leader, drill_format_duration(round->gap_us),
 		   round->new_leader);
 	for (int i = 0; i < round->phase_count; i++)
 		printf("  %8s  %s\n", drill_format_duration(round->phases[i].duration_us), round->phases[i].name);
 	printf("  " INT64_FORMAT " rows were acknowledged, ", round->rows);
 	if (round->lost == 0)
-		printf("none is lost; ");
+		printf("none was lost; ");
 	else
-		printf(INT64_FORMAT " ARE LOST; ", round->lost);
-	printf("%s was back after %s\n", round->old_leader, drill_format_duration(round->recovery_us));
+		printf(INT64_FORMAT " WERE LOST; ", round->lost);
+	printf("%s was healthy again after %s\n", round->old_leader, drill_format_duration(round->recovery_us));
 	if (round->later_gap_us > round->gap_us)
 		printf("  later, writes stopped again for %s\n", drill_format_duration(round->later_gap_us));
 }
@@ -403,8 +403,8 @@ summarize_rounds(const DrillRound *rounds, int count, int64 max_gap, bool *passe
 	*passed = lost == 0 && (max_gap == 0 || longest <= max_gap);
 	return psprintf("Writes stopped for at most %s%s, %s lost", drill_format_duration(longest),
 					max_gap == 0 ? "" : psprintf(" (the limit is %s)", drill_format_duration(max_gap)),
-					lost == 0 ? "no acknowledged row is" :
-					psprintf(INT64_FORMAT " acknowledged rows are", lost));
+					lost == 0 ? "no acknowledged row was" :
+					psprintf(INT64_FORMAT " acknowledged rows were", lost));
 }
 
 static const char *const create_schema_statements[] = {

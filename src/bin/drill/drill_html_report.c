@@ -139,11 +139,12 @@ append_round_chart(PQExpBuffer page, const DrillRound *round)
 	int64		at = 0;
 
 	appendPQExpBufferStr(page, "<svg role=\"img\" aria-label=\"");
-	append_html_escaped(page, psprintf("Rows are acknowledged by %s, then none for %s, then by %s.", round->old_leader,
+	append_html_escaped(page, psprintf("%s acknowledged writes; writes then stopped for %s, until "
+									   "%s acknowledged them.", round->old_leader,
 									   drill_format_duration(round->gap_us), round->new_leader));
 	appendPQExpBufferStr(page, "\">");
-	append_svg_label(page, "0", "start", 14, psprintf("rows to %s", truncate_name(round->old_leader)));
-	append_svg_label(page, "100%", "end", 14, psprintf("rows to %s", truncate_name(round->new_leader)));
+	append_svg_label(page, "0", "start", 14, psprintf("writes on %s", truncate_name(round->old_leader)));
+	append_svg_label(page, "100%", "end", 14, psprintf("writes on %s", truncate_name(round->new_leader)));
 	append_svg_rect(page, "gap", 20, 80, 32, 2);
 	append_ack_marks(page, round);
 	for (int i = 0; i < round->phase_count; i++)
@@ -186,7 +187,7 @@ append_summary_table(PQExpBuffer page, const DrillReport *report)
 {
 	appendPQExpBufferStr(page, "<section aria-labelledby=\"rounds\">\n<h2 id=\"rounds\">Rounds</h2>\n"
 						 TABLE(COLUMN("Round") COLUMN("Fault") COLUMN("Leader") COLUMN("Next leader")
-							   COLUMN("No write for") COLUMN("Lost rows") COLUMN("Old leader back after")));
+							   COLUMN("Write downtime") COLUMN("Lost rows") COLUMN("Old leader back after")));
 	for (int i = 0; i < report->count; i++)
 	{
 		const DrillRound *round = &report->rounds[i];
@@ -196,9 +197,9 @@ append_summary_table(PQExpBuffer page, const DrillReport *report)
 		append_table_cell(page, "Fault", drill_fault_names[round->fault]);
 		append_table_cell(page, "Leader", round->old_leader);
 		append_table_cell(page, "Next leader", round->new_leader);
-		append_table_cell(page, "No write for", drill_format_duration(round->gap_us));
+		append_table_cell(page, "Write downtime", drill_format_duration(round->gap_us));
 		append_table_cell(page, "Lost rows", psprintf(INT64_FORMAT, round->lost));
-		append_table_cell(page, "Back after", drill_format_duration(round->recovery_us));
+		append_table_cell(page, "Old leader back after", drill_format_duration(round->recovery_us));
 		appendPQExpBufferStr(page, "</tr>\n");
 	}
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");
@@ -207,7 +208,7 @@ append_summary_table(PQExpBuffer page, const DrillReport *report)
 static void
 append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 {
-	static const char *const words[DRILL_FAULTS] = {"hands over", "is killed", "is frozen"};
+	static const char *const words[DRILL_FAULTS] = {"switches over", "is killed", "is frozen"};
 	int64		since = 0;		/* time since the start of the downtime, as in the chart */
 
 	appendPQExpBuffer(page, "<section aria-labelledby=\"r%d\">\n<h2 id=\"r%d\">Round %d: ", number,
@@ -216,7 +217,7 @@ append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 	appendPQExpBuffer(page, "</h2>\n<p>No write was acknowledged for <strong>%s</strong>. Then ",
 					  drill_format_duration(round->gap_us));
 	append_html_escaped(page, round->new_leader);
-	appendPQExpBufferStr(page, " served.</p>\n");
+	appendPQExpBufferStr(page, " accepted writes.</p>\n");
 	append_round_chart(page, round);
 	appendPQExpBufferStr(page, "<ol>");
 	for (int i = 0; i < round->phase_count; i++)
@@ -228,9 +229,9 @@ append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 	appendPQExpBufferStr(page, "</ol>\n<p class=\"quiet\">");
 	append_utc_time(page, round->at);
 	appendPQExpBuffer(page, " UTC. " INT64_FORMAT " rows were acknowledged, %s lost. ", round->rows,
-					  round->lost == 0 ? "none is" : psprintf(INT64_FORMAT " are", round->lost));
+					  round->lost == 0 ? "none was" : psprintf(INT64_FORMAT " were", round->lost));
 	append_html_escaped(page, round->old_leader);
-	appendPQExpBuffer(page, " was back after %s.", drill_format_duration(round->recovery_us));
+	appendPQExpBuffer(page, " was healthy again after %s.", drill_format_duration(round->recovery_us));
 	if (round->later_gap_us > round->gap_us)
 		appendPQExpBuffer(page, " Later, writes stopped again for %s.", drill_format_duration(round->later_gap_us));
 	appendPQExpBufferStr(page, "</p>\n</section>\n");

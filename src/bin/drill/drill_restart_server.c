@@ -139,10 +139,10 @@ static void
 warn_manual_start_needed(DrillVictim *victim)
 {
 	if (victim->unit != NULL)
-		pg_log_warning("\"%s\" is down until root runs: systemctl start %s",
+		pg_log_warning("member \"%s\" is down; to start it, run as root on its host: systemctl start %s",
 					   victim->name, victim->unit);
 	else
-		pg_log_warning("\"%s\" is down until you start the server %s again on its host",
+		pg_log_warning("member \"%s\" is down; start the server %s again on its host",
 					   victim->name, victim->address);
 	victim->operator_warned = true;
 }

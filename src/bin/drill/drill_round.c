@@ -37,7 +37,7 @@ wait_for_warmup_rows(const DrillLog *log)
 		{
 			pg_log_error("only %d rows were written within %d s", drill_log_count(log),
 						 (int) (WARMUP_TIMEOUT_US / 1000000));
-			pg_log_error_detail("%d were refused, %d had no answer.", log->refused, log->unknown);
+			pg_log_error_detail("%d writes were rejected, and %d received no response.", log->refused, log->unknown);
 			pg_log_error_hint("See the log of the leader.");
 			return false;
 		}
@@ -250,10 +250,10 @@ split_gap_into_phases(DrillRound *round, PGconn *leader, int64 begin)
 		const char *events[4];
 		bool		last;
 	}			steps[] = {
-		{"the others notice", {"leader_lost", "pre_vote", "candidate", NULL}, false},
-		{"a majority elects", {"elected", NULL}, true},
+		{"the failure is detected", {"leader_lost", "pre_vote", "candidate", NULL}, false},
+		{"a new leader is elected", {"elected", NULL}, true},
 		{"PostgreSQL is promoted", {"promoted", NULL}, true},
-		{"a majority follows", {"gate_open", NULL}, true},
+		{"a quorum follows the new leader", {"gate_open", NULL}, true},
 	};
 	int64		queried_at = drill_now_us();
 	const char *values[] =

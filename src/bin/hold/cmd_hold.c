@@ -309,7 +309,7 @@ hold_and_run(Hold *hold, char **command)
 	if (!acquire_lease_with_retry(hold))
 	{
 		if (!interrupted() && hold->last_error == NULL)
-			pg_log_error("another process holds \"%s\"", hold->name);
+			pg_log_error("another process holds the application lock \"%s\"", hold->name);
 		return interrupted() ? EXIT_INTERRUPTED :
 			hold->permanent_error ? EXIT_USAGE : hold->conflict_code;
 	}
@@ -381,7 +381,7 @@ cmd_hold(int argc, char **argv)
 	if (optind < argc && strcmp(argv[optind], "--") == 0)
 		optind++;
 	if (optind >= argc)
-		return refuse_usage("hold", hold.name == NULL ? "no name given" : "no command given", NULL);
+		return refuse_usage("hold", hold.name == NULL ? "no lock name given" : "no command given", NULL);
 	if (hold.wait != 0)
 		wait_for_local_server(common.directory);
 	hold.spec = connspec_create_from_options(&common, NULL);

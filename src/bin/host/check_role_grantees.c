@@ -31,6 +31,6 @@ check_role_granted_only_to_superusers(PGconn *conn, const char *role)
 		return true;
 	return refuse("the replication role \"%s\" is also granted to: %s",
 				  psprintf("Unless the role has another purpose, run \"REVOKE %s FROM %s "
-						   "CASCADE\", then the same command again.", role, grantees),
+						   "CASCADE\", then run this command again.", role, grantees),
 				  role, grantees);
 }

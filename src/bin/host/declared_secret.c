@@ -17,7 +17,7 @@
 #define SECRET_LENGTH_MIN	32
 #define SECRET_DISTINCT_MIN	8		/* 32 random hex digits have fewer once in 10^7 times */
 #define PATH_RECORD			PGQ_KEY_DIR "/secret_source"	/* names the file that "up" was given */
-#define GENERATE_HINT		"Create one with \"openssl rand -hex 32\", and copy it to every host."
+#define GENERATE_HINT		"Create a secret file with \"openssl rand -hex 32\", and copy it to every host."
 
 static char *
 key_to_hex(const uint8 *key)
@@ -80,7 +80,7 @@ declared_secret_read(const char *path)
 	if (text == NULL)
 	{
 		(void) refuse("could not read secret file \"%s\": %m",
-					  "Every host of a cluster needs the same file.", path);
+					  "Every host of a cluster needs the same secret file.", path);
 		return NULL;
 	}
 	line = strstr(text, PGQ_SECRET_PREFIX);
@@ -94,7 +94,7 @@ declared_secret_read(const char *path)
 		return NULL;
 	}
 	if (!pgq_hkdf(key, sizeof(key), text, strlen(text), "pg_quorum 2 declared secret"))
-		pg_fatal("could not derive the secret of the cluster");
+		pg_fatal("could not derive the cluster secret from the secret file");
 	return psprintf(PGQ_SECRET_PREFIX "%s", key_to_hex(key));
 }
 
@@ -107,7 +107,7 @@ declared_secret_password(const char *secret)
 	uint8		key[PGQ_KEY_SIZE];
 
 	if (!pgq_secret_derive_key(key, secret, strlen(secret), PGQ_KEY_PASSWORD))
-		pg_fatal("could not derive the password of the members");
+		pg_fatal("could not derive the replication password from the secret file");
 	return key_to_hex(key);
 }
 

@@ -119,7 +119,7 @@ warn_if_down_with_full_disk(const char *directory)
 	if (directory == NULL || access(psprintf("%s/postmaster.pid", directory), F_OK) == 0 ||
 		(!wal_is_full && !is_disk_full(directory)))
 		return;
-	pg_log_warning("the disk of \"%s%s\" is full, and no server runs there", directory,
+	pg_log_warning("the disk that holds \"%s%s\" is full, and the server is not running", directory,
 				   is_disk_full(directory) ? "" : "/pg_wal");
 	command = wal_is_full ? build_wal_cleanup_command(directory, true) : NULL;
 	if (command != NULL)

@@ -199,7 +199,7 @@ open_token_file(const char *path)
 	token_path = path;
 	token_temp_path = psprintf("%s.pg_quorum.tmp", path);
 	if (lstat(path, &before) == 0 && !S_ISREG(before.st_mode))
-		pg_fatal("could not write \"%s\": it is no ordinary file", path);
+		pg_fatal("could not write \"%s\": not a regular file", path);
 	(void) unlink(token_temp_path);
 	token_fd = open(token_temp_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (token_fd < 0 ||

@@ -34,8 +34,8 @@ program(const char *name)
 	path = psprintf("%s/%s", directory, name);
 	if (access(path, X_OK) != 0)
 	{
-		pg_log_error("could not find the program \"%s\" beside \"%s\"", name, program_path);
-		pg_log_error_hint("Install the server packages of this PostgreSQL.");
+		pg_log_error("could not find the program \"%s\" in the same directory as \"%s\"", name, program_path);
+		pg_log_error_hint("Install the server packages of this PostgreSQL version.");
 		exit(EXIT_DEGRADED);
 	}
 	return path;
@@ -50,7 +50,7 @@ start_program(const char *const *arguments, int *output)
 	pid_t		pid;
 
 	if (pipe(pipe_fds) != 0)
-		pg_fatal("could not make a pipe: %m");
+		pg_fatal("could not create a pipe: %m");
 	(void) fcntl(pipe_fds[0], F_SETFD, FD_CLOEXEC);
 	fflush(NULL);
 	pid = fork();

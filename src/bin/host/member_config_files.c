@@ -232,7 +232,7 @@ random_hex(int bytes)
 	char	   *text = pg_malloc(2 * bytes + 1);
 
 	if (bytes > (int) sizeof(raw) || getrandom(raw, bytes, 0) != bytes)
-		pg_fatal("could not get random numbers");
+		pg_fatal("could not generate random numbers");
 	for (int i = 0; i < bytes; i++)
 		sprintf(text + 2 * i, "%02x", raw[i]);
 	return text;

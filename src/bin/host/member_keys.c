@@ -88,7 +88,7 @@ secret_generate(bool encrypted)
 	char		line[PGQ_SECRET_LINE_SIZE];
 
 	if (encrypted && !pgq_secret_generate(line))
-		pg_fatal("could not get random numbers");
+		pg_fatal("could not generate random numbers");
 	return psprintf("%s\n", encrypted ? line : random_hex(32));
 }
 

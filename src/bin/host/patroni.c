@@ -171,8 +171,9 @@ patroni_allows_init(PGconn *conn, const char *directory)
 		return false;
 	if (!is_true(connected))
 	{
-		pg_log_warning("Patroni does not hold its leader lock, because it is not running on this host");
-		pg_log_warning_detail("If it were resumed on a standby that has not joined yet, it would promote that standby.");
+		pg_log_warning("Patroni is not running on this host, so it does not hold its leader lock");
+		pg_log_warning_detail("If Patroni were resumed on a standby that has not joined the "
+							  "cluster yet, it would promote that standby.");
 		pg_log_warning_hint("Make sure that Patroni is stopped and disabled on all hosts.");
 	}
 	return true;

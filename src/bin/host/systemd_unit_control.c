@@ -526,8 +526,8 @@ systemd_check_member(const char *directory, CheckCounts *report)
 	{
 		unit = systemd_unit_of_server(&server);
 		if (unit != NULL)
-			WARN(report, "the server in %s runs outside its unit, so systemd cannot stop or restart it - "
-				 "stop the server, then run \"systemctl start %s\"", directory, unit);
+			WARN(report, "the server in %s was not started by its systemd unit, so systemd cannot "
+						 "stop or restart it - stop the server, then run \"systemctl start %s\"", directory, unit);
 		return;
 	}
 	if (stays_down_after_crash(unit))
@@ -537,5 +537,5 @@ systemd_check_member(const char *directory, CheckCounts *report)
 		strcmp(systemd_unit_property(unit, "UnitFileState"), "disabled") == 0)
 		WARN(report, "%s is not started at boot - run \"systemctl enable %s\"", unit, unit);
 	if (report->warnings == warnings)
-		OK("%s runs the server on this host", unit);
+		OK("systemd unit %s runs the server on this host", unit);
 }

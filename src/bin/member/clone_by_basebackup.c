@@ -490,12 +490,12 @@ check_restored_backup(const Clone *clone, const char *system_id)
 
 	if (control == NULL || !intact)
 		return refuse("there is no backup in \"%s\"",
-					  "Restore a backup there first, or omit --restored to copy the leader.",
+					  "Restore a backup into that directory first, or omit --restored to copy the leader's data.",
 					  directory);
 	if (control->system_identifier != strtoull(system_id, NULL, 10))
 	{
 		pg_log_error("the backup in \"%s\" belongs to another cluster", directory);
-		pg_log_error_detail("Its system identifier is " UINT64_FORMAT ", that of the leader is %s.",
+		pg_log_error_detail("The backup's system identifier is " UINT64_FORMAT ", but the leader's is %s.",
 							control->system_identifier, system_id);
 		pg_log_error_hint("Restore a backup of this cluster, or omit --restored to copy the leader.");
 		return false;
@@ -504,7 +504,7 @@ check_restored_backup(const Clone *clone, const char *system_id)
 		control->state == DB_SHUTDOWNED_IN_RECOVERY || control->state == DB_IN_ARCHIVE_RECOVERY)
 		return true;
 	pg_log_error("\"%s\" contains neither a restored backup nor a standby", directory);
-	pg_log_error_detail("It has no backup_label, and was a primary when it was stopped.");
+	pg_log_error_detail("The directory has no backup_label, and its server was a primary when it was stopped.");
 	pg_log_error_hint("To copy the leader, use --overwrite instead of --restored.");
 	return false;
 }
@@ -538,7 +538,7 @@ clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 	if (rows == NULL)
 		return false;
 	if (server_address(clone->server.directory, &host, &port))
-		return refuse("a server runs in \"%s\"", "Stop it first.", clone->server.directory);
+		return refuse("a server is running in data directory \"%s\"", "Stop the server first.", clone->server.directory);
 	valid = check_restored_backup(clone, result_field(rows, 0, "system_identifier"));
 	PQclear(rows);
 	if (!valid)

@@ -37,11 +37,11 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 	const char *lag = member_get_members_view_column(member, "lag_bytes");
 
 	if (member->endpoint == NULL)
-		return member->error != NULL ? member->error : "it does not answer";
+		return member->error != NULL ? member->error : "it does not respond";
 	if (is_true(member_get_status_view_column(member, "needs_rewind")))
 		return "it needs a rewind";
 	if (!member->streaming || member_get_status_view_column(member, "leader") == NULL || lag == NULL)
-		return member->reason != NULL ? member->reason : "it does not stream";
+		return member->reason != NULL ? member->reason : "it is not streaming WAL";
 	if (member_query_is_delayed(survey, member))
 		return "it is a delayed standby";
 	if (atoll(lag) > (long long) QUORUM_UPSTREAM_MAX_LAG_BYTES)
@@ -105,7 +105,7 @@ add_standbys(const Join *join, const Survey *survey, bool same_site, const Membe
 	}
 	for (int i = 0; i < survey->count && same_site && count == first; i++)
 		if (reasons[i] != NULL)
-			printf("%s cannot be copied: %s\n", survey->members[i].name, reasons[i]);
+			printf("member %s cannot be used as the source of the copy: %s\n", survey->members[i].name, reasons[i]);
 	return count;
 }
 

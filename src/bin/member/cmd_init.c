@@ -67,13 +67,13 @@ check_ports(Setup *setup, int port)
 		ports[1] = default_quorum_port(port);
 	if (ports[0] == ports[1])
 		return refuse("PostgreSQL's port and the quorum port must differ",
-					  "Choose another one with --address=HOST:PORT.");
+					  "Choose another port with --address=HOST:PORT.");
 	for (int i = 0; i < 2; i++)
 	{
 		if (port_is_free(ports[i]))
 			continue;
 		pg_log_error("port %d is in use on this host", ports[i]);
-		pg_log_error_hint("Choose another one with %s.", i == 0 ? "--port" : "--address=HOST:PORT");
+		pg_log_error_hint("Choose another port with %s.", i == 0 ? "--port" : "--address=HOST:PORT");
 		return false;
 	}
 	return true;
@@ -113,7 +113,7 @@ is_known_host(const char *host)
 		freeaddrinfo(found);
 	return error == 0 ||
 		refuse("could not resolve host \"%s\" of --address: %s",
-			   "Other members reach this server by that name: add it to DNS or to /etc/hosts first.",
+			   "Other members reach this server by that host name. Add the name to DNS or to /etc/hosts first.",
 			   host, gai_strerror(error));
 }
 
@@ -140,7 +140,7 @@ make_directory(Setup *setup, const CommonOptions *common)
 		(!begun && !run_initdb(setup)))
 		return false;
 	setup_new_directory(setup, port);
-	printf("starting it\n");
+	printf("starting the server\n");
 	if (server_start(&setup->server))
 		return true;
 	pg_log_error_hint("Fix the cause, then run the command again.");
@@ -178,8 +178,8 @@ connect_to(const Setup *setup, const CommonOptions *given)
 		(common.dbname == NULL || !is_connection_string(common.dbname)) &&
 		!server_address(setup->server.directory, &common.host, &common.port))
 	{
-		pg_log_error("no server runs in \"%s\"", setup->server.directory);
-		pg_log_error_hint("Start it first, or use --initdb to make a new one there.");
+		pg_log_error("no server is running in data directory \"%s\"", setup->server.directory);
+		pg_log_error_hint("Start the server first, or use --initdb to initialize a new server in that directory.");
 		exit(EXIT_UNREACHABLE);
 	}
 	if (setup->server.directory != NULL)
@@ -261,7 +261,7 @@ confirm(const Setup *setup, const Settings *changes, bool secrets)
 	if (secrets && setup->encrypted)
 		printf("  members connect with TLS, and the server offers it to all clients\n");
 	for (int i = 0; i < setup->network_count; i++)
-		printf("  pg_hba.conf: %s may stream from %s\n", REPLICATION_ROLE, setup->networks[i]);
+		printf("  pg_hba.conf: allow replication connections of role %s from %s\n", REPLICATION_ROLE, setup->networks[i]);
 	if (changes->count == 0 && !secrets && setup->network_count == 0)
 		return true;
 	return setup->yes || ask_yes("Make these changes?");
@@ -337,8 +337,9 @@ init_running(Setup *setup, const CommonOptions *common)
 	if (setup->check_patroni && !patroni_allows_init(conn, setup->server.directory))
 		return EXIT_DEGRADED;
 	if (setup->network_count > 0 && setup->server.directory == NULL)
-		return refuse_exit("pg_hba.conf of that server cannot be written from here",
-						   "Run this on the host of the server, as its owner, or without --allow.");
+		return refuse_exit("cannot edit pg_hba.conf, because the server's data directory is not "
+						   "accessible from here",
+						   "Run the command on the host of the server, as its owner, or omit --allow.");
 	if (!setup_plan(setup, conn, &changes))
 		return EXIT_DEGRADED;
 	secrets = setup->server.directory != NULL &&
@@ -433,7 +434,7 @@ setup_take_network(const Option *option, char *value)
 	Setup	   *setup = option->target;
 
 	if (setup->network_count == lengthof(setup->networks))
-		pg_fatal("too many networks");
+		pg_fatal("too many --allow options");
 	setup->networks[setup->network_count++] = value;
 	return valid_network(value);
 }
@@ -469,6 +470,6 @@ cmd_init(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (setup.passed.count > 0 && !initdb)
 		return refuse_usage("init", "%s applies only to a new server",
-							"Use it with --initdb.", setup.passed.arguments[0]);
+							"Use this option together with --initdb.", setup.passed.arguments[0]);
 	return init(&setup, &common, initdb);
 }

@@ -96,15 +96,15 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 					  "To restore or move the witness, see docs/witness.md. To replace it with a "
 					  "database server, add --kind=voter.", old->name);
 	if (old == survey->leader)
-		return refuse("\"%s\" leads",
-					  psprintf("Use \"%s\" first, or join the new one before the old one is removed.",
+		return refuse("member \"%s\" is the leader, and cannot be replaced",
+					  psprintf("Run \"%s\" first, or join the new member before you remove the old one.",
 							   command_line_for_hint("switchover")),
 					  old->name);
 	if (old->reachable)
 		pg_log_warning("\"%s\" is still running; the cluster will have one voter fewer until the "
 					   "new member has caught up",
 					   old->name);
-	return !old->reachable || join->yes || ask_yes("Remove it now?");
+	return !old->reachable || join->yes || ask_yes("Remove the old member now?");
 }
 
 /*
@@ -147,11 +147,11 @@ print_attribute_retry_hint(const Join *join)
 	if (!join->replaced_removed)
 		return;
 	if (join->site != NULL)
-		printf("run it again with --kind=%s --site=%s\n", join->kind, join->site);
+		printf("run the command again with --kind=%s --site=%s\n", join->kind, join->site);
 	else if (strcmp(join->kind, "voter") != 0)
-		printf("run it again with --kind=%s\n", join->kind);
+		printf("run the command again with --kind=%s\n", join->kind);
 	if (set_command != NULL)
-		printf("when it has joined, run \"%s\"\n", set_command);
+		printf("when the new member has joined, run \"%s\"\n", set_command);
 }
 
 static bool
@@ -174,7 +174,7 @@ remove_replaced_member(Join *join, const Survey *survey, PGconn *leader)
 	if (!remove_member(leader, join->replaces))
 		return false;
 	join->replaced_removed = true;
-	printf("%s is not a member any longer\n", join->replaces);
+	printf("%s is no longer a member\n", join->replaces);
 	return true;
 }
 
@@ -264,14 +264,14 @@ clone_from_best_source(Join *join, const Survey *survey)
 
 	if (join->resumes)
 	{
-		printf("continuing with the data in the directory\n");
+		printf("continuing with the existing data in the data directory\n");
 		return true;
 	}
 	count = join_list_clone_sources(join, survey, sources);
 	for (int i = 0; i < count; i++)
 	{
 		if (i > 0)
-			printf("%s could not be copied: %s is copied instead\n", sources[i - 1]->name,
+			printf("could not copy the data from %s; copying from %s instead\n", sources[i - 1]->name,
 				   sources[i] == survey->leader ? "the leader" : sources[i]->name);
 		join->clone.basebackup_options = saved_options;
 		if (sources[i] != survey->leader ? clone_from_standby(join, survey, sources[i]) :
@@ -328,7 +328,7 @@ start_or_restart_server(Join *join)
 	{
 		if (!join->config_changed)
 			return true;
-		printf("restarting the server with other settings\n");
+		printf("restarting the server to apply changed settings\n");
 		return server_restart(&join->clone.server);
 	}
 	printf("starting the server on port %d\n", join->clone.pg_port);
@@ -342,7 +342,7 @@ show_catch_up_spinner(void *arg)
 
 	(void) arg;
 	if (isatty(STDERR_FILENO))
-		fprintf(stderr, "\r  waiting until it has caught up %c", "|/-\\"[turn++ % 4]);
+		fprintf(stderr, "\r  waiting until the new member has caught up %c", "|/-\\"[turn++ % 4]);
 }
 
 /*
@@ -426,7 +426,7 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 	if (same != NULL && member_is_pending_invitation(same) &&
 		!join_has_same_address(join, same) && !remove_member(leader, same->name))
 		return false;
-	printf("adding it as %s \"%s\"\n", join->kind, join->clone.name);
+	printf("adding this server to the cluster as %s \"%s\"\n", join->kind, join->clone.name);
 	result = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
 										  join->wait_seconds, show_catch_up_spinner);
 	if (isatty(STDERR_FILENO))
@@ -438,7 +438,7 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 	{
 		report_sql_error(result);
 		if (is_pending_at_own_address(join))
-			pg_log_error_detail("\"%s\" connects to this server's quorum port at %s.",
+			pg_log_error_detail("The leader \"%s\" must be able to connect to this server's quorum port at %s.",
 								survey->leader->name, join->clone.address);
 	}
 	PQclear(result);
@@ -477,7 +477,7 @@ wait_until_member(const Join *join)
 	}
 	if (!interrupted())
 	{
-		pg_log_error("\"%s\" is added, but does not answer from here", join->clone.name);
+		pg_log_error("member \"%s\" was added, but does not respond to connections from this host", join->clone.name);
 		pg_log_error_hint("See \"%s\" and the log of the server.", command_line_for_hint("status"));
 	}
 	return false;
@@ -583,7 +583,7 @@ run_join(Join *join)
 	}
 	(void) systemd_enable_restart(&join->clone.server);
 	clone_remove_join_marker(&join->clone);
-	printf("\"%s\" is a %s now\n", join->clone.name, join->kind);
+	printf("\"%s\" is now a %s\n", join->clone.name, join->kind);
 	fflush(stdout);
 	if (join->delayed)
 		join_log_check_warnings_for_topic(join, "replay");
@@ -633,15 +633,15 @@ check_options(Join *join)
 	if (join->kind == NULL)
 		join->kind = join->delayed ? "learner" : "voter";
 	if (join->delayed && strcmp(join->kind, "voter") == 0)
-		return refuse("a delayed standby cannot be a voter", "Leave out --kind or --delay.");
+		return refuse("a delayed standby cannot be a voter", "Omit --kind or --delay.");
 	if (strcmp(join->kind, "voter") != 0 && strcmp(join->kind, "learner") != 0)
-		return refuse("\"%s\" is not a kind of member that can be added",
+		return refuse("\"%s\" is not a valid member kind for this command",
 					  "Use voter or learner.", join->kind);
 	if (join->quorum_port == 0)
 		join->quorum_port = default_quorum_port(clone->pg_port);
 	if (join->quorum_port == clone->pg_port || join->quorum_port > 65535)
 		return refuse("port %d cannot be the quorum port",
-					  "Choose another one with --address=HOST:PORT.", join->quorum_port);
+					  "Choose another port with --address=HOST:PORT.", join->quorum_port);
 	clone->address = psprintf(strchr(clone->host, ':') ? "[%s]:%d" : "%s:%d", clone->host,
 							  join->quorum_port);
 	return true;
@@ -694,12 +694,12 @@ option_set_delay(const Option *option, char *value)
 		if (number <= 0 || strcmp(unit, units[i].name) != 0)
 			continue;
 		if (number > units[i].most)
-			return refuse("\"%s\" is too long", "The maximum delay is 24 days.", value);
+			return refuse("delay \"%s\" is too long", "The maximum delay is 24 days.", value);
 		join->delayed = true;
 	}
 	if (join->delayed)
 		return option_add_setting(&setting, psprintf("quorum.replay_delay=%s", value));
-	return refuse("\"%s\" is not a delay", "Use a number and a unit: 30min, 6h or 1d.", value);
+	return refuse("\"%s\" is not a valid delay", "Use a number and a unit: 30min, 6h or 1d.", value);
 }
 
 static bool

@@ -37,7 +37,7 @@ confirm(const Survey *survey, const Member *member, bool yes)
 		   member->state, voters, survey->voters);
 	if (voters < 3)
 		pg_log_warning("with fewer than three voters, the cluster cannot survive the loss of a voter");
-	return yes || ask_yes("Remove it?");
+	return yes || ask_yes("Remove the member?");
 }
 
 static bool
@@ -69,7 +69,7 @@ remove_member(const AdminOptions *admin)
 	if (lost && !interrupted())
 		pg_log_error_hint("Run \"%s\" to see whether the member was removed.", command_line_for_hint("status"));
 	if (result != NULL)
-		printf("%s is not a member any longer; its server and its data stay as they are\n",
+		printf("%s is no longer a member; its server was not stopped, and its data was not deleted\n",
 			   admin->argument);
 	return result != NULL;
 }

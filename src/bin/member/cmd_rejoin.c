@@ -176,7 +176,7 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey,
 	}
 	if (!member_attributes_apply(&attributes, values[0], leader, seconds))
 	{
-		pg_log_error_hint("It is a member again. Run \"%s\".", member_attributes_format_set_command(&attributes, values[0]));
+		pg_log_error_hint("The server is a member again. Run \"%s\".", member_attributes_format_set_command(&attributes, values[0]));
 		return EXIT_DEGRADED;
 	}
 	printf("%s is a member again\n", values[0]);
@@ -194,7 +194,8 @@ confirm_newest_data(const Survey *survey, const char *name)
 {
 	char	   *answer;
 
-	printf("This directory contains the data of member \"%s\". There is no leader that could verify it.\n",
+	printf("This directory contains the data of member \"%s\". There is no leader that could "
+		   "verify that the data is current.\n",
 		   name);
 	for (int i = 1; i < survey->endpoints.count; i++)
 	{
@@ -243,12 +244,13 @@ check_leaderless_rejoin_allowed(const Survey *survey, bool yes)
 
 	if (survey->leader != NULL)
 		return refuse("member \"%s\" is the leader, but could not be queried: %s",
-					  "Let this host connect to that server, then run the same command again.",
+					  "Allow connections from this host to that server, then run the same command again.",
 					  survey->leader->name,
 					  survey->leader->error != NULL ? survey->leader->error : "no answer");
 	if (!yes || refusing == NULL)
 		return true;
-	pg_log_error("%s is running, but rejects connections from this host; it may know a leader",
+	pg_log_error("%s is running, but rejects connections from this host, so it is unknown whether "
+				 "the cluster has a leader",
 				 endpoint_name(refusing));
 	pg_log_error_detail("%s", refusing->error);
 	pg_log_error_hint("%s", endpoint_error_hint(survey->spec, refusing));
@@ -290,7 +292,7 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 		survey_free(survey);
 		pg_usleep(200 * 1000);
 	}
-	return refuse_exit("the server does not participate in the cluster yet", "Its log shows the reason.");
+	return refuse_exit("the server does not participate in the cluster yet", "The server log shows the reason.");
 }
 
 /*
@@ -331,8 +333,8 @@ cmd_rejoin(int argc, char **argv)
 	if (interrupted())
 		return EXIT_INTERRUPTED;
 	if (duplicate != NULL)
-		return refuse_exit("member \"%s\" runs at %s: this server is a copy of it",
-						   psprintf("Let this server join with another name: \"%s join\".", progname),
+		return refuse_exit("member \"%s\" is already running at %s, and this server is a copy of it",
+						   psprintf("Add this server under another name with \"%s join\".", progname),
 						   stored.name, duplicate->host);
 	if (survey->leader != NULL && survey->leader->endpoint != NULL)
 		return remove_and_readd_member(&admin, survey, &stored);

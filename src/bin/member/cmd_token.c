@@ -141,8 +141,8 @@ print_witness_key(PGconn *conn, const char *directory, const char *key_file)
 		return false;
 	keys = token_convert_to_witness_keys(token.secret);
 	if (pgq_secret_format(keys, strcspn(keys, "\n")) != PGQ_SECRET_WITNESS_KEY)
-		return refuse("this cluster is not encrypted, so a witness has no key of its own",
-					  "Give the witness the whole token, without --witness.");
+		return refuse("this cluster is not encrypted, so there is no separate key for a witness",
+					  "Omit --witness, and give the witness the complete join token.");
 	if (key_file == NULL)
 		return fputs(keys, stdout) >= 0 && fflush(stdout) == 0;
 	file_write_secret(key_file, keys);

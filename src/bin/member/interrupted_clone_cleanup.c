@@ -287,7 +287,7 @@ clone_kill_and_remove_interrupted_backup(const Clone *clone)
 	if (!lock_after_terminating_orphans(file))
 	{
 		pg_log_error("another pg_quorum command is copying to \"%s\"", clone->server.directory);
-		pg_log_error_hint("Wait until it has finished, or stop it.");
+		pg_log_error_hint("Wait until the other command has finished, or stop it.");
 		close(file);
 		return false;
 	}

@@ -59,11 +59,11 @@ check_ports_free(const Join *join)
 		return true;
 	if (!port_is_free(join->clone.pg_port))
 		return refuse("port %d is in use on this host",
-					  "Choose another one with --port, or stop what uses it.",
+					  "Choose another port with --port, or stop the program that uses this one.",
 					  join->clone.pg_port);
 	if (!port_is_free(join->quorum_port))
 		return refuse("quorum port %d is already in use on this host",
-					  "Choose another one with --address=HOST:PORT.", join->quorum_port);
+					  "Choose another port with --address=HOST:PORT.", join->quorum_port);
 	return true;
 }
 
@@ -107,7 +107,7 @@ check_extension_version(PGconn *leader)
 	const char *version = row != NULL ? result_field(row, 0, "version") : "";
 
 	return strverscmp(version, PGQ_VERSION) <= 0 ||
-		refuse("the cluster runs pg_quorum %s, this is %s",
+		refuse("the cluster runs pg_quorum %s, but this host has pg_quorum %s",
 			   "Install the release that the other members run.", version, PGQ_VERSION);
 }
 
@@ -123,8 +123,8 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	if (!check_extension_version(leader))
 		return false;
 	if (PQserverVersion(leader) / 10000 != PG_VERSION_NUM / 10000)
-		return refuse("the cluster runs PostgreSQL %d, this is %d",
-					  psprintf("Use the command %s of PostgreSQL %d.", progname, PQserverVersion(leader) / 10000),
+		return refuse("the cluster runs PostgreSQL %d, but this command belongs to PostgreSQL %d",
+					  psprintf("Use the %s command that is installed for PostgreSQL %d.", progname, PQserverVersion(leader) / 10000),
 					  PQserverVersion(leader) / 10000, PG_VERSION_NUM / 10000);
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -133,7 +133,7 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 		if (member == same || is_member_being_replaced(join, member) ||
 			!join_has_same_address(join, member))
 			continue;
-		return refuse("a member with the address %s exists already: \"%s\"",
+		return refuse("address %s is already used by member \"%s\"",
 					  "Choose another port with --address.", join->clone.address, member->name);
 	}
 	if (same == NULL || is_member_being_replaced(join, same))
@@ -147,9 +147,9 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	if (join->resumes ? join_has_same_address(join, same) || member_is_pending_invitation(same) :
 		join_has_same_address(join, same) && member_is_pending_invitation(same))
 		return true;
-	return refuse("a member named \"%s\" exists already",
+	return refuse("a member named \"%s\" already exists",
 				  same == survey->leader ? "That member is the leader. Choose another name with --name." :
-				  psprintf("Choose another name with --name, or write \"%s replace %s\" instead of \"%s join\".", progname,
+				  psprintf("Choose another name with --name, or use \"%s replace %s\" instead of \"%s join\".", progname,
 						   join->clone.name, progname),
 				  join->clone.name);
 }
@@ -183,8 +183,8 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 	if (members > Min(max_walsenders, slots))
 	{
 		pg_log_error("max_wal_senders or max_replication_slots is too small for another member");
-		pg_log_error_detail("They are %d and %d on the leader.", max_walsenders, slots);
-		pg_log_error_hint("On the leader: %s %s", progname,
+		pg_log_error_detail("On the leader, max_wal_senders is %d and max_replication_slots is %d.", max_walsenders, slots);
+		pg_log_error_hint("Run on the leader: %s %s", progname,
 						  survey_format_command_with_datadir(survey, survey->leader,
 															 psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5,
 																	  members + 5)));
@@ -200,7 +200,7 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 	if (max_walsenders - walsenders_used >= 2)
 		return true;
 	return refuse("%d of %d WAL senders of the leader are in use, and the copy needs two",
-				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
+				  psprintf("Wait until other copies and backups have ended, or run on the leader: %s %s", progname,
 						   survey_format_command_with_datadir(survey, survey->leader,
 															  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
 				  walsenders_used, max_walsenders);
@@ -246,15 +246,15 @@ check_site(const Join *join, const Survey *survey)
 	if (join_is_at_leader_site(join, survey))
 		return true;
 	if (member_get_members_view_column(survey->leader, "site") == NULL)
-		return refuse("the site of the voters has no name yet",
-					  psprintf("Name it first, on the leader: %s %s", progname,
+		return refuse("cannot add a member at a named site, because the existing voters have no site yet",
+					  psprintf("First assign a site to the voters. Run on the leader: %s %s", progname,
 							   survey_format_command_with_datadir(survey, survey->leader,
 																  psprintf("set %s --site=SITE",
 																		   survey->leader->name))));
 	if (strcmp(join->kind, "voter") != 0)
 		return true;
-	pg_log_error("all voters are at site \"%s\"", member_get_members_view_column(survey->leader, "site"));
-	pg_log_error_hint("Leave out --kind: the member becomes a learner of its site.");
+	pg_log_error("a voter cannot be added at another site, because all voters must be at site \"%s\"", member_get_members_view_column(survey->leader, "site"));
+	pg_log_error_hint("Omit --kind to add the member as a learner (a read replica that does not vote).");
 	return false;
 }
 
@@ -271,8 +271,8 @@ join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 		return true;
 	if (survey->count >= QUORUM_MAX_NODES && join->replaces == NULL &&
 		survey_find_member(survey, join->clone.name) == NULL)
-		return refuse("a cluster has at most %d members",
-					  psprintf("Remove one first, or write \"%s replace NAME\" instead of \"%s join\".", progname, progname),
+		return refuse("a cluster can have at most %d members",
+					  psprintf("Remove a member first, or use \"%s replace NAME\" instead of \"%s join\".", progname, progname),
 					  QUORUM_MAX_NODES);
 	return check_walsenders_and_slots(join, survey, leader) && check_quorum_port_reachable(survey);
 }

@@ -105,7 +105,7 @@ release_running_member(Reclone *reclone)
 	}
 	if (admin_switchover(reclone->admin, 0) == NULL &&
 		!wait_until_streaming(reclone, HANDOVER_WAIT_MS))
-		return refuse("member \"%s\" is the leader, and could not hand over",
+		return refuse("member \"%s\" is the leader, and the switchover to another member failed",
 					  psprintf("Make another member the leader with \"%s\", then run the same command again.",
 							   command_line_for_hint("switchover")), reclone->name);
 
@@ -153,7 +153,7 @@ wait_for_result(const Reclone *reclone)
 			return refuse("member \"%s\" was not cloned: %s", "Its server log has the details.",
 						  reclone->name, text + strlen(PGQ_CLONE_REQUEST_FAILED));
 		if (text == NULL)
-			return refuse("the server has reported no result", "See its server log.");
+			return refuse("the server has not reported the result of the clone", "See its server log.");
 		if (stopped == STOPPED_POLLS)
 			return refuse("the server of member \"%s\" is not running",
 						  "See its server log. If it cannot read pg_control or its configuration, use \"pg_quorum replace --overwrite\".",

@@ -92,7 +92,7 @@ target_dirs_add_mapping(Clone *clone, const char *mapping)
 
 	if (equals == NULL || mapping[0] != '/' || equals[1] != '/')
 		return refuse("invalid tablespace mapping \"%s\"",
-					  "Write --tablespace-mapping=/ON/THE/LEADER=/ON/THIS/HOST.", mapping);
+					  "Use the form --tablespace-mapping=/PATH/ON/THE/LEADER=/PATH/ON/THIS/HOST.", mapping);
 	if (clone->tablespace_count == TABLESPACES_MAX)
 		pg_fatal("too many tablespaces");
 	clone->tablespaces[clone->tablespace_count++] = (TablespaceMapping)
@@ -231,7 +231,8 @@ target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member)
 			strcmp(tablespace->leader_path, source_path) == 0)
 			continue;
 		if (options.count + clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
-			return refuse("too many tablespaces of that member have other paths", NULL);
+			return refuse("too many tablespaces have a different location on the source member "
+						  "than on the leader", NULL);
 		options.arguments[options.count++] =
 			format_tablespace_mapping(source_path, tablespace->local_path);
 	}
@@ -321,7 +322,7 @@ check_tablespace_not_in_use(const char *path, const char *directory)
 	if (user != NULL)
 		return refuse("tablespace \"%s\" of this backup is in use by the server in \"%s\"",
 					  "Restore the backup again, with a different location for the tablespace.", path, user);
-	printf("tablespace %s: the restored server writes there\n", path);
+	printf("the restored server will use tablespace directory %s\n", path);
 	return true;
 }
 
@@ -400,12 +401,13 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 	if (backup_has_tablespace(directory, oid))
 		return true;
 	if (access(psprintf("%s/" TABLESPACE_VERSION_DIRECTORY, path), F_OK) == 0)
-		printf("tablespace %s, made after the backup, is in use here: the restored server has its own "
-			   "in %s/tablespaces/%u\n", path, directory, oid);
+		printf("tablespace directory %s (created after the backup) is in use on this host, so the "
+			   "restored server will use %s/tablespaces/%u instead\n", path, directory, oid);
 	else if (stat(path, &status) == 0 ? status.st_uid == geteuid() : can_create_directory(path))
-		printf("tablespace %s, made after the backup: the restored server writes there\n", path);
+		printf("the restored server will use tablespace directory %s (created after the backup)\n", path);
 	else
-		return refuse("directory \"%s\" cannot be used by this user, for a tablespace that was made after the backup",
+		return refuse("the current user cannot use directory \"%s\" for a tablespace that was "
+					  "created after the backup",
 					  "Create the directory, and make this user its owner.", path);
 	return true;
 }
@@ -455,10 +457,11 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 
 	if (user != NULL)
 		return refuse("directory \"%s\"%s is in use by the server in \"%s\"",
-					  psprintf("Name another one%s.", option_hint), directory, purpose, user);
+					  psprintf("Specify another directory%s.", option_hint), directory, purpose, user);
 	if (!overwrite)
 		return refuse("directory \"%s\"%s is not empty",
-					  psprintf("Name another one%s, or use --overwrite: it is then kept as \"%s\".", option_hint, kept),
+					  psprintf("Specify another directory%s, or use --overwrite, which keeps the "
+							   "old contents as \"%s\".", option_hint, kept),
 					  directory, purpose);
 	if (is_mount_point(directory))
 		return refuse("directory \"%s\"%s is a mount point, so its contents cannot be kept as \"%s\"",
@@ -474,7 +477,7 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 					  directory, purpose);
 	}
 	if (access(kept, F_OK) == 0)
-		return refuse("\"%s\" exists already", "Remove it, if it is not needed.", kept);
+		return refuse("\"%s\" already exists", "Remove it, if it is not needed.", kept);
 	return true;
 }
 
@@ -518,7 +521,7 @@ target_dirs_check_owner(const Clone *clone, bool overwrite)
 	if (overwrite && access(directory, R_OK | X_OK) == 0 && !directory_is_empty(directory))
 		return true;
 	return refuse("directory \"%s\" belongs to another user",
-				  "Make this user its owner with chown, or name another directory.", directory);
+				  "Make the current user its owner with chown, or specify another directory.", directory);
 }
 
 /*
@@ -541,7 +544,7 @@ target_dirs_clean_up_and_check_usable(Clone *clone, bool overwrite)
 	if (!directory_is_empty(directory))
 	{
 		if (overwrite && server_address(directory, &host, &port))
-			return refuse("a server runs in \"%s\"", "Stop it first.", directory);
+			return refuse("a server is running in data directory \"%s\"", "Stop the server first.", directory);
 		if (!check_can_set_aside(directory, "", "", overwrite))
 			return false;
 	}

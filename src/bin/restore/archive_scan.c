@@ -577,8 +577,8 @@ check_free_space(Archive *archive)
 	if (statvfs(psprintf("%s/pg_wal", archive->directory), &disk) != 0 || disk.f_blocks == 0 ||
 		(uint64) disk.f_bavail * disk.f_frsize >= MIN_FREE_SEGMENTS * archive->segment_size)
 		return true;
-	pg_log_error("the disk of \"%s\" is too small for the WAL since the backup", archive->directory);
-	pg_log_error_hint("Restore a later backup, or one to a larger disk.");
+	pg_log_error("the disk that holds \"%s\" is too small for the WAL written since the backup", archive->directory);
+	pg_log_error_hint("Restore a more recent backup, or restore to a larger disk.");
 	archive->failed = true;
 	return false;
 }

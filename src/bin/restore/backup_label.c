@@ -75,7 +75,8 @@ backup_read_info(BackupInfo *backup, const char *directory, bool recovery_starte
 
 	if (control == NULL || (label == NULL && !recovery_started))
 		return refuse("there is no backup in \"%s\"",
-					  "Let your backup tool restore one there first, or name its command with --command.",
+					  "First restore a base backup into that directory with your backup tool, or "
+					  "pass the tool's command with --command.",
 					  directory);
 	backup->current_timeline =
 		Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);

@@ -55,8 +55,8 @@ static const char help[] =
 "      --dry-run          only report how far recovery would get\n"
 "      --no-archive       the old cluster keeps running: do not write to its archive, pause\n"
 "                         its pgbouncers or use its subscriptions\n"
-"      --name=NAME        name of the member (default: the host name, or the name in the\n"
-"                         backup if the address is unchanged)\n"
+"      --name=NAME        name of the member (default: as in the backup; the host name\n"
+"                         if --address differs from the address in the backup)\n"
 "      --address=HOST[:PORT]  address at which other members reach this one\n"
 "                         (default: as in the backup)\n"
 "  -p, --port=PORT        port of PostgreSQL (default: as in the backup)\n"
@@ -111,7 +111,7 @@ check_backup_command_finished(const Restore *restore)
 	return (access(sibling_marker_path(restore), F_OK) != 0 &&
 			access(restore_path(restore, INCOMPLETE_MARKER), F_OK) != 0) ||
 		directory_is_empty(restore->setup.server.directory) ||
-		refuse("an earlier --command has not restored the whole backup to \"%s\"",
+		refuse("the --command of an earlier run did not finish restoring the backup to \"%s\"",
 			   "Empty the directory, and run the same command again.",
 			   restore->setup.server.directory);
 }
@@ -142,7 +142,7 @@ run_backup_command(const Restore *restore)
 	}
 	if (!marked)
 		(void) create_marker_file(restore_path(restore, INCOMPLETE_MARKER));
-	return refuse("the command failed with exit status %d",
+	return refuse("the command given with --command failed with exit status %d",
 				  NULL, WIFEXITED(status) ? WEXITSTATUS(status) : status);
 }
 
@@ -180,8 +180,8 @@ has_finished_recovery(const Restore *restore)
 static int
 report_target_already_passed(const Restore *restore)
 {
-	return refuse_exit("an earlier run has recovered \"%s\" beyond %s",
-					   "Empty the directory, and let your backup tool restore the backup again.",
+	return refuse_exit("an earlier run has already recovered \"%s\" past the recovery target (%s)",
+					   "Empty the directory, and restore the backup again with your backup tool.",
 					   restore->setup.server.directory, restore->target_description);
 }
 
@@ -465,7 +465,7 @@ wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restor
 		pg_usleep(POLL_MS * 1000);
 	}
 	return !interrupted() &&
-		refuse("the restored server does not accept writes", "Its log shows the reason.");
+		refuse("the restored server does not accept writes", "The server log shows the reason.");
 }
 
 /*
@@ -535,7 +535,7 @@ run_restore(Restore *restore)
 	libpq_env_unset_permanently();	/* only now, because the backup tool might need the PG*
 									 * environment variables */
 	if (restore->marker == NULL && server_address(setup->server.directory, &host, &port))
-		return refuse_exit("a server runs in \"%s\"",
+		return refuse_exit("a server is running in data directory \"%s\"",
 						   psprintf("Use \"%s init\" to turn a running server into a cluster.", progname),
 						   setup->server.directory);
 
@@ -550,7 +550,8 @@ run_restore(Restore *restore)
 						   setup->server.directory);
 	if (access(restore_path(restore, "PG_VERSION"), F_OK) != 0 && errno == ENOENT)
 		return refuse_exit("there is no backup in \"%s\"",
-						   "Let your backup tool restore one there first, or name its command with --command.",
+						   "First restore a base backup into that directory with your backup tool, "
+						   "or pass the tool's command with --command.",
 						   setup->server.directory);
 	find_config_directory(&setup->server);
 	if (setup->server.config_directory == NULL)
@@ -577,8 +578,8 @@ run_restore(Restore *restore)
 	if (code == EXIT_FINE)
 	{
 		(void) unlink(restore_path(restore, RESTORE_MARKER_FILE));
-		printf("On a host of the old cluster, stop the server and add --overwrite: its old data are\n"
-			   "kept as DIRECTORY.before-join.\n");
+		printf("On a host of the old cluster, stop the server and add --overwrite. The old data "
+			   "is\nkept as DIRECTORY.before-join.\n");
 	}
 	return code;
 }

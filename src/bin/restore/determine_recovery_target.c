@@ -36,8 +36,8 @@ restore_add_target_option(Restore *restore, const char *setting, const char *val
 		return false;
 	if (strcmp(setting, "recovery_target_timeline") == 0 && strcmp(value, "latest") != 0 &&
 		strcmp(value, "current") != 0 && strtoul(value, NULL, 0) == 0)
-		return refuse("\"%s\" is not a timeline",
-					  "Write its number, \"current\" for that of the backup, or \"latest\".",
+		return refuse("\"%s\" is not a valid timeline",
+					  "Specify a timeline number, \"current\" for the timeline of the backup, or \"latest\".",
 					  value);
 	settings_add(&restore->requested_target, setting, value);
 	return true;

@@ -21,7 +21,7 @@ static bool
 confirm_old_cluster_is_gone(const char *consequence)
 {
 	printf("The new cluster will %s. If the old cluster is still running, use\n--no-archive instead.\n", consequence);
-	return ask_yes("Is the old cluster gone for good?");
+	return ask_yes("Is the old cluster permanently shut down?");
 }
 
 static bool
@@ -104,7 +104,7 @@ restore_connect(const Restore *restore, const char *hint)
 	if (endpoint != NULL && endpoint->error != NULL && restore->common.dbname == NULL)
 		endpoint = connect_to_restored_server(restore, "template1");
 	if (endpoint == NULL)
-		(void) refuse("no server runs in \"%s\"", hint, restore->setup.server.directory);
+		(void) refuse("no server is running in data directory \"%s\"", hint, restore->setup.server.directory);
 	else if (endpoint->error != NULL)
 		(void) refuse("could not connect to the restored server: %s", hint, endpoint->error);
 	return endpoint != NULL && endpoint->error == NULL ? endpoint->conn : NULL;
@@ -169,8 +169,8 @@ disable_subscriptions(PGconn *conn)
 bool
 restore_disable_or_confirm_subscriptions(const Restore *restore)
 {
-	PGconn	   *conn = restore_connect(restore, "Its subscriptions are those of the old cluster. "
-										   "Run the same command again.");
+	PGconn	   *conn = restore_connect(restore, "The restored server still has the subscriptions "
+												"of the old cluster. Run the same command again.");
 	bool		done = conn != NULL && (restore->no_archive ? disable_subscriptions(conn) :
 										confirm_keeping_subscriptions(restore, conn));
 
@@ -229,9 +229,9 @@ bool
 restore_override_cluster_settings(const Restore *restore)
 {
 	const Settings own = restore_setting_overrides(restore);
-	PGconn	   *conn = restore_connect(restore, "Run the same command again. Otherwise the old "
-												"cluster's cluster-wide settings would override "
-												"the new ones.");
+	PGconn	   *conn = restore_connect(restore, "Run the same command again. Otherwise the "
+												"cluster-wide settings in the backup will override "
+												"the options that you specified.");
 	char	   *endpoint = conn == NULL ? NULL :
 		sql_get_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
 	bool		done = endpoint != NULL && sql_exec(conn, "BEGIN");

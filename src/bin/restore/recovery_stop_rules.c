@@ -62,8 +62,8 @@ target_setting_for_argument(const char *until)
 		return recovery_target_settings[TARGET_NAME];
 	if (target_time_is_valid(until))
 		return recovery_target_settings[TARGET_TIME];
-	pg_log_error("\"%s\" is not a time", until);
-	pg_log_error_hint("Write 2026-12-31 23:59:00+01, or 2026-12-31 23:59:00 Europe/Helsinki.");
+	pg_log_error("\"%s\" is not a valid time", until);
+	pg_log_error_hint("Use a form such as 2026-12-31 23:59:00+01, or 2026-12-31 23:59:00 Europe/Helsinki.");
 	return NULL;
 }
 
@@ -109,7 +109,7 @@ parse_target_value(RecoveryTarget *target)
 		if (!is_lsn(target->value) || strcspn(target->value, "/") > LSN_DIGITS ||
 			strlen(strchr(target->value, '/') + 1) > LSN_DIGITS ||
 			sscanf(target->value, "%X/%X", &high, &low) != 2)
-			return refuse("\"%s\" is not an LSN", NULL, target->value);
+			return refuse("\"%s\" is not a valid LSN", NULL, target->value);
 		target->lsn = (uint64) high << 32 | low;
 	}
 	if (!target->exclusive || target->kind == TARGET_TIME || target->kind == TARGET_LSN ||
@@ -146,7 +146,7 @@ target_resolve(RecoveryTarget *target, const Settings *requested,
 		if (value == NULL || value[0] == '\0')
 			continue;
 		if (target->kind != TARGET_NONE)
-			return refuse("there is more than one target: %s and %s",
+			return refuse("more than one recovery target is set: %s and %s",
 						  NULL, recovery_target_settings[target->kind],
 						  recovery_target_settings[kind]);
 		target->kind = (TargetKind) kind;

@@ -90,7 +90,7 @@ restore_find_extension_database(Restore *restore)
 	const char *given = restore->common.dbname;
 	unsigned long oid = entry != NULL ? strtoul(entry + strlen(DATABASE_ENTRY), NULL, 10) : 0;
 	const char *values[] = {psprintf("%lu", oid), given != NULL ? given : ""};
-	PGconn	   *conn = restore_connect(restore, "Name the database of the extension with -d.");
+	PGconn	   *conn = restore_connect(restore, "Use -d to specify the database that contains the extension.");
 	char	   *name = conn != NULL ?
 		query_value(conn, sql, 2, values, STATEMENT_TIMEOUT_MS) : NULL;
 	bool		fits = given == NULL ? name != NULL :

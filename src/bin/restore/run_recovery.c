@@ -114,17 +114,18 @@ restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *
 	if (found->nothing_fetched)
 		printf("archive    has not returned any WAL\n");
 	if (found->stopped_early)
-		printf("unread     WAL after %s: recovery ended there, though the archive has more\n",
+		printf("unread     WAL after %s: recovery ended there, although the archive has more WAL\n",
 			   found->missing_segment);
 	else if (found->damaged)
-		printf("damaged    %s: recovery ends there, though there is more WAL\n", found->missing_segment);
+		printf("damaged    %s: recovery ends at this segment, although the archive has later WAL\n", found->missing_segment);
 	else if (found->missing_count > 0)
-		printf("missing    %s%s: recovery ends there, though there is more WAL after it\n",
+		printf("missing    %s%s: recovery ends at this gap, although the archive has later WAL\n",
 			   found->missing_segment, found->missing_count == 1 ? "" :
 			   psprintf(" and up to %d more", found->missing_count - 1));
 	if (!found->target_reached)
-		printf("target     %s is not in the archive: recovery would end with an error.\n"
-			   "           If the old cluster runs: SELECT pg_switch_wal() on its leader, then again\n",
+		printf("target     %s is not in the archive: recovery would end with an error.\n           "
+			   "If the old cluster is running, run SELECT pg_switch_wal() on its leader, and try "
+			   "again.\n",
 			   restore->target_description);
 	else if (!found->consistent &&
 			 (restore->marker == NULL || restore->target.kind == TARGET_NONE))
@@ -140,11 +141,12 @@ void
 restore_print_excluded_commit_hints(const ArchiveScanResult *found)
 {
 	if (found->bypassed_timeline != 0)
-		printf("timeline   an earlier restore ended %s. For the changes after that, use --timeline=%u\n",
+		printf("timeline   an earlier restore ended %s. To recover the changes made after that "
+			   "point, use --timeline=%u\n",
 			   found->bypass_reason, found->bypassed_timeline);
 	if (found->skewed_commit_lsn[0] != '\0')
-		printf("clocks     differed: some commits before the target time come later in the WAL. "
-			   "--until=%s includes them\n",
+		printf("clocks     differed between leaders: some commits before the target time come "
+			   "later in the WAL. --until=%s includes them\n",
 			   found->skewed_commit_lsn);
 }
 
@@ -164,9 +166,9 @@ restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *
 		return true;
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
 		return ask_yes("Restore without these commits?");
-	return refuse("this time occurs more than once in the WAL",
-				  psprintf("The clock of a leader was wrong, or was set. Use --until=%s for the last "
-						   "occurrence, or --until=%s --exclusive for the first.",
+	return refuse("the target time occurs more than once in the WAL",
+				  psprintf("The clock of a leader was wrong, or was set back. Use --until=%s for "
+						   "the last occurrence, or --until=%s --exclusive for the first.",
 						   found->skewed_commit_lsn, found->first_stop_lsn));
 }
 
@@ -187,7 +189,7 @@ restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *fou
 	if (restore->allow_missing_wal)
 		return true;
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
-		return ask_yes("Restore only what is before the missing WAL?");
+		return ask_yes("Recover only up to the missing WAL?");
 	return refuse("the restore would lack all changes after the missing WAL",
 				  "If the WAL is permanently lost, use --without-missing-wal.");
 }
@@ -352,8 +354,8 @@ wait_for_primary(const Restore *restore, pid_t *starter)
 			*starter = start_server_in_background(restore);
 		else if (*starter == 0 && !server_address(directory, &host, &port))
 			return status == 0 &&
-				refuse("the server ended before the end of recovery",
-					   "Its log shows the reason. Use --dry-run to see what the archive contains.");
+				refuse("the server stopped before the end of recovery",
+					   "The server log shows the reason. Use --dry-run to see what the archive contains.");
 		if (!handle_missing_segment_request(restore))
 			return false;
 		show_recovery_spinner();

@@ -99,7 +99,7 @@ target_time_to_utc(const char *text, const char *const *settings, const char *di
 
 		(void) hear_program(convert, extract_timestamp, &timestamp);
 		if (timestamp == NULL && !interrupted())
-			pg_log_error("\"%s\" is not a time", text);
+			pg_log_error("\"%s\" is not a valid time", text);
 	}
 	(void) run_program(clean, NULL, NULL);
 	return timestamp;

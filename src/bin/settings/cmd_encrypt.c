@@ -96,7 +96,7 @@ check_access_rules(const Member *member, const Member *peer)
 
 		if (PQresultStatus(logins) == PGRES_TUPLES_OK && PQntuples(logins) > 0)
 		{
-			pg_log_error("pg_hba.conf of member \"%s\" admits other members only without TLS",
+			pg_log_error("pg_hba.conf of member \"%s\" accepts connections from other members only without TLS",
 						 member->name);
 			pg_log_error_detail("This concerns role \"%s\" and database \"%s\", from address %s.",
 								PQgetvalue(logins, 0, 0), PQgetvalue(logins, 0, 1), address);
@@ -120,8 +120,8 @@ check_member(const Survey *survey, const Member *member)
 	/* A delayed standby, or a member in an interrupted rotation, may reject our password. */
 	if (member->endpoint == NULL)
 		return member->denied || member_is_delayed(member) ||
-			refuse("member \"%s\" does not answer queries",
-				   psprintf("It must run release 1.4 or later. See \"%s\".", command_line_for_hint("status")),
+			refuse("member \"%s\" does not respond to queries",
+				   psprintf("The member must be running, with release 1.4 or later. See \"%s\".", command_line_for_hint("status")),
 				   member->name);
 	is_old = sql_get_value(member->endpoint->conn,
 						   "SELECT quorum.library_version() ~ '^1[.][0-3]([^0-9]|$)'");
@@ -205,7 +205,7 @@ restart_stream(const Member *sender, const char *slot, const char *pid)
 			return true;
 		sleep_ms(POLL_INTERVAL_MS);
 	}
-	return refuse("the WAL stream of slot \"%s\" on member \"%s\" has not been restarted with TLS",
+	return refuse("the replication connection for slot \"%s\" on member \"%s\" has not reconnected with TLS",
 				  psprintf("See \"%s\", then run the same command again.", command_line_for_hint("status")),
 				  slot, sender->name);
 }
@@ -227,7 +227,8 @@ restart_clear_text_streams(const Survey *survey)
 		if (strcmp(member->kind, "witness") == 0 || member_is_delayed(member))
 			continue;
 		if (member->endpoint == NULL)
-			return refuse("member \"%s\" does not respond", "Run the same command again when it does.",
+			return refuse("member \"%s\" does not respond", "Run the same command again when the "
+															"member is healthy.",
 						  member->name);
 		streams = sql_get_rows(member->endpoint->conn, clear_text_streams_sql);
 		ok = streams != NULL;
@@ -243,9 +244,7 @@ static void
 print_remaining_tasks(void)
 {
 	printf("The secret and the password are now in the directory " PGQ_KEY_DIR ", which backups skip.\n"
-		   "Programs that use " PGQ_PLAIN_PASSFILE " need " PGQ_KEY_DIR_PASSFILE " instead.\n"
-		   "Earlier tokens are invalid. Sessions that a member forwarded before now stay in clear text\n"
-		   "until they end.\n");
+		   "Programs that use " PGQ_PLAIN_PASSFILE " need " PGQ_KEY_DIR_PASSFILE " instead.\nEarlier join tokens are no longer valid. Sessions that a member is already forwarding to the\nleader stay unencrypted until they end.\n");
 }
 
 static int

@@ -66,7 +66,7 @@ print_rules(const Survey *survey, const MemberValues *states)
 		if (differs != NULL)
 			printf("   is missing on %s", differs);
 		if (behind != NULL)
-			printf("   not yet on %s", behind);
+			printf("   not yet applied on %s", behind);
 		puts("");
 		everywhere &= differs == NULL;
 	}
@@ -381,14 +381,15 @@ cmd_hba(int argc, char **argv)
 	sources = argc - optind + (file != NULL);
 	change.adds = strcmp(action, "add") == 0;
 	if (change.first + (change.before != NULL) > change.adds)
-		return refuse_usage("hba", "only \"add\" takes a position, either --first or --before", NULL);
+		return refuse_usage("hba", "a position can be given only for \"hba add\", with either "
+								   "--first or --before", NULL);
 	if (strcmp(action, "list") == 0)
 		return sources == 0 ? list_rules(survey_collect_or_exit(&common)) :
-			refuse_usage("hba", "\"list\" takes no rule", NULL);
+			refuse_usage("hba", "\"hba list\" does not accept a rule as an argument", NULL);
 	if (!change.adds && strcmp(action, "remove") != 0)
 		return refuse_usage("hba", "unknown action \"%s\"", "Use add, remove or list.", action);
 	if (sources != 1)
-		return refuse_usage("hba", "\"%s\" takes one rule, in quotes, or --file", NULL, action);
+		return refuse_usage("hba", "\"%s\" requires either one rule in quotes, or --file", NULL, action);
 
 	if (file != NULL)
 		append_rules_from_file(&change, file);

@@ -107,8 +107,9 @@ update_old_release(const CommonOptions *common, const Survey *survey, bool yes, 
 {
 	int			code;
 
-	puts("The members run an older release. Each one becomes the leader once, which triggers its restart.");
-	if (!yes && !ask_yes("Go on?"))
+	puts("The members run an older pg_quorum release. To restart them, the command makes each one "
+		 "the leader in turn.");
+	if (!yes && !ask_yes("Continue?"))
 		return EXIT_DEGRADED;
 	code = restart_outdated_voters_by_switchover(common, survey);
 	return code == EXIT_FINE ?

@@ -194,7 +194,7 @@ find_joining_host(const Survey *survey)
 				  survey->spec->timeout_ms, NULL, NULL);
 
 		if (result != NULL && PQntuples(result) > 0)
-			joining = psprintf("a new member (%s), which is copied from %s", result_field(result, 0, "client"),
+			joining = psprintf("a new member (%s) that is still copying its data from %s", result_field(result, 0, "client"),
 							   member->name);
 		PQclear(result);
 	}
@@ -262,8 +262,8 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new credentials are in use." :
 						"The old secret and password remain valid until every member has the new ones.");
 	if (waits_for_join)
-		pg_log_error_hint("Run the same command when it has joined. If no server is being joined, "
-						  "terminate that process with pg_terminate_backend().");
+		pg_log_error_hint("Run the same command again when the new member has joined. If no join "
+						  "is in progress, terminate its WAL sender with pg_terminate_backend().");
 	else
 		pg_log_error_hint("Run the same command when every member is healthy again. Restart a "
 						  "healthy member that does not catch up, and remove a lost member with "
@@ -412,7 +412,7 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 	if (code != EXIT_FINE)
 		return code;
 	if (resumed)
-		puts("Completed the rotation that an earlier command had started.");
+		puts("Completed the rotation of the secret and password that an earlier command had started.");
 	warn_about_witnesses(survey);
 	if (!yes && !ask_yes("Give every member a new secret and password?"))
 		return resumed ? EXIT_FINE : EXIT_DEGRADED;
@@ -421,7 +421,7 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 	code = secret == NULL ? start_step_on_leader(&rotating, 1, timeout_ms * 3) :
 		start_rotation_to_secret(&rotating, secret, timeout_ms * 3, &started);
 	if (code == EXIT_FINE && !started)
-		puts("the cluster uses this secret already");
+		puts("the cluster already uses this secret");
 	return code == EXIT_FINE && started ? rotation_complete(&rotating, &survey, 1, seconds) : code;
 }
 

@@ -105,12 +105,12 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 	if (differs != NULL)
 		printf("%s differs on %s", restart != NULL ? ";" : "", differs);
 	if (behind != NULL)
-		printf("%s not yet on %s", restart != NULL || differs != NULL ? ";" : "", behind);
+		printf("%s not yet applied on %s", restart != NULL || differs != NULL ? ";" : "", behind);
 	if (keeps != NULL)
 		printf(" %s on %s, because pg_quorum manages it", keeps + strlen("keeps "),
 			   member_settings_list_members_in_state(survey, states, rows, row, keeps));
 	if (replays != NULL)
-		printf("%s %s on %s, for its old WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
+		printf("%s %s on %s, which needs that value to replay older WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
 			   replays + strlen("replays with "),
 			   member_settings_list_members_in_state(survey, states, rows, row, replays));
 	puts("");
@@ -311,7 +311,7 @@ warn_about_witness_settings(const Survey *survey, const Change *change)
 		{
 			if (strcmp(survey->members[m].kind, "witness") != 0)
 				continue;
-			pg_log_warning("witness \"%s\" does not receive %s", survey->members[m].name, name);
+			pg_log_warning("witness \"%s\" does not receive the cluster-wide setting %s", survey->members[m].name, name);
 			pg_log_warning_hint("Set %s in its witness.conf too.", strchr(name, '.') + 1);
 		}
 	}
@@ -478,7 +478,7 @@ cmd_settings(int argc, char **argv)
 	if (change.member != NULL && change.settings.count + change.reset_count == 0)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))
-		return refuse_usage("settings", "--own needs -D, and cannot be combined with other changes", NULL);
+		return refuse_usage("settings", "--own requires -D, and cannot be combined with other changes", NULL);
 	return own ? remove_cluster_wide_config_from_datadir(common.directory) :
 		show_or_change_settings(&common, &change);
 }

@@ -161,18 +161,18 @@ member_settings_warn_silent_or_lagging(const Survey *survey, const MemberValues 
 
 		if (states->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
 			(delayed_queried || !states->delayed[i]))
-			pg_log_warning("\"%s\" does not answer, so its current values are unknown",
+			pg_log_warning("member \"%s\" does not respond, so its current values are unknown",
 						   member->name);
 		if (reports_missing_wal(states->rows[i]))
 		{
 			replayed = false;
-			pg_log_warning("\"%s\" receives no WAL, so changes do not reach it", member->name);
-			pg_log_warning_hint("\"%s\" says why.", command_line_for_hint("status"));
+			pg_log_warning("member \"%s\" is not receiving WAL, so changes do not reach it", member->name);
+			pg_log_warning_hint("\"%s\" shows the reason.", command_line_for_hint("status"));
 		}
 		if (!has_outdated_rows(states->rows[i], rows))
 			continue;
 		replayed = false;
-		pg_log_warning("\"%s\" has not replayed the same changes as \"%s\"", member->name,
+		pg_log_warning("member \"%s\" has not yet replayed the same configuration changes as \"%s\"", member->name,
 					   survey->members[find_reference_member(survey, states)].name);
 		pg_log_warning_hint("A member applies a change when it replays it. \"%s\" shows the lag of each member.",
 							command_line_for_hint("status"));
@@ -344,7 +344,7 @@ validate_on_member(const Member *member, const char *sql, int count, const char 
 		return refuse("\"%s\" runs a release of pg_quorum that is too old for this operation",
 					  "Update every member and restart it, then run ALTER EXTENSION pg_quorum UPDATE.",
 					  member->name);
-	pg_log_error("refused by \"%s\"; nothing has changed", member->name);
+	pg_log_error("member \"%s\" rejected the change; nothing has changed", member->name);
 	report_sql_error(result);
 	return false;
 }
@@ -367,8 +367,8 @@ validate_on_members(const Survey *survey, const char *only, const char *sql, int
 		if (strcmp(member->kind, "witness") == 0 || (only != NULL && strcmp(only, member->name) != 0))
 			continue;
 		if (member->endpoint == NULL)
-			pg_log_warning("\"%s\" does not answer; it will test the change when it is back, and "
-						   "apply it only if the test succeeds", member->name);
+			pg_log_warning("member \"%s\" does not respond; it will test the change when it is "
+						   "back, and apply it only if the test succeeds", member->name);
 		else if (!validate_on_member(member, sql, count, values, survey->spec->timeout_ms * 3))
 			return false;
 	}

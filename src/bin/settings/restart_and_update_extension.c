@@ -131,7 +131,7 @@ wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *know
 			pg_log_error("the cluster is not healthy");
 			for (int i = 0; i < survey->problem_count; i++)
 				pg_log_error_detail("%s.", survey->problems[i]);
-			pg_log_error_hint("Run the same command again when it is.");
+			pg_log_error_hint("Run the same command again when the cluster is healthy.");
 			return NULL;
 		}
 		survey_free(survey);
@@ -178,7 +178,7 @@ restart_outdated_voters_by_switchover(const CommonOptions *common, const Survey 
 		if (next == NULL && !runs_other_version(survey->leader, survey->spec->timeout_ms))
 			break;
 		if (restarted[survey->leader - survey->members])
-			return refuse_exit("\"%s\" has restarted, and still runs another release than %s",
+			return refuse_exit("member \"%s\" has restarted, but still runs a pg_quorum release other than %s",
 							   "Install the new packages on its host, and run the same command again.",
 							   survey->leader->name, PGQ_VERSION);
 		restarted[survey->leader - survey->members] =
@@ -278,8 +278,8 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 		if (!runs_other_version(&survey->members[i], timeout_ms))
 			continue;
 		if (survey->members[i].endpoint == NULL)
-			return refuse_exit("\"%s\" does not answer, so the extension is not updated",
-							   "Run the same command again when it is back.", survey->members[i].name);
+			return refuse_exit("member \"%s\" does not respond, so the extension is not updated",
+							   "Run the same command again when the member is back.", survey->members[i].name);
 		if (!partial_restart)
 			return refuse_exit("\"%s\" runs a different release than %s, so the extension is not updated",
 							   "Install the same packages on every host, and run the same command again.",

@@ -39,7 +39,7 @@ restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 			if (member->reachable && !member->port_closed && member->error != NULL)
 				pg_log_warning("\"%s\" could not be queried, and is skipped: %s", member->name, member->error);
 			else
-				pg_log_warning("\"%s\" does not answer, and is skipped", member->name);
+				pg_log_warning("member \"%s\" does not respond, and is skipped", member->name);
 			continue;
 		}
 		result = query(member->endpoint->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
@@ -190,7 +190,7 @@ print_leader_if_changed(const Survey *before, const Survey *now)
 {
 	if (now != NULL && now->leader != NULL &&
 		(before->leader == NULL || strcmp(before->leader->name, now->leader->name) != 0))
-		printf("%s leads now\n", now->leader->name);
+		printf("%s is now the leader\n", now->leader->name);
 }
 
 /*
@@ -232,8 +232,8 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 		}
 		else if (monotonic_ms() - seen_at > NO_RESPONSE_TIMEOUT_MS)
 		{
-			pg_log_error("no member reports the progress of the restart");
-			pg_log_error_hint("See \"%s\". The leader continues without this command.", command_line_for_hint("status"));
+			pg_log_error("no member reports the progress of the rolling restart");
+			pg_log_error_hint("See \"%s\". The leader continues the rolling restart without this command.", command_line_for_hint("status"));
 			return EXIT_UNREACHABLE;
 		}
 		pg_usleep(POLL_INTERVAL_MS * 1000);

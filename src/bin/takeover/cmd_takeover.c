@@ -89,13 +89,14 @@ choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
 	}
 	if (best == NULL && delayed != NULL)
 	{
-		pg_log_error("only \"%s\" answers at site \"%s\", and it is a delayed standby", delayed->name, site);
-		pg_log_error_hint("Set quorum.replay_delay to 0 there, and restart it. Then run the command again.");
+		pg_log_error("\"%s\" is the only reachable member at site \"%s\", and it is a delayed standby", delayed->name, site);
+		pg_log_error_hint("Set quorum.replay_delay to 0 on that member, and restart it. Then run "
+						  "the command again.");
 	}
 	else if (best == NULL)
 	{
-		pg_log_error("no member at site \"%s\" answers", site);
-		pg_log_error_hint("Run the command there. \"%s\" shows the sites.", command_line_for_hint("status"));
+		pg_log_error("no member at site \"%s\" is reachable", site);
+		pg_log_error_hint("Run the command on a host at that site. \"%s\" shows the site of each member.", command_line_for_hint("status"));
 	}
 	return best;
 }
@@ -180,13 +181,13 @@ print_takeover_result(const AdminOptions *admin, const Survey *survey)
 	{
 		if (!needs_promotion_to_voter(admin, survey, &survey->members[i]))
 			continue;
-		pg_log_warning("\"%s\" does not follow the new leader, so it has no vote",
+		pg_log_warning("member \"%s\" does not follow the new leader yet, so it was not made a voter",
 					   survey->members[i].name);
-		pg_log_warning_hint("Run the same command again when it does.");
+		pg_log_warning_hint("Run the same command again when the member is healthy.");
 		all = false;
 	}
-	printf(all ? "site %s leads, and its members vote; no commit was lost\n" :
-		   "site %s leads; no commit was lost\n", admin->site);
+	printf(all ? "the leader and the voters are now at site %s; no commit was lost\n" :
+		   "the leader is now at site %s; no commit was lost\n", admin->site);
 }
 
 /*
@@ -277,7 +278,7 @@ print_data_loss_estimate(const PGresult *found, const Member *next)
 	const char *last = result_field(found, 0, "last_commit");
 
 	if (seconds != NULL)
-		printf("at most %s s of commits (%s) are lost", seconds, result_field(found, 0, "lost_size"));
+		printf("at most %s s of commits (%s) will be lost", seconds, result_field(found, 0, "lost_size"));
 	else
 		printf("the data loss is unknown, because %s has not caught up with the last leader", next->name);
 	printf(last != NULL ? "; the last commit at this site is from %s\n" : "\n", last);
@@ -321,8 +322,8 @@ print_split_brain_risk(const Survey *survey, const PGresult *found)
 	if (answered != NULL)
 		printf("%s: reachable, but has no contact with a leader either\n", answered);
 	else
-		printf("No voter or witness is reachable. If the old leader is still running, nothing can "
-			   "stop it,\nand there will be two leaders (split brain).\n");
+		printf("No voter or witness is reachable. If the old leader is still running, it cannot be "
+			   "fenced,\nand there will be two leaders (split brain).\n");
 	if (silent[0] != '\0')
 		printf("Make sure that these servers are off, or stay cut off from all clients: %s\n", silent);
 }
@@ -355,7 +356,7 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 								" FROM quorum.check_takeover($1)", 1, values, 20000, &lost);
 	if (found == NULL)
 		return EXIT_DEGRADED;
-	printf("%s would lead, with WAL up to %s on timeline %s\n", next->name,
+	printf("%s would become the leader, with WAL up to %s on timeline %s\n", next->name,
 		   next->lsn ? next->lsn : "?", next->timeline ? next->timeline : "?");
 	print_data_loss_estimate(found, next);
 	print_split_brain_risk(survey, found);
@@ -367,7 +368,8 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	}
 	if (admin_call_function(session, "SELECT quorum.takeover($1)", 1, values, 70000, &lost) == NULL)
 		return EXIT_DEGRADED;
-	printf("%s leads and accepts writes; the other members of site %s vote when they have caught up\n",
+	printf("%s is now the leader and accepts writes; the other members of site %s will vote when "
+		   "they have caught up\n",
 		   next->name, admin->site);
 	return EXIT_FINE;
 }
@@ -397,8 +399,8 @@ cmd_takeover(int argc, char **argv)
 		members += is_data_member_at_site(&survey->members[i], admin.site);
 	if (members == 0)
 	{
-		pg_log_error("no member with data is at site \"%s\"", admin.site);
-		pg_log_error_hint("\"%s\" shows the sites.", command_line_for_hint("status"));
+		pg_log_error("site \"%s\" has no member that stores data", admin.site);
+		pg_log_error_hint("\"%s\" shows the site of each member.", command_line_for_hint("status"));
 		return EXIT_DEGRADED;
 	}
 	return survey->leader != NULL ? take_over_planned(&admin) : take_over_forced(&admin, survey);

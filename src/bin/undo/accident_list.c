@@ -19,7 +19,7 @@
  * allows for one heartbeat interval and one leader lease.
  */
 #define UP_TO_DATE_S	30
-#define UNKNOWN_TABLE	"(a table that was made or rewritten since)"
+#define UNKNOWN_TABLE	"(unknown table, created or rewritten later)"
 #define IS_TABLE		"IN ('r', 'm', 'p')"
 
 static const char accidents_sql[] =
@@ -193,7 +193,7 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
 	{
 		printed->printed_unknown = true;
 		print_row(result, row, rows, db_conn != NULL || result_field(result, row, "datname") == NULL ?
-				  UNKNOWN_TABLE : psprintf("(a table of %s)", result_field(result, row, "datname")));
+				  UNKNOWN_TABLE : psprintf("(a table in database %s)", result_field(result, row, "datname")));
 	}
 	PQclear(found);
 }
@@ -239,9 +239,9 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 		pg_log_warning("\"%s\" has no WAL after %s, so later changes are not listed", undo->source_name,
 					   format_local_time(atof(ends)));
 	else if (!complete)
-		pg_log_warning("\"%s\" cannot determine how recent its WAL is", undo->source_name);
+		pg_log_warning("member \"%s\" cannot determine how recent its WAL is, so the list may be incomplete", undo->source_name);
 	if (!complete)
-		pg_log_warning_hint("It receives no WAL, or is lagging. \"%s\" shows why.", command_line_for_hint("status"));
+		pg_log_warning_hint("The member is not receiving WAL, or is lagging. \"%s\" shows why.", command_line_for_hint("status"));
 	PQclear(range);
 	return complete;
 }
@@ -272,7 +272,7 @@ undo_print_unreplayed_accidents(const Undo *undo, PGconn *conn)
 		if (strcmp(printed.xid, result_field(result, i, "xid")) != 0)
 			printed = (PrintedLines) {.xid = result_field(result, i, "xid"), .lines = ""};
 		if (strcmp(result_field(result, i, "what"), "drop database") == 0)
-			print_row(result, i, NULL, database != NULL ? database : "(a database that was made since)");
+			print_row(result, i, NULL, database != NULL ? database : "(unknown database, created later)");
 		else
 			print_accident(result, i, conn, db_conn, &printed);
 	}

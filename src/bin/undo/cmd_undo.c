@@ -65,8 +65,8 @@ report_unreachable_learners(const Survey *survey)
 			hint = "If this is a delayed standby, start it: it still has the lost data. Otherwise "
 				   "restore a backup into an empty directory, and use --restored=DIRECTORY.";
 		if (member->denied)
-			hint = "A delayed standby has the roles and passwords of its replay position. Use a "
-				   "role and password that were valid then.";
+			hint = "A delayed standby still has the roles and passwords of the time up to which it "
+				   "has replayed. Use a role and password that were valid then.";
 		denied |= member->denied;
 	}
 	return hint;
@@ -116,7 +116,7 @@ leader_is_writable(PGconn *leader)
 
 	if (read_only == NULL || !is_true(read_only))
 		return read_only != NULL;
-	pg_log_error("clients write to another cluster, which this one follows");
+	pg_log_error("this cluster is read-only, because clients write to another cluster in a major upgrade");
 	return false;
 }
 
@@ -149,11 +149,12 @@ check_restore_target(const Undo *undo, const Member *standby)
 	if (leader == NULL || wanted)
 		return wanted;
 	if (undo->query != NULL)
-		pg_log_error_hint("\"%s\" has the data as they were, on port %s of %s: run the query there.", standby->name,
+		pg_log_error_hint("Member \"%s\" still has the old data. Run the query directly on port %s of %s.", standby->name,
 						  standby->pg_port, standby->host);
 	else
-		pg_log_error_hint("\"%s\" still has what was lost: pg_dump -h %s -p %s %s '%s' DATABASE | psql -h LEADER DATABASE, "
-						  "with the leader of that cluster.", standby->name, standby->host, standby->pg_port,
+		pg_log_error_hint("Member \"%s\" still has the old data. Copy it with pg_dump -h %s -p %s "
+						  "%s '%s' DATABASE | psql -h LEADER DATABASE, where LEADER is the leader "
+						  "of the cluster that accepts writes.", standby->name, standby->host, standby->pg_port,
 						  undo->table != NULL ? "-t" : "-n",
 						  undo->table != NULL ? undo->table : undo->schema);
 	return false;
@@ -201,7 +202,7 @@ undo_from_backup(Undo *undo)
 	leader = connect_to_leader(undo);
 	if (leader != NULL && !undo->list && !leader_is_writable(leader))
 	{
-		pg_log_error_hint("Instead of -D, use -h with a server of that cluster.");
+		pg_log_error_hint("Instead of -D, use -h with a server of the cluster that accepts writes.");
 		return EXIT_DEGRADED;
 	}
 	standby = leader != NULL ? undo_start_backup_as_delayed_standby(undo, leader) : NULL;
@@ -326,7 +327,7 @@ cmd_undo(int argc, char **argv)
 	wanted = (undo.table != NULL) + (undo.schema != NULL) + (undo.query != NULL);
 	if (undo.list ? wanted != 0 || undo.before != NULL : wanted != 1 || undo.before == NULL)
 	{
-		pg_log_error("either --list is needed, or --before and one of --table, --schema and --query");
+		pg_log_error("specify either --list, or --before with one of --table, --schema and --query");
 		return usage_error(argv[0]);
 	}
 	if (undo.query != NULL && undo.as == NULL)
@@ -338,7 +339,7 @@ cmd_undo(int argc, char **argv)
 	if (undo.rows[0] == '\0' || strspn(undo.rows, "0123456789") != strlen(undo.rows) ||
 		strlen(undo.rows) > 18)
 	{
-		pg_log_error("\"%s\" is not a number of rows", undo.rows);
+		pg_log_error("\"%s\" is not a valid number of rows", undo.rows);
 		return usage_error(argv[0]);
 	}
 	return undo.restored.directory != NULL ? undo_from_backup(&undo) :

@@ -98,7 +98,8 @@ describe_table(const TableCopy *copy, const char *name)
 	if (PQntuples(result) == 0)
 	{
 		pg_log_error("there was no table %s in database \"%s\" at that time", name, PQdb(copy->from));
-		pg_log_error_hint("Write names as in SQL, with capitals in quotes: 'shop.\"Orders\"'. -d names the database.");
+		pg_log_error_hint("Quote names with upper-case letters as in SQL: 'shop.\"Orders\"'. Use "
+						  "-d to specify the database.");
 	}
 	else
 	{
@@ -274,7 +275,7 @@ find_undo_point(const Undo *undo, RestoreState *state)
 	if (!is_xid && at > (double) time(NULL) + CLOCK_SKEW_S)
 	{
 		pg_log_error("%s is in the future", undo->before);
-		pg_log_error_hint("For a time of yesterday use --before='yesterday 23:50'.");
+		pg_log_error_hint("To specify a time on the previous day, use for example --before='yesterday 23:50'.");
 		return NULL;
 	}
 	if (!is_xid)
@@ -287,8 +288,8 @@ find_undo_point(const Undo *undo, RestoreState *state)
 	if (point != NULL)
 		return point;
 	state->point_not_found = true;
-	pg_log_error(is_xid ? "transaction %s is not in the unreplayed WAL of \"%s\"" :
-				 "nothing was committed since %s, as far as \"%s\" knows", undo->before, undo->source_name);
+	pg_log_error(is_xid ? "transaction %s is not in the WAL that \"%s\" has yet to replay" :
+				 "no commit after %s was found in the WAL of \"%s\"", undo->before, undo->source_name);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("undo --list"));
 	return NULL;
 }
@@ -305,8 +306,8 @@ warn_replay_stalled(const Undo *undo, const RestoreState *state)
 
 	pg_log_warning("replay on \"%s\" has made no progress for %d s: it waits for %s", undo->source_name,
 				   STALL_WARNING_MS / 1000, event != NULL ? event : "something");
-	pg_log_warning_hint("If this is a lock or a recovery conflict, terminate the long-running "
-						"sessions there; see pg_stat_activity.");
+	pg_log_warning_hint("If replay waits for a lock or a recovery conflict, terminate the "
+						"long-running sessions on that server; see pg_stat_activity.");
 }
 
 static const char start_time_sql[] = "SELECT pg_catalog.pg_postmaster_start_time()";
@@ -353,7 +354,7 @@ stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
 	int			waited = 0;
 
 	printf("\"%s\" replays its WAL up to %s%s\n", undo->source_name, point,
-		   undo->socket_dir != NULL ? "" : ", and pauses there for an hour after this undo");
+		   undo->socket_dir != NULL ? "" : ", and will stay paused there for an hour after this command");
 	while (start_time != NULL && !interrupted())
 	{
 		char	   *reply = query_value(state->control, "SELECT quorum.stop_replay($1::pg_catalog.pg_lsn)",
@@ -433,18 +434,19 @@ choose_target_names(const Undo *undo, RestoreState *state)
 	bool		taken = valid && is_true(result_field(result, 0, "taken"));
 
 	if (result == NULL)
-		pg_log_error_hint("Write names as in SQL, unusual ones in quotes: 'shop.\"My orders\"'.");
+		pg_log_error_hint("Quote names with special characters as in SQL: 'shop.\"My orders\"'.");
 	else if (!valid)
 	{
-		pg_log_error(undo->schema != NULL ? "%s is not the name of a schema" :
-					 result_field(result, 0, "schema") == NULL ? "%s has no schema" :
+		pg_log_error(undo->schema != NULL ? "%s is not a valid schema name" :
+					 result_field(result, 0, "schema") == NULL ? "table name %s is not schema-qualified" :
 					 "%s is not a table of database \"%s\"", undo->query != NULL ? undo->as : old,
 					 PQdb(state->copy.to));
-		pg_log_error_hint("Write names as in SQL: shop, shop.orders, or 'shop.\"Orders\"'. -d names the database.");
+		pg_log_error_hint("Specify names as in SQL: shop, shop.orders, or 'shop.\"Orders\"'. Use "
+						  "-d to specify the database.");
 	}
 	else if (taken)
 	{
-		pg_log_error("the new %s exists already", undo->schema != NULL ? "schema" : "table");
+		pg_log_error("the new %s already exists", undo->schema != NULL ? "schema" : "table");
 		pg_log_error_hint("Choose another name with --as, or rename the existing object.");
 	}
 	else if (valid)
@@ -657,7 +659,7 @@ choose_database(const Undo *undo, PGconn *source)
 				continue;
 			pg_log_error("database \"%s\" has no table %s, but \"%s\" may have it", database,
 						 undo->table, other);
-			pg_log_error_hint("Name the database with -d.");
+			pg_log_error_hint("Specify the database with -d.");
 			database = NULL;
 		}
 	}
@@ -687,7 +689,8 @@ undo_restore_objects_under_new_name(const Undo *undo)
 	PQfinish(state.copy.from);
 	PQfinish(state.control);
 	if (state.commit_unknown && !done)
-		pg_log_error_hint("It is not known whether the leader has committed it: look for %s there.",
+		pg_log_error_hint("It is not known whether the leader has committed the recovered data. "
+						  "Check whether %s exists on the leader.",
 						  state.name != NULL ? state.copy.target : state.schema);
 	else if (!done && !interrupted())
 		pg_log_error_hint("Nothing has changed on the leader.");

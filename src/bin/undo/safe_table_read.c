@@ -56,8 +56,8 @@ static void
 warn_data_omitted(const char *what, const PGresult *table)
 {
 	pg_log_warning("skipped: %s of %s", what, result_field(table, 0, "name"));
-	pg_log_warning_detail("Reading it would run functions of an index, of statistics or of a "
-						  "partition key with your privileges.");
+	pg_log_warning_detail("Reading this data would run functions used by an index, by extended "
+						  "statistics or by a partition key with your privileges.");
 	pg_log_warning_hint("If you trust the owner of the table, use --query='SELECT * FROM %s' --as=NAME.",
 						result_field(table, 0, "name"));
 }

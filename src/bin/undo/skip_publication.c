@@ -67,8 +67,8 @@ warn_if_restored_table_is_published(const TableCopy *copy)
 		return;
 	pg_log_warning("subscribers of publication %s did not receive the recovered rows",
 				   copy->publications);
-	pg_log_warning_detail("The publication sends later changes of the new table. A subscriber without "
-						  "this table stops at the first one.");
+	pg_log_warning_detail("The publication will send later changes of the new table, and "
+						  "replication will fail on any subscriber that lacks the table.");
 	pg_log_warning_hint("You can read, rename and drop the new table. Create it at the subscribers before "
 						"you change its rows.");
 }

@@ -49,8 +49,8 @@ lock_directory(const Undo *undo)
 	int			file = open(backup_path(undo, "PG_VERSION"), O_RDWR | O_CLOEXEC);
 
 	return file < 0 || flock(file, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK ||
-		refuse("another \"%s undo\" uses \"%s\"",
-			   "Wait until it has ended, or restore the backup into a second directory.",
+		refuse("another \"%s undo\" command is using \"%s\"",
+			   "Wait until the other command has finished, or restore the backup into a second directory.",
 			   progname, undo->restored.directory);
 }
 
@@ -114,7 +114,7 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 	if (!archive_copy_to_pg_wal(undo->restored.directory, restore_command, &backup, &found))
 		return false;
 	if (found.unreachable)
-		return refuse("the archive does not answer any more", "Run the same command again.");
+		return refuse("the WAL archive has stopped responding", "Run the same command again.");
 	printf("WAL        %d segment%s of the archive\n", found.segments,
 		   found.segments == 1 ? "" : "s");
 	if (found.missing_count > 0)
@@ -123,7 +123,7 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 	if (found.segments > 0)
 		return true;
 	pg_log_error("the archive has no WAL for this backup");
-	pg_log_error_hint("Check the command: %s", restore_command);
+	pg_log_error_hint("Check the restore_command: %s", restore_command);
 	return false;
 }
 
@@ -225,9 +225,9 @@ connect_to_extension_db(Undo *undo, char *databases)
 			return conn;
 		PQfinish(conn);
 	}
-	pg_log_error("the backup does not have version 1.2 of the extension pg_quorum");
-	pg_log_error_hint("Restore one that was made after ALTER EXTENSION pg_quorum UPDATE, or a copy beside "
-					  "the cluster: see docs/pitr.md.");
+	pg_log_error("the backup does not have version 1.2 or later of the extension pg_quorum");
+	pg_log_error_hint("Use a backup that was taken after ALTER EXTENSION pg_quorum UPDATE, or "
+					  "restore this backup as a separate cluster (see docs/pitr.md).");
 	return NULL;
 }
 
@@ -255,7 +255,8 @@ start_backup_server(Undo *undo, char *databases)
 	}
 	if (!interrupted())
 		(void) refuse("the temporary server has exited: see \"%s\"",
-					  "If recovery needs higher settings, run the same command again, which raises them.",
+					  "If the log shows that recovery needs higher parameter settings, run the "
+					  "same command again, which raises them.",
 					  undo->restored.log);
 	return NULL;
 }
@@ -288,7 +289,7 @@ undo_start_backup_as_delayed_standby(Undo *undo, PGconn *leader)
 		(void) server_stop(&undo->restored);
 	if (server_address(undo->restored.directory, &host, &port))
 	{
-		pg_log_error("a server runs in \"%s\"", undo->restored.directory);
+		pg_log_error("a server is running in data directory \"%s\"", undo->restored.directory);
 		return NULL;
 	}
 	if (!target_dirs_check_tablespaces_not_in_use(undo->restored.directory))

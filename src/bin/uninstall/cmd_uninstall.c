@@ -96,7 +96,7 @@ connect_local(Uninstall *uninstall)
 
 	wait_for_local_server(uninstall->server.directory);
 	if (!server_address(uninstall->server.directory, &host, &port))
-		return refuse("no server runs in \"%s\"", "See the server log.", uninstall->server.directory);
+		return refuse("no server is running in data directory \"%s\"", "See the server log.", uninstall->server.directory);
 	append_conninfo_keyword(conninfo, "host", host);
 	append_conninfo_keyword(conninfo, "port", port);
 	appendPQExpBufferStr(conninfo, " hostaddr='' target_session_attrs=any connect_timeout=30");
@@ -109,12 +109,13 @@ connect_local(Uninstall *uninstall)
 	PQfinish(uninstall->local);
 	uninstall->local = uninstall_connect_database(uninstall, strsep(&databases, "\n"));
 	if (uninstall->local == NULL || !is_superuser(uninstall->local))
-		return refuse("could not connect to the server as a superuser", "Specify one with -U.");
+		return refuse("could not connect to the server as a superuser", "Specify a superuser with -U.");
 
 	/* A copy of a running server's directory has that server's postmaster.pid. */
 	if (!is_same_directory(uninstall_current_setting(uninstall, "data_directory"), "."))
-		return refuse("postmaster.pid in \"%s\" belongs to the server of another directory",
-					  "Check -D. If this directory is a copy, remove that file and start its own server.",
+		return refuse("postmaster.pid in \"%s\" belongs to a server that runs in another data directory",
+					  "Check -D. If this directory is a copy of a running server, remove its "
+					  "postmaster.pid and start a server in it.",
 					  uninstall->server.directory);
 	row = sql_get_rows(uninstall->local, "SELECT NOT pg_is_in_recovery() AS is_primary,"
 					   " EXISTS (SELECT FROM pg_settings WHERE name = 'quorum.node_name') AS loaded");
@@ -141,7 +142,7 @@ find_databases(Uninstall *uninstall)
 
 		PQfinish(conn);
 		if (found == NULL)
-			return refuse("could not search database \"%s\" for the extension", NULL, PQgetvalue(names, i, 0));
+			return refuse("could not check whether database \"%s\" has the extension", NULL, PQgetvalue(names, i, 0));
 		if (is_true(found))
 			simple_string_list_append(&uninstall->databases, PQgetvalue(names, i, 0));
 	}
@@ -169,15 +170,15 @@ check_and_print_plan(Uninstall *uninstall, bool was_primary)
 	bool		is_primary = uninstall->is_primary || (was_primary && !uninstall->library_loaded);
 
 	if (!uninstall->library_loaded && exists("pg_quorum/state") && !exists(MARKER_FILE))
-		return refuse("this server is a member, but has not loaded pg_quorum",
+		return refuse("this server is a cluster member, but was started without the pg_quorum library",
 					  "Add pg_quorum to shared_preload_libraries again, and restart the server.");
 	if (is_primary && !uninstall->is_primary &&
 		uninstall_current_setting(uninstall, "primary_conninfo")[0] != '\0')
 		return refuse("this server was the primary when the uninstallation began, but now has a primary_conninfo",
-					  "If it is meant to be a standby, remove the file " MARKER_FILE ". Otherwise promote it. Then run this command again.");
+					  "If the server is meant to be a standby, remove the file " MARKER_FILE ". Otherwise promote the server. Then run this command again.");
 	if (!plain_config_check(uninstall))
 		return false;
-	printf("This server becomes a plain %s:\n", is_primary ? "primary" : "standby");
+	printf("These steps will turn this server into a plain %s:\n", is_primary ? "primary" : "standby");
 	if (uninstall->library_loaded)
 	{
 		if (!leave_cluster_plan(uninstall))
@@ -212,10 +213,11 @@ restart_without_library(Uninstall *uninstall, bool as_primary)
 	if (!connect_local(uninstall))
 		return EXIT_DEGRADED;
 	if (uninstall->library_loaded)
-		return refuse_exit("the server has loaded pg_quorum again",
-						   "Remove it from shared_preload_libraries, and run this command again.");
+		return refuse_exit("the server has loaded pg_quorum again after the restart",
+						   "Remove pg_quorum from shared_preload_libraries in all configuration "
+						   "files, and run this command again.");
 	if (as_primary && !uninstall->is_primary)
-		return refuse_exit("the server has started as a standby", "See the server log.");
+		return refuse_exit("the server was the primary, but has restarted as a standby", "See the server log.");
 	return EXIT_FINE;
 }
 
@@ -236,7 +238,7 @@ wait_until_streaming(const Uninstall *uninstall)
 			return true;
 		sleep_ms(POLL_MS);
 	}
-	return refuse("pg_quorum is removed, but this standby does not stream yet",
+	return refuse("pg_quorum was removed, but this standby is not streaming from the primary yet",
 				  psprintf("See the server log. If the standby cannot follow the primary, copy it again with pg_basebackup, or drop slot \"%s\" on the primary.", slot));
 }
 
@@ -289,8 +291,8 @@ execute(Uninstall *uninstall, bool was_primary)
 		return code;
 	if (!remove_remains(uninstall) || (!uninstall->is_primary && !wait_until_streaming(uninstall)))
 		return EXIT_DEGRADED;
-	printf(uninstall->is_primary ? "this server is a plain primary now; there is no automatic failover\n" :
-		   "this server is a plain standby now\n");
+	printf(uninstall->is_primary ? "this server is now a plain primary, without automatic failover\n" :
+		   "this server is now a plain standby\n");
 	return EXIT_FINE;
 }
 
@@ -305,8 +307,8 @@ run_uninstall(Uninstall *uninstall)
 
 	if (!server_address(uninstall->server.directory, &host, &port))
 	{
-		pg_log_error("no server runs in \"%s\"", uninstall->server.directory);
-		pg_log_error_hint("Start it first.");
+		pg_log_error("no server is running in data directory \"%s\"", uninstall->server.directory);
+		pg_log_error_hint("Start the server first.");
 		return EXIT_UNREACHABLE;
 	}
 	uninstall->keep_role = marker != NULL && strstr(marker, MARKER_KEEP_ROLE) != NULL;
@@ -325,7 +327,7 @@ run_uninstall(Uninstall *uninstall)
 		return EXIT_DEGRADED;
 	code = execute(uninstall, was_primary);
 	if (code == EXIT_DEGRADED && exists(MARKER_FILE))
-		pg_log_error_hint("When the cause is removed, run the command again: it continues where it stopped.");
+		pg_log_error_hint("Fix the cause, then run the command again: it continues where it stopped.");
 	return interrupted() ? EXIT_INTERRUPTED : code;
 }
 
@@ -360,8 +362,10 @@ cmd_uninstall(int argc, char **argv)
 	if (chdir(uninstall.server.directory) != 0)
 		return refuse_exit("could not open directory \"%s\": %m", NULL, uninstall.server.directory);
 	if (!exists("PG_VERSION") && exists("pg_quorum/state"))
-		return refuse_exit("\"%s\" belongs to a witness",
-						   "Run this command on the servers, which removes the witness from the cluster. Then stop the witness, and delete its directory.",
+		return refuse_exit("directory \"%s\" belongs to a witness, not to a PostgreSQL server",
+						   "Run this command on the database servers, which also removes the "
+						   "witness from the cluster. Then stop the witness, and delete its "
+						   "directory.",
 						   uninstall.server.directory);
 	find_config_directory(&uninstall.server);
 	return run_uninstall(&uninstall);

@@ -23,7 +23,7 @@ role_exists_without_objects(PGconn *conn, const char *role, bool *failed)
 
 	*failed = row == NULL;
 	if (owns)
-		pg_log_warning("role \"%s\" is kept with its privileges, because it owns objects", role);
+		pg_log_warning("role \"%s\" was not dropped and keeps its privileges, because it owns objects", role);
 	return PQntuples(row) > 0 && !owns;
 }
 
@@ -46,8 +46,9 @@ drop_objects_plan(Uninstall *uninstall)
 		PQfinish(conn);
 		if (!can_drop)
 			return refuse("the extension cannot be dropped in database \"%s\"",
-						  "Drop or change the objects that depend on it first.", cell->val);
-		printf("  drop the extension in database \"%s\", with its application locks and quorum.config\n",
+						  "First drop or change the objects that depend on the extension.", cell->val);
+		printf("  drop the extension in database \"%s\", including its application locks and the "
+			   "table quorum.config\n",
 			   cell->val);
 	}
 	in_use = sql_get_value(uninstall->local, "SELECT EXISTS (SELECT FROM pg_replication_slots"
@@ -55,7 +56,9 @@ drop_objects_plan(Uninstall *uninstall)
 						   " FROM pg_stat_replication WHERE usename = '" REPLICATION_ROLE "'"
 						   " AND application_name !~ '^(pg_)?quorum_')");
 	uninstall->keep_role |= is_true(in_use);
-	printf(uninstall->keep_role ? "  keep role " REPLICATION_ROLE " for the standbys, for replication only\n" :
+	printf(uninstall->keep_role ? "  keep role " REPLICATION_ROLE ", which the standbys still "
+																  "need, with only the right to "
+																  "replicate\n" :
 		   "  drop role " REPLICATION_ROLE "\n");
 	return in_use != NULL;
 }

@@ -65,7 +65,7 @@ plan_on_leader(Uninstall *uninstall)
 	if (members == NULL)
 		return false;
 	if (is_true(follows))
-		return refuse("this cluster follows another one in a major upgrade", "Finish the upgrade first.");
+		return refuse("cannot uninstall during a major upgrade, while this cluster replicates from another one", "Finish the upgrade first.");
 	for (int i = 0; i < PQntuples(members); i++)
 	{
 		if (is_true(result_field(members, i, "is_self")))
@@ -138,7 +138,7 @@ find_primary(Uninstall *uninstall, PGconn *local)
 			PQfinish(conn);
 		}
 	}
-	pg_log_error("could not connect to a primary that this standby could follow");
+	pg_log_error("could not connect to a primary from which this standby could stream");
 	if (errors->len > 0)
 		pg_log_error_detail("%s", errors->data);
 	pg_log_error_hint("Wait until the cluster has a leader. If pg_quorum was uninstalled on the leader without this standby, replace this data directory with a new base backup.");
@@ -208,8 +208,9 @@ plan_on_standby(Uninstall *uninstall, PGconn *local, const char *node_id)
 
 		/* Only a member is rewound automatically. */
 		if (!is_reachable(members, i) || !is_true(result_field(members, i, "on_timeline")))
-			return refuse("this member does not follow the leader yet",
-						  psprintf("Wait until \"%s\" shows that it streams.", command_line_for_hint("status")));
+			return refuse("this member is not streaming from the leader yet",
+						  psprintf("Wait until \"%s\" shows that the member is streaming, then run "
+								   "the command again.", command_line_for_hint("status")));
 		plan_standby_removals(uninstall, members, i);
 	}
 	return true;
@@ -232,7 +233,7 @@ leave_cluster_plan(Uninstall *uninstall)
 	if (access("pg_quorum/state", F_OK) != 0)
 		return true;
 	if (uninstall->databases.head == NULL)
-		return refuse("no database of this member has the extension",
+		return refuse("extension pg_quorum is not installed in any database of this member",
 					  "Run \"CREATE EXTENSION pg_quorum\" on the leader first.");
 	local = uninstall_connect_database(uninstall, uninstall->databases.head->val);
 	status = local == NULL ? NULL :
@@ -243,8 +244,8 @@ leave_cluster_plan(Uninstall *uninstall)
 	if (strcmp(membership, "none") == 0 || strcmp(membership, "foreign copy") == 0)
 		return true;
 	if (strcmp(membership, "member") != 0 || result_field(status, 0, "node_id") == NULL)
-		return refuse("this member takes no part in its cluster: %s",
-					  psprintf("Correct what \"%s\" reports first.", command_line_for_hint("check")), membership);
+		return refuse("this server is not an active member of its cluster (membership: %s)",
+					  psprintf("First fix the problems that \"%s\" reports.", command_line_for_hint("check")), membership);
 	uninstall->node_name = result_field(status, 0, "node_name");
 	if (!uninstall->is_primary)
 		return plan_on_standby(uninstall, local, result_field(status, 0, "node_id"));
@@ -274,7 +275,7 @@ remove_member(PGconn *leader, const char *name)
 	bool		removed = PQresultStatus(result) == PGRES_TUPLES_OK;
 
 	if (removed)
-		printf("\"%s\" is not a member any longer\n", name);
+		printf("\"%s\" is no longer a member\n", name);
 	else if (result != NULL && !interrupted())
 		report_sql_error(result);
 	PQclear(result);
@@ -305,5 +306,5 @@ leave_cluster(const Uninstall *uninstall)
 	return !uninstall->is_primary ||
 		is_true(sql_get_value(uninstall->primary, "SELECT gate = 'open' AND"
 							  " (SELECT count(*) FROM quorum.members) = 1 FROM quorum.status")) ||
-		refuse("this server is not the leader and only member of its cluster", "Run the command again.");
+		refuse("the cluster has changed: this server must be the leader and the only remaining member", "Run the command again.");
 }

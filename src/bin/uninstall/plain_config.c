@@ -55,11 +55,11 @@ plain_config_check(const Uninstall *uninstall)
 		is_true(sql_get_value(uninstall->local, "SELECT source = 'command line' FROM pg_settings"
 							  " WHERE name = '" LIBRARIES_SETTING "'")))
 		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
-					  "Move it to postgresql.conf, and restart the server.");
+					  "Move the setting to postgresql.conf, and restart the server.");
 	if (certificate != NULL && uses_cluster_certificate(uninstall) &&
 		!is_set_to(file_read_if_possible(PGQ_KEY_DIR_SERVER_PEM), certificate))
-		return refuse("file \"%s/" SERVER_CERTIFICATE "\" exists already",
-					  "Rename it. The server's current certificate will be stored there.",
+		return refuse("file \"%s/" SERVER_CERTIFICATE "\" already exists",
+					  "Rename the file. The command needs this path to store the server's current certificate.",
 					  uninstall->server.directory);
 	return true;
 }

@@ -20,19 +20,22 @@ static const char help[] =
 "Usage:\n  pg_quorum up -D DIRECTORY --members=HOST[:PORT],... --secret-file=FILE [OPTION]...\n\n"
 "Options that are the same on every host:\n"
 "  -D, --pgdata=DIRECTORY data directory\n"
-"      --members=LIST     the servers; PORT is the quorum port (default:\n"
+"      --members=LIST     the database servers; PORT is the quorum port (default:\n"
 "                         PostgreSQL's port + 2000)\n"
-"      --witness=HOST[:PORT]  a witness; on that host the command runs the witness\n"
+"      --witness=HOST[:PORT]  address of a witness; on that host the command runs it\n"
 "      --secret-file=FILE file with at least 32 random characters\n"
-"      --create-before=TIME  until then, create the cluster if all hosts are empty\n"
+"      --create-before=TIME  create the cluster if no member has data, but only\n"
+"                         before TIME\n"
 "  -p, --port=PORT        port of PostgreSQL (default: the quorum port - 2000)\n"
 "      --allow=NETWORK    accept members only from NETWORK; may be repeated\n"
-"      --http=HOST:PORT   for load balancers, probes and monitoring; * means all addresses\n"
+"      --http=HOST:PORT   HTTP address for load balancers, probes and monitoring;\n"
+"                         the host * means all addresses\n"
 "      --set=NAME=VALUE   additional setting; may be repeated\n\n"
 "Options for this host:\n"
-"      --address=HOST[:PORT]  its address (default: the entry with its host name)\n"
-"      --name=NAME        its name (default: the first label of its address)\n"
-"      --exec             become the server, instead of starting it in the background\n"
+"      --address=HOST[:PORT]  address of this member (default: the entry that\n"
+"                         matches the host name)\n"
+"      --name=NAME        name of this member (default: the unqualified host name)\n"
+"      --exec             run the server in the foreground, in place of this process\n"
 UNIT_HELP
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
 "      --log=FILE         server log (default: DIRECTORY/server.log)\n"
@@ -41,8 +44,9 @@ UNIT_HELP
 "  -v, --verbose          print more details\n\n"
 "Only when the cluster is created:\n"
 "  -U, --username=NAME    name of the superuser (default: the operating system user)\n"
-"      --pwfile=FILE      file with its password\n"
-"      --initdb-arg=ARG   argument for initdb; may be repeated; init's --locale etc. work too\n"
+"      --pwfile=FILE      file with the superuser's password\n"
+"      --initdb-arg=ARG   argument for initdb; may be repeated; the locale and\n"
+"                         encoding options of \"pg_quorum init\" are also accepted\n"
 "      --init-command=COMMAND  shell command to run before any client is accepted\n\n"
 "Without --exec, the last line of the output is \"changed\" or \"unchanged\". Exit codes:\n"
 "0 success, 1 failed, 2 timed out, 4 invalid options or secret.\n";
@@ -98,7 +102,7 @@ option_set_time(const Option *option, char *value)
 			*result = apply_time_zone(&fields, rest + strspn(rest, " "));
 	}
 	return *result >= 0 ||
-		refuse("\"%s\" is not a date and time", "Write for example 2030-01-31T18:00:00Z.", value);
+		refuse("\"%s\" is not a valid date and time", "Use a form such as 2030-01-31T18:00:00Z.", value);
 }
 
 static bool
@@ -120,7 +124,7 @@ parse_node(const char *text, int pg_port, DeclaredNode *node)
 	if (!split_address(text, &node->host, &node->quorum_port))
 		return false;
 	if (strlen(node->host) >= QUORUM_HOST_SIZE || strpbrk(node->host, " \t\r\n,/") != NULL)
-		return refuse("\"%s\" is not a valid address", "Write HOST or HOST:PORT.", text);
+		return refuse("\"%s\" is not a valid address", "Use the form HOST or HOST:PORT.", text);
 	if (node->pg_port == 0)
 		node->pg_port =
 			node->quorum_port != 0 ? node->quorum_port - QUORUM_PORT_OFFSET : DEF_PGPORT;
@@ -129,7 +133,8 @@ parse_node(const char *text, int pg_port, DeclaredNode *node)
 	node->address = format_address(node->host, node->quorum_port);
 	return (node->pg_port > 0 && node->pg_port != node->quorum_port) ||
 		refuse("port %d cannot be the quorum port",
-			   "An address has the quorum port. Specify the port of PostgreSQL with --port.",
+			   "The port in an address is the quorum port, which must differ from the port of "
+			   "PostgreSQL. Specify the port of PostgreSQL with --port.",
 			   node->quorum_port);
 }
 
@@ -146,11 +151,11 @@ static bool
 add_node(Up *up, const char *text, int pg_port)
 {
 	if (up->count == QUORUM_MAX_NODES)
-		return refuse("a cluster has at most %d members", NULL, QUORUM_MAX_NODES);
+		return refuse("a cluster can have at most %d members", NULL, QUORUM_MAX_NODES);
 	if (!parse_node(text, pg_port, &up->nodes[up->count]))
 		return false;
 	if (find_node(up, up->nodes[up->count].address) >= 0)
-		return refuse("\"%s\" is listed twice", NULL, text);
+		return refuse("address \"%s\" is listed twice", NULL, text);
 	up->count++;
 	return true;
 }
@@ -169,7 +174,7 @@ parse_nodes(Up *up, const UpOptions *options)
 	if (options->witness == NULL || options->witness[0] == '\0')
 		return true;
 	if (up->count < 2)
-		return refuse("a witness needs at least two servers", "List them in --members.");
+		return refuse("a cluster with a witness needs at least two database servers", "List the database servers in --members.");
 	if (!add_node(up, options->witness, options->pg_port))
 		return false;
 	up->nodes[up->count - 1].is_witness = true;
@@ -226,7 +231,7 @@ find_own_entry(Up *up)
 		matches++;
 	}
 	return matches == 1 ||
-		refuse("%s of the member list matches this host, \"%s\"",
+		refuse("%s in --members or --witness matches the name of this host, \"%s\"",
 			   "Specify the address of this member with --address.",
 			   matches == 0 ? "no entry" : "more than one entry", default_node_name());
 }
@@ -262,7 +267,7 @@ resolve_declaration(Up *up, const UpOptions *options)
 	if (setup->server.directory == NULL)
 		return refuse("no data directory given", "Use -D.");
 	if (up->secret_file == NULL)
-		return refuse("no secret file given", "Use --secret-file.");
+		return refuse("no secret file given", "Use --secret-file=FILE, with the same file on every host.");
 	if (!parse_nodes(up, options) ||
 		!(options->address != NULL ? parse_own_address(up, options) : find_own_entry(up)))
 		return false;

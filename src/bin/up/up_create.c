@@ -85,11 +85,11 @@ is_unused_creation(const Up *up)
 
 	if (identifier == NULL)
 		return up_directory_has_only(up, is_creating_marker);
-	if (up_directory_has_entry(up, "global/pg_control") &&
+	if (exists_in_directory(directory, "global/pg_control") &&
 		strcmp(read_system_identifier(directory), identifier) != 0)
 		return false;
-	return !up_directory_has_entry(up, "postmaster.opts") ||
-		up_directory_has_entry(up, PGQ_FORMING_MARKER_FILE);
+	return !exists_in_directory(directory, "postmaster.opts") ||
+		exists_in_directory(directory, PGQ_FORMING_MARKER_FILE);
 }
 
 /*
@@ -104,17 +104,18 @@ up_discard_unfinished_creation(const Up *up)
 		"-maxdepth", "1", "!", "-name", PGQ_CREATING_MARKER_DIR, "-exec", "rm", "-rf", "{}", "+",
 	NULL};
 
-	if (!up_directory_has_entry(up, PGQ_CREATING_MARKER_DIR))
+	if (!exists_in_directory(directory, PGQ_CREATING_MARKER_DIR))
 		return true;
 	if (!is_unused_creation(up))
-		return refuse("directory \"%s\" has been used since a creation in it was interrupted",
-					  "To keep its data, remove the subdirectory " PGQ_CREATING_MARKER_DIR ". To start over, empty the directory.",
+		return refuse("the creation of a cluster in directory \"%s\" was interrupted, but a server "
+					  "has run there since",
+					  "To keep its data, remove the subdirectory " PGQ_CREATING_MARKER_DIR ". To create the cluster again, empty the directory.",
 					  directory);
-	printf("discarding the unfinished cluster in %s\n", directory);
+	printf("removing the incomplete cluster that an interrupted run left in %s\n", directory);
 	if (!terminate_creation_processes(up) ||
 		(up_server_is_running(up) && !server_stop(&up->setup.server)))
 		return refuse("processes of an earlier run are still using \"%s\"",
-					  "Terminate them, and run the command again.", directory);
+					  "Terminate these processes, and run the command again.", directory);
 
 	/* This file goes first, so that an interrupted removal passes is_unused_creation() again. */
 	(void) unlink(up_path(up, "postmaster.opts"));
@@ -239,11 +240,11 @@ run_init_command(const Up *up)
 
 	if (up->init_command == NULL)
 		return true;
-	printf("running the init command\n");
+	printf("running the command given with --init-command\n");
 	fflush(NULL);
 	signal(SIGPIPE, SIG_DFL);
 	status = system(up->init_command);
-	return status == 0 || refuse("the init command failed: %s", NULL, wait_result_to_str(status));
+	return status == 0 || refuse("the command given with --init-command failed: %s", NULL, wait_result_to_str(status));
 }
 
 /* Stop the server, and flush what the init command has written to the data directory. */
@@ -255,7 +256,7 @@ stop_private_server(const Setup *setup)
 	int			fd = open(setup->server.directory, O_RDONLY | O_CLOEXEC);
 
 	return run_program(arguments, NULL, NULL) &&
-		(syncfs(fd) == 0 || refuse("could not synchronize \"%s\": %m", NULL, setup->server.directory));
+		(syncfs(fd) == 0 || refuse("could not fsync \"%s\": %m", NULL, setup->server.directory));
 }
 
 /* Perform all steps of the creation except the commit.  Runs in a child process. */

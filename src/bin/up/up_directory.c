@@ -29,19 +29,6 @@ up_path(const Up *up, const char *name)
 }
 
 /*
- * Return true if the directory has an entry with this name.
- */
-bool
-up_directory_has_entry(const Up *up, const char *name)
-{
-	char	   *path = up_path(up, name);
-	bool		exists = access(path, F_OK) == 0;
-
-	free(path);
-	return exists;
-}
-
-/*
  * Return true if the directory is readable and "matches" accepts each of its entries.
  */
 bool
@@ -83,11 +70,12 @@ up_directory_prepare_and_lock(const Up *up)
 		return refuse("could not open directory \"%s\": %m", NULL, directory);
 	if (status.st_uid != geteuid())
 		return refuse("directory \"%s\" belongs to another user",
-					  "Change its owner. If it is the root of a volume, use a subdirectory.", directory);
+					  "Make the current user its owner with chown. If the directory is the root of "
+					  "a volume, use a subdirectory.", directory);
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
 	{
 		if (interrupted() || monotonic_ms() >= deadline)
-			return refuse("another \"%s up\" is running in \"%s\"", NULL, progname, directory);
+			return refuse("another \"%s up\" command is already running for directory \"%s\"", NULL, progname, directory);
 		up_sleep(50);
 	}
 
@@ -151,7 +139,7 @@ has_own_state(const Up *up, char **name)
 	const char *arguments[] = {program("pg_quorum_witness"), "--members",
 	up->setup.server.directory, NULL};
 
-	return up_directory_has_entry(up, "pg_quorum/state") &&
+	return exists_in_directory(up->setup.server.directory, "pg_quorum/state") &&
 		(hear_program(arguments, store_own_name, name) || up_server_is_running(up));
 }
 
@@ -199,14 +187,14 @@ up_directory_classify(const Up *up, char **member_name)
 
 	if (directory_is_empty(directory))
 		return DIRECTORY_EMPTY;
-	if (up->self.is_witness && up_directory_has_entry(up, "PG_VERSION"))
+	if (up->self.is_witness && exists_in_directory(directory, "PG_VERSION"))
 		return DIRECTORY_FOREIGN;
 	if (has_own_state(up, member_name))
 		return joining ? DIRECTORY_INVITED : DIRECTORY_MEMBER;
 	if (up->self.is_witness)
 		return up_directory_has_only(up, up_witness_is_own_file) &&
-			!up_directory_has_entry(up, "pg_quorum/state") ? DIRECTORY_EMPTY : DIRECTORY_FOREIGN;
-	if (joining && !up_directory_has_entry(up, "pg_quorum/state"))
+			!exists_in_directory(directory, "pg_quorum/state") ? DIRECTORY_EMPTY : DIRECTORY_FOREIGN;
+	if (joining && !exists_in_directory(directory, "pg_quorum/state"))
 		return DIRECTORY_COPIED;
 	return has_partial_copy(up) ? DIRECTORY_COPY_BEGUN : DIRECTORY_FOREIGN;
 }
@@ -219,17 +207,19 @@ up_directory_report_foreign(const Up *up)
 {
 	const char *directory = up->setup.server.directory;
 
-	pg_log_error("directory \"%s\" is not empty, and does not belong to a member", directory);
-	if (up_directory_has_entry(up, "pg_quorum/state"))
+	pg_log_error("directory \"%s\" is not empty, and is not the data directory of a cluster member", directory);
+	if (exists_in_directory(directory, "pg_quorum/state"))
 	{
-		pg_log_error_detail("Its state file is damaged, or was written for another directory or host.");
+		pg_log_error_detail("The file pg_quorum/state is damaged, or was written for another directory or host.");
 		pg_log_error_hint("%s", up->self.is_witness ? "Empty the directory to replace this witness." :
-						  "If the member was moved, run \"pg_quorum rejoin\". To replace it, move the directory away.");
+						  "If the member's data was moved here, run \"pg_quorum rejoin\". To "
+						  "replace the member with a new copy, move the directory elsewhere.");
 	}
-	else if (up_directory_has_entry(up, "PG_VERSION") && !up->self.is_witness)
-		pg_log_error_hint("To build the cluster on this data, run \"pg_quorum init\" and \"pg_quorum rotate --secret-file\". Otherwise move the data away.");
+	else if (exists_in_directory(directory, "PG_VERSION") && !up->self.is_witness)
+		pg_log_error_hint("To create the cluster from this data, run \"pg_quorum init\" and "
+						  "\"pg_quorum rotate --secret-file\". Otherwise move the data elsewhere.");
 	else
-		pg_log_error_hint("Move its contents away, or use a subdirectory.");
+		pg_log_error_hint("Move the contents of the directory elsewhere, or use a subdirectory.");
 	return false;
 }
 

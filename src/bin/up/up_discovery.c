@@ -247,7 +247,7 @@ read_report(const Up *up, const DeclaredNode *node, int fd, Answer *answer)
 
 	pgq_tls_end(&tls);
 	if (!received)
-		return rejected ? "it has another secret" : "the connection was lost";
+		return rejected ? "it uses a different secret file" : "the connection was lost";
 	memcpy(&answer->incarnation, report.incarnation, sizeof(uint64));
 	hash_declaration(up, node, expected);
 	if (!report.is_empty)
@@ -258,10 +258,10 @@ read_report(const Up *up, const DeclaredNode *node, int fd, Answer *answer)
 	if (memcmp(report.declaration, expected, sizeof(expected)) != 0)
 	{
 		answer->kind = ANSWER_MISMATCH;
-		return "it has another member list, or takes itself for another entry";
+		return "it was started with a different member list, or with another member's address";
 	}
 	answer->kind = ANSWER_EMPTY;
-	return "it is empty";
+	return "it has no data yet";
 }
 
 /* Ask the node on its quorum port.  Fills in *answer, and returns its meaning in words. */

@@ -51,34 +51,39 @@ static void
 describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction action)
 {
 	if (action == UP_WAIT_FOR_ADDRESS)
-		appendPQExpBuffer(text, "waiting until the address %s leads to this process: %s", up->self.address,
-						  seen->own_answer.kind != ANSWER_NONE ? "another one answers" : seen->own_detail);
+		appendPQExpBuffer(text, "waiting until this member's address %s reaches this process: %s", up->self.address,
+						  seen->own_answer.kind != ANSWER_NONE ? "another process responds there" : seen->own_detail);
 	else if (action == UP_WAIT_FOR_NAMESAKE)
-		appendPQExpBuffer(text, "waiting because a member named \"%s\" is running, or was a moment ago\n"
-						  "  If this is another server, give it another --name.", up->setup.name);
+		appendPQExpBuffer(text, "waiting because a member named \"%s\" is already running, or has "
+								"only just stopped\n  If that member is a different server, choose "
+								"another name for this one with --name.", up->setup.name);
 	else if (action == UP_WAIT_FOR_FIRST)
-		appendPQExpBuffer(text, "all members are empty: waiting for %s to create the cluster",
+		appendPQExpBuffer(text, "no member has data yet: waiting for %s to create the cluster",
 						  up->nodes[0].address);
 	else if (action == UP_WAIT_FOR_PERMISSION)
-		appendPQExpBuffer(text, "all members are empty, but --create-before is %s: waiting\n"
-						  "  If the data was lost, run \"pg_quorum restore\" and \"pg_quorum rotate --secret-file\".\n"
-						  "  To create an empty cluster, set --create-before to a time in the future.",
+		appendPQExpBuffer(text, "no member has data, but no cluster is created because "
+								"--create-before is %s: waiting\n  If the data was lost, run "
+								"\"pg_quorum restore\" and \"pg_quorum rotate --secret-file\".\n  "
+								"To create an empty cluster, set --create-before to a time in the "
+								"future.",
 						  up->create_before != 0 ? "in the past" : "not set");
 	else if (action == UP_WAIT_FOR_ANSWERS)
 	{
-		appendPQExpBufferStr(text, "waiting for a leader, or for all members to report that they are empty");
+		appendPQExpBufferStr(text, "waiting for a leader, or for all members to report that they have no data yet");
 		append_answers(text, up, seen);
 	}
 	else if (seen->has_leader)
-		appendPQExpBufferStr(text, "waiting until the servers have joined");
+		appendPQExpBufferStr(text, "waiting until the database servers have joined the cluster");
 	else
 	{
-		appendPQExpBufferStr(text, "waiting for a leader, because a cluster exists");
+		appendPQExpBufferStr(text, "waiting for the existing cluster to elect a leader");
 		append_answers(text, up, seen);
 		if (seen->leader_error[0] != '\0')
-			appendPQExpBuffer(text, "\n  %s\n  If that persists, check --secret-file and --allow.",
+			appendPQExpBuffer(text, "\n  %s\n  If this error persists, check --secret-file and --allow.",
 							  seen->leader_error);
-		appendPQExpBufferStr(text, "\n  If none is elected because a majority is lost for good, run \"pg_quorum force\" or \"pg_quorum restore\".");
+		appendPQExpBufferStr(text, "\n  If no leader is elected because most voters are "
+								   "permanently lost, run \"pg_quorum force\" or \"pg_quorum "
+								   "restore\".");
 	}
 }
 
@@ -133,7 +138,7 @@ observe_and_decide(const Up *up, Progress *progress)
 
 	up_observe(up, seen);
 	if (error != 0)
-		snprintf(seen->own_detail, UP_DETAIL_SIZE, "could not listen: %s", strerror(error));
+		snprintf(seen->own_detail, UP_DETAIL_SIZE, "could not listen on the quorum port: %s", strerror(error));
 	memcpy(facts->previous, facts->answers, sizeof(facts->previous));
 	memcpy(facts->answers, seen->answers, sizeof(facts->answers));
 	facts->count = up->count;
@@ -205,7 +210,7 @@ static bool
 pause_between_rounds(const Up *up, Progress *progress)
 {
 	if (progress->deadline != 0 && monotonic_ms() >= progress->deadline)
-		return refuse("gave up waiting after %d seconds",
+		return refuse("gave up waiting for the other hosts after %d seconds",
 					  "Run the command on all hosts at the same time, or increase --wait.",
 					  up->wait_seconds);
 	up_sleep(progress->pause_ms);
@@ -217,10 +222,11 @@ pause_between_rounds(const Up *up, Progress *progress)
 static int
 wait_until_formed(const Up *up, Progress *progress)
 {
-	if (up->exec || !up_directory_has_entry(up, PGQ_FORMING_MARKER_FILE))
+	if (up->exec || !exists_in_directory(up->setup.server.directory, PGQ_FORMING_MARKER_FILE))
 		return EXIT_FINE;
-	printf("waiting until all declared members are voters\n");
-	while (up_directory_has_entry(up, PGQ_FORMING_MARKER_FILE) && !interrupted())
+	printf("waiting until all listed members have joined as voters\n");
+	while (exists_in_directory(up->setup.server.directory, PGQ_FORMING_MARKER_FILE) &&
+		   !interrupted())
 	{
 		progress->pause_ms = FIRST_PAUSE_MS;
 		if (!pause_between_rounds(up, progress))
@@ -343,8 +349,9 @@ warn_if_secret_differs(const Up *up)
 		pg_log_warning("the cluster does not use the secret in \"%s\"", up->secret_file);
 	else
 		return;
-	pg_log_warning_detail("A member that loses its data could not join again.");
-	pg_log_warning_hint("Restore the previous file, or change to a new one with \"%s rotate --secret-file\".",
+	pg_log_warning_detail("With this secret file, a member that loses its data could not join the cluster again.");
+	pg_log_warning_hint("Restore the previous secret file, or make the cluster use the new one "
+						"with \"%s rotate --secret-file\".",
 						progname);
 }
 
@@ -356,7 +363,8 @@ bring_up_member(const Up *up, const char *name, bool *changed)
 
 	if (is_removed(up, name))
 		return refuse_exit("the member in \"%s\" has been removed from its cluster",
-						   "To add this host again, stop its server, and move the directory away or delete its volume.",
+						   "To add this host again, stop its server, and move the data directory "
+						   "elsewhere or delete its volume.",
 						   up->setup.server.directory);
 	if (!up->self.is_witness)
 		warn_if_secret_differs(up);
@@ -387,7 +395,7 @@ up_run(const Up *up)
 	if (!up_discard_unfinished_creation(up))
 		return EXIT_DEGRADED;
 	if (up->exec && up_server_is_running(up))
-		return refuse_exit("a server is running in \"%s\" already", "Stop it, or leave out --exec.",
+		return refuse_exit("a server is already running in data directory \"%s\"", "Stop the server, or omit --exec.",
 						   up->setup.server.directory);
 	state = up_directory_classify(up, &name);
 	if (up_decide(&(UpFacts) {.directory = state}) == UP_REFUSE_FOREIGN)
@@ -402,7 +410,7 @@ up_run(const Up *up)
 		code = bring_up_member(up, name, &changed);
 	else if (up->secret == NULL)
 		code = refuse_usage("up", "the secret file \"%s\" is missing or unusable",
-							"Every host of a cluster needs the same file.", up->secret_file);
+							"Every host of a cluster needs the same secret file.", up->secret_file);
 	else
 		code = up->exec ? up_exec_when_ready(up, bring_up_new_member) : bring_up_new_member(up);
 	if (code != EXIT_FINE || up->exec)

@@ -106,7 +106,7 @@ write_settings(const Up *up, const Settings *changes, const char *const *dropped
 	if (server_setting(&up->setup.server, "port") == NULL)
 	{
 		file_write_durably_or_exit(path, before != NULL ? before : "");
-		return refuse("PostgreSQL does not accept the declared settings",
+		return refuse("PostgreSQL does not accept the settings given with --set",
 					  "Check the names and values of --set. The configuration is unchanged.");
 	}
 	for (int i = 0; i < changes->count; i++)
@@ -132,7 +132,7 @@ up_apply_declaration(const Up *up, bool *changed)
 	*changed = compare_with_record(up, &changes, dropped);
 	if (*changed && !write_settings(up, &changes, dropped))
 		return false;
-	if (up->secret != NULL && up_directory_has_entry(up, PGQ_KEY_DIR))
+	if (up->secret != NULL && exists_in_directory(up->setup.server.directory, PGQ_KEY_DIR))
 		declared_secret_record_path(setup->server.directory, up->secret_file);
 	hba = up->has_allow_option ? server_setting(&setup->server, "hba_file") : NULL;
 	if (hba != NULL)

@@ -113,11 +113,12 @@ up_witness_start(const Up *up)
 	if (unit == NULL)
 		start_in_background(up);
 	else if (!systemd_control_unit("start", unit))
-		return refuse("could not start unit \"%s\"", "Run this as root.", unit);
+		return refuse("could not start systemd unit \"%s\"", "Run this as root.", unit);
 	while (!up_witness_is_running(up) && !interrupted() && monotonic_ms() < deadline)
 		up_sleep(10);
 	return up_witness_is_running(up) ||
-		refuse("the witness has not started", "See its log, witness.log or the journal.");
+		refuse("the witness has not started", "See witness.log in the witness's directory, or the "
+											  "systemd journal.");
 }
 
 static bool
@@ -156,6 +157,6 @@ up_witness_join(const Up *up, bool replace)
 		return false;
 	if (!up_start_server(up))
 		return false;
-	printf("adding it as witness \"%s\"\n", up->setup.name);
+	printf("adding this host to the cluster as witness \"%s\"\n", up->setup.name);
 	return change_membership(leader, "SELECT quorum.add_member($1, $2, 'witness')", 2, values);
 }

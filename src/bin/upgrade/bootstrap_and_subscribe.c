@@ -59,7 +59,7 @@ new_cluster_connect(const UpgradeState *upgrade, const char *database)
 
 	if (!server_address(upgrade->new_server.directory, &host, &port))
 	{
-		pg_log_error("no server runs in \"%s\"", upgrade->new_server.directory);
+		pg_log_error("no server is running in data directory \"%s\"", upgrade->new_server.directory);
 		return NULL;
 	}
 	conn = connect_superuser_local(host, port, upgrade->bootstrap_superuser, database,
@@ -222,12 +222,14 @@ warn_database_not_replicated(PGconn *conn, const char *database)
 	if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
 									 PQescapeLiteral(conn, database, strlen(database)))) == NULL)
 	{
-		pg_log_warning("database \"%s\" was created after the copy, and is missing from it", database);
+		pg_log_warning("database \"%s\" was created after the upgrade began, and is missing from "
+					   "the upgraded copy", database);
 		return;
 	}
-	pg_log_warning("database \"%s\" was created after the copy, and is not replicated to the other release",
+	pg_log_warning("database \"%s\" was created after the upgrade began, and is not replicated "
+				   "between the old and the new cluster",
 				   database);
-	pg_log_warning_hint("Copy it with pg_dump at the cutover.");
+	pg_log_warning_hint("Copy the database with pg_dump when you switch clients over.");
 }
 
 /*
@@ -351,7 +353,7 @@ refresh_matviews(PGconn *conn)
 	{
 		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL,
 						   MAINTENANCE_TIMEOUT_MS))
-			pg_log_warning("%s: materialized view %s has not been refreshed since the copy was made", PQdb(conn),
+			pg_log_warning("%s: materialized view %s has not been refreshed since the upgraded copy was created", PQdb(conn),
 						   PQgetvalue(rows, i, 0));
 	}
 	PQclear(rows);
@@ -375,7 +377,7 @@ analyze_remaining_tables(PGconn *conn)
 
 		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, MAINTENANCE_TIMEOUT_MS) &&
 			!interrupted())
-			pg_log_warning("%s: table %s has no statistics, so queries of it may be slow", PQdb(conn), table);
+			pg_log_warning("%s: table %s has no statistics, so queries on it may be slow", PQdb(conn), table);
 	}
 	PQclear(rows);
 }
@@ -560,13 +562,15 @@ check_leader_has_slots(const UpgradeState *upgrade)
 	reopened = find_database_with_changed_access(upgrade);
 	if (reopened != NULL)
 	{
-		pg_log_error("database \"%s\" has been opened or closed to connections since the copy was made", reopened);
-		pg_log_error_hint("Undo that until clients have changed, with ALTER DATABASE … ALLOW_CONNECTIONS or IS_TEMPLATE.");
+		pg_log_error("ALLOW_CONNECTIONS or IS_TEMPLATE of database \"%s\" has changed since the "
+					 "upgraded copy was created", reopened);
+		pg_log_error_hint("Revert the change with ALTER DATABASE until clients have been switched "
+						  "to the new release.");
 		return false;
 	}
-	pg_log_error("the leader \"%s\" does not have the replication slots that the copy reads",
+	pg_log_error("the leader \"%s\" does not have the replication slots that the upgraded copy needs",
 				 upgrade->survey->leader->name);
-	pg_log_error_hint("Remove the copy with --remove, and make it again.");
+	pg_log_error_hint("Remove the upgraded copy with --remove, and start the upgrade again.");
 	return false;
 }
 
@@ -653,7 +657,7 @@ new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 		print_lag_progress(bytes);
 		if (replication_is_stalled(upgrade, &progress, bytes, all_slots_active))
 		{
-			pg_log_error("the copy does not replicate from the cluster");
+			pg_log_error("logical replication from the cluster to the upgraded copy makes no progress");
 			conn = new_cluster_connect(upgrade, upgrade->database);
 			if (conn != NULL)
 				report_last_apply_error(conn);

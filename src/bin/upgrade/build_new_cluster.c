@@ -130,7 +130,7 @@ find_local_member(UpgradeState *upgrade)
 	if (upgrade->local_member != NULL && upgrade->local_member->pg_port != NULL &&
 		survey->leader != NULL)
 		return true;
-	pg_log_error("the server in \"%s\" does not answer as a member of a cluster with a leader",
+	pg_log_error("the server in \"%s\" is not responding, or is not a member of a cluster that has a leader",
 				 upgrade->env.old_server.directory);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return false;
@@ -272,7 +272,7 @@ reuse_or_create_slots(UpgradeState *upgrade)
 		return true;
 	if (exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE))
 	{
-		printf("the slots of an earlier run no longer exist; starting over\n");
+		printf("the replication slots of an earlier run no longer exist; starting over\n");
 		if (!physical_copy_remove_with_slot_and_workdir(upgrade))
 			return false;
 		upgrade_create_work_dir(upgrade);
@@ -286,7 +286,7 @@ reuse_or_create_slots(UpgradeState *upgrade)
 		return false;
 	file_write_durably_or_exit(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE),
 							   psprintf("%s\n", upgrade->start_lsn));
-	printf("the slots begin at %s\n", upgrade->start_lsn);
+	printf("the logical replication slots start at %s\n", upgrade->start_lsn);
 	return true;
 }
 
@@ -313,8 +313,8 @@ check_copy_has_all_tablespaces(const UpgradeState *upgrade)
 	}
 	PQclear(rows);
 	return rows != NULL &&
-		(missing == NULL || refuse("tablespace \"%s\" was made after the copy had begun",
-								   "Run this command with --remove, and then again without it.", missing));
+		(missing == NULL || refuse("tablespace \"%s\" was created after the upgrade began",
+								   "Cancel the upgrade with --remove, then start it again.", missing));
 }
 
 /* Set up the publisher, take and recover the physical copy, and run pg_upgrade on it. */
@@ -361,15 +361,15 @@ report_result(const UpgradeState *upgrade, bool done)
 
 	if (done && server_address(upgrade->new_server.directory, &host, &port))
 	{
-		printf("PostgreSQL %d on port %s has everything that the cluster has%s, and follows it\n",
+		printf("PostgreSQL %d on port %s has caught up with the old cluster%s, and keeps replicating from it\n",
 			   upgrade->env.new_version, port,
-			   upgrade->missing_database_count > 0 ? " except new databases" : "");
+			   upgrade->missing_database_count > 0 ? " except for new databases" : "");
 		return EXIT_FINE;
 	}
 	if (interrupted())
 		return EXIT_INTERRUPTED;
 	pg_log_error_hint("Run the command again to continue, or add --remove to remove everything "
-					  "that it has created.");
+					  "that the upgrade has created.");
 	return EXIT_DEGRADED;
 }
 
@@ -439,7 +439,7 @@ upgrade_drop_new_server_slots_pubs_role(UpgradeState *upgrade)
 		!physical_copy_remove_with_slot_and_workdir(upgrade) ||
 		!publisher_drop_upgrade_objects(upgrade) || !upgrade_role_drop(upgrade))
 		return report_result(upgrade, false);
-	printf("removed: the copy on PostgreSQL %d, and the cluster's replication objects for it\n",
+	printf("removed the upgraded copy (PostgreSQL %d), and its replication slots, publications and role\n",
 		   upgrade->env.new_version);
 	return EXIT_FINE;
 }

@@ -10,7 +10,7 @@
 
 static const char user_slots_sql[] =
 "SELECT pg_catalog.format('\"%s\" in database \"%s\" (%s), %s', slot_name, database, plugin,"
-" CASE WHEN active THEN 'which is being read' ELSE 'which nobody reads now' END)"
+" CASE WHEN active THEN 'which is active' ELSE 'which is inactive' END)"
 " FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 " AND slot_name !~ '^quorum_to_[0-9]+_' ORDER BY slot_name";
 
@@ -25,12 +25,13 @@ check_no_user_logical_slots(const Cluster *old, int version)
 	int			count = rows != NULL ? PQntuples(rows) : 0;
 
 	for (int i = 0; i < count; i++)
-		pg_log_error("PostgreSQL %d has the logical slot %s", old->version, PQgetvalue(rows, i, 0));
+		pg_log_error("the PostgreSQL %d cluster still has the logical replication slot %s", old->version, PQgetvalue(rows, i, 0));
 	if (count > 0)
 	{
-		pg_log_error_detail("After --finish, its consumer would receive no more changes.");
-		pg_log_error_hint("Create slots for the consumers in PostgreSQL %d and drop the old ones "
-						  "(see docs/upgrade-replication.md), then run this again.", version);
+		pg_log_error_detail("After --finish, the consumer of such a slot would receive no more changes.");
+		pg_log_error_hint("Create slots for the consumers in the PostgreSQL %d cluster and drop "
+						  "the old slots (see docs/upgrade-replication.md), then run the command "
+						  "again.", version);
 	}
 	PQclear(rows);
 	return rows != NULL && count == 0;

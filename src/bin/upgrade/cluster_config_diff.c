@@ -115,9 +115,9 @@ static const struct
 	const char *leftover_format;	/* NULL if extra objects are harmless */
 }			object_kinds[] = {
 	{"SELECT array_agg(datname::text) FROM pg_database WHERE datconnlimit <> -2",
-		"lacks these databases: %s\n  after the cutover, copy each of them: pg_dump --create … | psql …\n", NULL},
+		"lacks these databases: %s\n  after the cutover, copy each of them with pg_dump --create … | psql …\n", NULL},
 	{"SELECT array_agg(spcname::text) FROM pg_tablespace",
-	"lacks these tablespaces: %s\n  make them there, with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'\n", NULL},
+	"lacks these tablespaces: %s\n  create them there, in a session with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'\n", NULL},
 	{"SELECT array_agg(format('%I in %I', subname, datname)) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"
 		" WHERE subname <> '" UPGRADE_NAME "'",
 		"lacks these subscriptions: %s\n  move them as described in docs/upgrade-replication.md\n",

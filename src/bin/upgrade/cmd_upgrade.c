@@ -85,7 +85,7 @@ connect_old_leader(UpgradeEnv *env, const CommonOptions *common, int *code)
 		return false;
 	if (PQserverVersion(env->leader) / 10000 < env->new_version || env->new_version == 0)
 		return true;
-	pg_log_error("this cluster runs PostgreSQL %d already", PQserverVersion(env->leader) / 10000);
+	pg_log_error("this cluster already runs PostgreSQL %d", PQserverVersion(env->leader) / 10000);
 	PQfinish(env->leader);
 	*code = EXIT_USAGE;
 	return false;
@@ -106,8 +106,8 @@ check_new_port_is_free(UpgradeOptions *opts)
 	if (wanted == 0 && server_address(env->old_server.directory, &host, &port))
 		wanted = atoi(port) + 1;
 	if (wanted != 0 && !port_is_free(wanted))
-		FAIL(&env->report, "port %d, which the copy would use, is in use by another server - "
-						   "choose another one with --new-port", wanted);
+		FAIL(&env->report, "port %d, which the upgraded copy would use, is in use by another "
+						   "server - choose another port with --new-port", wanted);
 }
 
 /* Run all pre-upgrade checks and print their findings.  Returns true if none failed. */
@@ -117,8 +117,8 @@ run_preflight_checks(UpgradeOptions *opts)
 	UpgradeEnv *env = &opts->upgrade.env;
 
 	if (env->old_server.directory == NULL)
-		NOT_TESTED("the new release and the free disk space on this host are not checked - use -D "
-				   "with a member on this host");
+		NOT_TESTED("the installation of the new release and the free disk space were not checked - "
+				   "run the command on a member's host, with -D");
 	else
 	{
 		if (upgrade_find_new_bindir(env, opts->bindir))
@@ -162,8 +162,8 @@ refuse_if_copy_is_active(const UpgradeState *upgrade)
 {
 	if (!old_cluster_is_demoted(upgrade))
 		return false;
-	pg_log_error("clients write to the copy");
-	pg_log_error_hint("Switch them back with --back first, or complete the upgrade with --finish.");
+	pg_log_error("clients have already been switched to the upgraded copy");
+	pg_log_error_hint("Switch clients back with --back first, or complete the upgrade with --finish.");
 	return true;
 }
 
@@ -180,7 +180,7 @@ static bool
 refuse_if_copy_abandoned(const UpgradeState *upgrade)
 {
 	const char *directory = upgrade->new_server.directory;
-	const char *remove = psprintf("If one of its servers is running, stop it immediately. Then run \"%s\".",
+	const char *remove = psprintf("If a server of that cluster is running, stop it immediately. Then run \"%s\".",
 								  format_upgrade_remove_command_hint(upgrade));
 
 	if (get_abandoned_cluster_comment(upgrade) != NULL)
@@ -188,7 +188,8 @@ refuse_if_copy_abandoned(const UpgradeState *upgrade)
 					   remove);
 	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&
 		!old_cluster_is_demoted(upgrade) &&
-		!refuse("this cluster no longer retains changes for the copy \"%s\", which must not start again",
+		!refuse("the upgraded copy \"%s\" must not be started again, because this cluster no "
+				"longer retains changes for it",
 				remove, directory);
 }
 
@@ -201,7 +202,7 @@ refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 {
 	if (!old_cluster_is_demoted(upgrade))
 		return false;
-	pg_log_error("clients write to another cluster, which has taken over from this one");
+	pg_log_error("this cluster is read-only, because an upgrade has switched clients to another cluster");
 	pg_log_error_hint("Join this host to that cluster with \"pg_quorum token\" and \"pg_quorum "
 					  "join\". If all of its servers are permanently lost, run \"%s\".",
 					  command_line_for_hint("upgrade --lost"));
@@ -225,9 +226,10 @@ confirm_and_remove_copy(UpgradeOptions *opts)
 		return EXIT_DEGRADED;
 	if (!opts->yes &&
 		!ask_yes(other != NULL && get_abandoned_cluster_comment(&opts->upgrade) != NULL ?
-				 "Remove this cluster's replication objects for the other release?" : other != NULL ?
-				 psprintf("Remove the replication objects for %s? That copy cannot be used afterwards.", other) :
-				 psprintf("Remove the copy in \"%s\", with everything that was written there?",
+				 "Remove the replication slots, publications and role that the upgrade created in this cluster?" : other != NULL ?
+				 psprintf("Remove the replication slots, publications and role for %s? That copy "
+						  "cannot be used afterwards.", other) :
+				 psprintf("Remove the upgraded copy in \"%s\", including any data that was written to it?",
 						  opts->upgrade.new_server.directory)))
 		return EXIT_DEGRADED;
 	return upgrade_drop_new_server_slots_pubs_role(&opts->upgrade);
@@ -248,7 +250,7 @@ confirm_cutover(const UpgradeOptions *opts, const char *direction, int version)
 {
 	int			seconds = (opts->upgrade.database_count + 5) / 10;
 
-	return confirm(opts, psprintf("%s to PostgreSQL %d? Writes wait for about %s.", direction, version,
+	return confirm(opts, psprintf("%s to PostgreSQL %d? Writes will pause for about %s.", direction, version,
 								  seconds > 1 ? psprintf("%d seconds", seconds) : "a second"));
 }
 
@@ -269,8 +271,8 @@ warn_if_no_systemd_unit(const UpgradeState *upgrade)
 
 	if (unit == NULL || systemd_unit_of_running_server(&upgrade->new_server) != NULL)
 		return;
-	pg_log_warning("\"%s\" starts the old server at boot, and nothing starts the new one yet", unit);
-	pg_log_warning_hint("Make a unit for each new server: docs/upgrade.md, \"Start with the host\".");
+	pg_log_warning("systemd unit \"%s\" starts the old server at boot, but no unit starts the new server yet", unit);
+	pg_log_warning_hint("Create a systemd unit for each new server, as described in docs/upgrade.md.");
 }
 
 /*
@@ -290,7 +292,7 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	if (opts->back && pair.old.is_standby_cluster)
 		report_cluster_config_differences(&pair, false);
 	if (opts->back)
-		return exit_code_for(confirm_cutover(opts, "Back", pair.old.version) &&
+		return exit_code_for(confirm_cutover(opts, "Switch clients back", pair.old.version) &&
 							 cutover_switch_writes_to_cluster(&pair, false));
 	if (pair.new.is_standby_cluster)
 	{
@@ -299,10 +301,10 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	}
 	if (pair.new.is_standby_cluster && !opts->yes && !isatty(STDIN_FILENO))
 	{
-		printf("to change to PostgreSQL %d, add --yes\n", pair.new.version);
+		printf("to switch clients to PostgreSQL %d, run the command again with --yes\n", pair.new.version);
 		return EXIT_FINE;
 	}
-	if (pair.new.is_standby_cluster && !confirm_cutover(opts, "Change", pair.new.version))
+	if (pair.new.is_standby_cluster && !confirm_cutover(opts, "Switch clients", pair.new.version))
 		return EXIT_FINE;
 	if (!cutover_switch_writes_to_cluster(&pair, true))
 		return exit_code_for(false);
@@ -343,8 +345,8 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 	if (other == NULL)
 		return false;
 	pg_log_error("%s already replicates from this cluster", other);
-	pg_log_error_hint("Run the command there. If that copy is no longer needed, remove it with "
-					  "--remove, on either host.");
+	pg_log_error_hint("Run the command on that host. If that copy is no longer needed, remove it "
+					  "with --remove, on either host.");
 	return true;
 }
 
@@ -361,13 +363,14 @@ check_and_upgrade_in_place(UpgradeOptions *opts)
 	{
 		pg_log_error("\"%s\" already exists", exists_in_directory(upgrade->new_server.directory, "") ?
 					 upgrade->new_server.directory : upgrade->work_dir);
-		pg_log_error_hint("If an upgrade has made it, remove it with --remove, and without --in-place.");
+		pg_log_error_hint("If an earlier upgrade created this directory, remove it by running the "
+						  "command with --remove instead of --in-place.");
 		return EXIT_DEGRADED;
 	}
 	if (upgrade->local_member != upgrade->survey->leader)
 	{
-		pg_log_error("\"%s\" is not the leader", upgrade->local_member->name);
-		pg_log_error_hint("Run \"%s\" first, or this on the host of \"%s\".",
+		pg_log_error("an in-place upgrade must run on the leader, but \"%s\" is not the leader", upgrade->local_member->name);
+		pg_log_error_hint("Run \"%s\" first, or run this command on the host of \"%s\".",
 						  command_line_for_hint(psprintf("switchover --to=%s", upgrade->local_member->name)),
 						  upgrade->survey->leader->name);
 		return EXIT_DEGRADED;
@@ -376,8 +379,8 @@ check_and_upgrade_in_place(UpgradeOptions *opts)
 		return EXIT_DEGRADED;
 	if (!run_preflight_checks(opts))
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&upgrade->env.report);
-	if (!confirm(opts, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
-								"when PostgreSQL %d has started.", upgrade->env.new_version)))
+	if (!confirm(opts, psprintf("Upgrade in place? Clients cannot write during the upgrade, and it "
+								"cannot be reverted once PostgreSQL %d has started.", upgrade->env.new_version)))
 		return EXIT_FINE;
 	return in_place_upgrade_run(upgrade);
 }
@@ -439,7 +442,7 @@ resolve_data_directories(UpgradeOptions *opts)
 		upgrade->new_server.directory = psprintf("%s.%d", env->old_server.directory, env->new_version);
 	return directory == NULL ||
 		!is_same_directory(upgrade->new_server.directory, env->old_server.directory) ||
-		refuse("\"%s\" is the directory of the member itself", NULL, upgrade->new_server.directory);
+		refuse("the new data directory \"%s\" must differ from the member's current data directory", NULL, upgrade->new_server.directory);
 }
 
 /*
@@ -496,7 +499,7 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 				run_cutover_or_finish(opts) : EXIT_DEGRADED;
 	if (opts->back || opts->finish)
 	{
-		pg_log_error("no server of PostgreSQL %d is running and ready", env->new_version);
+		pg_log_error("there is no running upgraded copy with PostgreSQL %d, which --back and --finish require", env->new_version);
 		return EXIT_DEGRADED;
 	}
 	if (refuse_if_other_copy_exists(upgrade))
@@ -570,7 +573,7 @@ cmd_upgrade(int argc, char **argv)
 		opts.check + opts.remove + opts.back + opts.finish + opts.lost <= 1)
 		return dispatch_upgrade_action(&opts);
 	if (upgrade->env.new_version == 0 && !opts.lost)
-		pg_log_error("no release given");
+		pg_log_error("no target release given");
 	else
 		pg_log_error("--check, --back, --finish, --remove and --lost are mutually exclusive");
 	pg_log_error_hint("For example, run %s upgrade --check --to=17. See docs/upgrade.md.", progname);

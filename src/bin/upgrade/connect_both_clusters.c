@@ -19,7 +19,8 @@ read_cutover_state(Cluster *cluster)
 
 	if (row == NULL || PQntuples(row) == 0)
 	{
-		pg_log_error_hint("Both clusters need pg_quorum 1.2, and ALTER EXTENSION pg_quorum UPDATE.");
+		pg_log_error_hint("Both clusters need pg_quorum 1.2 or later. Install it, and run ALTER "
+						  "EXTENSION pg_quorum UPDATE.");
 		PQclear(row);
 		return false;
 	}
@@ -96,9 +97,10 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 	return connect_cluster(&upgrade->common, &pair->old) &&
 		connect_cluster(&common, &pair->new) &&
 		(pair->old.is_standby_cluster || pair->new.is_standby_cluster ||
-		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",
+		 refuse("both the PostgreSQL %d cluster and the PostgreSQL %d cluster accept writes (split brain)",
 				"Stop the servers of one cluster immediately, and remove its data before you run "
-				"this again. Rows that clients have written there exist in no other cluster.",
+				"the command again. Rows that clients have written to that cluster do not exist in "
+				"the other one.",
 				pair->old.version, pair->new.version));
 }
 
@@ -149,8 +151,8 @@ cluster_pair_print_client_conninfo(const ClusterPair *pair)
 
 	append_member_hosts_and_ports(hosts, ports, pair->old.survey);
 	append_member_hosts_and_ports(hosts, ports, pair->new.survey);
-	printf("before the cutover, applications must list the servers of both releases:\n  host=%s "
-		   "port=%s target_session_attrs=read-write\n", hosts->data, ports->data);
+	printf("before the cutover, the connection strings of applications must list the servers of "
+		   "both releases:\n  host=%s port=%s target_session_attrs=read-write\n", hosts->data, ports->data);
 	destroyPQExpBuffer(hosts);
 	destroyPQExpBuffer(ports);
 }

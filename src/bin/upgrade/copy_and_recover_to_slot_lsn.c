@@ -157,7 +157,7 @@ check_copy_disk_not_full(const UpgradeState *upgrade)
 
 	free(log);
 	if (full)
-		pg_log_error("the disk of \"%s\" is full", upgrade->work_dir);
+		pg_log_error("the disk that holds \"%s\" is full", upgrade->work_dir);
 	return !full;
 }
 
@@ -184,7 +184,7 @@ wait_for_recovery_end(const UpgradeState *upgrade)
 	}
 	if (!interrupted() && check_copy_disk_not_full(upgrade))
 	{
-		pg_log_error("the copy could not replay up to %s", upgrade->start_lsn);
+		pg_log_error("the copy of the server could not replay WAL up to %s", upgrade->start_lsn);
 		pg_log_error_hint("See \"%s/server.log\".", directory);
 	}
 	return false;
@@ -415,7 +415,7 @@ physical_copy_recover_prepare_and_stop(UpgradeState *upgrade)
 	write_recovery_config(upgrade);
 	(void) unlink(path_join(server->directory, "server.log"));	/* check_copy_disk_not_full() must
 																 * not see old errors */
-	printf("the copy replays up to %s\n", upgrade->start_lsn);
+	printf("replaying WAL in the copy up to %s\n", upgrade->start_lsn);
 	if (!server_start(server) || !wait_for_recovery_end(upgrade) ||
 		!prepare_all_copied_databases(upgrade))
 		return false;

@@ -51,7 +51,7 @@ table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 	bool		all = rows != NULL && PQntuples(rows) == 0;
 
 	if (rows != NULL && !all)
-		pg_log_error("database \"%s\": table %s has to be copied first", PQdb(to), PQgetvalue(rows, 0, 0));
+		pg_log_error("database \"%s\": table %s has not been copied to the other cluster yet", PQdb(to), PQgetvalue(rows, 0, 0));
 	PQclear(rows);
 	return all;
 }
@@ -206,7 +206,7 @@ table_sync_wait(PGconn *to, int timeout_ms)
 		if (monotonic_ms() >= deadline)
 		{
 			pg_log_error("database \"%s\": table %s is still being copied", PQdb(to), table);
-			pg_log_error_hint("Run this again when the table has been copied.");
+			pg_log_error_hint("Run the command again when the table has been copied.");
 			return false;
 		}
 		free(table);

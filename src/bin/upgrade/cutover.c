@@ -202,8 +202,8 @@ check_no_prepared_xacts(const Cluster *from)
 		return false;
 	if (gid == NULL)
 		return true;
-	pg_log_error("transaction \"%s\" is prepared", gid);
-	pg_log_error_hint("End it with COMMIT PREPARED or ROLLBACK PREPARED first.");
+	pg_log_error("cannot switch clients while prepared transaction \"%s\" is open", gid);
+	pg_log_error_hint("End the transaction with COMMIT PREPARED or ROLLBACK PREPARED first.");
 	return false;
 }
 
@@ -224,9 +224,10 @@ check_no_user_subscriptions(const Cluster *from)
 		return false;
 	if (name == NULL)
 		return true;
-	pg_log_error("PostgreSQL %d has the subscription %s", from->version, name);
-	pg_log_error_detail("It would keep running there, and clients of the other release would not see its changes.");
-	pg_log_error_hint("Disable it, and move it as described in docs/upgrade-replication.md.");
+	pg_log_error("the PostgreSQL %d cluster has the enabled subscription %s", from->version, name);
+	pg_log_error_detail("After the cutover, the subscription would keep running in that cluster, "
+						"and clients of the other release would not see its changes.");
+	pg_log_error_hint("Disable the subscription, and move it as described in docs/upgrade-replication.md.");
 	return false;
 }
 
@@ -291,7 +292,8 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 
 		if (caught_up == NULL)
 		{
-			pg_log_error("database \"%s\": PostgreSQL %d has lost its slot on the leader", PQdb(from),
+			pg_log_error("database \"%s\": the replication slot for the PostgreSQL %d cluster no "
+						 "longer exists on the leader", PQdb(from),
 						 cutover->to->version);
 			return false;
 		}
@@ -301,7 +303,7 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 	}
 	if (end == NULL || interrupted())
 		return false;
-	pg_log_error("database \"%s\": PostgreSQL %d does not have the last change after %d s", PQdb(from),
+	pg_log_error("database \"%s\": the PostgreSQL %d cluster has not caught up within %d s", PQdb(from),
 				 cutover->to->version, CATCHUP_TIMEOUT_MS / 1000);
 	report_last_apply_error(to);
 	return false;
@@ -373,8 +375,8 @@ check_no_generated_keys(const Cutover *cutover, PGconn *from)
 	if (column == NULL)
 		return true;
 	pg_log_error("database \"%s\": UPDATE and DELETE of a table could not be replicated", PQdb(from));
-	pg_log_error_detail("Its rows are identified by column %s, which is generated.", column);
-	pg_log_error_hint("Give the table a primary key of other columns.");
+	pg_log_error_detail("The table's replica identity includes the generated column %s.", column);
+	pg_log_error_hint("Give the table a primary key without generated columns.");
 	return false;
 }
 
@@ -576,8 +578,9 @@ abort_cutover(const Cutover *cutover)
 		cluster_revert_demotion(cutover->from->leader, cutover->turn))
 		pg_log_info("PostgreSQL %d accepts writes again", cutover->from->version);
 	else
-		pg_log_error_hint("No cluster accepts writes now. Run the command again as soon as both have a leader, "
-						  "with --back or without it.");
+		pg_log_error_hint("Neither cluster accepts writes now. As soon as both have a leader, run "
+						  "the command again: without --back for the new release, or with --back "
+						  "for the old one.");
 }
 
 /*
@@ -641,10 +644,10 @@ perform_cutover(Cutover *cutover)
 	}
 	if (!call_cutover_function(cutover->to, "promote_cluster", cutover->turn))
 	{
-		pg_log_error_hint("No cluster may accept writes now. Run the same command again.");
+		pg_log_error_hint("It is possible that neither cluster accepts writes now. Run the same command again.");
 		return false;
 	}
-	printf("PostgreSQL %d accepts writes after %.1f s\n", cutover->to->version,
+	printf("PostgreSQL %d accepts writes after a pause of %.1f s\n", cutover->to->version,
 		   (monotonic_ms() - started_ms) / 1000.0);
 	cutover->to->turn = cutover->turn;
 	return clean_up_after_cutover(cutover) && for_each_database(cutover, report_stale_matviews);
@@ -662,7 +665,7 @@ cutover_switch_writes_to_cluster(ClusterPair *pair, bool to_new_cluster)
 
 	if (cutover.to->is_standby_cluster)
 		return perform_cutover(&cutover);
-	printf("PostgreSQL %d accepts writes already\n", cutover.to->version);
+	printf("PostgreSQL %d already accepts writes\n", cutover.to->version);
 	return cutover.to->turn == 0 || clean_up_after_cutover(&cutover);
 }
 
@@ -714,8 +717,9 @@ cutover_finalize_and_drop_replication(ClusterPair *pair)
 
 	if (pair->new.is_standby_cluster)
 	{
-		pg_log_error("PostgreSQL %d accepts writes", pair->old.version);
-		pg_log_error_hint("Change to PostgreSQL %d first, or remove the copy with --remove.",
+		pg_log_error("cannot finish the upgrade, because clients still write to PostgreSQL %d", pair->old.version);
+		pg_log_error_hint("First switch clients to PostgreSQL %d by running the command without "
+						  "--finish, or cancel the upgrade with --remove.",
 						  pair->new.version);
 		return false;
 	}

@@ -31,19 +31,6 @@ path_join(const char *directory, const char *name)
 }
 
 /*
- * Return true if "directory/name" exists.  An empty name tests the directory itself.
- */
-bool
-exists_in_directory(const char *directory, const char *name)
-{
-	char	   *path = path_join(directory, name);
-	bool		exists = access(path, F_OK) == 0;
-
-	free(path);
-	return exists;
-}
-
-/*
  * Remove a directory and its contents, if it exists.  A failure is not reported to the caller.
  */
 void
@@ -177,7 +164,7 @@ upgrade_check_disk_and_memory(UpgradeEnv *env)
 
 	get_parent_directory(parent_dir);
 	if (row == NULL || statvfs(parent_dir, &disk) != 0 || disk.f_blocks == 0)
-		WARN(&env->report, "could not check the free disk space for a second copy");
+		WARN(&env->report, "could not check the free disk space for the upgraded copy");
 	else
 	{
 		double		data = atof(result_field(row, 0, "data"));
@@ -185,13 +172,14 @@ upgrade_check_disk_and_memory(UpgradeEnv *env)
 		double		buffers = 2 * atof(result_field(row, 0, "buffers"));
 
 		if (free_bytes < data)
-			WARN(&env->report, "a second copy needs %s in \"%s\", where %s are free - name "
-				 "another disk for it with --new-pgdata", format_size(data), parent_dir, format_size(free_bytes));
+			WARN(&env->report, "the upgraded copy needs %s in \"%s\", but only %s are free - "
+							   "choose another disk with --new-pgdata", format_size(data), parent_dir, format_size(free_bytes));
 		else
-			OK("a second copy needs %s, and %s are free", format_size(data), format_size(free_bytes));
+			OK("the upgraded copy needs %s of disk space, and %s are free", format_size(data), format_size(free_bytes));
 		if (buffers > memory / 2)
-			WARN(&env->report, "two servers need %s of shared_buffers, and this host has %s of "
-				 "memory - give the new one less until it leads", format_size(buffers), format_size(memory));
+			WARN(&env->report, "the old and the new server together need %s of shared_buffers, and "
+							   "this host has %s of memory - lower shared_buffers on the new "
+							   "server until the cutover", format_size(buffers), format_size(memory));
 	}
 	PQclear(row);
 	free(parent_dir);

@@ -66,8 +66,8 @@ check_servers_are_down(const Endpoints *servers)
 		if (port_refuses(server->host, server->port != NULL ? atoi(server->port) : DEF_PGPORT,
 						 PORT_PROBE_TIMEOUT_MS) == NULL)
 			return refuse("a server responds on port %s of \"%s\", but is not a member of this cluster",
-						  "If clients write there, nothing is lost: switch them back with --back. "
-						  "Otherwise stop that server first.",
+						  "If clients write to that server, its cluster is not lost: switch "
+						  "clients back with --back. Otherwise stop that server first.",
 						  server->port, server->host);
 	}
 	return true;
@@ -79,12 +79,13 @@ confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 	const char *leader = upgrade->survey->leader->name;
 	char	   *response;
 
-	printf("Clients would write to PostgreSQL %d again, which \"%s\" leads. Commits that only the lost servers have\n"
-		   "are lost. These servers must never start again: there would be two clusters that accept writes.\n",
+	printf("Clients will write to PostgreSQL %d again, whose leader is \"%s\". Commits that only "
+		   "the lost servers have\nwill be lost. These servers must never start again, or two "
+		   "clusters would accept writes (split brain).\n",
 		   PQserverVersion(upgrade->env.leader) / 10000, leader);
 	for (int i = 0; i < servers->count; i++)
-		printf("%s%s", i == 0 ? "These do not answer: " : ", ", endpoint_name(&servers->list[i]));
-	printf(servers->count > 0 ? ".\nMembers that joined them after the change are not known here.\n" : "");
+		printf("%s%s", i == 0 ? "These servers do not respond: " : ", ", endpoint_name(&servers->list[i]));
+	printf(servers->count > 0 ? ".\nMembers that joined the lost cluster after the cutover are not listed.\n" : "");
 	response = ask_text("To continue, type the name of the leader: ", true);
 	return (response != NULL && strcmp(response, leader) == 0) ||
 		refuse("not confirmed, nothing was changed", NULL);
@@ -176,7 +177,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	PGconn	   *new_session;
 
 	if (turn == NULL)
-		return refuse("PostgreSQL %d accepts writes already", NULL, version);
+		return refuse("PostgreSQL %d already accepts writes", NULL, version);
 	collect_lost_server_endpoints(upgrade, &servers);
 	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(upgrade, &servers))
 		return false;
@@ -204,7 +205,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	 */
 	(void) mark_other_cluster_abandoned(upgrade);
 	if (upgrade_role_exists(upgrade))
-		printf("to remove its replication objects for the other release: %s\n",
+		printf("to remove the replication slots, publications and role of the upgrade, run: %s\n",
 			   format_upgrade_remove_command_hint(upgrade));
 	return true;
 }
@@ -243,10 +244,11 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 		return true;
 	(void) server_stop(&upgrade->new_server);
 	if (writes == NULL)
-		return refuse("could not determine whether clients have written to the copy", NULL);
+		return refuse("could not determine whether clients have written to the upgraded copy", NULL);
 	return mark_other_cluster_abandoned(upgrade) &&
-		refuse("clients have written to the copy in \"%s\", and write to this cluster now",
-			   psprintf("Its server was stopped again, and must not start. If you need none of its rows, type \"%s\".",
+		refuse("clients have written to the upgraded copy in \"%s\", but now write to this cluster",
+			   psprintf("The server of the copy was stopped, and must not be started again. If you "
+						"need none of its rows, run \"%s\".",
 						format_upgrade_remove_command_hint(upgrade)),
 			   upgrade->new_server.directory);
 }

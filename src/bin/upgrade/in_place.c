@@ -102,7 +102,7 @@ read_state_file(UpgradeState *upgrade, const char *directory)
 	{
 		lines[i] = text != NULL ? strsep(&text, "\n") : NULL;
 		if (lines[i] == NULL)
-			pg_fatal("\"%s/%s\" is not complete", directory, STATE_FILE);
+			pg_fatal("file \"%s/%s\" is incomplete", directory, STATE_FILE);
 	}
 	upgrade->bootstrap_superuser = lines[1];
 	upgrade->database = lines[2];
@@ -182,7 +182,7 @@ roll_back_upgrade(const UpgradeState *upgrade, int64 turn)
 	if (accepts_writes)
 		remove_work_directories(upgrade);
 	else
-		pg_log_error_hint("Clients cannot write now. Run the command with --back.");
+		pg_log_error_hint("Clients cannot write now. Run the command with --back to return to the old release.");
 	return accepts_writes;
 }
 
@@ -230,9 +230,9 @@ check_same_file_system(const UpgradeState *upgrade)
 	if (stat(upgrade->env.old_server.directory, &old) == 0 && stat(upgrade->work_dir, &new) == 0 &&
 		old.st_dev == new.st_dev)
 		return true;
-	pg_log_error("\"%s\" is on another file system than the data of the server",
+	pg_log_error("directory \"%s\" is not on the same file system as the current data directory",
 				 upgrade->new_server.directory);
-	pg_log_error_hint("Name a directory beside them with --new-pgdata.");
+	pg_log_error_hint("Use --new-pgdata to specify a directory on the same file system.");
 	return false;
 }
 
@@ -532,8 +532,8 @@ check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 			query_is_standby_cluster(endpoint->conn) : NULL;
 
 		if (is_demoted != NULL && !is_true(is_demoted))
-			return refuse("%s reports that clients write to the old release again",
-						  "Use --back to return this server to that cluster.", endpoint_name(endpoint));
+			return refuse("the server at %s reports that clients write to the old release again",
+						  "Use --back to return this server to the cluster of the old release.", endpoint_name(endpoint));
 		if (is_demoted != NULL)
 			demotion_confirmed = true;
 		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port),
@@ -618,9 +618,9 @@ start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 	report_remaining_tasks(upgrade);
 	remove_work_directories(upgrade);
 	(void) unlink(path_join(directory, STATE_FILE));
-	printf("it has no standby yet: on each other host stop the old server, and type\n"
-		   "  %s/pg_quorum join -D %s --port=%s @token\n"
-		   "where the file \"token\" has what \"pg_quorum token -D %s\" prints here\n",
+	printf("the new cluster has no standby yet: on each other host, stop the old server and run\n  "
+		   "%s/pg_quorum join -D %s --port=%s @token\nwhere the file \"token\" contains the output "
+		   "of \"pg_quorum token -D %s\" on this host\n",
 		   upgrade->env.new_bindir, directory, port, directory);
 	service_print_unit_instructions(upgrade);
 	return EXIT_FINE;
@@ -691,6 +691,6 @@ in_place_resume_or_roll_back(UpgradeState *upgrade, bool back)
 		return start_new_server_and_finish(upgrade, turn, 0);
 	if (new_server_never_started(upgrade))
 		return roll_back_after_pg_upgrade(upgrade, turn) ? EXIT_FINE : EXIT_DEGRADED;
-	pg_log_error("PostgreSQL %d has started: there is no way back", upgrade->env.new_version);
+	pg_log_error("the upgrade cannot be reverted, because PostgreSQL %d has already started", upgrade->env.new_version);
 	return EXIT_DEGRADED;
 }

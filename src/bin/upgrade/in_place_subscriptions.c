@@ -53,8 +53,8 @@ append_subscription_states(PGconn *conn, PQExpBuffer text)
 	}
 	PQclear(rows);
 	return rows != NULL &&
-		(unready == NULL || refuse("database \"%s\": a subscription still copies table %s",
-								   "Run this again when the table has been copied.", PQdb(conn), unready));
+		(unready == NULL || refuse("database \"%s\": a subscription is still copying table %s",
+								   "Run the command again when the table has been copied.", PQdb(conn), unready));
 }
 
 /*

@@ -94,7 +94,7 @@ inherited_settings_check_files(const UpgradeEnv *env, CheckCounts *report)
 	char	   *errors = query_value(env->leader, file_errors_sql, 0, NULL, env->timeout_ms);
 
 	if (errors != NULL)
-		FAIL(report, "the leader cannot read its configuration: %s - correct that first", errors);
+		FAIL(report, "the leader cannot read its configuration: %s - correct the configuration files first", errors);
 	return errors == NULL;
 }
 
@@ -120,9 +120,9 @@ inherited_settings_report_exceptions(UpgradeEnv *env)
 		NOTE("settings that are not carried over: %s - set them on PostgreSQL %d if it needs them",
 			 omitted, env->new_version);
 	if (of_members != NULL)
-		NOTE("settings of single members that are not carried over: %s - set them again when "
-			 "those hosts have joined", of_members);
+		NOTE("member-specific settings that are not carried over: %s - set them again when those "
+			 "members have joined the new cluster", of_members);
 	if (locks != NULL)
-		WARN(&env->report, "max_locks_per_transaction = %s allows about half as many locks from "
-			 "PostgreSQL 19 on - double it on the new release", locks);
+		WARN(&env->report, "max_locks_per_transaction = %s allows only about half as many locks in "
+						   "PostgreSQL 19 and later - double it on the new release", locks);
 }

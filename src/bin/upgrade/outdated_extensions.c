@@ -23,7 +23,7 @@ report_outdated_extensions(PGconn *conn)
 	char	   *commands = sql_get_value(conn, outdated_extensions_sql);
 
 	if (commands != NULL)
-		printf("%s: these extensions have a newer version: %s\n", PQdb(conn), commands);
+		printf("%s: these extensions have a newer version, and can be updated: %s\n", PQdb(conn), commands);
 }
 
 /*

@@ -119,8 +119,8 @@ TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oi
 /* Additional per-database checks for an upgrade to PostgreSQL 18 or later. */
 static const CatalogCheck database_checks_v18[] = {
 	{SEVERITY_FAIL, "generated columns in tables without a primary key, or with REPLICA IDENTITY FULL",
-		"from PostgreSQL 18 on UPDATE and DELETE would fail there: give each table a key and REPLICA IDENTITY DEFAULT, "
-		"or use --in-place",
+		"in PostgreSQL 18 and later, UPDATE and DELETE on these tables would fail: give each table "
+		"a primary key and REPLICA IDENTITY DEFAULT, or use --in-place",
 	GENERATED_KEYLESS_COLUMNS_SQL},
 };
 
@@ -129,8 +129,9 @@ static const CatalogCheck database_checks_v18[] = {
  * pg_quorum 1.2; [1] is for later releases, which can compare some of these types.
  */
 #define NO_EQUALITY_CHECK(but) \
-	{SEVERITY_FAIL, "columns that cannot be compared, in tables without a primary key", \
-		"replication would end at the first UPDATE or DELETE there: give each table a primary key", \
+	{SEVERITY_FAIL, "columns whose type has no equality operator, in tables without a primary key", \
+		"logical replication would stop at the first UPDATE or DELETE on these tables: give each " \
+		"table a primary key", \
 	NO_EQUALITY_COLUMNS_SQL(but)}
 static const CatalogCheck no_equality_checks[] =
 	{NO_EQUALITY_CHECK(""), NO_EQUALITY_CHECK(EXCEPT_FALLBACK_TYPES)};
@@ -141,15 +142,16 @@ static const char has_equality_fallback_sql[] =
 
 /* Per-database checks for an upgrade through logical replication. */
 static const CatalogCheck database_checks[] = {
-	{SEVERITY_FAIL, "generated columns in a key",
-		"they are not replicated, so UPDATE and DELETE would fail there: give each table a key of other columns, or use --in-place",
+	{SEVERITY_FAIL, "generated columns in a primary key or replica identity",
+		"generated columns are not replicated, so UPDATE and DELETE on these tables would fail: "
+		"give each table a key without generated columns, or use --in-place",
 	GENERATED_KEY_COLUMNS_SQL},
 	{SEVERITY_WARN, "tables without a primary key",
-		"they get REPLICA IDENTITY FULL, so UPDATE and DELETE write more WAL, and the other release reads "
-		"the whole table for each row: a key avoids both",
+		"these tables get REPLICA IDENTITY FULL, so UPDATE and DELETE write more WAL, and the "
+		"subscriber scans the whole table for each row: add a primary key to avoid this",
 	"SELECT k.oid::regclass::text FROM (" KEYLESS_TABLES_SQL ") k"},
 	{SEVERITY_WARN, "tables whose constraints, indexes or triggers call functions owned by non-superusers",
-		"the replicating release runs these functions as a superuser: make sure that you trust the "
+		"logical replication runs these functions as a superuser: make sure that you trust their "
 		"owners, or use --in-place",
 	UNTRUSTED_FUNCTION_TABLES_SQL},
 	{SEVERITY_WARN, "tables whose constraints or indexes call functions that do not set search_path",
@@ -157,30 +159,32 @@ static const CatalogCheck database_checks[] = {
 		"depends on it: use ALTER FUNCTION … SET search_path",
 	NO_SEARCH_PATH_TABLES_SQL},
 	{SEVERITY_WARN, "domains with a constraint that is NOT VALID",
-		"replication would stop at an UPDATE of a row that violates it: correct these rows, and "
-		"ALTER DOMAIN … VALIDATE CONSTRAINT",
+		"logical replication would stop at an UPDATE of a row that violates the constraint: "
+		"correct such rows, and run ALTER DOMAIN … VALIDATE CONSTRAINT",
 		"SELECT format('%s (%I)', contypid::regtype, conname) FROM pg_constraint"
 	" WHERE contypid <> 0 AND NOT convalidated"},
 	{SEVERITY_WARN, "columns that store transaction IDs or WAL positions",
-		"new values are lower after switching back, so programs that resume from such a value may miss rows",
+		"transaction IDs and WAL positions can go backward if you switch back to the old release, "
+		"so programs that resume from such a value may miss rows",
 		"SELECT format('%s.%I', c.oid::regclass, a.attname) FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid"
 		" LEFT JOIN pg_attrdef f ON f.adrelid = c.oid AND f.adnum = a.attnum WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
 		" AND a.attnum > 0 AND NOT a.attisdropped AND (a.atttypid IN ('xid'::regtype, 'xid8'::regtype, 'pg_snapshot'::regtype,"
 		"  'txid_snapshot'::regtype, 'pg_lsn'::regtype) OR pg_get_expr(f.adbin, f.adrelid) ~"
 	"  'txid_current|pg_current_(xact_id|snapshot|wal)')"},
 	{SEVERITY_FAIL, "extensions that create tables without a DDL command",
-		"the copy would not have these tables: use --in-place",
+		"the upgraded copy would lack the tables that these extensions create: use --in-place",
 	"SELECT extname::text FROM pg_extension WHERE extname = 'timescaledb'"},
-	{SEVERITY_FAIL_SETTING, "more tables than can be locked at a time",
-		"changes that with a rolling restart",
+	{SEVERITY_FAIL_SETTING, "more tables than one transaction can lock",
+		"raises the limit with a rolling restart",
 	LOCK_TABLE_TOO_SMALL_SQL},
-	{SEVERITY_FAIL, "more large objects than can be copied while clients wait",
-		"use --in-place, or VACUUM FULL pg_largeobject if most of them are deleted",
+	{SEVERITY_FAIL, "too many large objects to copy during the cutover, while clients wait",
+		"use --in-place, or run VACUUM FULL pg_largeobject if most large objects have been deleted",
 	TOO_MANY_LARGE_OBJECTS_SQL},
-	{SEVERITY_NOTE, "large objects", "the cutover copies those that are new or different",
+	{SEVERITY_NOTE, "large objects", "new and changed large objects are copied during the cutover",
 	"SELECT oid::text FROM pg_largeobject_metadata"},
-	{SEVERITY_NOTE, "triggers that also fire for replicated rows", "they fire only in the "
-																	 "cluster that clients write to",
+	{SEVERITY_NOTE, "triggers that also fire for replicated rows", "during the upgrade, these "
+																   "triggers fire only in the "
+																   "cluster that clients write to",
 		"SELECT format('%I on %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid"
 	" WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND " IS_USER_RELATION},
 	{SEVERITY_WARN, "subscriptions to other servers",
@@ -208,7 +212,7 @@ static const CatalogCheck database_checks[] = {
 /* Check for ICU indexes: [0] is for an upgrade through a copy, [1] for --in-place. */
 static const CatalogCheck icu_index_checks[] = {
 	{SEVERITY_NOTE, "indexes with an ICU collation whose version differs in the new release",
-		"they are rebuilt in the copy",
+		"these indexes will be rebuilt in the upgraded copy",
 	ICU_INDEXES_SQL},
 	{SEVERITY_WARN, "indexes with an ICU collation whose version differs in the new release",
 		"REINDEX them as soon as the server accepts writes: until then queries may miss rows, and "
@@ -217,14 +221,14 @@ static const CatalogCheck icu_index_checks[] = {
 };
 
 #define COLLATION_VERSION_CHECK \
-	{SEVERITY_WARN, "databases with collations of another version of the operating system", \
-		"REINDEX the indexes that use them, then ALTER DATABASE … REFRESH COLLATION VERSION", \
+	{SEVERITY_WARN, "databases with a collation version mismatch", \
+		"REINDEX the affected indexes, then run ALTER DATABASE … REFRESH COLLATION VERSION", \
 		"SELECT datname::text FROM pg_database" \
 	" WHERE datcollversion <> pg_database_collation_actual_version(oid)"}
 
 /* Check for physical slots of backup tools or pg_receivewal.  pg_quorum's own slots are ignored. */
 #define PHYSICAL_SLOTS_CHECK \
-	{SEVERITY_NOTE, "slots of programs that receive WAL", "they are not carried over: take a base " \
+	{SEVERITY_NOTE, "physical replication slots of other programs, such as backup tools", "they are not carried over: take a base " \
 														  "backup of the new cluster, and create " \
 														  "new slots there", \
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary" \
@@ -232,13 +236,15 @@ static const CatalogCheck icu_index_checks[] = {
 
 /* Warn that WAL archiving is not carried over: two clusters must not share an archive. */
 #define ARCHIVE_CHECK \
-	{SEVERITY_WARN, "the new cluster has no archive", "configure another one for it, and make a base backup", \
+	{SEVERITY_WARN, "WAL archiving is not carried over to the new cluster", "configure a separate archive for the new " \
+													  "cluster, and take a base backup", \
 		"SELECT format('archive_mode = %s', setting) FROM pg_settings WHERE name = 'archive_mode'" \
 	" AND setting <> 'off'"}
 
 #define MD5_PASSWORDS_CHECK \
-	{SEVERITY_NOTE, "roles with an MD5 password", "they can connect to PostgreSQL 18, and a later release will not know " \
-		"such passwords: set them again", \
+	{SEVERITY_NOTE, "roles with an MD5 password", "MD5 passwords are deprecated in PostgreSQL 18, " \
+												  "and a later release will not support them: set " \
+												  "these passwords again with SCRAM", \
 	"SELECT rolname::text FROM pg_authid WHERE rolpassword ~ '^md5'"}
 
 /* Cluster-level checks for --in-place.  The limitations of logical replication do not apply. */
@@ -255,17 +261,22 @@ static const CatalogCheck in_place_checks[] = {
 
 /* Cluster-level checks for an upgrade through logical replication. */
 static const CatalogCheck cluster_checks[] = {
-	{SEVERITY_FAIL_SETTING, "the setting has to change", "changes it with a rolling restart",
+	{SEVERITY_FAIL_SETTING, "the upgrade needs logical replication", "changes the setting with a rolling restart",
 		"SELECT format(E'wal_level = %s\\twal_level=logical', setting) FROM pg_settings WHERE name = 'wal_level'"
 	" AND setting <> 'logical'"},
-	{SEVERITY_FAIL_SETTING, "the setting has to name pg_quorum as well", "changes it without a restart: the copy receives only what "
-		"a majority has, so it can continue after a failover",
+	{SEVERITY_FAIL_SETTING, "the upgrade needs the output plugin pg_quorum", "adds it without a "
+																		 "restart; the plugin "
+																		 "sends only commits that "
+																		 "a quorum has, so "
+																		 "replication can continue "
+																		 "after a failover",
 		"SELECT format(E'output_plugin_libraries = %L\\toutput_plugin_libraries=%s', setting,"
 		"  concat_ws(', ', nullif(setting, ''), 'pg_quorum')) FROM pg_settings"
 		" WHERE name = 'output_plugin_libraries' AND " SLOT_PLUGIN_SQL " = 'pg_quorum'"
 	" AND NOT 'pg_quorum' = ANY (regexp_split_to_array(setting, '[\", ]+'))"},
-	{SEVERITY_FAIL_SETTING, "settings that are too small for so many databases, each of which needs a slot and a worker",
-		"changes them with a rolling restart",
+	{SEVERITY_FAIL_SETTING, "settings that are too low for the number of databases, each of which "
+							"needs a replication slot and a worker",
+		"raises them with a rolling restart",
 		"SELECT format(E'%s = %s, at least %s\\t%1$s=%3$s', name, setting, least) FROM (SELECT count(*) AS n FROM pg_database"
 		" WHERE NOT datistemplate AND datallowconn AND datconnlimit <> -2) AS d, LATERAL (VALUES"
 		" ('max_replication_slots', n + 2 + (SELECT count(*) FROM pg_replication_slots"
@@ -281,14 +292,17 @@ static const CatalogCheck cluster_checks[] = {
 		" ('max_active_replication_origins', n + (SELECT count(*) FROM pg_subscription"
 		"  WHERE subname <> 'quorum_upgrade')),"
 	" ('max_worker_processes', n + 4)) AS v (name, least) JOIN pg_settings USING (name) WHERE setting::int8 < least"},
-	{SEVERITY_FAIL, "databases whose CONNECTION LIMIT is too low for the copy",
-		"the copy needs two sessions in each database: ALTER DATABASE … CONNECTION LIMIT",
+	{SEVERITY_FAIL, "databases whose CONNECTION LIMIT is too low for the upgrade",
+		"the upgrade needs two more sessions in each database: raise the limit with ALTER DATABASE "
+		"… CONNECTION LIMIT",
 		"SELECT format('%s (%s)', datname, datconnlimit) FROM pg_database d WHERE datallowconn AND NOT datistemplate"
 		" AND datconnlimit BETWEEN 0 AND 1 + (SELECT count(*) FROM pg_stat_activity a WHERE a.datid = d.oid"
 	"  AND a.backend_type IN ('client backend', 'walsender') AND a.usename <> 'quorum_upgrade')"},
-	{SEVERITY_FAIL, "prepared transactions", "a new slot waits until they end: COMMIT or ROLLBACK PREPARED",
+	{SEVERITY_FAIL, "prepared transactions", "the upgrade cannot create its replication slots "
+											 "until these transactions end: run COMMIT PREPARED or "
+											 "ROLLBACK PREPARED",
 	"SELECT format('%s since %s', gid, prepared::timestamp(0)) FROM pg_prepared_xacts"},
-	{SEVERITY_WARN, "transactions that have been writing for more than a minute", "a new slot waits until they end",
+	{SEVERITY_WARN, "transactions that have been writing for more than a minute", "the upgrade cannot create its replication slots until these transactions end",
 		"SELECT format('process %s since %s', pid, xact_start::timestamp(0)) FROM pg_stat_activity"
 	" WHERE backend_xid IS NOT NULL AND xact_start < now() - interval '1 minute'"},
 	{SEVERITY_NOTE, "logical replication slots", "they are not carried over: their consumers need "
@@ -301,7 +315,8 @@ static const CatalogCheck cluster_checks[] = {
 	ARCHIVE_CHECK,
 	MD5_PASSWORDS_CHECK,
 	COLLATION_VERSION_CHECK,
-	{SEVERITY_NOTE, "tablespaces", "each needs a second location for the copy",
+	{SEVERITY_NOTE, "tablespaces", "the upgraded copy needs its own directory for each tablespace; "
+								   "see --tablespace-mapping",
 	"SELECT spcname::text FROM pg_tablespace WHERE oid >= 16384"},
 };
 

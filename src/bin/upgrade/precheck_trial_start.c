@@ -119,9 +119,9 @@ upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory)
 		if (error == NULL)
 			continue;
 		package = guess_new_package_name(env, psprintf("%s/%s.so", result_field(rows, i, "old_place"), library));
-		FAIL(&env->report, "PostgreSQL %d lacks the library \"%s\" of %s: %s - install %s, or take it out of "
-			 "that setting", env->new_version, library, result_field(rows, i, "settings"), error,
-			 package != NULL ? package : psprintf("it for PostgreSQL %d", env->new_version));
+		FAIL(&env->report, "PostgreSQL %d lacks the library \"%s\" that is listed in %s: %s - "
+						   "install %s, or remove the library from that setting", env->new_version, library, result_field(rows, i, "settings"), error,
+			 package != NULL ? package : psprintf("the library for PostgreSQL %d", env->new_version));
 		all = false;
 	}
 	PQclear(rows);
@@ -229,7 +229,7 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 	{
 		reason = read_startup_failure_reason(log);
 		if (reason == NULL)
-			reason = pg_strdup("its log has no reason");
+			reason = pg_strdup("the server log shows no reason");
 	}
 	else if (server_address(directory, &host, &port))
 	{
@@ -274,8 +274,8 @@ upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *
 	reason = start_and_stop_test_server(&trial, directory);
 	env->icu_version_differs = trial.env.icu_version_differs;
 	if (reason != NULL && !interrupted())
-		FAIL(&env->report, "PostgreSQL %d does not start with the configuration of this cluster: %s - correct that "
-			 "in the cluster first", env->new_version, reason);
+		FAIL(&env->report, "PostgreSQL %d does not start with the configuration of this cluster: "
+						   "%s - correct the cluster's configuration first", env->new_version, reason);
 	else if (!interrupted())
 		OK("PostgreSQL %d starts with the configuration of this cluster", env->new_version);
 }

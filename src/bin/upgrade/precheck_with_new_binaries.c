@@ -82,8 +82,9 @@ check_column_options_in_database(UpgradeEnv *env, const char *directory, const c
 		appendPQExpBufferStr(tested_options, word);
 		known = accepts_column_option(env, directory, option);
 		if (!known)
-			FAIL(&env->report, "this minor release of PostgreSQL %d is too old: it refuses columns with the "
-				 "option %s, which PostgreSQL %s gives them - install a newer one", env->new_version, option,
+			FAIL(&env->report, "this minor release of PostgreSQL %d is too old: it rejects the "
+							   "column option %s, which PostgreSQL %s sets - install a newer minor "
+							   "release", env->new_version, option,
 				 PQparameterStatus(env->leader, "server_version"));
 	}
 	PQclear(rows);
@@ -154,7 +155,8 @@ upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
 		env->new_bindir = given;
 	if (env->new_bindir == NULL)
 		FAIL(&env->report, "PostgreSQL %d was not found on this host - install its server and "
-			 "pg_quorum for it, or name the directory of its programs with --new-bindir", env->new_version);
+						   "pg_quorum for it, or specify the directory of its programs with "
+						   "--new-bindir", env->new_version);
 	else if (access(psprintf("%s/pg_upgrade", env->new_bindir), X_OK) != 0 ||
 			 access(psprintf("%s/initdb", env->new_bindir), X_OK) != 0)
 	{
@@ -276,7 +278,7 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 	appendPQExpBufferChar(errors.names, '{');
 	accepted = hear_program(arguments, collect_setting_error, &errors);
 	if (accepted)
-		OK("PostgreSQL %d knows the %d settings that are in use", env->new_version, PQntuples(rows));
+		OK("PostgreSQL %d accepts the %d settings that are in use", env->new_version, PQntuples(rows));
 	else
 		FAIL(&env->report, "PostgreSQL %d rejects these settings: %s - %s", env->new_version,
 			 errors.text->data, build_settings_hint(env, &errors));
@@ -490,7 +492,7 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 	*strrchr(old_bindir, '/') = '\0';
 	if (!server_address(env->old_server.directory, &host, &port))
 	{
-		WARN(&env->report, "pg_upgrade --check was not run: no server runs in \"%s\"",
+		WARN(&env->report, "pg_upgrade --check was not run: no server is running in \"%s\"",
 			 env->old_server.directory);
 		return;
 	}
@@ -515,10 +517,10 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 			OK("pg_upgrade %d finds no obstacles except logical slots, which remain in the old cluster",
 			   env->new_version);
 		else if (!env->in_place && strstr(error, "must allow connections") != NULL)
-			NOT_TESTED("pg_upgrade %d must connect to every database, which is possible only in "
-					   "the copy", env->new_version);
+			NOT_TESTED("pg_upgrade %d --check was skipped: it must connect to every database, but "
+					   "some do not allow connections", env->new_version);
 		else
-			FAIL(&env->report, "pg_upgrade %d refuses: %s", env->new_version, error);
+			FAIL(&env->report, "pg_upgrade %d reports a problem: %s", env->new_version, error);
 		if (upgrade_check_preload_libraries(env, empty) && settings_accepted)
 			upgrade_check_server_starts(env, empty, directory, result_field(row, 0, "owner"));
 	}
@@ -540,8 +542,8 @@ upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env)
 
 	if (mkdtemp(directory) == NULL || getcwd(here, sizeof(here)) == NULL || chdir(directory) != 0)
 	{
-		WARN(&env->report, "could not make a directory \"%s\": %m - settings and data were not "
-			 "tested with the new release", directory);
+		WARN(&env->report, "could not create directory \"%s\": %m - settings and data were not "
+						   "tested with the new release", directory);
 		return;
 	}
 	setenv("LC_ALL", "C", 1);	/* we parse the programs' messages */

@@ -144,7 +144,7 @@ publisher_recreate_logical_slots(UpgradeState *upgrade)
 
 	if (!drop_upgrade_slots(upgrade, psprintf("%d", upgrade->env.new_version)))
 		return false;
-	printf("creating a slot for each database; this waits for all running write transactions to end\n");
+	printf("creating a replication slot for each database; this waits for all running write transactions to end\n");
 	for (int i = 0; i < upgrade->database_count; i++)
 	{
 		const Database *database = &upgrade->databases[i];
@@ -247,7 +247,8 @@ drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version)
 									 PQserverVersion(member->endpoint->conn) >= 170000 ? " AND NOT synced" : ""),
 							0, NULL, STANDBY_QUERY_TIMEOUT_MS))
 		{
-			pg_log_warning("\"%s\" keeps the slots \"quorum_to_%d_…\"", member->name, subscriber_version);
+			pg_log_warning("member \"%s\" still has the upgrade's replication slots "
+						   "\"quorum_to_%d_…\", which could not be dropped", member->name, subscriber_version);
 			pg_log_warning_hint("There, run \"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
 								" WHERE slot_name ~ '^quorum_to_%d_'\".", subscriber_version);
 		}

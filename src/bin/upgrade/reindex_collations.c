@@ -51,7 +51,7 @@ reindex_icu_indexes(PGconn *conn)
 	bool		done = rows != NULL;
 
 	if (done && PQntuples(rows) > 0)
-		printf("%s: the ICU version differs, so indexes with ICU collations are rebuilt: %d\n", PQdb(conn),
+		printf("%s: the ICU version differs; number of indexes with ICU collations to rebuild: %d\n", PQdb(conn),
 			   PQntuples(rows));
 	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
 		done = query_command(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL,

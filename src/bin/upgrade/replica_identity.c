@@ -100,7 +100,7 @@ install_identity_event_trigger(PGconn *conn)
 		" FOR t IN SELECT k.oid::regclass FROM (" KEYLESS_TABLES_SQL ") k WHERE tg_tag = 'DROP INDEX' UNION"
 		"  SELECT k.oid::regclass FROM (" KEYLESS_TABLES_SQL ") k WHERE k.oid IN"
 		"  (SELECT d.objid FROM pg_event_trigger_ddl_commands() d WHERE d.classid = 'pg_class'::regclass) LOOP"
-		" IF others THEN RAISE WARNING 'rows of table % can be neither changed nor deleted during the upgrade', t"
+		" IF others THEN RAISE WARNING 'rows of table % cannot be updated or deleted during the upgrade', t"
 		"  USING HINT = format('Run: ALTER TABLE %s REPLICA IDENTITY FULL', t); CONTINUE; END IF;"
 		" IF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname LIKE '" UPGRADE_NAME "_was_%'"
 		"  AND format('%I.%I', schemaname, tablename)::regclass = t) THEN"
@@ -150,7 +150,7 @@ replica_identity_enforce_full_if_keyless(PGconn *conn)
 														psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY FULL", table), table);
 	}
 	if (done && PQntuples(rows) > 0)
-		printf("%s: REPLICA IDENTITY FULL for %d tables without a key\n", PQdb(conn), PQntuples(rows));
+		printf("%s: set REPLICA IDENTITY FULL for %d tables without a primary key\n", PQdb(conn), PQntuples(rows));
 	PQclear(rows);
 	return done;
 }

@@ -392,7 +392,7 @@ add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
 {
 	PGconn	   *leader = upgrade->env.leader;
 
-	printf("letting role \"" UPGRADE_NAME "\" in on all members (pg_quorum hba)\n");
+	printf("adding cluster-wide pg_hba.conf rules for role \"" UPGRADE_NAME "\"\n");
 	if (!add_hba_rule(leader, "all", address) || !add_hba_rule(leader, "replication", address))
 		return false;
 	for (int i = 0; i < upgrade->survey->count; i++)

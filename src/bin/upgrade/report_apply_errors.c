@@ -77,11 +77,12 @@ report_last_apply_error(PGconn *conn)
 		command = NULL;
 	}
 	if (error != NULL && command != NULL)
-		pg_log_error_detail("It cannot carry out command %s: %s", command, error);
+		pg_log_error_detail("The subscriber could not apply the replicated schema change %s: %s", command, error);
 	else if (error != NULL)
-		pg_log_error_detail("Its log says: %s", error);
+		pg_log_error_detail("The subscriber's server log reports: %s", error);
 	if (command != NULL)
-		pg_log_error_hint("Correct the cause there. Or do the same in another way, with PGOPTIONS='" WRITE_IN_STANDBY_OPTION
-						  "', and then INSERT INTO " UPGRADE_NAME ".done VALUES (%.*s).",
+		pg_log_error_hint("Correct the cause on the subscriber. Alternatively, make the schema "
+						  "change there manually in a session with PGOPTIONS='" WRITE_IN_STANDBY_OPTION
+						  "', and then mark it as applied with INSERT INTO " UPGRADE_NAME ".done VALUES (%.*s).",
 						  (int) strspn(command, "0123456789"), command);
 }

@@ -63,7 +63,7 @@ wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0)
 	{
 		if (monotonic_ms() > deadline)
-			pg_fatal("an earlier run of pg_upgrade still uses \"%s\"", old);
+			pg_fatal("an earlier run of pg_upgrade is still using \"%s\"", old);
 		stop_leftover_server(upgrade, old, !upgrade->env.in_place);
 		stop_leftover_server(upgrade, path_join(upgrade->work_dir, "new"), true);
 		pg_usleep(200 * 1000);
@@ -110,21 +110,21 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 	char	   *error;
 
 	*strrchr(old_bindir, '/') = '\0';
-	printf("%s: pg_upgrade %d\n", upgrade->env.in_place ? "upgrading the server" : "upgrading the copy",
+	printf("%s with pg_upgrade %d\n", upgrade->env.in_place ? "upgrading the server" : "upgrading the copy",
 		   upgrade->env.new_version);
 	if (chdir(upgrade->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
-		pg_fatal("could not work in directory \"%s\": %m", upgrade->work_dir);
+		pg_fatal("could not use the working directory \"%s\": %m", upgrade->work_dir);
 	error = pg_upgrade_run_collect_errors(arguments, directory, "");
 	close(lock);
 	if (chdir("/") != 0 || error == NULL)
 		return error == NULL;
 	if (!interrupted())
 	{
-		pg_log_error("pg_upgrade %d refuses the %s: %s", upgrade->env.new_version,
+		pg_log_error("pg_upgrade %d could not upgrade the %s: %s", upgrade->env.new_version,
 					 upgrade->env.in_place ? "server" : "copy", error);
 		if (!upgrade->env.in_place)
-			pg_log_error_hint("The cluster is unchanged. Correct the cause there, then run this "
-							  "with --remove, and again without it.");
+			pg_log_error_hint("The old cluster is unchanged. Correct the cause in the old cluster, "
+							  "cancel the upgrade with --remove, then start it again.");
 	}
 	return false;
 }

@@ -145,12 +145,12 @@ schema_diff_log_first_difference(const char *database, const SchemaObjects *foun
 	if (text[same] == '\0')
 		text = other;
 	same += strspn(text + same, " ");
-	pg_log_error("the schema of database \"%s\" has changed on one side only", database);
+	pg_log_error("the schema of database \"%s\" differs between the old and the new cluster", database);
 	if (same > name)
 		pg_log_error_detail("The first difference is: %.*s: %.*s", (int) name - 3, text + 3,
 							(int) strcspn(text + same, "\n"), text + same);
 	else
 		pg_log_error_detail("The first difference is: %.*s", (int) name - 3, text + 3);
-	pg_log_error_hint("Run the same command on the other side. In the cluster that follows, begin the session "
-					  "with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'.");
+	pg_log_error_hint("Make the same schema change in the other cluster. In the read-only cluster, "
+					  "start the session with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'.");
 }

@@ -218,9 +218,9 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 		report_sql_error(error);
 		return false;
 	}
-	pg_log_warning("role %s was dropped in the other cluster, but still owns objects here",
+	pg_log_warning("role %s was dropped in the other cluster, but still owns objects in this one",
 				   statement + strlen(drop_role_prefix));
-	pg_log_warning_detail("It cannot log in any more: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
+	pg_log_warning_detail("The role was kept, but can no longer log in: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
 	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
 
@@ -276,8 +276,9 @@ report_not_converged(const Cluster *to, const char *statement, bool caught_up)
 	const char *secret = strstr(statement, " PASSWORD ");
 	int			length = secret != NULL ? (int) (secret - statement) : (int) strlen(statement);
 
-	pg_log_generic(level, PG_LOG_PRIMARY, "could not give PostgreSQL %d the same roles and privileges", to->version);
-	pg_log_generic(level, PG_LOG_DETAIL, "They still differ after this statement was run: %.*s",
+	pg_log_generic(level, PG_LOG_PRIMARY, "could not synchronize roles and privileges to the "
+										  "PostgreSQL %d cluster", to->version);
+	pg_log_generic(level, PG_LOG_DETAIL, "The roles and privileges still differ after this statement was run: %.*s",
 				   length, statement);
 	return caught_up ? -1 : 0;
 }

@@ -94,8 +94,8 @@ sync_large_objects(PGconn *from, PGconn *to)
 
 	if (sql_get_value(from, TOO_MANY_LARGE_OBJECTS_SQL) != NULL)
 	{
-		pg_log_error("database \"%s\" has too many large objects to copy them while clients wait", PQdb(from));
-		pg_log_error_hint("Use --in-place, after --remove.");
+		pg_log_error("database \"%s\" has too many large objects to copy during the cutover, while clients wait", PQdb(from));
+		pg_log_error_hint("Cancel this upgrade with --remove, then upgrade with --in-place.");
 		return false;
 	}
 	rows = find_differing_large_objects(from, to);

@@ -178,9 +178,9 @@ advance_sequences_past_rows(PGconn *conn)
 	for (int i = 0; i < PQntuples(standalone); i++)
 		appendPQExpBuffer(later, "  %s\n", result_field(standalone, i, "typed"));
 	if (later->len > 0)
-		printf("%s: these sequences may repeat values that were issued since the cutover. Set them "
-			   "soon, each in a session of its table's owner, because that may call the owner's "
-			   "functions:\n%s",
+		printf("%s: these sequences may repeat values that were issued since the cutover. Run "
+			   "these statements soon, each as the owner of the sequence's table, because they may "
+			   "call that owner's functions:\n%s",
 			   PQdb(conn), later->data);
 	destroyPQExpBuffer(later);
 	PQclear(rows);

@@ -163,7 +163,7 @@ triggers_enable_suspended(PGconn *conn)
 		(void) sql_exec(conn, PQgetvalue(rows, i, 0));
 	off = sql_get_rows(conn, still_disabled_sql);
 	if (PQntuples(off) > 0)
-		printf("%s: these triggers are off. Enable those that you have not disabled yourself:\n", PQdb(conn));
+		printf("%s: these triggers are disabled. Enable those that you have not disabled yourself:\n", PQdb(conn));
 	for (int i = 0; i < PQntuples(off); i++)
 		printf("  %s;\n", PQgetvalue(off, i, 0));
 	PQclear(rows);

@@ -50,14 +50,14 @@ check_non_debian_service(UpgradeEnv *env)
 
 	if (!exists_in_directory(directory, "postgresql.conf"))
 	{
-		FAIL(&env->report, "the configuration of the server is not in \"%s\" - copy its files there, and "
-			 "start the server with -D %s", directory, directory);
+		FAIL(&env->report, "the server's configuration files are not in its data directory \"%s\" "
+						   "- copy them there, and start the server with -D %s", directory, directory);
 		return;
 	}
 	unit = systemd_unit_of_running_server(&env->old_server);
 	if (unit != NULL)
-		WARN(&env->report, "\"%s\" starts the old server only - change it after the upgrade, which prints "
-			 "how", unit);
+		WARN(&env->report, "systemd unit \"%s\" starts only the old server - edit the unit after "
+						   "the upgrade, which prints the steps", unit);
 }
 
 /*
@@ -75,8 +75,9 @@ upgrade_check_os_service_setup(UpgradeEnv *env)
 		check_non_debian_service(env);
 	configuration = debian_new_config_directory(env, &name);
 	if (configuration != NULL && access(configuration, F_OK) == 0)
-		FAIL(&env->report, "\"%s\" belongs to another server, and the new one needs that place - remove "
-			 "it with \"pg_dropcluster --stop %d %s\", or rename it with pg_renamecluster", configuration,
+		FAIL(&env->report, "configuration directory \"%s\" is needed for the new server, but "
+						   "belongs to another Debian cluster - remove that cluster with "
+						   "\"pg_dropcluster --stop %d %s\", or rename it with pg_renamecluster", configuration,
 			 env->new_version, name);
 }
 
@@ -156,10 +157,10 @@ service_print_unit_instructions(const UpgradeState *upgrade)
 
 	if (upgrade->unit == NULL || upgrade->env.old_server.config_directory != NULL)
 		return;
-	printf("\"%s\" does not start the new server yet: as root, type \"systemctl edit --full %s\", and write there\n"
-		   "  ExecStart=%s/postgres -D %s\n"
-		   "then let systemd run the server, which takes some seconds:\n"
-		   "  runuser -u %s -- %s/pg_ctl -D %s stop && systemctl start %s\n",
+	printf("systemd unit \"%s\" does not start the new server yet. As root, run \"systemctl edit "
+		   "--full %s\", and set\n  ExecStart=%s/postgres -D %s\nThen restart the server under "
+		   "systemd, which takes a few seconds:\n  runuser -u %s -- %s/pg_ctl -D %s stop && "
+		   "systemctl start %s\n",
 		   upgrade->unit, upgrade->unit, bindir, directory, get_user_name_or_exit(progname), bindir,
 		   directory, upgrade->unit);
 }
