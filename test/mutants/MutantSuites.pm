@@ -15,12 +15,13 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
-my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, turns => 400, model => 900, tap => 900, year => 1800, build => 600);
+my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, turns => 400, model => 900, tap => 900, year => 1800, build => 1800);
 
 # Waits of the tests on real servers: short, for most mutants die of one that is in vain.
 my $patience = 60;
 
-# objects: the objects of the unchanged tree; shared: a directory for all workers; pg: what pg_config says, undef = no servers.
+# objects: the objects of the unchanged tree; shared: a directory for all workers; build_pg_config: the PostgreSQL to build
+# against; pg: what its pg_config says, undef = no servers.
 sub new
 {
 	my ($class, %place) = @_;
@@ -193,11 +194,20 @@ sub build_shared
 {
 	my ($self, @kills) = @_;
 	$self->program($_->{kind}, $_->{words}[0]) for grep { $_->{kind} !~ /^(?:fuzz|tap|torture|year)$/ } @kills;
+	$self->build_for_servers if $self->{pg};
+	return;
 }
 
 # ---- real servers -------------------------------------------------------------------------
 
-sub make { my ($self, @what) = @_; return $self->checked($self->{make}, '-s', '--no-print-directory', "PG_CONFIG=$self->{pg_config}", @what) }
+# Warnings are no errors here: a mutant often leaves a function or a variable unused.
+sub make
+{
+	my ($self, @what) = @_;
+	return $self->checked($self->{make}, '-s', '--no-print-directory', "PG_CONFIG=$self->{build_pg_config}", 'WERROR=', @what);
+}
+
+sub build_for_servers { my ($self) = @_; return $self->make('-j2', 'all', 'next', 'writer') }
 
 # A PostgreSQL of our own to install into: it finds its parts relative to its programs.
 sub copy_postgresql
@@ -229,8 +239,8 @@ sub install
 	return if defined $self->{installed} && $self->{installed} eq $want;
 	$self->copy_postgresql if !$self->{pg_config};
 	$self->{installed} = undef;
-	$self->make('-j2', 'all', 'next', 'writer');
-	$self->make('install');
+	$self->build_for_servers;
+	$self->make('install', "DESTDIR=$self->{dir}/pg");
 	$self->{installed} = $want;
 }
 

@@ -109,10 +109,12 @@ if (defined $option{logs})
 	chomp($option{logs} = `cd '$option{logs}' && pwd`);
 }
 my @parts = qw(src test control sql expected docs Makefile);
-if (grep { $_->{call} eq 'tap 335' } @kills)
+my %needed_by = (older => qr/^tap 335$/, released => qr/^tap (?:151|334)$/);
+for my $target (sort keys %needed_by)
 {
-	system($ENV{MAKE} || 'make', '-s', '--no-print-directory', 'older') == 0 or die "make older failed\n";
-	push @parts, 'build/older';
+	next if !grep { $_->{call} =~ $needed_by{$target} } @kills;
+	system($ENV{MAKE} || 'make', '-s', '--no-print-directory', '-j2', $target) == 0 or die "make $target failed\n";
+	push @parts, "build/$target";
 }
 my ($workspace) = QuorumNodes::open_workspace('mutants', grep { -e } @parts);
 my $logs = $option{logs} // "$workspace/logs";
@@ -125,7 +127,7 @@ mkdir "$workspace/tree";
 rename "$workspace/$_", "$workspace/tree/$_" for map { s{.*/}{}r } @parts;
 
 my %place = (tree => "$workspace/tree", objects => "$workspace/objects", shared => $workspace, logs => $logs, make => $ENV{MAKE} || 'make',
-	pg => $slow ? \%pg : undef, root => $root, lock => "$workspace/torture.lock");
+	build_pg_config => $pg_config, pg => $slow ? \%pg : undef, root => $root, lock => "$workspace/torture.lock");
 MutantSuites->new(%place, dir => $workspace)->build_shared(@kills);
 
 # ---- the work, in several processes -------------------------------------------------------
