@@ -116,6 +116,7 @@ log_replication_commands = off
 shared_buffers = 16MB
 max_wal_senders = 12
 max_replication_slots = 12
+autovacuum_naptime = 1d    # otherwise a slow run gets WAL and commits that a fast one never sees
 quorum.lease_duration = $self->{lease}
 $self->{conf}
 });
@@ -402,6 +403,54 @@ sub write_alone
 		return defined $waiting && $waiting == @sessions;
 	});
 	return @sessions;
+}
+
+# Set synchronous_standby_names on a node while $action runs.  The quorum worker would often restore
+# the value before other processes have read it, so postgresql.auto.conf is a link to a file that
+# cannot be written or replaced meanwhile.
+sub with_sync_standby_names
+{
+	my ($self, $node, $names, $action) = @_;
+	my $file = $node->data_dir . '/postgresql.auto.conf';
+	my $directory = $node->basedir . '/read_only';
+	my $copy = "$directory/auto.conf";
+
+	mkdir $directory or croak "$directory: $!";
+	PostgreSQL::Test::Utils::append_to_file($copy,
+		PostgreSQL::Test::Utils::slurp_file($file) . "synchronous_standby_names = '$names'\n");
+	chmod 0500, $directory, $copy;
+	symlink($copy, "$file.link") and rename("$file.link", $file) or croak "$file: $!";
+	$self->reload($node);
+
+	my $done = eval { $action->(); 1 };
+	chmod 0700, $directory;
+	chmod 0600, $copy;
+	rename($copy, $file) and rmdir($directory) or croak "$file: $!";
+	die $@ if !$done;
+	return;
+}
+
+# End PostgreSQL's own wait for synchronous standbys, and wait until $is_over confirms that.
+sub end_sync_rep_wait
+{
+	my ($self, $leader, $is_over) = @_;
+	return $self->with_sync_standby_names($leader, '', sub { $self->wait_until("PostgreSQL's wait is over", $is_over) });
+}
+
+# Keep an idle leader from writing WAL of its own accord for 15 seconds.  This completes the first
+# inspection of the databases, which sets hint bits, and the checkpoint after a promotion.  A new
+# background writer waits that long before it logs the running transactions.
+sub postpone_background_wal
+{
+	my ($self, $leader) = @_;
+	my $find_writer = sub { ($self->process($leader, qr/background writer/))[0] };
+
+	$leader->safe_psql('postgres', 'SELECT count(*) FROM quorum.check()');
+	my $writer = $self->wait_until('the background writer', $find_writer);
+	kill 'TERM', $writer;
+	$self->wait_until('a new background writer', sub { ($find_writer->() // $writer) != $writer });
+	$leader->safe_psql('postgres', 'CHECKPOINT');
+	return;
 }
 
 sub postmaster_pid
