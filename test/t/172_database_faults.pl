@@ -162,6 +162,7 @@ reason_becomes($_, qr/^$/, 'a member that has the file again reports nothing') f
 
 # ---- a database directory that the leader lacks ----
 
+on($leader, 'CHECKPOINT');    # the checkpointer must have nothing to write there
 move_file($leader, $directory, 'away');
 like(errors_of($leader, 'dbname=shop', 'SELECT 1'), qr/subdirectory .* is missing/, 'the directory of a database is gone');
 my $next = $cluster->wait_for_leader(not => $leader);

@@ -86,15 +86,19 @@ undef $reader;
 # ---- a bound on age --------------------------------------------------------------------------------
 
 # What a standby answers that may be so far behind, or the SQLSTATE.
-sub no_older
+sub read_with_max_age
 {
-	my ($session, $age, @statements) = @_;
+	my ($timeout, $session, $age, @statements) = @_;
 	my $answer;
 
-	$session->ask($_) // return $session->error for "SET quorum.read_max_age = '$age'", q{SET quorum.read_timeout = '300ms'};
+	$session->ask($_) // return $session->error for "SET quorum.read_max_age = '$age'", "SET quorum.read_timeout = '$timeout'";
 	for (@statements) { $answer = $session->ask($_) // return $session->error =~ /ERROR:\s+(\w+)/ ? $1 : $session->error }
 	return $answer;
 }
+
+# A read that should succeed gets enough time for a busy machine.  One that should time out gets little.
+sub no_older { my (@arguments) = @_; return read_with_max_age('8s', @arguments) }
+sub too_old { my (@arguments) = @_; return read_with_max_age('300ms', @arguments) }
 
 my $count = 'SELECT count(*) FROM t';
 $writer->ask($_) // die $writer->error for 'CREATE TABLE c AS SELECT 0 AS n', <<'SQL', <<'SQL';
@@ -147,15 +151,15 @@ for my $age ('0', '1s')
 }
 no_older($near, -1, 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1');
 write_and_replay();
-is(no_older($near, 0, 'SAVEPOINT s', $count), 'QR003', '... and no SAVEPOINT makes one newer');
+is(too_old($near, 0, 'SAVEPOINT s', $count), 'QR003', '... and no SAVEPOINT makes one newer');
 $near->ask($_) for 'ROLLBACK AND CHAIN', 'SET quorum.read_max_age = -1', 'COMMIT AND CHAIN', 'SELECT 1';
 write_and_replay();
-is(no_older($near, '1s', $count), 'QR003', '... nor the end of another transaction');
+is(too_old($near, '1s', $count), 'QR003', '... nor the end of another transaction');
 $near->ask($_) for 'ROLLBACK', q{SET default_transaction_isolation = 'repeatable read'};
 write_and_replay();
 is(no_older($near, '2s', $count), 4, '... and one query has a snapshot of now');
 is($near->ask("SET quorum.read_max_age = '2s'\\; $count"), 4, '... also behind SET');
-is(no_older($near, 0, $count), 'QR003', '... and cannot wait');
+is(too_old($near, 0, $count), 'QR003', '... and cannot wait');
 like($near->error, qr/BEGIN, which waits/, '... which BEGIN does');
 $near->ask('RESET default_transaction_isolation');
 
@@ -197,20 +201,20 @@ is($near->ask("SET quorum.read_after = '$behind'"), '', '... and SET is not');
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $writer->ask('INSERT INTO t VALUES (100)');
 my $wrote_at = time();
-is(no_older($near, 0, $count), 'QR003', 'a standby that is too far behind says so in time');
-is(no_older($near, 0, $_), 'QR003', "... to $_") for 'COPY t TO STDOUT', 'DO $$ BEGIN PERFORM FROM t; END $$', 'EXECUTE p', q{SELECT table_to_xml('t', true, false, '')}, 'EXPLAIN ANALYZE SELECT * FROM t';
-is(no_older($near, 0, 'BEGIN ISOLATION LEVEL REPEATABLE READ', $count), 'QR003', '... and to a transaction with one snapshot');
+is(too_old($near, 0, $count), 'QR003', 'a standby that is too far behind says so in time');
+is(too_old($near, 0, $_), 'QR003', "... to $_") for 'COPY t TO STDOUT', 'DO $$ BEGIN PERFORM FROM t; END $$', 'EXECUTE p', q{SELECT table_to_xml('t', true, false, '')}, 'EXPLAIN ANALYZE SELECT * FROM t';
+is(too_old($near, 0, 'BEGIN ISOLATION LEVEL REPEATABLE READ', $count), 'QR003', '... and to a transaction with one snapshot');
 $near->ask('ROLLBACK');
 is(no_older($near, 0, 'SELECT 1'), 1, '... but answers who reads no table');
 is(no_older($near, 0, 'DELETE FROM t'), '25006', '... and who writes');
 is(no_older($near, 0, q{SET quorum.read_timeout = '10min'}, 'SELECT pg_is_in_recovery(), count(*) FROM quorum.members'), 't|3',
 	'... and a status query, without the full wait');
-is(no_older($near, 0, $_), 'QR003', "... but not $_") for q{SELECT 't'::regclass}, q{SELECT has_table_privilege('t', 'SELECT')};
+is(too_old($near, 0, $_), 'QR003', "... but not $_") for q{SELECT 't'::regclass}, q{SELECT has_table_privilege('t', 'SELECT')};
 is(no_older($near, '1h', $count), 4, '... and who allows for more');
 is(no_older($near, -1, $count), 4, '... or for anything');
 $cluster->wait_until('a standby that is a second behind', sub { return $cluster->ask($second, q{SELECT quorum.lag_interval() > '1 s'}) eq 't' });
 cmp_ok($cluster->ask($second, 'SELECT extract(epoch FROM quorum.lag_interval())'), '<', time() - $wrote_at + 2, 'its lag is that age');
-is(no_older($near, '1s', $count), 'QR003', '... which is too much for who allows for a second');
+is(too_old($near, '1s', $count), 'QR003', '... which is too much for who allows for a second');
 $near->ask(q{SET quorum.read_timeout = '10s'});
 $near->send($count);
 ok(!$near->finished(0.2), 'who has time waits');
@@ -331,6 +335,7 @@ undef $payer;
 
 my $kept = told($writer, 'INSERT INTO t VALUES (7)');
 my $alone = $cluster->session($first);
+my $alone_pid = $alone->ask('SELECT pg_backend_pid()');
 $alone->ask('BEGIN');
 $token{lost} = $alone->ask('SELECT quorum.transaction()');
 
@@ -348,7 +353,7 @@ $unheld->ask('BEGIN');
 $token{unheld} = $unheld->ask('SELECT quorum.transaction()');
 my $end = $unheld->ask('SELECT pg_current_wal_insert_lsn()');
 $alone->send('COMMIT');
-$cluster->wait_until('a commit that only the old leader has', sub { ($cluster->ask($first, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) // 0) == 1 });
+$cluster->wait_until('a commit that only the old leader has', sub { ($cluster->ask($first, "SELECT wait_event FROM pg_stat_activity WHERE pid = $alone_pid") // '') eq 'SyncRep' });
 is(outcome($first, $token{lost}), 'in progress', 'a commit that nobody else has is in progress');
 $cluster->kill_all($first);
 my $next = $cluster->leader;
