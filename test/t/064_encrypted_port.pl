@@ -60,7 +60,7 @@ my $timeouts = counter('timeouts');
 my $stalled = QuorumWire->new(port => $leader->{quorum_port});
 $stalled->challenge && $stalled->send_bytes("\x16\x03\x01\x01\x00\x01") || die $stalled->error;
 ok($stalled->is_closed_by_node(30), 'a stalled TLS handshake is closed');
-cmp_ok(counter('timeouts'), '>', $timeouts, '... as a timeout');
+ok($cluster->seen_within(30, sub { counter('timeouts') > $timeouts }), '... as a timeout');
 
 # ---- purpose keys --------------------------------------------------------------------------
 

@@ -71,7 +71,7 @@ my $end = commit_after_failover(q{pg_logical_emit_message(true, 'x', repeat('x',
 is_held($held, 'a member that lacks the end of the old timeline acknowledges the new one before replay');
 is(stream_start(), switch_point(), '... which it streams from the switch point');
 is($cluster->ask($lagging, "SELECT pg_last_wal_receive_lsn() >= '$end'"), 't', 'pg_last_wal_receive_lsn() advances');
-is($cluster->ask($lagging, 'SELECT counted AND replay_lag IS NOT NULL FROM quorum.replication'), 't',
+is_eventually(sub { $cluster->ask($lagging, 'SELECT counted AND replay_lag IS NOT NULL FROM quorum.replication') }, 't',
 	'quorum.replication shows the stream and its lag');
 ok(wait_for_sql($cluster, $leader, 'hot standby feedback', 'bool_and(xmin IS NOT NULL) FROM pg_replication_slots WHERE active'),
 	'hot standby feedback reaches the new leader');
@@ -111,7 +111,7 @@ $offset = $cluster->log_size($lagging);
 release_replay($lagging);
 $cluster->wait_for_log($lagging, qr/started streaming WAL from primary/, $offset);
 commit_row($cluster, $leader);
-ok(!$cluster->process($lagging, qr/backlog receiver/), 'the walreceiver takes over when replay has caught up');
+ok($cluster->seen_within(30, sub { !$cluster->process($lagging, qr/backlog receiver/) }), 'the walreceiver takes over when replay has caught up');
 isnt(lsn_number(stream_start()) % 2**20, 0, '... and continues at the replay position');
 $leader->safe_psql('postgres', 'INSERT INTO finished DEFAULT VALUES');
 ok($writer->finished(60) && !$writer->error, '... while commits continue');

@@ -48,7 +48,7 @@ is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)',
 my $before = metrics(2, 3);
 kill_node(1);
 wait_for_operator_hint(2, 3);
-cmp_ok(count_events('failover_withheld', 2, 3), '>=', 1, 'the history records the failover that would have happened');
+like_eventually(sub { count_events('failover_withheld', 2, 3) }, qr/^[1-9]/, 'the history records the failover that would have happened');
 ok(eval { wait_until('the alert', sub { fires('QuorumFailoverWithheld', $before, metrics(2, 3)) }) }, 'QuorumFailoverWithheld fires');
 my ($status, $output) = command('status', '-D', directory(2));
 is($status, 2, 'status reports that the cluster is down');

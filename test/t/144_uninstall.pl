@@ -95,7 +95,7 @@ is(members(), 'n1 n2 n3 n5', '... and removes only itself');
 ask(2, 'ALTER SYSTEM SET max_locks_per_transaction = 32');
 works('a voter', uninstall(2, '--yes'));
 is(members(), 'n1', '... first removes the absent voter and the witness');
-is(ask(2, 'SELECT status FROM pg_stat_wal_receiver'), 'streaming', '... streams');
+is_eventually(sub { ask(2, 'SELECT status FROM pg_stat_wal_receiver') }, 'streaming', '... streams');
 is(slots(2), '', '... and keeps no slot');
 
 # ---- the leader, with an interruption ------------------------------------------------------

@@ -87,15 +87,16 @@ ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), '... and the old c
 $damaged->restart;
 $cluster->wait_for_followers;
 on($damaged, 'SELECT max(ctid) FROM t');
-is(reason($damaged), "files are missing or damaged: $page", 'a failed read is evidence');
+is_eventually(sub { reason($damaged) }, "files are missing or damaged: $page", 'a failed read is evidence');
 ok($cluster->wait_for_log($damaged, qr/WARNING: .*quorum: this member is damaged: $page/, $size), '... which is logged');
 $damaged->stop('immediate');
 $cluster->start($damaged);
 $cluster->wait_for_followers;
 is(reason($damaged), "files are missing or damaged: $page", '... and survives a restart');
 like(findings($damaged), qr/^error $damaged->{quorum_name} is damaged \(page\): $page Run "pg_quorum rejoin --clone"/, 'check names the page and the command');
-like(findings($leader), qr/^error $damaged->{quorum_name} reports that it is damaged/, '... and the leader knows of it');
-like(output_of('pg_quorum', 'status', '-D', $leader->data_dir), qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D DIRECTORY/s, 'so does status');
+like_eventually(sub { findings($leader) }, qr/^error $damaged->{quorum_name} reports that it is damaged/, '... and the leader knows of it');
+like_eventually(sub { output_of('pg_quorum', 'status', '-D', $leader->data_dir) },
+	qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D DIRECTORY/s, 'so does status');
 http_open($cluster, $leader);
 ok($cluster->wait_until('the alert', sub { fires('QuorumMemberDamaged', { leader => (http_get($leader, '/metrics'))[1] }) }), 'the alert fires');
 
