@@ -63,28 +63,28 @@ WITH role AS MATERIALIZED (
 )
 SELECT * FROM quorum.get_findings()
 UNION ALL
-SELECT 'error', 'settings', 'the next restart would take this node out of its cluster',
+SELECT 'error', 'settings', 'the next restart would take this server out of its cluster',
 	format('%s is "%s" in the configuration files.', name, setting),
 	CASE name WHEN 'shared_preload_libraries' THEN 'Add pg_quorum to that list, and reload, before the next restart.'
-		ELSE 'Change it back, and reload, before the next restart.' END
+		ELSE 'Revert the setting, and reload, before the next restart.' END
 FROM harmful
 UNION ALL
 SELECT 'error', 'libraries', format('the library "%s" is not installed on this host', substr(u.probin, 9)),
-	format('%s functions of database "%s" are in it.', u.functions, current_database()),
-	'Install here what the other members have.'
+	format('%s functions of database "%s" need this library.', u.functions, current_database()),
+	'Install the library on this host, as on the other members.'
 FROM (SELECT probin, count(*) AS functions FROM pg_proc WHERE probin LIKE '$libdir/%' GROUP BY probin) u
 	CROSS JOIN (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR') c(directory)
 WHERE (pg_stat_file(c.directory || substr(u.probin, 8) || CASE WHEN u.probin LIKE '%.so' THEN '' ELSE '.so' END, true)).size IS NULL
 UNION ALL
-SELECT 'warning', 'versions', format('extension pg_quorum is of version %s, the library of %s',
+SELECT 'warning', 'versions', format('extension pg_quorum has version %s, but the installed library has version %s',
 		installed_version, default_version),
 	NULL, 'When every member has the new library, run on the leader: ALTER EXTENSION pg_quorum UPDATE'
 FROM pg_available_extensions
 WHERE name = 'pg_quorum' AND installed_version <> default_version
 UNION ALL
-SELECT 'warning', 'settings', 'some settings are in force only after a restart',
+SELECT 'warning', 'settings', 'some settings take effect only after a restart',
 	string_agg(name, ', ' ORDER BY name),
-	coalesce((SELECT format('"pg_quorum restart -D %s --pending" restarts each member that has some.', current_setting('data_directory'))
+	coalesce((SELECT format('"pg_quorum restart -D %s --pending" restarts each member with pending changes.', current_setting('data_directory'))
 		FROM quorum.get_members() WHERE is_self AND NOT EXISTS (SELECT FROM quorum.get_late())), 'Restart this server.')
 FROM pending WHERE NOT EXISTS (SELECT FROM harmful)
 	-- PostgreSQL also marks a setting whose line is gone although that had the default.
@@ -92,16 +92,16 @@ FROM pending WHERE NOT EXISTS (SELECT FROM harmful)
 HAVING count(*) > 0
 UNION ALL
 SELECT 'warning', 'settings', format('line %s of "%s" cannot be used', sourceline, sourcefile),
-	error, 'Correct it, and reload.'
+	error, 'Correct the line, and reload.'
 FROM pg_file_settings WHERE error IS NOT NULL AND error <> 'setting could not be applied' AND sourceline > 0
 UNION ALL
 SELECT 'warning', 'access', format('line %s of pg_hba.conf cannot be used', line_number), error,
-	CASE WHEN type IS NULL THEN 'Correct it, and reload: until then the server uses the lines from before the last change.'
-		ELSE 'No connection matches it: turn on what it needs, or remove it.' END
+	CASE WHEN type IS NULL THEN 'Correct the line, and reload. Until then, the server uses the rules that it loaded last.'
+		ELSE 'No connection can match this line. Enable the feature that it needs, or remove the line.' END
 FROM pg_hba_file_rules WHERE error IS NOT NULL
 UNION ALL
-SELECT 'warning', 'collations', format('the collation of database "%s" has another version than when it was made', datname),
-	format('It was %s, it is %s.', datcollversion, pg_database_collation_actual_version(oid)),
+SELECT 'warning', 'collations', format('the collation version of database "%s" has changed since the database was created', datname),
+	format('The version was %s, and is now %s.', datcollversion, pg_database_collation_actual_version(oid)),
 	format('Run in that database on the leader: REINDEX DATABASE %1$I; ALTER DATABASE %1$I REFRESH COLLATION VERSION; Use the same operating system on every member.',
 		datname)
 FROM pg_database
@@ -109,42 +109,42 @@ FROM pg_database
 WHERE CASE WHEN has_database_privilege(oid, 'CONNECT') IS NOT NULL
 	THEN datcollversion <> pg_database_collation_actual_version(oid) END
 UNION ALL
-SELECT 'warning', 'slots', format('logical slot "%s" does not survive a change of the leader', slot_name),
-	'The standbys do not copy it.',
+SELECT 'warning', 'slots', format('logical slot "%s" will not survive a leader change', slot_name),
+	'The standbys do not copy this slot.',
 	'Set quorum.keep_logical_slots = on.'
 FROM pg_replication_slots s
 WHERE slot_type = 'logical' AND NOT temporary AND NOT pg_is_in_recovery()
 	AND NOT coalesce((to_jsonb(s) ->> 'failover')::bool, false)
 	AND current_setting('quorum.keep_logical_slots', true) = 'off'
 UNION ALL
-SELECT 'warning', 'clocks', format('the clocks of this node and of its leader differ by %s s',
+SELECT 'warning', 'clocks', format('the clocks of this member and of its leader differ by %s s',
 		abs(round(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)))),
-	NULL, 'Run a time service: now() jumps when the leader changes.'
+	NULL, 'Synchronize the clocks, for example with NTP. Otherwise now() jumps when the leader changes.'
 FROM pg_stat_wal_receiver
 WHERE abs(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)) > 5
 UNION ALL
 SELECT 'warning', 'clocks', format('the clock of %s is ahead by at least %s s', application_name,
 		round(extract(epoch FROM reply_time - clock_timestamp()))),
-	NULL, 'Run a time service: now() jumps when the leader changes.'
+	NULL, 'Synchronize the clocks, for example with NTP. Otherwise now() jumps when the leader changes.'
 FROM pg_stat_replication WHERE reply_time > clock_timestamp() + interval '5 s'
 UNION ALL
-SELECT 'error', 'access', format('role "%s" cannot stream', r.name),
-	CASE WHEN s.oid IS NULL THEN 'There is no such role.' ELSE 'It lacks LOGIN, or REPLICATION.' END,
+SELECT 'error', 'access', format('role "%s" cannot be used for replication', r.name),
+	CASE WHEN s.oid IS NULL THEN 'There is no such role.' ELSE 'The role lacks the LOGIN or REPLICATION attribute.' END,
 	format('Run on the leader: %s ROLE %I LOGIN REPLICATION; Or name another role in quorum.conninfo.',
 		CASE WHEN s.oid IS NULL THEN 'CREATE' ELSE 'ALTER' END, r.name)
 FROM role r LEFT JOIN pg_roles s ON s.rolname = r.name
 WHERE r.name IS NOT NULL AND EXISTS (SELECT FROM others)
 	AND NOT coalesce(s.rolcanlogin AND (s.rolreplication OR s.rolsuper), false)
 UNION ALL
-SELECT 'warning', 'access', format('the host of %s is not known to this server', name),
-	host, 'Repair the name service: it is asked at every failover.'
+SELECT 'warning', 'access', format('this server cannot resolve the host name of %s', name),
+	host, 'Repair name resolution, which is needed at every failover.'
 FROM others WHERE addresses IS NULL
 UNION ALL
 SELECT CASE WHEN coalesce(method, 'reject') <> 'reject' THEN 'ok' ELSE 'error' END, 'access',
-	CASE WHEN coalesce(method, 'reject') <> 'reject' THEN format('pg_hba.conf lets %s stream from here', v.name)
-		ELSE format('pg_hba.conf does not let %s stream from here', v.name) END,
+	CASE WHEN coalesce(method, 'reject') <> 'reject' THEN format('pg_hba.conf allows %s to stream from this member', v.name)
+		ELSE format('pg_hba.conf does not allow %s to stream from this member', v.name) END,
 	format('Database %s, role "%s", address %s: %s.', database, r.name, address,
-		coalesce(method, 'no line fits')),
+		coalesce(method, 'no line matches')),
 	CASE WHEN coalesce(method, 'reject') = 'reject' THEN
 		format('Add as the first line of pg_hba.conf, and reload: host %s %s %s scram-sha-256', database, r.name,
 			address || CASE family(address::inet) WHEN 4 THEN '/32' ELSE '/128' END) END
@@ -152,7 +152,7 @@ FROM visits v CROSS JOIN role r
 WHERE database = 'replication'
 UNION ALL
 SELECT 'warning', 'access',
-	format('pg_hba.conf does not let %s into any database, so it cannot rewind against this node', v.name),
+	format('pg_hba.conf does not allow %s to connect to any database, so it cannot be rewound from this member', v.name),
 	format('Role "%s", address %s.', r.name, address),
 	format('Add as the first line of pg_hba.conf, and reload: host all %s %s scram-sha-256', r.name,
 		address || CASE family(address::inet) WHEN 4 THEN '/32' ELSE '/128' END)

@@ -16,17 +16,17 @@ quorum_loss_text(QuorumLossReason reason)
 		case QUORUM_LOSS_RESTARTED:
 			return "restarted";
 		case QUORUM_LOSS_SILENT:
-			return "silent for one lease";
+			return "no heartbeat within the lease duration";
 		case QUORUM_LOSS_HIGHER_TERM:
 			return "a higher term is known";
 		case QUORUM_LOSS_CLOSING:
-			return "stream ended after planned stop";
+			return "replication ended after a planned shutdown";
 		case QUORUM_LOSS_HANDED_OVER:
 			return "handed over";
 		case QUORUM_LOSS_FACTS:
 			return "the local PostgreSQL server cannot act as the primary";
 	}
-	return "reason not known";
+	return "unknown reason";
 }
 
 const char *
@@ -53,7 +53,7 @@ quorum_resign_text(QuorumResignReason reason)
 		case QUORUM_RESIGN_HANDED_OVER:
 			return "handed over";
 		case QUORUM_RESIGN_LATER_TERM:
-			return "a member has voted in a later term and cannot follow";
+			return "a member has voted in a later term and cannot follow this leader";
 		case QUORUM_RESIGN_POSTMASTER_HANGS:
 			return "its postmaster or startup process is hung";
 		case QUORUM_RESIGN_SAME_TERM:
@@ -63,7 +63,7 @@ quorum_resign_text(QuorumResignReason reason)
 		case QUORUM_RESIGN_ORDERED:
 			return "an operator has ordered a switchover on another member";
 	}
-	return "reason not known";
+	return "unknown reason";
 }
 
 /* Return the reason for a handover, as shown in quorum.history and the server log. */
@@ -85,7 +85,7 @@ quorum_handover_text(QuorumHandoverCause cause)
 		case QUORUM_HANDOVER_HEALTH:
 			return "the leader cannot serve clients properly, and another member can";
 	}
-	return "reason not known";
+	return "unknown reason";
 }
 
 const char *
@@ -96,17 +96,17 @@ quorum_verdict_text(QuorumVerdict verdict)
 		case QUORUM_GRANTED:
 			return "granted";
 		case QUORUM_REFUSED_TERM:
-			return "term not newer, or already voted";
+			return "the term is not newer, or this member has already voted in it";
 		case QUORUM_REFUSED_PROMISE:
-			return "a leader may still have its lease";
+			return "the lease of a leader may still be valid";
 		case QUORUM_REFUSED_BEHIND:
 			return "candidate has less WAL";
 		case QUORUM_REFUSED_MEMBERS:
-			return "candidate's member set is older, or it is no voter";
+			return "the candidate has an older member list, or is not a voter";
 		case QUORUM_REFUSED_NOT_READY:
-			return "this node cannot vote now";
+			return "this member cannot vote now";
 	}
-	return "reason not known";
+	return "unknown reason";
 }
 
 const char *
@@ -125,7 +125,7 @@ quorum_pace_text(QuorumLeaseReason reason)
 		case QUORUM_LEASE_MEASURING:
 			return "the leader still measures";
 	}
-	return "reason not known";
+	return "unknown reason";
 }
 
 void
@@ -146,9 +146,9 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 		{QUORUM_DEGRADED_TABLESPACE, "a tablespace is nearly full"},
 		{QUORUM_DEGRADED_SPACE, "its disk is nearly full"},
 		{QUORUM_DEGRADED_SETTINGS, "wal_level is lower than on the leader"},
-		{QUORUM_DEGRADED_SLOTS, "subscribers would not find their slots"},
-		{QUORUM_DEGRADED_REPLAY, "it has much WAL to replay first"},
-		{QUORUM_DEGRADED_UNTESTED, "it is still being tested for the fault of the leader"}
+		{QUORUM_DEGRADED_SLOTS, "it lacks logical replication slots"},
+		{QUORUM_DEGRADED_REPLAY, "it has a large replay backlog"},
+		{QUORUM_DEGRADED_UNTESTED, "it is still being checked for the fault that the leader has"}
 	};
 	size_t		used = 0;
 
@@ -171,7 +171,7 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_CUSTOM] = {"55000", "the request was refused"},
 	[QUORUM_REFUSAL_NOT_LEADER] = {"55000", "this node does not lead its cluster",
 		NULL, "See quorum.leader()."},
-	[QUORUM_REFUSAL_LEADS_NO_MORE] = {"55000", "this node does not lead its cluster any more",
+	[QUORUM_REFUSAL_LEADS_NO_MORE] = {"55000", "this server is no longer the leader",
 		NULL, "See quorum.members for the outcome of the request."},
 	[QUORUM_REFUSAL_HANDS_OVER] = {"55000", "this member is about to hand over leadership",
 		NULL, "Repeat the request on the next leader; see quorum.leader()."},
@@ -184,64 +184,66 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_NO_MEMBER] = {"42704", "no member has that name",
 		NULL, "See quorum.members."},
 	[QUORUM_REFUSAL_SET_FULL] = {"53400", "the cluster already has the maximum number of members"},
-	[QUORUM_REFUSAL_INCOMPLETE] = {"22023", "name and address must not be empty"},
-	[QUORUM_REFUSAL_NAME_TAKEN] = {"42710", "a member named \"%n\" exists already",
-		"It is node %i at %a.", "Set a different quorum.node_name on the new server."},
-	[QUORUM_REFUSAL_NAME_OF_LOST] = {"42710", "a member named \"%n\" exists already",
-		"It is node %i at %a.", "It does not answer. If it is gone, or if its data were copied to "
-		"another disk or host, run quorum.remove_member('%n') first. Otherwise give the new server "
-		"another quorum.node_name."},
-	[QUORUM_REFUSAL_ADDRESS_TAKEN] = {"42710", "a member with the address %a exists already",
-		"It is node %i, \"%n\".", "Use quorum.address of that server."},
+	[QUORUM_REFUSAL_INCOMPLETE] = {"22023", "member name and address must not be empty"},
+	[QUORUM_REFUSAL_NAME_TAKEN] = {"42710", "a member named \"%n\" already exists",
+		"The existing member has ID %i and address %a.", "Set a different quorum.node_name on the new server."},
+	[QUORUM_REFUSAL_NAME_OF_LOST] = {"42710", "a member named \"%n\" already exists",
+		"The existing member has ID %i and address %a.", "The existing member is unreachable. If it is gone, or if its data "
+								"were copied to another disk or host, run "
+								"quorum.remove_member('%n') first. Otherwise give the new server "
+								"another quorum.node_name."},
+	[QUORUM_REFUSAL_ADDRESS_TAKEN] = {"42710", "a member with the address %a already exists",
+		"The address belongs to the member with ID %i, \"%n\".", "Specify the value of quorum.address on the new server."},
 	[QUORUM_REFUSAL_WITNESSES] = {"55000", "there must be fewer witnesses than voters with data",
 		NULL, "Add another voter with data first."},
-	[QUORUM_REFUSAL_WITNESS_NEEDED] = {"55000", "the witness is needed now",
+	[QUORUM_REFUSAL_WITNESS_NEEDED] = {"55000", "the witness is currently needed to acknowledge commits",
 		"The witness allows commits to continue without member \"%n\".",
 		"Wait until that member has caught up, or remove that member first."},
 	[QUORUM_REFUSAL_WITNESS_STAYS] = {"55000", "that member is a witness and has no data",
-		NULL, "Remove it, and add a server instead."},
-	[QUORUM_REFUSAL_KIND] = {"22023", "a member can become a voter or a learner"},
+		NULL, "Remove the witness, and add a PostgreSQL server instead."},
+	[QUORUM_REFUSAL_KIND] = {"22023", "a member can only be changed to a voter or a learner"},
 	[QUORUM_REFUSAL_NOT_JOINED] = {"55000", "that member has not joined yet"},
 	[QUORUM_REFUSAL_TOO_FEW_INTACT] = {"55000", "too many of the remaining members are being rewound or cloned",
-		NULL, "Wait until they have caught up."},
+		NULL, "Wait until those members have caught up."},
 	[QUORUM_REFUSAL_LEADER_REMOVED] = {"55006", "the leader cannot be removed",
 		NULL, HAND_OVER},
 	[QUORUM_REFUSAL_LEADER_LEARNER] = {"55006", "the leader cannot become a learner",
 		NULL, HAND_OVER},
 	[QUORUM_REFUSAL_DELAYED_STANDBY] = {"55000", "member \"%n\" is a delayed standby and cannot become a voter",
 		NULL, "Set quorum.replay_delay to 0 on that member and restart it first."},
-	[QUORUM_REFUSAL_LEADER_MOVED] = {"55006", "the address of the leader cannot change",
+	[QUORUM_REFUSAL_LEADER_MOVED] = {"55006", "the address of the leader cannot be changed",
 		NULL, HAND_OVER},
 	[QUORUM_REFUSAL_LONG_PAUSE] = {"22023", "a pause can last at most one day"},
 	[QUORUM_REFUSAL_LEADS_ALREADY] = {"55000", "this member is already the leader"},
-	[QUORUM_REFUSAL_REMOVED] = {"55000", "this node was removed from the cluster"},
-	[QUORUM_REFUSAL_NO_DATA_VOTER] = {"55000", "this node is not a voter with data",
+	[QUORUM_REFUSAL_REMOVED] = {"55000", "this server was removed from the cluster"},
+	[QUORUM_REFUSAL_NO_DATA_VOTER] = {"55000", "this server is not a voter with data",
 		NULL, "Run the command on a voter. If all voters are lost, \"pg_quorum takeover "
 			  "--site=SITE -D %d\" moves leadership to another site."},
-	[QUORUM_REFUSAL_FOLLOWS] = {"55000", "this node follows a leader",
+	[QUORUM_REFUSAL_FOLLOWS] = {"55000", "the cluster already has a leader",
 		NULL, "Use quorum.switchover() on the leader."},
-	[QUORUM_REFUSAL_OLD_LEASE] = {"55000", "an earlier leader may still have its lease",
+	[QUORUM_REFUSAL_OLD_LEASE] = {"55000", "the lease of the previous leader may still be valid",
 		NULL, "Try again in a few seconds."},
-	[QUORUM_REFUSAL_NO_TARGET] = {"55000", "no other voter is ready to lead",
+	[QUORUM_REFUSAL_NO_TARGET] = {"55000", "no other voter is ready to become the leader",
 		NULL, "See column reason of quorum.members."},
-	[QUORUM_REFUSAL_TARGET_LEADS] = {"55000", "member \"%n\" leads already"},
+	[QUORUM_REFUSAL_TARGET_LEADS] = {"55000", "member \"%n\" is already the leader"},
 	[QUORUM_REFUSAL_TARGET_NO_VOTER] = {"55000", "that member is not a voter"},
-	[QUORUM_REFUSAL_TARGET_LEFT_OUT] = {"55000", "commits do not wait for that member: it has not caught up yet"},
+	[QUORUM_REFUSAL_TARGET_LEFT_OUT] = {"55000", "that member is out of sync and has not caught up yet"},
 	[QUORUM_REFUSAL_TARGET_SILENT] = {"55000", "that member has not responded within the lease duration"},
 	[QUORUM_REFUSAL_TARGET_RECOVERS] = {"55000", "that member is recovering"},
 	[QUORUM_REFUSAL_TARGET_FULL] = {"55000", "the disk of that member is nearly full"},
 	[QUORUM_REFUSAL_TARGET_IDLE] = {"55000", "that member does not stream from this leader"},
 	[QUORUM_REFUSAL_TARGET_BEHIND] = {"55000", "that member is too far behind"},
-	[QUORUM_REFUSAL_TARGET_TIMEOUT] = {"55000", "the target did not confirm the last WAL in time; this node stays the leader"},
+	[QUORUM_REFUSAL_TARGET_TIMEOUT] = {"55000", "the switchover target did not confirm the last "
+												"WAL in time; this server remains the leader"},
 	[QUORUM_REFUSAL_LEADER_TIMEOUT] = {"55000", "the leader did not hand over leadership in time",
 		"Member \"%n\" is the leader and received the request on its quorum port.",
 		"\"pg_quorum status -D %d\" shows which members can become the leader."},
 	[QUORUM_REFUSAL_TARGET_SLOTS] = {"55000", "member \"%n\" does not have every logical replication slot yet",
-		"The subscribers of the missing slots could not continue there.",
+		"The subscribers that use the missing slots could not continue after the switchover.",
 		"Try again in a few seconds. To accept the loss, SET quorum.switchover_check = off in a "
 		"session on the leader, and switch over there."},
-	[QUORUM_REFUSAL_CUTOVER_ZERO] = {"22023", "the number of a turn must be greater than zero"},
-	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "that turn has been superseded",
+	[QUORUM_REFUSAL_CUTOVER_ZERO] = {"22023", "the turn number must be greater than zero"},
+	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "the specified turn number is out of date",
 		NULL, "The replication direction between the clusters has changed again; see quorum.get_turn()."},
 	[QUORUM_REFUSAL_NO_STANDBY_CLUSTER] = {"55000", "this cluster already accepts client writes"},
 	[QUORUM_REFUSAL_OLDER_RELEASE] = {"55000", "member \"%n\" is unreachable or runs an older release of pg_quorum",
@@ -251,15 +253,15 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 		"To survive the loss of a zone, the cluster needs a zone for each voter.",
 		"Set it with \"pg_quorum set %n --zone=ZONE -D %d\"."},
 	[QUORUM_REFUSAL_ZONE_LARGE] = {"55000", "zone \"%z\" has %v of %t votes",
-		"If it is lost, the other members cannot elect a leader.",
+		"If that zone is lost, the other members cannot elect a leader.",
 		"Add a member or a witness in another zone, or move one there."},
 	[QUORUM_REFUSAL_ZONE_UNSAFE] = {"55000", "the cluster would not survive the loss of zone \"%z\" any more",
 		"Without that zone the other members could not elect a leader.",
 		"Change another member first, or run \"pg_quorum survive server -D %d\"."},
-	[QUORUM_REFUSAL_NO_VOTER_PREFERRED] = {"55000", "member \"%n\" has no data, so it cannot lead"},
+	[QUORUM_REFUSAL_NO_VOTER_PREFERRED] = {"55000", "member \"%n\" has no data, so it cannot become the leader"},
 	[QUORUM_REFUSAL_SITE_UNNAMED] = {"55000", "the site of the voters has no name yet",
 		"Member \"%n\" and all other voters with data are at one site.",
-		"Name it first: \"pg_quorum set %n --site=SITE -D %d\"."},
+		"Name that site first with \"pg_quorum set %n --site=SITE -D %d\"."},
 	[QUORUM_REFUSAL_SITE_TAKEN] = {"55000", "site \"%s\" has non-voting members, such as \"%n\"",
 		"All voters with data are at one site, so a new site name applies to all of them.",
 		"To move one voter only, make it a learner first: \"pg_quorum set NAME --kind=learner -D %d\"."},

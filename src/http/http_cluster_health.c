@@ -83,8 +83,8 @@ report_unreachable_member(const HttpMemberHealth *member, HttpHealthReport *repo
 		starts_with(reason, "out of sync") ? "is out of sync" : NULL;
 
 	add_problem(report, member->cut_off ?
-				"It is running, but cut off from the leader. Check the network and its quorum port." :
-				"Start it, or repair the network between the members.", NULL, "%s is unreachable%s%s",
+				"The member is running, but cut off from the leader. Check the network and its quorum port." :
+				"Start the member's server, or repair the network between the members.", NULL, "%s is unreachable%s%s",
 				member->name, extra != NULL ? ", and " : "", extra != NULL ? extra : "");
 }
 
@@ -127,16 +127,16 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 	if (member->leader_report != NULL)
 		add_problem(report, NULL, NULL, "%s", member->leader_report);
 	else if (member->refuses)
-		add_problem(report, "Start it if this persists. Its server log shows the cause.", NULL, "%s refuses connections", member->name);
+		add_problem(report, "Start the server if this persists. The server log shows the cause.", NULL, "%s refuses connections", member->name);
 	else if (member->catalog_error != NULL)
 		add_problem(report, NULL, NULL, "%s " CATALOG_ERROR_TEXT ": %s", member->name,
 					member->catalog_error);
 	else if (member->connect_error != NULL)
 		add_problem(report, "If clients get no answer either, switch over to another member:", "switchover",
-					"%s leads, and does not answer here: %s", member->name, member->connect_error);
+					"%s is the leader, but does not answer queries from this host: %s", member->name, member->connect_error);
 	else if (member->votes && !member->leads && member->unelectable_reason != NULL &&
 			 cluster->paused == NULL)
-		add_problem(report, NULL, NULL, "%s could not take over: %s", member->name, member->unelectable_reason);
+		add_problem(report, NULL, NULL, "%s cannot become the leader: %s", member->name, member->unelectable_reason);
 	else if (member->not_streaming)
 		add_problem(report, member->reason != NULL ? NULL : "Its server log shows the cause.", NULL,
 					"%s" HTTP_NO_WAL_TEXT "%s%s", member->name, member->reason != NULL ? ": " : "",
@@ -215,11 +215,12 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 	else if (cluster->voters == 2)
 		add_problem(report, NULL, NULL, "no failover is possible with two voters: add a third voter or a witness");
 	else if (cluster->reachable <= cluster->needed || cluster->successor == NULL)
-		add_problem(report, NULL, NULL, "if one more of the %d reachable voters fails, the cluster stops",
+		add_problem(report, NULL, NULL, "if one more of the %d reachable voters fails, the cluster "
+										"stops accepting writes",
 					cluster->reachable);
 	else if (cluster->successor_problems != NULL)
 		add_problem(report, "Run \"pg_quorum check\" for details.", NULL,
-					"if %s fails, %s will lead, but cannot serve clients: %s", cluster->leader, cluster->successor,
+					"if %s fails, %s will become the leader, but cannot serve clients: %s", cluster->leader, cluster->successor,
 					cluster->successor_problems);
 	if (cluster->fatal_zone != NULL)
 		add_problem(report, NULL, NULL, "the loss of zone \"%s\" would stop the cluster now",

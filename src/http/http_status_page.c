@@ -79,7 +79,7 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 						strcmp(snapshot->membership, "none") == 0 ?
 						" is not a member of a cluster" : " is inactive in its cluster");
 	else if (report->leader != NULL)
-		http_buf_append(body, report->health == HTTP_DOWN ? " leads, but refuses clients" : " leads");
+		http_buf_append(body, report->health == HTTP_DOWN ? " is the leader, but rejects clients" : " leads");
 }
 
 /*
@@ -175,7 +175,7 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 		http_buf_printf(body, "Term %" PRIu32 ", ", snapshot->view.term);
 	http_buf_append(body, "as ");
 	http_buf_append_html_escaped(body, snapshot->name);
-	http_buf_append(body, " sees it at ");
+	http_buf_append(body, " reports it at ");
 	http_buf_append_timestamp(body, snapshot->taken_at, 0);
 	http_buf_append(body, " UTC</p>\n</header>\n");
 }
@@ -416,7 +416,7 @@ add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 	HttpFailover failovers[FAILOVERS_SHOWN];
 	int			count = http_find_recent_leader_changes(snapshot, failovers, FAILOVERS_SHOWN);
 
-	http_buf_append(body, "<section aria-labelledby=\"changes\">\n<h2 id=\"changes\">Last changes of the leader</h2>\n");
+	http_buf_append(body, "<section aria-labelledby=\"changes\">\n<h2 id=\"changes\">Recent leader changes</h2>\n");
 	if (count == 0)
 		http_buf_append(body, "<p class=\"quiet\">This server has not seen a leader change.</p>\n");
 	for (int i = 0; i < count; i++)
@@ -513,7 +513,7 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
 		if (add_finding_rows(snapshot, report, "error", body) +
 			add_finding_rows(snapshot, report, "warning", body) == 0)
-			none = report->problem_count > 0 ? "Nothing else is wrong." : "None.";
+			none = report->problem_count > 0 ? "No other problems were found." : "None.";
 		http_buf_printf(body, "</tbody></table>\n<p class=\"ok\">%s</p>\n", none);
 		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
 							  "role=\"table\"><tbody role=\"rowgroup\">\n");

@@ -42,9 +42,10 @@ pgq_invitation_screen(const QuorumMessage *invite, bool running, QuorumHardState
 	named = quorum_members_find(&invite->members, hard->node_id) >= 0;
 	if (!named && quorum_set_id_compare(invite->members.id, hard->members.id) > 0)
 		return true;
-	pgq_log(PGQ_LOG_INVITATION, "node %u sent an invitation for node %u, but this is node %u: %s",
+	pgq_log(PGQ_LOG_INVITATION, "ignoring a request of member ID %u to join as member ID %u, "
+								"because this server has ID %u: %s",
 			invite->from, invite->node_id, hard->node_id,
-			named ? "it is a member already" : "it has a newer member list");
+			named ? "it is already a member" : "it has a newer member list");
 	if (named)
 		pgq_transport_decline(invite->node_id);
 	return false;
@@ -57,7 +58,7 @@ pgq_invitation_flaw(const QuorumMessage *invite, const char *name, bool witness,
 	const QuorumMember *guest;
 
 	if (index < 0 || quorum_members_find(&invite->members, invite->from) < 0)
-		return "the invitation does not identify the new member and the sender";
+		return "the request to join does not identify the new member and the sender";
 	guest = &invite->members.members[index];
 	if (strcmp(guest->name, name) != 0)
 	{
@@ -106,7 +107,7 @@ pgq_invitation_refuse(const QuorumMessage *invite, const char *reason, const Pgq
 	refusal.term = invite->term;
 	refusal.accepted = false;
 	strlcpy(refusal.reason, reason, sizeof(refusal.reason));
-	pgq_say("quorum: invitation refused: %s", reason);
+	pgq_say("quorum: rejected a request to join the cluster: %s", reason);
 	pgq_transport_set_members(&identity, &invite->members);
 }
 

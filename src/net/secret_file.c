@@ -100,7 +100,9 @@ read_secret_file(const char *path, char *text, size_t capacity, PgqReport *repor
 	{
 		pgq_report(report, errno, "the cluster secret file cannot be read: %m");
 		pgq_report_detail(report, "The file is \"%s\".", path);
-		pgq_report_hint(report, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
+		pgq_report_hint(report, "Copy the file from another member, owned by the server's user and "
+								"with mode 0600. For a new cluster, generate a secret with openssl "
+								"rand -hex 32.");
 	}
 	if (fd >= 0)
 		close(fd);
@@ -150,7 +152,7 @@ ensure_file_is_private(int fd, const char *path, PgqReport *report)
 	{
 		pgq_report(report, 0, "the cluster secret file is not a regular file");
 		pgq_report_detail(report, "The file is \"%s\".", path);
-		pgq_report_hint(report, "Name a file that holds the secret.");
+		pgq_report_hint(report, "Specify a regular file that contains the cluster secret.");
 		return false;
 	}
 	if ((status.st_uid != geteuid() || (status.st_mode & (S_IRWXG | S_IRWXO)) != 0) &&
@@ -233,9 +235,11 @@ parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_
 	if (size < PGQ_SECRET_MIN || size > PGQ_SECRET_MAX)
 	{
 		pgq_report(report, 0, "the cluster secret is too short or too long");
-		pgq_report_detail(report, "Secret %d of \"%s\" has %zu bytes, %d to %d are accepted.",
+		pgq_report_detail(report, "Secret %d of \"%s\" has %zu bytes, but must have between %d and %d bytes.",
 						  secrets->count + 1, path, size, PGQ_SECRET_MIN, PGQ_SECRET_MAX);
-		pgq_report_hint(report, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
+		pgq_report_hint(report, "Copy the file from another member, owned by the server's user and "
+								"with mode 0600. For a new cluster, generate a secret with openssl "
+								"rand -hex 32.");
 		return false;
 	}
 	memcpy(secrets->item[secrets->count].bytes, line, size);

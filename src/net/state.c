@@ -138,7 +138,7 @@ read_state(QuorumHardState *hard, bool any_instance, char *why)
 		memset(hard, 0, sizeof(*hard));
 		if (quorum_message_other_major(payload.bytes, payload.size, &major))
 			snprintf(why, QUORUM_REASON_SIZE,
-					 "pg_quorum/state has version %d, this release of pg_quorum reads %d",
+					 "pg_quorum/state has format version %d, but this release of pg_quorum supports version %d",
 					 major, QUORUM_FORMAT_MAJOR);
 		else
 			strlcpy(why, "the content of pg_quorum/state is not valid", QUORUM_REASON_SIZE);
@@ -148,7 +148,7 @@ read_state(QuorumHardState *hard, bool any_instance, char *why)
 	if (system_identifier != 0 && hard->system_identifier != system_identifier)
 	{
 		memset(hard, 0, sizeof(*hard));
-		strlcpy(why, "pg_quorum/state belongs to another database system (other identifier)",
+		strlcpy(why, "pg_quorum/state belongs to another database system (different system identifier)",
 				QUORUM_REASON_SIZE);
 		return PGQ_STATE_FOREIGN;
 	}
@@ -193,7 +193,7 @@ pgq_state_write(const QuorumHardState *hard)
 	{
 		(void) unlink(STATE_PREVIOUS);
 		if (link(STATE_FILE, STATE_PREVIOUS) != 0)
-			pgq_say("could not keep \"%s\": %m", STATE_PREVIOUS);
+			pgq_say("could not save the previous state as \"%s\": %m", STATE_PREVIOUS);
 	}
 	if (written && rename(STATE_TEMP, STATE_FILE) != 0)
 		written = false;

@@ -135,12 +135,12 @@ complain_about_message(const PgqLink *link, const uint8 *payload, size_t size)
 	pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 	if (quorum_message_other_major(payload, size, &major))
 	{
-		pgq_report(&report, 0, "node %u uses protocol version %d, but this node uses version %d",
+		pgq_report(&report, 0, "the member with ID %u uses protocol version %d, but this member uses version %d",
 				   link->who.node_id, major, QUORUM_FORMAT_MAJOR);
-		pgq_report_hint(&report, "Install the same release of pg_quorum on all nodes.");
+		pgq_report_hint(&report, "Install the same release of pg_quorum on all members.");
 	}
 	else
-		pgq_report(&report, 0, "dropped a malformed message of node %u", link->who.node_id);
+		pgq_report(&report, 0, "dropped a malformed message from the member with ID %u", link->who.node_id);
 	pgq_log_report(PGQ_LOG_GARBAGE, &report);
 }
 
@@ -175,7 +175,7 @@ take_frame(PgqLink *link, size_t size)
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
 		pgq_log(PGQ_LOG_AUTH,
-				"dropped the connection of node %u: a frame is forged, repeated or out of order",
+				"closed the connection to the member with ID %u: a message is forged, repeated or out of order",
 				link->who.node_id);
 		return false;
 	}
@@ -183,7 +183,7 @@ take_frame(PgqLink *link, size_t size)
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 		pgq_log(PGQ_LOG_GARBAGE,
-				"dropped the connection of node %u: unknown version or type of frame",
+				"closed the connection to the member with ID %u: unknown message version or type",
 				link->who.node_id);
 		return false;
 	}
@@ -191,7 +191,7 @@ take_frame(PgqLink *link, size_t size)
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
 		pgq_log(PGQ_LOG_AUTH,
-				"dropped the connection of node %u: it uses the witness key, but is no witness",
+				"closed the connection to the member with ID %u: it uses the witness key, but is not a witness",
 				link->who.node_id);
 		return false;
 	}
@@ -216,7 +216,7 @@ take_frames(PgqLink *link)
 		{
 			pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 			pgq_log(PGQ_LOG_GARBAGE,
-					"dropped the connection of node %u: impossible length of a frame",
+					"closed the connection to the member with ID %u: invalid message length",
 						   link->who.node_id);
 			return false;
 		}
@@ -354,7 +354,7 @@ outgoing_due(uint64 now)
 			continue;
 		if (is_stalled(&peer->link, now))
 			pgq_log(PGQ_LOG_SLOW,
-					"node \"%s\" (%u) has not read from its connection for %d seconds",
+					"member \"%s\" (%u) has not read from its connection for %d seconds",
 						   peer->member.name, peer->member.id, PGQ_STALL_US / 1000000);
 		else if (!peer->link.broken)
 			continue;

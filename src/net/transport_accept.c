@@ -180,7 +180,7 @@ follow_own_name(uint64 now)
 		listener->fresh = true;
 		listener->wanted = PGQ_READABLE;
 		pgq_address_text(&own->at[i], text, sizeof(text));
-		pgq_say("host \"%s\" of this node's address is %s now: listening there, too", own->host, text);
+		pgq_say("host \"%s\" in the address of this member now resolves to %s: also listening on that address", own->host, text);
 	}
 }
 

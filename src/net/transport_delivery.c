@@ -170,7 +170,7 @@ pgq_delivery_handle_frame(const PgqLink *link, PgqFrameType type, const uint8 *p
 		return true;
 	pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 	pgq_log(PGQ_LOG_GARBAGE,
-			"dropped the connection of node %u: invalid frame about a new secret",
+			"closed the connection to the member with ID %u: invalid message during a secret rotation",
 			link->who.node_id);
 	return false;
 }

@@ -49,7 +49,7 @@ dial_failed(PgqPeer *peer, const char *why, uint64 now)
 	else if (!peer->complained && now >= peer->failing_since + PGQ_COMPLAIN_US)
 	{
 		peer->complained = true;
-		pgq_say("could not reach node \"%s\" (%u) at host \"%s\", port %u: %s",
+		pgq_say("could not reach member \"%s\" (%u) at host \"%s\", port %u: %s",
 				peer->member.name, peer->member.id, peer->member.host,
 				peer->member.quorum_port, why);
 	}
@@ -219,7 +219,7 @@ note_route(PgqPeer *peer)
 		char		text[PGQ_ADDRESS_TEXT];
 
 		pgq_address_text(remote, text, sizeof(text));
-		pgq_say("quorum: reached node \"%s\" at address %s", peer->member.name, text);
+		pgq_say("quorum: reached member \"%s\" at address %s", peer->member.name, text);
 		peer->route_changes++;
 	}
 	else if (peer->local.ss_family != AF_UNSPEC && !pgq_address_equal(&peer->local, &local))

@@ -109,11 +109,11 @@ reject_duplicate(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 	if (both)
 		mark_links_broken(boot->id);
 	pgq_host_count(PGQ_COUNT_REJECTED_IDENTITY);
-	pgq_report(&report, 0, "two servers run as node \"%s\" (%u): %s refused",
+	pgq_report(&report, 0, "two servers run as member \"%s\" (%u): %s refused",
 			   peer != NULL ? peer->member.name : "", boot->id, both ? "both are" : "one is");
-	pgq_report_detail(&report, "The one that connected last is at %s.", from);
-	pgq_report_hint(&report, "One of them is a copy, possibly of the whole machine. Stop the copy, "
-							 "then restart the original if it is also refused.");
+	pgq_report_detail(&report, "The server that connected last is at %s.", from);
+	pgq_report_hint(&report, "One of the servers is a copy, possibly of the whole machine. Stop "
+							 "the copy, then restart the original if it is also refused.");
 	pgq_host_log(&report);
 	return PGQ_VERDICT_TWIN;
 }

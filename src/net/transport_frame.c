@@ -32,7 +32,7 @@ pgq_frame_start(PgqReport *why)
 	if (mac_context == NULL)
 		mac_context = pgq_host_hmac();
 	if (mac_context == NULL)
-		pgq_report(why, ENOMEM, "could not prepare the authentication of messages: %m");
+		pgq_report(why, ENOMEM, "could not initialize message authentication: %m");
 	return mac_context != NULL;
 }
 
@@ -250,11 +250,11 @@ pgq_head_misfit(const uint8 *bytes, size_t size)
 	static char text[100];
 
 	if (memcmp(bytes, magic, Min(size, PGQ_MAGIC_SIZE)) != 0)
-		return "it does not speak the protocol of the quorum port";
+		return "it does not use the pg_quorum protocol";
 	if (size <= PGQ_MAGIC_SIZE || bytes[PGQ_MAGIC_SIZE] == PGQ_WIRE_VERSION)
 		return NULL;
 	snprintf(text, sizeof(text),
-			 "it speaks version %d of the protocol of the quorum port, and this release version %d",
+			 "it uses version %d of the pg_quorum protocol, but this release uses version %d",
 			 bytes[PGQ_MAGIC_SIZE], PGQ_WIRE_VERSION);
 	return text;
 }

@@ -49,14 +49,14 @@ log_refused_hello(const PgqLink *link, const PgqHello *hello, PgqVerdict verdict
 
 	pgq_host_count(PGQ_COUNT_REJECTED_IDENTITY);
 	pgq_address_text(&link->from, from, sizeof(from));
-	pgq_report(&report, 0, "refused a connection of node %u from %s to the quorum port: %s",
+	pgq_report(&report, 0, "refused a connection of the member with ID %u from %s to the quorum port: %s",
 			   hello->who.node_id, from, pgq_verdict_text(verdict));
 	if (verdict == PGQ_VERDICT_OTHER_NODE)
-		pgq_report_detail(&report, "The connection is meant for node %u, but this is node %u.",
+		pgq_report_detail(&report, "The connection is meant for the member with ID %u, but this member has ID %u.",
 						  hello->target, pgq_transport->identity.node_id);
 	else if (verdict == PGQ_VERDICT_OTHER_SYSTEM)
-		pgq_report_detail(&report, "Its system identifier is " UINT64_FORMAT ", here it is "
-						  UINT64_FORMAT ".", hello->who.system_identifier,
+		pgq_report_detail(&report, "The system identifier of the other server is " UINT64_FORMAT ", "
+								   "but that of this server is " UINT64_FORMAT ".", hello->who.system_identifier,
 						  pgq_transport->identity.system_identifier);
 	pgq_log_report(PGQ_LOG_IDENTITY, &report);
 }
@@ -164,7 +164,7 @@ log_tls_failure(const PgqLink *link)
 	if (link->phase == PGQ_LINK_UP)
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
-		pgq_log(PGQ_LOG_AUTH, "dropped the connection of node %u: a TLS record is invalid",
+		pgq_log(PGQ_LOG_AUTH, "closed the connection to the member with ID %u: a TLS record is invalid",
 				link->who.node_id);
 	}
 	else if (link->tls.key_offered)
@@ -173,7 +173,7 @@ log_tls_failure(const PgqLink *link)
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 		pgq_log(PGQ_LOG_GARBAGE,
-				"dropped a connection from %s to the quorum port: it does not speak the protocol of the quorum port",
+				"dropped a connection from %s to the quorum port: it does not use the pg_quorum protocol",
 				from);
 	}
 }
@@ -259,7 +259,7 @@ pgq_answer_hello(PgqLink *link, uint64 now)
 		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 		pgq_address_text(&link->from, from, sizeof(from));
 		pgq_log(PGQ_LOG_GARBAGE,
-				"dropped a connection from %s to the quorum port: its Hello has unknown flags",
+				"dropped a connection from %s to the quorum port: its handshake message has unknown flags",
 				from);
 		return false;
 	}
@@ -341,12 +341,14 @@ log_refused_welcome(const PgqPeer *peer, const char *whose, PgqVerdict verdict, 
 	PgqReport	report;
 
 	pgq_host_count(PGQ_COUNT_REJECTED_IDENTITY);
-	pgq_report(&report, 0, "cannot communicate with node \"%s\" (%u) at host \"%s\", port %u",
+	pgq_report(&report, 0, "cannot communicate with member \"%s\" (%u) at host \"%s\", port %u",
 			   peer->member.name, peer->member.id, peer->member.host,
 			   peer->member.quorum_port);
 	pgq_report_detail(&report, "%s: %s.", whose, pgq_verdict_text(verdict));
 	if (removed)
-		pgq_report_hint(&report, "This node was removed from the cluster. Stop it. To make it a member again, empty its directory (in a container: delete its volume) and add it as a new member.");
+		pgq_report_hint(&report, "This server was removed from the cluster. Stop it. To make it a "
+								 "member again, empty its directory (in a container: delete its "
+								 "volume) and add it as a new member.");
 	pgq_log_report(PGQ_LOG_IDENTITY, &report);
 }
 
@@ -368,7 +370,7 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 	if (!pgq_welcome_read(link->in, &welcome))
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
-		*why = "it does not speak the protocol of the quorum port";
+		*why = "it does not use the pg_quorum protocol";
 		return false;
 	}
 	if ((link->tls.key.kind == PGQ_TLS_KEY_RETIRED ||
@@ -388,7 +390,7 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 		bool		removed = welcome.verdict == PGQ_VERDICT_NO_MEMBER &&
 			pgq_transport->identity.member;
 
-		log_refused_welcome(peer, "Reason given by the other node", welcome.verdict, removed);
+		log_refused_welcome(peer, "Reason given by the other member", welcome.verdict, removed);
 		if (welcome.verdict == PGQ_VERDICT_TWIN)
 			pgq_transport->refused_as_twin = now;
 		if (removed)
@@ -398,7 +400,7 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 	verdict = pgq_judge_welcome(peer, &welcome.who);
 	if (verdict != PGQ_VERDICT_ACCEPTED)
 	{
-		log_refused_welcome(peer, "Reason given by this node", verdict, false);
+		log_refused_welcome(peer, "Reason given by this member", verdict, false);
 		return false;
 	}
 

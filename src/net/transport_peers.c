@@ -58,7 +58,7 @@ pgq_peer_send_frame(PgqPeer *peer, PgqFrameType type, const uint8 *payload, size
 	{
 		pgq_host_count(PGQ_COUNT_DROPPED_SLOW);
 		pgq_log(PGQ_LOG_SLOW,
-				"node \"%s\" (%u) does not read fast enough: a message was dropped",
+				"member \"%s\" (%u) does not read fast enough: a message was dropped",
 				peer->member.name, peer->member.id);
 		return;
 	}
@@ -188,11 +188,11 @@ pgq_verdict_text(PgqVerdict verdict)
 		case PGQ_VERDICT_OTHER_SYSTEM:
 			return "its data directory has another system identifier";
 		case PGQ_VERDICT_OTHER_INCARNATION:
-			return "another server joined the cluster under this node id";
+			return "another server joined the cluster under this member ID";
 		case PGQ_VERDICT_OTHER_NODE:
-			return "another node answers at this address";
+			return "another member answers at this address";
 		case PGQ_VERDICT_SAME_NODE:
-			return "it uses the same node id as its peer";
+			return "both servers use the same member ID";
 		case PGQ_VERDICT_NO_MEMBER:
 			return "it is not a member of the cluster";
 		case PGQ_VERDICT_OBSOLETE:

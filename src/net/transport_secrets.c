@@ -297,6 +297,6 @@ pgq_update_removed_member_keys(const PgqSecrets *current, PgqSecrets *retired)
 	pgq_report(&report, errno, "could not write file \"%s\": %m", RETIRED_KEYS_FILE);
 	pgq_report_detail(&report, "After a restart with another secret, members that were removed "
 							   "while they were down could not be notified of their removal.");
-	pgq_report_hint(&report, "Correct this, and reload.");
+	pgq_report_hint(&report, "Make the file writable, and reload the configuration.");
 	pgq_host_log(&report);
 }

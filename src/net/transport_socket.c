@@ -151,7 +151,7 @@ listen_on(const struct addrinfo *at)
 static void
 cannot_listen(const char *host, uint16 port, int error, PgqReport *why)
 {
-	pgq_report(why, error, "could not listen for other nodes on \"%s\", port %u: %m", host, port);
+	pgq_report(why, error, "could not listen for other members on \"%s\", port %u: %m", host, port);
 	if (error == EADDRINUSE)
 		pgq_report_hint(why, "If the previous process of this member still uses the port, it will exit soon.");
 	else if (error == EACCES && port >= IPPORT_RESERVED)
@@ -159,7 +159,8 @@ cannot_listen(const char *host, uint16 port, int error, PgqReport *why)
 							 "-t postgresql_port_t -p tcp %u",
 						port);
 	else
-		pgq_report_hint(why, "Check the address of this node: its host must be an address of this machine, unless listen_all is on.");
+		pgq_report_hint(why, "The host in the address of this member must be an address of this "
+							 "machine, unless listen_all is on.");
 }
 
 static bool
@@ -214,9 +215,9 @@ pgq_socket_listen(PgqSocket *socks, int max, const char *host, uint16 port, PgqR
 
 	if (outcome != 0)
 	{
-		pgq_report(why, EADDRNOTAVAIL, "could not translate host \"%s\" of this node's address: %s",
+		pgq_report(why, EADDRNOTAVAIL, "could not translate host \"%s\" in the address of this member: %s",
 				   host, gai_strerror(outcome));
-		pgq_report_hint(why, "Its host must be an address of this machine, unless listen_all is on.");
+		pgq_report_hint(why, "The host must be an address of this machine, unless listen_all is on.");
 		return 0;
 	}
 	for (struct addrinfo *at = found; at != NULL && count < max; at = at->ai_next)
@@ -236,7 +237,8 @@ pgq_socket_listen(PgqSocket *socks, int max, const char *host, uint16 port, PgqR
 	if (count == 0)
 		cannot_listen(host, port, error, why);
 	else if (hidden)
-		pgq_say("host \"%s\" of this node's address is a loopback address here: listening on all addresses",
+		pgq_say("host \"%s\" in the address of this member resolves to a loopback address: "
+				"listening on all addresses",
 				host);
 	return count;
 }

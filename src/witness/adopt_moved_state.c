@@ -65,9 +65,9 @@ enter_own_directory(const char *directory)
 	struct stat st;
 
 	if (chdir(directory) != 0 || stat(".", &st) != 0)
-		return refuse("could not go to directory \"%s\": %m", NULL, directory);
+		return refuse("could not change to directory \"%s\": %m", NULL, directory);
 	return st.st_uid == geteuid() ||
-		refuse("directory \"%s\" belongs to another user", "Run this as its owner.", directory);
+		refuse("directory \"%s\" belongs to another user", "Run this command as the owner of the directory.", directory);
 }
 
 /*
@@ -84,7 +84,8 @@ print_members_main(const char *directory)
 		return EXIT_DEGRADED;
 	if (pgq_state_read(&hard, reason) != PGQ_MEMBER)
 		return refuse_exit("the server in \"%s\" is not a member: %s",
-						   "If it was moved, run \"pg_quorum rejoin\" without --clone. Otherwise use \"pg_quorum replace --overwrite\".",
+						   "If the data directory was moved, run \"pg_quorum rejoin\" without "
+						   "--clone. Otherwise use \"pg_quorum replace --overwrite\".",
 						   directory, reason);
 	print_members(&hard);
 	return EXIT_FINE;
@@ -107,12 +108,12 @@ adopt_state_main(const char *directory, bool adopt)
 	if (!enter_own_directory(directory))
 		return EXIT_DEGRADED;
 	if (pgq_state_read(&hard, reason) == PGQ_MEMBER)
-		return refuse_exit("the server in \"%s\" is a member",
-						   psprintf("\"%s status\" shows whether it follows.", progname),
+		return refuse_exit("the server in \"%s\" is already a member",
+						   psprintf("\"%s status\" shows whether the server follows the leader.", progname),
 						   directory);
 	if (pgq_state_read_any(&hard, reason) != PGQ_MEMBER)
 		return refuse_exit("the data in \"%s\" do not belong to a member: %s",
-						   psprintf("Let the server join with \"%s join\".", progname), directory,
+						   psprintf("Add the server to the cluster with \"%s join\".", progname), directory,
 						   reason);
 	if (!adopt)
 	{

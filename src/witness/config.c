@@ -55,7 +55,7 @@ set_lease(WitnessSettings *settings, const char *value)
 		return true;
 	}
 	return refuse("lease_duration must be between %d ms and %d ms, not \"%s\"",
-				  "Write for example 2s or 500ms, as quorum.lease_duration on the servers.",
+				  "Use the value of quorum.lease_duration on the servers, for example 2s or 500ms.",
 				  LEASE_MS_MIN, LEASE_MS_MAX, value);
 }
 
@@ -66,7 +66,7 @@ set_http_address(WitnessSettings *settings, const char *value)
 
 	if (http_address_parse_list(value, addresses) < 0 ||
 		strlen(value) >= sizeof(settings->http_address))
-		return refuse("http_address must be HOST:PORT, or several with commas between them, not \"%s\"",
+		return refuse("http_address must be a comma-separated list of HOST:PORT, not \"%s\"",
 					  NULL, value);
 	strlcpy(settings->http_address, value, sizeof(settings->http_address));
 	return true;
@@ -111,13 +111,13 @@ witness_set(WitnessSettings *settings, const char *name, const char *value, cons
 		good = set_http_address(settings, value);
 	else
 	{
-		pg_log_error("a witness has no setting \"%s\"", name);
+		pg_log_error("unrecognized witness setting \"%s\"", name);
 		pg_log_error_hint("The valid settings are name, address, listen_all, secret_file, "
 						  "lease_duration, death_proof and http_address.");
 		good = false;
 	}
 	if (!good && where != NULL)
-		pg_log_error_detail("It is in %s.", where);
+		pg_log_error_detail("The setting is in %s.", where);
 	return good;
 }
 
@@ -164,7 +164,7 @@ read_line(WitnessSettings *settings, char *line, int number)
 	end = line + strcspn(line, "= \t");
 	value = end + strspn(end, " \t");
 	if (*value == '\0')
-		return refuse("line %d of " WITNESS_CONF " has no value", "Write name = value.", number);
+		return refuse("line %d of " WITNESS_CONF " has no value", "Each line must have the form name = value.", number);
 	if (*value == '=')
 		value++;
 	*end = '\0';
@@ -203,7 +203,7 @@ is_complete(const WitnessSettings *settings)
 		missing = "address";
 	if (missing == NULL)
 		return true;
-	return refuse("the %s of the witness is not known",
+	return refuse("the %s of the witness is not specified",
 				  psprintf("Use --name=NAME and --address=HOST:PORT, or write %s into " WITNESS_CONF ".", missing),
 				  missing);
 }

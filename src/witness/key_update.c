@@ -82,7 +82,8 @@ report_failure(const char *secret_file)
 	PgqReport	report;
 
 	pgq_report(&report, errno, "could not write the new key to file \"%s\": %m", secret_file);
-	pgq_report_hint(&report, "Make its directory writable, or put the output of \"pg_quorum token --witness\" there and reload the witness.");
+	pgq_report_hint(&report, "Make the directory of the file writable, or write the output of "
+							 "\"pg_quorum token --witness\" to the file and reload the witness.");
 	pgq_log_report(PGQ_LOG_AUTH, &report);
 	return false;
 }

@@ -35,7 +35,7 @@ quorum_assert_failed(const char *condition, const char *file, int line)
 {
 	PgqReport	report;
 
-	pgq_report(&report, 0, "quorum: broken invariant: %s", condition);
+	pgq_report(&report, 0, "quorum: internal consistency check failed: %s", condition);
 	pgq_report_detail(&report, "%s:%d", file, line);
 	witness_fail(&report);
 	exit(EXIT_DEGRADED);
@@ -152,7 +152,7 @@ drive(void)
 		return;
 	running = false;
 	failed = true;
-	pgq_report(&report, 0, "quorum: the state of this %s could not be written, exiting",
+	pgq_report(&report, 0, "quorum: the state file of this %s could not be written, exiting",
 			   witness_title);
 	pgq_report_hint(&report, "Repair the file system of its directory, then start it again.");
 	witness_fail(&report);
@@ -192,7 +192,7 @@ take_part(const QuorumHardState *hard)
 	uint64		seed;
 
 	if (!pg_strong_random(&seed, sizeof(seed)))
-		pg_fatal("could not get random numbers");
+		pg_fatal("could not generate random numbers");
 	fence_term = hard->term;
 	memset(&dialled_set, 0, sizeof(dialled_set));
 	quorum_init(&node, &config, hard, seed, pgq_now());
@@ -234,7 +234,7 @@ on_invited(const QuorumMessage *invite)
 		pgq_invitation_refuse(invite, flaw, &nobody);
 		return;
 	}
-	pgq_say("quorum: invited as node %u, joining", hard.node_id);
+	pgq_say("quorum: joining the cluster with member ID %u", hard.node_id);
 	/* the leader invites again: the member answers */
 	take_part(&hard);
 }
@@ -304,7 +304,7 @@ on_disowned(QuorumNodeId peer, QuorumSetId set_id)
 		(set_id.term != 0 && quorum_set_id_compare(set_id, node.hard.members.id) <= 0))
 		return;
 	said = peer;
-	pgq_say("%s says that this %s was removed from the cluster",
+	pgq_say("%s reports that this %s was removed from the cluster",
 			index >= 0 ? node.hard.members.members[index].name : "another member",
 			settings.deputy ? "node" : "witness");
 }
@@ -343,7 +343,7 @@ read_state_of_member(QuorumHardState *hard, PgqMembership *membership)
 
 	*membership = pgq_state_read(hard, why);
 	if (*membership == PGQ_MEMBER)
-		pgq_say("quorum: voting on behalf of node %u while its server is down, term %u%s",
+		pgq_say("quorum: voting on behalf of the member with ID %u while its server is down, term %u%s",
 				hard->node_id, hard->term, hard->votes_by.lsn != 0 ? "" : ", without a vote");
 	else
 		pgq_say("quorum: not responding to other members: %s", why);
@@ -360,7 +360,7 @@ read_state(QuorumHardState *hard, PgqMembership *membership)
 	*membership = pgq_state_read(hard, why);
 	if (*membership == PGQ_MEMBER)
 	{
-		pgq_say("quorum: this witness is a member: node %u, term %u", hard->node_id, hard->term);
+		pgq_say("quorum: this witness is a member: ID %u, term %u", hard->node_id, hard->term);
 		return true;
 	}
 	if (*membership == PGQ_NO_MEMBER)
@@ -369,8 +369,8 @@ read_state(QuorumHardState *hard, PgqMembership *membership)
 		return true;
 	}
 	pgq_report(&report, 0, "quorum: this witness cannot participate in its cluster: %s", why);
-	pgq_report_hint(&report, "Remove it from the cluster, remove the directory pg_quorum in its "
-					"directory, start it, and add it again.");
+	pgq_report_hint(&report, "Remove the witness from the cluster, delete the subdirectory "
+							 "pg_quorum of its directory, start it, and add it again.");
 	if (*membership == PGQ_STATE_FOREIGN)
 		pgq_host_log(&report);
 	else
@@ -419,7 +419,7 @@ witness_node_start(const WitnessSettings *initial)
 	witness_http_publish_status(witness_title, settings.name, "none", NULL);
 	witness_http_set_addresses(settings.http_address);
 	if (!pg_strong_random(&boot_nonce, sizeof(boot_nonce)))
-		pg_fatal("could not get random numbers");
+		pg_fatal("could not generate random numbers");
 	if (!(settings.deputy ? read_state_of_member : read_state) (&hard, &membership))
 		return false;
 	memset(&identity, 0, sizeof(identity));

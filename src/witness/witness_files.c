@@ -39,10 +39,10 @@ is_ours(const char *directory)
 
 	if (stat(".", &st) != 0 || st.st_uid != geteuid())
 		return refuse("directory \"%s\" belongs to another user",
-					  "Run the witness as its owner.", directory);
+					  "Run the witness as the owner of the directory.", directory);
 	if ((st.st_mode & (S_IRWXG | S_IRWXO)) != 0)
-		return refuse("directory \"%s\" is accessible to others",
-					  "Change its mode to 0700.", directory);
+		return refuse("directory \"%s\" is accessible to other users",
+					  "Change the mode of the directory to 0700.", directory);
 	if (access("PG_VERSION", F_OK) == 0)
 		return refuse("directory \"%s\" is the data directory of a server",
 					  "A witness needs a directory of its own.", directory);
@@ -55,7 +55,7 @@ witness_enter(const char *directory, bool create)
 	if (create && mkdir(directory, 0700) != 0 && errno != EEXIST)
 		return refuse("could not create directory \"%s\": %m", NULL, directory);
 	if (chdir(directory) != 0)
-		return refuse("could not go to directory \"%s\": %m", NULL, directory);
+		return refuse("could not change to directory \"%s\": %m", NULL, directory);
 	return is_ours(directory);
 }
 
@@ -72,8 +72,8 @@ witness_lock(void)
 		return refuse("could not open \"%s\": %m", NULL, LOCK_FILE);
 	if (flock(fd, LOCK_EX | LOCK_NB) != 0)
 	{
-		pg_log_error("a witness runs in this directory already");
-		pg_log_error_hint("\"%s\" has its process id.", LOCK_FILE);
+		pg_log_error("a witness is already running in this directory");
+		pg_log_error_hint("File \"%s\" contains its process ID.", LOCK_FILE);
 		close(fd);
 		return false;
 	}

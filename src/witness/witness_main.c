@@ -119,7 +119,7 @@ run(Witness *witness)
 	write_secret(secret, &settings);
 	pg_prng_strong_seed(&pg_global_prng_state);
 	witness_signals_start();
-	pgq_say("witness \"%s\" listens on %s, port %d, pg_quorum %s", settings.name, settings.host,
+	pgq_say("witness \"%s\" is listening on %s, port %d, pg_quorum %s", settings.name, settings.host,
 			settings.port, PGQ_VERSION);
 	if (!witness_node_start(&settings))
 		return witness_shall_stop() ? EXIT_FINE : EXIT_DEGRADED;
@@ -193,7 +193,7 @@ parse(Witness *witness, int argc, char **argv)
 		pg_log_error("too many arguments: \"%s\"", argv[optind]);
 	else if (witness->directory == NULL)
 	{
-		pg_log_error("no directory given");
+		pg_log_error("no directory specified");
 		pg_log_error_hint("Use -D.");
 	}
 	else

@@ -403,7 +403,7 @@ test_verdict(void)
 	snapshot.members[1].walsender_state = snapshot.members[2].walsender_state = "streaming";
 	find(0, "warning", "settings", "a warning");
 	test_claim(PAGE_HAS("class=\"healthy\"", "Healthy: a leads", "3 of 3 voters are reachable, 1 may fail",
-						"Problems", "a warning", "Members", "Last changes"),
+						"Problems", "a warning", "Members", "Recent leader changes"),
 			   "first how the cluster is, then what is wrong, members, and old changes last");
 	snprintf(snapshot.restart_progress, sizeof(snapshot.restart_progress), "1 of 3 done, b restarts now");
 	test_claim(PAGE_HAS("Healthy: a leads", "Rolling restart: 1 of 3 done, b restarts now"), "and how far a rolling restart is");
@@ -414,12 +414,12 @@ test_verdict(void)
 	test_claim(PAGE_HAS("quorum.check() ran 10 min ago", "an error"), "... with their age, when they are old");
 	snapshot.taken_at = snapshot.checked_at;
 	snprintf(snapshot.successor_problems, sizeof(snapshot.successor_problems), "no file can be made");
-	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will lead, but cannot serve clients: no file"),
+	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will become the leader, but cannot serve clients: no file"),
 			   "a successor with which clients could not work makes it degraded");
 	snapshot.successor_problems[0] = '\0';
 	snprintf(snapshot.notice, sizeof(snapshot.notice), "a new kind of fault");
 	test_claim(PAGE_HAS("Degraded: a leads", "<strong>a: a new kind of fault"), "so does any reason of the leader");
-	snprintf(snapshot.notice, sizeof(snapshot.notice), "quorum.address is x, but the cluster looks for this node at y");
+	snprintf(snapshot.notice, sizeof(snapshot.notice), "quorum.address is x, but the cluster expects this member at y");
 	test_claim(PAGE_HAS("Healthy: a leads"), "... unless it is known to be harmless");
 	snapshot.notice[0] = '\0';
 	snapshot.directory = "/srv/pg";
@@ -435,17 +435,17 @@ test_verdict(void)
 	snapshot.view.outlook.reachable = 2;
 	find(2, "error", "members", "b is not reachable, said a minute ago");
 	find(3, "error", "members", "bb is not reachable");
-	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable, 0 may fail", "b is unreachable", "Start it",
+	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable, 0 may fail", "b is unreachable", "Start the member",
 						"one more of the 2 reachable voters", "Problems", "bb is not") && strstr(answered, "a minute ago") == NULL,
 			   "who is missing is named, with what to do, once");
 	snapshot.view.members[1].member.left_out = true;
 	test_claim(PAGE_HAS("<strong>b is unreachable, and is out of sync</strong>"), "a lost server that is out of sync has not caught up");
 	live.serves = false;
-	test_claim(PAGE_HAS("class=\"down\"", "Down: a leads, but refuses clients"), "without a lease nobody serves");
+	test_claim(PAGE_HAS("class=\"down\"", "Down: a is the leader, but rejects clients"), "without a lease nobody serves");
 
 	fill(2, "a");
 	snapshot.view.leader_serves = false;
-	test_claim(PAGE_HAS("class=\"down\"", "Down: a leads, but refuses clients", "waits"),
+	test_claim(PAGE_HAS("class=\"down\"", "Down: a is the leader, but rejects clients", "waits"),
 			   "a follower says so, too, of a leader that waits");
 	fill(2, "b");
 	snapshot.view.leader = QUORUM_NO_NODE;

@@ -251,7 +251,7 @@ force(void)
 	QuorumMessage beat;
 
 	follow_paused();
-	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "follows a leader"),
+	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "the cluster already has a leader"),
 			   "nobody is forced who follows");
 	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 9);
 	wait_us(LEASE / 2);
@@ -414,7 +414,7 @@ kinds(void)
 	admin.kind = QUORUM_VOTER;
 	test_claim(refused(admin, "no data"), "a witness stays one");
 	member(2)->left_out = true;
-	test_claim(refused(request(QUORUM_ADMIN_REMOVE_MEMBER, "n3"), "witness is needed"),
+	test_claim(refused(request(QUORUM_ADMIN_REMOVE_MEMBER, "n3"), "witness is currently needed"),
 			   "a witness stays while a member is left out");
 }
 

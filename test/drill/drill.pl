@@ -165,7 +165,7 @@ sub watch_servers
 			$line =~ /^(\d+\.\d+) \w+:  quorum: (.*)/ or next;
 			my ($at, $text) = ($1, $2);
 			$node->{following_at} = $at if $text =~ /^following /;
-			$node->{rewound_at} = $at if $text =~ /^(rewound|cloned) and following/;
+			$node->{rewound_at} = $at if $text =~ /^this member was (rewound|cloned) and is following/;
 			story_line($at, $node->{name}, words_for($text)) if defined $fault_at && $at >= $fault_at - 0.001;
 		}
 	}

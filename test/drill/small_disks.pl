@@ -193,7 +193,7 @@ my %there = $leader ? map { $_ => 1 } split /\n/, $cluster->query($leader, 'SELE
 my $lost = $leader ? grep { !$there{ $_->[1] } } acknowledged() : -1;
 my $longest = max(0, map { 1000 * ($_->[1][0] - $_->[0][0]) } @pauses);
 my $ended = sum0 map { scalar grep { /No space left on device/ && /PANIC|FATAL/ } QuorumNodes::read_lines($_->{log}) } @servers, $late // ();
-my $cloned = sum0 map { scalar grep { /cloned and following/ } QuorumNodes::read_lines($_->{log}) } @servers, $late // ();
+my $cloned = sum0 map { scalar grep { /cloned and is following/ } QuorumNodes::read_lines($_->{log}) } @servers, $late // ();
 $fine &&= $lost == 0 && $ended == 0 && (!$option{limit} || $longest <= $option{limit});
 $remove = $fine;
 print "the servers' logs are in $workspace\n" if !$remove;

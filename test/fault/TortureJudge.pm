@@ -96,7 +96,7 @@ sub check_logs
 			push @{ $events{ $node->{name} } }, $event if $event;
 			my $course = TortureLog::parse_course($_);
 			push @{ $courses{ $node->{name} } }, $course if $course;
-			$check->find('broken invariant', "$node->{name}: $_") if /broken invariant|TRAP:|terminated by signal 11/;
+			$check->find('broken invariant', "$node->{name}: $_") if /internal consistency check failed|TRAP:|terminated by signal 11/;
 		}
 	}
 	my $gates = TortureLog::check_terms(\%events, $check->finder);

@@ -22,7 +22,7 @@ sub parse
 	  : $text =~ /^leader is (\S+) \(\d+\) in term (\d+)$/ ? ('leader', $2, $1)
 	  : $text =~ /^promoted to timeline (\d+)$/ ? ('promoted', $1)
 	  : $text =~ /^gate open in term (\d+)\b/ ? ('gate', $1)
-	  : $text =~ /^invited as node \d+, joining$/ ? ('joined', 0)
+	  : $text =~ /^joining the cluster with member ID \d+$/ ? ('joined', 0)
 	  : return;
 	return { at => $at, event => $event, term => $term, peer => $peer };
 }
@@ -35,8 +35,8 @@ sub parse_course
 	my ($event, $term, $why)
 	  = $text =~ /^resigned from term (\d+): (.*)$/ ? ('resigned', $1, $2)
 	  : $text =~ /^leader \S+ \(\d+\) of term (\d+) lost: (.*)$/ ? ('lost', $1, $2)
-	  : $text =~ /^(rewound|cloned) and following in term (\d+), / ? ($1, $2)
-	  : $text =~ /^invited as node \d+, joining$/ ? ('joined', 0)
+	  : $text =~ /^this member was (rewound|cloned) and is following in term (\d+), / ? ($1, $2)
+	  : $text =~ /^joining the cluster with member ID \d+$/ ? ('joined', 0)
 	  : return;
 	return { event => $event, term => $term, why => $why };
 }

@@ -202,7 +202,7 @@ is(of_terms(n2 => [ @log[ 5, 0 ] ]), 'falling term', 'falling term: a candidate 
 is(of_terms(n2 => [ $log[0], '1795269131.400 LOG:  quorum: voted for n1 (1) in term 2' ]), 'two votes', 'two votes: for itself, and for another');
 is(of_terms(n2 => [ $log[5], '1795269139.400 LOG:  quorum: voted for n1 (1) in term 4' ]), 'two votes', 'two votes: for two others');
 
-is(of_terms(n2 => [ $log[5], '1795269139.300 LOG:  quorum: invited as node 5, joining', '1795269139.400 LOG:  quorum: voted for n1 (1) in term 4' ]), '',
+is(of_terms(n2 => [ $log[5], '1795269139.300 LOG:  quorum: joining the cluster with member ID 5', '1795269139.400 LOG:  quorum: voted for n1 (1) in term 4' ]), '',
 	'nothing wrong: another member of the same name');
 is(of_terms(w => [ map { "2026-11-21 13:52:1$_.000 UTC witness[17] LOG:  quorum: voted for n$_ ($_) in term 2" } 1, 2 ]), 'two votes', 'two votes: of a witness');
 
@@ -228,8 +228,8 @@ my @leads = map { my $term = $_; [ "elected leader of term $term", "gate open in
 is(changes_of(n1 => [ $leads[1][1] ]), 'failovers=0 switchovers=0 moved=0 rewound=0 cloned=0 joined=0', 'changes: whoever leads first is no change');
 is(changes_of(n1 => [ @{ $leads[1] }, 'resigned from term 1: postmaster died' ], n2 => [ 'leader n1 (1) of term 1 lost: resigned', @{ $leads[3] } ]),
 	'failovers=1 switchovers=0 moved=1 rewound=0 cloned=0 joined=0 [postmaster died]=1', 'changes: one of a leader that says that it dies');
-is(changes_of(n1 => [ $leads[1][1] ], n2 => [ 'leader n1 (1) of term 1 lost: silent for one lease', @{ $leads[2] } ]),
-	'failovers=1 switchovers=0 moved=1 rewound=0 cloned=0 joined=0 [silent for one lease]=1', 'changes: of one that others miss');
+is(changes_of(n1 => [ $leads[1][1] ], n2 => [ 'leader n1 (1) of term 1 lost: no heartbeat within the lease duration', @{ $leads[2] } ]),
+	'failovers=1 switchovers=0 moved=1 rewound=0 cloned=0 joined=0 [no heartbeat within the lease duration]=1', 'changes: of one that others miss');
 is(changes_of(n1 => [ $leads[1][1], @{ $leads[2] } ]), 'failovers=1 switchovers=0 moved=0 rewound=0 cloned=0 joined=0 [it says nothing]=1',
 	'changes: the same node, elected again');
 is(changes_of(n1 => [ $leads[1][1], 'resigned from term 1: handed over' ], n2 => [ @{ $leads[2] } ]),
@@ -239,8 +239,8 @@ is(changes_of(n1 => [ $leads[1][1] ], n2 => [ $leads[2][0] ], n3 => [ @{ $leads[
 is(changes_of(n1 => [ $leads[1][1] ], n2 => [ $leads[2][1] ]), 'failovers=0 switchovers=0 moved=0 rewound=0 cloned=0 joined=0',
 	'changes: a gate without an election is none');
 is(changes_of(n1 => [ $leads[1][1], $leads[1][1] ]), 'failovers=0 switchovers=0 moved=0 rewound=0 cloned=0 joined=0', 'changes: a gate that opens again is none');
-is(changes_of(n1 => [ 'rewound and following in term 5, 1285 ms', 'cloned and following in term 6, 14200 ms', 'rewound and following in term 7, 9 ms',
-			'invited as node 5, joining' ]), 'failovers=0 switchovers=0 moved=0 rewound=2 cloned=1 joined=1', 'changes: who came back, and how');
+is(changes_of(n1 => [ 'this member was rewound and is following in term 5, after 1285 ms', 'this member was cloned and is following in term 6, after 14200 ms', 'this member was rewound and is following in term 7, after 9 ms',
+			'joining the cluster with member ID 5' ]), 'failovers=0 switchovers=0 moved=0 rewound=2 cloned=1 joined=1', 'changes: who came back, and how');
 
 sub of_gates
 {

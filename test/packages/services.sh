@@ -87,7 +87,7 @@ check_witness()
 		for directory in /etc /usr /var/lib; do ! touch $directory/file || exit 1; done
 		[ -z "$(find /home /root /tmp -mindepth 1)" ]'
 	on gamma grep -E '^(NoNewPrivs:.1|Seccomp:.2)$' "/proc/$process/status" | wc -l | grep -x 2
-	on gamma journalctl --unit="$witness" | grep "\[$process\].* listens on 10.0.0.3"
+	on gamma journalctl --unit="$witness" | grep "\[$process\].* is listening on 10.0.0.3"
 
 	on gamma sh -c "kill -9 $process"
 	wait_until 10 'it is started again after kill -9' is_another gamma "$witness" "$process"

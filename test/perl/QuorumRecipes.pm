@@ -333,7 +333,7 @@ sub name { return $_[0]{name} }
 # libpq writes on standard error how an idle session has ended, and what pgpool-II warns of: the application is not told.
 sub errors
 {
-	return $_[0]{err} =~ s/^(?:FATAL:  terminating connection due to administrator command|FATAL:  terminating connection: the leader has ended this session|HINT:  Reconnect\.|WARNING:  write on backend .*|DETAIL:  while trying to write data .*)\n//gmr;
+	return $_[0]{err} =~ s/^(?:FATAL:  terminating connection due to administrator command|FATAL:  terminating connection because the leader has ended the forwarded session|HINT:  Reconnect\.|WARNING:  write on backend .*|DETAIL:  while trying to write data .*)\n//gmr;
 }
 sub ended { $_[0]->_pump; return !$_[0]{run}->pumpable }
 sub count { my ($self) = @_; $self->_pump; return scalar(() = $self->{out} =~ /\n/g) }

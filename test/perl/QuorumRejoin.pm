@@ -44,7 +44,7 @@ sub kill_when
 			kill 'KILL', $target if $target;
 			POSIX::_exit($target ? 0 : 1);
 		}
-		POSIX::_exit(1) if $cluster->log_since($node, $from) =~ /(?:rewound|cloned) and following/;
+		POSIX::_exit(1) if $cluster->log_since($node, $from) =~ /(?:rewound|cloned) and (?:is )?following/;
 		usleep(200);
 	}
 	POSIX::_exit(1);

@@ -29,7 +29,7 @@ $cluster->wait_until('the end of all processes', sub { return !grep { QuorumProc
 pass('a server whose postmaster was killed ends, also when a statement does not');
 ok($writer->finished(10), 'so does a commit that waits for the quorum');
 is($writer->{answer}, undef, '... without an acknowledgement (R23)');
-unlike($cluster->log_since($leader, $size), qr/do not exit/, 'nobody was left');
+unlike($cluster->log_since($leader, $size), qr/have not exited/, 'nobody was left');
 
 $leader->{_pid} = undef;
 $cluster->start($leader);

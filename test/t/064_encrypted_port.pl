@@ -95,13 +95,13 @@ sub ticket_error
 
 	local $ENV{PGUSER} = $proxy_role;
 	$session->answer(time() + 30, $_) for QuorumQuery::startup('postgres'), 'd' . pack('N', 4 + length $ticket) . $ticket;
-	$cluster->wait_for_log($leader, qr/Its ticket .*\n/, $size);
+	$cluster->wait_for_log($leader, qr/The authentication ticket .*\n/, $size);
 	return $cluster->log_since($leader, $size);
 }
 
 $leader->safe_psql('postgres', qq{SELECT 'CREATE ROLE $proxy_role' WHERE to_regrole('$proxy_role') IS NULL \\gexec});
-like(ticket_error(derive($secret, 'ticket')), qr/made for another connection/, 'a ticket with its own key passes authentication');
-like(ticket_error(derive($secret, $_)), qr/made without the secret/, "... but not with the $_ key") for 'witness port', 'trial';
+like(ticket_error(derive($secret, 'ticket')), qr/created for another connection/, 'a ticket with its own key passes authentication');
+like(ticket_error(derive($secret, $_)), qr/not created with/, "... but not with the $_ key") for 'witness port', 'trial';
 
 # A stream proof covers the boot nonces, which a witness knows.  A second secret lets us read them too.
 my $plain = 'a second secret, of format 1';

@@ -115,7 +115,7 @@ append_to_file(directory(3) . '/postgresql.auto.conf', "recovery_target_time = '
 append_to_file(directory(3) . '/recovery.signal', '');
 append_to_file(directory(3) . '/base/of_the_backup', '');
 my $told = works('a restored backup joins', @restored, "--set=quorum.restore_command=cp $base/archive/%f %p", '--wait=60');
-like(join('', map { slurp_file($_) } glob("$base/log/*.log")), qr/got WAL up to \S+ from the archive/, '... with WAL from the archive');
+like(join('', map { slurp_file($_) } glob("$base/log/*.log")), qr/restored WAL up to \S+ from the archive/, '... with WAL from the archive');
 unlike($told, qr/copying/, '... without a copy of the leader');
 like($told, qr/"n3" is now a voter/, '... with a vote, also where the backup is one of a late member');
 ok(-e directory(3) . '/base/of_the_backup', '... and is the data of the member');

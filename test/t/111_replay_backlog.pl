@@ -42,7 +42,7 @@ my $name = $cluster->ask($slow, 'SELECT name FROM quorum.members WHERE is_self')
 is($cluster->ask($leader, "SELECT quorum.switchover('$name', '60s')", timeout => 70), $name, 'a named target with a backlog takes over')
   or die $cluster->{last_error};
 $cluster->wait_for_leader(not => $leader);
-like(slurp_file($slow->logfile, $log_start), qr/replay was paused, and continues.*leader \S+ .*lost/s,
+like(slurp_file($slow->logfile, $log_start), qr/resuming WAL replay, which was paused.*leader \S+ .*lost/s,
 	'the target resumes replay while the old leader still leads');
 
 # ---- a failover, with recycled segments ----

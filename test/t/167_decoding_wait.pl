@@ -114,7 +114,7 @@ ok(waits($leader, $walsender, sub { streamed() =~ /id\[integer\]:4/ }), 'without
 ok(PostgreSQL::Test::Utils::run_log([ 'pg_ctl', '-D', $leader->data_dir, '-m', 'fast', '-t', 45, 'stop' ]), '... but does not block a shutdown');
 $leader->{_pid} = undef;
 $reader->finish;
-like($reader_errors, qr/no quorum has confirmed it/, '... and its client receives the reason');
+like($reader_errors, qr/a quorum has not confirmed it yet/, '... and its client receives the reason');
 unlike(streamed(), qr/id\[integer\]:4/, '... instead of the commit');
 
 done_testing();

@@ -237,7 +237,7 @@ for my $node ($cluster->nodes)
 drop_slot('s');
 $cluster->wait_until('the logger has exited', sub { !$cluster->process($leader, qr/slot logger/) });
 create_slot('local');
-ok($cluster->wait_for_log($leader, qr/slot "local" does not survive a change of the leader/), 'the leader names a slot that is not copied');
+ok($cluster->wait_for_log($leader, qr/slot "local" will not survive a leader change/), 'the leader names a slot that is not copied');
 $old = $leader;
 fail_over();
 $cluster->start($old);

@@ -61,7 +61,7 @@ if ($has_icu)
 	  q{CREATE COLLATION mine (PROVIDER = icu, LOCALE = 'en', VERSION = '1'); CREATE TABLE words (a text COLLATE mine UNIQUE)};
 	on($leader, q{CREATE COLLATION common (PROVIDER = icu, LOCALE = 'en', VERSION = '1')});
 	as_tenant('CREATE TABLE names (a text COLLATE common UNIQUE)');
-	like(findings($leader), qr/^warning \S+ has another collation library: index "names_a_key"[^\n]*$/, 'the outdated collation of its index is only a warning');
+	like(findings($leader), qr/^warning \S+ has a different collation library version: index "names_a_key"[^\n]*$/, 'the outdated collation of its index is only a warning');
 	is(on($leader, q{SELECT datcollversion FROM pg_database WHERE datname = 'own'}), '1', '... and it has recorded a wrong version for its database');
 }
 is(reason($leader), '', 'a role cannot mark a member as damaged');

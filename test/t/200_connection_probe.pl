@@ -36,7 +36,7 @@ is(leader(), 1, 'the first one leads');
 
 for my $number (1 .. 3)
 {
-	is(ways($number), 'ok: this node could follow every member that may lead', "n$number could follow the others");
+	is(ways($number), 'ok: this member could replicate from every member that can become the leader', "n$number could follow the others");
 }
 
 # ---- pg_hba.conf ---------------------------------------------------------------------------------
@@ -45,10 +45,10 @@ my $hba = directory(3) . '/pg_hba.conf';
 my $lines = slurp_file($hba);
 reload(3, $hba, "host replication all all reject\n$lines");
 wait_until('the file is in force', sub { return ways(2) !~ /^ok/ });
-like(ways(2), qr/^error: if n3 led, this member could not follow it: n3: FATAL: .*pg_hba\.conf rejects replication connection/, 'a line that rejects streams');
+like(ways(2), qr/^error: if n3 became the leader, this member could not replicate from it: n3: FATAL: .*pg_hba\.conf rejects replication connection/, 'a line that rejects streams');
 reload(3, $hba, "host all quorum_replicator all reject\n$lines");
 wait_until('the file is in force', sub { return ways(2) !~ /replication connection/ });
-like(ways(2), qr/^warning: if n3 led, this member could not rewind against it: n3: FATAL: .*pg_hba\.conf rejects connection/, 'a line that rejects rewinds');
+like(ways(2), qr/^warning: if n3 became the leader, this member could not be rewound from it: n3: FATAL: .*pg_hba\.conf rejects connection/, 'a line that rejects rewinds');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN n3 could not be queried from this host: .*pg_hba\.conf rejects.* its settings were not checked/m, '... and "pg_quorum check"');
 reload(3, $hba, $lines);
 wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
@@ -58,7 +58,7 @@ wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
 my $grant = 'EXECUTE ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean)';
 ask(1, "REVOKE $grant FROM quorum_replicator");
 wait_until('a standby has replayed that', sub { return ways(1) !~ /^ok/ });
-like(ways(1), qr/^warning: if n\d led, this member could not rewind against it: n\d: the role lacks the grants for pg_rewind$/m, 'a grant is missing');
+like(ways(1), qr/^warning: if n\d became the leader, this member could not be rewound from it: n\d: the role lacks the grants for pg_rewind$/m, 'a grant is missing');
 ask(1, "GRANT $grant TO quorum_replicator");
 wait_until('the grant', sub { return ways(1) =~ /^ok/ });
 
@@ -78,7 +78,7 @@ unlink "$file.d" . 'x' x 95;
 mkdir "$file.d";
 append_to_file("$file.d/x", 'x');
 chmod 0500, "$file.d";
-like(ways(1), qr/^error: .*its owner may not write into directory "notes\.d"/, 'a directory that a copy could not fill');
+like(ways(1), qr/^error: .*its owner has no write permission for directory "notes\.d"/, 'a directory that a copy could not fill');
 chmod 0700, "$file.d";
 like(ways(1), qr/^ok/, 'nothing is left');
 
@@ -93,7 +93,7 @@ start($old);
 my $why = '"pg_stat" in its data directory is a dangling symbolic link';
 wait_until('the reason', sub { return (ask($old, 'SELECT reason FROM quorum.status') // '') eq $why });
 pass('a node that cannot be rewound says why');
-like(ways($old), qr/^warning: this node could not rewind itself: \Q$why\E$/m, '... also to who looks before');
+like(ways($old), qr/^warning: this member could not be rewound: \Q$why\E$/m, '... also to who looks before');
 wait_until('the log of the leader', sub { return log_of($new) =~ /LOG: +quorum: n$old does not follow: \Q$why\E/ });
 pass('... and the leader has it in its log');
 my $http = PostgreSQL::Test::Cluster::get_free_port();
@@ -173,8 +173,8 @@ sub write_password
 write_password($new);
 ask($new, "ALTER ROLE quorum_replicator PASSWORD 'changed'");
 wait_until('the role on the old leader', sub { return ways($old) !~ /^ok/ });
-like(ways($old), qr/^error: if n\d led, this member could not follow it: n\d: FATAL: +password authentication failed for user "quorum_replicator"$/m, 'a forgotten password is found before the failover');
-ok(wait_until('the log', sub { return log_of($old) =~ /quorum: this node could not follow another leader: n\d: FATAL: +password authentication failed/ }),
+like(ways($old), qr/^error: if n\d became the leader, this member could not replicate from it: n\d: FATAL: +password authentication failed for user "quorum_replicator"$/m, 'a forgotten password is found before the failover');
+ok(wait_until('the log', sub { return log_of($old) =~ /quorum: after a leader change, this member could not follow the new leader: n\d: FATAL: +password authentication failed/ }),
 	'... and logged');
 kill_node($new);
 my @left = grep { $_ != $new } 1 .. 3;

@@ -43,7 +43,7 @@ my $marker = 0;
 sub wait_for_rejoin
 {
 	my ($node, $offset) = @_;
-	wait_until("n$node to rejoin", sub { log_of($node, $offset) =~ /quorum: (cloned|rewound) and following/ });
+	wait_until("n$node to rejoin", sub { log_of($node, $offset) =~ /quorum: this member was (cloned|rewound) and is following/ });
 	$marker--;
 	ask(leader(), "INSERT INTO t VALUES ($marker)");
 	wait_until("n$node to stream", sub { ask($node, "SELECT count(*) FROM t WHERE id = $marker") });

@@ -162,7 +162,7 @@ wait_until_healthy();
 my $worker = ask(3, 'SELECT worker_pid FROM quorum.status');
 kill 'STOP', $worker;
 all_report('cut off', qr/n3 is unreachable/, 1, 2);
-like((on(3, 'status'))[1], qr/^ ! n3 is unreachable\n +It is running, but cut off from the leader/m, '... and status on its host says that it is cut off');
+like((on(3, 'status'))[1], qr/^ ! n3 is unreachable\n +The member is running, but cut off from the leader/m, '... and status on its host says that it is cut off');
 kill 'CONT', $worker;
 wait_until_healthy();
 

@@ -91,7 +91,7 @@ like($refused, $expected{$when}, '... and a client that a load balancer sends th
 
 # One whose commit was under way learns nothing of its outcome: its connection is cut without an error.
 my $writer_saw = errors($writer);
-my $cut = $cluster->log_since($old) =~ /connection cut, outcome of transaction \d+ unknown/;
+my $cut = $cluster->log_since($old) =~ /closed the client connection, outcome of transaction \d+ unknown/;
 is($writer_saw, $cut ? '' : '57P01', 'a busy writer ends once, with 57P01');
 is(errors($reader), '57P01', 'a busy reader, too');
 for my $name (sort keys %idle)

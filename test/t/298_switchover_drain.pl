@@ -113,7 +113,7 @@ my $nowhere = 'host=127.0.0.1 port=' . PostgreSQL::Test::Cluster::get_free_port(
 $operator->ask("SET quorum.pgbouncer = '$nowhere'");
 my $healthy = $operator->ask(q{SELECT quorum.switchover(); SELECT 'healthy'}, 30) // $operator->error;
 unlike($healthy, qr/healthy/, 'a server that has handed over does not look healthy to a pool');
-like($healthy, qr/WARNING: .*could not pause a pgbouncer in quorum.pgbouncer for the leader change\nDETAIL: .*See the server log for the cause\./, '... and its operator hears of a pgbouncer that does not answer');
+like($healthy, qr/WARNING: .*could not pause a PgBouncer instance in quorum.pgbouncer for the leader change\nDETAIL: .*See the server log for the cause\./, '... and its operator hears of a pgbouncer that does not answer');
 leads_next($new);
 like($cluster->log_since($new), qr/could not connect to pgbouncer/, '... and a pgbouncer that is not there has not kept it');
 

@@ -28,7 +28,7 @@ like(ask(leader(), 'SELECT value FROM quorum.rotation'), qr/^1 key=[0-9a-f]{16} 
 
 my $size = length log_of($delayed);
 run_it('pg_ctl', '-D', directory($delayed), '-l', directory($delayed) . '/server.log', '-w', 'start');
-wait_until('the step arrives before the secret', sub { log_of($delayed, $size) =~ /has not received the new secret yet/ });
+wait_until('the step arrives before the secret', sub { log_of($delayed, $size) =~ /has not received the new cluster secret yet/ });
 
 # A witness that cannot write its file must not be locked out.
 my $read_only = "$witness->{directory}.etc";

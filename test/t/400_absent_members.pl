@@ -89,7 +89,7 @@ ok(comes(sub { oldest($standby) gt $first }), 'the standby removes the WAL witho
 room($leader, $ROOM{leader});
 ok(comes(sub { slot($leader, $slot) eq 'lost' }), 'then the leader does');
 ok(comes(sub { oldest($leader) gt $first }), '... and removes the WAL');
-like($cluster->log_since($leader), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for member "$away->{quorum_name}"\n.*\d+ MB of WAL were retained for it, and \d+ MB are free\.\n.*Start the member. It is cloned automatically/,
+like($cluster->log_since($leader), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for member "$away->{quorum_name}"\n.*\d+ MB of WAL had been retained, and only \d+ MB of disk space are free\.\n.*Start the member. It is cloned automatically/,
 	'... as its log says, with what to do');
 like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'}), qr/the WAL that $away->{quorum_name} needs has been removed from this server/,
 	'... and the check says so');
@@ -101,7 +101,7 @@ room($_, $ROOM{plenty}) for $leader, $standby;
 my $log = $cluster->log_size($away);
 $cluster->start($away);
 $cluster->wait_for_followers;
-ok($cluster->wait_for_log($away, qr/cloned and following/, $log), 'the member is cloned when it is back');
+ok($cluster->wait_for_log($away, qr/cloned and is following/, $log), 'the member is cloned when it is back');
 room($away, $ROOM{plenty});
 
 # ---- a member restarts -----------------------------------------------------------------------
@@ -112,7 +112,7 @@ $away->stop('fast');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (3)');
 $cluster->start($away);
 $cluster->wait_for_followers;
-unlike($cluster->log_since($away, $log), qr/cloned and following/, 'a member that only restarts is not cloned, however little room there is');
+unlike($cluster->log_since($away, $log), qr/cloned and is following/, 'a member that only restarts is not cloned, however little room there is');
 room($_, $ROOM{plenty}) for $leader, $standby;
 
 # ---- a slot that nobody reads -----------------------------------------------------------------

@@ -22,7 +22,7 @@ for my $blank ('\r', '\t', ' ', 'x,')
 	like($answer, qr/cannot refer to a file|is not a valid access rule/, "a rule that is tried names no file, behind \"$blank\"");
 	unlike($answer, qr/\Q$secret\E/, '... nor does the answer quote one');
 }
-like(says('SET ROLE watcher; ' . $_), qr/only a superuser or a role with REPLICATION/, "a role that watches learns nothing of the files: $_")
+like(says('SET ROLE watcher; ' . $_), qr/must be superuser or have the REPLICATION/, "a role that watches learns nothing of the files: $_")
   for q{SELECT quorum.hba_try('local all all trust')}, q{SELECT quorum.settings_try('{shared_preload_libraries}', '{/etc/shadow}')};
 like(says("SELECT quorum.takeover_vote('n1', NULL)"), qr/must not be null/, 'a vote is not taken by NULL');
 

@@ -86,7 +86,7 @@ sub removed_by
 my $leader = $cluster->leader;
 my $offset = removed_by($leader);
 has_it_all('it gets WAL from other members that the leader has removed');
-like($cluster->log_since($late, $offset), qr/got WAL segment "\w+" from n\d for this delayed standby/, '... as its log says');
+like($cluster->log_since($late, $offset), qr/fetched WAL segment "\w+" from n\d for this delayed standby/, '... as its log says');
 
 # ---- what it says about itself, and about a time that it does not know ----------------------------------------
 
@@ -153,10 +153,10 @@ $offset = $cluster->log_size($late);
 kill 'STOP', $frozen;
 $cluster->wait_until('a new process', sub { my ($pid) = $cluster->process($late, qr/pg_quorum late/); $pid && $pid != $frozen });
 has_it_all('the process that receives WAL is stopped: another one does its work');
-like($cluster->log_since($late, $offset), qr/WARNING:  quorum: restarting the WAL receiver process, which has stalled for \d+ s\n.*It is process $frozen\./, '... as its log says');
+like($cluster->log_since($late, $offset), qr/WARNING:  quorum: restarting the WAL receiver process, which has stalled for \d+ s\n.*The WAL receiver has process ID $frozen\./, '... as its log says');
 
 $offset = removed_by($cluster->nodes);
 has_it_all('and from the archive what all have removed');
-like($cluster->log_since($late, $offset), qr/got WAL segment "\w+" from the archive/, '... as its log says');
+like($cluster->log_since($late, $offset), qr/restored WAL segment "\w+" from the archive/, '... as its log says');
 
 done_testing();

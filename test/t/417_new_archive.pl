@@ -186,7 +186,7 @@ like($out, qr/^listen_addresses was "192\.0\.2\.1", .* it is now "127\.0\.0\.1"$
 is(ask(2, 'SHOW listen_addresses'), '127.0.0.1', '... and it does');
 is(ask(2, 'SHOW quorum.http_address'), "127.0.0.1:$port{3}[0]", '... and answers monitoring where it was told');
 is(ask(2, 'SELECT id FROM placed'), '1', 'a restore beside the member has the tablespace') or diag($out, $err, log_of(2));
-like(log_of(2), qr/WARNING:  quorum: this copy has tablespace \d+ in "\S+"\n.*"\Q$space\E" belongs to the server that was backed up/, '... in a directory of its own, as its log says');
+like(log_of(2), qr/WARNING:  quorum: this restored copy stores tablespace \d+ in "\S+"\n.*"\Q$space\E" belongs to the server that was backed up/, '... in a directory of its own, as its log says');
 ok(files() eq $files, '... and leaves those files alone, too');
 kill_node(2);
 system_or_bail('rm', '-r', directory(2));

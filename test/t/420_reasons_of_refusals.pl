@@ -20,7 +20,7 @@ unlike($said, qr/must be able to connect to this server's quorum port/, '... and
 kill_node(3);
 ($rc, $said) = command('switchover', '--to=n3', '-D', directory(1));
 is($rc, 1, 'a switchover to a member that has just died is refused');
-like($said, qr/member "n3" does not answer, so it cannot lead/, '... for that reason');
+like($said, qr/member "n3" is unreachable, so it cannot become the leader/, '... for that reason');
 unlike($said, qr/switchover_check/, '... and does not offer to skip the check');
 is(leader(), 1, '... and the leader serves on');
 

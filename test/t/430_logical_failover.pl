@@ -178,7 +178,7 @@ $leader->safe_psql('nightly', "SELECT pg_create_logical_replication_slot('fresh'
 $leader->safe_psql('postgres', "SELECT quorum.set_member_preferred('$standby->{quorum_name}')");
 my $said;
 ok($cluster->seen_within(30, sub { $said = $cluster->ask($leader, q{SELECT string_agg(what || ': ' || detail, '; ') FROM quorum.check() WHERE topic = 'slots'}, timeout => 20) // '';
-	$said =~ /a logical replication slot keeps "$standby->{quorum_name}" from leading: / }), 'a missing slot keeps a member from leading, as the check says') or diag($said);
+	$said =~ /a logical replication slot prevents "$standby->{quorum_name}" from becoming the leader: / }), 'a missing slot keeps a member from leading, as the check says') or diag($said);
 $leader->safe_psql('postgres', "SELECT quorum.set_member_preferred('$standby->{quorum_name}', false)");
 kill 'CONT', $receiver;
 $cluster->wait_for_followers;

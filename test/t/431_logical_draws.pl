@@ -231,7 +231,7 @@ my %changes = (
 
 		$disturbances[ rand 3 ]->();
 		$cluster->start_without_waiting($old);
-		$cluster->wait_for_log($old, qr/(?:rewound|cloned) and following/, $offset);
+		$cluster->wait_for_log($old, qr/(?:rewound|cloned) and is following/, $offset);
 	},
 	clone => sub {
 		my $old = crash();

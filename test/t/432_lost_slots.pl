@@ -88,7 +88,7 @@ like(command($leader, 'status'), qr/^1: .*degraded.*lost logical replication slo
 	'status names a slot that a failover lost');
 is_deeply([ sort(findings() =~ /^error a leader change lost logical replication slot "(\w+)" .*forget_lost_slot\('\1'\)/mg) ], [qw(first second)],
 	'check names each lost slot, but none that was kept or dropped');
-like($cluster->log_since($leader, 0), qr/WARNING: .*logical replication slot "first" was lost in the change of the leader/, '... and so does the server log');
+like($cluster->log_since($leader, 0), qr/WARNING: .*logical replication slot "first" was lost in the leader change/, '... and so does the server log');
 
 my ($next) = grep { $_ != $leader } @standbys;
 $cluster->let_lead($next);

@@ -196,7 +196,7 @@ $near->send("SELECT set_config('quorum.read_after', '$behind', false)");
 ok(!$near->finished(0.2), 'a query waits for a commit');
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
 ok($near->finished(5), '... and gives up when its snapshot is in the way');
-like($near->error, qr/QR001.*Use SET/s, '... and says why');
+like($near->error, qr/QR001.*Use the SET command/s, '... and says why');
 is($near->ask("SET quorum.read_after = '$behind'"), '', '... and SET is not');
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $writer->ask('INSERT INTO t VALUES (100)');

@@ -183,7 +183,7 @@ is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(
 is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHERE rolname = '$role'"), 'f|f|f', 'the role of the members may do nothing');
 {
 	local $password{$role} = hmac_sha256_hex($role, $own);
-	like(client($leader, $role, 'SELECT 1'), qr/session forwarded by another member was rejected|server closed the connection|lost synchronization/,
+	like(client($leader, $role, 'SELECT 1'), qr/rejected a session that another member tried to forward|server closed the connection|lost synchronization/,
 		'... also with its password');
 	local $password{$role} = $own;
 	like(client($leader, $role, 'SELECT 1'), qr/password authentication failed/, '... which is not that of their own role');
@@ -197,8 +197,8 @@ is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHER
 
 # Where a standby asks for less than the leader.
 is(client($near, 'loose', $where), "t|$port{$near}[0]\n", 'a standby that asks for no password');
-like(client($near, 'loose', $where, 'options=-cquorum.connect_to=leader'), qr/FATAL:  pg_hba.conf of the other member requires different authentication/, '... does not open the leader');
-like(client($near, 'loose', $where, "host=$sockets options=-cquorum.connect_to=leader"), qr/FATAL:  pg_hba.conf of the other member requires different authentication/, '... nor does its socket');
+like(client($near, 'loose', $where, 'options=-cquorum.connect_to=leader'), qr/FATAL:  pg_hba.conf of the target member requires different authentication/, '... does not open the leader');
+like(client($near, 'loose', $where, "host=$sockets options=-cquorum.connect_to=leader"), qr/FATAL:  pg_hba.conf of the target member requires different authentication/, '... nor does its socket');
 
 # What a standby has not replayed counts all the same.
 ask($near, 'SELECT pg_wal_replay_pause()');
@@ -261,17 +261,17 @@ sub by_ticket
 	$guest = $member;
 	my (undef, $error, $type) = $member->answer(time() + 20, 'd' . pack('N', 4 + length $sealed) . $sealed);
 	return ($member->answer(time() + 20, QuorumQuery::simple('SELECT session_user')))[0] if $type eq 'Z';
-	return $error =~ /session forwarded by another member was rejected/ && log_of($leader, $offset) =~ /DETAIL:  (.*)/ ? $1 : $error;
+	return $error =~ /rejected a session that another member tried to forward/ && log_of($leader, $offset) =~ /DETAIL:  (.*)/ ? $1 : $error;
 }
 
 is(by_ticket(), 'wire', 'a ticket opens a session');
-like(by_ticket(again => 1), qr/made for another connection/, '... once');
-like(by_ticket(@$_[ 1, 2 ]), qr/made for another connection/, "... not $_->[0]")
+like(by_ticket(again => 1), qr/created for another connection/, '... once');
+like(by_ticket(@$_[ 1, 2 ]), qr/created for another connection/, "... not $_->[0]")
   for [ 'on another member', to => $far ], [ 'when its member has restarted', life => 4711 ], [ 'for another database', database => 'shop' ];
-like(by_ticket(forged => [ "4:wire\n", "4:loos\n" ]), qr/without the secret/, '... not with another name in it');
-like(by_ticket(secret => 'x' x 64), qr/without the secret/, '... not by a stranger');
+like(by_ticket(forged => [ "4:wire\n", "4:loos\n" ]), qr/not created with the cluster secret/, '... not with another name in it');
+like(by_ticket(secret => 'x' x 64), qr/not created with the cluster secret/, '... not by a stranger');
 like(by_ticket(settings => [ 'work_mem' ]), qr/a format that/, '... not if a part is missing');
-like(by_ticket(role => $_), qr/role "$_" must connect to that server directly/, "... not for $_") for qw(chief copier maker runner heir);
+like(by_ticket(role => $_), qr/role "$_" cannot be forwarded to another member/, "... not for $_") for qw(chief copier maker runner heir);
 
 like(by_ticket(role => 'app', password => 4711), qr/password authentication failed/, 'a ticket for an outdated password is rejected');
 ask($leader, 'ALTER ROLE far SET quorum.allow_proxy = off') // die;
@@ -289,7 +289,7 @@ if (!$comes)
 }
 wait_until('a session that begins', sub { return ($chief->answer(time() + 20, QuorumQuery::simple('SELECT count(*) FROM pg_locks WHERE NOT granted')))[0] });
 $chief->answer(time() + 20, QuorumQuery::simple('ALTER ROLE wire SUPERUSER; COMMIT'));
-is(<$answered>, 'Its role is a superuser now.', '... nor for one that has just become a superuser');
+is(<$answered>, 'The role of the session has become a superuser.', '... nor for one that has just become a superuser');
 on_leader('ALTER ROLE wire NOSUPERUSER');
 
 # ---- a host that is lost, and one that only does not read -------------------------------------------------
@@ -330,7 +330,7 @@ sub set_tls
 
 my $encrypted = 'SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()';
 set_tls('on', $near);
-like(client($near, 'app', 'SELECT 1', 'sslmode=require'), qr/FATAL:  this member cannot forward the session without TLS/, 'what came by TLS goes on by TLS');
+like(client($near, 'app', 'SELECT 1', 'sslmode=require'), qr/FATAL:  this member cannot forward the session to another member without TLS/, 'what came by TLS goes on by TLS');
 is(client($near, 'app', $encrypted, 'sslmode=disable'), "f\n", '... and what did not need not');
 set_tls('on', $leader);
 is(client($near, 'app', $encrypted, 'sslmode=require channel_binding=require'), "t\n", 'TLS between the members, too');

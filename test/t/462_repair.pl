@@ -95,7 +95,7 @@ $cluster->let_lead($n1);
 $n1->safe_psql('postgres', 'ALTER FUNCTION quorum.report_invalid_wal RENAME TO unavailable');
 
 ($offset) = start_behind_damaged_wal($n1, $n2);
-ok($cluster->wait_for_log($n3, qr/cloning n2 \(\d+\), a standby/, $offset), 'without a valid copy it clones, from a standby');
+ok($cluster->wait_for_log($n3, qr/cloning from n2 \(\d+\), a standby/, $offset), 'without a valid copy it clones, from a standby');
 has_all_rows($n3, '... and has all rows');
 ok(!-e evidence($n3, 'wal'), '... and is not damaged any more');
 
@@ -110,7 +110,7 @@ $n2->safe_psql('postgres', 'CHECKPOINT');
 flip($n2, $cold, 12_000);
 (my $output, $log) = reclone($n3);
 like($output, qr/n3 has been cloned, and streams again\nexit 0$/, 'the command clones a running member');
-like($log, qr/n2 could not be copied, trying n1: pg_basebackup: checksum error/, '... from the next source after a failure');
+like($log, qr/could not clone from n2, trying n1 instead: pg_basebackup: checksum error/, '... from the next source after a failure');
 has_all_rows($n3, '... which has all rows then');
 ok(!-e evidence($n3, 'wal'), '... and has no evidence of damage any more');
 
@@ -159,7 +159,7 @@ $n2->stop;
 $n2->_update_pid(1);
 like($output, qr/n2 has been cloned.*exit 0$/s, 'the command starts and clones a stopped member');
 ($output, $log) = reclone($n1);
-like($log, qr/cloning n2/, '... which is a source again');
+like($log, qr/cloning from n2/, '... which is a source again');
 has_all_rows($_, "$_->{quorum_name} has sound pages again") for $n1, $n2;
 ($output, $log) = reclone($n3);
 like($output, qr/is now the leader instead of n3.*n3 has been cloned.*exit 0$/s, 'a leader hands over first');
@@ -179,7 +179,7 @@ $standby->stop;
 $cluster->wait_until('the end of the leadership', sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
 $offset = $cluster->log_size($lost);
 $cluster->start_without_waiting($lost);
-ok($cluster->wait_for_log($lost, qr/waiting for a member to clone/, $offset), 'a member whose recovery cannot start waits for a leader');
+ok($cluster->wait_for_log($lost, qr/waiting for a member from which to clone this one/, $offset), 'a member whose recovery cannot start waits for a leader');
 ok(!-e QuorumRejoin::journal($lost), '... and changes nothing meanwhile');
 ok(-e evidence($lost, 'recovery'), '... but is damaged');
 $cluster->start($standby);
@@ -251,7 +251,7 @@ sub run_until_exit
 	PostgreSQL::Test::Utils::append_to_file(request_file($former), "stopped\n");
 	$offset = $cluster->log_size($former);
 	$cluster->start_without_waiting($former);
-	$cluster->wait_for_log($former, qr/Failure 1 of/, $offset);
+	$cluster->wait_for_log($former, qr/This was attempt 1 of/, $offset);
 
 	# Meanwhile the other standby is to be cloned too, and has no disk space for a second copy.
 	$standby->stop;
@@ -262,7 +262,7 @@ sub run_until_exit
 		local $ENV{LD_PRELOAD} = $full_disk;
 		$cluster->start_without_waiting($standby);
 	}
-	$cluster->wait_for_log($standby, qr/Failure 1 of|removing the old data/, $offset);
+	$cluster->wait_for_log($standby, qr/This was attempt 1 of|removing the old data/, $offset);
 	like($cluster->log_since($standby, $offset), qr/the old data are kept while no other standby is running/,
 		'two standbys do not remove their data at the same time');
 	unlink "$flags/full";
@@ -272,12 +272,12 @@ sub run_until_exit
 	unlink request_file($former), "$flags/no_copy";
 	$former->append_conf('postgresql.conf', 'quorum.auto_clone = off');
 	$log = run_until_exit($former, qr/cannot be started/);
-	like($log, qr/HINT:  Remove the cause, then run "pg_quorum rejoin --clone/, 'a failed clone at startup names the command that repeats it');
+	like($log, qr/HINT:  Correct the cause, then run "pg_quorum rejoin --clone/, 'a failed clone at startup names the command that repeats it');
 	unlike($log, qr/bootstrap|without pg_quorum/, '... and does not suggest a new cluster from the damaged data');
 
 	$former->append_conf('postgresql.conf', 'quorum.auto_clone = on');
-	$log = run_until_exit($former, qr/recovery has failed on 3 clones in a row/);
-	is(join(' ', $log =~ /quorum: cloning (n\d)/g), join(' ', map { $_->{quorum_name} } $standby, $leader, $standby),
+	$log = run_until_exit($former, qr/recovery has failed after 3 consecutive clones/);
+	is(join(' ', $log =~ /quorum: cloning from (n\d)/g), join(' ', map { $_->{quorum_name} } $standby, $leader, $standby),
 		'a clone on which recovery fails is repeated from the next source, three times in all');
 }
 ($output) = reclone($former);
@@ -318,9 +318,9 @@ $offset = $cluster->log_size($diverged);
 	local $ENV{LD_PRELOAD} = QuorumPreload::clock();
 	$cluster->start_without_waiting($diverged);
 }
-ok($cluster->wait_for_log($diverged, qr/not rewound: the leader n\d is damaged\n.*Attempt 3/, $offset), 'a diverged member is not rewound from a damaged leader');
+ok($cluster->wait_for_log($diverged, qr/not rewound: the leader n\d is damaged\n.*rewind attempt 3/, $offset), 'a diverged member is not rewound from a damaged leader');
 PostgreSQL::Test::Utils::append_to_file($diverged->data_dir . '/clock_is_ahead', '');    # skips the delay before the clone
-ok($cluster->wait_for_log($diverged, qr/cloning $standby->{quorum_name} \(\d+\), a standby/, $offset), '... but clones the sound standby');
+ok($cluster->wait_for_log($diverged, qr/cloning from $standby->{quorum_name} \(\d+\), a standby/, $offset), '... but clones the sound standby');
 has_all_rows($diverged, '... and has all rows');
 
 done_testing();

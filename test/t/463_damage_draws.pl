@@ -357,7 +357,7 @@ sub run_draws
 		my ($outcome, $detail) = eval { run_draw($draw) };
 		($outcome, $detail) = ('FAILED', $@) if !defined $outcome;
 
-		like(log_of($draw->{node}), qr/was truncated, and is received again/, 'a truncated WAL segment is reported')
+		like(log_of($draw->{node}), qr/was truncated, and will be streamed again/, 'a truncated WAL segment is reported')
 		  if !$ENV{SEED} && $draw->{kind} eq 'wal';
 		$is_usable = $outcome !~ /FAILED|REPLICATED/;
 		report(!defined $detail,

@@ -44,10 +44,10 @@ sub rejoin
 	my $offset = $cluster->log_size($node);
 
 	$cluster->start_without_waiting($node);
-	$cluster->wait_for_log($node, qr/quorum: (rewound|cloned) and following/, $offset);
+	$cluster->wait_for_log($node, qr/quorum: this member was (rewound|cloned) and is following/, $offset);
 	$cluster->wait_for_replay($node);
 	is($cluster->ask($node, $digest), $leader->safe_psql('postgres', $digest), "$what: the member has the leader's rows");
-	like($cluster->log_since($node, $offset), qr/quorum: rewound and following/, '... without a clone');
+	like($cluster->log_since($node, $offset), qr/quorum: this member was rewound and is following/, '... without a clone');
 	return $cluster->log_since($node, $offset);
 }
 

@@ -58,7 +58,7 @@ for (
 	is(place($_, $role), $other->{quorum_name}, "... and a client of $_->{quorum_name} gets the other standby") for $unfit, $leader;
 	$cluster->wait_until("$name: the leader does not try it", sub {
 		my $size = $cluster->log_size($unfit);
-		return place($leader, $role) && $cluster->log_since($unfit, $size) !~ /not fit for reads/;
+		return place($leader, $role) && $cluster->log_since($unfit, $size) !~ /not available for read-only sessions/;
 	});
 	configure($unfit, $end);
 	$cluster->wait_until("$name: readers return", sub { http_status($unfit, '/replica') == 200 && place($leader, $role) eq $unfit->{quorum_name} });

@@ -124,8 +124,8 @@ sub is_excused
 	my ($said) = @_;
 	my %up = map { $_ => 1 } up();
 	my @missing = $said =~ /the history of "n(\d)" is missing/g;
-	push @missing, $said =~ /member "n(\d)" does not answer, so it cannot lead/ if file('w.pid') ne '';    # it is gone for less than a lease
-	return $said =~ $excuse || file('w.pid') ne '' && $said =~ /no other voter is ready to lead/ || @missing && !grep { $up{$_} } @missing;
+	push @missing, $said =~ /member "n(\d)" (?:is unreachable|does not answer), so it cannot / if file('w.pid') ne '';    # it is gone for less than a lease
+	return $said =~ $excuse || file('w.pid') ne '' && $said =~ /no other voter is ready to (?:become the leader|lead)/ || @missing && !grep { $up{$_} } @missing;
 }
 
 # Whose end nobody can promise: the leader dies meanwhile.

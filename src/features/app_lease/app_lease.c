@@ -89,12 +89,12 @@ pgq_app_lease_require_valid_name(const char *name)
 	if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a name must be between 1 and %d bytes long", NAME_SIZE_MAX)));
+				 errmsg("name must be between 1 and %d bytes long", NAME_SIZE_MAX)));
 	if (strncmp(name, name_prefix, strlen(name_prefix)) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied for name \"%s\"", name),
-				 errdetail("Names that this session may use begin with \"%s\".", name_prefix)));
+				 errdetail("This session may only use names that begin with \"%s\".", name_prefix)));
 }
 
 /*
@@ -127,7 +127,7 @@ pgq_check_value(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("a value in quorum.config can be at most %d bytes long", VALUE_SIZE_MAX),
 				 errdetail("The value is %zu bytes long.", size),
-				 errhint("Keep it in a table of your own, and its key in quorum.config.")));
+				 errhint("Store the value in a table of your own, and only a reference to it in quorum.config.")));
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
@@ -166,7 +166,7 @@ pgq_app_lease_get_token_arg(FunctionCallInfo fcinfo, int arg)
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("token must not be null"),
-				 errhint("quorum.acquire() returns null if another process holds the name.")));
+				 errhint("quorum.acquire() returns null if the application lock is already held.")));
 	return PG_GETARG_INT64(arg);
 }
 

@@ -107,7 +107,7 @@ pgq_take_replicated(PG_FUNCTION_ARGS)
 		!TRIGGER_FIRED_FOR_ROW(trigger->tg_event))
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-				 errmsg("quorum.take_replicated() is for triggers of this extension only")));
+				 errmsg("quorum.take_replicated() can only be called by triggers of the pg_quorum extension")));
 	row = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	if (!is_applying_foreign_row())
 		PG_RETURN_POINTER(row);

@@ -245,7 +245,7 @@ pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("cannot acquire another application lock: the maximum of %d is reached", PGQ_APP_LEASE_MAX),
 				 errdetail("The limit is shared by all roles and databases."),
-				 errhint("The view quorum.leases in each database shows the holders.")));
+				 errhint("The view quorum.leases in each database shows who holds the application locks.")));
 }
 
 /*

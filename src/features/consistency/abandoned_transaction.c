@@ -204,7 +204,7 @@ terminate_holder(BackendEntry *entry, const TokenHolder *holder)
 	ereport(LOG,
 			(errmsg("quorum: terminating process %d, whose transaction " UINT64_FORMAT " was abandoned",
 					(int) holder->pid, U64FromFullTransactionId(holder->xid)),
-			 errdetail("Its owner has called quorum.outcome() in another session.")));
+			 errdetail("Another session has called quorum.outcome() for this transaction.")));
 	return true;
 }
 

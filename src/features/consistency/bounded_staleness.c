@@ -114,7 +114,7 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 {
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
-			 errmsg("the data of this server are older than quorum.read_max_age allows"),
+			 errmsg("the data on this server are older than quorum.read_max_age allows"),
 			 data_time == 0 ? errdetail("The age of the data is unknown.") :
 			 errdetail("The data are " UINT64_FORMAT " ms old, and the limit is %d ms.",
 					   (checked_at - data_time + 999) / 1000, read_max_age),
@@ -127,7 +127,7 @@ raise_catalogs_too_old(void)
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the statement used catalog entries older than quorum.read_max_age allows"),
-			 errdetail("Replay changed the catalogs after the statement had begun to use them."),
+			 errdetail("WAL replay changed the system catalogs after the statement had begun to use them."),
 			 errhint("Run the transaction again.")));
 }
 
@@ -162,7 +162,7 @@ require_fresh_data(uint64 now)
 	data_time = wait_for_fresh_data(now, pgq_read_timeout);
 	if (!is_within_max_age(data_time, now))
 		raise_data_too_old(data_time, pgq_now_boot(), pgq_session_blocks_replay() ?
-						   "Run the transaction again: replay waits for one of its locks." :
+						   "Run the transaction again, because WAL replay is waiting for one of its locks." :
 						   "Run the query on another member or on the leader.");
 }
 

@@ -170,7 +170,7 @@ wait_for_quorum_confirmation(void)
 		if (!pgq_gate_is_open_with_valid_lease() || pgq_now_mono() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("no majority has confirmed the outcome of the transaction"),
+					 errmsg("the outcome of the transaction has not been confirmed by a majority of the voters"),
 					 errhint("Try again on the leader or on another member.")));
 		pgq_latch_sleep(1);
 	}
@@ -220,7 +220,8 @@ raise_invalid_token(const char *token, const char *reason)
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("\"%s\" %s", token, reason),
-			 errhint("Pass the value that quorum.transaction() returned in the transaction.")));
+			 errhint("Pass the value that quorum.transaction() returned inside the transaction "
+					 "whose outcome you need.")));
 }
 
 /*
@@ -233,7 +234,7 @@ in_progress_or_error(void)
 	if (pgq_shared->is_delayed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this member is a delayed standby and does not know the outcome yet"),
+				 errmsg("this member is a delayed standby and does not know the outcome of the transaction yet"),
 				 errhint("Call the function on the leader or on another member.")));
 	return CStringGetTextDatum("in progress");
 }

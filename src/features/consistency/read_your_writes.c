@@ -184,7 +184,8 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 	if (FirstSnapshotSet && IsolationUsesXactSnapshot())
 		return reject_guc_value(ERRCODE_ACTIVE_SQL_TRANSACTION,
 								"quorum.read_after must be set before the first query of this transaction",
-								NULL, "Use SET: set_config() is called by a query.");
+								NULL, "Use the SET command instead of set_config(), because "
+									  "calling a function is itself a query.");
 	switch (wait_for_position(&wanted, source == PGC_S_CLIENT && MyProcPort != NULL))
 	{
 		case PGQ_POSITION_VISIBLE:
@@ -193,7 +194,8 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 			return reject_guc_value(SQLSTATE_POSITION_TIMEOUT,
 									psprintf("the commit at %s was not replayed on this server in time", *value), NULL,
 									ActiveSnapshotSet() ?
-									"Use SET: replay may have to wait for a query that calls set_config()." :
+									"Use the SET command instead of set_config(), because a "
+									"running query can block WAL replay." :
 									"Run the query on another member or on the leader.");
 		case PGQ_POSITION_LOST:
 			return reject_guc_value(SQLSTATE_POSITION_LOST,
@@ -226,7 +228,7 @@ pgq_read_your_writes_init(void)
 	DefineCustomStringVariable("quorum.read_after",
 							   "Makes reads see the commit at this position. SET waits until the "
 							   "commit has been replayed.",
-							   "A value of quorum.position.", &read_after, "", PGC_USERSET, 0,
+							   "The position is a value that quorum.position has reported.", &read_after, "", PGC_USERSET, 0,
 							   check_read_after, NULL, NULL);
 	DefineCustomIntVariable("quorum.read_after_timeout",
 							"Sets the maximum time that SET quorum.read_after waits.",

@@ -108,12 +108,12 @@ pgq_accident_list_return_as_srf_rows(FunctionCallInfo out, bool overflowed)
 	}
 	if (accident_count > ROWS_MAX)
 		ereport(WARNING,
-				(errmsg("only the last %d of %d accidents are shown", ROWS_MAX, accident_count),
+				(errmsg("only the last %d of %d destructive transactions are shown", ROWS_MAX, accident_count),
 				 errhint("For a shorter list, run \"pg_quorum undo --list --rows=NUMBER\" with a larger number.")));
 	if (overflowed)
 		ereport(WARNING,
-				(errmsg("not all deleted and updated rows are counted"),
-				 errdetail("A transaction changed too many tables, or too many ran at once.")));
+				(errmsg("the counts of deleted and updated rows are incomplete"),
+				 errdetail("A transaction changed too many tables, or too many transactions ran concurrently.")));
 }
 
 /*

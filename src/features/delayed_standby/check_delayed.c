@@ -109,8 +109,8 @@ pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view)
 		return;
 	check_superuser_access(found);
 	if (pg_atomic_read_u32(&pgq_delayed->stopped_by) != 0)
-		found("warning", "Replay resumes one hour after that session ends.", NULL,
-			  "replay is stopped on this node by \"pg_quorum undo\" (process %u)",
+		found("warning", "WAL replay resumes one hour after that session ends.", NULL,
+			  "WAL replay on this member is paused by \"pg_quorum undo\" (process %u)",
 			  pg_atomic_read_u32(&pgq_delayed->stopped_by));
 	else if (pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0)
 		found("ok", NULL, NULL,
@@ -120,5 +120,5 @@ pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view)
 			  "Free disk space, or reduce quorum.replay_delay.",
 			  "this delayed standby replays its WAL without delay");
 	else
-		found("ok", NULL, NULL, "this node replays its WAL %s late", replay_delay_string());
+		found("ok", NULL, NULL, "this member is a delayed standby with a replay delay of %s", replay_delay_string());
 }

@@ -128,7 +128,7 @@ discard_locks_older_than(TransactionId oldest)
 			resolve_deferred_locks(holder->xid, false);
 	}
 	ereport(DEBUG1,
-			(errmsg_internal("quorum: %ld locks wait for the end of their transactions",
+			(errmsg_internal("quorum: %ld exclusive locks are deferred until their transactions end",
 							 hash_get_num_entries(locks))));
 }
 

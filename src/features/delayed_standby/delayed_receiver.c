@@ -128,9 +128,9 @@ discard_diverged_wal(void)
 	pgq_delayed_discard_wal_after(&stream.history, common);
 	pgq_broadcast_clamp_saved_payload_lsn(common.lsn);
 	ereport(LOG,
-			(errmsg("quorum: removed WAL from %X/%X on, which the leader does not have",
+			(errmsg("quorum: removed the WAL after %X/%X because the new leader does not have it",
 					LSN_FORMAT_ARGS(common.lsn)),
-			 errdetail("This delayed standby had not replayed that WAL.")));
+			 errdetail("This delayed standby had not replayed the removed WAL yet.")));
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "recovery may have read WAL that the leader does not have");
 	proc_exit(0);
 }
@@ -173,7 +173,7 @@ stream_from_leader(void)
 	(void) GetXLogReplayRecPtr(&replayed_tli);
 	pgq_receiver_store_history_files(&stream, replayed_tli + 1, stream.term);
 	if (pgq_stream_misfit(&stream.history, stream.term) != NULL)
-		ereport(ERROR, (errmsg("the data of this member do not match the WAL of the leader")));
+		ereport(ERROR, (errmsg("the data of this member have diverged from the WAL of the leader")));
 	for (XLogSegNo segno = choose_start_segment();; segno = stream.flushed / wal_segment_size)
 		pgq_receiver_stream(&stream, pgq_delayed_segment_tli(&stream.history, segno),
 							segno * wal_segment_size);
@@ -373,13 +373,13 @@ fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *nam
 	if (problem != NULL)
 	{
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, problem)));
+				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive: %s", name, problem)));
 		return false;
 	}
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
 	if (durable_rename(RESTORED_FILE, path, LOG) != 0)
 		return false;
-	ereport(LOG, (errmsg("quorum: got WAL segment \"%s\" from the archive", name)));
+	ereport(LOG, (errmsg("quorum: restored WAL segment \"%s\" from the archive", name)));
 	return true;
 }
 

@@ -55,7 +55,7 @@ pgq_delayed_kill_stalled_receiver(void)
 	ereport(WARNING,
 			(errmsg("quorum: restarting the WAL receiver process, which has stalled for %d s",
 					seconds),
-			 errdetail("It is process %d.", (int) stalled_pid),
+			 errdetail("The WAL receiver has process ID %d.", (int) stalled_pid),
 			 errhint("If this happens again, check the disk that holds the WAL.")));
 	(void) kill(stalled_pid, SIGTERM);
 	(void) kill(stalled_pid, SIGCONT);

@@ -224,14 +224,18 @@ find_undo_lsn(TimestampTz before, TransactionId wanted)
 	if (point.earlier_time != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_AMBIGUOUS_PARAMETER),
-				 errmsg("this time occurs more than once in the WAL"),
-				 errdetail("Transaction %u was committed at %s, and a later one at %s. The clock of a leader was wrong, or was set.",
+				 errmsg("the specified time is ambiguous because commit timestamps in the WAL go backwards"),
+				 errdetail("Transaction %u was committed at %s, and a later one at %s. The system "
+						   "clock of a leader was wrong or was adjusted.",
 						   point.xid, pstrdup(timestamptz_to_str(point.time)),
 						   pstrdup(timestamptz_to_str(point.earlier_time))),
 				 point.repeat_xid == InvalidTransactionId ?
-				 errhint("Take the transaction of the accident from \"pg_quorum undo --list\", or use --before=%u for the first occurrence.",
+				 errhint("Find the transaction to undo with \"pg_quorum undo --list\", or use "
+						 "--before=%u for the first occurrence of that time.",
 						 point.xid) :
-				 errhint("Take the transaction of the accident from \"pg_quorum undo --list\", or use --before=%u for the last occurrence, --before=%u for the first.",
+				 errhint("Find the transaction to undo with \"pg_quorum undo --list\", or use "
+						 "--before=%u for the last occurrence of that time, --before=%u for the "
+						 "first.",
 						 point.repeat_xid, point.xid)));
 	return point.lsn;
 }
@@ -256,16 +260,18 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(0) == PG_ARGISNULL(1))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("either a time or a transaction is needed")));
+				 errmsg("exactly one of a time and a transaction ID must be specified")));
 
 	/* Do not use GetLatestXTime(): it includes aborts, and replaying an abort loses no data. */
 	replayed = (TimestampTz) pg_atomic_read_u64(&pgq_delayed->last_commit_time);
 	if (!PG_ARGISNULL(0) && before <= replayed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this delayed standby has already replayed WAL past that time"),
+				 errmsg("this delayed standby has already replayed WAL past the specified time"),
 				 errdetail("Replay has reached %s.", timestamptz_to_str(replayed)),
-				 errhint("If \"pg_quorum undo --list\" still shows the accident, use --before with its transaction. Otherwise restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
+				 errhint("If \"pg_quorum undo --list\" still shows the transaction to undo, pass "
+						 "its ID to --before. Otherwise restore a backup, and use \"pg_quorum undo "
+						 "--restored\": see docs/undo.md.")));
 	point = find_undo_lsn(before, xid);
 	if (point == InvalidXLogRecPtr)
 		PG_RETURN_NULL();
@@ -320,16 +326,16 @@ pgq_stop_replay(PG_FUNCTION_ARGS)
 	if (GetXLogReplayRecPtr(NULL) > lsn)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this delayed standby has already replayed WAL past that position"),
+				 errmsg("this delayed standby has already replayed WAL past the specified position"),
 				 errhint("Restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
 	if (pg_atomic_compare_exchange_u32(&pgq_delayed->stopped_by, &owner_pid, (uint32) MyProcPid))
 		before_shmem_exit(release_stop_point, (Datum) 0);
 	else if (owner_pid != (uint32) MyProcPid)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("another session has stopped replay"),
-				 errdetail("It is process %u.", owner_pid),
-				 errhint("Wait until it has ended, or end it with pg_terminate_backend().")));
+				 errmsg("another session has already paused WAL replay on this delayed standby"),
+				 errdetail("That session has process ID %u.", owner_pid),
+				 errhint("Wait until that session has ended, or terminate it with pg_terminate_backend().")));
 	pg_atomic_write_u64(&pgq_delayed->stop_lsn, lsn);
 	pgq_delayed_wake_replay();
 	PG_RETURN_BOOL(pgq_delayed_is_at_stop_point());

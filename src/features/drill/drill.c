@@ -246,8 +246,8 @@ freeze_server(int ms)
 	if (starter < 0 || status != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_RESOURCES),
-				 errmsg("could not start the process that ends a freeze"),
-				 errdetail("Nothing was frozen.")));
+				 errmsg("could not start the process that resumes the server after the freeze drill"),
+				 errdetail("The server was not frozen.")));
 }
 
 /* ---- quorum.drill() ---- */
@@ -280,8 +280,8 @@ parse_fault(const char *name)
 			return (Fault) i;
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("there is no fault \"%s\"", name),
-			 errhint("Use switchover, kill or freeze.")));
+			 errmsg("unrecognized drill fault \"%s\"", name),
+			 errhint("Valid faults are \"switchover\", \"kill\" and \"freeze\".")));
 	return FAULT_SWITCHOVER;	/* not reached */
 }
 
@@ -294,7 +294,7 @@ require_permission(const QuorumView *view, Fault fault)
 	if (!pgq_allow_drills)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server does not allow drills"),
+				 errmsg("this server does not allow failover drills"),
 				 errdetail("quorum.allow_drills is off."),
 				 errhint("To allow drills, run ALTER SYSTEM SET quorum.allow_drills = on and "
 						 "SELECT pg_reload_conf() as a superuser.")));
@@ -304,7 +304,7 @@ require_permission(const QuorumView *view, Fault fault)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("no member would take over from a killed or frozen leader"),
 				 errdetail("quorum.automatic_failover is off."),
-				 errhint("Rehearse a switchover with --fault=switchover, or turn automatic failover on.")));
+				 errhint("Rehearse a switchover with --fault=switchover, or set quorum.automatic_failover = on.")));
 
 	/*
 	 * The kernel ignores SIGKILL and SIGSTOP for PID 1 when they come from inside its PID
@@ -313,9 +313,10 @@ require_permission(const QuorumView *view, Fault fault)
 	if (fault != FAULT_SWITCHOVER && PostmasterPid == 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("this server cannot kill or freeze itself"),
-				 errdetail("Its postmaster is process 1 of a container."),
-				 errhint("Kill or pause the container from its host, or rehearse a switchover.")));
+				 errmsg("cannot run a kill or freeze drill on this server"),
+				 errdetail("The postmaster runs as process 1 of a container."),
+				 errhint("Kill or pause the container from its host, or rehearse a switchover with "
+						 "--fault=switchover.")));
 }
 
 /*
@@ -344,7 +345,7 @@ require_successor(const QuorumView *view)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("no other member could take over from this server"),
 			 forecast->heir != QUORUM_NO_NODE && view->paused_until == 0 ?
-			 errdetail("Without it %d of %d voters are reachable.", forecast->votes, forecast->voters) :
+			 errdetail("Not counting this server, %d of %d voters are reachable.", forecast->votes, forecast->voters) :
 			 errdetail("%s.", detail),
 			 errhint("See quorum.members and quorum.check().")));
 }
@@ -405,7 +406,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SLOTS_TIMEOUT_US);
 	ereport(LOG,
 			(errmsg("quorum: drill: %s, requested by role \"%s\"",
-					fault == FAULT_KILL ? "the postmaster is killed" : "this server is frozen",
+					fault == FAULT_KILL ? "killing the postmaster" : "freezing this server",
 					GetUserNameFromId(GetSessionUserId(), false))));
 	if (fault == FAULT_KILL)
 		kill_postmaster();

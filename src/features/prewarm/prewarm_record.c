@@ -100,7 +100,8 @@ redo_payload_catching_errors(RecordPayload payload)
 				(errmsg("quorum: could not apply the cache and vacuum statistics of the leader: %s", error->message),
 				 errdetail("Replication continues.  If this server becomes the leader, autovacuum "
 						   "may be delayed and reads may be slow at first."),
-				 errhint("To ignore these records, set quorum.transfer_stats = off on this server.")));
+				 errhint("To stop applying the statistics of the leader, set quorum.transfer_stats "
+						 "= off on this server.")));
 	failed = error != NULL;
 }
 

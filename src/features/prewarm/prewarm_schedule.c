@@ -98,7 +98,8 @@ pgq_prewarm_init(void)
 							 &pgq_keep_warm, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("quorum.transfer_stats",
 							 "Sends the autovacuum counters to the standbys through the WAL.",
-							 "Off on a standby: it ignores these counters and the lists of cached pages.",
+							 "If off on a standby, that standby ignores these counters and the "
+							 "lists of cached pages.",
 							 &pgq_transfer_stats, true, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("quorum.warm_up_timeout",
 							"Sets the maximum time that a switchover waits for its target to warm its cache.",
@@ -318,7 +319,8 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 		if (pgq_now_mono() >= until)
 		{
 			ereport(NOTICE,
-					(errmsg("\"%s\" has cached %d %% of the pages that the leader uses; the switchover begins",
+					(errmsg("member \"%s\" has cached %d %% of the pages that the leader uses; "
+							"starting the switchover",
 							member->member.name, pgq_prewarm_level_to_percent(member->warm)),
 					 errhint("To wait longer, increase quorum.warm_up_timeout.")));
 			return;
@@ -326,7 +328,7 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 		if (!notified && pgq_now_mono() - began >= NOTICE_AFTER_US)
 		{
 			ereport(NOTICE,
-					(errmsg("\"%s\" is warming its cache before the switchover begins",
+					(errmsg("member \"%s\" is warming its cache before the switchover begins",
 							member->member.name)));
 			notified = true;
 		}

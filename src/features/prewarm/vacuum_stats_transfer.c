@@ -325,7 +325,7 @@ add_relation_keys(const unsigned char *next, const unsigned char *end, RelationK
 		if (!pgq_vacuum_stats_decode_relation(&next, end, &counters))
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
-					 errmsg("the record is damaged")));
+					 errmsg("invalid WAL record with statistics of the leader")));
 		if (count == keys->capacity)
 		{
 			Size		capacity = Max(1024, 2 * keys->capacity);

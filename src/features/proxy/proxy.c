@@ -475,8 +475,8 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 	if (result == PGQ_LOGIN_NO_TLS)
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this member cannot forward the session without TLS"),
-				 errhint("Turn ssl on for each member, and add sslmode=require to quorum.conninfo.")));
+				 errmsg("this member cannot forward the session to another member without TLS"),
+				 errhint("Set ssl = on on every member, and add sslmode=require to quorum.conninfo.")));
 	if (!login.target.is_leader)
 	{
 		/* Try this standby again: it will soon have replayed the new or repaired proxy role. */

@@ -71,7 +71,7 @@ pgq_proxy_reject_forwarded_session(const char *detail)
 {
 	ereport(FATAL,
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-			 errmsg("session forwarded by another member was rejected"),
+			 errmsg("rejected a session that another member tried to forward"),
 			 errdetail_log("%s", detail)));
 }
 
@@ -253,12 +253,13 @@ receive_ticket(PgqTicket *ticket)
 	if (type == EOF || type == 'X')
 		proc_exit(0);			/* the proxy lost its client or chose another server */
 	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
-		pgq_proxy_reject_forwarded_session("It sent no ticket.");
+		pgq_proxy_reject_forwarded_session("The forwarding member sent no authentication ticket.");
 	text = pgq_unseal_string(PGQ_KEY_TICKET, message.data);
 	if (text == NULL)
-		pgq_proxy_reject_forwarded_session("Its ticket was made without the secret of the cluster.");
+		pgq_proxy_reject_forwarded_session("The authentication ticket was not created with the cluster secret.");
 	if (!pgq_proxy_ticket_parse(text, ticket))
-		pgq_proxy_reject_forwarded_session("Its ticket has a format that this release does not support.");
+		pgq_proxy_reject_forwarded_session("The authentication ticket has a format that this "
+										   "release does not support.");
 	AcceptInvalidationMessages();	/* the role may have changed since the inquiry */
 }
 
@@ -278,14 +279,14 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 	Oid			role = get_role_oid(name, true);
 
 	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
-		pgq_proxy_reject_forwarded_session("Its ticket was made for another connection.");
+		pgq_proxy_reject_forwarded_session("The authentication ticket was created for another connection.");
 	if (strlen(name) >= NAMEDATALEN || strlen(replaced) != NAMEDATALEN - 1)
-		pgq_proxy_reject_forwarded_session("The name of its role is too long.");	/* it must fit in place (rule J5) */
+		pgq_proxy_reject_forwarded_session("The role name in the authentication ticket is too long.");	/* it must fit in place (rule J5) */
 	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* never accept a privileged role (rule
 															 * J6) */
 		ereport(FATAL,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("role \"%s\" must connect to that server directly", name),
+				 errmsg("sessions of privileged role \"%s\" cannot be forwarded to another member", name),
 				 errdetail("The role has REPLICATION, is a superuser, or could become one.")));
 	/*
 	 * Reject the login if the role's password here differs from the one that the proxy checked.
@@ -322,7 +323,7 @@ set_client_address(Port *port, const PgqTicket *ticket)
 	port->remote_port = ticket->field[PGQ_TICKET_PORT];
 	if (pg_getaddrinfo_all(port->remote_host, port->remote_port, &hints, &found) != 0 ||
 		found == NULL)
-		pgq_proxy_reject_forwarded_session("The address of its client cannot be read.");
+		pgq_proxy_reject_forwarded_session("The client address in the authentication ticket is invalid.");
 	memset(&port->raddr, 0, sizeof(port->raddr));
 	memcpy(&port->raddr.addr, found->ai_addr, found->ai_addrlen);
 	port->raddr.salen = found->ai_addrlen;
@@ -394,7 +395,8 @@ log_forwarded_session(const Port *port, const PgqTicket *ticket, const char *pro
 	proxy = !pgq_shmem_copy_view(&view) ? NULL :
 		quorum_view_find(&view, (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10));
 	ereport(LOG,
-			(errmsg("quorum: member at %s forwards a session: user=%s database=%s host=%s port=%s member=%s",
+			(errmsg("quorum: accepted a session forwarded by the member at %s: user=%s database=%s "
+					"host=%s port=%s member=%s",
 					proxy_address, port->user_name, port->database_name,
 					host[0] != '\0' ? host : "[local]", ticket->field[PGQ_TICKET_PORT],
 					proxy != NULL ? proxy->member.name : "?")));
@@ -456,7 +458,7 @@ pgq_proxy_recheck_accepted_session(void)
 	 * sessions must never be forwarded (rule J6).
 	 */
 	if (superuser_arg(GetSessionUserId()))
-		pgq_proxy_reject_forwarded_session("Its role is a superuser now.");
+		pgq_proxy_reject_forwarded_session("The role of the session has become a superuser.");
 
 	/* The proxy may have outdated settings, or run release 1.3 (rule J14). */
 	pgq_proxy_read_profile(MyProcPort->user_name, MyProcPort->database_name, &profile);
@@ -475,11 +477,11 @@ pgq_proxy_recheck_accepted_session(void)
 	if (!RecoveryInProgress() && !pgq_gate_is_open_with_valid_lease())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this server does not lead its cluster any more")));
+				 errmsg("this server is no longer the leader")));
 
 	/* The proxy's information may be old, or lack the obstacle if its release is older (Q9). */
 	if (RecoveryInProgress() && !pgq_proxy_local_standby_is_fit())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this standby is not fit for reads")));
+				 errmsg("this standby is currently not available for read-only sessions")));
 }

@@ -172,24 +172,24 @@ find_login_mismatch(const Port *port, const PgqTicket *ticket)
 	const char *problem;
 
 	if (!method_satisfies_line(port, method) || atoi(clientcert) < (int) line->clientcert)
-		return psprintf("Its method is \"%s\"%s.", hba_authname(line->auth_method),
+		return psprintf("The matching pg_hba.conf line requires method \"%s\"%s.", hba_authname(line->auth_method),
 						line->clientcert != clientCertOff ? ", with a client certificate" : "");
 	if (!identity_maps_to_role(port, ticket->field[PGQ_TICKET_IDENTITY]))
-		return "Its pg_ident.conf does not map the authenticated identity to the role.";
+		return "pg_ident.conf of that member does not map the authenticated identity to the role.";
 	if (ticket->version == 1)
 		return NULL;
 	if (line->auth_method != uaTrust &&
 		strcmp(ticket->field[PGQ_TICKET_AUTH_OPTIONS],
 			   pgq_proxy_auth_options_fingerprint(line)) != 0)
-		return psprintf("Its line has other options for method \"%s\".",
+		return psprintf("The matching pg_hba.conf line has different options for method \"%s\".",
 						hba_authname(line->auth_method));
 	if (line->clientcert != clientCertOff &&
 		(problem = verify_certificates(port, ticket->field[PGQ_TICKET_CERTIFICATES])) != NULL)
-		return psprintf("It does not accept the client certificate: %s.", problem);
+		return psprintf("That member does not accept the client certificate: %s.", problem);
 	if (!pgq_proxy_certificate_name_matches(line, port->user_name,
 											ticket->field[PGQ_TICKET_CERT_CN],
 											ticket->field[PGQ_TICKET_CERT_DN]))
-		return "It does not map the name in the client certificate to the role.";
+		return "That member does not map the name in the client certificate to the role.";
 	return NULL;
 }
 
@@ -210,17 +210,19 @@ pgq_proxy_enforce_access_rules(Port *port, const PgqTicket *ticket, bool client_
 	if (port->hba->auth_method == uaReject || port->hba->auth_method == uaImplicitReject)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-				 errmsg("pg_hba.conf of the other member rejects connection for host \"%s\", user \"%s\", database \"%s\"",
+				 errmsg("pg_hba.conf of the target member rejects the forwarded session for host "
+						"\"%s\", user \"%s\", database \"%s\"",
 						port->remote_host, port->user_name, port->database_name)));
 	mismatch = find_login_mismatch(port, ticket);
 	if (mismatch != NULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
-				 errmsg("pg_hba.conf of the other member requires different authentication for "
+				 errmsg("pg_hba.conf of the target member requires different authentication for "
 						"host \"%s\", user \"%s\", database \"%s\"",
 						port->remote_host, port->user_name, port->database_name),
 				 errdetail("%s", mismatch),
-				 errhint("Use the same authentication rules on all members, or connect to the other member directly.")));
+				 errhint("Use the same authentication rules on all members, or connect to the "
+						 "target member directly.")));
 }
 
 /* Return true if the method, a UserAuth, checks a password against the role's stored verifier. */

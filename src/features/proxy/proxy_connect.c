@@ -139,7 +139,7 @@ pgq_proxy_leader_unreachable_reason(void)
 	if (pgq_proxy_leader_port_is_unreachable())
 		return "Connections from this member to the PostgreSQL port of the leader fail.";
 	if (leaderless_us >= PGQ_PROXY_FORWARD_TIMEOUT_US)
-		return "This member has no leader.";
+		return "This member does not know a leader.";
 	if (leaderless_us < CUT_OFF_AFTER_US || !pgq_shmem_copy_view(&view))
 		return NULL;
 	for (int i = 0; i < view.member_count; i++)

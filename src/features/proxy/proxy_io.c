@@ -559,7 +559,7 @@ pgq_proxy_exit_after_server_loss(void)
 	whereToSendOutput = DestRemote;
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),
-			 errmsg("terminating connection: the leader has ended this session"),
+			 errmsg("terminating connection because the leader has ended the forwarded session"),
 			 errhint("Reconnect.")));
 }
 

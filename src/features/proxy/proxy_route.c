@@ -65,7 +65,7 @@ check_connect_to(int *value, void **extra, GucSource source)
 	if (source != PGC_S_SESSION)
 		return true;
 	GUC_check_errmsg("parameter \"%s\" cannot be changed in a session", CONNECT_TO_SETTING);
-	GUC_check_errhint("Set it for the role or the database, or in the options of the connection.");
+	GUC_check_errhint("Set the parameter with ALTER ROLE or ALTER DATABASE, or in the connection options.");
 	return false;
 }
 

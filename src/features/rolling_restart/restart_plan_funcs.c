@@ -57,7 +57,7 @@ require_superuser(void)
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only a superuser may restart members")));
+				 errmsg("must be superuser to restart members")));
 }
 
 /*
@@ -224,8 +224,8 @@ choose_members(RollingPlan *plan, ArrayType *names)
 		if (member->member.kind == QUORUM_WITNESS)
 			ereport(ERROR,
 					(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-					 errmsg("member \"%s\" is a witness, and has no PostgreSQL to restart", name),
-					 errhint("Restart its service on its host.")));
+					 errmsg("cannot restart member \"%s\" because it is a witness", name),
+					 errhint("Restart the witness service on its host.")));
 		plan->included[member - plan->view->members] = true;
 	}
 	if (names != NULL && count == 0)
@@ -278,7 +278,7 @@ pgq_rolling_replan_if_lowering_limits(const QuorumView *view)
 	build_plan_steps(&plan);
 	pgq_broadcast_mark_xact_changes_config();
 	ereport(LOG,
-			(errmsg("quorum: the rolling restart is planned again for this leader")));
+			(errmsg("quorum: updated the plan of the rolling restart for the current leader")));
 }
 
 /*
@@ -309,7 +309,8 @@ pgq_restart(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("a rolling restart is in progress"),
-				 errhint("quorum.restarts shows its progress, and quorum.restart_stop() cancels it.")));
+				 errhint("The view quorum.restarts shows the progress of the rolling restart, and "
+						 "quorum.restart_stop() cancels it.")));
 	if (SPI_execute("DELETE FROM quorum.restart_steps", false, 0) != SPI_OK_DELETE)
 		elog(ERROR, "could not change quorum.restart_steps");
 	build_plan_steps(&plan);

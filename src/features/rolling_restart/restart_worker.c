@@ -519,7 +519,7 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	{
 		while (!pgq_listener_drain_advance_and_check_done())
 			;
-		pgq_request_restart(PGQ_RESTART_FAST, "a rolling restart has reached this member");
+		pgq_request_restart(PGQ_RESTART_FAST, "a rolling restart is restarting this member");
 	}
 	else if (!call_switchover(step->successor, reason))
 	{

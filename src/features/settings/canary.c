@@ -317,7 +317,7 @@ pgq_member_describe_running_backup_or_undo(const QuorumMember *member, bool dela
 {
 	static const MemberCheck checks[] = {
 		{BACKUP_RUNNING_SQL, "it is the source of a running base backup"},
-		{UNDO_RUNNING_SQL, "\"pg_quorum undo\" copies from it"},
+		{UNDO_RUNNING_SQL, "\"pg_quorum undo\" is copying data from it"},
 	};
 
 	return first_matching_check_reason(member, checks, delayed ? 2 : 1);
@@ -443,6 +443,6 @@ pgq_canary_test_change(const char *payload)
 						"member \"%s\" cannot use these cluster-wide settings, access rules and secrets",
 						member->member.name),
 				 errdetail("%s", reason),
-				 errhint("Nothing has changed: that member has reverted to its old configuration, "
-						 "and no other member received the new one.")));
+				 errhint("The change was not applied. The member that tested it has reverted to "
+						 "its old configuration, and no other member received the new one.")));
 }

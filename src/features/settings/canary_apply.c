@@ -149,7 +149,7 @@ wait_for_previous_rotation_step(const char *payload)
 		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("this server has not completed the previous step")));
+					 errmsg("this server has not completed the previous step of the secret rotation")));
 		pgq_latch_sleep(ROTATION_POLL_MS);
 	}
 }
@@ -251,7 +251,7 @@ verify_secrets_and_revert(void)
 	if (!works)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("this server cannot use the new secrets"),
+				 errmsg("this server cannot use the new cluster secret or replication password"),
 				 errdetail("%s", problem)));
 }
 

@@ -53,13 +53,13 @@ report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting,
 		  psprintf("The local configuration files have %s, but the cluster-wide value is %s.", file_value,
 				   setting->value),
 		  file_value == NULL ?
-		  psprintf("To set it here again: pg_quorum settings -D %s %s%s", DataDir, member_option,
+		  psprintf("To apply the cluster-wide value on this member again, run: pg_quorum settings -D %s %s%s", DataDir, member_option,
 				   shell_quote_assignment(setting->name, setting->value)) :
 		  psprintf("To restore the cluster-wide value: pg_quorum settings -D %s %s%s. To keep the "
 				   "local value: pg_quorum settings -D %s --member=%s %s",
 				   DataDir, member_option, shell_quote_assignment(setting->name, setting->value),
 				   DataDir, pgq_node_name, shell_quote_assignment(setting->name, file_value)),
-		  "%s was changed by hand", setting->name);
+		  "%s was changed locally and differs from the cluster-wide setting", setting->name);
 }
 
 /*
@@ -82,7 +82,7 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 		report_setting_drift(found, common, pgq_config_find_value(files, common->name));
 	}
 	if (missing_marker != NULL)
-		found("warning", psprintf("It lacks the line \"%s\".", missing_marker),
+		found("warning", psprintf("The missing line is \"%s\".", missing_marker),
 			  "Add that line again. It is one of the two comment lines that enclose the cluster-wide rules.",
 			  "pg_hba.conf lacks a marker line of the cluster-wide access rules");
 	foreach(cell, missing_marker == NULL ? all : NIL)
@@ -91,7 +91,7 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 
 		if (strcmp(rule->name, PGQ_ITEM_HBA_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
 			found("warning", rule->value,
-				  psprintf("To write it there again: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),
+				  psprintf("To write the rule to the file again, run: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),
 				  "pg_hba.conf lacks a cluster-wide access rule");
 	}
 }

@@ -177,7 +177,7 @@ pgq_seal_string(PgqKeyPurpose purpose, const char *text)
 			encrypt_string(&secrets, text, size) : sign_string(&secrets, purpose, text, size);
 	explicit_bzero(&secrets, sizeof(secrets));
 	if (sealed == NULL)
-		elog(ERROR, "could not seal a text");
+		elog(ERROR, "could not encrypt a message for another member");
 	return sealed;
 }
 

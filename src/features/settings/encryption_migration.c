@@ -296,7 +296,8 @@ require_tls_on_member(const QuorumMember *member, const char *conninfo)
 					 errmsg("member \"%s\" does not accept TLS connections from other members",
 							member->name),
 					 errdetail_internal("%s", pchomp(error)),
-					 errhint("Correct its ssl settings or pg_hba.conf, and run \"pg_quorum encrypt\" again.")));
+					 errhint("Correct the ssl settings or pg_hba.conf of that member, and run "
+							 "\"pg_quorum encrypt\" again.")));
 		pgq_latch_sleep(RETRY_INTERVAL_MS);
 	}
 }

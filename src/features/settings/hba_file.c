@@ -75,18 +75,19 @@ pgq_hba_validate_rule(const char *rule)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("\"%s\" is not a valid access rule", rule),
-				 errhint("Write it as in pg_hba.conf, for example: host shop app 10.0.0.0/24 scram-sha-256")));
+				 errhint("Write the rule as in pg_hba.conf, for example: host shop app 10.0.0.0/24 "
+						 "scram-sha-256")));
 	if (has_file_reference(rule))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a cluster-wide access rule cannot refer to a file"),
 				 errdetail("The file may differ between hosts, or be missing on some."),
-				 errhint("List the names in the rule itself.")));
+				 errhint("List the database or role names in the rule itself, instead of using @file.")));
 	if (rule[strlen(rule) - 1] == '\\')
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("an access rule cannot end with a backslash"),
-				 errdetail("PostgreSQL would join it with the next line."),
+				 errdetail("PostgreSQL would join the rule with the next line of pg_hba.conf."),
 				 errhint("Write the whole rule in one line.")));
 	for (int i = 0; i < (int) lengthof(password_options); i++)
 	{
@@ -95,7 +96,7 @@ pgq_hba_validate_rule(const char *rule)
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					 errmsg("a cluster-wide access rule cannot contain \"%s\"", password_options[i]),
 					 errdetail("Every backup and standby would contain the password."),
-					 errhint("Write this line into pg_hba.conf of each member.")));
+					 errhint("Add this rule directly to pg_hba.conf on each member.")));
 	}
 	if (!pgq_file_replace(path, rule, strlen(rule)))
 		ereport(ERROR,
@@ -148,7 +149,7 @@ validate_rule_syntax(const char *path)
 		parse_hba_line(line, DEBUG1) == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("this server cannot use that access rule"),
+				 errmsg("the access rule is not valid on this server"),
 				 line != NULL && line->err_msg != NULL ? errdetail("%s.", line->err_msg) : 0));
 	pgq_hba_close(file);
 }
@@ -218,9 +219,10 @@ find_managed_block(char *text, char **begin, char **end)
 	if ((*begin == NULL) != (*end == NULL))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("file \"%s\" lacks a marker line of the cluster-wide access rules", HbaFileName),
-				 errdetail("It lacks the line \"%s\".", *begin == NULL ? PGQ_HBA_BEGIN : PGQ_HBA_END),
-				 errhint("Remove the cluster-wide rules and the remaining marker line from the "
+				 errmsg("file \"%s\" lacks one of the two comment lines that enclose the "
+						"cluster-wide access rules", HbaFileName),
+				 errdetail("The missing line is \"%s\".", *begin == NULL ? PGQ_HBA_BEGIN : PGQ_HBA_END),
+				 errhint("Remove the cluster-wide rules and the remaining comment line from the "
 						 "file. Then add a rule again with \"pg_quorum hba add\".")));
 	return *begin != NULL;
 }
@@ -317,7 +319,7 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 	if (!usable)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("this server could not read its pg_hba.conf with the cluster-wide access rules"),
+				 errmsg("this server could not load pg_hba.conf after adding the cluster-wide access rules"),
 				 errdetail("%s.", problem)));
 }
 

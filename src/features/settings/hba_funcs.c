@@ -40,7 +40,7 @@ modify_hba_rules_table(const char *sql, const char *rule)
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only a superuser may change the access rules of all members")));
+				 errmsg("must be superuser to change cluster-wide access rules")));
 	pgq_require_leader(&view);
 	pgq_broadcast_mark_xact_changes_config();
 	(void) SPI_connect();
@@ -70,7 +70,7 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 		 * The rule exists already.  Update its added_at anyway: members then see a change and
 		 * rewrite their rules, which repairs any pg_hba.conf that has lost this one.
 		 */
-		ereport(NOTICE, (errmsg("that rule exists already")));
+		ereport(NOTICE, (errmsg("that cluster-wide access rule already exists")));
 		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
 									  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
 	}

@@ -129,12 +129,12 @@ restart_for_step(const PgqRestartStep *step)
 	if (!pgq_preflight_can_start(problem))
 		ereport(WARNING,
 				(errmsg("quorum: this server cannot restart for the rolling restart"),
-				 errdetail("It could not start again: %s.", problem)));
+				 errdetail("The server would fail to start again: %s.", problem)));
 	else if (pgq_fallback_save_settings_for_restart_step(step))
 	{
 		while (!pgq_listener_drain_advance_and_check_done())
 			;
-		pgq_request_restart(PGQ_RESTART_FAST, "a rolling restart has reached this member");
+		pgq_request_restart(PGQ_RESTART_FAST, "a rolling restart is restarting this member");
 	}
 }
 

@@ -272,8 +272,8 @@ pgq_rotation_write_secret_and_passfile(const char *value)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 pgq_rotation_get_fingerprint(value) != 0 ?
-				 errmsg("this member has not received the new secret yet") :
-				 errmsg("the new secrets cannot be read with the secret of this member")));
+				 errmsg("this member has not received the new cluster secret yet") :
+				 errmsg("could not decrypt the new credentials with the cluster secret of this member")));
 	if (pgq_migration_is_requested(value))
 		pgq_migration_prepare_files();
 	changed = update_secret_file(&rotation, pgq_migration_secret_file(value));
@@ -441,7 +441,8 @@ pgq_rotation_restore_credential_files(const char *backup)
 		 * leave the current files alone.
 		 */
 		ereport(WARNING,
-				(errmsg("quorum: could not restore the previous secrets of this member after a trial")));
+				(errmsg("quorum: could not restore the previous credentials of this member after "
+						"testing the new ones")));
 		return;
 	}
 	get_password_file_path(path);
@@ -489,7 +490,7 @@ pgq_rotation_wait_and_verify_step(const char *value, char *problem)
 	while ((int) pgq_rotation_get_step_in_effect(value) < atoi(value))
 	{
 		if (pgq_now_mono() > deadline)
-			return pgq_because(problem, "The server could not load them from its files.");
+			return pgq_because(problem, "The server could not load the new credentials from its files.");
 		pgq_latch_sleep(POLL_INTERVAL_MS);
 	}
 	if (pgq_migration_is_requested(value))

@@ -82,8 +82,9 @@ generate_credentials(const QuorumView *view, const char *role)
 	if (secret[0] == '\0' && passwords.path[0] == '\0')
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("neither the secret nor the password can be rotated automatically"),
-				 errdetail("A witness also has the secret, and quorum.conninfo names no password file."),
+				 errmsg("neither the cluster secret nor the replication password can be rotated automatically"),
+				 errdetail("A witness also holds the cluster secret, and quorum.conninfo does not "
+						   "specify a password file."),
 				 errhint("Rotate the secret manually. First add the new secret as a second line of "
 						 "the secret file on every member and witness.")));
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
@@ -133,8 +134,8 @@ deliver_new_secret(const char *line, const char *role, PgqDeliveryResult *delive
 	if (!pgq_delivery_store_secret(line))
 		ereport(ERROR,
 				(errcode_for_file_access(),
-				 errmsg("could not store the new secret"),
-				 errhint("The server log has the reason.")));
+				 errmsg("could not store the new cluster secret"),
+				 errhint("See the server log for the cause.")));
 	pgq_delivery_run(fingerprint, PGQ_ROTATION_NONE, STEP_TIMEOUT_US, delivery);
 	pgq_passfile_read_role_passwords(role, &passwords);
 	return psprintf("%d" PGQ_ROTATION_KEY "%016llx%s", PGQ_ROTATION_NEW_ACCEPTED,
@@ -172,9 +173,9 @@ require_step_on_reachable_nodes(const char *value)
 	if (delivery.missing_reachable.len > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("step %d is not in effect on all nodes yet", atoi(value)),
-				 errdetail("It has not been confirmed by: %s.", delivery.missing_reachable.data),
-				 errhint("Run \"pg_quorum rotate\", which waits for them.")));
+				 errmsg("step %d of the secret rotation is not in effect on all members yet", atoi(value)),
+				 errdetail("The step has not been confirmed by: %s.", delivery.missing_reachable.data),
+				 errhint("Run \"pg_quorum rotate\", which waits for all members to confirm each step.")));
 }
 
 /* Run a statement on quorum.rotation with value as $1.  The caller must be connected to SPI. */
@@ -339,7 +340,7 @@ lock_rotation_table(QuorumView *view)
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only a superuser may change the secrets of all members")));
+				 errmsg("must be superuser to rotate the cluster secret")));
 	pgq_require_leader(view);
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
@@ -384,8 +385,8 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	if (step != current_step + 1 || step > PGQ_ROTATION_OLD_REVOKED + 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("step %d does not follow step %d", step, current_step),
-				 errhint("Run \"pg_quorum rotate\", which performs the steps in order.")));
+				 errmsg("cannot perform step %d of the secret rotation after step %d", step, current_step),
+				 errhint("Run \"pg_quorum rotate\", which performs the steps of the rotation in order.")));
 	execute_rotation_step(step, value, &view);
 	(void) SPI_finish();
 	pgq_broadcast_mark_xact_changes_config();
@@ -413,18 +414,18 @@ pgq_rotate_to(PG_FUNCTION_ARGS)
 	if (pgq_secret_format(line, strlen(line)) != PGQ_SECRET_FORMAT_2)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the new secret has an invalid format"),
+				 errmsg("the new cluster secret has an invalid format"),
 				 errhint("Use \"pg_quorum rotate --secret-file\".")));
 	if (!uses_format_2_secret())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("only an encrypted cluster can change to a given secret"),
+				 errmsg("a new cluster secret can be specified only if the cluster is encrypted"),
 				 errhint("Run \"pg_quorum encrypt\" first.")));
 	if (read_usable_rotation(&value) != PGQ_ROTATION_NONE)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("a rotation of the secret is in progress"),
-				 errhint("\"pg_quorum rotate\" completes it.")));
+				 errmsg("a rotation of the cluster secret is in progress"),
+				 errhint("Run \"pg_quorum rotate\" to complete the rotation.")));
 	is_new = !is_secret_in_use(line);
 	if (is_new)
 	{
@@ -457,8 +458,8 @@ pgq_encrypt(PG_FUNCTION_ARGS)
 	if (read_usable_rotation(&value) != PGQ_ROTATION_NONE)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("a rotation of the secret is in progress"),
-				 errhint("\"pg_quorum encrypt\" completes it.")));
+				 errmsg("a rotation of the cluster secret is in progress"),
+				 errhint("Run \"pg_quorum encrypt\" to complete the rotation.")));
 	if (uses_format_2_secret() && pgq_conninfo_requires_encryption())
 	{
 		(void) SPI_finish();
@@ -469,8 +470,8 @@ pgq_encrypt(PG_FUNCTION_ARGS)
 	if (delivery.missing.len > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("not all nodes have accepted the new secret"),
-				 errdetail("It has not been confirmed by: %s.", delivery.missing.data),
+				 errmsg("not all members have accepted the new cluster secret"),
+				 errdetail("The step has not been confirmed by: %s.", delivery.missing.data),
 				 errhint("Each member and witness must be running release 1.4 or later, and be able to replace its secret file.")));
 	begin_rotation(value, role, &view);
 	(void) SPI_finish();

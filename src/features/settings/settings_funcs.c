@@ -83,12 +83,12 @@ reject_restricted_setting(const char *name, Restriction restriction)
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("\"%s\" cannot be a cluster-wide setting", name),
-			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum sets it on each member.") :
-			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value.") :
-			 restriction == RESTRICTION_PER_SESSION ? errdetail("It applies to a single session.") :
-			 errdetail("It may contain a password, which would be stored in every backup and standby."),
+			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum manages this parameter on each member.") :
+			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value of this parameter.") :
+			 restriction == RESTRICTION_PER_SESSION ? errdetail("This parameter applies to a single session.") :
+			 errdetail("The value may contain a password, which would be stored in every backup and standby."),
 			 restriction == RESTRICTION_MANAGED || restriction == RESTRICTION_PER_SESSION ? 0 :
-			 errhint("Set it on the host itself with ALTER SYSTEM.")));
+			 errhint("Set the parameter on each member with ALTER SYSTEM.")));
 }
 
 /*
@@ -199,7 +199,7 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 	if (strpbrk(setting->name, "\t\n ='\"#") != NULL || strchr(setting->value, '\n') != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("this name or value cannot be stored in a configuration file"),
+				 errmsg("the parameter name or value cannot be stored in a configuration file"),
 				 errdetail("A name may contain only letters, digits, \"_\" and \".\". A value must "
 						   "not contain a line break.")));
 	if (guc == NULL && pg_strncasecmp(setting->name, "quorum.", 7) == 0)
@@ -209,8 +209,8 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 	if (pg_strcasecmp(setting->name, "quorum.http_address") == 0 && !is_wildcard_address(setting->value))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a cluster-wide \"%s\" cannot name a host", setting->name),
-				 errhint("Write *:PORT, or set it on the host itself with ALTER SYSTEM.")));
+				 errmsg("the cluster-wide value of \"%s\" cannot contain a host name or address", setting->name),
+				 errhint("Use the form *:PORT, or set the parameter on each member with ALTER SYSTEM.")));
 	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
 	{
 		if (pg_strcasecmp(setting->name, restricted_settings[i].name) == 0)
@@ -250,7 +250,7 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only a superuser may change the settings of all members")));
+				 errmsg("must be superuser to change cluster-wide settings")));
 	pgq_require_leader(&view);
 	if (!PG_ARGISNULL(1))
 		setting.value = text_to_cstring(PG_GETARG_TEXT_PP(1));
@@ -297,7 +297,7 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_BEFORE(trigger->tg_event))
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-				 errmsg("quorum.skip_loaded() is for triggers of this extension only")));
+				 errmsg("quorum.skip_loaded() can only be called by triggers of the pg_quorum extension")));
 	is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
 	if (pgq_broadcast_xact_changes_config() ||
 		(!IsLogicalWorker() && (TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ||
@@ -306,11 +306,12 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 	if (is_update && !IsLogicalWorker())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cluster-wide settings and access rules cannot be changed directly in their table"),
+				 errmsg("the tables of cluster-wide settings and access rules cannot be modified directly"),
 				 errhint("Use \"pg_quorum settings\" or \"pg_quorum hba\".")));
 	ereport(NOTICE,
-			(errmsg("skipping a cluster-wide setting or access rule of another cluster"),
-			 errhint("Set it here with \"pg_quorum settings\" or \"pg_quorum hba\".")));
+			(errmsg("skipping a cluster-wide setting or access rule that was copied from another cluster"),
+			 errhint("To apply the setting or rule in this cluster, use \"pg_quorum settings\" or "
+					 "\"pg_quorum hba\".")));
 	PG_RETURN_POINTER(NULL);
 }
 
@@ -391,7 +392,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 	if (counts[0] != counts[1])
 		ereport(ERROR,
 				(errcode(ERRCODE_ARRAY_SUBSCRIPT_ERROR),
-				 errmsg("there are %d names and %d values", counts[0], counts[1])));
+				 errmsg("number of parameter names (%d) does not match number of values (%d)", counts[0], counts[1])));
 	for (int i = 0; i < counts[0]; i++)
 	{
 		PgqBroadcastItem *setting = palloc0(sizeof(PgqBroadcastItem));
@@ -408,7 +409,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 	else if (!pgq_preflight_can_start(problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server could not start again"),
+				 errmsg("this server would fail to start after a restart"),
 				 errdetail("%s.", problem)));
 	PG_RETURN_VOID();
 }

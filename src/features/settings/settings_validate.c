@@ -44,7 +44,7 @@ pgq_require_superuser_or_replication(void)
 	if (!superuser() && !has_rolreplication(GetUserId()))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only a superuser or a role with REPLICATION may try settings and access rules")));
+				 errmsg("must be superuser or have the REPLICATION attribute to test settings and access rules")));
 }
 
 /*
@@ -70,6 +70,6 @@ pgq_settings_require_startable_with_changes(const List *changes)
 	if (!pgq_preflight_check_config(first, problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("this server could not start with these settings"),
+				 errmsg("this server would fail to start with these settings"),
 				 errdetail("%s.", problem)));
 }

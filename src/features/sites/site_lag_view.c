@@ -139,7 +139,7 @@ pgq_check_remote_site_lag(PgqReportFinding found, const QuorumView *view)
 						   "commits can be lost.",
 				  "Repair the network link, or start the members of that site. Commits will wait "
 				  "for the site again when it has caught up.",
-				  "commits do not wait for site %s any more", lag->site);
+				  "commits no longer wait for site %s", lag->site);
 		else
 			found("ok", NULL, NULL, "site %s is at most " INT64_FORMAT " ms behind", lag->site,
 				  (int64) bound->max_lag_us / 1000);

@@ -40,7 +40,7 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 	if (turn <= 0 || turn > PG_UINT32_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("turn must be between 1 and %u", PG_UINT32_MAX)));
+				 errmsg("turn number must be between 1 and %u", PG_UINT32_MAX)));
 	request.turn = (uint32) turn;
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 }
@@ -61,8 +61,9 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_QUERY_CANCELED),
 				 errmsg("client transactions are still running"),
-				 errdetail("This is already a standby cluster, so they can no longer commit."),
-				 errhint("Call quorum.demote_cluster() again with the same turn.")));
+				 errdetail("This cluster has already been demoted to a standby cluster, so these "
+						   "transactions can no longer commit."),
+				 errhint("Call quorum.demote_cluster() again with the same turn number.")));
 	PG_RETURN_VOID();
 }
 

@@ -83,7 +83,7 @@ pgq_run_command(PG_FUNCTION_ARGS)
 		RelationGetNumberOfAttributes(data->tg_relation) != PGQ_COMMAND_COLUMNS)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-				 errmsg("this function can only be called by a subscription")));
+				 errmsg("this function can only be called by a logical replication worker")));
 	id = DatumGetInt64(get_command_column(data, PGQ_COMMAND_ID));
 	if (is_command_marked_done(id))
 		return PointerGetDatum(NULL);
@@ -109,7 +109,7 @@ get_command_column(const TriggerData *data, int number)
 	Datum		value = SPI_getbinval(data->tg_trigtuple, columns, number, &is_null);
 
 	if (is_null)
-		elog(ERROR, "a command of the other cluster lacks column %d", number);
+		elog(ERROR, "a schema command replicated from the other cluster lacks column %d", number);
 	return value;
 }
 
@@ -127,7 +127,7 @@ is_command_marked_done(int64 id)
 	SPI_connect();
 	if (SPI_execute_with_args("SELECT 1 FROM " PGQ_COMMANDS_SCHEMA ".done WHERE id OPERATOR(pg_catalog.=) $1",
 							  1, &type, &value, NULL, true, 1) != SPI_OK_SELECT)
-		elog(ERROR, "could not read which commands are done");
+		elog(ERROR, "could not read the list of applied schema commands");
 	done = SPI_processed > 0;
 	SPI_finish();
 	return done;
@@ -316,7 +316,8 @@ try_global_command(PlannedStmt *planned, const char *text)
 		error = CopyErrorData();
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
-		ereport(LOG, (errmsg("quorum: skipping a role command, which pg_quorum upgrade will apply: %s", error->message)));
+		ereport(LOG, (errmsg("quorum: skipping a replicated command on roles, which \"pg_quorum "
+							 "upgrade\" will apply later: %s", error->message)));
 		FreeErrorData(error);
 	}
 	PG_END_TRY();
@@ -330,7 +331,7 @@ parse_single_statement(const char *text)
 	List	   *parsed = pg_parse_query(text);
 
 	if (list_length(parsed) != 1)
-		elog(ERROR, "this is not one command");
+		elog(ERROR, "replicated schema command must be a single SQL statement");
 	return linitial_node(RawStmt, parsed);
 }
 
@@ -345,7 +346,7 @@ execute_utility_command(const char *text)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	query = linitial_node(Query, pg_analyze_and_rewrite_fixedparams(raw, text, NULL, 0, NULL));
 	if (query->commandType != CMD_UTILITY)
-		elog(ERROR, "this command does not change the schema");
+		elog(ERROR, "replicated command is not a schema change");
 	adapt_statement_for_apply(query->utilityStmt);
 	planned->commandType = CMD_UTILITY;
 	planned->canSetTag = true;

@@ -363,7 +363,7 @@ insert_command_row(const PgqDdlCommand *command)
 	bool		nulls[PGQ_COMMAND_COLUMNS] = {false};
 
 	if (RelationGetNumberOfAttributes(table) != PGQ_COMMAND_COLUMNS)
-		elog(ERROR, "the columns of table %s.%s differ from those that it was created with", PGQ_COMMANDS_SCHEMA,
+		elog(ERROR, "table %s.%s has an unexpected number of columns", PGQ_COMMANDS_SCHEMA,
 			 PGQ_COMMANDS_TABLE);
 	values[PGQ_COMMAND_ID - 1] = Int64GetDatum(GetCurrentTimestamp());
 	values[PGQ_COMMAND_ROLE - 1] = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));

@@ -167,7 +167,7 @@ pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)
 
 	SPI_connect();
 	if (SPI_execute(sql, true, 0) != SPI_OK_SELECT)
-		elog(ERROR, "could not read which names roles had");
+		elog(ERROR, "could not read the former names of renamed roles");
 	for (uint64 i = 0; i < SPI_processed; i++)
 	{
 		HeapTuple	row = SPI_tuptable->vals[i];

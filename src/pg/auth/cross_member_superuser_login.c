@@ -161,7 +161,7 @@ read_delegating_role(const char *proof)
 		return NULL;
 	(void) hex_decode(hex, strlen(hex) / 2 * 2, delegating_role);
 	return superuser_arg(get_role_oid(delegating_role, true)) ? NULL :
-		"Its role is not a superuser on the leader.";
+		"The role that requested the login is not a superuser on the leader.";
 }
 
 /*
@@ -196,7 +196,7 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 		return;
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	reason = strcmp(port->user_name, role) != 0 ?
-		"Only the replication role in quorum.conninfo can present such a proof." :
+		"Only the replication role in quorum.conninfo can log in on behalf of a superuser." :
 		pgq_proof_of_owner(proof + strlen(PROOF_SETTING "="), &id);
 	if (reason == NULL)
 		reason = read_delegating_role(proof + strlen(PROOF_SETTING "="));
@@ -212,8 +212,9 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 	}
 	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
 	ereport(LOG,
-			(errmsg("quorum: a superuser of member \"%s\" logged in as a superuser through role \"%s\"",
+			(errmsg("quorum: a superuser of member \"%s\" logged in to this server as a superuser, "
+					"using replication role \"%s\"",
 					member != NULL ? member->member.name : "?", role),
 			 delegating_role[0] != '\0' ?
-			 errdetail("The superuser is role \"%s\".", delegating_role) : 0));
+			 errdetail("The login was requested by role \"%s\".", delegating_role) : 0));
 }

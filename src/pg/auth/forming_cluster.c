@@ -84,7 +84,8 @@ pgq_forming_end_if_complete(const QuorumMemberSet *set)
 		}
 	}
 	if (unlink(PGQ_FORMING_MARKER_FILE) == 0)
-		ereport(LOG, (errmsg("quorum: all declared members are voters, the cluster accepts clients")));
+		ereport(LOG, (errmsg("quorum: all initial members have become voters, so the cluster now "
+							 "accepts clients")));
 }
 
 /*
@@ -109,7 +110,8 @@ pgq_reject_client_while_forming(const char *user_name)
 	ereport(FATAL,
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 			 errmsg("the cluster is being created and does not accept clients yet"),
-			 errdetail("Not all declared members are voters yet."),
-			 errhint("Run \"pg_quorum up\" on every declared host. If one will never join, remove the file \"%s\" on every member.",
+			 errdetail("Not all of the initial members have joined as voters yet."),
+			 errhint("Run \"pg_quorum up\" on the host of every initial member. If one of them "
+					 "will never join, remove the file \"%s\" on every member.",
 					 PGQ_FORMING_MARKER_FILE)));
 }

@@ -90,7 +90,7 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("the members of the cluster use a different password for role \"%s\"", role),
 			 errdetail("The members connect to each other with the password in %s. If the role had "
-					   "another password, no member could follow the next leader.", source),
+					   "another password, no standby could replicate from the next leader.", source),
 			 errhint("Run \"pg_quorum rotate -D %s\" to change the password on all members.", DataDir)));
 }
 

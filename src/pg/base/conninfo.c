@@ -87,13 +87,13 @@ pgq_conninfo_is_valid(const char *text, const char **error, const char **hint)
 	*hint = SYNTAX_HINT;
 	*error = NULL;
 	if (is_uri(text))
-		*error = "It is a URI.";
+		*error = "The value is a URI.";
 	else if (strlen(text) > PGQ_CONNINFO_SETTING_MAX)
-		*error = "It has more than " CppAsString2(PGQ_CONNINFO_SETTING_MAX) " bytes.";
+		*error = "The value is longer than " CppAsString2(PGQ_CONNINFO_SETTING_MAX) " bytes.";
 	else if (options == NULL)
-		*error = "It is not a list of keywords and values, or libpq does not know one of its keywords.";
+		*error = "The value is not a list of keywords and values, or libpq does not know one of its keywords.";
 	else if (has_long_value(text))
-		*error = "A value in it has more than " CppAsString2(PGQ_CONNINFO_VALUE_MAX) " bytes.";
+		*error = "The value of a keyword is longer than " CppAsString2(PGQ_CONNINFO_VALUE_MAX) " bytes.";
 	PQconninfoFree(options);
 	return *error == NULL;
 }
@@ -179,7 +179,7 @@ pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 		return;
 	options = PQconninfoParse(text, NULL);
 	if (options == NULL)
-		builder->error = "There is not enough memory to parse it.";
+		builder->error = "There is not enough memory to parse the value.";
 	pgq_conninfo_add(builder, "connect_timeout", "10");
 	pgq_conninfo_add(builder, "keepalives_idle", "5");
 	pgq_conninfo_add(builder, "keepalives_interval", "2");
@@ -227,9 +227,9 @@ add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const
 
 	if (length > SERVICE_LINE_MAX || strchr(value, '\n') != NULL ||
 		isspace((unsigned char) line[length - 2]))
-		builder->error = "A secret in it is too long, or has a line break, or ends with a blank.";
+		builder->error = "A password in the value is too long, contains a line break, or ends with a space.";
 	else if (strlcat(secrets->service, line, sizeof(secrets->service)) >= sizeof(secrets->service))
-		builder->error = "It has too many secrets.";
+		builder->error = "The value contains too many passwords.";
 }
 
 /*
@@ -245,7 +245,7 @@ pgq_conninfo_add(PgqConninfo *builder, const char *keyword, const char *value)
 	 */
 	if (length + strlen(keyword) + 2 * strlen(value) + 5 > sizeof(builder->text))
 	{
-		builder->error = "It is too long.";
+		builder->error = "The value is too long.";
 		return;
 	}
 	length += sprintf(builder->text + length, "%s%s='", length > 0 ? " " : "", keyword);
@@ -280,7 +280,7 @@ pgq_conninfo_build_finish(PgqConninfo *builder, const char *settings)
 		builder->options[length - 1] = '\0';
 	if (snprintf(options, sizeof(options), "%s%s" SESSION_SETTINGS "%s", builder->options,
 				 builder->options[0] != '\0' ? " " : "", settings) >= (int) sizeof(options))
-		builder->error = "Its options are too long.";
+		builder->error = "The value of the keyword \"options\" is too long.";
 	pgq_conninfo_add(builder, "options", options);
 	return builder->error == NULL;
 }

@@ -127,8 +127,9 @@ static const Setting settings[] = {
 	{"quorum.optimize_recovery", "Replays rapid commits in batches, and shortens promotions.",
 		"Affects only performance.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_optimize_recovery, 0, 0},
-	{"quorum.allow_local_commit", "Honours synchronous_commit = local and off.",
-		"When off, no commit is acknowledged before a quorum of the voters holds it.",
+	{"quorum.allow_local_commit", "Allows sessions to commit without a quorum by setting "
+								  "synchronous_commit to local or off.",
+		"When off, no commit is acknowledged before a quorum of the voters has flushed it.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_local_commit, 0, 0},
 	{"quorum.strict", "Makes every commit wait for another member with data.",
 		"Relevant with a witness: when on, writes wait until the failed data member is back.",
@@ -136,18 +137,19 @@ static const Setting settings[] = {
 	{"quorum.auto_rewind", "Rewinds this server automatically if it has WAL that the leader does not have.",
 		"Uses pg_rewind during a restart in place. When off, the member waits for an operator.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_auto_rewind, 0, 0},
-	{"quorum.min_free_space", "Sets the free disk space for WAL and data below which the leader hands over.",
+	{"quorum.min_free_space", "Sets the free disk space for WAL and data below which the leader "
+							  "hands over leadership.",
 		"The leader hands over only to a member with more free space. 0 disables this.",
 	PGC_SIGHUP, GUC_UNIT_MB, NULL, &pgq_min_free_space, NULL, 0, INT_MAX / 2},
 	{"quorum.auto_clone", "Copies all data from the leader if a rewind is not possible.",
 		"Uses pg_basebackup. When off, a server does not start after an incomplete rewind.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_auto_clone, 0, 0},
 	{"quorum.rollback_keep_size", "Sets how much of the WAL that rewinds have discarded is retained.",
-		"The oldest WAL is deleted first. That of the latest rewind is retained regardless of its "
-		"size. 0 retains nothing.",
+		"The oldest WAL is deleted first. The WAL of the latest rewind is retained regardless of "
+		"its size. 0 retains nothing.",
 	PGC_SIGHUP, GUC_UNIT_MB, NULL, &pgq_rollback_keep_size, NULL, 0, INT_MAX},
 	{"quorum.rollback_keep_age", "Sets how long the WAL that a rewind has discarded is retained.",
-		"0 keeps it until quorum.rollback_keep_size is reached.",
+		"0 retains the WAL until quorum.rollback_keep_size is reached.",
 	PGC_SIGHUP, GUC_UNIT_MIN, NULL, &pgq_rollback_keep_age, NULL, 0, INT_MAX / 60},
 	{"quorum.keep_slots", "Lists physical replication slots that are preserved across leader changes.",
 		"For slots on the leader that other programs use, such as backup tools. Every member "
@@ -171,7 +173,7 @@ static const Setting settings[] = {
 		"A comma-separated list of host:port, where * means all addresses of this host. An empty "
 		"string disables HTTP.",
 	PGC_SIGHUP, 0, &pgq_http_address, NULL, NULL, 0, 0},
-	{"quorum.serve_reads", "Offers this member to clients that look for a standby.",
+	{"quorum.serve_reads", "Makes this member available to clients that request a standby.",
 		"Affects quorum.connect_to = standby and the HTTP health checks for standbys.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_serve_reads, 0, 0},
 	{"quorum.allow_drills", "Lets quorum.drill() kill, freeze or demote this server.",
@@ -515,7 +517,8 @@ check_keep_slots(char **value, void **extra, GucSource source)
 		}
 		if (pgq_slot_name_to_node_id(slot_name) != QUORUM_NO_NODE)
 		{
-			GUC_check_errdetail("\"%s\" is the slot of a member, which is always preserved.", slot_name);
+			GUC_check_errdetail("\"%s\" is the replication slot of a member; such slots are always "
+								"preserved and must not be listed.", slot_name);
 			return false;
 		}
 		name += length;

@@ -83,8 +83,8 @@ check_minor_version(PgqReport *report)
 	if (running < PGQ_OLDEST_VERSION_NUM)
 		return report_problem(report, "this minor release of PostgreSQL is too old for pg_quorum",
 							  "Update to the newest minor release.",
-							  "The server is %d.%d, at least %s is needed: older ones can lose "
-							  "acknowledged commits.", running / 10000, running % 10000,
+							  "The server version is %d.%d, but at least %s is required, because "
+							  "older releases can lose acknowledged commits.", running / 10000, running % 10000,
 							  PGQ_OLDEST_VERSION);
 	return true;
 }
@@ -101,7 +101,7 @@ check_name_and_address(const ConfigVariable *next, PgqReport *report)
 	if (name[0] == '\0')
 		return report_problem(report, "quorum.node_name is not set",
 							  "Set quorum.node_name in postgresql.conf, for example to 'n1', and restart.",
-							  "A node needs a name that is unique in its cluster.");
+							  "A member needs a name that is unique in its cluster.");
 	if (!pgq_guc_is_valid_node_name(name))
 		return report_problem(report, "quorum.node_name is not valid",
 							  "Use lower case letters, digits, _ and -, at most 63 of them, and restart.",
@@ -115,11 +115,11 @@ check_name_and_address(const ConfigVariable *next, PgqReport *report)
 							  "Write host:port, or [address]:port for IPv6, and restart.",
 							  "The address is \"%s\".", address);
 	if (strcmp(host, "0.0.0.0") == 0 || strspn(host, "0:") == strlen(host))
-		return report_problem(report, "quorum.address is not an address that other nodes can reach",
+		return report_problem(report, "quorum.address is not an address that other members can reach",
 							  "Use a host name or address that the other members can reach, and restart.",
 							  "The host is \"%s\".", host);
 	if (port == pg_port)
-		return report_problem(report, "quorum.address names the port of PostgreSQL",
+		return report_problem(report, "quorum.address uses the same port as PostgreSQL",
 							  "Choose another port for quorum.address, and restart.",
 							  "Both ports are %d.", port);
 	return true;
@@ -209,12 +209,12 @@ check_replication_settings(const ConfigVariable *next, PgqReport *report)
 							  "At this level the WAL lacks information that a standby needs.");
 	if (senders < PGQ_STREAMS_MIN)
 		return report_problem(report, "max_wal_senders is too small",
-							  "Set max_wal_senders to 10 on every node, and restart.",
-							  "It is %d, at least %d are needed.", senders, PGQ_STREAMS_MIN);
+							  "Set max_wal_senders to 10 on every member, and restart.",
+							  "The value is %d, but at least %d is required.", senders, PGQ_STREAMS_MIN);
 	if (slots < PGQ_STREAMS_MIN)
 		return report_problem(report, "max_replication_slots is too small",
-							  "Set max_replication_slots to 10 on every node, and restart.",
-							  "It is %d, at least %d are needed: one for each member.",
+							  "Set max_replication_slots to 10 on every member, and restart.",
+							  "The value is %d, but at least %d is required: one slot for each member.",
 							  slots, PGQ_STREAMS_MIN);
 	return true;
 }
@@ -235,8 +235,9 @@ check_no_recovery_target(const ConfigVariable *next, PgqReport *report)
 
 		if (value[0] != '\0')
 			return report_problem(report, "a recovery target is set",
-								  "Remove it once the point in time recovery is finished, and restart.",
-								  "%s is \"%s\": such a server cannot follow a leader.", names[i], value);
+								  "Remove the recovery target once the point-in-time recovery is "
+								  "finished, and restart.",
+								  "%s is \"%s\". A server with a recovery target cannot follow a leader.", names[i], value);
 	}
 	return true;
 }

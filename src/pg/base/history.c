@@ -200,7 +200,7 @@ append_line(const char *line)
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("could not write to file \"%s\": %m", HISTORY_FILE),
-				 errdetail("The event is missing in quorum.history.")));
+				 errdetail("The event is not recorded in quorum.history.")));
 		file_lines = -1;		/* look again what the file holds */
 	}
 	else
@@ -265,7 +265,7 @@ trim(void)
 	{
 		ereport(LOG,
 				(errcode_for_file_access(),
-				 errmsg("could not shorten file \"%s\": %m", HISTORY_FILE)));
+				 errmsg("could not truncate file \"%s\": %m", HISTORY_FILE)));
 		unlink(HISTORY_TEMP);
 		file_lines = LINES_KEPT;	/* try again only after many more events */
 	}

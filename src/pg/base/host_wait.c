@@ -164,7 +164,7 @@ wait_without_set(long timeout_ms, PgqSocketReady ready)
 	PgqReport	report;
 	int			seen;
 
-	pgq_report(&report, 0, "could not make a wait event set for the quorum port");
+	pgq_report(&report, 0, "could not create a wait event set for the quorum port");
 	pgq_report_hint(&report, "The system is out of file descriptors or memory.");
 	pgq_log_report(PGQ_LOG_SOCKET, &report);
 	if (timeout_ms < 0 || timeout_ms > WITHOUT_SET_MS)

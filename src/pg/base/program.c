@@ -123,7 +123,7 @@ pgq_program_run(const char *name, const char *const *arguments, const PgqProgram
 	close(ends[0]);
 	if (WIFSIGNALED(status))
 		ereport(LOG,
-				(errmsg("quorum: %s was ended by signal %d", name, WTERMSIG(status))));
+				(errmsg("quorum: %s was terminated by signal %d", name, WTERMSIG(status))));
 	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
@@ -421,8 +421,8 @@ end_server(pid_t pid)
 	if (MyProcPid != PostmasterPid)
 		proc_exit(0);
 	ereport(LOG,
-			(errmsg("quorum: shut down on request before the rewind or clone was complete"),
-			 errdetail("The operation will continue at the next start.")));
+			(errmsg("quorum: shutting down on request before the rewind or clone is complete"),
+			 errdetail("The rewind or clone will continue at the next server start.")));
 	proc_exit(0);
 }
 
@@ -459,8 +459,10 @@ pgq_program_lock(const char *file)
 		if (waited % LOCK_SAY_MS == 0)
 		{
 			ereport(LOG,
-					(errmsg("quorum: a program from the previous start of this server is still running"),
-					 errhint("If it does not exit, terminate it. It has the file \"%s\" open.", file)));
+					(errmsg("quorum: a program started for an earlier rewind or clone of this "
+							"server is still running"),
+					 errhint("If the program does not exit, terminate it. It can be identified by "
+							 "its open file \"%s\".", file)));
 			end_holders(lock_fd);
 		}
 		pgq_program_pause(POLL_MS);
@@ -523,7 +525,8 @@ end_holders(int lock)
 			if (stat(path, &theirs) != 0 || theirs.st_dev != ours.st_dev ||
 				theirs.st_ino != ours.st_ino)
 				continue;
-			ereport(LOG, (errmsg("quorum: ended process %d", (int) pid)));
+			ereport(LOG, (errmsg("quorum: killing process %d, which was left over from an earlier "
+								 "rewind or clone", (int) pid)));
 			(void) kill(pid, SIGKILL);
 			break;
 		}

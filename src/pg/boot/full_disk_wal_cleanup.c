@@ -112,6 +112,6 @@ pgq_remove_old_wal_if_disk_full(void)
 		ereport(LOG,
 				(errmsg("quorum: the disk is full: removed %d WAL segments from before the last checkpoint",
 						removed),
-				 errdetail("The segments were retained for other members or slots. A member that "
-						   "needs them will be cloned.")));
+				 errdetail("The segments were retained for other members or replication slots. A "
+						   "member that needs them will be cloned.")));
 }

@@ -147,7 +147,7 @@ pgq_promote_withdraw(void)
 	if (pg_atomic_exchange_u64(&pgq_shared->elected_term, 0) == 0 || !RecoveryInProgress() ||
 		unlink(PROMOTE_SIGNAL_FILE) != 0 || PromoteIsTriggered())
 		return;
-	ereport(LOG, (errmsg("quorum: withdrew the promotion request, because the term was lost")));
+	ereport(LOG, (errmsg("quorum: canceled the promotion because this member is no longer the elected leader")));
 	(void) GetXLogReplayRecPtr(&tli);
 	pgq_walfiles_remove_unused_placeholders(tli);
 }
@@ -230,10 +230,11 @@ prepare_timeline(QuorumTerm term, char *why)
 	TimeLineID	newest = pgq_walfiles_newest(false);
 
 	if (term <= newest)
-		return pgq_because(why, "timeline %u has a history file here, elected for term %u",
+		return pgq_because(why, "a history file for timeline %u already exists, but this member "
+								"was elected for term %u",
 						   newest, term);
 	if (term - newest > 2 * QUORUM_TERM_GAP_MAX)	/* that of a forced leader, at most */
-		return pgq_because(why, "term %u is too far from timeline %u, the newest one here", term,
+		return pgq_because(why, "term %u is too far ahead of timeline %u, the newest timeline on this server", term,
 						   newest);
 	if (!pgq_walfiles_fill(term - 1))
 		return pgq_because(why, "could not write the history files of the skipped terms");
@@ -325,15 +326,16 @@ guard_check(TimeLineID tli)
 	ereport(LOG,
 			(elected ?
 			 errmsg("quorum: promotion to timeline %u stopped: the WAL is damaged", tli) :
-			 errmsg("quorum: promotion to timeline %u stopped: this node was not elected in term %u",
+			 errmsg("quorum: promotion to timeline %u stopped: this member was not elected in term %u",
 					tli, tli),
-			 again ? errdetail("The server stops.") :
-			 errdetail("The server restarts in place as a standby."),
+			 again ? errdetail("The server is shutting down.") :
+			 errdetail("The server will restart automatically as a standby."),
 			 to_target ?
-			 errhint("A member of a cluster must not have a recovery target: remove \"recovery_target...\" from its settings.") :
+			 errhint("A member of a cluster must not have a recovery target. Remove the "
+					 "recovery_target settings from its configuration.") :
 			 pgq_is_member() ?
-			 errhint("The cluster elects its primary. See quorum.members for the reason why no "
-					 "leader is elected.") :
+			 errhint("Only an election can promote a member. If there is no leader, see the column "
+					 "\"reason\" of quorum.members.") :
 			 errhint(PGQ_INDEPENDENT_HINT)));
 
 	/* the postmaster takes it for a failed startup, exits, and comes back as a standby */

@@ -58,7 +58,7 @@ pgq_recovery_settings_init(void)
 		if (in_force(i) >= needed[i])
 			continue;
 		ereport(LOG,
-				(errmsg("quorum: \"%s\" is %d instead of %d", pgq_recovery_settings[i],
+				(errmsg("quorum: raising \"%s\" to %d from its configured value %d", pgq_recovery_settings[i],
 						needed[i], in_force(i)),
 				 errdetail("On a standby, this setting must be at least as high as on the primary.")));
 		snprintf(value, sizeof(value), "%d", needed[i]);

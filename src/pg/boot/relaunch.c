@@ -132,7 +132,7 @@ read_arguments(void)
 	{
 		free(text);
 		ereport(LOG,
-				(errmsg("quorum: could not read \"/proc/self/cmdline\": this server cannot restart in place")));
+				(errmsg("quorum: could not read \"/proc/self/cmdline\", so this server cannot restart itself")));
 		return false;
 	}
 

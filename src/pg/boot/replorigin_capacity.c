@@ -85,7 +85,7 @@ pgq_raise_replication_origin_limit_if_needed(void)
 	if (current_origin_capacity() >= needed)
 		return;
 	ereport(LOG,
-			(errmsg("quorum: \"%s\" is %d instead of %d", PGQ_ORIGINS_SETTING, needed, current_origin_capacity()),
+			(errmsg("quorum: raising \"%s\" to %d from its configured value %d", PGQ_ORIGINS_SETTING, needed, current_origin_capacity()),
 			 errdetail("The WAL uses more replication origins than the configured value allows.")));
 	snprintf(text, sizeof(text), "%d", needed);
 	SetConfigOption(PGQ_ORIGINS_SETTING, text, PGC_POSTMASTER, PGC_S_OVERRIDE);

@@ -99,7 +99,7 @@ pgq_restored_detect_and_adjust_membership(PgqMembership membership, QuorumHardSt
 	if (!convert_to_standalone())
 		ereport(FATAL,
 				(errmsg("quorum: could not convert a restored member into a standalone server"),
-				 errdetail("An earlier log message names the file that could not be changed."),
+				 errdetail("An earlier message in the server log names the file that could not be changed."),
 				 errhint("The data directory must be writable and have free disk space.")));
 	log_standalone_conversion();
 	(void) pgq_restored_is_standalone_copy(reason);
@@ -128,7 +128,8 @@ persist_recovering_flag(QuorumHardState *hard)
 	hard->votes_by = (QuorumWalPos) {0, 0};	/* the former end of its WAL is unknown (rule W7) */
 	if (!pgq_state_write(hard))
 		ereport(FATAL,
-				(errmsg("quorum: the data of this member come from a backup, and its state could not be written")));
+				(errmsg("quorum: could not write the state file of this member after its data were "
+						"restored from a backup")));
 	ereport(LOG,
 			(errmsg("quorum: this member was restored from a backup, and will not vote until it has caught up")));
 }
@@ -287,9 +288,9 @@ log_standalone_conversion(void)
 			 errdetail("archive_mode is off, so that the server does not write to the archive of "
 					   "the cluster. max_logical_replication_workers is 0, so that its "
 					   "subscriptions do not consume changes meant for the cluster."),
-			 errhint("Enable both again if the original cluster is permanently gone, or only "
-					 "archive_mode if this server has its own archive. When the server accepts "
-					 "writes, \"SELECT quorum.bootstrap()\" creates a new cluster from it.")));
+			 errhint("Enable both settings again if the original cluster is permanently gone, or "
+					 "only archive_mode if this server has its own archive. When the server "
+					 "accepts writes, \"SELECT quorum.bootstrap()\" creates a new cluster from it.")));
 }
 
 /* ---- after the conversion ---------------------------------------------------------------- */

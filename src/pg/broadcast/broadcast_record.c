@@ -380,7 +380,7 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
 				(errcode(error->sqlerrcode),
 				 errmsg("quorum: this server could not apply the cluster-wide configuration"),
 				 errdetail("%s.", error->message),
-				 errhint("The server will apply it at the next start.")));
+				 errhint("The server will apply the cluster-wide configuration at its next start.")));
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);

@@ -78,8 +78,9 @@ require_trusted_tables(void)
 		if (!pgq_broadcast_table_is_trusted(tables[i]))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("table quorum.%s does not belong to a superuser and to the extension pg_quorum", tables[i]),
-					 errdetail("Its owner could run commands as a superuser here."),
+					 errmsg("table quorum.%s is not owned by a superuser, or is not part of the "
+							"extension pg_quorum", tables[i]),
+					 errdetail("The owner of the table could use it to run commands as a superuser."),
 					 errhint("Run DROP EXTENSION pg_quorum and CREATE EXTENSION pg_quorum to "
 							 "recreate the tables. Cluster-wide settings are restored; application "
 							 "locks and the values in quorum.config are not.")));
@@ -106,7 +107,7 @@ pgq_broadcast_require_home_database(void)
 				 errdetail("A change from this database would discard the cluster-wide settings "
 						   "and access rules on every member."),
 				 errhint("Connect to that database, for example with \"-d %s\". If the extension "
-						 "was dropped there, create it first.", name)));
+						 "pg_quorum was dropped there, create it first.", name)));
 	require_trusted_tables();
 }
 

@@ -33,7 +33,7 @@ pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item)
 	if (!item_fits_one_line(item))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a cluster-wide setting has a line break in its value, or a tab in its name"),
+				 errmsg("a cluster-wide setting cannot contain a line break in its value, or a tab in its name"),
 				 errdetail("Setting \"%s\" is \"%s\".", item->name, item->value)));
 	appendStringInfo(payload, "%s\t%s\t%s\t%s\n", item->member, item->name, item->version,
 					 item->value);

@@ -70,7 +70,7 @@ pgq_check_archive(PgqReportFinding report)
 		return;
 	}
 	behind = (int64) (end - Min(archived.lsn, end));
-	snprintf(detail, sizeof(detail), "It is complete up to %X/%X, " INT64_FORMAT " MB behind.",
+	snprintf(detail, sizeof(detail), "The archive is complete up to %X/%X, which is " INT64_FORMAT " MB behind.",
 			 LSN_FORMAT_ARGS(archived.lsn), behind / (1024 * 1024));
 	if (pgq_archive_is_behind())
 		report("warning", psprintf("%s%s", detail, disk_full_forecast_text(false)),
@@ -100,7 +100,7 @@ check_stale_open_segment(PgqReportFinding report)
 	report("warning", psprintf("Nothing was archived since %s: archive_timeout is 0, so a WAL segment is archived only when it is full. A restore from the archive would lose the rest.",
 							   timestamptz_to_str(time_t_to_timestamptz(since))),
 		   psprintf("Run: pg_quorum settings -D %s archive_timeout=5min", DataDir),
-		   "the last changes are not in the WAL archive");
+		   "the latest changes are not in the WAL archive");
 	return true;
 }
 
@@ -150,7 +150,9 @@ check_archiver_failure(PgqReportFinding report)
 static const char *
 add_standby_backup_hint(const char *hint)
 {
-	return psprintf("%s After a backup of a standby: pg_quorum psql -D %s -c \"SELECT pg_backup_start('of a standby')\" -c \"SELECT pg_backup_stop()\"",
+	return psprintf("%s If the backup was taken from a standby, clear this report with: pg_quorum "
+					"psql -D %s -c \"SELECT pg_backup_start('of a standby')\" -c \"SELECT "
+					"pg_backup_stop()\"",
 					hint, DataDir);
 }
 
@@ -184,7 +186,8 @@ check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgr
 	if (RecoveryInProgress() || archived->moved_lsn == InvalidXLogRecPtr ||
 		archived->lsn <= archived->moved_lsn)
 		return;
-	snprintf(detail, sizeof(detail), "WAL from %X/%X on was archived with another archive_command than before, since %s.",
+	snprintf(detail, sizeof(detail), "WAL from %X/%X on has been archived with a different "
+									 "archive_command, since %s.",
 			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
 	report("warning", detail,
 		   add_standby_backup_hint("Take a base backup: restoring an older one may need both archives."),
@@ -255,16 +258,18 @@ pgq_check_inactive_nonmember_slots(PgqReportFinding report)
 			(RecoveryInProgress() && pgq_guc_is_in_keep_slots(name)))
 			continue;
 		drop = psprintf("SELECT pg_drop_replication_slot('%s')", name);
-		snprintf(detail, sizeof(detail), "It retains WAL from %X/%X on, " INT64_FORMAT " MB.%s%s%s",
+		snprintf(detail, sizeof(detail), "The slot retains WAL from %X/%X on, " INT64_FORMAT " MB.%s%s%s",
 				 LSN_FORMAT_ARGS(from), (int64) (end - from) / (1024 * 1024),
 				 soon ? " The disk will be full " : "", soon ? when : "",
 				 soon ? ": this WAL will then be removed." : "");
 		report("warning", detail,
 			   logical && !leftover ?
-			   psprintf("Start its subscriber, or drop it: %s", drop) : logical ?
-			   psprintf("Its subscriber continues with the leader, and with hot_standby_feedback it keeps VACUUM there from cleaning the system catalogs. Drop it here: %s", drop) :
-			   psprintf("If its consumer streams from the leader, add it to quorum.keep_slots. "
-						"Otherwise drop it here: %s", drop),
+			   psprintf("Start the subscriber of the slot, or drop the slot: %s", drop) : logical ?
+			   psprintf("The subscriber uses the slot on the leader. With hot_standby_feedback, "
+						"this copy prevents VACUUM from cleaning the system catalogs there. Drop "
+						"it on this member: %s", drop) :
+			   psprintf("If the consumer of the slot streams from the leader, add the slot to "
+						"quorum.keep_slots. Otherwise drop it on this member: %s", drop),
 			   "slot \"%s\" is not in use, but retains WAL on this member", name);
 	}
 }

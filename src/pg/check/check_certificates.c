@@ -200,7 +200,7 @@ check_quorum_port(PgqReportFinding report)
 	else if (loaded)
 		report("warning", "The cluster secret has the format of release 1.3.",
 			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
-			   "traffic on the quorum port is clear text");
+			   "traffic on the quorum port is not encrypted");
 }
 
 /* Report whether connections to other members require TLS and verify the server. */
@@ -222,15 +222,16 @@ check_member_connections(PgqReportFinding report)
 	else if (strcmp(mode, "require") != 0)
 		report("warning", "quorum.conninfo does not require TLS.",
 			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
-			   "WAL and sessions may travel between members as clear text");
+			   "WAL and forwarded sessions may be sent between members unencrypted");
 	else if (pgq_conninfo_uses_cluster_root() && !pgq_certificate_verification_is_off())
 		report("warning", "The file \"" PGQ_KEY_DIR_ROOT_CERT "\" is missing.", "Reload the server.",
 			   "the certificates of other members are not verified");
 	else
-		report("warning", psprintf("%s  A base backup and control of the network suffice to pose as a member.",
+		report("warning", psprintf("%s  An attacker with a base backup and control of the network "
+								   "could impersonate a member.",
 								   pgq_conninfo_uses_cluster_root() ?
 								   "A member uses a certificate that the cluster has not issued." :
-								   "quorum.conninfo names no root certificate."),
+								   "quorum.conninfo does not specify a root certificate."),
 			   "Set sslmode=verify-full and sslrootcert in quorum.conninfo.",
 			   "the certificates of other members are not verified");
 }
@@ -244,7 +245,7 @@ check_key_is_not_in_backups(PgqReportFinding report, const char *path, const cha
 		  path_is_relative_and_below_cwd(path)))
 		return;
 	report("warning", psprintf("The file is set by %s, and is in the data directory.", setting),
-		   "Move it out of the data directory, and change the setting.",
+		   "Move the file out of the data directory, and change the setting.",
 		   "every base backup contains the private key \"%s\"", path);
 }
 
@@ -260,7 +261,8 @@ pgq_check_encryption(PgqReportFinding report)
 	check_quorum_port(report);
 	check_member_connections(report);
 	if (!pgq_certificate_passes_verification(problem))
-		report("warning", NULL, "Correct ssl, ssl_cert_file and ssl_key_file here, and reload the server.",
+		report("warning", NULL, "Correct ssl, ssl_cert_file and ssl_key_file on this member, and "
+								"reload the server.",
 			   "%s", problem);
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
 		check_key_is_not_in_backups(report, GetConfigOption("ssl_key_file", false, false), "ssl_key_file");

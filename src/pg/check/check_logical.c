@@ -34,7 +34,8 @@ check_lost_slots(PgqReportFinding report)
 	ListCell   *cell;
 
 	foreach(cell, names)
-		report("error", "The new leader had no complete copy of it. Its consumer receives no changes.",
+		report("error", "The new leader had no complete copy of the slot. The consumer of the slot "
+						"receives no changes.",
 			   psprintf(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell)),
 			   PGQ_LOST_SLOT_TEXT " \"%s\"", (char *) lfirst(cell));
 }
@@ -59,10 +60,11 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 			lacking = pgq_switchover_find_target_if_all_lack_slots(view, member->member.name);
 	}
 	if (lacking != NULL)
-		report("warning", psprintf("It is the preferred leader, but failback waits until it has a copy of %s.",
+		report("warning", psprintf("This member is the preferred leader, but failback waits until "
+								   "it has a copy of %s.",
 								   pgq_failover_slots_missing_names(lacking->slots)),
 			   "A new slot is ready within seconds. If the slot is unused, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
-			   "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
+			   "a logical replication slot prevents \"%s\" from becoming the leader", lacking->member.name);
 }
 
 /*
@@ -121,7 +123,11 @@ pgq_check_subscription_workers_allowed(PgqReportFinding report)
 	table_close(catalog, AccessShareLock);
 	if (enabled > 0)
 		report("warning", "max_logical_replication_workers is 0, as after a restore. The publishers keep their WAL.",
-			   psprintf("\"pg_quorum settings -D %s max_logical_replication_workers=4\" sets it on every member, and restarts them. If the old cluster still runs, end them here instead, without its slots: ALTER SUBSCRIPTION NAME DISABLE, ALTER SUBSCRIPTION NAME SET (slot_name = NONE), DROP SUBSCRIPTION NAME, in the database of each.",
+			   psprintf("\"pg_quorum settings -D %s max_logical_replication_workers=4\" sets it on "
+						"every member, and restarts them. If the original cluster is still "
+						"running, drop the subscriptions here instead, without dropping their "
+						"slots. In the database of each, run: ALTER SUBSCRIPTION NAME DISABLE, "
+						"ALTER SUBSCRIPTION NAME SET (slot_name = NONE), DROP SUBSCRIPTION NAME.",
 						DataDir),
 			   "%d subscription%s enabled, and receive%s nothing", enabled, enabled == 1 ? " is" : "s are",
 			   enabled == 1 ? "s" : "");

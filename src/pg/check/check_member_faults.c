@@ -85,7 +85,7 @@ check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 
 	if (!inspect_databases(&result))
 		report("warning", "The inspection continues in the background.", "Run the check again later.",
-			   "the files of the databases on %s are not inspected yet", self->member.name);
+			   "the files of the databases on %s have not been inspected yet", self->member.name);
 	else if (result.skipped > 0)
 		report("warning", "A catalog was locked, the login failed, or no background worker was free.",
 			   "See the server log, and run the check again.",
@@ -100,7 +100,7 @@ check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 			   "Statements that use this object fail on this member.",
 			   problem->is_damage && OidIsValid(problem->database) ?
 			   pgq_damage_repair_hint(PGQ_DAMAGE_DATABASE_FILE) :
-			   "Install it on this host, as on the other members.",
+			   "Install the missing file on this host, as on the other members.",
 			   "%s lacks a file: %s", self->member.name, problem->text);
 	}
 }
@@ -115,7 +115,7 @@ check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
 	{
 		if (pgq_damage_get_detail_if_recorded(kind, detail) &&
 			(kind != PGQ_DAMAGE_DATABASE_FILE || !pgq_inspection_found_damage()))
-			report("error", "It becomes the leader only if no undamaged member can.", pgq_damage_repair_hint(kind),
+			report("error", "This member becomes the leader only if no undamaged member can.", pgq_damage_repair_hint(kind),
 				   "%s is damaged (%s): %s", self->member.name, pgq_damage_kind_name(kind), detail);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -123,7 +123,7 @@ check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
 	LWLockRelease(pgq_shared->lock);
 	if (detail[0] != '\0')
 		report("warning", "Queries that use the index may return wrong results on this member.",
-			   pgq_damage_repair_hint(PGQ_DAMAGE_COLLATION), "%s has another collation library: %s",
+			   pgq_damage_repair_hint(PGQ_DAMAGE_COLLATION), "%s has a different collation library version: %s",
 			   self->member.name, detail);
 }
 
@@ -143,7 +143,7 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
 		pgq_health_describe_worst_fault_cause(flags, cause);
 	report((flags & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
 		   cause[0] != '\0' ? psprintf("Cause: %s. %s", cause, detail) : detail,
-		   is_limit ? NULL : "See its server log for details.",
+		   is_limit ? NULL : "See the server log of that member for details.",
 		   member->is_leader ? "%s is the leader, but cannot serve clients fully: %s" :
 		   "%s could not serve clients fully as the leader: %s", member->member.name, description);
 }
@@ -206,12 +206,12 @@ pgq_check_duplicate_members_and_secrets(PgqReportFinding report, const QuorumVie
 		const char *name = view->members[i].member.name;
 
 		if (pgq_member_is_claimed_by_two_servers(view, &view->members[i]))
-			report("error", "One of them is a copy, possibly of the whole machine. The server log "
-							"shows its address.",
+			report("error", "One of the servers is a copy, possibly of the whole machine. The "
+							"server log shows its address.",
 				   "Stop the copy. Then restart the original if it is also refused.",
 				   PGQ_DUPLICATE_ID_TEXT " %s", name);
 		if (has_mismatched_secret(view, i))
-			report("error", "This server will refuse its next connection.",
+			report("error", "This server will refuse the next connection from that member.",
 				   "Use the same secret file on all members, and reload.", "%s has another secret", name);
 	}
 }
@@ -232,7 +232,8 @@ pgq_check_patroni_session(PgqReportFinding report)
 			 strncmp(backend->st_appname, "Patroni ", strlen("Patroni ")) != 0) ||
 			!superuser_arg(backend->st_userid))
 			continue;
-		report("warning", "Unless it is paused, Patroni stops a leader that it has not chosen, and drops the members' slots.",
+		report("warning", "Unless Patroni is paused, it stops a leader that it has not chosen, and "
+						  "drops the replication slots of the members.",
 			   "Keep Patroni paused, and stop it as soon as all standbys have joined.",
 			   "Patroni is connected to this member");
 		return;

@@ -44,7 +44,8 @@ pgq_check_history_file_size(PgqReportFinding report)
 	FreeDir(directory);
 	if (bytes / (1024 * 1024) >= WARN_TOTAL_MB)
 		report("warning",
-			   "Each change of the leader adds a file that lists all changes before it. The file is shortened when the WAL from before that change has been removed.",
+			   "Each leader change adds a timeline history file that lists all earlier changes. "
+			   "The file is shortened when the WAL from before that change has been removed.",
 			   "Check quorum.history for the cause of the frequent leader changes, and "
 			   "pg_replication_slots for slots that retain old WAL.",
 			   "%d history files in pg_wal take " UINT64_FORMAT " MB", count, bytes / (1024 * 1024));

@@ -42,10 +42,10 @@ const char *
 pgq_gate_refusal_reason(void)
 {
 	if (!PostmasterIsAlive())
-		return "The postmaster of this node is gone.";
+		return "The postmaster of this server has exited.";
 	if (pgq_is_member() && !pgq_gate_is_open())
-		return "It is not, or not yet, the leader of the current term.";
-	return "Its lease lapsed: it has not heard from a majority of the voters in time.";
+		return "This server is not, or not yet, the leader of the current term.";
+	return "The leader lease has expired, because a majority of the voters did not respond in time.";
 }
 
 /*

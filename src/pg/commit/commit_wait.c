@@ -294,14 +294,14 @@ pgq_commit_wait_for(XLogRecPtr lsn)
 		}
 		if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)
 		{
-			cut_connection("The cluster has moved on to a newer term.");
+			cut_connection("A newer election term has begun.");
 			break;
 		}
 
 		/* nothing is gained by holding a terminate back longer */
 		if (ProcDiePending || pgq_held_signals_terminate())
 		{
-			cut_connection("The session was terminated while it waited.");
+			cut_connection("The session was terminated while it was waiting for the quorum.");
 			break;
 		}
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_POSTMASTER_DEATH, nap_ms,
@@ -333,8 +333,8 @@ cut_connection(const char *reason)
 	}
 	ereport(LOG,
 			(TransactionIdIsValid(xid) ?
-			 errmsg("connection cut, outcome of transaction %u unknown", xid) :
-			 errmsg("connection cut, outcome of prepared transaction \"%s\" unknown", prepared_gid),
+			 errmsg("closed the client connection, outcome of transaction %u unknown", xid) :
+			 errmsg("closed the client connection, outcome of prepared transaction \"%s\" unknown", prepared_gid),
 			 errdetail_internal("The transaction is committed locally, but a quorum has not confirmed it. %s",
 								reason)));
 	InterruptPending = true;

@@ -90,7 +90,7 @@ wait_for_quorum(LogicalDecodingContext *ctx, const XLogRecordBuffer *buf)
 		if (waited_us > (pgq_shared->worker_pid != 0 ? WAIT_TIMEOUT_US : SHUTDOWN_TIMEOUT_US))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("cannot decode WAL at %X/%X because no quorum has confirmed it",
+					 errmsg("cannot decode WAL at %X/%X because a quorum has not confirmed it yet",
 							LSN_FORMAT_ARGS(buf->origptr)),
 					 errdetail("A failover could discard that WAL."),
 					 errhint("Reconnect to the leader. If the error persists, see quorum.status.")));

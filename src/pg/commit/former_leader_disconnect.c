@@ -194,8 +194,8 @@ reject_if_restarting(void)
 	ereport(FATAL,
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 			 is_former_leader() ?
-			 errmsg("this node does not lead its cluster any more, and restarts") :
-			 errmsg("this node restarts")));
+			 errmsg("this server is no longer the leader, and is restarting") :
+			 errmsg("this server is restarting")));
 }
 
 /* Sleep for a quarter of the time waited so far, within fixed bounds. */
@@ -236,7 +236,7 @@ pgq_delay_or_reject_login_on_leader_change(const struct Port *port, bool (*proxy
 		if (!proxy_in_use())
 			ereport(FATAL,
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-					 errmsg("this node has just stopped leading its cluster")));
+					 errmsg("this server has just stopped being the leader")));
 		sleep_before_admission_retry(since);
 	}
 	reject_if_restarting();
@@ -269,6 +269,6 @@ pgq_misrouted_make_read_only_error_fatal(MemoryContext caller_context)
 	FlushErrorState();
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),
-			 errmsg("terminating connection: this node does not lead its cluster any more"),
-			 errhint("Reconnect: the load balancer has not noticed yet that the leader has changed.")));
+			 errmsg("terminating connection: this server is no longer the leader"),
+			 errhint("Reconnect. The load balancer has not detected the leader change yet.")));
 }

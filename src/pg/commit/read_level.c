@@ -59,7 +59,7 @@ pgq_read_level_init(void)
 							 &read_consistency, READ_LEASE, levels, PGC_USERSET, 0,
 							 NULL, NULL, NULL);
 	DefineCustomIntVariable("quorum.read_timeout", "Sets the maximum time that a read waits for confirmation.",
-							"For quorum.read_consistency = committed or quorum.",
+							"Applies when quorum.read_consistency is \"committed\" or \"quorum\".",
 							&pgq_read_timeout, 5000, 1, TIMEOUT_MS_MAX, PGC_USERSET, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 }
@@ -84,10 +84,10 @@ give_up(bool standby)
 	ConditionVariableCancelSleep();
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("the read was not confirmed within %d ms", pgq_read_timeout),
+			 errmsg("the read was not confirmed by a quorum within %d ms", pgq_read_timeout),
 			 standby ?
 			 errdetail("A quorum has not confirmed the data that the statement read.") :
-			 errdetail("No majority of the voters has responded since the read."),
+			 errdetail("A majority of the voters has not responded since the statement read the data."),
 			 errhint("Try again, or see quorum.status. The wait is controlled by "
 					 "quorum.read_consistency and quorum.read_timeout.")));
 }

@@ -148,7 +148,7 @@ pgq_standby_cluster_reject_commit(void)
 			 level == FATAL ?
 			 errmsg("terminating connection: this is a standby cluster: commit refused") :
 			 errmsg("this is a standby cluster: commit refused"),
-			 errdetail("Clients write to another cluster, which this one follows."),
+			 errdetail("Clients must write to the other cluster, from which this standby cluster replicates."),
 			 errhint("Reconnect with a connection string that names the servers of both clusters and target_session_attrs=read-write; the transaction was rolled back.")));
 }
 

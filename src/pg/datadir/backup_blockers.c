@@ -126,7 +126,7 @@ is_backup_blocker(const char *path, char *description)
 static bool
 describe_read_only_directory(const char *directory, char *description)
 {
-	snprintf(description, QUORUM_REASON_SIZE, "its owner may not write into directory \"%.100s\"",
+	snprintf(description, QUORUM_REASON_SIZE, "its owner has no write permission for directory \"%.100s\"",
 			 directory + 2);
 	return true;
 }

@@ -180,7 +180,7 @@ pgq_linked_remove_lost_found(void)
 		snprintf(path, sizeof(path), "%s/lost+found", list.entries[i].path);
 		if (access(path, R_OK) != 0 && errno == EACCES && rmdir(path) == 0)
 			ereport(LOG,
-					(errmsg("quorum: removed the empty directory \"%s\": pg_rewind could not read it",
+					(errmsg("quorum: removed the empty directory \"%s\" because pg_rewind could not read it",
 							path)));
 	}
 }

@@ -237,7 +237,7 @@ recreate_temp_only_tablespace(const char *oid)
 		return errno == EEXIST;
 	ereport(LOG,
 			(errmsg("quorum: the directory \"%s\" was missing, and was created again", path),
-			 errdetail("It held temporary files only.")));
+			 errdetail("The directory contained only temporary files.")));
 	return true;
 }
 
@@ -281,14 +281,16 @@ log_waiting_for_mount(const PgqLink *missing)
 {
 	if (strcmp(missing->name, XLOGDIR) == 0)
 		ereport(LOG,
-				(errmsg("quorum: waiting for the WAL of this node: there is none in \"%s\"",
+				(errmsg("quorum: waiting for the WAL directory to become available: there is no WAL in \"%s\"",
 						missing->path),
-				 errhint("Mount its file system. If it is lost, remove this member and join again.")));
+				 errhint("Mount the file system that holds the WAL. If the WAL is lost, remove "
+						 "this member from the cluster and join it again.")));
 	else
 		ereport(LOG,
-				(errmsg("quorum: waiting for a tablespace: its data are not in \"%s\"",
+				(errmsg("quorum: waiting for a tablespace to become available: its data are not in \"%s\"",
 						missing->path),
-				 errhint("Mount its file system. If it held temporary files only, create the directory \"%s/" TABLESPACE_VERSION_DIRECTORY "\". If the tablespace was dropped, remove the link \"" PGQ_TABLESPACES "/%s\".",
+				 errhint("Mount the file system of the tablespace. If the tablespace held only "
+						 "temporary files, create the directory \"%s/" TABLESPACE_VERSION_DIRECTORY "\". If the tablespace was dropped, remove the link \"" PGQ_TABLESPACES "/%s\".",
 						 missing->path, missing->name)));
 }
 

@@ -186,7 +186,8 @@ pgq_parking_save_end(XLogRecPtr from, XLogRecPtr to)
 	(void) pgq_file_remove(PGQ_PARKED_END);
 	ereport(WARNING,
 			(errmsg("quorum: not enough disk space to save the commits that only this member has"),
-			 errdetail("The rewind removes them, and quorum.rollbacks will not show them.")));
+			 errdetail("The rewind discards these unacknowledged commits, and quorum.rollbacks "
+					   "will not show them.")));
 }
 
 static bool

@@ -390,8 +390,11 @@ pgq_damage_repair_hint(PgqDamageKind kind)
 			return "Use the same collation library on all members. If it is a new one, run REINDEX and then REFRESH the collation version on the leader; see \"Corruption\" in the manual.";
 		case PGQ_DAMAGE_DATABASE_FILE:
 		case PGQ_DAMAGE_STARTUP_FILE:
-			return "Restore the file, or run \"pg_quorum " PGQ_RECLONE_COMMAND "\" on this member when another one leads.";
+			return "Restore the file, or run \"pg_quorum " PGQ_RECLONE_COMMAND "\" on this member when another member is the leader.";
 		default:
-			return "Run \"pg_quorum " PGQ_RECLONE_COMMAND "\" on this member when another one leads. If you have repaired it in another way, run \"SELECT quorum.clear_damage()\" on it.";
+			return "Run \"pg_quorum " PGQ_RECLONE_COMMAND "\" on this member when another member "
+														  "is the leader. If you have repaired the "
+														  "damage in another way, run \"SELECT "
+														  "quorum.clear_damage()\" on this member.";
 	}
 }

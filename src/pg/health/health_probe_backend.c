@@ -115,7 +115,8 @@ test_file_creation(void)
 	if (error != 0 && before == 0)
 		ereport(WARNING,
 				(errmsg("quorum: could not create a file in the data directory: %m"),
-				 errdetail("A leader in this state hands over to a member that can create files."),
+				 errdetail("If this server is the leader, it hands over leadership to a member "
+						   "that can create files."),
 				 errhint("Check quotas, free inodes, and whether the file system has become read-only.")));
 	else if (error == 0 && before != 0)
 		ereport(NOTICE, (errmsg("quorum: files can be created in the data directory again")));

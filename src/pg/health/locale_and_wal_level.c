@@ -134,9 +134,10 @@ pgq_health_check_wal_level_and_locales(void)
 	LWLockRelease(pgq_shared->lock);
 	if (changed && unusable[0] != '\0')
 		ereport(WARNING,
-				(errmsg("quorum: database \"%s\" cannot be opened on this host: it has no locale \"%s\"",
+				(errmsg("quorum: database \"%s\" cannot be opened because locale \"%s\" is not "
+						"installed on this host",
 						unusable, locale),
-				 errdetail("Other members are preferred in an election."),
+				 errdetail("Other members are preferred over this one when a leader is elected."),
 				 errhint("Install the locale, as on the host of the leader, and restart this server.")));
 }
 

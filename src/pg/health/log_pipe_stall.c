@@ -155,7 +155,7 @@ report_dropped_messages(uint64 now)
 						   "quorum: dropped %llu messages because the server log was not read fast enough",
 						   count, (unsigned long long) count),
 			 errdetail("The quorum worker and the postmaster do not wait for a full log pipe."),
-			 errhint("See quorum.history for cluster events during that time.")));
+			 errhint("See quorum.history for the cluster events that occurred while log messages were dropped.")));
 	pg_atomic_fetch_sub_u64(&pgq_health_shared->dropped_messages, last_full_at >= now ? 1 : count);
 }
 

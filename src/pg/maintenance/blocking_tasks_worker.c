@@ -59,7 +59,7 @@ switch_segment_if_many_timelines(void)
 	if (timelines_here < TIMELINES_PER_SEGMENT_MAX)
 		return;
 	ereport(LOG,
-			(errmsg("quorum: %d timelines begin in this WAL segment; switching to the next segment", timelines_here)));
+			(errmsg("quorum: %d timelines begin in the current WAL segment; switching to a new WAL segment", timelines_here)));
 	(void) RequestXLogSwitch(false);
 }
 

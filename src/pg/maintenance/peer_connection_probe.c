@@ -262,7 +262,7 @@ publish_probe_result(const PgqProbeResult *result)
 				strcmp(last.failures[j].reason, failure->reason) == 0;
 		if (!known)
 			ereport(LOG,
-					(errmsg("quorum: this node could not %s another leader: %s",
+					(errmsg("quorum: after a leader change, this member could not %s the new leader: %s",
 							failure->stream_failed ? "follow" : "rewind against", failure->reason)));
 	}
 	if (result->backup_blocker[0] != '\0' &&

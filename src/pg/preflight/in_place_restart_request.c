@@ -57,8 +57,8 @@ force_crash_restart(const char *reason, const char *problem)
 	crash_restart_pending = true;
 	ereport(LOG,
 			(errmsg("quorum: restarting as a standby: %s", reason),
-			 errdetail("This server keeps running, because it would fail to start again: %s.", problem),
-			 errhint("Correct the problem and reload before this server is restarted.")));
+			 errdetail("The postmaster keeps running, because the server would fail to start again: %s.", problem),
+			 errhint("Correct the problem and reload the configuration before this server is restarted.")));
 	if (MyProcPid != pgq_shared->worker_pid)
 		_exit(2);
 }
@@ -86,9 +86,9 @@ pgq_wait_until_restart_possible(const char *reason)
 		pgq_shmem_set_status_problem(problem);
 		if (strcmp(problem, last_problem) != 0)
 			ereport(WARNING,
-					(errmsg("quorum: this server replays no WAL until it can restart: %s", reason),
-					 errdetail("It could not start again: %s.", problem),
-					 errhint("Correct the cause: the server then restarts automatically.")));
+					(errmsg("quorum: WAL replay is suspended until this server can restart: %s", reason),
+					 errdetail("The server would fail to start again: %s.", problem),
+					 errhint("Correct the cause. The server will then restart automatically.")));
 		strlcpy(last_problem, problem, sizeof(last_problem));
 		while (PgReloadTime == loaded && pgq_now_mono() < recheck_at)
 		{
@@ -141,7 +141,7 @@ pgq_request_restart(PgqRestartMode mode, const char *reason)
 	 * A pending shutdown request of the operator takes precedence over the restart (see restart.c).
 	 */
 	ereport(LOG,
-			(stops ? errmsg("quorum: stopping: %s", reason) :
+			(stops ? errmsg("quorum: shutting down this server: %s", reason) :
 			 errmsg("quorum: restarting in place as a standby: %s", reason)));
 	pg_atomic_fetch_add_u32(&pgq_shared->restart_signals, 1);
 	if (kill(PostmasterPid, mode == PGQ_RESTART_IMMEDIATE ? SIGQUIT : SIGINT) != 0)

@@ -243,7 +243,7 @@ shared_buffers_fit_in_ram(const char *buffers, char *problem)
 
 	if (!parse_int(buffers, &blocks, GUC_UNIT_BLOCKS, NULL) || (double) blocks * BLCKSZ <= size)
 		return true;
-	return pgq_because(problem, "shared_buffers is \"%s\", this host has %.0f MB", buffers,
+	return pgq_because(problem, "shared_buffers is \"%s\", but this host has only %.0f MB of memory", buffers,
 					   size / (1024 * 1024));
 }
 

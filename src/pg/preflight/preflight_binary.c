@@ -127,7 +127,7 @@ pgq_preflight_check_binary(char *problem)
 						   running.major);
 	if (first_compatible_minor(&running, &installed) == installed.minor)
 		return true;
-	return pgq_because(problem, "PostgreSQL %d.%d is installed, which can crash or stop behind a leader with %d.%d; "
-					   "install %d.%d or later", installed.major, installed.minor, running.major, running.minor,
+	return pgq_because(problem, "PostgreSQL %d.%d is installed, which can crash or stall as a "
+								"standby of a leader with %d.%d; install %d.%d or later", installed.major, installed.minor, running.major, running.minor,
 					   installed.major, first_compatible_minor(&running, &installed));
 }

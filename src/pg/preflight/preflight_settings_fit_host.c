@@ -128,7 +128,7 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
 	LWLockRelease(ReplicationSlotControlLock);
 	if (name[0] != '\0' && !logical)
 		snprintf(problem, QUORUM_REASON_SIZE,
-				 "wal_level is \"%s\", and there is the logical slot \"%s\"", level, name);
+				 "wal_level is \"%s\", but logical replication slot \"%s\" exists", level, name);
 	else if (max_slots < count)
 		snprintf(problem, QUORUM_REASON_SIZE, "max_replication_slots is %d, and %d are needed",
 				 max_slots, count);

@@ -313,9 +313,9 @@ revert_settings(const char *reason)
 		appendStringInfo(&names, "%s%s = %s", names.len > 0 ? ", " : "", setting->name,
 						 setting->value != NULL ? setting->value : "not set here");
 	ereport(WARNING,
-			(errmsg("quorum: this server reverts to its settings from before the restart"),
+			(errmsg("quorum: this server is reverting to its settings from before the restart"),
 			 errdetail("%s: %s.", reason, names.data),
-			 errhint("\"pg_quorum settings -D %s\" shows where members differ.", DataDir)));
+			 errhint("\"pg_quorum settings -D %s\" shows which settings differ between the members.", DataDir)));
 	return true;
 }
 
@@ -338,7 +338,8 @@ reapply_new_settings(void)
 	if (pgq_try_catch(swap_auto_conf_settings, &lines) == NULL &&
 		write_fallback_file(&saved.step, FALLBACK_ARMED, lines.old_values))
 		ereport(WARNING,
-				(errmsg("quorum: this server keeps its new settings, as it does not start with the old ones either")));
+				(errmsg("quorum: this server keeps its new settings, because it does not start "
+						"with the old ones either")));
 }
 
 /*
@@ -354,7 +355,7 @@ pgq_fallback_revert_on_startup_failure(void)
 	if (!testing_settings)
 		return false;
 	testing_settings = false;
-	return revert_settings("It did not start with the new ones");
+	return revert_settings("The server did not start with the new settings");
 }
 
 /*
@@ -376,8 +377,8 @@ can_start_with_old_settings(void)
 		ereport(WARNING,
 				(errmsg("quorum: this server is not healthy after a planned restart, and cannot "
 						"revert to its old settings"),
-				 errdetail("It could not start with them: %s.", problem),
-				 errhint("Correct that: the server then restarts automatically.")));
+				 errdetail("The server would fail to start with the old settings: %s.", problem),
+				 errhint("Correct that problem. The server will then restart automatically.")));
 	strlcpy(last_problem, problem, sizeof(last_problem));
 	return false;
 }
@@ -398,7 +399,7 @@ revert_settings_and_restart(void)
 	if (can_start_with_old_settings() && LWLockConditionalAcquire(AutoFileLock, LW_EXCLUSIVE))
 	{
 		testing_settings = false;
-		reverted = revert_settings("It was not healthy in time with the new ones");
+		reverted = revert_settings("The server did not become healthy in time with the new settings");
 		LWLockRelease(AutoFileLock);
 	}
 	MemoryContextSwitchTo(caller);

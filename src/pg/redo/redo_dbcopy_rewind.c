@@ -140,11 +140,13 @@ can_keep_existing_copy(XLogReaderState *record)
 		is_recovering_from_backup())
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("database %u was moved or copied by files since", copy->db_id),
-				 errdetail("Recovery would have to copy \"%s\" as it was then.", source),
-				 placed ? 0 : errhint("Make a new base backup.")));
+				 errmsg("database %u was moved or copied at the file level after the start of the "
+						"rewind or backup", copy->db_id),
+				 errdetail("Recovery would need the earlier contents of directory \"%s\", which "
+						   "are no longer available.", source),
+				 placed ? 0 : errhint("Take a new base backup.")));
 	ereport(LOG,
-			(errmsg("quorum: \"%s\" exists already, and is not copied again", path)));
+			(errmsg("quorum: directory \"%s\" already exists, so recovery does not copy it again", path)));
 	return true;
 }
 

@@ -83,8 +83,9 @@ warn_about_skipped_lock(void)
 	warn_at = now + WARNING_INTERVAL_US;
 	ereport(WARNING,
 			(errmsg("quorum: replay continues without some locks because the lock table is full"),
-			 errdetail("Transactions on the leader hold more locks than fit into the table of this standby. "
-					   "Until they end, new sessions and queries may fail here."),
+			 errdetail("Transactions on the leader hold more locks than fit into the lock table of "
+					   "this standby. Until they end, new sessions and queries may fail on this "
+					   "standby."),
 			 errhint("Increase max_locks_per_transaction on this member.")));
 }
 

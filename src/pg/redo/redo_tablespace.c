@@ -127,8 +127,8 @@ relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
 					(errcode_for_file_access(),
 					 errmsg("could not create directory \"%s\" for a tablespace: %m", relocated)));
 		ereport(WARNING,
-				(errmsg("quorum: this copy has tablespace %u in \"%s\"", create->ts_id, relocated),
-				 errdetail("\"%s\" belongs to the server that was backed up.", create->ts_path)));
+				(errmsg("quorum: this restored copy stores tablespace %u in \"%s\"", create->ts_id, relocated),
+				 errdetail("The original location \"%s\" belongs to the server that was backed up.", create->ts_path)));
 	}
 	create->ts_path[0] = '\0';
 }
@@ -147,7 +147,8 @@ remove_duplicate_link(Oid tablespace)
 	snprintf(link, sizeof(link), TABLESPACES "/%s", name);
 	if (unlink(link) == 0)
 		ereport(LOG,
-				(errmsg("quorum: removed \"%s\": another tablespace is at \"%s\" now", link,
+				(errmsg("quorum: removed the link \"%s\" of a dropped tablespace, because another "
+						"tablespace now uses \"%s\"", link,
 						location)));
 }
 

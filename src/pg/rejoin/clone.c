@@ -67,7 +67,7 @@ pgq_clone_possible(char *why)
 	else if (!pgq_linked_possible(why))
 		return false;
 	else if (!pgq_program_find("pg_basebackup", path))
-		snprintf(why, QUORUM_REASON_SIZE, "there is no program \"%.100s\"", path);
+		snprintf(why, QUORUM_REASON_SIZE, "program \"%.100s\" was not found", path);
 	else
 		return pgq_parking_possible(why);
 	return false;
@@ -114,7 +114,7 @@ pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, char *why)
 		{
 			said = now;
 			ereport(LOG,
-					(errmsg("quorum: waiting for a leader to clone: %s", why),
+					(errmsg("quorum: waiting for a leader from which to clone this member: %s", why),
 					 alone ? errdetail(PGQ_WRITTEN_ALONE_DETAIL) : 0,
 					 alone ? errhint(PGQ_WRITTEN_ALONE_HINT) : 0));
 		}
@@ -211,7 +211,7 @@ find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 		}
 		if (facts.term < oldest)
 		{
-			snprintf(older, sizeof(older), "%s leads term %u, but this member has voted in term %u",
+			snprintf(older, sizeof(older), "%s is the leader of term %u, but this member has voted in term %u",
 					 member->name, facts.term, hard->term);
 			continue;
 		}
@@ -281,8 +281,8 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 	if (phase == PGQ_REJOIN_WANTS_CLONE)
 	{
 		ereport(LOG,
-				(errmsg("quorum: checking that %s can read all of its data", source->name),
-				 errdetail("There is not enough free disk space for the old data and a copy.")));
+				(errmsg("quorum: checking that member %s can read all of its data before cloning from it", source->name),
+				 errdetail("There is not enough free disk space to keep the old data during the clone.")));
 		if (!pgq_rejoin_peer_verify_backup_checksums(source, why))
 			return false;
 	}
@@ -294,8 +294,8 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 	if (!is_leader_confirmed(journal, why))
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: removing the old data, because there is not enough disk space for "
-					"both them and a copy")));
+			(errmsg("quorum: removing the old data before the clone, because there is not enough "
+					"disk space to keep them")));
 	journal->phase = PGQ_REJOIN_NEEDS_CLONE;
 	if (pgq_journal_write(journal))
 	{
@@ -303,7 +303,7 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 		return pgq_file_remove(PGQ_DAMAGED_DATA) && pgq_linked_drop();
 	}
 	journal->phase = phase;
-	return pgq_because(why, "the journal could not be written");
+	return pgq_because(why, "the progress file of the clone could not be written");
 }
 
 /* ---- the copy ----------------------------------------------------------------- */
@@ -338,7 +338,7 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linke
 			break;
 		if (i + 1 < sources.count)
 			ereport(LOG,
-					(errmsg("quorum: %s could not be copied, trying %s: %s", sources.members[i]->name,
+					(errmsg("quorum: could not clone from %s, trying %s instead: %s", sources.members[i]->name,
 							sources.members[i + 1]->name, why)));
 	}
 	return false;
@@ -378,7 +378,7 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 		if (pgq_clone_command_run(journal, hard, linked))
 			return set_modes() && pgq_parking_sync();
 		ereport(LOG,
-				(errmsg("quorum: cloning %s (%u), %s of term %u", member->name, member->id,
+				(errmsg("quorum: cloning from %s (%u), %s of term %u", member->name, member->id,
 						is_leader ? "the leader" : "a standby", journal->term)));
 		if (copy(&source, arguments, count, &no_space, why))
 			return true;

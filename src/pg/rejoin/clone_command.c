@@ -59,7 +59,8 @@ pgq_clone_command_run(const PgqJournal *journal, const QuorumHardState *hard,
 		ereport(WARNING,
 				(errmsg("quorum: could not clone with quorum.clone_command, falling back to pg_basebackup"),
 				 errdetail("Reason: %s.", why),
-				 errhint("Check the command's output in the server log, and the latest backup.")));
+				 errhint("Check the output of quorum.clone_command in the server log, and verify "
+						 "the latest backup.")));
 		(void) pgq_linked_clear(&linked->source_tablespaces);
 		(void) pgq_file_remove(PGQ_PARKED_DATA);
 	}

@@ -162,9 +162,10 @@ pgq_clone_mark_source_bad_and_may_retry(PgqJournal *journal, const char *message
 	snprintf(reason, sizeof(reason), "recovery fails: %s", message);
 	pgq_damage_record(PGQ_DAMAGE_RECOVERY, reason);
 	ereport(LOG,
-			(errmsg("quorum: recovery has failed on %d clones in a row, so this member is not cloned again",
+			(errmsg("quorum: recovery has failed after %d consecutive clones, so this member will "
+					"not be cloned again",
 					PGQ_UNUSABLE_CLONES_MAX),
-			 errdetail("The last clone was a copy of %s, and failed with: %s", journal->source_name,
+			 errdetail("The last clone was taken from %s, and its recovery failed with: %s", journal->source_name,
 					   message),
 			 errhint("Check the storage of this host and run \"pg_quorum check --data\". Then run \"pg_quorum rejoin --clone -D %s\".",
 					 DataDir)));
@@ -207,7 +208,7 @@ pgq_clone_request_after_recovery_failure(const char *message)
 		return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: recovery has failed again, and this member is not cloned: %s", why),
+			(errmsg("quorum: recovery has failed again, and this member cannot be cloned automatically: %s", why),
 			 errhint(CLONE_HINT, DataDir)));
 }
 
@@ -224,7 +225,7 @@ wait_for_sound_source(PgqJournal *journal, QuorumHardState *hard, bool limited, 
 			return false;
 		if (polls % SOURCE_LOG_POLLS == 0)
 			ereport(LOG,
-					(errmsg("quorum: waiting for a member to clone: %s", why),
+					(errmsg("quorum: waiting for a member from which to clone this one: %s", why),
 					 errdetail("The data are unchanged. A clone is needed because %s.", journal->reason),
 					 limited ? 0 :
 					 errhint("If you can repair the data instead, stop the server, repair them and start it again.")));

@@ -191,8 +191,8 @@ pgq_stand_in_voter_stop(void)
 
 	/* Death by SIGTERM is not a failure: it happens if the deputy is still waiting for its port. */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
-		ereport(LOG, (errmsg("quorum: the process that votes for this member during a rewind or "
-							 "clone has failed")));
+		ereport(LOG, (errmsg("quorum: the helper process that votes for this member during a "
+							 "rewind or clone has failed")));
 	make_state_file_durable();
 }
 
@@ -220,6 +220,6 @@ make_state_file_durable(void)
 	if (pgq_state_read(&hard, reason) == PGQ_MEMBER && !pgq_state_write(&hard))
 		ereport(FATAL,
 				(errcode(ERRCODE_IO_ERROR),
-				 errmsg("quorum: the state of this node could not be written"),
-				 errhint("Repair the file system of the data directory, then start it again.")));
+				 errmsg("quorum: could not write the state file of this member"),
+				 errhint("Repair the file system of the data directory, then start the server again.")));
 }

@@ -103,7 +103,7 @@ pgq_rejoin_boot(void)
 	bool		whole;
 
 	if (!pgq_journal_read(&journal))
-		refuse_to_start("the journal of a rewind is damaged");
+		refuse_to_start("the progress file of a rewind is damaged");
 	pgq_log_watch_register(PGQ_LOG_EVENT_UNRECOVERABLE, on_no_recovery);
 	if (!found_written_alone(&journal, &hard) && !is_under_way(&journal))
 		return;
@@ -120,12 +120,12 @@ pgq_rejoin_boot(void)
 		return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: a rewind in term %u with %s (%u) as its source is %s",
+			(errmsg("quorum: found an unfinished rewind or clone of term %u with source %s (%u), in phase \"%s\"",
 					journal.term, journal.source_name, journal.source,
 					pgq_journal_phase_name(journal.phase))));
 	on_proc_exit(remove_socket_locks, 0);
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
-		refuse_to_start("the lock of the rewind could not be taken");
+		refuse_to_start("the lock file of the rewind could not be locked");
 	if (journal.phase != PGQ_REJOIN_PLACED)
 		pgq_stand_in_voter_start();
 	carry_out(&journal, &hard);
@@ -167,9 +167,9 @@ found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 	hard->recovering = true;
 	hard->votes_by = (QuorumWalPos) {0, 0}; /* nobody knows what it has lost (W7) */
 	if (!pgq_state_write(hard))
-		refuse_to_start("its state could not be written");
+		refuse_to_start("its state file could not be written");
 	if (!pgq_journal_write(journal))
-		refuse_to_start("the journal of the rewind could not be written");
+		refuse_to_start("the progress file of the rewind could not be written");
 	return true;
 }
 
@@ -285,8 +285,8 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 			return PGQ_REJOIN_REWOUND;
 		}
 		ereport(LOG,
-				(errmsg("quorum: %s could not be cloned: %s", journal->source_name, why),
-				 errdetail("Failure %d of %d.", failures + 1, FAILURES_MAX)));
+				(errmsg("quorum: could not clone from %s: %s", journal->source_name, why),
+				 errdetail("This was attempt %d of %d.", failures + 1, FAILURES_MAX)));
 		take_back(journal, &linked);
 		if (pgq_journal_can_start_without_clone(journal))
 			break;
@@ -348,8 +348,9 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("quorum: this data directory cannot be started: %s", needs),
-				 errdetail("The repair of this member has begun, and only a clone can complete it."),
-				 errhint("Remove the cause, then run \"pg_quorum rejoin --clone -D %s\".", DataDir)));
+				 errdetail("A repair of this member was started, and can only be completed by "
+						   "cloning another member."),
+				 errhint("Correct the cause, then run \"pg_quorum rejoin --clone -D %s\".", DataDir)));
 	if (!pgq_journal_can_start_without_clone(journal))
 		refuse_to_start(needs);
 	return give_up(journal, phase, phase == PGQ_REJOIN_HOPELESS ? reason : why);
@@ -578,7 +579,7 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 			return false;
 		if (waited % LEADER_SAY_MS == 0)
 			ereport(LOG,
-					(errmsg("quorum: waiting for %s (%u) to continue the rewind in term %u: %s",
+					(errmsg("quorum: waiting for member %s (%u) in order to continue the rewind in term %u: %s",
 							journal->source_name, journal->source, journal->term, why)));
 		pgq_program_pause(LEADER_POLL_MS);
 		waited += LEADER_POLL_MS;
@@ -642,10 +643,10 @@ give_up(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 {
 	strlcpy(journal->reason, why, sizeof(journal->reason));
 	ereport(LOG,
-			(errmsg("quorum: this node was not rewound: %s", why),
+			(errmsg("quorum: this member was not rewound: %s", why),
 			 journal->unreachable_count > 0 ?
-			 errdetail("This does not count as an attempt, because the leader was unreachable.") :
-			 errdetail("Attempt %d in term %u.", journal->attempts, journal->term)));
+			 errdetail("This does not count as a failed rewind attempt, because the leader was unreachable.") :
+			 errdetail("This was rewind attempt %d in term %u.", journal->attempts, journal->term)));
 	return phase;
 }
 
@@ -656,7 +657,7 @@ enter(PgqJournal *journal, PgqRejoinPhase phase)
 	if (!is_under_way(journal))
 		pgq_stand_in_voter_stop();		/* the next boot would not wait for its lock */
 	if (!pgq_full_disk_retry_journal_write(journal))
-		refuse_to_start("the journal of the rewind could not be written");
+		refuse_to_start("the progress file of the rewind could not be written");
 }
 
 /*
@@ -697,6 +698,6 @@ refuse_to_start(const char *why)
 			 errmsg("quorum: this data directory cannot be started: %s", why),
 			 errdetail("The rewind is incomplete; see \"%s\" for details.",
 					   PGQ_REJOIN_DIR "/journal"),
-			 errhint("Remove the cause and start the server again, or take a new base backup of the leader.")));
+			 errhint("Correct the cause and start the server again, or take a new base backup of the leader.")));
 	pg_unreachable();
 }

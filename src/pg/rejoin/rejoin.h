@@ -419,7 +419,7 @@ extern void pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, Quoru
  * DETAIL and HINT for a member whose WAL was written by an unelected primary.  If there is no
  * leader to clone, the operator must decide which data to keep.
  */
-#define PGQ_WRITTEN_ALONE_DETAIL	"Its data are unchanged."
+#define PGQ_WRITTEN_ALONE_DETAIL	"The data of this server are unchanged."
 #define PGQ_WRITTEN_ALONE_HINT		"To create a new cluster from these data, stop the server, " \
 									"remove the directory \"pg_quorum\" and \"standby.signal\" " \
 									"from its data directory, start it and run quorum.bootstrap()."

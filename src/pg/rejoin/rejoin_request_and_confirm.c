@@ -113,7 +113,7 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
 	else if (term < pg_atomic_read_u64(&pgq_shared->fence_term))
 		strlcpy(reason, "this member has voted in a later term than the leader's", QUORUM_REASON_SIZE);
 	else if (!pgq_journal_read(&last))
-		strlcpy(reason, "the journal of the last rewind cannot be read", QUORUM_REASON_SIZE);
+		strlcpy(reason, "the progress file of the last rewind cannot be read", QUORUM_REASON_SIZE);
 	if (reason[0] != '\0' || !pgq_rejoin_can_rewind(reason))
 		return false;
 
@@ -147,12 +147,12 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
 	if (!pgq_journal_write(&journal) && !journal_may_be_on_disk(&journal))
 	{
 		set_rewind_flag(false);
-		return pgq_because(reason, "its journal could not be written");
+		return pgq_because(reason, "the progress file of the rewind could not be written");
 	}
 	requested = true;
 	pgq_request_restart(PGQ_RESTART_FAST, pg_atomic_read_u32(&pgq_shared->clone_requested) != 0 ?
 						"it has to be cloned" :
-						"the leader does not have all of its WAL, it has to be rewound");
+						"it has WAL that the leader does not have, and must be rewound");
 	return true;
 }
 
@@ -168,7 +168,7 @@ pgq_rejoin_can_rewind(char *reason)
 	if (!XLogHintBitIsNeeded())
 		strlcpy(reason, "neither wal_log_hints nor data checksums are on", QUORUM_REASON_SIZE);
 	else if (!pgq_program_find("pg_rewind", path) || !pgq_program_find("psql", path))
-		snprintf(reason, QUORUM_REASON_SIZE, "there is no program \"%.100s\"", path);
+		snprintf(reason, QUORUM_REASON_SIZE, "program \"%.100s\" was not found", path);
 	else
 
 		/* a rewind needs a restart (hazard H242) */
@@ -388,7 +388,7 @@ pgq_rejoin_mark_success_and_clean_up(QuorumTerm term)
 	pending_history.ms = seconds * 1000.0 + microseconds / 1000.0;
 	pending_history.until = pgq_now_mono() + LIST_WAIT_US;
 	ereport(LOG,
-			(errmsg("quorum: %s and %s in term %u, %.0f ms", history_event_name(&journal),
+			(errmsg("quorum: this member was %s and is %s in term %u, after %.0f ms", history_event_name(&journal),
 					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms)));
 	before_shmem_exit(write_history_at_exit, (Datum) 0);
 	pgq_rejoin_write_pending_history_entry();
@@ -454,7 +454,7 @@ write_history_entry(void)
 				 LSN_FORMAT_ARGS(journal->fork.lsn), LSN_FORMAT_ARGS(journal->end.lsn),
 				 rollback.end.tli != 0 ? "kept as " : "not kept", rollback.end.tli != 0 ? id : "");
 	ereport(LOG,
-			(errmsg("quorum: %s against %s (%u): %s", history_event_name(journal), journal->source_name,
+			(errmsg("quorum: this member was %s from %s (%u): %s", history_event_name(journal), journal->source_name,
 					journal->source, lost)));
 	pgq_history_tell(history_event_name(journal), pending_history.term, journal->source_name, lost,
 					 pending_history.ms);

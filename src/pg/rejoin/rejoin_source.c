@@ -367,7 +367,7 @@ pgq_rejoin_peer_query_leader_status(const PgqSource *source, PgqSourceInfo *info
 		return query_failed ? PGQ_SOURCE_QUERY_FAILED : PGQ_SOURCE_NO_LEADER;
 	if (info->is_standby)
 	{
-		snprintf(reason, QUORUM_REASON_SIZE, "%s does not lead", source->name);
+		snprintf(reason, QUORUM_REASON_SIZE, "%s is not the leader", source->name);
 		return PGQ_SOURCE_NO_LEADER;
 	}
 	return info->checkpoint_term == info->term ? PGQ_SOURCE_READY : PGQ_SOURCE_NOT_READY;
@@ -443,7 +443,7 @@ pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, StringInfo hi
 			continue;
 		}
 		if (info.term != journal->term)
-			return pgq_because(reason, "%s leads term %u now", journal->source_name, info.term);
+			return pgq_because(reason, "%s is now the leader of term %u", journal->source_name, info.term);
 		if (answer == PGQ_SOURCE_READY)
 			return true;
 		pgq_program_pause(READY_POLL_MS);
@@ -630,7 +630,8 @@ pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
 			 " WHERE slot_name = '%s' AND NOT active AND wal_status = 'lost'", slot_name);
 	if (!query_single_value(source, sql, reason))
 		ereport(LOG,
-				(errmsg("quorum: the slot \"%s\" on the leader has lost its WAL and could not be dropped: %s",
+				(errmsg("quorum: replication slot \"%s\" on the leader has lost its WAL and could "
+						"not be dropped: %s",
 						slot_name, reason)));
 }
 

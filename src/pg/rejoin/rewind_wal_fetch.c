@@ -82,7 +82,7 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 	if ((search.segno + 1) * wal_segment_size > journal->fork.lsn)
 	{
 		snprintf(result->error, sizeof(result->error),
-				 "WAL segment %s is missing here, and no other member has had all of it",
+				 "WAL segment %s is missing here, and no other member has a complete copy",
 				 result->missing_segment);
 		return false;
 	}
@@ -106,8 +106,8 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 	}
 	batch_size = Min(2 * batch_size, MAX_BATCH_SEGMENTS);
 	ereport(LOG,
-			(errmsg_plural("quorum: got %d segment of WAL that the rewind reads: \"%s\"",
-						   "quorum: got %d segments of WAL that the rewind reads, up to \"%s\"",
+			(errmsg_plural("quorum: fetched %d WAL segment that the rewind needs: \"%s\"",
+						   "quorum: fetched %d WAL segments that the rewind needs, up to \"%s\"",
 						   got, got, result->missing_segment)));
 	return true;
 }
@@ -155,7 +155,7 @@ pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *
 	}
 	if (!present)
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\", which recovery reads, is missing here%s",
+				(errmsg("quorum: WAL segment \"%s\", which recovery needs, is missing here%s",
 						search.name, search.searched)));
 	free(search.history.parts);
 }
@@ -236,7 +236,7 @@ fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *
 			return true;
 	}
 	if (reason[0] != '\0')
-		ereport(LOG, (errmsg("quorum: no WAL segment \"%s\" from %s: %s", search->name,
+		ereport(LOG, (errmsg("quorum: could not fetch WAL segment \"%s\" from %s: %s", search->name,
 							 member->name, reason)));
 	if (reached)
 		*missing_up_to = Max(*missing_up_to, search->segno);
@@ -281,7 +281,7 @@ verify_and_install_segment(const SegmentSearch *search, const char *origin)
 	if (mismatch != NULL)
 	{
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" is not used: %s", search->name, mismatch)));
+				(errmsg("quorum: ignoring the fetched WAL segment \"%s\": %s", search->name, mismatch)));
 		return false;
 	}
 	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", search->name);

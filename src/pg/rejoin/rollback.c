@@ -77,7 +77,8 @@ pgq_rollback_keep(const PgqJournal *journal)
 	{
 		(void) write_about(path, &rollback);
 		ereport(LOG,
-				(errmsg("quorum: the discarded WAL from %X/%X of timeline %u on is saved in \"%s\"",
+				(errmsg("quorum: the WAL that the rewind discarded, starting at %X/%X of timeline "
+						"%u, is saved in \"%s\"",
 						LSN_FORMAT_ARGS(journal->fork.lsn), journal->fork.tli, path)));
 	}
 	pgq_rollback_trim();
@@ -290,7 +291,7 @@ pgq_rollback_trim(void)
 	{
 		if (!pgq_file_remove(path))
 			return;
-		ereport(LOG, (errmsg("quorum: removed \"%s\"", path)));
+		ereport(LOG, (errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", path)));
 	}
 }
 
@@ -325,7 +326,7 @@ pgq_rollback_trim_step(void)
 		return;
 	if (rmdir(victim) == 0)
 	{
-		ereport(LOG, (errmsg("quorum: removed \"%s\"", victim)));
+		ereport(LOG, (errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", victim)));
 		next_look = now;		/* there may be more */
 	}
 	victim[0] = '\0';

@@ -135,7 +135,7 @@ dump(const char *path, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end, Rollbac
 	XLogRecPtr	kept = first_kept(path, tli, begin, end);
 
 	if (kept > begin)
-		strlcpy(list->error, "the beginning of this WAL was gone", sizeof(list->error));
+		strlcpy(list->error, "the beginning of this WAL had already been removed", sizeof(list->error));
 	if (kept >= end)
 		return;
 	snprintf(timeline, sizeof(timeline), "%u", tli);

@@ -51,7 +51,7 @@ pgq_written_alone(QuorumHardState *hard, PgqJournal *journal)
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: the WAL of this member has diverged from the cluster: %s", why),
-			 errdetail("The member will not vote or lead until it has been cloned.")));
+			 errdetail("This member will not vote or become the leader until it has been cloned.")));
 	memset(journal, 0, sizeof(*journal));
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
 	journal->term = hard->term;
@@ -76,7 +76,7 @@ was_written_alone(const QuorumHardState *hard, char *why)
 		;						/* the server says so itself, and does not start */
 	else if (newest > hard->term)
 		snprintf(why, QUORUM_REASON_SIZE,
-				 "it has a timeline %u, but promised no term above %u: it was promoted without pg_quorum",
+				 "it has timeline %u, but knows no election term after %u: it was promoted without pg_quorum",
 				 newest, hard->term);
 	else if (was_primary(&control) && was_not_elected(hard, tli))
 		snprintf(why, QUORUM_REASON_SIZE,

@@ -204,7 +204,7 @@ pgq_lost_slots_update(void)
 
 	foreach(cell, newly_lost)
 		ereport(WARNING,
-				(errmsg("quorum: logical replication slot \"%s\" was lost in the change of the leader",
+				(errmsg("quorum: logical replication slot \"%s\" was lost in the leader change",
 						(char *) lfirst(cell)),
 				 errdetail("This member had no complete copy of the slot."),
 				 errhint(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell))));

@@ -165,10 +165,10 @@ assign_slot_id(LoggedSlot *slot)
 		!pgq_slot_marker_write(NameStr(slot->name), &marker) && before.id == 0 && errno != ENOENT)
 		ereport(ERROR,
 				(errcode_for_file_access(),
-				 errmsg("could not write the marker file of slot \"%s\": %m", NameStr(slot->name))));
+				 errmsg("could not write the marker file of logical replication slot \"%s\": %m", NameStr(slot->name))));
 	if (before.id == 0)
 		ereport(LOG,
-				(errmsg("quorum: logical replication slot \"%s\" is kept on every member from now on",
+				(errmsg("quorum: logical replication slot \"%s\" will be copied to every member from now on",
 						NameStr(slot->name))));
 	slot->id = marker.id;
 	return before.id == 0;

@@ -192,7 +192,7 @@ write_marker(const RedoStep *step)
 	SlotMarker	marker = {step->logged->id, step->record->header.tli, step->record->lsn};
 
 	if (!pgq_slot_marker_write(step->name, &marker))
-		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write its marker file: %m")));
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write the marker file of the slot: %m")));
 }
 
 /*
@@ -301,7 +301,7 @@ redo_listed_slot(void *argument)
 		!pgq_slot_is_synced(&local))
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
-				 errmsg("a slot of the same name was created on this standby")));
+				 errmsg("a replication slot of the same name was created on this standby")));
 	if (is_newer_than_record(&marker, step->record))
 	{
 		/* The marker is saved at once, but the positions may date from the last checkpoint. */
@@ -488,7 +488,7 @@ invalidate_unprotected_slots(TimeLineID tli)
 		(void) invalidate_slot(NameStr(local.data.name));
 		ereport(LOG,
 				(errmsg("quorum: invalidated logical replication slot \"%s\"", NameStr(local.data.name)),
-				 errdetail("Another leader has not preserved the catalog rows or the WAL data that the slot needs."),
+				 errdetail("A previous leader did not preserve the catalog rows or the WAL that the slot needs."),
 				 errhint("If the leader has this slot, it is copied again automatically.")));
 	}
 }
@@ -555,7 +555,8 @@ pgq_drop_pending_slot_copies(void)
 			pgq_slot_active_pid(&local) == 0 && drop_slot(NameStr(local.data.name)))
 			ereport(WARNING,
 					(errmsg("quorum: logical replication slot \"%s\" is lost", NameStr(local.data.name)),
-					 errdetail("Its copy on this member was not ready when the member became the leader."),
+					 errdetail("The copy of the slot on this member was not ready when the member "
+							   "became the leader."),
 					 errhint("Create the slot again, and resynchronize its consumer.")));
 	}
 }

@@ -65,7 +65,7 @@ require_replication_role(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to verify the data of this member"),
-				 errdetail("Only superusers and roles with the REPLICATION attribute may do so."),
+				 errdetail("Only superusers and roles with the REPLICATION attribute may verify the data."),
 				 errhint("Run \"pg_quorum check --data\" with -D on the host of a member.")));
 }
 
@@ -196,7 +196,8 @@ open_page_range(PageRange *range, FunctionCallInfo fcinfo, int64 count)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid range of pages in \"%s\"", range->path),
-				 errdetail("The path must be that of a main fork, and the numbers must not be negative."),
+				 errdetail("The path must name the main fork of a relation, and the page numbers "
+						   "must not be negative."),
 				 errhint("Use a path that quorum.relation_files() returns.")));
 	range->first = range->end = (BlockNumber) first;
 	if (is_permanent_relation(range->path))

@@ -63,10 +63,11 @@ wait_for_outcome(uint64 id, int64 timeout_us, PgqRequest *outcome)
 						(errcode(ERRCODE_QUERY_CANCELED),
 						 errmsg("the pg_quorum worker has not completed the request yet"),
 						 request_taken(id) ?
-						 errdetail("The request continues.") :
-						 errdetail("The worker did not accept the request, so it was withdrawn."),
-						 errhint("Repeat the call to wait for the request. quorum.members shows "
-								 "its progress.")));
+						 errdetail("The request is still being processed.") :
+						 errdetail("The pg_quorum worker did not accept the request, so the "
+								   "request was withdrawn."),
+						 errhint("Repeat the call to keep waiting for the request. quorum.members "
+								 "shows its progress.")));
 			pgq_latch_sleep(POLL_MS);
 		}
 	}
@@ -107,16 +108,16 @@ describe_request(const QuorumAdmin *request)
 		case QUORUM_ADMIN_PREFER:
 			return errdetail("Member \"%s\" is being changed.", request->name);
 		case QUORUM_ADMIN_PAUSE:
-			return errdetail("A pause is being started or ended.");
+			return errdetail("Automatic failover is being paused or resumed.");
 		case QUORUM_ADMIN_FAILOVER:
 			return errdetail("An election is being requested.");
 		case QUORUM_ADMIN_SURVIVE_ZONE:
 			return errdetail("The failure tolerance of the cluster (server or zone) is being changed.");
 		case QUORUM_ADMIN_FORCE:
 		case QUORUM_ADMIN_TAKE_OVER:
-			return errdetail("This node is being forced to lead.");
+			return errdetail("This member is being forced to become the leader.");
 		default:
-			return errdetail("The cluster is being started.");
+			return errdetail("The cluster is being created.");
 	}
 }
 
@@ -193,12 +194,12 @@ poll_request(uint64 id, PgqRequest *outcome)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the outcome of the request is not known"),
-				 errdetail("Another request took its place, or the worker was restarted."),
-				 errhint("See quorum.members for what happened.")));
+				 errdetail("A later request has replaced this one, or the pg_quorum worker was restarted."),
+				 errhint("Check in quorum.members whether the change took effect.")));
 	if (!outcome->done && !running)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the worker of pg_quorum has ended"),
+				 errmsg("the pg_quorum background worker has exited"),
 				 errhint("See the server log for the reason.")));
 	return outcome->done;
 }

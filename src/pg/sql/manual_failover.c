@@ -26,7 +26,7 @@ report_no_leader(const QuorumView *view)
 	if (!view->electable)
 		reason = view->not_electable;
 	else if (reason[0] == '\0' || view->awaits_failover)
-		reason = "too few voters answer, or another member has more WAL";
+		reason = "too few voters are reachable, or another member has more WAL";
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("no leader was elected in time"),

@@ -159,8 +159,9 @@ pgq_pgbouncer_pause_all(void)
 	CHECK_FOR_INTERRUPTS();
 	if (!done)
 		ereport(WARNING,
-				(errmsg("could not pause a pgbouncer in quorum.pgbouncer for the leader change"),
-				 errdetail("Its clients may see errors. See the server log for the cause.")));
+				(errmsg("could not pause a PgBouncer instance in quorum.pgbouncer for the leader change"),
+				 errdetail("Clients of that PgBouncer instance may see errors. See the server log "
+						   "for the cause.")));
 }
 
 /*
@@ -225,7 +226,7 @@ wait_for_pause_helper_exit(int code, Datum arg)
 	while (pgq_program_signal(is_pause_helper, 0) > 0 && pgq_now_mono() < until)
 	{
 		if (!logged)
-			ereport(LOG, (errmsg("quorum: waiting for the pgbouncers in quorum.pgbouncer to resume")));
+			ereport(LOG, (errmsg("quorum: waiting for the PgBouncer instances in quorum.pgbouncer to resume")));
 		logged = true;
 		pg_usleep(POLL_MS * 1000);
 	}

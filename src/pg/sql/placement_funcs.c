@@ -40,9 +40,9 @@ set_member_zone_or_site(QuorumAdminType type, FunctionCallInfo fcinfo)
 		(!pgq_guc_is_valid_node_name(value) || strlen(value) >= QUORUM_ZONE_SIZE))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_NAME),
-				 errmsg(type == QUORUM_ADMIN_SET_ZONE ? "\"%s\" is not a valid name of a zone" :
-						"\"%s\" is not a valid name of a site", value),
-				 errhint("Use lower case letters, digits, _ and -, at most %d of them.",
+				 errmsg(type == QUORUM_ADMIN_SET_ZONE ? "\"%s\" is not a valid zone name" :
+						"\"%s\" is not a valid site name", value),
+				 errhint("A name consists of at most %d lower case letters, digits, \"_\" and \"-\".",
 						 QUORUM_ZONE_SIZE - 1)));
 	strlcpy(request.zone, value, sizeof(request.zone));
 	pgq_ask_leader(&request, name, pgq_timeout_arg(fcinfo, 2));
@@ -100,7 +100,7 @@ pgq_survive(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("\"%s\" is not a valid failure domain", what),
-				 errhint("Use zone or server.")));
+				 errhint("Valid failure domains are \"zone\" and \"server\".")));
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 	PG_RETURN_VOID();
 }

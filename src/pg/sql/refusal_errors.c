@@ -104,7 +104,7 @@ pgq_nonparticipant_hint(void)
 	if (pgq_shared == NULL)
 		return "Add pg_quorum to shared_preload_libraries, and restart.";
 	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && !pgq_is_member())
-		return "Start a cluster on its primary with quorum.bootstrap().";
+		return "To create a cluster, call quorum.bootstrap() on the primary.";
 	if (pgq_shared->boot_membership == PGQ_STATE_FOREIGN)
 		return psprintf("Run \"pg_quorum rejoin -D %s\" on this host.", DataDir);
 	return "Correct the problem described in the detail, and restart.";

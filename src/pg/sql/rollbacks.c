@@ -103,7 +103,7 @@ pgq_get_rollback_transactions(PG_FUNCTION_ARGS)
 	if (!pgq_rollback_read(id, rollback))
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no rollback \"%s\" on this node", id),
+				 errmsg("rollback \"%s\" does not exist on this member", id),
 				 errdetail("Each member retains only its own discarded WAL, limited by "
 						   "quorum.rollback_keep_size and quorum.rollback_keep_age."),
 				 errhint("The view quorum.rollbacks lists the available rollbacks.")));

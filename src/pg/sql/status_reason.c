@@ -49,7 +49,7 @@ describe_address_mismatch(const QuorumView *view, char *buffer)
 		(strcmp(host, self->member.host) == 0 && port == self->member.quorum_port))
 		return;
 	snprintf(buffer, QUORUM_REASON_SIZE,
-			 PGQ_ADDRESS_MISMATCH_TEXT " %.60s, but the cluster looks for this node at %.60s:%u",
+			 PGQ_ADDRESS_MISMATCH_TEXT " %.60s, but the cluster expects this member at %.60s:%u",
 			 pgq_address, self->member.host, self->member.quorum_port);
 }
 

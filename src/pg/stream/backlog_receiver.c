@@ -478,7 +478,7 @@ stream_timelines(void)
 		if (is_last || shared->end.lsn < history->parts[part].end)
 		{
 			ereport(LOG,
-					(errmsg("quorum: receiving timeline %u from %X/%X, ahead of replay at %X/%X",
+					(errmsg("quorum: receiving timeline %u from %X/%X while replay is still at %X/%X",
 							shared->end.tli, LSN_FORMAT_ARGS(shared->end.lsn),
 							LSN_FORMAT_ARGS(GetXLogReplayRecPtr(NULL)))));
 			pgq_receiver_stream(&receiver, shared->end.tli, shared->end.lsn);

@@ -171,7 +171,7 @@ error_if_stream_must_end(const PgqReceiver *receiver)
 	if (reason != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("left the stream of term %u: %s", receiver->term, reason)));
+				 errmsg("stopped streaming from the leader of term %u: %s", receiver->term, reason)));
 }
 
 /*
@@ -282,7 +282,7 @@ identify_system(WalReceiverConn *conn)
 	if (strtou64(sysid, NULL, 10) != GetSystemIdentifier())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the leader has another database system identifier, %s", sysid)));
+				 errmsg("the leader has a different database system identifier, %s", sysid)));
 	pfree(sysid);
 	return tli;
 }
@@ -647,7 +647,7 @@ pgq_receiver_stream(PgqReceiver *receiver, TimeLineID tli, XLogRecPtr start)
 	if (tli == receiver->term)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("the leader has ended its stream")));
+				 errmsg("the leader has ended the replication stream")));
 	report_streaming(receiver, true);
 	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	(WalReceiverFunctions->walrcv_endstreaming) (receiver->conn, &next);

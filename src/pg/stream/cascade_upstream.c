@@ -131,7 +131,8 @@ pgq_upstream_mark_failed(QuorumNodeId id, const char *reason)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (is_new_failure)
 		ereport(LOG,
-				(errmsg("quorum: temporarily not streaming from node %u of this site: %s", id, reason)));
+				(errmsg("quorum: temporarily not using the member with ID %u as the source of "
+						"cascading replication: %s", id, reason)));
 	pgq_shmem_wake_worker();
 }
 

@@ -322,7 +322,8 @@ disable_early_send(XLogRecPtr at)
 {
 	if (pg_atomic_exchange_u32(&pgq_shared->early_send.layout_mismatch, 1) == 0)
 		ereport(LOG,
-				(errmsg("WAL is now sent only after the flush, because it was not found in the WAL buffers"),
+				(errmsg("WAL is now sent to standbys only after it is flushed, because it was not "
+						"found in the WAL buffers"),
 				 errdetail("The WAL buffers have no valid records before %X/%X.",
 						   LSN_FORMAT_ARGS(at))));
 }

@@ -344,7 +344,8 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
 			 errdetail("The environment of this server has libpq variables, such as PGPASSWORD. "
 					   "Connections between members ignore them.") : 0,
 			 libpq_env_has_hidden() ?
-			 errhint("If the members need such a value, add its keyword to quorum.conninfo.") : 0));
+			 errhint("If connections between members need one of these values, add the "
+					 "corresponding keyword to quorum.conninfo.") : 0));
 }
 
 /*

@@ -214,7 +214,7 @@ log_sync_failure(const char *reason)
 		return;
 	next = pgq_now_mono() + LOG_INTERVAL_US;
 	ereport(LOG,
-			(errmsg("quorum: the slots of quorum.keep_slots could not be kept here: %s",
+			(errmsg("quorum: could not maintain the replication slots in quorum.keep_slots on this member: %s",
 					pchomp(reason))));
 }
 

@@ -201,7 +201,8 @@ is_discarding_futile(const PgqWalSpace *space)
 		last_invalidation.warned = true;
 		ereport(WARNING,
 				(errmsg("quorum: removing WAL has not freed disk space"),
-				 errdetail("%d MB of WAL were removed, and %d MB are free. The remaining replication slots keep their WAL.",
+				 errdetail("%d MB of WAL were removed, but only %d MB are free. WAL is still "
+						   "retained for the remaining replication slots.",
 						   (int) (removed / MB), (int) (space->free_bytes / MB)),
 				 errhint("Remove file system snapshots that contain old WAL, or free disk space in another way.")));
 	}
@@ -319,14 +320,14 @@ log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining,
 		ereport(view->role == QUORUM_ROLE_LEADER ? WARNING : LOG,
 				(errmsg("quorum: disk space is low: no longer retaining WAL for member \"%s\"",
 						member->member.name),
-				 errdetail("%d MB of WAL were retained for it, and %d MB are free.", retained_mb, free_mb),
+				 errdetail("%d MB of WAL had been retained, and only %d MB of disk space are free.", retained_mb, free_mb),
 				 view->role == QUORUM_ROLE_LEADER ?
 				 errhint("Start the member. It is cloned automatically if it needs WAL that was removed.") : 0));
 	else
 		ereport(WARNING,
 				(errmsg("quorum: disk space is low: no longer retaining WAL for replication slot \"%s\"",
 						retaining->name),
-				 errdetail("%d MB of WAL were retained for it, and %d MB are free.", retained_mb, free_mb),
+				 errdetail("%d MB of WAL had been retained, and only %d MB of disk space are free.", retained_mb, free_mb),
 				 errhint("Drop the slot if it is unused. Otherwise reinitialize its consumer.")));
 }
 

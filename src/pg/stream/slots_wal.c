@@ -222,11 +222,12 @@ say_low(const QuorumMember *member, const PgqSlotWal *wal, QuorumTerm term)
 					INT64_FORMAT " MB more are written",
 					member->name, left),
 			 wal->by_disk ?
-			 errdetail("It needs WAL from %X/%X on, and free disk space limits how much can be retained.",
+			 errdetail("The member needs WAL from %X/%X on, and free disk space limits how much can be retained.",
 					   LSN_FORMAT_ARGS(wal->from)) :
-			 errdetail("It needs WAL from %X/%X on; max_slot_wal_keep_size is %d MB.",
+			 errdetail("The member needs WAL from %X/%X on; max_slot_wal_keep_size is %d MB.",
 					   LSN_FORMAT_ARGS(wal->from), max_slot_wal_keep_size_mb),
-			 errhint("Start it if it is down. Otherwise %s. Once that WAL is removed, it has to be cloned.",
+			 errhint("Start the member if it is down. Otherwise %s. Once that WAL is removed, the "
+					 "member has to be cloned.",
 					 wal->by_disk ? "free disk space" : "raise max_slot_wal_keep_size")));
 	snprintf(detail, sizeof(detail), "needs WAL from %X/%X on, which is removed after " INT64_FORMAT " MB more",
 			 LSN_FORMAT_ARGS(wal->from), left);
@@ -241,7 +242,7 @@ say_lost(const QuorumMember *member, QuorumTerm term)
 					member->name),
 			 max_slot_wal_keep_size_mb < 0 ? 0 :
 			 errdetail("max_slot_wal_keep_size is %d MB.", max_slot_wal_keep_size_mb),
-			 errhint("With quorum.auto_clone = on, it is cloned when it returns. With "
+			 errhint("With quorum.auto_clone = on, the member is cloned when it returns. With "
 					 "quorum.restore_command, it tries the archive first.")));
 	pgq_history_tell("wal_lost", term, member->name, "needs a clone", -1);
 }

@@ -155,7 +155,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		to_leader = pgq_conninfo_for_leader_database(appname);
 		if (to_leader != NULL)
 			return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(to_leader));
-		*err = pstrdup("no leader is known that this node could follow");
+		*err = pstrdup("this member knows no leader to follow");
 		return NULL;
 	}
 	if (!AmWalReceiverProcess() || !pgq_is_member())
@@ -200,7 +200,7 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 		if (pgq_now_mono() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("node %u is on timeline %u in term %u", stream.source, *primary_tli,
+					 errmsg("the member with ID %u is still on timeline %u, but term %u was expected", stream.source, *primary_tli,
 							stream.term)));
 		pfree(sysid);
 
@@ -392,7 +392,7 @@ stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	 * it sent has been flushed and acknowledged: the election may begin.
 	 */
 	if (stream.tli == stream.term)
-		stream_leave("the leader has ended it");
+		stream_leave("the leader has ended replication");
 	stream_leave_if_behind();
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -441,7 +441,7 @@ stream_exit(int code, Datum arg)
 
 	if (code != 0 && stream.asking && !pgq_follow_id_is_leader_or_no_leader(stream.source) &&
 		pgq_follow_stop_reason(stream.term) == NULL)
-		pgq_upstream_mark_failed(stream.source, "it serves no stream");
+		pgq_upstream_mark_failed(stream.source, "it does not send WAL");
 	stream_arrived();
 	pgq_walcopy_discard();
 	pgq_backlog_hand_over(stream.tli);
@@ -449,7 +449,7 @@ stream_exit(int code, Datum arg)
 
 	if (pgq_stream_terminate_timeout_fired())
 		ereport(LOG,
-				(errmsg("gave up on node %u, which did not answer in time", stream.source)));
+				(errmsg("the member with ID %u did not respond to the replication request in time", stream.source)));
 	pgq_shmem_wake_worker();
 }
 
@@ -576,7 +576,7 @@ static void
 stream_leave(const char *why)
 {
 	ereport(LOG,
-			(errmsg("leaving the stream of node %u in term %u: %s",
+			(errmsg("stopped streaming from the member with ID %u in term %u: %s",
 					stream.source, stream.term, why)));
 	proc_exit(0);
 }
@@ -595,7 +595,7 @@ static void
 stream_part(const char *why)
 {
 	ereport(LOG,
-			(errmsg("leaving the stream of node %u in term %u: %s",
+			(errmsg("stopped streaming from the member with ID %u in term %u: %s",
 					stream.source, stream.term, why)));
 	stream.parted = true;
 	stream.left = (QuorumWalPos) {stream.tli, stream.claimed};

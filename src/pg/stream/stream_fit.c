@@ -66,7 +66,7 @@ diverged(QuorumTerm term, const char *what, TimeLineID tli, XLogRecPtr lsn)
 	strlcpy(report->reason, reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
-	return "this node needs a rewind";
+	return "this member needs a rewind";
 }
 
 /*

@@ -65,7 +65,7 @@ pgq_stream_gap_begin(void)
 	}
 	if (pg_atomic_add_fetch_u32(&pgq_shared->torn_record_streams, 1) < TORN_STREAMS_MAX)
 		return;
-	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "recovery cannot use WAL that was received, and does not wait for it to come again");
+	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "recovery cannot use the received WAL, and must read it again");
 	proc_exit(0);
 }
 
@@ -156,7 +156,8 @@ send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 	WalRcv->receiveStart = InvalidXLogRecPtr;
 	SpinLockRelease(&WalRcv->mutex);
 	ereport(LOG,
-			(errmsg("quorum: the record at %X/%X does not continue in the WAL of the leader, and is read again",
+			(errmsg("quorum: the incomplete WAL record at %X/%X is not continued on the leader, so "
+					"it is streamed again",
 					LSN_FORMAT_ARGS(replayed))));
 	proc_exit(0);
 }

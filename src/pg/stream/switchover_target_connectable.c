@@ -54,7 +54,7 @@ pgq_switchover_check_define_guc(void)
 {
 	DefineCustomBoolVariable("quorum.switchover_check",
 							 "Refuses a switchover to a member that the others could not follow.",
-							 "Off: the leader hands over without trying the connections.",
+							 "When off, the leader hands over without testing the replication connections.",
 							 &switchover_check, true, PGC_USERSET, 0, NULL, NULL, NULL);
 }
 
@@ -135,15 +135,15 @@ choose_connectable_target(const QuorumView *view, char *name)
 	if (best == NULL && confirm_member_down(refusal->id))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("member \"%s\" does not answer, so it cannot lead", refused_name),
+				 errmsg("member \"%s\" is unreachable, so it cannot become the leader", refused_name),
 				 errdetail("%s", refusal->reason),
-				 errhint("Switch over when it streams again: see quorum.members.")));
+				 errhint("Repeat the switchover when quorum.members shows that the member is streaming again.")));
 	if (best == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this member could not follow \"%s\" after a switchover", refused_name),
+				 errmsg("this member could not replicate from \"%s\" after a switchover", refused_name),
 				 errdetail("%s", refusal->reason),
-				 errhint("Correct that first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused_name)));
+				 errhint("Correct that problem first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused_name)));
 	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
 }
 
@@ -217,10 +217,11 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("member \"%s\" does not have logical replication slot %s yet",
 					lacking->member.name, missing != NULL ? missing : "of this leader"),
-			 errdetail("After a switchover its subscriber could not continue, and would have to copy its tables again."),
+			 errdetail("After a switchover, the subscriber that uses the slot could not continue, "
+					   "and would have to copy its tables again."),
 			 lacking->slots == PGQ_SLOTS_SYNC_DISABLED ?
-			 errhint("Its configuration prevents it from copying slots. Set wal_level = logical "
-					 "and hot_standby = on there. " SKIP_CHECK_HINT, lacking->member.name) :
+			 errhint("The configuration of that member prevents it from copying slots. Set "
+					 "wal_level = logical and hot_standby = on there. " SKIP_CHECK_HINT, lacking->member.name) :
 			 errhint("Try again in a few seconds. If the slot is unused, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
 }
 
@@ -256,7 +257,7 @@ reject_degraded_target(const QuorumView *view, const char *name)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("member \"%s\" could not serve clients after a switchover", name),
 				 errdetail("%s", lacks),
-				 errhint("Correct that first. See the server log of that member for details. " SKIP_CHECK_HINT, name)));
+				 errhint("Correct that problem first. See the server log of that member for details. " SKIP_CHECK_HINT, name)));
 	}
 }
 

@@ -284,7 +284,7 @@ pgq_wal_repair_extend_truncated_segment(TimeLineID tli, XLogRecPtr lsn)
 				 errmsg("quorum: could not extend file \"%s\": %m", path)));
 	ereport(WARNING,
 			(errcode(ERRCODE_DATA_CORRUPTED),
-			 errmsg("quorum: WAL segment \"%s\" was truncated, and is received again", path),
+			 errmsg("quorum: WAL segment \"%s\" was truncated, and will be streamed again", path),
 			 errhint("Check the storage of this member.")));
 }
 
@@ -509,7 +509,7 @@ request_clone(XLogRecPtr lsn)
 			 LSN_FORMAT_ARGS(lsn));
 	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
 	if (pgq_clone_stop_stream_and_ask_leader(why))
-		ereport(LOG, (errmsg("quorum: needs a clone: %s", detail)));
+		ereport(LOG, (errmsg("quorum: this member needs a clone: %s", detail)));
 	else
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),

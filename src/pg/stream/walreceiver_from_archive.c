@@ -355,7 +355,8 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 		!pgq_archive_history_matches(history, tli, FETCHED_FILE))
 	{
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: \"%s\" there is not that of the leader",
+				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive, because the "
+						"archived file \"%s\" differs from the leader's",
 						name, history_name)));
 		return false;
 	}
@@ -367,7 +368,7 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 		pgq_archive_validate_segment(history, segno, stream.fd, GetXLogReplayRecPtr(NULL));
 	if (problem != NULL)
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, problem)));
+				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive: %s", name, problem)));
 	return problem == NULL;
 }
 
@@ -440,7 +441,8 @@ switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 
 	if (stream.segments > 0)
 		ereport(LOG,
-				(errmsg("quorum: got WAL up to %X/%X from the archive, the rest comes from the leader",
+				(errmsg("quorum: restored WAL up to %X/%X from the archive; the rest will be "
+						"streamed from the leader",
 						LSN_FORMAT_ARGS(stream.next_lsn)),
 				 errdetail_plural("%d segment was fetched.", "%d segments were fetched.", stream.segments,
 								  stream.segments)));

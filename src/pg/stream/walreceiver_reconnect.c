@@ -167,7 +167,7 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 
 		if (!wait_for_leader(&leader, term, deadline))
 		{
-			*err = pstrdup("no leader is known that this node could follow");
+			*err = pstrdup("this member knows no leader to follow");
 			return NULL;
 		}
 		*source = leader.id;

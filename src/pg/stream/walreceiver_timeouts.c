@@ -156,7 +156,7 @@ pgq_stream_always_readable_fd(void)
 	if (ends[0] < 0)
 	{
 		if (pipe(ends) != 0)
-			ereport(ERROR, (errmsg("could not make a pipe: %m")));
+			ereport(ERROR, (errmsg("could not create pipe: %m")));
 		close(ends[1]);
 	}
 	return ends[0];

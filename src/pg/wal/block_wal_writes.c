@@ -82,7 +82,7 @@ zero_rest_of_page(XLogRecPtr end)
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("quorum: could not write to \"%s\": %m", path),
-				 errdetail("This server may need a rewind after the hand-over.")));
+				 errdetail("This server may need a rewind after it has handed over leadership.")));
 	if (fd >= 0)
 		close(fd);
 }

@@ -56,7 +56,7 @@ pgq_data_needed_log(void)
 	if (!pgq_controlfile_read(DataDir, &control))
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("\"pg_control\" was being written")));
+				 errmsg("could not read a consistent copy of \"pg_control\"")));
 	needed.tli = control.minRecoveryPointTLI;
 	needed.lsn = control.minRecoveryPoint;
 	return needed;

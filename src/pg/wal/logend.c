@@ -73,9 +73,11 @@ pgq_logend_reached(void)
 	if (!reached)
 		ereport(LOG,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("quorum: recovery ended at %X/%X, but this node acknowledged WAL up to %X/%X of timeline %u",
+				 errmsg("quorum: recovery ended at %X/%X, but this member acknowledged WAL up to "
+						"%X/%X of timeline %u",
 						LSN_FORMAT_ARGS(replayed), LSN_FORMAT_ARGS(said.lsn), said.tli),
-				 errdetail("The record in between cannot be read: the disk may have damaged it."),
+				 errdetail("A WAL record between these positions cannot be read, possibly because "
+						   "of a storage fault."),
 				 errhint("No data are lost if another member has this WAL. This member will vote "
 						 "again after it has received the WAL from a leader.")));
 	return reached;

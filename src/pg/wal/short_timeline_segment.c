@@ -138,7 +138,7 @@ copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLogRecPtr end)
 	if (!pgq_walcopy_make(next, tli, end))
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: made the last segment of timeline %u from that of timeline %u",
+			(errmsg("quorum: recreated the last WAL segment of timeline %u from the first segment of timeline %u",
 					tli, next)));
 	return true;
 }

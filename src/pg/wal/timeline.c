@@ -231,7 +231,7 @@ pgq_history_file_read(const char *path, size_t *length)
 	if (fstat(fd, &st) == 0 && st.st_size > HISTORY_BYTES_MAX)
 		ereport(LOG,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("quorum: the history file \"%s\" has %lld bytes, no more than %lld can be used",
+				 errmsg("quorum: timeline history file \"%s\" has %lld bytes, but at most %lld are supported",
 						path, (long long) st.st_size, (long long) HISTORY_BYTES_MAX)));
 	else
 		text = malloc(st.st_size + 1);

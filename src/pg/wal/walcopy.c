@@ -131,7 +131,8 @@ finish_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 	if (!pgq_walcopy_make(history->parts[source.part].tli, history->parts[part].tli, end))
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: finished the copy of timeline %u that timeline %u begins with",
+			(errmsg("quorum: completed an interrupted copy of WAL from timeline %u into the first "
+					"segment of timeline %u",
 					history->parts[source.part].tli, history->parts[part].tli)));
 	return true;
 }
@@ -173,15 +174,17 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 
 	if (!same_bytes(&copy, &source, copy.begin, copy.end))
 		ereport(LOG,
-				(errmsg("quorum: timelines %u and %u differ before %X/%X, where they should be identical",
+				(errmsg("quorum: the WAL of timelines %u and %u differs before %X/%X, where it should be identical",
 						history->parts[part].tli, history->parts[source.part].tli,
 						LSN_FORMAT_ARGS(copy.end)),
-				 errdetail("Both files stay as they are.")));
+				 errdetail("Neither of the two WAL segments was changed.")));
 	else if (remove_segment(history->parts[part].tli, copy.segno))
 		ereport(LOG,
-				(errmsg("quorum: removed a segment of timeline %u: its copy of timeline %u was not finished",
+				(errmsg("quorum: removed the first WAL segment of timeline %u, because it is an "
+						"incomplete copy from timeline %u",
 						history->parts[part].tli, history->parts[source.part].tli),
-				 errdetail("It is unreadable after %X/%X, and its source segment ends at %X/%X.",
+				 errdetail("The segment is unreadable after %X/%X, and the segment that it was "
+						   "copied from ends at %X/%X.",
 						   LSN_FORMAT_ARGS(copy.end), LSN_FORMAT_ARGS(source.end))));
 }
 

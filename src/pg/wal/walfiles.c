@@ -147,14 +147,15 @@ pgq_walfiles_clean(TimeLineID log_tli)
 			if (list_has(&segments, tli))
 				newest = tli;
 			else
-				removed |= remove_history(tli, "no WAL of it is here");
+				removed |= remove_history(tli, "this server has no WAL of that timeline");
 		}
 		for (int i = above; i < histories.count; i++)
 		{
 			TimeLineID	tli = histories.tlis[i];
 
 			if (tli > newest && pgq_walfiles_is_placeholder(tli))
-				removed |= remove_history(tli, "it is a placeholder that nothing follows");
+				removed |= remove_history(tli, "it is a placeholder for a term without a leader, "
+											   "and no later timeline exists");
 		}
 	}
 	free(histories.tlis);
@@ -172,7 +173,7 @@ pgq_walfiles_remove_unused_placeholders(TimeLineID log_tli)
 {
 	for (TimeLineID tli = pgq_walfiles_newest(false);
 		 tli > log_tli && pgq_walfiles_is_placeholder(tli); tli--)
-		(void) remove_history(tli, "it is a placeholder that nothing follows");
+		(void) remove_history(tli, "it is a placeholder for a term without a leader, and no later timeline exists");
 }
 
 void
@@ -323,7 +324,7 @@ remove_from(const char *directory, TimeLineID keep)
 
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		if (unlink(path) == 0)
-			ereport(LOG, (errmsg("quorum: removed \"%s\"", path)));
+			ereport(LOG, (errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", path)));
 		else
 			ereport(LOG,
 					(errcode_for_file_access(),

@@ -64,7 +64,7 @@ pgq_walsync_make_durable(void)
 	if (!pgq_data_sync(DataDir, &paths))
 		ereport(data_sync_elevel(ERROR),
 				(errcode(ERRCODE_IO_ERROR),
-				 errmsg("quorum: data that were written but not synced may not be on disk"),
+				 errmsg("quorum: some written data could not be synced, and may not be on disk"),
 				 errdetail("See the server log for the operation that failed.")));
 	pg_atomic_write_u32(&pgq_shared->wal_unsynced, 0);
 	pgq_shmem_wake_worker();	/* it may stand for election now */
@@ -93,7 +93,7 @@ pgq_walsync_durable(void)
 	{
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 		ereport(LOG,
-				(errmsg("quorum: leaving the stream: its WAL file was opened under another \"%s\"",
+				(errmsg("quorum: restarting the WAL receiver because parameter \"%s\" was changed",
 						off ? "fsync" : "wal_sync_method")));
 		proc_exit(0);
 	}

@@ -697,7 +697,8 @@ give_up_on_refused_history(const char *name)
 	if (++watch.refusals < REFUSALS_MAX)
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: the archive refuses history file \"%s\", and accepts others: it is assumed to have that file already",
+			(errmsg("quorum: could not archive history file \"%s\" although other files are "
+					"archived; assuming that the archive already has it",
 					name)));
 	return true;
 }

@@ -66,7 +66,7 @@ pgq_autoconf_set_value(const char *name, const char *value)
 		if (pgq_now_mono() >= next_log_at)
 			ereport(LOG,
 					(errcode(error->sqlerrcode),
-					 errmsg("could not keep %s: %s", name, error->message)));
+					 errmsg("could not set %s in postgresql.auto.conf: %s", name, error->message)));
 		next_log_at = pgq_now_mono() + ERROR_LOG_INTERVAL_US;
 	}
 	PG_END_TRY();

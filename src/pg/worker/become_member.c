@@ -48,17 +48,17 @@ pgq_bootstrap_start_one_member_cluster(PgqRequest *request)
 
 	if (pgq_engine_running())
 		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-								   "this server is a member of a cluster already", "");
+								   "this server is already a member of a cluster", "");
 	if (RecoveryInProgress())
 		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-								   "a cluster cannot be created on a standby", "Run it on the primary.");
+								   "a cluster cannot be created on a standby", "Call quorum.bootstrap() on the primary.");
 	if (!pgq_guc_current_values_allow_membership(&report))
 		return set_bootstrap_error(request, ERRCODE_INVALID_PARAMETER_VALUE, report.message,
 								   report.hint);
 
 	memset(&hard, 0, sizeof(hard));
 	if (!pgq_new_uuid(hard.cluster_id) || !pgq_new_uuid(hard.uuid))
-		elog(FATAL, "could not get random numbers");
+		elog(FATAL, "could not generate random numbers");
 	hard.system_identifier = GetSystemIdentifier();
 	hard.node_id = 1;
 	hard.vote = 1;
@@ -75,7 +75,7 @@ pgq_bootstrap_start_one_member_cluster(PgqRequest *request)
 	if (!pgq_guc_split_address(pgq_address, self->host, &self->quorum_port) ||
 		!pgq_state_write(&hard))
 		return set_bootstrap_error(request, ERRCODE_IO_ERROR,
-								   "the state of the new cluster could not be written",
+								   "the state file of the new cluster could not be written",
 								   "See the server log.");
 
 	/* From now on the server must always restart as a standby, like any member (hazard V7). */
@@ -128,7 +128,7 @@ find_invitation_problem(const QuorumMessage *invite, char *buffer)
 	 */
 	if (pgq_preflight_can_start(problem))
 		return NULL;
-	pgq_because(buffer, "the server could not start again: %s", problem);
+	pgq_because(buffer, "the server would fail to start again: %s", problem);
 	return buffer;
 }
 
@@ -162,7 +162,7 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 	/* A server that was removed while it was the leader must become a standby first. */
 	if (pgq_engine_running() && !RecoveryInProgress())
 	{
-		pgq_log(PGQ_LOG_INVITATION, "invited as node %u, when this server is a standby",
+		pgq_log(PGQ_LOG_INVITATION, "will join the cluster with member ID %u when this server has become a standby",
 				invite->node_id);
 		return;
 	}
@@ -191,12 +191,12 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 	restart_requested = true;
 	if (!was_member)
 		pgq_history_forget();
-	ereport(LOG, (errmsg("quorum: invited as node %u, joining", hard.node_id)));
+	ereport(LOG, (errmsg("quorum: joining the cluster with member ID %u", hard.node_id)));
 
 	/*
 	 * We do not reply now.  The leader repeats the invitation, and we answer it after the restart.
 	 */
-	pgq_request_restart(PGQ_RESTART_FAST, "this server joins its cluster");
+	pgq_request_restart(PGQ_RESTART_FAST, "this server is joining its cluster");
 }
 
 /*
@@ -221,6 +221,6 @@ pgq_join_restart_if_foreign_copy_confirmed(void)
 		return;
 	}
 	restart_requested = true;
-	ereport(LOG, (errmsg("quorum: the operator confirms that this is node %u", hard.node_id)));
-	pgq_request_restart(PGQ_RESTART_FAST, "this server rejoins its cluster");
+	ereport(LOG, (errmsg("quorum: an operator has confirmed that this server is the member with ID %u", hard.node_id)));
+	pgq_request_restart(PGQ_RESTART_FAST, "this server is rejoining its cluster");
 }

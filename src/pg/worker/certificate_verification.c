@@ -46,7 +46,8 @@ set_verification(bool enabled)
 		ereport(WARNING,
 				(errmsg("quorum: the certificates of other members are no longer verified"),
 				 errdetail("A member uses a certificate that the cluster has not issued."),
-				 errhint("Set sslmode=verify-full and the sslrootcert of that certificate in quorum.conninfo.")));
+				 errhint("In quorum.conninfo, set sslmode=verify-full, and set sslrootcert to the "
+						 "root of that certificate.")));
 }
 
 static bool

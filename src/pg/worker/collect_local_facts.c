@@ -125,9 +125,10 @@ postmaster_ignores_signals(void)
 		ereport(LOG,
 				(errmsg("quorum: the postmaster of this server has not answered for %d ms",
 						(int) (unanswered * interval / 1000)),
-				 errdetail("No client can connect. A leader in this state resigns if the others can elect without it."),
-				 errhint("The process is stopped or waiting for disk I/O. If it does not recover, "
-						 "kill it with SIGKILL and start the server again.")));
+				 errdetail("No client can connect. If this server is the leader, it resigns as "
+						   "soon as the other members can elect a new one."),
+				 errhint("The postmaster is stopped or waiting for disk I/O. If it does not "
+						 "recover, kill it with SIGKILL and start the server again.")));
 	else if (hung && unanswered == 0)
 		ereport(LOG, (errmsg("quorum: the postmaster of this server answers again")));
 	return unanswered >= FAILED_CHECKS_MAX;
@@ -221,9 +222,9 @@ startup_process_is_hung(void)
 						(int) (stuck_checks * interval / 1000)),
 				 errdetail("No WAL is replayed, and this server cannot be promoted. Other members "
 						   "are preferred in an election."),
-				 errhint("The process is stopped or waiting for disk I/O.")));
+				 errhint("The startup process is stopped or waiting for disk I/O.")));
 	else if (hung && stuck_checks == 0)
-		ereport(LOG, (errmsg("quorum: the startup process of this server continues")));
+		ereport(LOG, (errmsg("quorum: the startup process of this server is running again")));
 	return stuck_checks >= FAILED_CHECKS_MAX;
 }
 

@@ -129,9 +129,10 @@ stop_session(const FileSystem *fs, const PgqSessionSpace *usage, int index, bool
 			 errmsg("quorum: terminating process %d because it is filling the disk",
 					(int) session->pid),
 			 fs->too_much_unlogged && session->writes_unlogged ?
-			 errdetail("It writes to unlogged relations, which occupy %d MB, and %d MB are free.",
+			 errdetail("The process writes to unlogged relations, which occupy %d MB, and %d MB are free.",
 					   (int) (usage->unlogged_bytes / MB), (int) (fs->available / MB)) :
-			 errdetail("Its temporary files, temporary tables and uncommitted relations occupy %d MB, and %d MB are free.",
+			 errdetail("The temporary files, temporary tables and uncommitted relations of the "
+					   "process occupy %d MB, and %d MB are free.",
 					   (int) (session->bytes / MB), (int) (fs->available / MB)),
 			 errhint("Free disk space. To limit temporary files, set temp_file_limit for the role.")));
 }
@@ -362,12 +363,14 @@ update_low_state(FileSystem *fs, int64 limit)
 		ereport(WARNING,
 				(errmsg("quorum: less than %d MB are free for the tablespace in \"%s\"",
 						(int) (limit / MB), fs->path),
-				 errdetail("A leader in this state hands over to a member that has free space in all tablespaces."),
+				 errdetail("If this server is the leader, it hands over leadership to a member "
+						   "that has free space in all tablespaces."),
 				 errhint("Free disk space on the file system of that tablespace.")));
 	else
 		ereport(WARNING,
 				(errmsg("quorum: less than %d MB are left for WAL or data", (int) (limit / MB)),
-				 errdetail("A leader in this state hands over to a member with more free disk space."),
+				 errdetail("If this server is the leader, it hands over leadership to a member "
+						   "with more free disk space."),
 				 limit > (int64) pgq_min_free_space * MB * role_factor() ?
 				 errhint("Free disk space soon, because WAL is being written at a high rate.") :
 				 errhint("Free disk space, or lower quorum.min_free_space.")));

@@ -50,7 +50,7 @@ pgq_engine_act_last(void)
 		pgq_peer_wal_positions_save_if_leaderless(pgq_engine_view());
 	pgq_drain_disconnect_clients_before_restart();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE,
-						"this node does not lead its cluster and must be a standby");
+						"this server is not the leader and must be a standby");
 }
 
 bool
@@ -87,7 +87,8 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			break;
 		case QUORUM_ACTION_FORGET:
 			pgq_request_restart_discard_timelines(node->facts.position.tli,
-												  "it knows a timeline without a leader, and could not be promoted");
+												  "it has the history file of a timeline without a "
+												  "leader, and could not be promoted");
 			break;
 		case QUORUM_ACTION_REWIND:
 			rewind_against(node, action->peer, action->term);
@@ -191,5 +192,5 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 		return;
 	say_at = now + REWIND_SAY_US;
 	strlcpy(said, why, sizeof(said));
-	ereport(LOG, (errmsg("quorum: no rewind: %s", why)));
+	ereport(LOG, (errmsg("quorum: this member cannot be rewound now: %s", why)));
 }

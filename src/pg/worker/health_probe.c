@@ -420,8 +420,10 @@ finish_probe(ProbeResult result, uint64 now)
 	if (!was_failing && probe.refusals >= REFUSALS_MAX)
 		ereport(WARNING,
 				(errmsg("quorum: this server refuses new sessions: %s", probe.reason),
-				 errdetail("Unless the other members have the same fault, a leader hands over. A standby restarts in place."),
-				 errhint("See whether the system limits its processes or memory, or removes shared memory when a user logs out (RemoveIPC in logind.conf).")));
+				 errdetail("A leader hands over leadership unless the other members have the same "
+						   "fault. A standby restarts automatically."),
+				 errhint("Check whether the operating system limits processes or memory, or "
+						 "removes shared memory when a user logs out (RemoveIPC in logind.conf).")));
 	else if (was_failing && probe.refusals == 0)
 		ereport(LOG, (errmsg("quorum: this server accepts new sessions again")));
 	if (probe.refusals >= REFUSALS_MAX)

@@ -283,7 +283,7 @@ log_damage_changes(void)
 			pgq_damage_get_detail_if_recorded(kind, detail))
 			ereport(WARNING,
 					(errmsg("quorum: this member is damaged: %s", detail),
-					 errdetail("It becomes the leader only if no undamaged member can."),
+					 errdetail("This member becomes the leader only if no undamaged member can."),
 					 errhint("%s", pgq_damage_repair_hint(kind))));
 	}
 	if (kinds == 0 && logged != 0)

@@ -73,8 +73,8 @@ pgq_terminate_orphans(void)
 			return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: %d processes of this server do not exit", remaining),
-			 errhint("The server cannot be started until they have exited.")));
+			(errmsg("quorum: %d processes of this server have not exited", remaining),
+			 errhint("The server cannot be started until these processes have exited.")));
 }
 
 /*

@@ -163,9 +163,9 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next, 
 	if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)
 	{
 		ereport(LOG,
-				(errmsg("quorum: replay was paused, and continues"),
-				 errdetail("The leader has changed; this node can neither follow nor promote while "
-						   "replay is paused.")));
+				(errmsg("quorum: resuming WAL replay, which was paused"),
+				 errdetail("The leader has changed. While replay is paused, this member can "
+						   "neither follow the new leader nor be promoted.")));
 		SetRecoveryPause(false);
 	}
 
@@ -186,8 +186,8 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next, 
 		return;
 	blocked_since = now;
 	ereport(LOG,
-			(errmsg("quorum: cancelling queries that replay waits for"),
-			 errdetail("The leader has changed; this node can neither follow nor promote before it "
-					   "has replayed its WAL.")));
+			(errmsg("quorum: canceling queries that block WAL replay"),
+			 errdetail("The leader has changed. This member must replay its WAL before it can "
+					   "follow the new leader or be promoted.")));
 	pgq_cancel_standby_queries();
 }

@@ -320,7 +320,7 @@ find_give_up_reason(SiteProgress *site, uint64 now, const QuorumView *view)
 	}
 	site->in_planned_restart = lag_us > (uint64) bound.max_lag_us / 4 * 3 &&
 		is_in_planned_restart(view, site->best_member);
-	return site->in_planned_restart ? "restarts as planned" : NULL;
+	return site->in_planned_restart ? "is restarting as planned" : NULL;
 }
 
 /*
@@ -371,9 +371,9 @@ log_site_given_up(const QuorumView *view, const char *site, const char *reason)
 	char		detail[PGQ_HISTORY_DETAIL_SIZE];
 
 	ereport(WARNING,
-			(errmsg("quorum: commits do not wait for site \"%s\" any more", site),
-			 errdetail("It %s. If the leader's site is lost now, more than quorum.site_max_lag of "
-					   "commits can be lost.", reason),
+			(errmsg("quorum: commits no longer wait for site \"%s\"", site),
+			 errdetail("The site %s. If the leader's site is lost now, more than "
+					   "quorum.site_max_lag of commits can be lost.", reason),
 			 errhint("Repair the network link, or start the members of that site. Commits will "
 					 "wait for the site again when it has caught up.")));
 	snprintf(detail, sizeof(detail), "site %s %s: commits do not wait for it", site, reason);

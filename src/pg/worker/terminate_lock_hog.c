@@ -53,8 +53,9 @@ pgq_lock_table_main(Datum arg)
 		ereport(WARNING,
 				(errmsg("quorum: new sessions fail because the lock table is full"),
 				 errdetail("Prepared transactions hold %d of %d locks.", holders.prepared, holders.total),
-				 errhint("In an existing session, find them in pg_prepared_xacts and end them with ROLLBACK PREPARED. "
-						 "A higher max_locks_per_transaction allows more locks.")));
+				 errhint("In an existing session, find the prepared transactions in "
+						 "pg_prepared_xacts and end them with ROLLBACK PREPARED. A higher "
+						 "max_locks_per_transaction allows more locks.")));
 	for (int i = 0; i < SESSIONS_MAX && pgq_lock_holders_has_hoarder(&holders); i++)
 	{
 		pgq_lock_holders_terminate_top(&holders);

@@ -77,7 +77,7 @@ pgq_leader_page_test_main(Datum arg)
 		pgq_damage_record_if_page_bad_here_too(PQgetvalue(result, 0, 0));
 	else
 		ereport(LOG,
-				(errmsg("quorum: could not ask the leader which of its pages is invalid: %s",
+				(errmsg("quorum: could not query the leader for the location of its invalid page: %s",
 						pchomp(PQerrorMessage(conn)))));
 	PQclear(result);
 	PQfinish(conn);
