@@ -160,6 +160,24 @@ fix_sequences_and_triggers(PGconn *conn)
 }
 
 /*
+ * Warn of users' subscriptions that are disabled.  We do not enable them, because the lost cluster
+ * may have consumed changes that the publisher will not send again.
+ */
+static void
+warn_about_disabled_subscriptions(PGconn *leader)
+{
+	char	   *names = sql_get_value(leader, "SELECT pg_catalog.string_agg(pg_catalog.format('%I in %I', s.subname, d.datname), ', ')"
+									  " FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
+									  " WHERE NOT s.subenabled AND s.subname <> '" UPGRADE_NAME "'");
+
+	if (names == NULL)
+		return;
+	pg_log_warning("these subscriptions are disabled: %s", names);
+	pg_log_warning_hint("Enable them with ALTER SUBSCRIPTION. Publishers do not resend changes that the lost "
+						"servers have received, so you may have to copy the tables again.");
+}
+
+/*
  * Implement "upgrade --lost", for when all servers of the cluster that accepted writes are
  * permanently gone.  Stop replication from that cluster, repair sequences and triggers, and make
  * the remaining cluster accept writes.
@@ -204,6 +222,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	 * promotion above, that cluster could still have come back and served the clients.
 	 */
 	(void) mark_other_cluster_abandoned(upgrade);
+	warn_about_disabled_subscriptions(upgrade->env.leader);
 	if (upgrade_role_exists(upgrade))
 		printf("to remove the replication slots, publications and role of the upgrade, run: %s\n",
 			   format_upgrade_remove_command_hint(upgrade));

@@ -126,14 +126,16 @@ remove_work_directories(const UpgradeState *upgrade)
 
 /* ---- rollback ---- */
 
-/* Wait until the old cluster has a leader, and return a superuser session on it. */
+/*
+ * Wait until the old cluster has a leader, and return a superuser session on it.  *conninfo is set
+ * to its connection string.
+ */
 static PGconn *
-wait_for_old_leader(const UpgradeState *upgrade)
+wait_for_old_leader(const UpgradeState *upgrade, char **conninfo)
 {
 	CommonOptions lookup = upgrade->common;
 	Survey	   *survey;
 	int			code;
-	char	   *conninfo;
 	PGconn	   *leader;
 	int			version;
 
@@ -141,49 +143,58 @@ wait_for_old_leader(const UpgradeState *upgrade)
 	leader = survey_connect_leader_or_exit(&survey, &lookup, OLD_LEADER_WAIT_SECONDS);
 	version = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
 	PQfinish(leader);
-	conninfo = leader_admin_conninfo(&upgrade->common, &code);
-	return conninfo != NULL ?
-		connect_superuser_by_conninfo(conninfo, upgrade->database, version) : NULL;
+	*conninfo = leader_admin_conninfo(&upgrade->common, &code);
+	return *conninfo != NULL ?
+		connect_superuser_by_conninfo(*conninfo, upgrade->database, version) : NULL;
 }
 
 /*
  * Undo an unfinished pg_upgrade, start the old server, make the old cluster accept writes again,
- * and resume automatic failover.
+ * and resume automatic failover.  Returns a session on its leader as wait_for_old_leader() does, or
+ * NULL on failure.
  */
-static bool
-restart_and_promote_old_cluster(const UpgradeState *upgrade, int64 turn)
+static PGconn *
+restart_and_promote_old_cluster(const UpgradeState *upgrade, int64 turn, char **conninfo)
 {
 	const LocalServer *server = &upgrade->env.old_server;
 	char	   *host;
 	char	   *port;
 	PGconn	   *leader;
-	bool		accepts_writes;
 
 	pg_upgrade_undo_unfinished(upgrade, server->directory);
 	if (!server_address(server->directory, &host, &port) && !service_start_old_server(upgrade))
-		return false;
-	leader = wait_for_old_leader(upgrade);
-	accepts_writes = leader != NULL && cluster_revert_demotion(leader, turn) &&
-		sql_exec(leader, "SELECT quorum.resume()");
-	if (accepts_writes)
-		printf("PostgreSQL %d accepts writes again\n", PQserverVersion(leader) / 10000);
+		return NULL;
+	leader = wait_for_old_leader(upgrade, conninfo);
+	if (leader != NULL && cluster_revert_demotion(leader, turn) &&
+		sql_exec(leader, "SELECT quorum.resume()"))
+		return leader;
 	PQfinish(leader);
-	return accepts_writes;
+	return NULL;
 }
 
 /* Return to the old cluster, even after Ctrl-C.  The state file is kept if that fails. */
 static bool
 roll_back_upgrade(const UpgradeState *upgrade, int64 turn)
 {
-	bool		accepts_writes;
+	char	   *conninfo;
+	PGconn	   *leader;
+	bool		done;
 
 	forget_interrupt();
-	accepts_writes = restart_and_promote_old_cluster(upgrade, turn);
-	if (accepts_writes)
+	leader = restart_and_promote_old_cluster(upgrade, turn, &conninfo);
+	if (leader == NULL)
+	{
+		pg_log_error_hint("Clients cannot write now. Run the command with --back to return to the old release.");
+		return false;
+	}
+	printf("PostgreSQL %d accepts writes again\n", PQserverVersion(leader) / 10000);
+	done = user_subscriptions_set_enabled(leader, conninfo, path_join(upgrade->work_dir, "conf"), true);
+	PQfinish(leader);
+	if (done)
 		remove_work_directories(upgrade);
 	else
-		pg_log_error_hint("Clients cannot write now. Run the command with --back to return to the old release.");
-	return accepts_writes;
+		pg_log_error_hint("A subscription is still disabled. Run the command with --back.");
+	return done;
 }
 
 /* ---- preparation, while the old server runs ---- */
@@ -293,7 +304,8 @@ check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 }
 
 /*
- * Make the old cluster reject writes, and pause automatic failover.
+ * Disable the subscriptions of the old cluster, make it reject writes, and pause automatic
+ * failover.
  *
  * We check that the local server is the leader in the same session that makes the cluster
  * read-only.  This ensures that the local server has the last commit.  The pause has two effects
@@ -307,6 +319,8 @@ demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
 													   PQserverVersion(upgrade->env.leader) /
 													   10000);
 	bool		demoted = leader != NULL && check_still_leader(upgrade, leader) &&
+		user_subscriptions_set_enabled(leader, upgrade->env.conninfo,
+									   path_join(upgrade->work_dir, "conf"), false) &&
 		sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
 		sql_exec(leader, "SELECT quorum.pause('1 day')");
 

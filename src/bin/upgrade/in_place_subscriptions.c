@@ -1,10 +1,15 @@
 /*
  * in_place_subscriptions.c
- *	  Preserve users' subscriptions across an in-place upgrade from PostgreSQL 15 or 16.
+ *	  Move users' subscriptions to the new cluster in an in-place upgrade.
  *
- * When upgrading from a version before 17, pg_upgrade loses a subscription's table list, its
- * replication origin's LSN, and its enabled state.  We save the tables and the state before the old
- * server stops; pg_upgrade preserves the OIDs of databases and tables.  The LSN is read from
+ * Both clusters have the same subscriptions, with the same slots on the publishers.  If the old
+ * standbys elected a leader, it would consume changes that the new cluster needs.  We therefore
+ * disable the subscriptions in the old cluster, and enable them in the new one, or in the old one
+ * again if the upgrade is rolled back.
+ *
+ * When upgrading from a version before 17, pg_upgrade also loses a subscription's table list and
+ * its replication origin's LSN.  We save the tables before the old server stops; pg_upgrade
+ * preserves the OIDs of databases and tables.  The LSN is read from
  * pg_logical/replorigin_checkpoint, which the old server writes at shutdown.
  */
 #include "upgrade.h"
@@ -25,6 +30,16 @@ typedef struct OriginStateOnDisk
 	uint64		lsn;
 } OriginStateOnDisk;
 
+/* A line of the saved file. */
+typedef struct SavedSubscription
+{
+	unsigned int database;
+	int			origin;			/* 0 if pg_upgrade preserves the LSN */
+	char		enabled;		/* 't' or 'f' */
+	char	   *hex_name;
+	char	   *tables;			/* array of the OIDs that pg_upgrade does not preserve */
+} SavedSubscription;
+
 #define FROM_USER_SUBSCRIPTIONS \
 " FROM pg_subscription s WHERE s.subname <> '" UPGRADE_NAME "' AND s.subdbid =" \
 " (SELECT oid FROM pg_database WHERE datname = current_database())"
@@ -39,10 +54,16 @@ static const char subscription_state_sql[] =
 " (SELECT srrelid::regclass FROM pg_subscription_rel WHERE srsubid = s.oid AND srsubstate <> 'r' LIMIT 1) AS unready"
 " FROM pg_replication_origin o, LATERAL (SELECT *" FROM_USER_SUBSCRIPTIONS ") AS s WHERE o.roname = 'pg_' || s.oid";
 
+/* Replaces subscription_state_sql from PostgreSQL 17 on, where only the enabled flag is needed. */
+static const char enabled_state_sql[] =
+"SELECT concat_ws(' ', s.subdbid, 0, s.subenabled, encode(s.subname::text::bytea, 'hex'), '{}') AS line,"
+" NULL AS unready" FROM_USER_SUBSCRIPTIONS;
+
 static bool
 append_subscription_states(PGconn *conn, PQExpBuffer text)
 {
-	PGresult   *rows = sql_get_rows(conn, subscription_state_sql);
+	PGresult   *rows = sql_get_rows(conn, PQserverVersion(conn) >= 170000 ? enabled_state_sql :
+									subscription_state_sql);
 	const char *unready = NULL;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
@@ -59,8 +80,8 @@ append_subscription_states(PGconn *conn, PQExpBuffer text)
 
 /*
  * Save the state of users' subscriptions to a file in "directory", while the old server is still
- * running.  Does nothing if it runs PostgreSQL 17 or later.  Returns false on error, or if a
- * subscription is still copying a table.
+ * running.  Returns false on error, or if a subscription is still copying a table in a version
+ * before 17.
  */
 bool
 user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
@@ -68,8 +89,6 @@ user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 	PQExpBuffer text = createPQExpBuffer();
 	bool		saved = true;
 
-	if (PQserverVersion(upgrade->env.leader) >= 170000)
-		return true;
 	for (int i = 0; saved && i < upgrade->database_count; i++)
 	{
 		PGconn	   *conn = upgrade->databases[i].disallows_connections ? NULL :
@@ -111,10 +130,67 @@ read_origin_lsn(const char *old, int origin)
 	return found;
 }
 
+/* Parse a line of the saved file.  Returns false if it is incomplete. */
+static bool
+parse_saved_subscription(const char *line, SavedSubscription *saved)
+{
+	saved->hex_name = pg_malloc(strlen(line) + 1);
+	saved->tables = pg_malloc(strlen(line) + 1);
+	return sscanf(line, "%u %d %c %s %s", &saved->database, &saved->origin, &saved->enabled,
+				  saved->hex_name, saved->tables) == 5;
+}
+
+/* ---- disabling and enabling subscriptions in the old cluster ---- */
+
+#define HAS_SAVED_NAME	" AND encode(s.subname::text::bytea, 'hex') = $1"
+
+/* Run ALTER SUBSCRIPTION with the given action.  A subscription that was dropped is skipped. */
+static bool
+alter_old_subscription(PGconn *leader, const char *conninfo, const SavedSubscription *saved,
+					   const char *action)
+{
+	const char *values[] = {saved->hex_name, action};
+	char	   *database;
+	PGconn	   *conn;
+	bool		done;
+
+	if (!sql_get_optional_value(leader, psprintf("SELECT datname FROM pg_database WHERE oid = %u", saved->database),
+								&database))
+		return false;
+	if (database == NULL)
+		return true;
+	conn = connect_superuser_by_conninfo(conninfo, database, PQserverVersion(leader) / 10000);
+	done = conn != NULL &&
+		sql_exec_statements_from_query(conn, "SELECT format('ALTER SUBSCRIPTION %I %s', s.subname, $2::text)"
+									   FROM_USER_SUBSCRIPTIONS HAS_SAVED_NAME, 2, values, conn);
+	PQfinish(conn);
+	return done;
+}
+
+/*
+ * Disable, or enable again, the old cluster's subscriptions that were enabled when
+ * user_subscriptions_save() wrote its file to "directory".  "leader" is a superuser session on the
+ * server that conninfo names.  Returns false on failure; the call can be repeated.
+ */
+bool
+user_subscriptions_set_enabled(PGconn *leader, const char *conninfo, const char *directory,
+							   bool enabled)
+{
+	char	   *rest = file_read_text_if_exists(path_join(directory, SAVED_SUBSCRIPTIONS_FILE));
+	SavedSubscription saved;
+
+	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
+	{
+		if (parse_saved_subscription(line, &saved) && saved.enabled == 't' &&
+			!alter_old_subscription(leader, conninfo, &saved, enabled ? "ENABLE" : "DISABLE"))
+			return false;
+	}
+	return true;
+}
+
 /* ---- restoring subscriptions in the new server ---- */
 
-#define FROM_NAMED_SUBSCRIPTION \
-FROM_USER_SUBSCRIPTIONS " AND NOT s.subenabled AND encode(s.subname::text::bytea, 'hex') = $1"
+#define FROM_NAMED_SUBSCRIPTION	FROM_USER_SUBSCRIPTIONS " AND NOT s.subenabled" HAS_SAVED_NAME
 
 /* Adds the saved tables to the subscription in state "ready", so that they are not copied again. */
 static const char restore_tables_sql[] =
@@ -131,27 +207,26 @@ static const char enable_command_sql[] = "SELECT format('ALTER SUBSCRIPTION %I E
 static bool
 restore_subscription(const UpgradeState *upgrade, const char *line)
 {
-	unsigned int database;
-	int			origin;
-	char		enabled;
-	char	   *values[2] = {pg_malloc(strlen(line) + 1), pg_malloc(strlen(line) + 1)};
-	const char *given[2] = {values[0], values[1]};
+	SavedSubscription saved;
+	const char *given[2];
 	char	   *name;
 	uint64		lsn;
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		done;
 
-	if (conn == NULL || sscanf(line, "%u %d %c %s %s", &database, &origin, &enabled, values[0], values[1]) != 5)
+	if (conn == NULL || !parse_saved_subscription(line, &saved))
 		return false;
-	name = sql_get_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", database));
+	given[0] = saved.hex_name;
+	given[1] = saved.tables;
+	name = sql_get_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", saved.database));
 	PQfinish(conn);
 	conn = name != NULL ? new_cluster_connect(upgrade, name) : NULL;
-	lsn = read_origin_lsn(upgrade->env.old_server.directory, origin);
+	lsn = saved.origin != 0 ? read_origin_lsn(upgrade->env.old_server.directory, saved.origin) : 0;
 	done = conn != NULL && sql_exec(conn, "BEGIN") &&
 		query_command(conn, restore_tables_sql, 2, given, STATEMENT_TIMEOUT_MS);
 	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
 	done = done && query_command(conn, restore_origin_sql, 2, given, STATEMENT_TIMEOUT_MS) &&
-		(enabled != 't' ||
+		(saved.enabled != 't' ||
 		 sql_exec_statements_from_query(conn, enable_command_sql, 1, given, conn)) &&
 		sql_exec(conn, "COMMIT");
 	PQfinish(conn);

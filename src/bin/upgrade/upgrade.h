@@ -206,6 +206,8 @@ extern int	in_place_resume_or_roll_back(UpgradeState *upgrade, bool back);
 
 /* in_place_subscriptions.c */
 extern bool user_subscriptions_save(const UpgradeState *upgrade, const char *directory);
+extern bool user_subscriptions_set_enabled(PGconn *leader, const char *conninfo,
+										   const char *directory, bool enabled);
 extern bool user_subscriptions_restore(const UpgradeState *upgrade);
 
 /* system_service.c */
