@@ -58,10 +58,16 @@ ok(!-e directory(2), '... before anything is copied');
 SKIP:
 {
 	my @mounted = (qw(unshare --user --map-current-user --keep-caps --mount sh -c), 'mount -t tmpfs none "$0" && touch "$0/old" && exec "$@"', "$space.2");
-	skip 'no file system can be mounted here', 2 if (run_it(@mounted, 'true'))[0] != 0;
+	skip 'no file system can be mounted here', 3 if (run_it(@mounted, 'true'))[0] != 0;
 	my ($rc, $out, $err) = run_it(@mounted, 'pg_quorum', @join, '--overwrite');
 	isnt($rc, 0, 'a disk of its own that is not empty is refused');
 	like($err, qr/\Q$space.2\E".*is a mount point/, '... as a mount point');
+
+	my ($move) = $err =~ /try again: (.*)/;
+	run_it(@mounted, 'sh', '-c', qq{touch "\$0/.hidden" && $move && ls -A "\$0" >"\$0.left"}, "$space.2");
+	is_deeply([ slurp_file("$space.2.left"), sort(slurp_dir("$space.2.before-join")) ], [ '', qw(. .. .hidden old) ],
+		'... with a command that moves all of its contents');
+	system('rm', '-rf', "$space.2.before-join");
 }
 works('join', @join, '--overwrite');
 is(slurp_file("$space.2.before-join/old"), 'of a former life', '... keeps what was in the tablespace');

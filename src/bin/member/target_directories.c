@@ -444,6 +444,19 @@ can_move_contents(const char *directory, const char *kept)
 }
 
 /*
+ * Return a shell command that moves all entries of a directory, including hidden ones, to "kept".
+ * The command fails if "kept" exists, so it overwrites nothing.
+ */
+static char *
+format_move_contents_command(const char *directory, const char *kept)
+{
+	const char *target = shell_quote_word(kept);
+
+	return psprintf("mkdir -m 700 %s && find %s -mindepth 1 -maxdepth 1 -exec mv -t %s {} +",
+					target, shell_quote_word(realpath_or_copy(directory)), target);
+}
+
+/*
  * Check that we can move a non-empty directory out of the way: no running server uses it,
  * --overwrite was given, it is not a mount point, and the new name is free and usable.  Logs an
  * error and returns false if not.  "purpose" and "option_hint" are inserted into the messages.
@@ -463,9 +476,11 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 					  psprintf("Specify another directory%s, or use --overwrite, which keeps the "
 							   "old contents as \"%s\".", option_hint, kept),
 					  directory, purpose);
+	/* Copying the contents could fill another file system, so we leave that decision to the user. */
 	if (is_mount_point(directory))
 		return refuse("directory \"%s\"%s is a mount point, so its contents cannot be kept as \"%s\"",
-					  psprintf("Move its contents elsewhere, or specify a subdirectory%s.", option_hint),
+					  psprintf("Specify a subdirectory%s. Or move the contents to a place with enough space, and try again: %s",
+							   option_hint, format_move_contents_command(directory, kept)),
 					  directory, purpose, kept);
 	if (!has_writable_parent(directory) && !can_move_contents(directory, kept))
 	{
