@@ -54,7 +54,8 @@ static const char help[] =
 "  -E, --conflict-exit-code=CODE  exit code if the lock is not acquired, or is lost\n"
 "                         (default: 1)\n\n"
 COMMON_HELP
-"\nCOMMAND receives the fencing token in QUORUM_TOKEN, and the name of the lock in QUORUM_NAME.\n"
+"\nThe replication role may not acquire locks: with -D or --token, name another role with -U.\n"
+"COMMAND receives the fencing token in QUORUM_TOKEN, and the name of the lock in QUORUM_NAME.\n"
 "It is terminated, by SIGTERM and then SIGKILL, before another host can acquire the lock.\n\n"
 "Exit codes: that of COMMAND; 128 + N if signal N terminated it; 126 or 127 if it could\n"
 "not be run.\n";
@@ -80,7 +81,13 @@ report_error_if_changed(Hold *hold, const PGresult *error)
 		PQresultErrorField(error, PG_DIAG_MESSAGE_PRIMARY) : NULL;
 
 	if (message != NULL && (hold->last_error == NULL || strcmp(message, hold->last_error) != 0))
+	{
 		report_sql_error(error);
+		if (has_sqlstate(error, "42501") && PQresultErrorField(error, PG_DIAG_MESSAGE_HINT) == NULL)
+			pg_log_error_hint("Role \"%s\" may not use this lock. Use -U to name a superuser, or a role of your own "
+							  "after: GRANT USAGE ON SCHEMA quorum TO myrole; GRANT EXECUTE ON FUNCTION "
+							  "quorum.acquire, quorum.renew, quorum.release TO myrole", PQuser(hold->conn));
+	}
 	free(hold->last_error);
 	hold->last_error = message != NULL ? pg_strdup(message) : NULL;
 }
