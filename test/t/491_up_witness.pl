@@ -104,7 +104,10 @@ like((run_it('pg_quorum', 'check', '-D', directory(1), $new_secret))[1], qr/^-- 
 chmod 0600, "$token.file";
 
 my @rotate = ('pg_quorum', 'rotate', '-D', directory(2), $new_secret, '--yes', '--wait=90');
-ask(leader(), $_) for q{ALTER SYSTEM SET log_statement = 'all'}, 'SELECT pg_reload_conf()';
+append_to_file(directory(leader()) . '/postgresql.conf',
+	"log_statement = all\nsession_preload_libraries = auto_explain\nauto_explain.log_min_duration = 0\nauto_explain.log_verbose = on\n");
+ask(leader(), 'SELECT pg_reload_conf()');
+wait_until('plans in the server log', sub { ask(leader(), 'SELECT 4711') && log_of(leader()) =~ /Output: 4711/ });
 like(join('', run_it(@rotate)), qr/^0.*the old credentials are revoked/s, 'rotate changes to the secret of the file');
 unlike(log_of(1) . log_of(2), qr/pgq2-secret:/, '... without logging it');
 is(join('', run_it(@rotate)), "0the cluster already uses this secret\n", '... once');

@@ -301,6 +301,17 @@ static int
 start_rotation_to_secret(const CommonOptions *common, const char *secret, int timeout_ms,
 						 bool *started)
 {
+	/*
+	 * Keep the secret out of the server log.  A plan contains it as a constant, so plans must not
+	 * be logged at all.  The settings of a module that is not loaded are accepted as placeholders.
+	 */
+	static const char *const hide_parameters[] = {
+		"SET log_parameter_max_length = 0",
+		"SET log_parameter_max_length_on_error = 0",
+		"SET debug_print_plan = off",
+		"SET auto_explain.log_min_duration = -1",
+		"SET pgaudit.log_parameter = off"
+	};
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
 	PGresult   *result = NULL;
@@ -308,9 +319,7 @@ start_rotation_to_secret(const CommonOptions *common, const char *secret, int ti
 	if (leader == NULL)
 		return code;
 
-	/* Keep the secret out of the server log. */
-	if (sql_exec(leader, "SET log_parameter_max_length = 0") &&
-		sql_exec(leader, "SET log_parameter_max_length_on_error = 0"))
+	if (sql_exec_list(leader, hide_parameters, lengthof(hide_parameters)))
 		result = leader_execute_change(leader, "SELECT quorum.rotate_to($1)", 1, &secret,
 									   timeout_ms + DELIVERY_TIMEOUT_MS);
 	*started = result != NULL && is_true(PQgetvalue(result, 0, 0));
