@@ -176,6 +176,7 @@ check_allow(const char *text, const char *name)
 	const char *networks[] = {"10.0.0.0/8", "fe80::1", "10.0.0.0/8"};
 	size_t		length = strlen(text);
 	char	   *rule = psprintf("host replication %s 10.0.0.0/8 scram-sha-256\n", hba_quote_name(name));
+	char	   *tls_rule = psprintf("hostssl%s", rule + strlen("host"));
 	const char *line;
 
 	file = pg_strdup(text);
@@ -184,7 +185,8 @@ check_allow(const char *text, const char *name)
 		fuzz_require(strlen(file) > length);
 		fuzz_require(strcmp(file + strlen(file) - length, text) == 0);
 	}
-	for (line = file; strncmp(line, rule, strlen(rule)) != 0; line = next_line(line))
+	for (line = file; strncmp(line, rule, strlen(rule)) != 0 && strncmp(line, tls_rule, strlen(tls_rule)) != 0;
+		 line = next_line(line))
 		fuzz_require(*line != '\0');
 	fuzz_require(!hba_allow_members("pg_hba.conf", name, name, networks, lengthof(networks)));
 }

@@ -462,10 +462,25 @@ contains_whole_lines(const char *text, const char *lines)
 }
 
 /*
+ * Return the rules of connection type "type" for the members at "address": either the one for
+ * PROXY_ROLE, or the two for "user".
+ */
+static char *
+format_member_rules(const char *type, bool proxy, const char *user, const char *dbname, const char *address)
+{
+	if (proxy)
+		return psprintf("%s all " PROXY_ROLE " %s scram-sha-256\n", type, address);
+	return psprintf("%s replication %s %s scram-sha-256\n"
+					"%s %s %s %s scram-sha-256\n", type, hba_quote_name(user), address,
+					type, hba_quote_name(dbname), hba_quote_name(user), address);
+}
+
+/*
  * Add rules to the pg_hba.conf file at "path" that let members connect from the given networks.
  * "user" is allowed for replication and for "dbname", and PROXY_ROLE for all databases.
  *
- * Rules that already exist are skipped.  Returns true if the file was changed.
+ * If the administrator has changed the members' rules to "hostssl", the new rules require TLS too.
+ * Rules that already exist, with either type, are skipped.  Returns true if the file was changed.
  */
 bool
 hba_allow_members(const char *path, const char *user, const char *dbname,
@@ -473,17 +488,18 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
 {
 	char	   *old = file_read_text_if_exists(path);
 	PQExpBuffer text = createPQExpBuffer();
+	bool		tls_only = contains_whole_lines(old, psprintf("hostssl replication %s ", hba_quote_name(user))) &&
+		!contains_whole_lines(old, psprintf("host replication %s ", hba_quote_name(user)));
 
 	for (int i = 0; i < 2 * count; i++)
 	{
 		char	   *address = hba_format_address(networks[i / 2]);
-		char	   *lines = i % 2 == 0 ?
-			psprintf("host replication %s %s scram-sha-256\n"
-					 "host %s %s %s scram-sha-256\n", hba_quote_name(user), address, hba_quote_name(dbname),
-					 hba_quote_name(user), address) :
-			psprintf("host all " PROXY_ROLE " %s scram-sha-256\n", address);
+		char	   *plain = format_member_rules("host", i % 2 == 1, user, dbname, address);
+		char	   *tls = format_member_rules("hostssl", i % 2 == 1, user, dbname, address);
+		const char *lines = tls_only ? tls : plain;
 
-		if (contains_whole_lines(old, lines) || contains_whole_lines(text->data, lines))
+		if (contains_whole_lines(old, plain) || contains_whole_lines(old, tls) ||
+			contains_whole_lines(text->data, lines))
 			continue;
 		if (text->len == 0)
 			appendPQExpBufferStr(text, HBA_MEMBERS_COMMENT "\n");
