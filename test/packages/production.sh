@@ -1,6 +1,7 @@
 #!/bin/sh
 # production.sh
-#	Runs the commands of docs/production-cluster.md as root, on three hosts that boot systemd.
+#	Runs the commands of docs/production-cluster.md as root, on hosts that boot systemd.  Then restores
+#	that cluster and replaces a member, with the commands for Debian in docs/pitr.md and docs/members.md.
 #
 # usage: production.sh DIRECTORY LAYERS PACKAGES
 set -eu
@@ -10,29 +11,53 @@ work=$1
 release=$(ls "$3" | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
 is_healthy() { on alpha pg_quorum status | grep '^ healthy: .* 3 voters'; }
 
-trap 'end_hosts alpha beta gamma' EXIT
+trap 'end_hosts alpha beta gamma delta' EXIT
 open_network "$1"
 mkdir -m 1777 "$work/archive"
-for name in alpha beta gamma; do
+for name in alpha beta gamma delta; do
 	number=$((${number:-0} + 1))
 	add_host $name $number
 	boot_host $name "$2" "$3:/built $work/archive:/archive"
 	on $name sh -euc "dpkg -i /built/pg-quorum_*.deb /built/postgresql-$release-quorum_*.deb"
 done
 
-# One line for each command: the host, and the command without line breaks.
-sed -e ':join' -e '/\\$/{N; s/\\\n *//; b join' -e '}' docs/production-cluster.md |
-	sed -n "s, 15 main, $release main,; s,/15/,/$release/,; s/^\([a-z][a-z]*\)# /\1 /p" >"$work/commands"
-[ -s "$work/commands" ] || fail "docs/production-cluster.md has no commands"
+# run_page PAGE: the commands that have root's prompt.
+run_page()
+{
+	# One line for each command: the host, and the command without line breaks.
+	sed -e ':join' -e '/\\$/{N; s/\\\n *//; b join' -e '}' "docs/$1" |
+		sed -n "s, 15 main, $release main,; s,/15/,/$release/,g; s,@15-,@$release-,; s/--until='[^']*'/--until='${moment:-}' --yes/
+			s/^\([a-z][a-z]*\)# /\1 /p" >"$work/commands"
+	[ -s "$work/commands" ] || fail "docs/$1 has no commands"
 
-while read -r name command; do
-	case $command in
-		*@token) on alpha cat /root/token | on "$name" sh -c 'umask 077; cat >/root/token' ;;
-		*' check' | *' switchover') wait_until 60 'the cluster is healthy' is_healthy </dev/null ;;
-	esac
-	echo "$name# $command"
-	on "$name" env HOME=/root sh -euc "cd; $command" </dev/null
-done <"$work/commands"
+	while read -r name command; do
+		case $command in
+			*@token) on alpha cat /root/token | on "$name" sh -c 'umask 077; cat >/root/token' ;;
+			*' check' | *' switchover') wait_until 60 'the cluster is healthy' is_healthy </dev/null ;;
+			'systemctl stop '*) wait_until 60 'all WAL is archived' is_archived </dev/null ;;
+		esac
+		echo "$name# $command"
+		on "$name" env HOME=/root sh -euc "cd; $command" </dev/null
+	done <"$work/commands"
+}
 
+as_postgres() { on alpha su - postgres -c "$1"; }
+has_lost_gamma() { on alpha pg_quorum status | grep 'gamma.* unreachable'; }
+is_archived() { ! as_postgres "ls $data/pg_wal/archive_status" | grep ready; }
+data=/var/lib/postgresql/$release/main
+
+run_page production-cluster.md
 wait_until 60 'WAL is archived' sh -c 'ls "$1" | grep -x "[0-9A-F]\{24\}"' sh "$work/archive"
-on beta bash -c 'exec 3<>/dev/tcp/10.0.0.1/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
+on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
+
+wait_until 60 'the cluster is healthy' is_healthy
+is_healthy | grep 'leader alpha' || on alpha pg_quorum switchover --to=alpha
+on alpha install -d -o postgres /backup
+as_postgres 'pg_basebackup -D /backup/monday -c fast -X none'
+moment=$(as_postgres "psql -qAt shop -c 'INSERT INTO first_write DEFAULT VALUES' -c 'SELECT now()' -c 'DROP TABLE first_write'")
+run_page pitr.md
+as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 1
+
+end_hosts gamma
+wait_until 60 'gamma is lost' has_lost_gamma
+run_page members.md
