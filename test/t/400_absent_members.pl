@@ -140,7 +140,7 @@ cmp_ok($checkpoints, '<', 3, '... and the leader does not make one checkpoint af
 archive_with('true');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (5); SELECT pg_switch_wal()');    # the archiver tries again
 ok(comes(sub { slot($leader, 'backup') eq 'lost' }), '... otherwise it is not kept until the disk is full');
-like($cluster->log_since($leader, $log), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for replication slot "backup"\n.*\n.*Drop the slot if it is unused/, '... and the log says so');
+ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: disk space is low: no longer retaining WAL for replication slot "backup"\n.*\n.*Drop the slot if it is unused/, $log), '... and the log says so');
 is(ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'quorum%' AND wal_status <> 'lost'}), 2, '... and members that stream keep theirs');
 room($leader, $ROOM{plenty});
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('backup')});
@@ -164,7 +164,10 @@ is(ask($leader, "SELECT reachable FROM quorum.members WHERE name = '$standby->{q
 like(ask($standby, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}), qr/$standby->{quorum_name} could not serve clients fully as the leader: .*its disk is nearly full/,
 	'... which clients would miss if it led');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (4)');
-my ($code, $out, $error) = $leader->psql('postgres', "SELECT quorum.switchover('$standby->{quorum_name}')");
+my ($code, $out, $error);
+
+# Until the leader has heard of the disk, it refuses for another reason.
+comes(sub { ($code, $out, $error) = $leader->psql('postgres', "SELECT quorum.switchover('$standby->{quorum_name}')"); $code == 0 || $error =~ /nearly full/ });
 like($error, qr/disk of that member is nearly full/, '... and cannot lead');
 room($standby, $ROOM{plenty});
 ok(comes(sub { ask($standby, 'SELECT count(*) FROM t WHERE id = 4') > 0 }), 'with room it goes on');
