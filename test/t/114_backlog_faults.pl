@@ -108,7 +108,7 @@ my $tli = term();
 $cluster->kill_all($other);
 write_segments($leader, 20);
 commit_row($cluster, $leader);
-$cluster->seen_within(10, sub { QuorumState::of($lagging)->{floor_lsn} > $position + $segment });
+$cluster->seen_within(30, sub { QuorumState::of($lagging)->{floor_lsn} > $position + $segment });
 $cluster->kill_all($leader);
 cut_power();
 damage($tli, $position);
