@@ -480,8 +480,14 @@ systemd_remove_drop_in(const char *unit)
 bool
 systemd_enable_restart(const LocalServer *server)
 {
-	const char *unit = systemd_unit_of_running_server(server);
+	const char *unit = systemd_unit_of_server(server);
 
+	/*
+	 * We do not wait long for a standby to accept queries, so its unit may still be starting.
+	 * Debian's unit has no main process until then.
+	 */
+	if (unit == NULL || strcmp(systemd_unit_property(unit, "ActiveState"), "activating") != 0)
+		unit = systemd_unit_of_running_server(server);
 	if (unit == NULL || has_drop_in(unit))
 		return false;
 	if (!root_helper_request(ADD_DROP_IN_ACTION, unit, NULL) && stays_down_after_crash(unit))
