@@ -65,7 +65,7 @@ check_cluster()
 	wait_until 60 'the cluster is healthy' is_healthy
 	for host in $servers; do
 		on "$host" pg_quorum check >"$work/check" || cat "$work/check"
-		grep "^ok  *$unit.service runs the server" "$work/check"
+		grep "^ok  *systemd unit $unit.service runs the server" "$work/check"
 		grep '^ok  *the cluster uses the secret' "$work/check"
 	done
 	process=$(main_process alpha)
