@@ -237,7 +237,7 @@ watch_commit(void)
 	}
 	if (pgq_gate_revoke_lease_if_expired())
 	{
-		let_client_go("connection cut");
+		let_client_go("closed the client connection");
 		if (pgq_held_signals_terminate())
 		{
 			InterruptPending = true;
