@@ -13,7 +13,7 @@ release=$(ls "$3" | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
 hosts='alpha beta gamma'
 
 say() { echo "== $1"; }
-in_project() { on control env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/bin ANSIBLE_PIPELINING=true sh -euc "cd /root/ansible; $1"; }
+in_project() { on control env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/bin ANSIBLE_PIPELINING=true sh -euc "cd /root/cluster; $1"; }
 main_process() { on "$1" systemctl show --property=MainPID --value "$unit"; }
 runs_another_process() { [ "$(main_process "$1")" != "$2" ] && [ "$(main_process "$1")" != 0 ]; }
 is_healthy() { on beta pg_quorum status -D "$data" | grep '^ healthy: .* 3 voters'; }
@@ -24,8 +24,8 @@ has_row() { [ "$(sql "$1" 'TABLE written')" = 1 ]; }
 play()
 {
 	status=0
-	in_project "ansible-playbook -i inventory.yml -e pg_quorum_postgresql_version=$release $* playbook.yml" \
-		</dev/null >"$work/play" 2>&1 || status=$?
+	playbook=$(test/pages/block.sh ansible.md 'ansible-playbook' | sed 's,--ask-vault-pass,--vault-password-file=/root/vault,')
+	in_project "$playbook -e pg_quorum_postgresql_version=$release $*" </dev/null >"$work/play" 2>&1 || status=$?
 	cat "$work/play"
 	return $status
 }
@@ -40,11 +40,12 @@ changes_only()
 	[ "$changed" = "$expected" ] || fail "the run changed \"$changed\", not \"$expected\""
 }
 
-# write_secret TIME: as docs/ansible.md does.
+# write_secret TIME: a new secret, which is also stored in $secret, and a creation window that ends at that time.
 write_secret()
 {
-	printf 'pg_quorum_secret: "%s"\npg_quorum_create_before: "%s"\n' "$secret" "$(date -u -d "$1" +%FT%TZ)" |
-		in_project 'cat >secret.yml'
+	in_project "$(test/pages/block.sh ansible.md 'cat >secret.yml' | sed "s/+1 hour/$1/")"
+	secret=$(in_project 'cat secret.yml' | sed -n 's/^pg_quorum_secret: "\(.*\)"/\1/p')
+	in_project 'ansible-vault encrypt --vault-password-file=/root/vault secret.yml' </dev/null >"$work/vault" 2>&1
 }
 
 # reinstall HOST...: a power failure, and a new disk.
@@ -104,8 +105,9 @@ for name in $hosts control; do
 done
 start_host control "$layers" "$volumes" sleep infinity
 for name in $hosts; do boot_host "$name" "$layers" "$volumes"; done
-on control sh -euc 'cp -R /sources/control/ansible /root; mkdir /root/ansible/packages; cp /built/*.deb /root/ansible/packages'
-secret=$(od -An -N 32 -tx1 /dev/urandom | tr -d ' \n')
+wait_until 20 'the control node runs' on control true
+on control env HOME=/root sh -euc "cd /sources; $(test/pages/block.sh ansible.md 'cp -R' | sed 's,build/deb/15,/built,')"
+in_project 'openssl rand -hex 16 >/root/vault'
 write_secret '+1 hour'
 
 # ---- three Debian servers ---------------------------------------------------------------------
@@ -166,4 +168,4 @@ on beta systemctl is-active "$unit"
 on beta pg_quorum check -D "$data" | grep "^WARN $unit.service is not started at boot"
 
 say 'ansible-lint finds nothing'
-in_project 'ansible-lint --offline --strict --profile=production playbook.yml roles/pg_quorum' </dev/null
+in_project 'ANSIBLE_VAULT_PASSWORD_FILE=/root/vault ansible-lint --offline --strict --profile=production playbook.yml roles/pg_quorum' </dev/null

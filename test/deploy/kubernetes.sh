@@ -7,7 +7,8 @@
 # and that all members belong to the original cluster.  Pauses are printed; TIMING=1 also fails if one misses its target.
 set -eu
 . /sources/test/deploy/lab_common.sh
-chart=/sources/control/helm/pg-quorum
+cd /sources
+chart=control/helm/pg-quorum
 state=$LAB/state
 all_steps='lint install delete_leader delete_all rolling_update lose_claim scale keep_secret existing_secret lose_all_claims'
 
@@ -19,7 +20,7 @@ sql() { in_pod "$1" psql -XAtq -d app -c "$2"; }
 leader() { in_pod pg-0 pg_quorum status --json | jq -r .leader; }
 ready_pods() { pods -o json | jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length'; }
 pod_addresses() { pods -o 'jsonpath={.items[*].status.podIP}'; }
-secret() { kubectl get secret pg -o "jsonpath={.data.$1}" | base64 -d; }
+secret() { kubectl get secret "${2:-pg}" -o "jsonpath={.data.$1}" | base64 -d; }
 upgrade() { helm upgrade pg $chart --reuse-values "$@"; }
 has_logged() { kubectl logs "$1" | grep -E "$2"; }
 
@@ -106,15 +107,21 @@ step_install()
 	! kubectl run unrestricted --image=$IMAGE --dry-run=server 2>"$state/refusal" || fail 'Pod Security is not enforced'
 	grep 'violates PodSecurity' "$state/refusal"
 
-	since=$(now_ms)
-	helm install pg $chart --set bootstrap.window=4m,metrics.podAnnotations=true \
+	set -- --set bootstrap.window=4m,metrics.podAnnotations=true \
 		--set 'bootstrap.scripts.schema\.sql=SET ROLE app; CREATE TABLE written (id bigint PRIMARY KEY)'
+	since=$(now_ms)
+	export REGISTRY="${IMAGE%/*}"
+	eval "$(test/pages/block.sh kubernetes.md 'helm install')" '"$@"'
 	start_writer
 	wait_until 400 'the client writes' has_written_since 0
 	figure 'from "helm install" to the first write' $(($(acknowledged | head -n 1 | cut -d' ' -f1) - since))
 	sql pg-0 'SELECT system_identifier FROM pg_control_system()' >"$state/identifier"
 	verify 3
 	expect 'restarts of containers' "$(pods -o 'jsonpath={.items[*].status.containerStatuses[0].restartCount}')" '0 0 0'
+	eval "$(test/pages/block.sh kubernetes.md 'kubectl rollout status')"
+	# Without a terminal, psql reads the password from standard input.
+	{ secret superuser-password; echo; } |
+		eval "$(test/pages/block.sh kubernetes.md 'pg_quorum psql') -XAtc 'SELECT pg_is_in_recovery()'" | grep -x f
 	in_pod pg-0 pg_quorum check
 	in_pod pg-0 test ! -e /var/run/secrets/kubernetes.io
 
@@ -160,7 +167,7 @@ step_delete_all()
 step_rolling_update()
 {
 	since=$(now_ms) connections=$(($(sql pg-0 'SHOW max_connections') + 10))
-	upgrade --set settings.max_connections=$connections
+	eval "$(test/pages/block.sh kubernetes.md 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections
 	kubectl rollout status statefulset/pg --timeout=600s
 	figure 'duration of the update' $(($(now_ms) - since))
 	verify 3
@@ -179,21 +186,22 @@ step_lose_claim()
 	report_pause
 }
 
-# The procedure of docs/kubernetes.md, except that the claims stay.
+# scale_down FILTER...: the procedure of the manual, as the filter passes it on.
 scale_down()
 {
-	for pod in pg-4 pg-3; do in_pod pg-0 pg_quorum remove "$pod" --yes; done
-	upgrade --set replicas=3
-	kubectl wait --for=delete pod/pg-3 pod/pg-4 --timeout=120s
+	eval "$(test/pages/block.sh kubernetes.md 'pg_quorum remove' | "$@")"
+	wait_until 120 'only three pods remain' has_three_pods
 	verify 3
 }
+
+has_three_pods() { [ "$(pods -o name | wc -l)" = 3 ]; }
 
 step_scale()
 {
 	since=$(now_ms) addresses=$(pod_addresses)
-	upgrade --set replicas=5
+	eval "$(test/pages/block.sh kubernetes.md 'replicas=5')"
 	verify 5
-	scale_down
+	scale_down grep -v 'delete pvc'
 
 	# pg-3 follows the procedure.  pg-4 starts with the volume of a removed member, and must name the remedy.
 	kubectl delete pvc data-pg-3
@@ -201,8 +209,7 @@ step_scale()
 	wait_until 180 'pg-4 reports that it was removed' has_logged pg-4 'removed'
 	lose_claims pg-4
 	verify 5
-	scale_down
-	kubectl delete pvc data-pg-3 data-pg-4
+	scale_down cat
 	expect 'addresses of the first three pods' "$(pod_addresses)" "$addresses"
 	report_pause
 }
@@ -230,16 +237,15 @@ step_keep_secret()
 # A second release, installed as Argo CD would do it, under a user ID that the image does not know.
 step_existing_secret()
 {
-	kubectl create secret generic own --from-literal=cluster-secret="$(openssl rand -hex 32)" --from-literal=superuser-password=super \
-		--from-literal=app-password=app --from-literal=create-before="@$(($(date +%s) + 3600))"
-	helm template other $chart --set existingSecret=own,podAntiAffinity=required \
+	eval "$(test/pages/block.sh kubernetes.md 'kubectl create secret')"
+	helm template other $chart --set existingSecret=pg-secret,podAntiAffinity=required \
 		--set podSecurityContext.runAsUser=12345,podSecurityContext.runAsGroup=0,podSecurityContext.fsGroup=54321 >"$state/other.yaml"
 	kubectl apply -f "$state/other.yaml"
 	kubectl rollout status statefulset/other --timeout=400s
 	wait_until 60 'the second cluster is healthy' in_pod other-1 pg_quorum status -D /var/lib/postgresql/data/pgdata
-	in_pod writer psql -X postgresql://app:app@other/app -c 'CREATE TABLE t ()'
+	in_pod writer psql -X "postgresql://app:$(secret app-password pg-secret)@other/app" -c 'CREATE TABLE t ()'
 	in_pod writer psql -X -c 'DROP TABLE t' \
-		'postgresql://postgres:super@other-0.other-members,other-1.other-members,other-2.other-members/app?target_session_attrs=read-write'
+		"postgresql://postgres:$(secret superuser-password pg-secret)@other-0.other-members,other-1.other-members,other-2.other-members/app?target_session_attrs=read-write"
 	kubectl delete -f "$state/other.yaml" --cascade=foreground
 	verify 3
 }
@@ -259,6 +265,9 @@ step_lose_all_claims()
 	done
 	expect 'ready pods' "$(ready_pods)" 0
 	! has_written_since "$since" || fail 'the client has written to a new cluster'
+
+	helm uninstall pg
+	eval "$(test/pages/block.sh kubernetes.md 'kubectl delete secret')"
 }
 
 # shellcheck disable=SC2086

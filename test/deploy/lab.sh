@@ -109,8 +109,9 @@ build_images()
 		buildah commit --rm "$container" localhost/pause:1
 		buildah push localhost/pause:1 docker-archive:/lab/images/pause.tar:localhost/pause:1
 	fi
-	buildah build --layers --pull-never --network=host --iidfile /run/image-id -t $IMAGE \
-		-f /sources/control/container/Dockerfile /sources
+	cd /sources
+	eval "$(test/pages/block.sh containers.md 'docker build' |
+		sed "s,^docker build,buildah build --layers --pull-never --network=host --iidfile /run/image-id -t $IMAGE,")"
 	if ! cmp -s /run/image-id /lab/images/id; then
 		rm -f /lab/images/pg-quorum.tar
 		buildah push $IMAGE docker-archive:/lab/images/pg-quorum.tar:$IMAGE

@@ -7,7 +7,7 @@
 set -eu
 . /sources/test/deploy/lab_common.sh
 state=$LAB/state
-project=$state/compose
+project=$state/control/container
 all_steps='commands conventions failed_script witness first_write lose_volume recreate lose_two_volumes lose_all_volumes'
 
 # The lab has no systemd.  podman's default limits require CAP_SYS_RESOURCE, which root may lack in a sandbox.
@@ -32,6 +32,20 @@ show_state()
 {
 	podman ps --all
 	for container in $(podman ps --all --format '{{.Names}}'); do echo "== $container"; podman logs --tail 15 "$container"; done
+}
+
+# For the commands of the manual.  Without systemd, podman does not schedule the health checks that Compose can wait for.
+docker()
+{
+	[ "$1" = compose ] || { podman "$@"; return; }
+	shift
+	timeout 600 env DOCKER_HOST=unix:///run/podman.sock docker-compose "$@" &
+	client=$!
+	while kill -0 $client 2>/dev/null; do
+		for name in $(podman ps --quiet); do podman healthcheck run "$name" >/dev/null 2>&1 || :; done
+		sleep 1
+	done
+	wait $client
 }
 
 has_logged() { podman logs "$1" 2>&1 | grep -E "$2"; }
@@ -62,7 +76,7 @@ refused()
 
 step_commands()
 {
-	podman run --rm --network none $IMAGE psql --version | grep '^psql (PostgreSQL) 15'
+	eval "$(/sources/test/pages/block.sh containers.md 'docker run')" | grep '^psql (PostgreSQL) 15'
 	podman run --rm --network none $IMAGE --version | grep '^postgres (PostgreSQL) 15'
 	expect 'compilers in the image' "$(podman run --rm --network none $IMAGE find /usr -name 'cc1*' -o -name 'clang*' -o -name make)" ''
 	refused 'PG_QUORUM_MEMBERS is not set' $IMAGE
@@ -169,13 +183,14 @@ step_first_write()
 	mkdir -p "$project"
 	cp /sources/control/container/compose.yaml /sources/control/container/create-secrets.sh "$project"
 	since=$(now_ms)
-	"$project/create-secrets.sh"
-	compose up --detach
-	wait_until 300 'the first write' env PGPASSWORD="$(cat "$project/secrets/app-password")" PGCONNECT_TIMEOUT=5 \
-		psql -X postgresql://app@127.0.0.1:6001/app -c 'CREATE TABLE IF NOT EXISTS written (id serial)'
+	cd "$state"
+	eval "$(/sources/test/pages/block.sh containers.md 'docker compose up')"
+	eval "$(/sources/test/pages/block.sh containers.md 'CREATE TABLE')"
 	echo "figure: from nothing to the first write: $(($(now_ms) - since)) ms"
+	PGPASSWORD=$(cat secrets/app-password) psql -X postgresql://app@127.0.0.1:6001/app -c 'CREATE TABLE written (id serial)'
 	sql pg-0 'SELECT system_identifier FROM pg_control_system()' >"$state/compose-identifier"
 	verify
+	eval "$(/sources/test/pages/block.sh containers.md 'docker compose exec')"
 	podman exec "$(container pg-1)" pg_quorum check
 }
 

@@ -8,7 +8,9 @@ run() { su builder -s /bin/sh -c "set -eu; cd; export PATH=$PATH CCACHE_DIR=$CCA
 rm -rf /home/builder/*
 git config --system safe.directory '*'
 check 'packages, from a clone'
-run 'cd && git clone -q file:///built/sources.git clone && cd clone && make --no-print-directory deb && cp build/deb/*/*.deb build/deb/*/*.changes build/deb/*/*.buildinfo /built'
+make_deb=$(/sources/test/pages/block.sh packages.md 'make deb' | grep -v '^sudo ')
+run "git clone -q file:///built/sources.git clone && cd clone && $make_deb"
+run 'cd clone && cp build/deb/*/*.deb build/deb/*/*.changes build/deb/*/*.buildinfo /built'
 run 'cd clone && test -z "$(git status --porcelain)"'
 [ "${1:-}" != packages ] || exit 0
 

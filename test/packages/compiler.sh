@@ -4,6 +4,8 @@
 
 apt-get update
 apt-get install -y --no-install-recommends make git ccache lintian ca-certificates
-PACKAGING=1 /sources/test/install-deps.sh
+cd /sources || exit
+# build.sh runs the other command of this block.
+eval "$(test/pages/block.sh packages.md 'make deb' | sed '/^make deb$/d; s/^sudo //')"
 id builder >/dev/null 2>&1 || useradd --create-home builder
 install -d -m 1777 /var/cache/ccache

@@ -21,14 +21,14 @@ for name in alpha beta gamma delta; do
 	on $name sh -euc "dpkg -i /built/pg-quorum_*.deb /built/postgresql-$release-quorum_*.deb"
 done
 
-# run_page PAGE: the commands that have root's prompt.
-run_page()
+# run_blocks BLOCKS: the commands that have root's prompt.
+run_blocks()
 {
-	# One line for each command: the host, and the command without line breaks.
-	sed -e ':join' -e '/\\$/{N; s/\\\n *//; b join' -e '}' "docs/$1" |
+	# One line for each command: the host and the command.
+	printf '%s\n' "$1" |
 		sed -n "s, 15 main, $release main,; s,/15/,/$release/,g; s,@15-,@$release-,; s/--until='[^']*'/--until='${moment:-}' --yes/
 			s/^\([a-z][a-z]*\)# /\1 /p" >"$work/commands"
-	[ -s "$work/commands" ] || fail "docs/$1 has no commands"
+	[ -s "$work/commands" ] || fail "the page has no commands"
 
 	while read -r name command; do
 		case $command in
@@ -46,7 +46,7 @@ has_lost_gamma() { on alpha pg_quorum status | grep 'gamma.* unreachable'; }
 is_archived() { ! as_postgres "ls $data/pg_wal/archive_status" | grep ready; }
 data=/var/lib/postgresql/$release/main
 
-run_page production-cluster.md
+run_blocks "$(test/pages/block.sh production-cluster.md '# ')"
 wait_until 60 'WAL is archived' sh -c 'ls "$1" | grep -x "[0-9A-F]\{24\}"' sh "$work/archive"
 on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
 
@@ -55,9 +55,9 @@ is_healthy | grep 'leader alpha' || on alpha pg_quorum switchover --to=alpha
 on alpha install -d -o postgres /backup
 as_postgres 'pg_basebackup -D /backup/monday -c fast -X none'
 moment=$(as_postgres "psql -qAt shop -c 'INSERT INTO first_write DEFAULT VALUES' -c 'SELECT now()' -c 'DROP TABLE first_write'")
-run_page pitr.md
+run_blocks "$(test/pages/block.sh pitr.md '# ')"
 as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 1
 
 end_hosts gamma
 wait_until 60 'gamma is lost' has_lost_gamma
-run_page members.md
+run_blocks "$(test/pages/block.sh members.md '# ')"

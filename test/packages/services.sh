@@ -100,7 +100,7 @@ check_witness()
 }
 
 # What witness.md says, but for the unit when a package has brought it.
-commands() { echo 'cd /root'; sed -n '/^## Run the witness under systemd/,/^- /s/^# //p' docs/witness.md; }
+commands() { echo 'cd /root'; test/pages/block.sh witness.md 'systemctl enable' | sed 's/^# //'; }
 [ "$(commands | wc -l)" = 6 ] || fail "witness.md has other commands"
 
 say 'the witness of the package'

@@ -4,6 +4,7 @@
 #	  what they print against what the page shows.  Prints TAP.
 #
 # usage, as root: run.pl [PAGE …]		for example: run.pl backup.md
+#        run.pl --check				types nothing, and needs no root: only verifies that no block is left out
 #        LOG=1						shows what is typed, and the answers
 #        SHOTS=1					makes the screenshots of docs/images again, light and dark
 #        LAYERS=DIRECTORY:/			what a host has besides this machine's files
@@ -13,11 +14,16 @@
 # A host is a system of namespaces on this machine's files (test/packages/hosts.sh): what it writes goes with
 # it, and no other network is in reach.  What a page takes for granted is in test/pages/stages.txt.
 #
-#	```			shell: "beta$ command" is typed on beta, "beta=# SELECT 1" into psql there; what follows is
+#	```, ```sh	shell: "beta$ command" is typed on beta, "beta=# SELECT 1" into psql there; what follows is
 #				the output.  Without a prompt the whole block is pasted.
 #	```sql		typed into psql on the leader
-#	```text		the output of the block above, or a synopsis; ```ini, ```sh and others are files
-#	<!-- not run: why -->, <!-- run by FILE -->		above a block that this program leaves out
+#	```text		the output of the block above, or a synopsis; ```ini and ```yaml are files
+#
+# Every other block is an error.  A command block is typed unless one of these marks precedes it:
+#
+#	<!-- run by FILE -->	the test FILE takes the commands from the page, with block.sh or QuorumPage.pm
+#	<!-- run with PAGE -->	the same commands are typed for PAGE
+#	<!-- not run: REASON -->
 use strict;
 use warnings;
 use FindBin ();
@@ -33,17 +39,20 @@ my @names = qw(alpha beta gamma delta);
 my ($count, $failed) = (0, 0);
 my ($work, %terminals, %running);
 my $started = 0;
+my %untyped;              # what runs the blocks that are not typed here => [ page:line … ]
+my $check_only = "@ARGV" eq '--check' && shift @ARGV;
 chdir "$FindBin::RealBin/../.." or die "$!\n";
 $| = 1;
 
 # ---- in namespaces of its own ----------------------------------------------------------------
 
-if (!$ENV{QUORUM_PAGES})
+if (!$ENV{QUORUM_PAGES} && !$check_only)
 {
 	if (defined(my $why = QuorumNet::missing())) { print "1..0 # SKIP $why\n"; exit 0 }
 	$ENV{QUORUM_PAGES} = 1;
 	chomp($ENV{SOURCES} = `pwd`);
 	chomp($ENV{PG_BINDIR} = `\${PG_CONFIG:-pg_config} --bindir`);
+	$ENV{NEWER} = (`$ENV{PG_BINDIR}/pg_config --version` =~ /(\d+)/)[0] + 1;    # see newer.sh
 	$work = File::Temp::tempdir('pg_quorum-pages-XXXXXX', TMPDIR => 1);
 	my $status = system(qw(setpriv --pdeathsig KILL unshare --net --mount --uts --ipc --pid --fork --kill-child --mount-proc --propagation private),
 		$^X, $0, $work, @ARGV);
@@ -51,7 +60,6 @@ if (!$ENV{QUORUM_PAGES})
 	exit($status != 0);
 }
 $work = shift @ARGV;
-system('mount', '-t', 'tmpfs', '-o', 'size=6g', 'pages', $work) == 0 or die "no file system at $work\n";
 
 # ---- hosts -----------------------------------------------------------------------------------
 
@@ -59,6 +67,7 @@ sub hosts { return system('sh', '-euc', ". test/packages/hosts.sh; work=\$1; shi
 
 sub open_hosts
 {
+	system('mount', '-t', 'tmpfs', '-o', 'size=6g', 'pages', $work) == 0 or die "no file system at $work\n";
 	hosts('open_network "$work"; for name; do number=$((${number:-0} + 1)); add_host $name $number; done', @names) or die "no network\n";
 	return;
 }
@@ -88,7 +97,7 @@ install -m 755 "$2/apt-get.sh" bin/apt-get
 ln -s "$3/pg_config" bin/pg_config
 END
 	open(my $out, '>', "$here/profile/pages.sh") or die "$here: $!\n";
-	print $out "export SOURCES=$ENV{SOURCES} WERROR=1\n", $path ? "PATH=$ENV{PG_BINDIR}:\$PATH\n" : '';
+	print $out "export SOURCES=$ENV{SOURCES} NEWER=$ENV{NEWER} WERROR=1 COPT=", quoted($ENV{COPT} // ''), "\n", $path ? "PATH=$ENV{PG_BINDIR}:\$PATH\n" : '';
 	close $out or die "$here: $!\n";
 	return join ' ', "$work/volumes/shared:/shared", map { "$here/$_" } qw(home:/var/lib/postgresql server:/srv/pg clusters:/etc/postgresql run:/run tmp:/tmp
 		profile:/etc/profile.d bin:/usr/local/bin);
@@ -164,7 +173,7 @@ sub type
 		sysread($terminal->{out}, $terminal->{said}, 65536, length $terminal->{said}) or return ('the shell has ended', $terminal->{said});
 	}
 	(my $said, $terminal->{said}) = split /^$end\n/m, $terminal->{said}, 2;
-	$said =~ tr/\r//d;
+	$said =~ s/\r+\n?/\n/g;    # a progress line is overwritten after a carriage return
 	my ($bad) = $said =~ /^(failed-.*)/m;
 	print map { "# $terminal->{name}: $_\n" } split /\n/, "$text\n$said" if $ENV{LOG};
 	return ($bad, $said);
@@ -196,11 +205,13 @@ sub blocks
 		if ($block && $line =~ /^\s*```$/) { push @blocks, $block; undef $block; undef $mark }
 		elsif ($block) { $block->{text} .= $line =~ s/^ {0,$block->{indent}}//r . "\n" }
 		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, section => $section, text => '', mark => $mark } }
-		elsif ($line =~ /^\s*<!-- (.*) -->$/) { $mark = $1 }
+		elsif ($line =~ /^\s*<!-- ((?:run by|run with|not run:) \S.*) -->$/) { $mark = $1 }
 		elsif ($line =~ /\S/) { undef $mark; $section++ if $line =~ /^#/ }
 	}
 	return @blocks;
 }
+
+sub has_commands { return $_[0]{language} =~ /^(?:|sh|sql)$/ }
 
 # Commands with a prompt, and what the page shows of their output: [ host, user or "psql", text, output ].
 sub typed
@@ -310,7 +321,8 @@ sub run_command
 		my ($bad, $said) = type(terminal($host, $user eq 'psql' ? 'postgres' : $user), $psql);
 		return $ENV{STANDBY} && $said =~ /read-only transaction|recovery is in progress|(?:on|not) the leader/ ? type(terminal(leader(), 'postgres'), $psql) : ($bad, $said);
 	}
-	$text = sprintf "printf '%s\\n' | script -qec %s /dev/null", join('\n', @answers), quoted($text) if @answers;
+	# The answers are not echoed after the questions, so the output may end in the middle of a line.
+	$text = sprintf "printf '%s\\n' | script -qec %s /dev/null", join('\n', @answers), quoted("trap echo EXIT; $text") if @answers;
 	return type(terminal($host, $user), $text);
 }
 
@@ -387,7 +399,8 @@ sub run_block
 	if ($block->{language} eq 'sql') { @commands = map { [ $_, 'psql', $text, '' ] } split ' ', $host // leader() }
 	elsif ($beside)
 	{
-		type_beside($host // (@commands ? $commands[0][0] : 'alpha'), 'postgres', @commands ? join "\n", map { $_->[2] } @commands : $text);
+		my ($where, $as) = @commands ? @{ $commands[0] } : ('alpha', 'postgres');
+		type_beside($_, $as, @commands ? join "\n", map { $_->[2] } @commands : $text) for split ' ', $host // $where;
 		@commands = ();
 	}
 	elsif (!@commands) { @commands = map { [ $_, $user, $text, '' ] } split ' ', $host // 'alpha' }
@@ -425,14 +438,89 @@ sub shot
 
 sub result
 {
-	my ($name, $bad, $skip) = @_;
+	my ($name, $bad) = @_;
 	$count++;
 	$failed++ if defined $bad;
-	print defined $bad ? 'not ok' : 'ok', " $count - $name", $skip ? " # SKIP $skip" : '', "\n";
+	print defined $bad ? 'not ok' : 'ok', " $count - $name\n";
 	return if !defined $bad;
 	my @lines = split /\n/, $bad;
 	splice @lines, 15, @lines - 30 if @lines > 30;
 	print map { "#   $_\n" } @lines;
+	return;
+}
+
+# Whether the test $file selects this block of $page: as a whole, or each of its commands by its beginning.
+sub takes_from_page
+{
+	my ($file, $page, $block) = @_;
+	my $source = read_file($file);
+	my $literal = qr/'((?:[^'\\]|\\.)+)'/;
+	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /block\.sh \Q$page\E $literal/g;
+	return 0 if $source !~ /QuorumPage->new\([^)]*'\Q$page\E'/;
+	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /->block\($literal/g;
+
+	my $begins = join '|', map { quotemeta s/\\'/'/gr } $source =~ /->command\($literal/g;
+	my @commands = map { $_->[2] =~ s/\\\n\s*//gr } typed($block->{text});
+	return $begins ne '' && @commands && !grep { !/^(?:$begins)/ } @commands;
+}
+
+# The make target that runs a test.
+sub target_of
+{
+	my ($file) = @_;
+	return "make test ONLY=$1" if $file =~ m{^test/t/(\d+)_};
+	return 'make packages-test' if $file =~ m{^test/packages/};
+	return 'make podman-test' if $file eq 'test/deploy/lab.sh';
+	return "make $1-test" if $file =~ m{^test/deploy/(ansible|kubernetes|podman|rpm)\.sh$};
+	return;
+}
+
+# Returns what is wrong with the mark of a block, or records what runs the block.
+sub check_mark
+{
+	my ($page, $block) = @_;
+	my $runner = $block->{mark};
+
+	if (my ($file) = $block->{mark} =~ /^run by (.*)/)
+	{
+		$runner = target_of($file) // return "no make target is known to run $file";
+		return "$file does not take this block from the page" if !takes_from_page($file, $page, $block);
+	}
+	elsif (my ($other) = $block->{mark} =~ /^run with (.*)/)
+	{
+		$runner = "make pages ONLY=$other";
+		return "$other does not type these commands" if !grep { has_commands($_) && !$_->{mark} && index($_->{text}, $block->{text}) >= 0 } blocks($other);
+	}
+	push @{ $untyped{$runner} }, "$page:$block->{line}";
+	return;
+}
+
+# Returns why a block would be neither typed nor accounted for.
+sub check_block
+{
+	my ($page, $block) = @_;
+
+	if (has_commands($block))
+	{
+		return check_mark($page, $block) if $block->{mark};
+		return $stages{$page} && ($stages{$page}{cluster} || @{ $stages{$page}{hosts} }) ? undef : "stages.txt has no hosts for $page";
+	}
+	return "unknown language \"$block->{language}\"" if $block->{language} !~ /^(?:text|ini|yaml)$/;
+	return if $block->{language} ne 'text';
+
+	# A synopsis has options in brackets.
+	my $is_command = $block->{text} =~ /^[a-z]*(?:\$|=#) /m || $block->{text} =~ /\A(?:[a-z]*#|sudo|psql|pg_ctl|pg_quorum) [^\[]*\z/;
+	return $is_command ? 'these are commands, but "text" marks them as output' : undef;
+}
+
+sub check_page
+{
+	my ($page) = @_;
+	my @blocks = blocks($page);
+	my @problems = map { my $problem = check_block($page, $_); $problem ? "line $_->{line}: $problem" : () } @blocks;
+
+	push @problems, 'there is no such page' if !-e $page && !-e "docs/$page";
+	result("$page: every command block is typed or marked", @problems ? join "\n", @problems : undef) if @blocks || @problems;
 	return;
 }
 
@@ -449,14 +537,7 @@ sub run_page
 	{
 		my ($first) = $block->{text} =~ /^(.{0,70})/;
 		my $name = "$page:$block->{line}: $first";
-		next if $block->{language} !~ /^(?:sql)?$/;
-		if ($block->{mark})
-		{
-			my ($by, $file) = $block->{mark} =~ /^run (by|with) (\S+)/;
-			my $wrong = !$by ? undef : $by eq 'by' ? !-e $file : !grep { index($_->{text}, $block->{text}) >= 0 } blocks($file);
-			result($name, $wrong ? 'it is not there' : undef, $block->{mark});
-			next;
-		}
+		next if !has_commands($block) || $block->{mark};
 		my $shown = @blocks && $blocks[0]{language} eq 'text' && $blocks[0]{section} == $block->{section} ? $blocks[0]{text} : undef;
 		result($name, run_block($stage, $block, $shown));
 	}
@@ -465,16 +546,14 @@ sub run_page
 	return;
 }
 
-my @wanted = @ARGV ? @ARGV : @pages;
-open_hosts();
-if (!@ARGV)
+check_page($_) for @ARGV ? @ARGV : map { s{^docs/}{}r } 'README.md', glob('docs/*.md');
+if (!$check_only)
 {
-	for my $page (map { s{^docs/}{}r } 'README.md', glob('docs/*.md'))
-	{
-		result("stages.txt has $page", 'it has commands') if !$stages{$page} && grep { $_->{language} =~ /^(?:sql)?$/ } blocks($page);
-	}
+	open_hosts();
+	run_page($_) for grep { $stages{$_} } @ARGV ? @ARGV : @pages;
+	end_host($_) for @names;
 }
-run_page($_) for @wanted;
-end_host($_) for @names;
+print "# Blocks that are not typed here, by what runs them:\n" if %untyped;
+print "#   $_: @{ $untyped{$_} }\n" for sort keys %untyped;
 print "1..$count\n";
 exit($failed > 0);

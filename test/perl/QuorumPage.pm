@@ -3,6 +3,7 @@
 #
 #	my $page = QuorumPage->new('backup.md', 'pitr.md');	# undef if a page is not beside the tests
 #	$page->command('pg_quorum join', '/srv/pg' => $directory);
+#	$page->block('patronictl pause', ...);			# the commands of the block with that text
 #	$page->file('[global]', '/repo' => $repository);	# a configuration
 #	$page->option('--command=', '/srv/pg' => $directory);	# in a table: `--option='value'`
 #	$page->left;						# what no test has asked for
@@ -51,6 +52,16 @@ sub command
 
 	$self->{run}{$found} = 1;
 	return $self->_moved($found, %places);
+}
+
+# The commands of the only block that contains $text, without prompts.
+sub block
+{
+	my ($self, $text, %places) = @_;
+	my @found = grep { index($_, $text) >= 0 } @{ $self->{blocks} };
+
+	croak "$self->{name} has " . @found . " blocks with \"$text\"" if @found != 1;
+	return split /\n/, $self->_moved(join("\n", commands_of($found[0])), %places);
 }
 
 # A block that is no commands, from its first line on.

@@ -9,6 +9,7 @@ use QuorumTest;
 use JSON::PP ();
 use List::Util qw(first);
 use QuorumByCommand;
+use QuorumPage;
 use QuorumWriter;
 use Time::HiRes qw(time);
 
@@ -16,11 +17,14 @@ my $etcd = first { -x } '/usr/bin/etcd', '/usr/local/lib/pg_quorum-tools/etcd';
 plan skip_all => 'Patroni or etcd is not installed: PATRONI=1 test/install-deps.sh installs both'
   if !$etcd || system('command -v patroni >/dev/null') != 0;
 
+my $page = QuorumPage->new('migrate.md') // plan skip_all => 'docs/migrate.md is not beside the tests';
+
 delete $ENV{PGAPPNAME};    # Patroni's sessions are recognized by their name
 
 my $base = PostgreSQL::Test::Utils::tempdir();
 my $superuser = getpwuid $<;
 my $preloads = 0;
+local $ENV{PATRONICTL_CONFIG_FILE} = "$base/1.yml";
 my %process;    # etcd, and the Patroni of each server
 
 sub start_process
@@ -97,7 +101,20 @@ sub works
 	return $out;
 }
 
-sub patronictl { my (@arguments) = @_; return works("patronictl @arguments", run_it('patronictl', '-c', "$base/1.yml", @arguments)); }
+sub patronictl { my (@arguments) = @_; return works("patronictl @arguments", run_it('patronictl', @arguments)); }
+sub shell { my ($command) = @_; return works($command, run_it('sh', '-c', $command)); }
+
+# The test has no systemd, so it stops the process itself where the manual disables the service.
+sub disable_patroni
+{
+	my ($number, $command) = @_;
+	is($command, 'sudo systemctl disable --now patroni', "the manual stops Patroni on n$number");
+	return stop_process($number);
+}
+
+my ($reload, $restart, $switchover) = $page->block('patronictl reload');
+my ($pause, @disable_standbys) = $page->block('patronictl pause');
+my ($disable_primary) = $page->block('alpha$ sudo systemctl');
 
 # Wait until the Patronis of these servers have each finished two more cycles, and so have saved their state.
 sub wait_for_cycles
@@ -150,7 +167,7 @@ sub patroni_switchover
 	my $from = check_rows("before Patroni's switchover");
 
 	($primary, $synchronous) = wait_for_patroni();
-	patronictl('switchover', "--leader=n$primary", "--candidate=n$synchronous", '--force');
+	shell("$switchover --leader=n$primary --candidate=n$synchronous --force");
 	$primary = $synchronous;
 	wait_for_patroni();
 	return $writer->longest_pause($from, check_rows("after Patroni's switchover"));
@@ -160,17 +177,23 @@ sub patroni_switchover
 sub preload_library
 {
 	$preloads = 1;
-	write_configuration($_), $process{$_}->signal('HUP') for 1 .. 3;
+	write_configuration($_) for 1 .. 3;
+	shell($reload);
 	wait_for_cycles(1 .. 3);
-	patronictl('restart', 'shop', "n$_", '--force') for others($primary);
-	my $pause = patroni_switchover();
+	shell($restart);
+	my $paused = patroni_switchover();
 	is(join(' ', map { ask($_, 'SHOW quorum.node_name') . ask($_, 'SHOW shared_preload_libraries') } 1 .. 3),
 		'n1pg_quorum n2pg_quorum n3pg_quorum', 'Patroni works with the library on all servers');
-	return $pause;
+	return $paused;
 }
 
 sub wait_for_cluster { return wait_until('a healthy cluster', sub { (command('status', '-D', directory($primary)))[0] == 0 }); }
-sub init { return command('init', '-D', directory($primary), '--allow=127.0.0.1/32', "--token-file=$token", '--yes'); }
+
+sub init
+{
+	my ($command) = $page->block('init -D /srv/pg --allow', '/srv/pg' => directory($primary), '10.0.0.0/24' => '127.0.0.1/32', '=token' => "=$token");
+	return run_it('sh', '-c', "$command --yes");
+}
 
 sub join_standby
 {
@@ -179,7 +202,7 @@ sub join_standby
 	return command('join', '-D', directory($number), "--name=n$number", "--address=127.0.0.1:$port{$number}[1]", '--restored', "\@$token");
 }
 
-sub pause { patronictl('pause', '--wait'); return wait_for_cycles(grep { $process{$_} } 1 .. 3); }
+sub pause { shell($pause); return wait_for_cycles(grep { $process{$_} } 1 .. 3); }
 
 sub back_to_patroni
 {
@@ -228,7 +251,7 @@ my ($one, $other) = others($primary);
 like(join(' ', init()), qr/^1 .*Patroni manages this server, and is not paused/s, 'init refuses while Patroni is active');
 ok(!-e directory($primary) . '/pgsql_tmp.quorum', '... and changes nothing');
 pause();
-stop_process($one);
+disable_patroni($one, $disable_standbys[0]);
 works('init, without --restart', init());
 like((command('check', '-D', directory($primary)))[1], qr/Patroni is connected/, 'check warns of Patroni');
 
@@ -241,18 +264,19 @@ pause();
 my %inode = map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other;
 works('the first standby joins', join_standby($one));
 like(join(' ', join_standby($other)), qr/^1 .*Patroni is still running/s, 'join refuses while Patroni runs on its host');
-stop_process($other);
+disable_patroni($other, $disable_standbys[1]);
 works('the second standby joins', join_standby($other));
 is_deeply({ map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other }, \%inode, '... both without a new copy');
-stop_process($primary);
+disable_patroni($primary, $disable_primary);
 ask($primary, q(SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ '^n\d$'));
 is(ask($primary, 'SELECT pg_postmaster_start_time()'), $started, 'the primary was not restarted');
 
 my $former = $primary;
-works('switchover', command('switchover', '-D', directory($primary), "--to=n$one"));
+my ($hand_over, @stop_and_start) = $page->block('pg_quorum switchover', '/srv/pg' => directory($former));
+shell("$hand_over --to=n$one");
 $primary = $one;
 wait_for_cluster();
-works("$_ of the old primary", pg_ctl($former, $_)) for qw(stop start);
+shell($_) for @stop_and_start;
 wait_for_cluster();
 is(ask($former, q(SELECT count(*) FROM pg_settings WHERE name = 'max_connections' AND source = 'command line')), '0',
 	"Patroni's command-line options are gone");

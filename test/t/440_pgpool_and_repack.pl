@@ -5,6 +5,7 @@
 
 use QuorumTest;
 use FindBin;
+use QuorumPage;
 use QuorumRecipes;
 
 $ENV{PATH} .= ':/usr/sbin';
@@ -56,11 +57,11 @@ my $run = QuorumRecipes->start('libpq', $leader, name => 'pgpool', database => "
 
 # ---- pg_repack -----------------------------------------------------------------------------------
 
-local $ENV{PGHOST} = join ',', map { $_->host } $cluster->nodes;
+my $hosts = join ',', map { $_->host } $cluster->nodes;
+my ($command) = QuorumPage->new('clients.md')->block('pg_repack', '10.0.0.1,10.0.0.2,10.0.0.3' => $hosts, orders => 'bloated', shop => 'postgres');
 local $ENV{PGPORT} = join ',', map { $_->port } $cluster->nodes;
-local $ENV{PGTARGETSESSIONATTRS} = 'read-write';
 local $ENV{PGAPPNAME} = 'repack';
-sub repack { my ($out, $err); IPC::Run::run([ 'pg_repack', '--table=bloated', 'postgres' ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(60)); return ($? >> 8, $err) }
+sub repack { my ($out, $err); IPC::Run::run([ 'sh', '-c', $command ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(60)); return ($? >> 8, $err) }
 is((repack())[0], 0, 'pg_repack finds the leader');
 
 # A transaction that has read the table keeps it waiting, until the leader changes.
@@ -68,7 +69,7 @@ $leader = $cluster->leader;
 my $reader = $cluster->session($leader);
 $reader->ask('BEGIN; SELECT count(*) FROM bloated');
 my ($out, $err) = ('', '');
-my $waits = IPC::Run::start([ 'pg_repack', '--table=bloated', '--no-kill-backend', '--wait-timeout=600', 'postgres' ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(120));
+my $waits = IPC::Run::start([ 'sh', '-c', "exec env $command --no-kill-backend --wait-timeout=600" ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(120));
 $cluster->wait_until('pg_repack waits', sub { ($cluster->ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 'bloated'::regclass AND NOT granted}) // 0) > 0 });
 $cluster->ask($leader, 'SELECT quorum.switchover()', timeout => 30);
 $cluster->wait_for_leader(not => $leader);

@@ -1,0 +1,19 @@
+#!/bin/sh
+# block.sh
+#	Prints the command blocks of a page that contain a text, so that a test runs what the manual shows.
+#
+# usage: block.sh PAGE 'TEXT'		for example: block.sh ansible.md 'ansible-playbook'
+# The indentation of a block is removed, and continued lines are joined.  If no block matches, the output is a command
+# that fails, because most callers pass it to a shell.
+awk -v text="$2" '
+	/^ *```/ {
+		if (fence ~ /```(sh)?$/ && index(lines, text)) { gsub(/\\\n */, "", lines); printf "%s", lines; found = 1 }
+		fence = fence == "" ? $0 : ""
+		lines = ""
+		next
+	}
+	{ lines = lines substr($0, index(fence, "`")) "\n" }
+	END { exit !found }' "$(dirname "$0")/../../docs/$1" && exit
+echo "docs/$1 has no block with \"$2\"" >&2
+echo 'exit 1'
+exit 1
