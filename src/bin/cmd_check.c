@@ -105,7 +105,7 @@ check_members(const Survey *survey, CheckCounts *report)
 			FAIL(report, "%s %s: %s", m->name, member_state_text(m), reason);
 		else if (m != survey->leader && strcmp(m->kind, "voter") == 0 &&
 				 !is_true(member_get_members_view_column(m, "electable")))
-			FAIL(report, "%s could not take over: %s", m->name,
+			FAIL(report, "%s cannot become the leader: %s", m->name,
 				 member_get_members_view_column(m, "reason") ? member_get_members_view_column(m, "reason") :
 				 "no reason known");
 		else if (m->problem != NULL)

@@ -618,7 +618,7 @@ check_options(Join *join)
 	Clone	   *clone = &join->clone;
 
 	if (clone->server.directory == NULL)
-		return refuse("no data directory given", "Use -D.");
+		return refuse("no data directory given", "Specify the data directory with -D.");
 	find_config_directory(&clone->server);
 	if (clone->pg_port == 0)
 		clone->pg_port = default_port(clone);

@@ -320,7 +320,7 @@ cmd_rejoin(int argc, char **argv)
 	if (admin.common.directory == NULL)
 		admin.common.directory = options_with_local_datadir_default(&admin.common)->directory;
 	if (admin.common.directory == NULL)
-		return refuse_usage("rejoin", "no data directory given", "Use -D.");
+		return refuse_usage("rejoin", "no data directory given", "Specify the data directory with -D.");
 	read_token_as_root(&admin.common);
 	server.directory = admin.common.directory;
 	continue_as_owner("rejoin", server.directory, NULL);

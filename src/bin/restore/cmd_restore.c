@@ -41,7 +41,7 @@ static const char *const recovery_only_settings[] = {
 static const char help[] =
 "pg_quorum restore: create a new cluster from a base backup and the WAL archive.\n\n"
 "Usage:\n"
-"  pg_quorum restore -D DIRECTORY --address=HOST:PORT [--until=TARGET] [OPTION]...\n"
+"  pg_quorum restore -D DIRECTORY [--address=HOST[:PORT]] [--until=TARGET] [OPTION]...\n"
 "  pg_quorum restore -D DIRECTORY --dry-run [--until=TARGET]\n\n"
 "  -D, --pgdata=DIRECTORY directory into which the base backup was restored\n"
 "      --command=COMMAND  first run COMMAND to restore the backup into the empty DIRECTORY\n"
@@ -238,7 +238,7 @@ check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
 {
 	ArchiveScanResult found;
 
-	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
+	printf("backup     started at %s, timeline %u\n", backup->started_at, backup->timeline);
 	if (!archive_predict_recovery_end(restore->setup.server.directory, restore->restore_command,
 									  backup, &restore->target, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
@@ -265,7 +265,7 @@ check_first_segment_available(const Restore *restore, const BackupInfo *backup)
 {
 	ArchiveScanResult found;
 
-	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
+	printf("backup     started at %s, timeline %u\n", backup->started_at, backup->timeline);
 	if (!archive_verify_end_of_wal(restore->setup.server.directory, restore->restore_command,
 								   backup, &restore->target, NULL, false, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
@@ -671,7 +671,7 @@ cmd_restore(int argc, char **argv)
 		setup->server.directory = absolute_path(getenv("PGDATA"));
 	read_options(argc, argv, options, help, 0);
 	if (restore.setup.server.directory == NULL)
-		return refuse_usage("restore", "no data directory given", "Use -D.");
+		return refuse_usage("restore", "no data directory given", "Specify the data directory with -D.");
 	continue_as_owner("restore", setup->server.directory, setup->token_file);
 	return run_restore(&restore);
 }

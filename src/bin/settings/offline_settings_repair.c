@@ -58,7 +58,7 @@ remove_cluster_settings(const char *directory)
 			continue;
 		}
 		count++;
-		printf("  without %s\n", line);
+		printf("  removed: %s\n", line);
 
 		/* Keep pg_quorum preloaded, or the server would stop being a member. */
 		if (pg_strncasecmp(line, "shared_preload_libraries", length) == 0)
@@ -100,11 +100,11 @@ print_removed_rules(char *line)
 		rest = file_read_if_possible(name);
 	}
 	if (rest == NULL)
-		printf("  without %s\n", line);
+		printf("  removed: %s\n", line);
 	while (rest != NULL && (line = strsep(&rest, "\n")) != NULL)
 	{
 		if (line[0] != '#' && line[0] != '\0')
-			printf("  without %s\n", line);
+			printf("  removed: %s\n", line);
 	}
 }
 

@@ -109,7 +109,7 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 
 	if (!backup_read_info(&backup, undo->restored.directory, is_rerun))
 		return false;
-	printf("backup     of %s\n", backup.started_at);
+	printf("backup     started at %s\n", backup.started_at);
 	fflush(stdout);
 	if (!archive_copy_to_pg_wal(undo->restored.directory, restore_command, &backup, &found))
 		return false;

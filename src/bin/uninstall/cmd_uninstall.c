@@ -355,7 +355,7 @@ cmd_uninstall(int argc, char **argv)
 		uninstall.server.directory = absolute_path(getenv("PGDATA"));
 	read_options(argc, argv, options, help, 0);
 	if (uninstall.server.directory == NULL)
-		return refuse_usage("uninstall", "no data directory given", "Use -D.");
+		return refuse_usage("uninstall", "no data directory given", "Specify the data directory with -D.");
 	continue_as_owner("uninstall", uninstall.server.directory, NULL);
 
 	/* quorum.conninfo names files relative to the data directory. */

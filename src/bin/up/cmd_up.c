@@ -265,7 +265,7 @@ resolve_declaration(Up *up, const UpOptions *options)
 	if (up->password != NULL && up->password[0] == '\0')
 		return refuse("password file \"%s\" is empty", NULL, options->pwfile);
 	if (setup->server.directory == NULL)
-		return refuse("no data directory given", "Use -D.");
+		return refuse("no data directory given", "Specify the data directory with -D.");
 	if (up->secret_file == NULL)
 		return refuse("no secret file given", "Use --secret-file=FILE, with the same file on every host.");
 	if (!parse_nodes(up, options) ||

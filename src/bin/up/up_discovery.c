@@ -253,7 +253,7 @@ read_report(const Up *up, const DeclaredNode *node, int fd, Answer *answer)
 	if (!report.is_empty)
 	{
 		answer->kind = ANSWER_HAS_DATA;
-		return "it has begun to join a cluster";
+		return "it has already started to join a cluster";
 	}
 	if (memcmp(report.declaration, expected, sizeof(expected)) != 0)
 	{

@@ -25,7 +25,7 @@ static pid_t http_pid;			/* 0 = not running */
 void
 quorum_assert_failed(const char *condition, const char *file, int line)
 {
-	pg_fatal("broken invariant at %s:%d: %s", file, line, condition);
+	pg_fatal("internal error: invariant violated at %s:%d: %s", file, line, condition);
 }
 
 static void

@@ -184,7 +184,8 @@ refuse_if_copy_abandoned(const UpgradeState *upgrade)
 								  format_upgrade_remove_command_hint(upgrade));
 
 	if (get_abandoned_cluster_comment(upgrade) != NULL)
-		return !refuse("the servers of the other release were declared lost with --lost, and must not start again",
+		return !refuse("the cluster of the other release was declared lost with --lost, and its "
+					   "servers must not start again",
 					   remove);
 	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&
 		!old_cluster_is_demoted(upgrade) &&
@@ -430,7 +431,7 @@ resolve_data_directories(UpgradeOptions *opts)
 	if (directory == NULL && !opts->check)
 	{
 		pg_log_error("no data directory given");
-		pg_log_error_hint("Use -D.");
+		pg_log_error_hint("Specify the data directory with -D.");
 		return false;
 	}
 	if (directory != NULL)

@@ -374,7 +374,7 @@ check_no_generated_keys(const Cutover *cutover, PGconn *from)
 		return false;
 	if (column == NULL)
 		return true;
-	pg_log_error("database \"%s\": UPDATE and DELETE of a table could not be replicated", PQdb(from));
+	pg_log_error("database \"%s\" has a table whose UPDATE and DELETE cannot be replicated after the cutover", PQdb(from));
 	pg_log_error_detail("The table's replica identity includes the generated column %s.", column);
 	pg_log_error_hint("Give the table a primary key without generated columns.");
 	return false;

@@ -505,7 +505,8 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 	response = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", upgrade->env.new_version), true);
 	return (response != NULL && strcmp(response, upgrade->member_name) == 0) ||
 		refuse("not confirmed, PostgreSQL %d was not started",
-			   "See \"pg_quorum status\" on the other hosts. Use --back to return this server to their cluster.",
+			   "Run \"pg_quorum status\" on the other hosts. If clients write there, use --back to "
+			   "return this server to that cluster.",
 			   upgrade->env.new_version);
 }
 

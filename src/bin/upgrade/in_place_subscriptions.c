@@ -247,7 +247,8 @@ user_subscriptions_restore(const UpgradeState *upgrade)
 	{
 		if (line[0] != '\0' && !restore_subscription(upgrade, line))
 		{
-			pg_log_error_hint("A subscription has not resumed yet. Run the command again to continue.");
+			pg_log_error_hint("One of the server's subscriptions has not resumed after the "
+							  "upgrade. Run the command again to continue.");
 			return false;
 		}
 	}

@@ -227,7 +227,8 @@ build_settings_hint(UpgradeEnv *env, const CollectedErrors *errors)
 									 1, values, env->timeout_ms);
 
 	if (resets == NULL)
-		return "change them first where they are set: in a configuration file, or by ALTER ROLE or ALTER DATABASE";
+		return "change them first where they are set: in a configuration file, or with ALTER ROLE "
+			   "or ALTER DATABASE";
 	return psprintf("\"%s%s\" resets them", command_line_for_hint("settings"), resets);
 }
 

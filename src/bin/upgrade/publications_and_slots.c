@@ -249,8 +249,8 @@ drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version)
 		{
 			pg_log_warning("member \"%s\" still has the upgrade's replication slots "
 						   "\"quorum_to_%d_…\", which could not be dropped", member->name, subscriber_version);
-			pg_log_warning_hint("There, run \"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
-								" WHERE slot_name ~ '^quorum_to_%d_'\".", subscriber_version);
+			pg_log_warning_hint("On that member, run \"SELECT pg_drop_replication_slot(slot_name) "
+								"FROM pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'\".", subscriber_version);
 		}
 	}
 }
