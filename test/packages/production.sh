@@ -51,12 +51,14 @@ wait_until 60 'WAL is archived' sh -c 'ls "$1" | grep -x "[0-9A-F]\{24\}"' sh "$
 on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
 
 wait_until 60 'the cluster is healthy' is_healthy
+# One round of the loop that the reader watches during a failover.
+on beta env HOME=/root sh -euc "$(test/pages/block.sh production-cluster.md 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
 is_healthy | grep 'leader alpha' || on alpha pg_quorum switchover --to=alpha
 on alpha install -d -o postgres /backup
 as_postgres 'pg_basebackup -D /backup/monday -c fast -X none'
 moment=$(as_postgres "psql -qAt shop -c 'INSERT INTO first_write DEFAULT VALUES' -c 'SELECT now()' -c 'DROP TABLE first_write'")
 run_blocks "$(test/pages/block.sh pitr.md '# ')"
-as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 1
+as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 2
 
 end_hosts gamma
 wait_until 60 'gamma is lost' has_lost_gamma
