@@ -99,6 +99,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->warm = node->facts.warm;
 	ack->secret = node->facts.secret;
 	ack->foreign_certificate = node->facts.foreign_certificate;
+	ack->cluster_formed = node->facts.cluster_formed;
 	ack->lacks = quorum_own_degraded_flags_to_report(node);
 	ack->refused_by = quorum_cannot_stream_from_mask(node);
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);

@@ -34,6 +34,7 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 	beat->slots = node->facts.slots;
 	beat->secret = node->facts.secret;
 	beat->foreign_certificate = node->facts.foreign_certificate;
+	beat->cluster_formed = node->facts.cluster_formed;
 	quorum_clock_fill_heartbeat(node, receiver, beat);
 	for (int i = 0; i < node->hard.members.count; i++)
 	{

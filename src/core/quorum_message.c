@@ -259,6 +259,7 @@ acknowledgement(QuorumCodec *b, QuorumMessage *message)
 	{
 		QUORUM_BOOL(b, message->foreign_certificate);
 		QUORUM_NUMBER(b, message->read_obstacle, 1);
+		QUORUM_BOOL(b, message->cluster_formed);
 	}
 }
 
@@ -299,7 +300,10 @@ body(QuorumCodec *b, QuorumMessage *message)
 				QUORUM_NUMBER(b, message->secret, 8);
 			}
 			if (since(b, 4))
+			{
 				QUORUM_BOOL(b, message->foreign_certificate);
+				QUORUM_BOOL(b, message->cluster_formed);
+			}
 			break;
 		case QUORUM_MSG_HEARTBEAT_ACK:
 		case QUORUM_MSG_STATUS:

@@ -250,6 +250,7 @@ typedef struct QuorumMessage
 	uint8_t		warm;			/* ACK, STATUS: QuorumFacts.warm */
 	uint64_t	secret;			/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
 	bool		foreign_certificate;	/* HEARTBEAT, ACK, STATUS: see QuorumFacts */
+	bool		cluster_formed; /* HEARTBEAT, ACK, STATUS: see QuorumFacts */
 	QuorumTime	data_age_us;	/* ACK, STATUS: how old the data of a late member are */
 	QuorumTime	clock;			/* ACK: the sender's boot clock; HEARTBEAT: the receiver's, from an
 								 * answer that came before `position` was read; 0 = none (Q6) */
@@ -301,6 +302,7 @@ typedef struct QuorumFacts
 	uint64_t	secret;			/* stands for the one that its next connection is made with */
 	bool		foreign_certificate;	/* the cluster has not issued this server's certificate; on
 										 * a leader, that of any member */
+	bool		cluster_formed; /* this server does not wait for the nodes declared to "up" */
 	QuorumSiteBound bound;		/* of a leader */
 	bool		consistent;		/* a server could start with its data: before, it holds nothing */
 	bool		diverged;		/* cannot follow the accepted leader without a rewind */

@@ -102,6 +102,7 @@ fill_answer(QuorumMessage *message)
 	message->source = (QuorumNodeId) some(0, 99);
 	message->passes_on = some(0, 1) == 1;
 	message->foreign_certificate = some(0, 1) == 1;
+	message->cluster_formed = some(0, 1) == 1;
 	message->read_obstacle = (uint8_t) some(0, 255);
 	message->warm = message->secret = some(0, 255);
 	message->lacks = (QuorumDegradation) some(0, UINT16_MAX);
@@ -514,28 +515,28 @@ try_released(void)
 	test_claim(quorum_hard_state_decode(&back, bytes, size - 12) &&
 			   memcmp(&hard, &back, sizeof(hard)) == 0, "hard state of version 1.0 is read");
 	fill(&message, QUORUM_MSG_HEARTBEAT_ACK);
-	message.foreign_certificate = false;
+	message.foreign_certificate = message.cluster_formed = false;
 	message.read_obstacle = 0;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 3;
-	test_claim(quorum_message_decode(&heard, bytes, size - 2) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 3) &&
 			   is_as_sent(&message, &heard), "an acknowledgement of release 1.3 is decoded");
 	message.data_age_us = message.clock = message.wall = message.slots = message.secret = 0;
 	message.ordered = message.lacks = message.refused_by = message.warm = 0;
 	memset(message.reason, 0, sizeof(message.reason));
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 2;
-	test_claim(quorum_message_decode(&heard, bytes, size - 53) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 54) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.2 say is understood");
 	message.careful_until = message.source = message.late = message.passes_on = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 1;
-	test_claim(quorum_message_decode(&heard, bytes, size - 67) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 68) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.1 say is understood");
 	message.votes = message.deputy = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 0;
-	test_claim(quorum_message_decode(&heard, bytes, size - 69) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 70) &&
 			   memcmp(&message, &heard, sizeof(message)) == 0, "... and what those of version 1.0 say");
 }
 

@@ -133,6 +133,11 @@ like(up(5), qr/^0 .*"n5" is now a learner\n.*changed\n\z/s, 'a delayed standby t
 up_kill(5);
 like(up(5), qr/^0 .*starting the server\nchanged\n\z/s, 'a member that is down is started');
 up_kill(5);
+
+# As if the member had been down while the cluster was completed, and a declared address had changed since.
+append_to_file(directory(5) . '/pg_quorum.forming', "127.0.0.1 $port{4}[1]\n");
+like(up(5, '--wait=30'), qr/^0 /, 'a member learns from the others that the cluster was completed');
+up_kill(5);
 ask(leader(), q{SELECT quorum.remove_member('n5')});
 like(up(5), qr/^1 .*has been removed from its cluster/, 'a removed member is an error');
 ok(-f directory(5) . '/PG_VERSION', '... and keeps its data');

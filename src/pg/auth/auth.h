@@ -29,6 +29,8 @@ struct QuorumMemberSet;
 
 extern bool pgq_cluster_is_forming(void);
 extern void pgq_forming_end_if_complete(const struct QuorumMemberSet *set);
+extern bool pgq_forming_has_ended(void);
+extern void pgq_forming_end(void);
 extern void pgq_reject_client_while_forming(const char *user_name);
 
 /* ---- protect_role.c ----------------------------------------------------- */

@@ -8,7 +8,9 @@
  * on a single volume, either.
  *
  * Each member's quorum worker removes the file when it sees a complete member set.  Later changes
- * of the membership therefore have no effect here.  The file is the only shared state.
+ * of the membership therefore have no effect here.  A member that was down may never see that set,
+ * so it also removes the file when another member reports that it has none.  The file is the only
+ * shared state.
  */
 #include "postgres.h"
 
@@ -51,9 +53,34 @@ pgq_cluster_is_forming(void)
 }
 
 /*
+ * Return true if the marker file is known not to exist.  The quorum worker calls this often, so we
+ * remember the answer; nothing creates the file while a server runs.
+ */
+bool
+pgq_forming_has_ended(void)
+{
+	static bool has_ended = false;
+
+	if (!has_ended)
+		has_ended = !pgq_cluster_is_forming() && errno == ENOENT;
+	return has_ended;
+}
+
+/*
+ * Remove the marker file, if it exists.  Called in the quorum worker once the cluster is known to
+ * have been complete.  The removal need not be durable, because it is repeated after a restart.
+ */
+void
+pgq_forming_end(void)
+{
+	if (!pgq_forming_has_ended() && unlink(PGQ_FORMING_MARKER_FILE) == 0)
+		ereport(LOG, (errmsg("quorum: all initial members have become voters, so the cluster now "
+							 "accepts clients")));
+}
+
+/*
  * Remove the marker file if each node that it lists is a voter of the member set.  Called in the
- * quorum worker before it publishes a view.  The removal need not be durable, because it is
- * repeated after a restart.
+ * quorum worker before it publishes a view.
  *
  * A cluster of one is complete while it is still being created.  It keeps the file until the
  * creation is committed, because its data may be discarded.
@@ -83,9 +110,7 @@ pgq_forming_end_if_complete(const QuorumMemberSet *set)
 			return;
 		}
 	}
-	if (unlink(PGQ_FORMING_MARKER_FILE) == 0)
-		ereport(LOG, (errmsg("quorum: all initial members have become voters, so the cluster now "
-							 "accepts clients")));
+	pgq_forming_end();
 }
 
 /*
