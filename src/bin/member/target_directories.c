@@ -476,7 +476,7 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 					  psprintf("Specify another directory%s, or use --overwrite, which keeps the "
 							   "old contents as \"%s\".", option_hint, kept),
 					  directory, purpose);
-	/* Copying the contents could fill another file system, so we leave that decision to the user. */
+	/* Copying the contents could fill another file system, so we leave that to the user. */
 	if (is_mount_point(directory))
 		return refuse("directory \"%s\"%s is a mount point, so its contents cannot be kept as \"%s\"",
 					  psprintf("Specify a subdirectory%s. Or move the contents to a place with enough space, and try again: %s",
