@@ -396,7 +396,11 @@ scan_segments(Archive *archive, uint64 first)
 	if (archive->target_reached || archive->failed || archive->found->unreachable)
 		return;
 	if (bad_segment != NO_SEGMENT)
+	{
+		/* The flag describes a later file, which in a pg_wal directory is a recycled segment. */
+		archive->segment_invalid = false;
 		probe_for_wal_after_gap(archive, bad_segment, true);
+	}
 	else if (!fetched)
 		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
 }
