@@ -466,7 +466,8 @@ contains_whole_lines(const char *text, const char *lines)
  * PROXY_ROLE, or the two for "user".
  */
 static char *
-format_member_rules(const char *type, bool proxy, const char *user, const char *dbname, const char *address)
+format_member_rules(const char *type, bool proxy, const char *user, const char *dbname,
+					const char *address)
 {
 	if (proxy)
 		return psprintf("%s all " PROXY_ROLE " %s scram-sha-256\n", type, address);
