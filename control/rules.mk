@@ -8,7 +8,7 @@
 ##   dist              build the release archives of the last commit in build/dist
 
 docs:
-	@DOCS=1 test/install-deps.sh
+	@MKDOCS=1 test/install-deps.sh
 	@control/site.sh
 
 deb:

@@ -140,7 +140,7 @@ if [ -n "${LINT:-}" ]; then
 	have_tool git || need git
 fi
 
-if [ -n "${DOCS:-}" ]; then
+if [ -n "${MKDOCS:-}" ]; then
 	have_tool mkdocs || need mkdocs
 	[ -d /usr/share/mkdocs/themes/material ] || /usr/bin/python3 -c 'import material' 2>/dev/null || need mkdocs-material
 	/usr/bin/python3 -c 'import pymdownx' 2>/dev/null || need python3-pymdownx
