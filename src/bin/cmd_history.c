@@ -135,6 +135,8 @@ collect_events(const Survey *survey, double since, Event **events, bool *missing
 			*missing = true;
 			pg_log_warning("the history of \"%s\" is missing: %s", member->name,
 						   member->error != NULL ? member->error : "it does not respond");
+			pg_log_warning_detail("Each member records its own events, so the list lacks the events of "
+								  "this member.");
 		}
 		for (int row = 0; results[i] != NULL && row < PQntuples(results[i]); row++)
 			(*events)[count++] = (Event) {atof(result_field(results[i], row, "epoch")), member->name,

@@ -218,7 +218,11 @@ change_silent_leader(const AdminOptions *admin, const Survey *survey, const Memb
 				   survey->leader->error != NULL ? survey->leader->error : "its port is not known");
 	pg_log_warning_detail("\"%s\" forwards the switchover request through the quorum port.", carrier->name);
 	if (admin->pause_count > 0)
+	{
 		pg_log_warning("--pause has no effect in this case, so the clients of pgbouncer may see errors");
+		pg_log_warning_detail("The command needs a connection to the leader to pause pgbouncer during a "
+							  "switchover.");
+	}
 	if (admin_call_function(carrier->endpoint->conn, "SELECT quorum.switchover($1, $2::interval) AS leader", 2, values,
 							((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000, &lost) == NULL &&
 		(!lost || interrupted()))

@@ -332,7 +332,12 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 	bool		done = false;
 
 	if (survey->leader == NULL || survey->leader->endpoint == NULL)
+	{
 		pg_log_error("the new leader does not answer");
+		pg_log_error_detail("The drill cannot measure this round without a connection to the new leader.");
+		pg_log_error_hint("\"%s\" shows the state of the cluster.",
+						  command_line_for_hint("status"));
+	}
 	else
 	{
 		PGconn	   *leader = survey->leader->endpoint->conn;
@@ -373,7 +378,13 @@ drill_inject_fault_and_measure(Drill *drill, DrillFault fault, DrillRound *round
 	{
 		survey_free(survey);
 		if (!interrupted())
+		{
 			pg_log_error("no leader answers");
+			pg_log_error_detail("The drill cannot begin the next round without a connection to the "
+								"leader.");
+			pg_log_error_hint("\"%s\" shows the state of the cluster.",
+							  command_line_for_hint("status"));
+		}
 		return false;
 	}
 	round->fault = fault;

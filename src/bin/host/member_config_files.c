@@ -26,7 +26,7 @@ void
 settings_add(Settings *settings, const char *name, const char *value)
 {
 	if (settings->count == lengthof(settings->names))
-		pg_fatal("too many settings");
+		pg_fatal("too many settings (maximum %d)", (int) lengthof(settings->names));
 	settings->names[settings->count] = name;
 	settings->values[settings->count++] = value;
 }

@@ -369,6 +369,8 @@ init_running(Setup *setup, const CommonOptions *common)
 	if (!setup->encrypted && !setup->no_encrypt && setup->server.directory != NULL)
 	{
 		pg_log_warning("the cluster is not encrypted, because its secret has the format of release 1.3");
+		pg_log_warning_detail("Encryption here means TLS for the traffic between members, not encryption "
+							  "of stored data.");
 		pg_log_warning_hint("Run \"%s encrypt\".", progname);
 	}
 	if (setup->host == NULL || strncmp(setup->host, "127.", 4) != 0)
@@ -434,7 +436,7 @@ setup_take_network(const Option *option, char *value)
 	Setup	   *setup = option->target;
 
 	if (setup->network_count == lengthof(setup->networks))
-		pg_fatal("too many --allow options");
+		pg_fatal("too many --allow options (maximum %d)", (int) lengthof(setup->networks));
 	setup->networks[setup->network_count++] = value;
 	return valid_network(value);
 }

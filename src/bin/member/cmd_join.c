@@ -101,9 +101,13 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 							   command_line_for_hint("switchover")),
 					  old->name);
 	if (old->reachable)
+	{
 		pg_log_warning("\"%s\" is still running; the cluster will have one voter fewer until the "
 					   "new member has caught up",
 					   old->name);
+		pg_log_warning_hint("To keep the number of voters, join the new member first, and remove the old "
+							"one afterwards.");
+	}
 	return !old->reachable || join->yes || ask_yes("Remove the old member now?");
 }
 

@@ -94,7 +94,7 @@ target_dirs_add_mapping(Clone *clone, const char *mapping)
 		return refuse("invalid tablespace mapping \"%s\"",
 					  "Use the form --tablespace-mapping=/PATH/ON/THE/LEADER=/PATH/ON/THIS/HOST.", mapping);
 	if (clone->tablespace_count == TABLESPACES_MAX)
-		pg_fatal("too many tablespaces");
+		pg_fatal("too many tablespaces (maximum %d)", TABLESPACES_MAX);
 	clone->tablespaces[clone->tablespace_count++] = (TablespaceMapping)
 	{
 		.leader_path = pnstrdup(mapping, equals - mapping),.local_path = equals + 1
@@ -137,7 +137,7 @@ add_leader_tablespace(Clone *clone, const char *name, const char *leader_path)
 		return;
 	}
 	if (clone->tablespace_count == TABLESPACES_MAX)
-		pg_fatal("too many tablespaces");
+		pg_fatal("too many tablespaces (maximum %d)", TABLESPACES_MAX);
 	clone->tablespaces[clone->tablespace_count++] = (TablespaceMapping)
 	{
 		.name = name,.leader_path = leader_path,.local_path = leader_path

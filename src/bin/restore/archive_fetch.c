@@ -148,7 +148,9 @@ archive_read_timeline_history(Archive *archive)
 	char	   *line;
 
 	if (timeline == 0)
-		return refuse("timeline %s is not in the archive", NULL, archive->target->timeline);
+		return refuse("timeline %s is not in the archive",
+					  "Check that restore_command can fetch the history file of that timeline, or choose "
+					  "another timeline with --timeline.", archive->target->timeline);
 	if (!archive->failed && archive_fetch_file(archive, psprintf("%08X.history", timeline), "history"))
 		text = file_read_text_if_exists(psprintf("%s/" WORK_DIRECTORY "/history", archive->directory));
 	parts[0] = (HistoryEntry) {timeline, 0};

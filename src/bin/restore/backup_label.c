@@ -50,7 +50,9 @@ parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
 		return refuse("the backup is incremental",
 					  "Create a full backup with pg_combinebackup, and restore that.");
 	if (start == NULL || timeline == NULL || sscanf(start, "%X/%X", &high, &low) != 2)
-		return refuse("backup_label cannot be read", NULL);
+		return refuse("backup_label cannot be read",
+					  "The file lacks a valid START WAL LOCATION or START TIMELINE line. Restore the "
+					  "backup again.");
 	backup->start_lsn = backup->backup_start_lsn = (uint64) high << 32 | low;
 	backup->timeline = (uint32) strtoul(timeline, NULL, 10);
 	backup->started_at = find_label_value(text, "START TIME: ");

@@ -352,9 +352,15 @@ warn_about_witnesses(const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (strcmp(survey->members[i].kind, "witness") == 0)
+		{
 			pg_log_warning("only the password changes, not the secret, because witness \"%s\" has "
 						   "its own secret file",
 						   survey->members[i].name);
+			pg_log_warning_detail("In a cluster without encryption, a new cluster secret is sent through "
+								  "the WAL, which a witness does not receive.");
+			pg_log_warning_hint("To change the cluster secret too, see \"Rotate in a cluster without "
+								"encryption\" in docs/security.md.");
+		}
 	}
 }
 

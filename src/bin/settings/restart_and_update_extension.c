@@ -286,6 +286,7 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 							   survey->members[i].name, PGQ_VERSION);
 		pg_log_warning("\"%s\" runs a different release than %s, so the extension is not updated",
 					   survey->members[i].name, PGQ_VERSION);
+		pg_log_warning_hint("Install the same packages on every host, then restart the remaining members.");
 		return EXIT_FINE;
 	}
 	databases = query_checked(survey->leader->endpoint->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"

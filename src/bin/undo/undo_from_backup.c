@@ -92,7 +92,11 @@ switch_wal_and_await_archive(PGconn *leader)
 			pg_usleep(POLL_MS * 1000);
 	}
 	if (!archived_all && !interrupted())
+	{
 		pg_log_warning("the newest WAL is not in the archive yet, so the latest changes are unknown");
+		pg_log_warning_hint("If the unwanted change is recent, check pg_stat_archiver on the leader, and "
+							"run the command again when the WAL has been archived.");
+	}
 	PQclear(result);
 }
 
@@ -118,8 +122,12 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 	printf("WAL        %d segment%s of the archive\n", found.segments,
 		   found.segments == 1 ? "" : "s");
 	if (found.missing_count > 0)
+	{
 		pg_log_warning("%s is missing from the archive, so later changes are unknown",
 					   found.missing_segment);
+		pg_log_warning_detail("WAL cannot be replayed past a missing segment. Changes before that segment "
+							  "are not affected.");
+	}
 	if (found.segments > 0)
 		return true;
 	pg_log_error("the archive has no WAL for this backup");

@@ -23,7 +23,11 @@ role_exists_without_objects(PGconn *conn, const char *role, bool *failed)
 
 	*failed = row == NULL;
 	if (owns)
+	{
 		pg_log_warning("role \"%s\" was not dropped and keeps its privileges, because it owns objects", role);
+		pg_log_warning_hint("If you no longer need the role, run REASSIGN OWNED and DROP OWNED for it in "
+							"each database, then DROP ROLE.");
+	}
 	return PQntuples(row) > 0 && !owns;
 }
 

@@ -111,7 +111,7 @@ option_add_initdb_argument(const Option *option, char *value)
 	ForwardedOptions *passed = option->target;
 
 	if (passed->count == FORWARDED_OPTIONS_MAX)
-		return refuse("too many arguments for initdb", NULL);
+		return refuse("too many arguments for initdb (maximum %d)", NULL, FORWARDED_OPTIONS_MAX);
 	passed->arguments[passed->count++] = value;
 	return true;
 }

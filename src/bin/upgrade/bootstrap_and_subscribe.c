@@ -224,6 +224,8 @@ warn_database_not_replicated(PGconn *conn, const char *database)
 	{
 		pg_log_warning("database \"%s\" was created after the upgrade began, and is missing from "
 					   "the upgraded copy", database);
+		pg_log_warning_detail("The upgrade replicates only the databases that existed when the copy was "
+							  "created.");
 		return;
 	}
 	pg_log_warning("database \"%s\" was created after the upgrade began, and is not replicated "
@@ -353,8 +355,12 @@ refresh_matviews(PGconn *conn)
 	{
 		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL,
 						   MAINTENANCE_TIMEOUT_MS))
+		{
 			pg_log_warning("%s: materialized view %s has not been refreshed since the upgraded copy was created", PQdb(conn),
 						   PQgetvalue(rows, i, 0));
+			pg_log_warning_hint("Correct the cause of the error above, then run REFRESH MATERIALIZED VIEW "
+								"in the upgraded copy.");
+		}
 	}
 	PQclear(rows);
 }
@@ -377,7 +383,11 @@ analyze_remaining_tables(PGconn *conn)
 
 		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, MAINTENANCE_TIMEOUT_MS) &&
 			!interrupted())
+		{
 			pg_log_warning("%s: table %s has no statistics, so queries on it may be slow", PQdb(conn), table);
+			pg_log_warning_hint("Correct the cause of the error above, then run ANALYZE on the table in "
+								"the upgraded copy.");
+		}
 	}
 	PQclear(rows);
 }

@@ -72,7 +72,11 @@ report_differing_settings(const char *old_snapshot, int old_version, PGconn *new
 		query_checked(new, differing_settings_sql, lengthof(values), values, STATEMENT_TIMEOUT_MS);
 
 	if (rows == NULL)
+	{
 		pg_log_warning("could not compare the settings of the two releases");
+		pg_log_warning_detail("The comparison is only informational, so the upgrade continues.");
+		pg_log_warning_hint("Compare pg_settings of the new server with your old configuration.");
+	}
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 		printf("%s %s differs: %s on PostgreSQL %d, %s on PostgreSQL %d\n",
 			   is_true(result_field(rows, i, "is_default")) ? "the default of" : "setting",

@@ -471,6 +471,8 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 	if (env->in_place && (opts->back || opts->finish || opts->remove))
 	{
 		pg_log_error("no in-place upgrade is in progress");
+		pg_log_error_detail("With --in-place, the options --back, --finish and --remove apply only to an "
+							"interrupted in-place upgrade.");
 		return EXIT_DEGRADED;
 	}
 	if (!connect_old_leader(env, &upgrade->common, &code))
@@ -501,6 +503,9 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 	if (opts->back || opts->finish)
 	{
 		pg_log_error("there is no running upgraded copy with PostgreSQL %d, which --back and --finish require", env->new_version);
+		pg_log_error_detail("The upgraded copy is the server of the new release that an upgrade without "
+							"these options creates.");
+		pg_log_error_hint("Run the command without --back and --finish to create or start the copy.");
 		return EXIT_DEGRADED;
 	}
 	if (refuse_if_other_copy_exists(upgrade))

@@ -157,7 +157,11 @@ check_copy_disk_not_full(const UpgradeState *upgrade)
 
 	free(log);
 	if (full)
+	{
 		pg_log_error("the disk that holds \"%s\" is full", upgrade->work_dir);
+		pg_log_error_detail("The upgrade keeps a copy of the server and its WAL in this directory.");
+		pg_log_error_hint("Free some space on this disk, and run the same command again.");
+	}
 	return !full;
 }
 

@@ -51,7 +51,11 @@ table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 	bool		all = rows != NULL && PQntuples(rows) == 0;
 
 	if (rows != NULL && !all)
+	{
 		pg_log_error("database \"%s\": table %s has not been copied to the other cluster yet", PQdb(to), PQgetvalue(rows, 0, 0));
+		pg_log_error_detail("Clients cannot be switched until logical replication includes every table.");
+		pg_log_error_hint("Run the same command again.");
+	}
 	PQclear(rows);
 	return all;
 }

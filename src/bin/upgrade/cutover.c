@@ -295,6 +295,8 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 			pg_log_error("database \"%s\": the replication slot for the PostgreSQL %d cluster no "
 						 "longer exists on the leader", PQdb(from),
 						 cutover->to->version);
+			pg_log_error_detail("Without this slot, that cluster cannot receive the latest changes, so "
+								"clients cannot be switched to it.");
 			return false;
 		}
 		if (is_true(caught_up))
@@ -305,6 +307,8 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 		return false;
 	pg_log_error("database \"%s\": the PostgreSQL %d cluster has not caught up within %d s", PQdb(from),
 				 cutover->to->version, CATCHUP_TIMEOUT_MS / 1000);
+	pg_log_error_detail("Clients can be switched to that cluster only after it has applied all changes "
+						"through logical replication.");
 	report_last_apply_error(to);
 	return false;
 }

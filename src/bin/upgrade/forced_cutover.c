@@ -195,7 +195,8 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	PGconn	   *new_session;
 
 	if (turn == NULL)
-		return refuse("PostgreSQL %d already accepts writes", NULL, version);
+		return refuse("PostgreSQL %d already accepts writes",
+					  "--lost is needed only for a cluster that an upgrade has left read-only.", version);
 	collect_lost_server_endpoints(upgrade, &servers);
 	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(upgrade, &servers))
 		return false;
@@ -263,7 +264,9 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 		return true;
 	(void) server_stop(&upgrade->new_server);
 	if (writes == NULL)
-		return refuse("could not determine whether clients have written to the upgraded copy", NULL);
+		return refuse("could not determine whether clients have written to the upgraded copy",
+					  "The server of the copy was stopped, so that the two releases cannot both accept "
+					  "writes. See its server log.");
 	return mark_other_cluster_abandoned(upgrade) &&
 		refuse("clients have written to the upgraded copy in \"%s\", but now write to this cluster",
 			   psprintf("The server of the copy was stopped, and must not be started again. If you "

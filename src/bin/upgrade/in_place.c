@@ -300,6 +300,10 @@ check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 	if (name != NULL && strcmp(name, upgrade->member_name) == 0)
 		return true;
 	pg_log_error("\"%s\" is no longer the leader", upgrade->member_name);
+	pg_log_error_detail("An in-place upgrade must run on the leader, because another member may lack the "
+						"latest commits.");
+	pg_log_error_hint("Run the command on the host of the current leader, or switch over to this member "
+					  "first.");
 	return false;
 }
 
@@ -349,7 +353,7 @@ install_new_config_files(const UpgradeState *upgrade, const char *new)
 	NULL};
 
 	if (!run_program(arguments, NULL, NULL))
-		pg_fatal("could not configure \"%s\"", new);
+		pg_fatal("could not copy the configuration files to the new data directory \"%s\"", new);
 }
 
 /* ---- starting the new server, and rollback if that fails ---- */
@@ -707,5 +711,8 @@ in_place_resume_or_roll_back(UpgradeState *upgrade, bool back)
 	if (new_server_never_started(upgrade))
 		return roll_back_after_pg_upgrade(upgrade, turn) ? EXIT_FINE : EXIT_DEGRADED;
 	pg_log_error("the upgrade cannot be reverted, because PostgreSQL %d has already started", upgrade->env.new_version);
+	pg_log_error_detail("The old and the new data directory share their data files (pg_upgrade --link), "
+						"so the old server can no longer use them safely.");
+	pg_log_error_hint("Run the command without --back and --remove to complete the upgrade.");
 	return EXIT_DEGRADED;
 }

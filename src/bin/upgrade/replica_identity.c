@@ -64,6 +64,8 @@ run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *sec
 	}
 	pg_log_error("the replica identity of table %s in database \"%s\" could not be changed", table,
 				 PQdb(conn));
+	pg_log_error_detail("An upgrade temporarily sets REPLICA IDENTITY FULL on tables without a key, so "
+						"that UPDATE and DELETE can be replicated.");
 	return false;
 }
 

@@ -209,7 +209,12 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 	if (has_sqlstate(error, "42704"))
 	{
 		if (caught_up)
+		{
 			pg_log_warning("PostgreSQL %d does not support this statement: %s", to->version, statement);
+			pg_log_warning_detail("The statement was skipped while roles and their settings were copied "
+								  "between the two clusters. It refers to an object, such as a setting or "
+								  "a predefined role, that the target cluster lacks.");
+		}
 		return true;
 	}
 	if (strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) != 0 ||

@@ -127,7 +127,8 @@ service_stop_old_server(const UpgradeState *upgrade)
 	if (upgrade->unit == NULL)
 		return server_stop(&upgrade->env.old_server);
 	return systemd_control_unit("stop", upgrade->unit) ||
-		refuse("systemd could not stop \"%s\"", NULL, upgrade->unit);
+		refuse("systemd could not stop \"%s\"",
+			   "\"systemctl status\" with the name of that unit shows the reason.", upgrade->unit);
 }
 
 /*
