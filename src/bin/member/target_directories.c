@@ -232,7 +232,9 @@ target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member)
 			continue;
 		if (options.count + clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 			return refuse("too many tablespaces have a different location on the source member "
-						  "than on the leader", NULL);
+						  "than on the leader",
+						  "Each such tablespace needs a --tablespace-mapping option of pg_basebackup, and "
+						  "the number of these options is limited.");
 		options.arguments[options.count++] =
 			format_tablespace_mapping(source_path, tablespace->local_path);
 	}

@@ -142,7 +142,9 @@ find_databases(Uninstall *uninstall)
 
 		PQfinish(conn);
 		if (found == NULL)
-			return refuse("could not check whether database \"%s\" has the extension", NULL, PQgetvalue(names, i, 0));
+			return refuse("could not check whether database \"%s\" has the extension",
+						  "The command must connect to every database to drop the extension there. "
+						  "Correct the cause of the error above, and run the command again.", PQgetvalue(names, i, 0));
 		if (is_true(found))
 			simple_string_list_append(&uninstall->databases, PQgetvalue(names, i, 0));
 	}

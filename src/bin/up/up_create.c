@@ -292,7 +292,9 @@ up_create_cluster(const Up *up)
 
 	/* The marker permits the removal of everything, so check once more. */
 	if (!directory_is_empty(up->setup.server.directory))
-		return refuse("directory \"%s\" is not empty", NULL, up->setup.server.directory);
+		return refuse("directory \"%s\" is not empty",
+					  "A new cluster is created only in an empty directory. Move the contents elsewhere, "
+					  "or use a subdirectory.", up->setup.server.directory);
 	if (mkdir(marker, PG_DIR_MODE_OWNER) != 0 || fsync_parent_path(marker) != 0)
 		return refuse("could not create directory \"%s\": %m", NULL, marker);
 	pid = up_fork();

@@ -102,7 +102,7 @@ read_state_file(UpgradeState *upgrade, const char *directory)
 	{
 		lines[i] = text != NULL ? strsep(&text, "\n") : NULL;
 		if (lines[i] == NULL)
-			pg_fatal("file \"%s/%s\" is incomplete", directory, STATE_FILE);
+			pg_fatal("file \"%s/%s\" is incomplete, so the state of the in-place upgrade is unknown", directory, STATE_FILE);
 	}
 	upgrade->bootstrap_superuser = lines[1];
 	upgrade->database = lines[2];

@@ -63,7 +63,7 @@ wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0)
 	{
 		if (monotonic_ms() > deadline)
-			pg_fatal("an earlier run of pg_upgrade is still using \"%s\"", old);
+			pg_fatal("an earlier run of pg_upgrade is still using \"%s\"; run the command again when it has exited", old);
 		stop_leftover_server(upgrade, old, !upgrade->env.in_place);
 		stop_leftover_server(upgrade, path_join(upgrade->work_dir, "new"), true);
 		pg_usleep(200 * 1000);
