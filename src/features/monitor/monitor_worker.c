@@ -152,7 +152,9 @@ reload_config(char **address)
 		stop_http_process();
 	if (pgq_http_address[0] == '\0')
 	{
-		ereport(LOG, (errmsg("quorum: HTTP port is closed")));
+		ereport(LOG,
+				(errmsg("quorum: HTTP port is closed"),
+				 errdetail("quorum.http_address is now empty.")));
 		proc_exit(0);
 	}
 	*address = MemoryContextStrdup(TopMemoryContext, pgq_http_address);

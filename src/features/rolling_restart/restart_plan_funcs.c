@@ -278,7 +278,10 @@ pgq_rolling_replan_if_lowering_limits(const QuorumView *view)
 	build_plan_steps(&plan);
 	pgq_broadcast_mark_xact_changes_config();
 	ereport(LOG,
-			(errmsg("quorum: updated the plan of the rolling restart for the current leader")));
+			(errmsg("quorum: updated the plan of the rolling restart for the current leader"),
+			 errdetail("An election took place during a rolling restart that lowers "
+					   "max_connections or a similar parameter, so the remaining steps were "
+					   "planned again.")));
 }
 
 /*

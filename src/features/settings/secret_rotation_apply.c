@@ -442,7 +442,9 @@ pgq_rotation_restore_credential_files(const char *backup)
 		 */
 		ereport(WARNING,
 				(errmsg("quorum: could not restore the previous credentials of this member after "
-						"testing the new ones")));
+						"testing the new ones"),
+				 errdetail("The saved copy of the previous cluster secret and password file "
+						   "cannot be read or decrypted. The current files were left unchanged.")));
 		return;
 	}
 	get_password_file_path(path);

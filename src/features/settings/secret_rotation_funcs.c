@@ -260,7 +260,9 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("member \"%s\" is unreachable and could not receive a new password",
 						member->member.name),
-				 errdetail("File \"%s\" on this server has no password for role \"%s\".",
+				 errdetail("File \"%s\" on this server has no password for role \"%s\". "
+						   "The password would therefore be replaced at once, and that member "
+						   "could no longer connect.",
 						   passwords.path, role),
 				 errhint("Copy the file from another member, or start the unreachable member first.")));
 	}

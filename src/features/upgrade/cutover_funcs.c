@@ -40,7 +40,9 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 	if (turn <= 0 || turn > PG_UINT32_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("turn number must be between 1 and %u", PG_UINT32_MAX)));
+				 errmsg("turn number must be between 1 and %u", PG_UINT32_MAX),
+				 errdetail("The turn number counts the switches of client writes between the two "
+						   "clusters of a major upgrade.")));
 	request.turn = (uint32) turn;
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 }

@@ -126,7 +126,8 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster now use a different password for role \"%s\"", user),
-				 errdetail("This delayed standby has not replayed the password change yet.")));
+				 errdetail("This delayed standby has not replayed the password change yet. "
+						   "It rejects the old password, which is no longer valid in the cluster.")));
 	explicit_bzero(&configured, sizeof(configured));
 }
 

@@ -132,7 +132,10 @@ read_arguments(void)
 	{
 		free(text);
 		ereport(LOG,
-				(errmsg("quorum: could not read \"/proc/self/cmdline\", so this server cannot restart itself")));
+				(errmsg("quorum: could not read \"/proc/self/cmdline\", so this server cannot restart itself"),
+				 errdetail("The server needs its original command line to restart automatically."),
+				 errhint("Make sure that /proc is mounted, and readable by the user that runs "
+						 "PostgreSQL.")));
 		return false;
 	}
 

@@ -129,7 +129,8 @@ persist_recovering_flag(QuorumHardState *hard)
 	if (!pgq_state_write(hard))
 		ereport(FATAL,
 				(errmsg("quorum: could not write the state file of this member after its data were "
-						"restored from a backup")));
+						"restored from a backup"),
+				 errhint("The data directory must be writable and have free disk space.")));
 	ereport(LOG,
 			(errmsg("quorum: this member was restored from a backup, and will not vote until it has caught up")));
 }

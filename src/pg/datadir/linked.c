@@ -181,7 +181,9 @@ pgq_linked_remove_lost_found(void)
 		if (access(path, R_OK) != 0 && errno == EACCES && rmdir(path) == 0)
 			ereport(LOG,
 					(errmsg("quorum: removed the empty directory \"%s\" because pg_rewind could not read it",
-							path)));
+							path),
+					 errdetail("This directory is created with the file system, and is not used "
+							   "by PostgreSQL. No action is needed.")));
 	}
 }
 

@@ -59,7 +59,10 @@ switch_segment_if_many_timelines(void)
 	if (timelines_here < TIMELINES_PER_SEGMENT_MAX)
 		return;
 	ereport(LOG,
-			(errmsg("quorum: %d timelines begin in the current WAL segment; switching to a new WAL segment", timelines_here)));
+			(errmsg("quorum: %d timelines begin in the current WAL segment; switching to a new WAL segment", timelines_here),
+			 errdetail("Each leader change begins a timeline with its own copy of the current "
+					   "segment. The switch allows PostgreSQL to remove these copies. No action "
+					   "is needed.")));
 	(void) RequestXLogSwitch(false);
 }
 

@@ -339,7 +339,10 @@ reapply_new_settings(void)
 		write_fallback_file(&saved.step, FALLBACK_ARMED, lines.old_values))
 		ereport(WARNING,
 				(errmsg("quorum: this server keeps its new settings, because it does not start "
-						"with the old ones either")));
+						"with the old ones either"),
+				 errdetail("Reverting the settings did not help, so the failure has another "
+						   "cause."),
+				 errhint("Earlier messages in the server log show why the server does not start.")));
 }
 
 /*

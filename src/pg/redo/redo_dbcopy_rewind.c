@@ -146,7 +146,9 @@ can_keep_existing_copy(XLogReaderState *record)
 						   "are no longer available.", source),
 				 placed ? 0 : errhint("Take a new base backup.")));
 	ereport(LOG,
-			(errmsg("quorum: directory \"%s\" already exists, so recovery does not copy it again", path)));
+			(errmsg("quorum: directory \"%s\" already exists, so recovery does not copy it again", path),
+			 errdetail("Recovery is replaying the creation or move of a database whose files are "
+					   "already present. No action is needed.")));
 	return true;
 }
 

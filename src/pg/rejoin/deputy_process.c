@@ -191,8 +191,11 @@ pgq_stand_in_voter_stop(void)
 
 	/* Death by SIGTERM is not a failure: it happens if the deputy is still waiting for its port. */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
-		ereport(LOG, (errmsg("quorum: the helper process that votes for this member during a "
-							 "rewind or clone has failed")));
+		ereport(LOG,
+				(errmsg("quorum: the helper process that votes for this member during a "
+							 "rewind or clone has failed"),
+				 errdetail("While that process was not running, the other members had to form a "
+						   "majority without this member.")));
 	make_state_file_durable();
 }
 

@@ -122,7 +122,8 @@ pgq_rejoin_boot(void)
 	ereport(LOG,
 			(errmsg("quorum: found an unfinished rewind or clone of term %u with source %s (%u), in phase \"%s\"",
 					journal.term, journal.source_name, journal.source,
-					pgq_journal_phase_name(journal.phase))));
+					pgq_journal_phase_name(journal.phase)),
+			 errdetail("The server now continues the rewind or clone automatically.")));
 	on_proc_exit(remove_socket_locks, 0);
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
 		refuse_to_start("the lock file of the rewind could not be locked");

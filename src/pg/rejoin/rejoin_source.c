@@ -632,7 +632,9 @@ pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
 		ereport(LOG,
 				(errmsg("quorum: replication slot \"%s\" on the leader has lost its WAL and could "
 						"not be dropped: %s",
-						slot_name, reason)));
+						slot_name, reason),
+				 errdetail("This member tried to drop its slot so that the leader would create a "
+						   "usable one.")));
 }
 
 /*

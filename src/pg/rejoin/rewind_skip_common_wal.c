@@ -95,7 +95,9 @@ pgq_rewind_relink_saved_common_wal(void)
 			ereport(LOG,
 					(errcode_for_file_access(),
 					 errmsg("quorum: could not link WAL segment \"%s\": %m",
-							entry->d_name + strlen(LINK_PREFIX))));
+							entry->d_name + strlen(LINK_PREFIX)),
+					 errdetail("The segment was set aside while pg_rewind ran. If recovery needs "
+							   "it, it will be requested from the other members or the archive.")));
 		(void) unlinkat(dirfd(dir), entry->d_name, 0);
 	}
 	if (dir != NULL)

@@ -291,7 +291,10 @@ pgq_rollback_trim(void)
 	{
 		if (!pgq_file_remove(path))
 			return;
-		ereport(LOG, (errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", path)));
+		ereport(LOG,
+				(errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", path),
+				 errdetail("Discarded WAL is retained only within the limits of "
+						   "quorum.rollback_keep_size and quorum.rollback_keep_age.")));
 	}
 }
 
@@ -326,7 +329,10 @@ pgq_rollback_trim_step(void)
 		return;
 	if (rmdir(victim) == 0)
 	{
-		ereport(LOG, (errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", victim)));
+		ereport(LOG,
+				(errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", victim),
+				 errdetail("Discarded WAL is retained only within the limits of "
+						   "quorum.rollback_keep_size and quorum.rollback_keep_age.")));
 		next_look = now;		/* there may be more */
 	}
 	victim[0] = '\0';

@@ -342,7 +342,9 @@ redo_unlisted_slot(void *argument)
 	if ((marker.id != 0 || pgq_slot_has_failover(&local) ||
 		 (marker.tli != 0 && pgq_slot_is_eligible_for_copy(&local))) && drop_slot(step->name))
 		ereport(LOG,
-				(errmsg("quorum: dropped the copy of logical replication slot \"%s\"", step->name)));
+				(errmsg("quorum: dropped the copy of logical replication slot \"%s\"", step->name),
+				 errdetail("The leader no longer has this slot, or no longer copies it to the "
+						   "standbys.")));
 }
 
 /*

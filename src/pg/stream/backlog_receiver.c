@@ -480,7 +480,10 @@ stream_timelines(void)
 			ereport(LOG,
 					(errmsg("quorum: receiving timeline %u from %X/%X while replay is still at %X/%X",
 							shared->end.tli, LSN_FORMAT_ARGS(shared->end.lsn),
-							LSN_FORMAT_ARGS(GetXLogReplayRecPtr(NULL)))));
+							LSN_FORMAT_ARGS(GetXLogReplayRecPtr(NULL))),
+					 errdetail("This standby receives WAL ahead of replay, so that commits on "
+							   "the leader need not wait for its replay backlog. No action is "
+							   "needed.")));
 			pgq_receiver_stream(&receiver, shared->end.tli, shared->end.lsn);
 		}
 		if (is_last || shared->end.lsn < history->parts[part].end)

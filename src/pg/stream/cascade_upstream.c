@@ -132,7 +132,9 @@ pgq_upstream_mark_failed(QuorumNodeId id, const char *reason)
 	if (is_new_failure)
 		ereport(LOG,
 				(errmsg("quorum: temporarily not using the member with ID %u as the source of "
-						"cascading replication: %s", id, reason)));
+						"cascading replication: %s", id, reason),
+				 errdetail("This standby streams from another member of its site or from the "
+						   "leader instead, and will try that member again later.")));
 	pgq_shmem_wake_worker();
 }
 

@@ -484,7 +484,10 @@ invalidate_slots_without_wal(void)
 			break;
 		invalidate_slot(&oldest);
 		ereport(LOG,
-				(errmsg("quorum: the WAL that replication slot \"%s\" needs was removed", oldest.name)));
+				(errmsg("quorum: the WAL that replication slot \"%s\" needs was removed", oldest.name),
+				 errdetail("The slot has been invalidated."),
+				 errhint("If the slot does not belong to a member, drop it or reinitialize its "
+						 "consumer.")));
 	}
 	checked = true;
 }

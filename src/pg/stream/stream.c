@@ -201,7 +201,10 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the member with ID %u is still on timeline %u, but term %u was expected", stream.source, *primary_tli,
-							stream.term)));
+							stream.term),
+					 errdetail("Each new leader starts the timeline whose number equals its "
+							   "election term. That member has not reached this timeline in "
+							   "time. The connection will be retried.")));
 		pfree(sysid);
 
 		/* P12: use the time of the leader's promotion to copy our part of the segment */

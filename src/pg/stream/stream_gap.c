@@ -158,6 +158,8 @@ send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 	ereport(LOG,
 			(errmsg("quorum: the incomplete WAL record at %X/%X is not continued on the leader, so "
 					"it is streamed again",
-					LSN_FORMAT_ARGS(replayed))));
+					LSN_FORMAT_ARGS(replayed)),
+			 errdetail("The rest of the record did not survive a leader change. Streaming resumes at "
+					   "the position where the record began. No action is needed.")));
 	proc_exit(0);
 }

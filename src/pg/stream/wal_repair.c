@@ -533,7 +533,9 @@ notify_leader(XLogRecPtr lsn)
 	if (conn != NULL && PQresultStatus(result) != PGRES_TUPLES_OK)
 		ereport(LOG,
 				(errmsg("quorum: could not report the invalid WAL record to the leader: %s",
-						pchomp(PQerrorMessage(conn)))));
+						pchomp(PQerrorMessage(conn))),
+				 errdetail("The purpose of the report is to make the leader verify its own copy "
+						   "of the record.")));
 	PQclear(result);
 	PQfinish(conn);
 }

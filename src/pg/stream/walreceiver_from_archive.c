@@ -264,7 +264,9 @@ accept_archive_request(void)
 	if (request->tries++ == 0)
 		ereport(LOG,
 				(errmsg("quorum: the leader has removed WAL from %X/%X on: fetching it from the archive",
-						LSN_FORMAT_ARGS(stream.next_lsn))));
+						LSN_FORMAT_ARGS(stream.next_lsn)),
+				 errdetail("This member needs that WAL to catch up, and reads it with "
+						   "quorum.restore_command.")));
 	return true;
 }
 
@@ -357,7 +359,10 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 		ereport(LOG,
 				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive, because the "
 						"archived file \"%s\" differs from the leader's",
-						name, history_name)));
+						name, history_name),
+				 errdetail("The archived history file describes another timeline with the same "
+						   "number, so the segment may contain WAL that the leader does not "
+						   "have.")));
 		return false;
 	}
 	stream.verified_tli = tli;

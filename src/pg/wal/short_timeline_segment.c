@@ -139,6 +139,8 @@ copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLogRecPtr end)
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: recreated the last WAL segment of timeline %u from the first segment of timeline %u",
-					tli, next)));
+					tli, next),
+			 errdetail("A member that was down while these timelines began needs this segment to "
+					   "catch up. No action is needed.")));
 	return true;
 }

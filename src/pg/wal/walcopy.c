@@ -133,7 +133,9 @@ finish_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 	ereport(LOG,
 			(errmsg("quorum: completed an interrupted copy of WAL from timeline %u into the first "
 					"segment of timeline %u",
-					history->parts[source.part].tli, history->parts[part].tli)));
+					history->parts[source.part].tli, history->parts[part].tli),
+			 errdetail("The first segment of a timeline must begin with a copy of the preceding "
+					   "WAL. No action is needed.")));
 	return true;
 }
 
@@ -177,7 +179,8 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 				(errmsg("quorum: the WAL of timelines %u and %u differs before %X/%X, where it should be identical",
 						history->parts[part].tli, history->parts[source.part].tli,
 						LSN_FORMAT_ARGS(copy.end)),
-				 errdetail("Neither of the two WAL segments was changed.")));
+				 errdetail("Neither of the two WAL segments was changed. The first segment of a "
+						   "timeline must begin with a copy of the preceding WAL.")));
 	else if (remove_segment(history->parts[part].tli, copy.segno))
 		ereport(LOG,
 				(errmsg("quorum: removed the first WAL segment of timeline %u, because it is an "

@@ -699,6 +699,10 @@ give_up_on_refused_history(const char *name)
 	ereport(LOG,
 			(errmsg("quorum: could not archive history file \"%s\" although other files are "
 					"archived; assuming that the archive already has it",
-					name)));
+					name),
+			 errdetail("Otherwise the archiver would retry this file forever, and archive no "
+					   "further WAL segments."),
+			 errhint("Verify that the archive has this file, and compare it with the file in "
+					 "pg_wal.")));
 	return true;
 }

@@ -221,6 +221,9 @@ pgq_join_restart_if_foreign_copy_confirmed(void)
 		return;
 	}
 	restart_requested = true;
-	ereport(LOG, (errmsg("quorum: an operator has confirmed that this server is the member with ID %u", hard.node_id)));
+	ereport(LOG,
+			(errmsg("quorum: an operator has confirmed that this server is the member with ID %u", hard.node_id),
+			 errdetail("The data directory had been copied, moved or restored. The server now "
+					   "restarts to rejoin its cluster.")));
 	pgq_request_restart(PGQ_RESTART_FAST, "this server is rejoining its cluster");
 }

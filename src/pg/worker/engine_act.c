@@ -192,5 +192,8 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 		return;
 	say_at = now + REWIND_SAY_US;
 	strlcpy(said, why, sizeof(said));
-	ereport(LOG, (errmsg("quorum: this member cannot be rewound now: %s", why)));
+	ereport(LOG,
+			(errmsg("quorum: this member cannot be rewound now: %s", why),
+			 errdetail("This member cannot replicate from the leader until its data are "
+					   "repaired. The attempt will be repeated automatically.")));
 }

@@ -63,7 +63,9 @@ pgq_terminate_orphans(void)
 			pgq_program_signal(is_orphan, escalation_steps[i].signal);
 		if (remaining > 0 && escalation_steps[i].signal != 0)
 			ereport(LOG,
-					(errmsg("quorum: terminating %d orphaned processes of the postmaster", remaining)));
+					(errmsg("quorum: terminating %d orphaned processes of the postmaster", remaining),
+					 errdetail("The postmaster has died, and the server cannot start again "
+							   "while these processes are running.")));
 		for (int ms = 0; remaining > 0 && ms < escalation_steps[i].limit_ms; ms += POLL_INTERVAL_MS)
 		{
 			pg_usleep(POLL_INTERVAL_MS * 1000);

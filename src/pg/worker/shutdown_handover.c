@@ -58,7 +58,10 @@ pgq_shutdown_handover_may_start(void)
 	if (since == 0)
 	{
 		since = pgq_now_mono();
-		ereport(LOG, (errmsg("quorum: this server received a shutdown request")));
+		ereport(LOG,
+				(errmsg("quorum: this server received a shutdown request"),
+				 errdetail("The shutdown is deferred while this server tries to hand over "
+						   "leadership to another member.")));
 	}
 	if (!pgq_switchover_start_or_poll_target_probe())
 		return false;
