@@ -43,6 +43,12 @@ sub ask
 	}
 	my ($answer, $error, $type) = $session->answer($until, $kept ? $session->again($sql) : simple($sql));
 	($answer, $error, $type) = $session->answer($until, simple($sql)) if $type eq 'Z' && $error =~ /cached plan must not change/;
+
+	# The error may have come from preparing the statement, which then does not exist.
+	if (!defined $answer)
+	{
+		delete $session->{$_}{$sql} for qw(asked names);
+	}
 	$kept->{$place} = $session if $kept && $type eq 'Z';
 	return ($answer, $error);
 }
@@ -74,7 +80,7 @@ sub again
 	my $times = $self->{asked}{$sql}++;
 
 	return simple($sql) if !$times;
-	my $name = $self->{names}{$sql} //= 'q' . keys %{ $self->{names} };
+	my $name = $self->{names}{$sql} //= 'q' . ++$self->{prepared};
 	return join '', map { substr($_, 0, 1) . pack('N', 3 + length $_) . substr $_, 1 } $times == 1 ? "P$name\0$sql\0\0\0" : (),
 		"B\0$name\0" . "\0" x 6, "E\0" . "\0" x 4, 'S';
 }
