@@ -123,6 +123,7 @@ run_preflight_checks(UpgradeOptions *opts)
 	{
 		if (upgrade_find_new_bindir(env, opts->bindir))
 			upgrade_run_prechecks_with_new_binaries(env);
+		upgrade_check_new_directory(env);
 		if (env->in_place)
 			upgrade_check_os_service_setup(env);
 		else

@@ -1,6 +1,7 @@
 /*
  * directory_utils.c
- *	  Directory operations for "pg_quorum upgrade", and the check for disk space and memory.
+ *	  Directory operations for "pg_quorum upgrade", and the checks of the new directory,
+ *	  disk space and memory.
  */
 #include "postgres_fe.h"
 
@@ -143,6 +144,60 @@ stop_and_remove_new_server(const UpgradeState *upgrade)
 	return true;
 }
 
+/*
+ * Return the nearest existing ancestor of the new data directory, as a newly allocated string.
+ * upgrade_create_work_dir() creates any directories in between.
+ */
+static char *
+new_directory_ancestor(const UpgradeEnv *env)
+{
+	char	   *path =
+		pg_strdup(env->new_pgdata != NULL ? env->new_pgdata : env->old_server.directory);
+
+	do
+		get_parent_directory(path);
+	while (access(path, F_OK) != 0 && errno == ENOENT && strlen(path) > 1);
+	return path;
+}
+
+/*
+ * Return true if hard links between two directories are impossible.
+ *
+ * Two mounts of one file system have the same device number, but link() fails between them, too.
+ * Renaming "." detects that without changing anything: it always fails, but with EXDEV only across
+ * mounts.
+ */
+static bool
+are_on_different_mounts(const char *one, const char *other)
+{
+	struct stat one_stat;
+	struct stat other_stat;
+
+	if (stat(one, &one_stat) == 0 && stat(other, &other_stat) == 0 &&
+		one_stat.st_dev != other_stat.st_dev)
+		return true;
+	return rename(path_join(one, "."), path_join(other, ".")) != 0 && errno == EXDEV;
+}
+
+/*
+ * Add a failure to env->report if this OS user cannot create the new data directory.  For
+ * --in-place, also add one if that directory could not have hard links to the old one's files.
+ */
+void
+upgrade_check_new_directory(UpgradeEnv *env)
+{
+	char	   *ancestor = new_directory_ancestor(env);
+
+	if (access(path_join(ancestor, "."), W_OK | X_OK) != 0)
+		FAIL(&env->report, "the server's owner cannot create the new data directory in \"%s\": %s - "
+						   "choose another location with --new-pgdata", ancestor, strerror(errno));
+	if (env->in_place && are_on_different_mounts(env->old_server.directory, ancestor))
+		FAIL(&env->report, "the new data directory needs hard links to \"%s\", but \"%s\" is on "
+						   "another file system or mount - choose a location on the same mount "
+						   "with --new-pgdata", env->old_server.directory, ancestor);
+	free(ancestor);
+}
+
 static char *
 format_size(double bytes)
 {
@@ -158,11 +213,9 @@ upgrade_check_disk_and_memory(UpgradeEnv *env)
 {
 	PGresult   *row = query_checked(env->leader, resource_needs_sql, 0, NULL, env->timeout_ms);
 	double		memory = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
-	char	   *parent_dir =
-		pg_strdup(env->new_pgdata != NULL ? env->new_pgdata : env->old_server.directory);
+	char	   *parent_dir = new_directory_ancestor(env);
 	struct statvfs disk;
 
-	get_parent_directory(parent_dir);
 	if (row == NULL || statvfs(parent_dir, &disk) != 0 || disk.f_blocks == 0)
 		WARN(&env->report, "could not check the free disk space for the upgraded copy");
 	else

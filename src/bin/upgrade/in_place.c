@@ -231,22 +231,6 @@ write_old_server_config(const UpgradeState *upgrade)
 	destroyPQExpBuffer(text);
 }
 
-/* Check that the old and the new directory are on one file system, as hard links require. */
-static bool
-check_same_file_system(const UpgradeState *upgrade)
-{
-	struct stat old;
-	struct stat new;
-
-	if (stat(upgrade->env.old_server.directory, &old) == 0 && stat(upgrade->work_dir, &new) == 0 &&
-		old.st_dev == new.st_dev)
-		return true;
-	pg_log_error("directory \"%s\" is not on the same file system as the current data directory",
-				 upgrade->new_server.directory);
-	pg_log_error_hint("Use --new-pgdata to specify a directory on the same file system.");
-	return false;
-}
-
 /* Save the old server's settings, to compare them with the new server's even in a resumed run. */
 static bool
 save_old_settings(const UpgradeState *upgrade)
@@ -271,8 +255,6 @@ prepare_before_downtime(UpgradeState *upgrade)
 	bool		ready;
 
 	upgrade_create_work_dir(upgrade);
-	if (!check_same_file_system(upgrade))
-		return false;
 	row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
 	if (mkdir(conf, S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", conf);

@@ -155,6 +155,7 @@ extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, 
 extern void upgrade_check_os_service_setup(UpgradeEnv *env);
 
 /* directory_utils.c */
+extern void upgrade_check_new_directory(UpgradeEnv *env);
 extern void upgrade_check_disk_and_memory(UpgradeEnv *env);
 
 #endif							/* PGQ_PRECHECKS_AND_SHARED_SQL_H */
