@@ -16,15 +16,22 @@
  *
  * "running" is the value that the server uses.  It is NULL if this session cannot see that value,
  * because the session, a role or a database overrides it, or because it is read from the session's
- * socket (tcp_*).  "configured" is the text in the configuration, or NULL.
+ * socket (tcp_*).  "configured" is the text in the configuration, or NULL.  "built_in" is the
+ * default of the PostgreSQL version, or NULL if the server does not use a default.
+ *
+ * pg_quorum overrides some settings and changes the defaults of others, but only when a server
+ * starts as a member, which the new server may not have done yet.  Such values must not count as
+ * differences.  "running" is therefore NULL for an override, and two defaults are taken to be equal
+ * if "built_in" is.
  */
 static const char settings_snapshot_template[] =
 "SELECT json_agg(s) FROM (SELECT name, c.value AS configured,"
-"  CASE WHEN p.source IN ('default', 'environment variable', 'configuration file', 'command line', 'override')"
+"  CASE WHEN p.source = 'default' THEN coalesce(p.boot_val, '') END AS built_in,"
+"  CASE WHEN p.source IN ('default', 'environment variable', 'configuration file', 'command line')"
 "    AND name !~ '^tcp_'"
 "   OR p.source IS NULL AND NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS one"
 "    WHERE starts_with(lower(one), name || '=')) THEN current_setting(name, true) END AS running"
-" FROM (SELECT lower(name) AS name, source, context FROM pg_settings) AS p FULL JOIN (%s) AS c USING (name)"
+" FROM (SELECT lower(name) AS name, source, context, boot_val FROM pg_settings) AS p FULL JOIN (%s) AS c USING (name)"
 " WHERE p.context IS DISTINCT FROM 'internal') AS s";
 
 /*
@@ -34,13 +41,14 @@ static const char settings_snapshot_template[] =
  */
 static const char differing_settings_sql[] =
 "SELECT name, coalesce(old, 'not set') AS old, coalesce(new, 'not set') AS new, is_default FROM"
-" json_to_recordset($1) AS o (name text, configured text, running text) FULL JOIN"
-" json_to_recordset($2) AS n (name text, configured text, running text) USING (name),"
+" json_to_recordset($1) AS o (name text, configured text, built_in text, running text) FULL JOIN"
+" json_to_recordset($2) AS n (name text, configured text, built_in text, running text) USING (name),"
 " LATERAL (SELECT o.running IS NOT NULL AND n.running IS NOT NULL AS is_visible,"
 "  o.configured IS NULL AND n.configured IS NULL AS is_default) AS f,"
 " LATERAL (SELECT quote_literal(CASE WHEN is_visible THEN o.running ELSE o.configured END) AS old,"
 "  quote_literal(CASE WHEN is_visible THEN n.running ELSE n.configured END) AS new) AS v"
 " WHERE old IS DISTINCT FROM new"
+" AND (o.built_in = n.built_in) IS NOT TRUE"
 /* a setting that only the new version has */
 " AND (o.name IS NOT NULL OR name LIKE '%.%')"
 " AND name <> ALL ('{port,data_directory,config_file,hba_file,ident_file,external_pid_file,"
