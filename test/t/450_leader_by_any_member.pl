@@ -261,7 +261,7 @@ sub by_ticket
 	$guest = $member;
 	my (undef, $error, $type) = $member->answer(time() + 20, 'd' . pack('N', 4 + length $sealed) . $sealed);
 	return ($member->answer(time() + 20, QuorumQuery::simple('SELECT session_user')))[0] if $type eq 'Z';
-	return $error =~ /rejected a session that another member tried to forward/ && log_of($leader, $offset) =~ /DETAIL:  (.*)/ ? $1 : $error;
+	return $error =~ /rejected a session that another member tried to forward/ && log_of($leader, $offset) =~ /tried to forward.*?DETAIL:  ([^\n]*)/s ? $1 : $error;
 }
 
 is(by_ticket(), 'wire', 'a ticket opens a session');
