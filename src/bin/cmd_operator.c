@@ -118,7 +118,12 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 		told++;
 	}
 	if (told == 0)
+	{
 		pg_log_error("could not resume automatic failover on any member");
+		pg_log_error_detail("The cluster has no leader, and no voter could be reached or accepted the request.");
+		pg_log_error_hint("Run \"%s\" to see which voters are reachable, then try again.",
+						  command_line_for_hint("status"));
+	}
 	return told > 0 ? EXIT_FINE : EXIT_DEGRADED;
 }
 
@@ -251,7 +256,7 @@ force(const AdminOptions *admin, const Survey *survey)
 									command_line_for_hint("status")), admin->argument);
 	if (survey->leader != NULL)
 		return refuse_exit("\"%s\" is already the leader, so there is nothing to force",
-						   psprintf("Use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
+						   psprintf("To change the leader, use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
 	if (survey->voters_reachable >= survey->quorum)
 		pg_log_warning("%d of %d voters are reachable, which is enough to elect a leader; check "
 					   "\"%s\" before you force one",

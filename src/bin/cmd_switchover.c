@@ -114,6 +114,8 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 	if (found != NULL && !serves)
 	{
 		pg_log_warning("\"%s\" is the leader, but does not accept writes yet", found);
+		pg_log_warning_detail("The leader has changed, but the command stopped waiting before the new "
+							  "leader accepted writes.");
 		pg_log_warning_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	else if (found == NULL && !interrupted())
@@ -147,7 +149,8 @@ admin_check_old_leader_has_no_slots(PGconn *leader)
 	{
 		pg_log_error("a change of the leader would lose logical replication slot \"%s\"", PQgetvalue(result, 0, 0));
 		pg_log_error_detail("The leader runs pg_quorum %s, which does not copy slots before PostgreSQL 17.", PQgetvalue(result, 0, 1));
-		pg_log_error_hint("To accept the loss, drop the slot. With release 1.3, you can instead "
+		pg_log_error_hint("To accept the loss, drop the slot, and run the command again. "
+						  "If the leader runs pg_quorum 1.3, you can instead "
 						  "set quorum.keep_logical_slots = off on the leader.");
 	}
 	PQclear(result);
@@ -216,7 +219,8 @@ change_silent_leader(const AdminOptions *admin, const Survey *survey, const Memb
 
 	pg_log_warning("could not connect to the leader \"%s\" from this host: %s", survey->leader->name,
 				   survey->leader->error != NULL ? survey->leader->error : "its port is not known");
-	pg_log_warning_detail("\"%s\" forwards the switchover request through the quorum port.", carrier->name);
+	pg_log_warning_detail("\"%s\" forwards the switchover request through the quorum port, so the switchover "
+						  "is attempted anyway.", carrier->name);
 	if (admin->pause_count > 0)
 	{
 		pg_log_warning("--pause has no effect in this case, so the clients of pgbouncer may see errors");

@@ -72,7 +72,7 @@ token_encode(const Token *token)
 	length = pg_b64_encode((const void *) text.data, text.len, encoded,
 						   pg_b64_enc_len(text.len));
 	if (length < 0)
-		pg_fatal("could not encode the token");
+		pg_fatal("internal error: could not encode the join token in base64");
 	encoded[length] = '\0';
 	return psprintf(TOKEN_PREFIX "%08x.%s", checksum(encoded), encoded);
 }

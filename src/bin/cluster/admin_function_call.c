@@ -17,6 +17,7 @@ admin_require_member_argument(int argc, char **argv)
 	if (optind < argc)
 		return argv[optind];
 	pg_log_error("no member name given");
+	pg_log_error_detail("This command requires the name of a member as its argument.");
 	exit(usage_error(argv[0]));
 }
 

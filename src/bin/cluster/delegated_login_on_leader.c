@@ -335,6 +335,7 @@ rule_helper_main(const Delegation *delegation, int channel)
 	if (added && !change_hba_rule_on_leader(delegation, "SELECT quorum.hba_remove($1)", &rule))
 	{
 		pg_log_warning("could not remove the temporary pg_hba.conf rule of this command: %s", rule);
+		pg_log_warning_detail("The command added this rule so that it could log in on the leader.");
 		pg_log_warning_hint("Remove it with %s.", command_line_for_hint(psprintf("hba remove \"%s\"", rule)));
 	}
 	_exit(0);

@@ -30,7 +30,8 @@ check_role_granted_only_to_superusers(PGconn *conn, const char *role)
 	if (grantees == NULL || grantees[0] == '\0')
 		return true;
 	return refuse("the replication role \"%s\" is also granted to: %s",
-				  psprintf("Unless the role has another purpose, run \"REVOKE %s FROM %s "
+				  psprintf("These roles would obtain all privileges of the replication role. "
+						   "Unless the role has another purpose, run \"REVOKE %s FROM %s "
 						   "CASCADE\", then run this command again.", role, grantees),
 				  role, grantees);
 }

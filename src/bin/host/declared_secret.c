@@ -94,7 +94,7 @@ declared_secret_read(const char *path)
 		return NULL;
 	}
 	if (!pgq_hkdf(key, sizeof(key), text, strlen(text), "pg_quorum 2 declared secret"))
-		pg_fatal("could not derive the cluster secret from the secret file");
+		pg_fatal("OpenSSL could not derive the cluster secret from the secret file");
 	return psprintf(PGQ_SECRET_PREFIX "%s", key_to_hex(key));
 }
 

@@ -168,7 +168,7 @@ token_root_certificate_path(const Token *token)
 		pg_fatal("OpenSSL could not create the root certificate of the cluster");
 	fd = memfd_create("pg_quorum root certificate", 0);
 	if (fd < 0 || write(fd, pem, strlen(pem)) != (ssize_t) strlen(pem))
-		pg_fatal("could not write to memory: %m");
+		pg_fatal("could not write the root certificate to a temporary file in memory: %m");
 	cached_secret = pg_strdup(token->secret);
 	path = psprintf("/proc/self/fd/%d", fd);
 	return path;

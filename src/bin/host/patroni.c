@@ -49,7 +49,7 @@ check_paused(const char *directory)
 	if (value != NULL && strncmp(value, "true", strlen("true")) == 0)
 		return true;
 	pg_log_error("Patroni manages this server, and is not paused");
-	pg_log_error_detail("It could promote a standby while another server accepts writes.");
+	pg_log_error_detail("Patroni could promote a standby while another server accepts writes.");
 	pg_log_error_hint(PAUSE_HINT " If Patroni is no longer in use on any host, delete \"%s\".",
 					  saved_configuration_path(directory));
 	return false;
@@ -163,7 +163,7 @@ patroni_allows_init(PGconn *conn, const char *directory)
 		return false;
 	if (!has_saved_configuration(directory))
 		return !is_true(connected) ||
-			refuse("Patroni is connected to this server, and may not be paused",
+			refuse("Patroni is connected to this server, and the command cannot check that it is paused",
 				   PAUSE_HINT " Then run this command on the host of the server, with -D.");
 	if (access(resolve_in_directory(directory, "pg_quorum/state"), F_OK) == 0)
 		return true;			/* a repeated run, on a member */

@@ -305,7 +305,7 @@ run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBu
 	appendPQExpBuffer(text, "[pg_quorum]\n%s", secrets->data);
 	append_service_options(text, arguments[conninfo_index]);
 	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t) text->len)
-		pg_fatal("could not write to memory: %m");
+		pg_fatal("could not write the connection options for pg_basebackup to a file in memory: %m");
 	arguments[conninfo_index] = psprintf("%s service=pg_quorum", arguments[conninfo_index]);
 	setenv("PGSERVICEFILE", psprintf("/proc/self/fd/%d", fd), 1);
 	done = run_program(arguments, process_basebackup_line, disk_full);

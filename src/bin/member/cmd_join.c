@@ -127,7 +127,8 @@ inherit_replaced_attributes(Join *join, const Survey *survey)
 		return true;
 	if (join->kind_unspecified && member_is_delayed(old))
 		return refuse("\"%s\" is a delayed standby",
-					  "Use --delay=TIME to replace it with another delayed standby, or specify --kind.", old->name);
+					  "Use --delay=TIME to replace it with another delayed standby, or specify --kind "
+					  "to replace it with a member that has no delay.", old->name);
 	join->attributes = member_attributes_get(survey, old);
 	if (join->site == NULL)
 		join->site = join->attributes.site;
@@ -645,6 +646,7 @@ check_options(Join *join)
 		join->quorum_port = default_quorum_port(clone->pg_port);
 	if (join->quorum_port == clone->pg_port || join->quorum_port > 65535)
 		return refuse("port %d cannot be the quorum port",
+					  "The quorum port must differ from the port of PostgreSQL, and be at most 65535. "
 					  "Choose another port with --address=HOST:PORT.", join->quorum_port);
 	clone->address = psprintf(strchr(clone->host, ':') ? "[%s]:%d" : "%s:%d", clone->host,
 							  join->quorum_port);

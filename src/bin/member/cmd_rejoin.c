@@ -292,7 +292,9 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 		survey_free(survey);
 		pg_usleep(200 * 1000);
 	}
-	return refuse_exit("the server does not participate in the cluster yet", "The server log shows the reason.");
+	return refuse_exit("the server does not participate in the cluster yet",
+					   "The command has stopped waiting for the server to respond as a member. "
+					   "The server log shows the reason.");
 }
 
 /*

@@ -153,7 +153,9 @@ wait_for_result(const Reclone *reclone)
 			return refuse("member \"%s\" was not cloned: %s", "Its server log has the details.",
 						  reclone->name, text + strlen(PGQ_CLONE_REQUEST_FAILED));
 		if (text == NULL)
-			return refuse("the server has not reported the result of the clone", "See its server log.");
+			return refuse("the server has not reported the result of the clone",
+						  "The file in which the server reports the result is missing or unreadable. "
+						  "See the server log to find out whether the clone has succeeded.");
 		if (stopped == STOPPED_POLLS)
 			return refuse("the server of member \"%s\" is not running",
 						  "See its server log. If it cannot read pg_control or its configuration, use \"pg_quorum replace --overwrite\".",

@@ -480,8 +480,9 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 					  directory, purpose);
 	/* Copying the contents could fill another file system, so we leave that to the user. */
 	if (is_mount_point(directory))
-		return refuse("directory \"%s\"%s is a mount point, so its contents cannot be kept as \"%s\"",
-					  psprintf("Specify a subdirectory%s. Or move the contents to a place with enough space, and try again: %s",
+		return refuse("directory \"%s\"%s is a mount point, so --overwrite cannot rename it to \"%s\"",
+					  psprintf("Specify a subdirectory of the mount point%s. Alternatively, move the old "
+							   "contents to a place with enough space, and try again: %s",
 							   option_hint, format_move_contents_command(directory, kept)),
 					  directory, purpose, kept);
 	if (!has_writable_parent(directory) && !can_move_contents(directory, kept))

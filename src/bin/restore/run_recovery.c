@@ -191,7 +191,8 @@ restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *fou
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
 		return ask_yes("Recover only up to the missing WAL?");
 	return refuse("the restore would lack all changes after the missing WAL",
-				  "If the WAL is permanently lost, use --without-missing-wal.");
+				  "Put the missing WAL into the archive, and run the command again. If the WAL is "
+				  "permanently lost, use --without-missing-wal to recover only up to the gap.");
 }
 
 /*

@@ -147,9 +147,9 @@ warn_hidden_rule(const Survey *survey, PGresult *const *findings, int member, in
 		members = psprintf("%s, %s", members, survey->members[i].name);
 	}
 	if (is_true(result_field(findings[member], row, "completely")))
-		pg_log_warning("rule \"%s\" has no effect on %s", rule, members);
+		pg_log_warning("rule \"%s\" has no effect in pg_hba.conf of these members: %s", rule, members);
 	else
-		pg_log_warning("rule \"%s\" does not reject all matching connections on %s", rule, members);
+		pg_log_warning("rule \"%s\" does not reject all matching connections on these members: %s", rule, members);
 	pg_log_warning_detail("The earlier rule \"%s\" takes precedence.", hidden_by);
 	if (find_rule(cluster_rules, hidden_by) >= 0 && !config_hba_rules_equal(rule, hidden_by))
 		pg_log_warning_hint("To change the order: %s",

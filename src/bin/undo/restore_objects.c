@@ -446,7 +446,7 @@ choose_target_names(const Undo *undo, RestoreState *state)
 	}
 	else if (taken)
 	{
-		pg_log_error("the new %s already exists", undo->schema != NULL ? "schema" : "table");
+		pg_log_error("the target %s for the recovered rows already exists", undo->schema != NULL ? "schema" : "table");
 		pg_log_error_hint("Choose another name with --as, or rename the existing object.");
 	}
 	else if (valid)
@@ -657,7 +657,7 @@ choose_database(const Undo *undo, PGconn *source)
 
 			if (other == NULL || !source_may_have_table(undo, other))
 				continue;
-			pg_log_error("database \"%s\" has no table %s, but \"%s\" may have it", database,
+			pg_log_error("database \"%s\" has no table %s, but database \"%s\" may have it", database,
 						 undo->table, other);
 			pg_log_error_hint("Specify the database with -d.");
 			database = NULL;

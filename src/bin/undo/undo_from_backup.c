@@ -118,7 +118,9 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 	if (!archive_copy_to_pg_wal(undo->restored.directory, restore_command, &backup, &found))
 		return false;
 	if (found.unreachable)
-		return refuse("the WAL archive has stopped responding", "Run the same command again.");
+		return refuse("the WAL archive has stopped responding",
+					  "restore_command failed for a file that it had fetched before. Run the same "
+					  "command again when the archive is reachable.");
 	printf("WAL        %d segment%s of the archive\n", found.segments,
 		   found.segments == 1 ? "" : "s");
 	if (found.missing_count > 0)

@@ -306,5 +306,7 @@ leave_cluster(const Uninstall *uninstall)
 	return !uninstall->is_primary ||
 		is_true(sql_get_value(uninstall->primary, "SELECT gate = 'open' AND"
 							  " (SELECT count(*) FROM quorum.members) = 1 FROM quorum.status")) ||
-		refuse("the cluster has changed: this server must be the leader and the only remaining member", "Run the command again.");
+		refuse("the cluster has changed: this server must be the leader and the only remaining member",
+			   "The leader or the member list has changed since the command checked them. "
+			   "Run the command again to repeat the checks.");
 }

@@ -56,7 +56,7 @@ derive_discovery_key(const Up *up)
 
 	if (!pgq_secret_derive_key(material, up->secret, strlen(up->secret), PGQ_KEY_DISCOVERY) ||
 		!pgq_tls_key_init(&discovery_key, PGQ_TLS_KEY_MEMBER, material))
-		pg_fatal("could not derive a key from the secret");
+		pg_fatal("could not derive from the cluster secret the TLS key that is used to find the other hosts");
 }
 
 /* Compute the hash that the given node reports if it has the same member list as we do. */
@@ -69,7 +69,7 @@ hash_declaration(const Up *up, const DeclaredNode *node, uint8 *hash)
 		text = psprintf("%s %s/%d", text, up->nodes[i].address,
 						up->nodes[i].is_witness ? 0 : up->nodes[i].pg_port);
 	if (!pgq_hkdf(hash, PGQ_KEY_SIZE, text, strlen(text), "pg_quorum 2 declaration"))
-		pg_fatal("could not compute a hash");
+		pg_fatal("OpenSSL could not compute the hash of the member list");
 }
 
 /* Wait until a socket is ready.  Returns false, with errno set, when the deadline has passed. */

@@ -148,8 +148,8 @@ up_witness_join(const Up *up, bool replace)
 	const Member *old = replace ? survey_find_member(survey, up->setup.name) : NULL;
 
 	if (old != NULL && old->pg_port != NULL)
-		return refuse("member \"%s\" is a server with data, not a witness",
-					  "Choose another name with --name.", old->name);
+		return refuse("cannot add a witness named \"%s\", because a database server has that member name",
+					  "Choose another name for the witness with --name.", old->name);
 	(void) up_witness_configure(up);
 	file_write_secret(up_path(up, PGQ_PLAIN_SECRET), token_convert_to_witness_keys(up->secret));
 	reload_witness(up);

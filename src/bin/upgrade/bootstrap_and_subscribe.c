@@ -226,6 +226,7 @@ warn_database_not_replicated(PGconn *conn, const char *database)
 					   "the upgraded copy", database);
 		pg_log_warning_detail("The upgrade replicates only the databases that existed when the copy was "
 							  "created.");
+		pg_log_warning_hint("Copy the database with pg_dump --create after the cutover.");
 		return;
 	}
 	pg_log_warning("database \"%s\" was created after the upgrade began, and is not replicated "

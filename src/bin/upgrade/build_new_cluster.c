@@ -314,6 +314,7 @@ check_copy_has_all_tablespaces(const UpgradeState *upgrade)
 	PQclear(rows);
 	return rows != NULL &&
 		(missing == NULL || refuse("tablespace \"%s\" was created after the upgrade began",
+								   "The upgraded copy lacks this tablespace. "
 								   "Cancel the upgrade with --remove, then start it again.", missing));
 }
 

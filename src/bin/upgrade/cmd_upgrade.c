@@ -149,7 +149,9 @@ old_cluster_is_demoted(const UpgradeState *upgrade)
 	if (old_is_demoted != NULL)
 		return is_true(old_is_demoted);
 	pg_log_error("could not determine which cluster accepts client writes");
-	pg_log_error_hint("Run the same command again.");
+	pg_log_error_detail("The query that checks whether the upgrade has made the old cluster read-only "
+						"failed on its leader. The command cannot continue safely without the result.");
+	pg_log_error_hint("Run the same command again when the leader of the old cluster answers queries.");
 	exit(EXIT_DEGRADED);
 }
 
@@ -347,6 +349,7 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 	if (other == NULL)
 		return false;
 	pg_log_error("%s already replicates from this cluster", other);
+	pg_log_error_detail("A cluster can have only one upgraded copy at a time.");
 	pg_log_error_hint("Run the command on that host. If that copy is no longer needed, remove it "
 					  "with --remove, on either host.");
 	return true;
@@ -580,7 +583,7 @@ cmd_upgrade(int argc, char **argv)
 		opts.check + opts.remove + opts.back + opts.finish + opts.lost <= 1)
 		return dispatch_upgrade_action(&opts);
 	if (upgrade->env.new_version == 0 && !opts.lost)
-		pg_log_error("no target release given");
+		pg_log_error("no target PostgreSQL release given with --to");
 	else
 		pg_log_error("--check, --back, --finish, --remove and --lost are mutually exclusive");
 	pg_log_error_hint("For example, run %s upgrade --check --to=17. See docs/upgrade.md.", progname);

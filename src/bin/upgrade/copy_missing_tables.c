@@ -68,7 +68,8 @@ check_still_plain_table(PGconn *to, const char *name, const char *literal)
 								   literal)) != NULL)
 		return true;
 	pg_log_error("database \"%s\": %s is no longer a table", PQdb(to), name);
-	pg_log_error_hint("Run the same command again.");
+	pg_log_error_hint("Run the same command again. The table was replaced by another kind of "
+					  "relation, such as a view, while the command prepared to copy its rows.");
 	return false;
 }
 

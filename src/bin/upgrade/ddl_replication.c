@@ -60,9 +60,11 @@ ddl_replication_install(PGconn *conn)
 		return true;
 	if (other != NULL)
 	{
-		pg_log_warning("%s: schema changes are not replicated to the upgraded copy", PQdb(conn));
+		pg_log_warning("database \"%s\": schema changes are not replicated to the upgraded copy", PQdb(conn));
 		pg_log_warning_detail("Publication \"%s\" is defined FOR ALL TABLES, and its subscribers "
 							  "could not apply the rows that carry schema changes.", other);
+		pg_log_warning_hint("If you change the schema of this database during the upgrade, run the "
+							"same statement in the upgraded copy.");
 		return true;
 	}
 	return sql_exec_list(conn, statements, lengthof(statements));

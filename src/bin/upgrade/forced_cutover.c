@@ -173,6 +173,7 @@ warn_about_disabled_subscriptions(PGconn *leader)
 	if (names == NULL)
 		return;
 	pg_log_warning("these subscriptions are disabled: %s", names);
+	pg_log_warning_detail("The command does not enable your subscriptions when it makes this cluster writable.");
 	pg_log_warning_hint("Enable them with ALTER SUBSCRIPTION. Publishers do not resend changes that the lost "
 						"servers have received, so you may have to copy the tables again.");
 }

@@ -66,6 +66,8 @@ run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *sec
 				 PQdb(conn));
 	pg_log_error_detail("An upgrade temporarily sets REPLICA IDENTITY FULL on tables without a key, so "
 						"that UPDATE and DELETE can be replicated.");
+	pg_log_error_hint("If the error above concerns a lock, run the command again when "
+					  "no long transaction uses the table.");
 	return false;
 }
 

@@ -226,6 +226,7 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 	pg_log_warning("role %s was dropped in the other cluster, but still owns objects in this one",
 				   statement + strlen(drop_role_prefix));
 	pg_log_warning_detail("The role was kept, but can no longer log in: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
+	pg_log_warning_hint("Reassign or drop the objects of the role, then drop the role.");
 	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
 
