@@ -33,7 +33,7 @@ is_child_of_postmaster(void)
 
 	free(text);
 	if (!ours)
-		pg_log_error("this mode is for internal use by the PostgreSQL server of the data directory");
+		pg_log_error("cannot use --deputy: this mode is for internal use by the PostgreSQL server of the data directory");
 	return ours;
 }
 

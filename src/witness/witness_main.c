@@ -139,7 +139,7 @@ static void
 take_setting(Witness *witness, const char *name, const char *value)
 {
 	if (witness->count + 2 > OPTIONS_MAX)
-		pg_fatal("too many options");
+		pg_fatal("too many command-line options");
 	witness->options[witness->count++] = name;
 	witness->options[witness->count++] = value;
 }

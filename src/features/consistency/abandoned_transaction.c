@@ -204,7 +204,8 @@ terminate_holder(BackendEntry *entry, const TokenHolder *holder)
 	ereport(LOG,
 			(errmsg("quorum: terminating process %d, whose transaction " UINT64_FORMAT " was abandoned",
 					(int) holder->pid, U64FromFullTransactionId(holder->xid)),
-			 errdetail("Another session has called quorum.outcome() for this transaction.")));
+			 errdetail("Another session has called quorum.outcome() for this transaction. The "
+					   "process had been waiting for its client, which is assumed to be gone.")));
 	return true;
 }
 

@@ -171,6 +171,7 @@ wait_for_quorum_confirmation(void)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the outcome of the transaction has not been confirmed by a majority of the voters"),
+					 errdetail("A failover could still change the outcome."),
 					 errhint("Try again on the leader or on another member.")));
 		pgq_latch_sleep(1);
 	}

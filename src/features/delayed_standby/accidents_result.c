@@ -113,7 +113,8 @@ pgq_accident_list_return_as_srf_rows(FunctionCallInfo out, bool overflowed)
 	if (overflowed)
 		ereport(WARNING,
 				(errmsg("the counts of deleted and updated rows are incomplete"),
-				 errdetail("A transaction changed too many tables, or too many transactions ran concurrently.")));
+				 errdetail("A transaction changed too many tables, or too many transactions ran "
+						   "concurrently. The counts that are shown may be too low.")));
 }
 
 /*

@@ -173,7 +173,10 @@ stream_from_leader(void)
 	(void) GetXLogReplayRecPtr(&replayed_tli);
 	pgq_receiver_store_history_files(&stream, replayed_tli + 1, stream.term);
 	if (pgq_stream_misfit(&stream.history, stream.term) != NULL)
-		ereport(ERROR, (errmsg("the data of this member have diverged from the WAL of the leader")));
+		ereport(ERROR,
+				(errmsg("the data of this member have diverged from the WAL of the leader"),
+				 errdetail("This delayed standby has WAL that is not in the timeline history of "
+						   "the leader, so it cannot stream from the leader.")));
 	for (XLogSegNo segno = choose_start_segment();; segno = stream.flushed / wal_segment_size)
 		pgq_receiver_stream(&stream, pgq_delayed_segment_tli(&stream.history, segno),
 							segno * wal_segment_size);
@@ -373,7 +376,9 @@ fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *nam
 	if (problem != NULL)
 	{
 		ereport(LOG,
-				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive: %s", name, problem)));
+				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive: %s", name, problem),
+				 errdetail("This delayed standby needs a valid copy of the segment to continue "
+						   "its replay past that point.")));
 		return false;
 	}
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);

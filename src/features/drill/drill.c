@@ -247,7 +247,8 @@ freeze_server(int ms)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_RESOURCES),
 				 errmsg("could not start the process that resumes the server after the freeze drill"),
-				 errdetail("The server was not frozen.")));
+				 errdetail("The server was not frozen."),
+				 errhint("Check the operating system's limits on processes and memory.")));
 }
 
 /* ---- quorum.drill() ---- */

@@ -185,7 +185,9 @@ pgq_monitor_main(Datum arg)
 	if (http_shared == MAP_FAILED)
 		ereport(FATAL,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
-				 errmsg("could not map memory for the HTTP port: %m")));
+				 errmsg("could not map memory for the HTTP port: %m"),
+				 errdetail("Without this memory, the server cannot answer requests on "
+						   "quorum.http_address.")));
 	MemoryContextSwitchTo(context);
 	start_http_process(address);
 

@@ -490,7 +490,8 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 		ereport(FATAL,
 				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),
 				 errmsg("the leader has no free connection slot for this session"),
-				 errdetail_log("%s", reason)));
+				 errdetail_log("%s", reason),
+				 errhint("Try again later, or increase max_connections.")));
 	else if (result == PGQ_LOGIN_NO_ACCESS)
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),

@@ -72,7 +72,8 @@ pgq_proxy_reject_forwarded_session(const char *detail)
 	ereport(FATAL,
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 			 errmsg("rejected a session that another member tried to forward"),
-			 errdetail_log("%s", detail)));
+			 errdetail_log("%s", detail),
+			 errhint("The server log of the member that rejected the session shows the reason.")));
 }
 
 /* ---- Ticket binding ---- */
@@ -287,7 +288,8 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 		ereport(FATAL,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("sessions of privileged role \"%s\" cannot be forwarded to another member", name),
-				 errdetail("The role has REPLICATION, is a superuser, or could become one.")));
+				 errdetail("The role has REPLICATION, is a superuser, or could become one."),
+				 errhint("Connect to the target member directly.")));
 	/*
 	 * Reject the login if the role's password here differs from the one that the proxy checked.
 	 * The proxy may be a standby that has not replayed a password change yet (rule J7).
@@ -477,11 +479,15 @@ pgq_proxy_recheck_accepted_session(void)
 	if (!RecoveryInProgress() && !pgq_gate_is_open_with_valid_lease())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this server is no longer the leader")));
+				 errmsg("this server is no longer the leader"),
+				 errdetail("The member that forwarded this session will try the new leader "
+						   "instead.")));
 
 	/* The proxy's information may be old, or lack the obstacle if its release is older (Q9). */
 	if (RecoveryInProgress() && !pgq_proxy_local_standby_is_fit())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this standby is currently not available for read-only sessions")));
+				 errmsg("this standby is currently not available for read-only sessions"),
+				 errdetail("A standby accepts forwarded sessions only while it is able to serve "
+						   "reads. For example, it must be streaming and replaying WAL.")));
 }

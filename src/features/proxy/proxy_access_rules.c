@@ -212,7 +212,9 @@ pgq_proxy_enforce_access_rules(Port *port, const PgqTicket *ticket, bool client_
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 				 errmsg("pg_hba.conf of the target member rejects the forwarded session for host "
 						"\"%s\", user \"%s\", database \"%s\"",
-						port->remote_host, port->user_name, port->database_name)));
+						port->remote_host, port->user_name, port->database_name),
+				 errhint("Allow this client in pg_hba.conf on every member, not only on the "
+						 "member that it connects to.")));
 	mismatch = find_login_mismatch(port, ticket);
 	if (mismatch != NULL)
 		ereport(FATAL,

@@ -181,6 +181,8 @@ pgq_proxy_launch_role_repair_if_needed(Oid database)
 		ereport(LOG,
 				(errmsg("quorum: could not set up role \"%s\" for forwarded sessions",
 						PGQ_PROXY_ROLE),
+				 errdetail("The background worker that creates or updates the role could not be "
+						   "started. Other members need the role to forward sessions."),
 				 errhint("max_worker_processes may be too low.")));
 	explicit_bzero(&passwords, sizeof(passwords));
 }

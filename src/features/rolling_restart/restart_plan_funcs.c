@@ -231,7 +231,9 @@ choose_members(RollingPlan *plan, ArrayType *names)
 	if (names != NULL && count == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("no member was specified")));
+				 errmsg("no member was specified"),
+				 errdetail("The list of members to restart is empty."),
+				 errhint("Name at least one member.")));
 }
 
 /*

@@ -193,7 +193,9 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 	if (strcmp(state, "failed") == 0)
 		ereport(WARNING,
 				(errmsg("quorum: the rolling restart stopped at member \"%s\"", step->member),
-				 errdetail("%s.", reason)));
+				 errdetail("%s.", reason),
+				 errhint("The remaining steps were canceled. Correct the cause, then use "
+						 "\"pg_quorum restart\" for the remaining members.")));
 }
 
 /* ---- reverting settings after a failed restart ---- */

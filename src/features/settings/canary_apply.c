@@ -149,7 +149,9 @@ wait_for_previous_rotation_step(const char *payload)
 		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("this server has not completed the previous step of the secret rotation")));
+					 errmsg("this server has not completed the previous step of the secret rotation"),
+					 errhint("Check the server log of this member, then repeat \"pg_quorum "
+							 "rotate\" or \"pg_quorum encrypt\".")));
 		pgq_latch_sleep(ROTATION_POLL_MS);
 	}
 }
@@ -299,7 +301,9 @@ pgq_settings_trial(PG_FUNCTION_ARGS)
 	if (plaintext == NULL || atoi(plaintext) != MyProcPid || strchr(plaintext, '\n') == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only the leader of this cluster may test cluster-wide settings on this server")));
+				 errmsg("only the leader of this cluster may test cluster-wide settings on this server"),
+				 errdetail("This function is for internal use. The request could not be "
+						   "verified as coming from the leader.")));
 	if (!registered)
 		before_shmem_exit(revert_session_change, (Datum) 0);
 	registered = true;

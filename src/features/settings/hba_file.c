@@ -282,7 +282,9 @@ report_unwritable_file(const char *path)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("this server cannot write cluster-wide access rules"),
-			 errdetail("File \"%s\" cannot be written.", path)));
+			 errdetail("File \"%s\" cannot be written.", path),
+			 errhint("Check the permissions of the file and its directory, and whether the file "
+					 "system is read-only or full.")));
 }
 
 /*

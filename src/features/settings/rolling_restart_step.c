@@ -129,7 +129,9 @@ restart_for_step(const PgqRestartStep *step)
 	if (!pgq_preflight_can_start(problem))
 		ereport(WARNING,
 				(errmsg("quorum: this server cannot restart for the rolling restart"),
-				 errdetail("The server would fail to start again: %s.", problem)));
+				 errdetail("The server would fail to start again: %s.", problem),
+				 errhint("The server keeps running. Correct the problem before the server is "
+						 "restarted.")));
 	else if (pgq_fallback_save_settings_for_restart_step(step))
 	{
 		while (!pgq_listener_drain_advance_and_check_done())

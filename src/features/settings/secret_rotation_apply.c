@@ -273,7 +273,9 @@ pgq_rotation_write_secret_and_passfile(const char *value)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 pgq_rotation_get_fingerprint(value) != 0 ?
 				 errmsg("this member has not received the new cluster secret yet") :
-				 errmsg("could not decrypt the new credentials with the cluster secret of this member")));
+				 errmsg("could not decrypt the new credentials with the cluster secret of this member"),
+				 errdetail("Without the new credentials, this member cannot apply the current "
+						   "step of the secret rotation.")));
 	if (pgq_migration_is_requested(value))
 		pgq_migration_prepare_files();
 	changed = update_secret_file(&rotation, pgq_migration_secret_file(value));
@@ -444,7 +446,9 @@ pgq_rotation_restore_credential_files(const char *backup)
 				(errmsg("quorum: could not restore the previous credentials of this member after "
 						"testing the new ones"),
 				 errdetail("The saved copy of the previous cluster secret and password file "
-						   "cannot be read or decrypted. The current files were left unchanged.")));
+						   "cannot be read or decrypted. The current files were left unchanged."),
+				 errhint("If this member cannot connect to the others, copy the secret file and "
+						 "the password file from another member.")));
 		return;
 	}
 	get_password_file_path(path);

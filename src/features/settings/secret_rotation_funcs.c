@@ -417,6 +417,7 @@ pgq_rotate_to(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the new cluster secret has an invalid format"),
+				 errdetail("The secret is not in the format that encrypted clusters use."),
 				 errhint("Use \"pg_quorum rotate --secret-file\".")));
 	if (!uses_format_2_secret())
 		ereport(ERROR,

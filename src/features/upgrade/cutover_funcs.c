@@ -65,7 +65,8 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 				 errmsg("client transactions are still running"),
 				 errdetail("This cluster has already been demoted to a standby cluster, so these "
 						   "transactions can no longer commit."),
-				 errhint("Call quorum.demote_cluster() again with the same turn number.")));
+				 errhint("To keep waiting for these transactions to end, call "
+						 "quorum.demote_cluster() again with the same arguments.")));
 	PG_RETURN_VOID();
 }
 

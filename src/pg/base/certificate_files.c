@@ -105,7 +105,10 @@ update_server_certificate(const char *secret)
 			pgq_server_certificate_make(secret != NULL ? secret : random_secret, pem))
 			replaced = pgq_key_directory_create() && write_key_file(PGQ_KEY_DIR_SERVER_PEM, pem);
 		else
-			ereport(LOG, (errmsg("quorum: OpenSSL could not create the server certificate")));
+			ereport(LOG,
+					(errmsg("quorum: OpenSSL could not create the server certificate"),
+					 errdetail("The certificate file was not created or renewed, so TLS "
+							   "connections to this server may fail.")));
 	}
 	explicit_bzero(pem, sizeof(pem));
 	return replaced;
@@ -126,7 +129,10 @@ update_root_certificates(const PgqRootSecrets *roots)
 	if (roots->count == 0 || pgq_root_certificates_are_current(roots, pem))
 		return;
 	if (!pgq_root_certificates_make(roots, pem))
-		ereport(LOG, (errmsg("quorum: OpenSSL could not create the root certificate")));
+		ereport(LOG,
+				(errmsg("quorum: OpenSSL could not create the root certificate"),
+				 errdetail("The certificate file was not created or updated, so this server may "
+						   "be unable to verify other members.")));
 	else if (pgq_key_directory_create())
 		(void) write_key_file(PGQ_KEY_DIR_ROOT_CERT, pem);
 }

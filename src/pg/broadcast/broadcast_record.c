@@ -275,7 +275,11 @@ build_payload_from_tables(void)
 	if (payload.len >= PGQ_BROADCAST_PAYLOAD_SIZE)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("cluster-wide settings exceed the limit of %d bytes", PGQ_BROADCAST_PAYLOAD_SIZE)));
+				 errmsg("cluster-wide settings exceed the limit of %d bytes", PGQ_BROADCAST_PAYLOAD_SIZE),
+				 errdetail("The limit applies to all cluster-wide settings and access rules "
+						   "together."),
+				 errhint("Remove unneeded settings or rules, or set long values on each member "
+						 "with ALTER SYSTEM.")));
 	return payload.data;
 }
 

@@ -195,7 +195,8 @@ reject_if_restarting(void)
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 			 is_former_leader() ?
 			 errmsg("this server is no longer the leader, and is restarting") :
-			 errmsg("this server is restarting")));
+			 errmsg("this server is restarting"),
+			 errhint("Connect to another member, or try again shortly.")));
 }
 
 /* Sleep for a quarter of the time waited so far, within fixed bounds. */
@@ -236,7 +237,8 @@ pgq_delay_or_reject_login_on_leader_change(const struct Port *port, bool (*proxy
 		if (!proxy_in_use())
 			ereport(FATAL,
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-					 errmsg("this server has just stopped being the leader")));
+					 errmsg("this server has just stopped being the leader"),
+					 errhint("Connect to another member, or try again shortly.")));
 		sleep_before_admission_retry(since);
 	}
 	reject_if_restarting();

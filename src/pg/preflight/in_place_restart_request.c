@@ -145,7 +145,9 @@ pgq_request_restart(PgqRestartMode mode, const char *reason)
 			 errmsg("quorum: restarting in place as a standby: %s", reason)));
 	pg_atomic_fetch_add_u32(&pgq_shared->restart_signals, 1);
 	if (kill(PostmasterPid, mode == PGQ_RESTART_IMMEDIATE ? SIGQUIT : SIGINT) != 0)
-		ereport(LOG, (errmsg("could not send a signal to the postmaster: %m")));
+		ereport(LOG,
+				(errmsg("could not send a signal to the postmaster: %m"),
+				 errdetail("The requested restart or shutdown of this server has not begun.")));
 }
 
 /*

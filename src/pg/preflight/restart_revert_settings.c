@@ -304,7 +304,9 @@ revert_settings(const char *reason)
 	if (error != NULL)
 		ereport(WARNING,
 				(errmsg("quorum: this server cannot revert to its settings from before the restart"),
-				 errdetail("%s.", error->message)));
+				 errdetail("%s.", error->message),
+				 errhint("If the server does not work with the new settings, correct them in "
+						 "postgresql.auto.conf and restart it.")));
 	if (error != NULL || !write_fallback_file(&saved.step, FALLBACK_REVERTED, lines.old_values))
 		return false;
 	initStringInfo(&names);

@@ -115,7 +115,8 @@ pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, char *why)
 			said = now;
 			ereport(LOG,
 					(errmsg("quorum: waiting for a leader from which to clone this member: %s", why),
-					 alone ? errdetail(PGQ_WRITTEN_ALONE_DETAIL) : 0,
+					 alone ? errdetail(PGQ_WRITTEN_ALONE_DETAIL) :
+					 errdetail("If a leader becomes available, the clone begins automatically."),
 					 alone ? errhint(PGQ_WRITTEN_ALONE_HINT) : 0));
 		}
 		pgq_program_pause(LEADER_POLL_MS);
@@ -295,7 +296,8 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: removing the old data before the clone, because there is not enough "
-					"disk space to keep them")));
+					"disk space to keep them"),
+			 errdetail("This member has no usable data until the clone is complete.")));
 	journal->phase = PGQ_REJOIN_NEEDS_CLONE;
 	if (pgq_journal_write(journal))
 	{
@@ -379,7 +381,9 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 			return set_modes() && pgq_parking_sync();
 		ereport(LOG,
 				(errmsg("quorum: cloning from %s (%u), %s of term %u", member->name, member->id,
-						is_leader ? "the leader" : "a standby", journal->term)));
+						is_leader ? "the leader" : "a standby", journal->term),
+				 errdetail("The data of this member are being replaced by a copy from that "
+						   "member.")));
 		if (copy(&source, arguments, count, &no_space, why))
 			return true;
 		no_room = no_space && is_full(linked);

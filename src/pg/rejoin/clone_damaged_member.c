@@ -121,7 +121,9 @@ pgq_clone_handle_operator_request(void)
 
 	if (pgq_clone_is_requested_by_operator() && !pgq_clone_stop_stream_and_ask_leader(why))
 	{
-		ereport(WARNING, (errmsg("quorum: the requested clone is not possible: %s", why)));
+		ereport(WARNING,
+				(errmsg("quorum: the requested clone is not possible: %s", why),
+				 errhint("Correct the cause, then run \"pg_quorum rejoin --clone -D %s\" again.", DataDir)));
 		pgq_clone_report_result_to_operator(why);
 	}
 }
@@ -262,7 +264,9 @@ pgq_clone_fill_journal_if_requested(QuorumHardState *hard, PgqJournal *journal)
 	pgq_program_release_signals();
 	if (!found)
 	{
-		ereport(WARNING, (errmsg("quorum: the requested clone is not possible: %s", why)));
+		ereport(WARNING,
+				(errmsg("quorum: the requested clone is not possible: %s", why),
+				 errhint("Correct the cause, then run \"pg_quorum rejoin --clone -D %s\" again.", DataDir)));
 		pgq_clone_report_result_to_operator(why);
 		return false;
 	}

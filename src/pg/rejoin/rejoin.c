@@ -267,7 +267,9 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 	take_back(journal, &linked);
 	ereport(LOG,
 			(errmsg("quorum: this member needs to be cloned: %s",
-					journal->reason)));
+					journal->reason),
+			 errdetail("If automatic cloning is possible, the server now replaces its data with "
+					   "a copy from another member.")));
 	for (int failures = 0; failures < FAILURES_MAX; failures++)
 	{
 		if (!pgq_clone_possible(why))
@@ -468,7 +470,10 @@ rewind_from_standbys(const PgqJournal *journal, const QuorumHardState *hard, Pgq
 		} while (!told->writing && pgq_rewind_fetch_missing_wal(journal, hard, told));
 		if (told->error[0] == '\0')
 			strlcpy(told->error, "pg_rewind did not complete", sizeof(told->error));
-		ereport(LOG, (errmsg("quorum: could not rewind from %s: %s", standby->name, told->error)));
+		ereport(LOG,
+				(errmsg("quorum: could not rewind from %s: %s", standby->name, told->error),
+				 errdetail("If another member can be the source of the rewind, that member is "
+						   "tried next.")));
 	}
 	return false;
 }
@@ -581,7 +586,10 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 		if (waited % LEADER_SAY_MS == 0)
 			ereport(LOG,
 					(errmsg("quorum: waiting for member %s (%u) in order to continue the rewind in term %u: %s",
-							journal->source_name, journal->source, journal->term, why)));
+							journal->source_name, journal->source, journal->term, why),
+					 errdetail("This server cannot start until the rewind is complete. The "
+							   "rewind continues automatically when that member is available as "
+							   "the leader.")));
 		pgq_program_pause(LEADER_POLL_MS);
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);

@@ -238,8 +238,11 @@ fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *
 			return true;
 	}
 	if (reason[0] != '\0')
-		ereport(LOG, (errmsg("quorum: could not fetch WAL segment \"%s\" from %s: %s", search->name,
-							 member->name, reason)));
+		ereport(LOG,
+				(errmsg("quorum: could not fetch WAL segment \"%s\" from %s: %s", search->name,
+							 member->name, reason),
+				 errdetail("The rewind needs this segment. Any remaining sources (other members "
+						   "or the archive) are tried next.")));
 	if (reached)
 		*missing_up_to = Max(*missing_up_to, search->segno);
 	search->any_unreachable |= !reached;
@@ -283,7 +286,9 @@ verify_and_install_segment(const SegmentSearch *search, const char *origin)
 	if (mismatch != NULL)
 	{
 		ereport(LOG,
-				(errmsg("quorum: ignoring the fetched WAL segment \"%s\": %s", search->name, mismatch)));
+				(errmsg("quorum: ignoring the fetched WAL segment \"%s\": %s", search->name, mismatch),
+				 errdetail("The rewind needs this segment. Any remaining sources (other members "
+						   "or the archive) are tried next.")));
 		return false;
 	}
 	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", search->name);

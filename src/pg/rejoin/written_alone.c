@@ -51,7 +51,9 @@ pgq_written_alone(QuorumHardState *hard, PgqJournal *journal)
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: the WAL of this member has diverged from the cluster: %s", why),
-			 errdetail("This member will not vote or become the leader until it has been cloned.")));
+			 errdetail("This member will not vote or become the leader until it has been "
+					   "cloned. If quorum.auto_clone is on, the clone is attempted "
+					   "automatically.")));
 	memset(journal, 0, sizeof(*journal));
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
 	journal->term = hard->term;

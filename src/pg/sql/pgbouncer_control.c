@@ -226,7 +226,10 @@ wait_for_pause_helper_exit(int code, Datum arg)
 	while (pgq_program_signal(is_pause_helper, 0) > 0 && pgq_now_mono() < until)
 	{
 		if (!logged)
-			ereport(LOG, (errmsg("quorum: waiting for the PgBouncer instances in quorum.pgbouncer to resume")));
+			ereport(LOG,
+					(errmsg("quorum: waiting for the PgBouncer instances in quorum.pgbouncer to resume"),
+					 errdetail("The instances were paused for a leader change. The shutdown "
+							   "continues when they have resumed, or after a time limit.")));
 		logged = true;
 		pg_usleep(POLL_MS * 1000);
 	}

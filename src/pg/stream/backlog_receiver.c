@@ -355,7 +355,7 @@ decline_leader(const char *reason)
 	shared->declined_term = receiver.term;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	ereport(LOG,
-			(errmsg("quorum: must replay the local WAL before following the leader of term %u",
+			(errmsg("quorum: this standby must replay the local WAL before following the leader of term %u",
 					receiver.term),
 			 errdetail_internal("%s", reason)));
 }

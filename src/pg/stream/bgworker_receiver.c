@@ -282,7 +282,9 @@ identify_system(WalReceiverConn *conn)
 	if (strtou64(sysid, NULL, 10) != GetSystemIdentifier())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the leader has a different database system identifier, %s", sysid)));
+				 errmsg("the leader has a different database system identifier, %s", sysid),
+				 errdetail("The data directories of this member and of the leader do not come "
+						   "from the same cluster.")));
 	pfree(sysid);
 	return tli;
 }
@@ -312,7 +314,10 @@ pgq_receiver_await_promotion(PgqReceiver *receiver)
 	if (!pgq_timeline_parse(&receiver->history, receiver->term, content, length))
 		ereport(ERROR,
 				(errcode(ERRCODE_PROTOCOL_VIOLATION),
-				 errmsg("history of timeline %u on the leader is damaged", receiver->term)));
+				 errmsg("history of timeline %u on the leader is damaged", receiver->term),
+				 errdetail("This member could not parse the timeline history file that the "
+						   "leader sent."),
+				 errhint("Check that file in the leader's pg_wal directory.")));
 }
 
 /*
@@ -590,7 +595,9 @@ receive_until_stream_ends(PgqReceiver *receiver)
 		if (pgq_wal_disk_is_full())
 			ereport(ERROR,
 					(errcode(ERRCODE_DISK_FULL),
-					 errmsg("the disk is nearly full: receives no WAL until space is freed")));
+					 errmsg("the disk is nearly full: receives no WAL until space is freed"),
+					 errhint("Free disk space on this member. Streaming then resumes "
+							 "automatically.")));
 		if (length == 0)
 			wait_for_message(receiver, &state, fd);
 	}

@@ -215,7 +215,9 @@ log_sync_failure(const char *reason)
 	next = pgq_now_mono() + LOG_INTERVAL_US;
 	ereport(LOG,
 			(errmsg("quorum: could not maintain the replication slots in quorum.keep_slots on this member: %s",
-					pchomp(reason))));
+					pchomp(reason)),
+			 errdetail("The attempt is repeated automatically. Until it succeeds, the copies of "
+					   "these slots on this member may be missing or outdated.")));
 }
 
 /* ---- maintaining the local slots ---- */

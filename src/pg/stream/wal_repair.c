@@ -509,7 +509,10 @@ request_clone(XLogRecPtr lsn)
 			 LSN_FORMAT_ARGS(lsn));
 	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
 	if (pgq_clone_stop_stream_and_ask_leader(why))
-		ereport(LOG, (errmsg("quorum: this member needs a clone: %s", detail)));
+		ereport(LOG,
+				(errmsg("quorum: this member needs a clone: %s", detail),
+				 errdetail("This member stops streaming, and is cloned automatically when the "
+						   "leader permits it.")));
 	else
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
@@ -534,8 +537,8 @@ notify_leader(XLogRecPtr lsn)
 		ereport(LOG,
 				(errmsg("quorum: could not report the invalid WAL record to the leader: %s",
 						pchomp(PQerrorMessage(conn))),
-				 errdetail("The purpose of the report is to make the leader verify its own copy "
-						   "of the record.")));
+				 errdetail("The leader was therefore not asked to verify its own copy of the "
+						   "record.")));
 	PQclear(result);
 	PQfinish(conn);
 }

@@ -56,7 +56,9 @@ pgq_data_needed_log(void)
 	if (!pgq_controlfile_read(DataDir, &control))
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("could not read a consistent copy of \"pg_control\"")));
+				 errmsg("could not read a consistent copy of \"pg_control\""),
+				 errdetail("The checksum of the file is wrong, because the file is damaged or "
+						   "was being written.")));
 	needed.tli = control.minRecoveryPointTLI;
 	needed.lsn = control.minRecoveryPoint;
 	return needed;

@@ -232,7 +232,8 @@ pgq_history_file_read(const char *path, size_t *length)
 		ereport(LOG,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("quorum: timeline history file \"%s\" has %lld bytes, but at most %lld are supported",
-						path, (long long) st.st_size, (long long) HISTORY_BYTES_MAX)));
+						path, (long long) st.st_size, (long long) HISTORY_BYTES_MAX),
+				 errdetail("The file is treated as unreadable.")));
 	else
 		text = malloc(st.st_size + 1);
 	if (text != NULL)

@@ -180,7 +180,8 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 						history->parts[part].tli, history->parts[source.part].tli,
 						LSN_FORMAT_ARGS(copy.end)),
 				 errdetail("Neither of the two WAL segments was changed. The first segment of a "
-						   "timeline must begin with a copy of the preceding WAL.")));
+						   "timeline must begin with a copy of the preceding WAL."),
+				 errhint("Check the storage of this member.")));
 	else if (remove_segment(history->parts[part].tli, copy.segno))
 		ereport(LOG,
 				(errmsg("quorum: removed the first WAL segment of timeline %u, because it is an "
@@ -220,7 +221,10 @@ find_end(Candidate *candidate, XLogRecPtr redo, XLogRecPtr limit)
 	{
 		MemoryContextSwitchTo(caller);
 		FlushErrorState();
-		ereport(LOG, (errmsg("quorum: WAL could not be read: out of memory")));
+		ereport(LOG,
+				(errmsg("quorum: WAL could not be read: out of memory"),
+				 errdetail("The first WAL segment of a timeline could not be compared with the "
+						   "segment that it was copied from.")));
 	}
 	PG_END_TRY();
 

@@ -65,7 +65,8 @@ pgq_walsync_make_durable(void)
 		ereport(data_sync_elevel(ERROR),
 				(errcode(ERRCODE_IO_ERROR),
 				 errmsg("quorum: some written data could not be synced, and may not be on disk"),
-				 errdetail("See the server log for the operation that failed.")));
+				 errdetail("See the server log for the operation that failed."),
+				 errhint("Check the storage of this member.")));
 	pg_atomic_write_u32(&pgq_shared->wal_unsynced, 0);
 	pgq_shmem_wake_worker();	/* it may stand for election now */
 	ereport(LOG,

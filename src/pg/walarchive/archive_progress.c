@@ -202,7 +202,8 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 				(errmsg("quorum: disk space is low: no longer retaining WAL for the archive"),
 				 errdetail("The archive has WAL up to %X/%X. Later WAL can be archived only if the "
 						   "leader still has it.",
-						   LSN_FORMAT_ARGS(archived->lsn))));
+						   LSN_FORMAT_ARGS(archived->lsn)),
+				 errhint("Free disk space, and check that WAL archiving works on the leader.")));
 	had_space = has_space;
 	return has_space;
 }

@@ -46,8 +46,9 @@ set_verification(bool enabled)
 		ereport(WARNING,
 				(errmsg("quorum: the certificates of other members are no longer verified"),
 				 errdetail("A member uses a certificate that the cluster has not issued."),
-				 errhint("In quorum.conninfo, set sslmode=verify-full, and set sslrootcert to the "
-						 "root of that certificate.")));
+				 errhint("In quorum.conninfo, set sslmode=verify-full, and set sslrootcert to a "
+						 "file with the root certificate of that member's certificate "
+						 "authority.")));
 }
 
 static bool

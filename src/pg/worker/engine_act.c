@@ -71,7 +71,9 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			{
 				promotion_failed_term = action->term;
 				ereport(LOG,
-						(errmsg("quorum: cannot promote to timeline %u: %s", action->term, why)));
+						(errmsg("quorum: cannot promote to timeline %u: %s", action->term, why),
+						 errdetail("This member was elected, but cannot accept writes. The "
+								   "promotion is not attempted again in this term.")));
 			}
 			break;
 		case QUORUM_ACTION_DEMOTE:
