@@ -211,6 +211,7 @@ cmd_watch(int argc, char **argv)
 	if (done || interrupted())
 		return EXIT_FINE;
 	pg_log_error("there was no leader for %d s", watched.wait_seconds);
+	pg_log_error_detail("The command has stopped waiting for a leader. The option --wait sets this time limit.");
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return EXIT_NO_LEADER;
 }

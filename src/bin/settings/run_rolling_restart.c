@@ -251,6 +251,7 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 	}
 	pg_log_warning("the restart continues: \"%s\" shows its progress, \"%s\" stops it",
 				   command_line_for_hint("restart"), command_line_for_hint("restart --stop"));
+	pg_log_warning_detail("The leader runs the rolling restart, so interrupting this command does not stop it.");
 	return EXIT_INTERRUPTED;
 }
 

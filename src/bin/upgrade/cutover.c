@@ -309,6 +309,7 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 				 cutover->to->version, CATCHUP_TIMEOUT_MS / 1000);
 	pg_log_error_detail("Clients can be switched to that cluster only after it has applied all changes "
 						"through logical replication.");
+	pg_log_error_hint("Run the command again when that cluster has caught up.");
 	report_last_apply_error(to);
 	return false;
 }
