@@ -153,7 +153,8 @@ for my $case (
 	if ($case->[0] =~ /file/)
 	{
 		set_file($leader, 'free', "17 $file");
-		ok(!$cluster->seen_within(3, sub { slot_is_lost('reader') }), 'no slot is invalidated while the temporary files cannot be listed');
+		ok(!$cluster->seen_within(3, sub { slot_is_lost('reader') || term() != $term }),
+			'the slot and the leader stay while the temporary files cannot be listed');
 		set_file($leader, 'unreadable', undef);
 	}
 	set_file($leader, 'free', "7 $file");
@@ -225,14 +226,22 @@ ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: less than \d+ MB are fre
 like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE severity = 'error'}), qr/tablespace "archive" is nearly full/, 'the check names it');
 ok(!$cluster->seen_within(3, sub { term() != $term }), 'the leader stays while it is full on all members');
 
-# The successor needs lock table entries for the prepared transaction.
+# The successor needs lock table entries for the prepared transaction.  Enough are left for new sessions, or the health
+# probe would have the hoarder terminated before the promotion.
 my ($hoarder, $hoarder_pid) = tenant($standby);
-$leader->safe_psql('postgres', q{BEGIN; INSERT INTO t VALUES (7); PREPARE TRANSACTION 'open'});
+$leader->safe_psql('postgres', q{BEGIN; SELECT pg_advisory_xact_lock(0, i) FROM generate_series(1, 200) i; PREPARE TRANSACTION 'open'});
 $cluster->wait_for_replay($standby);
-$hoarder->ask($fill_lock_table, 60);
+$hoarder->ask(<<'SQL', 60);
+DO $$ BEGIN
+	PERFORM pg_advisory_lock(i) FROM generate_series(1, 10000000) i;
+EXCEPTION WHEN out_of_memory THEN
+	PERFORM pg_advisory_unlock(i) FROM generate_series(1, 50) i;
+END $$
+SQL
 $from = $cluster->log_size($standby);
 set_file($standby, 'free_tablespace', undef);
 ok($cluster->wait_for_leader(not => $leader) == $standby, 'it hands over to the member that has space there');
 unlike($cluster->log_since($standby, $from), qr/startup process .* exited/, '... which a session with a full lock table does not prevent');
+ok(has_ended($standby, $hoarder_pid), '... because that session is terminated');
 
 done_testing();

@@ -416,6 +416,8 @@ ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usenam
 is(($session->message(time() + 20))[0], undef, 'a client that waits after Flush gets no error');
 $session = wire($near);
 
+wait_until('a lost host leaves no lock behind', sub { return ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'ShareLock'}) eq '0' });
+
 # As on a direct connection: the server finds out when it answers.
 my $vanishes = wire($near, 'far');
 $vanishes->{socket}->syswrite(QuorumQuery::simple('INSERT INTO t SELECT 77 FROM pg_sleep(1)'));
@@ -518,7 +520,7 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and sessions are 
 # ---- what became of the two hosts ----------------------------------------------------------------------
 
 is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
-wait_until('a lost host leaves no session and no lock behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
+wait_until('a lost host leaves no session behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
 
 # ---- a planned restart of the member ---------------------------------------------------------------------
 
