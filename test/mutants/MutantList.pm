@@ -18,6 +18,7 @@ package MutantList;
 
 use strict;
 use warnings;
+use feature 'state';
 
 my @fast = qw(unit scenario sim turns model);
 my %known = map { $_ => 1 } @fast, qw(fuzz tap torture year);
@@ -192,6 +193,60 @@ sub changed_files
 
 # ---- is the list still right? -------------------------------------------------------------
 
+# The words of a test program and of the modules that it uses, without comments and without the names of passed
+# tests.  A "|" stands wherever a text may begin, end or be interpolated.
+sub words_of_program
+{
+	my ($tree, $path) = @_;
+	my ($text, %used) = slurp($path);
+
+	while (my ($module) = grep { !$used{$_} } $text =~ /^use .*?\b(Quorum\w+)/mg)
+	{
+		$text .= $used{$module} = slurp("$tree/test/perl/$module.pm");
+	}
+	$text =~ s/^\s*(?:#|pass\().*//mg;
+	$text =~ s/\bqw\((.*?)\)/join '|', '', split(' ', $1), ''/gse;
+	$text =~ s/[\$\@]\w+(?:(?:->)?[\[{]\w+[\]}])*|%[\d.]*[sdf]|\bqq?\b|\\[A-Za-z]|['"\/{}]/|/g;
+	return join ' ', '', words_of($text), '';
+}
+
+# Numbers and the names of nodes are left out, because most of them are computed.
+sub words_of { my ($text) = @_; return grep { !/^n?\d*$/ } $text =~ /\w+|\|/g }
+
+# Can these words be put together from texts of the program?  Only the first text may lack its beginning, and only
+# the last one its end.
+sub can_print
+{
+	my ($program, @words) = @_;
+	my %reached = (0 => 1);
+
+	for my $first (0 .. $#words)
+	{
+		next if !$reached{$first};
+		for my $last ($first .. $#words)
+		{
+			my $text = ($first > 0 ? '| ' : '') . join(' ', @words[ $first .. $last ]);
+			last if index($program, $text) < 0;
+			$reached{ $last + 1 } = 1 if $last == $#words || index($program, "$text |") >= 0;
+		}
+	}
+	return $reached{ scalar @words };
+}
+
+# What is wrong with expecting this text from the test program of that number; nothing if it may print it.
+sub tap_complaint
+{
+	my ($tree, $number, $says) = @_;
+	my @paths = glob("$tree/test/t/${number}_*.pl");
+	state %program;
+
+	return "there is no one test $number" if @paths != 1;
+	return if !defined $says || $says =~ /^pg_ctl \w+ failed$/;    # printed by PostgreSQL::Test::Cluster
+	my @words = grep { $_ ne '|' } words_of($says =~ s/^not ok \d+ - //r);
+	return if can_print($program{$number} //= words_of_program($tree, $paths[0]), @words);
+	return "test $number cannot fail with: $says";
+}
+
 # What is wrong with the list, one line each.
 sub complaints
 {
@@ -208,7 +263,7 @@ sub complaints
 			my ($kind, $word) = ($kill->{kind}, $kill->{words}[0] // '');
 			my $file = $kind eq 'unit' ? "test/core/test_$word.c" : $kind eq 'scenario' ? "test/scenarios/$word.txt" : undef;
 
-			if ($kind eq 'tap') { push @wrong, "$mutant->{at}: there is no one test $word\n" if (() = glob("$tree/test/t/${word}_*.pl")) != 1 }
+			if ($kind eq 'tap') { push @wrong, map { "$mutant->{at}: $_\n" } tap_complaint($tree, $word, $kill->{says}) }
 			elsif (defined $file && !-e "$tree/$file") { push @wrong, "$mutant->{at}: there is no $file\n" }
 			elsif ($kind eq 'unit' && ($kill->{says} // 'assertion') ne 'assertion' && index(slurp("$tree/$file"), $kill->{says}) < 0)
 			{

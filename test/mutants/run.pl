@@ -6,7 +6,7 @@
 #	prints a table.  --all: every suite of the list, not only the first that notices.
 #	--set safety|new|rest [--since COMMIT], --sample N [--seed N]: a subset, see MutantSelection.pm.
 #	A suite must pass on the unchanged sources before it may kill anybody.
-# perl test/mutants/run.pl --check		does every edit of the list still apply?
+# perl test/mutants/run.pl --check		does every edit still apply, and can each test fail with the listed text?
 # perl test/mutants/run.pl --page		prints the list as a page
 # perl test/mutants/run.pl --record <TABLE	keep the seconds of a table in test/mutants/seconds
 #
