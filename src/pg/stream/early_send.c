@@ -266,10 +266,17 @@ record_flush_duration(int64 duration)
 {
 	static int64 flushes[FLUSH_SAMPLES];
 	static uint64 seen = 0;
+	static uint32 last_decision = 0;
 	pg_atomic_uint32 *worth_it = &pgq_shared->early_send.flush_is_slow;
+	uint32		decision = pg_atomic_read_u32(worth_it);
 	int64		shortest = duration;
 	int			slow = 0;
 	int			fast = 0;
+
+	/* Samples from before another walsender changed the decision must not change it back. */
+	if (decision != last_decision)
+		seen = 0;
+	last_decision = decision;
 
 	flushes[seen++ % FLUSH_SAMPLES] = duration;
 	if (seen < FLUSH_SAMPLES)
