@@ -32,7 +32,7 @@ my $long = $ENV{LONG};
 my ($sim_seeds, $turns_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
-my @archive_draws = ('--draws', $long ? 20 : 5, '--seed', 1);
+my @archive_draws = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
 my @only = @ARGV;
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
@@ -388,7 +388,7 @@ sub sanitized
 			[ 'scenarios, sanitized', "$dir/quorum_scenario", some('scenarios', sort glob('test/scenarios/*.txt')) ]
 		], $cores);
 		commands($cores, [ 'simulator, 150 seeds, sanitized', "$dir/quorum_sim", '--seeds', 150, '--base', 1 ],
-			map { [ "decoder $_", "build/fuzz/check/fuzz_$_", '--runs', $_ eq 'tls' ? 500 : 5000 ] }
+			map { [ "decoder $_", "build/fuzz/check/fuzz_$_", '--runs', $_ eq 'tls' ? 500 : 5000, $long ? () : ('--seed', 1) ] }
 			map { m{fuzz_(.*)\.c$} } some('fuzz targets', sort glob('test/fuzz/fuzz_*.c')));
 	}
 }
