@@ -2,13 +2,14 @@
 # man.pl
 #	The manual page of the command, made from docs/command.md: perl src/bin/man.pl VERSION < docs/command.md
 #
-# It knows the Markdown that this page uses: headings, paragraphs, code, tables, links.
+# It knows the Markdown that this page uses: headings, paragraphs, lists, code, tables, links.
 use strict;
 use warnings;
 
 my ($version) = @ARGV;
 my (@paragraph, @code, @table);
 my $in_code = 0;
+my $macro = '.PP';    # begins the current paragraph or list item
 
 # Text as roff wants it.
 sub plain
@@ -31,7 +32,7 @@ sub inline
 
 sub flush
 {
-	print ".PP\n", inline(join ' ', @paragraph), "\n" if @paragraph;
+	print "$macro\n", inline(join ' ', @paragraph), "\n" if @paragraph;
 	if (@table)
 	{
 		# The first row is a heading, the second one the line below it.
@@ -42,6 +43,7 @@ sub flush
 			print ".TP\n", join('  ', map { inline($_) } grep { length } @cells), "\n", inline($last) || '\&', "\n";
 		}
 	}
+	$macro = '.PP';
 	@paragraph = @table = ();
 }
 
@@ -67,6 +69,12 @@ while (my $line = <STDIN>)
 	elsif ($line =~ /^#+ (.*)/) { flush(); print '.SS ', plain($1), "\n" }
 	elsif ($line =~ /^\|/) { flush() if @paragraph; push @table, $line }
 	elsif ($line =~ /^\s*$/) { flush() }
-	else { flush() if @table; push @paragraph, $line }
+	elsif (my ($mark, $item) = $line =~ /^\s*(-|\d+\.) (.*)/)
+	{
+		flush();
+		$macro = $mark eq '-' ? '.IP \(bu 2' : ".IP $mark 4";
+		push @paragraph, $item;
+	}
+	else { flush() if @table; push @paragraph, $line =~ s/^\s+//r }
 }
 flush();
