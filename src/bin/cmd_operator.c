@@ -120,7 +120,8 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 	if (told == 0)
 	{
 		pg_log_error("could not resume automatic failover on any member");
-		pg_log_error_detail("The cluster has no leader, and no voter could be reached or accepted the request.");
+		pg_log_error_detail("The cluster has no leader, so the command tried each voter. Each was unreachable "
+							"or rejected the request.");
 		pg_log_error_hint("Run \"%s\" to see which voters are reachable, then try again.",
 						  command_line_for_hint("status"));
 	}

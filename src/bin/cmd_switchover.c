@@ -114,13 +114,13 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 	if (found != NULL && !serves)
 	{
 		pg_log_warning("\"%s\" is the leader, but does not accept writes yet", found);
-		pg_log_warning_detail("The leader has changed, but the command stopped waiting before the new "
-							  "leader accepted writes.");
+		pg_log_warning_detail("The leader has changed. The command has stopped waiting for the new leader to "
+							  "accept writes.");
 		pg_log_warning_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	else if (found == NULL && !interrupted())
 	{
-		pg_log_error("no member has taken over from \"%s\" after %d s", old, seconds);
+		pg_log_error("no member has taken over from \"%s\" as leader after %d s", old, seconds);
 		pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	return serves ? found : NULL;
@@ -223,9 +223,9 @@ change_silent_leader(const AdminOptions *admin, const Survey *survey, const Memb
 						  "is attempted anyway.", carrier->name);
 	if (admin->pause_count > 0)
 	{
-		pg_log_warning("--pause has no effect in this case, so the clients of pgbouncer may see errors");
-		pg_log_warning_detail("The command needs a connection to the leader to pause pgbouncer during a "
-							  "switchover.");
+		pg_log_warning("--pause has no effect without a connection to the leader");
+		pg_log_warning_detail("The switchover continues without pausing pgbouncer, so the clients of pgbouncer "
+							  "may see errors.");
 	}
 	if (admin_call_function(carrier->endpoint->conn, "SELECT quorum.switchover($1, $2::interval) AS leader", 2, values,
 							((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000, &lost) == NULL &&

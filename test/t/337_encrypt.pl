@@ -55,7 +55,7 @@ my $rules = slurp_file(directory(2) . '/pg_hba.conf');
 for my $case ([ 'replication', qr/"quorum_replicator" and database "replication"/ ], [ 'all', qr/"quorum_replicator" and database "postgres"/ ])
 {
 	set_access(2, $rules =~ s/^host(?=\s+$case->[0]\s)/hostnossl/mgr);
-	like((encrypt())[2], qr/member "n2" accepts connections from other members only without TLS.*$case->[1].*Replace "hostnossl"/s, "encrypt refuses hostnossl $case->[0]");
+	like((encrypt())[2], qr/member "n2" would reject TLS connections from other members.*$case->[1].*"hostnossl" rule/s, "encrypt refuses hostnossl $case->[0]");
 	is(reads_any_file() . ' ' . ask(1, 'SHOW quorum.secret_file'), 't pg_quorum.secret', '... before it has changed anything');
 }
 

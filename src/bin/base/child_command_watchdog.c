@@ -230,7 +230,7 @@ watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadli
 	watch.sigchld_fd = signalfd(-1, &child, SFD_CLOEXEC);
 	watch.timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
 	if (watch.sigchld_fd < 0 || watch.timer_fd < 0)
-		pg_fatal("could not create the signal and timer descriptors that monitor the command: %m");
+		pg_fatal("could not start the command, because signalfd() or timerfd_create() failed: %m");
 	watch.command_pid = fork();
 	if (watch.command_pid < 0)
 		pg_fatal("could not start another process: %m");

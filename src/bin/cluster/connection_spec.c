@@ -473,7 +473,7 @@ warn_if_port_count_differs(const char *hosts, const char *ports)
 	if (warned || port_count == 1 || port_count == host_count)
 		return;
 	warned = true;
-	pg_log_warning("%d ports do not match %d host%s", port_count, host_count,
+	pg_log_warning("the connection options list %d ports for %d host%s", port_count, host_count,
 				   host_count == 1 ? "" : "s");
 	pg_log_warning_hint("Give one port for all hosts, or one for each: -h alpha,beta -p 5432,5433.");
 }

@@ -238,8 +238,8 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 		pg_log_warning("the leader \"%s\" does not accept role \"%s\" from this host without a password",
 					   survey->leader->name, PQuser(conn));
 		pg_log_warning_hint("Run the command on the host of \"%s\", or use -U with a role that has "
-							"a password. With \"-U %s\", which needs no password here, you can "
-							"inspect the cluster and change its leader.",
+							"a password. To only inspect the cluster or change its leader, use \"-U %s\". That "
+							"role needs no password here.",
 							survey->leader->name, connspec_get_option(survey->spec, "user") ?
 							connspec_get_option(survey->spec, "user") : REPLICATION_ROLE);
 	}

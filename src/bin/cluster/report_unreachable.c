@@ -150,7 +150,8 @@ survey_leader_conn_or_exit(const Survey *survey)
 	pg_log_error("could not connect to the leader \"%s\" from this host: %s", leader->name,
 				 leader->error ? leader->error : "its port is not known");
 	if (survey->spec->source == FROM_OPTIONS || leader->failed_endpoint == NULL)
-		pg_log_error_hint("Connect as a role that can reach every member, for example with --token or -D.");
+		pg_log_error_hint("Use a role that can log in on every member. With --token or -D DATADIR, the command "
+						  "logs in as the cluster's replication role.");
 	else
 		pg_log_error_hint("%s", endpoint_error_hint(survey->spec, leader->failed_endpoint));
 	exit(EXIT_UNREACHABLE);

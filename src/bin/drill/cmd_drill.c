@@ -185,7 +185,8 @@ check_all_members_allow_drill(const Options *options, const Survey *survey)
 		{
 			pg_log_error("could not connect to member \"%s\" from this host: %s", member->name,
 						 member->error != NULL ? member->error : "its port is not known");
-			pg_log_error_hint("Connect as a role that can reach every member, for example with -D.");
+			pg_log_error_hint("A drill needs a role that can log in on every member. With -D DATADIR on a "
+							  "member's host, the command logs in as the cluster's replication role.");
 			allowed = false;
 		}
 		else

@@ -35,10 +35,11 @@ wait_for_warmup_rows(const DrillLog *log)
 	{
 		if (drill_now_us() > deadline)
 		{
-			pg_log_error("only %d rows were written within %d s", drill_log_count(log),
+			pg_log_error("the drill stopped before causing a fault: only %d rows were written within %d s", drill_log_count(log),
 						 (int) (WARMUP_TIMEOUT_US / 1000000));
-			pg_log_error_detail("%d writes were rejected, and %d received no response.", log->refused, log->unknown);
-			pg_log_error_hint("See the log of the leader.");
+			pg_log_error_detail("The drill first checks that the cluster accepts its test writes. %d writes "
+								"were rejected, and %d received no response.", log->refused, log->unknown);
+			pg_log_error_hint("See the server log of the leader for the reason.");
 			return false;
 		}
 		sleep_ms(5);
@@ -119,7 +120,7 @@ inject_fault_and_await_failover(Drill *drill, DrillFault fault, const Member *le
 		if (interrupted())
 			return false;
 		if (drill_now_us() > *fault_at + FAILOVER_TIMEOUT_US)
-			return refuse("no member has taken over from \"%s\" within %d s",
+			return refuse("the drill failed: no member has taken over from \"%s\" as leader within %d s",
 						  psprintf("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check")),
 						  leader->name, (int) (FAILOVER_TIMEOUT_US / 1000000));
 		sleep_ms(5);
@@ -143,7 +144,7 @@ cluster_has_recovered(const Survey *survey, const char *old)
 static void
 report_cluster_unhealthy(const Survey *survey, int seconds)
 {
-	pg_log_error("the cluster is not healthy after %d s", seconds);
+	pg_log_error("the drill cannot continue: the cluster is not healthy after %d s", seconds);
 	for (int i = 0; i < survey->problem_count; i++)
 		pg_log_error_detail("%s.", survey->problems[i]);
 	pg_log_error_hint("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check"));

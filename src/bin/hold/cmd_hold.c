@@ -323,7 +323,7 @@ hold_and_run(Hold *hold, char **command)
 	code = run_command_while_renewing(hold, command, &lease_expired);
 	if (lease_expired)
 	{
-		pg_log_error("lost the lock \"%s\", so the command was terminated", hold->name);
+		pg_log_error("lost the lock \"%s\" because it could not be renewed, so the command was terminated", hold->name);
 		code = hold->conflict_code;
 	}
 	if (lease_expired || !hold->keep)
@@ -361,7 +361,7 @@ option_set_exit_code(const Option *option, char *value)
 	*(int *) option->target = code;
 	if (code >= 0 && code <= 255 && strspn(value, "0123456789") == strlen(value))
 		return true;
-	return refuse("the exit code must be a number from 0 to 255", NULL);
+	return refuse("--conflict-exit-code must be a number from 0 to 255", NULL);
 }
 
 /*

@@ -124,8 +124,8 @@ warn_if_down_with_full_disk(const char *directory)
 	command = wal_is_full ? build_wal_cleanup_command(directory, true) : NULL;
 	if (command != NULL)
 	{
-		pg_log_warning_hint("Remove the WAL that this server does not need, then start it: "
-							"\"%s\".", command);
+		pg_log_warning_hint("Do not delete WAL files by hand. Run this command, which removes only WAL that "
+							"this server does not need, then start the server: \"%s\".", command);
 		return;
 	}
 	pg_log_warning_hint("Free some space on this disk, then start the server.");

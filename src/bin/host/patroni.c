@@ -163,7 +163,7 @@ patroni_allows_init(PGconn *conn, const char *directory)
 		return false;
 	if (!has_saved_configuration(directory))
 		return !is_true(connected) ||
-			refuse("Patroni is connected to this server, and the command cannot check that it is paused",
+			refuse("Patroni is connected to this server, and the command cannot check that Patroni is paused",
 				   PAUSE_HINT " Then run this command on the host of the server, with -D.");
 	if (access(resolve_in_directory(directory, "pg_quorum/state"), F_OK) == 0)
 		return true;			/* a repeated run, on a member */

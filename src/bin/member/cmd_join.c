@@ -92,7 +92,7 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 	if (old == NULL)
 		return true;
 	if (strcmp(old->kind, "witness") == 0 && join->kind_unspecified)
-		return refuse("\"%s\" is a witness, which has no data",
+		return refuse("\"%s\" is a witness, which has no data, so replacing it requires --kind",
 					  "To restore or move the witness, see docs/witness.md. To replace it with a "
 					  "database server, add --kind=voter.", old->name);
 	if (old == survey->leader)
@@ -126,7 +126,7 @@ inherit_replaced_attributes(Join *join, const Survey *survey)
 	if (old == NULL || strcmp(old->kind, "witness") == 0)
 		return true;
 	if (join->kind_unspecified && member_is_delayed(old))
-		return refuse("\"%s\" is a delayed standby",
+		return refuse("\"%s\" is a delayed standby, so replacing it requires --delay or --kind",
 					  "Use --delay=TIME to replace it with another delayed standby, or specify --kind "
 					  "to replace it with a member that has no delay.", old->name);
 	join->attributes = member_attributes_get(survey, old);

@@ -336,7 +336,8 @@ cmd_rejoin(int argc, char **argv)
 		return EXIT_INTERRUPTED;
 	if (duplicate != NULL)
 		return refuse_exit("member \"%s\" is already running at %s, and this server is a copy of it",
-						   psprintf("Add this server under another name with \"%s join\".", progname),
+						   psprintf("Two servers cannot be the same member. Add this server under another name "
+									"with \"%s join\".", progname),
 						   stored.name, duplicate->host);
 	if (survey->leader != NULL && survey->leader->endpoint != NULL)
 		return remove_and_readd_member(&admin, survey, &stored);

@@ -80,7 +80,8 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 		token->secret = file_read_normalized(file);
 	if (token->secret == NULL)
 		return refuse("the cluster secret was not found on this host in \"%s\"",
-					  "Run this on the host of a member, as the owner of the server, with -D.",
+					  "The join token contains the cluster secret. Run this on the host of a member, as the "
+					  "owner of the server, and specify its data directory with -D.",
 					  file);
 	token->conninfo = pg_strdup(result_field(rows, 0, "c"));
 	if (access(psprintf("%s/" PGQ_KEY_DIR_UNVERIFIED, directory), F_OK) == 0)

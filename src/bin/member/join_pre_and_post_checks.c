@@ -192,14 +192,16 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 	}
 	if (slots_used >= slots &&
 		(join->replaces == NULL || survey_find_member(survey, join->replaces) == NULL))
-		return refuse("all %d replication slots of the leader are in use, and the copy needs one",
+		return refuse("all %d replication slots of the leader are in use, and the base backup for the new "
+					  "member needs one",
 					  psprintf("Drop an unused slot, or run on the leader: %s %s", progname,
 							   survey_format_command_with_datadir(survey, survey->leader,
 																  psprintf("settings max_replication_slots=%d", slots + 5))),
 					  slots);
 	if (max_walsenders - walsenders_used >= 2)
 		return true;
-	return refuse("%d of %d WAL senders of the leader are in use, and the copy needs two",
+	return refuse("%d of %d WAL senders of the leader are in use, and the base backup for the new member needs "
+				  "two",
 				  psprintf("Wait until other copies and backups have ended, or run on the leader: %s %s", progname,
 						   survey_format_command_with_datadir(survey, survey->leader,
 															  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
@@ -246,7 +248,7 @@ check_site(const Join *join, const Survey *survey)
 	if (join_is_at_leader_site(join, survey))
 		return true;
 	if (member_get_members_view_column(survey->leader, "site") == NULL)
-		return refuse("cannot add a member at a named site, because the existing voters have no site yet",
+		return refuse("cannot add a member with --site, because the existing voters have no site yet",
 					  psprintf("First assign a site to the voters. Run on the leader: %s %s", progname,
 							   survey_format_command_with_datadir(survey, survey->leader,
 																  psprintf("set %s --site=SITE",

@@ -158,13 +158,15 @@ wait_for_result(const Reclone *reclone)
 						  "See the server log to find out whether the clone has succeeded.");
 		if (stopped == STOPPED_POLLS)
 			return refuse("the server of member \"%s\" is not running",
-						  "See its server log. If it cannot read pg_control or its configuration, use \"pg_quorum replace --overwrite\".",
+						  "See its server log. The server must start in order to clone itself. If it cannot "
+						  "read pg_control or its configuration, use \"pg_quorum replace --overwrite\".",
 						  reclone->name);
 		free(text);
 		sleep_ms(POLL_MS);
 	}
 	return refuse("the clone of member \"%s\" is not complete yet",
-				  "The request stays in effect. The server log shows the progress.", reclone->name);
+				  "The command has stopped waiting, but the clone is not canceled. The server log shows the "
+				  "progress.", reclone->name);
 }
 
 /*
@@ -180,7 +182,7 @@ reclone_member(const AdminOptions *admin, const LocalServer *server, const char 
 	bool		running = is_server_running(&reclone);
 
 	if (hosts == NULL)
-		return refuse_exit("no other member has data that could be copied", "Restore a backup instead.");
+		return refuse_exit("cannot clone this member: no other member has data that could be copied", "Restore a backup instead.");
 	if (running && !release_running_member(&reclone))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	running = running && !reclone.was_stopped;

@@ -233,8 +233,8 @@ target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member)
 		if (options.count + clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 			return refuse("too many tablespaces have a different location on the source member "
 						  "than on the leader",
-						  "Each such tablespace needs a --tablespace-mapping option of pg_basebackup, and "
-						  "the number of these options is limited.");
+						  "The command passes one --tablespace-mapping option to pg_basebackup for each such "
+						  "tablespace, and has reached its limit.");
 		options.arguments[options.count++] =
 			format_tablespace_mapping(source_path, tablespace->local_path);
 	}
@@ -614,8 +614,8 @@ rename_directory_or_exit(const char *directory, const char *kept)
 	image = errno == EXDEV;
 	pg_log_error("could not rename \"%s\": %m", directory);
 	if (image)
-		pg_log_error_hint("The file system cannot move it, for example because it is part of a "
-						  "container image. Copy it to \"%s\", remove it, and try again.", kept);
+		pg_log_error_hint("The file system cannot move this directory, for example because it is part of a "
+						  "container image. Copy the directory to \"%s\", remove the original, and try again.", kept);
 	exit(1);
 }
 

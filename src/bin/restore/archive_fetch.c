@@ -177,7 +177,8 @@ archive_read_timeline_history(Archive *archive)
 	if (archive->failed || parts[begin].timeline == backup->timeline)
 		return !archive->failed;
 	return refuse("timeline %u does not descend from the backup, which is on timeline %u",
-				  "Restore another backup, or choose another timeline with --timeline.", timeline,
+				  "Recovery cannot reach that timeline from this backup. Restore another backup, or choose "
+				  "another timeline with --timeline.", timeline,
 				  backup->timeline);
 }
 

@@ -47,7 +47,7 @@ parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
 	uint32		low;
 
 	if (find_label_value(text, "INCREMENTAL FROM LSN: ") != NULL)
-		return refuse("the backup is incremental",
+		return refuse("the backup is incremental, and cannot be restored on its own",
 					  "Create a full backup with pg_combinebackup, and restore that.");
 	if (start == NULL || timeline == NULL || sscanf(start, "%X/%X", &high, &low) != 2)
 		return refuse("backup_label cannot be read",

@@ -181,7 +181,8 @@ static int
 report_target_already_passed(const Restore *restore)
 {
 	return refuse_exit("an earlier run has already recovered \"%s\" past the recovery target (%s)",
-					   "Empty the directory, and restore the backup again with your backup tool.",
+					   "Recovery cannot go backward. Empty the directory, and restore the backup again with "
+					   "your backup tool.",
 					   restore->setup.server.directory, restore->target_description);
 }
 
@@ -465,7 +466,7 @@ wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restor
 		pg_usleep(POLL_MS * 1000);
 	}
 	return !interrupted() &&
-		refuse("the restored server does not accept writes", "The server log shows the reason.");
+		refuse("timed out: the restored server does not accept writes", "The server log shows the reason.");
 }
 
 /*
@@ -545,7 +546,7 @@ run_restore(Restore *restore)
 	 */
 	if (restore->dry_run && restore->marker != NULL &&
 		(has_finished_recovery(restore) || server_address(setup->server.directory, &host, &port)))
-		return refuse_exit("a restore has already begun in \"%s\"",
+		return refuse_exit("cannot do a dry run, because a restore has already begun in \"%s\"",
 						   "For a dry run, restore the backup into another directory.",
 						   setup->server.directory);
 	if (access(restore_path(restore, "PG_VERSION"), F_OK) != 0 && errno == ENOENT)

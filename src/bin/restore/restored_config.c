@@ -97,7 +97,7 @@ restore_find_extension_database(Restore *restore)
 		conn != NULL && (name == NULL || strcmp(name, PQdb(conn)) == 0);
 
 	if (given != NULL && name != NULL && !fits)
-		(void) refuse("-d must name database \"%s\", where the backup has the tables of pg_quorum",
+		(void) refuse("-d must name database \"%s\", which contains the tables of pg_quorum in this backup",
 					  psprintf("Run the same command again with -d %s.", shell_quote_word(name)), name);
 	if (given == NULL)
 		restore->common.dbname = name;

@@ -265,7 +265,8 @@ handle_missing_segment_request(const Restore *restore)
 		name = read_wal_name_from_file(restore, LAST_SEGMENT_FILE);
 	if (name == NULL || strlen(name) != XLOG_FNAME_LEN)
 		return refuse("restore_command did not record the name of the requested segment",
-					  "The command needs this name to detect the end of the archive. See the server log.");
+					  "This is unexpected. The restore needs the name of that WAL segment to detect the end of "
+					  "the archive. See the server log.");
 
 	/*
 	 * Check the archive on the first request, and again if recovery has got past the segment that

@@ -96,11 +96,13 @@ check_access_rules(const Member *member, const Member *peer)
 
 		if (PQresultStatus(logins) == PGRES_TUPLES_OK && PQntuples(logins) > 0)
 		{
-			pg_log_error("pg_hba.conf of member \"%s\" accepts connections from other members only without TLS",
+			pg_log_error("pg_hba.conf of member \"%s\" would reject TLS connections from other members",
 						 member->name);
-			pg_log_error_detail("This concerns role \"%s\" and database \"%s\", from address %s.",
+			pg_log_error_detail("For role \"%s\" and database \"%s\", it accepts connections from address %s "
+								"only without TLS.",
 								PQgetvalue(logins, 0, 0), PQgetvalue(logins, 0, 1), address);
-			pg_log_error_hint("Replace \"hostnossl\" by \"host\" in that rule, or remove the \"hostssl\" rule that rejects it, and reload.");
+			pg_log_error_hint("If a \"hostnossl\" rule matches this connection, change it to \"host\". If a "
+							  "\"hostssl\" rule rejects the connection, remove that rule. Then reload the server.");
 			ok = false;
 		}
 		PQclear(logins);

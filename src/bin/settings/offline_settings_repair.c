@@ -138,8 +138,8 @@ remove_cluster_hba_rules(const char *path)
 		pg_log_warning("\"%s\" lacks the line \"%s\", so all lines after the cluster-wide rules "
 					   "were removed too", path,
 					   PGQ_HBA_END);
-		pg_log_warning_hint("If the file had rules of your own after the cluster-wide rules, add them "
-							"again.");
+		pg_log_warning_hint("That line marks the end of the cluster-wide rules. If the file had rules of your "
+							"own after the cluster-wide rules, add them again.");
 	}
 	if (count > 0)
 		file_write_durably_or_exit(path, text->data);

@@ -344,7 +344,7 @@ validate_on_member(const Member *member, const char *sql, int count, const char 
 		return refuse("\"%s\" runs a release of pg_quorum that is too old for this operation",
 					  "Update every member and restart it, then run ALTER EXTENSION pg_quorum UPDATE.",
 					  member->name);
-	pg_log_error("member \"%s\" rejected the change; nothing has changed", member->name);
+	pg_log_error("member \"%s\" rejected the change in a trial; nothing has changed on any member", member->name);
 	report_sql_error(result);
 	return false;
 }
