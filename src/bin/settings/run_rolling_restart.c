@@ -230,7 +230,8 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 			if (is_plan_unstarted(rows) && monotonic_ms() - started_at > START_TIMEOUT_MS)
 			{
 				pg_log_error("the leader has not started the rolling restart");
-				pg_log_error_hint("Its server log shows the reason. \"%s\" cancels the rolling restart.",
+				pg_log_error_hint("See the server log of the leader for the reason. To cancel the "
+								  "rolling restart, run \"%s\".",
 								  command_line_for_hint("restart --stop"));
 				return EXIT_DEGRADED;
 			}
@@ -240,8 +241,9 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 		}
 		else if (monotonic_ms() - seen_at > NO_RESPONSE_TIMEOUT_MS)
 		{
-			pg_log_error("no member reports the progress of the rolling restart");
-			pg_log_error_hint("See \"%s\". The leader continues the rolling restart without this command.", command_line_for_hint("status"));
+			pg_log_error("stopped waiting for the rolling restart, because no member reports its progress");
+			pg_log_error_hint("The rolling restart is not canceled: the leader runs it without this "
+							  "command. Check the members with \"%s\".", command_line_for_hint("status"));
 			return EXIT_UNREACHABLE;
 		}
 		pg_usleep(POLL_INTERVAL_MS * 1000);

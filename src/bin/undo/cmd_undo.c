@@ -116,7 +116,7 @@ leader_is_writable(PGconn *leader)
 
 	if (read_only == NULL || !is_true(read_only))
 		return read_only != NULL;
-	pg_log_error("this cluster is read-only, because clients write to another cluster in a major upgrade");
+	pg_log_error("cannot recover rows here: a major upgrade is in progress, and clients write to another cluster");
 	return false;
 }
 
@@ -327,7 +327,9 @@ cmd_undo(int argc, char **argv)
 	wanted = (undo.table != NULL) + (undo.schema != NULL) + (undo.query != NULL);
 	if (undo.list ? wanted != 0 || undo.before != NULL : wanted != 1 || undo.before == NULL)
 	{
-		pg_log_error("specify either --list, or --before with one of --table, --schema and --query");
+		pg_log_error("invalid combination of options");
+		pg_log_error_hint("To list changes, use --list. To recover rows, use --before instead, with "
+						  "exactly one of --table, --schema and --query.");
 		return usage_error(argv[0]);
 	}
 	if (undo.query != NULL && undo.as == NULL)
@@ -339,7 +341,7 @@ cmd_undo(int argc, char **argv)
 	if (undo.rows[0] == '\0' || strspn(undo.rows, "0123456789") != strlen(undo.rows) ||
 		strlen(undo.rows) > 18)
 	{
-		pg_log_error("\"%s\" is not a valid number of rows", undo.rows);
+		pg_log_error("invalid value \"%s\" for --rows: a whole number is required", undo.rows);
 		return usage_error(argv[0]);
 	}
 	return undo.restored.directory != NULL ? undo_from_backup(&undo) :

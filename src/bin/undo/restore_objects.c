@@ -274,7 +274,7 @@ find_undo_point(const Undo *undo, RestoreState *state)
 		return NULL;
 	if (!is_xid && at > (double) time(NULL) + CLOCK_SKEW_S)
 	{
-		pg_log_error("%s is in the future", undo->before);
+		pg_log_error("--before=%s is in the future", undo->before);
 		pg_log_error_hint("To specify a time on the previous day, use for example --before='yesterday 23:50'.");
 		return NULL;
 	}

@@ -67,8 +67,8 @@ warn_if_restored_table_is_published(const TableCopy *copy)
 		return;
 	pg_log_warning("subscribers of publication %s did not receive the recovered rows",
 				   copy->publications);
-	pg_log_warning_detail("The publication will send later changes of the new table, and "
-						  "replication will fail on any subscriber that lacks the table.");
-	pg_log_warning_hint("You can read, rename and drop the new table. Create it at the subscribers before "
-						"you change its rows.");
+	pg_log_warning_detail("The rows are in a new table, which the publication includes. If you change "
+						  "its rows, replication will fail on each subscriber that lacks the table.");
+	pg_log_warning_hint("Before you change rows of the new table, create it on the subscribers. "
+						"Reading, renaming and dropping it is safe.");
 }

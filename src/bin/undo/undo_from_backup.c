@@ -264,9 +264,9 @@ start_backup_server(Undo *undo, char *databases)
 		pg_usleep(POLL_MS * 1000);
 	}
 	if (!interrupted())
-		(void) refuse("the temporary server has exited: see \"%s\"",
-					  "If the log shows that recovery needs higher parameter settings, run the "
-					  "same command again, which raises them.",
+		(void) refuse("the temporary server that replays WAL on the restored backup has exited: see \"%s\"",
+					  "If that log reports \"insufficient parameter settings\", run the same command "
+					  "again. The command then raises those settings automatically.",
 					  undo->restored.log);
 	return NULL;
 }
@@ -299,7 +299,7 @@ undo_start_backup_as_delayed_standby(Undo *undo, PGconn *leader)
 		(void) server_stop(&undo->restored);
 	if (server_address(undo->restored.directory, &host, &port))
 	{
-		pg_log_error("a server is running in data directory \"%s\"", undo->restored.directory);
+		pg_log_error("cannot use \"%s\" as the restored backup, because a server is running in it", undo->restored.directory);
 		return NULL;
 	}
 	if (!target_dirs_check_tablespaces_not_in_use(undo->restored.directory))

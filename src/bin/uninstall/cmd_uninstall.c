@@ -219,7 +219,8 @@ restart_without_library(Uninstall *uninstall, bool as_primary)
 						   "Remove pg_quorum from shared_preload_libraries in all configuration "
 						   "files, and run this command again.");
 	if (as_primary && !uninstall->is_primary)
-		return refuse_exit("the server was the primary, but has restarted as a standby", "See the server log.");
+		return refuse_exit("the server was the primary, but unexpectedly restarted as a standby during "
+						   "the uninstallation", "See the server log.");
 	return EXIT_FINE;
 }
 

@@ -234,7 +234,8 @@ leave_cluster_plan(Uninstall *uninstall)
 		return true;
 	if (uninstall->databases.head == NULL)
 		return refuse("extension pg_quorum is not installed in any database of this member",
-					  "Run \"CREATE EXTENSION pg_quorum\" on the leader first.");
+					  "The command needs the SQL objects of the extension to leave the cluster. Run "
+					  "\"CREATE EXTENSION pg_quorum\" on the leader, then run the command again.");
 	local = uninstall_connect_database(uninstall, uninstall->databases.head->val);
 	status = local == NULL ? NULL :
 		sql_get_rows(local, "SELECT membership, node_id, node_name FROM quorum.status");
@@ -306,7 +307,6 @@ leave_cluster(const Uninstall *uninstall)
 	return !uninstall->is_primary ||
 		is_true(sql_get_value(uninstall->primary, "SELECT gate = 'open' AND"
 							  " (SELECT count(*) FROM quorum.members) = 1 FROM quorum.status")) ||
-		refuse("the cluster has changed: this server must be the leader and the only remaining member",
-			   "The leader or the member list has changed since the command checked them. "
-			   "Run the command again to repeat the checks.");
+		refuse("cannot uninstall, because this server is not the leader or other members remain",
+			   "The cluster has changed while this command was running. Run the command again.");
 }

@@ -231,7 +231,7 @@ find_own_entry(Up *up)
 		matches++;
 	}
 	return matches == 1 ||
-		refuse("%s in --members or --witness matches the name of this host, \"%s\"",
+		refuse("could not identify this host: %s in --members or --witness matches its name \"%s\"",
 			   "Specify the address of this member with --address.",
 			   matches == 0 ? "no entry" : "more than one entry", default_node_name());
 }

@@ -56,7 +56,8 @@ derive_discovery_key(const Up *up)
 
 	if (!pgq_secret_derive_key(material, up->secret, strlen(up->secret), PGQ_KEY_DISCOVERY) ||
 		!pgq_tls_key_init(&discovery_key, PGQ_TLS_KEY_MEMBER, material))
-		pg_fatal("could not derive from the cluster secret the TLS key that is used to find the other hosts");
+		pg_fatal("could not contact the other hosts: deriving a TLS key from the cluster secret failed "
+				 "unexpectedly");
 }
 
 /* Compute the hash that the given node reports if it has the same member list as we do. */
@@ -69,7 +70,7 @@ hash_declaration(const Up *up, const DeclaredNode *node, uint8 *hash)
 		text = psprintf("%s %s/%d", text, up->nodes[i].address,
 						up->nodes[i].is_witness ? 0 : up->nodes[i].pg_port);
 	if (!pgq_hkdf(hash, PGQ_KEY_SIZE, text, strlen(text), "pg_quorum 2 declaration"))
-		pg_fatal("OpenSSL could not compute the hash of the member list");
+		pg_fatal("could not compute the hash of the member list: unexpected OpenSSL failure");
 }
 
 /* Wait until a socket is ready.  Returns false, with errno set, when the deadline has passed. */

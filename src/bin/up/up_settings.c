@@ -30,7 +30,8 @@ up_complete_settings(Settings *settings)
 		for (size_t j = 0; j < lengthof(derived); j++)
 			if (pg_strcasecmp(settings->names[i], derived[j]) == 0)
 				return refuse("%s cannot be changed with --set",
-							  "Use --port, --address, --name or --secret-file.", derived[j]);
+							  "The command derives this setting from its own options. Use --port, "
+							  "--address, --name or --secret-file instead.", derived[j]);
 		if (pg_strcasecmp(settings->names[i], "shared_preload_libraries") == 0 &&
 			!library_list_has_pg_quorum(value))
 			settings->values[i] = psprintf("%s%spg_quorum", value, value[0] != '\0' ? ", " : "");

@@ -113,7 +113,8 @@ up_witness_start(const Up *up)
 	if (unit == NULL)
 		start_in_background(up);
 	else if (!systemd_control_unit("start", unit))
-		return refuse("could not start systemd unit \"%s\"", "Run this as root.", unit);
+		return refuse("could not start systemd unit \"%s\"", "Starting the unit of the witness requires root "
+															 "privileges. Run the same command as root.", unit);
 	while (!up_witness_is_running(up) && !interrupted() && monotonic_ms() < deadline)
 		up_sleep(10);
 	return up_witness_is_running(up) ||

@@ -183,7 +183,8 @@ static bool
 refuse_if_copy_abandoned(const UpgradeState *upgrade)
 {
 	const char *directory = upgrade->new_server.directory;
-	const char *remove = psprintf("If a server of that cluster is running, stop it immediately. Then run \"%s\".",
+	const char *remove = psprintf("If a server of the abandoned cluster is running, stop it "
+								  "immediately. Then remove the upgraded copy with \"%s\".",
 								  format_upgrade_remove_command_hint(upgrade));
 
 	if (get_abandoned_cluster_comment(upgrade) != NULL)
@@ -207,8 +208,9 @@ refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 	if (!old_cluster_is_demoted(upgrade))
 		return false;
 	pg_log_error("this cluster is read-only, because an upgrade has switched clients to another cluster");
-	pg_log_error_hint("Join this host to that cluster with \"pg_quorum token\" and \"pg_quorum "
-					  "join\". If all of its servers are permanently lost, run \"%s\".",
+	pg_log_error_hint("To add this host to the writable cluster, use \"pg_quorum token\" and "
+					  "\"pg_quorum join\". Only if all servers of the writable cluster are permanently "
+					  "lost, run \"%s\".",
 					  command_line_for_hint("upgrade --lost"));
 	return true;
 }
@@ -350,8 +352,8 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 		return false;
 	pg_log_error("%s already replicates from this cluster", other);
 	pg_log_error_detail("A cluster can have only one upgraded copy at a time.");
-	pg_log_error_hint("Run the command on that host. If that copy is no longer needed, remove it "
-					  "with --remove, on either host.");
+	pg_log_error_hint("To continue the upgrade, run the command on the host of the existing copy. To "
+					  "discard that copy, use --remove on either host.");
 	return true;
 }
 
@@ -506,10 +508,10 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 				run_cutover_or_finish(opts) : EXIT_DEGRADED;
 	if (opts->back || opts->finish)
 	{
-		pg_log_error("there is no running upgraded copy with PostgreSQL %d, which --back and --finish require", env->new_version);
-		pg_log_error_detail("The upgraded copy is the server of the new release that an upgrade without "
-							"these options creates.");
-		pg_log_error_hint("Run the command without --back and --finish to create or start the copy.");
+		pg_log_error("cannot use --back or --finish, because the new PostgreSQL %d server is not "
+					 "running or not ready", env->new_version);
+		pg_log_error_detail("These options apply only to an upgrade that has already created the new server.");
+		pg_log_error_hint("To create or start the new server, run the command without --back and --finish.");
 		return EXIT_DEGRADED;
 	}
 	if (refuse_if_other_copy_exists(upgrade))

@@ -41,7 +41,7 @@ build_tablespace_mappings(UpgradeState *upgrade, PGconn *source)
 		{
 			if (clone->tablespace_count == TABLESPACES_MAX ||
 				clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
-				pg_fatal("too many tablespaces");
+				pg_fatal("cannot create the upgraded copy, because the cluster has too many tablespaces");
 			clone->tablespace_count++;
 			*mapping = (TablespaceMapping) {.leader_path = source_path,.local_path =
 											psprintf("%s.%d", source_path, upgrade->env.new_version)};

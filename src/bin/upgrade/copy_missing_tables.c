@@ -52,8 +52,8 @@ table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 
 	if (rows != NULL && !all)
 	{
-		pg_log_error("database \"%s\": table %s has not been copied to the other cluster yet", PQdb(to), PQgetvalue(rows, 0, 0));
-		pg_log_error_detail("Clients cannot be switched until logical replication includes every table.");
+		pg_log_error("cannot switch clients yet: in database \"%s\", table %s is not replicated", PQdb(to), PQgetvalue(rows, 0, 0));
+		pg_log_error_detail("Logical replication between the old and the new cluster must include every table.");
 		pg_log_error_hint("Run the same command again.");
 	}
 	PQclear(rows);
@@ -68,8 +68,8 @@ check_still_plain_table(PGconn *to, const char *name, const char *literal)
 								   literal)) != NULL)
 		return true;
 	pg_log_error("database \"%s\": %s is no longer a table", PQdb(to), name);
-	pg_log_error_hint("Run the same command again. The table was replaced by another kind of "
-					  "relation, such as a view, while the command prepared to copy its rows.");
+	pg_log_error_hint("Run the same command again. The table could not be copied, because another kind "
+					  "of relation, such as a view, has replaced it.");
 	return false;
 }
 

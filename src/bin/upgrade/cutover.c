@@ -225,8 +225,8 @@ check_no_user_subscriptions(const Cluster *from)
 	if (name == NULL)
 		return true;
 	pg_log_error("the PostgreSQL %d cluster has the enabled subscription %s", from->version, name);
-	pg_log_error_detail("After the cutover, the subscription would keep running in that cluster, "
-						"and clients of the other release would not see its changes.");
+	pg_log_error_detail("Clients cannot be switched away from this cluster. The subscription would keep "
+						"writing to it, and the clients would not see those rows.");
 	pg_log_error_hint("Disable the subscription, and move it as described in docs/upgrade-replication.md.");
 	return false;
 }

@@ -65,9 +65,10 @@ check_servers_are_down(const Endpoints *servers)
 
 		if (port_refuses(server->host, server->port != NULL ? atoi(server->port) : DEF_PGPORT,
 						 PORT_PROBE_TIMEOUT_MS) == NULL)
-			return refuse("a server responds on port %s of \"%s\", but is not a member of this cluster",
-						  "If clients write to that server, its cluster is not lost: switch "
-						  "clients back with --back. Otherwise stop that server first.",
+			return refuse("cannot use --lost: a server responds on port %s of \"%s\", so its "
+						  "cluster may not be lost",
+						  "If clients still write to that server, switch them back with --back instead. "
+						  "Otherwise stop that server, and run the command again.",
 						  server->port, server->host);
 	}
 	return true;
@@ -270,8 +271,9 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 					  "writes. See its server log.");
 	return mark_other_cluster_abandoned(upgrade) &&
 		refuse("clients have written to the upgraded copy in \"%s\", but now write to this cluster",
-			   psprintf("The server of the copy was stopped, and must not be started again. If you "
-						"need none of its rows, run \"%s\".",
+			   psprintf("The command has stopped the copy. Do not start it again, or both clusters "
+						"would accept writes. The copy may have rows that this cluster lacks. If you do "
+						"not need them, remove the copy with \"%s\".",
 						format_upgrade_remove_command_hint(upgrade)),
 			   upgrade->new_server.directory);
 }

@@ -491,8 +491,8 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 	response = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", upgrade->env.new_version), true);
 	return (response != NULL && strcmp(response, upgrade->member_name) == 0) ||
 		refuse("not confirmed, PostgreSQL %d was not started",
-			   "Run \"pg_quorum status\" on the other hosts. If clients write there, use --back to "
-			   "return this server to that cluster.",
+			   "Clients may still write to the old release: check with \"pg_quorum status\" on the "
+			   "other hosts. If they do, use --back to return this server to the old cluster.",
 			   upgrade->env.new_version);
 }
 

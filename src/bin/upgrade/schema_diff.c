@@ -151,6 +151,6 @@ schema_diff_log_first_difference(const char *database, const SchemaObjects *foun
 							(int) strcspn(text + same, "\n"), text + same);
 	else
 		pg_log_error_detail("The first difference is: %.*s", (int) name - 3, text + 3);
-	pg_log_error_hint("Make the same schema change in the other cluster. In the read-only cluster, "
-					  "start the session with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'.");
+	pg_log_error_hint("Make the two schemas equal, then run the command again. To change the cluster "
+					  "that is read-only, connect with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'.");
 }

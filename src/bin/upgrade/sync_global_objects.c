@@ -211,9 +211,9 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 		if (caught_up)
 		{
 			pg_log_warning("PostgreSQL %d does not support this statement: %s", to->version, statement);
-			pg_log_warning_detail("The statement was skipped while roles and their settings were copied "
-								  "between the two clusters. It refers to an object, such as a setting or "
-								  "a predefined role, that the target cluster lacks.");
+			pg_log_warning_detail("The upgrade was copying roles and their settings. This statement "
+								  "refers to a missing object, such as a setting or a predefined role. "
+								  "It was skipped, and the upgrade continues.");
 		}
 		return true;
 	}
@@ -223,10 +223,11 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 		report_sql_error(error);
 		return false;
 	}
-	pg_log_warning("role %s was dropped in the other cluster, but still owns objects in this one",
-				   statement + strlen(drop_role_prefix));
+	pg_log_warning("could not drop role %s in the PostgreSQL %d cluster, because it owns objects there",
+				   statement + strlen(drop_role_prefix), to->version);
 	pg_log_warning_detail("The role was kept, but can no longer log in: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
-	pg_log_warning_hint("Reassign or drop the objects of the role, then drop the role.");
+	pg_log_warning_hint("The upgrade drops the role because the other release no longer has it. Reassign "
+						"or drop its remaining objects, then run DROP ROLE.");
 	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
 

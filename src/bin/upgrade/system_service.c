@@ -115,7 +115,8 @@ service_check_stop_permission(UpgradeState *upgrade)
 	upgrade->unit = systemd_unit_of_running_server(&upgrade->env.old_server);
 	return upgrade->unit == NULL || systemd_control_unit("start", upgrade->unit) ||
 		refuse("systemd runs this server, and only root may stop it",
-			   "Run the same command as root. It continues as the owner of the server.");
+			   "The upgrade must stop the server. Run the same command as root. The command switches to "
+			   "the user that owns the server for its other steps.");
 }
 
 /*

@@ -314,9 +314,9 @@ get_cluster_time_us(void)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the cluster clock is not available yet"),
-					 errdetail("A majority of the members must report their system time first."),
-					 errhint("Install pg_quorum 1.3 or later on every member, and start the "
-							 "members that are down.")));
+					 errdetail("The leader is waiting for a majority of the members to report their system time."),
+					 errhint("Try again. If the error persists, start the members that are down, and "
+							 "check that every member runs pg_quorum 1.3 or later.")));
 		require_serving_leader();
 		pgq_latch_sleep(1);
 	}

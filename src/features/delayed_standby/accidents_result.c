@@ -109,7 +109,8 @@ pgq_accident_list_return_as_srf_rows(FunctionCallInfo out, bool overflowed)
 	if (accident_count > ROWS_MAX)
 		ereport(WARNING,
 				(errmsg("only the last %d of %d destructive transactions are shown", ROWS_MAX, accident_count),
-				 errhint("For a shorter list, run \"pg_quorum undo --list --rows=NUMBER\" with a larger number.")));
+				 errhint("To omit small changes, run \"pg_quorum undo --list --rows=NUMBER\". It lists "
+						 "only changes of at least NUMBER rows.")));
 	if (overflowed)
 		ereport(WARNING,
 				(errmsg("the counts of deleted and updated rows are incomplete"),

@@ -344,7 +344,7 @@ require_successor(const QuorumView *view)
 	}
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("no other member could take over from this server"),
+			 errmsg("cannot run the drill, because no other member could take over from this server"),
 			 forecast->heir != QUORUM_NO_NODE && view->paused_until == 0 ?
 			 errdetail("Not counting this server, %d of %d voters are reachable.", forecast->votes, forecast->voters) :
 			 errdetail("%s.", detail),
