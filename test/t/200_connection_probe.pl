@@ -174,7 +174,7 @@ write_password($new);
 ask($new, "ALTER ROLE quorum_replicator PASSWORD 'changed'");
 wait_until('the role on the old leader', sub { return ways($old) !~ /^ok/ });
 like(ways($old), qr/^error: if n\d became the leader, this member could not replicate from it: n\d: FATAL: +password authentication failed for user "quorum_replicator"$/m, 'a forgotten password is found before the failover');
-ok(wait_until('the log', sub { return log_of($old) =~ /quorum: after a leader change, this member could not follow the new leader: n\d: FATAL: +password authentication failed/ }),
+ok(wait_until('the log', sub { return log_of($old) =~ /quorum: after a leader change, this member would be unable to follow the new leader: n\d: FATAL: +password authentication failed/ }),
 	'... and logged');
 kill_node($new);
 my @left = grep { $_ != $new } 1 .. 3;

@@ -378,7 +378,7 @@ kill_postmaster(void)
 {
 	if (kill(PostmasterPid, SIGKILL) != 0)
 		ereport(ERROR,
-				(errmsg("could not kill the postmaster: %m")));
+				(errmsg("could not kill the postmaster for the failover drill: %m")));
 	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POSTMASTER_DEATH_WAIT_MS,
 					 PG_WAIT_EXTENSION);
 }

@@ -325,7 +325,8 @@ add_relation_keys(const unsigned char *next, const unsigned char *end, RelationK
 		if (!pgq_vacuum_stats_decode_relation(&next, end, &counters))
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
-					 errmsg("invalid WAL record with statistics of the leader")));
+					 errmsg("could not decode the vacuum statistics that the leader sent in a "
+							"WAL record")));
 		if (count == keys->capacity)
 		{
 			Size		capacity = Max(1024, 2 * keys->capacity);

@@ -73,7 +73,8 @@ pgq_proxy_reject_forwarded_session(const char *detail)
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 			 errmsg("rejected a session that another member tried to forward"),
 			 errdetail_log("%s", detail),
-			 errhint("The server log of the member that rejected the session shows the reason.")));
+			 errhint("For the reason, see the server log of the member that the session was "
+					 "forwarded to.")));
 }
 
 /* ---- Ticket binding ---- */
@@ -469,7 +470,7 @@ pgq_proxy_recheck_accepted_session(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("sessions of role \"%s\" cannot be forwarded to this server",
 						MyProcPort->user_name),
-				 errdetail("quorum.allow_proxy is off."),
+				 errdetail("quorum.allow_proxy is off for this session on the target server."),
 				 errhint("Connect to the server directly, or set quorum.connect_to to \"here\".")));
 
 	/*

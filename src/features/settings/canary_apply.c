@@ -199,7 +199,7 @@ apply_canary_change(const char *payload)
 	if (!pgq_preflight_check_config(NULL, problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server could not start with its current configuration files"),
+				 errmsg("this server would fail to start with its current configuration files"),
 				 errdetail("%s.", problem)));
 	changes = pgq_settings_compute_auto_conf_changes(all, &written);
 	pgq_settings_require_startable_with_changes(changes);

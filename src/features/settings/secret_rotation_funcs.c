@@ -83,8 +83,9 @@ generate_credentials(const QuorumView *view, const char *role)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("neither the cluster secret nor the replication password can be rotated automatically"),
-				 errdetail("A witness also holds the cluster secret, and quorum.conninfo does not "
-						   "specify a password file."),
+				 errdetail("The secret cannot be rotated because the cluster has a witness. The "
+						   "password cannot be rotated because quorum.conninfo does not specify "
+						   "a password file."),
 				 errhint("Rotate the secret manually. First add the new secret as a second line of "
 						 "the secret file on every member and witness.")));
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
@@ -174,7 +175,7 @@ require_step_on_reachable_nodes(const char *value)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("step %d of the secret rotation is not in effect on all members yet", atoi(value)),
-				 errdetail("The step has not been confirmed by: %s.", delivery.missing_reachable.data),
+				 errdetail("These members have not confirmed it: %s.", delivery.missing_reachable.data),
 				 errhint("Run \"pg_quorum rotate\", which waits for all members to confirm each step.")));
 }
 
@@ -258,11 +259,12 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 			continue;
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("member \"%s\" is unreachable and could not receive a new password",
+				 errmsg("cannot rotate the replication password while member \"%s\" is "
+						"unreachable",
 						member->member.name),
-				 errdetail("File \"%s\" on this server has no password for role \"%s\". "
-						   "The password would therefore be replaced at once, and that member "
-						   "could no longer connect.",
+				 errdetail("File \"%s\" on this server does not contain the current password of "
+						   "role \"%s\". The new password would therefore take effect at once, "
+						   "and lock out the unreachable member.",
 						   passwords.path, role),
 				 errhint("Copy the file from another member, or start the unreachable member first.")));
 	}
@@ -418,7 +420,8 @@ pgq_rotate_to(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the new cluster secret has an invalid format"),
 				 errdetail("The secret is not in the format that encrypted clusters use."),
-				 errhint("Use \"pg_quorum rotate --secret-file\".")));
+				 errhint("Pass the secret with \"pg_quorum rotate --secret-file\" instead of "
+						 "calling this function directly.")));
 	if (!uses_format_2_secret())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -474,7 +477,7 @@ pgq_encrypt(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("not all members have accepted the new cluster secret"),
-				 errdetail("The step has not been confirmed by: %s.", delivery.missing.data),
+				 errdetail("These members have not confirmed it: %s.", delivery.missing.data),
 				 errhint("Each member and witness must be running release 1.4 or later, and be able to replace its secret file.")));
 	begin_rotation(value, role, &view);
 	(void) SPI_finish();

@@ -210,7 +210,8 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the cluster-wide value of \"%s\" cannot contain a host name or address", setting->name),
-				 errhint("Use the form *:PORT, or set the parameter on each member with ALTER SYSTEM.")));
+				 errhint("Use the form *:PORT, which is valid on every host. To listen on a "
+						 "specific address, set the parameter on each member with ALTER SYSTEM.")));
 	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
 	{
 		if (pg_strcasecmp(setting->name, restricted_settings[i].name) == 0)
@@ -310,8 +311,9 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 				 errhint("Use \"pg_quorum settings\" or \"pg_quorum hba\".")));
 	ereport(NOTICE,
 			(errmsg("skipping a cluster-wide setting or access rule that was copied from another cluster"),
-			 errhint("To apply the setting or rule in this cluster, use \"pg_quorum settings\" or "
-					 "\"pg_quorum hba\".")));
+			 errhint("Rows that arrive from a dump or through logical replication are not "
+					 "applied. If this cluster needs the setting or rule, add it with "
+					 "\"pg_quorum settings\" or \"pg_quorum hba\".")));
 	PG_RETURN_POINTER(NULL);
 }
 

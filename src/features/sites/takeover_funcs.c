@@ -54,7 +54,8 @@ request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("this server is not at site \"%s\"", site),
-				 errhint("Call this function on a member of that site; see quorum.members.")));
+				 errhint("A site takeover must be started on a member of the site that takes "
+						 "over. The view quorum.members shows the site of each member.")));
 	(void) pgq_ask_worker(&request, REQUEST_TIMEOUT_US);
 	pgq_require_part(view);
 }

@@ -41,8 +41,8 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("turn number must be between 1 and %u", PG_UINT32_MAX),
-				 errdetail("The turn number counts the switches of client writes between the two "
-						   "clusters of a major upgrade.")));
+				 errdetail("During a major upgrade, the turn number counts how often client "
+						   "writes have moved between the old and the new cluster.")));
 	request.turn = (uint32) turn;
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 }

@@ -316,8 +316,8 @@ try_global_command(PlannedStmt *planned, const char *text)
 		error = CopyErrorData();
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
-		ereport(LOG, (errmsg("quorum: skipping a replicated command on roles, which \"pg_quorum "
-							 "upgrade\" will apply later: %s", error->message)));
+		ereport(LOG, (errmsg("quorum: could not apply a replicated role change; \"pg_quorum "
+							 "upgrade\" will apply it later: %s", error->message)));
 		FreeErrorData(error);
 	}
 	PG_END_TRY();

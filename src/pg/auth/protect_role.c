@@ -73,7 +73,8 @@ reject_role_change(const char *user)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
-			 errmsg("the members of the cluster use role \"%s\" for replication", user),
+			 errmsg("cannot drop, rename or disable this role: the members of the cluster use "
+					"role \"%s\" for replication", user),
 			 errdetail("The role must keep its name and its LOGIN and REPLICATION attributes, or "
 					   "no standby could replicate from the next leader."),
 			 errhint("To use another role, first set it in quorum.conninfo on every member, and "

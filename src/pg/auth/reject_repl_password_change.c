@@ -88,7 +88,8 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
-			 errmsg("the members of the cluster use a different password for role \"%s\"", role),
+			 errmsg("cannot change the password: the members of the cluster use a different "
+					"password for role \"%s\"", role),
 			 errdetail("The members connect to each other with the password in %s. If the role had "
 					   "another password, no standby could replicate from the next leader.", source),
 			 errhint("Run \"pg_quorum rotate -D %s\" to change the password on all members.", DataDir)));
@@ -126,8 +127,9 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster now use a different password for role \"%s\"", user),
-				 errdetail("This delayed standby has not replayed the password change yet. "
-						   "It rejects the old password, which is no longer valid in the cluster.")));
+				 errdetail("The login used the old password, and was rejected. This delayed "
+						   "standby cannot accept the new password until it has replayed the "
+						   "password change.")));
 	explicit_bzero(&configured, sizeof(configured));
 }
 

@@ -89,8 +89,10 @@ pgq_passfile_fix_permissions(void)
 			(errmsg("quorum: the password file of the replication role was accessible to its "
 					"group: changed its mode to %04o",
 					(unsigned) (status.st_mode & S_IRWXU)),
-			 errdetail("The file is \"%s\".", path),
-			 errhint("In Kubernetes, set fsGroupChangePolicy to OnRootMismatch.")));
+			 errdetail("The file is \"%s\". libpq ignores a password file that its group can "
+					   "access.", path),
+			 errhint("Kubernetes can grant group access when it mounts a volume. To prevent "
+					 "this, set fsGroupChangePolicy to OnRootMismatch.")));
 }
 
 /*

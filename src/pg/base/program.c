@@ -461,8 +461,8 @@ pgq_program_lock(const char *file)
 			ereport(LOG,
 					(errmsg("quorum: a program started for an earlier rewind or clone of this "
 							"server is still running"),
-					 errhint("If the program does not exit, terminate it. It can be identified by "
-							 "its open file \"%s\".", file)));
+					 errhint("The server is waiting for the program to exit. If the wait "
+							 "continues, terminate the process that has file \"%s\" open.", file)));
 			end_holders(lock_fd);
 		}
 		pgq_program_pause(POLL_MS);

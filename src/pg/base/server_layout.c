@@ -80,7 +80,8 @@ report_mismatch(const char *structure, const char *feature)
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 feature != NULL ? errmsg("quorum: %s is disabled on this PostgreSQL server", feature) :
 			 errmsg("quorum: this build of pg_quorum is incompatible with this PostgreSQL server"),
-			 errdetail("The layout of %s differs between the server (%d.%d) and the headers of the build (%d.%d).",
+			 errdetail("The layout of %s differs between the running PostgreSQL (%d.%d) and the "
+					   "PostgreSQL that pg_quorum was built for (%d.%d).",
 					   structure, running / 10000, running % 10000,
 					   PGQ_BUILD_VERSION_NUM / 10000, PGQ_BUILD_VERSION_NUM % 10000),
 			 errhint(REBUILD_HINT)));

@@ -289,9 +289,10 @@ log_standalone_conversion(void)
 			 errdetail("archive_mode is off, so that the server does not write to the archive of "
 					   "the cluster. max_logical_replication_workers is 0, so that its "
 					   "subscriptions do not consume changes meant for the cluster."),
-			 errhint("Enable both settings again if the original cluster is permanently gone, or "
-					 "only archive_mode if this server has its own archive. When the server "
-					 "accepts writes, \"SELECT quorum.bootstrap()\" creates a new cluster from it.")));
+			 errhint("Enable both settings again if the original cluster is permanently gone. "
+					 "Otherwise, enable only archive_mode, and only if this server has its own "
+					 "archive. When the server accepts writes, \"SELECT quorum.bootstrap()\" "
+					 "creates a new cluster from it.")));
 }
 
 /* ---- after the conversion ---------------------------------------------------------------- */

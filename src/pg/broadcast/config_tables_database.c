@@ -103,7 +103,8 @@ pgq_broadcast_require_home_database(void)
 	if (name != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the cluster-wide configuration is stored in database \"%s\"", name),
+				 errmsg("cannot make this change here: the cluster-wide configuration is stored "
+						"in database \"%s\"", name),
 				 errdetail("A change from this database would discard the cluster-wide settings "
 						   "and access rules on every member."),
 				 errhint("Connect to that database, for example with \"-d %s\". If the extension "

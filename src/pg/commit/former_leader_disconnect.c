@@ -272,5 +272,6 @@ pgq_misrouted_make_read_only_error_fatal(MemoryContext caller_context)
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),
 			 errmsg("terminating connection: this server is no longer the leader"),
-			 errhint("Reconnect. The load balancer has not detected the leader change yet.")));
+			 errhint("Reconnect. A load balancer may send connections to this server until it "
+					 "detects the leader change.")));
 }

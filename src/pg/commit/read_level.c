@@ -88,8 +88,9 @@ give_up(bool standby)
 			 standby ?
 			 errdetail("A quorum has not confirmed the data that the statement read.") :
 			 errdetail("A majority of the voters has not responded since the statement read the data."),
-			 errhint("Try again, or see quorum.status. The wait is controlled by "
-					 "quorum.read_consistency and quorum.read_timeout.")));
+			 errhint("Try again. If the error persists, see quorum.status. "
+					 "quorum.read_consistency determines whether reads wait for a quorum, and "
+					 "quorum.read_timeout limits the wait.")));
 }
 
 /* Whether its gate is open or not: a majority goes by this leader. */

@@ -148,7 +148,8 @@ pgq_standby_cluster_reject_commit(void)
 			 level == FATAL ?
 			 errmsg("terminating connection: this is a standby cluster: commit refused") :
 			 errmsg("this is a standby cluster: commit refused"),
-			 errdetail("Clients must write to the other cluster, from which this standby cluster replicates."),
+			 errdetail("A standby cluster is read-only. Clients must write to the cluster from "
+					   "which it replicates."),
 			 errhint("Reconnect with a connection string that names the servers of both clusters and target_session_attrs=read-write; the transaction was rolled back.")));
 }
 

@@ -262,18 +262,18 @@ publish_probe_result(const PgqProbeResult *result)
 				strcmp(last.failures[j].reason, failure->reason) == 0;
 		if (!known)
 			ereport(LOG,
-					(errmsg("quorum: after a leader change, this member could not %s the new leader: %s",
+					(errmsg("quorum: after a leader change, this member would be unable to %s "
+							"the new leader: %s",
 							failure->stream_failed ? "follow" : "rewind against", failure->reason),
-					 errdetail("This is the result of a connection test that is run in advance, "
-							   "not of an actual leader change."),
+					 errdetail("A routine connection test found this problem. The leader has not "
+							   "changed."),
 					 errhint("Correct the cause before the next switchover or failover.")));
 	}
 	if (result->backup_blocker[0] != '\0' &&
 		strcmp(result->backup_blocker, last.backup_blocker) != 0)
 		ereport(LOG,
-				(errmsg("quorum: no other member could be cloned from this one: %s", result->backup_blocker),
-				 errdetail("This is the result of a test that is run in advance. No clone was "
-						   "attempted."),
+				(errmsg("quorum: cloning another member from this one would fail: %s", result->backup_blocker),
+				 errdetail("A routine test found this problem. No clone was attempted."),
 				 errhint("Correct the cause before another member has to be cloned from this "
 						 "one.")));
 }

@@ -57,7 +57,8 @@ force_crash_restart(const char *reason, const char *problem)
 	crash_restart_pending = true;
 	ereport(LOG,
 			(errmsg("quorum: restarting as a standby: %s", reason),
-			 errdetail("The postmaster keeps running, because the server would fail to start again: %s.", problem),
+			 errdetail("All server processes except the postmaster are restarted. After a full "
+					   "shutdown, the server would fail to start again: %s.", problem),
 			 errhint("Correct the problem and reload the configuration before this server is restarted.")));
 	if (MyProcPid != pgq_shared->worker_pid)
 		_exit(2);
