@@ -157,7 +157,7 @@ $writer->send('INSERT INTO t SELECT -i FROM generate_series(1, 1000) i');
 wait_for_sql($cluster, $learner, 'unacknowledged WAL on the learner', "pg_last_wal_receive_lsn() > '$held'::pg_lsn + 50000");
 $offset = $cluster->log_size($learner);
 $cluster->kill_all($old = $leader);
-$cluster->wait_for_log($learner, qr/must replay the local WAL before following|while replay is still at/, $offset);
+$cluster->wait_for_log($learner, qr/after it has replayed its local WAL|while replay is still at/, $offset);
 like($cluster->log_since($learner, $offset), qr/has records that the leader does not have/,
 	'a member with unreplayed records after the switch point does not follow');
 release_replay($learner);

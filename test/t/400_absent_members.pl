@@ -89,7 +89,7 @@ ok(comes(sub { oldest($standby) gt $first }), 'the standby removes the WAL witho
 room($leader, $ROOM{leader});
 ok(comes(sub { slot($leader, $slot) eq 'lost' }), 'then the leader does');
 ok(comes(sub { oldest($leader) gt $first }), '... and removes the WAL');
-like($cluster->log_since($leader), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for member "$away->{quorum_name}"\n.*\d+ MB of WAL had been retained, and only \d+ MB of disk space are free\.\n.*Start the member. It is cloned automatically/,
+like($cluster->log_since($leader), qr/WARNING:  quorum: disk space is low: no longer retaining WAL for member "$away->{quorum_name}"\n.*\d+ MB of WAL had been retained, and only \d+ MB of disk space are free\.\n.*start that member if it is down.*it is cloned automatically/,
 	'... as its log says, with what to do');
 like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'}), qr/the WAL that $away->{quorum_name} needs has been removed from this server/,
 	'... and the check says so');

@@ -228,9 +228,12 @@ wait_for_sound_source(PgqJournal *journal, QuorumHardState *hard, bool limited, 
 		if (polls % SOURCE_LOG_POLLS == 0)
 			ereport(LOG,
 					(errmsg("quorum: waiting for a member from which to clone this one: %s", why),
-					 errdetail("The data are unchanged. A clone is needed because %s.", journal->reason),
+					 errdetail("A clone is needed because %s. The data are unchanged "
+							   "so far. The clone starts automatically when a source is "
+							   "available.", journal->reason),
 					 limited ? 0 :
-					 errhint("If you can repair the data instead, stop the server, repair them and start it again.")));
+					 errhint("To avoid the clone, stop the server, repair the data directory, "
+							 "and start the server again.")));
 		pgq_program_pause(SOURCE_POLL_MS);
 		pgq_clone_see_members(journal, hard);
 	}

@@ -192,10 +192,10 @@ pgq_stand_in_voter_stop(void)
 	/* Death by SIGTERM is not a failure: it happens if the deputy is still waiting for its port. */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
 		ereport(LOG,
-				(errmsg("quorum: the helper process that votes for this member during a "
-							 "rewind or clone has failed"),
-				 errdetail("While that process was not running, the other members had to form a "
-						   "majority without this member.")));
+				(errmsg("quorum: the voting helper process of this member has failed"),
+				 errdetail("The helper process votes for this member while its server is down "
+						   "for a rewind or clone. After the failure, the other members had to "
+						   "form a majority without this member.")));
 	make_state_file_durable();
 }
 

@@ -123,7 +123,8 @@ pgq_rejoin_boot(void)
 			(errmsg("quorum: found an unfinished rewind or clone of term %u with source %s (%u), in phase \"%s\"",
 					journal.term, journal.source_name, journal.source,
 					pgq_journal_phase_name(journal.phase)),
-			 errdetail("The server now continues the rewind or clone automatically.")));
+			 errdetail("The operation was started before this server last stopped. It now "
+					   "continues automatically.")));
 	on_proc_exit(remove_socket_locks, 0);
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
 		refuse_to_start("the lock file of the rewind could not be locked");
@@ -268,8 +269,9 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 	ereport(LOG,
 			(errmsg("quorum: this member needs to be cloned: %s",
 					journal->reason),
-			 errdetail("If automatic cloning is possible, the server now replaces its data with "
-					   "a copy from another member.")));
+			 errdetail("A clone replaces the data of this member with a copy from another "
+					   "member. The server now tries to clone automatically, and logs the "
+					   "reason if it cannot.")));
 	for (int failures = 0; failures < FAILURES_MAX; failures++)
 	{
 		if (!pgq_clone_possible(why))
@@ -587,9 +589,9 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 			ereport(LOG,
 					(errmsg("quorum: waiting for member %s (%u) in order to continue the rewind in term %u: %s",
 							journal->source_name, journal->source, journal->term, why),
-					 errdetail("This server cannot start until the rewind is complete. The "
-							   "rewind continues automatically when that member is available as "
-							   "the leader.")));
+					 errdetail("That member is the source of an unfinished rewind. The rewind "
+							   "continues automatically when that member is available as the "
+							   "leader. This server cannot start before the rewind is complete.")));
 		pgq_program_pause(LEADER_POLL_MS);
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);

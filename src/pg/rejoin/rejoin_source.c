@@ -630,11 +630,10 @@ pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
 			 " WHERE slot_name = '%s' AND NOT active AND wal_status = 'lost'", slot_name);
 	if (!query_single_value(source, sql, reason))
 		ereport(LOG,
-				(errmsg("quorum: replication slot \"%s\" on the leader has lost its WAL and could "
-						"not be dropped: %s",
+				(errmsg("quorum: could not drop replication slot \"%s\" on the leader: %s",
 						slot_name, reason),
-				 errdetail("This member tried to drop its slot so that the leader would create a "
-						   "usable one.")));
+				 errdetail("The slot belongs to this member. It needs to be dropped only if "
+						   "its WAL has been removed, so that the leader can create a new slot.")));
 }
 
 /*

@@ -94,10 +94,11 @@ pgq_rewind_relink_saved_common_wal(void)
 				   dirfd(dir), entry->d_name + strlen(LINK_PREFIX), 0) != 0 && errno != EEXIST)
 			ereport(LOG,
 					(errcode_for_file_access(),
-					 errmsg("quorum: could not link WAL segment \"%s\": %m",
+					 errmsg("quorum: could not put WAL segment \"%s\" back after pg_rewind: %m",
 							entry->d_name + strlen(LINK_PREFIX)),
-					 errdetail("The segment was set aside while pg_rewind ran. If recovery needs "
-							   "it, it will be requested from the other members or the archive.")));
+					 errdetail("The segment was saved under another name while pg_rewind ran. "
+							   "If recovery needs the segment, this member will request it "
+							   "from the other members or the archive.")));
 		(void) unlinkat(dirfd(dir), entry->d_name, 0);
 	}
 	if (dir != NULL)

@@ -206,7 +206,8 @@ pgq_lost_slots_update(void)
 		ereport(WARNING,
 				(errmsg("quorum: logical replication slot \"%s\" was lost in the leader change",
 						(char *) lfirst(cell)),
-				 errdetail("This member had no complete copy of the slot."),
+				 errdetail("The slot existed on a previous leader. This member had no complete "
+						   "copy of the slot when it became the leader."),
 				 errhint(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell))));
 }
 

@@ -490,7 +490,9 @@ invalidate_unprotected_slots(TimeLineID tli)
 		(void) invalidate_slot(NameStr(local.data.name));
 		ereport(LOG,
 				(errmsg("quorum: invalidated logical replication slot \"%s\"", NameStr(local.data.name)),
-				 errdetail("A previous leader did not preserve the catalog rows or the WAL that the slot needs."),
+				 errdetail("A previous leader may not have preserved the catalog rows or the "
+						   "WAL that the slot needs. Decoding from the slot could therefore "
+						   "skip changes."),
 				 errhint("If the leader has this slot, it is copied again automatically.")));
 	}
 }

@@ -31,7 +31,8 @@ report_no_leader(const QuorumView *view)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("no leader was elected in time"),
 			 errdetail("This member was not elected: %s.", reason),
-			 errhint("\"pg_quorum failover\" without a name lets every member run for election.")));
+			 errhint("To allow any member to be elected, run \"pg_quorum failover\" without a "
+					 "member name.")));
 }
 
 /*

@@ -331,9 +331,9 @@ disable_early_send(XLogRecPtr at)
 		ereport(LOG,
 				(errmsg("WAL is now sent to standbys only after it is flushed, because it was not "
 						"found in the WAL buffers"),
-				 errdetail("The WAL buffers have no valid records before %X/%X. "
-						   "quorum.early_wal has no effect until the server restarts, so "
-						   "commits may take longer.",
+				 errdetail("Unexpectedly, the WAL buffers have no valid records before %X/%X. "
+						   "As a precaution, quorum.early_wal is disabled until the server "
+						   "restarts. Commits may take longer.",
 						   LSN_FORMAT_ARGS(at))));
 }
 

@@ -322,7 +322,9 @@ log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining,
 						member->member.name),
 				 errdetail("%d MB of WAL had been retained, and only %d MB of disk space are free.", retained_mb, free_mb),
 				 view->role == QUORUM_ROLE_LEADER ?
-				 errhint("Start the member. It is cloned automatically if it needs WAL that was removed.") : 0));
+				 errhint("Free disk space, and start that member if it is down. If the member "
+						 "needs WAL that was removed, it is cloned automatically when "
+						 "quorum.auto_clone is on.") : 0));
 	else
 		ereport(WARNING,
 				(errmsg("quorum: disk space is low: no longer retaining WAL for replication slot \"%s\"",

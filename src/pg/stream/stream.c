@@ -200,11 +200,11 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 		if (pgq_now_mono() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("the member with ID %u is still on timeline %u, but term %u was expected", stream.source, *primary_tli,
+					 errmsg("cannot stream from the member with ID %u yet: it is still on "
+							"timeline %u instead of timeline %u", stream.source, *primary_tli,
 							stream.term),
-					 errdetail("Each new leader starts the timeline whose number equals its "
-							   "election term. That member has not reached this timeline in "
-							   "time. The connection will be retried.")));
+					 errdetail("That member has not switched to the timeline of the new leader "
+							   "in time. The connection will be retried automatically.")));
 		pfree(sysid);
 
 		/* P12: use the time of the leader's promotion to copy our part of the segment */

@@ -159,7 +159,8 @@ send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 			(errmsg("quorum: the incomplete WAL record at %X/%X is not continued on the leader, so "
 					"it is streamed again",
 					LSN_FORMAT_ARGS(replayed)),
-			 errdetail("The rest of the record did not survive a leader change. Streaming resumes at "
-					   "the position where the record began. No action is needed.")));
+			 errdetail("This member received the beginning of the record before a leader "
+					   "change, and the new leader does not have the rest. Streaming resumes "
+					   "where the record began. No action is needed.")));
 	proc_exit(0);
 }

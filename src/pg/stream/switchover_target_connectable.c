@@ -141,7 +141,8 @@ choose_connectable_target(const QuorumView *view, char *name)
 	if (best == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this member could not replicate from \"%s\" after a switchover", refused_name),
+				 errmsg("this member would be unable to replicate from \"%s\" after a "
+						"switchover", refused_name),
 				 errdetail("%s", refusal->reason),
 				 errhint("Correct that problem first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused_name)));
 	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);

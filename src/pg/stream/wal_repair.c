@@ -511,8 +511,9 @@ request_clone(XLogRecPtr lsn)
 	if (pgq_clone_stop_stream_and_ask_leader(why))
 		ereport(LOG,
 				(errmsg("quorum: this member needs a clone: %s", detail),
-				 errdetail("This member stops streaming, and is cloned automatically when the "
-						   "leader permits it.")));
+				 errdetail("This member stops streaming and requests a clone from the leader. "
+						   "When the leader permits the clone, the data of this member are "
+						   "replaced automatically.")));
 	else
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
@@ -537,8 +538,9 @@ notify_leader(XLogRecPtr lsn)
 		ereport(LOG,
 				(errmsg("quorum: could not report the invalid WAL record to the leader: %s",
 						pchomp(PQerrorMessage(conn))),
-				 errdetail("The leader was therefore not asked to verify its own copy of the "
-						   "record.")));
+				 errdetail("This member replaced an invalid WAL record with a copy from "
+						   "another source, because the leader could not supply a valid one. "
+						   "The leader's copy may still be damaged.")));
 	PQclear(result);
 	PQfinish(conn);
 }

@@ -360,9 +360,9 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive, because the "
 						"archived file \"%s\" differs from the leader's",
 						name, history_name),
-				 errdetail("The archived history file describes another timeline with the same "
-						   "number, so the segment may contain WAL that the leader does not "
-						   "have.")));
+				 errdetail("The archive and the leader have different timelines with the same "
+						   "number. The archived segment may therefore contain WAL that the "
+						   "leader does not have.")));
 		return false;
 	}
 	stream.verified_tli = tli;

@@ -82,7 +82,9 @@ zero_rest_of_page(XLogRecPtr end)
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("quorum: could not write to \"%s\": %m", path),
-				 errdetail("This server may need a rewind after it has handed over leadership.")));
+				 errdetail("While handing over leadership, this server tried to erase WAL "
+						   "records that no other member has. If those records remain, this "
+						   "server will need a rewind before it can follow the new leader.")));
 	if (fd >= 0)
 		close(fd);
 }

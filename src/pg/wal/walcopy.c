@@ -131,11 +131,11 @@ finish_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 	if (!pgq_walcopy_make(history->parts[source.part].tli, history->parts[part].tli, end))
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: completed an interrupted copy of WAL from timeline %u into the first "
-					"segment of timeline %u",
+			(errmsg("quorum: finished copying WAL from timeline %u into the first segment of "
+					"timeline %u",
 					history->parts[source.part].tli, history->parts[part].tli),
-			 errdetail("The first segment of a timeline must begin with a copy of the preceding "
-					   "WAL. No action is needed.")));
+			 errdetail("The first segment of a timeline begins with a copy of the end of the "
+					   "previous timeline. That copy had been interrupted. No action is needed.")));
 	return true;
 }
 
@@ -179,16 +179,17 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 				(errmsg("quorum: the WAL of timelines %u and %u differs before %X/%X, where it should be identical",
 						history->parts[part].tli, history->parts[source.part].tli,
 						LSN_FORMAT_ARGS(copy.end)),
-				 errdetail("Neither of the two WAL segments was changed. The first segment of a "
-						   "timeline must begin with a copy of the preceding WAL."),
+				 errdetail("The first segment of a timeline begins with a copy of the end of "
+						   "the previous timeline. Unexpectedly, this copy does not match the "
+						   "original. Both segments were left unchanged."),
 				 errhint("Check the storage of this member.")));
 	else if (remove_segment(history->parts[part].tli, copy.segno))
 		ereport(LOG,
 				(errmsg("quorum: removed the first WAL segment of timeline %u, because it is an "
 						"incomplete copy from timeline %u",
 						history->parts[part].tli, history->parts[source.part].tli),
-				 errdetail("The segment is unreadable after %X/%X, and the segment that it was "
-						   "copied from ends at %X/%X.",
+				 errdetail("The copy ends at %X/%X, but the original continues to %X/%X. "
+						   "Recovery will read the original, so no WAL is lost.",
 						   LSN_FORMAT_ARGS(copy.end), LSN_FORMAT_ARGS(source.end))));
 }
 

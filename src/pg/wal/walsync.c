@@ -64,8 +64,9 @@ pgq_walsync_make_durable(void)
 	if (!pgq_data_sync(DataDir, &paths))
 		ereport(data_sync_elevel(ERROR),
 				(errcode(ERRCODE_IO_ERROR),
-				 errmsg("quorum: some written data could not be synced, and may not be on disk"),
-				 errdetail("See the server log for the operation that failed."),
+				 errmsg("quorum: could not sync the data directory to disk"),
+				 errdetail("Some written data may not be on disk. See the server log for the "
+						   "operation that failed."),
 				 errhint("Check the storage of this member.")));
 	pg_atomic_write_u32(&pgq_shared->wal_unsynced, 0);
 	pgq_shmem_wake_worker();	/* it may stand for election now */

@@ -68,7 +68,9 @@ pgq_archive_rebuild_status_files(void)
 					(errmsg("quorum: WAL from %X/%X to %X/%X is missing on this server, and may "
 							"not be in the archive",
 							LSN_FORMAT_ARGS(from), LSN_FORMAT_ARGS(gap_end)),
-					 errdetail("The missing WAL will be requested from the other members.")));
+					 errdetail("As the new leader, this server is now responsible for "
+							   "archiving. It will request the missing WAL from the other "
+							   "members.")));
 			if (archived.hole_from == archived.hole_to)
 				archived.hole_from = from;
 			archived.hole_to = gap_end;

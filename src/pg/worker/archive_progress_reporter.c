@@ -697,11 +697,12 @@ give_up_on_refused_history(const char *name)
 	if (++watch.refusals < REFUSALS_MAX)
 		return false;
 	ereport(LOG,
-			(errmsg("quorum: could not archive history file \"%s\" although other files are "
-					"archived; assuming that the archive already has it",
+			(errmsg("quorum: could not archive history file \"%s\"; assuming that the archive "
+					"already has it",
 					name),
-			 errdetail("Otherwise the archiver would retry this file forever, and archive no "
-					   "further WAL segments."),
+			 errdetail("Archiving fails repeatedly for this file, but works for other files. "
+					   "The file is skipped so that it does not block the archiving of WAL "
+					   "segments."),
 			 errhint("Verify that the archive has this file, and compare it with the file in "
 					 "pg_wal.")));
 	return true;

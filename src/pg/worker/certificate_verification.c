@@ -45,10 +45,13 @@ set_verification(bool enabled)
 	else
 		ereport(WARNING,
 				(errmsg("quorum: the certificates of other members are no longer verified"),
-				 errdetail("A member uses a certificate that the cluster has not issued."),
-				 errhint("In quorum.conninfo, set sslmode=verify-full, and set sslrootcert to a "
-						 "file with the root certificate of that member's certificate "
-						 "authority.")));
+				 errdetail("A member uses a certificate that the cluster has not issued. "
+						   "Verification was turned off so that the other members can still "
+						   "replicate from that member."),
+				 errhint("To verify certificates again, set sslmode=verify-full and "
+						 "sslrootcert in quorum.conninfo. The sslrootcert file must include "
+						 "the root certificate of the authority that issued that member's "
+						 "certificate.")));
 }
 
 static bool

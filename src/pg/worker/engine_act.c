@@ -72,8 +72,9 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 				promotion_failed_term = action->term;
 				ereport(LOG,
 						(errmsg("quorum: cannot promote to timeline %u: %s", action->term, why),
-						 errdetail("This member was elected, but cannot accept writes. The "
-								   "promotion is not attempted again in this term.")));
+						 errdetail("This member was elected, but remains a standby and "
+								   "cannot accept writes. It will try the promotion again only "
+								   "if it wins another election.")));
 			}
 			break;
 		case QUORUM_ACTION_DEMOTE:

@@ -420,10 +420,12 @@ finish_probe(ProbeResult result, uint64 now)
 	if (!was_failing && probe.refusals >= REFUSALS_MAX)
 		ereport(WARNING,
 				(errmsg("quorum: this server refuses new sessions: %s", probe.reason),
-				 errdetail("A leader hands over leadership unless the other members have the same "
-						   "fault. A standby restarts automatically."),
-				 errhint("Check whether the operating system limits processes or memory, or "
-						 "removes shared memory when a user logs out (RemoveIPC in logind.conf).")));
+				 errdetail("If this server is a standby, it restarts automatically. If it is "
+						   "the leader, it hands over leadership, unless the other members "
+						   "also refuse new sessions."),
+				 errhint("Check the operating system's limits on processes and memory. Also "
+						 "check that RemoveIPC is off in logind.conf, because it removes "
+						 "shared memory when a user logs out.")));
 	else if (was_failing && probe.refusals == 0)
 		ereport(LOG, (errmsg("quorum: this server accepts new sessions again")));
 	if (probe.refusals >= REFUSALS_MAX)

@@ -105,8 +105,9 @@ terminate_or_resume_stalled(void)
 	if (terminated > 0)
 		ereport(LOG,
 				(errmsg("quorum: terminated %d sessions whose clients do not read their results", terminated),
-				 errdetail("The leader has changed, and these sessions prevented this member from "
-						   "taking over.")));
+				 errdetail("The leader has changed, so this member must finish replaying its "
+						   "WAL. Sessions that are blocked on their clients can delay the "
+						   "replay.")));
 }
 
 /*

@@ -372,8 +372,9 @@ log_site_given_up(const QuorumView *view, const char *site, const char *reason)
 
 	ereport(WARNING,
 			(errmsg("quorum: commits no longer wait for site \"%s\"", site),
-			 errdetail("The site %s. If the leader's site is lost now, more than "
-					   "quorum.site_max_lag of commits can be lost.", reason),
+			 errdetail("The site %s. It can now fall behind by more than quorum.site_max_lag. "
+					   "If the leader's site fails, the commits that no other site has "
+					   "received will be lost.", reason),
 			 errhint("Repair the network link, or start the members of that site. Commits will "
 					 "wait for the site again when it has caught up.")));
 	snprintf(detail, sizeof(detail), "site %s %s: commits do not wait for it", site, reason);
