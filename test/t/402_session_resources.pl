@@ -91,12 +91,16 @@ sub tenant
 	return ($session, $session->ask('SELECT pg_backend_pid()'));
 }
 
+# Returns false if a commit does not complete.
 sub create_lagging_slot
 {
 	$leader->safe_psql('postgres', "SELECT pg_create_physical_replication_slot('$_[0]', true)");
-	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (1); SELECT pg_switch_wal()') for 1 .. $_[1];
+	for (1 .. $_[1])
+	{
+		return 0 if !defined $cluster->ask($leader, 'INSERT INTO t VALUES (1); SELECT pg_switch_wal()', timeout => 60);
+	}
 	$leader->safe_psql('postgres', 'CHECKPOINT');
-	return;
+	return 1;
 }
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int); CREATE ROLE tenant; GRANT ALL ON SCHEMA public TO tenant; CREATE DATABASE doomed');
@@ -138,7 +142,7 @@ like($cluster->log_since($other, $size), qr/WARNING:  quorum: replay continues w
 
 # ---- space that is freed when the session ends ----
 
-create_lagging_slot('reader', 5);
+create_lagging_slot('reader', 5) or die $cluster->{last_error};
 my $rows = q{SELECT repeat('x', 1000) FROM generate_series(1, 36000)};
 for my $case (
 	[ 'a temporary file', "SET work_mem = '64kB'; DECLARE big CURSOR WITH HOLD FOR $rows" ],
@@ -192,7 +196,7 @@ undef $writer;
 # ---- missing and misleading figures ----
 
 set_file($_, 'free', -1) for $cluster->nodes;
-create_lagging_slot('second', 2);
+ok(create_lagging_slot('second', 2), 'commits complete on file systems without figures');
 $cluster->wait_for_replay($standby);
 ok(!$cluster->seen_within(2, sub { slot_is_lost('reader') }), 'a file system without figures is not full');
 is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE topic = 'disk' AND severity <> 'ok'}), 0, '... for the check either');
