@@ -123,6 +123,9 @@ sub end_host
 	kill 'KILL', process_1($name);
 	delete @terminals{ grep { /^$name / } keys %terminals };
 	1 while waitpid(-1, POSIX::WNOHANG()) > 0;
+
+	# The data of all pages together would fill the file system.  A dying process may still leave a file behind.
+	system('sh', '-c', 'rm -rf --one-file-system "$1".* 2>/dev/null', 'sh', "$work/volumes/$name");
 	return;
 }
 
