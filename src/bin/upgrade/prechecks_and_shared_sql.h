@@ -154,7 +154,7 @@ extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, 
 /* system_service.c */
 extern void upgrade_check_os_service_setup(UpgradeEnv *env);
 
-/* directory_utils.c */
+/* precheck_resources.c */
 extern void upgrade_check_new_directory(UpgradeEnv *env);
 extern void upgrade_check_disk_and_memory(UpgradeEnv *env);
 
