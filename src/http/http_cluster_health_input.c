@@ -44,7 +44,9 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	const QuorumMemberView *member = &view->members[index];
 	const char *report = find_leader_report(view, member);
 
-	if (member->is_leader || member->member.kind == QUORUM_WITNESS)
+	/* A witness without a vote is listed as a learner. */
+	if (member->is_leader || member->member.kind == QUORUM_WITNESS ||
+		member->member.becomes == QUORUM_WITNESS)
 		return false;
 	if (live->serves)
 		return snapshot->members[index].walsender_state == NULL && !member->is_self &&

@@ -394,6 +394,20 @@ find(int number, const char *severity, const char *topic, const char *what)
 }
 
 static void
+test_witness_without_vote(void)
+{
+	fill(1, "a");
+	snapshot.notice[0] = '\0';
+	snapshot.members[1].walsender_state = "streaming";
+	snapshot.members[2].walsender_state = NULL;
+	snapshot.view.members[2].member.kind = QUORUM_LEARNER;
+	test_claim(PAGE_HAS("receives no WAL"), "a learner is expected to receive WAL");
+	snapshot.view.members[2].member.becomes = QUORUM_WITNESS;
+	test_claim(PAGE_HAS("a leads") && strstr(answered, "receives no WAL") == NULL,
+			   "a witness without a vote is not expected to receive WAL");
+}
+
+static void
 test_verdict(void)
 {
 	fill(1, "a");
@@ -516,6 +530,7 @@ main(void)
 	test_positions();
 	test_head();
 	test_documents();
+	test_witness_without_vote();
 	test_verdict();
 	test_findings();
 	test_failovers();
