@@ -5,7 +5,8 @@ use QuorumTest;
 use QuorumAlerts;
 use QuorumHttp;
 
-my $cluster = QuorumCluster->new('damage', nodes => 3, conf => "log_min_messages = warning\nautovacuum = off");
+# ICU collations do not work with SQL_ASCII, which is the default if the environment names no locale.
+my $cluster = QuorumCluster->new('damage', nodes => 3, initdb => [ '--locale=C', '--encoding=UTF8' ], conf => "log_min_messages = warning\nautovacuum = off");
 my $leader = $cluster->leader;
 my ($damaged, $sound) = $cluster->followers;
 my $term;
@@ -80,7 +81,8 @@ on($damaged, 'SET enable_seqscan = off; SELECT n FROM t WHERE n = 1');    # an i
 $cluster->wait_for_log($damaged, qr/_vm"?; zeroing out page/, $size);
 ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), 'a page of the visibility map, which PostgreSQL rebuilds, is no evidence');
 on($damaged, 'SET ignore_checksum_failure = on; SELECT max(ctid) FROM t');
-reason_becomes($damaged, qr/^files are missing or damaged: pg_stat_database counts checksum failures/, 'an ignored checksum failure is evidence');
+my $evidence = $damaged->pg_version->major >= 18 ? $page : 'pg_stat_database counts checksum failures';    # 18 logs the block
+reason_becomes($damaged, qr/^files are missing or damaged: $evidence/, 'an ignored checksum failure is evidence');
 is(clear($damaged), 't', 'an operator clears it');
 ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), '... and the old count does not bring it back');
 
