@@ -79,6 +79,7 @@ kill_node(3);
 ask(1, 'INSERT INTO t VALUES (4)');
 kill_node(1);
 wait_until('n2 has lost its leader', sub { ask(2, q{SELECT count(*) = 0 FROM quorum.members WHERE role = 'leader'}) eq 't' });
+wait_until('n2 misses both others', sub { ask(2, 'SELECT count(*) FROM quorum.members WHERE reachable') eq '1' });
 ($status, $output) = command('failover', '--wait=1', '-D', directory(2));
 is($status, 1, 'without a majority the command fails');
 like($output, qr/1 of 3 voters is reachable/, 'it says why');
