@@ -22,6 +22,14 @@ sub of
 	return @pids;
 }
 
+sub children
+{
+	my ($parent) = @_;
+	my (undef, @children) = of($parent);
+
+	return @children;
+}
+
 # Those that work in a data directory, as a server's children do, also when their postmaster is gone.
 sub inside
 {
