@@ -109,11 +109,12 @@ sub misses
 }
 
 # The files that a restore up to here in the log of $leader may ask for: from the oldest one in the
-# archive on.  pg_walfile_name() takes the begin of a segment for the end of the one before.
+# archive on.  In an empty segment, pg_switch_wal() does nothing and returns the segment's start, which
+# pg_walfile_name() assigns to the previous segment only before PostgreSQL 17.  So subtract one byte.
 sub wanted
 {
 	my ($self, $leader) = @_;
-	my $answer = $leader->safe_psql('postgres', q{SELECT pg_walfile_name(pg_switch_wal()),
+	my $answer = $leader->safe_psql('postgres', q{SELECT pg_walfile_name(pg_switch_wal() - 1),
 		(SELECT setting::int8 * CASE unit WHEN 'B' THEN 1 ELSE 8192 END FROM pg_settings WHERE name = 'wal_segment_size')});
 	my ($last, $size) = split /\|/, $answer;
 	my $timeline = hex substr $last, 0, 8;
