@@ -238,19 +238,23 @@ drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version)
 		const Member *member = &survey->members[i];
 		char	   *count = member == survey->leader ? NULL :
 			count_upgrade_slots(member, subscriber_version);
+		const char *not_synced;
 
-		if (count != NULL && atoi(count) > 0 &&
-			!query_command(member->endpoint->conn,
+		if (count == NULL || atoi(count) == 0)
+			continue;
+		not_synced = PQserverVersion(member->endpoint->conn) >= 170000 ? " AND NOT synced" : "";
+		if (!query_command(member->endpoint->conn,
 							psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 									 " FROM pg_catalog.pg_replication_slots"
 									 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active%s", subscriber_version,
-									 PQserverVersion(member->endpoint->conn) >= 170000 ? " AND NOT synced" : ""),
+									 not_synced),
 							0, NULL, STANDBY_QUERY_TIMEOUT_MS))
 		{
 			pg_log_warning("member \"%s\" still has the upgrade's replication slots "
 						   "\"quorum_to_%d_…\", which could not be dropped", member->name, subscriber_version);
 			pg_log_warning_hint("On that member, run \"SELECT pg_drop_replication_slot(slot_name) "
-								"FROM pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'\".", subscriber_version);
+								"FROM pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'%s\".",
+								subscriber_version, not_synced);
 		}
 	}
 }
