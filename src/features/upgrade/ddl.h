@@ -36,6 +36,9 @@ enum
  */
 #define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
 
+/* Likewise for the PG_VERSION_NUM of the server on which the command was issued. */
+#define PGQ_COMMAND_VERSION	PGQ_COMMANDS_SCHEMA ".version"
+
 /*
  * Role-level setting that holds the previous name of a renamed role.
  * src/bin/upgrade/sync_global_objects.c removes it.
@@ -74,7 +77,8 @@ extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stm
 extern char *pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt);
 
 /* ddl_detach_partition.c */
-extern char *pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, Oid *owner);
+extern char *pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, int origin_version,
+														  Oid *owner);
 
 /* ddl_timestamp.c */
 extern void pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement);

@@ -54,7 +54,7 @@ static Datum get_command_column(const TriggerData *data, int number);
 static bool is_command_marked_done(int64 id);
 static void command_error_callback(void *text);
 static void apply_command_as_role(const char *role, Datum settings, const char *text);
-static void apply_command_settings(Datum settings, const char *command);
+static int	apply_command_settings(Datum settings, const char *command);
 static void disable_user_event_triggers(const Node *stmt);
 static RawStmt *parse_single_statement(const char *text);
 static Node *execute_utility_command(const char *text);
@@ -162,6 +162,7 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	Oid			id;
 	Oid			user;
 	int			context;
+	int			origin_version;
 	const Node *parsed;
 	Node	   *stmt;
 	TimestampTz transaction = GetCurrentTransactionStartTimestamp();
@@ -173,7 +174,7 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	 * for row changes, so make it ignore it for replicated DDL too.
 	 */
 	XactReadOnly = false;
-	apply_command_settings(settings, text);
+	origin_version = apply_command_settings(settings, text);
 	parsed = parse_single_statement(text)->stmt;
 	names = pgq_ddl_is_replicated_global_command(parsed) ? NIL :
 		pgq_ddl_rename_roles_to_old_names(role, text);
@@ -185,7 +186,8 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	PG_TRY();
 	{
 		Oid			owner = id;
-		const char *constraint = pgq_ddl_constraint_sql_for_concurrent_detach(parsed, &owner);
+		const char *constraint =
+			pgq_ddl_constraint_sql_for_concurrent_detach(parsed, origin_version, &owner);
 
 		if (constraint != NULL)
 		{
@@ -259,16 +261,17 @@ can_ignore_nonstandard_strings(const char *name, const char *value, const char *
 
 /*
  * Apply the settings and the timestamp recorded with a command, skipping settings that this version
- * lacks.
+ * lacks.  Returns the version of the server that recorded the command, or 0 if it is unknown.
  *
  * Like pg_dump, we turn off check_function_bodies: a function may refer to objects that are created
  * later or that exist only in the other version.
  */
-static void
+static int
 apply_command_settings(Datum settings, const char *command)
 {
 	Datum	   *texts;
 	int			count;
+	int			origin_version = 0;
 
 	deconstruct_array(DatumGetArrayTypeP(settings), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL,
 					  &count);
@@ -280,11 +283,14 @@ apply_command_settings(Datum settings, const char *command)
 
 		if (strcmp(name, PGQ_COMMAND_TIME) == 0)
 			pgq_ddl_use_origin_timestamp(strtoll(value, NULL, 10));
+		else if (strcmp(name, PGQ_COMMAND_VERSION) == 0)
+			origin_version = pg_strtoint32(value);
 		else if (GetConfigOption(name, true, false) != NULL &&
 				 !can_ignore_nonstandard_strings(name, value, command))
 			set_setting_locally(name, value);
 	}
 	set_setting_locally("check_function_bodies", "off");
+	return origin_version;
 }
 
 /*

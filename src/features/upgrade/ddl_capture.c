@@ -374,18 +374,20 @@ insert_command_row(const PgqDdlCommand *command)
 }
 
 /*
- * Return a text array of alternating names and values, with the transaction's start time and the
- * captured settings.
+ * Return a text array of alternating names and values, with the transaction's start time, the
+ * server version and the captured settings.
  */
 static Datum
 build_settings_array(void)
 {
-	Datum		texts[(lengthof(captured_settings) + 1) * 2];
+	Datum		texts[(lengthof(captured_settings) + 2) * 2];
 	int			count = 0;
 
 	texts[count++] = CStringGetTextDatum(PGQ_COMMAND_TIME);
 	texts[count++] = CStringGetTextDatum(psprintf(INT64_FORMAT,
 												  GetCurrentTransactionStartTimestamp()));
+	texts[count++] = CStringGetTextDatum(PGQ_COMMAND_VERSION);
+	texts[count++] = CStringGetTextDatum(CppAsString2(PG_VERSION_NUM));
 	for (size_t i = 0; i < lengthof(captured_settings); i++)
 	{
 		const char *value = GetConfigOption(captured_settings[i], true, false);

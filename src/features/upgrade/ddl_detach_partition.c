@@ -2,9 +2,9 @@
  * ddl_detach_partition.c
  *	  Replicate the constraint that DETACH PARTITION CONCURRENTLY leaves behind.
  *
- * A concurrent detach adds a CHECK constraint with the partition's bounds.  The apply worker must
- * detach inside a transaction, without CONCURRENTLY, and PostgreSQL then adds no constraint.  We
- * add it explicitly so that the schemas stay equal.
+ * Before PostgreSQL 19, a concurrent detach adds a CHECK constraint with the partition's bounds.
+ * The apply worker must detach inside a transaction, without CONCURRENTLY, and PostgreSQL then adds
+ * no constraint.  We add it explicitly so that the schemas stay equal.
  */
 #include "postgres.h"
 
@@ -18,6 +18,7 @@
 #include "utils/partcache.h"
 #include "utils/rel.h"
 
+#include "base/compat.h"
 #include "ddl.h"
 
 /*
@@ -47,16 +48,16 @@ needs_partition_constraint(Relation parent, Relation partition)
 }
 
 /*
- * If the statement is a DETACH PARTITION CONCURRENTLY that would add a CHECK constraint to the
- * partition, return an ALTER TABLE command that adds the same constraint; otherwise return NULL.
- * Locks the table and the partition.
+ * If the statement is a DETACH PARTITION CONCURRENTLY that has added a CHECK constraint to the
+ * partition on the originating server, whose version is origin_version, return an ALTER TABLE
+ * command that adds the same constraint; otherwise return NULL.  Locks the table and the partition.
  *
  * The returned command must run before the detach, as the partition's owner, whose OID is stored in
  * *owner.  The role that issued the detach needs to own only the parent table, so it might lack the
  * privilege to alter the partition.
  */
 char *
-pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, Oid *owner)
+pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, int origin_version, Oid *owner)
 {
 	const AlterTableStmt *alter = (const AlterTableStmt *) stmt;
 	const AlterTableCmd *command;
@@ -64,7 +65,7 @@ pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, Oid *owner)
 	Relation	partition;
 	char	   *sql = NULL;
 
-	if (!IsA(stmt, AlterTableStmt))
+	if (!IsA(stmt, AlterTableStmt) || !PGQ_DETACH_ADDS_CONSTRAINT(origin_version))
 		return NULL;
 	/* The grammar allows no other subcommand together with DETACH PARTITION. */
 	command = linitial_node(AlterTableCmd, alter->cmds);

@@ -195,6 +195,9 @@
  */
 #define PGQ_CAN_REPEAT_SECURE_INITIALIZE	(PG_VERSION_NUM < 190000)
 
+/* Whether DETACH PARTITION CONCURRENTLY adds a CHECK constraint in the given server version. */
+#define PGQ_DETACH_ADDS_CONSTRAINT(version_num)	((version_num) < 190000)
+
 /*
  * Disable transaction_timeout, with a connection option or in the current process.  The timeout was
  * added in PostgreSQL 17, and also runs during session startup.
