@@ -127,7 +127,7 @@ is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLo
 undef $innocent;
 
 # The lock table of a standby cannot be smaller than the leader's.  But its memory is divided between locks and their holders, and
-# locks that many sessions have shared leave too little for the former.
+# locks that many sessions have shared leave too little for the former.  PostgreSQL 19 gives both a fixed size, so the locks fit.
 my @sharers = map { (tenant($other))[0] } 1 .. 10;
 $_->ask('SELECT count(pg_advisory_lock_shared(i)) FROM generate_series(1, 1000) i', 60) for @sharers;
 $_->ask('SELECT pg_advisory_unlock_all()') for @sharers;
@@ -138,7 +138,15 @@ $creator->ask(q{DO $$ BEGIN FOR i IN 1 .. 1000000 LOOP EXECUTE format('CREATE TA
 undef $creator;
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
 ok(comes(sub { ask($other, 'SELECT count(*) FROM t') eq '2' }), q{a standby survives a transaction whose locks do not fit into its lock table});
-like($cluster->log_since($other, $size), qr/WARNING:  quorum: replay continues without some locks/, '... and logs that');
+my $skipped = qr/WARNING:  quorum: replay continues without some locks/;
+if ($other->pg_version->major < 19)
+{
+	like($cluster->log_since($other, $size), $skipped, '... and logs that');
+}
+else
+{
+	unlike($cluster->log_since($other, $size), $skipped, '... or rather, has room for all of them');
+}
 
 # ---- space that is freed when the session ends ----
 
