@@ -89,10 +89,22 @@ sub open_to_others { my ($directory) = @_; return grep { !/\.crt$/ && !-l && -e 
 my $known = qr/^(?:base|global|pg_(?:commit_ts|dynshmem|logical|multixact|notify|replslot|serial|snapshots|stat|stat_tmp|subtrans|tblspc|twophase|wal|xact)|PG_VERSION|postgresql(?:\.auto)?\.conf|pg_hba\.conf|pg_ident\.conf
 	|postmaster\.(?:opts|pid)|standby\.signal|backup_label\.old|backup_manifest|current_logfiles|server\.log(?:\.1)?|pg_quorum|pgsql_tmp\.quorum|root\.crt|server\.(?:crt|key))$/x;
 
+# Files that only newer releases of PostgreSQL have, and the first such release.
+my %known_since = ('pg_quorum.hba' => 16, 'pg_hosts.conf' => 19);
+
+sub unknown_files
+{
+	my ($server) = @_;
+	open(my $in, '<', "$server/PG_VERSION") or return "$server/PG_VERSION: $!";
+	chomp(my $release = <$in>);
+	close $in;
+	return grep { my ($name) = m{([^/]*)$}; $name !~ $known && !($known_since{$name} && $release >= $known_since{$name}) } glob("$server/*");
+}
+
 sub in_the_end
 {
 	my (@members) = @_;
-	my @files = ((grep { !/^n\d$/ } glob('n[0-9]*')), map { my $server = "n$_"; grep { (m{([^/]*)$})[0] !~ $known } glob("$server/*") } @members);
+	my @files = ((grep { !/^n\d$/ } glob('n[0-9]*')), map { unknown_files("n$_") } @members);
 	return [ 'files are left', "@files" ] if @files;
 	my $names = ask($members[0], q{SELECT string_agg(nspname, ' ') FROM pg_namespace WHERE nspname ~ '^(quorum_|pg_temp_.*quorum)'}) // '';
 	return [ 'a schema is left', $names ] if $names ne '';
