@@ -106,7 +106,8 @@ SELECT 'warning', 'collations', format('the collation version of database "%s" h
 		datname)
 FROM pg_database
 -- has_database_privilege() returns NULL for a database that was dropped after our snapshot was taken.
-WHERE CASE WHEN has_database_privilege(oid, 'CONNECT') IS NOT NULL
+-- We ask about PUBLIC because, from PostgreSQL 17 on, it does not look the database up for a superuser.
+WHERE CASE WHEN has_database_privilege('public'::name, oid, 'CONNECT') IS NOT NULL
 	THEN datcollversion <> pg_database_collation_actual_version(oid) END
 UNION ALL
 SELECT 'warning', 'slots', format('logical slot "%s" will not survive a leader change', slot_name),
