@@ -36,7 +36,7 @@ enum
  */
 #define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
 
-/* Likewise for the PG_VERSION_NUM of the server on which the command was issued. */
+/* Name under which the version number of the originating server is stored in the same column. */
 #define PGQ_COMMAND_VERSION	PGQ_COMMANDS_SCHEMA ".version"
 
 /*

@@ -36,6 +36,7 @@
 #include "utils/rel.h"
 #include "utils/timestamp.h"
 
+#include "base/compat.h"
 #include "commit/standby_cluster_readonly.h"
 #include "ddl.h"
 #include "sql/sql.h"
@@ -387,7 +388,7 @@ build_settings_array(void)
 	texts[count++] = CStringGetTextDatum(psprintf(INT64_FORMAT,
 												  GetCurrentTransactionStartTimestamp()));
 	texts[count++] = CStringGetTextDatum(PGQ_COMMAND_VERSION);
-	texts[count++] = CStringGetTextDatum(CppAsString2(PG_VERSION_NUM));
+	texts[count++] = CStringGetTextDatum(CppAsString2(PGQ_BUILD_VERSION_NUM));
 	for (size_t i = 0; i < lengthof(captured_settings); i++)
 	{
 		const char *value = GetConfigOption(captured_settings[i], true, false);
