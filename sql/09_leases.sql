@@ -68,11 +68,11 @@ COMMIT;
 BEGIN;
 SELECT quorum.assert_lease('writer', :w);
 PREPARE TRANSACTION 'asserted';
-SELECT quorum.acquire('brief', ttl => '300 ms') AS t \gset
+SELECT quorum.acquire('brief', ttl => '1 s') AS t \gset
 BEGIN ISOLATION LEVEL SERIALIZABLE;
 INSERT INTO written VALUES (2);
 SELECT quorum.assert_lease('brief', :t);
-SELECT pg_sleep(0.5);
+SELECT pg_sleep(1.1);
 \set VERBOSITY sqlstate
 COMMIT;
 \set VERBOSITY default

@@ -58,4 +58,26 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone)
 C
 }
 
+# Blocks pg_basebackup when it creates its fifth file, until a signal ends it.
+sub blocked_base_backup
+{
+	return library('blocked_base_backup', <<'C');
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+#define FOPEN(name) \
+void *name(const char *path, const char *mode) \
+{ \
+	static int created; \
+	if (strcmp(program_invocation_short_name, "pg_basebackup") == 0 && mode[0] == 'w' && strstr(path, "/base/") && ++created == 5) \
+		sleep(60); \
+	return ((void *(*)(const char *, const char *)) dlsym(RTLD_NEXT, #name))(path, mode); \
+}
+FOPEN(fopen)
+FOPEN(fopen64)
+C
+}
+
 1;

@@ -52,8 +52,8 @@ my $secret = 'pgq2-secret:' . unpack 'H*', pack 'C*', 0 .. 31;
 write_file("$work/secret", "$secret\n");
 succeeds('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token", "--set=quorum.secret_file=$work/secret");
 succeeds('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
-is(streams(1), 2, 'with a secret of the user in format 2, all streams use TLS');
-is(warnings(2), '', '... and check has no warning');
+is_eventually(sub { streams(1) }, 2, 'with a secret of the user in format 2, all streams use TLS');
+is_eventually(sub { warnings(2) }, '', '... and check has no warning');
 
 # Computed with Python's hmac and integers, following RFC 5869 and FIPS 186-5.
 like(succeeds('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr, qr/pub043362c7a1f19be6e5c05e8f960e43173cad59c25cc183708cebfa6f091f621428/, 'the root has the known public key');
@@ -94,7 +94,7 @@ for my $lines ([ $secret, $next ], [ $next, $secret ], [$next])
 	write_file($_, join '', map { "$_\n" } @$lines) for "$work/secret", key_file(2, 'secret'), key_file(3, 'secret');
 	reload(1 .. 3);
 	wait_until('the roots', sub { !grep { (() = slurp_file(key_file($_, 'root.crt')) =~ /BEGIN/g) != @$lines } 1 .. 3 });
-	wait_until('a verified connection', sub { as_member(3, 'SELECT 1') eq "1\n" });
+	wait_until('a verified connection', sub { !grep { as_member($_, 'SELECT 1') ne "1\n" } @$lines == 1 ? 1 .. 3 : 3 });
 }
 isnt(slurp_file(key_file(3, 'server.pem')), $before, 'a new secret signs the certificate again');
 is(slurp_file(key_file(3, 'server.pem')) =~ s/.*END CERTIFICATE//sr, $before =~ s/.*END CERTIFICATE//sr, '... and the key stays');
@@ -134,7 +134,7 @@ is((run_it('pg_quorum', 'uri', "--token=\@$token"))[0], 0, '... and a new token 
 unlink map { directory($own) . "/server.$_" } qw(crt key);
 reload($own);
 wait_until('all members verify', sub { !grep { !-e key_file($_, 'root.crt') } 1 .. 3 });
-is(warnings($third), '', 'verification returns when the certificate is removed');
+is_eventually(sub { warnings($third) }, '', 'verification returns when the certificate is removed');
 
 # ---- the user's own PKI --------------------------------------------------------------------
 
@@ -155,7 +155,7 @@ my ($rc, $out, $err) = run_it(@join);
 like("$rc $err", qr/^1 .*"n5" stays a learner, because the other members would reject its certificate/s, 'without a certificate, the new member stays a learner');
 ok(!-e directory(5) . '/server.key', "... and has not the leader's key");
 wait_until('the reason', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /could not follow it: its certificate fails verification/ });
-like((run_it('pg_quorum', 'status', '-D', directory($own)))[1], qr/n5.*certificate/, '... which status explains');
+like_eventually(sub { (run_it('pg_quorum', 'status', '-D', directory($own)))[1] }, qr/n5.*certificate/, '... which status explains');
 
 certify(directory(5), 'another.host');
 reload(5);
