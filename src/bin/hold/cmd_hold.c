@@ -258,6 +258,10 @@ start_command(Hold *hold, Watchdog *watchdog, char **command)
 	(void) signal(SIGTERM, forward_signal);
 	if (signal(SIGHUP, forward_signal) == SIG_IGN)
 		(void) signal(SIGHUP, SIG_IGN);
+
+	/* A signal that arrived while the command was being started has not reached it. */
+	if (interrupted())
+		forward_signal(SIGTERM);
 }
 
 /*
