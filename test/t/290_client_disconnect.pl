@@ -5,9 +5,12 @@
 # it is over.
 
 use QuorumTest;
+use QuorumProcesses;
 use QuorumRecipes;
+use QuorumSlowClock;
 
-my $cluster = QuorumCluster->new('farewell', nodes => 3, conf => 'max_connections = 40');
+my $clock = QuorumSlowClock->new // plan skip_all => 'there is no compiler';
+my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('farewell', nodes => 3, conf => 'max_connections = 40') };
 my $old = $cluster->leader;
 my ($next, $third) = $cluster->followers;
 $cluster->ask($old, 'CREATE ROLE app LOGIN');
@@ -65,6 +68,7 @@ sub errors
 my $writer = busy($old, 'INSERT INTO t VALUES (1) RETURNING 1;');
 my $reader = busy($old, 'SELECT 1 FROM pg_class LIMIT 1;');
 my %idle = map { $_ => $cluster->session($old) } qw(plain written temporary);
+my $written_pid = $idle{written}->ask('SELECT pg_backend_pid()');
 $idle{written}->ask('BEGIN; INSERT INTO t VALUES (2)');
 $idle{temporary}->ask('CREATE TEMPORARY TABLE mine (id int)');
 my %follower = map { $_->{quorum_name} => busy($_, 'SELECT 1 FROM pg_class LIMIT 1;') } $next, $third;
@@ -75,7 +79,15 @@ my $stays = $cluster->session($next);
 my $backend = $stays->ask('SELECT pg_backend_pid()');
 $cluster->wait_until('everybody is busy', sub { begun($writer, $reader, $connects, values %follower) });
 
-ok(defined $cluster->ask($old, "SELECT quorum.switchover('$next->{quorum_name}')", timeout => 30), 'a switchover');
+# The open transaction ends only after the handover, and the restart waits only briefly for it.
+my $operator = $cluster->session($old);
+my $from = $cluster->log_size($old);
+$operator->send("SELECT quorum.switchover('$next->{quorum_name}')");
+$cluster->wait_for_log($old, qr/gate closed/, $from);
+$clock->slow;
+ok($operator->finished(30) && $operator->error eq '', 'a switchover') or diag($operator->error);
+$cluster->wait_until('the end of the open transaction', sub { !QuorumProcesses::runs($written_pid) });
+$clock->normal;
 $cluster->wait_for_leader(not => $old);
 append_to_file($stop, '');
 $connects->{run}->finish;

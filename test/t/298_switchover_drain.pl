@@ -4,8 +4,10 @@
 use QuorumTest;
 use IO::Socket::INET;
 use QuorumRecipes;
+use QuorumSlowClock;
 
-my $cluster = QuorumCluster->new('rest', nodes => 3);
+my $clock = QuorumSlowClock->new // plan skip_all => 'there is no compiler';
+my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('rest', nodes => 3) };
 my $everywhere = QuorumRecipes::uri($cluster->leader, '--format=libpq');
 $cluster->ask($cluster->leader, $_) for 'CREATE TABLE t (id int)', 'CREATE ROLE app LOGIN';
 
@@ -36,14 +38,26 @@ sub answers
 	return join(', ', @answers);
 }
 
-sub leads_next { my ($old) = @_; my $new = $cluster->wait_for_leader(not => $old); $cluster->wait_for_followers; return $new }
+sub leads_next
+{
+	my ($old) = @_;
+	my $new = $cluster->wait_for_leader(not => $old);
+
+	$clock->normal;
+	$cluster->wait_for_followers;
+	return $new;
+}
+
+# Reading a table keeps the session from getting the grace period of a tested connection.
+sub idle_pid { my ($session) = @_; return $session->ask('SELECT pg_backend_pid() FROM pg_class LIMIT 1') }
 
 # The transaction ends by itself soon after another session has been sent away.
 my $old = $cluster->leader;
 my %session = map { $_ => $cluster->session($old) } qw(operator works idle);
-my $idle = $session{idle}->ask('SELECT pg_backend_pid()');
+my $idle = idle_pid($session{idle});
 $session{works}->ask('BEGIN; INSERT INTO t VALUES (1)');
 $session{works}->send("DO 'BEGIN WHILE EXISTS (SELECT FROM pg_stat_activity WHERE pid = $idle) LOOP PERFORM pg_stat_clear_snapshot(), pg_sleep(0.001); END LOOP; PERFORM pg_sleep(0.3); END' \\; COMMIT");
+$clock->slow;
 $session{operator}->send('SELECT quorum.switchover()');
 $cluster->wait_for_log($old, qr/handing term/);
 my %late = (out => '', err => '');
@@ -61,14 +75,15 @@ is("$late{out}$late{err}", "$next->{quorum_name}\n", 'a session that comes meanw
 
 # A pool has tested these connections when the leader begins to come to rest, so they are used once.
 # The next test fails.  A procedure is one statement, however often it commits.
-$cluster->ask($next, <<'END');
+$next->safe_psql('postgres', <<'END');
 CREATE FUNCTION tested(p int) RETURNS int LANGUAGE plpgsql AS $$
 BEGIN WHILE EXISTS (SELECT FROM pg_stat_get_activity(p)) LOOP PERFORM pg_stat_clear_snapshot(), pg_sleep(0.001); END LOOP; RETURN 1; END $$;
 CREATE PROCEDURE twice() LANGUAGE plpgsql AS $$
 BEGIN INSERT INTO t VALUES (2); COMMIT; INSERT INTO t VALUES (2); END $$;
 END
 %session = map { $_ => $cluster->session($next) } qw(operator idle);
-$idle = $session{idle}->ask('SELECT pg_backend_pid()');
+$idle = idle_pid($session{idle});
+$clock->slow;
 my @pool = map { sent_at_once($next, "SELECT tested($idle)", 'CALL twice()', "SELECT 'healthy'") } 1 .. 3;
 $cluster->wait_until('the pool tests', sub { $cluster->ask($next, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '^SELECT tested'}) == @pool });
 $session{operator}->send('SELECT quorum.switchover()');
@@ -95,9 +110,16 @@ cmp_ok($rest, '<', 0.8, 'nobody is waited for when nobody works');
 $old = $cluster->leader;
 my ($operator, $endless) = map { $cluster->session($old) } 1 .. 2;
 $endless->ask('BEGIN; INSERT INTO t VALUES (0)');
+my $from = $cluster->log_size($old);
 $operator->send('SELECT quorum.switchover()');
 my $last = 0;
-$cluster->wait_until('the endless transaction is cut', sub { my $now = $endless->ask('SELECT extract(epoch FROM clock_timestamp())'); $last = $now // $last; return !defined $now });
+$cluster->wait_until('the endless transaction is cut', sub {
+	$clock->slow if $cluster->log_since($old, $from) =~ /gate closed/;    # the restart waits only briefly for this session
+	my $now = $endless->ask('SELECT extract(epoch FROM clock_timestamp())');
+	$last = $now // $last;
+	return !defined $now;
+});
+$clock->normal;
 like($endless->error, qr/FATAL:  57P01/, 'a transaction that does not end is cut with 57P01');
 ok($operator->finished(30), '... and the switchover ends');
 my $new = leads_next($old);
@@ -111,6 +133,7 @@ is($cluster->ask($new, 'SELECT count(*) FROM t WHERE id = 0'), 0, '... and nothi
 $operator = $cluster->session($new);
 my $nowhere = 'host=127.0.0.1 port=' . PostgreSQL::Test::Cluster::get_free_port();
 $operator->ask("SET quorum.pgbouncer = '$nowhere'");
+$clock->slow;
 my $healthy = $operator->ask(q{SELECT quorum.switchover(); SELECT 'healthy'}, 30) // $operator->error;
 unlike($healthy, qr/healthy/, 'a server that has handed over does not look healthy to a pool');
 like($healthy, qr/WARNING: .*could not pause a PgBouncer instance in quorum.pgbouncer for the leader change\nDETAIL: .*See the server log for the cause\./, '... and its operator hears of a pgbouncer that does not answer');
