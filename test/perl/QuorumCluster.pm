@@ -377,6 +377,16 @@ sub wait_for_followers
 	});
 }
 
+# Wait until "pg_quorum status" finds no problem.  Members learn of each other by heartbeats.
+sub wait_for_health
+{
+	my ($self) = @_;
+
+	return $self->wait_until('a healthy cluster', sub {
+		return PostgreSQL::Test::Utils::run_log([ 'pg_quorum', 'status', '-d', $self->leader->connstr('postgres') ]);
+	});
+}
+
 # The node has replayed all that the leader has flushed by now.
 sub wait_for_replay
 {
@@ -489,8 +499,10 @@ sub process
 sub kill_postmaster
 {
 	my ($self, $node) = @_;
-	my $pid = $self->postmaster_pid($node);
-	my @children = $self->processes($node);
+
+	# A server that restarts in place has no pid file for a moment.
+	my $pid = $self->wait_until('its postmaster', sub { return $self->postmaster_pid($node) });
+	my @children = QuorumProcesses::of($pid);
 
 	QuorumProcesses::kill_now($pid);
 	$self->_gone($node, @children);
