@@ -125,6 +125,7 @@ $self->{conf}
 	$self->{past}->($node) if $self->{past};
 	$node->start;
 	$node->safe_psql('postgres', 'CREATE EXTENSION pg_quorum');
+	$self->wait_until('the quorum worker', sub { return $self->ask($node, 'SELECT worker_pid FROM quorum.status') });
 	$node->safe_psql('postgres', 'SELECT quorum.bootstrap()');
 	$self->wait_for_leader;
 }
@@ -247,7 +248,7 @@ sub add_witness
 sub ask
 {
 	my ($self, $node, $sql, %options) = @_;
-	my $limit = $options{timeout} // 5;
+	my $limit = $options{timeout} // ($sql =~ /quorum\.check\(/ ? 30 : 5);    # check() waits for other processes
 	my ($out, $err) = QuorumQuery::ask($node->host, $node->port, 'postgres', $sql, $limit, $self->{kept});
 	my $timed_out = 0;
 

@@ -85,12 +85,12 @@ sql('CREATE TABLE t (id int)');
 create_slot('s');
 ok(becomes('ready', 's', $n2, $n3), 'a new slot is ready on the standbys before its consumer reads');
 
-# The consumer reads until the switchover ends its session.
+# The consumer reads until the switchover ends its session.  The second row shows that it has read once.
 my $operator = $cluster->session($n1);
 my $script = join('', map { "INSERT INTO t VALUES ($_); SELECT $_ FROM pg_replication_slot_advance('s', pg_current_wal_lsn());\n" } 1000 .. 20000);
 my $file = PostgreSQL::Test::Utils::tempdir() . '/consumer.sql';
 append_to_file($file, $script);
-$operator->send(q{DO 'BEGIN WHILE NOT EXISTS (SELECT FROM t) LOOP PERFORM pg_sleep(0.01); END LOOP; END'; SELECT quorum.switchover('n2')});
+$operator->send(q{DO 'BEGIN WHILE (SELECT count(*) FROM t) < 2 LOOP PERFORM pg_sleep(0.01); END LOOP; END'; SELECT quorum.switchover('n2')});
 my (undef, $consumed) = $n1->psql('postgres', "\\i $file");
 my ($last) = $consumed =~ /(\d+)\s*$/ or die 'the consumer has read nothing';
 $leader = $cluster->wait_for_leader(not => $n1);

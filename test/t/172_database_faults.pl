@@ -12,6 +12,7 @@ my $term;
 
 sub on { my ($node, $sql) = @_; return $cluster->ask($node, $sql, timeout => 30) // '' }
 sub reason { my ($node) = @_; return on($node, 'SELECT reason FROM quorum.status') }
+# check() reuses the result of a slow inspection for a while, so a new finding has to be waited for.
 sub findings { my ($node) = @_; return on($node, q{SELECT string_agg(concat_ws(' ', severity, what, detail), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
 sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = on($leader, 'SELECT term FROM quorum.status'); return }
 sub leader_has_moved { return on($leader, 'SELECT term FROM quorum.status') ne $term }
@@ -100,7 +101,7 @@ for my $need (
 {
 	my ($create, $drop, $text) = @$need;
 	$leader->safe_psql('shop', $create);
-	like(findings($leader), qr/^warning $leader->{quorum_name} lacks a file: database "shop": \Q$text\E/, "check names the member and the file: $text");
+	like_eventually(sub { findings($leader) }, qr/^warning $leader->{quorum_name} lacks a file: database "shop": \Q$text\E/, "check names the member and the file: $text");
 	is(reason($leader), '', '... which is no fault of the leader');
 	$leader->safe_psql('shop', $drop);
 }
@@ -132,7 +133,7 @@ on($leader, 'VACUUM (FREEZE)');
 like(errors_of($leader, '', 'SELECT txid_current()'), qr/to avoid wraparound/, 'PostgreSQL assigns no more transaction IDs');
 reason_becomes($leader, qr/refuses logins or writes: transaction ID wraparound/, '... which the leader reports');
 like(findings($leader), qr/^error .* Cause: transaction ID wraparound.* A leader change would not help/m, '... and so does check');
-like(findings($leader), qr/^warning the files of 1 of the databases .* could not be inspected/m, 'a locked catalog is no damage, and check does not wait for it');
+like_eventually(sub { findings($leader) }, qr/^warning the files of 1 of the databases .* could not be inspected/m, 'a locked catalog is no damage, and check does not wait for it');
 ok(!leader_has_moved(), 'limits move no leader');
 on($leader, "SELECT pg_terminate_backend($sleeper)");
 $locker->finish;
@@ -146,7 +147,7 @@ move_file($_, $orders, "$orders.away") for $cluster->nodes;
 like(errors_of($leader, 'dbname=shop', 'TABLE orders'), qr/could not open file/, 'a table has no file on any member');
 reason_becomes($leader, qr/files are missing or damaged: database "shop": could not access file "$orders" of "orders"/, 'the error of a session makes the leader report it');
 reason_becomes($_, qr/files are missing or damaged/, '... and a standby inspect its own files') for $cluster->followers;
-like(findings($leader), qr/^error $leader->{quorum_name} lacks a file: database "shop": .*"orders"/, '... and check names the cause');
+like_eventually(sub { findings($leader) }, qr/^error $leader->{quorum_name} lacks a file: database "shop": .*"orders"/, '... and check names the cause');
 ok(!$cluster->seen_within(5, \&leader_has_moved), 'G9: the leader stays');
 
 # ---- ... and then all but one ----

@@ -13,6 +13,7 @@ my $term;
 
 sub on { my ($node, $sql) = @_; return $cluster->ask($node, $sql, timeout => 30) // '' }
 sub reason { my ($node) = @_; return on($node, 'SELECT reason FROM quorum.status') }
+# check() reuses the result of a slow inspection for a while, so a new finding has to be waited for.
 sub findings { my ($node) = @_; return on($node, q{SELECT string_agg(concat_ws(' ', severity, what, hint), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
 sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = on($leader, 'SELECT term FROM quorum.status'); return }
 sub leader_has_moved { return on($leader, 'SELECT term FROM quorum.status') ne $term }
@@ -62,7 +63,7 @@ if ($has_icu)
 	  q{CREATE COLLATION mine (PROVIDER = icu, LOCALE = 'en', VERSION = '1'); CREATE TABLE words (a text COLLATE mine UNIQUE)};
 	on($leader, q{CREATE COLLATION common (PROVIDER = icu, LOCALE = 'en', VERSION = '1')});
 	as_tenant('CREATE TABLE names (a text COLLATE common UNIQUE)');
-	like(findings($leader), qr/^warning \S+ has a different collation library version: index "names_a_key"[^\n]*$/, 'the outdated collation of its index is only a warning');
+	like_eventually(sub { findings($leader) }, qr/^warning \S+ has a different collation library version: index "names_a_key"[^\n]*$/, 'the outdated collation of its index is only a warning');
 	is(on($leader, q{SELECT datcollversion FROM pg_database WHERE datname = 'own'}), '1', '... and it has recorded a wrong version for its database');
 }
 is(reason($leader), '', 'a role cannot mark a member as damaged');
@@ -143,13 +144,14 @@ SKIP:
 {
 	skip 'PostgreSQL was built without ICU', 6 if !$has_icu;
 	on($leader, 'CREATE TABLE names (a text COLLATE common UNIQUE)');
-	like(findings($leader), qr/^error \S+ is damaged \(collation\): index "names_a_key" in database "postgres" needs version 1, .*REINDEX/m, 'an index was built with another library');
+	$cluster->wait_for_replay($_) for $cluster->followers;
+	like_eventually(sub { findings($leader) }, qr/^error \S+ is damaged \(collation\): index "names_a_key" in database "postgres" needs version 1, .*REINDEX/m, 'an index was built with another library');
 	reason_becomes($_, qr/^its collation library does not match/, '... which the standbys find too') for $cluster->followers;
 	on($leader, $_) for 'REINDEX TABLE names', 'ALTER COLLATION common REFRESH VERSION';
 	ok($cluster->wait_until('the end', sub { !grep { reason($_) ne '' } $cluster->nodes }), 'a refresh ends the damage');
 	ok(!leader_has_moved(), '... and the leader has stayed');
 	on($leader, q{CREATE DATABASE old TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'});
-	like(findings($leader), qr/^error \S+ is damaged \(collation\): database "old" needs version 1,/m, 'the default collation of a database counts too');
+	like_eventually(sub { findings($leader) }, qr/^error \S+ is damaged \(collation\): database "old" needs version 1,/m, 'the default collation of a database counts too');
 }
 
 done_testing();

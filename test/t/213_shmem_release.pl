@@ -35,7 +35,7 @@ int munmap(void *at, size_t length)
 		if (maps) fclose(maps);
 		if (out) fclose(out);
 		rename("$told.tmp", "$told");
-		for (int i = 0; i < 500 && access("$told.wanted", F_OK) == 0; i++)
+		for (int i = 0; i < 6000 && access("$told.wanted", F_OK) == 0; i++)
 			usleep(10000);
 	}
 	return syscall(SYS_munmap, at, length);
