@@ -95,7 +95,7 @@ check_members(const Survey *survey, CheckCounts *report)
 		else if (m->endpoint == NULL && member_is_delayed_and_rejects_password(m))
 			NOT_TESTED("%s is a delayed standby and has not replayed the current replication "
 					   "password yet - use another role with -U", m->name);
-		else if (m->endpoint == NULL && strcmp(m->kind, "witness") != 0)
+		else if (m->endpoint == NULL && !member_is_witness(m))
 			WARN(report, "%s could not be queried from this host: %s - its settings were not checked",
 				 m->name, reason);
 		else if (strcmp(m->state, "replays late") == 0)

@@ -89,7 +89,7 @@ lag_text(const Member *member)
 	char		bar[BAR_CELLS + 1];
 	int			cells;
 
-	if (strcmp(role_text(member), "leader") == 0 || strcmp(member->kind, "witness") == 0)
+	if (strcmp(role_text(member), "leader") == 0 || member_is_witness(member))
 		return pg_strdup("");
 	if (member_get_members_view_column(member, "data_age") != NULL)
 		return seconds != NULL ? psprintf("data is %s old", human_seconds(atof(seconds))) : pg_strdup("?");
@@ -118,7 +118,7 @@ heard_text(const Member *member)
 static bool
 is_silent(const Member *member)
 {
-	return member->endpoint == NULL && (strcmp(member->kind, "witness") != 0 || !member->reachable);
+	return member->endpoint == NULL && (!member_is_witness(member) || !member->reachable);
 }
 
 static void

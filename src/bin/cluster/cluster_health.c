@@ -51,7 +51,7 @@ static bool
 is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 {
 	if (survey->leader == NULL || member == survey->leader || member->streaming ||
-		!member->reachable || member->port_closed || strcmp(member->kind, "witness") == 0)
+		!member->reachable || member->port_closed || member_is_witness(member))
 		return false;
 	if (strcmp(member->kind, "voter") != 0)
 		return is_streaming_state_known(survey, member);

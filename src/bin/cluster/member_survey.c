@@ -247,6 +247,19 @@ member_is_delayed(const Member *member)
 }
 
 /*
+ * Return true if the member is known to be a witness, with or without a vote.  Without a vote it is
+ * listed as a learner.  We recognize it by the missing PostgreSQL port, which every other member
+ * reports as soon as it is reachable.
+ */
+bool
+member_is_witness(const Member *member)
+{
+	return strcmp(member->kind, "witness") == 0 ||
+		(strcmp(member->kind, "learner") == 0 && member->endpoint == NULL && member->reachable &&
+		 member->pg_port == NULL);
+}
+
+/*
  * Return true if the member is a delayed standby that rejected our password.  It knows a new
  * password of the replication role only after replaying the change, hours later.
  */

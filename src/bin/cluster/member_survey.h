@@ -126,6 +126,7 @@ extern const char *member_get_status_view_column(const Member *member, const cha
 extern bool member_query_is_delayed(const Survey *survey, const Member *member);
 
 extern bool member_is_delayed(const Member *member);
+extern bool member_is_witness(const Member *member);
 
 extern bool member_is_delayed_and_rejects_password(const Member *member);
 
