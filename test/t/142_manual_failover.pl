@@ -36,6 +36,7 @@ sub wait_for_operator_hint
 
 must_work('init', '--initdb', place(1), @settings, "--http=127.0.0.1:$http{1}", "--token-file=$token");
 must_work('join', place($_), @settings, "--http=127.0.0.1:$http{$_}", "\@$token") for 2, 3;
+is(ask(2, q{SELECT string_agg(setting, ';') FROM pg_file_settings WHERE name = 'quorum.http_address'}), "127.0.0.1:$http{2}", 'join --http writes its setting once');
 must_work('settings', '-D', directory(1), '--yes', 'quorum.automatic_failover=off');
 ask(1, 'CREATE TABLE t AS SELECT 1 AS i; CREATE ROLE tenant');
 wait_until_healthy(1);

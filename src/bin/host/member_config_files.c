@@ -177,10 +177,28 @@ conf_append_settings(PQExpBuffer text, const Settings *settings)
 	}
 }
 
+/* Return a copy of the list that has only the last value of each setting, which takes effect. */
+static Settings
+settings_without_overridden(const Settings *settings)
+{
+	Settings	kept = {0};
+
+	for (int i = 0; i < settings->count; i++)
+	{
+		bool		overridden = false;
+
+		for (int later = i + 1; later < settings->count; later++)
+			overridden |= pg_strcasecmp(settings->names[i], settings->names[later]) == 0;
+		if (!overridden)
+			settings_add(&kept, settings->names[i], settings->values[i]);
+	}
+	return kept;
+}
+
 /*
  * Rewrite a configuration file: remove the settings named in "drop" (a NULL-terminated array, or
- * NULL), and append "settings" in place of any earlier lines that set them.  Creates the file if
- * necessary.
+ * NULL), and append "settings" in place of any earlier lines that set them.  A setting that is
+ * listed more than once is written once, with its last value.  Creates the file if necessary.
  */
 void
 conf_update_file(const char *path, const char *const *drop, const Settings *settings)
@@ -188,6 +206,7 @@ conf_update_file(const char *path, const char *const *drop, const Settings *sett
 	const char *names[lengthof(settings->names) + 1];
 	PQExpBuffer text = createPQExpBuffer();
 	char	   *old = file_read_text_if_exists(path);
+	Settings	effective = settings_without_overridden(settings);
 
 	if (drop != NULL && old != NULL)
 		old = conf_text_without_settings(old, drop);
@@ -195,7 +214,7 @@ conf_update_file(const char *path, const char *const *drop, const Settings *sett
 	names[settings->count] = NULL;
 	if (old != NULL)
 		appendPQExpBufferStr(text, conf_text_without_settings(old, names));
-	conf_append_settings(text, settings);
+	conf_append_settings(text, &effective);
 	file_write_durably_or_exit(path, text->data);
 	destroyPQExpBuffer(text);
 }
