@@ -467,12 +467,28 @@ check_local_member(const CommonOptions *common, const char *secret_file, CheckCo
 				   "command as the owner of the data directory");
 }
 
+/*
+ * Return the parameters with which to test replication connections.  If root has named no role,
+ * the default over TCP would be a role "root", so we prefer the replication role of the local
+ * member.  Must be called before root privileges are dropped.
+ */
+static ConnSpec *
+choose_replication_spec(const Survey *survey)
+{
+	ConnSpec   *spec = survey->spec;
+
+	if (!spec->as_socket_owner || spec->source != FROM_OPTIONS)
+		return spec;
+	connspec_add_replication_role_fallback(spec, survey->reference->conn);
+	return spec->fallback != NULL ? spec->fallback : spec;
+}
+
 /* Would a stream be let in?  From this host and as this role only, which is said. */
 static void
-check_streams_from_here(const Survey *survey)
+check_streams_from_here(const Survey *survey, ConnSpec *spec)
 {
 	static Endpoints endpoints;
-	ConnSpec   *ways[] = {survey->spec, survey->spec->fallback};
+	ConnSpec   *ways[] = {spec, spec->fallback};
 
 	for (size_t i = 0; i < lengthof(ways); i++)
 	{
@@ -484,7 +500,7 @@ check_streams_from_here(const Survey *survey)
 		if (survey->members[i].endpoint != NULL && survey->members[i].pg_port != NULL)
 			endpoints_add(&endpoints, survey->members[i].host, survey->members[i].pg_port);
 	}
-	endpoints_connect_and_query_all(&endpoints, survey->spec, "IDENTIFY_SYSTEM");
+	endpoints_connect_and_query_all(&endpoints, spec, "IDENTIFY_SYSTEM");
 	for (int i = 0; i < endpoints.count && !interrupted(); i++)
 	{
 		const Endpoint *e = &endpoints.list[i];
@@ -508,6 +524,7 @@ cmd_check(int argc, char **argv)
 	CommonOptions common = {0};
 	CheckCounts report = {0};
 	Survey	   *survey;
+	ConnSpec   *replication_spec;
 	bool		data = false;
 	int			rate_kb = 0;
 	const char *secret_file = NULL;
@@ -533,9 +550,10 @@ cmd_check(int argc, char **argv)
 		report_no_leader(survey, &report);
 	check_members(survey, &report);
 	check_nodes(survey, &report);
+	replication_spec = choose_replication_spec(survey);
 	check_local_member(&common, secret_file, &report);
 	check_verdict(survey, &report);
-	check_streams_from_here(survey);
+	check_streams_from_here(survey, replication_spec);
 	if (rate_kb == 0)
 		rate_kb = VERIFY_DEFAULT_RATE_KB;
 	if (data)
