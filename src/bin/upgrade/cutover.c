@@ -735,6 +735,7 @@ cutover_finalize_and_drop_replication(ClusterPair *pair)
 		!remove_upgrade_objects(pair, &pair->new, pair->old.version) ||
 		!remove_upgrade_objects(pair, &pair->old, pair->new.version))
 		return false;
+	upgrade_role_remove_password_file(pair->upgrade);
 	printf("the upgrade is finished: stop the members of PostgreSQL %d, and remove their data\n",
 		   pair->old.version);
 	report_old_tablespace_dirs(pair->old.leader, pair->old.version);

@@ -12,6 +12,7 @@
 #include "upgrade.h"
 
 #include <arpa/inet.h>
+#include <unistd.h>
 
 #include "bin/base/token.h"
 
@@ -182,6 +183,16 @@ upgrade_role_read_password(const UpgradeState *upgrade)
 			return pnstrdup(last + 1, strcspn(last + 1, "\n"));
 	}
 	return NULL;
+}
+
+/*
+ * Remove the password file from the new data directory, after the role has been dropped in both
+ * clusters.  A failure is ignored, because the password is no longer valid.
+ */
+void
+upgrade_role_remove_password_file(const UpgradeState *upgrade)
+{
+	(void) unlink(path_join(upgrade->new_server.directory, UPGRADE_PASSFILE));
 }
 
 /*

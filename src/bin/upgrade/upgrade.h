@@ -82,6 +82,7 @@ extern char *escape_identifier(PGconn *conn, const char *name);
 /* replication_access.c */
 extern bool upgrade_role_create_and_ensure_access(UpgradeState *upgrade);
 extern char *upgrade_role_read_password(const UpgradeState *upgrade);
+extern void upgrade_role_remove_password_file(const UpgradeState *upgrade);
 extern bool upgrade_role_exists(const UpgradeState *upgrade);
 extern bool upgrade_role_drop(const UpgradeState *upgrade);
 extern char *find_other_copy_location(const UpgradeState *upgrade);
