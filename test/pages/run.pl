@@ -13,17 +13,7 @@
 #
 # A host is a system of namespaces on this machine's files (test/packages/hosts.sh): what it writes goes with
 # it, and no other network is in reach.  What a page takes for granted is in test/pages/stages.txt.
-#
-#	```, ```sh	shell: "beta$ command" is typed on beta, "beta=# SELECT 1" into psql there; what follows is
-#				the output.  Without a prompt the whole block is pasted.
-#	```sql		typed into psql on the leader
-#	```text		the output of the block above, or a synopsis; ```ini and ```yaml are files
-#
-# Every other block is an error.  A command block is typed unless one of these marks precedes it:
-#
-#	<!-- run by FILE -->	the test FILE takes the commands from the page, with block.sh or QuorumPage.pm
-#	<!-- run with PAGE -->	the same commands are typed for PAGE
-#	<!-- not run: REASON -->
+# QuorumPageBlocks.pm reads the blocks of a page, and QuorumPageMarks.pm checks those that are not typed here.
 use strict;
 use warnings;
 use FindBin ();
@@ -32,6 +22,8 @@ use File::Temp ();
 use IO::Handle ();
 use POSIX ();
 use QuorumNet ();
+use QuorumPageBlocks qw(blocks has_commands read_file typed);
+use QuorumPageMarks qw(check_block print_untyped_blocks);
 use Time::HiRes qw(time);
 
 my $limit = 180;          # seconds for one block: the machine may be busy
@@ -39,7 +31,6 @@ my @names = qw(alpha beta gamma delta);
 my ($count, $failed) = (0, 0);
 my ($work, %terminals, %running);
 my $started = 0;
-my %untyped;              # what runs the blocks that are not typed here => [ page:line … ]
 my $check_only = "@ARGV" eq '--check' && shift @ARGV;
 chdir "$FindBin::RealBin/../.." or die "$!\n";
 $| = 1;
@@ -129,8 +120,6 @@ sub end_host
 	return;
 }
 
-sub read_file { open(my $in, '<', $_[0]) or return ''; local $/; return readline $in }
-
 # ---- terminals -------------------------------------------------------------------------------
 
 # A login shell on a host, that stays: what one command sets the next one has.
@@ -193,45 +182,7 @@ sub type_beside
 
 sub quoted { return "'" . ($_[0] =~ s/'/'\\''/gr) . "'" }
 
-# ---- pages -----------------------------------------------------------------------------------
-
-# The blocks of a page: line, language, text without its indentation, and the mark above it.
-sub blocks
-{
-	my ($page) = @_;
-	my (@blocks, $block, $mark);
-	my ($number, $section) = (0, 0);
-
-	for my $line (split /\n/, read_file(-e $page ? $page : "docs/$page"))
-	{
-		$number++;
-		if ($block && $line =~ /^\s*```$/) { push @blocks, $block; undef $block; undef $mark }
-		elsif ($block) { $block->{text} .= $line =~ s/^ {0,$block->{indent}}//r . "\n" }
-		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, section => $section, text => '', mark => $mark } }
-		elsif ($line =~ /^\s*<!-- ((?:run by|run with|not run:) \S.*) -->$/) { $mark = $1 }
-		elsif ($line =~ /\S/) { undef $mark; $section++ if $line =~ /^#/ }
-	}
-	return @blocks;
-}
-
-sub has_commands { return $_[0]{language} =~ /^(?:|sh|sql)$/ }
-
-# Commands with a prompt, and what the page shows of their output: [ host, user or "psql", text, output ].
-sub typed
-{
-	my ($text, $here, $user) = @_;
-	my @commands;
-
-	for my $line (split /\n/, $text)
-	{
-		my $last = $commands[-1];
-		if ($line =~ /^([a-z]*)(\$|=?#) +(.*)/) { push @commands, [ $1 || $here, { '$' => $user // 'postgres', '#' => 'root', '=#' => 'psql' }->{$2}, $3, '' ] }
-		elsif (!$last) { return }
-		elsif ($last->[3] eq '' && ($last->[1] eq 'psql' ? $last->[2] !~ /;\s*$/ : $last->[2] =~ /\\$/)) { $last->[2] .= "\n$line" }
-		else { $last->[3] .= "$line\n" }
-	}
-	return @commands;
-}
+# ---- output ----------------------------------------------------------------------------------
 
 # Figures differ from run to run, and with them the width of a column.
 sub pattern
@@ -452,75 +403,11 @@ sub result
 	return;
 }
 
-# Whether the test $file selects this block of $page: as a whole, or each of its commands by its beginning.
-sub takes_from_page
-{
-	my ($file, $page, $block) = @_;
-	my $source = read_file($file);
-	my $literal = qr/'((?:[^'\\]|\\.)+)'/;
-	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /block\.sh \Q$page\E $literal/g;
-	return 0 if $source !~ /QuorumPage->new\([^)]*'\Q$page\E'/;
-	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /->block\($literal/g;
-
-	my $begins = join '|', map { quotemeta s/\\'/'/gr } $source =~ /->command\($literal/g;
-	my @commands = map { $_->[2] =~ s/\\\n\s*//gr } typed($block->{text});
-	return $begins ne '' && @commands && !grep { !/^(?:$begins)/ } @commands;
-}
-
-# The make target that runs a test.
-sub target_of
-{
-	my ($file) = @_;
-	return "make test ONLY=$1" if $file =~ m{^test/t/(\d+)_};
-	return 'make packages-test' if $file =~ m{^test/packages/};
-	return 'make podman-test' if $file eq 'test/deploy/lab.sh';
-	return "make $1-test" if $file =~ m{^test/deploy/(ansible|kubernetes|podman|rpm)\.sh$};
-	return;
-}
-
-# Returns what is wrong with the mark of a block, or records what runs the block.
-sub check_mark
-{
-	my ($page, $block) = @_;
-	my $runner = $block->{mark};
-
-	if (my ($file) = $block->{mark} =~ /^run by (.*)/)
-	{
-		$runner = target_of($file) // return "no make target is known to run $file";
-		return "$file does not take this block from the page" if !takes_from_page($file, $page, $block);
-	}
-	elsif (my ($other) = $block->{mark} =~ /^run with (.*)/)
-	{
-		$runner = "make pages ONLY=$other";
-		return "$other does not type these commands" if !grep { has_commands($_) && !$_->{mark} && index($_->{text}, $block->{text}) >= 0 } blocks($other);
-	}
-	push @{ $untyped{$runner} }, "$page:$block->{line}";
-	return;
-}
-
-# Returns why a block would be neither typed nor accounted for.
-sub check_block
-{
-	my ($page, $block) = @_;
-
-	if (has_commands($block))
-	{
-		return check_mark($page, $block) if $block->{mark};
-		return $stages{$page} && ($stages{$page}{cluster} || @{ $stages{$page}{hosts} }) ? undef : "stages.txt has no hosts for $page";
-	}
-	return "unknown language \"$block->{language}\"" if $block->{language} !~ /^(?:text|ini|yaml)$/;
-	return if $block->{language} ne 'text';
-
-	# A synopsis has options in brackets.
-	my $is_command = $block->{text} =~ /^[a-z]*(?:\$|=#) /m || $block->{text} =~ /\A(?:[a-z]*#|sudo|psql|pg_ctl|pg_quorum) [^\[]*\z/;
-	return $is_command ? 'these are commands, but "text" marks them as output' : undef;
-}
-
 sub check_page
 {
 	my ($page) = @_;
 	my @blocks = blocks($page);
-	my @problems = map { my $problem = check_block($page, $_); $problem ? "line $_->{line}: $problem" : () } @blocks;
+	my @problems = map { my $problem = check_block($page, $_, $stages{$page}); $problem ? "line $_->{line}: $problem" : () } @blocks;
 
 	push @problems, 'there is no such page' if !-e $page && !-e "docs/$page";
 	result("$page: every command block is typed or marked", @problems ? join "\n", @problems : undef) if @blocks || @problems;
@@ -556,7 +443,6 @@ if (!$check_only)
 	run_page($_) for grep { $stages{$_} } @ARGV ? @ARGV : @pages;
 	end_host($_) for @names;
 }
-print "# Blocks that are not typed here, by what runs them:\n" if %untyped;
-print "#   $_: @{ $untyped{$_} }\n" for sort keys %untyped;
+print_untyped_blocks();
 print "1..$count\n";
 exit($failed > 0);

@@ -1,0 +1,57 @@
+# QuorumPageBlocks.pm
+#	  Reads the code blocks of README.md and docs/*.md for test/pages/run.pl.
+#
+#	```, ```sh	shell: "beta$ command" is typed on beta, "beta=# SELECT 1" into psql there; what follows is
+#				the output.  Without a prompt the whole block is pasted.
+#	```sql		typed into psql on the leader
+#	```text		the output of the block above, or a synopsis; ```ini and ```yaml are files
+package QuorumPageBlocks;
+
+use strict;
+use warnings;
+
+use Exporter 'import';
+
+our @EXPORT_OK = qw(blocks has_commands read_file typed);
+
+sub read_file { open(my $in, '<', $_[0]) or return ''; local $/; return readline $in }
+
+# The blocks of a page: line, language, text without its indentation, and the mark above it.
+sub blocks
+{
+	my ($page) = @_;
+	my (@blocks, $block, $mark);
+	my ($number, $section) = (0, 0);
+
+	for my $line (split /\n/, read_file(-e $page ? $page : "docs/$page"))
+	{
+		$number++;
+		if ($block && $line =~ /^\s*```$/) { push @blocks, $block; undef $block; undef $mark }
+		elsif ($block) { $block->{text} .= $line =~ s/^ {0,$block->{indent}}//r . "\n" }
+		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, section => $section, text => '', mark => $mark } }
+		elsif ($line =~ /^\s*<!-- ((?:run by|run with|not run:) \S.*) -->$/) { $mark = $1 }
+		elsif ($line =~ /\S/) { undef $mark; $section++ if $line =~ /^#/ }
+	}
+	return @blocks;
+}
+
+sub has_commands { return $_[0]{language} =~ /^(?:|sh|sql)$/ }
+
+# Commands with a prompt, and what the page shows of their output: [ host, user or "psql", text, output ].
+sub typed
+{
+	my ($text, $here, $user) = @_;
+	my @commands;
+
+	for my $line (split /\n/, $text)
+	{
+		my $last = $commands[-1];
+		if ($line =~ /^([a-z]*)(\$|=?#) +(.*)/) { push @commands, [ $1 || $here, { '$' => $user // 'postgres', '#' => 'root', '=#' => 'psql' }->{$2}, $3, '' ] }
+		elsif (!$last) { return }
+		elsif ($last->[3] eq '' && ($last->[1] eq 'psql' ? $last->[2] !~ /;\s*$/ : $last->[2] =~ /\\$/)) { $last->[2] .= "\n$line" }
+		else { $last->[3] .= "$line\n" }
+	}
+	return @commands;
+}
+
+1;

@@ -1,0 +1,94 @@
+# QuorumPageMarks.pm
+#	  Checks that each command block of the manual is typed by test/pages/run.pl, or has a mark that says what runs it.
+#
+# A block in a language that QuorumPageBlocks.pm does not list is an error.  A command block is typed unless one of
+# these marks precedes it:
+#
+#	<!-- run by FILE -->	the test FILE takes the commands from the page, with block.sh or QuorumPage.pm
+#	<!-- run with PAGE -->	the same commands are typed for PAGE
+#	<!-- not run: REASON -->
+package QuorumPageMarks;
+
+use strict;
+use warnings;
+
+use Exporter 'import';
+use QuorumPageBlocks qw(blocks has_commands read_file typed);
+
+our @EXPORT_OK = qw(check_block print_untyped_blocks);
+
+my %untyped;    # what runs the blocks that run.pl does not type => [ page:line … ]
+
+# Whether the test $file selects this block of $page: as a whole, or each of its commands by its beginning.
+sub takes_from_page
+{
+	my ($file, $page, $block) = @_;
+	my $source = read_file($file);
+	my $literal = qr/'((?:[^'\\]|\\.)+)'/;
+	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /block\.sh \Q$page\E $literal/g;
+	return 0 if $source !~ /QuorumPage->new\([^)]*'\Q$page\E'/;
+	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /->block\($literal/g;
+
+	my $begins = join '|', map { quotemeta s/\\'/'/gr } $source =~ /->command\($literal/g;
+	my @commands = map { $_->[2] =~ s/\\\n\s*//gr } typed($block->{text});
+	return $begins ne '' && @commands && !grep { !/^(?:$begins)/ } @commands;
+}
+
+# The make target that runs a test.
+sub target_of
+{
+	my ($file) = @_;
+	return "make test ONLY=$1" if $file =~ m{^test/t/(\d+)_};
+	return 'make packages-test' if $file =~ m{^test/packages/};
+	return 'make podman-test' if $file eq 'test/deploy/lab.sh';
+	return "make $1-test" if $file =~ m{^test/deploy/(ansible|kubernetes|podman|rpm)\.sh$};
+	return;
+}
+
+# Returns what is wrong with the mark of a block, or records what runs the block.
+sub check_mark
+{
+	my ($page, $block) = @_;
+	my $runner = $block->{mark};
+
+	if (my ($file) = $block->{mark} =~ /^run by (.*)/)
+	{
+		$runner = target_of($file) // return "no make target is known to run $file";
+		return "$file does not take this block from the page" if !takes_from_page($file, $page, $block);
+	}
+	elsif (my ($other) = $block->{mark} =~ /^run with (.*)/)
+	{
+		$runner = "make pages ONLY=$other";
+		return "$other does not type these commands" if !grep { has_commands($_) && !$_->{mark} && index($_->{text}, $block->{text}) >= 0 } blocks($other);
+	}
+	push @{ $untyped{$runner} }, "$page:$block->{line}";
+	return;
+}
+
+# Returns why a block would be neither typed nor accounted for.  $stage is the page's entry in stages.txt, or undef.
+sub check_block
+{
+	my ($page, $block, $stage) = @_;
+
+	if (has_commands($block))
+	{
+		return check_mark($page, $block) if $block->{mark};
+		return $stage && ($stage->{cluster} || @{ $stage->{hosts} }) ? undef : "stages.txt has no hosts for $page";
+	}
+	return "unknown language \"$block->{language}\"" if $block->{language} !~ /^(?:text|ini|yaml)$/;
+	return if $block->{language} ne 'text';
+
+	# A synopsis has options in brackets.
+	my $is_command = $block->{text} =~ /^[a-z]*(?:\$|=#) /m || $block->{text} =~ /\A(?:[a-z]*#|sudo|psql|pg_ctl|pg_quorum) [^\[]*\z/;
+	return $is_command ? 'these are commands, but "text" marks them as output' : undef;
+}
+
+# Prints the marked blocks that check_block() has accepted, as TAP comments.
+sub print_untyped_blocks
+{
+	print "# Blocks that are not typed here, by what runs them:\n" if %untyped;
+	print "#   $_: @{ $untyped{$_} }\n" for sort keys %untyped;
+	return;
+}
+
+1;
