@@ -408,6 +408,16 @@ test_witness_without_vote(void)
 }
 
 static void
+test_lease_reason(void)
+{
+	fill(1, "a");
+	snapshot.view.lease_reason = QUORUM_LEASE_MEASURING;
+	snapshot.lease_reason = "the leader still measures";
+	test_claim(PAGE_HAS("is replaced after", "how quickly the members respond"),
+			   "the page says what the leader measures");
+}
+
+static void
 test_verdict(void)
 {
 	fill(1, "a");
@@ -531,6 +541,7 @@ main(void)
 	test_head();
 	test_documents();
 	test_witness_without_vote();
+	test_lease_reason();
 	test_verdict();
 	test_findings();
 	test_failovers();
