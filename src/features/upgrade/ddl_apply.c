@@ -162,7 +162,7 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	Oid			id;
 	Oid			user;
 	int			context;
-	int			origin_version;
+	volatile int origin_version;
 	const Node *parsed;
 	Node	   *stmt;
 	TimestampTz transaction = GetCurrentTransactionStartTimestamp();
