@@ -114,8 +114,8 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 	if (found != NULL && !serves)
 	{
 		pg_log_warning("\"%s\" is the leader, but does not accept writes yet", found);
-		pg_log_warning_detail("The leader has changed. The command has stopped waiting for the new leader to "
-							  "accept writes.");
+		pg_log_warning_detail("The change of leader has succeeded, but the command has stopped "
+							  "waiting for the new leader to accept writes.");
 		pg_log_warning_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	else if (found == NULL && !interrupted())
@@ -148,10 +148,11 @@ admin_check_old_leader_has_no_slots(PGconn *leader)
 	if (!has_none)
 	{
 		pg_log_error("a change of the leader would lose logical replication slot \"%s\"", PQgetvalue(result, 0, 0));
-		pg_log_error_detail("The leader runs pg_quorum %s, which does not copy slots before PostgreSQL 17.", PQgetvalue(result, 0, 1));
-		pg_log_error_hint("To accept the loss, drop the slot, and run the command again. "
-						  "If the leader runs pg_quorum 1.3, you can instead "
-						  "set quorum.keep_logical_slots = off on the leader.");
+		pg_log_error_detail("The leader runs pg_quorum %s. On PostgreSQL 15 and 16, that release does "
+							"not copy logical slots to the standbys.", PQgetvalue(result, 0, 1));
+		pg_log_error_hint("If you can do without the slot, drop it, and run the command again. If the "
+						  "leader runs pg_quorum 1.3, you can instead skip this check by setting "
+						  "quorum.keep_logical_slots = off on the leader.");
 	}
 	PQclear(result);
 	return has_none;

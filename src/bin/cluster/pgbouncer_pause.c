@@ -269,8 +269,9 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	pg_log_error("pgbouncer's server address does not point to the leader: host=%s port=%s",
 				 failed->host, failed->port);
 	pg_log_error_detail("%s", failed->reason);
-	pg_log_error_hint("Make sure that this address leads to the leader, and that role \"%s\" can log in there. "
-					  "The command connects there to detect the new leader before it resumes pgbouncer.", failed->user);
+	pg_log_error_hint("Before it resumes pgbouncer, the command connects to this address to check "
+					  "that it reaches the new leader. Make sure that the address always points to "
+					  "the current leader, and that role \"%s\" can log in there.", failed->user);
 	return false;
 }
 

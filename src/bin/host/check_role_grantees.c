@@ -30,8 +30,9 @@ check_role_granted_only_to_superusers(PGconn *conn, const char *role)
 	if (grantees == NULL || grantees[0] == '\0')
 		return true;
 	return refuse("the replication role \"%s\" is also granted to: %s",
-				  psprintf("These roles would obtain all privileges of the replication role. "
-						   "Unless the role has another purpose, run \"REVOKE %s FROM %s "
-						   "CASCADE\", then run this command again.", role, grantees),
+				  psprintf("The listed roles are not superusers, but would obtain all privileges that "
+						   "pg_quorum grants to the replication role. Unless you use the replication "
+						   "role for another purpose, run \"REVOKE %s FROM %s CASCADE\", then run "
+						   "this command again.", role, grantees),
 				  role, grantees);
 }

@@ -172,8 +172,9 @@ patroni_allows_init(PGconn *conn, const char *directory)
 	if (!is_true(connected))
 	{
 		pg_log_warning("Patroni is not running on this host, so it does not hold its leader lock");
-		pg_log_warning_detail("If Patroni were resumed on a standby that has not joined the "
-							  "cluster yet, it would promote that standby.");
+		pg_log_warning_detail("Standbys that have not joined the pg_quorum cluster yet may still run "
+							  "a paused Patroni. If it were resumed while the leader lock is free, it "
+							  "would promote its standby.");
 		pg_log_warning_hint("Make sure that Patroni is stopped and disabled on all hosts.");
 	}
 	return true;

@@ -148,7 +148,8 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 		join_has_same_address(join, same) && member_is_pending_invitation(same))
 		return true;
 	return refuse("a member named \"%s\" already exists",
-				  same == survey->leader ? "That member is the leader. Choose another name with --name." :
+				  same == survey->leader ? "Choose another name with --name. The existing member "
+										   "cannot be replaced, because it is the leader." :
 				  psprintf("Choose another name with --name, or use \"%s replace %s\" instead of \"%s join\".", progname,
 						   join->clone.name, progname),
 				  join->clone.name);

@@ -167,8 +167,9 @@ restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
 		return ask_yes("Restore without these commits?");
 	return refuse("the target time occurs more than once in the WAL",
-				  psprintf("The clock of a leader was wrong, or was set back. Use --until=%s for "
-						   "the last occurrence, or --until=%s --exclusive for the first.",
+				  psprintf("The commit timestamps in the WAL jump backward, because the clock of a "
+						   "leader was wrong or was set back. Use --until=%s for the last occurrence, "
+						   "or --until=%s --exclusive for the first.",
 						   found->skewed_commit_lsn, found->first_stop_lsn));
 }
 

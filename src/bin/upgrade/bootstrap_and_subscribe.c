@@ -575,8 +575,9 @@ check_leader_has_slots(const UpgradeState *upgrade)
 	{
 		pg_log_error("ALLOW_CONNECTIONS or IS_TEMPLATE of database \"%s\" has changed since the "
 					 "upgraded copy was created", reopened);
-		pg_log_error_hint("Revert the change with ALTER DATABASE until clients have been switched "
-						  "to the new release.");
+		pg_log_error_hint("These options determine which databases the upgrade replicates. Restore "
+						  "the previous value with ALTER DATABASE. You can change it again after "
+						  "clients have been switched to the new release.");
 		return false;
 	}
 	pg_log_error("the leader \"%s\" does not have the replication slots that the upgraded copy needs",

@@ -188,7 +188,7 @@ refuse_if_copy_abandoned(const UpgradeState *upgrade)
 								  format_upgrade_remove_command_hint(upgrade));
 
 	if (get_abandoned_cluster_comment(upgrade) != NULL)
-		return !refuse("the cluster of the other release was declared lost with --lost, and its "
+		return !refuse("the other cluster of this upgrade was declared lost with --lost, and its "
 					   "servers must not start again",
 					   remove);
 	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&

@@ -54,7 +54,7 @@ table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 	{
 		pg_log_error("cannot switch clients yet: in database \"%s\", table %s is not replicated", PQdb(to), PQgetvalue(rows, 0, 0));
 		pg_log_error_detail("Logical replication between the old and the new cluster must include every table.");
-		pg_log_error_hint("Run the same command again.");
+		pg_log_error_hint("Run the same command again. It first copies the tables that are not replicated yet.");
 	}
 	PQclear(rows);
 	return all;

@@ -61,8 +61,9 @@ ddl_replication_install(PGconn *conn)
 	if (other != NULL)
 	{
 		pg_log_warning("database \"%s\": schema changes are not replicated to the upgraded copy", PQdb(conn));
-		pg_log_warning_detail("Publication \"%s\" is defined FOR ALL TABLES, and its subscribers "
-							  "could not apply the rows that carry schema changes.", other);
+		pg_log_warning_detail("The upgrade replicates schema changes through a table of its own. "
+							  "Publication \"%s\" is defined FOR ALL TABLES, so it would include that "
+							  "table. Its subscribers lack the table, and would stop with an error.", other);
 		pg_log_warning_hint("If you change the schema of this database during the upgrade, run the "
 							"same statement in the upgraded copy.");
 		return true;

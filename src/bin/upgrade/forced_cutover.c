@@ -67,7 +67,8 @@ check_servers_are_down(const Endpoints *servers)
 						 PORT_PROBE_TIMEOUT_MS) == NULL)
 			return refuse("cannot use --lost: a server responds on port %s of \"%s\", so its "
 						  "cluster may not be lost",
-						  "If clients still write to that server, switch them back with --back instead. "
+						  "--lost requires that all servers of the other cluster are down. If clients "
+						  "still write to that server, switch them back with --back instead. "
 						  "Otherwise stop that server, and run the command again.",
 						  server->port, server->host);
 	}
@@ -197,7 +198,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	PGconn	   *new_session;
 
 	if (turn == NULL)
-		return refuse("PostgreSQL %d already accepts writes",
+		return refuse("cannot use --lost, because PostgreSQL %d already accepts writes",
 					  "--lost is needed only for a cluster that an upgrade has left read-only.", version);
 	collect_lost_server_endpoints(upgrade, &servers);
 	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(upgrade, &servers))
@@ -267,8 +268,9 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 	(void) server_stop(&upgrade->new_server);
 	if (writes == NULL)
 		return refuse("could not determine whether clients have written to the upgraded copy",
-					  "The server of the copy was stopped, so that the two releases cannot both accept "
-					  "writes. See its server log.");
+					  "As a precaution, the command has stopped the server of the upgraded copy. "
+					  "Otherwise the old and the new cluster could both accept writes. See the log of "
+					  "that server.");
 	return mark_other_cluster_abandoned(upgrade) &&
 		refuse("clients have written to the upgraded copy in \"%s\", but now write to this cluster",
 			   psprintf("The command has stopped the copy. Do not start it again, or both clusters "

@@ -491,8 +491,8 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 	response = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", upgrade->env.new_version), true);
 	return (response != NULL && strcmp(response, upgrade->member_name) == 0) ||
 		refuse("not confirmed, PostgreSQL %d was not started",
-			   "Clients may still write to the old release: check with \"pg_quorum status\" on the "
-			   "other hosts. If they do, use --back to return this server to the old cluster.",
+			   "Run \"pg_quorum status\" on the other hosts to check whether the old cluster accepts "
+			   "writes. If it does, use --back to return this server to the old cluster.",
 			   upgrade->env.new_version);
 }
 
@@ -534,7 +534,9 @@ check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 
 		if (is_demoted != NULL && !is_true(is_demoted))
 			return refuse("the server at %s reports that clients write to the old release again",
-						  "Use --back to return this server to the cluster of the old release.", endpoint_name(endpoint));
+						  "The upgraded server was not started, because two clusters would then "
+						  "accept writes. Use --back to return this server to the cluster of the old "
+						  "release.", endpoint_name(endpoint));
 		if (is_demoted != NULL)
 			demotion_confirmed = true;
 		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port),
