@@ -40,11 +40,38 @@ sub hours_later
 	for my $node (@nodes ? @nodes : $self->nodes)
 	{
 		my $lsn = $self->{leader}->safe_psql('postgres', 'SELECT pg_current_wal_lsn()');
-		my $session = $self->{cluster}->session($node);
 
 		# The last record is replayed when the next one is there.
 		$self->{leader}->safe_psql('postgres', 'SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
+		my $session = $self->{cluster}->session($node);
 		$self->{cluster}->wait_until('the late member has replayed', sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }, 600);
+	}
+	return;
+}
+
+# Wait until each of them has received all WAL that the leader has flushed.  No commit waits for that.
+sub wait_for_wal
+{
+	my ($self) = @_;
+	my $cluster = $self->{cluster};
+	my $lsn = $self->{leader}->safe_psql('postgres', 'SELECT pg_current_wal_flush_lsn()');
+
+	for my $node ($self->nodes)
+	{
+		$cluster->wait_until('the late member has the WAL', sub { ($cluster->ask($node, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' });
+	}
+	return;
+}
+
+# Wait until no session holds replay.  A backend releases it shortly after its client has exited.
+sub wait_for_release
+{
+	my ($self) = @_;
+	my $cluster = $self->{cluster};
+
+	for my $node ($self->nodes)
+	{
+		$cluster->wait_until('no session holds replay', sub { ($cluster->ask($node, 'SELECT stopped_by IS NULL FROM quorum.get_late()') // '') ne 'f' });
 	}
 	return;
 }
@@ -56,6 +83,7 @@ sub undo
 	my @all = ($self->{leader}, $self->nodes);
 	my ($out, $err) = ('', '');
 
+	$self->wait_for_release;
 	IPC::Run::run([ 'pg_quorum', 'undo', @arguments, '-h', join(',', map { $_->host } @all), '-p', join(',', map { $_->port } @all) ],
 		'<', \'', '>', \$out, '2>', \$err, IPC::Run::timeout(900));
 	return ($? >> 8, $out, $err);
