@@ -14,6 +14,8 @@ use warnings;
 use File::Basename qw(dirname);
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QuorumProcesses;
+use Time::HiRes qw(time usleep);
 
 our $pause = 200;    # milliseconds between two rows of a client
 
@@ -39,6 +41,33 @@ sub rows
 sub done { my ($self) = @_; return grep { $_->[1] eq 'done' } $self->rows }
 sub failed { my ($self) = @_; return grep { $_->[1] eq 'failed' } $self->rows }
 sub said { my ($self) = @_; return map { slurp_file($_) } glob "$self->{dir}/said*" }
+
+# Run $action while all clients are stopped, and none has a connection.
+sub while_disconnected
+{
+	my ($self, $action) = @_;
+	my @pids = map { $_->{KIDS}[0]{PID} } @{ $self->{runs} };
+	my $until = time() + 60;
+
+	for my $pid (@pids)
+	{
+		while (1)
+		{
+			kill 'STOP', $pid;
+			if (QuorumProcesses::file($pid, 'stat') =~ /\) T /)
+			{
+				last if !grep { (readlink($_) // '') =~ /^socket:/ } glob "/proc/$pid/fd/*";
+				kill 'CONT', $pid;
+			}
+			die "client $pid does not disconnect\n" if time() > $until;
+			usleep(5_000);
+		}
+	}
+	my $done = eval { $action->(); 1 };
+	kill 'CONT', @pids;
+	die $@ if !$done;
+	return;
+}
 
 sub stop
 {
