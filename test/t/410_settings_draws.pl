@@ -55,7 +55,9 @@ sub up { return grep { !$away || $_ != $away } $cluster->nodes, @late }
 sub as_operator { my ($sql) = @_; return $cluster->ask($cluster->leader, "SET default_transaction_read_only = off; SET statement_timeout = 0; SET search_path = ''; $sql", timeout => 60) }
 
 # The order of settings is PostgreSQL's affair.  What was told before has been taken.
-sub state_of_all { return join '|', map { join('', sort split /^/, file($_, 'postgresql.auto.conf')) . file($_, 'pg_hba.conf') } up() }
+# The quorum worker rewrites its list of synchronous standbys some time after a member has left or returned.
+my $managed = qr/^synchronous_standby_names = '(?:ANY \d+ \(quorum_[^)]*\))?'$/;
+sub state_of_all { return join '|', map { join('', sort grep { !/$managed/ } split /^/, file($_, 'postgresql.auto.conf')) . file($_, 'pg_hba.conf') } up() }
 sub heard { return -e $_[0]->data_dir . '/pg_logical/quorum_settings' ? file($_[0], 'pg_logical/quorum_settings') =~ s/^.*\n.*\n//r : '' }
 
 # It notes what it has heard before it writes its files.

@@ -102,7 +102,7 @@ $cluster->ask($leader, "SET ROLE tenant; SELECT quorum.forget_lost_slot('second'
 like($cluster->{last_error}, qr/permission denied/, 'an unprivileged role cannot acknowledge a loss');
 is($cluster->ask($old, "SELECT quorum.forget_lost_slot('second')"), undef, '... nor can a standby');
 is($cluster->ask($leader, "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('second')"), 'f|t', 'only a lost slot can be acknowledged');
-is(reason(), '', '... which ends the report');
+is_eventually(\&reason, '', '... which ends the report');
 
 # ---- an accepted loss, with standbys whose configuration prevents copies ----
 

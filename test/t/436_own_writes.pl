@@ -44,7 +44,8 @@ is($writer->ask("SET quorum.position = 'on'"), undef, 'nobody can set it');
 
 # ---- reads behind it ------------------------------------------------------------------------------
 
-is(read_after($_, $two), 'reads 3', "$_->{quorum_name} has it") for $first, $second, $third;
+my $three = told($writer, 'UPDATE t SET i = 3 WHERE i = 3');    # $two precedes the third row
+is(read_after($_, $three), 'reads 3', "$_->{quorum_name} has it") for $first, $second, $third;
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 my $late = told($writer, 'INSERT INTO t VALUES (4)');
 is(read_after($second, $late, 200), 'QR001', 'a member that has it not yet says so in time');
@@ -194,6 +195,8 @@ my $behind = told($writer, 'INSERT INTO t VALUES (100)', 'DELETE FROM t WHERE i 
 no_older($near, -1, q{SET quorum.read_after_timeout = '10s'});
 $near->send("SELECT set_config('quorum.read_after', '$behind', false)");
 ok(!$near->finished(0.2), 'a query waits for a commit');
+$cluster->wait_until('the query has its snapshot', sub {
+	$cluster->ask($second, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query ~ '^SELECT set_config'}) });
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
 ok($near->finished(5), '... and gives up when its snapshot is in the way');
 like($near->error, qr/QR001.*Use the SET command/s, '... and says why');
@@ -257,6 +260,7 @@ my $open = $cluster->session($first);
 $open->ask('BEGIN');
 $token{'in progress'} = $open->ask('SELECT quorum.transaction()');
 $open->ask('INSERT INTO t VALUES (6)');
+$writer->ask(q{SELECT pg_logical_emit_message(true, 'test', 'flush')});    # a rollback does not flush its record
 $cluster->wait_for_replay($_) for $second, $third;
 for my $what (sort keys %token) { is(outcome($_, $token{$what}), $what, "$_->{quorum_name}: $what") for $first, $second, $third }
 like(outcome($second, $token{committed} =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}:)/00000007/r), qr/another cluster/, 'another cluster has no answer');
@@ -359,6 +363,7 @@ $cluster->kill_all($first);
 my $next = $cluster->leader;
 my ($lost) = $kept =~ s{:\K[^:]+}{$end}r;
 $next->safe_psql('postgres', 'INSERT INTO t SELECT 9 FROM generate_series(1, 5000)') for 1 .. 4;
+$cluster->wait_for_replay($_) for grep { $_ != $next } $second, $third;
 for my $node ($second, $third)
 {
 	my $name = $node->{quorum_name};
@@ -382,6 +387,7 @@ like(told($cluster->session($next), 'DROP TABLE begun'), qr/^\d+:/, 'a commit ha
 rename "$history.away", $history or die "$history: $!";
 $cluster->start($first);
 $cluster->wait_for_followers;
+$cluster->wait_for_replay($first);
 is(outcome($first, $token{$_}), 'aborted', "so does the old leader when it is back: $_") for 'lost', 'unheld';
 is(read_after($first, $lost), 'QR002', '... and that a commit was lost');
 

@@ -2,6 +2,7 @@
 # reached and for the others.
 
 use QuorumTest;
+use List::Util qw(any);
 use QuorumHttp;
 use QuorumQuery;
 use QuorumRecipes;
@@ -35,7 +36,11 @@ sub configure
 
 # ---- one client, one standby ----
 
-$cluster->wait_until('the proxy reaches a standby', sub { place($leader, $roles[0]) =~ /^n\d$/ && place($leader, $roles[0]) ne $leader->{quorum_name} });
+# The leader learns of each standby separately that it is fit for reads.
+for my $name (map { $_->{quorum_name} } @standbys)
+{
+	$cluster->wait_until("the proxy reaches $name", sub { any { place($leader, $_) eq $name } @roles });
+}
 my %place = map { $_ => place($leader, $_) } @roles;
 is_deeply({ map { $_ => place($leader, $_) } @roles }, \%place, 'the sessions of one client reach the same standby');
 my %role_on = reverse %place;

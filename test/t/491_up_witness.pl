@@ -76,7 +76,7 @@ up_start(1, @declared);
 up_start(2, @declared, file_with(encode('UTF-16', qq{"$text"\r\n})));
 up_start(3, @declared);
 is(up_finish($_) . ' ' . (split /\n/, up_output($_))[-1], '0 changed', "n$_ is up") for 1 .. 3;
-is(member_kinds(), 'n1 voter, n2 voter, n3 witness', 'two servers and a witness, with the secret in any encoding');
+is_eventually(\&member_kinds, 'n1 voter, n2 voter, n3 witness', 'two servers and a witness, with the secret in any encoding');
 like(slurp_file(directory(3) . '/pg_quorum.secret'), qr/\Apgq2-witness:\w+\n\z/, 'the witness stores only its own key');
 is(up($_), "0 unchanged\n", "a second run changes nothing on n$_") for 1 .. 3;
 
@@ -118,7 +118,7 @@ push @declared, $new_secret;
 
 lose_volume(3);
 like(up(3), qr/^0 .*adding this host to the cluster as witness.*\nchanged\n\z/s, 'a witness that lost its directory is replaced');
-is(member_kinds(), 'n1 voter, n2 voter, n3 witness', '... and votes');
+is_eventually(\&member_kinds, 'n1 voter, n2 voter, n3 witness', '... and votes');
 
 like(up(5, '--name=n2', '--wait=1'), qr/^2 .*a member named "n2" is already running/s, 'a running member is not replaced');
 
