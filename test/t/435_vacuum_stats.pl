@@ -88,7 +88,8 @@ sub knows
 
 $first->safe_psql('postgres', $_)
   for 'CREATE TABLE t (i int PRIMARY KEY)', 'INSERT INTO t SELECT generate_series(1, 1000)', 'VACUUM ANALYZE t', 'DELETE FROM t WHERE i <= 190',
-  'INSERT INTO t SELECT generate_series(1001, 1100)', 'SET enable_seqscan = off; SELECT * FROM t WHERE i = 500';
+  'INSERT INTO t SELECT generate_series(1001, 1100)',
+  'SET enable_seqscan = off; SELECT * FROM t WHERE i = 500; SELECT pg_stat_force_next_flush()';
 my $uses = $first->safe_psql('postgres', $scans);
 cmp_ok($uses, '>', 0, 'the index is in use');
 is($first->safe_psql('postgres', $counters), '910 190 290 100 1 t', 'the leader counts');

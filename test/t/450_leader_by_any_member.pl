@@ -4,6 +4,7 @@
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256_hex);
 use IO::Socket::INET;
+use List::Util qw(max);
 use POSIX ();
 use QuorumByCommand;
 use QuorumQuery;
@@ -145,6 +146,9 @@ kill 'CONT', @frozen;
 is(($kept->answer(time() + 20, QuorumQuery::simple('SELECT 7')))[0], '7', '... and its clients continue with it');
 undef $kept;
 wait_until('both standbys', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
+
+# This setting must not change while the settings of two sessions are compared below.
+wait_until('both are synchronous', sub { return ask($leader, 'SHOW synchronous_standby_names') =~ /,/ });
 replayed();
 
 # ---- one setting for all ----------------------------------------------------------------------------
@@ -287,7 +291,13 @@ if (!$comes)
 	syswrite STDOUT, by_ticket();
 	POSIX::_exit(0);
 }
-wait_until('a session that begins', sub { return ($chief->answer(time() + 20, QuorumQuery::simple('SELECT count(*) FROM pg_locks WHERE NOT granted')))[0] });
+
+# Any other session that begins, such as a health probe, waits for that lock too.
+wait_until('a session that begins', sub
+{
+	my ($pids) = $chief->answer(time() + 20, QuorumQuery::simple('SELECT pid FROM pg_locks WHERE NOT granted'));
+	return grep { QuorumProcesses::title($_) =~ / wire postgres / } split /\n/, $pids;
+});
 $chief->answer(time() + 20, QuorumQuery::simple('ALTER ROLE wire SUPERUSER; COMMIT'));
 is(<$answered>, 'The role of the session has become a superuser.', '... nor for one that has just become a superuser');
 on_leader('ALTER ROLE wire NOSUPERUSER');
@@ -306,7 +316,9 @@ my $busy = open(my $heard, '-|') // die $!;
 if (!$busy)
 {
 	my $client = wire($near, 'far');
-	$client->{socket}->syswrite(join '', map { QuorumQuery::simple($_) } 'SELECT pg_sleep(14)', q{SELECT length('} . 'x' x 20_000_000 . q{')});
+
+	# Unlike syswrite, print continues after a partial write.
+	$client->{socket}->print(join '', map { QuorumQuery::simple($_) } 'SELECT pg_sleep(14)', q{SELECT length('} . 'x' x 20_000_000 . q{')});
 	$client->answer(time() + 60, '');
 	syswrite STDOUT, join ' ', map { $_ // '' } ($client->answer(time() + 60, ''))[ 0, 1 ];
 	POSIX::_exit(0);
@@ -420,9 +432,11 @@ wait_until('a lost host leaves no lock behind', sub { return ask($leader, q{SELE
 
 # As on a direct connection: the server finds out when it answers.
 my $vanishes = wire($near, 'far');
-$vanishes->{socket}->syswrite(QuorumQuery::simple('INSERT INTO t SELECT 77 FROM pg_sleep(1)'));
+$chief->answer(time() + 20, QuorumQuery::simple('SELECT pg_advisory_lock(77)'));
+$vanishes->{socket}->syswrite(QuorumQuery::simple('INSERT INTO t SELECT 77 FROM pg_advisory_xact_lock(77)'));
 wait_until('its statement', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far' AND query ~ '77' AND state = 'active'}) });
 undef $vanishes;
+$chief->answer(time() + 20, QuorumQuery::simple('SELECT pg_advisory_unlock(77)'));
 wait_until('a client that vanishes in a statement leaves the member', sub { return ask($near, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
 wait_until('... and the leader', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '77' AND usename = 'far'}) eq '0' });
 is(ask($leader, 'SELECT count(*) FROM t WHERE i = 77'), 1, '... whose statement is carried out');
@@ -539,11 +553,24 @@ wait_until('a lost host leaves no session behind', sub { return ask($leader, q{S
 # One that stands still closes no connection.
 my $resting = wire($near);
 kill 'STOP', QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($leader)));
-my $begun = time();
 my $limit = `pg_config --version` =~ / (\d+)/ && $1 >= 17 ? 'options=-ctransaction_timeout=300ms' : '';
-like(client($near, 'app', $where, $limit), qr/^f/, 'who waits for the next leader has no transaction that takes too long');
+my $begun = time();
+my $waiting = open(my $served, '-|') // die $!;
+if (!$waiting)
+{
+	syswrite STDOUT, join ' ', reverse client($near, 'app', $where, $limit), time();
+	POSIX::_exit(0);
+}
+
+# Meanwhile, find out when the next leader is ready.  The old one would not answer.
+leader($leader);
+my $elected = time();
+my ($served_at, $answer) = split / /, join('', <$served>), 2;
+like($answer, qr/^f/, 'who waits for the next leader has no transaction that takes too long');
 is(client($_, 'app', 'INSERT INTO t VALUES (2) RETURNING i'), "2\n", "by n$_ to the next leader") for $near, $far;
-cmp_ok(time() - $begun, '<', 4.5, '... in time');
+
+# The login to the old leader would time out after 5 s.  A slow election is not the fault of the proxy.
+cmp_ok($served_at, '<', max($begun + 4.9, $elected + 3), '... in time');
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest leaves one that stands still');
 kill_node($leader);
 $leader = leader($leader);
