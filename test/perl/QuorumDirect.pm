@@ -35,7 +35,7 @@ sub start
 	while (1)
 	{
 		my $runs = -d "/proc/$pid";
-		my @lines = -e $lock ? split /\n/, PostgreSQL::Test::Utils::slurp_file($lock) : ();
+		my @lines = split /\n/, eval { PostgreSQL::Test::Utils::slurp_file($lock) } // '';    # a restart in place removes it
 		last if @lines > 7 && $lines[0] == $pid && $lines[7] =~ /^(?:ready|standby)/;
 		if (!$runs || time() > $until)
 		{
