@@ -158,15 +158,23 @@ hand_over(QuorumTerm term)
 {
 	static QuorumTerm asked;
 	static QuorumTime stop_at;
+	static bool waiting;
 	QuorumTime	now = (QuorumTime) pgq_now_mono();
 
 	if (asked != term)
 	{
 		asked = term;
 		stop_at = now + ANSWER_LIMIT_US;
+		waiting = true;
 	}
-	if (now < stop_at && !answer_sent())
-		return;
+	if (waiting && !answer_sent())
+	{
+		if (now < stop_at)
+			return;
+		ereport(LOG,
+				errmsg("quorum: the session that requested the handover has not received its result"));
+	}
+	waiting = false;
 	pgq_drain_disconnect_clients_before_restart();
 	if (pgq_listener_drain_advance_and_check_done())
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed over leadership");
