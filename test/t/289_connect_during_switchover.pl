@@ -11,9 +11,26 @@ use FindBin;
 use IO::Socket::INET;
 use List::Util qw(max);
 use QuorumRecipes;
+use QuorumSlowClock;
 
 my ($changes, $count, $pause) = ($ENV{CHANGES} // 4, $ENV{CLIENTS} // 30, $ENV{PAUSE} // 100);
-my $cluster = QuorumCluster->new('connects', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40));
+
+# A restart gives up on a client that is silent for 100 ms, so the clock is slow while it waits for
+# clients.  It sends SIGUSR2 to the postmaster all that time; an old leader sends one more before.
+my $clock = QuorumSlowClock->new(<<'C') // plan skip_all => 'there is no compiler';
+#include <signal.h>
+int kill(pid_t pid, int signal)
+{
+	static int requests;
+	const char *is_startup_process = dlsym(RTLD_DEFAULT, "InRecovery");
+	if (pid == getppid() && signal == SIGUSR2 && (++requests > 1 || *is_startup_process))
+		shared->slow = 1;
+	if (pid == getppid() && requests > 0 && (signal == SIGINT || signal == SIGQUIT))
+		shared->slow = 0;
+	return syscall(SYS_kill, pid, signal);
+}
+C
+my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('connects', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40)) };
 my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
 my $leader = $cluster->leader;
 system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
@@ -26,6 +43,7 @@ $everywhere =~ s{\b(host|port)=('?)([^' ]+)}{"$1=$2" . join(',', ($3) x ($ENV{SE
 my %clients = (in => "$everywhere\n", out => '', err => '');
 $clients{run} = IPC::Run::start([ $program, $count, 'connects', $pause ], '<', \$clients{in}, '>', \$clients{out}, '2>', \$clients{err});
 sub served { $clients{run}->pump_nb; return $cluster->ask($cluster->leader, 'SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = $$pooled$$') // 0 }
+sub restart { my ($node) = @_; local $ENV{LD_PRELOAD} = $clock->library; return $node->restart }
 
 for my $change (1 .. $changes)
 {
@@ -34,7 +52,7 @@ for my $change (1 .. $changes)
 	my $before = served();
 	$cluster->wait_until("clients work before change $change", sub { served() > $before + $count });
 	# The last one by pg_ctl: a leader that is told to stop hands over first.
-	if ($change == $changes) { $old->restart }
+	if ($change == $changes) { restart($old) }
 	else { defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) or BAIL_OUT("change $change: $cluster->{last_error}") }
 	$cluster->wait_for_leader(not => $old);
 }
@@ -69,7 +87,7 @@ is(scalar(grep { /closed the connection|reset by peer/ } keys %refusals), 0, 'no
 my $mine = IO::Socket::INET->new(Listen => 5, LocalAddr => '127.0.0.1') or die "no port: $!\n";
 fcntl($mine, F_SETFD, 0);
 ($leader) = $cluster->followers;
-$leader->restart;
+restart($leader);
 $cluster->wait_for_followers;
 $cluster->let_lead($leader);
 my $begun = $cluster->log_size($leader);
@@ -82,6 +100,8 @@ $cluster->wait_until('its port refuses clients', sub { !knock() });
 shift @silent;
 unlike($cluster->log_since($leader, $begun), qr/restarting in place/, 'clients that are slow are waited for');
 kill 'KILL', $checkpointer;
+$cluster->wait_for_log($leader, qr/terminating any other active server processes|restarting in place/, $begun);
+$clock->normal;
 $cluster->wait_for_leader(not => $leader);
 $cluster->wait_until('the old leader lets clients in again', sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
 like($cluster->log_since($leader, $begun), qr/all server processes terminated; reinitializing/, '... and a crash meanwhile does not leave the server without ports');
