@@ -149,9 +149,9 @@ ask(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication});
 all_report('no password', qr/n3 receives no WAL: cannot follow n1/, 1, 2);
 for my $number (1 .. 3)
 {
-	my $members = decode_json((http_get($http{$number}, '/cluster'))[1])->{members};
-	is($members->[2]{state}, 'running', "... /cluster on n$number does not show it as streaming");
-	like(page($number), qr{>n3<small>[^\n]*>waits<}, '... nor does the page');
+	is_eventually(sub { decode_json((http_get($http{$number}, '/cluster'))[1])->{members}[2]{state} }, 'running',
+		"... /cluster on n$number does not show it as streaming");
+	like_eventually(sub { page($number) }, qr{>n3<small>[^\n]*>waits<}, '... nor does the page');
 }
 like((on(1, 'status'))[1], qr/^ n3 +follower +voter +waits /m, '... nor does status');
 append_to_file($passfile, $passwords);
