@@ -229,12 +229,13 @@ ok(becomes('ready', 's', $cluster->followers), '... and has the slot copied when
 
 # ---- a former leader's slot that is not copied ----
 
+drop_slot('s');    # first, because the leader names only one slot
 for my $node ($cluster->nodes)
 {
 	$node->append_conf('postgresql.conf', 'quorum.keep_logical_slots = off');
 	$node->reload;
 }
-drop_slot('s');
+$cluster->wait_until('the new setting', sub { sql('SHOW quorum.keep_logical_slots') eq 'off' });
 $cluster->wait_until('the logger has exited', sub { !$cluster->process($leader, qr/slot logger/) });
 create_slot('local');
 ok($cluster->wait_for_log($leader, qr/slot "local" will not survive a leader change/), 'the leader names a slot that is not copied');

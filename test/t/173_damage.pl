@@ -85,6 +85,7 @@ on($damaged, 'SET ignore_checksum_failure = on; SELECT max(ctid) FROM t');
 my $evidence = $damaged->pg_version->major >= 18 ? $page : 'pg_stat_database counts checksum failures';    # 18 logs the block
 reason_becomes($damaged, qr/^files are missing or damaged: $evidence/, 'an ignored checksum failure is evidence');
 is(clear($damaged), 't', 'an operator clears it');
+$cluster->wait_until('the worker has noticed that', sub { reason($damaged) eq '' });
 ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), '... and the old count does not bring it back');
 
 $damaged->restart;
@@ -123,7 +124,9 @@ ok(!$cluster->seen_within(6, \&leader_has_moved), 'G10: the leader stays');
 my ($repaired, $other) = $cluster->followers;
 flip($repaired, $table, 9);
 clear($repaired);
-is($cluster->wait_for_leader(not => $leader), $repaired, 'G10: a repaired member takes over');
+
+# A slow vote can cost the successor its election.  The damaged winner then hands over in turn.
+is_eventually(sub { $cluster->leader->{quorum_name} }, $repaired->{quorum_name}, 'G10: a repaired member takes over');
 $cluster->wait_for_followers;
 like(reason($leader), qr/$page/, '... and the old leader is still damaged');
 flip($_, $table, 9), clear($_) for $leader, $other;

@@ -5,6 +5,7 @@
 # during replay withdraws its promotion request (G5).
 
 use QuorumTest;
+use IO::Select;
 use POSIX ();
 use QuorumLate;
 use QuorumPreload;
@@ -178,12 +179,22 @@ $cluster->wait_for_followers(@voters);
 	my $writer = $cluster->session($other);
 
 	append_to_file("$temp/slow", '');
-	$writer->send(q{DO $$ BEGIN RAISE LOG '%', repeat('~', 10000000); END $$});
+
+	# Several messages, because PostgreSQL drops the rest of one if a signal interrupts the write.
+	$writer->send(q{DO $$ BEGIN FOR i IN 1 .. 100 LOOP RAISE LOG '%', repeat('~', 200000); END LOOP; END $$});
 
 	# If the pipe counted as blocked, the leader would hand over after 6 seconds.
 	ok(!$cluster->seen_within(9, sub { ($cluster->ask($standby, 'SELECT term FROM quorum.status') // $term) != $term }),
 		'a long message in a log pipe that is being read does not move the leader');
-	$cluster->ask($other, "SELECT quorum.$_()") for qw(pause resume pause resume);    # the worker logs these
+
+	# The worker logs these calls.  After each read, the pipe has room until the writer runs again.
+	open(my $pipe, '>', "$temp/log_pipe") or die "log_pipe: $!";
+	for my $function (qw(pause resume pause resume))
+	{
+		$cluster->wait_until('a full log pipe', sub { !IO::Select->new($pipe)->can_write(0) });
+		$cluster->ask($other, "SELECT quorum.$function()");
+	}
+	close $pipe;
 	unlink "$temp/slow";
 	is(term(), $term, 'the term is unchanged when the message has been read');
 	ok($cluster->wait_for_log($other, qr/quorum: dropped [1-9]\d* messages? because the server log was not read fast enough/, $offset),
