@@ -78,7 +78,7 @@ ok(comes(sub { ask($leader, "SELECT reason FROM quorum.members WHERE name = '$aw
 like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'slots'}), qr/the WAL that $away->{quorum_name} needs will be removed from this server in/,
 	'... and so does the check');
 sub alert { my ($name) = @_; return fires($name, { leader => (http_get($leader, '/metrics'))[1] }) }
-ok(alert('QuorumSlotLow'), '... and the alert QuorumSlotLow fires');
+ok(comes(sub { alert('QuorumSlotLow') }), '... and the alert QuorumSlotLow fires');
 unlike(slot($leader, $slot) . slot($standby, $slot), qr/lost/, 'while there is room, its WAL is kept');
 
 room($_, $ROOM{standbys}) for $leader, $standby;
@@ -152,7 +152,7 @@ my $with_files = q{SET work_mem = '64kB'; SELECT count(pg_sleep(CASE x WHEN 1 TH
 room($standby, 195);
 is(($standby->psql('postgres', $with_files))[2], '', 'a query may have temporary files while there is more room than quorum.min_free_space');
 room($standby, 60);
-like(($standby->psql('postgres', $with_files))[2], qr/canceling statement/, '... and is canceled when they take the last of it');
+like(($standby->psql('postgres', $with_files =~ s/THEN 3/THEN 60/r))[2], qr/canceling statement/, '... and is canceled when they take the last of it');
 room($standby, $ROOM{plenty});
 
 # ---- the disk of a standby is full ------------------------------------------------------------

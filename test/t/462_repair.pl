@@ -34,11 +34,15 @@ sub evidence { return $_[0]->data_dir . "/pg_quorum/pgsql_tmp.damage.$_[1]" }
 sub has_all_rows
 {
 	my ($node, $what) = @_;
-	my $sql = 'SELECT count(*), (SELECT sum(id) FROM cold) FROM t';
+	my $count;
 
+	# A damaged leader may hand over at any moment, also to this node.
 	$cluster->wait_for_followers($node);
-	$cluster->wait_for_replay($node);
-	is($cluster->ask($node, $sql), $cluster->ask($cluster->leader, 'SELECT count(*) FROM t') . '|12502500', $what);
+	$cluster->wait_until("replay of $node->{quorum_name}", sub {
+		($count, my $lsn) = split /\|/, $cluster->ask($cluster->leader, 'SELECT count(*), pg_current_wal_flush_lsn() FROM t') // return 0;
+		return ($cluster->ask($node, "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= '$lsn'") // '') eq 't';
+	});
+	is($cluster->ask($node, 'SELECT count(*), (SELECT sum(id) FROM cold) FROM t'), "$count|12502500", $what);
 	return;
 }
 
@@ -303,6 +307,15 @@ has_all_rows($former, '... with all rows');
 }
 
 # ---- a diverged member whose leader is damaged ----
+
+# After the failover, a restartpoint would make the standby a source for the rewind.  A checkpointer that has skipped a
+# restartpoint tries again every 15 s, so let each standby complete one now.
+$leader->safe_psql('postgres', 'CHECKPOINT');
+for my $node ($cluster->followers)
+{
+	$cluster->wait_for_replay($node);
+	$node->safe_psql('postgres', 'CHECKPOINT');
+}
 
 my $diverged = $leader;
 my @writers = $cluster->write_alone($diverged, 'INSERT INTO t VALUES (-1)');
