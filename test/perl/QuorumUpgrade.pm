@@ -47,11 +47,14 @@ sub replace_library
 sub works
 {
 	my ($cluster, $what) = @_;
-	my $leader = $cluster->wait_for_leader;
 
 	$cluster->wait_for_followers;
+	my $leader = $cluster->wait_for_leader;
 	$rows++;
 	ok(defined $cluster->ask($leader, 'INSERT INTO t VALUES (1)'), "$what: the cluster accepts writes");
+
+	# A member that has been rewound streams before it accepts sessions.
+	$cluster->wait_until('all members accept sessions', sub { !grep { !$cluster->ask($_, 'SELECT 1') } $cluster->nodes });
 	my @garbage = map { $cluster->ask($_, 'SELECT rejected_garbage FROM quorum.transport') } $cluster->nodes;
 	is_deeply(\@garbage, [ map { 0 } @garbage ], "$what: every node reads every message");
 	return $leader;

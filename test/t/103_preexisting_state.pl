@@ -115,7 +115,7 @@ delete $ENV{PGPASSFILE};
 is($rc, 0, 'a backup') or diag($err);
 mkdir "$base/archive";
 my ($first) = slurp_file(directory(3) . '/backup_label') =~ /START WAL LOCATION.*file ([0-9A-F]{24})/;
-as_dba('SELECT pg_switch_wal()');
+as_dba('SELECT pg_switch_wal()', q{SELECT pg_logical_emit_message(true, 'a', '')});    # the commit waits until n2 has that segment
 rename "$wal.1/$first", "$base/archive/$first" or die "$first: $!\n";
 append_to_file(directory(3) . '/postgresql.auto.conf', "recovery_target_time = '2026-01-27 13:30:00+01'\nrestore_command = 'false'\nquorum.replay_delay = '6h'\n");
 append_to_file(directory(3) . '/recovery.signal', '');
