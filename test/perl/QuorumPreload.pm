@@ -40,9 +40,13 @@ static int watches_archiver(void)
 		worker = dlsym(RTLD_DEFAULT, "MyBgworkerEntry");
 	return worker && *worker && strcmp(*worker, "pg_quorum archive") == 0;
 }
+/* Signal handlers read the clock too, and dlsym() could deadlock there.  So it is called only once. */
 int clock_gettime(clockid_t clock, struct timespec *now)
 {
-	int result = ((int (*)(clockid_t, struct timespec *)) dlsym(RTLD_NEXT, "clock_gettime"))(clock, now);
+	static int (*next)(clockid_t, struct timespec *);
+	if (!next)
+		next = dlsym(RTLD_NEXT, "clock_gettime");
+	int result = next(clock, now);
 	if (clock == CLOCK_REALTIME)
 		now->tv_sec += AHEAD;
 	if (clock == CLOCK_MONOTONIC && watches_archiver() && access("minute_has_passed", F_OK) == 0)
@@ -51,7 +55,10 @@ int clock_gettime(clockid_t clock, struct timespec *now)
 }
 int gettimeofday(struct timeval *restrict now, void *restrict zone)
 {
-	int result = ((int (*)(struct timeval *, void *)) dlsym(RTLD_NEXT, "gettimeofday"))(now, zone);
+	static int (*next)(struct timeval *, void *);
+	if (!next)
+		next = dlsym(RTLD_NEXT, "gettimeofday");
+	int result = next(now, zone);
 	now->tv_sec += AHEAD;
 	return result;
 }
