@@ -30,14 +30,20 @@ wrong_by(void)
 }
 int clock_gettime(clockid_t clock, struct timespec *now)
 {
-	int result = ((int (*)(clockid_t, struct timespec *)) dlsym(RTLD_NEXT, "clock_gettime"))(clock, now);
+	static int (*next)(clockid_t, struct timespec *);
+	if (!next)
+		next = dlsym(RTLD_NEXT, "clock_gettime");
+	int result = next(clock, now);
 	if (clock == CLOCK_REALTIME)
 		now->tv_sec += wrong_by();
 	return result;
 }
 int gettimeofday(struct timeval *restrict now, void *restrict zone)
 {
-	int result = ((int (*)(struct timeval *, void *)) dlsym(RTLD_NEXT, "gettimeofday"))(now, zone);
+	static int (*next)(struct timeval *, void *);
+	if (!next)
+		next = dlsym(RTLD_NEXT, "gettimeofday");
+	int result = next(now, zone);
 	now->tv_sec += wrong_by();
 	return result;
 }
