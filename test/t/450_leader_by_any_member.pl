@@ -279,7 +279,7 @@ like(by_ticket(role => $_), qr/role "$_" cannot be forwarded to another member/,
 
 like(by_ticket(role => 'app', password => 4711), qr/password authentication failed/, 'a ticket for an outdated password is rejected');
 ask($leader, 'ALTER ROLE far SET quorum.allow_proxy = off') // die;
-like(by_ticket(role => 'far'), qr/cannot be forwarded to this server/, 'the target enforces quorum.allow_proxy too');
+like(by_ticket(role => 'far'), qr/cannot be forwarded to the target member/, 'the target enforces quorum.allow_proxy too');
 on_leader('ALTER ROLE far RESET quorum.allow_proxy');
 
 # The settings of the role are read behind the look at it: here that waits.

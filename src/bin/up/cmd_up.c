@@ -231,9 +231,10 @@ find_own_entry(Up *up)
 		matches++;
 	}
 	return matches == 1 ||
-		refuse("could not identify this host: %s in --members or --witness matches its name \"%s\"",
-			   "Specify the address of this member with --address.",
-			   matches == 0 ? "no entry" : "more than one entry", default_node_name());
+		refuse(matches == 0 ?
+			   "this host (\"%s\") is not listed in --members or --witness" :
+			   "this host (\"%s\") matches more than one entry in --members or --witness",
+			   "Specify the address of this member with --address.", default_node_name());
 }
 
 /* Parse --address.  Without a port, it may also name the only entry that has this host. */

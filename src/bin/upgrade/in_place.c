@@ -533,10 +533,11 @@ check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 			query_is_standby_cluster(endpoint->conn) : NULL;
 
 		if (is_demoted != NULL && !is_true(is_demoted))
-			return refuse("the server at %s reports that clients write to the old release again",
-						  "The upgraded server was not started, because two clusters would then "
-						  "accept writes. Use --back to return this server to the cluster of the old "
-						  "release.", endpoint_name(endpoint));
+			return refuse("cannot start the upgraded server: the old cluster accepts writes again, "
+						  "according to its member at %s",
+						  "If the upgraded server started, two clusters would accept writes. Use "
+						  "--back to return this server to the cluster of the old release.",
+						  endpoint_name(endpoint));
 		if (is_demoted != NULL)
 			demotion_confirmed = true;
 		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port),

@@ -48,7 +48,7 @@ verify_lease_held(const AssertedLease *lease, bool at_commit)
 				 errmsg("application lock \"%s\" with token " INT64_FORMAT " is no longer held", lease->name,
 						lease->token),
 				 row.key.token > lease->token ?
-				 errdetail("The newest token of this lock is " INT64_FORMAT ".", row.key.token) :
+				 errdetail("The lock has since been acquired again, with token " INT64_FORMAT ".", row.key.token) :
 				 errdetail("The lock was released, or was not renewed in time."),
 				 at_commit ? errhint("The transaction was rolled back.") : 0));
 	if (at_commit)

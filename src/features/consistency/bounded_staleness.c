@@ -115,7 +115,8 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the data on this server are older than quorum.read_max_age allows"),
-			 data_time == 0 ? errdetail("The age of the data is unknown.") :
+			 data_time == 0 ? errdetail("This server cannot determine the age of its data, so it "
+										"treats them as too old.") :
 			 errdetail("The data are " UINT64_FORMAT " ms old, and the limit is %d ms.",
 					   (checked_at - data_time + 999) / 1000, read_max_age),
 			 errhint("%s", hint)));

@@ -54,8 +54,9 @@ pgq_delayed_update_low_disk_flag(void)
 		pgq_delayed_wake_replay();
 		ereport(WARNING,
 				(errmsg("quorum: disk space is low, so this delayed standby replays its WAL without delay"),
-				 errdetail("Only %d MB of disk space are free. The replay delay is suspended below %d MB. "
-						   "Changes that this standby has replayed can no longer be undone from it.",
+				 errdetail("Only %d MB of disk space are free, and delayed replay requires at "
+						   "least %d MB. Once this standby has replayed a change, it can no longer "
+						   "be used to undo that change.",
 						   (int) (space.free_bytes / MB), (int) (space.low_threshold / MB)),
 				 errhint("Free disk space, or reduce quorum.replay_delay.")));
 	}

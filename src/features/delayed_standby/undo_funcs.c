@@ -230,12 +230,13 @@ find_undo_lsn(TimestampTz before, TransactionId wanted)
 						   point.xid, pstrdup(timestamptz_to_str(point.time)),
 						   pstrdup(timestamptz_to_str(point.earlier_time))),
 				 point.repeat_xid == InvalidTransactionId ?
-				 errhint("Find the transaction to undo with \"pg_quorum undo --list\", or use "
-						 "--before=%u for the first occurrence of that time.",
+				 errhint("Find the transaction to undo with \"pg_quorum undo --list\". The clock "
+						 "passed the specified time more than once; --before=%u selects the first "
+						 "occurrence of that time.",
 						 point.xid) :
-				 errhint("Find the transaction to undo with \"pg_quorum undo --list\", or use "
-						 "--before=%u for the last occurrence of that time, --before=%u for the "
-						 "first.",
+				 errhint("Find the transaction to undo with \"pg_quorum undo --list\". The clock "
+						 "passed the specified time more than once; use --before=%u for the last "
+						 "occurrence of that time, --before=%u for the first.",
 						 point.repeat_xid, point.xid)));
 	return point.lsn;
 }

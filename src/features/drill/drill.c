@@ -303,8 +303,9 @@ require_permission(const QuorumView *view, Fault fault)
 	if (fault != FAULT_SWITCHOVER && view->manual_failover)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("no member would take over from a killed or frozen leader"),
-				 errdetail("quorum.automatic_failover is off."),
+				 errmsg("cannot run a kill or freeze drill while automatic failover is off"),
+				 errdetail("quorum.automatic_failover is off, so no member would take over from a "
+						   "killed or frozen leader."),
 				 errhint("Rehearse a switchover with --fault=switchover, or set quorum.automatic_failover = on.")));
 
 	/*

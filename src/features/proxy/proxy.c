@@ -497,8 +497,9 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("the leader does not accept forwarded sessions from this member"),
 				 errdetail_log("%s", reason),
-				 errhint("Add this as the first line of pg_hba.conf on each member: host all %s "
-						 "NETWORK scram-sha-256",
+				 errhint("Add \"host all %s NETWORK scram-sha-256\" as the first line of "
+						 "pg_hba.conf on each member. Replace NETWORK with the address range of "
+						 "the members.",
 						 PGQ_PROXY_ROLE)));
 }
 

@@ -468,10 +468,12 @@ pgq_proxy_recheck_accepted_session(void)
 	if (!pgq_proxy_is_allowed(&profile))
 		ereport(FATAL,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("sessions of role \"%s\" cannot be forwarded to this server",
+				 errmsg("sessions of role \"%s\" cannot be forwarded to the target member",
 						MyProcPort->user_name),
-				 errdetail("quorum.allow_proxy is off for this session on the target server."),
-				 errhint("Connect to the server directly, or set quorum.connect_to to \"here\".")));
+				 errdetail("On the member that the session was forwarded to, quorum.allow_proxy is "
+						   "off for this session."),
+				 errhint("Connect to the target member directly. To stay on the member that you "
+						 "connect to, set quorum.connect_to to \"here\".")));
 
 	/*
 	 * If we have lost the leadership, reject the session so that the proxy tries the new leader

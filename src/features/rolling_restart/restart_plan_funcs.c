@@ -281,9 +281,9 @@ pgq_rolling_replan_if_lowering_limits(const QuorumView *view)
 	pgq_broadcast_mark_xact_changes_config();
 	ereport(LOG,
 			(errmsg("quorum: updated the plan of the rolling restart for the current leader"),
-			 errdetail("An election took place during the rolling restart. When max_connections "
-					   "or a similar parameter is lowered, the order of the steps depends on "
-					   "which member is the leader. No action is needed.")));
+			 errdetail("An election took place during the rolling restart, so the remaining steps "
+					   "were planned again. Their order can depend on which member is the leader, "
+					   "for example when max_connections is lowered. No action is needed.")));
 }
 
 /*

@@ -150,8 +150,9 @@ wait_for_previous_rotation_step(const char *payload)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this server has not completed the previous step of the secret rotation"),
-					 errhint("Check the server log of this member, then repeat \"pg_quorum "
-							 "rotate\" or \"pg_quorum encrypt\".")));
+					 errhint("Check the log of this server for the cause. Then run \"pg_quorum "
+							 "rotate\" or \"pg_quorum encrypt\" again, whichever started the "
+							 "rotation.")));
 		pgq_latch_sleep(ROTATION_POLL_MS);
 	}
 }

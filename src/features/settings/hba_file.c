@@ -223,8 +223,8 @@ find_managed_block(char *text, char **begin, char **end)
 						"cluster-wide access rules", HbaFileName),
 				 errdetail("The missing line is \"%s\".", *begin == NULL ? PGQ_HBA_BEGIN : PGQ_HBA_END),
 				 errhint("Remove the cluster-wide rules and the remaining comment line from the "
-						 "file. Then run \"pg_quorum hba add\" for any rule, which writes all "
-						 "cluster-wide rules to the file again.")));
+						 "file. Then add any rule with \"pg_quorum hba add\". That command writes "
+						 "all cluster-wide rules to the file again.")));
 	return *begin != NULL;
 }
 

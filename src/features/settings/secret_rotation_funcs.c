@@ -86,8 +86,8 @@ generate_credentials(const QuorumView *view, const char *role)
 				 errdetail("The secret cannot be rotated because the cluster has a witness. The "
 						   "password cannot be rotated because quorum.conninfo does not specify "
 						   "a password file."),
-				 errhint("Rotate the secret manually. First add the new secret as a second line of "
-						 "the secret file on every member and witness.")));
+				 errhint("Rotate the secret manually, as described under \"Rotate in a cluster "
+						 "without encryption\" in docs/security.md.")));
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
 }
 
@@ -263,10 +263,12 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 						"unreachable",
 						member->member.name),
 				 errdetail("File \"%s\" on this server does not contain the current password of "
-						   "role \"%s\". The new password would therefore take effect at once, "
-						   "and lock out the unreachable member.",
+						   "role \"%s\". Without it, the password cannot be changed in steps. The "
+						   "unreachable member would return with the old password, and could not "
+						   "connect to receive the new one.",
 						   passwords.path, role),
-				 errhint("Copy the file from another member, or start the unreachable member first.")));
+				 errhint("Copy that password file from another member to this server, or start the "
+						 "unreachable member. Then repeat the rotation.")));
 	}
 	(void) pgq_rotation_write_secret_and_passfile(value);
 	set_role_passwords_from_file(role);
@@ -420,8 +422,8 @@ pgq_rotate_to(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the new cluster secret has an invalid format"),
 				 errdetail("The secret is not in the format that encrypted clusters use."),
-				 errhint("Pass the secret with \"pg_quorum rotate --secret-file\" instead of "
-						 "calling this function directly.")));
+				 errhint("Do not call this function directly. Put the new secret in a file, and "
+						 "run \"pg_quorum rotate --secret-file=FILE\".")));
 	if (!uses_format_2_secret())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -91,7 +91,8 @@ pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payl
 	else
 		ereport(WARNING,
 				(errmsg("quorum: could not write cluster-wide settings because an ALTER SYSTEM is in progress"),
-				 errhint("The settings will be written at their next change or at the next server start.")));
+				 errhint("The settings will be written at their next change or at the next server "
+						 "start. Until then, this server keeps its current settings.")));
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }

@@ -62,11 +62,13 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 	if (!pgq_standby_cluster_drain_writers(timeout_us))
 		ereport(ERROR,
 				(errcode(ERRCODE_QUERY_CANCELED),
-				 errmsg("client transactions are still running"),
-				 errdetail("This cluster has already been demoted to a standby cluster, so these "
-						   "transactions can no longer commit."),
-				 errhint("To keep waiting for these transactions to end, call "
-						 "quorum.demote_cluster() again with the same arguments.")));
+				 errmsg("timed out waiting for client transactions to end after the demotion of "
+						"this cluster"),
+				 errdetail("This cluster is now a standby cluster, and rejects new commits. "
+						   "However, a transaction that had already begun to commit may still "
+						   "complete."),
+				 errhint("Call quorum.demote_cluster() again with the same arguments. Do not let "
+						 "the other cluster accept writes until that call succeeds.")));
 	PG_RETURN_VOID();
 }
 

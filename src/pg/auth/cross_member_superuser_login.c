@@ -212,9 +212,11 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 	}
 	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
 	ereport(LOG,
-			(errmsg("quorum: a superuser of member \"%s\" logged in to this server as a superuser, "
-					"using replication role \"%s\"",
-					member != NULL ? member->member.name : "?", role),
+			(errmsg("quorum: granted superuser access to a session of replication role \"%s\" on "
+					"behalf of a superuser of member \"%s\"",
+					role, member != NULL ? member->member.name : "?"),
 			 delegating_role[0] != '\0' ?
-			 errdetail("The login was requested by role \"%s\".", delegating_role) : 0));
+			 errdetail("The login was requested by role \"%s\" on that member. This is how a "
+					   "superuser on a standby makes cluster-wide changes on the leader. No action "
+					   "is needed if such a change was intended.", delegating_role) : 0));
 }

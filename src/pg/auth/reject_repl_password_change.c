@@ -88,10 +88,11 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
-			 errmsg("cannot change the password: the members of the cluster use a different "
-					"password for role \"%s\"", role),
-			 errdetail("The members connect to each other with the password in %s. If the role had "
-					   "another password, no standby could replicate from the next leader.", source),
+			 errmsg("cannot change the password of role \"%s\", because the members of the cluster "
+					"log in with it", role),
+			 errdetail("The members connect to each other with the password in %s. The new "
+					   "password differs from that one, so no standby could replicate from the "
+					   "next leader.", source),
 			 errhint("Run \"pg_quorum rotate -D %s\" to change the password on all members.", DataDir)));
 }
 
@@ -127,8 +128,8 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster now use a different password for role \"%s\"", user),
-				 errdetail("The login used the old password, and was rejected. This delayed "
-						   "standby cannot accept the new password until it has replayed the "
+				 errdetail("The login was rejected because it used the old password. This delayed "
+						   "standby will accept the new password only after it has replayed the "
 						   "password change.")));
 	explicit_bzero(&configured, sizeof(configured));
 }

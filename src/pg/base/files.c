@@ -228,7 +228,7 @@ pgq_text_file_read(const char *path)
 				(errmsg("quorum: file \"%s\" cannot be read, or has more than %d bytes", path,
 						PGQ_TEXT_FILE_SIZE),
 				 errhint("Correct the problem, then set any cluster-wide setting or access rule "
-						 "again to rewrite the configuration.")));
+						 "again. Each such change makes pg_quorum rewrite the configuration.")));
 	pfree(text);
 	return NULL;
 }

@@ -125,8 +125,9 @@ pgq_stat_cache_start_refresh_thread(void)
 	else
 		ereport(LOG,
 				(errmsg("quorum: could not start the thread that measures free disk space: %m"),
-				 errdetail("The quorum worker measures free disk space itself, so a short file "
-						   "system stall can cause a failover."),
+				 errdetail("Without the thread, the quorum worker has to wait for each "
+						   "measurement. If the file system stalls even briefly, this can cause a "
+						   "failover."),
 				 errhint("Check the operating system's limit on the number of processes (ulimit -u).")));
 }
 

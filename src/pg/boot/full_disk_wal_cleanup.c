@@ -112,6 +112,7 @@ pgq_remove_old_wal_if_disk_full(void)
 		ereport(LOG,
 				(errmsg("quorum: the disk is full: removed %d WAL segments from before the last checkpoint",
 						removed),
-				 errdetail("The segments were retained for other members or replication slots. A "
-						   "member that needs them will be cloned.")));
+				 errdetail("This server removed the segments to free enough disk space to start. "
+						   "They had been retained for other members or replication slots. A "
+						   "member that still needs them will be cloned.")));
 }

@@ -331,8 +331,9 @@ guard_check(TimeLineID tli)
 			 again ? errdetail("The server is shutting down.") :
 			 errdetail("The server will restart automatically as a standby."),
 			 to_target ?
-			 errhint("A member of a cluster must not have a recovery target. Remove the "
-					 "recovery_target settings from its configuration.") :
+			 errhint("A member of a cluster must not have a recovery target, because only an "
+					 "election may promote a member. Remove the recovery_target settings from the "
+					 "configuration of this server.") :
 			 pgq_is_member() ?
 			 errhint("Only an election can promote a member. If there is no leader, see the column "
 					 "\"reason\" of quorum.members.") :

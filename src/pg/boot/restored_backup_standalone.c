@@ -289,10 +289,11 @@ log_standalone_conversion(void)
 			 errdetail("archive_mode is off, so that the server does not write to the archive of "
 					   "the cluster. max_logical_replication_workers is 0, so that its "
 					   "subscriptions do not consume changes meant for the cluster."),
-			 errhint("Enable both settings again if the original cluster is permanently gone. "
-					 "Otherwise, enable only archive_mode, and only if this server has its own "
-					 "archive. When the server accepts writes, \"SELECT quorum.bootstrap()\" "
-					 "creates a new cluster from it.")));
+			 errhint("If the original cluster is permanently gone, enable archive_mode and "
+					 "max_logical_replication_workers again. If it still exists, leave "
+					 "max_logical_replication_workers at 0, and enable archive_mode only if this "
+					 "server has its own archive. To create a new cluster from this server, wait "
+					 "until it accepts writes, and run \"SELECT quorum.bootstrap()\".")));
 }
 
 /* ---- after the conversion ---------------------------------------------------------------- */

@@ -80,10 +80,11 @@ require_trusted_tables(void)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("table quorum.%s is not owned by a superuser, or is not part of the "
 							"extension pg_quorum", tables[i]),
-					 errdetail("The owner of the table could use it to run commands as a superuser."),
+					 errdetail("pg_quorum does not use such a table, because its owner could use "
+							   "it to run commands as a superuser."),
 					 errhint("Run DROP EXTENSION pg_quorum and CREATE EXTENSION pg_quorum to "
-							 "recreate the tables. Cluster-wide settings are restored; application "
-							 "locks and the values in quorum.config are not.")));
+							 "recreate the tables. This preserves the cluster-wide settings, but "
+							 "discards the application locks and the values in quorum.config.")));
 	}
 }
 
@@ -105,10 +106,12 @@ pgq_broadcast_require_home_database(void)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot make this change here: the cluster-wide configuration is stored "
 						"in database \"%s\"", name),
-				 errdetail("A change from this database would discard the cluster-wide settings "
-						   "and access rules on every member."),
-				 errhint("Connect to that database, for example with \"-d %s\". If the extension "
-						 "pg_quorum was dropped there, create it first.", name)));
+				 errdetail("This session is connected to another database. A change made there "
+						   "would discard the existing cluster-wide settings and access rules on "
+						   "every member."),
+				 errhint("Connect to the database that stores the configuration, for example with "
+						 "\"-d %s\". If the extension pg_quorum was dropped in that database, "
+						 "create the extension again first.", name)));
 	require_trusted_tables();
 }
 

@@ -128,7 +128,8 @@ relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
 					 errmsg("could not create directory \"%s\" for a tablespace: %m", relocated)));
 		ereport(WARNING,
 				(errmsg("quorum: this restored copy stores tablespace %u in \"%s\"", create->ts_id, relocated),
-				 errdetail("The original location \"%s\" belongs to the server that was backed up.", create->ts_path)));
+				 errdetail("The original location \"%s\" belongs to the server that was backed up, "
+						   "so this copy must not write there.", create->ts_path)));
 	}
 	create->ts_path[0] = '\0';
 }

@@ -283,9 +283,9 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 	{
 		ereport(LOG,
 				(errmsg("quorum: checking that member %s can read all of its data before cloning from it", source->name),
-				 errdetail("There is not enough free disk space to keep the old data during the "
-						   "clone. The old data of this member are removed only if the check "
-						   "succeeds.")));
+				 errdetail("This member has too little free disk space for both its old data and "
+						   "the clone, so it has to remove the old data first. It removes them "
+						   "only if the check succeeds.")));
 		if (!pgq_rejoin_peer_verify_backup_checksums(source, why))
 			return false;
 	}

@@ -193,9 +193,9 @@ pgq_stand_in_voter_stop(void)
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
 		ereport(LOG,
 				(errmsg("quorum: the voting helper process of this member has failed"),
-				 errdetail("The helper process votes for this member while its server is down "
-						   "for a rewind or clone. After the failure, the other members had to "
-						   "form a majority without this member.")));
+				 errdetail("While this server is down for a rewind or clone, a helper process "
+						   "votes in its place. From the failure until now, this member could not "
+						   "vote in elections.")));
 	make_state_file_durable();
 }
 

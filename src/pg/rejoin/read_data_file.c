@@ -73,7 +73,7 @@ pgq_read_data_file(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied for file \"%s\"", path),
 				 errdetail("Only PostgreSQL's data files can be read, by their path relative to the data directory."),
-				 errhint("Use pg_read_binary_file() as a superuser.")));
+				 errhint("To read other files, use pg_read_binary_file() as a superuser.")));
 	fmgr_info(PG_NARGS() == 1 ? F_PG_READ_BINARY_FILE_TEXT :
 			  F_PG_READ_BINARY_FILE_TEXT_INT8_INT8_BOOL, &builtin);
 	return builtin.fn_addr(fcinfo);

@@ -589,9 +589,10 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 			ereport(LOG,
 					(errmsg("quorum: waiting for member %s (%u) in order to continue the rewind in term %u: %s",
 							journal->source_name, journal->source, journal->term, why),
-					 errdetail("That member is the source of an unfinished rewind. The rewind "
+					 errdetail("A rewind of this server from that member was interrupted, and this "
+							   "server cannot start until the rewind is complete. The rewind "
 							   "continues automatically when that member is available as the "
-							   "leader. This server cannot start before the rewind is complete.")));
+							   "leader.")));
 		pgq_program_pause(LEADER_POLL_MS);
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);

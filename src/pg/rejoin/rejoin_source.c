@@ -632,8 +632,9 @@ pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
 		ereport(LOG,
 				(errmsg("quorum: could not drop replication slot \"%s\" on the leader: %s",
 						slot_name, reason),
-				 errdetail("The slot belongs to this member. It needs to be dropped only if "
-						   "its WAL has been removed, so that the leader can create a new slot.")));
+				 errdetail("The slot retains WAL for this member. If the slot has lost its WAL, it "
+						   "has to be dropped so that the leader can create it again. Otherwise "
+						   "this failure has no effect.")));
 }
 
 /*

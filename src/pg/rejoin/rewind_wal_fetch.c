@@ -155,7 +155,8 @@ pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *
 	}
 	if (!present)
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\", which recovery needs, is missing here%s",
+				(errmsg("quorum: could not find WAL segment \"%s\", which recovery needs, on this "
+						"member%s",
 						search.name, search.searched),
 				 errdetail("After a rewind, recovery needs all WAL since the last checkpoint "
 						   "that this member has in common with the leader.")));

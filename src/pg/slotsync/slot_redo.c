@@ -490,10 +490,11 @@ invalidate_unprotected_slots(TimeLineID tli)
 		(void) invalidate_slot(NameStr(local.data.name));
 		ereport(LOG,
 				(errmsg("quorum: invalidated logical replication slot \"%s\"", NameStr(local.data.name)),
-				 errdetail("A previous leader may not have preserved the catalog rows or the "
-						   "WAL that the slot needs. Decoding from the slot could therefore "
-						   "skip changes."),
-				 errhint("If the leader has this slot, it is copied again automatically.")));
+				 errdetail("Decoding from this copy of the slot could skip changes, because a "
+						   "previous leader may have removed catalog rows or WAL that the slot "
+						   "needs."),
+				 errhint("If the current leader has a slot of this name, this member receives a "
+						 "new copy automatically.")));
 	}
 }
 

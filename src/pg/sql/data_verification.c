@@ -66,7 +66,8 @@ require_replication_role(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to verify the data of this member"),
 				 errdetail("Only superusers and roles with the REPLICATION attribute may verify the data."),
-				 errhint("Run \"pg_quorum check --data\" with -D on the host of a member.")));
+				 errhint("Connect as such a role, or run \"pg_quorum check --data -D DATADIR\" on "
+						 "the host of a member.")));
 }
 
 static char *

@@ -104,7 +104,8 @@ pgq_get_rollback_transactions(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("rollback \"%s\" does not exist on this member", id),
-				 errdetail("Each member retains only its own discarded WAL, limited by "
+				 errdetail("A rollback is the WAL that a rewind discarded. It is stored only on "
+						   "the member that was rewound, within the limits of "
 						   "quorum.rollback_keep_size and quorum.rollback_keep_age."),
 				 errhint("The view quorum.rollbacks lists the available rollbacks.")));
 	snprintf(path, sizeof(path), PGQ_ROLLBACK_DIR "/%s/list", rollback->id);

@@ -331,9 +331,10 @@ disable_early_send(XLogRecPtr at)
 		ereport(LOG,
 				(errmsg("WAL is now sent to standbys only after it is flushed, because it was not "
 						"found in the WAL buffers"),
-				 errdetail("Unexpectedly, the WAL buffers have no valid records before %X/%X. "
-						   "As a precaution, quorum.early_wal is disabled until the server "
-						   "restarts. Commits may take longer.",
+				 errdetail("quorum.early_wal sends WAL from the WAL buffers before it is flushed, "
+						   "but the buffers unexpectedly have no valid records before %X/%X. As a "
+						   "precaution, quorum.early_wal is disabled until the server restarts. "
+						   "Commits may take longer.",
 						   LSN_FORMAT_ARGS(at))));
 }
 

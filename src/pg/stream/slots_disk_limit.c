@@ -201,10 +201,12 @@ is_discarding_futile(const PgqWalSpace *space)
 		last_invalidation.warned = true;
 		ereport(WARNING,
 				(errmsg("quorum: removing WAL has not freed disk space"),
-				 errdetail("%d MB of WAL were removed, but only %d MB are free. WAL is still "
-						   "retained for the remaining replication slots.",
+				 errdetail("%d MB of WAL were removed, but only %d MB of disk space are free. "
+						   "Because removing more WAL would not help, the remaining replication "
+						   "slots retain their WAL for now.",
 						   (int) (removed / MB), (int) (space->free_bytes / MB)),
-				 errhint("Remove file system snapshots that contain old WAL, or free disk space in another way.")));
+				 errhint("A file system snapshot may still hold the removed WAL files. Remove such "
+						 "snapshots, or free disk space in another way.")));
 	}
 	return true;
 }
@@ -488,8 +490,8 @@ invalidate_slots_without_wal(void)
 		ereport(LOG,
 				(errmsg("quorum: the WAL that replication slot \"%s\" needs was removed", oldest.name),
 				 errdetail("The slot has been invalidated."),
-				 errhint("If the slot does not belong to a member, drop it or reinitialize its "
-						 "consumer.")));
+				 errhint("If the slot belongs to a consumer outside the cluster, drop the slot or "
+						 "reinitialize that consumer.")));
 	}
 	checked = true;
 }

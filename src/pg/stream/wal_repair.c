@@ -538,9 +538,9 @@ notify_leader(XLogRecPtr lsn)
 		ereport(LOG,
 				(errmsg("quorum: could not report the invalid WAL record to the leader: %s",
 						pchomp(PQerrorMessage(conn))),
-				 errdetail("This member replaced an invalid WAL record with a copy from "
-						   "another source, because the leader could not supply a valid one. "
-						   "The leader's copy may still be damaged.")));
+				 errdetail("This member found an invalid WAL record, and the leader could not "
+						   "supply a valid copy. This member then repaired the record from another "
+						   "source. The record may still be damaged on the leader.")));
 	PQclear(result);
 	PQfinish(conn);
 }

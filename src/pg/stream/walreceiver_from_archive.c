@@ -265,8 +265,8 @@ accept_archive_request(void)
 		ereport(LOG,
 				(errmsg("quorum: the leader has removed WAL from %X/%X on: fetching it from the archive",
 						LSN_FORMAT_ARGS(stream.next_lsn)),
-				 errdetail("This member needs that WAL to catch up, and reads it with "
-						   "quorum.restore_command.")));
+				 errdetail("This member needs the WAL that starts at that position to catch up. It "
+						   "reads the WAL from the archive with quorum.restore_command.")));
 	return true;
 }
 
@@ -360,9 +360,9 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 				(errmsg("quorum: ignoring WAL segment \"%s\" from the archive, because the "
 						"archived file \"%s\" differs from the leader's",
 						name, history_name),
-				 errdetail("The archive and the leader have different timelines with the same "
-						   "number. The archived segment may therefore contain WAL that the "
-						   "leader does not have.")));
+				 errdetail("The timeline history files show that the archive and the leader use "
+						   "the same timeline ID for different histories. The archived segment may "
+						   "therefore contain WAL that the leader does not have.")));
 		return false;
 	}
 	stream.verified_tli = tli;

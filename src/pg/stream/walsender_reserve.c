@@ -161,6 +161,8 @@ pgq_walsender_terminate_excess_nonmember(const QuorumView *view)
 	ereport(LOG,
 			(errmsg("terminating walsender %d: its connection slot is reserved for a member of the cluster",
 					(int) last_pid),
+			 errdetail("Clients that are not members are using too many of the max_wal_senders "
+					   "connections."),
 			 errhint("Raise max_wal_senders on every member.")));
 	(void) kill(last_pid, SIGTERM);
 }

@@ -200,8 +200,9 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 	if (had_space && !has_space && archived->lsn + wal_segment_size < GetRedoRecPtr())
 		ereport(LOG,
 				(errmsg("quorum: disk space is low: no longer retaining WAL for the archive"),
-				 errdetail("The archive has WAL up to %X/%X. Later WAL can be archived only if the "
-						   "leader still has it.",
+				 errdetail("The archive has WAL up to %X/%X. This standby had retained later WAL "
+						   "in case the leader fails before archiving it. That WAL can now be "
+						   "archived only if the leader still has it.",
 						   LSN_FORMAT_ARGS(archived->lsn)),
 				 errhint("Free disk space, and check that WAL archiving works on the leader.")));
 	had_space = has_space;

@@ -45,9 +45,9 @@ set_verification(bool enabled)
 	else
 		ereport(WARNING,
 				(errmsg("quorum: the certificates of other members are no longer verified"),
-				 errdetail("A member uses a certificate that the cluster has not issued. "
-						   "Verification was turned off so that the other members can still "
-						   "replicate from that member."),
+				 errdetail("A member uses a certificate that the cluster has not issued. The other "
+						   "members would reject that certificate and could not replicate from "
+						   "that member, so pg_quorum has turned verification off."),
 				 errhint("To verify certificates again, set sslmode=verify-full and "
 						 "sslrootcert in quorum.conninfo. The sslrootcert file must include "
 						 "the root certificate of the authority that issued that member's "

@@ -129,7 +129,8 @@ stop_session(const FileSystem *fs, const PgqSessionSpace *usage, int index, bool
 			 errmsg("quorum: terminating process %d because it is filling the disk",
 					(int) session->pid),
 			 fs->too_much_unlogged && session->writes_unlogged ?
-			 errdetail("The process writes to unlogged relations, which occupy %d MB, and %d MB are free.",
+			 errdetail("The process writes to unlogged relations. Unlogged relations occupy %d MB, "
+					   "and only %d MB of disk space are free.",
 					   (int) (usage->unlogged_bytes / MB), (int) (fs->available / MB)) :
 			 errdetail("The temporary files, temporary tables and uncommitted relations of the "
 					   "process occupy %d MB, and %d MB are free.",

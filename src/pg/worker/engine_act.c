@@ -205,6 +205,6 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 	strlcpy(said, why, sizeof(said));
 	ereport(LOG,
 			(errmsg("quorum: this member cannot be rewound now: %s", why),
-			 errdetail("This member cannot replicate from the leader until its data are "
-					   "repaired. The attempt will be repeated automatically.")));
+			 errdetail("This member cannot replicate from the leader until it has been rewound or "
+					   "cloned. It will try again automatically.")));
 }

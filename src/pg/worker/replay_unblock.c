@@ -105,8 +105,8 @@ terminate_or_resume_stalled(void)
 	if (terminated > 0)
 		ereport(LOG,
 				(errmsg("quorum: terminated %d sessions whose clients do not read their results", terminated),
-				 errdetail("The leader has changed, so this member must finish replaying its "
-						   "WAL. Sessions that are blocked on their clients can delay the "
+				 errdetail("The leader has changed, so this member must finish replaying its WAL. "
+						   "A session that waits for its client to read results can delay the "
 						   "replay.")));
 }
 

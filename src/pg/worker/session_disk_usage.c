@@ -83,7 +83,8 @@ begin_unlogged_write(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_DISK_FULL),
 				 errmsg("cannot write to unlogged relations because free disk space is low"),
-				 errdetail("More unlogged data would force this server to discard WAL or to hand over leadership."),
+				 errdetail("If the disk fills up further, this server will have to discard "
+						   "retained WAL or hand over leadership."),
 				 errhint("Truncate or drop unlogged tables, or free disk space.")));
 	entry->writes_unlogged = true;
 	entry_in_use = true;

@@ -79,9 +79,9 @@ pgq_leader_page_test_main(Datum arg)
 		ereport(LOG,
 				(errmsg("quorum: could not query the leader for the location of its invalid page: %s",
 						pchomp(PQerrorMessage(conn))),
-				 errdetail("The leader has found an invalid page in its data files. Without "
-						   "the location, this standby cannot verify its own copy of that "
-						   "page. It assumes that its copy is valid.")));
+				 errdetail("The leader has found an invalid page in its data files. This standby "
+						   "needs the location to check its own copy of the page. It skips that "
+						   "check, and assumes that its copy is valid.")));
 	PQclear(result);
 	PQfinish(conn);
 	proc_exit(0);
