@@ -6,7 +6,8 @@
 
 use QuorumTest;
 
-my $cluster = QuorumCluster->new('database_faults', nodes => 3, conf => "max_connections = 12\nlog_min_messages = warning");
+# The successor has one heartbeat interval, a tenth of the lease, to win before another member may run for election.
+my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 4000, conf => "max_connections = 12\nlog_min_messages = warning");
 my $leader = $cluster->leader;
 my $term;
 
@@ -154,9 +155,7 @@ ok(!$cluster->seen_within(5, \&leader_has_moved), 'G9: the leader stays');
 
 my ($lacking, $whole) = $cluster->followers;
 move_file($whole, "$orders.away", $orders);
-
-# A slow vote can cost the successor its election.  The winner then hands over in turn.
-is_eventually(sub { $cluster->leader->{quorum_name} }, $whole->{quorum_name}, 'G7: the member that has the file takes over');
+is($cluster->wait_for_leader(not => $leader), $whole, 'G7: the member that has the file takes over');
 ok($cluster->wait_until('the old leader remembers', sub { on($leader, 'SELECT reason FROM quorum.status WHERE pg_is_in_recovery()') =~ /"orders"/ }),
 	'... and the old leader still reports the file after its restart');
 move_file($_, "$orders.away", $orders) for $leader, $lacking;

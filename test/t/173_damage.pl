@@ -6,7 +6,8 @@ use QuorumAlerts;
 use QuorumHttp;
 
 # ICU collations do not work with SQL_ASCII, which is the default if the environment names no locale.
-my $cluster = QuorumCluster->new('damage', nodes => 3, initdb => [ '--locale=C', '--encoding=UTF8' ], conf => "log_min_messages = warning\nautovacuum = off");
+# The successor has one heartbeat interval, a tenth of the lease, to win before another member may run for election.
+my $cluster = QuorumCluster->new('damage', nodes => 3, lease => 4000, initdb => [ '--locale=C', '--encoding=UTF8' ], conf => "log_min_messages = warning\nautovacuum = off");
 my $leader = $cluster->leader;
 my ($damaged, $sound) = $cluster->followers;
 my $term;
@@ -124,9 +125,7 @@ ok(!$cluster->seen_within(6, \&leader_has_moved), 'G10: the leader stays');
 my ($repaired, $other) = $cluster->followers;
 flip($repaired, $table, 9);
 clear($repaired);
-
-# A slow vote can cost the successor its election.  The damaged winner then hands over in turn.
-is_eventually(sub { $cluster->leader->{quorum_name} }, $repaired->{quorum_name}, 'G10: a repaired member takes over');
+is($cluster->wait_for_leader(not => $leader), $repaired, 'G10: a repaired member takes over');
 $cluster->wait_for_followers;
 like(reason($leader), qr/$page/, '... and the old leader is still damaged');
 flip($_, $table, 9), clear($_) for $leader, $other;
