@@ -394,6 +394,8 @@ quorum_election_facts(QuorumNode *node, QuorumUpdate *update)
 	quorum_assert(node->hard.vote == QUORUM_NO_NODE || node->hard.vote == pending.candidate);
 	if (verdict == QUORUM_GRANTED)
 	{
+		QuorumTime	planned = node->standing.election_at;
+
 		if (node->hard.vote != pending.candidate)
 			quorum_emit_note(update, QUORUM_NOTE_VOTED, node->hard.term, pending.candidate, 0);
 		node->hard.vote = pending.candidate;
@@ -403,6 +405,10 @@ quorum_election_facts(QuorumNode *node, QuorumUpdate *update)
 		/* Leave the one we voted for the time to win. */
 		node->standing.election_at = node->now.mono + quorum_vote_round_length(node) +
 			quorum_random_between(&node->random, 0, quorum_vote_round_length(node));
+
+		/* A vote must not shorten the head start of a named successor (rule T3). */
+		if (planned != QUORUM_NEVER && planned > node->standing.election_at)
+			node->standing.election_at = planned;
 	}
 	else
 		quorum_emit_note(update, QUORUM_NOTE_REFUSED, node->hard.term, pending.candidate,

@@ -270,6 +270,18 @@ pause_after_wasted_terms(const QuorumNode *node)
 	return wasted * wasted * wasted;
 }
 
+/*
+ * Return how long the other members leave the election to a named successor (rule T3).  One round
+ * is not enough on a busy host, where the successor or a voter may not be scheduled for that long.
+ */
+static QuorumTime
+successor_head_start(const QuorumNode *node)
+{
+	QuorumTime	half_lease = node->config.lease_us / 2;
+
+	return clamp(half_lease, quorum_round_length(node), QUORUM_ROUND_MAX_US);
+}
+
 void
 quorum_plan_election(QuorumNode *node)
 {
@@ -282,7 +294,7 @@ quorum_plan_election(QuorumNode *node)
 	/* A switchover names its successor; the others stand only if it does not come. */
 	if (node->following.successor != QUORUM_NO_NODE)
 		rank = node->following.successor == node->hard.node_id ? 0 :
-			rank + (int) (quorum_round_length(node) / step);
+			rank + (int) (successor_head_start(node) / step);
 	node->standing.election_at = from + rank * step + pause_after_wasted_terms(node);
 
 	/*

@@ -216,6 +216,47 @@ standing(void)
 	test_claim(stands(), "when it has followed whoever won, and is the successor, it stands at once (T3)");
 }
 
+/* Node 1 follows node 3, which hands over to node 2.  Returns the time of the handover. */
+static QuorumTime
+see_handover_to_another_member(void)
+{
+	QuorumMessage message;
+
+	test_host_init(&host, 3);
+	(void) test_facts(&host);
+	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	(void) test_message(&host, &message);
+	message = test_from(&host, 3, QUORUM_MSG_RESIGN, 1);
+	message.resign = QUORUM_RESIGN_HANDED_OVER;
+	message.node_id = 2;
+	(void) test_message(&host, &message);
+	return host.now.mono;
+}
+
+static bool
+stands_at(QuorumTime mono)
+{
+	(void) test_tick_at(&host, mono);
+	return stands();
+}
+
+static void
+head_start_of_successor(void)
+{
+	QuorumTime	handover = see_handover_to_another_member();
+	QuorumMessage request;
+
+	test_claim(!stands_at(handover + LEASE / 2 - MS), "a stalled successor has half a lease to run for election (T3)");
+	test_claim(stands_at(handover + LEASE * 3 / 4), "... and then another member runs");
+
+	handover = see_handover_to_another_member();
+	request = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
+	request.proposed_term = 2;
+	test_claim(test_answer(&host, &request) == QUORUM_GRANTED && !stands_at(handover + LEASE / 2 - MS),
+			   "a vote for the successor does not shorten that time");
+	test_claim(stands_at(handover + LEASE * 3 / 4), "... nor extend it");
+}
+
 static bool
 rests(void)
 {
@@ -300,5 +341,6 @@ main(void)
 	stopping();
 	after_another_leader();
 	standing();
+	head_start_of_successor();
 	return test_done();
 }

@@ -6,8 +6,8 @@
 
 use QuorumTest;
 
-# The successor has one heartbeat interval, a tenth of the lease, to win before another member may run for election.
-my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 4000, conf => "max_connections = 12\nlog_min_messages = warning");
+# The successor has half a lease to win before another member may run for election.
+my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 2000, conf => "max_connections = 12\nlog_min_messages = warning");
 my $leader = $cluster->leader;
 my $term;
 
