@@ -84,8 +84,9 @@ print_members_main(const char *directory)
 		return EXIT_DEGRADED;
 	if (pgq_state_read(&hard, reason) != PGQ_MEMBER)
 		return refuse_exit("the server in \"%s\" is not a member: %s",
-						   "If the data directory was moved, run \"pg_quorum rejoin\" without "
-						   "--clone. Otherwise use \"pg_quorum replace --overwrite\".",
+						   "If the data directory was only moved, run \"pg_quorum rejoin\" "
+						   "(option --clone works only for a recognized member). Otherwise, "
+						   "replace its data with \"pg_quorum replace --overwrite\".",
 						   directory, reason);
 	print_members(&hard);
 	return EXIT_FINE;

@@ -33,7 +33,8 @@ is_child_of_postmaster(void)
 
 	free(text);
 	if (!ours)
-		pg_log_error("cannot use --deputy: this mode is for internal use by the PostgreSQL server of the data directory");
+		pg_log_error("option --deputy is for internal use: only a PostgreSQL server may start "
+					 "this program with it, to vote during a rewind or clone");
 	return ours;
 }
 

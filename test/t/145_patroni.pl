@@ -292,7 +292,7 @@ if ($ENV{LONG})
 	start_patroni($former);
 	wait_until('Patroni runs', sub { (ask($former, q(SELECT count(*) FROM pg_stat_activity WHERE application_name ~ '^Patroni')) // 0) > 0 });
 	patronictl('resume');
-	ok(wait_until('a promotion', sub { log_of($former) =~ /promotion to timeline \d+ stopped/ }), "a member stops Patroni's promotion");
+	ok(wait_until('a promotion', sub { log_of($former) =~ /promotion to timeline \d+ canceled/ }), "a member stops Patroni's promotion");
 	check_rows('Patroni is resumed after the migration');
 	patronictl('pause');
 	wait_until('Patroni is paused', sub { slurp_file(directory($former) . '/patroni.dynamic.json') =~ /"pause": true/ });

@@ -159,7 +159,7 @@ room($standby, $ROOM{plenty});
 
 room($standby, $ROOM{full});
 $leader->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1, 100000)');
-ok(comes(sub { ask($standby, 'SELECT reason FROM quorum.status') =~ /nearly full: receives no WAL/ }), 'a standby whose disk is full receives no WAL, and says so');
+ok(comes(sub { ask($standby, 'SELECT reason FROM quorum.status') =~ /nearly full: WAL streaming is paused/ }), 'a standby whose disk is full receives no WAL, and says so');
 is(ask($leader, "SELECT reachable FROM quorum.members WHERE name = '$standby->{quorum_name}'"), 't', '... and is there');
 like(ask($standby, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}), qr/$standby->{quorum_name} could not serve clients fully as the leader: .*its disk is nearly full/,
 	'... which clients would miss if it led');

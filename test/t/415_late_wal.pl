@@ -86,7 +86,7 @@ sub removed_by
 my $leader = $cluster->leader;
 my $offset = removed_by($leader);
 has_it_all('it gets WAL from other members that the leader has removed');
-like($cluster->log_since($late, $offset), qr/fetched WAL segment "\w+" from n\d for this delayed standby/, '... as its log says');
+like($cluster->log_since($late, $offset), qr/fetched WAL segment "\w+" from n\d because this delayed standby needs it/, '... as its log says');
 
 # ---- what it says about itself, and about a time that it does not know ----------------------------------------
 

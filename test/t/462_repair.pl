@@ -85,7 +85,7 @@ ok($cluster->wait_for_log($n1, qr/the requested clone is not possible: it is the
 my ($offset, $segment) = start_behind_damaged_wal($n1);
 has_all_rows($n3, 'a standby gets past WAL that is damaged on the leader');
 my $log = $cluster->log_since($n3, $offset);
-like($log, qr/replacing the invalid WAL record at \S+ with a copy from n2/, '... with a copy from the other standby');
+like($log, qr/replacing the invalid WAL record at \S+ on this member with a copy from n2/, '... with a copy from the other standby');
 unlike($log, qr/restarting in place/, '... and without a restart');
 my @bytes = map { substr(PostgreSQL::Test::Utils::slurp_file($_->data_dir . "/$segment"), 500_000, 64) } $n2, $n3;
 ok($bytes[0] eq $bytes[1], '... and keeps the valid copy');
@@ -99,7 +99,7 @@ $cluster->let_lead($n1);
 $n1->safe_psql('postgres', 'ALTER FUNCTION quorum.report_invalid_wal RENAME TO unavailable');
 
 ($offset) = start_behind_damaged_wal($n1, $n2);
-ok($cluster->wait_for_log($n3, qr/cloning from n2 \(\d+\), a standby/, $offset), 'without a valid copy it clones, from a standby');
+ok($cluster->wait_for_log($n3, qr/cloning from n2 \(member ID \d+\), which is a standby/, $offset), 'without a valid copy it clones, from a standby');
 has_all_rows($n3, '... and has all rows');
 ok(!-e evidence($n3, 'wal'), '... and is not damaged any more');
 
@@ -333,7 +333,7 @@ $offset = $cluster->log_size($diverged);
 }
 ok($cluster->wait_for_log($diverged, qr/not rewound: the leader n\d is damaged\n.*rewind attempt 3/, $offset), 'a diverged member is not rewound from a damaged leader');
 PostgreSQL::Test::Utils::append_to_file($diverged->data_dir . '/clock_is_ahead', '');    # skips the delay before the clone
-ok($cluster->wait_for_log($diverged, qr/cloning from $standby->{quorum_name} \(\d+\), a standby/, $offset), '... but clones the sound standby');
+ok($cluster->wait_for_log($diverged, qr/cloning from $standby->{quorum_name} \(member ID \d+\), which is a standby/, $offset), '... but clones the sound standby');
 has_all_rows($diverged, '... and has all rows');
 
 done_testing();

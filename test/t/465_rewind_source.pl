@@ -112,7 +112,7 @@ my $session = $cluster->session($delayed);
 $leader->safe_psql('postgres', 'SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
 ok($cluster->seen_within(60, sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }), 'a delayed standby gets past invalid WAL');
 is($cluster->ask($delayed, $digest), $leader->safe_psql('postgres', $digest), '... and has all rows');
-like($cluster->log_since($delayed, $offset), qr/replacing the invalid WAL record at \S+ with a copy from $leader->{quorum_name}/, '... with a copy from the leader');
+like($cluster->log_since($delayed, $offset), qr/replacing the invalid WAL record at \S+ on this member with a copy from $leader->{quorum_name}/, '... with a copy from the leader');
 is($cluster->ask($leader, "SELECT quorum.report_invalid_wal('$lsn')"), 'f', 'a leader with a valid record is not marked as damaged');
 
 done_testing();

@@ -93,8 +93,9 @@ pgq_app_lease_require_valid_name(const char *name)
 	if (strncmp(name, name_prefix, strlen(name_prefix)) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied for name \"%s\"", name),
-				 errdetail("This session may only use names that begin with \"%s\".", name_prefix)));
+				 errmsg("permission denied for application lock or key \"%s\"", name),
+				 errdetail("quorum.name_prefix restricts this session to names that begin with "
+						   "\"%s\".", name_prefix)));
 }
 
 /*
@@ -165,8 +166,9 @@ pgq_app_lease_get_token_arg(FunctionCallInfo fcinfo, int arg)
 	if (PG_ARGISNULL(arg))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("token must not be null"),
-				 errhint("quorum.acquire() returns null if the application lock is already held.")));
+				 errmsg("the token of the application lock must not be null"),
+				 errhint("Pass the token that quorum.acquire() returned. That function returns "
+						 "null if the application lock is already held.")));
 	return PG_GETARG_INT64(arg);
 }
 

@@ -48,9 +48,10 @@ verify_lease_held(const AssertedLease *lease, bool at_commit)
 				 errmsg("application lock \"%s\" with token " INT64_FORMAT " is no longer held", lease->name,
 						lease->token),
 				 row.key.token > lease->token ?
-				 errdetail("The lock has since been acquired again, with token " INT64_FORMAT ".", row.key.token) :
+				 errdetail("Each acquisition of the lock returns a new token. A later call of "
+						   "quorum.acquire() has taken the lock, and received token " INT64_FORMAT ".", row.key.token) :
 				 errdetail("The lock was released, or was not renewed in time."),
-				 at_commit ? errhint("The transaction was rolled back.") : 0));
+				 at_commit ? errhint("The transaction was rolled back. Acquire the lock again before retrying.") : 0));
 	if (at_commit)
 		pgq_app_lease_row_close_keep_lock(&row);
 	else
@@ -121,7 +122,8 @@ remember_asserted_lease(const AssertedLease *lease)
 		if (list_length(asserted_leases) >= ASSERTED_MAX)
 			ereport(ERROR,
 					(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-					 errmsg("a transaction can assert at most %d application locks", ASSERTED_MAX)));
+					 errmsg("a transaction can check at most %d application locks with "
+							"quorum.assert_lease()", ASSERTED_MAX)));
 		copy = palloc(sizeof(AssertedLease));
 		copy->name = pstrdup(lease->name);
 		copy->token = lease->token;

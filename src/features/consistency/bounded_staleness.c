@@ -128,7 +128,9 @@ raise_catalogs_too_old(void)
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the statement used catalog entries older than quorum.read_max_age allows"),
-			 errdetail("WAL replay changed the system catalogs after the statement had begun to use them."),
+			 errdetail("The statement began while this standby was too far behind the leader. "
+					   "When the standby caught up, WAL replay changed the system catalogs that "
+					   "the statement had already used."),
 			 errhint("Run the transaction again.")));
 }
 

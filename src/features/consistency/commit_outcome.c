@@ -172,7 +172,8 @@ wait_for_quorum_confirmation(void)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the outcome of the transaction has not been confirmed by a majority of the voters"),
 					 errdetail("A failover could still change the outcome."),
-					 errhint("Try again on the leader or on another member.")));
+					 errhint("Query the outcome again, on the leader or on another member. Do "
+							 "not repeat the transaction until its outcome is known.")));
 		pgq_latch_sleep(1);
 	}
 }

@@ -230,13 +230,14 @@ find_undo_lsn(TimestampTz before, TransactionId wanted)
 						   point.xid, pstrdup(timestamptz_to_str(point.time)),
 						   pstrdup(timestamptz_to_str(point.earlier_time))),
 				 point.repeat_xid == InvalidTransactionId ?
-				 errhint("Find the transaction to undo with \"pg_quorum undo --list\". The clock "
-						 "passed the specified time more than once; --before=%u selects the first "
-						 "occurrence of that time.",
+				 errhint("Specify a transaction ID instead of a time. Use --before=%u for the "
+						 "first moment at which the clock showed that time. \"pg_quorum undo "
+						 "--list\" shows other transaction IDs.",
 						 point.xid) :
-				 errhint("Find the transaction to undo with \"pg_quorum undo --list\". The clock "
-						 "passed the specified time more than once; use --before=%u for the last "
-						 "occurrence of that time, --before=%u for the first.",
+				 errhint("Specify a transaction ID instead of a time. The clock showed that time "
+						 "more than once: use --before=%u for the last occurrence of that time, "
+						 "--before=%u for the first. \"pg_quorum undo --list\" shows other "
+						 "transaction IDs.",
 						 point.repeat_xid, point.xid)));
 	return point.lsn;
 }

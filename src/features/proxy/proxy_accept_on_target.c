@@ -73,8 +73,8 @@ pgq_proxy_reject_forwarded_session(const char *detail)
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 			 errmsg("rejected a session that another member tried to forward"),
 			 errdetail_log("%s", detail),
-			 errhint("For the reason, see the server log of the member that the session was "
-					 "forwarded to.")));
+			 errhint("The reason is in the server log of the member that rejected the session, "
+					 "not of the member that the client connected to.")));
 }
 
 /* ---- Ticket binding ---- */

@@ -150,9 +150,10 @@ wait_for_previous_rotation_step(const char *payload)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this server has not completed the previous step of the secret rotation"),
-					 errhint("Check the log of this server for the cause. Then run \"pg_quorum "
-							 "rotate\" or \"pg_quorum encrypt\" again, whichever started the "
-							 "rotation.")));
+					 errhint("A rotation has several steps, and each member must apply them in "
+							 "order. Check the log of this server for the cause. Then run "
+							 "\"pg_quorum rotate\" again, or \"pg_quorum encrypt\" if you were "
+							 "enabling encryption.")));
 		pgq_latch_sleep(ROTATION_POLL_MS);
 	}
 }
@@ -303,7 +304,8 @@ pgq_settings_trial(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only the leader of this cluster may test cluster-wide settings on this server"),
-				 errdetail("This function is for internal use. The request could not be "
+				 errdetail("The leader calls this internal function to try out a change on a "
+						   "member before applying it to the cluster. This call could not be "
 						   "verified as coming from the leader.")));
 	if (!registered)
 		before_shmem_exit(revert_session_change, (Datum) 0);

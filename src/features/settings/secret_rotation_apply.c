@@ -202,7 +202,7 @@ update_secret_file(const Rotation *rotation, const char *path)
 	if (memchr(secrets.item[0].bytes, '\0', secrets.item[0].size) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("the secret in file \"%s\" contains zero bytes", source),
+				 errmsg("the secret in file \"%s\" contains NUL characters", source),
 				 errhint("If the file is in UTF-16, convert it to UTF-8.")));
 	next = order_credentials_for_step(wanted, rotation->step,
 									  find_old_credential(rotation->secret,
@@ -446,7 +446,9 @@ pgq_rotation_restore_credential_files(const char *backup)
 				(errmsg("quorum: could not restore the previous credentials of this member after "
 						"testing the new ones"),
 				 errdetail("The saved copy of the previous cluster secret and password file "
-						   "cannot be read or decrypted. The current files were left unchanged."),
+						   "cannot be read or decrypted. The secret file and the password file "
+						   "were left as they are, so they may still contain the new "
+						   "credentials."),
 				 errhint("If this member cannot connect to the others, copy the secret file and "
 						 "the password file from another member.")));
 		return;

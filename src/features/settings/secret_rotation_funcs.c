@@ -263,9 +263,9 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 						"unreachable",
 						member->member.name),
 				 errdetail("File \"%s\" on this server does not contain the current password of "
-						   "role \"%s\". Without it, the password cannot be changed in steps. The "
-						   "unreachable member would return with the old password, and could not "
-						   "connect to receive the new one.",
+						   "role \"%s\". The rotation would therefore have to replace the "
+						   "password on all members at once. The unreachable member would miss "
+						   "that change, and could not connect afterwards.",
 						   passwords.path, role),
 				 errhint("Copy that password file from another member to this server, or start the "
 						 "unreachable member. Then repeat the rotation.")));
@@ -428,6 +428,9 @@ pgq_rotate_to(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a new cluster secret can be specified only if the cluster is encrypted"),
+				 errdetail("A specified secret must have the format used by clusters that "
+						   "encrypt the traffic between members. This cluster still uses the "
+						   "older format."),
 				 errhint("Run \"pg_quorum encrypt\" first.")));
 	if (read_usable_rotation(&value) != PGQ_ROTATION_NONE)
 		ereport(ERROR,

@@ -40,9 +40,9 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 	if (turn <= 0 || turn > PG_UINT32_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("turn number must be between 1 and %u", PG_UINT32_MAX),
-				 errdetail("During a major upgrade, the turn number counts how often client "
-						   "writes have moved between the old and the new cluster.")));
+				 errmsg("argument \"turn\" must be between 1 and %u", PG_UINT32_MAX),
+				 errdetail("During a major upgrade, \"turn\" is the sequence number of a switch "
+						   "of client writes between the old and the new cluster.")));
 	request.turn = (uint32) turn;
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 }

@@ -204,7 +204,10 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 				 errmsg("the proof of a member's superuser is refused"),
-				 errdetail("%s", reason)));
+				 errdetail("%s", reason),
+				 errhint("This login claimed to act for a superuser of another member, and that "
+						 "claim could not be verified. To make a cluster-wide change, connect to "
+						 "the leader directly as a superuser.")));
 	if (!replace_user_name(port, GetUserNameFromId(BOOTSTRAP_SUPERUSERID, false)))
 	{
 		RegisterXactCallback(set_superuser_role_at_startup, port->cmdline_options);
@@ -216,7 +219,8 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 					"behalf of a superuser of member \"%s\"",
 					role, member != NULL ? member->member.name : "?"),
 			 delegating_role[0] != '\0' ?
-			 errdetail("The login was requested by role \"%s\" on that member. This is how a "
-					   "superuser on a standby makes cluster-wide changes on the leader. No action "
-					   "is needed if such a change was intended.", delegating_role) : 0));
+			 errdetail("The login was requested by role \"%s\" on that member. To make a "
+					   "cluster-wide change, a superuser on a standby logs in to the leader "
+					   "through the replication role, and has superuser rights in that one "
+					   "session. No action is needed if such a change was intended.", delegating_role) : 0));
 }

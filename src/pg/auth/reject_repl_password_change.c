@@ -128,9 +128,10 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster now use a different password for role \"%s\"", user),
-				 errdetail("The login was rejected because it used the old password. This delayed "
-						   "standby will accept the new password only after it has replayed the "
-						   "password change.")));
+				 errdetail("This delayed standby has not replayed the password change yet. Until "
+						   "it has, it accepts neither the old password nor the new one."),
+				 errhint("Use the new password on another member, or wait until this standby has "
+						 "replayed the change.")));
 	explicit_bzero(&configured, sizeof(configured));
 }
 

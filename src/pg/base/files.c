@@ -225,10 +225,11 @@ pgq_text_file_read(const char *path)
 		return text;
 	if (length > 0 || errno != ENOENT)
 		ereport(WARNING,
-				(errmsg("quorum: file \"%s\" cannot be read, or has more than %d bytes", path,
-						PGQ_TEXT_FILE_SIZE),
+				(length < 0 ? errmsg("quorum: could not read file \"%s\": %m", path) :
+				 errmsg("quorum: file \"%s\" has more than %d bytes", path, PGQ_TEXT_FILE_SIZE),
 				 errhint("Correct the problem, then set any cluster-wide setting or access rule "
-						 "again. Each such change makes pg_quorum rewrite the configuration.")));
+						 "again. That makes pg_quorum retry updating the configuration files of "
+						 "this server.")));
 	pfree(text);
 	return NULL;
 }

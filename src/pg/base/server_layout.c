@@ -78,7 +78,8 @@ report_mismatch(const char *structure, const char *feature)
 
 	ereport(feature != NULL ? WARNING : FATAL,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 feature != NULL ? errmsg("quorum: %s is disabled on this PostgreSQL server", feature) :
+			 feature != NULL ? errmsg("quorum: %s is disabled because pg_quorum was built for a "
+									  "different PostgreSQL", feature) :
 			 errmsg("quorum: this build of pg_quorum is incompatible with this PostgreSQL server"),
 			 errdetail("The layout of %s differs between the running PostgreSQL (%d.%d) and the "
 					   "PostgreSQL that pg_quorum was built for (%d.%d).",

@@ -325,8 +325,10 @@ guard_check(TimeLineID tli)
 	}
 	ereport(LOG,
 			(elected ?
-			 errmsg("quorum: promotion to timeline %u stopped: the WAL is damaged", tli) :
-			 errmsg("quorum: promotion to timeline %u stopped: this member was not elected in term %u",
+			 errmsg("quorum: promotion to timeline %u canceled: the WAL of this member is "
+					"damaged", tli) :
+			 errmsg("quorum: promotion to timeline %u canceled: this member was not elected in "
+					"term %u",
 					tli, tli),
 			 again ? errdetail("The server is shutting down.") :
 			 errdetail("The server will restart automatically as a standby."),

@@ -373,12 +373,14 @@ refuse_commit(bool prepared)
 	ereport(level,
 			(errcode(pgq_not_leader_sqlstate(level)),
 			 level == FATAL ?
-			 errmsg("terminating connection: this node does not lead its cluster: commit refused") :
-			 errmsg("this node does not lead its cluster: commit refused"),
+			 errmsg("terminating connection because this server is not the leader: commit "
+					"refused") :
+			 errmsg("commit refused because this server is not the leader"),
 			 errdetail_internal("%s", pgq_gate_refusal_reason()),
 			 prepared ?
-			 errhint("Reconnect with a connection string that lists all members and has "
-					 "target_session_attrs=read-write; the transaction stays prepared.") :
+			 errhint("The transaction stays prepared, and must be finished on the leader. "
+					 "Reconnect with a connection string that lists all members and has "
+					 "target_session_attrs=read-write.") :
 			 errhint("Reconnect with a connection string that lists all members and has "
 					 "target_session_attrs=read-write; the transaction was rolled back.")));
 }

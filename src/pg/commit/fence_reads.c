@@ -232,8 +232,8 @@ refuse(const char *what)
 	ereport(level,
 			(errcode(pgq_not_leader_sqlstate(level)),
 			 level == FATAL ?
-			 errmsg("terminating connection: this node does not lead its cluster: %s refused", what) :
-			 errmsg("this node does not lead its cluster: %s refused", what),
+			 errmsg("terminating connection because this server is not the leader: %s refused", what) :
+			 errmsg("%s refused because this server is not the leader", what),
 			 errdetail_internal("%s", pgq_gate_refusal_reason()),
 			 errhint("Reconnect with a connection string that lists all members and has "
 					 "target_session_attrs=read-write.")));

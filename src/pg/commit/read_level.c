@@ -86,11 +86,12 @@ give_up(bool standby)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("the read was not confirmed by a quorum within %d ms", pgq_read_timeout),
 			 standby ?
-			 errdetail("A quorum has not confirmed the data that the statement read.") :
+			 errdetail("The statement read data that are not yet known to be stored on a quorum "
+					   "of the members, so a failover could still undo them.") :
 			 errdetail("A majority of the voters has not responded since the statement read the data."),
-			 errhint("Try again. If the error persists, see quorum.status. "
-					 "quorum.read_consistency determines whether reads wait for a quorum, and "
-					 "quorum.read_timeout limits the wait.")));
+			 errhint("Try again. If the error persists, query the view quorum.status. The "
+					 "setting quorum.read_consistency determines whether reads wait for a "
+					 "quorum, and quorum.read_timeout limits the wait.")));
 }
 
 /* Whether its gate is open or not: a majority goes by this leader. */

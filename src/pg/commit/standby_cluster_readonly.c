@@ -146,8 +146,9 @@ pgq_standby_cluster_reject_commit(void)
 	ereport(level,
 			(errcode(level == FATAL ? ERRCODE_ADMIN_SHUTDOWN : ERRCODE_READ_ONLY_SQL_TRANSACTION),
 			 level == FATAL ?
-			 errmsg("terminating connection: this is a standby cluster: commit refused") :
-			 errmsg("this is a standby cluster: commit refused"),
+			 errmsg("terminating connection because this cluster is a read-only standby cluster: "
+					"commit refused") :
+			 errmsg("commit refused because this cluster is a read-only standby cluster"),
 			 errdetail("A standby cluster is read-only. Clients must write to the cluster from "
 					   "which it replicates."),
 			 errhint("Reconnect with a connection string that names the servers of both clusters and target_session_attrs=read-write; the transaction was rolled back.")));

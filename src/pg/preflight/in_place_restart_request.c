@@ -57,10 +57,10 @@ force_crash_restart(const char *reason, const char *problem)
 	crash_restart_pending = true;
 	ereport(LOG,
 			(errmsg("quorum: restarting as a standby: %s", reason),
-			 errdetail("The server would fail to start again after a full shutdown: %s. Therefore "
-					   "the postmaster keeps running, and only the other server processes are "
-					   "restarted.", problem),
-			 errhint("Correct the problem and reload the configuration before the next full "
+			 errdetail("This restart keeps the postmaster running, and replaces only the other "
+					   "server processes. A full restart was avoided because of a separate "
+					   "problem. The server would fail to start again after a full shutdown: %s.", problem),
+			 errhint("Correct that problem and reload the configuration before the next full "
 					 "restart of this server.")));
 	if (MyProcPid != pgq_shared->worker_pid)
 		_exit(2);
@@ -90,9 +90,11 @@ pgq_wait_until_restart_possible(const char *reason)
 		if (strcmp(problem, last_problem) != 0)
 			ereport(WARNING,
 					(errmsg("quorum: WAL replay is suspended until this server can restart: %s", reason),
-					 errdetail("The server would fail to start again: %s. It has therefore "
-							   "postponed a necessary restart.", problem),
-					 errhint("Correct the cause. The server will then restart automatically.")));
+					 errdetail("A restart is needed for the reason above, but has been postponed "
+							   "because of a separate problem. The server would fail to start "
+							   "again: %s.", problem),
+					 errhint("Correct the problem that prevents the start. The server will then "
+							 "restart automatically.")));
 		strlcpy(last_problem, problem, sizeof(last_problem));
 		while (PgReloadTime == loaded && pgq_now_mono() < recheck_at)
 		{

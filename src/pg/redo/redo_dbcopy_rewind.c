@@ -140,11 +140,11 @@ can_keep_existing_copy(XLogReaderState *record)
 		is_recovering_from_backup())
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("database %u was moved or copied at the file level after the start of the "
-						"rewind or backup", copy->db_id),
-				 errdetail("Recovery cannot replay this CREATE DATABASE or ALTER DATABASE SET "
-						   "TABLESPACE. It would need the earlier contents of directory \"%s\", "
-						   "which are no longer available.", source),
+				 errmsg("cannot replay the creation or move of database %u", copy->db_id),
+				 errdetail("CREATE DATABASE or ALTER DATABASE SET TABLESPACE copied directory "
+						   "\"%s\" after the base backup or rewind of this server had started. "
+						   "Replay needs the earlier contents of that directory, which are no "
+						   "longer available.", source),
 				 placed ? 0 : errhint("Take a new base backup.")));
 	ereport(LOG,
 			(errmsg("quorum: directory \"%s\" already exists, so recovery does not copy it again", path),

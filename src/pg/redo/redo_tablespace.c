@@ -148,9 +148,12 @@ remove_duplicate_link(Oid tablespace)
 	snprintf(link, sizeof(link), TABLESPACES "/%s", name);
 	if (unlink(link) == 0)
 		ereport(LOG,
-				(errmsg("quorum: removed the link \"%s\" of a dropped tablespace, because another "
-						"tablespace now uses \"%s\"", link,
-						location)));
+				(errmsg("quorum: removed the link \"%s\" of a dropped tablespace, because "
+						"another tablespace uses directory \"%s\"", link,
+						location),
+				 errdetail("WAL replay has dropped a tablespace, and its link in pg_tblspc "
+						   "pointed to the same directory as the link of another tablespace. "
+						   "Only the link was removed. No action is needed.")));
 }
 
 /* Return true if a link in pg_tblspc other than "name" points to "location". */

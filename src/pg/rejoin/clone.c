@@ -382,7 +382,7 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 		if (pgq_clone_command_run(journal, hard, linked))
 			return set_modes() && pgq_parking_sync();
 		ereport(LOG,
-				(errmsg("quorum: cloning from %s (%u), %s of term %u", member->name, member->id,
+				(errmsg("quorum: cloning from %s (member ID %u), which is %s in election term %u", member->name, member->id,
 						is_leader ? "the leader" : "a standby", journal->term),
 				 errdetail("The data of this member are being replaced by a copy from that "
 						   "member.")));

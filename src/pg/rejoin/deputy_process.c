@@ -192,10 +192,11 @@ pgq_stand_in_voter_stop(void)
 	/* Death by SIGTERM is not a failure: it happens if the deputy is still waiting for its port. */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
 		ereport(LOG,
-				(errmsg("quorum: the voting helper process of this member has failed"),
+				(errmsg("quorum: the voting helper process of this member ended abnormally"),
 				 errdetail("While this server is down for a rewind or clone, a helper process "
-						   "votes in its place. From the failure until now, this member could not "
-						   "vote in elections.")));
+						   "votes in its place. After the helper failed, this member could not "
+						   "vote in elections. The helper is not needed once the server is "
+						   "running again.")));
 	make_state_file_durable();
 }
 

@@ -120,7 +120,8 @@ pgq_rejoin_boot(void)
 		return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: found an unfinished rewind or clone of term %u with source %s (%u), in phase \"%s\"",
+			(errmsg("quorum: found an unfinished rewind or clone from election term %u, with "
+					"source %s (member ID %u), in phase \"%s\"",
 					journal.term, journal.source_name, journal.source,
 					pgq_journal_phase_name(journal.phase)),
 			 errdetail("The operation was started before this server last stopped. It now "
@@ -587,12 +588,14 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 			return false;
 		if (waited % LEADER_SAY_MS == 0)
 			ereport(LOG,
-					(errmsg("quorum: waiting for member %s (%u) in order to continue the rewind in term %u: %s",
+					(errmsg("quorum: waiting for member %s (ID %u), the leader of election term "
+							"%u, to continue the rewind: %s",
 							journal->source_name, journal->source, journal->term, why),
-					 errdetail("A rewind of this server from that member was interrupted, and this "
-							   "server cannot start until the rewind is complete. The rewind "
-							   "continues automatically when that member is available as the "
-							   "leader.")));
+					 errdetail("A rewind of this server from that member was interrupted, and "
+							   "this server cannot start until the rewind is complete. The "
+							   "rewind continues automatically when that member is available as "
+							   "the leader. If another member is elected instead, this server "
+							   "will need a clone.")));
 		pgq_program_pause(LEADER_POLL_MS);
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);

@@ -389,7 +389,9 @@ pgq_rejoin_mark_success_and_clean_up(QuorumTerm term)
 	pending_history.until = pgq_now_mono() + LIST_WAIT_US;
 	ereport(LOG,
 			(errmsg("quorum: this member was %s and is %s in term %u, after %.0f ms", history_event_name(&journal),
-					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms)));
+					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms),
+			 errdetail("The rewind or clone is complete. The time shown is measured from when it "
+					   "was requested. The term is the number of the current election.")));
 	before_shmem_exit(write_history_at_exit, (Datum) 0);
 	pgq_rejoin_write_pending_history_entry();
 }
@@ -454,8 +456,8 @@ write_history_entry(void)
 				 LSN_FORMAT_ARGS(journal->fork.lsn), LSN_FORMAT_ARGS(journal->end.lsn),
 				 rollback.end.tli != 0 ? "kept as " : "not kept", rollback.end.tli != 0 ? id : "");
 	ereport(LOG,
-			(errmsg("quorum: this member was %s from %s (%u): %s", history_event_name(journal), journal->source_name,
-					journal->source, lost)));
+			(errmsg("quorum: this member was %s from %s (member ID %u): %s",
+					history_event_name(journal), journal->source_name, journal->source, lost)));
 	pgq_history_tell(history_event_name(journal), pending_history.term, journal->source_name, lost,
 					 pending_history.ms);
 	pending_history.term = 0;

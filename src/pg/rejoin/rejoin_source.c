@@ -632,9 +632,10 @@ pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
 		ereport(LOG,
 				(errmsg("quorum: could not drop replication slot \"%s\" on the leader: %s",
 						slot_name, reason),
-				 errdetail("The slot retains WAL for this member. If the slot has lost its WAL, it "
-						   "has to be dropped so that the leader can create it again. Otherwise "
-						   "this failure has no effect.")));
+				 errdetail("While being cloned, a member drops its slot if the slot has lost its "
+						   "WAL, so that the leader creates a new one. The failure matters only "
+						   "if pg_replication_slots on the leader shows wal_status \"lost\" for "
+						   "this slot. In that case, drop the slot manually.")));
 }
 
 /*

@@ -192,7 +192,10 @@ write_marker(const RedoStep *step)
 	SlotMarker	marker = {step->logged->id, step->record->header.tli, step->record->lsn};
 
 	if (!pgq_slot_marker_write(step->name, &marker))
-		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write the marker file of the slot: %m")));
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not write the file that marks slot \"%s\" as a copy from the leader: %m",
+						step->name)));
 }
 
 /*
@@ -301,7 +304,8 @@ redo_listed_slot(void *argument)
 		!pgq_slot_is_synced(&local))
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
-				 errmsg("a replication slot of the same name was created on this standby")));
+				 errmsg("this standby has its own replication slot of the same name, which the "
+						"leader's slot cannot replace")));
 	if (is_newer_than_record(&marker, step->record))
 	{
 		/* The marker is saved at once, but the positions may date from the last checkpoint. */

@@ -355,8 +355,8 @@ decline_leader(const char *reason)
 	shared->declined_term = receiver.term;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	ereport(LOG,
-			(errmsg("quorum: this standby will follow the leader of term %u after it has "
-					"replayed its local WAL",
+			(errmsg("quorum: this standby will automatically follow the leader (elected in term "
+					"%u) after it has replayed its local WAL",
 					receiver.term),
 			 errdetail_internal("%s", reason)));
 }

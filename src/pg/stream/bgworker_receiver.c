@@ -415,7 +415,8 @@ process_message(const PgqReceiver *receiver, StreamState *state, const char *mes
 		if (start != expected)
 			ereport(ERROR,
 					(errcode(ERRCODE_PROTOCOL_VIOLATION),
-					 errmsg("the leader has sent WAL from %X/%X instead of %X/%X",
+					 errmsg("the leader sent WAL starting at %X/%X, but this standby expected "
+							"WAL starting at %X/%X",
 							LSN_FORMAT_ARGS(start), LSN_FORMAT_ARGS(expected))));
 		publish_leader_wal_end(message + 1 + sizeof(uint64));
 		appendBinaryStringInfo(&state->batch, message + XLOGDATA_HEADER_SIZE,
@@ -595,7 +596,8 @@ receive_until_stream_ends(PgqReceiver *receiver)
 		if (pgq_wal_disk_is_full())
 			ereport(ERROR,
 					(errcode(ERRCODE_DISK_FULL),
-					 errmsg("the disk is nearly full: receives no WAL until space is freed"),
+					 errmsg("the disk is nearly full: WAL streaming is paused until space is "
+							"freed"),
 					 errhint("Free disk space on this member. Streaming then resumes "
 							 "automatically.")));
 		if (length == 0)

@@ -329,12 +329,11 @@ disable_early_send(XLogRecPtr at)
 {
 	if (pg_atomic_exchange_u32(&pgq_shared->early_send.layout_mismatch, 1) == 0)
 		ereport(LOG,
-				(errmsg("WAL is now sent to standbys only after it is flushed, because it was not "
-						"found in the WAL buffers"),
-				 errdetail("quorum.early_wal sends WAL from the WAL buffers before it is flushed, "
-						   "but the buffers unexpectedly have no valid records before %X/%X. As a "
-						   "precaution, quorum.early_wal is disabled until the server restarts. "
-						   "Commits may take longer.",
+				(errmsg("quorum.early_wal is disabled until the server restarts"),
+				 errdetail("quorum.early_wal sends WAL to standbys from the WAL buffers before "
+						   "it is flushed, but the buffers unexpectedly have no valid records "
+						   "before %X/%X. As a precaution, WAL is now sent only after it is "
+						   "flushed. Commits may take longer.",
 						   LSN_FORMAT_ARGS(at))));
 }
 

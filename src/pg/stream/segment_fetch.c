@@ -73,7 +73,7 @@ pgq_fetch_wal_segment_from_any_member(const char *name, const char *purpose)
 			!member->late && fetch_segment_from_member(&member->member, name))
 		{
 			ereport(LOG,
-					(errmsg("quorum: fetched WAL segment \"%s\" from %s for %s", name,
+					(errmsg("quorum: fetched WAL segment \"%s\" from %s because %s needs it", name,
 							member->member.name, purpose)));
 			return true;
 		}

@@ -156,11 +156,11 @@ send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 	WalRcv->receiveStart = InvalidXLogRecPtr;
 	SpinLockRelease(&WalRcv->mutex);
 	ereport(LOG,
-			(errmsg("quorum: the incomplete WAL record at %X/%X is not continued on the leader, so "
-					"it is streamed again",
+			(errmsg("quorum: discarding the incomplete WAL record at %X/%X, which the new leader "
+					"does not continue",
 					LSN_FORMAT_ARGS(replayed)),
-			 errdetail("This member received the beginning of the record before a leader "
-					   "change, and the new leader does not have the rest. Streaming resumes "
-					   "where the record began. No action is needed.")));
+			 errdetail("This member received the beginning of the record before a leader change, "
+					   "and the new leader does not have the rest. The new leader's WAL is "
+					   "streamed from the position where the record began. No action is needed.")));
 	proc_exit(0);
 }

@@ -141,8 +141,8 @@ choose_connectable_target(const QuorumView *view, char *name)
 	if (best == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this member would be unable to replicate from \"%s\" after a "
-						"switchover", refused_name),
+				 errmsg("switchover refused: the current leader would be unable to replicate "
+						"from \"%s\" afterwards", refused_name),
 				 errdetail("%s", refusal->reason),
 				 errhint("Correct that problem first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused_name)));
 	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
@@ -256,7 +256,8 @@ reject_degraded_target(const QuorumView *view, const char *name)
 		quorum_lacks_text(member->lacks, lacks, sizeof(lacks));
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("member \"%s\" could not serve clients after a switchover", name),
+				 errmsg("switchover refused: member \"%s\" would be unable to serve clients as "
+						"the leader", name),
 				 errdetail("%s", lacks),
 				 errhint("Correct that problem first. See the server log of that member for details. " SKIP_CHECK_HINT, name)));
 	}

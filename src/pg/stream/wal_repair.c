@@ -538,9 +538,10 @@ notify_leader(XLogRecPtr lsn)
 		ereport(LOG,
 				(errmsg("quorum: could not report the invalid WAL record to the leader: %s",
 						pchomp(PQerrorMessage(conn))),
-				 errdetail("This member found an invalid WAL record, and the leader could not "
-						   "supply a valid copy. This member then repaired the record from another "
-						   "source. The record may still be damaged on the leader.")));
+				 errdetail("This member has repaired an invalid WAL record with a copy from "
+						   "another standby or the archive, because the leader had no valid "
+						   "copy. The record may still be damaged on the leader."),
+				 errhint("Check the storage of the leader.")));
 	PQclear(result);
 	PQfinish(conn);
 }
@@ -571,7 +572,8 @@ try_repair(XLogRecPtr lsn)
 		return !reached;
 	ereport(WARNING,
 			(errcode(ERRCODE_DATA_CORRUPTED),
-			 errmsg("quorum: replacing the invalid WAL record at %X/%X with a copy from %s",
+			 errmsg("quorum: replacing the invalid WAL record at %X/%X on this member with a "
+					"copy from %s",
 					LSN_FORMAT_ARGS(lsn), origin),
 			 origin != leader.name && reached ?
 			 errdetail("The leader %s has no valid copy of this record.", leader.name) : 0,

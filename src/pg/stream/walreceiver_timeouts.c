@@ -91,7 +91,7 @@ pgq_stream_has_disk_space(XLogRecPtr written)
 void
 pgq_stream_wait_for_disk_space(QuorumTerm term)
 {
-	static const char reason[] = "the disk is nearly full: receives no WAL until space is freed";
+	static const char reason[] = "the disk is nearly full: WAL streaming is paused until space is freed";
 	bool		reported = false;
 
 	for (; pgq_wal_disk_is_full() && pgq_follow_stop_reason(term) == NULL; pgq_stream_sleep(1000))

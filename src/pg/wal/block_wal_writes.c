@@ -82,9 +82,10 @@ zero_rest_of_page(XLogRecPtr end)
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("quorum: could not write to \"%s\": %m", path),
-				 errdetail("While handing over leadership, this server tried to erase WAL "
-						   "records that no other member has. If those records remain, this "
-						   "server will need a rewind before it can follow the new leader.")));
+				 errdetail("While handing over leadership, this server tried to erase unflushed "
+						   "WAL records that no other member has. If those records remain, this "
+						   "server will need a rewind before it can follow the new leader. The "
+						   "rewind is automatic unless quorum.auto_rewind is off.")));
 	if (fd >= 0)
 		close(fd);
 }

@@ -188,8 +188,10 @@ judge_copy(const PgqTimelines *history, int part, XLogRecPtr redo)
 				(errmsg("quorum: removed the first WAL segment of timeline %u, because it is an "
 						"incomplete copy from timeline %u",
 						history->parts[part].tli, history->parts[source.part].tli),
-				 errdetail("The copy ends at %X/%X, but the original continues to %X/%X. "
-						   "Recovery will read the original, so no WAL is lost.",
+				 errdetail("The first segment of a timeline begins with a copy of the WAL of the "
+						   "preceding timeline. That copy ends at %X/%X, but the segment of the "
+						   "preceding timeline continues to %X/%X. Recovery will read that "
+						   "segment, so no WAL is lost.",
 						   LSN_FORMAT_ARGS(copy.end), LSN_FORMAT_ARGS(source.end))));
 }
 

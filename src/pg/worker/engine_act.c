@@ -172,7 +172,10 @@ hand_over(QuorumTerm term)
 		if (now < stop_at)
 			return;
 		ereport(LOG,
-				errmsg("quorum: the session that requested the handover has not received its result"));
+				(errmsg("quorum: the session that requested the switchover has not received its result"),
+				 errdetail("This server has handed over leadership, and restarts without waiting "
+						   "any longer. The client may see a lost connection instead of the "
+						   "result.")));
 	}
 	waiting = false;
 	pgq_drain_disconnect_clients_before_restart();

@@ -387,7 +387,9 @@ log_site_restored(const QuorumView *view, const char *site, const char *reason)
 	char		detail[PGQ_HISTORY_DETAIL_SIZE];
 
 	ereport(LOG,
-			(errmsg("quorum: site \"%s\" %s: commits wait for it again", site, reason)));
+			(errmsg("quorum: commits wait for site \"%s\" again, because it %s", site, reason),
+			 errdetail("This is the normal state: commits on the leader wait whenever the site "
+					   "is behind by more than quorum.site_max_lag. No action is needed.")));
 	snprintf(detail, sizeof(detail), "site %s %s: commits wait for it again", site, reason);
 	pgq_history_tell("site_caught_up", view->term, "", detail, -1);
 }

@@ -77,11 +77,11 @@ pgq_leader_page_test_main(Datum arg)
 		pgq_damage_record_if_page_bad_here_too(PQgetvalue(result, 0, 0));
 	else
 		ereport(LOG,
-				(errmsg("quorum: could not query the leader for the location of its invalid page: %s",
+				(errmsg("quorum: could not ask the leader which data page is invalid: %s",
 						pchomp(PQerrorMessage(conn))),
 				 errdetail("The leader has found an invalid page in its data files. This standby "
-						   "needs the location to check its own copy of the page. It skips that "
-						   "check, and assumes that its copy is valid.")));
+						   "wanted to check whether the same page is invalid here too. It skips "
+						   "that check, and assumes that the page is valid here.")));
 	PQclear(result);
 	PQfinish(conn);
 	proc_exit(0);
