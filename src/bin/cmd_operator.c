@@ -259,8 +259,8 @@ force(const AdminOptions *admin, const Survey *survey)
 		return refuse_exit("\"%s\" is already the leader, so there is nothing to force",
 						   psprintf("To change the leader, use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
 	if (survey->voters_reachable >= survey->quorum)
-		pg_log_warning("%d of %d voters are reachable, which is enough to elect a leader; check "
-					   "\"%s\" before you force one",
+		pg_log_warning("%d of %d voters are reachable, which is enough to elect a leader; before you confirm, run "
+					   "\"%s\" to see why none is elected",
 					   survey->voters_reachable, survey->voters, command_line_for_hint("check"));
 	session = admin_get_conn_with_execute_privilege(survey, chosen, "quorum.force(text, interval)",
 													psprintf("force %s", chosen->name));

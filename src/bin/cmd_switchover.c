@@ -150,9 +150,9 @@ admin_check_old_leader_has_no_slots(PGconn *leader)
 		pg_log_error("a change of the leader would lose logical replication slot \"%s\"", PQgetvalue(result, 0, 0));
 		pg_log_error_detail("The leader runs pg_quorum %s. On PostgreSQL 15 and 16, that release does "
 							"not copy logical slots to the standbys.", PQgetvalue(result, 0, 1));
-		pg_log_error_hint("If you can do without the slot, drop it, and run the command again. If the "
-						  "leader runs pg_quorum 1.3, you can instead skip this check by setting "
-						  "quorum.keep_logical_slots = off on the leader.");
+		pg_log_error_hint("If you can do without the slot, drop it, and run the command again. With pg_quorum "
+						  "1.3, setting quorum.keep_logical_slots = off on the leader also allows the change, but "
+						  "the slot is still lost.");
 	}
 	PQclear(result);
 	return has_none;

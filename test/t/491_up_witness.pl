@@ -43,12 +43,12 @@ like(up(1, members(1), '--witness=', '--init-command=false'), qr/^1 .*the comman
 is_deeply([ glob(directory(1) . '/*') ], [], '... and leaves nothing');
 
 make_path(directory(4) . '/lost+found/precious');
-like(up(4), qr/^1 .*is not empty, and is not the data directory of a cluster member/, 'other data is an error');
+like(up(4), qr/^1 .*is not empty, and cannot be used as the data directory of a cluster member/, 'other data is an error');
 ok(-d directory(4) . '/lost+found/precious', '... and is kept');
 
 # A backup of the user, with a label that resembles that of a clone.
 append_to_file(directory(4) . '/backup_label', "START TIMELINE: 1\nLABEL: pg_quorum n4 20300131\n");
-like(up(4, '--wait=1'), qr/^1 .*is not the data directory of a cluster member/, 'a restored backup is no interrupted copy');
+like(up(4, '--wait=1'), qr/^1 .*cannot be used as the data directory of a cluster member/, 'a restored backup is no interrupted copy');
 
 # ---- a directory that is used after an interrupted creation ----
 

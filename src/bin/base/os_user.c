@@ -32,7 +32,7 @@ find_directory_owner_or_exit(const char *subcommand, const char *directory)
 	free(path);
 	if (owner != NULL && owner->pw_uid != 0)
 		return owner;
-	pg_log_error("\"%s %s\" cannot be run as root unless directory \"%s\" belongs to another user", progname, subcommand,
+	pg_log_error("\"%s %s\" cannot be run as root: directory \"%s\" must belong to a non-root user", progname, subcommand,
 				 directory);
 	pg_log_error_hint("If started by root, the command runs as the owner of the directory. Create the "
 					  "directory for the user that will own the server: install -d -m 0700 -o USER %s",

@@ -266,12 +266,12 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	PQfinish(console);
 	if (found || failed == NULL)
 		return databases != NULL;
-	pg_log_error("pgbouncer's server address does not point to the leader: host=%s port=%s",
+	pg_log_error("the address that pgbouncer forwards to does not reach the leader: host=%s port=%s",
 				 failed->host, failed->port);
 	pg_log_error_detail("%s", failed->reason);
-	pg_log_error_hint("Before it resumes pgbouncer, the command connects to this address to check "
-					  "that it reaches the new leader. Make sure that the address always points to "
-					  "the current leader, and that role \"%s\" can log in there.", failed->user);
+	pg_log_error_hint("Before it resumes pgbouncer, the command connects to this address to check that it reaches "
+					  "the new leader. In the [databases] section of pgbouncer, use an address that follows the "
+					  "leader, such as that of HAProxy. Role \"%s\" must be able to log in there.", failed->user);
 	return false;
 }
 

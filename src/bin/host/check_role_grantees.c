@@ -29,10 +29,10 @@ check_role_granted_only_to_superusers(PGconn *conn, const char *role)
 		return false;
 	if (grantees == NULL || grantees[0] == '\0')
 		return true;
-	return refuse("the replication role \"%s\" is also granted to: %s",
-				  psprintf("The listed roles are not superusers, but would obtain all privileges that "
-						   "pg_quorum grants to the replication role. Unless you use the replication "
-						   "role for another purpose, run \"REVOKE %s FROM %s CASCADE\", then run "
-						   "this command again.", role, grantees),
+	return refuse("cannot use the replication role \"%s\", because it is also granted to: %s",
+				  psprintf("The listed roles are not superusers, but would obtain all privileges that pg_quorum "
+						   "grants to the replication role. If they depend on the replication role, grant them "
+						   "the privileges they need directly. Run \"REVOKE %s FROM %s CASCADE\", then run this "
+						   "command again.", role, grantees),
 				  role, grantees);
 }

@@ -163,18 +163,19 @@ patroni_allows_init(PGconn *conn, const char *directory)
 		return false;
 	if (!has_saved_configuration(directory))
 		return !is_true(connected) ||
-			refuse("Patroni is connected to this server, and the command cannot check that Patroni is paused",
-				   PAUSE_HINT " Then run this command on the host of the server, with -D.");
+			refuse("cannot continue: Patroni is connected to this server, and may not be paused",
+				   PAUSE_HINT " Then run this command on the host of the server, with -D, so that it can read "
+							  "Patroni's pause flag in the data directory.");
 	if (access(resolve_in_directory(directory, "pg_quorum/state"), F_OK) == 0)
 		return true;			/* a repeated run, on a member */
 	if (!check_paused(directory))
 		return false;
 	if (!is_true(connected))
 	{
-		pg_log_warning("Patroni is not running on this host, so it does not hold its leader lock");
-		pg_log_warning_detail("Standbys that have not joined the pg_quorum cluster yet may still run "
-							  "a paused Patroni. If it were resumed while the leader lock is free, it "
-							  "would promote its standby.");
+		pg_log_warning("Patroni is not running on this host, so the primary does not hold Patroni's leader lock");
+		pg_log_warning_detail("A standby that has not joined the pg_quorum cluster yet may still run a paused "
+							  "Patroni. If that Patroni were resumed, it would take the free lock and promote the "
+							  "standby.");
 		pg_log_warning_hint("Make sure that Patroni is stopped and disabled on all hosts.");
 	}
 	return true;

@@ -102,8 +102,8 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 					  old->name);
 	if (old->reachable)
 	{
-		pg_log_warning("\"%s\" is still running; the cluster will have one voter fewer until the "
-					   "new member has caught up",
+		pg_log_warning("the member to be replaced, \"%s\", is still running; removing it now leaves the cluster "
+					   "with one voter fewer until the new member has caught up",
 					   old->name);
 		pg_log_warning_hint("To keep the number of voters, join the new member first, and remove the old "
 							"one afterwards.");

@@ -231,10 +231,11 @@ target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member)
 			strcmp(tablespace->leader_path, source_path) == 0)
 			continue;
 		if (options.count + clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
-			return refuse("too many tablespaces have a different location on the source member "
-						  "than on the leader",
-						  "The command passes one --tablespace-mapping option to pg_basebackup for each such "
-						  "tablespace, and has reached its limit.");
+			return refuse("cannot copy from this standby: too many of its tablespace paths differ from the "
+						  "leader's",
+						  psprintf("Each differing path needs a --tablespace-mapping option, and the command "
+								   "passes at most %d extra options to pg_basebackup. The command tries the next "
+								   "member, if any; a copy from the leader needs no such mapping.", FORWARDED_OPTIONS_MAX));
 		options.arguments[options.count++] =
 			format_tablespace_mapping(source_path, tablespace->local_path);
 	}
@@ -408,9 +409,10 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 	else if (stat(path, &status) == 0 ? status.st_uid == geteuid() : can_create_directory(path))
 		printf("the restored server will use tablespace directory %s (created after the backup)\n", path);
 	else
-		return refuse("the current user cannot use directory \"%s\" for a tablespace that was "
-					  "created after the backup",
-					  "Create the directory, and make this user its owner.", path);
+		return refuse("cannot use directory \"%s\" for a tablespace: it belongs to another user, or cannot be "
+					  "created",
+					  "Recovery will replay a CREATE TABLESPACE that ran after the base backup was taken. Create "
+					  "the directory if it is missing, and make the current user its owner.", path);
 	return true;
 }
 

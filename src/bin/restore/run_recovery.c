@@ -265,9 +265,10 @@ handle_missing_segment_request(const Restore *restore)
 	if (already_replayed)
 		name = read_wal_name_from_file(restore, LAST_SEGMENT_FILE);
 	if (name == NULL || strlen(name) != XLOG_FNAME_LEN)
-		return refuse("restore_command did not record the name of the requested segment",
-					  "This is unexpected. The restore needs the name of that WAL segment to detect the end of "
-					  "the archive. See the server log.");
+		return refuse("could not determine which WAL segment recovery has requested",
+					  "pg_quorum wraps your restore_command in a script that saves each segment name in the data "
+					  "directory, to detect the end of the archive. The saved name is missing or invalid. Check "
+					  "the server log for errors of that script.");
 
 	/*
 	 * Check the archive on the first request, and again if recovery has got past the segment that

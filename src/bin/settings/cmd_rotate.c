@@ -262,8 +262,9 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new credentials are in use." :
 						"The old secret and password remain valid until every member has the new ones.");
 	if (waits_for_join)
-		pg_log_error_hint("A new member seems to be joining. Run the same command again when it has joined. If "
-						  "no join is in progress, terminate the leftover WAL sender with pg_terminate_backend().");
+		pg_log_error_hint("Run \"pg_quorum rotate\" again when the new member has joined. If no join is in "
+						  "progress, the process named above is left over from an earlier join. Terminate it with "
+						  "pg_terminate_backend() on the member that it copies from.");
 	else
 		pg_log_error_hint("Run the same command when every member is healthy again. Restart a "
 						  "healthy member that does not catch up, and remove a lost member with "
@@ -353,11 +354,12 @@ warn_about_witnesses(const Survey *survey)
 	{
 		if (strcmp(survey->members[i].kind, "witness") == 0)
 		{
-			pg_log_warning("only the replication password changes, not the cluster secret, because witness "
-						   "\"%s\" has its own secret file",
+			pg_log_warning("only the replication password changes, not the cluster secret, because witness \"%s\" "
+						   "cannot receive a new secret",
 						   survey->members[i].name);
-			pg_log_warning_detail("In a cluster without encryption, a new cluster secret is sent through "
-								  "the WAL, which a witness does not receive.");
+			pg_log_warning_detail("In a cluster without encryption, a new cluster secret is sent through the WAL, "
+								  "which a witness does not receive. The witness reads the secret from its own "
+								  "file.");
 			pg_log_warning_hint("To change the cluster secret too, see \"Rotate in a cluster without "
 								"encryption\" in docs/security.md.");
 		}

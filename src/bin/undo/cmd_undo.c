@@ -152,9 +152,10 @@ check_restore_target(const Undo *undo, const Member *standby)
 		pg_log_error_hint("Member \"%s\" still has the old data. Run the query directly on port %s of %s.", standby->name,
 						  standby->pg_port, standby->host);
 	else
-		pg_log_error_hint("Member \"%s\" still has the old data. Copy it with pg_dump -h %s -p %s "
-						  "%s '%s' DATABASE | psql -h LEADER DATABASE, where LEADER is the leader "
-						  "of the cluster that accepts writes.", standby->name, standby->host, standby->pg_port,
+		pg_log_error_hint("Member \"%s\" still has the old data. To recover the rows, copy the %s from that "
+						  "member with pg_dump -h %s -p %s %s '%s' DATABASE | psql -h LEADER DATABASE, where "
+						  "LEADER is the leader of the cluster that accepts writes.", standby->name,
+						  undo->table != NULL ? "table" : "schema", standby->host, standby->pg_port,
 						  undo->table != NULL ? "-t" : "-n",
 						  undo->table != NULL ? undo->table : undo->schema);
 	return false;

@@ -103,8 +103,9 @@ describe_table(const TableCopy *copy, const char *name)
 	}
 	else
 	{
-		pg_log_error("%s cannot be recovered, because its rows are not in the WAL", name);
-		pg_log_error_hint("Unlogged tables and views have no data on standbys.");
+		pg_log_error("%s cannot be recovered, because the delayed standby has no data for it", name);
+		pg_log_error_hint("Rows are recovered from a delayed standby, which stores no rows for a view or for an "
+						  "unlogged table.");
 	}
 	PQclear(result);
 	return NULL;

@@ -67,8 +67,10 @@ warn_if_restored_table_is_published(const TableCopy *copy)
 		return;
 	pg_log_warning("subscribers of publication %s did not receive the recovered rows",
 				   copy->publications);
-	pg_log_warning_detail("The rows are in a new table, which the publication includes. If you change "
-						  "its rows, replication will fail on each subscriber that lacks the table.");
-	pg_log_warning_hint("Before you change rows of the new table, create it on the subscribers. "
-						"Reading, renaming and dropping it is safe.");
+	pg_log_warning_detail("The rows are in a new table, which the publication includes. They were loaded without "
+						  "being published, because the subscribers do not have that table. If you change its "
+						  "rows, replication will fail on each subscriber that lacks the table.");
+	pg_log_warning_hint("Before you change rows of the new table, create it on each subscriber, and run ALTER "
+						"SUBSCRIPTION ... REFRESH PUBLICATION there to copy the rows. Reading, renaming and "
+						"dropping the table is safe.");
 }

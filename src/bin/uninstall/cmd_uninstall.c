@@ -96,7 +96,10 @@ connect_local(Uninstall *uninstall)
 
 	wait_for_local_server(uninstall->server.directory);
 	if (!server_address(uninstall->server.directory, &host, &port))
-		return refuse("no server is running in data directory \"%s\"", "See the server log.", uninstall->server.directory);
+		return refuse("no server is running in data directory \"%s\"",
+					  "Start the server, and run this command again. If the server does not start, see the server "
+					  "log.",
+					  uninstall->server.directory);
 	append_conninfo_keyword(conninfo, "host", host);
 	append_conninfo_keyword(conninfo, "port", port);
 	appendPQExpBufferStr(conninfo, " hostaddr='' target_session_attrs=any connect_timeout=30");
@@ -176,8 +179,11 @@ check_and_print_plan(Uninstall *uninstall, bool was_primary)
 					  "Add pg_quorum to shared_preload_libraries again, and restart the server.");
 	if (is_primary && !uninstall->is_primary &&
 		uninstall_current_setting(uninstall, "primary_conninfo")[0] != '\0')
-		return refuse("this server was the primary when the uninstallation began, but now has a primary_conninfo",
-					  "If the server is meant to be a standby, remove the file " MARKER_FILE ". Otherwise promote the server. Then run this command again.");
+		return refuse("this server was the primary when the uninstallation began, but is now a standby with "
+					  "primary_conninfo set",
+					  "To keep the server as a standby, remove the file " MARKER_FILE " from its data "
+					  "directory; that file records that it was the primary. To make it the primary "
+					  "again, promote it. Then run this command again.");
 	if (!plain_config_check(uninstall))
 		return false;
 	printf("These steps will turn this server into a plain %s:\n", is_primary ? "primary" : "standby");
@@ -242,7 +248,9 @@ wait_until_streaming(const Uninstall *uninstall)
 		sleep_ms(POLL_MS);
 	}
 	return refuse("pg_quorum was removed, but this standby is not streaming from the primary yet",
-				  psprintf("See the server log. If the standby cannot follow the primary, copy it again with pg_basebackup, or drop slot \"%s\" on the primary.", slot));
+				  psprintf("See the server log. If the standby cannot follow the primary, copy it again with "
+						   "pg_basebackup. If you no longer need the standby, drop its slot \"%s\" on the "
+						   "primary.", slot));
 }
 
 /* Remove the SQL objects, settings and files of a server that runs without the library. */

@@ -133,8 +133,9 @@ parse_node(const char *text, int pg_port, DeclaredNode *node)
 	node->address = format_address(node->host, node->quorum_port);
 	return (node->pg_port > 0 && node->pg_port != node->quorum_port) ||
 		refuse("port %d cannot be the quorum port",
-			   "The port in an address is the quorum port, which must differ from the port of "
-			   "PostgreSQL. Specify the port of PostgreSQL with --port.",
+			   "In --members and --address, the PORT of HOST:PORT is the quorum port, on which the members talk "
+			   "to each other. It must differ from the port of PostgreSQL. Choose another PORT, or specify the "
+			   "port of PostgreSQL with --port.",
 			   node->quorum_port);
 }
 

@@ -207,10 +207,11 @@ up_directory_report_foreign(const Up *up)
 {
 	const char *directory = up->setup.server.directory;
 
-	pg_log_error("directory \"%s\" is not empty, and is not the data directory of a cluster member", directory);
+	pg_log_error("directory \"%s\" is not empty, and cannot be used as the data directory of a cluster member", directory);
 	if (exists_in_directory(directory, "pg_quorum/state"))
 	{
-		pg_log_error_detail("The file pg_quorum/state is damaged, or was written for another directory or host.");
+		pg_log_error_detail("It contains a member's state file, pg_quorum/state, but that file is damaged, or was "
+							"written for another directory or host.");
 		pg_log_error_hint("%s", up->self.is_witness ? "Empty the directory to replace this witness." :
 						  "If the member's data was moved here, run \"pg_quorum rejoin\". To "
 						  "replace the member with a new copy, move the directory elsewhere.");

@@ -188,13 +188,13 @@ refuse_if_copy_abandoned(const UpgradeState *upgrade)
 								  format_upgrade_remove_command_hint(upgrade));
 
 	if (get_abandoned_cluster_comment(upgrade) != NULL)
-		return !refuse("the other cluster of this upgrade was declared lost with --lost, and its "
-					   "servers must not start again",
+		return !refuse("cannot continue the upgrade: the formerly writable cluster was declared lost with --lost, "
+					   "and its servers must not start again",
 					   remove);
 	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&
 		!old_cluster_is_demoted(upgrade) &&
-		!refuse("the upgraded copy \"%s\" must not be started again, because this cluster no "
-				"longer retains changes for it",
+		!refuse("the upgraded copy \"%s\" must not be started again, because it can no longer replicate from the "
+				"old cluster",
 				remove, directory);
 }
 

@@ -67,9 +67,9 @@ check_servers_are_down(const Endpoints *servers)
 						 PORT_PROBE_TIMEOUT_MS) == NULL)
 			return refuse("cannot use --lost: a server responds on port %s of \"%s\", so its "
 						  "cluster may not be lost",
-						  "--lost requires that all servers of the other cluster are down. If clients "
-						  "still write to that server, switch them back with --back instead. "
-						  "Otherwise stop that server, and run the command again.",
+						  "--lost declares that all servers of the cluster that accepted writes are permanently "
+						  "down. If clients still write to the responding server, switch them back with --back "
+						  "instead. If they do not, stop that server, and run the command again.",
 						  server->port, server->host);
 	}
 	return true;
@@ -175,9 +175,11 @@ warn_about_disabled_subscriptions(PGconn *leader)
 	if (names == NULL)
 		return;
 	pg_log_warning("these subscriptions are disabled: %s", names);
-	pg_log_warning_detail("The command does not enable your subscriptions when it makes this cluster writable.");
-	pg_log_warning_hint("Enable them with ALTER SUBSCRIPTION. Publishers do not resend changes that the lost "
-						"servers have received, so you may have to copy the tables again.");
+	pg_log_warning_detail("An upgrade keeps your subscriptions disabled in its read-only cluster. --lost makes "
+						  "that cluster writable, but does not enable them.");
+	pg_log_warning_hint("Enable them with ALTER SUBSCRIPTION. You may have to copy the subscribed tables again, "
+						"because a publisher does not resend changes that it has already sent to the cluster that "
+						"you declared lost.");
 }
 
 /*
@@ -199,7 +201,9 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 
 	if (turn == NULL)
 		return refuse("cannot use --lost, because PostgreSQL %d already accepts writes",
-					  "--lost is needed only for a cluster that an upgrade has left read-only.", version);
+					  "During an upgrade, one cluster accepts writes and the other is read-only. Use --lost only "
+					  "on the read-only cluster, to make it writable after the writable cluster is permanently "
+					  "lost.", version);
 	collect_lost_server_endpoints(upgrade, &servers);
 	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(upgrade, &servers))
 		return false;
@@ -210,8 +214,8 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 		!sql_exec(leader, "SELECT quorum.resume()") ||
 		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
-		pg_log_error_hint("Run the command again to continue. If the other servers are back, "
-						  "switch clients to this cluster with --back.");
+		pg_log_error_hint("Run the command with --lost again to continue. If the servers that you declared lost "
+						  "are running again, use --back instead to switch clients to PostgreSQL %d.", version);
 		return false;
 	}
 	printf("PostgreSQL %d accepts writes again\n", version);
@@ -272,10 +276,10 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 					  "Otherwise the old and the new cluster could both accept writes. See the log of "
 					  "that server.");
 	return mark_other_cluster_abandoned(upgrade) &&
-		refuse("clients have written to the upgraded copy in \"%s\", but now write to this cluster",
-			   psprintf("The command has stopped the copy. Do not start it again, or both clusters "
-						"would accept writes. The copy may have rows that this cluster lacks. If you do "
-						"not need them, remove the copy with \"%s\".",
+		refuse("the old cluster accepts writes, but clients have also written to the upgraded copy in \"%s\"",
+			   psprintf("The command has stopped the copy. Do not start it again, or both clusters would accept "
+						"writes. The copy may have rows that the old cluster lacks. If you need them, keep its "
+						"directory until you have recovered them. Then remove the copy with \"%s\".",
 						format_upgrade_remove_command_hint(upgrade)),
 			   upgrade->new_server.directory);
 }

@@ -193,7 +193,8 @@ roll_back_upgrade(const UpgradeState *upgrade, int64 turn)
 	if (done)
 		remove_work_directories(upgrade);
 	else
-		pg_log_error_hint("A subscription is still disabled. Run the command with --back.");
+		pg_log_error_hint("The old cluster accepts writes again, but a subscription that the upgrade disabled is "
+						  "still disabled. Run the command with --back to enable it.");
 	return done;
 }
 
@@ -490,9 +491,10 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 		   silent->error != NULL ? silent->error : "it is not a member");
 	response = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", upgrade->env.new_version), true);
 	return (response != NULL && strcmp(response, upgrade->member_name) == 0) ||
-		refuse("not confirmed, PostgreSQL %d was not started",
-			   "Run \"pg_quorum status\" on the other hosts to check whether the old cluster accepts "
-			   "writes. If it does, use --back to return this server to the old cluster.",
+		refuse("PostgreSQL %d was not started, because you did not confirm with this member's name",
+			   "Run \"pg_quorum status\" on the other hosts to check whether the old cluster accepts writes. If "
+			   "it does, use --back to return this server to the old cluster. If it does not, run the command "
+			   "again, and type the name.",
 			   upgrade->env.new_version);
 }
 
@@ -695,9 +697,9 @@ in_place_resume_or_roll_back(UpgradeState *upgrade, bool back)
 		return start_new_server_and_finish(upgrade, turn, 0);
 	if (new_server_never_started(upgrade))
 		return roll_back_after_pg_upgrade(upgrade, turn) ? EXIT_FINE : EXIT_DEGRADED;
-	pg_log_error("the upgrade cannot be reverted, because PostgreSQL %d has already started", upgrade->env.new_version);
+	pg_log_error("the upgrade cannot be reverted, because the new server (PostgreSQL %d) has already started", upgrade->env.new_version);
 	pg_log_error_detail("The old and the new data directory share their data files (pg_upgrade --link), "
 						"so the old server can no longer use them safely.");
-	pg_log_error_hint("Run the command without --back and --remove to complete the upgrade.");
+	pg_log_error_hint("To complete the upgrade, run the command again, with neither --back nor --remove.");
 	return EXIT_DEGRADED;
 }

@@ -210,10 +210,10 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 	{
 		if (caught_up)
 		{
-			pg_log_warning("PostgreSQL %d does not support this statement: %s", to->version, statement);
-			pg_log_warning_detail("The upgrade was copying roles and their settings. This statement "
-								  "refers to a missing object, such as a setting or a predefined role. "
-								  "It was skipped, and the upgrade continues.");
+			pg_log_warning("skipped a statement that refers to an object missing in PostgreSQL %d: %s", to->version, statement);
+			pg_log_warning_detail("The upgrade was copying roles and their settings. Some settings and predefined "
+								  "roles exist in only one of the two releases. The upgrade continues; you need "
+								  "to act only if you depend on the skipped statement.");
 		}
 		return true;
 	}
@@ -226,8 +226,9 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 	pg_log_warning("could not drop role %s in the PostgreSQL %d cluster, because it owns objects there",
 				   statement + strlen(drop_role_prefix), to->version);
 	pg_log_warning_detail("The role was kept, but can no longer log in: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
-	pg_log_warning_hint("The upgrade drops the role because the other release no longer has it. Reassign "
-						"or drop its remaining objects, then run DROP ROLE.");
+	pg_log_warning_hint("The role was dropped in the cluster that clients have been writing to, so the upgrade "
+						"tried to drop it in the PostgreSQL %d cluster too. Reassign or drop its remaining "
+						"objects there, then run DROP ROLE.", to->version);
 	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
 

@@ -227,5 +227,9 @@ service_restore_debian_config(UpgradeState *upgrade)
 		remove_directory_tree(configuration);
 	file = path_join(upgrade->env.old_server.config_directory, "postgresql.conf");
 	if (access(file, F_OK) != 0 && rename(psprintf("%s.upgraded", file), file) != 0)
-		pg_log_error("could not rename \"%s.upgraded\": %m", file);
+	{
+		pg_log_error("could not rename \"%s.upgraded\" back to \"%s\": %m", file, file);
+		pg_log_error_hint("The upgrade renamed the old server's configuration file, and the old server "
+						  "cannot start without it. Rename the file back as root.");
+	}
 }
