@@ -86,8 +86,7 @@ static const LogPattern patterns[] = {
 	{PGQ_LOG_EVENT_CHECKPOINT_END, CHECKPOINTER, LOG, "restartpoint complete:"},
 
 	/* logged by this library, in redo_dbcopy_rewind.c */
-	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "database %u was moved or copied at the file "
-												  "level after the start of the rewind or backup"}
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, PGQ_DATABASE_COPY_MESSAGE}
 };
 
 static PgqLogWatcher watchers[PGQ_LOG_EVENT_COUNT];

@@ -34,6 +34,9 @@ typedef enum PgqLogEvent
 	PGQ_LOG_EVENT_COUNT
 } PgqLogEvent;
 
+/* Format of this library's own error that raises PGQ_LOG_EVENT_UNRECOVERABLE. */
+#define PGQ_DATABASE_COPY_MESSAGE	"cannot replay the creation or move of database %u"
+
 /*
  * Callback for a log event.  It receives the formatted, possibly translated message, and runs
  * synchronously in the process that logs it.

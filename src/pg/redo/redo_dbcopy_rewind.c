@@ -33,6 +33,7 @@
 #include "nodes/pg_list.h"
 #include "utils/memutils.h"
 
+#include "base/log_event_watch.h"
 #include "datadir/rejoin_data_files.h"
 #include "redo.h"
 #include "wal/controlfile.h"
@@ -140,7 +141,7 @@ can_keep_existing_copy(XLogReaderState *record)
 		is_recovering_from_backup())
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cannot replay the creation or move of database %u", copy->db_id),
+				 errmsg(PGQ_DATABASE_COPY_MESSAGE, copy->db_id),
 				 errdetail("CREATE DATABASE or ALTER DATABASE SET TABLESPACE copied directory "
 						   "\"%s\" after the base backup or rewind of this server had started. "
 						   "Replay needs the earlier contents of that directory, which are no "
