@@ -262,7 +262,7 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new credentials are in use." :
 						"The old secret and password remain valid until every member has the new ones.");
 	if (waits_for_join)
-		pg_log_error_hint("Run \"pg_quorum rotate\" again when the new member has joined. If no join is in "
+		pg_log_error_hint("Run the same command again when the new member has joined. If no join is in "
 						  "progress, the process named above is left over from an earlier join. Terminate it with "
 						  "pg_terminate_backend() on the member that it copies from.");
 	else

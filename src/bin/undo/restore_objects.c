@@ -103,9 +103,9 @@ describe_table(const TableCopy *copy, const char *name)
 	}
 	else
 	{
-		pg_log_error("%s cannot be recovered, because the delayed standby has no data for it", name);
-		pg_log_error_hint("Rows are recovered from a delayed standby, which stores no rows for a view or for an "
-						  "unlogged table.");
+		pg_log_error("%s cannot be recovered, because it is not a logged table with columns", name);
+		pg_log_error_hint("Only tables and materialized views can be recovered. Views, sequences, "
+						  "foreign tables, unlogged tables and tables without columns cannot.");
 	}
 	PQclear(result);
 	return NULL;

@@ -322,9 +322,9 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 					(errmsg("member \"%s\" has cached %d %% of the pages that the leader uses; "
 							"starting the switchover",
 							member->member.name, pgq_prewarm_level_to_percent(member->warm)),
-					 errhint("The member did not finish warming its cache within "
-							 "quorum.warm_up_timeout. Increase that setting to give it more time "
-							 "in future switchovers.")));
+					 errhint("The member did not finish warming its cache in time. A switchover waits "
+							 "for at most quorum.warm_up_timeout, and for at most half of its own "
+							 "timeout. Increase these limits to give the member more time.")));
 			return;
 		}
 		if (!notified && pgq_now_mono() - began >= NOTICE_AFTER_US)
