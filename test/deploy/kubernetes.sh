@@ -242,7 +242,7 @@ step_existing_secret()
 		--set podSecurityContext.runAsUser=12345,podSecurityContext.runAsGroup=0,podSecurityContext.fsGroup=54321 >"$state/other.yaml"
 	kubectl apply -f "$state/other.yaml"
 	kubectl rollout status statefulset/other --timeout=400s
-	wait_until 60 'the second cluster is healthy' in_pod other-1 pg_quorum status -D /var/lib/postgresql/data/pgdata
+	wait_until 60 'the second cluster is healthy' in_pod other-1 pg_quorum status
 	in_pod writer psql -X "postgresql://app:$(secret app-password pg-secret)@other/app" -c 'CREATE TABLE t ()'
 	in_pod writer psql -X -c 'DROP TABLE t' \
 		"postgresql://postgres:$(secret superuser-password pg-secret)@other-0.other-members,other-1.other-members,other-2.other-members/app?target_session_attrs=read-write"
