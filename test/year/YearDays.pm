@@ -56,7 +56,7 @@ my %needs_restart = (max_connections => [ 101 .. 130 ], max_worker_processes => 
 my @habits = ('default_transaction_read_only = on', 'default_transaction_isolation = serializable', 'statement_timeout = 50', 'lock_timeout = 1', 'search_path = nowhere',
 	'client_min_messages = error', 'standard_conforming_strings = off', 'DateStyle = German', 'IntervalStyle = postgres_verbose', 'bytea_output = escape', 'TimeZone = "Asia/Kolkata"',
 	'role = report', 'synchronous_commit = off', 'idle_in_transaction_session_timeout = 10', 'row_security = off', 'transform_null_equals = on', 'quote_all_identifiers = on', 'session_replication_role = replica');
-my @wrong_settings = ('work_mem=12XB', 'shared_bufers=1GB', 'ssl=on', 'shared_preload_libraries=nothing,pg_quorum', 'max_connections=-5', 'log_timezone=Mars/Olympus',
+my @wrong_settings = ('work_mem=12XB', 'shared_bufers=1GB', 'ssl=on ssl_cert_file=nowhere.crt', 'shared_preload_libraries=nothing,pg_quorum', 'max_connections=-5', 'log_timezone=Mars/Olympus',
 	'unix_socket_directories=/nowhere', 'shared_preload_libraries=', 'session_preload_libraries=nothing', 'session_preload_libraries=sepgsql', 'max_connections=9999999');
 my @rules = map { my $net = $_; map { "$_ 10.$net.0.0/16 scram-sha-256" } 'host all all', 'host postgres app', 'hostssl all +dba' } 1 .. 9;
 my @wrong_rules = ('host all all 10.0.0.0/24', 'host all all 10.0.0.0/33 md5', 'hosts all all all md5', 'host all "all 10.0.0.0/8 md5');
@@ -150,7 +150,7 @@ sub unset
 	# Logical slots need it, and the product refuses.
 	return typed('settings', '--yes', $name eq 'wal_level' && grep({ $year->{with}{$_} } qw(subscriber major tenant)) ? 'wal_level=logical' : "--reset=$name");
 }
-sub wrong_setting { return typed('settings', '--yes', "'" . one_of(grep { !$year->{with}{encrypted} || $_ ne 'ssl=on' } @wrong_settings) . "' # wrong") }
+sub wrong_setting { return typed('settings', '--yes', (map { quoted($_) } split ' ', one_of(@wrong_settings)), '# wrong') }
 
 sub rule { my $rule = one_of(@rules); push @{ $year->{rules} }, $rule if !grep { $_ eq $rule } @{ $year->{rules} }; return typed('hba', "add '$rule'") }
 sub old_rule { return @{ $year->{rules} } ? typed('hba', "remove '" . splice(@{ $year->{rules} }, rand @{ $year->{rules} }, 1) . "'") : rule() }
