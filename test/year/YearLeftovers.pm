@@ -98,7 +98,11 @@ sub unknown_files
 	open(my $in, '<', "$server/PG_VERSION") or return "$server/PG_VERSION: $!";
 	chomp(my $release = <$in>);
 	close $in;
-	return grep { my ($name) = m{([^/]*)$}; $name !~ $known && !($known_since{$name} && $release >= $known_since{$name}) } glob("$server/*");
+	my @files = glob("$server/*");
+
+	# Only an unencrypted cluster keeps its secret and password outside the key directory.
+	@files = grep { !m{/pg_quorum\.(?:secret|pgpass)$} } @files if !-d "$server/pgsql_tmp.quorum";
+	return grep { my ($name) = m{([^/]*)$}; $name !~ $known && !($known_since{$name} && $release >= $known_since{$name}) } @files;
 }
 
 sub in_the_end

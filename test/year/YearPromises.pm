@@ -69,7 +69,12 @@ my %done = (
 	remove => sub { my ($command) = @_; my %members = members(); return map { $members{s/^n//r} ? "$_ is still a member" : () } @{ $command->{words} } },
 );
 
-sub secrets { my ($number) = @_; return file("n$number/pgsql_tmp.quorum/secret") }
+# What a rotation must change.  In an unencrypted cluster with a witness, that is only the password.
+sub secrets
+{
+	my ($number) = @_;
+	return file("n$number/pgsql_tmp.quorum/secret") || file("n$number/pg_quorum." . (file('w.pid') eq '' ? 'secret' : 'pgpass'));
+}
 sub started { my ($number) = @_; return ask($number, 'SELECT pg_postmaster_start_time()') // 'no answer' }
 
 sub without { my ($command, $before, @there) = @_; my $check = $command && $done{ $command->{name} }; return $check ? $check->($command, $before, @there) : () }

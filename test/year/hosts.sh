@@ -265,10 +265,12 @@ has_row() { [ "$(sql "$1" "SELECT count(*) FROM drill WHERE id = $2")" = 1 ]; }
 # cluster [released] [disks]: three voters, and a table for an application.  With "released" the servers have the last release of
 # pg_quorum.  With "disks" they use the small file systems $YEAR_DISKS/n1, $YEAR_DISKS/n2 and so on, if that variable is set.
 cluster() {
-	[[ " $* " != *' released '* ]] || programs_of_release || return
+	local options=()
+	# The library of release 1.3 cannot run an encrypted cluster.
+	[[ " $* " != *' released '* ]] || { options=(--no-encrypt) && programs_of_release; } || return
 	[[ " $* " != *' disks '* ]] || [ -z "${YEAR_DISKS:-}" ] || ln -s "$YEAR_DISKS" disks || return
 	# shellcheck disable=SC2046
-	pg_quorum init --initdb --wal-segsize=1 $(place n1) --token-file=token &&
+	pg_quorum init --initdb --wal-segsize=1 "${options[@]}" $(place n1) --token-file=token &&
 		sql n1 "CREATE ROLE dba SUPERUSER LOGIN PASSWORD '$quick_password'" "CREATE ROLE app LOGIN PASSWORD '$quick_password'" 'CREATE ROLE report LOGIN' \
 			'CREATE TABLE drill (id bigint PRIMARY KEY)' 'GRANT SELECT, INSERT ON drill TO app' &&
 		pg_quorum hba -D n1 -U dba add 'host all dba,app,report 127.0.0.0/8 scram-sha-256' &&
