@@ -18,6 +18,9 @@ postgres=${POSTGRES:-https://git.postgresql.org/git/postgresql.git}
 # shellcheck disable=SC2016
 mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
 
+# The status of a release that cannot be tested here.  Not 2, which make returns when a test fails.
+skipped=77
+
 fail() { echo "releases: $*" >&2; exit 1; }
 
 suite_of()
@@ -152,7 +155,7 @@ make_pair()
 	if grep -q pg_attver "$root/$programs/bin/postgres" &&
 		! grep -q pg_attver "$root/usr/lib/postgresql/$newer/bin/postgres"; then
 		PG_CONFIG="/$programs/bin/pg_config" test/older.sh "$root/older" || return 1
-		[ -e "$root/older/bin" ] || { rm "$root/complete"; return 2; }
+		[ -e "$root/older/bin" ] || { rm "$root/complete"; return $skipped; }
 		cp -a "$root/older/bin/." "$root/$programs/bin" && cp -a "$root/older/lib/." "$root/$programs/lib" || return 1
 		cp -a "$root/older/share/." "$root/usr/share/postgresql/$older" || return 1
 		older_rest "$older" "$root" || return 1
@@ -202,7 +205,7 @@ test_pair()
 	fi
 	if [ -z "$donor" ] || [ ! -e "$roots/$newer/complete" ]; then
 		echo "skipped - PostgreSQL $1: needs the roots of both: make releases RELEASES=\"$older $newer\" makes them"
-		return 2
+		return $skipped
 	fi
 	exec 9>"$root.lock"
 	flock -n 9 || fail "somebody else is testing in $root"
@@ -211,9 +214,9 @@ test_pair()
 		make_pair "$older" "$donor" "$newer" "$root" >"$log" 2>&1
 		case $? in
 			0) ;;
-			2)
+			"$skipped")
 				echo "skipped - PostgreSQL $1: the archive has minor releases of different months, and $newer refuses columns of $older"
-				return 2
+				return $skipped
 				;;
 			*)
 				tail -20 "$log"
@@ -285,7 +288,7 @@ for release in $releases; do
 	esac
 	case $? in
 		0) word=ok ;;
-		2) continue ;;
+		"$skipped") continue ;;
 		*) word='not ok' failed=1 ;;
 	esac
 	said=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' "$roots/$release.log" | tail -1)
