@@ -178,12 +178,12 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 								   psprintf("SELECT greatest(current_setting('%s')::int4, (SELECT value::int4"
 											" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$')) + %d",
 											names[i], configured_settings_sql, names[i], more)));
-	slots = upgrade->env.new_version < 18 ? NULL :
+	slots = !new_version_has_setting(&upgrade->env, "autovacuum_worker_slots") ? NULL :
 		sql_get_value(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
 	if (slots != NULL)			/* autovacuum_max_workers exceeds autovacuum_worker_slots */
 		settings_add(settings, "autovacuum_worker_slots", slots);
-	if (upgrade->env.new_version >= 18)
+	if (new_version_has_setting(&upgrade->env, "max_active_replication_origins"))
 		settings_add(settings, "max_active_replication_origins",
 					 sql_get_value(upgrade->env.leader,
 								   psprintf("SELECT greatest(pg_catalog.current_setting("
