@@ -59,6 +59,8 @@ reached 'an application that has lost its primary'
 install -d -m 700 -o postgres /archive /backup /restore
 here='s,/srv/pg/,a/,; s,/srv/pg,a,; s/host=beta/host=127.0.0.1 port=6002/'
 block docs/backup.md 'archive_command=' | head -2 | sed "$here; s/ settings / settings --yes /" | as_postgres
+# Any member may lead after the rolling restart, and the commands below are typed on the leader.
+soon 'pg_quorum status -D a && pg_quorum switchover -D a --to=alpha'
 block docs/backup.md 'pg_basebackup -D' | sed "$here" | as_postgres
 as_postgres <<'END'
 pg_quorum psql -D a -d app -c "CREATE TABLE later AS SELECT 'behind the backup' AS written" -c 'SELECT pg_switch_wal()'
