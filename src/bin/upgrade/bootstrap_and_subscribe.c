@@ -159,6 +159,16 @@ wait_for_new_leader(const UpgradeState *upgrade)
 }
 
 /*
+ * If the new server is in recovery, wait until its cluster has a leader.  A bootstrapped server
+ * starts in recovery, even if it is the only member.  Returns false if no leader is elected in time.
+ */
+bool
+new_cluster_wait_if_standby(const UpgradeState *upgrade)
+{
+	return !new_server_is_standby(upgrade) || wait_for_new_leader(upgrade);
+}
+
+/*
  * Start the new server if it is not running, and bootstrap its cluster if necessary.  A freshly
  * bootstrapped cluster is demoted, so that it rejects clients' writes.  Returns false on failure.
  */

@@ -608,7 +608,7 @@ start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 		(void) roll_back_after_pg_upgrade(upgrade, turn);
 		return EXIT_DEGRADED;
 	}
-	if (!started || !bootstrap_and_allow_writes(upgrade) ||
+	if (!started || !new_cluster_wait_if_standby(upgrade) || !bootstrap_and_allow_writes(upgrade) ||
 		!server_address(directory, &host, &port))
 	{
 		pg_log_error_hint("Run the command again to continue. The upgrade can no longer be reverted.");

@@ -165,6 +165,7 @@ extern bool start_server_reporting_failure(const LocalServer *server);
 /* bootstrap_and_subscribe.c */
 extern bool new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
+extern bool new_cluster_wait_if_standby(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
 extern bool new_cluster_analyze(const UpgradeState *upgrade);
 extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *database);
