@@ -97,6 +97,13 @@ my @silent = map { knock() } 1 .. 12;
 my $operator = $cluster->session($leader);
 $operator->send('SELECT quorum.switchover()');
 $cluster->wait_until('its port refuses clients', sub { !knock() });
+
+# The ports are closed before the restart is due, so watch for a while.  Each client that leaves extends the wait.
+for (1 .. 3)
+{
+	shift @silent;
+	$cluster->seen_within(0.1, sub { $cluster->log_since($leader, $begun) =~ /restarting in place/ });
+}
 shift @silent;
 unlike($cluster->log_since($leader, $begun), qr/restarting in place/, 'clients that are slow are waited for');
 kill 'KILL', $checkpointer;
