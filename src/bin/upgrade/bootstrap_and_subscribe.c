@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "bin/cluster/leader_connection.h"
+#include "connect_both_clusters.h"
 
 #define MAINTENANCE_TIMEOUT_MS	(12 * 3600 * 1000)
 #define POLL_INTERVAL_MS		500
@@ -141,7 +142,7 @@ demote_new_cluster(const UpgradeState *upgrade)
 {
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		done = conn != NULL &&
-		sql_exec(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
+		cluster_change_state(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
 		new_server_clear_read_only(upgrade);
 
 	PQfinish(conn);
@@ -160,7 +161,7 @@ wait_for_new_leader(const UpgradeState *upgrade)
 
 /*
  * If the new server is in recovery, wait until its cluster has a leader.  A bootstrapped server
- * starts in recovery, even if it is the only member.  Returns false if no leader is elected in time.
+ * starts in recovery, even if it is the only member.  Returns false if none is elected in time.
  */
 bool
 new_cluster_wait_if_standby(const UpgradeState *upgrade)

@@ -8,6 +8,9 @@
 
 #include "bin/cluster/leader_connection.h"
 
+#define BUSY_LEADER_WAIT_MS	10000
+#define BUSY_LEADER_POLL_MS	20
+
 /*
  * Read whether the cluster rejects clients' writes, and the sequence number of the last cutover
  * that it has recorded (called "turn" in SQL).
@@ -105,6 +108,33 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 }
 
 /*
+ * Call a function that changes the state of a cluster, such as quorum.demote_cluster().  Logs an
+ * error and returns false on failure.
+ *
+ * The leader refuses such a call during a membership change, and starts these on its own, for
+ * example when a member returns.  So we retry for up to BUSY_LEADER_WAIT_MS.
+ */
+bool
+cluster_change_state(PGconn *leader, const char *sql)
+{
+	int64		deadline = monotonic_ms() + BUSY_LEADER_WAIT_MS;
+
+	for (;;)
+	{
+		PGresult   *result = query(leader, sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
+		bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
+		bool		retry = has_sqlstate(result, "55006") && monotonic_ms() < deadline;
+
+		if (result != NULL && !done && !retry)
+			report_sql_error(result);
+		PQclear(result);
+		if (!retry)
+			return done;
+		pg_usleep(BUSY_LEADER_POLL_MS * 1000L);
+	}
+}
+
+/*
  * Make a cluster accept writes again after quorum.demote_cluster(turn) was called to make it
  * read-only.  "turn" is the sequence number of that cutover.  Returns false after logging an error
  * on failure.
@@ -117,11 +147,13 @@ cluster_revert_demotion(PGconn *leader, int64 turn)
 {
 	char	   *standby;
 
-	(void) sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn));
+	(void) cluster_change_state(leader,
+								psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn));
 	standby = sql_get_value(leader, "SELECT standby_cluster FROM quorum.get_turn()");
 	if (standby != NULL && !is_true(standby))
 		return true;			/* the cluster refused the demotion */
-	return sql_exec(leader, psprintf("SELECT quorum.promote_cluster(" INT64_FORMAT ")", turn + 1));
+	return cluster_change_state(leader,
+								psprintf("SELECT quorum.promote_cluster(" INT64_FORMAT ")", turn + 1));
 }
 
 /*

@@ -31,6 +31,7 @@ extern bool cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 
 extern PGconn *cluster_connect_database(const Cluster *cluster, const char *database);
 
+extern bool cluster_change_state(PGconn *leader, const char *sql);
 extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
 
 extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);

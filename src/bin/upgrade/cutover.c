@@ -502,7 +502,8 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 static bool
 call_cutover_function(const Cluster *cluster, const char *function, int64 turn)
 {
-	return sql_exec(cluster->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
+	return cluster_change_state(cluster->leader,
+								psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
 }
 
 /* ---- after the cutover ---- */

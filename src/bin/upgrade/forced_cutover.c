@@ -211,8 +211,8 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	if (!for_each_subscribed_database(upgrade, disable_and_mark_subscription) ||
 		!stop_apply_workers(leader) ||
 		!for_each_subscribed_database(upgrade, fix_sequences_and_triggers) ||
-		!sql_exec(leader, "SELECT quorum.resume()") ||
-		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
+		!cluster_change_state(leader, "SELECT quorum.resume()") ||
+		!cluster_change_state(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
 		pg_log_error_hint("Run the command with --lost again to continue. If the servers that you declared lost "
 						  "are running again, use --back instead to switch clients to PostgreSQL %d.", version);

@@ -166,7 +166,7 @@ restart_and_promote_old_cluster(const UpgradeState *upgrade, int64 turn, char **
 		return NULL;
 	leader = wait_for_old_leader(upgrade, conninfo);
 	if (leader != NULL && cluster_revert_demotion(leader, turn) &&
-		sql_exec(leader, "SELECT quorum.resume()"))
+		cluster_change_state(leader, "SELECT quorum.resume()"))
 		return leader;
 	PQfinish(leader);
 	return NULL;
@@ -308,8 +308,8 @@ demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
 	bool		demoted = leader != NULL && check_still_leader(upgrade, leader) &&
 		user_subscriptions_set_enabled(leader, upgrade->env.conninfo,
 									   path_join(upgrade->work_dir, "conf"), false) &&
-		sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
-		sql_exec(leader, "SELECT quorum.pause('1 day')");
+		cluster_change_state(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
+		cluster_change_state(leader, "SELECT quorum.pause('1 day')");
 
 	PQfinish(leader);
 	return demoted;
