@@ -21,7 +21,6 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecord.h"
-#include "catalog/pg_control.h"
 
 #include "base/compat.h"
 #include "wal_buffer_read.h"
@@ -84,6 +83,10 @@ PgqWalBufferResult
 pgq_walbuffers_copy(char *to, XLogRecPtr from, XLogRecPtr end)
 {
 	XLogRecPtr	begin = from;
+
+	/* After an XLOG_SWITCH record, the rest of the segment has neither records nor page headers. */
+	if (from / wal_segment_size != end / wal_segment_size)
+		return PGQ_WALBUF_SEGMENT_SWITCH;
 
 	if (buffers == NULL)
 		buffers = find_wal_buffers(from - from % XLOG_BLCKSZ);
@@ -231,8 +234,6 @@ pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from, XLogRecPtr re
 		if (!read_record_bytes(&reader, (char *) &header, SizeOfXLogRecord, NULL) ||
 			header.xl_tot_len < SizeOfXLogRecord)
 			return PGQ_WALBUF_INVALID;
-		if (header.xl_rmid == RM_XLOG_ID && (header.xl_info & ~XLR_INFO_MASK) == XLOG_SWITCH)
-			return PGQ_WALBUF_SEGMENT_SWITCH;
 		INIT_CRC32C(crc);
 		if (!read_record_bytes(&reader, NULL, header.xl_tot_len - SizeOfXLogRecord, &crc))
 			return PGQ_WALBUF_INVALID;

@@ -14,7 +14,7 @@ typedef enum PgqWalBufferResult
 {
 	PGQ_WALBUF_OK,
 	PGQ_WALBUF_EVICTED,			/* a buffer may have been reused for newer WAL */
-	PGQ_WALBUF_SEGMENT_SWITCH,	/* contains an XLOG_SWITCH record, which we do not handle */
+	PGQ_WALBUF_SEGMENT_SWITCH,	/* the WAL reaches the end of a segment */
 	PGQ_WALBUF_INVALID			/* the buffers or records are not laid out as we expect */
 } PgqWalBufferResult;
 
