@@ -18,7 +18,7 @@ use QuorumQuery;
 use Test::More;
 use Time::HiRes qw(time usleep);
 
-our @EXPORT = qw($sockets $token $database %port @settings directory place log_of run_it ask wait_until leader kill_node);
+our @EXPORT = qw($sockets $token $database %port @settings directory place log_of run_it ask wait_until leader kill_node reserve_port_pair);
 
 my $count = 6;
 my $base;
@@ -44,6 +44,21 @@ INIT
 }
 
 sub directory { return "$base/n$_[0]"; }
+
+# Two free ports for a node that uses the default quorum port, which is 2000 above that of PostgreSQL.
+sub reserve_port_pair
+{
+	for (1 .. 100)
+	{
+		my $port = PostgreSQL::Test::Cluster::get_free_port();
+		my $reserve = PostgreSQL::Test::Cluster->can('_reserve_port');
+
+		return [ $port - 2000, $port ]
+		  if PostgreSQL::Test::Cluster::can_bind('0.0.0.0', $port - 2000) && (!$reserve || $reserve->($port - 2000));
+	}
+	die "no free pair of ports\n";
+}
+
 sub place { return ('-D', directory($_[0]), "--name=n$_[0]", "--address=127.0.0.1:$port{$_[0]}[1]", "--port=$port{$_[0]}[0]"); }
 
 # What a node has logged since that offset.

@@ -19,22 +19,9 @@ our @EXPORT = qw($secret_file address members up_command up_start up_output up_w
 our $secret_file;
 my (%pid, %status, %started);
 
-# "up" expects the quorum port 2000 above that of PostgreSQL.
-sub reserve_port_pair
-{
-	for (1 .. 100)
-	{
-		my $port = PostgreSQL::Test::Cluster::get_free_port();
-		my $reserve = PostgreSQL::Test::Cluster->can('_reserve_port');
-
-		return [ $port - 2000, $port ]
-		  if PostgreSQL::Test::Cluster::can_bind('0.0.0.0', $port - 2000) && (!$reserve || $reserve->($port - 2000));
-	}
-	die "no free pair of ports\n";
-}
-
 INIT
 {
+	# "up" expects the default quorum port.
 	$port{$_} = reserve_port_pair() for keys %port;
 	$secret_file = "$token.secret";
 	append_to_file($secret_file, "0123456789abcdefghijklmnopqrstuvwxyz\n");
