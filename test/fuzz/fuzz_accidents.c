@@ -233,6 +233,10 @@ write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const Pg
 	touched_block = block;
 	search.record = &reader;
 	process_record(&search);
+
+	/* Both point into the stack frame of the caller. */
+	record.main_data = NULL;
+	touched = NULL;
 }
 
 static void
