@@ -234,7 +234,7 @@ write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const Pg
 	search.record = &reader;
 	process_record(&search);
 
-	/* Both point into the stack frame of the caller. */
+	/* Do not keep pointers to the caller's local variables. */
 	record.main_data = NULL;
 	touched = NULL;
 }

@@ -111,8 +111,8 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
  * Call a function that changes the state of a cluster, such as quorum.demote_cluster().  Logs an
  * error and returns false on failure.
  *
- * The leader refuses such a call during a membership change, and starts these on its own, for
- * example when a member returns.  So we retry for up to BUSY_LEADER_WAIT_MS.
+ * The leader refuses such a call during a membership change.  It makes some of those changes
+ * automatically, for example when a member returns, so we retry for up to BUSY_LEADER_WAIT_MS.
  */
 bool
 cluster_change_state(PGconn *leader, const char *sql)
