@@ -67,7 +67,9 @@ sub keeps_its_word
 {
 	my ($what, $rows, @target) = @_;
 	system_or_bail('cp', '-a', $backup, directory(2));
-	my @from = ("--from=cp $second/%f %p", @target);
+
+	# The new repository must lack the history of the backup's timeline, but the server may have archived it again.
+	my @from = ("--from=test %f != $history && cp $second/%f %p", @target);
 	($rc, $out, $err) = run_it('pg_quorum', 'restore', '-D', directory(2), '--dry-run', @from);
 	is($rc, 0, "$what: the dry run finds all") or diag($out, $err);
 	($rc, $out, $err) = run_it('pg_quorum', 'restore', place(2), @settings, @from, '--no-archive', "--token-file=$token");

@@ -121,6 +121,8 @@ CREATE FUNCTION planned() RETURNS int LANGUAGE plpgsql STABLE AS $$ DECLARE x in
 SQL
 CREATE FUNCTION fetched() RETURNS int LANGUAGE plpgsql STABLE AS $$ DECLARE r record; BEGIN FOR r IN SELECT FROM t LOOP NULL; END LOOP; RETURN 1; END $$
 SQL
+$writer->ask($_) // die $writer->error for q{CREATE FUNCTION as_xml(regclass) RETURNS xml STABLE RETURN table_to_xml($1, true, false, '')},
+	'CREATE OPERATOR ### (RIGHTARG = regclass, FUNCTION = as_xml)';
 my $near = $cluster->session($second);
 my $stale = 0;
 for my $i (1 .. 30)
@@ -206,9 +208,16 @@ $writer->ask('INSERT INTO t VALUES (100)');
 my $wrote_at = time();
 is(too_old($near, 0, $count), 'QR003', 'a standby that is too far behind says so in time');
 is(too_old($near, 0, $_), 'QR003', "... to $_") for 'COPY t TO STDOUT', 'DO $$ BEGIN PERFORM FROM t; END $$', 'EXECUTE p', q{SELECT table_to_xml('t', true, false, '')}, 'EXPLAIN ANALYZE SELECT * FROM t';
+is(too_old($near, 0, q{SELECT ### 't'}), 'QR003', '... and to a query that calls table_to_xml() only in its plan');
 is(too_old($near, 0, 'BEGIN ISOLATION LEVEL REPEATABLE READ', $count), 'QR003', '... and to a transaction with one snapshot');
 $near->ask('ROLLBACK');
-is(no_older($near, 0, 'SELECT 1'), 1, '... but answers who reads no table');
+is(too_old($near, -1, <<'SQL'), '', 'a cursor does not wait for replay while its caller has a snapshot');
+DO $$ DECLARE r record; BEGIN
+	PERFORM set_config('quorum.read_max_age', '0', false);
+	FOR r IN SELECT FROM t LOOP NULL; END LOOP;
+END $$
+SQL
+is(no_older($near, 0, 'SELECT 1'), 1, 'a standby that is too far behind answers a query that reads no table');
 is(no_older($near, 0, 'DELETE FROM t'), '25006', '... and who writes');
 is(no_older($near, 0, q{SET quorum.read_timeout = '10min'}, 'SELECT pg_is_in_recovery(), count(*) FROM quorum.members'), 't|3',
 	'... and a status query, without the full wait');

@@ -131,8 +131,24 @@ sub reads_on
 	return is(join('', map { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') } 1 .. 6), "t|$port{$there}[0]\n" x 6, $name);
 }
 
+sub set_zone
+{
+	my ($number, $zone) = @_;
+	return is((run_it('pg_quorum', 'set', "n$number", "--zone=$zone", '-D', directory($leader)))[0], 0, "n$number is in zone $zone");
+}
+
 # 471 has the choice among standbys that are fit for reads.
-for (["n$leader", 'a'], ["n$near", 'a'], ["n$far", 'b']) { is((run_it('pg_quorum', 'set', $_->[0], "--zone=$_->[1]", '-D', directory($leader)))[0], 0, "$_->[0] is in zone $_->[1]") }
+set_zone($near, 'a');
+set_zone($far, 'b');
+
+# The client's hash favours one of the standbys, so the leader joins the zone of each in turn.
+for ([ $far, 'b' ], [ $near, 'a' ])
+{
+	my ($there, $zone) = @$_;
+
+	set_zone($leader, $zone);
+	wait_until('readers move to the zone of the leader', sub { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') eq "t|$port{$there}[0]\n" });
+}
 reads_on($near, 'readers prefer the zone of the member that they reached');
 my $kept = wire($near);
 my @frozen = QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($near)));
