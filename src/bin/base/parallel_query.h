@@ -114,6 +114,9 @@ extern const char *endpoint_error_hint(const ConnSpec *spec, const Endpoint *end
 
 extern PGresult *query(PGconn *conn, const char *sql, int count, const char *const *values,
 					   int timeout_ms, void (*tick) (void *arg), void *arg);
+extern PGresult *query_retry_if_busy(PGconn *leader, const char *sql, int count,
+									 const char *const *values, int64 retry_ms, int timeout_ms,
+									 void (*tick) (void *arg));
 
 extern PGresult *query_cancel_and_wait(PGconn *conn);
 

@@ -8,8 +8,6 @@
  */
 #include "inherit_attributes.h"
 
-#include <time.h>
-
 #include "bin/base/cli_common.h"
 
 static const char *
@@ -81,8 +79,8 @@ member_attributes_initial_kind(const MemberAttributes *attributes)
 }
 
 /*
- * Run a statement that changes the cluster membership.  The leader allows only one change at a
- * time, so we retry for up to "seconds" while it fails with object_in_use.
+ * Run a statement that changes the cluster membership and whose own timeout is "seconds".  If the
+ * leader is busy with another request, retry for that long.
  *
  * Returns the last result, which may be an error or NULL as with query().  on_wait, if not NULL, is
  * called periodically while waiting.
@@ -91,18 +89,8 @@ PGresult *
 change_membership_with_retry(PGconn *leader, const char *sql, int count, const char *const *values,
 							 int seconds, void (*on_wait) (void *))
 {
-	time_t		deadline = time(NULL) + seconds;
-
-	for (;;)
-	{
-		PGresult   *result = query(leader, sql, count, values, (seconds + 10) * 1000, on_wait,
-								   NULL);
-
-		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= deadline)
-			return result;
-		PQclear(result);
-		pg_usleep(500 * 1000);
-	}
+	return query_retry_if_busy(leader, sql, count, values, seconds * INT64CONST(1000),
+							   (seconds + 10) * 1000, on_wait);
 }
 
 /*

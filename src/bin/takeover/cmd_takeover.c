@@ -12,6 +12,7 @@
  */
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/setup.h"
+#include "bin/member/inherit_attributes.h"
 
 #include <time.h>
 
@@ -112,19 +113,10 @@ change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sq
 {
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {name, psprintf("%d s", seconds)};
-	time_t		deadline = time(NULL) + seconds;
+	PGresult   *result = change_membership_with_retry(leader, sql, 2, values, seconds, NULL);
+	bool		lost;
 
-	for (;;)
-	{
-		PGresult   *result = query(leader, sql, 2, values, (seconds + 5) * 1000, NULL, NULL);
-		bool		lost;
-
-		/* Retry on object_in_use: the leader may be making an automatic membership change. */
-		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= deadline)
-			return admin_result_or_report_error(leader, result, &lost) != NULL;
-		PQclear(result);
-		pg_usleep(100 * 1000);
-	}
+	return admin_result_or_report_error(leader, result, &lost) != NULL;
 }
 
 /*

@@ -9,7 +9,6 @@
 #include "bin/cluster/leader_connection.h"
 
 #define BUSY_LEADER_WAIT_MS	10000
-#define BUSY_LEADER_POLL_MS	20
 
 /*
  * Read whether the cluster rejects clients' writes, and the sequence number of the last cutover
@@ -110,28 +109,18 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 /*
  * Call a function that changes the state of a cluster, such as quorum.demote_cluster().  Logs an
  * error and returns false on failure.
- *
- * The leader refuses such a call during a membership change.  It makes some of those changes
- * automatically, for example when a member returns, so we retry for up to BUSY_LEADER_WAIT_MS.
  */
 bool
 cluster_change_state(PGconn *leader, const char *sql)
 {
-	int64		deadline = monotonic_ms() + BUSY_LEADER_WAIT_MS;
+	PGresult   *result = query_retry_if_busy(leader, sql, 0, NULL, BUSY_LEADER_WAIT_MS,
+											 STATEMENT_TIMEOUT_MS, NULL);
+	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
 
-	for (;;)
-	{
-		PGresult   *result = query(leader, sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
-		bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
-		bool		retry = has_sqlstate(result, "55006") && monotonic_ms() < deadline;
-
-		if (result != NULL && !done && !retry)
-			report_sql_error(result);
-		PQclear(result);
-		if (!retry)
-			return done;
-		pg_usleep(BUSY_LEADER_POLL_MS * 1000L);
-	}
+	if (result != NULL && !done)
+		report_sql_error(result);
+	PQclear(result);
+	return done;
 }
 
 /*
