@@ -151,9 +151,11 @@ release_replay($lagging);
 is_unavailable_until_leader_returns($old, 'damage in the backlog of an elected member');
 
 # Recovery must open the new timeline's copy of the segment, so it is held in an earlier one.
+# The damage is in this message, which precedes the switch point however much the new leader writes.
 create_backlog(2);
-$leader->safe_psql('postgres', q{SELECT pg_switch_wal(); SELECT pg_logical_emit_message(true, 'x', repeat('x', 200000))});
-$position = lsn_number(commit_after_failover());
+$leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
+$position = lsn_number($leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 200000))}));
+commit_after_failover();
 damage(term(), $position - 100_000);
 $cluster->kill_all($leader);
 $offset = $cluster->log_size($lagging);
