@@ -334,10 +334,31 @@ resting(void)
 			   "... and its sessions stay");
 }
 
+/* Report a new port for node 3, and return true if the leader updates the member set. */
+static bool
+adopts_new_port(void)
+{
+	host.node.peers[2].pg_port = 5433;
+	(void) test_tick_at(&host, host.now.mono + MS);
+	return host.node.hard.members.members[2].pg_port == 5433;
+}
+
+static void
+membership_during_handover(void)
+{
+	test_host_init(&host, 3);
+	lead_with(true);
+	test_claim(adopts_new_port(), "a leader updates the port of a member automatically");
+	be_asked_while_busy();
+	test_claim(!adopts_new_port() && host.view.gate_open,
+			   "a leader that is draining its sessions starts no membership change (T6, M1)");
+}
+
 int
 main(void)
 {
 	resting();
+	membership_during_handover();
 	stopping();
 	after_another_leader();
 	standing();
