@@ -240,13 +240,13 @@ esac
 
 # A package postgresql-NN makes and starts a cluster "main" unless told not to beforehand.
 case $list in *" postgresql-$version"*)
-	quietly apt-get install -y --no-install-recommends postgresql-common
+	quietly apt-get -o DPkg::Lock::Timeout=600 install -y --no-install-recommends postgresql-common
 	saved=$(mktemp)
 	cat "$conf" >"$saved"
 	echo 'create_main_cluster = off' >>"$conf" ;;
 esac
 # shellcheck disable=SC2086
-quietly apt-get install -y --no-install-recommends $list
+quietly apt-get -o DPkg::Lock::Timeout=600 install -y --no-install-recommends $list
 say "done"
 restore
 INSTALL_DEPS_AGAIN=1 exec "$0"
