@@ -213,8 +213,11 @@ $cluster->wait_for_followers;
 $second->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1101, 1150)');
 knows($_, $counters, '950 200 350 150 1 t', "$_->{quorum_name} hears of new rows") for $first, $third;
 
-# A report reads more from files than half of the memory: a scan of a large table does not stay in PostgreSQL's buffers.
-$fourth->safe_psql('postgres', 'SELECT count(*) FROM pages;' x 20);
+# A reader needs more than half of the memory.  Its table is twice as large as shared_buffers, so at least
+# 2,000 blocks come from files, whatever replay has left in the buffers.
+$second->safe_psql('postgres', q{CREATE TABLE report WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 4100)});
+$cluster->wait_for_replay($fourth);
+$fourth->safe_psql('postgres', 'SELECT count(*) FROM report');
 
 # The first list for all comes a minute after the change.
 $cluster->wait_until('reads of a standby that could lead', sub { return pieces($first) >= 30 && pieces($fourth) >= 30 && -s $third->data_dir . '/short_read' }, 120);
