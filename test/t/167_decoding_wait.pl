@@ -5,8 +5,12 @@ use QuorumTest;
 
 my $version = int(`pg_config --version` =~ /(\d+)/ ? $1 : 0);
 
+# These features write WAL in the background.  They are off until the first part of the test is over.
+my @background_writers = qw(quorum.keep_logical_slots quorum.transfer_stats quorum.keep_warm);
+
 # The lease must outlast the shutdown of both standbys at the end.
-my $cluster = QuorumCluster->new('decoding', nodes => 3, lease => 10000, conf => 'wal_level = logical');
+my $cluster = QuorumCluster->new('decoding', nodes => 3, lease => 10000,
+	conf => join("\n", 'wal_level = logical', map { "$_ = off" } @background_writers));
 my $leader = $cluster->leader;
 my $output = PostgreSQL::Test::Utils::tempdir() . '/changes';
 
@@ -49,12 +53,17 @@ $cluster->wait_until('the first row', sub { streamed() =~ /id\[integer\]:1/ });
 # ---- WAL that only the leader has ----
 
 my @member_senders = split /\n/, $cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'});
-kill 'STOP', @member_senders;
-my $replicated = $cluster->ask($leader, 'SELECT pg_current_wal_insert_lsn()');
-
-# PostgreSQL has no decoding function for the record of setval(), but it advances the position.
 my $writer = $cluster->session($leader);
-$writer->send("BEGIN; SELECT setval('s', 5); INSERT INTO t VALUES (2); COMMIT");
+
+# PostgreSQL has no decoding function for the record of setval(), but it advances the position.  It
+# must be the first record that no quorum has, or the walsender would stop before it in any case.
+# The first call therefore sets the hint bits in the catalogs, and its commit replicates all WAL.
+my $setval = "SELECT pg_current_wal_insert_lsn(), setval('s', 5)";
+$cluster->postpone_background_wal($leader);
+$writer->ask($setval, 60) // die $writer->error;
+kill 'STOP', @member_senders;
+my ($replicated) = split /\|/, $writer->ask("BEGIN; $setval", 60) // die $writer->error;
+$writer->send('INSERT INTO t VALUES (2); COMMIT');
 $cluster->wait_until('the commit waits', sub { $cluster->ask($leader, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") });
 
 ok(waits($leader, $walsender, sub { streamed() =~ /id\[integer\]:2/ }), 'a walsender holds back a commit that no quorum has');
@@ -71,6 +80,12 @@ kill 'CONT', @member_senders;
 ok($cluster->seen_within(30, sub { streamed() =~ /id\[integer\]:2/ }), 'the walsender continues when a quorum has the commit');
 is_deeply([ map { $_->finished(30) ? $_->error : 'no answer' } @sessions ], [ '', '', '' ], '... and so do the SQL functions');
 is($sessions[0]{answer}, 2, '... with all changes');
+
+for my $node ($cluster->nodes)
+{
+	$node->append_conf('postgresql.conf', "$_ = on") for @background_writers;
+	$cluster->reload($node);
+}
 
 # ---- a slot on a standby ----
 
