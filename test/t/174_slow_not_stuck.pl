@@ -142,26 +142,26 @@ C
 
 # ---- a server log pipe with a slow reader ----
 
-# Copy the pipe to the node's log file.  While the flag file exists, pause for longer than a lease
-# between two reads.
+# Copy the pipe to the node's log file.  While $slow_flag exists, pause for longer than a lease
+# between two reads.  While $byte_flag exists, read one byte at a time.
 sub start_log_reader
 {
-	my ($node, $pipe, $flag) = @_;
+	my ($node, $pipe, $slow_flag, $byte_flag) = @_;
 
 	POSIX::mkfifo($pipe, 0600) or die "mkfifo: $!";
 	defined(my $pid = fork()) or die "fork: $!";
 	return $pid if $pid;
 	open(my $in, '<', $pipe) or POSIX::_exit(1);
-	while (sysread($in, my $data, 65536))
+	while (sysread($in, my $data, -e $byte_flag ? 1 : 65536))
 	{
 		append_to_file($node->logfile, $data =~ tr/~//dr);
-		sleep 1.5 if -e $flag;
+		sleep 1.5 if -e $slow_flag;
 	}
 	POSIX::_exit(0);
 }
 
 $other->stop;
-my $reader = start_log_reader($other, "$temp/log_pipe", "$temp/slow");
+my $reader = start_log_reader($other, "$temp/log_pipe", "$temp/slow", "$temp/bytewise");
 {
 	local $other->{_logfile} = "$temp/log_pipe";
 	$cluster->start_without_waiting($other);
@@ -176,22 +176,32 @@ $cluster->wait_for_followers(@voters);
 {
 	my $term = term();
 	my $offset = $cluster->log_size($other);
-	my $writer = $cluster->session($other);
+	my ($writer, $observer) = map { $cluster->session($other) } 1 .. 2;
+	open(my $pipe, '>', "$temp/log_pipe") or die "log_pipe: $!";
+	my $is_full = sub { !IO::Select->new($pipe)->can_write(0) };
 
-	append_to_file("$temp/slow", '');
+	# Reading single bytes frees no page of the pipe.  The worker therefore never finds the pipe
+	# writable, and only SIGIO shows that it is being read.
+	$observer->ask('SELECT 1', 60) // die $observer->error;
+	append_to_file("$temp/$_", '') for qw(bytewise slow);
 
 	# Several messages, because PostgreSQL drops the rest of one if a signal interrupts the write.
 	$writer->send(q{DO $$ BEGIN FOR i IN 1 .. 100 LOOP RAISE LOG '%', repeat('~', 200000); END LOOP; END $$});
 
-	# If the pipe counted as blocked, the leader would hand over after 6 seconds.
-	ok(!$cluster->seen_within(9, sub { ($cluster->ask($standby, 'SELECT term FROM quorum.status') // $term) != $term }),
-		'a long message in a log pipe that is being read does not move the leader');
+	# If the pipe counted as blocked, the leader would report a fault after 5 seconds.  It would hand
+	# over at least 4 seconds later, when the standbys have tested themselves (G9).
+	$cluster->wait_until('a full log pipe', $is_full);
+	my $is_disturbed = sub {
+		return ($observer->ask('SELECT reason FROM quorum.status', 60) // die $observer->error) =~ /new sessions hang or are refused/
+		  || ($cluster->ask($standby, 'SELECT term FROM quorum.status') // $term) != $term;
+	};
+	ok(!$cluster->seen_within(9, $is_disturbed), 'a long message in a log pipe that is being read is no fault and does not move the leader');
+	unlink "$temp/bytewise";
 
 	# The worker logs these calls.  After each read, the pipe has room until the writer runs again.
-	open(my $pipe, '>', "$temp/log_pipe") or die "log_pipe: $!";
 	for my $function (qw(pause resume pause resume))
 	{
-		$cluster->wait_until('a full log pipe', sub { !IO::Select->new($pipe)->can_write(0) });
+		$cluster->wait_until('a full log pipe', $is_full);
 		$cluster->ask($other, "SELECT quorum.$function()");
 	}
 	close $pipe;
