@@ -321,7 +321,7 @@ sub beside_begin
 		close $_ for $alive, $told;
 		($passed, $failed, $skipped, @failures) = (0, 0, 0);
 		$SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
-		setpgrp(0, 0);
+		POSIX::setsid();                              # a share of the CPU of its own: see cpu.pl
 		end_group_with($ended);
 		open(STDOUT, '>&', $said);
 		$work->();
@@ -331,6 +331,15 @@ sub beside_begin
 	close $counts;
 	push @beside, { pid => $pid, said => $said, alive => $alive, counts => $told };
 	return;
+}
+
+# nice() ranks the processes of one session; the autogroup ranks the sessions, if the kernel has it.
+sub lower_priority
+{
+	POSIX::nice(19);
+	open(my $group, '>', '/proc/self/autogroup') or return;
+	print $group 19;
+	return close $group;
 }
 
 sub beside_end
@@ -556,7 +565,7 @@ elsif (!$built) { style() }
 else
 {
 	beside_begin(\&hosts);
-	beside_begin(sub { POSIX::nice(19); computing() });
+	beside_begin(sub { lower_priority(); computing() });
 	with_servers();
 	beside_end();
 }

@@ -3,6 +3,10 @@
 #
 # Servers leave the program that starts them.  They are inherited here, so that they count, too.
 #
+# The command gets its own session.  With sched_autogroup_enabled, Linux gives each session an equal share
+# of the CPU, and every PostgreSQL process is a session.  If all test programs shared one, the busy backends
+# of one test would stall the others for seconds.
+#
 # usage: perl cpu.pl COMMAND …
 use strict;
 use warnings;
@@ -15,10 +19,12 @@ syscall($call, 36, 1, 0, 0, 0) if $call;              # PR_SET_CHILD_SUBREAPER
 defined(my $program = fork()) or die "fork: $!\n";
 if ($program == 0)
 {
+	POSIX::setsid();
 	{ no warnings 'exec'; exec { $ARGV[0] } @ARGV }
 	print "cannot run $ARGV[0]: $!\n";
 	POSIX::_exit(127);
 }
+local @SIG{qw(INT TERM HUP)} = (sub { kill $_[0], -$program }) x 3;
 my $status = 0;
 while ((my $ended = wait()) != -1)
 {
