@@ -51,6 +51,8 @@ my ($delayed) = QuorumLate->new($cluster, [4], '1s')->nodes;
 $cluster->wait_for_followers;
 
 # The target receives nothing, so the leader resumes after it has switched to the next segment.
+# Background WAL must not fill the rest of the segment first.
+$cluster->postpone_background_wal($leader);
 my $segment = 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())';
 my $offset = "(pg_current_wal_insert_lsn() - '0/0')::int % $segment_size";
 $leader->safe_psql('postgres', "SELECT pg_switch_wal(); SELECT pg_logical_emit_message(true, 'x', repeat('x', $segment_size - 50000 - $offset))");
