@@ -1,7 +1,7 @@
 # QuorumDeputy.pm
 #	  A cluster of three of which one has to be rewound, and the time to look at its deputy.
 #
-#	my $deputy = QuorumDeputy->new($name);			# undef without a compiler
+#	my $deputy = QuorumDeputy->new($name);
 #	my ($old, $leader, $third) = $deputy->diverge;	# $old and $third are down
 #	$deputy->hold('pg_rewind');						# waits before it changes anything
 #	$deputy->hold('psql');							# ... before it asks
@@ -21,7 +21,7 @@ sub new
 {
 	my ($class, $name, @options) = @_;
 	my $file = PostgreSQL::Test::Utils::tempdir() . '/hold';
-	my $library = QuorumPreload::library('slow_rewind', <<"C") // return;
+	my $library = QuorumPreload::library('slow_rewind', <<"C");
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>

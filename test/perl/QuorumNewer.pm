@@ -85,13 +85,13 @@ sub replaced
 	return "--new-bindir=$directory";
 }
 
-# The same for a newer release whose ICU says that it has another version; nothing if there is no ICU, or no compiler.
+# The same for a newer release whose ICU says that it has another version; nothing if there is no ICU.
 sub with_other_icu
 {
 	my ($release, $option) = @_;
 	my $bin = $option ? $option =~ s/^[^=]*=//r : bindir($release);
 	my ($function) = `grep -aoh 'ucol_getVersion[_0-9]*' \$(readlink -f $bin/pg_ctl | sed 's/pg_ctl\$/postgres/')` =~ /(\w+)/ or return;
-	my $library = QuorumPreload::library('icu', <<"END") or return;
+	my $library = QuorumPreload::library('icu', <<"END");
 #define _GNU_SOURCE
 #include <dlfcn.h>
 void $function(const void *collator, unsigned char *version)
@@ -106,7 +106,7 @@ END
 	return $option;
 }
 
-# For LD_PRELOAD: every process is in the control group that this file names.  Nothing if there is no compiler.
+# For LD_PRELOAD: every process is in the control group that this file names.
 sub group_of_processes
 {
 	my ($file) = @_;

@@ -8,7 +8,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils ();
 
-# For LD_PRELOAD, or with more flags for the server itself; undef when there is no compiler to make it.
+# For LD_PRELOAD, or with more flags for the server itself.  Dies if the code does not compile.
 sub library
 {
 	my ($name, $code, @flags) = @_;
@@ -16,7 +16,8 @@ sub library
 
 	PostgreSQL::Test::Utils::append_to_file("$directory/$name.c", $code);
 	my @compile = ('gcc', '-shared', '-fPIC', '-O1', @flags, '-o', "$directory/$name.so", "$directory/$name.c", '-ldl');
-	return system(@compile) == 0 ? "$directory/$name.so" : undef;
+	system(@compile) == 0 or die "could not compile $name.c\n";
+	return "$directory/$name.so";
 }
 
 # Tells servers another time of day while one of these files is in their data directory.  With minute_has_passed

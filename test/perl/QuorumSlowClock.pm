@@ -4,7 +4,7 @@
 # A switchover gives clients and backends fractions of a second to act, which a busy machine does
 # not always grant.  While the clock is slow, all such limits are ten times as long.
 #
-#	my $clock = QuorumSlowClock->new // plan skip_all => 'there is no compiler';
+#	my $clock = QuorumSlowClock->new;
 #	local $ENV{LD_PRELOAD} = $clock->library;	# whenever a server is started
 #	$clock->slow;
 #	$clock->normal;
@@ -17,14 +17,14 @@ use Carp;
 use PostgreSQL::Test::Utils ();
 use QuorumPreload;
 
-# Returns undef if there is no compiler.  $more_code is added to the library, and may set shared->slow.
+# $more_code is added to the library, and may set shared->slow.
 sub new
 {
 	my ($class, $more_code) = @_;
 	my $file = PostgreSQL::Test::Utils::tempdir() . '/clock';
 
 	PostgreSQL::Test::Utils::append_to_file($file, "\0" x 24);
-	my $library = QuorumPreload::library('slow_clock', <<"C" . ($more_code // '')) // return;
+	my $library = QuorumPreload::library('slow_clock', <<"C" . ($more_code // ''));
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>

@@ -9,7 +9,7 @@ use QuorumByCommand;
 use QuorumPreload;
 
 my $recordings = PostgreSQL::Test::Utils::tempdir();
-my $recorder = QuorumPreload::library('recorder', <<'C', qq{-DRECORDING="$recordings/traffic"}) // plan skip_all => 'there is no compiler';
+my $recorder = QuorumPreload::library('recorder', <<'C', qq{-DRECORDING="$recordings/traffic"});
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>

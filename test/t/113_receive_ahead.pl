@@ -5,7 +5,7 @@ use QuorumTest;
 use QuorumArchive;
 use QuorumBacklog;
 
-local $ENV{LD_PRELOAD} = hold_library() // plan skip_all => 'gcc could not build the library that holds replay';
+local $ENV{LD_PRELOAD} = hold_library();
 
 my $archive = QuorumArchive->new;
 my $cluster = QuorumCluster->new('ahead', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,

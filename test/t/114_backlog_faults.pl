@@ -11,7 +11,6 @@ use TorturePower;
 
 my $segment = 2**20;
 my $shim = QuorumPreload::library('shim', slurp_file("$FindBin::RealBin/../fault/shim.c"), '-D_GNU_SOURCE');
-plan skip_all => 'gcc could not build the fault layer' if !defined $shim;
 local $ENV{LD_PRELOAD} = hold_library();
 
 my $cluster = QuorumCluster->new('backlog_faults', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,

@@ -105,7 +105,6 @@ $cluster->wait_for_followers(@voters);
 
 # ---- locks that PostgreSQL holds across I/O ----
 
-SKIP:
 {
 	my $library = QuorumPreload::library('io_locks', <<'C', '-I' . $leader->config_data('--includedir-server'));
 #include "postgres.h"
@@ -127,7 +126,6 @@ Datum hold_io_locks(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 C
-	skip 'gcc could not build the function that holds locks', 1 if !defined $library;
 	$leader->safe_psql('postgres', "CREATE FUNCTION hold_io_locks() RETURNS void LANGUAGE c AS '$library'");
 	my ($holder, $observer) = map { $cluster->session($standby) } 1 .. 2;
 	my $lsn = write_and_checkpoint();

@@ -19,7 +19,6 @@ __attribute__((constructor)) static void wait_for_it(void)
 		usleep(10000);
 }
 C
-plan skip_all => 'gcc could not build the slow pg_waldump' if !defined $slow;
 
 my $old = $cluster->leader;
 $old->safe_psql('postgres', 'CREATE TABLE t (id int)');

@@ -11,7 +11,7 @@ plan skip_all => 'needs /proc' if !-r "/proc/$$/maps";
 
 # Says which memory a postmaster gives back when it ends, and stops there until it has been looked at.
 my $told = PostgreSQL::Test::Utils::tempdir() . '/unmapped';
-my $library = QuorumPreload::library('unmapped', <<"C") or plan skip_all => 'needs gcc';
+my $library = QuorumPreload::library('unmapped', <<"C");
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdio.h>

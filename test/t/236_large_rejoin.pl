@@ -140,7 +140,7 @@ is(readlink(directory(1) . '/pg_wal'), "$base/wal", 'pg_wal stays a link');
 # ---- no disk space for a second copy ----
 
 {
-	local $ENV{LD_PRELOAD} = QuorumPreload::library('full_disk', <<"C") // die 'cannot build the library';
+	local $ENV{LD_PRELOAD} = QuorumPreload::library('full_disk', <<"C");
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <sys/statvfs.h>

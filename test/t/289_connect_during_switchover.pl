@@ -17,7 +17,7 @@ my ($changes, $count, $pause) = ($ENV{CHANGES} // 4, $ENV{CLIENTS} // 30, $ENV{P
 
 # A restart gives up on a client that is silent for 100 ms, so the clock is slow while it waits for
 # clients.  It sends SIGUSR2 to the postmaster all that time; an old leader sends one more before.
-my $clock = QuorumSlowClock->new(<<'C') // plan skip_all => 'there is no compiler';
+my $clock = QuorumSlowClock->new(<<'C');
 #include <signal.h>
 int kill(pid_t pid, int signal)
 {
@@ -34,7 +34,7 @@ my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new(
 my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
 my $leader = $cluster->leader;
 system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
-  or plan skip_all => 'there is no compiler';
+  or die "gcc could not build the client\n";
 # An ordinary role: a session of a superuser does not wait until the next leader serves.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 

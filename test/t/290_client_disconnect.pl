@@ -9,7 +9,7 @@ use QuorumProcesses;
 use QuorumRecipes;
 use QuorumSlowClock;
 
-my $clock = QuorumSlowClock->new // plan skip_all => 'there is no compiler';
+my $clock = QuorumSlowClock->new;
 my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('farewell', nodes => 3, conf => 'max_connections = 40') };
 my $old = $cluster->leader;
 my ($next, $third) = $cluster->followers;

@@ -6,7 +6,7 @@ use IO::Socket::INET;
 use QuorumRecipes;
 use QuorumSlowClock;
 
-my $clock = QuorumSlowClock->new // plan skip_all => 'there is no compiler';
+my $clock = QuorumSlowClock->new;
 my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('rest', nodes => 3) };
 my $everywhere = QuorumRecipes::uri($cluster->leader, '--format=libpq');
 $cluster->ask($cluster->leader, $_) for 'CREATE TABLE t (id int)', 'CREATE ROLE app LOGIN';

@@ -33,7 +33,6 @@ int statvfs(const char *path, struct statvfs *space)
 	return result;
 }
 C
-plan skip_all => 'gcc could not build the disk' if !defined $disk;
 
 # Steps of 100 MB; what is written lately adds 0 to 36 MB to the 64 of quorum.min_free_space.
 my %ROOM = (plenty => 900, standbys => 230, leader => 157, programs => 107, full => 20);

@@ -52,7 +52,6 @@ DIR *opendir(const char *path)
 	return ((DIR *(*)(const char *)) dlsym(RTLD_NEXT, "opendir"))(path);
 }
 C
-plan skip_all => 'gcc could not build the disk' if !defined $disk;
 
 # Depending on the WAL rate, the leader hands over below 8 to 20 MB, invalidates a slot below 18 to 30 MB, and stops unlogged
 # writes below 48 to 60 MB.

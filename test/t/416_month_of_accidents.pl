@@ -31,7 +31,6 @@ int statvfs(const char *path, struct statvfs *space)
 	return result;
 }
 C
-plan skip_all => 'gcc could not build the disk' if !defined $disk;
 local $ENV{LD_PRELOAD} = $disk;
 
 # ---- a cluster as the pages make it ----------------------------------------------------------------------

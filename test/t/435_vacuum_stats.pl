@@ -11,7 +11,7 @@ use QuorumProcesses;
 # The system seems to have no page in memory, or what a file in the data directory says: three of four pages, or all but the first
 # piece of 128 kB of each file.  A server notes there each piece and block that it reads of a table, and finds there the limit of its
 # group, and whether memory is short.
-local $ENV{LD_PRELOAD} = QuorumPreload::library('cold', <<'C') // plan skip_all => 'there is no compiler';
+local $ENV{LD_PRELOAD} = QuorumPreload::library('cold', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>

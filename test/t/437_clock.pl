@@ -48,7 +48,6 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone)
 	return result;
 }
 C
-plan skip_all => 'gcc could not build the clock' if !defined $shim;
 local $ENV{LD_PRELOAD} = $shim;
 
 my $cluster = QuorumCluster->new('time', nodes => 3);

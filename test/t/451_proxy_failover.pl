@@ -14,7 +14,7 @@ my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
 my $drill = "$FindBin::RealBin/../drill";
 my $leader = $cluster->leader;
 system('cc', '-o', $program, "$drill/pool.c", "$drill/members.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
-  or plan skip_all => 'there is no compiler';
+  or die "gcc could not build the client\n";
 $cluster->ask($leader, $_) // die $cluster->{last_error}
   for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app', q{ALTER ROLE app SET quorum.connect_to = 'leader'};
 $cluster->wait_for_replay($_) for $cluster->followers;

@@ -140,7 +140,6 @@ int statvfs(const char *path, struct statvfs *space)
 	return result;
 }
 C
-BAIL_OUT('gcc could not build the library') if !defined $full_disk;
 $n3->stop;
 $n3->append_conf('postgresql.conf', "quorum.auto_clone = on\nquorum.auto_rewind = on");
 {
@@ -234,7 +233,6 @@ __attribute__((destructor)) static void damage_verified_copy(void)
 	}
 }
 C
-BAIL_OUT('gcc could not build the library') if !defined $bad_copies;
 
 # Start a server that will exit without accepting connections, and return what it has logged by then.
 sub run_until_exit
