@@ -10,6 +10,7 @@ use warnings;
 
 use Exporter 'import';
 use QuorumPreload;
+use QuorumProcesses;
 use Test::More;
 
 our @EXPORT = qw(wait_for_sql hold_library hold_replay release_replay commit_row write_segments fail_over
@@ -110,8 +111,8 @@ sub fail_over
 
 	$cluster->wait_for_followers;
 	wait_for_sql($cluster, $lagging, 'the WAL on the lagging member', "pg_last_wal_receive_lsn() >= '$end'");
-	kill 'STOP', $leader->safe_psql('postgres',
-		"SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$lagging->{quorum_name}'");
+	QuorumProcesses::suspend($leader->safe_psql('postgres',
+		"SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$lagging->{quorum_name}'"));
 	commit_row($cluster, $leader);
 	$end = $leader->safe_psql('postgres', "SELECT pg_current_wal_flush_lsn() FROM (SELECT $sql OFFSET 0) done") if defined $sql;
 	wait_for_sql($cluster, $other, 'the WAL on the other standby', "pg_last_wal_receive_lsn() >= '$end'");

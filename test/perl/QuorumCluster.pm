@@ -407,7 +407,7 @@ sub write_alone
 	my @sessions = map { $self->session($leader) } @statements;
 	my $pids = join ',', map { $_->ask('SELECT pg_backend_pid()') // croak $_->error } @sessions;
 
-	kill 'STOP', split /\n/, $self->ask($leader, 'SELECT pid FROM pg_stat_replication') // croak $self->{last_error};
+	QuorumProcesses::suspend(split /\n/, $self->ask($leader, 'SELECT pid FROM pg_stat_replication') // croak $self->{last_error});
 	$sessions[$_]->send($statements[$_]) for 0 .. $#statements;
 	$self->wait_until('WAL that only the old leader has', sub {
 		my $waiting = $self->ask($leader, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND pid IN ($pids)");
@@ -553,6 +553,7 @@ sub freeze
 {
 	my ($self, $node, @pids) = @_;
 	@pids = $self->processes($node) if !@pids;
+	QuorumProcesses::suspend(@pids) if @pids == 1;
 	kill 'STOP', @pids;
 	$node->{frozen} = \@pids;
 }

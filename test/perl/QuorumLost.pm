@@ -15,6 +15,7 @@ use warnings;
 use Exporter qw(import);
 use IPC::Run ();
 use QuorumByCommand;
+use QuorumProcesses;
 use Test::More;
 
 our @EXPORT = qw(three streams start lose_leader);
@@ -54,7 +55,7 @@ sub lose_leader
 	my $old = leader();
 
 	streams($_) for grep { $_ != $old } 1 .. 3;
-	kill 'STOP', split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication');
+	QuorumProcesses::suspend(split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication'));
 	my $writer = IPC::Run::start([ 'psql', '-XAtqw', '-d', "host=$sockets port=$port{$old}[0] dbname=$database",
 			'-c', 'CREATE TABLE lost AS SELECT FROM generate_series(1, 1000)' ], '<', \undef, '>', \my $out, '2>', \my $err);
 	wait_until('WAL that only the old leader has', sub {

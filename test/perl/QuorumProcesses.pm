@@ -58,6 +58,37 @@ sub titled
 	return;
 }
 
+# Send SIGSTOP to processes of a server while they wait for work.  A process that is stopped at an arbitrary
+# moment may hold a lock that the rest of the server needs: a walsender, for example, still holds SyncRepLock
+# when the client learns of its commit.  A process that does not wait within 5 seconds is stopped anyway.
+sub suspend
+{
+	my (@pids) = @_;
+
+	for my $pid (@pids)
+	{
+		my $until = time() + 5;
+		usleep(500) while _can_run($pid) && !_suspend_if_waiting($pid, $until) && time() < $until;
+	}
+	return kill 'STOP', @pids;
+}
+
+sub _can_run { my ($pid) = @_; return file($pid, 'stat') =~ /\) [RSD] / }
+
+sub _suspend_if_waiting
+{
+	my ($pid, $until) = @_;
+	my $call = file($pid, 'syscall');
+
+	# A process that waits for an LWLock sleeps on a futex.
+	return 0 if file($pid, 'stat') !~ /\) S / || file($pid, 'wchan') =~ /futex/;
+	kill 'STOP', $pid;
+	usleep(500) while _can_run($pid) && time() < $until;
+	return 1 if file($pid, 'syscall') eq $call;
+	kill 'CONT', $pid;
+	return 0;
+}
+
 # What these processes have of shared memory, for remove_shared_memory: it outlives a server that is killed.
 sub shared_memory
 {

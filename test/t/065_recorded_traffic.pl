@@ -99,7 +99,7 @@ sub fail_over_and_rewind
 {
 	my ($old, @others) = @_;
 
-	kill 'STOP', split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication');
+	QuorumProcesses::suspend(split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication'));
 	ask($old, q{SELECT pg_logical_emit_message(false, 'lost', repeat('x', 100000)); SELECT pg_switch_wal()});
 	kill_node($old);
 	my $new = wait_until('a new leader', sub { (grep { (ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } @others)[0] });

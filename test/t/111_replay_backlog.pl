@@ -61,7 +61,7 @@ my $commit = q{SELECT pg_logical_emit_message(true, 'x', 'x')};
 ok($cluster->wait_until('the walsender waits for the other standby', sub {
 	$cluster->wait_for_replay($current);
 	$log_start = $cluster->log_size($leader);
-	kill 'STOP', $receiver;
+	QuorumProcesses::suspend($receiver);
 	my $committed = defined $cluster->ask($leader, $commit, timeout => 30);
 	kill 'CONT', $receiver;
 	return $committed && $cluster->log_since($leader, $log_start) =~ /sending WAL to a standby with a replay backlog first/;

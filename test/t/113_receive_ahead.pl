@@ -128,7 +128,7 @@ $leader->safe_psql('postgres', "SELECT quorum.add_member('n4', '127.0.0.1:$learn
 
 # Without the WAL writer, a large record is flushed only up to the last segment boundary.  Try again
 # if another process happens to flush the rest.
-kill 'STOP', map { ($cluster->process($leader, $_))[0] // () } qr/walwriter/, qr/pg_quorum archive/;
+QuorumProcesses::suspend(map { ($cluster->process($leader, $_))[0] // () } qr/walwriter/, qr/pg_quorum archive/);
 $cluster->wait_until('WAL that ends within a record', sub {
 	release_replay($learner);
 	$leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
@@ -151,7 +151,7 @@ restart_old_leader();
 
 hold_replay($cluster, $learner);
 $held = commit_row($cluster, $leader);
-kill 'STOP', split /\n/, $leader->safe_psql('postgres', "SELECT pid FROM quorum.replication WHERE node <> '$learner->{quorum_name}'");
+QuorumProcesses::suspend(split /\n/, $leader->safe_psql('postgres', "SELECT pid FROM quorum.replication WHERE node <> '$learner->{quorum_name}'"));
 $writer = $cluster->session($leader);
 $writer->send('INSERT INTO t SELECT -i FROM generate_series(1, 1000) i');
 wait_for_sql($cluster, $learner, 'unacknowledged WAL on the learner', "pg_last_wal_receive_lsn() > '$held'::pg_lsn + 50000");

@@ -118,7 +118,7 @@ is_unavailable_until_leader_returns($other, 'crash and damage in the backlog');
 $leader = $cluster->leader;
 $cluster->let_lead($leader = $other) if $leader == $lagging;
 my ($walwriter) = $cluster->process($leader, qr/walwriter/);
-kill 'STOP', $walwriter;
+QuorumProcesses::suspend($walwriter);
 $leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(false, 'x', repeat('x', 35000000))});
 wait_for_sql($cluster, $leader, 'acknowledgements', 'bool_and(flush_lsn = pg_current_wal_flush_lsn()) FROM pg_stat_replication');
 $cluster->kill_all($_) for $lagging, $leader;

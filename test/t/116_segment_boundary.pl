@@ -58,7 +58,7 @@ my $offset = "(pg_current_wal_insert_lsn() - '0/0')::int % $segment_size";
 $leader->safe_psql('postgres', "SELECT pg_switch_wal(); SELECT pg_logical_emit_message(true, 'x', repeat('x', $segment_size - 50000 - $offset))");
 my $before = $leader->safe_psql('postgres', $segment);
 my ($receiver) = $cluster->process($other, qr/walreceiver/);
-kill 'STOP', $receiver;
+QuorumProcesses::suspend($receiver);
 ok(!defined $cluster->ask($leader, "SELECT quorum.switchover('$other->{quorum_name}', '3s')", timeout => 30), 'a switchover fails');
 kill 'CONT', $receiver;
 isnt($leader->safe_psql('postgres', $segment), $before, '... after its WAL switch');

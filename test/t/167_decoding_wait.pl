@@ -61,7 +61,7 @@ my $writer = $cluster->session($leader);
 my $setval = "SELECT pg_current_wal_insert_lsn(), setval('s', 5)";
 $cluster->postpone_background_wal($leader);
 $writer->ask($setval, 60) // die $writer->error;
-kill 'STOP', @member_senders;
+QuorumProcesses::suspend(@member_senders);
 my ($replicated) = split /\|/, $writer->ask("BEGIN; $setval", 60) // die $writer->error;
 $writer->send('INSERT INTO t VALUES (2); COMMIT');
 $cluster->wait_until('the commit waits', sub { $cluster->ask($leader, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") });
@@ -100,7 +100,7 @@ SKIP:
 
 	# Without its quorum worker, the standby replays WAL but does not learn that a quorum has it.
 	my ($worker) = $cluster->process($standby, qr/^postgres: (\S+: )?pg_quorum\b/);
-	kill 'STOP', $worker;
+	QuorumProcesses::suspend($worker);
 	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (3)');
 	$cluster->wait_until('replay of the row', sub { ($cluster->ask($standby, 'SELECT max(id) FROM t') // 0) == 3 });
 	my $session = statement_waits($standby, peek('local'), 'decoding on a standby waits for the position of the quorum');

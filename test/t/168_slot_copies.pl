@@ -138,7 +138,7 @@ $cluster->wait_for_followers;
 sql('INSERT INTO t VALUES (6)');
 wait_for_state_of('s', $n2, $n3);
 my ($logger) = $cluster->process($leader, qr/slot logger/);
-kill 'STOP', $logger;
+QuorumProcesses::suspend($logger);
 sql('ALTER TABLE t RENAME id TO n');
 advance('s');
 sql('VACUUM pg_attribute', 'INSERT INTO t VALUES (7)');

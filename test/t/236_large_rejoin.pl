@@ -83,7 +83,7 @@ backrest(1, 'backup');
 ask(1, 'CHECKPOINT');
 ask(1, 'INSERT INTO t VALUES (0)');
 wait_until('standbys', sub { ask(1, q{SELECT count(*) = 2 FROM quorum.replication WHERE direction = 'to' AND counted}) eq 't' });
-kill 'STOP', split /\n/, ask(1, 'SELECT pid FROM pg_stat_replication');
+QuorumProcesses::suspend(split /\n/, ask(1, 'SELECT pid FROM pg_stat_replication'));
 ask(1, q{SELECT pg_logical_emit_message(false, 'x', 'diverged'), pg_switch_wal()});
 kill_node(1);
 my $leader = leader(1);

@@ -160,7 +160,7 @@ wait_until_healthy();
 # ---- a member that the leader does not hear ----------------------------------------------------
 
 my $worker = ask(3, 'SELECT worker_pid FROM quorum.status');
-kill 'STOP', $worker;
+QuorumProcesses::suspend($worker);
 all_report('cut off', qr/n3 is unreachable/, 1, 2);
 like((on(3, 'status'))[1], qr/^ ! n3 is unreachable\n +The member is running, but cut off from the leader/m, '... and status on its host says that it is cut off');
 kill 'CONT', $worker;

@@ -171,7 +171,7 @@ $leader->safe_psql('nightly', "SELECT pg_create_logical_replication_slot('stale'
 $cluster->wait_until('a copy', sub { $cluster->ask($standby, "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'stale' AND $is_ready") });
 my $life = $cluster->ask($standby, 'SELECT pg_postmaster_start_time()');
 my ($receiver) = $cluster->process($standby, qr/walreceiver/);
-kill 'STOP', $receiver;
+QuorumProcesses::suspend($receiver);
 $leader->safe_psql('postgres', 'DROP DATABASE nightly');
 $leader->safe_psql('postgres', 'CREATE DATABASE nightly');
 $leader->safe_psql('nightly', "SELECT pg_create_logical_replication_slot('fresh', 'pgoutput')");

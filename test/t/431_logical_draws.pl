@@ -201,7 +201,7 @@ sub lose_transaction
 
 	$cluster->wait_until('all consumers stream', sub {
 		($cluster->ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE application_name !~ '^quorum_'}) // 0) == 1 + @plugins });
-	kill 'STOP', split /\n/, $cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'});
+	QuorumProcesses::suspend(split /\n/, $cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'}));
 	$session->send('INSERT INTO t VALUES (-' . ++$lost_count . ')');
 	$cluster->wait_until('the commit waits', sub { ($cluster->ask($leader, "SELECT wait_event FROM pg_stat_activity WHERE pid = $pid") // '') eq 'SyncRep' });
 	$lagging_rows{$_} = 1 for parse_rows($reader->ask('SET statement_timeout = 300; ' . changes_sql('lagging')) // '');

@@ -359,7 +359,7 @@ $token{numbered} = $early->ask('SELECT quorum.transaction()');
 $first->safe_psql('postgres', 'SELECT pg_switch_wal()');
 $cluster->wait_for_replay($_) for $second, $third;
 my $walsenders = $cluster->ask($first, 'SELECT pid FROM pg_stat_replication');
-kill 'STOP', split /\n/, $walsenders;
+QuorumProcesses::suspend(split /\n/, $walsenders);
 $alone->ask('INSERT INTO t SELECT 8 FROM generate_series(1, 1000)');
 my $unheld = $cluster->session($first);
 $unheld->ask('BEGIN');

@@ -530,7 +530,7 @@ undef @others;
 on_leader("DROP ROLE $role");
 run_it('pg_quorum', 'pause', '-D', directory($leader));    # a leader whose WAL does not arrive would hand over
 my @receivers = map { ask($_, 'SELECT pid FROM pg_stat_wal_receiver') } $near, $far;
-kill 'STOP', @receivers;
+QuorumProcesses::suspend(@receivers);
 client($leader, 'app', 'SELECT 1');
 wait_until('who makes it again is ended while its commit waits, as by DROP DATABASE',
 	sub { return ask($leader, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'pg_quorum role' AND wait_event = 'SyncRep'}) });

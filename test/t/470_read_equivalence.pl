@@ -172,7 +172,7 @@ sub pause_replay
 sub stop_receiver
 {
 	my $pid = $cluster->wait_until('a walreceiver', sub { ($cluster->process($lagging, qr/walreceiver/))[0] });
-	kill 'STOP', $pid;
+	QuorumProcesses::suspend($pid);
 	return sub { kill 'CONT', $pid };
 }
 
