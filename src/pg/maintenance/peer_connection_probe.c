@@ -242,6 +242,10 @@ pgq_connection_probe_rewind_source(void)
 /*
  * Store a probe result in shared memory, and log the failures that the previous result did not
  * have.
+ *
+ * Probes can overlap.  The result is discarded if a later probe has already finished, because a
+ * backend may not have read that one yet.  The exception is the probe of a leader that is shutting
+ * down, which accepts no other result.
  */
 static void
 publish_probe_result(const PgqProbeResult *result)
@@ -250,6 +254,11 @@ publish_probe_result(const PgqProbeResult *result)
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	last = pgq_shared->probe_result;
+	if (result->started_at < last.started_at && !result->best_first)
+	{
+		LWLockRelease(pgq_shared->lock);
+		return;
+	}
 	pgq_shared->probe_result = *result;
 	LWLockRelease(pgq_shared->lock);
 	for (int i = 0; i < result->count; i++)
