@@ -35,6 +35,8 @@ done
 [ "$task" = test ] || exit 0
 
 ip link set lo up
+# pgBackRest rejects releases that are newer than itself.  Hide the host's, so that its tests are skipped.
+if pgbackrest=$(command -v pgbackrest); then mount --bind /dev/null "$pgbackrest"; fi
 PATH=/usr/lib/ccache:$PATH
 unset MAKEFLAGS
 # The newer one's first: the tests then take the directory of the older one's.

@@ -30,6 +30,8 @@ sub installation
 		system('mkdir', '-p', "$root$part") == 0 or die;
 		system('cp', '-R', "$part/.", "$root$part") == 0 or die "cannot copy $part";
 	}
+	plan skip_all => 'this PostgreSQL is not relocatable, so it cannot load another build of pg_quorum'
+	  if `$root$dir{bindir}/pg_config --pkglibdir` eq "$dir{pkglibdir}\n";
 	system('cp', $its_library, "$root$dir{pkglibdir}/pg_quorum.so") == 0 or die;
 	return $root;
 }
