@@ -159,7 +159,7 @@ sub every_order
 	return 0;
 }
 
-my $seed = $ENV{SEED} // time() % 1_000_000;
+my $seed = $ENV{SEED} // ($ENV{LONG} ? time() % 1_000_000 : 1);
 my ($rounds, $wrong, %verdicts) = (2000, 0);
 srand $seed;
 for (1 .. $rounds)

@@ -19,11 +19,18 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
 
 #define SEEDS_MAX		256
-#define INPUT_SECONDS	10		/* no input takes longer, sanitized and on a busy machine */
+
+/*
+ * Limits for one input.  "make test" runs the targets at the lowest priority, where a process can
+ * wait many seconds for a core.  The limit on elapsed time therefore only detects a blocked input.
+ */
+#define INPUT_CPU_SECONDS		10
+#define INPUT_ELAPSED_SECONDS	1800
 
 extern int	LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -143,7 +150,7 @@ tell_repeat(void)
 static void
 on_signal(int number)
 {
-	if (number == SIGALRM)
+	if (number != SIGABRT)
 	{
 		static const char text[] = "an input takes too long\n";
 
@@ -152,7 +159,7 @@ on_signal(int number)
 	}
 	tell_repeat();
 	leave_directory();
-	_exit(number == SIGALRM ? 3 : 2);
+	_exit(number == SIGABRT ? 2 : 3);
 }
 
 /* Of the sanitizers, when they are there: called before they end the program. */
@@ -175,8 +182,10 @@ run_one(const uint8_t *bytes, size_t size)
 	if (copy == NULL)
 		abort();
 	memcpy(copy, bytes, size);
-	alarm(INPUT_SECONDS);
+	alarm(INPUT_ELAPSED_SECONDS);
+	setitimer(ITIMER_PROF, &(struct itimerval) {.it_value.tv_sec = INPUT_CPU_SECONDS}, NULL);
 	taken = fuzz_one(size > 0 ? copy : copy + 1, size);
+	setitimer(ITIMER_PROF, &(struct itimerval) {0}, NULL);
 	alarm(0);
 	free(copy);
 	return taken;
@@ -392,6 +401,7 @@ main(int argc, char **argv)
 	long		only = -1;
 
 	signal(SIGALRM, on_signal);
+	signal(SIGPROF, on_signal);
 	signal(SIGABRT, on_signal);
 	if (__sanitizer_set_death_callback != NULL)
 		__sanitizer_set_death_callback(on_death);
