@@ -70,6 +70,19 @@ restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 
 /* ---- reporting progress ---- */
 
+/* Return the rows of quorum.restarts on a connected member, or NULL if the query fails. */
+static PGresult *
+query_plan_steps(const Survey *survey, const Member *member)
+{
+	PGresult   *result = query(member->endpoint->conn, plan_sql, 0, NULL, survey->spec->timeout_ms,
+							   NULL, NULL);
+
+	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
+		return result;
+	PQclear(result);
+	return NULL;
+}
+
 /*
  * Return the rows of quorum.restarts from the leader, otherwise from any member that responds, or
  * NULL if none does.  Delayed standbys are skipped, because their table is out of date.
@@ -87,17 +100,34 @@ fetch_plan_steps(const Survey *survey)
 		if (member->endpoint == NULL || member_is_delayed(member) ||
 			(best != NULL && member != survey->leader))
 			continue;
-		result = query(member->endpoint->conn, plan_sql, 0, NULL, survey->spec->timeout_ms, NULL,
-					   NULL);
-		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
-		{
-			PQclear(result);
+		result = query_plan_steps(survey, member);
+		if (result == NULL)
 			continue;
-		}
 		PQclear(best);
 		best = result;
 	}
 	return best;
+}
+
+/*
+ * Survey the cluster again, and return the rows of quorum.restarts or NULL.
+ *
+ * A standby may still show the previous plan, which has ended.  If must_be_current is true,
+ * standbys are therefore queried only if a leader is running and we cannot connect to it.
+ */
+static PGresult *
+poll_plan_steps(const Survey *previous, bool must_be_current)
+{
+	Survey	   *survey = survey_recollect_from_known_servers(previous);
+	const Member *leader = survey->leader;
+	PGresult   *rows = NULL;
+
+	if (leader != NULL && leader->endpoint != NULL)
+		rows = query_plan_steps(survey, leader);
+	else if (!must_be_current || (leader != NULL && !leader->port_closed))
+		rows = fetch_plan_steps(survey);
+	survey_free(survey);
+	return rows;
 }
 
 static void
@@ -212,12 +242,11 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 	int64		started_at = monotonic_ms();
 	int64		seen_at = started_at;
 	PGresult   *before = NULL;
-	Survey	   *now = NULL;
 	bool		failed = false;
 
 	while (!interrupted())
 	{
-		PGresult   *rows = fetch_plan_steps(now != NULL ? now : survey);
+		PGresult   *rows = poll_plan_steps(survey, wait_for_end);
 
 		if (rows != NULL)
 		{
@@ -247,9 +276,6 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 			return EXIT_UNREACHABLE;
 		}
 		pg_usleep(POLL_INTERVAL_MS * 1000);
-		if (now != NULL)
-			survey_free(now);
-		now = survey_recollect_from_known_servers(survey);
 	}
 	pg_log_warning("the restart continues: \"%s\" shows its progress, \"%s\" stops it",
 				   command_line_for_hint("restart"), command_line_for_hint("restart --stop"));
