@@ -181,7 +181,8 @@ sub cluster
 	# From 17 on sessions are told something about event triggers that 16 does not know.
 	plan skip_all => why_not() if !$release && major() == 16;
 	my @initdb = unusual_settings();
-	is((run_it('pg_quorum', 'init', '--initdb', @initdb, place(1), '--allow=127.0.0.1/32', "--token-file=$token", settings(), @settings))[0], 0, 'a cluster');
+	my $http = '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
+	is((run_it('pg_quorum', 'init', '--initdb', @initdb, $http, place(1), '--allow=127.0.0.1/32', "--token-file=$token", settings(), @settings))[0], 0, 'a cluster');
 	$host = $members // 2;
 	is((run_it('pg_quorum', 'join', place(2), settings(), @settings, "\@$token"))[0], 0, 'of two') if $host == 2;
 	if (!$release)

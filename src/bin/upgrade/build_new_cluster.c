@@ -215,6 +215,7 @@ upgrade_lock_and_init_state(UpgradeState *upgrade)
 	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
 	upgrade->clone.server.directory = path_join(upgrade->work_dir, "copy");
 	upgrade->clone.name = UPGRADE_NAME;
+	upgrade->clone.host = upgrade->local_member->host;
 	upgrade->clone.source_host = upgrade->local_member->host;
 	upgrade->clone.source_port = upgrade->local_member->pg_port;
 	if (upgrade->env.in_place)
