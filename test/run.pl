@@ -204,14 +204,15 @@ sub tap_end
 	return count($name, $ok, $bad, $reason ? 1 : $skip);
 }
 
-# A server that one has ended starts again, maybe before its test misses it.
+# A server that one has ended starts again, maybe before its test misses it.  test/fuzz/servers.sh extends the pattern
+# to the reports of the sanitizers.
 sub failed_assertion
 {
 	my ($name) = @_;
-	state $has_assertions = pg_config('configure') =~ /--enable-cassert/;
+	state $pattern = $ENV{QUORUM_LOG_FINDINGS} // (pg_config('configure') =~ /--enable-cassert/ ? 'TRAP: ' : undef);
 
-	return if !$has_assertions;
-	open(my $found, '-|', 'grep', '-rhF', '--include=*.log', '-m1', 'TRAP: ', "$workspace/$name") or die "grep: $!\n";
+	return if !defined $pattern;
+	open(my $found, '-|', 'grep', '-rhaE', '--include=*.log', '--include=regress_log_*', '-m1', $pattern, "$workspace/$name") or die "grep: $!\n";
 	chomp(my @lines = <$found>);
 	close $found;                                     # nothing was found, mostly
 	return @lines;
@@ -280,7 +281,6 @@ sub computing
 			[ "simulator, two sites, $site_seeds seeds", 'build/sim/quorum_sim', '--sites', '--seeds', $site_seeds, '--base', 1 ],
 			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } @model_scopes);
 	}
-	sanitized();
 
 	heading('what judges a torture');
 	tap([ [ 'checkers, each with what it must find', 'perl', 'test/fault/test_checkers.pl' ] ], 1);
@@ -523,6 +523,11 @@ sub sql_tests
 	}
 	my $bad = regress('pg_regress', $running->{log}, "$pg_test/regress/pg_regress", "--inputdir=$workspace", "--outputdir=$workspace/regress",
 		"--bindir=$bindir", "--host=$workspace", "--port=$running->{port}", '--user=postgres', '--dbname=contrib_regression', @sql);
+	for my $line (failed_assertion($running->{log} =~ s{.*/}{}r))
+	{
+		print "not ok - $line\n";
+		$bad = count('the log of the SQL tests', 0, 1);
+	}
 	$server->destroy if !$bad;
 }
 
@@ -566,6 +571,7 @@ else
 {
 	beside_begin(\&hosts);
 	beside_begin(sub { lower_priority(); computing() });
+	beside_begin(sub { lower_priority(); sanitized() });
 	with_servers();
 	beside_end();
 }

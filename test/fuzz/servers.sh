@@ -13,7 +13,6 @@ cd "$(dirname "$0")/../.."
 here=$PWD
 pg_config=${PG_CONFIG:-pg_config}
 work=$here/build/servers
-user=${SANITIZE_USER:-postgres}
 flags='-fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer -O1 -Wno-error'
 
 # what a program takes, its end gives back
@@ -25,13 +24,13 @@ if nm -D "$("$pg_config" --bindir)/postgres" 2>/dev/null | grep -q __asan_init; 
 	parts='bindir libdir includedir sharedir'
 else
 	sanitized=
-	parts='bindir pkglibdir sharedir pkgincludedir'
-	command -v patchelf >/dev/null || { echo "servers.sh: patchelf is missing" >&2; exit 1; }
+	parts='bindir pkglibdir sharedir includedir pkgincludedir'
+	command -v patchelf >/dev/null || { apt-get update && apt-get install -y --no-install-recommends patchelf; }
 fi
 
 # A report of the runtime, or of a server with assertions.  What UBSan says of PostgreSQL's own
 # files is not ours.
-finding='AddressSanitizer|((^|[^/])src/(bin|core|features|net|pg|witness)|/server)/[^ ]*: runtime error:'
+finding='AddressSanitizer|((^|[^/])src/(bin|core|features|http|net|pg|shared|witness)|/server)/[^ ]*: runtime error:'
 finding="$finding|TRAP: |detected write past chunk end|problem in (alloc set|Generation|slab)|(reference|refcount|memory|file) leak:"
 
 # ---- a copy of the installation: PostgreSQL finds its files beside its programs ----------------
@@ -45,7 +44,9 @@ for part in $parts; do
 	mkdir -p "$root$dir"
 	cp -RL "$dir/." "$root$dir"
 done
-pgxs=$("$pg_config" --pgxs)
+# PGXS looks for libpq in the copy too, unless the installation keeps it in a system directory.
+libdir=$("$pg_config" --libdir)
+[ "$sanitized" ] || [ ! -d "$root$libdir" ] || cp -P "$libdir"/libp[gq]* "$root$libdir"
 bindir=$root$("$pg_config" --bindir)
 copy=$bindir/pg_config
 mkdir -p "$work/reports"
@@ -74,70 +75,23 @@ PLAIN
 }
 [ "$sanitized" ] || load_runtime
 
-# ---- the sanitized build, beside the other one -------------------------------------------------
+# ---- the sanitized build and the tests ---------------------------------------------------------
 
-mkdir -p "$root/source"
-cp -R Makefile control docs expected sql src test "$root/source"
-find "$root/source" -name '*.o' -delete
+mkdir -p "$root/source" "$root/reports"
+control/sources.sh | tar -cT - | tar -x -C "$root/source"
 chmod -R a+rX "$root"
-( cd "$root/source" && PG_CONFIG=$copy make -s COPT="$flags" all next install ) >"$work/build.log" 2>&1 ||
-	{ tail -40 "$work/build.log"; exit 1; }
-
-# ---- the tests ---------------------------------------------------------------------------------
-
-test_perl=$root$(dirname "$(dirname "$pgxs")")/test/perl
-[ -d "$test_perl" ] || test_perl=$(dirname "$(dirname "$pgxs")")/test/perl
-regress=${test_perl%/perl}/regress/pg_regress
-mkdir "$root/reports"
 chmod 777 "$root/reports"
 
-# as_user <command>: in the environment of a test, whose directory is $dir
-as_user()
-{
-	setpriv --reuid "$user" --regid "$user" --init-groups env -i HOME="$dir" LC_ALL=C \
-		PATH="$bindir:/usr/local/bin:/usr/bin:/bin" TESTDIR="$dir" TESTDATADIR="$dir/data" TESTLOGDIR="$dir/log" \
-		PGPORT=65432 PG_CONFIG="$copy" PG_REGRESS="$regress" PG_TEST_TIMEOUT_DEFAULT=360 \
-		QUORUM_NEXT_LIBRARY="$root/source/build/next/pg_quorum.so" \
-		ASAN_OPTIONS="detect_leaks=0:detect_stack_use_after_return=0:verify_asan_link_order=0:abort_on_error=1:log_path=$root/reports/report" \
-		UBSAN_OPTIONS=print_stacktrace=1 "$@"
-}
+status=0
+ASAN_OPTIONS="$ASAN_OPTIONS:detect_stack_use_after_return=0:verify_asan_link_order=0:abort_on_error=1:log_path=$root/reports/report" \
+	UBSAN_OPTIONS=print_stacktrace=1 QUORUM_LOG_FINDINGS=$finding \
+	make --no-print-directory -C "$root/source" test-run PG_CONFIG="$copy" COPT="$flags" JOBS="${JOBS:-3}" \
+	ONLY="${*:-sql $(cd test/t && ls | sed 's/_.*//' | tr '\n' ' ')}" || status=1
 
-# As run.pl: on a server with fsync, which one that pg_regress makes is not.
-sql_tests()
-{
-	as_user sh -euc '
-		cd "$HOME"
-		source=$1
-		shift
-		initdb -D data -k -A trust -U postgres --locale=C -E UTF8 >initdb.log
-		cat "$source/test/regress.conf" >>data/postgresql.conf
-		pg_ctl -D data -w -t 120 -l server.log -o "-k $HOME -h 127.0.0.1 -p 65433" start >/dev/null
-		status=0
-		"$PG_REGRESS" --inputdir="$source" --outputdir="$HOME" --bindir="$(dirname "$(command -v psql)")" --host="$HOME" \
-			--port=65433 --user=postgres --dbname=contrib_regression "$@" || status=$?
-		cat regression.diffs 2>/dev/null || true
-		pg_ctl -D data -m immediate stop >/dev/null
-		exit $status' sh "$root/source" $(cd sql && ls | sed 's/\.sql$//')
-}
-
-bad=0
-for number in ${*:-sql $(cd test/t && ls | sed 's/_.*//')}; do
-	name=$number
-	[ "$number" = sql ] || name=$(basename "$(ls "$root"/source/test/t/"$number"*.pl | head -1)" .pl)
-	dir=$root/$name
-	mkdir "$dir"
-	chown "$user" "$dir"
-	status=0
-	if [ "$number" = sql ]; then
-		sql_tests >"$work/$name.log" 2>&1 || status=$?
-	else
-		as_user perl "-I$test_perl" "-I$root/source/test/perl" "$root/source/test/t/$name.pl" >"$work/$name.log" 2>&1 || status=$?
-	fi
-	found=$(grep -rlaE "$finding" "$dir" "$root"/reports 2>/dev/null || true)
-	for file in $found; do cp "$file" "$work/reports/$name-$(basename "$file")"; done
-	if [ $status -ne 0 ] || [ -n "$found" ]; then bad=$((bad + 1)); fi
-	echo "$name: exit $status, $(grep -cE '^ok|^test .* ok ' "$work/$name.log" || true) passed," \
-		"$(grep -cE '^not ok|^test .* FAILED' "$work/$name.log" || true) failed, $(echo "$found" | grep -c . || true) reports"
-	rm -rf "$dir" "$root"/reports/*
+for report in "$root"/reports/*; do
+	grep -qsE "$finding" "$report" || continue
+	cp "$report" "$work/reports"
+	echo "not ok - sanitizer report in $work/reports/${report##*/}"
+	status=1
 done
-exit $((bad > 0))
+exit $status
