@@ -219,6 +219,7 @@ drill drill-in-use instructions rolling year small-disks bench warm vacuums calm
 deps:
 	@FAULT="$(if $(filter torture test,$(MAKECMDGOALS)),all,$(FAULT))" LINT="$(filter lint,$(MAKECMDGOALS))" \
 	 PATRONI="$(if $(filter 0,$(PATRONI)),,$(PATRONI)$(filter drill-in-use,$(MAKECMDGOALS)))" VALGRIND="$(filter instructions,$(MAKECMDGOALS))" \
+	 WAYS="$(WAYS)$(filter pool any,$(WITH))" BACKUP_TOOLS="$(BACKUP_TOOLS)$(filter pgbackrest any,$(WITH))" \
 	 DRIVERS="$(DRIVERS)$(filter drivers,$(MAKECMDGOALS))" test/install-deps.sh
 
 writer: build/drill/writer build/fault/client build/fault/relay build/fault/shim.so build/leases/workers build/drill/pool build/drill/rows

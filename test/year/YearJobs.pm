@@ -38,6 +38,7 @@ sub run
 			defined(my $pid = fork()) or die "fork: $!\n";
 			if ($pid == 0)
 			{
+				POSIX::setsid();    # its own share of the CPU: see test/perl/cpu.pl
 				@ENV{qw(TMPDIR YEAR_APART)} = ($directory, 1);
 				{ no warnings 'exec'; exec @apart, $command->($seed) }
 				print "unshare: $!\n";

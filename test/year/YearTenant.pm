@@ -125,7 +125,10 @@ sub disturbance
 		if (!$new) { push @restarted, "n$number is down, or does not answer"; next }
 		push @restarted, "n$number had started at $old->{started}, and now at $new->{started}" if $new->{started} ne $old->{started};
 		push @terms, "n$before->{leader} was the leader of term $old->{term}, and n$number is now in term $new->{term}" if $new->{term} > $before->{members}{ $before->{leader} }{term};
-		push @slots, map { "slot \"$_\" on n$number" } grep { !$new->{slots}{$_} } sort(keys %{ $old->{slots} }), $number == ($with_slot // 0) ? 'lagging' : ();
+
+		# The snapshot may have a standby's copy of the slot that drop_slot() had just dropped on the leader.
+		my @expected = grep { $_ ne 'lagging' } sort keys %{ $old->{slots} };
+		push @slots, map { "slot \"$_\" on n$number" } grep { !$new->{slots}{$_} } @expected, $number == ($with_slot // 0) ? 'lagging' : ();
 	}
 	return [ 'a tenant has caused a leader change', join "\n", @terms, @restarted ] if @terms;
 	return [ 'a tenant has stopped or restarted a member', join "\n", @restarted ] if @restarted;
@@ -133,7 +136,7 @@ sub disturbance
 	return;
 }
 
-# The slot exists only during one action: before PostgreSQL 17 it would not survive an operator's switchover.
+# The slot exists only during one action, because no client advances it.
 sub drop_slot
 {
 	my ($number) = file('lagging.slot') =~ /(\d)/ or return;

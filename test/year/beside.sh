@@ -144,21 +144,25 @@ certificates() {
 		openssl x509 -req -in server.csr -CA root.crt -CAkey authority.key -CAcreateserial -days 365 -out server.crt \
 			-extfile <(echo subjectAltName=IP:127.0.0.1) 2>/dev/null || return
 	for server; do
-		cp root.crt server.crt server.key "$server" && chmod 600 "$server/server.key" || return
 		! runs "$server" || pg_ctl -s -D "$server" reload
 	done
 }
 
-# The connections between members are encrypted, then they have to be.
+# Switch to certificates of the operator's authority, as docs/tls.md describes, and require TLS between the members.
 encrypted() {
-	local server try
+	local server try passfile
 	# shellcheck disable=SC2046
 	certificates $(servers) || return
 	for server in $(servers); do
-		sql "$server" 'ALTER SYSTEM SET ssl = on' \
-			"ALTER SYSTEM SET quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass sslmode=verify-full sslrootcert=root.crt'" 'SELECT pg_reload_conf()' >/dev/null || return
+		sql "$server" 'ALTER SYSTEM SET ssl = on' "ALTER SYSTEM SET ssl_cert_file = '$PWD/server.crt'" "ALTER SYSTEM SET ssl_key_file = '$PWD/server.key'" \
+			'SELECT pg_reload_conf()' >/dev/null || return
 	done
-	for try in {1..100}; do ! pg_quorum check -D "$server" -U dba >check.out || break; sleep 0.1; done
+	passfile=$(sql n1 'SHOW quorum.conninfo' | grep -o 'passfile=[^ ]*') || return
+	for server in $(servers); do
+		sql "$server" "ALTER SYSTEM SET quorum.conninfo = 'user=quorum_replicator $passfile sslmode=verify-full sslrootcert=$PWD/root.crt gssencmode=disable'" \
+			'SELECT pg_reload_conf()' >/dev/null || return
+	done
+	for try in {1..100}; do pg_quorum check -D "$server" -U dba >check.out; grep -q '^FAIL' check.out || break; sleep 0.1; done
 	! grep '^FAIL' check.out || { echo "try $try"; return 1; }
 	for server in $(servers); do sed -i -E 's/^host( .*quorum_replicator)/hostssl\1/' "$server/pg_hba.conf" && pg_ctl -s -D "$server" reload; done
 	pg_quorum switchover -D n1 -U dba

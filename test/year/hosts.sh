@@ -252,6 +252,7 @@ rows_of() {
 # Connection strings from that member, for who writes and for who reads: each server that it names to readers has the row soon.
 by_uri() {
 	local id named server
+	[ ! -s root.crt ] || local -x PGSSLROOTCERT=$PWD/root.crt
 	id=-$(date +%s%N)
 	psql -XAtq -d "$(pg_quorum uri -D "$1" -U dba --database=postgres --user=app)" -c "INSERT INTO drill VALUES ($id)" &&
 		[ "$(psql -XAtq -d "$(pg_quorum uri -D "$1" -U dba --read-only --database=postgres --user=app)" -c 'SELECT count(*) > 0 FROM drill')" = t ] &&
