@@ -150,7 +150,6 @@ suite()
 		# Its second half runs whatever becomes of the first.
 		test_decoding) as_user make -i -C "$source/contrib/test_decoding" installcheck-force ;;
 		compare) compare ;;
-		# Side by side some of them fail now and then, and run once more.
 		settings) make -C "$root/pg_quorum" PG_CONFIG="$bin/pg_config" JOBS=1 test-run ONLY='331 332 333 405 410' ;;
 		recovery | subscription) with_library "src/test/$1" ;;
 		*) with_library "src/bin/$1" ;;
