@@ -375,7 +375,7 @@ has_record_at_switch_point(int part)
 								XL_ROUTINE(.page_read = pgq_walread_for_records), &pages);
 	if (reader == NULL)
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
-	XLogBeginRead(reader, switch_point);
+	XLogBeginRead(reader, pgq_wal_skip_page_header(switch_point));
 	found = XLogReadRecord(reader, &error) != NULL;
 	XLogReaderFree(reader);
 	pgq_walread_close(&pages);

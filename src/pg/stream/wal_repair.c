@@ -120,10 +120,8 @@ begin_reading(XLogRecPtr lsn, XLogPageReadCB read_page, void *arg)
 
 	if (reader == NULL)
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
-	if (lsn % XLOG_BLCKSZ == 0)
-		lsn += lsn % wal_segment_size == 0 ? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
 	reader->system_identifier = GetSystemIdentifier();
-	XLogBeginRead(reader, lsn);
+	XLogBeginRead(reader, pgq_wal_skip_page_header(lsn));
 	return reader;
 }
 

@@ -111,11 +111,7 @@ is_incomplete_record(Tail *tail, XLogRecPtr from)
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of memory")));
 
-	/* where one page ends the next record begins behind the header of the other */
-	if (XLogSegmentOffset(from, wal_segment_size) == 0)
-		from += SizeOfXLogLongPHD;
-	else if (from % XLOG_BLCKSZ == 0)
-		from += SizeOfXLogShortPHD;
+	from = pgq_wal_skip_page_header(from);
 	XLogBeginRead(reader, from);
 	incomplete = XLogReadRecord(reader, &error) == NULL && tail->beyond &&
 		!has_record_behind(reader, from, tail->end);

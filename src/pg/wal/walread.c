@@ -68,3 +68,15 @@ pgq_walread_for_records(XLogReaderState *reader, XLogRecPtr page, int wanted, XL
 	return pgq_walread_page(reader->private_data, page, buffer, XLOG_BLCKSZ) ?
 		XLOG_BLCKSZ : XLREAD_FAIL;
 }
+
+/*
+ * Given the end of a WAL record, return the start of the next one.  The two differ at a page
+ * boundary, which PostgreSQL 15 does not allow as the position for XLogBeginRead().
+ */
+XLogRecPtr
+pgq_wal_skip_page_header(XLogRecPtr lsn)
+{
+	if (lsn % XLOG_BLCKSZ != 0)
+		return lsn;
+	return lsn + (lsn % wal_segment_size == 0 ? SizeOfXLogLongPHD : SizeOfXLogShortPHD);
+}

@@ -26,6 +26,7 @@ typedef struct PgqWalPages
  */
 extern bool pgq_walread_page(PgqWalPages *pages, XLogRecPtr page, char *buffer, int length);
 extern void pgq_walread_close(PgqWalPages *pages);
+extern XLogRecPtr pgq_wal_skip_page_header(XLogRecPtr lsn);
 
 /*
  * pgq_walread_for_records() is a page_read callback for an XLogReaderState whose private_data is a
