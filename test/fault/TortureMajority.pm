@@ -191,7 +191,7 @@ sub look_at_majority
 	{
 		$self->hurt($host) if $self->is_ill($host, $stopped) || $self->{forgetful} || ($self->{forgetting} && $self->{forgetting}{step} ne 'calm');
 		push @hosts, { name => $host->{name}, number => $host->{number}, hurt => $self->{hurt}{ $host->{name} } // 0,
-			speaks => $self->runs($host) && !$stopped->{ $host->{name} }{worker}, data => $host != ($self->{cluster}{witness} // 0),
+			speaks => $self->runs($host) && !($stopped->{ $host->{name} } // {})->{worker}, data => $host != ($self->{cluster}{witness} // 0),
 			behind => $self->{behind}{ $host->{name} }, half => $self->{half}{ $host->{name} } };
 	}
 	$self->{cut_at}{$_} = max($now, $self->{cut_at}{$_} // 0) for $self->{cluster}->network->bad_links;
