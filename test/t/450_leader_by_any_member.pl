@@ -392,8 +392,11 @@ my $session = wire($near);
 my ($rounds, $cancelled, $ended, $wrong) = ($ENV{CANCELS} // 50, 0, 0, 0);
 for my $round (1 .. 10 * $rounds)
 {
-	last if $round > $rounds && $cancelled > $rounds / 10;    # a busy machine is late with most requests
-	$session->{socket}->syswrite(QuorumQuery::simple('SELECT pg_sleep(0.03)'));
+	last if $round > $rounds && $cancelled > $rounds / 10;
+
+	# A busy machine is late with most requests, so the statements of the extra rounds get longer.
+	my $seconds = 0.03 + ($round > $rounds ? 0.003 * ($round - $rounds) : 0);
+	$session->{socket}->syswrite(QuorumQuery::simple("SELECT pg_sleep($seconds)"));
 	usleep(rand 40_000);
 	cancel($near, $session->{key}) for 0 .. rand 2;
 	my ($answer, $error, $type) = $session->answer(time() + 20, '');
