@@ -54,7 +54,7 @@ in_root()
 	confined "$network" sh -c '
 		root=$1
 		shift
-		mount -t proc proc "$root/proc" && mount --rbind /dev "$root/dev" && mount -t tmpfs tmpfs "$root/dev/shm" || exit 1
+		mount -t proc proc "$root/proc" && mount --rbind /dev "$root/dev" && mount -t tmpfs -o size=75% tmpfs "$root/dev/shm" || exit 1
 		ip link set lo up
 		exec chroot "$root" env -i HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
 			${SEED:+SEED="$SEED"} ${ROUNDS:+ROUNDS="$ROUNDS"} ${REGRESSION:+REGRESSION=/build/regression} \
