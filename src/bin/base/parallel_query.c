@@ -190,20 +190,27 @@ set_endpoint_error(Endpoint *e, const char *message)
 	e->done = true;
 }
 
+/* libpq's own notice receiver, which passes a message to the connection's notice processor. */
+static PQnoticeReceiver default_notice_receiver;
+
 /*
- * Notice processor: print server messages to stderr, but NOTICE and FATAL only in verbose mode.
+ * Notice receiver: print notices and reports of a terminated session only in verbose mode.
  *
- * Notices such as "already exists, skipping" are noise.  A FATAL arrives here if the session is
- * terminated between two queries, typically by a restart of the member; the next query reports that
- * failure if it matters.
+ * Notices such as "already exists, skipping" are noise.  A restart of the member terminates the
+ * session with a FATAL, or with a WARNING of class 57P if the shutdown is immediate.  The next
+ * query reports that failure if it matters.
  */
 static void
-print_server_notice(void *arg, const char *message)
+filter_server_notice(void *arg, const PGresult *notice)
 {
-	if (arg == NULL && (strncmp(message, "NOTICE", 6) == 0 || strncmp(message, "FATAL", 5) == 0))
-		pg_log_debug("%s", message);
+	const char *severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
+	const char *code = PQresultErrorField(notice, PG_DIAG_SQLSTATE);
+
+	if ((severity != NULL && (strcmp(severity, "NOTICE") == 0 || strcmp(severity, "FATAL") == 0)) ||
+		(code != NULL && strncmp(code, "57P", 3) == 0))
+		pg_log_debug("%s", PQresultErrorMessage(notice));
 	else
-		fprintf(stderr, "%s", message);
+		default_notice_receiver(arg, notice);
 }
 
 /*
@@ -281,7 +288,7 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 		libpq_env_restore();
 	if (e->conn == NULL)
 		pg_fatal("out of memory");
-	PQsetNoticeProcessor(e->conn, print_server_notice, NULL);
+	default_notice_receiver = PQsetNoticeReceiver(e->conn, filter_server_notice, NULL);
 	(void) PQsetErrorVerbosity(e->conn, PQERRORS_VERBOSE);	/* makes connection errors include the
 															 * SQLSTATE */
 	if (PQstatus(e->conn) == CONNECTION_BAD)

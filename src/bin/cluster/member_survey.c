@@ -579,6 +579,13 @@ query_via_local_socket(Survey *survey)
 	survey->reference = find_reference_endpoint(survey);
 	if (survey->reference == NULL || refused->error == NULL || survey->rotating_passwords)
 		return;
+
+	/*
+	 * The server may have started between the two attempts, above all while a command repeats its
+	 * survey during a restart.  The first survey has already reported any lasting problem.
+	 */
+	if (survey->spec_borrowed || strcmp(refused->sqlstate, "57P03") == 0)
+		return;
 	pg_log_warning("could not connect with the replication role, so the Unix socket is used instead: %s", refused->error);
 	pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
 }
