@@ -289,6 +289,8 @@ typedef struct QuorumFacts
 	QuorumTerm	newest_tli;		/* highest timeline with a history file here */
 	QuorumTerm	replay_tli;		/* timeline of the last replayed record; 0 = not known */
 	QuorumLsn	replay_lsn;		/* its end */
+	bool		incomplete_tail;	/* only an incomplete record lies between replay_lsn and
+									 * position; reported in manual mode (E19) */
 	QuorumWalPos acked_record_end;	/* end of an acknowledged record, replayed or not; 0 = none */
 	QuorumTerm	stream_term;	/* timeline of the live stream if its acks are real; else 0 */
 	QuorumLsn	stream_flush;	/* last flush position acknowledged on it */

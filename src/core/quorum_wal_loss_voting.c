@@ -46,11 +46,18 @@ clear_recovering(QuorumNode *node)
  * Return the WAL position that this node compares with a candidate's when voting.  That is the end
  * of its WAL or, after a rewind, the end that it had before.  Returns a zero position if the node
  * cannot vote on that basis.
+ *
+ * A final record that is known to be incomplete does not count (rule E19).  It contains no commit,
+ * and a leader that has restarted no longer counts its own copy of it.
  */
 QuorumWalPos
 quorum_wal_position_for_voting(const QuorumNode *node)
 {
-	return node->hard.recovering ? node->hard.votes_by : node->facts.position;
+	QuorumWalPos end = node->facts.position;
+
+	if (node->facts.incomplete_tail)
+		end.lsn = node->facts.replay_lsn;
+	return node->hard.recovering ? node->hard.votes_by : end;
 }
 
 /*

@@ -5,6 +5,7 @@ use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
 use QuorumByCommand;
+use QuorumProcesses;
 
 my %http = map { $_ => PostgreSQL::Test::Cluster::get_free_port() } 1 .. 3;
 
@@ -13,6 +14,12 @@ sub must_work { my (@arguments) = @_; my ($status, $output) = command(@arguments
 sub start { my ($number) = @_; return run_it('pg_ctl', 'start', '-D', directory($number), '-l', directory($number) . '/server.log') }
 sub wait_until_healthy { my ($number) = @_; return wait_until('a healthy cluster', sub { (command('status', '-D', directory($number)))[0] == 0 }) }
 sub metrics { my (@numbers) = @_; return { map { ("n$_" => HTTP::Tiny->new(timeout => 5)->get("http://127.0.0.1:$http{$_}/metrics")->{content}) } @numbers } }
+
+sub process_of
+{
+	my ($number, $type) = @_;
+	return ask($number, "SELECT pid FROM pg_stat_activity WHERE backend_type = '$type'") || die "n$number has no $type\n";
+}
 
 sub count_events
 {
@@ -46,7 +53,14 @@ is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)',
 
 # ---- the leader fails and returns ----
 
+# The WAL writer flushes only the full pages of this record, so the WAL of all members ends within it (E19).
 my $before = metrics(2, 3);
+QuorumProcesses::suspend(process_of(1, 'background writer'));
+my $record_end = ask(1, q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000))});
+for my $number (2, 3)
+{
+	wait_until('a part of the record', sub { ask($number, "SELECT pg_last_wal_receive_lsn() > '$record_end'::pg_lsn - 50000") eq 't' });
+}
 kill_node(1);
 wait_for_operator_hint(2, 3);
 like_eventually(sub { count_events('failover_withheld', 2, 3) }, qr/^[1-9]/, 'the history records the failover that would have happened');
@@ -56,6 +70,7 @@ is($status, 2, 'status reports that the cluster is down');
 like($output, qr/automatic failover is off.*pg_quorum failover/s, 'it names the command');
 unlike($output, qr/force|cut off/, 'it suggests neither force nor a partition');
 start(1);
+wait_until('the election of the last leader', sub { (ask(1, 'SELECT role FROM quorum.status') // '') eq 'leader' });
 wait_until_healthy(1);
 is(leader(), 1, 'the last leader leads again');
 
@@ -92,5 +107,23 @@ wait_for_operator_hint(2);
 is((command('failover', 'n3', '--wait=1', '-D', directory(2)))[0], 1, 'a member that lacks a commit is not elected');
 is(count_events('candidate', 2), 0, 'the member that refused it does not run for election by itself');
 like(must_work('failover', '-D', directory(3)), qr/^n2 is the leader$/m, 'without a name, the member with the most WAL is elected');
+
+# ---- a commit counts even if the voter has not replayed it (E19) ----
+
+start(1);
+wait_until_healthy(2);
+my $startup = process_of(1, 'startup');
+QuorumProcesses::suspend($startup);
+my $replayed = ask(1, 'SELECT pg_last_wal_replay_lsn()');
+wait_until('n3 has what n1 has replayed', sub { ask(3, "SELECT pg_last_wal_replay_lsn() >= '$replayed'") eq 't' });
+kill_node(3);
+is(ask(2, 'INSERT INTO t VALUES (5) RETURNING i'), 5, 'a standby acknowledges a commit without replaying it');
+kill_node(2);
+start(3);
+wait_until('n3 reaches n1', sub { (ask(3, 'SELECT count(*) FROM quorum.members WHERE reachable') // '') eq '2' });
+my $candidacies = count_events('candidate', 3);
+command('failover', 'n3', '--wait=5', '-D', directory(3));
+is(count_events('candidate', 3), $candidacies, 'it rejects a member that lacks this commit');
+kill 'CONT', $startup;
 
 done_testing();

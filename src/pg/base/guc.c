@@ -44,7 +44,6 @@ int			pgq_heartbeat_interval = 0;
 int			pgq_promotion_limit = 60000;
 int			pgq_priority = 100;
 int			pgq_take_back_after = 60;
-static bool automatic_failover = true;
 bool		pgq_death_proof = true;
 bool		pgq_optimize_recovery = true;
 bool		pgq_allow_local_commit = false;
@@ -61,6 +60,7 @@ char	   *pgq_clone_command = "";
 int			pgq_replay_delay = 0;
 char	   *pgq_http_address = "";
 bool		pgq_allow_drills = false;
+bool		pgq_automatic_failover = true;
 bool		pgq_serve_reads = true;
 
 /* Definition of one setting, as passed to the DefineCustom*Variable() functions. */
@@ -120,7 +120,7 @@ static const Setting settings[] = {
 	PGC_SIGHUP, GUC_UNIT_S, NULL, &pgq_take_back_after, NULL, 1, SECS_PER_DAY},
 	{"quorum.automatic_failover", "Elects another leader automatically when the leader fails.",
 		"When off, the cluster waits for the last leader or for \"pg_quorum failover\".",
-	PGC_SIGHUP, 0, NULL, NULL, &automatic_failover, 0, 0},
+	PGC_SIGHUP, 0, NULL, NULL, &pgq_automatic_failover, 0, 0},
 	{"quorum.death_proof", "Treats the leader as dead when both of its ports refuse connections.",
 		"Turn it off if a firewall rejects connections on behalf of running hosts.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_death_proof, 0, 0},
@@ -363,7 +363,7 @@ pgq_guc_build_core_config(QuorumConfig *config)
 	config->priority = (uint8) pgq_priority;
 	config->take_back_us = pgq_take_back_after * USECS_PER_SEC;
 	config->pg_port = (uint16) PostPortNumber;
-	config->manual_failover = !automatic_failover;
+	config->manual_failover = !pgq_automatic_failover;
 	config->strict = pgq_strict;
 	config->auto_rewind = pgq_auto_rewind;
 

@@ -31,6 +31,7 @@ extern char *pgq_keep_slots;	/* quorum.keep_slots: names, with these between the
 extern bool pgq_keep_logical_slots; /* quorum.keep_logical_slots */
 extern char *pgq_http_address;	/* quorum.http_address: host:port,host:port */
 extern bool pgq_allow_drills;	/* quorum.allow_drills */
+extern bool pgq_automatic_failover; /* quorum.automatic_failover */
 extern bool pgq_serve_reads;	/* quorum.serve_reads */
 #define PGQ_SLOT_SEPARATORS ", \t\n"
 extern char *pgq_restore_command;	/* quorum.restore_command */

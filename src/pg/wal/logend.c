@@ -8,6 +8,7 @@
  * whoever has it whole would be rewound.
  *
  * It runs in the startup process, right before the new timeline exists (promote.c).
+ * The quorum worker uses the same test for an incomplete record before it votes (E19).
  *
  * Rules: P7 (R13, H88).
  */
@@ -46,7 +47,6 @@ bool
 pgq_logend_reached(void)
 {
 	PgqTimelines history = {0};
-	Tail		tail = {0};
 	TimeLineID	tli = 0;
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(&tli);
 	QuorumWalPos said;
@@ -63,12 +63,7 @@ pgq_logend_reached(void)
 	reached = pgq_timeline_load(&history, said.tli) &&
 		pgq_timeline_contains(&history, tli, replayed);
 	if (reached && said.lsn > replayed)
-	{
-		tail.pages = (PgqWalPages) {&history, history.count - 1, -1, 0};
-		tail.end = said.lsn;
-		reached = is_incomplete_record(&tail, replayed);
-		pgq_walread_close(&tail.pages);
-	}
+		reached = pgq_logend_is_incomplete(said.tli, replayed, said.lsn);
 	free(history.parts);
 	if (!reached)
 		ereport(LOG,
@@ -81,6 +76,23 @@ pgq_logend_reached(void)
 				 errhint("No data are lost if another member has this WAL. This member will vote "
 						 "again after it has received the WAL from a leader.")));
 	return reached;
+}
+
+bool
+pgq_logend_is_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end)
+{
+	PgqTimelines history = {0};
+	bool		incomplete = false;
+
+	if (pgq_timeline_load(&history, tli))
+	{
+		Tail		tail = {{&history, history.count - 1, -1, 0}, end, false};
+
+		incomplete = is_incomplete_record(&tail, from);
+		pgq_walread_close(&tail.pages);
+	}
+	free(history.parts);
+	return incomplete;
 }
 
 bool

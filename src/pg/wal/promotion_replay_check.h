@@ -7,6 +7,8 @@
 
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
+
 /*
  * Return true if recovery has replayed all WAL that this member has acknowledged since boot, except
  * for a final incomplete record (rule R13).  Otherwise log the discrepancy and return false.
@@ -15,6 +17,12 @@
  * which also aborts the promotion.
  */
 extern bool pgq_logend_reached(void);
+
+/*
+ * Return true if the WAL between "from", the end of a record, and "end" is only the beginning of
+ * one record.  Both positions must be in the history of timeline "tli".
+ */
+extern bool pgq_logend_is_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end);
 
 /*
  * After pgq_logend_reached() has returned false, have the quorum worker persist that acknowledged

@@ -38,6 +38,7 @@
 #include "wal/block_wal_writes.h"
 #include "wal/history_files_and_placeholders.h"
 #include "wal/durable_ack_after_fsync_off.h"
+#include "wal/promotion_replay_check.h"
 #include "worker.h"
 
 /* ---- detecting a hung disk, postmaster or startup process ---- */
@@ -332,6 +333,31 @@ collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 }
 
 /*
+ * Return true if a standby in manual failover mode has lost its stream in the middle of a record,
+ * and has replayed everything before that record (rule E19).  The WAL is read only when a position
+ * has changed.
+ */
+static bool
+has_incomplete_tail(const QuorumFacts *facts)
+{
+	static QuorumWalPos checked_end;
+	static QuorumLsn checked_from;
+	static bool incomplete;
+
+	if (pgq_automatic_failover || facts->phase != QUORUM_PHASE_STANDBY || facts->streaming ||
+		facts->replay_tli != facts->position.tli || facts->replay_lsn >= facts->position.lsn)
+		return false;
+	if (facts->replay_lsn != checked_from || facts->position.lsn != checked_end.lsn ||
+		facts->position.tli != checked_end.tli)
+	{
+		checked_from = facts->replay_lsn;
+		checked_end = facts->position;
+		incomplete = pgq_logend_is_incomplete(checked_end.tli, checked_from, checked_end.lsn);
+	}
+	return incomplete;
+}
+
+/*
  * Fill in *facts with the current state of the local server.  A memory barrier comes first, so that
  * the WAL position covers everything acknowledged before the caller raised the fence (rule S2).
  */
@@ -390,6 +416,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	}
 
 	collect_stream_facts(facts, &report);
+	facts->incomplete_tail = has_incomplete_tail(facts);
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
 	if (clone_requested && facts->phase != QUORUM_PHASE_PRIMARY)
