@@ -3,7 +3,8 @@
 use QuorumTest;
 use File::Copy qw(copy);
 
-my $cluster = QuorumCluster->new('backlog', nodes => 3);
+# The standby with a backlog waits for one election round, which lasts one heartbeat interval.
+my $cluster = QuorumCluster->new('backlog', nodes => 3, lease => 2500, conf => 'quorum.heartbeat_interval = 700');
 
 # Pause replay on a standby, and give it a backlog of some 10 MB that the leader knows of.
 sub fall_behind
