@@ -41,14 +41,16 @@ static const char relation_by_filenode_sql[] =
  * Look up a relation that was created or rewritten in the WAL not yet replayed, in database $1.  We
  * match by relfilenode $2 or, failing that, by OID $3.  The caller gets $3 from the standby's
  * catalogs if they know the relfilenode, and otherwise from the lock that the transaction took.
+ * The name and the kind are NULL if the WAL records do not contain them.
  */
 static const char pending_relation_sql[] =
-"SELECT t.relation, t.schema, t.name, t.kind = '' OR t.kind " IS_TABLE " AS is_table,"
+"SELECT t.relation, t.schema, t.name, t.kind IS NULL OR t.kind " IS_TABLE " AS is_table,"
 " (SELECT s.name FROM quorum.get_tables_since() s WHERE s.kind = 'n' AND s.database = t.database"
 "  AND s.relation = t.schema LIMIT 1) AS new_schema"
 " FROM quorum.get_tables_since() WITH ORDINALITY t WHERE t.database = $1::pg_catalog.oid"
-" AND t.kind <> 'n' AND t.name !~ '^pg_temp_[0-9]+$' AND (t.filenode = $2::pg_catalog.oid OR t.relation = $3::pg_catalog.oid)"
-" ORDER BY t.filenode = $2::pg_catalog.oid DESC, t.name = '', t.ordinality DESC LIMIT 1";
+" AND t.kind IS DISTINCT FROM 'n' AND (t.name IS NULL OR t.name !~ '^pg_temp_[0-9]+$')"
+" AND (t.filenode = $2::pg_catalog.oid OR t.relation = $3::pg_catalog.oid)"
+" ORDER BY t.filenode = $2::pg_catalog.oid DESC, t.name IS NULL, t.ordinality DESC LIMIT 1";
 
 /* The most recently used connection to a database of the delayed standby. */
 typedef struct ConnCache
