@@ -124,6 +124,7 @@ my $told = works('a restored backup joins', @restored, "--set=quorum.restore_com
 like(join('', map { slurp_file($_) } glob("$base/log/*.log")), qr/restored WAL up to \S+ from the archive/, '... with WAL from the archive');
 unlike($told, qr/copying/, '... without a copy of the leader');
 like($told, qr/"n3" is now a voter/, '... with a vote, also where the backup is one of a late member');
+unlike(slurp_file(directory(3) . '/postgresql.auto.conf'), qr/replay_delay/, '... and without the replay delay of that member');
 ok(-e directory(3) . '/base/of_the_backup', '... and is the data of the member');
 wait_until('all are there', sub { (run_it('pg_quorum', 'status', '-D', directory(3)))[0] == 0 });
 

@@ -35,6 +35,7 @@ void _PG_init(void)
 		ereport(WARNING, errmsg("some other warning"));
 		ereport(FATAL, errcode(ERRCODE_INVALID_PASSWORD), errmsg("locked out"));
 	}
+	(void) !link("locked_out_after_one_login", "locked_out");
 	if (access("damaged", F_OK) == 0)
 		elog(FATAL, "cache lookup failed");
 }
@@ -64,6 +65,11 @@ unlike($output, qr/immediate shutdown/, '... or about the shutdown');
 $output = output_with_fault(1, 'locked_out', 'restart');
 is(scalar(() = $output =~ /Unix socket is used instead: .*locked out/g), 1, 'a lasting failure is reported once') or diag($output);
 like($output, qr/WARNING: .*some other warning/, 'other warnings of the server are shown');
+
+$output = output_with_fault(1, 'locked_out_after_one_login', 'restart');
+unlink directory(1) . '/locked_out' or die "locked_out: $!\n";
+like($output, qr/some other warning/, 'a login fails only in the second survey');
+unlike($output, qr/Unix socket is used/, '... which uses the socket without a warning');
 
 command_ok([ 'pg_quorum', 'join', place(2), @settings, "\@$token" ], 'join');
 like_eventually(sub { output_with_fault(2, 'damaged', 'status') }, qr/n2 cannot read its catalogs: .*cache lookup failed/,

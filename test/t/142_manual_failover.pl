@@ -53,15 +53,18 @@ is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)',
 
 # ---- the leader fails and returns ----
 
-# The WAL writer flushes only the full pages of this record, so the WAL of all members ends within it (E19).
+# The WAL writer flushes only the full pages of an open transaction, so the WAL of all members ends within a record (E19).
 my $before = metrics(2, 3);
 QuorumProcesses::suspend(process_of(1, 'background writer'));
-my $record_end = ask(1, q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000))});
+my $record_start = ask(1, 'SELECT pg_current_wal_insert_lsn()');
+my $transaction = IPC::Run::start([ 'psql', '-Xq', '-d', "host=$sockets port=$port{1}[0] dbname=postgres",
+	'-c', q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000)), pg_sleep(600)} ], '<', \undef, '>&', \my $ignored);
 for my $number (2, 3)
 {
-	wait_until('a part of the record', sub { ask($number, "SELECT pg_last_wal_receive_lsn() > '$record_end'::pg_lsn - 50000") eq 't' });
+	wait_until('a part of the record', sub { ask($number, "SELECT pg_last_wal_receive_lsn() > '$record_start'::pg_lsn + 50000") eq 't' });
 }
 kill_node(1);
+$transaction->finish;
 wait_for_operator_hint(2, 3);
 like_eventually(sub { count_events('failover_withheld', 2, 3) }, qr/^[1-9]/, 'the history records the failover that would have happened');
 ok(eval { wait_until('the alert', sub { fires('QuorumFailoverWithheld', $before, metrics(2, 3)) }) }, 'QuorumFailoverWithheld fires');

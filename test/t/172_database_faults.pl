@@ -5,6 +5,7 @@
 # member's reason and quorum.check() name the cause.
 
 use QuorumTest;
+use QuorumProcesses;
 
 # The successor has half a lease to win before another member may run for election.
 my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 2000, conf => "max_connections = 12\nlog_min_messages = warning");
@@ -68,8 +69,10 @@ $cluster->wait_until('the standby has the setting', sub { errors_of($standby, ''
 my $size = $cluster->log_size($standby);
 $standby->restart;
 $cluster->wait_for_log($standby, qr/this server accepts the health check connection of its quorum worker/, $size);
+my ($probe) = $cluster->log_since($standby, $size) =~ /\[(\d+)\].* accepts the health check connection/;
+$cluster->wait_until('the probe session to end', sub { !QuorumProcesses::runs($probe) });
 $cluster->wait_until('the standby streams', sub { ($holder->ask('SELECT count(*) FROM pg_stat_replication') // 0) == 2 });
-unlike($cluster->log_since($standby, $size), qr/could not access file "\S*missing"/, '... which the health probe does not notice');
+unlike($cluster->log_since($standby, $size), qr/could not access file "\S*missing"|\[$probe\].* FATAL:/, '... which the health probe does not notice');
 $holder->ask('ALTER DATABASE postgres RESET ALL');
 undef $holder;
 $cluster->wait_until('the standby accepts sessions', sub { errors_of($standby, '', 'SELECT 1') eq '' });
@@ -162,6 +165,14 @@ move_file($_, "$orders.away", $orders) for $leader, $lacking;
 note_term();
 reason_becomes($_, qr/^$/, 'a member that has the file again reports nothing') for $cluster->followers;
 
+# ---- a database that no client uses ----
+
+move_file($lacking, "$directory/pg_filenode.map", 'away');
+reason_becomes($lacking, qr/database "shop"/, 'the health probe of a standby finds an unusable database');
+move_file($lacking, 'away', "$directory/pg_filenode.map");
+reason_becomes($lacking, qr/^$/, '... until it is repaired');
+note_term();
+
 # ---- a database directory that the leader lacks ----
 
 on($leader, 'CHECKPOINT');    # the checkpointer must have nothing to write there
@@ -171,5 +182,14 @@ my $next = $cluster->wait_for_leader(not => $leader);
 reason_becomes($leader, qr/database "shop": could not access "$directory/, 'after its restart the old leader finds that out without a client');
 move_file($leader, 'away', $directory);
 is(errors_of($next, 'dbname=shop', 'INSERT INTO orders VALUES (1)'), '', 'the new leader accepts writes');
+
+# ---- a standby that has lost its roles, so that no session can inspect it ----
+
+my $roles = on($next, q{SELECT pg_relation_filepath('pg_authid')});
+$leader->stop;
+truncate($leader->data_dir . "/$roles", 0) or die "$roles: $!";
+$size = $cluster->log_size($leader);
+$leader->start;
+like_eventually(sub { $cluster->log_since($leader, $size) }, qr/"pg_authid" has lost the bootstrap superuser/, 'the health probe finds that all roles are lost');
 
 done_testing();

@@ -3,7 +3,8 @@
 
 use QuorumTest;
 
-my $cluster = QuorumCluster->new('numbers', nodes => 3, conf => 'autovacuum = off');
+# A leader without a streaming standby resigns after three leases (G2).
+my $cluster = QuorumCluster->new('numbers', nodes => 3, lease => 5000, conf => 'autovacuum = off');
 my $leader = $cluster->leader;
 my $draw = q{SELECT nextval('s')};
 
@@ -19,6 +20,23 @@ ok($cluster->wait_until('a number that costs no WAL', sub {
 	return $cluster->ask($leader, $end) eq $before;
 }, 20), 'where the quorum holds all there is, a number costs nothing');
 
+my @sessions;
+
+# Run a statement in a new session.  Returns "waits" if it waits for the quorum, or else "returns" and its error, if any.
+sub outcome_of
+{
+	my ($sql) = @_;
+	my $session = $cluster->session($leader);
+	my $pid = $session->ask('SELECT pg_backend_pid()');
+
+	push @sessions, $session;
+	$session->send($sql);
+	return $cluster->wait_until('the statement to return or wait', sub {
+		return 'returns' . $session->error if $session->finished(0.05);
+		return $cluster->ask($leader, "SELECT 'waits' FROM pg_stat_activity WHERE pid = $pid AND wait_event = 'SyncRep'");
+	});
+}
+
 # ---- a record that only the leader has -----------------------------------------------------------------
 
 $leader->safe_psql('postgres', q{CREATE SEQUENCE t; ALTER SEQUENCE s RESTART; SELECT nextval('s');
@@ -26,9 +44,7 @@ $leader->safe_psql('postgres', q{CREATE SEQUENCE t; ALTER SEQUENCE s RESTART; SE
 $cluster->wait_for_followers;
 $draw = q{SELECT nextval('t')};
 my @first = $cluster->write_alone($leader, $draw);
-my $second = $cluster->session($leader);
-$second->send($draw);
-ok(!$second->finished(1), 'nobody is told a number that the quorum does not know of');
+is(outcome_of($draw), 'waits', 'nobody is told a number that the quorum does not know of');
 
 my %waiting = (
 	'a transaction that uses two sequences waits' => q{SELECT nextval('s'), nextval('t')},
@@ -36,12 +52,8 @@ my %waiting = (
 		q{DO $$BEGIN PERFORM nextval('t'); RAISE EXCEPTION 'undo'; EXCEPTION WHEN raise_exception THEN END$$},
 	'a transaction with many locks waits' =>
 		q{DO $$BEGIN FOR i IN 1..200 LOOP EXECUTE 'TABLE locked_' || i; END LOOP; PERFORM nextval('t'); END$$});
-my %sessions = map { $_ => $cluster->session($leader) } keys %waiting;
-$sessions{$_}->send($waiting{$_}) for keys %waiting;
-ok(!$sessions{$_}->finished(0.3), $_) for sort keys %waiting;
-my $third = $cluster->session($leader);
-$third->send(q{SELECT nextval('s')});
-ok($third->finished(10), 'a value whose record is on the quorum does not wait for other WAL');
+is(outcome_of($waiting{$_}), 'waits', $_) for sort keys %waiting;
+is(outcome_of(q{SELECT nextval('s')}), 'returns', 'a value whose record is on the quorum does not wait for other WAL');
 $cluster->kill_all($leader);
 my $next = $cluster->wait_for_leader(not => $leader);
 is($cluster->ask($next, $draw), '1', '... which the next leader hands out');
