@@ -316,23 +316,6 @@ find_read_obstacle(const QuorumFacts *facts)
 }
 
 /*
- * Fill in the facts about the WAL stream.  A walreceiver that was told to disconnect no longer
- * counts as streaming, even if it is still running.
- */
-static void
-collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
-{
-	facts->streaming = report->connected && !report->must_disconnect &&
-		report->term == facts->fence_term;
-	if (facts->streaming && report->acking_term == report->term)
-	{
-		facts->stream_term = report->acking_term;
-		facts->stream_flush = report->acked_flush;
-	}
-	facts->read_obstacle = (uint8_t) find_read_obstacle(facts);
-}
-
-/*
  * Return true if a standby in manual failover mode has lost its stream in the middle of a record,
  * and has replayed everything before that record (rule E19).  The WAL is read only when a position
  * has changed.
@@ -355,6 +338,24 @@ has_incomplete_tail(const QuorumFacts *facts)
 		incomplete = pgq_logend_is_incomplete(checked_end.tli, checked_from, checked_end.lsn);
 	}
 	return incomplete;
+}
+
+/*
+ * Fill in the facts about the WAL stream.  A walreceiver that was told to disconnect no longer
+ * counts as streaming, even if it is still running.
+ */
+static void
+collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
+{
+	facts->streaming = report->connected && !report->must_disconnect &&
+		report->term == facts->fence_term;
+	if (facts->streaming && report->acking_term == report->term)
+	{
+		facts->stream_term = report->acking_term;
+		facts->stream_flush = report->acked_flush;
+	}
+	facts->incomplete_tail = has_incomplete_tail(facts);
+	facts->read_obstacle = (uint8_t) find_read_obstacle(facts);
 }
 
 /*
@@ -416,7 +417,6 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	}
 
 	collect_stream_facts(facts, &report);
-	facts->incomplete_tail = has_incomplete_tail(facts);
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
 	if (clone_requested && facts->phase != QUORUM_PHASE_PRIMARY)
