@@ -2,7 +2,7 @@
  * quorum_manual_failover.c
  *	  Manual failover mode: no other member becomes the leader unless an operator asks for it.
  *
- * Votes, leases and commits work as in automatic mode, so no safety rule depends on this file.  It
+ * Leases and commits work as in automatic mode, and no safety rule depends on this file.  It
  * only keeps members from becoming candidates.  A member that has lost its leader still runs the
  * pre-vote, which changes no term.  If it wins, it has proved that a failover would have happened,
  * and records that instead of requesting votes.  Implements rules E16 and E17; see also E19.
