@@ -590,6 +590,7 @@ is(client($_, 'app', 'INSERT INTO t VALUES (2) RETURNING i'), "2\n", "by n$_ to 
 
 # The login to the old leader would time out after 5 s.  A slow election is not the fault of the proxy.
 cmp_ok($served_at, '<', max($begun + 4.9, $elected + 3), '... in time');
+cmp_ok(time() - $begun, '<', 4.5, '... including the election') if $ENV{TIMING};
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest leaves one that stands still');
 kill_node($leader);
 $leader = leader($leader);

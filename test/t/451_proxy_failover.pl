@@ -50,8 +50,8 @@ for my $change (1 .. $changes)
 	$cluster->wait_for_followers;
 
 	# A short run is too small a sample for the bound on clients that meet a starting server.  So the old leader does not
-	# finish its shutdown before they have all reconnected.
-	my ($held) = $change % 2 && $changes * $count < 1000 ? $cluster->process($old, qr/logical replication launcher/) : ();
+	# finish its shutdown before they have all reconnected.  An idle machine (TIMING=1) does not need this.
+	my ($held) = $change % 2 && !$ENV{TIMING} && $changes * $count < 1000 ? $cluster->process($old, qr/logical replication launcher/) : ();
 	kill 'STOP', $held if $held;
 	my $at = time();
 	if ($change % 2) { defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) or BAIL_OUT("change $change: $cluster->{last_error}") }
