@@ -11,6 +11,7 @@ use strict;
 use warnings;
 
 my $segment_size = 16 * 1024 * 1024;
+my $block_size = 8192;
 
 sub position { my ($high, $low) = split m{/}, $_[0]; return hex($high) * 4294967296 + hex($low) }
 sub lsn { return sprintf '%X/%X', int($_[0] / 4294967296), $_[0] % 4294967296 }
@@ -115,6 +116,21 @@ sub pieces
 		$next{$tli} = $start + $segment_size;
 	}
 	return \%from;
+}
+
+# SIGKILL can interrupt the write that extends a relation by a block of zeros.  PostgreSQL ignores the partial block, but
+# pg_checksums stops at it.  Removes such blocks; a partial block that contains data is left for pg_checksums to report.
+sub trim_interrupted_extensions
+{
+	my ($data_dir) = @_;
+	for my $path (grep { m{/\d+(?:_fsm|_vm)?(?:\.\d+)?$} } glob("$data_dir/base/*/* $data_dir/global/*"))
+	{
+		my $size = -s $path || 0;
+		my $partial = $size % $block_size or next;
+		next if substr(content($path, $size), -$partial) =~ /[^\0]/;
+		truncate($path, $size - $partial) or die "$path: $!\n";
+	}
+	return;
 }
 
 # pg_waldump learns the size of a segment from any one it comes across, also from one that was made

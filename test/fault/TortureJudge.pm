@@ -189,6 +189,7 @@ sub compare_files
 
 	for my $node ($cluster->nodes)
 	{
+		TortureFiles::trim_interrupted_extensions($node->{dir});
 		my ($status, $text) = QuorumNodes::run($cluster->bin('pg_checksums'), '--check', '-D', $node->{dir});
 		$check->find('checksums', "$node->{name}: $text") if $status != 0;
 		my $pieces = TortureFiles::pieces($wal{ $node->{name} });

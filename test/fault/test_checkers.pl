@@ -396,6 +396,15 @@ is(missing(fsync => 0.04, hurt => { 1 => 100 }, host => { 1 => { speaks => 0 } }
 is(missing(hurt => { 1 => 100 }, host => { 1 => { speaks => 0 }, 3 => { data => 0 } }), '2 3: 10 7', 'majority: a node and a witness');
 is(missing(hurt => { 1 => 100 }, host => { 1 => { speaks => 0 }, 2 => { behind => 1 }, 3 => { data => 0 } }), '1 2: 0 11', 'majority: not with a node that may have been left out');
 
+# ---- partial blocks --------------------------------------------------------------------------
+
+mkdir($wal{global} = "$dir/global") or die "$dir/global: $!\n";
+put('global', 1, 'x' x 8192 . "\0" x 4096);
+put('global', 2, 'x' x 8193 . "\0" x 4095);
+TortureFiles::trim_interrupted_extensions($dir);
+is(-s "$dir/global/1", 8192, 'a partial block of zeros is removed before the checksums are verified');
+is(-s "$dir/global/2", 12288, 'a partial block with data is kept');
+
 # ---- who is alive ----------------------------------------------------------------------------
 
 # Numbers of processes come again: one that a killed server had may be somebody else's.
