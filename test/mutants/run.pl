@@ -210,10 +210,16 @@ sub try_mutant
 	return { mutant => $mutant, killed => \@killed, missed => \@missed, seconds => $seconds };
 }
 
-# One worker for all mutants of one suite. Each year takes long, so any worker may have it.
+# Each worker first runs a suite on the unchanged sources, so the mutants of a suite are handed out in groups.
+# Each year takes long, so any worker may have it.
+my $group_size = 15;
 my %by_suite;
 push @{ $by_suite{ $_->{kills}[0]{kind} . ' ' . ($_->{kills}[0]{kind} eq 'year' ? $_->{name} : $_->{kills}[0]{kind} =~ /^(unit|tap)$/ ? $_->{kills}[0]{words}[0] : '') } }, $_ for @mutants;
-my @groups = sort { @$b <=> @$a || $a->[0]{name} cmp $b->[0]{name} } values %by_suite;
+my @groups;
+for my $suite (sort { @$b <=> @$a || $a->[0]{name} cmp $b->[0]{name} } values %by_suite)
+{
+	push @groups, [ splice @$suite, 0, $group_size ] while @$suite;
+}
 my @workers = map { MutantSuites->new(%place, dir => "$workspace/$_") } 1 .. $option{jobs};
 my $began = time();
 my ($bad, $dead, $alive) = (0, 0, 0);
