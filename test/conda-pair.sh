@@ -47,4 +47,4 @@ fi
 cd "$directory/build"
 export PG_CONFIG="$places/$older/bin/pg_config"
 "$PG_CONFIG" --version
-make --no-print-directory test-run CC=gcc ONLY="$5"
+make --no-print-directory test-run EXTENDED=1 CC=gcc ONLY="$5"

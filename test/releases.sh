@@ -172,7 +172,7 @@ run_pair='
 	cd /build
 	export PG_CONFIG="/usr/lib/postgresql/$2/bin/pg_config"
 	"$PG_CONFIG" --version
-	make --no-print-directory test-run CC="gcc -std=gnu17" ONLY="$4"'
+	make --no-print-directory test-run EXTENDED=1 CC="gcc -std=gnu17" ONLY="$4"'
 
 # Programs of conda-forge need no Debian, and their minor releases suit each other: a pair, or one.
 test_conda()
@@ -254,7 +254,7 @@ run_tests='
 	PATH=$PATH:/usr/local/bin
 	cd /build
 	pg_config --version
-	make --no-print-directory test ONLY="$2" JOBS="$3"'
+	make --no-print-directory test EXTENDED=1 ONLY="$2" JOBS="$3"'
 
 test_release()
 {

@@ -4,7 +4,7 @@
 ##
 ## Try and test (as root)
 ##   drill             start three servers, kill the leader and watch the failover; FAULT=freeze ROUNDS=10
-##   test              run the test suite; ONLY="sql 051" selects programs, LONG=1 adds the long ones
+##   test              run the test suite; ONLY="sql 051" selects programs, EXTENDED=1 and LONG=1 add more
 ##   release-check     run everything else that a release needs; resumable, prints one table
 ##
 ## Checks that need no server

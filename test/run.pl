@@ -7,7 +7,8 @@
 # them, and takes what they leave of the cores.  Started by `make test`.
 #
 # usage: run.pl [NAME …]     only these: "sql", or the number of a program in test/t
-#        LONG=1              includes the programs of test/long, and more seeds
+#        EXTENDED=1          includes the programs of test/extended, the model checker and all simulator modes, as in CI
+#        LONG=1              also includes the programs of test/long, and more seeds
 #        RECORD=1            with LONG=1: notes how long each program took, for the order of the next runs: test/seconds
 use strict;
 use warnings;
@@ -29,6 +30,7 @@ chomp(my $cores = `nproc`);                       # side by side: what only comp
 my $jobs = $ENV{JOBS} || $cores + 3;              # and programs on servers: they mostly wait
 my $jobs_most = $ENV{JOBS} || $cores + 8;         # ... as many while there is room
 my $long = $ENV{LONG};
+my $extended = $long || $ENV{EXTENDED};
 my ($sim_seeds, $turns_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
@@ -39,7 +41,8 @@ for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !
 my ($passed, $failed, $skipped) = (0, 0, 0);
 my @failures;
 my %skip_reasons;                                 # reason => number of tests
-my %left_out = map { $_ => 1 } $long || @only ? () : grep { !/^#/ } QuorumNodes::read_lines('test/long');
+my @lists_left_out = @only || $long ? () : $extended ? qw(long) : qw(extended long);
+my %left_out = map { listed_programs($_) } @lists_left_out;    # program => name of its list
 my $workspace;
 my @clearing;                                     # processes that remove what is not needed any more
 my %took;                                         # seconds of each program on servers
@@ -50,6 +53,8 @@ $| = 1;
 $SIG{$_} = sub { print "\ninterrupted\n"; beside_interrupt(); QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
 
 sub pg_config { my $value = `$pg_config --$_[0]`; chomp $value; return $value }
+
+sub listed_programs { my ($list) = @_; return map { $_ => $list } grep { !/^#/ } QuorumNodes::read_lines("test/$list") }
 
 # ---- the kinds of suites -------------------------------------------------------------------
 
@@ -79,6 +84,11 @@ sub some
 
 # Was the suite of that name asked for?  Everything is when nothing was named.
 sub wanted { my ($name) = @_; return !@only || grep { $_ eq $name } @only }
+
+sub selected_programs
+{
+	return grep { !$left_out{$_} && wanted(/^(\d+)_/) } map { m{([^/]+)\.pl$} } some('tests on real clusters', sort glob('test/t/*.pl'));
+}
 
 # A command that is one test by itself.
 sub command { return commands(1, [@_]) }
@@ -271,7 +281,15 @@ sub computing
 	tap([ [ 'what is used of PostgreSQL\'s static libraries', 'test/imports.sh' ] ], 1);
 
 	manual();
+	simulators_and_model() if $extended;
 
+	heading('what judges a torture');
+	tap([ [ 'checkers, each with what it must find', 'perl', 'test/fault/test_checkers.pl' ] ], 1);
+	return;
+}
+
+sub simulators_and_model
+{
 	heading('the core alone');
 	if (commands($cores, [ 'simulator builds', @quiet, 'sim-build', 'turns-build' ], [ 'model builds', @quiet, 'model-build' ]))
 	{
@@ -281,9 +299,6 @@ sub computing
 			[ "simulator, two sites, $site_seeds seeds", 'build/sim/quorum_sim', '--sites', '--seeds', $site_seeds, '--base', 1 ],
 			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } @model_scopes);
 	}
-
-	heading('what judges a torture');
-	tap([ [ 'checkers, each with what it must find', 'perl', 'test/fault/test_checkers.pl' ] ], 1);
 	return;
 }
 
@@ -402,21 +417,23 @@ sub sanitized
 	}
 }
 
-# Libraries of other releases take longer to build than most tests do.
-sub updates_wanted
+# Libraries of other releases take longer to build than most tests do.  Returns the make targets that are needed.
+sub upgrade_targets
 {
-	return grep { grep { /QuorumUpgrade|build\/(?:next|released|older)/ } QuorumNodes::read_lines($_) } grep { wanted(m{(\d+)_[^/]*$}) } glob 'test/t/[0-9]*.pl';
+	my @lines = map { QuorumNodes::read_lines("test/t/$_.pl") } selected_programs();
+	return List::Util::uniq(map { /QuorumUpgrade/ ? 'next' : m{build/(next|released|older)} } @lines);
 }
 
 # Build and install with what every suite on servers needs.
 sub installed
 {
 	my @quiet = ($make, '-s', '--no-print-directory', 'WERROR=1');    # other flags would build everything anew
+	my @upgrade = upgrade_targets();
 
 	heading('build without warnings');
 	return command('builds without warnings', @quiet, '-j2', 'all')
 	  && command('installs', @quiet, 'install')
-	  && (!updates_wanted() || command('the libraries of an upgrade build', @quiet, '-j2', 'next', 'released', 'older'))
+	  && (!@upgrade || command('the libraries of an upgrade build', @quiet, '-j2', @upgrade))
 	  && command('the drill\'s client builds', @quiet, 'writer');
 }
 
@@ -426,7 +443,7 @@ sub with_servers
 	my $bindir = pg_config('bindir');
 	my $pg_test = $pgxs =~ s{/makefiles/pgxs\.mk$}{/test}r;
 	my @sql = map { m{sql/(.*)\.sql} } some('SQL tests', sort glob('sql/*.sql'));
-	my @programs = longest_first(grep { !$left_out{$_} } map { m{([^/]+)\.pl$} } grep { wanted(m{/(\d+)_}) } some('tests on real clusters', sort glob('test/t/*.pl')));
+	my @programs = longest_first(selected_programs());
 
 	my $record;                                       # opened while this process may
 	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/seconds') or die "test/seconds: $!\n" }
@@ -559,7 +576,11 @@ sub report_skipped
 {
 	print "\n$skipped tests were skipped:\n" if $skipped;
 	printf "%5d  %s\n", $skip_reasons{$_}, $_ for sort keys %skip_reasons;
-	printf "%d long programs (test/long) were left out: make test LONG=1 includes them.\n", scalar keys %left_out if %left_out;
+	for my $list (List::Util::uniq(sort values %left_out))
+	{
+		printf "%d programs (test/%s)%s were left out: make test %s=1 includes them.\n", scalar(grep { $_ eq $list } values %left_out),
+		  $list, $list eq 'extended' ? ', the model checker and three simulator modes' : '', uc $list;
+	}
 	print "make release-check runs all of these, with the tools and PostgreSQL releases that they need.\n" if !@only && ($skipped || %left_out);
 	return;
 }
