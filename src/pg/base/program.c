@@ -104,8 +104,7 @@ pgq_program_run(const char *name, const char *const *arguments, const PgqProgram
 		return false;
 	}
 	argv = make_argv(path, arguments);
-	fflush(NULL);
-	pid = fork();
+	pid = pgq_program_fork();
 	if (pid == 0)
 	{
 		close(ends[0]);
@@ -167,10 +166,26 @@ leave_server(int output, int errors)
 	(void) unsetenv("NOTIFY_SOCKET");
 }
 
+pid_t
+pgq_program_fork(void)
+{
+	pid_t		pid;
+
+	fflush(NULL);
+	pid = fork();
+
+	/*
+	 * Either process may run first, so both create the group.  Otherwise kill(-pid) could miss a
+	 * child that has not been scheduled yet, and the parent would wait for it indefinitely.
+	 */
+	if (pid >= 0)
+		(void) setpgid(pid, pid);
+	return pid;
+}
+
 void
 pgq_program_become(const char **argv, const PgqConninfoSecrets *secrets, int output)
 {
-	(void) setpgid(0, 0);
 	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
 	if (getppid() != MyProcPid)
 		_exit(127);

@@ -59,9 +59,12 @@ extern bool pgq_program_find(const char *name, char *path);
 extern bool pgq_program_run(const char *name, const char *const *arguments,
 							const PgqProgramServer *server, PgqProgramLineCallback line, void *arg);
 
+/* Like fork(), but on return the child leads its own process group. */
+extern pid_t pgq_program_fork(void);
+
 /*
- * Exec a program in a newly forked child.  The program is killed if its parent dies.  Its stdout
- * and stderr are redirected to the descriptor "output".
+ * Exec a program in a child of pgq_program_fork().  The program is killed if its parent dies.  Its
+ * stdout and stderr are redirected to the descriptor "output".
  */
 pg_noreturn extern void pgq_program_become(const char **argv, const PgqConninfoSecrets *secrets,
 										   int output);

@@ -143,8 +143,7 @@ pgq_stand_in_voter_start(void)
 	if (deputy_pid != 0 || !pgq_program_find(DEPUTY_PROGRAM, path) ||
 		!pgq_guc_current_values_allow_membership(&report))
 		return;
-	fflush(NULL);
-	deputy_pid = fork();
+	deputy_pid = pgq_program_fork();
 	if (deputy_pid == 0)
 		pgq_program_become(argv, NULL, STDERR_FILENO);
 	if (deputy_pid < 0)

@@ -97,8 +97,7 @@ pgq_archive_run_restore_command(const char *name, const char *path, const char *
 
 	if (!pgq_file_remove(path))
 		return false;
-	fflush(NULL);
-	pid = fork();
+	pid = pgq_program_fork();
 	if (pid == 0)
 		pgq_program_become(argv, NULL, STDERR_FILENO);
 	if (pid < 0)
