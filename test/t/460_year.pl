@@ -6,7 +6,8 @@ use lib "$FindBin::RealBin/../year";
 use YearDays;
 use YearPlay;
 
-my $play = YearPlay->new(directory => PostgreSQL::Test::Utils::tempdir(), writer => "$FindBin::RealBin/../../writer",
+my ($writer) = grep { -x } map { "$FindBin::RealBin/../../$_" } qw(writer build/drill/writer) or die "the writer is not built: make writer\n";
+my $play = YearPlay->new(directory => PostgreSQL::Test::Utils::tempdir(), writer => $writer,
 	ports => [ map { PostgreSQL::Test::Cluster::get_free_port() } 1 .. 22 ]);
 
 # What years have found. Each line once ended as it should not.
