@@ -28,4 +28,8 @@ $cluster->ask($lagging, 'SELECT pg_wal_replay_resume()');
 ok($command->finish, '... and succeeds') or diag($output);
 isnt($lagging->safe_psql('postgres', $start_time), $started, '... after the member has restarted');
 
+$cluster->wait_for_health;
+$lagging->stop('fast');
+command_ok([ 'pg_quorum', 'restart', '--pending', '-d', $successor->connstr('postgres') ], 'the command does not wait for a member that was already down');
+
 done_testing();
