@@ -243,6 +243,15 @@ sub _write
 	return;
 }
 
+# Builds the programs of these drivers in advance.  Otherwise the clients that already run starve the compilers.
+sub build
+{
+	my ($node, @names) = @_;
+
+	_write($node, @{ $drivers{$_} }[ 1, 2 ]) for @names;
+	return;
+}
+
 sub uri
 {
 	my ($node, @options) = @_;
