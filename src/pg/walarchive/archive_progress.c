@@ -240,6 +240,23 @@ pgq_archive_keep_lsn_for_unarchived_wal(void)
 }
 
 /*
+ * Return the start of the segment that contains "from", or of the oldest segment in pg_wal if that
+ * is later.  Returns PG_UINT64_MAX if PostgreSQL would invalidate a slot at that position because
+ * of max_slot_wal_keep_size.  Reads the directory; call on a standby.
+ */
+XLogRecPtr
+pgq_archive_first_retainable_lsn(XLogRecPtr from)
+{
+	XLogSegNo	oldest = pgq_oldest_available_segment();
+	XLogRecPtr	first = Max(from / wal_segment_size, oldest) * wal_segment_size;
+
+	if (max_slot_wal_keep_size_mb >= 0 &&
+		GetXLogReplayRecPtr(NULL) > first + (uint64) max_slot_wal_keep_size_mb * 1024 * 1024)
+		return PG_UINT64_MAX;
+	return first;
+}
+
+/*
  * If this standby has WAL that fills a gap in the archive, return the LSN from which to retain it
  * until the leader has fetched it.  Otherwise return PG_UINT64_MAX.
  *
@@ -250,24 +267,15 @@ XLogRecPtr
 pgq_archive_keep_lsn_for_archive_gap(void)
 {
 	PgqArchiveProgress archived;
-	XLogSegNo	first;
-	XLogSegNo	hole_end;
+	XLogRecPtr	first;
 
 	if (!XLogArchivingActive() || XLogArchivingAlways() || !RecoveryInProgress())
 		return PG_UINT64_MAX;
 	pgq_archive_get_progress(&archived);
 	if (archived.hole_from >= archived.hole_to || !has_space_to_retain_wal(&archived))
 		return PG_UINT64_MAX;
-	XLByteToSeg(archived.hole_from, first, wal_segment_size);
-	XLByteToSeg(archived.hole_to, hole_end, wal_segment_size);
-	first = Max(first, pgq_oldest_available_segment());
-
-	/* PostgreSQL would invalidate a slot that retains more than max_slot_wal_keep_size. */
-	if (first >= hole_end ||
-		(max_slot_wal_keep_size_mb >= 0 && GetXLogReplayRecPtr(NULL) >
-		 first * wal_segment_size + (uint64) max_slot_wal_keep_size_mb * 1024 * 1024))
-		return PG_UINT64_MAX;
-	return first * wal_segment_size;
+	first = pgq_archive_first_retainable_lsn(archived.hole_from);
+	return first / wal_segment_size < archived.hole_to / wal_segment_size ? first : PG_UINT64_MAX;
 }
 
 /*

@@ -31,6 +31,7 @@ extern XLogRecPtr pgq_archive_get_archived_up_to_lsn(const PgqArchiveProgress *a
 
 extern XLogRecPtr pgq_archive_keep_lsn_for_unarchived_wal(void);
 
+extern XLogRecPtr pgq_archive_first_retainable_lsn(XLogRecPtr from);
 extern XLogRecPtr pgq_archive_keep_lsn_for_archive_gap(void);
 
 extern void pgq_archive_set_walreceiver_archive_mode(bool enable);
