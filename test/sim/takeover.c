@@ -76,14 +76,17 @@ check_asked(Sim *sim, const SimNode *taker)
 }
 
 /*
- * What a leader did behind a cut, after it was heard last, no clock can tell: that much is said.  What
- * was told before the last heartbeat, and all if nothing was cut, is covered.
+ * Compare the lost commits with the estimate.  Commits acknowledged before the last heartbeat always
+ * count.  Later ones count only if the member could have received further heartbeats, that is, if no
+ * link was cut and the member kept running.  The command reports this limit of its estimate.
  */
 static void
 check_loss(Sim *sim, const SimNode *taker)
 {
 	SimSites   *sites = &sim->sites;
 	SimTime		said = sites->loss.time_us + sites->loss.time_us * CLOCKS / 100;
+	bool		listening = sites->cut_at + 8 * sim->options.lease < sites->heard_at &&
+		taker->awake_at <= sites->heard_at;
 	SimTime		first = -1;
 	SimTime		last = -1;
 
@@ -95,7 +98,7 @@ check_loss(Sim *sim, const SimNode *taker)
 			continue;
 		sites->lost++;
 		first = first < 0 ? told->at : first;
-		if (told->at <= sites->heard_at || sites->cut_at + 8 * sim->options.lease < sites->heard_at)
+		if (told->at <= sites->heard_at || listening)
 			last = told->at;
 	}
 	if (first >= 0)
