@@ -270,6 +270,7 @@ extern bool quorum_unusable_leader_resigned_recently(const QuorumNode *node);
 /* Give up leadership; resign != 0 tells the others. */
 extern void quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
 							 QuorumResignReason resign);
+extern void quorum_step_down_for_later_set(QuorumNode *node, QuorumUpdate *update);
 
 /* ---- quorum_joint_reconfig.c: the steps of one change of the member set ---------- */
 

@@ -82,7 +82,7 @@ quorum_on_disowned(QuorumNode *node, QuorumUpdate *update, QuorumSetId set_id)
 	if (quorum_set_id_compare(set_id, node->hard.members.id) <= 0)
 		return;
 	if (node->role == QUORUM_ROLE_LEADER && set_id.term > node->hard.term)
-		quorum_step_down(node, update, QUORUM_LOSS_HIGHER_TERM, 0);
+		quorum_step_down_for_later_set(node, update);
 	if (!quorum_is_removed(node))
 		quorum_emit_note(update, QUORUM_NOTE_MEMBER_REMOVED, set_id.term, node->hard.node_id, 0);
 	if (quorum_set_id_compare(set_id, node->removed_by) >= 0)

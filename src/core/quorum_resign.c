@@ -484,13 +484,10 @@ quorum_resign_tick(QuorumNode *node, QuorumUpdate *update)
 
 	quorum_assert(node->role == QUORUM_ROLE_LEADER);
 
-	/*
-	 * F5: only a later leader can have made that set.  Those who follow this one are not told to
-	 * elect, which they would do by the old set: they hear of the new one within their promise.
-	 */
+	/* Only a later leader can have made such a set (rule F5). */
 	if (quorum_peer_with_later_set(node) != NULL)
 	{
-		quorum_step_down(node, update, QUORUM_LOSS_HIGHER_TERM, 0);
+		quorum_step_down_for_later_set(node, update);
 		return true;
 	}
 	if (quorum_remote_switchover_hand_over_or_resign(node, update))

@@ -89,6 +89,9 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 		why = "it is not a voter";
 	else if (quorum_is_witness(node))
 		why = "it is a witness";
+	else if (node->hard.vote == QUORUM_VOTE_LOST &&
+			 quorum_members_vote_count(&node->hard.members) == 1)
+		why = "another leader has taken over";	/* rule F11 */
 	else if (!quorum_members_is_in(&node->hard.members, node->hard.node_id))
 		why = "out of sync: commits continue without it until it has caught up";
 	else if (node->hard.recovering)

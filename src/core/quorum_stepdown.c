@@ -168,3 +168,25 @@ quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason reason
 						 (int) reason);
 	memset(&node->transfer, 0, sizeof(node->transfer));
 }
+
+/*
+ * Step down because a leader of a later term has published a member set that we have not stored
+ * (rule F5).  The followers get no resignation, since they would hold an election under the old
+ * set.
+ */
+void
+quorum_step_down_for_later_set(QuorumNode *node, QuorumUpdate *update)
+{
+	quorum_step_down(node, update, QUORUM_LOSS_HIGHER_TERM, 0);
+
+	/*
+	 * The server now restarts as a standby, possibly before the set arrives.  A sole voter would
+	 * then elect itself again, so it durably concedes the next term (rule F11).  Its vote in the
+	 * current term must not change: at startup, that vote shows that it was entitled to write WAL.
+	 */
+	if (quorum_members_vote_count(&node->hard.members) == 1)
+	{
+		quorum_become_follower(node, node->hard.term + 1);
+		node->hard.vote = QUORUM_VOTE_LOST;
+	}
+}

@@ -43,7 +43,7 @@ typedef uint32_t QuorumNodeId;	/* unique for ever, never reused; 0 = none */
 typedef uint64_t QuorumLsn;		/* WAL byte position; 0 = none */
 
 #define QUORUM_NO_NODE	((QuorumNodeId) 0)
-/* Replaces the vote of a candidate for itself when another node has won the term (E10). */
+/* Stored as the vote when another node has won this term (E10) or has taken over (F11). */
 #define QUORUM_VOTE_LOST	((QuorumNodeId) UINT32_MAX)
 #define QUORUM_NEVER	INT64_MAX
 

@@ -219,6 +219,45 @@ sends_within(QuorumMessageType type, QuorumTime time)
 	return false;
 }
 
+/* Make node 1 the leader and only voter.  Node 2 is a learner. */
+static void
+lead_as_sole_voter(void)
+{
+	test_host_init(&host, 2);
+	member(2)->kind = QUORUM_LEARNER;
+	(void) test_facts(&host);
+	wait_us(3 * LEASE);
+	test_claim(host.node.role == QUORUM_ROLE_LEADER, "a sole voter elects itself");
+}
+
+static bool
+leads_after_restart(void)
+{
+	QuorumHardState stored = host.disk;
+
+	test_boot(&host, &stored);
+	(void) test_facts(&host);
+	return host.node.role == QUORUM_ROLE_LEADER || sends_within(QUORUM_MSG_HEARTBEAT, 5 * LEASE);
+}
+
+static void
+sole_voter_is_deposed(void)
+{
+	static QuorumEvent removal = {.type = QUORUM_EVENT_DISOWNED,.set_id = {19, 7}};
+	QuorumMessage status;
+
+	lead_as_sole_voter();
+	test_claim(leads_after_restart(), "it is elected again after a restart");
+	status = test_from(&host, 2, QUORUM_MSG_STATUS, 19);
+	status.set_id = (QuorumSetId) {19, 7};
+	(void) test_message(&host, &status);
+	test_claim(!leads_after_restart(), "a deposed sole voter is not elected after a restart (F11)");
+
+	lead_as_sole_voter();
+	(void) test_drive(&host, &removal);
+	test_claim(!leads_after_restart(), "a removed sole voter is not elected after a restart (F11)");
+}
+
 /* Its leader is gone, and somebody of the old site has heard of another one. */
 static void
 hears_of_later_set(void)
@@ -311,6 +350,7 @@ main(void)
 	asks();
 	answers();
 	is_deposed();
+	sole_voter_is_deposed();
 	shares_its_term();
 	hears_of_later_set();
 	loses();
