@@ -317,6 +317,7 @@ loses_while_frozen(void)
 static void
 follows_forced(void)
 {
+	QuorumMessage members;
 	QuorumMessage message;
 
 	be_at_west();
@@ -331,6 +332,16 @@ follows_forced(void)
 	(void) test_message(&host, &message);
 	wait_us(MS);
 	test_claim(!host.view.loss.known, "... until it hears a leader that may have led at the same time (F8)");
+	test_claim(host.disk.term == 1 && host.node.leader != 3,
+			   "the term of a heartbeat is not adopted without the leader's member set (F9)");
+	members = test_from(&host, 3, QUORUM_MSG_MEMBERS, message.term);
+	members.members = host.node.hard.members;
+	members.members.id = members.set_id = message.set_id;
+	(void) test_message(&host, &members);
+	(void) test_message(&host, &message);
+	wait_us(MS);
+	test_claim(host.node.leader == 3, "the next heartbeat after the member set is accepted");
+	test_claim(!host.view.loss.known, "the previous leader's heartbeats give no estimate (F8)");
 
 	be_at_west();
 	beat(1000);
