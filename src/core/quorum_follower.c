@@ -167,17 +167,24 @@ quorum_on_heartbeat(QuorumNode *node, QuorumUpdate *update, const QuorumMessage 
 	 * voter in our set gets our set's id, and sends its own: what we promise must be
 	 * to somebody whose denial can end the promise (L3).  Who has resigned leads no
 	 * more, whatever was on its way.  Nor does who was removed by a later leader (M8).
-	 *
-	 * A later term is adopted only together with its member set (F9), which the leader
-	 * sends in response to our reply.
 	 */
 	if (message->term < node->hard.term || message->term == node->resigned_term || closing ||
 		message->term <= quorum_removal_term(node) ||
-		message->set_id.term > node->hard.term ||
 		(message->term == node->hard.term && node->leader != QUORUM_NO_NODE &&
 		 node->leader != message->from) ||
 		!quorum_members_votes(&node->hard.members, message->from))
 	{
+		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, message->from, 0);
+		return;
+	}
+
+	/*
+	 * A later term is adopted only together with its member set (F9), which the leader sends in
+	 * response to our reply.  The heartbeat still shows what a takeover would lose (F8).
+	 */
+	if (message->set_id.term > node->hard.term)
+	{
+		quorum_loss_sample_leader_wal_position(node, message);
 		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, message->from, 0);
 		return;
 	}

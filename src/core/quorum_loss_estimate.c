@@ -137,20 +137,6 @@ enforced_site_lag_limit(const QuorumNode *node)
 	return 0;
 }
 
-/* Return the term of the newest member set that this node has stored or heard of. */
-static QuorumTerm
-newest_known_set_term(const QuorumNode *node)
-{
-	QuorumTerm	term = node->hard.members.id.term;
-
-	for (int i = 0; i < node->hard.members.count; i++)
-	{
-		if (node->peers[i].set_id.term > term)
-			term = node->peers[i].set_id.term;
-	}
-	return term;
-}
-
 /*
  * Estimate the commits, in time and in bytes of WAL, that would be lost if the leader failed and
  * this node took over.  Sets loss->known to false if no estimate is possible.  loss->certain is set
@@ -166,10 +152,10 @@ quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss)
 
 	/*
 	 * A member set from a much later term comes from a leader that an operator forced, and we have
-	 * accepted no heartbeat from that leader.  It may have run concurrently with the leader whose
-	 * WAL positions we sampled, so no estimate is possible.
+	 * had no heartbeat from that leader.  It may have run concurrently with the leader whose WAL
+	 * positions we sampled, so no estimate is possible.
 	 */
-	if (newest_known_set_term(node) >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
+	if (node->hard.members.id.term >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
 	{
 		loss->heard_ago_us = QUORUM_NEVER;
 		return;

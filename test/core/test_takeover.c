@@ -334,6 +334,9 @@ follows_forced(void)
 	test_claim(!host.view.loss.known, "... until it hears a leader that may have led at the same time (F8)");
 	test_claim(host.disk.term == 1 && host.node.leader != 3,
 			   "the term of a heartbeat is not adopted without the leader's member set (F9)");
+	beat(1000);
+	wait_us(MS);
+	test_claim(!host.view.loss.known, "another heartbeat of the previous leader does not restore the estimate (F8)");
 	members = test_from(&host, 3, QUORUM_MSG_MEMBERS, message.term);
 	members.members = host.node.hard.members;
 	members.members.id = members.set_id = message.set_id;
@@ -355,6 +358,24 @@ follows_forced(void)
 			   "... or somebody else has the set of such a leader, which may be lost already");
 }
 
+static void
+hears_next_leader_without_set(void)
+{
+	QuorumMessage message;
+
+	be_at_west();
+	beat(1000);
+	wait_us(3 * LEASE);
+	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 2);
+	message.sent_at = host.now.boot;
+	message.position = (QuorumWalPos) {2, 1500};
+	message.set_id = (QuorumSetId) {2, 1};
+	(void) test_message(&host, &message);
+	wait_us(MS);
+	test_claim(host.view.loss.known && host.view.loss.time_us >= 3 * LEASE,
+			   "a heartbeat that precedes its member set counts for the loss estimate (F8)");
+}
+
 int
 main(void)
 {
@@ -367,5 +388,6 @@ main(void)
 	loses();
 	loses_while_frozen();
 	follows_forced();
+	hears_next_leader_without_set();
 	return test_done();
 }
