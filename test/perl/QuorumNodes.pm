@@ -552,7 +552,7 @@ UNION ALL SELECT name || ' is a ' || kind FROM quorum.members WHERE kind NOT IN 
 UNION ALL SELECT name || ' is not heard' FROM quorum.members WHERE NOT reachable
 UNION ALL SELECT name || ' cannot lead: ' || coalesce(reason, '') FROM quorum.members WHERE kind = 'voter' AND NOT electable
 UNION ALL SELECT name || ' does not count for commits' FROM quorum.members WHERE kind = 'voter' AND NOT is_self AND NOT in_sync_rule
-UNION ALL SELECT name || ' does not stream' || coalesce(': ' || why_not, '')
+UNION ALL SELECT name || ' does not stream' || coalesce(': ' || why_not, ': ' || members.reason, '')
   FROM quorum.members LEFT JOIN quorum.replication ON direction = 'to' AND node = name
   WHERE kind = 'voter' AND NOT is_self AND counted IS NOT TRUE
 EOQ
