@@ -179,10 +179,11 @@ quorum_on_heartbeat(QuorumNode *node, QuorumUpdate *update, const QuorumMessage 
 	}
 
 	/*
-	 * A later term is adopted only together with its member set (F9), which the leader sends in
-	 * response to our reply.  The heartbeat still shows what a takeover would lose (F8).
+	 * A forced leader's term is adopted only together with its member set (F9), which it sends in
+	 * response to our reply.  Its heartbeat still invalidates the loss estimate (F8).  Any other
+	 * leader is accepted at once, because that stops a takeover in progress (F4).
 	 */
-	if (message->set_id.term > node->hard.term)
+	if (message->set_id.term >= node->hard.term + QUORUM_FORCE_TERM_GAP)
 	{
 		quorum_loss_sample_leader_wal_position(node, message);
 		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, message->from, 0);

@@ -372,6 +372,7 @@ hears_next_leader_without_set(void)
 	message.set_id = (QuorumSetId) {2, 1};
 	(void) test_message(&host, &message);
 	wait_us(MS);
+	test_claim(host.node.leader == 3, "an elected leader is accepted before its member set arrives (F4)");
 	test_claim(host.view.loss.known && host.view.loss.time_us >= 3 * LEASE,
 			   "a heartbeat that precedes its member set counts for the loss estimate (F8)");
 }
