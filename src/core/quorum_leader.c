@@ -128,6 +128,29 @@ send_to_all(QuorumNode *node, QuorumUpdate *update)
 	}
 }
 
+/*
+ * A catch-up round (M5) starts with a heartbeat.  It lasts until every streaming member that waits
+ * to enter the sync set has acknowledged that heartbeat, but no longer than a lease.  With shorter
+ * rounds, the position that a distant member reports would always be out of date on arrival.
+ */
+static bool
+catch_up_round_is_over(const QuorumNode *node)
+{
+	if (node->now.boot - node->leading.round_start >= node->config.lease_us)
+		return true;
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		const QuorumMember *member = &node->hard.members.members[i];
+		const QuorumPeer *peer = &node->peers[i];
+
+		if ((member->left_out || member->becomes == QUORUM_VOTER) &&
+			peer->stream_term == node->hard.term && quorum_peer_is_here(node, peer) &&
+			peer->acked_sent < node->leading.round_start)
+			return false;
+	}
+	return true;
+}
+
 static void
 broadcast_heartbeat(QuorumNode *node, QuorumUpdate *update)
 {
@@ -141,8 +164,12 @@ broadcast_heartbeat(QuorumNode *node, QuorumUpdate *update)
 		send_to_all(node, update);
 	node->pace.asked_at = node->now.boot;
 	node->leading.everybody = false;
-	node->leading.caught_up_lsn = node->leading.heartbeat_lsn;
-	node->leading.heartbeat_lsn = node->quorum_lsn;
+	if (catch_up_round_is_over(node))
+	{
+		node->leading.round_start = node->now.boot;
+		node->leading.caught_up_lsn = node->leading.heartbeat_lsn;
+		node->leading.heartbeat_lsn = node->quorum_lsn;
+	}
 	node->leading.heartbeat_sent = node->now.mono;
 	node->leading.heartbeat_at = node->now.mono + quorum_heartbeat_interval(node);
 	if (!node->leading.gate_open)

@@ -158,8 +158,9 @@ typedef struct QuorumLeading
 	bool		gate_open;
 	bool		opened;			/* the gate has been open in this term */
 	QuorumLsn	gate_lsn;		/* a record of our own term ends here or before */
-	QuorumLsn	heartbeat_lsn;	/* quorum_lsn when the last heartbeat left */
-	QuorumLsn	caught_up_lsn;	/* quorum_lsn when the heartbeat before the last one left */
+	QuorumTime	round_start;	/* boot: start of the current catch-up round (M5) */
+	QuorumLsn	heartbeat_lsn;	/* quorum_lsn at the start of that round */
+	QuorumLsn	caught_up_lsn;	/* quorum_lsn at the start of the previous round */
 	QuorumTime	unfollowed_since;	/* mono: members hear us but do not stream; 0 = they do */
 	QuorumTime	failing_since;	/* mono: clients would miss less with another one; 0 = not */
 	QuorumTime	space_low_since;	/* mono: a handover for disk space is due (G3); 0 = not */

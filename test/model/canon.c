@@ -242,7 +242,7 @@ canon_node(QuorumNode *node)
 	node->stop_by = node->stop_by != 0 ? FAR : 0;
 	node->take_in_at = 0;
 	node->leading.invite_at = node->leading.invite_until = 0;
-	node->leading.heartbeat_sent = 0;
+	node->leading.heartbeat_sent = node->leading.round_start = 0;
 	node->standing.late = 0;
 	node->linger_until = node->handed_over != 0 ? FAR : 0;
 	node->outcome_until = 0;
