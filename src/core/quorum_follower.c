@@ -163,28 +163,28 @@ quorum_on_heartbeat(QuorumNode *node, QuorumUpdate *update, const QuorumMessage 
 	}
 
 	/*
-	 * An old term gets the newer one in return and no promise.  A leader that is no
-	 * voter in our set gets our set's id, and sends its own: what we promise must be
-	 * to somebody whose denial can end the promise (L3).  Who has resigned leads no
-	 * more, whatever was on its way.  Nor does who was removed by a later leader (M8).
+	 * A leader of an older term gets our term in return, and no promise.  Neither does a leader
+	 * that has resigned, or that a later leader has removed (M8).
 	 */
 	if (message->term < node->hard.term || message->term == node->resigned_term || closing ||
 		message->term <= quorum_removal_term(node) ||
 		(message->term == node->hard.term && node->leader != QUORUM_NO_NODE &&
-		 node->leader != message->from) ||
-		!quorum_members_votes(&node->hard.members, message->from))
+		 node->leader != message->from))
 	{
 		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, message->from, 0);
 		return;
 	}
 
 	/*
-	 * A forced leader's term is adopted only together with its member set (F9), which it sends in
-	 * response to our reply.  Its heartbeat still invalidates the loss estimate (F8).  Any other
-	 * leader is accepted at once, because that stops a takeover in progress (F4).
+	 * In two cases we need the leader's member set first, which it sends in response to our reply:
+	 * a promise must go to a voter, whose denial can end it (L3), and a forced leader's term is
+	 * adopted only together with its set (F9).  The heartbeat still prevents a takeover (F4) and
+	 * counts for the loss estimate (F8).
 	 */
-	if (message->set_id.term >= node->hard.term + QUORUM_FORCE_TERM_GAP)
+	if (!quorum_members_votes(&node->hard.members, message->from) ||
+		message->set_id.term >= node->hard.term + QUORUM_FORCE_TERM_GAP)
 	{
+		node->unaccepted_until = node->now.mono + message->lease_us;
 		quorum_loss_sample_leader_wal_position(node, message);
 		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, message->from, 0);
 		return;

@@ -27,7 +27,7 @@ check_force_allowed(const QuorumNode *node, bool site_takeover)
 		return QUORUM_REFUSAL_NO_DATA_VOTER;
 	if (node->leader != QUORUM_NO_NODE)
 		return QUORUM_REFUSAL_FOLLOWS;
-	if (quorum_promise_active(node))
+	if (quorum_leader_may_have_lease(node))
 		return QUORUM_REFUSAL_OLD_LEASE;
 	return QUORUM_REFUSAL_NONE;
 }

@@ -130,6 +130,7 @@ extern void quorum_outcome_told(QuorumNode *node, const char *reason);
 
 /* Follower: its promise to a leader runs, or this node leads. */
 extern bool quorum_promise_active(const QuorumNode *node);
+extern bool quorum_leader_may_have_lease(const QuorumNode *node);
 
 /* Until when, on the sender's boot clock, whoever acknowledged that heartbeat keeps its promise. */
 extern QuorumTime quorum_lease_end(QuorumTime sent_at, QuorumTime lease_us);

@@ -34,6 +34,16 @@ quorum_promise_active(const QuorumNode *node)
 	return node->now.mono < node->promise_until;
 }
 
+/*
+ * Return true if, as far as this node knows, some leader may still have a lease (F1, F4).  This
+ * includes a leader that got no promise because its heartbeat arrived before its member set.
+ */
+bool
+quorum_leader_may_have_lease(const QuorumNode *node)
+{
+	return quorum_promise_active(node) || node->now.mono < node->unaccepted_until;
+}
+
 QuorumTime
 quorum_lease_end(QuorumTime sent_at, QuorumTime lease_us)
 {

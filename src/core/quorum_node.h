@@ -258,6 +258,7 @@ typedef struct QuorumNode
 	/* Promises and votes outlive the role in which they were given (L2). */
 	QuorumTime	promise_until;	/* mono: no vote, no candidacy before; 0 = none */
 	bool		boot_hold;		/* the promise is the one of before our boot */
+	QuorumTime	unaccepted_until;	/* mono: lease end of a leader whose member set we lacked */
 	QuorumPendingVote pending_vote;
 	QuorumSetId removed_by;		/* the newest set known that does not name this node (M8) */
 	QuorumTime	removed_told;	/* mono: when somebody last said so */

@@ -26,7 +26,7 @@ quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update, const Quo
 	QuorumMessage *reply = quorum_emit_message(node, update, QUORUM_MSG_PRE_VOTE_REPLY,
 											   query->from);
 
-	reply->verdict = quorum_promise_active(node) ? QUORUM_REFUSED_PROMISE : QUORUM_GRANTED;
+	reply->verdict = quorum_leader_may_have_lease(node) ? QUORUM_REFUSED_PROMISE : QUORUM_GRANTED;
 }
 
 /* Return why this node's own state rules out a takeover, or QUORUM_REFUSAL_NONE if it does not. */
@@ -37,7 +37,7 @@ check_takeover_allowed(const QuorumNode *node)
 		return QUORUM_REFUSAL_LEADS_ALREADY;
 	if (node->leader != QUORUM_NO_NODE)
 		return QUORUM_REFUSAL_LEADER_ALIVE;
-	if (quorum_promise_active(node))
+	if (quorum_leader_may_have_lease(node))
 		return QUORUM_REFUSAL_OLD_LEASE;
 	return QUORUM_REFUSAL_NONE;
 }

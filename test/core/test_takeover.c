@@ -377,6 +377,29 @@ hears_next_leader_without_set(void)
 			   "a heartbeat that precedes its member set counts for the loss estimate (F8)");
 }
 
+/* The heartbeat of this leader arrives before its member set, and cannot be accepted yet. */
+static void
+hears_unaccepted_leader(QuorumNodeId leader, QuorumTerm term)
+{
+	QuorumMessage message;
+
+	be_at_west();
+	wait_us(3 * LEASE);
+	take_over(true);
+	message = test_from(&host, leader, QUORUM_MSG_HEARTBEAT, term);
+	message.sent_at = host.now.boot;
+	message.lease_us = LEASE;
+	message.set_id = (QuorumSetId) {term, 1};
+	(void) test_message(&host, &message);
+	wait_us(LEASE / 2);
+	test_claim(refused(QUORUM_REFUSAL_OLD_LEASE), "a takeover in progress fails on a heartbeat that precedes its member set (F4)");
+	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REQUEST, 1);
+	test_claim(test_answer(&host, &message) == QUORUM_REFUSED_PROMISE, "other members are told that a leader may be alive");
+	wait_us(LEASE);
+	take_over(true);
+	test_claim(!host.node.outcome.done, "a takeover can start once that leader's lease has expired");
+}
+
 int
 main(void)
 {
@@ -390,5 +413,7 @@ main(void)
 	loses_while_frozen();
 	follows_forced();
 	hears_next_leader_without_set();
+	hears_unaccepted_leader(3, 1 + QUORUM_FORCE_TERM_GAP);
+	hears_unaccepted_leader(5, 2);
 	return test_done();
 }

@@ -228,6 +228,7 @@ canon_node(QuorumNode *node)
 		memset(&node->pending_vote, 0, sizeof(node->pending_vote));
 	node->standing.lost_rounds = 0;
 	node->following_noted = 0;
+	node->unaccepted_until = 0;
 	node->diverged_noted = false;
 	node->pause_noted = 0;
 	node->clock_offset = 0;
