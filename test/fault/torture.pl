@@ -40,7 +40,7 @@ $option{nodes} //= $option{witness} ? 2 : 3;
 
 if (defined(my $why = QuorumNet::missing()))
 {
-	print "skipped: torture: $why\n";
+	print "skipped - torture: $why\n";
 	exit 0;
 }
 QuorumNet::enter('--seed', $option{seed}, @arguments);
