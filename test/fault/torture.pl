@@ -62,6 +62,7 @@ max_prepared_transactions = 50
 log_min_messages = log
 quorum.promotion_limit = 30s
 quorum.early_wal = on
+quorum.rollback_keep_size = 128MB    # the default exceeds the smallest disk
 EOC
 my $began = time();
 my (@events, @clients, $nemesis, $bulk_pid);
@@ -161,7 +162,7 @@ sub torture
 	my ($nemesis) = @_;
 	my $until = time() + 60 * $option{minutes};
 
-	$bulk_pid = $cluster->start_bulk($bulk) if $option{load};    # before there are pipes that it would keep open
+	$bulk_pid = $cluster->start_bulk($bulk, create_first => 1) if $option{load};    # before there are pipes that it would keep open
 	start_client($_) for 1 .. $option{clients};
 	start_client(1 + $option{clients}, 'standby');
 	start_client(2 + $option{clients}, 'reader');

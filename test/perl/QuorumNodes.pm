@@ -466,9 +466,11 @@ sub query
 
 # A load of so many megabytes at a time, again and again, wherever writes are taken: standbys fall behind.
 # The pid of what writes it.
+# With create_first, the table is committed before it is filled: after a crash, PostgreSQL never
+# removes the file of an uncommitted table, so many crashes would fill a small disk.
 sub start_bulk
 {
-	my ($self, $megabytes) = @_;
+	my ($self, $megabytes, %option) = @_;
 	my ($hosts, $ports) = map { my $what = $_; join ',', map { $_->{$what} } $self->nodes } qw(host port);
 	my $target = "host=$hosts port=$ports user=postgres dbname=postgres target_session_attrs=read-write connect_timeout=2 application_name=bulk";
 
@@ -478,10 +480,12 @@ sub start_bulk
 	$SIG{$_} = 'DEFAULT' for qw(INT TERM HUP);
 	chdir $workspace;
 	my $rows = 1000 * $megabytes;
+	my $select = "SELECT repeat(md5(random()::text), 30) FROM generate_series(1, $rows)";
+	my @fill = $option{create_first} ? ('CREATE TABLE bulk (filler text)', "INSERT INTO bulk $select") : "CREATE TABLE bulk AS $select";
 	for (;;)
 	{
 		run('timeout', '15', $self->bin('psql'), '-XAtq', '-d', $target, '-c', 'DROP TABLE IF EXISTS bulk',
-			'-c', "CREATE TABLE bulk AS SELECT repeat(md5(random()::text), 30) FROM generate_series(1, $rows)");
+			map { ('-c', $_) } @fill);
 		Time::HiRes::sleep(0.05);
 	}
 }
