@@ -6,6 +6,7 @@
 ##   drill             start three servers, kill the leader and watch the failover; FAULT=freeze ROUNDS=10
 ##   test              run the test suite; ONLY="sql 051" selects programs, EXTENDED=1 and LONG=1 add more
 ##   release-check     run everything else that a release needs; resumable, prints one table
+##   deps              install the packages that the tests need; drill and test do this themselves
 ##
 ## Checks that need no server
 ##   tidy              layout, file sizes, links, dependencies between folders
