@@ -324,7 +324,7 @@ remove_from(const char *directory, TimeLineID keep)
 
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		if (unlink(path) == 0)
-			ereport(LOG, (errmsg("quorum: removed directory \"%s\" with old WAL that a rewind had discarded", path)));
+			ereport(LOG, (errmsg("quorum: removed file \"%s\" of an abandoned timeline", path)));
 		else
 			ereport(LOG,
 					(errcode_for_file_access(),
