@@ -397,6 +397,16 @@ known_to_recover(const Sim *sim, const SimNode *leader)
 	return known;
 }
 
+/* A gate that has been shut for half the limit lets one more go. */
+static bool
+is_shut_for_long(const SimNode *leader)
+{
+	const QuorumNode *core = &leader->core;
+
+	return core->role == QUORUM_ROLE_LEADER && !core->leading.opened &&
+		core->now.mono - core->leading.elected_at > core->config.promotion_limit_us / 2;
+}
+
 /* By which sets a leader lets somebody rewind itself: while a change is under way, by two. */
 void
 sim_check_allows(Sim *sim, const SimNode *node, const QuorumMessage *message)
@@ -416,6 +426,7 @@ sim_check_allows(Sim *sim, const SimNode *node, const QuorumMessage *message)
 	if ((known >> (message->to - 1) & 1) != 0)
 		known &= ~sim->oracle.told_diverged[node->index];
 	sim->oracle.known[node->index][message->to - 1] = known;
+	sim->oracle.extra_rewind[node->index][message->to - 1] = is_shut_for_long(node);
 	allowed[0] = sim_set_of(&node->core.hard.members).votes;
 	allowed[1] = changes ? sim_set_of(&node->core.change.old).votes : allowed[0];
 }
@@ -441,22 +452,13 @@ sim_check_told(Sim *sim, const SimNode *node, const QuorumMessage *message)
 	}
 }
 
-/* A gate that has been shut for half the limit lets one more go. */
-static bool
-is_shut_for_long(const SimNode *leader)
-{
-	const QuorumNode *core = &leader->core;
-
-	return core->role == QUORUM_ROLE_LEADER && !core->leading.opened &&
-		core->now.mono - core->leading.elected_at > core->config.promotion_limit_us / 2;
-}
-
 /* W1: with this one gone a majority of these voters is whole, or no other one is not. */
 static void
 check_whole(Sim *sim, const SimNode *node, const SimNode *leader, uint32_t voters)
 {
 	int			recovering = 1;		/* itself */
 	uint32_t	known = sim->oracle.known[leader->index][node->index];
+	bool		extra_rewind = sim->oracle.extra_rewind[leader->index][node->index];
 
 	for (int i = 0; i < sim->options.nodes; i++)
 	{
@@ -465,7 +467,7 @@ check_whole(Sim *sim, const SimNode *node, const SimNode *leader, uint32_t voter
 			recovering++;
 	}
 	if (recovering > 1 && (voters >> node->index & 1) != 0 &&
-		sim_bits(voters) - recovering + is_shut_for_long(leader) < majority(voters))
+		sim_bits(voters) - recovering + extra_rewind < majority(voters))
 		sim_fail(sim, SIM_LIVENESS, "W1: node %u rewinds itself, %d of %d voters recover",
 				 node->id, recovering, sim_bits(voters));
 }

@@ -203,8 +203,8 @@ sim_check_zones(Sim *sim, const SimNode *leader)
 		sim->now - sim->oracle.acked_at > sim->options.lease)
 		sim->spare_since = sim->now;
 
-	/* A leader that believes that its WAL does not arrive resigns, but not in manual mode. */
-	if (leader->unheld && leader->config.manual_failover)
+	/* An injected report of stalled replication keeps the leader from counting on its standbys. */
+	if (leader->unheld)
 		sim->spare_since = sim->now;
 	if (out == 0 || able <= sim_set_need(set) || !leader->core.hard.members.survives_zone ||
 		leader->core.change.step != QUORUM_CHANGE_NONE || (well >> leader->index & 1) == 0)
