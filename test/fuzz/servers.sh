@@ -15,6 +15,9 @@ pg_config=${PG_CONFIG:-pg_config}
 work=$here/build/servers
 flags='-fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer -O1 -Wno-error'
 
+# AddressSanitizer does not intercept fortified calls such as __memcpy_chk.  -Wp overrides the -D of PGXS.
+flags="$flags -Wp,-U_FORTIFY_SOURCE"
+
 # what a program takes, its end gives back
 export ASAN_OPTIONS=detect_leaks=0
 
