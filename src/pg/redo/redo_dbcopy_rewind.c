@@ -65,7 +65,13 @@ pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end)
 	struct dirent *entry;
 
 	if (databases_before_rewind.data == NULL)
+	{
+		/* The startup process deletes PostmasterContext, which is current here. */
+		MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
+
 		initStringInfo(&databases_before_rewind);
+		MemoryContextSwitchTo(context);
+	}
 	resetStringInfo(&databases_before_rewind);
 	appendStringInfoChar(&databases_before_rewind, '\n');
 	record_database_paths("base");
