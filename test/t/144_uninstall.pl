@@ -156,10 +156,14 @@ append_to_file($patroni_file, '{"ttl": 30, "pause": true}');
 like(join(' ', command(@init)), qr/^0 .*Patroni is not running on this host, so the primary does not hold Patroni's leader lock/s, 'init works again, and warns if that Patroni is stopped');
 works('a plain standby joins with its data', command('join', '-D', directory(2), '--name=n2', "--address=127.0.0.1:$port{2}[1]", '--restored', "\@$token"));
 ok(-e directory(2) . '/server.pem' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
+
+# The WAL writer then flushes full pages at once, and the last one only after the standby's removal.
+ask(1, $_) for q(ALTER SYSTEM SET wal_writer_delay = '10s'), 'ALTER SYSTEM SET wal_writer_flush_after = 0', 'SELECT pg_reload_conf()';
 works('the leader with --remove-standbys', uninstall(1, '--remove-standbys', '--yes'));
 is(slots(1) . remains(1) . ask(1, q(SELECT count(*) FROM pg_roles WHERE rolname ~ 'quorum')), '0', '... leaves no slot, file or role');
 unlike(file_of(1, 'pg_hba.conf'), qr/quorum/, '... and no access rule');
 is(ask(2, 'SELECT pg_is_in_recovery()'), 't', 'the removed member remains a standby');
+is(ask(2, q(SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock')), '0', '... without locks of the command');
 refused('... and has no primary to follow', 'could not connect to a primary', uninstall(2, '--yes'));
 
 ask(1, 'CREATE EXTENSION pg_quorum; CREATE ROLE quorum_replicator; ALTER TABLE written OWNER TO quorum_replicator');

@@ -39,7 +39,13 @@ role_exists_without_objects(PGconn *conn, const char *role, bool *failed)
 bool
 drop_objects_plan(Uninstall *uninstall)
 {
-	static const char *const trial[] = {"BEGIN", DROP_EXTENSION_SQL, "ROLLBACK"};
+	/*
+	 * Standbys replay the locks of this trial.  A commit replicates their release at once.  After a
+	 * plain ROLLBACK, a standby that we remove next could keep them for good.
+	 */
+	static const char *const trial[] = {
+		"BEGIN", "SAVEPOINT trial", DROP_EXTENSION_SQL, "ROLLBACK TO trial", "COMMIT"
+	};
 	const char *in_use;
 
 	for (SimpleStringListCell *cell = uninstall->databases.head; cell; cell = cell->next)
