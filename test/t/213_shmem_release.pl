@@ -57,7 +57,7 @@ int epoll_create1(int flags)
 C
 
 # AddressSanitizer would retain freed memory, which looks like a leak below.
-local $ENV{ASAN_OPTIONS} = ($ENV{ASAN_OPTIONS} // '') . ':quarantine_size_mb=0';
+local $ENV{ASAN_OPTIONS} = ($ENV{ASAN_OPTIONS} // '') . ':quarantine_size_mb=0:thread_local_quarantine_size_kb=0';
 my $cluster = QuorumCluster->new('memory', nodes => 2, lease => 3000, conf => 'shared_buffers = 64MB');
 my $old = $cluster->leader;
 my ($next) = $cluster->followers;
