@@ -453,6 +453,48 @@ no_circles(void)
 	test_claim(host.sent_count == 0, "a leader answers no newer set");
 }
 
+/* For a quarter of a lease, node 2 has received WAL up to 5000 and flushed it up to "flush". */
+static void
+standby_reports(QuorumLsn flush)
+{
+	QuorumMessage ack;
+
+	(void) test_tick_at(&host, host.now.mono + LEASE / 4);
+	(void) test_facts(&host);
+	ack = test_ack(&host, 2, 2, flush);
+	ack.position.lsn = 5000;
+	(void) test_message(&host, &ack);
+	ack = test_ack(&host, 3, 2, 0);
+	(void) test_message(&host, &ack);
+}
+
+/* Return true if the number of standbys that a commit needs becomes "need" within three leases. */
+static bool
+commits_come_to_need(int need, QuorumLsn flush)
+{
+	for (int i = 0; i < 12 && host.view.sync.need != need; i++)
+		standby_reports(flush);
+	return host.view.sync.need == need;
+}
+
+static void
+standby_disk_hangs(void)
+{
+	lead_without_two();
+	test_be_primary(&host, 1090);
+	standby_reports(1090);
+	host.facts.position.lsn = 5000;
+	test_claim(!commits_come_to_need(0, 2000), "Y4: a standby that lags stays in the sync set");
+	host.facts.wal_unheld = true;
+	test_claim(commits_come_to_need(0, 2000),
+			   "... but not one that receives WAL and flushes none while commits wait");
+	host.facts.wal_unheld = false;
+	test_claim(!commits_come_to_need(1, 2000), "... which delays no further commit while it hangs");
+	test_claim(commits_come_to_need(1, 5000), "... and returns when it has caught up");
+	host.facts.wal_unheld = true;
+	test_claim(!commits_come_to_need(0, 5000), "a standby that has flushed everything stays");
+}
+
 int
 main(void)
 {
@@ -462,6 +504,7 @@ main(void)
 	left_out_with_more();
 	winning();
 	going_on();
+	standby_disk_hangs();
 	unheard_of_set();
 	back_for_the_gone();
 	doubts();
