@@ -19,8 +19,9 @@ my %places = (WAL => 1, state => 2, data => 4);
 
 # Where shim.c has what: bytes from the beginning of the file.
 my $lines_max = 2000;
-my %field = (places => 0, delay => 8, error => 16, wall => 24, mono => 32, boot => 40 + 24 * $lines_max);
-my $file_size = 48 + 48 * $lines_max;
+my %field = (places => 0, delay => 8, error => 16, wall => 24, mono => 32, boot => 40 + 24 * $lines_max,
+	no_sessions => 48 + 48 * $lines_max);
+my $file_size = 56 + 48 * $lines_max;
 my %clock_id = (mono => Time::HiRes::CLOCK_MONOTONIC(), boot => 7);    # CLOCK_BOOTTIME
 
 sub host_menu
@@ -28,15 +29,19 @@ sub host_menu
 	return ([ 4, 'slow_disk' ], [ 3, 'failing_disk' ], [ 4, 'full_disk' ], [ 3, 'stay_away' ], [ 2, 'wrong_time' ], [ 3, 'wrong_rate' ]);
 }
 
+sub create_fault_file
+{
+	my ($self, $node) = @_;
+	$node->{faults} = "$node->{log}.faults";
+	QuorumNodes::write_file($node->{faults}, '>', "\0" x $file_size);
+	return;
+}
+
 # Before anything is started: the files of the shim, and the small disk.
 sub prepare_hosts
 {
 	my ($self) = @_;
-	for my $node ($self->hosts)
-	{
-		$node->{faults} = "$node->{log}.faults";
-		QuorumNodes::write_file($node->{faults}, '>', "\0" x $file_size);
-	}
+	$self->create_fault_file($_) for $self->hosts;
 	my @sizes;
 	$self->{small} = $self->node;
 	for my $node ($self->{cluster}->nodes)

@@ -1,7 +1,7 @@
 /*
  * shim.c
  *	  Between a server and its C library in a torture: fsync that is slow or fails, what a
- *	  power cut would take away, clocks that are off.
+ *	  power cut would take away, clocks that are off, sessions that get no process.
  *
  * QUORUM_FSYNC_MS: so many milliseconds more for every fsync of WAL and state, as on a disk that is slow all the time.
  * Not of data: at each start PostgreSQL syncs a thousand files of which most are on disk, which takes no time there.
@@ -32,6 +32,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <sys/uio.h>
@@ -62,6 +63,7 @@ typedef struct Faults
 	int64_t		wall_offset_ns; /* of CLOCK_REALTIME */
 	Clock		mono;
 	Clock		boot;
+	int64_t		no_sessions;	/* fork() fails for a new connection */
 } Faults;
 
 #define PLACE_WAL 1
@@ -177,6 +179,33 @@ time(time_t *result)
 	if (result != NULL)
 		*result = ts.tv_sec;
 	return ts.tv_sec;
+}
+
+/* ---- sessions --------------------------------------------------------------------------- */
+
+static bool has_accepted;		/* a connection, since the last fork() */
+
+int
+accept(int fd, __SOCKADDR_ARG address, socklen_t *restrict length)
+{
+	has_accepted = true;
+	return accept4(fd, address, length, 0);
+}
+
+pid_t
+fork(void)
+{
+	bool		for_session = has_accepted;
+	pid_t		(*real_fork) (void);
+
+	has_accepted = false;
+	if (for_session && faults != NULL && faults->no_sessions != 0)
+	{
+		errno = EAGAIN;
+		return -1;
+	}
+	*(void **) &real_fork = dlsym(RTLD_NEXT, "fork");
+	return real_fork();
 }
 
 /* ---- disks ------------------------------------------------------------------------------ */

@@ -123,6 +123,17 @@ sub drop
 	return $self->_ask('drop', $from, $to, $percent, @ports);
 }
 
+# Connections from one node to a port of another are reset, including those that exist.
+sub reject
+{
+	my ($self, $from, $to, $port) = @_;
+	$self->_note_bad($from, $to);
+	return $self->_ask('reject', $from, $to, $port);
+}
+
+# A node receives at most so many kB a second from these ports of the others.
+sub throttle { my ($self, $to, $kilobytes, @ports) = @_; return $self->_ask('throttle', $to, $kilobytes, @ports) }
+
 # Packets from one node to another take so many milliseconds, and some more by chance, so
 # that they pass each other; no more than so many kbit a second (0 = no limit).
 sub slow
@@ -280,7 +291,7 @@ sub _serve
 	{
 		chomp $line;
 		my ($what, @words) = split /\t/, $line;
-		my $order = $what =~ /^(?:start|cut|power_off|drop|drop_large|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
+		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|throttle|drop_large|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
 		my $answer = eval { $order ? $order->($self, @words) : die "no such order: $what\n" };
 		print $out defined $answer ? "$answer\n" : 'failed: ' . ($@ =~ tr/\n/ /r) . "\n";
 	}
@@ -337,6 +348,20 @@ sub _rules
 	my ($self, $from, $to) = @_;
 	return ('add rule inet drill cut ip saddr ' . $self->address($from) . ' ip daddr ' . $self->address($to),
 		'add rule inet drill cut ip6 saddr ' . $self->address6($from) . ' ip6 daddr ' . $self->address6($to));
+}
+
+sub _reject
+{
+	my ($self, $from, $to, $port) = @_;
+	$self->_run('nft', join '; ', map { "$_ tcp dport $port reject with tcp reset" } $self->_rules($from, $to));
+	return 'ok';
+}
+
+sub _throttle
+{
+	my ($self, $to, $kilobytes, @ports) = @_;
+	$self->_run('nft', "add rule inet drill cut oifname v$to tcp sport { @{[ join ', ', @ports ]} } limit rate over $kilobytes kbytes/second drop");
+	return 'ok';
 }
 
 sub _drop_large

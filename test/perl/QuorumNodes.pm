@@ -211,7 +211,8 @@ my $tls = 'sslmode=require gssencmode=disable sslcert=/dev/null/none';    # HOME
 # copy_options: more options for the copy of (from, node); conninfo: quorum.conninfo of every node
 # bindir; extension (1: members of a quorum, 0: plain PostgreSQL); count; prefix of the
 # directories; settings (lines for every server); initdb (more options for it); template (a data
-# directory from init_first, which is copied instead of running initdb).
+# directory from init_first, which is copied instead of running initdb); sql_version (of the
+# extension's SQL objects).  A node or witness that is given a bindir of its own runs the programs there.
 sub new
 {
 	my ($class, %self) = @_;
@@ -252,7 +253,7 @@ sub new
 sub known_as { my ($number) = @_; return !$network ? '127.0.0.1' : @relay ? $network->name($number) : $network->address($number) }
 
 sub nodes { return @{ $_[0]{nodes} } }
-sub bin { return "$_[0]{bindir}/$_[1]" }
+sub bin { my ($self, $program, $node) = @_; return ($node && $node->{bindir} || $self->{bindir}) . "/$program" }
 
 sub by_port
 {
@@ -309,7 +310,7 @@ sub add_rule
 sub start
 {
 	my ($self, $node, $idle) = @_;
-	my $pid = run_server($node, $self->bin('postgres'), '-D', $node->{dir});
+	my $pid = run_server($node, $self->bin('postgres', $node), '-D', $node->{dir});
 	$self->wait_for(60, "$node->{name} starts", sub {
 		reap();
 		die "$node->{name} ended at its start\n" if !-d "/proc/$pid";
@@ -349,6 +350,15 @@ sub write_secret
 	return;
 }
 
+sub initdb
+{
+	my ($bindir, $dir, @options) = @_;
+
+	run_or_die("$bindir/initdb", '-D', $dir, '-k', '-N', '-A', 'trust', '-U', 'postgres', '--locale=C', '-E', 'UTF8', @options);
+	write_file("$dir/postgresql.conf", '>>', "include 'servers.conf'\n");
+	return;
+}
+
 sub init_first
 {
 	my ($self) = @_;
@@ -360,9 +370,7 @@ sub init_first
 	}
 	else
 	{
-		run_or_die($self->bin('initdb'), '-D', $node->{dir}, '-k', '-N', '-A', 'trust', '-U', 'postgres', '--locale=C', '-E', 'UTF8',
-			@{ $self->{initdb} // [] });
-		write_file("$node->{dir}/postgresql.conf", '>>', "include 'servers.conf'\n");
+		initdb($self->{bindir}, $node->{dir}, @{ $self->{initdb} // [] });
 	}
 	write_file("$node->{dir}/pg_hba.conf", '>>', "host all,replication all 10.99.0.0/16 trust\nhost all,replication all fd99::/16 trust\n") if $network;
 	if ($self->{extension})
@@ -402,7 +410,7 @@ sub create
 	$self->init_first;
 	if ($self->{extension})
 	{
-		$self->query($first, 'CREATE EXTENSION pg_quorum');
+		$self->query($first, 'CREATE EXTENSION pg_quorum' . ($self->{sql_version} ? " VERSION '$self->{sql_version}'" : ''));
 		$self->query($first, 'SELECT quorum.bootstrap()');
 	}
 	for my $node (@others)
@@ -437,7 +445,7 @@ sub start_witness
 	my ($self) = @_;
 	my $witness = $self->{witness};
 
-	$witness->{pid} = run_server($witness, $self->bin('pg_quorum'), 'witness', '-D', $witness->{dir}, "--name=$witness->{name}",
+	$witness->{pid} = run_server($witness, $self->bin('pg_quorum', $witness), 'witness', '-D', $witness->{dir}, "--name=$witness->{name}",
 		"--address=$witness->{known}:$witness->{quorum_port}", "--secret-file=$witness->{dir}.secret");
 	return;
 }

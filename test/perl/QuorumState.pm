@@ -8,20 +8,35 @@ use strict;
 use warnings;
 
 use Cwd ();
-use PostgreSQL::Test::Utils ();
+use QuorumNodes ();
 
 # { format, cluster_id, system_identifier, node_id, uuid }; ids are bytes or numbers as in a
 # Hello of QuorumWire.
-sub of
+sub of { my ($node) = @_; return in_directory($node->data_dir) }
+
+sub content
 {
-	my ($node) = @_;
-	my $bytes = PostgreSQL::Test::Utils::slurp_file($node->data_dir . '/pg_quorum/state');
+	my ($file) = @_;
+	open(my $in, '<:raw', $file) or die "$file: $!\n";
+	local $/;
+	return readline $in;
+}
+
+# Also has set_id => [ term, version ], left_out => { name => boolean } and votes_by => [ timeline, position ].
+sub in_directory
+{
+	my ($directory) = @_;
+	my $bytes = content("$directory/pg_quorum/state");
 
 	# magic, version, inode and birth of three files, machine, path, payload
 	my (undef, $payload) = unpack 'x8 x4 x48 x8 S</a L</a', $bytes;
-	my ($major, $minor, %state);
-	($major, $minor, @state{qw(cluster_id system_identifier node_id uuid term vote recovering promise_us floor_tli floor_lsn)}) =
-	  unpack 'C C a16 Q< L< a16 L< L< C q< L< Q<', $payload;
+	my ($major, $minor, $set, @votes_by, %state);
+	($major, $minor, @state{qw(cluster_id system_identifier node_id uuid term vote recovering promise_us floor_tli floor_lsn)}, $set, @votes_by) =
+	  unpack 'C C a16 Q< L< a16 L< L< C q< L< Q< S</a L< Q<', $payload;
+	my ($set_term, $set_version, @members) = unpack 'L< L< x4 x8 C/(S</a)', $set;
+	$state{set_id} = [ $set_term, $set_version ];
+	$state{left_out} = { map { reverse unpack 'x6 C x20 S</a', $_ } @members };
+	$state{votes_by} = \@votes_by;
 	$state{format} = "$major.$minor";
 	return \%state;
 }
@@ -64,7 +79,7 @@ sub keep_note
 {
 	my ($node, $machine, $disk) = @_;
 
-	PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/pg_quorum/disk', sprintf "%016x %016x %016x\n", $machine, $disk, 0);
+	QuorumNodes::write_file($node->data_dir . '/pg_quorum/disk', '>>', sprintf "%016x %016x %016x\n", $machine, $disk, 0);
 	return;
 }
 
@@ -87,7 +102,7 @@ sub change
 {
 	my ($node, $how) = @_;
 	my $file = $node->data_dir . '/pg_quorum/state';
-	my $bytes = PostgreSQL::Test::Utils::slurp_file($file);
+	my $bytes = content($file);
 
 	$how->($bytes);
 	substr($bytes, -4) = pack 'L<', crc32c(substr($bytes, 0, -4));
