@@ -7,6 +7,8 @@ use warnings;
 use FindBin ();
 use lib $FindBin::RealBin, "$FindBin::RealBin/../perl";
 use File::Temp ();
+use PairList;
+use PairOracle;
 use Test::More;
 use TortureCheck;
 use TortureFiles;
@@ -395,6 +397,33 @@ is(missing(hurt => { 1 => 100 }, cut => { '2 3' => 98, '3 2' => 98 }, host => { 
 is(missing(fsync => 0.04, hurt => { 1 => 100 }, host => { 1 => { speaks => 0 } }), '2 3: 10 3.8', 'majority: slow disks take their time');
 is(missing(hurt => { 1 => 100 }, host => { 1 => { speaks => 0 }, 3 => { data => 0 } }), '2 3: 10 7', 'majority: a node and a witness');
 is(missing(hurt => { 1 => 100 }, host => { 1 => { speaks => 0 }, 2 => { behind => 1 }, 3 => { data => 0 } }), '1 2: 0 11', 'majority: not with a node that may have been left out');
+
+# ---- pairs of lasting faults -----------------------------------------------------------------
+
+# The oracle's result for three members, of which A is the primary, and all have the same WAL.
+sub pair_result
+{
+	my (%case) = @_;
+	my @members = map { { letter => $_, has_commits => 1, end => [ 1, 100 ], primary => $_ eq 'A', standby => $_ ne 'A', streams => $_ ne 'A', %{ $case{$_} // {} } } } qw(A B C);
+	my ($result, $text) = PairOracle::judge(\@members, { map { $_ => 1 } @{ $case{blocked} // [] } }, $case{served_by}, $case{terms} // 0);
+	return $result . ($text =~ /^([A-C]) / ? " $1" : '');
+}
+
+is(pair_result(served_by => 'A'), 'serves A', 'pairs: commits succeed');
+is(pair_result(served_by => 'A', B => { disk => 1 }, blocked => ['wal C A']), 'IMPOSSIBLE A', 'pairs: commits although no standby can flush them');
+is(pair_result(A => { down => 1 }, B => { down => 1 }, terms => 2), 'none-can', 'pairs: no majority');
+is(pair_result(A => { down => 1 }, B => { down => 1 }, terms => 3), 'CHURN', 'pairs: ... and a term that keeps rising');
+is(pair_result(B => { has_commits => 0, end => [ 1, 90 ] }, blocked => [ 'quorum A B', 'quorum B A', 'wal B A', 'wal C A' ]), 'STALL C', 'pairs: the standbys could take over');
+is(pair_result(A => { down => 1 }, blocked => ['quorum B C']), 'none-can', 'pairs: a vote needs both directions of the link');
+is(pair_result(A => { down => 1 }, B => { hung => 1 }), 'none-can', 'pairs: a hung standby cannot follow a new leader');
+is(pair_result(C => { down => 1 }, B => { hung => 1 }), 'STALL A', 'pairs: ... but its stream continues');
+is(pair_result(A => { disk => 1 }, blocked => ['quorum B C']), 'none-can', 'pairs: a former leader whose disk hangs is of no help');
+is(pair_result(A => { down => 1 }, B => { sessions => 1, end => [ 1, 110 ] }), 'outvoted C', 'pairs: a voter has unacknowledged WAL');
+is(pair_result(B => { disk => 1 }, C => { witness => 1 }), 'STALL A', 'pairs: a leader and a witness need no standby');
+is(pair_result(A => { down => 1 }, B => { left_out => 1 }, C => { witness => 1 }), 'none-can', 'pairs: a standby that is out of sync cannot lead');
+is(join(' ', PairOracle::last_series(3, 1, 2, 9, 12, 13)), '9 13', 'pairs: a pause ends a series of commits');
+is(join(',', PairList::draw(1, 12)), join(',', (PairList::draw(1, 60))[ 0 .. 11 ]), 'pairs: a seed repeats its draws');
+ok(!eval { PairList::parse($_) }, "pairs: \"$_\" is refused") for '3 down:D', '2w disk:C', '3 wal:A', '3 down:A 0 hung:A', '4 down:A';
 
 # ---- partial blocks --------------------------------------------------------------------------
 
