@@ -3,6 +3,7 @@
 # only if another member has space.
 
 use QuorumTest;
+use QuorumBacklog;
 use QuorumPreload;
 
 # The file "free" in a data directory sets the free MB of a 200 MB disk; -1 stands for a file system without figures.  If a path
@@ -102,7 +103,7 @@ sub create_lagging_slot
 	return 1;
 }
 
-$leader->safe_psql('postgres', 'CREATE TABLE t (id int); CREATE ROLE tenant; GRANT ALL ON SCHEMA public TO tenant; CREATE DATABASE doomed');
+$leader->safe_psql('postgres', 'CREATE TABLE t (id int); CREATE ROLE tenant; GRANT ALL ON SCHEMA public TO tenant; CREATE DATABASE doomed; CREATE DATABASE doomed_later');
 $cluster->wait_for_replay($_) for $standby, $other;
 my $term = term();
 
@@ -119,11 +120,18 @@ for my $case ([ 'a table lock', 'BEGIN; LOCK t; INSERT INTO t VALUES (0); COMMIT
 	$leader->safe_psql('postgres', $case->[1]);
 	ok(has_ended($standby, $pid), "a session that fills the lock table of a standby ends when replay needs $case->[0]");
 	$cluster->wait_for_replay($standby);
-	unlike($cluster->log_since($standby, $from), qr/startup process .* exited|continues without some locks/, '... and replay gets its lock');
+	unlike($cluster->log_since($standby, $from), qr/startup process .* exited|suspends queries/, '... and replay gets its lock');
 }
 is($innocent->ask('SELECT pg_backend_pid()'), $innocent_pid, 'a session with few locks continues');
 is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock'}), 0, 'replay has released its locks');
 undef $innocent;
+
+# Return whether both standbys replay all WAL.  A standby with a full lock table cannot be asked itself.
+sub standbys_replay
+{
+	my $end = ask($leader, q{SELECT pg_logical_emit_message(true, 'x', 'x')});
+	return comes(sub { ask($leader, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= '$end'") eq '2' });
+}
 
 # The lock table of a standby cannot be smaller than the leader's.  But its memory is divided between locks and their holders, and
 # locks that many sessions have shared leave too little for the former.  PostgreSQL 19 gives both a fixed size, so the locks fit.
@@ -132,20 +140,40 @@ $_->ask('SELECT count(pg_advisory_lock_shared(i)) FROM generate_series(1, 1000) 
 $_->ask('SELECT pg_advisory_unlock_all()') for @sharers;
 @sharers = ();
 my $size = $cluster->log_size($other);
+my $suspended = qr/WARNING:  quorum: this standby suspends queries because the lock table is full/;
 my ($creator) = tenant($leader);
-$creator->ask(q{DO $$ BEGIN FOR i IN 1 .. 1000000 LOOP EXECUTE format('CREATE TABLE many%s ()', i); END LOOP; END $$}, 120);
+my ($rewriter) = tenant($leader);
+my ($reader) = tenant($other);
+$creator->ask('CREATE TABLE rewritten AS SELECT 1 AS n');
+$creator->ask('BEGIN');
+for my $batch (1 .. 200)
+{
+	$creator->ask(qq{DO \$\$ BEGIN FOR i IN 1 .. 100 LOOP EXECUTE format('CREATE VIEW many${batch}_%s AS SELECT', i); END LOOP; END \$\$}, 60);
+	last if $creator->error || !standbys_replay() || $cluster->log_since($other, $size) =~ $suspended;
+}
+$rewriter->ask($_) for 'BEGIN', 'ALTER TABLE rewritten ALTER n TYPE bigint';
+$leader->safe_psql('postgres', 'DROP DATABASE doomed_later');
 undef $creator;
+wait_for_sql($cluster, $leader, 'the rollback', q{count(*) < 100 FROM pg_locks});
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
-ok(comes(sub { ask($other, 'SELECT count(*) FROM t') eq '2' }), q{a standby survives a transaction whose locks do not fit into its lock table});
-my $skipped = qr/WARNING:  quorum: replay continues without some locks/;
-if ($other->pg_version->major < 19)
+ok(standbys_replay(), 'a standby survives a transaction whose locks do not fit into its lock table, and DROP DATABASE meanwhile');
+SKIP:
 {
-	like($cluster->log_since($other, $size), $skipped, '... and logs that');
+	skip 'the lock table has room for all locks of the leader', 4 if $other->pg_version->major >= 19;
+	like($cluster->log_since($other, $size), $suspended, '... and logs that');
+	for my $read ('SELECT count(*) FROM rewritten', 'COPY rewritten TO STDOUT')
+	{
+		$cluster->ask($other, $read);
+		like($cluster->{last_error}, qr/cannot read tables while WAL replay lacks a lock/, "... and rejects $read until each transaction that lacks a lock has ended");
+	}
+	is(ask($other, 'SELECT count(*) FROM quorum.status'), 1, '... but shows its status');
+	$other->safe_psql('postgres', 'ALTER SYSTEM SET max_standby_streaming_delay = 0; SELECT pg_reload_conf()');
+	$reader->ask($_) for 'BEGIN', 'LOCK rewritten IN ACCESS SHARE MODE';
 }
-else
-{
-	unlike($cluster->log_since($other, $size), $skipped, '... or rather, has room for all of them');
-}
+$rewriter->ask('COMMIT');
+ok(comes(sub { ask($other, 'SELECT count(*) FROM t, rewritten') eq '2' }), '... and then serves queries again');
+is(ask($other, q{SELECT count(*) FROM pg_locks WHERE relation = 'rewritten'::regclass}), 0, '... but not to a transaction that has opened a table meanwhile');
+undef $_ for $reader, $rewriter;
 
 # ---- space that is freed when the session ends ----
 

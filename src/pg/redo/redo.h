@@ -3,13 +3,14 @@
  *	  Declarations for WAL records that need extra handling during replay.
  *
  * These functions run in the startup process, before or after PostgreSQL's redo function for a
- * record.  The exception is pgq_redo_dbcopy_record_dirs_before_rewind(), which runs in the
- * postmaster.
+ * record.  The exceptions are pgq_redo_dbcopy_record_dirs_before_rewind(), which runs in the
+ * postmaster, and pgq_redo_locks_check_query(), which runs in a backend.
  */
 #ifndef PGQ_REDO_H
 #define PGQ_REDO_H
 
 #include "access/xlogreader.h"
+#include "nodes/pg_list.h"
 #include "storage/lock.h"
 
 /* ---- redo_dbcopy_rewind.c ---------------------------------------------------- */
@@ -30,6 +31,8 @@ extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 /* ---- redo_lock_table_full.c ----------------------------------------------------- */
 
 extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
+extern void pgq_redo_locks_resume_queries(void);
+extern void pgq_redo_locks_check_query(List *range_table);
 extern bool pgq_redo_locks_replay(XLogReaderState *record);
 extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);
 extern void pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag);

@@ -11,29 +11,43 @@
  * finds the lock already held and needs no shared memory.  Catching its error and retrying would
  * not work, because it records the lock as held before it acquires it.
  *
- * Runs in the startup process.
+ * Replay's own locks can fill the table too.  No query may run while replay lacks a lock, so the
+ * standby then suspends queries until the transactions that are concerned have ended.
+ *
+ * Runs in the startup process, except for pgq_redo_locks_check_query().
  */
 #include "postgres.h"
 
 #include "access/transam.h"
 #include "access/twophase.h"
+#include "access/xlog.h"
 #include "access/xlogutils.h"
+#include "catalog/pg_class_d.h"
 #include "catalog/pg_database_d.h"
 #include "commands/dbcommands_xlog.h"
+#include "nodes/parsenodes.h"
 #include "postmaster/startup.h"
 #include "storage/lock.h"
 #include "storage/standby.h"
 
 #include "base/compat.h"
 #include "base/session_with_most_locks.h"
+#include "base/shmem.h"
 #include "net/clock.h"
 #include "redo.h"
 
 #define POLL_US					10000
 #define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* total wait for sessions to exit */
-#define RECOUNT_INTERVAL_US		UINT64CONST(1000000)	/* after a failure, fail fast for this
-														 * long */
-#define WARNING_INTERVAL_US		UINT64CONST(60000000)
+
+/* The range of XIDs that may lack a lock.  Valid only while queries are suspended. */
+static TransactionId first_unlocked_xid = InvalidTransactionId;
+static TransactionId last_unlocked_xid = InvalidTransactionId;
+
+static bool
+has_ended(TransactionId xid)
+{
+	return TransactionIdDidCommit(xid) || TransactionIdDidAbort(xid);
+}
 
 /*
  * Acquire a session-level AccessExclusiveLock.  While the lock table is full, terminate the session
@@ -43,28 +57,21 @@
 static bool
 acquire_evicting_sessions(const LOCKTAG *tag)
 {
-	static uint64 recount_at = 0;
 	uint64		give_up_at = 0;
 
 	while (pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) == LOCKACQUIRE_NOT_AVAIL)
 	{
 		uint64		now = pgq_now_mono();
-		PgqLockHolders holders;
+		PgqLockHolders holders = pgq_count_locks_by_holder();
 
-		if (now < recount_at)
-			return false;
 		if (give_up_at == 0)
 			give_up_at = now + TERMINATE_TIMEOUT_US;
-		holders = pgq_count_locks_by_holder();
 
 		/* If the culprit released its locks just before we counted, top_pid is innocent. */
 		if (pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL)
 			return true;
 		if (holders.top_pid == 0 || now >= give_up_at)
-		{
-			recount_at = now + RECOUNT_INTERVAL_US;
 			return false;
-		}
 		pgq_lock_holders_terminate_top(&holders);
 		pg_usleep(POLL_US);
 		ProcessStartupProcInterrupts();
@@ -72,47 +79,124 @@ acquire_evicting_sessions(const LOCKTAG *tag)
 	return true;
 }
 
+/* Acquire a lock for which replay has left room, so that only sessions can be in its way. */
 static void
-warn_about_skipped_lock(void)
+acquire_spare_entry(const LOCKTAG *tag)
 {
-	static uint64 warn_at = 0;
-	uint64		now = pgq_now_mono();
-
-	if (now < warn_at)
-		return;
-	warn_at = now + WARNING_INTERVAL_US;
-	ereport(WARNING,
-			(errmsg("quorum: replay continues without some locks because the lock table is full"),
-			 errdetail("Transactions on the leader hold more locks than fit into the lock table of "
-					   "this standby. Until they end, new sessions and queries may fail on this "
-					   "standby."),
-			 errhint("Increase max_locks_per_transaction on this member.")));
+	while (!acquire_evicting_sessions(tag))
+	{
+		pg_usleep(POLL_US);
+		ProcessStartupProcInterrupts();
+	}
 }
 
 /*
- * Acquire one lock of an XLOG_STANDBY_LOCK record, like StandbyAcquireAccessExclusiveLock().
- *
- * If replay's own locks fill the table, we skip the lock.  It only keeps queries away from a
- * relation that the leader is changing, and every session that had a transaction open has just been
- * terminated.  Failing instead would stop this standby at the same record after every restart.
+ * Wait for the transactions that are open on this standby, and cancel them after
+ * max_standby_streaming_delay.  Only the conflict of a dropped tablespace applies to all of them.
+ */
+static void
+end_open_transactions(void)
+{
+	ResolveRecoveryConflictWithTablespace(InvalidOid);
+}
+
+/* Keep queries suspended until this transaction has ended. */
+static void
+suspend_queries(TransactionId xid)
+{
+	if (TransactionIdIsValid(last_unlocked_xid))
+	{
+		first_unlocked_xid = TransactionIdOlder(first_unlocked_xid, xid);
+		if (TransactionIdFollows(xid, last_unlocked_xid))
+			last_unlocked_xid = xid;
+		return;
+	}
+	first_unlocked_xid = last_unlocked_xid = xid;
+	(void) pg_atomic_exchange_u32(&pgq_shared->queries_suspended, 1);
+	ereport(WARNING,
+			(errmsg("quorum: this standby suspends queries because the lock table is full"),
+			 errdetail("Transactions on the leader hold more locks than fit into the lock table of "
+					   "this standby. Queries fail until these transactions end, and new sessions "
+					   "may fail."),
+			 errhint("Increase max_locks_per_transaction on this member.")));
+	end_open_transactions();
+}
+
+/*
+ * Admit queries again if all transactions that lack a lock have ended.  Called after the redo of
+ * each RM_XACT_ID record.  A transaction that began earlier may have opened a table that has been
+ * replaced since, so it must end first.
+ */
+void
+pgq_redo_locks_resume_queries(void)
+{
+	if (!TransactionIdIsValid(last_unlocked_xid))
+		return;
+	while (TransactionIdPrecedesOrEquals(first_unlocked_xid, last_unlocked_xid))
+	{
+		if (!has_ended(first_unlocked_xid))
+			return;
+		TransactionIdAdvance(first_unlocked_xid);
+	}
+	end_open_transactions();
+	first_unlocked_xid = last_unlocked_xid = InvalidTransactionId;
+	pg_atomic_write_u32(&pgq_shared->queries_suspended, 0);
+	ereport(LOG, (errmsg("quorum: this standby accepts queries again")));
+}
+
+/*
+ * Raise an error if queries are suspended and this one reads a table.  Called in a backend before
+ * a query or COPY.  The catalogs, and with them the monitoring views, remain readable.
+ */
+void
+pgq_redo_locks_check_query(List *range_table)
+{
+	ListCell   *cell;
+
+	if (pg_atomic_read_u32(&pgq_shared->queries_suspended) == 0 || !RecoveryInProgress())
+		return;
+	foreach(cell, range_table)
+	{
+		const RangeTblEntry *entry = lfirst(cell);
+
+		if (entry->rtekind == RTE_RELATION && entry->relid >= FirstNormalObjectId &&
+			entry->relkind != RELKIND_VIEW)
+			ereport(ERROR,
+					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+					 errmsg("cannot read tables while WAL replay lacks a lock"),
+					 errdetail("Transactions on the leader hold more locks than fit into the lock "
+							   "table of this standby."),
+					 errhint("Retry when these transactions have ended, or use another member.")));
+	}
+}
+
+/*
+ * Acquire one lock of an XLOG_STANDBY_LOCK record, like StandbyAcquireAccessExclusiveLock(), or
+ * suspend queries if replay's own locks fill the table.  A spare lock is held meanwhile, so that
+ * an entry remains for DROP DATABASE.
  */
 void
 pgq_redo_locks_acquire_relation(const xl_standby_lock *lock)
 {
 	LOCKTAG		tag;
+	LOCKTAG		spare;
 
 	/* StandbyAcquireAccessExclusiveLock() ignores these, so they must cause no conflict. */
-	if (!TransactionIdIsValid(lock->xid) || TransactionIdDidCommit(lock->xid) ||
-		TransactionIdDidAbort(lock->xid))
+	if (!TransactionIdIsValid(lock->xid) || has_ended(lock->xid))
 		return;
 	SET_LOCKTAG_RELATION(tag, lock->dbOid, lock->relOid);
-	if (!acquire_evicting_sessions(&tag))
+	SET_LOCKTAG_OBJECT(spare, InvalidOid, DatabaseRelationId, InvalidOid, 0);
+	acquire_spare_entry(&spare);
+	if (TransactionIdIsValid(last_unlocked_xid) ?
+		pgq_lock_acquire_unless_full(&tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL :
+		acquire_evicting_sessions(&tag))
 	{
-		warn_about_skipped_lock();
-		return;
+		StandbyAcquireAccessExclusiveLock(lock->xid, lock->dbOid, lock->relOid);
+		(void) LockRelease(&tag, AccessExclusiveLock, true);
 	}
-	StandbyAcquireAccessExclusiveLock(lock->xid, lock->dbOid, lock->relOid);
-	(void) LockRelease(&tag, AccessExclusiveLock, true);
+	else
+		suspend_queries(lock->xid);
+	(void) LockRelease(&spare, AccessExclusiveLock, true);
 }
 
 /*
@@ -123,9 +207,18 @@ bool
 pgq_redo_locks_replay(XLogReaderState *record)
 {
 	const xl_standby_locks *locks = (const xl_standby_locks *) XLogRecGetData(record);
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_STANDBY_LOCK ||
-		standbyState == STANDBY_DISABLED)
+	if (info == XLOG_RUNNING_XACTS && TransactionIdIsValid(last_unlocked_xid))
+	{
+		/* The transactions that a crash or a failover has ended have no abort record. */
+		TransactionId oldest = ((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid;
+
+		if (TransactionIdFollows(oldest, first_unlocked_xid))
+			first_unlocked_xid = oldest;
+		pgq_redo_locks_resume_queries();
+	}
+	if (info != XLOG_STANDBY_LOCK || standbyState == STANDBY_DISABLED)
 		return false;
 	for (int i = 0; i < locks->nlocks; i++)
 		pgq_redo_locks_acquire_relation(&locks->locks[i]);
@@ -144,7 +237,8 @@ pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag)
 		return false;
 	SET_LOCKTAG_OBJECT(*tag, InvalidOid, DatabaseRelationId,
 					   ((const xl_dbase_drop_rec *) XLogRecGetData(record))->db_id, 0);
-	return acquire_evicting_sessions(tag);
+	acquire_spare_entry(tag);
+	return true;
 }
 
 /* Release the lock that pgq_redo_locks_acquire_for_dropdb() has acquired. */
