@@ -25,6 +25,7 @@
 #include "base/files.h"
 #include "commit/commit_gate_and_lease.h"
 #include "stream/segment_fetch.h"
+#include "wal/history_files_and_placeholders.h"
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"
@@ -49,6 +50,7 @@
 #include "base/compat.h"
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
+#define PARTIAL_TEMP_FILE	PGQ_WALFILES_TEMP ".last_segment"
 
 #define GATE_POLL_MS		20	/* poll interval until a leader accepts commits */
 #define INOTIFY_POLL_MS		1000	/* poll interval if inotify reports status changes */
@@ -318,37 +320,30 @@ oldest_unarchived_lsn(void)
 }
 
 /*
- * Rename the last segment of the previous timeline to .partial and queue it for archiving, as
- * PostgreSQL does at promotion.  It is useful only for recovering that timeline alone.
+ * Queue a copy of the previous timeline's last segment for archiving, under the name that
+ * PostgreSQL gives it at a promotion.  It is useful only for recovering that timeline alone.
  *
- * Does nothing if the previous timeline also started in that segment, because other members may
- * need the file under its original name (rule P8).
+ * PostgreSQL renames the file instead.  But the WAL summarizer reads it, also after a restart, and
+ * other members may need it (rule P8).
  */
 static void
 queue_partial_segment(void)
 {
 	const PgqTimelinePart *part = &watch.history.parts[Max(watch.history.count - 2, 0)];
-	char		name[MAXFNAMELEN];
-	char		partial[MAXFNAMELEN + 8];
 	char		path[MAXPGPATH];
-	char		partial_path[MAXPGPATH];
-	XLogSegNo	first;
-	XLogSegNo	last;
+	char		partial_path[MAXPGPATH + 8];
 
 	if (watch.history.count < 2 || XLogSegmentOffset(part->end, wal_segment_size) == 0)
 		return;
-	XLByteToSeg(part->begin, first, wal_segment_size);
-	XLByteToSeg(part->end, last, wal_segment_size);
-	if (first == last && XLogSegmentOffset(part->begin, wal_segment_size) != 0)
+	XLogFilePath(path, part->tli, part->end / wal_segment_size, wal_segment_size);
+	snprintf(partial_path, sizeof(partial_path), "%s.partial", path);
+	if (!pgq_file_exists(path))
 		return;
-	XLogFileName(name, part->tli, last, wal_segment_size);
-	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
-	snprintf(partial, sizeof(partial), "%s.partial", name);
-	snprintf(partial_path, sizeof(partial_path), XLOGDIR "/%s", partial);
-	if (!wal_file_exists(name) || durable_rename(path, partial_path, LOG) != 0)
-		return;
-	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_NONE);
-	pgq_archive_set_file_status(partial, PGQ_ARCHIVE_STATUS_READY);
+	if (pgq_file_copy(path, PARTIAL_TEMP_FILE) &&
+		durable_rename(PARTIAL_TEMP_FILE, partial_path, LOG) == 0)
+		pgq_archive_set_file_status(strrchr(partial_path, '/') + 1, PGQ_ARCHIVE_STATUS_READY);
+	else
+		(void) unlink(PARTIAL_TEMP_FILE);
 }
 
 static bool
