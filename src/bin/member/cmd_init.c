@@ -245,6 +245,28 @@ check_server(PGconn *conn)
 	return fit;
 }
 
+/*
+ * PostgreSQL cannot keep the tables of the extension out of a publication FOR ALL TABLES.  That of
+ * "pg_quorum upgrade" includes them on purpose.
+ */
+static void
+warn_about_publications(PGconn *conn)
+{
+	PGresult   *result = query_checked(conn, "SELECT pubname FROM pg_catalog.pg_publication WHERE puballtables"
+									   " AND NOT pg_catalog.starts_with(pubname, 'quorum_upgrade') ORDER BY 1",
+									   0, NULL, 10000);
+
+	for (int i = 0; result != NULL && i < PQntuples(result); i++)
+	{
+		pg_log_warning("publication \"%s\" will include the tables of pg_quorum", PQgetvalue(result, i, 0));
+		pg_log_warning_detail("It is defined FOR ALL TABLES. A subscriber that lacks the tables of the schema "
+							  "quorum stops at the next change of a cluster-wide setting or an application lock.");
+		pg_log_warning_hint("Drop the publication and create it again FOR TABLES IN SCHEMA, in one transaction, "
+							"or name another database than \"%s\" with -d.", PQdb(conn));
+	}
+	PQclear(result);
+}
+
 static bool
 confirm(const Setup *setup, const Settings *changes, bool secrets)
 {
@@ -344,6 +366,7 @@ init_running(Setup *setup, const CommonOptions *common)
 		return EXIT_DEGRADED;
 	secrets = setup->server.directory != NULL &&
 		access(resolve_in_directory(setup->server.directory, setup->secret_file), F_OK) != 0;
+	warn_about_publications(conn);
 	if (!confirm(setup, &changes, secrets))
 		return EXIT_DEGRADED;
 	if (setup->server.directory != NULL)

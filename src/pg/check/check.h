@@ -40,6 +40,7 @@ extern void pgq_check_patroni_session(PgqReportFinding report);
 extern void pgq_check_logical_slots_survive_failover(PgqReportFinding report,
 													 const QuorumView *view);
 
+extern void pgq_check_all_tables_publications(PgqReportFinding report);
 extern void pgq_check_subscription_workers_allowed(PgqReportFinding report);
 
 /* ---- check_timeline_history_size.c ------------------------------------------------- */

@@ -1,6 +1,6 @@
 /*
  * check_logical.c
- *	  Checks of quorum.check() for logical replication slots and subscriptions.
+ *	  Checks of quorum.check() for logical replication slots, publications and subscriptions.
  *
  * The slot checks report whether subscribers could continue after a failover.
  *
@@ -13,15 +13,19 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "catalog/pg_publication.h"
 #include "catalog/pg_subscription.h"
 #include "miscadmin.h"
 #include "replication/logicallauncher.h"
+#include "utils/lsyscache.h"
 
 #include "base/shmem.h"
 #include "check.h"
 #include "slotsync/slotsync.h"
 #include "http/http_reason_texts.h"
 #include "stream/switchover_target_connectable.h"
+
+#define UPGRADE_PUBLICATION	"quorum_upgrade"	/* "pg_quorum upgrade" replicates our tables on purpose */
 
 #define SLOT_AT_RISK_DETAIL \
 	"A failover would lose the slot. Planned leader changes are refused unless quorum.switchover_check is off, and a leader that still serves clients does not hand over."
@@ -99,6 +103,28 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 			   "A new slot is ready within seconds. A rewound or cloned member may have to wait until the consumer advances. Otherwise look for \"could not copy logical replication slot\" in the logs of the standbys, or drop the slot if it is unused.",
 			   "no standby has logical replication slot %s yet", missing);
 	check_preferred_member_has_slots(report, view);
+}
+
+/*
+ * Warn about each publication FOR ALL TABLES in this database.  PostgreSQL cannot keep the tables
+ * of an extension out of it.
+ */
+void
+pgq_check_all_tables_publications(PgqReportFinding report)
+{
+	List	   *publications = GetAllTablesPublications();
+	ListCell   *cell;
+
+	foreach(cell, publications)
+	{
+		const char *name = get_publication_name(lfirst_oid(cell), true);
+
+		if (name != NULL && strncmp(name, UPGRADE_PUBLICATION, strlen(UPGRADE_PUBLICATION)) != 0)
+			report("warning", "It is defined FOR ALL TABLES. A subscriber that lacks the tables of the "
+				   "schema quorum stops at the next change of a cluster-wide setting or an application lock.",
+				   "Drop the publication and create it again FOR TABLES IN SCHEMA, in one transaction.",
+				   "publication \"%s\" includes the tables of pg_quorum", name);
+	}
 }
 
 /*
