@@ -111,7 +111,7 @@ void
 http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
 					const HttpLiveStatus *live, HttpBuffer *response)
 {
-	static char bytes[HTTP_RESPONSE_MAX - 1024];
+	char		bytes[HTTP_RESPONSE_MAX - 1024];
 	static const HttpSnapshot empty_snapshot = {.kind = "", .version = "", .membership = "not known"};
 	int			found = find_document(request->path);
 	int			status = 200;

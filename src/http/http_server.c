@@ -59,7 +59,8 @@ typedef struct Connection
 } Connection;
 
 static const HttpCallbacks *callbacks;
-static Connection connections[CONNECTIONS_MAX];
+static Connection *connections; /* CONNECTIONS_MAX entries */
+static char *response_bytes;	/* HTTP_RESPONSE_MAX bytes */
 static int	listeners[LISTENERS_MAX];
 static int	listener_count;
 static int64_t accept_again_at;
@@ -305,7 +306,6 @@ prepare_for_next_request(Connection *connection, int64_t now)
 static void
 handle_request(Connection *connection, int64_t now)
 {
-	static char bytes[HTTP_RESPONSE_MAX];
 	static HttpRequest request;
 	HttpBuffer	response;
 	size_t		used = 0;
@@ -315,7 +315,7 @@ handle_request(Connection *connection, int64_t now)
 	connection->has_pending_input = false;
 	if (status == 0)
 		return;
-	http_buf_init(&response, bytes, sizeof(bytes));
+	http_buf_init(&response, response_bytes, HTTP_RESPONSE_MAX);
 	request.keep_alive = request.keep_alive && now - connection->opened_at < MAX_CONNECTION_AGE_MS;
 	connection->closing = status != 200 || !request.keep_alive;
 	if (status == 200)
@@ -486,7 +486,8 @@ fill_pollfds(struct pollfd *polled, int lifeline)
 /*
  * Serve HTTP on the given addresses until the other end of "lifeline", a pipe or socket to the
  * parent, is closed.  This is the main loop of the HTTP process.  It handles one request at a time
- * and never blocks on a client.  If the addresses cannot be bound, it keeps retrying.
+ * and never blocks on a client.  If the addresses cannot be bound, it keeps retrying.  Returns at
+ * once if memory is short.
  */
 void
 http_server_run(const char *addresses, int lifeline, const HttpCallbacks *process_callbacks)
@@ -494,6 +495,13 @@ http_server_run(const char *addresses, int lifeline, const HttpCallbacks *proces
 	struct pollfd polled[1 + LISTENERS_MAX + CONNECTIONS_MAX] = {{.fd = lifeline}};
 
 	callbacks = process_callbacks;
+	connections = calloc(CONNECTIONS_MAX, sizeof(Connection));
+	response_bytes = malloc(HTTP_RESPONSE_MAX);
+	if (connections == NULL || response_bytes == NULL)
+	{
+		callbacks->log_message("could not start the HTTP server: out of memory");
+		return;
+	}
 	for (int i = 0; i < CONNECTIONS_MAX; i++)
 		connections[i].fd = -1;
 	while ((polled[0].revents & (POLLHUP | POLLERR | POLLNVAL)) == 0)

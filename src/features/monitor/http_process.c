@@ -200,7 +200,7 @@ unmap_shared_range(uintptr_t from, uintptr_t to)
 static void
 unmap_shared_memory(void)
 {
-	static char maps[MAPS_SIZE];
+	char		maps[MAPS_SIZE];
 	char	   *rest = maps;
 	char	   *line;
 

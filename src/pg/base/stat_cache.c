@@ -17,6 +17,8 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "utils/memutils.h"
+
 #include "stat_cache.h"
 
 #define ENTRIES_MAX				256	/* further paths are not cached */
@@ -44,7 +46,7 @@ typedef struct CacheEntry
 } CacheEntry;
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;	/* protects entries and entry_count */
-static CacheEntry entries[ENTRIES_MAX];
+static CacheEntry *entries;		/* ENTRIES_MAX of them, only in the quorum worker */
 static int	entry_count = 0;	/* entries from this index on have never been used */
 static pid_t thread_owner = 0;	/* process that runs the thread; a child does not inherit it */
 
@@ -109,6 +111,7 @@ pgq_stat_cache_start_refresh_thread(void)
 	sigset_t	saved;
 	int			error = pthread_attr_init(&attributes);
 
+	entries = MemoryContextAllocZero(TopMemoryContext, ENTRIES_MAX * sizeof(CacheEntry));
 	if (error == 0)
 	{
 		(void) pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);

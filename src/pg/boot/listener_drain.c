@@ -303,7 +303,7 @@ is_machine_busy(void)
 static void
 scan_pending_clients(PendingClients *found)
 {
-	static char text[256 * 1024];
+	char		text[256 * 1024];
 	char		path[64];
 	pid_t	   *known = palloc(sizeof(pid_t) * ProcGlobal->allProcCount);
 	int			count = 0;

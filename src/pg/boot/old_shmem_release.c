@@ -140,7 +140,7 @@ hold_shmem_until_exec(int ready_pipe, int exec_pipe)
 static bool
 detach_sysv_segments(void)
 {
-	static char text[256 * 1024];
+	char		text[256 * 1024];
 	bool		released = false;
 
 	ssize_t		length = pgq_file_read("/proc/self/maps", text, sizeof(text));

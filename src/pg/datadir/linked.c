@@ -56,7 +56,7 @@ is_wal(const PgqLink *link)
 bool
 pgq_linked_possible(char *why)
 {
-	static PgqLinks ours;
+	PgqLinks	ours;
 
 	if (pgq_linked_read(".", &ours))
 		return true;
@@ -68,7 +68,7 @@ pgq_linked_possible(char *why)
 bool
 pgq_linked_arguments(PgqCloneLinks *linked, const char **arguments, int *count, char *why)
 {
-	static PgqLinks ours;
+	PgqLinks	ours;
 	const PgqLinks *theirs = &linked->source_tablespaces;
 	PgqLinks   *places = &linked->target_dirs;
 	const PgqLink *wal;
@@ -170,7 +170,7 @@ pgq_linked_fits(const PgqLinks *theirs, char *why)
 void
 pgq_linked_remove_lost_found(void)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	bool		known = pgq_linked_read(".", &list);
 
 	for (int i = 0; known && i < list.count; i++)
@@ -190,7 +190,7 @@ pgq_linked_remove_lost_found(void)
 bool
 pgq_linked_clear(const PgqLinks *theirs)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	bool		cleared = pgq_linked_read_note(&list);
 
 	for (int i = 0; cleared && i < list.count; i++)
@@ -232,7 +232,7 @@ clear_place(const char *path)
 bool
 pgq_linked_has_room(void)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	bool		room = pgq_linked_read_note(&list);
 
 	for (int i = 0; room && i < list.count; i++)
@@ -267,7 +267,7 @@ pgq_linked_room(const PgqLinks *places)
 bool
 pgq_linked_drop(void)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	bool		dropped = pgq_linked_read_note(&list);
 
 	for (int i = 0; dropped && i < list.count; i++)
@@ -285,7 +285,7 @@ pgq_linked_drop(void)
 bool
 pgq_linked_place(void)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	bool		placed;
 
 	/* of a rewind, which changes no links */
@@ -406,7 +406,7 @@ replace_link(const char *link, const char *path)
 bool
 pgq_linked_remove_remnants(void)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	bool		removed = pgq_linked_read(".", &list);
 
 	for (int i = 0; removed && i < list.count; i++)
@@ -435,8 +435,8 @@ remove_left(const char *path)
 void
 pgq_linked_clean(void)
 {
-	static PgqLinks list;
-	static PgqLinks now;
+	PgqLinks	list;
+	PgqLinks	now;
 
 	if (!pgq_linked_is_noted() || !pgq_linked_read_note(&list) || !pgq_linked_read(".", &now))
 		return;

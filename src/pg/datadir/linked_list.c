@@ -20,7 +20,7 @@ static bool add_link(PgqLinks *list, const char *name, const char *link);
 bool
 pgq_linked_note(const char *data)
 {
-	static PgqLinks list;
+	PgqLinks	list;
 	StringInfoData text;
 	bool		written;
 

@@ -105,7 +105,7 @@ find_follow_problem(QuorumMember *leader, char *reason)
 static void
 report_follow_problem_to_leader(void)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	QuorumMember leader;
 	PgqSourceInfo facts = {0};
 	char		reason[QUORUM_REASON_SIZE];

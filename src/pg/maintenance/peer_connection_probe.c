@@ -185,7 +185,7 @@ is_not_accepting_connections(const char *reason)
 static bool
 member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	PgqSourceInfo facts;
 
 	failure->id = member->id;
@@ -221,7 +221,7 @@ void
 pgq_connection_probe_rewind_source(void)
 {
 	static QuorumView view;
-	static PgqSource source;
+	PgqSource	source = {0};
 	PgqSourceInfo facts = {0};
 	char		reason[QUORUM_REASON_SIZE];
 

@@ -118,7 +118,7 @@ has_damage(const PgqSource *source, uint32 kinds)
 static bool
 is_usable_standby(const QuorumMember *member, QuorumTerm term, XLogRecPtr *replayed)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	StandbyPosition position = {0};
 
 	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) ||
@@ -143,8 +143,8 @@ is_usable_standby(const QuorumMember *member, QuorumTerm term, XLogRecPtr *repla
 static bool
 can_serve_rewind(const PgqJournal *journal, const QuorumMember *member)
 {
-	static PgqSource source;
-	static PgqLinks tablespaces;
+	PgqSource	source = {0};
+	PgqLinks	tablespaces;
 	PgqSourceInfo facts = {.tablespaces = &tablespaces};
 	char		why[QUORUM_REASON_SIZE];
 	bool		has_restartpoint = false;
@@ -216,7 +216,7 @@ move_to_end(PgqCloneSources *sources, QuorumNodeId id)
 bool
 pgq_clone_leader_is_damaged(const PgqJournal *journal)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 
 	return pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
 										 journal->source_port) &&
@@ -264,7 +264,7 @@ void
 pgq_rewind_list_standbys(const PgqJournal *journal, const QuorumHardState *hard,
 						 bool leader_is_damaged, PgqCloneSources *sources)
 {
-	static PgqSource leader;
+	PgqSource	leader = {0};
 	Candidates	candidates = {.members = &hard->members};
 
 	*sources = (PgqCloneSources) {.min_lsn = pgq_rejoin_peer_last_probed_insert_lsn()};
@@ -286,7 +286,7 @@ pgq_rewind_list_standbys(const PgqJournal *journal, const QuorumHardState *hard,
 bool
 pgq_clone_other_standby_has_data(const PgqJournal *journal, const QuorumHardState *hard)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	bool		exists = false;
 
 	for (int i = 0; i < hard->members.count; i++)

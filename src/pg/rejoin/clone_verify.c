@@ -78,7 +78,7 @@ bool
 pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
 						const PgqCloneLinks *linked, char *why)
 {
-	static PgqSource leader;
+	PgqSource	leader = {0};
 	static StringInfoData history_text;
 	bool		valid;
 
@@ -146,7 +146,7 @@ read_backup_label(void)
 static bool
 check_directories(void)
 {
-	static PgqLinks links;
+	PgqLinks	links;
 	const char *name;
 	struct stat status;
 

@@ -28,7 +28,7 @@ static void note_missing(const char *error, char *name);
 bool
 pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewindResult *told)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	const char *arguments[] = {"--no-ensure-shutdown", "--no-sync", "--progress",
 	"-D", PGQ_PARKED_DATA, "--source-server", source.conninfo.text, NULL};
 	TimestampTz start = GetCurrentTimestamp();

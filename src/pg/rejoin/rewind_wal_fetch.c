@@ -223,7 +223,7 @@ fetch_segment(SegmentSearch *search)
 static bool
 fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *missing_up_to)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	char		path[MAXPGPATH];
 	char		reason[QUORUM_REASON_SIZE] = "";
 	size_t		length = strlen(search->searched);

@@ -342,7 +342,7 @@ pgq_rollback_trim_step(void)
 static bool
 find_victim(char *path)
 {
-	static char names[ROLLBACKS_MAX][PGQ_ROLLBACK_ID_SIZE];
+	char		names[ROLLBACKS_MAX][PGQ_ROLLBACK_ID_SIZE];
 	int			count = 0;
 	int64		total = 0;
 	uint64		now = pgq_now_mono();

@@ -64,7 +64,7 @@ static void tell_rest(RollbackList *list);
 bool
 pgq_rollback_list_write(const char *path, PgqRollback *rollback)
 {
-	static RollbackList list;
+	RollbackList list;
 	char		name[MAXPGPATH];
 	bool		written;
 

@@ -32,6 +32,7 @@
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
 #include "storage/fd.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
@@ -409,13 +410,15 @@ restore_file(const char *name)
 static int
 build_wal_message(XLogRecPtr end, char **buffer)
 {
-	static char message[HEADER_SIZE + MESSAGE_WAL_BYTES];
+	static char *message = NULL;
 	uint32		offset = XLogSegmentOffset(stream.next_lsn, wal_segment_size);
 	int			length =
 		Min(MESSAGE_WAL_BYTES, Min(end - stream.next_lsn, wal_segment_size - offset));
 	uint64		header[3] = {pg_hton64(stream.next_lsn), pg_hton64(stream.next_lsn + length),
 	pg_hton64(GetCurrentTimestamp())};
 
+	if (message == NULL)
+		message = MemoryContextAlloc(TopMemoryContext, HEADER_SIZE + MESSAGE_WAL_BYTES);
 	if (pread(stream.fd, message + HEADER_SIZE, length, offset) != length)
 		ereport(ERROR,
 				(errcode_for_file_access(),

@@ -441,7 +441,7 @@ write_copy(TimeLineID from, XLogRecPtr end)
 static bool
 copy_bytes(int source, int target, size_t length)
 {
-	static char bytes[16 * XLOG_BLCKSZ];
+	char		bytes[16 * XLOG_BLCKSZ];
 
 	while (length > 0)
 	{
