@@ -94,13 +94,15 @@ schedule_position_report(void)
  * Transaction callback: update quorum.position when a transaction that has written something
  * commits.  Read-only transactions and rollbacks leave it unchanged.  Must be called before
  * pgq_fence_on_xact() for the same event.
+ *
+ * A background worker may send its output to another process, which expects no such message.
  */
 void
 pgq_position_token_update_at_commit(XactEvent event)
 {
 	if (event == XACT_EVENT_PRE_COMMIT)
 		report_this_commit = report_position && whereToSendOutput == DestRemote &&
-			!RecoveryInProgress() &&
+			MyBackendType != B_BG_WORKER && !RecoveryInProgress() &&
 			pgq_fence_writes() && pgq_position_token_prepare_to_format();
 	else if (event == XACT_EVENT_COMMIT && report_this_commit)
 	{

@@ -326,7 +326,8 @@ cut_connection(const char *reason)
 {
 	TransactionId xid = GetTopTransactionIdIfAny();
 
-	if (MyProcPort != NULL)
+	/* Some extensions give their workers a Port that has no client. */
+	if (MyProcPort != NULL && MyBackendType != B_BG_WORKER)
 	{
 		(void) shutdown(MyProcPort->sock, SHUT_RDWR);
 		whereToSendOutput = DestRemote;
