@@ -17,6 +17,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "miscadmin.h"
 #include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 
@@ -59,6 +60,7 @@ static void commit_over(void) pg_attribute_hot;
 static bool postgresql_waits(void) pg_attribute_hot;
 static XLogRecPtr what_must_be_held(XLogRecPtr lsn) pg_attribute_hot;
 static void arm(void) pg_attribute_hot;
+static void let_worker_wait_for_gate(void) pg_attribute_hot;
 static void refuse_commit(bool prepared);
 static void set_level(int level);
 
@@ -129,6 +131,7 @@ before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
 		!pgq_is_member() || RecoveryInProgress() ||
 		IsInTransactionBlock(context == PROCESS_UTILITY_TOPLEVEL))
 		return;
+	let_worker_wait_for_gate();
 	arm();
 	commit_fence.two_phase = true;
 	pgq_commit_wait_begin(stmt->gid, postgresql_waits());
@@ -210,6 +213,7 @@ works(const Node *stmt)
 void
 pgq_fence_wait_early(void)
 {
+	let_worker_wait_for_gate();
 	pgq_site_lag_wait();
 	if (!pgq_gate_is_open_with_valid_lease())
 		refuse_commit(false);
@@ -241,6 +245,7 @@ before_commit(void)
 	/* NOTIFY alone gets its xid later; PostgreSQL does not wait for it, as nothing can be lost */
 	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		return;
+	let_worker_wait_for_gate();
 	arm();
 	if (!commit_fence.local_commit)
 		pgq_site_lag_wait();
@@ -362,6 +367,17 @@ arm(void)
 		commit_fence.local_commit = true;
 	else
 		set_level(SYNCHRONOUS_COMMIT_ON);
+}
+
+/*
+ * Other extensions' workers start, or begin to write, when recovery ends, and expect no refusal.
+ * Clients have waited before their statement (fence_reads.c).
+ */
+static void
+let_worker_wait_for_gate(void)
+{
+	if (MyBackendType == B_BG_WORKER)
+		(void) pgq_wait_for_first_gate_open();
 }
 
 static void

@@ -158,7 +158,8 @@ pgq_not_leader_sqlstate(int elevel)
 
 /*
  * On a newly promoted leader, wait up to GATE_TIMEOUT_US until it accepts commits (its commit gate
- * opens).  This lets sessions that were connected to the standby survive the promotion.
+ * opens).  This lets sessions that were connected to the standby survive the promotion.  A
+ * background worker cannot try another server, so it waits as long as this member is taking over.
  *
  * Returns true if the server may now serve clients, or false on timeout.  Returns false without
  * waiting if the server has accepted commits since boot and has stopped again.
@@ -174,7 +175,8 @@ pgq_wait_for_first_gate_open(void)
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
 	while (!(opens = pgq_gate_is_open_with_valid_lease()) &&
 		   pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 && PostmasterIsAlive() &&
-		   pgq_now_mono() < until)
+		   (pgq_now_mono() < until ||
+			(MyBackendType == B_BG_WORKER && pg_atomic_read_u32(&pgq_shared->taking_over) != 0)))
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_POLL_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();

@@ -1,0 +1,96 @@
+# To the background workers of other extensions, a new leader is an ordinary primary: they can commit as soon as recovery has
+# ended, and they get no messages that are meant for clients.  No process pays for the memory of pg_quorum's own workers.
+
+use QuorumTest;
+use QuorumPreload;
+
+# One worker starts when recovery has ended, and the other polls for that.  Like a job of pg_cron, each sends its output to its
+# own functions.  It commits, and then records the types of the messages that it was given.
+my $headers = (run_command([qw(pg_config --includedir-server)]))[0];
+my $library = QuorumPreload::library('starter', <<'C', "-I$headers");
+#include "postgres.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#undef ENABLE_GSS
+#include "libpq/libpq.h"
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
+#include "tcop/tcopprot.h"
+#include "utils/guc.h"
+#include "utils/snapmgr.h"
+PG_MODULE_MAGIC;
+static char types[64];
+static int put(char type, const char *body, size_t length) { return strncat(types, &type, strlen(types) < 60), 0; }
+static int flush(void) { return 0; }
+static void commit(const char *sql)
+{
+	StartTransactionCommand();
+	SPI_connect();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	SPI_execute(sql, false, 0);
+	PopActiveSnapshot();
+	SPI_finish();
+	CommitTransactionCommand();
+}
+PGDLLEXPORT void starter_main(Datum polls)
+{
+	static PQcommMethods methods = {.flush = flush, .putmessage = put};
+
+	BackgroundWorkerUnblockSignals();
+	BackgroundWorkerInitializeConnection("postgres", NULL, 0);
+	while (RecoveryInProgress())
+	{
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(5000);
+	}
+	PqCommMethods = &methods;
+	whereToSendOutput = DestRemote;
+	commit(psprintf("CREATE TABLE start_%s_%d (messages text)", GetConfigOption("port", false, false), (int) polls));
+	ReadyForQuery(DestRemote);
+	commit(psprintf("INSERT INTO start_%s_%d VALUES ('%s')", GetConfigOption("port", false, false), (int) polls, types));
+}
+void _PG_init(void)
+{
+	BackgroundWorker worker = {.bgw_name = "starter", .bgw_type = "starter", .bgw_library_name = "starter", .bgw_function_name = "starter_main",
+		.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION,
+		.bgw_start_time = BgWorkerStart_RecoveryFinished, .bgw_restart_time = BGW_NEVER_RESTART};
+
+	RegisterBackgroundWorker(&worker);
+	worker.bgw_start_time = BgWorkerStart_ConsistentState;
+	worker.bgw_main_arg = 1;
+	RegisterBackgroundWorker(&worker);
+}
+C
+my $cluster = QuorumCluster->new('workers', nodes => 3, conf => <<"CONF");
+dynamic_library_path = '\$libdir:@{[ $library =~ s{/[^/]*$}{}r ]}'
+shared_preload_libraries = 'starter, pg_quorum'
+max_worker_processes = 16
+CONF
+my $leader = $cluster->leader;
+$cluster->wait_for_followers;
+
+# The other standby needs longer to log in on the new leader than a client would wait for its first commit.
+$_->safe_psql('postgres', 'ALTER SYSTEM SET pre_auth_delay = 3; SELECT pg_reload_conf()') for $cluster->followers;
+my @standbys = $cluster->followers;
+$cluster->kill_all($leader);
+$leader = $cluster->wait_until('a new leader', sub { (grep { slurp_file($_->logfile) =~ /quorum: gate open/ } @standbys)[0] });
+append_to_file($leader->data_dir . '/postgresql.auto.conf', "pre_auth_delay = 0\n");
+$cluster->reload($leader);
+
+my @messages;
+for my $start ('starts when', 'polls until')
+{
+	my $table = 'start_' . $leader->port . '_' . @messages;
+	ok($cluster->seen_within(20, sub { $cluster->ask($leader, "TABLE $table") }), "a worker that $start recovery has ended commits");
+	push @messages, $cluster->ask($leader, "TABLE $table");
+}
+is("@messages", 'Z Z', 'workers are sent no position of their commit');
+
+# With vm.overcommit_memory = 2, each process is charged for all static variables of the library.
+my ($sizes) = run_command([ 'size', $leader->config_data('--pkglibdir') . '/pg_quorum.so' ]);
+my ($data, $bss) = $sizes =~ /^\s*\d+\s+(\d+)\s+(\d+)/m or die "size: $sizes\n";
+cmp_ok($data + $bss, '<', 1792 * 1024, 'the static variables of the library are small');
+
+done_testing();
