@@ -103,6 +103,10 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->lacks = quorum_own_degraded_flags_to_report(node);
 	ack->refused_by = quorum_cannot_stream_from_mask(node);
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
+	ack->copy = node->facts.copy;
+	ack->trial = node->now.mono < node->following.won_trial_until;
+	if (ack->trial && quorum_unusable_leader_resigned_recently(node))
+		ack->failed_leaders = node->failed_leaders;
 	if (node->leader == to && node->order.term == node->hard.term)
 		ack->ordered = node->order.successor;
 

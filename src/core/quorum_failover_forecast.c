@@ -2,10 +2,10 @@
  * quorum_failover_forecast.c
  *	  Predict whether a failover would succeed, and which member would win.
  *
- * The leader consults the forecast before it resigns.  It is also published as QuorumView.outlook,
- * so that SQL views, checks, metrics and the status page agree and need not count votes themselves.
- * The forecast reflects only this node's knowledge; a follower learns about the other members from
- * the leader's heartbeats.
+ * The forecast is published as QuorumView.outlook, so that SQL views, checks, metrics and the
+ * status page agree and need not count votes themselves.  It reflects only this node's knowledge; a
+ * follower learns about the other members from the leader's heartbeats.  A leader with a fault
+ * relies on it only if a voter is too old for a trial vote (see quorum_trial_vote.c).
  */
 #include <string.h>
 

@@ -154,6 +154,8 @@ on_message(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 		case QUORUM_MSG_PRE_VOTE_REPLY:
 			if (message->proposed_term == 0)
 				quorum_takeover_record_voter_reply(node, message);
+			else if (message->proposed_term == node->hard.term)
+				quorum_trial_on_reply(node, update, message);
 			else
 				quorum_on_pre_vote_reply(node, update, message);
 			break;

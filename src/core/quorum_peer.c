@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "quorum_internal.h"
+#include "quorum_message.h"
 
 QuorumPeer *
 quorum_peer_find(QuorumNode *node, QuorumNodeId id)
@@ -23,16 +24,12 @@ quorum_peer_is_here(const QuorumNode *node, const QuorumPeer *peer)
 	return peer->heard_at != 0 && node->now.mono - peer->heard_at <= node->config.lease_us;
 }
 
-/*
- * G2.  A login is small and passes where WAL does not, so a connection alone is no stream.  Who has
- * WAL that it has not flushed waits for its own disk: it would lead no better.
- */
+/* G2, Y4.  A connection alone is no stream, and WAL that is not flushed helps no commit. */
 bool
-quorum_peer_receives(const QuorumNode *node, const QuorumPeer *peer)
+quorum_peer_flushes(const QuorumNode *node, const QuorumPeer *peer)
 {
 	return peer->stream_term == node->hard.term &&
-		(!node->facts.wal_unheld ||
-		 (peer->position.tli == node->hard.term && peer->position.lsn > peer->stream_flush));
+		(!node->facts.wal_unheld || peer->stream_flush >= node->facts.position.lsn);
 }
 
 /* F9: one that has the set of a later leader than this node knows of; NULL = nobody has. */
@@ -93,6 +90,20 @@ quorum_peers_adopt_set(QuorumNode *node, const QuorumMemberSet *set)
 	}
 }
 
+/* G12.  A deputy of a release before 1.5 reports no copy, and is taken to be running a clone. */
+static void
+record_running_copy(const QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)
+{
+	QuorumCopy	copy = ack->copy;
+
+	if (ack->minor < QUORUM_TRIAL_MIN_MINOR && ack->recovering && !peer->log_read)
+		copy = QUORUM_COPY_CLONE;
+	if (copy == QUORUM_COPY_NONE)
+		return;
+	peer->copy = copy;
+	peer->copy_seen_at = node->now.mono;
+}
+
 void
 quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 {
@@ -142,6 +153,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->recovering = message->recovering;
 		peer->votes = message->votes;
 		peer->deputy = message->deputy;
+		record_running_copy(node, peer, message);
 		peer->diverged = message->diverged;
 		peer->space_low = message->space_low;
 		peer->late = message->late;

@@ -80,6 +80,13 @@ quorum_unusable_leader_resigned_recently(const QuorumNode *node)
 	return node->failed_leaders > 0 && node->now.mono - node->failed_at < LEADER_FAILURE_WINDOW_US;
 }
 
+/* Return true if this member was such a leader. */
+bool
+quorum_peer_failed_as_leader_recently(const QuorumNode *node, const QuorumPeer *peer)
+{
+	return peer->failed_at != 0 && node->now.mono - peer->failed_at < LEADER_FAILURE_WINDOW_US;
+}
+
 /*
  * Count a leader that resigned because clients or standbys could not work with it.  Each
  * consecutive failure doubles the time before the next leader resigns for such a reason (rule G8).

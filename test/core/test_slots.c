@@ -20,6 +20,7 @@ acknowledge(uint64_t second, uint64_t third)
 
 		ack.pg_port = 5432;
 		ack.minor = QUORUM_FORMAT_MINOR;
+		ack.trial = true;
 		ack.slots = id == 2 ? second : third;
 		(void) test_message(&host, &ack);
 	}

@@ -81,6 +81,8 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 	message->passes_on = fuzz_some(0, 1) == 1;
 	message->foreign_certificate = fuzz_some(0, 1) == 1;
 	message->cluster_formed = fuzz_some(0, 1) == 1;
+	message->trial = fuzz_some(0, 1) == 1;
+	message->copy = (QuorumCopy) fuzz_some(QUORUM_COPY_NONE, QUORUM_COPY_CLONE);
 	message->read_obstacle = (uint8_t) fuzz_some(0, 255);
 	message->slots = fuzz_some(0, UINT64_MAX);
 	message->warm = fuzz_some(0, 255);

@@ -467,7 +467,8 @@ all_are_ready(const Sim *sim, const SimNode *leader)
 
 /*
  * G1, G3: a leader whose disk hangs, or is nearly full, gives its term up.  One change of
- * the set, or one attempt before, may be in the way; then nothing is demanded.
+ * the set, or one attempt before, may be in the way; then nothing is demanded.  Of two voters,
+ * the other one cannot win a trial vote (G11).
  */
 static bool
 spoil_disk(Sim *sim, SimNode *leader)
@@ -477,6 +478,7 @@ spoil_disk(Sim *sim, SimNode *leader)
 	if ((!space && sim->options.weight[SIM_FAULT_WAL_STALL] == 0) ||
 		sim->now < sim->operator.paused_until || !all_are_ready(sim, leader) ||
 		leader->core.change.step != QUORUM_CHANGE_NONE ||
+		(!space && quorum_members_vote_count(&leader->core.hard.members) < 3) ||
 		(space && leader->core.space_again_at > sim_clock(sim, leader).mono))
 		return false;
 	sim_trace(sim, leader, "its disk %s, in peace", space ? "is nearly full" : "hangs");

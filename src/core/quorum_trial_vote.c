@@ -1,0 +1,107 @@
+/*
+ * quorum_trial_vote.c
+ *	  Test with the election rules whether another member could replace a faulty leader (rule G11).
+ *
+ * A leader cannot predict an election: it does not know which standbys reach each other, and may
+ * not hear all that could vote.  So it asks in its heartbeats for trial votes.  Each standby that
+ * could be a candidate then requests pre-votes for the current term, which no candidate can win,
+ * and reports in its heartbeat replies if it would have been elected.
+ *
+ * A trial changes no term, vote, promise or lease, so no safety rule depends on this file.  The
+ * voter's side is in verdict_on() in quorum_election.c.
+ */
+#include "quorum_internal.h"
+#include "quorum_message.h"
+
+/*
+ * Return true if a reachable voter runs a release before 1.5.  It runs no trial, and its promise
+ * hides its answer to one.
+ */
+static bool
+has_voter_without_trials(const QuorumNode *node)
+{
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		const QuorumPeer *peer = &node->peers[i];
+
+		if (peer->minor < QUORUM_TRIAL_MIN_MINOR && quorum_peer_is_here(node, peer) &&
+			quorum_members_votes(&node->hard.members, peer->id))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Ask the standbys for trial votes, which continue while the leader keeps calling this.  Returns
+ * true if a standby without any of the flags in "unfit" could be elected without this node.
+ */
+bool
+quorum_trial_seek_successor(QuorumNode *node, QuorumDegradation unfit)
+{
+	QuorumOutlook forecast;
+
+	/* Every new leader has to wait for its standbys, and that is no fault yet. */
+	if (node->now.mono - node->leading.elected_at > node->config.lease_us / 2)
+	{
+		if (node->now.mono >= node->leading.trial_until)
+			quorum_confirm_soon(node);
+		node->leading.trial_until = node->now.mono + node->config.lease_us / 2;
+	}
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		const QuorumPeer *peer = &node->peers[i];
+
+		if (peer->won_trial && quorum_peer_is_here(node, peer) && (peer->lacks & unfit) == 0)
+			return true;
+	}
+	if (!has_voter_without_trials(node))
+		return false;
+	quorum_failover_forecast(node, &forecast);
+	return forecast.works && (forecast.lacks & unfit) == 0;
+}
+
+/* Start the trial vote that a heartbeat has asked for, unless this standby has just run one. */
+void
+quorum_trial_start(QuorumNode *node, QuorumUpdate *update)
+{
+	if (node->now.mono < node->following.trial_again_at || !quorum_may_stand(node, NULL))
+		return;
+	node->following.trial_again_at = node->now.mono + quorum_round_length(node) / 2;
+	for (int i = 0; i < node->hard.members.count; i++)
+		node->peers[i].granted = false;
+	quorum_ask_voters(node, update, QUORUM_MSG_PRE_VOTE_REQUEST, node->hard.term);
+}
+
+/*
+ * Count a voter's reply to a trial.  Voters of all releases test the term last, so one that objects
+ * only to the term would vote.  A win is reported for a lease, to outlast lost messages.
+ */
+void
+quorum_trial_on_reply(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *reply)
+{
+	QuorumPeer *peer = quorum_peer_find(node, reply->from);
+	bool		reported = node->now.mono < node->following.won_trial_until;
+
+	if (peer == NULL || node->following.trial_again_at == 0)
+		return;
+	peer->granted = reply->verdict == QUORUM_GRANTED || reply->verdict == QUORUM_REFUSED_TERM;
+	if (quorum_round_result(node) <= 0)
+		return;
+	node->following.won_trial_until = node->now.mono + node->config.lease_us;
+	if (!reported)
+		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
+}
+
+/*
+ * Store the result of a standby's trial on the leader.  A winner also reports its count of unusable
+ * leaders (rule G8), which this node has lost if it was one of them and has restarted since.
+ */
+void
+quorum_trial_on_ack(QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)
+{
+	int			known = quorum_unusable_leader_resigned_recently(node) ? node->failed_leaders : 0;
+
+	peer->won_trial = ack->trial;
+	if (ack->failed_leaders > known)
+		quorum_record_unusable_leader_resigned(node, ack->failed_leaders - 1);
+}
