@@ -32,6 +32,7 @@ my $jobs_most = $ENV{JOBS} || $cores + 8;         # ... as many while there is r
 my $long = $ENV{LONG};
 my $extended = $long || $ENV{EXTENDED};
 my ($sim_seeds, $turns_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
+my $pairs_percent = $long ? 100 : 20;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_draws = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
@@ -281,10 +282,19 @@ sub computing
 	tap([ [ 'what is used of PostgreSQL\'s static libraries', 'test/imports.sh' ] ], 1);
 
 	manual();
+	pairs_of_faults();
 	simulators_and_model() if $extended;
 
 	heading('what judges a torture');
 	tap([ [ 'checkers, each with what it must find', 'perl', 'test/fault/test_checkers.pl' ] ], 1);
+	return;
+}
+
+sub pairs_of_faults
+{
+	heading('pairs of lasting faults in the simulator');
+	return if !command('the enumeration builds', @quiet, 'pairs-build');
+	commands($cores, map { [ "cluster $_, $pairs_percent % of the pairs", 'build/sim/quorum_pairs', '--percent', $pairs_percent, $_ ] } qw(3 2w 5));
 	return;
 }
 

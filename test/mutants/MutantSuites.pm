@@ -15,7 +15,7 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
-my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, turns => 400, model => 900, tap => 900, year => 1800, build => 1800);
+my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, pairs => 400, turns => 400, model => 900, tap => 900, year => 1800, build => 1800);
 
 # Waits of the tests on real servers: short, for most mutants die of one that is in vain.
 my $patience = 60;
@@ -125,7 +125,7 @@ sub checked
 
 # ---- what needs no server -----------------------------------------------------------------
 
-my %include = ('test/sim' => '-Itest/sim', 'test/scenarios' => '-Itest/sim', 'test/turns' => '-Itest/sim', 'test/model' => '-Itest/model', 'test/core' => '-Itest/core -Isrc -Ibuild/http',
+my %include = ('test/sim' => '-Itest/sim', 'test/scenarios' => '-Itest/sim', 'test/pairs' => '-Itest/sim', 'test/turns' => '-Itest/sim', 'test/model' => '-Itest/model', 'test/core' => '-Itest/core -Isrc -Ibuild/http',
 	'src/http' => '-Isrc -Ibuild/http', 'src/net' => '-Isrc', 'src/bin/up' => '-Isrc');
 
 # Objects of these sources in $into, made when they are not there.
@@ -164,7 +164,7 @@ sub sources_of
 	my ($self, $kind, $word) = @_;
 	return ($self->sources('src/core'), $self->sources('test/sim')) if $kind eq 'sim';
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources('test/scenarios')) if $kind eq 'scenario';
-	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources('test/turns')) if $kind eq 'turns';
+	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources("test/$kind")) if $kind =~ /^(?:pairs|turns)$/;
 	return ($self->sources('src/core'), $self->sources('test/model')) if $kind eq 'model';
 	my %tested = (names => 'src/net/hardware_id_unique.c', up_decision => 'src/bin/up/up_decision.c');
 	return ($self->sources('src/core'), $word eq 'http' ? $self->sources('src/http') : (), $tested{$word} // (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
@@ -274,6 +274,7 @@ sub command_of
 	return ($self->program('scenario'), "test/scenarios/$word.txt") if $kind eq 'scenario';
 	return ($self->program('sim'), '--jobs', $self->{changed} || defined $break ? 1 : 2, '--seeds', number_of($kill, 'seeds', 2000), '--base', number_of($kill, 'base', 1), (number_of($kill, 'zones', 0) ? '--zones' : ()), (number_of($kill, 'sites', 0) ? '--sites' : ()), @break)
 	  if $kind eq 'sim';
+	return ($self->program('pairs'), '--only', number_of($kill, 'only'), $word) if $kind eq 'pairs';
 	return ($self->program('turns'), '--jobs', $self->{changed} || defined $break ? 1 : 2, '--seeds', number_of($kill, 'seeds', 200), '--base', number_of($kill, 'base', 1), @break)
 	  if $kind eq 'turns';
 	return ($self->program('model'), map({ ('--set', $_) } grep { !/^break=/ } @{ $kill->{words} }), @break,
@@ -344,7 +345,7 @@ sub judge
 	$last //= $lines[-1] // 'said nothing';
 	return ('fails', $seconds, 'no end') if !defined $status;
 	return ('passes', $seconds, $last) if $status == 0 || ($kill->{kind} eq 'model' && $status == 2);
-	return ('error', $seconds, $last) if $status == 126 || ($status == 1 && $kill->{kind} =~ /^(sim|turns|model)$/);
+	return ('error', $seconds, $last) if $status == 126 || ($status == 1 && $kill->{kind} =~ /^(sim|pairs|turns|model)$/);
 	return (defined $says ? 'fails' : 'dies', $seconds, $last);
 }
 

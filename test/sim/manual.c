@@ -65,7 +65,7 @@ has_member_of_later_term(Sim *sim)
 static void
 end_manual_mode(Sim *sim)
 {
-	if (sim->now - sim->oracle.served_at > sim_election_bound(&sim->options) &&
+	if (sim->now - sim->oracle.acked_at > sim_election_bound(&sim->options) &&
 		!sim_nobody_can_serve(sim) && !has_member_of_later_term(sim) &&
 		sim->operator.pause_requests == 0)
 		sim_fail(sim, SIM_LIVENESS, "E16: no leader serves although the operator asked all nodes");

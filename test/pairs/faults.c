@@ -1,0 +1,154 @@
+/*
+ * faults.c
+ *	  List and inject the lasting faults of members and links.  No fault ever ends, except a copy.
+ */
+#include "pairs.h"
+
+static const char *const kind_names[FAULT_KINDS] = {
+	"down", "nostream", "noserve", "sessions", "hung", "disk", "copy", "quorum", "wal", "all"
+};
+
+static bool
+is_witness(const SimOptions *options, int letter)
+{
+	return letter >= options->nodes - options->witnesses;
+}
+
+static Fault
+make_fault(FaultKind kind, int a, int b, bool both)
+{
+	Fault		fault = {kind, a, b, both, ""};
+
+	if (kind < FAULT_QUORUM)
+		snprintf(fault.name, sizeof(fault.name), "%s:%c", kind_names[kind], 'A' + a);
+	else
+		snprintf(fault.name, sizeof(fault.name), "%s:%c%c%c", kind_names[kind], 'A' + a,
+				 both ? '-' : '>', 'A' + b);
+	return fault;
+}
+
+/* Store every fault of such a cluster in faults[PAIRS_FAULTS_MAX], and return their number. */
+int
+faults_list(const SimOptions *options, Fault *faults)
+{
+	int			count = 0;
+
+	for (FaultKind kind = 0; kind < FAULT_KINDS; kind++)
+	{
+		for (int a = 0; a < options->nodes; a++)
+		{
+			if (kind < FAULT_QUORUM && (kind == FAULT_DOWN || !is_witness(options, a)))
+				faults[count++] = make_fault(kind, a, a, false);
+			for (int b = 0; kind >= FAULT_QUORUM && b < options->nodes; b++)
+			{
+				if (a == b ||
+					(kind != FAULT_QUORUM && (is_witness(options, a) || is_witness(options, b))))
+					continue;
+				faults[count++] = make_fault(kind, a, b, false);
+				if (a < b)
+					faults[count++] = make_fault(kind, a, b, true);
+			}
+		}
+	}
+	return count;
+}
+
+/* Return true if the faults name standbys in the order B, C, ...  Other pairs only rename those. */
+bool
+faults_are_canonical(const SimOptions *options, const Fault *first, const Fault *second)
+{
+	int			named[] = {first->a, first->b, second->a, second->b};
+	int			next = 1;
+
+	for (int i = 0; i < 4; i++)
+	{
+		if (named[i] > next && !is_witness(options, named[i]))
+			return false;
+		next += named[i] == next;
+	}
+	return true;
+}
+
+/* Close the ports of "to" that the kind names, for connections of "from". */
+static void
+block_link(Sim *sim, FaultKind kind, SimNode *from, const SimNode *to)
+{
+	if (kind != FAULT_WAL)
+	{
+		SimEvent   *event = sim_after(sim, sim->options.lease, SIM_EV_CONN_TIMEOUT, from);
+
+		event->peer = (uint8_t) to->index;
+		event->life = from->life;
+		sim->no_dial[from->index][to->index] = true;
+	}
+	if (kind == FAULT_QUORUM || from == to)
+		return;
+	sim->no_wal[from->index][to->index] = true;
+	if (from->stream.source == to->index)
+		sim_stream_end(sim, from, from->stream.id);
+}
+
+static void
+start_copy(Cluster *cluster, SimNode *node)
+{
+	Sim		   *sim = cluster->sim;
+
+	node->copy_time = cluster->copy_time;
+	if (node->phase != QUORUM_PHASE_PRIMARY)
+	{
+		node->wants_clone = true;
+		sim_stream_end(sim, node, node->stream.id);
+		return;
+	}
+
+	/* A leader flushes WAL that it does not send, crashes, and returns after a failover. */
+	node->stuck = true;
+	sim_run_until(sim, sim->now + 2 * PAIRS_STEP);
+	node->stuck = false;
+	sim_kill_all(sim, node);
+	node->hung_at = 0;
+	node->down_until = sim->now + 2 * sim->options.lease;
+	sim_boot(sim, node);
+}
+
+void
+fault_inject(Cluster *cluster, const Fault *fault)
+{
+	Sim		   *sim = cluster->sim;
+	SimNode    *node = cluster->members[fault->a];
+
+	sim_trace(sim, node, "FAULT %s", fault->name);
+	switch (fault->kind)
+	{
+		case FAULT_DOWN:
+			node->retired = true;
+			sim_power_off(sim, node);
+			break;
+		case FAULT_NOSTREAM:
+			for (int i = 0; i < sim->options.nodes; i++)
+				block_link(sim, FAULT_WAL, node, &sim->nodes[i]);
+			break;
+		case FAULT_NOSERVE:
+			for (int i = 0; i < sim->options.nodes; i++)
+				block_link(sim, FAULT_WAL, &sim->nodes[i], node);
+			break;
+		case FAULT_SESSIONS:
+			node->lacks = QUORUM_DEGRADED_SESSIONS;
+			break;
+		case FAULT_HUNG:
+			node->hung_at = sim->now;
+			break;
+		case FAULT_DISK:
+			node->disk_hung = true;
+			break;
+		case FAULT_COPY:
+			if (!node->retired)
+				start_copy(cluster, node);
+			break;
+		default:
+			block_link(sim, fault->kind, node, cluster->members[fault->b]);
+			if (fault->both)
+				block_link(sim, fault->kind, cluster->members[fault->b], node);
+			break;
+	}
+}

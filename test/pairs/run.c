@@ -1,0 +1,149 @@
+/*
+ * run.c
+ *	  Run one pair of lasting faults, and compare what the client sees with the oracle.
+ */
+#include <string.h>
+
+#include "pairs.h"
+
+#include "quorum_members.h"
+
+#define BOUND		(60 * SIM_SECOND)	/* commits must resume within this time ... */
+#define STEADY		(25 * SIM_SECOND)	/* ... and then succeed for this long */
+#define WATCH		(60 * SIM_SECOND)	/* otherwise we count the terms for this long ... */
+#define TERMS_MAX	2			/* ... and G8 allows this many */
+
+/* Run for a step.  Returns true if a leader that accepts clients has acknowledged a commit lately. */
+static bool
+step_commits(Sim *sim)
+{
+	const SimNode *leader;
+
+	sim_run_until(sim, sim->now + PAIRS_STEP);
+	leader = sim_leader(sim);
+	return leader != NULL && oracle_accepts_clients(leader) &&
+		sim->now - sim->oracle.acked_at < SIM_SECOND;
+}
+
+/* Start a cluster, wait until it is steady, and name its members. */
+static void
+start_cluster(Cluster *cluster)
+{
+	Sim		   *sim = cluster->sim;
+	int			next = 1;
+
+	sim_start(sim, &cluster->options);
+	sim_run_until(sim, 3 * SIM_SECOND);
+	while (!step_commits(sim) ||
+		   quorum_members_left_out(&sim_leader(sim)->core.hard.members) > 0)
+	{
+		if (sim->now > BOUND)
+			sim_fail(sim, SIM_LIVENESS, "the cluster does not start");
+	}
+	cluster->members[0] = sim_leader(sim);
+	for (int i = 0; i < sim->options.nodes; i++)
+	{
+		if (&sim->nodes[i] != cluster->members[0])
+			cluster->members[next++] = &sim->nodes[i];
+	}
+}
+
+static char
+letter_of_leader(const Cluster *cluster)
+{
+	for (int i = 0; i < cluster->options.nodes; i++)
+	{
+		if (cluster->members[i] == sim_leader(cluster->sim))
+			return (char) ('A' + i);
+	}
+	return '-';
+}
+
+static void
+judge_stall(const Cluster *cluster, QuorumTerm term_at_bound, Outcome *outcome)
+{
+	QuorumTerm	late_terms = cluster->sim->oracle.newest_term - term_at_bound;
+	char		could = oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL);
+
+	if (could != 0)
+		outcome->result = RESULT_STALL;
+	else if (late_terms > TERMS_MAX)
+		outcome->result = RESULT_CHURN;
+	else
+	{
+		could = oracle_who_could_serve(cluster, 0);
+		outcome->result = could != 0 ? RESULT_OUTVOTED : RESULT_NONE_CAN;
+	}
+	snprintf(outcome->detail, sizeof(outcome->detail), "could=%c leader=%c term=%u late_terms=%u",
+			 could != 0 ? could : '-', letter_of_leader(cluster), cluster->sim->oracle.newest_term,
+			 late_terms);
+}
+
+/* Return true if no member could serve without a copy, or if a rewind is running (G12). */
+static bool
+is_copy_necessary(const Cluster *cluster)
+{
+	for (int i = 0; i < cluster->options.nodes; i++)
+	{
+		if (sim_running_copy(cluster->members[i]) == QUORUM_COPY_REWIND)
+			return true;
+	}
+	return oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL | ORACLE_NO_COPY) == 0;
+}
+
+/* Watch the commits after the second fault.  A necessary copy extends the bound when it is reached. */
+static void
+watch_commits(Cluster *cluster, int copies, Outcome *outcome)
+{
+	Sim		   *sim = cluster->sim;
+	SimTime		began = sim->now;
+	SimTime		deadline = began + BOUND;
+	SimTime		failed_at = began;
+	QuorumTerm	term_at_bound = 0;
+
+	while (sim->now < deadline + WATCH)
+	{
+		if (!step_commits(sim))
+			failed_at = sim->now;
+		if (failed_at == began + BOUND && sim->now == failed_at && copies > 0 && is_copy_necessary(cluster))
+		{
+			deadline += copies * cluster->copy_time;
+			outcome->needed_copy = true;
+		}
+		if (sim->now <= deadline)
+			term_at_bound = sim->oracle.newest_term;
+		if (sim->now - failed_at >= STEADY && failed_at <= deadline)
+		{
+			outcome->result = RESULT_SERVES;
+			outcome->pause = failed_at - began;
+			snprintf(outcome->detail, sizeof(outcome->detail), "after %.1f s%s",
+					 (double) outcome->pause / SIM_SECOND, outcome->needed_copy ? ", with a copy" : "");
+			return;
+		}
+	}
+	judge_stall(cluster, term_at_bound, outcome);
+}
+
+/* Run the pair on a new cluster.  The simulator's own checks, such as for lost commits, apply too. */
+void
+pair_run(Cluster *cluster, const Pair *pair, Outcome *outcome)
+{
+	Sim		   *sim = cluster->sim;
+	bool		single = pair->second == pair->first;
+
+	memset(outcome, 0, sizeof(*outcome));
+	sim_check_begin(sim);
+	if (setjmp(sim->stop) != 0)
+	{
+		outcome->result = RESULT_BROKEN;
+		snprintf(outcome->detail, sizeof(outcome->detail), "%s", sim->why);
+		return;
+	}
+	start_cluster(cluster);
+	fault_inject(cluster, pair->first);
+	sim_run_until(sim, sim->now + pair->gap * SIM_SECOND);
+	if (!single)
+		fault_inject(cluster, pair->second);
+	watch_commits(cluster, (pair->first->kind == FAULT_COPY) +
+				  (!single && pair->second->kind == FAULT_COPY), outcome);
+}
