@@ -5,7 +5,7 @@ package PairDraw;
 use strict;
 use warnings;
 
-use List::Util qw(first);
+use List::Util qw(first min);
 use POSIX ();
 use PairFaults;
 use PairOracle;
@@ -15,7 +15,7 @@ use Time::HiRes qw(time sleep);
 use TortureFiles;
 
 my $bound_s = 60;      # from the second fault until commits resume ...
-my $copy_s = 35;       # ... plus this for each slow copy
+my $copy_max_s = 150;  # ... plus the time of a necessary copy, but at most this
 my $steady_s = 25;     # commits must then continue for this time ...
 my $pause_s = 3;       # ... with no longer pause
 my $watch_s = 60;      # if they do not, the terms are counted for this time
@@ -156,18 +156,24 @@ sub inject_faults
 	return;
 }
 
+sub members { my ($self) = @_; return [ PairOracle::read_members($self->{cluster}, ($self->commits)[-1], $self->{faults}->hosts) ] }
+
 # Watch until commits are steady, or the time is over.  Returns the letter of the member that serves
 # and the seconds until it did, or nothing and the number of terms in the last minute.
 sub watch
 {
 	my ($self) = @_;
 	my ($began, $injected) = ($self->{fault_at}, time());
-	my $limit = $began + $bound_s + $copy_s * grep { $_->{kind} eq 'copy' } @{ $self->{pair}{faults} };
-	my ($term, $counted_from);
+	my ($needs_copy, $term, $counted_from);
 
 	until ($counted_from && time() > $counted_from + $watch_s)
 	{
 		$self->idle;
+		$needs_copy //= $self->{faults}->copy_seconds && PairOracle::is_copy_necessary($self->members, $self->{faults}->blocked)
+		  if time() > $began + $bound_s;
+
+		# A copy that is running moves the limit as fast as the time passes.
+		my $limit = $began + $bound_s + ($needs_copy ? min($copy_max_s, $self->{faults}->copy_seconds) : 0);
 		($term, $counted_from) = (PairOracle::stored_term($self->{faults}->hosts), time()) if !$counted_from && time() > $limit;
 		my @commits = $self->commits($injected) or next;
 		my ($from, $to) = PairOracle::last_series($pause_s, map { $_->{at} } @commits);
@@ -203,10 +209,10 @@ sub run
 	$self->set_up;
 	$self->inject_faults;
 	my ($served_by, $figure) = $self->watch;
-	my @members = PairOracle::read_members($self->{cluster}, ($self->commits)[-1], $faults->hosts);
-	my ($result, $text) = PairOracle::judge(\@members, $faults->blocked, $served_by, $figure);
+	my $members = $self->members;
+	my ($result, $text) = PairOracle::judge($members, $faults->blocked, $served_by, $figure);
 
-	for my $member (@members)
+	for my $member (@$members)
 	{
 		$self->note(sprintf '%s: WAL %d:%s %s', $member->{letter}, $member->{end}[0], TortureFiles::lsn($member->{end}[1]),
 			join ' ', grep { $member->{$_} && !/^(?:letter|end)$/ } sort keys %$member);

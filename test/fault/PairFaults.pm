@@ -16,7 +16,7 @@ use warnings;
 
 use parent 'TortureHosts';
 
-use List::Util qw(all any first);
+use List::Util qw(all any first max sum0);
 use PairOracle;
 use QuorumNodes;
 use QuorumProcesses;
@@ -24,7 +24,7 @@ use QuorumQuery;
 use Time::HiRes qw(time);
 use TortureLog;
 
-my $copy_kb_per_s = 1000;    # a clone then takes about 25 s, and a rewind 35 s
+my $copy_kb_per_s = 1000;    # a copy then takes about 25 s, and longer on a busy machine
 my $slow_copy_s = 10;        # a faster copy has escaped that limit
 my $crashed_s = 10;          # a crashed leader returns when it is replaced, or after this time
 my %port_field = (quorum => 'quorum_port', wal => 'port');
@@ -188,7 +188,11 @@ sub tick
 	$self->{ticked_at} = time();
 	for my $node (grep { $_->{has}{copy} } @nodes)
 	{
-		$node->{copied_s} += $elapsed if $self->is_copying($node);
+		if (my $program = $self->copy_program($node))
+		{
+			$node->{copied_s} += $elapsed;
+			$node->{attempts}{$program} += $elapsed;
+		}
 		my $crashed = $node->{crashed} or next;
 		my $replaced = any { m{/(\w+)\.history$} && hex $1 > $crashed->{timeline} } map { glob "$_->{dir}/pg_wal/*.history" } @nodes;
 		$self->restart($node) if $replaced || time() > $crashed->{at} + $crashed_s;
@@ -196,11 +200,18 @@ sub tick
 	return;
 }
 
-sub is_copying
+# Return the time that the copies need: the longest attempt of each member.  Repetitions do not count.
+sub copy_seconds
+{
+	my ($self) = @_;
+	return sum0 map { max 0, values %{ $_->{attempts} // {} } } $self->{cluster}->nodes;
+}
+
+sub copy_program
 {
 	my ($self, $node) = @_;
 	return -e "$node->{dir}/pg_quorum/pgsql_tmp.rewind/journal"
-	  && any { QuorumProcesses::title($_) =~ m{/pg_(?:rewind|basebackup)\0} } $self->{cluster}->pids($node);
+	  && first { QuorumProcesses::title($_) =~ m{/pg_(?:rewind|basebackup)\0} } $self->{cluster}->pids($node);
 }
 
 # ---- verifying ------------------------------------------------------------------------------

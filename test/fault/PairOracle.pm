@@ -87,6 +87,7 @@ sub read_members
 		$member{has_commits} = has_commit($host, $wal, $commit);
 		$member{primary} = is_primary($cluster, $host) && $titles =~ /walwriter/;
 		$member{standby} = $titles =~ /startup/ && $titles =~ /^postgres: \S+ pg_quorum/m;
+		$member{rewinds} = $titles =~ m{/pg_rewind\0} ? 1 : 0;
 		$member{streams} = $titles =~ /walreceiver|backlog receiver/ ? 1 : 0;
 	}
 	return @members;
@@ -109,9 +110,10 @@ sub would_vote
 #
 # ignore_wal: voters accept a candidate with less WAL than they have, contrary to E3.
 # any_stream: a standby counts even if its quorum link to the leader has failed.
+# no_copy: a standby that is to be copied slowly does not count.
 sub could_serve
 {
-	my ($member, $members, $blocked, %relaxed) = @_;
+	my ($member, $members, $blocked, %assume) = @_;
 	my $leads = $member->{primary} && $member->{end}[0] == max map { $_->{end}[0] } @$members;
 	my ($votes, $standbys) = (1, 0);
 
@@ -122,11 +124,18 @@ sub could_serve
 		my $can_stream = !$other->{witness} && !$other->{disk} && !$blocked->{"wal $other->{letter} $member->{letter}"}
 		  && (!$other->{hung} || ($leads && $other->{streams}));
 
-		$votes++ if $talks && ($leads || would_vote($other, $member, $relaxed{ignore_wal}));
-		$standbys++ if $can_stream && ($talks || $relaxed{any_stream});
+		$votes++ if $talks && ($leads || would_vote($other, $member, $assume{ignore_wal}));
+		$standbys++ if $can_stream && ($talks || $assume{any_stream}) && !($other->{copy} && $assume{no_copy});
 	}
 	my $half = int(@$members / 2);
 	return $votes > $half && $standbys >= $half - grep { $_->{witness} } @$members;
+}
+
+# Must commits wait for a slow copy?  A running rewind is not interrupted (G12).
+sub is_copy_necessary
+{
+	my ($members, $blocked) = @_;
+	return (any { $_->{rewinds} } @$members) || !any { could_serve($_, $members, $blocked, no_copy => 1) } @$members;
 }
 
 # Return the result of a draw and its explanation.  Results in capitals disagree with the oracle.
