@@ -36,6 +36,7 @@ my $pairs_percent = $long ? 100 : 20;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_draws = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
+my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A');    # release 1.4 stalls in each
 my @only = @ARGV;
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
@@ -327,6 +328,7 @@ sub hosts
 		[ "torture @torture", $^X, 'test/fault/torture.pl', @bindir, '--client', 'build/fault/client',
 			'--relay', 'build/fault/relay', '--shim', 'build/fault/shim.so', @torture ],
 		[ "archive draws @archive_draws", $^X, 'test/fault/archive_draws.pl', @bindir, @archive_draws ],
+		[ 'pairs of lasting faults', $^X, 'test/fault/pair_draws.pl', '--bindir', pg_config('bindir'), '--shim', 'build/fault/shim.so', @pairs ],
 		[ 'init and join typed by root', qw(unshare --mount --propagation private), $^X, 'test/fault/typed_by_root.pl', pg_config('bindir') ]);
 	return;
 }
