@@ -9,6 +9,7 @@
 #include "witness.h"
 
 #include <poll.h>
+#include <unistd.h>
 
 #include "core/quorum_assert.h"
 #include "core/quorum_drive.h"
@@ -16,6 +17,7 @@
 #include "net/invitation.h"
 #include "net/state.h"
 #include "net/story.h"
+#include "shared/running_copy_markers.h"
 
 #define RETRY_MS	1000			/* of opening the port */
 #define LOOK_US		1000000			/* at the clock, at least as often */
@@ -61,6 +63,17 @@ driver_fence(void *arg, const QuorumFence *fence)
 	return true;
 }
 
+/* Return the copy that the postmaster of this deputy is running (G12). */
+static QuorumCopy
+find_running_copy(void)
+{
+	if (settings.deputy && access(PGQ_RUNNING_REWIND_MARKER, F_OK) == 0)
+		return QUORUM_COPY_REWIND;
+	if (settings.deputy && access(PGQ_RUNNING_CLONE_MARKER, F_OK) == 0)
+		return QUORUM_COPY_CLONE;
+	return QUORUM_COPY_NONE;
+}
+
 /* Without data: a standby that has read all of its log, which is empty. */
 static bool
 driver_read_facts(void *arg, QuorumEvent *facts)
@@ -74,6 +87,7 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.sync_ready = true;
 	facts->u.facts.secret = pgq_transport_secret_fingerprint();
 	facts->u.facts.space_low = !settings.deputy && witness_disk_is_full();
+	facts->u.facts.copy = find_running_copy();
 	return true;
 }
 
@@ -439,7 +453,8 @@ witness_node_start(const WitnessSettings *initial)
 static void
 look_at_disk(void)
 {
-	if (!settings.deputy && witness_disk_is_full() != node.facts.space_low)
+	if (settings.deputy ? find_running_copy() != node.facts.copy :
+		witness_disk_is_full() != node.facts.space_low)
 		drive_facts();
 }
 

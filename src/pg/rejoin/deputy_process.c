@@ -19,6 +19,7 @@
  */
 #include "postgres.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -26,6 +27,7 @@
 
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
+#include "storage/fd.h"
 #include "storage/ipc.h"
 
 #include "base/guc.h"
@@ -33,6 +35,7 @@
 #include "base/program.h"
 #include "net/state.h"
 #include "rejoin.h"
+#include "shared/running_copy_markers.h"
 
 #define DEPUTY_PROGRAM	"pg_quorum_witness"
 #define STOP_TIMEOUT_MS	2000	/* time after SIGTERM to finish writing the state file */
@@ -156,6 +159,25 @@ pgq_stand_in_voter_start(void)
 }
 
 /*
+ * Have the deputy report to the leader which copy is running, so that the leader does not resign
+ * meanwhile (rule G12).  If the marker cannot be created, the copy merely lacks that protection.
+ */
+void
+pgq_stand_in_voter_report_copy(QuorumCopy copy)
+{
+	int			fd;
+
+	(void) unlink(PGQ_RUNNING_REWIND_MARKER);
+	(void) unlink(PGQ_RUNNING_CLONE_MARKER);
+	if (copy == QUORUM_COPY_NONE || deputy_pid == 0)
+		return;
+	fd = BasicOpenFile(copy == QUORUM_COPY_REWIND ? PGQ_RUNNING_REWIND_MARKER :
+					   PGQ_RUNNING_CLONE_MARKER, O_WRONLY | O_CREAT);
+	if (fd >= 0)
+		close(fd);
+}
+
+/*
  * Stop the deputy (the helper process that votes while this server is down), if there is one, and
  * wait for it to exit.  It is killed after STOP_TIMEOUT_MS.  On return no other process can write
  * the member's state file.
@@ -166,6 +188,7 @@ pgq_stand_in_voter_stop(void)
 	pid_t		ended;
 	int			status = -1;	/* stays -1 if the postmaster has already reaped the deputy */
 
+	pgq_stand_in_voter_report_copy(QUORUM_COPY_NONE);	/* also after a crash */
 	if (deputy_pid == 0)
 		return;
 	ended = waitpid(deputy_pid, &status, WNOHANG);

@@ -285,11 +285,13 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 		journal->unreachable_count = 0;
 		if (pgq_journal_can_start_without_clone(journal) && needs_no_clone(journal))
 			return give_up(journal, PGQ_REJOIN_FAILED, "the leader has the WAL that it needs");
+		pgq_stand_in_voter_report_copy(QUORUM_COPY_CLONE);
 		if (pgq_clone(journal, hard, &linked, why))
 		{
 			journal->cloned = true;
 			return PGQ_REJOIN_REWOUND;
 		}
+		pgq_stand_in_voter_report_copy(QUORUM_COPY_NONE);
 		ereport(LOG,
 				(errmsg("quorum: could not clone from %s: %s", journal->source_name, why),
 				 errdetail("This was attempt %d of %d.", failures + 1, FAILURES_MAX)));

@@ -182,6 +182,8 @@ extern void pgq_stand_in_voter_start(void);
 
 extern void pgq_stand_in_voter_stop(void);
 
+extern void pgq_stand_in_voter_report_copy(QuorumCopy copy);
+
 /* ---- fork_point.c ------------------------------------------------------ */
 
 extern bool pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason);
