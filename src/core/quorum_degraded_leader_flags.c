@@ -6,7 +6,7 @@
  * The leader combines the reports and distributes the result in its heartbeats, so that all nodes
  * rank candidates in the same order.
  *
- * Implements rules E14, G7, G9, G13 and T8.
+ * Implements rules E14, G7, G9 and T8.
  */
 #include "quorum_internal.h"
 
@@ -35,9 +35,6 @@ quorum_cannot_stream_from_mask(const QuorumNode *node)
  * Return true if, with the given member as leader, commits would block because too many standbys
  * cannot stream from it.  The current leader (this node) is not counted, since it would be gone
  * after a failover.
- *
- * The connection probes are too rare to help a leader that is about to resign because it has no
- * streams.  Such a leader therefore also distrusts its recent predecessors (rule G13).
  */
 static bool
 has_too_few_followers(const QuorumNode *node, int index)
@@ -46,9 +43,6 @@ has_too_few_followers(const QuorumNode *node, int index)
 	int			able = 0;
 	int			refused = 0;
 
-	if (node->leading.unfollowed_since != 0 &&
-		quorum_peer_failed_as_leader_recently(node, &node->peers[index]))
-		return true;
 	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
 	for (int i = 0; i < rule.count; i++)
 	{

@@ -228,8 +228,7 @@ own_rank(const QuorumNode *node)
 /*
  * Return how much longer than its rank this node waits for a much better candidate.  On a busy
  * host, one rank step is too short to let that one win.  A damaged node yields to a sound one (rule
- * G10), a node from which too few members can stream to one without that fault (rule G13), and a
- * node with a replay backlog to one with less (rule E15).
+ * G10), and a node with a replay backlog to one with less (rule E15).
  */
 static QuorumTime
 time_to_yield(const QuorumNode *node)
@@ -244,8 +243,7 @@ time_to_yield(const QuorumNode *node)
 
 		if (!ranks_before(node, i, &own))
 			continue;
-		if ((own.lacks & ~other.lacks &
-			 (QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_FOLLOWERS)) != 0)
+		if ((own.lacks & ~other.lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0)
 			return node->config.lease_us / 2;
 		if (other.backlog < own.backlog)
 			time = quorum_round_length(node);
@@ -293,11 +291,8 @@ quorum_plan_election(QuorumNode *node)
 	QuorumTime	step = rank_step(node);
 	int			rank = own_rank(node);
 	QuorumTime	from = node->now.mono > node->promise_until ? node->now.mono : node->promise_until;
-	QuorumTime	yield = time_to_yield(node);
 
-	rank += (int) (yield / step);
-	if ((node->following.lacks & QUORUM_DEGRADED_FOLLOWERS) != 0)
-		node->standing.yields_until = from + yield;
+	rank += (int) (time_to_yield(node) / step);
 
 	/* A switchover names its successor; the others stand only if it does not come. */
 	if (node->following.successor != QUORUM_NO_NODE)
@@ -325,7 +320,7 @@ quorum_standing_over(QuorumNode *node)
 	node->standing.election_at = QUORUM_NEVER;
 	node->standing.round_ends_at = QUORUM_NEVER;
 	node->standing.unfit_since = 0;
-	node->standing.yields_until = 0;
+	node->standing.distrust_until = 0;
 	node->standing.requested_until = 0;
 	node->standing.withheld = false;
 	node->standing.lost_rounds = 0;

@@ -186,10 +186,8 @@ the_best_one_stands_first(void)
 			   "with what stops clients it lets others try first, also with a longer log");
 	test_claim(stands_after(QUORUM_DEGRADED_DATABASE, QUORUM_DEGRADED_FOLLOWERS, 1100) == 0,
 			   "... unless they lack what is worse");
-	test_claim(stands_after(QUORUM_DEGRADED_SEVERE & ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_FOLLOWERS), 0, 900) <
+	test_claim(stands_after(QUORUM_DEGRADED_SEVERE & ~QUORUM_DEGRADED_ANY_DAMAGE, 0, 900) <
 			   LEASE / 10 && host.view.electable, "no lack keeps it from standing in the end");
-	test_claim(stands_after(QUORUM_DEGRADED_FOLLOWERS, 0, 900) > LEASE / 3,
-			   "G13: a member from which too few can stream leaves another one time to win");
 	test_claim(stands_after(QUORUM_DEGRADED_DAMAGE, 0, 1000) > LEASE / 3,
 			   "G10: a damaged member leaves a sound one time to win");
 	test_claim(stands_after(QUORUM_DEGRADED_SEVERE, 0, 900) < LEASE && host.view.electable,

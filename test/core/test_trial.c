@@ -286,17 +286,6 @@ leader_beside_copy(void)
 	test_claim(leads_for(90), "... nor does it bypass the longer wait of G8");
 }
 
-/* Return the flags that this leader's next heartbeat has for node 3. */
-static QuorumDegradation
-flags_told_of_node_3(void)
-{
-	const QuorumMessage *beat;
-
-	(void) test_tick_at(&host, host.now.mono + LEASE / 4);
-	beat = test_sent(&host, QUORUM_MSG_HEARTBEAT);
-	return beat->gossip[1].lacks;
-}
-
 static void
 resign_of_node_3(QuorumResignReason reason)
 {
@@ -307,54 +296,52 @@ resign_of_node_3(QuorumResignReason reason)
 	(void) test_message(&host, &resign);
 }
 
-/* Return true if this node, with more WAL, stands at once when it rejects node 2 (E5). */
-static bool
-stands_on_rejecting(void)
+/* Answer a pre-vote of a member that has this much WAL. */
+static QuorumVerdict
+answer_pre_vote(QuorumNodeId from, QuorumLsn lsn)
 {
-	QuorumMessage request = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REQUEST, 1);
+	QuorumMessage request = test_from(&host, from, QUORUM_MSG_PRE_VOTE_REQUEST, 1);
 
 	request.proposed_term = 2;
-	request.position.lsn--;
-	(void) test_message(&host, &request);
-	(void) test_tick_at(&host, host.now.mono + 1);
-	return host.view.role == QUORUM_ROLE_PRE_CANDIDATE;
-}
-
-/* Node 1 has voted for its leader, which tells it these flags, ranks node 2 first, and resigns. */
-static void
-lose_leader_with_flags(QuorumDegradation lacks)
-{
-	QuorumMessage beat;
-
-	follow(3);
-	host.node.hard.vote = 3;
-	beat = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
-	beat.gossip_count = 2;
-	beat.gossip[0] = (QuorumGossip) {.id = 1,.position = {1, 1000},.replay_lsn = 1000,.lacks = lacks};
-	beat.gossip[1] = (QuorumGossip) {.id = 2,.position = {1, 900},.replay_lsn = 900};
-	(void) test_message(&host, &beat);
-	resign_of_node_3(QUORUM_RESIGN_UNFOLLOWED);
+	request.position.lsn = lsn;
+	return test_answer(&host, &request);
 }
 
 static void
 failed_leaders_come_last(void)
 {
 	follow(3);
+	resign_of_node_3(QUORUM_RESIGN_WORKER_EXIT);
+	test_claim(answer_pre_vote(3, 2000) == QUORUM_GRANTED, "a leader that has only restarted may be elected again");
+	follow(3);
 	resign_of_node_3(QUORUM_RESIGN_UNFOLLOWED);
-	test_become_leader(&host);
-	test_be_primary(&host, 1090);
-	standbys[2] = standbys[3] = (Standby) {.flush = 1090};
-	test_claim(leads_for(2) && flags_told_of_node_3() == 0, "G13: a leader that serves distrusts no predecessor");
-	standbys[2] = standbys[3] = (Standby) {.wins = true};
-	test_claim(leads_for(2) && flags_told_of_node_3() == QUORUM_DEGRADED_FOLLOWERS,
-			   "... but without streams, it ranks one that has failed in the same way last");
+	test_claim(answer_pre_vote(3, 2000) != QUORUM_GRANTED && answer_pre_vote(2, 2000) == QUORUM_GRANTED,
+			   "G13: a leader that had no streams gets no pre-vote, but another member does");
+	(void) test_tick_at(&host, host.now.mono + 2 * LEASE);
+	test_claim(answer_pre_vote(3, 2000) == QUORUM_GRANTED, "... for two leases");
 
-	lose_leader_with_flags(QUORUM_DEGRADED_DATABASE);
-	test_claim(stands_on_rejecting(), "E5: a member with more WAL stands at once, although it voted in this term");
-	lose_leader_with_flags(QUORUM_DEGRADED_FOLLOWERS);
-	test_claim(!stands_on_rejecting(), "G13: ... unless too few members could stream from it");
-	(void) test_tick_at(&host, host.now.mono + LEASE / 2);
-	test_claim(host.view.role == QUORUM_ROLE_PRE_CANDIDATE, "... and then it does after half a lease");
+	serve();
+	host.node.peers[1].failed_at = host.now.mono;
+	host.facts.lacks = QUORUM_DEGRADED_FILES;
+	test_claim(leads_for(2) && host.node.transfer.target == 3, "G13: a handover prefers a member that has not just failed");
+	serve();
+	host.node.peers[1].failed_at = host.now.mono;
+	standbys[3].lacks = host.facts.lacks = QUORUM_DEGRADED_FILES;
+	test_claim(leads_for(2) && host.node.transfer.target == 2, "... but not one with the leader's fault");
+}
+
+/* Node 1 has lost the leader that it voted for some time ago, and pauses between its attempts. */
+static void
+longer_wal_stands_at_once(void)
+{
+	follow(3);
+	host.node.hard.vote = 3;
+	resign_of_node_3(QUORUM_RESIGN_WORKER_EXIT);
+	host.node.role = QUORUM_ROLE_FOLLOWER;
+	host.node.standing.election_at = host.now.mono + LEASE / 2;
+	test_claim(answer_pre_vote(2, 900) == QUORUM_REFUSED_BEHIND && test_tick_at(&host, host.now.mono + 1) &&
+			   host.view.role == QUORUM_ROLE_PRE_CANDIDATE,
+			   "E5: a member with more WAL stands at once, although it voted in this term");
 }
 
 int
@@ -366,5 +353,6 @@ main(void)
 	leader_without_streams();
 	leader_beside_copy();
 	failed_leaders_come_last();
+	longer_wal_stands_at_once();
 	return test_done();
 }
