@@ -22,6 +22,7 @@ COMMON_HELP;
 
 #define HAND_OVER_S		5
 #define CHECKPOINT_S	600
+#define REPAIR_S		60		/* enough for most rewinds; a clone may take hours */
 
 static const char uncopied_slot_sql[] =
 "SELECT slot_name, quorum.library_version() FROM pg_catalog.pg_replication_slots"
@@ -30,42 +31,43 @@ static const char uncopied_slot_sql[] =
 " AND pg_catalog.current_setting('quorum.keep_logical_slots', true) IS DISTINCT FROM 'off' LIMIT 1";
 
 static bool
-awaits_checkpoint(const PGresult *result)
+has_error(const PGresult *result, const char *sqlstate, const char *words)
 {
-	const char *message;
+	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
 
-	if (result == NULL || !has_sqlstate(result, "57014"))
-		return false;
-	message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-	return message != NULL &&
-		strstr(message, "checkpoint") != NULL;
+	return has_sqlstate(result, sqlstate) && message != NULL && strstr(message, words) != NULL;
 }
 
 /*
  * The leader serves while it writes the checkpoint before the hand-over.  The first one after a
  * failover syncs every file that has changed since the standby started, and that may take minutes.
- * A limit that the user has set holds for both.
+ * It also serves while a member is being rewound, but we do not wait for that with paused pools.  A
+ * limit that the user has set holds for all of it.
  */
 static PGresult *
-ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *lost)
+ask_leader(PGconn *leader, const char *name, const AdminOptions *admin, int seconds, bool *lost)
 {
-	const char *values[] = {to, psprintf("%d s", seconds > 0 ? seconds : HAND_OVER_S)};
-	int64		give_up_at = monotonic_ms() + CHECKPOINT_S * 1000;
-	bool		told = false;
+	const char *values[] = {admin->to, psprintf("%d s", seconds > 0 ? seconds : HAND_OVER_S)};
+	int64		since = monotonic_ms();
+	int			told = 0;
 
 	for (;;)
 	{
 		PGresult   *result = query(leader, "SELECT quorum.switchover($1, $2::interval) AS leader",
 								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000,
 								   NULL, NULL);
+		int			limit = has_error(result, "57014", "checkpoint") ? CHECKPOINT_S :
+			has_error(result, "55006", "being rewound") && admin->pause_count == 0 ? REPAIR_S : 0;
 
-		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() ||
-			monotonic_ms() >= give_up_at)
+		if (seconds > 0 || interrupted() || monotonic_ms() - since >= limit * INT64CONST(1000))
 			return admin_result_or_report_error(leader, result, lost);
-		PQclear(result);
-		if (!told)
+		if (limit != told && limit == REPAIR_S)
+			pg_log_info("%s; waiting for up to %d s",
+						PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), REPAIR_S);
+		else if (limit != told)
 			pg_log_info("\"%s\" performs a checkpoint first, and keeps serving clients meanwhile", name);
-		told = true;
+		told = limit;
+		PQclear(result);
 	}
 }
 
@@ -163,7 +165,7 @@ static char *
 change_leader(const AdminOptions *admin, const Survey *survey, PGconn *leader, int seconds)
 {
 	bool		lost;
-	PGresult   *result = ask_leader(leader, survey->leader->name, admin->to, seconds, &lost);
+	PGresult   *result = ask_leader(leader, survey->leader->name, admin, seconds, &lost);
 
 	if (result == NULL && (!lost || interrupted()))
 		return NULL;

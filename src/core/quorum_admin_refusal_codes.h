@@ -53,6 +53,7 @@ typedef enum QuorumRefusal
 	QUORUM_REFUSAL_TARGET_BEHIND,
 	QUORUM_REFUSAL_TARGET_TIMEOUT,
 	QUORUM_REFUSAL_TARGET_SLOTS,	/* the target is missing logical replication slots */
+	QUORUM_REFUSAL_REPAIR_RUNNING,	/* the switchover would interrupt a rewind or clone */
 	QUORUM_REFUSAL_LEADER_TIMEOUT,	/* the leader did not act on a remote switchover request in
 									 * time */
 	QUORUM_REFUSAL_CUTOVER_ZERO,

@@ -392,6 +392,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	view->stream_term = peer->stream_term;
 	view->stream_flush = peer->stream_flush;
 	view->recovering = peer->recovering;
+	view->repairing = quorum_rewind_blocks_switchover(node, index);
 	view->diverged = peer->diverged;
 	view->space_low = peer->space_low;
 	view->late = peer->late;

@@ -63,6 +63,37 @@ gone_for_long(const QuorumNode *node, const QuorumPeer *peer)
 }
 
 /*
+ * Return true if a planned switchover must wait for the rewind or clone of this member, which would
+ * have to copy all data again under another leader (rule T13).
+ *
+ * The member's server is down during the copy, and its deputy reports no WAL position.  A member
+ * that reports one is running: its copy is complete, or it waits for another attempt.  A leader
+ * with a severe fault does not wait, because its clients and the copy need another leader.
+ */
+bool
+quorum_rewind_blocks_switchover(const QuorumNode *node, int index)
+{
+	const QuorumPeer *peer = &node->peers[index];
+
+	if (!peer->recovering ||
+		(node->role == QUORUM_ROLE_LEADER && (node->facts.lacks & QUORUM_DEGRADED_CURABLE) != 0))
+		return false;
+	return quorum_is_heard(node, index) ? !peer->log_read : !gone_for_long(node, peer);
+}
+
+/* Return a member for whose rewind or clone a planned switchover must wait, or QUORUM_NO_NODE. */
+QuorumNodeId
+quorum_rewind_find_blocker(const QuorumNode *node)
+{
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		if (quorum_rewind_blocks_switchover(node, i))
+			return node->peers[i].id;
+	}
+	return QUORUM_NO_NODE;
+}
+
+/*
  * Would this leader still have its lease if that voter said nothing more?  Not asked where
  * there is no majority without it anyway, nor of one that goes on speaking (W8).
  */
@@ -156,6 +187,10 @@ quorum_rewind_grant(QuorumNode *node, QuorumNodeId id)
 	QuorumPeer *peer = quorum_peer_find(node, id);
 
 	if (peer == NULL || !waits_for_turn(node, peer) || !quorum_rewind_may_begin(node, id))
+		return false;
+
+	/* The next leader will permit it in a moment (T13). */
+	if (node->transfer.spares_repairs)
 		return false;
 	if (node->leading.rewinding != id || !quorum_rewind_under_way(node))
 		node->leading.rewind_since = node->now.mono;

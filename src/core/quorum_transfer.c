@@ -120,6 +120,29 @@ give_up(QuorumNode *node, QuorumUpdate *update, QuorumRefusal why)
 	quorum_outcome_failed(node, why);
 }
 
+/*
+ * Return true if a handover would interrupt a rewind or clone, and name that member in the outcome
+ * (rule T13).  A permission that was sent earlier can still start one during the handover.
+ */
+static bool
+interrupts_repair(QuorumNode *node)
+{
+	QuorumNodeId repairing = quorum_rewind_find_blocker(node);
+
+	if (repairing != QUORUM_NO_NODE)
+		node->outcome.in_the_way = repairing;
+	return repairing != QUORUM_NO_NODE;
+}
+
+/* A fault or a shutdown cannot wait.  An operator can skip this check with that of the slots. */
+static bool
+must_spare_repairs(const QuorumAdmin *admin)
+{
+	return admin->keeps_slots &&
+		(admin->cause == QUORUM_HANDOVER_REQUESTED || admin->cause == QUORUM_HANDOVER_PREFERRED ||
+		 admin->cause == QUORUM_HANDOVER_REQUESTED_REMOTELY);
+}
+
 /* T6.  The target may be lost meanwhile: then nothing was shut. */
 static void
 come_to_rest(QuorumNode *node, QuorumUpdate *update)
@@ -195,10 +218,13 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 		node->outcome.in_the_way = node->hard.members.members[index].id;
 		return why;
 	}
+	if (must_spare_repairs(admin) && interrupts_repair(node))
+		return QUORUM_REFUSAL_REPAIR_RUNNING;
 
 	memset(&node->transfer, 0, sizeof(node->transfer));
 	node->transfer.target = node->hard.members.members[index].id;
 	node->transfer.keeps_slots = admin->keeps_slots;
+	node->transfer.spares_repairs = must_spare_repairs(admin);
 	node->transfer.give_up_at = node->now.mono + admin->limit_us;
 	node->transfer.rest_until = node->transfer.give_up_at;
 	node->transfer.catch_up_only = admin->catch_up_only;
@@ -231,7 +257,9 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 	const QuorumPeer *peer;
 	bool		lacks_slots;
 
-	if (transfer->catch_up_until != 0)
+	if (transfer->spares_repairs && interrupts_repair(node))
+		give_up(node, update, QUORUM_REFUSAL_REPAIR_RUNNING);
+	else if (transfer->catch_up_until != 0)
 		await_replay(node, update);
 	else if (transfer->target != QUORUM_NO_NODE && transfer->rest_until != 0)
 		come_to_rest(node, update);

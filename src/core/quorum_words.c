@@ -242,6 +242,10 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 		"The subscribers that use the missing slots could not continue after the switchover.",
 		"Try again in a few seconds. To accept the loss, SET quorum.switchover_check = off in a "
 		"session on the leader, and switch over there."},
+	[QUORUM_REFUSAL_REPAIR_RUNNING] = {"55006", "cannot switch over while member \"%n\" is being rewound or cloned",
+		"After a leader change, that member might have to copy all data again.",
+		"Try again when that member is streaming; its server log shows the progress. To interrupt the "
+		"repair, SET quorum.switchover_check = off in a session on the leader, and switch over there."},
 	[QUORUM_REFUSAL_CUTOVER_ZERO] = {"22023", "the turn number must be greater than zero"},
 	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "the specified turn number is out of date",
 		NULL, "The replication direction between the clusters has changed again; see quorum.get_turn()."},

@@ -79,6 +79,7 @@ where_it_is_given(void)
 
 static QuorumMessage resigned;	/* what the leader said when it gave its term up */
 static bool disk_is_full = false;	/* of both others */
+static bool third_is_rewinding = false;
 
 /* Both others answer, and member 3 has an order for that one. */
 static void
@@ -90,6 +91,9 @@ answers(QuorumLsn flush, QuorumNodeId successor)
 
 		ack.ordered = id == 3 ? successor : QUORUM_NO_NODE;
 		ack.space_low = disk_is_full;
+		ack.recovering = id == 3 && third_is_rewinding;
+		if (ack.recovering)
+			ack.position = (QuorumWalPos) {0, 0};
 		(void) test_message(&host, &ack);
 		if (test_sent(&host, QUORUM_MSG_RESIGN) != NULL)
 			resigned = *test_sent(&host, QUORUM_MSG_RESIGN);
@@ -130,6 +134,14 @@ on_the_leader(void)
 		resigned = *test_sent(&host, QUORUM_MSG_RESIGN);
 	answers(1090, 2);
 	test_claim(resigned.resign == QUORUM_RESIGN_HANDED_OVER, "... as in any switchover");
+
+	serving_leader();
+	third_is_rewinding = true;
+	time_passes(1, 2);
+	test_claim(host.node.transfer.target == QUORUM_NO_NODE, "T13: an order waits for a rewind");
+	third_is_rewinding = false;
+	answers(1090, 2);
+	test_claim(host.node.transfer.target == 2, "... and is carried out when the rewind has ended");
 
 	serving_leader();
 	answers(1090, 2);

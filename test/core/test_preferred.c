@@ -8,6 +8,7 @@
 #define MINUTE		(INT64_C(60) * 1000000)
 
 static TestHost host;
+static bool third_is_rewinding = false;
 
 /* The others, but for those that are away, follow and hold everything. */
 static void
@@ -24,6 +25,9 @@ pass(QuorumTime time, unsigned away)
 
 			ack.pg_port = 5432;
 			ack.minor = QUORUM_FORMAT_MINOR;
+			ack.recovering = id == 3 && third_is_rewinding;
+			if (ack.recovering)
+				ack.position = (QuorumWalPos) {0, 0};
 			if ((away >> id & 1) == 0)
 				(void) test_message(&host, &ack);
 		}
@@ -89,6 +93,14 @@ main(void)
 	lead_again(host.now.wall + 100 * MINUTE);
 	pass(2 * MINUTE, 0);
 	test_claim(hands_over(), "a clock that was wrong does not forbid it for ever");
+
+	lead();
+	third_is_rewinding = true;
+	pass(2 * MINUTE, 0);
+	test_claim(!hands_over(), "T13: a failback waits for a rewind");
+	third_is_rewinding = false;
+	pass(LEASE, 0);
+	test_claim(hands_over(), "... and follows as soon as the rewind has ended");
 
 	lead();
 	host.facts.occupied = true;

@@ -354,10 +354,104 @@ membership_during_handover(void)
 			   "a leader that is draining its sessions starts no membership change (T6, M1)");
 }
 
+/* Node 3 is recovering.  While it is being rewound, its deputy answers without a WAL position. */
+static void
+report_repair(bool by_deputy)
+{
+	QuorumMessage ack = test_ack(&host, 3, host.node.hard.term, 0);
+
+	ack.recovering = true;
+	ack.deputy = true;
+	ack.diverged = !by_deputy;
+	if (by_deputy)
+		ack.position = (QuorumWalPos) {0, 0};
+	(void) test_message(&host, &ack);
+}
+
+static void
+lead_during_repair(bool by_deputy)
+{
+	test_host_init(&host, 3);
+	lead_with(true);
+	report_repair(by_deputy);
+}
+
+/* Request a switchover to node 2, and return true if it begins. */
+static bool
+begins_switchover(QuorumHandoverCause cause, bool checked)
+{
+	static QuorumEvent event;
+
+	event.type = QUORUM_EVENT_ADMIN;
+	event.u.admin = (QuorumAdmin) {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1,
+	.limit_us = 10 * LEASE, .cause = cause, .keeps_slots = checked};
+	strcpy(event.u.admin.name, host.node.hard.members.members[1].name);
+	(void) test_drive(&host, &event);
+	return test_noted(&host, QUORUM_NOTE_HAND_OVER);
+}
+
+static bool
+is_refused_for_repair(void)
+{
+	return host.node.outcome.refusal == QUORUM_REFUSAL_REPAIR_RUNNING &&
+		host.node.outcome.in_the_way == 3 && host.node.role == QUORUM_ROLE_LEADER;
+}
+
+/* Return true if the next heartbeat permits node 3 to rewind itself. */
+static bool
+permits_rewind(void)
+{
+	bool		permitted = false;
+
+	(void) test_tick_at(&host, host.now.mono + LEASE / 4);
+	for (int i = 0; i < host.sent_count; i++)
+		permitted |= host.sent[i].to == 3 && host.sent[i].rewind_granted;
+	return permitted;
+}
+
+static void
+switchover_during_repair(void)
+{
+	lead_during_repair(true);
+	test_claim(!begins_switchover(QUORUM_HANDOVER_REQUESTED, true) && is_refused_for_repair(),
+			   "T13: a switchover is refused while a member is being rewound");
+	for (int i = 0; i < 5; i++)
+	{
+		(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+		acknowledge(2);
+	}
+	test_claim(begins_switchover(QUORUM_HANDOVER_REQUESTED, true),
+			   "a member that falls silent during its rewind does not block a switchover");
+
+	lead_during_repair(true);
+	test_claim(begins_switchover(QUORUM_HANDOVER_REQUESTED, false), "an operator can skip the check");
+	lead_during_repair(true);
+	test_claim(begins_switchover(QUORUM_HANDOVER_HEALTH, true),
+			   "a handover for a fault does not wait for a rewind");
+	lead_during_repair(true);
+	test_claim(begins_switchover(QUORUM_HANDOVER_PLANNED_STOP, true), "... nor does a shutdown");
+	lead_during_repair(true);
+	host.node.facts.lacks = host.facts.lacks = QUORUM_DEGRADED_DAMAGE;
+	test_claim(begins_switchover(QUORUM_HANDOVER_REQUESTED, true),
+			   "... nor does the switchover of a damaged leader");
+
+	lead_during_repair(false);
+	test_claim(permits_rewind(), "a leader permits a rewind");
+	test_claim(begins_switchover(QUORUM_HANDOVER_REQUESTED, true),
+			   "a member that waits for another attempt does not block a switchover");
+	test_claim(!permits_rewind(), "no rewind is permitted during a switchover");
+	report_repair(true);
+	host.facts.wal_held = true;
+	(void) test_facts(&host);
+	acknowledge(2);
+	test_claim(is_refused_for_repair(), "a rewind that begins nevertheless cancels the switchover");
+}
+
 int
 main(void)
 {
 	resting();
+	switchover_during_repair();
 	membership_during_handover();
 	stopping();
 	after_another_leader();

@@ -15,6 +15,7 @@
 #include "base/shmem.h"
 #include "rolling_restart.h"
 #include "sql/sql.h"
+#include "stream/switchover_target_connectable.h"
 
 /*
  * Return the member's boot nonce, a random number that changes whenever its server starts, or 0 if
@@ -138,7 +139,7 @@ find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *memb
  * the old leader can then be excluded too.
  *
  * We never require more standbys than exist; otherwise a cluster of two voters could not be
- * restarted.
+ * restarted.  The leader's restart begins a new term, so it also waits for rewinds (rule T13).
  */
 bool
 pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason)
@@ -149,7 +150,10 @@ pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *m
 	int			left_out = 0;
 	int			need = view->sync.need;
 	const QuorumMemberView *missing = find_missing_majority_voter(view, member);
+	const QuorumMemberView *repairing = member->is_self ? pgq_switchover_find_repairing(view) : NULL;
 
+	if (repairing != NULL)
+		return pgq_because(reason, "member \"%s\" is being rewound or cloned", repairing->member.name);
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *other = &view->members[i];

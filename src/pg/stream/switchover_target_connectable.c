@@ -8,8 +8,8 @@
  *
  * The leader therefore probes its own connections to the candidates.  That is representative,
  * because all members use the same replication role and equivalent configuration files.  We also
- * check that the target is not degraded and has all logical failover slots.
- * quorum.switchover_check = off disables these checks.
+ * check that the target is not degraded and has all logical failover slots, and that no member is
+ * being rewound or cloned.  quorum.switchover_check = off disables these checks.
  *
  * The checks run in the backend that calls quorum.switchover(), or in the quorum worker of a leader
  * that is shutting down.  The maintenance worker performs the probes.
@@ -277,6 +277,21 @@ pgq_switchover_choose_target(const QuorumView *view, char *name)
 	if (switchover_check)
 		reject_degraded_target(view, name);
 	choose_connectable_target(view, name);
+}
+
+/*
+ * Return a member whose rewind or clone a planned change of the term would interrupt (rule T13), or
+ * NULL if there is none or the check is turned off.
+ */
+const QuorumMemberView *
+pgq_switchover_find_repairing(const QuorumView *view)
+{
+	for (int i = 0; switchover_check && i < view->member_count; i++)
+	{
+		if (view->members[i].repairing)
+			return &view->members[i];
+	}
+	return NULL;
 }
 
 /*

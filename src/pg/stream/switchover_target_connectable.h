@@ -16,6 +16,8 @@ extern void pgq_switchover_choose_target(const QuorumView *view, char *name);
 extern const QuorumMemberView *pgq_switchover_find_target_if_all_lack_slots(const QuorumView *view,
 																			const char *name);
 
+extern const QuorumMemberView *pgq_switchover_find_repairing(const QuorumView *view);
+
 extern bool pgq_switchover_wait_for_slots(const char *name, uint64 until);
 
 extern bool pgq_switchover_start_or_poll_target_probe(void);
