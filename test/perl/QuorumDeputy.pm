@@ -4,6 +4,7 @@
 #	my $deputy = QuorumDeputy->new($name);
 #	my ($old, $leader, $third) = $deputy->diverge;	# $old and $third are down
 #	$deputy->hold('pg_rewind');						# waits before it changes anything
+#	$deputy->hold('pg_basebackup');					# ... before it writes WAL
 #	$deputy->hold('psql');							# ... before it asks
 #	$deputy->hold('checkpointer');					# ... before its checkpoint is on the disk
 #	my ($from, $pid) = $deputy->start($old);
@@ -52,7 +53,8 @@ int fsync(int fd)
 ssize_t write(int fd, const void *bytes, size_t size)
 {
 	struct stat st;
-	while (held("pg_rewind", "$file.pg_rewind") && fstat(fd, &st) == 0 && S_ISREG(st.st_mode))
+	while ((held("pg_rewind", "$file.pg_rewind") || held("pg_basebackup", "$file.pg_basebackup")) &&
+		   fstat(fd, &st) == 0 && S_ISREG(st.st_mode))
 		usleep(10000);
 	return syscall(SYS_write, fd, bytes, size);
 }

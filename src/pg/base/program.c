@@ -51,6 +51,7 @@
 /* A program that says nothing: its server is asked for an answer, and without one it is ended. */
 #define SILENT_MS		5000
 #define SILENT_MAX_MS	15000
+#define SUSPECT_MS		1000
 #define ASK_AGAIN_MS	1000
 
 static int	lock_fd = -1;
@@ -61,6 +62,7 @@ static const char **make_argv(const char *path, const char *const *arguments);
 static void pass_secrets(const PgqConninfoSecrets *secrets);
 static int	read_output(const char *name, int input, pid_t pid, const PgqProgramServer *server,
 						PgqProgramLineCallback line, void *arg);
+static bool is_suspect(const PgqProgramServer *server);
 static bool is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard);
 static size_t give_lines(char *text, size_t length, PgqProgramLineCallback line, void *arg);
 static void look_around(pid_t pid);
@@ -309,7 +311,8 @@ read_output(const char *name, int input, pid_t pid, const PgqProgramServer *serv
 				char		error[LINE_SIZE];
 
 				(void) kill(-pid, SIGKILL);
-				snprintf(error, sizeof(error), "%s: error: its server does not answer", name);
+				snprintf(error, sizeof(error), "%s: error: its server does not answer%s", name,
+						 is_suspect(server) ? ", and another leader has been elected" : "");
 				line(error, arg);
 			}
 			continue;
@@ -332,6 +335,12 @@ read_output(const char *name, int input, pid_t pid, const PgqProgramServer *serv
 	return status;
 }
 
+static bool
+is_suspect(const PgqProgramServer *server)
+{
+	return server->is_suspect != NULL && server->is_suspect(server->arg);
+}
+
 /*
  * A frozen server keeps its connections, and a program waits for it for ever.  heard: when the
  * program, or its server, has last given a sign of life.
@@ -342,7 +351,7 @@ is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard)
 	uint64		silent_ms = (pgq_now_mono() - *heard) / 1000;
 	bool		answers;
 
-	if (silent_ms >= SILENT_MAX_MS)
+	if (silent_ms >= SILENT_MAX_MS || (silent_ms >= SUSPECT_MS && is_suspect(server)))
 	{
 		*heard = pgq_now_mono();
 		return true;

@@ -34,6 +34,12 @@ typedef struct PgqProgramServer
 	 * for a while.  NULL if the server cannot be checked.
 	 */
 	bool		(*is_responsive) (const void *arg);
+
+	/*
+	 * Returns true if the server was replaced as the leader, and so is probably lost.  A second of
+	 * silence then ends the program.  May be NULL.
+	 */
+	bool		(*is_suspect) (const void *arg);
 	const void *arg;
 } PgqProgramServer;
 

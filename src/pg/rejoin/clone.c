@@ -45,8 +45,6 @@ typedef struct Told
 } Told;
 
 static bool has_other_data(const QuorumHardState *hard);
-static bool find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
-						PgqLinks *tablespaces, char *why);
 static void set_source(PgqJournal *journal, const QuorumMember *member);
 static bool clear_copy(const PgqCloneLinks *linked);
 static bool clone_member(PgqJournal *journal, const QuorumHardState *hard,
@@ -104,8 +102,8 @@ pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, char *why)
 	{
 		uint64		now;
 
-		if (find_leader(journal, hard, hard->term, NULL, why) ||
-			(!can_start && find_leader(journal, hard, 0, NULL, why)))
+		if (pgq_clone_find_leader(journal, hard, hard->term, NULL, why) ||
+			(!can_start && pgq_clone_find_leader(journal, hard, 0, NULL, why)))
 			return true;
 		now = pgq_now_mono();
 		if (can_start && now - begun > LEADER_MAX_MS * UINT64CONST(1000))
@@ -160,8 +158,8 @@ pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHardState *hard
 	PgqCloneSources sources;
 
 	strlcpy(why, "no other member has data", QUORUM_REASON_SIZE);
-	return find_leader(journal, hard, hard->term, NULL, why) && is_leader_confirmed(journal, why) &&
-		pgq_clone_list_sources(journal, hard, &sources, why);
+	return pgq_clone_find_leader(journal, hard, hard->term, NULL, why) &&
+		is_leader_confirmed(journal, why) && pgq_clone_list_sources(journal, hard, &sources, why);
 }
 
 static bool
@@ -176,21 +174,28 @@ has_other_data(const QuorumHardState *hard)
 }
 
 /*
+ * Query each member once for a leader of term "oldest" or later, and record it in *journal.  Returns
+ * false, with the reason in "why", if there is none.  "tablespaces" may be NULL.
+ *
  * Who leads a term before the one that this node has promised is a leader all the same: one that
  * was replaced is a standby soon, and does not answer (H70).  It gives way when the copy says what
  * it has promised (E7), which the copy can only do when it is there.
  */
-static bool
-find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
-			PgqLinks *tablespaces, char *why)
+bool
+pgq_clone_find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
+					  PgqLinks *tablespaces, char *why)
 {
 	static PgqSource source;
 	char		older[QUORUM_REASON_SIZE] = "";
 	int			weight = -1;	/* of why: the known leader counts most, a standby least */
 
-	for (int i = 0; i < hard->members.count; i++)
+	/* An unreachable member costs a timeout, so the known leader comes first, or last if replaced. */
+	int			first = Max(quorum_members_find(&hard->members, journal->source), 0) +
+		(pgq_rejoin_peer_check_leader_replaced() ? 1 : 0);
+
+	for (int i = first; i < first + hard->members.count; i++)
 	{
-		const QuorumMember *member = &hard->members.members[i];
+		const QuorumMember *member = &hard->members.members[i % hard->members.count];
 		PgqSourceInfo facts = {.tablespaces = tablespaces};
 		char		said[QUORUM_REASON_SIZE];
 
@@ -319,7 +324,7 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linke
 	PgqCloneSources sources;
 
 	/* it may have lost its term since it was found */
-	if (!find_leader(journal, hard, journal->term, &linked->source_tablespaces, why) ||
+	if (!pgq_clone_find_leader(journal, hard, journal->term, &linked->source_tablespaces, why) ||
 		!pgq_clone_list_sources(journal, hard, &sources, why))
 		return false;
 	strlcpy(why, "the data could not be moved aside", QUORUM_REASON_SIZE);

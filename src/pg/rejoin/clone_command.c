@@ -32,6 +32,7 @@ static bool has_failed = false;
 
 static bool is_usable(const PgqCloneLinks *linked, char *why);
 static bool restore_backup(char *why);
+static bool find_current_leader(PgqJournal *journal, QuorumHardState *hard, char *why);
 static bool prepare_directory(bool delta);
 static bool fill_with_old_data(bool move);
 static char *expand_command(bool *delta);
@@ -42,17 +43,21 @@ static void log_line(const char *line, void *arg);
  * name the leader, and the old data must have been moved aside.  Returns false if no command is
  * set.  Also returns false, after a warning, if the command fails or its result is rejected;
  * whatever it has written is removed.  The caller must flush the result to disk.
+ *
+ * The restore does not depend on the leader, which may change meanwhile.  The backup is verified
+ * against the one that leads afterwards, and the journal then names that leader (rule W13).
  */
 bool
-pgq_clone_command_run(const PgqJournal *journal, const QuorumHardState *hard,
-					  const PgqCloneLinks *linked)
+pgq_clone_command_run(PgqJournal *journal, const QuorumHardState *hard, const PgqCloneLinks *linked)
 {
+	static QuorumHardState current;	/* the caller has pointers into *hard, so that must not change */
 	char		why[QUORUM_REASON_SIZE] = "a file operation failed";
 
 	if (pgq_clone_command[0] != '\0' && !has_failed)
 	{
-		if (is_usable(linked, why) && restore_backup(why) &&
-			pgq_clone_verify_backup(journal, hard, linked, why) &&
+		current = *hard;
+		if (is_usable(linked, why) && restore_backup(why) && find_current_leader(journal, &current, why) &&
+			pgq_clone_verify_backup(journal, &current, linked, why) &&
 			pgq_file_replace(PGQ_CLONE_COMMAND_MARKER, "", 0))
 			return true;
 		has_failed = true;
@@ -121,6 +126,16 @@ restore_backup(char *why)
 	if (!pgq_program_run("/bin/sh", arguments, NULL, log_line, last_line))
 		return pgq_because(why, "the command failed%s%s", last_line[0] != '\0' ? ": " : "", last_line);
 	return rename(RESTORE_DIR, PGQ_PARKED_DATA) == 0 || pgq_file_complain("move", RESTORE_DIR);
+}
+
+/* Record the current leader in *journal.  Sets "why" only if there is none. */
+static bool
+find_current_leader(PgqJournal *journal, QuorumHardState *hard, char *why)
+{
+	char		reason[QUORUM_REASON_SIZE] = "";
+
+	pgq_clone_see_members(journal, hard);
+	return pgq_clone_find_source(journal, hard, reason) || pgq_because(why, "%s", reason);
 }
 
 /*

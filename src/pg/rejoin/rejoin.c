@@ -79,8 +79,6 @@ static PgqRejoinPhase rewind_parked(PgqJournal *journal, QuorumHardState *hard,
 									bool interrupted);
 static PgqRejoinPhase not_begun(PgqJournal *journal, const PgqRewindResult *told);
 static bool wait_for_source(PgqJournal *journal, QuorumHardState *hard);
-static bool someone_else_leads(const PgqJournal *journal, const QuorumHardState *hard,
-							   char *why);
 static PgqRejoinPhase replace(PgqJournal *journal, QuorumHardState *hard);
 static void take_back(const PgqJournal *journal, const PgqCloneLinks *linked);
 static bool needs_no_clone(PgqJournal *journal);
@@ -131,7 +129,9 @@ pgq_rejoin_boot(void)
 		refuse_to_start("the lock file of the rewind could not be locked");
 	if (journal.phase != PGQ_REJOIN_PLACED)
 		pgq_stand_in_voter_start();
+	pgq_rejoin_peer_watch_leader(&journal);
 	carry_out(&journal, &hard);
+	pgq_rejoin_peer_watch_leader(NULL);
 	pgq_stand_in_voter_stop();
 	pgq_program_unlock();
 }
@@ -298,7 +298,9 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 		take_back(journal, &linked);
 		if (pgq_journal_can_start_without_clone(journal))
 			break;
-		pgq_program_pause(Min(RETRY_MS << failures, RETRY_MAX_MS));
+		for (int left = Min(RETRY_MS << failures, RETRY_MAX_MS);
+			 left > 0 && !pgq_rejoin_peer_check_leader_replaced(); left -= LEADER_POLL_MS)
+			pgq_program_pause(LEADER_POLL_MS);
 	}
 	return do_without(journal, PGQ_REJOIN_FAILED, why);
 }
@@ -586,8 +588,11 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 	}
 	while (!pgq_rejoin_peer_wait_until_ready_leader(journal, NULL, NULL, NULL, why))
 	{
-		if (someone_else_leads(journal, hard, journal->reason))
-			return false;
+		char		no_successor[QUORUM_REASON_SIZE];
+
+		if (pgq_clone_find_leader(journal, hard, journal->term + 1, NULL, no_successor))
+			return pgq_because(journal->reason, "the rewind was interrupted, then %s became the leader of term %u",
+							   journal->source_name, journal->term);
 		if (waited % LEADER_SAY_MS == 0)
 			ereport(LOG,
 					(errmsg("quorum: waiting for member %s (ID %u), the leader of election term "
@@ -608,30 +613,6 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 	if (!pgq_full_disk_retry_wal_restore())
 		refuse_to_start("the WAL that was kept could not be copied back");
 	return true;
-}
-
-static bool
-someone_else_leads(const PgqJournal *journal, const QuorumHardState *hard, char *why)
-{
-	static PgqSource source;
-	char		answer[QUORUM_REASON_SIZE];
-
-	for (int i = 0; i < hard->members.count; i++)
-	{
-		const QuorumMember *member = &hard->members.members[i];
-		PgqSourceInfo facts = {0};
-
-		if (member->id == hard->node_id || member->pg_port == 0 ||
-			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) ||
-			pgq_rejoin_peer_query_leader_status(&source, &facts, answer) == PGQ_SOURCE_NO_LEADER ||
-			facts.term <= journal->term)
-			continue;
-		snprintf(why, QUORUM_REASON_SIZE,
-				 "the rewind was interrupted, then %s became the leader of term %u",
-				 member->name, facts.term);
-		return true;
-	}
-	return false;
 }
 
 static PgqRejoinPhase

@@ -66,6 +66,9 @@ extern bool pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqClone
  */
 extern bool pgq_clone_undo(const PgqCloneLinks *linked);
 
+extern bool pgq_clone_find_leader(PgqJournal *journal, const QuorumHardState *hard,
+								  QuorumTerm oldest, PgqLinks *tablespaces, char *why);
+
 extern bool pgq_clone_has_other_data_member(char *why);
 
 extern bool pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHardState *hard,
@@ -114,7 +117,7 @@ extern bool pgq_clone_other_standby_has_data(const PgqJournal *journal,
 
 /* ---- clone_command.c, clone_verify.c ------------------------------------ */
 
-extern bool pgq_clone_command_run(const PgqJournal *journal, const QuorumHardState *hard,
+extern bool pgq_clone_command_run(PgqJournal *journal, const QuorumHardState *hard,
 								  const PgqCloneLinks *linked);
 
 extern void pgq_clone_keep_old_files_for_delta_restore(const PgqCloneLinks *linked);
@@ -385,6 +388,9 @@ extern bool pgq_rejoin_peer_run_sql_with_callback(const PgqSource *source, const
 												  void *arg);
 
 extern bool pgq_rejoin_peer_verify_backup_checksums(const PgqSource *source, char *reason);
+
+extern void pgq_rejoin_peer_watch_leader(const PgqJournal *journal);
+extern bool pgq_rejoin_peer_check_leader_replaced(void);
 
 extern bool pgq_rejoin_peer_run_copy_program(const PgqSource *source, const char *program,
 											 const char *const *arguments,

@@ -6,6 +6,9 @@
  * supervises programs that copy from it.  A copy is aborted when the source stops being the leader
  * (hazard H70).  We also check that pg_rewind will see the source's current timeline (hazard H46).
  *
+ * If the leader's host is lost, the next leader's commits may wait for this member.  We therefore
+ * stop waiting for a silent leader when the state file shows a later one (rule W13).
+ *
  * Runs in the postmaster at startup, and in the maintenance worker.  The quorum worker chooses the
  * source and records it in the rejoin journal; rejoin.c decides what to copy.
  */
@@ -27,6 +30,7 @@
 #include "base/passfile.h"
 #include "base/program.h"
 #include "base/slot_name.h"
+#include "net/state.h"
 #include "rejoin.h"
 
 #define READY_TIMEOUT_MS	30000	/* wait for the new leader's first checkpoint */
@@ -38,6 +42,9 @@
 #define RECEIVE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* limit for fetching one WAL segment */
 #define CONNECT_TRIES		5	/* attempts to get an ordinary connection */
 #define CONNECT_RETRY_MS	500
+
+/* A replaced leader is distrusted only this long, because it may be back, and merely be slow. */
+#define SUSPECT_US			(30 * UINT64CONST(1000000))
 
 /*
  * SQL expressions for the timeline that pg_rewind will see on its source server (hazard H46).
@@ -106,9 +113,10 @@
 static bool merge_user_service_entry(PgqConninfoSecrets *secrets);
 static bool append_service_section(const char *path, const char *service,
 								   PgqConninfoSecrets *secrets);
+static bool is_replaced_leader(const void *source);
 static bool source_is_still_leader(const void *source);
 static bool source_responds(const void *source);
-static bool should_continue_receiving(const void *stream);
+static bool should_continue_receiving(const void *source);
 static bool probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info,
 							   char *reason);
 static bool run_psql(const PgqSource *source, const char *dbname, const char *replication,
@@ -127,15 +135,19 @@ typedef struct ProbeContext
 	char	   *error;
 } ProbeContext;
 
-/*
- * Argument of should_continue_receiving(): the member that pg_receivewal reads from, and a
- * deadline.
- */
-typedef struct ReceiveContext
+/* Monotonic deadline of the running pg_receivewal. */
+static uint64 receive_until = 0;
+
+/* Journal of the rewind or clone that this process is carrying out, or NULL. */
+static const PgqJournal *watched_journal = NULL;
+
+/* The last leader of that journal that was found to be replaced. */
+static struct
 {
-	const PgqSource *source;
-	uint64		until;
-} ReceiveContext;
+	char		name[QUORUM_NAME_SIZE];
+	QuorumTerm	term;
+	uint64		suspect_until;	/* monotonic; 0 once it has responded in another role or term */
+}			replaced;
 
 /* Database in which the last probe found the privileges for pg_rewind; empty if none is known. */
 static char last_database[NAMEDATALEN] = "";
@@ -272,6 +284,50 @@ pgq_rejoin_peer_allow_standby_as_source(PgqSource *source)
 }
 
 /*
+ * Watch for a successor of the leader that the journal names, until this is called with NULL.  Must
+ * be called in the postmaster.
+ */
+void
+pgq_rejoin_peer_watch_leader(const PgqJournal *journal)
+{
+	watched_journal = journal;
+}
+
+/*
+ * Return true if a leader has been elected in a later term than that of the watched journal.
+ *
+ * Each leader stamps the member set with its term when it is elected (rule M6), and the deputy
+ * stores that set.  The deputy's own term proves nothing, because its candidate may have lost.
+ */
+bool
+pgq_rejoin_peer_check_leader_replaced(void)
+{
+	static QuorumMemberSet members;
+
+	if (watched_journal == NULL)
+		return false;
+	pgq_state_read_members(&members);
+	if (members.id.term <= watched_journal->term)
+		return false;
+	if (replaced.term != watched_journal->term)
+	{
+		strlcpy(replaced.name, watched_journal->source_name, sizeof(replaced.name));
+		replaced.term = watched_journal->term;
+		replaced.suspect_until = pgq_now_mono() + SUSPECT_US;
+	}
+	return true;
+}
+
+/* Return true if the source has recently been replaced as the leader, and may well be lost. */
+static bool
+is_replaced_leader(const void *source)
+{
+	(void) pgq_rejoin_peer_check_leader_replaced();
+	return pgq_now_mono() < replaced.suspect_until &&
+		strcmp(((const PgqSource *) source)->name, replaced.name) == 0;
+}
+
+/*
  * Run a client program that copies from "source", passing each output line to the callback.  The
  * program is terminated if that server hangs, or is no longer a leader although it must be one.
  * Returns true if the program succeeded.
@@ -284,6 +340,7 @@ pgq_rejoin_peer_run_copy_program(const PgqSource *source, const char *program,
 	PgqProgramServer server = {
 		.secrets = &source->secrets,
 		.is_responsive = source->may_be_standby ? source_responds : source_is_still_leader,
+		.is_suspect = is_replaced_leader,
 		.arg = source
 	};
 
@@ -365,6 +422,8 @@ pgq_rejoin_peer_query_leader_status(const PgqSource *source, PgqSourceInfo *info
 		(void) pgq_passfile_swap_on_auth_error(reason);
 	if (!answered)
 		return query_failed ? PGQ_SOURCE_QUERY_FAILED : PGQ_SOURCE_NO_LEADER;
+	if (is_replaced_leader(source) && (info->is_standby || info->term > replaced.term))
+		replaced.suspect_until = 0;
 	if (info->is_standby)
 	{
 		snprintf(reason, QUORUM_REASON_SIZE, "%s is not the leader", source->name);
@@ -410,7 +469,7 @@ probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *i
 /*
  * Wait until the member that the journal names as rewind source is the leader of journal->term, and
  * pg_rewind would see the timeline of that term.  Returns false, with "reason" set, if the member
- * does not respond after a few tries, leads another term, or is not ready in time.
+ * does not respond after a few tries, has been replaced, or is not ready in time.
  *
  * "history" receives the member's timeline history file, and "tablespaces" its tablespaces.
  * *reached is set to whether it responded as a leader.  All three may be NULL.
@@ -432,6 +491,8 @@ pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, StringInfo hi
 	}
 	for (int waited = 0; waited < READY_TIMEOUT_MS; waited += READY_POLL_MS)
 	{
+		if (pgq_rejoin_peer_check_leader_replaced())
+			return pgq_because(reason, "%s is no longer the leader of term %u", journal->source_name, journal->term);
 		answer = pgq_rejoin_peer_query_leader_status(&source, &info, reason);
 		if (reached != NULL)
 			*reached = answer != PGQ_SOURCE_NO_LEADER;
@@ -480,6 +541,8 @@ pgq_rejoin_peer_accepts_sql_connection(const PgqSource *source, char *reason)
 		message[0] = '\0';
 		if (run_psql(source, last_database, "false", "SELECT 1", NULL, save_first_line, message))
 			return true;
+		if (is_replaced_leader(source))
+			break;
 	}
 	return pgq_because(reason, "%s: %s", source->name, message);
 }
@@ -512,9 +575,8 @@ pgq_rejoin_peer_fetch_wal_segment(const PgqSource *source, const char *directory
 								  const char *segment, bool *reached, char *reason)
 {
 	static PgqConninfo conninfo;
-	ReceiveContext stream = {source, pgq_now_mono() + RECEIVE_TIMEOUT_US};
-	PgqProgramServer server =
-		{.secrets = &source->secrets, .is_responsive = should_continue_receiving, .arg = &stream};
+	PgqProgramServer server = {.secrets = &source->secrets, .arg = source,
+	.is_responsive = should_continue_receiving, .is_suspect = is_replaced_leader};
 	char		end[64];
 	const char *arguments[] = {"-D", directory, "-d", conninfo.text, end, "-n", "-w", NULL};
 	char		path[MAXPGPATH];
@@ -536,6 +598,7 @@ pgq_rejoin_peer_fetch_wal_segment(const PgqSource *source, const char *directory
 	conninfo = source->conninfo;
 	pgq_conninfo_add(&conninfo, "target_session_attrs", "any");
 	reason[0] = '\0';
+	receive_until = pgq_now_mono() + RECEIVE_TIMEOUT_US;
 	(void) pgq_program_run("pg_receivewal", arguments, &server, save_first_line, reason);
 	*reached = pgq_program_find("pg_receivewal", path) &&
 		strstr(reason, "connection to server") == NULL && strstr(reason, "does not answer") == NULL;
@@ -545,11 +608,9 @@ pgq_rejoin_peer_fetch_wal_segment(const PgqSource *source, const char *directory
 
 /* Return true while the deadline for pg_receivewal has not passed and the member still responds. */
 static bool
-should_continue_receiving(const void *stream)
+should_continue_receiving(const void *source)
 {
-	const ReceiveContext *waiting = stream;
-
-	return pgq_now_mono() < waiting->until && source_responds(waiting->source);
+	return pgq_now_mono() < receive_until && source_responds(source);
 }
 
 /*
@@ -691,7 +752,8 @@ run_psql(const PgqSource *source, const char *dbname, const char *replication, c
 	static PgqConninfo conninfo;
 	const char *arguments[] = {"-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", conninfo.text,
 	"-c", ALWAYS_SECURE_SEARCH_PATH_SQL, "-c", sql, more ? "-c" : NULL, more, NULL};
-	PgqProgramServer server = {.secrets = &source->secrets};
+	PgqProgramServer server =
+		{.secrets = &source->secrets, .is_suspect = is_replaced_leader, .arg = source};
 
 	conninfo = source->conninfo;
 	if (dbname[0] != '\0')
