@@ -19,6 +19,7 @@
 #include "bin/base/file_io.h"
 #include "member_config_files.h"
 
+#define SILENCE_MS	1000
 #define OUTPUT_KEPT 16384
 #define START_MS 300000			/* as "pg_ctl -t" below */
 #define NO_PID_FILE_MS 3000		/* a restart in place removes the file for a moment */
@@ -109,7 +110,7 @@ server_listens_as_standby(const LocalServer *server, int64 since)
 
 static bool
 run(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg,
-	PQExpBuffer kept, const LocalServer *waits_for)
+	PQExpBuffer kept, const LocalServer *waits_for, bool (*is_stuck) (void))
 {
 	PQExpBuffer pending = createPQExpBuffer();
 	int			output;
@@ -118,6 +119,7 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 	bool		ended = false;
 	bool		told = interrupted();	/* cleaning up afterwards goes on */
 	int64		since = monotonic_ms();
+	int64		heard = since;
 
 	for (;;)
 	{
@@ -129,8 +131,11 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 		{
 			appendBinaryPQExpBuffer(pending, chunk, length);
 			split_lines(pending, kept, on_line, arg);
+			heard = monotonic_ms();
 			continue;
 		}
+		if (is_stuck != NULL && !told && !ended && monotonic_ms() - heard > SILENCE_MS && is_stuck())
+			told = kill(pid, SIGTERM) == 0;
 		/* Ctrl-C reaches it as well, a signal to us alone does not. */
 		if (interrupted() && !told)
 			told = kill(pid, SIGINT) == 0;
@@ -154,10 +159,10 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 
 static bool
 run_for_server(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
-			   void *arg, const LocalServer *waits_for)
+			   void *arg, const LocalServer *waits_for, bool (*is_stuck) (void))
 {
 	PQExpBuffer kept = createPQExpBuffer();
-	bool		done = run(arguments, on_line, arg, kept, waits_for);
+	bool		done = run(arguments, on_line, arg, kept, waits_for, is_stuck);
 
 	if (!done && !interrupted())
 	{
@@ -173,7 +178,14 @@ bool
 run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 			void *arg)
 {
-	return run_for_server(arguments, on_line, arg, NULL);
+	return run_for_server(arguments, on_line, arg, NULL, NULL);
+}
+
+bool
+run_program_unless_stuck(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
+						 void *arg, bool (*is_stuck) (void))
+{
+	return run_for_server(arguments, on_line, arg, NULL, is_stuck);
 }
 
 static bool
@@ -187,7 +199,7 @@ bool
 hear_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
 {
 	PQExpBuffer kept = createPQExpBuffer();
-	bool		done = run(arguments, on_line, arg, kept, NULL);
+	bool		done = run(arguments, on_line, arg, kept, NULL, NULL);
 
 	destroyPQExpBuffer(kept);
 	return done;
@@ -237,7 +249,7 @@ run_without_secrets(const char *const *arguments, const LocalServer *waits_for)
 			values[i] = pg_strdup(getenv(names[i]));
 		unsetenv(names[i]);
 	}
-	done = run_for_server(arguments, NULL, NULL, waits_for);
+	done = run_for_server(arguments, NULL, NULL, waits_for, NULL);
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
 		if (values[i] != NULL)
@@ -311,7 +323,7 @@ run_unit(const LocalServer *server, const char *action, const char *unit)
 	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
 
 	return has_root_helper() ? root_helper_request(action, unit, server) :
-		run(arguments, NULL, NULL, createPQExpBuffer(), server);
+		run(arguments, NULL, NULL, createPQExpBuffer(), server, NULL);
 }
 
 static bool

@@ -284,6 +284,13 @@ append_service_options(PQExpBuffer text, const char *conninfo)
 	PQconninfoFree(options);
 }
 
+static bool
+run_with_progress_bar(const char **arguments, Clone *clone)
+{
+	return run_program_unless_stuck(arguments, process_basebackup_line, &clone->disk_full,
+									clone->is_source_lost);
+}
+
 /*
  * Run pg_basebackup, passing the secret connection options in a service file.
  * arguments[conninfo_index] is the connection string.  Returns true on success.
@@ -294,7 +301,7 @@ append_service_options(PQExpBuffer text, const char *conninfo)
  */
 static bool
 run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets,
-							 bool *disk_full)
+							 Clone *clone)
 {
 	const char *file = getenv("PGSERVICEFILE");
 	char	   *before = file != NULL ? pg_strdup(file) : NULL;
@@ -308,7 +315,7 @@ run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBu
 		pg_fatal("could not write the connection options for pg_basebackup to a file in memory: %m");
 	arguments[conninfo_index] = psprintf("%s service=pg_quorum", arguments[conninfo_index]);
 	setenv("PGSERVICEFILE", psprintf("/proc/self/fd/%d", fd), 1);
-	done = run_program(arguments, process_basebackup_line, disk_full);
+	done = run_with_progress_bar(arguments, clone);
 	set_or_unset_env("PGSERVICEFILE", before);
 	close(fd);
 	destroyPQExpBuffer(text);
@@ -344,9 +351,8 @@ run_pg_basebackup(Clone *clone, const Token *token)
 	if (token->password != NULL)
 		setenv("PGPASSWORD", token->password, 1);
 	clone->disk_full = false;
-	copied = secrets->len == 0 ?
-		run_program(arguments, process_basebackup_line, &clone->disk_full) :
-		run_with_secret_service_file(arguments, 2, secrets, &clone->disk_full);
+	copied = secrets->len == 0 ? run_with_progress_bar(arguments, clone) :
+		run_with_secret_service_file(arguments, 2, secrets, clone);
 	unsetenv("PGPASSWORD");
 	libpq_env_restore();
 	if (isatty(STDERR_FILENO))

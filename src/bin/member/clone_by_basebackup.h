@@ -33,6 +33,7 @@ typedef struct Clone
 	int			pg_port;
 	const char *source_host;	/* the member that is cloned */
 	const char *source_port;
+	bool		(*is_source_lost) (void);	/* ends a copy that makes no progress; may be NULL */
 	const char *const *networks;	/* for pg_hba.conf: the --allow networks, then the members'
 									 * hosts */
 	int			network_count;	/* number of --allow entries in "networks" */

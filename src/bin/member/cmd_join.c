@@ -6,8 +6,8 @@
  * the copy (clone_by_basebackup.c), start it as a standby, and call quorum.add_member() on the
  * leader.  "pg_quorum replace" does the same, but removes the old member before cloning.
  *
- * Every step can be repeated.  If a run is interrupted after the clone is complete, the next run
- * resumes with that clone.
+ * Every step can be repeated, which happens automatically after a leader change (join_leader.c).  If
+ * a run is interrupted after the clone is complete, the next run resumes with that clone.
  */
 #include "join.h"
 
@@ -23,6 +23,8 @@
 										 * member */
 #define HOT_STANDBY_WAIT_SECONDS	10	/* how long a standby must refuse queries before we stop
 										 * waiting for it */
+#define HANDOVER_GRACE_MS			3000	/* how long a leader may reject requests before it hands
+											 * over */
 #define DELAY_DAYS_MAX				24L	/* upper limit of quorum.replay_delay */
 #define HOT_STANDBY_OFF				"hot_standby is off"
 
@@ -221,52 +223,40 @@ clone_from_member(Join *join, const Member *source)
 	return false;
 }
 
-/* Clone the current leader.  A failed attempt may have taken long, so it is looked up again. */
+/*
+ * Clone a member.  Unless the source cascades WAL to a remote site, the new member will stream from
+ * the leader, which must retain the WAL that follows the copy.  A copy from a standby continues
+ * through a leader change.
+ */
 static bool
-clone_from_current_leader(Join *join)
+clone_from_source(Join *join, const Survey *survey, const Member *source)
 {
-	Survey	   *survey;
+	const ForwardedOptions saved_options = join->clone.basebackup_options;
 	bool		copied;
 
-	(void) survey_connect_leader_or_exit(&survey, &join->common, 60);
-	copied = clone_from_member(join, survey->leader);
-	survey_free(survey);
+	join->follows_leader = source == survey->leader || join_is_at_leader_site(join, survey);
+	join->clone.is_source_lost = source == survey->leader ? join_leader_is_replaced : NULL;
+	if (join->follows_leader && source != survey->leader)
+		reserve_wal(survey->leader->endpoint->conn);
+
+	/* The tablespaces were mapped for the first leader; any other member may have other paths. */
+	copied = target_dirs_add_standby_tablespace_maps(&join->clone, source->endpoint->conn) &&
+		clone_from_member(join, source);
+	join->clone.basebackup_options = saved_options;
 	return copied;
 }
 
 /*
- * Clone a standby.  Unless the standby cascades WAL to a remote site, the new member will stream
- * from the leader, which must retain the WAL that follows the copy.
- */
-static bool
-clone_from_standby(Join *join, const Survey *survey, const Member *standby)
-{
-	bool		follows_leader = join_is_at_leader_site(join, survey);
-
-	if (follows_leader)
-		reserve_wal(survey->leader->endpoint->conn);
-	if (!target_dirs_add_standby_tablespace_maps(&join->clone, standby->endpoint->conn) ||
-		!clone_from_member(join, standby))
-		return false;
-	if (follows_leader)
-	{
-		join->clone.source_host = pg_strdup(survey->leader->host);
-		join->clone.source_port = pg_strdup(survey->leader->pg_port);
-	}
-	return true;
-}
-
-/*
  * Try to clone each source in turn, unless the directory already holds a clone.  Returns false on
- * failure.
+ * failure, or if the sources must be chosen again because the leader has changed.
  */
 static bool
-clone_from_best_source(Join *join, const Survey *survey)
+clone_from_best_source(Join *join, const Survey *survey, PGconn *leader)
 {
-	const ForwardedOptions saved_options = join->clone.basebackup_options;
 	const Member *sources[MEMBERS_MAX];
 	int			count;
 
+	(void) leader;
 	if (join->resumes)
 	{
 		printf("continuing with the existing data in the data directory\n");
@@ -278,11 +268,9 @@ clone_from_best_source(Join *join, const Survey *survey)
 		if (i > 0)
 			printf("could not copy the data from %s; copying from %s instead\n", sources[i - 1]->name,
 				   sources[i] == survey->leader ? "the leader" : sources[i]->name);
-		join->clone.basebackup_options = saved_options;
-		if (sources[i] != survey->leader ? clone_from_standby(join, survey, sources[i]) :
-			i > 0 ? clone_from_current_leader(join) : clone_from_member(join, sources[i]))
+		if (clone_from_source(join, survey, sources[i]))
 			return true;
-		if (interrupted() || join->clone.disk_full)
+		if (interrupted() || join->clone.disk_full || join_leader_has_changed())
 			break;
 	}
 	return false;
@@ -341,11 +329,11 @@ start_or_restart_server(Join *join)
 }
 
 static void
-show_catch_up_spinner(void *arg)
+wait_for_catch_up(void *arg)
 {
 	static int	turn;
 
-	(void) arg;
+	join_leader_abandon_if_replaced(arg);
 	if (isatty(STDERR_FILENO))
 		fprintf(stderr, "\r  waiting until the new member has caught up %c", "|/-\\"[turn++ % 4]);
 }
@@ -407,7 +395,7 @@ is_pending_at_own_address(const Join *join)
  * earlier run already added it.  Returns false on error or interrupt.
  */
 static bool
-add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
+add_member_on_leader(Join *join, const Survey *survey, PGconn *leader)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 	char	   *timeout = psprintf("%d s", join->wait_seconds);
@@ -427,13 +415,18 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 	if (join->resumes && same != NULL && same->endpoint != NULL &&
 		strcmp(member_attributes_get(survey, same).kind, join->kind) != 0)
 		return true;
+
+	/* The previous leader added the member, which may be restarting.  The same applies. */
+	if (join->was_submitted && same != NULL && same->pg_port != NULL && join_has_same_address(join, same))
+		return true;
 	/* An earlier run registered the member with a different address.  Remove that entry first. */
 	if (same != NULL && member_is_pending_invitation(same) &&
 		!join_has_same_address(join, same) && !remove_member(leader, same->name))
 		return false;
 	printf("adding this server to the cluster as %s \"%s\"\n", join->kind, join->clone.name);
+	join->was_submitted = true;
 	result = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
-										  join->wait_seconds, show_catch_up_spinner);
+										  join->wait_seconds, wait_for_catch_up);
 	if (isatty(STDERR_FILENO))
 		fprintf(stderr, "\r%-40s\r", "");
 	if (interrupted() || result == NULL)
@@ -513,14 +506,12 @@ check_certificate_or_add_as_learner(const Join *join, const Survey *survey, PGco
 	return false;
 }
 
-/*
- * Run all checks, prepare the directories, remove the replaced member and clone the data.  Returns
- * false on failure.  The connection to the leader may be dead afterwards, because cloning can take
- * long.
- */
+/* Run all checks, and determine the settings and directories of the new member. */
 static bool
-check_and_clone(Join *join, const Survey *survey, PGconn *leader)
+check_and_plan(Join *join, const Survey *survey, PGconn *leader)
 {
+	Clone		initial = join->clone;
+
 	if (!target_dirs_check_owner(&join->clone, join->overwrite))
 		return false;
 	if (join->clone.restored && !clone_has_join_marker(&join->clone) &&
@@ -534,50 +525,58 @@ check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 	join->attributes.kind = join->kind;
 	join->attributes.site = join_is_at_leader_site(join, survey) ? NULL : join->site;
 	join->clone.source_host = survey->leader->host;
-	join->clone.source_port = survey->leader->pg_port;
-	return clone_read_leader_settings(&join->clone, leader) &&
+	join->follows_leader = true;
+	if (clone_read_leader_settings(&join->clone, leader) &&
 		join_check_preconditions(join, survey, leader) &&
 		(join->resumes || target_dirs_read_leader_layout(&join->clone, leader)) &&
 		target_dirs_clean_up_and_check_usable(&join->clone, join->overwrite) &&
-		confirm_replaced_member_removal(join, survey) &&
-		target_dirs_move_aside_nonempty(&join->clone) &&
-		remove_replaced_member(join, survey, leader) &&
-		clone_from_best_source(join, survey);
+		confirm_replaced_member_removal(join, survey))
+		return true;
+
+	/* Forget this leader's settings and tablespaces, in case the step is repeated. */
+	join->clone = initial;
+	return false;
+}
+
+/* Have the leader add the running server, and give it its attributes and its vote. */
+static bool
+admit_member(Join *join, const Survey *survey, PGconn *leader)
+{
+	return check_certificate_or_add_as_learner(join, survey, leader) &&
+		add_member_on_leader(join, survey, leader) &&
+		member_attributes_apply(&join->attributes, join->clone.name, leader, join->wait_seconds,
+								join_leader_abandon_if_replaced) &&
+		wait_until_member(join);
 }
 
 /* Perform all steps of the join and return the exit code. */
 static int
 run_join(Join *join)
 {
-	Survey	   *survey;
-	Survey	   *before;
-	PGconn	   *leader = survey_connect_leader_or_exit(&survey, &join->common, 30);
+	const Survey *survey;
 	bool		joined;
 
-	if (!check_and_clone(join, survey, leader))
+	(void) join_leader_connect(join);
+	if (!join_leader_run_step(join, check_and_plan, 0) || !target_dirs_move_aside_nonempty(&join->clone) ||
+		!join_leader_run_step(join, remove_replaced_member, HANDOVER_GRACE_MS) ||
+		!join_leader_run_step(join, clone_from_best_source, HANDOVER_GRACE_MS))
 	{
 		print_attribute_retry_hint(join);
 		return EXIT_DEGRADED;
 	}
-	joined = configure_new_member(join, survey) && start_or_restart_server(join);
-	before = survey;
-	if (joined)
-	{
-		/* Cloning may have taken long, so look up the current leader. */
-		leader = survey_connect_leader_or_exit(&survey, &join->common, 60);
-		joined = check_certificate_or_add_as_learner(join, survey, leader) &&
-			add_member_on_leader(join, survey, leader) &&
-			member_attributes_apply(&join->attributes, join->clone.name, leader,
-									join->wait_seconds) &&
-			wait_until_member(join);
 
-		/*
-		 * Closing the old connections drops the temporary slot from reserve_wal().  A concurrent
-		 * "pg_quorum rotate" waits for that slot to disappear, so that it includes the new member.
-		 */
-		survey_free(before);
-		survey_free(survey);
+	/* The copy and the start of the server may take long, so look up the leader after each. */
+	join_leader_retain_slots();
+	survey = join_leader_connect(join);
+	if (join->follows_leader)
+	{
+		join->clone.source_host = pg_strdup(survey->leader->host);
+		join->clone.source_port = pg_strdup(survey->leader->pg_port);
 	}
+	joined = configure_new_member(join, survey) && start_or_restart_server(join) &&
+		join_leader_connect(join) != NULL &&
+		join_leader_run_step(join, admit_member, HANDOVER_GRACE_MS);
+	join_leader_disconnect();
 	if (!joined)
 	{
 		if (!interrupted())

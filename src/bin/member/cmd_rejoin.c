@@ -174,7 +174,7 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey,
 						  "Run the same command again.", set_command);
 		return EXIT_DEGRADED;
 	}
-	if (!member_attributes_apply(&attributes, values[0], leader, seconds))
+	if (!member_attributes_apply(&attributes, values[0], leader, seconds, NULL))
 	{
 		pg_log_error_hint("The server is a member again. Run \"%s\".", member_attributes_format_set_command(&attributes, values[0]));
 		return EXIT_DEGRADED;

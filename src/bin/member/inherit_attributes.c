@@ -99,10 +99,10 @@ change_membership_with_retry(PGconn *leader, const char *sql, int count, const c
  */
 static bool
 set_member_attribute(PGconn *leader, const char *sql, const char *name, const char *value,
-					 int seconds)
+					 int seconds, void (*on_wait) (void *))
 {
 	const char *values[] = {name, value, psprintf("%d s", seconds)};
-	PGresult   *result = change_membership_with_retry(leader, sql, 3, values, seconds, NULL);
+	PGresult   *result = change_membership_with_retry(leader, sql, 3, values, seconds, on_wait);
 	bool		done = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 
 	if (!done && result != NULL && !interrupted())
@@ -113,28 +113,29 @@ set_member_attribute(PGconn *leader, const char *sql, const char *name, const ch
 
 /*
  * Set the site, zone and leader preference of a newly added member.  Finally make it a voter, if it
- * is to be one.  Logs an error and returns false if any step fails.
+ * is to be one.  Logs an error and returns false if any step fails.  on_wait is as for
+ * change_membership_with_retry().
  *
  * We continue after a failure.  Setting a zone can be rejected while another member is down, and
  * that should not keep the new member from voting.
  */
 bool
 member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader,
-						int seconds)
+						int seconds, void (*on_wait) (void *))
 {
 	bool		all_set = attributes->site == NULL ||
 		set_member_attribute(leader, "SELECT quorum.set_member_site($1, $2, $3::interval)", name, attributes->site,
-							 seconds);
+							 seconds, on_wait);
 
 	if (attributes->zone != NULL)
 		all_set &= set_member_attribute(leader, "SELECT quorum.set_member_zone($1, $2, $3::interval)", name,
-										attributes->zone, seconds);
+										attributes->zone, seconds, on_wait);
 	if (attributes->preferred)
 		all_set &= set_member_attribute(leader, "SELECT quorum.set_member_preferred($1, $2, $3::interval)", name,
-										"true", seconds);
+										"true", seconds, on_wait);
 	return (strcmp(attributes->kind, "voter") != 0 ||
 			set_member_attribute(leader, "SELECT quorum.set_member_kind($1, $2, $3::interval)", name, attributes->kind,
-								 seconds)) && all_set;
+								 seconds, on_wait)) && all_set;
 }
 
 /*

@@ -23,7 +23,7 @@ extern MemberAttributes member_attributes_normalize(const Survey *survey,
 extern const char *member_attributes_initial_kind(const MemberAttributes *attributes);
 
 extern bool member_attributes_apply(const MemberAttributes *attributes, const char *name,
-									PGconn *leader, int seconds);
+									PGconn *leader, int seconds, void (*on_wait) (void *));
 
 extern char *member_attributes_format_set_command(const MemberAttributes *attributes,
 												  const char *name);

@@ -28,6 +28,9 @@ typedef struct Join
 	int			wait_seconds;
 	bool		overwrite;
 	bool		resumes;		/* the data directory already holds a clone made for this member */
+	bool		follows_leader;	/* until it is a member, the server streams from the leader and
+								 * not from the standby that was cloned */
+	bool		was_submitted;	/* this run has asked a leader to add the member */
 	bool		config_changed;	/* this run changed the clone's configuration or secret */
 	const char *replaces;		/* name of the member to remove first; NULL = none */
 	bool		replaced_removed;	/* this run has removed the member named in "replaces" */
@@ -41,6 +44,21 @@ typedef struct Join
 } Join;
 
 extern int	join_with_token(Join *join, Token *token);
+
+/* ---- join_leader.c ---- */
+
+/* A step that needs the leader.  On failure it logs an error and returns false. */
+typedef bool (*JoinStep) (Join *join, const Survey *survey, PGconn *leader);
+
+extern const Survey *join_leader_connect(Join *join);
+extern void join_leader_retain_slots(void);
+extern void join_leader_disconnect(void);
+extern bool join_leader_run_step(Join *join, JoinStep step, int grace_ms);
+extern bool join_leader_has_changed(void);
+extern bool join_leader_is_replaced(void);
+extern void join_leader_abandon_if_replaced(void *arg);
+
+/* ---- checks and clone sources ---- */
 
 extern bool join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader);
 
