@@ -438,6 +438,11 @@ who_is_whole_stays(void)
 	test_claim(ask(request(QUORUM_ADMIN_REMOVE_MEMBER, "n3")) == NULL, "who recovers may go");
 
 	lead();
+	host.node.peers[2].heard_at = 0;
+	test_claim(refused(request(QUORUM_ADMIN_REMOVE_MEMBER, "n2"), "are unreachable"),
+			   "the refusal also names unreachable members as a cause");
+
+	lead();
 	ack = test_from(&host, 3, QUORUM_MSG_HEARTBEAT_ACK, host.node.hard.term);
 	ack.sent_at = host.now.boot;
 	ack.recovering = true;
