@@ -134,7 +134,8 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 			heard = monotonic_ms();
 			continue;
 		}
-		if (is_stuck != NULL && !told && !ended && monotonic_ms() - heard > SILENCE_MS && is_stuck())
+		if (is_stuck != NULL && !told && !ended && monotonic_ms() - heard > SILENCE_MS &&
+			is_stuck())
 			told = kill(pid, SIGTERM) == 0;
 		/* Ctrl-C reaches it as well, a signal to us alone does not. */
 		if (interrupted() && !told)
@@ -182,8 +183,9 @@ run_program(const char *const *arguments, bool (*on_line) (const char *line, voi
 }
 
 bool
-run_program_unless_stuck(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
-						 void *arg, bool (*is_stuck) (void))
+run_program_unless_stuck(const char *const *arguments,
+						 bool (*on_line) (const char *line, void *arg), void *arg,
+						 bool (*is_stuck) (void))
 {
 	return run_for_server(arguments, on_line, arg, NULL, is_stuck);
 }

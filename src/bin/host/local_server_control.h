@@ -43,8 +43,8 @@ extern bool run_program(const char *const *arguments, bool (*on_line) (const cha
 						void *arg);
 
 /*
- * Like run_program(), but terminate the program if is_stuck(), which may be NULL, returns true.  That
- * is called while the program has been silent for more than a second.
+ * Like run_program(), but terminate the program if is_stuck(), which may be NULL, returns true.
+ * That is called while the program has been silent for more than a second.
  */
 extern bool run_program_unless_stuck(const char *const *arguments,
 									 bool (*on_line) (const char *line, void *arg), void *arg,

@@ -6,8 +6,8 @@
  * the copy (clone_by_basebackup.c), start it as a standby, and call quorum.add_member() on the
  * leader.  "pg_quorum replace" does the same, but removes the old member before cloning.
  *
- * Every step can be repeated, which happens automatically after a leader change (join_leader.c).  If
- * a run is interrupted after the clone is complete, the next run resumes with that clone.
+ * Every step can be repeated, which happens automatically after a leader change (join_leader.c).
+ * If a run is interrupted after the clone is complete, the next run resumes with that clone.
  */
 #include "join.h"
 
@@ -417,7 +417,8 @@ add_member_on_leader(Join *join, const Survey *survey, PGconn *leader)
 		return true;
 
 	/* The previous leader added the member, which may be restarting.  The same applies. */
-	if (join->was_submitted && same != NULL && same->pg_port != NULL && join_has_same_address(join, same))
+	if (join->was_submitted && same != NULL && same->pg_port != NULL &&
+		join_has_same_address(join, same))
 		return true;
 	/* An earlier run registered the member with a different address.  Remove that entry first. */
 	if (same != NULL && member_is_pending_invitation(same) &&
@@ -557,7 +558,8 @@ run_join(Join *join)
 	bool		joined;
 
 	(void) join_leader_connect(join);
-	if (!join_leader_run_step(join, check_and_plan, 0) || !target_dirs_move_aside_nonempty(&join->clone) ||
+	if (!join_leader_run_step(join, check_and_plan, 0) ||
+		!target_dirs_move_aside_nonempty(&join->clone) ||
 		!join_leader_run_step(join, remove_replaced_member, HANDOVER_GRACE_MS) ||
 		!join_leader_run_step(join, clone_from_best_source, HANDOVER_GRACE_MS))
 	{

@@ -19,7 +19,7 @@
 /* How to reach the cluster. */
 static const CommonOptions *common;
 
-/* The survey that the current step uses, and the one whose connections retain the WAL of the copy. */
+/* The survey of the current step, and the one whose connections retain the WAL of the copy. */
 static Survey *current = NULL;
 static Survey *retaining = NULL;
 
@@ -75,8 +75,8 @@ join_leader_retain_slots(void)
 }
 
 /*
- * Close all connections, which drops the temporary slots.  A concurrent "pg_quorum rotate" waits for
- * those to disappear, so that it includes the new member.
+ * Close all connections, which drops the temporary slots.  A concurrent "pg_quorum rotate" waits
+ * for those to disappear, so that it includes the new member.
  */
 void
 join_leader_disconnect(void)
@@ -112,8 +112,8 @@ join_leader_has_changed(void)
 }
 
 /*
- * Return true if the leader of the current step has a successor.  Can be called often during a wait,
- * because it queries the cluster only every WATCH_INTERVAL_MS.
+ * Return true if the leader of the current step has a successor.  Can be called often during a
+ * wait, because it queries the cluster only every WATCH_INTERVAL_MS.
  */
 bool
 join_leader_is_replaced(void)

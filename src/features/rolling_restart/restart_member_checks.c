@@ -150,9 +150,9 @@ pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *m
 	int			left_out = 0;
 	int			need = view->sync.need;
 	const QuorumMemberView *missing = find_missing_majority_voter(view, member);
-	const QuorumMemberView *repairing = member->is_self ? pgq_switchover_find_repairing(view) : NULL;
+	const QuorumMemberView *repairing = pgq_switchover_find_repairing(view);
 
-	if (repairing != NULL)
+	if (member->is_self && repairing != NULL)
 		return pgq_because(reason, "member \"%s\" is being rewound or cloned", repairing->member.name);
 	for (int i = 0; i < view->member_count; i++)
 	{

@@ -174,8 +174,8 @@ has_other_data(const QuorumHardState *hard)
 }
 
 /*
- * Query each member once for a leader of term "oldest" or later, and record it in *journal.  Returns
- * false, with the reason in "why", if there is none.  "tablespaces" may be NULL.
+ * Query each member once for a leader of term "oldest" or later, and record it in *journal.
+ * Returns false, with the reason in "why", if there is none.  "tablespaces" may be NULL.
  *
  * Who leads a term before the one that this node has promised is a leader all the same: one that
  * was replaced is a standby soon, and does not answer (H70).  It gives way when the copy says what
@@ -189,7 +189,7 @@ pgq_clone_find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTe
 	char		older[QUORUM_REASON_SIZE] = "";
 	int			weight = -1;	/* of why: the known leader counts most, a standby least */
 
-	/* An unreachable member costs a timeout, so the known leader comes first, or last if replaced. */
+	/* A lost member costs a timeout, so the known leader comes first, or last if replaced. */
 	int			first = Max(quorum_members_find(&hard->members, journal->source), 0) +
 		(pgq_rejoin_peer_check_leader_replaced() ? 1 : 0);
 

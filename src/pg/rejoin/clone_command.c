@@ -50,13 +50,14 @@ static void log_line(const char *line, void *arg);
 bool
 pgq_clone_command_run(PgqJournal *journal, const QuorumHardState *hard, const PgqCloneLinks *linked)
 {
-	static QuorumHardState current;	/* the caller has pointers into *hard, so that must not change */
+	static QuorumHardState current;	/* a copy, because the caller has pointers into *hard */
 	char		why[QUORUM_REASON_SIZE] = "a file operation failed";
 
 	if (pgq_clone_command[0] != '\0' && !has_failed)
 	{
 		current = *hard;
-		if (is_usable(linked, why) && restore_backup(why) && find_current_leader(journal, &current, why) &&
+		if (is_usable(linked, why) && restore_backup(why) &&
+			find_current_leader(journal, &current, why) &&
 			pgq_clone_verify_backup(journal, &current, linked, why) &&
 			pgq_file_replace(PGQ_CLONE_COMMAND_MARKER, "", 0))
 			return true;
