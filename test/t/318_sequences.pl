@@ -4,7 +4,7 @@
 use QuorumTest;
 
 # A leader without a streaming standby resigns after three leases (G2).
-my $cluster = QuorumCluster->new('numbers', nodes => 3, lease => 5000, conf => 'autovacuum = off');
+my $cluster = QuorumCluster->new('numbers', nodes => 3, lease => 5000, conf => "autovacuum = off\nmax_connections = 30");
 my $leader = $cluster->leader;
 my $draw = q{SELECT nextval('s')};
 
@@ -40,20 +40,30 @@ sub outcome_of
 # ---- a record that only the leader has -----------------------------------------------------------------
 
 $leader->safe_psql('postgres', q{CREATE SEQUENCE t; ALTER SEQUENCE s RESTART; SELECT nextval('s');
+	CREATE UNLOGGED TABLE scratch (n int8); CREATE TABLE taken (n int8 GENERATED ALWAYS AS IDENTITY, k int UNIQUE);
+	CREATE UNLOGGED TABLE numbered (n int8 GENERATED ALWAYS AS IDENTITY, k int); ALTER SEQUENCE numbered_n_seq SET LOGGED;
+	INSERT INTO taken OVERRIDING SYSTEM VALUE VALUES (0, 1);
 	DO $$BEGIN FOR i IN 1..200 LOOP EXECUTE 'CREATE TABLE locked_' || i || ' ()'; END LOOP; END$$});
 $cluster->wait_for_followers;
 $draw = q{SELECT nextval('t')};
-my @first = $cluster->write_alone($leader, $draw);
+my @first = $cluster->write_alone($leader, "$draw, nextval('taken_n_seq'), nextval('numbered_n_seq')");
 is(outcome_of($draw), 'waits', 'nobody is told a number that the quorum does not know of');
 
 my %waiting = (
 	'a transaction that uses two sequences waits' => q{SELECT nextval('s'), nextval('t')},
 	'a call in an aborted subtransaction waits' =>
 		q{DO $$BEGIN PERFORM nextval('t'); RAISE EXCEPTION 'undo'; EXCEPTION WHEN raise_exception THEN END$$},
+	'a transaction with an XID but no WAL waits' => "$draw, pg_current_xact_id()",
+	'a write to an unlogged table waits' => q{INSERT INTO scratch VALUES (nextval('t'))},
+	'a value of an identity column waits' => 'INSERT INTO numbered DEFAULT VALUES',
+	'... also if no row is inserted' => 'INSERT INTO taken (k) VALUES (1) ON CONFLICT DO NOTHING',
+	'currval() after a rollback waits' => "BEGIN; $draw; ROLLBACK; SELECT currval('t')",
+	'lastval() after a rollback waits' => "BEGIN; $draw; ROLLBACK; SELECT lastval()",
 	'a transaction with many locks waits' =>
 		q{DO $$BEGIN FOR i IN 1..200 LOOP EXECUTE 'TABLE locked_' || i; END LOOP; PERFORM nextval('t'); END$$});
 is(outcome_of($waiting{$_}), 'waits', $_) for sort keys %waiting;
 is(outcome_of(q{SELECT nextval('s')}), 'returns', 'a value whose record is on the quorum does not wait for other WAL');
+is(outcome_of('INSERT INTO scratch VALUES (0)'), 'returns', '... nor does a write to an unlogged table without a sequence');
 $cluster->kill_all($leader);
 my $next = $cluster->wait_for_leader(not => $leader);
 is($cluster->ask($next, $draw), '1', '... which the next leader hands out');

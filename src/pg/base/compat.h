@@ -89,8 +89,16 @@
 #endif
 #if PG_VERSION_NUM >= 160000
 #define pgq_proc_lock_list_is_empty(list)	dlist_is_empty(list)
+#define pgq_foreach_proc_lock(lock, list) \
+	for (const PROCLOCK *lock = dlist_container(PROCLOCK, procLink, (list)->head.next); \
+		 &lock->procLink != &(list)->head; \
+		 lock = dlist_container(PROCLOCK, procLink, lock->procLink.next))
 #else
 #define pgq_proc_lock_list_is_empty(list)	SHMQueueEmpty(list)
+#define pgq_foreach_proc_lock(lock, list) \
+	for (const PROCLOCK *lock = (PROCLOCK *) SHMQueueNext(list, list, offsetof(PROCLOCK, procLink)); \
+		 lock != NULL; \
+		 lock = (PROCLOCK *) SHMQueueNext(list, &lock->procLink, offsetof(PROCLOCK, procLink)))
 #endif
 
 /* The version of the headers, for comparison with that of the running server. */

@@ -59,6 +59,8 @@ pgq_fence_call(Oid function)
 {
 	if (function == F_NEXTVAL)
 		pgq_sequence_mark_xact_called_nextval();
+	else if (function == F_CURRVAL || function == F_LASTVAL)
+		pgq_sequence_mark_xact_may_have_value();
 	if (ActivePortal != NULL || !pgq_is_member() ||
 		MyBackendType != B_BACKEND || func_volatile(function) != PROVOLATILE_VOLATILE)
 		return;
@@ -119,6 +121,8 @@ pgq_fence_begin_query(PlannedStmt *pstmt)
 	bool		judged;
 
 	pgq_drain_before_statement(pstmt->relationOids != NIL || writes(pstmt));
+	if (writes(pstmt))
+		pgq_sequence_mark_xact_may_have_value();
 	served = may_begin(pstmt);
 	judged = served && !is_request(pstmt);
 	if (!served)

@@ -8,8 +8,10 @@
  * value again.  This matters because applications often call nextval() in one transaction and use
  * the value in a later one (hazard H255).
  *
- * A transaction that has called nextval() without writing anything therefore commits as if it had
- * written, unless the quorum has already flushed the last WAL record of each sequence that it used.
+ * PostgreSQL waits only for a transaction that has both an XID and WAL of its own.  Any other
+ * transaction that has used a sequence is therefore given both, unless the quorum has already
+ * flushed the last WAL record of each sequence that it used.
+ *
  * Runs in the backend, and has no shared state.
  */
 #include "postgres.h"
@@ -31,6 +33,7 @@
 #include "sequence_durability.h"
 
 static bool nextval_called = false;
+static bool may_have_value = false;
 
 /*
  * Record that the current transaction calls nextval().
@@ -38,7 +41,17 @@ static bool nextval_called = false;
 void
 pgq_sequence_mark_xact_called_nextval(void)
 {
-	nextval_called = true;
+	nextval_called = may_have_value = true;
+}
+
+/*
+ * Record that the current transaction may obtain a sequence value without a call of nextval():
+ * through an identity column, or from an earlier transaction that was rolled back.
+ */
+void
+pgq_sequence_mark_xact_may_have_value(void)
+{
+	may_have_value = true;
 }
 
 /*
@@ -51,12 +64,12 @@ pgq_sequence_xact_called_nextval(void)
 }
 
 /*
- * Forget any call of nextval().  Called at transaction end.
+ * Forget any use of a sequence.  Called at transaction end.
  */
 void
 pgq_sequence_reset_xact_nextval_flag(void)
 {
-	nextval_called = false;
+	nextval_called = may_have_value = false;
 }
 
 /* Return the LSN of the last WAL record of a locked sequence, or 0 if it is not WAL-logged. */
@@ -79,53 +92,80 @@ get_sequence_lsn(Oid relid)
 }
 
 /*
- * Return true if the quorum has flushed the last WAL record of every sequence on which this
- * transaction can have called nextval().  May return false when in doubt.
- *
- * No hook names the sequence, but nextval() keeps a RowExclusiveLock on it until the top-level
- * transaction ends.  Unless this backend has a lock in the shared lock table, each of its locks is
- * in its fast-path array.  Only this backend writes the OIDs there, so we need no lock to read
- * them.  The array also has OIDs whose locks were released.
+ * Return the OIDs of all relations on which this backend has a lock, and of some on which it had
+ * one.  Only this backend writes the OIDs in its fast-path array, so we need no lock to read them.
+ * They also remain there when another backend moves a lock to the shared lock table.
+ */
+static List *
+get_locked_relations(void)
+{
+	List	   *relids = NIL;
+
+	for (int i = 0; i < PGQ_FAST_PATH_LOCK_SLOTS; i++)
+	{
+		if (OidIsValid(MyProc->fpRelId[i]))
+			relids = lappend_oid(relids, MyProc->fpRelId[i]);
+	}
+	for (int i = 0; i < NUM_LOCK_PARTITIONS; i++)
+	{
+		if (pgq_proc_lock_list_is_empty(&MyProc->myProcLocks[i]))
+			continue;
+		LWLockAcquire(LockHashPartitionLockByIndex(i), LW_SHARED);
+		pgq_foreach_proc_lock(lock, &MyProc->myProcLocks[i])
+		{
+			if (lock->tag.myLock->tag.locktag_type == LOCKTAG_RELATION)
+				relids = lappend_oid(relids, lock->tag.myLock->tag.locktag_field2);
+		}
+		LWLockRelease(LockHashPartitionLockByIndex(i));
+	}
+	return relids;
+}
+
+/*
+ * Return true if the quorum has flushed the last WAL record of every sequence that this transaction
+ * has used.  No hook names the sequences, but each use leaves a RowExclusiveLock until the
+ * top-level transaction ends.
  */
 static bool
 used_sequences_are_on_quorum(void)
 {
+	List	   *relids = get_locked_relations();
 	XLogRecPtr	newest = InvalidXLogRecPtr;
+	ListCell   *cell;
 
-	for (int i = 0; i < NUM_LOCK_PARTITIONS; i++)
+	foreach(cell, relids)
 	{
-		if (!pgq_proc_lock_list_is_empty(&MyProc->myProcLocks[i]))
-			return false;
-	}
-	for (int i = 0; i < PGQ_FAST_PATH_LOCK_SLOTS; i++)
-	{
-		Oid			relid = MyProc->fpRelId[i];
 		LOCKTAG		tag;
 
-		SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
-		if (OidIsValid(relid) && pgq_lock_held_by_me(&tag, RowExclusiveLock) &&
-			get_rel_relkind(relid) == RELKIND_SEQUENCE)
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, lfirst_oid(cell));
+		if (pgq_lock_held_by_me(&tag, RowExclusiveLock) &&
+			get_rel_relkind(lfirst_oid(cell)) == RELKIND_SEQUENCE)
 		{
-			XLogRecPtr	lsn = get_sequence_lsn(relid);
+			XLogRecPtr	lsn = get_sequence_lsn(lfirst_oid(cell));
 
 			newest = Max(newest, lsn);
 		}
 	}
-	return newest <= GetFlushRecPtr(NULL) && pgq_ledger_satisfied(newest);
+	list_free(relids);
+	return XLogRecPtrIsInvalid(newest) ||
+		(newest <= GetFlushRecPtr(NULL) && pgq_ledger_satisfied(newest));
 }
 
 /*
- * Make a transaction that called nextval() but has no XID wait for the quorum at commit.  Does
- * nothing for an asynchronous commit, or if the quorum has the WAL that covers the values.
+ * Make a transaction that has used a sequence wait for the quorum at commit.  Does nothing for an
+ * asynchronous commit, or if the quorum has the WAL that covers the values.
  *
- * PostgreSQL waits for standbys only if the transaction has an XID and has written WAL, so we
- * assign an XID and insert an XLOG_NOOP record.  The record needs a dummy payload: PostgreSQL takes
- * a record without data for a segment switch, which fails an assertion.
+ * A transaction can have an XID without WAL, for example if it wrote only to temporary or unlogged
+ * tables.  We assign an XID and insert an XLOG_NOOP record.  The record needs a dummy payload:
+ * PostgreSQL takes a record without data for a segment switch, which fails an assertion.
  */
 void
 pgq_sequence_force_sync_commit_if_used(void)
 {
-	if (!nextval_called || TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
+	bool		postgresql_waits = TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
+		!XLogRecPtrIsInvalid(XactLastRecEnd);
+
+	if (!may_have_value || postgresql_waits ||
 		pgq_commit_level_is_async() || pgq_ledger_satisfied(GetXLogInsertRecPtr()) ||
 		used_sequences_are_on_quorum())
 		return;
