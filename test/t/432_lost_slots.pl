@@ -104,6 +104,33 @@ is($cluster->ask($old, "SELECT quorum.forget_lost_slot('second')"), undef, '... 
 is($cluster->ask($leader, "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('second')"), 'f|t', 'only a lost slot can be acknowledged');
 is_eventually(\&reason, '', '... which ends the report');
 
+# ---- an invalidated slot, and a slot that the logger has not seen yet ----
+
+sub set_wal_limit { return $leader->safe_psql('postgres', "ALTER SYSTEM SET max_slot_wal_keep_size = $_[0]; SELECT pg_reload_conf()") }
+sub horizon_is_gone { return $cluster->ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'pg_quorum_catalog_xmin'}) eq '0' }
+
+$leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('first')});
+set_wal_limit("'16MB'");
+$cluster->wait_until('a checkpoint invalidates the slot', sub {
+	$leader->safe_psql('postgres', 'CREATE TABLE IF NOT EXISTS t (n int); INSERT INTO t VALUES (1); SELECT pg_switch_wal(); INSERT INTO t VALUES (1)');
+	$cluster->wait_for_replay($_) for $cluster->followers;
+	return $leader->safe_psql('postgres', q{CHECKPOINT; SELECT wal_status FROM pg_replication_slots WHERE slot_name = 'kept'}) eq 'lost';
+});
+set_wal_limit(-1);
+$cluster->wait_until('the logger has noticed', \&horizon_is_gone);
+my ($logger) = $cluster->process($leader, qr/slot logger/);
+QuorumProcesses::suspend($logger);
+create_slot('unseen');
+$old = $leader;
+$cluster->kill_all($old);
+$leader = $cluster->wait_for_leader(not => $old);
+$cluster->start_without_waiting($old);
+$cluster->seen_within(20, sub { reason() =~ /slot/ });
+like(findings(), qr/lost logical replication slot "kept"/, 'a leader change does not hide that a slot was invalidated');
+like(findings(), qr/lost logical replication slot "unseen"/, 'a slot that is lost right after its creation is reported');
+$leader->safe_psql('postgres', "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('unseen')");
+$cluster->wait_for_followers;
+
 # ---- an accepted loss, with standbys whose configuration prevents copies ----
 
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical'});

@@ -28,6 +28,7 @@
 #include "base/shmem.h"
 #include "decoding_wait.h"
 #include "quorum_flush_check.h"
+#include "slotsync/slotsync.h"
 
 /* The polling interval is this fraction of the time waited so far, within the two limits. */
 #define POLL_FRACTION		8
@@ -74,15 +75,15 @@ get_durable_lsn(void)
 }
 
 /*
- * Wait until a quorum has flushed the record.  Raises an error on timeout; the slot's position is
- * then still before the record.
+ * Wait until a quorum has flushed the WAL up to the LSN.  Raises an error on timeout; the slot's
+ * position is then still before the record that is being decoded.
  */
 static void
-wait_for_quorum(LogicalDecodingContext *ctx, const XLogRecordBuffer *buf)
+wait_for_quorum(LogicalDecodingContext *ctx, const XLogRecordBuffer *buf, XLogRecPtr lsn)
 {
 	uint64		start = pgq_now_mono();
 
-	while ((durable_lsn = get_durable_lsn()) < buf->endptr)
+	while ((durable_lsn = get_durable_lsn()) < lsn)
 	{
 		uint64		waited_us = pgq_now_mono() - start;
 		long		sleep_ms = (long) (waited_us / 1000 / POLL_FRACTION);
@@ -133,13 +134,21 @@ decode_after_quorum_flush(LogicalDecodingContext *ctx, XLogRecordBuffer *buf)
 	DecodeFunction decode = original_decode[XLogRecGetRmid(buf->record)];
 
 	if (buf->endptr > durable_lsn && must_wait(ctx))
-		wait_for_quorum(ctx, buf);
+		wait_for_quorum(ctx, buf, buf->endptr);
 
 	/* Continue as LogicalDecodingProcessRecord() does. */
 	if (decode != NULL)
 		decode(ctx, buf);
 	else
 		ReorderBufferProcessXid(ctx->reorder, XLogRecGetXid(buf->record), buf->origptr);
+
+	/* Once the creation of a slot has returned, every later leader must know its name (rule T8). */
+	if (ctx->slot->data.persistency == RS_EPHEMERAL && DecodingContextReady(ctx) &&
+		pgq_is_member() && !RecoveryInProgress())
+	{
+		pgq_lost_slots_update();
+		wait_for_quorum(ctx, buf, GetFlushRecPtr(NULL));
+	}
 }
 
 /*

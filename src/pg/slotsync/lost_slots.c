@@ -6,9 +6,11 @@
  * a list of the slots that the cluster should have.  The leader writes the list to WAL whenever it
  * changes, and each member stores the latest one in a file that rewinds and clones copy.
  *
- * A listed slot that a new leader lacks is marked as lost.  A slot that disappears later in the
- * term was dropped, and leaves the list.  The mark remains, across further leader changes, until a
- * slot of that name exists again or quorum.forget_lost_slot() is called (rule T8).
+ * A slot is listed before its creation returns (decoding_wait.c), and stays listed if it is
+ * invalidated.  A listed slot that a new leader lacks, or cannot use, is marked as lost.  A slot that
+ * disappears later in the term was dropped, and leaves the list.  The mark remains, across further
+ * leader changes, until a usable slot of that name exists again or quorum.forget_lost_slot() is
+ * called (rule T8).
  *
  * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  On the
  * leader it is changed by the slot logger and by backends, under an LWLock.
@@ -40,7 +42,7 @@
 typedef struct LostSlotsShared
 {
 	pg_atomic_uint32 checked;	/* this leader has compared the list with its slots */
-	pg_atomic_uint64 names_hash;	/* hash_names() of its slots when it last did */
+	pg_atomic_uint64 names_hash;	/* SlotNames.hash when it last did */
 
 	/* A summary for the status, which must not wait for the LWLock. */
 	slock_t		mutex;
@@ -48,37 +50,40 @@ typedef struct LostSlotsShared
 	NameData	first_lost;
 } LostSlotsShared;
 
+/* The logical slots that were created on a leader, except temporary ones. */
+typedef struct SlotNames
+{
+	List	   *usable;
+	List	   *unusable;		/* invalidated, or still being created */
+	uint64		hash;			/* of both lists */
+} SlotNames;
+
 static LostSlotsShared *shared;
 
-/* Return the names of the valid, persistent logical slots that were created on a leader. */
-static List *
-get_existing_names(void)
+static SlotNames
+get_slot_names(void)
 {
-	List	   *names = NIL;
+	SlotNames	names = {NIL, NIL, 0};
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+		const char *name = NameStr(slot->data.name);
+		bool		usable = slot->data.persistency == RS_PERSISTENT &&
+			!pgq_slot_is_invalidated(slot);
 
-		if (slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT &&
-			!pgq_slot_is_invalidated(slot) &&
-			!pgq_slot_was_created_on_standby(NameStr(slot->data.name)))
-			names = lappend(names, pstrdup(NameStr(slot->data.name)));
+		if (!slot->in_use || !SlotIsLogical(slot) || slot->data.persistency == RS_TEMPORARY ||
+			pgq_slot_was_created_on_standby(name))
+			continue;
+		if (usable)
+			names.usable = lappend(names.usable, pstrdup(name));
+		else
+			names.unusable = lappend(names.unusable, pstrdup(name));
+		names.hash += hash_bytes_extended((const unsigned char *) name, (int) strlen(name), usable);
 	}
 	LWLockRelease(ReplicationSlotControlLock);
 	return names;
-}
-
-static uint64
-hash_names(const List *names)
-{
-	uint64		sum = 0;
-	ListCell   *cell;
-
-	foreach(cell, names)
-		sum += hash_bytes_extended(lfirst(cell), (int) strlen(lfirst(cell)), 0);
-	return sum;
 }
 
 static bool
@@ -167,38 +172,40 @@ append_missing(List *missing, const List *listed, const List *existing)
 	return missing;
 }
 
-/* Return true if pgq_lost_slots_update() has work to do.  Called by the leader's workers. */
+/* On the leader, return true if pgq_lost_slots_update() has work to do. */
 bool
 pgq_lost_slots_need_update(void)
 {
-	List	   *existing = get_existing_names();
-	uint64		hash = hash_names(existing);
+	SlotNames	names = get_slot_names();
 
-	list_free_deep(existing);
-	return hash != pg_atomic_read_u64(&shared->names_hash) ||
+	list_free_deep(names.usable);
+	list_free_deep(names.unusable);
+	return names.hash != pg_atomic_read_u64(&shared->names_hash) ||
 		(pg_atomic_read_u32(&shared->checked) == 0 && pgq_file_exists(LIST_FILE));
 }
 
 /*
- * Bring the list up to date with this leader's slots.  The first update after a promotion marks the
- * missing slots as lost, and logs them.  Called by the slot logger.  Raises an error if the file
- * cannot be written.
+ * Bring the list up to date with this leader's slots, and flush its record.  The first update after
+ * a promotion marks the missing slots as lost, and logs them.  Raises an error if the file cannot be
+ * written.
  */
 void
 pgq_lost_slots_update(void)
 {
-	List	   *existing;
+	SlotNames	names;
 	List	   *newly_lost = NIL;
+	List	   *lost;
 	ListCell   *cell;
 
 	if (!pgq_lost_slots_need_update())
 		return;
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
-	existing = get_existing_names();
+	names = get_slot_names();
 	if (pg_atomic_read_u32(&shared->checked) == 0)
-		newly_lost = append_missing(NIL, read_names(MARK_PRESENT), existing);
-	publish_list(existing, append_missing(list_copy(newly_lost), read_names(MARK_LOST), existing));
-	pg_atomic_write_u64(&shared->names_hash, hash_names(existing));
+		newly_lost = append_missing(NIL, read_names(MARK_PRESENT), names.usable);
+	lost = append_missing(list_copy(newly_lost), read_names(MARK_LOST), names.usable);
+	publish_list(append_missing(names.usable, names.unusable, lost), lost);
+	pg_atomic_write_u64(&shared->names_hash, names.hash);
 	pg_atomic_write_u32(&shared->checked, 1);
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
 
@@ -206,7 +213,7 @@ pgq_lost_slots_update(void)
 		ereport(WARNING,
 				(errmsg("quorum: logical replication slot \"%s\" was lost in the leader change",
 						(char *) lfirst(cell)),
-				 errdetail("The slot existed on a previous leader. This member had no complete "
+				 errdetail("The slot existed on a previous leader. This member had no usable "
 						   "copy of the slot when it became the leader."),
 				 errhint(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell))));
 }
