@@ -2,6 +2,7 @@
 # current state, its catalog rows, its serialized snapshot and its rewrite mappings.
 
 use QuorumTest;
+use Fcntl qw(F_GETLEASE F_RDLCK F_SETLEASE);
 
 my $version = int(`pg_config --version` =~ /(\d+)/ ? $1 : 0);
 my $cluster = QuorumCluster->new('copies', nodes => 3, initdb => ['--wal-segsize=1'], conf => q{
@@ -29,7 +30,10 @@ sub slot_field
 # One of 'ready', 'pending', 'invalid', and '' if there is no such slot.
 sub copy_state
 {
-	return slot_field(@_, q{CASE WHEN wal_status = 'lost' THEN 'invalid' WHEN temporary THEN 'pending' ELSE 'ready' END});
+	my ($node, $slot) = @_;
+
+	return $cluster->ask($node, "SELECT CASE WHEN wal_status = 'lost' THEN 'invalid' WHEN slot_name = '$slot' THEN 'ready' ELSE 'pending' END
+		FROM pg_replication_slots WHERE slot_name IN ('$slot', 'pg_quorum_pending_copies') ORDER BY slot_name <> '$slot' LIMIT 1") // '?';
 }
 
 sub becomes
@@ -81,9 +85,16 @@ sub wait_for_state_of
 
 # ---- a switchover carries the current state ----
 
-sql('CREATE TABLE t (id int)');
+sql('CREATE TABLE t (id int)', 'CREATE TABLE wide WITH (parallel_workers = 8) AS SELECT generate_series(1, 5000)',
+	q{CREATE FUNCTION slow() RETURNS bool PARALLEL SAFE COST 100000 LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'});
+my $report = $cluster->session($n1);
+my $report_pid = $report->ask('SET max_parallel_workers_per_gather = 8; SELECT pg_backend_pid()');
+$report->send('SELECT count(*) FROM wide WHERE slow()');
+$cluster->wait_until('a query has taken the free worker slots', sub { sql("SELECT count(*) FROM pg_stat_activity WHERE leader_pid = $report_pid") });
 create_slot('s');
-ok(becomes('ready', 's', $n2, $n3), 'a new slot is ready on the standbys before its consumer reads');
+ok(becomes('ready', 's', $n2, $n3), 'a new slot is ready on the standbys before its consumer reads, and without a free worker slot');
+sql("SELECT pg_cancel_backend($report_pid)");
+ok(becomes('', 'pg_quorum_pending_copies', $n2, $n3), '... after which they release their reservation');
 
 # The consumer reads until the switchover ends its session.  The second row shows that it has read once.
 my $operator = $cluster->session($n1);
@@ -138,6 +149,15 @@ $cluster->wait_for_followers;
 sql('INSERT INTO t VALUES (6)');
 wait_for_state_of('s', $n2, $n3);
 my ($logger) = $cluster->process($leader, qr/slot logger/);
+my %horizon;
+kill 'TERM', $logger;
+$logger = $cluster->wait_until('the next logger has taken over the catalog horizon', sub {
+	my ($state, $pid) = split /\|/, slot_field($leader, 'pg_quorum_catalog_xmin', q{CASE WHEN active OR NOT temporary THEN 'valid' ELSE 'ownerless' END, active_pid});
+
+	$horizon{ $state // 'missing' } = 1;
+	return $pid && $pid != $logger && $pid;
+});
+is(join(' ', sort keys %horizon), 'valid', 'the catalog horizon outlives the logger, as an ordinary slot');
 QuorumProcesses::suspend($logger);
 sql('ALTER TABLE t RENAME id TO n');
 advance('s');
@@ -166,6 +186,42 @@ for my $node ($n2, $n3)
 }
 ok(becomes('ready', 's', $n2), 'a new copy of a lagging slot is ready if the standby has all mappings');
 ok(becomes('pending', 's', $n3), 'a copy without them is pending');
+
+# ---- a restartpoint that began before the reservation ----
+
+# A lease on a mapping file blocks the checkpointer while it scans pg_logical.
+my $restartpoint = $cluster->session($n2);
+{
+	local $SIG{IO} = 'IGNORE';
+	sql('INSERT INTO wide VALUES (0)', 'CHECKPOINT');
+	$cluster->wait_for_replay($n2);
+	open(my $mapping, '<', (glob($n2->data_dir . '/pg_logical/mappings/*'))[0]) or die "no mapping: $!";
+	fcntl($mapping, F_SETLEASE, F_RDLCK) or die "no lease: $!";
+	$restartpoint->send('CHECKPOINT');
+	$cluster->wait_until('the checkpointer opens the file', sub { fcntl($mapping, F_GETLEASE, 0) != F_RDLCK });
+	create_slot('new');
+	ok(becomes('ready', 'new', $n3), 'a pending slot does not delay the copy of another one');
+	$cluster->wait_for_replay($n2);
+	is(copy_state($n2, 'new'), 'pending', 'no copy is created while a restartpoint could remove its files');
+	close($mapping);
+}
+ok(becomes('ready', 'new', $n2), '... but afterwards');
+drop_slot('new');
+
+my $naps = q{SELECT wait_event = 'CheckpointWriteDelay' FROM pg_stat_activity WHERE backend_type = 'checkpointer'};
+$n2->safe_psql('postgres', q{ALTER SYSTEM SET max_wal_size = '2MB'; SELECT pg_reload_conf()});
+$cluster->wait_until('a spread restartpoint', sub {
+	sql('INSERT INTO wide SELECT generate_series(1, 5000)', 'CHECKPOINT', 'SELECT pg_switch_wal()', 'INSERT INTO wide VALUES (0)');
+	return $cluster->seen_within(2, sub { $n2->safe_psql('postgres', $naps) eq 't' });
+});
+create_slot('newer');
+ok(becomes('ready', 'newer', $n2) && $cluster->seen_within(10, sub { $n2->safe_psql('postgres', $naps) eq 't' }),
+	'a new slot does not wait for the end of a spread restartpoint');
+drop_slot('newer');
+$n2->safe_psql('postgres', 'ALTER SYSTEM RESET max_wal_size; SELECT pg_reload_conf(); CHECKPOINT');
+
+# ---- a pending slot after a leader change ----
+
 switch_to($n2);
 is(rows('peek', 's'), 'n:8 price:100', 'the ready copy decodes the same changes');
 $cluster->wait_for_replay($n3);
@@ -236,7 +292,7 @@ for my $node ($cluster->nodes)
 	$node->reload;
 }
 $cluster->wait_until('the new setting', sub { sql('SHOW quorum.keep_logical_slots') eq 'off' });
-$cluster->wait_until('the logger has exited', sub { !$cluster->process($leader, qr/slot logger/) });
+$cluster->wait_until('the logger has no slots', sub { copy_state($leader, 'pg_quorum_catalog_xmin') eq '' });
 create_slot('local');
 ok($cluster->wait_for_log($leader, qr/slot "local" will not survive a leader change/), 'the leader names a slot that is not copied');
 $old = $leader;

@@ -201,19 +201,32 @@ sub next_segment
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical'});
 $cluster->wait_until('no copy is left', sub { ($cluster->ask($standby, $copies) // '') eq '0' });
 set_on_all('ALTER SYSTEM SET quorum.keep_logical_slots = off');
-$cluster->wait_until('the setting is in effect', sub { ($cluster->ask($leader, 'SHOW quorum.keep_logical_slots') // '') eq 'off' && !$cluster->process($leader, qr/slot logger/) });
+$cluster->wait_until('the setting is in effect', sub { ($cluster->ask($leader, 'SHOW quorum.keep_logical_slots') // '') eq 'off' &&
+	$leader->safe_psql('postgres', q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'pg_quorum_catalog_xmin'}) == 0 });
 $leader->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('behind', 'pgoutput')});
 my $needed = $leader->safe_psql('postgres', q{SELECT pg_walfile_name(restart_lsn) FROM pg_replication_slots WHERE slot_name = 'behind'});
 $cluster->wait_until('the WAL has gone', sub { next_segment(); return ($cluster->ask($standby, "SELECT count(*) FROM pg_ls_waldir() WHERE name = '$needed'") // '') eq '0' });
 set_on_all('ALTER SYSTEM RESET quorum.keep_logical_slots');
-$cluster->wait_until('a copy begins', sub { ($cluster->ask($standby, "$copies AND temporary") // '') eq '1' });
+my $valid_slots = q{SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE slot_type = 'logical' AND wal_status <> 'lost'};
+sub is_pending { return ($cluster->ask($standby, $valid_slots) // '') eq 'pg_quorum_pending_copies' }
+$cluster->wait_until('a copy begins', \&is_pending);
+
+my $log_start = $cluster->log_size($standby);
+$standby->safe_psql('postgres', 'ALTER SYSTEM SET max_slot_wal_keep_size = 0; SELECT pg_reload_conf()');
+$cluster->wait_until('a restartpoint invalidates the reservation', sub {
+	next_segment();
+	return $cluster->log_since($standby, $log_start) =~ /invalidating .*slot "pg_quorum_pending_copies"/;
+});
+$standby->safe_psql('postgres', 'ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()');
+next_segment();
+ok($cluster->seen_within(60, \&is_pending), 'a reservation that the checkpointer has invalidated is replaced');
 my @reached = map { next_segment(); $leader->safe_psql('postgres', 'SELECT pg_current_wal_lsn()') } 1 .. 3;
 next_segment() for 1 .. 3;
-is($cluster->ask($standby, "$copies AND temporary"), '1', 'a copy without the WAL of its slot is not ready');
+ok(is_pending(), 'a copy without the WAL of its slot is not ready');
 
 # What a slot needs follows what it has confirmed, one step behind.
 $leader->safe_psql('postgres', "SELECT pg_replication_slot_advance('behind', '$_')") for @reached;
-ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "$copies AND NOT temporary") // '') eq '1' }), 'the copy of a slot that is far behind is ready when its subscriber has come to where the copy begins') or
+ok($cluster->seen_within(60, sub { ($cluster->ask($standby, $valid_slots) // '') eq 'behind' }), 'the copy of a slot that is far behind is ready when its subscriber has come to where the copy begins') or
 	diag($cluster->ask($standby, 'SELECT s::text FROM pg_replication_slots s'), $cluster->ask($leader, 'SELECT s::text FROM pg_replication_slots s'));
 
 # ---- a configuration that keeps the standbys from copying slots -----------------------------------
@@ -221,7 +234,7 @@ ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "$copies AND NOT tem
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('behind')});
 SKIP:
 {
-	skip 'from 19 on every wal_level allows logical slots', 2 if $version >= 19;
+	skip 'from 19 on every wal_level allows logical slots', 3 if $version >= 19;
 	for my $node ($cluster->followers)
 	{
 		$cluster->wait_until('no copy is left', sub { ($cluster->ask($node, $copies) // '') eq '0' });
@@ -234,6 +247,10 @@ SKIP:
 		/no standby copies logical replication slot "alone"/ }), 'the check reports that no standby copies a slot');
 	$cluster->wait_for_replay($standby);
 	is($cluster->ask($standby, $copies), '0', 'a standby does not create a copy with which it could not start');
+	$cluster->kill_all($leader);
+	$leader = $cluster->wait_for_leader(not => $leader);
+	is_eventually(sub { $cluster->ask($leader, 'SELECT reason FROM quorum.status') }, 'a leader change lost logical replication slot "alone"',
+		'... and reports the loss as the leader');
 }
 
 done_testing();

@@ -153,7 +153,7 @@ sub wait_for_copies
 
 	$cluster->wait_until('every standby has every slot', sub {
 		return 1 if !grep { ($cluster->ask($_, q{SELECT count(*) FROM pg_replication_slots
-			WHERE slot_type = 'logical' AND NOT temporary AND wal_status <> 'lost'}) // 0) != $slot_count } grep { $_ != $leader } @nodes;
+			WHERE slot_type = 'logical' AND slot_name <> 'pg_quorum_pending_copies' AND wal_status <> 'lost'}) // 0) != $slot_count } grep { $_ != $leader } @nodes;
 		if (++$polls % 25 == 0)
 		{
 			on_leader('CHECKPOINT');    # lets the slots advance

@@ -247,8 +247,8 @@
 #endif
 
 /*
- * Create a physical replication slot, persistent or temporary.  ReplicationSlotCreate() gained the
- * parameters failover and synced in PostgreSQL 17, and repack in 19.
+ * Create and acquire a physical replication slot.  ReplicationSlotCreate() gained the parameters
+ * failover and synced in PostgreSQL 17, and repack in 19.
  */
 #if PG_VERSION_NUM >= 190000
 #define pgq_slot_create(name, persistency) \
@@ -261,7 +261,6 @@
 	ReplicationSlotCreate((name), false, (persistency), false)
 #endif
 #define pgq_slot_create_physical(name)	pgq_slot_create((name), RS_PERSISTENT)
-#define pgq_slot_create_temporary(name)	pgq_slot_create((name), RS_TEMPORARY)
 
 /*
  * Return the PID of the process that has acquired the slot, or 0 if the slot is inactive.
@@ -277,23 +276,13 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 #endif
 }
 
-/*
- * Release MyReplicationSlot, a temporary slot, so that it has no owner.  It then exists until it is
- * dropped or the server restarts.
- */
+/* Change the persistency of MyReplicationSlot, without saving it. */
 static inline void
-pgq_slot_release_and_disown(void)
+pgq_slot_set_persistency(ReplicationSlotPersistency persistency)
 {
-	ReplicationSlot *slot = MyReplicationSlot;
-
-	ReplicationSlotRelease();
-	SpinLockAcquire(&slot->mutex);
-#if PG_VERSION_NUM >= 190000
-	slot->active_proc = INVALID_PROC_NUMBER;
-#else
-	slot->active_pid = 0;
-#endif
-	SpinLockRelease(&slot->mutex);
+	SpinLockAcquire(&MyReplicationSlot->mutex);
+	MyReplicationSlot->data.persistency = persistency;
+	SpinLockRelease(&MyReplicationSlot->mutex);
 }
 
 /*

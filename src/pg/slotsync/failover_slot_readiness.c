@@ -2,7 +2,7 @@
  * failover_slot_readiness.c
  *	  Track which logical failover slots each member could serve as the leader.
  *
- * A standby's copy of a slot is useless until it is ready, and a promotion drops it before then.
+ * A standby has a copy of a slot only once it has everything that the slot needs (slot_redo.c).
  * Each member therefore reports one number, the sum of the name hashes of its usable slots.  The
  * consensus state machine compares each standby's number with the leader's, and prefers a successor
  * that has all slots (rules T8, E14).

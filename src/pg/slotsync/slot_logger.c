@@ -17,13 +17,14 @@
  * - The serialized snapshot at restart_lsn, which is part of the record.
  *
  * - WAL and rewrite mappings from restart_lsn on.  A standby receives both, but removes them at
- *   restartpoints until it has a copy that reserves them.  A new copy therefore takes two records.
+ *   restartpoints until it has a slot that reserves them.  A new copy therefore takes two records.
  *   The first makes the standby reserve what it has.  The second carries a checksum of the leader's
  *   mappings, computed after the first was written, and the copy is ready if the standby's files
  *   match.  We repeat such pairs while a member lacks a slot.
  *
- * The worker runs while the leader has slots to copy, and once in each term, so that the standbys
- * drop copies of slots that this leader does not have.
+ * The worker is registered at server start, because parallel queries can take every worker slot that
+ * is free later.  It sleeps until this server leads.  It writes a record in each term even without
+ * slots, so that the standbys drop copies of slots that this leader does not have.
  */
 #include "postgres.h"
 
@@ -50,6 +51,7 @@
 
 #define POLL_MS					100
 #define PROMOTION_POLL_MS		2
+#define STANDBY_POLL_MS			1000
 #define LAUNCH_INTERVAL_US		(100 * UINT64CONST(1000))
 #define POSITIONS_INTERVAL_US	(1 * UINT64CONST(1000000))
 #define REPEAT_INITIAL_US		(200 * UINT64CONST(1000))	/* doubled while nothing changes */
@@ -58,6 +60,7 @@
 
 typedef struct SlotLoggerShared
 {
+	pg_atomic_uint32 is_active; /* the worker has noticed that this server leads */
 	pg_atomic_uint32 has_logged;	/* a record was written since the promotion */
 	pg_atomic_uint32 listed_count;	/* number of slots in the last record */
 	pg_atomic_uint64 requested; /* incremented to have even a new position logged at once */
@@ -71,6 +74,9 @@ typedef struct SlotList
 	int			count;
 	LoggedSlot *slots;
 } SlotList;
+
+static const PgqBgworkerSpec worker_spec = {"pg_quorum slot logger", "pgq_slot_logger_main",
+BgWorkerStart_PostmasterStart, false, 0};
 
 static SlotLoggerShared *shared;
 
@@ -200,10 +206,22 @@ acquire_horizon_slot(void)
 	if (MyReplicationSlot != NULL)
 		return true;
 	if (SearchNamedReplicationSlot(HORIZON_SLOT, true) != NULL)
+	{
 		pgq_slot_acquire_nowait(HORIZON_SLOT);
+		pgq_slot_set_persistency(RS_TEMPORARY);
+	}
 	else if (has_free_slot())
-		pgq_slot_create_temporary(HORIZON_SLOT);
+		pgq_slot_create(HORIZON_SLOT, RS_TEMPORARY);
 	return MyReplicationSlot != NULL;
+}
+
+static void
+drop_horizon_slot(void)
+{
+	if (MyReplicationSlot != NULL)
+		ReplicationSlotRelease();
+	if (SearchNamedReplicationSlot(HORIZON_SLOT, true) != NULL)
+		ReplicationSlotDrop(HORIZON_SLOT, true);
 }
 
 /* Hold back VACUUM of the catalogs for the listed slots, and for the XID "also" if it is valid. */
@@ -331,7 +349,7 @@ is_repetition_due(bool lacking, uint64 reports)
 	static uint64 last_at = 0;
 	uint64		now = pgq_now_mono();
 
-	if (reports != last_reports)
+	if (reports != last_reports || !lacking)
 		interval_us = REPEAT_INITIAL_US;
 	last_reports = reports;
 	if (!lacking || now < last_at + interval_us)
@@ -360,6 +378,7 @@ log_slots_if_due(void *argument)
 	bool		urgent = pg_atomic_read_u64(&shared->requested) >
 		pg_atomic_read_u64(&shared->completed);
 
+	(void) pgq_drop_pending_slot();
 	if (current.count > 0 && !acquire_horizon_slot())
 		current.count = 0;
 	if (!differ_only_in_positions(&logged, &current) || redo_lsn != logged_redo_lsn ||
@@ -379,7 +398,6 @@ log_slots_if_due(void *argument)
 	else if ((urgent || pgq_now_mono() >= logged_at + POSITIONS_INTERVAL_US) &&
 			 has_new_positions(&current))
 		log_positions(&current);
-	pgq_lost_slots_update();
 	*is_current = true;
 }
 
@@ -398,7 +416,10 @@ warn_not_logged(const char *reason, const char *hint)
 			 errdetail("%s.", reason), errhint("%s", hint)));
 }
 
-/* The standbys rely on HORIZON_SLOT, so it must outlive this process.  The next worker takes it. */
+/*
+ * The standbys rely on HORIZON_SLOT, so it must outlive this process, and the next worker takes it.
+ * It is persistent meanwhile, but only in memory.
+ */
 static void
 on_logger_exit(int code, Datum arg)
 {
@@ -406,44 +427,91 @@ on_logger_exit(int code, Datum arg)
 	(void) arg;
 	shared->latch = NULL;
 	if (MyReplicationSlot != NULL)
-		pgq_slot_release_and_disown();
+	{
+		pgq_slot_set_persistency(RS_PERSISTENT);
+		ReplicationSlotRelease();
+	}
 }
 
-/* Run one cycle.  Returns false if there are no slots to copy, and the standbys know that. */
+static void
+update_slot_list(void *argument)
+{
+	(void) argument;
+	pgq_lost_slots_update();
+}
+
+/* Call the function.  Returns false after a warning if it raises an error. */
 static bool
+try_step(void (*function) (void *), void *argument)
+{
+	const ErrorData *error = pgq_try_catch(function, argument);
+
+	if (error == NULL)
+		return true;
+	LWLockReleaseAll();
+	warn_not_logged(error->message, "The leader retries automatically.");
+	return false;
+}
+
+/* Run one cycle.  The list of slots is needed most if they cannot be copied. */
+static void
 run_cycle(void)
 {
 	uint64		request = pg_atomic_read_u64(&shared->requested);
 	bool		is_current = false;
-	const ErrorData *error = pgq_try_catch(log_slots_if_due, &is_current);
 
-	if (error != NULL)
-	{
-		LWLockReleaseAll();
-		warn_not_logged(error->message, "The leader retries automatically.");
-	}
-	if (!is_current)
-		return true;
-	pg_atomic_write_u64(&shared->completed, request);
-	if (logged.count > 0)
-		return true;
-	if (collect_slots().count == 0)
-		return false;
-	if (MyReplicationSlot == NULL && !has_free_slot())
+	(void) try_step(log_slots_if_due, &is_current);
+	if (try_step(update_slot_list, NULL) && is_current)
+		pg_atomic_write_u64(&shared->completed, request);
+	if (MyReplicationSlot == NULL && collect_slots().count > 0 && !has_free_slot())
 		warn_not_logged("Copying needs one more replication slot, and all are in use",
 						"Drop a slot, or raise max_replication_slots on every member.");
-	return true;
 }
 
-/*
- * Entry point of the slot logger.  It may be started during the promotion, and waits for its end.
- */
+static bool
+can_have_logical_slots(void)
+{
+	return max_replication_slots > 0 && wal_level >= PGQ_LOGICAL_WAL_LEVEL;
+}
+
+/* Return true if this leader has slots to copy, or if the standbys may believe that it has. */
+static bool
+is_logger_needed(void)
+{
+	if (pgq_lost_slots_need_update())
+		return true;
+	return can_have_logical_slots() &&
+		(pg_atomic_read_u32(&shared->has_logged) == 0 ||
+		 pg_atomic_read_u32(&shared->listed_count) > 0 || pgq_has_slots_to_copy());
+}
+
+static void
+sleep_and_handle_signals(long timeout_ms)
+{
+	pgq_latch_sleep(timeout_ms);
+	if (ShutdownRequestPending)
+		proc_exit(1);			/* the postmaster would not restart us after exit code 0 */
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
+}
+
+static bool
+is_elected(void)
+{
+	static QuorumView view;
+
+	return pgq_shmem_copy_view(&view) && view.role == QUORUM_ROLE_LEADER;
+}
+
+/* Entry point of the slot logger. */
 void
 pgq_slot_logger_main(Datum arg)
 {
 	MemoryContext cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slot logger",
 														ALLOCSET_DEFAULT_SIZES);
-	static QuorumView view;
 
 	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
@@ -452,66 +520,56 @@ pgq_slot_logger_main(Datum arg)
 	before_shmem_exit(on_logger_exit, (Datum) 0);
 	shared->latch = MyLatch;
 	logged.slots = MemoryContextAlloc(TopMemoryContext, max_replication_slots * sizeof(LoggedSlot));
-	while (RecoveryInProgress())
-	{
-		if (ShutdownRequestPending || !pgq_shmem_copy_view(&view) ||
-			view.role != QUORUM_ROLE_LEADER)
-			proc_exit(0);
-		pgq_latch_sleep(PROMOTION_POLL_MS);
-	}
+	while (RecoveryInProgress() || !is_elected())
+		sleep_and_handle_signals(is_elected() ? PROMOTION_POLL_MS : STANDBY_POLL_MS);
+	pg_atomic_write_u32(&shared->is_active, 1);
 	MemoryContextSwitchTo(cycle_context);
-	pgq_drop_pending_slot_copies();
-	while (run_cycle())
+	for (;;)
 	{
-		MemoryContextReset(cycle_context);
-		pgq_latch_sleep(POLL_MS);
-		if (ShutdownRequestPending)
+		if (is_logger_needed())
+			run_cycle();
+		else if (can_have_logical_slots())
+			drop_horizon_slot();
+		else
 			proc_exit(0);
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		MemoryContextReset(cycle_context);
+		sleep_and_handle_signals(POLL_MS);
 	}
-	if (MyReplicationSlot != NULL)
-		ReplicationSlotRelease();
-	if (SearchNamedReplicationSlot(HORIZON_SLOT, true) != NULL)
-		ReplicationSlotDrop(HORIZON_SLOT, true);
-	proc_exit(0);
+}
+
+/* Register the slot logger if logical slots are possible.  Called from _PG_init(). */
+void
+pgq_slot_logger_register_bgworker(void)
+{
+	if (can_have_logical_slots())
+		pgq_bgworker_register(&worker_spec);
 }
 
 /* ---- in the quorum worker ---- */
 
-/* Return true if this leader has slots to copy, or if the standbys may believe that it has. */
-static bool
-is_logger_needed(void)
-{
-	if (pgq_lost_slots_need_update())
-		return true;
-	return max_replication_slots > 0 && wal_level >= PGQ_LOGICAL_WAL_LEVEL &&
-		(pg_atomic_read_u32(&shared->has_logged) == 0 ||
-		 pg_atomic_read_u32(&shared->listed_count) > 0 || pgq_has_slots_to_copy());
-}
-
 /*
- * Start the slot logger if it is needed and not running.  The quorum worker calls this frequently
- * from its election as the leader on.
+ * Wake the slot logger for the promotion.  The quorum worker calls this frequently from its election
+ * as the leader on.
+ *
+ * A server that cannot have logical slots starts a logger only to report that the slots of the
+ * previous leader are lost.
  */
 void
 pgq_slot_logger_launch_if_needed(void)
 {
-	static const PgqBgworkerSpec spec = {"pg_quorum slot logger", "pgq_slot_logger_main",
-	BgWorkerStart_PostmasterStart, false, 0};
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 next_check = 0;
+	Latch	   *latch = shared->latch;
 
-	if (pgq_now_mono() < next_check)
+	if (latch != NULL && pg_atomic_read_u32(&shared->is_active) == 0)
+		SetLatch(latch);
+	if (can_have_logical_slots() || pgq_now_mono() < next_check)
 		return;
 	next_check = pgq_now_mono() + LAUNCH_INTERVAL_US;
 
 	/* A logger outlives the quorum worker that started it. */
-	if (shared->latch == NULL && !pgq_bgworker_is_running(&handle) && is_logger_needed())
-		(void) pgq_bgworker_start(&spec, &handle);
+	if (latch == NULL && !pgq_bgworker_is_running(&handle) && is_logger_needed())
+		(void) pgq_bgworker_start(&worker_spec, &handle);
 }
 
 /*

@@ -169,7 +169,7 @@ mark_slot_at_boot(const char *name)
 }
 
 /*
- * Discard the named slot if it is a copy and hot_standby is off, because PostgreSQL 16 and later
+ * Discard PENDING_SLOT.  Also discard a copy if hot_standby is off, because PostgreSQL 16 and later
  * would refuse to start as a standby.  The startup process removes directories that end in ".tmp".
  * If this server is to keep copies, replay creates them again before the next restartpoint.
  */
@@ -179,7 +179,8 @@ discard_copy_if_it_prevents_startup(const char *name)
 	char		path[MAXPGPATH];
 	char		discarded[MAXPGPATH];
 
-	if (!PGQ_STANDBY_CAN_DECODE || EnableHotStandby || !pgq_slot_is_copy(name))
+	if (strcmp(name, PENDING_SLOT) != 0 &&
+		(!PGQ_STANDBY_CAN_DECODE || EnableHotStandby || !pgq_slot_is_copy(name)))
 		return;
 	snprintf(path, sizeof(path), SLOT_DIR "/%s", name);
 	snprintf(discarded, sizeof(discarded), SLOT_DIR "/%s.tmp", name);
@@ -227,7 +228,7 @@ mark_existing_slots_at_boot(void)
 bool
 pgq_slot_was_created_on_standby(const char *name)
 {
-	return has_marker_file(name, STANDBY_MARKER, true);
+	return strcmp(name, PENDING_SLOT) == 0 || has_marker_file(name, STANDBY_MARKER, true);
 }
 
 /*

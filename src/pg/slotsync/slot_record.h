@@ -50,6 +50,13 @@ typedef struct LoggedSlot
 	bool		failover;
 } LoggedSlot;
 
+/* ---- slot_redo.c ---- */
+
+/* On a standby, reserves WAL and files for the slots that have no copy yet. */
+#define PENDING_SLOT		"pg_quorum_pending_copies"
+
+extern bool pgq_drop_pending_slot(void);
+
 /* ---- slot_marker.c ---- */
 
 /* SlotMarker.lsn of a slot that this server has served as the leader of SlotMarker.tli. */

@@ -3,14 +3,12 @@
  *	  Maintain a standby's copies of the leader's logical slots during WAL replay.
  *
  * The startup process applies the records of slot_logger.c, which explains why a copy is complete.
- * A copy is an ordinary logical slot in one of two states:
+ * A copy is a persistent logical slot, and is used as it stands after a promotion.  It is created
+ * only when this server has everything that the slot needs, which does not require the consumer to
+ * advance (hazard H290).  Until then the slot is pending: one more logical slot, PENDING_SLOT,
+ * reserves the WAL and the rewrite mappings for all pending slots.
  *
- * - A pending copy only reserves WAL and rewrite mappings.  It is temporary and has no output
- *   plugin, so nothing can be decoded from it, and a restart or a promotion drops it.
- * - A ready copy is persistent, and is used as it stands after a promotion.  Becoming ready does
- *   not require the consumer to advance (hazard H290).
- *
- * A ready copy is saved by restartpoints.  After a crash, replay repeats the records since the last
+ * A copy is saved by restartpoints.  After a crash, replay repeats the records since the last
  * restartpoint, so a copy can be newer than a record.  So can a former leader's own slot, if it
  * advanced after its last record.  The marker file tells whether both are the same slot, in which
  * case we keep the later value of each position.  That also restores what a slot had not saved.
@@ -29,7 +27,9 @@
 #include "access/xlogrecovery.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
+#include "utils/builtins.h"
 #include "utils/memutils.h"
+#include "utils/wait_event.h"
 
 #include "base/compat.h"
 #include "base/shmem.h"
@@ -56,6 +56,7 @@ typedef struct RedoStep
 	const char *name;
 	const LoggedSlot *logged;	/* NULL if the record does not list the slot */
 	const char *snapshot;
+	bool		is_pending;		/* result: the slot needs a copy, and has none */
 } RedoStep;
 
 /*
@@ -63,6 +64,9 @@ typedef struct RedoStep
  * last, or 0.  Before PostgreSQL 17, a session on the standby is able to advance a copy.
  */
 static XLogRecPtr *stored_positions = NULL;
+
+/* No restartpoint can remove the WAL or the files from this LSN on while PENDING_SLOT is valid. */
+static XLogRecPtr protected_from = PG_UINT64_MAX;
 
 /* Has replay reached a timeline on which invalidate_unprotected_slots() has not run yet? */
 static bool timeline_is_unchecked = true;
@@ -95,16 +99,14 @@ read_named_logical_slot(const char *name, ReplicationSlot *copy)
 	return -1;
 }
 
-/*
- * Store "state" in the slot of that name, as a pending or ready copy.  Does nothing if the slot was
- * dropped or invalidated concurrently.
- */
+/* Store "state" in the slot of that name, unless it was dropped or invalidated concurrently. */
 static void
-store_copy(const LoggedSlot *state, bool ready)
+store_copy(const LoggedSlot *state)
 {
 	ReplicationSlot *slot;
 
-	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	/* A restartpoint must not miss both a new copy and the former position of PENDING_SLOT. */
+	LWLockAcquire(ReplicationSlotControlLock, LW_EXCLUSIVE);
 	slot = SearchNamedReplicationSlot(NameStr(state->name), false);
 	if (slot != NULL)
 	{
@@ -114,16 +116,12 @@ store_copy(const LoggedSlot *state, bool ready)
 			slot->data.database = state->database;
 			slot->data.restart_lsn = state->restart_lsn;
 			pgq_slot_set_synced(slot, state->failover);
-			if (ready)
-			{
-				slot->data.persistency = RS_PERSISTENT;
-				slot->data.plugin = state->plugin;
-				slot->data.confirmed_flush = state->confirmed_flush;
-				slot->data.catalog_xmin = slot->effective_catalog_xmin = state->catalog_xmin;
-				slot->data.two_phase = state->two_phase;
-				slot->data.two_phase_at = state->two_phase_at;
-				slot->just_dirtied = slot->dirty = true;
-			}
+			slot->data.plugin = state->plugin;
+			slot->data.confirmed_flush = state->confirmed_flush;
+			slot->data.catalog_xmin = slot->effective_catalog_xmin = state->catalog_xmin;
+			slot->data.two_phase = state->two_phase;
+			slot->data.two_phase_at = state->two_phase_at;
+			slot->just_dirtied = slot->dirty = true;
 			stored_positions[ReplicationSlotIndex(slot)] = slot->data.confirmed_flush;
 		}
 		SpinLockRelease(&slot->mutex);
@@ -172,6 +170,154 @@ drop_slot(const char *name)
 	return true;
 }
 
+static void
+write_marker(const LoggedSlot *slot, const SlotRecord *record)
+{
+	SlotMarker	marker = {slot->id, record->header.tli, record->lsn};
+
+	if (!pgq_slot_marker_write(NameStr(slot->name), &marker))
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not write the file that marks slot \"%s\" as a copy from the leader: %m",
+						NameStr(slot->name))));
+}
+
+/* Create a slot with this state.  An error or a crash before it is saved leaves no slot behind. */
+static void
+create_copy(const LoggedSlot *state, const SlotRecord *record)
+{
+	pgq_slot_create(NameStr(state->name), RS_EPHEMERAL);
+	write_marker(state, record);
+	pgq_slot_set_persistency(RS_PERSISTENT);
+	ReplicationSlotRelease();
+	store_copy(state);
+}
+
+/* ---- pending slots ---- */
+
+/* Return the restart_lsn of PENDING_SLOT, or PG_UINT64_MAX if it is missing or invalidated. */
+static XLogRecPtr
+get_reserved_lsn(void)
+{
+	ReplicationSlot local;
+
+	return read_named_logical_slot(PENDING_SLOT, &local) >= 0 && !pgq_slot_is_invalidated(&local) ?
+		local.data.restart_lsn : PG_UINT64_MAX;
+}
+
+static bool
+is_checkpointer_waiting_for(uint32 event)
+{
+	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
+	{
+		const PGPROC *proc = &ProcGlobal->allProcs[MaxBackends + i];
+
+		if (proc->pid != 0 && proc->wait_event_info == event)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Update protected_from.  "is_new" means that PENDING_SLOT has just been created or moved back.
+ *
+ * A restartpoint that was already running may not have seen the reservation.  It first removes
+ * snapshots and mappings, all of them if there was no logical slot.  It then writes buffers, which
+ * can take minutes, and finally removes the WAL before its redo pointer.  A new slot needs no such
+ * WAL, so it waits only for the end of the first phase.
+ */
+static void
+update_protected_lsn(bool is_new)
+{
+	static XLogRecPtr redo_at_reservation;
+
+	if (is_new)
+	{
+		redo_at_reservation = GetRedoRecPtr();
+		protected_from = PG_UINT64_MAX;
+	}
+	if (is_checkpointer_waiting_for(WAIT_EVENT_CHECKPOINTER_MAIN) ||
+		GetRedoRecPtr() != redo_at_reservation)
+		protected_from = InvalidXLogRecPtr;
+	else if (is_checkpointer_waiting_for(WAIT_EVENT_CHECKPOINT_WRITE_DELAY))
+		protected_from = Min(protected_from, redo_at_reservation);
+}
+
+/*
+ * Make PENDING_SLOT reserve the WAL from the restart_lsn of the step's slot on, or all WAL that is
+ * still present.
+ */
+static void
+reserve_for_pending_slot(void *argument)
+{
+	const RedoStep *step = argument;
+	LoggedSlot	state = *step->logged;
+	XLogRecPtr	reserved = get_reserved_lsn();
+	PgqWalSpace space;
+
+	namestrcpy(&state.name, PENDING_SLOT);
+	state.restart_lsn = Max(state.restart_lsn,
+							Min(reserved, pgq_oldest_available_segment() * wal_segment_size));
+	state.confirmed_flush = Max(state.confirmed_flush, state.restart_lsn);
+	if (reserved != PG_UINT64_MAX)
+		store_copy(&state);
+	else
+	{
+		/* The slot would be invalidated again at once to free disk space (rule O2). */
+		pgq_wal_get_free_space_and_thresholds(&space);
+		if (space.free_bytes < space.very_low_threshold || !pgq_drop_pending_slot())
+			return;
+		create_copy(&state, step->record);
+	}
+	update_protected_lsn(state.restart_lsn < reserved);
+}
+
+/*
+ * Create the copy of a pending slot if the record proves that this server has all it needs.  The
+ * files were protected when the previous record was replayed, that is, before the leader computed
+ * the checksum.
+ */
+static bool
+create_copy_if_complete(const RedoStep *step)
+{
+	const LoggedSlot *logged = step->logged;
+	const SlotRecord *record = step->record;
+
+	if (record->header.kind != SLOT_RECORD_PROOF ||
+		logged->restart_lsn < protected_from || logged->restart_lsn < get_reserved_lsn() ||
+		!pgq_wal_range_is_present(logged->restart_lsn, record->lsn, record->header.tli) ||
+		pgq_rewrite_mappings_checksum(logged->restart_lsn) != logged->mappings_checksum)
+		return false;
+	pgq_decoding_snapshot_write(logged->restart_lsn, step->snapshot, logged->snapshot_size);
+	create_copy(logged, record);
+
+	/* A restartpoint may have enforced max_slot_wal_keep_size just before the copy existed. */
+	if (get_reserved_lsn() == PG_UINT64_MAX)
+	{
+		(void) drop_slot(step->name);
+		return false;
+	}
+	pgq_slots_save_dirty();
+	ereport(LOG, (errmsg("quorum: the copy of logical replication slot \"%s\" is ready", step->name)));
+	return true;
+}
+
+/* Drop PENDING_SLOT if it exists.  Returns false if it is in use, and was only invalidated. */
+bool
+pgq_drop_pending_slot(void)
+{
+	ReplicationSlot local;
+
+	return read_named_logical_slot(PENDING_SLOT, &local) < 0 || drop_slot(PENDING_SLOT);
+}
+
+static void
+release_reservation(void *argument)
+{
+	(void) argument;
+	(void) pgq_drop_pending_slot();
+}
+
 /* ---- applying a record ---- */
 
 /*
@@ -184,75 +330,6 @@ is_newer_than_record(const SlotMarker *marker, const SlotRecord *record)
 	return pgq_timeline_led_before_boot() >= record->header.tli ||
 		marker->tli > record->header.tli ||
 		(marker->tli == record->header.tli && marker->lsn > record->lsn);
-}
-
-static void
-write_marker(const RedoStep *step)
-{
-	SlotMarker	marker = {step->logged->id, step->record->header.tli, step->record->lsn};
-
-	if (!pgq_slot_marker_write(step->name, &marker))
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not write the file that marks slot \"%s\" as a copy from the leader: %m",
-						step->name)));
-}
-
-/*
- * Make a pending copy reserve the WAL from the slot's restart_lsn on, or all WAL that is still
- * present.  "reserved" is what it has reserved so far.  Returns the new value.
- */
-static XLogRecPtr
-reserve_wal(const LoggedSlot *logged, XLogRecPtr reserved)
-{
-	LoggedSlot	state = *logged;
-
-	state.restart_lsn = Max(logged->restart_lsn, reserved);
-	store_copy(&state, false);
-	return state.restart_lsn;
-}
-
-static void
-create_pending_copy(const RedoStep *step)
-{
-	PgqWalSpace space;
-
-	/* The copy would be invalidated again at once to free disk space (rule O2). */
-	pgq_wal_get_free_space_and_thresholds(&space);
-	if (space.free_bytes < space.very_low_threshold)
-		return;
-	pgq_slot_create_temporary(step->name);
-	pgq_slot_release_and_disown();
-	PG_TRY();
-	{
-		write_marker(step);
-	}
-	PG_CATCH();
-	{
-		/* Without a marker, we would not recognize the slot as ours again. */
-		ReplicationSlotDrop(step->name, true);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-	(void) reserve_wal(step->logged, pgq_oldest_available_segment() * wal_segment_size);
-}
-
-/* Advance a pending copy, and make it ready if the record proves that it has all it needs. */
-static void
-advance_pending_copy(const RedoStep *step, const ReplicationSlot *local)
-{
-	const LoggedSlot *logged = step->logged;
-	const SlotRecord *record = step->record;
-
-	if (reserve_wal(logged, local->data.restart_lsn) != logged->restart_lsn ||
-		record->header.kind != SLOT_RECORD_PROOF ||
-		!pgq_wal_range_is_present(logged->restart_lsn, record->lsn, record->header.tli) ||
-		pgq_rewrite_mappings_checksum(logged->restart_lsn) != logged->mappings_checksum)
-		return;
-	pgq_decoding_snapshot_write(logged->restart_lsn, step->snapshot, logged->snapshot_size);
-	store_copy(logged, true);
-	pgq_slots_save_dirty();
-	ereport(LOG, (errmsg("quorum: the copy of logical replication slot \"%s\" is ready", step->name)));
 }
 
 /*
@@ -277,7 +354,7 @@ advance_ready_copy(const RedoStep *step, const ReplicationSlot *local)
 		state.two_phase = local->data.two_phase;
 		state.two_phase_at = local->data.two_phase_at;
 	}
-	store_copy(&state, true);
+	store_copy(&state);
 }
 
 /* Return true if the local slot at "index" is a valid copy of the logged slot. */
@@ -295,7 +372,7 @@ is_intact_copy(int index, const ReplicationSlot *local, const SlotMarker *marker
 static void
 redo_listed_slot(void *argument)
 {
-	const RedoStep *step = argument;
+	RedoStep   *step = argument;
 	ReplicationSlot local;
 	SlotMarker	marker = {0};
 	int			index = read_named_logical_slot(step->name, &local);
@@ -309,28 +386,26 @@ redo_listed_slot(void *argument)
 	if (is_newer_than_record(&marker, step->record))
 	{
 		/* The marker is saved at once, but the positions may date from the last checkpoint. */
-		if (index >= 0 && local.data.persistency == RS_PERSISTENT &&
-			is_intact_copy(index, &local, &marker, step->logged))
+		if (index >= 0 && is_intact_copy(index, &local, &marker, step->logged))
 			advance_ready_copy(step, &local);
 		return;
 	}
 	if (index >= 0 && is_intact_copy(index, &local, &marker, step->logged))
 	{
-		if (local.data.persistency == RS_PERSISTENT)
-			advance_ready_copy(step, &local);
-		else
-			advance_pending_copy(step, &local);
+		advance_ready_copy(step, &local);
 		if (marker.tli != step->record->header.tli)
-			write_marker(step);
+			write_marker(step->logged, step->record);
+		return;
 	}
-	else if ((index < 0 || drop_slot(step->name)) &&
-			 step->record->header.kind != SLOT_RECORD_POSITIONS)
-		create_pending_copy(step);
+	step->is_pending = true;
+	if ((index < 0 || drop_slot(step->name)) && create_copy_if_complete(step))
+		step->is_pending = false;
 }
 
 /*
- * Drop a local slot that the record does not list, if it is a copy, or if this server would have
- * had it copied as the leader.
+ * Drop a local slot that the record does not list, if it is a copy, or if this member would have
+ * had it copied as the leader.  Outside a cluster, PostgreSQL's own synchronization may maintain
+ * slots, so we drop only those that we have created.
  */
 static void
 redo_unlisted_slot(void *argument)
@@ -341,7 +416,7 @@ redo_unlisted_slot(void *argument)
 
 	if (read_named_logical_slot(step->name, &local) < 0 ||
 		(!pgq_slot_was_created_on_leader(step->name, &marker) && !pgq_slot_is_synced(&local)) ||
-		is_newer_than_record(&marker, step->record))
+		is_newer_than_record(&marker, step->record) || (marker.id == 0 && !pgq_is_member()))
 		return;
 	if ((marker.id != 0 || pgq_slot_has_failover(&local) ||
 		 (marker.tli != 0 && pgq_slot_is_eligible_for_copy(&local))) && drop_slot(step->name))
@@ -366,7 +441,7 @@ run_step(void (*function) (void *), RedoStep *step)
 		return;
 	LWLockReleaseAll();
 	if (MyReplicationSlot != NULL)
-		pgq_slot_release_and_disown();
+		ReplicationSlotRelease();
 	if (error->sqlerrcode != ERRCODE_DUPLICATE_OBJECT ||
 		pgq_slot_was_created_on_leader(step->name, &marker))
 		(void) invalidate_slot(step->name);
@@ -396,20 +471,28 @@ static void
 apply_record(const SlotRecord *record, const char *snapshots)
 {
 	ReplicationSlot local;
+	RedoStep	oldest_pending = {record, PENDING_SLOT, NULL, NULL, false};
 
 	for (int i = 0; i < max_replication_slots; i++)
 	{
-		if (read_logical_slot(i, &local) && !is_listed(record, NameStr(local.data.name)))
+		if (read_logical_slot(i, &local) && !is_listed(record, NameStr(local.data.name)) &&
+			strcmp(NameStr(local.data.name), PENDING_SLOT) != 0)
 			run_step(redo_unlisted_slot,
-					 &(RedoStep) {record, NameStr(local.data.name), NULL, NULL});
+					 &(RedoStep) {record, NameStr(local.data.name), NULL, NULL, false});
 	}
 	for (uint32 i = 0; i < record->header.count; i++)
 	{
 		const LoggedSlot *slot = &record->slots[i];
+		RedoStep	step = {record, NameStr(slot->name), slot, snapshots, false};
 
-		run_step(redo_listed_slot, &(RedoStep) {record, NameStr(slot->name), slot, snapshots});
+		run_step(redo_listed_slot, &step);
+		if (step.is_pending &&
+			(!oldest_pending.is_pending || slot->restart_lsn < oldest_pending.logged->restart_lsn))
+			oldest_pending = step;
 		snapshots += slot->snapshot_size;
 	}
+	run_step(oldest_pending.is_pending ? reserve_for_pending_slot : release_reservation,
+			 &oldest_pending);
 }
 
 /*
@@ -488,6 +571,7 @@ invalidate_unprotected_slots(TimeLineID tli)
 
 		if (!read_logical_slot(i, &local) || pgq_slot_is_invalidated(&local) ||
 			local.data.persistency != RS_PERSISTENT ||
+			strcmp(NameStr(local.data.name), PENDING_SLOT) == 0 ||
 			!pgq_slot_was_created_on_leader(NameStr(local.data.name), &marker) ||
 			(marker.tli == 0 ? PGQ_STANDBY_CAN_DECODE : marker.tli >= tli))
 			continue;
@@ -547,25 +631,4 @@ pgq_slot_redo(XLogReaderState *record)
 	else if (info == XLOG_NOOP && XLogRecGetDataLen(record) >= sizeof(SlotRecordHeader) &&
 			 memcmp(XLogRecGetData(record), SLOT_RECORD_MAGIC, strlen(SLOT_RECORD_MAGIC)) == 0)
 		redo_slot_record(record);
-}
-
-/*
- * Drop the copies that did not become ready.  Call after a promotion.  Other temporary slots always
- * have an owner.
- */
-void
-pgq_drop_pending_slot_copies(void)
-{
-	for (int i = 0; i < max_replication_slots; i++)
-	{
-		ReplicationSlot local;
-
-		if (read_logical_slot(i, &local) && local.data.persistency == RS_TEMPORARY &&
-			pgq_slot_active_pid(&local) == 0 && drop_slot(NameStr(local.data.name)))
-			ereport(WARNING,
-					(errmsg("quorum: logical replication slot \"%s\" is lost", NameStr(local.data.name)),
-					 errdetail("The copy of the slot on this member was not ready when the member "
-							   "became the leader."),
-					 errhint("Create the slot again, and resynchronize its consumer.")));
-	}
 }

@@ -17,6 +17,8 @@ struct ReplicationSlot;
 
 extern void pgq_slot_logger_register_shmem(void);
 
+extern void pgq_slot_logger_register_bgworker(void);
+
 extern void pgq_slot_logger_launch_if_needed(void);
 
 extern bool pgq_slot_logger_flush_for_switchover(bool draining, bool sessions_ended);
@@ -28,8 +30,6 @@ extern PGDLLEXPORT void pgq_slot_logger_main(Datum arg);
 extern void pgq_slot_redo(XLogReaderState *record);
 
 extern void pgq_slot_redo_before_row_removal(XLogReaderState *record);
-
-extern void pgq_drop_pending_slot_copies(void);
 
 /* ---- failover_slot_readiness.c --------------------------------------------------- */
 
