@@ -9,7 +9,7 @@ local $ENV{LD_PRELOAD} = hold_library();
 
 my $archive = QuorumArchive->new;
 my $cluster = QuorumCluster->new('ahead', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,
-	conf => $archive->conf('always') . "\nhot_standby_feedback = on\nlog_replication_commands = on\nwal_keep_size = 64MB\nmax_wal_size = 256MB");
+	conf => $archive->conf('always') . "\nwal_level = logical\nlog_replication_commands = on\nwal_keep_size = 64MB\nmax_wal_size = 256MB");
 my $leader = $cluster->leader;
 my ($lagging) = $cluster->followers;
 my ($old, $offset);
@@ -73,6 +73,9 @@ is(stream_start(), switch_point(), '... which it streams from the switch point')
 is($cluster->ask($lagging, "SELECT pg_last_wal_receive_lsn() >= '$end'"), 't', 'pg_last_wal_receive_lsn() advances');
 is_eventually(sub { $cluster->ask($lagging, 'SELECT counted AND replay_lag IS NOT NULL FROM quorum.replication') }, 't',
 	'quorum.replication shows the stream and its lag');
+is($cluster->ask($leader, 'SELECT count(xmin) FROM pg_replication_slots WHERE active'), 0,
+	'the default of hot_standby_feedback does not hold back VACUUM');
+$_->safe_psql('postgres', 'ALTER SYSTEM SET hot_standby_feedback = on; SELECT pg_reload_conf()') for grep { $_ != $old } $cluster->nodes;
 ok(wait_for_sql($cluster, $leader, 'hot standby feedback', 'bool_and(xmin IS NOT NULL) FROM pg_replication_slots WHERE active'),
 	'hot standby feedback reaches the new leader');
 restart_old_leader();
