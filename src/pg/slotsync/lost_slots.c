@@ -7,10 +7,10 @@
  * changes, and each member stores the latest one in a file that rewinds and clones copy.
  *
  * A slot is listed before its creation returns (decoding_wait.c), and stays listed if it is
- * invalidated.  A listed slot that a new leader lacks, or cannot use, is marked as lost.  A slot that
- * disappears later in the term was dropped, and leaves the list.  The mark remains, across further
- * leader changes, until a usable slot of that name exists again or quorum.forget_lost_slot() is
- * called (rule T8).
+ * invalidated.  A listed slot that a new leader lacks, or cannot use, is marked as lost.  A slot
+ * that disappears later in the term was dropped, and leaves the list.  The mark remains, across
+ * further leader changes, until a usable slot of that name exists again or
+ * quorum.forget_lost_slot() is called (rule T8).
  *
  * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  On the
  * leader it is changed by the slot logger and by backends, under an LWLock.
@@ -186,8 +186,8 @@ pgq_lost_slots_need_update(void)
 
 /*
  * Bring the list up to date with this leader's slots, and flush its record.  The first update after
- * a promotion marks the missing slots as lost, and logs them.  Raises an error if the file cannot be
- * written.
+ * a promotion marks the missing slots as lost, and logs them.  Raises an error if the file cannot
+ * be written.
  */
 void
 pgq_lost_slots_update(void)

@@ -22,9 +22,9 @@
  *   mappings, computed after the first was written, and the copy is ready if the standby's files
  *   match.  We repeat such pairs while a member lacks a slot.
  *
- * The worker is registered at server start, because parallel queries can take every worker slot that
- * is free later.  It sleeps until this server leads.  It writes a record in each term even without
- * slots, so that the standbys drop copies of slots that this leader does not have.
+ * The worker is registered at server start, because parallel queries can take every worker slot
+ * that is free later.  It sleeps until this server leads.  It writes a record in each term even
+ * without slots, so that the standbys drop copies of slots that this leader does not have.
  */
 #include "postgres.h"
 
@@ -54,7 +54,7 @@
 #define STANDBY_POLL_MS			1000
 #define LAUNCH_INTERVAL_US		(100 * UINT64CONST(1000))
 #define POSITIONS_INTERVAL_US	(1 * UINT64CONST(1000000))
-#define REPEAT_INITIAL_US		(200 * UINT64CONST(1000))	/* doubled while nothing changes */
+#define REPEAT_INITIAL_US		(200 * UINT64CONST(1000))	/* grows while nothing changes */
 #define REPEAT_MAX_US			(30 * UINT64CONST(1000000))
 #define WARNING_INTERVAL_US		(60 * UINT64CONST(1000000))
 
@@ -206,13 +206,13 @@ acquire_horizon_slot(void)
 	if (MyReplicationSlot != NULL)
 		return true;
 	if (SearchNamedReplicationSlot(HORIZON_SLOT, true) != NULL)
-	{
 		pgq_slot_acquire_nowait(HORIZON_SLOT);
-		pgq_slot_set_persistency(RS_TEMPORARY);
-	}
 	else if (has_free_slot())
 		pgq_slot_create(HORIZON_SLOT, RS_TEMPORARY);
-	return MyReplicationSlot != NULL;
+	if (MyReplicationSlot == NULL)
+		return false;
+	pgq_slot_set_persistency(RS_TEMPORARY);
+	return true;
 }
 
 static void
@@ -355,7 +355,7 @@ is_repetition_due(bool lacking, uint64 reports)
 	if (!lacking || now < last_at + interval_us)
 		return false;
 	last_at = now;
-	interval_us = Min(2 * interval_us, REPEAT_MAX_US);
+	interval_us = Min(interval_us + interval_us / 4, REPEAT_MAX_US);
 	return true;
 }
 
@@ -548,8 +548,8 @@ pgq_slot_logger_register_bgworker(void)
 /* ---- in the quorum worker ---- */
 
 /*
- * Wake the slot logger for the promotion.  The quorum worker calls this frequently from its election
- * as the leader on.
+ * Wake the slot logger for the promotion.  The quorum worker calls this frequently from its
+ * election as the leader on.
  *
  * A server that cannot have logical slots starts a logger only to report that the slots of the
  * previous leader are lost.
