@@ -156,8 +156,10 @@ pgq_fence_begin_utility(Node *stmt, ProcessUtilityContext context)
 		case T_DoStmt:
 		case T_CallStmt:
 			pgq_fence_check_read();
-			return IsA(stmt, CopyStmt) && ((CopyStmt *) stmt)->is_from ?
-				PGQ_UTILITY_COPIES_IN : PGQ_UTILITY_READS;
+			if (!IsA(stmt, CopyStmt) || !((CopyStmt *) stmt)->is_from)
+				return PGQ_UTILITY_READS;
+			pgq_sequence_mark_xact_may_have_value();
+			return PGQ_UTILITY_COPIES_IN;
 
 			/*
 			 * What the executor read for a cursor was confirmed then; one WITH HOLD keeps its rows.
