@@ -31,6 +31,7 @@
 #include "commit_gate_and_lease.h"
 #include "group_commit.h"
 #include "quorum_flush_check.h"
+#include "rejoin/rewind_hint_bits.h"
 #include "sequence_durability.h"
 #include "site_lag_throttle.h"
 #include "standby_cluster_readonly.h"
@@ -358,6 +359,7 @@ arm(void)
 	{
 		/* PostgreSQL flushes and does not wait; how near the quorum is, after_commit sees. */
 		commit_fence.async = true;
+		pgq_rewind_record_unwaited_commit();
 		set_level(SYNCHRONOUS_COMMIT_LOCAL_FLUSH);
 		return;
 	}
@@ -366,7 +368,10 @@ arm(void)
 
 	/* remote_write: a crash of the other host could take away what was acknowledged (H7) */
 	if (pgq_allow_local_commit && synchronous_commit != SYNCHRONOUS_COMMIT_REMOTE_WRITE)
+	{
 		commit_fence.local_commit = true;
+		pgq_rewind_record_unwaited_commit();
+	}
 	else
 		set_level(SYNCHRONOUS_COMMIT_ON);
 }

@@ -12,6 +12,7 @@
 #include "access/xlog_internal.h"
 
 #include "rejoin.h"
+#include "rewind_hint_bits.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 
@@ -97,4 +98,14 @@ pgq_fork_point_segment_tli(const PgqJournal *journal)
 {
 	return pgq_timeline_of(&leader_history,
 						   (journal->fork.lsn / wal_segment_size + 1) * wal_segment_size);
+}
+
+/*
+ * Return true if the leader has more WAL of the last common timeline than this member.  Returns
+ * false if pgq_fork_point_find() has not been called in this process.
+ */
+bool
+pgq_fork_point_is_inside_leader_timeline(const PgqJournal *journal)
+{
+	return pgq_timeline_of(&leader_history, journal->fork.lsn + 1) == journal->fork.tli;
 }

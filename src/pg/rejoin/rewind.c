@@ -12,6 +12,7 @@
 #include "base/files.h"
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
+#include "rewind_hint_bits.h"
 #include "wal/controlfile.h"
 
 /* What no other attempt changes: the WAL back to the last common checkpoint is gone, or damaged. */
@@ -34,6 +35,11 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 	TimestampTz start = GetCurrentTimestamp();
 	bool		succeeded;
 
+	if (!pgq_rewind_undoes_all_hints(journal, told->error))
+	{
+		told->connected = told->permanent_failure = true;	/* the source is not at fault */
+		return false;
+	}
 	pgq_rewind_patch_target_timeline();
 	if (standby != NULL ?
 		!pgq_rejoin_peer_init_conninfo(&source, standby->name, standby->host, standby->pg_port) :
