@@ -96,7 +96,7 @@
 #else
 #define pgq_proc_lock_list_is_empty(list)	SHMQueueEmpty(list)
 #define pgq_foreach_proc_lock(lock, list) \
-	for (const PROCLOCK *lock = (PROCLOCK *) SHMQueueNext(list, list, offsetof(PROCLOCK, procLink)); \
+	for (PROCLOCK *lock = (PROCLOCK *) SHMQueueNext(list, list, offsetof(PROCLOCK, procLink)); \
 		 lock != NULL; \
 		 lock = (PROCLOCK *) SHMQueueNext(list, &lock->procLink, offsetof(PROCLOCK, procLink)))
 #endif

@@ -194,7 +194,8 @@ find_common_checkpoint(XLogReaderState *reader, XLogRecPtr fork, CommonCheckpoin
 		info = record->xl_info & ~XLR_INFO_MASK;
 		if (record->xl_rmid == RM_STANDBY_ID && info == XLOG_RUNNING_XACTS &&
 			!TransactionIdIsValid(common->oldest_running))
-			common->oldest_running = ((xl_running_xacts *) XLogRecGetData(reader))->oldestRunningXid;
+			common->oldest_running =
+				((xl_running_xacts *) XLogRecGetData(reader))->oldestRunningXid;
 		if (record->xl_rmid == RM_XLOG_ID &&
 			(info == XLOG_CHECKPOINT_ONLINE || info == XLOG_CHECKPOINT_SHUTDOWN))
 		{
