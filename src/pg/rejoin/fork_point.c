@@ -12,7 +12,6 @@
 #include "access/xlog_internal.h"
 
 #include "rejoin.h"
-#include "rewind_hint_bits.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 

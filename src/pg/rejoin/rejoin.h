@@ -193,6 +193,8 @@ extern bool pgq_fork_point_find(PgqJournal *journal, const char *history_text, c
 
 extern bool pgq_local_wal_is_prefix_of_leader_history(const PgqJournal *journal);
 
+extern bool pgq_fork_point_is_inside_leader_timeline(const PgqJournal *journal);
+
 extern TimeLineID pgq_fork_point_segment_tli(const PgqJournal *journal);
 
 extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);

@@ -13,8 +13,4 @@ extern void pgq_rewind_record_led_timeline(bool was_primary);
 extern void pgq_rewind_record_unwaited_commit(void);
 extern bool pgq_rewind_undoes_all_hints(const struct PgqJournal *journal, char *why);
 
-/* ---- fork_point.c ---- */
-
-extern bool pgq_fork_point_is_inside_leader_timeline(const struct PgqJournal *journal);
-
 #endif							/* PGQ_REWIND_HINT_BITS_H */
