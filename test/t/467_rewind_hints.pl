@@ -61,14 +61,11 @@ sub rejoin_of
 	return $how;
 }
 
-# Send a statement whose WAL only the replica receives.  A query there then sets hint bits.
-sub only_replica_sees
+# Wait until the replica has replayed the DROP of the table "dropped", and let a query there set hint bits.
+sub set_hints_on_replica
 {
-	my ($session, $statement, $table, $count) = @_;
-
-	stop_streams_to_voters();
-	$session->send($statement);
-	return $cluster->wait_until('the replica has replayed the statement', sub { rows($replica, $table) eq $count });
+	$cluster->wait_until('the replica has replayed the DROP', sub { $cluster->ask($replica, q{SELECT 1 WHERE to_regclass('dropped') IS NULL}) });
+	return rows($replica, 'accounts');
 }
 
 # ---- a transaction that was open during the last checkpoint ----
@@ -78,7 +75,9 @@ sql('CREATE TABLE accounts AS SELECT generate_series(1, 100) id', 'CREATE TABLE 
 my $session = $cluster->session($leader);
 $session->ask('BEGIN; DELETE FROM accounts WHERE id <= 60');
 checkpoint();
-only_replica_sees($session, 'DROP TABLE dropped; COMMIT', 'accounts', 40);
+stop_streams_to_voters();
+$session->send('DROP TABLE dropped; COMMIT');
+is(set_hints_on_replica(), 40, 'the replica sees a commit that no other standby has');
 my $old = fail_over();
 rejoin_of($replica);
 is(rows($replica, 'accounts'), 100, 'a standby does not keep the effects of a discarded commit');
@@ -87,7 +86,10 @@ is(rejoin_of($old), 'rewound', 'the leader that performed the checkpoint is rewo
 # ---- a transaction that began later ----
 
 checkpoint();
-only_replica_sees($cluster->session($leader), 'BEGIN; DELETE FROM accounts WHERE id <= 60; DROP TABLE dropped; COMMIT', 'accounts', 40);
+$session = $cluster->session($leader);
+stop_streams_to_voters();
+$session->send('BEGIN; DELETE FROM accounts WHERE id <= 60; DROP TABLE dropped; COMMIT');
+set_hints_on_replica();
 fail_over();
 is(rejoin_of($replica) . ' ' . rows($replica, 'accounts'), 'rewound 100', 'a standby is rewound if the transaction began after the checkpoint');
 
@@ -101,8 +103,7 @@ $session->send(q{ROLLBACK PREPARED 'p'});
 $cluster->wait_until('the rollback waits', sub { sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
 my $writer = $cluster->session($leader);
 $writer->send('DROP TABLE dropped');
-$cluster->wait_until('the replica has replayed both', sub { $cluster->ask($replica, q{SELECT to_regclass('dropped')}) eq '' });
-rows($replica, 'accounts');
+set_hints_on_replica();
 fail_over();
 sql(q{COMMIT PREPARED 'p'});
 rejoin_of($replica);
@@ -112,18 +113,18 @@ $cluster->wait_for_followers;
 
 # ---- an asynchronous commit on a leader that has not performed a checkpoint yet ----
 
-# The table "ballast" comes first in the checkpoint after the promotion, and keeps it from finishing.
-sub fill_ballast { return sql('DROP TABLE IF EXISTS ballast', 'CREATE TABLE ballast AS SELECT generate_series(1, 20000)') }
-
-fill_ballast();
 sql('CREATE TABLE indexed (id int PRIMARY KEY)', 'INSERT INTO indexed SELECT generate_series(1, 100)');
 checkpoint();
-fail_over();
-$cluster->wait_for_followers(@voters);
+my @checkpointers = map { ($cluster->process($_, qr/checkpointer/))[0] } other_voters();
+QuorumProcesses::suspend(@checkpointers);
+$cluster->wait_for_replay(fail_over());
+$cluster->wait_for_followers;
 my $by_index = 'SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(*) FROM indexed WHERE id > 0';
 $session = $cluster->session($leader);
 stop_streams_to_voters();
-$session->ask($_) for 'SET quorum.commit = async', 'DELETE FROM indexed WHERE id <= 60', $by_index, 'CHECKPOINT';
+$session->ask($_) for 'SET quorum.commit = async', 'DELETE FROM indexed WHERE id <= 60', $by_index;
+kill 'CONT', @checkpointers;
+$session->ask('CHECKPOINT');
 $old = fail_over();
 rejoin_of($old);
 $cluster->let_lead($old);
@@ -134,8 +135,8 @@ $cluster->wait_for_followers(@voters);
 # ---- a promotion that is discarded ----
 
 # It aborts an open transaction, whose commit the old leader has.  That leader is then elected again.
-fill_ballast();
-sql('CREATE TABLE orders (id int)');
+# The pages of "ballast" come first in the checkpoint after the promotion, which is spread.
+sql('CREATE TABLE ballast AS SELECT generate_series(1, 20000)', 'CREATE TABLE orders (id int)');
 $session = $cluster->session($leader);
 $session->ask('BEGIN; INSERT INTO orders SELECT generate_series(1, 100)');
 checkpoint();
