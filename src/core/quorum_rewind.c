@@ -64,7 +64,7 @@ gone_for_long(const QuorumNode *node, const QuorumPeer *peer)
 
 /*
  * Return true if a planned switchover must wait for the rewind or clone of this member, which would
- * have to copy all data again under another leader.
+ * have to copy all data again under another leader (rule T13).
  *
  * The member's server is down during the copy, and its deputy reports no WAL position.  A member
  * that reports one is running: its copy is complete, or it waits for another attempt.  A leader
@@ -189,7 +189,7 @@ quorum_rewind_grant(QuorumNode *node, QuorumNodeId id)
 	if (peer == NULL || !waits_for_turn(node, peer) || !quorum_rewind_may_begin(node, id))
 		return false;
 
-	/* The next leader will permit it in a moment. */
+	/* The next leader will permit it in a moment (T13). */
 	if (node->transfer.spares_repairs)
 		return false;
 	if (node->leading.rewinding != id || !quorum_rewind_under_way(node))

@@ -122,7 +122,7 @@ give_up(QuorumNode *node, QuorumUpdate *update, QuorumRefusal why)
 
 /*
  * Return true if a handover would interrupt a rewind or clone, and name that member in the outcome
- * of the request.  A permission that was sent earlier can still start one during the handover.
+ * (rule T13).  A permission that was sent earlier can still start one during the handover.
  */
 static bool
 interrupts_repair(QuorumNode *node)

@@ -138,7 +138,7 @@ on_the_leader(void)
 	serving_leader();
 	third_is_rewinding = true;
 	time_passes(1, 2);
-	test_claim(host.node.transfer.target == QUORUM_NO_NODE, "an order waits for a rewind");
+	test_claim(host.node.transfer.target == QUORUM_NO_NODE, "T13: an order waits for a rewind");
 	third_is_rewinding = false;
 	answers(1090, 2);
 	test_claim(host.node.transfer.target == 2, "... and is carried out when the rewind has ended");

@@ -97,7 +97,7 @@ main(void)
 	lead();
 	third_is_rewinding = true;
 	pass(2 * MINUTE, 0);
-	test_claim(!hands_over(), "a failback waits for a rewind");
+	test_claim(!hands_over(), "T13: a failback waits for a rewind");
 	third_is_rewinding = false;
 	pass(LEASE, 0);
 	test_claim(hands_over(), "... and follows as soon as the rewind has ended");

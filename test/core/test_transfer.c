@@ -414,7 +414,7 @@ switchover_during_repair(void)
 {
 	lead_during_repair(true);
 	test_claim(!begins_switchover(QUORUM_HANDOVER_REQUESTED, true) && is_refused_for_repair(),
-			   "a switchover is refused while a member is being rewound");
+			   "T13: a switchover is refused while a member is being rewound");
 	for (int i = 0; i < 5; i++)
 	{
 		(void) test_tick_at(&host, host.now.mono + LEASE / 2);

@@ -1,5 +1,5 @@
-# A planned switchover waits for a rewind, and a rewind or clone does not wait for a leader
-# that has been replaced.
+# A planned switchover waits for a rewind (rule T13), and a rewind or clone does not wait for a leader
+# that has been replaced (rule W14).
 
 use QuorumTest;
 use QuorumDeputy;

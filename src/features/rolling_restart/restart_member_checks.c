@@ -139,7 +139,7 @@ find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *memb
  * the old leader can then be excluded too.
  *
  * We never require more standbys than exist; otherwise a cluster of two voters could not be
- * restarted.  The leader's restart begins a new term, so it also waits for rewinds.
+ * restarted.  The leader's restart begins a new term, so it also waits for rewinds (rule T13).
  */
 bool
 pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason)

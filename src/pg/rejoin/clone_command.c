@@ -45,7 +45,7 @@ static void log_line(const char *line, void *arg);
  * whatever it has written is removed.  The caller must flush the result to disk.
  *
  * The restore does not depend on the leader, which may change meanwhile.  The backup is verified
- * against the one that leads afterwards, and the journal then names that leader.
+ * against the one that leads afterwards, and the journal then names that leader (rule W14).
  */
 bool
 pgq_clone_command_run(PgqJournal *journal, const QuorumHardState *hard, const PgqCloneLinks *linked)

@@ -7,7 +7,7 @@
  * (hazard H70).  We also check that pg_rewind will see the source's current timeline (hazard H46).
  *
  * If the leader's host is lost, the next leader's commits may wait for this member.  We therefore
- * stop waiting for a silent leader when the state file shows a later one.
+ * stop waiting for a silent leader when the state file shows a later one (rule W14).
  *
  * Runs in the postmaster at startup, and in the maintenance worker.  The quorum worker chooses the
  * source and records it in the rejoin journal; rejoin.c decides what to copy.

@@ -280,7 +280,7 @@ pgq_switchover_choose_target(const QuorumView *view, char *name)
 }
 
 /*
- * Return a member whose rewind or clone a planned change of the term would interrupt, or
+ * Return a member whose rewind or clone a planned change of the term would interrupt (rule T13), or
  * NULL if there is none or the check is turned off.
  */
 const QuorumMemberView *
