@@ -91,6 +91,6 @@ is("@messages", 'Z Z', 'workers are sent no position of their commit');
 # With vm.overcommit_memory = 2, each process is charged for all static variables of the library.
 my ($sizes) = run_command([ 'size', $leader->config_data('--pkglibdir') . '/pg_quorum.so' ]);
 my ($data, $bss) = $sizes =~ /^\s*\d+\s+(\d+)\s+(\d+)/m or die "size: $sizes\n";
-cmp_ok($data + $bss, '<', 1792 * 1024, 'the static variables of the library are small');
+cmp_ok($data + $bss, '<', 1536 * 1024, 'the static variables of the library are small');
 
 done_testing();

@@ -139,7 +139,7 @@ pgq_clone_has_other_data_member(char *why)
 static bool
 is_leader_confirmed(const PgqJournal *journal, char *why)
 {
-	static PgqSource leader;
+	PgqSource	leader = {0};
 	PgqSourceInfo facts = {.require_quorum = true};
 
 	if (!pgq_rejoin_peer_init_conninfo(&leader, journal->source_name, journal->source_host,
@@ -185,7 +185,7 @@ bool
 pgq_clone_find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 					  PgqLinks *tablespaces, char *why)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	char		older[QUORUM_REASON_SIZE] = "";
 	int			weight = -1;	/* of why: the known leader counts most, a standby least */
 
@@ -320,7 +320,7 @@ drop_old(PgqJournal *journal, const QuorumHardState *hard, const PgqSource *sour
 bool
 pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linked, char *why)
 {
-	static PgqSource leader;
+	PgqSource	leader = {0};
 	PgqCloneSources sources;
 
 	/* it may have lost its term since it was found */
@@ -359,7 +359,7 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 			 PgqCloneLinks *linked, char *why)
 {
 	static const char *arguments[PGQ_LINKED_MAX + 16];
-	static PgqSource source;
+	PgqSource	source = {0};
 	PgqSourceInfo facts = {.tablespaces = &linked->source_tablespaces};
 	bool		is_leader = member->id == journal->source;
 	int			count = 0;

@@ -99,7 +99,7 @@ pgq_clone_keep_old_files_for_delta_restore(const PgqCloneLinks *linked)
 static bool
 is_usable(const PgqCloneLinks *linked, char *why)
 {
-	static PgqLinks ours;
+	PgqLinks	ours = {0};
 
 	if (pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_WAL, NULL))
 		return pgq_because(why, "recovery from a backup would have to replay the invalid WAL record");

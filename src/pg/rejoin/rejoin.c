@@ -319,7 +319,7 @@ take_back(const PgqJournal *journal, const PgqCloneLinks *linked)
 static bool
 needs_no_clone(PgqJournal *journal)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	char		why[QUORUM_REASON_SIZE];
 
 	if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &source_history, NULL, NULL, why) ||
@@ -374,7 +374,7 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 static PgqRejoinPhase
 examine(PgqJournal *journal, const QuorumHardState *hard)
 {
-	static PgqLinks tablespaces;
+	PgqLinks	tablespaces = {0};
 	char		why[QUORUM_REASON_SIZE];
 	PgqRejoinPhase phase = PGQ_REJOIN_FAILED;
 	bool		asked;

@@ -478,7 +478,7 @@ bool
 pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, StringInfo history,
 										PgqLinks *tablespaces, bool *reached, char *reason)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 	PgqSourceInfo info = {.history = history, .tablespaces = tablespaces};
 	PgqSourceStatus answer;
 	int			failures = 0;
@@ -555,7 +555,7 @@ pgq_rejoin_peer_accepts_sql_connection(const PgqSource *source, char *reason)
 bool
 pgq_rejoin_peer_accepts_rewind_connection(const PgqJournal *journal, char *reason)
 {
-	static PgqSource source;
+	PgqSource	source = {0};
 
 	return !pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
 										  journal->source_port) ||
