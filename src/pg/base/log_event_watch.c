@@ -48,7 +48,6 @@ static const LogPattern patterns[] = {
 
 	/* logged before any file of the new timeline is written (hazard V8) */
 	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, "selected new timeline ID: %u"},
-	{PGQ_LOG_EVENT_TIMELINE_CREATED, STARTUP, LOG, "archive recovery complete"},
 
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG, "recovery has paused"},
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG,

@@ -35,8 +35,6 @@
 #include "redo/redo.h"
 #include "wal/promotion_replay_check.h"
 #include "wal/recycled_segments.h"
-#include "wal/segment_boundary.h"
-#include "wal/segment_copy_writeback.h"
 #include "wal/short_timeline_segment.h"
 #include "wal/timeline.h"
 #include "wal/timeline_first_segment_repair.h"
@@ -301,11 +299,7 @@ guard_check(TimeLineID tli)
 		pgq_redo_kill_lock_hoarders_at_promotion();
 		pgq_features_before_promote();
 		if (pgq_optimize_recovery)
-		{
 			pgq_recycled_segments_move_to_timeline(tli);
-			pgq_segment_boundary_allocate_first_segment(tli);
-			pgq_segment_writeback_start();
-		}
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;
 	}

@@ -34,7 +34,6 @@ typedef struct WalSpaceShared
 {
 	pg_atomic_uint64 peak_bytes_per_sec;	/* highest WAL rate of the last few minutes */
 	pg_atomic_uint64 mean_bytes_per_hour;	/* average over the last hour, or since server start */
-	pg_atomic_uint64 ignored_bytes; /* WAL since the last update that is not part of the rates */
 	pg_atomic_uint64 free_bytes;	/* see PgqWalSpace */
 	pg_atomic_uint64 disk_bytes;	/* size of the file system of pg_wal; 0 = not yet measured */
 	pg_atomic_uint32 disk_full;	/* WAL reception is suspended; survives walreceiver restarts */
@@ -69,15 +68,6 @@ pgq_wal_end_lsn(void)
 }
 
 /*
- * Leave this much of the latest WAL out of the rates, because it does not predict further writes.
- */
-void
-pgq_wal_rate_ignore(uint32 bytes)
-{
-	pg_atomic_fetch_add_u64(&shared->ignored_bytes, bytes);
-}
-
-/*
  * Update the peak and average WAL rates.  Called by the quorum worker once per second.
  */
 void
@@ -99,8 +89,6 @@ pgq_wal_rate_update(void)
 	if (now - last_at < USECS_PER_SEC)
 		return;
 	rate -= rate / PEAK_DECAY_DIVISOR;
-	if (last != InvalidXLogRecPtr)
-		last += pg_atomic_exchange_u64(&shared->ignored_bytes, 0);
 	if (last != InvalidXLogRecPtr && end >= last)
 	{
 		double		seconds = (double) (now - last_at) / USECS_PER_SEC;

@@ -26,7 +26,6 @@ typedef struct PgqWalSpace
 
 extern void pgq_wal_space_register_shmem_and_ckpt_hook(void);
 
-extern void pgq_wal_rate_ignore(uint32 bytes);
 extern void pgq_wal_rate_update(void);
 extern void pgq_wal_space_compute_thresholds(int64 disk_bytes, PgqWalSpace *wal_space);
 extern void pgq_wal_space_publish_measurement(int64 free_bytes, int64 disk_bytes);
