@@ -320,6 +320,13 @@ failed_leaders_come_last(void)
 	(void) test_tick_at(&host, host.now.mono + 2 * LEASE);
 	test_claim(answer_pre_vote(3, 2000) == QUORUM_GRANTED, "... for two leases");
 
+	follow(3);
+	host.node.peers[1].failed_at = host.now.mono;
+	resign_of_node_3(QUORUM_RESIGN_WORKER_EXIT);
+	test_claim(answer_pre_vote(2, 2000) != QUORUM_GRANTED, "G13: nor does it get one when its successor is lost");
+	(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+	test_claim(answer_pre_vote(2, 2000) == QUORUM_GRANTED, "... for half a lease");
+
 	serve();
 	host.node.peers[1].failed_at = host.now.mono;
 	host.facts.lacks = QUORUM_DEGRADED_FILES;
