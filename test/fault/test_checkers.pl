@@ -5,11 +5,12 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib $FindBin::RealBin, "$FindBin::RealBin/../perl";
+use lib $FindBin::RealBin, "$FindBin::RealBin/../perl", "$FindBin::RealBin/../tools";
 use File::Temp ();
 use PairList;
 use PairOracle;
 use Test::More;
+use ToolsCheck;
 use TortureCheck;
 use TortureFiles;
 use TortureLog;
@@ -433,6 +434,91 @@ put('global', 2, 'x' x 8193 . "\0" x 4095);
 TortureFiles::trim_interrupted_extensions($dir);
 is(-s "$dir/global/1", 8192, 'a partial block of zeros is removed before the checksums are verified');
 is(-s "$dir/global/2", 12288, 'a partial block with data is kept');
+
+# ---- the standard tools ----------------------------------------------------------------------
+
+my $segment_size = 0x1000000;
+my $timelines = ToolsCheck::parse_history(7, "1\t0/2800000\tno recovery target specified\n\n4\t0/4000000\tno recovery target specified\n");
+sub wal_name { my ($timeline, $number) = @_; return sprintf '%08X%08X%08X', $timeline, 0, $number }
+
+ok(ToolsCheck::is_in_history($timelines, 1, 0x2800000), 'tools: a backup that ends with its timeline can be restored');
+ok(!ToolsCheck::is_in_history($timelines, 1, 0x2800008), 'tools: one that ends in discarded WAL cannot');
+ok(!ToolsCheck::is_in_history($timelines, 5, 0x3000000), 'tools: nor can one of a discarded timeline');
+is_deeply([ ToolsCheck::segments_between($timelines, 0x1000028, 0x4000028, $segment_size) ], [ wal_name(1, 1), wal_name(4, 2), wal_name(4, 3), wal_name(7, 4) ],
+	'tools: a restore needs each segment from the newest timeline that has begun in it');
+is_deeply([ ToolsCheck::segments_between($timelines, 0xFFF00000, 1 << 32, 0x100000) ], [qw(000000070000000000000FFF 000000070000000100000000)],
+	'tools: segment names depend on the segment size');
+
+sub obstacle { my (@names) = @_; return (ToolsCheck::receiver_obstacle($timelines, $segment_size, '00000004.history', @names))[0] // 'none' }
+
+is(obstacle(wal_name(1, 1), wal_name(1, 2) . '.partial'), 'none', 'pg_receivewal: it can continue from the segment in which the timeline ends');
+is(obstacle(wal_name(1, 1), wal_name(1, 2)), 'discarded', 'pg_receivewal: not if it has completed that segment');
+is(obstacle(wal_name(5, 3) . '.partial'), 'discarded', 'pg_receivewal: nor on a discarded timeline');
+is(obstacle(wal_name(4, 3)), 'boundary', 'pg_receivewal: nor at the exact end of a timeline');
+is(obstacle(wal_name(4, 3), wal_name(7, 4) . '.partial'), 'none', 'pg_receivewal: unless it has reached the next timeline');
+
+my $written = ToolsCheck::parse_writes('C 500.0 5432', 'A 1000.0 5432 1', 'R 2000.0 5432 2', 'U 3000.0 5432 3', 'A 4000.0 5432 4', 'A 5000.0 5432 5');
+sub wrong_rows { my ($ids, @periods) = @_; return join '; ', ToolsCheck::compare_rows($written, $ids, @periods) }
+
+is(wrong_rows([ 1, 4, 5 ]) . wrong_rows([ 1, 3, 4, 4, 5 ]), '', 'rows: unanswered rows and duplicates are allowed');
+is(wrong_rows([1]), '2 acknowledged rows are missing, from 4 to 5', 'rows: acknowledged rows must be present');
+is(wrong_rows([ 1, 2, 4, 5 ]), '1 rejected rows are present, from 2 to 2', 'rows: rejected rows must be absent');
+is(wrong_rows([1], [4.5]), '1 acknowledged rows are missing, from 4 to 4', 'rows: a restore may lack only those after its target');
+is(wrong_rows([], [ 3.5, 4.5 ]), '2 acknowledged rows are missing, from 1 to 5', 'rows: a lost slot explains only those of its period');
+is_deeply([ ToolsCheck::parse_inserts(join '', map { "$_\n" } 'B', map({ pack 'a N a n a N/a*', 'I', 10, 'N', 1, 't', $_ } 1, -20, 1234567890), 'C') ],
+	[ 1, -20, 1234567890 ], 'rows: inserts are read from the output of pgoutput');
+is(join('', ToolsCheck::compare_with_cluster([ 1, 3, 3 ], { 1 => 1, 4 => 1 })), '1 rows are not in the cluster, from 3 to 3', 'rows: a consumer must not be ahead of the cluster');
+
+my %log_line = (
+	cloned => 'cloning from n2 (member ID 2), which is the leader in election term 4',
+	rewound => 'pg_rewind took 0.3 s',
+	leads => 'promoted to timeline 4',
+	released => 'disk space is low: no longer retaining WAL for replication slot "s"',
+	ready => 'the copy of logical replication slot "s" is ready',
+	gap => 'WAL from 0/1000000 to 0/3000000 is missing on this server, and may not be in the archive');
+
+# Each argument is "server event", one second after the previous one.  The first is at second 1.
+sub logged
+{
+	my (@entries) = @_;
+	my $at = 0;
+	return [ map { my ($name, $event) = split / /; +{ at => ++$at, server => $name, what => ToolsCheck::parse_log_line("LOG:  quorum: $log_line{$event}") } } @entries ];
+}
+sub lacked { my ($kind, $since, @entries) = @_; return ToolsCheck::leader_lacked_slot(logged(@entries), 's', $kind, $since) }
+
+ok(!lacked('physical', 0, 'a leads', 'b leads'), 'slots: a leader change explains no loss');
+ok(!lacked('physical', 0, 'a cloned', 'b leads'), 'slots: nor does the clone of a member that has not led');
+ok(!lacked('physical', 0, 'b leads', 'a released'), 'slots: nor a full disk on a standby');
+ok(lacked('physical', 0, 'b leads', 'b released'), 'slots: a full disk on the leader does');
+ok(lacked('physical', 0, 'a cloned', 'a leads', 'b leads'), 'slots: so does a cloned leader');
+ok(!lacked('physical', 2, 'a cloned', 'a leads'), 'slots: unless the tool has caught up since the clone');
+ok(lacked('logical', 2, 'a rewound', 'a leads'), 'slots: a rewound leader may lack a logical slot');
+ok(!lacked('logical', 0, 'a rewound', 'a ready', 'a leads'), 'slots: unless its copy was ready');
+ok(!lacked('logical', 3, 'a rewound', 'a leads'), 'slots: or the consumer has continued with that leader');
+
+ok(!ToolsCheck::may_lack_summaries(logged('a rewound', 'a leads'), 'a', 0), 'summaries: a rewind does not explain their absence');
+ok(ToolsCheck::may_lack_summaries(logged('a cloned'), 'a', 0), 'summaries: a clone does');
+ok(ToolsCheck::may_lack_summaries(logged('b cloned', 'a rewound'), 'a', 0), 'summaries: so does a rewind from a clone');
+ok(!ToolsCheck::may_lack_summaries(logged('b cloned'), 'a', 0), 'summaries: but not the clone of another member');
+ok(!ToolsCheck::may_lack_summaries(logged('a cloned'), 'a', 2), 'summaries: nor a clone before the previous backup');
+
+ok(ToolsCheck::archive_may_have_gap(logged('a cloned', 'a gap'), 0), 'archive: a clone explains a reported gap');
+ok(!ToolsCheck::archive_may_have_gap(logged('a cloned', 'a leads'), 0), 'archive: a gap must be reported');
+ok(!ToolsCheck::archive_may_have_gap(logged('a leads', 'a gap'), 0), 'archive: and must have a cause');
+
+# Timelines 1 to 30 end in switchovers, and 31 in a failover.  The given ones end at a boundary.  The last of them is judged.
+sub by_chance
+{
+	my (@at_boundary) = @_;
+	my %offset = map { $_ => 0 } @at_boundary;
+	my @history = map { +{ timeline => $_, end => $_ * $segment_size + ($offset{$_} // 8) } } 1 .. 31;
+	my @events = map { +{ what => ToolsCheck::parse_log_line("LOG:  quorum: resigned from term $_: handed over") } } 1 .. 30;
+	return ToolsCheck::boundary_is_chance(\@events, \@history, $segment_size, $at_boundary[-1]);
+}
+
+ok(by_chance(1, 2), 'boundary: a switchover may rarely end a timeline there');
+ok(!by_chance(1, 2, 3), 'boundary: but not regularly');
+ok(by_chance(1, 2, 3, 31), 'boundary: a failover always may');
 
 # ---- who is alive ----------------------------------------------------------------------------
 

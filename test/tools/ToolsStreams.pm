@@ -1,0 +1,244 @@
+# ToolsStreams.pm
+#	  pg_receivewal and a logical consumer, each with a slot and with all members in its connection string.
+#
+# A tool that exits is started again, as by a service manager.  Any other help is a finding, unless docs/backup.md or
+# docs/logical.md describes the case.  The help is given in either case, so that the test can continue.
+package ToolsStreams;
+
+use strict;
+use warnings;
+
+use List::Util qw(all max);
+use POSIX ();
+use QuorumNodes;
+use Time::HiRes qw(time);
+use ToolsCheck;
+
+my $stall_limit = 90;    # seconds with a leader, but without progress
+my $finish_limit = 60;
+
+# Seconds by which the copy of a slot can be behind the tool.  A standby updates the copy of a physical slot every 5 seconds, and
+# an attempt can take 10.
+my $copy_lag = 15;
+
+sub new
+{
+	my ($class, $cluster) = @_;
+	my @common = ('--no-loop', '--status-interval=1', '-d', $cluster->{conninfo});
+	my @tools = (
+		{
+			slot => 'receiver', kind => 'physical',
+			create => q{SELECT pg_create_physical_replication_slot('receiver', true)},
+			command => [ 'pg_receivewal', @common, '--slot=receiver', '--directory=received' ],
+		},
+		{
+			slot => 'consumer', kind => 'logical',
+			create => q{SELECT pg_create_logical_replication_slot('consumer', 'pgoutput')},
+			command => [ 'pg_recvlogical', @common, '--slot=consumer', '--start', '--file=decoded', '--fsync-interval=1',
+				'--option=proto_version=1', '--option=publication_names=tools' ],
+		});
+	return bless { cluster => $cluster, tools => \@tools }, $class;
+}
+
+sub attach
+{
+	my ($self, $leader) = @_;
+	my $cluster = $self->{cluster};
+
+	mkdir 'received' or die "received: $!\n";
+	$cluster->execute($leader, 'CREATE PUBLICATION tools FOR TABLE public.drill');
+	for my $tool (@{ $self->{tools} })
+	{
+		$cluster->execute($leader, $tool->{create});
+		@$tool{qw(position stalled complete_at)} = (0, 0, time());
+	}
+	$self->{gaps} = [ [ 0, time() ] ];    # the periods from which the consumer may lack rows
+	$self->supervise;
+	return;
+}
+
+# Wait until every standby has usable copies of both slots.  Returns false if one does not get them.
+sub wait_for_copies
+{
+	my ($self) = @_;
+	my $cluster = $self->{cluster};
+	my $sql = q{SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('receiver', 'consumer') AND NOT temporary AND wal_status <> 'lost'};
+	my $next_checkpoint = time() + 1;
+
+	# The reload makes a standby copy the physical slot at once.  The copy of a logical slot may have to wait for checkpoints.
+	$cluster->ask($_, 'SELECT pg_reload_conf()') for $cluster->standbys;
+	return $cluster->retry($finish_limit, sub {
+		my $leader = $self->supervise // return 0;
+		my @standbys = $cluster->current_standbys;
+		return 1 if all { ($cluster->ask($_, $sql) // 0) == 2 } @standbys;
+		return 0 if time() < $next_checkpoint;
+		$cluster->ask($_, 'CHECKPOINT') for $leader, @standbys;
+		$next_checkpoint = time() + 2;
+		return 0;
+	});
+}
+
+# Check the slots, and start the tools that are not running.  Returns the leader, if there is one.
+sub supervise
+{
+	my ($self) = @_;
+	my $cluster = $self->{cluster};
+	my $now = time();
+	my $elapsed = $now - ($self->{supervised_at} // $now);
+
+	$self->{supervised_at} = $now;
+	$cluster->read_logs;
+	my $leader = $cluster->leader // return;
+	my $timeline = $cluster->{timeline};
+
+	# pg_receivewal advances its slot only at the end of a segment.
+	my $answer = $cluster->ask($leader, <<'EOQ') // return;
+SELECT slot_name, coalesce(confirmed_flush_lsn, (SELECT write_lsn FROM pg_stat_replication WHERE pid = active_pid), restart_lsn), wal_status
+FROM quorum.status LEFT JOIN pg_replication_slots ON true WHERE role = 'leader' AND gate = 'open'
+EOQ
+	return if $answer eq '';
+	my %slots = map { my ($name, @state) = split /\|/, $_, -1; $name => \@state } split /\n/, $answer;
+
+	for my $tool (@{ $self->{tools} })
+	{
+		my ($position, $status) = @{ $slots{ $tool->{slot} } // [] };
+		$self->collect($tool, $timeline);
+		if (!$position || $status eq 'lost')
+		{
+			$self->replace_slot($tool, $leader, defined $status);
+			next;
+		}
+		$self->track_progress($tool, ToolsCheck::parse_lsn($position), $now, $elapsed);
+		next if $tool->{pid};
+		$tool->{pid} = $cluster->spawn("$tool->{slot}.out", @{ $tool->{command} });
+		$tool->{timeline} = $timeline;
+	}
+	return $leader;
+}
+
+# Maintain "complete_at", a time up to which the tool has everything, and report a tool that makes no progress.
+sub track_progress
+{
+	my ($self, $tool, $position, $now, $elapsed) = @_;
+	my $cluster = $self->{cluster};
+	my $goal = $tool->{goal};
+
+	$tool->{complete_at} = $goal->{at} if $goal && $position >= $goal->{lsn};
+	$tool->{goal} = { at => $now, lsn => $cluster->{flushed} } if !$goal || $position >= $goal->{lsn};
+	$tool->{stalled} = $position > $tool->{position} || $position >= $cluster->{flushed} ? 0 : $tool->{stalled} + $elapsed;
+	$tool->{position} = max($position, $tool->{position});
+	return if $tool->{stalled} < $stall_limit;
+	$cluster->find($tool->{command}[0], "no progress for $stall_limit s: " . ($tool->{error} // 'no error'));
+	$tool->{stalled} = 0;
+	return;
+}
+
+# If the tool has exited, record its error.  The error is final only if the tool was started under the current leader.
+sub collect
+{
+	my ($self, $tool, $timeline) = @_;
+	my $cluster = $self->{cluster};
+
+	return if !$tool->{pid} || waitpid($tool->{pid}, POSIX::WNOHANG) == 0;
+	delete $tool->{pid};
+	my $error = join ' ', QuorumNodes::read_lines("$tool->{slot}.out");
+	$cluster->note($error) if $error ne ($tool->{error} // '');
+	$tool->{error} = $error;
+	return if $tool->{kind} ne 'physical' || $tool->{timeline} != $timeline;
+	$self->remove_obstacle($error) if $error =~ /could not send replication command "(?:START_REPLICATION|TIMELINE_HISTORY)"/;
+	$self->skip_removed_wal($tool) if $error =~ /has already been removed/;
+	return;
+}
+
+# If the leader rejects the position at which pg_receivewal resumes, remove its newest files until that position is valid.
+sub remove_obstacle
+{
+	my ($self, $error) = @_;
+	my $cluster = $self->{cluster};
+	my $obstacle = sub { ToolsCheck::receiver_obstacle(@$cluster{qw(history segment_size)}, $cluster->files_in('received')) };
+	my ($reason, $newest, $timeline) = $obstacle->() or return;
+
+	$cluster->needs_operator($reason eq 'discarded' || $cluster->boundary_is_chance($timeline), 'pg_receivewal',
+		$reason eq 'discarded' ? 'pg_receivewal has discarded WAL' : 'pg_receivewal stops at a segment boundary', "$newest: $error");
+	while ((undef, $newest) = $obstacle->())
+	{
+		unlink "received/$newest" or die "received/$newest: $!\n";
+	}
+	return;
+}
+
+sub leader_lacked_slot
+{
+	my ($self, $tool) = @_;
+	return ToolsCheck::leader_lacked_slot($self->{cluster}->read_logs, @$tool{qw(slot kind)}, $tool->{complete_at} - $copy_lag);
+}
+
+# Without files, pg_receivewal starts at the position of its slot.  ToolsBackups.pm learns of the gap from the file's time.
+sub skip_removed_wal
+{
+	my ($self, $tool) = @_;
+	my $cluster = $self->{cluster};
+
+	$cluster->needs_operator($self->leader_lacked_slot($tool), 'pg_receivewal', 'the leader lacks WAL for pg_receivewal', $tool->{error});
+	QuorumNodes::write_file('received.gap', '>', time() . "\n");
+	unlink map { "received/$_" } grep { !/\.history$/ } $cluster->files_in('received');
+	$cluster->ask($cluster->{leader}, "SELECT pg_replication_slot_advance('$tool->{slot}', pg_current_wal_flush_lsn())");
+	return;
+}
+
+# The slot is missing or invalid on the leader.  This is called again until the new slot exists.
+sub replace_slot
+{
+	my ($self, $tool, $leader, $exists) = @_;
+	my $cluster = $self->{cluster};
+	my $is_logical = $tool->{kind} eq 'logical';
+
+	if (!$tool->{replacing})
+	{
+		my $is_reported = $exists || !$is_logical || $cluster->retry(10, sub {
+			$cluster->ask($leader, qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
+		});
+		return if !$is_reported && ($cluster->leader // 0) != $leader;
+		$cluster->needs_operator($is_reported && $self->leader_lacked_slot($tool), $tool->{command}[0], "the $tool->{kind} slot is lost",
+			($exists ? 'invalidated' : 'missing') . " on $leader->{name}" . ($is_reported ? '' : ', and quorum.check() does not report it'));
+		push @{ $self->{gaps} }, [ $tool->{complete_at} - 1 ] if $is_logical;
+		$tool->{replacing} = 1;
+	}
+	$cluster->ask($leader, "SELECT pg_drop_replication_slot('$tool->{slot}')") if $exists;
+	$cluster->ask($leader, $tool->{create}, 20) // return;
+	$self->{gaps}[-1][1] = time() if $is_logical;
+	delete $tool->{replacing};
+
+	# The standbys have no copies of the new slot yet.
+	push @{ $cluster->{events} }, map { { at => time(), server => $_->{name}, what => "released $tool->{slot}" } } $cluster->standbys;
+	return;
+}
+
+sub decoded_ids
+{
+	open(my $in, '<:raw', 'decoded') or return [];
+	local $/;
+	return [ ToolsCheck::parse_inserts(readline($in) // '') ];
+}
+
+# The consumer must receive every acknowledged row, and no row that the cluster lacks.  It may receive a row twice.
+sub finish
+{
+	my ($self) = @_;
+	my $cluster = $self->{cluster};
+	my $writes = $cluster->writes;
+	my @problems = 'there is no leader';
+
+	$cluster->retry($finish_limit, sub {
+		my $leader = $self->supervise // return 0;
+		my $decoded = decoded_ids();
+		my %rows = map { $_ => 1 } split /\n/, $cluster->ask($leader, 'SELECT id FROM public.drill', 30) // return 0;
+		@problems = (ToolsCheck::compare_rows($writes, $decoded, @{ $self->{gaps} }), ToolsCheck::compare_with_cluster($decoded, \%rows));
+		return !@problems;
+	});
+	$cluster->find('pg_recvlogical', $_) for @problems;
+	$cluster->find('slots', "a standby has no usable copy of a slot after $finish_limit s") if !$self->wait_for_copies;
+	return;
+}
+
+1;
