@@ -8,11 +8,13 @@ package TortureLoads;
 
 use strict;
 use warnings;
+use QuorumNodes;
 use Time::HiRes qw(sleep time);
 
 my $lease = 2;            # seconds; as in TortureNemesis.pm
+my $wal = 1;              # a place of the disk; as in TortureHosts.pm
 
-sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ]) }
+sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ], [ 4, 'discarded_commit' ], [ 3, 'slow_summarizer' ]) }
 
 # The WAL receivers stand still while much is written, and go on when the leader is gone: with what
 # has arrived meanwhile, which nobody has acknowledged.
@@ -64,6 +66,64 @@ sub replay_backlog
 	my $names = join ', ', map { $_->{name} } @lagging;
 	$self->later($writing + $seconds + 0.5, "replay resumes on $names", sub { $self->ask($_, 'SELECT pg_wal_replay_resume()') for @lagging });
 	return sprintf 'much is written on %s, and replay pauses on %s for %.1f s', $node->{name}, $names, $writing + $seconds;
+}
+
+# One standby replays a commit that the cluster then discards, and a query there sets hint bits for it.  The transaction was open
+# during a checkpoint, so the WAL that a rewind reads does not mention its pages.  Three voters can discard a commit that a standby
+# has only if the leader loses it, so the leader's fsync hangs until a power cut.  test/tools/attach.pl defines the procedures.
+sub discarded_commit
+{
+	my ($self) = @_;
+	return if $self->somebody_is_out;
+	my $node = $self->{leader}->() // return;
+	my $reader = $self->pick($self->other_nodes($node));
+	my $network = $self->{cluster}->network;
+	my $batch = ++$self->{batches};
+	my $is_cut = "$node->{log}.cut.$batch";
+
+	$self->in_child(10, sub {
+		open(my $session, '|-', 'sh', '-c', 'exec "$@" >/dev/null 2>&1', 'sh', 'timeout', '10', $self->{cluster}->bin('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1',
+			'-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', '-d', 'postgres') or die "psql: $!\n";
+		syswrite $session, "CALL tools.create_batch($batch); BEGIN; CALL tools.begin_delete($batch); CHECKPOINT;\n";
+		sleep 0.01 until -e $is_cut;
+		syswrite $session, "CALL tools.end_delete($batch); COMMIT;\n";
+		for (1 .. 10)
+		{
+			sleep 0.1;
+			$self->{cluster}->psql($reader, 'SELECT tools.wrong_batches()');
+		}
+	});
+	$self->later(1, "only $reader->{name} gets the WAL of $node->{name}, whose fsync hangs", sub {
+		$self->set_fault($node, places => $wal, delay => 5e6, error => 0);
+		$network->drop($node->{number}, $_->{number}, 100, $node->{port}) for grep { $_ != $reader } $self->other_nodes($node);
+		QuorumNodes::write_file($is_cut, '>', '');
+		$self->later(0.8, "power cut of $node->{name}, and $reader->{name} is cut off", sub {
+			$network->cut($reader->{number});
+			1 while $self->{cluster}->signal_all($node, 'KILL');
+			$self->lose($node);
+			$network->heal;
+			$network->cut($reader->{number});
+			$self->later(4 * $lease, 'the network heals', sub { $network->heal });
+		});
+	});
+	return "a transaction on $node->{name} is open during a checkpoint";
+}
+
+# The WAL summarizers of the standbys (PostgreSQL 17 and later) have not read the end of the timeline when the leader changes.
+sub slow_summarizer
+{
+	my ($self) = @_;
+	return if $self->somebody_is_out;
+	my $node = $self->{leader}->() // return;
+	my @summarizers = map { $self->processes_of($_, 'summarizer') } $self->other_nodes($node) or return;
+	my $hand_over = $self->draw(2);
+	kill 'STOP', @summarizers;
+	$self->ask($node, 'SELECT pg_switch_wal()', 'CHECKPOINT');    # so that the timeline does not end in its first segment
+	$self->later(1, $hand_over ? "switchover on $node->{name}" : "kill -9 of everything of $node->{name}", sub {
+		$hand_over ? $self->ask($node, 'SELECT quorum.switchover()') : $self->{cluster}->signal_all($node, 'KILL');
+	});
+	$self->later(1 + 2 * $lease, 'the WAL summarizers continue', sub { kill 'CONT', @summarizers });
+	return "the WAL summarizers of the standbys of $node->{name} stand still";
 }
 
 # One process of a server, for longer than a leader may take to be given up.

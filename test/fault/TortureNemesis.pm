@@ -29,6 +29,7 @@ my %processes = (         # how a process of the server calls itself
 	walsender => qr/walsender/,
 	checkpointer => qr/checkpointer/,
 	walwriter => qr/walwriter/,
+	summarizer => qr/walsummarizer/,
 	backend => qr/torture|\[local\]|idle|INSERT|COMMIT/,
 );
 

@@ -93,6 +93,10 @@ sub spoil
 		my ($name) = $file =~ m{/([0-9A-F]{24})$} or next;
 		unlink $file if substr($name, 8) lt substr($redo, 8);
 	}
+
+	# A WAL summarizer would wait for that WAL forever.  The line tells ToolsCheck.pm that this loss is not the server's fault.
+	unlink glob("$node->{dir}/pg_wal/summaries/*");
+	QuorumNodes::write_file($node->{log}, '>>', "torture: removed the earlier WAL\n");
 	return;
 }
 

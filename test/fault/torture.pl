@@ -3,11 +3,13 @@
 #	  A cluster of real servers, each with a host of its own, under random faults and load;
 #	  afterwards everything that clients were told is held against what is there.
 #
-# Faults are TortureNemesis.pm, clients client*.c, the judgement TortureJudge.pm.  Every draw
+# Faults are TortureNemesis.pm, clients client*.c, the judgement TortureJudge.pm.  PostgreSQL's
+# standard tools are attached all the time (test/tools/Tools.pm).  Every draw
 # of a fault comes from the seed; what it meets depends on the machine.
 #
 # usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N]
-#		[--witness] [--clients N] [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--keep]
+#		[--witness] [--clients N] [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep]
+#	--archive: with archive_mode = on
 #	--pace: most of the time goes into changes of leader
 #	--load bulk: megabytes are written all the time, so that standbys are behind
 #	--faults: these only, as they are called in the menus of the nemesis
@@ -16,9 +18,10 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl", $FindBin::RealBin;
+use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../tools", $FindBin::RealBin;
 use QuorumNet;
 use QuorumNodes;
+use Tools;
 use TortureJudge;
 use TortureNemesis;
 use File::Spec ();
@@ -32,9 +35,9 @@ my $bulk = 40;            # megabytes of a bulk load at one time
 my @arguments = @ARGV;
 my %option = (minutes => 1, seed => int(time() * 1000) % 1_000_000, clients => 4, load => '', 'fsync-ms' => 0);
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'client=s', 'writer=s', 'relay=s', 'shim=s', 'minutes=f', 'seed=i', 'nodes=i', 'witness',
-	'clients=i', 'pace', 'load=s', 'fsync-ms=i', 'faults=s', 'keep')
+	'clients=i', 'pace', 'load=s', 'fsync-ms=i', 'faults=s', 'archive', 'keep')
   or die "usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N] [--witness] [--clients N]"
-  . " [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--keep]\n";
+  . " [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep]\n";
 $option{load} eq '' || $option{load} eq 'bulk' or die "LOAD is bulk or nothing, not $option{load}\n";
 $option{nodes} //= $option{witness} ? 2 : 3;
 
@@ -46,15 +49,18 @@ if (defined(my $why = QuorumNet::missing()))
 QuorumNet::enter('--seed', $option{seed}, @arguments);
 QuorumNodes::use_network($option{nodes} + ($option{witness} ? 1 : 0), File::Spec->rel2abs($option{relay}), $option{seed});
 $| = 1;
-my ($workspace, $client_program, $writer_program, $shim) = QuorumNodes::open_workspace('torture', @option{qw(client writer shim)});
+my ($workspace, $client_program, $writer_program, $shim) = QuorumNodes::open_workspace('torture', @option{qw(client writer shim)},
+	map { "$FindBin::RealBin/../$_" } qw(perl tools));
 $SIG{$_} = sub { print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
 
 # A generator of the nemesis alone: what else draws does not move its draws.
 my $dice = $option{seed} * 2654435761 % 2147483647 || 1;
 sub dice { $dice = $dice * 48271 % 2147483647; return $dice / 2147483647 }
 
+my $archive = $option{archive} ? "$workspace/archive" : undef;
+mkdir $archive or die "$archive: $!\n" if $archive;
 my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => $option{nodes}, witness => $option{witness},
-	conninfo => TortureDifferences::conninfo(), settings => <<'EOC');
+	conninfo => TortureDifferences::conninfo(), settings => Tools::settings($option{bindir}, $archive) . <<'EOC');
 shared_buffers = 32MB
 min_wal_size = 64MB
 max_wal_size = 256MB
@@ -65,7 +71,7 @@ quorum.early_wal = on
 quorum.rollback_keep_size = 128MB    # the default exceeds the smallest disk
 EOC
 my $began = time();
-my (@events, @clients, $nemesis, $bulk_pid);
+my (@events, @clients, $nemesis, $bulk_pid, $tools);
 
 sub event
 {
@@ -154,6 +160,9 @@ sub prepare
 	TortureJudge::make_tables($cluster, $first);
 	$cluster->query($first, 'CREATE TABLE drill (id bigint PRIMARY KEY)');    # what the writer writes to
 	$nemesis->try_power($first);
+	$tools = Tools->start(program => "$workspace/tools/attach.pl", bindir => $option{bindir}, directory => "$workspace/attached",
+		servers => [ map { +{ %$_{qw(name host port log)} } } $cluster->nodes ], sockets => $workspace, superuser => 'postgres',
+		password => 'of-the-tools', writers => ["$workspace/writes"], archive => $archive, prune => 1);
 	return;
 }
 
@@ -242,7 +251,8 @@ sub decide
 }
 
 my $again = "make torture MINUTES=$option{minutes} SEED=$option{seed} NODES=$option{nodes}" . ($option{witness} ? ' WITNESS=1' : '') . ($option{pace} ? ' PACE=1' : '')
-  . ($option{load} ? " LOAD=$option{load}" : '') . ($option{'fsync-ms'} ? " FSYNC_MS=$option{'fsync-ms'}" : '');
+  . ($option{load} ? " LOAD=$option{load}" : '') . ($option{'fsync-ms'} ? " FSYNC_MS=$option{'fsync-ms'}" : '')
+  . ($option{archive} ? ' ARCHIVE=1' : '') . ($option{faults} ? qq{ FAULTS="$option{faults}"} : '');
 QuorumNodes::write_file("$workspace/again", '>', "$again\n");
 printf "torture: seed %d, %g minutes, %d servers%s, %d clients, in %s\n", $option{seed}, $option{minutes}, $option{nodes},
   $option{witness} ? ' and a witness' : '', $option{clients}, $workspace;
@@ -257,14 +267,17 @@ my $fine = eval {
 	$cluster->stop_bulk($bulk_pid, $leader) if $bulk_pid;
 	TortureJudge::settle($cluster, $leader);
 	decide($leader);
+	$tools->finish;
 	$check = TortureJudge::judge($cluster, $leader, clients => [ grep { !$_->{writer} } @clients ], shifted => $nemesis->{shifted});
 	$check->find('snapshot', $_) for QuorumNodes::read_lines($findings);
+	$check->find(@$_) for $tools->findings;
 	$check->find('nobody served', $_) for @{ $nemesis->{gaps} // [] };
 	1;
 };
 print "\n$@" if !$fine;
 print "until a majority that was well had written: ", $nemesis->waits, "\n";
 print "faults: ", join(', ', map { "$_ $nemesis->{count}{$_}" } sort keys %{ $nemesis->{count} }), "\n";
+print 'tools: ', $tools->summary, "\n" if $tools;
 if ($check)
 {
 	printf "transactions: %d acknowledged, %d refused, %d without answer; reads: %d on leaders, %d on standbys; terms served: %d\n",
@@ -285,8 +298,10 @@ else
 {
 	eval { stop_clients() };
 	print "nobody served: $_\n" for @{ $nemesis->{gaps} // [] };
+	print "$_->[0]: $_->[1]\n" for $tools ? $tools->findings : ();
 	print map { $cluster->log_tail($_, 30) } grep { -e $_->{log} } $cluster->nodes;
 }
+$tools->stop if $tools;
 QuorumNodes::close_workspace($fine && !$option{keep});
 print "events, histories, findings and logs are in $workspace; again: $again\n" if !$fine || $option{keep};
 printf "\ntorture: seed=%d minutes=%g nodes=%d%s faults=%d acknowledged=%d failovers=%d switchovers=%d rewinds=%d clones=%d joined=%d found=%s\n",
@@ -298,6 +313,7 @@ exit($fine ? 0 : 1);
 END
 {
 	my $status = $?;
+	$tools->stop if $tools;
 	QuorumNodes::close_workspace(0) if defined $workspace;
 	$? = $status;
 }
