@@ -50,7 +50,7 @@ my %settings = (
 	log_statement => ['all'], update_process_title => ['off'], hot_standby_feedback => ['on'], max_standby_streaming_delay => [qw(0 -1)],
 	max_slot_wal_keep_size => [qw(8MB 64MB)], wal_keep_size => ['32MB'], wal_sender_timeout => [qw(2s 0)], wal_receiver_status_interval => [0], row_security => ['off']);
 my %needs_restart = (max_connections => [ 101 .. 130 ], max_worker_processes => [ 8 .. 12 ], max_locks_per_transaction => [ 64, 80, 128 ],
-	max_prepared_transactions => [ 0, 10, 20 ], wal_level => ['logical'], track_commit_timestamp => ['on'], max_replication_slots => [ 10 .. 15 ],
+	max_prepared_transactions => [ 0, 10, 20 ], wal_level => ['logical'], track_commit_timestamp => ['on'], max_replication_slots => [ 14 .. 19 ],
 	shared_preload_libraries => ['pg_stat_statements,pg_quorum'], wal_log_hints => ['on']);
 # ... and what the role has whose commands those of pg_quorum are
 my @habits = ('default_transaction_read_only = on', 'default_transaction_isolation = serializable', 'statement_timeout = 50', 'lock_timeout = 1', 'search_path = nowhere',
@@ -95,6 +95,7 @@ sub draw
 	@later = ();
 	$year = { members => [qw(n1 n2 n3)], rules => [], set => [], made => 0, with => { map { $_ => 1 } @with } };
 	my @lines = (join(' ', 'cluster', $year->{with}{released} ? 'released' : (), $year->{with}{tenant} ? 'disks' : ()), map { __PACKAGE__->can("begin_$_")->() } @with);
+	push @lines, 'tools';
 	@last_line = scalar @lines;
 	for my $day (1 .. $days)
 	{
@@ -106,7 +107,7 @@ sub draw
 		else { push @lines, 'quiet' }
 		push @last_line, scalar @lines;
 	}
-	push @lines, map { $_->[1]->() } @later;
+	push @lines, (map { $_->[1]->() } @later), discarded_commit();
 	return @lines;
 }
 
@@ -148,7 +149,7 @@ sub unset
 	return setting() if $year->{away} && $needs_restart{$name};    # the restart would wait five minutes for who is away
 	$year->{set} = [ grep { $_ ne $name } @{ $year->{set} } ];
 	# Logical slots need it, and the product refuses.
-	return typed('settings', '--yes', $name eq 'wal_level' && grep({ $year->{with}{$_} } qw(subscriber major tenant)) ? 'wal_level=logical' : "--reset=$name");
+	return typed('settings', '--yes', $name eq 'wal_level' ? 'wal_level=logical' : "--reset=$name");
 }
 sub wrong_setting { return typed('settings', '--yes', (map { quoted($_) } split ' ', one_of(@wrong_settings)), '# wrong') }
 
@@ -281,6 +282,13 @@ sub learner
 	return quiet() if keeps_its_members() || !may_lose_one();
 	return join '; ', "[ \"\$(leader)\" != $server ] || pg_quorum switchover -D $server -U dba", typed('set', $server, '--kind=learner'), one_of('quiet', "reboot $server", 'true'),
 	  typed('set', $server, '--kind=voter');
+}
+
+# Every year ends with this, if there is room for a learner.
+sub discarded_commit
+{
+	my $server = may_grow() && next_server() or return;
+	return ("join_from $server " . host() . ' --kind=learner', "discarded_commit $server");
 }
 
 # ---- with more than voters -------------------------------------------------------------------------------------

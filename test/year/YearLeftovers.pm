@@ -18,7 +18,7 @@ my $clock = 0;    # what the cluster has said last
 # What a member says in one answer: what is left, if anything, and behind it who the members are. They have to agree on that.
 my $question = join ' UNION ALL ', map { "SELECT $_->[0], $_->[1]" }
 	[ q{'a slot of no member is left'}, q{(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE slot_name ~ '^quorum_\d+$' AND slot_name NOT IN (SELECT 'quorum_' || node_id FROM quorum.members))} ],
-	[ q{'a slot that nobody has made is left'}, q{(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE slot_name !~ '^(quorum_\d+|prices|pg_\d+_sync_.*)$')} ],
+	[ q{'a slot that nobody has made is left'}, q{(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE slot_name !~ '^(quorum_\d+|pg_quorum_(catalog_xmin|pending_copies)|receiver|consumer|prices|pg_\d+_sync_.*)$')} ],
 	[ q{'a restart that does not end is left'}, q{(SELECT string_agg(member || ' ' || state, ' ') FROM quorum.restarts WHERE state IN ('waiting', 'restarting'))} ],
 	[ q{'a change of the members that does not end is left'}, q{(SELECT member_set::text FROM quorum.status WHERE role = 'leader' AND NOT set_committed)} ],
 	[ q{'a session that the product has left is left'}, q{(SELECT string_agg(usename || ' ' || application_name || ' ' || state || ' ' || left(query, 80), ', ') FROM pg_stat_activity

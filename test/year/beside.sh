@@ -134,6 +134,30 @@ undone() {
 		[ "$(sql "$(leader)" "SELECT count(*) FROM $2_back" "DROP TABLE $2_back")" = 3000 ]
 }
 
+# ---- PostgreSQL's standard tools --------------------------------------------------------------------------------------
+
+# Prepare the cluster for pg_receivewal, a logical consumer and incremental backups.  After this line, play.pl attaches them.
+tools() {
+	local settings=(wal_level=logical quorum.keep_slots=receiver)
+	[ "$(sql "$(leader)" 'SHOW server_version_num')" -lt 170000 ] || settings+=(summarize_wal=on)
+	pg_quorum settings -D "$(leader)" -U dba --yes "${settings[@]}"
+}
+
+# discarded_commit n4: this learner replays a commit that no voter gets, and a query there sets hint bits for it.  Then the leader
+# is lost, and the learner is rewound.  test/tools/attach.pl defines the procedures, and checks the rows.
+discarded_commit() {
+	local primary senders session
+	primary=$(leader) &&
+		senders=$(sql "$primary" "SELECT string_agg(active_pid::text, ' ') FROM pg_replication_slots JOIN quorum.members ON slot_name = 'quorum_' || node_id WHERE kind = 'voter'") || return
+	sql "$primary" 'SET idle_in_transaction_session_timeout = 0' 'CALL tools.create_batch(1)' BEGIN 'CALL tools.begin_delete(1)' CHECKPOINT \
+		'SELECT pg_sleep(0.5)' "\\! kill -STOP $senders" 'CALL tools.end_delete(1)' COMMIT >/dev/null 2>&1 &
+	session=$!
+	soon has_deleted "$1" && sql "$1" 'SELECT tools.wrong_batches()' && crash "$primary" || return
+	wait "$session"
+	leader >/dev/null && start "$primary"
+}
+has_deleted() { [ "$(sql "$1" 'SELECT rows FROM tools.batches')" = 40 ]; }
+
 # ---- encryption -----------------------------------------------------------------------------------------------------
 
 # certificates n1 n2 …: new ones of an authority of their own

@@ -30,7 +30,8 @@ http_port() { echo "${ports[$((15 + ${1#n}))]}"; }
 place() {
 	[ ! -d "disks/$1" ] || [ -e "$1" ] || { rm -rf "disks/$1"/* && mkdir -m 700 "disks/$1/data" && ln -s "disks/$1/data" "$1"; }
 	echo "-D $1 --name=$1 --address=127.0.0.1:$(quorum_port "$1") --port=$(port "$1") --set=unix_socket_directories=$SOCKETS" \
-		"--set=shared_buffers=16MB --set=max_wal_senders=12 --set=quorum.lease_duration=1000 --set=quorum.http_address=127.0.0.1:$(http_port "$1")"
+		"--set=shared_buffers=16MB --set=max_wal_senders=16 --set=max_replication_slots=14" \
+		"--set=quorum.lease_duration=1000 --set=quorum.http_address=127.0.0.1:$(http_port "$1")"
 }
 
 # sql n1 'SELECT 1' …: as the owner of that server

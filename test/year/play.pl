@@ -7,15 +7,16 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../drill", $FindBin::RealBin;
+use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../drill", "$FindBin::RealBin/../tools", $FindBin::RealBin;
 use Cwd ();
 use Time::HiRes qw(time);
+use Tools;
 use Writers;
 use YearHosts;
 use YearJudge;
 
 my $base = Cwd::getcwd();
-my @writers;
+my (@writers, $tools);
 open(STDOUT, '>', "$base/log") or die "log: $!\n";
 $| = 1;
 $SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
@@ -23,6 +24,7 @@ $SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
 END
 {
 	my $status = $?;
+	$tools->stop if $tools;
 	$_->stop for @writers;
 	$YearHosts::kept = {};
 	YearHosts::end();
@@ -46,6 +48,23 @@ sub begin_writer
 	return;
 }
 
+# The line "tools" has prepared the cluster for them.  n6 is never a member.
+sub attach_tools
+{
+	my ($bindir) = type('command -v postgres')->{said} =~ m{^(.*)/};
+	$tools = Tools->start(program => "$FindBin::RealBin/../tools/attach.pl", bindir => $bindir, directory => "$base/attached",
+		servers => [ map { +{ name => "n$_", host => '127.0.0.1', port => port($_), log => "$base/n$_/server.log" } } 1 .. 5 ], sockets => $base,
+		superuser => scalar getpwuid($<), password => $ENV{PGPASSWORD}, writers => [ "$base/writer", "$base/writer.pool" ],
+		archive => -d 'archive' ? "$base/archive" : undef);
+	return;
+}
+
+sub finding_of_tools
+{
+	my @findings = $tools ? $tools->findings : () or return;
+	return [ "a tool has a finding: $findings[0][0]", join "\n", map { $_->[1] } @findings ];
+}
+
 srand(1);    # the judge draws, too
 chomp(my @lines = <STDIN>);
 for my $number (1 .. @lines)
@@ -61,13 +80,19 @@ for my $number (1 .. @lines)
 		begin_writer('writer', 1, 3000, YearHosts::numbers());
 	}
 	begin_writer('writer.pool', 2_000_000_000, 10_000, YearHosts::pool()) if @writers == 1 && file('pgbouncer.pid') ne '';
-	my $finding = YearJudge::judge($line, $before, $done);
+	attach_tools() if $line eq 'tools' && $done->{code} == 0;
+	my $finding = YearJudge::judge($line, $before, $done) // finding_of_tools();
 	printf "%4d %5.1f s %5.1f s %5.1f s  %s%s\n", $number, $done->{seconds}, time() - $judged, $done->{pause} // 0, $line, $done->{code} ? "  [$done->{code}] " . ((reverse grep { /\S/ } split /\n/, $done->{said})[0] // '') : '';
 	found($number, $line, $finding) if $finding;
 }
 type('everybody');
 my $finding = YearJudge::whole();
 $_->stop for splice @writers;
-$finding //= YearJudge::rows();
+if ($tools && !$finding)
+{
+	$tools->finish;
+	print '         tools: ', $tools->summary, "\n";
+}
+$finding //= finding_of_tools() // YearJudge::rows();
 found(scalar @lines, 'everybody', $finding) if $finding;
 exit 0;
