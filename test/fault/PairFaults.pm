@@ -89,7 +89,7 @@ sub inject
 		noserve => sub { $self->block('wal', $_, $host, 'refuses') for @others },
 		sessions => sub { $self->set_fault($host, no_sessions => 1) },
 		hung => sub { $host->{stopped} = $self->postmaster($host); QuorumProcesses::suspend($host->{stopped}) },
-		disk => sub { $self->set_fault($host, places => 1, delay => 3600e6) },
+		disk => sub { $self->set_fault($host, places => 1, delay => -1) },
 		copy => sub { $self->start_copy($host) });
 	$action{$kind}->();
 	$host->{has}{$kind} = 1;
@@ -238,7 +238,7 @@ sub without_effect
 		down => sub { !$cluster->pids($_[0]) },
 		sessions => sub { $self->has_shim($_[0]) && !(QuorumQuery::ask($self->{workspace}, $_[0]{port}, 'postgres', 'SELECT 1', 3))[0] },
 		hung => sub { QuorumProcesses::file($_[0]{stopped}, 'stat') =~ /\) T / },
-		disk => sub { $self->has_shim($_[0]) && (QuorumNodes::run('env', @{ $_[0]{environment} }, qw(timeout 1 sync), "$_[0]{dir}/pg_wal/."))[0] >> 8 == 124 },
+		disk => sub { $self->has_shim($_[0]) && (QuorumNodes::run('env', @{ $_[0]{environment} }, qw(timeout -s KILL 1 sync), "$_[0]{dir}/pg_wal/."))[0] == 9 },
 		copy => sub { $_[0]{copied_s} >= $slow_copy_s || !has_finished_copy($_[0]) });
 	my @found;
 

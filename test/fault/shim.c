@@ -26,6 +26,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -36,6 +37,7 @@
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <sys/uio.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -58,7 +60,7 @@ typedef struct Clock
 typedef struct Faults
 {
 	int64_t		places;			/* which fsync: bits of PLACE_... */
-	int64_t		delay_us;
+	int64_t		delay_us;		/* < 0 = it hangs as long as this is so */
 	int64_t		error;			/* errno; 0 = none; < 0 = none is told, and nothing is kept */
 	int64_t		wall_offset_ns; /* of CLOCK_REALTIME */
 	Clock		mono;
@@ -419,6 +421,31 @@ pause_us(int64_t us)
 		;
 }
 
+/*
+ * Hang as on a failed disk: in uninterruptible sleep, and without a context switch.  The parent of
+ * vfork() waits in that way.  The child shares its memory, so it must run no signal handler.
+ */
+static void
+hang(void)
+{
+	sigset_t	all;
+	sigset_t	before;
+	pid_t		child;
+
+	sigfillset(&all);
+	sigprocmask(SIG_SETMASK, &all, &before);
+	child = vfork();
+	if (child == 0)
+	{
+		while (faults->delay_us < 0)
+			pause_us(100000);
+		_exit(0);
+	}
+	if (child > 0)
+		(void) waitpid(child, NULL, 0);
+	sigprocmask(SIG_SETMASK, &before, NULL);
+}
+
 /* What is wrong with this fsync: 0, or an errno.  A slow one is slow here. */
 static int
 fault_of(int fd)
@@ -432,6 +459,8 @@ fault_of(int fd)
 
 	/* a disk that hangs is one that becomes well again in the end */
 	error = (int) faults->error;
+	if (faults->delay_us < 0)
+		hang();
 	for (int64_t left = faults->delay_us; left > 0 && faults->delay_us > 0; left -= 10000)
 		pause_us(left < 10000 ? left : 10000);
 	return error;
