@@ -20,6 +20,7 @@
 #include "access/xlogrecovery.h"
 #include "datatype/timestamp.h"
 #include "miscadmin.h"
+#include "replication/walreceiver.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "storage/fd.h"
@@ -162,11 +163,11 @@ find_startup_process_pid(void)
 }
 
 /*
- * If the process is stopped or in uninterruptible sleep, return its number of context switches plus
- * one, from /proc.  Otherwise return 0.
+ * If the process is in one of these states of /proc, return its number of context switches plus
+ * one.  Otherwise return 0.
  */
 static uint64
-context_switches_if_blocked(pid_t pid)
+context_switches_if_blocked(pid_t pid, const char *states)
 {
 	char		path[64];
 	char		line[256];
@@ -187,7 +188,7 @@ context_switches_if_blocked(pid_t pid)
 	}
 	if (file != NULL)
 		FreeFile(file);
-	return strchr("TtD", state) != NULL ? switches : 0;
+	return strchr(states, state) != NULL ? switches : 0;
 }
 
 /*
@@ -197,6 +198,9 @@ context_switches_if_blocked(pid_t pid)
  * A process that is stopped or stuck in a system call has no context switches between two checks.
  * A process that merely waits for WAL is in an interruptible sleep.  We count checks rather than
  * elapsed time, so that a pause of the whole host is not mistaken for a hang.
+ *
+ * A promotion waits for the walreceiver to exit, so one that is stuck in disk I/O counts too.  One
+ * that is merely stopped does not, because it is continued for that (hazard H86).
  */
 static bool
 startup_process_is_hung(void)
@@ -205,6 +209,7 @@ startup_process_is_hung(void)
 	static uint64 checked_at = 0;
 	static uint64 switches = 0;
 	static int	stuck_checks = 0;
+	static const char *blocked;
 	uint64		now = pgq_now_mono();
 	uint64		interval = (uint64) Max(pgq_lease_duration, HANG_CHECK_INTERVAL_MIN_MS) * 1000;
 	uint64		before = switches;
@@ -215,17 +220,20 @@ startup_process_is_hung(void)
 	checked_at = now;
 	if (pid == 0 && (pid = find_startup_process_pid()) == 0)
 		return false;
-	switches = context_switches_if_blocked(pid);
+	if ((switches = context_switches_if_blocked(pid, "TtD")) != 0)
+		blocked = "startup";
+	else if ((switches = context_switches_if_blocked(WalRcv->pid, "D")) != 0)
+		blocked = "walreceiver";
 	stuck_checks = switches != 0 && switches == before ? stuck_checks + 1 : 0;
 	if (!hung && stuck_checks >= FAILED_CHECKS_MAX)
 		ereport(LOG,
-				(errmsg("quorum: the startup process of this server has not run for %d ms",
+				(errmsg("quorum: the %s process of this server has not run for %d ms", blocked,
 						(int) (stuck_checks * interval / 1000)),
 				 errdetail("No WAL is replayed, and this server cannot be promoted. Other members "
 						   "are preferred in an election."),
-				 errhint("The startup process is stopped or waiting for disk I/O.")));
+				 errhint("The process is stopped or waiting for disk I/O.")));
 	else if (hung && stuck_checks == 0)
-		ereport(LOG, (errmsg("quorum: the startup process of this server is running again")));
+		ereport(LOG, (errmsg("quorum: the %s process of this server is running again", blocked)));
 	return stuck_checks >= FAILED_CHECKS_MAX;
 }
 
