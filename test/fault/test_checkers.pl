@@ -401,12 +401,18 @@ is(missing(hurt => { 1 => 100 }, host => { 1 => { speaks => 0 }, 2 => { behind =
 
 # ---- pairs of lasting faults -----------------------------------------------------------------
 
-# The oracle's result for three members, of which A is the primary, and all have the same WAL.
-sub pair_result
+# Three members, of which A is the primary, and all have the same WAL; and their blocked links.
+sub pair_cluster
 {
 	my (%case) = @_;
 	my @members = map { { letter => $_, has_commits => 1, end => [ 1, 100 ], primary => $_ eq 'A', standby => $_ ne 'A', streams => $_ ne 'A', %{ $case{$_} // {} } } } qw(A B C);
-	my ($result, $text) = PairOracle::judge(\@members, { map { $_ => 1 } @{ $case{blocked} // [] } }, $case{served_by}, $case{terms} // 0);
+	return (\@members, { map { $_ => 1 } @{ $case{blocked} // [] } });
+}
+
+sub pair_result
+{
+	my (%case) = @_;
+	my ($result, $text) = PairOracle::judge(pair_cluster(%case), $case{served_by}, $case{terms} // 0);
 	return $result . ($text =~ /^([A-C]) / ? " $1" : '');
 }
 
@@ -422,6 +428,8 @@ is(pair_result(A => { disk => 1 }, blocked => ['quorum B C']), 'none-can', 'pair
 is(pair_result(A => { down => 1 }, B => { sessions => 1, end => [ 1, 110 ] }), 'outvoted C', 'pairs: a voter has unacknowledged WAL');
 is(pair_result(B => { disk => 1 }, C => { witness => 1 }), 'STALL A', 'pairs: a leader and a witness need no standby');
 is(pair_result(A => { down => 1 }, B => { left_out => 1 }, C => { witness => 1 }), 'none-can', 'pairs: a standby that is out of sync cannot lead');
+ok(PairOracle::is_copy_necessary(pair_cluster(B => { copy => 1, recovering => 1 }, C => { down => 1 })), 'pairs: the only standby is being copied');
+ok(!PairOracle::is_copy_necessary(pair_cluster(B => { copy => 1, recovering => 1 })), 'pairs: ... or one that is not needed');
 is(join(' ', PairOracle::last_series(3, 1, 2, 9, 12, 13)), '9 13', 'pairs: a pause ends a series of commits');
 is(join(',', PairList::draw(1, 12)), join(',', (PairList::draw(1, 60))[ 0 .. 11 ]), 'pairs: a seed repeats its draws');
 ok(!eval { PairList::parse($_) }, "pairs: \"$_\" is refused") for '3 down:D', '2w disk:C', '3 wal:A', '3 down:A 0 hung:A', '4 down:A';
