@@ -36,7 +36,7 @@ my $pairs_percent = $long ? 100 : 20;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_draws = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
-my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A', '5 disk:B 0 down:A');    # release 1.4 stalls in each
+my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A', '5 disk:B 0 down:A');    # each has caused a stall
 my @only = @ARGV;
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
