@@ -170,15 +170,17 @@ static void
 print_pauses(void)
 {
 	int			paused = 0;
+	SimTime		median;
 
 	qsort(served, (size_t) served_count, sizeof(Served), compare_pauses);
 	while (paused < served_count && served[paused].pause > 0)
 		paused++;
+	median = served[paused / 2].pause;
 	for (int i = 0; i < paused && i < SLOWEST_SHOWN; i++)
 		printf("slowest  %s %d %s  after %.1f s\n", served[i].pair.first->name, served[i].pair.gap,
 			   served[i].pair.second->name, (double) served[i].pause / SIM_SECOND);
 	printf("%d served without a pause; %d paused, median %.1f s; %d waited for a copy, and at most %.1f s more\n",
-		   served_count - paused, paused, (double) served[paused / 2].pause / SIM_SECOND,
+		   served_count - paused, paused, (double) median / SIM_SECOND,
 		   counts[RESULT_SERVES] - served_count, (double) longest_beside_copy / SIM_SECOND);
 }
 
