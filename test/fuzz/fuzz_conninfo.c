@@ -29,6 +29,14 @@ pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *prefer
 	strlcpy(databases->names[0], "postgres", NAMEDATALEN);
 }
 
+/* No rewind is watched, so the state file is never read. */
+void
+pgq_state_read_members(QuorumMemberSet *members)
+{
+	(void) members;
+	abort();
+}
+
 static const char *const keywords[] = {
 	"user", "sslmode", "host", "hostaddr", "port", "dbname", "options", "application_name",
 	"connect_timeout", "passfile"
