@@ -105,8 +105,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
 	ack->copy = node->facts.copy;
 	ack->trial = node->now.mono < node->following.won_trial_until;
-	if (ack->trial && quorum_unusable_leader_resigned_recently(node))
-		ack->failed_leaders = node->failed_leaders;
+	ack->failed_leaders = ack->trial ? node->following.failed_leaders : 0;
 	if (node->leader == to && node->order.term == node->hard.term)
 		ack->ordered = node->order.successor;
 

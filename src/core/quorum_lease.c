@@ -16,6 +16,9 @@
  */
 #include "quorum_internal.h"
 
+/* Reads that want to be confirmed make no more heartbeats than this. */
+#define QUORUM_CONFIRM_INTERVAL_US	500
+
 /* Clocks of two nodes may differ in rate by this many parts of a thousand. */
 #define QUORUM_DRIFT_PERMILLE	10
 
@@ -153,4 +156,17 @@ quorum_boot_hold_check(QuorumNode *node)
 	}
 	node->boot_hold = false;
 	node->promise_until = 0;
+}
+
+/* Send the next heartbeat to all members, and as soon as possible. */
+void
+quorum_confirm_soon(QuorumNode *node)
+{
+	QuorumTime	soon = node->leading.heartbeat_sent + QUORUM_CONFIRM_INTERVAL_US;
+
+	node->leading.everybody = true;
+	if (soon < node->now.mono)
+		soon = node->now.mono;
+	if (soon < node->leading.heartbeat_at)
+		node->leading.heartbeat_at = soon;
 }

@@ -7,8 +7,8 @@
  * could be a candidate then requests pre-votes for the current term, which no candidate can win,
  * and reports in its heartbeat replies if it would have been elected.
  *
- * A trial changes no term, vote, promise or lease, so no safety rule depends on this file.  The
- * voter's side is in verdict_on() in quorum_election.c.
+ * A trial changes no term, vote, promise or lease, so no safety rule depends on this file.  This
+ * is the leader's side; the standby's and the voter's are in quorum_election.c.
  */
 #include "quorum_internal.h"
 #include "quorum_message.h"
@@ -58,38 +58,6 @@ quorum_trial_seek_successor(QuorumNode *node, QuorumDegradation unfit)
 		return false;
 	quorum_failover_forecast(node, &forecast);
 	return forecast.works && (forecast.lacks & unfit) == 0;
-}
-
-/* Start the trial vote that a heartbeat has asked for, unless this standby has just run one. */
-void
-quorum_trial_start(QuorumNode *node, QuorumUpdate *update)
-{
-	if (node->now.mono < node->following.trial_again_at || !quorum_may_stand(node, NULL))
-		return;
-	node->following.trial_again_at = node->now.mono + quorum_round_length(node) / 2;
-	for (int i = 0; i < node->hard.members.count; i++)
-		node->peers[i].granted = false;
-	quorum_ask_voters(node, update, QUORUM_MSG_PRE_VOTE_REQUEST, node->hard.term);
-}
-
-/*
- * Count a voter's reply to a trial.  Voters of all releases test the term last, so one that objects
- * only to the term would vote.  A win is reported for a lease, to outlast lost messages.
- */
-void
-quorum_trial_on_reply(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *reply)
-{
-	QuorumPeer *peer = quorum_peer_find(node, reply->from);
-	bool		reported = node->now.mono < node->following.won_trial_until;
-
-	if (peer == NULL || node->following.trial_again_at == 0)
-		return;
-	peer->granted = reply->verdict == QUORUM_GRANTED || reply->verdict == QUORUM_REFUSED_TERM;
-	if (quorum_round_result(node) <= 0)
-		return;
-	node->following.won_trial_until = node->now.mono + node->config.lease_us;
-	if (!reported)
-		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
 }
 
 /*
