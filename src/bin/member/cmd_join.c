@@ -416,7 +416,7 @@ add_member_on_leader(Join *join, const Survey *survey, PGconn *leader)
 		strcmp(member_attributes_get(survey, same).kind, join->kind) != 0)
 		return true;
 
-	/* The previous leader added the member, which may be restarting.  The same applies. */
+	/* The previous leader has already added the member, whose server may be restarting. */
 	if (join->was_submitted && same != NULL && same->pg_port != NULL &&
 		join_has_same_address(join, same))
 		return true;
