@@ -34,11 +34,12 @@
 
 /*
  * TCP keepalives detect a lost host when no data is in flight.  The values match those of other
- * connections between members (base/conninfo.c).
+ * connections between members (base/conninfo.c).  Fewer probes would end healthy sessions on a
+ * network that loses packets.
  */
 #define KEEPALIVE_IDLE_S		5
-#define KEEPALIVE_INTERVAL_S	2
-#define KEEPALIVE_COUNT			3
+#define KEEPALIVE_INTERVAL_S	1
+#define KEEPALIVE_COUNT			6
 
 /*
  * Return true if the peer has not acknowledged data on this TCP socket after LOST_AFTER_RETRANSMITS

@@ -182,8 +182,8 @@ pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 		builder->error = "There is not enough memory to parse the value.";
 	pgq_conninfo_add(builder, "connect_timeout", "10");
 	pgq_conninfo_add(builder, "keepalives_idle", "5");
-	pgq_conninfo_add(builder, "keepalives_interval", "2");
-	pgq_conninfo_add(builder, "keepalives_count", "3");
+	pgq_conninfo_add(builder, "keepalives_interval", "1");
+	pgq_conninfo_add(builder, "keepalives_count", "6");
 	pgq_conninfo_add(builder, "tcp_user_timeout", "10000");
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
