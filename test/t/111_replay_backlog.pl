@@ -4,7 +4,8 @@ use QuorumTest;
 use File::Copy qw(copy);
 
 # The standby with a backlog waits for one election round, which lasts one heartbeat interval.
-my $cluster = QuorumCluster->new('backlog', nodes => 3, lease => 2500, conf => 'quorum.heartbeat_interval = 700');
+my $cluster = QuorumCluster->new('backlog', nodes => 3, lease => 2500,
+	conf => "quorum.heartbeat_interval = 700\narchive_mode = on\narchive_command = 'true'");
 
 # Pause replay on a standby, and give it a backlog of some 10 MB that the leader knows of.
 sub fall_behind
@@ -81,5 +82,6 @@ unlike($log_of_slow, qr/pre-vote for term/, 'after a failure the standby with a 
 is($leader->name, $current->name, 'the other one is elected');
 my $timeline = substr($leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())'), 0, 8);
 is(scalar(grep { -e "$wal/$timeline$_" } @future), 3, 'its recycled segments belong to the new timeline');
+is(scalar(map { glob "$wal/archive_status/????????$_.*" } @future), 0, 'and none counts as archived');
 
 done_testing();

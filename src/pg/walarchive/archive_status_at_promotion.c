@@ -137,6 +137,8 @@ update_segment_status(const PgqTimelines *history, const char *name,
 
 	XLogFromFileName(name, &tli, &segno, wal_segment_size);
 	begin = segno * wal_segment_size;
+	if (begin >= end && current == PGQ_ARCHIVE_STATUS_NONE)
+		return;					/* recycled; with a status, recycled_segments.c would not keep it */
 	if (pgq_archive_segment_name_if_complete(history, segno, end, wanted) &&
 		strcmp(wanted, name) == 0 &&
 		(begin >= from || (archived->hole_from <= begin && begin < archived->hole_to) ||
