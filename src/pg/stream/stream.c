@@ -63,8 +63,7 @@
 #define START_RETRIES		5
 #define START_RETRY_MS		25		/* first pause, doubled each time */
 
-#define REPLY_WRITE_OFFSET	1		/* 'r', write, flush, apply: int64 each, then the rest */
-#define REPLY_FLUSH_OFFSET	9
+#define REPLY_FLUSH_OFFSET	9		/* 'r', write, flush, apply: int64 each, then the rest */
 #define REPLY_POSITIONS_END 25
 #define REPLY_SIZE_MAX		128
 
@@ -326,10 +325,6 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	return length;
 }
 
-/*
- * A reply before the flush is not sent: that of the flush follows at once, no commit waits for
- * what is only written, and each reply wakes a walsender, which looks for whom to release.
- */
 static void
 stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 {
@@ -348,8 +343,6 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 	if (nbytes < REPLY_POSITIONS_END || nbytes > REPLY_SIZE_MAX)
 		elog(FATAL, "unexpected size %d of a standby status update", nbytes);
 	flush = reply_position(buffer, REPLY_FLUSH_OFFSET);
-	if (flush < reply_position(buffer, REPLY_WRITE_OFFSET))
-		return;
 	memcpy(reply, buffer, nbytes);
 	pgq_stream_gap_check(flush);
 
