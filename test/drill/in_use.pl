@@ -9,7 +9,7 @@
 #
 # The sizes are proportional to the scale.  docs/internals/measuring.md describes the output.
 #
-# usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--no-patroni] [--keep]
+# usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--archive] [--no-patroni] [--keep]
 use strict;
 use warnings;
 use FindBin ();
@@ -28,9 +28,9 @@ use Workload;
 
 my $full_scale = 68;    # 1 GB
 my %option = (rounds => 10, scale => $full_scale, patroni => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'patroni!', 'keep')
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'archive', 'patroni!', 'keep')
   and $option{rounds} > 0 and $option{scale} > 0
-  or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--no-patroni] [--keep]\n";
+  or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--archive] [--no-patroni] [--keep]\n";
 
 my $recycled_segments = ceil(64 * $option{scale} / $full_scale);
 my $backlog_mb = ceil(124 * $option{scale} / $full_scale);
@@ -69,6 +69,7 @@ my $bindir = $root . $option{bindir};
 my %common = (bindir => $bindir, template => PgbenchData::path($workspace, $bindir, $option{scale}), settings => "shared_buffers = 256MB\n");
 my $wal_settings = sprintf "min_wal_size = %dMB\nmax_wal_size = %dMB\n", $recycled_mb + 32, $recycled_mb + 1024;
 my $spare = "$workspace/spare";
+my $archive = "$workspace/archive";
 my %gaps;    # series => [milliseconds]
 
 sub current_segment
@@ -110,6 +111,7 @@ sub measure_quorum
 	my ($cluster, $workload, $leader, $series) = @_;
 	my $reader = (grep { $_ != $leader } $cluster->nodes)[ rand 2 ];
 
+	unlink glob "$archive/*";
 	$cluster->query($leader, 'TRUNCATE bulk');
 	$cluster->query($leader, 'CHECKPOINT');
 	wait_for_wal($cluster, $leader, 'replay_lsn', 2);
@@ -166,7 +168,9 @@ sub check_rows
 # Returns the number of lost rows.
 sub run_quorum_and_plain
 {
-	my %options = (%common, settings => $common{settings} . $wal_settings);
+	mkdir $archive;
+	my $archive_settings = $option{archive} ? "archive_mode = on\narchive_command = 'cp %p $archive/%f'\n" : '';
+	my %options = (%common, settings => $common{settings} . $wal_settings . $archive_settings);
 	my $cluster = QuorumNodes->new(%options, extension => 1, count => 3, prefix => 'quorum');
 	my $workload = Workload->new($cluster, $writer);
 	my $leader = $cluster->create;
