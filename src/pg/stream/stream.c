@@ -80,7 +80,6 @@ static struct
 	bool		checked;		/* history holds the leader's, and our log fits into it */
 	PgqTimelines history;
 	XLogRecPtr	claimed;		/* the message that is being written ends here */
-	bool		init_zero;		/* configured wal_init_zero while it is switched off; see below */
 	bool		parted;			/* from its leader: this process goes over to the next one */
 	bool		asking;			/* the source has not answered yet whether it streams */
 	QuorumWalPos left;			/* where it did, until PostgreSQL knows of the next one */
@@ -267,16 +266,6 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	pgq_shared->stream.reason[0] = '\0';
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	pgq_upstream_clear_failure(stream.source);
-
-	/*
-	 * The leader's gate waits for the first record of its timeline to reach our disk, in a file
-	 * that does not exist yet.  Filling it with zeroes would be the longest part of a failover.
-	 */
-	if (stream.tli == stream.term && wal_init_zero)
-	{
-		stream.init_zero = true;
-		wal_init_zero = false;
-	}
 
 	pgq_ack_begin_stream();
 	if (stream.tli == stream.term)
@@ -530,12 +519,6 @@ stream_record_ack(XLogRecPtr flush)
 {
 	stream_note_local_wal();
 	pgq_ack_record(&stream.history, stream.term, flush);
-
-	if (stream.init_zero && pgq_timeline_of(&stream.history, flush) == stream.term)
-	{
-		wal_init_zero = true;
-		stream.init_zero = false;
-	}
 }
 
 /* P2: recovery reads what is written, whether or not it was acknowledged. */
