@@ -2,9 +2,10 @@
  * key_directory.h
  *	  Names of the files that hold a member's secrets, relative to its data directory.
  *
- * pg_basebackup, pg_rewind, pgBackRest and Barman skip every name that starts with "pgsql_tmp", so
- * the key directory is in no backup and is never copied to another member.  PostgreSQL removes such
- * names at startup only below base/ and in tablespaces.
+ * pg_basebackup, pgBackRest and Barman skip every name that starts with "pgsql_tmp", so the key
+ * directory is not in their backups.  WAL-G copies it, and so does a pg_rewind that we have not
+ * started (docs/backup.md).  PostgreSQL removes such names at startup only below base/ and in
+ * tablespaces.
  */
 #ifndef PGQ_KEY_DIRECTORY_H
 #define PGQ_KEY_DIRECTORY_H
