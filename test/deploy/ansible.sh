@@ -159,6 +159,7 @@ check_cluster
 on gamma systemctl is-active pg_quorum-witness
 ! on gamma grep -rs "$secret" /etc /run /var/lib/pg_quorum /root || fail "the witness has the cluster secret"
 changes_only ''
+sed -n '/Write the secret/,/^$/p' "$work/play" | grep '^skipping: \[gamma\]' || fail "the witness has received the cluster secret again"
 
 say 'join finds a unit that is disabled and not loaded'
 on beta systemctl disable --now "$unit"

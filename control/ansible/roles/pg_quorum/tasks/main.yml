@@ -21,6 +21,13 @@
     cmd: install -d -m 0700 -o postgres -g postgres {{ pg_quorum_directory }}
     creates: "{{ pg_quorum_directory }}"
 
+- name: Check whether the witness has joined
+  ansible.builtin.stat:
+    path: "{{ pg_quorum_directory }}/pg_quorum/state"
+    get_checksum: false
+  register: pg_quorum_witness_state
+  when: pg_quorum_is_witness
+
 - name: Make this host a member
   block:
     - name: Write the secret
@@ -33,6 +40,7 @@
       register: pg_quorum_secret_copy
       changed_when: pg_quorum_secret_copy.changed and not pg_quorum_is_witness
       no_log: true
+      when: not (pg_quorum_is_witness and pg_quorum_witness_state.stat.exists)
 
     - name: Start, join, replace or create
       ansible.builtin.command:

@@ -19,7 +19,7 @@ pg_quorum_paths: "{{ pg_quorum_layouts[pg_quorum_layout] }}"
 pg_quorum_directory: "{{ '/var/lib/pg_quorum' if pg_quorum_is_witness else pg_quorum_paths.directory }}"
 pg_quorum_unit: "{{ 'pg_quorum-witness' if pg_quorum_is_witness else pg_quorum_paths.unit }}"
 
-# A witness stores only its own key.  It has the cluster secret in memory, while pg_quorum up runs.
+# A witness stores only its own key.  It has the cluster secret only in memory, and only while it joins.
 pg_quorum_secret_file: "{{ '/run' if pg_quorum_is_witness else '/etc' }}/pg_quorum.secret"
 
 pg_quorum_packages: "{{ pg_quorum_paths.packages + ([pg_quorum_paths.witness_package] if pg_quorum_is_witness else []) }}"
