@@ -25,6 +25,12 @@ pgq_early_send_wrap_pq_comm_methods(QuorumNodeId member)
 	(void) member;
 }
 
+bool
+pgq_revocation_track_session(QuorumNodeId member)
+{
+	return member != QUORUM_NO_NODE;
+}
+
 /* There are no replication slots here. */
 void
 pgq_slots_end_previous_stream(QuorumNodeId id)

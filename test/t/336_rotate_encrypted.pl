@@ -46,6 +46,8 @@ chmod(0700, $read_only) or die $!;
 
 for my $step (1 .. 3)
 {
+	# The last step restarts the stream.  If that takes long, the only standby cannot lead until it has caught up.
+	confirmed() && healthy() if $step == 3;
 	kill_and_restart_leader();
 	confirmed();
 	is(ask(leader(), "SELECT quorum.rotate($step + 1)"), '', "the next leader continues after step $step");

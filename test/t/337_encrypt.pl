@@ -84,6 +84,7 @@ for my $step (2, 3)
 		  if $step == 2;
 	});
 }
+healthy();    # the last step has restarted the stream
 kill_and_restart_leader();
 my ($rc, $out, $err) = encrypt();
 like("$rc $out", qr/^0 .*The cluster is encrypted/s, 'the command completes the migration') or diag($err);
@@ -126,7 +127,7 @@ kill_node($_) for 1, 2, $delayed;
 run_it('rm', '-rf', $token, map { directory($_) } 1, 2, $delayed, 5);
 make_cluster('--no-encrypt');
 without_failed_commit('the whole command', sub { succeeds('encrypt', '-D', directory(2), '--yes') });
-is(streams(), 'true true', '... and the streams have been restarted with TLS');
+is_eventually(\&streams, 'true true', '... and the streams have been restarted with TLS');
 all_use_only('after one run');
 
 done_testing();

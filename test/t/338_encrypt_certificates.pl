@@ -42,7 +42,7 @@ sub encrypt_cluster
 	}
 	succeeds('encrypt', '-D', directory(1), '--yes', '--wait=60');
 	like(secret_of(2), qr/^pgq2-secret:\w+\n\z/, "encrypt succeeds with the certificates @names");
-	is(streams(1), 'true', '... and the stream uses TLS');
+	is_eventually(sub { streams(1) }, 'true', '... and the stream uses TLS');
 	succeeds('switchover', '--to=n2', '-D', directory(1));
 	ok(wait_until('a stream from n2', sub { streams(2) eq 'true' }), '... also after a switchover');
 	return;

@@ -543,17 +543,20 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", 'the role is made agai
 unlike(log_of($leader), qr/PANIC/, '... and the server runs on');
 on_leader("ALTER ROLE $role PASSWORD 'anders' VALID UNTIL '2001-01-01'");
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and gets the right password');
+
+# ---- what became of the two hosts ----------------------------------------------------------------------
+
+is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
+wait_until('a lost host leaves no session behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
+
+# ---- a rotation, which ends all forwarded sessions -------------------------------------------------------
+
 is((run_it('pg_quorum', 'rotate', '-D', directory($leader), '--yes'))[0], 0, 'new passwords for the members');
 {
 	local $password{$role} = hmac_sha256_hex($role, $own);
 	like(client($leader, $role, 'SELECT 1'), qr/password authentication failed/, '... here, too');
 }
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and sessions are passed on');
-
-# ---- what became of the two hosts ----------------------------------------------------------------------
-
-is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
-wait_until('a lost host leaves no session behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
 
 # ---- a planned restart of the member ---------------------------------------------------------------------
 

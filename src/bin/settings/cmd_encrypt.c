@@ -246,7 +246,7 @@ static void
 print_remaining_tasks(void)
 {
 	printf("The secret and the password are now in the directory " PGQ_KEY_DIR ", which backups skip.\n"
-		   "Programs that use " PGQ_PLAIN_PASSFILE " need " PGQ_KEY_DIR_PASSFILE " instead.\nEarlier join tokens are no longer valid. Sessions that a member is already forwarding to the\nleader stay unencrypted until they end.\n");
+		   "Programs that use " PGQ_PLAIN_PASSFILE " need " PGQ_KEY_DIR_PASSFILE " instead.\nEarlier join tokens are no longer valid. Clients whose sessions were being forwarded may\nhave to reconnect.\n");
 }
 
 static int

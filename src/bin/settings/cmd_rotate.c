@@ -34,11 +34,28 @@ static const char help[] =
 "      --wait=SECONDS     time to wait for an unreachable member (default: 15)\n"
 "  -y, --yes              do not ask for confirmation\n\n"
 COMMON_HELP
-"\nClients are not affected. The old secret and password remain valid while a member is\n"
+"\nForwarded sessions and those of the replication role are terminated at the end. Other\n"
+"clients are not affected. The old secret and password remain valid while a member is\n"
 "unreachable: increase --wait, or run the command again when the member is back.\n"
 "Changes need a superuser: use -D on a member's host, or name one with -U.\n\n"
 "Exit codes: 0 success, 1 refused or a member is unreachable, 2 no leader,\n"
 "3 no member reachable, 4 invalid options.\n";
+
+/*
+ * Like query(), but print nothing if the connection is lost or times out.  The last step terminates
+ * our own sessions too, and the wait for a step reconnects.
+ */
+static PGresult *
+query_quietly(PGconn *conn, const char *sql, int timeout_ms)
+{
+	enum pg_log_level level = __pg_log_level;
+	PGresult   *result;
+
+	pg_logging_set_level(PG_LOG_OFF);
+	result = query(conn, sql, 0, NULL, timeout_ms, NULL, NULL);
+	pg_logging_set_level(level);
+	return result;
+}
 
 /*
  * Return the rotation step in effect on the member: 0 if there is none, or -1 if the member does
@@ -53,8 +70,7 @@ query_rotation_step(const Member *member, int timeout_ms)
 
 	if (member->endpoint == NULL)
 		return -1;
-	result = query(member->endpoint->conn, "SELECT quorum.get_rotation_step() AS step", 0, NULL, timeout_ms,
-				   NULL, NULL);
+	result = query_quietly(member->endpoint->conn, "SELECT quorum.get_rotation_step() AS step", timeout_ms);
 	if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
 	{
 		PQclear(result);
@@ -81,8 +97,8 @@ static uint64
 query_leader_flush_lsn(const Survey *survey)
 {
 	PGresult   *result = survey->leader == NULL || survey->leader->endpoint == NULL ? NULL :
-		query(survey->leader->endpoint->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn", 0,
-			  NULL, survey->spec->timeout_ms, NULL, NULL);
+		query_quietly(survey->leader->endpoint->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn",
+					  survey->spec->timeout_ms);
 	bool		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 	uint64		end = ok ? parse_lsn(result_field(result, 0, "lsn")) : 0;
 
@@ -154,8 +170,8 @@ deliver_secret(const CommonOptions *common, const Survey *survey)
 		sleep_ms(RECONNECT_DELAY_MS);
 		return pg_strdup("there is no connection to the leader");
 	}
-	result = query(leader, "SELECT quorum.deliver_secret() AS missing", 0, NULL,
-				   survey->spec->timeout_ms + DELIVERY_TIMEOUT_MS, NULL, NULL);
+	result = query_quietly(leader, "SELECT quorum.deliver_secret() AS missing",
+						   survey->spec->timeout_ms + DELIVERY_TIMEOUT_MS);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		names = result_field(result, 0, "missing");
 	else if (result != NULL && (has_sqlstate(result, "42883") || has_sqlstate(result, "42501")))

@@ -20,6 +20,7 @@
  *   change yet (rule J7).
  * - The client must satisfy this server's access rules (rule J10, proxy_access_rules.c).
  * - quorum.allow_proxy must be on here too (rule J14).
+ * - The session lasts only while the proxy is a member and the ticket's key is valid (rule K9).
  */
 #include "postgres.h"
 
@@ -48,6 +49,7 @@
 #include "core/quorum_members.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
+#include "stream/revocation.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
@@ -282,6 +284,8 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 
 	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
 		pgq_proxy_reject_forwarded_session("The authentication ticket was created for another connection.");
+	if (!pgq_revocation_track_session(from))
+		pgq_proxy_reject_forwarded_session("The forwarding server is not a member of the cluster.");
 	if (strlen(name) >= NAMEDATALEN || strlen(replaced) != NAMEDATALEN - 1)
 		pgq_proxy_reject_forwarded_session("The role name in the authentication ticket is too long.");	/* it must fit in place (rule J5) */
 	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* never accept a privileged role (rule

@@ -37,6 +37,7 @@
 #include "shared/key_directory.h"
 #include "stream/follow_leader.h"
 #include "stream/member_auth_proof.h"
+#include "stream/revocation.h"
 
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)
 #define POLL_INTERVAL_MS	20
@@ -317,7 +318,8 @@ pgq_rotation_get_step_in_effect(const char *value)
 		bool		secret_matches = rotation.secret[0] == '\0' ||
 			string_arrays_equal(wanted, next, (const char *const *) lines, count);
 
-		if (pgq_migration_setting_changes(value, step) != NIL)
+		if (pgq_migration_setting_changes(value, step) != NIL ||
+			(step == PGQ_ROTATION_OLD_REVOKED && pgq_revocation_pending_requester() != 0))
 			continue;
 
 		/*
@@ -339,7 +341,7 @@ pgq_rotation_get_step_in_effect(const char *value)
 
 /*
  * Apply the secret rotation step in "all", the items that the leader has broadcast, if there is
- * one.
+ * one.  The last step also ends the sessions that were opened with the old credentials.
  *
  * Returns true if the server must reload its configuration, because the credential files have
  * changed or have not been loaded yet.  The latter happens on the leader, which writes the files
@@ -355,6 +357,8 @@ pgq_rotation_apply_step_from_broadcast(const List *all)
 	if (line == NULL)
 		return false;
 	changed = pgq_rotation_write_secret_and_passfile(line->value);
+	if (changed && atoi(line->value) == PGQ_ROTATION_OLD_REVOKED && MyProcPid != PostmasterPid)
+		pgq_revocation_request();
 	if (pgq_migration_is_requested(line->value) && pgq_migration_apply_step(line->value))
 		changed = true;
 	if (pgq_rotation_get_fingerprint(line->value) != 0 && read_rotation(line->value, &rotation))

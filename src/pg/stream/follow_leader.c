@@ -385,6 +385,7 @@ pgq_follow_publish_rejoin_blocked_reason(QuorumTerm term, const char *reason)
  * leader to follow, that is, if:
  * - no leader is known, or this member is the leader;
  * - the consensus state machine has stopped taking part (view->closed);
+ * - this server has been removed from the cluster;
  * - this member has entered a newer term since the view was published;
  * - the leader has no PostgreSQL port.
  */
@@ -392,7 +393,7 @@ bool
 pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
 {
 	if (view->leader == QUORUM_NO_NODE || view->leader == view->node_id || view->closed ||
-		view->term < pg_atomic_read_u64(&pgq_shared->fence_term))
+		view->removed || view->term < pg_atomic_read_u64(&pgq_shared->fence_term))
 		return false;
 
 	for (int i = 0; i < view->member_count; i++)
