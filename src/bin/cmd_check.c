@@ -76,6 +76,25 @@ COMMON_HELP
 
 /* ---- members ---------------------------------------------------------------------------- */
 
+/* Print a problem that "status" shows too, with its advice. */
+static void
+print_problem(const Survey *survey, const HttpProblem *problem, CheckCounts *report)
+{
+	char		buffer[HTTP_PROBLEM_SIZE];
+	const char *advice = http_problem_advice(problem, buffer);
+	const char *command = survey_problem_command(survey, problem);
+	const char *text = psprintf("%s%s%s%s%s", problem->text, advice ? " - " : "",
+								advice ? advice : "", command ? " " : "", command ? command : "");
+
+	if (problem->type->severity == HTTP_NOTE)
+		NOTE("%s", text);
+	else if (problem->type->severity == HTTP_WARNING)
+		WARN(report, "%s", text);
+	else
+		FAIL(report, "%s", text);
+}
+
+/* The result of an earlier probe is not printed, because check_nodes() repeats the probes. */
 static void
 check_members(const Survey *survey, CheckCounts *report)
 {
@@ -84,14 +103,8 @@ check_members(const Survey *survey, CheckCounts *report)
 		const Member *m = &survey->members[i];
 		const char *reason = m->reason ? m->reason : "no reason known";
 
-		if (!m->reachable)
-			FAIL(report, "%s is unreachable: %s - start it%s", m->name, reason,
-				 survey->leader != NULL ? ", or remove it" : "");
-		else if (m->cut_off)
-			FAIL(report, "the leader cannot reach %s: %s - check the network and the member's quorum port",
-				 m->name, reason);
-		else if (m == survey->leader && m->problem != NULL)
-			FAIL(report, "%s", m->problem);
+		if (m->problem != NULL && !(m->problem->type->from_probe && m->endpoint != NULL))
+			print_problem(survey, m->problem, report);
 		else if (m->endpoint == NULL && member_is_delayed_and_rejects_password(m))
 			NOT_TESTED("%s is a delayed standby and has not replayed the current replication "
 					   "password yet - use another role with -U", m->name);
@@ -103,13 +116,6 @@ check_members(const Survey *survey, CheckCounts *report)
 		else if (m != survey->leader && m->endpoint != NULL && strcmp(m->state, "streams") != 0 &&
 				 !(strcmp(m->kind, "learner") == 0 && strncmp(m->state, "streams", 7) == 0))
 			FAIL(report, "%s %s: %s", m->name, member_state_text(m), reason);
-		else if (m != survey->leader && strcmp(m->kind, "voter") == 0 &&
-				 !is_true(member_get_members_view_column(m, "electable")))
-			FAIL(report, "%s cannot become the leader: %s", m->name,
-				 member_get_members_view_column(m, "reason") ? member_get_members_view_column(m, "reason") :
-				 "no reason known");
-		else if (m->problem != NULL)
-			FAIL(report, "%s", m->problem);
 		else if (m->endpoint != NULL && m != survey->leader)
 			OK("%s is streaming, %s bytes behind", m->name,
 			   member_get_members_view_column(m, "lag_bytes") ? member_get_members_view_column(m, "lag_bytes") : "?");
@@ -121,18 +127,23 @@ static void
 report_no_leader(const Survey *survey, CheckCounts *report)
 {
 	FAIL(report, "there is no leader%s", survey->isolated ? " that can be reached from here" : "");
-	for (int i = survey->member_problems; i < survey->problem_count; i++)
-		print_check_result("", "%s", survey->problems[i]);
+	for (int i = survey->health.member_problem_count; i < survey->health.problem_count; i++)
+		print_check_result("", "%s", survey->health.problems[i].text);
 }
 
-/* Report the problems that "status" shows if no other test has found anything. */
+/* Report the notes that "status" shows, and its other problems if no test has found anything. */
 static void
 check_verdict(const Survey *survey, CheckCounts *report)
 {
-	if (survey->code != EXIT_DEGRADED || report->failures + report->warnings > 0)
-		return;
-	for (int i = 0; i < survey->problem_count; i++)
-		WARN(report, "%s", survey->problems[i]);
+	bool		found = report->failures + report->warnings > 0;
+
+	for (int i = 0; i < survey->health.problem_count && survey->leader != NULL; i++)
+	{
+		const HttpProblem *problem = &survey->health.problems[i];
+
+		if (problem->type->severity == HTTP_NOTE || (!found && !problem->type->from_probe))
+			print_problem(survey, problem, report);
+	}
 }
 
 /* ---- each node -------------------------------------------------------------------------- */

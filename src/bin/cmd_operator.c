@@ -219,8 +219,8 @@ static void
 tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 {
 	if (survey->voters_reachable < survey->quorum &&
-		survey->problem_count > survey->member_problems)
-		printf("%s.\n", survey->problems[survey->member_problems]);
+		survey->health.problem_count > survey->health.member_problem_count)
+		printf("%s.\n", survey->health.problems[survey->health.member_problem_count].text);
 	printf("%s would become the leader, with WAL up to %s on timeline %s.\n", chosen->name,
 		   chosen->lsn ? chosen->lsn : "?", chosen->timeline ? chosen->timeline : "?");
 	for (int i = 0; i < survey->count; i++)

@@ -202,13 +202,17 @@ print_footnotes(const Survey *survey)
 		if (is_silent(member))
 			printf(" * %s could not be queried from this host; its row shows the last information from %s\n", member->name, teller);
 	}
-	for (int i = 0; i < survey->problem_count; i++)
+	for (int i = 0; i < survey->health.problem_count; i++)
 	{
-		printf(" ! %s\n", survey->problems[i]);
-		if (survey->advice[i] != NULL)
-			printf("   %s\n", survey->advice[i]);
-		if (survey->commands[i] != NULL)
-			printf("     %s %s\n", progname, survey->commands[i]);
+		const HttpProblem *problem = &survey->health.problems[i];
+		const char *command = survey_problem_command(survey, problem);
+		char		advice[HTTP_PROBLEM_SIZE];
+
+		printf(" ! %s\n", problem->text);
+		if (http_problem_advice(problem, advice) != NULL)
+			printf("   %s\n", advice);
+		if (command != NULL)
+			printf("     %s\n", command);
 	}
 }
 
@@ -348,6 +352,7 @@ print_json(const Survey *survey)
 	json_field("leader", survey->leader ? survey->leader->name : NULL, true);
 	json_field("term", survey->term, false);
 	json_field("paused_until", survey->paused_until, true);
+	json_bool("automatic_failover", status == NULL ? NULL : survey->manual_failover ? "f" : "t");
 	json_field("survives", result_field(status, 0, "survives"), true);
 	json_field("fatal_zone", result_field(status, 0, "fatal_zone"), true);
 	json_field("next_leader", result_field(status, 0, "next_leader"), true);
@@ -360,10 +365,13 @@ print_json(const Survey *survey)
 		json_member(&survey->members[i]);
 	}
 	printf("],\n \"problems\": [");
-	for (int i = 0; i < survey->problem_count; i++)
+	for (int i = 0, n = 0; i < survey->health.problem_count; i++)
 	{
-		printf(i > 0 ? ", " : "");
-		json_string(survey->problems[i]);
+		/* It has a key of its own: programs may expect no problems in a healthy cluster. */
+		if (survey->health.problems[i].kind == HTTP_PROBLEM_MANUAL_FAILOVER)
+			continue;
+		printf(n++ > 0 ? ", " : "");
+		json_string(survey->health.problems[i].text);
 	}
 	printf("],\n \"unanswered\": [");
 	for (int i = 0, n = 0; i < survey->endpoints.count; i++)

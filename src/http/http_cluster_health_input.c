@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "core/quorum_members.h"
+#include "http_reason_texts.h"
 
 /*
  * Return true if the member streams the current term's WAL from a member other than this node.
@@ -22,15 +23,41 @@ is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term;
 }
 
-/* Return the problem that the leader has reported for this member, or NULL. */
+/* Return what follows "prefix" and any colon and spaces in "text", or NULL if it lacks that prefix. */
 static const char *
-find_leader_report(const QuorumView *view, const QuorumMemberView *member)
+skip_words(const char *text, const char *prefix)
 {
-	const char *report = view->leader_report;
-	size_t		length = strlen(member->member.name);
+	size_t		length = strlen(prefix);
 
-	return strncmp(report, member->member.name, length) == 0 &&
-		(report[length] == ' ' || report[length] == ':') ? report : NULL;
+	if (text == NULL || strncmp(text, prefix, length) != 0 || strchr(": ", text[length]) == NULL)
+		return NULL;
+	return text + length + strspn(text + length, ": ");
+}
+
+/*
+ * Convert the problem that the leader has reported to this standby, if it concerns the member.
+ * Leaders of all releases send the text of an HttpProblem, which begins with the member's name.
+ */
+static void
+apply_leader_report(const QuorumView *view, const QuorumMemberView *member,
+					HttpMemberHealth *health)
+{
+	const char *report = skip_words(view->leader_report, member->member.name);
+	const char *no_wal = skip_words(report, PGQ_NO_WAL_TEXT);
+	const char *unelectable = skip_words(report, PGQ_UNELECTABLE_TEXT);
+
+	if (no_wal != NULL)
+	{
+		health->not_streaming = true;
+		health->reason = health->own_reason = no_wal[0] != '\0' ? no_wal : NULL;
+	}
+	else if (unelectable != NULL)
+		health->unelectable_reason = unelectable;
+	else if (report != NULL)
+	{
+		health->own_reason = report;
+		health->reported = true;
+	}
 }
 
 /*
@@ -42,7 +69,7 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
-	const char *report = find_leader_report(view, member);
+	HttpMemberHealth reported = {0};
 
 	/* A witness without a vote is listed as a learner. */
 	if (member->is_leader || member->member.kind == QUORUM_WITNESS ||
@@ -54,8 +81,8 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	if (member->is_self && snapshot->server.present && view->leader_serves &&
 		!snapshot->server.streams)
 		return true;
-	return report != NULL &&
-		strstr(report, HTTP_NO_WAL_TEXT) == report + strlen(member->member.name);
+	apply_leader_report(view, member, &reported);
+	return reported.not_streaming;
 }
 
 /*
@@ -73,10 +100,11 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 
 	health->name = member->member.name;
 	health->votes = member->member.kind != QUORUM_LEARNER;
+	health->witness = member->member.kind == QUORUM_WITNESS;
 	health->leads = member->is_leader;
+	health->out_of_sync = member->member.left_out;
 	health->reachable = http_member_is_reachable(view, member);
 	health->not_streaming = http_member_lacks_stream(snapshot, live, index);
-	health->leader_report = find_leader_report(view, member);
 	if (own_reason[0] != '\0')
 		health->reason = health->own_reason = own_reason;
 	if (member->member.kind == QUORUM_VOTER && !member->is_self)
@@ -84,6 +112,7 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 			stats->unelectable_reason : quorum_member_unfit(member);
 	if (member->member.kind == QUORUM_WITNESS && member->space_low)
 		health->own_reason = QUORUM_FULL_TEXT;
+	apply_leader_report(view, member, health);
 }
 
 /*
@@ -122,6 +151,7 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 		cluster.leader = member->member.name;
 		cluster.serves = member->is_self ? live->serves : view->leader_serves;
 	}
+	cluster.manual_failover = view->manual_failover;
 	cluster.voters = view->outlook.voters;
 	cluster.needed = view->outlook.needed;
 	cluster.reachable = view->outlook.reachable;

@@ -10,31 +10,30 @@
 #ifndef PGQ_HTTP_CLUSTER_HEALTH_INPUT_H
 #define PGQ_HTTP_CLUSTER_HEALTH_INPUT_H
 
-#include <stdbool.h>
+#include "http_problems.h"
 
 #define HTTP_MEMBERS_MAX	32
 #define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 8)
-#define HTTP_PROBLEM_SIZE	512
-
-/* Follows the name in the problem text of a standby that does not stream. */
-#define HTTP_NO_WAL_TEXT	" receives no WAL"
 
 /* What the caller knows about the health of one member. */
 typedef struct HttpMemberHealth
 {
 	const char *name;
 	bool		votes;
+	bool		witness;
 	bool		leads;
+	bool		out_of_sync;	/* commits do not wait for this voter, so it is not electable */
 	bool		reachable;		/* reachable from the leader or from the caller */
 	bool		refuses;		/* the node is up, but PostgreSQL rejects connections */
 	bool		not_streaming;	/* it should be receiving WAL but is not */
-	const char *connect_error;	/* leader only: why the caller cannot connect to it; NULL = no
-								 * error */
-	const char *catalog_error;	/* a session error that suggests damage; NULL = none */
+	const char *session_error;	/* why the caller cannot query it; NULL = it can, or that says
+								 * nothing about its health */
+	HttpProblemKind session_error_kind;
+	bool		state_unreadable;	/* its server runs, but cannot read its state file */
 	const char *unelectable_reason;	/* NULL if it is electable or is not meant to be */
 	const char *reason;			/* if not_streaming: the reason that it reports; NULL = unknown */
 	const char *own_reason;		/* the reason in its own quorum.status; NULL = none or unknown */
-	const char *leader_report;	/* its problem as the leader has worded it; NULL = none */
+	bool		reported;		/* the leader has judged own_reason to be a problem */
 	bool		cut_off;		/* it is unreachable for the leader, but responds to the caller */
 } HttpMemberHealth;
 
@@ -48,6 +47,7 @@ typedef struct HttpCluster
 	const char *successor;		/* member that would be elected next; NULL = none could be */
 	const char *successor_problems;	/* why the successor would be unusable for clients; NULL =
 									 * usable */
+	bool		manual_failover;	/* quorum.automatic_failover is off */
 	const char *paused;			/* when the pause of automatic failover ends; NULL = not paused */
 	const char *no_leader_reason;	/* as reported by a member; NULL = unknown */
 	const char *removed;		/* the member asked, if it has been removed; else NULL */
@@ -68,17 +68,6 @@ typedef enum HttpHealth
 	HTTP_STANDALONE				/* this node is not a member of a cluster */
 } HttpHealth;
 
-typedef struct HttpProblem
-{
-	char		text[HTTP_PROBLEM_SIZE];
-	const char *advice;			/* suggested action; NULL = none is needed, or "text" implies it */
-	const char *command;		/* pg_quorum subcommand to suggest; NULL = none */
-	const char *member_command; /* complete subcommand for the host of "member", which must not get
-								 * the options of the member that was asked; NULL = none */
-	const char *member;			/* the reachable member that it concerns; NULL = none */
-	const char *absent;			/* the unreachable member that it concerns; NULL = none */
-} HttpProblem;
-
 typedef struct HttpHealthReport
 {
 	HttpHealth	health;
@@ -89,7 +78,8 @@ typedef struct HttpHealthReport
 	HttpProblem problems[HTTP_PROBLEMS_MAX];
 } HttpHealthReport;
 
-extern bool http_reason_is_problem(const char *reason, bool serving_leader);
+extern HttpProblem *http_report_add(HttpHealthReport *report, HttpProblemKind kind,
+									const char *member, const char *detail);
 
 extern void http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *report);
 

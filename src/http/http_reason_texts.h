@@ -41,6 +41,13 @@
 /* Start of the reason in quorum.members for a silent member.  More about that member follows. */
 #define PGQ_NOT_HEARD_TEXT	"not heard: "
 
+/* Words after the name of a member in the problem that a leader reports to its standbys. */
+#define PGQ_NO_WAL_TEXT			"receives no WAL"
+#define PGQ_UNELECTABLE_TEXT	"cannot become the leader"
+
+/* Part of the status reason of a member that reaches no majority.  A number precedes it. */
+#define PGQ_TOO_FEW_VOTERS_TEXT	"are needed to elect a leader"
+
 /* End of the status reason of a member that knows that it is no longer in the member set. */
 #define PGQ_REMOVED_TEXT	"was removed from the cluster"
 

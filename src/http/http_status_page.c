@@ -87,7 +87,7 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
  * many are needed for an election.
  */
 static void
-add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, HttpBuffer *body)
+add_voter_summary(const QuorumOutlook *forecast, bool serves, HttpBuffer *body)
 {
 	int			spare = forecast->reachable - forecast->needed;
 
@@ -98,26 +98,30 @@ add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, H
 	else if (spare < 0)
 		http_buf_printf(body, ", %d are needed to elect a leader.</p>\n", forecast->needed);
 	else
-		http_buf_append(body, has_leader ? ".</p>\n" : ". That is enough to elect a leader, which "
-													   "takes a few seconds.</p>\n");
+		http_buf_append(body, ".</p>\n");
 }
 
-/*
- * Append a pg_quorum command line that can be run as is on this host.  Does nothing if command is
- * NULL.
- */
+/* Append a problem with its advice.  A command for this host can be run as it stands. */
 static void
-add_suggested_command(const HttpSnapshot *snapshot, const char *command, HttpBuffer *body)
+add_problem(const HttpSnapshot *snapshot, const HttpProblem *problem, HttpBuffer *body)
 {
-	if (command == NULL)
-		return;
-	http_buf_printf(body, " <code>pg_quorum %s", command);
-	if (snapshot->directory != NULL)
+	bool		is_for_other_host = problem->type->on_member &&
+		strcmp(problem->member, snapshot->name) != 0;
+	char		text[4 * HTTP_PROBLEM_SIZE];
+
+	http_buf_append(body, "<li><strong>");
+	http_buf_append_html_escaped(body, problem->text);
+	http_buf_append(body, "</strong>. ");
+	if (http_problem_advice(problem, text) != NULL)
+		http_buf_append_html_escaped(body, text);
+	if (http_problem_command(problem, is_for_other_host || snapshot->directory == NULL ?
+							 "DIRECTORY" : snapshot->directory, text, sizeof(text)) != NULL)
 	{
-		http_buf_append(body, " -D ");
-		http_buf_append_html_escaped(body, snapshot->directory);
+		http_buf_append(body, " <code>");
+		http_buf_append_html_escaped(body, text);
+		http_buf_append(body, "</code>");
 	}
-	http_buf_append(body, "</code>");
+	http_buf_append(body, "</li>\n");
 }
 
 static bool
@@ -140,22 +144,10 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 	add_headline(snapshot, report, body);
 	http_buf_append(body, "</h1>\n");
 	if (snapshot->is_member && !snapshot->view.removed)
-		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN,
-						  report->leader != NULL, body);
+		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN, body);
 	http_buf_append(body, "<ul>");
 	for (int i = 0; i < report->problem_count; i++)
-	{
-		const HttpProblem *problem = &report->problems[i];
-
-		http_buf_append(body, "<li><strong>");
-		http_buf_append_html_escaped(body, problem->text);
-		http_buf_append(body, "</strong>. ");
-		http_buf_append_html_escaped(body, problem->advice != NULL ? problem->advice : "");
-		add_suggested_command(snapshot, problem->command, body);
-		if (problem->member_command != NULL)
-			http_buf_printf(body, " <code>pg_quorum %s</code>", problem->member_command);
-		http_buf_append(body, "</li>\n");
-	}
+		add_problem(snapshot, &report->problems[i], body);
 	if (snapshot->restart_progress[0] != '\0')
 	{
 		http_buf_append(body, "<li>Rolling restart: ");
@@ -442,8 +434,8 @@ static bool
 report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding)
 {
 	if (strcmp(finding->topic, "failover") == 0 || strcmp(finding->topic, "pause") == 0)
-		return report->problem_count > 0;
-	for (int i = 0; i < report->problem_count && strcmp(finding->topic, "members") == 0; i++)
+		return report->health != HTTP_HEALTHY;
+	for (int i = 0; i < report->member_problem_count && strcmp(finding->topic, "members") == 0; i++)
 	{
 		const char *text = report->problems[i].text;	/* starts with the member name, as the
 														 * finding does */
@@ -517,7 +509,7 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
 		if (add_finding_rows(snapshot, report, "error", body) +
 			add_finding_rows(snapshot, report, "warning", body) == 0)
-			none = report->problem_count > 0 ? "No other problems were found." : "None.";
+			none = report->health != HTTP_HEALTHY ? "No other problems were found." : "None.";
 		http_buf_printf(body, "</tbody></table>\n<p class=\"ok\">%s</p>\n", none);
 		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
 							  "role=\"table\"><tbody role=\"rowgroup\">\n");

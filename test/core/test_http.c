@@ -438,7 +438,7 @@ test_verdict(void)
 	test_claim(PAGE_HAS("quorum.check() ran 10 min ago", "an error"), "... with their age, when they are old");
 	snapshot.taken_at = snapshot.checked_at;
 	snprintf(snapshot.successor_problems, sizeof(snapshot.successor_problems), "no file can be made");
-	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will become the leader, but cannot serve clients: no file"),
+	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will become the leader, but cannot serve clients fully: no file"),
 			   "a successor with which clients could not work makes it degraded");
 	snapshot.successor_problems[0] = '\0';
 	snprintf(snapshot.notice, sizeof(snapshot.notice), "a new kind of fault");

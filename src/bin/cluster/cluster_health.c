@@ -4,33 +4,10 @@
  *
  * The classification itself is shared with the servers' HTTP endpoint
  * (src/http/http_cluster_health.c).  This file supplies its input from the members' responses and
- * from our own connection attempts, and adds advice on which pg_quorum command to run.  It is part
- * of every survey (member_survey.c).
+ * from our own connection attempts, and adds the problems that only the command can see.  It is
+ * part of every survey (member_survey.c).
  */
 #include "member_survey.h"
-
-#include "core/quorum_members.h"
-#include "http/http_cluster_health_input.h"
-#include "http/http_reason_texts.h"
-
-#define REPLACE_ADVICE	"save the output of \"pg_quorum token\" in the file \"token\" on its host, and run there:"
-
-/*
- * Append a problem to the survey, unless the list is full.  The text is copied.  advice and command
- * may be NULL.
- */
-static void
-add_problem(Survey *survey, const char *text, const char *advice, const char *command)
-{
-	int			number = survey->problem_count;
-
-	if (number == (int) lengthof(survey->problems))
-		return;
-	survey->problems[number] = pg_strdup(text);
-	survey->advice[number] = advice;
-	survey->commands[number] = command;
-	survey->problem_count++;
-}
 
 /*
  * Return true if we can tell whether a learner is streaming: either it responded itself, or the
@@ -75,27 +52,47 @@ rejects_only_us(const Member *member)
 }
 
 /*
- * Return true if our session on the member failed in a way that suggests damaged catalogs.  Such a
- * server cannot report its own state.  Another member has answered the same query, so a missing
- * database or object counts too, unless the member may not have replayed its creation yet.
+ * Report why our session on the member failed, if that says something about its health.
+ *
+ * Only a corrupted page or a missing data file is evidence of damage.  Any other internal error may
+ * come from an extension, which need not set an SQLSTATE.  Another member has answered the same
+ * query, so a missing database or object is a fault too, unless the member may not have replayed its
+ * creation yet.
  */
-static bool
-fails_on_catalogs(const Survey *survey, const Member *member)
+static void
+fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth *info)
 {
 	const Endpoint *e = member->failed_endpoint;
 	const char *code = e == NULL ? "" : e->sqlstate[0] != '\0' ? e->sqlstate : e->query_sqlstate;
 	const char *lag = member_get_members_view_column(member, "lag_seconds");
+	bool		is_current = info->leads ||
+		(member->streaming && !member_is_delayed(member) && (lag == NULL || atof(lag) < 1));
+	bool		lacks_object = strcmp(code, "3D000") == 0 || strcmp(code, "3F000") == 0 ||
+		(strncmp(code, "42", 2) == 0 && strcmp(code, "42501") != 0);
 
-	if (strncmp(code, "XX", 2) == 0)
-		return true;
-	if (strcmp(code, "58P01") == 0)	/* also raised for a missing library */
-		return member->error != NULL &&
-			(strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL);
-	if (strcmp(code, "3D000") != 0 && strcmp(code, "3F000") != 0 &&
-		(strncmp(code, "42", 2) != 0 || strcmp(code, "42501") == 0))
-		return false;
-	return member == survey->leader || (member->streaming && !member_is_delayed(member) &&
-										(lag == NULL || atof(lag) < 1));
+	/* 58P01 is also raised for a missing library. */
+	if (strcmp(code, "XX001") == 0 || strcmp(code, "XX002") == 0 ||
+		(strcmp(code, "58P01") == 0 &&
+		 (strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL)))
+		info->session_error_kind = HTTP_PROBLEM_CATALOG_DAMAGE;
+	else if (strcmp(code, "XX000") == 0 || (lacks_object && is_current))
+		info->session_error_kind = HTTP_PROBLEM_SESSION_ERROR;
+	else if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
+		info->session_error_kind = HTTP_PROBLEM_LEADER_SILENT;
+	else
+		return;
+	info->session_error = member->error != NULL ? member->error : "its port is not known";
+}
+
+/* Return true if the server at the member's address responds, but cannot read its state file. */
+static bool
+has_unreadable_state(const Member *member)
+{
+	const Endpoint *e = member->failed_endpoint;
+	const char *membership = e != NULL && e->error == NULL ?
+		result_field(e->results[0], 0, "membership") : NULL;
+
+	return membership != NULL && strcmp(membership, "state unreadable") == 0;
 }
 
 /*
@@ -113,10 +110,11 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->cut_off = member->cut_off;
 	info->reachable = member->reachable && !member->cut_off;
 	info->refuses = member->port_closed;
-	if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
-		info->connect_error = member->error != NULL ? member->error : "its port is not known";
-	if (fails_on_catalogs(survey, member))
-		info->catalog_error = member->error;
+	info->witness = member_is_witness(member);
+	info->out_of_sync = is_true(member_get_members_view_column(member, "left_out"));
+	/* The remedy is to replace the member, which needs a leader. */
+	info->state_unreadable = survey->leader != NULL && has_unreadable_state(member);
+	fill_session_error(survey, member, info);
 	if (!electable && strcmp(member->kind, "voter") == 0)
 		info->unelectable_reason = member_get_members_view_column(member, "reason");
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
@@ -177,21 +175,49 @@ has_more_wal(const Member *one, const Member *other)
 }
 
 /*
- * Return "command" with a -D option for the member's data directory, for a hint that the operator
- * should run it on that host.  The server's owner needs no password there.  If we lack the
- * privilege to read data_directory, the placeholder DIRECTORY is used.
+ * Return the member's data directory.  If the member does not respond, or we lack the privilege to
+ * read the setting, return the placeholder DIRECTORY.
  */
-const char *
-survey_format_command_with_datadir(const Survey *survey, const Member *member, const char *command)
+static const char *
+query_data_directory(const Survey *survey, const Member *member)
 {
 	PGresult   *result = member->endpoint == NULL ? NULL :
 		query(member->endpoint->conn, "SELECT setting FROM pg_catalog.pg_settings"
 			  " WHERE name OPERATOR(pg_catalog.=) 'data_directory'", 0, NULL,
 			  survey->spec->timeout_ms, NULL, NULL);
-	const char *directory = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
-		PQntuples(result) == 1 ? result_field(result, 0, "setting") : NULL;
 
-	return psprintf("%s -D %s", command, directory != NULL ? shell_quote_word(directory) : "DIRECTORY");
+	return result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1 ?
+		result_field(result, 0, "setting") : "DIRECTORY";
+}
+
+/*
+ * Return "command" with a -D option for the member's data directory, for a hint that the operator
+ * should run it on that host.  The server's owner needs no password there.
+ */
+const char *
+survey_format_command_with_datadir(const Survey *survey, const Member *member, const char *command)
+{
+	return psprintf("%s -D %s", command, shell_quote_word(query_data_directory(survey, member)));
+}
+
+/*
+ * Return the command to suggest for a problem of the survey, or NULL.  A command line gets the data
+ * directory of the member on whose host it must run, or otherwise our own connection options.
+ */
+const char *
+survey_problem_command(const Survey *survey, const HttpProblem *problem)
+{
+	char		buffer[2 * HTTP_PROBLEM_SIZE];
+	const char *command = http_problem_command(problem, NULL, buffer, sizeof(buffer));
+
+	if (command == NULL)
+		return NULL;
+	if (problem->type->on_member)
+		return survey_format_command_with_datadir(survey,
+												  survey_find_member(survey, problem->member),
+												  command);
+	return psprintf("%s%s", command, problem->type->is_sql ? "" :
+					survey->spec->command_line_options);
 }
 
 /*
@@ -211,13 +237,15 @@ advise_takeover(Survey *survey)
 	{
 		const Member *member = &survey->members[i];
 		const char *site = member_get_members_view_column(member, "site");
+		HttpProblem *problem;
 
 		if (member->endpoint == NULL || strcmp(member->kind, "learner") != 0 || site == NULL ||
 			strcmp(site, voter_site) == 0 || member_query_is_delayed(survey, member))
 			continue;
-		add_problem(survey, psprintf("if site %s is permanently lost, site %s can take over", voter_site, site),
-					psprintf("Run on the host of %s:", member->name),
-					survey_format_command_with_datadir(survey, member, psprintf("takeover --site=%s", site)));
+		problem = http_report_add(&survey->health, HTTP_PROBLEM_SITE_LOST, member->name,
+								  psprintf("if site %s is permanently lost, site %s can take over",
+										   voter_site, site));
+		strlcpy(problem->argument, shell_quote_word(site), sizeof(problem->argument));
 		return;
 	}
 }
@@ -252,7 +280,7 @@ advise_force(Survey *survey)
 {
 	const Member *best = NULL;
 	const Member *lost = NULL;
-	const char *text;
+	const char *loss = "commits that only they have will be lost";
 
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -273,83 +301,23 @@ advise_force(Survey *survey)
 	if (survey->isolated)
 		return;
 	if (lost != NULL && has_more_wal(lost, best))
-		text = psprintf("if the unreachable voters are permanently lost, %s can be forced to "
-						"become the leader; commits after %s will be lost (%s had WAL up to %s)", best->name, best->lsn ? best->lsn : "its WAL", lost->name,
-						lost->lsn ? lost->lsn : "more");
-	else
-		text = psprintf("if the unreachable voters are permanently lost, %s can be forced to "
-						"become the leader; commits that only they have will be lost",
-						best->name);
-	add_problem(survey, text, psprintf("Run on the host of %s:", best->name),
-				survey_format_command_with_datadir(survey, best, psprintf("force %s", best->name)));
+		loss = psprintf("commits after %s will be lost (%s had WAL up to %s)",
+						best->lsn ? best->lsn : "its WAL", lost->name, lost->lsn ? lost->lsn : "more");
+	http_report_add(&survey->health, HTTP_PROBLEM_MAJORITY_LOST, best->name, loss);
 }
 
-/*
- * Add a note if this cluster is read-only because it follows another cluster, as during a major
- * upgrade.  This is not a fault, so it does not affect the health status.
- */
+/* Link a problem to the member that it concerns, and supply what its command needs to know. */
 static void
-note_standby_cluster(Survey *survey)
+attach_member_problem(Survey *survey, HttpProblem *problem)
 {
-	const char *reason = survey->leader != NULL ? survey->leader->reason : NULL;
-
-	if (reason != NULL &&
-		strncmp(reason, PGQ_STANDBY_CLUSTER_TEXT, strlen(PGQ_STANDBY_CLUSTER_TEXT)) == 0)
-		add_problem(survey, "this cluster is read-only because of a major upgrade: it replicates "
-							"from another cluster, which accepts the writes",
-					psprintf("If all servers of the other cluster are permanently lost, run on the host of %s:", survey->leader->name),
-					survey_format_command_with_datadir(survey, survey->leader, "upgrade --lost"));
-}
-
-/* ---- advice for a damaged member ---- */
-
-/* Return true if the server at the member's address responds, but cannot read its state file. */
-static bool
-has_unreadable_state(const Member *member)
-{
-	const Endpoint *e = member->failed_endpoint;
-	const char *membership = e != NULL && e->error == NULL ?
-		result_field(e->results[0], 0, "membership") : NULL;
-
-	return membership != NULL && strcmp(membership, "state unreadable") == 0;
-}
-
-/* Return the command that replaces the member with a new copy at the same address. */
-static const char *
-replace_command(const Member *member)
-{
+	Member	   *member = unconstify(Member *, survey_find_member(survey, problem->member));
 	const char *address = psprintf(strchr(member->host, ':') != NULL ? "[%s]:%s" : "%s:%s",
 								   member->host, member_get_members_view_column(member, "quorum_port"));
 
-	return psprintf("replace %s -D DIRECTORY -p %s --address=%s --overwrite @token",
-					shell_quote_word(member->name), member->pg_port, shell_quote_word(address));
-}
-
-/*
- * Add a problem of the classification to the survey.  "member" is the member that it concerns, or
- * NULL.
- *
- * A server that cannot read pg_control or its state file can neither report damage nor clone
- * itself, so it has to be replaced.  That needs a leader.
- */
-static void
-add_classified_problem(Survey *survey, const HttpProblem *problem, const Member *member)
-{
-	bool		can_replace = member != NULL && survey->leader != NULL && !member->reachable &&
-		strcmp(member->kind, "witness") != 0;
-
-	if (can_replace && has_unreadable_state(member))
-		add_problem(survey, problem->text, "The member cannot read its state file. If the file is "
-										   "damaged or lost, stop the server, " REPLACE_ADVICE, replace_command(member));
-	else if (can_replace && member->port_closed)
-		add_problem(survey, problem->text, "Start the member's server, or repair the network "
-										   "between the members.\n   If damaged files prevent the "
-										   "start, " REPLACE_ADVICE, replace_command(member));
-	else if (problem->command == NULL)
-		add_problem(survey, problem->text, problem->advice, problem->member_command);
-	else
-		add_problem(survey, problem->text, problem->advice,
-					psprintf("%s%s", problem->command, survey->spec->command_line_options));
+	member->problem = problem;
+	if (problem->kind == HTTP_PROBLEM_STATE_UNREADABLE)
+		snprintf(problem->argument, sizeof(problem->argument), "-p %s --address=%s", member->pg_port,
+				 shell_quote_word(address));
 }
 
 /* ---- overall health ---- */
@@ -372,23 +340,30 @@ void
 survey_evaluate_health(Survey *survey)
 {
 	static HttpCluster cluster;
-	static HttpHealthReport verdict;
+	HttpHealthReport *health = &survey->health;
 	const PGresult *status = survey->reference->results[0];
 	const char *voters = result_field(status, 0, "voters");
 	const char *quorum = result_field(status, 0, "quorum");
+	const char *automatic = result_field(status, 0, "automatic_failover");
+	HttpProblemKind own_problem = http_problem_kind_of_reason(result_field(status, 0, "reason"));
 
 	memset(&cluster, 0, sizeof(cluster));
-	survey->problem_count = survey->voters_reachable = survey->electable = 0;
+	survey->voters_reachable = survey->electable = 0;
 	survey->not_streaming = NULL;
 	survey->in_transition = false;
 	survey->voters = cluster.voters = voters != NULL ? atoi(voters) : 0;
 	survey->quorum = cluster.needed = quorum != NULL ? atoi(quorum) : 0;
 	survey->term = result_field(status, 0, "term");
+	survey->manual_failover = cluster.manual_failover =
+		automatic != NULL && strcmp(automatic, "off") == 0;
 	survey->paused_until = result_field(status, 0, "paused_until");
 	if (survey->paused_until != NULL)
 		cluster.paused = strip_fractional_seconds(survey->paused_until);
 	for (int i = 0; i < survey->count && i < HTTP_MEMBERS_MAX; i++)
+	{
+		survey->members[i].problem = NULL;
 		fill_member_health(survey, &survey->members[i], &cluster.members[cluster.count++]);
+	}
 	cluster.reachable = survey->voters_reachable;
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
 	cluster.serves = survey->leader != NULL;
@@ -397,32 +372,22 @@ survey_evaluate_health(Survey *survey)
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
 	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
-		could_others_have_leader(survey) &&
-		(cluster.no_leader_reason == NULL ||
-		 strstr(cluster.no_leader_reason, QUORUM_MANUAL_TEXT) == NULL);
+		could_others_have_leader(survey) && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER;
 	cluster.isolated = survey->isolated ? result_field(status, 0, "node_name") : NULL;
 	cluster.removed = survey->removed;
 	fill_successor_health(survey, &cluster);
-	http_classify_cluster_health(&cluster, &verdict);
-	for (int i = 0; i < verdict.problem_count; i++)
-	{
-		Member	   *member = NULL;
-
-		for (int m = 0; m < survey->count; m++)
-			if (verdict.problems[i].member == survey->members[m].name ||
-				verdict.problems[i].absent == survey->members[m].name)
-				member = &survey->members[m];
-		if (member != NULL && verdict.problems[i].member != NULL)
-			member->problem = pg_strdup(verdict.problems[i].text);
-		add_classified_problem(survey, &verdict.problems[i], member);
-	}
-	survey->member_problems = verdict.member_problem_count;
-	note_standby_cluster(survey);
+	http_classify_cluster_health(&cluster, health);
+	for (int i = 0; i < health->member_problem_count; i++)
+		if (health->problems[i].member != NULL)
+			attach_member_problem(survey, &health->problems[i]);
+	if (survey->leader != NULL &&
+		http_problem_kind_of_reason(survey->leader->reason) == HTTP_PROBLEM_STANDBY_CLUSTER)
+		http_report_add(health, HTTP_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
 	if (survey->leader == NULL && survey->removed == NULL &&
 		survey->voters_reachable < survey->quorum)
 		advise_force(survey);
-	survey->code = verdict.health == HTTP_HEALTHY ? EXIT_FINE :
-		verdict.health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
+	survey->code = health->health == HTTP_HEALTHY ? EXIT_FINE :
+		health->health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
 }
 
 /*
@@ -435,8 +400,6 @@ survey_reevaluate_requiring_streaming(Survey *survey)
 {
 	if (survey->not_streaming == NULL || survey->leader == NULL)
 		return;
-	for (int i = 0; i < survey->problem_count; i++)
-		free(survey->problems[i]);
 	survey->report_not_streaming = true;
 	survey_evaluate_health(survey);
 }

@@ -12,7 +12,6 @@
 #include "member_survey.h"
 
 #include "bin/base/file_io.h"
-#include "http/http_reason_texts.h"
 
 /*
  * Query sent to every server.  It yields two results: the server's own status (one row), and its
@@ -21,6 +20,7 @@
 static const char status_sql[] =
 "SELECT s.*, extract(epoch FROM s.lease_left)::float8 AS lease_left_seconds,"
 " pg_catalog.current_setting('server_version') AS version, r.stream, r.counted, r.why_not"
+", pg_catalog.current_setting('quorum.automatic_failover', true) AS automatic_failover"
 " FROM quorum.status s LEFT JOIN (SELECT coalesce(state,"
 " CASE WHEN acked_term IS NOT NULL THEN 'streaming' END) AS stream, counted, why_not"
 " FROM quorum.replication WHERE direction = 'from' LIMIT 1) r ON true;"
@@ -67,10 +67,8 @@ endpoint_member_name(const Endpoint *e)
 static bool
 is_removed(const Endpoint *e)
 {
-	const char *reason = endpoint_status_field(e, "reason");
-
-	return is_member(e) && !is_writable_leader(e) && reason != NULL &&
-		strstr(reason, PGQ_REMOVED_TEXT) != NULL;
+	return is_member(e) && !is_writable_leader(e) &&
+		http_problem_kind_of_reason(endpoint_status_field(e, "reason")) == HTTP_PROBLEM_REMOVED;
 }
 
 /* Explain why a server that responded at a member's address is not that member. */
@@ -373,7 +371,7 @@ is_streaming(const Member *member)
 static void
 correct_missing_voters_reason(const Survey *survey, Member *member)
 {
-	if (member->reason == NULL || strstr(member->reason, "needed to elect a leader: start ") == NULL)
+	if (http_problem_kind_of_reason(member->reason) != HTTP_PROBLEM_TOO_FEW_VOTERS)
 		return;
 	if (member->cut_off)
 		member->reason = psprintf("cut off from the leader %s", endpoint_member_name(member->reporter));
@@ -770,8 +768,6 @@ survey_free(Survey *survey)
 		PQconninfoFree(survey->spec->options);
 		free(survey->spec);
 	}
-	for (int i = 0; i < survey->problem_count; i++)
-		free(survey->problems[i]);
 	free(survey);
 }
 

@@ -6,6 +6,7 @@
 #define PGQ_MEMBER_SURVEY_H
 
 #include "bin/base/parallel_query.h"
+#include "http/http_cluster_health_input.h"
 
 /* ---- member_survey.c ----------------------------------------------------------- */
 
@@ -39,7 +40,7 @@ typedef struct Member
 								 * "reporter" */
 	const char *state;			/* short human-readable state */
 	const char *reason;			/* description of its problem; NULL if none is known */
-	const char *problem;		/* its entry in Survey.problems if it is reachable; else NULL */
+	const HttpProblem *problem;	/* its entry in Survey.health; NULL if it has none */
 	const char *lsn;
 	const char *timeline;
 } Member;
@@ -70,13 +71,8 @@ typedef struct Survey
 	int			electable;		/* number of standbys that could take over */
 	const Member *not_streaming;	/* a member that should be streaming but is not, or NULL */
 	bool		report_not_streaming;	/* report such members; they have had time to connect */
-	char	   *problems[MEMBERS_MAX + 8];
-	const char *advice[MEMBERS_MAX + 8];	/* advice for each problem, or NULL */
-	const char *commands[MEMBERS_MAX + 8];	/* pg_quorum subcommand that fixes each problem, or
-											 * NULL */
-	int			problem_count;
-	int			member_problems;	/* the first this many entries of problems[] each concern a
-									 * single member */
+	bool		manual_failover;	/* quorum.automatic_failover is off */
+	HttpHealthReport health;
 	ExitCode	code;			/* overall health, EXIT_FINE to EXIT_UNREACHABLE */
 } Survey;
 
@@ -86,6 +82,10 @@ extern void survey_reevaluate_requiring_streaming(Survey *survey);
 
 extern const char *survey_format_command_with_datadir(const Survey *survey, const Member *member,
 													  const char *command);
+
+extern const char *survey_problem_command(const Survey *survey, const HttpProblem *problem);
+
+extern void survey_log_problems(const Survey *survey);
 
 extern Survey *survey_collect(const CommonOptions *common);
 

@@ -120,14 +120,23 @@ survey_collect_or_exit(const CommonOptions *common)
 }
 
 /*
+ * Print the survey's problems as details of the preceding error.
+ */
+void
+survey_log_problems(const Survey *survey)
+{
+	for (int i = 0; i < survey->health.problem_count; i++)
+		pg_log_error_detail("%s.", survey->health.problems[i].text);
+}
+
+/*
  * Print an error saying that there is no leader, with the survey's problems as details.
  */
 void
 survey_report_leaderless(const Survey *survey)
 {
 	pg_log_error(survey->isolated ? "no leader is reachable from this host" : "there is no leader");
-	for (int i = 0; i < survey->problem_count; i++)
-		pg_log_error_detail("%s.", survey->problems[i]);
+	survey_log_problems(survey);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 }
 

@@ -201,8 +201,7 @@ check_cluster_is_healthy(const Survey *survey)
 	if (survey->code == EXIT_FINE)
 		return true;
 	pg_log_error("the cluster is not healthy, so a failover drill could cause an outage");
-	for (int i = 0; i < survey->problem_count; i++)
-		pg_log_error_detail("%s.", survey->problems[i]);
+	survey_log_problems(survey);
 	pg_log_error_hint("\"%s\" and \"%s\" show what to fix first.", command_line_for_hint("status"),
 					  command_line_for_hint("check"));
 	return false;

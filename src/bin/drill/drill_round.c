@@ -145,8 +145,7 @@ static void
 report_cluster_unhealthy(const Survey *survey, int seconds)
 {
 	pg_log_error("the drill cannot continue: the cluster is not healthy after %d s", seconds);
-	for (int i = 0; i < survey->problem_count; i++)
-		pg_log_error_detail("%s.", survey->problems[i]);
+	survey_log_problems(survey);
 	pg_log_error_hint("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check"));
 }
 

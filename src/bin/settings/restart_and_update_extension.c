@@ -76,15 +76,17 @@ all_data_members_respond(const Survey *survey)
 /*
  * Callback for wait_until_cluster_ready().  Returns true if there is a leader, and every member
  * streams and responds.  Problems of the cluster as a whole are ignored: a cluster with only two
- * voters always reports one, and we would wait in vain.
+ * voters always reports one, and we would wait in vain.  The same holds for failed probes.
  */
 static bool
 is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
 {
 	(void) previous;
 	(void) waited_ms;
-	return survey->leader != NULL && survey->member_problems == 0 &&
-		all_data_members_respond(survey);
+	for (int i = 0; i < survey->health.member_problem_count; i++)
+		if (!survey->health.problems[i].type->from_probe)
+			return false;
+	return survey->leader != NULL && all_data_members_respond(survey);
 }
 
 /*
@@ -129,8 +131,7 @@ wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *know
 		if (monotonic_ms() - started_at >= HEALTHY_TIMEOUT_MS)
 		{
 			pg_log_error("the cluster is not healthy");
-			for (int i = 0; i < survey->problem_count; i++)
-				pg_log_error_detail("%s.", survey->problems[i]);
+			survey_log_problems(survey);
 			pg_log_error_hint("Run the same command again when the cluster is healthy.");
 			return NULL;
 		}

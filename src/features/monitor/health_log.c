@@ -15,10 +15,10 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 
+#include "base/guc.h"
 #include "commit/commit_gate_and_lease.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
-#include "http/http_reason_texts.h"
 #include "http_monitor.h"
 #include "sql/sql.h"
 
@@ -59,35 +59,33 @@ choose_problem_for_peers(const HttpHealthReport *report)
 {
 	const char *chosen = "";
 
-	for (int i = 0; i < report->problem_count; i++)
+	for (int i = 0; i < report->member_problem_count; i++)
 	{
 		const HttpProblem *problem = &report->problems[i];
 
-		if (problem->member != NULL && (chosen[0] == '\0' || problem->member == report->leader))
+		if (problem->member != NULL && problem->kind != HTTP_PROBLEM_UNREACHABLE &&
+			(chosen[0] == '\0' || problem->member == report->leader))
 			chosen = problem->text;
 	}
 	return chosen;
 }
 
-/*
- * Return true if two problem texts differ at most in numbers after the first word, which is usually
- * a member name.  Such numbers are running times, as in "for 31 s".
- */
-static bool
-is_same_problem(const char *a, const char *b)
+/* Log that the cluster is degraded, with the advice for its first problem. */
+static void
+log_problem(const HttpProblem *problem)
 {
-	bool		in_first_word = true;
+	bool		is_for_other_host = problem->type->on_member &&
+		strcmp(problem->member, pgq_node_name) != 0;
+	char		advice[HTTP_PROBLEM_SIZE];
+	char		command[HTTP_PROBLEM_SIZE + MAXPGPATH] = "";
 
-	for (; *a == *b && *a != '\0'; a++, b++)
-	{
-		in_first_word = in_first_word && *a != ' ';
-		if (!in_first_word && *a == ' ')
-		{
-			a += strspn(a + 1, "0123456789");
-			b += strspn(b + 1, "0123456789");
-		}
-	}
-	return *a == '\0' && *b == '\0';
+	(void) http_problem_command(problem, is_for_other_host ? "DIRECTORY" : DataDir, command,
+								sizeof(command));
+	ereport(WARNING,
+			(errmsg("quorum: the cluster is degraded: %s", problem->text),
+			 http_problem_advice(problem, advice) != NULL ?
+			 errhint("%s%s%s", advice, command[0] != '\0' ? " " : "", command) :
+			 errhint("\"pg_quorum status -D %s\" shows all members.", DataDir)));
 }
 
 /*
@@ -95,27 +93,29 @@ is_same_problem(const char *a, const char *b)
  * message when it is healthy again.
  */
 static void
-log_stable_change(const HttpHealthReport *report)
+log_stable_change(const QuorumView *view, const HttpHealthReport *report)
 {
-	static char logged[HTTP_PROBLEM_SIZE] = "";
-	static char last[HTTP_PROBLEM_SIZE] = "";
+	static char logged[2 * QUORUM_NAME_SIZE] = "";
+	static char last[sizeof(logged)] = "";
 	static uint64 since = 0;
-	const char *text = report->problem_count > 0 ? report->problems[0].text : "";
+	const HttpProblem *first = &report->problems[0];
+	char		key[sizeof(logged)] = "";
 
-	if (!is_same_problem(text, last))
+	/* The text would not do as a key: it can contain running times. */
+	if (report->health != HTTP_HEALTHY)
+		snprintf(key, sizeof(key), "%d %s", first->kind, first->member != NULL ? first->member : "");
+	if (strcmp(key, last) != 0)
 		since = pgq_now_mono();
-	strlcpy(last, text, sizeof(last));
-	if (is_same_problem(last, logged) || pgq_now_mono() - since < STABLE_PERIOD_US)
+	strlcpy(last, key, sizeof(last));
+	if (strcmp(key, logged) == 0 || pgq_now_mono() - since < STABLE_PERIOD_US)
 		return;
-	strlcpy(logged, last, sizeof(logged));
-	if (logged[0] == '\0')
-		ereport(LOG, (errmsg("quorum: the cluster is healthy")));
+	strlcpy(logged, key, sizeof(logged));
+	if (report->health != HTTP_HEALTHY)
+		log_problem(first);
 	else
-		ereport(WARNING,
-				(errmsg("quorum: the cluster is degraded: %s", logged),
-				 report->problems[0].command != NULL ?
-				 errhint("Run \"pg_quorum %s -D %s\".", report->problems[0].command, DataDir) :
-				 errhint("\"pg_quorum status -D %s\" shows all members.", DataDir)));
+		ereport(LOG,
+				(errmsg("quorum: the cluster is healthy"),
+				 view->manual_failover ? errdetail("Automatic failover is off.") : 0));
 }
 
 /*
@@ -128,15 +128,16 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	static HttpHealthReport report;
 	char		buffer[QUORUM_REASON_SIZE];
 	const char *reason;
+	HttpProblemKind kind;
 
 	if (XLogArchivingActive())
 		pgstat_clear_snapshot();	/* the archiver's statistics are cached otherwise */
 	reason = pgq_reason_for_node_status(view, buffer);
+	kind = http_problem_kind_of_reason(reason);
 	own_problem[0] = '\0';
 
 	/* A certificate problem comes from QuorumFacts.reason; copied back, it would never end. */
-	if (http_reason_is_problem(reason, false) &&
-		strncmp(reason, PGQ_UNFOLLOWABLE_TEXT, strlen(PGQ_UNFOLLOWABLE_TEXT)) != 0)
+	if (http_problem_degrades_member(kind) && kind != HTTP_PROBLEM_UNFOLLOWABLE)
 		strlcpy(own_problem, reason, sizeof(own_problem));
 	member_problem[0] = '\0';
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())
@@ -144,7 +145,7 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	classify_cluster(view, reason, &report);
 	strlcpy(member_problem, choose_problem_for_peers(&report), sizeof(member_problem));
 	if (view->outlook.voters >= VOTERS_MIN)
-		log_stable_change(&report);
+		log_stable_change(view, &report);
 }
 
 /*

@@ -21,6 +21,7 @@
 #include "core/quorum_words.h"
 #include "feature_hooks.h"
 #include "health/health.h"
+#include "http/http_problems.h"
 #include "http/http_reason_texts.h"
 #include "slotsync/slotsync.h"
 #include "stream/slots.h"
@@ -142,7 +143,7 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 		lost[at] = member;
 	}
 	snprintf(buffer, QUORUM_REASON_SIZE,
-			 "%u of %u voters %s reachable, %u are needed to elect a leader: %s",
+			 "%u of %u voters %s reachable, %u " PGQ_TOO_FEW_VOTERS_TEXT ": %s",
 			 forecast->reachable, forecast->voters, forecast->reachable == 1 ? "is" : "are",
 			 forecast->needed, wrong_secret_count == count ? "another secret is in use on " : "start ");
 	if (wrong_secret_count == count)
@@ -202,7 +203,7 @@ describe_own_faults(const QuorumView *view, char *buffer)
 
 	pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
 	if (buffer[0] == '\0' && self != NULL &&
-		strncmp(self->reason, PGQ_UNFOLLOWABLE_TEXT, strlen(PGQ_UNFOLLOWABLE_TEXT)) == 0)
+		http_problem_kind_of_reason(self->reason) == HTTP_PROBLEM_UNFOLLOWABLE)
 		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
 }
 

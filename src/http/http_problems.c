@@ -1,0 +1,226 @@
+/*
+ * http_problems.c
+ *	  The severity, text and advice of each kind of problem.
+ *
+ * "pg_quorum status", "pg_quorum check", the status page and the server log all take them from this
+ * table.  http_cluster_health.c decides which problems exist.
+ *
+ * Members of all releases report their own problem as text, in quorum.status and on the quorum
+ * port.  The receiver converts that text with http_problem_kind_of_reason(), and then decides by the
+ * kind alone.  The column "reason" of a released row must therefore not change.
+ *
+ * A test must run each command as it is printed; see test/advice.pl.  Advice that can lose or
+ * replace data says so, and belongs only to kinds for which no milder remedy exists.
+ */
+#include "http_problems.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "core/quorum_members.h"
+#include "http_reason_texts.h"
+
+#define OWN_REASON		"{member}: {detail}"
+#define CLONE_ADVICE	"replace all of its data with a copy of a sound member. Run on its host:"
+
+/* A failed test of something that a failover or a rejoin needs.  The cause follows "words". */
+#define PROBE_FAILURE(severity, words) \
+	{severity, .text = OWN_REASON, .reason = words, \
+	.advice = "Correct the cause. \"pg_quorum check\" shows details, and repeats the test.", .from_probe = true}
+
+const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
+	[HTTP_PROBLEM_UNREACHABLE] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
+		.advice = "Start the member's server, or repair the network between the members."},
+	[HTTP_PROBLEM_CUT_OFF] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
+		.advice = "The member is running, but cut off from the leader. Check the network and its quorum port."},
+	[HTTP_PROBLEM_STATE_UNREADABLE] = {HTTP_FAILURE, .text = "{member} cannot read its state file",
+		.advice = "Its server log shows the cause. If the file is damaged or lost, replace all of the member's data with a copy of the leader's: "
+		"stop the server, save the output of \"pg_quorum token\" in the file \"token\" on its host, and run there:",
+		.command = "pg_quorum replace {member} {argument} --overwrite @token", .on_member = true},
+	[HTTP_PROBLEM_PORT_CLOSED] = {HTTP_FAILURE, .text = "{member} refuses connections",
+		.advice = "Start the server if this persists. The server log shows the cause."},
+	[HTTP_PROBLEM_CATALOG_DAMAGE] = {HTTP_FAILURE, .text = "{member} cannot read its catalogs: {detail}",
+		.advice = "Its files are damaged. If you cannot restore the file, " CLONE_ADVICE,
+		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
+	[HTTP_PROBLEM_SESSION_ERROR] = {HTTP_FAILURE, .text = "{member} rejects our session: {detail}",
+		.advice = "Its server log shows the cause."},
+	[HTTP_PROBLEM_LEADER_SILENT] = {HTTP_FAILURE,
+		.text = "{member} is the leader, but does not answer queries from this host: {detail}",
+		.advice = "If clients get no answer either, switch over to another member:",
+		.command = "pg_quorum switchover"},
+	[HTTP_PROBLEM_UNELECTABLE] = {HTTP_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}"},
+	[HTTP_PROBLEM_NO_WAL] = {HTTP_FAILURE, .text = "{member} " PGQ_NO_WAL_TEXT "{: detail}",
+		.advice = "Its server log shows the cause."},
+
+	[HTTP_PROBLEM_OTHER] = {HTTP_FAILURE, .text = OWN_REASON},
+	[HTTP_PROBLEM_REPLAY_STALLED] = {HTTP_FAILURE, .text = "{member} {detail}", .reason = PGQ_REPLAY_STALLED_TEXT},
+	[HTTP_PROBLEM_ARCHIVE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_ARCHIVE_TEXT},
+	[HTTP_PROBLEM_DUPLICATE_ID] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_DUPLICATE_ID_TEXT},
+	[HTTP_PROBLEM_DISK_FULL] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_FULL_TEXT},
+	[HTTP_PROBLEM_DAMAGE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_DAMAGE_TEXT,
+		.advice = "If a file is missing, restore it. Otherwise, once another member leads, " CLONE_ADVICE,
+		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
+	[HTTP_PROBLEM_COLLATION] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_COLLATION_TEXT,
+		.advice = "Install the matching library, or rebuild the indexes. For the steps, run:",
+		.command = "pg_quorum check"},
+	[HTTP_PROBLEM_UNFOLLOWABLE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_UNFOLLOWABLE_TEXT},
+	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
+		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
+		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
+	[HTTP_PROBLEM_ADDRESS_MISMATCH] = {HTTP_NOTE, .text = OWN_REASON, .reason = PGQ_ADDRESS_MISMATCH_TEXT},
+	[HTTP_PROBLEM_CANNOT_FOLLOW] = PROBE_FAILURE(HTTP_FAILURE, "could not follow the next leader"),
+	[HTTP_PROBLEM_CANNOT_RESTART] = PROBE_FAILURE(HTTP_FAILURE, "could not be restarted"),
+	[HTTP_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE(HTTP_WARNING, "could not be rewound"),
+	[HTTP_PROBLEM_CANNOT_CLONE] = PROBE_FAILURE(HTTP_WARNING, "could not be cloned"),
+	[HTTP_PROBLEM_NO_CLONE_SOURCE] = PROBE_FAILURE(HTTP_FAILURE, "no member could be cloned from it"),
+
+	[HTTP_PROBLEM_PAUSED] = {HTTP_WARNING, .text = "automatic failover is paused until {detail}",
+		.reason = QUORUM_PAUSED_TEXT, .advice = "To end the pause, run:", .command = "pg_quorum resume"},
+	[HTTP_PROBLEM_ONE_VOTER] = {HTTP_WARNING, .text = "no failover is possible with one voter: add two"},
+	[HTTP_PROBLEM_TWO_VOTERS] = {HTTP_WARNING,
+		.text = "no failover is possible with two voters: add a third voter or a witness"},
+	[HTTP_PROBLEM_NO_SPARE_VOTER] = {HTTP_FAILURE,
+		.text = "if one more of the {detail} reachable voters fails, the cluster stops accepting writes"},
+	[HTTP_PROBLEM_NO_SUCCESSOR] = {HTTP_FAILURE, .text = "if {member} fails, no other member can become the leader"},
+	[HTTP_PROBLEM_DEGRADED_SUCCESSOR] = {HTTP_WARNING, .text = "if {member} fails, {detail}",
+		.advice = "\"pg_quorum check\" shows details."},
+	[HTTP_PROBLEM_FATAL_ZONE] = {HTTP_WARNING, .text = "the loss of zone \"{detail}\" would stop the cluster now"},
+	[HTTP_PROBLEM_MANUAL_FAILOVER] = {HTTP_NOTE, .text = "automatic failover is off",
+		.advice = "If the leader fails, no other member takes over until an operator asks for it."},
+	[HTTP_PROBLEM_STANDBY_CLUSTER] = {HTTP_NOTE,
+		.text = "this cluster is read-only because of a major upgrade: it replicates from another cluster, which accepts the writes",
+		.reason = PGQ_STANDBY_CLUSTER_TEXT,
+		.advice = "If all servers of the other cluster are permanently lost, give up the commits that have not arrived here. Run on the host of {member}:",
+		.command = "pg_quorum upgrade --lost", .on_member = true},
+
+	[HTTP_PROBLEM_REMOVED] = {HTTP_FAILURE, .text = "{member} " PGQ_REMOVED_TEXT, .reason = "*" PGQ_REMOVED_TEXT,
+		.advice = "Query one of the remaining members. Stop this server, or join it to the cluster again."},
+	[HTTP_PROBLEM_AWAITS_FAILOVER] = {HTTP_FAILURE, .text = QUORUM_MANUAL_TEXT, .reason = QUORUM_MANUAL_TEXT,
+		.advice = "Start the last leader, or elect another one:", .command = "pg_quorum failover"},
+	[HTTP_PROBLEM_TOO_FEW_VOTERS] = {HTTP_FAILURE, .text = "{detail}", .reason = "*" PGQ_TOO_FEW_VOTERS_TEXT},
+	[HTTP_PROBLEM_NONE_IN_SYNC] = {HTTP_FAILURE,
+		.text = "no reachable member can become the leader, because they may lack commits that {member} has acknowledged",
+		.advice = "Start {member}. If it will not return, see \"Disaster recovery\" in the manual."},
+	[HTTP_PROBLEM_NO_LEADER] = {HTTP_FAILURE, .text = "{detail}"},
+	[HTTP_PROBLEM_ISOLATED] = {HTTP_FAILURE,
+		.text = "{member} may be cut off: the voters that it cannot reach could have a leader",
+		.advice = "Run \"pg_quorum status\" on their hosts. If these are down and will not return, see \"Disaster recovery\" in the manual."},
+	[HTTP_PROBLEM_MAJORITY_LOST] = {HTTP_FAILURE,
+		.text = "if the unreachable voters are permanently lost, {member} can be forced to become the leader; {detail}",
+		.advice = "Run on the host of {member}:",
+		.command = "pg_quorum force {member}", .on_member = true},
+	[HTTP_PROBLEM_SITE_LOST] = {HTTP_FAILURE, .text = "{detail}",
+		.advice = "Commits that have not reached that site will be lost. Run on the host of {member}:",
+		.command = "pg_quorum takeover --site={argument}", .on_member = true},
+};
+
+/* Append up to "length" bytes of text to a string, as far as they fit. */
+static void
+append(char *buffer, size_t size, const char *text, size_t length)
+{
+	size_t		used = strlen(buffer);
+
+	(void) snprintf(buffer + used, size - used, "%.*s", (int) length, text);
+}
+
+/*
+ * Fill in the placeholders of a text of the table.  What precedes the name of a placeholder within
+ * its braces is omitted if the value is NULL.
+ */
+static void
+expand(const char *text, const HttpProblem *problem, const char *detail, char *buffer, size_t size)
+{
+	buffer[0] = '\0';
+	for (const char *open; (open = strchr(text, '{')) != NULL; text = strchr(open, '}') + 1)
+	{
+		const char *name = strchr(open, '}');
+		const char *value;
+
+		while (name[-1] != '{' && name[-1] != ' ')
+			name--;
+		value = name[0] == 'm' ? problem->member : name[0] == 'd' ? detail : problem->argument;
+		append(buffer, size, text, (size_t) (open - text));
+		if (value == NULL)
+			continue;
+		append(buffer, size, open + 1, (size_t) (name - open - 1));
+		append(buffer, size, value, strlen(value));
+	}
+	append(buffer, size, text, strlen(text));
+}
+
+/*
+ * Fill in a problem.  "member" and "detail" may be NULL; "member" is not copied.
+ */
+void
+http_problem_init(HttpProblem *problem, HttpProblemKind kind, const char *member,
+				  const char *detail)
+{
+	problem->kind = kind;
+	problem->type = &http_problem_types[kind];
+	problem->member = member;
+	problem->argument[0] = '\0';
+	expand(problem->type->text, problem, detail, problem->text, sizeof(problem->text));
+}
+
+/*
+ * Convert the reason in a member's quorum.status, which may be NULL.  Returns HTTP_PROBLEM_OTHER if
+ * it has no kind of its own.
+ */
+HttpProblemKind
+http_problem_kind_of_reason(const char *reason)
+{
+	for (int kind = 0; kind < HTTP_PROBLEM_KIND_COUNT && reason != NULL; kind++)
+	{
+		const char *words = http_problem_types[kind].reason;
+
+		if (words != NULL && (words[0] == '*' ? strstr(reason, words + 1) != NULL :
+							  strncmp(reason, words, strlen(words)) == 0))
+			return (HttpProblemKind) kind;
+	}
+	return HTTP_PROBLEM_OTHER;
+}
+
+/*
+ * Return true if any member whose status reason has this kind degrades the cluster.
+ */
+bool
+http_problem_degrades_member(HttpProblemKind kind)
+{
+	return kind > HTTP_PROBLEM_OTHER && kind < HTTP_PROBLEM_PAUSED &&
+		http_problem_types[kind].severity != HTTP_NOTE;
+}
+
+/*
+ * Write the advice for a problem to "buffer" (HTTP_PROBLEM_SIZE bytes), and return it.  Returns NULL
+ * if there is none.
+ */
+const char *
+http_problem_advice(const HttpProblem *problem, char *buffer)
+{
+	if (problem->type->advice == NULL)
+		return NULL;
+	expand(problem->type->advice, problem, NULL, buffer, HTTP_PROBLEM_SIZE);
+	return buffer;
+}
+
+/*
+ * Write the command for a problem to "buffer", and return it.  Returns NULL if there is none.  Unless
+ * "directory" is NULL, a command line gets it as its option -D, quoted for the shell.
+ */
+const char *
+http_problem_command(const HttpProblem *problem, const char *directory, char *buffer, size_t size)
+{
+	bool		quoted;
+
+	if (problem->type->command == NULL)
+		return NULL;
+	expand(problem->type->command, problem, NULL, buffer, size);
+	if (directory == NULL || problem->type->is_sql)
+		return buffer;
+	quoted = directory[strspn(directory, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./-")] != '\0';
+	append(buffer, size, " -D '", quoted ? 5 : 4);
+	for (const char *c = directory; *c != '\0'; c++)
+		append(buffer, size, *c == '\'' ? "'\\''" : c, *c == '\'' ? 4 : 1);
+	append(buffer, size, "'", quoted ? 1 : 0);
+	return buffer;
+}
