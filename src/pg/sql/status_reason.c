@@ -207,6 +207,37 @@ describe_own_faults(const QuorumView *view, char *buffer)
 		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
 }
 
+/* Write a reason of the given kind if "cause" is not empty, unless there is a reason already. */
+static void
+describe_probe_failure(HttpProblemKind kind, const char *cause, char *buffer)
+{
+	if (buffer[0] == '\0' && cause[0] != '\0')
+		snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s", http_problem_types[kind].reason, cause);
+}
+
+/*
+ * Write a message if the latest probe has found that a failover or a rejoin would fail.  A delayed
+ * standby is never rewound.
+ */
+static void
+describe_failed_probe(const QuorumView *view, char *buffer)
+{
+	const PgqProbeResult *probe = &pgq_shared->probe_result;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	for (int i = 0; i < probe->count; i++)
+	{
+		const PgqProbeFailure *failure = &probe->failures[i];
+
+		if (quorum_view_find(view, failure->id) != NULL &&
+			(failure->stream_failed || !pgq_shared->is_delayed))
+			describe_probe_failure(failure->stream_failed ? HTTP_PROBLEM_CANNOT_FOLLOW :
+								   HTTP_PROBLEM_CANNOT_REWIND, failure->reason, buffer);
+	}
+	describe_probe_failure(HTTP_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, buffer);
+	LWLockRelease(pgq_shared->lock);
+}
+
 /*
  * Return the most serious problem of this server, for the column "reason" of quorum.status, or an
  * empty string if there is none.  "view" may be NULL.  The result is a constant or points to
@@ -256,6 +287,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		!pgq_shared->is_delayed;
 	if (buffer[0] == '\0' && is_read_replica)
 		describe_stalled_replay(buffer);
+	if (buffer[0] == '\0' && self != NULL && self->member.kind == QUORUM_LEARNER)
+		describe_failed_probe(view, buffer);
 	if (buffer[0] == '\0' && is_read_replica)
 		describe_read_obstacle(view, self, buffer);
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
@@ -276,6 +309,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_archive_backlog(buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
 		pgq_lost_slots_describe(buffer);
+	if (buffer[0] == '\0')
+		describe_failed_probe(view, buffer);
 
 	/* These reasons do not degrade the cluster, so they must not hide one that does. */
 	if (buffer[0] == '\0')
