@@ -24,6 +24,9 @@
 #include "quorum_replay_backlog.h"
 #include "quorum_invariants.h"
 
+/* First minor version that answers a pre-vote request for term 0 as a query: release 1.2. */
+#define QUERY_MIN_MINOR		2
+
 QuorumConfig
 quorum_config_without_data(QuorumTime lease_us)
 {
@@ -48,6 +51,7 @@ quorum_init(QuorumNode *node, const QuorumConfig *config, const QuorumHardState 
 	node->now = now;
 	node->role = QUORUM_ROLE_FOLLOWER;
 	node->boot_term = hard->term;
+	node->takeover.ask_at = now.mono + config->lease_us / 4;
 	quorum_standing_over(node);
 	quorum_random_seed(&node->random, seed);
 	quorum_peers_adopt_set(node, &node->hard.members);
@@ -280,6 +284,43 @@ dispatch(QuorumNode *node, QuorumUpdate *update, const QuorumEvent *event)
 	}
 }
 
+/*
+ * Return when query_silent_members() is due.  A leader reports on all members, and a node that is
+ * about to run for election sends requests anyway.
+ */
+static QuorumTime
+query_deadline(const QuorumNode *node)
+{
+	if (node->leader != QUORUM_NO_NODE || node->takeover.until != 0 || quorum_is_removed(node) ||
+		node->pending_vote.candidate != QUORUM_NO_NODE ||
+		(quorum_may_stand(node, NULL) && node->standing.lost_rounds == 0 &&
+		 !quorum_manual_failover_awaits_operator(node)))
+		return QUORUM_NEVER;
+	return node->takeover.ask_at;
+}
+
+/*
+ * Without a leader, ask the members that have been silent for half a lease, so that only one that
+ * fails to reply is reported as unreachable.  We use the query of a site takeover, which
+ * has no effect on its recipient.  Releases before 1.2 would take it for a pre-vote.
+ */
+static void
+query_silent_members(QuorumNode *node, QuorumUpdate *update)
+{
+	if (node->now.mono < query_deadline(node) || update->facts_wanted || update->message_count > 0)
+		return;
+	node->takeover.ask_at = node->now.mono + node->config.lease_us / 4;
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		const QuorumPeer *peer = &node->peers[i];
+
+		if (peer->id != node->hard.node_id &&
+			(peer->heard_at == 0 || (peer->minor >= QUERY_MIN_MINOR &&
+									 node->now.mono - peer->heard_at >= node->config.lease_us / 2)))
+			(void) quorum_emit_message(node, update, QUORUM_MSG_PRE_VOTE_REQUEST, peer->id);
+	}
+}
+
 void
 quorum_step(QuorumNode *node, const QuorumEvent *event, QuorumUpdate *update)
 {
@@ -309,6 +350,7 @@ quorum_step(QuorumNode *node, const QuorumEvent *event, QuorumUpdate *update)
 			quorum_stop_tick(node, update);
 			quorum_remote_switchover_finish_or_expire(node);
 			quorum_leave_primary(node, update);
+			query_silent_members(node, update);
 		}
 		quorum_pause_tick(node, update);
 	}
@@ -340,6 +382,8 @@ quorum_next_deadline(const QuorumNode *node)
 	deadline = quorum_election_deadline(node);
 	leave = quorum_leave_deadline(node);
 	deadline = leave < deadline ? leave : deadline;
+	if (query_deadline(node) < deadline)
+		deadline = query_deadline(node);
 	if (quorum_remote_switchover_deadline(node) < deadline)
 		deadline = quorum_remote_switchover_deadline(node);
 	return quorum_takeover_deadline(node) < deadline ? quorum_takeover_deadline(node) : deadline;

@@ -301,8 +301,6 @@ extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiv
 extern bool http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 									 int index);
 
-extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
-
 /* ---- http_find_leader_changes.c ---------------------------------------------------- */
 
 /* One completed change of leader, as a range of history events. */

@@ -103,7 +103,7 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	health->witness = member->member.kind == QUORUM_WITNESS;
 	health->leads = member->is_leader;
 	health->out_of_sync = member->member.left_out;
-	health->reachable = http_member_is_reachable(view, member);
+	health->reachable = member->is_self || member->heard;
 	health->not_streaming = http_member_lacks_stream(snapshot, live, index);
 	if (own_reason[0] != '\0')
 		health->reason = health->own_reason = own_reason;
@@ -113,17 +113,6 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	if (member->member.kind == QUORUM_WITNESS && member->space_low)
 		health->own_reason = QUORUM_FULL_TEXT;
 	apply_leader_report(view, member, health);
-}
-
-/*
- * Return true if the member is this node or was heard from recently.  Only a leader monitors
- * learners, so they are assumed to be reachable while there is no leader.
- */
-bool
-http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member)
-{
-	return member->is_self || member->heard ||
-		(view->leader == QUORUM_NO_NODE && member->member.kind == QUORUM_LEARNER);
 }
 
 /*

@@ -239,7 +239,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	static const char *const kinds[] = {"", "standby", "witness", "learner"};
 	const QuorumMemberView *member = &snapshot->view.members[index];
 	HttpRole	role = http_health_member_role(snapshot, live, index);
-	bool		reachable = http_member_is_reachable(&snapshot->view, member);
+	bool		reachable = member->is_self || member->heard;
 	const char *state = !reachable ? "unreachable" : member->diverged ? "needs a rewind" :
 		member->recovering ? "recovering" : member->member.left_out ? "out of sync" :
 		http_member_lacks_stream(snapshot, live, index) ? "waits" :

@@ -162,12 +162,53 @@ nobody_takes_over(void)
 
 	follow_paused();
 	wait_us(3 * LEASE);
-	test_claim(quorum_next_deadline(&host.node) - host.now.mono == 10 * MINUTE - 3 * LEASE,
+	host.now.wall = WALL + 10 * MINUTE - 1000;
+	wait_us(0);
+	test_claim(quorum_next_deadline(&host.node) - host.now.mono == 1000,
 			   "the end of the pause wakes it");
 	host.now.wall = WALL + 10 * MINUTE;
 	(void) test_tick_at(&host, quorum_next_deadline(&host.node));
 	test_claim(test_noted(&host, QUORUM_NOTE_RESUMED), "the pause ends by itself");
 	test_claim(stands(), "then it stands");
+}
+
+/* Run until the next deadline, and let member 3 answer a query as a node of this format version. */
+static bool
+queries_member_3(int minor)
+{
+	QuorumMessage reply = test_from(&host, 3, QUORUM_MSG_PRE_VOTE_REPLY, 1);
+	bool		asked = false;
+
+	wait_us(quorum_next_deadline(&host.node) - host.now.mono);
+	for (int i = 0; i < host.sent_count; i++)
+		asked |= host.sent[i].to == 3 && host.sent[i].type == QUORUM_MSG_PRE_VOTE_REQUEST &&
+			host.sent[i].proposed_term == 0;
+	reply.minor = (uint8_t) minor;
+	if (asked)
+		(void) test_message(&host, &reply);
+	return asked;
+}
+
+static void
+silent_members_are_queried(void)
+{
+	bool		heard = true;
+	int			queries = 0;
+
+	follow_paused();
+	wait_us(3 * LEASE);
+	for (QuorumTime until = host.now.mono + 10 * LEASE; host.now.mono < until;)
+	{
+		queries += queries_member_3(2);
+		heard = heard && host.view.members[2].heard;
+	}
+	test_claim(heard && host.view.outlook.reachable == 2,
+			   "without a leader or an election, a running member stays reachable");
+	test_claim(queries <= 21, "... with one query in half a lease");
+	queries = 0;
+	for (int i = 0; i < 20; i++)
+		queries += queries_member_3(1);
+	test_claim(queries == 1, "a member that would take the query for a pre-vote is left alone");
 }
 
 static void
@@ -535,6 +576,7 @@ main(void)
 {
 	pause_is_published();
 	nobody_takes_over();
+	silent_members_are_queried();
 	who_stands_in_a_pause();
 	resume_without_a_leader();
 	force();

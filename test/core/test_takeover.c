@@ -213,7 +213,9 @@ sends_within(QuorumMessageType type, QuorumTime time)
 	for (QuorumTime end = host.now.mono + time; host.now.mono < end;)
 	{
 		wait_us(10 * MS);
-		if (test_sent(&host, type) != NULL)
+		/* A request for term 0 only asks whether the member is running. */
+		if (test_sent(&host, type) != NULL &&
+			(type != QUORUM_MSG_PRE_VOTE_REQUEST || test_sent(&host, type)->proposed_term != 0))
 			return true;
 	}
 	return false;

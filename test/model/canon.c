@@ -221,6 +221,7 @@ canon_node(QuorumNode *node)
 	memset(&node->pace, 0, sizeof(node->pace));
 	node->now = (QuorumInstant) {NOW, NOW, NOW};
 	node->standing.probe_at = QUORUM_NEVER;
+	node->takeover.ask_at = QUORUM_NEVER;	/* the query of silent members decides nothing */
 	node->standing.election_at = FAR;
 	node->standing.round_ends_at = node->role == QUORUM_ROLE_FOLLOWER ||
 		node->role == QUORUM_ROLE_LEADER ? QUORUM_NEVER : FAR;

@@ -6,6 +6,7 @@
  * rewound, or boot.  Then the leader is asked, and lost: the others elect one of them if the
  * outlook says so, and only then.
  */
+#include "quorum_members.h"
 #include "quorum_walpos.h"
 #include "sim.h"
 
@@ -143,4 +144,48 @@ sim_outlook_trial(Sim *sim)
 		sim_fail(sim, SIM_LIVENESS, "nobody was elected, though a failover would work");
 	if (!outlook.works && known && settled && sim->oracle.elections > elections)
 		sim_fail(sim, SIM_LIVENESS, "somebody was elected, though a failover would not work");
+}
+
+/* Return true if both nodes run without a leader, and the first reports the second as unreachable. */
+static bool
+misses_running_member(Sim *sim, const SimNode *node, const SimNode *other)
+{
+	const QuorumMemberView *member;
+
+	if (!node->worker || !other->worker || node->core.closed || other->core.closed ||
+		node->core.leader != QUORUM_NO_NODE || other->core.leader != QUORUM_NO_NODE)
+		return false;
+	quorum_view(&node->core, &sim->scratch->view);
+	member = quorum_view_find(&sim->scratch->view, other->id);
+	return member != NULL && !member->heard && !sim->scratch->view.removed &&
+		member->member.kind != QUORUM_LEARNER && quorum_members_find(&other->core.hard.members,
+																	 node->id) >= 0;
+}
+
+/*
+ * Lose the leader for good, with automatic failover off, and check that the remaining nodes still
+ * count each other.  "pg_quorum status" advises a forced leader only if they count fewer
+ * than a majority.  A single observation could fall into a restart.
+ */
+void
+sim_silence_trial(Sim *sim)
+{
+	int			misses[QUORUM_MAX_NODES][QUORUM_MAX_NODES] = {{0}};
+
+	if (sim->forced)
+		return;
+	for (int i = 0; i < sim->options.nodes; i++)
+		sim->nodes[i].core.config.manual_failover = true;
+	if (sim_leader(sim) != NULL)
+		lose(sim, sim_leader(sim));
+	sim_run_until(sim, sim->now + 2 * sim->options.lease);
+	for (int round = 0; round < 3; round++)
+	{
+		sim_run_until(sim, sim->now + sim->options.lease);
+		for (int i = 0; i < sim->options.nodes; i++)
+			for (int j = 0; j < sim->options.nodes; j++)
+				if (misses_running_member(sim, &sim->nodes[i], &sim->nodes[j]) && ++misses[i][j] == 3)
+					sim_fail(sim, SIM_LIVENESS, "node %d reports the running node %d as unreachable",
+							 i + 1, j + 1);
+	}
 }

@@ -271,6 +271,32 @@ could_others_have_leader(const Survey *survey)
 }
 
 /*
+ * Return true if there is evidence that a majority of the voters is down.  A server that rejects our
+ * login, is starting, or takes no part in its cluster is running, and has a milder remedy.
+ *
+ * Before release 1.5, members exchanged no messages while they waited for an operator.  Now they
+ * report missing voters instead of that wait, so "own_problem" tells whether silence means anything.
+ */
+static bool
+is_majority_down(const Survey *survey, HttpProblemKind own_problem)
+{
+	int			running = 0;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		const Endpoint *e = member->failed_endpoint;
+
+		if (strcmp(member->kind, "learner") != 0 &&
+			(member->reachable || member->denied ||
+			 (e != NULL && (e->result_count > 0 || e->sqlstate[0] != '\0'))))
+			running++;
+	}
+	return running < survey->quorum && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER &&
+		own_problem != HTTP_PROBLEM_PAUSED;
+}
+
+/*
  * Suggest forcing the responding voter with the most WAL to become the leader, and mention it if an
  * unreachable voter is known to have had more.  If no voter responds, suggest a site takeover
  * instead.  Forcing is not suggested if another leader may be serving.
@@ -383,8 +409,7 @@ survey_evaluate_health(Survey *survey)
 	if (survey->leader != NULL &&
 		http_problem_kind_of_reason(survey->leader->reason) == HTTP_PROBLEM_STANDBY_CLUSTER)
 		http_report_add(health, HTTP_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
-	if (survey->leader == NULL && survey->removed == NULL &&
-		survey->voters_reachable < survey->quorum)
+	if (survey->leader == NULL && survey->removed == NULL && is_majority_down(survey, own_problem))
 		advise_force(survey);
 	survey->code = health->health == HTTP_HEALTHY ? EXIT_FINE :
 		health->health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;

@@ -123,11 +123,7 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 	int			count = 0;
 	int			wrong_secret_count = 0;
 
-	/*
-	 * While failover is paused, members do not request votes and so do not know which others are
-	 * running.
-	 */
-	if (view->leader != QUORUM_NO_NODE || view->paused_until != 0 || missing <= 0)
+	if (view->leader != QUORUM_NO_NODE || missing <= 0)
 		return;
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -261,7 +257,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 
 	if (view->removed)
 		return "it " PGQ_REMOVED_TEXT;
-	if (view->awaits_failover && view->electable)
+	if (view->awaits_failover && view->electable &&
+		view->outlook.reachable >= view->outlook.needed)
 		return QUORUM_MANUAL_TEXT ": start the last leader, or run pg_quorum failover";
 	describe_duplicated_member(view, buffer);
 	/* A wrong address explains why no leader is known, so report it before missing voters. */
