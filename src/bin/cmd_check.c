@@ -76,15 +76,17 @@ COMMON_HELP
 
 /* ---- members ---------------------------------------------------------------------------- */
 
-/* Print a problem that "status" shows too, with its advice. */
+/* Print a problem that "status" shows too, with its advice.  "cause" may be NULL. */
 static void
-print_problem(const Survey *survey, const HttpProblem *problem, CheckCounts *report)
+print_problem(const Survey *survey, const HttpProblem *problem, const char *cause,
+			  CheckCounts *report)
 {
 	char		buffer[HTTP_PROBLEM_SIZE];
 	const char *advice = http_problem_advice(problem, buffer);
 	const char *command = survey_problem_command(survey, problem);
-	const char *text = psprintf("%s%s%s%s%s", problem->text, advice ? " - " : "",
-								advice ? advice : "", command ? " " : "", command ? command : "");
+	const char *text = psprintf("%s%s%s%s%s%s%s", problem->text, cause ? ": " : "",
+								cause ? cause : "", advice ? " - " : "", advice ? advice : "",
+								command ? " " : "", command ? command : "");
 
 	if (problem->type->severity == HTTP_NOTE)
 		NOTE("%s", text);
@@ -104,7 +106,7 @@ check_members(const Survey *survey, CheckCounts *report)
 		const char *reason = m->reason ? m->reason : "no reason known";
 
 		if (m->problem != NULL && !(m->problem->type->from_probe && m->endpoint != NULL))
-			print_problem(survey, m->problem, report);
+			print_problem(survey, m->problem, m->reachable ? NULL : m->reason, report);
 		else if (m->endpoint == NULL && member_is_delayed_and_rejects_password(m))
 			NOT_TESTED("%s is a delayed standby and has not replayed the current replication "
 					   "password yet - use another role with -U", m->name);
@@ -142,7 +144,7 @@ check_verdict(const Survey *survey, CheckCounts *report)
 		const HttpProblem *problem = &survey->health.problems[i];
 
 		if (problem->type->severity == HTTP_NOTE || (!found && !problem->type->from_probe))
-			print_problem(survey, problem, report);
+			print_problem(survey, problem, NULL, report);
 	}
 }
 

@@ -24,9 +24,10 @@
 #define CLONE_ADVICE	"replace all of its data with a copy of a sound member. Run on its host:"
 
 /* A failed test of something that a failover or a rejoin needs.  The cause follows "words". */
+/* advice: failed-probe */
 #define PROBE_FAILURE(severity, words) \
-	{severity, .text = OWN_REASON, .reason = words, \
-	.advice = "Correct the cause. \"pg_quorum check\" shows details, and repeats the test.", .from_probe = true}
+	{severity, .text = OWN_REASON, .reason = words, .from_probe = true, \
+	.advice = "Correct the cause. For details, and to repeat the test, run:", .command = "pg_quorum check"}
 
 const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_UNREACHABLE] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
@@ -83,7 +84,7 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 		.text = "if one more of the {detail} reachable voters fails, the cluster stops accepting writes"},
 	[HTTP_PROBLEM_NO_SUCCESSOR] = {HTTP_FAILURE, .text = "if {member} fails, no other member can become the leader"},
 	[HTTP_PROBLEM_DEGRADED_SUCCESSOR] = {HTTP_WARNING, .text = "if {member} fails, {detail}",
-		.advice = "\"pg_quorum check\" shows details."},
+		.advice = "For details, run:", .command = "pg_quorum check"},
 	[HTTP_PROBLEM_FATAL_ZONE] = {HTTP_WARNING, .text = "the loss of zone \"{detail}\" would stop the cluster now"},
 	[HTTP_PROBLEM_MANUAL_FAILOVER] = {HTTP_NOTE, .text = "automatic failover is off",
 		.advice = "If the leader fails, no other member takes over until an operator asks for it."},
@@ -100,11 +101,11 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_TOO_FEW_VOTERS] = {HTTP_FAILURE, .text = "{detail}", .reason = "*" PGQ_TOO_FEW_VOTERS_TEXT},
 	[HTTP_PROBLEM_NONE_IN_SYNC] = {HTTP_FAILURE,
 		.text = "no reachable member can become the leader, because they may lack commits that {member} has acknowledged",
-		.advice = "Start {member}. If it will not return, see \"Disaster recovery\" in the manual."},
+		.advice = "Start {member}. If it is permanently lost, see \"Disaster recovery\" in the manual."},
 	[HTTP_PROBLEM_NO_LEADER] = {HTTP_FAILURE, .text = "{detail}"},
 	[HTTP_PROBLEM_ISOLATED] = {HTTP_FAILURE,
 		.text = "{member} may be cut off: the voters that it cannot reach could have a leader",
-		.advice = "Run \"pg_quorum status\" on their hosts. If these are down and will not return, see \"Disaster recovery\" in the manual."},
+		.advice = "Run \"pg_quorum status -D DIRECTORY\" on their hosts. If these are down and will not return, see \"Disaster recovery\" in the manual."},
 	[HTTP_PROBLEM_MAJORITY_LOST] = {HTTP_FAILURE,
 		.text = "if the unreachable voters are permanently lost, {member} can be forced to become the leader; {detail}",
 		.advice = "Run on the host of {member}:",

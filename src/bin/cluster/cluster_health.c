@@ -9,6 +9,8 @@
  */
 #include "member_survey.h"
 
+#include "bin/host/member_config_files.h"
+
 /*
  * Return true if we can tell whether a learner is streaming: either it responded itself, or the
  * leader reports on it and is its upstream server.
@@ -57,7 +59,7 @@ rejects_only_us(const Member *member)
  * Only a corrupted page or a missing data file is evidence of damage.  Any other internal error may
  * come from an extension, which need not set an SQLSTATE.  Another member has answered the same
  * query, so a missing database or object is a fault too, unless the member may not have replayed its
- * creation yet.
+ * creation yet.  So is a rejection of the login that the member on our host would use for a rewind.
  */
 static void
 fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth *info)
@@ -69,13 +71,16 @@ fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth 
 		(member->streaming && !member_is_delayed(member) && (lag == NULL || atof(lag) < 1));
 	bool		lacks_object = strcmp(code, "3D000") == 0 || strcmp(code, "3F000") == 0 ||
 		(strncmp(code, "42", 2) == 0 && strcmp(code, "42501") != 0);
+	const char *user = connspec_get_option(survey->spec, "user");
+	bool		rejects_member = rejects_only_us(member) && survey->spec->source == FROM_DIRECTORY &&
+		!survey->rotating_passwords && user != NULL && strcmp(user, REPLICATION_ROLE) == 0;
 
 	/* 58P01 is also raised for a missing library. */
 	if (strcmp(code, "XX001") == 0 || strcmp(code, "XX002") == 0 ||
 		(strcmp(code, "58P01") == 0 &&
 		 (strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL)))
 		info->session_error_kind = HTTP_PROBLEM_CATALOG_DAMAGE;
-	else if (strcmp(code, "XX000") == 0 || (lacks_object && is_current))
+	else if (strcmp(code, "XX000") == 0 || ((lacks_object || rejects_member) && is_current))
 		info->session_error_kind = HTTP_PROBLEM_SESSION_ERROR;
 	else if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
 		info->session_error_kind = HTTP_PROBLEM_LEADER_SILENT;

@@ -337,7 +337,8 @@ cmd_rejoin(int argc, char **argv)
 	if (duplicate != NULL)
 		return refuse_exit("member \"%s\" is already running at %s, and this server is a copy of it",
 						   psprintf("Two servers cannot be the same member. Add this server under another name "
-									"with \"%s join\".", progname),
+									"with \"%s join\". If the copy has overwritten the data of another member, stop "
+									"this server, and use \"%s replace\" with that member's name.", progname, progname),
 						   stored.name, duplicate->host);
 	if (survey->leader != NULL && survey->leader->endpoint != NULL)
 		return remove_and_readd_member(&admin, survey, &stored);

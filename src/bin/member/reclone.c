@@ -158,8 +158,8 @@ wait_for_result(const Reclone *reclone)
 						  "See the server log to find out whether the clone has succeeded.");
 		if (stopped == STOPPED_POLLS)
 			return refuse("the server of member \"%s\" is not running",
-						  "See its server log. The server must start in order to clone itself. If it cannot "
-						  "read pg_control or its configuration, use \"pg_quorum replace --overwrite\".",
+						  "The server must start in order to clone itself. Correct the cause that its server log shows. "
+						  "If pg_control is damaged, replace all of its data with \"pg_quorum replace --overwrite\".",
 						  reclone->name);
 		free(text);
 		sleep_ms(POLL_MS);

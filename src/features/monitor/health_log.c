@@ -76,16 +76,16 @@ log_problem(const HttpProblem *problem)
 {
 	bool		is_for_other_host = problem->type->on_member &&
 		strcmp(problem->member, pgq_node_name) != 0;
-	char		advice[HTTP_PROBLEM_SIZE];
-	char		command[HTTP_PROBLEM_SIZE + MAXPGPATH] = "";
+	char		advice[HTTP_PROBLEM_SIZE] = "";
+	char		command[HTTP_PROBLEM_SIZE + MAXPGPATH];
 
-	(void) http_problem_command(problem, is_for_other_host ? "DIRECTORY" : DataDir, command,
-								sizeof(command));
+	(void) http_problem_advice(problem, advice);
+	if (http_problem_command(problem, is_for_other_host ? "DIRECTORY" : DataDir, command,
+							 sizeof(command)) == NULL)
+		snprintf(command, sizeof(command), "\"pg_quorum status -D %s\" shows all members.", DataDir);
 	ereport(WARNING,
 			(errmsg("quorum: the cluster is degraded: %s", problem->text),
-			 http_problem_advice(problem, advice) != NULL ?
-			 errhint("%s%s%s", advice, command[0] != '\0' ? " " : "", command) :
-			 errhint("\"pg_quorum status -D %s\" shows all members.", DataDir)));
+			 errhint("%s%s%s", advice, advice[0] != '\0' ? " " : "", command)));
 }
 
 /*
