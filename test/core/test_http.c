@@ -485,6 +485,49 @@ test_verdict(void)
 	test_claim(PAGE_HAS("class=\"alone\"", "b is inactive in its cluster"), "a copy of a member is none either");
 }
 
+/* What a standby makes of the text that a leader of any release reports, and of its own view. */
+static void
+test_problem_kinds(void)
+{
+	static const struct
+	{
+		const char *report;
+		const char *advice;
+	}			reports[] = {
+		{"c: files are missing or damaged: x", "<code>pg_quorum rejoin --clone -D DIRECTORY</code>"},
+		{"b: files are missing or damaged: x", "rejoin --clone -D &#39;/my &#39;\\&#39;&#39;data&#39;</code>"},
+		{"c receives no WAL: cannot follow a", "Its server log"},
+		{"c cannot become the leader: needs a rewind", "rewind</strong>. </li>"},
+		{"c has replayed no WAL for 9 s", "9 s</strong>. </li>"},
+		{"c: a fault of a later release", "release</strong>. </li>"},
+		{"a: a leader change lost logical replication slot x: files are missing or damaged", "forget_lost_slot"},
+	};
+
+	fill(2, "b");
+	snprintf(snapshot.view.members[0].member.name, QUORUM_NAME_SIZE, "a");
+	snprintf(snapshot.view.members[1].member.name, QUORUM_NAME_SIZE, "b");
+	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
+	snapshot.notice[0] = '\0';
+	snapshot.directory = "/my 'data";
+	for (size_t i = 0; i < sizeof(reports) / sizeof(reports[0]); i++)
+	{
+		snprintf(snapshot.view.leader_report, QUORUM_REASON_SIZE, "%s", reports[i].report);
+		test_claim(PAGE_HAS("Degraded: ", reports[i].report, reports[i].advice), reports[i].report);
+	}
+	snapshot.view.leader_report[0] = '\0';
+	snapshot.view.leader = QUORUM_NO_NODE;
+	snapshot.view.members[0].is_leader = snapshot.view.members[0].heard = false;
+	snapshot.view.members[1].member.left_out = true;
+	snapshot.view.members[2].member.kind = QUORUM_WITNESS;
+	snapshot.view.outlook.reachable = 2;
+	test_claim(PAGE_HAS("Down: ", "may lack commits that a has", "Start a."), "the only server that can lead is named");
+	for (int kind = 0; kind < HTTP_PROBLEM_KIND_COUNT; kind++)
+		if (http_problem_types[kind].text == NULL ||
+			(http_problem_types[kind].reason != NULL &&
+			 (int) http_problem_kind_of_reason(http_problem_types[kind].reason) != kind))
+			test_claim(false, "every kind has a text, and a reason that no other kind claims");
+}
+
 /* quorum.check() becomes metrics: every topic once, also when all is well there. */
 static void
 test_findings(void)
@@ -543,6 +586,7 @@ main(void)
 	test_witness_without_vote();
 	test_lease_reason();
 	test_verdict();
+	test_problem_kinds();
 	test_findings();
 	test_failovers();
 	return test_done();

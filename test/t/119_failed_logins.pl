@@ -1,7 +1,8 @@
 # What the command prints when a member rejects its login: nothing for a restart, one warning for a
-# lasting failure, and a problem in the status for damaged catalogs.
+# lasting failure, and a problem in the status.  Only damaged catalogs justify a clone.
 
 use QuorumTest;
+use QuorumAdvice;
 use QuorumByCommand;
 use QuorumPreload;
 
@@ -36,8 +37,10 @@ void _PG_init(void)
 		ereport(FATAL, errcode(ERRCODE_INVALID_PASSWORD), errmsg("locked out"));
 	}
 	(void) !link("locked_out_after_one_login", "locked_out");
-	if (access("damaged", F_OK) == 0)
-		elog(FATAL, "cache lookup failed");
+	if (access("banned", F_OK) == 0)
+		elog(FATAL, "account is banned");
+	if (access("base/1/damaged", F_OK) == 0)
+		ereport(FATAL, errcode(ERRCODE_DATA_CORRUPTED), errmsg("invalid page"));
 }
 C
 
@@ -71,8 +74,17 @@ unlink directory(1) . '/locked_out' or die "locked_out: $!\n";
 like($output, qr/some other warning/, 'a login fails only in the second survey');
 unlike($output, qr/Unix socket is used/, '... which uses the socket without a warning');
 
-command_ok([ 'pg_quorum', 'join', place(2), @settings, "\@$token" ], 'join');
-like_eventually(sub { output_with_fault(2, 'damaged', 'status') }, qr/n2 cannot read its catalogs: .*cache lookup failed/,
-	'status names a member that cannot read its catalogs');
+command_ok([ 'pg_quorum', 'join', place($_), @settings, "\@$token" ], "n$_ joins") for 2, 3;
+like_eventually(sub { $output = output_with_fault(2, 'banned', 'status') }, qr/^ ! n2 rejects our session: .*account is banned/m,
+	'status names a member that rejects a login without an SQLSTATE');
+unlike($output, qr/--clone|damaged/, '... which is no evidence of damage');
+like_eventually(sub { output_with_fault(2, 'locked_out', 'status') }, qr/^ ! n2 rejects our session: .*locked out/m,
+	'status names a member that rejects the replication role');
+
+append_to_file(directory(2) . '/base/1/damaged', '');
+$output = problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/catalogs/);
+like($output, qr/n2 cannot read its catalogs: .*invalid page/, 'status names a member that cannot read its catalogs');
+follow_advice('catalog-damage', $output, with => { DIRECTORY => directory(2) },
+	solved => sub { (run_it('pg_quorum', 'status', '-D', directory(1)))[1] =~ /^ n2 .* streams /m });
 
 done_testing();

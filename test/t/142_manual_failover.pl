@@ -1,6 +1,7 @@
 # With quorum.automatic_failover = off, only the last leader or a member that an operator asks becomes the leader (E16, E17).
 
 use QuorumTest;
+use QuorumAdvice;
 use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
@@ -13,6 +14,7 @@ sub command { my (@arguments) = @_; my ($status, @output) = run_it('pg_quorum', 
 sub must_work { my (@arguments) = @_; my ($status, $output) = command(@arguments); return $status == 0 ? $output : die "@arguments: $output\n" }
 sub start { my ($number) = @_; return run_it('pg_ctl', 'start', '-D', directory($number), '-l', directory($number) . '/server.log') }
 sub wait_until_healthy { my ($number) = @_; return wait_until('a healthy cluster', sub { (command('status', '-D', directory($number)))[0] == 0 }) }
+sub page { my ($number) = @_; return HTTP::Tiny->new(timeout => 5)->get("http://127.0.0.1:$http{$number}/status")->{content} }
 sub metrics { my (@numbers) = @_; return { map { ("n$_" => HTTP::Tiny->new(timeout => 5)->get("http://127.0.0.1:$http{$_}/metrics")->{content}) } @numbers } }
 
 sub process_of
@@ -48,6 +50,10 @@ must_work('settings', '-D', directory(1), '--yes', 'quorum.automatic_failover=of
 ask(1, 'CREATE TABLE t AS SELECT 1 AS i; CREATE ROLE tenant');
 wait_until_healthy(1);
 like(must_work('check', '-D', directory(1)), qr/automatic failover is off/, 'check names the mode');
+like(must_work('status', '-D', directory(2)), qr/\A healthy: .*^ ! automatic failover is off$/ms, 'status names the mode');
+like(must_work('status', '--json', '-D', directory(2)), qr/"automatic_failover": false.*"problems": \[\]/s, '... its JSON has a key for it');
+like(page(2), qr/Healthy: .*automatic failover is off/s, '... the status page names it');
+like(metrics(2)->{n2}, qr/^pg_quorum_automatic_failover 0$/m, '... and there is a metric');
 like((command('failover', '-D', directory(2)))[1], qr/"n1" is the leader.*switchover/s, 'with a leader, the command refers to switchover');
 is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)', 'EXECUTE')}), 'f', 'an ordinary role may not request an election');
 
@@ -68,6 +74,10 @@ $transaction->finish;
 wait_for_operator_hint(2, 3);
 like_eventually(sub { count_events('failover_withheld', 2, 3) }, qr/^[1-9]/, 'the history records the failover that would have happened');
 ok(eval { wait_until('the alert', sub { fires('QuorumFailoverWithheld', $before, metrics(2, 3)) }) }, 'QuorumFailoverWithheld fires');
+wait_until('the last heartbeat is old', sub { ask(2, q{SELECT last_heard > '3 s' FROM quorum.members WHERE name = 'n1'}) eq 't' });
+is(ask(2, q{SELECT reachable FROM quorum.members WHERE name = 'n3'}), 't', 'a standby that also waits counts as reachable');
+like(metrics(2)->{n2}, qr/^pg_quorum_voters_reachable 2$/m, '... in the metrics');
+unlike(page(2), qr/n3 is unreachable|needed to elect/, '... and on the status page');
 my ($status, $output) = command('status', '-D', directory(2));
 is($status, 2, 'status reports that the cluster is down');
 like($output, qr/automatic failover is off.*pg_quorum failover/s, 'it names the command');
@@ -102,6 +112,7 @@ wait_until('n2 misses both others', sub { ask(2, 'SELECT count(*) FROM quorum.me
 ($status, $output) = command('failover', '--wait=1', '-D', directory(2));
 is($status, 1, 'without a majority the command fails');
 like($output, qr/1 of 3 voters is reachable/, 'it says why');
+like((command('status', '-D', directory(2)))[1], qr/^ ! 1 of 3 voters is reachable(?!.*pg_quorum failover)/ms, 'status does not advise that command then');
 
 # ---- a member that lacks a commit cannot be chosen ----
 
@@ -109,7 +120,8 @@ start(3);
 wait_for_operator_hint(2);
 is((command('failover', 'n3', '--wait=1', '-D', directory(2)))[0], 1, 'a member that lacks a commit is not elected');
 is(count_events('candidate', 2), 0, 'the member that refused it does not run for election by itself');
-like(must_work('failover', '-D', directory(3)), qr/^n2 is the leader$/m, 'without a name, the member with the most WAL is elected');
+like(follow_advice('awaits-failover', problem_in((command('status', '-D', directory(3)))[1], qr/there is no leader/), solved => sub { ask(2, 'SELECT quorum.is_leader()') eq 't' }),
+	qr/^n2 is the leader$/m, 'without a name, the member with the most WAL is elected');
 
 # ---- a commit counts even if the voter has not replayed it (E19) ----
 

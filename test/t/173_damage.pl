@@ -2,6 +2,7 @@
 # which member leads.
 
 use QuorumTest;
+use QuorumAdvice;
 use QuorumAlerts;
 use QuorumHttp;
 
@@ -26,6 +27,7 @@ sub output_of
 	return $output;
 }
 
+sub status { my ($node) = @_; return output_of('pg_quorum', 'status', '-D', $node->data_dir) }
 sub as_tenant { my ($sql) = @_; return output_of('psql', '-XAtq', '-d', $leader->connstr('postgres') . ' user=tenant', '-c', $sql) }
 
 sub reason_becomes
@@ -100,8 +102,8 @@ $cluster->wait_for_followers;
 is(reason($damaged), "files are missing or damaged: $page", '... and survives a restart');
 like(findings($damaged), qr/^error $damaged->{quorum_name} is damaged \(page\): $page Run "pg_quorum rejoin --clone"/, 'check names the page and the command');
 like_eventually(sub { findings($leader) }, qr/^error $damaged->{quorum_name} reports that it is damaged/, '... and the leader knows of it');
-like_eventually(sub { output_of('pg_quorum', 'status', '-D', $leader->data_dir) },
-	qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D DIRECTORY/s, 'so does status');
+like_eventually(sub { status($leader) },
+	qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D /s, 'so does status');
 http_open($cluster, $leader);
 ok($cluster->wait_until('the alert', sub { fires('QuorumMemberDamaged', { leader => (http_get($leader, '/metrics'))[1] }) }), 'the alert fires');
 
@@ -128,7 +130,10 @@ clear($repaired);
 is($cluster->wait_for_leader(not => $leader), $repaired, 'G10: a repaired member takes over');
 $cluster->wait_for_followers;
 like(reason($leader), qr/$page/, '... and the old leader is still damaged');
-flip($_, $table, 9), clear($_) for $leader, $other;
+flip($other, $table, 9);
+clear($other);
+follow_advice('damage', problem_in(status($repaired), qr/^ ! $leader->{quorum_name}:/), with => { DIRECTORY => $leader->data_dir },
+	solved => sub { on($leader, 'SELECT count(ctid) FROM t') eq '5000' && reason($leader) eq '' });
 note_term();
 
 # ---- files that the server needs to start ----
@@ -144,11 +149,14 @@ reason_becomes($other, qr/^$/, '... and the damage ends when it is back');
 
 SKIP:
 {
-	skip 'PostgreSQL was built without ICU', 6 if !$has_icu;
+	skip 'PostgreSQL was built without ICU', 10 if !$has_icu;
 	on($leader, 'CREATE TABLE names (a text COLLATE common UNIQUE)');
 	$cluster->wait_for_replay($_) for $cluster->followers;
 	like_eventually(sub { findings($leader) }, qr/^error \S+ is damaged \(collation\): index "names_a_key" in database "postgres" needs version 1, .*REINDEX/m, 'an index was built with another library');
 	reason_becomes($_, qr/^its collation library does not match/, '... which the standbys find too') for $cluster->followers;
+	follow_advice('collation', problem_in(status($leader), qr/: its collation/), status => 1, solved => sub { $_[0] =~ /index "names_a_key".*REINDEX/ });
+	follow_advice('degraded-successor', $cluster->wait_until('the forecast', sub { problem_in(status($leader), qr/cannot serve clients fully/) }),
+		status => 1, solved => sub { $_[0] =~ /^FAIL $other->{quorum_name}: .*index "names_a_key"/m });
 	on($leader, $_) for 'REINDEX TABLE names', 'ALTER COLLATION common REFRESH VERSION';
 	ok($cluster->wait_until('the end', sub { !grep { reason($_) ne '' } $cluster->nodes }), 'a refresh ends the damage');
 	ok(!leader_has_moved(), '... and the leader has stayed');

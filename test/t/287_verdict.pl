@@ -2,6 +2,7 @@
 # Every subcommand also ends properly without a cluster, with a starting one, and without a leader.
 
 use QuorumTest;
+use QuorumAdvice;
 use JSON::PP;
 use QuorumByCommand;
 use QuorumHttp;
@@ -157,6 +158,67 @@ like((on(1, 'status'))[1], qr/^ n3 +follower +voter +waits /m, '... nor does sta
 append_to_file($passfile, $passwords);
 wait_until_healthy();
 
+# ---- a rejoin that would fail ------------------------------------------------------------------
+
+my $grant = 'EXECUTE ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean)';
+ask(1, "REVOKE $grant FROM quorum_replicator");
+wait_until('check finds the missing privilege', sub { (on(1, 'check'))[1] =~ /^(?:WARN|FAIL) n1: .*could not be rewound/m });
+($rc, $out) = on(2, 'status');
+is($rc, 1, 'once check has found that a rejoin would fail, the cluster is degraded');
+all_report('no rewind', qr/n1: could not be rewound/, 1 .. 3);
+ask(1, "GRANT $grant TO quorum_replicator");
+my $lsn = ask(1, 'SELECT pg_current_wal_lsn()');
+wait_until('the standbys have the privilege', sub { !grep { ask($_, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") ne 't' } 2, 3 });
+follow_advice('failed-probe', problem_in($out, qr/could not be rewound/), solved => sub { (on(2, 'status'))[0] == 0 });
+wait_until_healthy();
+
+# ---- a leader that accepts no connections ------------------------------------------------------
+
+# During a pause, it does not resign by itself.
+on(1, 'pause');
+my $postmaster = QuorumProcesses::postmaster_of(directory(1));
+kill 'STOP', $postmaster;
+follow_advice('leader-silent', problem_in((on(2, 'status', '--timeout=2'))[1], qr/does not answer queries/),
+	solved => sub { (on(2, 'status', '--timeout=2'))[1] =~ /\A \w+: leader n[23]/ });
+kill 'CONT', $postmaster;
+
+# ---- no leader during a pause: force is not advised while a majority is connected ----------------
+
+wait_until('n1 follows', sub { (on(2, 'status'))[1] =~ /^ n1 .* streams /m });
+my $lost = leader(1);
+my $other = 5 - $lost;
+kill_node($lost);
+append_to_file(directory($other) . '/pg_hba.conf.new', "local all all trust\n");
+link directory($other) . '/pg_hba.conf', directory($other) . '/pg_hba.conf.old' or die "pg_hba.conf: $!";
+sub put_rules { my ($suffix) = @_; rename directory($other) . "/pg_hba.conf.$suffix", directory($other) . '/pg_hba.conf' or die "pg_hba.conf: $!"; return pg_ctl($other, 'reload'); }
+put_rules('new');
+my $seen = '';
+wait_until('the last heartbeat is old', sub { $seen .= (on(1, 'status'))[1]; ask(1, "SELECT last_heard > '4 s' FROM quorum.members WHERE name = 'n$lost'") eq 't' });
+unlike($seen, qr/force|n$other is unreachable/, 'an idle voter that status cannot query is not taken for lost');
+put_rules('old');
+follow_advice('paused', problem_in((on(1, 'status'))[1], qr/is paused/), solved => sub { (on(1, 'status'))[0] == 1 });
+pg_ctl($lost, 'start');
+wait_until_healthy();
+on(1, 'switchover', '--to=n1') if leader() != 1;
+wait_until_healthy();
+
+# ---- a member that has lost its state file -------------------------------------------------------
+
+pg_ctl(3, 'stop', '-m', 'fast');
+truncate directory(3) . '/pg_quorum/state', 10;
+pg_ctl(3, 'start');
+$out = wait_until('status names the state file', sub { problem_in((on(1, 'status'))[1], qr/n3 cannot read its state file/) });
+kill_node(1);
+wait_until('n2 is alone', sub { ask(2, 'SELECT count(*) FROM quorum.members WHERE reachable') eq '1' });
+unlike((on(2, 'status'))[1], qr/force|--overwrite/, 'a running voter with a fault is no reason for force');
+pg_ctl(1, 'start');
+wait_until('n1 leads', sub { leader() == 1 || (on(2, 'switchover', '--to=n1'))[0] == 0 });
+pg_ctl(3, 'stop', '-m', 'fast');
+append_to_file("$scratch/token", (on(1, 'token'))[1]);
+follow_advice('state-unreadable', $out, cwd => $scratch, with => { DIRECTORY => directory(3) }, solved => sub { (on(1, 'status'))[0] == 0 });
+ask(3, $_) for "ALTER SYSTEM SET quorum.http_address = '127.0.0.1:$http{3}{http_port}'", 'SELECT pg_reload_conf()';
+wait_until_healthy();
+
 # ---- a member that the leader does not hear ----------------------------------------------------
 
 my $worker = ask(3, 'SELECT worker_pid FROM quorum.status');
@@ -194,6 +256,7 @@ wait_until('n2 has lost its leader', sub { page(2) =~ /Down: no leader.*n2 may b
 ($rc, $out) = on(2, 'status', '--timeout=2');
 like("$rc$out", qr/\A[2] no leader is reachable from here: .*^ ! n2 may be cut off/ms, 'a member that reaches no other one may be cut off');
 unlike($out, qr/pg_quorum force/, '... and does not advise force');
+follow_advice('isolated', problem_in($out, qr/may be cut off/), with => { DIRECTORY => directory(1) }, status => 2, solved => sub { $_[0] =~ /^ n1\* /m });
 kill_node($_) for 1, 3;
 like((on(2, 'status'))[1], qr/\A no leader: .*pg_quorum force n2/s, 'force is advised if the other servers are known to be down');
 run_all_subcommands('no leader', 2, 2);

@@ -94,7 +94,7 @@ like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topi
 	'... and the check says so');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (2)');
 
-my $degraded = $cluster->wait_until('the log of the leader', sub { $cluster->log_since($leader) =~ /WARNING:  quorum: the cluster is degraded: .*$away->{quorum_name}.*\n.*HINT:  "(.+)" shows all members/ ? $1 : undef });
+my $degraded = $cluster->wait_until('the log of the leader', sub { $cluster->log_since($leader) =~ /WARNING:  quorum: the cluster is degraded: .*$away->{quorum_name}.*\n.*HINT:  Start the member.* "(.+)" shows all members/ ? $1 : undef });
 like(`$degraded`, qr/^ degraded: .*^ $away->{quorum_name}\S* .*unreachable/ms, 'the log says that the cluster is degraded, and what to type');
 room($_, $ROOM{plenty}) for $leader, $standby;
 my $log = $cluster->log_size($away);

@@ -2,6 +2,7 @@
 # and check name the slot until it exists again or is acknowledged.
 
 use QuorumTest;
+use QuorumAdvice;
 
 my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nlog_min_messages = warning\nquorum.allow_drills = on");
 my $leader = $cluster->leader;
@@ -128,7 +129,9 @@ $cluster->start_without_waiting($old);
 $cluster->seen_within(20, sub { reason() =~ /slot/ });
 like(findings(), qr/lost logical replication slot "kept"/, 'a leader change does not hide that a slot was invalidated');
 like(findings(), qr/lost logical replication slot "unseen"/, 'a slot that is lost right after its creation is reported');
-$leader->safe_psql('postgres', "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('unseen')");
+$leader->safe_psql('postgres', "SELECT quorum.forget_lost_slot('kept')");
+follow_advice('lost-slot', problem_in(command($leader, 'status'), qr/lost logical/), with => { NAME => 'unseen' },
+	sql => sub { $cluster->ask($leader, $_[0]) }, solved => sub { reason() eq '' });
 $cluster->wait_for_followers;
 
 # ---- an accepted loss, with standbys whose configuration prevents copies ----

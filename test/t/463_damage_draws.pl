@@ -243,14 +243,16 @@ sub follow_status
 		my ($rc, $out, $err) = run_it('pg_quorum', 'status', '-D', directory($draw->{observer}));
 		return if $rc == 0;
 		die "the cluster does not become healthy:\n$out$err" if time() > $begin + $SETTLE_SECONDS || @{ $draw->{commands} } > 2;
-		my ($advice, $command) = $out =~ /^ ! n$node\b.*\n((?: {3}\S.*\n)*)(?: {5}(pg_quorum .*)\n)?/m;
+		my ($problem, $command) = $out =~ /^( ! n$node\b.*\n(?: {3}\S.*\n)*)(?: {5}(pg_quorum .*)\n)?/m;
 
-		# That advice has two steps: start the server, and run the command only if that fails.
-		if (($advice // '') =~ /\b[Ss]tart (?:it|the (?:member|server))\b/)
+		# Without evidence of damage, status advises no repair.  The manual does, if the server log shows damage.
+		if (($problem // '') =~ /\b[Ss]tart (?:it|the (?:member|server))\b/)
 		{
 			start_server($node), next if !is_running($node) && $starts++ < 2;
-			undef $command if is_running($node) && time() < $begin + $PATIENCE_SECONDS;
+			$command = "pg_quorum replace n$node -D DIRECTORY -p $port{$node}[0] --address=127.0.0.1:$port{$node}[1] --overwrite \@token"
+			  if !is_running($node) || time() > $begin + $PATIENCE_SECONDS;
 		}
+		$command = 'pg_quorum rejoin --clone -D DIRECTORY' if ($problem // '') =~ /rejects our session/ && time() > $begin + $PATIENCE_SECONDS;
 		if (defined $command) { run_printed_command($draw, $command); $begin = time() }
 		else { usleep(250_000) }
 	}
