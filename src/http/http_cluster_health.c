@@ -14,8 +14,8 @@
 #include "http_reason_texts.h"
 
 /*
- * Append a problem to the report, and return it.  The report has room for one problem of each member
- * and all problems of the cluster.  See http_problem_init() for the arguments.
+ * Append a problem to the report, and return it.  The report has room for one problem of each
+ * member and all of the cluster.  See http_problem_init() for the arguments.
  */
 HttpProblem *
 http_report_add(HttpHealthReport *report, HttpProblemKind kind, const char *member,

@@ -6,8 +6,8 @@
  * table.  http_cluster_health.c decides which problems exist.
  *
  * Members of all releases report their own problem as text, in quorum.status and on the quorum
- * port.  The receiver converts that text with http_problem_kind_of_reason(), and then decides by the
- * kind alone.  The column "reason" of a released row must therefore not change.
+ * port.  The receiver converts that text with http_problem_kind_of_reason(), and then decides by
+ * the kind alone.  The column "reason" of a released row must therefore not change.
  *
  * A test must run each command as it is printed; see test/advice.pl.  Advice that can lose or
  * replace data says so, and belongs only to kinds for which no milder remedy exists.
@@ -54,9 +54,11 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 		.advice = "Its server log shows the cause."},
 
 	[HTTP_PROBLEM_OTHER] = {HTTP_FAILURE, .text = OWN_REASON},
-	[HTTP_PROBLEM_REPLAY_STALLED] = {HTTP_FAILURE, .text = "{member} {detail}", .reason = PGQ_REPLAY_STALLED_TEXT},
+	[HTTP_PROBLEM_REPLAY_STALLED] = {HTTP_FAILURE, .text = "{member} {detail}",
+		.reason = PGQ_REPLAY_STALLED_TEXT},
 	[HTTP_PROBLEM_ARCHIVE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_ARCHIVE_TEXT},
-	[HTTP_PROBLEM_DUPLICATE_ID] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_DUPLICATE_ID_TEXT},
+	[HTTP_PROBLEM_DUPLICATE_ID] = {HTTP_FAILURE, .text = OWN_REASON,
+		.reason = PGQ_DUPLICATE_ID_TEXT},
 	[HTTP_PROBLEM_DISK_FULL] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_FULL_TEXT},
 	[HTTP_PROBLEM_DAMAGE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_DAMAGE_TEXT,
 		.advice = "If a file is missing, restore it. Otherwise, once another member leads, " CLONE_ADVICE,
@@ -64,11 +66,13 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_COLLATION] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_COLLATION_TEXT,
 		.advice = "Install the matching library, or rebuild the indexes. For the steps, run:",
 		.command = "pg_quorum check"},
-	[HTTP_PROBLEM_UNFOLLOWABLE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_UNFOLLOWABLE_TEXT},
+	[HTTP_PROBLEM_UNFOLLOWABLE] = {HTTP_FAILURE, .text = OWN_REASON,
+		.reason = PGQ_UNFOLLOWABLE_TEXT},
 	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
 		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
 		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
-	[HTTP_PROBLEM_ADDRESS_MISMATCH] = {HTTP_NOTE, .text = OWN_REASON, .reason = PGQ_ADDRESS_MISMATCH_TEXT},
+	[HTTP_PROBLEM_ADDRESS_MISMATCH] = {HTTP_NOTE, .text = OWN_REASON,
+		.reason = PGQ_ADDRESS_MISMATCH_TEXT},
 	[HTTP_PROBLEM_CANNOT_FOLLOW] = PROBE_FAILURE(HTTP_FAILURE, "could not follow the next leader"),
 	[HTTP_PROBLEM_CANNOT_RESTART] = PROBE_FAILURE(HTTP_FAILURE, "could not be restarted"),
 	[HTTP_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE(HTTP_WARNING, "could not be rewound"),
@@ -94,11 +98,14 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 		.advice = "If all servers of the other cluster are permanently lost, give up the commits that have not arrived here. Run on the host of {member}:",
 		.command = "pg_quorum upgrade --lost", .on_member = true},
 
-	[HTTP_PROBLEM_REMOVED] = {HTTP_FAILURE, .text = "{member} " PGQ_REMOVED_TEXT, .reason = "*" PGQ_REMOVED_TEXT,
+	[HTTP_PROBLEM_REMOVED] = {HTTP_FAILURE, .text = "{member} " PGQ_REMOVED_TEXT,
+		.reason = "*" PGQ_REMOVED_TEXT,
 		.advice = "Query one of the remaining members. Stop this server, or join it to the cluster again."},
-	[HTTP_PROBLEM_AWAITS_FAILOVER] = {HTTP_FAILURE, .text = QUORUM_MANUAL_TEXT, .reason = QUORUM_MANUAL_TEXT,
+	[HTTP_PROBLEM_AWAITS_FAILOVER] = {HTTP_FAILURE, .text = QUORUM_MANUAL_TEXT,
+		.reason = QUORUM_MANUAL_TEXT,
 		.advice = "Start the last leader, or elect another one:", .command = "pg_quorum failover"},
-	[HTTP_PROBLEM_TOO_FEW_VOTERS] = {HTTP_FAILURE, .text = "{detail}", .reason = "*" PGQ_TOO_FEW_VOTERS_TEXT},
+	[HTTP_PROBLEM_TOO_FEW_VOTERS] = {HTTP_FAILURE, .text = "{detail}",
+		.reason = "*" PGQ_TOO_FEW_VOTERS_TEXT},
 	[HTTP_PROBLEM_NONE_IN_SYNC] = {HTTP_FAILURE,
 		.text = "no reachable member can become the leader, because they may lack commits that {member} has acknowledged",
 		.advice = "Start {member}. If it is permanently lost, see \"Disaster recovery\" in the manual."},

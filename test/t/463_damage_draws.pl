@@ -250,7 +250,7 @@ sub follow_status
 		{
 			start_server($node), next if !is_running($node) && $starts++ < 2;
 			$command = "pg_quorum replace n$node -D DIRECTORY -p $port{$node}[0] --address=127.0.0.1:$port{$node}[1] --overwrite \@token"
-			  if !is_running($node) || time() > $begin + $PATIENCE_SECONDS;
+			  if !is_running($node) || ($out =~ /^ n$node\* .*Connection refused/m && time() > $begin + $PATIENCE_SECONDS);
 		}
 		$command = 'pg_quorum rejoin --clone -D DIRECTORY' if ($problem // '') =~ /rejects our session/ && time() > $begin + $PATIENCE_SECONDS;
 		if (defined $command) { run_printed_command($draw, $command); $begin = time() }

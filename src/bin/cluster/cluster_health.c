@@ -58,8 +58,8 @@ rejects_only_us(const Member *member)
  *
  * Only a corrupted page or a missing data file is evidence of damage.  Any other internal error may
  * come from an extension, which need not set an SQLSTATE.  Another member has answered the same
- * query, so a missing database or object is a fault too, unless the member may not have replayed its
- * creation yet.  So is a rejection of the login that the member on our host would use for a rewind.
+ * query, so a missing database or object is a fault too, unless the member may not have replayed
+ * its creation yet.  So is a rejection of the login that the local member would use for a rewind.
  */
 static void
 fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth *info)
@@ -72,8 +72,9 @@ fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth 
 	bool		lacks_object = strcmp(code, "3D000") == 0 || strcmp(code, "3F000") == 0 ||
 		(strncmp(code, "42", 2) == 0 && strcmp(code, "42501") != 0);
 	const char *user = connspec_get_option(survey->spec, "user");
-	bool		rejects_member = rejects_only_us(member) && survey->spec->source == FROM_DIRECTORY &&
-		!survey->rotating_passwords && user != NULL && strcmp(user, REPLICATION_ROLE) == 0;
+	bool		rejects_member = rejects_only_us(member) && !survey->rotating_passwords &&
+		survey->spec->source == FROM_DIRECTORY && user != NULL &&
+		strcmp(user, REPLICATION_ROLE) == 0;
 
 	/* 58P01 is also raised for a missing library. */
 	if (strcmp(code, "XX001") == 0 || strcmp(code, "XX002") == 0 ||
@@ -276,8 +277,8 @@ could_others_have_leader(const Survey *survey)
 }
 
 /*
- * Return true if there is evidence that a majority of the voters is down.  A server that rejects our
- * login, is starting, or takes no part in its cluster is running, and has a milder remedy.
+ * Return true if there is evidence that a majority of the voters is down.  A server that rejects
+ * our login, is starting, or takes no part in its cluster is running, and has a milder remedy.
  *
  * Before release 1.5, members exchanged no messages while they waited for an operator.  Now they
  * report missing voters instead of that wait, so "own_problem" tells whether silence means anything.

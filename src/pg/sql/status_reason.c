@@ -191,6 +191,18 @@ describe_archive_backlog(char *buffer)
 				 PGQ_ARCHIVE_TEXT " is behind: the disk will be full %s at the earliest", when);
 }
 
+/* Write why this standby cannot stream from its leader. */
+static void
+describe_stream_failure(const QuorumView *view, char *buffer)
+{
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	if (view->role != QUORUM_ROLE_LEADER &&
+		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.wal_missing_term != 0 ||
+		 (view->leader != QUORUM_NO_NODE && !pgq_shared->stream.connected)))
+		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+}
+
 /* Describe damage to this member's data, or else a certificate that other members would reject. */
 static void
 describe_own_faults(const QuorumView *view, char *buffer)
@@ -269,12 +281,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] != '\0')
 		return buffer;
 
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	if (view->role != QUORUM_ROLE_LEADER &&
-		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.wal_missing_term != 0 ||
-		 (view->leader != QUORUM_NO_NODE && !pgq_shared->stream.connected)))
-		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
-	SpinLockRelease(&pgq_shared->stream_mutex);
+	describe_stream_failure(view, buffer);
 	if (buffer[0] == '\0')
 		describe_own_faults(view, buffer);
 
