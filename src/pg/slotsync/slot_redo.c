@@ -497,7 +497,7 @@ apply_record(const SlotRecord *record, const char *snapshots)
 
 /*
  * Parse the payload of a slot record.  Returns the start of the snapshots, or NULL if the sizes in
- * the payload do not add up to its length.
+ * the payload do not add up to its length or a name is not terminated.
  */
 static const char *
 parse_record(const char *data, uint32 length, SlotRecord *record)
@@ -513,7 +513,14 @@ parse_record(const char *data, uint32 length, SlotRecord *record)
 	record->slots = palloc(slots_size);
 	memcpy(record->slots, data + sizeof(record->header), slots_size);
 	for (uint32 i = 0; i < record->header.count; i++)
-		size += record->slots[i].snapshot_size;
+	{
+		const LoggedSlot *slot = &record->slots[i];
+
+		if (memchr(&slot->name, '\0', NAMEDATALEN) == NULL ||
+			memchr(&slot->plugin, '\0', NAMEDATALEN) == NULL)
+			return NULL;
+		size += slot->snapshot_size;
+	}
 	return size == length ? data + sizeof(record->header) + slots_size : NULL;
 }
 
