@@ -1,0 +1,73 @@
+/*
+ * fuzz_damage_marker.c
+ *	  Fuzz target: the files that record damage (src/pg/base/damage_marker_files.c).
+ *
+ * Any file counts as evidence of its kind only.  Its detail is printable ASCII of limited length,
+ * and is the same after recording it again.  An input is valid if the detail equals it.
+ */
+#include "server.h"
+
+#include <sys/stat.h>
+
+#include "storage/fd.h"
+
+#include "net/host.h"
+
+#include "../../src/pg/base/damage_marker_files.c"	/* NOLINT(bugprone-suspicious-include) */
+
+int			MyProcPid;
+
+int
+pgq_host_open(const char *path, int flags)
+{
+	return BasicOpenFile(path, flags);
+}
+
+bool
+pgq_shmem_is_attached(void)
+{
+	return false;
+}
+
+bool
+fuzz_one(const uint8_t *bytes, size_t size)
+{
+	PgqDamageKind kind = size % PGQ_DAMAGE_KIND_COUNT;
+	char		path[MAXPGPATH];
+	char		detail[QUORUM_REASON_SIZE];
+	char		again[QUORUM_REASON_SIZE];
+
+	fuzz_enter_directory();
+	(void) mkdir("pg_quorum", S_IRWXU);
+	get_file_path(kind, path);
+	fuzz_write_file(path, bytes, size);
+	fuzz_require(pgq_damage_recorded_kinds_mask() == PGQ_DAMAGE_BIT(kind));
+	fuzz_require(pgq_damage_get_detail_if_recorded(kind, detail));
+	for (const char *c = detail; *c != '\0'; c++)
+		fuzz_require(*c >= ' ' && *c <= '~');
+	fuzz_require(pgq_damage_clear(kind) && !pgq_damage_get_detail_if_recorded(kind, NULL));
+	pgq_damage_record(kind, detail);
+	fuzz_require(pgq_damage_get_detail_if_recorded(kind, again) && strcmp(again, detail) == 0);
+	fuzz_require(pgq_damage_clear(kind));
+	return strlen(detail) == size && memcmp(detail, bytes, size) == 0;
+}
+
+size_t
+fuzz_seed(int number, uint8_t *bytes)
+{
+	static const char *const texts[] = {"invalid page in block 7 of relation base/5/16384", "0/3000060"};
+
+	if (number < (int) lengthof(texts))
+		return strlcpy((char *) bytes, texts[number], FUZZ_INPUT_MAX);
+	memset(bytes, 'x', QUORUM_REASON_SIZE);
+	return number == lengthof(texts) ? QUORUM_REASON_SIZE - 1 : 0;
+}
+
+/* A terminal escape sequence, a second line, and a byte that is not ASCII. */
+size_t
+fuzz_refused(int number, uint8_t *bytes)
+{
+	static const char *const texts[] = {"\033[2J", "one\ntwo", "caf\xe9", ""};
+
+	return strlcpy((char *) bytes, texts[number], FUZZ_INPUT_MAX);
+}
