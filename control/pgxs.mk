@@ -30,8 +30,9 @@ endif
 $(OBJS): build/flags
 build/flags: FORCE
 	@[ '$(with_ssl)' = openssl ] || { echo "pg_quorum requires a PostgreSQL built with OpenSSL (--with-ssl=openssl), and that of $(PG_CONFIG) is not: set PG_CONFIG" >&2; exit 1; }
-	@echo '#include <openssl/ssl.h>' | $(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -E - >/dev/null 2>&1 || \
-		{ echo "pg_quorum requires the headers of OpenSSL 1.1.1 or later: install libssl-dev or openssl-devel (sudo test/install-deps.sh)" >&2; exit 1; }
+	@printf '%s\n' '#include <openssl/ssl.h>' '#if OPENSSL_VERSION_NUMBER < 0x10101000L || defined(LIBRESSL_VERSION_NUMBER)' '#error' '#endif' | \
+		$(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -E - >/dev/null 2>&1 || \
+		{ echo "pg_quorum requires the headers of OpenSSL 1.1.1 or later, not LibreSSL: install libssl-dev or openssl-devel (sudo test/install-deps.sh)" >&2; exit 1; }
 	@mkdir -p build
 	@echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' | cmp -s - $@ || echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' > $@
 else

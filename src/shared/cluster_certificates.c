@@ -15,6 +15,7 @@
 
 #include "cluster_certificates.h"
 
+#include <openssl/bn.h>
 #include <openssl/ec.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
