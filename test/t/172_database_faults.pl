@@ -85,9 +85,10 @@ like(errors_of($leader, $tenant, qq{DO \$\$ BEGIN RAISE 'could not open file "$o
 my $locale = 'C.' . '+' x 70 . 'utf8';
 note('this host does not accept a long locale name')
   if errors_of($leader, $tenant, "CREATE DATABASE long_locale TEMPLATE template0 ENCODING 'UTF8' LOCALE '$locale'") ne '';
+errors_of($leader, $tenant, "CREATE DATABASE odd_locale TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C.utf8\@a;b'");
 errors_of($leader, 'user=tenant', q{ALTER DATABASE own SET local_preload_libraries = 'missing'});
 like(errors_of($leader, $tenant, 'SELECT 1'), qr/could not access file/, 'a role makes the logins to its database fail');
-is(findings($leader), '', 'none of that is a finding, nor is a long locale name');
+is(findings($leader), '', 'none of that is a finding, nor is a long locale name or one with a semicolon');
 is(reason($leader), '', '... or a reason');
 ok(!leader_has_moved(), '... and the leader stays');
 

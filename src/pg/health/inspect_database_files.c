@@ -225,7 +225,7 @@ inspect_used_collation(HeapTuple row, TupleDesc descriptor)
 		((Form_pg_collation) GETSTRUCT(collation))->collprovider != COLLPROVIDER_LIBC)
 		return NULL;
 	locale = SysCacheGetAttr(COLLOID, collation, Anum_pg_collation_collcollate, &null);
-	if (null || !pgq_health_locale_is_missing(LC_COLLATE_MASK, TextDatumGetCString(locale)))
+	if (null || !pgq_health_locale_is_missing(LC_COLLATE, TextDatumGetCString(locale)))
 		return NULL;
 	return psprintf("collation \"%s\" needs locale \"%s\"",
 					NameStr(((Form_pg_collation) GETSTRUCT(collation))->collname),

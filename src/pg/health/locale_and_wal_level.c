@@ -19,6 +19,7 @@
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/pg_locale.h"
 #include "utils/syscache.h"
 
 #include "base/compat.h"
@@ -26,7 +27,8 @@
 #include "wal/controlfile.h"
 
 /*
- * Return true if this host lacks the locale for the given LC_*_MASK.
+ * Return true if this host lacks the locale for the category LC_COLLATE or LC_CTYPE.  We
+ * test it as CREATE DATABASE does, because newlocale() rejects some names that setlocale() accepts.
  *
  * A name with a slash is a path.  Its creator can choose one that exists only for a while, so its
  * absence says nothing about this host.
@@ -34,15 +36,8 @@
 bool
 pgq_health_locale_is_missing(int category, const char *name)
 {
-	locale_t	locale;
-
-	if (strchr(name, '/') != NULL)
-		return false;
-	locale = newlocale(category, name, (locale_t) 0);
-	if (locale == (locale_t) 0)
-		return errno != ENOMEM;
-	freelocale(locale);
-	return false;
+	errno = 0;
+	return strchr(name, '/') == NULL && !check_locale(category, name, NULL) && errno != ENOMEM;
 }
 
 /*
@@ -57,8 +52,8 @@ find_missing_locale(HeapTuple tuple, char *locale)
 		int			column;
 		int			category;
 	}			parts[] = {
-		{Anum_pg_database_datcollate, LC_COLLATE_MASK},
-		{Anum_pg_database_datctype, LC_CTYPE_MASK}
+		{Anum_pg_database_datcollate, LC_COLLATE},
+		{Anum_pg_database_datctype, LC_CTYPE}
 	};
 
 	for (int i = 0; i < (int) lengthof(parts); i++)
@@ -67,7 +62,7 @@ find_missing_locale(HeapTuple tuple, char *locale)
 		Datum		value = SysCacheGetAttr(DATABASEOID, tuple, parts[i].column, &null);
 		const char *name;
 
-		if (null || (!PGQ_NEEDS_COLLATE && parts[i].category == LC_COLLATE_MASK &&
+		if (null || (!PGQ_NEEDS_COLLATE && parts[i].category == LC_COLLATE &&
 					 ((Form_pg_database) GETSTRUCT(tuple))->datlocprovider != 'c'))
 			continue;
 		name = TextDatumGetCString(value);
