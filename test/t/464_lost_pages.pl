@@ -14,6 +14,7 @@ $n1->safe_psql('postgres', q{
 	CREATE TABLE hot (id int, filler text);
 	CREATE INDEX ON hot (id);
 	CREATE ROLE observer LOGIN IN ROLE pg_monitor;
+	CREATE ROLE backup LOGIN REPLICATION IN ROLE pg_monitor;
 	GRANT USAGE ON SCHEMA quorum TO observer});
 $n1->safe_psql('postgres', 'VACUUM FREEZE cold');
 my $cold = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('cold')");
@@ -21,9 +22,10 @@ $cluster->wait_for_followers;
 
 sub check_data
 {
+	my (@options) = @_;
 	my $output;
 
-	IPC::Run::run([ $n1->installed_command('pg_quorum'), 'check', '--data', '--max-rate=1024M', '-D', $n1->data_dir ],
+	IPC::Run::run([ $n1->installed_command('pg_quorum'), 'check', '--data', '--max-rate=1024M', '-D', $n1->data_dir, @options ],
 		'<', \undef, '>&', \$output);
 	return $output =~ s/\s+/ /gr;
 }
@@ -55,6 +57,33 @@ is($cluster->ask($n1, "SELECT count(*) FROM quorum.relation_files() WHERE path =
 	'unlogged relations are not compared');
 
 # ---- no false alarm ----
+
+$_->safe_psql('postgres', "SET ROLE backup; SELECT quorum.report_lost_page('$cold', 1000)") for $n1, $n2;
+is(damage_of($n1) . damage_of($n2), '', 'a role for backups cannot mark a member as damaged');
+
+# Positions in a long record, in the unused rest of a segment, and in a segment that has only the end of a switch record.
+my $start = $n1->safe_psql('postgres', 'SELECT pg_current_wal_insert_lsn()');
+$n1->safe_psql('postgres', q{
+	SELECT pg_logical_emit_message(true, 'x', repeat('x', 30000));
+	SELECT pg_switch_wal();
+	DO $$
+	DECLARE
+		size int := pg_size_bytes(current_setting('wal_segment_size'));
+		rest int;
+	BEGIN
+		LOOP
+			rest := size - (pg_current_wal_insert_lsn() - '0/0') % size;
+			EXIT WHEN rest <= 16;
+			PERFORM pg_logical_emit_message(false, '', repeat('x', CASE WHEN rest > 8000 THEN rest / 2 WHEN rest > 200 THEN 50 ELSE greatest(rest - 67, 0) END));
+		END LOOP;
+		PERFORM pg_switch_wal();
+	END $$;
+	SELECT pg_logical_emit_message(true, 'x', 'x')});
+is( $n1->safe_psql('postgres', qq{
+		SET ROLE backup;
+		SELECT count(*) FILTER (WHERE quorum.report_invalid_wal('$start'::pg_lsn + i))
+		FROM (SELECT generate_series(0, 30000, 5000) UNION SELECT generate_series(0, (pg_current_wal_lsn() - '$start')::int, 4000000)) s (i)}),
+	0, 'a position at which no record begins is no evidence of invalid WAL');
 
 $n1->safe_psql('postgres', 'CHECKPOINT');
 is($cluster->ask($n1, "SELECT quorum.first_written_page('$cold', 2, 5, lsn) FROM unnest(ARRAY[pg_current_wal_lsn(), '0/1000000']) lsn ORDER BY 1 NULLS FIRST"),
@@ -104,6 +133,7 @@ for my $damage ([ 'a zeroed page', 3, sub { write_file($n2, $cold, 3 * 8192, "\0
 
 	$n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
 	$inflict->();
+	like(check_data('-U', 'backup'), qr/not marked as damaged.*FAIL n2 has lost data: block $block /, "a role for backups finds $what");
 	like(check_data(), qr/FAIL n2 has lost data: block $block of relation $cold is empty or missing, but n1 has it/, "$what is found");
 	is(damage_of($n2), "block $block of relation $cold is invalid", '... and the standby is damaged');
 	write_file($n2, $cold, 0, $contents);

@@ -33,7 +33,9 @@
 #include "utils/syscache.h"
 
 #include "base/compat.h"
+#include "base/conninfo.h"
 #include "base/files.h"
+#include "base/guc.h"
 #include "health/health.h"
 #include "sql.h"
 #include "stream/wal_repair.h"
@@ -327,9 +329,19 @@ is_database_dropped(Oid database)
 	return row == NULL || ((Form_pg_database) GETSTRUCT(row))->datconnlimit < -1;
 }
 
+/* Return true for a superuser, and for the role with which the members connect to each other. */
+static bool
+is_trusted_caller(void)
+{
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	return superuser() || strcmp(GetUserNameFromId(GetUserId(), false), role) == 0;
+}
+
 /*
- * quorum.report_lost_page(path, block): mark this member as damaged if the page is still empty, and
- * return whether it is.  The caller has established that the page should have contents.
+ * quorum.report_lost_page(path, block): return whether the page is still empty.  We cannot verify
+ * that it should have contents, so only a trusted caller marks this member as damaged.
  */
 Datum
 pgq_report_lost_page(PG_FUNCTION_ARGS)
@@ -342,8 +354,13 @@ pgq_report_lost_page(PG_FUNCTION_ARGS)
 	is_lost = range.first < range.end && is_page_empty(&range, range.first) &&
 		!(OidIsValid(range.database) && is_database_dropped(range.database));
 	close_page_range(&range);
-	if (is_lost)
+	if (is_lost && is_trusted_caller())
 		pgq_damage_record_page(range.path, range.first);
+	else if (is_lost)
+		ereport(WARNING,
+				(errmsg("quorum: this member was not marked as damaged"),
+				 errdetail("Only a superuser or the replication role of the members may report a lost page."),
+				 errhint("Run \"pg_quorum check --data -D DATADIR\" on the host of a member.")));
 	PG_RETURN_BOOL(is_lost);
 }
 

@@ -141,20 +141,52 @@ read_local_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr
 }
 
 /*
- * Return true if the record at "lsn" in pg_wal is invalid.  One that extends beyond "end", or whose
- * file is missing, is not.
+ * Return true if pg_wal has an invalid record between "first", where a record begins, and "lsn",
+ * inclusive.  One that extends beyond "end", or whose file is missing, does not count.
  */
 static bool
-is_local_record_invalid(const PgqTimelines *history, XLogRecPtr lsn, XLogRecPtr end)
+has_invalid_record(const PgqTimelines *history, XLogRecPtr first, XLogRecPtr lsn, XLogRecPtr end)
 {
 	LocalWal	wal = {{history, history->count - 1, -1, 0}, end};
-	XLogReaderState *reader = begin_reading(lsn, read_local_page, &wal);
+	XLogReaderState *reader = begin_reading(first, read_local_page, &wal);
 	char	   *error = NULL;
-	bool		invalid = XLogReadRecord(reader, &error) == NULL && error != NULL;
 
+	while (XLogReadRecord(reader, &error) != NULL && reader->EndRecPtr <= lsn)
+		;
 	XLogReaderFree(reader);
 	pgq_walread_close(&wal.pages);
-	return invalid;
+	return error != NULL;
+}
+
+/*
+ * Return the start of a record from which "lsn" can be reached by reading about one segment, or 0 if
+ * there is none.  The first record of a segment follows the rest of the previous one.
+ */
+static XLogRecPtr
+find_record_before(const PgqTimelines *history, XLogRecPtr lsn)
+{
+	PgqWalPages pages = {history, history->count - 1, -1, 0};
+	XLogRecPtr	start = lsn - XLogSegmentOffset(lsn, wal_segment_size);
+	XLogRecPtr	first = InvalidXLogRecPtr;
+	XLogPageHeaderData header;
+
+	for (XLogRecPtr page = start; first == InvalidXLogRecPtr && page <= lsn &&
+		 pgq_walread_page(&pages, page, (char *) &header, sizeof(header));)
+	{
+		uint64		rest = (header.xlp_info & XLP_FIRST_IS_CONTRECORD) != 0 ? header.xlp_rem_len : 0;
+		XLogRecPtr	next = pgq_wal_skip_page_header(page) + MAXALIGN64(rest);
+
+		/* A short rest may be that of an XLOG_SWITCH record, after which the segment is empty. */
+		if (page == start && rest > 0 && rest < SizeOfXLogRecord)
+		{
+			page -= wal_segment_size;
+			start = InvalidXLogRecPtr;
+		}
+		else if (next < (page += XLOG_BLCKSZ))
+			first = next;
+	}
+	pgq_walread_close(&pages);
+	return first;
 }
 
 /*
@@ -166,24 +198,35 @@ pgq_wal_repair_test_next_record(const PgqTimelines *history, XLogRecPtr end)
 {
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
 
-	if (is_local_record_invalid(history, replayed, end))
+	if (has_invalid_record(history, replayed, replayed, end))
 		pg_atomic_write_u64(&shared->stuck_lsn, replayed);
 }
 
 /*
  * On the leader, test the record at "lsn", and record the damage if it is invalid.  Returns true in
  * that case.  WAL that this server has only replayed is not tested, because it no longer needs it.
+ *
+ * Any role for backups can supply the LSN, and the middle of a record looks invalid too.  We
+ * therefore read up to it from a position at which a record is known to begin.
  */
 bool
 pgq_wal_repair_test_record_on_leader(XLogRecPtr lsn)
 {
 	static PgqTimelines history;
 	char		detail[QUORUM_REASON_SIZE];
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
+	XLogRecPtr	first;
 
-	if (RecoveryInProgress() || lsn < GetXLogReplayRecPtr(NULL) || lsn != MAXALIGN64(lsn) ||
-		lsn < (XLogRecPtr) wal_segment_size ||
-		!pgq_timeline_load(&history, GetWALInsertionTimeLine()) ||
-		!is_local_record_invalid(&history, lsn, GetFlushRecPtr(NULL)))
+	if (RecoveryInProgress() || lsn < replayed || lsn >= GetFlushRecPtr(NULL) ||
+		!pgq_timeline_load(&history, GetWALInsertionTimeLine()))
+		return false;
+	first = lsn / wal_segment_size == replayed / wal_segment_size ? replayed :
+		find_record_before(&history, lsn);
+
+	/* A checkpoint may recycle the file while we read it. */
+	if (first == InvalidXLogRecPtr ||
+		!has_invalid_record(&history, Max(first, replayed), lsn, GetFlushRecPtr(NULL)) ||
+		first / wal_segment_size <= XLogGetLastRemovedSegno())
 		return false;
 	snprintf(detail, sizeof(detail), DAMAGE_FORMAT, LSN_FORMAT_ARGS(lsn));
 	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
