@@ -126,6 +126,39 @@ is($innocent->ask('SELECT pg_backend_pid()'), $innocent_pid, 'a session with few
 is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock'}), 0, 'replay has released its locks');
 undef $innocent;
 
+# Return a session that holds this share of the lock table in an open transaction, as pg_dump does.  currval() keeps its lock
+# even if the relation does not exist, which saves creating thousands of tables.
+sub start_dump
+{
+	my ($node, $share) = @_;
+	my $dump = $cluster->session($node);
+	$dump->ask('BEGIN');
+	$dump->ask(<<"SQL", 60);
+DO \$\$ DECLARE capacity int := 0; BEGIN
+	BEGIN
+		LOOP PERFORM pg_advisory_xact_lock(capacity); capacity := capacity + 1; END LOOP;
+	EXCEPTION WHEN out_of_memory THEN END;
+	FOR i IN 1 .. capacity * $share LOOP
+		BEGIN PERFORM currval((1000000 + i)::regclass); EXCEPTION WHEN internal_error THEN END;
+	END LOOP;
+END \$\$
+SQL
+	return $dump;
+}
+my $has_many_locks = 'SELECT count(*) > 1000 FROM pg_locks WHERE pid = pg_backend_pid()';
+
+for my $case ([ $leader, 'a login', 'SELECT 1' ], [ $standby, 'replay', 'CREATE TABLE during_dump ()' ])
+{
+	my ($node, $what, $sql) = @$case;
+	my $dump = start_dump($node, 0.6);
+	my ($hoarder, $pid) = tenant($node);
+	$hoarder->ask($fill_lock_table, 60);
+	ask($leader, $sql);
+	ok(has_ended($node, $pid), "if $what finds the lock table full, the session that has filled its rest ends");
+	$cluster->wait_for_replay($standby);
+	is($dump->ask($has_many_locks), 't', "... and a dump that holds more locks continues after $what");
+}
+
 # Return whether both standbys replay all WAL.  A standby with a full lock table cannot be asked itself.
 sub standbys_replay
 {
@@ -267,6 +300,7 @@ ok(!$cluster->seen_within(3, sub { term() != $term }), 'the leader stays while i
 
 # The successor needs lock table entries for the prepared transaction.  Enough are left for new sessions, or the health
 # probe would have the hoarder terminated before the promotion.
+my $dump = start_dump($standby, 0.45);
 my ($hoarder, $hoarder_pid) = tenant($standby);
 $leader->safe_psql('postgres', q{BEGIN; SELECT pg_advisory_xact_lock(0, i) FROM generate_series(1, 200) i; PREPARE TRANSACTION 'open'});
 $cluster->wait_for_replay($standby);
@@ -282,5 +316,6 @@ set_file($standby, 'free_tablespace', undef);
 ok($cluster->wait_for_leader(not => $leader) == $standby, 'it hands over to the member that has space there');
 unlike($cluster->log_since($standby, $from), qr/startup process .* exited/, '... which a session with a full lock table does not prevent');
 ok(has_ended($standby, $hoarder_pid), '... because that session is terminated');
+is($dump->ask($has_many_locks), 't', '... and a dump is not');
 
 done_testing();

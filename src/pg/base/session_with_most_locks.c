@@ -13,11 +13,11 @@
 
 #include <signal.h>
 
-#include "access/twophase.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
 #include "storage/procarray.h"
 
+#include "compat.h"
 #include "session_with_most_locks.h"
 
 static int
@@ -29,33 +29,59 @@ compare_locks_by_session(const void *one, const void *other)
 	return (a > b) - (a < b);
 }
 
+static void
+note_session(PgqLockHolders *holders, pid_t pid, int count)
+{
+	if (holders->top_pid == 0 || count > holders->top_count)
+	{
+		holders->top_pid = pid;
+		holders->top_count = count;
+	}
+}
+
 /*
- * Count the locks by holder.  The calling process and the startup process are never reported as the
- * session with the most locks.
+ * Count the locks by holder, and choose the session to terminate if the table is full.  The calling
+ * process and the startup process are never chosen.
+ *
+ * A session that runs out of entries gets an error, which releases its locks on tables.  Advisory
+ * locks remain, so they are what keeps the table full.  If sessions have taken a tenth of all locks
+ * in that way, we choose among them, and spare a dump that holds more.
  */
 PgqLockHolders
 pgq_count_locks_by_holder(void)
 {
 	LockData   *data = GetLockStatusData();
 	PgqLockHolders holders = {0};
+	PgqLockHolders advisory = {0};
 
 	qsort(data->locks, (size_t) data->nelements, sizeof(data->locks[0]), compare_locks_by_session);
 	for (int first = 0, next = 0; first < data->nelements; first = next)
 	{
 		int			pid = data->locks[first].leaderPid;
 		int			count = 0;
+		int			advisory_count = 0;
 
 		for (; next < data->nelements && data->locks[next].leaderPid == pid; next++)
+		{
 			count += !data->locks[next].fastpath;
+			advisory_count += data->locks[next].locktag.locktag_type == LOCKTAG_ADVISORY;
+		}
 		holders.total += count;
 		if (pid == 0)
 			holders.prepared = count;
-		else if ((holders.top_pid == 0 || count > holders.top_count) && pid != MyProcPid &&
-				 BackendPidGetProc(pid) != NULL)
+		if (pid == 0 || pid == MyProcPid || BackendPidGetProc(pid) == NULL)
+			continue;
+		note_session(&holders, pid, count);
+		if (advisory_count > max_locks_per_xact)
 		{
-			holders.top_pid = pid;
-			holders.top_count = count;
+			advisory.total += advisory_count;
+			note_session(&advisory, pid, advisory_count);
 		}
+	}
+	if (advisory.total > holders.total / 10)
+	{
+		holders.top_pid = advisory.top_pid;
+		holders.top_count = advisory.top_count;
 	}
 	pfree(data->locks);
 	pfree(data);
@@ -63,19 +89,32 @@ pgq_count_locks_by_holder(void)
 }
 
 /*
- * Return true if the table is at least half full, and a session holds more locks than both
- * max_locks_per_transaction and all prepared transactions.  In an emptier table, the session that
- * filled it has already released its locks, and no other session is to blame.
+ * Return true if the chosen session holds more locks than both max_locks_per_transaction and all
+ * prepared transactions, and the table has fewer than "wanted" free entries.
+ *
+ * The table's capacity is not known, so we take that many advisory locks for a moment.  If they fit,
+ * the session that filled it has released its locks, and no other session is to blame.
  */
 bool
-pgq_lock_holders_has_hoarder(const PgqLockHolders *holders)
+pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted)
 {
-	return holders->total >= max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2 &&
-		holders->top_count > Max(max_locks_per_xact, holders->prepared);
+	bool		is_full = false;
+
+	if (holders->top_count <= Max(max_locks_per_xact, holders->prepared))
+		return false;
+	for (int i = 0; i < wanted && !is_full; i++)
+	{
+		LOCKTAG		tag;
+
+		SET_LOCKTAG_ADVISORY(tag, InvalidOid, MyProcPid, i, 0);
+		is_full = pgq_lock_acquire_unless_full(&tag, ShareLock) == LOCKACQUIRE_NOT_AVAIL;
+	}
+	LockReleaseSession(USER_LOCKMETHOD);
+	return is_full;
 }
 
 /*
- * Terminate the session with the most locks, and log that once per session.  There must be such a
+ * Terminate the chosen session, and log that once per session.  There must be such a
  * session.  Does not wait for it to exit.
  */
 void

@@ -15,12 +15,12 @@ typedef struct PgqLockHolders
 {
 	int			total;			/* all locks that are held or awaited */
 	int			prepared;		/* those of prepared transactions */
-	pid_t		top_pid;		/* the session with the most locks; 0 if no session has any */
+	pid_t		top_pid;		/* the session to terminate first; 0 if no session has any */
 	int			top_count;		/* its locks, including those of its parallel workers */
 } PgqLockHolders;
 
 extern PgqLockHolders pgq_count_locks_by_holder(void);
-extern bool pgq_lock_holders_has_hoarder(const PgqLockHolders *holders);
+extern bool pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted);
 extern void pgq_lock_holders_terminate_top(const PgqLockHolders *holders);
 
 #endif							/* PGQ_SESSION_WITH_MOST_LOCKS_H */

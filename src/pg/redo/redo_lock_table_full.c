@@ -25,6 +25,7 @@
 #include "catalog/pg_class_d.h"
 #include "catalog/pg_database_d.h"
 #include "commands/dbcommands_xlog.h"
+#include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "postmaster/startup.h"
 #include "storage/lock.h"
@@ -79,15 +80,13 @@ acquire_evicting_sessions(const LOCKTAG *tag)
 	return true;
 }
 
-/* Acquire a lock for which replay has left room, so that only sessions can be in its way. */
-static void
-acquire_spare_entry(const LOCKTAG *tag)
+/* Like acquire_evicting_sessions(), but terminate no session once queries are suspended anyway. */
+static bool
+acquire_for_relation(const LOCKTAG *tag)
 {
-	while (!acquire_evicting_sessions(tag))
-	{
-		pg_usleep(POLL_US);
-		ProcessStartupProcInterrupts();
-	}
+	return TransactionIdIsValid(last_unlocked_xid) ?
+		pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL :
+		acquire_evicting_sessions(tag);
 }
 
 /*
@@ -172,7 +171,7 @@ pgq_redo_locks_check_query(List *range_table)
 
 /*
  * Acquire one lock of an XLOG_STANDBY_LOCK record, like StandbyAcquireAccessExclusiveLock(), or
- * suspend queries if replay's own locks fill the table.  A spare lock is held meanwhile, so that
+ * suspend queries if no entry becomes free.  A spare lock is held meanwhile, so that
  * an entry remains for DROP DATABASE.
  */
 void
@@ -180,23 +179,23 @@ pgq_redo_locks_acquire_relation(const xl_standby_lock *lock)
 {
 	LOCKTAG		tag;
 	LOCKTAG		spare;
+	bool		has_spare;
 
 	/* StandbyAcquireAccessExclusiveLock() ignores these, so they must cause no conflict. */
 	if (!TransactionIdIsValid(lock->xid) || has_ended(lock->xid))
 		return;
 	SET_LOCKTAG_RELATION(tag, lock->dbOid, lock->relOid);
 	SET_LOCKTAG_OBJECT(spare, InvalidOid, DatabaseRelationId, InvalidOid, 0);
-	acquire_spare_entry(&spare);
-	if (TransactionIdIsValid(last_unlocked_xid) ?
-		pgq_lock_acquire_unless_full(&tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL :
-		acquire_evicting_sessions(&tag))
+	has_spare = acquire_for_relation(&spare);
+	if (has_spare && acquire_for_relation(&tag))
 	{
 		StandbyAcquireAccessExclusiveLock(lock->xid, lock->dbOid, lock->relOid);
 		(void) LockRelease(&tag, AccessExclusiveLock, true);
 	}
 	else
 		suspend_queries(lock->xid);
-	(void) LockRelease(&spare, AccessExclusiveLock, true);
+	if (has_spare)
+		(void) LockRelease(&spare, AccessExclusiveLock, true);
 }
 
 /*
@@ -237,7 +236,16 @@ pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag)
 		return false;
 	SET_LOCKTAG_OBJECT(*tag, InvalidOid, DatabaseRelationId,
 					   ((const xl_dbase_drop_rec *) XLogRecGetData(record))->db_id, 0);
-	acquire_spare_entry(tag);
+
+	/*
+	 * Replay has left an entry free, so only sessions can be in the way.  Giving up would shut the
+	 * server down, and PostgreSQL's redo function also waits for sessions without a limit.
+	 */
+	while (!acquire_evicting_sessions(tag))
+	{
+		pg_usleep(POLL_US);
+		ProcessStartupProcInterrupts();
+	}
 	return true;
 }
 
@@ -249,20 +257,21 @@ pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag)
 }
 
 /*
- * Terminate sessions that hoard locks, and wait up to TERMINATE_TIMEOUT_US for them to exit.
- * Called at promotion, which acquires all locks of the prepared transactions and fails if they do
- * not fit.
+ * Terminate sessions that hoard locks until half of the table's nominal size is free, and wait up to
+ * TERMINATE_TIMEOUT_US for that.  Called at promotion, which acquires all locks of the prepared
+ * transactions and fails if they do not fit.
  */
 void
 pgq_redo_kill_lock_hoarders_at_promotion(void)
 {
 	uint64		give_up_at = pgq_now_mono() + TERMINATE_TIMEOUT_US;
+	int			wanted = max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2;
 
 	while (max_prepared_xacts > 0 && pgq_now_mono() < give_up_at)
 	{
 		PgqLockHolders holders = pgq_count_locks_by_holder();
 
-		if (!pgq_lock_holders_has_hoarder(&holders))
+		if (!pgq_lock_holders_has_hoarder(&holders, wanted))
 			break;
 		pgq_lock_holders_terminate_top(&holders);
 		pg_usleep(POLL_US);

@@ -18,8 +18,7 @@
 #include "worker.h"
 
 #define START_INTERVAL_US	UINT64CONST(5000000)
-#define SESSIONS_MAX		100	/* terminate at most this many sessions in one run */
-#define EXIT_WAIT_US		20000
+#define LOGIN_ENTRIES		32	/* more entries than a login needs */
 
 /*
  * Start the background worker, at most once per START_INTERVAL_US.  Called in the quorum worker
@@ -38,8 +37,8 @@ pgq_launch_worker_to_log_top_lock_holder(void)
 }
 
 /*
- * Main function of the background worker: terminate sessions that hoard locks until the table is
- * less than half full.  Prepared transactions cannot be terminated, so they are only logged.
+ * Main function of the background worker: terminate one session that hoards locks, if the table is
+ * still full.  Prepared transactions cannot be terminated, so they are only logged.
  */
 void
 pgq_lock_table_main(Datum arg)
@@ -56,11 +55,7 @@ pgq_lock_table_main(Datum arg)
 				 errhint("In an existing session, find the prepared transactions in "
 						 "pg_prepared_xacts and end them with ROLLBACK PREPARED. A higher "
 						 "max_locks_per_transaction allows more locks.")));
-	for (int i = 0; i < SESSIONS_MAX && pgq_lock_holders_has_hoarder(&holders); i++)
-	{
+	if (pgq_lock_holders_has_hoarder(&holders, LOGIN_ENTRIES))
 		pgq_lock_holders_terminate_top(&holders);
-		pg_usleep(EXIT_WAIT_US);
-		holders = pgq_count_locks_by_holder();
-	}
 	proc_exit(0);
 }
