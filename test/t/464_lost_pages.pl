@@ -133,7 +133,7 @@ for my $damage ([ 'a zeroed page', 3, sub { write_file($n2, $cold, 3 * 8192, "\0
 
 	$n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
 	$inflict->();
-	like(check_data('-U', 'backup'), qr/not marked as damaged.*FAIL n2 has lost data: block $block /, "a role for backups finds $what");
+	like(check_data('-U', 'backup'), qr/this member was not marked as damaged.*FAIL n2 has lost data: block $block /, "a role for backups finds $what");
 	like(check_data(), qr/FAIL n2 has lost data: block $block of relation $cold is empty or missing, but n1 has it/, "$what is found");
 	is(damage_of($n2), "block $block of relation $cold is invalid", '... and the standby is damaged');
 	write_file($n2, $cold, 0, $contents);

@@ -92,8 +92,8 @@ pgq_count_locks_by_holder(void)
  * Return true if the chosen session holds more locks than both max_locks_per_transaction and all
  * prepared transactions, and the table has fewer than "wanted" free entries.
  *
- * The table's capacity is not known, so we take that many advisory locks for a moment.  If they fit,
- * the session that filled it has released its locks, and no other session is to blame.
+ * The table's capacity is not known, so we take that many advisory locks for a moment.  If they
+ * fit, the session that filled it has released its locks, and no other session is to blame.
  */
 bool
 pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted)

@@ -257,8 +257,8 @@ pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag)
 }
 
 /*
- * Terminate sessions that hoard locks until half of the table's nominal size is free, and wait up to
- * TERMINATE_TIMEOUT_US for that.  Called at promotion, which acquires all locks of the prepared
+ * Terminate sessions that hoard locks until half of the table's nominal size is free, and wait up
+ * to TERMINATE_TIMEOUT_US for that.  Called at promotion, which acquires all locks of the prepared
  * transactions and fails if they do not fit.
  */
 void

@@ -159,8 +159,8 @@ has_invalid_record(const PgqTimelines *history, XLogRecPtr first, XLogRecPtr lsn
 }
 
 /*
- * Return the start of a record from which "lsn" can be reached by reading about one segment, or 0 if
- * there is none.  The first record of a segment follows the rest of the previous one.
+ * Return the start of a record from which "lsn" can be reached by reading about one segment, or 0
+ * if there is none.  The first record of a segment follows the rest of the previous one.
  */
 static XLogRecPtr
 find_record_before(const PgqTimelines *history, XLogRecPtr lsn)
@@ -173,7 +173,7 @@ find_record_before(const PgqTimelines *history, XLogRecPtr lsn)
 	for (XLogRecPtr page = start; first == InvalidXLogRecPtr && page <= lsn &&
 		 pgq_walread_page(&pages, page, (char *) &header, sizeof(header));)
 	{
-		uint64		rest = (header.xlp_info & XLP_FIRST_IS_CONTRECORD) != 0 ? header.xlp_rem_len : 0;
+		uint64		rest = (header.xlp_info & XLP_FIRST_IS_CONTRECORD) ? header.xlp_rem_len : 0;
 		XLogRecPtr	next = pgq_wal_skip_page_header(page) + MAXALIGN64(rest);
 
 		/* A short rest may be that of an XLOG_SWITCH record, after which the segment is empty. */
