@@ -23,12 +23,10 @@
 #define INSPECTION_WAIT_US	UINT64CONST(10000000)
 #define INSPECTION_POLL_MS	5
 
-/* An inspection that takes longer than this is not repeated for every call of quorum.check(). */
-#define QUICK_INSPECTION_US		UINT64CONST(2000000)
-
 /*
- * How long the result of an inspection is reused, as a multiple of its duration: by a session, and
- * by the periodic check for the HTTP metrics, which must not add to the cost of an idle server.
+ * How long the result of an inspection is reused, as a multiple of its duration: by a session that
+ * could not wait for a new one, and by the periodic check for the HTTP metrics, which must not add
+ * to the cost of an idle server.
  */
 #define SESSION_REUSE_FACTOR	10
 #define PERIODIC_REUSE_FACTOR	5000
@@ -59,7 +57,7 @@ inspect_databases(PgqInspectionResult *result)
 
 	pgq_inspection_get_result(result);
 	reuse_factor = is_periodic ? PERIODIC_REUSE_FACTOR :
-		result->duration_us > QUICK_INSPECTION_US ? SESSION_REUSE_FACTOR : 0;
+		result->duration_us > INSPECTION_WAIT_US ? SESSION_REUSE_FACTOR : 0;
 	if (result->completed_at != 0 &&
 		begin < result->completed_at + reuse_factor * result->duration_us)
 		return true;

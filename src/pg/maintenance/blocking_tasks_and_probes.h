@@ -17,13 +17,12 @@
  * flags.
  */
 #define PGQ_TASK_ROLLBACK_LISTS			1	/* list the transactions that rewinds have removed */
-#define PGQ_TASK_PROBE_NEXT				2	/* probe the next few members, for a waiting backend */
 #define PGQ_TASK_REPORT_TO_LEADER		4	/* tell the leader why this standby cannot follow it */
 #define PGQ_TASK_PROBE_REWIND_SOURCE	8	/* check that the leader has a connection free for a
 											 * rewind */
 #define PGQ_TASK_SWITCH_SEGMENT			16	/* switch the WAL segment if many timelines start in
 											 * it */
-#define PGQ_TASK_PROBE_ALL				32	/* probe all members, for a waiting backend */
+#define PGQ_TASK_PROBE_ALL				32	/* probe all members */
 #define PGQ_TASK_PROBE_ROTATING			64	/* periodic probe of a few members */
 #define PGQ_TASK_PROBE_BEST				128	/* find a usable successor before a planned stop */
 
@@ -31,17 +30,17 @@ extern bool pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **han
 
 extern void pgq_maintenance_worker_start_if_due(void);
 
+extern void pgq_maintenance_probe_soon(void);
+
+extern void pgq_maintenance_ignore_next_reload(void);
+
 extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
 /* ---- peer_connection_probe.c ----------------------------------------------------------- */
 
-/*
- * Which members a connection probe tests.  In a small cluster, NEXT, ROTATING and ALL each test all
- * members.
- */
+/* Which members a probe tests.  In a cluster of three voters, ROTATING is the same as ALL. */
 typedef enum PgqProbeScope
 {
-	PGQ_PROBE_SCOPE_NEXT,		/* the members that follow this one in the member list */
 	PGQ_PROBE_SCOPE_ROTATING,	/* different members on each run */
 	PGQ_PROBE_SCOPE_ALL,
 	PGQ_PROBE_SCOPE_BEST		/* from the best successor down, until one passes */
@@ -51,7 +50,9 @@ extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
 
 extern void pgq_connection_probe_rewind_source(void);
 
-extern bool pgq_connection_probe_request_some_and_wait(PgqProbeResult *result);
+extern void pgq_connection_probe_test_local_server(PgqProbeResult *result);
+
+extern bool pgq_connection_probe_has_failed(const PgqProbeResult *result);
 
 extern bool pgq_connection_probe_request_all_and_wait(PgqProbeResult *result);
 

@@ -15,6 +15,7 @@
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "utils/snapmgr.h"
+#include "utils/timestamp.h"
 
 #include "base/background_worker.h"
 #include "base/database_list_file.h"
@@ -121,14 +122,17 @@ report_follow_problem_to_leader(void)
 
 #define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000))	/* other members may still be
 																 * starting */
-#define PROBE_INTERVAL_US			(600 * UINT64CONST(1000000))
-#define FAILED_PROBE_INTERVAL_US	(60 * UINT64CONST(1000000))	/* used while the last probe has
-																 * failures */
+#define PROBE_INTERVAL_US			(180 * UINT64CONST(1000000))	/* see docs/performance.md */
+#define RETRY_MIN_US				UINT64CONST(1000000)
+#define RETRY_MAX_US				(60 * UINT64CONST(1000000))
 #define REPORT_DELAY_US				(3 * UINT64CONST(1000000))	/* the problem may be transient */
 #define SEGMENT_SWITCH_DELAY_US		(5 * UINT64CONST(1000000))	/* wait until clients have
 																 * reconnected */
 
-static bool probe_is_due(void);
+/* True if the next reload is one that the quorum worker has requested itself. */
+static bool ignore_next_reload = false;
+
+static int	due_probe_tasks(void);
 static bool follow_report_is_due(void);
 static bool segment_check_is_due(void);
 
@@ -146,12 +150,14 @@ pgq_maintenance_worker_start_if_due(void)
 	if (pgq_bgworker_is_running(&handle))
 		return;
 	tasks = (lists_made ? 0 : PGQ_TASK_ROLLBACK_LISTS) |
-		(probe_is_due() ? PGQ_TASK_ROLLBACK_LISTS | PGQ_TASK_PROBE_ROTATING : 0) |
+		due_probe_tasks() |
 		(follow_report_is_due() ? PGQ_TASK_REPORT_TO_LEADER : 0) |
 		(segment_check_is_due() ? PGQ_TASK_SWITCH_SEGMENT : 0) |
 		(pgq_rejoin_should_probe_leader() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
 	if (tasks != 0 && pgq_maintenance_worker_start(tasks, &handle))
 		lists_made = true;
+	else if ((tasks & PGQ_TASK_PROBE_ALL) != 0)
+		pgq_maintenance_probe_soon();
 }
 
 /*
@@ -167,24 +173,71 @@ pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle)
 	return pgq_bgworker_start(&spec, handle);
 }
 
-/* Return true if it is time for the periodic connection probe. */
+/* Have a probe of all members start within about a second.  Can be called in any process. */
+void
+pgq_maintenance_probe_soon(void)
+{
+	pg_atomic_fetch_or_u32(&pgq_shared->probe_soon, PGQ_TASK_PROBE_ALL);
+}
+
+/*
+ * Start no probe for the reload that the quorum worker is about to request.  Such a reload follows
+ * every election, when clients need the CPU.
+ */
+void
+pgq_maintenance_ignore_next_reload(void)
+{
+	ignore_next_reload = true;
+}
+
+/* Return true if this process has reloaded the configuration since the previous call. */
 static bool
-probe_is_due(void)
+was_reloaded(void)
+{
+	static TimestampTz seen = 0;
+	bool		is_new = seen != 0 && seen != PgReloadTime;
+
+	seen = PgReloadTime;
+	if (!is_new || !ignore_next_reload)
+		return is_new;
+	ignore_next_reload = false;
+	return false;
+}
+
+/*
+ * Return the PGQ_TASK_* flags of the probe that is due, or 0.
+ *
+ * A failure degrades the cluster, and its cause may be brief.  The probe is therefore repeated after
+ * as long as the failure has lasted, which doubles the interval each time.
+ */
+static int
+due_probe_tasks(void)
 {
 	static uint64 first_call_at = 0;
+	static uint64 failing_since = 0;
 	uint64		now = pgq_now_mono();
-	uint64		at;
-	bool		failed;
+	int			tasks = (int) pg_atomic_exchange_u32(&pgq_shared->probe_soon, 0);
+	uint64		last_at;
+	uint64		due_at;
 
 	if (first_call_at == 0)
 		first_call_at = now;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	at = pgq_shared->probe_result.started_at;
-	failed = pgq_shared->probe_result.count > 0;
+	last_at = pgq_shared->probe_result.started_at;
+	if (!pgq_connection_probe_has_failed(&pgq_shared->probe_result))
+		failing_since = 0;
+	else if (failing_since == 0)
+		failing_since = last_at;
 	LWLockRelease(pgq_shared->lock);
-	if (at == 0)
-		return now - first_call_at >= FIRST_PROBE_DELAY_US;
-	return now - at >= (failed ? FAILED_PROBE_INTERVAL_US : PROBE_INTERVAL_US);
+	if (was_reloaded())
+		tasks |= PGQ_TASK_PROBE_ALL;
+	if (last_at == 0)
+		due_at = first_call_at + FIRST_PROBE_DELAY_US;
+	else if (failing_since == 0)
+		due_at = last_at + PROBE_INTERVAL_US;
+	else
+		due_at = last_at + Min(RETRY_MIN_US + last_at - failing_since, RETRY_MAX_US);
+	return now >= due_at ? tasks | PGQ_TASK_ROLLBACK_LISTS | PGQ_TASK_PROBE_ROTATING : tasks;
 }
 
 /*
@@ -257,8 +310,6 @@ pgq_maintenance_main(Datum arg)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_BEST);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ALL)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ALL);
-	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_NEXT)
-		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_NEXT);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ROTATING)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ROTATING);
 	if (DatumGetInt32(arg) & PGQ_TASK_ROLLBACK_LISTS)

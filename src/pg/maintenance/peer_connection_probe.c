@@ -1,18 +1,15 @@
 /*
  * peer_connection_probe.c
- *	  Test the replication and rewind connections that this server would need after a failover.
+ *	  Test the connections, files and programs that this server would need after a failover.
  *
  * This finds a changed password or a missing pg_hba.conf line while the cluster is still healthy.
  * We connect to possible leaders as the walreceiver and a rewind would, with the same options,
- * files and programs.  Probes run in the maintenance worker, which blocking_tasks_worker.c
- * schedules and backends can request.  The result is stored in pgq_shared->probe_result under
- * pgq_shared->lock, together with any local problem found by backup_blockers.c.
+ * files and programs, and run the tests that precede a restart, a rewind and a clone.  Probes run
+ * in the maintenance worker, which blocking_tasks_worker.c schedules and backends can request.  The
+ * result is stored in pgq_shared->probe_result under pgq_shared->lock.
  *
- * Most probes test only a few members.  This server's password or certificate works equally well on
- * all of them, and quorum.check() examines each member's pg_hba.conf locally.  A requested probe
- * tests the next members in the member list, so checking the whole cluster covers every member at
- * linear rather than quadratic cost.  Periodic probes rotate through the list and eventually reach
- * all members.
+ * A periodic probe connects to only two members, so that an idle server costs the same in a cluster
+ * of any size.  These probes rotate through the member list.
  */
 #include "postgres.h"
 
@@ -20,16 +17,17 @@
 
 #include "base/compat.h"
 #include "base/program.h"
+#include "base/guc.h"
+#include "base/try_catch.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
+#include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 
-#define PROBED_MEMBERS_MAX	2	/* members per probe, in addition to those that failed last time */
+#define PROBED_MEMBERS_MAX	2	/* per periodic probe, in addition to those that failed last time */
 #define ATTEMPTS_MAX		2	/* a restarting member rejects connections briefly */
 #define RETRY_DELAY_MS		500
 #define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* how long a backend waits for a result */
-#define RETRY_BUDGET_US		UINT64CONST(4000000)	/* stop rechecking earlier failures after this
-													 * time */
 #define POLL_MS				20
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
@@ -41,7 +39,7 @@ static void publish_probe_result(const PgqProbeResult *result);
 
 /*
  * Test whether this server could stream and rewind from the members selected by "scope", and
- * publish the result.  Members that failed the previous probe are also tested if time permits.
+ * publish the result.  Members that failed the previous probe are tested again.
  * Runs in the maintenance worker, because it can block.
  */
 void
@@ -71,22 +69,56 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 	for (int i = 0; i < count; i++)
 	{
 		const QuorumMember *member;
-		bool		retry;
 
 		if (result.best_first)
 			move_best_successor_first(candidates + i, count - i);
 		member = &candidates[(first + i) % count]->member;
-		retry = failed_in_last_probe(&last, member->id) &&
-			pgq_now_mono() - result.started_at < RETRY_BUDGET_US;
-		if (!result.probed_all && !result.best_first && i >= PROBED_MEMBERS_MAX && !retry)
+		if (scope == PGQ_PROBE_SCOPE_ROTATING && i >= PROBED_MEMBERS_MAX &&
+			!failed_in_last_probe(&last, member->id))
 			continue;
 		if (member_fails_probe(member, &result.failures[result.count]))
 			result.count++;
 		else if (result.best_first)
 			break;
 	}
-	pgq_find_file_that_breaks_base_backup(result.backup_blocker);
+	if (!result.best_first)
+		pgq_connection_probe_test_local_server(&result);
 	publish_probe_result(&result);
+}
+
+/* Callback for pgq_try_catch().  "problem" is emptied if this server could start again. */
+static void
+test_next_start(void *problem)
+{
+	if (pgq_preflight_can_start(problem))
+		*(char *) problem = '\0';
+}
+
+/*
+ * Run the tests that need no other member, and fill in the blockers of *result.  A delayed standby
+ * is never rewound, and quorum.auto_clone = off is the operator's decision.
+ */
+void
+pgq_connection_probe_test_local_server(PgqProbeResult *result)
+{
+	const ErrorData *error = pgq_try_catch(test_next_start, result->restart_blocker);
+
+	if (error != NULL)
+		strlcpy(result->restart_blocker, error->message, QUORUM_REASON_SIZE);
+	if (pgq_shared->is_delayed || pgq_rejoin_meets_rewind_requirements(result->rewind_blocker))
+		result->rewind_blocker[0] = '\0';
+	if (!pgq_auto_clone || pgq_clone_possible(result->clone_blocker))
+		result->clone_blocker[0] = '\0';
+	pgq_find_file_that_breaks_base_backup(result->backup_blocker);
+}
+
+/* Return true if any test of the probe has failed. */
+bool
+pgq_connection_probe_has_failed(const PgqProbeResult *result)
+{
+	return result->count > 0 || result->restart_blocker[0] != '\0' ||
+		result->rewind_blocker[0] != '\0' || result->clone_blocker[0] != '\0' ||
+		result->backup_blocker[0] != '\0';
 }
 
 /*
@@ -239,6 +271,17 @@ pgq_connection_probe_rewind_source(void)
 	}
 }
 
+/* Log why an operation would fail, unless the previous probe found the same reason. */
+static void
+log_new_blocker(const char *operation, const char *reason, const char *previous)
+{
+	if (reason[0] != '\0' && strcmp(reason, previous) != 0)
+		ereport(LOG,
+				(errmsg("quorum: %s would fail: %s", operation, reason),
+				 errdetail("A routine test found this problem. The operation was not attempted."),
+				 errhint("Correct the cause before the next switchover or failover.")));
+}
+
 /*
  * Store a probe result in shared memory, and log the failures that the previous result did not
  * have.
@@ -278,79 +321,57 @@ publish_probe_result(const PgqProbeResult *result)
 							   "changed."),
 					 errhint("Correct the cause before the next switchover or failover.")));
 	}
-	if (result->backup_blocker[0] != '\0' &&
-		strcmp(result->backup_blocker, last.backup_blocker) != 0)
-		ereport(LOG,
-				(errmsg("quorum: cloning another member from this one would fail: %s", result->backup_blocker),
-				 errdetail("A routine test found this problem. No clone was attempted."),
-				 errhint("Correct the cause before another member has to be cloned from this "
-						 "one.")));
+	log_new_blocker("the next start of this member", result->restart_blocker, last.restart_blocker);
+	log_new_blocker("a rewind of this member", result->rewind_blocker, last.rewind_blocker);
+	log_new_blocker("cloning this member", result->clone_blocker, last.clone_blocker);
+	log_new_blocker("cloning another member from this one", result->backup_blocker, last.backup_blocker);
 }
 
-/* Copy the latest probe result, and return true if that probe started at or after requested_at. */
+/* Copy the latest result, and return true if it is of a full probe started since requested_at. */
 static bool
 copy_result_started_since(uint64 requested_at, PgqProbeResult *result)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	*result = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
-	return result->started_at >= requested_at;
+	return result->started_at >= requested_at && result->probed_all;
 }
 
 /*
- * Start a maintenance worker for a probe, and wait up to REQUEST_TIMEOUT_US for the result.
- * Returns false if no fresh result arrives.  Concurrent callers share one probe, to save background
- * worker slots.
- */
-static bool
-request_probe_and_wait(int task, PgqProbeResult *result)
-{
-	BackgroundWorkerHandle *handle = NULL;
-	uint64		now = pgq_now_mono();
-	uint64		requested_at = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
-	bool		under_way = requested_at != 0 && now - requested_at < REQUEST_TIMEOUT_US &&
-		!copy_result_started_since(requested_at, result);
-	pid_t		pid;
-
-	if (!under_way &&
-		pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
-	{
-		requested_at = now;
-		if (!pgq_maintenance_worker_start(task, &handle))
-			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
-	}
-	while (!copy_result_started_since(requested_at, result) &&
-		   pgq_now_mono() - now < REQUEST_TIMEOUT_US &&
-		   pg_atomic_read_u64(&pgq_shared->probe_requested_at) != 0)
-	{
-		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
-			break;
-		pgq_latch_sleep(POLL_MS);
-	}
-	return copy_result_started_since(requested_at, result);
-}
-
-/*
- * Request a probe of the next few members, and wait several seconds for its result.  Returns false
- * if no probe has finished by then.  Called in a backend.
- */
-bool
-pgq_connection_probe_request_some_and_wait(PgqProbeResult *result)
-{
-	return request_probe_and_wait(PGQ_TASK_PROBE_NEXT, result);
-}
-
-/*
- * Request a probe of all members that could become leader, and wait for its result.  Returns false
- * if none finishes in time.  Called in a backend.
+ * Wait up to REQUEST_TIMEOUT_US for the result of a probe of all members that starts after this
+ * call.  Returns false if none arrives.  Called in a backend.
  *
- * We may get the result of a smaller probe that another session has requested; in that case we try
- * once more.
+ * Only one requested probe runs at a time, to save background worker slots.  The callers that have
+ * arrived in the meantime share the next one.
  */
 bool
 pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
 {
-	return request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) &&
-		(result->probed_all ||
-		 (request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) && result->probed_all));
+	BackgroundWorkerHandle *handle = NULL;
+	uint64		called_at = pgq_now_mono();
+	pid_t		pid;
+
+	while (!copy_result_started_since(called_at, result))
+	{
+		uint64		requested_at = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
+		uint64		now = pgq_now_mono();
+		bool		is_idle = requested_at <= result->started_at || now - requested_at >= REQUEST_TIMEOUT_US;
+
+		if (now - called_at >= REQUEST_TIMEOUT_US)
+			return false;
+		if (handle == NULL && is_idle &&
+			pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now) &&
+			!pgq_maintenance_worker_start(PGQ_TASK_PROBE_ALL, &handle))
+		{
+			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
+			return false;
+		}
+		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
+		{
+			(void) copy_result_started_since(called_at, result);
+			return result->started_at >= called_at;	/* a later periodic probe may have replaced it */
+		}
+		pgq_latch_sleep(POLL_MS);
+	}
+	return true;
 }

@@ -229,6 +229,7 @@ extern void pgq_rejoin_boot(void);
 extern bool pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm term,
 												   char *reason);
 
+extern bool pgq_rejoin_meets_rewind_requirements(char *reason);
 extern bool pgq_rejoin_can_rewind(char *reason);
 
 extern bool pgq_rejoin_should_probe_leader(void);

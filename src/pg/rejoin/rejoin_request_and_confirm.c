@@ -161,7 +161,7 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
  * (QUORUM_REASON_SIZE bytes) names what is missing.  Can be called in any child of the postmaster.
  */
 bool
-pgq_rejoin_can_rewind(char *reason)
+pgq_rejoin_meets_rewind_requirements(char *reason)
 {
 	char		path[MAXPGPATH];
 
@@ -170,10 +170,15 @@ pgq_rejoin_can_rewind(char *reason)
 	else if (!pgq_program_find("pg_rewind", path) || !pgq_program_find("psql", path))
 		snprintf(reason, QUORUM_REASON_SIZE, "program \"%.100s\" was not found", path);
 	else
-
-		/* a rewind needs a restart (hazard H242) */
-		return pgq_parking_possible(reason) && pgq_preflight_can_start(reason);
+		return pgq_parking_possible(reason);
 	return false;
+}
+
+/* Like pgq_rejoin_meets_rewind_requirements(), but also test the restart (hazard H242). */
+bool
+pgq_rejoin_can_rewind(char *reason)
+{
+	return pgq_rejoin_meets_rewind_requirements(reason) && pgq_preflight_can_start(reason);
 }
 
 /*
