@@ -65,7 +65,7 @@ typedef struct Binding
 	char		path[MAXPGPATH];
 } Binding;
 
-static PgqMembership read_state(QuorumHardState *hard, bool any_instance, char *why);
+static PgqMembership read_state(QuorumHardState *hard, bool any_instance, bool may_write, char *why);
 static bool read_file(uint8 *bytes, size_t *size, char *why);
 static bool open_envelope(const uint8 *bytes, size_t size, Binding *binding,
 						  QuorumCodec *payload, char *why);
@@ -87,17 +87,25 @@ static bool sync_directory(const char *path);
 PgqMembership
 pgq_state_read(QuorumHardState *hard, char *why)
 {
-	return read_state(hard, false, why);
+	return read_state(hard, false, true, why);
 }
 
 PgqMembership
 pgq_state_read_any(QuorumHardState *hard, char *why)
 {
-	return read_state(hard, true, why);
+	return read_state(hard, true, true, why);
+}
+
+PgqMembership
+pgq_state_verify(char *why)
+{
+	static QuorumHardState hard;
+
+	return read_state(&hard, false, false, why);
 }
 
 static PgqMembership
-read_state(QuorumHardState *hard, bool any_instance, char *why)
+read_state(QuorumHardState *hard, bool any_instance, bool may_write, char *why)
 {
 	static uint8 bytes[STATE_BYTES_MAX];
 	static Binding written;
@@ -152,6 +160,8 @@ read_state(QuorumHardState *hard, bool any_instance, char *why)
 				QUORUM_REASON_SIZE);
 		return PGQ_STATE_FOREIGN;
 	}
+	if (!may_write)
+		return PGQ_MEMBER;
 	/* a crash may have come in between, or have taken the mark with it */
 	mark_previous();
 	if (!any_instance && written.machine == here.machine)

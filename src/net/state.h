@@ -30,6 +30,9 @@ extern PgqMembership pgq_state_read(QuorumHardState *hard, char *why);
 /* The same, whatever instance it was written for: an operator may say that it is this one (F3). */
 extern PgqMembership pgq_state_read_any(QuorumHardState *hard, char *why);
 
+/* Like pgq_state_read(), but write nothing, so that the quorum worker may be running. */
+extern PgqMembership pgq_state_verify(char *why);
+
 /*
  * The member set alone, as whoever speaks for this node has written it since.  It stays as it is
  * when there is no newer one.

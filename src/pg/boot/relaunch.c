@@ -105,6 +105,13 @@ pgq_relaunch_keep_arguments(void)
 	return true;
 }
 
+char	  **
+pgq_relaunch_get_arguments(int *count)
+{
+	*count = argument_count;
+	return arguments;
+}
+
 /* /proc gives them as the kernel got them: spaces and quotes in values need no parsing. */
 static bool
 read_arguments(void)

@@ -36,6 +36,12 @@ extern void pgq_maintenance_ignore_next_reload(void);
 
 extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
+/* ---- local_probe.c --------------------------------------------------------------------- */
+
+extern void pgq_local_probe_run_basic_tests(PgqProbeResult *result);
+
+extern void pgq_local_probe_run_all_tests(PgqProbeResult *result);
+
 /* ---- peer_connection_probe.c ----------------------------------------------------------- */
 
 /* Which members a probe tests.  In a cluster of three voters, ROTATING is the same as ALL. */
@@ -49,8 +55,6 @@ typedef enum PgqProbeScope
 extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
 
 extern void pgq_connection_probe_rewind_source(void);
-
-extern void pgq_connection_probe_test_local_server(PgqProbeResult *result);
 
 extern bool pgq_connection_probe_has_failed(const PgqProbeResult *result);
 

@@ -4,7 +4,7 @@
  *
  * This finds a changed password or a missing pg_hba.conf line while the cluster is still healthy.
  * We connect to possible leaders as the walreceiver and a rewind would, with the same options,
- * files and programs, and run the tests that precede a restart, a rewind and a clone.  Probes run
+ * files and programs, and add the tests of local_probe.c.  Probes run
  * in the maintenance worker, which blocking_tasks_worker.c schedules and backends can request.  The
  * result is stored in pgq_shared->probe_result under pgq_shared->lock.
  *
@@ -17,11 +17,8 @@
 
 #include "base/compat.h"
 #include "base/program.h"
-#include "base/guc.h"
-#include "base/try_catch.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
-#include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 
 #define PROBED_MEMBERS_MAX	2	/* per periodic probe, in addition to those that failed last time */
@@ -82,34 +79,8 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 			break;
 	}
 	if (!result.best_first)
-		pgq_connection_probe_test_local_server(&result);
+		pgq_local_probe_run_all_tests(&result);
 	publish_probe_result(&result);
-}
-
-/* Callback for pgq_try_catch().  "problem" is emptied if this server could start again. */
-static void
-test_next_start(void *problem)
-{
-	if (pgq_preflight_can_start(problem))
-		*(char *) problem = '\0';
-}
-
-/*
- * Run the tests that need no other member, and fill in the blockers of *result.  A delayed standby
- * is never rewound, and quorum.auto_clone = off is the operator's decision.
- */
-void
-pgq_connection_probe_test_local_server(PgqProbeResult *result)
-{
-	const ErrorData *error = pgq_try_catch(test_next_start, result->restart_blocker);
-
-	if (error != NULL)
-		strlcpy(result->restart_blocker, error->message, QUORUM_REASON_SIZE);
-	if (pgq_shared->is_delayed || pgq_rejoin_meets_rewind_requirements(result->rewind_blocker))
-		result->rewind_blocker[0] = '\0';
-	if (!pgq_auto_clone || pgq_clone_possible(result->clone_blocker))
-		result->clone_blocker[0] = '\0';
-	pgq_find_file_that_breaks_base_backup(result->backup_blocker);
 }
 
 /* Return true if any test of the probe has failed. */

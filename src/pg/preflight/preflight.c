@@ -64,8 +64,7 @@ check_config_files(const ConfigVariable *changes, char *problem)
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext previous = MemoryContextSwitchTo(context);
 	bool		usable = check_all_settings(changes, problem) &&
-		check_datadir_permissions(problem) &&
-		pgq_preflight_check_hba(HbaFileName, problem);
+		check_datadir_permissions(problem);
 
 	MemoryContextSwitchTo(previous);
 	MemoryContextDelete(context);
@@ -162,6 +161,18 @@ overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)
 }
 
 /*
+ * Return the path of the pg_hba.conf that the next start will read.  A relative hba_file depends on
+ * the directory in which the server is started, so we assume that it is the current file.
+ */
+static const char *
+next_hba_file(const ConfigVariable *settings)
+{
+	const char *path = pgq_config_find_value(settings, "hba_file");
+
+	return path != NULL && is_absolute_path(path) ? path : HbaFileName;
+}
+
+/*
  * Parse the configuration files, apply "changes", and check every setting and its requirements.
  * The details of an error go to the server log.
  */
@@ -190,7 +201,8 @@ check_all_settings(const ConfigVariable *changes, char *problem)
 			return false;
 	}
 	return pgq_preflight_check_setting_values(settings, problem) &&
-		pgq_preflight_check_libs_and_ssl(settings, problem);
+		pgq_preflight_check_libs_and_ssl(settings, problem) &&
+		pgq_preflight_check_hba(next_hba_file(settings), problem);
 }
 
 /* Return true if a later line sets the same parameter.  PostgreSQL validates only the last one. */

@@ -7,11 +7,11 @@
  * for example, the socket directory is gone or there are more replication slots than
  * max_replication_slots.  It may also start but be unable to act as a member.
  *
- * These checks do not resolve host names, which could block, and do not test whether ports are
- * free.
+ * These checks do not resolve host names, which could block.
  */
 #include "postgres.h"
 
+#include <arpa/inet.h>
 #include <grp.h>
 #include <math.h>
 #include <netdb.h>
@@ -24,6 +24,7 @@
 #include "common/controldata_utils.h"
 #include "miscadmin.h"
 #include "pgtime.h"
+#include "postmaster/postmaster.h"
 #include "replication/slot.h"
 #include "replication/walsender.h"
 #include "storage/lock.h"
@@ -41,6 +42,7 @@ static bool check_reserved_connections(const ConfigVariable *settings, char *pro
 static bool check_slot_settings(const ConfigVariable *settings, char *problem);
 static bool check_unix_socket_settings(const ConfigVariable *settings, char *problem);
 static bool check_listen_addresses(const ConfigVariable *settings, char *problem);
+static bool check_new_port_is_free(const ConfigVariable *settings, char *problem);
 static bool is_local_address(const char *address, bool resolve_names);
 static bool check_log_file_writable(const ConfigVariable *settings, char *problem);
 static double extra_session_shmem_bytes(const ConfigVariable *settings);
@@ -58,7 +60,7 @@ pgq_preflight_check_setting_values(const ConfigVariable *settings, char *problem
 	return check_membership_settings(settings, problem) &&
 		check_reserved_connections(settings, problem) && check_slot_settings(settings, problem) &&
 		check_unix_socket_settings(settings, problem) &&
-		check_listen_addresses(settings, problem) &&
+		check_listen_addresses(settings, problem) && check_new_port_is_free(settings, problem) &&
 		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
 
@@ -187,6 +189,32 @@ check_listen_addresses(const ConfigVariable *settings, char *problem)
 		return true;
 	return pgq_because(problem, "listen_addresses names \"%.60s\", which is not an address of this host",
 					   missing);
+}
+
+/*
+ * If the port changes, check that no program listens on the new one.  We try the host of
+ * quorum.address if that is an IPv4 address, and otherwise all IPv4 addresses.
+ */
+static bool
+check_new_port_is_free(const ConfigVariable *settings, char *problem)
+{
+	int			port = pgq_config_get_next_start_int(settings, "port", PostPortNumber);
+	struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16) port)};
+	char		host[QUORUM_HOST_SIZE];
+	uint16		quorum_port;
+	int			on = 1;
+	int			test = port != PostPortNumber ? socket(AF_INET, SOCK_STREAM, 0) : -1;
+	bool		is_free;
+
+	if (test < 0)
+		return true;
+	if (pgq_guc_split_address(pgq_address, host, &quorum_port))
+		(void) inet_pton(AF_INET, host, &address.sin_addr);
+	(void) setsockopt(test, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+	is_free = bind(test, (struct sockaddr *) &address, sizeof(address)) == 0 || errno == EADDRNOTAVAIL ||
+		pgq_because(problem, "port is %d: %m", port);
+	close(test);
+	return is_free;
 }
 
 /*

@@ -1,0 +1,289 @@
+/*
+ * local_probe.c
+ *	  Test whether this server could restart, be rewound, be cloned and be the source of a clone.
+ *
+ * The quorum worker tests only what it can without blocking before it starts one of these
+ * operations.  We repeat those tests, and add the ones that run programs or read many files.
+ *
+ * PostgreSQL's own code tests the next start.  "postgres -C shared_memory_size" loads the
+ * configuration and the preloaded libraries as a starting server does, and exits before it creates
+ * shared memory or sockets.  It locks its data directory, so it gets a temporary one.
+ *
+ * Runs in the maintenance worker, as a part of each probe (peer_connection_probe.c).
+ */
+#include "postgres.h"
+
+#include <sys/sysinfo.h>
+#include <unistd.h>
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "storage/fd.h"
+#include "storage/ipc.h"
+
+#include "base/files.h"
+#include "base/guc.h"
+#include "base/program.h"
+#include "base/try_catch.h"
+#include "blocking_tasks_and_probes.h"
+#include "boot/boot.h"
+#include "datadir/rejoin_data_files.h"
+#include "health/health.h"
+#include "net/state.h"
+#include "preflight/preflight.h"
+#include "rejoin/rejoin.h"
+
+#define STATE_READS		3		/* the quorum worker may replace the file while we read it */
+#define STATE_REREAD_MS	100
+#define STARTUP_FILE_RETRY_MS	1000
+
+/* Each of the following tests returns false, and fills in "problem", if it fails. */
+
+/* ---- the data directory ---- */
+
+/* Test that the server may change a directory, and the WAL, SLRU and control files in it. */
+static bool
+test_directory(const char *name, char *problem)
+{
+	DIR		   *directory = AllocateDir(name);
+	struct dirent *entry;
+	bool		usable = access(name, R_OK | W_OK | X_OK) == 0 || errno == ENOENT || errno == ENOTDIR ||
+		pgq_because(problem, "could not write to directory \"%s\": %m", name);
+
+	while (usable && directory != NULL && (entry = ReadDirExtended(directory, name, LOG)) != NULL)
+	{
+		char		path[MAXPGPATH];
+
+		snprintf(path, sizeof(path), "%s/%s", name, entry->d_name);
+		if (strcmp(path, XLOG_CONTROL_FILE) == 0 ||
+			(strcmp(name, ".") != 0 && entry->d_name[strspn(entry->d_name, "0123456789ABCDEF")] == '\0'))
+			usable = access(path, R_OK | W_OK) == 0 || errno == ENOENT ||
+				pgq_because(problem, "could not write to \"%s\": %m", path);
+	}
+	FreeDir(directory);
+	return usable;
+}
+
+/* Repeat the health probe's test, which records damage after two failures in a row. */
+static bool
+test_startup_files(char *problem)
+{
+	StartTransactionCommand();
+	pgq_damage_update_from_startup_files();
+	if (pg_atomic_read_u32(&pgq_health_shared->startup_file_failed) != 0)
+	{
+		pgq_program_pause(STARTUP_FILE_RETRY_MS);
+		pgq_damage_update_from_startup_files();
+	}
+	CommitTransactionCommand();
+	return !pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_STARTUP_FILE, problem);
+}
+
+static bool
+test_data_directory(char *problem)
+{
+	static const char *const others[] = {
+		".", "pg_quorum", "pg_logical/mappings", "pg_logical/snapshots", "pg_multixact/members",
+		"pg_multixact/offsets", XLOGDIR "/archive_status"
+	};
+	static const char *const misleading_files[] = {RECOVERY_SIGNAL_FILE, BACKUP_LABEL_FILE};
+	bool		usable = test_startup_files(problem);
+
+	for (int i = 0; usable && i < (int) lengthof(misleading_files); i++)
+		usable = !pgq_file_exists(misleading_files[i]) ||
+			pgq_because(problem, "the data directory contains a file \"%s\"", misleading_files[i]);
+	for (int i = 0; usable && i < (int) lengthof(others); i++)
+		usable = test_directory(others[i], problem);
+	for (int i = 0; usable && pgq_parking_entry(i) != NULL; i++)
+		usable = test_directory(pgq_parking_entry(i), problem);
+	return usable;
+}
+
+static bool
+test_state_file(char *problem)
+{
+	char		why[QUORUM_REASON_SIZE];
+
+	for (int reads = 1; pgq_state_verify(why) != PGQ_MEMBER; reads++)
+	{
+		if (reads == STATE_READS)
+			return pgq_because(problem, "%s; a switchover writes pg_quorum/state again", why);
+		pgq_program_pause(STATE_REREAD_MS);
+	}
+	return true;
+}
+
+/* ---- programs ---- */
+
+static void
+keep_last_line(const char *line, void *last)
+{
+	strlcpy(last, line, QUORUM_REASON_SIZE);
+}
+
+/* Run a program.  "output" receives its last line, or the problem if it fails. */
+static bool
+test_program(const char *name, const char *const *arguments, char *output)
+{
+	char		path[MAXPGPATH];
+	char		line[QUORUM_REASON_SIZE] = "";
+
+	if (!pgq_program_find(name, path))
+		return pgq_because(output, "could not execute program \"%s\": %m", name);
+	if (!pgq_program_run(name, arguments, NULL, keep_last_line, line))
+		return pgq_because(output, "program \"%s\" fails%s%s", name, line[0] != '\0' ? ": " : "", line);
+	strlcpy(output, line, QUORUM_REASON_SIZE);
+	return true;
+}
+
+/* Test that a client program runs, and is of this major version. */
+static bool
+test_client_program(const char *name, char *problem)
+{
+	static const char *const arguments[] = {"--version", NULL};
+	char		output[QUORUM_REASON_SIZE];
+	const char *version;
+
+	if (!test_program(name, arguments, output))
+		return pgq_because(problem, "%s", output);
+	version = strchr(output, ')');
+	return (version != NULL && atoi(version + 1) == PG_MAJORVERSION_NUM) ||
+		pgq_because(problem, "program \"%s\" is not of PostgreSQL " PG_MAJORVERSION, name);
+}
+
+/* ---- the trial start ---- */
+
+static bool
+link_into(const char *directory, const char *name)
+{
+	return symlink(psprintf("%s/%s", DataDir, name), psprintf("%s/%s", directory, name)) == 0;
+}
+
+/*
+ * Link pg_control and the configuration into a directory, along with any other files that a library
+ * may read.  The data and the state of the member stay out of the libraries' reach.
+ */
+static bool
+fill_trial_directory(const char *path)
+{
+	DIR		   *directory = AllocateDir(".");
+	struct dirent *entry;
+	bool		filled = MakePGDirectory(psprintf("%s/global", path)) == 0 && link_into(path, XLOG_CONTROL_FILE);
+
+	while (filled && (entry = ReadDirExtended(directory, ".", LOG)) != NULL)
+	{
+		const char *name = entry->d_name;
+		bool		is_left_out = strspn(name, ".") == strlen(name) || strcmp(name, "pg_quorum") == 0 ||
+			strcmp(name, "postmaster.pid") == 0;
+
+		for (int i = 0; pgq_parking_entry(i) != NULL; i++)
+			is_left_out |= strcmp(name, pgq_parking_entry(i)) == 0;
+		filled = is_left_out || link_into(path, name);
+	}
+	FreeDir(directory);
+	return filled;
+}
+
+/*
+ * Run "postgres -C" with the arguments of this server.  SSL is left to preflight.c, which knows our
+ * own certificate and never asks for a passphrase.
+ */
+static bool
+run_trial_start(const char *directory, char *problem)
+{
+	const char *const added[] = {"-C", "shared_memory_size", psprintf("--data_directory=%s", directory),
+	"--ssl=off", "--log_line_prefix=", "--log_error_verbosity=terse", NULL};
+	int			count;
+	char	  **original = pgq_relaunch_get_arguments(&count);
+	const char **arguments = palloc(count * sizeof(char *) + sizeof(added));
+	char		output[QUORUM_REASON_SIZE];
+	struct sysinfo host;
+	double		host_mb;
+
+	if (count == 0)
+		return pgq_because(problem, "its command line could not be read from /proc");
+	memcpy(arguments, original + 1, (count - 1) * sizeof(char *));
+	memcpy(arguments + count - 1, added, sizeof(added));
+	if (!test_program("postgres", arguments, output))
+		return pgq_because(problem, "%s", output);
+	if (sysinfo(&host) != 0)
+		return true;
+	host_mb = ((double) host.totalram + host.totalswap) * host.mem_unit / (1024 * 1024);
+	return atof(output) <= host_mb ||
+		pgq_because(problem, "its settings need %s MB of shared memory, but this host has %.0f MB", output, host_mb);
+}
+
+static void
+remove_trial_directory(int code, Datum directory)
+{
+	(void) code;
+	(void) pgq_file_remove(DatumGetCString(directory));
+}
+
+/*
+ * The directory is not in the data directory, where backups and rewinds would follow its links.  If
+ * it cannot be created, the test is skipped.
+ */
+static bool
+test_trial_start(char *problem)
+{
+	const char *parent = getenv("TMPDIR");
+	char	   *directory = psprintf("%s/pg_quorum.XXXXXX", parent != NULL && parent[0] == '/' ? parent : "/tmp");
+	bool		passed;
+
+	if (mkdtemp(directory) == NULL)
+		return true;
+	PG_ENSURE_ERROR_CLEANUP(remove_trial_directory, PointerGetDatum(directory));
+	{
+		passed = !fill_trial_directory(directory) || run_trial_start(directory, problem);
+	}
+	PG_END_ENSURE_ERROR_CLEANUP(remove_trial_directory, PointerGetDatum(directory));
+	(void) pgq_file_remove(directory);
+	return passed;
+}
+
+/* ---- all tests ---- */
+
+/* Callback for pgq_try_catch().  "problem" is emptied if the configuration allows a start. */
+static void
+test_configuration(void *problem)
+{
+	if (pgq_preflight_can_start(problem))
+		*(char *) problem = '\0';
+}
+
+/*
+ * Run the tests that start no program, and fill in the blockers of *result.  Can also be called in
+ * a backend.  A delayed standby is never rewound, and quorum.auto_clone = off is the operator's
+ * decision.
+ */
+void
+pgq_local_probe_run_basic_tests(PgqProbeResult *result)
+{
+	const ErrorData *error = pgq_try_catch(test_configuration, result->restart_blocker);
+
+	if (error != NULL)
+		strlcpy(result->restart_blocker, error->message, QUORUM_REASON_SIZE);
+	if (pgq_shared->is_delayed || pgq_rejoin_meets_rewind_requirements(result->rewind_blocker))
+		result->rewind_blocker[0] = '\0';
+	if (!pgq_auto_clone || pgq_clone_possible(result->clone_blocker))
+		result->clone_blocker[0] = '\0';
+	pgq_find_file_that_breaks_base_backup(result->backup_blocker);
+}
+
+/* Run all tests, and fill in the blockers of *result.  Called outside a transaction. */
+void
+pgq_local_probe_run_all_tests(PgqProbeResult *result)
+{
+	pgq_local_probe_run_basic_tests(result);
+	if (result->restart_blocker[0] == '\0' && test_data_directory(result->restart_blocker) &&
+		test_state_file(result->restart_blocker))
+		(void) test_trial_start(result->restart_blocker);
+	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed)
+		(void) test_client_program("pg_rewind", result->rewind_blocker);
+	if (result->clone_blocker[0] == '\0' && pgq_auto_clone)
+		(void) test_client_program("pg_basebackup", result->clone_blocker);
+}
