@@ -54,6 +54,8 @@ typedef enum PgqProbeScope
 
 extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
 
+extern void pgq_connection_probe_on_login(const char *application_name);
+
 extern void pgq_connection_probe_rewind_source(void);
 
 extern bool pgq_connection_probe_has_failed(const PgqProbeResult *result);

@@ -13,7 +13,11 @@
  */
 #include "postgres.h"
 
+#include <sys/stat.h>
+
 #include "miscadmin.h"
+#include "utils/guc.h"
+#include "utils/timestamp.h"
 
 #include "base/compat.h"
 #include "base/program.h"
@@ -26,6 +30,7 @@
 #define RETRY_DELAY_MS		500
 #define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* how long a backend waits for a result */
 #define POLL_MS				20
+#define NEW_RULES_APPLICATION	PGQ_PROGRAM_NAME " new rules"
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
 static void move_best_successor_first(const QuorumMemberView **candidates, int count);
@@ -33,6 +38,7 @@ static bool is_leader_candidate(const QuorumMemberView *member);
 static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
 static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
 static void publish_probe_result(const PgqProbeResult *result);
+static void announce_new_access_rules(const QuorumView *view, TimestampTz since);
 
 /*
  * Test whether this server could stream and rewind from the members selected by "scope", and
@@ -51,6 +57,7 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 
 	memset(&result, 0, sizeof(result));
 	result.started_at = pgq_now_mono();
+	result.reloaded_at = PgReloadTime;
 	if (!pgq_shmem_copy_view(&view))
 		return;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -81,6 +88,49 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 	if (!result.best_first)
 		pgq_local_probe_run_all_tests(&result);
 	publish_probe_result(&result);
+	if (!result.best_first)
+		announce_new_access_rules(&view, Max(last.reloaded_at, PgStartTime));
+}
+
+static void
+ignore_line(const char *line, void *arg)
+{
+	(void) line;
+	(void) arg;
+}
+
+/*
+ * If this server has loaded a pg_hba.conf that was changed after "since", have the other members
+ * probe it.  We log in to each with an application name that pgq_connection_probe_on_login() knows.
+ */
+static void
+announce_new_access_rules(const QuorumView *view, TimestampTz since)
+{
+	struct stat file;
+	TimestampTz changed_at;
+
+	if (stat(HbaFileName, &file) != 0)
+		return;
+	changed_at = time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000;
+	for (int i = 0; i < view->member_count && changed_at > since && changed_at <= PgReloadTime; i++)
+	{
+		const QuorumMember *member = &view->members[i].member;
+		PgqSource	source = {0};
+
+		if (view->members[i].is_self || !view->members[i].heard || member->pg_port == 0 ||
+			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
+			continue;
+		pgq_conninfo_add(&source.conninfo, "application_name", NEW_RULES_APPLICATION);
+		(void) pgq_rejoin_peer_run_sql_with_callback(&source, "", NULL, ignore_line, NULL);
+	}
+}
+
+/* Start a probe if another member announces new access rules.  Called in an authenticated walsender. */
+void
+pgq_connection_probe_on_login(const char *application_name)
+{
+	if (application_name != NULL && strcmp(application_name, NEW_RULES_APPLICATION) == 0)
+		pgq_maintenance_probe_soon();
 }
 
 /* Return true if any test of the probe has failed. */
