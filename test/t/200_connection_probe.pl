@@ -199,7 +199,8 @@ ok(wait_until('no reason', sub { return (ask($other, $reason) // 'no answer') eq
 # ---- a switchover after which this member could follow nobody ----------------------------------------
 
 write_password($next, 'wrong');
-is(ask($next, 'SELECT quorum.switchover()'), undef, 'a switchover is refused');
+like((QuorumQuery::ask($sockets, $port{$next}[0], $database, 'SELECT quorum.switchover()', 180))[1],
+	qr/the current leader would be unable to replicate from "n\d" afterwards/, 'a switchover is refused');
 is(leader(), $next, '... and the leader serves on');
 write_password($next);
 isnt(ask($next, 'SELECT quorum.switchover()'), undef, '... until the members could follow each other');
