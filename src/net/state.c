@@ -65,7 +65,8 @@ typedef struct Binding
 	char		path[MAXPGPATH];
 } Binding;
 
-static PgqMembership read_state(QuorumHardState *hard, bool any_instance, bool may_write, char *why);
+static PgqMembership read_state(QuorumHardState *hard, bool any_instance, bool may_write,
+								char *why);
 static bool read_file(uint8 *bytes, size_t *size, char *why);
 static bool open_envelope(const uint8 *bytes, size_t size, Binding *binding,
 						  QuorumCodec *payload, char *why);

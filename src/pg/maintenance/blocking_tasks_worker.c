@@ -207,8 +207,8 @@ was_reloaded(void)
 /*
  * Return the PGQ_TASK_* flags of the probe that is due, or 0.
  *
- * A failure degrades the cluster, and its cause may be brief.  The probe is therefore repeated after
- * as long as the failure has lasted, which doubles the interval each time.
+ * A failure degrades the cluster, and its cause may be brief.  The probe is therefore repeated
+ * after as long as the failure has lasted, which doubles the interval each time.
  */
 static int
 due_probe_tasks(void)

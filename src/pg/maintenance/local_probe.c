@@ -50,8 +50,8 @@ test_directory(const char *name, char *problem)
 {
 	DIR		   *directory = AllocateDir(name);
 	struct dirent *entry;
-	bool		usable = access(name, R_OK | W_OK | X_OK) == 0 || errno == ENOENT || errno == ENOTDIR ||
-		pgq_because(problem, "could not write to directory \"%s\": %m", name);
+	bool		usable = access(name, R_OK | W_OK | X_OK) == 0 || errno == ENOENT ||
+		errno == ENOTDIR || pgq_because(problem, "could not write to directory \"%s\": %m", name);
 
 	while (usable && directory != NULL && (entry = ReadDirExtended(directory, name, LOG)) != NULL)
 	{
@@ -171,7 +171,8 @@ fill_trial_directory(const char *path)
 {
 	DIR		   *directory = AllocateDir(".");
 	struct dirent *entry;
-	bool		filled = MakePGDirectory(psprintf("%s/global", path)) == 0 && link_into(path, XLOG_CONTROL_FILE);
+	bool		filled = MakePGDirectory(psprintf("%s/global", path)) == 0 &&
+		link_into(path, XLOG_CONTROL_FILE);
 
 	while (filled && (entry = ReadDirExtended(directory, ".", LOG)) != NULL)
 	{

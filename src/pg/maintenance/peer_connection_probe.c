@@ -125,7 +125,7 @@ announce_new_access_rules(const QuorumView *view, TimestampTz since)
 	}
 }
 
-/* Start a probe if another member announces new access rules.  Called in an authenticated walsender. */
+/* Start a probe if another member announces new access rules.  Called at a walsender's login. */
 void
 pgq_connection_probe_on_login(const char *application_name)
 {
@@ -376,7 +376,8 @@ pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
 	{
 		uint64		requested_at = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
 		uint64		now = pgq_now_mono();
-		bool		is_idle = requested_at <= result->started_at || now - requested_at >= REQUEST_TIMEOUT_US;
+		bool		is_idle = requested_at <= result->started_at ||
+			now - requested_at >= REQUEST_TIMEOUT_US;
 
 		if (now - called_at >= REQUEST_TIMEOUT_US)
 			return false;
@@ -390,7 +391,7 @@ pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
 		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
 		{
 			(void) copy_result_started_since(called_at, result);
-			return result->started_at >= called_at;	/* a later periodic probe may have replaced it */
+			return result->started_at >= called_at;	/* it may be of a later periodic probe */
 		}
 		pgq_latch_sleep(POLL_MS);
 	}

@@ -211,8 +211,8 @@ check_new_port_is_free(const ConfigVariable *settings, char *problem)
 	if (pgq_guc_split_address(pgq_address, host, &quorum_port))
 		(void) inet_pton(AF_INET, host, &address.sin_addr);
 	(void) setsockopt(test, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-	is_free = bind(test, (struct sockaddr *) &address, sizeof(address)) == 0 || errno == EADDRNOTAVAIL ||
-		pgq_because(problem, "port is %d: %m", port);
+	is_free = bind(test, (struct sockaddr *) &address, sizeof(address)) == 0 ||
+		errno == EADDRNOTAVAIL || pgq_because(problem, "port is %d: %m", port);
 	close(test);
 	return is_free;
 }
