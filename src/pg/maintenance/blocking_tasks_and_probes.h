@@ -60,6 +60,6 @@ extern void pgq_connection_probe_rewind_source(void);
 
 extern bool pgq_connection_probe_has_failed(const PgqProbeResult *result);
 
-extern bool pgq_connection_probe_request_all_and_wait(PgqProbeResult *result);
+extern bool pgq_connection_probe_request_all_and_wait(PgqProbeResult *result, int timeout_ms);
 
 #endif							/* PGQ_BLOCKING_TASKS_AND_PROBES_H */

@@ -28,7 +28,7 @@
 #define PROBED_MEMBERS_MAX	2	/* per periodic probe, in addition to those that failed last time */
 #define ATTEMPTS_MAX		2	/* a restarting member rejects connections briefly */
 #define RETRY_DELAY_MS		500
-#define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* how long a backend waits for a result */
+#define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* a slower probe does not hold up the next */
 #define POLL_MS				20
 #define NEW_RULES_APPLICATION	PGQ_PROGRAM_NAME " new rules"
 
@@ -359,14 +359,14 @@ copy_result_started_since(uint64 requested_at, PgqProbeResult *result)
 }
 
 /*
- * Wait up to REQUEST_TIMEOUT_US for the result of a probe of all members that starts after this
- * call.  Returns false if none arrives.  Called in a backend.
+ * Wait up to timeout_ms for the result of a probe of all members that starts after this call.
+ * Returns false if none arrives.  Called in a backend.
  *
  * Only one requested probe runs at a time, to save background worker slots.  The callers that have
  * arrived in the meantime share the next one.
  */
 bool
-pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
+pgq_connection_probe_request_all_and_wait(PgqProbeResult *result, int timeout_ms)
 {
 	BackgroundWorkerHandle *handle = NULL;
 	uint64		called_at = pgq_now_mono();
@@ -379,7 +379,7 @@ pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
 		bool		is_idle = requested_at <= result->started_at ||
 			now - requested_at >= REQUEST_TIMEOUT_US;
 
-		if (now - called_at >= REQUEST_TIMEOUT_US)
+		if ((now - called_at) / 1000 >= (uint64) timeout_ms)
 			return false;
 		if (handle == NULL && is_idle &&
 			pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now) &&

@@ -28,6 +28,9 @@
 /* How long a leader delays its shutdown to wait for the connection probe. */
 #define PROBE_TIMEOUT_US	UINT64CONST(3000000)
 
+/* How long a switchover waits for it. */
+#define PROBE_WAIT_MS	8000
+
 #define POLL_MS			20
 
 /* A running member answers every heartbeat, so one that misses this many is considered down. */
@@ -127,7 +130,7 @@ choose_connectable_target(const QuorumView *view, char *name)
 	const char *refused_name;
 
 	/* A probe that did not finish proves nothing, so let the switchover proceed. */
-	if (!switchover_check || !pgq_connection_probe_request_all_and_wait(&probe))
+	if (!switchover_check || !pgq_connection_probe_request_all_and_wait(&probe, PROBE_WAIT_MS))
 		return;
 	best = find_best_target(view, &probe, name, &refusal, &refused_name);
 	if (refusal == NULL)
