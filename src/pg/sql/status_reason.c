@@ -242,6 +242,9 @@ describe_failed_probe(const QuorumView *view, char *buffer)
 			describe_probe_failure(failure->stream_failed ? HTTP_PROBLEM_CANNOT_FOLLOW :
 								   HTTP_PROBLEM_CANNOT_REWIND, failure->reason, buffer);
 	}
+	describe_probe_failure(HTTP_PROBLEM_CANNOT_RESTART, probe->restart_blocker, buffer);
+	describe_probe_failure(HTTP_PROBLEM_CANNOT_REWIND, probe->rewind_blocker, buffer);
+	describe_probe_failure(HTTP_PROBLEM_CANNOT_CLONE, probe->clone_blocker, buffer);
 	describe_probe_failure(HTTP_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, buffer);
 	LWLockRelease(pgq_shared->lock);
 }
