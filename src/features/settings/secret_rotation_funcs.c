@@ -195,7 +195,7 @@ set_role_password(const char *role, const char *password)
 {
 	char	   *verifier = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password);
 
-	if (SPI_execute(psprintf("ALTER ROLE %s PASSWORD %s", quote_identifier(role),
+	if (SPI_execute(psprintf("ALTER ROLE %s PASSWORD %s VALID UNTIL 'infinity'", quote_identifier(role),
 							 quote_literal_cstr(verifier)), false, 0) != SPI_OK_UTILITY)
 		elog(ERROR, "could not change the password of role \"%s\"", role);
 }

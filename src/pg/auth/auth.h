@@ -23,6 +23,8 @@ extern void pgq_reject_stale_password_on_delayed_standby(struct Port *port);
 
 extern bool pgq_repl_password_differs_from_catalog(char *role, char *source);
 
+extern bool pgq_find_configured_password(const char *role, char *password, char *source);
+
 /* ---- forming_cluster.c -------------------------------------------------- */
 
 struct QuorumMemberSet;

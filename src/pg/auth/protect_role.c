@@ -2,9 +2,9 @@
  * protect_role.c
  *	  Reject ALTER ROLE and DROP ROLE commands that would break replication between members.
  *
- * Established streams continue if the replication role is renamed or dropped, or loses LOGIN or
- * REPLICATION.  The problem would stay hidden until the next leader change, when no member could
- * connect and no writes would be accepted (hazard H272).
+ * Established streams continue if the replication role is renamed or dropped, expires, or loses
+ * LOGIN, REPLICATION or its password.  The problem would stay hidden until the next leader change,
+ * when no member could connect and no writes would be accepted (hazard H272).
  *
  * Runs in backends, from object_access_hook.  The role's password is checked in
  * reject_repl_password_change.c.
@@ -19,15 +19,18 @@
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
+#include "utils/timestamp.h"
 
 #include "auth.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/passfile.h"
 #include "base/shmem.h"
 
 static bool is_working_replication_role(Oid role, char *user, size_t size);
 static bool role_can_stream(HeapTuple tuple, const char *user);
+static void reject_password_expiry(Oid role, HeapTuple changed, const char *user);
 pg_noreturn static void reject_role_change(const char *user);
 
 /*
@@ -42,6 +45,7 @@ pgq_reject_breaking_replication_role(Oid role)
 	Relation	catalog;
 	SysScanDesc scan;
 	ScanKeyData key;
+	HeapTuple	changed;
 	bool		still_usable;
 
 	if (!is_working_replication_role(role, user, sizeof(user)))
@@ -49,11 +53,48 @@ pgq_reject_breaking_replication_role(Oid role)
 	catalog = table_open(AuthIdRelationId, AccessShareLock);
 	ScanKeyInit(&key, Anum_pg_authid_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
 	scan = systable_beginscan(catalog, AuthIdOidIndexId, true, SnapshotSelf, 1, &key);
-	still_usable = role_can_stream(systable_getnext(scan), user);
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	changed = systable_getnext(scan);
+	still_usable = role_can_stream(changed, user);
 	if (!still_usable)
 		reject_role_change(user);
+	reject_password_expiry(role, changed, user);
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+}
+
+/* Return the time until which the password in a pg_authid tuple works; -infinity without one. */
+static TimestampTz
+password_valid_until(HeapTuple tuple)
+{
+	bool		is_null;
+	Datum		until = SysCacheGetAttr(AUTHOID, tuple, Anum_pg_authid_rolvaliduntil, &is_null);
+
+	if (heap_attisnull(tuple, Anum_pg_authid_rolpassword, NULL))
+		return DT_NOBEGIN;
+	return is_null ? DT_NOEND : DatumGetTimestampTz(until);
+}
+
+/*
+ * Raise an error if the command removes the password that this member logs in with, or gives it an
+ * expiry date.  A date that the role already has does not block other changes.
+ */
+static void
+reject_password_expiry(Oid role, HeapTuple changed, const char *user)
+{
+	HeapTuple	before = SearchSysCacheCopy1(AUTHOID, ObjectIdGetDatum(role));
+	TimestampTz until = password_valid_until(changed);
+	char		password[PGQ_PASSWORD_SIZE];
+	char		source[MAXPGPATH + 16];
+
+	if (until != DT_NOEND && until != password_valid_until(before) &&
+		pgq_find_configured_password(user, password, source))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("the password of role \"%s\" must not expire or be removed", user),
+				 errdetail("The members connect to each other with the password in %s. Without it, "
+						   "no standby could replicate from the next leader.", source),
+				 errhint("Use VALID UNTIL 'infinity', and change the password regularly with "
+						 "\"pg_quorum rotate\".")));
 }
 
 /*

@@ -35,8 +35,6 @@
 #include "libpq/hba.h"
 #include "libpq/libpq-be.h"
 
-static bool find_configured_password(const char *role, char *password, char *source);
-
 /*
  * Return the role's stored password (rolpassword) as a palloc'd string, or NULL if the role does
  * not exist, has no password, or the password has expired.
@@ -80,7 +78,7 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
 	if (!pgq_is_member() || strcmp(user, role) != 0 ||
-		!find_configured_password(role, configured, source))
+		!pgq_find_configured_password(role, configured, source))
 		return;
 	if (type == PASSWORD_TYPE_PLAINTEXT)
 		new_password = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, new_password);
@@ -151,7 +149,7 @@ pgq_repl_password_differs_from_catalog(char *role, char *source)
 	char	   *stored;
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_CONNINFO_VALUE_SIZE);
-	if (role[0] == '\0' || !find_configured_password(role, configured, source))
+	if (role[0] == '\0' || !pgq_find_configured_password(role, configured, source))
 		return false;
 	stored = pgq_password_get_verifier(role);
 	if (stored == NULL || plain_crypt_verify(role, stored, configured, &detail) == STATUS_OK)
@@ -171,8 +169,8 @@ pgq_repl_password_differs_from_catalog(char *role, char *source)
  * description of where it is configured into "source" (MAXPGPATH + 16 bytes).  Returns false if
  * none is configured.
  */
-static bool
-find_configured_password(const char *role, char *password, char *source)
+bool
+pgq_find_configured_password(const char *role, char *password, char *source)
 {
 	PgqPasswords passwords;
 
