@@ -13,22 +13,21 @@
 _Static_assert(QUORUM_MAX_NODES <= 16, "refused_by has a bit for each member");
 
 /*
- * Return a bitmask of the members that this node tested and could not stream from.  Bit i stands
- * for index i in this node's member set.
+ * Convert a list of member IDs to a bitmask.  Bit i stands for index i in this node's member set.
  */
 uint16_t
-quorum_cannot_stream_from_mask(const QuorumNode *node)
+quorum_member_mask(const QuorumNode *node, const QuorumNodeId *ids, int count)
 {
-	uint16_t	refused = 0;
+	uint16_t	mask = 0;
 
-	for (int i = 0; i < node->facts.refused_count; i++)
+	for (int i = 0; i < count; i++)
 	{
-		int			index = quorum_members_find(&node->hard.members, node->facts.refused_by[i]);
+		int			index = quorum_members_find(&node->hard.members, ids[i]);
 
 		if (index >= 0)
-			refused |= (uint16_t) (1 << index);
+			mask |= (uint16_t) (1 << index);
 	}
-	return refused;
+	return mask;
 }
 
 /*
@@ -124,10 +123,11 @@ QuorumDegradation
 quorum_health_problems_after_handover(const QuorumNode *node, int index)
 {
 	QuorumDegradation degradation = quorum_member_health_problem_flags(node, index);
+	uint16_t	refused = quorum_member_mask(node, node->facts.refused_by, node->facts.refused_count);
 	QuorumSyncRule rule;
 
 	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
-	if (rule.need <= 1 && (quorum_cannot_stream_from_mask(node) & (1 << index)) == 0)
+	if (rule.need <= 1 && (refused & (1 << index)) == 0)
 		degradation &= (QuorumDegradation) ~QUORUM_DEGRADED_FOLLOWERS;
 	return degradation;
 }

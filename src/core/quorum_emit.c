@@ -101,7 +101,8 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->foreign_certificate = node->facts.foreign_certificate;
 	ack->cluster_formed = node->facts.cluster_formed;
 	ack->lacks = quorum_own_degraded_flags_to_report(node);
-	ack->refused_by = quorum_cannot_stream_from_mask(node);
+	ack->refused_by = quorum_member_mask(node, node->facts.refused_by, node->facts.refused_count);
+	ack->unreached = quorum_member_mask(node, node->facts.unreached, node->facts.unreached_count);
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
 	ack->copy = node->facts.copy;
 	ack->trial = node->now.mono < node->following.won_trial_until;

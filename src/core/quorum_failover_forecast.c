@@ -97,6 +97,45 @@ find_fatal_zone(const QuorumNode *node, QuorumOutlook *forecast)
 }
 
 /*
+ * Return true if the member at "index" reports that it has no connection to the one at "other".
+ * Only the leader receives current reports of the other members.
+ */
+static bool
+reports_unreached(const QuorumNode *node, int index, int other)
+{
+	const QuorumPeer *peer = &node->peers[index];
+
+	if (peer->id == node->hard.node_id)
+		return quorum_member_mask(node, node->facts.unreached, node->facts.unreached_count) >> other & 1;
+	return node->role == QUORUM_ROLE_LEADER && (peer->unreached >> other & 1) != 0 &&
+		quorum_set_id_compare(peer->set_id, node->hard.members.id) == 0;
+}
+
+/*
+ * Count the votes that the member at "index" could collect without the leader, and return true if
+ * they would elect it.  An index of -1 stands for a candidate that reaches all voters.
+ */
+static bool
+count_votes(const QuorumNode *node, int index, int *votes)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+	int			sync_voters = 0;
+
+	*votes = 0;
+	for (int i = 0; i < set->count; i++)
+	{
+		QuorumNodeId id = set->members[i].id;
+
+		if (id == node->leader || !quorum_members_votes(set, id) || !could_vote(node, i) ||
+			(index >= 0 && (reports_unreached(node, index, i) || reports_unreached(node, i, index))))
+			continue;
+		(*votes)++;
+		sync_voters += quorum_members_is_in(set, id);
+	}
+	return *votes >= quorum_members_majority(set) && sync_voters >= quorum_members_read_need(set);
+}
+
+/*
  * Compute what would happen if the current leader failed now: how many votes would be available,
  * which member would be elected, and whether the failover would succeed.
  */
@@ -105,29 +144,33 @@ quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *forecast)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 	QuorumCandidate best = {.id = QUORUM_NO_NODE};
-	int			sync_voters = 0;
+	bool		best_wins = false;
 
 	memset(forecast, 0, sizeof(*forecast));
 	forecast->voters = quorum_members_vote_count(set);
 	forecast->needed = quorum_members_majority(set);
+	(void) count_votes(node, -1, &forecast->votes);
 	for (int i = 0; i < set->count; i++)
 	{
 		QuorumCandidate candidate = quorum_candidate(node, i);
+		int			votes;
+		bool		wins;
 
 		if (!quorum_members_votes(set, candidate.id))
 			continue;
 		forecast->reachable += quorum_is_heard(node, i);
-		if (candidate.id == node->leader || !could_vote(node, i))
+		if (candidate.id == node->leader || !could_vote(node, i) || !could_be_candidate(node, i))
 			continue;
-		forecast->votes++;
-		sync_voters += quorum_members_is_in(set, candidate.id);
-		if (could_be_candidate(node, i) &&
-			(best.id == QUORUM_NO_NODE || quorum_stands_before(&candidate, &best)))
-			best = candidate;
+		wins = count_votes(node, i, &votes);
+		if (best.id != QUORUM_NO_NODE &&
+			(wins != best_wins ? best_wins : !quorum_stands_before(&candidate, &best)))
+			continue;
+		best = candidate;
+		best_wins = wins;
+		forecast->votes = votes;
 	}
 	forecast->heir = best.id;
 	forecast->lacks = best.lacks;
-	forecast->works = best.id != QUORUM_NO_NODE && forecast->votes >= forecast->needed &&
-		sync_voters >= quorum_members_read_need(set) && !quorum_paused(node);
+	forecast->works = best_wins && !quorum_paused(node);
 	find_fatal_zone(node, forecast);
 }

@@ -165,6 +165,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->warm = message->warm;
 		peer->lacks = message->lacks | (peer->lacks & QUORUM_DEGRADED_SET_BY_LEADER);
 		peer->refused_by = message->refused_by;
+		peer->unreached = message->unreached;
 		quorum_text_copy(peer->reason, message->reason, QUORUM_REASON_SIZE);
 		peer->stream_term = message->stream_term;
 		peer->stream_flush = message->stream_flush;

@@ -12,6 +12,7 @@ static struct
 {
 	QuorumDegradation lacks;
 	uint16_t	refused_by;
+	uint16_t	unreached;
 	bool		old_release;
 	QuorumLsn	flush;
 	QuorumLsn	written;
@@ -27,6 +28,7 @@ they_answer(void)
 		ack.minor = others[id].old_release ? QUORUM_DEGRADATION_MIN_MINOR - 1 : QUORUM_DEGRADATION_MIN_MINOR;
 		ack.lacks = others[id].lacks;
 		ack.refused_by = others[id].refused_by;
+		ack.unreached = others[id].unreached;
 		ack.position.lsn = others[id].written != 0 ? others[id].written : others[id].flush;
 		(void) test_message(&host, &ack);
 	}
@@ -225,6 +227,35 @@ nobody_could_follow_it(void)
 }
 
 static void
+standbys_cannot_reach_each_other(void)
+{
+	const QuorumMessage *ack;
+	QuorumMessage beat;
+
+	serving_leader();
+	test_claim(host.view.outlook.works && host.view.outlook.votes == 2, "two standbys could elect a leader");
+	for (int id = 2; id <= 3; id++)
+	{
+		others[id].unreached = id == 2 ? 1 << 2 : 1 << 1;
+		they_answer();
+		test_claim(!host.view.outlook.works && host.view.outlook.votes == 1,
+				   "a vote counts only if neither standby misses the connection to the other");
+		others[id].unreached = 0;
+	}
+	they_answer();
+	test_claim(host.view.outlook.works, "the vote counts again when the connection is back");
+
+	test_host_init(&host, 3);
+	host.facts.unreached[host.facts.unreached_count++] = 3;
+	(void) test_facts(&host);
+	beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
+	beat.sent_at = host.now.boot;
+	(void) test_message(&host, &beat);
+	ack = test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK);
+	test_claim(ack != NULL && ack->unreached == 1 << 2, "a standby reports the voters that it cannot reach");
+}
+
+static void
 tells_of_itself(void)
 {
 	const QuorumMessage *ack;
@@ -367,6 +398,7 @@ main(void)
 	sessions_hang();
 	the_best_one_stands_first();
 	nobody_could_follow_it();
+	standbys_cannot_reach_each_other();
 	tells_of_itself();
 	successor_is_tested_first();
 	no_member_would_do_better();

@@ -106,6 +106,7 @@ fill_answer(QuorumMessage *message)
 	message->read_obstacle = (uint8_t) some(0, 255);
 	message->trial = some(0, 1) == 1;
 	message->failed_leaders = (int) some(0, 255);
+	message->unreached = (uint16_t) some(0, UINT16_MAX);
 	message->copy = (QuorumCopy) some(QUORUM_COPY_NONE, QUORUM_COPY_CLONE);
 	message->warm = message->secret = some(0, 255);
 	message->lacks = (QuorumDegradation) some(0, UINT16_MAX);
@@ -520,33 +521,33 @@ try_released(void)
 			   memcmp(&hard, &back, sizeof(hard)) == 0, "hard state of version 1.0 is read");
 	fill(&message, QUORUM_MSG_HEARTBEAT_ACK);
 	message.trial = false;
-	message.failed_leaders = message.copy = 0;
+	message.failed_leaders = message.copy = message.unreached = 0;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 4;
-	test_claim(quorum_message_decode(&heard, bytes, size - 3) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 5) &&
 			   is_as_sent(&message, &heard), "an acknowledgement of release 1.4 is decoded");
 	message.foreign_certificate = message.cluster_formed = false;
 	message.read_obstacle = 0;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 3;
-	test_claim(quorum_message_decode(&heard, bytes, size - 6) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 8) &&
 			   is_as_sent(&message, &heard), "an acknowledgement of release 1.3 is decoded");
 	message.data_age_us = message.clock = message.wall = message.slots = message.secret = 0;
 	message.ordered = message.lacks = message.refused_by = message.warm = 0;
 	memset(message.reason, 0, sizeof(message.reason));
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 2;
-	test_claim(quorum_message_decode(&heard, bytes, size - 57) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 59) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.2 say is understood");
 	message.careful_until = message.source = message.late = message.passes_on = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 1;
-	test_claim(quorum_message_decode(&heard, bytes, size - 71) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 73) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.1 say is understood");
 	message.votes = message.deputy = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 0;
-	test_claim(quorum_message_decode(&heard, bytes, size - 73) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 75) &&
 			   memcmp(&message, &heard, sizeof(message)) == 0, "... and what those of version 1.0 say");
 }
 
