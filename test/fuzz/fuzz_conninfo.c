@@ -8,6 +8,7 @@
  */
 #include "server.h"
 
+#include "../../src/shared/conninfo_builder.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/pg/base/conninfo.c"
 #undef SYNTAX_HINT
 #include "../../src/pg/rejoin/rejoin_source.c"

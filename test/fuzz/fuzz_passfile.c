@@ -6,6 +6,7 @@
  */
 #include "server.h"
 
+#include "../../src/shared/conninfo_builder.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/pg/base/conninfo.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef SYNTAX_HINT
 /* other targets do without it */

@@ -9,6 +9,7 @@
 
 #include "libpq-fe.h"
 
+#include "../../src/shared/conninfo_builder.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/pg/base/conninfo.c" /* NOLINT(bugprone-suspicious-include) */
 #undef SYNTAX_HINT
 #undef GUC_check_errdetail

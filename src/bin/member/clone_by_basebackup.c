@@ -24,6 +24,7 @@
 #include "bin/host/member_keys.h"
 #include "bin/host/patroni.h"
 #include "bin/host/setup.h"
+#include "shared/conninfo_builder.h"
 #include "shared/libpq_env.h"
 #include "target_directories.h"
 #include "net/join_marker.h"
@@ -217,34 +218,23 @@ process_basebackup_line(const char *line, void *arg)
  * Return a connection string for the member that is being cloned, based on the options in the join
  * token.  It never contains a password.
  *
- * If "secrets" is not NULL, other options that libpq marks as secret, such as sslpassword, are
- * appended there in service file format instead of being included.
+ * If "secrets" is not NULL, it receives the other secret options, such as sslpassword.
  */
 static char *
 build_source_conninfo(const Clone *clone, const Token *token, const char *passfile,
-					  PQExpBuffer secrets)
+					  PgqConninfoSecrets *secrets)
 {
-	PQExpBuffer text = createPQExpBuffer();
-	PQconninfoOption *options =
-		PQconninfoParse(token->conninfo != NULL ? token->conninfo : "", NULL);
+	static const char *const omitted[] = {"user", "passfile", "password", NULL};
+	PgqConninfo builder;
 
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-	{
-		if (o->val == NULL || strcmp(o->keyword, "user") == 0 ||
-			strcmp(o->keyword, "passfile") == 0 || strcmp(o->keyword, "password") == 0)
-			continue;
-		if (secrets != NULL && strcmp(o->dispchar, "*") == 0)
-			appendPQExpBuffer(secrets, "%s=%s\n", o->keyword, o->val);
-		else
-			append_conninfo_keyword(text, o->keyword, o->val);
-	}
-	PQconninfoFree(options);
-	append_conninfo_keyword(text, "host", clone->source_host);
-	append_conninfo_keyword(text, "port", clone->source_port);
-	append_conninfo_keyword(text, "user", token->user);
+	pgq_conninfo_init(&builder, token->conninfo != NULL ? token->conninfo : "", omitted, secrets);
+	pgq_conninfo_add_server(&builder, clone->source_host, atoi(clone->source_port), NULL);
+	pgq_conninfo_add(&builder, "user", token->user);
 	if (passfile != NULL)
-		append_conninfo_keyword(text, "passfile", passfile);
-	return text->data;
+		pgq_conninfo_add(&builder, "passfile", passfile);
+	if (builder.error != NULL)
+		pg_fatal("quorum.conninfo cannot be used: %s", builder.error);
+	return pg_strdup(builder.text);
 }
 
 static void
@@ -300,7 +290,7 @@ run_with_progress_bar(const char **arguments, Clone *clone)
  * service definition, we also copy into it any service that the connection string refers to.
  */
 static bool
-run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets,
+run_with_secret_service_file(const char **arguments, int conninfo_index, const char *secrets,
 							 Clone *clone)
 {
 	const char *file = getenv("PGSERVICEFILE");
@@ -309,7 +299,7 @@ run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBu
 	PQExpBuffer text = createPQExpBuffer();
 	bool		done;
 
-	appendPQExpBuffer(text, "[pg_quorum]\n%s", secrets->data);
+	appendPQExpBuffer(text, "[pg_quorum]\n%s", secrets);
 	append_service_options(text, arguments[conninfo_index]);
 	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t) text->len)
 		pg_fatal("could not write the connection options for pg_basebackup to a file in memory: %m");
@@ -329,9 +319,9 @@ run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBu
 static bool
 run_pg_basebackup(Clone *clone, const Token *token)
 {
-	PQExpBuffer secrets = createPQExpBuffer();
+	PgqConninfoSecrets secrets;
 	const char *root = token_root_certificate_path(token);
-	const char *source = build_source_conninfo(clone, token, NULL, secrets);
+	const char *source = build_source_conninfo(clone, token, NULL, &secrets);
 	const char *arguments[FORWARDED_OPTIONS_MAX + 16] = {program("pg_basebackup"), "-d",
 		root != NULL ? psprintf("%s sslrootcert=%s", source, root) : source, "-D", clone->server.directory, "-X",
 	"stream", "-c", "fast", "--progress", "--no-password", "--label", clone_lock_and_make_backup_label(clone)};
@@ -351,13 +341,12 @@ run_pg_basebackup(Clone *clone, const Token *token)
 	if (token->password != NULL)
 		setenv("PGPASSWORD", token->password, 1);
 	clone->disk_full = false;
-	copied = secrets->len == 0 ? run_with_progress_bar(arguments, clone) :
-		run_with_secret_service_file(arguments, 2, secrets, clone);
+	copied = secrets.service[0] == '\0' ? run_with_progress_bar(arguments, clone) :
+		run_with_secret_service_file(arguments, 2, secrets.service, clone);
 	unsetenv("PGPASSWORD");
 	libpq_env_restore();
 	if (isatty(STDERR_FILENO))
 		fputc('\n', stderr);
-	destroyPQExpBuffer(secrets);
 	return copied;
 }
 

@@ -15,6 +15,7 @@
 #include "bin/base/parallel_query.h"
 #include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_keys.h"
+#include "shared/conninfo_builder.h"
 #include "shared/libpq_env.h"
 
 static const char *const identity_settings[] = {"ssl_key_file", "ssl_cert_file"};
@@ -143,27 +144,27 @@ clone_find_tls_error(const Clone *clone)
 {
 	const char *conninfo = leader_conninfo(clone);
 	const char *mode = conninfo_get_option(conninfo, "sslmode");
-	PQExpBuffer text = createPQExpBuffer();
+	PgqConninfo builder;
 	char	   *error = NULL;
 	PGconn	   *conn;
 
 	/* A certificate that the cluster's root does not cover turns verification off. */
 	if (mode == NULL || conninfo_uses_cluster_root(conninfo))
 		return NULL;
-	appendPQExpBufferStr(text, conninfo);
+	pgq_conninfo_init(&builder, conninfo, NULL, NULL);
 	for (size_t i = 0; i < lengthof(conninfo_file_options); i++)
 	{
 		const char *path = conninfo_get_option(conninfo, conninfo_file_options[i]);
 
 		if (is_user_file(path) && strcmp(path, "system") != 0)
-			append_conninfo_keyword(text, conninfo_file_options[i],
-									resolve_in_directory(clone->server.directory, path));
+			pgq_conninfo_add(&builder, conninfo_file_options[i],
+							 resolve_in_directory(clone->server.directory, path));
 	}
-	append_conninfo_keyword(text, "passfile", passfile_locate(clone->server.directory));
-	append_conninfo_keyword(text, "host", clone->host);
-	appendPQExpBuffer(text, " port=%d replication=true connect_timeout=10", clone->pg_port);
+	pgq_conninfo_add(&builder, "passfile", passfile_locate(clone->server.directory));
+	pgq_conninfo_add_server(&builder, clone->host, clone->pg_port, NULL);
+	pgq_conninfo_add(&builder, "replication", "true");
 	libpq_env_hide();
-	conn = PQconnectdb(text->data);
+	conn = PQconnectdb(builder.text);
 	libpq_env_restore();
 
 	/*
@@ -173,6 +174,5 @@ clone_find_tls_error(const Clone *clone)
 		(strstr(PQerrorMessage(conn), "certificate") != NULL || strstr(PQerrorMessage(conn), "SSL") != NULL))
 		error = pnstrdup(PQerrorMessage(conn), strcspn(PQerrorMessage(conn), "\n"));
 	PQfinish(conn);
-	destroyPQExpBuffer(text);
 	return error;
 }

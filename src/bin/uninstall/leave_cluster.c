@@ -16,6 +16,7 @@
 #include "bin/cluster/client_config_formats.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/member/inherit_attributes.h"
+#include "shared/conninfo_builder.h"
 #include "shared/libpq_env.h"
 
 #define REMOVE_SECONDS	60
@@ -92,19 +93,17 @@ plan_on_leader(Uninstall *uninstall)
 static PGconn *
 connect_as_member(const Uninstall *uninstall, const char *database)
 {
-	PQExpBuffer text = createPQExpBuffer();
+	PgqConninfo builder;
 	PGconn	   *conn;
 
-	appendPQExpBufferStr(text, uninstall_current_setting(uninstall, "quorum.conninfo"));
-	append_conninfo_keyword(text, "host", uninstall->primary_host);
-	append_conninfo_keyword(text, "port", uninstall->primary_port);
-	append_conninfo_keyword(text, "dbname", database);
-	append_conninfo_keyword(text, "options", SAFE_SESSION_OPTIONS " -c quorum.connect_to=here");
-	appendPQExpBufferStr(text, " target_session_attrs=primary connect_timeout=5");
+	pgq_conninfo_init(&builder, uninstall_current_setting(uninstall, "quorum.conninfo"), NULL, NULL);
+	pgq_conninfo_add_server(&builder, uninstall->primary_host, atoi(uninstall->primary_port), NULL);
+	pgq_conninfo_add(&builder, "dbname", database);
+	pgq_conninfo_add(&builder, "options", SAFE_SESSION_OPTIONS " -c quorum.connect_to=here");
+	pgq_conninfo_add(&builder, "target_session_attrs", "primary");
 	libpq_env_hide();
-	conn = PQconnectdb(text->data);
+	conn = PQconnectdb(builder.text);
 	libpq_env_restore();
-	destroyPQExpBuffer(text);
 	return conn;
 }
 

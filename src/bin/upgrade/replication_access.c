@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "bin/base/token.h"
+#include "shared/conninfo_builder.h"
 
 #define LOGIN_RETRY_SECONDS	10	/* a new role or HBA rule takes time to reach a standby */
 
@@ -49,12 +50,14 @@ build_conninfo(const UpgradeState *upgrade, const char *host, const char *port,
 			   const char *database)
 {
 	PQExpBuffer text = createPQExpBuffer();
+	PgqConninfo builder;
 
+	pgq_conninfo_init(&builder, "", NULL, NULL);
+	appendPQExpBufferStr(text, builder.text);
 	append_conninfo_option(text, "host", host);
 	append_conninfo_option(text, "port", port);
 	append_conninfo_option(text, "user", UPGRADE_NAME);
 	append_conninfo_option(text, "dbname", database);
-	append_conninfo_option(text, "connect_timeout", "10");
 	append_ssl_options(text, upgrade);
 	return text->data;
 }

@@ -1,6 +1,6 @@
 /*
  * conninfo.c
- *	  Parse and build libpq keyword/value connection strings, such as quorum.conninfo.
+ *	  Parse quorum.conninfo, and build connection strings from it with conninfo_builder.c.
  *
  * libpq does the parsing.  Its error messages are never reported, because they quote parts of the
  * string, which may belong to a password.  URIs are rejected: the server and the command add
@@ -32,16 +32,9 @@
 	" -c idle_session_timeout=0" PGQ_NO_TRANSACTION_TIMEOUT_OPTION \
 	" -c default_transaction_deferrable=off"
 
-/* libpq reads service file lines into a 1024-byte buffer, and rejects a line that fills it. */
-#define SERVICE_LINE_MAX	1022
-
 #define SYNTAX_HINT \
 	"Use keywords and values, such as user=replicator sslmode=verify-full. The host and port come " \
 	"from the member list."
-
-static bool is_secret_keyword(const char *keyword);
-static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets,
-									const char *keyword, const char *value);
 
 static bool
 is_uri(const char *text)
@@ -159,104 +152,25 @@ pgq_conninfo_check_hook(char **value, void **extra, GucSource source)
 /* ---- building connection strings ---- */
 
 /*
- * Start a connection string with our default timeouts, followed by the contents of quorum.conninfo.
+ * Start a connection string from quorum.conninfo; see pgq_conninfo_init().
  *
  * Next, call pgq_conninfo_add() for the keywords that the user must not override, and then
- * pgq_conninfo_build_finish(), which also reports any error.  If "secrets" is not NULL, passwords
- * and keys are stored there instead of in the string.
+ * pgq_conninfo_build_finish(), which also reports any error.
  */
 void
 pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 {
+	static const char *const omitted[] = {"options", "passfile", NULL};
 	const char *text = pgq_conninfo ? pgq_conninfo : "";
+	char		passfile[PGQ_CONNINFO_VALUE_SIZE];
+	const char *error;
 	const char *hint;
-	PQconninfoOption *options;
 
-	memset(builder, 0, sizeof(*builder));
-	if (secrets != NULL)
-		memset(secrets, 0, sizeof(*secrets));
-	if (!pgq_conninfo_is_valid(text, &builder->error, &hint))
-		return;
-	options = PQconninfoParse(text, NULL);
-	if (options == NULL)
-		builder->error = "There is not enough memory to parse the value.";
-	pgq_conninfo_add(builder, "connect_timeout", "10");
-	pgq_conninfo_add(builder, "keepalives_idle", "5");
-	pgq_conninfo_add(builder, "keepalives_interval", "1");
-	pgq_conninfo_add(builder, "keepalives_count", "6");
-	pgq_conninfo_add(builder, "tcp_user_timeout", "10000");
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-	{
-		if (o->val == NULL)
-			continue;
-		if (strcmp(o->keyword, "options") == 0)
-			strlcpy(builder->options, o->val, sizeof(builder->options));
-		else if (secrets == NULL || !is_secret_keyword(o->keyword))
-			pgq_conninfo_add(builder, o->keyword, effective_value(o));
-		else if (strcmp(o->keyword, "password") == 0)
-			strlcpy(secrets->password, o->val, sizeof(secrets->password));
-		else
-			add_service_file_secret(builder, secrets, o->keyword, o->val);
-	}
-	PQconninfoFree(options);
-}
-
-/*
- * Return true if the keyword holds a secret, such as password or oauth_client_secret.  We match by
- * pattern to cover keywords that future libpq versions may add.
- */
-static bool
-is_secret_keyword(const char *keyword)
-{
-	size_t		length = strlen(keyword);
-
-	return strstr(keyword, "password") != NULL || strstr(keyword, "secret") != NULL ||
-		(length > 4 && strcmp(keyword + length - 4, "_key") == 0);
-}
-
-/*
- * Add a secret to the service file contents, or set builder->error if it cannot be represented:
- * service files have no quoting.
- */
-static void
-add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword,
-						const char *value)
-{
-	char		line[PGQ_CONNINFO_KEYWORD_SIZE + PGQ_CONNINFO_VALUE_SIZE + 2];
-	size_t		length = snprintf(line, sizeof(line), "%s=%s\n", keyword, value);
-
-	if (length > SERVICE_LINE_MAX || strchr(value, '\n') != NULL ||
-		isspace((unsigned char) line[length - 2]))
-		builder->error = "A password in the value is too long, contains a line break, or ends with a space.";
-	else if (strlcat(secrets->service, line, sizeof(secrets->service)) >= sizeof(secrets->service))
-		builder->error = "The value contains too many passwords.";
-}
-
-/*
- * Append a keyword and its quoted value.  Sets builder->error if the string would be too long.
- */
-void
-pgq_conninfo_add(PgqConninfo *builder, const char *keyword, const char *value)
-{
-	size_t		length = strlen(builder->text);
-
-	/*
-	 * Escaping at most doubles the value; the separator, '=', quotes and terminator need 5 bytes.
-	 */
-	if (length + strlen(keyword) + 2 * strlen(value) + 5 > sizeof(builder->text))
-	{
-		builder->error = "The value is too long.";
-		return;
-	}
-	length += sprintf(builder->text + length, "%s%s='", length > 0 ? " " : "", keyword);
-	for (; *value != '\0'; value++)
-	{
-		if (*value == '\'' || *value == '\\')
-			builder->text[length++] = '\\';
-		builder->text[length++] = *value;
-	}
-	builder->text[length++] = '\'';
-	builder->text[length] = '\0';
+	pgq_conninfo_init(builder, text, omitted, secrets);
+	if (!pgq_conninfo_is_valid(text, &error, &hint))
+		builder->error = error;
+	else if (pgq_conninfo_get_value(text, "passfile", passfile, sizeof(passfile)))
+		pgq_conninfo_add(builder, "passfile", passfile);
 }
 
 /*
@@ -271,15 +185,20 @@ bool
 pgq_conninfo_build_finish(PgqConninfo *builder, const char *settings)
 {
 	char		options[PGQ_CONNINFO_VALUE_SIZE + 1024];
-	size_t		length = strlen(builder->options);
+	char		own[PGQ_CONNINFO_VALUE_SIZE];
+	size_t		length;
 	size_t		escapes = 0;
 
-	while (escapes < length && builder->options[length - 1 - escapes] == '\\')
+	if (builder->error != NULL)
+		return false;
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "options", own, sizeof(own));
+	length = strlen(own);
+	while (escapes < length && own[length - 1 - escapes] == '\\')
 		escapes++;
 	if (escapes % 2 == 1)
-		builder->options[length - 1] = '\0';
-	if (snprintf(options, sizeof(options), "%s%s" SESSION_SETTINGS "%s", builder->options,
-				 builder->options[0] != '\0' ? " " : "", settings) >= (int) sizeof(options))
+		own[length - 1] = '\0';
+	if (snprintf(options, sizeof(options), "%s%s" SESSION_SETTINGS "%s", own,
+				 own[0] != '\0' ? " " : "", settings) >= (int) sizeof(options))
 		builder->error = "The value of the keyword \"options\" is too long.";
 	pgq_conninfo_add(builder, "options", options);
 	return builder->error == NULL;

@@ -165,7 +165,6 @@ pgq_rejoin_peer_init_conninfo(PgqSource *source, const char *name, const char *h
 	static PgqDatabaseList databases;
 	PgqConninfo *conninfo = &source->conninfo;
 	char		named[PGQ_CONNINFO_VALUE_SIZE];
-	char		number[16];
 
 	strlcpy(source->name, name, sizeof(source->name));
 	source->may_be_standby = false;
@@ -185,10 +184,7 @@ pgq_rejoin_peer_init_conninfo(PgqSource *source, const char *name, const char *h
 		if (named[0] != '\0')
 			pgq_conninfo_add(conninfo, "servicefile", PGQ_PROGRAM_SERVICE_FILE);
 	}
-	pgq_conninfo_add(conninfo, "host", host);
-	pgq_conninfo_add(conninfo, "hostaddr", "");
-	snprintf(number, sizeof(number), "%u", port);
-	pgq_conninfo_add(conninfo, "port", number);
+	pgq_conninfo_add_server(conninfo, host, port, NULL);
 	pgq_conninfo_add(conninfo, "dbname", databases.names[0]);
 	pgq_conninfo_add(conninfo, "application_name", PGQ_PROGRAM_NAME);
 	pgq_conninfo_add(conninfo, "target_session_attrs", "primary");

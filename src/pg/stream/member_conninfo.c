@@ -11,8 +11,6 @@
  */
 #include "postgres.h"
 
-#include "lib/stringinfo.h"
-
 #include "base/conninfo.h"
 #include "base/hide_libpq_env.h"
 #include "base/guc.h"
@@ -21,34 +19,22 @@
 #include "member_auth_proof.h"
 
 /*
- * Append the options host and hostaddr.  We reuse the addresses that the quorum worker has resolved
- * for this member, so that a failover never waits for DNS (hazard H81).  The host name is still
- * needed for certificates and password files, and libpq requires one entry of it for each address.
+ * Append the member's host and port.  We reuse the addresses that the quorum worker has resolved for
+ * this member, so that a failover never waits for DNS (hazard H81).
  */
 static void
 append_host(PgqConninfo *builder, const QuorumMember *leader)
 {
 	char		addresses[PGQ_ADDRESSES_SIZE] = "";
-	StringInfoData names;
-	int			count = 0;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	for (int i = 0; i < pgq_shared->view.member_count; i++)
 	{
-		if (pgq_shared->member_addresses[i].id != leader->id)
-			continue;
-		count = pgq_shared->member_addresses[i].count;
-		strlcpy(addresses, pgq_shared->member_addresses[i].addresses, sizeof(addresses));
+		if (pgq_shared->member_addresses[i].id == leader->id)
+			strlcpy(addresses, pgq_shared->member_addresses[i].addresses, sizeof(addresses));
 	}
 	LWLockRelease(pgq_shared->lock);
-
-	initStringInfo(&names);
-	appendStringInfoString(&names, leader->host);
-	for (int i = 1; i < count; i++)
-		appendStringInfo(&names, ",%s", leader->host);
-	pgq_conninfo_add(builder, "host", names.data);
-	pgq_conninfo_add(builder, "hostaddr", addresses);
-	pfree(names.data);
+	pgq_conninfo_add_server(builder, leader->host, leader->pg_port, addresses);
 }
 
 /* Allocate a connection string builder with the member's address and the application name. */
@@ -56,13 +42,10 @@ static PgqConninfo *
 start_member_conninfo(const QuorumMember *leader, const char *appname)
 {
 	PgqConninfo *builder = palloc(sizeof(*builder));
-	char		number[16];
 
 	pgq_environment_hide_libpq_vars();
 	pgq_conninfo_build_start(builder, NULL);
 	append_host(builder, leader);
-	snprintf(number, sizeof(number), "%u", leader->pg_port);
-	pgq_conninfo_add(builder, "port", number);
 	pgq_conninfo_add(builder, "application_name", appname);
 	pgq_conninfo_add(builder, "target_session_attrs", "any");
 	return builder;
