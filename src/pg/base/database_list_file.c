@@ -6,6 +6,9 @@
  * catalogs are readable.  It cannot rely on "postgres", which may have been dropped or be closed to
  * the replication role.  The maintenance worker therefore saves the database names in a file while
  * the server is running; they are the same on all members.  rejoin_source.c tries them in order.
+ *
+ * A database with a grant to the replication role comes first.  That is the one for which
+ * "pg_quorum init" has written a pg_hba.conf rule; any other may fall under a rule for applications.
  */
 #include "postgres.h"
 
@@ -18,6 +21,8 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "catalog/pg_database.h"
+#include "utils/acl.h"
+#include "utils/rel.h"
 #include "utils/snapmgr.h"
 
 #include "conninfo.h"
@@ -28,11 +33,19 @@
 #define DATABASE_LIST_FILE		"pg_quorum/databases"	/* one database name per line */
 #define DATABASE_LIST_FILE_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)
 
+/* How likely a database is to accept the replication role, best first. */
+typedef enum DatabaseRank
+{
+	RANK_GRANTED,
+	RANK_POSTGRES,
+	RANK_OTHER
+} DatabaseRank;
+
 static void add_database_name(PgqDatabaseList *databases, const char *name);
 
 /*
  * Fill in the list of databases to try, most likely first: "preferred" unless it is empty, the
- * dbname in quorum.conninfo, "postgres", the saved names, and "template1".  Needs no catalog
+ * dbname in quorum.conninfo, the saved names, "postgres", and "template1".  Needs no catalog
  * access.
  */
 void
@@ -46,10 +59,10 @@ pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *prefer
 	add_database_name(databases, preferred);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "dbname", configured, sizeof(configured));
 	add_database_name(databases, configured);
-	add_database_name(databases, "postgres");
 	(void) pgq_file_read(DATABASE_LIST_FILE, saved, DATABASE_LIST_FILE_SIZE);
 	for (char *name = strtok_r(saved, "\n", &rest); name; name = strtok_r(NULL, "\n", &rest))
 		add_database_name(databases, name);
+	add_database_name(databases, "postgres");
 	add_database_name(databases, "template1");
 }
 
@@ -68,6 +81,23 @@ add_database_name(PgqDatabaseList *databases, const char *name)
 	strlcpy(databases->names[databases->count++], name, NAMEDATALEN);
 }
 
+/* Rank a row of pg_database.  A TOAST table cannot be read without a database connection. */
+static DatabaseRank
+rank_database(Relation catalog, HeapTuple tuple, Oid role)
+{
+	bool		is_null;
+	Datum		value = heap_getattr(tuple, Anum_pg_database_datacl, RelationGetDescr(catalog), &is_null);
+	const Acl  *acl = is_null || VARATT_IS_EXTERNAL(DatumGetPointer(value)) ? NULL : DatumGetAclP(value);
+
+	for (int i = 0; acl != NULL && OidIsValid(role) && i < ACL_NUM(acl); i++)
+	{
+		if (ACL_DAT(acl)[i].ai_grantee == role)
+			return RANK_GRANTED;
+	}
+	return strcmp(NameStr(((Form_pg_database) GETSTRUCT(tuple))->datname), "postgres") == 0 ?
+		RANK_POSTGRES : RANK_OTHER;
+}
+
 /*
  * Save the names of the non-template databases that allow connections, if they have changed.
  *
@@ -80,27 +110,31 @@ pgq_database_list_save(void)
 	static PgqDatabaseList current;
 	char		text[DATABASE_LIST_FILE_SIZE] = "";
 	char		saved[DATABASE_LIST_FILE_SIZE];
+	char		user[NAMEDATALEN];
 	Relation	catalog;
-	TableScanDesc scan;
-	HeapTuple	tuple;
+	Oid			role;
 
 	current.count = 0;
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	role = get_role_oid(user, true);
 	catalog = table_open(DatabaseRelationId, AccessShareLock);
-	scan = table_beginscan_catalog(catalog, 0, NULL);
-	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+	for (DatabaseRank rank = RANK_GRANTED; rank <= RANK_OTHER; rank++)
 	{
-		Form_pg_database database = (Form_pg_database) GETSTRUCT(tuple);
+		TableScanDesc scan = table_beginscan_catalog(catalog, 0, NULL);
+		HeapTuple	tuple;
 
-		if (!database->datallowconn || database->datistemplate)
-			continue;
-		/* If the list is full, make room for "postgres", which usually has the extension. */
-		if (current.count == PGQ_DATABASES_MAX && strcmp(NameStr(database->datname), "postgres") == 0)
-			current.count--;
-		add_database_name(&current, NameStr(database->datname));
+		while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+		{
+			Form_pg_database database = (Form_pg_database) GETSTRUCT(tuple);
+
+			if (database->datallowconn && !database->datistemplate &&
+				rank_database(catalog, tuple, role) == rank)
+				add_database_name(&current, NameStr(database->datname));
+		}
+		table_endscan(scan);
 	}
-	table_endscan(scan);
 	table_close(catalog, AccessShareLock);
 	CommitTransactionCommand();
 

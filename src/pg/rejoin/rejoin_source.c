@@ -404,12 +404,7 @@ pgq_rejoin_peer_query_leader_status(const PgqSource *source, PgqSourceInfo *info
 		/* Prefer an error from a database in which the status query succeeded. */
 		if (i == 0 || info->term != 0)
 			snprintf(reason, QUORUM_REASON_SIZE, "%s: %s", source->name, message);
-
-		/*
-		 * An error sent by a server starts with a severity and a colon, in any language.  If there
-		 * is no colon, the server did not respond at all, so trying other databases is pointless.
-		 */
-		if (strstr(message, ":  ") == NULL)
+		if (is_replaced_leader(source))
 			break;
 	}
 	if (!answered && other != NULL)

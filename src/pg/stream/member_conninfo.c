@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "base/conninfo.h"
+#include "base/database_list_file.h"
 #include "base/hide_libpq_env.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
@@ -101,7 +102,7 @@ pgq_conninfo_for_wal_fetch(const QuorumMember *member, char **error)
 
 /*
  * Return a palloc'd connection string for a database on the leader, or NULL if there is no leader
- * or quorum.conninfo is unusable.  Used for slot synchronization (PostgreSQL 17 and later).
+ * or quorum.conninfo is unusable.
  *
  * Unlike a WAL stream, this connection need not prove which member it comes from.  PostgreSQL
  * checks the slot data that it receives against the local WAL.
@@ -112,14 +113,14 @@ pgq_conninfo_for_leader_database(const char *appname)
 	static QuorumView view;
 	QuorumMember leader;
 	PgqConninfo *builder;
-	char		database[NAMEDATALEN];
+	PgqDatabaseList databases;
 	char	   *error;
 
 	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
 		return NULL;
 	builder = start_member_conninfo(&leader, appname);
-	pgq_conninfo_get_value(pgq_conninfo, "dbname", database, sizeof(database));
-	pgq_conninfo_add(builder, "dbname", database[0] != '\0' ? database : "postgres");
+	pgq_database_list_load_candidates(&databases, "");
+	pgq_conninfo_add(builder, "dbname", databases.names[0]);
 	return finish_conninfo(builder, "", &error);
 }
 
