@@ -1,13 +1,13 @@
 /*
  * allow_superuser_reserved_conn.c
- *	  Let a rejoining member use a connection slot reserved for superusers.
+ *	  Exempt the session of a rewind from the connection limits that applications can use up.
  *
  * pg_rewind needs an ordinary connection to the leader, but after a failover the clients reconnect
- * first and may take all of them.  The replication role is not a superuser, but it can read all
- * data anyway.  One reserved slot is left for a real superuser.
+ * first.  They may take all of max_connections, or the CONNECTION LIMIT of the database.  The session
+ * may therefore use the slots reserved for superusers, and ignores the limits of database and role.
+ * The role gains little: it can read all data anyway, and those limits do not apply to its walsenders.
  *
- * Runs in a starting backend on the leader.  rejoin_source.c handles the case that the reserved
- * slots are taken too.
+ * Runs in a starting backend.  rejoin_source.c handles the case that the reserved slots are taken too.
  */
 #include "postgres.h"
 
@@ -16,6 +16,7 @@
 #include "postmaster/postmaster.h"
 #include "replication/walsender.h"
 #include "utils/acl.h"
+#include "utils/backend_status.h"
 
 #include "base/compat.h"
 #include "base/program.h"
@@ -26,10 +27,22 @@
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
+/* Transaction callback: be an ordinary backend again when the startup transaction ends. */
+static void
+restore_backend_type(XactEvent event pg_attribute_unused(), void *arg pg_attribute_unused())
+{
+	if (MyBackendType == B_BACKEND)
+		return;
+	MyBackendType = B_BACKEND;
+	PGSTAT_BEGIN_WRITE_ACTIVITY(MyBEEntry);
+	MyBEEntry->st_backendType = B_BACKEND;
+	PGSTAT_END_WRITE_ACTIVITY(MyBEEntry);
+}
+
 /*
- * If this session comes from a client program of a rejoining member, let it use all but one of the
- * reserved connection slots, and return true.  Called after authentication, just before
- * InitPostgres() counts the free slots.  Only this process's copy of the setting is changed.
+ * If this session comes from a client program of a rejoining member, exempt it from the limits, and
+ * return true.  Called after authentication, just before InitPostgres() tests them.  It applies those
+ * of database and role only to processes of type B_BACKEND.  Only this process's variables change.
  */
 bool
 pgq_rewind_allow_reserved_connection(const struct Port *port)
@@ -38,6 +51,8 @@ pgq_rewind_allow_reserved_connection(const struct Port *port)
 		strcmp(port->application_name, PGQ_PROGRAM_NAME) != 0 ||
 		!has_rolreplication(get_role_oid(port->user_name, true)))
 		return false;
-	pgq_allow_reserved_connections(1);
+	pgq_allow_reserved_connections(0);
+	MyBackendType = B_WAL_SENDER;
+	RegisterXactCallback(restore_backend_type, NULL);
 	return true;
 }
