@@ -123,7 +123,8 @@ QuorumDegradation
 quorum_health_problems_after_handover(const QuorumNode *node, int index)
 {
 	QuorumDegradation degradation = quorum_member_health_problem_flags(node, index);
-	uint16_t	refused = quorum_member_mask(node, node->facts.refused_by, node->facts.refused_count);
+	uint16_t	refused = quorum_member_mask(node, node->facts.refused_by,
+											 node->facts.refused_count);
 	QuorumSyncRule rule;
 
 	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);

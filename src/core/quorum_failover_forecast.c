@@ -104,9 +104,10 @@ static bool
 reports_unreached(const QuorumNode *node, int index, int other)
 {
 	const QuorumPeer *peer = &node->peers[index];
+	const QuorumFacts *facts = &node->facts;
 
 	if (peer->id == node->hard.node_id)
-		return quorum_member_mask(node, node->facts.unreached, node->facts.unreached_count) >> other & 1;
+		return quorum_member_mask(node, facts->unreached, facts->unreached_count) >> other & 1;
 	return node->role == QUORUM_ROLE_LEADER && (peer->unreached >> other & 1) != 0 &&
 		quorum_set_id_compare(peer->set_id, node->hard.members.id) == 0;
 }
@@ -127,7 +128,8 @@ count_votes(const QuorumNode *node, int index, int *votes)
 		QuorumNodeId id = set->members[i].id;
 
 		if (id == node->leader || !quorum_members_votes(set, id) || !could_vote(node, i) ||
-			(index >= 0 && (reports_unreached(node, index, i) || reports_unreached(node, i, index))))
+			(index >= 0 && (reports_unreached(node, index, i) ||
+							reports_unreached(node, i, index))))
 			continue;
 		(*votes)++;
 		sync_voters += quorum_members_is_in(set, id);

@@ -175,7 +175,7 @@ find_working_address(const char *host, const char *port, char *address)
 		}
 		tried[count] = at;
 		sockets[count++] = (struct pollfd) {.fd = fd, .events = POLLOUT};
-		winner = await_connection(sockets, count, at->ai_next != NULL ? HEAD_START_MS : LAST_WAIT_MS);
+		winner = await_connection(sockets, count, at->ai_next ? HEAD_START_MS : LAST_WAIT_MS);
 	}
 	found = winner >= 0 && getnameinfo(tried[winner]->ai_addr, tried[winner]->ai_addrlen, address,
 									   NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0;
@@ -193,8 +193,9 @@ find_working_address(const char *host, const char *port, char *address)
  * connection could spend connect_timeout on an address that drops packets.
  *
  * "addresses" is a comma-separated list in that order, or empty to let libpq resolve the name.  If
- * it is NULL, we resolve the name and test its addresses, which can block for seconds.  The host name
- * is still needed for certificates and password files, and libpq requires it once for each address.
+ * it is NULL, we resolve the name and test its addresses, which can block for seconds.  The host
+ * name is still needed for certificates and password files, and libpq requires it once for each
+ * address.
  */
 void
 pgq_conninfo_add_server(PgqConninfo *builder, const char *host, int port, const char *addresses)

@@ -8,7 +8,8 @@
  * the server is running; they are the same on all members.  rejoin_source.c tries them in order.
  *
  * A database with a grant to the replication role comes first.  That is the one for which
- * "pg_quorum init" has written a pg_hba.conf rule; any other may fall under a rule for applications.
+ * "pg_quorum init" has written a pg_hba.conf rule; any other may fall under a rule for
+ * applications.
  */
 #include "postgres.h"
 
@@ -86,8 +87,9 @@ static DatabaseRank
 rank_database(Relation catalog, HeapTuple tuple, Oid role)
 {
 	bool		is_null;
-	Datum		value = heap_getattr(tuple, Anum_pg_database_datacl, RelationGetDescr(catalog), &is_null);
-	const Acl  *acl = is_null || VARATT_IS_EXTERNAL(DatumGetPointer(value)) ? NULL : DatumGetAclP(value);
+	Datum		value = heap_getattr(tuple, Anum_pg_database_datacl, catalog->rd_att, &is_null);
+	bool		is_readable = !is_null && !VARATT_IS_EXTERNAL(DatumGetPointer(value));
+	const Acl  *acl = is_readable ? DatumGetAclP(value) : NULL;
 
 	for (int i = 0; acl != NULL && OidIsValid(role) && i < ACL_NUM(acl); i++)
 	{

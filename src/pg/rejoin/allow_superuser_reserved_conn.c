@@ -3,11 +3,13 @@
  *	  Exempt the session of a rewind from the connection limits that applications can use up.
  *
  * pg_rewind needs an ordinary connection to the leader, but after a failover the clients reconnect
- * first.  They may take all of max_connections, or the CONNECTION LIMIT of the database.  The session
- * may therefore use the slots reserved for superusers, and ignores the limits of database and role.
- * The role gains little: it can read all data anyway, and those limits do not apply to its walsenders.
+ * first.  They may take all of max_connections, or the CONNECTION LIMIT of the database.  The
+ * session may therefore use the slots reserved for superusers, and ignores the limits of database
+ * and role.  The role gains little: it can read all data anyway, and those limits do not apply to
+ * its walsenders.
  *
- * Runs in a starting backend.  rejoin_source.c handles the case that the reserved slots are taken too.
+ * Runs in a starting backend.  rejoin_source.c handles the case that the reserved slots are taken
+ * too.
  */
 #include "postgres.h"
 
@@ -41,8 +43,9 @@ restore_backend_type(XactEvent event pg_attribute_unused(), void *arg pg_attribu
 
 /*
  * If this session comes from a client program of a rejoining member, exempt it from the limits, and
- * return true.  Called after authentication, just before InitPostgres() tests them.  It applies those
- * of database and role only to processes of type B_BACKEND.  Only this process's variables change.
+ * return true.  Called after authentication, just before InitPostgres() tests them.  It applies
+ * those of database and role only to processes of type B_BACKEND.  Only this process's variables
+ * change.
  */
 bool
 pgq_rewind_allow_reserved_connection(const struct Port *port)

@@ -20,8 +20,8 @@
 #include "member_auth_proof.h"
 
 /*
- * Append the member's host and port.  We reuse the addresses that the quorum worker has resolved for
- * this member, so that a failover never waits for DNS (hazard H81).
+ * Append the member's host and port.  We reuse the addresses that the quorum worker has resolved
+ * for this member, so that a failover never waits for DNS (hazard H81).
  */
 static void
 append_host(PgqConninfo *builder, const QuorumMember *leader)
