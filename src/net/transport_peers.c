@@ -344,6 +344,15 @@ pgq_transport_peer_cannot_connect(QuorumNodeId id, bool heard)
 		!pgq_peer_has_incoming(id);
 }
 
+/* Return true if messages can pass in both directions between this node and the peer. */
+bool
+pgq_peer_is_connected(QuorumNodeId id)
+{
+	const PgqPeer *peer = pgq_peer_find(id);
+
+	return peer != NULL && peer->link.phase == PGQ_LINK_UP && pgq_peer_has_incoming(id);
+}
+
 bool
 pgq_transport_is_stranger(QuorumNodeId id)
 {

@@ -111,6 +111,7 @@ extern bool pgq_get_dialling_key(PgqTlsKeyKind kind, PgqTlsKey *key);
 extern bool pgq_find_accepted_key(const uint8 *id, PgqTlsKey *key);
 extern bool pgq_peer_is_witness(const PgqPeer *peer);
 extern bool pgq_peer_has_incoming(QuorumNodeId id);
+extern bool pgq_peer_is_connected(QuorumNodeId id);
 extern void pgq_peer_send_frame(PgqPeer *peer, PgqFrameType type, const uint8 *payload,
 								size_t size);
 

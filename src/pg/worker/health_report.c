@@ -17,8 +17,11 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "commit/quorum_flush_check.h"
+#include "core/quorum_members.h"
 #include "feature_hooks.h"
 #include "health/health.h"
+#include "http/http_reason_texts.h"
+#include "net/transport_peers.h"
 #include "wal/block_wal_writes.h"
 #include "worker.h"
 
@@ -43,6 +46,9 @@
  * fault ended.  The leader repeats its tests more often, so it notices first when a fault is gone.
  */
 #define RETEST_MIN_US				UINT64CONST(4000000)
+
+/* A member that has just started connects to all others within this time. */
+#define RECONNECT_GRACE_US			UINT64CONST(3000000)
 
 /* Faults that are found by reading the catalogs (see inspection_scheduler.c). */
 #define CATALOG_FAULTS	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_ANY_DAMAGE)
@@ -255,6 +261,40 @@ add_stream_probe_failures(QuorumFacts *facts)
 }
 
 /*
+ * On a standby that votes, add the members that the leader hears, but to which we have no
+ * connection.  An election uses these very connections, and TCP keepalives test them while they are
+ * idle.
+ */
+static void
+add_unreached_members(QuorumFacts *facts)
+{
+	static uint64 lost_at[QUORUM_MAX_NODES];
+	const QuorumView *view = pgq_engine_view();
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+	bool		applies = self != NULL && self->member.kind == QUORUM_VOTER && !self->is_leader &&
+		view->leader != QUORUM_NO_NODE;
+	uint64		now = pgq_now_mono();
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (!applies || member->is_self || member->is_leader || !member->heard ||
+			pgq_peer_is_connected(member->member.id))
+			lost_at[i] = 0;
+		else if (lost_at[i] == 0)
+			lost_at[i] = now;
+		else if (now - lost_at[i] > RECONNECT_GRACE_US + member->heard_ago_us)
+		{
+			facts->unreached[facts->unreached_count++] = member->member.id;
+			if (facts->reason[0] == '\0')
+				snprintf(facts->reason, QUORUM_REASON_SIZE, PGQ_UNFOLLOWABLE_TEXT ": it has no connection "
+						 "with %s on the quorum port; check the network between them", member->member.name);
+		}
+	}
+}
+
+/*
  * Add the reason why this standby is not streaming.  The leader shows it on its status page, since
  * this server's log may be hard for the operator to reach.
  */
@@ -311,6 +351,7 @@ pgq_add_health_problems_to_facts(QuorumFacts *facts)
 	add_stream_probe_failures(facts);
 	if (facts->phase != QUORUM_PHASE_PRIMARY)
 		add_stream_error(facts);
+	add_unreached_members(facts);
 	if (facts->reason[0] == '\0')
 		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, facts->reason);
 }
