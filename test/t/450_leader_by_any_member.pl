@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256_hex);
+use IO::Select;
 use IO::Socket::INET;
 use List::Util qw(max);
 use POSIX ();
@@ -574,6 +575,15 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and sessions are 
 
 # One that stands still closes no connection.
 my $resting = wire($near);
+
+# This client sends a Flush message every 50 ms, so the proxy's periodic check of idle sessions never runs.
+my $restless = wire($near);
+my $sender = fork // die "fork: $!\n";
+if ($sender == 0)
+{
+	usleep(50_000) while $restless->{socket}->syswrite('H' . pack 'N', 4);
+	POSIX::_exit(0);
+}
 kill 'STOP', QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($leader)));
 my $limit = `pg_config --version` =~ / (\d+)/ && $1 >= 17 ? 'options=-ctransaction_timeout=300ms' : '';
 my $begun = time();
@@ -595,6 +605,9 @@ is(client($_, 'app', 'INSERT INTO t VALUES (2) RETURNING i'), "2\n", "by n$_ to 
 cmp_ok($served_at, '<', max($begun + 4.9, $elected + 3), '... in time');
 cmp_ok(time() - $begun, '<', 4.5, '... including the election') if $ENV{TIMING};
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest leaves one that stands still');
+ok(IO::Select->new($restless->{socket})->can_read(20), 'the leader change itself ends a forwarded session, not a periodic check');
+kill 'KILL', $sender;
+waitpid $sender, 0;
 kill_node($leader);
 $leader = leader($leader);
 $near = $far if $near == $leader;

@@ -16,6 +16,7 @@
 
 #include "libpq-fe.h"
 #include "miscadmin.h"
+#include "storage/proc.h"
 
 #include "base/conninfo.h"
 #include "base/guc.h"
@@ -83,11 +84,38 @@ pgq_proxy_connect_register_shmem(void)
 	pgq_shmem_register_block(&block);
 }
 
-/* Record whether this member hears a leader.  Called by the quorum worker with each new view. */
+/*
+ * Wake the backends that log in or forward a session to the leader.  These have not opened a
+ * database (rule J12).  Some other processes have none either, and ignore the wakeup.
+ */
+static void
+wake_forwarding_backends(void)
+{
+	for (int i = 0; i < MaxBackends; i++)
+	{
+		PGPROC	   *proc = GetPGProcByNumber(i);
+
+		if (!OidIsValid(proc->databaseId))
+			SetLatch(&proc->procLatch);
+	}
+}
+
+/*
+ * Record whether this member hears a leader, and wake the forwarding backends when the leader
+ * changes or begins to serve.  Called by the quorum worker after it has published a view.
+ */
 void
 pgq_proxy_publish_leader(const QuorumView *view)
 {
+	static QuorumNodeId last_leader = QUORUM_NO_NODE;
+	static bool was_open = false;
 	bool		serves = view->leader != QUORUM_NO_NODE && view->leader_serves;
+	bool		is_open = serves || view->gate_open;
+
+	if (view->leader != last_leader || is_open != was_open)
+		wake_forwarding_backends();
+	last_leader = view->leader;
+	was_open = is_open;
 
 	if (view->leader != QUORUM_NO_NODE)
 		pg_atomic_write_u64(&shared->leaderless_since, 0);
@@ -152,7 +180,8 @@ pgq_proxy_leader_unreachable_reason(void)
 
 /*
  * Return the leader that this member currently knows, or QUORUM_NO_NODE.  A session that waits for
- * the leader must poll this: a leader that hangs or has lost its host never closes the connection.
+ * the leader must check this whenever its latch is set: a leader that hangs or has lost its host
+ * never closes the connection.
  */
 QuorumNodeId
 pgq_proxy_current_leader(void)

@@ -62,7 +62,7 @@
 #define STARTUP_POLL_MS			200	/* during startup, how often to check that client and remote
 									 * server are still there */
 #define IDLE_CHECK_MS			1000	/* without traffic for this long, check whether the server
-										 * is replaced or lost */
+										 * is lost */
 #define SHUTDOWN_GRACE_US		UINT64CONST(5000000)
 #define SHUTDOWN_POLL_MS		100
 
@@ -90,6 +90,7 @@ static struct
 }			to_server;
 
 static bool client_gone = false;
+static bool must_check_target = true;	/* the latch was set, perhaps for a leader change */
 static bool writing_to_client = false;	/* the client may have received a partial message */
 static volatile sig_atomic_t shutdown_requested = false;
 static struct sigaction previous_sigterm;
@@ -503,6 +504,7 @@ static void
 process_proxy_interrupts(PGconn *conn)
 {
 	ResetLatch(MyLatch);
+	must_check_target = true;
 	if (QueryCancelPending)
 	{
 		QueryCancelPending = false;
@@ -649,7 +651,8 @@ current_wait_event(void)
 }
 
 /*
- * Copy data in both directions until either side disconnects, then exit.
+ * Copy data in both directions until either side disconnects, then exit.  We give up a deposed or
+ * lost server only when neither socket is ready, so the client gets all responses that have arrived.
  */
 pg_noreturn static void
 pgq_proxy_relay_until_disconnect(const PgqProxyTarget *target, const char *activity)
@@ -677,8 +680,10 @@ pgq_proxy_relay_until_disconnect(const PgqProxyTarget *target, const char *activ
 
 		report_session_activity(activity);
 		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both,
+								 must_check_target ? 0 :
 								 shutdown_requested ? SHUTDOWN_POLL_MS : IDLE_CHECK_MS, events,
 								 lengthof(events), current_wait_event());
+		must_check_target &= count > 0;
 		if (count == 0 &&
 			(is_target_deposed(target) || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
 			pgq_proxy_exit_after_server_loss();
