@@ -1,8 +1,7 @@
 # QuorumRecipes.pm
-#	  The recipes of docs/examples/clients as programs that write rows.
+#	  The recipes of docs/examples/clients in tests: they write rows while the leader changes.
 #
-# A recipe defines transaction(); what follows it here calls that in a loop, and prints the number
-# of each row that is committed.
+# QuorumDrivers.pm builds the programs.
 package QuorumRecipes;
 
 use strict;
@@ -12,204 +11,15 @@ use Cwd ();
 use FindBin;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QuorumDrivers;
 use Test::More;
 use Time::HiRes qw(time);
 
 my $dir = Cwd::abs_path(PostgreSQL::Test::Utils::tempdir());
-my $node_modules = '/usr/local/lib/pg_quorum-drivers/node_modules';
-my $jar = '/usr/share/java/postgresql.jar';
+my ($node_modules, $jar) = ($QuorumDrivers::node_modules, $QuorumDrivers::jar);
+my $programs;
 
-my $python = <<'END';
-
-name, stop, number = os.environ["NAME"], os.environ["STOP"], 0
-while not os.path.exists(stop):
-    number += 1
-    transaction(lambda c: c.execute(INSERT))
-    print(number, flush=True)
-    time.sleep(0.01)
-END
-my $python_plain = $python =~ s/INSERT/"INSERT INTO driven VALUES (%s, %s) ON CONFLICT DO NOTHING", (name, number)/r;
-my $python_text = "\nfrom sqlalchemy import text\n"
-  . $python =~ s/INSERT/text("INSERT INTO driven VALUES (:n, :i) ON CONFLICT DO NOTHING"), {"n": name, "i": number}/r;
-
-my $c = <<'END';
-#include <stdio.h>
-int
-main(void)
-{
-	for (int number = 1; access(getenv("STOP"), F_OK) != 0; number++)
-	{
-		char		sql[200];
-
-		snprintf(sql, sizeof(sql), "INSERT INTO driven VALUES ('%s', %d) ON CONFLICT DO NOTHING",
-				 getenv("NAME"), number);
-		if (!transaction(sql))
-			return fprintf(stderr, "%s", PQerrorMessage(conn)), 1;
-		printf("%d\n", number);
-		fflush(stdout);
-		usleep(10000);
-	}
-	return 0;
-}
-END
-
-my $java = <<'END';
-    public static void main(String[] none) throws Exception {
-        for (int i = 1; !new java.io.File(System.getenv("STOP")).exists(); i++) {
-            final int number = i;
-            transaction(c -> {
-                try (PreparedStatement s = c.prepareStatement("INSERT INTO driven VALUES (?, ?) ON CONFLICT DO NOTHING")) {
-                    s.setString(1, System.getenv("NAME"));
-                    s.setInt(2, number);
-                    return s.executeUpdate();
-                }
-            });
-            System.out.println(number);
-            Thread.sleep(10);
-        }
-    }
-}
-END
-
-my $js = <<'END';
-;(async () => {
-  for (let i = 1; !require('fs').existsSync(process.env.STOP); i++) {
-    await transaction((c) => c.query('INSERT INTO driven VALUES ($1, $2) ON CONFLICT DO NOTHING', [process.env.NAME, i]))
-    console.log(i)
-    await new Promise((resolve) => setTimeout(resolve, 10))
-  }
-  process.exit(0)
-})().catch((error) => { console.error(error); process.exit(1) })
-END
-
-my $postgresjs = $js =~ s/c\.query\(.*\)\)$/c`INSERT INTO driven VALUES (\${process.env.NAME}, \${i}) ON CONFLICT DO NOTHING`)/mr;
-
-my $asyncpg = <<'END';
-
-
-async def main():
-    name, stop, number = os.environ["NAME"], os.environ["STOP"], 0
-    while not os.path.exists(stop):
-        number += 1
-        await transaction(lambda c: c.execute("INSERT INTO driven VALUES ($1, $2) ON CONFLICT DO NOTHING", name, number))
-        print(number, flush=True)
-        await asyncio.sleep(0.01)
-
-
-asyncio.run(main())
-END
-my $php = <<'END';
-
-for ($i = 1; !file_exists(getenv('STOP')); $i++) {
-    transaction(fn($c) => $c->prepare('INSERT INTO driven VALUES (?, ?) ON CONFLICT DO NOTHING')->execute([getenv('NAME'), $i]));
-    echo "$i\n";
-    usleep(10000);
-}
-END
-
-my $ruby = <<'END';
-
-$stdout.sync = true
-(1..).each do |i|
-  break if File.exist?(ENV['STOP'])
-  transaction { |c| c.exec_params('INSERT INTO driven VALUES ($1, $2) ON CONFLICT DO NOTHING', [ENV['NAME'], i]) }
-  puts i
-  sleep 0.01
-end
-END
-
-my $go = <<'END';
-package main
-
-import (
-	"context"
-	"fmt"
-	"log"
-	"os"
-	"time"
-
-	"github.com/jackc/pgx/v4"
-)
-
-func main() {
-	for i := 1; ; i++ {
-		if _, err := os.Stat(os.Getenv("STOP")); err == nil {
-			return
-		}
-		err := transaction(func(ctx context.Context, tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, "INSERT INTO driven VALUES ($1, $2) ON CONFLICT DO NOTHING", os.Getenv("NAME"), i)
-			return err
-		})
-		if err != nil {
-			log.Fatal(err)
-		}
-		fmt.Println(i)
-		time.Sleep(10 * time.Millisecond)
-	}
-}
-END
-my $rust = <<'END';
-
-#[tokio::main]
-async fn main() -> Result<(), Error> {
-    let mut client = None;
-    for i in 1i32.. {
-        if std::path::Path::new(&env::var("STOP").unwrap()).exists() {
-            break;
-        }
-        transaction(&mut client, |t| Box::pin(async move {
-            t.execute("INSERT INTO driven VALUES ($1, $2) ON CONFLICT DO NOTHING", &[&env::var("NAME").unwrap(), &i]).await.map(|_| ())
-        })).await?;
-        println!("{}", i);
-        sleep(Duration::from_millis(10)).await;
-    }
-    Ok(())
-}
-END
-
-# The packages of Debian: no registry is asked.
-my $cargo = <<'END';
-[package]
-name = "recipe"
-version = "0.1.0"
-edition = "2021"
-[[bin]]
-name = "recipe"
-path = "recipe.rs"
-[dependencies]
-tokio = { version = "1", features = ["macros", "rt-multi-thread", "time"] }
-tokio-postgres = "0.7"
-[profile.dev]
-debug = false
-END
-my $target = $ENV{CARGO_TARGET_DIR} // "$dir/target";    # the crates take minutes: one that stays has them
-my @crates = ('--config', 'source.crates-io.replace-with="debian"', '--config', 'source.debian.directory="/usr/share/cargo/registry"');
-
-my $python_new = $ENV{PYTHON} // '/usr/bin/python3';
-
-# format of pg_quorum uri, recipe, what follows it, how to see that the driver is here, how to run it
-my %drivers = (
-	libpq => [ 'libpq', 'recipe.c', $c, 'cc --version', "$dir/recipe" ],
-	psycopg3 => [ 'psycopg', 'recipe_psycopg3.py', $python_plain, q{/usr/bin/python3 -c 'import psycopg'}, '/usr/bin/python3', "$dir/recipe_psycopg3.py" ],
-	psycopg2 => [ 'psycopg', 'recipe_psycopg2.py', $python_plain, q{/usr/bin/python3 -c 'import psycopg2'}, '/usr/bin/python3', "$dir/recipe_psycopg2.py" ],
-	sqlalchemy => [ 'sqlalchemy', 'recipe_sqlalchemy.py', $python_text, q{/usr/bin/python3 -c 'import sqlalchemy, psycopg2'}, '/usr/bin/python3', "$dir/recipe_sqlalchemy.py" ],
-	pgjdbc => [ 'jdbc', 'Recipe.java', $java, "test -e $jar && javac -version", qw(java -XX:TieredStopAtLevel=1 -cp), "$jar:$dir", 'Recipe' ],
-	php => [ 'libpq', 'recipe.php', $php, q{php -m | grep -q pdo_pgsql}, 'php', '-r', 'eval(file_get_contents($argv[1]));', "$dir/recipe.php" ],
-	ruby => [ 'libpq', 'recipe.rb', $ruby, q{ruby -e 'require "pg"'}, 'ruby', "$dir/recipe.rb" ],
-	postgresjs => [ 'postgresjs', 'recipe_postgresjs.js', $postgresjs, "test -d $node_modules/postgres && node --version", 'node', "$dir/recipe_postgresjs.js" ],
-	asyncpg => [ 'asyncpg', 'recipe_asyncpg.py', $asyncpg, "$python_new -c 'from asyncpg import TargetServerAttributeNotMatched'", $python_new, "$dir/recipe_asyncpg.py" ],
-	pgx => [ 'uri', 'recipe.go', $go, 'go version && test -d /usr/share/gocode/src/github.com/jackc/pgx/v4', "$dir/recipe_go" ],
-	rust => [ 'conninfo', 'recipe.rs', $rust, 'test -x /usr/bin/cargo && ls -d /usr/share/cargo/registry/tokio-postgres-0.7*', "$target/debug/recipe" ],
-	node => [ 'node', 'recipe.js', $js, "test -d $node_modules/pg && node --version", 'node', "$dir/recipe.js" ],
-);
-
-# Those that are installed, of the given ones or of all.
-sub installed
-{
-	my (@wanted) = @_;
-	@wanted = sort keys %drivers unless @wanted;
-	return grep { system("($drivers{$_}[3]) >/dev/null 2>&1") == 0 } @wanted;
-}
+sub installed { return QuorumDrivers::installed(@_) }
 
 sub _put
 {
@@ -220,27 +30,13 @@ sub _put
 	return;
 }
 
-my %written;
-
-sub _write
+sub _command
 {
-	my ($node, $file, $follows) = @_;
+	my ($node, $driver) = @_;
 
-	return if $written{$file}++;
-	my $text = slurp_file("$FindBin::RealBin/../../docs/examples/clients/$file");
-
-	$text =~ s/^\}\n\z//m if $file =~ /java$/;    # the class goes on
-	_put('main.go', $follows), $follows = '' if $file =~ /go$/;
-	_put('Cargo.toml', $cargo) if $file =~ /rs$/;
-	_put($file, $text . $follows);
-	my ($kind) = $file =~ /\.(c|java|go|rs)$/ or return;
-	my %compile = (
-		c => [ 'cc', '-o', "$dir/recipe", "$dir/$file", '-I' . $node->config_data('--includedir'), '-L' . $node->config_data('--libdir'), '-lpq' ],
-		java => [ 'javac', '-d', $dir, "$dir/$file" ],
-		go => [ 'env', 'GO111MODULE=off', 'GOPATH=/usr/share/gocode', "GOCACHE=$dir/go", 'go', 'build', '-o', "$dir/recipe_go", "$dir/$file", "$dir/main.go" ],
-		rs => [ 'env', "CARGO_HOME=$dir", 'PATH=/usr/bin:/bin', 'cargo', 'build', '--quiet', '--offline', @crates, '--manifest-path', "$dir/Cargo.toml" ]);
-	system(@{ $compile{$kind} }) == 0 or die "could not compile $file\n";
-	return;
+	$programs //= QuorumDrivers->new(examples => "$FindBin::RealBin/../../docs/examples/clients", dir => $dir,
+		pg_config => $node->installed_command('pg_config'));
+	return $programs->command($driver);
 }
 
 # Builds the programs of these drivers in advance.  Otherwise the clients that already run starve the compilers.
@@ -248,7 +44,7 @@ sub build
 {
 	my ($node, @names) = @_;
 
-	_write($node, @{ $drivers{$_} }[ 1, 2 ]) for @names;
+	_command($node, $_) for @names;
 	return;
 }
 
@@ -325,14 +121,14 @@ sub own_writes
 sub start
 {
 	my ($class, $driver, $node, %options) = @_;
-	my ($format, $file, $follows, undef, @command) = @{ $drivers{$driver} };
+	my $format = QuorumDrivers::uri_format($driver);
+	my @command = _command($node, $driver);
 	my $self = bless { name => $options{name} // $driver, out => '', err => '' }, $class;
 	my $user = getpwuid $>;
 
-	_write($node, $file, $follows);
-	local @ENV{qw(NAME STOP NODE_PATH DATABASE)} = ($self->{name}, "$dir/stop", $node_modules,
+	local @ENV{qw(NAME DATABASE)} = ($self->{name},
 		$options{database} // uri($node, "--format=$format", '--database=postgres', "--user=$user", @{ $options{uri} // [] }));
-	$self->{run} = IPC::Run::start(\@command, '<', \undef, '>', \$self->{out}, '2>', \$self->{err});
+	$self->{run} = IPC::Run::start(\@command, '<', '/dev/null', '>', \$self->{out}, '2>', \$self->{err});
 	return $self;
 }
 

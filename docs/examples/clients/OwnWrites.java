@@ -12,7 +12,7 @@ class OwnWrites {
     /** Reads on a standby, which waits until it has that commit. */
     static <T> T read(String position, Recipe.Work<T> work) throws SQLException {
         String url = System.getenv("READERS"); // pg_quorum uri --format=jdbc --read-only
-        try (Connection reader = DriverManager.getConnection(url); Statement after = reader.createStatement()) {
+        try (Connection reader = DriverManager.getConnection(url + "&socketTimeout=10"); Statement after = reader.createStatement()) {
             String literal = reader.unwrap(PGConnection.class).escapeLiteral(position);
             after.execute("SET quorum.read_after = '" + literal + "'");
             return work.run(reader);

@@ -1,5 +1,5 @@
 // Recipe.java: runs a transaction on the present leader.
-// socketTimeout ends the wait for a frozen server: it must be longer than the longest statement.
+// socketTimeout ends the wait for a lost or frozen server: it must be longer than the longest statement.
 import java.sql.*;
 
 class Recipe {

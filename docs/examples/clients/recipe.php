@@ -7,7 +7,8 @@ function transaction(callable $work, float $limit = 30)
     global $connection;
     for ($until = microtime(true) + $limit;; usleep(100000)) {
         try {
-            $connection ??= new PDO('pgsql:' . getenv('DATABASE')); // pg_quorum uri --format=libpq
+            // pg_quorum uri --format=libpq.  PDO replaces its connect_timeout with ATTR_TIMEOUT, by default 30 seconds.
+            $connection ??= new PDO('pgsql:' . getenv('DATABASE'), options: [PDO::ATTR_TIMEOUT => 2]);
             $connection->beginTransaction();
             $result = $work($connection);
             $connection->commit();
