@@ -117,7 +117,7 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 	appendPQExpBufferChar(text, '/');
 	append_percent_encoded(text, wanted->database);
 	if (jdbc)
-		appendPQExpBuffer(text, "?targetServerType=%s&connectTimeout=3",
+		appendPQExpBuffer(text, "?targetServerType=%s&connectTimeout=2",
 						  wanted->read_only ? "preferSecondary&loadBalanceHosts=true" : "primary");
 	else
 		appendPQExpBuffer(text, "?target_session_attrs=%s&connect_timeout=3",
@@ -145,6 +145,7 @@ print_other(const Survey *survey, const UriOptions *wanted)
 	target.count = order(survey, wanted, target.members);
 	target.check_database = connspec_get_option(survey->spec, "dbname");
 	target.proxy_supported = survey_members_support_proxy(survey);
+	target.single_address = wanted->host != NULL;
 	target.request_standby = wanted->request_standby;
 	(void) uri_append_in_named_format(text, wanted->format, &target);
 	puts(text->data);
@@ -169,6 +170,21 @@ choose_sslmode(const Survey *survey)
 							strcmp(mode, "verify-full") == 0) ? mode : NULL;
 }
 
+/* Warn if the format has no option that ends the wait for a lost host. */
+static void
+warn_if_format_cannot_time_out(const char *format)
+{
+	static const char *const formats[] = {"uri", "conninfo", "jdbc", "node", "postgresjs", "asyncpg"};
+
+	for (size_t i = 0; i < lengthof(formats); i++)
+	{
+		if (strcmp(format, formats[i]) != 0)
+			continue;
+		pg_log_warning("with this connection string alone, a client can wait indefinitely for a lost host");
+		pg_log_warning_hint("If the driver is based on libpq, use --format=libpq. Otherwise set a query timeout in the application.");
+	}
+}
+
 static int
 print_it(const CommonOptions *common, UriOptions *wanted)
 {
@@ -176,6 +192,7 @@ print_it(const CommonOptions *common, UriOptions *wanted)
 
 	if (survey->leader == NULL)
 		pg_log_warning("there is no leader at the moment; the connection string lists all members");
+	warn_if_format_cannot_time_out(wanted->format);
 	wanted->request_standby = wanted->read_only && survey_members_support_proxy(survey);
 	if (wanted->database == NULL)
 		wanted->database = connspec_get_option(survey->spec, "dbname");

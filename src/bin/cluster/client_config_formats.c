@@ -14,7 +14,15 @@
 
 #define LEADER_PORT			5000	/* ports on which the load balancer listens */
 #define READERS_PORT		5001
-#define KEEPALIVE_OPTIONS	"keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
+
+/*
+ * On Linux, libpq gives up a silent host after tcp_user_timeout, which overrides keepalives_count.
+ * Five seconds allow four keepalive probes; with fewer, packet loss ends healthy sessions.  The
+ * timeout also expires if the server reads no data, as in a COPY that waits for a lock.  It is
+ * longer for a single address, because a proxy closes the connection when the leader is lost.
+ */
+#define HOST_LIST_TIMEOUT_MS		5000
+#define SINGLE_ADDRESS_TIMEOUT_MS	35000
 
 #define UNQUOTED_NAME_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_.-"
 
@@ -202,6 +210,25 @@ append_sslmode(PQExpBuffer text, char separator, const UriTarget *target)
 		appendPQExpBuffer(text, "%csslmode=%s", separator, target->sslmode);
 }
 
+/* Append the libpq options that select a server and detect its loss, each after the separator. */
+static void
+append_libpq_options(PQExpBuffer text, char separator, const UriTarget *target)
+{
+	static const char *const timeouts[] = {
+		"connect_timeout=2", "keepalives_idle=1", "keepalives_interval=1", "keepalives_count=4"
+	};
+
+	appendPQExpBuffer(text, "%ctarget_session_attrs=%s", separator,
+					  target->read_only ? "prefer-standby" : "read-write");
+	if (target->read_only && libpq_has_load_balancing())
+		appendPQExpBuffer(text, "%cload_balance_hosts=random", separator);
+	for (size_t i = 0; i < lengthof(timeouts); i++)
+		appendPQExpBuffer(text, "%c%s", separator, timeouts[i]);
+	appendPQExpBuffer(text, "%ctcp_user_timeout=%d", separator,
+					  target->single_address ? SINGLE_ADDRESS_TIMEOUT_MS : HOST_LIST_TIMEOUT_MS);
+	append_sslmode(text, separator, target);
+}
+
 static void
 format_libpq(PQExpBuffer text, const UriTarget *target)
 {
@@ -216,10 +243,7 @@ format_libpq(PQExpBuffer text, const UriTarget *target)
 		append_conninfo_keyword(text, "options", STANDBY_OPTIONS);
 	if (target->user != NULL)
 		append_conninfo_keyword(text, "user", target->user);
-	appendPQExpBuffer(text, " target_session_attrs=%s%s connect_timeout=3 " KEEPALIVE_OPTIONS,
-					  target->read_only ? "prefer-standby" : "read-write",
-					  target->read_only && libpq_has_load_balancing() ? " load_balance_hosts=random" : "");
-	append_sslmode(text, ' ', target);
+	append_libpq_options(text, ' ', target);
 	destroyPQExpBuffer(hosts);
 }
 
@@ -246,11 +270,7 @@ format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
 		appendPQExpBufferStr(text, "&user=");
 		append_percent_encoded(text, target->user);
 	}
-	appendPQExpBuffer(text, "&target_session_attrs=%s%s&connect_timeout=3&keepalives_idle=5"
-					  "&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000",
-					  target->read_only ? "prefer-standby" : "read-write",
-					  target->read_only && libpq_has_load_balancing() ? "&load_balance_hosts=random" : "");
-	append_sslmode(text, '&', target);
+	append_libpq_options(text, '&', target);
 	destroyPQExpBuffer(hosts);
 }
 
@@ -282,8 +302,8 @@ append_url(PQExpBuffer text, const UriTarget *target, const char *options)
 static void
 format_postgresjs(PQExpBuffer text, const UriTarget *target)
 {
-	append_url(text, target, target->read_only ? "target_session_attrs=prefer-standby&connect_timeout=3" :
-			   "target_session_attrs=primary&connect_timeout=3");
+	append_url(text, target, target->read_only ? "target_session_attrs=prefer-standby&connect_timeout=2" :
+			   "target_session_attrs=primary&connect_timeout=2");
 }
 
 /*
@@ -320,7 +340,8 @@ format_node_postgres(PQExpBuffer text, const UriTarget *target)
 		if (target->sslmode != NULL)
 			appendPQExpBuffer(text, ", \"ssl\": {\"rejectUnauthorized\": %s}",
 							  strcmp(target->sslmode, "require") == 0 ? "false" : "true");
-		appendPQExpBufferStr(text, ", \"connectionTimeoutMillis\": 3000, \"keepAlive\": true}");
+		appendPQExpBufferStr(text, ", \"connectionTimeoutMillis\": 2000, \"keepAlive\": true"
+							 ", \"keepAliveInitialDelayMillis\": 1000}");
 	}
 	appendPQExpBufferStr(text, "]");
 }
@@ -353,13 +374,13 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 }
 
 /*
- * Append an HAProxy tcp-check that speaks the PostgreSQL protocol.  It sends a startup packet and
- * one boolean query, expects a DataRow with "t", and sends Terminate.
+ * Append an HAProxy tcp-check that speaks the PostgreSQL protocol.  It sends a startup packet, one
+ * boolean query and Terminate, and expects a DataRow with "t".  After any other result, HAProxy
+ * waits until the server closes the connection, so Terminate must be sent first.
  */
 static void
 append_sql_check(PQExpBuffer text, const UriTarget *target)
 {
-	static const char end[] = "X\0\0\0\4";
 	const char *user = target->user ? target->user : "haproxy";
 	const char *sql = target->read_only ? "SELECT pg_is_in_recovery()" : "SELECT quorum.is_leader()";
 	const char *no_proxy = target->proxy_supported ? "-cquorum.connect_to=here" : "";
@@ -381,10 +402,7 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
 	}
 	appendPQExpBuffer(text, "00\n    tcp-check send-binary 51%08x", (uint32) strlen(sql) + 5);
 	append_hex(text, sql, strlen(sql) + 1);
-	appendPQExpBufferStr(text, "\n    tcp-check expect binary 440000000b00010000000174"
-						 "\n    tcp-check send-binary ");
-	append_hex(text, end, sizeof(end) - 1);
-	appendPQExpBufferChar(text, '\n');
+	appendPQExpBufferStr(text, "5800000004\n    tcp-check expect binary 440000000b00010000000174\n");
 }
 
 /*
@@ -395,10 +413,12 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
  * retries, which would hold a rejected connection for a second or more; the client reaches a new
  * leader sooner by reconnecting.
  *
- * One lost packet can fail an HTTP check, so a server is marked down only after three failures in
- * quick succession.  The three checks take less time than a leader lease lasts.  A hung leader is
- * therefore marked down before another can be elected.  An SQL check costs a backend process, so it
- * runs less often and needs only two failures.
+ * HAProxy uses "inter" as the connect timeout of a check, so one lost packet can fail the check.
+ * Marking a server down closes its sessions.  We therefore require as many consecutive failures as
+ * fit into one second.  An SQL check costs a backend process, so it runs less often.
+ *
+ * Marking a server down does not end the connection attempts that were assigned to it.  "timeout
+ * connect" is thus just long enough for one retransmission of the SYN packet.
  */
 static void
 format_haproxy(PQExpBuffer text, const UriTarget *target)
@@ -412,16 +432,16 @@ format_haproxy(PQExpBuffer text, const UriTarget *target)
 	if (!target->read_only)
 		appendPQExpBuffer(text, "    tcp-request connection reject if { nbsrv(%s) gt 1 }\n"
 						  "    retries 0\n", name);
-	appendPQExpBuffer(text, "    timeout connect 3s\n    timeout client 1d\n    timeout server 1d\n"
-					  "    timeout check %s\n", http ? "400ms" : "1s");
+	appendPQExpBuffer(text, "    timeout connect 1100ms\n    timeout client 1d\n    timeout server 1d\n"
+					  "    timeout check %s\n", http ? "250ms" : "1s");
 	if (http)
 		appendPQExpBuffer(text, "    option httpchk OPTIONS %s\n    http-check expect status 200\n",
 						  target->read_only ? "/replica" : "/primary");
 	else
 		append_sql_check(text, target);
 	appendPQExpBuffer(text, "    default-server %s rise 1 on-marked-down shutdown-sessions",
-					  http ? "inter 250ms fastinter 20ms downinter 100ms fall 3" :
-					  "inter 500ms fastinter 100ms fall 2");
+					  http ? "inter 150ms fastinter 10ms downinter 100ms fall 6" :
+					  "inter 200ms fastinter 10ms downinter 500ms fall 5");
 	for (int i = 0; i < target->count; i++)
 	{
 		const Member *member = target->members[i];
