@@ -24,14 +24,23 @@ sub versions
 }
 
 # Start the cluster.  Takes the workspace, and bindir, template and settings as QuorumNodes->new does.
+# In a QuorumNet, the servers run on the hosts after the first hosts_in_use, and etcd runs in the hub.
 sub new
 {
 	my ($class, $workspace, %options) = @_;
 	my $servers = QuorumNodes->new(%options, extension => 0, count => 3, prefix => 'patroni');
 	my $self = bless { servers => $servers, workspace => $workspace, certificate => "$workspace/patroni.crt", key => "$workspace/patroni.key" }, $class;
+	my $network = QuorumNodes::network();
 
+	for my $node ($network ? $servers->nodes : ())
+	{
+		$node->{number} += $options{hosts_in_use};
+		$node->{host} = $node->{known} = $network->address($node->{number});
+	}
+	$self->{etcd_host} = $network ? '10.99.1.1' : '127.0.0.1';
 	QuorumNodes::run_or_die(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=patroni),
-		'-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', $self->{key}, '-out', $self->{certificate});
+		'-addext', 'subjectAltName=' . join(',', map { "IP:$_" } $self->{etcd_host}, map { $_->{host} } $servers->nodes),
+		'-keyout', $self->{key}, '-out', $self->{certificate});
 	$self->start_etcd;
 	my ($first, @others) = $servers->nodes;
 	$servers->init_first;
@@ -49,9 +58,9 @@ sub start_etcd
 	my ($self) = @_;
 	local $ENV{QUORUM_PORTS} = 1 + max map { $_->{quorum_port} } $self->{servers}->nodes;
 	my ($client_port, $peer_port) = QuorumNodes::free_ports(2);
-	my ($client, $peer) = ("https://127.0.0.1:$client_port", "http://127.0.0.1:$peer_port");
+	my ($client, $peer) = ("https://$self->{etcd_host}:$client_port", "http://127.0.0.1:$peer_port");
 
-	$self->{etcd} = "127.0.0.1:$client_port";
+	$self->{etcd} = "$self->{etcd_host}:$client_port";
 	QuorumNodes::run_server({ log => "$self->{workspace}/etcd.log" }, $etcd, "--data-dir=$self->{workspace}/etcd",
 		"--listen-client-urls=$client", "--advertise-client-urls=$client", "--cert-file=$self->{certificate}", "--key-file=$self->{key}",
 		"--listen-peer-urls=$peer", "--initial-advertise-peer-urls=$peer", "--initial-cluster=default=$peer");
@@ -83,7 +92,20 @@ sub start_patroni
 		});
 
 	QuorumNodes::write_file("$node->{dir}.yml", '>', JSON::PP->new->pretty->encode(\%config));
-	QuorumNodes::run_server({ log => $node->{log}, environment => ["HOME=$self->{workspace}"] }, 'patroni', "$node->{dir}.yml");
+	$node->{patroni_pid} = QuorumNodes::run_server({ %$node{qw(number log)}, environment => ["HOME=$self->{workspace}"] }, 'patroni', "$node->{dir}.yml");
+	return;
+}
+
+# Kill Patroni and PostgreSQL on one host, as a power failure would.
+sub kill_member
+{
+	my ($self, $node) = @_;
+	my $servers = $self->{servers};
+
+	QuorumNodes::note_segments($servers->pids($node));
+	kill 'KILL', $node->{patroni_pid};
+	$servers->wait_for(60, 'the killed server is gone', sub { !$servers->signal_all($node, 'KILL') });
+	unlink "$node->{dir}/postmaster.pid";
 	return;
 }
 

@@ -162,6 +162,13 @@ sub drop_large
 # Nodes reach each other by IPv4 (4) or IPv6 (6) only.  No link is bad for that.
 sub only_family { my ($self, $family) = @_; return $self->_ask('only_family', $family) }
 
+# Packets to and from these ports are dropped at random on all links, also those of the hub's clients.
+sub drop_everywhere { my ($self, $percent, @ports) = @_; return $self->_ask('drop_everywhere', $percent, @ports) }
+
+# Give every node a second interface, e1, on one Ethernet segment with the hub: 10.99.100.0/24.
+# An address can move between the nodes there.
+sub add_segment { my ($self) = @_; return $self->_ask('add_segment') }
+
 sub heal
 {
 	my ($self) = @_;
@@ -291,7 +298,7 @@ sub _serve
 	{
 		chomp $line;
 		my ($what, @words) = split /\t/, $line;
-		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|throttle|drop_large|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
+		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|throttle|drop_large|drop_everywhere|add_segment|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
 		my $answer = eval { $order ? $order->($self, @words) : die "no such order: $what\n" };
 		print $out defined $answer ? "$answer\n" : 'failed: ' . ($@ =~ tr/\n/ /r) . "\n";
 	}
@@ -330,6 +337,29 @@ sub _power_off
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$number - 1]/ns/net", 'nft', 'add table inet power;'
 		  . join ';', map { "add chain inet power $_ { type filter hook $_ priority -300; policy drop; }" } qw(prerouting output));
 	push @{ $self->{powerless} }, $number;
+	return 'ok';
+}
+
+# The receiver drops the packets, because a sender's kernel notices a drop of its own.
+sub _drop_everywhere
+{
+	my ($self, $percent, @ports) = @_;
+	my $rules = join '; ', 'add table inet loss', 'add chain inet loss in { type filter hook input priority 0; }',
+	  map { "add rule inet loss in iifname != lo tcp $_ { @{[ join ', ', @ports ]} } numgen random mod 100 < $percent drop" } qw(dport sport);
+	$self->_run('nsenter', "--net=/proc/$_/ns/net", 'nft', $rules) for @{ $self->{lossy} = [ $$, @{ $self->{holders} } ] };
+	return 'ok';
+}
+
+sub _add_segment
+{
+	my ($self) = @_;
+	$self->_run('ip link add segment address 02:99:00:00:00:fe up type bridge && ip address add 10.99.100.254/24 dev segment');
+	for my $number (1 .. $self->{count})
+	{
+		my $pid = $self->{holders}[ $number - 1 ];
+		$self->_run("ip link add s$number master segment up type veth peer name e1 netns $pid");
+		$self->_run('nsenter', "--net=/proc/$pid/ns/net", 'sh', '-c', "ip address add 10.99.100.$number/24 dev e1 && ip link set e1 up");
+	}
 	return 'ok';
 }
 
@@ -394,6 +424,7 @@ sub _heal
 {
 	my ($self) = @_;
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet power)) for splice @{ $self->{powerless} // [] };
+	$self->_run('nsenter', "--net=/proc/$_/ns/net", qw(nft delete table inet loss)) for splice @{ $self->{lossy} // [] };
 	$self->_run('nft', "flush chain inet drill cut; add rule inet drill cut iifname $device accept");
 	if ($self->{to_relay})
 	{

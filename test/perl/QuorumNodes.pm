@@ -213,6 +213,7 @@ my $tls = 'sslmode=require gssencmode=disable sslcert=/dev/null/none';    # HOME
 # directories; settings (lines for every server); initdb (more options for it); template (a data
 # directory from init_first, which is copied instead of running initdb); sql_version (of the
 # extension's SQL objects).  A node or witness that is given a bindir of its own runs the programs there.
+# Nodes with the same port each need a directory for their socket, in "sockets".
 sub new
 {
 	my ($class, %self) = @_;
@@ -275,7 +276,7 @@ sub configure
 	my $text = <<"EOC";
 listen_addresses = '$node->{known}'
 port = $node->{port}
-unix_socket_directories = '$workspace'
+unix_socket_directories = '@{[$node->{sockets} // $workspace]}'
 log_line_prefix = '%n '
 cluster_name = '$node->{name}'
 max_wal_senders = 20
@@ -326,7 +327,7 @@ sub run_server
 	reap();
 	write_file($node->{log}, '>>', '');    # ours, whoever writes it
 	unshift @command, 'env', @{ $node->{environment} } if $node->{environment};
-	return $network->start($node->{number}, $node->{log}, @command) if $network;
+	return $network->start($node->{number}, $node->{log}, @command) if $network && $node->{number};    # others run in the hub
 	defined(my $pid = fork()) or die "fork: $!\n";
 	return $pid if $pid;
 	POSIX::setsid();
@@ -456,10 +457,10 @@ sub psql
 	local $ENV{PGCONNECT_TIMEOUT} = 3;
 	local $ENV{PGOPTIONS} = '-c statement_timeout=60s';
 	local $ENV{PGUSER} = 'postgres';
-	my ($answer, $error) = QuorumQuery::ask($workspace, $node->{port}, 'postgres', $sql, $self->{kept} ? 10 : 65, $self->{kept});
+	my ($answer, $error) = QuorumQuery::ask($node->{sockets} // $workspace, $node->{port}, 'postgres', $sql, $self->{kept} ? 10 : 65, $self->{kept});
 	return (1, "$error\n") if defined $error && $error ne '';
 	return (0, $answer eq '' ? '' : "$answer\n") if defined $error;
-	return run($self->bin('psql'), '-XAtq', '-v', 'ON_ERROR_STOP=1', '-h', $workspace, '-p', $node->{port},
+	return run($self->bin('psql'), '-XAtq', '-v', 'ON_ERROR_STOP=1', '-h', $node->{sockets} // $workspace, '-p', $node->{port},
 		'-U', 'postgres', '-d', 'postgres', '-c', $sql);
 }
 

@@ -1,0 +1,147 @@
+# LostHostWays.pm
+#	  Set up every documented way from an application to the leader, for lost_host.pl.
+#
+# Each way uses what "pg_quorum uri" prints, with only ports and file names added.  Applications, HAProxy
+# and pgbouncer run in the hub of a QuorumNet.  A way is a hash with a title, a driver of
+# QuorumDrivers.pm, its connection string, and the longest median pause that meets the target: "limit"
+# seconds in all, or "margin" seconds more than the cluster's pause.
+package LostHostWays;
+
+use strict;
+use warnings;
+use QuorumDrivers;
+use QuorumNodes;
+
+my $vip_manager = '/usr/local/lib/pg_quorum-tools/vip-manager';    # see install-deps.sh
+my $virtual_address = '10.99.100.100';
+my %port = (haproxy => 5000, sql_check => 5002, behind_pgbouncer => 5003, patroni => 5004, pgbouncer => 6432);
+my %is_based_on_libpq = map { $_ => 1 } qw(libpq psycopg2 psycopg3 sqlalchemy php ruby);
+my $example_timeout_s = 10;
+
+our $http_port = 8008;
+our $password = 'change-me';
+
+# Takes the workspace, the cluster, the names of the drivers, and Patroni's servers if there are any.
+sub new
+{
+	my ($class, %self) = @_;
+	return bless {%self}, $class;
+}
+
+sub uri
+{
+	my ($self, $leader, $format, @options) = @_;
+	my $text = QuorumNodes::run_or_die('sh', '-c', 'exec "$0" "$@" 2>>uri.log', $self->{cluster}->bin('pg_quorum'), 'uri', '-h', $leader->{host},
+		'-p', $leader->{port}, '-U', 'postgres', '--database=postgres', "--format=$format", @options);
+
+	chomp $text;
+	return $text;
+}
+
+sub start_in_hub
+{
+	my ($self, $name, $config, @command) = @_;
+
+	QuorumNodes::write_file("$self->{workspace}/$name", '>', $config);
+	QuorumNodes::run_server({ log => "$self->{workspace}/$name.log" }, @command, "$self->{workspace}/$name");
+	return;
+}
+
+# The settings are those of haproxy.cfg in Patroni's repository.  Its REST API uses TLS here.
+sub patroni_section
+{
+	my ($self) = @_;
+	my @settings = ("bind :$port{patroni}", 'mode tcp', 'retries 2', 'timeout connect 4s', 'timeout check 5s', 'timeout client 30m',
+		'timeout server 30m', 'option httpchk', 'http-check expect status 200', 'default-server inter 3s fall 3 rise 2 on-marked-down shutdown-sessions',
+		map { "server $_->{name} $_->{host}:$_->{port} maxconn 100 check port $_->{quorum_port} check-ssl verify none" } $self->{patroni}->nodes);
+
+	return join "\n    ", 'listen patroni', @settings;
+}
+
+sub start_haproxy
+{
+	my ($self, $leader) = @_;
+	my @sections = $self->{patroni} ? $self->patroni_section : ();
+
+	for my $name (qw(haproxy sql_check behind_pgbouncer))
+	{
+		push @sections, $self->uri($leader, 'haproxy', $name eq 'sql_check' ? () : "--http-port=$http_port")
+		  =~ s/pg_quorum_leader/$name/gr =~ s/:5000/:$port{$name}/r;
+	}
+	return $self->start_in_hub('haproxy.cfg', join("\n", 'global', '    maxconn 500', @sections, ''), qw(haproxy -db -f));
+}
+
+sub start_pgbouncer
+{
+	my ($self, $leader) = @_;
+	my $printed = $self->uri($leader, 'pgbouncer') =~ s/port=5000/port=$port{behind_pgbouncer}/r;
+
+	QuorumNodes::write_file("$self->{workspace}/users", '>', qq{"app" "$password"\n});
+	return $self->start_in_hub('pgbouncer.ini', <<"END", 'pgbouncer');
+$printed
+listen_addr = 127.0.0.1
+listen_port = $port{pgbouncer}
+unix_socket_dir =
+auth_type = scram-sha-256
+auth_file = $self->{workspace}/users
+pool_mode = transaction
+END
+}
+
+# With the settings of docs/http.md.  The first words are options for setpriv, which starts the program.
+sub start_vip_managers
+{
+	my ($self) = @_;
+
+	for my $node (-x $vip_manager ? $self->{cluster}->nodes : ())
+	{
+		QuorumNodes::run_server({ number => $node->{number}, log => "$node->{dir}.vip.log" },
+			map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)), $vip_manager, "--ip=$virtual_address", '--netmask=24', '--interface=e1', '--interval=200',
+			'--dcs-type=patroni', "--dcs-endpoints=http://$node->{host}:$http_port", '--trigger-key=/leader', '--trigger-value=200');
+	}
+	return;
+}
+
+sub start
+{
+	my ($self, $leader) = @_;
+
+	$self->start_haproxy($leader);
+	$self->start_pgbouncer($leader);
+	return $self->start_vip_managers;
+}
+
+sub host_list_way
+{
+	my ($self, $leader, $driver) = @_;
+	my $string = $self->uri($leader, QuorumDrivers::uri_format($driver), '--user=app');
+
+	$string =~ s/sslmode=require/sslmode=disable password=$password/ if $driver eq 'rust';    # Debian has no TLS crate for it
+	$string .= "&password=$password" if $driver eq 'pgjdbc';                                  # the others read PGPASSWORD
+	return { title => "host list, $driver", driver => $driver, string => $string, is_example => 1,
+		limit => $is_based_on_libpq{$driver} ? 8 : $example_timeout_s + 3 };
+}
+
+# Return the ways while this member is the leader.  Host lists begin with it, which is the worst case.
+sub list
+{
+	my ($self, $leader) = @_;
+	my @standbys = grep { $_ != $leader } $self->{cluster}->nodes;
+	my $way = sub {
+		my ($title, $address, $user, %more) = @_;
+		return { title => $title, driver => 'libpq', string => $self->uri($leader, 'libpq', "--address=$address", "--user=$user"), %more };
+	};
+	my @ways = (
+		$way->('HAProxy', "127.0.0.1:$port{haproxy}", 'app', margin => 1),
+		$way->('HAProxy, SQL check', "127.0.0.1:$port{sql_check}", 'app', margin => 1),
+		$way->('pgbouncer and HAProxy', "127.0.0.1:$port{pgbouncer}", 'app', margin => 1),
+		map({ $way->('proxy, surviving member', "$_->{host}:$_->{port}", 'proxied', margin => 0.2, member => $_) } @standbys),
+		$way->('proxy, lost member', join(',', map { $_->{host} } $leader, @standbys) . ":$leader->{port}", 'proxied'),
+		-x $vip_manager ? $way->('virtual IP address', "$virtual_address:$leader->{port}", 'app') : (),
+		$self->{patroni} ? $way->('Patroni and HAProxy', "127.0.0.1:$port{patroni}", 'app', is_patroni => 1) : ());
+
+	$_->{string} =~ s/ sslmode=require// for grep { $_->{title} =~ /^pgbouncer/ } @ways;    # it has no certificate
+	return (@ways, map { $self->host_list_way($leader, $_) } @{ $self->{drivers} });
+}
+
+1;
