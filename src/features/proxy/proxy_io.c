@@ -652,7 +652,7 @@ current_wait_event(void)
 
 /*
  * Copy data in both directions until either side disconnects, then exit.  We give up a deposed or
- * lost server only when neither socket is ready, so the client gets all responses that have arrived.
+ * lost server only when neither socket is ready, so no response that has arrived is dropped.
  */
 pg_noreturn static void
 pgq_proxy_relay_until_disconnect(const PgqProxyTarget *target, const char *activity)
