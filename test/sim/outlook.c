@@ -172,7 +172,8 @@ sim_silence_trial(Sim *sim)
 {
 	int			misses[QUORUM_MAX_NODES][QUORUM_MAX_NODES] = {{0}};
 
-	if (sim->forced)
+	/* The operator of a run with manual failover would expect a leader. */
+	if (sim->forced || sim->nodes[0].config.manual_failover)
 		return;
 	for (int i = 0; i < sim->options.nodes; i++)
 		sim->nodes[i].core.config.manual_failover = true;
