@@ -89,6 +89,7 @@ END
 }
 
 # With the settings of docs/http.md.  The first words are options for setpriv, which starts the program.
+# Its capabilities hide it from the workspace's janitor, so it ends with its parent.
 sub start_vip_managers
 {
 	my ($self) = @_;
@@ -96,7 +97,7 @@ sub start_vip_managers
 	for my $node (-x $vip_manager ? $self->{cluster}->nodes : ())
 	{
 		QuorumNodes::run_server({ number => $node->{number}, log => "$node->{dir}.vip.log" },
-			map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)), $vip_manager, "--ip=$virtual_address", '--netmask=24', '--interface=e1', '--interval=200',
+			'--pdeathsig=KILL', map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)), $vip_manager, "--ip=$virtual_address", '--netmask=24', '--interface=e1', '--interval=200',
 			'--dcs-type=patroni', "--dcs-endpoints=http://$node->{host}:$http_port", '--trigger-key=/leader', '--trigger-value=200');
 	}
 	return;

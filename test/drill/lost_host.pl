@@ -171,7 +171,7 @@ sub start_client
 	my ($way, $situation, $sites) = @_;
 	state $count = 0;
 	my $client = { way => $way, situation => $situation, site => $sites->[ $way->{is_patroni} ? 1 : 0 ], name => ++$count . " $situation", rows => 0 };
-	my @command = ($way->{is_example} ? qw(nice -n 10) : (), $programs->command($way->{driver}));
+	my @command = ($way->{is_example} ? qw(nice -n 5) : (), $programs->command($way->{driver}));
 
 	pipe(my $stdin, $client->{input}) and pipe($client->{output}, my $stdout) or die "pipe: $!\n";
 	$client->{pid} = fork() // die "fork: $!\n";
