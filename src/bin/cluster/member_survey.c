@@ -492,7 +492,7 @@ collect_members(Survey *survey)
 				continue;
 			member->error = endpoint->error != NULL ? endpoint->error :
 				describe_unexpected_server(endpoint);
-			member->denied = endpoint->denied;
+			member->denied = endpoint->denied && !endpoint->hangs;
 			member->failed_endpoint = endpoint;
 		}
 		choose_reporter(survey, member);
