@@ -21,6 +21,7 @@
 
 #include "base/compat.h"
 #include "base/program.h"
+#include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
@@ -164,11 +165,7 @@ list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidat
 	return count;
 }
 
-/*
- * Swap the member that is best suited to be the next leader into candidates[0]. The ranking is the
- * one used by a switchover that names no member (see quorum_transfer.c): least degraded, then
- * highest priority, then most WAL.
- */
+/* Swap the member that a switchover would choose into candidates[0]. */
 static void
 move_best_successor_first(const QuorumMemberView **candidates, int count)
 {
@@ -176,9 +173,7 @@ move_best_successor_first(const QuorumMemberView **candidates, int count)
 	{
 		const QuorumMemberView *first = candidates[0];
 
-		if (candidates[i]->lacks != first->lacks ? candidates[i]->lacks > first->lacks :
-			candidates[i]->priority != first->priority ? candidates[i]->priority < first->priority :
-			candidates[i]->stream_flush <= first->stream_flush)
+		if (!quorum_member_is_better_successor(candidates[i], first))
 			continue;
 		candidates[0] = candidates[i];
 		candidates[i] = first;
