@@ -32,7 +32,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "sql/sql.h"
-#include "stream/switchover_target_connectable.h"
+#include "commit/switchover_target_connectable.h"
 
 /*
  * A drill freezes the leader for twice the leader lease duration plus this time, so that the other

@@ -15,7 +15,7 @@
 #include "base/shmem.h"
 #include "rolling_restart.h"
 #include "sql/sql.h"
-#include "stream/switchover_target_connectable.h"
+#include "commit/switchover_target_connectable.h"
 
 /*
  * Return the member's boot nonce, a random number that changes whenever its server starts, or 0 if

@@ -45,7 +45,7 @@
 #include "preflight/preflight.h"
 #include "rolling_restart.h"
 #include "sql/sql.h"
-#include "stream/switchover_target_connectable.h"
+#include "commit/switchover_target_connectable.h"
 
 #define POLL_MS				100
 #define REPORT_DELAY_US		(15 * UINT64CONST(1000000))	/* wait this long before recording why a

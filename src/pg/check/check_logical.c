@@ -23,7 +23,7 @@
 #include "check.h"
 #include "slotsync/slotsync.h"
 #include "http/http_reason_texts.h"
-#include "stream/switchover_target_connectable.h"
+#include "commit/switchover_target_connectable.h"
 
 #define UPGRADE_PUBLICATION	"quorum_upgrade"	/* "pg_quorum upgrade" replicates our tables on purpose */
 

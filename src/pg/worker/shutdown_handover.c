@@ -23,7 +23,7 @@
 
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "stream/switchover_target_connectable.h"
+#include "commit/switchover_target_connectable.h"
 #include "worker.h"
 
 /*
