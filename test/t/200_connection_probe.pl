@@ -58,9 +58,19 @@ wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
 my $grant = 'EXECUTE ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean)';
 ask(1, "REVOKE $grant FROM quorum_replicator");
 wait_until('a standby has replayed that', sub { return ways(1) !~ /^ok/ });
-like(ways(1), qr/^error: if n\d became the leader, this member could not be rewound from it: n\d: the role lacks the grants for pg_rewind$/m, 'a grant is missing');
+like(ways(1), qr/^error: if n\d became the leader, this member could not be rewound from it: n\d: ERROR: +permission denied for function pg_read_binary_file$/m, 'a grant is missing');
 ask(1, "GRANT $grant TO quorum_replicator");
 wait_until('the grant', sub { return ways(1) =~ /^ok/ });
+for my $case ([ 'SELECT ON pg_tablespace', 'PUBLIC', 'table pg_tablespace' ],
+	[ 'EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean)', 'quorum_replicator', 'function pg_ls_dir' ])
+{
+	my ($privilege, $grantee, $object) = @$case;
+
+	ask(1, "REVOKE $privilege FROM $grantee");
+	like_eventually(sub { ways(1) }, qr/^error: .* could not be rewound from it: n\d: ERROR: +permission denied for $object$/m, "the probe runs pg_rewind's query of $object");
+	ask(1, "GRANT $privilege TO $grantee");
+	wait_until('the grant', sub { return ways(1) =~ /^ok/ });
+}
 
 # ---- files ---------------------------------------------------------------------------------------
 

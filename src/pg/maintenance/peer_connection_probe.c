@@ -15,6 +15,8 @@
 
 #include <sys/stat.h>
 
+#include "access/xlog.h"
+#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
@@ -25,6 +27,9 @@
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
+#include "stream/follow_leader.h"
+#include "stream/remote_query.h"
+#include "stream/walreceiver_timeouts.h"
 
 #define PROBED_MEMBERS_MAX	2	/* per periodic probe, in addition to those that failed last time */
 #define ATTEMPTS_MAX		2	/* a restarting member rejects connections briefly */
@@ -32,6 +37,13 @@
 #define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* a slower probe does not hold up the next */
 #define POLL_MS				20
 #define NEW_RULES_APPLICATION	PGQ_PROGRAM_NAME " new rules"
+
+typedef enum TestResult
+{
+	TEST_PASSED,
+	TEST_FAILED,
+	TEST_NOT_POSSIBLE			/* the member rejects every connection for now */
+} TestResult;
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
 static void move_best_successor_first(const QuorumMemberView **candidates, int count);
@@ -192,73 +204,105 @@ failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id)
 }
 
 /*
- * Return true if the member is another voter with data and is reachable.  Unreachable members are
- * reported elsewhere.
+ * Return true if the member is another voter with data, is reachable, and is not being rewound or
+ * cloned.  Such members are reported elsewhere.
  */
 static bool
 is_leader_candidate(const QuorumMemberView *member)
 {
 	return !member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
-		member->member.pg_port != 0;
+		member->member.pg_port != 0 && !member->recovering;
 }
 
 /*
- * Return true if the error means that the member currently rejects all connections, for example
- * with hot_standby = off.  Such an error says nothing about this server's access.  We also compare
- * the local translation, since members usually have the same lc_messages.
+ * Connect to the member as the walreceiver does, with the same addresses, options and time limit.
+ * Only the proof of our identity is left out, because it would end a running stream (rule K1).
+ * Sets "reason" unless the test has passed.
  */
-static bool
-is_not_accepting_connections(const char *reason)
+static TestResult
+test_stream(const QuorumMember *member, char *reason)
 {
-	static const char *const texts[] = {
-		"the database system is starting up",
-		"the database system is not yet accepting connections",
-		"the database system is not accepting connections",
-		"the database system is in recovery mode",
-		"the database system is shutting down"
-	};
+	uint64		deadline = pgq_now_mono() + PGQ_STREAM_CONNECT_MS * UINT64CONST(1000);
+	char	   *error = NULL;
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &error);
+	PGconn	   *conn;
+	PGresult   *system = NULL;
+	char	   *code;
 
-	for (int i = 0; i < (int) lengthof(texts); i++)
+	if (conninfo != NULL)
 	{
-		if (strstr(reason, texts[i]) != NULL || strstr(reason, _(texts[i])) != NULL)
-			return true;
+		conn = PQconnectStart(psprintf("%s replication=true dbname=replication", conninfo));
+		(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE); /* the message then has the SQLSTATE */
+		if (PQstatus(pgq_remote_complete_connect(conn, deadline, NULL)) == CONNECTION_OK)
+			system = pgq_remote_query(conn, "IDENTIFY_SYSTEM", NULL, deadline);
+		if (PQntuples(system) == 0)
+			error = pstrdup(PQstatus(conn) == CONNECTION_BAD || system != NULL ? PQerrorMessage(conn) :
+							"the connection has timed out");
+		else if (strtou64(PQgetvalue(system, 0, 0), NULL, 10) != GetSystemIdentifier())
+			error = pstrdup("the server at its address has another system identifier");
+		PQclear(system);
+		PQfinish(conn);
 	}
-	return false;
+	if (error == NULL)
+		return TEST_PASSED;
+	if (strstr(error, " failed: ") != NULL)
+		error = strstr(error, " failed: ") + strlen(" failed: ");
+
+	/* It starts or stops, has no hot standby, or has only the walsender that we already use. */
+	if (strstr(error, ":  57P03: ") != NULL || strstr(error, ":  53300: ") != NULL)
+		return TEST_NOT_POSSIBLE;
+	code = strstr(error, ":  ");
+	if (code != NULL && strlen(code) > strlen(":  XXXXX: "))
+		memmove(code + 3, code + 10, strlen(code + 10) + 1);
+	snprintf(reason, QUORUM_REASON_SIZE, "%s: %.*s", member->name, (int) strcspn(error, "\n"), error);
+	return TEST_FAILED;
+}
+
+/*
+ * Run the queries with which a rewind from the member begins (see examine() in rejoin.c), and
+ * return the result of pgq_rejoin_peer_try_rewind().  *term is set to the term that the member
+ * leads, or 0.
+ */
+static PgqSourceStatus
+test_rewind(const QuorumMember *member, QuorumTerm *term, char *reason)
+{
+	PgqSource	source = {0};
+	PgqLinks	tablespaces;
+	StringInfoData history = {0};
+	PgqSourceInfo info = {.tablespaces = &tablespaces, .history = &history};
+	PgqSourceStatus status = PGQ_SOURCE_NO_LEADER;
+
+	if (pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
+		status = pgq_rejoin_peer_query_leader_status(&source, &info, reason);
+	*term = info.term;
+	if (status == PGQ_SOURCE_QUERY_FAILED || (status == PGQ_SOURCE_NO_LEADER && !info.is_standby))
+		return status;
+	return pgq_rejoin_peer_try_rewind(member->name, member->host, member->pg_port, false, reason);
 }
 
 /*
  * Return true, and fill in *failure, if this server could not stream from the member or rewind from
- * it.  A member that currently rejects all connections does not count as a failure.
+ * it.  A delayed standby is never rewound.
  */
 static bool
 member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 {
-	PgqSource	source = {0};
-	PgqSourceInfo facts;
-
 	failure->id = member->id;
-	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
-	{
-		failure->stream_failed = true;
-		strlcpy(failure->reason, source.conninfo_error, sizeof(failure->reason));
-		return true;
-	}
 	for (int tried = 0; tried < ATTEMPTS_MAX; tried++)
 	{
+		TestResult	stream;
+		QuorumTerm	term;
+
 		if (tried > 0)
 			pgq_program_pause(RETRY_DELAY_MS);
-		memset(&facts, 0, sizeof(facts));
-		failure->stream_failed = !pgq_rejoin_peer_accepts_repl_connection(&source, failure->reason);
-		if (failure->stream_failed)
-			continue;
-		(void) pgq_rejoin_peer_query_leader_status(&source, &facts, failure->reason);
-		if (facts.may_rewind)
+		stream = test_stream(member, failure->reason);
+		failure->stream_failed = stream == TEST_FAILED;
+		if (stream == TEST_NOT_POSSIBLE || (stream == TEST_PASSED &&
+											(pgq_shared->is_delayed ||
+											 test_rewind(member, &term, failure->reason) == PGQ_SOURCE_READY)))
 			return false;
-		if (facts.is_standby || facts.term != 0)
-			snprintf(failure->reason, sizeof(failure->reason),
-					 "%s: the role lacks the grants for pg_rewind", source.name);
 	}
-	return !failure->stream_failed || !is_not_accepting_connections(failure->reason);
+	return true;
 }
 
 /*
@@ -269,8 +313,7 @@ void
 pgq_connection_probe_rewind_source(void)
 {
 	static QuorumView view;
-	PgqSource	source = {0};
-	PgqSourceInfo facts = {0};
+	QuorumTerm	term;
 	char		reason[QUORUM_REASON_SIZE];
 
 	if (!pgq_shmem_copy_view(&view))
@@ -280,10 +323,8 @@ pgq_connection_probe_rewind_source(void)
 		const QuorumMember *member = &view.members[i].member;
 
 		if (member->id == view.leader && member->id != view.node_id &&
-			pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
-			pgq_rejoin_peer_query_leader_status(&source, &facts, reason) != PGQ_SOURCE_NO_LEADER &&
-			pgq_rejoin_peer_accepts_sql_connection(&source, reason))
-			pg_atomic_write_u32(&pgq_shared->rewind_source_term, facts.term);
+			test_rewind(member, &term, reason) != PGQ_SOURCE_NO_LEADER)
+			pg_atomic_write_u32(&pgq_shared->rewind_source_term, term);
 	}
 }
 

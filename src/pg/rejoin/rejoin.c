@@ -70,6 +70,7 @@ static void on_no_recovery(const char *message);
 static void carry_out(PgqJournal *journal, QuorumHardState *hard);
 static PgqRejoinPhase begin_anew(void);
 static PgqRejoinPhase examine(PgqJournal *journal, const QuorumHardState *hard);
+static PgqSourceStatus try_rewind(const PgqJournal *journal, char *why);
 static bool choose_sources(const PgqJournal *journal, const QuorumHardState *hard, char *why);
 static bool must_avoid_leader(const PgqJournal *journal, const QuorumHardState *hard);
 static PgqRejoinPhase park(PgqJournal *journal);
@@ -377,6 +378,7 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 	PgqLinks	tablespaces = {0};
 	char		why[QUORUM_REASON_SIZE];
 	PgqRejoinPhase phase = PGQ_REJOIN_FAILED;
+	PgqSourceStatus trial = PGQ_SOURCE_READY;
 	bool		asked;
 
 	pgq_parking_clean();
@@ -393,14 +395,25 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 		phase = PGQ_REJOIN_HOPELESS;
 	else if (!choose_sources(journal, hard, why))
 		phase = PGQ_REJOIN_FAILED;
-	else if (!leader_is_unusable && !pgq_rejoin_peer_accepts_rewind_connection(journal, why))
-		pgq_journal_record_unreachable(journal);
 	else
 	{
-		journal->unreachable_count = 0;
-		return park(journal);
+		if (!leader_is_unusable)
+			trial = try_rewind(journal, why);
+		if (trial == PGQ_SOURCE_NO_LEADER)
+			pgq_journal_record_unreachable(journal);
+		else
+			journal->unreachable_count = 0;
+		if (trial == PGQ_SOURCE_READY)
+			return park(journal);
 	}
 	return give_up(journal, phase, why);
+}
+
+static PgqSourceStatus
+try_rewind(const PgqJournal *journal, char *why)
+{
+	return pgq_rejoin_peer_try_rewind(journal->source_name, journal->source_host, journal->source_port,
+									  true, why);
 }
 
 /* Return true if the leader is damaged, and a sound standby could be cloned instead (W10). */
@@ -530,8 +543,7 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 				sizeof(journal->reason));
 		enter(journal, PGQ_REJOIN_REWINDING);
 		interrupted = true;
-		if (told.disk_full ||
-			(!told.connected && !pgq_rejoin_peer_accepts_rewind_connection(journal, why)))
+		if (told.disk_full || (!told.connected && try_rewind(journal, why) == PGQ_SOURCE_NO_LEADER))
 			i--;				/* the wait goes on */
 		if (told.permanent_failure)
 			break;

@@ -206,6 +206,7 @@ extern void pgq_read_data_file_redirect(Query *query);
 
 /* ---- rewind_filter_source_files.c --------------------------------------------------------- */
 
+extern char *pgq_rewind_file_list_sql(const char *last_segment);
 extern bool pgq_rewind_replace_file_list_query(const char *text, Query *query);
 
 /* ---- rewind_pg15_before_checkpoint.c ---------------------------------------------------- */
@@ -354,7 +355,7 @@ typedef struct PgqSource
 	char		conninfo_error[QUORUM_REASON_SIZE];	/* set if quorum.conninfo cannot be used */
 } PgqSource;
 
-/* Result of pgq_rejoin_peer_query_leader_status(). */
+/* Result of pgq_rejoin_peer_query_leader_status(); see also pgq_rejoin_peer_try_rewind(). */
 typedef enum PgqSourceStatus
 {
 	PGQ_SOURCE_NO_LEADER,		/* the member did not respond, or is a standby */
@@ -408,14 +409,11 @@ extern bool pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, S
 
 extern XLogRecPtr pgq_rejoin_peer_last_probed_insert_lsn(void);
 
-extern bool pgq_rejoin_peer_accepts_sql_connection(const PgqSource *source, char *reason);
-
-extern bool pgq_rejoin_peer_accepts_rewind_connection(const PgqJournal *journal, char *reason);
+extern PgqSourceStatus pgq_rejoin_peer_try_rewind(const char *name, const char *host, uint16 port,
+												  bool retry, char *reason);
 
 extern bool pgq_rejoin_peer_fetch_wal_segment(const PgqSource *source, const char *directory,
 											  const char *segment, bool *reached, char *reason);
-
-extern bool pgq_rejoin_peer_accepts_repl_connection(const PgqSource *source, char *reason);
 
 extern void pgq_write_stream_failure_to_leader_log(const PgqSource *source, const char *reason);
 

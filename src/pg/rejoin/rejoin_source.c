@@ -108,7 +108,16 @@
 #define HISTORY_SQL \
 	" UNION ALL SELECT 'history ' || replace(convert_from(pg_read_binary_file(name, 0," \
 	" (pg_stat_file(name, true)).size, true), 'LATIN1'), E'\\n', E'\\nhistory ')" \
-	" FROM concat('pg_wal/', left(pg_walfile_name(pg_current_wal_lsn()), 8), '.history') AS name"
+	" FROM concat('pg_wal/', CASE WHEN NOT pg_is_in_recovery()" \
+	" THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END, '.history') AS name"
+
+/*
+ * pg_rewind's file list (%s), and its two ways of reading a file.  Privileges are checked when the
+ * query starts, so one row of the list is enough.  Prints nothing.
+ */
+#define REWIND_TRIAL_SQL \
+	"SELECT NULL FROM (%s LIMIT 1) AS file WHERE file::text <> ''" \
+	" AND pg_read_binary_file('global/pg_control') <> pg_read_binary_file('PG_VERSION', 0, 1, true)"
 
 static bool merge_user_service_entry(PgqConninfoSecrets *secrets);
 static bool append_service_section(const char *path, const char *service,
@@ -134,6 +143,13 @@ typedef struct ProbeContext
 	PgqSourceInfo *info;
 	char	   *error;
 } ProbeContext;
+
+/* Argument of parse_trial_line(). */
+typedef struct TrialResult
+{
+	bool		connected;
+	char		error[QUORUM_REASON_SIZE];
+} TrialResult;
 
 /* Monotonic deadline of the running pg_receivewal. */
 static uint64 receive_until = 0;
@@ -512,45 +528,53 @@ pgq_rejoin_peer_last_probed_insert_lsn(void)
 	return last_insert_lsn;
 }
 
-/*
- * Return true if "source", the leader to rewind against, accepts an ordinary (non-replication)
- * connection, retrying for a few seconds; otherwise set "reason".  Call
- * pgq_rejoin_peer_query_leader_status() first, which selects the database.
- *
- * pg_rewind needs an ordinary connection, because a walsender cannot prepare statements.  After a
- * failover, clients may have taken all connection slots.
- */
-bool
-pgq_rejoin_peer_accepts_sql_connection(const PgqSource *source, char *reason)
+/* Line callback that notes the line "connected", and otherwise keeps the first error. */
+static void
+parse_trial_line(const char *line, void *arg)
 {
-	char		message[QUORUM_REASON_SIZE];
+	TrialResult *trial = arg;
 
-	for (int tried = 0; tried < CONNECT_TRIES; tried++)
-	{
-		if (tried > 0)
-			pgq_program_pause(CONNECT_RETRY_MS);
-		message[0] = '\0';
-		if (run_psql(source, last_database, "false", "SELECT 1", NULL, save_first_line, message))
-			return true;
-		if (is_replaced_leader(source))
-			break;
-	}
-	return pgq_because(reason, "%s: %s", source->name, message);
+	if (strcmp(line, "connected") == 0)
+		trial->connected = true;
+	else
+		save_first_line(line, trial->error);
 }
 
 /*
- * Return true if the leader named in the journal accepts the ordinary connection that pg_rewind
- * needs; otherwise set "reason".  Also returns true if quorum.conninfo is unusable, because the
- * rewind reports that error itself.
+ * Take the steps of pg_rewind on this member, leader or standby, that precede its first change.
+ * Returns PGQ_SOURCE_READY if they work, PGQ_SOURCE_QUERY_FAILED if a query fails, and
+ * PGQ_SOURCE_NO_LEADER if there is no connection; "reason" is then set.  With "retry", we wait a
+ * few seconds for a free connection.  Call pgq_rejoin_peer_query_leader_status() first, which
+ * selects the database.
+ *
+ * pg_rewind needs an ordinary connection, because a walsender cannot prepare statements.
  */
-bool
-pgq_rejoin_peer_accepts_rewind_connection(const PgqJournal *journal, char *reason)
+PgqSourceStatus
+pgq_rejoin_peer_try_rewind(const char *name, const char *host, uint16 port, bool retry, char *reason)
 {
 	PgqSource	source = {0};
+	TrialResult trial = {0};
+	char	   *sql = psprintf(REWIND_TRIAL_SQL, pgq_rewind_file_list_sql("''"));
+	bool		passed = false;
 
-	return !pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
-										  journal->source_port) ||
-		pgq_rejoin_peer_accepts_sql_connection(&source, reason);
+	if (!pgq_rejoin_peer_init_conninfo(&source, name, host, port))
+	{
+		strlcpy(reason, source.conninfo_error, QUORUM_REASON_SIZE);
+		return PGQ_SOURCE_QUERY_FAILED;
+	}
+	for (int tried = 0; tried < (retry ? CONNECT_TRIES : 1) && !trial.connected; tried++)
+	{
+		if (tried > 0)
+			pgq_program_pause(CONNECT_RETRY_MS);
+		trial.error[0] = '\0';
+		passed = run_psql(&source, last_database, "false", "SELECT 'connected'", sql, parse_trial_line, &trial);
+		if (is_replaced_leader(&source))
+			break;
+	}
+	if (passed)
+		return PGQ_SOURCE_READY;
+	snprintf(reason, QUORUM_REASON_SIZE, "%s: %s", name, trial.error);
+	return trial.connected ? PGQ_SOURCE_QUERY_FAILED : PGQ_SOURCE_NO_LEADER;
 }
 
 /*
@@ -602,26 +626,6 @@ static bool
 should_continue_receiving(const void *source)
 {
 	return pgq_now_mono() < receive_until && source_responds(source);
-}
-
-/*
- * Return true if the source accepts a physical replication connection from this member; otherwise
- * set "reason".
- */
-bool
-pgq_rejoin_peer_accepts_repl_connection(const PgqSource *source, char *reason)
-{
-	static PgqConninfo conninfo;
-	const char *arguments[] = {"-XAtqw", "-d", conninfo.text, "-c", "IDENTIFY_SYSTEM", NULL};
-	PgqProgramServer server = {.secrets = &source->secrets};
-	char		message[QUORUM_REASON_SIZE] = "";
-
-	conninfo = source->conninfo;
-	pgq_conninfo_add(&conninfo, "replication", "true");
-	pgq_conninfo_add(&conninfo, "target_session_attrs", "any");
-	if (pgq_program_run("psql", arguments, &server, save_first_line, message))
-		return true;
-	return pgq_because(reason, "%s: %s", source->name, message);
 }
 
 /*

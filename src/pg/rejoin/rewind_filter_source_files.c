@@ -79,18 +79,28 @@ last_segment_expression(void)
 	return psprintf("'%s'", name);
 }
 
-static Query *
-build_replacement_query(void)
+/*
+ * Return the palloc'd file list query.  "last_segment" is an SQL expression for the name of the
+ * last WAL segment to list.
+ */
+char *
+pgq_rewind_file_list_sql(const char *last_segment)
 {
 	StringInfoData names;
 	const char *name;
-	const char *text;
 
 	initStringInfo(&names);
 	appendStringInfoString(&names, "PG_VERSION");
 	for (int i = 0; (name = pgq_parking_entry(i)) != NULL; i++)
 		appendStringInfo(&names, ",%s", name);
-	text = psprintf(REPLACEMENT_SQL, names.data, last_segment_expression());
+	return psprintf(REPLACEMENT_SQL, names.data, last_segment);
+}
+
+static Query *
+build_replacement_query(void)
+{
+	const char *text = pgq_rewind_file_list_sql(last_segment_expression());
+
 	return parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
 									 text, NULL, 0, NULL);
 }

@@ -50,7 +50,6 @@
 #include "wal_repair.h"
 #include "walreceiver_timeouts.h"
 
-#define CONNECT_TIMEOUT_MS	5000
 #define PROMOTION_POLL_MS	4
 #define STATUS_INTERVAL_MS	1000
 #define REPLAY_POLL_MS		100 /* commits with remote_apply wait for our report of replay */
@@ -256,7 +255,7 @@ pgq_receiver_connect(PgqReceiver *receiver, const QuorumMember *upstream)
 	if (text != NULL)
 	{
 		pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
-		pgq_stream_set_terminate_timeout(CONNECT_TIMEOUT_MS);
+		pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
 		receiver->conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
 		pgq_stream_set_terminate_timeout(0);
 		if (receiver->conn == NULL)

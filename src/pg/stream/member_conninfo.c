@@ -95,9 +95,9 @@ pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error)
  * *error.
  */
 char *
-pgq_conninfo_for_wal_fetch(const QuorumMember *member, char **error)
+pgq_conninfo_for_wal_fetch(const QuorumMember *member, const char *appname, char **error)
 {
-	return finish_conninfo(start_member_conninfo(member, "pg_quorum archive"), "", error);
+	return finish_conninfo(start_member_conninfo(member, appname), "", error);
 }
 
 /*

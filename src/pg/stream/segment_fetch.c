@@ -162,7 +162,7 @@ stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer)
 	const char *appname = "pg_quorum archive";
 	char	   *error = NULL;
 	char	  **err = &error;
-	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, err);
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, "pg_quorum archive", err);
 	WalRcvStreamOptions options = {.logical = false,
 	.startpoint = transfer->segno * wal_segment_size};
 	WalReceiverConn *conn;

@@ -29,8 +29,6 @@
 
 #define LEADER_WAIT_MS			60000	/* after this long, fail and let the startup process
 										 * retry */
-#define CONNECT_TIMEOUT_MS		5000	/* libpq's connect_timeout does not apply to
-										 * PQconnectPoll() */
 #define CONNECT_RETRY_MS		10
 #define CONNECT_RETRY_MS_MAX	500
 
@@ -177,7 +175,7 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 		if (conninfo == NULL)
 			return NULL;
 
-		pgq_stream_set_terminate_timeout(CONNECT_TIMEOUT_MS);
+		pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
 		conn = connect_once(appname, conninfo, err);
 		pgq_stream_set_terminate_timeout(0);
 		pfree(conninfo);

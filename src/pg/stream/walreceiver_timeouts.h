@@ -11,6 +11,9 @@
 
 #include "core/quorum_types.h"
 
+/* Time limit for a connection to an upstream server, over all of its addresses. */
+#define PGQ_STREAM_CONNECT_MS	5000
+
 extern void pgq_stream_register_terminate_timeout(void);
 
 extern void pgq_stream_sleep(long timeout_ms);
