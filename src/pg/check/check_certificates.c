@@ -5,21 +5,17 @@
  * An expired certificate does not affect established streams, but it breaks the next failover, when
  * all members reconnect.  We therefore warn while there is time to renew it.  The warning period
  * depends on the certificate's lifetime, because some are renewed daily.
- *
- * PostgreSQL reads its SSL files only at startup and reload.  We also report files replaced since
- * then, because the certificate in memory may still expire.
+ * We read the files on disk; file_watch.c has the server load them when they change.
  */
 #include "postgres.h"
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509.h>
-#include <sys/stat.h>
 
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
-#include "utils/timestamp.h"
 
 #include "base/certificate_files.h"
 #include "base/conninfo.h"
@@ -113,55 +109,6 @@ check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_f
 }
 
 /*
- * Warn if the file changed after the last configuration reload.  We use the ctime, because a tool
- * that replaces a file can backdate its mtime.
- */
-static void
-check_file_changed_since_reload(PgqReportFinding report, const char *path, const char *setting)
-{
-	struct stat file;
-	char		detail[MAXPGPATH];
-
-	if (path == NULL || path[0] == '\0' || stat(path, &file) != 0 ||
-		time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000 <= PgReloadTime)
-		return;
-	snprintf(detail, sizeof(detail), "The file is set by %s.", setting);
-	report("warning", detail, "Reload the server.",
-		   "the file \"%s\" was replaced, and is not in use yet", path);
-}
-
-/*
- * Check the files in the server's ssl_ settings.  We check the expiry of the file on disk even if
- * it is not loaded yet, because the next reload will load it.
- */
-static void
-check_server_ssl_files(PgqReportFinding report)
-{
-	static const struct
-	{
-		const char *setting;
-		bool		certificate;
-		bool		authorities;
-	}			files[] = {
-		{"ssl_cert_file", true, false},
-		{"ssl_ca_file", true, true},
-		{"ssl_key_file", false, false},
-		{"ssl_crl_file", false, false}
-	};
-
-	for (size_t i = 0; i < lengthof(files); i++)
-	{
-		const char *path = GetConfigOption(files[i].setting, false, false);
-
-		if (strcmp(path, PGQ_KEY_DIR_SERVER_PEM) == 0)	/* maintained by the quorum worker */
-			continue;
-		check_file_changed_since_reload(report, path, files[i].setting);
-		if (files[i].certificate)
-			check_certificate_expiry(report, path, files[i].authorities, files[i].setting);
-	}
-}
-
-/*
  * Report the findings of the topic "certificates", for the server's SSL files and for those named
  * in quorum.conninfo.
  */
@@ -169,10 +116,15 @@ void
 pgq_check_certificates(PgqReportFinding report)
 {
 	const char *conninfo = pgq_conninfo != NULL ? pgq_conninfo : "";
+	const char *certificate = GetConfigOption("ssl_cert_file", false, false);
 	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
-		check_server_ssl_files(report);
+	{
+		if (strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0)	/* maintained by the quorum worker */
+			check_certificate_expiry(report, certificate, false, "ssl_cert_file");
+		check_certificate_expiry(report, GetConfigOption("ssl_ca_file", false, false), true, "ssl_ca_file");
+	}
 	pgq_conninfo_get_value(conninfo, "sslcert", path, sizeof(path));
 	check_certificate_expiry(report, path, false, "sslcert in quorum.conninfo");
 	pgq_conninfo_get_value(conninfo, "sslrootcert", path, sizeof(path));

@@ -35,6 +35,7 @@
 #include "net/state.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
+#include "stream/member_auth_proof.h"
 
 #define STATE_READS		3		/* the quorum worker may replace the file while we read it */
 #define STATE_REREAD_MS	100
@@ -114,6 +115,40 @@ test_state_file(char *problem)
 		pgq_program_pause(STATE_REREAD_MS);
 	}
 	return true;
+}
+
+/* Return true if a member with the secrets "own" accepts a connection made with "other". */
+static bool
+accepts_secret(const PgqSecrets *own, const PgqSecrets *other)
+{
+	for (int i = 0; i < own->count; i++)
+	{
+		if (own->item[i].size == other->item[0].size &&
+			memcmp(own->item[i].bytes, other->item[0].bytes, own->item[i].size) == 0)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Test that this member, restarted with its secret file, could connect to members that have the
+ * secrets now in use.  Each step of a rotation passes.  An unusable file is left to preflight.c.
+ */
+static bool
+test_secret_file(char *problem)
+{
+	PgqSecrets	on_disk;
+	PgqSecrets	in_use;
+	PgqReport	ignored;
+	bool		fits;
+
+	pgq_proof_copy_secrets(&in_use);
+	fits = in_use.count == 0 || !pgq_secrets_load(pgq_secret_file, &on_disk, &ignored) ||
+		(accepts_secret(&in_use, &on_disk) && accepts_secret(&on_disk, &in_use));
+	explicit_bzero(&on_disk, sizeof(on_disk));
+	explicit_bzero(&in_use, sizeof(in_use));
+	return fits || pgq_because(problem, "the secret in \"%s\" differs from the one in use; copy the "
+							   "file from another member", pgq_secret_file);
 }
 
 /* ---- programs ---- */
@@ -252,7 +287,7 @@ test_trial_start(char *problem)
 static void
 test_configuration(void *problem)
 {
-	if (pgq_preflight_can_start(problem))
+	if (pgq_preflight_can_start(problem) && test_secret_file(problem))
 		*(char *) problem = '\0';
 }
 
