@@ -39,6 +39,7 @@ extern void pgq_reject_client_while_forming(const char *user_name);
 
 extern void pgq_reject_breaking_replication_role(Oid role);
 extern void pgq_reject_dropping_replication_role(Oid role);
+extern const char *pgq_password_expiry_date(const char *role);
 
 /* ---- cross_member_superuser_login.c --------------------------------------------------- */
 

@@ -75,6 +75,18 @@ password_valid_until(HeapTuple tuple)
 }
 
 /*
+ * Return the date on which the role's password expires, as text, or NULL if it has none.
+ */
+const char *
+pgq_password_expiry_date(const char *role)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(AUTHNAME, CStringGetDatum(role));
+	TimestampTz until = HeapTupleIsValid(tuple) ? password_valid_until(tuple) : DT_NOEND;
+
+	return TIMESTAMP_NOT_FINITE(until) ? NULL : timestamptz_to_str(until);
+}
+
+/*
  * Raise an error if the command removes the password that this member logs in with, or gives it an
  * expiry date.  A date that the role already has does not block other changes.
  */
