@@ -121,7 +121,7 @@ pgq_check_certificates(PgqReportFinding report)
 
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
 	{
-		if (strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0)	/* maintained by the quorum worker */
+		if (strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0)	/* the quorum worker renews it */
 			check_certificate_expiry(report, certificate, false, "ssl_cert_file");
 		check_certificate_expiry(report, GetConfigOption("ssl_ca_file", false, false), true, "ssl_ca_file");
 	}

@@ -236,8 +236,8 @@ test_stream(const QuorumMember *member, char *reason)
 		if (PQstatus(pgq_remote_complete_connect(conn, deadline, NULL)) == CONNECTION_OK)
 			system = pgq_remote_query(conn, "IDENTIFY_SYSTEM", NULL, deadline);
 		if (PQntuples(system) == 0)
-			error = pstrdup(PQstatus(conn) == CONNECTION_BAD || system != NULL ? PQerrorMessage(conn) :
-							"the connection has timed out");
+			error = pstrdup(PQstatus(conn) == CONNECTION_BAD || system != NULL ?
+							PQerrorMessage(conn) : "the connection has timed out");
 		else if (strtou64(PQgetvalue(system, 0, 0), NULL, 10) != GetSystemIdentifier())
 			error = pstrdup("the server at its address has another system identifier");
 		PQclear(system);
@@ -297,9 +297,10 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 			pgq_program_pause(RETRY_DELAY_MS);
 		stream = test_stream(member, failure->reason);
 		failure->stream_failed = stream == TEST_FAILED;
-		if (stream == TEST_NOT_POSSIBLE || (stream == TEST_PASSED &&
-											(pgq_shared->is_delayed ||
-											 test_rewind(member, &term, failure->reason) == PGQ_SOURCE_READY)))
+		if (failure->stream_failed)
+			continue;
+		if (stream == TEST_NOT_POSSIBLE || pgq_shared->is_delayed ||
+			test_rewind(member, &term, failure->reason) == PGQ_SOURCE_READY)
 			return false;
 	}
 	return true;

@@ -412,8 +412,8 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 static PgqSourceStatus
 try_rewind(const PgqJournal *journal, char *why)
 {
-	return pgq_rejoin_peer_try_rewind(journal->source_name, journal->source_host, journal->source_port,
-									  true, why);
+	return pgq_rejoin_peer_try_rewind(journal->source_name, journal->source_host,
+									  journal->source_port, true, why);
 }
 
 /* Return true if the leader is damaged, and a sound standby could be cloned instead (W10). */

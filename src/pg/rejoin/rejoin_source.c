@@ -550,7 +550,8 @@ parse_trial_line(const char *line, void *arg)
  * pg_rewind needs an ordinary connection, because a walsender cannot prepare statements.
  */
 PgqSourceStatus
-pgq_rejoin_peer_try_rewind(const char *name, const char *host, uint16 port, bool retry, char *reason)
+pgq_rejoin_peer_try_rewind(const char *name, const char *host, uint16 port, bool retry,
+						   char *reason)
 {
 	PgqSource	source = {0};
 	TrialResult trial = {0};

@@ -42,7 +42,8 @@ extern void pgq_follow_publish_rejoin_blocked_reason(QuorumTerm term, const char
 
 extern char *pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error);
 
-extern char *pgq_conninfo_for_wal_fetch(const QuorumMember *member, const char *appname, char **error);
+extern char *pgq_conninfo_for_wal_fetch(const QuorumMember *member, const char *appname,
+										char **error);
 
 extern char *pgq_conninfo_for_proxy(const QuorumMember *member, const char *database,
 									const char *appname, const char *options, char **error);

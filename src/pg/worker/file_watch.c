@@ -66,7 +66,8 @@ hash_status(const FileGroup *group, int (*get_status) (const char *, struct stat
 		if (get_status(group->paths[i], &file) != 0)
 			memset(&file, 0, sizeof(file));
 		hash = hash_combine64(hash, file.st_ino);
-		hash = hash_combine64(hash, file.st_ctim.tv_sec * UINT64CONST(1000000000) + file.st_ctim.tv_nsec);
+		hash = hash_combine64(hash, file.st_ctim.tv_sec);
+		hash = hash_combine64(hash, file.st_ctim.tv_nsec);
 	}
 	return hash;
 }
@@ -93,10 +94,11 @@ pgq_file_watch_reset(void)
 {
 	static const char *const settings[] = {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file"};
 	static const char *const keywords[] = {"passfile", "sslcert", "sslkey", "sslrootcert"};
+	bool		uses_ssl = strcmp(GetConfigOption("ssl", false, false), "on") == 0;
 	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
 	clear_group(&ssl_files);
-	for (size_t i = 0; i < lengthof(settings) && strcmp(GetConfigOption("ssl", false, false), "on") == 0; i++)
+	for (size_t i = 0; i < lengthof(settings) && uses_ssl; i++)
 	{
 		const char *path = GetConfigOption(settings[i], false, false);
 
