@@ -291,6 +291,7 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 	for (int tried = 0; tried < ATTEMPTS_MAX; tried++)
 	{
 		TestResult	stream;
+		PgqSourceStatus trial;
 		QuorumTerm	term;
 
 		if (tried > 0)
@@ -299,9 +300,11 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 		failure->stream_failed = stream == TEST_FAILED;
 		if (failure->stream_failed)
 			continue;
-		if (stream == TEST_NOT_POSSIBLE || pgq_shared->is_delayed ||
-			test_rewind(member, &term, failure->reason) == PGQ_SOURCE_READY)
+		if (stream == TEST_NOT_POSSIBLE || pgq_shared->is_delayed)
 			return false;
+		trial = test_rewind(member, &term, failure->reason);
+		if (trial != PGQ_SOURCE_NO_LEADER)
+			return trial != PGQ_SOURCE_READY;
 	}
 	return true;
 }
