@@ -140,7 +140,7 @@ like_eventually(\&status, qr/^exit 0/, 'the cluster is healthy when the port is 
 
 my $keys = directory($other) . '/pgsql_tmp.quorum';
 my $secret = slurp_file("$keys/secret");
-overwrite("$keys/secret", $secret =~ s/[0-9A-Za-z]{8}(=*)$/0a1b2c30$1/r);
+overwrite("$keys/secret", $secret =~ s/[0-9a-f]{8}$/0a1b2c30/mr);
 like_eventually(\&status, qr/^exit 1.*n$other: .*secret.* differs from the one in use/s, 'status reports an overwritten secret without a reload');
 overwrite("$keys/secret", $secret);
 like_eventually(\&status, qr/^exit 0/, 'the cluster is healthy when the secret is back');
