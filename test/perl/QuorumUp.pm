@@ -24,7 +24,7 @@ INIT
 	# "up" expects the default quorum port.
 	$port{$_} = reserve_port_pair() for keys %port;
 	$secret_file = "$token.secret";
-	append_to_file($secret_file, "0123456789abcdefghijklmnopqrstuvwxyz\n");
+	append_to_file($secret_file, "d41f7b09c6e25a83907e1cb4f2d86a35\n");
 }
 
 sub address { my ($number) = @_; return "127.0.0.1:$port{$number}[1]" }

@@ -35,6 +35,10 @@ like(up(1, '--secret-file=/nonexistent'), qr/^4 .*is missing or unusable/, 'a mi
 like(up(1, file_with($_->[0])), qr/^4 .*cannot be used: .*$_->[1]/, "a secret is rejected: $_->[1]")
   for [ "hunter2\n", 'fewer than 32' ], [ 'ab' x 40, 'not random' ], [ 'pgq2-secret:' . '0123456789abcdef' x 3, 'hexadecimal' ],
   [ "\x81\x02" . 'abcdefghij' x 4, 'not ASCII' ];
+like(up(1, members(1), '--witness=', file_with($_->[0])), qr/^4 .*can be guessed: .*$_->[1].*cannot create a cluster/s, "no cluster is created from $_->[0]")
+  for (map { [ $_, 'placeholder' ] } '${PG_QUORUM_CLUSTER_SECRET_FROM_VAULT}', '{{ k8s_2030_01_31_db_7f3a_91c0_e5b2_0d64 }}', '<insert the key of the database here, 32 bytes>',
+	'__PG_QUORUM_KEY_OF_THE_PRODUCTION_SITE__'),
+  map { [ $_, 'not random' ] } 'pgq2-secret:' . '0' x 64, 'pgq2-secret:' . 'deadbeef' x 8, join '', 'a' .. 'z', 0 .. 9;
 like(up(1, "--create-before=$_"), qr/^4 .*is not a valid date and time/, "--create-before=$_ is rejected") for '1h', '2030-01-01T10:00 soon';
 like(up(1, members(1, 2, 1)), qr/^4 .*is listed twice/, 'an address is listed only once');
 like(up(1, '--set=quorum.address=x:1'), qr/^4 .*cannot be changed with --set/, 'the address is no setting');
@@ -96,7 +100,7 @@ for my $options ([ '--set=shared_preload_libraries=plpgsql' ], [])
 
 # ---- a new secret ----
 
-my $new_secret = file_with(join '', 'A' .. 'Z', 0 .. 9);
+my $new_secret = file_with('q7!Rz(4]vB=x0W:k9?Lm#2T&e5{Yp8@d');
 like(up(1, $new_secret), qr/^0 .*the cluster does not use the secret in.*unchanged/s, 'a changed secret file causes a warning');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster does not use the secret/m, '... also in check');
 chmod 0, "$token.file";
@@ -113,6 +117,17 @@ unlike(log_of(1) . log_of(2), qr/pgq2-secret:/, '... without logging it');
 is(join('', run_it(@rotate)), "0the cluster already uses this secret\n", '... once');
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^ok   the cluster uses the secret/m, '... and check is content');
 push @declared, $new_secret;
+
+# As in a cluster that an earlier release has created from a key of zeros.
+my $zeros = 'pgq2-secret:' . '0' x 64;
+append_to_file("$token.zeros", $zeros);
+like(join('', run_it(@rotate[ 0 .. 3 ], "--secret-file=$token.zeros", '--yes')), qr/^4.*cannot change to the secret/s, 'rotate refuses a secret that can be guessed');
+ask(leader(), "SELECT quorum.rotate_to('$zeros')");
+run_it(\"n\n", @rotate[ 0 .. 3 ], '--wait=90');
+lose_volume(3);
+like(up($_, "--secret-file=$token.zeros"), qr/^0 .*can be guessed/, "a cluster that has such a secret works, with a warning: n$_") for 1, 3;
+like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster secret can be guessed/m, '... and check warns of it');
+is((run_it(@rotate))[0], 0, '... until it is replaced');
 
 # ---- lost and additional nodes ----
 

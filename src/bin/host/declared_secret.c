@@ -8,6 +8,7 @@
  */
 #include "declared_secret.h"
 
+#include <ctype.h>
 #include <limits.h>
 #include <unistd.h>
 
@@ -16,8 +17,13 @@
 
 #define SECRET_LENGTH_MIN	32
 #define SECRET_DISTINCT_MIN	8		/* 32 random hex digits have fewer once in 10^7 times */
+#define REPEATED_LENGTH		10		/* random text does not repeat so many characters */
+#define BASE64_CHARACTERS	"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=-_"
 #define PATH_RECORD			PGQ_KEY_DIR "/secret_source"	/* names the file that "up" was given */
 #define GENERATE_HINT		"Create a secret file with \"openssl rand -hex 32\", and copy it to every host."
+
+/* What declared_secret_read() has read from the command's one secret file, which may be a pipe. */
+static const char *last_text = NULL;
 
 static char *
 key_to_hex(const uint8 *key)
@@ -65,6 +71,64 @@ find_weakness(const char *text)
 }
 
 /*
+ * Return why somebody could guess the text, or NULL.  Random text may contain punctuation, so a
+ * template's variable is recognized by its runs of letters of one case.
+ */
+static const char *
+find_guessable_part(const char *text)
+{
+	static const char *const words[] = {"change", "cluster", "example", "password", "placeholder",
+	"quorum", "replace", "secret", "vault"};
+	size_t		length = strlen(text);
+	size_t		same_case = 0;
+	size_t		neighbors = 0;
+	bool		is_placeholder = strncmp(text, "${", 2) == 0 || strncmp(text, "{{", 2) == 0;
+
+	for (const unsigned char *c = (const unsigned char *) text; c[0] != '\0' && c[1] != '\0'; c++)
+	{
+		same_case += (islower(c[0]) && islower(c[1])) || (isupper(c[0]) && isupper(c[1]));
+		neighbors += abs(c[0] - c[1]) <= 1;
+	}
+	for (size_t i = 0; i < lengthof(words); i++)
+		is_placeholder |= strcasestr(text, words[i]) != NULL;
+	if (is_placeholder || (strspn(text, BASE64_CHARACTERS) < length && 2 * same_case > length))
+		return "it looks like a placeholder";
+	if (length == 0 || 4 * neighbors > 3 * length ||
+		strstr(text + 1, pnstrdup(text, REPEATED_LENGTH)) != NULL)
+		return "it is not random";
+	return NULL;
+}
+
+/*
+ * Log a warning and return true if the secret in a file is a placeholder or a simple pattern.  No
+ * cluster may adopt such a secret, but one that has it must keep working.
+ */
+bool
+declared_secret_warn_if_guessable(const char *path)
+{
+	char	   *secret = last_text != NULL ? pg_strdup(last_text) : file_read_normalized(path);
+	char	   *line = secret != NULL ? strstr(secret, PGQ_SECRET_PREFIX) : NULL;
+	const char *reason;
+
+	if (secret == NULL)
+		return false;
+	if (line != NULL)
+	{
+		secret = line + strlen(PGQ_SECRET_PREFIX);
+		secret[strspn(secret, "0123456789abcdefABCDEF")] = '\0';
+	}
+	strip_decoration(secret);
+	reason = find_guessable_part(secret);
+	if (reason == NULL)
+		return false;
+	pg_log_warning("the secret in \"%s\" can be guessed: %s", path, reason);
+	pg_log_warning_detail("Anyone who knows the secret has superuser access to a cluster that uses it.");
+	pg_log_warning_hint(GENERATE_HINT " If the cluster exists already, then run \"%s rotate --secret-file\".",
+						progname);
+	return true;
+}
+
+/*
  * Return the format 2 secret that a file yields, without a newline.  If the file contains such
  * secrets itself, the first is returned.  Logs an error and returns NULL if the file is missing or
  * its contents are too weak.
@@ -83,6 +147,7 @@ declared_secret_read(const char *path)
 					  "Every host of a cluster needs the same secret file.", path);
 		return NULL;
 	}
+	last_text = pg_strdup(text);
 	line = strstr(text, PGQ_SECRET_PREFIX);
 	if (line != NULL && pgq_secret_format(line, strcspn(line, " \t\n\"'")) == PGQ_SECRET_FORMAT_2)
 		return pnstrdup(line, strcspn(line, " \t\n\"'"));

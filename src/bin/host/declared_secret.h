@@ -8,6 +8,7 @@
 #include "bin/base/cli_common.h"
 
 extern char *declared_secret_read(const char *path);
+extern bool declared_secret_warn_if_guessable(const char *path);
 extern char *declared_secret_password(const char *secret);
 extern bool declared_secret_differs(const char *directory, const char *secret);
 extern void declared_secret_record_path(const char *directory, const char *path);

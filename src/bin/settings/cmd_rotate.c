@@ -480,5 +480,7 @@ cmd_rotate(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (secret_file != NULL && (secret = declared_secret_read(secret_file)) == NULL)
 		return EXIT_USAGE;
+	if (secret != NULL && declared_secret_warn_if_guessable(secret_file))
+		return refuse_usage("rotate", "cannot change to the secret in \"%s\"", NULL, secret_file);
 	return run_rotation(&common, secret, seconds, yes);
 }

@@ -333,6 +333,7 @@ cmd_up(int argc, char **argv)
 	/* Whether a missing file is an error depends on the contents of the directory. */
 	if (access(up.secret_file, F_OK) == 0 || errno != ENOENT)
 		up.secret = declared_secret_read(up.secret_file);
+	up.secret_is_guessable = up.secret != NULL && declared_secret_warn_if_guessable(up.secret_file);
 	if (up.exec && geteuid() == 0)	/* no root helper may remain */
 		switch_to_user(find_directory_owner_or_exit("up", setup->server.directory));
 	continue_as_owner("up", setup->server.directory, NULL);

@@ -30,6 +30,7 @@ typedef struct Up
 	bool		has_allow_option;	/* if false, setup.networks has the default */
 	const char *secret_file;
 	const char *secret;			/* format 2; NULL = the file is missing or unusable */
+	bool		secret_is_guessable;	/* no cluster may be created with it */
 	int64		create_before;	/* Unix time; 0 = never create */
 	const char *password;		/* of the superuser; NULL = none */
 	const char *init_command;

@@ -267,6 +267,9 @@ become_member(const Up *up, Progress *progress)
 
 		if (interrupted() || action == UP_ASK_AGAIN)
 			continue;
+		if (action == UP_CREATE && up->secret_is_guessable)
+			return refuse_usage("up", "cannot create a cluster with the secret in \"%s\"", NULL,
+								up->secret_file);
 		if (action == UP_CREATE)
 		{
 			up_responder_stop();
