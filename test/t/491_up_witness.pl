@@ -82,7 +82,9 @@ up_start(3, @declared);
 is(up_finish($_) . ' ' . (split /\n/, up_output($_))[-1], '0 changed', "n$_ is up") for 1 .. 3;
 is_eventually(\&member_kinds, 'n1 voter, n2 voter, n3 witness', 'two servers and a witness, with the secret in any encoding');
 like(slurp_file(directory(3) . '/pg_quorum.secret'), qr/\Apgq2-witness:\w+\n\z/, 'the witness stores only its own key');
-is(up($_), "0 unchanged\n", "a second run changes nothing on n$_") for 1 .. 3;
+is(up($_), "0 unchanged\n", "a second run changes nothing on n$_") for 1, 2;
+like(up(3), qr/^0 .*witness still has the cluster secret.*\nunchanged\n\z/s, 'a witness warns that it has the secret file');
+is(up(3, '--secret-file=/nonexistent'), "0 unchanged\n", '... which it does not need');
 
 # ---- settings ----
 

@@ -407,6 +407,11 @@ up_run(const Up *up)
 		return EXIT_DEGRADED;
 	}
 	up_directory_prepare_start(up);
+	if (up->self.is_witness && up->secret != NULL && state == DIRECTORY_MEMBER)
+	{
+		pg_log_warning("the host of this witness still has the cluster secret, in \"%s\"", up->secret_file);
+		pg_log_warning_hint("Remove that file. A witness that has joined needs only its own key.");
+	}
 
 	/* Without the secret a join cannot be completed, but the leader continues it. */
 	if (state == DIRECTORY_MEMBER || (state == DIRECTORY_INVITED && up->secret == NULL))
