@@ -457,6 +457,9 @@ check_secret_file(const char *directory, const char *path, CheckCounts *report)
 		WARN(report, "the cluster does not use the secret in %s - a member that loses its data could not "
 			 "join again. Run \"%s\", or restore the previous file.", path,
 			 command_line_for_hint(psprintf("rotate --secret-file=%s", shell_quote_word(path))));
+	else if (declared_secret_warn_if_guessable(path))
+		WARN(report, "the cluster secret can be guessed - write the output of \"openssl rand -hex 32\" "
+			 "to %s on every host, and rotate the secret with that file.", path);
 	else
 		OK("the cluster uses the secret in %s", path);
 }

@@ -35,7 +35,7 @@ sub all_report
 # ---- every subcommand in every output format ---------------------------------------------------
 
 my $secret_file = "$scratch/secret";
-append_to_file($secret_file, join('', 'a' .. 'z', 0 .. 9));
+append_to_file($secret_file, '8c3e5f107ba9d2643f0ae7915bd8c426');
 
 # These take the connection options.
 my @connecting = (
