@@ -185,6 +185,8 @@ start($_) for 1, 2;
 like(succeeds('pg_quorum', 'init', place(1), '--yes', '--restart', "--token-file=$token"), qr/replaces the configured one, such as Debian's snakeoil/, "init announces that it replaces Debian's certificate");
 is(ask(1, 'SHOW ssl_cert_file') . warnings(1), 'pgsql_tmp.quorum/server.pem', '... and does');
 unlike(ask(1, 'SHOW quorum.conninfo'), qr/channel_binding/, 'channel binding is not required where pg_hba.conf trusts the members');
+like(join('', run_it('pg_quorum', 'init', place(2), '--yes', '--restart')), qr/^1.*cannot create a cluster with the secret/s, 'init refuses a secret that can be guessed');
+write_file(directory(2) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
 like((run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token"))[2],
 	qr/the cluster is not encrypted, because its secret has the format of release 1.3/, 'init keeps an existing secret of format 1, and warns');
 

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/username.h"
+#include "bin/host/declared_secret.h"
 #include "bin/host/local_server_control.h"
 #include "bin/host/member_keys.h"
 #include "bin/host/patroni.h"
@@ -290,6 +291,23 @@ confirm(const Setup *setup, const Settings *changes, bool secrets)
 }
 
 static bool
+is_member_already(const Setup *setup)
+{
+	return exists_in_directory(setup->server.directory, "pg_quorum/state");
+}
+
+/* Return false after logging an error if a new cluster would adopt a secret that can be guessed. */
+static bool
+check_given_secret(const Setup *setup)
+{
+	const char *path = resolve_in_directory(setup->server.directory, setup->secret_file);
+
+	return !declared_secret_warn_if_guessable(path) || is_member_already(setup) ||
+		refuse("cannot create a cluster with the secret in \"%s\"",
+			   "Remove the file, so that a random secret is generated.", path);
+}
+
+static bool
 allow_networks(const Setup *setup, PGconn *conn)
 {
 	PGresult   *result;
@@ -362,7 +380,8 @@ init_running(Setup *setup, const CommonOptions *common)
 		return refuse_exit("cannot edit pg_hba.conf, because the server's data directory is not "
 						   "accessible from here",
 						   "Run the command on the host of the server, as its owner, or omit --allow.");
-	if (!setup_plan(setup, conn, &changes))
+	if (!setup_plan(setup, conn, &changes) ||
+		(setup->server.directory != NULL && !check_given_secret(setup)))
 		return EXIT_DEGRADED;
 	secrets = setup->server.directory != NULL &&
 		access(resolve_in_directory(setup->server.directory, setup->secret_file), F_OK) != 0;
