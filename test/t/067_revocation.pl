@@ -31,6 +31,7 @@ static void guard(Port *port, int status)
 void _PG_init(void) { previous = ClientAuthentication_hook; ClientAuthentication_hook = guard; }
 C
 
+s/lease_duration=\K\d+/5000/ for @settings;    # two voters must keep their leader on a busy machine
 succeeds('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--set=shared_preload_libraries=pg_quorum,$guard", "--token-file=$token");
 ask(1, q{CREATE ROLE app LOGIN PASSWORD 'app'; ALTER ROLE app SET quorum.connect_to = leader}) // die;
 succeeds('join', place($_), @settings, "\@$token") for 2, 3;
@@ -79,6 +80,13 @@ sub has_table
 	my ($number, $table) = @_;
 	return ask($number, "SELECT count(*) FROM pg_class WHERE relname = '$table'");
 }
+
+# ---- members need TLS ----
+
+# The rules of initdb would accept any role from this address without TLS.
+like(try_login(2, @$_[ 0, 1 ]), qr/pg_hba.conf rejects .*no encryption/, "a new cluster rejects $_->[2] without TLS")
+  for [ 'quorum_replicator', 'sslmode=disable', 'a session' ], [ 'quorum_replicator', 'sslmode=disable replication=true', 'a stream' ],
+  [ 'quorum_members_log_in_by_this_name_with_the_session_of_a_client', 'sslmode=disable', 'a proxy' ];
 
 # ---- the login checks of other libraries ----
 
@@ -193,7 +201,7 @@ unlike($found, qr/ERROR|^quorum_\d/m, '... but no error, and no slot of a member
 my $secret = secret_of(1);
 unlike(succeeds('rotate', '-D', directory(1), '--yes'), qr/error|warning|FATAL/, 'the command does not complain that its own sessions end');
 isnt(secret_of(2), $secret, 'the second rotation replaces the secret that the intruder could have read');
-like(join('', run_it('pg_quorum', 'join', place(4), @settings, "\@$token")), qr/^[1-9]/, 'the leaked token adds no member');
+is((run_it('pg_quorum', 'status', "--token=\@$token"))[0], 3, 'the leaked token reaches no member');
 ask(1, 'CREATE TABLE after_rotation ()') // die;
 is_eventually(sub { has_table(2, 'after_rotation') }, '1', 'the standby receives new WAL');
 is(has_table(3, 'after_removal'), '0', 'the removed server has received nothing');

@@ -160,6 +160,10 @@ extract_connect_error(const char *message, char *sqlstate)
 			continue;
 		strlcpy(sqlstate, code + 3, SQLSTATE_SIZE);
 		chosen = severity;
+
+		/* After a wrong password, libpq tries again without TLS, which pg_hba.conf may reject. */
+		if (strcmp(sqlstate, "28P01") == 0)
+			break;
 	}
 	return chosen;
 }

@@ -495,11 +495,30 @@ format_member_rules(const char *type, bool proxy, const char *user, const char *
 					type, hba_quote_name(dbname), hba_quote_name(user), address);
 }
 
+#define CLEAR_TEXT_REJECTIONS \
+	"hostnossl replication " REPLICATION_ROLE " all reject\n" \
+	"hostnossl all " REPLICATION_ROLE " all reject\n" \
+	"hostnossl all " PROXY_ROLE " all reject\n"
+
+/*
+ * Make the pg_hba.conf file at "path" reject the members' roles without TLS.  "hostssl" rules are
+ * not enough, because a later rule for all roles would match.
+ */
+void
+hba_reject_members_without_tls(const char *path)
+{
+	const char *old = file_read_text_if_exists(path);
+
+	if (!contains_whole_lines(old, CLEAR_TEXT_REJECTIONS))
+		file_write_durably_or_exit(path, psprintf(HBA_MEMBERS_COMMENT "\n" CLEAR_TEXT_REJECTIONS "%s",
+												  old != NULL ? old : ""));
+}
+
 /*
  * Add rules to the pg_hba.conf file at "path" that let members connect from the given networks.
  * "user" is allowed for replication and for "dbname", and PROXY_ROLE for all databases.
  *
- * If the administrator has changed the members' rules to "hostssl", the new rules require TLS too.
+ * If the file accepts members only with TLS, the new rules are "hostssl" rules.
  * Rules that already exist, with either type, are skipped.  Returns true if the file was changed.
  */
 bool
@@ -508,8 +527,9 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
 {
 	char	   *old = file_read_text_if_exists(path);
 	PQExpBuffer text = createPQExpBuffer();
-	bool		tls_only = contains_whole_lines(old, psprintf("hostssl replication %s ", hba_quote_name(user))) &&
-		!contains_whole_lines(old, psprintf("host replication %s ", hba_quote_name(user)));
+	bool		tls_only = contains_whole_lines(old, CLEAR_TEXT_REJECTIONS) ||
+		(contains_whole_lines(old, psprintf("hostssl replication %s ", hba_quote_name(user))) &&
+		 !contains_whole_lines(old, psprintf("host replication %s ", hba_quote_name(user))));
 
 	for (int i = 0; i < 2 * count; i++)
 	{

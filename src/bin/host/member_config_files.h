@@ -66,6 +66,7 @@ extern void passfile_write(const char *directory, const char *name, const char *
 
 extern char *read_database_list(const char *directory);
 
+extern void hba_reject_members_without_tls(const char *path);
 extern bool hba_allow_members(const char *path, const char *user, const char *dbname,
 							  const char *const *networks, int count);
 

@@ -42,6 +42,19 @@ conninfo_get_option(const char *conninfo, const char *keyword)
 }
 
 /*
+ * Return true if the connection string allows only TLS, not clear text or GSSAPI encryption.
+ */
+bool
+conninfo_requires_tls(const char *conninfo)
+{
+	const char *mode = conninfo_get_option(conninfo, "sslmode");
+	const char *gss_mode = conninfo_get_option(conninfo, "gssencmode");
+
+	return mode != NULL && (strcmp(mode, "require") == 0 || strncmp(mode, "verify-", 7) == 0) &&
+		gss_mode != NULL && strcmp(gss_mode, "disable") == 0;
+}
+
+/*
  * Return true if the connection string verifies servers with the root that the secret yields.
  */
 bool

@@ -28,6 +28,7 @@ typedef struct Setup
 	bool		no_encrypt;		/* --no-encrypt */
 	const char *secret_file;	/* value for quorum.secret_file; see setup_choose_secret() */
 	bool		encrypted;		/* that file has or will have a format 2 secret */
+	bool		tls_only;		/* encrypted, and quorum.conninfo allows nothing but TLS */
 	bool		tls_configured; /* the SSL settings and quorum.conninfo are written already */
 	bool		check_patroni;	/* refuse a server that an unpaused Patroni manages */
 } Setup;

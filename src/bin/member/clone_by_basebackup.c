@@ -443,6 +443,9 @@ write_hba_and_missing_config(const Clone *clone, const Token *token)
 		clone->restored;
 
 	conf_create_missing_files(directory);
+	if (own_hba && strcmp(token->user, REPLICATION_ROLE) == 0 &&
+		secret_enables_encryption(token->secret) && conninfo_requires_tls(token->conninfo))
+		hba_reject_members_without_tls(hba);
 	(void) hba_allow_members(hba, token->user, token->dbname, clone->networks,
 							 clone->network_count + (own_hba ? clone->member_count : 0));
 }

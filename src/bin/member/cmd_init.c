@@ -317,9 +317,11 @@ allow_networks(const Setup *setup, PGconn *conn)
 	result = query_checked(conn, "SELECT pg_catalog.current_setting('hba_file') AS f", 0, NULL, 10000);
 	if (result == NULL)
 		return false;
-	if (hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn),
-						  setup->networks, setup->network_count))
-		PQclear(query_checked(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
+	if (setup->tls_only && !is_member_already(setup))
+		hba_reject_members_without_tls(result_field(result, 0, "f"));
+	(void) hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn),
+							 setup->networks, setup->network_count);
+	PQclear(query_checked(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
 	PQclear(result);
 	return true;
 }

@@ -162,14 +162,19 @@ configure_first_member(const Up *up, Setup *setup)
 			setup_given_value(setup, "ssl_cert_file", NULL) == NULL)
 			settings_add_cluster_certificate(&setup->extra);
 		hba_add_peer_map_for_os_user(config_directory, setup->superuser);
-		(void) hba_allow_members(psprintf("%s/pg_hba.conf", config_directory), REPLICATION_ROLE,
-								 setup->dbname, setup->networks, setup->network_count);
 	}
 	setup_new_directory(setup, up->self.pg_port);
 
-	/* As pg_createcluster does, leave no configuration files that would not be read. */
 	if (config_directory != NULL)
 	{
+		const char *hba = psprintf("%s/pg_hba.conf", config_directory);
+
+		if (setup->tls_only)
+			hba_reject_members_without_tls(hba);
+		(void) hba_allow_members(hba, REPLICATION_ROLE, setup->dbname, up->setup.networks,
+								 up->setup.network_count);
+
+		/* As pg_createcluster does, leave no configuration files that would not be read. */
 		(void) unlink(up_path(up, "postgresql.conf"));
 		(void) unlink(up_path(up, "pg_hba.conf"));
 		(void) unlink(up_path(up, "pg_ident.conf"));
