@@ -1,0 +1,416 @@
+# QuorumTrial.pm
+#	  Make one change to a cluster of three, and compare what "check" and "status" report with what then happens.
+#
+# A trial passes if the commands report nothing and the failover and the rejoin succeed, or if the commands name the
+# cause and an operation fails.  The changes are in QuorumChanges.pm, and test/t/485_readiness.pl draws them.
+#
+# The cluster is created once, with "init" and "join".  Each trial starts from a copy of its stopped members.  Every
+# member has a PostgreSQL installation of its own, made of links, from which a change can remove a file.
+package QuorumTrial;
+
+use strict;
+use warnings;
+
+use File::Path qw(make_path);
+use IPC::Run ();
+use List::Util qw(first max min);
+use POSIX ();
+use QuorumChanges ();
+use QuorumNodes ();
+use QuorumProcesses ();
+use QuorumQuery ();
+use QuorumState ();
+use Time::HiRes qw(time usleep);
+
+my $LIMIT_SECONDS = 90;       # for whatever is expected to succeed
+my $PATIENCE_SECONDS = 10;    # for an operation that is expected to fail; more if others have been slow
+
+# The database of the workload.  No change concerns it, so a failed write means that the cluster has failed.
+my $WORKLOAD = 'template1';
+
+my ($root, $database, @members, %installed);
+my $slowest_seconds = 0;
+
+# ---- a member ----
+
+sub data_dir { my ($member) = @_; return "$root/data/$member->{name}" }
+sub path { my ($member, $file) = @_; return $member->data_dir . "/$file" }
+sub log_file { my ($member) = @_; return "$root/$member->{name}.log" }
+sub log_size { my ($member) = @_; return -s $member->log_file || 0 }
+sub log_since { my ($member, $offset) = @_; return substr QuorumState::content($member->log_file), $offset }
+sub database { return $database }
+
+# The path of a file in the member's installation.  $directory is bindir, pkglibdir or sharedir.
+sub installed_file
+{
+	my ($member, $directory, $file) = @_;
+	$member->{installation_changed} = 1;
+	return "$root/$member->{name}$installed{$directory}/$file";
+}
+
+sub program { my ($member, $name) = @_; return "$root/$member->{name}$installed{bindir}/$name" }
+
+# The port on which the member listens now.
+sub port { my ($member) = @_; return (QuorumNodes::read_lines($member->path('postmaster.pid')))[3] // $member->{port} }
+
+sub is_running { my ($member) = @_; return $member->{pid} && waitpid($member->{pid}, POSIX::WNOHANG) == 0 }
+
+# Returns the result, or undef and the error.
+sub try_query
+{
+	my ($member, $sql, $in, $seconds) = @_;
+	return QuorumQuery::ask("$root/sockets", $member->port, $in // $WORKLOAD, $sql, $seconds // $LIMIT_SECONDS, $member->{sessions});
+}
+
+sub query
+{
+	my ($member, $sql, $in) = @_;
+	my ($result, $error) = $member->try_query($sql, $in);
+	return $result // die "$member->{name}: $sql: $error\n";
+}
+
+# Open a session that lasts until the end of the trial.  Returns it, or undef if the server rejects it.
+sub hold_session
+{
+	my ($member, %option) = @_;
+	my $until = time() + $LIMIT_SECONDS;
+	my $session = QuorumQuery::begin("$root/sockets", $member->port, $until) // return;
+	my $text = join '', map { "$_\0" } (user => scalar getpwuid($<), database => $database, %option), '';
+
+	return if ($session->answer($until, pack('NN', 8 + length $text, 196608) . $text))[2] ne 'Z';
+	push @{ $member->{held} }, $session;
+	return $session;
+}
+
+sub reload
+{
+	my ($member) = @_;
+	my $offset = $member->log_size;
+
+	kill 'HUP', $member->{pid};
+	return wait_for($LIMIT_SECONDS, sub { $member->log_since($offset) =~ /received SIGHUP/ }) || die "$member->{name} does not reload\n";
+}
+
+sub start
+{
+	my ($member) = @_;
+
+	QuorumNodes::write_file($member->log_file, '>>', '');
+	$member->{sessions} = {};
+	$member->{pid} = fork() // die "fork: $!\n";
+	return if $member->{pid};
+	POSIX::setsid();
+	open(STDOUT, '>>', $member->log_file);
+	open(STDERR, '>&', \*STDOUT);
+	{ no warnings 'exec'; exec $member->program('postgres'), '-D', $member->data_dir }
+	print "could not execute postgres: $!\n";
+	POSIX::_exit(127);
+}
+
+# Kill all processes of the member at once, as a power failure does.
+sub crash
+{
+	my ($member) = @_;
+
+	while (my @pids = QuorumNodes::pids_below($member->data_dir))
+	{
+		kill 'STOP', @pids;
+		QuorumProcesses::kill_now(@pids);
+		usleep(10_000);
+	}
+	kill('KILL', $member->{pid}), waitpid($member->{pid}, 0) if $member->is_running;
+	delete @$member{qw(pid sessions)};
+	return;
+}
+
+# PostgreSQL finds its files relative to the real path of a program, so three programs are copies.
+sub install
+{
+	my ($member) = @_;
+	my $prefix = "$root/$member->{name}";
+
+	must('rm', '-rf', $prefix);
+	for my $directory (values %installed)
+	{
+		make_path("$prefix$directory");
+		symlink $_, "$prefix$_" for glob "$directory/*";
+	}
+	for my $name (qw(postgres pg_ctl pg_quorum))
+	{
+		unlink $member->program($name);
+		must('cp', "$installed{bindir}/$name", $member->program($name));
+	}
+	$member->{installation_changed} = 0;
+	return;
+}
+
+# ---- the cluster ----
+
+# Returns the exit code and the output.
+sub run
+{
+	my (@command) = @_;
+	IPC::Run::run(\@command, '<', \undef, '>&', \my $output);
+	return ($? >> 8 || $?, $output);
+}
+
+sub must
+{
+	my (@command) = @_;
+	my ($code, $output) = run(@command);
+	return $code == 0 ? $output : die "@command: exit code $code\n$output";
+}
+
+# Returns the first true result of the function, or false when the time is up.
+sub wait_for
+{
+	my ($seconds, $condition) = @_;
+	my $until = time() + $seconds;
+
+	for (my $pause = 20_000;; $pause = min(2 * $pause, 400_000))
+	{
+		my $result = $condition->();
+		return $result if $result || time() > $until;
+		usleep($pause);
+	}
+}
+
+# Insert a row, and return the member that has accepted it.
+sub write_row
+{
+	return first { $_->is_running && (($_->try_query('SELECT pg_is_in_recovery()', undef, 5))[0] // '') eq 'f' &&
+		  defined(($_->try_query('INSERT INTO t VALUES (1)', undef, 5))[0]) } @members;
+}
+
+# Return true if both standbys have replayed the leader's WAL up to $lsn, count for commits, and can be elected.
+sub is_complete
+{
+	my ($leader, $lsn) = @_;
+	my ($streams) = $leader->try_query("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum' AND replay_lsn >= '$lsn'");
+
+	return 0 if ($streams // 0) != 2;
+	my ($unfit) = $leader->try_query("SELECT count(*) FROM quorum.members WHERE NOT electable AND reason !~ 'paused'", $database);
+	return !$unfit;    # a change may have removed the view
+}
+
+# Wait until a write succeeds and all members have it.  Returns the leader, or undef and what has failed.
+sub settle
+{
+	my ($seconds) = @_;
+	my ($leader, $lsn);
+
+	my $failure = wait_for($seconds, sub {
+		my $down = first { !$_->is_running } @members;
+		return "$down->{name} has stopped" if $down;
+		undef $leader if $leader && (($leader->try_query('SELECT pg_is_in_recovery()'))[0] // '') ne 'f';
+		($lsn) = $leader->try_query('SELECT pg_current_wal_flush_lsn()') if !$leader && ($leader = write_row());
+		return $leader && is_complete($leader, $lsn // 'FFFFFFFF/0') ? 'none' : undef;
+	}) || ($leader ? 'a standby does not rejoin' : 'no member accepts writes');
+	return $failure eq 'none' ? $leader : (undef, $failure);
+}
+
+sub must_settle { my ($leader, $failure) = settle($LIMIT_SECONDS); return $leader // die "$failure\n" }
+
+# A server as it may exist before it meets pg_quorum: no checksums, a broad access rule, an included file, and a
+# database of an application.  Returns the options with which "init" converts it.
+sub create_existing_server
+{
+	my ($member) = @_;
+
+	must('initdb', '-D', $member->data_dir, qw(-N --wal-segsize=1 -A trust -E UTF8),
+		must('initdb', '--help') =~ /--no-data-checksums/ ? '--no-data-checksums' : ());
+	mkdir $member->path('conf.d');
+	QuorumNodes::write_file($member->path('postgresql.conf'), '>>', "include_dir 'conf.d'\n");
+	QuorumNodes::write_file($member->path('conf.d/site.conf'), '>', "port = $member->{port}\nunix_socket_directories = '$root/sockets'\n");
+	must($member->program('pg_ctl'), '-D', $member->data_dir, '-l', $member->log_file, 'start');
+	$member->query(qq{CREATE DATABASE "$database" STRATEGY file_copy}, 'postgres');
+	return ('-h', "$root/sockets", '-d', $database, '--yes', '--restart');
+}
+
+sub create_template
+{
+	my ($layout) = @_;
+	my ($first, @others) = @members;
+	my $options = sub {
+		my ($member) = @_;
+		return ('-D', $member->data_dir, "--name=$member->{name}", "--port=$member->{port}", "--address=127.0.0.1:$member->{quorum_port}",
+			map { "--set=$_" } "unix_socket_directories=$root/sockets",
+			qw(shared_buffers=2MB max_connections=20 min_wal_size=2MB autovacuum=off quorum.lease_duration=5s));
+	};
+
+	$_->install for @members;
+	make_path("$root/data", "$root/sockets");
+	must($first->program('pg_quorum'), 'init', $layout eq 'new' ? qw(--initdb --wal-segsize=1) : create_existing_server($first),
+		$options->($first), '--allow=127.0.0.1/32', "--token-file=$root/token");
+	QuorumChanges::first_rule('local all app trust')->($first);
+	must($_->program('pg_quorum'), 'join', $options->($_), "\@$root/token") for @others;
+	$first->query($_) for 'CREATE TABLE t (n int)', 'CREATE ROLE app LOGIN', 'CHECKPOINT';
+	must('pg_ctl', '-D', $_->data_dir, 'stop') for @others, $first;
+	must('cp', '-a', "$root/data", "$root/template");
+	return;
+}
+
+sub start_from_template
+{
+	$_->crash, delete $_->{held} for @members;
+	run('nft', 'flush', 'ruleset') if $ENV{QUORUM_OWN_NETWORK};
+	must('chmod', '-R', 'u+rwX', "$root/data") if (run('rm', '-rf', "$root/data"))[0] != 0;
+	must('rm', '-rf', "$root/data", "$root/sockets", map { $_->log_file } @members);
+	must('cp', '-a', "$root/template", "$root/data");
+	mkdir "$root/sockets";
+	for my $member (@members)
+	{
+		$member->install if $member->{installation_changed};
+		QuorumState::make_own($member);
+	}
+	$_->start for @members;
+	return must_settle();
+}
+
+# ---- operations: each returns what has failed, or undef ----
+
+sub stop_stream
+{
+	my ($leader, $standby) = @_;
+	my ($pid) = $leader->try_query("SELECT pid FROM pg_stat_replication WHERE application_name = 'quorum_$standby->{id}' LIMIT 1");
+
+	QuorumProcesses::suspend($pid) if $pid;
+	return;
+}
+
+# Kill the leader when $successor has more WAL than the other standby, and the leader has WAL that needs a rewind.
+sub fail_over
+{
+	my ($successor, $seconds) = @_;
+	my $leader = wait_for($seconds, \&write_row) or return 'no member accepts writes';
+
+	$successor = first { $_ != $leader } @members if $successor == $leader;
+	stop_stream($leader, first { $_ != $leader && $_ != $successor } @members);
+	$leader->try_query('INSERT INTO t VALUES (2)', undef, 2);
+	stop_stream($leader, $successor);
+	$leader->try_query('WITH i AS (INSERT INTO t VALUES (3) RETURNING n) SELECT pg_switch_wal(), 1 / (n - 3) FROM i');
+	$leader->crash;
+	wait_for($seconds, \&write_row) or return 'no member accepts writes';
+	my $offset = $leader->log_size;
+	$leader->start;
+	return (settle($seconds))[1] // ($leader->log_since($offset) =~ /needs to be cloned/ ? 'a clone replaced the rewind' : undef);
+}
+
+sub restart
+{
+	my ($member, $seconds) = @_;
+
+	$member->crash;
+	$member->start;
+	return (settle($seconds))[1];
+}
+
+sub clone
+{
+	my ($preferred, $seconds) = @_;
+	my $leader = wait_for($seconds, \&write_row) or return 'no member accepts writes';
+	my $member = first { $_ != $leader } $preferred, @members;
+
+	return 'the clone has failed' if (run('timeout', int $seconds, $member->program('pg_quorum'), 'rejoin', '--clone', '--yes', '-D', $member->data_dir))[0];
+	return (settle($seconds))[1];
+}
+
+# ---- a trial ----
+
+# Run "check" and "status".  Returns the line that names the cause, or undef if both find the cluster healthy.  Dies
+# if they keep reporting something else, or disagree.  A warning beside "healthy" is advice, and no alarm.
+sub find_alarm
+{
+	my ($change, $member) = @_;
+	my ($check, $status, $alarm);
+
+	wait_for($LIMIT_SECONDS / 3, sub {
+		(undef, $check) = run('pg_quorum', 'check', '-D', $member->data_dir);
+		(my $status_code, $status) = run('pg_quorum', 'status', '-D', $member->data_dir);
+		my $passed = $check =~ /^0 failures/m;
+
+		$alarm = first { !/^(ok|--) / && $_ =~ $change->{cause} } split /\n/, $check;
+		return 1 if $alarm && ($change->{deliberate} || (!$passed && $status_code != 0));
+		undef $alarm;
+		return 1 if $passed && $status_code == 0 && $check !~ /^WARN.*could not test whether/m;
+		sleep 1;
+		return 0;
+	}) or die "check and status disagree, or do not name the cause:\n" . ($check =~ s/^ok .*\n//mgr) . $status;
+	return $alarm;
+}
+
+# Returns a description of the outcome.  Dies if the trial fails.
+sub trial
+{
+	my ($change, $place) = @_;
+	my $leader = start_from_template();
+	my $standby = first { $_ != $leader } @members;
+
+	$change->{make}->($_) for $place eq 'all' ? @members : $place eq 'standby' ? $standby : $leader;
+	settle($PATIENCE_SECONDS) if $place eq 'catalog';
+
+	my $restart = [ restart => \&restart, $standby ];
+	my @steps = ($change->{clone} ? [ clone => \&clone, $standby ] : (), [ failover => \&fail_over, $standby ]);
+	my $second = [ 'second failover' => \&fail_over, $leader ];
+
+	# A changed standby first becomes the leader, and then fails.  More operations are tried to confirm an alarm.
+	my $alarm = find_alarm($change, $leader);
+	push @steps, $second if $alarm || $place eq 'standby';
+	unshift @steps, $restart if $alarm && $place eq 'standby';
+	for my $step (@steps)
+	{
+		my ($name, $operation, $member) = @$step;
+
+		$alarm //= find_alarm($change, $leader) if $step == $second;
+		my $begin = time();
+		my $failure = $operation->($member, $alarm ? max($PATIENCE_SECONDS, 1.5 * $slowest_seconds) : $LIMIT_SECONDS);
+
+		return "$name: $failure, as reported: " . substr($alarm, 0, 200) if $failure && $alarm;
+		die "nothing was reported, but the $name has failed: $failure\n" if $failure;
+		$slowest_seconds = max(0.8 * $slowest_seconds, time() - $begin);
+	}
+	die "false alarm: $alarm\n" if $alarm;
+	return 'no effect on: ' . join ', ', map { $_->[0] } @steps;
+}
+
+sub log_tails
+{
+	return join '', map {
+		my @lines = grep { !/^\t|(DETAIL|HINT|STATEMENT):|checkpoint|reset by peer/ } QuorumNodes::read_lines($_->log_file);
+		map { substr($_, 0, 250) . "\n" } "---- $_->{name}", @lines[ max(0, @lines - 8) .. $#lines ];
+	} @members;
+}
+
+# Run trials, given as "name:place", in the directory $in.  Prints "ok" or "not ok" for each, and indented details.
+sub main
+{
+	my ($in, $layout, $ports, @trials) = @_;
+	my @ports = split /,/, $ports;
+
+	($root, $database) = ($in, $layout eq 'new' ? 'postgres' : 'Shop');
+	chdir $root or die "$root: $!\n";
+	local @ENV{qw(HOME LC_ALL)} = ($root, 'C');
+	local @SIG{qw(INT TERM)} = (sub { exit 1 }) x 2;
+	local $| = 1;
+	%installed = map { $_ => must('pg_config', "--$_") =~ s/\n//r } qw(bindir pkglibdir sharedir);
+	@members = map { bless { id => $_, name => "n$_", port => shift @ports, quorum_port => shift @ports, spare_port => shift @ports } } 1 .. 3;
+	must(qw(ip link set lo up)) if $ENV{QUORUM_OWN_NETWORK};
+	create_template($layout);
+	for my $trial (@trials)
+	{
+		my ($name, $place) = split /:/, $trial;
+		my $outcome = eval { trial(QuorumChanges::find($name), $place) };
+
+		print defined $outcome ? "ok $trial:$layout $outcome\n" : "not ok $trial:$layout\n" . ($@ . log_tails()) =~ s/^/\t/mgr;
+	}
+	return;
+}
+
+END
+{
+	local $? = $?;
+	$_->crash for @members;
+	run('chmod', '-R', 'u+rwX', "$root/data") if defined $root;
+}
+
+1;

@@ -1,0 +1,77 @@
+# "healthy" means that the next failover works.  Each trial changes one thing that a failover or a rejoin needs, runs
+# "check" and "status", kills the leader and starts it again.  It fails on an unreported failure and on a false alarm.
+#
+# CHANGES=all runs every change of test/perl/QuorumChanges.pm, and SEED draws the place and the kind of cluster for each.
+# CHANGES="name:place:kind ..." repeats trials, and CLUSTERS=6 runs six clusters at once.  See docs/internals/long-tests.md.
+
+use QuorumTest;
+use QuorumChanges ();
+use Digest::MD5 qw(md5);
+use List::Util qw(max min);
+use PostgreSQL::Test::Cluster ();
+
+my $FIXED_TRIALS = 'pg_rewind-broken:leader:new state-removed:leader:converted library-truncated:leader:new public-privileges-revoked:catalog:converted';
+my @KINDS = qw(new converted);
+
+my $seed = $ENV{SEED} // 1;
+my $wanted = $ENV{CHANGES} // $FIXED_TRIALS;
+my $clusters_of_a_kind = max(1, int(($ENV{CLUSTERS} // 2) / @KINDS));
+
+sub drawn_item { my ($purpose, @items) = @_; return $items[ unpack('N', md5("$seed $purpose")) % @items ] }
+
+# A cluster gets a network of its own if the kernel allows that.  Its processes may change the firewall there, but
+# get no other capability, so that the modes of files apply to them.
+local $ENV{PATH} = "$ENV{PATH}:/usr/sbin:/sbin";
+my @own_network = (qw(unshare --map-current-user --net --keep-caps setpriv), map({ "--$_-caps=-all,+net_admin" } qw(inh ambient)), qw(env QUORUM_OWN_NETWORK=1));
+@own_network = () if !eval { IPC::Run::run([ @own_network, qw(sh -c), 'ip link set lo up && nft list ruleset' ], '>&', \my $ignored) };
+
+my %trials;    # kind of cluster => [ "name:place" ]
+for my $trial ($wanted eq 'all' ? map { $_->{name} } QuorumChanges::all() : split ' ', $wanted)
+{
+	my ($name, $place, $kind) = split /:/, $trial;
+	my $change = QuorumChanges::find($name);
+
+	SKIP:
+	{
+		skip 'changes to a firewall need user namespaces and nft', 1 if $change->{firewall} && !@own_network;
+		push @{ $trials{ $kind // drawn_item("$name kind", @KINDS) } }, "$name:" . ($place // drawn_item("$name place", @{ $change->{places} }));
+	}
+}
+
+delete @ENV{ grep { /^PG(DATA|HOST|PORT|USER|DATABASE|PASS|SERVICE|APPNAME|_QUORUM)/ } keys %ENV };
+my @clusters;
+for my $kind (sort keys %trials)
+{
+	my @all = @{ $trials{$kind} };
+	my $count = min($clusters_of_a_kind, scalar @all);
+
+	for my $number (0 .. $count - 1)
+	{
+		my $directory = PostgreSQL::Test::Utils::tempdir_short();
+		my @own = @all[ grep { $_ % $count == $number } 0 .. $#all ];
+		my $ports = join ',', map { PostgreSQL::Test::Cluster::get_free_port() } 1 .. 9;
+		my $process = IPC::Run::start([ @own_network, $^X, '-MQuorumTrial', '-e', 'QuorumTrial::main(@ARGV)', $directory, $kind, $ports, @own ],
+			'<', '/dev/null', '>&', "$directory/results");
+
+		push @clusters, { process => $process, results => "$directory/results", trials => [ map { "$_:$kind" } @own ] };
+	}
+}
+
+my %outcomes;
+for my $cluster (@clusters)
+{
+	$cluster->{process}->finish;
+	my $results = slurp_file($cluster->{results});
+
+	for my $trial (@{ $cluster->{trials} })
+	{
+		my ($outcome) = $results =~ /^ok \Q$trial\E (.*)/m;
+
+		ok(defined $outcome, "check and status predict the failover: $trial") or diag($results =~ /^not ok \Q$trial\E\n((?:\t.*\n)*)/m ? $1 : $results);
+		note($outcome) if defined $outcome;
+		$outcomes{ $outcome =~ /^no effect/ ? 'harmless' : 'reported' }++ if defined $outcome;
+	}
+}
+note('figure: ' . join ', ', map { "$outcomes{$_} $_" } sort keys %outcomes);
+
+done_testing();
