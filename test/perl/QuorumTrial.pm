@@ -393,7 +393,7 @@ sub main
 	local @SIG{qw(INT TERM)} = (sub { exit 1 }) x 2;
 	local $| = 1;
 	%installed = map { $_ => must('pg_config', "--$_") =~ s/\n//r } qw(bindir pkglibdir sharedir);
-	@members = map { bless { id => $_, name => "n$_", port => shift @ports, quorum_port => shift @ports, spare_port => shift @ports } } 1 .. 3;
+	@members = map { bless { id => $_, name => "n$_", port => shift @ports, quorum_port => shift @ports, spare_port => shift @ports }, __PACKAGE__ } 1 .. 3;
 	must(qw(ip link set lo up)) if $ENV{QUORUM_OWN_NETWORK};
 	create_template($layout);
 	for my $trial (@trials)
