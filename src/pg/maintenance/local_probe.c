@@ -151,6 +151,22 @@ test_secret_file(char *problem)
 							   "file from another member", pgq_secret_file);
 }
 
+/* Without the history of the current timeline, a rewind cannot find where the WAL has diverged. */
+static bool
+test_timeline_history(char *problem)
+{
+	char		path[MAXPGPATH];
+	TimeLineID	timeline;
+
+	if (RecoveryInProgress())
+		(void) GetXLogReplayRecPtr(&timeline);
+	else
+		timeline = GetWALInsertionTimeLine();
+	TLHistoryFilePath(path, timeline);
+	return timeline <= 1 || access(path, R_OK) == 0 ||
+		pgq_because(problem, "could not read \"%s\": %m; copy it from another member", path);
+}
+
 /* ---- programs ---- */
 
 static void
@@ -318,7 +334,8 @@ pgq_local_probe_run_all_tests(PgqProbeResult *result)
 	if (result->restart_blocker[0] == '\0' && test_data_directory(result->restart_blocker) &&
 		test_state_file(result->restart_blocker))
 		(void) test_trial_start(result->restart_blocker);
-	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed)
+	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed &&
+		test_timeline_history(result->rewind_blocker))
 		(void) test_client_program("pg_rewind", result->rewind_blocker);
 	if (result->clone_blocker[0] == '\0' && pgq_auto_clone)
 		(void) test_client_program("pg_basebackup", result->clone_blocker);
