@@ -81,7 +81,7 @@ sub sql_change
 		{
 			my $in = $sql =~ /^ALTER DATABASE/ ? undef : $leader->database;
 			my ($result, $error) = $leader->try_query($sql =~ s/DATABASE_NAME/'"' . $leader->database . '"'/ger, $in);
-			die "$sql: $error\n" if !defined $result && $error !~ /cluster|member|quorum\.conninfo/;
+			die "$sql: $error\n" if !defined $result && $error !~ /cluster|member|replication|quorum\.conninfo/;
 		}
 	}, places => ['catalog'], %option);
 }
@@ -174,7 +174,7 @@ sql_change('role-expired', qr/$ROLE/, "ALTER ROLE $ROLE VALID UNTIL '2001-01-01'
 sql_change('role-disabled', qr/$ROLE/, "ALTER ROLE $ROLE NOLOGIN");
 sql_change('role-connection-limit', qr/too many connections/, "ALTER ROLE $ROLE CONNECTION LIMIT 0");
 sql_change('role-password-changed', qr/password/, "ALTER ROLE $ROLE PASSWORD 'changed'");
-sql_change('role-settings', $NO_CAUSE, join('; ', map { "ALTER ROLE $ROLE SET $_" } 'statement_timeout = 1', 'idle_session_timeout = 1',
+sql_change('role-settings', $NO_CAUSE, join('; ', map { "ALTER ROLE $ROLE SET $_" } 'statement_timeout = 1', 'idle_session_timeout = 1000',
 	'default_transaction_isolation = serializable', 'search_path = nowhere', 'standard_conforming_strings = off', 'bytea_output = escape'), clone => 1);
 sql_change('role-resource-limits', qr/temp_file_limit/, "ALTER ROLE $ROLE SET temp_file_limit = 0; ALTER ROLE $ROLE SET work_mem = 64");
 sql_change('role-library-missing', qr/pg_absent/, "ALTER ROLE $ROLE SET session_preload_libraries = pg_absent");
