@@ -17,6 +17,7 @@
 static const char failover_help[] =
 "pg_quorum failover: elect a new leader when quorum.automatic_failover is off.\n\n"
 "Usage:\n  pg_quorum failover [NAME] [--wait=SECONDS] [connection options]\n\n"
+"      --to=NAME          the same as NAME\n"
 "      --wait=SECONDS     time limit (default: 30)\n\n"
 "The election needs a majority, and loses no acknowledged commit. With NAME, only that member\n"
 "runs for election; it loses if a voter has more WAL.\n\n"
@@ -62,6 +63,22 @@ request_election(const Survey *survey, const char *name, int seconds)
 }
 
 /*
+ * Option handler for --to.  It also abbreviates --token, whose values are never valid member names
+ * except for "-".
+ */
+static bool
+option_set_candidate(const Option *option, char *value)
+{
+	AdminOptions *admin = option->target;
+
+	if (strpbrk(value, "@.") != NULL || strcmp(value, "-") == 0)
+		admin->common.token = value;
+	else
+		admin->to = value;
+	return true;
+}
+
+/*
  * Entry point of "pg_quorum failover".  Returns the exit code.
  */
 int
@@ -69,12 +86,14 @@ cmd_failover(int argc, char **argv)
 {
 	AdminOptions admin = {.seconds = DEFAULT_WAIT_SECONDS};
 	const Option options[] = {COMMON_OPTIONS(&admin.common), SECONDS("wait", 0, &admin.seconds),
-	END_OF_OPTIONS};
+	CUSTOM_OPTION("to", 0, option_set_candidate, &admin), END_OF_OPTIONS};
 	Survey	   *survey;
 	int			status;
 
 	read_options(argc, argv, options, failover_help, 1);
-	admin.argument = optind < argc ? argv[optind] : NULL;
+	if (optind < argc && admin.to != NULL)
+		return refuse_usage("failover", "a member is named both as an argument and with --to", NULL);
+	admin.argument = optind < argc ? argv[optind] : admin.to;
 	survey = survey_collect_or_exit(&admin.common);
 	if (survey->leader != NULL)
 		return refuse_exit("\"%s\" is the leader, so no election is needed",

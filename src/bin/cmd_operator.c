@@ -194,6 +194,8 @@ cmd_set(int argc, char **argv)
 
 	read_options(argc, argv, options, set_help, 1);
 	admin.argument = admin_require_member_argument(argc, argv);
+	if (admin.preferred && admin.not_preferred)
+		return refuse_usage("set", "--preferred and --no-preferred cannot be used together", NULL);
 	if (admin.kind == NULL && admin.address == NULL && admin.zone == NULL &&
 		admin.site == NULL && admin.preferred == admin.not_preferred)
 		return refuse_usage("set", "no change was specified",

@@ -288,7 +288,7 @@ cmd_switchover(int argc, char **argv)
 		COMMON_OPTIONS(&admin.common),
 		TEXT("to", 0, &admin.to),
 		SECONDS("wait", 0, &admin.seconds),
-		CUSTOM_OPTION("pause", 0, take_pooler, &admin),
+		REPEATABLE("pause", 0, take_pooler, &admin),
 		END_OF_OPTIONS
 	};
 

@@ -140,6 +140,9 @@ take_setting(Witness *witness, const char *name, const char *value)
 {
 	if (witness->count + 2 > OPTIONS_MAX)
 		pg_fatal("too many command-line options");
+	for (int i = 0; i < witness->count; i += 2)
+		if (strcmp(witness->options[i], name) == 0 && strcmp(witness->options[i + 1], value) != 0)
+			pg_log_warning("setting %s is given more than once, and only its last value is used", name);
 	witness->options[witness->count++] = name;
 	witness->options[witness->count++] = value;
 }

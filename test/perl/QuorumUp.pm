@@ -35,8 +35,11 @@ sub output_file { my ($number) = @_; return directory($number) . '.out' }
 sub up_command
 {
 	my ($number, @options) = @_;
+	my %seen;
 
-	return ('pg_quorum', 'up', '-D', directory($number), "--name=n$number", '--address=' . address($number),
+	return ('pg_quorum', 'up', '-D', directory($number),
+		reverse grep { !/^--(?!set=|allow=|initdb-arg=)([\w-]+)=/ || !$seen{$1}++ }
+		reverse "--name=n$number", '--address=' . address($number),
 		members(1 .. 3), "--secret-file=$secret_file", '--allow=127.0.0.1/32', '--initdb-arg=--wal-segsize=1', @settings, @options);
 }
 

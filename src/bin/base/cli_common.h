@@ -146,7 +146,7 @@ typedef struct Option
 {
 	const char *name;			/* long name without "--"; NULL terminates the table */
 	int			letter;			/* short option letter; 0 = none */
-	int			has_arg;		/* no_argument, required_argument or optional_argument */
+	int			has_arg;		/* as for getopt_long(), plus one of the flags below */
 	/*
 	 * Validates the value and stores it in "target".  Logs an error and returns false if it is
 	 * invalid.
@@ -154,6 +154,11 @@ typedef struct Option
 	bool		(*handler) (const struct Option *option, char *value);
 	void	   *target;
 } Option;
+
+/* What a second value of an option means.  Without a flag it replaces the first, with a warning. */
+#define OPTION_REPEATABLE	0x10	/* the handler collects all values */
+#define OPTION_ONLY_ONCE	0x20	/* an error, because the user probably meant both */
+#define OPTION_FLAGS		(OPTION_REPEATABLE | OPTION_ONLY_ONCE)
 
 extern bool option_set_flag(const Option *option, char *value);
 extern bool option_set_string(const Option *option, char *value);
@@ -168,6 +173,8 @@ extern bool option_increase_verbosity(const Option *option, char *value);
 #define DIRECTORY(name, letter, into) {name, letter, required_argument, option_set_path, into}
 #define SECONDS(name, letter, into) {name, letter, required_argument, option_set_seconds, into}
 #define CUSTOM_OPTION(name, letter, take, into) {name, letter, required_argument, take, into}
+#define REPEATABLE(name, letter, take, into) {name, letter, required_argument | OPTION_REPEATABLE, take, into}
+#define TEXT_ONCE(name, letter, into) {name, letter, required_argument | OPTION_ONLY_ONCE, option_set_string, into}
 
 #define VERBOSE {"verbose", 'v', no_argument, option_increase_verbosity, NULL}
 

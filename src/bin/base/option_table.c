@@ -107,7 +107,41 @@ list_options(const Option *options)
 {
 	puts("--help");
 	for (; options->name != NULL; options++)
-		printf("--%s%s\n", options->name, options->has_arg == required_argument ? "=" : "");
+		printf("--%s%s\n", options->name, (options->has_arg & ~OPTION_FLAGS) == required_argument ? "=" : "");
+}
+
+/*
+ * Report an option whose value replaces a different, earlier one.  Returns false if that is an
+ * error.  An empty value withdraws the earlier one on purpose.
+ */
+static bool
+check_repetition(const Option *option, const char *earlier, const char *value)
+{
+	if (earlier == NULL || value == NULL || earlier[0] == '\0' || value[0] == '\0' ||
+		strcmp(earlier, value) == 0 || (option->has_arg & OPTION_REPEATABLE) != 0)
+		return true;
+	if ((option->has_arg & OPTION_ONLY_ONCE) != 0)
+		return refuse("option --%s can be given only once", NULL, option->name);
+
+	/* The values are not printed, because they can be secrets. */
+	pg_log_warning("option --%s is given more than once, and only its last value is used", option->name);
+	return true;
+}
+
+/*
+ * Warn if the argument "typed" is an option of another subcommand, and getopt_long() has taken it
+ * for an abbreviation of an option that means something else.
+ */
+static void
+warn_about_false_abbreviation(const Option *option, const char *typed)
+{
+	static const char *const foreign[] = {"--to", "--token", "--initdb"};
+
+	for (size_t i = 0; i < lengthof(foreign); i++)
+	{
+		if (strcmp(pnstrdup(typed, strcspn(typed, "=")), foreign[i]) == 0 && strcmp(foreign[i] + 2, option->name) != 0)
+			pg_log_warning("this subcommand has no option %s, and reads it as --%s", foreign[i], option->name);
+	}
 }
 
 /*
@@ -123,6 +157,7 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 {
 	struct option names[OPTIONS_MAX + 1] = {{"help", no_argument, NULL, '?'}};
 	char		letters[2 * OPTIONS_MAX + 2] = "";
+	const char *values[OPTIONS_MAX] = {NULL};	/* the last value of each option */
 	char	   *end = letters;
 	int			code;
 
@@ -140,21 +175,26 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 		*end++ = '+';			/* stop parsing at the first non-option argument */
 	for (int i = 0; options[i].name != NULL; i++)
 	{
+		int			has_arg = options[i].has_arg & ~OPTION_FLAGS;
+
 		Assert(i + 1 < OPTIONS_MAX);
-		names[i + 1] =
-			(struct option) {options[i].name, options[i].has_arg, NULL, FIRST_LONG_OPTION_CODE + i};
+		names[i + 1] = (struct option) {options[i].name, has_arg, NULL, FIRST_LONG_OPTION_CODE + i};
 		if (options[i].letter == 0)
 			continue;
 		*end++ = (char) options[i].letter;
-		if (options[i].has_arg != no_argument)
+		if (has_arg != no_argument)
 			*end++ = ':';
 	}
 	while ((code = getopt_long(argc, argv, letters, names, NULL)) != -1)
 	{
 		const Option *option = find_option_by_code(options, code);
 
-		if (option == NULL || !option->handler(option, optarg))
+		if (option != NULL && optarg != NULL && code >= FIRST_LONG_OPTION_CODE)
+			warn_about_false_abbreviation(option, argv[optind - (optarg == argv[optind - 1] ? 2 : 1)]);
+		if (option == NULL || !check_repetition(option, values[option - options], optarg) ||
+			!option->handler(option, optarg))
 			exit(usage_error(argv[0]));
+		values[option - options] = optarg;
 	}
 	if (max_args >= 0 && argc - optind > max_args)
 	{

@@ -541,7 +541,7 @@ cmd_drill(int argc, char **argv)
 	int			code;
 	const Option option_table[] = {
 		COMMON_OPTIONS(&options.common),
-		CUSTOM_OPTION("fault", 0, parse_fault_option, &options),
+		REPEATABLE("fault", 0, parse_fault_option, &options),
 		CUSTOM_OPTION("rounds", 0, parse_rounds_option, &options.rounds),
 		CUSTOM_OPTION("max-gap", 0, parse_max_gap_option, &options.max_gap_us),
 		TEXT("report", 0, &options.report),

@@ -757,8 +757,8 @@ cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 		TEXT("kind", 0, &join.kind),
 		TEXT("site", 0, &join.site),
 		CUSTOM_OPTION("delay", 0, option_set_delay, &join),
-		CUSTOM_OPTION("allow", 0, option_add_network, &join),
-		CUSTOM_OPTION("set", 0, option_add_setting, &clone->extra),
+		REPEATABLE("allow", 0, option_add_network, &join),
+		REPEATABLE("set", 0, option_add_setting, &clone->extra),
 		CUSTOM_OPTION("http", 0, option_set_http_address, &clone->extra),
 		DIRECTORY("config-dir", 0, &clone->server.config_directory),
 		FLAG("overwrite", 0, &join.overwrite),
@@ -768,7 +768,7 @@ cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 		FLAG("yes", 'y', &join.yes),
 		DIRECTORY("waldir", 0, &clone->wal_directory),
 		FLAG("restored", 0, &clone->restored),
-		CUSTOM_OPTION("tablespace-mapping", 0, option_add_tablespace_mapping, clone),
+		REPEATABLE("tablespace-mapping", 0, option_add_tablespace_mapping, clone),
 		BASEBACKUP_OPTIONS(&clone->basebackup_options),
 		END_OF_OPTIONS
 	};

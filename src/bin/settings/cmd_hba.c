@@ -368,7 +368,7 @@ cmd_hba(int argc, char **argv)
 	const char *file = NULL;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
-		TEXT("file", 'f', &file),
+		TEXT_ONCE("file", 'f', &file),
 		FLAG("first", 0, &change.first),
 		TEXT("before", 0, &change.before),
 		END_OF_OPTIONS

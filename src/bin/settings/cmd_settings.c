@@ -415,7 +415,7 @@ parse_reset_option(const Option *option, char *value)
 	Change	   *change = option->target;
 
 	if (change->reset_count == RESETS_MAX)
-		return false;
+		return refuse("--reset can be given at most %d times", NULL, RESETS_MAX);
 	change->resets[change->reset_count++] = value;
 	return true;
 }
@@ -461,9 +461,9 @@ cmd_settings(int argc, char **argv)
 	bool		own = false;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
-		CUSTOM_OPTION("file", 'f', parse_file_option, &change.settings),
-		TEXT("member", 0, &change.member),
-		CUSTOM_OPTION("reset", 0, parse_reset_option, &change),
+		REPEATABLE("file", 'f', parse_file_option, &change.settings),
+		TEXT_ONCE("member", 0, &change.member),
+		REPEATABLE("reset", 0, parse_reset_option, &change),
 		FLAG("no-restart", 0, &no_restart),
 		FLAG("own", 0, &own),
 		FLAG("yes", 'y', &change.yes),

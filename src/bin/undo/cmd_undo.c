@@ -313,9 +313,9 @@ cmd_undo(int argc, char **argv)
 	const Option options[] = {
 		FLAG("list", 0, &undo.list),
 		TEXT("rows", 0, &undo.rows),
-		TEXT("table", 0, &undo.table),
-		TEXT("schema", 0, &undo.schema),
-		TEXT("query", 0, &undo.query),
+		TEXT_ONCE("table", 0, &undo.table),
+		TEXT_ONCE("schema", 0, &undo.schema),
+		TEXT_ONCE("query", 0, &undo.query),
 		TEXT("before", 0, &undo.before),
 		TEXT("as", 0, &undo.as),
 		DIRECTORY("restored", 0, &undo.restored.directory),

@@ -300,14 +300,14 @@ cmd_up(int argc, char **argv)
 	UpOptions	given = {0};
 	const Option options[] = {
 		DIRECTORY("pgdata", 'D', &setup->server.directory),
-		TEXT("members", 0, &given.members),
-		TEXT("witness", 0, &given.witness),
+		TEXT_ONCE("members", 0, &given.members),
+		TEXT_ONCE("witness", 0, &given.witness),
 		TEXT("secret-file", 0, &up.secret_file),
 		CUSTOM_OPTION("create-before", 0, option_set_time, &up.create_before),
 		CUSTOM_OPTION("port", 'p', option_set_port, &given.pg_port),
-		CUSTOM_OPTION("allow", 0, setup_take_network, setup),
+		REPEATABLE("allow", 0, setup_take_network, setup),
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup->extra),
-		CUSTOM_OPTION("set", 0, option_add_setting, &setup->extra),
+		REPEATABLE("set", 0, option_add_setting, &setup->extra),
 		TEXT("address", 0, &given.address),
 		TEXT("name", 0, &setup->name),
 		FLAG("exec", 0, &up.exec),
@@ -318,8 +318,8 @@ cmd_up(int argc, char **argv)
 		VERBOSE,
 		TEXT("username", 'U', &setup->superuser),
 		TEXT("pwfile", 0, &given.pwfile),
-		CUSTOM_OPTION("initdb-arg", 0, option_add_initdb_argument, &setup->passed),
-		TEXT("init-command", 0, &up.init_command),
+		REPEATABLE("initdb-arg", 0, option_add_initdb_argument, &setup->passed),
+		TEXT_ONCE("init-command", 0, &up.init_command),
 		INITDB_OPTIONS(&setup->passed),
 		END_OF_OPTIONS
 	};

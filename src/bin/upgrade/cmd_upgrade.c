@@ -576,7 +576,7 @@ cmd_upgrade(int argc, char **argv)
 		DIRECTORY("new-pgdata", 0, &upgrade->new_server.directory),
 		CUSTOM_OPTION("new-port", 0, option_set_port, &upgrade->port),
 		CUSTOM_OPTION("address", 0, parse_address_option, upgrade),
-		CUSTOM_OPTION("tablespace-mapping", 0, parse_tablespace_mapping_option, &upgrade->clone),
+		REPEATABLE("tablespace-mapping", 0, parse_tablespace_mapping_option, &upgrade->clone),
 		END_OF_OPTIONS
 	};
 
