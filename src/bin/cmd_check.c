@@ -548,7 +548,7 @@ cmd_check(int argc, char **argv)
 		COMMON_OPTIONS(&common),
 		FLAG("data", 0, &data),
 		TEXT("secret-file", 0, &secret_file),
-		CUSTOM_OPTION("max-rate", 0, option_set_verify_rate, &rate_kb),
+		CUSTOM_OPTION("max-rate", 0, option_set_rate, &rate_kb),
 		END_OF_OPTIONS
 	};
 

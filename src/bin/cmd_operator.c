@@ -5,6 +5,7 @@
 #include "bin/cluster/admin_function_call.h"
 
 #define ANSWER_MS 20000
+#define PAUSE_MAX_S 86400
 
 static const char pause_help[] =
 "pg_quorum pause: suspend automatic failover, for example during maintenance.\n\n"
@@ -46,6 +47,15 @@ COMMON_HELP;
 
 /* ---- pause and resume ----------------------------------------------------------------------- */
 
+/* Option handler for --for.  A time above one day is passed on, and the leader refuses it. */
+static bool
+option_set_pause(const Option *option, char *value)
+{
+	*(int *) option->target = parse_milliseconds(value, 1000) > PAUSE_MAX_S * 1000.0 ? PAUSE_MAX_S + 1 :
+		seconds_option("--for", value, PAUSE_MAX_S);
+	return true;
+}
+
 int
 cmd_pause(int argc, char **argv)
 {
@@ -54,7 +64,7 @@ cmd_pause(int argc, char **argv)
 	PGresult   *result;
 	const char *values[1];
 	bool		lost;
-	const Option options[] = {COMMON_OPTIONS(&admin.common), SECONDS("for", 0, &admin.seconds),
+	const Option options[] = {COMMON_OPTIONS(&admin.common), CUSTOM_OPTION("for", 0, option_set_pause, &admin.seconds),
 	END_OF_OPTIONS};
 
 	read_options(argc, argv, options, pause_help, 0);

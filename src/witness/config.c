@@ -35,20 +35,8 @@ set_address(WitnessSettings *settings, const char *value)
 static bool
 set_lease(WitnessSettings *settings, const char *value)
 {
-	char	   *unit;
-	double		number = strtod(value, &unit);
+	double		number = pg_strcasecmp(value, "auto") == 0 ? LEASE_MS_DEFAULT : parse_milliseconds(value, 1);
 
-	if (pg_strcasecmp(value, "auto") == 0)
-	{
-		settings->lease_ms = LEASE_MS_DEFAULT;
-		return true;
-	}
-	if (unit != value)
-		unit += strspn(unit, " ");
-	if (unit != value && strcmp(unit, "s") == 0)
-		number *= 1000;
-	else if (unit == value || (*unit != '\0' && strcmp(unit, "ms") != 0))
-		number = -1;
 	if (number >= LEASE_MS_MIN && number <= LEASE_MS_MAX)
 	{
 		settings->lease_ms = (int) number;

@@ -75,6 +75,8 @@ extern void forget_interrupt(void);
 
 /* Option validation and prompts, defined in options.c. */
 #define SECONDS_MAX (7 * 86400)	/* maximum for time options; still fits an int in milliseconds */
+extern double parse_milliseconds(const char *text, int default_ms);
+extern double parse_kilobytes(const char *text, int default_kb);
 extern int	seconds_option(const char *name, const char *value, int max);
 extern bool ask_yes(const char *question);
 extern char *ask_text(const char *prompt, bool echo);
@@ -165,6 +167,7 @@ extern bool option_set_string(const Option *option, char *value);
 extern bool option_set_path(const Option *option, char *value);
 extern bool option_set_seconds(const Option *option, char *value);
 extern bool option_set_port(const Option *option, char *value);
+extern bool option_set_rate(const Option *option, char *value);
 extern bool option_increase_verbosity(const Option *option, char *value);
 
 /* Initializers for the entries of an option table. */
@@ -217,6 +220,8 @@ typedef struct ForwardedOptions
 
 extern bool option_append_to_forwarded(const Option *option, char *value);
 extern bool option_append_path_to_forwarded(const Option *option, char *value);
+extern bool option_forward_rate(const Option *option, char *value);
+extern bool option_forward_megabytes(const Option *option, char *value);
 extern bool option_forward_as_server_compression(const Option *option, char *value);
 
 #define INITDB_OPTIONS(passed) \
@@ -233,12 +238,12 @@ extern bool option_forward_as_server_compression(const Option *option, char *val
 	CUSTOM_OPTION("icu-rules", 0, option_append_to_forwarded, passed), \
 	CUSTOM_OPTION("builtin-locale", 0, option_append_to_forwarded, passed), \
 	CUSTOM_OPTION("text-search-config", 0, option_append_to_forwarded, passed), \
-	CUSTOM_OPTION("wal-segsize", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("wal-segsize", 0, option_forward_megabytes, passed), \
 	{"allow-group-access", 0, no_argument, option_append_to_forwarded, passed}, \
 	CUSTOM_OPTION("waldir", 0, option_append_path_to_forwarded, passed)
 
 #define BASEBACKUP_OPTIONS(passed) \
-	CUSTOM_OPTION("max-rate", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("max-rate", 0, option_forward_rate, passed), \
 	CUSTOM_OPTION("compress", 0, option_forward_as_server_compression, passed)
 
 /* ---- terminal_text_formatting.c ----------------------------------------------------------- */

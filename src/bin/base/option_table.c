@@ -11,6 +11,8 @@
 #include "cli_common.h"
 
 #define OPTIONS_MAX 64
+#define RATE_MIN_KB	32			/* the limits of MAX_RATE in BASE_BACKUP */
+#define RATE_MAX_KB	(1024 * 1024)
 
 /*
  * getopt_long() returns this plus the table index for a long option.  The value cannot collide with
@@ -71,6 +73,21 @@ bool
 option_set_port(const Option *option, char *value)
 {
 	return port_option(value, option->target);
+}
+
+/*
+ * Option handler for --max-rate: store kilobytes per second in the int at option->target.  Logs an
+ * error and returns false if the rate is invalid.
+ */
+bool
+option_set_rate(const Option *option, char *value)
+{
+	double		rate = parse_kilobytes(value, 1);
+
+	if (rate < RATE_MIN_KB || rate > RATE_MAX_KB)
+		return refuse("invalid value \"%s\" for option --max-rate", "Use a rate from 32kB to 1GB.", value);
+	*(int *) option->target = (int) rate;
+	return true;
 }
 
 /*
@@ -227,6 +244,29 @@ bool
 option_append_path_to_forwarded(const Option *option, char *value)
 {
 	return option_append_to_forwarded(option, absolute_path(value));
+}
+
+/*
+ * Option handler: forward --max-rate in kilobytes, because pg_basebackup knows few units.
+ */
+bool
+option_forward_rate(const Option *option, char *value)
+{
+	int			rate = 0;
+
+	return option_set_rate(&(Option) {.target = &rate}, value) &&
+		option_append_to_forwarded(option, psprintf("%d", rate));
+}
+
+/*
+ * Option handler: forward a size in megabytes, without its unit.  initdb reports an invalid one.
+ */
+bool
+option_forward_megabytes(const Option *option, char *value)
+{
+	double		size = parse_kilobytes(value, 1024);
+
+	return option_append_to_forwarded(option, size > 0 ? psprintf("%g", size / 1024) : value);
 }
 
 /*

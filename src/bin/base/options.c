@@ -42,26 +42,67 @@ refuse_exit(const char *message, const char *hint,...)
 	return EXIT_DEGRADED;
 }
 
-/* A number of seconds, or with a unit: 30, 30s, 5min, 1h, 2d. */
+/* A unit, and its size in the smallest unit of its kind.  A NULL name ends a list. */
+typedef struct Unit
+{
+	const char *name;
+	double		size;
+} Unit;
+
+/*
+ * Parse a number with an optional unit.  As in postgresql.conf, it can have a fraction, and spaces
+ * around it.  Returns -1 if the text is invalid.
+ */
+static double
+parse_with_unit(const char *text, const Unit *units, double default_size)
+{
+	char	   *end;
+	double		number = strtod(text, &end);
+	const char *unit = end + strspn(end, " \t");
+	size_t		length = strcspn(unit, " \t");
+
+	if (end == text || !(number >= 0) || unit[length + strspn(unit + length, " \t")] != '\0')
+		return -1;
+	for (; length > 0 && units->name != NULL; units++)
+		if (strlen(units->name) == length && strncmp(unit, units->name, length) == 0)
+			return number * units->size;
+	return length == 0 ? number * default_size : -1;
+}
+
+/*
+ * Convert a time such as "30 min" or "1.5h" to milliseconds.  A number without a unit is multiplied
+ * by default_ms.  Returns -1 if the text is invalid.
+ */
+double
+parse_milliseconds(const char *text, int default_ms)
+{
+	static const Unit units[] = {{"us", 0.001}, {"ms", 1}, {"s", 1000}, {"m", 60000}, {"min", 60000},
+	{"h", 3600000}, {"d", 86400000}, {NULL, 0}};
+
+	return parse_with_unit(text, units, default_ms);
+}
+
+/*
+ * Convert a size such as "50MB", or "50M" as pg_basebackup writes it, to kilobytes.  A number
+ * without a unit is multiplied by default_kb.  Returns -1 if the text is invalid.
+ */
+double
+parse_kilobytes(const char *text, int default_kb)
+{
+	static const Unit units[] = {{"B", 1.0 / 1024}, {"k", 1}, {"kB", 1}, {"M", 1024}, {"MB", 1024},
+	{"GB", 1024.0 * 1024}, {NULL, 0}};
+
+	return parse_with_unit(text, units, default_kb);
+}
+
+/* Return the value of an option, rounded to seconds.  Exits unless that is between 1 and max. */
 int
 seconds_option(const char *name, const char *value, int max)
 {
-	static const struct
-	{
-		const char *unit;
-		int			seconds;
-	}			units[] = {{"", 1}, {"s", 1}, {"m", 60}, {"min", 60}, {"h", 3600}, {"d", 86400}};
-	char	   *end;
-	long		number = strtol(value, &end, 10);
+	double		seconds = parse_milliseconds(value, 1000) / 1000 + 0.5;
 
-	for (size_t i = 0; i < lengthof(units); i++)
-	{
-		if (end == value || strcmp(end, units[i].unit) != 0)
-			continue;
-		if (number < 1 || number > max / units[i].seconds)
-			break;
-		return (int) number * units[i].seconds;
-	}
+	if (seconds >= 1 && seconds < max + 1)
+		return (int) seconds;
 	pg_log_error("%s must be a time between 1 and %d seconds, not \"%s\"", name, max, value);
 	pg_log_error_hint("Specify a number of seconds or a time with a unit, such as 30, 30s, 5min or 1h.");
 	exit(EXIT_USAGE);

@@ -16,8 +16,6 @@
 
 #include "port/pg_bswap.h"
 
-#define RATE_MIN_KB		32	/* the limits of MAX_RATE in BASE_BACKUP */
-#define RATE_MAX_KB		(1024 * 1024)
 #define SILENCE_MAX_MS	(30 * 60 * 1000)	/* the initial checkpoint reports no progress */
 #define POLL_MS			200
 #define LOG_PROGRESS_MS	60000	/* interval of progress lines if stderr is not a terminal */
@@ -39,24 +37,6 @@ typedef struct Verification
 	char	   *error;			/* NULL if the backup has succeeded */
 	bool		corrupted;		/* "error" reports checksum failures */
 } Verification;
-
-/* Option handler for --max-rate: kilobytes per second, or with the suffix "k" or "M". */
-bool
-option_set_verify_rate(const Option *option, char *value)
-{
-	char	   *unit;
-	double		rate = strtod(value, &unit);
-
-	if (strcmp(unit, "M") == 0)
-		rate *= 1024;
-	else if (unit[0] != '\0' && strcmp(unit, "k") != 0)
-		rate = 0;
-	if (!(rate >= RATE_MIN_KB && rate <= RATE_MAX_KB))
-		return refuse("invalid value \"%s\" for option --max-rate", "Use a rate from 32k to 1024M.",
-					  value);
-	*(int *) option->target = (int) rate;
-	return true;
-}
 
 static double
 megabytes(int64 bytes)

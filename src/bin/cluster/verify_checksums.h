@@ -26,8 +26,6 @@ extern void verify_progress_show(VerifyProgress *progress);
 
 extern void verify_progress_end(const VerifyProgress *progress);
 
-extern bool option_set_verify_rate(const Option *option, char *value);
-
 extern void verify_checksums(const Survey *survey, int rate_kb, CheckCounts *report);
 
 /* ---- compare_pages.c ---- */

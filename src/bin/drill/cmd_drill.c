@@ -105,21 +105,11 @@ parse_rounds_option(const Option *option, char *value)
 static bool
 parse_max_gap_option(const Option *option, char *value)
 {
-	static const struct
-	{
-		const char *unit;
-		int			ms;
-	}			units[] = {{"ms", 1}, {"", 1000}, {"s", 1000}, {"m", 60000}, {"min", 60000}};
-	char	   *end;
-	double		number = strtod(value, &end);
+	double		ms = parse_milliseconds(value, 1000);
 
-	for (size_t i = 0; i < lengthof(units); i++)
+	if (ms >= 1 && ms <= GAP_MAX_MS)
 	{
-		if (end == value || strcmp(end, units[i].unit) != 0)
-			continue;
-		if (!(number * units[i].ms >= 1 && number * units[i].ms <= GAP_MAX_MS))
-			break;
-		*(int64 *) option->target = (int64) (number * units[i].ms * 1000);
+		*(int64 *) option->target = (int64) (ms * 1000);
 		return true;
 	}
 	return refuse("--max-gap must be a time between 1 ms and one hour, not \"%s\"",

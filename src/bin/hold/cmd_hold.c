@@ -352,7 +352,7 @@ build_holder_name(void)
 static bool
 option_set_wait(const Option *option, char *value)
 {
-	*(int *) option->target = value == NULL || strcmp(value, "0") == 0 ? 0 :
+	*(int *) option->target = value == NULL || parse_milliseconds(value, 1000) == 0 ? 0 :
 		seconds_option("--wait", value, SECONDS_MAX);
 	return true;
 }

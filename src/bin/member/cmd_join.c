@@ -687,26 +687,17 @@ option_set_delay(const Option *option, char *value)
 {
 	Join	   *join = option->target;
 	const Option setting = {.name = "set", .target = &join->clone.extra};
-	static const struct
-	{
-		const char *name;
-		long		most;
-	}			units[] = {{"s", DELAY_DAYS_MAX * 86400}, {"min", DELAY_DAYS_MAX * 1440},
-	{"h", DELAY_DAYS_MAX * 24}, {"d", DELAY_DAYS_MAX}};
-	char	   *unit;
-	long		number = strtol(value, &unit, 10);
+	double		ms = parse_milliseconds(value, 0);	/* a number alone could be hours or seconds */
 
-	for (size_t i = 0; i < lengthof(units); i++)
-	{
-		if (number <= 0 || strcmp(unit, units[i].name) != 0)
-			continue;
-		if (number > units[i].most)
-			return refuse("delay \"%s\" is too long", "The maximum delay is 24 days.", value);
-		join->delayed = true;
-	}
-	if (join->delayed)
-		return option_add_setting(&setting, psprintf("quorum.replay_delay=%s", value));
-	return refuse("\"%s\" is not a valid delay", "Use a number and a unit: 30min, 6h or 1d.", value);
+	if (ms < 1000)
+		return refuse("\"%s\" is not a valid delay", "Use a number and a unit: 30min, 6h or 1d.", value);
+	if (ms > DELAY_DAYS_MAX * 86400000.0)
+		return refuse("delay \"%s\" is too long", "The maximum delay is 24 days.", value);
+	join->delayed = true;
+
+	/* The server does not know the unit "m". */
+	return option_add_setting(&setting, strchr(value, 'm') != NULL && strstr(value, "min") == NULL ?
+							  psprintf("quorum.replay_delay=%.0fms", ms) : psprintf("quorum.replay_delay=%s", value));
 }
 
 static bool
