@@ -183,6 +183,24 @@ config_join_continued_lines(const char *text)
 	return joined;
 }
 
+/*
+ * Return true if a field of the rule starts with a typographic quotation mark, which PostgreSQL
+ * would take for a part of the name.
+ */
+bool
+config_hba_rule_has_typographic_quote(const char *rule)
+{
+	bool		quoted = false;
+
+	for (const char *c = rule; *c != '\0' && (quoted || *c != '#'); c++)
+	{
+		quoted ^= *c == '"';
+		if (!quoted && strchr(" \t,=+", *c) != NULL && starts_with_typographic_quote(c + 1))
+			return true;
+	}
+	return false;
+}
+
 /* Return the rule without its comment, with one space between fields and none after a comma. */
 static char *
 canonicalize_hba_rule(const char *rule)

@@ -11,6 +11,7 @@ extern bool exists_in_directory(const char *directory, const char *name);
 
 extern char *file_read_text_if_exists(const char *path);
 extern char *file_read_if_possible(const char *path);
+extern bool text_has_inner_null_byte(const char *bytes, size_t length);
 extern char *normalize_text_input(const char *bytes, size_t length);
 extern char *file_read_normalized(const char *path);
 

@@ -60,6 +60,22 @@ decode_to_utf8(const char *bytes, size_t length)
 }
 
 /*
+ * Return true if normalize_text_input() would stop at a null byte that is followed by more text.
+ */
+bool
+text_has_inner_null_byte(const char *bytes, size_t length)
+{
+	size_t		first = strnlen(bytes, length);
+
+	while (length > first && bytes[length - 1] == '\0')
+		length--;
+
+	/* decode_to_utf8() reads the input as UTF-16 in the other cases. */
+	return length > first && (first >= 2 ? memcmp(bytes, "\xff\xfe", 2) != 0 && memcmp(bytes, "\xfe\xff", 2) != 0 :
+							  bytes[0] == bytes[1]);
+}
+
+/*
  * Return the input as an allocated UTF-8 string.  Converts UTF-16, removes a byte order mark, turns
  * CRLF and CR into LF, and replaces non-breaking spaces by ordinary ones.
  */

@@ -18,6 +18,7 @@
 #include "common/username.h"
 
 #include "bin/base/config_syntax.h"
+#include "http/http.h"
 
 /*
  * Append a setting to the list, without copying the strings.  Exits if the list is full.
@@ -97,6 +98,10 @@ option_add_setting(const Option *option, char *value)
 bool
 option_set_http_address(const Option *option, char *value)
 {
+	HttpAddress addresses[HTTP_ADDRESSES_MAX];
+
+	if (http_address_parse_list(value, addresses) < 0)
+		return refuse("\"%s\" is not a valid address for --http", "Use the form HOST:PORT, such as *:8008.", value);
 	settings_add(option->target, "quorum.http_address", value);
 	return true;
 }

@@ -397,6 +397,12 @@ cmd_hba(int argc, char **argv)
 		append_rule(&change, normalize_rule_argument(argv[optind]));
 	if (change.count == 0)
 		return refuse_usage("hba", "file \"%s\" contains no rules", NULL, file);
+	for (int i = 0; change.adds && i < change.count; i++)
+	{
+		if (config_hba_rule_has_typographic_quote(change.rules[i]))
+			return refuse_usage("hba", "rule \"%s\" contains typographic quotation marks",
+								"Replace them with double quotes (\").", change.rules[i]);
+	}
 	if (change.before != NULL)
 		change.before = normalize_rule_argument(change.before);
 	if (change.before != NULL && change_has_rule(&change, change.before))

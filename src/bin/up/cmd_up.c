@@ -94,11 +94,15 @@ option_set_time(const Option *option, char *value)
 	for (size_t i = 0; i < lengthof(formats) && *result < 0; i++)
 	{
 		struct tm	fields = {.tm_isdst = -1};
+		struct tm	day;
 		const char *rest = strptime(value, formats[i], &fields);
 
 		if (rest != NULL && rest[0] == '.')
 			rest += 1 + strspn(rest + 1, "0123456789");
-		if (rest != NULL)
+
+		/* strptime() accepts day 31 in any month, and timegm() moves it to the next month. */
+		day = (struct tm) {.tm_year = fields.tm_year, .tm_mon = fields.tm_mon, .tm_mday = fields.tm_mday};
+		if (rest != NULL && timegm(&day) != -1 && day.tm_mon == fields.tm_mon)
 			*result = apply_time_zone(&fields, rest + strspn(rest, " "));
 	}
 	return *result >= 0 ||

@@ -56,8 +56,9 @@ up_http_start(const Up *up)
 {
 	static const HttpCallbacks callbacks = {get_live_status, get_snapshot, log_message};
 	const char *addresses = setup_given_value(&up->setup, "quorum.http_address", "");
+	HttpAddress parsed[HTTP_ADDRESSES_MAX];
 
-	if (addresses[0] == '\0')
+	if (http_address_parse_list(addresses, parsed) <= 0)
 		return;
 	strlcpy(snapshot.name, up->setup.name, sizeof(snapshot.name));
 	http_pid = up_fork();
