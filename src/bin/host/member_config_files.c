@@ -18,6 +18,7 @@
 #include "common/username.h"
 
 #include "bin/base/config_syntax.h"
+#include "bin/base/parallel_query.h"
 #include "http/http.h"
 
 /*
@@ -79,6 +80,33 @@ settings_add_from_file_text(Settings *settings, char *text, const char *path)
 	{
 		if (!config_line_is_empty(line))
 			parse_and_add_setting(settings, line, psprintf("%s, line %d: ", path, number));
+	}
+}
+
+/*
+ * Warn about each setting with a prefix that the server at "conn" does not define.  PostgreSQL
+ * accepts any such name, so a mistyped one would silently have no effect.  Without a connection,
+ * only the name of the extension is recognized as a wrong prefix.
+ */
+void
+settings_warn_about_unknown(const Settings *settings, PGconn *conn)
+{
+	for (int i = 0; i < settings->count; i++)
+	{
+		const char *name = settings->names[i];
+		bool		has_our_name = pg_strncasecmp(name, "pg_quorum.", strlen("pg_quorum.")) == 0;
+		PGresult   *known = conn == NULL || strchr(name, '.') == NULL ? NULL :
+			query(conn, "SELECT FROM pg_catalog.pg_settings"
+				  " WHERE pg_catalog.lower(name) OPERATOR(pg_catalog.=) pg_catalog.lower($1)",
+				  1, &name, STATEMENT_TIMEOUT_MS, NULL, NULL);
+
+		if (has_our_name || (PQresultStatus(known) == PGRES_TUPLES_OK && PQntuples(known) == 0))
+		{
+			pg_log_warning("no loaded library defines the setting \"%s\", so it may have no effect", name);
+			if (has_our_name)
+				pg_log_warning_hint("The settings of pg_quorum have the prefix \"quorum\": write \"%s\".", name + strlen("pg_"));
+		}
+		PQclear(known);
 	}
 }
 

@@ -21,6 +21,7 @@ typedef struct Setup
 	const char *networks[16];	/* hosts and networks to be let in */
 	int			network_count;
 	Settings	extra;			/* --set */
+	const Settings *given;		/* copy of "extra" that outlives setup_new_directory(), or NULL */
 	ForwardedOptions passed;			/* for initdb */
 	bool		yes;
 	bool		restart;		/* may restart the server */

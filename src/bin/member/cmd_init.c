@@ -408,6 +408,7 @@ init_running(Setup *setup, const CommonOptions *common)
 				EXIT_RESTART : EXIT_DEGRADED;
 		conn = connect_to(setup, common);
 	}
+	settings_warn_about_unknown(setup->given != NULL ? setup->given : &setup->extra, conn);
 	if (!setup_finish(setup, conn))
 		return EXIT_DEGRADED;
 	if (!setup->encrypted && !setup->no_encrypt && setup->server.directory != NULL)
@@ -433,6 +434,10 @@ init_running(Setup *setup, const CommonOptions *common)
 static int
 init(Setup *setup, CommonOptions *common, bool initdb)
 {
+	static Settings given;
+
+	given = setup->extra;
+	setup->given = &given;
 	if (setup->name != NULL && !valid_node_name(setup->name))
 		return EXIT_USAGE;
 	setup->dbname = common->dbname != NULL && strchr(common->dbname, '=') == NULL ?

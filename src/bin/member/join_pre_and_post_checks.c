@@ -267,6 +267,7 @@ check_site(const Join *join, const Survey *survey)
 bool
 join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 {
+	settings_warn_about_unknown(&join->clone.extra, leader);
 	if (!check_site(join, survey) || !check_versions_name_and_address(join, survey, leader) ||
 		!check_preload_libraries(join) || !check_ports_free(join))
 		return false;

@@ -201,6 +201,10 @@ target_dirs_read_leader_layout(Clone *clone, PGconn *leader)
 		add_leader_tablespace(clone, pg_strdup(result_field(rows, i, "name")),
 							  pg_strdup(result_field(rows, i, "location")));
 	PQclear(rows);
+	for (int i = 0; i < clone->tablespace_count; i++)
+		if (clone->tablespaces[i].name == NULL)
+			pg_log_warning("--tablespace-mapping has no effect for \"%s\", because the leader has no tablespace there",
+						   clone->tablespaces[i].leader_path);
 	if (clone->wal_directory == NULL)
 		choose_wal_directory(clone, leader);
 	return true;

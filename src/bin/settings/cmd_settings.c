@@ -385,6 +385,7 @@ show_or_change_settings(const CommonOptions *common, Change *change)
 		member_settings_poll_until_converged(survey, &settings_query, 0, &states);
 		return print_settings(survey, &states, false);
 	}
+	settings_warn_about_unknown(&change->settings, survey->reference->conn);
 	change->restarts = change->restarts && change_needs_restart(survey, change);
 	if (!validate_change_on_members(survey, change) || !confirm_change(change))
 		return EXIT_DEGRADED;

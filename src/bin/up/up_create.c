@@ -228,6 +228,7 @@ bootstrap_cluster(const Up *up, const Setup *setup)
 
 	if (PQstatus(conn) != CONNECTION_OK)
 		return refuse("could not connect to the new server: %s", NULL, PQerrorMessage(conn));
+	settings_warn_about_unknown(&up->setup.extra, conn);
 	verifier = up->password == NULL ? NULL :
 		PQencryptPasswordConn(conn, up->password, setup->superuser, "scram-sha-256");
 	done = (up->password == NULL ||

@@ -103,6 +103,7 @@ write_settings(const Up *up, const Settings *changes, const char *const *dropped
 	const char *path = up_path(up, "postgresql.auto.conf");
 	const char *before = file_read_text_if_exists(path);
 
+	settings_warn_about_unknown(changes, NULL);
 	conf_update_file(path, dropped, changes);
 	if (server_setting(&up->setup.server, "port") == NULL)
 	{
