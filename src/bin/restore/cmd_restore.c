@@ -86,6 +86,9 @@ UNIT_HELP
  */
 #define INCOMPLETE_MARKER "pg_quorum.unfinished"
 
+/* File in the data directory with the --command that has filled it, until the restore is complete. */
+#define COMMAND_FILE "pg_quorum.restored_by"
+
 /* Return the path of the INCOMPLETE_MARKER file next to the data directory. */
 static char *
 sibling_marker_path(const Restore *restore)
@@ -117,16 +120,27 @@ check_backup_command_finished(const Restore *restore)
 }
 
 /*
- * Run the --command that restores the base backup into the empty data directory.  Logs an error and
- * returns false on failure.
+ * Run the --command that restores the base backup into the empty data directory, unless an earlier
+ * run has done so.  Logs an error and returns false on failure.
  */
 static bool
 run_backup_command(const Restore *restore)
 {
 	const char *directory = restore->setup.server.directory;
+	const char *earlier = file_read_text_if_exists(restore_path(restore, COMMAND_FILE));
 	bool		marked;
 	int			status;
 
+	if (earlier != NULL && strcmp(earlier, restore->backup_command) == 0)
+	{
+		printf("using the backup that an earlier run has restored\n");
+		return true;
+	}
+	if (restore->marker != NULL)
+	{
+		pg_log_warning("--command is not run, because recovery has already begun in \"%s\"", directory);
+		return true;
+	}
 	if (!directory_is_empty(directory))
 		return refuse("directory \"%s\" is not empty",
 					  "Omit --command to use a backup that is already restored there.",
@@ -137,6 +151,8 @@ run_backup_command(const Restore *restore)
 	status = system(restore->backup_command);
 	if (status == 0)
 	{
+		if (exists_in_directory(directory, "PG_VERSION"))
+			file_write_secret(restore_path(restore, COMMAND_FILE), restore->backup_command);
 		(void) unlink(sibling_marker_path(restore));
 		return true;
 	}
@@ -531,7 +547,7 @@ run_restore(Restore *restore)
 	restore->marker = file_read_text_if_exists(restore_path(restore, RESTORE_MARKER_FILE));
 	if (restore->marker == NULL && !check_backup_command_finished(restore))
 		return EXIT_DEGRADED;
-	if (restore->marker == NULL && restore->backup_command != NULL && !run_backup_command(restore))
+	if (restore->backup_command != NULL && !run_backup_command(restore))
 		return EXIT_DEGRADED;
 	libpq_env_unset_permanently();	/* only now, because the backup tool might need the PG*
 									 * environment variables */
@@ -578,6 +594,7 @@ run_restore(Restore *restore)
 		return EXIT_DEGRADED;
 	if (code == EXIT_FINE)
 	{
+		(void) unlink(restore_path(restore, COMMAND_FILE));
 		(void) unlink(restore_path(restore, RESTORE_MARKER_FILE));
 		printf("On a host of the old cluster, stop the server and add --overwrite. The old data "
 			   "is\nkept as DIRECTORY.before-join.\n");
