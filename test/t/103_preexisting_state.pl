@@ -80,11 +80,18 @@ is(readlink(directory(2) . '/pg_wal'), "$wal.2", '... has its WAL where it was t
 	mkdir $_ for $parent, "$parent/pg", $home;
 	append_to_file("$parent/pg/old", 'old data');
 	chmod 0555, $parent;
-	# The invalid rate ends the join after the directories are prepared.
-	my @into = ('join', place(3), '-D', "$parent/pg", '--overwrite', "--tablespace-mapping=$space.1=$space.9", '--max-rate=none', "\@$token");
+	# The invalid compression method ends the join after the directories are prepared.
+	my @into = ('join', place(3), '-D', "$parent/pg", '--overwrite', "--tablespace-mapping=$space.1=$space.9", '--compress=nothing', "\@$token");
 	local $ENV{HOME} = $parent;
 	refused('a directory that cannot be moved anywhere', qr/parent is not writable\n.*hint: Run this as root/, @into);
 	$ENV{HOME} = $home;
+  SKIP:
+	{
+		my @bound = (qw(unshare --user --map-current-user --keep-caps --mount sh -c), 'mount --bind "$0" "$0" && exec setpriv --inh-caps=-all --ambient-caps=-all "$@"');
+		skip 'no directory can be mounted here', 2 if (run_it(@bound, $home, 'true'))[0] != 0;
+		like((run_it(@bound, $home, 'pg_quorum', @into))[2], qr/hint: Run this as root/, 'nothing is moved to a home directory on a bind mount');
+		like((run_it(@bound, "$parent/pg", 'pg_quorum', @into))[2], qr/is a mount point/, 'a bind mount is a mount point');
+	}
 	run_it('pg_quorum', @into);
 	is_deeply([ map { slurp_file($_) } glob("$home/*srv_pg.before-join/old") ], ['old data'], '--overwrite keeps the old data in the home directory');
 	chmod 0755, $parent;

@@ -421,17 +421,18 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 }
 
 /*
- * Return true if the directory is on a different file system than its parent, and so cannot be
- * renamed.
+ * Return true if rename() cannot move files between two directories.  Bind mounts of one file system
+ * have the same device number, so we also try to rename ".".  That always fails, but Linux compares
+ * the mounts first.
  */
 static bool
-is_mount_point(const char *directory)
+are_on_different_mounts(const char *one, const char *other)
 {
-	struct stat here;
-	struct stat above;
+	struct stat of_one;
+	struct stat of_other;
 
-	return stat(directory, &here) == 0 && stat(psprintf("%s/..", directory), &above) == 0 &&
-		here.st_dev != above.st_dev;
+	return (stat(one, &of_one) == 0 && stat(other, &of_other) == 0 && of_one.st_dev != of_other.st_dev) ||
+		(rename(psprintf("%s/.", one), psprintf("%s/.", other)) != 0 && errno == EXDEV);
 }
 
 /*
@@ -443,11 +444,10 @@ can_move_contents(const char *directory, const char *kept)
 {
 	char	   *parent = pg_strdup(kept);
 	struct stat source;
-	struct stat target;
 
 	get_parent_directory(parent);
-	return stat(directory, &source) == 0 && stat(parent, &target) == 0 &&
-		source.st_uid == geteuid() && source.st_dev == target.st_dev &&
+	return stat(directory, &source) == 0 && source.st_uid == geteuid() &&
+		!are_on_different_mounts(directory, parent) &&
 		access(parent, W_OK | X_OK) == 0 && !is_path_within(parent, realpath_or_copy(directory));
 }
 
@@ -485,7 +485,7 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 							   "old contents as \"%s\".", option_hint, kept),
 					  directory, purpose);
 	/* Copying the contents could fill another file system, so we leave that to the user. */
-	if (is_mount_point(directory))
+	if (are_on_different_mounts(directory, psprintf("%s/..", directory)))
 		return refuse("directory \"%s\"%s is a mount point, so --overwrite cannot rename it to \"%s\"",
 					  psprintf("Specify a subdirectory of the mount point%s. Alternatively, move the old "
 							   "contents to a place with enough space, and try again: %s",
