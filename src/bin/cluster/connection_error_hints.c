@@ -16,6 +16,13 @@ error_contains(const Endpoint *e, const char *substring)
 	return strstr(e->error, substring) != NULL;
 }
 
+/* Return true if the login comes from a token or a member's files, and not from -U or the environment. */
+static bool
+uses_member_login(const ConnSpec *spec)
+{
+	return spec->source == FROM_TOKEN || (spec->source == FROM_DIRECTORY && spec->as_member);
+}
+
 /* Return a hint for a wrong or missing password, depending on where the password came from. */
 static const char *
 hint_for_password_failure(const ConnSpec *spec, const char *role)
@@ -23,7 +30,7 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 	if (spec->source == FROM_TOKEN)
 		return psprintf("The password of role \"%s\" has changed since the token was created. "
 						"Print a new token with \"%s token\" on a member.", role, progname);
-	if (spec->source == FROM_DIRECTORY)
+	if (uses_member_login(spec))
 		return psprintf("The password in %s is wrong for role \"%s\". Copy the file from a member "
 						"that is streaming.",
 						spec->passfile_name != NULL ? spec->passfile_name : PGQ_PLAIN_PASSFILE,
@@ -40,10 +47,10 @@ hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role,
 		return psprintf("Add this line to pg_hba.conf of that server, and reload it: host %s %s "
 						"ADDRESS scram-sha-256", dbname, role);
 	if (error_contains(e, "certificate"))
-		return spec->source == FROM_OPTIONS ?
+		return !uses_member_login(spec) ?
 			"Specify a client certificate that the server accepts, with sslcert and sslkey in -d." :
 			"Specify a client certificate that the server accepts, with sslcert and sslkey in quorum.conninfo.";
-	if (spec->source == FROM_OPTIONS)
+	if (!uses_member_login(spec))
 		return "Use -U to specify a role that the server accepts, or run the command as another "
 			   "operating system user.";
 	return psprintf("Role \"%s\" needs the attributes LOGIN and REPLICATION. \"%s init\" creates this role.", role, progname);
