@@ -23,6 +23,7 @@
 #define OUTPUT_KEPT 16384
 #define START_MS 300000			/* as "pg_ctl -t" below */
 #define NO_PID_FILE_MS 3000		/* a restart in place removes the file for a moment */
+#define SLOW_SHUTDOWN_MS 5000
 #define QUERIES_MS 10000		/* a standby that has not answered by then need not */
 
 char *
@@ -108,6 +109,31 @@ server_listens_as_standby(const LocalServer *server, int64 since)
 		!port_is_free(server->standby_port);
 }
 
+/*
+ * If the server is shutting down, print the titles of the processes that it waits for, and return
+ * true.
+ */
+static bool
+report_slow_shutdown(const LocalServer *server)
+{
+	const char *status = pid_file_line(server->directory, 8);
+	const char *pid = pid_file_line(server->directory, 1);
+	char	   *children;
+
+	if (status == NULL || pid == NULL || strncmp(status, "stopping", 8) != 0)
+		return false;
+	printf("the server is still shutting down, and waits for these processes:\n");
+	children = file_read_if_possible(psprintf("/proc/%d/task/%d/children", atoi(pid), atoi(pid)));
+	for (long child; children != NULL && (child = strtol(children, &children, 10)) > 0;)
+	{
+		const char *title = file_read_if_possible(psprintf("/proc/%ld/cmdline", child));
+
+		if (title != NULL)
+			printf("  %ld %s\n", child, title);
+	}
+	return true;
+}
+
 static bool
 run(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg,
 	PQExpBuffer kept, const LocalServer *waits_for, bool (*is_stuck) (void))
@@ -120,6 +146,7 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 	bool		told = interrupted();	/* cleaning up afterwards goes on */
 	int64		since = monotonic_ms();
 	int64		heard = since;
+	bool		reported = waits_for == NULL;
 
 	for (;;)
 	{
@@ -137,6 +164,8 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 		if (is_stuck != NULL && !told && !ended && monotonic_ms() - heard > SILENCE_MS &&
 			is_stuck())
 			told = kill(pid, SIGTERM) == 0;
+		if (!reported && monotonic_ms() - since > SLOW_SHUTDOWN_MS)
+			reported = report_slow_shutdown(waits_for);
 		/* Ctrl-C reaches it as well, a signal to us alone does not. */
 		if (interrupted() && !told)
 			told = kill(pid, SIGINT) == 0;
@@ -270,7 +299,7 @@ run_ctlcluster(const LocalServer *server, const char *action)
 
 	version = pnstrdup(server->config_directory, name - server->config_directory);
 	arguments[1] = strrchr(version, '/') + 1;
-	return run_without_secrets(arguments, NULL);
+	return run_without_secrets(arguments, &(LocalServer) {.directory = server->directory});
 }
 
 static bool

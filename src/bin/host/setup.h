@@ -58,7 +58,7 @@ extern void setup_new_directory(Setup *setup, int pg_port);
 extern const char *setup_given_value(const Setup *setup, const char *name, const char *otherwise);
 extern void setup_choose_secret(Setup *setup, const char *configured);
 extern void setup_secrets(const Setup *setup);
-extern bool setup_load_new_secret(PGconn *conn);
+extern bool setup_reload(PGconn *conn);
 extern const char *setup_complete_conninfo(const Setup *setup, PGconn *conn, const char *given);
 extern bool setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *changes);
 

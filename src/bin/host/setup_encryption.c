@@ -85,17 +85,17 @@ setup_secrets(const Setup *setup)
 
 /*
  * Make a server that has preloaded the library read its new secret and settings, and wait until
- * this session has them too.  Returns false if the server must be restarted instead.  That is so
+ * this session has them too.  Returns false if a new secret needs a restart instead.  That is so
  * for a library before release 1.4, which we recognize by its lack of quorum.automatic_failover.
  */
 bool
-setup_load_new_secret(PGconn *conn)
+setup_reload(PGconn *conn)
 {
 	const char *requested_at[] = {sql_get_value(conn, "SELECT pg_catalog.now() FROM pg_catalog.pg_settings"
 												" WHERE name = 'quorum.automatic_failover'")};
 	int64		deadline = monotonic_ms() + RELOAD_TIMEOUT_MS;
 
-	if (requested_at[0] == NULL || !sql_exec(conn, "SELECT pg_catalog.pg_reload_conf()"))
+	if (!sql_exec(conn, "SELECT pg_catalog.pg_reload_conf()") || requested_at[0] == NULL)
 		return false;
 	while (monotonic_ms() < deadline && !interrupted())
 	{

@@ -321,7 +321,6 @@ allow_networks(const Setup *setup, PGconn *conn)
 		hba_reject_members_without_tls(result_field(result, 0, "f"));
 	(void) hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn),
 							 setup->networks, setup->network_count);
-	PQclear(query_checked(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
 	PQclear(result);
 	return true;
 }
@@ -394,7 +393,9 @@ init_running(Setup *setup, const CommonOptions *common)
 		setup_secrets(setup);
 	if (!setup_apply(setup, conn, &changes) || !allow_networks(setup, conn))
 		return EXIT_DEGRADED;
-	if (restart_is_needed(conn, &changes) || (secrets && !setup_load_new_secret(conn)))
+
+	/* No reload precedes a restart: it can make a worker of another extension miss the shutdown. */
+	if (restart_is_needed(conn, &changes) || (!setup_reload(conn) && secrets))
 	{
 		if (!setup->restart || setup->server.directory == NULL)
 		{
