@@ -130,4 +130,25 @@ without_failed_commit('the whole command', sub { succeeds('encrypt', '-D', direc
 is_eventually(\&streams, 'true true', '... and the streams have been restarted with TLS');
 all_use_only('after one run');
 
+# ---- a standby that no longer requires TLS ---------------------------------------------------
+
+my $weakened = leader() == 1 ? 2 : 1;
+
+sub append_to_conninfo
+{
+	my ($options) = @_;
+	my $value = ask($weakened, 'SHOW quorum.conninfo') . " $options";
+
+	ask($weakened, $_) // die $_ for "ALTER SYSTEM SET quorum.conninfo = '$value'", 'SELECT pg_reload_conf()';
+	return wait_until('the new value', sub { ask($weakened, 'SHOW quorum.conninfo') eq $value });
+}
+
+append_to_conninfo('sslmode=prefer');
+my ($rc, undef, $err) = encrypt();
+like("$rc $err", qr/^1 .*quorum\.conninfo of member "n$weakened" does not require TLS/, 'encrypt fails if a standby permits clear text');
+my ($advised) = $err =~ /append "(.*?)"/;
+like(ask($weakened, q{SELECT hint FROM quorum.check() WHERE topic = 'encryption'}), qr/append "\Q$advised\E"/, '... with the same advice as the check');
+append_to_conninfo($advised);
+like((encrypt())[1], qr/already encrypted/, '... which solves the problem');
+
 done_testing();

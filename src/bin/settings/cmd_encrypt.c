@@ -190,6 +190,30 @@ start_migration(const CommonOptions *common, bool *started)
 	return code;
 }
 
+/*
+ * Print an error and return false if the member's quorum.conninfo permits clear text.  The leader
+ * starts no migration for a member that was changed after the cluster had been encrypted.
+ */
+static bool
+check_conninfo_requires_encryption(const Member *member)
+{
+	const char *conninfo = sql_get_value(member->endpoint->conn, "SELECT setting FROM pg_catalog.pg_settings"
+										 " WHERE name = 'quorum.conninfo'");
+	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
+	bool		ok = options == NULL;
+
+	for (const PQconninfoOption *o = options; !ok && o->keyword != NULL; o++)
+		ok = o->val != NULL &&
+			(strcmp(o->keyword, "service") == 0 ||
+			 ((strcmp(o->keyword, "sslmode") == 0 || strcmp(o->keyword, "gssencmode") == 0) &&
+			  (strcmp(o->val, "require") == 0 || strncmp(o->val, "verify-", strlen("verify-")) == 0)));
+	PQconninfoFree(options);
+	return ok ||
+		refuse("quorum.conninfo of member \"%s\" does not require TLS",
+			   "On that member, append \"" TLS_CONNINFO_OPTIONS "\" to quorum.conninfo, and reload the "
+			   "server. Then run the same command again.", member->name);
+}
+
 /* End one stream, and wait until its standby streams again.  Prints an error on failure. */
 static bool
 restart_stream(const Member *sender, const char *slot, const char *pid)
@@ -221,6 +245,8 @@ restart_clear_text_streams(const Survey *survey)
 {
 	bool		ok = true;
 
+	for (int i = 0; i < survey->count; i++)
+		ok &= survey->members[i].endpoint == NULL || check_conninfo_requires_encryption(&survey->members[i]);
 	for (int i = 0; i < survey->count && ok; i++)
 	{
 		const Member *member = &survey->members[i];

@@ -13,6 +13,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
@@ -134,8 +135,11 @@ pgq_check_certificates(PgqReportFinding report)
 
 /* ---- encryption between members ---- */
 
-/* Report whether the quorum port uses TLS.  It accepts clear text while any secret has format 1. */
-static void
+/*
+ * Report and return whether the quorum port uses TLS.  It accepts clear text while any secret has
+ * format 1.
+ */
+static bool
 check_quorum_port(PgqReportFinding report)
 {
 	PgqSecrets	secrets;
@@ -153,11 +157,15 @@ check_quorum_port(PgqReportFinding report)
 		report("warning", "The cluster secret has the format of release 1.3.",
 			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
 			   "traffic on the quorum port is not encrypted");
+	return loaded && encrypted;
 }
 
-/* Report whether connections to other members require TLS and verify the server. */
+/*
+ * Report whether connections to other members require TLS and verify the server.  In an encrypted
+ * cluster, "pg_quorum encrypt" corrects quorum.conninfo only if that of the leader is wrong.
+ */
 static void
-check_member_connections(PgqReportFinding report)
+check_member_connections(PgqReportFinding report, bool is_encrypted)
 {
 	char		mode[PGQ_CONNINFO_VALUE_SIZE];
 	char		root_file[PGQ_CONNINFO_VALUE_SIZE];
@@ -173,7 +181,9 @@ check_member_connections(PgqReportFinding report)
 		report("ok", NULL, NULL, "connections to other members are encrypted and verified");
 	else if (strcmp(mode, "require") != 0)
 		report("warning", "quorum.conninfo does not require TLS.",
-			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
+			   psprintf("%s: pg_quorum encrypt -D %s", !is_encrypted || !RecoveryInProgress() ? "Run" :
+						"Unless the leader has this warning too, append \"" TLS_CONNINFO_OPTIONS "\" to "
+						"quorum.conninfo, and reload the server. Then run", DataDir),
 			   "WAL and forwarded sessions may be sent between members unencrypted");
 	else if (pgq_conninfo_uses_cluster_root() && !pgq_certificate_verification_is_off())
 		report("warning", "The file \"" PGQ_KEY_DIR_ROOT_CERT "\" is missing.", "Reload the server.",
@@ -210,8 +220,7 @@ pgq_check_encryption(PgqReportFinding report)
 	char		problem[QUORUM_REASON_SIZE];
 	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
-	check_quorum_port(report);
-	check_member_connections(report);
+	check_member_connections(report, check_quorum_port(report));
 	if (!pgq_certificate_passes_verification(problem))
 		report("warning", NULL, "Correct ssl, ssl_cert_file and ssl_key_file on this member, and "
 								"reload the server.",
