@@ -6,6 +6,7 @@
 
 #include <time.h>
 
+#include "net/messages_matched_by_cli.h"
 #include "portability/instr_time.h"
 
 static const char switchover_help[] =
@@ -56,8 +57,10 @@ ask_leader(PGconn *leader, const char *name, const AdminOptions *admin, int seco
 		PGresult   *result = query(leader, "SELECT quorum.switchover($1, $2::interval) AS leader",
 								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000,
 								   NULL, NULL);
+		const char *constraint = PQresultErrorField(result, PG_DIAG_CONSTRAINT_NAME);
+		bool		repairs = constraint != NULL && strcmp(constraint, PGQ_CONSTRAINT_NO_REPAIR) == 0;
 		int			limit = has_error(result, "57014", "checkpoint") ? CHECKPOINT_S :
-			has_error(result, "55006", "being rewound") && admin->pause_count == 0 ? REPAIR_S : 0;
+			repairs && admin->pause_count == 0 ? REPAIR_S : 0;
 
 		if (seconds > 0 || interrupted() || monotonic_ms() - since >= limit * INT64CONST(1000))
 			return admin_result_or_report_error(leader, result, lost);

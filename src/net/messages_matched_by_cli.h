@@ -9,4 +9,7 @@
 #define PGQ_HBA_BEGIN	"# Common rules of all members: change them with \"pg_quorum hba\", not here."
 #define PGQ_HBA_END		"# End of the common rules."
 
+/* The constraint name of the error for a switchover that would interrupt a rewind or clone. */
+#define PGQ_CONSTRAINT_NO_REPAIR	"no_repair_running"
+
 #endif							/* PGQ_MESSAGES_MATCHED_BY_CLI_H */

@@ -12,6 +12,7 @@
 #include "miscadmin.h"
 
 #include "core/quorum_words.h"
+#include "net/messages_matched_by_cli.h"
 #include "sql.h"
 #include "core/quorum_members.h"
 
@@ -87,6 +88,8 @@ pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, con
 			(errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])),
 			 errmsg("%s", refusal == QUORUM_REFUSAL_CUSTOM ? reason :
 					expand_message_template(words->message, view, member)),
+			 refusal == QUORUM_REFUSAL_REPAIR_RUNNING ?
+			 err_generic_string(PG_DIAG_CONSTRAINT_NAME, PGQ_CONSTRAINT_NO_REPAIR) : 0,
 			 words->detail != NULL && member != NULL ?
 			 errdetail("%s", expand_message_template(words->detail, view, member)) : 0,
 			 words->hint != NULL ? errhint("%s", expand_message_template(words->hint, view, member)) :
