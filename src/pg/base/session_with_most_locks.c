@@ -20,6 +20,8 @@
 #include "compat.h"
 #include "session_with_most_locks.h"
 
+#include "stop_backend.h"
+
 static int
 compare_locks_by_session(const void *one, const void *other)
 {
@@ -123,7 +125,7 @@ pgq_lock_holders_terminate_top(const PgqLockHolders *holders)
 	static pid_t logged_pid = 0;
 
 	Assert(holders->top_pid > 0);
-	if (kill(holders->top_pid, SIGTERM) != 0 || holders->top_pid == logged_pid)
+	if (!pgq_stop_backend(holders->top_pid, SIGTERM, PGQ_STOP_LOCK_TABLE_FULL) || holders->top_pid == logged_pid)
 		return;
 	logged_pid = holders->top_pid;
 	ereport(WARNING,

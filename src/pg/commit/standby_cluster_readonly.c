@@ -31,6 +31,7 @@
 
 #include "base/compat.h"
 #include "base/shmem.h"
+#include "base/stop_backend.h"
 #include "commit_gate_and_lease.h"
 #include "standby_cluster_readonly.h"
 
@@ -270,7 +271,7 @@ terminate_writers(bool include_active)
 		if (writes)
 			writers++;
 		if ((writes && include_active) || (idle && (writes || between_xacts)))
-			(void) kill(pid, SIGTERM);
+			(void) pgq_stop_backend(pid, SIGTERM, PGQ_STOP_STANDBY_CLUSTER);
 	}
 	return writers;
 }

@@ -28,6 +28,7 @@
 #include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/slot_name.h"
+#include "base/stop_backend.h"
 #include "core/quorum_members.h"
 #include "slots.h"
 #include "wal/old_segments.h"
@@ -304,7 +305,7 @@ invalidate_slot(const RetainingSlot *retaining)
 	}
 	LWLockRelease(ReplicationSlotControlLock);
 	if (owner != 0)
-		(void) kill(owner, SIGTERM);
+		(void) pgq_stop_backend(owner, SIGTERM, PGQ_STOP_SLOT_INVALIDATED);
 	ReplicationSlotsComputeRequiredLSN();
 	ReplicationSlotsComputeRequiredXmin(false);
 }

@@ -21,6 +21,7 @@
 #include "base/compat.h"
 #include "base/program.h"
 #include "base/shmem.h"
+#include "base/stop_backend.h"
 #include "core/quorum_members.h"
 #include "member_auth_proof.h"
 #include "walsender_reserve.h"
@@ -164,5 +165,5 @@ pgq_walsender_terminate_excess_nonmember(const QuorumView *view)
 			 errdetail("Clients that are not members are using too many of the max_wal_senders "
 					   "connections."),
 			 errhint("Raise max_wal_senders on every member.")));
-	(void) kill(last_pid, SIGTERM);
+	(void) pgq_stop_backend(last_pid, SIGTERM, PGQ_STOP_WALSENDER_RESERVED);
 }

@@ -34,6 +34,7 @@
 #include "base/history.h"
 #include "base/shmem.h"
 #include "base/stat_cache.h"
+#include "base/stop_backend.h"
 #include "session_disk_usage.h"
 #include "wal/wal_space_thresholds.h"
 #include "worker.h"
@@ -119,7 +120,7 @@ stop_session(const FileSystem *fs, const PgqSessionSpace *usage, int index, bool
 		return;
 	state->last_at = now;
 	state->terminated = !is_first && (urgent || now - state->first_at >= TERMINATE_AFTER_US);
-	if (kill(session->pid, state->terminated ? SIGTERM : SIGINT) != 0 ||
+	if (!pgq_stop_backend(session->pid, state->terminated ? SIGTERM : SIGINT, PGQ_STOP_DISK_FULL) ||
 		(!is_first && !state->terminated))
 		return;
 	ereport(WARNING,
