@@ -119,6 +119,8 @@ for my $case ([ 'a table lock', 'BEGIN; LOCK t; INSERT INTO t VALUES (0); COMMIT
 	$hoarder->ask($fill_lock_table, 60);
 	$leader->safe_psql('postgres', $case->[1]);
 	ok(has_ended($standby, $pid), "a session that fills the lock table of a standby ends when replay needs $case->[0]");
+	$hoarder->ask('SELECT');
+	like($hoarder->error, qr/FATAL:  53200: terminating connection because the session has filled the lock table/, '... and is told why');
 	$cluster->wait_for_replay($standby);
 	unlike($cluster->log_since($standby, $from), qr/startup process .* exited|suspends queries/, '... and replay gets its lock');
 }
@@ -231,10 +233,27 @@ for my $case (
 	}
 	set_file($leader, 'free', "7 $file");
 	ok(has_ended($leader, $pid), "a session that fills the disk with $case->[0] ends");
+	$session->ask('SELECT');
+	like($session->error, qr/FATAL:  53100: terminating connection because the session is filling the disk/, '... and is told why');
 	ok(!slot_is_lost('reader'), "... and $case->[0] costs no slot");
 	is(term(), $term, '... and does not move the leader');
 	set_file($leader, 'free', undef);
 }
+
+# A statement that is still running is canceled first.
+my ($sorter, $sorter_pid) = tenant($leader);
+$sorter->send("SET work_mem = '64kB'; SELECT pg_sleep(60) FROM ($rows ORDER BY random()) AS sorted");
+wait_for_sql($cluster, $leader, 'the end of the sort', "wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $sorter_pid");
+my $sort_file = 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1');
+set_file($leader, 'free', "16 $sort_file");
+ok(!$sorter->finished(2), 'a statement that leaves quorum.min_free_space continues, however fast it has written');
+set_file($leader, 'free', "7 $sort_file");
+$sorter->finished(30);
+like($sorter->error, qr/ERROR:  53100: canceling statement because the session is filling the disk/, 'one that does not is canceled, and is told why');
+set_file($leader, 'free', undef);
+$sorter->ask('SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(60)');
+like($sorter->error, qr/ERROR:  57014: canceling statement due to user request/, '... but a later cancel request keeps its own reason');
+undef $sorter;
 
 # ---- unlogged data ----
 
@@ -251,7 +270,7 @@ SQL
 $writer->send(q{INSERT INTO scratch SELECT pg_sleep(60)::text});
 set_file($leader, 'free', 45);
 ok($writer->finished(30), 'a statement that writes to a large unlogged table ends before any slot is invalidated');
-like($writer->error // '', qr/canceling statement|cannot write to unlogged/, '... with an error');
+like($writer->error // '', qr/53100: (?:canceling statement|cannot write to unlogged)/, '... with an error');
 like(($leader->psql('postgres', $_))[2], qr/cannot write to unlogged relations because free disk space is low/, "... and this is rejected: $_")
   for q{INSERT INTO scratch VALUES ('x')}, q{COPY scratch FROM '/dev/null'}, 'CREATE UNLOGGED TABLE more (x int)',
   'INSERT INTO parent VALUES (1)', q{COPY parent FROM '/dev/null'};

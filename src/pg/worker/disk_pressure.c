@@ -48,6 +48,7 @@
 #define CHECK_INTERVAL_MAX_US	SECOND_US
 
 #define WATCH_AHEAD_SECS		3
+#define REACTION_MS				300	/* until the next check has stopped a writer */
 #define UNLOGGED_MARGIN_BYTES	(1024 * MB)
 
 #define TERMINATE_AFTER_US		(3 * SECOND_US)	/* cancel for this long, then terminate */
@@ -338,8 +339,10 @@ scan_sessions(FileSystem *fs, const PgqWalSpace *thresholds, uint64 now)
 	/* An incomplete scan causes a handover only if the disk is physically full. */
 	if (!usage->complete && fs->available >= reserved)
 		fs->free_bytes = Max(fs->free_bytes, previous);
+
+	/* The reserve covers our reaction time, unless the writer would use it up in less. */
 	if (reserved > 0)
-		stop_largest_sessions(fs, usage, held, reserved + Min(fs->fall / 2, held),
+		stop_largest_sessions(fs, usage, held, Max(reserved, Min(fs->fall / 1000 * REACTION_MS, held)),
 							  fs->available < reserved / 2, now);
 	limit_unlogged_data(fs, usage, thresholds,
 						fs->available + held - Min(fs->fall, usage->unlogged_bytes), now);
