@@ -1,6 +1,7 @@
 # pg_quorum up --exec: the life of a cluster of three, from the first start to the loss of all volumes.
 
 use QuorumTest;
+use QuorumAdvice;
 use QuorumByCommand;
 use QuorumUp;
 use IO::Socket::INET;
@@ -82,9 +83,23 @@ unlink $hold;
 up_wait_for(2, qr/"n2" is now a voter/);
 like(as_boss($_, 'SELECT'), qr/the cluster is being created/, "n$_ rejects clients while a declared server is missing") for 1, 2;
 is(http_code('/readiness'), 503, '... and the leader is not ready');
+unlike(up_output(2), qr/pg_quorum force|start over/, 'a first start advises nothing that loses data');
 
+# ---- the loss of a volume before the cluster has opened ----
+
+lose_volume(1);
+up_start(1, @first, $permit);
+up_wait_for(1, qr/$second: it is running\n.*$third: Connection refused\n/);
+unlike(up_output(1), qr/pg_quorum force|start over/, 'a host that does not answer may still have data');
 up_start(3, '--exec');
-up_wait_for(3, qr/"n3" is now a voter/);
+ok(up_wait_for(1, qr/no remaining member has ever accepted clients\n  To start over, stop this command and the server on every host/),
+	'without a majority, a cluster that has not opened must start over');
+unlike(up_output(1), qr/pg_quorum force/, '... because it cannot be forced');
+like((run_it('pg_quorum', 'force', 'n2', '-D', directory(2)))[2], qr/detail: .*the cluster is being created/, '... as force reports');
+lose_volume($_) for 1 .. 3;
+$pid = up_start(1, @first, $permit);
+up_start($_, '--exec') for 2, 3;
+up_wait_for($_, qr/"n$_" is now a voter/) for 2, 3;
 wait_until('the first write', sub { as_boss(leader(), 'INSERT INTO t VALUES (1)') eq '' });
 ok(wait_for_rows(3), 'the complete cluster has the superuser, table and access rule of its creation');
 is(QuorumProcesses::postmaster_of(directory(1)), $pid, 'the command has become the postmaster');
@@ -95,8 +110,16 @@ is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
 # ---- lost volumes ----
 
 lose_volume(1);
+up_start(1, @first, $permit, "--secret-file=$token.other");
+ok(up_wait_for(1, qr/If this error persists, check --secret-file/), 'a host with another secret is told to check it');
+up_kill(1);
 up_start(1, @first, $permit);
 ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1), 'the first server is replaced, not created again');
+
+my $backup = "$token.backup";
+system_or_bail('pg_basebackup', '-h', $sockets, '-p', $port{ leader() }[0], '-D', $backup, '-c', 'fast', '-N');
+rename "$backup/pg_wal", "$token.archive" and mkdir "$backup/pg_wal" or die "pg_wal: $!";
+append_to_file("$backup/postgresql.auto.conf", "restore_command = 'cp $token.archive/%f %p'\n");
 
 up_kill(3);
 lose_volume($_) for 1, 2;
@@ -110,11 +133,16 @@ append_to_file(directory(3) . '/postmaster.pid', join("\n", $pid, directory(3), 
 up_start(3, '--exec', '--secret-file=/nonexistent');
 ok(up_wait_for(1, qr/waiting for the existing cluster to elect a leader.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
 like(up_output(3), qr{the secret file "/nonexistent" is missing or unusable.*starting PostgreSQL}s, 'a member starts in a new container, without the secret file');
+follow_advice('up-force', up_output(1), input => "n3\n", solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 1 .. 3 });
 
-lose_volume(3);
-up_kill(1);
-up_start($_, '--exec', '--create-before=2020-01-01') for 1, 3;
+lose_volume($_) for 1 .. 3;
+up_start($_, '--exec', '-U', 'boss', '--create-before=2020-01-01') for 1 .. 3;
 ok(up_wait_for(1, qr/--create-before is in the past.*pg_quorum restore/s), 'after the loss of all volumes, an expired permission creates nothing');
 is_deeply([ glob(directory(1) . '/*') ], [], '... and the directory stays empty');
+
+up_kill(1);
+system_or_bail('cp', '-a', "$backup/.", directory(1));
+follow_advice('up-restore', up_output(1), nth => 1, solved => sub { as_boss(1, 'TABLE t') eq '1' });
+follow_advice('up-restore', up_output(1), nth => 2, solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 2, 3 });
 
 done_testing();

@@ -92,23 +92,27 @@ sub strike
 	return;
 }
 
-# All other nodes have answered, and this node has decided to wait.
+# All other nodes have answered, and this node has found that an operator must act.  Returns the start of its advice.
 sub waits_for_leader
 {
 	my ($number) = @_;
 
-	return up_output($number) =~ /to elect a leader\n(?:  \S+: it (?:is|has) .*\n){2}  If no leader is elected.*\n\z/;
+	return up_output($number) =~ /  (To start over|Too many voters have lost their data).*\n\z/ && $1;
 }
 
-# The cluster becomes complete.  After a loss that it need not survive, the empty nodes may wait for a leader instead.
+# The cluster becomes complete.  After a loss that it need not survive, the empty nodes may wait for an operator instead.
+# They give no advice if only a copy that cannot vote is left.
 sub settle
 {
+	my $began = time();
+
 	return wait_until('the end of the draw', sub {
 		check_invariants();
 		return 'complete' if is_complete();
 		my @without_server = grep { !-e directory($_) . '/postmaster.pid' } 1 .. 3;
+		return 'waiting without advice' if !$must_recover && time() > $began + 60;
 		return !$must_recover && @without_server && !(any { !waits_for_leader($_) } @without_server) &&
-		  'waiting for a leader after the loss of volumes';
+		  'advised: ' . waits_for_leader($without_server[0]);
 	});
 }
 

@@ -60,6 +60,13 @@ admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member
 		is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
 	pg_log_error("permission denied for role \"%s\"", PQuser(member->endpoint->conn));
+
+	/* The hint below would repeat the command that has just failed. */
+	if (socket->count > 0 && owner->error != NULL)
+	{
+		pg_log_error_detail("The login through the Unix socket has failed: %s", owner->error);
+		return NULL;
+	}
 	pg_log_error_hint("Run this on the host of \"%s\", as the operating system user that owns the server: %s %s", member->name, progname,
 					  survey_format_command_with_datadir(survey, member, command));
 	return NULL;

@@ -165,8 +165,8 @@ fill_successor_health(const Survey *survey, HttpCluster *cluster)
  * Return true if the WAL of "one" ends after that of "other", comparing timelines first and then
  * LSNs.  An unknown value counts as zero.
  */
-static bool
-has_more_wal(const Member *one, const Member *other)
+bool
+member_has_more_wal(const Member *one, const Member *other)
 {
 	uint32		a[2] = {0};
 	uint32		b[2] = {0};
@@ -320,9 +320,9 @@ advise_force(Survey *survey)
 
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
-		if (member->endpoint != NULL && (best == NULL || has_more_wal(member, best)))
+		if (member->endpoint != NULL && (best == NULL || member_has_more_wal(member, best)))
 			best = member;
-		if (member->endpoint == NULL && (lost == NULL || has_more_wal(member, lost)))
+		if (member->endpoint == NULL && (lost == NULL || member_has_more_wal(member, lost)))
 			lost = member;
 	}
 	if (best == NULL)
@@ -332,7 +332,7 @@ advise_force(Survey *survey)
 	}
 	if (survey->isolated)
 		return;
-	if (lost != NULL && has_more_wal(lost, best))
+	if (lost != NULL && member_has_more_wal(lost, best))
 		loss = psprintf("commits after %s will be lost (%s had WAL up to %s)",
 						best->lsn ? best->lsn : "its WAL", lost->name, lost->lsn ? lost->lsn : "more");
 	http_report_add(&survey->health, HTTP_PROBLEM_MAJORITY_LOST, best->name, loss);

@@ -80,6 +80,8 @@ extern void survey_evaluate_health(Survey *survey);
 
 extern void survey_reevaluate_requiring_streaming(Survey *survey);
 
+extern bool member_has_more_wal(const Member *one, const Member *other);
+
 extern const char *survey_format_command_with_datadir(const Survey *survey, const Member *member,
 													  const char *command);
 

@@ -51,6 +51,11 @@ typedef struct Observation
 	bool		name_is_reachable;
 	bool		name_has_own_address;
 	int			data_voters;
+
+	/* These are set only if there is no leader. */
+	bool		must_start_over;	/* no member that could serve clients is left */
+	char		force_member[QUORUM_NAME_SIZE];	/* the best survivor of a lost majority; empty = none */
+	char		force_command[MAXPGPATH];	/* arguments of pg_quorum that make it the leader */
 } Observation;
 
 /* up_run.c */

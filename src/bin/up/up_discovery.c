@@ -24,6 +24,7 @@
 
 #include "bin/cluster/member_survey.h"
 #include "bin/host/declared_secret.h"
+#include "net/forming_marker.h"
 #include "net/transport_tls.h"
 
 #define GREETING			"pgq-up/1"
@@ -320,6 +321,76 @@ up_make_token(const Up *up)
 	return token;
 }
 
+static bool
+is_member_at(const Member *member, const DeclaredNode *node)
+{
+	return pg_strcasecmp(member->host, node->host) == 0 &&
+		atoi(member_get_members_view_column(member, "quorum_port")) == node->quorum_port;
+}
+
+/* Return true if the node has proved that it is no member: only a responder has an incarnation. */
+static bool
+has_no_state(const Answer *answer)
+{
+	return answer->incarnation != 0 && answer->kind != ANSWER_MISMATCH;
+}
+
+/* Return true if so many voters have proved to have lost their state that the rest is no majority. */
+static bool
+is_majority_lost(const Up *up, const Survey *survey, const Observation *seen)
+{
+	int			remaining = survey->voters;
+
+	for (const Member *member = survey->members; member < survey->members + survey->count; member++)
+	{
+		for (int i = 0; i < up->count && strcmp(member->kind, "learner") != 0; i++)
+			remaining -= has_no_state(&seen->answers[i]) && is_member_at(member, &up->nodes[i]);
+	}
+	return remaining < survey->quorum;
+}
+
+/* Return true if the server has answered that it has never accepted a client. */
+static bool
+has_forming_marker(const Endpoint *server)
+{
+	return PQstatus(server->conn) == CONNECTION_OK &&
+		PQntuples(query(server->conn, "SELECT FROM pg_catalog.pg_ls_dir('.', true, false) AS name"
+						" WHERE name OPERATOR(pg_catalog.=) '"
+						PGQ_FORMING_MARKER_FILE "'", 0, NULL, REPORT_MS, NULL, NULL)) == 1;
+}
+
+/*
+ * Find out whether a cluster without a leader needs an operator.  A node that does not answer may
+ * return, so it is never evidence for that.
+ */
+static void
+examine_leaderless_cluster(const Up *up, const Survey *survey, Observation *seen)
+{
+	const Member *best = NULL;
+
+	if (survey->count > 0 && !is_majority_lost(up, survey, seen))
+		return;
+	seen->must_start_over = true;
+	for (int i = 0; i < up->count; i++)		/* the first endpoints are those of up_make_token() */
+		seen->must_start_over &= has_no_state(&seen->answers[i]) ||
+			(up->nodes[i].is_witness ? seen->answers[i].kind == ANSWER_HAS_DATA :
+			 has_forming_marker(&survey->endpoints.list[i]));
+
+	/* Nobody can log in to force a member that still rejects clients. */
+	for (const Member *member = survey->members; member < survey->members + survey->count; member++)
+	{
+		if (member->endpoint != NULL && strcmp(member->kind, "voter") == 0 &&
+			!has_forming_marker(member->endpoint) && (best == NULL || member_has_more_wal(member, best)))
+			best = member;
+	}
+	if (best == NULL)
+		return;
+	seen->must_start_over = false;
+	strlcpy(seen->force_member, best->name, sizeof(seen->force_member));
+	strlcpy(seen->force_command, survey_format_command_with_datadir(survey, best, psprintf("force %s", best->name)),
+			sizeof(seen->force_command));
+}
+
 /* Fill in what the leader, if there is one, reports about the member with this name. */
 static void
 ask_leader(const Up *up, const char *name, Observation *seen)
@@ -336,14 +407,15 @@ ask_leader(const Up *up, const char *name, Observation *seen)
 			snprintf(seen->leader_error, UP_DETAIL_SIZE, "%s: %s", endpoint_name(endpoint),
 					 endpoint->error);
 	}
+	if (survey->leader == NULL && seen->own_answer.kind != ANSWER_NONE)
+		examine_leaderless_cluster(up, survey, seen);
 	if (survey->leader == NULL || survey->leader->endpoint == NULL)
 		return;
 	for (int i = 0; i < survey->count; i++)
 		seen->data_voters += strcmp(survey->members[i].kind, "voter") == 0;
 	seen->name_is_member = same != NULL;
 	seen->name_is_reachable = same != NULL && same->reachable;
-	seen->name_has_own_address = same != NULL && pg_strcasecmp(same->host, up->self.host) == 0 &&
-		atoi(member_get_members_view_column(same, "quorum_port")) == up->self.quorum_port;
+	seen->name_has_own_address = same != NULL && is_member_at(same, &up->self);
 	seen->has_leader = true;
 }
 

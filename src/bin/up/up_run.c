@@ -46,6 +46,22 @@ append_answers(PQExpBuffer text, const Up *up, const Observation *seen)
 			appendPQExpBuffer(text, "\n  %s: %s", up->nodes[i].address, seen->details[i]);
 }
 
+/* Describe how to create the cluster from a backup, with this node as its first member. */
+static void
+append_restore_advice(PQExpBuffer text, const Up *up)
+{
+	const char *directory = shell_quote_word(up->setup.server.directory);
+	const char *user = up->setup.superuser != NULL ? psprintf(" -U %s", shell_quote_word(up->setup.superuser)) : "";
+
+	/* advice: up-restore */
+	appendPQExpBuffer(text, "\n  If the data was lost, stop this command on this host only, and restore a base "
+					  "backup into the data directory. Then run \"pg_quorum restore -D %s --name=%s --address=%s -p %d%s "
+					  "--yes\" and \"pg_quorum rotate -D %s --secret-file=%s --yes\". "
+					  "Commits that are not in the backup or the WAL archive are lost.",
+					  directory, up->setup.name, shell_quote_word(up->self.address), up->self.pg_port, user, directory,
+					  shell_quote_word(up->secret_file));
+}
+
 /* Describe what the command waits for, and what the operator can do about it. */
 static void
 describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction action)
@@ -61,12 +77,13 @@ describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction 
 		appendPQExpBuffer(text, "no member has data yet: waiting for %s to create the cluster",
 						  up->nodes[0].address);
 	else if (action == UP_WAIT_FOR_PERMISSION)
-		appendPQExpBuffer(text, "no member has data, but no cluster is created because "
-								"--create-before is %s: waiting\n  If the data was lost, run "
-								"\"pg_quorum restore\" and \"pg_quorum rotate --secret-file\".\n  "
-								"To create an empty cluster, set --create-before to a time in the "
-								"future.",
+	{
+		appendPQExpBuffer(text, "no member has data, but no cluster is created because --create-before is %s: waiting",
 						  up->create_before != 0 ? "in the past" : "not set");
+		if (!up->self.is_witness)
+			append_restore_advice(text, up);
+		appendPQExpBufferStr(text, "\n  To create an empty cluster, set --create-before to a time in the future.");
+	}
 	else if (action == UP_WAIT_FOR_ANSWERS)
 	{
 		appendPQExpBufferStr(text, "waiting for a leader, or for all members to report that they have no data yet");
@@ -74,6 +91,10 @@ describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction 
 	}
 	else if (seen->has_leader)
 		appendPQExpBufferStr(text, "waiting until the database servers have joined the cluster");
+	else if (seen->must_start_over)
+		appendPQExpBufferStr(text, "waiting, but no leader can be elected: no remaining member has ever "
+							 "accepted clients\n  To start over, stop this command and the server on every host, move the "
+							 "contents of the data directories elsewhere, and run the command again.");
 	else
 	{
 		appendPQExpBufferStr(text, "waiting for the existing cluster to elect a leader");
@@ -81,9 +102,15 @@ describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction 
 		if (seen->leader_error[0] != '\0')
 			appendPQExpBuffer(text, "\n  %s\n  If this error persists, check --secret-file and --allow.",
 							  seen->leader_error);
-		appendPQExpBufferStr(text, "\n  If no leader is elected because most voters are "
-								   "permanently lost, run \"pg_quorum force\" or \"pg_quorum "
-								   "restore\".");
+
+		/* advice: up-force */
+		if (seen->force_member[0] != '\0')
+			appendPQExpBuffer(text, "\n  Too many voters have lost their data to elect a leader. Unless their volumes can be "
+							  "attached again, run \"pg_quorum %s\" on the host of %s. Commits that %s has not received are lost.",
+							  seen->force_command, seen->force_member, seen->force_member);
+		else
+			appendPQExpBufferStr(text, "\n  If this persists, the subcommand status shows the reason on the host of a "
+								 "running member.");
 	}
 }
 
