@@ -41,7 +41,11 @@ is_server_running(const Reclone *reclone)
 	return server_address(reclone->server.directory, &host, &port);
 }
 
-/* Wait a limited time until the member streams from another one.  Returns true if it does. */
+/*
+ * Wait a limited time until the member streams from another one.  Returns true if it does.  With a
+ * restored backup, a stream also starts briefly if the WAL has a gap and the member must be cloned
+ * again, so we wait until the server has confirmed that backup.
+ */
 static bool
 wait_until_streaming(const Reclone *reclone, int limit_ms)
 {
@@ -56,7 +60,7 @@ wait_until_streaming(const Reclone *reclone, int limit_ms)
 			survey_find_member(survey, reclone->name) : NULL;
 
 		streaming = self != NULL && survey->leader != NULL && self != survey->leader &&
-			self->streaming;
+			self->streaming && !exists_in_directory(reclone->server.directory, PGQ_CLONE_COMMAND_MARKER);
 		survey_free(survey);
 		if (!streaming)
 			sleep_ms(POLL_MS);

@@ -20,6 +20,7 @@
 #include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "net/clone_request_file.h"
 #include "rejoin.h"
 
 #define RESTORE_DIR		PGQ_CLONE_COMMAND_DIR
