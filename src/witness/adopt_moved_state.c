@@ -40,10 +40,10 @@ print_member_attributes(const QuorumMember *self)
 
 /*
  * Print this member's name and attributes, then the PostgreSQL address of each other member with
- * data, one item per line.
+ * data, one item per line.  With "origin", also print where this member itself used to run.
  */
 static void
-print_members(const QuorumHardState *hard)
+print_members(const QuorumHardState *hard, bool origin)
 {
 	int			self = quorum_members_find(&hard->members, hard->node_id);
 
@@ -56,6 +56,8 @@ print_members(const QuorumHardState *hard)
 
 		if (i != self && member->kind != QUORUM_WITNESS && member->pg_port != 0)
 			printf("member %s %u\n", member->host, member->pg_port);
+		else if (origin && i == self && member->pg_port != 0)
+			printf("origin %s %u %u\n", member->host, member->pg_port, member->quorum_port);
 	}
 }
 
@@ -88,7 +90,7 @@ print_members_main(const char *directory)
 						   "(option --clone works only for a recognized member). Otherwise, "
 						   "replace its data with \"pg_quorum replace --overwrite\".",
 						   directory, reason);
-	print_members(&hard);
+	print_members(&hard, false);
 	return EXIT_FINE;
 }
 
@@ -118,7 +120,7 @@ adopt_state_main(const char *directory, bool adopt)
 						   reason);
 	if (!adopt)
 	{
-		print_members(&hard);
+		print_members(&hard, true);
 		return EXIT_FINE;
 	}
 	hard.term += QUORUM_FORCE_TERM_GAP;

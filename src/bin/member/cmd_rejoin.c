@@ -16,6 +16,7 @@
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/local_server_control.h"
+#include "bin/host/setup.h"
 #include "inherit_attributes.h"
 #include "reclone.h"
 
@@ -33,6 +34,7 @@ typedef struct StoredMembership
 	MemberAttributes attributes;	/* the attributes that it had as a member */
 	char	   *hosts;			/* comma-separated, as for libpq; NULL = none */
 	char	   *ports;
+	const char *own_address;	/* quorum.address of the local server; NULL = unknown */
 } StoredMembership;
 
 static const char help[] =
@@ -64,7 +66,13 @@ parse_membership_line(const char *line, void *arg)
 	StoredMembership *stored = arg;
 	char		word[256];
 	char		port[16];
+	char		quorum_port[16];
+	bool		is_origin = sscanf(line, "origin %255s %15s %15s", word, port, quorum_port) == 3;
 
+	/* If this server has another address, the original may still be running at the stored one. */
+	if (is_origin && (stored->own_address == NULL ||
+					  strcmp(stored->own_address, format_address(word, atoi(quorum_port))) == 0))
+		return true;
 	if (sscanf(line, "self %255s", word) == 1)
 		stored->name = pg_strdup(word);
 	else if (sscanf(line, "kind %255s", word) == 1)
@@ -75,7 +83,7 @@ parse_membership_line(const char *line, void *arg)
 		stored->attributes.zone = pg_strdup(word);
 	else if (strcmp(line, "preferred yes") == 0)
 		stored->attributes.preferred = true;
-	else if (sscanf(line, "member %255s %15s", word, port) == 2)
+	else if (is_origin || sscanf(line, "member %255s %15s", word, port) == 2)
 	{
 		stored->hosts = psprintf("%s%s%s", stored->hosts ? stored->hosts : "",
 								 stored->hosts ? "," : "", word);
@@ -124,6 +132,28 @@ survey_for_running_duplicate(const CommonOptions *common, const StoredMembership
 		survey_free(survey);
 		pg_usleep(200 * 1000);
 	}
+}
+
+/*
+ * Log that this server has the data of a member that is running.  If it is configured as
+ * another member, that member's data was overwritten.  Returns the exit code.
+ */
+static int
+report_duplicate(const Survey *survey, const LocalServer *server, const Member *duplicate)
+{
+	const char *hint = psprintf("Add this server under another name with \"%s join\". If it has overwritten "
+								"the data of another member, use \"%s replace\".", progname, progname);
+	const char *name = server_setting(server, "quorum.node_name");
+	const Member *overwritten = name != NULL ? survey_find_member(survey, name) : NULL;
+
+	/* advice: rejoin-overwritten */
+	if (overwritten != NULL && overwritten != duplicate && overwritten->pg_port != NULL)
+		hint = psprintf("Stop this server, and run \"%s replace %s -D %s -p %s --address=%s --overwrite @token\", with "
+						"the token that \"%s token\" prints on another member.", progname, name,
+						shell_quote_word(server->directory), overwritten->pg_port,
+						shell_quote_word(server_setting(server, "quorum.address")), progname);
+	return refuse_exit("member \"%s\" is already running at %s, and this server is a copy of it",
+					   psprintf("Two servers cannot be the same member. %s", hint), duplicate->name, duplicate->host);
 }
 
 /* ---- rejoining through a leader ---- */
@@ -326,6 +356,8 @@ cmd_rejoin(int argc, char **argv)
 	read_token_as_root(&admin.common);
 	server.directory = admin.common.directory;
 	continue_as_owner("rejoin", server.directory, NULL);
+	find_config_directory(&server);
+	stored.own_address = server_setting(&server, "quorum.address");
 	if (!run_witness_state_tool(clone ? "--members" : "--whose", admin.common.directory, &stored) ||
 		stored.name == NULL)
 		return EXIT_DEGRADED;
@@ -335,11 +367,7 @@ cmd_rejoin(int argc, char **argv)
 	if (interrupted())
 		return EXIT_INTERRUPTED;
 	if (duplicate != NULL)
-		return refuse_exit("member \"%s\" is already running at %s, and this server is a copy of it",
-						   psprintf("Two servers cannot be the same member. Add this server under another name "
-									"with \"%s join\". If the copy has overwritten the data of another member, stop "
-									"this server, and use \"%s replace\" with that member's name.", progname, progname),
-						   stored.name, duplicate->host);
+		return report_duplicate(survey, &server, duplicate);
 	if (survey->leader != NULL && survey->leader->endpoint != NULL)
 		return remove_and_readd_member(&admin, survey, &stored);
 	if (!check_leaderless_rejoin_allowed(survey, admin.yes) ||
