@@ -24,6 +24,8 @@
 static const char node_question[] =
 "SELECT pg_catalog.current_setting('server_version') AS version,"
 " pg_catalog.current_setting('quorum.lease_duration') AS lease,"
+" (SELECT CASE pg_catalog.lower(reset_val) WHEN 'auto' THEN 'auto' ELSE setting END FROM pg_catalog.pg_settings"
+"  WHERE name = 'quorum.lease_duration' AND vartype = 'string') AS lease_or_auto,"
 " pg_catalog.current_setting('max_connections') AS max_connections,"
 " pg_catalog.current_setting('max_worker_processes') AS max_worker_processes,"
 " pg_catalog.current_setting('max_wal_senders') AS max_wal_senders,"
@@ -230,6 +232,16 @@ check_same(const Survey *survey, PGresult *const *rows, const char *column, cons
 		OK("%s is the same on every reachable member: %s", what, result_field(rows[first], 0, column));
 }
 
+/* Return the column by which to compare the leases.  Releases before 1.2 do not know "auto". */
+static const char *
+lease_column(const Survey *survey, PGresult *const *rows)
+{
+	for (int i = 0; i < survey->count; i++)
+		if (result_field(rows[i], 0, "lease") != NULL && result_field(rows[i], 0, "lease_or_auto") == NULL)
+			return "lease";
+	return "lease_or_auto";
+}
+
 /* A clock was read at some moment between question and answer: that is no difference. */
 static void
 check_clocks(const Survey *survey, PGresult *const *rows, const QueryTiming *spans,
@@ -415,8 +427,8 @@ check_nodes(const Survey *survey, CheckCounts *report)
 	check_same(survey, rows, "version", "the PostgreSQL version", "install the same version on every member", report);
 	check_same(survey, rows, "files", "the pg_quorum version", "install the same version on every member", report);
 	check_objects(survey, rows, report);
-	check_same(survey, rows, "lease", "quorum.lease_duration", "set the same value on every member",
-			   report);
+	check_same(survey, rows, lease_column(survey, rows), "quorum.lease_duration",
+			   "set the same value on every member", report);
 	check_same(survey, rows, "collation_version", "the collation version",
 			   "indexes may return wrong results after a failover; use the same operating system version", report);
 	/* A late member has as much as its old WAL asks for. */

@@ -7,6 +7,7 @@
  */
 #include "bin/base/parse_timestamp_argument.h"
 #include "bin/cluster/member_survey.h"
+#include "core/quorum_words.h"
 
 #include <time.h>
 
@@ -58,6 +59,19 @@ get_event_field(const Event *event, const char *column)
 	return value != NULL ? value : "";
 }
 
+/* Return the detail of an event, in words if its stored value would mislead. */
+static const char *
+describe_detail(const Event *event)
+{
+	const char *name = get_event_field(event, "event");
+	const char *detail = get_event_field(event, "detail");
+
+	/* The quorum worker also resigns when the postmaster has been killed. */
+	if (strcmp(name, "leader_lost") == 0 && strcmp(detail, quorum_loss_text(QUORUM_LOSS_RESIGNED)) == 0)
+		return "it reported that it had failed or stopped";
+	return strcmp(name, "members_changed") == 0 ? psprintf("revision %s of the member list", detail) : detail;
+}
+
 static void
 print_event(const Event *event, int member_width)
 {
@@ -74,7 +88,7 @@ print_event(const Event *event, int member_width)
 	if (get_event_field(event, "node")[0] != '\0')
 		appendPQExpBuffer(line, " %s", get_event_field(event, "node"));
 	if (get_event_field(event, "detail")[0] != '\0')
-		appendPQExpBuffer(line, ": %s", get_event_field(event, "detail"));
+		appendPQExpBuffer(line, ": %s", describe_detail(event));
 	if (get_event_field(event, "phase_ms")[0] != '\0')
 		appendPQExpBuffer(line, " (%.0f ms)", atof(get_event_field(event, "phase_ms")));
 	puts(line->data);

@@ -35,6 +35,7 @@ print_check_result(const char *level, const char *format,...)
 int
 print_check_summary(const CheckCounts *report)
 {
-	printf("%d failures, %d warnings\n", report->failures, report->warnings);
+	printf("%d failure%s, %d warning%s\n", report->failures, report->failures == 1 ? "" : "s",
+		   report->warnings, report->warnings == 1 ? "" : "s");
 	return report->failures + report->warnings > 0 ? EXIT_DEGRADED : EXIT_FINE;
 }
