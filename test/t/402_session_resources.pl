@@ -241,19 +241,20 @@ for my $case (
 }
 
 # A statement that is still running is canceled first.
-my ($sorter, $sorter_pid) = tenant($leader);
-$sorter->send("SET work_mem = '64kB'; SELECT pg_sleep(60) FROM ($rows ORDER BY random()) AS sorted");
-wait_for_sql($cluster, $leader, 'the end of the sort', "wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $sorter_pid");
-my $sort_file = 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1');
-set_file($leader, 'free', "16 $sort_file");
-ok(!$sorter->finished(2), 'a statement that leaves quorum.min_free_space continues, however fast it has written');
-set_file($leader, 'free', "7 $sort_file");
-$sorter->finished(30);
-like($sorter->error, qr/ERROR:  53100: canceling statement because the session is filling the disk/, 'one that does not is canceled, and is told why');
+my ($spiller, $spiller_pid) = tenant($leader);
+$spiller->send("SET work_mem = '64kB'; SELECT pg_sleep(60) FROM unnest(array_fill(repeat('x', 1000), ARRAY[36000]))");
+wait_for_sql($cluster, $leader, 'the temporary file', "wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $spiller_pid");
+my $spill_file = 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1');
+set_file($leader, 'free', "16 $spill_file");
+ok(!$spiller->finished(2), 'a statement that leaves quorum.min_free_space continues, however fast it has written');
+set_file($leader, 'free', "7 $spill_file");
+$spiller->finished(30);
+like($spiller->error, qr/ERROR:  53100: canceling statement because the session is filling the disk/, 'one that does not is canceled, and is told why');
 set_file($leader, 'free', undef);
-$sorter->ask('SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(60)');
-like($sorter->error, qr/ERROR:  57014: canceling statement due to user request/, '... but a later cancel request keeps its own reason');
-undef $sorter;
+$spiller->ask('RESET SESSION AUTHORIZATION');
+$spiller->ask('SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(60)');
+like($spiller->error, qr/ERROR:  57014: canceling statement due to user request/, '... but a later cancel request keeps its own reason');
+undef $spiller;
 
 # ---- unlogged data ----
 
