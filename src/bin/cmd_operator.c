@@ -51,8 +51,8 @@ COMMON_HELP;
 static bool
 option_set_pause(const Option *option, char *value)
 {
-	*(int *) option->target = parse_milliseconds(value, 1000) > PAUSE_MAX_S * 1000.0 ? PAUSE_MAX_S + 1 :
-		seconds_option("--for", value, PAUSE_MAX_S);
+	*(int *) option->target = parse_milliseconds(value, 1000) > PAUSE_MAX_S * 1000.0 ?
+		PAUSE_MAX_S + 1 : seconds_option("--for", value, PAUSE_MAX_S);
 	return true;
 }
 
@@ -64,8 +64,8 @@ cmd_pause(int argc, char **argv)
 	PGresult   *result;
 	const char *values[1];
 	bool		lost;
-	const Option options[] = {COMMON_OPTIONS(&admin.common), CUSTOM_OPTION("for", 0, option_set_pause, &admin.seconds),
-	END_OF_OPTIONS};
+	const Option options[] = {COMMON_OPTIONS(&admin.common),
+	CUSTOM_OPTION("for", 0, option_set_pause, &admin.seconds), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, pause_help, 0);
 	values[0] = psprintf("%d s", admin.seconds > 0 ? admin.seconds : 3600);

@@ -55,7 +55,8 @@ append_psql_option(const Option *option, char *value)
 }
 
 /* Declare an option that is passed through to psql.  The list below covers PostgreSQL 15 to 19. */
-#define PSQL(value, name, letter) {name, letter, value##_argument | OPTION_REPEATABLE, append_psql_option, &arguments}
+#define PSQL(value, name, letter) \
+	{name, letter, value##_argument | OPTION_REPEATABLE, append_psql_option, &arguments}
 
 /*
  * Run "pg_quorum psql": replace this process with psql.  Returns an exit code only on failure.

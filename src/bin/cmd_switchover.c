@@ -58,7 +58,8 @@ ask_leader(PGconn *leader, const char *name, const AdminOptions *admin, int seco
 								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000,
 								   NULL, NULL);
 		const char *constraint = PQresultErrorField(result, PG_DIAG_CONSTRAINT_NAME);
-		bool		repairs = constraint != NULL && strcmp(constraint, PGQ_CONSTRAINT_NO_REPAIR) == 0;
+		bool		repairs = constraint != NULL &&
+			strcmp(constraint, PGQ_CONSTRAINT_NO_REPAIR) == 0;
 		int			limit = has_error(result, "57014", "checkpoint") ? CHECKPOINT_S :
 			repairs && admin->pause_count == 0 ? REPAIR_S : 0;
 

@@ -35,7 +35,8 @@ set_address(WitnessSettings *settings, const char *value)
 static bool
 set_lease(WitnessSettings *settings, const char *value)
 {
-	double		number = pg_strcasecmp(value, "auto") == 0 ? LEASE_MS_DEFAULT : parse_milliseconds(value, 1);
+	double		number = pg_strcasecmp(value, "auto") == 0 ? LEASE_MS_DEFAULT :
+		parse_milliseconds(value, 1);
 
 	if (number >= LEASE_MS_MIN && number <= LEASE_MS_MAX)
 	{

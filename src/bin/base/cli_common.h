@@ -176,8 +176,10 @@ extern bool option_increase_verbosity(const Option *option, char *value);
 #define DIRECTORY(name, letter, into) {name, letter, required_argument, option_set_path, into}
 #define SECONDS(name, letter, into) {name, letter, required_argument, option_set_seconds, into}
 #define CUSTOM_OPTION(name, letter, take, into) {name, letter, required_argument, take, into}
-#define REPEATABLE(name, letter, take, into) {name, letter, required_argument | OPTION_REPEATABLE, take, into}
-#define TEXT_ONCE(name, letter, into) {name, letter, required_argument | OPTION_ONLY_ONCE, option_set_string, into}
+#define REPEATABLE(name, letter, take, into) \
+	{name, letter, required_argument | OPTION_REPEATABLE, take, into}
+#define TEXT_ONCE(name, letter, into) \
+	{name, letter, required_argument | OPTION_ONLY_ONCE, option_set_string, into}
 
 #define VERBOSE {"verbose", 'v', no_argument, option_increase_verbosity, NULL}
 

@@ -124,7 +124,8 @@ list_options(const Option *options)
 {
 	puts("--help");
 	for (; options->name != NULL; options++)
-		printf("--%s%s\n", options->name, (options->has_arg & ~OPTION_FLAGS) == required_argument ? "=" : "");
+		printf("--%s%s\n", options->name,
+			   (options->has_arg & ~OPTION_FLAGS) == required_argument ? "=" : "");
 }
 
 /*
@@ -156,7 +157,8 @@ warn_about_false_abbreviation(const Option *option, const char *typed)
 
 	for (size_t i = 0; i < lengthof(foreign); i++)
 	{
-		if (strcmp(pnstrdup(typed, strcspn(typed, "=")), foreign[i]) == 0 && strcmp(foreign[i] + 2, option->name) != 0)
+		if (strcmp(pnstrdup(typed, strcspn(typed, "=")), foreign[i]) == 0 &&
+			strcmp(foreign[i] + 2, option->name) != 0)
 			pg_log_warning("this subcommand has no option %s, and reads it as --%s", foreign[i], option->name);
 	}
 }
@@ -207,7 +209,8 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 		const Option *option = find_option_by_code(options, code);
 
 		if (option != NULL && optarg != NULL && code >= FIRST_LONG_OPTION_CODE)
-			warn_about_false_abbreviation(option, argv[optind - (optarg == argv[optind - 1] ? 2 : 1)]);
+			warn_about_false_abbreviation(option,
+										  argv[optind - (optarg == argv[optind - 1] ? 2 : 1)]);
 		if (option == NULL || !check_repetition(option, values[option - options], optarg) ||
 			!option->handler(option, optarg))
 			exit(usage_error(argv[0]));

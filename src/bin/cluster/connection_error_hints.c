@@ -16,7 +16,7 @@ error_contains(const Endpoint *e, const char *substring)
 	return strstr(e->error, substring) != NULL;
 }
 
-/* Return true if the login comes from a token or a member's files, and not from -U or the environment. */
+/* Return true if the login comes from a token or a member's files, and not from the user. */
 static bool
 uses_member_login(const ConnSpec *spec)
 {

@@ -60,7 +60,8 @@ wait_until_streaming(const Reclone *reclone, int limit_ms)
 			survey_find_member(survey, reclone->name) : NULL;
 
 		streaming = self != NULL && survey->leader != NULL && self != survey->leader &&
-			self->streaming && !exists_in_directory(reclone->server.directory, PGQ_CLONE_COMMAND_MARKER);
+			self->streaming &&
+			!exists_in_directory(reclone->server.directory, PGQ_CLONE_COMMAND_MARKER);
 		survey_free(survey);
 		if (!streaming)
 			sleep_ms(POLL_MS);

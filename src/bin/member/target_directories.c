@@ -421,9 +421,9 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 }
 
 /*
- * Return true if rename() cannot move files between two directories.  Bind mounts of one file system
- * have the same device number, so we also try to rename ".".  That always fails, but Linux compares
- * the mounts first.
+ * Return true if rename() cannot move files between two directories.  Bind mounts of one file
+ * system have the same device number, so we also try to rename ".".  That always fails, but Linux
+ * compares the mounts first.
  */
 static bool
 are_on_different_mounts(const char *one, const char *other)
@@ -431,7 +431,8 @@ are_on_different_mounts(const char *one, const char *other)
 	struct stat of_one;
 	struct stat of_other;
 
-	return (stat(one, &of_one) == 0 && stat(other, &of_other) == 0 && of_one.st_dev != of_other.st_dev) ||
+	return (stat(one, &of_one) == 0 && stat(other, &of_other) == 0 &&
+			of_one.st_dev != of_other.st_dev) ||
 		(rename(psprintf("%s/.", one), psprintf("%s/.", other)) != 0 && errno == EXDEV);
 }
 

@@ -86,7 +86,7 @@ UNIT_HELP
  */
 #define INCOMPLETE_MARKER "pg_quorum.unfinished"
 
-/* File in the data directory with the --command that has filled it, until the restore is complete. */
+/* Holds the --command that has filled the data directory, until the restore is complete. */
 #define COMMAND_FILE "pg_quorum.restored_by"
 
 /* Return the path of the INCOMPLETE_MARKER file next to the data directory. */

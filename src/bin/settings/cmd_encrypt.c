@@ -246,7 +246,8 @@ restart_clear_text_streams(const Survey *survey)
 	bool		ok = true;
 
 	for (int i = 0; i < survey->count; i++)
-		ok &= survey->members[i].endpoint == NULL || check_conninfo_requires_encryption(&survey->members[i]);
+		ok &= survey->members[i].endpoint == NULL ||
+			check_conninfo_requires_encryption(&survey->members[i]);
 	for (int i = 0; i < survey->count && ok; i++)
 	{
 		const Member *member = &survey->members[i];

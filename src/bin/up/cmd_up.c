@@ -101,7 +101,8 @@ option_set_time(const Option *option, char *value)
 			rest += 1 + strspn(rest + 1, "0123456789");
 
 		/* strptime() accepts day 31 in any month, and timegm() moves it to the next month. */
-		day = (struct tm) {.tm_year = fields.tm_year, .tm_mon = fields.tm_mon, .tm_mday = fields.tm_mday};
+		day = (struct tm) {.tm_year = fields.tm_year, .tm_mon = fields.tm_mon,
+		.tm_mday = fields.tm_mday};
 		if (rest != NULL && timegm(&day) != -1 && day.tm_mon == fields.tm_mon)
 			*result = apply_time_zone(&fields, rest + strspn(rest, " "));
 	}

@@ -54,7 +54,7 @@ typedef struct Observation
 
 	/* These are set only if there is no leader. */
 	bool		must_start_over;	/* no member that could serve clients is left */
-	char		force_member[QUORUM_NAME_SIZE];	/* the best survivor of a lost majority; empty = none */
+	char		force_member[QUORUM_NAME_SIZE];	/* best survivor of a lost majority, or empty */
 	char		force_command[MAXPGPATH];	/* arguments of pg_quorum that make it the leader */
 } Observation;
 

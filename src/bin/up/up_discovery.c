@@ -341,10 +341,10 @@ is_majority_lost(const Up *up, const Survey *survey, const Observation *seen)
 {
 	int			remaining = survey->voters;
 
-	for (const Member *member = survey->members; member < survey->members + survey->count; member++)
+	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
 	{
-		for (int i = 0; i < up->count && strcmp(member->kind, "learner") != 0; i++)
-			remaining -= has_no_state(&seen->answers[i]) && is_member_at(member, &up->nodes[i]);
+		for (int i = 0; i < up->count && strcmp(m->kind, "learner") != 0; i++)
+			remaining -= has_no_state(&seen->answers[i]) && is_member_at(m, &up->nodes[i]);
 	}
 	return remaining < survey->quorum;
 }
@@ -377,17 +377,18 @@ examine_leaderless_cluster(const Up *up, const Survey *survey, Observation *seen
 			 has_forming_marker(&survey->endpoints.list[i]));
 
 	/* Nobody can log in to force a member that still rejects clients. */
-	for (const Member *member = survey->members; member < survey->members + survey->count; member++)
+	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
 	{
-		if (member->endpoint != NULL && strcmp(member->kind, "voter") == 0 &&
-			!has_forming_marker(member->endpoint) && (best == NULL || member_has_more_wal(member, best)))
-			best = member;
+		if (m->endpoint != NULL && strcmp(m->kind, "voter") == 0 &&
+			!has_forming_marker(m->endpoint) && (best == NULL || member_has_more_wal(m, best)))
+			best = m;
 	}
 	if (best == NULL)
 		return;
 	seen->must_start_over = false;
 	strlcpy(seen->force_member, best->name, sizeof(seen->force_member));
-	strlcpy(seen->force_command, survey_format_command_with_datadir(survey, best, psprintf("force %s", best->name)),
+	strlcpy(seen->force_command,
+			survey_format_command_with_datadir(survey, best, psprintf("force %s", best->name)),
 			sizeof(seen->force_command));
 }
 

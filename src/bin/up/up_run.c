@@ -51,15 +51,16 @@ static void
 append_restore_advice(PQExpBuffer text, const Up *up)
 {
 	const char *directory = shell_quote_word(up->setup.server.directory);
-	const char *user = up->setup.superuser != NULL ? psprintf(" -U %s", shell_quote_word(up->setup.superuser)) : "";
+	const char *user = up->setup.superuser != NULL ?
+		psprintf(" -U %s", shell_quote_word(up->setup.superuser)) : "";
 
 	/* advice: up-restore */
 	appendPQExpBuffer(text, "\n  If the data was lost, stop this command on this host only, and restore a base "
 					  "backup into the data directory. Then run \"pg_quorum restore -D %s --name=%s --address=%s -p %d%s "
 					  "--yes\" and \"pg_quorum rotate -D %s --secret-file=%s --yes\". "
 					  "Commits that are not in the backup or the WAL archive are lost.",
-					  directory, up->setup.name, shell_quote_word(up->self.address), up->self.pg_port, user, directory,
-					  shell_quote_word(up->secret_file));
+					  directory, up->setup.name, shell_quote_word(up->self.address),
+					  up->self.pg_port, user, directory, shell_quote_word(up->secret_file));
 }
 
 /* Describe what the command waits for, and what the operator can do about it. */

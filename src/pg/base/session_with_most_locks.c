@@ -125,7 +125,8 @@ pgq_lock_holders_terminate_top(const PgqLockHolders *holders)
 	static pid_t logged_pid = 0;
 
 	Assert(holders->top_pid > 0);
-	if (!pgq_stop_backend(holders->top_pid, SIGTERM, PGQ_STOP_LOCK_TABLE_FULL) || holders->top_pid == logged_pid)
+	if (!pgq_stop_backend(holders->top_pid, SIGTERM, PGQ_STOP_LOCK_TABLE_FULL) ||
+		holders->top_pid == logged_pid)
 		return;
 	logged_pid = holders->top_pid;
 	ereport(WARNING,

@@ -2,8 +2,8 @@
  * stop_backend.c
  *	  Cancel or terminate a backend, and tell its client why.
  *
- * PostgreSQL attributes SIGINT to the user, and SIGTERM to an administrator.  We therefore leave the
- * reason in shared memory before we send the signal, and the backend rewrites its error in
+ * PostgreSQL attributes SIGINT to the user, and SIGTERM to an administrator.  We therefore leave
+ * the reason in shared memory before we send the signal, and the backend rewrites its error in
  * emit_log_hook.  Until then the error has PostgreSQL's SQLSTATE, so EXCEPTION WHEN OTHERS cannot
  * swallow the cancellation.
  *
@@ -48,7 +48,8 @@ static const struct
 
 static StopEntry *entries = NULL;	/* indexed like ProcGlobal->allProcs */
 
-const PgqBlock pgq_stop_backend_block = {"pg_quorum stop reasons", &entries, 0, sizeof(StopEntry), NULL};
+const PgqBlock pgq_stop_backend_block = {"pg_quorum stop reasons",
+&entries, 0, sizeof(StopEntry), NULL};
 
 /*
  * Send SIGINT or SIGTERM to a backend.  Returns false if the signal could not be sent.  The caller
@@ -81,7 +82,8 @@ pgq_stop_backend_explain(ErrorData *edata)
 
 	/* A cancel request explains neither the errors of later statements nor a termination. */
 	if (entry->pid != MyProcPid ||
-		(cancels ? entry->signaled_at < GetCurrentStatementStartTimestamp() : entry->signal != SIGTERM))
+		(cancels ? entry->signaled_at < GetCurrentStatementStartTimestamp() :
+		 entry->signal != SIGTERM))
 		return;
 	edata->sqlerrcode = reasons[entry->reason].sqlstate;
 	edata->message = psprintf("%s because %s", cancels ? "canceling statement" : "terminating connection",

@@ -342,7 +342,8 @@ scan_sessions(FileSystem *fs, const PgqWalSpace *thresholds, uint64 now)
 
 	/* The reserve covers our reaction time, unless the writer would use it up in less. */
 	if (reserved > 0)
-		stop_largest_sessions(fs, usage, held, Max(reserved, Min(fs->fall / 1000 * REACTION_MS, held)),
+		stop_largest_sessions(fs, usage, held,
+							  Max(reserved, Min(fs->fall / 1000 * REACTION_MS, held)),
 							  fs->available < reserved / 2, now);
 	limit_unlogged_data(fs, usage, thresholds,
 						fs->available + held - Min(fs->fall, usage->unlogged_bytes), now);
