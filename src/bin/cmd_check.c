@@ -17,6 +17,7 @@
 #include "bin/host/declared_secret.h"
 #include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
+#include "net/messages_matched_by_cli.h"
 
 #define CHECK_TIMEOUT_MS	30000	/* it resolves the names of hosts */
 
@@ -59,7 +60,8 @@ static const char clock_question[] =
 /* What the node finds itself; who is there is seen better from here. */
 static const char own_question[] =
 "SELECT severity, topic, what, detail, hint FROM quorum.check()"
-" WHERE topic = 'failover' OR (severity <> 'ok' AND topic NOT IN ('members', 'versions'))";
+" WHERE topic = 'failover' OR (severity <> 'ok' AND topic NOT IN ('members', 'versions')"
+" AND what NOT LIKE '%" PGQ_REPORTS_DAMAGE "')";
 
 /* Those of which a standby must not have less than its leader. */
 static const char *const recovery_settings[] = {
@@ -107,7 +109,10 @@ check_members(const Survey *survey, CheckCounts *report)
 		const Member *m = &survey->members[i];
 		const char *reason = m->reason ? m->reason : "no reason known";
 
-		if (m->problem != NULL && !(m->problem->type->from_probe && m->endpoint != NULL))
+		/* A member that answers reports these problems itself, in more detail. */
+		if (m->problem != NULL && !(m->endpoint != NULL &&
+									(m->problem->type->from_probe ||
+									 m->problem->kind == HTTP_PROBLEM_DAMAGE)))
 			print_problem(survey, m->problem, m->reachable ? NULL : m->reason, report);
 		else if (m->endpoint == NULL && member_is_delayed_and_rejects_password(m))
 			NOT_TESTED("%s is a delayed standby and has not replayed the current replication "

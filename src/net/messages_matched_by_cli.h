@@ -12,4 +12,7 @@
 /* The constraint name of the error for a switchover that would interrupt a rewind or clone. */
 #define PGQ_CONSTRAINT_NO_REPAIR	"no_repair_running"
 
+/* Ends the leader's finding about a damaged standby, which that standby reports in more detail. */
+#define PGQ_REPORTS_DAMAGE	" reports that it is damaged"
+
 #endif							/* PGQ_MESSAGES_MATCHED_BY_CLI_H */

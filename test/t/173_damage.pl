@@ -102,6 +102,9 @@ $cluster->wait_for_followers;
 is(reason($damaged), "files are missing or damaged: $page", '... and survives a restart');
 like(findings($damaged), qr/^error $damaged->{quorum_name} is damaged \(page\): $page Run "pg_quorum rejoin --clone"/, 'check names the page and the command');
 like_eventually(sub { findings($leader) }, qr/^error $damaged->{quorum_name} reports that it is damaged/, '... and the leader knows of it');
+my $checked = output_of('pg_quorum', 'check', '-D', $leader->data_dir) =~ s/\n +/ /gr;
+is(scalar(() = $checked =~ /^FAIL.*damaged/mg), 1, 'the command reports the page once') or diag($checked);
+is(on($leader, $checked =~ /In database "postgres", "(SELECT .*?)"/), 't', '... with a query for the name of the table');
 like_eventually(sub { status($leader) },
 	qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D /s, 'so does status');
 http_open($cluster, $leader);

@@ -7,9 +7,12 @@
  */
 #include "postgres.h"
 
+#include "catalog/pg_tablespace_d.h"
+#include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/latch.h"
+#include "utils/lsyscache.h"
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
@@ -18,6 +21,7 @@
 #include "core/quorum_words.h"
 #include "health/health.h"
 #include "http/http_reason_texts.h"
+#include "net/messages_matched_by_cli.h"
 #include "sql/sql.h"
 
 #define INSPECTION_WAIT_US	UINT64CONST(10000000)
@@ -103,6 +107,30 @@ check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 	}
 }
 
+/*
+ * Return a sentence on how to name the relation whose file is mentioned in "text", or an empty
+ * string.  We do not look it up, because it may be in another database, or be a damaged catalog.
+ */
+static const char *
+name_damaged_relation(const char *text)
+{
+	const char *in_base = strstr(text, "base/");
+	const char *in_tablespace = strstr(text, "pg_tblspc/");
+	Oid			tablespace = InvalidOid;
+	Oid			database = InvalidOid;
+	Oid			file = InvalidOid;
+	const char *name;
+
+	if (in_tablespace != NULL)
+		(void) sscanf(in_tablespace, "pg_tblspc/%u/%*[^/]/%u/%u", &tablespace, &database, &file);
+	else if (in_base != NULL && sscanf(in_base, "base/%u/%u", &database, &file) == 2)
+		tablespace = DEFAULTTABLESPACE_OID;
+	name = OidIsValid(file) ? get_database_name(database) : NULL;
+	return name == NULL ? "" :
+		psprintf("In database \"%s\", \"SELECT pg_filenode_relation(%u, %u)\" names the table or index. ",
+				 name, tablespace, file);
+}
+
 /* Report this server's evidence of damage, except for files that check_database_files() names. */
 static void
 check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
@@ -113,7 +141,9 @@ check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
 	{
 		if (pgq_damage_get_detail_if_recorded(kind, detail) &&
 			(kind != PGQ_DAMAGE_DATABASE_FILE || !pgq_inspection_found_damage()))
-			report("error", "This member becomes the leader only if no undamaged member can.", pgq_damage_repair_hint(kind),
+			report("error", psprintf("%sThis member becomes the leader only if no undamaged member can.",
+									 kind == PGQ_DAMAGE_PAGE ? name_damaged_relation(detail) : ""),
+				   pgq_damage_repair_hint(kind),
 				   "%s is damaged (%s): %s", self->member.name, pgq_damage_kind_name(kind), detail);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -169,7 +199,7 @@ pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *v
 		else if (view->role == QUORUM_ROLE_LEADER && member->heard &&
 				 (member->lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0)
 			report("error", NULL, "Run the check on that member for the cause and the repair.",
-				   "%s reports that it is damaged", member->member.name);
+				   "%s" PGQ_REPORTS_DAMAGE, member->member.name);
 
 		/* Damage has been reported above, and an untested member has no known fault. */
 		flags &= ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_UNTESTED);
