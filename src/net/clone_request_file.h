@@ -23,7 +23,7 @@
 #define PGQ_CLONE_REQUEST_DONE		"done\n"
 #define PGQ_CLONE_REQUEST_FAILED	"failed\n"
 
-/* Exists from the moment a restored backup is accepted until the rejoin journal is removed. */
-#define PGQ_CLONE_COMMAND_MARKER	"pg_quorum/pgsql_tmp.rewind/from_backup"
+/* The server's PGQ_CLONE_COMMAND_MARKER: the member has not yet caught up from a backup. */
+#define PGQ_CLONE_UNCONFIRMED_FILE	"pg_quorum/pgsql_tmp.rewind/from_backup"
 
 #endif							/* PGQ_CLONE_REQUEST_FILE_H */

@@ -61,7 +61,7 @@ wait_until_streaming(const Reclone *reclone, int limit_ms)
 
 		streaming = self != NULL && survey->leader != NULL && self != survey->leader &&
 			self->streaming &&
-			!exists_in_directory(reclone->server.directory, PGQ_CLONE_COMMAND_MARKER);
+			!exists_in_directory(reclone->server.directory, PGQ_CLONE_UNCONFIRMED_FILE);
 		survey_free(survey);
 		if (!streaming)
 			sleep_ms(POLL_MS);

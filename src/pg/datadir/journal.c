@@ -19,7 +19,6 @@
 #include "storage/fd.h"
 
 #include "base/files.h"
-#include "net/clone_request_file.h"
 #include "rejoin_data_files.h"
 
 #define JOURNAL_FILE	PGQ_REJOIN_DIR "/journal"

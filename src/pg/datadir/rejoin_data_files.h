@@ -345,6 +345,9 @@ extern void pgq_find_file_that_breaks_base_backup(char *description);
 /* Directory into which quorum.clone_command restores a backup. */
 #define PGQ_CLONE_COMMAND_DIR	PGQ_REJOIN_DIR "/restored"
 
+/* Exists from the moment a restored backup is accepted until the rejoin journal is removed. */
+#define PGQ_CLONE_COMMAND_MARKER	PGQ_REJOIN_DIR "/from_backup"
+
 /*
  * Return the name of the i-th entry of a data directory that holds PostgreSQL's own data, or NULL
  * after the last one.

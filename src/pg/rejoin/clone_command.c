@@ -20,7 +20,6 @@
 #include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/guc.h"
-#include "net/clone_request_file.h"
 #include "rejoin.h"
 
 #define RESTORE_DIR		PGQ_CLONE_COMMAND_DIR
