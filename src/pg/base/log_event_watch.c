@@ -126,13 +126,14 @@ pgq_log_watch_dispatch(const ErrorData *edata)
 		watchers[pattern->event] (edata->message);
 		dispatching = false;
 	}
-	if (!dispatching && watchers[PGQ_LOG_EVENT_UNRECOVERABLE] != NULL &&
-		is_damage_in_recovery(edata))
-	{
-		dispatching = true;
+	if (dispatching || edata->elevel < FATAL || !AmStartupProcess())
+		return;
+	dispatching = true;
+	if (watchers[PGQ_LOG_EVENT_UNRECOVERABLE] != NULL && is_damage_in_recovery(edata))
 		watchers[PGQ_LOG_EVENT_UNRECOVERABLE] (edata->message);
-		dispatching = false;
-	}
+	if (watchers[PGQ_LOG_EVENT_STARTUP_FAILED] != NULL)
+		watchers[PGQ_LOG_EVENT_STARTUP_FAILED] (edata->message);
+	dispatching = false;
 }
 
 /*
@@ -146,9 +147,6 @@ is_damage_in_recovery(const ErrorData *edata)
 {
 	const char *function = edata->funcname != NULL ? edata->funcname : "";
 	bool		internal = edata->sqlerrcode == ERRCODE_INTERNAL_ERROR;
-
-	if (edata->elevel < FATAL || !AmStartupProcess())
-		return false;
 
 	/* A copy would have the same directory, if allow_in_place_tablespaces is off only here. */
 	if (strcmp(function, "CheckTablespaceDirectory") == 0)

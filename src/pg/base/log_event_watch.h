@@ -27,6 +27,7 @@ typedef enum PgqLogEvent
 	PGQ_LOG_EVENT_HIDDEN_WAL,	/* startup process: a segment of a newer timeline hides older WAL */
 	PGQ_LOG_EVENT_STREAM_ENDED,	/* walreceiver: the stream failed; the message has the reason */
 	PGQ_LOG_EVENT_UNRECOVERABLE,	/* startup process: recovery cannot continue with these data */
+	PGQ_LOG_EVENT_STARTUP_FAILED,	/* startup process: any error that ends it; reported last */
 	PGQ_LOG_EVENT_INVALID_RECORD,	/* startup process: the next WAL record is invalid */
 	PGQ_LOG_EVENT_CHECKPOINT_START,	/* checkpointer: checkpoint or restartpoint starting */
 	PGQ_LOG_EVENT_CHECKPOINT_END,	/* checkpointer: checkpoint or restartpoint complete */

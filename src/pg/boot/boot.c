@@ -20,14 +20,32 @@
 
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/log_event_watch.h"
 #include "base/shmem.h"
 #include "boot.h"
 #include "net/state.h"
+#include "preflight/preflight.h"
 #include "wal/durable_ack_after_fsync_off.h"
 #include "walarchive/walarchive.h"
 
 static void publish_persistent_state(PgqShared *shared);
 static bool check_member_settings(char *notice);
+
+/*
+ * Restart in place if the startup process fails after a crash, before replay has begun.  The
+ * postmaster of PostgreSQL 18 ignores that exit, and would reject connections forever.  If the
+ * error persists, the new postmaster exits as usual.  Called in the startup process.
+ */
+static void
+restart_if_crash_recovery_cannot_begin(const char *message)
+{
+	char		reason[2 * QUORUM_REASON_SIZE];
+
+	if (PG_VERSION_NUM < 180000 || GetXLogReplayRecPtr(NULL) != InvalidXLogRecPtr)
+		return;
+	snprintf(reason, sizeof(reason), "recovery after a crash could not begin: %s", message);
+	pgq_request_restart(PGQ_RESTART_IMMEDIATE, reason);
+}
 
 /*
  * Load the member's persistent state into shared memory and prepare the data directory for
@@ -37,12 +55,18 @@ static bool check_member_settings(char *notice);
 void
 pgq_boot_load_state_and_prepare_datadir(void)
 {
+	static bool after_crash = false;
+
 	if (pgq_walsync_missed())
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 	publish_persistent_state(pgq_shared);
 	pgq_archive_load_progress();
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
 		pgq_promote_keep_log_level();
+	if (after_crash && pgq_shared->boot_membership == PGQ_MEMBER)
+		pgq_log_watch_register(PGQ_LOG_EVENT_STARTUP_FAILED,
+							   restart_if_crash_recovery_cannot_begin);
+	after_crash = true;
 	pgq_restart_prepare_boot();
 }
 
