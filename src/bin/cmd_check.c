@@ -450,27 +450,24 @@ check_nodes(const Survey *survey, CheckCounts *report)
 
 /* ---- what else -------------------------------------------------------------------------- */
 
+static const char secret_not_readable[] = "";
+
 /*
- * Compare the secret of the member in a data directory with that of a file for "pg_quorum up".  If
- * "path" is NULL, use the file that this member was last started with, if any.
+ * Compare the secret of the member in a data directory with "secret", which is that of a file for
+ * "pg_quorum up", or NULL if the file is unusable.  If "path" is NULL, use the file that this member
+ * was last started with, if any.
  */
 static void
-check_secret_file(const char *directory, const char *path, CheckCounts *report)
+check_secret_file(const char *directory, const char *path, const char *secret, CheckCounts *report)
 {
-	const char *secret;
-
-	if (path == NULL)
-		path = declared_secret_recorded_path(directory);
+	if (path == NULL && (path = declared_secret_recorded_path(directory)) != NULL)
+		secret = declared_secret_read(path);
 	if (path == NULL)
 		return;
-	if (access(path, R_OK) != 0 && errno == EACCES)
-	{
+	if (secret == secret_not_readable)
 		NOT_TESTED("the secret file %s was not compared with the cluster secret - run the command "
 				   "as root, with -D", path);
-		return;
-	}
-	secret = declared_secret_read(path);
-	if (secret == NULL || declared_secret_differs(directory, secret))
+	else if (secret == NULL || declared_secret_differs(directory, secret))
 		WARN(report, "the cluster does not use the secret in %s - a member that loses its data could not "
 			 "join again. Run \"%s\", or restore the previous file.", path,
 			 command_line_for_hint(psprintf("rotate --secret-file=%s", shell_quote_word(path))));
@@ -483,7 +480,8 @@ check_secret_file(const char *directory, const char *path, CheckCounts *report)
 
 /* Check the systemd unit and the secret of the member on this host, if the options select one. */
 static void
-check_local_member(const CommonOptions *common, const char *secret_file, CheckCounts *report)
+check_local_member(const CommonOptions *common, const char *secret_file, const char *secret,
+				   CheckCounts *report)
 {
 	const char *directory = options_with_local_datadir_default(common)->directory;
 	char	   *host;
@@ -493,8 +491,8 @@ check_local_member(const CommonOptions *common, const char *secret_file, CheckCo
 		directory = getenv("PGDATA");
 	if (directory != NULL && server_address(directory, &host, &port))
 		systemd_check_member(directory, report);
-	if (directory != NULL && access(directory, R_OK) == 0)
-		check_secret_file(directory, secret_file, report);
+	if (directory != NULL && geteuid() != 0 && access(directory, R_OK) == 0)
+		check_secret_file(directory, secret_file, secret, report);
 	else if (secret_file != NULL)
 		NOT_TESTED("the secret file was not compared with the cluster secret - use -D, and run the "
 				   "command as the owner of the data directory");
@@ -503,7 +501,7 @@ check_local_member(const CommonOptions *common, const char *secret_file, CheckCo
 /*
  * Return the parameters with which to test replication connections.  If root has named no role,
  * the default over TCP would be a role "root", so we prefer the replication role of the local
- * member.  Must be called before root privileges are dropped.
+ * member.
  */
 static ConnSpec *
 choose_replication_spec(const Survey *survey)
@@ -561,6 +559,7 @@ cmd_check(int argc, char **argv)
 	bool		data = false;
 	int			rate_kb = 0;
 	const char *secret_file = NULL;
+	const char *secret = NULL;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		FLAG("data", 0, &data),
@@ -572,6 +571,13 @@ cmd_check(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (rate_kb != 0 && !data)
 		return refuse_usage("check", "--max-rate needs --data", NULL);
+
+	/* Root may lose its privileges when it connects. */
+	if (secret_file != NULL)
+		secret = access(secret_file, R_OK) != 0 && errno == EACCES ? secret_not_readable :
+			declared_secret_read(secret_file);
+	if (geteuid() == 0)
+		systemd_load_server_units();
 	survey = survey_collect_settled(&common);
 	survey_exit_if_unreachable(survey);
 	if (survey->removed != NULL)
@@ -584,7 +590,7 @@ cmd_check(int argc, char **argv)
 	check_members(survey, &report);
 	check_nodes(survey, &report);
 	replication_spec = choose_replication_spec(survey);
-	check_local_member(&common, secret_file, &report);
+	check_local_member(&common, secret_file, secret, &report);
 	check_verdict(survey, &report);
 	check_streams_from_here(survey, replication_spec);
 	if (rate_kb == 0)

@@ -10,6 +10,8 @@
 
 #include <poll.h>
 
+#include "bin/host/local_server_control.h"
+
 #define REREAD_INTERVAL_MS	10000
 #define LEADER_POLL_MS		250
 #define RETRY_MS			500
@@ -195,6 +197,7 @@ cmd_watch(int argc, char **argv)
 		return refuse_usage("watch", leader ? "--leader cannot be combined with a key or with --version" :
 							"no key given", NULL);
 	watched.key = argv[optind];
+	continue_as_directory_owner(&common, NULL);
 	if (!watched.once)
 		wait_for_local_server(common.directory);
 	spec = connspec_create_from_options(&common, NULL);

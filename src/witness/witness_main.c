@@ -7,6 +7,7 @@
  */
 #include "witness.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -85,17 +86,27 @@ loop(const Witness *witness)
 	return seen < 0 ? EXIT_DEGRADED : EXIT_FINE;
 }
 
-/* If running as root, become the owner of the directory.  "create" creates a missing one. */
+/*
+ * If running as root, become the owner of the directory.  "create" creates a missing one in a
+ * directory of root; elsewhere the owner does that.
+ */
 static void
 switch_to_owner_if_root(const char *directory, bool create)
 {
 	const struct passwd *owner;
+	char	   *path = absolute_path(directory);
+	const char *name;
+	struct stat st;
+	int			parent;
 
 	if (geteuid() != 0)
 		return;
+	canonicalize_path(path);
 	owner = find_directory_owner_or_exit("witness", directory);
-	if (create && mkdir(directory, 0700) == 0 &&
-		lchown(directory, owner->pw_uid, owner->pw_gid) != 0)
+	parent = create ? open_parent_directory(path, &name) : -1;
+	if (parent >= 0 && fstat(parent, &st) == 0 && st.st_uid == 0 &&
+		mkdirat(parent, name, 0700) == 0 &&
+		fchownat(parent, name, owner->pw_uid, owner->pw_gid, AT_SYMLINK_NOFOLLOW) != 0)
 		pg_fatal("could not change the owner of \"%s\": %m", directory);
 	switch_to_user(owner);
 }

@@ -140,6 +140,44 @@ is(of("$base/two/pgsql_tmp.quorum/secret"), "$owner 0600", '... and its files be
 like($text, qr/2 voters/, 'both are members');
 is(of("/etc/systemd/system/postgresql\@$major-$_.service.d/10-pg_quorum.conf"), 'root 0644', "systemd restarts $_ after a crash") for qw(one two);
 
+# Root's own files keep working, although the command continues as the owner.
+my @one = ('-D', "$base/one");
+typed('pg_quorum', 'psql', @one, '-c', "CREATE ROLE app SUPERUSER LOGIN PASSWORD 'of root'");
+QuorumNodes::write_file("/etc/postgresql/$major/one/pg_hba.conf", '>', join "\n", 'local all app scram-sha-256', 'host all app all scram-sha-256',
+	QuorumNodes::read_lines("/etc/postgresql/$major/one/pg_hba.conf"), '');
+typed('pg_quorum', 'psql', @one, '-c', 'SELECT pg_reload_conf()');
+QuorumNodes::write_file("$base/home/.pgpass", '>', "*:*:*:app:of root\n");
+chmod 0600, "$base/home/.pgpass";
+{
+	local $ENV{HOME} = "$base/home";
+	is((typed('pg_quorum', 'psql', @one, '-U', 'app', '-XAtw', '-c', 'SELECT user', '-c', '\! id -un'))[1], "app\n$owner\n", "psql runs as the owner, with a password of root's file");
+	like((typed('pg_quorum', 'status', @one, '-U', 'app'))[1], qr/2 voters/, '... which status uses too');
+	is((typed('pg_quorum', 'hold', @one, '-U', 'app', 'name', 'id'))[1], scalar `id`, 'hold runs its program as root');
+}
+like((typed('pg_quorum', 'status', @one, '--token=@token'))[1], qr/2 voters/, 'status reads a token that only root can read');
+is((typed('pg_quorum', 'token', @one, '--witness', '--token-file=key'))[0], 0, 'token writes where only root can write');
+
+# The owner directs root to a file that only root can read.
+my $private = "$base/home/private";
+QuorumNodes::write_file($private, '>', "1\n/\n0\nPRIVATE\nPRIVATE\n");
+mkdir "$base/fake";
+chown $uid, $gid, "$base/fake";
+system('runuser', '-u', $owner, '--', 'ln', '-s', $private, "$base/fake/postmaster.pid") == 0 or die;
+for my $command (['status'], [qw(status -U app)], ['token'], ['check'], ['uri'], ['switchover'], [qw(watch --leader --once)], [qw(undo --list)], [qw(hold -n name true)])
+{
+	($status, $text) = typed('pg_quorum', $command->[0], '-D', "$base/fake", @$command[ 1 .. $#$command ]);
+	like($text, qr/postmaster.pid": Permission denied/, "@$command reads the data directory with the owner's privileges");
+}
+system('runuser', '-u', $owner, '--', 'ln', '-s', $private, "$base/link") == 0 or die;
+like((typed('pg_quorum', 'settings', @one, "--file=$base/link"))[1], qr/root does not follow a symbolic link/, 'root does not read its own file through a link of the owner');
+
+# ... or to the directory of another user.
+mkdir "$base/other";
+chown $other, -1, "$base/other";
+system('runuser', '-u', $owner, '--', 'ln', '-s', "$base/other", "$base/redirected") == 0 or die;
+symlink "$base/redirected", "$base/shortcut";
+like((typed('pg_quorum', 'uninstall', '-D', "$base/$_", '--dry-run'))[1], qr/continuing as user "$owner"/, "a link selects no other account: $_") for qw(redirected shortcut);
+
 # With this key libpq would load a library that the owner of the server has named.
 my ($key, $certificate) = map { "$base/one/server.$_" } qw(key crt);
 system("openssl req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN=one -keyout '$key' -out '$certificate' 2>/dev/null") == 0 or die "no certificate\n";
@@ -150,7 +188,7 @@ kill 'HUP', main_process('one');
 QuorumNodes::write_file("$base/one/postgresql.auto.conf", '>>', "quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass sslmode=require sslcert=server.crt sslkey=library:key'\n");
 for (1 .. 100)
 {
-	($status, $text) = typed('pg_quorum', 'status', '-D', "$base/one");
+	($status, $text) = typed('pg_quorum', 'hold', '-n', @one, 'name', 'true');
 	last if $text !~ /does not support SSL/;
 	sleep 0.1;
 }

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/stringinfo.h"
+#include "os_user.h"
 
 /*
  * Return true if "directory/name" exists.  An empty name tests the directory itself.
@@ -29,7 +30,7 @@ exists_in_directory(const char *directory, const char *name)
 static bool
 read_whole_file(const char *path, StringInfo text)
 {
-	FILE	   *in = fopen(path, "r");
+	FILE	   *in = fopen_checking_links(path);
 	char		chunk[4096];
 	size_t		length;
 	int			error = 0;

@@ -14,10 +14,14 @@
 #include "file_io.h"
 #include "lib/stringinfo.h"
 #include "net/secret_keys.h"
+#include "os_user.h"
 
 #define TOKEN_PREFIX "pgq1."
 #define TOKEN_BYTES_MAX 16384
 #define LINES_BEFORE	8
+
+static const char *kept_source;	/* see token_keep_if_root() */
+static const char *kept_text;
 
 /* One row for each line of the text, so that writing and reading cannot differ. */
 static const struct
@@ -134,6 +138,8 @@ token_text(const char *given)
 						  "PG_QUORUM_TOKEN. To print the token, run \"%s token\" on a member.", progname);
 		exit(EXIT_USAGE);
 	}
+	if (kept_source != NULL && strcmp(given, kept_source) == 0)
+		return pg_strdup(kept_text);
 	if (strcmp(given, "-") == 0)
 	{
 		if (isatty(STDIN_FILENO))
@@ -145,12 +151,25 @@ token_text(const char *given)
 	}
 	if (given[0] != '@')
 		return pg_strdup(given);
-	in = fopen(given + 1, "r");
+	in = fopen_checking_links(given + 1);
 	if (in == NULL)
 		pg_fatal("could not open \"%s\": %m", given + 1);
 	text = read_stream(in, given + 1);
 	fclose(in);
 	return text;
+}
+
+/*
+ * If running as root, read the token now, so that token_read() still has it after root privileges
+ * are dropped.  "given" is as for token_read(), but NULL does nothing.
+ */
+void
+token_keep_if_root(const char *given)
+{
+	if (geteuid() != 0 || given == NULL)
+		return;
+	kept_text = token_text(given);
+	kept_source = given;
 }
 
 static void

@@ -26,6 +26,7 @@ extern char *token_encode(const Token *token);
  * environment.  Exits with an explanation when it is not one.
  */
 extern Token *token_read(const char *given);
+extern void token_keep_if_root(const char *given);
 
 extern char *token_convert_to_witness_keys(const char *secrets);
 extern char *token_read_witness_keys(const char *given);

@@ -22,6 +22,13 @@
 #include "bin/base/token.h"
 #include "shared/libpq_env.h"
 
+/* Return true for root, even while "pg_quorum hold" has another effective user ID. */
+static bool
+is_root(void)
+{
+	return getuid() == 0 || geteuid() == 0;
+}
+
 /*
  * Return true if it is safe to use this libpq option when it comes from a join token or from a
  * server's configuration.
@@ -34,7 +41,7 @@
 static bool
 is_option_safe_to_use(const PQconninfoOption *option)
 {
-	static const char *const known[] = {"user", "password", "passfile", "host", "hostaddr",
+	static const char *const known[] = {"user", "password", "host", "hostaddr",
 		"port", "dbname", "application_name", "connect_timeout", "tcp_user_timeout",
 		"keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count",
 		"channel_binding", "require_auth", "requirepeer", "sslmode", "sslnegotiation",
@@ -43,7 +50,7 @@ is_option_safe_to_use(const PQconninfoOption *option)
 		"ssl_max_protocol_version", "gssencmode", "gssdelegation", "krbsrvname", "options",
 	"target_session_attrs", "load_balance_hosts", "client_encoding"};
 
-	if (geteuid() != 0)
+	if (!is_root())
 		return true;
 	for (size_t i = 0; i < lengthof(known); i++)
 	{
@@ -213,10 +220,18 @@ socket_rejects_role(const char *directory, const char *port, const char *role)
 {
 	const char *keywords[] = {"host", "port", "user", "dbname", "connect_timeout", NULL};
 	const char *values[] = {directory, port, role, "postgres", "3", NULL};
-	PGconn	   *conn = role != NULL ? PQconnectdbParams(keywords, values, 0) : NULL;
-	bool		refuses = conn != NULL && PQstatus(conn) != CONNECTION_OK &&
-		!PQconnectionNeedsPassword(conn) && !PQconnectionUsedPassword(conn);
+	uid_t		effective = geteuid();
+	PGconn	   *conn;
+	bool		refuses;
 
+	/* "pg_quorum hold" will connect as root, whatever the effective user ID is now. */
+	if (role == NULL || seteuid(getuid()) != 0)
+		return false;
+	conn = PQconnectdbParams(keywords, values, 0);
+	if (seteuid(effective) != 0)
+		pg_fatal("could not restore the effective user ID: %m");
+	refuses = PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
+		!PQconnectionUsedPassword(conn);
 	PQfinish(conn);
 	return refuses;
 }
@@ -304,6 +319,7 @@ spec_check_local_server(const CommonOptions *common)
 
 	if (!uses_data_directory(common))
 		return true;
+	continue_as_directory_owner(common, NULL);
 	while (!server_address(common->directory, &host, &port))
 	{
 		if (known_host != NULL)
@@ -399,6 +415,8 @@ connspec_add_replication_role_fallback(ConnSpec *spec, PGconn *conn)
 
 	if (spec->fallback != NULL || spec->source != FROM_OPTIONS || has_explicit_role(spec))
 		return;
+	if (spec->as_socket_owner && connspec_get_option(spec, "service") == NULL)
+		continue_as_socket_owner(conn);
 	rows = query(conn, "SELECT setting FROM pg_catalog.pg_settings WHERE name = 'data_directory'",
 				 0, NULL, spec->timeout_ms, NULL, NULL);
 	directory = rows != NULL && PQntuples(rows) == 1 ? result_field(rows, 0, "setting") : NULL;
@@ -424,21 +442,14 @@ connspec_add_fallback_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints
 	return true;
 }
 
-/*
- * If neither the options nor the environment name a host, connect to the server running in $PGDATA,
- * on whatever port it uses.
- */
+/* Connect to the server in $PGDATA, on whatever port it uses, unless "directory" is NULL. */
 static void
-spec_use_pgdata_env(ConnSpec *spec)
+spec_use_pgdata_env(ConnSpec *spec, const char *directory)
 {
-	const char *directory = getenv("PGDATA");
 	char	   *host;
 	char	   *port;
 
-	if (directory == NULL || getenv("PGHOST") != NULL || getenv("PGHOSTADDR") != NULL ||
-		getenv("PGSERVICE") != NULL ||
-		access(psprintf("%s/postmaster.pid", directory), R_OK) != 0 ||
-		!server_address(directory, &host, &port))
+	if (directory == NULL || !server_address(directory, &host, &port))
 		return;
 	connspec_set_option(spec, "host", host);
 	connspec_set_option(spec, "port", port);
@@ -529,12 +540,16 @@ command_line_for_hint(const char *subcommand)
  * The base is the token, the data directory or the environment, in that order of preference.
  * Explicit -d, -h, -p and -U options override it, except that -p is ignored with a token.  If
  * endpoints is not NULL, the resulting hosts and ports are added to it.
+ *
+ * If the options select a data directory, root continues as its owner.
  */
 ConnSpec *
 connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 {
 	ConnSpec   *spec = pg_malloc0(sizeof(ConnSpec));
 	bool		is_conninfo = common->dbname != NULL && is_connection_string(common->dbname);
+
+	continue_as_directory_owner(common, NULL);
 
 	/* PQconndefaults() includes the values from environment variables. */
 	spec->options = PQconndefaults();
@@ -558,8 +573,8 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 		spec->source = FROM_DIRECTORY;
 		spec_use_data_directory(spec, common);
 	}
-	else if (common->host == NULL && common->port == NULL && !is_conninfo)
-		spec_use_pgdata_env(spec);
+	else if (common->directory == NULL)
+		spec_use_pgdata_env(spec, options_get_data_directory(common));
 	if (is_conninfo)
 		spec_merge_conninfo(spec, common->dbname, true);
 	else if (common->dbname != NULL)
@@ -578,7 +593,7 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 	if (spec->as_member &&
 		(common->username != NULL || (common->host != NULL && common->host[0] == '/')))
 		connspec_set_option(spec, "channel_binding", "prefer");
-	spec->as_socket_owner = geteuid() == 0 && common->username == NULL && getenv("PGUSER") == NULL &&
+	spec->as_socket_owner = is_root() && common->username == NULL && getenv("PGUSER") == NULL &&
 		!has_explicit_role(spec);
 	connspec_set_option(spec, "target_session_attrs", "any");
 	connspec_set_option(spec, "fallback_application_name", "pg_quorum");

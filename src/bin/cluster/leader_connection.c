@@ -30,6 +30,7 @@ role_needs_tcp_connection(const CommonOptions *common)
 	char	   *host;
 	char	   *port;
 
+	continue_as_directory_owner(common, NULL);
 	return common->directory != NULL && common->host == NULL &&
 		server_address(common->directory, &host, &port) &&
 		socket_rejects_role(host, port, common->username);
@@ -267,6 +268,17 @@ connect_with_password_prompt(const char *conninfo)
 	return PQconnectdb(conninfo);
 }
 
+/* Put the password that this connection needs into PGPASSWORD, if a password file has it. */
+static void
+export_password(const char *conninfo)
+{
+	PGconn	   *conn = PQconnectdb(conninfo);
+
+	if (PQstatus(conn) == CONNECTION_OK && PQconnectionUsedPassword(conn))
+		setenv("PGPASSWORD", PQpass(conn), 1);
+	PQfinish(conn);
+}
+
 /*
  * Add quorum.connect_to=here to the user's startup options, if the members support it.  Otherwise a
  * per-role setting could forward the session to a server other than the one we connect to.
@@ -334,6 +346,8 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 	if (connspec_get_option(survey->spec, "password") != NULL &&
 		(as_member || survey->spec->source == FROM_OPTIONS))
 		setenv("PGPASSWORD", connspec_get_option(survey->spec, "password"), 1);
+	if (has_root_helper() && getenv("PGPASSFILE") != NULL)
+		export_password(text->data);	/* the programs that we run cannot read root's file */
 	may_need_password = survey->spec->source == FROM_DIRECTORY && !as_member;
 	if (may_need_password && standby == NULL && allow_delegation && survey->leader != NULL &&
 		try_delegated_login(text, survey, common))

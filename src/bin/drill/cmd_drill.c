@@ -16,6 +16,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "bin/base/os_user.h"
 #include "bin/cluster/member_survey.h"
 #include "bin/host/local_server_control.h"
 
@@ -309,11 +310,14 @@ confirm_drill(const Options *options, const Survey *survey)
 static int
 open_report_file(const char *path, bool *created)
 {
-	int			file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+	const char *name;
+	int			parent = open_parent_directory(path, &name);
+	int			file = parent < 0 ? -1 :
+		openat(parent, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
 
 	*created = file >= 0;
 	if (file < 0 && errno == EEXIST)
-		file = open(path, O_WRONLY | O_CLOEXEC);
+		file = open_checking_links(path, O_WRONLY);
 	if (file >= 0)
 		return file;
 	pg_log_error("could not open the report \"%s\" for writing: %m", path);
@@ -541,14 +545,20 @@ cmd_drill(int argc, char **argv)
 	};
 
 	read_options(argc, argv, option_table, help, 0);
+
+	/* Root may lose access to the file when it connects. */
+	if (geteuid() == 0 && options.report != NULL &&
+		(report = open_report_file(options.report, &created)) < 0)
+		return EXIT_DEGRADED;
+	continue_as_server_owner(&options.common, NULL);	/* to start a killed server */
 	leader = survey_connect_leader_or_exit(&survey, &options.common, 0);
 	if (!check_cluster_is_healthy(survey) || !check_all_members_allow_drill(&options, survey) ||
 		!check_no_all_tables_publication(leader) || !check_no_other_drill(leader))
 		return EXIT_DEGRADED;
 	if (!confirm_drill(&options, survey) ||
-		(options.report != NULL && (report = open_report_file(options.report, &created)) < 0))
+		(options.report != NULL && report < 0 &&
+		 (report = open_report_file(options.report, &created)) < 0))
 		return EXIT_DEGRADED;
-	continue_as_server_owner(&options.common, NULL);	/* to start a killed server */
 	code = run_drill(&options, survey, report);
 
 	/* Remove the report file if we created it but wrote nothing. */

@@ -54,15 +54,12 @@ postmaster_log_path(pid_t postmaster)
 		pg_strdup(path) : NULL;
 }
 
-/* Return true if we own the data directory, or are root and can use systemd or Debian's tools. */
 static bool
-can_start_server(const LocalServer *server, const char *unit)
+is_own_directory(const char *directory)
 {
-	struct stat of_directory;
+	struct stat st;
 
-	return stat(server->directory, &of_directory) == 0 &&
-		(geteuid() == of_directory.st_uid ||
-		 (geteuid() == 0 && (unit != NULL || server->config_directory != NULL)));
+	return stat(directory, &st) == 0 && st.st_uid == geteuid();
 }
 
 static bool
@@ -96,14 +93,14 @@ drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 
 	/*
 	 * The same path may exist on several hosts.  The server is local only if our backend is a child
-	 * of the postmaster in the local postmaster.pid.
+	 * of the postmaster in the local postmaster.pid.  Root must not rely on that file.
 	 */
-	if (!read_pid_file(server.directory, &victim->postmaster, &victim->shmid) ||
+	if (geteuid() == 0 || !read_pid_file(server.directory, &victim->postmaster, &victim->shmid) ||
 		process_parent(PQbackendPID(conn)) != victim->postmaster)
 		return;
 	find_config_directory(&server);
 	victim->unit = systemd_unit_of_running_server(&server);
-	if (!can_start_server(&server, victim->unit))
+	if (!is_own_directory(server.directory))
 		return;
 	server.log = postmaster_log_path(victim->postmaster);
 	victim->server = server;

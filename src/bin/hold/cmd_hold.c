@@ -13,6 +13,9 @@
 #include <unistd.h>
 
 #include "bin/base/child_command_watchdog.h"
+#include "bin/base/os_user.h"
+#include "bin/base/token.h"
+#include "bin/host/local_server_control.h"
 
 #define DEFAULT_TTL_SECONDS		10
 #define ACQUIRE_WAIT_SECONDS	60	/* longest wait in one quorum.acquire() call; the next call can
@@ -369,6 +372,29 @@ option_set_exit_code(const Option *option, char *value)
 }
 
 /*
+ * Build the connection parameters.  The command must run as root if root has started us, so we
+ * assume the privileges of the data directory's owner only while we read its files.
+ */
+static ConnSpec *
+create_spec(const CommonOptions *common, bool wait)
+{
+	const char *directory = geteuid() == 0 ? options_get_data_directory(common) : NULL;
+	ConnSpec   *spec;
+
+	if (directory != NULL)
+	{
+		token_keep_if_root(common->token);
+		switch_effective_user(find_directory_owner_or_exit("hold", directory));
+	}
+	if (wait)
+		wait_for_local_server(common->directory);
+	spec = connspec_create_from_options(common, NULL);
+	if (directory != NULL)
+		switch_effective_user(NULL);
+	return spec;
+}
+
+/*
  * Entry point of "pg_quorum hold".  Returns the command's exit code, or the --conflict-exit-code if
  * the lease was not acquired or was lost.
  */
@@ -393,9 +419,7 @@ cmd_hold(int argc, char **argv)
 		optind++;
 	if (optind >= argc)
 		return refuse_usage("hold", hold.name == NULL ? "no lock name given" : "no command given", NULL);
-	if (hold.wait != 0)
-		wait_for_local_server(common.directory);
-	hold.spec = connspec_create_from_options(&common, NULL);
+	hold.spec = create_spec(&common, hold.wait != 0);
 	hold.spec->timeout_ms = Min(hold.spec->timeout_ms, Max(hold.ttl * 1000 / 5, 200));
 	hold.holder = build_holder_name();
 	return hold_and_run(&hold, argv + optind);

@@ -9,13 +9,16 @@
  * renames the token file into place.
  *
  * Files named on the command line may be accessible to root only, so subcommands read or open them
- * before the switch.
+ * before the switch.  A command that remains root, such as one that connects to another host, sees
+ * no local server: see pid_file_line() and server_setting().
  */
 #include "local_server_control.h"
 
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -41,7 +44,9 @@ static pid_t child_pid;
 static uid_t owner_uid;
 static const char *owner_name;
 static const char *token_path = NULL;
-static char *token_temp_path;	/* used until the token is completely written */
+static int	token_directory;
+static const char *token_name;
+static char *token_temp_name;	/* used until the token is completely written */
 static int	token_fd = -1;
 
 /* ---- root helper process ---- */
@@ -63,12 +68,27 @@ runs_as_owner(const char *pid)
 }
 
 /*
+ * Return true if the cluster of "postgresql@VERSION-NAME.service" exists and may be the owner's.
+ * pg_ctlcluster requires its configuration to belong to root or to the owner of its data.
+ */
+static bool
+is_debian_cluster_of_owner(const char *unit)
+{
+	char	   *name = pnstrdup(unit, strlen(unit) - strlen(".service")) + strlen("postgresql@");
+	const char *version = strsep(&name, "-");
+	struct stat st;
+
+	return name != NULL &&
+		stat(psprintf("/etc/postgresql/%s/%s/postgresql.conf", version, name), &st) == 0 &&
+		(st.st_uid == 0 || st.st_uid == owner_uid);
+}
+
+/*
  * Return true if the systemd unit runs, or would run, as the owner of the data directory.
  *
  * Root must check this before controlling the unit.  The unit name is derived from files that the
- * unprivileged owner can modify, so it could name any service.  A stopped postgresql@ unit of
- * Debian is accepted although it has no User property: it starts the server as the owner of its
- * data directory.
+ * unprivileged owner can modify, so it could name any service.  A postgresql@ unit of Debian
+ * has no User property, and starts the server as the owner of its data directory.
  */
 static bool
 is_unit_of_owner(const char *unit)
@@ -78,7 +98,7 @@ is_unit_of_owner(const char *unit)
 	if (atoi(pid) > 0)
 		return runs_as_owner(pid);
 	return strcmp(systemd_unit_property(unit, "User"), owner_name) == 0 ||
-		is_debian_unit(unit);
+		(is_debian_unit(unit) && is_debian_cluster_of_owner(unit));
 }
 
 /*
@@ -117,7 +137,8 @@ run_systemctl(const char *action, const char *unit)
 static bool
 install_token_file(void)
 {
-	if (token_fd >= 0 && rename(token_temp_path, token_path) == 0)
+	if (token_fd >= 0 &&
+		renameat(token_directory, token_temp_name, token_directory, token_name) == 0)
 		token_fd = -1;
 	return token_fd < 0;
 }
@@ -181,7 +202,7 @@ root_helper_main(void)
 	}
 	(void) waitpid(child_pid, &status, 0);
 	if (token_fd >= 0)
-		(void) unlink(token_temp_path); /* the child never wrote a token */
+		(void) unlinkat(token_directory, token_temp_name, 0);	/* the child wrote no token */
 	fflush(NULL);
 	_exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_DEGRADED);
 }
@@ -197,25 +218,42 @@ open_token_file(const char *path)
 	struct stat before;
 
 	token_path = path;
-	token_temp_path = psprintf("%s.pg_quorum.tmp", path);
+	token_directory = open_parent_directory(path, &token_name);
+	if (token_directory < 0)
+		pg_fatal("could not write \"%s\": %m", path);
+	token_temp_name = psprintf("%s.pg_quorum.tmp", token_name);
 	if (lstat(path, &before) == 0 && !S_ISREG(before.st_mode))
 		pg_fatal("could not write \"%s\": not a regular file", path);
-	(void) unlink(token_temp_path);
-	token_fd = open(token_temp_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	(void) unlinkat(token_directory, token_temp_name, 0);
+	token_fd = openat(token_directory, token_temp_name,
+					  O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (token_fd < 0 ||
 		(user != NULL && fchown(token_fd, (uid_t) atoi(user), (gid_t) -1) != 0))
 		pg_fatal("could not write \"%s\": %m", path);
 }
 
 /*
- * If running as root, replace --token=@FILE by the token, because the owner may not be able to read
- * that file.  Call before continue_as_owner().
+ * Copy root's password file, if it has one, into memory, for libpq to use after the switch to
+ * "owner".  The owner cannot inspect this process, and the programs that it runs get no copy.
  */
-void
-read_token_as_root(CommonOptions *common)
+static void
+keep_password_file(const struct passwd *owner)
 {
-	if (geteuid() == 0 && common->token != NULL)
-		common->token = token_encode(token_read(common->token));
+	char		home[MAXPGPATH];
+	const char *path = getenv("PGPASSFILE") != NULL ? getenv("PGPASSFILE") :
+		get_home_path(home) ? psprintf("%s/.pgpass", home) : "";
+	const char *text = file_read_if_possible(path);
+	struct stat st;
+	int			fd;
+
+	/* libpq ignores a file that is accessible to other users. */
+	if (text == NULL || stat(path, &st) != 0 || (st.st_mode & (S_IRWXG | S_IRWXO)) != 0)
+		return;
+	fd = memfd_create("pg_quorum passwords", MFD_CLOEXEC);
+	if (fd < 0 || write(fd, text, strlen(text)) != (ssize_t) strlen(text) ||
+		fchmod(fd, S_IRUSR) != 0 || fchown(fd, owner->pw_uid, (gid_t) -1) != 0)
+		pg_fatal("could not copy password file \"%s\": %m", path);
+	setenv("PGPASSFILE", psprintf("/proc/self/fd/%d", fd), 1);
 }
 
 /* ---- unprivileged process ---- */
@@ -241,6 +279,7 @@ fork_as_user(const struct passwd *owner, const char *token_file)
 	if (child_pid > 0)
 		root_helper_main();
 	switch_to_user(owner);
+	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);	/* the helper cannot forward that signal */
 }
 
 /*
@@ -261,31 +300,82 @@ continue_as_owner(const char *subcommand, const char *directory, const char *tok
 }
 
 /*
- * If running as root, continue as the owner of the local server that the connection options select,
- * so that peer authentication accepts our sessions and those of the programs that we run.  Does
- * nothing if the options name a role, a token or another host.  token_file is the value of
- * --token-file, or NULL.
+ * Return the data directory that the options select, or NULL.  That is the one given with -D, or
+ * else $PGDATA if a server runs there and no option or variable names another server.
+ */
+const char *
+options_get_data_directory(const CommonOptions *common)
+{
+	const char *directory = getenv("PGDATA");
+
+	if (common->directory != NULL)
+		return common->directory;
+	if (directory == NULL || common->token != NULL || common->host != NULL ||
+		common->port != NULL || (common->dbname != NULL && is_connection_string(common->dbname)) ||
+		getenv("PGHOST") != NULL || getenv("PGHOSTADDR") != NULL || getenv("PGSERVICE") != NULL)
+		return NULL;
+	return access(psprintf("%s/postmaster.pid", directory), R_OK) == 0 ? directory : NULL;
+}
+
+static bool
+names_role(const CommonOptions *common)
+{
+	return common->username != NULL || getenv("PGUSER") != NULL || getenv("PGSERVICE") != NULL ||
+		(common->dbname != NULL && is_connection_string(common->dbname));
+}
+
+/*
+ * If running as root, and the connection options select a data directory, continue as its owner.  A
+ * role that the options name keeps its password.  token_file is the value of --token-file, or NULL.
+ */
+void
+continue_as_directory_owner(const CommonOptions *common, const char *token_file)
+{
+	const char *directory = geteuid() == 0 ? options_get_data_directory(common) : NULL;
+	const struct passwd *owner;
+
+	if (directory == NULL)
+		return;
+	token_keep_if_root(common->token);
+	owner = find_directory_owner_or_exit("-D", directory);
+	if (names_role(common))
+		keep_password_file(owner);
+	fork_as_user(owner, token_file);
+}
+
+/*
+ * Like continue_as_directory_owner().  If the options name neither a directory, a role nor a token,
+ * but lead to a local socket, continue as the owner of that server, so that peer authentication
+ * accepts our sessions and those of the programs that we run.
  */
 void
 continue_as_server_owner(const CommonOptions *common, const char *token_file)
 {
-	const char *directory = common->directory;
-	char	   *host = common->host;
-	char	   *port = common->port;
 	const struct passwd *owner;
 
-	if (geteuid() != 0 || common->username != NULL || common->token != NULL ||
-		getenv("PGUSER") != NULL || getenv("PGSERVICE") != NULL ||
-		(common->dbname != NULL && is_connection_string(common->dbname)))
+	continue_as_directory_owner(common, token_file);
+	if (geteuid() != 0 || common->token != NULL || names_role(common))
 		return;
-	if (directory == NULL && port == NULL && getenv("PGHOST") == NULL)
-		directory = getenv("PGDATA");
-	if (directory != NULL && host == NULL)
-		(void) server_address(directory, &host, &port);
-	owner = find_socket_owner(host != NULL ? host : getenv("PGHOST"),
-							  port != NULL ? port : getenv("PGPORT"));
+	owner = find_socket_owner(common->host != NULL ? common->host : getenv("PGHOST"),
+							  common->port != NULL ? common->port : getenv("PGPORT"));
 	if (owner != NULL)
 		fork_as_user(owner, token_file);
+}
+
+/*
+ * If running as root, and connected through a local socket, continue as the owner of that server.
+ * Connections to other hosts keep root's passwords.
+ */
+void
+continue_as_socket_owner(const PGconn *conn)
+{
+	const struct passwd *owner = geteuid() == 0 ?
+		find_socket_owner(PQhost(conn), PQport(conn)) : NULL;
+
+	if (owner == NULL)
+		return;
+	keep_password_file(owner);
+	fork_as_user(owner, NULL);
 }
 
 /* Return true if root started this command, so that root_helper_request() can succeed. */
@@ -338,20 +428,18 @@ root_helper_request(const char *action, const char *unit, const LocalServer *sta
 }
 
 /*
- * Write the token to the --token-file that was opened before dropping root privileges.  Returns
- * false if "path" was not opened that way, in which case the caller must write it.  Exits if the
- * write fails.
+ * Write a token or key to the --token-file.  If root started this command, the file was opened
+ * before dropping root privileges.  Exits on failure.
  */
-bool
-write_token_to_preopened_file(const char *path, const char *text)
+void
+write_token_file(const char *path, const char *text)
 {
 	size_t		length = strlen(text);
 
 	if (token_path == NULL || strcmp(path, token_path) != 0)
-		return false;
-	if (ftruncate(token_fd, 0) != 0 || lseek(token_fd, 0, SEEK_SET) != 0 ||
-		write(token_fd, text, length) != (ssize_t) length || fsync(token_fd) != 0 ||
-		!send_root_request(INSTALL_TOKEN_REQUEST, NULL))
+		file_write_secret(path, text);
+	else if (ftruncate(token_fd, 0) != 0 || lseek(token_fd, 0, SEEK_SET) != 0 ||
+			 write(token_fd, text, length) != (ssize_t) length || fsync(token_fd) != 0 ||
+			 !send_root_request(INSTALL_TOKEN_REQUEST, NULL))
 		pg_fatal("could not write \"%s\": %m", path);
-	return true;
 }

@@ -252,7 +252,7 @@ ask_program(const char *const *arguments, char **answer)
 char *
 server_setting(const LocalServer *server, const char *setting)
 {
-	/* -C comes first: so root may ask, too */
+	/* -C comes first, or the program would reject the real user ID of "pg_quorum hold". */
 	const char *arguments[] = {program("postgres"), "-C", setting, "-D", server->directory,
 	NULL, NULL, NULL};
 	char	   *value;
@@ -263,7 +263,8 @@ server_setting(const LocalServer *server, const char *setting)
 		arguments[6] = psprintf("config_file=%s/postgresql.conf", server->config_directory);
 	}
 
-	return ask_program(arguments, &value) ? value : NULL;
+	/* Root does not read a server's configuration; see drop_root_privileges.c. */
+	return geteuid() != 0 && ask_program(arguments, &value) ? value : NULL;
 }
 
 /* The server outlives this program, and would know secrets that were meant for it alone. */
@@ -432,7 +433,9 @@ server_stop(const LocalServer *server)
 char *
 pid_file_line(const char *directory, int number)
 {
-	char	   *text = file_read_text_if_exists(psprintf("%s/postmaster.pid", directory));
+	/* Root must find no local server, or it would go on to read that server's other files. */
+	char	   *text = geteuid() == 0 ? NULL :
+		file_read_text_if_exists(psprintf("%s/postmaster.pid", directory));
 	char	   *line = NULL;
 
 	for (int i = 0; i < number && text != NULL; i++)

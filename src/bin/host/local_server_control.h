@@ -162,12 +162,14 @@ extern void systemd_check_member(const char *directory, CheckCounts *report);
 #define ADD_DROP_IN_ACTION		"add-drop-in"
 #define REMOVE_DROP_IN_ACTION	"remove-drop-in"
 
-extern void read_token_as_root(CommonOptions *common);
+extern const char *options_get_data_directory(const CommonOptions *common);
 extern void continue_as_owner(const char *subcommand, const char *directory,
 							  const char *token_file);
+extern void continue_as_directory_owner(const CommonOptions *common, const char *token_file);
 extern void continue_as_server_owner(const CommonOptions *common, const char *token_file);
+extern void continue_as_socket_owner(const PGconn *conn);
 extern bool has_root_helper(void);
 extern bool root_helper_request(const char *action, const char *unit, const LocalServer *starting);
-extern bool write_token_to_preopened_file(const char *path, const char *text);
+extern void write_token_file(const char *path, const char *text);
 
 #endif							/* PGQ_LOCAL_SERVER_CONTROL_H */

@@ -445,7 +445,7 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 		common->dbname : "postgres";
 	if (!check_no_newline("the name of the database", setup->dbname))
 		return EXIT_USAGE;
-	read_token_as_root(common);
+	token_keep_if_root(common->token);
 	if (setup->server.directory != NULL)
 		continue_as_owner("init", setup->server.directory, setup->token_file);
 	else

@@ -767,10 +767,12 @@ cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 	if (getenv("PGDATA") != NULL)
 		clone->server.directory = absolute_path(getenv("PGDATA"));
 	read_options(argc, argv, options, help, 1);
+	token_keep_if_root(argv[optind]);
+	if (clone->server.directory != NULL)
+		continue_as_owner(argv[0], clone->server.directory, NULL);
 	if (!check_options(&join))
 		return usage_error(argv[0]);
-	join.token = token_read(optind < argc ? argv[optind] : NULL);
-	continue_as_owner(argv[0], clone->server.directory, NULL);
+	join.token = token_read(argv[optind]);
 	/* A token on stdin can be read only once, so pass it on as text. */
 	join.common.token = token_encode(join.token);
 	return run_join(&join);

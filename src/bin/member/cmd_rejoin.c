@@ -13,6 +13,7 @@
  *
  * The option --clone is implemented in reclone.c.
  */
+#include "bin/base/token.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/local_server_control.h"
@@ -353,7 +354,7 @@ cmd_rejoin(int argc, char **argv)
 		admin.common.directory = options_with_local_datadir_default(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Specify the data directory with -D.");
-	read_token_as_root(&admin.common);
+	token_keep_if_root(admin.common.token);
 	server.directory = admin.common.directory;
 	continue_as_owner("rejoin", server.directory, NULL);
 	find_config_directory(&server);

@@ -14,6 +14,8 @@
 #include "bin/base/token.h"
 #include "net/secret_keys.h"
 
+#define DATA_DIRECTORY_SQL	"SELECT pg_catalog.current_setting('data_directory')"
+
 static const char help[] =
 "pg_quorum token: print the token with which another host joins the cluster.\n\n"
 "Usage:\n  pg_quorum token [-D DIRECTORY] [--token-file=FILE] [--witness] [connection options]\n\n"
@@ -146,7 +148,7 @@ print_witness_key(PGconn *conn, const char *directory, const char *key_file)
 					  "Omit --witness, and give the witness the complete join token.");
 	if (key_file == NULL)
 		return fputs(keys, stdout) >= 0 && fflush(stdout) == 0;
-	file_write_secret(key_file, keys);
+	write_token_file(key_file, keys);
 	return true;
 }
 
@@ -178,9 +180,7 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 		return false;
 	if (token_file != NULL)
 	{
-		text = psprintf("%s\n", text);
-		if (!write_token_to_preopened_file(token_file, text))
-			file_write_secret(token_file, text);
+		write_token_file(token_file, psprintf("%s\n", text));
 		printf("Copy the file \"%s\" to another host. There, as the user that will own the server:\n\n"
 			   "  %s join -D DIRECTORY%s --address=ITS_ADDRESS @%s\n\n", token_file, progname,
 			   options, token_file);
@@ -191,6 +191,14 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 		   "The token is a secret: it lets a server join the cluster. It can also come from\n"
 		   "a file (@FILE), standard input (-) or PG_QUORUM_TOKEN.\n", progname, options, text);
 	return true;
+}
+
+/* If still root, continue as the owner of the data directory with the secret, unless it is NULL. */
+static void
+continue_as_secret_owner(CommonOptions common, const char *directory, const char *token_file)
+{
+	common.directory = directory;
+	continue_as_directory_owner(&common, token_file);
 }
 
 /*
@@ -216,6 +224,8 @@ cmd_token(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (common.directory != NULL)
 		directory = common.directory;
+	continue_as_server_owner(&common, file);
+	continue_as_secret_owner(common, directory, file);
 
 	/* Without this check, libpq's defaults could lead to another server on this host. */
 	if (common.port == NULL && common.dbname == NULL && !spec_check_local_server(&common))
@@ -232,6 +242,9 @@ cmd_token(int argc, char **argv)
 		pg_log_error_hint("%s", endpoint_error_hint(spec, &endpoints.list[0]));
 		return EXIT_UNREACHABLE;
 	}
+	if (geteuid() == 0)
+		continue_as_secret_owner(common, query_value(endpoints.list[0].conn, DATA_DIRECTORY_SQL, 0,
+													 NULL, 10000), file);
 	if (witness)
 		return print_witness_key(endpoints.list[0].conn, directory, file) ?
 			EXIT_FINE : EXIT_DEGRADED;

@@ -8,6 +8,7 @@
  */
 #include "undo.h"
 
+#include "bin/base/token.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/host/member_config_files.h"
 
@@ -195,7 +196,7 @@ undo_from_backup(Undo *undo)
 	PGconn	   *leader;
 	PGconn	   *standby;
 
-	read_token_as_root(&undo->common);
+	token_keep_if_root(undo->common.token);
 	continue_as_owner("undo", undo->restored.directory, NULL);
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)

@@ -465,7 +465,7 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 
 	if (!resolve_data_directories(opts))
 		return EXIT_USAGE;
-	read_token_as_root(&upgrade->common);
+	token_keep_if_root(upgrade->common.token);
 	if (env->old_server.directory != NULL)
 		continue_as_owner("upgrade", env->old_server.directory, NULL);
 	if (!opts->check)

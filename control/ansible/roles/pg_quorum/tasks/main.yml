@@ -16,10 +16,12 @@
   ansible.builtin.include_tasks: debian_cluster.yml
   when: pg_quorum_layout == 'debian' and not pg_quorum_is_witness
 
-- name: Create the directory of the member
+# pg_quorum up creates a data directory itself, as postgres, who can write its parent.
+- name: Create the directory of the witness
   ansible.builtin.command:
     cmd: install -d -m 0700 -o postgres -g postgres {{ pg_quorum_directory }}
     creates: "{{ pg_quorum_directory }}"
+  when: pg_quorum_is_witness
 
 - name: Check whether the witness has joined
   ansible.builtin.stat:
