@@ -330,10 +330,9 @@ sub measure_loss
 		$count{ $client->{way}{title} }++;
 		$survived{ $client->{way}{title} } += $cluster->query($site->{leader}, "SELECT count(*) FROM driven WHERE driver = '$client->{name}' AND pid IN ($pids)");
 	}
-	finish_clients(@clients);
 	print "\n| Way | Statements that survived $option{'loss-seconds'} s of $loss_percent % packet loss |\n|---|---|\n";
 	print "| $_ | $survived{$_} of $count{$_} |\n" for sort keys %count;
-	return;
+	return finish_clients(@clients);
 }
 
 sub print_pauses
