@@ -148,6 +148,8 @@ is(readlink(directory(1) . '/pg_wal'), "$base/wal", 'pg_wal stays a link');
 int statvfs(const char *path, struct statvfs *space)
 {
 	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	if (result != 0)
+		return result;
 	if (access("pg_quorum/pgsql_tmp.rewind/damaged", F_OK) == 0)
 		space->f_bavail = 0;
 	return result;

@@ -29,6 +29,8 @@ int stat(const char *path, struct stat *status)
 int statvfs(const char *path, struct statvfs *space)
 {
 	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	if (result != 0)
+		return result;
 	FILE *file = fopen(in_tablespace(path) ? "free_tablespace" : "free", "r");
 	char cause[256];
 	struct stat status;

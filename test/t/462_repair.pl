@@ -135,6 +135,8 @@ my $full_disk = QuorumPreload::library('full_at_boot', <<"C");
 int statvfs(const char *path, struct statvfs *space)
 {
 	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	if (result != 0)
+		return result;
 	if (strstr(path, "pgsql_tmp.rewind") != NULL && access("$flags/full", F_OK) == 0)
 		space->f_bavail = 0;
 	return result;
