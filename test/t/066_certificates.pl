@@ -102,9 +102,10 @@ like((run_it('pg_quorum', 'status', "--token=\@$token"))[2], qr/certificate veri
 
 my %saved = map { $_ => slurp_file(key_file(3, $_)) } qw(secret pgpass);
 succeeds('rm', '-r', key_file(3, ''));
-like(warnings(3), qr/certificates of other members are not verified/, 'check notices that the key directory was deleted');
-reload(3);
-wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 'SELECT 1') eq "1\n" });
+like(ask(3, q{SELECT string_agg(c::text, ' ') FROM quorum.check() c WHERE severity = 'error'}), qr/secret file cannot be read/,
+	'check notices that the key directory was deleted');
+ok(wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 'SELECT 1') eq "1\n" }),
+	'... and the member writes its certificates again');
 kill_node(3);
 succeeds('rm', '-r', key_file(3, ''));
 start(3);

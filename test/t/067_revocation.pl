@@ -114,7 +114,7 @@ QuorumProcesses::suspend($worker);
 succeeds('remove', 'n3', '-D', directory(1), '--yes');
 is_eventually(sub { sessions_on(1) }, 'direct forwarded2 superuser2', 'the sessions that came through a removed member end');
 is_eventually(sub { ask(1, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'quorum_3'}) }, '0', '... and its slot is dropped');
-is(ask(1, 'SELECT pid FROM pg_stat_replication'), $stream, '... and only the stream of the other standby remains');
+is(ask(1, q{SELECT pid FROM pg_stat_replication WHERE state <> 'startup'}), $stream, '... and only the stream of the other standby remains');
 ask(1, 'CREATE TABLE after_removal ()') // die;
 
 my $rejected_stream = qr/with ID 3\n.*That server is not a member of the cluster/;

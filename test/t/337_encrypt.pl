@@ -10,7 +10,7 @@ my ($old_password) = slurp_file(directory(1) . '/pg_quorum.pgpass') =~ /([^:\n]+
 
 sub encrypt { return run_it('pg_quorum', 'encrypt', '-D', directory(leader()), '--yes') }
 sub confirmed { return wait_until('all nodes confirm the step', sub { (ask(leader(), 'SELECT quorum.deliver_secret() IS NULL') // '') eq 't' }) }
-sub streams { return ask(leader(), q{SELECT string_agg(ssl::text, ' ') FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)}) }
+sub streams { return ask(leader(), q{SELECT string_agg(ssl::text, ' ') FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state <> 'startup'}) }
 
 sub reads_any_file
 {
