@@ -19,7 +19,7 @@
 #include "http/http_reason_texts.h"
 #include "net/messages_matched_by_cli.h"
 
-#define CHECK_TIMEOUT_MS	30000	/* it resolves the names of hosts */
+#define CHECK_TIMEOUT_MS	60000	/* it resolves host names, and waits for a probe */
 
 /* One row for each node, from its own connection. */
 static const char node_question[] =
