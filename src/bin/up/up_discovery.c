@@ -335,7 +335,7 @@ has_no_state(const Answer *answer)
 	return answer->incarnation != 0 && answer->kind != ANSWER_MISMATCH;
 }
 
-/* Return true if so many voters have proved to have lost their state that the rest is no majority. */
+/* Return true if so many voters are known to have lost their state that no majority remains. */
 static bool
 is_majority_lost(const Up *up, const Survey *survey, const Observation *seen)
 {

@@ -61,7 +61,8 @@ pgq_stop_backend(pid_t pid, int signal, PgqStopReason reason)
 	const PGPROC *proc = BackendPidGetProc(pid);
 
 	if (proc != NULL && proc - ProcGlobal->allProcs < MaxBackends)
-		entries[proc - ProcGlobal->allProcs] = (StopEntry) {pid, signal, reason, GetCurrentTimestamp()};
+		entries[proc - ProcGlobal->allProcs] =
+			(StopEntry) {pid, signal, reason, GetCurrentTimestamp()};
 	return kill(pid, signal) == 0;
 }
 

@@ -18,6 +18,7 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 
+#include "base/compat.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
@@ -41,7 +42,7 @@ restart_if_crash_recovery_cannot_begin(const char *message)
 {
 	char		reason[2 * QUORUM_REASON_SIZE];
 
-	if (PG_VERSION_NUM < 180000 || GetXLogReplayRecPtr(NULL) != InvalidXLogRecPtr)
+	if (!PGQ_IGNORES_EARLY_STARTUP_FAILURE || GetXLogReplayRecPtr(NULL) != InvalidXLogRecPtr)
 		return;
 	snprintf(reason, sizeof(reason), "recovery after a crash could not begin: %s", message);
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, reason);
