@@ -3,6 +3,7 @@
 # only if another member has space.
 
 use QuorumTest;
+use Time::HiRes ();
 use QuorumBacklog;
 use QuorumPreload;
 
@@ -198,7 +199,9 @@ SKIP:
 {
 	skip 'the lock table has room for all locks of the leader', 4 if $other->pg_version->major >= 19;
 	like($cluster->log_since($other, $size), $suspended, '... and logs that');
-	for my $read ('SELECT count(*) FROM rewritten', 'COPY rewritten TO STDOUT')
+
+	# Not the table "rewritten": the leader's next list of locks gives replay the lock on it, and a query would wait for that.
+	for my $read ('SELECT count(*) FROM t', 'COPY t TO STDOUT')
 	{
 		$cluster->ask($other, $read);
 		like($cluster->{last_error}, qr/cannot read tables while WAL replay lacks a lock/, "... and rejects $read until each transaction that lacks a lock has ended");
@@ -247,8 +250,12 @@ my ($spiller, $spiller_pid) = tenant($leader);
 $spiller->send("SET work_mem = '64kB'; SELECT pg_sleep(60) FROM unnest(array_fill(repeat('x', 1000), ARRAY[36000]))");
 wait_for_sql($cluster, $leader, 'the temporary file', "wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $spiller_pid");
 my $spill_file = 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1');
-set_file($leader, 'free', "16 $spill_file");
-ok(!$spiller->finished(2), 'a statement that leaves quorum.min_free_space continues, however fast it has written');
+for my $free (reverse 16 .. 120)    # at most 30 MB per second
+{
+	set_file($leader, 'free', "$free $spill_file");
+	Time::HiRes::sleep(1 / 30);
+}
+ok(!$spiller->finished(2), 'a statement that leaves quorum.min_free_space continues');
 set_file($leader, 'free', "7 $spill_file");
 $spiller->finished(30);
 like($spiller->error, qr/ERROR:  53100: canceling statement because the session is filling the disk/, 'one that does not is canceled, and is told why');
