@@ -240,7 +240,8 @@ static void
 keep_password_file(const struct passwd *owner)
 {
 	char		home[MAXPGPATH];
-	const char *path = getenv("PGPASSFILE") != NULL ? getenv("PGPASSFILE") :
+	const char *given = getenv("PGPASSFILE");
+	const char *path = given != NULL ? given :
 		get_home_path(home) ? psprintf("%s/.pgpass", home) : "";
 	const char *text = file_read_if_possible(path);
 	struct stat st;

@@ -74,7 +74,7 @@ choose_problem_for_peers(const HttpHealthReport *report)
 static void
 log_problem(const HttpProblem *problem)
 {
-	bool		is_for_other_host = problem->type->on_member &&
+	bool		is_for_other_host = problem->type->on_member && problem->member != NULL &&
 		strcmp(problem->member, pgq_node_name) != 0;
 	char		advice[HTTP_PROBLEM_SIZE] = "";
 	char		command[HTTP_PROBLEM_SIZE + MAXPGPATH];
