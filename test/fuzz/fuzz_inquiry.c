@@ -75,7 +75,7 @@ check_round_trip(const char *inquiry, const char *answer, const PgqLoginProfile 
 	if (profile->is_privileged || profile->verifier == NULL)
 		fuzz_require(again.verifier == NULL);
 	else
-		fuzz_require(strcmp(again.verifier, profile->verifier) == 0);
+		fuzz_require(again.verifier != NULL && strcmp(again.verifier, profile->verifier) == 0);
 }
 
 bool
