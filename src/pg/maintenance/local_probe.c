@@ -24,12 +24,14 @@
 #include "storage/fd.h"
 #include "storage/ipc.h"
 
+#include "base/config_file.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/program.h"
 #include "base/try_catch.h"
 #include "blocking_tasks_and_probes.h"
 #include "boot/boot.h"
+#include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
 #include "health/health.h"
 #include "net/state.h"
@@ -165,6 +167,24 @@ test_timeline_history(char *problem)
 	TLHistoryFilePath(path, timeline);
 	return timeline <= 1 || access(path, R_OK) == 0 ||
 		pgq_because(problem, "could not read \"%s\": %m; copy it from another member", path);
+}
+
+/* Test that the next start would not move the quorum port away from where the others connect. */
+static bool
+test_next_address(char *problem)
+{
+	static QuorumView view;
+	const char *next = pgq_config_find_value(pgq_config_read_files(), "quorum.address");
+	const QuorumMemberView *self = pgq_shmem_copy_view(&view) ?
+		quorum_view_find(&view, view.node_id) : NULL;
+	char		host[QUORUM_HOST_SIZE];
+	uint16		port;
+
+	if (self == NULL || next == NULL || strcmp(next, pgq_address) == 0 ||
+		!pgq_guc_split_address(next, host, &port) || port == self->member.quorum_port)
+		return true;
+	return pgq_because(problem, "quorum.address will be \"%.60s\", but the other members connect to port %u",
+					   next, self->member.quorum_port);
 }
 
 /* ---- programs ---- */
@@ -332,7 +352,7 @@ pgq_local_probe_run_all_tests(PgqProbeResult *result)
 {
 	pgq_local_probe_run_basic_tests(result);
 	if (result->restart_blocker[0] == '\0' && test_data_directory(result->restart_blocker) &&
-		test_state_file(result->restart_blocker))
+		test_state_file(result->restart_blocker) && test_next_address(result->restart_blocker))
 		(void) test_trial_start(result->restart_blocker);
 	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed &&
 		test_timeline_history(result->rewind_blocker))
