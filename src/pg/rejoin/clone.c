@@ -358,12 +358,13 @@ static bool
 clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMember *member,
 			 PgqCloneLinks *linked, char *why)
 {
-	static const char *arguments[PGQ_LINKED_MAX + 16];
+	static const char *arguments[PGQ_LINKED_MAX + 17];
 	PgqSource	source = {0};
 	PgqSourceInfo facts = {.tablespaces = &linked->source_tablespaces};
 	bool		is_leader = member->id == journal->source;
 	int			count = 0;
 	bool		no_room;
+	bool		uses_slot = true;
 
 	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 		return pgq_because(why, "%s", source.conninfo_error);
@@ -393,6 +394,14 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 						   "member.")));
 		if (copy(&source, arguments, count, &no_space, why))
 			return true;
+
+		/* Clients may have taken all slots.  This member's own slot retains the WAL as well. */
+		if (uses_slot && strstr(why, "CREATE_REPLICATION_SLOT") != NULL && clear_copy(linked))
+		{
+			uses_slot = no_room = false;
+			arguments[count++] = "--no-slot";
+			continue;
+		}
 		no_room = no_space && is_full(linked);
 		if (!clear_copy(linked) || !no_room || !has_old)
 			break;
