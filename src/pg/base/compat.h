@@ -130,9 +130,6 @@
 #define PGQ_ORIGINS_SETTING	"max_replication_slots"
 #endif
 
-/* During a crash restart, does the postmaster miss a startup process that fails before replay? */
-#define PGQ_IGNORES_EARLY_STARTUP_FAILURE	(PG_VERSION_NUM >= 180000)
-
 /* PostgreSQL 16 merged the privilege checks of all object types. */
 #if PG_VERSION_NUM >= 160000
 #define pgq_function_aclcheck(oid, role, mode) \

@@ -18,7 +18,6 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 
-#include "base/compat.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
@@ -34,15 +33,16 @@ static bool check_member_settings(char *notice);
 
 /*
  * Restart in place if the startup process fails after a crash, before replay has begun.  The
- * postmaster of PostgreSQL 18 ignores that exit, and would reject connections forever.  If the
- * error persists, the new postmaster exits as usual.  Called in the startup process.
+ * postmaster would reject connections for up to a minute before it exits, and in PostgreSQL 18
+ * forever.  If the error persists, the new postmaster exits at once.  Called in the startup
+ * process.
  */
 static void
 restart_if_crash_recovery_cannot_begin(const char *message)
 {
 	char		reason[2 * QUORUM_REASON_SIZE];
 
-	if (!PGQ_IGNORES_EARLY_STARTUP_FAILURE || GetXLogReplayRecPtr(NULL) != InvalidXLogRecPtr)
+	if (GetXLogReplayRecPtr(NULL) != InvalidXLogRecPtr)
 		return;
 	snprintf(reason, sizeof(reason), "recovery after a crash could not begin: %s", message);
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, reason);
