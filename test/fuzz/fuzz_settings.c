@@ -94,7 +94,7 @@ size_t
 fuzz_seed(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {
-		"n1", "node_2-a", "host:7432", "[::1]:5432", "10.0.0.1:65535", "30", "5min", "2d",
+		"n1", "node_2-a", "host:7432", "[::1]:5432", "10.0.0.1:65535", "30", "5min", "2d", "1 h",
 		"[fe80::1%eth0]:1", "a.b-c_d:1"
 	};
 
@@ -108,7 +108,7 @@ size_t
 fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {
-		"Name", "::1:5432", "[::1", "h:0", "h:65536", ":1", "h h:1", "h'x:1", "1 h"
+		"Name", "::1:5432", "[::1", "h:0", "h:65536", ":1", "h h:1", "h'x:1", "1 x"
 	};
 
 	if (number == (int) lengthof(texts))
