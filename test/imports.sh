@@ -64,7 +64,7 @@ check libpgcommon '
 	pg_b64_dec_len pg_b64_decode pg_b64_enc_len pg_b64_encode pg_dir_create_mode pg_file_create_mode
 	pg_free pg_freeaddrinfo_all pg_get_line pg_get_line_buf pg_getaddrinfo_all pg_getnameinfo_all
 	pg_global_prng_state pg_hmac_create pg_hmac_final pg_hmac_free pg_hmac_init pg_hmac_update
-	pg_log_generic pg_log_generic_v pg_logging_increase_verbosity pg_logging_init pg_malloc pg_malloc0 pg_prng_double
+	pg_log_generic pg_log_generic_v pg_logging_increase_verbosity pg_logging_init pg_logging_set_level pg_malloc pg_malloc0 pg_prng_double
 	pg_prng_seed_check pg_realloc pg_strdup pg_strip_crlf pnstrdup psprintf pstrdup resetStringInfo set_pglocale_pgservice
 	hash_bytes_uint32 makeStringInfo pg_clean_ascii pgfnames simple_prompt string_hash update_controlfile'
 
