@@ -49,7 +49,7 @@ like(ways(2), qr/^error: if n3 became the leader, this member could not replicat
 reload(3, $hba, "host all quorum_replicator all reject\n$lines");
 wait_until('the file is in force', sub { return ways(2) !~ /replication connection/ });
 like(ways(2), qr/^error: if n3 became the leader, this member could not be rewound from it: n3: FATAL: .*pg_hba\.conf rejects connection/, 'a line that rejects rewinds');
-like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN n3 could not be queried from this host: .*pg_hba\.conf rejects.* its settings were not checked/m, '... and "pg_quorum check"');
+like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^FAIL n3 rejects our session: .*pg_hba\.conf rejects/m, '... and "pg_quorum check"');
 reload(3, $hba, $lines);
 wait_until('the file is in force', sub { return ways(2) =~ /^ok/ });
 
@@ -114,7 +114,7 @@ wait_until('QuorumMemberDiverged fires', sub {
 	return $answer->{success} && fires('QuorumMemberDiverged', { leader => $answer->{content} });
 });
 pass('... and an alert fires');
-like((run_it('pg_quorum', 'check', '-D', directory($new)))[1], qr/^FAIL n$old .*\Q$why\E/m, '... whose command names the reason');
+like((run_it('pg_quorum', 'check', '-D', directory($new)))[1], qr/^FAIL n$old\b.*\Q$why\E/m, '... whose command names the reason');
 
 my $hurry = directory($old) . '/pg_wal/old';
 mkdir $hurry;
