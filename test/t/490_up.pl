@@ -133,6 +133,8 @@ append_to_file(directory(3) . '/postmaster.pid', join("\n", $pid, directory(3), 
 up_start(3, '--exec', '--secret-file=/nonexistent');
 ok(up_wait_for(1, qr/waiting for the existing cluster to elect a leader.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
 like(up_output(3), qr{the secret file "/nonexistent" is missing or unusable.*starting PostgreSQL}s, 'a member starts in a new container, without the secret file');
+wait_until('the lease that n3 may have granted before its start has ended',
+	sub { as_boss(3, q{SELECT now() - pg_postmaster_start_time() > '6 s'}) eq 't' });
 follow_advice('up-force', up_output(1), input => "n3\n", solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 1 .. 3 });
 
 lose_volume($_) for 1 .. 3;
