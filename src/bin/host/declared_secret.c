@@ -71,7 +71,7 @@ find_weakness(const char *text)
 }
 
 /*
- * Return why somebody could guess the text, or NULL.  Random text may contain punctuation, so a
+ * Return why the text is easy to guess, or NULL.  Random text may contain punctuation, so a
  * template's variable is recognized by its runs of letters of one case.
  */
 static const char *

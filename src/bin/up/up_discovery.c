@@ -376,7 +376,7 @@ examine_leaderless_cluster(const Up *up, const Survey *survey, Observation *seen
 			(up->nodes[i].is_witness ? seen->answers[i].kind == ANSWER_HAS_DATA :
 			 has_forming_marker(&survey->endpoints.list[i]));
 
-	/* Nobody can log in to force a member that still rejects clients. */
+	/* "pg_quorum force" cannot connect to a member that still rejects clients. */
 	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
 	{
 		if (m->endpoint != NULL && strcmp(m->kind, "voter") == 0 &&
