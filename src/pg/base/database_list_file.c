@@ -87,7 +87,7 @@ static DatabaseRank
 rank_database(Relation catalog, HeapTuple tuple, Oid role)
 {
 	bool		is_null;
-	Datum		value = heap_getattr(tuple, Anum_pg_database_datacl, catalog->rd_att, &is_null);
+	Datum		value = fastgetattr(tuple, Anum_pg_database_datacl, catalog->rd_att, &is_null);
 	bool		is_readable = !is_null && !VARATT_IS_EXTERNAL(DatumGetPointer(value));
 	const Acl  *acl = is_readable ? DatumGetAclP(value) : NULL;
 
