@@ -327,8 +327,9 @@ pgq_switchover_start_or_poll_target_probe(void)
  * consensus state machine choose.  Call after pgq_switchover_start_or_poll_target_probe() has
  * returned true.
  *
- * A successor is named only if some probes failed and others did not.  If all failed, the fault is
- * on this server or common to all, so the choice makes no difference.
+ * A successor is named only if some probes failed and others did not, or if the ranking has changed
+ * in favor of a member that was not probed.  If all failed, the fault is on this server or common
+ * to all, so the choice makes no difference.
  */
 QuorumNodeId
 pgq_switchover_best_probed_target(void)
@@ -345,6 +346,8 @@ pgq_switchover_best_probed_target(void)
 	probe = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
 	best = find_best_target(&view, &probe, "", &refusal, &refused_name);
+	if (best != NULL && probe.passed != QUORUM_NO_NODE && probe.passed != best->member.id)
+		return probe.passed;
 	return refusal != NULL && best != NULL ? best->member.id : QUORUM_NO_NODE;
 }
 

@@ -96,7 +96,10 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 		if (member_fails_probe(member, &result.failures[result.count]))
 			result.count++;
 		else if (result.best_first)
+		{
+			result.passed = member->id;
 			break;
+		}
 	}
 	if (!result.best_first)
 		pgq_local_probe_run_all_tests(&result);
