@@ -223,6 +223,8 @@ change('http-port-in-use', $NO_CAUSE, moved_to_busy_port("quorum.http_address = 
 change('listen-address-foreign', qr/listen_addresses/, setting("listen_addresses = '192.0.2.1'"));
 change('port-rejected', qr/refuse/, closed_port('port', 'reject with tcp reset'), firewall => 1, places => ['standby']);
 change('port-dropped', qr/time/, closed_port('port', 'drop'), firewall => 1, places => ['standby']);
+change('quorum-port-rejected', qr/quorum port/, closed_port('quorum_port', 'reject with tcp reset'), firewall => 1, places => ['standby']);
+change('quorum-port-dropped', qr/quorum port/, closed_port('quorum_port', 'drop'), firewall => 1, places => ['all']);
 
 # ---- resources ----
 

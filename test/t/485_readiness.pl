@@ -10,7 +10,8 @@ use Digest::MD5 qw(md5);
 use List::Util qw(max min);
 use PostgreSQL::Test::Cluster ();
 
-my $FIXED_TRIALS = 'pg_rewind-broken:leader:new state-removed:leader:converted library-truncated:leader:new public-privileges-revoked:catalog:converted';
+my $FIXED_TRIALS = 'pg_rewind-broken:leader:new state-removed:leader:converted library-truncated:leader:new '
+  . 'public-privileges-revoked:catalog:converted quorum-port-rejected:standby:new';
 my @KINDS = qw(new converted);
 
 my $seed = $ENV{SEED} // 1;

@@ -209,20 +209,6 @@ pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *v
 }
 
 /*
- * Return true if the member at this index is connected, but has a cluster secret that this server
- * no longer accepts.  Connections survive a reload, so the mismatch would otherwise show only at
- * the next reconnect.
- */
-static bool
-has_mismatched_secret(const QuorumView *view, int index)
-{
-	const QuorumMemberView *member = &view->members[index];
-
-	return !member->is_self && member->heard &&
-		(pg_atomic_read_u32(&pgq_shared->secret_rejected_mask) >> index & 1) != 0;
-}
-
-/*
  * Report, under the topic "members", each member that two servers claim to be or that has a
  * different cluster secret.
  */
@@ -238,7 +224,7 @@ pgq_check_duplicate_members_and_secrets(PgqReportFinding report, const QuorumVie
 							"server log shows its address.",
 				   "Stop the copy. Then restart the original if it is also refused.",
 				   PGQ_DUPLICATE_ID_TEXT " %s", name);
-		if (has_mismatched_secret(view, i))
+		if (pgq_member_has_rejected_secret(view, i))
 			report("error", "This server will refuse the next connection from that member.",
 				   "Use the same secret file on all members, and reload.", "%s has another secret", name);
 	}

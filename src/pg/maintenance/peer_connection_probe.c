@@ -22,6 +22,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat.h"
+#include "base/files.h"
 #include "base/program.h"
 #include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
@@ -261,6 +262,39 @@ test_stream(const QuorumMember *member, char *reason)
 	return TEST_FAILED;
 }
 
+/* The connection of test_quorum_port(). */
+static PGconn *quorum_port_conn;
+
+static bool
+quorum_port_has_accepted(void)
+{
+	return PQstatus(quorum_port_conn) == CONNECTION_MADE;
+}
+
+/*
+ * Test that the member's quorum port accepts a new connection, which this server needs after a
+ * restart.  A stateful firewall lets the existing one continue.  libpq only tries the addresses; we
+ * close the connection before it sends anything.  Sets "reason" if the test fails.
+ */
+static bool
+test_quorum_port(const QuorumMember *member, char *reason)
+{
+	uint64		deadline = pgq_now_mono() + PGQ_STREAM_CONNECT_MS * UINT64CONST(1000);
+	char	   *error;
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &error);
+	bool		accepted;
+
+	if (conninfo == NULL)
+		return true;			/* test_stream() reports that */
+	quorum_port_conn = PQconnectStart(psprintf("%s port=%u", conninfo, member->quorum_port));
+	(void) pgq_remote_complete_connect(quorum_port_conn, deadline, quorum_port_has_accepted);
+	accepted = quorum_port_has_accepted() ||
+		pgq_because(reason, "%s: its quorum port %u accepts no new connection", member->name,
+					member->quorum_port);
+	PQfinish(quorum_port_conn);
+	return accepted;
+}
+
 /*
  * Run the queries with which a rewind from the member begins (see examine() in rejoin.c), and
  * return the result of pgq_rejoin_peer_try_rewind().  *term is set to the term that the member
@@ -300,7 +334,8 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 		if (tried > 0)
 			pgq_program_pause(RETRY_DELAY_MS);
 		stream = test_stream(member, failure->reason);
-		failure->stream_failed = stream == TEST_FAILED;
+		failure->stream_failed = stream == TEST_FAILED ||
+			(stream == TEST_PASSED && !test_quorum_port(member, failure->reason));
 		if (failure->stream_failed)
 			continue;
 		if (stream == TEST_NOT_POSSIBLE || pgq_shared->is_delayed)

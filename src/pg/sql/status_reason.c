@@ -250,6 +250,33 @@ describe_failed_probe(const QuorumView *view, char *buffer)
 }
 
 /*
+ * Return true if the member at this index is connected, but has a cluster secret that this server
+ * no longer accepts.  Connections survive a reload, so the mismatch would otherwise show only at
+ * the next reconnect.
+ */
+bool
+pgq_member_has_rejected_secret(const QuorumView *view, int index)
+{
+	const QuorumMemberView *member = &view->members[index];
+
+	return !member->is_self && member->heard &&
+		(pg_atomic_read_u32(&pgq_shared->secret_rejected_mask) >> index & 1) != 0;
+}
+
+/* Write a message if this server would reject the next connection from a connected member. */
+static void
+describe_rejected_secret(const QuorumView *view, char *buffer)
+{
+	for (int i = 0; i < view->member_count && buffer[0] == '\0'; i++)
+	{
+		if (pgq_member_has_rejected_secret(view, i))
+			snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s has another secret",
+					 http_problem_types[HTTP_PROBLEM_CANNOT_FOLLOW].reason,
+					 view->members[i].member.name);
+	}
+}
+
+/*
  * Return the most serious problem of this server, for the column "reason" of quorum.status, or an
  * empty string if there is none.  "view" may be NULL.  The result is a constant or points to
  * "buffer" (QUORUM_REASON_SIZE bytes).
@@ -318,6 +345,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		pgq_lost_slots_describe(buffer);
 	if (buffer[0] == '\0')
 		describe_failed_probe(view, buffer);
+	describe_rejected_secret(view, buffer);
 
 	/* These reasons do not degrade the cluster, so they must not hide one that does. */
 	if (buffer[0] == '\0')
