@@ -10,6 +10,7 @@ use warnings;
 use Fcntl ();
 use File::Path qw(make_path remove_tree);
 use IO::Select ();
+use List::Util ();
 use MutantList;
 use POSIX ();
 use QuorumNodes;
@@ -319,7 +320,19 @@ sub torture
 # A failure as the list wants it: an assertion, a test that is not ok, a last word.
 sub is_sign { my ($line, $says) = @_; return $line !~ /^\s*ok\b/ && index($line, $says) >= 0 }
 
-# (verdict, seconds, last words): passes, dies (as the list says), fails (otherwise), error.
+# Return why a suite that has passed may not have reached the check $says, or nothing if it has.  TAP does not name
+# skipped checks, so after any skip the check counts as reached only if it is among the passed ones.
+sub skip_reason
+{
+	my ($says, @lines) = @_;
+	my @reasons = map { /^\s*(?:(?:1\.\.0|ok \d+) # skip|skipped -)\s*(.*)/i } @lines;
+	my $name = ($says // '') =~ s/^not ok \d+ - //r;
+
+	return if !@reasons || ($name ne '' && grep { /^\s*ok \d+ - / && index($_, $name) >= 0 } @lines);
+	return join '; ', List::Util::uniq(@reasons);
+}
+
+# (verdict, seconds, last words): passes, skipped, dies (as the list says), fails (otherwise), error.
 sub judge
 {
 	my ($self, $kill) = @_;
@@ -344,6 +357,8 @@ sub judge
 	my ($last) = grep { /^\s*not ok|in vain|^BROKEN|SAFETY|LIVENESS|CRASH|^Bail/ } @lines;
 	$last //= $lines[-1] // 'said nothing';
 	return ('fails', $seconds, 'no end') if !defined $status;
+	my $skipped = $status == 0 ? skip_reason($says, @lines) : undef;
+	return ('skipped', $seconds, $skipped) if defined $skipped;
 	return ('passes', $seconds, $last) if $status == 0 || ($kill->{kind} eq 'model' && $status == 2);
 	return ('error', $seconds, $last) if $status == 126 || ($status == 1 && $kill->{kind} =~ /^(sim|pairs|turns|model)$/);
 	return (defined $says ? 'fails' : 'dies', $seconds, $last);

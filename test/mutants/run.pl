@@ -10,7 +10,7 @@
 # perl test/mutants/run.pl --page		prints the list as a page
 # perl test/mutants/run.pl --record <TABLE	keep the seconds of a table in test/mutants/seconds
 #
-# exit status: 0 each is noticed as the list says, 1 one is not, 2 wrong usage
+# exit status: 0 each is noticed as the list says, 1 one is not or was not run, 2 wrong usage
 use strict;
 use warnings;
 use FindBin ();
@@ -109,10 +109,10 @@ if (defined $option{logs})
 	chomp($option{logs} = `cd '$option{logs}' && pwd`);
 }
 my @parts = qw(src test control sql expected docs Makefile);
-my %needed_by = (older => qr/^tap 335$/, released => qr/^tap (?:151|334)$/);
-for my $target (sort keys %needed_by)
+my @programs = map { glob "test/t/$_->{words}[0]_*.pl" } grep { $_->{kind} eq 'tap' } @kills;
+for my $target (qw(older released))
 {
-	next if !grep { $_->{call} =~ $needed_by{$target} } @kills;
+	next if !grep { MutantList::slurp($_) =~ m{build/$target} } @programs;
 	system($ENV{MAKE} || 'make', '-s', '--no-print-directory', '-j2', $target) == 0 or die "make $target failed\n";
 	push @parts, "build/$target";
 }
@@ -177,7 +177,7 @@ sub distrust
 	if (!exists $worker->{distrust}{$call})
 	{
 		my ($verdict, $seconds, $said) = $worker->judge({ kind => $kill->{kind}, words => \@words });
-		$worker->{distrust}{$call} = $verdict eq 'passes' ? '' : "$call does not pass on the unchanged sources: $said";
+		$worker->{distrust}{$call} = $verdict =~ /^(?:passes|skipped)$/ ? '' : "$call does not pass on the unchanged sources: $said";
 	}
 	return $worker->{distrust}{$call};
 }
@@ -185,7 +185,7 @@ sub distrust
 sub try_mutant
 {
 	my ($worker, $mutant) = @_;
-	my (@killed, @missed);
+	my (@killed, @missed, @skipped);
 	my $seconds = 0;
 
 	for my $kill (@{ $mutant->{kills} })
@@ -200,14 +200,15 @@ sub try_mutant
 		my ($verdict, $took, $said) = $worker->judge($kill);
 		$worker->put_back;
 		$seconds += $took;
-		if ($verdict ne 'dies') { push @missed, "$kill->{call} $verdict: $said" }
+		if ($verdict eq 'skipped') { push @skipped, "$kill->{call} was skipped: $said" }
+		elsif ($verdict ne 'dies') { push @missed, "$kill->{call} $verdict: $said" }
 		else
 		{
 			push @killed, defined $kill->{says} ? "$kill->{call}: $kill->{says}" : $kill->{call};
 			last if !$option{all};
 		}
 	}
-	return { mutant => $mutant, killed => \@killed, missed => \@missed, seconds => $seconds };
+	return { mutant => $mutant, killed => \@killed, missed => \@missed, skipped => \@skipped, seconds => $seconds };
 }
 
 # Each worker first runs a suite on the unchanged sources, so the mutants of a suite are handed out in groups.
@@ -228,20 +229,22 @@ printf "| %-22s | %-66s | %-72s | %7s |\n", 'mutant', 'protection that is taken 
 share_out(\@workers,
 	sub {
 		my ($worker, $group, $tell) = @_;
-		$tell->(eval { try_mutant($worker, $_) } // { mutant => $_, killed => [], missed => [$@], seconds => 0 }) for @$group;
+		$tell->(eval { try_mutant($worker, $_) } // { mutant => $_, killed => [], missed => [$@], skipped => [], seconds => 0 }) for @$group;
 	},
 	sub {
 		my ($found) = @_;
 		my ($mutant, @killed) = ($found->{mutant}, @{ $found->{killed} });
-		printf "| %-22s | %-66s | %-72s | %7.1f |\n", $mutant->{name}, $mutant->{hole}, join('; ', @killed) || 'SURVIVES', $found->{seconds};
+		my $ran = @killed || @{ $found->{missed} };
+		printf "| %-22s | %-66s | %-72s | %7.1f |\n", $mutant->{name}, $mutant->{hole}, join('; ', @killed) || ($ran ? 'SURVIVES' : 'NOT RUN'), $found->{seconds};
+		print map { "    $_\n" } @{ $found->{skipped} };
 		print map { '    not as the list says: ' . (s/\s*\n/ /gr =~ s/ $//r) . "\n" } @{ $found->{missed} };
-		@killed ? $dead++ : $alive++;
+		@killed ? $dead++ : $alive++ if $ran;
 		$bad++ if @{ $found->{missed} };
 	},
 	@groups);
 
 my $lost = @mutants - $dead - $alive;
-printf "\n%d mutants, %d die, %d survive%s, %.0f s%s\n", scalar @mutants, $dead, $alive, $lost ? ", $lost were not tried" : '', time() - $began,
+printf "\n%d mutants, %d die, %d survive%s, %.0f s%s\n", scalar @mutants, $dead, $alive, $lost ? ", $lost were not run" : '', time() - $began,
   $without ? "; $without more are for other suites" : '';
 print "what the suites said is in $logs\n" if defined $option{logs};
 QuorumNodes::close_workspace(1);

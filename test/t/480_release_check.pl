@@ -1,9 +1,12 @@
 # 480_release_check.pl
 #	  "make release-check" resumes a run and reports each step truthfully; "make help" lists real targets.
+#	  The mutant runner recognizes a skipped test.
 use strict;
 use warnings;
 use FindBin ();
+use lib "$FindBin::RealBin/../mutants";
 use IPC::Run ();
+use MutantSuites;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -55,5 +58,12 @@ my %listed = map { $_ => 1 } $help =~ /^  (\S+)/mg;
 ok($listed{test} && $listed{install}, 'make help lists the targets');
 is(join(' ', grep { $database !~ /^\Q$_\E:/m } sort keys %listed), '', 'each of them exists');
 is(join(' ', grep { !$listed{$_} } slurp_file("$top/test/release-steps") =~ /^[^#\s]+ +make (\S+)/mg), '', 'the release check calls only these');
+
+# The output of a test program that has passed with a mutant, which the check "gate" should have detected.
+sub skip_reason { my (@lines) = @_; return scalar MutantSuites::skip_reason('gate', @lines) }
+is(skip_reason('1..0 # SKIP no tool'), 'no tool', 'a mutant is not run if its program is skipped');
+is(skip_reason('ok 1 - other', 'ok 2 # skip no tool', 'ok 3 # skip no tool'), 'no tool', 'a mutant is not run if its check is skipped');
+is(skip_reason('ok 1 - gate', 'ok 2 # skip no tool'), undef, 'a mutant survives if only other checks are skipped');
+is(skip_reason('ok 1 - other'), undef, 'a mutant survives if nothing is skipped');
 
 done_testing();
