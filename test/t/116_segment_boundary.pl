@@ -3,7 +3,7 @@
 
 use QuorumTest;
 use QuorumBacklog;
-use QuorumLate;
+use QuorumDelayed;
 
 my $segment_size = 1024 * 1024;
 my $cluster = QuorumCluster->new('boundary', nodes => 3, lease => 3000, initdb => ['--wal-segsize=1'], conf => <<'CONF');
@@ -84,7 +84,7 @@ sub diverge_and_rejoin
 
 my @voters = $cluster->nodes;
 $_->safe_psql('postgres', 'ALTER SYSTEM SET summarize_wal = on; SELECT pg_reload_conf()') for $has_summarizer ? @voters : ();
-my ($delayed) = QuorumLate->new($cluster, [4], '1s')->nodes;
+my ($delayed) = QuorumDelayed->new($cluster, [4], '1s')->nodes;
 $cluster->wait_for_followers;
 
 # ---- a switchover ----

@@ -7,7 +7,7 @@
 use QuorumTest;
 use IO::Select;
 use POSIX ();
-use QuorumLate;
+use QuorumDelayed;
 use QuorumPreload;
 use Time::HiRes qw(sleep);
 
@@ -19,7 +19,7 @@ my ($standby, $other) = $cluster->followers;
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (n int)');
 $cluster->wait_for_followers;
-my ($delayed) = QuorumLate->new($cluster, [4])->nodes;
+my ($delayed) = QuorumDelayed->new($cluster, [4])->nodes;
 $leader->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('decoding', 'pgoutput')});
 
 sub term { return $cluster->ask($cluster->leader, 'SELECT term FROM quorum.status', timeout => 60) }

@@ -7,7 +7,7 @@ use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
 use QuorumByCommand;
-use QuorumLost;
+use QuorumLostLeader;
 use QuorumState;
 use Time::HiRes qw(time usleep);
 

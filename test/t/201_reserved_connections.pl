@@ -4,7 +4,7 @@
 
 use QuorumTest;
 use QuorumByCommand;
-use QuorumLost;
+use QuorumLostLeader;
 use Time::HiRes qw(time usleep);
 
 my $app = 'host=127.0.0.1 user=app password=app';

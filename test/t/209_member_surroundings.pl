@@ -7,7 +7,7 @@
 use QuorumTest;
 use IO::Socket::INET;
 use QuorumByCommand;
-use QuorumLost;
+use QuorumLostLeader;
 use QuorumPreload;
 
 my $files = PostgreSQL::Test::Utils::tempdir();

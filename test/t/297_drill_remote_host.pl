@@ -2,7 +2,7 @@
 # has to do, and goes on when that is done.
 
 use QuorumTest;
-use QuorumNewer;
+use QuorumMajorUpgrade;
 use QuorumProcesses;
 
 my $cluster = QuorumCluster->new('elsewhere', nodes => 2, witness => 1, conf => 'quorum.allow_drills = on');
@@ -32,12 +32,12 @@ like($out, qr/^NOT PASSED: Writes stopped for at most .* \(the limit is 1 ms\)/m
 
 # One that systemd runs, and whose owner may not start it there.
 my $unit = PostgreSQL::Test::Utils::tempdir();
-my $group = QuorumNewer::group_of_processes("$unit/group");
+my $group = QuorumMajorUpgrade::group_of_processes("$unit/group");
 {
 	$cluster->wait_for_followers;
 	$leader = $cluster->leader;
 	PostgreSQL::Test::Utils::append_to_file("$unit/group", "0::/system.slice/shop.service\n");
-	QuorumNewer::make_program("$unit/systemctl", 'case "$*" in *MainPID*) echo ' . $cluster->postmaster_pid($leader) . ' ;; *Restart*) echo no ;; *) exit 1 ;; esac');
+	QuorumMajorUpgrade::make_program("$unit/systemctl", 'case "$*" in *MainPID*) echo ' . $cluster->postmaster_pid($leader) . ' ;; *Restart*) echo no ;; *) exit 1 ;; esac');
 	local @ENV{qw(PATH LD_PRELOAD)} = ("$unit:$ENV{PATH}", $group);
 	$run = IPC::Run::start([ 'pg_quorum', 'drill', '-h', $leader->host, '-p', $leader->port, '--fault=kill' ], '>', "$directory/out", '2>', "$directory/err", IPC::Run::timeout(120));
 	delete $ENV{LD_PRELOAD};

@@ -4,9 +4,9 @@
 
 use QuorumTest;
 use IO::Socket::UNIX;
-use QuorumSpaces;
+use QuorumTablespaces;
 
-my ($cluster, $places) = QuorumSpaces::three('others');
+my ($cluster, $places) = QuorumTablespaces::three('others');
 my $old = $cluster->leader;
 
 for my $node ($cluster->nodes)

@@ -4,13 +4,13 @@
 
 use QuorumTest;
 use QuorumByCommand;
-use QuorumNewer;
+use QuorumMajorUpgrade;
 use Time::HiRes qw(usleep);
 
-QuorumNewer::speak_german();
+QuorumMajorUpgrade::speak_german();
 push @settings, '--set=autovacuum_max_workers=20';
-my $old = QuorumNewer::major();
-my ($release, $new_port, @upgrade) = QuorumNewer::cluster();
+my $old = QuorumMajorUpgrade::major();
+my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 
 # As between hosts, no rule lets the role of the copy in.  And nobody comes in without a password.
 my $owner = getpwuid $<;
@@ -25,8 +25,8 @@ for my $node (1, 2)
 }
 
 ask(1, q{CREATE ROLE app LOGIN PASSWORD 'known'; CREATE ROLE writer LOGIN PASSWORD 'known' IN ROLE app});
-QuorumNewer::let_writers_in(1, 2);
-QuorumNewer::pass_checks($release);
+QuorumMajorUpgrade::let_writers_in(1, 2);
+QuorumMajorUpgrade::pass_checks($release);
 ask(1, 'CREATE TABLE orders (id bigserial PRIMARY KEY, writer int, number int, place text)');
 ask(1, 'CREATE TABLE keyless (writer int, number int)');
 ask(1, 'GRANT ALL ON ALL TABLES IN SCHEMA public TO app; GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO app');
@@ -38,14 +38,14 @@ ask(1, q{CREATE TRIGGER note AFTER INSERT ON keyless FOR EACH ROW EXECUTE FUNCTI
 ask(1, q{CREATE ROLE bob LOGIN; CREATE ROLE carol SUPERUSER IN ROLE app; CREATE ROLE dave; CREATE ROLE one; CREATE ROLE two; GRANT CONNECT ON DATABASE shop TO app; CREATE SEQUENCE numbers});
 ask(1, q{CREATE ROLE erin; CREATE TABLE hers (id int PRIMARY KEY); ALTER TABLE hers OWNER TO erin; GRANT SELECT ON orders TO erin; CREATE ROLE frank LOGIN});
 
-sub at { my ($port, $sql) = @_; return QuorumNewer::at($port, 'shop', $sql) }
+sub at { my ($port, $sql) = @_; return QuorumMajorUpgrade::at($port, 'shop', $sql) }
 my $objects = q{SELECT m.oid, lomowner::regrole, lomacl, obj_description(m.oid, 'pg_largeobject'), encode(lo_get(m.oid), 'escape') FROM pg_largeobject_metadata m ORDER BY 1};
 
 # A server of somebody else, which the cluster subscribes to.
 is((run_it('initdb', '-D', directory(4), '-A', 'trust', '--no-sync'))[0], 0, 'another server');
 append_to_file(directory(4) . '/postgresql.conf', "port = $port{4}[0]\nunix_socket_directories = '$sockets'\nlisten_addresses = ''\nwal_level = logical\nshared_buffers = 16MB\n");
 is((run_it('pg_ctl', '-D', directory(4), '-l', directory(4) . '/server.log', '-w', 'start'))[0], 0, '... runs');
-sub theirs { return QuorumNewer::at($port{4}[0], 'postgres', $_[0]) }
+sub theirs { return QuorumMajorUpgrade::at($port{4}[0], 'postgres', $_[0]) }
 my $from = "CONNECTION 'host=$sockets port=$port{4}[0] dbname=postgres' PUBLICATION news";
 theirs('CREATE TABLE news (id int PRIMARY KEY); CREATE PUBLICATION news FOR TABLE news; INSERT INTO news VALUES (1)');
 is(at($port{1}[0], <<"SQL"), '', 'what replication leaves out');
@@ -74,12 +74,12 @@ like($out, qr/^adding cluster-wide pg_hba.conf rules for role "quorum_upgrade"/m
 
 # pg_upgrade to 18 or later brings statistics along, but not what autovacuum counts.
 is(at($new_port, 'SELECT count(*) FROM pg_stat_user_tables WHERE last_analyze IS NULL AND pg_relation_size(relid) > 0 AND relname <> $$built_on$$'), '0', '... where autovacuum knows each table');
-is(at($new_port, q{SELECT current_setting('autovacuum_worker_slots', true)}), '20', '... and has a place for each worker') if (QuorumNewer::release() // 0) >= 18;
+is(at($new_port, q{SELECT current_setting('autovacuum_worker_slots', true)}), '20', '... and has a place for each worker') if (QuorumMajorUpgrade::release() // 0) >= 18;
 
 # ---- clients ---------------------------------------------------------------------------------------------
 
-my $clients = QuorumNewer::clients($port{1}[0], $new_port);
-sub more { return QuorumNewer::more($clients) }
+my $clients = QuorumMajorUpgrade::clients($port{1}[0], $new_port);
+sub more { return QuorumMajorUpgrade::more($clients) }
 
 sub change
 {
@@ -121,11 +121,11 @@ like($err, qr/cluster has the enabled subscription "news" in database "shop"/, '
 
 # A check whose query fails must not pass.  If this one did, the next would report the subscription.
 my $rename = 'SET session_replication_role = replica; ALTER VIEW pg_catalog.pg_prepared_xacts RENAME COLUMN';
-QuorumNewer::at($port{1}[0], 'postgres', "$rename prepared TO hidden");
+QuorumMajorUpgrade::at($port{1}[0], 'postgres', "$rename prepared TO hidden");
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 like("$rc $err", qr/^1 .*column "prepared" does not exist|^1 .*Spalte .{1,2}prepared/s, 'the query for prepared transactions fails');
 unlike($err, qr/cluster has the enabled subscription/, '... which stops the cutover');
-QuorumNewer::at($port{1}[0], 'postgres', "$rename hidden TO prepared");
+QuorumMajorUpgrade::at($port{1}[0], 'postgres', "$rename hidden TO prepared");
 
 # As docs/upgrade-replication.md has it.
 ask(1, 'ALTER SUBSCRIPTION news DISABLE');
@@ -154,13 +154,13 @@ is(ask(1, $shared), $expected, 'rights that were given and taken away');
 	like($err, qr/schema of database "shop" differs between the old and the new cluster.*Name: there; Type: VIEW/s, '... and named') or diag($out, $err);
 	is(at($new_port, 'DROP VIEW there'), '', 'it goes');
 	# Templates are not compared.
-	is(QuorumNewer::at($new_port, 'template1', 'CREATE TABLE his (); ALTER TABLE his OWNER TO frank'), '', 'a role that has gone owns something there');
+	is(QuorumMajorUpgrade::at($new_port, 'template1', 'CREATE TABLE his (); ALTER TABLE his OWNER TO frank'), '', 'a role that has gone owns something there');
 }
 
 change('to the new release', qr/^PostgreSQL $release accepts writes after a pause of \d\.\d s$/m);
 like($out, qr/^shop: these materialized views are out of date, refresh them: .*counted$/m, 'views are named') or diag($out);
 like($err, qr/warning: could not drop role frank in the PostgreSQL \d+ cluster, because it owns objects there\n.*The role was kept, but can no longer log in: .*template1$/m, '... and a role that could not be dropped') or diag($err);
-is(QuorumNewer::at($new_port, 'template1', 'DROP TABLE his; DROP ROLE frank'), '', '... until nothing is left there');
+is(QuorumMajorUpgrade::at($new_port, 'template1', 'DROP TABLE his; DROP ROLE frank'), '', '... until nothing is left there');
 is(at($new_port, $objects), ask(1, $objects), 'large objects are the same');
 like(at($new_port, $objects), qr/^4711\|.*as changed\n4713\|app\|.*\n4714\|.*=r.*\|it's new\|$/s, '... with their rights') or diag(at($new_port, $objects));
 is(at($new_port, <<"SQL"), '', 'the subscription is led over');
@@ -188,18 +188,18 @@ like($err, qr/clients have already been switched to the upgraded copy/, '... as 
 {
 	# The leader of the old cluster does not answer that question.
 	my $function = 'SET quorum.write_in_standby = on; SET default_transaction_read_only = off; UPDATE pg_proc SET prosrc = $$%s$$ WHERE prosrc = $$%s$$';
-	is(QuorumNewer::at($port{1}[0], 'postgres', sprintf $function, 'gone', 'pgq_get_turn'), '', 'when it is not known whether they do');
+	is(QuorumMajorUpgrade::at($port{1}[0], 'postgres', sprintf $function, 'gone', 'pgq_get_turn'), '', 'when it is not known whether they do');
 	($rc, $out, $err) = run_it(@upgrade, '--remove', '--yes');
 	like($err, qr/could not determine which cluster accepts client writes/, '... it is not removed either') or diag($out, $err);
-	is(QuorumNewer::at($port{1}[0], 'postgres', sprintf $function, 'pgq_get_turn', 'gone'), '', '... and it is known again');
+	is(QuorumMajorUpgrade::at($port{1}[0], 'postgres', sprintf $function, 'pgq_get_turn', 'gone'), '', '... and it is known again');
 }
 
-is(QuorumNewer::at($new_port, 'postgres', 'CREATE DATABASE copied'), '', 'somebody copies a database that was made meanwhile');
+is(QuorumMajorUpgrade::at($new_port, 'postgres', 'CREATE DATABASE copied'), '', 'somebody copies a database that was made meanwhile');
 
 # The old release does not have every role of PostgreSQL itself.
-at($new_port, 'GRANT pg_maintain TO later') if $old < 17 && (QuorumNewer::release() // 0) >= 17;
+at($new_port, 'GRANT pg_maintain TO later') if $old < 17 && (QuorumMajorUpgrade::release() // 0) >= 17;
 change('back', qr/^PostgreSQL $old accepts writes after a pause of \d\.\d s$/m, '--back');
-like($err, qr/warning: skipped a statement that refers to an object missing in PostgreSQL $old: .*pg_maintain/, '... without a role that it does not know') if $old < 17 && (QuorumNewer::release() // 0) >= 17;
+like($err, qr/warning: skipped a statement that refers to an object missing in PostgreSQL $old: .*pg_maintain/, '... without a role that it does not know') if $old < 17 && (QuorumMajorUpgrade::release() // 0) >= 17;
 like($err, qr/warning: database "copied" was created after the upgrade began, and is not replicated between the old and the new cluster$/m, '... without the rows of that database, which is named') or diag($err);
 is(ask(1, q{SELECT has_database_privilege('later', 'spare', 'CONNECT')}), 't', '... and one that only the old release has keeps its rights');
 is(ask(1, q{SELECT nextval('numbers')}), '1002', 'the sequence goes on there, too');
@@ -208,9 +208,9 @@ like(ask(1, $objects), qr/\n4713\|app\|.*IS it was$/, 'large objects go back as 
 # systemd starts the old server, and nobody has told it of the new one.
 my $unit = PostgreSQL::Test::Utils::tempdir();
 append_to_file("$unit/group", "0::/system.slice/shop.service\n");
-QuorumNewer::make_program("$unit/systemctl", 'echo ' . (split /\n/, slurp_file(directory(2) . '/postmaster.pid'))[0]);
+QuorumMajorUpgrade::make_program("$unit/systemctl", 'echo ' . (split /\n/, slurp_file(directory(2) . '/postmaster.pid'))[0]);
 {
-	local @ENV{qw(PATH LD_PRELOAD)} = ("$unit:$ENV{PATH}", QuorumNewer::group_of_processes("$unit/group") // '');
+	local @ENV{qw(PATH LD_PRELOAD)} = ("$unit:$ENV{PATH}", QuorumMajorUpgrade::group_of_processes("$unit/group") // '');
 	change('forth again', qr/^PostgreSQL $release accepts writes after a pause of \d\.\d s$/m);
 	like($err, qr/warning: systemd unit "shop\.service" starts the old server at boot, but no unit starts the new server yet\n.*Create a systemd unit for each new server/, '... and what is left to do for the next start of its host')
 	  if $ENV{LD_PRELOAD};

@@ -5,12 +5,12 @@
 
 use QuorumTest;
 use QuorumByCommand;
-use QuorumNewer;
+use QuorumMajorUpgrade;
 
 my $base = PostgreSQL::Test::Utils::tempdir();
-my $library = QuorumNewer::group_of_processes("$base/group");
+my $library = QuorumMajorUpgrade::group_of_processes("$base/group");
 
-my ($release, undef, undef, undef, undef, undef, undef, undef, undef, @programs) = QuorumNewer::cluster(1);
+my ($release, undef, undef, undef, undef, undef, undef, undef, undef, @programs) = QuorumMajorUpgrade::cluster(1);
 my ($data, $new, $unit) = (directory(1), directory(1) . ".$release", 'shop.service');
 my @upgrade = ('pg_quorum', 'upgrade', '--in-place', '-D', $data, "--to=$release", @programs);
 chomp(my $bindir = `pg_config --bindir`);
@@ -23,7 +23,7 @@ append_to_file("$base/group", "0::/system.slice/$unit\n");
 append_to_file("$base/ExecStart", "$bindir/postgres -D $data\n");
 append_to_file("$base/main", (split /\n/, slurp_file("$data/postmaster.pid"))[0]);
 mkdir "$base/bin";
-QuorumNewer::make_program("$base/bin/systemctl", <<"END");
+QuorumMajorUpgrade::make_program("$base/bin/systemctl", <<"END");
 echo "\$*" >>$base/asked
 main=\$(cat $base/main)
 runs() { for place in $data $new; do [ "\$(head -n 1 \$place/postmaster.pid 2>/dev/null)" != "\$main" ] || return 0; done; return 1; }

@@ -3,13 +3,13 @@
 
 use QuorumTest;
 use QuorumByCommand;
-use QuorumNewer;
+use QuorumMajorUpgrade;
 
 plan skip_all => 'REGRESSION names no sources of PostgreSQL' unless $ENV{REGRESSION} && -d "$ENV{REGRESSION}/sql";
 
 push @settings, '--set=max_prepared_transactions=0', '--set=synchronous_commit=off', '--set=max_worker_processes=12';
-my ($release, $new_port, @upgrade) = QuorumNewer::cluster();
-QuorumNewer::pass_checks($release);
+my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
+QuorumMajorUpgrade::pass_checks($release);
 $database = 'postgres';
 
 # ---- the database --------------------------------------------------------------------------------------
@@ -36,20 +36,20 @@ is(ask(1, q{DO $$ DECLARE t regclass; k name; BEGIN
 		EXECUTE format('ALTER TABLE %s ADD %I bigserial PRIMARY KEY', t, 'key_' || t::oid);
 	END LOOP; END $$}), '', '... which get a key');
 cmp_ok(ask(1, 'SELECT count(*) FROM pg_class WHERE oid > 16384'), '>', 1000, 'a database with everything');
-QuorumNewer::make_unusual('regression');
+QuorumMajorUpgrade::make_unusual('regression');
 
 # ---- forth and back --------------------------------------------------------------------------------------
 
-my $before = QuorumNewer::dump_of($port{1}[0], 'regression');
+my $before = QuorumMajorUpgrade::dump_of($port{1}[0], 'regression');
 ($rc, $out, $err) = run_it(@upgrade);
 is($rc, 0, 'the copy is ready') or diag($out, $err);
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 is($rc, 0, 'clients change to it') or diag($out, $err);
 diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-QuorumDumps::same(map({ QuorumNewer::dump_of($_, 'regression') } $port{1}[0], $new_port), '... and find the same there', follows => 1);
+QuorumDumps::same(map({ QuorumMajorUpgrade::dump_of($_, 'regression') } $port{1}[0], $new_port), '... and find the same there', follows => 1);
 ($rc, $out, $err) = run_it(@upgrade, '--yes', '--back');
 is($rc, 0, '... and back') or diag($out, $err);
 diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-QuorumDumps::same($before, QuorumNewer::in_place($release, \@upgrade, 'regression')->{regression}, 'the copy has left nothing behind');
+QuorumDumps::same($before, QuorumMajorUpgrade::in_place($release, \@upgrade, 'regression')->{regression}, 'the copy has left nothing behind');
 
 done_testing();

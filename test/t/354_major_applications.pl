@@ -3,13 +3,13 @@
 
 use QuorumTest;
 use QuorumByCommand;
-use QuorumNewer;
+use QuorumMajorUpgrade;
 
 my $place = '/usr/local/lib/pg_quorum-applications';
 plan skip_all => "no applications are installed: APPLICATIONS=1 test/install-deps.sh does it" unless -d "$place/node_modules/unleash-server";
 
 push @settings, '--set=max_logical_replication_workers=12', '--set=max_worker_processes=20', '--set=synchronous_commit=off';
-my ($release, $new_port, @upgrade) = QuorumNewer::cluster();
+my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 my $owner = ask(1, 'SELECT current_user');
 my ($rc, $out, $err);
 my @databases = qw(unleash wiki zabbix);
@@ -59,14 +59,14 @@ works('half of the migrations of Unleash', migrate_unleash($port{1}[0], $migrati
 works('MediaWiki is installed', install_wiki($port{1}[0]));
 works('... and has a page', edit_page($port{1}[0], 'Written before.'));
 works('Zabbix has its tables', load_zabbix($port{1}[0], qw(schema.sql.gz images.sql.gz)));
-QuorumNewer::make_unusual('zabbix');
+QuorumMajorUpgrade::make_unusual('zabbix');
 
 # ---- forth and back ----------------------------------------------------------------------------------------
 
 sub same
 {
 	my ($what) = @_;
-	QuorumDumps::same(QuorumNewer::dump_of($port{1}[0], $_), QuorumNewer::dump_of($new_port, $_), "$what: $_", follows => 1) for @databases;
+	QuorumDumps::same(QuorumMajorUpgrade::dump_of($port{1}[0], $_), QuorumMajorUpgrade::dump_of($new_port, $_), "$what: $_", follows => 1) for @databases;
 	return;
 }
 
@@ -88,6 +88,6 @@ works('MediaWiki works as before', edit_page($port{1}[0], 'Written in the old re
 
 # ---- in place ------------------------------------------------------------------------------------------------
 
-QuorumNewer::in_place($release, \@upgrade, @databases);
+QuorumMajorUpgrade::in_place($release, \@upgrade, @databases);
 
 done_testing();

@@ -3,7 +3,7 @@
 
 use QuorumTest;
 use QuorumByCommand;
-use QuorumNewer;
+use QuorumMajorUpgrade;
 use Time::HiRes qw(time);
 
 my $count = $ENV{DATABASES} or plan skip_all => 'DATABASES says how many';
@@ -15,7 +15,7 @@ push @settings, map { "--set=$_=$places" } qw(max_wal_senders max_replication_sl
 push @settings, '--set=synchronous_commit=off';
 push @settings, "--set=max_locks_per_transaction=$ENV{TABLES}" if $ENV{TABLES};
 push @settings, "--set=max_active_replication_origins=$places" if `postgres --describe-config` =~ /^max_active_replication_origins\t/m;
-my ($release, $new_port, @upgrade) = QuorumNewer::cluster();
+my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 
 sub at { my ($port, $in, $sql) = @_; my ($rc, $out, $err) = run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port dbname=$in", '-c', $sql); chomp $out; return $out . $err }
 # With the seconds at which it said something: hundreds of databases take longer than other tests wait.

@@ -1,7 +1,7 @@
 # Drawn changes of common settings and access rules, plausible and wrong, while members are away or somebody has spoiled a file:
 # after each one a client gets into every member, every member could start, and a refused change has left no trace.
 
-use QuorumLate;
+use QuorumDelayed;
 use QuorumTest;
 use Time::HiRes ();
 
@@ -19,7 +19,7 @@ my $reads = 'BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1; COMMIT';
 my $cluster = QuorumCluster->new('draws', nodes => 3);
 $cluster->wait_for_followers;
 my @others = $cluster->followers;
-my @late = $ENV{DRAWS} ? QuorumLate->new($cluster, [4])->nodes : ();
+my @late = $ENV{DRAWS} ? QuorumDelayed->new($cluster, [4])->nodes : ();
 
 # A standby that is killed while it has a change on trial, the first one ever.
 $others[0]->append_conf('postgresql.auto.conf', "work_mem = '77MB'");

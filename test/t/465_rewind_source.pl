@@ -3,7 +3,7 @@
 # The cluster is encrypted, and the members' role has only the rights that init would give it.
 
 use QuorumTest;
-use QuorumLate;
+use QuorumDelayed;
 
 my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'], secret => 'pgq2-secret:' . '5a' x 32,
 	conf => "log_min_messages = warning\nautovacuum = off\nwal_keep_size = 64MB");
@@ -97,7 +97,7 @@ unlink $file;
 
 # ---- a delayed standby ----
 
-my $late = QuorumLate->new($cluster, [4]);
+my $late = QuorumDelayed->new($cluster, [4]);
 my ($delayed) = $late->nodes;
 
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0); SELECT pg_switch_wal()');

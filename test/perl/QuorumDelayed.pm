@@ -1,6 +1,6 @@
-# QuorumLate.pm
+# QuorumDelayed.pm
 #	  A late member of a test cluster, and "pg_quorum undo" on it.
-package QuorumLate;
+package QuorumDelayed;
 
 use strict;
 use warnings;

@@ -1,9 +1,9 @@
-# QuorumSpaces.pm
+# QuorumTablespaces.pm
 #	  Three members whose tablespace lies outside of their data directories, each in a place of its own.
 #
-#	my ($cluster, $places) = QuorumSpaces::three('name');
+#	my ($cluster, $places) = QuorumTablespaces::three('name');
 #	# "$places/n2" is where n2 has the tablespace "side", with the table s: id, changed
-package QuorumSpaces;
+package QuorumTablespaces;
 
 use strict;
 use warnings;

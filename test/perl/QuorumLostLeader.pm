@@ -1,4 +1,4 @@
-# QuorumLost.pm
+# QuorumLostLeader.pm
 #	  Three nodes that the command makes, and a leader that is lost with WAL that nobody else has.
 #
 #	three(@options);			# of init and join
@@ -7,7 +7,7 @@
 #	streams($old);
 #
 # A follower is asked whether it streams: its leader may have no connection to spare.
-package QuorumLost;
+package QuorumLostLeader;
 
 use strict;
 use warnings;

@@ -1,9 +1,9 @@
-# QuorumNewer.pm
+# QuorumMajorUpgrade.pm
 #	  A newer major release of PostgreSQL beside the one under test, with pg_quorum installed for it.
 #
 # `make releases RELEASES=15+18` makes a machine that has two.  Elsewhere programs of this release call
 # themselves the next one, which pg_upgrade takes as well, as long as there are no tablespaces.
-package QuorumNewer;
+package QuorumMajorUpgrade;
 
 use strict;
 use warnings;
