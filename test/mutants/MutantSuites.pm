@@ -167,7 +167,7 @@ sub sources_of
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources('test/scenarios')) if $kind eq 'scenario';
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources("test/$kind")) if $kind =~ /^(?:pairs|turns)$/;
 	return ($self->sources('src/core'), $self->sources('test/model')) if $kind eq 'model';
-	my %tested = (names => 'src/net/hardware_id_unique.c', up_decision => 'src/bin/up/up_decision.c');
+	my %tested = (hardware_id => 'src/net/hardware_id_unique.c', up_decision => 'src/bin/up/up_decision.c');
 	return ($self->sources('src/core'), $word eq 'http' ? $self->sources('src/http') : (), $tested{$word} // (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
 }
 

@@ -1,5 +1,5 @@
 /*
- * test_names.c
+ * test_hardware_id.c
  *	  Names of disks, network cards and machines as clouds and hypervisors give them (R10).
  */
 #include "harness.h"

@@ -1,5 +1,5 @@
 /*
- * test_pace.c
+ * test_lease_duration.c
  *	  How long a lease the leader asks for (L7).
  */
 #include "harness.h"

@@ -1,5 +1,5 @@
 /*
- * test_preferred.c
+ * test_failback.c
  *	  A preferred member leads again when it has been healthy for a while, and not too often (G6).
  */
 #include "harness.h"

@@ -1,5 +1,5 @@
 /*
- * test_turn.c
+ * test_cutover.c
  *	  Standby clusters: which of two clusters accepts commits of clients, whoever asks and dies.
  */
 #include "harness.h"

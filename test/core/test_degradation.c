@@ -1,5 +1,5 @@
 /*
- * test_lacks.c
+ * test_degradation.c
  *	  A leader leads as long as clients can work, and the one that serves them best leads: G2, G7,
  *	  G8, G9, E14.
  */

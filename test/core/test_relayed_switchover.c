@@ -1,5 +1,5 @@
 /*
- * test_order.c
+ * test_relayed_switchover.c
  *	  A switchover that is ordered on another node than the leader: T9.
  */
 #include "harness.h"

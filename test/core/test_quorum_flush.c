@@ -1,5 +1,5 @@
 /*
- * test_held.c
+ * test_quorum_flush.c
  *	  How far a leader says that the quorum holds its log.
  */
 #include "harness.h"
