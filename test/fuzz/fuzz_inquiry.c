@@ -3,7 +3,7 @@
  *	  Fuzz target: login inquiries and their answers (src/features/proxy/proxy_inquiry.c).
  *
  * The input is read as the options of a connection to the leader, and as the leader's answer.  Texts
- * are not sealed here; fuzz_sealed.c covers that.  An answer is accepted only for the inquiry that
+ * are not sealed here; fuzz_encrypt.c covers that.  An answer is accepted only for the inquiry that
  * it repeats, survives a round trip, and never carries the verifier of a privileged role.
  */
 #include "server.h"

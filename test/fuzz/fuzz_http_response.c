@@ -1,5 +1,5 @@
 /*
- * fuzz_answer.c
+ * fuzz_http_response.c
  *	  Fuzz target: what the HTTP port says (src/http): whatever the texts of the cluster are, they
  *	  stay texts in JSON, in labels of Prometheus and on the page.
  */

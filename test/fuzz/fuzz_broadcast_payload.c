@@ -1,5 +1,5 @@
 /*
- * fuzz_items.c
+ * fuzz_broadcast_payload.c
  *	  Fuzz target: what all members hear, as a text of the WAL and of files
  *	  (src/pg/broadcast/payload.c).
  *

@@ -1,5 +1,5 @@
 /*
- * fuzz_trial_boot.c
+ * fuzz_restart_revert.c
  *	  Fuzz target: the note with the settings from before a restart (src/pg/preflight/restart_revert_settings.c).
  *
  * A server that does not start goes back to what it says.  Each setting is one line there and in

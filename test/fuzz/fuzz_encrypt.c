@@ -1,5 +1,5 @@
 /*
- * fuzz_sealed.c
+ * fuzz_encrypt.c
  *	  Fuzz target: texts that only members can read and write (src/features/settings/encrypt.c).
  *
  * What can be opened was sealed with the secret of the cluster: sealed again with the same number

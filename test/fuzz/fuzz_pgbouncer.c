@@ -1,5 +1,5 @@
 /*
- * fuzz_pooler.c
+ * fuzz_pgbouncer.c
  *	  Fuzz target: the connection strings of quorum.pgbouncer (src/pg/sql/pgbouncer_control.c).
  *
  * Whoever may monitor reads them, and every user the arguments of a program.  So libpq finds no

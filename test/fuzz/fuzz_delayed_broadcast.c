@@ -1,5 +1,5 @@
 /*
- * fuzz_late.c
+ * fuzz_delayed_broadcast.c
  *	  Fuzz target: where a late member finds the record for all members in WAL that comes in parts
  *	  (src/features/delayed_standby/apply_broadcast_on_receipt.c).
  *

@@ -1,5 +1,5 @@
 /*
- * fuzz_door.c
+ * fuzz_health_probe.c
  *	  Fuzz target: what a server says to a session that is opened to see whether it lets clients in
  *	  (src/pg/worker/health_probe.c).
  *

@@ -1,5 +1,5 @@
 /*
- * fuzz_allowed.c
+ * fuzz_allowed_settings.c
  *	  Fuzz target: which settings members may have in common (src/features/settings/settings_funcs.c).
  *
  * Every copy of the data has them, and a file a line for each.  So a secret that is written out is

@@ -1,5 +1,5 @@
 /*
- * fuzz_packed.c
+ * fuzz_vacuum_stats.c
  *	  Fuzz target: the counters of relations that a leader puts into its WAL (src/features/prewarm/varint_stats_encoding.c).
  *
  * Relations come in their order, each once.  Written again they take no more bytes, and say the
