@@ -31,7 +31,7 @@ my $jobs = $ENV{JOBS} || $cores + 3;              # and programs on servers: the
 my $jobs_most = $ENV{JOBS} || $cores + 8;         # ... as many while there is room
 my $long = $ENV{LONG};
 my $extended = $long || $ENV{EXTENDED};
-my ($sim_seeds, $turns_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
+my ($sim_seeds, $cutover_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
 my $pairs_percent = $long ? 100 : 20;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
@@ -302,10 +302,10 @@ sub pairs_of_faults
 sub simulators_and_model
 {
 	heading('the core alone');
-	if (commands($cores, [ 'simulator builds', @quiet, 'sim-build', 'turns-build' ], [ 'model builds', @quiet, 'model-build' ]))
+	if (commands($cores, [ 'simulator builds', @quiet, 'sim-build', 'cutover-build' ], [ 'model builds', @quiet, 'model-build' ]))
 	{
 		commands($cores, [ "simulator, $sim_seeds seeds", 'build/sim/quorum_sim', '--seeds', $sim_seeds, '--base', 1 ],
-			[ "two clusters that follow each other, seeds 1 to $turns_seeds", 'build/sim/quorum_turns', '--seeds', $turns_seeds, '--base', 1 ],
+			[ "two clusters that follow each other, seeds 1 to $cutover_seeds", 'build/sim/quorum_cutover', '--seeds', $cutover_seeds, '--base', 1 ],
 			[ "simulator, manual failover, $manual_seeds seeds", 'build/sim/quorum_sim', '--manual', '--seeds', $manual_seeds, '--base', 1 ],
 			[ "simulator, two sites, $site_seeds seeds", 'build/sim/quorum_sim', '--sites', '--seeds', $site_seeds, '--base', 1 ],
 			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } @model_scopes);

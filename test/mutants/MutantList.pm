@@ -20,13 +20,16 @@ use strict;
 use warnings;
 use feature 'state';
 
-my @fast = qw(unit scenario sim pairs turns model);
+my @fast = qw(unit scenario sim pairs cutover model);
 my %known = map { $_ => 1 } @fast, qw(fuzz tap torture year);
 
 # Rules whose loss lost commits or made two leaders in other systems: none may be without a mutant.
 my @indispensable = qw(A4 D1 M4 R5 R25 S1 S2 S3 S5 S6 S7 S8 V1 V2 V3 V7 V8 V9);
 
 sub fast_suites { return @fast }
+
+# Up to release 1.4 the suite "cutover" was called "turns".  SUITES and the lists that --since reads may use that name.
+sub current_name { my ($suite) = @_; return $suite =~ s/^turns\b/cutover/r }
 
 # Every mutant: { name, hole, section, edits => [{ file, function, old, new }], kills => [...] }.
 sub read_all
@@ -131,7 +134,7 @@ sub read_section
 sub suite
 {
 	my ($text, $at) = @_;
-	my ($call, $says) = split /: /, $text, 2;
+	my ($call, $says) = split /: /, current_name($text), 2;
 	my ($kind, @words) = split ' ', $call;
 
 	die "$at: no suite is called $kind\n" if !$known{$kind};
@@ -278,13 +281,13 @@ sub complaints
 
 # ---- for people ---------------------------------------------------------------------------
 
-my %title = (fuzz => 'fuzz_%s', unit => 'test_%s', scenario => 'scenario %s', sim => 'simulator%s', pairs => 'pairs%s', turns => 'two clusters%s', model => 'model%s', tap => '%s', torture => 'torture%s', year => 'a year%s');
+my %title = (fuzz => 'fuzz_%s', unit => 'test_%s', scenario => 'scenario %s', sim => 'simulator%s', pairs => 'pairs%s', cutover => 'two clusters%s', model => 'model%s', tap => '%s', torture => 'torture%s', year => 'a year%s');
 
 sub told
 {
 	my ($kill) = @_;
 	my @words = @{ $kill->{words} };
-	my $words = join ' ', $kill->{kind} =~ /^(sim|pairs|turns|model|torture|year)$/ ? map({ " `$_`" } join(' ', @words) || ()) : @words;
+	my $words = join ' ', $kill->{kind} =~ /^(sim|pairs|cutover|model|torture|year)$/ ? map({ " `$_`" } join(' ', @words) || ()) : @words;
 	my $name = sprintf $title{ $kill->{kind} }, $words;
 	my $told = defined $kill->{says} ? "$name: $kill->{says}" : $name;
 	return defined $kill->{seconds} ? "$told ($kill->{seconds} s)" : $told;

@@ -49,7 +49,7 @@ exit(@complaints ? 1 : 0) if $option{check} || @complaints;
 my %wanted = map { $_ => 1 } map { split /[ ,]+/ } @ARGV;
 for my $name (keys %wanted) { die "no mutant is called $name\n" if !grep { $_->{name} eq $name } @mutants }
 my @kinds = $option{suites} eq 'fast' ? MutantList::fast_suites() : split /[ ,]+/, $option{suites};
-my %kinds = map { $_ => 1 } @kinds;
+my %kinds = map { MutantList::current_name($_) => 1 } @kinds;
 my $without = 0;
 
 @mutants = grep { !%wanted || $wanted{ $_->{name} } } @mutants;

@@ -7,17 +7,17 @@
  */
 #include <string.h>
 
-#include "turns.h"
+#include "cutover.h"
 
 #define ASK_LIMIT	(3 * SIM_SECOND)
 
 /* T6: transactions run on a leader that is about to give its turn away, some for long. */
 static void
-let_work(Turns *turns, Sim *sim, SimNode *leader)
+let_work(Cutover *cutover, Sim *sim, SimNode *leader)
 {
-	if (!turns_chance(turns, 40))
+	if (!cutover_chance(cutover, 40))
 		return;
-	leader->works_until = sim->now + turns_draw(turns, 0, 1500 * SIM_MS);
+	leader->works_until = sim->now + cutover_draw(cutover, 0, 1500 * SIM_MS);
 	sim->event.type = QUORUM_EVENT_FACTS;
 	sim_facts(sim, leader, &sim->event.u.facts);
 	sim_drive(sim, leader);
@@ -25,13 +25,13 @@ let_work(Turns *turns, Sim *sim, SimNode *leader)
 
 /* src/pg/sql/mailbox.c: who asks for what is under way waits for it, anybody else is refused. */
 static bool
-join(const Turns *turns, Side *side, const SimNode *node, QuorumAdminType type, uint32_t turn)
+join(const Cutover *cutover, Side *side, const SimNode *node, QuorumAdminType type, uint32_t turn)
 {
 	const SimOperator *operator = &side->sim->operator;
 
 	return side->request == operator->asked.request_id && side->asked == node->index &&
 		side->asked_life == node->life && operator->asked.type == type &&
-		(operator->asked.turn == turn || turns->broken == TURNS_BREAK_JOIN);
+		(operator->asked.turn == turn || cutover->broken == CUTOVER_BREAK_JOIN);
 }
 
 static void
@@ -60,7 +60,7 @@ ask(Side *side, SimNode *node, QuorumAdminType type, uint32_t turn)
 
 /* Is this cluster about to give its turn away, for whoever asked? */
 bool
-turns_is_asked_to_demote(const Side *side)
+cutover_is_asked_to_demote(const Side *side)
 {
 	const SimOperator *operator = &side->sim->operator;
 
@@ -70,10 +70,10 @@ turns_is_asked_to_demote(const Side *side)
 
 /* Called until it says something else than that it waits. */
 Result
-turns_ask(Turns *turns, int number, QuorumAdminType type, uint32_t turn)
+cutover_ask(Cutover *cutover, int number, QuorumAdminType type, uint32_t turn)
 {
-	Side	   *side = &turns->sides[number];
-	Command    *command = &turns->command;
+	Side	   *side = &cutover->sides[number];
+	Command    *command = &cutover->command;
 	SimNode    *node = &side->sim->nodes[command->sessions[number].node];
 	const QuorumOutcome *outcome = &node->core.outcome;
 
@@ -85,13 +85,13 @@ turns_ask(Turns *turns, int number, QuorumAdminType type, uint32_t turn)
 			return RESULT_WAITS;
 		if (side->sim->operator.asked.request_id != 0)
 		{
-			if (!join(turns, side, node, type, turn))
+			if (!join(cutover, side, node, type, turn))
 				return RESULT_FAILED;
 			command->request = side->request;
 			return RESULT_WAITS;
 		}
 		if (type == QUORUM_ADMIN_DEMOTE_CLUSTER)
-			let_work(turns, side->sim, node);
+			let_work(cutover, side->sim, node);
 		if (!node->worker)
 			return RESULT_FAILED;
 		ask(side, node, type, turn);
@@ -107,22 +107,22 @@ turns_ask(Turns *turns, int number, QuorumAdminType type, uint32_t turn)
 
 /* A command is killed, and its statement is on its way to the server. */
 void
-turns_ask_late(Turns *turns, int number, QuorumAdminType type, uint32_t turn)
+cutover_ask_late(Cutover *cutover, int number, QuorumAdminType type, uint32_t turn)
 {
-	Side	   *side = &turns->sides[number];
+	Side	   *side = &cutover->sides[number];
 
 	side->late = (QuorumAdmin) {.type = type,.turn = turn};
-	side->late_for = turns->command.sessions[number];
-	side->late_at = turns->now + turns_draw(turns, 0, SIM_SECOND);
+	side->late_for = cutover->command.sessions[number];
+	side->late_at = cutover->now + cutover_draw(cutover, 0, SIM_SECOND);
 }
 
 /* There it arrives, however late: a server that was frozen goes on with it. */
 void
-turns_arrive(Turns *turns, Side *side)
+cutover_arrive(Cutover *cutover, Side *side)
 {
 	SimNode    *node = &side->sim->nodes[side->late_for.node];
 
-	if (side->late.turn == 0 || turns->now < side->late_at || sim_frozen(side->sim, node) ||
+	if (side->late.turn == 0 || cutover->now < side->late_at || sim_frozen(side->sim, node) ||
 		side->sim->now < node->busy_until)
 		return;
 	if (node->worker && node->pg && node->pg_life == side->late_for.life &&
@@ -133,7 +133,7 @@ turns_arrive(Turns *turns, Side *side)
 
 /* After every event: whoever was asked is gone, and nobody knows what became of it. */
 void
-turns_forget_request(Side *side)
+cutover_forget_request(Side *side)
 {
 	const SimNode *node = &side->sim->nodes[side->asked];
 	SimOperator *operator = &side->sim->operator;

@@ -1,9 +1,9 @@
 /*
  * main.c
- *	  quorum_turns: run seeds of two clusters, report the first that fails and how to repeat it.
+ *	  quorum_cutover: run seeds of two clusters, report the first that fails and how to repeat it.
  *
- *	quorum_turns --seeds N [--base S] [--jobs 2] [--keep-going 1] [--break NAME]
- *	quorum_turns --seed S [--log notes|full] [--break NAME]
+ *	quorum_cutover --seeds N [--base S] [--jobs 2] [--keep-going 1] [--break NAME]
+ *	quorum_cutover --seed S [--log notes|full] [--break NAME]
  *
  * Exit: 0 all good, 1 wrong usage, 2 liveness, 3 safety, 127 crash (an assertion).
  */
@@ -15,7 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "turns.h"
+#include "cutover.h"
 
 #define JOBS_MAX	64
 
@@ -27,7 +27,7 @@ typedef struct Arguments
 	bool		log;
 	bool		log_full;
 	bool		keep_going;
-	TurnsBreak	broken;
+	CutoverBreak	broken;
 } Arguments;
 
 /* Shared between the jobs. */
@@ -43,16 +43,16 @@ typedef struct Progress
 	atomic_long running[JOBS_MAX];	/* index each job is at; -1 = none */
 } Progress;
 
-static const char *const breaks[TURNS_BREAK_KINDS] = {"none", "held", "drain", "position", "join", "lock"};
+static const char *const breaks[CUTOVER_BREAK_KINDS] = {"none", "held", "drain", "position", "join", "lock"};
 
 static void
 usage(void)
 {
 	fprintf(stderr,
-			"usage: quorum_turns --seeds N [--base S] [--jobs 2] [--keep-going 1] [--break NAME]\n"
-			"       quorum_turns --seed S [--log notes|full] [--break NAME]\n"
+			"usage: quorum_cutover --seeds N [--base S] [--jobs 2] [--keep-going 1] [--break NAME]\n"
+			"       quorum_cutover --seed S [--log notes|full] [--break NAME]\n"
 			"       --break takes a protection of the server's side out:");
-	for (int i = 1; i < TURNS_BREAK_KINDS; i++)
+	for (int i = 1; i < CUTOVER_BREAK_KINDS; i++)
 		fprintf(stderr, " %s", breaks[i]);
 	fprintf(stderr, "\n");
 	exit(SIM_USAGE);
@@ -69,16 +69,16 @@ number(const char *text)
 	return value;
 }
 
-static TurnsBreak
+static CutoverBreak
 break_named(const char *name)
 {
-	for (int i = 0; i < TURNS_BREAK_KINDS; i++)
+	for (int i = 0; i < CUTOVER_BREAK_KINDS; i++)
 	{
 		if (strcmp(name, breaks[i]) == 0)
-			return (TurnsBreak) i;
+			return (CutoverBreak) i;
 	}
 	usage();
-	return TURNS_BREAK_NONE;
+	return CUTOVER_BREAK_NONE;
 }
 
 static void
@@ -118,7 +118,7 @@ parse(int argc, char **argv, Arguments *arguments)
 /* Lines of both clusters in one story: each begins with the letter of its own. */
 typedef struct Teller
 {
-	Turns	   *turns;
+	Cutover	   *cutover;
 	char		letter;
 } Teller;
 
@@ -126,12 +126,12 @@ static ssize_t
 tell_line(void *cookie, const char *text, size_t size)
 {
 	const Teller *teller = cookie;
-	Turns	   *turns = teller->turns;
-	char	   *line = turns->lines[turns->line_count++ % TURNS_LINES];
+	Cutover	   *cutover = teller->cutover;
+	char	   *line = cutover->lines[cutover->line_count++ % CUTOVER_LINES];
 
-	(void) snprintf(line, sizeof(turns->lines[0]), "%c %.*s", teller->letter, (int) size, text);
-	if (turns->log_to != NULL)
-		fputs(line, turns->log_to);
+	(void) snprintf(line, sizeof(cutover->lines[0]), "%c %.*s", teller->letter, (int) size, text);
+	if (cutover->log_to != NULL)
+		fputs(line, cutover->log_to);
 	return (ssize_t) size;
 }
 
@@ -139,14 +139,14 @@ static SimVerdict
 tell_seed(const Arguments *arguments, uint64_t seed)
 {
 	static const char *const names[] = {[SIM_LIVENESS] = "LIVENESS",[SIM_SAFETY] = "SAFETY"};
-	Turns	   *turns = turns_create();
-	Teller		tellers[2] = {{turns, 'A'}, {turns, 'B'}};
+	Cutover	   *cutover = cutover_create();
+	Teller		tellers[2] = {{cutover, 'A'}, {cutover, 'B'}};
 	SimVerdict	verdict;
 
-	turns->log_to = arguments->log ? stdout : NULL;
+	cutover->log_to = arguments->log ? stdout : NULL;
 	for (int i = 0; i < 2; i++)
 	{
-		Sim		   *sim = turns->sides[i].sim;
+		Sim		   *sim = cutover->sides[i].sim;
 
 		sim->log_to = fopencookie(&tellers[i], "w", (cookie_io_functions_t) {.write = tell_line});
 		if (sim->log_to == NULL)
@@ -154,19 +154,19 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 		(void) setvbuf(sim->log_to, NULL, _IOLBF, BUFSIZ);
 		sim->log_full = arguments->log_full;
 	}
-	verdict = turns_run(turns, seed, arguments->broken);
+	verdict = cutover_run(cutover, seed, arguments->broken);
 	if (verdict == SIM_OK)
 	{
-		printf("turns: ok, %d rows, %d commands, %d finished, %d changes of direction\n",
-			   turns->told_count, turns->commands, turns->finished, turns->changes);
+		printf("cutover: ok, %d rows, %d commands, %d finished, %d changes of direction\n",
+			   cutover->told_count, cutover->commands, cutover->finished, cutover->changes);
 		return verdict;
 	}
-	for (int i = turns->line_count > TURNS_LINES ? turns->line_count - TURNS_LINES : 0;
-		 i < turns->line_count && !arguments->log; i++)
-		fputs(turns->lines[i % TURNS_LINES], stdout);
-	printf("[%9.3f] %s %s\n", (double) turns->now / 1000.0,
-		   verdict == SIM_CRASH ? "CRASH" : names[verdict], turns_why(turns));
-	printf("repeat: make turns SEED=0x%llx          exit %d\n", (unsigned long long) seed,
+	for (int i = cutover->line_count > CUTOVER_LINES ? cutover->line_count - CUTOVER_LINES : 0;
+		 i < cutover->line_count && !arguments->log; i++)
+		fputs(cutover->lines[i % CUTOVER_LINES], stdout);
+	printf("[%9.3f] %s %s\n", (double) cutover->now / 1000.0,
+		   verdict == SIM_CRASH ? "CRASH" : names[verdict], cutover_why(cutover));
+	printf("repeat: make cutover SEED=0x%llx          exit %d\n", (unsigned long long) seed,
 		   (int) verdict);
 	return verdict;
 }
@@ -186,9 +186,9 @@ remember_failure(Progress *progress, long index)
 static void
 work(const Arguments *arguments, Progress *progress, long job)
 {
-	Turns	   *turns = turns_create();
+	Cutover	   *cutover = cutover_create();
 
-	turns->sides[0].sim->quiet = turns->sides[1].sim->quiet = true;
+	cutover->sides[0].sim->quiet = cutover->sides[1].sim->quiet = true;
 	for (;;)
 	{
 		long		index = atomic_fetch_add(&progress->next, 1);
@@ -198,19 +198,19 @@ work(const Arguments *arguments, Progress *progress, long job)
 			break;
 		atomic_store(&progress->running[job], index);
 		seed = arguments->base + (uint64_t) index;
-		if (turns_run(turns, seed, arguments->broken) != SIM_OK)
+		if (cutover_run(cutover, seed, arguments->broken) != SIM_OK)
 		{
 			remember_failure(progress, index);
 			if (!arguments->keep_going)
 				atomic_store(&progress->next, arguments->seeds);
-			printf("failed: seed=0x%llx %.150s\n", (unsigned long long) seed, turns_why(turns));
+			printf("failed: seed=0x%llx %.150s\n", (unsigned long long) seed, cutover_why(cutover));
 			fflush(stdout);
 		}
 		atomic_fetch_add(&progress->done, 1);
-		atomic_fetch_add(&progress->commands, turns->commands);
-		atomic_fetch_add(&progress->finished, turns->finished);
-		atomic_fetch_add(&progress->changes, turns->changes);
-		atomic_fetch_add(&progress->rows, turns->told_count);
+		atomic_fetch_add(&progress->commands, cutover->commands);
+		atomic_fetch_add(&progress->finished, cutover->finished);
+		atomic_fetch_add(&progress->changes, cutover->changes);
+		atomic_fetch_add(&progress->rows, cutover->told_count);
 	}
 	atomic_store(&progress->running[job], -1);
 }
@@ -242,7 +242,7 @@ run_seeds(const Arguments *arguments)
 		if (atomic_load(&progress->running[job]) >= 0)
 			remember_failure(progress, atomic_load(&progress->running[job]));
 	}
-	printf("turns: seeds=%ld base=0x%llx seconds=%ld commands=%ld finished=%ld changes=%ld rows=%ld\n",
+	printf("cutover: seeds=%ld base=0x%llx seconds=%ld commands=%ld finished=%ld changes=%ld rows=%ld\n",
 		   atomic_load(&progress->done), (unsigned long long) arguments->base,
 		   (long) (time(NULL) - begun), atomic_load(&progress->commands),
 		   atomic_load(&progress->finished), atomic_load(&progress->changes),

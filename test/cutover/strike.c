@@ -4,7 +4,7 @@
  *
  * The worlds of both have faults of their own, at any time; a change takes some milliseconds.
  */
-#include "turns.h"
+#include "cutover.h"
 
 static void
 isolate(Sim *sim, const SimNode *node, SimTime length)
@@ -19,15 +19,15 @@ isolate(Sim *sim, const SimNode *node, SimTime length)
 }
 
 void
-turns_strike(Turns *turns)
+cutover_strike(Cutover *cutover)
 {
-	Sim		   *sim = turns->sides[turns_draw(turns, 0, 1)].sim;
+	Sim		   *sim = cutover->sides[cutover_draw(cutover, 0, 1)].sim;
 	SimNode    *leader = sim_leader(sim);
-	SimTime		length = turns_draw(turns, sim->options.lease / 10, 3 * sim->options.lease);
+	SimTime		length = cutover_draw(cutover, sim->options.lease / 10, 3 * sim->options.lease);
 
 	if (sim->healed || leader == NULL)
 		return;
-	switch (turns_draw(turns, 0, 7))
+	switch (cutover_draw(cutover, 0, 7))
 	{
 		case 0:
 			sim_kill_postmaster(sim, leader);

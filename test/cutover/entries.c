@@ -7,10 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "turns.h"
+#include "cutover.h"
 
 bool
-turns_holds(const SimNode *node, const Entry *entry)
+cutover_holds(const SimNode *node, const Entry *entry)
 {
 	return sim_log_holds(&node->log, UINT64_MAX, &entry->at);
 }
@@ -29,27 +29,27 @@ newest(const Side *side, const SimNode *node, bool visible)
 	{
 		const Entry *entry = &side->entries[i];
 
-		if (turns_holds(node, entry) && (!visible || is_visible(node, entry)))
+		if (cutover_holds(node, entry) && (!visible || is_visible(node, entry)))
 			return entry->after;
 	}
 	return side->begins;
 }
 
 Subscription
-turns_subscription(const Side *side, const SimNode *node)
+cutover_subscription(const Side *side, const SimNode *node)
 {
 	return newest(side, node, true);
 }
 
 /* Somebody has altered the subscription, and waits for his commit: others wait for him. */
 bool
-turns_is_altered(const Side *side, const SimNode *node)
+cutover_is_altered(const Side *side, const SimNode *node)
 {
 	for (int i = side->first_waits; i < side->count; i++)
 	{
 		const Entry *entry = &side->entries[i];
 
-		if (entry->alters && !is_visible(node, entry) && turns_holds(node, entry))
+		if (entry->alters && !is_visible(node, entry) && cutover_holds(node, entry))
 			return true;
 	}
 	return false;
@@ -83,7 +83,7 @@ append(Side *side, SimNode *node, const Entry *content)
 
 /* alter NULL: the subscription stays what it is; without an origin it keeps that. */
 int
-turns_write(Side *side, SimNode *node, int row, const Subscription *alter)
+cutover_write(Side *side, SimNode *node, int row, const Subscription *alter)
 {
 	Entry		content = {.row = row,.alters = alter != NULL,.after = newest(side, node, false)};
 
@@ -101,7 +101,7 @@ turns_write(Side *side, SimNode *node, int row, const Subscription *alter)
 
 /* One commit has the row, and how far the subscription has got with it. */
 int
-turns_apply(Side *side, SimNode *node, int row, QuorumLsn origin)
+cutover_apply(Side *side, SimNode *node, int row, QuorumLsn origin)
 {
 	Entry		content = {.row = row,.after = newest(side, node, false)};
 
@@ -113,7 +113,7 @@ turns_apply(Side *side, SimNode *node, int row, QuorumLsn origin)
 
 /* After every event: whose commit is held by a quorum now? */
 void
-turns_settle(Side *side)
+cutover_settle(Side *side)
 {
 	for (int i = side->first_waits; i < side->count; i++)
 	{
@@ -135,46 +135,46 @@ turns_settle(Side *side)
 
 /* How often does this node have each row? */
 static void
-count_rows(Turns *turns, const Side *side, const SimNode *node)
+count_rows(Cutover *cutover, const Side *side, const SimNode *node)
 {
-	memset(turns->seen, 0, (size_t) turns->rows + 1);
+	memset(cutover->seen, 0, (size_t) cutover->rows + 1);
 	for (int i = 0; i < side->count; i++)
 	{
 		const Entry *entry = &side->entries[i];
 
-		if (entry->row != 0 && turns_holds(node, entry) && turns->seen[entry->row] < UINT8_MAX)
-			turns->seen[entry->row]++;
+		if (entry->row != 0 && cutover_holds(node, entry) && cutover->seen[entry->row] < UINT8_MAX)
+			cutover->seen[entry->row]++;
 	}
 }
 
 /* Whoever accepts writes has every row that a client was told of, and none twice. */
 void
-turns_check(Turns *turns, int side, const SimNode *node)
+cutover_check(Cutover *cutover, int side, const SimNode *node)
 {
-	count_rows(turns, &turns->sides[side], node);
-	for (int row = 1; row <= turns->rows; row++)
+	count_rows(cutover, &cutover->sides[side], node);
+	for (int row = 1; row <= cutover->rows; row++)
 	{
-		if (turns->seen[row] > 1)
-			sim_fail(turns->sides[side].sim, SIM_SAFETY, "Z5: node %u of cluster %c has row %d %d times",
-					 node->id, 'A' + side, row, turns->seen[row]);
-		if (turns->told[row] && turns->seen[row] == 0)
-			sim_fail(turns->sides[side].sim, SIM_SAFETY, "Z4: node %u of cluster %c accepts writes "
+		if (cutover->seen[row] > 1)
+			sim_fail(cutover->sides[side].sim, SIM_SAFETY, "Z5: node %u of cluster %c has row %d %d times",
+					 node->id, 'A' + side, row, cutover->seen[row]);
+		if (cutover->told[row] && cutover->seen[row] == 0)
+			sim_fail(cutover->sides[side].sim, SIM_SAFETY, "Z4: node %u of cluster %c accepts writes "
 					 "and lacks row %d, of which a client was told", node->id, 'A' + side, row);
 	}
 }
 
 /* Does the cluster that follows have all of it? */
 bool
-turns_is_level(Turns *turns, int side)
+cutover_is_level(Cutover *cutover, int side)
 {
-	const SimNode *node = sim_leader(turns->sides[side].sim);
+	const SimNode *node = sim_leader(cutover->sides[side].sim);
 
 	if (node == NULL)
 		return false;
-	count_rows(turns, &turns->sides[side], node);
-	for (int row = 1; row <= turns->rows; row++)
+	count_rows(cutover, &cutover->sides[side], node);
+	for (int row = 1; row <= cutover->rows; row++)
 	{
-		if (turns->told[row] && turns->seen[row] == 0)
+		if (cutover->told[row] && cutover->seen[row] == 0)
 			return false;
 	}
 	return true;

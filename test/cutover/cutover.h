@@ -1,30 +1,30 @@
 /*
- * turns.h
+ * cutover.h
  *	  Two simulated clusters that follow each other, and the command that leads clients from one
  *	  to the other.
  *
  * Each of them is a whole world of test/sim, with dice and faults of its own.  Both have one time.
  */
-#ifndef TURNS_H
-#define TURNS_H
+#ifndef CUTOVER_H
+#define CUTOVER_H
 
 #include "sim.h"
 
-#define TURNS_ROWS		20000
-#define TURNS_CLIENTS	8
-#define TURNS_LINES		90		/* of the trace of both, shown when a seed fails */
+#define CUTOVER_ROWS		20000
+#define CUTOVER_CLIENTS	8
+#define CUTOVER_LINES		90		/* of the trace of both, shown when a seed fails */
 
 /* Protections of the server's side, and of the command, that can be taken out. */
-typedef enum TurnsBreak
+typedef enum CutoverBreak
 {
-	TURNS_BREAK_NONE,
-	TURNS_BREAK_HELD,			/* the other cluster receives what no quorum holds (Z5) */
-	TURNS_BREAK_DRAIN,			/* nobody waits for commits that were under way (Z4) */
-	TURNS_BREAK_POSITION,		/* the way back begins at a position that no quorum holds */
-	TURNS_BREAK_JOIN,			/* who asks for a turn is told of another one */
-	TURNS_BREAK_LOCK,			/* the command overlooks what a killed one is about to commit */
-	TURNS_BREAK_KINDS
-} TurnsBreak;
+	CUTOVER_BREAK_NONE,
+	CUTOVER_BREAK_HELD,			/* the other cluster receives what no quorum holds (Z5) */
+	CUTOVER_BREAK_DRAIN,			/* nobody waits for commits that were under way (Z4) */
+	CUTOVER_BREAK_POSITION,		/* the way back begins at a position that no quorum holds */
+	CUTOVER_BREAK_JOIN,			/* who asks for a turn is told of another one */
+	CUTOVER_BREAK_LOCK,			/* the command overlooks what a killed one is about to commit */
+	CUTOVER_BREAK_KINDS
+} CutoverBreak;
 
 /* The subscription that a cluster has to the other one. */
 typedef struct Subscription
@@ -133,12 +133,12 @@ typedef struct Command
 	SimTime		fate_at;		/* so long after the step has begun */
 } Command;
 
-typedef struct Turns
+typedef struct Cutover
 {
 	Side		sides[2];
 	QuorumRandom random;
 	uint64_t	seed;
-	TurnsBreak	broken;
+	CutoverBreak	broken;
 	SimTime		now;
 	SimTime		heal_at;
 	SimTime		tick_at;		/* clients, workers and the command are looked at */
@@ -147,10 +147,10 @@ typedef struct Turns
 	SimTime		quiet_since;	/* they do, and have stopped; 0 = not yet */
 	SimTime		command_at;		/* the next one begins */
 	SimTime		older_until;
-	Client		clients[TURNS_CLIENTS];
+	Client		clients[CUTOVER_CLIENTS];
 	int			rows;
-	bool		told[TURNS_ROWS];
-	uint8_t		seen[TURNS_ROWS];
+	bool		told[CUTOVER_ROWS];
+	uint8_t		seen[CUTOVER_ROWS];
 	Command		command;
 	int			commands;		/* begun, ... */
 	int			finished;
@@ -160,39 +160,39 @@ typedef struct Turns
 	/* the trace of both sides */
 	FILE	   *log_to;
 	int			line_count;
-	char		lines[TURNS_LINES][SIM_TRACE_WIDTH + 4];
-} Turns;
+	char		lines[CUTOVER_LINES][SIM_TRACE_WIDTH + 4];
+} Cutover;
 
 /* world.c */
-extern Turns *turns_create(void);
-extern SimVerdict turns_run(Turns *turns, uint64_t seed, TurnsBreak broken);
-extern const char *turns_why(const Turns *turns);
-extern int64_t turns_draw(Turns *turns, int64_t low, int64_t high);
-extern bool turns_chance(Turns *turns, int percent);
+extern Cutover *cutover_create(void);
+extern SimVerdict cutover_run(Cutover *cutover, uint64_t seed, CutoverBreak broken);
+extern const char *cutover_why(const Cutover *cutover);
+extern int64_t cutover_draw(Cutover *cutover, int64_t low, int64_t high);
+extern bool cutover_chance(Cutover *cutover, int percent);
 
 /* entries.c: what the logs mean */
-extern int	turns_write(Side *side, SimNode *node, int row, const Subscription *alter);
-extern int	turns_apply(Side *side, SimNode *node, int row, QuorumLsn origin);
-extern bool turns_holds(const SimNode *node, const Entry *entry);
-extern Subscription turns_subscription(const Side *side, const SimNode *node);
-extern bool turns_is_altered(const Side *side, const SimNode *node);
-extern void turns_settle(Side *side);
-extern void turns_check(Turns *turns, int side, const SimNode *node);
-extern bool turns_is_level(Turns *turns, int side);
+extern int	cutover_write(Side *side, SimNode *node, int row, const Subscription *alter);
+extern int	cutover_apply(Side *side, SimNode *node, int row, QuorumLsn origin);
+extern bool cutover_holds(const SimNode *node, const Entry *entry);
+extern Subscription cutover_subscription(const Side *side, const SimNode *node);
+extern bool cutover_is_altered(const Side *side, const SimNode *node);
+extern void cutover_settle(Side *side);
+extern void cutover_check(Cutover *cutover, int side, const SimNode *node);
+extern bool cutover_is_level(Cutover *cutover, int side);
 
 /* clients.c */
-extern SimNode *turns_accepting(const Side *side);
-extern void turns_client(Turns *turns, Client *client);
-extern int	turns_drain(Turns *turns, int side, const SimNode *node, SimTime since);
+extern SimNode *cutover_accepting(const Side *side);
+extern void cutover_client(Cutover *cutover, Client *client);
+extern int	cutover_drain(Cutover *cutover, int side, const SimNode *node, SimTime since);
 
 /* follow.c: the subscriptions */
-extern void turns_follow(Turns *turns, int side);
-extern QuorumLsn turns_confirmed(const Turns *turns, int source, const SimNode *node);
-extern void turns_make_slot(Side *side, const SimNode *node);
+extern void cutover_follow(Cutover *cutover, int side);
+extern QuorumLsn cutover_confirmed(const Cutover *cutover, int source, const SimNode *node);
+extern void cutover_make_slot(Side *side, const SimNode *node);
 
 /* command.c */
-extern void turns_command_begin(Turns *turns, int to, bool fated);
-extern void turns_command(Turns *turns);
+extern void cutover_command_begin(Cutover *cutover, int to, bool fated);
+extern void cutover_command(Cutover *cutover);
 
 /* ask.c: what the command asks of a cluster */
 typedef enum Result
@@ -202,17 +202,17 @@ typedef enum Result
 	RESULT_FAILED
 } Result;
 
-extern Result turns_ask(Turns *turns, int side, QuorumAdminType type, uint32_t turn);
-extern void turns_ask_late(Turns *turns, int side, QuorumAdminType type, uint32_t turn);
-extern void turns_arrive(Turns *turns, Side *side);
-extern bool turns_is_asked_to_demote(const Side *side);
-extern void turns_forget_request(Side *side);
+extern Result cutover_ask(Cutover *cutover, int side, QuorumAdminType type, uint32_t turn);
+extern void cutover_ask_late(Cutover *cutover, int side, QuorumAdminType type, uint32_t turn);
+extern void cutover_arrive(Cutover *cutover, Side *side);
+extern bool cutover_is_asked_to_demote(const Side *side);
+extern void cutover_forget_request(Side *side);
 
 /* strike.c: a leader is lost in the middle of a change */
-extern void turns_strike(Turns *turns);
+extern void cutover_strike(Cutover *cutover);
 
 /* older.c: members of a release that knows no turns */
-extern void turns_older_draw(Turns *turns);
-extern void turns_listen(const Side *side);
+extern void cutover_older_draw(Cutover *cutover);
+extern void cutover_listen(const Side *side);
 
-#endif							/* TURNS_H */
+#endif							/* CUTOVER_H */

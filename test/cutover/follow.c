@@ -7,7 +7,7 @@
  * failover.  It sends everything on that its cluster has committed, also what came from the other
  * side: only the position at which the way back begins keeps that from coming back.
  */
-#include "turns.h"
+#include "cutover.h"
 
 /* How much of its log do the others hold that its commits wait for? */
 static QuorumLsn
@@ -32,28 +32,28 @@ held_by_quorum(const SimNode *source)
 }
 
 static void
-stop(Turns *turns, Worker *worker)
+stop(Cutover *cutover, Worker *worker)
 {
 	worker->runs = false;
-	worker->at = turns->now + turns_draw(turns, SIM_MS, 100 * SIM_MS);
+	worker->at = cutover->now + cutover_draw(cutover, SIM_MS, 100 * SIM_MS);
 }
 
 /* A leader there that decodes its log, and one here that commits what comes. */
 static void
-start(Turns *turns, int side)
+start(Cutover *cutover, int side)
 {
-	Side	   *own = &turns->sides[side];
+	Side	   *own = &cutover->sides[side];
 	Worker	   *worker = &own->worker;
-	const Side *other = &turns->sides[1 - side];
+	const Side *other = &cutover->sides[1 - side];
 	const SimNode *node = sim_leader(own->sim);
 	const SimNode *source = sim_leader(other->sim);
 	Subscription subscription;
 
-	worker->at = turns->now + turns_draw(turns, SIM_MS, 20 * SIM_MS);
+	worker->at = cutover->now + cutover_draw(cutover, SIM_MS, 20 * SIM_MS);
 	if (node == NULL || source == NULL || !sim_pg_serves(own->sim, node) ||
 		!sim_pg_serves(other->sim, source))
 		return;
-	subscription = turns_subscription(own, node);
+	subscription = cutover_subscription(own, node);
 	if (!subscription.exists || !subscription.enabled || !other->slot)
 		return;
 	*worker = (Worker) {.runs = true,.node = node->index,.life = node->pg_life,
@@ -71,7 +71,7 @@ next_commit(const Side *source_side, const SimNode *source, QuorumLsn read, Quor
 	{
 		const Entry *entry = &source_side->entries[i];
 
-		if (!turns_holds(source, entry))
+		if (!cutover_holds(source, entry))
 			continue;
 		if (entry->at.end <= read)
 			break;
@@ -83,17 +83,17 @@ next_commit(const Side *source_side, const SimNode *source, QuorumLsn read, Quor
 
 /* Between two transactions it looks whether it shall go on. */
 static void
-work(Turns *turns, int side, SimNode *node, const SimNode *source)
+work(Cutover *cutover, int side, SimNode *node, const SimNode *source)
 {
-	Side	   *own = &turns->sides[side];
+	Side	   *own = &cutover->sides[side];
 	Worker	   *worker = &own->worker;
-	Subscription subscription = turns_subscription(own, node);
-	QuorumLsn	held = turns->broken == TURNS_BREAK_HELD ? source->log.flush : held_by_quorum(source);
-	const Entry *next = next_commit(&turns->sides[1 - side], source, worker->read, held);
+	Subscription subscription = cutover_subscription(own, node);
+	QuorumLsn	held = cutover->broken == CUTOVER_BREAK_HELD ? source->log.flush : held_by_quorum(source);
+	const Entry *next = next_commit(&cutover->sides[1 - side], source, worker->read, held);
 
-	worker->at = turns->now + turns_draw(turns, 100, 2 * SIM_MS);
+	worker->at = cutover->now + cutover_draw(cutover, 100, 2 * SIM_MS);
 	if (!subscription.exists || !subscription.enabled)
-		stop(turns, worker);
+		stop(cutover, worker);
 	else if (next == NULL)
 	{
 		/* Nothing for it up to there, which it confirms. */
@@ -101,33 +101,33 @@ work(Turns *turns, int side, SimNode *node, const SimNode *source)
 			worker->read = held;
 	}
 	else if (!sim_pg_serves(own->sim, node))
-		stop(turns, worker);
+		stop(cutover, worker);
 	else
 	{
 		worker->applies_end = next->at.end;
-		worker->applies = turns_apply(own, node, next->row, next->at.end);
+		worker->applies = cutover_apply(own, node, next->row, next->at.end);
 	}
 }
 
 /* After every event, and when its time has come. */
 void
-turns_follow(Turns *turns, int side)
+cutover_follow(Cutover *cutover, int side)
 {
-	Side	   *own = &turns->sides[side];
-	Side	   *other = &turns->sides[1 - side];
+	Side	   *own = &cutover->sides[side];
+	Side	   *other = &cutover->sides[1 - side];
 	Worker	   *worker = &own->worker;
 	SimNode    *node = &own->sim->nodes[worker->node];
 	SimNode    *source = &other->sim->nodes[worker->source];
 
 	if (!worker->runs)
 	{
-		if (turns->now >= worker->at)
-			start(turns, side);
+		if (cutover->now >= worker->at)
+			start(cutover, side);
 		return;
 	}
 	if (node->pg_life != worker->life || !node->pg)
 	{
-		stop(turns, worker);
+		stop(cutover, worker);
 		return;
 	}
 	if (worker->applies >= 0)
@@ -139,17 +139,17 @@ turns_follow(Turns *turns, int side)
 	}
 	if (worker->read > other->slot_at)
 		other->slot_at = worker->read;
-	if (turns->now < worker->at || sim_frozen(own->sim, node))
+	if (cutover->now < worker->at || sim_frozen(own->sim, node))
 		return;
 	if (source->pg_life != worker->source_life || !source->pg || !source->postmaster)
-		stop(turns, worker);
+		stop(cutover, worker);
 	else if (!sim_frozen(other->sim, source))
-		work(turns, side, node, source);
+		work(cutover, side, node, source);
 }
 
 /* It begins where the log is now: nothing before is sent. */
 void
-turns_make_slot(Side *side, const SimNode *node)
+cutover_make_slot(Side *side, const SimNode *node)
 {
 	if (!side->slot)
 		side->slot_at = held_by_quorum(node);
@@ -158,9 +158,9 @@ turns_make_slot(Side *side, const SimNode *node)
 
 /* What the slot on this leader says: the other cluster has everything up to there, for good. */
 QuorumLsn
-turns_confirmed(const Turns *turns, int source, const SimNode *node)
+cutover_confirmed(const Cutover *cutover, int source, const SimNode *node)
 {
-	const Worker *worker = &turns->sides[1 - source].worker;
+	const Worker *worker = &cutover->sides[1 - source].worker;
 
 	return worker->runs && worker->source == node->index && worker->source_life == node->pg_life ?
 		worker->read : 0;

@@ -6,7 +6,7 @@
  * send says which version they have.  The linker puts this between the simulator and the codec.
  */
 #include "quorum_message.h"
-#include "turns.h"
+#include "cutover.h"
 
 #define OLDER_MINOR	1
 
@@ -38,23 +38,23 @@ __wrap_quorum_message_decode(QuorumMessage *message, const uint8_t *bytes, size_
 }
 
 void
-turns_listen(const Side *side)
+cutover_listen(const Side *side)
 {
 	listening = side;
 }
 
 /* In a quarter of the runs: members of the first cluster, and servers that may join either. */
 void
-turns_older_draw(Turns *turns)
+cutover_older_draw(Cutover *cutover)
 {
-	if (!turns_chance(turns, 25))
+	if (!cutover_chance(cutover, 25))
 		return;
-	turns->older_until = turns_draw(turns, 0, turns->heal_at);
+	cutover->older_until = cutover_draw(cutover, 0, cutover->heal_at);
 	for (int i = 0; i < 2; i++)
 	{
-		const SimOptions *options = &turns->sides[i].sim->options;
+		const SimOptions *options = &cutover->sides[i].sim->options;
 
 		for (int node = i == 0 ? 0 : options->members; node < SIM_NODES; node++)
-			turns->sides[i].older[node] = turns_chance(turns, 30);
+			cutover->sides[i].older[node] = cutover_chance(cutover, 30);
 	}
 }
