@@ -35,7 +35,7 @@ my ($sim_seeds, $cutover_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60,
 my $pairs_percent = $long ? 100 : 20;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
-my @archive_draws = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
+my @archive_random = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
 my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A', '5 disk:B 0 down:A');    # each has caused a stall
 my @only = @ARGV;
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
@@ -327,8 +327,8 @@ sub hosts
 	commands(1,
 		[ "torture @torture", $^X, 'test/fault/torture.pl', @bindir, '--client', 'build/fault/client',
 			'--relay', 'build/fault/relay', '--shim', 'build/fault/shim.so', @torture ],
-		[ "archive draws @archive_draws", $^X, 'test/fault/archive_draws.pl', @bindir, @archive_draws ],
-		[ 'pairs of lasting faults', $^X, 'test/fault/pair_draws.pl', '--bindir', pg_config('bindir'), '--shim', 'build/fault/shim.so', @pairs ],
+		[ "random archives @archive_random", $^X, 'test/fault/archive_random.pl', @bindir, @archive_random ],
+		[ 'pairs of lasting faults', $^X, 'test/fault/pairs_random.pl', '--bindir', pg_config('bindir'), '--shim', 'build/fault/shim.so', @pairs ],
 		[ 'init and join typed by root', qw(unshare --mount --propagation private), $^X, 'test/fault/typed_by_root.pl', pg_config('bindir') ]);
 	return;
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# archive_draws.pl
+# archive_random.pl
 #	  Draws histories of a cluster that archives, and restores each from a base backup: to the latest
 #	  state and to three random moments.
 #
@@ -14,7 +14,7 @@
 #
 # Every draw comes from its seed, which is printed; what happens at which instruction does not.
 #
-# usage: archive_draws.pl --bindir DIR --writer FILE [--draws N] [--seed N]
+# usage: archive_random.pl --bindir DIR --writer FILE [--draws N] [--seed N]
 # exit status: 0 every restore was right, 1 one was not.
 use strict;
 use warnings;
@@ -30,7 +30,7 @@ use Time::HiRes qw(time sleep);
 my @arguments = @ARGV;
 my %option = (draws => 2, seed => time() * 1000 % 1_000_000);
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'writer=s', 'draws=i', 'seed=i')
-  or die "usage: archive_draws.pl --bindir DIR --writer FILE [--draws N] [--seed N]\n";
+  or die "usage: archive_random.pl --bindir DIR --writer FILE [--draws N] [--seed N]\n";
 my @faults = qw(kill killall freeze switchover);
 if (defined(my $why = QuorumNet::missing())) { print "nobody is cut off: $why\n" }
 else
@@ -457,7 +457,7 @@ print "the archive refused: @refused\n" if @refused;
 $fine &&= !@refused;
 QuorumNodes::close_workspace($fine);
 print "the servers' directories and logs are in $workspace\n" if !$fine;
-printf "\narchive-draws: seed=%d draws=%d passed=%d failed=%d rows=%d\n", $option{seed}, $option{draws}, $passed, $fine ? 0 : 1, scalar keys %acked_at;
+printf "\narchive-random: seed=%d draws=%d passed=%d failed=%d rows=%d\n", $option{seed}, $option{draws}, $passed, $fine ? 0 : 1, scalar keys %acked_at;
 exit($fine ? 0 : 1);
 
 END

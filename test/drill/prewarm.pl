@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# warm.pl
+# prewarm.pl
 #	  How fast is a new leader in each of its first seconds?  Beside a plain standby that is promoted.
 #
 # Clients read single rows of a database that is several times as large as shared_buffers, until the
@@ -22,7 +22,7 @@
 #
 # --memory MB: each server, with what the system caches of its files, has so much.  It needs root.
 #
-# usage: warm.pl --bindir DIR [--times "4 8"] [--fault "planned kill"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]
+# usage: prewarm.pl --bindir DIR [--times "4 8"] [--fault "planned kill"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]
 use strict;
 use warnings;
 use FindBin ();
@@ -38,7 +38,7 @@ use Time::HiRes qw(sleep time);
 
 my %option = (times => '4 8', fault => 'planned kill', seconds => 60, rounds => 1);
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'times=s', 'fault=s', 'seconds=i', 'rounds=i', 'huge-pages', 'updated', 'memory=i')
-  or die "usage: warm.pl --bindir DIR [--times \"4 8\"] [--fault \"planned kill\"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]\n";
+  or die "usage: prewarm.pl --bindir DIR [--times \"4 8\"] [--fault \"planned kill\"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]\n";
 
 use constant { BUFFERS_MB => 64, MB_OF_SCALE => 15, WARM_UP => 20, CLIENTS => 4, LIST_LIMIT => 400 };
 

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# pair_draws.pl
+# pairs_random.pl
 #	  Draws pairs of lasting faults, runs each on real servers, and compares the outcome with an oracle.
 #
 # Each draw runs in a process and a network of its own, several at a time.  PairList.pm has the names
@@ -8,7 +8,7 @@
 # Members of the last release follow older rules.  If a cluster of both releases stalls, the pair is
 # therefore repeated with that release on all members, and passes only if that cluster stalls too.
 #
-# usage: pair_draws.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]
+# usage: pairs_random.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]
 # exit status: 0 all draws agree with the oracle, 1 one does not.
 use strict;
 use warnings;
@@ -31,7 +31,7 @@ my %option = (draws => 12, seed => int(time() * 1000) % 1_000_000, jobs => 6);
 # --shared is internal: run one pair, with the files that prepare_shared() has put into that directory.
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'shim=s', 'released=s', 'draws=i', 'seed=i', 'jobs=i', 'shared=s')
   && $option{bindir} && $option{shim} && $option{draws} > 0 && $option{jobs} > 0
-  || die "usage: pair_draws.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]\n";
+  || die "usage: pairs_random.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]\n";
 $| = 1;
 $SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
 my ($shared, $draw, %running);
@@ -186,7 +186,7 @@ sub summarize
 	print "; the slowest:\n" if @served;
 	printf "  %5.1f s  %s\n", @$_ for @served[ 0 .. min(4, $#served) ];
 	$count{ $_->{result} }++ for @done;
-	printf "pair-draws: %sdraws=%d %s failed=%d\n", @ARGV ? '' : "seed=$option{seed} ", scalar @done,
+	printf "pairs-random: %sdraws=%d %s failed=%d\n", @ARGV ? '' : "seed=$option{seed} ", scalar @done,
 	  join(' ', map { "$_=$count{$_}" } sort keys %count), scalar grep { disagrees($_->{result}) } @done;
 	return;
 }
@@ -200,7 +200,7 @@ my @texts = @ARGV ? @ARGV : PairList::draw($option{seed}, $option{draws});
 my $is_mixed = grep { %{ PairList::parse($_)->{released} } } @texts;
 if (defined(my $why = QuorumNet::missing()))
 {
-	print "skipped - pair-draws: $why\n";
+	print "skipped - pairs-random: $why\n";
 	exit 0;
 }
 die "the last release was not built: make released, in a clone with its history\n"
