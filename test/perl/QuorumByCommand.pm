@@ -19,6 +19,7 @@ use Test::More;
 use Time::HiRes qw(time usleep);
 
 our @EXPORT = qw($sockets $token $database %port @settings directory place log_of run_it ask wait_until leader kill_node reserve_port_pair);
+our @EXPORT_OK = qw(command command_output command_or_bail command_succeeds succeeds pg_ctl file_of);
 
 my $count = 6;
 my $base;
@@ -79,6 +80,53 @@ sub run_it
 	IPC::Run::run(\@command, '<', \$input, '>', \$out, '2>', \$err, IPC::Run::timeout(400));
 	return ($? >> 8, $out, $err);
 }
+
+# Run pg_quorum.  Returns its exit code, standard output and standard error.
+sub command { my (@arguments) = @_; return run_it('pg_quorum', @arguments) }
+
+# Run pg_quorum.  Returns its exit code, and both outputs as one text.
+sub command_output
+{
+	my (@arguments) = @_;
+	my ($rc, $out, $err) = command(@arguments);
+	return ($rc, "$out$err");
+}
+
+# Run pg_quorum, and end the test program if it fails.  Returns both outputs as one text.
+sub command_or_bail
+{
+	my (@arguments) = @_;
+	my ($rc, $output) = command_output(@arguments);
+	return $rc == 0 ? $output : BAIL_OUT("@arguments: $output");
+}
+
+# Run any program, and test that it exits with 0.  Returns its standard output.
+sub succeeds
+{
+	my ($name, @command) = @_;
+	my ($rc, $out, $err) = run_it(@command);
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	is($rc, 0, $name) or diag($out, $err);
+	return $out;
+}
+
+# Run pg_quorum, and test that it exits with 0.  Returns its standard output.
+sub command_succeeds
+{
+	my ($name, @arguments) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	return succeeds($name, 'pg_quorum', @arguments);
+}
+
+# Run pg_ctl for a node.  Returns its exit code, standard output and standard error.
+sub pg_ctl
+{
+	my ($number, $action) = @_;
+	return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', $action);
+}
+
+# Return the contents of a file in the data directory of a node.
+sub file_of { my ($number, $name) = @_; return slurp_file(directory($number) . "/$name") }
 
 # As the superuser, through the socket; undef when there is no answer.
 sub ask

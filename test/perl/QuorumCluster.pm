@@ -271,6 +271,20 @@ sub ask
 	return $out;
 }
 
+# Run a statement on a node, for up to 30 seconds.  Returns its result, or an empty string if it fails.
+sub on
+{
+	my ($self, $node, $sql) = @_;
+	return $self->ask($node, $sql, timeout => 30) // '';
+}
+
+# Run a statement on the leader, for up to 30 seconds.  Returns its result, or "error: " and the message.
+sub on_leader
+{
+	my ($self, $sql) = @_;
+	return $self->ask($self->leader, $sql, timeout => 30) // "error: $self->{last_error}";
+}
+
 sub session
 {
 	my ($self, $node) = @_;

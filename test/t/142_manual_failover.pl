@@ -5,15 +5,14 @@ use QuorumAdvice;
 use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT command_output);
 use QuorumProcesses;
 
 my %http = map { $_ => PostgreSQL::Test::Cluster::get_free_port() } 1 .. 3;
 
-sub command { my (@arguments) = @_; my ($status, @output) = run_it('pg_quorum', @arguments); return ($status, join '', @output) }
-sub must_work { my (@arguments) = @_; my ($status, $output) = command(@arguments); return $status == 0 ? $output : die "@arguments: $output\n" }
+sub must_work { my (@arguments) = @_; my ($status, $output) = command_output(@arguments); return $status == 0 ? $output : die "@arguments: $output\n" }
 sub start { my ($number) = @_; return run_it('pg_ctl', 'start', '-D', directory($number), '-l', directory($number) . '/server.log') }
-sub wait_until_healthy { my ($number) = @_; return wait_until('a healthy cluster', sub { (command('status', '-D', directory($number)))[0] == 0 }) }
+sub wait_until_healthy { my ($number) = @_; return wait_until('a healthy cluster', sub { (command_output('status', '-D', directory($number)))[0] == 0 }) }
 sub page { my ($number) = @_; return HTTP::Tiny->new(timeout => 5)->get("http://127.0.0.1:$http{$number}/status")->{content} }
 sub metrics { my (@numbers) = @_; return { map { ("n$_" => HTTP::Tiny->new(timeout => 5)->get("http://127.0.0.1:$http{$_}/metrics")->{content}) } @numbers } }
 
@@ -54,7 +53,7 @@ like(must_work('status', '-D', directory(2)), qr/\A healthy: .*^ ! automatic fai
 like(must_work('status', '--json', '-D', directory(2)), qr/"automatic_failover": false.*"problems": \[\]/s, '... its JSON has a key for it');
 like(page(2), qr/Healthy: .*automatic failover is off/s, '... the status page names it');
 like(metrics(2)->{n2}, qr/^pg_quorum_automatic_failover 0$/m, '... and there is a metric');
-like((command('failover', '-D', directory(2)))[1], qr/"n1" is the leader.*switchover/s, 'with a leader, the command refers to switchover');
+like((command_output('failover', '-D', directory(2)))[1], qr/"n1" is the leader.*switchover/s, 'with a leader, the command refers to switchover');
 is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)', 'EXECUTE')}), 'f', 'an ordinary role may not request an election');
 
 # ---- the leader fails and returns ----
@@ -83,7 +82,7 @@ QuorumProcesses::suspend($stopped_worker);
 like_eventually(sub { ask(2, 'SELECT reason FROM quorum.status') }, qr/^1 of 3 voters is reachable/, 'the advice ends when the majority is lost');
 kill 'CONT', $stopped_worker;
 wait_for_operator_hint(2, 3);
-my ($status, $output) = command('status', '-D', directory(2));
+my ($status, $output) = command_output('status', '-D', directory(2));
 is($status, 2, 'status reports that the cluster is down');
 like($output, qr/automatic failover is off.*pg_quorum failover/s, 'it names the command');
 unlike($output, qr/force|cut off/, 'it suggests neither force nor a partition');
@@ -114,18 +113,18 @@ ask(1, 'INSERT INTO t VALUES (4)');
 kill_node(1);
 wait_until('n2 has lost its leader', sub { ask(2, q{SELECT count(*) = 0 FROM quorum.members WHERE role = 'leader'}) eq 't' });
 wait_until('n2 misses both others', sub { ask(2, 'SELECT count(*) FROM quorum.members WHERE reachable') eq '1' });
-($status, $output) = command('failover', '--wait=1', '-D', directory(2));
+($status, $output) = command_output('failover', '--wait=1', '-D', directory(2));
 is($status, 1, 'without a majority the command fails');
 like($output, qr/1 of 3 voters is reachable/, 'it says why');
-like((command('status', '-D', directory(2)))[1], qr/^ ! 1 of 3 voters is reachable(?!.*pg_quorum failover)/ms, 'status does not advise that command then');
+like((command_output('status', '-D', directory(2)))[1], qr/^ ! 1 of 3 voters is reachable(?!.*pg_quorum failover)/ms, 'status does not advise that command then');
 
 # ---- a member that lacks a commit cannot be chosen ----
 
 start(3);
 wait_for_operator_hint(2);
-is((command('failover', 'n3', '--wait=1', '-D', directory(2)))[0], 1, 'a member that lacks a commit is not elected');
+is((command_output('failover', 'n3', '--wait=1', '-D', directory(2)))[0], 1, 'a member that lacks a commit is not elected');
 is(count_events('candidate', 2), 0, 'the member that refused it does not run for election by itself');
-like(follow_advice('awaits-failover', problem_in((command('status', '-D', directory(3)))[1], qr/there is no leader/), solved => sub { ask(2, 'SELECT quorum.is_leader()') eq 't' }),
+like(follow_advice('awaits-failover', problem_in((command_output('status', '-D', directory(3)))[1], qr/there is no leader/), solved => sub { ask(2, 'SELECT quorum.is_leader()') eq 't' }),
 	qr/^n2 is the leader$/m, 'without a name, the member with the most WAL is elected');
 
 # ---- a commit counts even if the voter has not replayed it (E19) ----
@@ -142,7 +141,7 @@ kill_node(2);
 start(3);
 wait_until('n3 reaches n1', sub { (ask(3, 'SELECT count(*) FROM quorum.members WHERE reachable') // '') eq '2' });
 my $candidacies = count_events('candidate', 3);
-command('failover', 'n3', '--wait=5', '-D', directory(3));
+command_output('failover', 'n3', '--wait=5', '-D', directory(3));
 is(count_events('candidate', 3), $candidacies, 'it rejects a member that lacks this commit');
 kill 'CONT', $startup;
 

@@ -2,14 +2,11 @@
 # while a client writes.  The cluster has an absent voter, a witness and a delayed standby.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT command pg_ctl file_of);
 use QuorumWriter;
 use Time::HiRes qw(time);
 
-sub command { return run_it('pg_quorum', @_); }
 sub uninstall { my ($number, @options) = @_; return command('uninstall', '-D', directory($number), @options); }
-sub pg_ctl { my ($number, $action) = @_; return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', $action); }
-sub file_of { my ($number, $name) = @_; return slurp_file(directory($number) . "/$name"); }
 sub members { return ask(1, q(SELECT string_agg(name, ' ' ORDER BY name) FROM quorum.members)); }
 sub slots { my ($number) = @_; return ask($number, q(SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots)); }
 

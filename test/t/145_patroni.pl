@@ -8,7 +8,7 @@
 use QuorumTest;
 use JSON::PP ();
 use List::Util qw(first);
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT command pg_ctl);
 use QuorumPage;
 use QuorumWriter;
 use Time::HiRes qw(time);
@@ -88,8 +88,6 @@ END
 }
 
 sub start_patroni { start_process($_, 'patroni', "$base/$_.yml") for @_; return; }
-sub command { return run_it('pg_quorum', @_); }
-sub pg_ctl { my ($number, $action) = @_; return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', $action); }
 sub primaries { return grep { (ask($_, 'SELECT pg_is_in_recovery()') // '') eq 'f' } 1 .. 3; }
 sub others { my ($number) = @_; return grep { $_ != $number } 1 .. 3; }
 sub patroni_log { return slurp_file("$base/$_[0].log"); }

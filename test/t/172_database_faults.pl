@@ -12,12 +12,11 @@ my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 2000, c
 my $leader = $cluster->leader;
 my $term;
 
-sub on { my ($node, $sql) = @_; return $cluster->ask($node, $sql, timeout => 30) // '' }
-sub reason { my ($node) = @_; return on($node, 'SELECT reason FROM quorum.status') }
+sub reason { my ($node) = @_; return $cluster->on($node, 'SELECT reason FROM quorum.status') }
 # check() reuses the result of a slow inspection for a while, so a new finding has to be waited for.
-sub findings { my ($node) = @_; return on($node, q{SELECT string_agg(concat_ws(' ', severity, what, detail), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
-sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = on($leader, 'SELECT term FROM quorum.status'); return }
-sub leader_has_moved { return on($leader, 'SELECT term FROM quorum.status') ne $term }
+sub findings { my ($node) = @_; return $cluster->on($node, q{SELECT string_agg(concat_ws(' ', severity, what, detail), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
+sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = $cluster->on($leader, 'SELECT term FROM quorum.status'); return }
+sub leader_has_moved { return $cluster->on($leader, 'SELECT term FROM quorum.status') ne $term }
 
 # Run SQL in a new session, and return its error messages.
 sub errors_of
@@ -42,19 +41,19 @@ sub move_file
 }
 
 # No background process may need the files that this test takes away.
-on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'CREATE DATABASE shop', 'CREATE DATABASE own OWNER tenant';
+$cluster->on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'CREATE DATABASE shop', 'CREATE DATABASE own OWNER tenant';
 $leader->safe_psql('shop', 'CREATE TABLE orders (id int)');
 my $orders = $leader->safe_psql('shop', q{SELECT pg_relation_filepath('orders')});
 my ($directory) = $orders =~ m{^(.*)/};
-on($leader, 'CHECKPOINT');
+$cluster->on($leader, 'CHECKPOINT');
 $cluster->wait_for_replay($_) for $cluster->followers;
-on($_, 'CHECKPOINT') for $cluster->followers;
+$cluster->on($_, 'CHECKPOINT') for $cluster->followers;
 note_term();
 
 # ---- errors that a role provokes ----
 
 # Without a rule for replication, the health probe asks for database "postgres".
-on($leader, 'ALTER DATABASE postgres OWNER TO tenant');
+$cluster->on($leader, 'ALTER DATABASE postgres OWNER TO tenant');
 my $holder = $cluster->session($leader);
 $holder->ask('SELECT 1');
 my ($standby) = $cluster->followers;
@@ -76,7 +75,7 @@ unlike($cluster->log_since($standby, $size), qr/could not access file "\S*missin
 $holder->ask('ALTER DATABASE postgres RESET ALL');
 undef $holder;
 $cluster->wait_until('the standby accepts sessions', sub { errors_of($standby, '', 'SELECT 1') eq '' });
-on($standby, 'ALTER SYSTEM RESET log_min_messages');
+$cluster->on($standby, 'ALTER SYSTEM RESET log_min_messages');
 $standby->reload;
 
 my $tenant = 'user=tenant dbname=own';
@@ -123,24 +122,24 @@ ok($cluster->wait_until('the reason', sub { ($holder->ask('SELECT reason FROM qu
 undef $holder;
 reason_becomes($leader, qr/^$/, '... until there are free ones');
 
-on($leader, 'ALTER SYSTEM SET default_transaction_read_only = on');
+$cluster->on($leader, 'ALTER SYSTEM SET default_transaction_read_only = on');
 $leader->reload;
 reason_becomes($leader, qr/refuses logins or writes: default_transaction_read_only/, 'a read-only leader reports it');
-on($leader, 'ALTER SYSTEM RESET default_transaction_read_only');
+$cluster->on($leader, 'ALTER SYSTEM RESET default_transaction_read_only');
 $leader->reload;
 reason_becomes($leader, qr/^$/, '... until the setting is reset');
 
 # The lock keeps autovacuum from correcting datfrozenxid.
 my $locker = IPC::Run::start([ 'psql', '-Xq', '-d', $leader->connstr('template1'), '-c', 'BEGIN; LOCK pg_class; SELECT pg_sleep(600)' ], '<', \'', '>&', \my $ignored);
-my $sleeper = $cluster->wait_until('the lock', sub { on($leader, q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
-on($leader, q{UPDATE pg_database SET datfrozenxid = (txid_current() + 2147483648 + 1000000)::text::xid WHERE datname = 'template1'});
-on($leader, 'VACUUM (FREEZE)');
+my $sleeper = $cluster->wait_until('the lock', sub { $cluster->on($leader, q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
+$cluster->on($leader, q{UPDATE pg_database SET datfrozenxid = (txid_current() + 2147483648 + 1000000)::text::xid WHERE datname = 'template1'});
+$cluster->on($leader, 'VACUUM (FREEZE)');
 like(errors_of($leader, '', 'SELECT txid_current()'), qr/to avoid wraparound/, 'PostgreSQL assigns no more transaction IDs');
 reason_becomes($leader, qr/refuses logins or writes: transaction ID wraparound/, '... which the leader reports');
 like(findings($leader), qr/^error .* Cause: transaction ID wraparound.* A leader change would not help/m, '... and so does check');
 like_eventually(sub { findings($leader) }, qr/^warning the files of 1 of the databases .* could not be inspected/m, 'a locked catalog is no damage, and check does not wait for it');
 ok(!leader_has_moved(), 'limits move no leader');
-on($leader, "SELECT pg_terminate_backend($sleeper)");
+$cluster->on($leader, "SELECT pg_terminate_backend($sleeper)");
 $locker->finish;
 $leader->safe_psql('template1', 'SET client_min_messages = error; VACUUM (FREEZE)');
 reason_becomes($leader, qr/^$/, 'VACUUM ends the wraparound');
@@ -160,7 +159,7 @@ ok(!$cluster->seen_within(5, \&leader_has_moved), 'G9: the leader stays');
 my ($lacking, $whole) = $cluster->followers;
 move_file($whole, "$orders.away", $orders);
 is($cluster->wait_for_leader(not => $leader), $whole, 'G7: the member that has the file takes over');
-ok($cluster->wait_until('the old leader remembers', sub { on($leader, 'SELECT reason FROM quorum.status WHERE pg_is_in_recovery()') =~ /"orders"/ }),
+ok($cluster->wait_until('the old leader remembers', sub { $cluster->on($leader, 'SELECT reason FROM quorum.status WHERE pg_is_in_recovery()') =~ /"orders"/ }),
 	'... and the old leader still reports the file after its restart');
 move_file($_, "$orders.away", $orders) for $leader, $lacking;
 note_term();
@@ -176,7 +175,7 @@ note_term();
 
 # ---- a database directory that the leader lacks ----
 
-on($leader, 'CHECKPOINT');    # the checkpointer must have nothing to write there
+$cluster->on($leader, 'CHECKPOINT');    # the checkpointer must have nothing to write there
 move_file($leader, $directory, 'away');
 like(errors_of($leader, 'dbname=shop', 'SELECT 1'), qr/subdirectory .* is missing/, 'the directory of a database is gone');
 my $next = $cluster->wait_for_leader(not => $leader);
@@ -186,7 +185,7 @@ is(errors_of($next, 'dbname=shop', 'INSERT INTO orders VALUES (1)'), '', 'the ne
 
 # ---- a standby that has lost its roles, so that no session can inspect it ----
 
-my $roles = on($next, q{SELECT pg_relation_filepath('pg_authid')});
+my $roles = $cluster->on($next, q{SELECT pg_relation_filepath('pg_authid')});
 $leader->stop;
 truncate($leader->data_dir . "/$roles", 0) or die "$roles: $!";
 $size = $cluster->log_size($leader);

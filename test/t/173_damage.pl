@@ -13,13 +13,12 @@ my $leader = $cluster->leader;
 my ($damaged, $sound) = $cluster->followers;
 my $term;
 
-sub on { my ($node, $sql) = @_; return $cluster->ask($node, $sql, timeout => 30) // '' }
-sub reason { my ($node) = @_; return on($node, 'SELECT reason FROM quorum.status') }
+sub reason { my ($node) = @_; return $cluster->on($node, 'SELECT reason FROM quorum.status') }
 # check() reuses the result of a slow inspection for a while, so a new finding has to be waited for.
-sub findings { my ($node) = @_; return on($node, q{SELECT string_agg(concat_ws(' ', severity, what, hint), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
-sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = on($leader, 'SELECT term FROM quorum.status'); return }
-sub leader_has_moved { return on($leader, 'SELECT term FROM quorum.status') ne $term }
-sub clear { my ($node) = @_; return on($node, 'SELECT quorum.clear_damage()') }
+sub findings { my ($node) = @_; return $cluster->on($node, q{SELECT string_agg(concat_ws(' ', severity, what, hint), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
+sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = $cluster->on($leader, 'SELECT term FROM quorum.status'); return }
+sub leader_has_moved { return $cluster->on($leader, 'SELECT term FROM quorum.status') ne $term }
+sub clear { my ($node) = @_; return $cluster->on($node, 'SELECT quorum.clear_damage()') }
 
 sub output_of
 {
@@ -47,13 +46,13 @@ sub flip
 	return;
 }
 
-on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'GRANT ALL ON SCHEMA public TO tenant', 'GRANT pg_monitor TO tenant',
+$cluster->on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'GRANT ALL ON SCHEMA public TO tenant', 'GRANT pg_monitor TO tenant',
   'CREATE TABLE t AS SELECT generate_series(1, 5000) n', 'CREATE INDEX ON t (n)', 'VACUUM (FREEZE) t', 'CHECKPOINT';
-my $table = on($leader, q{SELECT pg_relation_filepath('t')});
+my $table = $cluster->on($leader, q{SELECT pg_relation_filepath('t')});
 my $page = "block 7 of relation $table is invalid";
-my $has_icu = on($leader, q{SELECT count(*) FROM pg_collation WHERE collname = 'en-x-icu'}) eq '1';
+my $has_icu = $cluster->on($leader, q{SELECT count(*) FROM pg_collation WHERE collname = 'en-x-icu'}) eq '1';
 $cluster->wait_for_replay($_) for $cluster->followers;
-on($_, 'CHECKPOINT') for $cluster->followers;
+$cluster->on($_, 'CHECKPOINT') for $cluster->followers;
 note_term();
 
 # ---- what a role can do ----
@@ -64,13 +63,13 @@ if ($has_icu)
 {
 	as_tenant($_) for q{CREATE DATABASE own TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'},
 	  q{CREATE COLLATION mine (PROVIDER = icu, LOCALE = 'en', VERSION = '1'); CREATE TABLE words (a text COLLATE mine UNIQUE)};
-	on($leader, q{CREATE COLLATION common (PROVIDER = icu, LOCALE = 'en', VERSION = '1')});
+	$cluster->on($leader, q{CREATE COLLATION common (PROVIDER = icu, LOCALE = 'en', VERSION = '1')});
 	as_tenant('CREATE TABLE names (a text COLLATE common UNIQUE)');
 	like_eventually(sub { findings($leader) }, qr/^warning \S+ has a different collation library version: index "names_a_key"[^\n]*$/, 'the outdated collation of its index is only a warning');
-	is(on($leader, q{SELECT datcollversion FROM pg_database WHERE datname = 'own'}), '1', '... and it has recorded a wrong version for its database');
+	is($cluster->on($leader, q{SELECT datcollversion FROM pg_database WHERE datname = 'own'}), '1', '... and it has recorded a wrong version for its database');
 }
 is(reason($leader), '', 'a role cannot mark a member as damaged');
-on($leader, $_) for $has_icu ? ('DROP TABLE words, names', 'DROP DATABASE own') : ();
+$cluster->on($leader, $_) for $has_icu ? ('DROP TABLE words, names', 'DROP DATABASE own') : ();
 
 # ---- a standby ----
 
@@ -81,10 +80,10 @@ flip($damaged, "${table}_vm", 0);
 $cluster->start($damaged);
 $cluster->wait_for_followers;
 my $size = $cluster->log_size($damaged);
-on($damaged, 'SET enable_seqscan = off; SELECT n FROM t WHERE n = 1');    # an index-only scan
+$cluster->on($damaged, 'SET enable_seqscan = off; SELECT n FROM t WHERE n = 1');    # an index-only scan
 $cluster->wait_for_log($damaged, qr/_vm"?; zeroing out page/, $size);
 ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), 'a page of the visibility map, which PostgreSQL rebuilds, is no evidence');
-on($damaged, 'SET ignore_checksum_failure = on; SELECT max(ctid) FROM t');
+$cluster->on($damaged, 'SET ignore_checksum_failure = on; SELECT max(ctid) FROM t');
 my $evidence = $damaged->pg_version->major >= 18 ? $page : 'pg_stat_database counts checksum failures';    # 18 logs the block
 reason_becomes($damaged, qr/^files are missing or damaged: $evidence/, 'an ignored checksum failure is evidence');
 is(clear($damaged), 't', 'an operator clears it');
@@ -93,7 +92,7 @@ ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), '... and the old c
 
 $damaged->restart;
 $cluster->wait_for_followers;
-on($damaged, 'SELECT max(ctid) FROM t');
+$cluster->on($damaged, 'SELECT max(ctid) FROM t');
 is_eventually(sub { reason($damaged) }, "files are missing or damaged: $page", 'a failed read is evidence');
 ok($cluster->wait_for_log($damaged, qr/WARNING: .*quorum: this member is damaged: $page/, $size), '... which is logged');
 $damaged->stop('immediate');
@@ -104,7 +103,7 @@ like(findings($damaged), qr/^error $damaged->{quorum_name} is damaged \(page\): 
 like_eventually(sub { findings($leader) }, qr/^error $damaged->{quorum_name} reports that it is damaged/, '... and the leader knows of it');
 my $checked = output_of('pg_quorum', 'check', '-D', $leader->data_dir) =~ s/\n +/ /gr;
 is(scalar(() = $checked =~ /^FAIL.*damaged/mg), 1, 'the command reports the page once') or diag($checked);
-is(on($leader, $checked =~ /In database "postgres", "(SELECT .*?)"/), 't', '... with a query for the name of the table');
+is($cluster->on($leader, $checked =~ /In database "postgres", "(SELECT .*?)"/), 't', '... with a query for the name of the table');
 like_eventually(sub { status($leader) },
 	qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D /s, 'so does status');
 http_open($cluster, $leader);
@@ -112,7 +111,7 @@ ok($cluster->wait_until('the alert', sub { fires('QuorumMemberDamaged', { leader
 
 $cluster->wait_for_replay($_) for $damaged, $sound;
 $cluster->kill_all($leader);
-ok($cluster->wait_until('the sound member', sub { on($sound, 'SELECT quorum.is_leader()') eq 't' }), 'E14: the sound member leads, in spite of its lower priority');
+ok($cluster->wait_until('the sound member', sub { $cluster->on($sound, 'SELECT quorum.is_leader()') eq 't' }), 'E14: the sound member leads, in spite of its lower priority');
 $cluster->start($leader);
 note_term();
 
@@ -136,7 +135,7 @@ like(reason($leader), qr/$page/, '... and the old leader is still damaged');
 flip($other, $table, 9);
 clear($other);
 follow_advice('damage', problem_in(status($repaired), qr/^ ! $leader->{quorum_name}:/), with => { DIRECTORY => $leader->data_dir },
-	solved => sub { on($leader, 'SELECT count(ctid) FROM t') eq '5000' && reason($leader) eq '' });
+	solved => sub { $cluster->on($leader, 'SELECT count(ctid) FROM t') eq '5000' && reason($leader) eq '' });
 note_term();
 
 # ---- files that the server needs to start ----
@@ -153,17 +152,17 @@ reason_becomes($other, qr/^$/, '... and the damage ends when it is back');
 SKIP:
 {
 	skip 'PostgreSQL was built without ICU', 10 if !$has_icu;
-	on($leader, 'CREATE TABLE names (a text COLLATE common UNIQUE)');
+	$cluster->on($leader, 'CREATE TABLE names (a text COLLATE common UNIQUE)');
 	$cluster->wait_for_replay($_) for $cluster->followers;
 	like_eventually(sub { findings($leader) }, qr/^error \S+ is damaged \(collation\): index "names_a_key" in database "postgres" needs version 1, .*REINDEX/m, 'an index was built with another library');
 	reason_becomes($_, qr/^its collation library does not match/, '... which the standbys find too') for $cluster->followers;
 	follow_advice('collation', problem_in(status($leader), qr/: its collation/), status => 1, solved => sub { $_[0] =~ /index "names_a_key".*REINDEX/ });
 	follow_advice('degraded-successor', $cluster->wait_until('the forecast', sub { problem_in(status($leader), qr/cannot serve clients fully/) }),
 		status => 1, solved => sub { $_[0] =~ /^FAIL $other->{quorum_name}: .*index "names_a_key"/m });
-	on($leader, $_) for 'REINDEX TABLE names', 'ALTER COLLATION common REFRESH VERSION';
+	$cluster->on($leader, $_) for 'REINDEX TABLE names', 'ALTER COLLATION common REFRESH VERSION';
 	ok($cluster->wait_until('the end', sub { !grep { reason($_) ne '' } $cluster->nodes }), 'a refresh ends the damage');
 	ok(!leader_has_moved(), '... and the leader has stayed');
-	on($leader, q{CREATE DATABASE old TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'});
+	$cluster->on($leader, q{CREATE DATABASE old TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'});
 	like_eventually(sub { findings($leader) }, qr/^error \S+ is damaged \(collation\): database "old" needs version 1,/m, 'the default collation of a database counts too');
 }
 

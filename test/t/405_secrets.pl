@@ -1,7 +1,7 @@
 # Who may learn the cluster's secrets, and how long an old one lets somebody in: also on a member that replays its WAL an hour later.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT file_of);
 
 my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), "--token-file=$token", '--allow=127.0.0.1/32', @settings);
 is($rc, 0, 'a cluster') or BAIL_OUT($out . $err . log_of(1));
@@ -9,7 +9,6 @@ is($rc, 0, 'a cluster') or BAIL_OUT($out . $err . log_of(1));
 is($rc, 0, 'with a late member') or BAIL_OUT($out . $err . log_of(2));
 like($err, qr/"pg_quorum undo" could not connect to this delayed standby\n.*from the host of n1\..*\n.*pg_quorum hba add/, '... where no superuser has a password, which join says') or diag($out, $err);
 
-sub file_of { my ($number, $name) = @_; return slurp_file(directory($number) . "/$name"); }
 sub says { my ($sql) = @_; return join '', (run_it('psql', '-XAtq', '-h', $sockets, '-p', $port{1}[0], '-d', $database, '-c', $sql))[1, 2]; }
 
 # ---- answers that quote a file --------------------------------------------------------------

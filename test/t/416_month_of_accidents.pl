@@ -3,7 +3,7 @@
 
 use QuorumTest;
 use QuorumArchive;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT command_output);
 use QuorumPreload;
 
 my $days = $ENV{DAYS} // 3;
@@ -42,8 +42,7 @@ my @own = map { s/ *= *'?/=/r =~ s/'$//r } split /\n/, $archive->conf . $archive
 my $late = 4;
 my %away;    # number => 1
 my %file;    # what the command is told
-sub command { my (@arguments) = @_; my ($rc, $out, $err) = run_it('pg_quorum', @arguments); return ($rc, "$out$err") }
-sub done { my ($what, @arguments) = @_; my ($rc, $said) = command(@arguments); return $rc == 0 || BAIL_OUT("$what: $said") }
+sub done { my ($what, @arguments) = @_; my ($rc, $said) = command_output(@arguments); return $rc == 0 || BAIL_OUT("$what: $said") }
 sub up { return grep { !$away{$_} } 1 .. 4 }
 sub serving { return leader(grep { $away{$_} } 1 .. 3) }
 
@@ -55,7 +54,7 @@ local $ENV{PGPASSWORD} = 'of dba';
 
 sub on_leader { my ($sql) = @_; my $answer; wait_until($sql, sub { defined($answer = ask(serving(), $sql)) }); return $answer }
 sub start { my ($number) = @_; delete $away{$number}; my ($rc, @said) = run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', '-w', 'start'); return $rc == 0 || BAIL_OUT("n$number does not start: @said") }
-sub healthy { my $said; my $done = eval { wait_until('a healthy cluster', sub { my $rc; ($rc, $said) = command('status', '-D', directory(one_of(up())), '-U', 'dba'); return $rc == 0 }) }; return $done || BAIL_OUT($said) }
+sub healthy { my $said; my $done = eval { wait_until('a healthy cluster', sub { my $rc; ($rc, $said) = command_output('status', '-D', directory(one_of(up())), '-U', 'dba'); return $rc == 0 }) }; return $done || BAIL_OUT($said) }
 
 my @happened;     # what, table, its contents before
 my $next = 0;     # of them comes back next
@@ -128,7 +127,7 @@ sub accident
 	return on_leader(sprintf $statements{$what}, $table);
 }
 
-sub undo { my (@arguments) = @_; return command('undo', @arguments, '-D', directory(one_of(up())), '-U', 'dba') }
+sub undo { my (@arguments) = @_; return command_output('undo', @arguments, '-D', directory(one_of(up())), '-U', 'dba') }
 
 # Each accident once, in its order.
 sub list_has_all

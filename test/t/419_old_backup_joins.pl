@@ -1,16 +1,14 @@
 # A host joins from a backup that is older than the common settings.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
 
-sub command { my (@arguments) = @_; my ($rc, $out, $err) = run_it('pg_quorum', @arguments); return ($rc, "$out$err") }
-sub done { my (@arguments) = @_; my ($rc, $said) = command(@arguments); return $rc == 0 ? $said : BAIL_OUT("@arguments: $said") }
 my @as_dba = ('-D', directory(1), '-U', 'dba');
 sub shown { my ($number) = @_; return ask($number, q{SELECT concat_ws(' ', current_setting('max_prepared_transactions'), current_setting('max_files_per_process'))}) }
 
-done('init', '--initdb', place(1), @settings, '--set=max_prepared_transactions=20', '--set=wal_keep_size=1GB', "--token-file=$token");
+command_or_bail('init', '--initdb', place(1), @settings, '--set=max_prepared_transactions=20', '--set=wal_keep_size=1GB', "--token-file=$token");
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
-done('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');
+command_or_bail('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');
 {
 	local $ENV{PGPASSFILE} = directory(1) . '/pgsql_tmp.quorum/pgpass';
 	my ($rc, @said) = run_it('pg_basebackup', '-D', directory(2), '-c', 'fast', '-h', '127.0.0.1', '-p', $port{1}[0], '-U', 'quorum_replicator');
@@ -19,13 +17,13 @@ done('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256')
 local $ENV{PGPASSWORD} = 'of dba';
 
 # Its WAL asks for 20, then for 30, and the leader has 10.
-done('settings', @as_dba, '--yes', $_, 'max_files_per_process=900') for map { "max_prepared_transactions=$_" } 30, 10;
+command_or_bail('settings', @as_dba, '--yes', $_, 'max_files_per_process=900') for map { "max_prepared_transactions=$_" } 30, 10;
 is(shown(1), '10 900', 'the leader has other settings by now');
 
-my ($rc, $said) = command('join', place(2), @settings, '--restored', "\@$token");
+my ($rc, $said) = command_output('join', place(2), @settings, '--restored', "\@$token");
 is($rc, 0, 'a backup joins whose WAL asks for more than the leader has') or BAIL_OUT($said);
 like($said, qr/^pg_quorum: hint: .*pg_quorum restart -D \S+ --pending/m, '... and says what to type for the newer settings');
-done('restart', @as_dba, '--yes', '--pending');
+command_or_bail('restart', @as_dba, '--yes', '--pending');
 is(shown(2), '10 900', '... which it has then');
 
 done_testing();

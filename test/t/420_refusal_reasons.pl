@@ -1,24 +1,21 @@
 # A refusal names its reason, and nothing that sends the reader elsewhere.
 
 use QuorumTest;
-use QuorumByCommand;
-
-sub command { my (@arguments) = @_; my ($rc, $out, $err) = run_it('pg_quorum', @arguments); return ($rc, "$out$err") }
-sub done { my (@arguments) = @_; my ($rc, $said) = command(@arguments); return $rc == 0 ? $said : BAIL_OUT("@arguments: $said") }
+use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
 
 # With such a lease a member counts as heard for longer than the switchover below takes.
 my @slow = (@settings, '--set=quorum.lease_duration=6000', '--set=quorum.heartbeat_interval=100');
-done('init', '--initdb', place(1), @slow, "--token-file=$token");
-done('join', place($_), @slow, "\@$token") for 2, 3;
-done('set', "n$_", "--zone=z$_", '-D', directory(1)) for 1 .. 3;
-done('survive', 'zone', '-D', directory(1));
+command_or_bail('init', '--initdb', place(1), @slow, "--token-file=$token");
+command_or_bail('join', place($_), @slow, "\@$token") for 2, 3;
+command_or_bail('set', "n$_", "--zone=z$_", '-D', directory(1)) for 1 .. 3;
+command_or_bail('survive', 'zone', '-D', directory(1));
 
-my ($rc, $said) = command('join', place(4), @slow, "\@$token");
+my ($rc, $said) = command_output('join', place(4), @slow, "\@$token");
 like($said, qr/member "n4" has no zone/, 'a join is refused for a missing zone');
 unlike($said, qr/must be able to connect to this server's quorum port/, '... and does not blame the address');
 
 kill_node(3);
-($rc, $said) = command('switchover', '--to=n3', '-D', directory(1));
+($rc, $said) = command_output('switchover', '--to=n3', '-D', directory(1));
 is($rc, 1, 'a switchover to a member that has just died is refused');
 like($said, qr/member "n3" is unreachable, so it cannot become the leader/, '... for that reason');
 unlike($said, qr/switchover_check/, '... and does not offer to skip the check');
