@@ -48,6 +48,7 @@ sub new
 	$servers->wait_for(60, 'Patroni has a leader', sub { $self->has_role($first, 'primary') }, \&pause);
 	$self->start_patroni($_) for @others;
 	$self->wait_until_ready($first);
+	$servers->wait_for(60, "Patroni's standbys accept sessions", sub { !grep { ($servers->psql($_, 'SELECT 1'))[1] ne "1\n" } @others }, \&pause);
 	return $self;
 }
 
