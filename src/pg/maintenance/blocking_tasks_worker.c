@@ -122,7 +122,7 @@ report_follow_problem_to_leader(void)
 
 #define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000))	/* other members may still be
 																 * starting */
-#define PROBE_INTERVAL_US			(300 * UINT64CONST(1000000))	/* see docs/performance.md */
+#define PROBE_INTERVAL_US			(900 * UINT64CONST(1000000))	/* see docs/performance.md */
 #define RETRY_MIN_US				UINT64CONST(1000000)
 #define RETRY_MAX_US				(60 * UINT64CONST(1000000))
 #define REPORT_DELAY_US				(3 * UINT64CONST(1000000))	/* the problem may be transient */
