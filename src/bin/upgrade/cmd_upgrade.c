@@ -249,7 +249,7 @@ confirm(const UpgradeOptions *opts, const char *prompt)
 
 /*
  * Ask the user to confirm a cutover, with an estimate of how long writes will be blocked: about 0.1
- * seconds per database (see docs/performance.md).
+ * seconds per database, as measured by test 355.
  */
 static bool
 confirm_cutover(const UpgradeOptions *opts, const char *direction, int version)
