@@ -3,7 +3,7 @@
 #	  Types every command of README.md and docs/*.md, as a reader would, on hosts of their own, and holds
 #	  what they print against what the page shows.  Prints TAP.
 #
-# usage, as root: run.pl [PAGE …]		for example: run.pl backup.md
+# usage, as root: run.pl [PAGE[#ANCHOR] …]	for example: run.pl backup.md
 #        run.pl --check				types nothing, and needs no root: only verifies that no block is left out
 #        LOG=1						shows what is typed, and the answers
 #        SHOTS=1					makes the screenshots of docs/images again, light and dark
@@ -219,7 +219,7 @@ sub missing_line
 
 # ---- stages ----------------------------------------------------------------------------------
 
-# page => { do => [ [ verb, text of the block, rest ] … ] }
+# page or page#anchor => { do => [ [ verb, text of the block, rest ] … ] }
 my (%stages, @pages);
 for (split /\n/, read_file("$FindBin::RealBin/stages.txt"))
 {
@@ -229,13 +229,25 @@ for (split /\n/, read_file("$FindBin::RealBin/stages.txt"))
 	else { die "stages.txt: $_\n" }
 }
 
-# What the stage has for this block, in order; each entry of a stage has to be of use.  "=TEXT" is the whole block.
+# The name of the stage of a block: that of the last heading before it that has one, and otherwise that of the page.
+sub stage_name
+{
+	my ($page, $block) = @_;
+	return (grep { $stages{$_} } reverse map { "$page#$_" } @{ $block->{anchors} })[0] // $page;
+}
+
+sub stage_blocks
+{
+	my ($name) = @_;
+	my $page = $name =~ s/#.*//r;
+	return grep { stage_name($page, $_) eq $name } blocks($page);
+}
+
+# What the stage has for this block, in order.  "=TEXT" is the whole block.
 sub orders
 {
 	my ($stage, $verb, $text) = @_;
-	my @found = grep { $_->[0] eq $verb && ($_->[1] =~ /^=(.*)/ ? $text eq "$1\n" : index($text, $_->[1]) >= 0) } @{ $stage->{do} };
-	$_->[3] = 1 for @found;
-	return @found;
+	return grep { $_->[0] eq $verb && ($_->[1] =~ /^=(.*)/ ? $text eq "$1\n" : index($text, $_->[1]) >= 0) } @{ $stage->{do} };
 }
 
 # What a reader types instead of the names of the page: "write TEXT :: OTHER", or "… :: BLOCK" for one block.
@@ -407,18 +419,30 @@ sub check_page
 {
 	my ($page) = @_;
 	my @blocks = blocks($page);
-	my @problems = map { my $problem = check_block($page, $_, $stages{$page}); $problem ? "line $_->{line}: $problem" : () } @blocks;
+	my @problems = map { my $problem = check_block($page, $_, $stages{ stage_name($page, $_) }); $problem ? "line $_->{line}: $problem" : () } @blocks;
 
 	push @problems, 'there is no such page' if !-e $page && !-e "docs/$page";
 	result("$page: every command block is typed or marked", @problems ? join "\n", @problems : undef) if @blocks || @problems;
 	return;
 }
 
-sub run_page
+# A stage, and each of its entries, must apply to a block that is typed.
+sub check_stage
 {
-	my ($page) = @_;
-	my $stage = $stages{$page};
-	my @blocks = blocks($page);
+	my ($name) = @_;
+	my @typed = grep { has_commands($_) && !$_->{mark} } stage_blocks($name);
+	my %used = map { $_ => 1 } map { my $verb = $_->[0]; map { orders($stages{$name}, $verb, $_->{text}) } @typed } @{ $stages{$name}{do} };
+	my @unused = @typed ? map { "$_->[0] $_->[1]" } grep { !$used{$_} } @{ $stages{$name}{do} } : 'no block is typed';
+
+	result("$name: stages.txt has no more than it needs", @unused ? join "\n", @unused : undef);
+	return;
+}
+
+sub run_stage
+{
+	my $stage = $stages{ $_[0] };
+	my $page = $_[0] =~ s/#.*//r;
+	my @blocks = stage_blocks($_[0]);
 
 	if ($stage->{cluster}) { cluster() }
 	else { end_host($_) for @names }
@@ -428,19 +452,20 @@ sub run_page
 		my ($first) = $block->{text} =~ /^(.{0,70})/;
 		my $name = "$page:$block->{line}: $first";
 		next if !has_commands($block) || $block->{mark};
-		my $shown = @blocks && $blocks[0]{language} eq 'text' && $blocks[0]{section} == $block->{section} ? $blocks[0]{text} : undef;
+		my $shown = @blocks && $blocks[0]{language} eq 'text' && @{ $blocks[0]{anchors} } == @{ $block->{anchors} } ? $blocks[0]{text} : undef;
 		result($name, run_block($stage, $block, $shown));
 	}
 	if ($stage->{discard}) { end_host($_) for @names }
-	for my $order (grep { !$_->[3] } @{ $stage->{do} }) { result("$page: stages.txt has no more than it needs", "$order->[0] $order->[1]") }
 	return;
 }
 
-check_page($_) for @ARGV ? @ARGV : map { s{^docs/}{}r } 'README.md', glob('docs/*.md');
+my @selected = @ARGV ? map { my $wanted = $_; grep { /^\Q$wanted\E(?:#|$)/ } @pages } @ARGV : @pages;
+check_page($_) for @ARGV ? map { s/#.*//r } @ARGV : map { s{^docs/}{}r } 'README.md', glob('docs/*.md');
+check_stage($_) for @selected;
 if (!$check_only)
 {
 	open_hosts();
-	run_page($_) for grep { $stages{$_} } @ARGV ? @ARGV : @pages;
+	run_stage($_) for @selected;
 	end_host($_) for @names;
 }
 print_untyped_blocks();

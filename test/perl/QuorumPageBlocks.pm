@@ -16,21 +16,21 @@ our @EXPORT_OK = qw(blocks has_commands read_file typed);
 
 sub read_file { open(my $in, '<', $_[0]) or return ''; local $/; return readline $in }
 
-# The blocks of a page: line, language, text without its indentation, and the mark above it.
+# The blocks of a page: line, language, text without its indentation, the mark above it, and the anchors of all headings before it.
 sub blocks
 {
 	my ($page) = @_;
-	my (@blocks, $block, $mark);
-	my ($number, $section) = (0, 0);
+	my (@blocks, @anchors, $block, $mark);
+	my $number = 0;
 
 	for my $line (split /\n/, read_file(-e $page ? $page : "docs/$page"))
 	{
 		$number++;
 		if ($block && $line =~ /^\s*```$/) { push @blocks, $block; undef $block; undef $mark }
 		elsif ($block) { $block->{text} .= $line =~ s/^ {0,$block->{indent}}//r . "\n" }
-		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, section => $section, text => '', mark => $mark } }
+		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, anchors => [@anchors], text => '', mark => $mark } }
 		elsif ($line =~ /^\s*<!-- ((?:run by|run with|not run:) \S.*) -->$/) { $mark = $1 }
-		elsif ($line =~ /\S/) { undef $mark; $section++ if $line =~ /^#/ }
+		elsif ($line =~ /\S/) { undef $mark; push @anchors, lc($1) =~ s/[^\w -]//gr =~ tr/ /-/r if $line =~ /^#+ (.*)/ }
 	}
 	return @blocks;
 }
