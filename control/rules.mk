@@ -4,12 +4,16 @@
 ##
 ## Packages and manual
 ##   docs              build the manual as a site in build/site
+##   command-reference renew docs/command.md from the --help texts and option tables
 ##   deb               build Debian packages in build/deb
 ##   dist              build the release archives of the last commit in build/dist
 
 docs:
 	@MKDOCS=1 test/install-deps.sh
 	@control/site.sh
+
+command-reference: build/bin/pg_quorum
+	@perl src/bin/reference.pl $< <docs/command.md >build/command.md && cp build/command.md docs/command.md
 
 deb:
 	@PACKAGING=1 test/install-deps.sh
@@ -18,4 +22,4 @@ deb:
 dist:
 	@control/dist.sh
 
-.PHONY: docs deb dist
+.PHONY: docs command-reference deb dist

@@ -88,7 +88,7 @@ pool_mode = transaction
 END
 }
 
-# With the settings of docs/http.md.  The first words are options for setpriv, which starts the program.
+# With the settings of docs/monitoring.md.  The first words are options for setpriv, which starts the program.
 # Its capabilities hide it from the workspace's janitor, so it ends with its parent.
 sub start_vip_managers
 {

@@ -39,7 +39,7 @@ soon()
 begin=$(date +%s)
 git clone -q /sources $clone
 chown -R reader: $clone
-block README.md 'sudo make drill' | as_reader
+block docs/quickstart.md 'sudo make drill' | as_reader
 reached 'first failover'
 
 block README.md 'sudo -iu postgres' | grep -v 'sudo -iu' | as_reader

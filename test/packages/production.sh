@@ -1,7 +1,7 @@
 #!/bin/sh
 # production.sh
-#	Runs the commands of docs/production-cluster.md as root, on hosts that boot systemd.  Then restores
-#	that cluster and replaces a member, with the commands for Debian in docs/pitr.md and docs/members.md.
+#	Runs the commands of docs/production.md as root, on hosts that boot systemd.  Then restores
+#	that cluster and replaces a member as in docs/pitr.md and docs/members.md, adapted as production.md describes.
 #
 # usage: production.sh DIRECTORY LAYERS PACKAGES
 set -eu
@@ -41,25 +41,39 @@ run_blocks()
 	done <"$work/commands"
 }
 
+# as_root PAGE TEXT: a block of another page, with root's prompt and Debian's data directory.
+as_root() { test/pages/block.sh "$1" "$2" | sed "s/^\([a-z]*\)[$] */\1# /; s,/srv/pg,$data,"; }
 as_postgres() { on alpha su - postgres -c "$1"; }
 has_lost_gamma() { on alpha pg_quorum status | grep 'gamma.* unreachable'; }
 is_archived() { ! as_postgres "ls $data/pg_wal/archive_status" | grep ready; }
 data=/var/lib/postgresql/$release/main
 
-run_blocks "$(test/pages/block.sh production-cluster.md '# ')"
+run_blocks "$(test/pages/block.sh production.md '# ')"
 wait_until 60 'WAL is archived' sh -c 'ls "$1" | grep -x "[0-9A-F]\{24\}"' sh "$work/archive"
 on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
 
 wait_until 60 'the cluster is healthy' is_healthy
 # One round of the loop that the reader watches during a failover.
-on beta env HOME=/root sh -euc "$(test/pages/block.sh production-cluster.md 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
+on beta env HOME=/root sh -euc "$(test/pages/block.sh production.md 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
 is_healthy | grep 'leader alpha' || on alpha pg_quorum switchover --to=alpha
 on alpha install -d -o postgres /backup
 as_postgres 'pg_basebackup -D /backup/monday -c fast -X none'
 moment=$(as_postgres "psql -qAt shop -c 'INSERT INTO first_write DEFAULT VALUES' -c 'SELECT now()' -c 'DROP TABLE first_write'")
-run_blocks "$(test/pages/block.sh pitr.md '# ')"
+run_blocks "alpha# pg_quorum psql -D $data -Atc 'SELECT pg_walfile_name(pg_switch_wal())'
+gamma# systemctl stop postgresql@15-main
+beta# systemctl stop postgresql@15-main
+alpha# systemctl stop postgresql@15-main
+alpha# mv $data $data.old
+alpha# cp -a /backup/monday $data
+$(as_root pitr.md 'pg_quorum restore')
+$(as_root pitr.md 'pg_quorum join')
+alpha# pg_quorum check"
 as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 2
 
 end_hosts gamma
 wait_until 60 'gamma is lost' has_lost_gamma
-run_blocks "$(test/pages/block.sh members.md '# ')"
+run_blocks "$(as_root members.md 'token --token-file')
+delta# pg_createcluster 15 main
+$(as_root members.md 'pg_quorum replace' | sed 's,@token,--overwrite --allow=10.0.0.0/24 &,')
+delta# pg_quorum check
+delta# rm -r token $data.before-join"

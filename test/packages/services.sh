@@ -180,9 +180,9 @@ boot_host alpha "$layers" "$volumes"
 wait_until 60 'the cluster is healthy' is_healthy
 is_active alpha "$server"
 
-say 'init finds the unit of services.md'
+say 'init finds the unit of production.md'
 on beta install -d -o postgres /srv/pg
-sed -n '/^   \[Unit\]/,/^   WantedBy/s/^   //p' docs/services.md | sed "s,/usr/local/pgsql,/usr/lib/postgresql/$release," |
+sed -n '/^   \[Unit\]/,/^   WantedBy/s/^   //p' docs/production.md | sed "s,/usr/local/pgsql,/usr/lib/postgresql/$release," |
 	on beta sh -c 'cat >/etc/systemd/system/own.service'
 on beta pg_quorum init --initdb -D /srv/pg --port=5433 --name=own --address=10.0.0.2:7433 --token-file=/root/own
 is_active beta own

@@ -29,7 +29,7 @@ sub blocks
 		if ($block && $line =~ /^\s*```$/) { push @blocks, $block; undef $block; undef $mark }
 		elsif ($block) { $block->{text} .= $line =~ s/^ {0,$block->{indent}}//r . "\n" }
 		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, anchors => [@anchors], text => '', mark => $mark } }
-		elsif ($line =~ /^\s*<!-- ((?:run by|run with|not run:) \S.*) -->$/) { $mark = $1 }
+		elsif ($line =~ /^\s*<!-- ((?:run by|not run:) \S.*) -->$/) { $mark = $1 }
 		elsif ($line =~ /\S/) { undef $mark; push @anchors, lc($1) =~ s/[^\w -]//gr =~ tr/ /-/r if $line =~ /^#+ (.*)/ }
 	}
 	return @blocks;

@@ -5,7 +5,6 @@
 # these marks precedes it:
 #
 #	<!-- run by FILE -->	the test FILE takes the commands from the page, with block.sh or QuorumPage.pm
-#	<!-- run with PAGE -->	the same commands are typed for PAGE
 #	<!-- not run: REASON -->
 package QuorumPageMarks;
 
@@ -13,7 +12,7 @@ use strict;
 use warnings;
 
 use Exporter 'import';
-use QuorumPageBlocks qw(blocks has_commands read_file typed);
+use QuorumPageBlocks qw(has_commands read_file typed);
 
 our @EXPORT_OK = qw(check_block print_untyped_blocks);
 
@@ -55,11 +54,6 @@ sub check_mark
 	{
 		$runner = target_of($file) // return "no make target is known to run $file";
 		return "$file does not take this block from the page" if !takes_from_page($file, $page, $block);
-	}
-	elsif (my ($other) = $block->{mark} =~ /^run with (.*)/)
-	{
-		$runner = "make pages ONLY=$other";
-		return "$other does not type these commands" if !grep { has_commands($_) && !$_->{mark} && index($_->{text}, $block->{text}) >= 0 } blocks($other);
 	}
 	push @{ $untyped{$runner} }, "$page:$block->{line}";
 	return;

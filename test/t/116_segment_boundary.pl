@@ -1,5 +1,5 @@
 # PostgreSQL's backup tools follow a switchover.  A failover right after a WAL switch ends the timeline at a segment boundary:
-# members and slots follow it, and the tools continue after the steps that docs/troubleshooting.md describes.
+# members and slots follow it, and the tools continue after the steps that docs/backup.md describes.
 
 use QuorumTest;
 use QuorumBacklog;

@@ -26,7 +26,7 @@ $cluster->wait_for_replay($_) for $cluster->followers;
 
 # ---- pgpool-II -----------------------------------------------------------------------------------
 
-my ($page) = slurp_file("$FindBin::RealBin/../../docs/pooling.md") =~ /^(backend_clustering_mode = .*?)^```/ms or die 'docs/pooling.md has no pgpool.conf';
+my ($page) = slurp_file("$FindBin::RealBin/../../docs/proxy.md") =~ /^(backend_clustering_mode = .*?)^```/ms or die 'docs/proxy.md has no pgpool.conf';
 my $number = 0;
 for my $node ($cluster->nodes)
 {

@@ -293,7 +293,7 @@ sub discarded_commit
 
 # ---- with more than voters -------------------------------------------------------------------------------------
 
-# The last release first, for some days; then new packages, as operations.md says.
+# The last release first, for some days; then new packages, as releases.md says.
 sub begin_released
 {
 	my @days = map { one_of('quiet', 'crash "$(leader)"; everybody', 'reboot ' . host(), 'pg_quorum switchover -D n1 -U dba') } 0 .. rand 3;

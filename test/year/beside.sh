@@ -104,7 +104,7 @@ begun() {
 		echo "$said"
 		[[ $# = 3 && $said = *'has no zone'* ]] && pg_quorum set "$1" --zone="$3" -D "$2" -U dba && "${join[@]}" || return
 	fi
-	# It has started with the settings of the backup: command.md.
+	# It has started with the settings of the backup: members.md.
 	pg_quorum restart -D "$2" -U dba --yes --pending && [ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
 }
 
@@ -172,7 +172,7 @@ certificates() {
 	done
 }
 
-# Switch to certificates of the operator's authority, as docs/tls.md describes, and require TLS between the members.
+# Switch to certificates of the operator's authority, as docs/security.md describes, and require TLS between the members.
 encrypted() {
 	local server try passfile
 	# shellcheck disable=SC2046
