@@ -3,7 +3,7 @@
  *	  Compute the HTTP status code of a health check.
  *
  * The paths, query parameters and status codes are compatible with Patroni's REST API, so existing
- * load balancer configurations keep working.  docs/http.md describes them.  When in doubt, a
+ * load balancer configurations keep working.  docs/monitoring.md describes them.  When in doubt, a
  * check returns 503.
  */
 #include "http.h"

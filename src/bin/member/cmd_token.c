@@ -154,7 +154,7 @@ print_witness_key(PGconn *conn, const char *directory, const char *key_file)
 
 /*
  * Return extra options to show in the join command.  If this server is a Debian cluster, the new
- * one probably is too, and needs --overwrite and --allow (see docs/command.md).
+ * one probably is too, and needs --overwrite and --allow (see docs/production.md).
  */
 static const char *
 suggested_join_options(const char *directory)
