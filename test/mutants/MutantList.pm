@@ -93,6 +93,16 @@ sub record_seconds
 # The rules that a mutant names: (V1, S3) behind what it takes out.
 sub rules_of { my ($mutant) = @_; return $mutant->{hole} =~ /\((\w+(?:, \w+)*)\)/ ? split(/, /, $1) : () }
 
+# Return the name of the file in which a mutant belongs: pg_commit.txt if its first edit is in src/pg/commit, and test.txt
+# if it has none.
+sub file_for
+{
+	my ($mutant) = @_;
+	my ($edit) = @{ $mutant->{edits} };
+	return 'test.txt' if !$edit;
+	return ($edit->{file} =~ s{/[^/]*$}{}r =~ s{^src/}{}r =~ tr{/}{_}r) . '.txt';
+}
+
 sub read_section
 {
 	my ($path) = @_;
@@ -260,6 +270,9 @@ sub complaints
 
 	for my $mutant (@mutants)
 	{
+		my $list = file_for($mutant);
+
+		push @wrong, "$mutant->{at}: $mutant->{name} belongs in $list\n" if index($mutant->{at}, "/$list:") < 0;
 		eval { changed_files($mutant, $tree); 1 } or push @wrong, $@;
 		for my $kill (@{ $mutant->{kills} })
 		{
