@@ -132,7 +132,7 @@ check_each()
 }
 
 # As many at a time as there are cores: each takes the next files that nobody has taken.  What is said
-# stays in one piece, and in order.
+# stays in one piece.
 check_rest()
 {
 	number=0
@@ -150,6 +150,9 @@ wait
 count=$(wc -l <"$work/files")
 [ "$count" -gt 0 ] || no_list "no file is newer than release 1.0"
 for number in $(seq "$(wc -l <"$work/batches")"); do cat "$work/result.$number"; done >"$work/results"
-cat "$work/results"
+
+# The findings come last, where they are seen.
+grep '^ok' "$work/results"
+grep -v '^ok' "$work/results"
 echo "1..$count"
 ! grep -q '^not ok' "$work/results"
