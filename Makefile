@@ -31,7 +31,7 @@ SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS)
 EXTRA_CLEAN = $(OBJS:.o=.d) build tmp_check tmp_regress results regression.diffs regression.out log
 
 ifeq ($(WERROR),1)
-PG_CFLAGS += -Wall -Wextra -Werror
+PG_CFLAGS += -Wall -Wextra -Wno-unused-parameter -Werror
 PG_CPPFLAGS += -isystem $(shell $(PG_CONFIG) --includedir-server)
 endif
 

@@ -128,14 +128,12 @@ escape_json(unsigned char c, char *buffer)
 static const char *
 escape_label(unsigned char c, char *buffer)
 {
-	(void) buffer;
 	return c == '"' ? "\\\"" : c == '\\' ? "\\\\" : c == '\n' ? "\\n" : c < 0x20 ? "?" : NULL;
 }
 
 static const char *
 escape_html(unsigned char c, char *buffer)
 {
-	(void) buffer;
 	return c == '<' ? "&lt;" : c == '>' ? "&gt;" : c == '&' ? "&amp;" : c == '"' ? "&quot;" :
 		c == '\'' ? "&#39;" : c < 0x20 || c == 0x7F ? " " : NULL;
 }

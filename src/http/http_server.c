@@ -389,7 +389,6 @@ send_remaining_response(Connection *connection, int64_t now)
 static void
 exit_on_signal(int number)
 {
-	(void) number;
 	_exit(0);
 }
 

@@ -76,9 +76,6 @@ bio_write(BIO *bio, const char *bytes, int size)
 static long
 bio_control(BIO *bio, int command, long number, void *pointer)
 {
-	(void) bio;
-	(void) number;
-	(void) pointer;
 	return command == BIO_CTRL_FLUSH;
 }
 
@@ -123,7 +120,6 @@ offer_key(SSL *ssl, const EVP_MD *digest, const uint8 **id, size_t *size, SSL_SE
 {
 	const PgqTls *tls = SSL_get_app_data(ssl);
 
-	(void) digest;
 	*id = tls->key.id;
 	*size = sizeof(tls->key.id);
 	*session = create_psk_session(ssl, &tls->key);
@@ -149,8 +145,6 @@ find_key(SSL *ssl, const uint8 *id, size_t size, SSL_SESSION **session)
 static int
 reject_certificate(X509_STORE_CTX *store, void *argument)
 {
-	(void) store;
-	(void) argument;
 	return 0;
 }
 

@@ -185,7 +185,6 @@ get_snapshot(HttpSnapshotLevel need)
 {
 	static HttpSnapshot copy;
 
-	(void) need;
 	return pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot,
 							sizeof(copy)) ? &copy : NULL;
 }

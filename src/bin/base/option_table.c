@@ -26,7 +26,6 @@
 bool
 option_set_flag(const Option *option, char *value)
 {
-	(void) value;
 	return *(bool *) option->target = true;
 }
 
@@ -96,8 +95,6 @@ option_set_rate(const Option *option, char *value)
 bool
 option_increase_verbosity(const Option *option, char *value)
 {
-	(void) option;
-	(void) value;
 	pg_logging_increase_verbosity();
 	return true;
 }

@@ -70,8 +70,6 @@ drill_now_us(void)
 void
 drill_ignore_notice(void *arg, const char *message)
 {
-	(void) arg;
-	(void) message;
 }
 
 /* Override settings of the role or database that would change how an INSERT commits. */

@@ -173,7 +173,6 @@ forward_signal(int number, siginfo_t *info, void *context)
 {
 	int			saved_errno = errno;
 
-	(void) context;
 	if (info->si_code == SI_USER)
 		(void) kill(child_pid, number);
 	errno = saved_errno;

@@ -256,7 +256,6 @@ clone_from_best_source(Join *join, const Survey *survey, PGconn *leader)
 	const Member *sources[MEMBERS_MAX];
 	int			count;
 
-	(void) leader;
 	if (join->resumes)
 	{
 		printf("continuing with the existing data in the data directory\n");

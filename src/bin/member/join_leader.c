@@ -131,7 +131,6 @@ join_leader_is_replaced(void)
 void
 join_leader_abandon_if_replaced(void *arg)
 {
-	(void) arg;
 	if (join_leader_is_replaced())
 		(void) shutdown(PQsocket(current->leader->endpoint->conn), SHUT_RDWR);
 }

@@ -633,7 +633,6 @@ option_set_exclusive(const Option *option, char *value)
 {
 	Restore    *restore = option->target;
 
-	(void) value;
 	return restore->exclusive = restore_add_target_option(restore, "recovery_target_inclusive", "off");
 }
 

@@ -81,8 +81,6 @@ all_data_members_respond(const Survey *survey)
 static bool
 is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
 {
-	(void) previous;
-	(void) waited_ms;
 	for (int i = 0; i < survey->health.member_problem_count; i++)
 		if (!survey->health.problems[i].type->from_probe)
 			return false;

@@ -37,7 +37,6 @@ get_live_status(HttpLiveStatus *live)
 static const HttpSnapshot *
 get_snapshot(HttpSnapshotLevel need)
 {
-	(void) need;
 	snapshot.taken_at = time(NULL) * INT64CONST(1000000);
 	return &snapshot;
 }

@@ -93,7 +93,6 @@ new_server_is_standby(const UpgradeState *upgrade)
 static bool
 suppress_init_output(const char *line, void *arg)
 {
-	(void) arg;
 	return strncmp(line, "pg_quorum: ", strlen("pg_quorum: ")) != 0;
 }
 

@@ -533,7 +533,6 @@ report_stale_matviews(const Cutover *cutover, PGconn *from, PGconn *to)
 	char	   *names = sql_get_value(from, "SELECT pg_catalog.string_agg(oid::pg_catalog.regclass::text, ', ')"
 									  " FROM pg_catalog.pg_class WHERE relkind = 'm' AND relispopulated");
 
-	(void) cutover;
 	if (names != NULL)
 		printf("%s: these materialized views are out of date, refresh them: %s\n", PQdb(to), names);
 	return true;
@@ -542,7 +541,6 @@ report_stale_matviews(const Cutover *cutover, PGconn *from, PGconn *to)
 static bool
 reenable_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	(void) cutover;
 	return reenable_subscription_after_lost(from, to);
 }
 
@@ -689,8 +687,6 @@ drop_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 static bool
 report_outdated_extensions_step(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	(void) cutover;
-	(void) from;
 	report_outdated_extensions(to);
 	return true;
 }

@@ -17,7 +17,6 @@ pgq_check_app_lease_count_near_limit(PgqReportFinding found, const QuorumView *v
 {
 	int			held = pgq_app_lease_count_active();
 
-	(void) view;
 	if (held * 100 >= PGQ_APP_LEASE_MAX * WARN_PERCENT)
 		found("warning", "When the limit is reached, no further lock can be acquired in any database.",
 			  "The view quorum.leases in each database shows the holders. Release unneeded locks, "

@@ -337,7 +337,6 @@ pgq_clock(PG_FUNCTION_ARGS)
 {
 	uint64		now;
 
-	(void) fcinfo;
 	require_serving_leader();
 	now = get_cluster_time_us();
 	for (;;)

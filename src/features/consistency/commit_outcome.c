@@ -132,7 +132,6 @@ pgq_transaction(PG_FUNCTION_ARGS)
 	static char token[TOKEN_SIZE];
 	FullTransactionId top = GetTopFullTransactionId();
 
-	(void) fcinfo;
 	if (!FullTransactionIdEquals(top, token_xid))
 	{
 		if (!pgq_position_token_prepare_to_format())
@@ -327,7 +326,6 @@ pgq_log_running_xacts_once_per_term(const QuorumView *view)
 void
 pgq_log_running_xacts_main(Datum arg)
 {
-	(void) arg;
 	pqsignal(SIGTERM, die);		/* the default handler would exit even in a critical section (hazard
 								 * H297) */
 	BackgroundWorkerUnblockSignals();

@@ -104,7 +104,6 @@ check_superuser_access(PgqReportFinding found)
 void
 pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view)
 {
-	(void) view;
 	if (!pgq_delayed_is_active())
 		return;
 	check_superuser_access(found);

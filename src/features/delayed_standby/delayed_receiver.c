@@ -187,8 +187,6 @@ stream_from_leader(void)
 static void
 on_receiver_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	pgq_follow_set_wal_receiver_process(0, NULL);
 	pgq_shmem_wake_worker();
 }
@@ -260,7 +258,6 @@ pgq_delayed_receiver_main(Datum arg)
 	long		pause_ms = RETRY_MS;
 	QuorumWalPos begin;
 
-	(void) arg;
 	pgq_receiver_init_process();
 	before_shmem_exit(on_receiver_exit, (Datum) 0);
 	while (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)

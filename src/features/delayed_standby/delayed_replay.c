@@ -226,7 +226,6 @@ handle_recheck_signal(int signal)
 {
 	int			saved_errno = errno;
 
-	(void) signal;
 	update_min_apply_delay();
 	errno = saved_errno;
 }

@@ -32,7 +32,6 @@ read_wal_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr r
 	PgqDelayedReader *wal = reader->private_data;
 	int			available = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
 
-	(void) record;
 	if (available < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
 		return XLREAD_FAIL;
 	return available;

@@ -289,8 +289,6 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 static void
 release_stop_point(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	if (!session_owns_stop_point())
 		return;
 

@@ -85,8 +85,6 @@ monitor_on_exit(int code, Datum arg)
 {
 	uint32		self = (uint32) MyProcPid;
 
-	(void) code;
-	(void) arg;
 	if (child_pid >= 0)
 		stop_http_process();
 	(void) pg_atomic_compare_exchange_u32(&pgq_monitor->worker_pid, &self, 0);
@@ -172,7 +170,6 @@ pgq_monitor_main(Datum arg)
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "pg_quorum http",
 												  ALLOCSET_DEFAULT_SIZES);
 
-	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();

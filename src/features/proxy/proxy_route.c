@@ -60,8 +60,6 @@ static bool server_allows_proxy = true;
 static bool
 check_connect_to(int *value, void **extra, GucSource source)
 {
-	(void) value;
-	(void) extra;
 	if (source != PGC_S_SESSION)
 		return true;
 	GUC_check_errmsg("parameter \"%s\" cannot be changed in a session", CONNECT_TO_SETTING);
@@ -336,7 +334,6 @@ pgq_check_proxy_privileged_roles(PgqReportFinding found, const QuorumView *view)
 	List	   *reported = NIL;
 	HeapTuple	tuple;
 
-	(void) view;
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
 		Form_pg_db_role_setting row = (Form_pg_db_role_setting) GETSTRUCT(tuple);

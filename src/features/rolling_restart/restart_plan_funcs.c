@@ -339,7 +339,6 @@ pgq_restart_stop(PG_FUNCTION_ARGS)
 		" AND EXISTS (SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')))";
 	int64		count;
 
-	(void) fcinfo;
 	require_superuser();
 	pgq_require_leader(&view);
 	(void) SPI_connect();
@@ -411,7 +410,6 @@ pgq_restart_reason(PG_FUNCTION_ARGS)
 	const ConfigVariable *settings = pgq_config_read_for_next_start();
 	StringInfoData text;
 
-	(void) fcinfo;
 	initStringInfo(&text);
 	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)

@@ -116,8 +116,6 @@ pgq_canary_revert_tested_config(void)
 static void
 revert_session_change(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	if (!canary_active)
 		return;
 	canary_active = false;

@@ -74,7 +74,6 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 	const char *missing_marker = pgq_hba_file_missing_marker();
 	ListCell   *cell;
 
-	(void) view;
 	foreach(cell, pgq_settings_for_member(all, pgq_node_name))
 	{
 		const PgqBroadcastItem *common = lfirst(cell);

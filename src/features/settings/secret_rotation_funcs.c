@@ -464,7 +464,6 @@ pgq_encrypt(PG_FUNCTION_ARGS)
 	PgqDeliveryResult delivery;
 	char	   *value = NULL;
 
-	(void) fcinfo;
 	lock_rotation_table(&view);
 	if (read_usable_rotation(&value) != PGQ_ROTATION_NONE)
 		ereport(ERROR,
@@ -533,7 +532,6 @@ pgq_rotation_step(PG_FUNCTION_ARGS)
 	const PgqBroadcastItem *line =
 		pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_SECRETS);
 
-	(void) fcinfo;
 	if (line == NULL)
 		PG_RETURN_NULL();
 	PG_RETURN_INT32(pgq_rotation_get_step_in_effect(line->value));
@@ -546,6 +544,5 @@ pgq_rotation_step(PG_FUNCTION_ARGS)
 Datum
 pgq_is_encrypted(PG_FUNCTION_ARGS)
 {
-	(void) fcinfo;
 	PG_RETURN_BOOL(pgq_shmem_is_attached() && uses_format_2_secret());
 }

@@ -231,7 +231,6 @@ request_config_reload(const char *what)
 static void
 revert_canary_change(ApplyState *work)
 {
-	(void) work;
 	pgq_canary_revert_tested_config();
 }
 
@@ -272,7 +271,6 @@ apply_setting_changes(ApplyState *work)
 static void
 validate_current_config(ApplyState *work)
 {
-	(void) work;
 	pgq_settings_require_startable_with_changes(NIL);
 }
 

@@ -107,7 +107,6 @@ pgq_expect_clients(PG_FUNCTION_ARGS)
 {
 	QuorumView *view = palloc(sizeof(QuorumView));
 
-	(void) fcinfo;
 	pgq_require_leader(view);
 	if (view->standby_cluster)
 		pgq_standby_cluster_pause_new_sessions();

@@ -66,7 +66,6 @@ pgq_ddl_use_origin_timestamp(TimestampTz at)
 static bool
 is_nondeterministic_function(Oid function, void *context)
 {
-	(void) context;
 	switch (function)
 	{
 		case F_NOW:

@@ -436,7 +436,6 @@ pgq_slot_revalidate(const char *name)
 	if (changed)
 		ReplicationSlotsComputeRequiredLSN();
 #else
-	(void) name;
 #endif
 }
 
@@ -827,9 +826,6 @@ pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, Pgq
 	*value = guc_strdup(LOG, "log");
 	return *value != NULL && check(value, extra, source);
 #else
-	(void) extra;
-	(void) source;
-	(void) check;
 	*value = LOG;
 	return true;
 #endif

@@ -137,8 +137,6 @@ pgq_conninfo_check_hook(char **value, void **extra, GucSource source)
 	const char *error;
 	const char *hint;
 
-	(void) extra;
-	(void) source;
 	if (process_shared_preload_libraries_in_progress || *value == NULL ||
 		pgq_conninfo_is_valid(*value, &error, &hint))
 		return true;

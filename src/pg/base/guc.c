@@ -232,8 +232,6 @@ check_hook_for(const Setting *setting)
 static void
 assign_conninfo(const char *value, void *extra)
 {
-	(void) value;
-	(void) extra;
 	if (!process_shared_preload_libraries_in_progress)
 		pgq_certificate_set_guc_defaults();
 }
@@ -418,8 +416,6 @@ check_lease_duration(char **value, void **extra, GucSource source)
 	const char *hint = NULL;
 	int			lease_ms;
 
-	(void) extra;
-	(void) source;
 	if (!parse_lease_duration(*value, &lease_ms, &hint))
 	{
 		GUC_check_errdetail("The value must be \"auto\", or a time such as 500ms or 2s.");
@@ -451,7 +447,6 @@ pgq_guc_parse_lease_ms(const char *value)
 static void
 assign_lease_duration(const char *value, void *extra)
 {
-	(void) extra;
 	lease_is_adaptive = pg_strcasecmp(value, "auto") == 0;
 	pgq_lease_duration = pgq_guc_parse_lease_ms(value);
 }
@@ -477,8 +472,6 @@ check_http_address(char **value, void **extra, GucSource source)
 {
 	HttpAddress addresses[HTTP_ADDRESSES_MAX];
 
-	(void) extra;
-	(void) source;
 	if (*value == NULL || http_address_parse_list(*value, addresses) >= 0)
 		return true;
 	GUC_check_errdetail("The value must be a comma-separated list of at most %d entries of the "
@@ -496,8 +489,6 @@ check_keep_slots(char **value, void **extra, GucSource source)
 {
 	const char *name = *value != NULL ? *value : "";
 
-	(void) extra;
-	(void) source;
 	for (;;)
 	{
 		char		slot_name[NAMEDATALEN] = "";

@@ -51,7 +51,6 @@ on_origin_slots_exhausted(const char *message)
 {
 	char		text[16];
 
-	(void) message;
 	if (!pgq_is_member())
 		return;
 	snprintf(text, sizeof(text), "%d\n",

@@ -77,15 +77,12 @@ register_temp_only_callbacks(void)
 static void
 save_temp_only_list_at_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	save_temp_only_tablespace_list();
 }
 
 static void
 save_temp_only_list_at_checkpoint(const char *message)
 {
-	(void) message;
 	save_temp_only_tablespace_list();
 }
 
@@ -173,7 +170,6 @@ database_has_permanent_files(const char *path, const char *name)
 static bool
 is_permanent_file(const char *path, const char *name)
 {
-	(void) path;
 	return name[0] != 't' || !isdigit((unsigned char) name[1]);
 }
 

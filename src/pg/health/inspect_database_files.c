@@ -88,7 +88,6 @@ inspect_relation(HeapTuple row, TupleDesc descriptor)
 	const char *problem = NULL;
 	const char *path;
 
-	(void) descriptor;
 	if (relation->relpersistence != RELPERSISTENCE_PERMANENT ||
 		!RELKIND_HAS_STORAGE(relation->relkind))
 		return NULL;
@@ -111,7 +110,6 @@ inspect_relation(HeapTuple row, TupleDesc descriptor)
 static const char *
 inspect_index(HeapTuple row, TupleDesc descriptor)
 {
-	(void) descriptor;
 	pgq_collation_check_index(row);
 	return NULL;
 }
@@ -220,7 +218,6 @@ inspect_used_collation(HeapTuple row, TupleDesc descriptor)
 	bool		null;
 	Datum		locale;
 
-	(void) descriptor;
 	if (collation == NULL ||
 		((Form_pg_collation) GETSTRUCT(collation))->collprovider != COLLPROVIDER_LIBC)
 		return NULL;

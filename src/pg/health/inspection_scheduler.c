@@ -536,7 +536,6 @@ pgq_inspection_main(Datum arg)
 	List	   *databases;
 	List	   *suspects;
 
-	(void) arg;
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
 	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);

@@ -291,7 +291,6 @@ run_trial_start(const char *directory, char *problem)
 static void
 remove_trial_directory(int code, Datum directory)
 {
-	(void) code;
 	(void) pgq_file_remove(DatumGetCString(directory));
 }
 

@@ -112,8 +112,6 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 static void
 ignore_line(const char *line, void *arg)
 {
-	(void) line;
-	(void) arg;
 }
 
 /*

@@ -117,9 +117,6 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 static int
 note_passphrase_request(char *buffer, int size, int writing, void *requested)
 {
-	(void) buffer;
-	(void) size;
-	(void) writing;
 	*(bool *) requested = true;
 	return -1;
 }

@@ -88,7 +88,6 @@ pgq_stand_in_voter_stop_old_and_arm_next(void)
 static void
 on_shutdown_started(const char *message)
 {
-	(void) message;
 	stopping = true;
 }
 
@@ -105,7 +104,6 @@ on_shutdown_started(const char *message)
 static void
 start_deputy_on_worker_exit(const char *message)
 {
-	(void) message;
 	if (!stopping || deputy_pid != 0 || pgq_shared == NULL || pgq_shared->worker_pid != 0 ||
 		!pgq_is_member() ||
 		pg_atomic_read_u32(&pgq_shared->restart_mode) != PGQ_RESTART_FAST)
@@ -225,8 +223,6 @@ pgq_stand_in_voter_stop(void)
 static void
 stop_deputy_at_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	if (MyProcPid == PostmasterPid)
 		pgq_stand_in_voter_stop();
 }

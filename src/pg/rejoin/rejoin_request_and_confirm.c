@@ -427,8 +427,6 @@ pgq_rejoin_write_pending_history_entry(void)
 static void
 write_history_at_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	if (pending_history.term != 0)
 		write_history_entry();
 }

@@ -81,7 +81,6 @@ set_sync_replication_slots(SlotSyncState new_state)
 static void
 on_slotsync_config_error(const char *message)
 {
-	(void) message;
 	set_sync_replication_slots(SLOTSYNC_OFF);
 }
 
@@ -89,7 +88,6 @@ on_slotsync_config_error(const char *message)
 static void
 on_config_reload(const char *message)
 {
-	(void) message;
 	if (pg_atomic_read_u32(&shared->state) == SLOTSYNC_REQUESTED)
 		set_sync_replication_slots(SLOTSYNC_ON);
 }
@@ -151,8 +149,6 @@ adopt_own_failover_slots(void)
 static void
 clear_worker_pid(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	pg_atomic_write_u32(&shared->pid, 0);
 }
 #endif
@@ -179,8 +175,6 @@ pgq_builtin_slotsync_note_slot_record(TimeLineID tli)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
 	pg_atomic_write_u32(&shared->record_tli, tli);
-#else
-	(void) tli;
 #endif
 }
 
@@ -201,8 +195,6 @@ pgq_builtin_slotsync_update(const QuorumView *view)
 	if (pg_atomic_exchange_u32(&shared->needed, needed) != 0 && !needed)
 		pgq_builtin_slotsync_terminate_worker();
 	enable_setting_if_needed(needed);
-#else
-	(void) view;
 #endif
 }
 

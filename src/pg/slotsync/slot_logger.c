@@ -423,8 +423,6 @@ warn_not_logged(const char *reason, const char *hint)
 static void
 on_logger_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	shared->latch = NULL;
 	if (MyReplicationSlot != NULL)
 	{
@@ -436,7 +434,6 @@ on_logger_exit(int code, Datum arg)
 static void
 update_slot_list(void *argument)
 {
-	(void) argument;
 	pgq_lost_slots_update();
 }
 
@@ -513,7 +510,6 @@ pgq_slot_logger_main(Datum arg)
 	MemoryContext cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slot logger",
 														ALLOCSET_DEFAULT_SIZES);
 
-	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();

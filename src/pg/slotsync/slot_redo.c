@@ -314,7 +314,6 @@ pgq_drop_pending_slot(void)
 static void
 release_reservation(void *argument)
 {
-	(void) argument;
 	(void) pgq_drop_pending_slot();
 }
 

@@ -48,7 +48,6 @@ pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length)
 const char *
 pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length)
 {
-	(void) length;
 	return message;
 }
 #endif

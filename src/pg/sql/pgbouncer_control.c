@@ -88,8 +88,6 @@ check_pgbouncer_setting(char **value, void **extra, GucSource source)
 	const char *error = NULL;
 	int			count = 0;
 
-	(void) extra;
-	(void) source;
 	while (error == NULL && (conninfo = next_conninfo(&text)) != NULL)
 	{
 		error = ++count > POOLERS_MAX ? "At most 16 connection strings are allowed." :
@@ -219,8 +217,6 @@ wait_for_pause_helper_exit(int code, Datum arg)
 	uint64		until = pgq_now_mono() + EXIT_WAIT_US;
 	bool		logged = false;
 
-	(void) code;
-	(void) arg;
 	if (MyProcPid != PostmasterPid || getpid() != PostmasterPid)
 		return;
 	while (pgq_program_signal(is_pause_helper, 0) > 0 && pgq_now_mono() < until)

@@ -343,7 +343,6 @@ set_wal_end(TimeLineID tli, XLogRecPtr lsn)
 static void
 on_progress(const char *wal, XLogRecPtr start, int length)
 {
-	(void) wal;
 	set_wal_end(receiver.tli, start + length);
 }
 
@@ -536,8 +535,6 @@ try_to_follow_leader(void)
 static void
 on_receiver_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	pgq_walcopy_discard();
 	pgq_follow_set_wal_receiver_process(0, NULL);
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -556,7 +553,6 @@ pgq_backlog_receiver_main(Datum arg)
 	long		pause_ms = RETRY_MS;
 	bool		in_charge;
 
-	(void) arg;
 	pgq_receiver_init_process();
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	in_charge = shared->end.tli != 0 && shared->pid == 0 && pgq_shared->stream.pid == 0;

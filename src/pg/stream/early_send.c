@@ -495,8 +495,6 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 static void
 on_walsender_exit(int code, Datum arg)
 {
-	(void) code;
-	(void) arg;
 	set_latch_registered(false);
 	if (sending_unflushed)
 		pgq_wal_end_early_send(sent_upto);

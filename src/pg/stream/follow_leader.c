@@ -424,7 +424,6 @@ on_hidden_wal_error(const char *message)
 	TimeLineID	tli = 0;
 	TimeLineID	acked_tli;
 
-	(void) message;
 	if (!pgq_is_member() || GetXLogReplayRecPtr(&tli) == InvalidXLogRecPtr || tli == 0)
 		return;
 	pgq_backlog_stop_receiver();

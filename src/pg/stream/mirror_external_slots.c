@@ -106,7 +106,6 @@ pgq_external_slots_main(Datum arg)
 {
 	MemoryContext cycle_context;
 
-	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();

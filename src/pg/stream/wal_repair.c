@@ -135,7 +135,6 @@ read_local_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr
 	LocalWal   *wal = reader->private_data;
 	int			length = (int) Min(wal->end - Min(page, wal->end), XLOG_BLCKSZ);
 
-	(void) record;
 	return length >= wanted && pgq_walread_page(&wal->pages, page, buffer, length) ?
 		length : XLREAD_FAIL;
 }
@@ -243,7 +242,6 @@ on_invalid_record(const char *message)
 	static uint64 failures = 0;
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
 
-	(void) message;
 	if (!pgq_is_member() || GetWalRcvFlushRecPtr(NULL, NULL) <= replayed)
 		return;
 	failures = replayed == position ? failures + 1 : 1;
@@ -374,7 +372,6 @@ read_source_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPt
 	int			offset = XLogSegmentOffset(page, wal_segment_size);
 	int			length;
 
-	(void) record;
 	if (segno != builder->segno && builder->header.end == InvalidXLogRecPtr)
 		load_segment(builder, segno);
 	length = Min(XLOG_BLCKSZ, builder->segment_bytes - offset);
@@ -681,7 +678,6 @@ pgq_wal_repair_main(Datum arg)
 {
 	XLogRecPtr	lsn = pg_atomic_read_u64(&shared->stuck_lsn);
 
-	(void) arg;
 	BackgroundWorkerUnblockSignals();
 	for (int searches = 1; pgq_wal_repair_is_pending() && !try_repair(lsn); searches++)
 	{

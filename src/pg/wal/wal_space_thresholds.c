@@ -226,7 +226,6 @@ adjust_wal_recycle(const char *message)
 	static bool switched_off = false;
 	PgqWalSpace wal_space;
 
-	(void) message;
 	pgq_wal_get_free_space_and_thresholds(&wal_space);
 	if (wal_space.free_bytes < wal_space.low_threshold && wal_recycle)
 	{

@@ -51,7 +51,6 @@ kill_restore_command(int code, Datum arg)
 {
 	pid_t		pid = DatumGetInt32(arg);
 
-	(void) code;
 	(void) kill(-pid, SIGKILL);
 	(void) kill(pid, SIGKILL);
 	while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)

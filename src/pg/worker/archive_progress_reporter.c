@@ -143,7 +143,6 @@ pgq_archive_watch_main(Datum arg)
 {
 	int			inotify_fd = open_status_dir_inotify();
 
-	(void) arg;
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	BackgroundWorkerUnblockSignals();

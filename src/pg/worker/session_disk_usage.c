@@ -308,7 +308,6 @@ visit_fileset_entry(const char *directory, const char *name, Oid database)
 {
 	int			pid;
 
-	(void) database;
 	if (sscanf(last_dir_separator(directory), "/" PG_TEMP_FILE_PREFIX "%d", &pid) == 1)
 		charge_session(pid, file_bytes(directory, name));
 }
@@ -363,7 +362,6 @@ visit_tablespace_entry(const char *directory, const char *name, Oid unused)
 	char		path[MAXPGPATH];
 	bool		must_read = false;
 
-	(void) unused;
 	snprintf(path, sizeof(path), "%s/%s", directory, name);
 	if (strcmp(name, PG_TEMP_FILES_DIR) == 0)
 		visit_directory(path, visit_temp_file, InvalidOid);

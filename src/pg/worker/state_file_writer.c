@@ -127,7 +127,6 @@ pgq_state_writer_persist(const QuorumHardState *hard, bool may_defer)
 void
 pgq_state_writer_main(Datum arg)
 {
-	(void) arg;
 	LWLockAcquire(writer_lock(), LW_EXCLUSIVE);
 	if (shared->pending)
 		shared->failed = !pgq_state_write(&shared->hard);

@@ -45,7 +45,6 @@ pgq_lock_table_main(Datum arg)
 {
 	PgqLockHolders holders;
 
-	(void) arg;
 	BackgroundWorkerUnblockSignals();
 	holders = pgq_count_locks_by_holder();
 	if (holders.prepared > Max(holders.total / 2, max_locks_per_xact))

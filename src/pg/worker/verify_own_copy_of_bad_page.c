@@ -62,7 +62,6 @@ pgq_leader_page_test_main(Datum arg)
 	PGconn	   *conn;
 	PGresult   *result = NULL;
 
-	(void) arg;
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
 	conninfo = pgq_conninfo_for_leader_database("pg_quorum page test");
