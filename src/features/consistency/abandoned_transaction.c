@@ -61,17 +61,8 @@ init_shared_state(void)
 		SpinLockInit(&entries[i].mutex);
 }
 
-/*
- * Request shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_abandoned_xact_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum transaction tokens", &entries, 0, sizeof(BackendEntry),
-	init_shared_state};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_abandoned_xact_block =
+	{"pg_quorum transaction tokens", &entries, 0, sizeof(BackendEntry), init_shared_state};
 
 /*
  * Record that a token with this XID and position was issued for the current transaction.

@@ -94,16 +94,7 @@ load_clock_file(void)
 	pg_atomic_init_u64(&shared->saved_bound, saved);
 }
 
-/*
- * Register the shared memory of the cluster clock.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_clock_register_shmem(void)
-{
-	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, load_clock_file};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_clock_block = {BLOCK_NAME, &shared, sizeof(*shared), 0, load_clock_file};
 
 /*
  * Copy the offset from CLOCK_BOOTTIME to cluster time into shared memory, where backends read it.

@@ -13,6 +13,7 @@
 #include "access/xlogreader.h"
 #include "tcop/utility.h"
 
+#include "base/shmem.h"
 #include "core/quorum_types.h"
 
 /* ---- position_token.c -------------------------------------------------------- */
@@ -46,7 +47,7 @@ typedef enum PgqPositionStatus
 	PGQ_POSITION_OTHER_CLUSTER	/* the token comes from another cluster */
 } PgqPositionStatus;
 
-extern void pgq_position_token_register_shmem(void);
+extern const PgqBlock pgq_position_token_block;
 
 extern void pgq_position_token_set_cluster_id(const uint8 *cluster_id);
 
@@ -86,7 +87,7 @@ extern bool pgq_statement_reads_data(const char *query_string, int location);
 
 /* ---- cluster_clock.c --------------------------------------------------- */
 
-extern void pgq_clock_register_shmem(void);
+extern const PgqBlock pgq_clock_block;
 
 extern void pgq_clock_publish_offset(const QuorumView *view);
 extern uint64 pgq_clock_get_offset(void);
@@ -98,7 +99,7 @@ extern void pgq_clock_save_replayed_upper_bound(void);
 
 /* ---- abandoned_transaction.c -------------------------------------------------- */
 
-extern void pgq_abandoned_xact_register_shmem(void);
+extern const PgqBlock pgq_abandoned_xact_block;
 
 extern void pgq_abandoned_xact_advertise(FullTransactionId xid, XLogRecPtr lsn);
 extern void pgq_abandoned_xact_withdraw_at_xact_end(XactEvent event) pg_attribute_hot;

@@ -43,16 +43,7 @@ static struct
 
 static uint64 local_timeline_tag = 0;
 
-/*
- * Register the shared memory for the cluster and timeline tags.  Called during _PG_init().
- */
-void
-pgq_position_token_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum position", &shared, sizeof(*shared), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_position_token_block = {"pg_quorum position", &shared, sizeof(*shared), 0, NULL};
 
 /*
  * Store in shared memory the 32 bits of the cluster ID that are included in position tokens (the

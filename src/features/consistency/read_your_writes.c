@@ -217,7 +217,7 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 void
 pgq_read_your_writes_init(void)
 {
-	pgq_position_token_register_shmem();
+	pgq_shmem_register_block(&pgq_position_token_block);
 	DefineCustomBoolVariable(POSITION_GUC_NAME, "Shows the WAL position of the last commit of this session.",
 							 "The value is reported to the client after each commit.",
 							 &position_guc_dummy, false, PGC_INTERNAL,

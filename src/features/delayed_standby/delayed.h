@@ -82,7 +82,7 @@ extern bool pgq_delayed_defer_or_apply_standby_locks(XLogReaderState *record);
 
 /* ---- delayed_replay.c ------------------------------------------------------------ */
 
-extern void pgq_delayed_register_shmem(void);
+extern const PgqBlock pgq_delayed_block;
 
 extern bool pgq_delayed_enable_at_boot_if_configured(void);
 

@@ -70,16 +70,7 @@ PgqDelayedShared *pgq_delayed = NULL;
 /* Start of the record after the last replayed one.  Also read by the signal handler. */
 static volatile XLogRecPtr next_record_lsn = InvalidXLogRecPtr;
 
-/*
- * Register the shared memory of the delayed standby.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_delayed_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum late", &pgq_delayed, sizeof(PgqDelayedShared), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_delayed_block = {"pg_quorum late", &pgq_delayed, sizeof(PgqDelayedShared), 0, NULL};
 
 /*
  * Decide whether this server runs as a delayed standby, set it up if so, and return the decision.

@@ -38,7 +38,7 @@ pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 
 /* ---- monitor_worker.c ------------------------------------------------------ */
 
-extern void pgq_monitor_register_shmem(void);
+extern const PgqBlock pgq_monitor_block;
 
 extern void pgq_monitor_launch_if_needed(void);
 

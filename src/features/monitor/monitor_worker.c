@@ -48,17 +48,8 @@ init_shared_state(void)
 	pgq_monitor->lock = &GetNamedLWLockTranche(BLOCK_NAME)->lock;
 }
 
-/*
- * Register the shared memory of the monitoring workers.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_monitor_register_shmem(void)
-{
-	static const PgqBlock block =
-		{BLOCK_NAME, &pgq_monitor, sizeof(PgqMonitorShared), 0, init_shared_state};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_monitor_block =
+	{BLOCK_NAME, &pgq_monitor, sizeof(PgqMonitorShared), 0, init_shared_state};
 
 /*
  * Kill the HTTP process, if it is still alive, and reap it.  SIGKILL is safe because the process

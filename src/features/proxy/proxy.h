@@ -18,6 +18,7 @@
 #include "utils/guc.h"
 
 #include "base/passfile.h"
+#include "base/shmem.h"
 #include "check/check.h"
 #include "core/quorum_types.h"
 
@@ -133,7 +134,7 @@ typedef enum PgqProxyLoginResult
 	PGQ_LOGIN_NO_TLS			/* the client's connection is encrypted, and ours is not */
 } PgqProxyLoginResult;
 
-extern void pgq_proxy_connect_register_shmem(void);
+extern const PgqBlock pgq_proxy_connect_block;
 extern void pgq_proxy_publish_leader(const QuorumView *view);
 
 extern bool pgq_proxy_leader_port_is_unreachable(void);
@@ -248,7 +249,7 @@ extern void pgq_proxy_enforce_access_rules(struct Port *port, const PgqTicket *t
 
 /* ---- proxy_sessions_view.c ---- */
 
-extern void pgq_proxy_sessions_register_shmem(void);
+extern const PgqBlock pgq_proxy_sessions_block;
 extern void pgq_proxy_publish_session(const PgqTicket *ticket);
 
 /* ---- proxy_accept_on_target.c ---- */
@@ -274,7 +275,7 @@ extern char *pgq_proxy_password_fingerprint(const char *verifier);
  */
 #define PGQ_PROXY_APPLICATION_NAME		"a member has a session"
 
-extern void pgq_proxy_role_register_shmem(void);
+extern const PgqBlock pgq_proxy_role_block;
 
 extern bool pgq_proxy_role_exists(void);
 

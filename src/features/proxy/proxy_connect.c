@@ -75,14 +75,7 @@ extern bool be_gssapi_get_enc(Port *port) __attribute__((weak));
 
 /* ---- Reachability of the leader ---- */
 
-/* Request shared memory.  Called from _PG_init() in the postmaster. */
-void
-pgq_proxy_connect_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum proxy target", &shared, sizeof(*shared), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_proxy_connect_block = {"pg_quorum proxy target", &shared, sizeof(*shared), 0, NULL};
 
 /*
  * Wake the backends that log in or forward a session to the leader.  These have not opened a

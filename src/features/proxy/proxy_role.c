@@ -54,18 +54,8 @@
 /* In shared memory: when a backend last started a worker to create the role. */
 static pg_atomic_uint64 *last_attempt_at = NULL;
 
-/*
- * Register the shared memory that limits the rate of role updates.  Called from _PG_init() in the
- * postmaster.
- */
-void
-pgq_proxy_role_register_shmem(void)
-{
-	static const PgqBlock block =
-		{"pg_quorum proxy role", &last_attempt_at, sizeof(*last_attempt_at), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_proxy_role_block =
+	{"pg_quorum proxy role", &last_attempt_at, sizeof(*last_attempt_at), 0, NULL};
 
 /*
  * Return true if the proxy role exists, which means that quorum.connect_to has been used in this

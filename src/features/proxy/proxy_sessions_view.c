@@ -43,14 +43,8 @@ init_slots(void)
 		SpinLockInit(&slots[i].mutex);
 }
 
-/* Request shared memory.  Called from _PG_init() in the postmaster. */
-void
-pgq_proxy_sessions_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum proxied sessions", &slots, 0, sizeof(*slots), init_slots};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_proxy_sessions_block =
+	{"pg_quorum proxied sessions", &slots, 0, sizeof(*slots), init_slots};
 
 static void
 store_in_own_slot(const ProxiedSession *session)

@@ -38,17 +38,8 @@ init_shared_state(void)
 	shared->lock = &GetNamedLWLockTranche(BLOCK_NAME)->lock;
 }
 
-/*
- * Register the shared memory for the status of a rolling restart.  Called from _PG_init() in the
- * postmaster.
- */
-void
-pgq_rolling_restart_register_shmem(void)
-{
-	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, init_shared_state};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_rolling_restart_block =
+	{BLOCK_NAME, &shared, sizeof(*shared), 0, init_shared_state};
 
 /*
  * Copy the status of the rolling restart into *plan.  It is all zeros if none is in progress.

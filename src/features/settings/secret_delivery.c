@@ -60,15 +60,8 @@ init_shared_state(void)
 	SpinLockInit(&shared->mutex);
 }
 
-/* Request the shared memory.  Called from _PG_init() in the postmaster. */
-void
-pgq_delivery_register_shmem(void)
-{
-	static const PgqBlock block =
-		{"pg_quorum secret delivery", &shared, sizeof(*shared), 0, init_shared_state};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_delivery_block =
+	{"pg_quorum secret delivery", &shared, sizeof(*shared), 0, init_shared_state};
 
 static void
 copy_request(DeliveryRequest *request)

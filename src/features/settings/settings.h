@@ -13,6 +13,7 @@
 
 #include "nodes/pg_list.h"
 
+#include "base/shmem.h"
 #include "broadcast/broadcast.h"
 #include "check/check.h"
 #include "net/transport.h"
@@ -88,7 +89,7 @@ typedef struct PgqDeliveryResult
 	bool		needs_broadcast;	/* one of them has the secret, but has applied no step */
 } PgqDeliveryResult;
 
-extern void pgq_delivery_register_shmem(void);
+extern const PgqBlock pgq_delivery_block;
 
 extern bool pgq_delivery_find_secret(uint64 fingerprint, char *line);
 extern bool pgq_delivery_store_secret(const char *line);
@@ -169,7 +170,7 @@ typedef struct PgqRestartPlanStatus
 	char		member[QUORUM_NAME_SIZE];	/* member that is restarting now; empty if none */
 } PgqRestartPlanStatus;
 
-extern void pgq_rolling_restart_register_shmem(void);
+extern const PgqBlock pgq_rolling_restart_block;
 
 extern void pgq_rolling_restart_load_initial_status(const List *all);
 

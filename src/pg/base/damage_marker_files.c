@@ -103,16 +103,7 @@ load_files(void)
 	}
 }
 
-/*
- * Register the shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_damage_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum damage", &shared, sizeof(DamageShared), 0, load_files};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_damage_block = {"pg_quorum damage", &shared, sizeof(DamageShared), 0, load_files};
 
 /*
  * Return true if evidence of this kind is recorded.  Unless "detail" is NULL, copy the detail into

@@ -17,6 +17,7 @@
 #include "postgres.h"
 
 #include "core/quorum_types.h"
+#include "shmem.h"
 
 /* Base backups and pg_rewind skip names that start with "pgsql_tmp", so no copy inherits these. */
 #define PGQ_DAMAGE_FILE_PREFIX	"pg_quorum/pgsql_tmp.damage."
@@ -36,7 +37,7 @@ typedef enum PgqDamageKind
 
 #define PGQ_DAMAGE_BIT(kind)	(UINT32_C(1) << (kind))
 
-extern void pgq_damage_register_shmem(void);
+extern const PgqBlock pgq_damage_block;
 
 extern const char *pgq_damage_kind_name(PgqDamageKind kind);
 

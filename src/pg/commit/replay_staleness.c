@@ -48,16 +48,8 @@ init_shared_state(void)
 	ConditionVariableInit(&shared->sample_added);
 }
 
-/*
- * Request shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_replay_staleness_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum read age", &shared, sizeof(*shared), 0, init_shared_state};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_replay_staleness_block =
+	{"pg_quorum read age", &shared, sizeof(*shared), 0, init_shared_state};
 
 /*
  * Return the time up to which all acknowledged commits are visible after replay to this WAL

@@ -7,9 +7,10 @@
 
 #include "postgres.h"
 
+#include "base/shmem.h"
 #include "core/quorum_types.h"
 
-extern void pgq_replay_staleness_register_shmem(void);
+extern const PgqBlock pgq_replay_staleness_block;
 
 extern void pgq_replay_staleness_publish_leader_lsn(const QuorumView *view);
 

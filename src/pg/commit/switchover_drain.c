@@ -275,17 +275,8 @@ static void update_grace_period_at_xact_end(void) pg_attribute_hot;
 static void set_grace_period(uint64 until);
 static bool wait_for_switchover_abort(void);
 
-/*
- * Request shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_drain_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum rest", &shared, offsetof(DrainShared, sessions),
-	sizeof(DrainSession), NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_drain_block =
+	{"pg_quorum rest", &shared, offsetof(DrainShared, sessions), sizeof(DrainSession), NULL};
 
 /*
  * Allow the backend with this PID to start transactions during the drain; 0 exempts none.  Called

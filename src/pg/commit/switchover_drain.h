@@ -9,6 +9,8 @@
 
 #include "access/xact.h"
 
+#include "base/shmem.h"
+
 extern void pgq_drain_extend_and_kill_idle_sessions(pid_t outcome_waiter_pid);
 
 extern bool pgq_drain_kill_idle_and_check_any_active(void);
@@ -33,7 +35,7 @@ typedef struct PgqDrainXact
 
 extern PgqDrainXact pgq_drain_xact;
 
-extern void pgq_drain_register_shmem(void);
+extern const PgqBlock pgq_drain_block;
 
 extern void pgq_drain_terminate_self_if_draining(void);
 extern void pgq_drain_update_grace_period_on_xact(XactEvent event) pg_attribute_hot;

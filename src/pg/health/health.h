@@ -56,7 +56,7 @@ typedef struct PgqHealthShared
 
 extern PgqHealthShared *pgq_health_shared;
 
-extern void pgq_health_register_shmem(void);
+extern const PgqBlock pgq_health_block;
 
 /* ---- log_pipe_stall.c ------------------------------------------------------ */
 
@@ -142,7 +142,7 @@ typedef struct PgqInspectionResult
 	PgqDatabaseProblem problems[PGQ_INSPECTION_PROBLEMS_MAX];
 } PgqInspectionResult;
 
-extern void pgq_inspection_register_shmem(void);
+extern const PgqBlock pgq_inspection_block;
 
 extern void pgq_inspection_request_for_database(Oid database);
 

@@ -38,17 +38,7 @@
 
 PgqHealthShared *pgq_health_shared = NULL;
 
-static PgqBlock block = {"pg_quorum serving", &pgq_health_shared, sizeof(PgqHealthShared), 0, NULL};
-
-/*
- * Register the shared memory for the health checks.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_health_register_shmem(void)
-{
-	pgq_shmem_register_block(&block);
-	pgq_inspection_register_shmem();
-}
+const PgqBlock pgq_health_block = {"pg_quorum serving", &pgq_health_shared, sizeof(PgqHealthShared), 0, NULL};
 
 /*
  * Return true if this backend serves the health probe of the local quorum worker.  The test uses

@@ -67,16 +67,7 @@ typedef struct Database
 
 static InspectionShared *shared = NULL;
 
-static PgqBlock block = {"pg_quorum inspection", &shared, sizeof(InspectionShared), 0, NULL};
-
-/*
- * Register the shared memory for inspections.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_inspection_register_shmem(void)
-{
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_inspection_block = {"pg_quorum inspection", &shared, sizeof(InspectionShared), 0, NULL};
 
 /* ---- requests and results ---- */
 

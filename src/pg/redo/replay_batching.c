@@ -27,17 +27,8 @@
 /* Time until which replay is not batched. */
 static pg_atomic_uint64 *suspended_until = NULL;
 
-/*
- * Register the shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_replay_batching_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum replay batching", &suspended_until,
-	sizeof(*suspended_until), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_replay_batching_block =
+	{"pg_quorum replay batching", &suspended_until, sizeof(*suspended_until), 0, NULL};
 
 /*
  * Replay each commit immediately for the next SUSPEND_US.  Called by a session that has to wait for

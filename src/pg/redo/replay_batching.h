@@ -9,7 +9,9 @@
 
 #include "access/xlogreader.h"
 
-extern void pgq_replay_batching_register_shmem(void);
+#include "base/shmem.h"
+
+extern const PgqBlock pgq_replay_batching_block;
 extern void pgq_replay_batching_suspend(void);
 extern void pgq_replay_batching_after_xact_redo(XLogReaderState *record);
 

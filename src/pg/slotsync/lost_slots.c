@@ -295,11 +295,4 @@ init_shared(void)
 	SpinLockInit(&shared->mutex);
 }
 
-/* Request shared memory and the LWLock.  Called from _PG_init() in the postmaster. */
-void
-pgq_lost_slots_register_shmem(void)
-{
-	static const PgqBlock block = {LOCK_NAME, &shared, sizeof(*shared), 0, init_shared};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_lost_slots_block = {LOCK_NAME, &shared, sizeof(*shared), 0, init_shared};

@@ -596,11 +596,4 @@ pgq_slot_logger_flush_for_switchover(bool draining, bool sessions_ended)
 	return pg_atomic_read_u64(&shared->completed) >= awaited || !is_logger_needed();
 }
 
-/* Request shared memory.  Called from _PG_init() in the postmaster. */
-void
-pgq_slot_logger_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum slot logger", &shared, sizeof(*shared), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_slot_logger_block = {"pg_quorum slot logger", &shared, sizeof(*shared), 0, NULL};

@@ -268,15 +268,5 @@ pgq_mark_new_slots_as_created_on_standby(void)
 		pg_atomic_write_u32(&shared->boot_slots_marked, 1);
 }
 
-/*
- * Request shared memory, whose initialization marks the existing slots.  Called from _PG_init() in
- * the postmaster.
- */
-void
-pgq_slot_marker_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum slot origins", &shared, sizeof(*shared), 0,
-	mark_existing_slots_at_boot};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_slot_marker_block =
+	{"pg_quorum slot origins", &shared, sizeof(*shared), 0, mark_existing_slots_at_boot};

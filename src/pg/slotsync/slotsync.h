@@ -10,12 +10,14 @@
 #include "access/xlogreader.h"
 #include "nodes/pg_list.h"
 
+#include "base/shmem.h"
+
 struct QuorumView;
 struct ReplicationSlot;
 
 /* ---- slot_logger.c ------------------------------------------------------------ */
 
-extern void pgq_slot_logger_register_shmem(void);
+extern const PgqBlock pgq_slot_logger_block;
 
 extern void pgq_slot_logger_register_bgworker(void);
 
@@ -62,7 +64,7 @@ extern void pgq_enable_failover_on_all_logical_slots(void);
 #define PGQ_LOST_SLOT_HINT \
 	"Create the slot again and resynchronize its consumer, or run on the leader: SELECT quorum.forget_lost_slot('%s')"
 
-extern void pgq_lost_slots_register_shmem(void);
+extern const PgqBlock pgq_lost_slots_block;
 
 extern bool pgq_lost_slots_need_update(void);
 
@@ -80,7 +82,7 @@ extern void pgq_lost_slots_reset(void);
 
 /* ---- slot_marker.c ------------------------------------------------------------ */
 
-extern void pgq_slot_marker_register_shmem(void);
+extern const PgqBlock pgq_slot_marker_block;
 
 extern void pgq_mark_new_slots_as_created_on_standby(void);
 

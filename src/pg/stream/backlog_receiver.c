@@ -75,16 +75,7 @@ static void on_progress(const char *wal, XLogRecPtr start, int length);
 static PgqReceiver receiver = {.on_progress = on_progress};
 static QuorumMember upstream;
 
-/*
- * Register the shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_backlog_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum backlog", &shared, sizeof(BacklogShared), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_backlog_block = {"pg_quorum backlog", &shared, sizeof(BacklogShared), 0, NULL};
 
 static BacklogShared
 copy_shared_state(void)

@@ -9,7 +9,9 @@
 
 #include "access/xlogdefs.h"
 
-extern void pgq_backlog_register_shmem(void);
+#include "base/shmem.h"
+
+extern const PgqBlock pgq_backlog_block;
 
 extern bool pgq_backlog_is_worth_handover(TimeLineID tli);
 

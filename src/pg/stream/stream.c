@@ -124,7 +124,7 @@ pgq_stream_init(void)
 
 	pgq_follow_register_error_log_hooks();
 	pgq_wal_repair_init();
-	pgq_backlog_register_shmem();
+	pgq_shmem_register_block(&pgq_backlog_block);
 	real_functions = pgq_walrcv_wrap_archive(pgq_walrcv_wrap_reconnect(WalReceiverFunctions),
 											 &stream.history, &stream.term);
 	wrapped.copy = *real_functions;
@@ -135,9 +135,9 @@ pgq_stream_init(void)
 	wrapped.copy.walrcv_send = stream_send;
 	wrapped.copy.walrcv_endstreaming = stream_endstreaming;
 	pgq_builtin_slotsync_init();
-	pgq_slot_marker_register_shmem();
-	pgq_slot_logger_register_shmem();
-	pgq_lost_slots_register_shmem();
+	pgq_shmem_register_block(&pgq_slot_marker_block);
+	pgq_shmem_register_block(&pgq_slot_logger_block);
+	pgq_shmem_register_block(&pgq_lost_slots_block);
 	WalReceiverFunctions = &wrapped.copy;
 }
 

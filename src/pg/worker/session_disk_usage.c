@@ -61,15 +61,8 @@ static bool entry_in_use = false;	/* this backend must clear its entry at transa
 static PgqSessionSpace usage;	/* the measurement in progress, or the last one */
 static uint64 scan_deadline = 0;
 
-/* Request shared memory.  Called from _PG_init() in the postmaster. */
-void
-pgq_session_disk_usage_register_shmem(void)
-{
-	static const PgqBlock block = {"pg_quorum session space", &shared,
-	offsetof(SessionSpaceShared, backends), sizeof(BackendEntry), NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_session_disk_usage_block =
+	{"pg_quorum session space", &shared, offsetof(SessionSpaceShared, backends), sizeof(BackendEntry), NULL};
 
 /* ---- backends ---- */
 

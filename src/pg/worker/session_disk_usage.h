@@ -12,6 +12,8 @@
 #include "access/xact.h"
 #include "nodes/pg_list.h"
 
+#include "base/shmem.h"
+
 /* What one backend occupies on a file system. */
 typedef struct PgqSessionFiles
 {
@@ -29,7 +31,7 @@ typedef struct PgqSessionSpace
 	PgqSessionFiles *sessions;	/* MaxBackends entries, indexed like ProcGlobal->allProcs */
 } PgqSessionSpace;
 
-extern void pgq_session_disk_usage_register_shmem(void);
+extern const PgqBlock pgq_session_disk_usage_block;
 
 extern const PgqSessionSpace *pgq_session_disk_usage_measure(dev_t device, uint64 now);
 extern bool pgq_session_disk_has_unlogged_writer(void);

@@ -41,16 +41,7 @@ writer_lock(void)
 	return &GetNamedLWLockTranche(BLOCK_NAME)->lock;
 }
 
-/*
- * Register the shared memory.  Called from _PG_init() in the postmaster.
- */
-void
-pgq_state_writer_register_shmem(void)
-{
-	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(StateWriterShared), 0, NULL};
-
-	pgq_shmem_register_block(&block);
-}
+const PgqBlock pgq_state_writer_block = {BLOCK_NAME, &shared, sizeof(StateWriterShared), 0, NULL};
 
 /*
  * Cancel a pending background write, and wait for one that is in progress.  The quorum worker must
