@@ -649,12 +649,9 @@ pgq_rolling_restart_main(Datum arg)
 		advance_step(&step, &view);
 		MemoryContextReset(context);
 		pgq_latch_sleep(POLL_MS);
-		if (ConfigReloadPending)
-		{
-			/* A waiting step may depend on quorum.switchover_check. */
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+
+		/* A waiting step may depend on quorum.switchover_check. */
+		pgq_reload_config_if_pending();
 	}
 	proc_exit(0);
 }

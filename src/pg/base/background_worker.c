@@ -13,6 +13,7 @@
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
+#include "postmaster/interrupt.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
@@ -116,6 +117,17 @@ pgq_bgworker_is_running(BackgroundWorkerHandle **handle)
 	pfree(*handle);
 	*handle = NULL;
 	return false;
+}
+
+/* Reload the configuration files if this process has received SIGHUP. */
+void
+pgq_reload_config_if_pending(void)
+{
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
 }
 
 /*

@@ -22,6 +22,7 @@
 
 #include "utils/guc.h"
 
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
@@ -212,11 +213,7 @@ pgq_builtin_slotsync_wait_until_needed(void)
 		before_shmem_exit(clear_worker_pid, (Datum) 0);
 	while (pg_atomic_read_u32(&shared->needed) == 0)
 	{
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		pgq_reload_config_if_pending();
 		if (ShutdownRequestPending || PromoteIsTriggered() || !sync_replication_slots)
 			proc_exit(0);
 		pgq_latch_sleep(POLL_MS);

@@ -488,11 +488,7 @@ sleep_and_handle_signals(long timeout_ms)
 	pgq_latch_sleep(timeout_ms);
 	if (ShutdownRequestPending)
 		proc_exit(1);			/* the postmaster would not restart us after exit code 0 */
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
-	}
+	pgq_reload_config_if_pending();
 }
 
 static bool

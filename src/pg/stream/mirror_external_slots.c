@@ -124,11 +124,7 @@ pgq_external_slots_main(Datum arg)
 static bool
 should_exit(void)
 {
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
-	}
+	pgq_reload_config_if_pending();
 	return ShutdownRequestPending || pgq_keep_slots[0] == '\0' || !RecoveryInProgress();
 }
 

@@ -21,6 +21,7 @@
 #include "utils/guc.h"
 #include "utils/timeout.h"
 
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "follow_leader.h"
@@ -58,11 +59,7 @@ pgq_stream_sleep(long timeout_ms)
 	if (ShutdownRequestPending)	/* up to PostgreSQL 16; later, CHECK_FOR_INTERRUPTS() exits */
 		proc_exit(0);
 
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
-	}
+	pgq_reload_config_if_pending();
 }
 
 /*

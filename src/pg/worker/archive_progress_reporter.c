@@ -176,11 +176,7 @@ pgq_archive_watch_main(Datum arg)
 								 PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		pgq_reload_config_if_pending();
 		drain_inotify_events(inotify_fd);
 	}
 	proc_exit(0);
