@@ -8,13 +8,14 @@
  */
 #include "bin/host/member_config_files.h"
 
-#include <dirent.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
 #include "common/controldata_utils.h"
 #include "fe_utils/string_utils.h"
+
+#include "shared/directory_scan.h"
 
 #define FULL_DISK_BYTES	((uint64) 1024 * 1024)	/* a disk with less free space than this counts as
 												 * full */
@@ -52,10 +53,7 @@ find_redo_segment(const char *directory)
 static char *
 find_oldest_segment(const char *path, const char *suffix, char *oldest)
 {
-	DIR		   *directory = opendir(path);
-	struct dirent *entry;
-
-	while (directory != NULL && (entry = readdir(directory)) != NULL)
+	foreach_dir_entry(entry, path)
 	{
 		char	   *name = pg_strdup(entry->d_name);
 
@@ -66,8 +64,6 @@ find_oldest_segment(const char *path, const char *suffix, char *oldest)
 		if (IsXLogFileName(name) && strcmp(name + TIMELINE_DIGITS, oldest + TIMELINE_DIGITS) < 0)
 			oldest = name;
 	}
-	if (directory != NULL)
-		closedir(directory);
 	return oldest;
 }
 

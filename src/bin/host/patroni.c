@@ -13,12 +13,12 @@
  */
 #include "patroni.h"
 
-#include <dirent.h>
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
 #include "bin/base/parallel_query.h"
 #include "member_keys.h"
+#include "shared/directory_scan.h"
 
 #define SAVED_CONFIGURATION	"patroni.dynamic.json"
 #define DATA_DIR_VARIABLE	"PATRONI_POSTGRESQL_DATA_DIR="
@@ -133,19 +133,12 @@ process_is_patroni_of(const char *pid, const char *directory)
 static int
 find_patroni_process(const char *directory)
 {
-	DIR		   *processes = opendir("/proc");
-	struct dirent *entry;
-	int			pid = 0;
-
-	if (processes == NULL)
-		return 0;
-	while (pid == 0 && (entry = readdir(processes)) != NULL)
+	foreach_dir_entry(entry, "/proc")
 	{
 		if (atoi(entry->d_name) > 0 && process_is_patroni_of(entry->d_name, directory))
-			pid = atoi(entry->d_name);
+			return atoi(entry->d_name);
 	}
-	closedir(processes);
-	return pid;
+	return 0;
 }
 
 /*

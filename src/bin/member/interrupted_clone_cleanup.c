@@ -14,7 +14,6 @@
 #include "interrupted_clone_cleanup.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/file.h>
@@ -23,6 +22,7 @@
 #include <unistd.h>
 
 #include "bin/base/parallel_query.h"
+#include "shared/directory_scan.h"
 #include "target_directories.h"
 
 #define LOCK_FILE_SUFFIX		".joining"
@@ -104,17 +104,15 @@ static bool
 process_has_file_open(const char *process, const struct stat *file)
 {
 	char	   *files = psprintf("/proc/%s/fd", process);
-	DIR		   *dir = opendir(files);
-	struct dirent *entry;
 	struct stat status;
-	bool		found = false;
 
-	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
-		found = stat(psprintf("%s/%s", files, entry->d_name), &status) == 0 &&
-			status.st_dev == file->st_dev && status.st_ino == file->st_ino;
-	if (dir != NULL)
-		closedir(dir);
-	return found;
+	foreach_dir_entry(entry, files)
+	{
+		if (stat(psprintf("%s/%s", files, entry->d_name), &status) == 0 &&
+			status.st_dev == file->st_dev && status.st_ino == file->st_ino)
+			return true;
+	}
+	return false;
 }
 
 /*
@@ -125,10 +123,10 @@ void
 kill_processes_with_file_open(int file)
 {
 	struct stat status;
-	DIR		   *dir = fstat(file, &status) == 0 ? opendir("/proc") : NULL;
-	struct dirent *entry;
 
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	if (fstat(file, &status) != 0)
+		return;
+	foreach_dir_entry(entry, "/proc")
 	{
 		pid_t		pid = (pid_t) atoi(entry->d_name);
 		const char *name;
@@ -138,8 +136,6 @@ kill_processes_with_file_open(int file)
 		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
 		(void) kill(pid, name != NULL && strcmp(name, "postgres\n") == 0 ? SIGQUIT : SIGKILL);
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 /*
@@ -150,14 +146,13 @@ kill_processes_with_file_open(int file)
 static bool
 terminate_orphaned_basebackups(int file)
 {
-	DIR		   *dir = opendir("/proc");
-	struct dirent *entry;
 	struct stat status;
 	pid_t		copiers[16];
 	int			count = 0;
-	bool		orphans = fstat(file, &status) == 0;
 
-	while (dir != NULL && orphans && (entry = readdir(dir)) != NULL)
+	if (fstat(file, &status) != 0)
+		return false;
+	foreach_dir_entry(entry, "/proc")
 	{
 		char	   *name;
 
@@ -167,15 +162,14 @@ terminate_orphaned_basebackups(int file)
 		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
 		if (name == NULL)
 			continue;			/* the process has just exited */
-		orphans = strncmp(name, BASEBACKUP_PROGRAM, strlen(BASEBACKUP_PROGRAM)) == 0;
-		if (orphans && count < (int) lengthof(copiers))
+		if (strncmp(name, BASEBACKUP_PROGRAM, strlen(BASEBACKUP_PROGRAM)) != 0)
+			return false;
+		if (count < (int) lengthof(copiers))
 			copiers[count++] = (pid_t) atoi(entry->d_name);
 	}
-	if (dir != NULL)
-		closedir(dir);
-	for (int i = 0; i < count && orphans; i++)
+	for (int i = 0; i < count; i++)
 		(void) kill(copiers[i], SIGTERM);
-	return orphans;
+	return true;
 }
 
 /*
@@ -224,16 +218,13 @@ is_wal_directory_entry(const char *name)
 static bool
 all_entries_match(const char *directory, bool (*matches) (const char *name))
 {
-	DIR		   *dir = opendir(directory);
-	struct dirent *entry;
-	bool		only = true;
-
-	while (dir != NULL && only && (entry = readdir(dir)) != NULL)
-		only = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-			matches(entry->d_name);
-	if (dir != NULL)
-		closedir(dir);
-	return only;
+	foreach_dir_entry(entry, directory)
+	{
+		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
+			!matches(entry->d_name))
+			return false;
+	}
+	return true;
 }
 
 /*

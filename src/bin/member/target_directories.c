@@ -13,7 +13,6 @@
 #include "target_directories.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -21,6 +20,7 @@
 
 #include "bin/base/parallel_query.h"
 #include "interrupted_clone_cleanup.h"
+#include "shared/directory_scan.h"
 
 #define SET_ASIDE_SUFFIX ".before-join"
 
@@ -261,16 +261,12 @@ target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member)
 static bool
 has_link_to(const char *links, const char *path)
 {
-	DIR		   *dir = opendir(links);
-	struct dirent *entry;
-	bool		found = false;
-
-	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
-		found = entry->d_name[0] != '.' &&
-			is_same_file(psprintf("%s/%s", links, entry->d_name), path);
-	if (dir != NULL)
-		closedir(dir);
-	return found;
+	foreach_dir_entry(entry, links)
+	{
+		if (entry->d_name[0] != '.' && is_same_file(psprintf("%s/%s", links, entry->d_name), path))
+			return true;
+	}
+	return false;
 }
 
 /*
@@ -280,11 +276,7 @@ has_link_to(const char *links, const char *path)
 static char *
 find_server_using_directory(const char *path)
 {
-	DIR		   *dir = opendir("/proc");
-	struct dirent *entry;
-	char	   *found = NULL;
-
-	while (dir != NULL && found == NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, "/proc")
 	{
 		char	   *data = psprintf("/proc/%s/cwd", entry->d_name);
 
@@ -292,12 +284,10 @@ find_server_using_directory(const char *path)
 			access(psprintf("%s/postmaster.pid", data), F_OK) == 0 &&
 			(is_same_file(psprintf("%s/pg_wal", data), path) ||
 			 has_link_to(psprintf("%s/pg_tblspc", data), path)))
-			found = realpath_or_copy(data);
+			return realpath_or_copy(data);
 		free(data);
 	}
-	if (dir != NULL)
-		closedir(dir);
-	return found;
+	return NULL;
 }
 
 /*
@@ -345,22 +335,18 @@ target_dirs_check_tablespaces_not_in_use(const char *directory)
 {
 	char	   *links = psprintf("%s/pg_tblspc", directory);
 	char	   *map = file_read_text_if_exists(psprintf("%s/tablespace_map", directory));
-	DIR		   *dir = opendir(links);
-	struct dirent *entry;
 	char	   *line;
 	bool		usable = true;
 
 	while (usable && map != NULL && (line = strsep(&map, "\n")) != NULL)
 		usable = strchr(line, ' ') == NULL ||
 			check_tablespace_not_in_use(strchr(line, ' ') + 1, directory);
-	while (usable && dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, links)
 	{
 		char	   *target = absolute_link_target(psprintf("%s/%s", links, entry->d_name));
 
-		usable = target == NULL || check_tablespace_not_in_use(target, directory);
+		usable = usable && (target == NULL || check_tablespace_not_in_use(target, directory));
 	}
-	if (dir != NULL)
-		closedir(dir);
 	return usable;
 }
 
@@ -683,18 +669,13 @@ set_aside_external_directory(const char *directory, const char *old_data)
 	char	   *real = realpath_or_copy(directory);
 	char	   *kept = set_aside_path(directory);
 	char	   *links = psprintf("%s/pg_tblspc", old_data);
-	DIR		   *dir;
-	struct dirent *entry;
 
 	if (directory_is_empty(directory))
 		return;
 	/* Update the links before the rename, while they can still be resolved. */
 	retarget_symlink(psprintf("%s/pg_wal", old_data), real, kept);
-	dir = opendir(links);
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, links)
 		retarget_symlink(psprintf("%s/%s", links, entry->d_name), real, kept);
-	if (dir != NULL)
-		closedir(dir);
 	set_aside_contents(real, kept, S_IRWXU);
 	printf("the old contents of %s are kept as %s\n", directory, kept);
 }

@@ -4,13 +4,13 @@
  */
 #include "postgres_fe.h"
 
-#include <dirent.h>
 #include <fnmatch.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/file_utils.h"
 
+#include "shared/directory_scan.h"
 #include "upgrade.h"
 
 /*
@@ -51,16 +51,11 @@ rename_directory_durably(const char *from, const char *to)
 static void
 remove_matching_entries(const char *tablespace, const char *pattern)
 {
-	DIR		   *dir = opendir(tablespace);
-	struct dirent *entry;
-
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, tablespace)
 	{
 		if (fnmatch(pattern, entry->d_name, 0) == 0)
 			remove_directory_tree(path_join(tablespace, entry->d_name));
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 /*
@@ -72,10 +67,8 @@ void
 remove_tablespace_version_dirs(const char *data, const char *pattern, bool remove_if_empty)
 {
 	char	   *links = path_join(data, "pg_tblspc");
-	DIR		   *dir = opendir(links);
-	struct dirent *entry;
 
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, links)
 	{
 		char		target[MAXPGPATH];
 		char	   *link = path_join(links, entry->d_name);
@@ -90,8 +83,6 @@ remove_tablespace_version_dirs(const char *data, const char *pattern, bool remov
 		}
 		free(link);
 	}
-	if (dir != NULL)
-		closedir(dir);
 	free(links);
 }
 

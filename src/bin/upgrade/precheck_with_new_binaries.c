@@ -9,13 +9,13 @@
  */
 #include "prechecks_and_shared_sql.h"
 
-#include <dirent.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "bin/cluster/leader_connection.h"
 #include "bin/base/file_io.h"
 #include "bin/host/member_config_files.h"
+#include "shared/directory_scan.h"
 
 /* ---- column options ---- */
 
@@ -406,10 +406,7 @@ append_first_log_error(PQExpBuffer text, char *log)
 static void
 append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 {
-	DIR		   *dir = opendir(directory);
-	struct dirent *entry;
-
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, directory)
 	{
 		char	   *path = psprintf("%s/%s", directory, entry->d_name);
 		size_t		length = strlen(entry->d_name);
@@ -431,8 +428,6 @@ append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 			append_pg_upgrade_reports(text, path, depth - 1);
 		free(path);
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 /*

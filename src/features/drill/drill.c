@@ -11,7 +11,6 @@
  */
 #include "postgres.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
@@ -31,6 +30,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/shmem.h"
+#include "shared/directory_scan.h"
 #include "sql/sql.h"
 #include "commit/switchover_target_connectable.h"
 
@@ -118,11 +118,9 @@ suspend_process(Processes *processes, pid_t pid, unsigned long long started)
 static bool
 suspend_children(Processes *processes)
 {
-	DIR		   *dir = opendir("/proc");
-	struct dirent *entry;
 	bool		found = false;
 
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, "/proc")
 	{
 		pid_t		pid = atoi(entry->d_name);
 		pid_t		parent;
@@ -131,8 +129,6 @@ suspend_children(Processes *processes)
 		if (pid > 0 && read_proc_stat(pid, &parent, &started) && contains_pid(processes, parent))
 			found |= suspend_process(processes, pid, started);
 	}
-	if (dir != NULL)
-		(void) closedir(dir);
 	return found;
 }
 

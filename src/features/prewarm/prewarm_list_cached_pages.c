@@ -21,7 +21,6 @@
  */
 #include "postgres.h"
 
-#include <dirent.h>
 #include <sys/stat.h>
 
 #include "access/xlogdefs.h"
@@ -38,6 +37,7 @@
 #include "compat_prewarm.h"
 #include "net/clock.h"
 #include "prewarm.h"
+#include "shared/directory_scan.h"
 #include "varint_stats_encoding.h"
 
 /* Maximum number of shared buffers to examine.  With more buffers, every nth one is sampled. */
@@ -238,15 +238,14 @@ scan_file(PageScan *scan, const char *path, ChunkTag chunk)
 static void
 scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 {
-	DIR		   *dir = opendir(directory);
-	struct dirent *entry;
 	char		path[MAXPGPATH];
 
-	while (dir != NULL && !scan->truncated && (entry = readdir(dir)) != NULL &&
-		   !ShutdownRequestPending)
+	foreach_dir_entry(entry, directory)
 	{
 		struct stat file;
 
+		if (scan->truncated || ShutdownRequestPending)
+			break;
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		if (!parse_relation_file_name(entry->d_name, &first) || stat(path, &file) != 0 ||
 			(file.st_size > PGQ_CHUNK_SIZE) != scan->large_files)
@@ -256,19 +255,15 @@ scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 			scan->tiers[TIER_HOT].len + scan->tiers[TIER_WARM].len >= PGQ_PAGE_LIST_MAX_BYTES / 2 ||
 			QueryCancelPending || ProcDiePending || pgq_now_mono() >= scan->deadline;
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 /* Scan each database directory within a tablespace directory. */
 static void
 scan_databases(PageScan *scan, const char *directory, Oid tablespace)
 {
-	DIR		   *dir = opendir(directory);
-	struct dirent *entry;
 	char		path[MAXPGPATH];
 
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, directory)
 	{
 		ChunkTag	first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
 
@@ -276,25 +271,19 @@ scan_databases(PageScan *scan, const char *directory, Oid tablespace)
 		if (first.database != 0)
 			scan_relation_files(scan, path, first);
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 static void
 scan_tablespaces(PageScan *scan)
 {
-	DIR		   *dir = opendir("pg_tblspc");
-	struct dirent *entry;
 	char		path[MAXPGPATH];
 
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, "pg_tblspc")
 	{
 		snprintf(path, sizeof(path), "pg_tblspc/%s/%s", entry->d_name, TABLESPACE_VERSION_DIRECTORY);
 		if (entry->d_name[0] != '.')
 			scan_databases(scan, path, (Oid) strtoul(entry->d_name, NULL, 10));
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 /*

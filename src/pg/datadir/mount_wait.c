@@ -30,6 +30,7 @@
 #include "base/program.h"
 #include "rejoin_data_files.h"
 #include "net/state.h"
+#include "shared/directory_scan.h"
 #include "wal/controlfile.h"
 
 /* ---- tablespaces that hold only temporary files ------------------------------------------ */
@@ -92,12 +93,12 @@ save_temp_only_tablespace_list(void)
 {
 	uint64		redo_lsn = read_checkpoint_redo_lsn();	/* read before the scan, so that the WAL
 														 * covers files created during it */
-	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(TABLESPACES) : NULL;
-	struct dirent *entry;
 	FILE	   *file = NULL;
 
 	(void) unlink(TEMP_ONLY_FILE);
-	while (directory != NULL && (entry = readdir(directory)) != NULL)
+	if (access("pg_quorum", F_OK) != 0)
+		return;
+	foreach_dir_entry(entry, TABLESPACES)
 	{
 		if (!isdigit((unsigned char) entry->d_name[0]) ||
 			tablespace_has_permanent_files(entry->d_name))
@@ -115,8 +116,6 @@ save_temp_only_tablespace_list(void)
 		(void) unlink(TEMP_ONLY_FILE);
 	if (file != NULL)
 		fclose(file);
-	if (directory != NULL)
-		closedir(directory);
 }
 
 /*
@@ -317,24 +316,21 @@ static bool
 link_target_has_data(const PgqLink *link)
 {
 	char		data[MAXPGPATH];
-	DIR		   *dir;
-	struct dirent *entry;
-	bool		found = false;
 
 	if (strcmp(link->name, XLOGDIR) != 0)
 	{
 		snprintf(data, sizeof(data), "%s/" TABLESPACE_VERSION_DIRECTORY, link->path);
 		return pgq_file_exists(data);
 	}
-	dir = opendir(XLOGDIR);
-	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
-		found = IsXLogFileName(entry->d_name);
-	if (dir != NULL)
-		closedir(dir);
+	foreach_dir_entry(entry, XLOGDIR)
+	{
+		if (IsXLogFileName(entry->d_name))
+			return true;
+	}
 
 	/*
 	 * A backup restored without WAL has an empty pg_wal.  It gets the WAL from the leader or the
 	 * archive.
 	 */
-	return found || pgq_file_exists(BACKUP_LABEL_FILE);
+	return pgq_file_exists(BACKUP_LABEL_FILE);
 }

@@ -21,7 +21,6 @@
  */
 #include "postgres.h"
 
-#include <dirent.h>
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
@@ -36,6 +35,7 @@
 #include "base/log_event_watch.h"
 #include "datadir/rejoin_data_files.h"
 #include "redo.h"
+#include "shared/directory_scan.h"
 #include "wal/controlfile.h"
 
 /*
@@ -61,9 +61,6 @@ static void record_database_paths(const char *directory);
 void
 pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end)
 {
-	DIR		   *tablespaces = opendir(PGQ_TABLESPACES);
-	struct dirent *entry;
-
 	if (databases_before_rewind.data == NULL)
 	{
 		/* The startup process deletes PostmasterContext, which is current here. */
@@ -75,7 +72,7 @@ pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end)
 	resetStringInfo(&databases_before_rewind);
 	appendStringInfoChar(&databases_before_rewind, '\n');
 	record_database_paths("base");
-	while (tablespaces != NULL && (entry = readdir(tablespaces)) != NULL)
+	foreach_dir_entry(entry, PGQ_TABLESPACES)
 	{
 		char		path[MAXPGPATH];
 
@@ -85,8 +82,6 @@ pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end)
 				 entry->d_name);
 		record_database_paths(path);
 	}
-	if (tablespaces != NULL)
-		closedir(tablespaces);
 	rewind_source_end_lsn = source_end;
 }
 
@@ -94,13 +89,8 @@ pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end)
 static void
 record_database_paths(const char *directory)
 {
-	DIR		   *databases = opendir(directory);
-	struct dirent *entry;
-
-	while (databases != NULL && (entry = readdir(databases)) != NULL)
+	foreach_dir_entry(entry, directory)
 		appendStringInfo(&databases_before_rewind, "%s/%s\n", directory, entry->d_name);
-	if (databases != NULL)
-		closedir(databases);
 }
 
 /*

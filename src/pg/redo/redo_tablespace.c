@@ -19,7 +19,6 @@
  */
 #include "postgres.h"
 
-#include <dirent.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -32,6 +31,7 @@
 
 #include "base/shmem.h"
 #include "redo.h"
+#include "shared/directory_scan.h"
 
 #define TABLESPACES					"pg_tblspc"
 #define RELOCATED_TABLESPACES_DIR	"tablespaces"	/* in the data directory of a restored copy */
@@ -160,17 +160,15 @@ remove_duplicate_link(Oid tablespace)
 static bool
 is_location_shared(const char *name, const char *location)
 {
-	DIR		   *links = opendir(TABLESPACES);
-	struct dirent *entry;
 	char		other[MAXPGPATH];
-	bool		shared = false;
 
-	while (links != NULL && !shared && (entry = readdir(links)) != NULL)
-		shared = strcmp(entry->d_name, name) != 0 && read_tablespace_link(entry->d_name, other) &&
-			strcmp(other, location) == 0;
-	if (links != NULL)
-		closedir(links);
-	return shared;
+	foreach_dir_entry(entry, TABLESPACES)
+	{
+		if (strcmp(entry->d_name, name) != 0 && read_tablespace_link(entry->d_name, other) &&
+			strcmp(other, location) == 0)
+			return true;
+	}
+	return false;
 }
 
 static bool

@@ -24,6 +24,7 @@
 
 #include "abort_contrecord.h"
 #include "history_files_and_placeholders.h"
+#include "shared/directory_scan.h"
 
 /*
  * Create a one-page file for the segment that begins at "start" on timeline tli, so that recovery
@@ -70,12 +71,7 @@ pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start)
 void
 pgq_contrecord_remove_abort_pages(void)
 {
-	DIR		   *dir = opendir(XLOGDIR);
-	struct dirent *entry;
-
-	if (dir == NULL)
-		return;
-	while ((entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, XLOGDIR)
 	{
 		char		path[MAXPGPATH];
 		struct stat st;
@@ -86,5 +82,4 @@ pgq_contrecord_remove_abort_pages(void)
 		if (lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == XLOG_BLCKSZ)
 			(void) unlink(path);
 	}
-	closedir(dir);
 }

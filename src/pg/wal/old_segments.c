@@ -18,6 +18,7 @@
 #include "access/xlog_internal.h"
 
 #include "old_segments.h"
+#include "shared/directory_scan.h"
 
 /*
  * Remove the segments before keep_segno from pg_wal, together with their archive status files,
@@ -26,11 +27,9 @@
 int
 pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_needed)
 {
-	DIR		   *directory = opendir(XLOGDIR);
-	struct dirent *entry;
 	int			removed = 0;
 
-	while (directory != NULL && (entry = readdir(directory)) != NULL)
+	foreach_dir_entry(entry, XLOGDIR)
 	{
 		char		path[MAXPGPATH];
 		TimeLineID	tli;
@@ -45,8 +44,6 @@ pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_neede
 		XLogArchiveCleanup(entry->d_name);
 		removed++;
 	}
-	if (directory != NULL)
-		closedir(directory);
 	return removed;
 }
 
