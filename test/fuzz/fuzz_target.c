@@ -35,6 +35,12 @@ run_program(const char *const *arguments, bool (*on_line) (const char *line, voi
 }
 
 bool
+remove_tree(const char *path)
+{
+	return true;
+}
+
+bool
 hear_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
 {
 	return run_program(arguments, on_line, arg);

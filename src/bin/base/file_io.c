@@ -26,6 +26,24 @@ exists_in_directory(const char *directory, const char *name)
 	return exists;
 }
 
+/*
+ * Remove a file, or a directory with its contents.  A symbolic link is removed, and not followed as
+ * rmtree() would do.  A missing path is no failure.  Otherwise logs a message and returns false if
+ * anything remains.
+ */
+bool
+remove_tree(const char *path)
+{
+	struct stat status;
+
+	if (lstat(path, &status) == 0 && S_ISDIR(status.st_mode))
+		return rmtree(path, true);
+	if (unlink(path) == 0 || errno == ENOENT || errno == ENOTDIR)
+		return true;
+	pg_log_error("could not remove file \"%s\": %m", path);
+	return false;
+}
+
 /* Initialize "text" with the contents of the file.  Returns false, with errno set, on failure. */
 static bool
 read_whole_file(const char *path, StringInfo text)

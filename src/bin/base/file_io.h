@@ -15,6 +15,8 @@ extern bool text_has_inner_null_byte(const char *bytes, size_t length);
 extern char *normalize_text_input(const char *bytes, size_t length);
 extern char *file_read_normalized(const char *path);
 
+extern bool remove_tree(const char *path);
+
 extern void file_write_durably_or_exit(const char *path, const char *text);
 
 extern void file_write_secret(const char *path, const char *text);

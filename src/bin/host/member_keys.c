@@ -127,11 +127,9 @@ key_directory_create(const char *directory)
 void
 member_keys_remove(const char *directory)
 {
-	const char *arguments[] = {"/bin/rm", "-rf", resolve_in_directory(directory, PGQ_KEY_DIR),
-		resolve_in_directory(directory, PGQ_PLAIN_SECRET),
-	resolve_in_directory(directory, PGQ_PLAIN_PASSFILE), NULL};
-
-	(void) run_program(arguments, NULL, NULL);
+	(void) remove_tree(resolve_in_directory(directory, PGQ_KEY_DIR));
+	(void) remove_tree(resolve_in_directory(directory, PGQ_PLAIN_SECRET));
+	(void) remove_tree(resolve_in_directory(directory, PGQ_PLAIN_PASSFILE));
 }
 
 /*

@@ -363,11 +363,7 @@ remove_source_member_files(const Clone *clone)
 	"postmaster.opts"};
 
 	for (size_t i = 0; i < lengthof(names); i++)
-	{
-		const char *arguments[] = {"/bin/rm", "-rf", path_in_data_directory(clone, names[i]), NULL};
-
-		(void) run_program(arguments, NULL, NULL);
-	}
+		(void) remove_tree(path_in_data_directory(clone, names[i]));
 	clone_remove_source_keys(clone);
 }
 

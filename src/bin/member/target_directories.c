@@ -708,15 +708,16 @@ target_dirs_move_aside_nonempty(const Clone *clone)
 }
 
 /*
- * Recursively delete everything in a directory, but not the directory itself.
+ * Recursively delete everything in a directory, but not the directory itself.  A symbolic link is
+ * followed only if the path ends with a slash.
  */
 void
 remove_directory_contents(const char *directory)
 {
-	const char *arguments[] = {"/usr/bin/find", directory, "-mindepth", "1", "-delete", NULL};
+	struct stat status;
 
-	if (access(directory, F_OK) == 0)
-		(void) run_program(arguments, NULL, NULL);
+	if (lstat(directory, &status) == 0 && S_ISDIR(status.st_mode))
+		(void) rmtree(directory, false);
 }
 
 /*

@@ -453,10 +453,7 @@ begin_archive_scan(Archive *archive)
 static void
 remove_scan_files(const Archive *archive)
 {
-	char	   *work = psprintf("%s/" WORK_DIRECTORY, archive->directory);
-	const char *clean[] = {"/bin/rm", "-rf", work, NULL};
-
-	(void) run_program(clean, NULL, NULL);
+	(void) remove_tree(psprintf("%s/" WORK_DIRECTORY, archive->directory));
 	(void) unlink(psprintf("%s/" RESTORED_FILE, archive->directory));
 }
 

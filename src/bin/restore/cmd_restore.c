@@ -327,15 +327,14 @@ static void
 configure_for_recovery(Restore *restore)
 {
 	Settings	settings = restore->setup.extra;
-	const char *clean[] = {"/bin/rm", "-rf", restore_path(restore, "pg_quorum"),
-	restore_path(restore, "standby.signal"), NULL};
 	const char *directory = restore->setup.server.config_directory;
 	const char *listened = restore_get_effective_setting(restore, "listen_addresses");
 	const char *listen = restore_get_corrected_listen_addresses(listened, restore->setup.host);
 
 	restore->original_logical_workers = restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
 	restore_write_marker(restore);
-	(void) run_program(clean, NULL, NULL);
+	(void) remove_tree(restore_path(restore, "pg_quorum"));
+	(void) remove_tree(restore_path(restore, "standby.signal"));
 	discard_original_secrets(restore);
 	settings_add(&settings, "quorum.secret_file", restore->setup.secret_file);
 	settings_add(&settings, "restore_command", restore->target.kind != TARGET_NONE ?

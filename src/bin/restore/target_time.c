@@ -13,6 +13,7 @@
 
 #include "fe_utils/string_utils.h"
 
+#include "bin/base/file_io.h"
 #include "bin/host/local_server_control.h"
 
 #define RESULT_PREFIX "moment "
@@ -86,12 +87,11 @@ extract_timestamp(const char *line, void *arg)
 char *
 target_time_to_utc(const char *text, const char *const *settings, const char *directory)
 {
-	const char *clean[] = {"/bin/rm", "-rf", directory, NULL};
 	const char *make[] = {program("initdb"), "-D", directory, "-A", "trust", "--no-sync",
 	"--no-locale", "--no-instructions", NULL};
 	char	   *timestamp = NULL;
 
-	(void) run_program(clean, NULL, NULL);
+	(void) remove_tree(directory);
 	if (run_program(make, NULL, NULL))
 	{
 		const char *convert[] = {"/bin/sh", "-c",
@@ -101,7 +101,7 @@ target_time_to_utc(const char *text, const char *const *settings, const char *di
 		if (timestamp == NULL && !interrupted())
 			pg_log_error("\"%s\" is not a valid time", text);
 	}
-	(void) run_program(clean, NULL, NULL);
+	(void) remove_tree(directory);
 	return timestamp;
 }
 

@@ -195,11 +195,10 @@ write_backup_config(const Undo *undo, const char *restore_command, PGconn *leade
 static void
 convert_to_undo_copy(const Undo *undo, const char *databases)
 {
-	const char *clean[] = {"/bin/rm", "-rf", backup_path(undo, STATE_DIRECTORY),
-	backup_path(undo, "recovery.signal"), backup_path(undo, PGQ_PLAIN_SECRET),
-	backup_path(undo, PGQ_KEY_DIR_SECRET), NULL};
-
-	(void) run_program(clean, NULL, NULL);
+	(void) remove_tree(backup_path(undo, STATE_DIRECTORY));
+	(void) remove_tree(backup_path(undo, "recovery.signal"));
+	(void) remove_tree(backup_path(undo, PGQ_PLAIN_SECRET));
+	(void) remove_tree(backup_path(undo, PGQ_KEY_DIR_SECRET));
 	if (mkdir(backup_path(undo, STATE_DIRECTORY), S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", backup_path(undo, STATE_DIRECTORY));
 	file_write_durably_or_exit(backup_path(undo, STATE_DIRECTORY "/databases"), databases);

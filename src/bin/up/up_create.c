@@ -28,6 +28,7 @@
 #include "common/file_utils.h"
 #include "common/username.h"
 #include "net/forming_marker.h"
+#include "shared/directory_scan.h"
 #include "shared/libpq_env.h"
 
 #define LOCK_FILE		PGQ_CREATING_MARKER_DIR "/lock"
@@ -100,9 +101,7 @@ bool
 up_discard_unfinished_creation(const Up *up)
 {
 	const char *directory = up->setup.server.directory;
-	const char *remove_all_but_marker[] = {"/usr/bin/find", "-H", directory, "-mindepth", "1",
-		"-maxdepth", "1", "!", "-name", PGQ_CREATING_MARKER_DIR, "-exec", "rm", "-rf", "{}", "+",
-	NULL};
+	bool		removed = true;
 
 	if (!exists_in_directory(directory, PGQ_CREATING_MARKER_DIR))
 		return true;
@@ -123,7 +122,13 @@ up_discard_unfinished_creation(const Up *up)
 	/* With --waldir these are symbolic links. */
 	remove_directory_contents(up_path(up, "pg_wal/"));
 	remove_directory_contents(up_path(up, STAGING_DIR "/pg_wal/"));
-	if (!run_program(remove_all_but_marker, NULL, NULL) || fsync_fname(directory, true) != 0)
+	foreach_dir_entry(entry, directory)
+	{
+		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
+			strcmp(entry->d_name, PGQ_CREATING_MARKER_DIR) != 0)
+			removed &= remove_tree(up_path(up, entry->d_name));
+	}
+	if (!removed || fsync_fname(directory, true) != 0)
 		return false;
 	return rmtree(up_path(up, PGQ_CREATING_MARKER_DIR), true);
 }

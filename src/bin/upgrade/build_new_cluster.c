@@ -351,7 +351,7 @@ remove_old_version_files(const UpgradeState *upgrade)
 	int			version = PQserverVersion(upgrade->env.leader) / 10000;
 
 	remove_tablespace_version_dirs(upgrade->clone.server.directory, psprintf("PG_%d_*", version), false);
-	remove_directory_tree(upgrade->work_dir);
+	(void) remove_tree(upgrade->work_dir);
 }
 
 /* Print that the new server has caught up, or a hint on how to retry.  Returns the exit code. */

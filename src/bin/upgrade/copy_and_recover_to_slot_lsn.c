@@ -81,7 +81,7 @@ physical_copy_create_slot_and_backup(UpgradeState *upgrade)
 	if (clone_has_join_marker(clone))
 		return true;
 	source = upgrade_role_connect_local(upgrade);
-	remove_directory_tree(clone->server.directory);	/* remove a partial copy left by a killed run */
+	(void) remove_tree(clone->server.directory);	/* remove a partial copy left by a killed run */
 	ready = source != NULL && build_tablespace_mappings(upgrade, source) &&
 		drop_copy_slot(source) &&
 		clone_read_leader_settings(clone, upgrade->env.leader) &&
@@ -448,6 +448,6 @@ physical_copy_remove_with_slot_and_workdir(const UpgradeState *upgrade)
 	if (!drop_copy_slot(upgrade->local_member->endpoint->conn))
 		return false;
 	remove_tablespace_version_dirs(server->directory, "PG_*", true);
-	remove_directory_tree(upgrade->work_dir);
+	(void) remove_tree(upgrade->work_dir);
 	return true;
 }

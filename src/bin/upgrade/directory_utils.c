@@ -23,18 +23,6 @@ path_join(const char *directory, const char *name)
 }
 
 /*
- * Remove a directory and its contents, if it exists.  A failure is not reported to the caller.
- */
-void
-remove_directory_tree(const char *directory)
-{
-	const char *arguments[] = {"/usr/bin/find", directory, "-delete", NULL};
-
-	if (access(directory, F_OK) == 0)
-		(void) run_program(arguments, NULL, NULL);
-}
-
-/*
  * Rename a directory and fsync both parent directories.  Exits on failure.
  *
  * The rename must survive a crash: once a server has run in the directory, a later run must not
@@ -54,7 +42,7 @@ remove_matching_entries(const char *tablespace, const char *pattern)
 	foreach_dir_entry(entry, tablespace)
 	{
 		if (fnmatch(pattern, entry->d_name, 0) == 0)
-			remove_directory_tree(path_join(tablespace, entry->d_name));
+			(void) remove_tree(path_join(tablespace, entry->d_name));
 	}
 }
 
@@ -122,6 +110,6 @@ stop_and_remove_new_server(const UpgradeState *upgrade)
 		return false;
 	/* Remove only the new version's subdirectories; the old member may share the location. */
 	remove_tablespace_version_dirs(directory, psprintf("PG_%d_*", upgrade->env.new_version), true);
-	remove_directory_tree(directory);
+	(void) remove_tree(directory);
 	return true;
 }

@@ -120,8 +120,8 @@ read_state_file(UpgradeState *upgrade, const char *directory)
 static void
 remove_work_directories(const UpgradeState *upgrade)
 {
-	remove_directory_tree(upgrade->work_dir);
-	remove_directory_tree(upgrade->socket_dir);
+	(void) remove_tree(upgrade->work_dir);
+	(void) remove_tree(upgrade->socket_dir);
 }
 
 /* ---- rollback ---- */
@@ -651,7 +651,7 @@ in_place_upgrade_run(UpgradeState *upgrade)
 	if (!prepare_before_downtime(upgrade) ||
 		(last_turn = sql_get_value(upgrade->env.leader, "SELECT turn FROM quorum.get_turn()")) == NULL)
 	{
-		remove_directory_tree(upgrade->work_dir);
+		(void) remove_tree(upgrade->work_dir);
 		return EXIT_DEGRADED;
 	}
 	turn = 1 + atoll(last_turn);

@@ -533,7 +533,6 @@ upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env)
 {
 	const char *temp = getenv("TMPDIR");
 	char	   *directory = psprintf("%s/pg_quorum-XXXXXX", temp != NULL ? temp : "/tmp");
-	const char *removal[] = {"/usr/bin/find", directory, "-delete", NULL};
 	char		here[MAXPGPATH];
 
 	if (mkdtemp(directory) == NULL || getcwd(here, sizeof(here)) == NULL || chdir(directory) != 0)
@@ -545,5 +544,5 @@ upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env)
 	setenv("LC_ALL", "C", 1);	/* we parse the programs' messages */
 	check_data_and_startup(env, directory, check_settings_accepted(env, directory));
 	if (chdir(here) == 0)
-		(void) run_program(removal, NULL, NULL);
+		(void) remove_tree(directory);
 }

@@ -82,7 +82,7 @@ pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 	char	   *control = path_join(old, "global/pg_control");
 
 	wait_for_earlier_pg_upgrade(upgrade, old);
-	remove_directory_tree(path_join(upgrade->work_dir, "new"));
+	(void) remove_tree(path_join(upgrade->work_dir, "new"));
 	remove_tablespace_version_dirs(old, psprintf("PG_%d_*", upgrade->env.new_version), false);
 	if (access(control, F_OK) != 0)
 		(void) rename(psprintf("%s.old", control), control);

@@ -224,7 +224,7 @@ service_restore_debian_config(UpgradeState *upgrade)
 		return;
 	directory = config_value(configuration, "data_directory");
 	if (directory != NULL && strcmp(directory, upgrade->new_server.directory) == 0)
-		remove_directory_tree(configuration);
+		(void) remove_tree(configuration);
 	file = path_join(upgrade->env.old_server.config_directory, "postgresql.conf");
 	if (access(file, F_OK) != 0 && rename(psprintf("%s.upgraded", file), file) != 0)
 	{

@@ -194,7 +194,6 @@ extern bool cutover_has_started(const UpgradeState *upgrade);
 
 /* directory_utils.c */
 extern char *path_join(const char *directory, const char *name);
-extern void remove_directory_tree(const char *directory);
 extern bool stop_and_remove_new_server(const UpgradeState *upgrade);
 extern void rename_directory_durably(const char *from, const char *to);
 extern void report_old_tablespace_dirs(PGconn *conn, int version);
