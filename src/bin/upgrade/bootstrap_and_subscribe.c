@@ -379,9 +379,10 @@ refresh_matviews(PGconn *conn)
 /*
  * Analyze the tables that vacuumdb did not reach; vacuumdb stops at the first table whose functions
  * raise an error.  pg_upgrade does not carry over the time of the last ANALYZE, so the remaining
- * tables are those that have no such time.
+ * tables are those that have no such time.  Always returns true, since a failure is no reason
+ * to stop the upgrade.
  */
-static void
+static bool
 analyze_remaining_tables(PGconn *conn)
 {
 	PGresult   *rows = sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c"
@@ -401,28 +402,19 @@ analyze_remaining_tables(PGconn *conn)
 		}
 	}
 	PQclear(rows);
+	return true;
 }
 
 static bool
 analyze_remaining_in_all_databases(const UpgradeState *upgrade)
 {
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
-	PGresult   *rows = conn == NULL ? NULL :
-		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
-	bool		done = rows != NULL;
+	bool		done = conn != NULL &&
+		for_each_listed_database(upgrade, conn, CONNECTABLE_DATABASES_SQL, new_cluster_connect,
+								 analyze_remaining_tables);
 
-	for (int i = 0; done && i < PQntuples(rows); i++)
-	{
-		PGconn	   *other = new_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
-
-		done = other != NULL && !interrupted();
-		if (done)
-			analyze_remaining_tables(other);
-		PQfinish(other);
-	}
-	PQclear(rows);
 	PQfinish(conn);
-	return done && !interrupted();
+	return done;
 }
 
 static bool
@@ -726,4 +718,27 @@ for_each_database_pair(const UpgradeState *upgrade, bool (*step) (PGconn *from, 
 			return false;
 	}
 	return true;
+}
+
+/*
+ * Call "step" in each database whose name the query "sql" returns on "conn", with a session that
+ * "open_session" provides.  Returns false at the first failure or after an interrupt.
+ */
+bool
+for_each_listed_database(const UpgradeState *upgrade, PGconn *conn, const char *sql,
+						 PGconn *(*open_session) (const UpgradeState *upgrade, const char *name),
+						 bool (*step) (PGconn *conn))
+{
+	PGresult   *rows = sql_get_rows(conn, sql);
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+	{
+		PGconn	   *session = open_session(upgrade, PQgetvalue(rows, i, 0));
+
+		done = session != NULL && !interrupted() && step(session);
+		PQfinish(session);
+	}
+	PQclear(rows);
+	return done && !interrupted();
 }

@@ -95,24 +95,6 @@ confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 
 /* ---- stopping replication and promoting ---- */
 
-/* Run the step in each database that has the upgrade's subscription.  Stops at a failure. */
-static bool
-for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
-{
-	PGresult   *rows = sql_get_rows(upgrade->env.leader, "SELECT d.datname " FROM_UPGRADE_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
-	bool		done = rows != NULL;
-
-	for (int i = 0; done && i < PQntuples(rows); i++)
-	{
-		PGconn	   *conn = old_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
-
-		done = conn != NULL && step(conn) && !interrupted();
-		PQfinish(conn);
-	}
-	PQclear(rows);
-	return done;
-}
-
 /*
  * Disable the upgrade's subscription, and mark it with a COMMENT as disabled by "upgrade --lost".
  * If the publishing cluster returns after all, the mark tells cutover.c that this subscription
@@ -125,6 +107,15 @@ disable_and_mark_subscription(PGconn *conn)
 	return sql_exec_statements_from_query(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" DISABLED_BY_LOST_COMMENT "''' "
 										  FROM_CURRENT_DB_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
 		sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
+}
+
+/* Run the step in each database that has the upgrade's subscription.  Stops at a failure. */
+static bool
+for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
+{
+	return for_each_listed_database(upgrade, upgrade->env.leader,
+									"SELECT d.datname " FROM_UPGRADE_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid",
+									old_cluster_connect, step);
 }
 
 /*

@@ -69,25 +69,14 @@ reindex_icu_indexes(PGconn *conn)
 static bool
 reindex_all_databases_if_needed(const UpgradeState *upgrade, PGconn *conn)
 {
-	PGresult   *rows;
 	bool		differ;
-	bool		done;
 
 	if (!collations_compare_icu_versions(upgrade->env.leader, conn, &differ))
 		return false;
 	if (!differ)
 		return true;
-	rows = sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
-	done = rows != NULL;
-	for (int i = 0; done && i < PQntuples(rows); i++)
-	{
-		PGconn	   *other = new_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
-
-		done = other != NULL && reindex_icu_indexes(other);
-		PQfinish(other);
-	}
-	PQclear(rows);
-	return done;
+	return for_each_listed_database(upgrade, conn, CONNECTABLE_DATABASES_SQL, new_cluster_connect,
+									reindex_icu_indexes);
 }
 
 /*

@@ -174,6 +174,14 @@ extern bool new_cluster_subscribe(const UpgradeState *upgrade);
 extern bool new_cluster_catch_up_briefly(const UpgradeState *upgrade);
 extern bool new_cluster_analyze_and_refresh_matviews(const UpgradeState *upgrade);
 extern bool new_cluster_wait_for_catchup(const UpgradeState *upgrade);
+/* Query for the databases that accept connections; -2 marks one that is being dropped. */
+#define CONNECTABLE_DATABASES_SQL \
+	"SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2"
+
+extern bool for_each_listed_database(const UpgradeState *upgrade, PGconn *conn, const char *sql,
+									 PGconn *(*open_session) (const UpgradeState *upgrade,
+															  const char *name),
+									 bool (*step) (PGconn *conn));
 extern bool for_each_database_pair(const UpgradeState *upgrade,
 								   bool (*step) (PGconn *from, PGconn *to));
 extern bool copy_unsynced_tables(PGconn *from, PGconn *to);
