@@ -40,7 +40,7 @@ write_record(uint8_t *bytes, uint32 count, const LoggedSlot *slot)
 	SlotRecordHeader header = {.tli = 2,.kind = SLOT_RECORD_PROOF,.count = count};
 	size_t		size = sizeof(header);
 
-	memcpy(header.magic, SLOT_RECORD_MAGIC, sizeof(header.magic));
+	memcpy(header.magic, PGQ_SLOT_MAGIC, sizeof(header.magic));
 	memcpy(bytes, &header, size);
 	for (uint32 i = 0; i < count; i++, size += sizeof(*slot))
 		memcpy(bytes + size, slot, sizeof(*slot));

@@ -21,7 +21,6 @@
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
-#include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "datatype/timestamp.h"
 #include "fmgr.h"
@@ -33,6 +32,7 @@
 #include "commit/commit_gate_and_lease.h"
 #include "commit/quorum_flush_check.h"
 #include "consistency.h"
+#include "wal/noop_record.h"
 
 /*
  * How far ahead of the current quorum.clock() value we set the upper bound that is written to the
@@ -56,11 +56,9 @@
 
 typedef struct ClockRecord
 {
-	char		magic[8];
+	char		magic[PGQ_MAGIC_SIZE];
 	uint64		bound;
 } ClockRecord;
-
-static const char magic[8] = {'p', 'g', 'q', 'c', 'l', 'o', 'c', 'k'};
 
 /*
  * Shared state of quorum.clock().  A "bound" is an upper limit on the values that the function may
@@ -173,12 +171,11 @@ pgq_clock_redo_upper_bound_record(XLogReaderState *record)
 {
 	ClockRecord payload;
 
-	if (shared == NULL || (XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP ||
+	if (shared == NULL || !pgq_noop_match(record, PGQ_CLOCK_MAGIC, sizeof(payload)) ||
 		XLogRecGetDataLen(record) != sizeof(payload))
 		return;
 	memcpy(&payload, XLogRecGetData(record), sizeof(payload));
-	if (memcmp(payload.magic, magic, sizeof(magic)) == 0)
-		pg_atomic_write_u64(&shared->recovered_bound, payload.bound);
+	pg_atomic_write_u64(&shared->recovered_bound, payload.bound);
 }
 
 /* ---- On the leader ---- */
@@ -193,11 +190,8 @@ write_bound_record(uint64 bound)
 	ClockRecord record = {.bound = bound};
 	XLogRecPtr	end;
 
-	memcpy(record.magic, magic, sizeof(magic));
-	XLogBeginInsert();
-	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
-	XLogRegisterData((char *) &record, sizeof(record));
-	end = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	memcpy(record.magic, PGQ_CLOCK_MAGIC, sizeof(record.magic));
+	end = pgq_noop_insert(&record, sizeof(record), NULL, 0, XLOG_MARK_UNIMPORTANT);
 	XLogFlush(end);
 	return end;
 }

@@ -20,9 +20,7 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xloginsert.h"
 #include "access/xlogrecord.h"
-#include "catalog/pg_control.h"
 #include "fmgr.h"
 #include "storage/ipc.h"
 #include "storage/standby.h"
@@ -37,6 +35,7 @@
 #include "commit/quorum_flush_check.h"
 #include "commit/read_level.h"
 #include "consistency.h"
+#include "wal/noop_record.h"
 
 #define XID_DIGITS		20
 #define TOKEN_SIZE		(PGQ_POSITION_SIZE + XID_DIGITS + 4)
@@ -64,10 +63,7 @@ write_noop_record(void)
 {
 	char		nothing[NOOP_PAYLOAD_SIZE] = {0};
 
-	XLogBeginInsert();
-	XLogRegisterData(nothing, sizeof(nothing));
-	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
-	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	return pgq_noop_insert(nothing, sizeof(nothing), NULL, 0, XLOG_MARK_UNIMPORTANT);
 }
 
 /* Return the sum of a token's fields modulo CHECK_MODULUS, which is 0 if the token is intact. */

@@ -17,6 +17,7 @@
 
 #include "broadcast/broadcast.h"
 #include "delayed.h"
+#include "wal/noop_record.h"
 
 #define MAGIC_LENGTH	(sizeof(PGQ_BROADCAST_MAGIC) - 1)
 #define RECORD_LIMIT	(2 * PGQ_BROADCAST_PAYLOAD_SIZE)

@@ -13,20 +13,17 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogdefs.h"
-#include "access/xloginsert.h"
-#include "catalog/pg_control.h"
 #include "storage/lwlock.h"
 
 #include "base/try_catch.h"
 #include "prewarm.h"
+#include "wal/noop_record.h"
 
-/* The magic string identifies the kind of record.  A changed layout needs a new string. */
-#define MAGIC_SIZE		8
-
+/* The magic string identifies the kind of record. */
 static const char *const magic[] = {
-	[PGQ_PREWARM_RECORD_COUNTERS] = "pgqcount",
-	[PGQ_PREWARM_RECORD_COUNTER_CHANGES] = "pgqdelta",
-	[PGQ_PREWARM_RECORD_PAGES] = "pgqpages"
+	[PGQ_PREWARM_RECORD_COUNTERS] = PGQ_COUNTERS_MAGIC,
+	[PGQ_PREWARM_RECORD_COUNTER_CHANGES] = PGQ_COUNTER_CHANGES_MAGIC,
+	[PGQ_PREWARM_RECORD_PAGES] = PGQ_PAGES_MAGIC
 };
 
 /*
@@ -39,13 +36,9 @@ static const char *const magic[] = {
 XLogRecPtr
 pgq_prewarm_write_record(PgqPrewarmRecordKind kind, const char *data, int length, bool flush)
 {
-	XLogRecPtr	end;
+	XLogRecPtr	end =
+		pgq_noop_insert(magic[kind], PGQ_MAGIC_SIZE, data, length, XLOG_MARK_UNIMPORTANT);
 
-	XLogBeginInsert();
-	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
-	XLogRegisterData(unconstify(char *, magic[kind]), MAGIC_SIZE);
-	XLogRegisterData(unconstify(char *, data), length);
-	end = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 	if (flush)
 		XLogFlush(end);
 	else
@@ -115,12 +108,10 @@ pgq_prewarm_redo(XLogReaderState *record)
 	const char *data = XLogRecGetData(record);
 	uint32		length = XLogRecGetDataLen(record);
 
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || length <= MAGIC_SIZE)
-		return;
 	for (int kind = 0; kind < (int) lengthof(magic); kind++)
 	{
-		if (memcmp(data, magic[kind], MAGIC_SIZE) == 0)
-			redo_payload_catching_errors((RecordPayload) {kind, data + MAGIC_SIZE,
-														  length - MAGIC_SIZE});
+		if (pgq_noop_match(record, magic[kind], PGQ_MAGIC_SIZE + 1))
+			redo_payload_catching_errors((RecordPayload) {kind, data + PGQ_MAGIC_SIZE,
+														  length - PGQ_MAGIC_SIZE});
 	}
 }

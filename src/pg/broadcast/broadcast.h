@@ -63,12 +63,6 @@ extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event);
 
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
-/*
- * A broadcast WAL record starts with this string.  The next character is '1' if the record carries
- * a configuration change, or '0' if it only repeats the current configuration.
- */
-#define PGQ_BROADCAST_MAGIC	"pgqsett"
-
 extern void pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end);
 
 extern void pgq_broadcast_wal_log_last_payload_again(void);

@@ -32,9 +32,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
-#include "access/xloginsert.h"
 #include "catalog/pg_authid.h"
-#include "catalog/pg_control.h"
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
@@ -51,6 +49,7 @@
 #include "feature_hooks.h"
 #include "net/state.h"
 #include "preflight/preflight.h"
+#include "wal/noop_record.h"
 
 /*
  * File with the cluster-wide configuration that was current when this server's data directory was
@@ -61,7 +60,6 @@
 #define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
 #define REPEATED_MAGIC			PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members
 														 * that missed it */
-#define MAGIC_SIZE				8
 #define LOCK_NAME				"pg_quorum broadcast"
 
 /*
@@ -287,10 +285,7 @@ build_payload_from_tables(void)
 static XLogRecPtr
 insert_broadcast_record(const char *magic, const char *payload)
 {
-	XLogBeginInsert();
-	XLogRegisterData((char *) magic, MAGIC_SIZE);
-	XLogRegisterData((char *) payload, strlen(payload) + 1);
-	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	return pgq_noop_insert(magic, PGQ_MAGIC_SIZE, payload, strlen(payload) + 1, 0);
 }
 
 /*
@@ -455,11 +450,10 @@ pgq_broadcast_redo(XLogReaderState *record)
 	const char *data = XLogRecGetData(record);
 	uint32		length = XLogRecGetDataLen(record);
 
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || length <= MAGIC_SIZE ||
-		length > MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0' ||
-		memcmp(data, RECORD_MAGIC, MAGIC_SIZE - 1) != 0 ||
-		(data[MAGIC_SIZE - 1] == REPEATED_MAGIC[MAGIC_SIZE - 1] &&
-		 equals_last_payload(data + MAGIC_SIZE)))
+	if (!pgq_noop_match(record, PGQ_BROADCAST_MAGIC, PGQ_MAGIC_SIZE + 1) ||
+		length > PGQ_MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0' ||
+		(data[PGQ_MAGIC_SIZE - 1] == REPEATED_MAGIC[PGQ_MAGIC_SIZE - 1] &&
+		 equals_last_payload(data + PGQ_MAGIC_SIZE)))
 		return;
-	store_and_apply_payload(data + MAGIC_SIZE, record->EndRecPtr);
+	store_and_apply_payload(data + PGQ_MAGIC_SIZE, record->EndRecPtr);
 }

@@ -19,8 +19,6 @@
 #include "access/relation.h"
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xloginsert.h"
-#include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "storage/bufmgr.h"
 #include "storage/proc.h"
@@ -31,6 +29,7 @@
 #include "commit_level.h"
 #include "quorum_flush_check.h"
 #include "sequence_durability.h"
+#include "wal/noop_record.h"
 
 static bool nextval_called = false;
 static bool may_have_value = false;
@@ -170,8 +169,5 @@ pgq_sequence_force_sync_commit_if_used(void)
 		used_sequences_are_on_quorum())
 		return;
 	(void) GetTopTransactionId();
-	XLogBeginInsert();
-	XLogRegisterData((char *) &nextval_called, sizeof(nextval_called));
-	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
-	(void) XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	(void) pgq_noop_insert(&nextval_called, sizeof(nextval_called), NULL, 0, XLOG_MARK_UNIMPORTANT);
 }

@@ -20,8 +20,6 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
-#include "access/xloginsert.h"
-#include "catalog/pg_control.h"
 #include "common/hashfn.h"
 #include "replication/slot.h"
 #include "utils/builtins.h"
@@ -31,11 +29,10 @@
 #include "base/shmem.h"
 #include "http/http_reason_texts.h"
 #include "slotsync.h"
+#include "wal/noop_record.h"
 
 #define LIST_FILE		"pg_logical/quorum_slots"
 #define LOCK_NAME		"pg_quorum lost slots"
-#define RECORD_MAGIC	"pgqlost1"
-#define MAGIC_SIZE		(sizeof(RECORD_MAGIC) - 1)
 #define MARK_PRESENT	'+'
 #define MARK_LOST		'-'
 
@@ -145,11 +142,7 @@ publish_list(const List *present, const List *lost)
 				(errcode_for_file_access(),
 				 errmsg("could not write file \"%s\": %m", LIST_FILE)));
 
-	XLogBeginInsert();
-	XLogRegisterData(RECORD_MAGIC, MAGIC_SIZE);
-	if (text.len > 0)
-		XLogRegisterData(text.data, text.len);
-	XLogFlush(XLogInsert(RM_XLOG_ID, XLOG_NOOP));
+	XLogFlush(pgq_noop_insert(PGQ_LOST_SLOTS_MAGIC, PGQ_MAGIC_SIZE, text.data, text.len, 0));
 
 	namestrcpy(&first_lost, lost != NIL ? linitial(lost) : "");
 	SpinLockAcquire(&shared->mutex);
@@ -283,9 +276,8 @@ pgq_lost_slots_redo(XLogReaderState *record)
 	const char *data = XLogRecGetData(record);
 	uint32		length = XLogRecGetDataLen(record);
 
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) == XLOG_NOOP && length >= MAGIC_SIZE &&
-		memcmp(data, RECORD_MAGIC, MAGIC_SIZE) == 0 &&
-		!write_file(data + MAGIC_SIZE, length - MAGIC_SIZE))
+	if (pgq_noop_match(record, PGQ_LOST_SLOTS_MAGIC, PGQ_MAGIC_SIZE) &&
+		!write_file(data + PGQ_MAGIC_SIZE, length - PGQ_MAGIC_SIZE))
 		(void) pgq_file_complain("write file", LIST_FILE);
 }
 

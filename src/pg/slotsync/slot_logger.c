@@ -251,7 +251,7 @@ write_record(SlotRecordKind kind, const SlotList *list, const StringInfoData *sn
 {
 	SlotRecordHeader header = {.tli = GetWALInsertionTimeLine(),.kind = kind,.count = list->count};
 
-	memcpy(header.magic, SLOT_RECORD_MAGIC, sizeof(header.magic));
+	memcpy(header.magic, PGQ_SLOT_MAGIC, sizeof(header.magic));
 	XLogBeginInsert();
 	XLogRegisterData((char *) &header, sizeof(header));
 	if (list->count > 0)

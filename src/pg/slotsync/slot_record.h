@@ -12,7 +12,7 @@
 #include "access/xlogdefs.h"
 #include "replication/slot.h"
 
-#define SLOT_RECORD_MAGIC	"pgqslot1"
+#include "wal/noop_record.h"
 
 /* Every kind of record lists all slots.  Each kind adds to the one before it. */
 typedef enum SlotRecordKind
@@ -28,7 +28,7 @@ typedef enum SlotRecordKind
  */
 typedef struct SlotRecordHeader
 {
-	char		magic[8];
+	char		magic[PGQ_MAGIC_SIZE];
 	TimeLineID	tli;
 	uint32		kind;			/* SlotRecordKind */
 	uint32		count;

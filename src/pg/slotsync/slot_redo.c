@@ -634,7 +634,6 @@ pgq_slot_redo(XLogReaderState *record)
 		if (!EnableHotStandby)
 			invalidate_unprotected_slots(current_timeline());
 	}
-	else if (info == XLOG_NOOP && XLogRecGetDataLen(record) >= sizeof(SlotRecordHeader) &&
-			 memcmp(XLogRecGetData(record), SLOT_RECORD_MAGIC, strlen(SLOT_RECORD_MAGIC)) == 0)
+	else if (pgq_noop_match(record, PGQ_SLOT_MAGIC, sizeof(SlotRecordHeader)))
 		redo_slot_record(record);
 }

@@ -20,9 +20,7 @@
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "access/xlog.h"
-#include "access/xloginsert.h"
 #include "access/xlogrecovery.h"
-#include "catalog/pg_control.h"
 #include "catalog/pg_database.h"
 #include "common/relpath.h"
 #include "miscadmin.h"
@@ -39,6 +37,7 @@
 #include "health/health.h"
 #include "sql.h"
 #include "stream/wal_repair.h"
+#include "wal/noop_record.h"
 
 PG_FUNCTION_INFO_V1(pgq_relation_files);
 PG_FUNCTION_INFO_V1(pgq_empty_pages);
@@ -399,9 +398,7 @@ pgq_wal_barrier(PG_FUNCTION_ARGS)
 	{
 		char		payload = 0;
 
-		XLogBeginInsert();
-		XLogRegisterData(&payload, sizeof(payload));
-		lsn = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+		lsn = pgq_noop_insert(&payload, sizeof(payload), NULL, 0, 0);
 		XLogFlush(lsn);
 		tli = GetWALInsertionTimeLine();
 	}

@@ -25,15 +25,14 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogarchive.h"
-#include "access/xloginsert.h"
 #include "access/xlogrecovery.h"
-#include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 
 #include "base/files.h"
 #include "base/guc.h"
 #include "net/replace_file.h"
+#include "wal/noop_record.h"
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
 #include "wal/wal_space_thresholds.h"
@@ -44,8 +43,6 @@
 						" %X/%X " INT64_FORMAT " %u\n"
 
 #define NUM_FIELDS_IN_1_2	12	/* number of fields in a file written by release 1.2 */
-
-#define RECORD_MAGIC	"pgqarch1"
 
 /*
  * The leader WAL-logs its archiving progress after every checkpoint, even while archiving fails.
@@ -58,7 +55,7 @@
 /* Payload of the XLOG_NOOP record that carries the archiving progress. */
 typedef struct ArchiveRecord
 {
-	char		magic[8];
+	char		magic[PGQ_MAGIC_SIZE];
 	PgqArchiveProgress archived;	/* must be last: later releases may append fields */
 } ArchiveRecord;
 
@@ -148,11 +145,9 @@ pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
 {
 	ArchiveRecord record = {.archived = *archived};
 
-	memcpy(record.magic, RECORD_MAGIC, sizeof(record.magic));
-	XLogBeginInsert();
-	XLogRegisterData((char *) &record, sizeof(record));
-	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
-	record.archived.record_lsn = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	memcpy(record.magic, PGQ_ARCHIVE_MAGIC, sizeof(record.magic));
+	record.archived.record_lsn =
+		pgq_noop_insert(&record, sizeof(record), NULL, 0, XLOG_MARK_UNIMPORTANT);
 	XLogFlush(record.archived.record_lsn);
 	pgq_archive_save_progress_locally(&record.archived);
 }
@@ -305,12 +300,9 @@ pgq_archive_progress_redo(XLogReaderState *record)
 {
 	ArchiveRecord payload = {0};
 
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || pgq_shared == NULL ||
-		XLogRecGetDataLen(record) < RECORD_SIZE_MIN)
+	if (pgq_shared == NULL || !pgq_noop_match(record, PGQ_ARCHIVE_MAGIC, RECORD_SIZE_MIN))
 		return;
 	memcpy(&payload, XLogRecGetData(record), Min(XLogRecGetDataLen(record), sizeof(payload)));
-	if (memcmp(payload.magic, RECORD_MAGIC, sizeof(payload.magic)) != 0)
-		return;
 	payload.archived.record_lsn = record->EndRecPtr;
 
 	/*
