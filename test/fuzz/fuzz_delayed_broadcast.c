@@ -12,7 +12,7 @@
 
 /* Nothing is read here. */
 bool
-pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit)
+pgq_delayed_reader_open(PgqWalReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
 	(void) wal;
 	(void) from;
@@ -21,14 +21,14 @@ pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit
 }
 
 XLogReaderState *
-pgq_delayed_reader_next(PgqDelayedReader *wal)
+pgq_delayed_reader_next(PgqWalReader *wal)
 {
 	(void) wal;
 	return NULL;
 }
 
 void
-pgq_delayed_reader_close(PgqDelayedReader *wal)
+pgq_wal_reader_close(PgqWalReader *wal)
 {
 	(void) wal;
 }

@@ -607,7 +607,7 @@ create_scan_tables(AccidentScan *scan)
  * WAL since the last restartpoint is always retained.
  */
 static void
-scan_unreplayed_wal(AccidentScan *scan, PgqDelayedReader *wal)
+scan_unreplayed_wal(AccidentScan *scan, PgqWalReader *wal)
 {
 	XLogRecPtr	from;
 	TimeLineID	tli;
@@ -634,7 +634,7 @@ Datum
 pgq_accidents(PG_FUNCTION_ARGS)
 {
 	AccidentScan scan = {.min_rows = Max(PG_GETARG_INT64(0), 1)};
-	PgqDelayedReader wal = {0};
+	PgqWalReader wal = {0};
 
 	InitMaterializedSRF(fcinfo, 0);
 
@@ -653,7 +653,7 @@ pgq_accidents(PG_FUNCTION_ARGS)
 	}
 	PG_FINALLY();
 	{
-		pgq_delayed_reader_close(&wal);
+		pgq_wal_reader_close(&wal);
 	}
 	PG_END_TRY();
 	pgq_accident_list_return_as_srf_rows(fcinfo, scan.overflowed);

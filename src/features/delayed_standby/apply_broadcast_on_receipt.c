@@ -100,7 +100,7 @@ pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn
 static bool
 apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 {
-	PgqDelayedReader wal = {0};
+	PgqWalReader wal = {0};
 	XLogReaderState *record = NULL;
 
 	if (pgq_delayed_reader_open(&wal, from, end))
@@ -112,7 +112,7 @@ apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 				pgq_broadcast_redo(record);
 		}
 	}
-	pgq_delayed_reader_close(&wal);
+	pgq_wal_reader_close(&wal);
 	return record != NULL;
 }
 

@@ -150,19 +150,9 @@ extern void pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWal
 
 /* ---- delayed_wal_reader.c ------------------------------------------------------------- */
 
-/* Reader for the WAL in pg_wal, including WAL not yet replayed.  All zeros means closed. */
-typedef struct PgqDelayedReader
-{
-	XLogReaderState *reader;
-	PgqTimelines history;
-	PgqWalPages pages;
-	XLogRecPtr	limit;			/* WAL after this LSN is not read */
-} PgqDelayedReader;
+extern bool pgq_delayed_reader_open(PgqWalReader *wal, XLogRecPtr from, XLogRecPtr limit);
 
-extern bool pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit);
-
-extern XLogReaderState *pgq_delayed_reader_next(PgqDelayedReader *wal);
-extern void pgq_delayed_reader_close(PgqDelayedReader *wal);
+extern XLogReaderState *pgq_delayed_reader_next(PgqWalReader *wal);
 
 extern TimestampTz pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid,
 											  bool *committed);

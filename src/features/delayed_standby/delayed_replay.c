@@ -231,7 +231,7 @@ handle_recheck_signal(int signal)
 static TimestampTz
 find_xact_end_time(XLogReaderState *record, TransactionId wanted)
 {
-	PgqDelayedReader wal = {0};
+	PgqWalReader wal = {0};
 	XLogRecPtr	end = pg_atomic_read_u64(&pgq_delayed->received_lsn);
 	TimestampTz first = 0;
 	TimestampTz found = 0;
@@ -253,7 +253,7 @@ find_xact_end_time(XLogReaderState *record, TransactionId wanted)
 				found = at;
 		}
 	}
-	pgq_delayed_reader_close(&wal);
+	pgq_wal_reader_close(&wal);
 	return found != 0 ? found : first;
 }
 

@@ -83,7 +83,7 @@ QuorumWalPos
 pgq_delayed_find_wal_end(void)
 {
 	PgqTimelines history = {0};
-	PgqDelayedReader wal = {0};
+	PgqWalReader wal = {0};
 	QuorumWalPos end = {0, GetXLogReplayRecPtr(NULL)};
 	XLogSegNo	last;
 
@@ -98,7 +98,7 @@ pgq_delayed_find_wal_end(void)
 		while ((record = pgq_delayed_reader_next(&wal)) != NULL)
 			end.lsn = record->EndRecPtr;
 	}
-	pgq_delayed_reader_close(&wal);
+	pgq_wal_reader_close(&wal);
 	end.tli = pgq_timeline_of(&history, end.lsn);
 	free(history.parts);
 	return end;

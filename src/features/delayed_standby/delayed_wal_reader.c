@@ -25,40 +25,20 @@
 #define INVALID_DB_CONNLIMIT	(-2)	/* datconnlimit of a database that is being dropped
 										 * (DATCONNLIMIT_INVALID_DB) */
 
-/* XLogReader page_read callback: read a page from pg_wal, up to the reader's limit. */
-static int
-read_wal_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
-{
-	PgqDelayedReader *wal = reader->private_data;
-	int			available = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
-
-	if (available < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
-		return XLREAD_FAIL;
-	return available;
-}
-
 /*
  * Open a zeroed reader at the first record that starts at or after "from".  WAL after "limit" is
  * not read.
  *
  * Returns false if there is no such record or the timeline history cannot be loaded.  The caller
- * must call pgq_delayed_reader_close() in either case.
+ * must call pgq_wal_reader_close() in either case.
  */
 bool
-pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit)
+pgq_delayed_reader_open(PgqWalReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
 	char	   *error;
 
-	wal->limit = limit;
-	if (!pgq_timeline_load(&wal->history, pgq_walfiles_newest(true)))
+	if (!pgq_wal_reader_open(wal, pgq_walfiles_newest(true), limit))
 		return false;
-	wal->pages = (PgqWalPages) {&wal->history, wal->history.count - 1, -1, 0};
-	wal->reader = XLogReaderAllocate(wal_segment_size, NULL,
-									 XL_ROUTINE(.page_read = read_wal_page), wal);
-	if (wal->reader == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_OUT_OF_MEMORY),
-				 errmsg("out of memory")));
 	from = pgq_find_next_record(wal->reader, from, &error);
 	if (!XLogRecPtrIsInvalid(from))
 		XLogBeginRead(wal->reader, from);
@@ -69,26 +49,11 @@ pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit
  * Read the next record.  Returns NULL at the end of the valid WAL or at the reader's limit.
  */
 XLogReaderState *
-pgq_delayed_reader_next(PgqDelayedReader *wal)
+pgq_delayed_reader_next(PgqWalReader *wal)
 {
 	char	   *error;
 
 	return XLogReadRecord(wal->reader, &error) != NULL ? wal->reader : NULL;
-}
-
-/*
- * Release the memory and the file of a reader.  Also safe for a zeroed reader that was never
- * opened.
- */
-void
-pgq_delayed_reader_close(PgqDelayedReader *wal)
-{
-	if (wal->reader != NULL)
-		XLogReaderFree(wal->reader);
-	wal->reader = NULL;
-	pgq_walread_close(&wal->pages);
-	free(wal->history.parts);
-	wal->history = (PgqTimelines) {0};
 }
 
 /*

@@ -173,7 +173,7 @@ session_owns_stop_point(void)
  * replay could apply the unwanted transaction during the long scan.
  */
 static void
-scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted,
+scan_for_undo_point(PgqWalReader *wal, TimestampTz before, TransactionId wanted,
 					UndoPoint *point)
 {
 	XLogReaderState *record;
@@ -207,7 +207,7 @@ scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wan
 static XLogRecPtr
 find_undo_lsn(TimestampTz before, TransactionId wanted)
 {
-	PgqDelayedReader wal = {0};
+	PgqWalReader wal = {0};
 	UndoPoint	point = {0};
 
 	PG_TRY();
@@ -216,11 +216,11 @@ find_undo_lsn(TimestampTz before, TransactionId wanted)
 	}
 	PG_CATCH();
 	{
-		pgq_delayed_reader_close(&wal);
+		pgq_wal_reader_close(&wal);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-	pgq_delayed_reader_close(&wal);
+	pgq_wal_reader_close(&wal);
 	if (point.earlier_time != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_AMBIGUOUS_PARAMETER),

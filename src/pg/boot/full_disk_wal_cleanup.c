@@ -49,34 +49,26 @@ segment_needs_archiving(const char *segment)
 static bool
 is_checkpoint_readable(const ControlFileData *control)
 {
-	PgqTimelines history = {0};
-	PgqWalPages pages = {&history, 0, -1, 0};
-	XLogReaderState *reader = NULL;
+	PgqWalReader wal = {0};
 	XLogRecord *record;
 	CheckPoint	checkpoint = {0};
 	char	   *error;
 	bool		readable = false;
 
-	if (pgq_timeline_load(&history, control->checkPointCopy.ThisTimeLineID))
-		reader = XLogReaderAllocate(wal_segment_size, NULL,
-									XL_ROUTINE(.page_read = pgq_walread_for_records), &pages);
-	if (reader != NULL)
+	if (pgq_wal_reader_open(&wal, control->checkPointCopy.ThisTimeLineID, PG_UINT64_MAX))
 	{
-		pages.part = history.count - 1;
-		XLogBeginRead(reader, control->checkPoint);
-		record = XLogReadRecord(reader, &error);
+		XLogBeginRead(wal.reader, control->checkPoint);
+		record = XLogReadRecord(wal.reader, &error);
 		if (record != NULL && record->xl_rmid == RM_XLOG_ID &&
-			XLogRecGetDataLen(reader) == sizeof(checkpoint))
-			memcpy(&checkpoint, XLogRecGetData(reader), sizeof(checkpoint));
+			XLogRecGetDataLen(wal.reader) == sizeof(checkpoint))
+			memcpy(&checkpoint, XLogRecGetData(wal.reader), sizeof(checkpoint));
 
 		/* Check the checkpoint's contents, and that the record at its redo LSN is readable too. */
-		XLogBeginRead(reader, control->checkPointCopy.redo);
+		XLogBeginRead(wal.reader, control->checkPointCopy.redo);
 		readable = checkpoint.redo == control->checkPointCopy.redo &&
-			XLogReadRecord(reader, &error) != NULL;
-		XLogReaderFree(reader);
+			XLogReadRecord(wal.reader, &error) != NULL;
 	}
-	pgq_walread_close(&pages);
-	free(history.parts);
+	pgq_wal_reader_close(&wal);
 	return readable;
 }
 

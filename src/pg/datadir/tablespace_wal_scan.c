@@ -46,28 +46,20 @@ record_creates_files_in(XLogReaderState *record, Oid tablespace)
 bool
 pgq_wal_creates_files_in_tablespace(Oid tablespace, XLogRecPtr from)
 {
-	PgqTimelines history = {0};
-	PgqWalPages pages = {&history, 0, -1, 0};
-	XLogReaderState *reader = NULL;
+	PgqWalReader wal = {0};
 	char	   *error;
 	bool		read_any = false;
 	bool		found = false;
 
-	if (pgq_timeline_load(&history, pgq_walfiles_newest(true)))
-		reader = XLogReaderAllocate(wal_segment_size, NULL,
-									XL_ROUTINE(.page_read = pgq_walread_for_records), &pages);
-	if (reader != NULL)
+	if (pgq_wal_reader_open(&wal, pgq_walfiles_newest(true), PG_UINT64_MAX))
 	{
-		pages.part = history.count - 1;
-		XLogBeginRead(reader, from);
-		while (!found && XLogReadRecord(reader, &error) != NULL)
+		XLogBeginRead(wal.reader, from);
+		while (!found && XLogReadRecord(wal.reader, &error) != NULL)
 		{
 			read_any = true;
-			found = record_creates_files_in(reader, tablespace);
+			found = record_creates_files_in(wal.reader, tablespace);
 		}
-		XLogReaderFree(reader);
 	}
-	pgq_walread_close(&pages);
-	free(history.parts);
+	pgq_wal_reader_close(&wal);
 	return found || !read_any;
 }

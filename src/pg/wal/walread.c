@@ -69,6 +69,53 @@ pgq_walread_for_records(XLogReaderState *reader, XLogRecPtr page, int wanted, XL
 		XLOG_BLCKSZ : XLREAD_FAIL;
 }
 
+/* XLogReader page_read callback: read a page from pg_wal, up to the reader's limit. */
+static int
+read_page_up_to_limit(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record,
+					  char *buffer)
+{
+	PgqWalReader *wal = reader->private_data;
+	int			available = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
+
+	if (available < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
+		return XLREAD_FAIL;
+	return available;
+}
+
+/*
+ * Open a zeroed reader for the history of timeline tli.  Returns false if the history cannot be
+ * loaded.  The caller must call pgq_wal_reader_close() in either case.
+ */
+bool
+pgq_wal_reader_open(PgqWalReader *wal, TimeLineID tli, XLogRecPtr limit)
+{
+	wal->limit = limit;
+	if (!pgq_timeline_load(&wal->history, tli))
+		return false;
+	wal->pages = (PgqWalPages) {&wal->history, wal->history.count - 1, -1, 0};
+	wal->reader = XLogReaderAllocate(wal_segment_size, NULL,
+									 XL_ROUTINE(.page_read = read_page_up_to_limit), wal);
+	if (wal->reader == NULL)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	return true;
+}
+
+/*
+ * Release the memory and the file of a reader.  Also safe for a zeroed reader that was never
+ * opened.
+ */
+void
+pgq_wal_reader_close(PgqWalReader *wal)
+{
+	if (wal->reader != NULL)
+	{
+		XLogReaderFree(wal->reader);
+		pgq_walread_close(&wal->pages);
+	}
+	free(wal->history.parts);
+	*wal = (PgqWalReader) {0};
+}
+
 /*
  * Given the end of a WAL record, return the start of the next one.  The two differ at a page
  * boundary, which PostgreSQL 15 does not allow as the position for XLogBeginRead().

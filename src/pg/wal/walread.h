@@ -36,6 +36,18 @@ struct XLogReaderState;
 extern int	pgq_walread_for_records(struct XLogReaderState *reader, XLogRecPtr page, int wanted,
 									XLogRecPtr record, char *buffer);
 
+/* Reader for the records in pg_wal.  All zeros means closed. */
+typedef struct PgqWalReader
+{
+	struct XLogReaderState *reader;
+	PgqTimelines history;
+	PgqWalPages pages;
+	XLogRecPtr	limit;			/* WAL after this LSN is not read */
+} PgqWalReader;
+
+extern bool pgq_wal_reader_open(PgqWalReader *wal, TimeLineID tli, XLogRecPtr limit);
+extern void pgq_wal_reader_close(PgqWalReader *wal);
+
 /*
  * Open segment segno from the newest timeline, up to history->parts[part], that begins in or before
  * that segment and has a file for it.  Returns the file descriptor, or -1 if there is no such file
