@@ -162,6 +162,14 @@ typedef struct Option
 #define OPTION_ONLY_ONCE	0x20	/* an error, because the user probably meant both */
 #define OPTION_FLAGS		(OPTION_REPEATABLE | OPTION_ONLY_ONCE)
 
+/* The target of option_set_address(). */
+typedef struct AddressTarget
+{
+	const char **host;
+	int		   *port;
+} AddressTarget;
+
+extern bool option_set_address(const Option *option, char *value);
 extern bool option_set_flag(const Option *option, char *value);
 extern bool option_set_string(const Option *option, char *value);
 extern bool option_set_path(const Option *option, char *value);
@@ -176,6 +184,8 @@ extern bool option_increase_verbosity(const Option *option, char *value);
 #define DIRECTORY(name, letter, into) {name, letter, required_argument, option_set_path, into}
 #define SECONDS(name, letter, into) {name, letter, required_argument, option_set_seconds, into}
 #define CUSTOM_OPTION(name, letter, take, into) {name, letter, required_argument, take, into}
+#define ADDRESS(name, host, port) \
+	{name, 0, required_argument, option_set_address, &(AddressTarget) {host, port}}
 #define REPEATABLE(name, letter, take, into) \
 	{name, letter, required_argument | OPTION_REPEATABLE, take, into}
 #define TEXT_ONCE(name, letter, into) \

@@ -74,6 +74,19 @@ option_set_port(const Option *option, char *value)
 	return port_option(value, option->target);
 }
 
+/* Store HOST[:PORT] in an AddressTarget.  The port stays unchanged if none is given. */
+bool
+option_set_address(const Option *option, char *value)
+{
+	const AddressTarget *target = option->target;
+	char	   *host;
+
+	if (!split_address(value, &host, target->port))
+		return false;
+	*target->host = host;
+	return true;
+}
+
 /*
  * Option handler for --max-rate: store kilobytes per second in the int at option->target.  Logs an
  * error and returns false if the rate is invalid.

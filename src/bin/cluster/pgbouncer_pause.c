@@ -25,6 +25,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "bin/host/member_config_files.h"
+
 #define CONSOLE_TIMEOUT_MS	3000	/* for a response from an admin console */
 #define LOGIN_WAIT_MS		3000	/* for server logins in progress to finish before PAUSE */
 #define DRAIN_WAIT_MS		1000	/* for running transactions; the leader allows another second */
@@ -120,13 +122,6 @@ run_show_command(PGconn *console, const char *sql)
 	return NULL;
 }
 
-static bool
-is_loopback(const char *host)
-{
-	return strcmp(host, "localhost") == 0 || strncmp(host, "127.", 4) == 0 ||
-		strcmp(host, "::1") == 0;
-}
-
 /*
  * Add the server address in a row of SHOW DATABASES to routes[], unless it is already there.
  * Returns its route, or NULL if the row has no address or routes[] is full.
@@ -147,7 +142,7 @@ add_route(const PGconn *console, const PGconn *leader, const PGresult *databases
 	if (host == NULL || host[0] == '\0' || port == NULL)
 		return NULL;
 
-	if (is_loopback(host) && address != NULL && address[0] != '\0')
+	if (is_loopback_host(host) && address != NULL && address[0] != '\0')
 		host = address;
 	for (int i = 0; i < route_count; i++)
 	{

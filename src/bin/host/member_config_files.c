@@ -211,7 +211,7 @@ conf_append_settings(PQExpBuffer text, const Settings *settings)
 }
 
 /* Return a copy of the list that has only the last value of each setting, which takes effect. */
-static Settings
+Settings
 settings_without_overridden(const Settings *settings)
 {
 	Settings	kept = {0};

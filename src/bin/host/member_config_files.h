@@ -42,6 +42,7 @@ typedef struct Settings
 extern void settings_add(Settings *settings, const char *name, const char *value);
 extern void settings_add_from_assignment(Settings *settings, const char *assignment);
 extern void settings_add_from_file_text(Settings *settings, char *text, const char *path);
+extern Settings settings_without_overridden(const Settings *settings);
 extern void settings_warn_about_unknown(const Settings *settings, PGconn *conn);
 extern bool option_add_setting(const Option *option, char *value);
 extern bool option_set_http_address(const Option *option, char *value);

@@ -34,8 +34,7 @@ typedef struct Setup
 	bool		check_patroni;	/* refuse a server that an unpaused Patroni manages */
 } Setup;
 
-/* cmd_init.c: the options --address and --allow. */
-extern bool setup_take_address(const Option *option, char *value);
+/* cmd_init.c: the option --allow. */
 extern bool setup_take_network(const Option *option, char *value);
 
 /* Does the server of this connection have its data directory here? */

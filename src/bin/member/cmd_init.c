@@ -469,18 +469,6 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 }
 
 bool
-setup_take_address(const Option *option, char *value)
-{
-	Setup	   *setup = option->target;
-	char	   *host;
-
-	if (!split_address(value, &host, &setup->quorum_port))
-		return false;
-	setup->host = host;
-	return true;
-}
-
-bool
 setup_take_network(const Option *option, char *value)
 {
 	Setup	   *setup = option->target;
@@ -503,7 +491,7 @@ cmd_init(int argc, char **argv)
 		FLAG("yes", 'y', &setup.yes),
 		FLAG("initdb", 0, &initdb),
 		TEXT("name", 0, &setup.name),
-		CUSTOM_OPTION("address", 0, setup_take_address, &setup),
+		ADDRESS("address", &setup.host, &setup.quorum_port),
 		REPEATABLE("allow", 0, setup_take_network, &setup),
 		REPEATABLE("set", 0, option_add_setting, &setup.extra),
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup.extra),

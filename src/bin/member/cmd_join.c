@@ -654,18 +654,6 @@ check_options(Join *join)
 }
 
 static bool
-option_set_address(const Option *option, char *value)
-{
-	Join	   *join = option->target;
-	char	   *host;
-
-	if (!split_address(value, &host, &join->quorum_port))
-		return false;
-	join->clone.host = host;
-	return true;
-}
-
-static bool
 option_add_network(const Option *option, char *value)
 {
 	Join	   *join = option->target;
@@ -743,7 +731,7 @@ cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 		SECONDS("timeout", 't', &join.common.timeout),
 		VERBOSE,
 		TEXT("name", 0, &clone->name),
-		CUSTOM_OPTION("address", 0, option_set_address, &join),
+		ADDRESS("address", &join.clone.host, &join.quorum_port),
 		TEXT("kind", 0, &join.kind),
 		TEXT("site", 0, &join.site),
 		CUSTOM_OPTION("delay", 0, option_set_delay, &join),

@@ -57,16 +57,6 @@ set_aside_path(const char *path)
 	return psprintf("%s/%s" SET_ASIDE_SUFFIX, realpath_or_copy(home), real + 1);
 }
 
-static bool
-is_same_file(const char *a, const char *b)
-{
-	struct stat of_a;
-	struct stat of_b;
-
-	return stat(a, &of_a) == 0 && stat(b, &of_b) == 0 && of_a.st_dev == of_b.st_dev &&
-		of_a.st_ino == of_b.st_ino;
-}
-
 /*
  * Return the target of a symbolic link, or NULL if "path" is not a link or its target is relative.
  */
@@ -263,7 +253,8 @@ has_link_to(const char *links, const char *path)
 {
 	foreach_dir_entry(entry, links)
 	{
-		if (entry->d_name[0] != '.' && is_same_file(psprintf("%s/%s", links, entry->d_name), path))
+		if (entry->d_name[0] != '.' &&
+			is_same_directory(psprintf("%s/%s", links, entry->d_name), path))
 			return true;
 	}
 	return false;
@@ -282,7 +273,7 @@ find_server_using_directory(const char *path)
 
 		if (isdigit((unsigned char) entry->d_name[0]) &&
 			access(psprintf("%s/postmaster.pid", data), F_OK) == 0 &&
-			(is_same_file(psprintf("%s/pg_wal", data), path) ||
+			(is_same_directory(psprintf("%s/pg_wal", data), path) ||
 			 has_link_to(psprintf("%s/pg_tblspc", data), path)))
 			return realpath_or_copy(data);
 		free(data);
@@ -654,7 +645,7 @@ set_aside_contents(const char *directory, const char *kept, mode_t mode)
 static void
 retarget_symlink(const char *path, const char *from, const char *to)
 {
-	if (absolute_link_target(path) != NULL && is_same_file(path, from) &&
+	if (absolute_link_target(path) != NULL && is_same_directory(path, from) &&
 		(unlink(path) != 0 || symlink(to, path) != 0))
 		pg_fatal("could not change the symbolic link \"%s\": %m", path);
 }

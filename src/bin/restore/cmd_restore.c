@@ -672,7 +672,7 @@ cmd_restore(int argc, char **argv)
 		FLAG("no-archive", 0, &restore.no_archive),
 		FLAG("without-missing-wal", 0, &restore.allow_missing_wal),
 		CUSTOM_OPTION("name", 0, option_set_node_name, &setup->name),
-		CUSTOM_OPTION("address", 0, setup_take_address, setup),
+		ADDRESS("address", &setup->host, &setup->quorum_port),
 		REPEATABLE("allow", 0, setup_take_network, setup),
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup->extra),
 		REPEATABLE("set", 0, option_add_restore_setting, &restore),

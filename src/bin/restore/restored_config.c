@@ -13,11 +13,10 @@
 #include "postgres_fe.h"
 
 #include <errno.h>
-#include <netdb.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "restore.h"
+#include "shared/local_address.h"
 
 /*
  * File in which a member keeps the cluster-wide settings last distributed through WAL (see
@@ -105,34 +104,6 @@ restore_find_extension_database(Restore *restore)
 	return fits;
 }
 
-/*
- * Return true if this host can listen on the given name.  Like PostgreSQL, we try to bind to each
- * of its addresses.
- */
-static bool
-is_local_address(const char *name)
-{
-	struct addrinfo stream = {.ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM};
-	struct addrinfo *found = NULL;
-	bool		here = false;
-
-	if (strcmp(name, "*") == 0)
-		return true;
-	if (getaddrinfo(name, NULL, &stream, &found) != 0)
-		return false;
-	for (const struct addrinfo *one = found; one != NULL && !here; one = one->ai_next)
-	{
-		int			test = socket(one->ai_family, one->ai_socktype, 0);
-
-		here = test >= 0 && (bind(test, one->ai_addr, one->ai_addrlen) == 0 ||
-							 errno != EADDRNOTAVAIL);
-		if (test >= 0)
-			close(test);
-	}
-	freeaddrinfo(found);
-	return here;
-}
-
 static void
 append_to_list(PQExpBuffer list, const char *name)
 {
@@ -154,7 +125,7 @@ restore_get_corrected_listen_addresses(const char *configured, const char *host)
 
 	while ((name = next_name(&configured)) != NULL)
 	{
-		if (!is_local_address(name))
+		if (!pgq_is_local_address(name, true))
 			missing = true;
 		else
 			append_to_list(kept, name);
@@ -162,7 +133,7 @@ restore_get_corrected_listen_addresses(const char *configured, const char *host)
 	}
 	if (!missing)
 		return NULL;
-	if (host != NULL && !has_host && is_local_address(host))
+	if (host != NULL && !has_host && pgq_is_local_address(host, true))
 		append_to_list(kept, host);
 	else if (kept->len == 0)
 		append_to_list(kept, "*");

@@ -432,24 +432,6 @@ parse_file_option(const Option *option, char *path)
 	return settings->count > count || refuse("file \"%s\" contains no settings", NULL, path);
 }
 
-/* Keep only the last value of each parameter, as PostgreSQL does when it reads a file. */
-static void
-remove_overridden_settings(Settings *settings)
-{
-	int			count = settings->count;
-
-	settings->count = 0;
-	for (int i = 0; i < count; i++)
-	{
-		bool		overridden = false;
-
-		for (int later = i + 1; later < count; later++)
-			overridden |= pg_strcasecmp(settings->names[i], settings->names[later]) == 0;
-		if (!overridden)
-			settings_add(settings, settings->names[i], settings->values[i]);
-	}
-}
-
 /*
  * Run "pg_quorum settings".  Returns the exit code.
  */
@@ -475,7 +457,7 @@ cmd_settings(int argc, char **argv)
 	change.restarts = !no_restart;
 	while (optind < argc)
 		settings_add_from_assignment(&change.settings, argv[optind++]);
-	remove_overridden_settings(&change.settings);
+	change.settings = settings_without_overridden(&change.settings);
 	if (change.member != NULL && change.settings.count + change.reset_count == 0)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))

@@ -42,27 +42,6 @@ is_data_member_at_site(const Member *member, const char *site)
 }
 
 /*
- * Return true if member a has a later WAL position than member b, comparing the timeline first and
- * then the LSN (rule P1).
- */
-static bool
-has_more_wal(const Member *a, const Member *b)
-{
-	unsigned int high[2] = {0, 0};
-	unsigned int low[2] = {0, 0};
-	int			timelines[2] = {a->timeline != NULL ? atoi(a->timeline) : 0,
-	b->timeline != NULL ? atoi(b->timeline) : 0};
-
-	if (timelines[0] != timelines[1])
-		return timelines[0] > timelines[1];
-	if (a->lsn == NULL || sscanf(a->lsn, "%X/%X", &high[0], &low[0]) != 2)
-		return false;
-	if (b->lsn == NULL || sscanf(b->lsn, "%X/%X", &high[1], &low[1]) != 2)
-		return true;
-	return high[0] != high[1] ? high[0] > high[1] : low[0] > low[1];
-}
-
-/*
  * Return the reachable member at "site" that has the most WAL.  If voters_first is true, any voter
  * is preferred to a learner.  Logs an error and returns NULL if there is no candidate.
  *
@@ -85,7 +64,7 @@ choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
 			delayed = member;
 		else if (best == NULL ||
 				 (voters_first && votes != (strcmp(best->kind, "voter") == 0) ? votes :
-				  has_more_wal(member, best)))
+				  member_has_more_wal(member, best)))
 			best = member;
 	}
 	if (best == NULL && delayed != NULL)

@@ -537,18 +537,6 @@ parse_version_option(const Option *option, char *value)
 }
 
 static bool
-parse_address_option(const Option *option, char *value)
-{
-	UpgradeState *upgrade = option->target;
-	char	   *host;
-
-	if (!split_address(value, &host, &upgrade->quorum_port))
-		return false;
-	upgrade->host = host;
-	return true;
-}
-
-static bool
 parse_tablespace_mapping_option(const Option *option, char *value)
 {
 	return target_dirs_add_mapping(option->target, value);
@@ -575,7 +563,7 @@ cmd_upgrade(int argc, char **argv)
 		DIRECTORY("new-bindir", 0, &opts.bindir),
 		DIRECTORY("new-pgdata", 0, &upgrade->new_server.directory),
 		CUSTOM_OPTION("new-port", 0, option_set_port, &upgrade->port),
-		CUSTOM_OPTION("address", 0, parse_address_option, upgrade),
+		ADDRESS("address", &upgrade->host, &upgrade->quorum_port),
 		REPEATABLE("tablespace-mapping", 0, parse_tablespace_mapping_option, &upgrade->clone),
 		END_OF_OPTIONS
 	};

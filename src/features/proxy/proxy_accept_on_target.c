@@ -94,28 +94,6 @@ pgq_proxy_local_node_id(void)
 }
 
 /*
- * Return a member's boot nonce, the random number that identifies the current run of its server.
- * We learn it from authenticated messages on the quorum port (rule K2).  Returns 0 if none has been
- * received yet.
- */
-static uint64
-get_boot_nonce(QuorumNodeId id)
-{
-	uint64		nonce = 0;
-
-	if (id == pgq_proxy_local_node_id())
-		return pgq_shared->boot_nonce;
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
-	{
-		if (pgq_shared->incarnations[i].id == id)
-			nonce = pgq_shared->incarnations[i].boot_nonce;
-	}
-	LWLockRelease(pgq_shared->lock);
-	return nonce;
-}
-
-/*
  * Return a palloc'd string that identifies one connection from proxy "from" to server "to".  The
  * proxy includes it in its ticket (the encrypted description of the client), and the server
  * compares it with its own result, so that a ticket cannot be replayed on another connection.
@@ -126,7 +104,7 @@ get_boot_nonce(QuorumNodeId id)
 char *
 pgq_proxy_ticket_connection_binding(QuorumNodeId from, QuorumNodeId to, const char *challenge)
 {
-	uint64		nonces[2] = {get_boot_nonce(from), get_boot_nonce(to)};
+	uint64		nonces[2] = {pgq_member_boot_nonce(from), pgq_member_boot_nonce(to)};
 
 	if (nonces[0] == 0 || nonces[1] == 0)
 		return NULL;

@@ -18,27 +18,6 @@
 #include "commit/switchover_target_connectable.h"
 
 /*
- * Return the member's boot nonce, a random number that changes whenever its server starts, or 0 if
- * it is unknown.  Takes pgq_shared->lock in shared mode.
- */
-uint64
-pgq_member_boot_nonce(const QuorumMemberView *member)
-{
-	uint64		boot_nonce = 0;
-
-	if (member->is_self)
-		return pgq_shared->boot_nonce;
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
-	{
-		if (pgq_shared->incarnations[i].id == member->member.id)
-			boot_nonce = pgq_shared->incarnations[i].boot_nonce;
-	}
-	LWLockRelease(pgq_shared->lock);
-	return boot_nonce;
-}
-
-/*
  * Return true if no other member is a voter with data, so that none could take over as leader.
  */
 bool
@@ -71,10 +50,10 @@ pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *me
 
 	if (member->is_self)
 		return true;
-	if (id != member->member.id || boot_nonce != pgq_member_boot_nonce(member))
+	if (id != member->member.id || boot_nonce != pgq_member_boot_nonce(member->member.id))
 	{
 		id = member->member.id;
-		boot_nonce = pgq_member_boot_nonce(member);
+		boot_nonce = pgq_member_boot_nonce(member->member.id);
 		target_lsn = GetFlushRecPtr(NULL);
 	}
 	if (member->heard && member->stream_term == view->term && member->stream_flush >= target_lsn &&

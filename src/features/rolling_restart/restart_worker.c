@@ -422,10 +422,10 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 {
 	const char *blocker = NULL;
 	char		reason[QUORUM_REASON_SIZE];
+	uint64		nonce = pgq_member_boot_nonce(member->member.id);
 	char		boot_nonce[32];
 
-	snprintf(boot_nonce, sizeof(boot_nonce), "%08x%08x", (uint32) (pgq_member_boot_nonce(member) >> 32),
-			 (uint32) pgq_member_boot_nonce(member));
+	snprintf(boot_nonce, sizeof(boot_nonce), "%08x%08x", (uint32) (nonce >> 32), (uint32) nonce);
 	if (!member->is_self && !member->heard)
 	{
 		/*
@@ -566,15 +566,15 @@ advance_step(Step *step, const QuorumView *view)
 		update_step_state(step, "done", NULL, "it was removed");
 	else if (!step->started)
 		start_step_if_safe(step, view, member);
-	else if (pgq_member_boot_nonce(member) == step->boot_nonce && member->is_self)
+	else if (pgq_member_boot_nonce(member->member.id) == step->boot_nonce && member->is_self)
 		restart_leader(step, view, member);
-	else if (pgq_member_boot_nonce(member) == step->boot_nonce)
+	else if (pgq_member_boot_nonce(member->member.id) == step->boot_nonce)
 	{
 		rebroadcast_step(step);
 		wait_or_fail(step, "it did not restart: see its server log; a member with an older release "
 						   "of pg_quorum must be restarted manually");
 	}
-	else if (PGQ_NONCE_SHOWS_FALLBACK(pgq_member_boot_nonce(member)))
+	else if (PGQ_NONCE_SHOWS_FALLBACK(pgq_member_boot_nonce(member->member.id)))
 	{
 		revert_pending_settings();
 		update_step_state(step, "failed", NULL, "it was not healthy with the new settings and "

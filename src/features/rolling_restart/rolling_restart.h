@@ -22,8 +22,6 @@ extern void pgq_rolling_replan_if_lowering_limits(const QuorumView *view);
 
 /* ---- restart_member_checks.c ---------------------------------------------------- */
 
-extern uint64 pgq_member_boot_nonce(const QuorumMemberView *member);
-
 extern bool pgq_rolling_is_only_voter(const QuorumView *view);
 
 extern bool pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member,

@@ -37,6 +37,7 @@
 #include "systemd_notify.h"
 #include "program.h"
 
+#include "files.h"
 #include "net/clock.h"
 #include "shared/libpq_env.h"
 
@@ -567,4 +568,27 @@ pgq_program_unlock(void)
 		close(lock_fd);
 	lock_fd = -1;
 	pgq_program_release_signals();
+}
+
+/*
+ * Return the number of context switches of a process, and set *state to its state in /proc, such as
+ * 'R' for runnable.  A process that does not exist has no switches and the state 'S'.
+ */
+uint64
+pgq_process_context_switches(pid_t pid, char *state)
+{
+	static const char count_label[] = "voluntary_ctxt_switches:";	/* also ends "nonvoluntary" */
+	static const char state_label[] = "\nState:\t";
+	char		path[64];
+	char		text[16384];
+	const char *at;
+	uint64		switches = 0;
+
+	snprintf(path, sizeof(path), "/proc/%d/status", (int) pid);
+	(void) pgq_file_read(path, text, sizeof(text));
+	for (at = strstr(text, count_label); at != NULL; at = strstr(at + 1, count_label))
+		switches += strtoull(at + strlen(count_label), NULL, 10);
+	at = strstr(text, state_label);
+	*state = at != NULL ? at[strlen(state_label)] : 'S';
+	return switches;
 }

@@ -110,4 +110,6 @@ extern void pgq_program_unlock(void);
  */
 extern int	pgq_program_signal(bool (*is_meant) (pid_t pid), int signal);
 
+extern uint64 pgq_process_context_switches(pid_t pid, char *state);
+
 #endif							/* PGQ_PROGRAM_H */

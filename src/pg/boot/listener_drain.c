@@ -36,6 +36,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
+#include "base/program.h"
 #include "base/shmem.h"
 #include "boot.h"
 #include "preflight/preflight.h"
@@ -255,30 +256,6 @@ typedef struct PendingClients
 } PendingClients;
 
 /*
- * Return the number of context switches of a process, which grows with every packet that it
- * receives from its client.  Also sets *runnable if the process is running or waiting for a CPU.
- */
-static uint64
-count_context_switches(pid_t pid, bool *runnable)
-{
-	static const char *const counts[] = {"\nvoluntary_ctxt_switches:", "\nnonvoluntary_ctxt_switches:"};
-	char		path[64];
-	char		text[4096];
-	uint64		switches = 0;
-
-	snprintf(path, sizeof(path), "/proc/%d/status", (int) pid);
-	(void) pgq_file_read(path, text, sizeof(text));
-	for (int i = 0; i < (int) lengthof(counts); i++)
-	{
-		const char *line = strstr(text, counts[i]);
-
-		switches += line != NULL ? strtoull(line + strlen(counts[i]), NULL, 10) : 0;
-	}
-	*runnable = *runnable || strstr(text, "\nState:\tR") != NULL;
-	return switches;
-}
-
-/*
  * Return true if there are more runnable processes than CPUs.  A client on this host may then be
  * silent only because it is waiting for a CPU.
  */
@@ -329,9 +306,14 @@ scan_pending_clients(PendingClients *found)
 		if (bsearch(&pid, known, count, sizeof(pid_t), compare_pids) == NULL &&
 			pgq_relaunch_is_child(pid))
 		{
+			char		state;
+
 			found->count++;
 			found->pid_checksum += (uint64) pid * (uint64) pid;
-			found->context_switches += count_context_switches(pid, &found->any_runnable);
+
+			/* This number grows with every packet that the process receives from its client. */
+			found->context_switches += pgq_process_context_switches(pid, &state);
+			found->any_runnable |= state == 'R';
 		}
 	}
 	pfree(known);

@@ -36,6 +36,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "preflight.h"
+#include "shared/local_address.h"
 
 static bool check_membership_settings(const ConfigVariable *settings, char *problem);
 static bool check_reserved_connections(const ConfigVariable *settings, char *problem);
@@ -43,7 +44,6 @@ static bool check_slot_settings(const ConfigVariable *settings, char *problem);
 static bool check_unix_socket_settings(const ConfigVariable *settings, char *problem);
 static bool check_listen_addresses(const ConfigVariable *settings, char *problem);
 static bool check_new_port_is_free(const ConfigVariable *settings, char *problem);
-static bool is_local_address(const char *address, bool resolve_names);
 static bool check_log_file_writable(const ConfigVariable *settings, char *problem);
 static double extra_session_shmem_bytes(const ConfigVariable *settings);
 static bool check_huge_pages_available(const ConfigVariable *settings, char *problem);
@@ -245,7 +245,7 @@ pgq_find_missing_listen_address(const char *listen_addresses, const char *own_ad
 	{
 		const char *address = lfirst(cell);
 
-		if (is_local_address(address, resolve_names))
+		if (pgq_is_local_address(address, resolve_names))
 			any_local = true;
 		else if (missing == NULL || pg_strcasecmp(address, own) == 0)
 			missing = pstrdup(address);
@@ -255,35 +255,6 @@ pgq_find_missing_listen_address(const char *listen_addresses, const char *own_ad
 	list_free(addresses);
 	pfree(list);
 	return missing;
-}
-
-/*
- * Return true if a socket can be bound to this address.  A host name is resolved only if
- * resolve_names is true; otherwise it is assumed to be local.
- */
-static bool
-is_local_address(const char *address, bool resolve_names)
-{
-	struct addrinfo wanted = {.ai_flags = resolve_names ? AI_PASSIVE : AI_NUMERICHOST,
-	.ai_socktype = SOCK_STREAM};
-	struct addrinfo *found;
-	bool		here = false;
-
-	if (strcmp(address, "*") == 0)
-		return true;
-	if (getaddrinfo(address, NULL, &wanted, &found) != 0)
-		return !resolve_names;
-	for (const struct addrinfo *one = found; one != NULL && !here; one = one->ai_next)
-	{
-		int			test = socket(one->ai_family, one->ai_socktype, 0);
-
-		here = test < 0 || bind(test, one->ai_addr, one->ai_addrlen) == 0 ||
-			errno != EADDRNOTAVAIL;
-		if (test >= 0)
-			close(test);
-	}
-	freeaddrinfo(found);
-	return here;
 }
 
 /*

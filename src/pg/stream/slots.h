@@ -34,12 +34,6 @@ extern void pgq_slots_end_previous_stream(QuorumNodeId id);
 extern void pgq_slots_keep_less(bool less);
 
 /*
- * Drop a replication slot in the quorum worker.  On failure, logs the error (with a rate limit) and
- * returns false.
- */
-extern bool pgq_slots_drop(const char *name);
-
-/*
  * Return true if this member's slot is in use by a walsender that has not authenticated as that
  * member.
  */

@@ -30,6 +30,7 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/program.h"
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "commit/replay_staleness.h"
@@ -169,26 +170,10 @@ find_startup_process_pid(void)
 static uint64
 context_switches_if_blocked(pid_t pid, const char *states)
 {
-	char		path[64];
-	char		line[256];
-	FILE	   *file;
-	char		state = 'S';
-	uint64		switches = 1;
+	char		state;
+	uint64		switches = pgq_process_context_switches(pid, &state);
 
-	snprintf(path, sizeof(path), "/proc/%d/status", (int) pid);
-	file = AllocateFile(path, "r");
-	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
-	{
-		char	   *count = strstr(line, "_ctxt_switches:");
-
-		if (strncmp(line, "State:", 6) == 0)
-			state = line[6 + strspn(line + 6, " \t")];
-		else if (count != NULL)
-			switches += strtoull(count + strlen("_ctxt_switches:"), NULL, 10);
-	}
-	if (file != NULL)
-		FreeFile(file);
-	return strchr(states, state) != NULL ? switches : 0;
+	return strchr(states, state) != NULL ? switches + 1 : 0;
 }
 
 /*

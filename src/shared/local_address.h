@@ -1,0 +1,10 @@
+/*
+ * local_address.h
+ *	  Test whether a server on this host could listen on an entry of listen_addresses.
+ */
+#ifndef PGQ_LOCAL_ADDRESS_H
+#define PGQ_LOCAL_ADDRESS_H
+
+extern bool pgq_is_local_address(const char *address, bool resolve_names);
+
+#endif							/* PGQ_LOCAL_ADDRESS_H */
