@@ -8,6 +8,7 @@
 
 #include "net/messages_matched_by_cli.h"
 #include "portability/instr_time.h"
+#include "shared/peer_release.h"
 
 static const char switchover_help[] =
 "pg_quorum switchover: make another member the leader, without losing a commit.\n\n"
@@ -28,7 +29,7 @@ COMMON_HELP;
 static const char uncopied_slot_sql[] =
 "SELECT slot_name, quorum.library_version() FROM pg_catalog.pg_replication_slots"
 " WHERE slot_type = 'logical' AND NOT temporary AND wal_status <> 'lost'"
-" AND quorum.library_version() ~ '^1[.][0-3]([^0-9]|$)'"
+" AND " PGQ_SQL_REPORTS_1_3_OR_EARLIER
 " AND pg_catalog.current_setting('quorum.keep_logical_slots', true) IS DISTINCT FROM 'off' LIMIT 1";
 
 static bool

@@ -13,6 +13,7 @@
 
 #include "bin/host/member_config_files.h"
 #include "shared/key_directory.h"
+#include "shared/peer_release.h"
 
 #define STREAM_TIMEOUT_MS	30000	/* for one stream to come back */
 #define POLL_INTERVAL_MS	20
@@ -125,8 +126,7 @@ check_member(const Survey *survey, const Member *member)
 			refuse("member \"%s\" does not respond to queries",
 				   psprintf("The member must be running, with release 1.4 or later. See \"%s\".", command_line_for_hint("status")),
 				   member->name);
-	is_old = sql_get_value(member->endpoint->conn,
-						   "SELECT quorum.library_version() ~ '^1[.][0-3]([^0-9]|$)'");
+	is_old = sql_get_value(member->endpoint->conn, "SELECT " PGQ_SQL_REPORTS_1_3_OR_EARLIER);
 	if (is_old == NULL)
 		return false;
 	if (is_true(is_old))

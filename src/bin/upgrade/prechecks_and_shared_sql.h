@@ -7,6 +7,7 @@
 
 #include "bin/base/check_output.h"
 #include "bin/host/local_server_control.h"
+#include "shared/peer_release.h"
 
 /*
  * Query that returns a row if pg_largeobject exceeds 100 MB.  Large objects are compared between
@@ -54,11 +55,11 @@ typedef struct UpgradeEnv
 
 /*
  * SQL expression for the output plugin of the upgrade's logical slots.  A slot must send only
- * changes that a quorum has stored (rule Z5).  With PostgreSQL 15 or 16 and release 1.3, recognized
- * by the missing setting quorum.clone_command, only the plugin pg_quorum ensures that.
+ * changes that a quorum has stored (rule Z5).  With PostgreSQL 15 or 16 and release 1.3, only the
+ * plugin pg_quorum ensures that.
  */
 #define SLOT_PLUGIN_SQL \
-	"CASE WHEN pg_catalog.current_setting('quorum.clone_command', true) IS NULL" \
+	"CASE WHEN NOT " PGQ_SQL_RUNS_1_4_OR_LATER \
 	" AND pg_catalog.current_setting('server_version_num')::pg_catalog.int4 OPERATOR(pg_catalog.<) 170000" \
 	" THEN 'pg_quorum' ELSE 'pgoutput' END::pg_catalog.name"
 

@@ -32,6 +32,7 @@
 #include "base/slot_name.h"
 #include "net/state.h"
 #include "rejoin.h"
+#include "shared/peer_release.h"
 
 #define READY_TIMEOUT_MS	30000	/* wait for the new leader's first checkpoint */
 #define READY_POLL_MS		100
@@ -52,15 +53,13 @@
  * Normally that is the timeline on which recovery ended.  We then need not wait for a new leader's
  * first checkpoint, which is slow because it syncs all new files.  Before PostgreSQL 16, pg_rewind
  * sees that timeline only with the help of rewind_pg15_before_checkpoint.c on the leader.  Release
- * 1.1, recognized by the missing setting quorum.switchover_check, lacks that help, so pg_rewind
- * sees the timeline of the last checkpoint.
+ * 1.1 lacks that help, so pg_rewind sees the timeline of the last checkpoint.
  */
 #define REPLAYED_TIMELINE_SQL \
 	"(SELECT greatest(timeline_id, min_recovery_end_timeline) FROM pg_control_recovery())"
 #define REWIND_TIMELINE_SQL \
 	(PGQ_REWIND_KNOWS_REPLAYED_TIMELINE ? REPLAYED_TIMELINE_SQL : \
-	 "CASE WHEN current_setting('quorum.switchover_check', true) IS NULL THEN timeline_id" \
-	 " ELSE " REPLAYED_TIMELINE_SQL " END")
+	 "CASE WHEN " PGQ_SQL_RUNS_1_2_OR_LATER " THEN " REPLAYED_TIMELINE_SQL " ELSE timeline_id END")
 
 /*
  * Query for the status of the server that we rewind against or clone.  It returns "follows
@@ -93,14 +92,12 @@
  * leader.
  *
  * The level 'elected' works even before that leader accepts commits.  This matters because the
- * leader may need this member in order to accept them.  Releases up to 1.2, recognized by the
- * missing setting quorum.read_max_age, have only the level 'quorum', which requires that the leader
- * accepts commits.
+ * leader may need this member in order to accept them.  Releases up to 1.2 have only the level
+ * 'quorum', which requires that the leader accepts commits.
  */
 #define REQUIRE_QUORUM_SQL \
-	" WHERE set_config('quorum.read_consistency', CASE WHEN" \
-	" current_setting('quorum.read_max_age', true) IS NULL THEN 'quorum' ELSE 'elected' END, false)" \
-	" IS NOT NULL"
+	" WHERE set_config('quorum.read_consistency', CASE WHEN " PGQ_SQL_RUNS_1_3_OR_LATER \
+	" THEN 'elected' ELSE 'quorum' END, false) IS NOT NULL"
 #define EMPTY_RESULT_SQL		"SELECT NULL WHERE false"
 #define TABLESPACES_SQL \
 	" UNION ALL SELECT 'tablespace ' || oid || ' ' || pg_tablespace_location(oid)" \
