@@ -247,37 +247,16 @@ resolve_nth_address(const char *host, int index)
 static void
 start_connecting(Endpoint *e, const ConnSpec *spec)
 {
-	const char *keywords[64];
-	const char *values[64];
-	int			n = 0;
 	const struct passwd *owner = spec->as_socket_owner ? find_socket_owner(e->host, e->port) : NULL;
 	uid_t		own_uid = geteuid();
+	const char *const overrides[][2] = {
+		{"host", e->host},
+		{"port", e->port},
+		{"user", owner != NULL ? pg_strdup(owner->pw_name) : connspec_get_option(spec, "user")},
+		{"hostaddr", e->address_index > 0 ? resolve_nth_address(e->host, e->address_index) : NULL},
+		{"replication", e->use_walsender ? "database" : connspec_get_option(spec, "replication")}
+	};
 
-	for (PQconninfoOption *o = spec->options; o->keyword != NULL && n < 60; o++)
-	{
-		const char *value = o->val;
-
-		if (strcmp(o->keyword, "host") == 0)
-			value = e->host;
-		else if (strcmp(o->keyword, "port") == 0)
-			value = e->port;
-		else if (strcmp(o->keyword, "user") == 0 && owner != NULL)
-			value = pg_strdup(owner->pw_name);
-		else if (strcmp(o->keyword, "hostaddr") == 0)
-			continue;
-		else if (strcmp(o->keyword, "replication") == 0 && e->use_walsender)
-			value = "database";
-		if (value == NULL || value[0] == '\0')
-			continue;
-		keywords[n] = o->keyword;
-		values[n++] = value;
-	}
-	if (e->address_index > 0)
-	{
-		keywords[n] = "hostaddr";
-		values[n++] = resolve_nth_address(e->host, e->address_index);
-	}
-	keywords[n] = values[n] = NULL;
 	e->connect_started_ms = monotonic_ms();
 	if (spec->as_member)
 		libpq_env_hide();
@@ -285,7 +264,7 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 	/* Peer authentication sees the effective user ID at the time of connect(). */
 	if (owner != NULL && seteuid(owner->pw_uid) != 0)
 		pg_log_debug("could not switch to the operating system user that owns the server: %m");
-	e->conn = PQconnectStartParams(keywords, values, 0);
+	e->conn = connect_start(spec, overrides, lengthof(overrides));
 	if (owner != NULL && seteuid(own_uid) != 0)
 		pg_fatal("could not restore the effective user ID: %m");
 	if (spec->as_member)

@@ -2,8 +2,8 @@
  * parallel_query.h
  *	  Non-blocking connections and queries with timeouts, to one member or to many at once.
  *
- * The functions are defined in parallel_query.c and query.c, except those that build a ConnSpec
- * or a hint, which are in cluster/connection_spec.c and cluster/connection_error_hints.c.
+ * The functions are defined in parallel_query.c, connect.c and query.c, except those that build a
+ * ConnSpec or a hint, which are in cluster/connection_spec.c and cluster/connection_error_hints.c.
  */
 #ifndef PGQ_PARALLEL_QUERY_H
 #define PGQ_PARALLEL_QUERY_H
@@ -101,6 +101,16 @@ extern bool socket_rejects_role(const char *directory, const char *port, const c
 extern bool connspec_advance_to_next_database(ConnSpec *spec);
 
 extern bool connspec_add_fallback_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints);
+
+extern char *conninfo_get_option(const char *conninfo, const char *keyword);
+extern PGconn *connect_with(const char *conninfo,...) __attribute__((sentinel));
+extern PGconn *connect_start(const ConnSpec *spec, const char *const overrides[][2], int count);
+
+/*
+ * Start of the connection string for a session that may send a lot of data.  tcp_user_timeout also
+ * ends a connection whose server does not read, for example while COPY waits for a lock.
+ */
+#define BULK_SESSION_CONNINFO	"tcp_user_timeout=0"
 
 extern void alloc_shared_password_prompt_buffer(void);
 

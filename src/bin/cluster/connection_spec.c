@@ -218,8 +218,6 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 bool
 socket_rejects_role(const char *directory, const char *port, const char *role)
 {
-	const char *keywords[] = {"host", "port", "user", "dbname", "connect_timeout", NULL};
-	const char *values[] = {directory, port, role, "postgres", "3", NULL};
 	uid_t		effective = geteuid();
 	PGconn	   *conn;
 	bool		refuses;
@@ -227,7 +225,8 @@ socket_rejects_role(const char *directory, const char *port, const char *role)
 	/* "pg_quorum hold" will connect as root, whatever the effective user ID is now. */
 	if (role == NULL || seteuid(getuid()) != 0)
 		return false;
-	conn = PQconnectdbParams(keywords, values, 0);
+	conn = connect_with("dbname=postgres connect_timeout=3", "host", directory, "port", port,
+						"user", role, NULL);
 	if (seteuid(effective) != 0)
 		pg_fatal("could not restore the effective user ID: %m");
 	refuses = PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&

@@ -69,7 +69,7 @@ static pid_t parent_pid;		/* the process that forked the helpers */
 static char *
 fetch_proof_option(const char *server)
 {
-	PGconn	   *conn = PQconnectdb(server);
+	PGconn	   *conn = connect_with(server, NULL);
 	char	   *option = pg_strdup("");
 	int64		deadline;
 	bool		known;
@@ -124,8 +124,8 @@ swap_env_variable(const char *name, const char *value)
 }
 
 /*
- * Connect with the given startup options.  They replace any in conninfo, since libpq uses the last
- * value of a keyword.
+ * Connect with the given startup options.  They replace any in conninfo, even if they are
+ * empty, since libpq uses the last value of a keyword.
  */
 static PGconn *
 connect_with_options(const char *conninfo, const char *options)
@@ -133,9 +133,9 @@ connect_with_options(const char *conninfo, const char *options)
 	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 
-	appendPQExpBufferStr(text, conninfo);
+	appendPQExpBuffer(text, BULK_SESSION_CONNINFO " %s", conninfo);
 	append_conninfo_keyword(text, "options", options);
-	conn = PQconnectdb(text->data);
+	conn = connect_with(text->data, NULL);
 	destroyPQExpBuffer(text);
 	return conn;
 }
@@ -249,7 +249,7 @@ get_role_startup_option(const char *conninfo)
 		return "";				/* a delegated session already runs as the bootstrap superuser */
 	if (find_cached_role(conninfo) != NULL)
 		return find_cached_role(conninfo)->option;
-	conn = PQconnectdb(conninfo);
+	conn = connect_with(conninfo, NULL);
 	if (is_superuser(conn))
 		name = query_value(conn, "SELECT pg_catalog.regexp_replace(pg_catalog.current_setting('role'), $1, $2, 'g')",
 						   lengthof(escape), escape, CONNECT_TIMEOUT_MS);

@@ -192,7 +192,7 @@ static bool
 try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
 {
 	const ConnSpec *spec = survey->spec;
-	PGconn	   *conn = PQconnectdb(text->data);
+	PGconn	   *conn = connect_with(text->data, NULL);
 	bool		accepted = PQstatus(conn) == CONNECTION_OK;
 	PQExpBuffer leader = createPQExpBuffer();
 	PQExpBuffer server = createPQExpBuffer();
@@ -231,7 +231,7 @@ try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions 
 static void
 warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 {
-	PGconn	   *conn = PQconnectdb(conninfo);
+	PGconn	   *conn = connect_with(conninfo, NULL);
 
 	if (PQstatus(conn) != CONNECTION_OK &&
 		(PQconnectionNeedsPassword(conn) || strstr(PQerrorMessage(conn), "pg_hba.conf") != NULL))
@@ -254,7 +254,7 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 static PGconn *
 connect_with_password_prompt(const char *conninfo)
 {
-	PGconn	   *conn = PQconnectdb(conninfo);
+	PGconn	   *conn = connect_with(conninfo, NULL);
 	char	   *password;
 
 	if (PQstatus(conn) == CONNECTION_OK || !PQconnectionNeedsPassword(conn) ||
@@ -265,14 +265,14 @@ connect_with_password_prompt(const char *conninfo)
 		return conn;
 	PQfinish(conn);
 	setenv("PGPASSWORD", password, 1);
-	return PQconnectdb(conninfo);
+	return connect_with(conninfo, NULL);
 }
 
 /* Put the password that this connection needs into PGPASSWORD, if a password file has it. */
 static void
 export_password(const char *conninfo)
 {
-	PGconn	   *conn = PQconnectdb(conninfo);
+	PGconn	   *conn = connect_with(conninfo, NULL);
 
 	if (PQstatus(conn) == CONNECTION_OK && PQconnectionUsedPassword(conn))
 		setenv("PGPASSWORD", PQpass(conn), 1);
@@ -374,7 +374,6 @@ options_with_local_datadir_default(const CommonOptions *common)
 {
 	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
 	static CommonOptions local;	/* cached result */
-	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 	PGresult   *result;
 	const char *directory;
@@ -388,11 +387,7 @@ options_with_local_datadir_default(const CommonOptions *common)
 	if (local.directory != NULL)
 		return &local;
 	continue_as_server_owner(common, NULL);
-	append_conninfo_keyword(text, "dbname", "postgres");
-	append_conninfo_keyword(text, "connect_timeout", "3");
-	if (common->port != NULL)
-		append_conninfo_keyword(text, "port", common->port);
-	conn = PQconnectdb(text->data);
+	conn = connect_with("dbname=postgres connect_timeout=3", "port", common->port, NULL);
 	result = PQexec(conn, "SELECT pg_catalog.current_setting('data_directory')");
 	directory = PQresultStatus(result) == PGRES_TUPLES_OK ? PQgetvalue(result, 0, 0) : NULL;
 	if (directory != NULL && access(passfile_locate(directory), R_OK) == 0 &&
@@ -404,7 +399,6 @@ options_with_local_datadir_default(const CommonOptions *common)
 	}
 	PQclear(result);
 	PQfinish(conn);
-	destroyPQExpBuffer(text);
 	return local.directory != NULL ? &local : common;
 }
 

@@ -61,10 +61,8 @@ static int	resumer_pipe = -1;
 static PGconn *
 open_console(const char *conninfo)
 {
-	const char *keywords[] = {"connect_timeout", "fallback_application_name", "dbname", NULL};
-	const char *values[] = {"3", "pg_quorum", psprintf("dbname=pgbouncer %s", conninfo), NULL};
-
-	return PQconnectdbParams(keywords, values, 1);
+	return connect_with(psprintf("connect_timeout=3 fallback_application_name=pg_quorum"
+								 " dbname=pgbouncer %s", conninfo), NULL);
 }
 
 /*
@@ -182,12 +180,10 @@ route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **re
 	static const char sql[] =
 		"SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.host(pg_catalog.inet_server_addr()),"
 		" pg_catalog.inet_server_port()";
-	const char *keywords[] = {"host", "port", "user", "password", "dbname", "connect_timeout",
-	"fallback_application_name", no_proxy ? "options" : NULL, NULL};
-	const char *values[] =
-		{route->host, route->port, route->user, route->password, route->database, "2",
-	"pg_quorum", "-c quorum.connect_to=here", NULL};
-	PGconn	   *conn = PQconnectdbParams(keywords, values, 0);
+	PGconn	   *conn = connect_with("connect_timeout=2 fallback_application_name=pg_quorum",
+									"host", route->host, "port", route->port, "user", route->user,
+									"password", route->password, "dbname", route->database,
+									"options", no_proxy ? "-c quorum.connect_to=here" : NULL, NULL);
 	PGresult   *result = NULL;
 	bool		leads = false;
 

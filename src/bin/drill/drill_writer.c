@@ -80,33 +80,18 @@ static const char session_options[] =
 static void
 start_connection(const Writer *writer, MemberConn *member_conn)
 {
-	const char *keywords[64];
-	const char *values[64];
-	int			n = 0;
+	const char *options = connspec_get_option(writer->spec, "options");
+	const char *const overrides[][2] = {
+		{"host", member_conn->host},
+		{"port", member_conn->port},
+		{"hostaddr", NULL},
+		{"replication", NULL},
+		{"target_session_attrs", "primary"},
+		{"options", psprintf("%s %s", options != NULL ? options : "", session_options)},
+		{"fallback_application_name", "pg_quorum drill"}
+	};
 
-	for (PQconninfoOption *o = writer->spec->options; o->keyword != NULL && n < 60; o++)
-	{
-		const char *value = o->val;
-
-		if (strcmp(o->keyword, "hostaddr") == 0 || strcmp(o->keyword, "replication") == 0)
-			continue;
-		if (strcmp(o->keyword, "host") == 0)
-			value = member_conn->host;
-		else if (strcmp(o->keyword, "port") == 0)
-			value = member_conn->port;
-		else if (strcmp(o->keyword, "target_session_attrs") == 0)
-			value = "primary";
-		else if (strcmp(o->keyword, "options") == 0)
-			value = psprintf("%s %s", value != NULL ? value : "", session_options);
-		else if (strcmp(o->keyword, "fallback_application_name") == 0)
-			value = "pg_quorum drill";
-		if (value == NULL || value[0] == '\0')
-			continue;
-		keywords[n] = o->keyword;
-		values[n++] = value;
-	}
-	keywords[n] = values[n] = NULL;
-	member_conn->conn = PQconnectStartParams(keywords, values, 0);
+	member_conn->conn = connect_start(writer->spec, overrides, lengthof(overrides));
 	member_conn->poll_status = PGRES_POLLING_WRITING;
 	member_conn->started_at = drill_now_us();
 	if (member_conn->conn != NULL)

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/file_utils.h"
+#include "bin/base/parallel_query.h"
 #include "shared/cluster_certificates.h"
 
 /*
@@ -22,23 +23,6 @@ char *
 resolve_in_directory(const char *directory, const char *path)
 {
 	return is_absolute_path(path) ? pg_strdup(path) : psprintf("%s/%s", directory, path);
-}
-
-/*
- * Return the value of a keyword in a connection string, or NULL if it has none.  conninfo may be
- * NULL.
- */
-char *
-conninfo_get_option(const char *conninfo, const char *keyword)
-{
-	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
-	char	   *value = NULL;
-
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-		if (o->val != NULL && o->val[0] != '\0' && strcmp(o->keyword, keyword) == 0)
-			value = pg_strdup(o->val);
-	PQconninfoFree(options);
-	return value;
 }
 
 /*

@@ -10,7 +10,6 @@
 #include "shared/key_directory.h"
 
 extern char *resolve_in_directory(const char *directory, const char *path);
-extern char *conninfo_get_option(const char *conninfo, const char *keyword);
 extern bool conninfo_requires_tls(const char *conninfo);
 extern bool conninfo_uses_cluster_root(const char *conninfo);
 

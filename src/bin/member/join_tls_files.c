@@ -164,7 +164,7 @@ clone_find_tls_error(const Clone *clone)
 	pgq_conninfo_add_server(&builder, clone->host, clone->pg_port, NULL);
 	pgq_conninfo_add(&builder, "replication", "true");
 	libpq_env_hide();
-	conn = PQconnectdb(builder.text);
+	conn = connect_with(builder.text, NULL);
 	libpq_env_restore();
 
 	/*

@@ -102,7 +102,7 @@ connect_as_member(const Uninstall *uninstall, const char *database)
 	pgq_conninfo_add(&builder, "options", SAFE_SESSION_OPTIONS " -c quorum.connect_to=here");
 	pgq_conninfo_add(&builder, "target_session_attrs", "primary");
 	libpq_env_hide();
-	conn = PQconnectdb(builder.text);
+	conn = connect_with(builder.text, NULL);
 	libpq_env_restore();
 	return conn;
 }

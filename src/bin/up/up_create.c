@@ -227,7 +227,7 @@ start_private_server(const Up *up, const Setup *setup)
 static bool
 bootstrap_cluster(const Up *up, const Setup *setup)
 {
-	PGconn	   *conn = PQconnectdb("");
+	PGconn	   *conn = connect_with("", NULL);
 	const char *verifier;
 	bool		done;
 

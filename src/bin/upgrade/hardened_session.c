@@ -88,12 +88,10 @@ PGconn *
 connect_superuser_local(const char *host, const char *port, const char *user, const char *database,
 						int version)
 {
-	const char *const keywords[] = {"host", "port", "user", "dbname", "connect_timeout", "options",
-	NULL};
-	const char *const values[] = {host, port, user, database, "10",
-	psprintf(SAFE_SESSION_OPTIONS " " WRITE_IN_STANDBY_OPTION " %s",
-			 no_triggers_session_options(version)), NULL};
-	PGconn	   *conn = PQconnectdbParams(keywords, values, false);
+	const char *options = psprintf(SAFE_SESSION_OPTIONS " " WRITE_IN_STANDBY_OPTION " %s",
+								   no_triggers_session_options(version));
+	PGconn	   *conn = connect_with(BULK_SESSION_CONNINFO " connect_timeout=10", "host", host, "port", port,
+									"user", user, "dbname", database, "options", options, NULL);
 
 	if (PQstatus(conn) == CONNECTION_OK)
 		return conn;

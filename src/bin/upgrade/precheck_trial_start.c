@@ -233,10 +233,9 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 	}
 	else if (server_address(directory, &host, &port))
 	{
-		const char *const keywords[] = {"host", "port", "user", "dbname", "options", NULL};
-		const char *const values[] =
-			{host, port, upgrade->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
-		PGconn	   *conn = PQconnectdbParams(keywords, values, false);
+		PGconn	   *conn = connect_with("dbname=template1", "host", host, "port", port,
+										"user", upgrade->bootstrap_superuser,
+										"options", SAFE_SESSION_OPTIONS, NULL);
 
 		/* The empty server has no passwords, so a failed password login still counts as started. */
 		if (PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&

@@ -124,21 +124,6 @@ upgrade_role_build_token(const UpgradeState *upgrade)
 	return token;
 }
 
-static PGconn *
-connect_with_password(const char *conninfo, const char *password, bool physical)
-{
-	PQExpBuffer text = createPQExpBuffer();
-	PGconn	   *conn;
-
-	appendPQExpBufferStr(text, conninfo);
-	append_conninfo_option(text, "password", password);
-	if (physical)
-		append_conninfo_option(text, "replication", "true");
-	conn = PQconnectdb(text->data);
-	termPQExpBuffer(text);
-	return conn;
-}
-
 /*
  * Build a connection string, without password, for the upgrade role on the member of this host.
  */
@@ -157,7 +142,7 @@ PGconn *
 upgrade_role_connect_local(const UpgradeState *upgrade)
 {
 	PGconn	   *conn =
-		connect_with_password(upgrade_role_local_conninfo(upgrade), upgrade->password, false);
+		connect_with(upgrade_role_local_conninfo(upgrade), "password", upgrade->password, NULL);
 
 	if (PQstatus(conn) == CONNECTION_OK && sql_exec(conn, "SET search_path = ''"))
 		return conn;
@@ -432,7 +417,8 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
 
 	for (int i = 0; i < LOGIN_RETRY_SECONDS * 5 && !interrupted(); i++)
 	{
-		PGconn	   *conn = connect_with_password(conninfo, upgrade->password, database == NULL);
+		PGconn	   *conn = connect_with(conninfo, "password", upgrade->password,
+										"replication", database == NULL ? "true" : NULL, NULL);
 		bool		connected = PQstatus(conn) == CONNECTION_OK;
 		char	   *address = connected ? NULL :
 			parse_rejected_client_address(PQerrorMessage(conn));

@@ -1,0 +1,110 @@
+/*
+ * connect.c
+ *	  Open the command's libpq connections.
+ *
+ * Every connection gets the timeouts and keepalives that the members use among themselves
+ * (shared/conninfo_builder.c), so that the command does not wait long for a lost host.  They do not
+ * limit how long a statement may run, because the server's kernel answers the keepalives.
+ */
+#include "parallel_query.h"
+
+#include "shared/conninfo_builder.h"
+
+/*
+ * Return the value of a keyword in a connection string, or NULL if it has none.  conninfo may be
+ * NULL.
+ */
+char *
+conninfo_get_option(const char *conninfo, const char *keyword)
+{
+	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
+	char	   *value = NULL;
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+		if (o->val != NULL && o->val[0] != '\0' && strcmp(o->keyword, keyword) == 0)
+			value = pg_strdup(o->val);
+	PQconninfoFree(options);
+	return value;
+}
+
+/* Append an option, unless its value is NULL or empty. */
+static void
+add_option(PgqConninfo *builder, const char *keyword, const char *value)
+{
+	if (value != NULL && value[0] != '\0')
+		pgq_conninfo_add(builder, keyword, value);
+	if (builder->error != NULL)
+		pg_fatal("connection option \"%s\" is too long", keyword);
+}
+
+/*
+ * Call a libpq function with our defaults followed by conninfo.  libpq prefers a connection string
+ * to the environment and to a service file, so we must not override what the user has put there.
+ */
+static PGconn *
+connect_with_defaults(PGconn *(*libpq_connect) (const char *conninfo), const char *conninfo)
+{
+	char	   *service = conninfo_get_option(conninfo, "service");
+	PgqConninfo defaults = {0};
+	char	   *text;
+	PGconn	   *conn;
+
+	if (service == NULL && getenv("PGSERVICE") == NULL)
+	{
+		pgq_conninfo_init(&defaults, "", NULL, NULL);
+		add_option(&defaults, "connect_timeout", getenv("PGCONNECT_TIMEOUT"));
+	}
+	text = psprintf("%s %s", defaults.text, conninfo);
+	conn = libpq_connect(text);
+	free(text);
+	free(service);
+	return conn;
+}
+
+/*
+ * Connect, and wait for the outcome.  The caller must check PQstatus().
+ *
+ * conninfo is in keyword=value format.  It is followed by pairs of a keyword and a value, which
+ * override it, and by NULL.  A pair whose value is NULL or empty is ignored.
+ */
+PGconn *
+connect_with(const char *conninfo,...)
+{
+	PgqConninfo pairs = {0};
+	const char *keyword;
+	va_list		arguments;
+	char	   *text;
+	PGconn	   *conn;
+
+	va_start(arguments, conninfo);
+	while ((keyword = va_arg(arguments, const char *)) != NULL)
+		add_option(&pairs, keyword, va_arg(arguments, const char *));
+	va_end(arguments);
+	text = psprintf("%s %s", conninfo, pairs.text);
+	conn = connect_with_defaults(PQconnectdb, text);
+	free(text);
+	return conn;
+}
+
+/*
+ * Start a non-blocking connection attempt with the options of "spec".  Each of the "count"
+ * overrides is a keyword and the value to use instead, or NULL to leave that option out.
+ */
+PGconn *
+connect_start(const ConnSpec *spec, const char *const overrides[][2], int count)
+{
+	PgqConninfo options = {0};
+
+	for (const PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
+	{
+		const char *value = o->val;
+
+		for (int i = 0; i < count; i++)
+		{
+			if (strcmp(o->keyword, overrides[i][0]) == 0)
+				value = overrides[i][1];
+		}
+		add_option(&options, o->keyword, value);
+	}
+	return connect_with_defaults(PQconnectStart, options.text);
+}
