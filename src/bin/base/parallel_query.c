@@ -34,6 +34,30 @@ monotonic_ms(void)
 	return (int64) INSTR_TIME_GET_MILLISEC(now);
 }
 
+/* Prepare to make an attempt every interval_ms, for timeout_ms from now. */
+Retry
+retry_for(int64 timeout_ms, int interval_ms)
+{
+	return (Retry) {monotonic_ms() + timeout_ms, interval_ms, false};
+}
+
+/*
+ * Return true if another attempt should be made, after sleeping unless it is the first.  Returns
+ * false after the timeout or an interrupt, so cleanup that must finish cannot use this.
+ */
+bool
+retry_next(Retry *retry)
+{
+	if (retry->started && !interrupted())
+	{
+		if (monotonic_ms() >= retry->deadline)
+			return false;
+		pg_usleep(retry->interval_ms * 1000L);
+	}
+	retry->started = true;
+	return !interrupted();
+}
+
 /*
  * Return CLOCK_BOOTTIME in microseconds.  This clock is monotonic and keeps running while the host
  * is suspended, which matters for lease deadlines.

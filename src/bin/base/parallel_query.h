@@ -19,6 +19,17 @@ extern int64 monotonic_ms(void);
 
 extern uint64 boottime_us(void);
 
+/* State of a polling loop: for (Retry retry = retry_for(...); retry_next(&retry);) */
+typedef struct Retry
+{
+	int64		deadline;		/* in monotonic_ms() */
+	int			interval_ms;
+	bool		started;
+} Retry;
+
+extern Retry retry_for(int64 timeout_ms, int interval_ms);
+extern bool retry_next(Retry *retry);
+
 /* Origin of the connection parameters.  Determines which advice we give if a connection fails. */
 typedef enum SpecSource
 {

@@ -26,7 +26,7 @@
 #define PROOF_TIMEOUT_MS		3000	/* time for the other members to learn of a new leader or a
 										 * server restart; until then a login proof can fail */
 #define PROOF_REJECTED_MESSAGE	"the proof of a member's superuser is refused"
-#define RETRY_INTERVAL_US		100000
+#define RETRY_INTERVAL_MS		100
 #define CONNECT_TIMEOUT_MS		5000	/* time for a new pg_hba.conf rule to take effect */
 #define RULE_CHANGE_TIMEOUT_MS	30000	/* includes the time that the leader needs to test the rule
 										 * on one standby first */
@@ -85,7 +85,7 @@ fetch_proof_option(const char *server)
 		if (known && PQgetvalue(result, 0, 0)[0] != '\0')
 			option = psprintf(" -c quorum.owner_proof=%s", PQgetvalue(result, 0, 0));
 		else if (known)
-			pg_usleep(RETRY_INTERVAL_US);
+			pg_usleep(RETRY_INTERVAL_MS * 1000L);
 		PQclear(result);
 	} while (known && option[0] == '\0' && monotonic_ms() < deadline && !interrupted());
 	PQfinish(conn);
@@ -169,7 +169,7 @@ delegated_session_connect(const char *conninfo, const char *options)
 		refused = PQstatus(conn) != CONNECTION_OK &&
 			strstr(PQerrorMessage(conn), PROOF_REJECTED_MESSAGE) != NULL;
 		if (refused)
-			pg_usleep(RETRY_INTERVAL_US);
+			pg_usleep(RETRY_INTERVAL_MS * 1000L);
 	} while (refused && monotonic_ms() < deadline && !interrupted());
 	return conn;
 }
@@ -384,7 +384,7 @@ add_temporary_hba_rule(const Delegation *delegation)
 		atexit(stop_rule_helpers);
 	parent_pid = getpid();
 	answer.fd = channel[0];
-	while (poll(&answer, 1, RETRY_INTERVAL_US / 1000) <= 0 && !interrupted())
+	while (poll(&answer, 1, RETRY_INTERVAL_MS) <= 0 && !interrupted())
 		;
 	if (answer.revents != 0)
 		(void) !read(channel[0], &added, sizeof(added));
@@ -409,15 +409,14 @@ delegated_session_connect_adding_hba_rule(const char *conninfo, const char *opti
 {
 	const Delegation *delegation = find_delegation(conninfo);
 	PGconn	   *conn = delegated_session_connect(conninfo, options);
-	int64		deadline;
+	Retry		retry;
 
 	if (PQstatus(conn) == CONNECTION_OK || delegation == NULL ||
 		strstr(PQerrorMessage(conn), "pg_hba.conf") == NULL || !add_temporary_hba_rule(delegation))
 		return conn;
-	deadline = monotonic_ms() + CONNECT_TIMEOUT_MS;
-	while (PQstatus(conn) != CONNECTION_OK && monotonic_ms() < deadline && !interrupted())
+	retry = retry_for(CONNECT_TIMEOUT_MS, RETRY_INTERVAL_MS);
+	while (PQstatus(conn) != CONNECTION_OK && retry_next(&retry))
 	{
-		pg_usleep(RETRY_INTERVAL_US);
 		PQfinish(conn);
 		conn = delegated_session_connect(conninfo, options);
 	}

@@ -7,8 +7,6 @@
  */
 #include "member_survey.h"
 
-#include <time.h>
-
 /* Return a column of the status row of a server that has responded. */
 static const char *
 get_status_field(const Endpoint *e, const char *column)
@@ -174,7 +172,7 @@ survey_leader_conn_or_exit(const Survey *survey)
 PGconn *
 survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common, int wait_seconds)
 {
-	time_t		deadline = time(NULL) + wait_seconds;
+	int64		deadline = monotonic_ms() + wait_seconds * INT64CONST(1000);
 
 	for (;;)
 	{
@@ -183,7 +181,7 @@ survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common, int 
 			exit(EXIT_INTERRUPTED);
 		if ((*survey)->leader != NULL && (*survey)->leader->endpoint != NULL)
 			return (*survey)->leader->endpoint->conn;
-		if (time(NULL) >= deadline)
+		if (monotonic_ms() >= deadline)
 			break;
 		survey_free(*survey);
 		pg_usleep(200 * 1000);

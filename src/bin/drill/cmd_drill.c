@@ -436,18 +436,16 @@ run_statements(PGconn *leader, const char *const *statements)
 static bool
 drop_drill_schema(const Survey *initial_survey)
 {
-	int64		deadline = monotonic_ms() + CLEAN_UP_SECONDS * 1000;
+	Retry		retry = retry_for(CLEAN_UP_SECONDS * 1000, RETRY_MS);
 	bool		done = false;
 
-	while (!done && !interrupted() && monotonic_ms() < deadline)
+	while (!done && retry_next(&retry))
 	{
 		Survey	   *survey = survey_recollect_from_known_servers(initial_survey);
 
 		done = survey->leader != NULL && survey->leader->endpoint != NULL &&
 			run_statements(survey->leader->endpoint->conn, drop_schema_statements);
 		survey_free(survey);
-		if (!done)
-			sleep_ms(RETRY_MS);
 	}
 	if (!done)
 	{

@@ -94,18 +94,16 @@ setup_reload(PGconn *conn)
 {
 	const char *requested_at[] = {sql_get_value(conn, "SELECT pg_catalog.now() WHERE "
 												PGQ_SQL_RUNS_1_4_OR_LATER)};
-	int64		deadline = monotonic_ms() + RELOAD_TIMEOUT_MS;
 
 	if (!sql_exec(conn, "SELECT pg_catalog.pg_reload_conf()") || requested_at[0] == NULL)
 		return false;
-	while (monotonic_ms() < deadline && !interrupted())
+	for (Retry retry = retry_for(RELOAD_TIMEOUT_MS, 20); retry_next(&retry);)
 	{
 		const char *loaded = query_value(conn, "SELECT pg_catalog.pg_conf_load_time() >= $1", 1,
 										 requested_at, STATEMENT_TIMEOUT_MS);
 
 		if (loaded == NULL || is_true(loaded))
 			return loaded != NULL;
-		pg_usleep(20 * 1000);
 	}
 	return false;
 }

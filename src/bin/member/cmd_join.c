@@ -451,27 +451,23 @@ add_member_on_leader(Join *join, const Survey *survey, PGconn *leader)
 static bool
 wait_until_member(const Join *join)
 {
-	time_t		begin = time(NULL);
-	time_t		closed_since = begin;
+	int64		closed_since = monotonic_ms();
 
-	while (!interrupted())
+	for (Retry retry = retry_for(MEMBER_RESPONSE_SECONDS * 1000, 200); retry_next(&retry);)
 	{
 		const char *reason = reason_queries_refused(join);
 
 		if (has_joined_with_requested_kind(join, true))
 			return true;
 		if (reason == NULL)
-			closed_since = time(NULL);
+			closed_since = monotonic_ms();
 		else if ((strcmp(reason, HOT_STANDBY_OFF) == 0 ||
-				  time(NULL) - closed_since >= HOT_STANDBY_WAIT_SECONDS) &&
+				  monotonic_ms() - closed_since >= HOT_STANDBY_WAIT_SECONDS * 1000) &&
 				 has_joined_with_requested_kind(join, false))
 		{
 			printf("\"%s\" does not accept queries yet: %s\n", join->clone.name, reason);
 			return true;
 		}
-		if (time(NULL) - begin > MEMBER_RESPONSE_SECONDS)
-			break;
-		pg_usleep(200 * 1000);
 	}
 	if (!interrupted())
 	{

@@ -303,9 +303,7 @@ reports_foreign_copy(const Endpoint *e)
 static int
 wait_until_member_again(const CommonOptions *common, const StoredMembership *stored)
 {
-	int64		deadline = monotonic_ms() + RESTART_TIMEOUT_MS;
-
-	while (!interrupted() && monotonic_ms() < deadline)
+	for (Retry retry = retry_for(RESTART_TIMEOUT_MS, 200); retry_next(&retry);)
 	{
 		Survey	   *survey = survey_collect_with_hosts(common, stored->hosts, stored->ports);
 		const Member *self = survey->reference != NULL ?
@@ -321,7 +319,6 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 			return EXIT_FINE;
 		}
 		survey_free(survey);
-		pg_usleep(200 * 1000);
 	}
 	return refuse_exit("the server does not participate in the cluster yet",
 					   "The command has stopped waiting for the server to respond as a member. "

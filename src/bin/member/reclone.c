@@ -49,10 +49,10 @@ is_server_running(const Reclone *reclone)
 static bool
 wait_until_streaming(const Reclone *reclone, int limit_ms)
 {
-	int64		deadline = monotonic_ms() + limit_ms;
+	Retry		retry = retry_for(limit_ms, POLL_MS);
 	bool		streaming = false;
 
-	while (!streaming && !interrupted() && monotonic_ms() < deadline)
+	while (!streaming && retry_next(&retry))
 	{
 		Survey	   *survey = survey_collect_with_hosts(&reclone->admin->common, reclone->hosts,
 													   reclone->ports);
@@ -63,8 +63,6 @@ wait_until_streaming(const Reclone *reclone, int limit_ms)
 			self->streaming &&
 			!exists_in_directory(reclone->server.directory, PGQ_CLONE_UNCONFIRMED_FILE);
 		survey_free(survey);
-		if (!streaming)
-			sleep_ms(POLL_MS);
 	}
 	return streaming;
 }
@@ -139,10 +137,9 @@ wait_for_result(const Reclone *reclone)
 {
 	int			seconds = reclone->admin->seconds > 0 ?
 		reclone->admin->seconds : DEFAULT_WAIT_SECONDS;
-	int64		deadline = monotonic_ms() + seconds * INT64CONST(1000);
 	int			stopped = 0;
 
-	while (!interrupted() && monotonic_ms() < deadline)
+	for (Retry retry = retry_for(seconds * INT64CONST(1000), POLL_MS); retry_next(&retry);)
 	{
 		char	   *text = file_read_if_possible(reclone->request_path);
 		bool		done = text != NULL && strcmp(text, PGQ_CLONE_REQUEST_DONE) == 0;
@@ -167,7 +164,6 @@ wait_for_result(const Reclone *reclone)
 						  "If pg_control is damaged, replace all of its data with \"pg_quorum replace --overwrite\".",
 						  reclone->name);
 		free(text);
-		sleep_ms(POLL_MS);
 	}
 	return refuse("the clone of member \"%s\" is not complete yet",
 				  "The command has stopped waiting, but the clone is not canceled. The server log shows the "

@@ -471,14 +471,13 @@ recover_to_primary(Restore *restore)
 static bool
 wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restore))
 {
-	for (int waited = 0; waited < READY_TIMEOUT_MS && !interrupted(); waited += POLL_MS)
+	for (Retry retry = retry_for(READY_TIMEOUT_MS, POLL_MS); retry_next(&retry);)
 	{
 		const char *status = pid_file_line(restore->setup.server.directory, 8);
 
 		if (status != NULL && strncmp(status, "ready", 5) == 0 &&
 			(is_ready == NULL || is_ready(restore)))
 			return true;
-		pg_usleep(POLL_MS * 1000);
 	}
 	return !interrupted() &&
 		refuse("timed out: the restored server does not accept writes", "The server log shows the reason.");

@@ -219,17 +219,16 @@ static bool
 restart_stream(const Member *sender, const char *slot, const char *pid)
 {
 	const char *values[] = {slot, pid};
-	int64		deadline = monotonic_ms() + STREAM_TIMEOUT_MS;
+	Retry		retry = retry_for(STREAM_TIMEOUT_MS, POLL_INTERVAL_MS);
 	const char *back = query_value(sender->endpoint->conn, "SELECT pg_catalog.pg_terminate_backend($1)", 1,
 								   &pid, STATEMENT_TIMEOUT_MS);
 
-	while (back != NULL && monotonic_ms() < deadline && !interrupted())
+	while (back != NULL && retry_next(&retry))
 	{
 		back = query_value(sender->endpoint->conn, stream_is_back_sql, 2, values,
 						   STATEMENT_TIMEOUT_MS);
 		if (back != NULL && is_true(back))
 			return true;
-		sleep_ms(POLL_INTERVAL_MS);
 	}
 	return refuse("the replication connection for slot \"%s\" on member \"%s\" has not reconnected with TLS",
 				  psprintf("See \"%s\", then run the same command again.", command_line_for_hint("status")),

@@ -14,8 +14,6 @@
 #include "bin/host/setup.h"
 #include "bin/member/inherit_attributes.h"
 
-#include <time.h>
-
 #define FOLLOW_TIMEOUT_SECONDS	10	/* how long to wait for learners to stream from the new
 									 * leader */
 
@@ -171,12 +169,12 @@ print_takeover_result(const AdminOptions *admin, const Survey *survey)
 static bool
 move_next_vote_to_site(const AdminOptions *admin, const Survey *survey, PGconn *leader, bool *done)
 {
-	static time_t begun_at = 0;
+	static int64 begun_at = 0;
 	const Member *next = NULL;
 	bool		awaiting_stream = false;
 
 	if (begun_at == 0)
-		begun_at = time(NULL);
+		begun_at = monotonic_ms();
 
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -195,7 +193,7 @@ move_next_vote_to_site(const AdminOptions *admin, const Survey *survey, PGconn *
 			(next == NULL || (next->reachable && !member->reachable)))
 			next = member;
 	}
-	if (awaiting_stream && time(NULL) < begun_at + FOLLOW_TIMEOUT_SECONDS)
+	if (awaiting_stream && monotonic_ms() < begun_at + FOLLOW_TIMEOUT_SECONDS * 1000)
 	{
 		pg_usleep(200 * 1000);
 		return true;

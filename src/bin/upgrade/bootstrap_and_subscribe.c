@@ -519,10 +519,10 @@ bool
 new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 {
 	char	   *lsn = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	int64		deadline = monotonic_ms() + BRIEF_CATCHUP_MS;
+	Retry		retry = retry_for(BRIEF_CATCHUP_MS, 50);
 	double		bytes = 1;
 
-	while (lsn != NULL && bytes > 0 && monotonic_ms() < deadline && !interrupted())
+	while (lsn != NULL && bytes > 0 && retry_next(&retry))
 	{
 		PGresult   *row = query_replication_lag(upgrade, lsn);
 
@@ -531,8 +531,6 @@ new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 		/* Do not wait if no slot is active; the first run has no subscriptions yet. */
 		bytes = atoi(result_field(row, 0, "active")) > 0 ? atof(result_field(row, 0, "bytes")) : 0;
 		PQclear(row);
-		if (bytes > 0)
-			pg_usleep(50 * 1000);
 	}
 	return lsn != NULL && !interrupted();
 }

@@ -26,7 +26,7 @@
  * keep writing to the current cluster.
  */
 #define CATCHUP_TIMEOUT_MS		60000
-#define POLL_INTERVAL_US		5000
+#define POLL_INTERVAL_MS		5
 #define SCHEMA_COMPARE_ATTEMPTS	10
 
 /* Direction and number of one cutover. */
@@ -280,11 +280,11 @@ emit_end_marker(PGconn *conn)
 static bool
 wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	int64		deadline = monotonic_ms() + CATCHUP_TIMEOUT_MS;
+	Retry		retry = retry_for(CATCHUP_TIMEOUT_MS, POLL_INTERVAL_MS);
 	char	   *slot = upgrade_slot_name(from, cutover->to->version);
 	char	   *end = emit_end_marker(from);
 
-	while (end != NULL && monotonic_ms() < deadline && !interrupted())
+	while (end != NULL && retry_next(&retry))
 	{
 		char	   *caught_up = sql_get_value(from, psprintf("SELECT confirmed_flush_lsn >= '%s'"
 															 " FROM pg_catalog.pg_replication_slots"
@@ -301,7 +301,6 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 		}
 		if (is_true(caught_up))
 			return true;
-		pg_usleep(POLL_INTERVAL_US);
 	}
 	if (end == NULL || interrupted())
 		return false;
@@ -481,7 +480,7 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 	for (int i = 0; position == NULL && i < 1000 && !interrupted(); i++)
 	{
 		if (i > 0)
-			pg_usleep(POLL_INTERVAL_US);
+			pg_usleep(POLL_INTERVAL_MS * 1000L);
 		position = sql_get_value(to, "SELECT pg_catalog.pg_current_wal_insert_lsn()"
 								 " WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_stat_subscription"
 								 " WHERE subname = '" UPGRADE_NAME "' AND pid IS NOT NULL)");

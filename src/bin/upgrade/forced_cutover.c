@@ -247,16 +247,12 @@ stop_new_server_if_both_writable(const UpgradeState *upgrade)
 	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
 		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database,
 								upgrade->env.new_version) : NULL;
-	int64		deadline = monotonic_ms() + CUTOVER_STATE_TIMEOUT_MS;
+	Retry		retry = retry_for(CUTOVER_STATE_TIMEOUT_MS, 50);
 	bool		is_member = exists_in_directory(upgrade->new_server.directory, "pg_quorum/members");
 	char	   *writes = is_member ? NULL : pg_strdup("f");
 
-	while (conn != NULL && writes == NULL && monotonic_ms() < deadline && !interrupted())
-	{
+	while (conn != NULL && writes == NULL && retry_next(&retry))
 		writes = sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster FROM quorum.get_turn()");
-		if (writes == NULL)
-			pg_usleep(50 * 1000);
-	}
 	PQfinish(conn);
 	if (writes != NULL && !is_true(writes))
 		return true;
