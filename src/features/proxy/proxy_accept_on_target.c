@@ -49,7 +49,7 @@
 #include "core/quorum_members.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
-#include "stream/revocation.h"
+#include "walsender/revocation.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS

@@ -20,11 +20,11 @@
 
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/remote_query.h"
 #include "base/shmem.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 #include "stream/follow_leader.h"
-#include "stream/remote_query.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS

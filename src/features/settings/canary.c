@@ -28,11 +28,11 @@
 #include "utils/memutils.h"
 
 #include "base/passfile.h"
+#include "base/remote_query.h"
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 #include "stream/follow_leader.h"
-#include "stream/remote_query.h"
 
 #define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for connecting, and for each query */
 #define REVERT_TIMEOUT_US	UINT64CONST(15000000)	/* longer, as the canary verifies new secrets

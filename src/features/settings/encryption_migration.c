@@ -32,10 +32,10 @@
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/remote_query.h"
 #include "settings.h"
 #include "shared/key_directory.h"
 #include "stream/follow_leader.h"
-#include "stream/remote_query.h"
 
 #define CONNECT_TIMEOUT_US	UINT64CONST(5000000)
 #define RETRY_INTERVAL_MS	50

@@ -37,7 +37,7 @@
 #include "shared/key_directory.h"
 #include "stream/follow_leader.h"
 #include "stream/member_auth_proof.h"
-#include "stream/revocation.h"
+#include "walsender/revocation.h"
 
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)
 #define POLL_INTERVAL_MS	20

@@ -35,7 +35,7 @@
 #include "sequence_durability.h"
 #include "site_lag_throttle.h"
 #include "standby_cluster_readonly.h"
-#include "stream/early_send.h"
+#include "walsender/early_send.h"
 
 /* What the callbacks of one transaction tell each other; all zero between transactions. */
 typedef struct CommitFence

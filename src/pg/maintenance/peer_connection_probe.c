@@ -24,12 +24,12 @@
 #include "base/compat.h"
 #include "base/files.h"
 #include "base/program.h"
+#include "base/remote_query.h"
 #include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
 #include "stream/follow_leader.h"
-#include "stream/remote_query.h"
 #include "stream/walreceiver_timeouts.h"
 
 #define PROBED_MEMBERS_MAX	2	/* per periodic probe, in addition to those that failed last time */

@@ -58,12 +58,6 @@ extern pid_t pgq_member_slot_owner(struct ReplicationSlot *slot, const char *nam
  */
 extern void pgq_slots_give_rows_free(void);
 
-/* ---- slots_disk_limit.c ------------------------------------------------- */
-
-extern void pgq_invalidate_slots_if_disk_low(const QuorumView *view);
-
-extern PGDLLEXPORT void pgq_slots_release_wal_main(Datum keep_segno);
-
 /* ---- slots_wal.c -------------------------------------------------------- */
 
 /* Availability of the WAL that a member's slot retains on this server. */

@@ -17,9 +17,9 @@
 
 #include "base/background_worker.h"
 #include "base/damage_marker_files.h"
+#include "base/remote_query.h"
 #include "health/health.h"
 #include "stream/follow_leader.h"
-#include "stream/remote_query.h"
 #include "worker.h"
 
 #define QUERY_TIMEOUT_US	UINT64CONST(10000000)
