@@ -32,7 +32,7 @@
 #include "base/shmem.h"
 #include "commit/fence.h"
 #include "commit/commit_gate_and_lease.h"
-#include "commit/quorum_flush_check.h"
+#include "commit/ledger.h"
 #include "commit/read_level.h"
 #include "consistency.h"
 #include "wal/noop_record.h"

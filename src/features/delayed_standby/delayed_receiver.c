@@ -50,7 +50,7 @@
 #include "stream/walreceiver_timeouts.h"
 #include "wal/timeline.h"
 #include "wal/wal_space_thresholds.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "walarchive/walarchive.h"
 
 #define RETRY_MS			200	/* first retry interval; doubles while no WAL arrives */

@@ -21,7 +21,7 @@
 
 #include "delayed.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 
 /* ---- Segment files ---- */
 

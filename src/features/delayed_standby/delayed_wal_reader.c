@@ -19,7 +19,7 @@
 #include "base/compat.h"
 #include "delayed.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "wal/walread.h"
 
 #define INVALID_DB_CONNLIMIT	(-2)	/* datconnlimit of a database that is being dropped

@@ -36,7 +36,7 @@
 #include "settings.h"
 #include "shared/key_directory.h"
 #include "stream/follow_leader.h"
-#include "stream/member_auth_proof.h"
+#include "stream/proof.h"
 #include "walsender/revocation.h"
 
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)

@@ -36,7 +36,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
-#include "stream/member_auth_proof.h"
+#include "stream/proof.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS

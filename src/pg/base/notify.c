@@ -17,7 +17,7 @@
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
-#include "systemd_notify.h"
+#include "notify.h"
 #include "shmem.h"
 
 #define VARIABLE	"NOTIFY_SOCKET"

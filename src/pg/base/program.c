@@ -34,7 +34,7 @@
 
 #include "compat.h"
 #include "hide_libpq_env.h"
-#include "systemd_notify.h"
+#include "notify.h"
 #include "program.h"
 
 #include "files.h"

@@ -25,7 +25,7 @@
 #include "boot.h"
 #include "net/state.h"
 #include "preflight/preflight.h"
-#include "wal/durable_ack_after_fsync_off.h"
+#include "wal/walsync.h"
 #include "walarchive/walarchive.h"
 
 static void publish_persistent_state(PgqShared *shared);

@@ -34,12 +34,12 @@
 #include "feature_hooks.h"
 #include "preflight/preflight.h"
 #include "redo/redo.h"
-#include "wal/promotion_replay_check.h"
+#include "wal/logend.h"
 #include "wal/recycled_segments.h"
 #include "wal/short_timeline_segment.h"
 #include "wal/timeline.h"
-#include "wal/timeline_first_segment_repair.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walcopy.h"
+#include "wal/walfiles.h"
 #include "walarchive/walarchive.h"
 
 /* The signal is sent again when the promotion has not happened by then. */

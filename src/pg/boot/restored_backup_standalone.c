@@ -41,7 +41,7 @@
 #include "base/files.h"
 #include "boot.h"
 #include "wal/controlfile.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 
 #define STATE_DIR	"pg_quorum"
 #define MARKER_FILE	STATE_DIR "/restored"	/* marks a restored copy; holds the original archive

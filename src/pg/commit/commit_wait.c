@@ -29,9 +29,9 @@
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
 
-#include "commit_wait_signals.h"
+#include "commit_wait.h"
 #include "commit_gate_and_lease.h"
-#include "quorum_flush_check.h"
+#include "ledger.h"
 #include "site_lag_throttle.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */

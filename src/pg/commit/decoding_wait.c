@@ -27,7 +27,7 @@
 
 #include "base/shmem.h"
 #include "decoding_wait.h"
-#include "quorum_flush_check.h"
+#include "ledger.h"
 #include "slotsync/slotsync.h"
 
 /* The polling interval is this fraction of the time waited so far, within the two limits. */

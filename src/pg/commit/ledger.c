@@ -24,8 +24,8 @@
 #include "base/shmem.h"
 #include "base/slot_name.h"
 #include "core/quorum_members.h"
-#include "quorum_flush_check.h"
-#include "stream/member_auth_proof.h"
+#include "ledger.h"
+#include "stream/proof.h"
 #include "stream/slots.h"
 
 /* A backend's copy of the rule; valid while version is the published one. */

@@ -27,7 +27,7 @@
 
 #include "base/compat.h"
 #include "commit_level.h"
-#include "quorum_flush_check.h"
+#include "ledger.h"
 #include "sequence_durability.h"
 #include "wal/noop_record.h"
 

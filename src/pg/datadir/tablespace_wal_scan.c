@@ -16,7 +16,7 @@
 #include "base/compat.h"
 #include "rejoin_data_files.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "wal/walread.h"
 
 /*

@@ -37,7 +37,7 @@
 #include "net/state.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
-#include "stream/member_auth_proof.h"
+#include "stream/proof.h"
 
 #define STATE_READS		3		/* the quorum worker may replace the file while we read it */
 #define STATE_REREAD_MS	100

@@ -31,7 +31,7 @@
 
 #include "rejoin.h"
 #include "wal/controlfile.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 
 static bool was_written_alone(const QuorumHardState *hard, char *why);
 static bool was_not_elected(const QuorumHardState *hard, TimeLineID tli);

@@ -44,7 +44,7 @@
 #include "bgworker_receiver.h"
 #include "follow_leader.h"
 #include "stream.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "wal/wal_space_thresholds.h"
 #include "wal_ack.h"
 #include "wal_repair.h"

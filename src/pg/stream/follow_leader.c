@@ -34,7 +34,7 @@
 #include "shared/libpq_env.h"
 #include "stream.h"
 #include "cascade_upstream.h"
-#include "wal/promotion_replay_check.h"
+#include "wal/logend.h"
 
 #define MISSING_WAL_RETRY_US	(10 * UINT64CONST(1000000))
 

@@ -17,7 +17,7 @@
 #include "base/guc.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
-#include "member_auth_proof.h"
+#include "proof.h"
 
 /*
  * Append the member's host and port.  We reuse the addresses that the quorum worker has resolved

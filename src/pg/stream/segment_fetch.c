@@ -31,7 +31,7 @@
 #include "base/shmem.h"
 #include "follow_leader.h"
 #include "segment_fetch.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 
 #define FETCHED_FILE		PGQ_WALFILES_TEMP ".fetched"
 #define RECEIVE_TIMEOUT_MS	10000	/* give up if no data arrives for this long */

@@ -18,7 +18,7 @@
 #include "stream.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 
 static const char *diverged(QuorumTerm term, const char *what, TimeLineID tli, XLogRecPtr lsn);
 static TimeLineID adopted_timeline(TimeLineID tli, XLogRecPtr lsn);

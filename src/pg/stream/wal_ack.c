@@ -18,7 +18,7 @@
 #include "base/shmem.h"
 #include "stream.h"
 #include "wal/consistent.h"
-#include "wal/durable_ack_after_fsync_off.h"
+#include "wal/walsync.h"
 #include "wal_ack.h"
 #include "wal_repair.h"
 

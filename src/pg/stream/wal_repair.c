@@ -48,7 +48,7 @@
 #include "rejoin/rejoin.h"
 #include "segment_fetch.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "wal/walread.h"
 #include "wal_repair.h"
 #include "walarchive/walarchive.h"

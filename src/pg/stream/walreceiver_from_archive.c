@@ -40,7 +40,7 @@
 #include "stream.h"
 #include "walreceiver_timeouts.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "walarchive/walarchive.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".archive"

@@ -25,7 +25,7 @@
 #include "net/clock.h"
 #include "stream.h"
 #include "walreceiver_timeouts.h"
-#include "wal/durable_ack_after_fsync_off.h"
+#include "wal/walsync.h"
 
 #define LEADER_WAIT_MS			60000	/* after this long, fail and let the startup process
 										 * retry */

@@ -23,7 +23,7 @@
 #include "base/shmem.h"
 #include "base/stop_backend.h"
 #include "core/quorum_members.h"
-#include "member_auth_proof.h"
+#include "proof.h"
 #include "walsender_reserve.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */

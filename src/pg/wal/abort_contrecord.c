@@ -23,7 +23,7 @@
 #include "storage/fd.h"
 
 #include "abort_contrecord.h"
-#include "history_files_and_placeholders.h"
+#include "walfiles.h"
 #include "shared/directory_scan.h"
 
 /*

@@ -23,7 +23,7 @@
 #include "storage/pmsignal.h"
 
 #include "base/shmem.h"
-#include "promotion_replay_check.h"
+#include "logend.h"
 #include "timeline.h"
 #include "walread.h"
 

@@ -26,8 +26,8 @@
 
 #include "short_timeline_segment.h"
 #include "timeline.h"
-#include "timeline_first_segment_repair.h"
-#include "history_files_and_placeholders.h"
+#include "walcopy.h"
+#include "walfiles.h"
 
 static bool is_within_one_segment(const PgqTimelinePart *part, XLogRecPtr end);
 static bool has_segment(TimeLineID tli, XLogRecPtr end);

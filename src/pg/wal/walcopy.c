@@ -36,8 +36,8 @@
 #include "base/compat.h"
 #include "base/files.h"
 #include "timeline.h"
-#include "timeline_first_segment_repair.h"
-#include "history_files_and_placeholders.h"
+#include "walcopy.h"
+#include "walfiles.h"
 #include "walread.h"
 
 /* What recovery would read of a segment if this part of the history had its newest file. */

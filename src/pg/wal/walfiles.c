@@ -20,7 +20,7 @@
 
 #include "base/files.h"
 #include "timeline.h"
-#include "history_files_and_placeholders.h"
+#include "walfiles.h"
 
 #define SYNCED_ALONE_MAX	8		/* placeholders; more are synced all at once */
 

@@ -28,7 +28,7 @@
 #include "base/files.h"
 #include "base/shmem.h"
 #include "controlfile.h"
-#include "durable_ack_after_fsync_off.h"
+#include "walsync.h"
 
 bool
 pgq_walsync_missed(void)

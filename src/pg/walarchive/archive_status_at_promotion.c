@@ -30,7 +30,7 @@
 
 #include "base/files.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "walarchive.h"
 
 static void update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived,

@@ -38,7 +38,7 @@
 
 #include "base/files.h"
 #include "wal/timeline.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "walarchive.h"
 
 static char *read_history_file(TimeLineID tli, size_t *length);

@@ -25,7 +25,7 @@
 #include "base/files.h"
 #include "commit/commit_gate_and_lease.h"
 #include "stream/segment_fetch.h"
-#include "wal/history_files_and_placeholders.h"
+#include "wal/walfiles.h"
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"

@@ -38,9 +38,9 @@
 #include "slotsync/slotsync.h"
 #include "wal/consistent.h"
 #include "wal/block_wal_writes.h"
-#include "wal/history_files_and_placeholders.h"
-#include "wal/durable_ack_after_fsync_off.h"
-#include "wal/promotion_replay_check.h"
+#include "wal/walfiles.h"
+#include "wal/walsync.h"
+#include "wal/logend.h"
 #include "worker.h"
 
 /* ---- detecting a hung disk, postmaster or startup process ---- */

@@ -16,7 +16,7 @@
 
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "commit/quorum_flush_check.h"
+#include "commit/ledger.h"
 #include "core/quorum_members.h"
 #include "feature_hooks.h"
 #include "health/health.h"

@@ -1,5 +1,5 @@
 /*
- * quorum_flush_check.h
+ * ledger.h
  *	  Determine whether enough members have flushed a given LSN.
  *
  * The sync rule (QuorumSyncRule) lists the members that count for a commit and how many of them are

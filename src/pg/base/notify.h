@@ -1,9 +1,9 @@
 /*
- * systemd_notify.h
+ * notify.h
  *	  Notifications to systemd, in addition to those that PostgreSQL sends.
  */
-#ifndef PGQ_SYSTEMD_NOTIFY_H
-#define PGQ_SYSTEMD_NOTIFY_H
+#ifndef PGQ_NOTIFY_H
+#define PGQ_NOTIFY_H
 
 #include "postgres.h"
 
@@ -30,4 +30,4 @@ extern void pgq_notify_pid(void);
 extern void pgq_notify_busy(void);
 extern void pgq_notify_done(void);
 
-#endif							/* PGQ_SYSTEMD_NOTIFY_H */
+#endif							/* PGQ_NOTIFY_H */

@@ -1,13 +1,13 @@
 /*
- * history_files_and_placeholders.h
+ * walfiles.h
  *	  Manage the history files in pg_wal, so that recovery chooses a timeline that this member can
  *	  follow.
  *
  * A term without a leader has no timeline.  It gets a placeholder: a history file that consists of
  * one comment line.
  */
-#ifndef PGQ_HISTORY_FILES_AND_PLACEHOLDERS_H
-#define PGQ_HISTORY_FILES_AND_PLACEHOLDERS_H
+#ifndef PGQ_WALFILES_H
+#define PGQ_WALFILES_H
 
 #include "postgres.h"
 
@@ -61,4 +61,4 @@ extern void pgq_walfiles_forget_above(TimeLineID keep);
  */
 #define PGQ_WALFILES_TEMP	XLOGDIR "/xlogtemp.quorum"
 
-#endif							/* PGQ_HISTORY_FILES_AND_PLACEHOLDERS_H */
+#endif							/* PGQ_WALFILES_H */

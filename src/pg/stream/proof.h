@@ -1,13 +1,13 @@
 /*
- * member_auth_proof.h
+ * proof.h
  *	  Authenticate a replication connection as belonging to a specific member.
  *
  * PostgreSQL authenticates roles, not members.  A member therefore adds a proof to its connection
  * options: a single-use MAC under the cluster secret.  Only a walsender that has verified such a
  * proof counts toward the commit quorum (rules K1, K2, K3).
  */
-#ifndef PGQ_MEMBER_AUTH_PROOF_H
-#define PGQ_MEMBER_AUTH_PROOF_H
+#ifndef PGQ_PROOF_H
+#define PGQ_PROOF_H
 
 #include "postgres.h"
 
@@ -78,4 +78,4 @@ extern const char *pgq_proof_of_owner(const char *text, QuorumNodeId *member);
  */
 extern bool pgq_proof_is_owner(QuorumNodeId id, pid_t pid, int *hint) pg_attribute_hot;
 
-#endif							/* PGQ_MEMBER_AUTH_PROOF_H */
+#endif							/* PGQ_PROOF_H */

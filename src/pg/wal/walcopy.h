@@ -1,13 +1,13 @@
 /*
- * timeline_first_segment_repair.h
+ * walcopy.h
  *	  Repair the first segment of a timeline, which starts with a copy of the parent timeline's
  *	  WAL.
  *
  * Recovery reads each segment from the newest timeline that has it, so an incomplete copy hides WAL
  * that exists in the parent timeline's file.
  */
-#ifndef PGQ_TIMELINE_FIRST_SEGMENT_REPAIR_H
-#define PGQ_TIMELINE_FIRST_SEGMENT_REPAIR_H
+#ifndef PGQ_WALCOPY_H
+#define PGQ_WALCOPY_H
 
 #include "postgres.h"
 
@@ -49,4 +49,4 @@ extern void pgq_walcopy_discard(void);
 extern bool pgq_walcopy_begin_timeline(const PgqTimelines *history, TimeLineID from, TimeLineID to,
 									   XLogRecPtr end);
 
-#endif							/* PGQ_TIMELINE_FIRST_SEGMENT_REPAIR_H */
+#endif							/* PGQ_WALCOPY_H */

@@ -1,10 +1,10 @@
 /*
- * durable_ack_after_fsync_off.h
+ * walsync.h
  *	  Ensure that a standby acknowledges only WAL that is durable, even if fsync was off for a
  *	  while.
  */
-#ifndef PGQ_DURABLE_ACK_AFTER_FSYNC_OFF_H
-#define PGQ_DURABLE_ACK_AFTER_FSYNC_OFF_H
+#ifndef PGQ_WALSYNC_H
+#define PGQ_WALSYNC_H
 
 #include "postgres.h"
 
@@ -37,4 +37,4 @@ extern void pgq_walsync_make_durable(void);
  */
 extern bool pgq_walsync_durable(void);
 
-#endif							/* PGQ_DURABLE_ACK_AFTER_FSYNC_OFF_H */
+#endif							/* PGQ_WALSYNC_H */

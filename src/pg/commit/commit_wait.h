@@ -1,9 +1,9 @@
 /*
- * commit_wait_signals.h
+ * commit_wait.h
  *	  Keep signals from interrupting a commit that waits for the quorum.
  */
-#ifndef PGQ_COMMIT_WAIT_SIGNALS_H
-#define PGQ_COMMIT_WAIT_SIGNALS_H
+#ifndef PGQ_COMMIT_WAIT_H
+#define PGQ_COMMIT_WAIT_H
 
 #include "postgres.h"
 
@@ -31,4 +31,4 @@ extern void pgq_commit_wait_for(XLogRecPtr lsn);
 /* End the wait at transaction end, and deliver any deferred signals.  Idempotent. */
 extern void pgq_commit_wait_end(void) pg_attribute_hot;
 
-#endif							/* PGQ_COMMIT_WAIT_SIGNALS_H */
+#endif							/* PGQ_COMMIT_WAIT_H */

@@ -1,9 +1,9 @@
 /*
- * promotion_replay_check.h
+ * logend.h
  *	  Verify at promotion that recovery has replayed all acknowledged WAL.
  */
-#ifndef PGQ_PROMOTION_REPLAY_CHECK_H
-#define PGQ_PROMOTION_REPLAY_CHECK_H
+#ifndef PGQ_LOGEND_H
+#define PGQ_LOGEND_H
 
 #include "postgres.h"
 
@@ -31,4 +31,4 @@ extern bool pgq_logend_is_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr
  */
 extern bool pgq_logend_keep(void);
 
-#endif							/* PGQ_PROMOTION_REPLAY_CHECK_H */
+#endif							/* PGQ_LOGEND_H */
