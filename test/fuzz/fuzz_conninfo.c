@@ -1,6 +1,6 @@
 /*
  * fuzz_conninfo.c
- *	  Fuzz target: connection strings (src/pg/base/conninfo.c, src/pg/rejoin/rejoin_source.c).
+ *	  Fuzz target: connection strings (src/pg/base/conninfo.c, src/pg/rejoin/rejoin_peer.c).
  *
  * An accepted string is one that libpq parses and whose values fit our buffers.  The string built
  * from it for client programs must preserve the user's values, apply our overrides, and contain no
@@ -11,7 +11,7 @@
 #include "../../src/shared/conninfo_builder.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/pg/base/conninfo.c"
 #undef SYNTAX_HINT
-#include "../../src/pg/rejoin/rejoin_source.c"
+#include "../../src/pg/rejoin/rejoin_peer.c"
 
 #include "libpq-fe.h"
 

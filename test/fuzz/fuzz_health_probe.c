@@ -51,7 +51,7 @@ answer_to(const uint8_t *bytes, size_t size, size_t parts, int rest)
 }
 
 void
-pgq_launch_worker_to_log_top_lock_holder(void)
+pgq_lock_hog_launch_terminator(void)
 {
 }
 

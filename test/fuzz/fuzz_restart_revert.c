@@ -1,6 +1,6 @@
 /*
  * fuzz_restart_revert.c
- *	  Fuzz target: the note with the settings from before a restart (src/pg/preflight/restart_revert_settings.c).
+ *	  Fuzz target: the note with the settings from before a restart (src/pg/preflight/fallback_settings.c).
  *
  * A server that does not start goes back to what it says.  Each setting is one line there and in
  * the configuration file, and what is noted is what is read.
@@ -13,7 +13,7 @@
 
 #define palloc0(size) server_piece(size)
 #define pstrdup(text) strcpy(server_piece(strlen(text) + 1), (text))
-#include "../../src/pg/preflight/restart_revert_settings.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/pg/preflight/fallback_settings.c"	/* NOLINT(bugprone-suspicious-include) */
 
 MemoryContext CurrentMemoryContext;
 char	   *DataDir = "/data";

@@ -695,7 +695,7 @@ is_rebroadcast_due(void)
  * Do the periodic work for rolling restarts.  Called by the quorum worker once a second, on every
  * member.
  *
- * - Report this server's health to preflight/restart_revert_settings.c, which restores the old
+ * - Report this server's health to preflight/fallback_settings.c, which restores the old
  *   settings if a restart with new ones fails.
  * - If this standby was started with hot_standby off in order to become the next leader, but the
  *   rolling restart ended before that happened, restart it normally.

@@ -10,7 +10,7 @@
  *
  * The code runs in whichever process applies the broadcast payload (settings_apply.c).  See
  * rolling_restart/restart_worker.c for the order of the steps, and
- * preflight/restart_revert_settings.c for what happens if a member is unhealthy with its new
+ * preflight/fallback_settings.c for what happens if a member is unhealthy with its new
  * settings.
  */
 #include "postgres.h"

@@ -5,7 +5,7 @@
  * A member that rejoins needs a connection to some database on the leader, but runs before its own
  * catalogs are readable.  It cannot rely on "postgres", which may have been dropped or be closed to
  * the replication role.  The maintenance worker therefore saves the database names in a file while
- * the server is running; they are the same on all members.  rejoin_source.c tries them in order.
+ * the server is running; they are the same on all members.  rejoin_peer.c tries them in order.
  *
  * A database with a grant to the replication role comes first.  That is the one for which
  * "pg_quorum init" has written a pg_hba.conf rule; any other may fall under a rule for

@@ -2,7 +2,7 @@
  * program.c
  *	  Runs one of PostgreSQL's own programs as a child of this process, to its end.
  *
- * It does not know what the programs are for (rejoin_source.c, rejoin.c).
+ * It does not know what the programs are for (rejoin_peer.c, rejoin.c).
  *
  * Before the server starts this process is the postmaster, later a background worker
  * (blocking_tasks_worker.c), which ends like any other one.

@@ -28,7 +28,7 @@
  *
  * If the server was restarted to try out a new listen_addresses, host names are not checked.  A
  * misspelled name would make us wait forever.  We want the startup to fail instead, so that
- * restart_revert_settings.c restores the old value.
+ * fallback_settings.c restores the old value.
  */
 static char *
 find_missing_address(void)

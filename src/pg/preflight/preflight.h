@@ -4,7 +4,7 @@
  *
  * A running server tolerates many problems that would stop it from starting, and restarts are often
  * unattended.  preflight.c checks what can be checked before a restart.  For everything else,
- * restart_revert_settings.c reverts the settings if the restart fails.
+ * fallback_settings.c reverts the settings if the restart fails.
  *
  * A host that is about to join and a new major version have no running server that could do these
  * checks.  See bin/member/join_pre_and_post_checks.c and bin/upgrade/precheck_trial_start.c for
@@ -37,7 +37,7 @@ extern bool pgq_worker_must_force_crash_restart(void);
 
 extern void pgq_request_restart_discard_timelines(TimeLineID last_kept_tli, const char *reason);
 
-/* ---- restart_revert_settings.c ------------------------------------------------------ */
+/* ---- fallback_settings.c ------------------------------------------------------ */
 
 /* One step of a rolling restart: the order for one member to restart. */
 typedef struct PgqRestartStep

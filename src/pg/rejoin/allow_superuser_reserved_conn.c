@@ -8,7 +8,7 @@
  * and role.  The role gains little: it can read all data anyway, and those limits do not apply to
  * its walsenders.
  *
- * Runs in a starting backend.  rejoin_source.c handles the case that the reserved slots are taken
+ * Runs in a starting backend.  rejoin_peer.c handles the case that the reserved slots are taken
  * too.
  */
 #include "postgres.h"

@@ -15,7 +15,7 @@
  * longer than a leader lease.  The deputy is therefore started when the worker exits, and survives
  * the postmaster's exec.
  *
- * All functions except pgq_stand_in_voter_is_installed() run in the postmaster.
+ * All functions except pgq_deputy_is_installed() run in the postmaster.
  */
 #include "postgres.h"
 
@@ -60,7 +60,7 @@ static void make_state_file_durable(void);
  * when it decides whether to allow a rewind (rule W8).
  */
 bool
-pgq_stand_in_voter_is_installed(void)
+pgq_deputy_is_installed(void)
 {
 	char		path[MAXPGPATH];
 
@@ -73,13 +73,13 @@ pgq_stand_in_voter_is_installed(void)
  * at the next in-place restart.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_stand_in_voter_stop_old_and_arm_next(void)
+pgq_deputy_stop_old_and_arm_next(void)
 {
 	const char *inherited_pid = getenv(DEPUTY_PID_ENV);
 
 	if (inherited_pid != NULL)
 		deputy_pid = atoi(inherited_pid);
-	pgq_stand_in_voter_stop();
+	pgq_deputy_stop();
 	on_proc_exit(stop_deputy_at_exit, 0);
 	pgq_log_watch_register(PGQ_LOG_EVENT_FAST_SHUTDOWN, on_shutdown_started);
 	pgq_log_watch_register(PGQ_LOG_EVENT_CHILD_EXITED, start_deputy_on_worker_exit);
@@ -110,7 +110,7 @@ start_deputy_on_worker_exit(const char *message)
 		return;
 	pg_atomic_write_u64(&pgq_shared->fence_term, PG_UINT32_MAX);
 	pg_memory_barrier();
-	pgq_stand_in_voter_start();
+	pgq_deputy_start();
 }
 
 /*
@@ -119,7 +119,7 @@ start_deputy_on_worker_exit(const char *message)
  * postmaster while there is no quorum worker.
  */
 void
-pgq_stand_in_voter_start(void)
+pgq_deputy_start(void)
 {
 	PgqReport	report;
 	char		path[MAXPGPATH];
@@ -161,7 +161,7 @@ pgq_stand_in_voter_start(void)
  * meanwhile (rule G12).  If the marker cannot be created, the copy merely lacks that protection.
  */
 void
-pgq_stand_in_voter_report_copy(QuorumCopy copy)
+pgq_deputy_report_copy(QuorumCopy copy)
 {
 	int			fd;
 
@@ -181,12 +181,12 @@ pgq_stand_in_voter_report_copy(QuorumCopy copy)
  * the member's state file.
  */
 void
-pgq_stand_in_voter_stop(void)
+pgq_deputy_stop(void)
 {
 	pid_t		ended;
 	int			status = -1;	/* stays -1 if the postmaster has already reaped the deputy */
 
-	pgq_stand_in_voter_report_copy(QUORUM_COPY_NONE);	/* also after a crash */
+	pgq_deputy_report_copy(QUORUM_COPY_NONE);	/* also after a crash */
 	if (deputy_pid == 0)
 		return;
 	ended = waitpid(deputy_pid, &status, WNOHANG);
@@ -224,7 +224,7 @@ static void
 stop_deputy_at_exit(int code, Datum arg)
 {
 	if (MyProcPid == PostmasterPid)
-		pgq_stand_in_voter_stop();
+		pgq_deputy_stop();
 }
 
 /*

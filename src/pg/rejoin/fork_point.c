@@ -2,7 +2,7 @@
  * fork_point.c
  *	  Find the point at which the local WAL diverges from the leader's.
  *
- * The fork point is computed from the two timeline histories (see timeline.c).  rejoin_source.c
+ * The fork point is computed from the two timeline histories (see timeline.c).  rejoin_peer.c
  * checks whether the leader still has the WAL that follows it.  Runs in the postmaster, before a
  * rewind or clone.
  */

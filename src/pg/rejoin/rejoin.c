@@ -129,11 +129,11 @@ pgq_rejoin_boot(void)
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
 		refuse_to_start("the lock file of the rewind could not be locked");
 	if (journal.phase != PGQ_REJOIN_PLACED)
-		pgq_stand_in_voter_start();
+		pgq_deputy_start();
 	pgq_rejoin_peer_watch_leader(&journal);
 	carry_out(&journal, &hard);
 	pgq_rejoin_peer_watch_leader(NULL);
-	pgq_stand_in_voter_stop();
+	pgq_deputy_stop();
 	pgq_program_unlock();
 }
 
@@ -286,13 +286,13 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 		journal->unreachable_count = 0;
 		if (pgq_journal_can_start_without_clone(journal) && needs_no_clone(journal))
 			return give_up(journal, PGQ_REJOIN_FAILED, "the leader has the WAL that it needs");
-		pgq_stand_in_voter_report_copy(QUORUM_COPY_CLONE);
+		pgq_deputy_report_copy(QUORUM_COPY_CLONE);
 		if (pgq_clone(journal, hard, &linked, why))
 		{
 			journal->cloned = true;
 			return PGQ_REJOIN_REWOUND;
 		}
-		pgq_stand_in_voter_report_copy(QUORUM_COPY_NONE);
+		pgq_deputy_report_copy(QUORUM_COPY_NONE);
 		ereport(LOG,
 				(errmsg("quorum: could not clone from %s: %s", journal->source_name, why),
 				 errdetail("This was attempt %d of %d.", failures + 1, FAILURES_MAX)));
@@ -665,7 +665,7 @@ enter(PgqJournal *journal, PgqRejoinPhase phase)
 {
 	journal->phase = phase;
 	if (!is_under_way(journal))
-		pgq_stand_in_voter_stop();		/* the next boot would not wait for its lock */
+		pgq_deputy_stop();		/* the next boot would not wait for its lock */
 	if (!pgq_full_disk_retry_journal_write(journal))
 		refuse_to_start("the progress file of the rewind could not be written");
 }

@@ -177,15 +177,15 @@ extern bool pgq_rewind_fetch_segment(const PgqJournal *journal, const QuorumHard
 
 /* ---- deputy_process.c ---------------------------------------------------------- */
 
-extern bool pgq_stand_in_voter_is_installed(void);
+extern bool pgq_deputy_is_installed(void);
 
-extern void pgq_stand_in_voter_stop_old_and_arm_next(void);
+extern void pgq_deputy_stop_old_and_arm_next(void);
 
-extern void pgq_stand_in_voter_start(void);
+extern void pgq_deputy_start(void);
 
-extern void pgq_stand_in_voter_stop(void);
+extern void pgq_deputy_stop(void);
 
-extern void pgq_stand_in_voter_report_copy(QuorumCopy copy);
+extern void pgq_deputy_report_copy(QuorumCopy copy);
 
 /* ---- fork_point.c ------------------------------------------------------ */
 
@@ -344,7 +344,7 @@ extern bool pgq_rollback_list_write(const char *path, PgqRollback *rollback);
  */
 extern bool pgq_rollback_list_place(const char *path);
 
-/* ---- rejoin_source.c ---------------------------------------------------------- */
+/* ---- rejoin_peer.c ---------------------------------------------------------- */
 
 typedef struct PgqSource
 {

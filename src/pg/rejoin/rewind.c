@@ -52,7 +52,7 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 	if (standby != NULL)
 		pgq_rejoin_peer_allow_standby_as_source(&source);
 	pgq_rewind_save_and_exclude_common_wal(journal, &source);
-	pgq_stand_in_voter_report_copy(QUORUM_COPY_REWIND);
+	pgq_deputy_report_copy(QUORUM_COPY_REWIND);
 	succeeded = pgq_rejoin_peer_run_copy_program(&source, "pg_rewind", arguments, note_line, told);
 	pgq_rewind_relink_saved_common_wal();
 	if (succeeded && standby != NULL && !told->nothing_to_do)
@@ -65,7 +65,7 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 						TimestampDifferenceMilliseconds(start, GetCurrentTimestamp()) / 1000.0)));
 		return true;
 	}
-	pgq_stand_in_voter_report_copy(QUORUM_COPY_NONE);
+	pgq_deputy_report_copy(QUORUM_COPY_NONE);
 	return false;
 }
 

@@ -361,7 +361,7 @@ classify_error_response(const char *fields, size_t length)
 	 */
 	if (strncmp(sqlstate, "53", 2) == 0 && strcmp(file, "lock.c") == 0)
 	{
-		pgq_launch_worker_to_log_top_lock_holder();
+		pgq_lock_hog_launch_terminator();
 		return RESULT_INCONCLUSIVE;
 	}
 

@@ -167,7 +167,7 @@ test_for_leader_faults(const QuorumFacts *facts, QuorumDegradation faults)
 		tested = has_inspected_databases(facts, (added & CATALOG_FAULTS) != 0 ||
 										 (cured & QUORUM_DEGRADED_ANY_DAMAGE) != 0);
 	if ((faults & QUORUM_DEGRADED_DAMAGE) != 0 &&
-		!pgq_leader_bad_page_local_test_is_done(((added | cured) & QUORUM_DEGRADED_DAMAGE) != 0))
+		!pgq_page_test_poll(((added | cured) & QUORUM_DEGRADED_DAMAGE) != 0))
 		tested = false;
 	if (!pgq_health_probe_has_run_since(since))
 	{

@@ -25,7 +25,7 @@
  * when a session has failed because the lock table is full.
  */
 void
-pgq_launch_worker_to_log_top_lock_holder(void)
+pgq_lock_hog_launch_terminator(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 started_at = 0;

@@ -34,7 +34,7 @@
  * quorum worker of a standby whose leader reports damage; does not block.
  */
 bool
-pgq_leader_bad_page_local_test_is_done(bool restart)
+pgq_page_test_poll(bool restart)
 {
 	static const PgqBgworkerSpec spec = {"pg_quorum page test", "pgq_leader_page_test_main",
 	BgWorkerStart_PostmasterStart, false, 0};

@@ -1,5 +1,5 @@
 /*
- * rejoin_source.c
+ * rejoin_peer.c
  *	  Connect to and check the source of a rewind or clone.
  *
  * Builds the connection string for client programs, queries the source by running psql, and

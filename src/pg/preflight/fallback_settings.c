@@ -1,5 +1,5 @@
 /*
- * restart_revert_settings.c
+ * fallback_settings.c
  *	  Restart with new settings, and revert them if the server does not become healthy.
  *
  * Some problems escape preflight.c and appear only at startup: the kernel refuses the memory, a
