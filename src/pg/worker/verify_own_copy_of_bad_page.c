@@ -30,8 +30,8 @@
 	" 0::pg_catalog.int8, 1024::pg_catalog.int8, true), 'escape')"
 
 /*
- * Return true if a test has ended that began after the last call with "restart".  Called by the
- * quorum worker of a standby whose leader reports damage; does not block.
+ * Start the test, unless one has begun since the last call with "restart", and return true once it
+ * has ended.  Called by the quorum worker of a standby whose leader reports damage; does not block.
  */
 bool
 pgq_page_test_poll(bool restart)
