@@ -398,11 +398,11 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 }
 
 /*
- * Return true if rename() cannot move files between two directories.  Bind mounts of one file
+ * Return true if rename() and link() cannot work between two directories.  Bind mounts of one file
  * system have the same device number, so we also try to rename ".".  That always fails, but Linux
  * compares the mounts first.
  */
-static bool
+bool
 are_on_different_mounts(const char *one, const char *other)
 {
 	struct stat of_one;

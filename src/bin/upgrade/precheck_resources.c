@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "bin/base/parallel_query.h"
+#include "bin/member/target_directories.h"
 #include "upgrade.h"
 #include "prechecks_and_shared_sql.h"
 
@@ -31,25 +32,6 @@ new_directory_ancestor(const UpgradeEnv *env)
 		get_parent_directory(path);
 	while (access(path, F_OK) != 0 && errno == ENOENT && strlen(path) > 1);
 	return path;
-}
-
-/*
- * Return true if hard links between two directories are impossible.
- *
- * Two mounts of one file system have the same device number, but link() fails between them, too.
- * Renaming "." detects that without changing anything: it always fails, but with EXDEV only across
- * mounts.
- */
-static bool
-are_on_different_mounts(const char *one, const char *other)
-{
-	struct stat one_stat;
-	struct stat other_stat;
-
-	if (stat(one, &one_stat) == 0 && stat(other, &other_stat) == 0 &&
-		one_stat.st_dev != other_stat.st_dev)
-		return true;
-	return rename(path_join(one, "."), path_join(other, ".")) != 0 && errno == EXDEV;
 }
 
 /*

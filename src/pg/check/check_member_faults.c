@@ -70,10 +70,7 @@ inspect_databases(PgqInspectionResult *result)
 	while (!is_periodic && !pgq_inspection_is_complete(ticket) &&
 		   pgq_now_mono() - begin < INSPECTION_WAIT_US && !quorum_worker_is_stalled())
 	{
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 INSPECTION_POLL_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
+		pgq_latch_sleep(INSPECTION_POLL_MS);
 	}
 	pgq_inspection_get_result(result);
 	return is_periodic || pgq_inspection_is_complete(ticket);

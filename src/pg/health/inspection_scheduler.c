@@ -390,15 +390,6 @@ inspect_preload_libraries(void)
 	store_problem(&problem);
 }
 
-static void
-wait_for_worker(void)
-{
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, WORKER_POLL_MS,
-					 PG_WAIT_EXTENSION);
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
-}
-
 /*
  * Run a worker in the database, and copy its verdict.  Returns false if there is none, because no
  * worker slot was free, or the worker failed for a reason other than storage.
@@ -418,7 +409,7 @@ run_database_worker(Oid database, PgqDatabaseProblem *verdict)
 		slots_exhausted |= pgq_now_mono() - begin >= WORKER_SLOT_TIMEOUT_US;
 		if (slots_exhausted)
 			return false;
-		wait_for_worker();
+		pgq_latch_sleep(WORKER_POLL_MS);
 	}
 	while (pgq_bgworker_is_running(&handle))
 	{
@@ -427,7 +418,7 @@ run_database_worker(Oid database, PgqDatabaseProblem *verdict)
 			TerminateBackgroundWorker(handle);
 			return false;
 		}
-		wait_for_worker();
+		pgq_latch_sleep(WORKER_POLL_MS);
 	}
 	*verdict = shared->verdict;
 	return verdict->database == database;

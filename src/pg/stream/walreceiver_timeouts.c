@@ -52,10 +52,7 @@ pgq_stream_register_terminate_timeout(void)
 void
 pgq_stream_sleep(long timeout_ms)
 {
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-					 timeout_ms, PG_WAIT_EXTENSION);
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
+	pgq_latch_sleep(timeout_ms);
 	if (ShutdownRequestPending)	/* up to PostgreSQL 16; later, CHECK_FOR_INTERRUPTS() exits */
 		proc_exit(0);
 
