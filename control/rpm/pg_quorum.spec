@@ -36,6 +36,7 @@ Summary:        High availability built into PostgreSQL
 License:        PostgreSQL
 Source0:        pg_quorum-%{version}.tar.gz
 BuildRequires:  gcc
+BuildRequires:  krb5-devel
 BuildRequires:  make
 BuildRequires:  openssl-devel
 BuildRequires:  perl-interpreter
