@@ -134,7 +134,9 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 			!join_has_same_address(join, member))
 			continue;
 		return refuse("address %s is already used by member \"%s\"",
-					  "Choose another port with --address.", join->clone.address, member->name);
+					  psprintf("If this host was that member, use \"%s replace %s\", or pass --name=%s to \"%s up\". "
+							   "Otherwise choose another port with --address.", progname, member->name, member->name, progname),
+					  join->clone.address, member->name);
 	}
 	if (same == NULL || is_member_being_replaced(join, same))
 		return true;
