@@ -107,6 +107,15 @@ ok(wait_until('no agent', sub { !grep { QuorumProcesses::title($_) =~ /^pg_quoru
 	'... and no agent remains');
 is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
 
+# The environment of a pod, where the superuser needs a password on the other members.
+{
+	my ($standby) = grep { $_ != leader() } 1 .. 3;
+	local $ENV{PGDATA} = directory($standby);
+	delete local @ENV{qw(PGHOST PGPORT)};
+	like(join('', run_it('pg_quorum', 'hba', 'add', 'host all nobody 127.0.0.9/32 reject')), qr/^0.*added on n\d, n\d, n\d/s,
+		"PGUSER does not keep the owner of PGDATA from using the member's credentials");
+}
+
 # ---- lost volumes ----
 
 lose_volume(1);

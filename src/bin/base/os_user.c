@@ -200,3 +200,15 @@ switch_effective_user(const struct passwd *user)
 		seteuid(0) != 0 || setegid(getgid()) != 0 || setgroups(group_count, groups) != 0)
 		pg_fatal("could not become user \"%s\": %m", user != NULL ? user->pw_name : "root");
 }
+
+/*
+ * Return true if the environment variable PGDATA names a directory that belongs to this user.
+ */
+bool
+is_pgdata_owner(void)
+{
+	struct stat status;
+
+	return getenv("PGDATA") != NULL && stat(getenv("PGDATA"), &status) == 0 &&
+		status.st_uid == geteuid();
+}

@@ -15,6 +15,7 @@ extern int	open_parent_directory(const char *path, const char **name);
 extern const struct passwd *find_directory_owner_or_exit(const char *subcommand,
 														 const char *directory);
 extern const struct passwd *find_socket_owner(const char *host, const char *port);
+extern bool is_pgdata_owner(void);
 extern void switch_to_user(const struct passwd *user);
 extern void switch_effective_user(const struct passwd *user);
 

@@ -19,6 +19,7 @@
 #include "bin/host/member_keys.h"
 #include "bin/host/local_server_control.h"
 #include "bin/host/setup.h"
+#include "bin/base/os_user.h"
 #include "bin/base/token.h"
 #include "shared/libpq_env.h"
 
@@ -387,13 +388,17 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 								.dbname = pg_strdup(connspec_get_option(spec, "dbname"))}, NULL);
 }
 
-/* Return true if the spec names a role other than the operating system user. */
+/*
+ * Return true if the spec names a role other than that of the operating system user.  For the owner
+ * of PGDATA that role is PGUSER, because the user ID of a container can have any name.
+ */
 static bool
 has_explicit_role(const ConnSpec *spec)
 {
 	char	   *error;
 	const char *user = connspec_get_option(spec, "user");
-	const char *os_user = get_user_name(&error);
+	const char *os_user = getenv("PGUSER") != NULL && is_pgdata_owner() ? getenv("PGUSER") :
+		get_user_name(&error);
 
 	return user != NULL && os_user != NULL && strcmp(user, os_user) != 0;
 }

@@ -17,6 +17,7 @@
 #include "bin/host/member_config_files.h"
 #include "bin/host/local_server_control.h"
 #include "bin/host/setup.h"
+#include "bin/base/os_user.h"
 #include "client_config_formats.h"
 #include "delegated_login_on_leader.h"
 
@@ -367,12 +368,12 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
  * data directory.  Otherwise return "common" unchanged.
  *
  * This lets the owner of a server omit -D, as our hints do.  The data directory tells us how to
- * reach the other members.
+ * reach the other members.  For the owner of PGDATA, PGUSER only names the local superuser.
  */
 const CommonOptions *
 options_with_local_datadir_default(const CommonOptions *common)
 {
-	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
+	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE"};
 	static CommonOptions local;	/* cached result */
 	PGconn	   *conn;
 	PGresult   *result;
@@ -384,6 +385,12 @@ options_with_local_datadir_default(const CommonOptions *common)
 	if (common->directory != NULL || common->dbname != NULL || common->host != NULL ||
 		common->username != NULL || common->token != NULL)
 		return common;
+	if (getenv("PGUSER") != NULL)
+	{
+		local = *common;
+		local.directory = is_pgdata_owner() ? options_get_data_directory(common) : NULL;
+		return &local;
+	}
 	if (local.directory != NULL)
 		return &local;
 	continue_as_server_owner(common, NULL);
