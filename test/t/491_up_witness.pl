@@ -1,6 +1,7 @@
 # pg_quorum up without --exec, for two servers and a witness: repeated runs, secret files, and refusals.
 
 use QuorumTest;
+use QuorumAdvice;
 use QuorumByCommand;
 use QuorumUp;
 use Encode qw(encode);
@@ -41,7 +42,8 @@ like(up(1, members(1), '--witness=', file_with($_->[0])), qr/^4 .*can be guessed
   map { [ $_, 'not random' ] } 'pgq2-secret:' . '0' x 64, 'pgq2-secret:' . 'deadbeef' x 8, join '', 'a' .. 'z', 0 .. 9;
 like(up(1, "--create-before=$_"), qr/^4 .*is not a valid date and time/, "--create-before=$_ is rejected") for '1h', '2030-01-01T10:00 soon';
 like(up(1, members(1, 2, 1)), qr/^4 .*is listed twice/, 'an address is listed only once');
-like(up(1, '--set=quorum.address=x:1'), qr/^4 .*cannot be changed with --set/, 'the address is no setting');
+like(up(1, "--set=$_=x:1"), qr/^4 .*cannot be changed with --set/, "$_ cannot be declared") for qw(quorum.address config_file);
+like(up(1, members(1), '--witness=', '--set=quorum.lease_duraton=5s'), qr/^1 .*"quorum.lease_duraton"/s, 'no cluster is created with a mistyped setting');
 like(up(1, '--wait=1'), qr/^2 .*gave up waiting/, '--wait limits the wait');
 like(up(1, members(1), '--witness=', '--init-command=false'), qr/^1 .*the command given with --init-command failed/, 'a failed init command is an error');
 is_deeply([ glob(directory(1) . '/*') ], [], '... and leaves nothing');
@@ -92,13 +94,30 @@ is(up(2, '--set=work_mem=7MB'), "0 set work_mem\nchanged\n", 'a new setting is a
 ok(wait_until('the setting', sub { ask(2, 'SHOW work_mem') eq '7MB' }), '... and takes effect');
 ask(2, q{ALTER SYSTEM SET work_mem = '8MB'});
 is(up(2, '--set=work_mem=7MB'), "0 unchanged\n", 'the same declaration does not undo ALTER SYSTEM');
-like(up(2, '--set=work_mem=much'), qr/^1 .*does not accept the settings given with --set/, 'an invalid setting is not written');
+my $auto_conf = slurp_file(directory(2) . '/postgresql.auto.conf');
+for my $setting (qw(work_mem=much checkpoint_timout=10min shared_preload_libraries=pg_stat_statement session_preload_libraries=auto_explai
+	quorum.lease_duration=soon quorum.lease_duraton=5s shared_buffers=4000GB wal_level=minimal ssl_ca_file=/nonexistent))
+{
+	my ($name, $value) = split /=/, $setting;
+	like(up(2, "--set=$setting"), qr/^1 .*(?:$name|$value|certificate).*does not accept the settings given with --set/s, "an invalid setting is not written: $setting");
+}
+like(up(2, "--set=$_=1"), qr/^1 .*the server does not work with the settings/s, "a setting that stops all clients is reverted: $_")
+  for qw(statement_timeout idle_session_timeout);
+is(slurp_file(directory(2) . '/postgresql.auto.conf'), $auto_conf, '... and the configuration is unchanged');
+is_eventually(sub { ask(2, 'SHOW idle_session_timeout') }, '0', '... also in the server');
 is(up(2), "0 reset work_mem\nchanged\n", 'a setting that is no longer declared is removed');
 for my $options ([ '--set=shared_preload_libraries=plpgsql' ], [])
 {
 	up(2, @$options);
 	like(slurp_file(directory(2) . '/postgresql.auto.conf'), qr/^shared_preload_libraries = '.*pg_quorum'$/m, "pg_quorum stays preloaded (@$options)");
 }
+
+my $lower = '--set=max_locks_per_transaction=20';
+my $refusal = up(2, $lower);
+like($refusal, qr/^1 .*cannot be lowered from \d+ to 20/s, 'a limit that a standby would raise again is refused');
+follow_advice('up-lower', $refusal =~ s/(=20)"/$1 --yes -D ${\ directory(2)}"/r, solved => sub { up(2, $lower) =~ /^0 / });
+push @declared, $lower;
+up(1);
 
 # ---- a new secret ----
 

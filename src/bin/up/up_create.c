@@ -287,8 +287,8 @@ build_first_member(const Up *up)
 	if (!run_initdb_and_move(up, &setup))
 		return false;
 	configure_first_member(up, &setup);
-	return start_private_server(up, &setup) && bootstrap_cluster(up, &setup) &&
-		run_init_command(up) && stop_private_server(&setup);
+	return up_try_settings(up, &up->setup.extra, NULL) && start_private_server(up, &setup) &&
+		bootstrap_cluster(up, &setup) && run_init_command(up) && stop_private_server(&setup);
 }
 
 /*

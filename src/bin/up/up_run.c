@@ -184,8 +184,12 @@ observe_and_decide(const Up *up, Progress *progress)
 static bool
 start_copied_server(const void *arg)
 {
-	up_record_declaration(arg);
-	return up_start_server(arg);
+	const Up   *up = arg;
+
+	if (!up_server_is_started(up) && !up_try_settings(up, &up->setup.extra, NULL))
+		return false;
+	up_record_declaration(up);
+	return up_start_server(up);
 }
 
 /* Run "pg_quorum join" or "pg_quorum replace", and return its exit code. */

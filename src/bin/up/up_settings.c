@@ -5,13 +5,25 @@
  * We record the declared settings in the key directory, which is not copied to other members.  A
  * later run writes only what has changed in the declaration since.  It therefore does not undo
  * ALTER SYSTEM or "pg_quorum settings" at each start.
+ *
+ * Changes must first pass the checks of "pg_quorum settings", which are in the library.  The server
+ * may be stopped, so "postgres -C" loads the library for us.  That needs a data directory that is not
+ * locked, and gets one that consists of symbolic links and the new postgresql.auto.conf.
  */
 #include "up.h"
 
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include "bin/host/declared_secret.h"
 #include "bin/host/member_keys.h"
+#include "common/file_perm.h"
+#include "shared/libpq_env.h"
 
 #define RECORD_FILE		PGQ_KEY_DIR "/declared.conf"
+#define AUTO_CONF		"postgresql.auto.conf"
+#define TRIAL_DIR		"pgsql_tmp.trial"	/* base backups skip this prefix */
+#define IDLE_MS			20		/* a shorter timeout makes a server unusable */
 
 /*
  * Check the values of --set, and add pg_quorum to shared_preload_libraries if that is declared.
@@ -32,6 +44,10 @@ up_complete_settings(Settings *settings)
 				return refuse("%s cannot be changed with --set",
 							  "The command derives this setting from its own options. Use --port, "
 							  "--address, --name or --secret-file instead.", derived[j]);
+		if (pg_strcasecmp(settings->names[i], "config_file") == 0 ||
+			pg_strcasecmp(settings->names[i], "data_directory") == 0)
+			return refuse("%s cannot be changed with --set", "PostgreSQL ignores it in " AUTO_CONF
+						  ". Pass each setting by itself, or use -D and --config-dir.", settings->names[i]);
 		if (pg_strcasecmp(settings->names[i], "shared_preload_libraries") == 0 &&
 			!library_list_has_pg_quorum(value))
 			settings->values[i] = psprintf("%s%spg_quorum", value, value[0] != '\0' ? ", " : "");
@@ -96,20 +112,119 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 	return count + changes->count > 0;
 }
 
-/* Write the changes, unless PostgreSQL would not start with them. */
+/* Create a directory that links to the entries of the data directory, except for two files. */
+static bool
+create_trial_directory(const Up *up, const char *trial)
+{
+	char	  **names = pgfnames(up->setup.server.directory);
+	bool		done;
+
+	if (access(trial, F_OK) == 0)
+		(void) rmtree(trial, true);
+	done = names != NULL && mkdir(trial, PG_DIR_MODE_OWNER) == 0;
+	for (int i = 0; done && names[i] != NULL; i++)
+	{
+		if (strcmp(names[i], "postmaster.pid") != 0 && strcmp(names[i], AUTO_CONF) != 0)
+			done = symlink(psprintf("../%s", names[i]), psprintf("%s/%s", trial, names[i])) == 0;
+	}
+	return done || refuse("could not create directory \"%s\": %m", NULL, trial);
+}
+
+/*
+ * Return true if the server could start with these changes, and would apply them.  Otherwise log the
+ * reason.  "dropped" may be NULL.  The member's configuration is not modified.
+ */
+bool
+up_try_settings(const Up *up, const Settings *changes, const char *const *dropped)
+{
+	const LocalServer *server = &up->setup.server;
+	const char *trial = up_path(up, TRIAL_DIR);
+	const char *current = file_read_text_if_exists(up_path(up, AUTO_CONF));
+	const char *arguments[] = {program("postgres"), "-C", "shared_memory_size", "-D", trial,
+		psprintf("--data_directory=%s", trial),
+		psprintf("--config_file=%s/postgresql.conf",
+				 server->config_directory != NULL ? server->config_directory : server->directory),
+	"--log_line_prefix=", NULL, NULL};
+	const char *names = "port";
+	bool		passed;
+
+	for (int i = 0; i < changes->count; i++)
+		names = psprintf("%s,%s", names, changes->names[i]);
+	for (int i = 0; dropped != NULL && dropped[i] != NULL; i++)
+		names = psprintf("%s,%s", names, dropped[i]);
+	arguments[lengthof(arguments) - 2] = psprintf("--pg_quorum_up.changed=%s", names);
+	if (!create_trial_directory(up, trial))
+		return false;
+	file_write_secret(up_path(up, TRIAL_DIR "/" AUTO_CONF), current != NULL ? current : "");
+	conf_update_file(up_path(up, TRIAL_DIR "/" AUTO_CONF), dropped, changes);
+	passed = run_program(arguments, NULL, NULL);
+	(void) rmtree(trial, true);
+	return passed ||
+		refuse("PostgreSQL does not accept the settings given with --set", "Correct the setting that is named above.");
+}
+
+/* Connect to this member's server as the superuser.  The connection may have failed. */
+static PGconn *
+connect_as_superuser(const Up *up)
+{
+	const char *keywords[] = {"host", "port", "user", "dbname", "connect_timeout", NULL};
+	char	   *host = NULL;
+	char	   *port = NULL;
+	PGconn	   *conn = NULL;
+
+	libpq_env_hide();
+	if (up_server_is_running(up) && server_address(up->setup.server.directory, &host, &port))
+		conn = PQconnectdbParams(keywords, (const char *[]) {host, port, up->setup.superuser, up->setup.dbname, "10", NULL}, 0);
+	libpq_env_restore();
+	return conn;
+}
+
+/*
+ * Let a running server check its changed files against its replication slots and its memory.  Then
+ * reload it, and test a new session.  Logs an error and returns false on failure.
+ */
+static bool
+reload_and_test_session(const Up *up, PGconn *superuser)
+{
+	PGconn	   *conn;
+	bool		works;
+
+	if (!sql_exec(superuser, "SELECT quorum.settings_try('{}', '{}')"))
+		return false;
+	(void) setup_reload(superuser);
+	conn = connect_as_superuser(up);
+	up_sleep(IDLE_MS);
+	works = PQstatus(conn) == CONNECTION_OK ?
+		sql_exec(conn, psprintf("SELECT pg_catalog.pg_sleep(%g)", IDLE_MS / 1000.0)) :
+		refuse("could not connect to the server: %s", NULL, PQerrorMessage(conn));
+	PQfinish(conn);
+	return works;
+}
+
+/* Write the changes, unless the server would not start or serve clients with them. */
 static bool
 write_settings(const Up *up, const Settings *changes, const char *const *dropped)
 {
-	const char *path = up_path(up, "postgresql.auto.conf");
+	const char *path = up_path(up, AUTO_CONF);
 	const char *before = file_read_text_if_exists(path);
+	PGconn	   *conn;
+	const char *is_superuser;
+	bool		works;
 
 	settings_warn_about_unknown(changes, NULL);
+	if (!up_try_settings(up, changes, dropped))
+		return false;
+	conn = connect_as_superuser(up);
+	is_superuser = PQparameterStatus(conn, "is_superuser");
 	conf_update_file(path, dropped, changes);
-	if (server_setting(&up->setup.server, "port") == NULL)
+	works = is_superuser == NULL || strcmp(is_superuser, "on") != 0 || reload_and_test_session(up, conn);
+	PQfinish(conn);
+	if (!works)
 	{
 		file_write_durably_or_exit(path, before != NULL ? before : "");
-		return refuse("PostgreSQL does not accept the settings given with --set",
-					  "Check the names and values of --set. The configuration is unchanged.");
+		(void) server_reload(up->setup.server.directory);
+		return refuse("the server does not work with the settings given with --set",
+					  "Check the values of --set. The previous configuration has been restored.");
 	}
 	for (int i = 0; i < changes->count; i++)
 		printf("set %s\n", changes->names[i]);

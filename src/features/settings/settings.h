@@ -153,6 +153,10 @@ extern char *pgq_unseal_string(PgqKeyPurpose purpose, const char *sealed);
 
 extern void pgq_settings_require_startable_with_changes(const List *changes);
 
+extern void pgq_settings_require_known(const char *name);
+
+extern void pgq_settings_exit_if_declaration_trial(void);
+
 extern void pgq_require_superuser_or_replication(void);
 
 /* ---- canary_apply.c ---------------------------------------------------------- */

@@ -202,10 +202,7 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 				 errmsg("the parameter name or value cannot be stored in a configuration file"),
 				 errdetail("A name may contain only letters, digits, \"_\" and \".\". A value must "
 						   "not contain a line break.")));
-	if (guc == NULL && pg_strncasecmp(setting->name, "quorum.", 7) == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("unrecognized configuration parameter \"%s\"", setting->name)));
+	pgq_settings_require_known(setting->name);
 	if (pg_strcasecmp(setting->name, "quorum.http_address") == 0 && !is_wildcard_address(setting->value))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

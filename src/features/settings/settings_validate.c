@@ -10,10 +10,15 @@
 #include "postgres.h"
 
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "utils/guc.h"
+#include "utils/varlena.h"
 
+#include "base/certificate_files.h"
 #include "base/compat.h"
 #include "base/config_file.h"
+#include "base/files.h"
+#include "boot/boot.h"
 #include "core/quorum_types.h"
 #include "preflight/preflight.h"
 #include "settings.h"
@@ -72,4 +77,51 @@ pgq_settings_require_startable_with_changes(const List *changes)
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("this server would fail to start with these settings"),
 				 errdetail("%s.", problem)));
+}
+
+/*
+ * Raise an error if the name has our prefix, but is not one of our parameters.
+ */
+void
+pgq_settings_require_known(const char *name)
+{
+	if (pg_strncasecmp(name, "quorum.", 7) == 0 && pgq_find_setting(name) == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("unrecognized configuration parameter \"%s\"", name)));
+}
+
+/*
+ * If "pg_quorum up" has started this postmaster to try a declaration (bin/up/up_settings.c), check
+ * the configuration files and the changed settings that it lists, and exit.
+ *
+ * The limits in pg_control are those of the cluster only for a member that is not delayed.
+ */
+void
+pgq_settings_exit_if_declaration_trial(void)
+{
+	const char *list = GetConfigOption("pg_quorum_up.changed", true, false);
+	List	   *names = NIL;
+	List	   *changes = NIL;
+	ListCell   *cell;
+
+	if (list == NULL)
+		return;
+	pgq_certificate_files_init();
+	(void) SplitIdentifierString(pstrdup(list), ',', &names);
+	foreach(cell, names)
+	{
+		PgqBroadcastItem *setting = palloc0(sizeof(PgqBroadcastItem));
+
+		setting->name = lfirst(cell);
+		setting->value = pgq_config_find_value(pgq_config_read_auto_file(), setting->name);
+		if (setting->value != NULL)
+			pgq_settings_require_known(setting->name);
+		if (pgq_file_exists("pg_quorum/state") &&
+			strcmp(GetConfigOption("quorum.replay_delay", false, false), "0") == 0)
+			pgq_recovery_settings_reject_lowering(setting->name);
+		changes = lappend(changes, setting);
+	}
+	pgq_settings_require_startable_with_changes(changes);
+	proc_exit(0);
 }

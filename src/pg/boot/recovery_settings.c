@@ -66,6 +66,25 @@ pgq_recovery_settings_init(void)
 	}
 }
 
+void
+pgq_recovery_settings_reject_lowering(const char *name)
+{
+	int			needed[PGQ_RECOVERY_SETTINGS];
+
+	(void) read_needed(needed);
+	for (int i = 0; EnableHotStandby && i < PGQ_RECOVERY_SETTINGS; i++)
+	{
+		/* advice: up-lower */
+		if (strcmp(pgq_recovery_settings[i], name) == 0 && in_force(i) < needed[i])
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("%s cannot be lowered from %d to %d on one member", name, needed[i], in_force(i)),
+					 errdetail("A member starts as a standby, which needs at least the value of the leader."),
+					 errhint("Declare the previous value again, and run \"pg_quorum settings %s=%d\". "
+							 "Then declare the lower value.", name, in_force(i))));
+	}
+}
+
 /* A backup that joins may be from a time when the leader had more than it has now. */
 static bool
 is_own_copy(void)
