@@ -150,6 +150,20 @@ like(up($_, "--secret-file=$token.zeros"), qr/^0 .*can be guessed/, "a cluster t
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster secret can be guessed/m, '... and check warns of it');
 is((run_it(@rotate))[0], 0, '... until it is replaced');
 
+# ---- certificates of the user ----
+
+my $certificate = "$token.crt";
+run_it(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj /CN=db -addext subjectAltName=IP:127.0.0.1),
+	'-keyout', "$token.key", '-out', $certificate);
+my $verify = "--set=quorum.conninfo=sslmode=verify-full sslrootcert=$certificate";
+like(up(1, $verify), qr/^1 .*could not connect with the declared quorum.conninfo/s, 'options that reject the other members are refused');
+push @declared, "--set=ssl_cert_file=$certificate", "--set=ssl_key_file=$token.key";
+like(up($_), qr/^0 set ssl_cert_file/, "n$_ presents the certificate of the user") for 1, 2;
+lose_volume(3);
+like(up(3, '--wait=20'), qr/^0 /, 'an empty node joins members that have certificates of the user');
+push @declared, $verify;
+like(up($_), qr/^0 set quorum.conninfo/, "n$_ verifies the others with the authority of the user") for 1, 2;
+
 # ---- lost and additional nodes ----
 
 lose_volume(3);

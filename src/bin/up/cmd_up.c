@@ -291,7 +291,7 @@ resolve_declaration(Up *up, const UpOptions *options)
 		setup->networks[setup->network_count++] = "all";
 	if (up->wait_seconds == 0 && !up->exec)
 		up->wait_seconds = DEFAULT_WAIT_SECONDS;
-	return valid_node_name(setup->name) && up_complete_settings(&setup->extra);
+	return valid_node_name(setup->name) && up_complete_settings(up);
 }
 
 /*

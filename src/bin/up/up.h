@@ -88,7 +88,8 @@ extern bool up_create_cluster(const Up *up);
 extern bool up_discard_unfinished_creation(const Up *up);
 
 /* up_settings.c */
-extern bool up_complete_settings(Settings *settings);
+extern const char *up_default_conninfo(const Up *up);
+extern bool up_complete_settings(Up *up);
 extern bool up_try_settings(const Up *up, const Settings *changes, const char *const *dropped);
 extern bool up_apply_declaration(const Up *up, bool *changed);
 extern void up_record_declaration(const Up *up);

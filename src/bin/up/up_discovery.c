@@ -296,14 +296,15 @@ ask_node(const Up *up, const DeclaredNode *node, Answer *answer)
 }
 
 /*
- * Return the join token that the declaration yields.  It has the connection options that
- * "pg_quorum init" chooses for a new cluster.
+ * Return the join token that the declaration yields, with which we connect as the members do.  If
+ * they present certificates of the user, they do not verify them against the cluster's root, and
+ * rely on channel binding (see pg/worker/certificate_verification.c).
  */
 Token *
 up_make_token(const Up *up)
 {
 	Token	   *token = pg_malloc0(sizeof(Token));
-	Setup		setup = up->setup;
+	const char *certificate = setup_given_value(&up->setup, "ssl_cert_file", PGQ_KEY_DIR_SERVER_PEM);
 
 	for (int i = 0; i < up->count && !up->nodes[i].is_witness; i++)
 	{
@@ -312,9 +313,10 @@ up_make_token(const Up *up)
 		token->ports = psprintf("%s%s%d", i > 0 ? token->ports : "", i > 0 ? "," : "",
 								up->nodes[i].pg_port);
 	}
-	setup.encrypted = true;
-	token->conninfo = pg_strdup(setup_complete_conninfo(&setup, NULL, ""));
-	token->dbname = pg_strdup(setup.dbname);
+	token->conninfo = pg_strdup(setup_given_value(&up->setup, "quorum.conninfo", up_default_conninfo(up)));
+	if (strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0)
+		token->unverified = "yes";
+	token->dbname = pg_strdup(up->setup.dbname);
 	token->user = pg_strdup(REPLICATION_ROLE);
 	token->password = declared_secret_password(up->secret);
 	token->secret = pg_strdup(up->secret);
@@ -404,7 +406,8 @@ ask_leader(const Up *up, const char *name, Observation *seen)
 	{
 		const Endpoint *endpoint = &survey->endpoints.list[i];
 
-		if (endpoint->error != NULL && (endpoint->denied || strstr(endpoint->error, "SSL") != NULL))
+		if (endpoint->error != NULL && (endpoint->denied || strstr(endpoint->error, "SSL") != NULL ||
+										strstr(endpoint->error, "certificate") != NULL))
 			snprintf(seen->leader_error, UP_DETAIL_SIZE, "%s: %s", endpoint_name(endpoint),
 					 endpoint->error);
 	}

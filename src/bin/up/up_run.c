@@ -101,7 +101,8 @@ describe_wait(PQExpBuffer text, const Up *up, const Observation *seen, UpAction 
 		appendPQExpBufferStr(text, "waiting for the existing cluster to elect a leader");
 		append_answers(text, up, seen);
 		if (seen->leader_error[0] != '\0')
-			appendPQExpBuffer(text, "\n  %s\n  If this error persists, check --secret-file and --allow.",
+			appendPQExpBuffer(text, "\n  %s\n  If this error persists, check --secret-file and --allow. If the "
+							  "members have your own certificates, declare ssl_cert_file and ssl_key_file with --set.",
 							  seen->leader_error);
 
 		/* advice: up-force */

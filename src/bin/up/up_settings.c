@@ -26,14 +26,27 @@
 #define IDLE_MS			20		/* a shorter timeout makes a server unusable */
 
 /*
- * Check the values of --set, and add pg_quorum to shared_preload_libraries if that is declared.
- * Logs an error and returns false for a setting that the command derives from other options.
+ * Return the connection options that "pg_quorum init" chooses for a new cluster.
+ */
+const char *
+up_default_conninfo(const Up *up)
+{
+	Setup		setup = up->setup;
+
+	setup.encrypted = true;
+	return setup_complete_conninfo(&setup, NULL, "");
+}
+
+/*
+ * Check the values of --set, and add what a member needs to a declared shared_preload_libraries and
+ * quorum.conninfo.  Logs an error and returns false for a setting that cannot be declared.
  */
 bool
-up_complete_settings(Settings *settings)
+up_complete_settings(Up *up)
 {
 	static const char *const derived[] = {"port", "quorum.address", "quorum.node_name",
-	"quorum.conninfo", "quorum.secret_file"};
+	"quorum.secret_file"};
+	Settings   *settings = &up->setup.extra;
 
 	for (int i = 0; i < settings->count; i++)
 	{
@@ -51,6 +64,11 @@ up_complete_settings(Settings *settings)
 		if (pg_strcasecmp(settings->names[i], "shared_preload_libraries") == 0 &&
 			!library_list_has_pg_quorum(value))
 			settings->values[i] = psprintf("%s%spg_quorum", value, value[0] != '\0' ? ", " : "");
+		if (pg_strcasecmp(settings->names[i], "quorum.conninfo") != 0)
+			continue;
+		settings->values[i] = psprintf("%s %s", up_default_conninfo(up), value);
+		if (PQconninfoParse(settings->values[i], NULL) == NULL)
+			return refuse("the value of quorum.conninfo is not valid", "Use libpq's form KEYWORD=VALUE.");
 	}
 	return true;
 }
@@ -100,11 +118,13 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 		if (setup_given_value(&up->setup, name, NULL) != NULL)
 			continue;
 
-		/* A member does not work with PostgreSQL's defaults for these two. */
+		/* A member does not work with PostgreSQL's defaults for these three. */
 		if (pg_strcasecmp(name, "shared_preload_libraries") == 0)
 			settings_add(changes, name, "pg_quorum");
 		else if (pg_strcasecmp(name, "listen_addresses") == 0)
 			settings_add(changes, name, listen_addresses_override_for_host(up->self.host, ""));
+		else if (pg_strcasecmp(name, "quorum.conninfo") == 0)
+			settings_add(changes, name, up_default_conninfo(up));
 		else
 			dropped[count++] = name;
 	}
@@ -201,6 +221,24 @@ reload_and_test_session(const Up *up, PGconn *superuser)
 	return works;
 }
 
+/* Return false, after logging an error, if a new quorum.conninfo rejects a member's certificate. */
+static bool
+check_new_conninfo(const Up *up, const Settings *changes)
+{
+	static Observation seen;
+
+	for (int i = 0; up->secret != NULL && i < changes->count; i++)
+	{
+		if (pg_strcasecmp(changes->names[i], "quorum.conninfo") == 0 &&
+			setup_given_value(&up->setup, "quorum.conninfo", NULL) != NULL)
+			up_observe_leader_briefly(up, up->setup.name, &seen);
+	}
+	return strstr(seen.leader_error, "certificate") == NULL ||
+		refuse("could not connect with the declared quorum.conninfo to %s",
+			   "Install the certificates on all members first, and declare quorum.conninfo afterwards.",
+			   seen.leader_error);
+}
+
 /* Write the changes, unless the server would not start or serve clients with them. */
 static bool
 write_settings(const Up *up, const Settings *changes, const char *const *dropped)
@@ -212,7 +250,7 @@ write_settings(const Up *up, const Settings *changes, const char *const *dropped
 	bool		works;
 
 	settings_warn_about_unknown(changes, NULL);
-	if (!up_try_settings(up, changes, dropped))
+	if (!up_try_settings(up, changes, dropped) || !check_new_conninfo(up, changes))
 		return false;
 	conn = connect_as_superuser(up);
 	is_superuser = PQparameterStatus(conn, "is_superuser");
