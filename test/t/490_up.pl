@@ -125,6 +125,16 @@ up_kill(1);
 up_start(1, @first, $permit);
 ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1), 'the first server is replaced, not created again');
 
+my ($moved) = grep { $_ != leader() } 2, 3;
+up_kill($moved);
+system_or_bail('sh', '-c', 'mv $0 $0.old && cp -a $0.old $0 && rm -r $0.old', directory($moved));
+up_start($moved, '--exec', '--address=' . address(4));
+is(up_finish($moved), 1, 'the copy of another member is not started');
+up_start($moved, '--exec');
+ok(up_wait_for($moved, qr/has been copied or moved.*ready to accept/s), 'a copied volume is started');
+follow_advice('up-rejoin', up_output($moved), nth => 1,
+	solved => sub { ask(leader(), q{SELECT count(*) FROM quorum.members WHERE kind = 'voter' AND reachable}) eq '3' });
+
 my $backup = "$token.backup";
 system_or_bail('pg_basebackup', '-h', $sockets, '-p', $port{ leader() }[0], '-D', $backup, '-c', 'fast', '-N');
 rename "$backup/pg_wal", "$token.archive" and mkdir "$backup/pg_wal" or die "pg_wal: $!";

@@ -183,6 +183,8 @@ like(up(5), qr/^0 .*"n5" is now a learner\n.*changed\n\z/s, 'a delayed standby t
 up_kill(5);
 like(up(5), qr/^0 .*starting the server\nchanged\n\z/s, 'a member that is down is started');
 up_kill(5);
+like(up(5, '--address=' . address(4), "--secret-file=$secret_file"), qr/^1 .*belongs to a member of another cluster/,
+	'a member with another secret and address is not started');
 
 # As if the member had been down while the cluster was completed, and a declared address had changed since.
 append_to_file(directory(5) . '/pg_quorum.forming', "127.0.0.1 $port{4}[1]\n");

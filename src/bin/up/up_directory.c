@@ -200,6 +200,32 @@ up_directory_classify(const Up *up, char **member_name)
 }
 
 /*
+ * Return true if the server in the directory is configured with this node's address.
+ */
+bool
+up_directory_has_own_address(const Up *up)
+{
+	const char *address = server_setting(&up->setup.server, "quorum.address");
+
+	return address != NULL && pg_strcasecmp(address, up->self.address) == 0;
+}
+
+/*
+ * Return true if foreign data is a copy of this node's stopped server, as opposed to a backup.  Such
+ * a server does not vote until "pg_quorum rejoin", which needs it to be running.
+ */
+bool
+up_directory_is_moved_member(const Up *up)
+{
+	const char *directory = up->setup.server.directory;
+	const char *arguments[] = {program("pg_quorum_witness"), "--whose", directory, NULL};
+
+	return !up->self.is_witness && !exists_in_directory(directory, "backup_label") &&
+		!exists_in_directory(directory, "recovery.signal") && ask_program(arguments, NULL) &&
+		up_directory_has_own_address(up);
+}
+
+/*
  * Log why a directory with foreign data is not used, and the remedy.  Returns false.
  */
 bool
@@ -211,10 +237,10 @@ up_directory_report_foreign(const Up *up)
 	if (exists_in_directory(directory, "pg_quorum/state"))
 	{
 		pg_log_error_detail("It contains a member's state file, pg_quorum/state, but that file is damaged, or was "
-							"written for another directory or host.");
+							"written for another member, or is part of a backup.");
 		pg_log_error_hint("%s", up->self.is_witness ? "Empty the directory to replace this witness." :
-						  "If the member's data was moved here, run \"pg_quorum rejoin\". To "
-						  "replace the member with a new copy, move the directory elsewhere.");
+						  "To replace the member with a new copy, move the directory elsewhere. To "
+						  "create a cluster from a backup, run \"pg_quorum restore\".");
 	}
 	else if (exists_in_directory(directory, "PG_VERSION") && !up->self.is_witness)
 		pg_log_error_hint("To create the cluster from this data, run \"pg_quorum init\" and "

@@ -375,20 +375,28 @@ is_removed(const Up *up, const char *name)
 	return up_decide(&facts) == UP_REFUSE_REMOVED;
 }
 
-/* A member does not need the secret file, but its successor would. */
-static void
-warn_if_secret_differs(const Up *up)
+/*
+ * Warn if the member does not use the declared secret, which its successor would need.  If its
+ * address differs too, it belongs to another cluster: log an error and return false.
+ */
+static bool
+check_declared_secret(const Up *up)
 {
 	if (up->secret == NULL)
 		pg_log_warning("the secret file \"%s\" is missing or unusable", up->secret_file);
-	else if (declared_secret_differs(up->setup.server.directory, up->secret))
+	else if (!declared_secret_differs(up->setup.server.directory, up->secret))
+		return true;
+	else if (up_directory_has_own_address(up))
 		pg_log_warning("the cluster does not use the secret in \"%s\"", up->secret_file);
 	else
-		return;
+		return refuse("directory \"%s\" belongs to a member of another cluster",
+					  "Its secret and its address differ from the declared ones. Attach the right "
+					  "volume, or move the data directory elsewhere.", up->setup.server.directory);
 	pg_log_warning_detail("With this secret file, a member that loses its data could not join the cluster again.");
 	pg_log_warning_hint("Restore the previous secret file, or make the cluster use the new one "
 						"with \"%s rotate --secret-file\".",
 						progname);
+	return true;
 }
 
 /* Apply the declaration to a member and start it.  Returns the exit code, and sets *changed. */
@@ -402,11 +410,9 @@ bring_up_member(const Up *up, const char *name, bool *changed)
 						   "To add this host again, stop its server, and move the data directory "
 						   "elsewhere or delete its volume.",
 						   up->setup.server.directory);
-	if (!up->self.is_witness)
-		warn_if_secret_differs(up);
 	if (up->self.is_witness)
 		*changed = up_witness_configure(up);
-	else if (!up_apply_declaration(up, changed))
+	else if (!check_declared_secret(up) || !up_apply_declaration(up, changed))
 		return EXIT_DEGRADED;
 	if (up->exec)
 		return up_exec_server(up);
@@ -434,6 +440,14 @@ up_run(const Up *up)
 		return refuse_exit("a server is already running in data directory \"%s\"", "Stop the server, or omit --exec.",
 						   up->setup.server.directory);
 	state = up_directory_classify(up, &name);
+	if (state == DIRECTORY_FOREIGN && up_directory_is_moved_member(up))
+	{
+		/* advice: up-rejoin */
+		pg_log_warning("the data directory has been copied or moved, so this member does not vote");
+		pg_log_warning_hint("When the server has started, run \"pg_quorum rejoin -D %s\".",
+							shell_quote_word(up->setup.server.directory));
+		state = DIRECTORY_MEMBER;
+	}
 	if (up_decide(&(UpFacts) {.directory = state}) == UP_REFUSE_FOREIGN)
 	{
 		(void) up_directory_report_foreign(up);
