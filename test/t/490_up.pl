@@ -157,13 +157,17 @@ wait_until('the lease that n3 may have granted before its start has ended',
 follow_advice('up-force', up_output(1), input => "n3\n", solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 1 .. 3 });
 
 lose_volume($_) for 1 .. 3;
-up_start($_, '--exec', '-U', 'boss', '--create-before=2020-01-01') for 1 .. 3;
+$pid = up_start($_, '--exec', "--http=127.0.0.$_:$http", '-U', 'boss', '--create-before=2020-01-01') for 3, 2, 1;
 ok(up_wait_for(1, qr/--create-before is in the past.*pg_quorum restore/s), 'after the loss of all volumes, an expired permission creates nothing');
 is_deeply([ glob(directory(1) . '/*') ], [], '... and the directory stays empty');
 
-up_kill(1);
+my $advice = up_output(1);
 system_or_bail('cp', '-a', "$backup/.", directory(1));
-follow_advice('up-restore', up_output(1), nth => 1, solved => sub { as_boss(1, 'TABLE t') eq '1' });
-follow_advice('up-restore', up_output(1), nth => 2, solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 2, 3 });
+ok(up_wait_for(1, qr/no longer empty/), 'a waiting command notices a restored backup');
+follow_advice('up-restore', $advice, nth => 1, solved => sub { as_boss(1, 'TABLE t') eq '1' });
+is(http_code('/liveness'), 200, '... and stays alive during the restore');
+follow_advice('up-restore', $advice, nth => 2, solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 2, 3 });
+system_or_bail('pg_ctl', 'stop', '-s', '-W', '-D', directory(1));
+is_eventually(sub { QuorumProcesses::postmaster_of(directory(1)) }, $pid, '... and then becomes the server');
 
 done_testing();

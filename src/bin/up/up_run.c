@@ -14,6 +14,7 @@
 
 #include "bin/host/declared_secret.h"
 #include "bin/member/join.h"
+#include "bin/restore/restore.h"
 #include "net/forming_marker.h"
 
 #define FIRST_PAUSE_MS		100
@@ -55,8 +56,8 @@ append_restore_advice(PQExpBuffer text, const Up *up)
 		psprintf(" -U %s", shell_quote_word(up->setup.superuser)) : "";
 
 	/* advice: up-restore */
-	appendPQExpBuffer(text, "\n  If the data was lost, stop this command on this host only, and restore a base "
-					  "backup into the data directory. Then run \"pg_quorum restore -D %s --name=%s --address=%s -p %d%s "
+	appendPQExpBuffer(text, "\n  If the data was lost, restore a base backup into the data directory of this "
+					  "host only. Then run \"pg_quorum restore -D %s --name=%s --address=%s -p %d%s "
 					  "--yes\" and \"pg_quorum rotate -D %s --secret-file=%s --yes\". "
 					  "Commits that are not in the backup or the WAL archive are lost.",
 					  directory, up->setup.name, shell_quote_word(up->self.address),
@@ -290,6 +291,49 @@ inspect_directory(const Up *up, Progress *progress)
 	return true;
 }
 
+/*
+ * Leave the directory and the quorum port to an operator who restores a backup.  Returns EXIT_FINE
+ * when the directory is empty again, or holds a member that this command can take over.  We keep
+ * answering health checks, because the end of a container would also end the restore.
+ */
+static int
+wait_for_restore(const Up *up, Progress *progress)
+{
+	const char *directory = up->setup.server.directory;
+	char	   *name;
+
+	up_responder_stop();
+	printf("the data directory is no longer empty: waiting until \"pg_quorum restore\" has finished%s\n",
+		   up->exec ? ", and its server has been stopped with \"pg_ctl stop\"" : "");
+	while (!directory_is_empty(directory) &&
+		   (exists_in_directory(directory, RESTORE_MARKER_FILE) || (up->exec && up_server_is_running(up)) ||
+			up_directory_classify(up, &name) != DIRECTORY_MEMBER))
+	{
+		if (interrupted() || !pause_between_rounds(up, progress))
+			return interrupted() ? EXIT_INTERRUPTED : EXIT_NO_LEADER;
+	}
+	return EXIT_FINE;
+}
+
+/* Pause, and wait for a restore that has begun meanwhile.  Returns the exit code. */
+static int
+wait_for_next_round(const Up *up, Progress *progress)
+{
+	bool		changed;
+	int			code;
+
+	if (!pause_between_rounds(up, progress))
+		return EXIT_NO_LEADER;
+	if (up->self.is_witness || progress->facts.directory != DIRECTORY_EMPTY ||
+		directory_is_empty(up->setup.server.directory))
+		return EXIT_FINE;
+	code = wait_for_restore(up, progress);
+	if (code != EXIT_FINE || directory_is_empty(up->setup.server.directory))
+		return code;
+	progress->facts.directory = DIRECTORY_MEMBER;
+	return up_apply_declaration(up, &changed) && up_start_server(up) ? EXIT_FINE : EXIT_DEGRADED;
+}
+
 /* Repeat the decision until this node is a member.  Returns the exit code. */
 static int
 become_member(const Up *up, Progress *progress)
@@ -319,11 +363,14 @@ become_member(const Up *up, Progress *progress)
 		}
 		else
 		{
+			int			code;
+
 			report_wait(up, &progress->seen, action);
-			if (!pause_between_rounds(up, progress))
-				return EXIT_NO_LEADER;
+			code = wait_for_next_round(up, progress);
+			if (code != EXIT_FINE)
+				return code;
 			if (!progress->is_running)
-				continue;		/* the directory has not changed */
+				continue;
 		}
 		if (!inspect_directory(up, progress))
 			return EXIT_DEGRADED;
