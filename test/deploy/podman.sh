@@ -83,6 +83,12 @@ step_commands()
 	refused 'cannot both be set' --env POSTGRES_PASSWORD=a --env POSTGRES_PASSWORD_FILE=/etc/hostname $IMAGE
 	refused 'only settings' --env PG_QUORUM_MEMBERS=a --env PG_QUORUM_SECRET_FILE=/none $IMAGE postgres -N 10
 	refused '/none' --hostname a --env PG_QUORUM_MEMBERS=a --env PG_QUORUM_SECRET_FILE=/none $IMAGE
+	refused 'WALDIR is not supported' --env POSTGRES_INITDB_WALDIR=/wal $IMAGE
+	refused 'does not use PGPORT' --env PGPORT=5433 $IMAGE
+	refused 'config_file cannot be changed' --hostname a --env PG_QUORUM_MEMBERS=a --env PG_QUORUM_SECRET_FILE=/none $IMAGE -c config_file=/a.conf
+	mkdir -p "$state/other-image"
+	echo 15 >"$state/other-image/PG_VERSION"
+	for directory in data 18/docker; do refused 'contains a cluster' --volume "$state/other-image:/var/lib/postgresql/$directory" $IMAGE; done
 	echo "figure: size of the image: $(($(podman image inspect --format '{{.Size}}' $IMAGE) / 1000000)) MB"
 }
 
