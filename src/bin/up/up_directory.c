@@ -211,8 +211,8 @@ up_directory_has_own_address(const Up *up)
 }
 
 /*
- * Return true if foreign data is a copy of this node's stopped server, as opposed to a backup.  Such
- * a server does not vote until "pg_quorum rejoin", which needs it to be running.
+ * Return true if foreign data is a copy of this node's stopped server, and not a backup.  Such a
+ * server does not vote until "pg_quorum rejoin", which needs it to be running.
  */
 bool
 up_directory_is_moved_member(const Up *up)

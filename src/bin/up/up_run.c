@@ -306,7 +306,8 @@ wait_for_restore(const Up *up, Progress *progress)
 	printf("the data directory is no longer empty: waiting until \"pg_quorum restore\" has finished%s\n",
 		   up->exec ? ", and its server has been stopped with \"pg_ctl stop\"" : "");
 	while (!directory_is_empty(directory) &&
-		   (exists_in_directory(directory, RESTORE_MARKER_FILE) || (up->exec && up_server_is_running(up)) ||
+		   (exists_in_directory(directory, RESTORE_MARKER_FILE) ||
+			(up->exec && up_server_is_running(up)) ||
 			up_directory_classify(up, &name) != DIRECTORY_MEMBER))
 	{
 		if (interrupted() || !pause_between_rounds(up, progress))

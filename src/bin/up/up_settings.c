@@ -7,8 +7,8 @@
  * ALTER SYSTEM or "pg_quorum settings" at each start.
  *
  * Changes must first pass the checks of "pg_quorum settings", which are in the library.  The server
- * may be stopped, so "postgres -C" loads the library for us.  That needs a data directory that is not
- * locked, and gets one that consists of symbolic links and the new postgresql.auto.conf.
+ * may be stopped, so "postgres -C" loads the library for us.  That needs a data directory that is
+ * not locked, and gets one that consists of symbolic links and the new postgresql.auto.conf.
  */
 #include "up.h"
 
@@ -151,8 +151,8 @@ create_trial_directory(const Up *up, const char *trial)
 }
 
 /*
- * Return true if the server could start with these changes, and would apply them.  Otherwise log the
- * reason.  "dropped" may be NULL.  The member's configuration is not modified.
+ * Return true if the server could start with these changes, and would apply them.  Otherwise log
+ * the reason.  "dropped" may be NULL.  The member's configuration is not modified.
  */
 bool
 up_try_settings(const Up *up, const Settings *changes, const char *const *dropped)
@@ -194,7 +194,11 @@ connect_as_superuser(const Up *up)
 
 	libpq_env_hide();
 	if (up_server_is_running(up) && server_address(up->setup.server.directory, &host, &port))
-		conn = PQconnectdbParams(keywords, (const char *[]) {host, port, up->setup.superuser, up->setup.dbname, "10", NULL}, 0);
+	{
+		const char *values[] = {host, port, up->setup.superuser, up->setup.dbname, "10", NULL};
+
+		conn = PQconnectdbParams(keywords, values, 0);
+	}
 	libpq_env_restore();
 	return conn;
 }
@@ -255,7 +259,8 @@ write_settings(const Up *up, const Settings *changes, const char *const *dropped
 	conn = connect_as_superuser(up);
 	is_superuser = PQparameterStatus(conn, "is_superuser");
 	conf_update_file(path, dropped, changes);
-	works = is_superuser == NULL || strcmp(is_superuser, "on") != 0 || reload_and_test_session(up, conn);
+	works = is_superuser == NULL || strcmp(is_superuser, "on") != 0 ||
+		reload_and_test_session(up, conn);
 	PQfinish(conn);
 	if (!works)
 	{
