@@ -207,8 +207,8 @@ switch_effective_user(const struct passwd *user)
 bool
 is_pgdata_owner(void)
 {
+	const char *directory = getenv("PGDATA");
 	struct stat status;
 
-	return getenv("PGDATA") != NULL && stat(getenv("PGDATA"), &status) == 0 &&
-		status.st_uid == geteuid();
+	return directory != NULL && stat(directory, &status) == 0 && status.st_uid == geteuid();
 }
