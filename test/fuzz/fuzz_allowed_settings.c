@@ -22,6 +22,11 @@ static const struct config_generic known_setting = {.context = PGC_SIGHUP};
 #define pgq_find_setting(name) (&known_setting)
 #include "../../src/features/settings/settings_funcs.c" /* NOLINT(bugprone-suspicious-include) */
 
+void
+pgq_settings_require_known(const char *name)
+{
+}
+
 /* As people write them into commands; behind each of them something else may stand. */
 static const char *const secrets[] = {
 	"PGPASSWORD=geheim", "password = 'geheim'", "AWS_SECRET_ACCESS_KEY=ab12", "--repo1-cipher-pass=ab12",
