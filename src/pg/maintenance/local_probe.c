@@ -90,7 +90,7 @@ test_data_directory(char *problem)
 {
 	static const char *const others[] = {
 		".", "pg_quorum", "pg_logical/mappings", "pg_logical/snapshots", "pg_multixact/members",
-		"pg_multixact/offsets", XLOGDIR "/archive_status"
+		"pg_multixact/offsets", "pg_wal/archive_status"
 	};
 	static const char *const misleading_files[] = {RECOVERY_SIGNAL_FILE, BACKUP_LABEL_FILE};
 	bool		usable = test_startup_files(problem);
