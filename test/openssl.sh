@@ -17,7 +17,8 @@ for version; do
 	mkdir "$work/build"
 	git ls-files -z | xargs -0 cp --parents -t "$work/build"
 
-	# The compiler searches these directories before the system's.
-	CPATH=$work/openssl/include LIBRARY_PATH=$work/openssl/lib LD_RUN_PATH=$work/openssl/lib \
-		make -s -C "$work/build" -j2 WERROR=1 all fuzz-check TARGET=tls RUNS=500 FUZZ_CHECKS=build/fuzz/check/fuzz_tls
+	# The libraries are named by their paths, because PostgreSQL's flags make the linker search the system's directory first.
+	CPATH=$work/openssl/include LD_RUN_PATH=$work/openssl/lib \
+		make -s -C "$work/build" -j2 WERROR=1 OPENSSL_LIBS="$work/openssl/lib/libssl.so $work/openssl/lib/libcrypto.so" \
+		all fuzz-check TARGET=tls RUNS=500 FUZZ_CHECKS=build/fuzz/check/fuzz_tls
 done
