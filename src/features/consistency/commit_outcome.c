@@ -322,9 +322,7 @@ pgq_log_running_xacts_once_per_term(const QuorumView *view)
 void
 pgq_log_running_xacts_main(Datum arg)
 {
-	pqsignal(SIGTERM, die);		/* the default handler would exit even in a critical section (hazard
-								 * H297) */
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	(void) LogStandbySnapshot();
 	proc_exit(0);
 }

@@ -24,7 +24,6 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
-#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
@@ -228,8 +227,7 @@ pgq_check_worker_main(Datum arg)
 	static PgqCheckResults result;
 	bool		installed;
 
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	connect_to_database(&result, DatumGetInt32(arg));
 
 	StartTransactionCommand();

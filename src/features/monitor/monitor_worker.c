@@ -161,9 +161,7 @@ pgq_monitor_main(Datum arg)
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "pg_quorum http",
 												  ALLOCSET_DEFAULT_SIZES);
 
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 	if (address[0] == '\0' ||
 		!pg_atomic_compare_exchange_u32(&pgq_monitor->worker_pid, &no_pid, (uint32) MyProcPid))
 		proc_exit(0);

@@ -8,10 +8,10 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 
+#include "base/background_worker.h"
 #include "prewarm.h"
 
 /*
@@ -35,8 +35,7 @@ pgq_prewarm_main(Datum arg)
 	int			tasks = DatumGetInt32(arg);
 	uint64		bytes;
 
-	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 	if ((tasks & PGQ_PREWARM_LOAD_PAGES) != 0)
 		pgq_prewarm_load_pages();
 	else if (!RecoveryInProgress())

@@ -197,12 +197,7 @@ pgq_proxy_role_main(Datum database)
 {
 	PgqPasswords passwords;
 
-	/*
-	 * The default SIGTERM handler exits immediately, which would cause a PANIC during commit
-	 * (hazard H297).
-	 */
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	pgq_bgworker_connect_db_as_superuser(NULL, DatumGetObjectId(database));
 	SetConfigOption("default_transaction_read_only", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	SetCurrentStatementStartTimestamp();

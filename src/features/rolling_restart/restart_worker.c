@@ -26,8 +26,6 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
-#include "postmaster/interrupt.h"
-#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
@@ -621,9 +619,7 @@ pgq_rolling_restart_main(Datum arg)
 	MemoryContext context;
 	bool		adapted = false;
 
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	pgq_bgworker_connect_db_as_superuser(NULL, DatumGetObjectId(arg));
 	pgq_broadcast_wal_log_last_payload_again();
 	if (!OidIsValid(DatumGetObjectId(arg)))

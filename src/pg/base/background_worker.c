@@ -119,6 +119,19 @@ pgq_bgworker_is_running(BackgroundWorkerHandle **handle)
 	return false;
 }
 
+/*
+ * Install the signal handlers of a background worker, and unblock the signals.  on_sigterm is die()
+ * or SignalHandlerForShutdownRequest().  PostgreSQL's default handler exits immediately, which
+ * would cause a PANIC in a critical section (hazard H297).
+ */
+void
+pgq_bgworker_handle_signals(pqsigfunc on_sigterm)
+{
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	pqsignal(SIGTERM, on_sigterm);
+	BackgroundWorkerUnblockSignals();
+}
+
 /* Reload the configuration files if this process has received SIGHUP. */
 void
 pgq_reload_config_if_pending(void)

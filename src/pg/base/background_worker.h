@@ -25,6 +25,8 @@ extern bool pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHand
 
 extern bool pgq_bgworker_is_running(BackgroundWorkerHandle **handle);
 
+extern void pgq_bgworker_handle_signals(pqsigfunc on_sigterm);
+
 extern void pgq_reload_config_if_pending(void);
 
 extern void pgq_bgworker_connect_db_as_superuser(const char *database, Oid database_oid);

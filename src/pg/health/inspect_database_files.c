@@ -317,8 +317,7 @@ pgq_inspection_store_error_as_verdict(const ErrorData *edata)
 void
 pgq_inspection_database_main(Datum arg)
 {
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	is_database_worker = true;
 
 	/* emit_log_hook sees only messages that would be logged. */

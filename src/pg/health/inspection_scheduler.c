@@ -518,8 +518,7 @@ pgq_inspection_main(Datum arg)
 	List	   *databases;
 	List	   *suspects;
 
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
 	(void) pg_atomic_exchange_u32(&shared->has_suspects, 0);
 	if (is_full)

@@ -291,8 +291,7 @@ segment_check_is_due(void)
 void
 pgq_maintenance_main(Datum arg)
 {
-	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
 	pgq_database_list_save();
 	StartTransactionCommand();

@@ -106,9 +106,7 @@ pgq_external_slots_main(Datum arg)
 {
 	MemoryContext cycle_context;
 
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 	cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slots", ALLOCSET_DEFAULT_SIZES);
 	while (!should_exit())
 	{

@@ -506,9 +506,7 @@ pgq_slot_logger_main(Datum arg)
 	MemoryContext cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slot logger",
 														ALLOCSET_DEFAULT_SIZES);
 
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 	before_shmem_exit(on_logger_exit, (Datum) 0);
 	shared->latch = MyLatch;
 	logged.slots = MemoryContextAlloc(TopMemoryContext, max_replication_slots * sizeof(LoggedSlot));

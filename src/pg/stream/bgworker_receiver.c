@@ -28,8 +28,6 @@
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
-#include "postmaster/bgworker.h"
-#include "postmaster/interrupt.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
 #include "storage/procarray.h"
@@ -38,6 +36,7 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "base/slot_name.h"
@@ -179,10 +178,8 @@ error_if_stream_must_end(const PgqReceiver *receiver)
 void
 pgq_receiver_init_process(void)
 {
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, die);
 	pgq_stream_register_terminate_timeout();
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 }
 
 /*

@@ -143,9 +143,7 @@ pgq_archive_watch_main(Datum arg)
 {
 	int			inotify_fd = open_status_dir_inotify();
 
-	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 
 	while (!ShutdownRequestPending)
 	{

@@ -62,8 +62,7 @@ pgq_leader_page_test_main(Datum arg)
 	PGconn	   *conn;
 	PGresult   *result = NULL;
 
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
+	pgq_bgworker_handle_signals(die);
 	conninfo = pgq_conninfo_for_leader_database("pg_quorum page test");
 	if (conninfo == NULL)
 		proc_exit(0);
