@@ -43,10 +43,7 @@ typedef struct RestoredBackup
 	char	   *why;			/* receives the reason for a rejection */
 	ControlFileData control;
 	PgqTimelines history;		/* the leader's timeline history */
-	XLogRecPtr	start_lsn;		/* from backup_label, like the next three fields */
-	XLogRecPtr	checkpoint_lsn;
-	TimeLineID	tli;
-	bool		from_standby;
+	PgqBackupLabel label;
 	XLogRecPtr	end_lsn;		/* where recovery becomes consistent */
 	uint64		pages_read;
 } RestoredBackup;
@@ -54,7 +51,6 @@ typedef struct RestoredBackup
 static RestoredBackup backup;
 
 static bool check_control_file(void);
-static bool read_backup_label(void);
 static bool check_directories(void);
 static bool check_manifest(void);
 static bool load_leader_history(const PgqSource *leader, StringInfo text);
@@ -86,8 +82,12 @@ pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
 	if (!pgq_rejoin_peer_init_conninfo(&leader, journal->source_name, journal->source_host,
 									   journal->source_port))
 		return pgq_because(why, "%s", leader.conninfo_error);
-	valid = check_control_file() && read_backup_label() && check_directories() &&
-		check_manifest() && load_leader_history(&leader, &history_text) &&
+	if (!check_control_file())
+		return false;
+	if (!pgq_read_parked_backup_label(&backup.label))
+		return pgq_because(why, "the backup has no valid backup_label");
+	valid = check_directories() && check_manifest() &&
+		load_leader_history(&leader, &history_text) &&
 		create_wal_directory(linked, history_text.data) && read_wal_to_backup_end() &&
 		pgq_file_remove(RESTORED_XLOGDIR) && check_later_wal(&leader) &&
 		nftw(PGQ_PARKED_DATA "/global", check_file, 16, FTW_PHYS) == 0 &&
@@ -122,8 +122,9 @@ check_control_file(void)
 	return true;
 }
 
-static bool
-read_backup_label(void)
+/* Read the backup_label in PGQ_PARKED_DATA.  Returns false if it is missing or invalid. */
+bool
+pgq_read_parked_backup_label(PgqBackupLabel *label)
 {
 	char		text[4 * MAXPGPATH];
 	uint32		start[2];
@@ -131,11 +132,11 @@ read_backup_label(void)
 
 	(void) pgq_file_read(PGQ_PARKED_DATA "/" BACKUP_LABEL_FILE, text, sizeof(text));
 	if (sscanf(text, "START WAL LOCATION: %X/%X (file %8X%*s CHECKPOINT LOCATION: %X/%X",
-			   &start[0], &start[1], &backup.tli, &checkpoint[0], &checkpoint[1]) != 5)
-		return pgq_because(backup.why, "the backup has no valid backup_label");
-	backup.start_lsn = (uint64) start[0] << 32 | start[1];
-	backup.checkpoint_lsn = (uint64) checkpoint[0] << 32 | checkpoint[1];
-	backup.from_standby = strstr(text, "\nBACKUP FROM: standby\n") != NULL;
+			   &start[0], &start[1], &label->tli, &checkpoint[0], &checkpoint[1]) != 5)
+		return false;
+	label->start_lsn = (uint64) start[0] << 32 | start[1];
+	label->checkpoint_lsn = (uint64) checkpoint[0] << 32 | checkpoint[1];
+	label->from_standby = strstr(text, "\nBACKUP FROM: standby\n") != NULL;
 	return true;
 }
 
@@ -225,7 +226,7 @@ check_pages(const char *path, BlockNumber first_block)
 
 		if (++backup.pages_read % PAGES_PER_PAUSE == 0)
 			pgq_program_pause(1);
-		if (!PageIsNew(page.data) && (lsn < backup.start_lsn || lsn > backup.end_lsn) &&
+		if (!PageIsNew(page.data) && (lsn < backup.label.start_lsn || lsn > backup.end_lsn) &&
 			pg_checksum_page(page.data, block) != header->pd_checksum)
 			break;
 	}
@@ -252,7 +253,7 @@ load_leader_history(const PgqSource *leader, StringInfo text)
 		return pgq_because(backup.why, "%s", reason);
 	if (!pgq_timeline_parse(&backup.history, info.term, text->data, text->len))
 		return pgq_because(backup.why, "the timeline history of %s is invalid", leader->name);
-	if (pgq_timeline_of(&backup.history, backup.checkpoint_lsn + 1) != backup.tli)
+	if (pgq_timeline_of(&backup.history, backup.label.checkpoint_lsn + 1) != backup.label.tli)
 		return pgq_because(backup.why, "the backup is not on the timeline history of %s", leader->name);
 	return true;
 }
@@ -277,11 +278,12 @@ create_wal_directory(const PgqCloneLinks *linked, char *history_text)
 		return pgq_file_complain("create symbolic link", PARKED_XLOGDIR);
 	initStringInfo(&text);
 	for (char *line = strtok_r(history_text, "\n", &rest);
-		 line != NULL && strtoul(line, NULL, 10) < backup.tli; line = strtok_r(NULL, "\n", &rest))
+		 line != NULL && strtoul(line, NULL, 10) < backup.label.tli;
+		 line = strtok_r(NULL, "\n", &rest))
 		appendStringInfo(&text, "%s%s\n", text.len > 0 ? "\n" : "", line);
-	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%08X.history", backup.tli);
+	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%08X.history", backup.label.tli);
 	return pgq_directory_make(PARKED_XLOGDIR "/archive_status") &&
-		(backup.tli == 1 || pgq_file_replace(path, text.data, text.len));
+		(backup.label.tli == 1 || pgq_file_replace(path, text.data, text.len));
 }
 
 /* Read the WAL from the start of the backup to its end, and set backup.end_lsn. */
@@ -295,7 +297,7 @@ read_wal_to_backup_end(void)
 	if (reader == NULL)
 		return pgq_because(backup.why, "out of memory");
 	reader->system_identifier = backup.control.system_identifier;
-	XLogBeginRead(reader, backup.start_lsn);
+	XLogBeginRead(reader, backup.label.start_lsn);
 	while (backup.end_lsn == InvalidXLogRecPtr && XLogReadRecord(reader, &error) != NULL)
 	{
 		if (is_backup_end(reader))
@@ -311,12 +313,12 @@ read_wal_to_backup_end(void)
 static bool
 is_backup_end(XLogReaderState *reader)
 {
-	if (backup.from_standby)
-		return reader->ReadRecPtr >= backup.checkpoint_lsn &&
+	if (backup.label.from_standby)
+		return reader->ReadRecPtr >= backup.label.checkpoint_lsn &&
 			reader->EndRecPtr >= backup.control.minRecoveryPoint;
 	return XLogRecGetRmid(reader) == RM_XLOG_ID &&
 		(XLogRecGetInfo(reader) & ~XLR_INFO_MASK) == XLOG_BACKUP_END &&
-		memcmp(XLogRecGetData(reader), &backup.start_lsn, sizeof(XLogRecPtr)) == 0;
+		memcmp(XLogRecGetData(reader), &backup.label.start_lsn, sizeof(XLogRecPtr)) == 0;
 }
 
 /*
@@ -336,13 +338,13 @@ read_wal_page(XLogReaderState *reader pg_attribute_unused(), XLogRecPtr page,
 	ssize_t		got = -1;
 	int			file;
 
-	if (pgq_timeline_of(&backup.history, (segno + 1) * wal_segment_size) != backup.tli)
+	if (pgq_timeline_of(&backup.history, (segno + 1) * wal_segment_size) != backup.label.tli)
 	{
 		(void) pgq_because(backup.why, "the leader's history leaves timeline %u before the end of the backup",
-						   backup.tli);
+						   backup.label.tli);
 		return -1;
 	}
-	XLogFileName(name, backup.tli, segno, wal_segment_size);
+	XLogFileName(name, backup.label.tli, segno, wal_segment_size);
 	snprintf(restored, sizeof(restored), RESTORED_XLOGDIR "/%s", name);
 	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", name);
 	if (!pgq_file_exists(path))
@@ -371,7 +373,7 @@ static bool
 check_later_wal(const PgqSource *leader)
 {
 	return pgq_restore_command[0] != '\0' ||
-		pgq_rejoin_peer_has_wal_segment(leader, backup.tli, backup.end_lsn - 1) ||
+		pgq_rejoin_peer_has_wal_segment(leader, backup.label.tli, backup.end_lsn - 1) ||
 		pgq_because(backup.why, "%s no longer has the WAL since the backup, and quorum.restore_command is not set",
 					leader->name);
 }

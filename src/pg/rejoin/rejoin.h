@@ -117,6 +117,16 @@ extern bool pgq_clone_other_standby_has_data(const PgqJournal *journal,
 
 /* ---- clone_command.c, clone_verify.c ------------------------------------ */
 
+typedef struct PgqBackupLabel
+{
+	XLogRecPtr	start_lsn;
+	XLogRecPtr	checkpoint_lsn;
+	TimeLineID	tli;
+	bool		from_standby;
+} PgqBackupLabel;
+
+extern bool pgq_read_parked_backup_label(PgqBackupLabel *label);
+
 extern bool pgq_clone_command_run(PgqJournal *journal, const QuorumHardState *hard,
 								  const PgqCloneLinks *linked);
 

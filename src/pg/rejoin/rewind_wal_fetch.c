@@ -53,7 +53,6 @@ static bool fetch_from_member(SegmentSearch *search, const QuorumMember *member,
 							  XLogSegNo *missing_up_to);
 static bool fetch_from_archive(SegmentSearch *search);
 static bool verify_and_install_segment(const SegmentSearch *search, const char *origin);
-static XLogRecPtr read_backup_label_start_lsn(void);
 
 /*
  * Fetch the WAL segment that pg_rewind reported as missing into the pg_wal of PGQ_PARKED_DATA.
@@ -138,16 +137,16 @@ void
 pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard)
 {
 	static SegmentSearch search;
-	XLogRecPtr	redo = read_backup_label_start_lsn();
+	PgqBackupLabel label;
 	bool		present = true;
 
 	memset(&search, 0, sizeof(search));
 	search.hard = hard;
 	search.leader = journal->source;
-	search.segno = redo / wal_segment_size;
-	if (redo == InvalidXLogRecPtr ||
+	if (!pgq_read_parked_backup_label(&label) ||
 		!pgq_timeline_load_from(&search.history, PARKED_XLOGDIR, journal->term))
 		return;
+	search.segno = label.start_lsn / wal_segment_size;
 	while (present && (search.segno + 1) * wal_segment_size <= journal->fork.lsn)
 	{
 		present = fetch_segment(&search);
@@ -299,22 +298,4 @@ verify_and_install_segment(const SegmentSearch *search, const char *origin)
 		installed = rename(origin, path) == 0 && pgq_directory_sync(PGQ_PARKED_WAL);
 	(void) pgq_file_remove(PGQ_FETCHED_WAL);
 	return installed;
-}
-
-/*
- * Return the LSN at which recovery starts according to the backup_label that pg_rewind wrote, or
- * InvalidXLogRecPtr if it cannot be read.
- */
-static XLogRecPtr
-read_backup_label_start_lsn(void)
-{
-	FILE	   *label = fopen(PGQ_PARKED_DATA "/backup_label", "r");
-	uint32		high;
-	uint32		low;
-	bool		found = label != NULL &&
-		fscanf(label, "START WAL LOCATION: %X/%X", &high, &low) == 2;
-
-	if (label != NULL)
-		fclose(label);
-	return found ? (uint64) high << 32 | low : InvalidXLogRecPtr;
 }
