@@ -181,6 +181,8 @@ extern void http_buf_append_json_escaped(HttpBuffer *buf, const char *value);
 extern void http_buf_append_prometheus_escaped(HttpBuffer *buf, const char *value);
 extern void http_buf_append_html_escaped(HttpBuffer *buf, const char *value);
 
+extern void http_buf_append_duration(HttpBuffer *buf, int64_t us);
+
 extern void http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits);
 
 extern void http_buf_append_http_date(HttpBuffer *buf, time_t at);

@@ -8,6 +8,7 @@
  */
 #include "http.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -163,6 +164,22 @@ void
 http_buf_append_html_escaped(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_html);
+}
+
+/*
+ * Append a duration in the most readable unit, from milliseconds to hours.
+ */
+void
+http_buf_append_duration(HttpBuffer *buf, int64_t us)
+{
+	if (us < 1000000)
+		http_buf_printf(buf, "%" PRId64 " ms", (us + 500) / 1000);
+	else if (us < 120 * INT64_C(1000000))
+		http_buf_printf(buf, "%.1f s", (double) us / 1000000);
+	else if (us < 120 * INT64_C(60000000))
+		http_buf_printf(buf, "%" PRId64 " min", us / 60000000);
+	else
+		http_buf_printf(buf, "%" PRId64 " h", (us + INT64_C(1800000000)) / INT64_C(3600000000));
 }
 
 /*

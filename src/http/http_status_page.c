@@ -42,20 +42,6 @@ add_size(HttpBuffer *body, int64_t bytes)
 	http_buf_printf(body, unit == 0 || size >= 100 ? "%.0f %s" : "%.1f %s", size, units[unit]);
 }
 
-/* Append a duration in the most readable unit, from milliseconds to hours. */
-static void
-add_duration(HttpBuffer *body, int64_t us)
-{
-	if (us < 1000000)
-		http_buf_printf(body, "%" PRId64 " ms", (us + 500) / 1000);
-	else if (us < 120 * INT64_C(1000000))
-		http_buf_printf(body, "%.1f s", (double) us / 1000000);
-	else if (us < 120 * INT64_C(60000000))
-		http_buf_printf(body, "%" PRId64 " min", us / 60000000);
-	else
-		http_buf_printf(body, "%" PRId64 " h", (us + INT64_C(1800000000)) / INT64_C(3600000000));
-}
-
 /* ---- health summary ---- */
 
 static const char *const health_css_classes[] = {"healthy", "degraded", "down", "alone"};
@@ -206,7 +192,7 @@ add_lag_cell(const HttpMemberStats *stats, int64_t data_age_us, HttpBuffer *body
 	if (data_age_us > 0)
 	{
 		http_buf_append(body, "<div>data of ");
-		add_duration(body, data_age_us);
+		http_buf_append_duration(body, data_age_us);
 		http_buf_append(body, " ago</div>");
 		return;
 	}
@@ -220,7 +206,7 @@ add_lag_cell(const HttpMemberStats *stats, int64_t data_age_us, HttpBuffer *body
 	if (stats->delay_known && stats->delay_us >= 1000)
 	{
 		http_buf_append(body, ", ");
-		add_duration(body, stats->delay_us);
+		http_buf_append_duration(body, stats->delay_us);
 	}
 	http_buf_printf(body, "<span class=\"bar%s\" aria-hidden=\"true\"><i%s style=\"width:%d%%\"></i></span></div>",
 					stats->lag_bytes == 0 ? " none" : "",
@@ -279,7 +265,7 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 	if (snapshot->lease_reason != NULL)
 	{
 		http_buf_append(body, "<p>An unresponsive leader is replaced after ");
-		add_duration(body, snapshot->view.lease_us);
+		http_buf_append_duration(body, snapshot->view.lease_us);
 		http_buf_append(body, ": ");
 		/* The original text is also a metric label, so it is reworded only here. */
 		if (snapshot->view.lease_reason == QUORUM_LEASE_MEASURING)
@@ -354,7 +340,7 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 				http_buf_printf(body, "<li class=\"c%d\">", colour);
 				http_buf_append_html_escaped(body, describe_event(event->event));
 				http_buf_append(body, " <span class=\"quiet\">");
-				add_duration(body, took);
+				http_buf_append_duration(body, took);
 				http_buf_append(body, "</span></li>");
 			}
 			colour = (colour + 1) % 5;
@@ -380,7 +366,7 @@ add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuf
 	if (failover->took_over)
 	{
 		http_buf_append(body, "</strong> accepted writes ");
-		add_duration(body, failover->length_us);
+		http_buf_append_duration(body, failover->length_us);
 		http_buf_append(body, " after the change of leader began");
 	}
 	else
@@ -491,7 +477,7 @@ add_stale_check_warning(const HttpSnapshot *snapshot, HttpBuffer *body)
 	if (age < CHECK_STALE_US)
 		return;
 	http_buf_append(body, "<p class=\"warning\">quorum.check() ran ");
-	add_duration(body, age);
+	http_buf_append_duration(body, age);
 	http_buf_append(body, " ago. If it does not run within two minutes, raise max_worker_processes.</p>\n");
 }
 

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "drill_report_style.h"
+#include "http/http.h"
 
 /*
  * HTML table markup.  It has explicit ARIA roles, because on narrow screens the style sheet
@@ -40,24 +41,28 @@ static const char html_style[] = "<style>\n" PAGE_STYLE "</style>\n";
 char *
 drill_format_duration(int64 us)
 {
-	if (us < 1000000)
-		return psprintf(INT64_FORMAT " ms", (us + 500) / 1000);
-	if (us < 120 * INT64CONST(1000000))
-		return psprintf("%.1f s", us / 1000000.0);
-	return psprintf(INT64_FORMAT " min", us / 60000000);
+	char		text[32];
+	HttpBuffer	buf;
+
+	http_buf_init(&buf, text, sizeof(text));
+	http_buf_append_duration(&buf, us);
+	return pnstrdup(text, buf.length);
 }
 
-/* Append text escaped for HTML content or a quoted attribute.  Control characters are dropped. */
+/* Append text, which may be NULL, escaped for HTML content or a quoted attribute. */
 static void
 append_html_escaped(PQExpBuffer page, const char *text)
 {
-	for (; text != NULL && *text != '\0'; text++)
-	{
-		if (strchr("&<>\"'", *text) != NULL)
-			appendPQExpBuffer(page, "&#%d;", *text);
-		else if ((unsigned char) *text >= ' ')
-			appendPQExpBufferChar(page, *text);
-	}
+	HttpBuffer	buf;
+	size_t		size;
+
+	if (text == NULL)
+		return;
+	size = strlen(text) * strlen("&quot;") + 1;
+	http_buf_init(&buf, pg_malloc(size), size);
+	http_buf_append_html_escaped(&buf, text);
+	appendBinaryPQExpBuffer(page, buf.bytes, buf.length);
+	free(buf.bytes);
 }
 
 static void
