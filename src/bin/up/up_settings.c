@@ -187,18 +187,14 @@ up_try_settings(const Up *up, const Settings *changes, const char *const *droppe
 static PGconn *
 connect_as_superuser(const Up *up)
 {
-	const char *keywords[] = {"host", "port", "user", "dbname", "connect_timeout", NULL};
 	char	   *host = NULL;
 	char	   *port = NULL;
 	PGconn	   *conn = NULL;
 
 	libpq_env_hide();
 	if (up_server_is_running(up) && server_address(up->setup.server.directory, &host, &port))
-	{
-		const char *values[] = {host, port, up->setup.superuser, up->setup.dbname, "10", NULL};
-
-		conn = PQconnectdbParams(keywords, values, 0);
-	}
+		conn = connect_with("connect_timeout=10", "host", host, "port", port,
+							"user", up->setup.superuser, "dbname", up->setup.dbname, NULL);
 	libpq_env_restore();
 	return conn;
 }
