@@ -258,6 +258,17 @@ extern bool option_forward_as_server_compression(const Option *option, char *val
 	CUSTOM_OPTION("max-rate", 0, option_forward_rate, passed), \
 	CUSTOM_OPTION("compress", 0, option_forward_as_server_compression, passed)
 
+/* Return the bytes as an allocated string of lower-case hex digits. */
+static inline char *
+hex_string(const void *bytes, size_t length)
+{
+	char	   *text = pg_malloc0(2 * length + 1);
+
+	for (size_t i = 0; i < length; i++)
+		sprintf(text + 2 * i, "%02x", ((const unsigned char *) bytes)[i]);
+	return text;
+}
+
 /* ---- terminal_text_formatting.c ----------------------------------------------------------- */
 
 /* ANSI SGR parameters for terminal_colour_escape(): green, yellow, red, reset. */

@@ -169,11 +169,11 @@ append_json_string(PQExpBuffer text, const char *value)
 	appendPQExpBufferChar(text, '"');
 }
 
+/* Append a string as it appears in a protocol message: in hex, with its terminator. */
 static void
-append_hex(PQExpBuffer text, const char *bytes, size_t length)
+append_hex(PQExpBuffer text, const char *string)
 {
-	for (size_t i = 0; i < length; i++)
-		appendPQExpBuffer(text, "%02x", (unsigned char) bytes[i]);
+	appendPQExpBufferStr(text, hex_string(string, strlen(string) + 1));
 }
 
 /* Append the members' ports, or their hosts if "ports" is false, separated by commas. */
@@ -391,17 +391,17 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
 					  "    # The role needs a line in pg_hba.conf with \"trust\" for the address of this host.\n"
 					  "    option tcp-check\n    tcp-check connect\n    tcp-check send-binary %08x00030000",
 					  length);
-	append_hex(text, "user", 5);
-	append_hex(text, user, strlen(user) + 1);
-	append_hex(text, "database", 9);
-	append_hex(text, target->check_database, strlen(target->check_database) + 1);
+	append_hex(text, "user");
+	append_hex(text, user);
+	append_hex(text, "database");
+	append_hex(text, target->check_database);
 	if (target->proxy_supported)
 	{
-		append_hex(text, "options", 8);
-		append_hex(text, no_proxy, strlen(no_proxy) + 1);
+		append_hex(text, "options");
+		append_hex(text, no_proxy);
 	}
 	appendPQExpBuffer(text, "00\n    tcp-check send-binary 51%08x", (uint32) strlen(sql) + 5);
-	append_hex(text, sql, strlen(sql) + 1);
+	append_hex(text, sql);
 	appendPQExpBufferStr(text, "5800000004\n    tcp-check expect binary 440000000b00010000000174\n");
 }
 

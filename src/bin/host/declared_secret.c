@@ -25,16 +25,6 @@
 /* What declared_secret_read() has read from the command's one secret file, which may be a pipe. */
 static const char *last_text = NULL;
 
-static char *
-key_to_hex(const uint8 *key)
-{
-	char	   *text = pg_malloc(2 * (size_t) PGQ_KEY_SIZE + 1);
-
-	for (size_t i = 0; i < PGQ_KEY_SIZE; i++)
-		sprintf(text + 2 * i, "%02x", key[i]);
-	return text;
-}
-
 /* Remove all white space and quotes, which editors, shells and templates add or drop. */
 static void
 strip_decoration(char *text)
@@ -160,7 +150,7 @@ declared_secret_read(const char *path)
 	}
 	if (!pgq_hkdf(key, sizeof(key), text, strlen(text), "pg_quorum 2 declared secret"))
 		pg_fatal("OpenSSL could not derive the cluster secret from the secret file");
-	return psprintf(PGQ_SECRET_PREFIX "%s", key_to_hex(key));
+	return psprintf(PGQ_SECRET_PREFIX "%s", hex_string(key, PGQ_KEY_SIZE));
 }
 
 /*
@@ -173,7 +163,7 @@ declared_secret_password(const char *secret)
 
 	if (!pgq_secret_derive_key(key, secret, strlen(secret), PGQ_KEY_PASSWORD))
 		pg_fatal("could not derive the replication password from the secret file");
-	return key_to_hex(key);
+	return hex_string(key, PGQ_KEY_SIZE);
 }
 
 /*

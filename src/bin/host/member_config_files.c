@@ -281,13 +281,10 @@ char *
 random_hex(int bytes)
 {
 	unsigned char raw[64];
-	char	   *text = pg_malloc(2 * bytes + 1);
 
 	if (bytes > (int) sizeof(raw) || getrandom(raw, bytes, 0) != bytes)
 		pg_fatal("could not generate random numbers");
-	for (int i = 0; i < bytes; i++)
-		sprintf(text + 2 * i, "%02x", raw[i]);
-	return text;
+	return hex_string(raw, bytes);
 }
 
 /*
