@@ -117,8 +117,6 @@ pgq_stream_init(void)
 {
 	static PGQ_FUNCTION_TABLE(WalReceiverFunctionsType, wrapped);
 
-	/* the walreceiver's own load_file() finds the library loaded, so it does nothing */
-	load_file("libpqwalreceiver", false);
 	if (WalReceiverFunctions == NULL)
 		elog(ERROR, "libpqwalreceiver did not initialize correctly");
 

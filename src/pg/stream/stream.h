@@ -20,7 +20,7 @@
 /* ---- stream.c ----------------------------------------------------------- */
 
 /*
- * Load libpqwalreceiver and replace WalReceiverFunctions with our wrappers.  Called from _PG_init()
+ * Replace the functions of libpqwalreceiver with our wrappers.  Called from _PG_init()
  * in the postmaster.
  */
 extern void pgq_stream_init(void);
