@@ -176,7 +176,7 @@ sql_change('role-connection-limit', qr/too many connections/, "ALTER ROLE $ROLE 
 sql_change('role-password-changed', qr/password/, "ALTER ROLE $ROLE PASSWORD 'changed'");
 sql_change('role-settings', $NO_CAUSE, join('; ', map { "ALTER ROLE $ROLE SET $_" } 'statement_timeout = 1', 'idle_session_timeout = 1000',
 	'default_transaction_isolation = serializable', 'search_path = nowhere', 'standard_conforming_strings = off', 'bytea_output = escape'), clone => 1);
-sql_change('role-resource-limits', qr/temp_file_limit/, "ALTER ROLE $ROLE SET temp_file_limit = 0; ALTER ROLE $ROLE SET work_mem = 64");
+sql_change('role-resource-limits', $NO_CAUSE, "ALTER ROLE $ROLE SET temp_file_limit = 0; ALTER ROLE $ROLE SET work_mem = 64");
 sql_change('role-library-missing', qr/pg_absent/, "ALTER ROLE $ROLE SET session_preload_libraries = pg_absent");
 sql_change('role-privileges-dropped', qr/permission denied|grants/, "DROP OWNED BY $ROLE");
 sql_change('pg_ls_dir-revoked', qr/pg_ls_dir/, "REVOKE ALL ON FUNCTION pg_ls_dir(text, boolean, boolean) FROM $ROLE");

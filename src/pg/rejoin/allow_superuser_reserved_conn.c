@@ -1,12 +1,12 @@
 /*
  * allow_superuser_reserved_conn.c
- *	  Exempt the session of a rewind from the connection limits that applications can use up.
+ *	  Exempt the session of a rewind from the limits that are meant for applications.
  *
  * pg_rewind needs an ordinary connection to the leader, but after a failover the clients reconnect
  * first.  They may take all of max_connections, or the CONNECTION LIMIT of the database.  The
  * session may therefore use the slots reserved for superusers, and ignores the limits of database
  * and role.  The role gains little: it can read all data anyway, and those limits do not apply to
- * its walsenders.
+ * its walsenders.  temp_file_limit is lifted too, because the list of files can exceed work_mem.
  *
  * Runs in a starting backend.  rejoin_peer.c handles the case that the reserved slots are taken
  * too.
@@ -19,6 +19,7 @@
 #include "replication/walsender.h"
 #include "utils/acl.h"
 #include "utils/backend_status.h"
+#include "utils/guc.h"
 
 #include "base/compat.h"
 #include "base/program.h"
@@ -55,6 +56,7 @@ pgq_rewind_allow_reserved_connection(const struct Port *port)
 		!has_rolreplication(get_role_oid(port->user_name, true)))
 		return false;
 	pgq_allow_reserved_connections(0);
+	SetConfigOption("temp_file_limit", "-1", PGC_SUSET, PGC_S_OVERRIDE);
 	MyBackendType = B_WAL_SENDER;
 	RegisterXactCallback(restore_backend_type, NULL);
 	return true;
