@@ -21,7 +21,7 @@
 #define QUORUM_ROUND_MIN_US			50000
 #define QUORUM_ROUND_MAX_US			1000000
 
-static const char unfit_history[] = "its timeline history does not match its WAL";
+static const char unfit_history[] = QUORUM_HISTORY_TEXT;
 
 static QuorumTime
 clamp(QuorumTime value, QuorumTime low, QuorumTime high)
@@ -103,13 +103,13 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 	else if (!quorum_walpos_known(node->facts.position))
 		why = "the end of its WAL is not known";
 	else if (node->facts.fsync_off)
-		why = "fsync or full_page_writes is off";
+		why = QUORUM_FSYNC_TEXT;
 	else if (node->facts.postmaster_hangs)
-		why = "its postmaster or startup process is hung";
+		why = QUORUM_HUNG_TEXT;
 	else if (!node->facts.promotable)
 		why = unfit_history;
 	else if (too_many_terms(node))
-		why = "too many terms have passed without a promotion";
+		why = QUORUM_TERMS_TEXT;
 	else if (quorum_pause_holds(node))
 		why = QUORUM_PAUSED_TEXT;
 	if (reason != NULL)

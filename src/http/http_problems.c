@@ -29,6 +29,9 @@
 	{severity, .text = OWN_REASON, .reason = words, .from_probe = true, \
 	.advice = "Correct the cause. For details, and to repeat the test, run:", .command = "pg_quorum check"}
 
+/* A fault that keeps a member from being elected, and that only the member itself knows. */
+#define OWN_OBSTACLE(words) {HTTP_FAILURE, .text = OWN_REASON, .reason = (words)}
+
 const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_UNREACHABLE] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
 		.advice = "Start the member's server, or repair the network between the members."},
@@ -71,6 +74,10 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
 		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
 		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
+	[HTTP_PROBLEM_FSYNC_OFF] = OWN_OBSTACLE(QUORUM_FSYNC_TEXT),
+	[HTTP_PROBLEM_HUNG] = OWN_OBSTACLE(QUORUM_HUNG_TEXT),
+	[HTTP_PROBLEM_UNFIT_HISTORY] = OWN_OBSTACLE(QUORUM_HISTORY_TEXT),
+	[HTTP_PROBLEM_TOO_MANY_TERMS] = OWN_OBSTACLE(QUORUM_TERMS_TEXT),
 	[HTTP_PROBLEM_ADDRESS_MISMATCH] = {HTTP_NOTE, .text = OWN_REASON,
 		.reason = PGQ_ADDRESS_MISMATCH_TEXT},
 	[HTTP_PROBLEM_CANNOT_FOLLOW] = PROBE_FAILURE(HTTP_FAILURE, "could not follow the next leader"),
