@@ -299,6 +299,7 @@ guard_check(TimeLineID tli)
 		pg_atomic_read_u64(&pgq_shared->fence_term) == tli;
 	if (elected && pgq_logend_reached())
 	{
+		pgq_restart_mark_standby();	/* PostgreSQL exits if it cannot remove standby.signal */
 		pgq_short_timeline_ensure_segments();
 		pgq_archive_rebuild_status_files();
 		pgq_redo_kill_lock_hoarders_at_promotion();
