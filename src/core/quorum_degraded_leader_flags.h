@@ -19,8 +19,8 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DEGRADED_FILES		0x2000	/* files cannot be created or written */
 #define QUORUM_DEGRADED_DATABASE	0x1000	/* the host lacks the locale of a database */
 #define QUORUM_DEGRADED_DAMAGE		0x0800	/* pages, WAL or files are invalid or missing (G10) */
-#define QUORUM_DEGRADED_LIMIT		0x0400	/* the leader has reached a limit of PostgreSQL, such as
-											 * transaction ID wraparound or max_connections */
+#define QUORUM_DEGRADED_LIMIT		0x0400	/* it is read-only by default, or is the leader and has
+											 * reached a limit such as max_connections */
 #define QUORUM_DEGRADED_COLLATION	0x0200	/* the host's collation library differs from the one
 											 * that built the indexes */
 #define QUORUM_DEGRADED_TABLESPACE	0x0100	/* the file system of a tablespace is nearly full */

@@ -204,7 +204,7 @@ change('wal-level-minimal', qr/wal_level/, setting('wal_level = minimal'));
 change('recovery-target', qr/recovery.target/, setting("recovery_target_name = 'before_upgrade'"));
 change('standby-settings', $NO_CAUSE, setting("primary_conninfo = 'port=1'\nprimary_slot_name = 'other'\nrecovery_min_apply_delay = '1h'"));
 change('synchronous-standby-names', $NO_CAUSE, setting("synchronous_standby_names = 'absent'"));
-change('read-only-by-default', qr/read.only/, setting('default_transaction_read_only = on'), places => ['standby']);
+change('read-only-by-default', qr/read.only/, setting('default_transaction_read_only = on'), places => [qw(standby all)]);
 change('limits-lowered', $NO_CAUSE, setting("max_connections = 10\nmax_worker_processes = 0"));
 change('limits-raised', $NO_CAUSE, setting("max_connections = 30\nmax_prepared_transactions = 5"));
 change('too-many-processes', qr/too many|out of range|max_connections/, setting('max_connections = 262143'));

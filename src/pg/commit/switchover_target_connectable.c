@@ -248,6 +248,9 @@ reject_degraded_target(const QuorumView *view, const char *name)
 	QuorumDegradation severe = QUORUM_DEGRADED_SEVERE &
 		~(view->sync.need <= 1 ? QUORUM_DEGRADED_FOLLOWERS : 0);
 
+	/* All members may be read-only for maintenance. */
+	if (self != NULL)
+		severe &= ~(self->lacks & QUORUM_DEGRADED_LIMIT);
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];

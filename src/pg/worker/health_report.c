@@ -98,7 +98,8 @@ collect_health_problems(const QuorumFacts *facts)
 		problems |= QUORUM_DEGRADED_SESSIONS;
 	if (!is_primary && pgq_local_state_postmaster_is_slow())
 		problems |= QUORUM_DEGRADED_SESSIONS;
-	if (is_primary && pgq_health_describe_reached_limit() != NULL)
+	if (is_primary ? pgq_health_describe_reached_limit() != NULL :
+		pg_atomic_read_u32(&pgq_health_shared->read_only) != 0)
 		problems |= QUORUM_DEGRADED_LIMIT;
 	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
 		problems |= QUORUM_DEGRADED_FILES;
