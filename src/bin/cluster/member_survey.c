@@ -548,18 +548,23 @@ is_transient_failure(const Endpoint *e)
 }
 
 /*
- * Return true if the first server is running but we seem to be in the wrong database: it does not
- * exist, lacks the extension, or is not accessible to the role.
+ * Return true if no member has responded, and a running server suggests that we are in the wrong
+ * database: it does not exist, lacks the extension, or is not accessible to the role.
  */
 static bool
 should_try_next_database(const Survey *survey)
 {
-	const Endpoint *e = &survey->endpoints.list[0];
+	for (int i = 0; i < survey->endpoints.count && survey->reference == NULL; i++)
+	{
+		const Endpoint *e = &survey->endpoints.list[i];
 
-	return survey->reference == NULL && e->error != NULL && !e->hangs &&
-		(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !is_transient_failure(e)) ||
-		 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
-		 strcmp(e->sqlstate, "28000") == 0);
+		if (e->error != NULL && !e->hangs &&
+			(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !is_transient_failure(e)) ||
+			 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
+			 strcmp(e->sqlstate, "28000") == 0))
+			return true;
+	}
+	return false;
 }
 
 /*
