@@ -19,12 +19,15 @@
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
-#include "utils/pg_locale.h"
 #include "utils/syscache.h"
 
 #include "base/compat.h"
 #include "health.h"
 #include "wal/controlfile.h"
+
+/* The header below would include the ICU headers, which may not be installed. */
+#undef USE_ICU
+#include "utils/pg_locale.h"
 
 /*
  * Return true if this host lacks the locale for the category LC_COLLATE or LC_CTYPE.  We
