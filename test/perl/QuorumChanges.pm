@@ -9,6 +9,7 @@
 #	places		where the change can be made: leader, standby or all, or catalog for SQL that reaches all members;
 #	clone		the trial also clones a member;
 #	deliberate	the change turns automation off, so a warning is enough;
+#	repaired	the member must write this file again by itself;
 #	firewall	the change needs a network namespace.
 package QuorumChanges;
 
@@ -118,7 +119,7 @@ change('password-file-removed', qr/password/, removed("$KEYS/pgpass"));
 change('password-file-readable', qr/password/, mode(0644, "$KEYS/pgpass"));
 change('password-file-outdated', qr/password/, written("$KEYS/pgpass", "*:*:*:$ROLE:outdated\n"));
 change('certificate-removed', qr/certificate|SSL/, removed("$KEYS/server.pem"));
-change('root-certificate-emptied', qr/certificate/, written("$KEYS/root.crt", ''));
+change('root-certificate-emptied', qr/certificate/, written("$KEYS/root.crt", ''), repaired => "$KEYS/root.crt");
 change('key-directory-removed', qr/secret|password/, removed($KEYS));
 
 # ---- files: the configuration ----
@@ -141,7 +142,7 @@ change('empty-directory-removed', qr/pg_twophase/, removed('pg_twophase'));
 change('unused-directories-removed', qr/pg_s|archive_status/, removed('{pg_serial,pg_snapshots,pg_wal/archive_status}'));
 change('wal-directory-read-only', qr/pg_wal/, mode(0500, 'pg_wal'), places => ['standby']);
 change('slot-directory-read-only', qr/pg_replslot/, mode(0500, 'pg_replslot'));
-change('control-file-read-only', qr/pg_control/, mode(0400, 'global/pg_control'), places => ['leader']);
+change('control-file-read-only', qr/pg_control/, sub { $_[0]->query('CHECKPOINT'); mode(0400, 'global/pg_control')->(@_) }, places => ['leader']);
 change('version-file-removed', qr/PG_VERSION/, removed('PG_VERSION'));
 change('history-files-removed', qr/history/, removed('pg_wal/*.history'));
 change('standby-signal-removed', $NO_CAUSE, removed('standby.signal'));

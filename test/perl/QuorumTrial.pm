@@ -348,6 +348,10 @@ sub trial
 
 	$change->{make}->($_) for $place eq 'all' ? @members : $place eq 'standby' ? $standby : $leader;
 	settle($PATIENCE_SECONDS) if $place eq 'catalog';
+	for my $member ($change->{repaired} ? @members : ())
+	{
+		wait_for($PATIENCE_SECONDS, sub { -s $member->path($change->{repaired}) }) or die "$member->{name} does not repair the file\n";
+	}
 
 	my $restart = [ restart => \&restart, $standby ];
 	my @steps = ($change->{clone} ? [ clone => \&clone, $standby ] : (), [ failover => \&fail_over, $standby ]);
@@ -409,7 +413,7 @@ sub main
 END
 {
 	local $? = $?;
-	$_->crash for @members;
+	$_->crash, delete $_->{held} for @members;
 	run('chmod', '-R', 'u+rwX', "$root/data") if defined $root;
 }
 

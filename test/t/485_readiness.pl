@@ -11,7 +11,9 @@ use List::Util qw(max min);
 use PostgreSQL::Test::Cluster ();
 
 my $FIXED_TRIALS = 'pg_rewind-broken:leader:new state-removed:leader:converted library-truncated:leader:new '
-  . 'public-privileges-revoked:catalog:converted quorum-port-rejected:standby:new';
+  . 'public-privileges-revoked:catalog:converted quorum-port-rejected:standby:new fsync-off:standby:new '
+  . 'walreceiver-library-removed:leader:converted role-resource-limits:catalog:new standby-signal-removed:all:converted '
+  . 'read-only-by-default:standby:converted';
 my @KINDS = qw(new converted);
 
 my $seed = $ENV{SEED} // 1;
