@@ -55,8 +55,8 @@ pgq_rewind_allow_reserved_connection(const struct Port *port)
 		strcmp(port->application_name, PGQ_PROGRAM_NAME) != 0 ||
 		!has_rolreplication(get_role_oid(port->user_name, true)))
 		return false;
-	pgq_allow_reserved_connections(0);
 	SetConfigOption("temp_file_limit", "-1", PGC_SUSET, PGC_S_OVERRIDE);
+	pgq_allow_reserved_connections(0);
 	MyBackendType = B_WAL_SENDER;
 	RegisterXactCallback(restore_backend_type, NULL);
 	return true;
