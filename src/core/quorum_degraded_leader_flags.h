@@ -28,9 +28,10 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 /* Flags that make a member a damaged one (rule G10). */
 #define QUORUM_DEGRADED_ANY_DAMAGE	(QUORUM_DEGRADED_DAMAGE | QUORUM_DEGRADED_COLLATION)
 
-/* Their descriptions, which the health classification searches for in a member's status reason. */
+/* Descriptions of flags, which the health classification recognizes in a status reason. */
 #define QUORUM_DAMAGE_TEXT		"files are missing or damaged"
 #define QUORUM_COLLATION_TEXT	"its collation library does not match the indexes"
+#define QUORUM_LIMIT_TEXT		"it refuses logins or writes"
 
 /*
  * First minor version of the message format that carries the degradation flags.  Members running an

@@ -141,7 +141,7 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 		{QUORUM_DEGRADED_FILES, "files cannot be created in its data directory"},
 		{QUORUM_DEGRADED_DATABASE, "its host lacks the locale of a database"},
 		{QUORUM_DEGRADED_DAMAGE, QUORUM_DAMAGE_TEXT},
-		{QUORUM_DEGRADED_LIMIT, "it refuses logins or writes"},
+		{QUORUM_DEGRADED_LIMIT, QUORUM_LIMIT_TEXT},
 		{QUORUM_DEGRADED_COLLATION, QUORUM_COLLATION_TEXT},
 		{QUORUM_DEGRADED_TABLESPACE, "a tablespace is nearly full"},
 		{QUORUM_DEGRADED_SPACE, "its disk is nearly full"},

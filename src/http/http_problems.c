@@ -69,6 +69,7 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_COLLATION] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_COLLATION_TEXT,
 		.advice = "Install the matching library, or rebuild the indexes. For the steps, run:",
 		.command = "pg_quorum check"},
+	[HTTP_PROBLEM_LIMIT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_LIMIT_TEXT},
 	[HTTP_PROBLEM_UNFOLLOWABLE] = {HTTP_FAILURE, .text = OWN_REASON,
 		.reason = PGQ_UNFOLLOWABLE_TEXT},
 	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
