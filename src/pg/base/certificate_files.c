@@ -298,10 +298,17 @@ verify_chain(STACK_OF(X509) *chain, const char *root_file)
 	return error;
 }
 
+/* Match wildcards as libpq does.  OpenSSL would reject "*.domain", and accept "db*.a.domain". */
 static bool
 is_issued_for_host(X509 *cert, const char *host)
 {
-	return X509_check_ip_asc(cert, host, 0) == 1 || X509_check_host(cert, host, 0, 0, NULL) == 1;
+	char		wildcard[QUORUM_HOST_SIZE + 1];
+
+	snprintf(wildcard, sizeof(wildcard), "*%s", host + strcspn(host, "."));
+	return X509_check_ip_asc(cert, host, 0) == 1 ||
+		X509_check_host(cert, host, 0, X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1 ||
+		(wildcard[1] != '\0' &&
+		 X509_check_host(cert, wildcard, 0, X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1);
 }
 
 /*
