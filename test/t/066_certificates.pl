@@ -158,12 +158,18 @@ ok(!-e directory(5) . '/server.key', "... and has not the leader's key");
 wait_until('the reason', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /could not follow it: its certificate fails verification/ });
 like_eventually(sub { (run_it('pg_quorum', 'status', '-D', directory($own)))[1] }, qr/n5.*certificate/, '... which status explains');
 
-certify(directory(5), 'another.host');
-reload(5);
-wait_until('the host name', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /not issued for the host/ });
-certify(directory(5));
-reload(5);
-wait_until('no reason', sub { (ask(5, q{SELECT coalesce(reason, '') FROM quorum.status}) // 'follow') !~ /follow/ });
+# libpq accepts a wildcard only for the whole first label.
+for my $names ([ '12*.0.0.1', '*.0.0.1' ], [ 'another.host', '127.0.0.1' ])
+{
+	my ($rejected, $accepted) = @$names;
+
+	certify(directory(5), $rejected);
+	reload(5);
+	wait_until('the host name', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /not issued for the host/ });
+	certify(directory(5), $accepted);
+	reload(5);
+	wait_until('no reason', sub { (ask(5, q{SELECT coalesce(reason, '') FROM quorum.status}) // 'follow') !~ /follow/ });
+}
 like(succeeds(@join), qr/"n5" is now a voter/, 'with a certificate, the same command makes it a voter');
 
 certify($work);
