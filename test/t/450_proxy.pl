@@ -251,6 +251,10 @@ $password{app} = 'neu';
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... gets in when it is there');
 like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $stays, '... and stays');
 
+on_leader('ALTER DATABASE tenant OWNER TO plain');
+is(client($near, 'plain', q{CREATE TABLE owned (); SELECT pg_has_role('pg_database_owner', 'member')}, 'dbname=tenant'), "t\n",
+	'the owner of a database has the privileges of pg_database_owner');
+
 # ---- tickets --------------------------------------------------------------------------------------------
 
 my ($secret) = split /\n/, slurp_file(directory($leader) . '/pg_quorum.secret');

@@ -316,6 +316,7 @@ reject_if_only_reserved_slots_left(void)
 	int			reserved = OidIsValid(exempt) && has_privs_of_role(login.profile.role, exempt) ?
 		pgq_superuser_reserved_connections() : pgq_reserved_connections();
 
+	pgq_role_forget_memberships();
 	if (reserved > 0 && !pgq_have_free_procs(reserved))
 		ereport(FATAL,
 				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),

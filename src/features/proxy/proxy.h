@@ -286,6 +286,7 @@ extern void pgq_proxy_launch_role_repair_if_needed(Oid database);
 
 extern PGDLLEXPORT void pgq_proxy_role_main(Datum database);
 
+extern void pgq_role_forget_memberships(void);
 extern bool pgq_role_is_privileged(Oid role);
 
 #endif							/* PGQ_PROXY_H */

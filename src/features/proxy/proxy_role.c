@@ -228,6 +228,17 @@ pgq_proxy_role_main(Datum database)
 }
 
 /*
+ * Evict a role from PostgreSQL's caches of memberships, each of which holds one role.  What they
+ * learn before the database is opened lacks pg_database_owner, and misses invalidations.
+ */
+void
+pgq_role_forget_memberships(void)
+{
+	(void) has_privs_of_role(ROLE_PG_DATABASE_OWNER, ROLE_PG_MONITOR);
+	(void) is_member_of_role(ROLE_PG_DATABASE_OWNER, ROLE_PG_MONITOR);
+}
+
+/*
  * Return true if the role is too powerful for its sessions to be forwarded: it has REPLICATION, or
  * is a member of pg_execute_server_program, pg_write_server_files or any role with SUPERUSER or
  * CREATEROLE (rule J6).  Reads shared catalogs only, so it can be called before a database is
@@ -255,5 +266,6 @@ pgq_role_is_privileged(Oid role)
 	}
 	systable_endscan(scan);
 	table_close(roles, AccessShareLock);
+	pgq_role_forget_memberships();
 	return found;
 }

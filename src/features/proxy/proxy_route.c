@@ -180,6 +180,7 @@ pgq_proxy_read_privileges(PgqLoginProfile *profile)
 		return;
 	profile->is_privileged = pgq_role_is_privileged(profile->role);
 	profile->is_monitor = has_privs_of_role(profile->role, ROLE_PG_MONITOR);
+	pgq_role_forget_memberships();
 }
 
 /* ---- Route ---- */
