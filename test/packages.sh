@@ -130,9 +130,10 @@ test_production() { on_booted_hosts production; }
 test_ansible()
 {
 	below=build
+	[ -x "$roots/minio/bin/minio" ] || micromamba create -y -p "$roots/minio" -c conda-forge minio-server || return
 	in_layer "" ansible ../deploy/ansible_setup.sh &&
 		confined --net sh test/deploy/ansible.sh "$roots/$suite.ansible-hosts" \
-			"$roots/$suite.ansible/changes:$roots/$suite.build/changes:$roots/$suite" "$packages"
+			"$roots/$suite.ansible/changes:$roots/$suite.build/changes:$roots/$suite" "$packages" "$roots/minio/bin/minio"
 }
 
 test_rpm()

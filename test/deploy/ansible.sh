@@ -2,11 +2,12 @@
 # ansible.sh
 #	Runs the example playbook over SSH against hosts that boot systemd: make ansible-test.
 #
-# usage: ansible.sh DIRECTORY LAYERS PACKAGES, from test/packages.sh
+# usage: [STEPS="debian pgdg ..."] ansible.sh DIRECTORY LAYERS PACKAGES MINIO, from test/packages.sh
 # The Red Hat hosts are imitated: Debian's programs with the paths and the unit of PGDG's packages.
 set -eu
 . test/packages/hosts.sh
-work=$1
+. test/deploy/services.sh
+work=$1 minio=$4
 
 layers=$2 volumes="$3:/built $PWD:/sources"
 release=$(ls "$3" | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
@@ -16,6 +17,9 @@ say() { echo "== $1"; }
 in_project() { on control env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/bin ANSIBLE_PIPELINING=true sh -euc "cd /root/cluster; $1"; }
 main_process() { on "$1" systemctl show --property=MainPID --value "$unit"; }
 runs_another_process() { [ "$(main_process "$1")" != "$2" ] && [ "$(main_process "$1")" != 0 ]; }
+block() { test/pages/block.sh ansible.md "$1"; }
+follow() { on "$1" sh -euc "cd /; $(block "$2")"; }
+leader() { sql alpha 'SELECT leader FROM quorum.status'; }
 is_healthy() { on beta pg_quorum status -D "$data" | grep '^ healthy: .* 3 voters'; }
 sql() { on "$1" su - postgres -c "psql -XAtc \"$2\""; }
 has_row() { [ "$(sql "$1" 'TABLE written')" = 1 ]; }
@@ -108,65 +112,177 @@ for name in $hosts; do boot_host "$name" "$layers" "$volumes"; done
 wait_until 20 'the control node runs' on control true
 on control env HOME=/root sh -euc "cd /sources; $(test/pages/block.sh ansible.md 'cp -R' | sed 's,build/deb/15,/built,')"
 in_project 'openssl rand -hex 16 >/root/vault'
-write_secret '+1 hour'
-
-# ---- three Debian servers ---------------------------------------------------------------------
-
 servers=$hosts data=/var/lib/postgresql/$release/main unit=postgresql@$release-main
 
-say 'the first run creates a cluster, and does not print the secret'
-changes_only "$hosts" -vvv
-! grep -q "$secret" "$work/play" || fail "the secret is in the output"
-on gamma pg_quorum psql -D "$data" -U quorum_replicator -XAtc 'SELECT 1'
-sql alpha 'CREATE TABLE written AS SELECT 1'
-check_cluster
+# The steps up to "all_lost" continue with the cluster of this one.
+step_create()
+{
+	write_secret '+1 hour'
+	say 'the first run creates a cluster, and does not print the secret'
+	changes_only "$hosts" -vvv
+	! grep -q "$secret" "$work/play" || fail "the secret is in the output"
+	on gamma pg_quorum psql -D "$data" -U quorum_replicator -XAtc 'SELECT 1'
+	sql alpha 'CREATE TABLE written AS SELECT 1'
+	check_cluster
 
-say 'a second run changes nothing'
-changes_only ''
+	say 'a second run changes nothing'
+	changes_only ''
+}
 
-say 'a reinstalled first host is replaced, although a cluster may still be created'
-reinstall alpha
-changes_only alpha
-wait_until 60 'the cluster is healthy' is_healthy
-wait_until 20 'it has the data' has_row alpha
+# set_variables: the standard input is added to the variables of all hosts.
+set_variables() { in_project 'mkdir -p group_vars; touch group_vars/all.yml; cat >>group_vars/all.yml'; }
+yaml_block() { awk -v text="$1" '/^```/ { if (index(lines, text)) printf "%s", lines; lines = ""; inside = /yaml/; next } inside { lines = lines $0 "\n" }' docs/ansible.md; }
 
-say 'after the creation window, empty hosts do not create a cluster'
-# shellcheck disable=SC2086
-reinstall $hosts
-write_secret '-1 hour'
-! play -e pg_quorum_wait=5 || fail "the run succeeded"
-grep -q -e --create-before "$work/play"
-for name in $hosts; do on "$name" test ! -e "$data/PG_VERSION"; done
+step_mistyped_setting()
+{
+	say 'every host refuses a mistyped library'
+	echo 'pg_quorum_settings: {shared_preload_libraries: pg_stat_statement}' | in_project 'cat >mistyped.yml'
+	! play -e @mistyped.yml || fail "the run succeeded"
+	[ "$(grep -c '^fatal.*could not access file.*pg_stat_statement' "$work/play")" = 3 ] || fail "not every host has named the library"
+	for host in $servers; do on "$host" systemctl restart "$unit"; done
+	wait_until 60 'the cluster is healthy after a restart' is_healthy
+}
 
-# ---- two servers in the layout of PGDG, and a witness -----------------------------------------
+issue_certificates()
+{
+	mkdir -p "$work/tls"
+	(cd "$work/tls" && issue_certificate alpha IP:10.0.0.1 && issue_certificate beta IP:10.0.0.2 && issue_certificate gamma IP:10.0.0.3)
+	tar -C "$work" -c tls | in_project 'tar -x'
+}
 
-servers='alpha beta' data=/var/lib/pgsql/$release/data unit=postgresql-$release
+step_certificates()
+{
+	say "the user's certificates are installed, and then verified and renewed"
+	issue_certificates
+	yaml_block pg_quorum_tls_directory | set_variables
+	changes_only "$hosts"
+	wait_until 30 'beta presents its certificate' presents_certificate 10.0.0.2 "$work/tls/beta.crt"
+	echo 'pg_quorum_tls_verify: true' | set_variables
+	changes_only "$hosts"
+	sql beta 'SHOW quorum.conninfo' | grep verify-full
+	issue_certificates
+	changes_only "$hosts"
+	wait_until 30 'beta presents its new certificate' presents_certificate 10.0.0.2 "$work/tls/beta.crt"
+	on beta pg_quorum switchover
+	wait_until 60 'the cluster is healthy' is_healthy
+}
 
-say 'the layout of PGDG, with a witness'
-# shellcheck disable=SC2086
-reinstall $hosts
-for name in $servers; do imitate_pgdg "$name"; done
-write_secret '+1 hour'
-in_project 'cat >inventory.yml' <<'END'
+step_access()
+{
+	say 'a rule, a password and the secret are changed'
+	follow gamma 'hba add'
+	printf 'new-password\nnew-password\n' | follow "$(leader)" 'password postgres'
+	on beta env PGPASSWORD=new-password psql -X -h "$(leader)" -U postgres -c ''
+	write_secret '+1 hour'
+	changes_only "$hosts"
+	follow gamma 'rotate --secret-file'
+	on alpha pg_quorum check | grep '^ok  *the cluster uses the secret'
+}
+
+step_reinstall()
+{
+	say 'a reinstalled first host is replaced, although a cluster may still be created'
+	reinstall alpha
+	changes_only alpha
+	wait_until 60 'the cluster is healthy' is_healthy
+	wait_until 20 'it has the data' has_row alpha
+}
+
+step_move()
+{
+	say 'the files of a member are moved'
+	on gamma sh -euc "systemctl stop $unit; mv $data $data.old; cp -a $data.old $data; rm -r $data.old"
+	follow gamma 'pg_quorum rejoin'
+	wait_until 60 'the cluster is healthy' is_healthy
+}
+
+has_backup() { on alpha runuser -u postgres -- pgbackrest --stanza=main info | grep "$1 backup: "; }
+
+step_backup()
+{
+	say 'an extension and pgBackRest are installed, and a timer takes a backup'
+	mkdir -p "$work/tls"
+	(cd "$work/tls" && start_object_store "$minio")
+	for host in $servers; do on "$host" sh -c 'cat >/etc/s3.crt' <"$work/tls/ca.crt"; done
+	yaml_block pg_quorum_extra_packages | set_variables
+	{
+		yaml_block pg_quorum_pgbackrest
+		echo '  repo1-storage-ca-file: /etc/s3.crt'
+		printf 's3_%s: "%s"\n' endpoint $S3_ENDPOINT region $S3_REGION bucket $S3_BUCKET key $S3_KEY secret $S3_SECRET
+		echo 'pg_quorum_backup_schedule: {full: "Sun 02:00", incr: "*:*:0/20"}'
+	} | set_variables
+	changes_only "$hosts" -vvv
+	! grep -q $S3_SECRET "$work/play" || fail "the key of the object store is in the output"
+	follow alpha 'restart --pending'
+	sql "$(leader)" 'CREATE EXTENSION hypopg'
+	wait_until 120 'a scheduled backup' has_backup incr
+	for host in $servers; do on "$host" systemctl stop pg_quorum-backup@incr.timer pg_quorum-backup@incr.service; done
+	wait_until 60 'a backup by hand' follow "$(leader)" 'pg_quorum-backup@full'
+
+	# "all_lost" restores the first row only.
+	sql "$(leader)" 'SELECT pg_sleep(1)'
+	recovery_target=$(sql alpha 'SELECT now()')
+	sql "$(leader)" 'INSERT INTO written VALUES (2)'
+	on "$(leader)" runuser -u postgres -- pgbackrest --stanza=main check
+}
+
+step_all_lost()
+{
+	say 'after the creation window, empty hosts do not create a cluster'
+	# shellcheck disable=SC2086
+	reinstall $hosts
+	write_secret '-1 hour'
+	! play -e pg_quorum_wait=5 || fail "the run succeeded"
+	grep -q -e --create-before "$work/play"
+	for name in $hosts; do on "$name" test ! -e "$data/PG_VERSION"; done
+
+	[ -n "${recovery_target:-}" ] || return 0
+	say 'a backup is restored to a point in time'
+	for host in $servers; do on "$host" sh -c 'cat >/etc/s3.crt' <"$work/tls/ca.crt"; done
+	on alpha env TARGET="$recovery_target" sh -euc "cd /; $(block 'pg_quorum restore')"
+	follow alpha 'rotate --secret-file'
+	play
+	wait_until 60 'the cluster is healthy' is_healthy
+	wait_until 20 'it has exactly the rows up to the target' has_row gamma
+}
+
+step_pgdg()
+{
+	in_project 'rm -rf group_vars'
+	servers='alpha beta' data=/var/lib/pgsql/$release/data unit=postgresql-$release
+
+	say 'the layout of PGDG, with a witness'
+	# shellcheck disable=SC2086
+	reinstall $hosts
+	for name in $servers; do imitate_pgdg "$name"; done
+	write_secret '+1 hour'
+	in_project 'cat >inventory.yml' <<'END'
 pg_quorum_servers:
   hosts: {alpha: {ansible_host: 10.0.0.1}, beta: {ansible_host: 10.0.0.2}}
   vars: {pg_quorum_layout: pgdg, pg_quorum_install: false}
 pg_quorum_witness:
   hosts: {gamma: {ansible_host: 10.0.0.3}}
 END
-changes_only "$hosts"
-check_cluster
-on gamma systemctl is-active pg_quorum-witness
-! on gamma grep -rs "$secret" /etc /run /var/lib/pg_quorum /root || fail "the witness has the cluster secret"
-changes_only ''
-sed -n '/Write the secret/,/^$/p' "$work/play" | grep '^skipping: \[gamma\]' || fail "the witness has received the cluster secret again"
+	changes_only "$hosts"
+	check_cluster
+	on gamma systemctl is-active pg_quorum-witness
+	! on gamma grep -rs "$secret" /etc /run /var/lib/pg_quorum /root || fail "the witness has the cluster secret"
+	changes_only ''
+	sed -n '/Write the secret/,/^$/p' "$work/play" | grep '^skipping: \[gamma\]' || fail "the witness has received the cluster secret again"
 
-say 'join finds a unit that is disabled and not loaded'
-on beta systemctl disable --now "$unit"
-on beta find "$data" -mindepth 1 -delete
-on alpha pg_quorum token -D "$data" | on beta pg_quorum replace beta -D "$data" --address=10.0.0.2 --yes -
-on beta systemctl is-active "$unit"
-on beta pg_quorum check -D "$data" | grep "^WARN $unit.service is not started at boot"
+	say 'join finds a unit that is disabled and not loaded'
+	on beta systemctl disable --now "$unit"
+	on beta find "$data" -mindepth 1 -delete
+	on alpha pg_quorum token -D "$data" | on beta pg_quorum replace beta -D "$data" --address=10.0.0.2 --yes -
+	on beta systemctl is-active "$unit"
+	on beta pg_quorum check -D "$data" | grep "^WARN $unit.service is not started at boot"
+}
 
-say 'ansible-lint finds nothing'
-in_project 'ANSIBLE_VAULT_PASSWORD_FILE=/root/vault ansible-lint --offline --strict --profile=production playbook.yml roles/pg_quorum' </dev/null
+step_lint()
+{
+	say 'ansible-lint finds nothing'
+	in_project 'ANSIBLE_VAULT_PASSWORD_FILE=/root/vault ansible-lint --offline --strict --profile=production playbook.yml roles/pg_quorum' </dev/null
+}
+
+ip address add 10.0.0.254/24 dev hub
+for step in ${STEPS:-create mistyped_setting certificates access reinstall move backup all_lost pgdg lint}; do "step_$step"; done

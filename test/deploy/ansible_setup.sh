@@ -5,6 +5,7 @@
 apt-get update
 apt-get install -y --no-install-recommends systemd systemd-sysv dbus adduser sudo openssh-server openssh-client \
 	python3-apt ansible-core ansible-lint
+apt-get install -y --download-only pgbackrest postgresql-15-hypopg
 rm -f /usr/sbin/policy-rc.d
 
 # All hosts share this system, and so one key admits the control node to each of them.

@@ -37,6 +37,10 @@ argument_specs:
         description: Package files on the control node. Without them, the packages come from the repositories of the host.
         type: list
         elements: path
+      pg_quorum_extra_packages:
+        description: Further packages for the servers, such as extensions.
+        type: list
+        elements: str
       pg_quorum_port:
         description: Port of PostgreSQL. The quorum port is 2000 higher.
         type: int
@@ -49,6 +53,19 @@ argument_specs:
         type: str
       pg_quorum_settings:
         description: PostgreSQL settings of each member. A change reloads the server, but does not restart it.
+        type: dict
+      pg_quorum_tls_directory:
+        description: Directory on the control node with ca.crt, and with HOST.crt and HOST.key for each server.
+        type: str
+      pg_quorum_tls_verify:
+        description: Whether the members verify each other with ca.crt.
+        type: bool
+      pg_quorum_pgbackrest:
+        description: The global options of pgBackRest. They turn on WAL archiving and backups.
+        type: dict
+        no_log: true
+      pg_quorum_backup_schedule:
+        description: A calendar event of systemd for each type of backup.
         type: dict
       pg_quorum_wait:
         description: Seconds to wait for the other hosts.

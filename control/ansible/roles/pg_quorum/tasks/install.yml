@@ -43,3 +43,8 @@
     name: "{{ pg_quorum_copied_package_files or pg_quorum_packages }}"
     disable_gpg_check: "{{ pg_quorum_package_files | length > 0 }}"
   when: pg_quorum_layout == 'pgdg'
+
+- name: Install further packages
+  ansible.builtin.package:
+    name: "{{ pg_quorum_server_packages }}"
+  when: pg_quorum_server_packages | length > 0 and not pg_quorum_is_witness

@@ -23,6 +23,14 @@
     creates: "{{ pg_quorum_directory }}"
   when: pg_quorum_is_witness
 
+- name: Install the certificates
+  ansible.builtin.include_tasks: certificates.yml
+  when: pg_quorum_tls_directory | length > 0
+
+- name: Set up backups
+  ansible.builtin.include_tasks: backups.yml
+  when: pg_quorum_pgbackrest | length > 0 and not pg_quorum_is_witness
+
 - name: Check whether the witness has joined
   ansible.builtin.stat:
     path: "{{ pg_quorum_directory }}/pg_quorum/state"

@@ -23,6 +23,7 @@ pg_quorum_unit: "{{ 'pg_quorum-witness' if pg_quorum_is_witness else pg_quorum_p
 pg_quorum_secret_file: "{{ '/run' if pg_quorum_is_witness else '/etc' }}/pg_quorum.secret"
 
 pg_quorum_packages: "{{ pg_quorum_paths.packages + ([pg_quorum_paths.witness_package] if pg_quorum_is_witness else []) }}"
+pg_quorum_server_packages: "{{ pg_quorum_extra_packages + (['pgbackrest'] if pg_quorum_pgbackrest else []) }}"
 pg_quorum_package_cache: /var/cache/pg_quorum
 
 # In the order of their dependencies.  A file name has the package name, "_" (Debian) or "-" (RPM), and the version.
@@ -42,6 +43,17 @@ pg_quorum_addresses: >-
   {%- endfor -%}
   {{ addresses }}
 
+pg_quorum_tls_path: /etc/pg_quorum-tls
+pg_quorum_tls_arguments:
+  - --set=ssl_cert_file={{ pg_quorum_tls_path }}/server.crt
+  - --set=ssl_key_file={{ pg_quorum_tls_path }}/server.key
+pg_quorum_verify_arguments:
+  - --set=quorum.conninfo=sslmode=verify-full sslrootcert={{ pg_quorum_tls_path }}/ca.crt
+pg_quorum_archive_arguments:
+  - --set=archive_mode=on
+  - --set=archive_command=pgbackrest --stanza=main archive-push %p
+  - --set=archive_timeout=5min
+
 pg_quorum_arguments:
   - --pgdata={{ pg_quorum_directory }}
   - --unit={{ pg_quorum_unit }}
@@ -54,5 +66,8 @@ pg_quorum_arguments:
   - --wait={{ pg_quorum_wait }}
   - "{{ pg_quorum_allow | map('regex_replace', '^', '--allow=') | list }}"
   - "{{ ['--http=' + pg_quorum_http] if pg_quorum_http else [] }}"
+  - "{{ pg_quorum_tls_arguments if pg_quorum_tls_directory else [] }}"
+  - "{{ pg_quorum_verify_arguments if pg_quorum_tls_verify | bool else [] }}"
+  - "{{ pg_quorum_archive_arguments if pg_quorum_pgbackrest else [] }}"
   - "{{ pg_quorum_settings.items() | map('join', '=') | map('regex_replace', '^', '--set=') | list }}"
   - "{{ pg_quorum_extra_arguments }}"

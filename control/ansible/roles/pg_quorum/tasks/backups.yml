@@ -1,0 +1,52 @@
+---
+- name: Configure pgBackRest
+  ansible.builtin.copy:
+    content: |
+      [global]
+      {% for option, value in pg_quorum_pgbackrest.items() %}
+      {{ option }}={{ value }}
+      {% endfor %}
+
+      [main]
+      pg1-path={{ pg_quorum_directory }}
+      pg1-port={{ pg_quorum_port }}
+    dest: /etc/pgbackrest.conf
+    owner: root
+    group: postgres
+    mode: "0640"
+  no_log: true
+
+- name: Write the service that takes a backup
+  ansible.builtin.copy:
+    content: |
+      [Unit]
+      Description=pgBackRest backup (%i), if this member is the leader
+
+      [Service]
+      Type=oneshot
+      User=postgres
+      ExecCondition=sh -c '{{ pg_quorum_paths.bindir }}/psql -p {{ pg_quorum_port }} -XAtc "SELECT quorum.is_leader()" | grep -qx t'
+      ExecStart=pgbackrest --stanza=main stanza-create
+      ExecStart=pgbackrest --stanza=main backup --type=%i
+    dest: /etc/systemd/system/pg_quorum-backup@.service
+    mode: "0644"
+
+- name: Write the timers
+  ansible.builtin.copy:
+    content: |
+      [Timer]
+      OnCalendar={{ item.value }}
+
+      [Install]
+      WantedBy=timers.target
+    dest: /etc/systemd/system/pg_quorum-backup@{{ item.key }}.timer
+    mode: "0644"
+  loop: "{{ pg_quorum_backup_schedule | dict2items }}"
+
+- name: Start the timers
+  ansible.builtin.systemd:
+    name: pg_quorum-backup@{{ item }}.timer
+    daemon_reload: true
+    enabled: true
+    state: started
+  loop: "{{ pg_quorum_backup_schedule | list }}"
