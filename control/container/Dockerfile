@@ -44,6 +44,12 @@ COPY src src
 RUN make -s -j"$(nproc)" all && make -s install DESTDIR=/staging
 
 FROM postgresql
+ARG DEBIAN_FRONTEND=noninteractive
+ARG PACKAGES=
+RUN [ -z "$PACKAGES" ] || { \
+        apt-get update && \
+        apt-get install -y --no-install-recommends $PACKAGES && \
+        rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb; }
 COPY --from=build /staging/ /
 COPY control/container/pg_quorum-entrypoint control/container/pg_quorum-initdb /usr/local/bin/
 

@@ -7,26 +7,41 @@
 # and that all members belong to the original cluster.  Pauses are printed; TIMING=1 also fails if one misses its target.
 set -eu
 . /sources/test/deploy/lab_common.sh
-cd /sources
+. /sources/test/deploy/services.sh
 chart=control/helm/pg-quorum
 state=$LAB/state
-all_steps='lint install delete_leader delete_all rolling_update lose_claim scale keep_secret existing_secret lose_all_claims'
+all_steps='lint from_1_4 install delete_leader delete_all rolling_update pod_down lose_claim scale keep_secret existing_secret
+	access certificate extension backup restore volumes major_upgrade lose_all_claims'
+
+# The release that the functions below examine, and the pod of its client.
+release=pg writer=writer
+export REGISTRY="${IMAGE%/*}"
+
+# The commands of the manual write files to the current directory.
+mkdir -p "$state/work"
+cd "$state/work"
+ln -sfn /sources/control control
 
 # ---- the cluster --------------------------------------------------------------------------
 
-pods() { kubectl get pods -l app.kubernetes.io/instance=pg "$@"; }
+block() { /sources/test/pages/block.sh kubernetes.md "$1"; }
+follow() { eval "$(block "$1")"; }
+pods() { kubectl get pods -l "app.kubernetes.io/instance=$release" "$@"; }
 in_pod() { pod=$1; shift; timeout 120 kubectl exec "$pod" -- "$@"; }
 sql() { in_pod "$1" psql -XAtq -d app -c "$2"; }
-leader() { in_pod pg-0 pg_quorum status --json | jq -r .leader; }
+leader() { in_pod "$release-1" pg_quorum status --json | jq -r .leader; }
+pod_ids() { pods -o 'jsonpath={.items[*].metadata.uid}'; }
 ready_pods() { pods -o json | jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length'; }
 pod_addresses() { pods -o 'jsonpath={.items[*].status.podIP}'; }
-secret() { kubectl get secret "${2:-pg}" -o "jsonpath={.data.$1}" | base64 -d; }
-upgrade() { helm upgrade pg $chart --reuse-values "$@"; }
+secret_name() { kubectl get statefulset "$release" -o 'jsonpath={.spec.template.spec.volumes[?(@.name=="secret")].secret.secretName}'; }
+secret() { kubectl get secret "${2:-$(secret_name)}" -o "jsonpath={.data.$1}" | base64 -d; }
+upgrade() { helm upgrade "$release" $chart --reuse-values "$@"; }
+await_rollout() { kubectl rollout status "statefulset/$release" --timeout=600s; }
 has_logged() { kubectl logs "$1" | grep -E "$2"; }
 
 is_healthy()
 {
-	[ "$(ready_pods)" = "$1" ] && in_pod pg-0 pg_quorum status --json | jq ".status == \"healthy\" and .voters == $1" | grep -x true
+	[ "$(ready_pods)" = "$1" ] && in_pod "$release-0" pg_quorum status --json | jq ".status == \"healthy\" and .voters == $1" | grep -x true
 }
 
 # Kubernetes deletes a claim when its pod has ended.
@@ -36,10 +51,17 @@ lose_claims()
 	kubectl delete pod "$@"
 }
 
+remove_release()
+{
+	helm uninstall "$release" --cascade foreground --wait
+	kubectl delete pvc -l "app.kubernetes.io/instance=$release"
+	kubectl delete secret "$release" --ignore-not-found
+}
+
 show_state()
 {
 	kubectl get pods,pvc -o wide
-	for pod in $(pods -o name); do echo "== $pod"; kubectl logs "$pod" --tail=15; done
+	for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs "$pod" --tail=15; done
 }
 
 # ---- the client ---------------------------------------------------------------------------
@@ -47,17 +69,20 @@ show_state()
 # The client is an ordinary pod.  It uses the URL that "helm install" prints, and the password from the Secret.
 start_writer()
 {
-	jq -n --arg image $IMAGE --rawfile script /sources/test/deploy/writer.sh --arg url "$(printed_url writes)" '
-		{apiVersion: "v1", kind: "Pod", metadata: {name: "writer"}, spec: {
+	jq -n --arg image $IMAGE --rawfile script /sources/test/deploy/writer.sh --arg url "$(printed_url writes)" --arg name $writer '
+		{apiVersion: "v1", kind: "Pod", metadata: {name: $name}, spec: {
 			terminationGracePeriodSeconds: 0,
 			securityContext: {runAsNonRoot: true, seccompProfile: {type: "RuntimeDefault"}},
 			containers: [{name: "writer", image: $image, args: ["bash", "-c", $script, "writer", $url],
-				env: [{name: "PGPASSWORD", valueFrom: {secretKeyRef: {name: "pg", key: "app-password"}}}],
 				securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: ["ALL"]}}}]}}' | kubectl create -f -
+	wait_until 400 'the client writes' has_written_since 0
+	note_identifier
 }
 
-printed_url() { helm get notes pg | sed -n "s/^ *$1: *//p"; }
-acknowledged() { kubectl logs writer | grep -E '^[0-9]+ [0-9]+$'; }
+printed_url() { echo "$(helm get notes "$release" | sed -n "s/^ *$1: *//p")&password=$(secret app-password "${2:-}")"; }
+redirect_writer() { printed_url writes "$@" | kubectl exec -i $writer -- sh -c 'cat >/tmp/new && mv /tmp/new /tmp/url'; }
+note_identifier() { sql "$release-0" 'SELECT system_identifier FROM pg_control_system()' >"$state/$release.identifier"; }
+acknowledged() { kubectl logs $writer | grep -E '^[0-9]+ [0-9]+$'; }
 has_written_since() { [ "$(acknowledged | tail -n 1 | cut -d' ' -f1)" -gt "$1" ]; }
 
 # Prints the length and the end of the longest interval between two acknowledged rows since the given time.
@@ -76,7 +101,7 @@ verify()
 	wait_until 400 "$1 healthy members" is_healthy "$1"
 	wait_until 60 'the client writes' has_written_since "$(now_ms)"
 	for pod in $(pods -o name); do
-		expect "system identifier of $pod" "$(sql "$pod" 'SELECT system_identifier FROM pg_control_system()')" "$(cat "$state/identifier")"
+		expect "system identifier of $pod" "$(sql "$pod" 'SELECT system_identifier FROM pg_control_system()')" "$(cat "$state/$release.identifier")"
 	done
 	acknowledged | cut -d' ' -f2 | sort >"$state/acknowledged"
 	sql "$(leader)" 'SELECT id FROM written' | sort >"$state/rows"
@@ -95,33 +120,51 @@ step_lint()
 		"$(sed -n "s/^default_version = '\(.*\)'/\1/p" /sources/control/pg_quorum.control)"
 	helm lint --strict $chart --set existingSecret=own,podAntiAffinity=required,metrics.podMonitor.enabled=true,persistence.storageClass=fast
 	expect 'Secrets rendered with existingSecret' "$(helm template pg $chart --set existingSecret=own | grep -c '^kind: Secret')" 0
-	for value in replicas=2 replica=5 settings.port=5433 bootstrap.user=postgres bootstrap.window=soon fullnameOverride=1st; do
+	for value in replicas=2 replica=5 settings.port=5433 bootstrap.user=postgres bootstrap.window=soon fullnameOverride=1st tls.verify=true \
+		backup.schedule.weekly=x updateStrategy=Never; do
 		! helm template pg $chart --set $value >/dev/null || fail "the chart accepts $value"
 	done
 }
 
+schema='bootstrap.scripts.schema\.sql=SET ROLE app; CREATE TABLE written (id bigint PRIMARY KEY)'
+start_cluster() { kubectl get --raw /readyz 2>/dev/null || /sources/test/deploy/kubernetes_cluster.sh; }
+
+# Both charts run the current image.
+step_from_1_4()
+{
+	release=old writer=old-writer
+	start_cluster
+	helm install old "$LAB/release-1.4/$chart" --set "$schema" --set "image.tag=${IMAGE##*:}"
+	start_writer
+	verify 3
+	before=$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')
+	upgrade --dry-run=server >/dev/null
+	eval "$(block reset-then-reuse | sed 's/ pg / old /')"
+	await_rollout
+	verify 3
+	expect 'the Secret' "$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')" "$before"
+	kubectl delete pod $writer
+	remove_release
+}
+
 step_install()
 {
-	kubectl get --raw /readyz 2>/dev/null || /sources/test/deploy/kubernetes_cluster.sh
+	start_cluster
 	kubectl label namespace default pod-security.kubernetes.io/enforce=restricted
 	! kubectl run unrestricted --image=$IMAGE --dry-run=server 2>"$state/refusal" || fail 'Pod Security is not enforced'
 	grep 'violates PodSecurity' "$state/refusal"
 
-	set -- --set bootstrap.window=4m,metrics.podAnnotations=true \
-		--set 'bootstrap.scripts.schema\.sql=SET ROLE app; CREATE TABLE written (id bigint PRIMARY KEY)'
+	set -- --set bootstrap.window=4m,metrics.podAnnotations=true,settings.track_commit_timestamp=on --set "$schema"
 	since=$(now_ms)
-	export REGISTRY="${IMAGE%/*}"
-	eval "$(test/pages/block.sh kubernetes.md 'helm install')" '"$@"'
+	eval "$(block 'helm install pg ')" '"$@"'
 	start_writer
-	wait_until 400 'the client writes' has_written_since 0
 	figure 'from "helm install" to the first write' $(($(acknowledged | head -n 1 | cut -d' ' -f1) - since))
-	sql pg-0 'SELECT system_identifier FROM pg_control_system()' >"$state/identifier"
 	verify 3
 	expect 'restarts of containers' "$(pods -o 'jsonpath={.items[*].status.containerStatuses[0].restartCount}')" '0 0 0'
-	eval "$(test/pages/block.sh kubernetes.md 'kubectl rollout status')"
-	# Without a terminal, psql reads the password from standard input.
-	{ secret superuser-password; echo; } |
-		eval "$(test/pages/block.sh kubernetes.md 'pg_quorum psql') -XAtc 'SELECT pg_is_in_recovery()'" | grep -x f
+	follow 'pg_quorum status'
+	follow LEADER=
+	expect 'the leader' "$LEADER" "$(leader)"
+	[ "$(kubectl logs pg-0 | grep -c 'request is in progress')" -lt 10 ] || fail 'the joining members have flooded the log'
 	in_pod pg-0 pg_quorum check
 	in_pod pg-0 test ! -e /var/run/secrets/kubernetes.io
 
@@ -167,12 +210,51 @@ step_delete_all()
 step_rolling_update()
 {
 	since=$(now_ms) connections=$(($(sql pg-0 'SHOW max_connections') + 10))
-	eval "$(test/pages/block.sh kubernetes.md 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections
-	kubectl rollout status statefulset/pg --timeout=600s
+	eval "$(block 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections
+	await_rollout
 	figure 'duration of the update' $(($(now_ms) - since))
 	verify 3
 	for pod in pg-0 pg-1 pg-2; do expect "max_connections of $pod" "$(sql $pod 'SHOW max_connections')" $connections; done
 	report_pause 1000
+}
+
+# refused COMMAND...: Helm fails because pg-0 is down, and restarts no pod.
+refused()
+{
+	ids=$(pod_ids)
+	! "$@" || fail "\"$*\" has succeeded while pg-0 is down"
+	has_logged pg-rollout-check 'not ready: pg-0'
+	expect "pods after \"$*\"" "$(pod_ids)" "$ids"
+}
+
+# pg-0 runs without PostgreSQL.  Meanwhile its files are copied, as in a move to another volume.
+step_pod_down()
+{
+	since=$(now_ms)
+	follow 'repair={'
+	wait_until 120 'pg-0 runs for repairs' has_logged pg-0 'PostgreSQL is not started'
+	# shellcheck disable=SC2016
+	in_pod pg-0 sh -ec 'pg_controldata | grep "state: *shut down"; cd "$PGDATA/.."; mv pgdata old; cp -a old pgdata; rm -r old'
+	refused upgrade --set settings.work_mem=5MB
+	ids=$(pod_ids)
+	upgrade --set settings.work_mem=5MB,updateStrategy=OnDelete
+	refused helm rollback pg "$(helm history pg -o json | jq '.[-3].revision')"
+	expect 'pods after a change with OnDelete' "$(pod_ids)" "$ids"
+	expect 'restarts of pg-0' "$(kubectl get pod pg-0 -o 'jsonpath={.status.containerStatuses[0].restartCount}')" 0
+	wait_until 60 'the client writes' has_written_since "$(now_ms)"
+	report_pause 5000
+
+	follow repair=null
+	wait_until 120 'pg-0 accepts connections' in_pod pg-0 pg_isready
+	follow 'pg_quorum rejoin'
+	verify 3
+	expect 'work_mem of the new pod' "$(sql pg-0 'SHOW work_mem')" 5MB
+
+	# With all pods ready, the rollback passes.  Its target is the last revision before the repair.
+	helm rollback pg "$(helm history pg -o json | jq '.[-6].revision')"
+	await_rollout
+	verify 3
+	expect 'work_mem after the rollback' "$(sql pg-0 'SHOW work_mem')" 4MB
 }
 
 # pg-0 is the member that creates clusters, and the leader has the newest data.
@@ -189,7 +271,7 @@ step_lose_claim()
 # scale_down FILTER...: the procedure of the manual, as the filter passes it on.
 scale_down()
 {
-	eval "$(test/pages/block.sh kubernetes.md 'pg_quorum remove' | "$@")"
+	eval "$(block 'pg_quorum remove' | "$@")"
 	wait_until 120 'only three pods remain' has_three_pods
 	verify 3
 }
@@ -199,7 +281,7 @@ has_three_pods() { [ "$(pods -o name | wc -l)" = 3 ]; }
 step_scale()
 {
 	since=$(now_ms) addresses=$(pod_addresses)
-	eval "$(test/pages/block.sh kubernetes.md 'replicas=5')"
+	follow replicas=5
 	verify 5
 	scale_down grep -v 'delete pvc'
 
@@ -237,7 +319,7 @@ step_keep_secret()
 # A second release, installed as Argo CD would do it, under a user ID that the image does not know.
 step_existing_secret()
 {
-	eval "$(test/pages/block.sh kubernetes.md 'kubectl create secret')"
+	SECRET=pg-secret follow cluster-secret=
 	helm template other $chart --set existingSecret=pg-secret,podAntiAffinity=required \
 		--set podSecurityContext.runAsUser=12345,podSecurityContext.runAsGroup=0,podSecurityContext.fsGroup=54321 >"$state/other.yaml"
 	kubectl apply -f "$state/other.yaml"
@@ -246,19 +328,172 @@ step_existing_secret()
 	in_pod writer psql -X "postgresql://app:$(secret app-password pg-secret)@other/app" -c 'CREATE TABLE t ()'
 	in_pod writer psql -X -c 'DROP TABLE t' \
 		"postgresql://postgres:$(secret superuser-password pg-secret)@other-0.other-members,other-1.other-members,other-2.other-members/app?target_session_attrs=read-write"
+	for number in 0 1 2; do
+		in_pod other-$number pg_quorum hba add "host all nobody$number all reject"
+		in_pod other-$number pg_quorum settings work_mem=$((5 + number))MB --yes
+	done
 	kubectl delete -f "$state/other.yaml" --cascade=foreground
 	verify 3
 }
 
-window_has_ended() { [ "$(date +%s)" -gt "$(date -d "$(secret create-before)" +%s)" ]; }
+step_access()
+{
+	[ "$(leader)" != pg-0 ] || in_pod pg-0 pg_quorum switchover
+	follow 'hba add'
+	! in_pod writer psql -X "$(printed_url writes)&sslmode=disable" -c '' || fail 'the new rule has no effect'
+
+	old_url=$(printed_url writes) SECRET=pg-$(now_ms)
+	eval "$(block cluster-secret= | sed 's/--from-literal=create-before.*//')"
+	follow LEADER=
+	# Without a terminal, psql reads the passwords from standard input.
+	for key in app app superuser superuser; do secret $key-password "$SECRET"; echo; done | follow 'password app'
+	redirect_writer "$SECRET"
+	follow 'pg-0 -- pg_quorum rotate'
+	verify 3
+	! in_pod writer psql -X "$old_url" -c '' || fail 'the old password is accepted'
+	for pod in pg-0 pg-1 pg-2; do in_pod $pod pg_quorum check | grep '^ok  *the cluster uses the secret'; done
+}
+
+install_certificate()
+{
+	issue_certificate tls 'DNS:*.pg-members,DNS:*.restored-members,DNS:pg.default.svc'
+	follow from-file=tls.crt
+}
+
+all_present_certificate() { for address in $(pod_addresses); do presents_certificate "$address" tls.crt || return; done; }
+
+step_certificate()
+{
+	install_certificate
+	follow tls.existingSecret
+	verify 3
+	kubectl exec -i writer -- sh -c 'cat >/tmp/ca.crt' <ca.crt
+	in_pod writer psql -X "$(printed_url writes)&sslmode=verify-full&sslrootcert=/tmp/ca.crt" -c ''
+	sql pg-0 'SHOW quorum.conninfo' | grep verify-full
+
+	ids=$(pod_ids)
+	install_certificate
+	wait_until 180 'the members present the renewed certificate' all_present_certificate
+	expect 'pods after the renewal' "$(pod_ids)" "$ids"
+	verify 3
+}
+
+step_extension()
+{
+	follow image.tag=1.5-pg15-2
+	verify 3
+	follow LEADER=
+	follow 'CREATE EXTENSION'
+	for pod in pg-0 pg-1 pg-2; do wait_until 30 "$pod loads the extension" sql $pod 'SELECT hypopg_reset()'; done
+}
+
+backups() { in_pod pg-0 pgbackrest info --output=json | jq -r '[.[0].backup[].type] | unique | join(" ")'; }
+has_backups() { [ "$(backups)" = "$1" ]; }
+
+# Requires the image of the step "extension".
+step_backup()
+{
+	[ -e s3/log ] || start_object_store minio
+	follow repo1-type
+	cp ca.crt pgbackrest
+	echo repo1-storage-ca-file=/etc/pgbackrest/ca.crt >>pgbackrest/pgbackrest.conf
+	follow backup.existingSecret
+	kubectl wait --for=condition=Complete job/first-backup --timeout=300s
+	expect 'backups' "$(backups)" full
+
+	# The schedule works on any leader.
+	in_pod pg-0 pg_quorum switchover
+	upgrade --set 'backup.schedule.incr=* * * * *'
+	wait_until 240 'a scheduled backup' has_backups 'full incr'
+	upgrade --set 'backup.schedule.incr=0 2 * * 1-6'
+
+	kubectl create job wrong --from=cronjob/pg-backup-full --dry-run=client -o json |
+		jq '.spec.backoffLimit = 0 | .spec.template.spec.containers[0].args[-1] = "wrong"' | kubectl create -f -
+	kubectl wait --for=condition=Failed job/wrong --timeout=120s
+	has_logged job/wrong "'wrong' is not allowed"
+	verify 3
+}
+
+# restore_release FILTER...: the procedure of the manual, as the filter passes it on.  Writes the restored rows to a file.
+restore_release()
+{
+	in_pod "$(leader)" pgbackrest check
+	SECRET=$(secret_name)
+	follow 'helm install restored'
+	release=restored
+	wait_until 300 'restored-0 waits for a backup' has_logged restored-0 'no member has data'
+	eval "$(block 'pg_quorum restore' | "$@")"
+	follow 'pg_ctl stop'
+	wait_until 400 'three restored members' is_healthy 3
+	sql restored-2 'SELECT id FROM written' | sort >"$state/restored"
+	expect 'archive_mode of the restored cluster' "$(sql "$(leader)" 'SHOW archive_mode')" off
+	in_pod writer psql -X "$(printed_url writes)" -c 'CREATE TABLE t ()'
+	remove_release
+	release=pg
+}
+
+# Requires the step "backup".  The original cluster keeps running.
+step_restore()
+{
+	in_pod pg-0 pg_quorum switchover
+	wait_until 60 'the client writes' has_written_since $(($(now_ms) + 2000))
+	TARGET=$(sql pg-0 'SELECT now()')
+	wait_until 60 'the client writes' has_written_since $(($(now_ms) + 2000))
+	restore_release cat
+	sql "$(leader)" "SELECT id FROM written WHERE pg_xact_commit_timestamp(xmin) <= '$TARGET'" | sort | diff - "$state/restored"
+	echo "figure: $(wc -l <"$state/restored") rows restored, exactly those up to the target"
+
+	acknowledged | cut -d' ' -f2 | sort >"$state/archived"
+	restore_release sed "s/ --type=time --target='[^']*'//"
+	expect 'archived rows that are missing' "$(comm -23 "$state/archived" "$state/restored" | wc -l)" 0
+	verify 3
+}
+
+claims() { kubectl get pvc -l app.kubernetes.io/instance=pg -o "jsonpath={.items[*].spec.$1}"; }
+
+# No driver resizes the volumes of the lab, so only the request is checked.
+step_volumes()
+{
+	ids=$(pod_ids)
+	follow 'patch pvc'
+	verify 3
+	expect 'sizes of the claims' "$(claims resources.requests.storage)" '20Gi 20Gi 20Gi'
+	follow persistence.storageClass
+	verify 3
+	expect 'pods after the StatefulSet was replaced' "$(pod_ids)" "$ids"
+	for POD in pg-0 pg-1 pg-2; do
+		export POD
+		follow 'delete pvc "data-'
+		verify 3
+	done
+	expect 'classes of the claims' "$(claims storageClassName)" 'fast fast fast'
+}
+
+# The client moves to another release, so only "lose_all_claims" can follow.
+step_major_upgrade()
+{
+	follow 'helm install pg17'
+	follow LEADER=
+	follow pg_dump
+	release=pg17
+	note_identifier
+	redirect_writer
+	verify 3
+	expect 'the major release' "$(sql pg17-0 "SELECT current_setting('server_version_num')::int / 10000")" 17
+	(release=pg && redirect_writer)
+	remove_release
+}
+
+window_has_ended() { [ "$(date +%s)" -gt "$(date -d "$(secret create-before pg)" +%s)" ]; }
 
 # Leaves no cluster, so it comes last.
 step_lose_all_claims()
 {
 	wait_until 300 'the creation window ends' window_has_ended
+	upgrade --set existingSecret= --no-hooks
 	lose_claims pg-0 pg-1 pg-2
 	since=$(now_ms)
-	wait_until 300 'pg-0 declines to create a cluster' has_logged pg-0 'create-before'
+	wait_until 300 'pg-0 declines to create a cluster' has_logged pg-0 'create-before is in the past'
 	upgrade
 	for pod in pg-0 pg-1 pg-2; do
 		wait_until 120 "$pod runs without data" in_pod $pod sh -c 'test ! -e "$PGDATA/PG_VERSION"'
@@ -267,13 +502,13 @@ step_lose_all_claims()
 	! has_written_since "$since" || fail 'the client has written to a new cluster'
 
 	helm uninstall pg
-	eval "$(test/pages/block.sh kubernetes.md 'kubectl delete secret')"
+	follow 'kubectl delete secret'
 }
 
 # shellcheck disable=SC2086
 [ $# -gt 0 ] || set -- $all_steps
 case " $* " in
-	' lint ' | *' install '*) ;;
-	*) [ -e "$state/identifier" ] || set -- install "$@" ;;
+	' lint ' | ' from_1_4 ' | *' install '*) ;;
+	*) [ -e "$state/pg.identifier" ] || set -- install "$@" ;;
 esac
 run_steps "$@"

@@ -31,15 +31,19 @@ make_credentials()
 	kubectl config use-context lab
 }
 
-# A released volume is never bound again, so a new claim always gets an empty one.
+# make_volumes CLASS COUNT IS_DEFAULT: a released volume is never bound again, so a new claim always gets an empty one.
 make_volumes()
 {
-	for number in $(seq 10 39); do
-		mkdir -p "$state/volumes/$number"
+	kubectl create -f - <<-END
+	{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner, allowVolumeExpansion: true,
+	  metadata: {name: $1, annotations: {storageclass.kubernetes.io/is-default-class: "$3"}}}
+	END
+	for name in $(seq -f "$1-%g" "$2"); do
+		mkdir -p "$state/volumes/$name"
 		cat <<-END
 		---
-		{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume-$number}, spec: {
-		  capacity: {storage: 10Gi}, accessModes: [ReadWriteOnce], local: {path: $state/volumes/$number},
+		{apiVersion: v1, kind: PersistentVolume, metadata: {name: $name}, spec: {storageClassName: $1,
+		  capacity: {storage: 20Gi}, accessModes: [ReadWriteOnce], local: {path: $state/volumes/$name},
 		  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/os, operator: Exists}]}]}}}}
 		END
 	done | kubectl create -f -
@@ -59,15 +63,15 @@ start_control_plane()
 	daemon controller kube-controller-manager --kubeconfig="$KUBECONFIG" --leader-elect=false --secure-port=0 \
 		--service-account-private-key-file="$state/server.key" --root-ca-file="$state/server.crt"
 	daemon scheduler kube-scheduler --kubeconfig="$KUBECONFIG" --leader-elect=false --secure-port=0
-	# Answers are cached for the customary 30 seconds.  Other names do not exist.
+	# Answers are cached for DNS_TTL seconds, by default the customary 30.  Other names do not exist.
 	cat >"$state/Corefile" <<-END
 	cluster.local in-addr.arpa {
 	  bind 10.0.0.254
 	  kubernetes cluster.local in-addr.arpa {
 	    kubeconfig $KUBECONFIG lab
-	    ttl 30
+	    ttl $DNS_TTL
 	  }
-	  cache 30
+	  cache $DNS_TTL
 	}
 	. {
 	  bind 10.0.0.254
@@ -77,7 +81,8 @@ start_control_plane()
 	}
 	END
 	daemon coredns coredns -conf "$state/Corefile"
-	make_volumes
+	make_volumes standard 40 true
+	make_volumes fast 20 false
 }
 
 # The image store of containerd is outside $state, so that the next run imports only the layers that have changed.
@@ -111,6 +116,7 @@ configure_node()
 	authorization: {mode: AlwaysAllow}
 	cgroupDriver: cgroupfs
 	failSwapOn: false
+	syncFrequency: 15s
 	oomScoreAdj: 0
 	maxOpenFiles: $(awk '/^Max open files/ {print $5}' /proc/self/limits)
 	protectKernelDefaults: true

@@ -5,27 +5,29 @@
 # usage, as root: [LAB=directory] lab.sh ACTION
 #   test SCRIPT [STEP...]   install, image, start, run the script of this directory, stop; KEEP=1 leaves the lab running
 #   install                 installs what is missing below $LAB, from the machine's Debian mirror and conda-forge
-#   image                   builds control/container/Dockerfile, with a cache of its layers
+#   image                   builds control/container/Dockerfile, with a cache of its layers and of the compiler
+#   variants                builds the images of docs/kubernetes.md, and extracts the chart of release 1.4
 #   start, stop             stop ends every process of the lab, and removes its control groups and volumes
 #   run COMMAND...          runs a command in the started lab, such as kubectl or podman
 #
-# Only "install" and "image" use the network, and no container registry is needed.  The started lab has its own mount,
+# Only the first four use the network, and no container registry is needed.  The started lab has its own mount,
 # network, PID and cgroup namespaces, and no route to the machine.  /sys and /proc/sys are read-only, except for the
 # settings of its own network.  In the lab, $LAB is /lab and the sources are /sources.
 set -eu
 sources=$(cd "$(dirname "$0")/../.." && pwd)
 . "$sources/test/deploy/lab_common.sh"
 root=$LAB/tools
-suite=bookworm
+release_1_4=950ded31
 
-packages='buildah catatonit conntrack containerd containernetworking-plugins aardvark-dns iproute2 iptables jq netavark
+packages='buildah catatonit ccache conntrack containerd containernetworking-plugins aardvark-dns iproute2 iptables jq netavark
 	openssl podman postgresql-client procps runc'
-conda_packages='coredns docker-compose etcd kubernetes-client=1.34 kubernetes-helm kubernetes-node=1.34 kubernetes-server=1.34'
+conda_packages='coredns docker-compose etcd kubernetes-client=1.34 kubernetes-helm kubernetes-node=1.34 kubernetes-server=1.34
+	minio-server'
 
 in_clean_environment()
 {
 	exec env -i HOME=/root LAB=/lab LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive KUBECONFIG=/lab/state/admin.conf \
-		TIMING="${TIMING:-}" PATH=/usr/sbin:/usr/bin:/sbin:/bin:/lab/kubernetes/bin "$@"
+		TIMING="${TIMING:-}" DNS_TTL="${DNS_TTL:-30}" PATH=/usr/sbin:/usr/bin:/sbin:/bin:/lab/kubernetes/bin "$@"
 }
 
 # Mounts the lab's file systems, and makes it the root directory.  Requires new mount and PID namespaces.
@@ -57,15 +59,18 @@ enter_root()
 # Runs a command in the lab's file system, with the network of the machine.
 online() { unshare --mount --uts --ipc --pid --fork --kill-child --propagation private "$0" _online "$@"; }
 
-# The result of debootstrap stands in for the image debian:bookworm-slim.
+# install_base SUITE: the result of debootstrap stands in for the image debian:SUITE-slim.
 install_base()
 {
+	suite=$1
+	[ ! -d "$LAB/$suite" ] || return 0
 	command -v debootstrap >/dev/null || { apt-get update && apt-get install -y --no-install-recommends debootstrap; }
 	# shellcheck disable=SC2016
 	mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
 	new=$LAB/base.new
 	rm -rf "$new"
-	unshare --mount --pid --fork --mount-proc --propagation private debootstrap --variant=minbase $suite "$new" "$mirror"
+	unshare --mount --pid --fork --mount-proc --propagation private \
+		debootstrap --variant=minbase "$suite" "$new" "$mirror" /usr/share/debootstrap/scripts/sid
 	apt-config dump | grep -E '^Acquire::(Check-|http|ftp|Retries|Force)' >"$new/etc/apt/apt.conf.d/90machine" || :
 	# pg_quorum requires a recent minor release of PostgreSQL, which may be in the security suite only.
 	# shellcheck disable=SC2016
@@ -75,48 +80,72 @@ install_base()
 	printf '#!/bin/sh\nexit 101\n' >"$new/usr/sbin/policy-rc.d"
 	chmod 755 "$new/usr/sbin/policy-rc.d"
 	rm -f "$new"/var/cache/apt/archives/*.deb
-	mv "$new" "$LAB/base"
+	mv "$new" "$LAB/$suite"
 }
 
 install_missing()
 {
-	[ -d "$LAB/base" ] || install_base
-	if [ ! -e "$root/installed" ]; then
-		rm -rf "$root"
-		cp -a "$LAB/base" "$root"
+	install_base bookworm
+	[ -d "$root" ] || { rm -rf "$root.new" && cp -a "$LAB/bookworm" "$root.new" && mv "$root.new" "$root"; }
+	if [ "$(cat "$root/installed" 2>/dev/null)" != "$packages" ]; then
 		# shellcheck disable=SC2086
-		online sh -ec 'apt-get update; apt-get install -y --no-install-recommends "$@"; apt-get clean; touch /installed' sh $packages
+		online sh -ec 'apt-get update; apt-get install -y --no-install-recommends "$@"; apt-get clean' sh $packages
+		echo "$packages" >"$root/installed"
 	fi
-	if [ ! -x "$LAB/kubernetes/bin/kubelet" ]; then
+	if [ ! -x "$LAB/kubernetes/bin/minio" ]; then
 		command -v micromamba >/dev/null || fail "micromamba is required, to install Kubernetes from conda-forge"
 		# shellcheck disable=SC2086
 		micromamba create -y -p "$LAB/kubernetes" -c conda-forge $conda_packages
 	fi
 }
 
-# Runs in the lab.  podman uses the same image store; the nodes of Kubernetes import the archives.
+# For the commands of the manual, in the lab.  podman uses the same image store; the nodes of Kubernetes import the archives.
+docker()
+{
+	if [ "$1" = build ]; then
+		shift
+		buildah build --layers --pull-never --network=host --volume /lab/ccache:/usr/local/sbin "$@"
+		return
+	fi
+	archive=/lab/images/${2##*:}
+	id=$(buildah images --quiet --no-trunc "$2")
+	[ "$(cat "$archive.id" 2>/dev/null)" != "$id" ] || return 0
+	rm -f "$archive.tar"
+	buildah push "$2" "docker-archive:$archive.tar:$2"
+	echo "$id" >"$archive.id"
+}
+
+# build_images SUITE TEXT...: runs the blocks of docs/kubernetes.md that contain the texts.
 build_images()
 {
-	export BUILDAH_ISOLATION=chroot BUILDAH_FORMAT=docker
-	mkdir -p /lab/images
-	if [ ! -e /lab/images/pause.tar ]; then
+	export BUILDAH_ISOLATION=chroot BUILDAH_FORMAT=docker REGISTRY="${IMAGE%/*}"
+	mkdir -p /lab/images /lab/ccache
+	cp /usr/bin/ccache /usr/lib/*/libhiredis.so.* /lab/ccache
+	# shellcheck disable=SC2016
+	printf '#!/bin/sh\nCCACHE_DIR=${0%%/*}/cache LD_LIBRARY_PATH=${0%%/*} exec ccache /usr/bin/gcc "$@"\n' >/lab/ccache/gcc
+	chmod 755 /lab/ccache/gcc
+	if ! buildah images "$REGISTRY/debian:$1-slim"; then
 		container=$(buildah from scratch)
-		buildah add "$container" /lab/base /
-		buildah commit --rm "$container" docker.io/library/debian:$suite-slim
+		buildah add "$container" "/lab/$1" /
+		buildah commit --rm "$container" "$REGISTRY/debian:$1-slim"
+	fi
+	if ! buildah images localhost/pause:1; then
 		container=$(buildah from scratch)
 		buildah add "$container" /usr/bin/catatonit /pause
 		buildah config --entrypoint '["/pause", "-P"]' "$container"
 		buildah commit --rm "$container" localhost/pause:1
-		buildah push localhost/pause:1 docker-archive:/lab/images/pause.tar:localhost/pause:1
 	fi
+	docker push localhost/pause:1
+	shift
 	cd /sources
-	eval "$(test/pages/block.sh containers.md 'docker build' |
-		sed "s,^docker build,buildah build --layers --pull-never --network=host --iidfile /run/image-id -t $IMAGE,")"
-	if ! cmp -s /run/image-id /lab/images/id; then
-		rm -f /lab/images/pg-quorum.tar
-		buildah push $IMAGE docker-archive:/lab/images/pg-quorum.tar:$IMAGE
-		cp /run/image-id /lab/images/id
-	fi
+	for text; do eval "$(test/pages/block.sh kubernetes.md "$text")"; done
+}
+
+build_variants()
+{
+	install_base trixie
+	git -C "$sources" archive --prefix=release-1.4/ $release_1_4 control/helm | tar -x -C "$LAB"
+	online /sources/test/deploy/lab.sh _build trixie 1.5-pg15-2\" PG_MAJOR=
 }
 
 process_1() { pid=$(child_of "$LAB/lab.pid" 2>/dev/null) && [ -e "/proc/$pid/root/run/lab-is-ready" ] && echo "$pid"; }
@@ -177,6 +206,7 @@ run_test()
 	! process_1 >/dev/null || fail "the lab is running; end it with \"$0 stop\""
 	logged install
 	logged image
+	[ "$script" != kubernetes.sh ] || logged variants
 	[ -n "${KEEP:-}" ] || trap stop EXIT
 	trap 'exit 130' INT TERM HUP
 	start
@@ -190,7 +220,8 @@ action=${1:-}
 case $action in
 	test) run_test "$@" ;;
 	install) install_missing ;;
-	image) online /sources/test/deploy/lab.sh _build ;;
+	image) online /sources/test/deploy/lab.sh _build bookworm '1.5-pg15" .' ;;
+	variants) build_variants ;;
 	start) start ;;
 	stop) stop ;;
 	run)
@@ -203,12 +234,12 @@ case $action in
 		enter_root
 		in_clean_environment "$@"
 		;;
-	_build) build_images ;;
+	_build) build_images "$@" ;;
 	_unshare)
 		join_cgroups "$LAB/cgroups"
 		echo $$ >"$LAB/lab.pid"
 		exec unshare --cgroup --mount --net --uts --ipc --pid --fork --kill-child --propagation private "$0" _init
 		;;
 	_init) init ;;
-	*) fail "usage: lab.sh test SCRIPT [STEP...] | install | image | start | run COMMAND... | stop" ;;
+	*) fail "usage: lab.sh test SCRIPT [STEP...] | install | image | variants | start | run COMMAND... | stop" ;;
 esac

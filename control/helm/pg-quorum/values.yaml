@@ -23,6 +23,7 @@ bootstrap:
   # File names and contents for /docker-entrypoint-initdb.d.  They run as the superuser, in the database above.
   scripts: {}
   # How long after the installation empty members may create a cluster.  The time is stored in the generated Secret.
+  # With 0s they never do, whatever the Secret says.
   window: 1h
 
 # A Secret with the keys cluster-secret, superuser-password, app-password and, for a new cluster, create-before.
@@ -31,6 +32,28 @@ existingSecret: ""
 
 # Settings of PostgreSQL and pg_quorum, such as "shared_buffers: 2GB".  A change restarts the members one by one.
 settings: {}
+
+# With OnDelete, a changed pod restarts only when you delete it.
+updateStrategy: RollingUpdate
+
+# Pods that run without PostgreSQL after their next start, such as [pg-1].
+repair: []
+
+tls:
+  # A Secret with the keys tls.crt, tls.key and ca.crt.  If empty, the cluster issues its own certificates.
+  existingSecret: ""
+  # The members verify each other with ca.crt.  In an existing cluster, turn this on when all of them present tls.crt.
+  verify: false
+
+backup:
+  # A Secret with the key pgbackrest.conf.  It turns on WAL archiving and backups.  The image must contain pgBackRest.
+  existingSecret: ""
+  # Only read the repository, because it belongs to another release.
+  restoreOnly: false
+  # A CronJob for each type of backup: full, diff or incr.
+  schedule:
+    full: 0 2 * * 0
+    incr: 0 2 * * 1-6
 
 persistence:
   size: 10Gi

@@ -22,3 +22,40 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
+
+{{/* The parts of a pod specification that the members share with the pods of jobs. */}}
+{{- define "pg-quorum.podSpec" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  {{- $restricted := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+  {{- toYaml (mergeOverwrite $restricted (default (dict) .Values.podSecurityContext)) | nindent 2 }}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
+{{- with get $.Values $key }}
+{{ toYaml (dict $key .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "pg-quorum.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* The container of a job, which runs a shell script and psql.  A namespace with a quota requires its resources. */}}
+{{- define "pg-quorum.jobContainer" -}}
+{{ include "pg-quorum.container" . }}
+resources:
+  requests: {cpu: 10m, memory: 32Mi}
+  limits: {cpu: 500m, memory: 128Mi}
+envFrom:
+  - configMapRef: {name: {{ include "pg-quorum.name" . }}-members, optional: true}
+{{- end }}
+
+{{- define "pg-quorum.podChecksum" -}}
+{{ (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml).spec.template | toJson | sha256sum }}
+{{- end }}

@@ -4,7 +4,7 @@
 {{- $members = append $members (printf "%s-%d.%s-members" $name . $name) }}
 {{- end }}
 # The list has every pod, so that any remaining volume prevents a second cluster.  It is not part of the pod template,
-# so that scaling restarts no member.
+# so that scaling and repairs restart no other member.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -12,8 +12,11 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "pg-quorum.labels" . | nindent 4 }}
+  annotations:
+    checksum/pod-template: {{ include "pg-quorum.podChecksum" . | quote }}
 data:
   PG_QUORUM_MEMBERS: {{ join "," $members }}
+  PG_QUORUM_REPAIR: {{ join "," .Values.repair | quote }}
 {{- with .Values.bootstrap.scripts }}
 ---
 apiVersion: v1

@@ -4,6 +4,26 @@
 {{- if .Values.metrics.podAnnotations }}
 {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8008") }}
 {{- end }}
+{{- /* "helm upgrade --reuse-values" omits the defaults that an older chart did not have. */}}
+{{- $tls := default (dict) .Values.tls }}
+{{- $backup := default (dict) .Values.backup }}
+{{- $settings := dict }}
+{{- if $tls.existingSecret }}
+{{- $settings = merge $settings (dict "ssl_cert_file" "/etc/pg_quorum-tls/tls.crt" "ssl_key_file" "/etc/pg_quorum-tls/tls.key") }}
+{{- end }}
+{{- if $tls.verify }}
+{{- $_ := required "tls.verify requires tls.existingSecret" $tls.existingSecret }}
+{{- $_ = set $settings "quorum.conninfo" "sslmode=verify-full sslrootcert=/etc/pg_quorum-tls/ca.crt" }}
+{{- end }}
+{{- if and $backup.existingSecret (not $backup.restoreOnly) }}
+{{- $settings = merge $settings (dict "archive_mode" "on" "archive_command" "pgbackrest archive-push %p" "archive_timeout" "5min") }}
+{{- end }}
+{{- range $setting, $value := .Values.settings }}
+{{- $_ := set $settings $setting $value }}
+{{- end }}
+{{- if $backup.restoreOnly }}
+{{- $_ := set $settings "archive_mode" "off" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -16,6 +36,11 @@ spec:
   replicas: {{ .Values.replicas }}
   # No member is ready before a majority runs.
   podManagementPolicy: Parallel
+  {{- if eq (toString .Values.updateStrategy) "OnDelete" }}
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
+  updateStrategy: {type: RollingUpdate}
+  {{- end }}
   # persistentVolumeClaimRetentionPolicy keeps its default.  With "whenScaled: Delete", scaling to 0 would delete all data.
   selector:
     matchLabels:
@@ -29,14 +54,10 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "pg-quorum.podSpec" . | nindent 6 }}
       # As process 1, the postmaster would inherit the orphans of "kubectl exec", and restart if one of them is killed.
       shareProcessNamespace: true
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext:
-        {{- $restricted := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
-        {{- toYaml (mergeOverwrite $restricted (default (dict) .Values.podSecurityContext)) | nindent 8 }}
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
@@ -47,18 +68,16 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- toYaml (list (dict "weight" 100 "podAffinityTerm" $term)) | nindent 12 }}
           {{- end }}
-      {{- range $key := list "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" "topologySpreadConstraints" }}
-      {{- with get $.Values $key }}
-      {{- toYaml (dict $key .) | nindent 6 }}
-      {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
         - name: postgres
-          image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "pg-quorum.container" . | nindent 10 }}
           args:
             - postgres
-            {{- range $setting, $value := .Values.settings }}
+            {{- range $setting, $value := $settings }}
             {{- /* toJson keeps a large number out of exponential notation. */}}
             - {{ printf "--%s=%s" $setting (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
@@ -70,9 +89,11 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             - {name: PG_QUORUM_ADDRESS, value: "$(POD_NAME).{{ $name }}-members"}
             - {name: PG_QUORUM_SECRET_FILE, value: /etc/pg_quorum/cluster-secret}
+            {{- if ne .Values.bootstrap.window "0s" }}
             - name: PG_QUORUM_CREATE_BEFORE
               valueFrom:
                 secretKeyRef: {name: {{ include "pg-quorum.secretName" . | quote }}, key: create-before, optional: true}
+            {{- end }}
             - {name: PG_QUORUM_APP_USER, value: {{ .Values.bootstrap.user | quote }}}
             - {name: PG_QUORUM_APP_PASSWORD_FILE, value: /etc/pg_quorum/app-password}
             - {name: POSTGRES_PASSWORD_FILE, value: /etc/pg_quorum/superuser-password}
@@ -80,6 +101,12 @@ spec:
             - {name: POSTGRES_INITDB_ARGS, value: {{ .Values.bootstrap.initdbArgs | quote }}}
             # The role for psql in "kubectl exec", whatever the user ID is.
             - {name: PGUSER, value: postgres}
+            {{- if $backup.existingSecret }}
+            - {name: PGBACKREST_STANZA, value: main}
+            - {name: PGBACKREST_PG1_PATH, value: /var/lib/postgresql/data/pgdata}
+            - {name: PGBACKREST_PG1_USER, value: postgres}
+            - {name: PGBACKREST_LOG_LEVEL_FILE, value: "off"}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -87,9 +114,16 @@ spec:
             - {name: postgresql, containerPort: 5432}
             - {name: quorum, containerPort: 7432}
             - {name: http, containerPort: 8008}
-          # /liveness also succeeds while the member waits for the others, copies their data or recovers.
+          # /liveness also succeeds while the member waits for the others, copies their data or recovers.  A pod
+          # that was started for repairs has no HTTP server.
           livenessProbe:
-            httpGet: {path: /liveness, port: http}
+            exec:
+              command:
+                - bash
+                - -c
+                - >-
+                  [[ ,$PG_QUORUM_REPAIR, = *,$HOSTNAME,* ]] || { exec 3<>/dev/tcp/127.0.0.1/8008 &&
+                  printf 'GET /liveness HTTP/1.0\r\n\r\n' >&3 && read -r _ status _ <&3 && [ $status = 200 ]; }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
@@ -103,10 +137,6 @@ spec:
           lifecycle:
             preStop:
               exec: {command: [sleep, "5"]}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
@@ -117,6 +147,12 @@ spec:
             - {name: shm, mountPath: /dev/shm}
             {{- if .Values.bootstrap.scripts }}
             - {name: bootstrap, mountPath: /docker-entrypoint-initdb.d, readOnly: true}
+            {{- end }}
+            {{- if $tls.existingSecret }}
+            - {name: pg-quorum-tls, mountPath: /etc/pg_quorum-tls, readOnly: true}
+            {{- end }}
+            {{- if $backup.existingSecret }}
+            - {name: pg-quorum-backup, mountPath: /etc/pgbackrest, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -130,6 +166,12 @@ spec:
         - {name: shm, emptyDir: {medium: Memory}}
         {{- if .Values.bootstrap.scripts }}
         - {name: bootstrap, configMap: {name: {{ $name }}-bootstrap}}
+        {{- end }}
+        {{- range $volume, $secret := dict "tls" $tls.existingSecret "backup" $backup.existingSecret }}
+        {{- if $secret }}
+        - name: pg-quorum-{{ $volume }}
+          secret: {secretName: {{ $secret | quote }}, defaultMode: 0440}
+        {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

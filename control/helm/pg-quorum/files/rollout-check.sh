@@ -1,0 +1,29 @@
+#!/bin/bash
+# rollout-check.sh
+#	Fails if restarting the pods in PG_QUORUM_MEMBERS, the highest first, would remove their majority.
+members=${PG_QUORUM_MEMBERS:-}
+
+is_ready()
+{
+	# shellcheck disable=SC2016
+	timeout 3 bash -c 'exec 3<>"/dev/tcp/$0/8008" && printf "GET /readiness HTTP/1.0\r\n\r\n" >&3 &&
+		read -r _ status _ <&3 && [ "$status" = 200 ]' "$1" 2>/dev/null
+}
+
+# DNS can return the old address of a pod for 30 seconds.
+while [ $SECONDS -lt 35 ]; do
+	count=0 ready=0 down=''
+	for member in ${members//,/ }; do
+		count=$((count + 1))
+		if is_ready "$member"; then ready=$((ready + 1)); else down="$down ${member%%.*}"; fi
+	done
+	[ $ready -gt $((count / 2)) ] || exit 0 # there is no majority to lose
+
+	# No other pod is replaced until the highest one is ready.
+	[[ $down = *" ${member%%.*}" ]] || ready=$((ready - 1))
+	[ $ready -le $((count / 2)) ] || exit 0
+	sleep 1
+done
+echo "Restarting another pod would remove the majority, because these pods are not ready:$down." >&2
+echo "Repair them first, or set updateStrategy=OnDelete and delete one pod at a time." >&2
+exit 1
