@@ -227,18 +227,22 @@ refused()
 	expect "pods after \"$*\"" "$(pod_ids)" "$ids"
 }
 
+deployed_revision() { helm history pg -o json | jq 'map(select(.status == "deployed"))[-1].revision'; }
+
 # pg-0 runs without PostgreSQL.  Meanwhile its files are copied, as in a move to another volume.
 step_pod_down()
 {
-	since=$(now_ms)
+	since=$(now_ms) original=$(deployed_revision)
+	upgrade --set settings.work_mem=5MB
+	await_rollout
 	follow 'repair={'
 	wait_until 120 'pg-0 runs for repairs' has_logged pg-0 'PostgreSQL is not started'
 	# shellcheck disable=SC2016
 	in_pod pg-0 sh -ec 'pg_controldata | grep "state: *shut down"; cd "$PGDATA/.."; mv pgdata old; cp -a old pgdata; rm -r old'
-	refused upgrade --set settings.work_mem=5MB
-	ids=$(pod_ids)
-	upgrade --set settings.work_mem=5MB,updateStrategy=OnDelete
-	refused helm rollback pg "$(helm history pg -o json | jq '.[-3].revision')"
+	refused upgrade --set settings.work_mem=6MB
+	refused helm rollback pg "$original"
+	helm rollback pg "$(deployed_revision)"
+	upgrade --set settings.work_mem=6MB,updateStrategy=OnDelete
 	expect 'pods after a change with OnDelete' "$(pod_ids)" "$ids"
 	expect 'restarts of pg-0' "$(kubectl get pod pg-0 -o 'jsonpath={.status.containerStatuses[0].restartCount}')" 0
 	wait_until 60 'the client writes' has_written_since "$(now_ms)"
@@ -248,10 +252,9 @@ step_pod_down()
 	wait_until 120 'pg-0 accepts connections' in_pod pg-0 pg_isready
 	follow 'pg_quorum rejoin'
 	verify 3
-	expect 'work_mem of the new pod' "$(sql pg-0 'SHOW work_mem')" 5MB
+	expect 'work_mem of the new pod' "$(sql pg-0 'SHOW work_mem')" 6MB
 
-	# With all pods ready, the rollback passes.  Its target is the last revision before the repair.
-	helm rollback pg "$(helm history pg -o json | jq '.[-6].revision')"
+	helm rollback pg "$original"
 	await_rollout
 	verify 3
 	expect 'work_mem after the rollback' "$(sql pg-0 'SHOW work_mem')" 4MB

@@ -1,6 +1,10 @@
 #!/bin/bash
 # rollout-check.sh
 #	Fails if restarting the pods in PG_QUORUM_MEMBERS, the highest first, would remove their majority.
+#
+# usage: rollout-check.sh CHECKSUM
+# The environment describes the deployed revision.  If the new one has the same checksum, no pod will restart.
+[ "$1" != "${PG_QUORUM_ROLLOUT:-}" ] || exit 0
 members=${PG_QUORUM_MEMBERS:-}
 
 is_ready()

@@ -56,6 +56,8 @@ envFrom:
   - configMapRef: {name: {{ include "pg-quorum.name" . }}-members, optional: true}
 {{- end }}
 
-{{- define "pg-quorum.podChecksum" -}}
-{{ (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml).spec.template | toJson | sha256sum }}
+{{/* Changes if Kubernetes would restart pods. */}}
+{{- define "pg-quorum.rolloutChecksum" -}}
+{{- $spec := (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml).spec -}}
+{{ list $spec.template $spec.updateStrategy | toJson | sha256sum }}
 {{- end }}

@@ -12,9 +12,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "pg-quorum.labels" . | nindent 4 }}
-  annotations:
-    checksum/pod-template: {{ include "pg-quorum.podChecksum" . | quote }}
 data:
+  PG_QUORUM_ROLLOUT: {{ include "pg-quorum.rolloutChecksum" . | quote }}
   PG_QUORUM_MEMBERS: {{ join "," $members }}
   PG_QUORUM_REPAIR: {{ join "," .Values.repair | quote }}
 {{- with .Values.bootstrap.scripts }}

@@ -1,7 +1,5 @@
 {{- if ne (toString .Values.updateStrategy) "OnDelete" }}
 {{- $name := include "pg-quorum.name" . }}
-{{- $running := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members") }}
-{{- $restarts := ne (dig "metadata" "annotations" "checksum/pod-template" "" $running) (include "pg-quorum.podChecksum" .) }}
 # A rollout ignores the disruption budget, and replaces the highest pod even if a lower one is down.  This pod has no
 # labels of the members, because their Services would select it.
 apiVersion: v1
@@ -10,7 +8,7 @@ metadata:
   name: {{ $name }}-rollout-check
   namespace: {{ .Release.Namespace }}
   annotations:
-    helm.sh/hook: pre-rollback{{ if $restarts }},pre-upgrade{{ end }}
+    helm.sh/hook: pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
@@ -19,5 +17,5 @@ spec:
   containers:
     - name: check
       {{- include "pg-quorum.jobContainer" . | nindent 6 }}
-      args: [bash, -c, {{ .Files.Get "files/rollout-check.sh" | quote }}]
+      args: [bash, -c, {{ .Files.Get "files/rollout-check.sh" | quote }}, check, {{ include "pg-quorum.rolloutChecksum" . | quote }}]
 {{- end }}
