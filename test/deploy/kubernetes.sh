@@ -248,7 +248,7 @@ step_pod_down()
 	wait_until 60 'the client writes' has_written_since "$(now_ms)"
 	report_pause 5000
 
-	follow repair=null
+	follow 'repair=[]'
 	wait_until 120 'pg-0 accepts connections' in_pod pg-0 pg_isready
 	follow 'pg_quorum rejoin'
 	verify 3
