@@ -477,7 +477,7 @@ step_major_upgrade()
 {
 	follow 'helm install pg17'
 	follow LEADER=
-	follow pg_dump
+	follow 'pg_dump -Fc'
 	release=pg17
 	note_identifier
 	redirect_writer

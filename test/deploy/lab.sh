@@ -115,8 +115,8 @@ docker()
 	echo "$id" >"$archive.id"
 }
 
-# build_images SUITE TEXT...: runs the blocks of docs/kubernetes.md that contain the texts.
-build_images()
+# build_image SUITE TEXT: runs the block of docs/kubernetes.md that contains the text.
+build_image()
 {
 	export BUILDAH_ISOLATION=chroot BUILDAH_FORMAT=docker REGISTRY="${IMAGE%/*}"
 	mkdir -p /lab/images /lab/ccache
@@ -136,16 +136,16 @@ build_images()
 		buildah commit --rm "$container" localhost/pause:1
 	fi
 	docker push localhost/pause:1
-	shift
 	cd /sources
-	for text; do eval "$(test/pages/block.sh kubernetes.md "$text")"; done
+	eval "$(test/pages/block.sh kubernetes.md "$2")"
 }
 
 build_variants()
 {
 	install_base trixie
 	git -C "$sources" archive --prefix=release-1.4/ $release_1_4 control/helm | tar -x -C "$LAB"
-	online /sources/test/deploy/lab.sh _build trixie 1.5-pg15-2\" PG_MAJOR=
+	online /sources/test/deploy/lab.sh _build bookworm '1.5-pg15-2"'
+	online /sources/test/deploy/lab.sh _build trixie 'PG_MAJOR='
 }
 
 process_1() { pid=$(child_of "$LAB/lab.pid" 2>/dev/null) && [ -e "/proc/$pid/root/run/lab-is-ready" ] && echo "$pid"; }
@@ -234,7 +234,7 @@ case $action in
 		enter_root
 		in_clean_environment "$@"
 		;;
-	_build) build_images "$@" ;;
+	_build) build_image "$@" ;;
 	_unshare)
 		join_cgroups "$LAB/cgroups"
 		echo $$ >"$LAB/lab.pid"

@@ -25,6 +25,10 @@ sub takes_from_page
 	my $source = read_file($file);
 	my $literal = qr/'((?:[^'\\]|\\.)+)'/;
 	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /block\.sh \Q$page\E $literal/g;
+
+	# The tests of the deployments pass the text through a function, after a host or a Debian release if it needs one.
+	my @texts = $source =~ /\b(?:block|follow|_build)(?: [^'\s]+(?= '))? (?|$literal|([\w.=-]+))/g;
+	return 1 if $source =~ /block\.sh \Q$page\E "\$/ && grep { /[ .=-]/ && index($block->{text}, $_) >= 0 } @texts;
 	return 0 if $source !~ /QuorumPage->new\([^)]*'\Q$page\E'/;
 	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /->block\($literal/g;
 
@@ -39,7 +43,7 @@ sub target_of
 	my ($file) = @_;
 	return "make test ONLY=$1" if $file =~ m{^test/t/(\d+)_};
 	return 'make packages-test' if $file =~ m{^test/packages/};
-	return 'make podman-test' if $file eq 'test/deploy/lab.sh';
+	return 'make kubernetes-test' if $file eq 'test/deploy/lab.sh';
 	return "make $1-test" if $file =~ m{^test/deploy/(ansible|kubernetes|podman|rpm)\.sh$};
 	return;
 }
