@@ -20,8 +20,8 @@
 /* ---- stream.c ----------------------------------------------------------- */
 
 /*
- * Replace the functions of libpqwalreceiver with our wrappers.  Called from _PG_init()
- * in the postmaster.
+ * Replace the functions of libpqwalreceiver with our wrappers.  Called from _PG_init() in the
+ * postmaster.
  */
 extern void pgq_stream_init(void);
 
