@@ -219,7 +219,7 @@ step_backup()
 	for host in $servers; do on "$host" systemctl stop pg_quorum-backup@incr.timer pg_quorum-backup@incr.service; done
 	wait_until 60 'a backup by hand' follow "$(leader)" 'pg_quorum-backup@full'
 
-	# "all_lost" restores the first row only.
+	# "all_lost" restores the first row only.  pgBackRest compares the target with the end of a backup in whole seconds.
 	sql "$(leader)" 'SELECT pg_sleep(1)'
 	recovery_target=$(sql alpha 'SELECT now()')
 	sql "$(leader)" 'INSERT INTO written VALUES (2)'
@@ -236,7 +236,7 @@ step_all_lost()
 	grep -q -e --create-before "$work/play"
 	for name in $hosts; do on "$name" test ! -e "$data/PG_VERSION"; done
 
-	[ -n "${recovery_target:-}" ] || return 0
+	[ -n "${recovery_target:-}" ] || { say 'skipped: the restore needs the step "backup"'; return 0; }
 	say 'a backup is restored to a point in time'
 	for host in $servers; do on "$host" sh -c 'cat >/etc/s3.crt' <"$work/tls/ca.crt"; done
 	on alpha env TARGET="$recovery_target" sh -euc "cd /; $(block 'pg_quorum restore')"
