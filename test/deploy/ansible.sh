@@ -197,6 +197,7 @@ step_move()
 }
 
 has_backup() { on alpha runuser -u postgres -- pgbackrest --stanza=main info | grep "$1 backup: "; }
+is_later_than() { [ "$(date +%s)" -gt "$1" ]; }
 
 step_backup()
 {
@@ -220,7 +221,8 @@ step_backup()
 	wait_until 60 'a backup by hand' follow "$(leader)" 'pg_quorum-backup@full'
 
 	# "all_lost" restores the first row only.  pgBackRest compares the target with the end of a backup in whole seconds.
-	sql "$(leader)" 'SELECT pg_sleep(1)'
+	backup_end=$(date +%s)
+	wait_until 5 'the second of the backup has passed' is_later_than "$backup_end"
 	recovery_target=$(sql alpha 'SELECT now()')
 	sql "$(leader)" 'INSERT INTO written VALUES (2)'
 	on "$(leader)" runuser -u postgres -- pgbackrest --stanza=main check
