@@ -503,6 +503,11 @@ test_problem_kinds(void)
 		{"a: a leader change lost logical replication slot x: files are missing or damaged", "forget_lost_slot"},
 	};
 
+	/* Only the standby itself knows these reasons why it cannot be elected. */
+	static const char *const obstacles[] = {
+		QUORUM_FSYNC_TEXT, QUORUM_HUNG_TEXT, QUORUM_HISTORY_TEXT, QUORUM_TERMS_TEXT
+	};
+
 	fill(2, "b");
 	snprintf(snapshot.view.members[0].member.name, QUORUM_NAME_SIZE, "a");
 	snprintf(snapshot.view.members[1].member.name, QUORUM_NAME_SIZE, "b");
@@ -515,6 +520,13 @@ test_problem_kinds(void)
 		test_claim(PAGE_HAS("Degraded: ", reports[i].report, reports[i].advice), reports[i].report);
 	}
 	snapshot.view.leader_report[0] = '\0';
+	for (size_t i = 0; i < sizeof(obstacles) / sizeof(obstacles[0]); i++)
+	{
+		snprintf(snapshot.notice, sizeof(snapshot.notice), "%s", obstacles[i]);
+		test_claim(PAGE_HAS("Degraded: ", "b: ", obstacles[i]),
+				   "a standby that knows that it cannot be elected degrades the cluster");
+	}
+	snapshot.notice[0] = '\0';
 	snapshot.view.leader = QUORUM_NO_NODE;
 	snapshot.view.members[0].is_leader = snapshot.view.members[0].heard = false;
 	snapshot.view.members[1].member.left_out = true;

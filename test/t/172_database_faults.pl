@@ -144,6 +144,31 @@ $locker->finish;
 $leader->safe_psql('template1', 'SET client_min_messages = error; VACUUM (FREEZE)');
 reason_becomes($leader, qr/^$/, 'VACUUM ends the wraparound');
 
+# ---- members that are read-only by default ----
+
+sub set_read_only
+{
+	my ($value, @nodes) = @_;
+	for my $node (@nodes)
+	{
+		$node->append_conf('postgresql.conf', "default_transaction_read_only = $value");
+		$node->reload;
+		reason_becomes($node, $value eq 'on' ? qr/refuses logins or writes/ : qr/^$/, "$node->{quorum_name} reports default_transaction_read_only = $value");
+	}
+	return;
+}
+
+my ($target, $third) = $cluster->followers;
+my $switchover = "SELECT quorum.switchover('$target->{quorum_name}')";
+set_read_only('on', $target);
+$cluster->wait_until('the leader knows', sub { $cluster->on($leader, "SELECT reason FROM quorum.members WHERE name = '$target->{quorum_name}'") =~ /refuses logins/ });
+like($cluster->on_leader($switchover), qr/switchover refused: .*refuses logins or writes/s, 'a switchover to a read-only standby is refused');
+set_read_only('on', $leader, $third);
+unlike($cluster->on_leader($switchover), qr/switchover refused/, '... but not if the leader is read-only too');
+is($cluster->wait_for_leader(not => $leader), $target, '... and the target leads');
+note_term();
+set_read_only('off', $cluster->nodes);
+
 # ---- a file that all members lack ----
 
 $cluster->wait_for_replay($_) for $cluster->followers;
