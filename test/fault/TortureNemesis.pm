@@ -9,6 +9,7 @@ use strict;
 use warnings;
 use Time::HiRes qw(time);
 use QuorumNodes;
+use QuorumProcesses ();
 use TortureDifferences;
 use TortureHosts;
 use TortureLoads;
@@ -23,7 +24,7 @@ our @ISA = qw(TortureDifferences TortureHosts TortureLoads TortureMajority Tortu
 my $lease = 2;            # seconds; the default of quorum.lease_duration
 my $at_once = 4;          # faults that are under way at one time
 my %processes = (         # how a process of the server calls itself
-	worker => qr/^postgres: (\S+: )?pg_quorum\b(?! backlog)/,
+	worker => QuorumProcesses::worker_title(),
 	startup => qr/startup/,
 	walreceiver => qr/walreceiver|backlog receiver/,
 	walsender => qr/walsender/,

@@ -45,6 +45,9 @@ sub title
 	return <$in> // '';
 }
 
+# The title of the quorum worker.  The titles of the other workers begin with the same word.
+sub worker_title { return qr/^postgres: (?:\S+: )?pg_quorum[ \0]*$/ }
+
 # (pid, title) of the one whose title fits; nothing when there is none.
 sub titled
 {

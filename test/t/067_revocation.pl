@@ -109,7 +109,7 @@ my $unused_proof = proof_of(3);
 my $stream = ask(1, q{SELECT pid FROM pg_stat_replication WHERE application_name = 'quorum_2'});
 
 # n3 does not learn of its removal, and keeps presenting valid proofs and tickets.
-my ($worker) = QuorumProcesses::titled(QuorumProcesses::postmaster_of(directory(3)), qr/^postgres: pg_quorum *\0/);
+my ($worker) = QuorumProcesses::titled(QuorumProcesses::postmaster_of(directory(3)), QuorumProcesses::worker_title());
 QuorumProcesses::suspend($worker);
 succeeds('remove', 'n3', '-D', directory(1), '--yes');
 is_eventually(sub { sessions_on(1) }, 'direct forwarded2 superuser2', 'the sessions that came through a removed member end');

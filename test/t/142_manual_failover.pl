@@ -77,7 +77,7 @@ wait_until('the last heartbeat is old', sub { ask(2, q{SELECT last_heard > '3 s'
 is(ask(2, q{SELECT reachable FROM quorum.members WHERE name = 'n3'}), 't', 'a standby that also waits counts as reachable');
 like(metrics(2)->{n2}, qr/^pg_quorum_voters_reachable 2$/m, '... in the metrics');
 unlike(page(2), qr/n3 is unreachable|needed to elect/, '... and on the status page');
-my ($stopped_worker) = QuorumProcesses::titled(QuorumProcesses::postmaster_of(directory(3)), qr/^postgres: (\S+: )?pg_quorum *\0/);
+my ($stopped_worker) = QuorumProcesses::titled(QuorumProcesses::postmaster_of(directory(3)), QuorumProcesses::worker_title());
 QuorumProcesses::suspend($stopped_worker);
 like_eventually(sub { ask(2, 'SELECT reason FROM quorum.status') }, qr/^1 of 3 voters is reachable/, 'the advice ends when the majority is lost');
 kill 'CONT', $stopped_worker;

@@ -99,7 +99,7 @@ SKIP:
 	$cluster->wait_until('a slot on the standby', sub { $cluster->ask($leader, 'SELECT pg_log_standby_snapshot()'); $creator->finished(0.2) });
 
 	# Without its quorum worker, the standby replays WAL but does not learn that a quorum has it.
-	my ($worker) = $cluster->process($standby, qr/^postgres: (\S+: )?pg_quorum\b/);
+	my ($worker) = $cluster->process($standby, QuorumProcesses::worker_title());
 	QuorumProcesses::suspend($worker);
 	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (3)');
 	$cluster->wait_until('replay of the row', sub { ($cluster->ask($standby, 'SELECT max(id) FROM t') // 0) == 3 });
