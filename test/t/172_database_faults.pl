@@ -87,14 +87,19 @@ note('this host does not accept a long locale name')
 errors_of($leader, $tenant, "CREATE DATABASE odd_locale TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C.utf8\@a;b'");
 errors_of($leader, 'user=tenant', q{ALTER DATABASE own SET local_preload_libraries = 'missing'});
 like(errors_of($leader, $tenant, 'SELECT 1'), qr/could not access file/, 'a role makes the logins to its database fail');
-is(findings($leader), '', 'none of that is a finding, nor is a long locale name or one with a semicolon');
+
+# Newer releases of PostgreSQL create a database with such a locale, but then refuse all logins to it.
+my $unusable = grep { errors_of($leader, "dbname=$_", 'SELECT 1') =~ /could not create locale/ } qw(long_locale odd_locale);
+like(findings($leader), $unusable ? qr/^warning the files of $unusable of the databases on \S+ could not be inspected[^\n]*$/ : qr/^$/,
+	'none of that is a fault, nor is a long locale name or one with a semicolon');
 is(reason($leader), '', '... or a reason');
 ok(!leader_has_moved(), '... and the leader stays');
+$cluster->on($leader, "DROP DATABASE IF EXISTS $_ (FORCE)") for qw(long_locale odd_locale);
 
 # ---- files that replication does not copy ----
 
 $leader->safe_psql('shop', q{CREATE TEXT SEARCH DICTIONARY words (TEMPLATE = ispell, DictFile = ispell_sample, AffFile = ispell_sample)});
-is(findings($leader), '', 'a dictionary whose files exist is no finding');
+like_eventually(sub { findings($leader) }, qr/^$/, 'a dictionary whose files exist is no finding');
 for my $need (
 	[ q{UPDATE pg_ts_dict SET dictinitoption = 'dictfile = ''ispell_sample'', afffile = ''absent''' WHERE dictname = 'words'},
 		'DROP TEXT SEARCH DICTIONARY words', 'text search dictionary "words" needs file "tsearch_data/absent.affix"' ],
@@ -176,7 +181,7 @@ move_file($_, $orders, "$orders.away") for $cluster->nodes;
 like(errors_of($leader, 'dbname=shop', 'TABLE orders'), qr/could not open file/, 'a table has no file on any member');
 reason_becomes($leader, qr/files are missing or damaged: database "shop": could not access file "$orders" of "orders"/, 'the error of a session makes the leader report it');
 reason_becomes($_, qr/files are missing or damaged/, '... and a standby inspect its own files') for $cluster->followers;
-like_eventually(sub { findings($leader) }, qr/^error $leader->{quorum_name} lacks a file: database "shop": .*"orders"/, '... and check names the cause');
+like_eventually(sub { findings($leader) }, qr/^error $leader->{quorum_name} lacks a file: database "shop": .*"orders"/m, '... and check names the cause');
 ok(!$cluster->seen_within(5, \&leader_has_moved), 'G9: the leader stays');
 
 # ---- ... and then all but one ----
@@ -186,7 +191,23 @@ move_file($whole, "$orders.away", $orders);
 is($cluster->wait_for_leader(not => $leader), $whole, 'G7: the member that has the file takes over');
 ok($cluster->wait_until('the old leader remembers', sub { $cluster->on($leader, 'SELECT reason FROM quorum.status WHERE pg_is_in_recovery()') =~ /"orders"/ }),
 	'... and the old leader still reports the file after its restart');
+
+# A lock on a catalog keeps the standbys from inspecting that database.
+my %lock_holders = map { $_ => $cluster->session($whole) } qw(shop template1);
+defined $lock_holders{$_}->ask("\\connect $_\nBEGIN; LOCK pg_proc") or die "no lock in $_" for keys %lock_holders;
+$cluster->on($whole, 'CHECKPOINT');
+$cluster->wait_for_replay($leader);
+$leader->stop;
 move_file($_, "$orders.away", $orders) for $leader, $lacking;
+$cluster->start($leader);
+like_eventually(sub { findings($leader) }, qr/^warning the files of 2 of the databases .* could not be inspected/m, 'two databases cannot be inspected');
+like(reason($leader), qr/"orders"/, '... so the damage in one of them is still reported');
+$lock_holders{shop}->ask('COMMIT');
+$cluster->wait_for_replay($leader);
+$leader->stop;
+$cluster->start($leader);
+reason_becomes($leader, qr/^$/, 'a repaired member is not kept damaged by another database');
+%lock_holders = ();
 note_term();
 reason_becomes($_, qr/^$/, 'a member that has the file again reports nothing') for $cluster->followers;
 

@@ -343,11 +343,29 @@ pgq_damage_request_inspection_if_needed(bool can_read_catalogs)
 }
 
 /*
+ * Return true if the evidence of a missing file or of a collation mismatch names this database.
+ */
+bool
+pgq_damage_names_database(const char *name)
+{
+	char	   *words = psprintf("database \"%s\"", name);
+	char		file[QUORUM_REASON_SIZE];
+	char		collation[QUORUM_REASON_SIZE];
+
+	pgq_health_replace_unprintable(words);
+	(void) pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_DATABASE_FILE, file);
+	(void) pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_COLLATION, collation);
+	return strstr(file, words) != NULL || strstr(collation, words) != NULL;
+}
+
+/*
  * Record or clear the evidence after an inspection.  Called in its coordinator.  "had_damage" is the
- * state before it, and "is_complete" is true if it has covered every database.
+ * state before it.  "covers_evidence" is true if it was a full inspection that has not skipped a
+ * database named by the evidence.  Other skipped databases do not count, because the owner of one
+ * could otherwise keep a repaired member damaged.
  */
 void
-pgq_damage_update_after_inspection(bool had_damage, bool is_complete)
+pgq_damage_update_after_inspection(bool had_damage, bool covers_evidence)
 {
 	PgqInspectionResult result;
 
@@ -359,9 +377,9 @@ pgq_damage_update_after_inspection(bool had_damage, bool is_complete)
 		pgq_damage_record(PGQ_DAMAGE_DATABASE_FILE, result.problems[i].text);
 		return;
 	}
-	if (had_damage || is_complete)
+	if (had_damage || covers_evidence)
 		(void) pgq_damage_clear(PGQ_DAMAGE_DATABASE_FILE);
-	if (is_complete && pg_atomic_read_u32(&pgq_health_shared->collation_mismatch_seen) == 0)
+	if (covers_evidence && pg_atomic_read_u32(&pgq_health_shared->collation_mismatch_seen) == 0)
 		(void) pgq_damage_clear(PGQ_DAMAGE_COLLATION);
 }
 

@@ -106,7 +106,8 @@ extern void pgq_damage_update_from_startup_files(void);
 
 extern void pgq_damage_request_inspection_if_needed(bool can_read_catalogs);
 
-extern void pgq_damage_update_after_inspection(bool had_damage, bool is_complete);
+extern bool pgq_damage_names_database(const char *name);
+extern void pgq_damage_update_after_inspection(bool had_damage, bool covers_evidence);
 
 extern QuorumDegradation pgq_damage_get_degraded_flags(void);
 

@@ -514,6 +514,7 @@ pgq_inspection_main(Datum arg)
 	bool		is_full = !pgq_inspection_is_complete(ticket);
 	uint64		begin = pgq_now_mono();
 	bool		had_damage = pgq_inspection_found_damage();
+	bool		covers_evidence = is_full;
 	int			skipped = 0;
 	List	   *databases;
 	List	   *suspects;
@@ -536,10 +537,13 @@ pgq_inspection_main(Datum arg)
 	{
 		const Database *database = list_nth(databases, i);
 
-		if (is_full || list_member_oid(suspects, database->oid))
-			skipped += !inspect_database(database);
+		if ((is_full || list_member_oid(suspects, database->oid)) && !inspect_database(database))
+		{
+			skipped++;
+			covers_evidence &= !pgq_damage_names_database(NameStr(database->name));
+		}
 	}
-	pgq_damage_update_after_inspection(had_damage, is_full && skipped == 0);
+	pgq_damage_update_after_inspection(had_damage, covers_evidence);
 	if (is_full)
 	{
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
