@@ -102,7 +102,7 @@ SKIP:
 	my ($worker) = $cluster->process($standby, QuorumProcesses::worker_title());
 	QuorumProcesses::suspend($worker);
 	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (3)');
-	$cluster->wait_until('replay of the row', sub { ($cluster->ask($standby, 'SELECT max(id) FROM t') // 0) == 3 });
+	$cluster->wait_for_replay($standby);
 	my $session = statement_waits($standby, peek('local'), 'decoding on a standby waits for the position of the quorum');
 	kill 'CONT', $worker;
 	is($session->finished(30) && $session->{answer}, 1, '... and then returns the change');
