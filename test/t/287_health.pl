@@ -48,7 +48,37 @@ my @connecting = (
 	[qw(set n2 --zone=a)], [qw(survive server)], [qw(takeover --site=a)], [qw(pause)], [qw(resume)], [qw(force n2)],
 	[qw(failover n9 --wait=1)], [qw(encrypt --yes --wait=1)], [qw(drill --yes)], [qw(upgrade --lost)]);
 
-# Run all subcommands at once against the server with this number.  The exit code of "status" is given.
+# With more, a server can miss the connection timeout of the subcommands on a busy machine.
+my $most_at_once = 8;
+
+sub start_subcommand
+{
+	my ($command) = @_;
+	my $run = { command => "@$command", out => '', err => '' };
+	$run->{harness} = IPC::Run::start([ 'pg_quorum', @$command ], '<', '/dev/null', '>', \$run->{out}, '2>', \$run->{err}, IPC::Run::timeout(120));
+	return $run;
+}
+
+# Wait for the end of a subcommand.  Returns what is wrong with it, or nothing.
+sub finish_subcommand
+{
+	my ($run, $status_code) = @_;
+	my $ended = eval { $run->{harness}->finish; 1 };
+	$run->{harness}->kill_kill if !$ended;
+	my $result = $ended ? $run->{harness}->full_result(0) : -1;
+	my $code = $result >> 8;
+	my $json = $run->{command} =~ /--json/ ? eval { decode_json($run->{out}) } : 1;
+
+	# Exit code 4 would mean that the options are wrong, and nothing was tested.
+	my $fault = !$ended ? 'does not end' : $result & 127 ? 'signal ' . ($result & 127) :
+	  $code > 3 && $code != 130 ? "exit code $code" : !$json ? 'invalid JSON' :
+	  $code != 0 && $code != 130 && $run->{out} . $run->{err} eq '' ? 'no message' :
+	  $run->{command} =~ /^(?:status|check) .*-D/ && $code != $status_code ? "exit code $code" :
+	  ref $json eq 'HASH' && $json->{exit_code} != $code ? 'another exit code in the JSON' : undef;
+	return defined $fault ? "$run->{command}: $fault\n$run->{err}" : ();
+}
+
+# Run all subcommands against the server with this number.  The exit code of "status" is given.
 sub run_all_subcommands
 {
 	my ($what, $number, $status_code) = @_;
@@ -65,30 +95,17 @@ sub run_all_subcommands
 	my (@runs, @wrong);
 
 	is(join(' ', grep { !$tried{$_} } (run_it('pg_quorum', '--help'))[1] =~ /^  ([a-z]+) {2,}[a-z]/mg), '', "$what: every subcommand is tried");
+
+	# "join" would wait half a minute for a leader.  It runs beside all others, and is then interrupted.
+	my $join = start_subcommand(pop @commands);
 	for my $command (@commands)
 	{
-		my $run = { command => "@$command", out => '', err => '' };
-		$run->{harness} = IPC::Run::start([ 'pg_quorum', @$command ], '<', '/dev/null', '>', \$run->{out}, '2>', \$run->{err}, IPC::Run::timeout(120));
-		push @runs, $run;
+		push @wrong, finish_subcommand(shift @runs, $status_code) if @runs == $most_at_once;
+		push @runs, start_subcommand($command);
 	}
-	for my $run (@runs)
-	{
-		# "join" would wait half a minute for a leader.  The other subcommands have ended by now.
-		$run->{harness}->signal('INT') if $run->{command} =~ /^join /;
-		my $ended = eval { $run->{harness}->finish; 1 };
-		$run->{harness}->kill_kill if !$ended;
-		my $result = $ended ? $run->{harness}->full_result(0) : -1;
-		my $code = $result >> 8;
-		my $json = $run->{command} =~ /--json/ ? eval { decode_json($run->{out}) } : 1;
-
-		# Exit code 4 would mean that the options above are wrong, and nothing was tested.
-		my $fault = !$ended ? 'does not end' : $result & 127 ? 'signal ' . ($result & 127) :
-		  $code > 3 && $code != 130 ? "exit code $code" : !$json ? 'invalid JSON' :
-		  $code != 0 && $code != 130 && $run->{out} . $run->{err} eq '' ? 'no message' :
-		  $run->{command} =~ /^(?:status|check) .*-D/ && $code != $status_code ? "exit code $code" :
-		  ref $json eq 'HASH' && $json->{exit_code} != $code ? 'another exit code in the JSON' : undef;
-		push @wrong, "$run->{command}: $fault\n$run->{err}" if defined $fault;
-	}
+	push @wrong, map { finish_subcommand($_, $status_code) } @runs;
+	$join->{harness}->signal('INT');
+	push @wrong, finish_subcommand($join, $status_code);
 	is(join("\n", @wrong), '', "$what: no signal, a documented exit code, valid JSON");
 	return;
 }
