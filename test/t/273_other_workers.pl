@@ -89,8 +89,14 @@ for my $start ('starts when', 'polls until')
 is("@messages", 'Z Z', 'workers are sent no position of their commit');
 
 # With vm.overcommit_memory = 2, each process is charged for all static variables of the library.
-my ($sizes) = run_command([ 'size', $leader->config_data('--pkglibdir') . '/pg_quorum.so' ]);
-my ($data, $bss) = $sizes =~ /^\s*\d+\s+(\d+)\s+(\d+)/m or die "size: $sizes\n";
-cmp_ok($data + $bss, '<', 1536 * 1024, 'the static variables of the library are small');
+SKIP:
+{
+	my $extension = $leader->config_data('--pkglibdir') . '/pg_quorum.so';
+	skip 'the sanitizers add static variables to the library', 1 if slurp_file($extension) =~ /__asan_init/;
+
+	my ($sizes) = run_command([ 'size', $extension ]);
+	my ($data, $bss) = $sizes =~ /^\s*\d+\s+(\d+)\s+(\d+)/m or die "size: $sizes\n";
+	cmp_ok($data + $bss, '<', 1536 * 1024, 'the static variables of the library are small');
+}
 
 done_testing();
