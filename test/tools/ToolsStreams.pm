@@ -195,10 +195,13 @@ sub replace_slot
 
 	if (!$tool->{replacing})
 	{
+		my $finding;
 		my $is_reported = $exists || !$is_logical || $cluster->retry(10, sub {
-			$cluster->ask($leader, qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
+			$finding = $cluster->ask($leader, qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
 		});
-		return if !$is_reported && ($cluster->leader // 0) != $leader;
+
+		# quorum.check() waits for members that are cut off, so it may not have answered.
+		return if !$is_reported && (!defined $finding || ($cluster->leader // 0) != $leader);
 		$cluster->needs_operator($is_reported && $self->leader_lacked_slot($tool), $tool->{command}[0], "the $tool->{kind} slot is lost",
 			($exists ? 'invalidated' : 'missing') . " on $leader->{name}" . ($is_reported ? '' : ', and quorum.check() does not report it'));
 		push @{ $self->{gaps} }, [ $tool->{complete_at} - 1 ] if $is_logical;
