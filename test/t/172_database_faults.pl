@@ -95,11 +95,12 @@ like(findings($leader), $unusable ? qr/^warning the files of $unusable of the da
 is(reason($leader), '', '... or a reason');
 ok(!leader_has_moved(), '... and the leader stays');
 $cluster->on($leader, "DROP DATABASE IF EXISTS $_ (FORCE)") for qw(long_locale odd_locale);
+$cluster->wait_until('an inspection without those databases', sub { findings($leader) eq '' });
 
 # ---- files that replication does not copy ----
 
 $leader->safe_psql('shop', q{CREATE TEXT SEARCH DICTIONARY words (TEMPLATE = ispell, DictFile = ispell_sample, AffFile = ispell_sample)});
-like_eventually(sub { findings($leader) }, qr/^$/, 'a dictionary whose files exist is no finding');
+is(findings($leader), '', 'a dictionary whose files exist is no finding');
 for my $need (
 	[ q{UPDATE pg_ts_dict SET dictinitoption = 'dictfile = ''ispell_sample'', afffile = ''absent''' WHERE dictname = 'words'},
 		'DROP TEXT SEARCH DICTIONARY words', 'text search dictionary "words" needs file "tsearch_data/absent.affix"' ],

@@ -200,8 +200,9 @@ sub replace_slot
 			$finding = $cluster->ask($leader, qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
 		});
 
-		# quorum.check() waits for members that are cut off, so it may not have answered.
-		return if !$is_reported && (!defined $finding || ($cluster->leader // 0) != $leader);
+		# A query without an answer proves nothing, so try again.  The third one counts as a missing report.
+		return if !$is_reported && (($cluster->leader // 0) != $leader || (!defined $finding && ++$tool->{unanswered} < 3));
+		delete $tool->{unanswered};
 		$cluster->needs_operator($is_reported && $self->leader_lacked_slot($tool), $tool->{command}[0], "the $tool->{kind} slot is lost",
 			($exists ? 'invalidated' : 'missing') . " on $leader->{name}" . ($is_reported ? '' : ', and quorum.check() does not report it'));
 		push @{ $self->{gaps} }, [ $tool->{complete_at} - 1 ] if $is_logical;
