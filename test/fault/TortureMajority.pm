@@ -3,7 +3,7 @@
 #
 # As soon as a majority of the voters runs, is well and reaches each other for bound(), a write has
 # been acknowledged, whatever happened before and whatever happens to the others.  Looked at all the
-# time of a run, by a writer that tries every host (test/drill/writer.c).  The simulator's rule is
+# time of a run, by two writers that try every host (test/drill/writer.c).  The simulator's rule is
 # test/sim/majority.c.  A part of TortureNemesis.pm, whose methods it uses.
 package TortureMajority;
 
@@ -79,11 +79,11 @@ sub can_serve
 
 # ---- what is seen -----------------------------------------------------------------------------
 
-# file: of the writer; disks: fsync and patience of bound().
+# files: of the writers; disks: fsync and patience of bound().
 sub watch_writes
 {
-	my ($self, $file, %disks) = @_;
-	@$self{qw(writes disks wrote)} = ($file, \%disks, time());
+	my ($self, $files, %disks) = @_;
+	@$self{qw(writes disks wrote)} = ($files, \%disks, time());
 	return;
 }
 
@@ -118,13 +118,16 @@ sub change_ways
 sub read_writes
 {
 	my ($self) = @_;
-	open(my $in, '<', $self->{writes}) or return;
-	seek $in, $self->{writes_read} // 0, 0;
-	while (my $line = <$in>)
+	for my $file (@{ $self->{writes} })
 	{
-		last if $line !~ /\n\z/;
-		$self->{writes_read} += length $line;
-		$self->{wrote} = $1 / 1000 if $line =~ /^A (\d+\.\d+) /;
+		open(my $in, '<', $file) or next;
+		seek $in, $self->{writes_read}{$file} // 0, 0;
+		while (my $line = <$in>)
+		{
+			last if $line !~ /\n\z/;
+			$self->{writes_read}{$file} += length $line;
+			$self->{wrote} = max($self->{wrote}, $1 / 1000) if $line =~ /^A (\d+\.\d+) /;
+		}
 	}
 	return;
 }

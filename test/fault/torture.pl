@@ -31,6 +31,7 @@ use Time::HiRes qw(time sleep);
 
 my $heal_limit = 180;     # seconds until every member must be whole in the end
 my $writes = 50;          # a second, of who looks whether somebody serves
+my %patient = (writes => 10, first_id => 1_000_000_000, limit_ms => 4000);    # the second writer; see start_writer()
 my $bulk = 40;            # megabytes of a bulk load at one time
 my @arguments = @ARGV;
 my %option = (minutes => 1, seed => int(time() * 1000) % 1_000_000, clients => 4, load => '', 'fsync-ms' => 0);
@@ -72,6 +73,7 @@ quorum.early_wal = on
 quorum.rollback_keep_size = 128MB    # the default exceeds the smallest disk
 EOC
 my $began = time();
+my @writer_files = map { "$workspace/$_" } qw(writes writes.patient);
 my (@events, @clients, $nemesis, $bulk_pid, $tools);
 
 sub event
@@ -132,12 +134,14 @@ sub run_client
 	return;
 }
 
-# Somebody writes all the time, so that it shows when a majority does not serve.
+# Somebody writes all the time, so that it shows when a majority does not serve.  The first writer leaves a silent host
+# quickly, and so finds a new leader.  The second one waits, and so sees the commits of a leader on a slow network.
 sub start_writer
 {
 	my $patience = 0.1 + 5 * $option{'fsync-ms'} / 1000 + ($option{load} ? 1 : 0);
 	run_client('writes', { writer => 1 }, $writer_program, addresses(), 'postgres', $writes, 1, int(1000 * $patience));
-	$nemesis->watch_writes("$workspace/writes", fsync => $option{'fsync-ms'} / 1000, patience => $patience);
+	run_client('writes.patient', { writer => 1 }, $writer_program, addresses(), 'postgres', @patient{qw(writes first_id limit_ms)});
+	$nemesis->watch_writes(\@writer_files, fsync => $option{'fsync-ms'} / 1000, patience => $patience);
 	return;
 }
 
@@ -163,7 +167,7 @@ sub prepare
 	$nemesis->try_power($first);
 	$tools = Tools->start(program => "$workspace/tools/attach.pl", bindir => $option{bindir}, directory => "$workspace/attached",
 		servers => [ map { +{ %$_{qw(name host port log)} } } $cluster->nodes ], sockets => $workspace, superuser => 'postgres',
-		password => 'of-the-tools', writers => ["$workspace/writes"], archive => $archive, prune => 1);
+		password => 'of-the-tools', writers => \@writer_files, archive => $archive, prune => 1);
 	return;
 }
 
