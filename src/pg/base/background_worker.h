@@ -9,6 +9,12 @@
 
 #include "postmaster/bgworker.h"
 
+/*
+ * How long a process that may block waits for a free worker slot.  With the default of
+ * max_worker_processes, our own short-lived workers can occupy all slots for a few seconds.
+ */
+#define PGQ_WORKER_SLOT_TIMEOUT_US	UINT64CONST(5000000)
+
 /* Description of one of this library's background workers. */
 typedef struct PgqBgworkerSpec
 {

@@ -39,7 +39,6 @@
 #define DIRECTORIES_PER_PROBE	250	/* bounds the cost of a health probe */
 
 #define REPEAT_INTERVAL_US		UINT64CONST(2000000)	/* between inspections of suspects */
-#define WORKER_SLOT_TIMEOUT_US	UINT64CONST(1000000)
 #define DATABASE_TIMEOUT_US		UINT64CONST(30000000)
 #define WORKER_POLL_MS			2
 
@@ -406,7 +405,7 @@ run_database_worker(Oid database, PgqDatabaseProblem *verdict)
 	shared->verdict.database = InvalidOid;
 	while (!pgq_bgworker_start(&spec, &handle))
 	{
-		slots_exhausted |= pgq_now_mono() - begin >= WORKER_SLOT_TIMEOUT_US;
+		slots_exhausted |= pgq_now_mono() - begin >= PGQ_WORKER_SLOT_TIMEOUT_US;
 		if (slots_exhausted)
 			return false;
 		pgq_latch_sleep(WORKER_POLL_MS);

@@ -21,6 +21,7 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/files.h"
 #include "base/program.h"
@@ -462,7 +463,8 @@ pgq_connection_probe_request_all_and_wait(PgqProbeResult *result, int timeout_ms
 			!pgq_maintenance_worker_start(PGQ_TASK_PROBE_ALL, &handle))
 		{
 			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
-			return false;
+			if (now - called_at >= PGQ_WORKER_SLOT_TIMEOUT_US)
+				return false;
 		}
 		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
 		{
