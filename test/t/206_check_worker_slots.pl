@@ -2,10 +2,10 @@
 
 use QuorumTest;
 
-# The quorum worker has one slot, and there is no logical replication launcher.
+# The quorum worker and the slot logger have one slot each, and there is no logical replication launcher.
 my $free_slots = 3;
 my $cluster = QuorumCluster->new('worker_slots', nodes => 2, lease => 10000,
-	conf => "max_worker_processes = 4\nmax_logical_replication_workers = 0\nwal_level = replica");
+	conf => "max_worker_processes = 5\nmax_logical_replication_workers = 0\nwal_level = logical");
 my $leader = $cluster->leader;
 my $checker = $cluster->session($leader);
 my @holders;
