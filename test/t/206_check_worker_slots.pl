@@ -8,56 +8,73 @@ my $cluster = QuorumCluster->new('worker_slots', nodes => 2, lease => 10000,
 	conf => "max_worker_processes = 5\nmax_logical_replication_workers = 0\nwal_level = logical");
 my $leader = $cluster->leader;
 my $checker = $cluster->session($leader);
-my @holders;
+my %holders;    # PID => session
 
 $cluster->on($leader, 'CREATE TABLE wide WITH (parallel_workers = 1) AS SELECT generate_series(1, 5000)');
 $cluster->on($leader, q{CREATE FUNCTION slow() RETURNS bool PARALLEL SAFE COST 100000 LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'});
 
-sub sleepers { return $cluster->on($leader, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND backend_type = '$_[0]'") }
-sub slots_held { return $cluster->on($leader, q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'parallel worker'}) }
+# Return how many processes a query has, with its parallel worker, and how many of them sleep.
+sub processes_of
+{
+	my ($pid) = @_;
+	return split /\|/, $cluster->on($leader, qq{
+		SELECT count(*), count(*) FILTER (WHERE wait_event = 'PgSleep') FROM pg_stat_activity WHERE $pid IN (pid, leader_pid)});
+}
 
-# Start parallel queries until their workers hold so many slots.  A query gets none while a short-lived worker has the last one.
+# Start a query whose parallel worker holds a slot.  It gets no worker while a short-lived one has the last slot.
+sub hold_slot
+{
+	my $session = $cluster->session($leader);
+	my $pid = $session->ask('SELECT pg_backend_pid()');
+
+	$session->send('SELECT count(*) FROM wide WHERE slow()');
+	$cluster->wait_until('the query runs', sub { (processes_of($pid))[1] > 0 });
+	if ($cluster->seen_within(2, sub { (processes_of($pid))[0] == 2 }))
+	{
+		$holders{$pid} = $session;
+		return;
+	}
+	$cluster->on($leader, "SELECT pg_terminate_backend($pid, 30000)");
+	return;
+}
+
 sub hold_slots
 {
 	my ($count) = @_;
-
-	return $cluster->wait_until("$count slots are in use", sub {
-		return 1 if slots_held() == $count;
-		push @holders, $cluster->session($leader);
-		$holders[-1]->send('SELECT count(*) FROM wide WHERE slow()');
-		$cluster->wait_until('the query runs', sub { sleepers('client backend') == @holders && sleepers('parallel worker') == slots_held() });
-		return 0;
-	});
+	return $cluster->wait_until("$count slots are in use", sub { hold_slot(); keys %holders == $count });
 }
 
 sub release_slots
 {
-	$cluster->on($leader, q{SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND backend_type = 'client backend'});
-	@holders = ();
+	$cluster->on($leader, 'SELECT ' . join(', ', map { "pg_terminate_backend($_, 30000)" } keys %holders));
+	%holders = ();
 	return;
 }
 
-# Start quorum.check(), and return when a worker of this type has found no slot.
+# Start quorum.check(), and return when a process of the given type has found no slot for the given worker.
 sub start_check
 {
-	my ($worker) = @_;
+	my ($process, $worker) = @_;
 	my $size = $cluster->log_size($leader);
 
 	$checker->send(q{SELECT string_agg(what, ', ') FROM quorum.check() WHERE what ~ 'could not (be inspected|test whether)'});
-	return $cluster->wait_for_log($leader, qr/no background worker slot is free for "pg_quorum $worker"/, $size);
+	return $cluster->wait_for_log($leader, qr/ $process\[.*no background worker slot is free for "pg_quorum $worker"/, $size);
 }
 
 sub findings { return $checker->finished(60) ? $checker->{answer} : 'no answer' }
 
+# Complete the inspection that follows the start.
+$cluster->on($leader, 'SELECT count(*) FROM quorum.check()');
+
 # The coordinator of the inspection takes the last slot.  The others stay in use for as long as a connection probe can take.
 hold_slots($free_slots - 1);
-start_check('database inspection');
+start_check('pg_quorum inspection', 'database inspection');
 $cluster->on($leader, 'SELECT pg_sleep(1.5)');
 release_slots();
 is(findings(), '', 'the inspection waits for a slot');
 
 hold_slots($free_slots);
-start_check('errand');
+start_check('client backend', 'errand');
 release_slots();
 is(findings(), '', 'the connection probe waits for a slot');
 
