@@ -107,7 +107,10 @@ $third->reload;
 # These tables have no files that standbys would know of.
 system_or_bail('prlimit', "--pid=$startup", '--as=' . ($size + 500) * 1024 . ':');
 my $session = $cluster->session($first);
-$session->ask(q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP EXECUTE format('CREATE TEMP TABLE m%s AS SELECT generate_series(1, 3)', i); COMMIT; END LOOP; END $$}, 120);
+$session->ask(q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP
+	EXECUTE format('CREATE TEMP TABLE m%s AS SELECT generate_series(1, 3)', i);
+	IF i % 250 = 0 THEN COMMIT; END IF;
+END LOOP; END $$}, 120) // die 'the tables were not created in time';
 $session->ask('SELECT pg_stat_force_next_flush()', 20);
 $first->safe_psql('postgres', 'CHECKPOINT');
 $cluster->wait_for_log($third, qr/could not apply the cache and vacuum statistics of the leader: .*memory/, $log);
