@@ -66,7 +66,7 @@ sub findings { return $checker->finished(60) ? $checker->{answer} : 'no answer' 
 # Complete the inspection that follows the start.
 $cluster->on($leader, 'SELECT count(*) FROM quorum.check()');
 
-# The coordinator of the inspection takes the last slot.  The others stay in use for as long as a connection probe can take.
+# The coordinator of the inspection takes the last slot.  The sleep is the length of the shortage, which the check must outlast.
 hold_slots($free_slots - 1);
 start_check('pg_quorum inspection', 'database inspection');
 $cluster->on($leader, 'SELECT pg_sleep(1.5)');
