@@ -108,20 +108,24 @@ static bool
 postmaster_ignores_signals(void)
 {
 	static uint64 signaled_at = 0;
+	static bool pending = false;	/* the last signal is not known to be answered */
 	uint64		now = pgq_now_mono();
 	uint64		interval = (uint64) Max(pgq_lease_duration, HANG_CHECK_INTERVAL_MIN_MS) * 1000;
+	bool		is_due = signaled_at == 0 || now - signaled_at >= interval;
 	bool		hung = unanswered >= FAILED_CHECKS_MAX;
 
-	if (signaled_at != 0 && now - signaled_at < interval)
+	/*
+	 * Test the flag on every call until we have seen it cleared, because a new walsender may set it
+	 * again at any time.  The test itself clears it, so we resend it and no request is lost.
+	 */
+	pending = pending && CheckPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE);
+	if (pending || is_due)
+		SendPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE);
+	if (!is_due)
 		return hung;
 
-	/*
-	 * True means that the flag is still set.  This clears it, but we resend it, so no other
-	 * sender's request is lost.
-	 */
-	unanswered = signaled_at != 0 && CheckPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE) ?
-		unanswered + 1 : 0;
-	SendPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE);
+	unanswered = pending ? unanswered + 1 : 0;
+	pending = true;
 	signaled_at = now;
 
 	if (!hung && unanswered >= FAILED_CHECKS_MAX)
