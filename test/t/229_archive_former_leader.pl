@@ -28,17 +28,37 @@ $archive->shut;
 my ($segment, $lsn) = write_segment();
 write_segment() for 1 .. 2;
 
+sub reserves_wal { my ($node) = @_; return $cluster->ask($node, "SELECT bool_or(restart_lsn <= '$lsn') FROM pg_replication_slots") }
+
 for my $next (map { $cluster->node($_) } 2, 3, 1)
 {
 	my $former = $cluster->leader;
 
 	$cluster->let_lead($next);
 	$cluster->wait_for_followers;
-	is_eventually(sub { $cluster->ask($former, "SELECT bool_or(restart_lsn <= '$lsn') FROM pg_replication_slots") }, 't',
-		'a former leader reserves the unarchived WAL');
+	is_eventually(sub { reserves_wal($former) }, 't', 'a former leader reserves the unarchived WAL');
 	write_segment() for 1 .. 2;
 	ok(-e $former->data_dir . "/pg_wal/$segment", '... and its restartpoints keep it');
 }
+
+# A restartpoint can begin before the server has heard from any other member.
+my $former = $cluster->leader;
+is(reserves_wal($former), 'f', 'the slots of a leader are past the unarchived WAL');
+$cluster->kill_all($_) for $cluster->followers, $former;
+$cluster->start_without_waiting($former);
+is_eventually(sub { reserves_wal($former) }, 't', 'a former leader reserves that WAL as soon as it replays');
+$cluster->start($_) for grep { $_ != $former } $cluster->nodes;
+$cluster->wait_for_leader;
+$cluster->wait_for_followers;
+
+$former = $cluster->leader;
+my $size = $cluster->log_size($former);
+my @writers = $cluster->write_alone($former, 'INSERT INTO t SELECT generate_series(1, 2000)');
+$cluster->kill_all($former);
+$cluster->wait_for_leader(not => $former);
+$cluster->start($former);
+$cluster->wait_for_log($former, qr/this member was rewound and is following/, $size);
+is_eventually(sub { reserves_wal($former) }, 't', 'a rewound member reserves it with its new slots');
 
 $archive->open_again;
 ok($cluster->seen_within(60, sub { write_segment(); return $archive->has($segment) }), 'the segment reaches the archive');

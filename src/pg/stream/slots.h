@@ -25,6 +25,7 @@
  */
 extern void pgq_slots_keep(const QuorumView *view);
 
+extern void pgq_slots_retain_unarchived_wal_once(void);
 extern void pgq_slots_end_previous_stream(QuorumNodeId id);
 
 /*
