@@ -9,6 +9,7 @@
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "client_server.h"
@@ -326,10 +327,7 @@ read_own(void)
 	return answer == ANSWERED ? list_operation(own.key, false) : answer;
 }
 
-/*
- * What was prepared must still be there, whoever leads by then: nobody else decides a gid
- * that begins with k.
- */
+/* What was prepared must still be there, whoever leads by then: nobody else decides it. */
 static Answer
 commit_prepared_later(const char *sql)
 {
@@ -366,26 +364,52 @@ commit_prepared_later(const char *sql)
 	return SILENT;
 }
 
-/* COMMIT, in two phases now and then; what was prepared and not decided is left behind. */
+/* What was prepared and not decided is left behind. */
 static Answer
-commit(bool two_phase)
+commit_in_two_phases(const char *gid, bool later)
 {
-	bool		later = draw(3) == 0;
 	char		sql[96];
 	Answer		answer;
 
-	if (!two_phase)
-		return server_run("COMMIT", NULL, 0);
-	snprintf(sql, sizeof(sql), "PREPARE TRANSACTION '%s%d_%lld'", later ? "k" : "", number, (long long) ++next_value);
+	snprintf(sql, sizeof(sql), "PREPARE TRANSACTION '%s'", gid);
 	answer = server_run(sql, NULL, 0);
 	if (answer != ANSWERED)
 		return answer;
-	snprintf(sql, sizeof(sql), "COMMIT PREPARED '%s%d_%lld'", later ? "k" : "", number, (long long) next_value);
+	snprintf(sql, sizeof(sql), "COMMIT PREPARED '%s'", gid);
 	if (later)
 		return commit_prepared_later(sql);
 
 	/* From here on a refusal does not undo anything: somebody may decide it later. */
 	return server_run(sql, NULL, 0) == ANSWERED ? ANSWERED : SILENT;
+}
+
+/*
+ * COMMIT, in two phases now and then.
+ *
+ * torture.pl does not decide a prepared transaction while a file has its gid as the name.  The
+ * file must go when we give up, because a PREPARE without an answer may have succeeded.
+ */
+static Answer
+commit(bool two_phase)
+{
+	bool		later = draw(3) == 0;
+	char		gid[48];
+	FILE	   *claim;
+	Answer		answer;
+
+	if (!two_phase)
+		return server_run("COMMIT", NULL, 0);
+	snprintf(gid, sizeof(gid), "%d_%lld", number, (long long) ++next_value);
+	claim = later ? fopen(gid, "w") : NULL;
+	if (later && (claim == NULL || fclose(claim) != 0))
+	{
+		perror(gid);
+		exit(1);
+	}
+	answer = commit_in_two_phases(gid, later);
+	if (later)
+		remove(gid);
+	return answer;
 }
 
 /* From BEGIN to COMMIT. */

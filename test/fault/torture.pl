@@ -126,6 +126,7 @@ sub run_client
 		close $input;
 		close $_->{input} for @clients;
 		open(STDIN, '<&', $read) && open(STDOUT, '>', "$workspace/$file") or die "client: $!\n";
+		chdir $workspace or die "$workspace: $!\n";
 		{ no warnings 'exec'; exec @command }
 		die "$command[0]: $!\n";
 	}
@@ -222,8 +223,8 @@ sub wait_healthy
 	}
 }
 
-# Prepared transactions that nobody decided are decided by chance: both are right.  Those with
-# a k are decided by their clients.
+# Prepared transactions that nobody decided are decided by chance: both are right.  Those that
+# have a file in the workspace are decided by their clients.
 # Those that wait for longer block everybody else: in a child, a server may not answer.
 my $decided_at = 0;
 sub decide_old
@@ -237,8 +238,8 @@ sub decide_old
 	my $leader = leader();
 	if ($leader)
 	{
-		my ($status, $text) = answer_of($leader, "SELECT gid FROM pg_prepared_xacts WHERE prepared < now() - interval '3 s' AND gid NOT LIKE 'k%'");
-		for my $gid ($status == 0 ? split /\n/, $text : ())
+		my ($status, $text) = answer_of($leader, "SELECT gid FROM pg_prepared_xacts WHERE prepared < now() - interval '3 s'");
+		for my $gid (grep { !-e "$workspace/$_" } $status == 0 ? split /\n/, $text : ())
 		{
 			answer_of($leader, "$commit PREPARED '$gid'");
 		}

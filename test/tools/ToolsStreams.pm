@@ -16,6 +16,7 @@ use ToolsCheck;
 
 my $stall_limit = 90;    # seconds with a leader, but without progress
 my $finish_limit = 60;
+my $replace_limit = 300;    # seconds to create a slot again; a logical slot waits for all open transactions
 
 # Seconds by which the copy of a slot can be behind the tool.  A standby updates the copy of a physical slot every 5 seconds, and
 # an attempt can take 10.
@@ -91,9 +92,10 @@ sub supervise
 	my $leader = $cluster->leader // return;
 	my $timeline = $cluster->{timeline};
 
-	# pg_receivewal advances its slot only at the end of a segment.
+	# pg_receivewal advances its slot only at the end of a segment.  A logical slot has no position until it is complete.
 	my $answer = $cluster->ask($leader, <<'EOQ') // return;
-SELECT slot_name, coalesce(confirmed_flush_lsn, (SELECT write_lsn FROM pg_stat_replication WHERE pid = active_pid), restart_lsn), wal_status
+SELECT slot_name, CASE slot_type WHEN 'logical' THEN confirmed_flush_lsn
+	ELSE coalesce((SELECT write_lsn FROM pg_stat_replication WHERE pid = active_pid), restart_lsn) END, wal_status
 FROM quorum.status LEFT JOIN pg_replication_slots ON true WHERE role = 'leader' AND gate = 'open'
 EOQ
 	return if $answer eq '';
@@ -108,6 +110,7 @@ EOQ
 			$self->replace_slot($tool, $leader, defined $status);
 			next;
 		}
+		$self->end_replacement($tool) if $tool->{replacing};    # the answer was lost
 		$self->track_progress($tool, ToolsCheck::parse_lsn($position), $now, $elapsed);
 		next if $tool->{pid};
 		$tool->{pid} = $cluster->spawn("$tool->{slot}.out", @{ $tool->{command} });
@@ -206,11 +209,27 @@ sub replace_slot
 		$cluster->needs_operator($is_reported && $self->leader_lacked_slot($tool), $tool->{command}[0], "the $tool->{kind} slot is lost",
 			($exists ? 'invalidated' : 'missing') . " on $leader->{name}" . ($is_reported ? '' : ', and quorum.check() does not report it'));
 		push @{ $self->{gaps} }, [ $tool->{complete_at} - 1 ] if $is_logical;
-		$tool->{replacing} = 1;
+		$tool->{replacing} = time();
+	}
+
+	# No missing row counts while the slot is being replaced, so that must not go on unnoticed.
+	if (time() > $tool->{replacing} + $replace_limit)
+	{
+		$cluster->find($tool->{command}[0], "the $tool->{kind} slot could not be created again for $replace_limit s");
+		$tool->{replacing} = time();
 	}
 	$cluster->ask($leader, "SELECT pg_drop_replication_slot('$tool->{slot}')") if $exists;
 	$cluster->ask($leader, $tool->{create}, 20) // return;
-	$self->{gaps}[-1][1] = time() if $is_logical;
+	$self->end_replacement($tool);
+	return;
+}
+
+sub end_replacement
+{
+	my ($self, $tool) = @_;
+	my $cluster = $self->{cluster};
+
+	$self->{gaps}[-1][1] = time() if $tool->{kind} eq 'logical';
 	delete $tool->{replacing};
 
 	# The standbys have no copies of the new slot yet.
