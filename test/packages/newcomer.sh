@@ -48,7 +48,8 @@ block README.md 'pg_quorum init' | as_postgres
 reached 'three servers'
 
 block docs/quickstart.md 'CREATE ROLE app' | as_postgres
-block docs/quickstart.md 'while sleep' | as_postgres >/tmp/beats 2>&1 &
+# As in the reader's shell, the loop goes on after the statement that the failure interrupts.
+{ echo 'set +e'; block docs/quickstart.md 'while sleep'; } | as_postgres >/tmp/beats 2>&1 &
 soon 'grep "|6001$" /tmp/beats'
 block docs/quickstart.md 'kill -9' | as_postgres
 soon 'grep "|600[23]$" /tmp/beats'
