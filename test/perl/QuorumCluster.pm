@@ -244,6 +244,14 @@ sub add_witness
 		"SELECT quorum.add_member('$witness->{name}', '$witness->{host}:$witness->{port}', kind => 'witness')");
 }
 
+# Like $node->psql(), for a connection that may be rejected.  That method dies if psql exits before it has read its input, so
+# we pass the statement as an argument.
+sub try_psql
+{
+	my ($node, $sql, %options) = @_;
+	return $node->psql('postgres', '', %options, extra_params => [ @{ $options{extra_params} // [] }, '-c', $sql ]);
+}
+
 # Ask one node without dying: undef when it does not answer.
 sub ask
 {

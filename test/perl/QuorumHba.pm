@@ -50,8 +50,7 @@ sub refuse_streams
 	$self->write("local replication all reject\nhost replication all all reject\n$self->{text}");
 	$self->{node}->reload;
 	$cluster->wait_until("$self->{node}{quorum_name} refuses streams", sub {
-		# psql may end before it has read the statement
-		my $err = eval { ($self->{node}->psql('postgres', 'IDENTIFY_SYSTEM', replication => 'true'))[2] } // '';
+		my $err = (QuorumCluster::try_psql($self->{node}, 'IDENTIFY_SYSTEM', replication => 'true'))[2];
 		return $err =~ /pg_hba\.conf rejects replication connection/;
 	});
 	return;

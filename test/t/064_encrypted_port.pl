@@ -127,7 +127,7 @@ sub proof_error
 	my $claim = pack 'Q< L< L< Q< Q< Q<', $to->{system_identifier}, $from->{node_id}, $to->{node_id}, $from->{boot_nonce}, $to->{boot_nonce}, 1;
 
 	local $ENV{PGOPTIONS} = "-c quorum.stream_proof=$from->{node_id}.1." . unpack 'H*', hmac_sha256("pg_quorum stream\0$claim", $with);
-	return ($leader->psql('postgres', 'IDENTIFY_SYSTEM', replication => 'true'))[2];
+	return (QuorumCluster::try_psql($leader, 'IDENTIFY_SYSTEM', replication => 'true'))[2];
 }
 
 like(proof_error(derive($secret, 'stream')), qr/has been used before/, 'a stream proof with its own key passes authentication');

@@ -235,7 +235,7 @@ ok(comes(sub { ask($leader, 'SELECT count(*) FROM pg_stat_replication') == 5 }),
 is(ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE application_name LIKE 'quorum%'}), 2, '... and not those of members');
 $away->stop('fast');
 ok(comes(sub { ask($leader, 'SELECT count(*) FROM pg_stat_replication') == 4 }), 'a member that is away leaves a place');
-($code, $out, $error) = $leader->psql('postgres', 'IDENTIFY_SYSTEM', replication => 'database');
+($code, $out, $error) = QuorumCluster::try_psql($leader, 'IDENTIFY_SYSTEM', replication => 'database');
 like($error, qr/reserved for members of the cluster/, '... which no program takes');
 $log = $cluster->log_size($leader);
 my $clone = IPC::Run::start([ 'pg_receivewal', '-D', PostgreSQL::Test::Utils::tempdir(), '-d', $leader->connstr('postgres') . ' application_name=pg_quorum' ], '>', '/dev/null', '2>', '/dev/null');

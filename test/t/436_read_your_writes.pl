@@ -81,7 +81,7 @@ undef $reader;
 	$client->{lost} = $client->{socket}->close;
 	$cluster->wait_until('its end', sub { $logins->() eq '0' });
 	unlike($cluster->log_since($second, $size), qr/was not replayed on this server in time/, 'a login stops waiting when its client disconnects');
-	like(($second->psql('postgres', 'SELECT 1', timeout => 60))[2], qr/was not replayed on this server in time/, '... and after a few seconds in any case');
+	like((QuorumCluster::try_psql($second, 'SELECT 1', timeout => 60))[2], qr/was not replayed on this server in time/, '... and after a few seconds in any case');
 }
 
 # ---- a bound on age --------------------------------------------------------------------------------
