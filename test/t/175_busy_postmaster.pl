@@ -12,7 +12,7 @@ my ($standby) = $cluster->followers;
 my $postmaster = $cluster->postmaster_pid($standby);
 my $observer = $cluster->session($standby);
 
-sub reason { return $observer->ask('SELECT reason FROM quorum.status') }
+sub reason { return $observer->ask('SELECT reason FROM quorum.status') // 'no answer' }
 
 # Start a walsender, and keep the postmaster from answering its signal for a moment.
 sub start_walsender
