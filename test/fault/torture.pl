@@ -238,7 +238,8 @@ sub decide_old
 	my $leader = leader();
 	if ($leader)
 	{
-		my ($status, $text) = answer_of($leader, "SELECT gid FROM pg_prepared_xacts WHERE prepared < now() - interval '3 s'");
+		# A leader whose clock was ahead has left times in the future.
+		my ($status, $text) = answer_of($leader, "SELECT gid FROM pg_prepared_xacts WHERE prepared NOT BETWEEN now() - interval '3 s' AND now()");
 		for my $gid (grep { !-e "$workspace/$_" } $status == 0 ? split /\n/, $text : ())
 		{
 			answer_of($leader, "$commit PREPARED '$gid'");
