@@ -364,7 +364,7 @@ commit_prepared_later(const char *sql)
 	return SILENT;
 }
 
-/* What was prepared and not decided is left behind. */
+/* Prepare the transaction and commit it; if "later" is set, through a new connection. */
 static Answer
 commit_in_two_phases(const char *gid, bool later)
 {

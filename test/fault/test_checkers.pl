@@ -11,6 +11,7 @@ use PairList;
 use PairOracle;
 use Test::More;
 use ToolsCheck;
+use ToolsStreams;
 use TortureCheck;
 use TortureFiles;
 use TortureLog;
@@ -540,5 +541,26 @@ is($nemesis->alive($server), undef, 'a lock that names a process of somebody els
 chdir $server->{dir} or die "chdir: $!\n";
 is($nemesis->alive($server), $$, 'one that names its own: it is alive');
 chdir '/';
+
+# A cluster whose leader answers no query.
+package SilentCluster
+{
+	sub ask { return }
+	sub find { my ($self, undef, $text) = @_; return push @{ $self->{found} }, $text }
+}
+
+sub findings_without_slot
+{
+	my ($seconds) = @_;
+	my $cluster = bless { conninfo => '', found => [] }, 'SilentCluster';
+	my $streams = ToolsStreams->new($cluster);
+	my ($consumer) = grep { $_->{kind} eq 'logical' } @{ $streams->{tools} };
+
+	$consumer->{replacing} = time() - $seconds;
+	$streams->replace_slot($consumer, {}, 0) for 1 .. 2;
+	return $cluster->{found};
+}
+is_deeply(findings_without_slot(60), [], 'tools: a new logical slot may take a minute');
+is_deeply(findings_without_slot(400), ['the logical slot could not be created again for 300 s'], 'tools: one that takes too long is reported once');
 
 done_testing();
