@@ -20,7 +20,9 @@
 #	G2-item			a circle of ww, wr and rw among serializable transactions
 #	G2-real-time	the same with rt
 #
-# Standbys may be behind: nothing is rt to or from what was read there.
+# Standbys may be behind: nothing is rt to or from what was read there.  With quorum.read_max_age = 0
+# they are not, so such a read has rt edges to it.  It has none from it, because a standby can show a
+# commit before the leader does (hazard H3).
 package TortureGraph;
 
 use strict;
@@ -29,7 +31,7 @@ use warnings;
 my $told_in_full = 5;    # transactions of one circle
 
 # list: transactions that took effect, each with start, end (undef: not known), level, line,
-# standby; saw: [[key, values read, writer of the last]]; lists: { key => [values] };
+# term, standby; saw: [[key, values read, writer of the last]]; lists: { key => [values] };
 # writer: { value => transaction }; find: code that takes kind and text.
 sub check
 {
@@ -93,7 +95,8 @@ sub add_instants
 {
 	my ($self) = @_;
 	my @numbers = grep { !$self->{nodes}[$_]{standby} } 0 .. $#{ $self->{nodes} };
-	my @ended = sort { $self->{nodes}[$a]{end} <=> $self->{nodes}[$b]{end} } grep { defined $self->{nodes}[$_]{end} } @numbers;
+	my @ended = sort { $self->{nodes}[$a]{end} <=> $self->{nodes}[$b]{end} }
+	  grep { defined $self->{nodes}[$_]{end} && $self->{nodes}[$_]{term} != 0 } @numbers;
 	my @begun = sort { $self->{nodes}[$a]{start} <=> $self->{nodes}[$b]{start} } @numbers;
 	my $instant = @{ $self->{nodes} };
 
