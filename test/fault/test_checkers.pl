@@ -101,6 +101,11 @@ found('G-single', 'the later of two in real time, not the earlier', [ '0 90 ok 1
 fine('the earlier of two in real time, not the later', [ '0 90 ok 1 1 3 list r:1:11 r:3:', '10 20 ok 0 1 3 list a:1:11', '30 40 ok 0 1 3 list a:3:31' ],
 	lists => { 1 => [11], 3 => [31] });
 
+my @early_read = ('0 90 ok 0 1 3 list a:1:11', '10 20 ok 0 2 TERM list r:1:11', '30 40 ok 1 1 3 list r:1:');
+found('G-single', 'the leader shows a commit, and then does not', [ map { s/TERM/3/r } @early_read ], lists => { 1 => [11] });
+fine('a standby with read_max_age = 0 shows a commit before the leader', [ map { s/TERM/0/r } @early_read ], lists => { 1 => [11] });
+found('stale', 'but it must not be behind', [ '0 10 ok 0 1 3 list a:1:11', '20 30 ok 0 2 0 list r:1:' ], lists => { 1 => [11] });
+
 my @skewed_write = ('0 90 ok LEVEL 1 3 list r:1: a:2:21', '0 90 ok LEVEL 1 3 list r:2: a:1:11');
 found('G2-item', 'each has overwritten what the other has read', [ map { s/LEVEL/2/r } @skewed_write ], lists => { 1 => [11], 2 => [21] });
 fine('repeatable read does not see it', [ map { s/LEVEL/1/r } @skewed_write ], lists => { 1 => [11], 2 => [21] });
@@ -483,6 +488,7 @@ my %log_line = (
 	rewound => 'pg_rewind took 0.3 s',
 	leads => 'promoted to timeline 4',
 	released => 'disk space is low: no longer retaining WAL for replication slot "s"',
+	freed => 'enough disk space is free again',
 	ready => 'the copy of logical replication slot "s" is ready',
 	gap => 'WAL from 0/1000000 to 0/3000000 is missing on this server, and may not be in the archive');
 
@@ -501,6 +507,9 @@ ok(!lacked('physical', 0, 'b leads', 'a released'), 'slots: nor a full disk on a
 ok(lacked('physical', 0, 'b leads', 'b released'), 'slots: a full disk on the leader does');
 ok(lacked('physical', 0, 'a cloned', 'a leads', 'b leads'), 'slots: so does a cloned leader');
 ok(!lacked('physical', 2, 'a cloned', 'a leads'), 'slots: unless the tool has caught up since the clone');
+ok(lacked('physical', 2, 'a released', 'a freed', 'a leads'), 'slots: a released copy is created again only when the disk has space');
+ok(!lacked('physical', 3, 'a released', 'a freed', 'a leads'), 'slots: but then it is');
+ok(!lacked('physical', 0, 'b released', 'a freed', 'a leads'), 'slots: low disk space without a release explains no loss');
 ok(lacked('logical', 2, 'a rewound', 'a leads'), 'slots: a rewound leader may lack a logical slot');
 ok(!lacked('logical', 0, 'a rewound', 'a ready', 'a leads'), 'slots: unless its copy was ready');
 ok(!lacked('logical', 3, 'a rewound', 'a leads'), 'slots: or the consumer has continued with that leader');

@@ -128,6 +128,7 @@ my @log_events = (
 	[ rewound => qr/quorum: pg_rewind took / ],
 	[ rejoined => qr/quorum: this member was (?:rewound|cloned) and is following/ ],
 	[ disk_full => qr/quorum: the disk is full: removed / ],
+	[ disk_freed => qr/quorum: enough disk space is free again/ ],
 	[ archive_released => qr/quorum: disk space is low: no longer retaining WAL for the archive/ ],
 	[ 'released %s' => qr/(?:no longer retaining WAL for replication slot|invalidating (?:obsolete replication )?slot) "(\w+)"/ ],
 	[ 'ready %s' => qr/quorum: the copy of logical replication slot "(\w+)" is ready/ ],
@@ -151,11 +152,12 @@ sub parse_log_line
 
 # Return true if a member has been the leader since the given time without the WAL that a slot needed.  A member lacks that WAL
 # after a rewind or clone, and after it has discarded the WAL to free disk space.  A physical slot needs nothing from before the
-# given time.  A logical slot does, so for it the member has recovered only when it has reported that its copy is ready.
+# given time, but its copy is created again only when the member has rejoined, or has disk space again.  A logical slot needs
+# older WAL, so for it the member has recovered only when it has reported that its copy is ready.
 sub leader_lacked_slot
 {
 	my ($events, $slot, $kind, $since) = @_;
-	my (%lacks, $leader);
+	my (%lacks, %has_released, $leader);
 
 	for my $event (@$events)
 	{
@@ -163,7 +165,9 @@ sub leader_lacked_slot
 		$leader = $server if $what eq 'leads';
 		$lacks{$server} = 0 if $what eq "ready $slot";
 		my $has_lost_it = $what =~ /^(?:cloned|rewound|disk_full|released \Q$slot\E)$/;
-		$lacks{$server} = 1 if $kind eq 'logical' ? $has_lost_it : ($has_lost_it || $what eq 'rejoined') && $event->{at} >= $since;
+		$has_released{$server} = 1 if $what eq "released $slot";
+		my $can_copy_again = $what eq 'rejoined' || ($what eq 'disk_freed' && $has_released{$server});
+		$lacks{$server} = 1 if $kind eq 'logical' ? $has_lost_it : ($has_lost_it || $can_copy_again) && $event->{at} >= $since;
 		return 1 if $lacks{$server} && $event->{at} >= $since && ($what eq 'leads' || $what eq "released $slot" && $server eq ($leader // ''));
 	}
 	return 0;
