@@ -208,6 +208,9 @@ SKIP:
 	}
 	is(ask($other, 'SELECT count(*) FROM quorum.status'), 1, '... but shows its status');
 	$other->safe_psql('postgres', 'ALTER SYSTEM SET max_standby_streaming_delay = 0; SELECT pg_reload_conf()');
+
+	# The startup process does not reload while it waits for a conflicting transaction.
+	$cluster->wait_until('the reload', sub { ask($other, 'SHOW max_standby_streaming_delay') eq '0' });
 	$reader->ask($_) for 'BEGIN', 'LOCK rewritten IN ACCESS SHARE MODE';
 }
 $rewriter->ask('COMMIT');

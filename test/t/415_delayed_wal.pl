@@ -115,6 +115,7 @@ sub connects_with
 	my ($conninfo) = @_;
 
 	$late->safe_psql('postgres', $_) for "ALTER SYSTEM SET quorum.conninfo = '$conninfo'", 'SELECT pg_reload_conf()';
+	$cluster->wait_until('the reload', sub { ($cluster->ask($late, 'SHOW quorum.conninfo') // 'no answer') eq $conninfo });
 	return;
 }
 $leader = $cluster->leader;
