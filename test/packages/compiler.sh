@@ -2,6 +2,8 @@
 # compiler.sh
 #	What a build needs, as the documentation says: with the network, as root.
 
+# This layer stays from run to run, and the last run may have been interrupted.
+dpkg --configure -a
 apt-get update
 apt-get install -y --no-install-recommends make git ccache lintian ca-certificates
 cd /sources || exit
