@@ -21,8 +21,8 @@
 #	G2-real-time	the same with rt
 #
 # Standbys may be behind: nothing is rt to or from what was read there.  With quorum.read_max_age = 0
-# they are not, so such a read has rt edges to it.  It has none from it, because a standby can show a
-# commit before the leader does (hazard H3).
+# they are not, so such a read, which has term 0, has rt edges to it.  It has none from it, because a
+# standby can show a commit before the leader does (hazard H3).
 package TortureGraph;
 
 use strict;

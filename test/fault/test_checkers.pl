@@ -508,7 +508,8 @@ ok(lacked('physical', 0, 'b leads', 'b released'), 'slots: a full disk on the le
 ok(lacked('physical', 0, 'a cloned', 'a leads', 'b leads'), 'slots: so does a cloned leader');
 ok(!lacked('physical', 2, 'a cloned', 'a leads'), 'slots: unless the tool has caught up since the clone');
 ok(lacked('physical', 2, 'a released', 'a freed', 'a leads'), 'slots: a released copy is created again only when the disk has space');
-ok(!lacked('physical', 3, 'a released', 'a freed', 'a leads'), 'slots: but then it is');
+ok(!lacked('physical', 3, 'a released', 'a freed', 'a leads'), 'slots: unless the tool has caught up since then');
+ok(!lacked('physical', 62, 'a released', ('b leads') x 60, 'a freed', 'a leads'), 'slots: a release does not explain a loss over a minute later');
 ok(!lacked('physical', 0, 'b released', 'a freed', 'a leads'), 'slots: low disk space without a release explains no loss');
 ok(lacked('logical', 2, 'a rewound', 'a leads'), 'slots: a rewound leader may lack a logical slot');
 ok(!lacked('logical', 0, 'a rewound', 'a ready', 'a leads'), 'slots: unless its copy was ready');

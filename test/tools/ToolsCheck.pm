@@ -157,7 +157,8 @@ sub parse_log_line
 sub leader_lacked_slot
 {
 	my ($events, $slot, $kind, $since) = @_;
-	my (%lacks, %has_released, $leader);
+	my $low_disk_seconds = 60;    # a release explains nothing if the disk has space only later than this
+	my (%lacks, %explained_until, $leader);
 
 	for my $event (@$events)
 	{
@@ -165,8 +166,8 @@ sub leader_lacked_slot
 		$leader = $server if $what eq 'leads';
 		$lacks{$server} = 0 if $what eq "ready $slot";
 		my $has_lost_it = $what =~ /^(?:cloned|rewound|disk_full|released \Q$slot\E)$/;
-		$has_released{$server} = 1 if $what eq "released $slot";
-		my $can_copy_again = $what eq 'rejoined' || ($what eq 'disk_freed' && $has_released{$server});
+		$explained_until{$server} = $event->{at} + $low_disk_seconds if $what eq "released $slot";
+		my $can_copy_again = $what eq 'rejoined' || ($what eq 'disk_freed' && $event->{at} <= ($explained_until{$server} // 0));
 		$lacks{$server} = 1 if $kind eq 'logical' ? $has_lost_it : ($has_lost_it || $can_copy_again) && $event->{at} >= $since;
 		return 1 if $lacks{$server} && $event->{at} >= $since && ($what eq 'leads' || $what eq "released $slot" && $server eq ($leader // ''));
 	}
