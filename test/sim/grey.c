@@ -76,6 +76,8 @@ freeze_sender(Sim *sim, const SimNode *node)
 		if (stream->state != SIM_STREAM_LIVE || stream->source != node->index)
 			continue;
 		sim_trace(sim, node, "its walsender to %d is stopped", i + 1);
+		if (stream->sender_until < until)
+			stream->sender_until = until;
 		if (stream->arrives_at < until)
 			stream->arrives_at = until;
 		if (stream->acked_at < until)
