@@ -465,6 +465,21 @@ all_are_ready(const Sim *sim, const SimNode *leader)
 	return ready > 0;
 }
 
+/* A witness that has lost its state stays in the member set, but never votes again. */
+static int
+count_living_voters(const Sim *sim, const SimNode *leader)
+{
+	int			count = 0;
+
+	for (int i = 0; i < sim->options.nodes; i++)
+	{
+		const SimNode *node = &sim->nodes[i];
+
+		count += node->state_size > 0 && !node->retired && quorum_members_votes(&leader->core.hard.members, node->id);
+	}
+	return count;
+}
+
 /*
  * G1, G3: a leader whose disk hangs, or is nearly full, gives its term up.  One change of
  * the set, or one attempt before, may be in the way; then nothing is demanded.  Of two voters,
@@ -478,7 +493,7 @@ spoil_disk(Sim *sim, SimNode *leader)
 	if ((!space && sim->options.weight[SIM_FAULT_WAL_STALL] == 0) ||
 		sim->now < sim->operator.paused_until || !all_are_ready(sim, leader) ||
 		leader->core.change.step != QUORUM_CHANGE_NONE ||
-		(!space && quorum_members_vote_count(&leader->core.hard.members) < 3) ||
+		(!space && count_living_voters(sim, leader) < 3) ||
 		(space && leader->core.space_again_at > sim_clock(sim, leader).mono))
 		return false;
 	sim_trace(sim, leader, "its disk %s, in peace", space ? "is nearly full" : "hangs");
