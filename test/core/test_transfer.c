@@ -343,6 +343,28 @@ adopts_new_port(void)
 	return host.node.hard.members.members[2].pg_port == 5433;
 }
 
+/* Ask to remove node 3 from a leader that drains its sessions for a shutdown. */
+static QuorumRefusal
+refusal_of_removal_during_shutdown(void)
+{
+	static QuorumEvent event;
+
+	test_host_init(&host, 3);
+	lead_with(true);
+	host.facts.busy = true;
+	host.facts.stopping = true;
+	(void) test_facts(&host);
+	(void) test_tick_at(&host, host.now.mono + MS);
+	memset(&event, 0, sizeof(event));
+	event.type = QUORUM_EVENT_ADMIN;
+	event.u.admin.type = QUORUM_ADMIN_REMOVE_MEMBER;
+	event.u.admin.request_id = 1;
+	event.u.admin.limit_us = 10 * LEASE;
+	memcpy(event.u.admin.name, host.node.hard.members.members[2].name, sizeof(event.u.admin.name));
+	(void) test_drive(&host, &event);
+	return host.node.outcome.refusal;
+}
+
 static void
 membership_during_handover(void)
 {
@@ -352,6 +374,8 @@ membership_during_handover(void)
 	be_asked_while_busy();
 	test_claim(!adopts_new_port() && host.view.gate_open,
 			   "a leader that is draining its sessions starts no membership change (T6, M1)");
+	test_claim(refusal_of_removal_during_shutdown() == QUORUM_REFUSAL_HANDS_OVER && host.view.gate_open,
+			   "... not even at an operator's request");
 }
 
 /* Node 3 is recovering.  While it is being rewound, its deputy answers without a WAL position. */
