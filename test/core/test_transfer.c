@@ -268,23 +268,30 @@ rests(void)
 	return false;
 }
 
+/* Send node 1 an operator's request about the member with this index. */
+static void
+request(QuorumAdminType type, int index)
+{
+	static QuorumEvent event;
+
+	memset(&event, 0, sizeof(event));
+	event.type = QUORUM_EVENT_ADMIN;
+	event.u.admin.type = type;
+	event.u.admin.request_id = 1;
+	event.u.admin.limit_us = 10 * LEASE;
+	memcpy(event.u.admin.name, host.node.hard.members.members[index].name, sizeof(event.u.admin.name));
+	(void) test_drive(&host, &event);
+}
+
 /* Node 1 is asked to hand over while transactions run. */
 static void
 be_asked_while_busy(void)
 {
-	static QuorumEvent event;
-
 	test_host_init(&host, 3);
 	lead_with(true);
 	host.facts.busy = true;
 	(void) test_facts(&host);
-	memset(&event, 0, sizeof(event));
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin.type = QUORUM_ADMIN_SWITCHOVER;
-	event.u.admin.request_id = 1;
-	event.u.admin.limit_us = 10 * LEASE;
-	strcpy(event.u.admin.name, host.node.hard.members.members[1].name);
-	(void) test_drive(&host, &event);
+	request(QUORUM_ADMIN_SWITCHOVER, 1);
 }
 
 /* Does the leader's heartbeat let new sessions wait here? */
@@ -347,21 +354,13 @@ adopts_new_port(void)
 static QuorumRefusal
 refusal_of_removal_during_shutdown(void)
 {
-	static QuorumEvent event;
-
 	test_host_init(&host, 3);
 	lead_with(true);
 	host.facts.busy = true;
 	host.facts.stopping = true;
 	(void) test_facts(&host);
 	(void) test_tick_at(&host, host.now.mono + MS);
-	memset(&event, 0, sizeof(event));
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin.type = QUORUM_ADMIN_REMOVE_MEMBER;
-	event.u.admin.request_id = 1;
-	event.u.admin.limit_us = 10 * LEASE;
-	memcpy(event.u.admin.name, host.node.hard.members.members[2].name, sizeof(event.u.admin.name));
-	(void) test_drive(&host, &event);
+	request(QUORUM_ADMIN_REMOVE_MEMBER, 2);
 	return host.node.outcome.refusal;
 }
 

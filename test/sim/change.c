@@ -465,7 +465,7 @@ all_are_ready(const Sim *sim, const SimNode *leader)
 	return ready > 0;
 }
 
-/* A witness that has lost its state stays in the member set, but never votes again. */
+/* Count the leader's voters, except retired ones and witnesses that have lost their state. */
 static int
 count_living_voters(const Sim *sim, const SimNode *leader)
 {
