@@ -30,7 +30,7 @@ elects the standby with the most WAL, and that server is promoted. No agent
 runs beside the servers.}
 
 Name:           pg_quorum
-Version:        1.5.0
+Version:        1.6.0
 Release:        1%{?dist}
 Summary:        High availability built into PostgreSQL
 License:        PostgreSQL
@@ -138,6 +138,9 @@ getent passwd postgres >/dev/null ||
 %{_unitdir}/pg_quorum-witness.service
 
 %changelog
+* Thu Dec 31 2026 The pg_quorum developers <pg_quorum@example.org> - 1.6.0-1
+- Release 1.6.
+
 * Tue Dec 29 2026 The pg_quorum developers <pg_quorum@example.org> - 1.5.0-1
 - Release 1.5.
 

@@ -383,7 +383,7 @@ step_certificate()
 
 step_extension()
 {
-	follow image.tag=1.5-pg15-2
+	follow image.tag=1.6-pg15-2
 	verify 3
 	follow LEADER=
 	follow 'CREATE EXTENSION'
