@@ -61,6 +61,9 @@ sub open_workspace
 		$( = $gid;
 		POSIX::setuid($uid) or die "setuid: $!\n";
 		die "still root\n" if $> == 0 || $< == 0;
+
+		# Perl gives up its search for a module at a directory that it may not enter, such as a clone below a private home.
+		@INC = grep { ref || -x } @INC;
 	}
 	chdir '/';
 	delete @ENV{ grep { /^PG/ } keys %ENV };
