@@ -3,13 +3,16 @@
 ## Build (PG_CONFIG=/path/to/pg_config selects the PostgreSQL installation)
 ##   all               build the library, pg_quorum and pg_quorum_witness
 ##   install           install them; uninstall removes them
-##   installcheck      run the SQL tests against a running server
+##   check             run the SQL tests and a failover in a temporary installation; needs no root
+##   installcheck      test the installed extension on a running primary, in the database contrib_regression
 ##   clean             remove all build products
 
 MODULE_big = pg_quorum
 EXTENSION = control/pg_quorum
 DATA = $(sort $(wildcard control/pg_quorum--*.sql))
-REGRESS = $(sort $(patsubst sql/%.sql,%,$(wildcard sql/*.sql)))
+# These tests pass on any primary, and change nothing outside their database: they call only functions that pg_monitor may
+# execute, and create roles only in a transaction that is rolled back.  The others need the temporary server of "make check".
+REGRESS = 01_surface 07_update 10_views
 
 CORE_SRC = $(sort $(wildcard src/core/*.c))
 NET_SRC = $(sort $(wildcard src/net/*.c))

@@ -36,7 +36,7 @@ build/flags: FORCE
 	@mkdir -p build
 	@echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' | cmp -s - $@ || echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' > $@
 else
-all install uninstall installcheck:
+all install uninstall check installcheck:
 	@echo "$(PG_CONFIG) does not name a PostgreSQL with PGXS: install postgresql-server-dev-NN (sudo test/install-deps.sh) or set PG_CONFIG" >&2; exit 1
 clean:
 	rm -rf $(OBJS) $(MODULE_big).so $(EXTRA_CLEAN)

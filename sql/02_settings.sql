@@ -1,9 +1,4 @@
 -- Every setting: who may change it when, in which unit, within which range.
-SELECT current_setting('shared_preload_libraries') LIKE '%pg_quorum%' AS preloaded \gset
-\if :preloaded
-\else
-\quit
-\endif
 SELECT name, vartype, unit, context, min_val, max_val, boot_val
 FROM pg_settings WHERE name LIKE 'quorum.%' ORDER BY name COLLATE "C";
 SELECT name FROM pg_settings WHERE name LIKE 'quorum.%' AND short_desc IS NULL;

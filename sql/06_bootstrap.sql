@@ -1,10 +1,4 @@
 -- A running primary becomes the leader of a cluster of one, without a restart.
-SELECT current_setting('shared_preload_libraries') LIKE '%pg_quorum%'
-	AND current_setting('fsync')::bool AS preloaded \gset
-\if :preloaded
-\else
-\quit
-\endif
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS pg_quorum;
 RESET client_min_messages;

@@ -74,6 +74,7 @@ FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE publi
 -- A role that was granted everything of 1.0, and its own view, go on.
 DROP EXTENSION pg_quorum;
 CREATE EXTENSION pg_quorum VERSION '1.0';
+BEGIN;
 CREATE ROLE regress_quorum_reader;
 GRANT USAGE ON SCHEMA quorum TO regress_quorum_reader;
 GRANT SELECT ON ALL TABLES IN SCHEMA quorum TO regress_quorum_reader;
@@ -94,11 +95,9 @@ BEGIN
 		RAISE NOTICE '% answers', name;
 	END LOOP;
 END $$;
-RESET ROLE;
+ROLLBACK;
 
-DROP VIEW public.mine, public.surface;
-DROP TABLE public.made, public.granted;
-DROP OWNED BY regress_quorum_reader;
-DROP ROLE regress_quorum_reader;
+DROP VIEW public.surface;
+DROP TABLE public.made;
 DROP EXTENSION pg_quorum;
 CREATE EXTENSION pg_quorum;

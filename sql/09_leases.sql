@@ -1,10 +1,4 @@
 -- Names that one session at a time holds, and watched configuration, on the cluster of one that 06 has made.
-SELECT current_setting('shared_preload_libraries') LIKE '%pg_quorum%'
-	AND current_setting('fsync')::bool AS preloaded \gset
-\if :preloaded
-\else
-\quit
-\endif
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS pg_quorum;
 RESET client_min_messages;

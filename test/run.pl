@@ -7,6 +7,7 @@
 # them, and takes what they leave of the cores.  Started by `make test`.
 #
 # usage: run.pl [NAME …]     only these: "sql", or the number of a program in test/t
+#        run.pl --root DIR sql    builds and installs nothing: the servers are those of this copy of PostgreSQL (make check)
 #        EXTENDED=1          includes the programs of test/extended, the model checker and all simulator modes, as in CI
 #        LONG=1              also includes the programs of test/long, and more seeds
 #        RECORD=1            with LONG=1: notes how long each program took, for the order of the next runs: test/seconds
@@ -37,7 +38,9 @@ my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_random = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
 my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A', '5 disk:B 0 down:A');    # each has caused a stall
+my $root = @ARGV > 1 && $ARGV[0] eq '--root' ? (splice @ARGV, 0, 2)[1] : undef;
 my @only = @ARGV;
+die "--root is for the SQL tests only\n" if defined $root && "@only" ne 'sql';
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
 my ($passed, $failed, $skipped) = (0, 0, 0);
@@ -247,7 +250,7 @@ sub regress
 	{
 		$bad ||= 1;
 		print map { "   | $_\n" } split /\n/, $text;
-		my @diffs = QuorumNodes::read_lines("$workspace/regress/regression.diffs");
+		my @diffs = QuorumNodes::read_lines("$workspace/regression.diffs");
 		splice @diffs, 300 if @diffs > 300;
 		print "   --- regression.diffs\n", map { "   | $_\n" } @diffs;
 		show_end($server_log, 60);
@@ -460,9 +463,10 @@ sub with_servers
 	my $record;                                       # opened while this process may
 	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/seconds') or die "test/seconds: $!\n" }
 	$ENV{TMPDIR} ||= in_memory() ? '/dev/shm' : '/tmp';
-	($workspace) = QuorumNodes::open_workspace('test', grep { -e } qw(sql expected test build/drill/writer build/next/pg_quorum.so build/released build/older control docs src Makefile));
+	($workspace, my $root_copy) = QuorumNodes::open_workspace('test', $root // (),
+		grep { -e } qw(sql expected test build/drill/writer build/next/pg_quorum.so build/released build/older control docs src Makefile));
 	chdir $workspace;
-	sql_tests($pg_test, $bindir, @sql) if wanted('sql');
+	sql_tests($bindir, defined $root ? "$root_copy$bindir" : $bindir, @sql) if wanted('sql');
 
 	heading('real clusters') if @programs;
 	$ENV{PATH} = "$bindir:$ENV{PATH}";
@@ -533,31 +537,52 @@ sub clear_away
 	POSIX::_exit(127);
 }
 
-# On a server of ours: one that pg_regress makes runs without fsync, which no member may.
+# On servers of ours, from the programs in $server_bindir: one that pg_regress makes runs without fsync, which no member may.
 sub sql_tests
 {
-	my ($pg_test, $bindir, @sql) = @_;
+	my ($bindir, $server_bindir, @sql) = @_;
+	my @installcheck = (@quiet, 'installcheck', "PG_CONFIG=$bindir/pg_config");
+	delete local @ENV{qw(MAKEFLAGS MFLAGS MAKEOVERRIDES)};
 
 	heading('SQL, on ' . pg_config('version'));
-	mkdir "$workspace/regress";
 	own_port($_) for 'test/regress.conf', glob('sql/*.sql expected/*.out');
-	my $server = QuorumNodes->new(bindir => $bindir, extension => 0, count => 1, prefix => 'sql',
-		settings => join("\n", QuorumNodes::read_lines("$workspace/test/regress.conf")));
-	my $running = eval { $server->init_first };
-	if (!$running)
+	on_sql_servers('stock', { bindir => $server_bindir, count => 2, settings => "recovery_min_apply_delay = '1h'" }, sub {
+		my ($servers, $primary, $standby) = @_;
+		my $bad = regress('make installcheck on a stock server', $primary->{log}, @installcheck);
+
+		$servers->clone($primary, $standby);
+		$servers->query($primary, 'CREATE TABLE not_replayed ()');
+		$servers->wait_for(60, 'the standby streams', sub { $servers->query($primary, 'SELECT count(replay_lsn) FROM pg_stat_replication') eq '1' });
+		return $bad + regress('... with a standby that lags', $primary->{log}, @installcheck, 'REGRESS=10_views');
+	});
+	on_sql_servers('sql', { bindir => $server_bindir, count => 1, settings => join("\n", QuorumNodes::read_lines('test/regress.conf')) }, sub {
+		my (undef, $server) = @_;
+		return regress('all SQL tests on a server that becomes a member', $server->{log}, @installcheck, "REGRESS=@sql");
+	});
+	return;
+}
+
+# Starts the first of new servers.  $work gets them, and returns the number of failures; their files are then kept.
+sub on_sql_servers
+{
+	my ($name, $options, $work) = @_;
+	my $servers = QuorumNodes->new(extension => 0, prefix => $name, %$options);
+	my ($first) = $servers->nodes;
+	local @ENV{qw(PGHOST PGPORT PGUSER)} = ($workspace, $first->{port}, 'postgres');
+	my $bad = eval { $servers->init_first; $work->($servers, $servers->nodes) };
+
+	if (!defined $bad)
 	{
 		print $@;
-		count('the server of the SQL tests starts', 0, 1);
-		return;
+		$bad = count("the servers of the SQL tests ($name)", 0, 1);
 	}
-	my $bad = regress('pg_regress', $running->{log}, "$pg_test/regress/pg_regress", "--inputdir=$workspace", "--outputdir=$workspace/regress",
-		"--bindir=$bindir", "--host=$workspace", "--port=$running->{port}", '--user=postgres', '--dbname=contrib_regression', @sql);
-	for my $line (failed_assertion($running->{log} =~ s{.*/}{}r))
+	for my $line (map { failed_assertion($_->{log} =~ s{.*/}{}r) } $servers->nodes)
 	{
 		print "not ok - $line\n";
 		$bad = count('the log of the SQL tests', 0, 1);
 	}
-	$server->destroy if !$bad;
+	$servers->destroy if !$bad;
+	return;
 }
 
 # The SQL tests name the quorum port of their server: another run on this machine has its own.
@@ -597,7 +622,7 @@ sub report_skipped
 	return;
 }
 
-my $built = installed();
+my $built = defined $root || installed();
 if (@only) { with_servers() if $built }
 elsif (!$built) { style() }
 else
