@@ -138,7 +138,7 @@ check_secret_file(const ConfigVariable *next, PgqReport *report)
 	if (!good)
 	{
 		strlcpy(hint, report->hint, sizeof(hint));
-		pgq_report_hint(report, "%s  Then restart.", hint);
+		pgq_report_hint(report, "%s  Then reload.", hint);
 	}
 	return good;
 }
@@ -179,11 +179,11 @@ check_durability_settings(const ConfigVariable *next, PgqReport *report)
 
 	if (!pgq_config_get_next_start_bool(next, "fsync", true))
 		return report_problem(report, "fsync is off",
-							  "Set fsync = on, and restart.",
+							  "Set fsync = on, and reload.",
 							  "A member must flush WAL to disk before it acknowledges the WAL.");
 	if (!pgq_config_get_next_start_bool(next, "full_page_writes", true))
 		return report_problem(report, "full_page_writes is off",
-							  "Set full_page_writes = on, and restart.",
+							  "Set full_page_writes = on, and reload.",
 							  "A server that crashes must be able to repair torn pages.");
 	if (pgq_config_get_next_start_bool(next, "data_sync_retry", false))
 		return report_problem(report, "data_sync_retry is on",

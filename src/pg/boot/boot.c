@@ -29,7 +29,6 @@
 #include "walarchive/walarchive.h"
 
 static void publish_persistent_state(PgqShared *shared);
-static bool check_member_settings(char *notice);
 
 /*
  * Restart in place if the startup process fails after a crash, before replay has begun.  The
@@ -102,7 +101,7 @@ publish_persistent_state(PgqShared *shared)
 	 * postmaster started.
 	 */
 	pgq_guc_override_replication_settings(hard.node_id);
-	if (check_member_settings(shared->notice))
+	if (pgq_boot_check_member_settings(shared->notice))
 		shared->boot_node_id = hard.node_id;
 	else
 		shared->boot_membership = PGQ_MISCONFIGURED;
@@ -112,8 +111,8 @@ publish_persistent_state(PgqShared *shared)
  * Return true if the settings allow this server to participate in the cluster.  Otherwise "notice"
  * (QUORUM_REASON_SIZE bytes) receives the reason.
  */
-static bool
-check_member_settings(char *notice)
+bool
+pgq_boot_check_member_settings(char *notice)
 {
 	PgqReport	report;
 
