@@ -44,10 +44,46 @@ up_directory_has_only(const Up *up, bool (*matches) (const char *name))
 	return only;
 }
 
+/* If a volume is emptied under a running server of release 1.5, that recreates the key directory. */
 static bool
-is_lost_and_found(const char *name)
+can_remain_on_empty_volume(const char *name)
 {
-	return strcmp(name, "lost+found") == 0;
+	return strcmp(name, "lost+found") == 0 || strcmp(name, PGQ_KEY_DIR) == 0;
+}
+
+static bool
+is_key_directory(const char *name)
+{
+	return strcmp(name, PGQ_KEY_DIR) == 0;
+}
+
+static bool
+has_only_key_directory(const Up *up)
+{
+	struct stat status;
+
+	return lstat(up_path(up, PGQ_KEY_DIR), &status) == 0 && S_ISDIR(status.st_mode) &&
+		up_directory_has_only(up, is_key_directory);
+}
+
+/*
+ * Return true if the directory is empty, or contains nothing except a key directory.
+ */
+bool
+up_directory_is_empty(const Up *up)
+{
+	return directory_is_empty(up->setup.server.directory) || has_only_key_directory(up);
+}
+
+/*
+ * Remove a key directory that is the only entry.  Call this just before the directory is filled:
+ * while the command waits, the entry may be the beginning of a backup that is being restored.
+ */
+void
+up_directory_remove_leftover_keys(const Up *up)
+{
+	if (has_only_key_directory(up))
+		(void) rmtree(up_path(up, PGQ_KEY_DIR), true);
 }
 
 /*
@@ -83,7 +119,7 @@ up_directory_prepare_and_lock(const Up *up)
 	 * initdb and pg_basebackup reject lost+found.  rmdir() fails if it has any contents, and fsck
 	 * creates it again when it is needed.
 	 */
-	if (up_directory_has_only(up, is_lost_and_found))
+	if (up_directory_has_only(up, can_remain_on_empty_volume))
 	{
 		(void) rmdir(up_path(up, "lost+found"));
 		(void) fchmod(fd, PG_DIR_MODE_OWNER);
@@ -185,7 +221,7 @@ up_directory_classify(const Up *up, char **member_name)
 	const char *directory = up->setup.server.directory;
 	bool		joining = !up->self.is_witness && clone_has_join_marker(make_clone(up));
 
-	if (directory_is_empty(directory))
+	if (up_directory_is_empty(up))
 		return DIRECTORY_EMPTY;
 	if (up->self.is_witness && exists_in_directory(directory, "PG_VERSION"))
 		return DIRECTORY_FOREIGN;

@@ -232,6 +232,7 @@ try_to_join(const Up *up, bool replace, bool is_running)
 
 	/* No question may be asked: a member that is running is never removed. */
 	(void) dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
+	up_directory_remove_leftover_keys(up);
 	if (up->self.is_witness)
 		code = up_witness_join(up, replace) ? EXIT_FINE : EXIT_DEGRADED;
 	else
@@ -305,7 +306,7 @@ wait_for_restore(const Up *up, Progress *progress)
 	up_responder_stop();
 	printf("the data directory is no longer empty: waiting until \"pg_quorum restore\" has finished%s\n",
 		   up->exec ? ", and its server has been stopped with \"pg_ctl stop\"" : "");
-	while (!directory_is_empty(directory) &&
+	while (!up_directory_is_empty(up) &&
 		   (exists_in_directory(directory, RESTORE_MARKER_FILE) ||
 			(up->exec && up_server_is_running(up)) ||
 			up_directory_classify(up, &name) != DIRECTORY_MEMBER))
@@ -326,10 +327,10 @@ wait_for_next_round(const Up *up, Progress *progress)
 	if (!pause_between_rounds(up, progress))
 		return EXIT_NO_LEADER;
 	if (up->self.is_witness || progress->facts.directory != DIRECTORY_EMPTY ||
-		directory_is_empty(up->setup.server.directory))
+		up_directory_is_empty(up))
 		return EXIT_FINE;
 	code = wait_for_restore(up, progress);
-	if (code != EXIT_FINE || directory_is_empty(up->setup.server.directory))
+	if (code != EXIT_FINE || up_directory_is_empty(up))
 		return code;
 	progress->facts.directory = DIRECTORY_MEMBER;
 	return up_apply_declaration(up, &changed) && up_start_server(up) ? EXIT_FINE : EXIT_DEGRADED;

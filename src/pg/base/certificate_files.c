@@ -20,6 +20,7 @@
 
 #include "access/parallel.h"
 #include "access/xact.h"
+#include "miscadmin.h"
 #include "utils/guc.h"
 
 #include "certificate_files.h"
@@ -71,6 +72,9 @@ write_key_file(const char *path, const char *text)
 bool
 pgq_key_directory_create(void)
 {
+	/* A data directory that was emptied under the running server must stay empty for a new copy. */
+	if (IsUnderPostmaster && !pgq_file_exists("PG_VERSION"))
+		return pgq_file_complain("access file", "PG_VERSION");
 	if (mkdir(PGQ_KEY_DIR, S_IRWXU) != 0)
 		return errno == EEXIST || pgq_file_complain("create directory", PGQ_KEY_DIR);
 	return write_key_file(PGQ_KEY_DIR_README, PGQ_KEY_DIR_README_TEXT);
