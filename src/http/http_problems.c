@@ -75,6 +75,11 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
 		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
 		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
+	[HTTP_PROBLEM_NO_WORKER_SLOT] = {HTTP_WARNING, .text = OWN_REASON,
+		.reason = PGQ_NO_WORKER_SLOT_TEXT,
+		.advice = "Raise the setting to 8 more than the server needs without pg_quorum. A rolling restart needs a slot too, "
+		"so restart the servers yourself, the leader last, after this command:",
+		.command = "pg_quorum settings max_worker_processes=NUMBER --no-restart"},
 	[HTTP_PROBLEM_FSYNC_OFF] = OWN_OBSTACLE(QUORUM_FSYNC_TEXT),
 	[HTTP_PROBLEM_HUNG] = OWN_OBSTACLE(QUORUM_HUNG_TEXT),
 	[HTTP_PROBLEM_UNFIT_HISTORY] = OWN_OBSTACLE(QUORUM_HISTORY_TEXT),

@@ -32,6 +32,9 @@
 /* Start of the status reason of a leader that lacks a logical slot.  The name follows. */
 #define PGQ_LOST_SLOT_TEXT	"a leader change lost logical replication slot"
 
+/* Start of the status reason of a member that cannot start one of its background workers. */
+#define PGQ_NO_WORKER_SLOT_TEXT	"max_worker_processes is too low"
+
 /* Start of the status reason of a member that listens on another address than the others use. */
 #define PGQ_ADDRESS_MISMATCH_TEXT	"quorum.address is"
 

@@ -1,6 +1,8 @@
-# quorum.check() waits for a background worker slot that is briefly in use, and reports a lasting shortage.
+# quorum.check() waits for a background worker slot that is briefly in use.  It and "status" report a lasting shortage.
 
 use QuorumTest;
+use QuorumAdvice;
+use QuorumByCommand;
 
 # The quorum worker and the slot logger have one slot each, and there is no logical replication launcher.
 my $free_slots = 3;
@@ -81,6 +83,40 @@ is(findings(), '', 'the connection probe waits for a slot');
 hold_slots($free_slots);
 $checker->send(q{SELECT hint FROM quorum.check() WHERE what ~ 'could not test whether'});
 like(findings(), qr/^Raise max_worker_processes/, 'a lasting shortage is reported');
+
+my $shortage = 'max_worker_processes is too low: no background worker slot is free for';
+sub leader_reason { return $cluster->on($leader, 'SELECT reason FROM quorum.status') }
+
+$leader->reload;    # makes the readiness tests due
+ok($cluster->wait_until('a report', sub { leader_reason() =~ /^$shortage/ }), 'quorum.status reports a worker that keeps finding no slot');
 release_slots();
+is_eventually(\&leader_reason, '', '... until it has started');
+
+# ---- too few slots for the permanent workers ----
+
+# The logical replication launcher and the quorum worker take both slots.
+my (undef, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token",
+	'--set=max_worker_processes=2', '--set=archive_mode=on', '--set=archive_command=true',
+	'--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port());
+like($err, qr/max_worker_processes may be too low for a member.*max_worker_processes=16/s, 'init keeps a low value that was given, with a warning');
+
+sub problem { return problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/$shortage/) }
+
+like(problem(), qr/"pg_quorum archive"/, 'status names a worker that could not be registered');
+
+# Follow the advice, and wait until the problem matches the pattern.
+sub raise_to
+{
+	my ($slots, $pattern) = @_;
+	my $restarts = 0;
+
+	return follow_advice('no-worker-slot', problem(), with => { NUMBER => "$slots --yes" }, solved => sub {
+		run_it('pg_ctl', 'restart', '-D', directory(1), '-l', directory(1) . '/server.log') if !$restarts++;
+		return (ask(1, 'SELECT gate FROM quorum.status') // '') eq 'open' && problem() =~ $pattern;
+	});
+}
+
+raise_to(3, qr/"pg_quorum http"/);
+raise_to(16, qr/\A\z/);
 
 done_testing();

@@ -44,7 +44,7 @@ sub wait_for_rows
 
 # ---- creation needs the consent of all ----
 
-make_path(directory(1) . '/lost+found');
+make_path(directory(1) . '/lost+found', directory(1) . '/pgsql_tmp.quorum');
 up_start(1, @first, $permit);
 up_start(2, '--exec');
 ok(up_wait_for(1, qr/$second: it has no data yet\n.*$third: Connection refused/), 'a majority of empty servers creates nothing');
@@ -106,6 +106,7 @@ is(QuorumProcesses::postmaster_of(directory(1)), $pid, 'the command has become t
 ok(wait_until('no agent', sub { !grep { QuorumProcesses::title($_) =~ /^pg_quorum\0up/ } map { QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($_))) } 1 .. 3 }),
 	'... and no agent remains');
 is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
+is(ask(2, 'SHOW max_worker_processes'), '16', 'parallel queries leave worker slots for pg_quorum');
 
 # The environment of a pod, where the superuser needs a password on the other members.
 {
@@ -122,6 +123,10 @@ lose_volume(1);
 up_start(1, @first, $permit, "--secret-file=$token.other");
 ok(up_wait_for(1, qr/If this error persists, check --secret-file/), 'a host with another secret is told to check it');
 up_kill(1);
+
+# A server of release 1.5 recreates its key directory on a volume that is emptied while it runs.
+make_path(directory(1) . '/lost+found', directory(1) . '/pgsql_tmp.quorum');
+append_to_file(directory(1) . '/pgsql_tmp.quorum/server.pem', "outdated\n");
 up_start(1, @first, $permit);
 ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1), 'the first server is replaced, not created again');
 

@@ -49,7 +49,7 @@ my %settings = (
 	client_min_messages => ['error'], search_path => ['app,public'], session_preload_libraries => ['auto_explain'], track_activities => ['off'], track_counts => ['off'],
 	log_statement => ['all'], update_process_title => ['off'], hot_standby_feedback => ['on'], max_standby_streaming_delay => [qw(0 -1)],
 	max_slot_wal_keep_size => [qw(8MB 64MB)], wal_keep_size => ['32MB'], wal_sender_timeout => [qw(2s 0)], wal_receiver_status_interval => [0], row_security => ['off']);
-my %needs_restart = (max_connections => [ 101 .. 130 ], max_worker_processes => [ 8 .. 12 ], max_locks_per_transaction => [ 64, 80, 128 ],
+my %needs_restart = (max_connections => [ 101 .. 130 ], max_worker_processes => [ 16 .. 20 ], max_locks_per_transaction => [ 64, 80, 128 ],
 	max_prepared_transactions => [ 0, 10, 20 ], wal_level => ['logical'], track_commit_timestamp => ['on'], max_replication_slots => [ 14 .. 19 ],
 	shared_preload_libraries => ['pg_stat_statements,pg_quorum'], wal_log_hints => ['on']);
 # ... and what the role has whose commands those of pg_quorum are

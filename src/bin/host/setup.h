@@ -43,6 +43,8 @@ extern bool server_is_local(PGconn *conn, const char *directory);
 /* The changes that a running server needs; false when something cannot be mended. */
 extern bool setup_plan(Setup *setup, PGconn *conn, Settings *changes);
 
+extern int	setup_worker_slots_needed(const Setup *setup, const char *parallel_workers);
+
 /* The next name of a list such as shared_preload_libraries; NULL at its end. */
 extern char *next_name(const char **list);
 extern bool library_list_has_pg_quorum(const char *list);

@@ -44,7 +44,7 @@ up_directory_has_only(const Up *up, bool (*matches) (const char *name))
 	return only;
 }
 
-/* If a volume is emptied under a running server of release 1.5, that recreates the key directory. */
+/* A running server of release 1.5 recreates its key directory when its volume is emptied. */
 static bool
 can_remain_on_empty_volume(const char *name)
 {

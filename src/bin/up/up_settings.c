@@ -118,13 +118,15 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 		if (setup_given_value(&up->setup, name, NULL) != NULL)
 			continue;
 
-		/* A member does not work with PostgreSQL's defaults for these three. */
+		/* A member does not work with PostgreSQL's defaults for these settings. */
 		if (pg_strcasecmp(name, "shared_preload_libraries") == 0)
 			settings_add(changes, name, "pg_quorum");
 		else if (pg_strcasecmp(name, "listen_addresses") == 0)
 			settings_add(changes, name, listen_addresses_override_for_host(up->self.host, ""));
 		else if (pg_strcasecmp(name, "quorum.conninfo") == 0)
 			settings_add(changes, name, up_default_conninfo(up));
+		else if (pg_strcasecmp(name, "max_worker_processes") == 0)
+			settings_add(changes, name, psprintf("%d", setup_worker_slots_needed(&up->setup, NULL)));
 		else
 			dropped[count++] = name;
 	}

@@ -219,5 +219,5 @@ pgq_monitor_launch_if_needed(void)
 	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_monitor->worker_pid) != 0 ||
 		pgq_bgworker_is_running(&handle))
 		return;
-	(void) pgq_bgworker_start(&job, &handle);
+	pgq_bgworker_start_permanent(&job, &handle);
 }

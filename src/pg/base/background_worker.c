@@ -7,20 +7,57 @@
  * pgq_bgworker_connect_db_as_superuser() therefore overrides the settings that matter.  Deciding
  * which functions are safe to call in such a database is up to the caller (see
  * monitor/check_worker.c).
+ *
+ * A worker that gets no slot is recorded here, so that quorum.status can report the shortage
+ * whichever module needed the worker.
  */
 #include "postgres.h"
 
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
+#include "postmaster/bgworker_internals.h"
 #include "postmaster/interrupt.h"
+#include "storage/spin.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
 #include "background_worker.h"
+#include "http/http_reason_texts.h"
 #include "net/clock.h"
+#include "shmem.h"
 
 #define NO_SLOT_LOG_INTERVAL_US		(60 * UINT64CONST(1000000))
+#define SHORTAGE_REPORT_DELAY_US	(10 * UINT64CONST(1000000)) /* short-lived workers end sooner */
+#define SHORTAGE_EXPIRY_US			(5 * UINT64CONST(1000000))	/* callers retry sooner */
+#define WAITING_WORKERS_MAX			16
+
+/* A worker whose latest attempts to start have found no free slot. */
+typedef struct WaitingWorker
+{
+	char		name[BGW_MAXLEN];
+	uint64		report_at;		/* monotonic time from which the shortage is reported */
+	uint64		expires_at;		/* monotonic time from which this entry is unused */
+} WaitingWorker;
+
+typedef struct SlotShortage
+{
+	slock_t		mutex;
+	WaitingWorker workers[WAITING_WORKERS_MAX];
+} SlotShortage;
+
+static SlotShortage *shortage = NULL;
+
+/* The first worker that the postmaster could not register, or NULL.  All processes inherit it. */
+static const char *unregistered_worker = NULL;
+
+static void
+init_shortage(void)
+{
+	SpinLockInit(&shortage->mutex);
+}
+
+const PgqBlock pgq_bgworker_block = {"pg_quorum worker slots", &shortage, sizeof(*shortage), 0, init_shortage};
 
 /*
  * Settings forced on every worker session.  The default isolation level might be serializable,
@@ -64,8 +101,61 @@ void
 pgq_bgworker_register(const PgqBgworkerSpec *spec)
 {
 	BackgroundWorker worker = build_bgworker(spec, 1);
+	const void *newest = BackgroundWorkerList.head.next;
 
+	/* RegisterBackgroundWorker() only logs a failure.  On success, its list has a new head. */
 	RegisterBackgroundWorker(&worker);
+	if (BackgroundWorkerList.head.next == newest && unregistered_worker == NULL)
+		unregistered_worker = spec->name;
+}
+
+/* Record the result of an attempt to start a worker.  A failure is reported after delay_us. */
+static void
+record_attempt(const char *name, bool started, uint64 delay_us)
+{
+	uint64		now = pgq_now_mono();
+	WaitingWorker attempt = {.report_at = now + delay_us, .expires_at = now + SHORTAGE_EXPIRY_US};
+	WaitingWorker *own = NULL;
+	WaitingWorker *unused = NULL;
+
+	strlcpy(attempt.name, name, sizeof(attempt.name));
+	SpinLockAcquire(&shortage->mutex);
+	for (int i = 0; i < WAITING_WORKERS_MAX; i++)
+	{
+		if (shortage->workers[i].expires_at <= now)
+			unused = &shortage->workers[i];
+		else if (strcmp(shortage->workers[i].name, attempt.name) == 0)
+			own = &shortage->workers[i];
+	}
+	if (own != NULL)
+		own->expires_at = started ? 0 : attempt.expires_at;
+	else if (!started && unused != NULL)
+		*unused = attempt;
+	SpinLockRelease(&shortage->mutex);
+}
+
+/*
+ * If one of our workers lacks a slot, write a status reason to "buffer" (QUORUM_REASON_SIZE bytes).
+ * Otherwise leave it unchanged.
+ */
+void
+pgq_bgworker_describe_shortage(char *buffer)
+{
+	const char *name = unregistered_worker;
+	uint64		now = pgq_now_mono();
+	SlotShortage copy;
+
+	SpinLockAcquire(&shortage->mutex);
+	copy = *shortage;
+	SpinLockRelease(&shortage->mutex);
+	for (int i = 0; i < WAITING_WORKERS_MAX && name == NULL; i++)
+	{
+		if (copy.workers[i].report_at <= now && now < copy.workers[i].expires_at)
+			name = copy.workers[i].name;
+	}
+	if (name != NULL)
+		snprintf(buffer, QUORUM_REASON_SIZE,
+				 PGQ_NO_WORKER_SLOT_TEXT ": no background worker slot is free for \"%s\"", name);
 }
 
 /* Log that max_worker_processes is exhausted.  Rate-limited, because callers keep retrying. */
@@ -83,22 +173,39 @@ log_no_free_worker_slot(const PgqBgworkerSpec *spec)
 			 errhint("Raise max_worker_processes.")));
 }
 
-/*
- * Start a dynamic background worker that is not restarted.  *handle is allocated in
- * TopMemoryContext.  Returns false if no worker slot is free.  The caller must be attached to
- * shared memory.
- */
-bool
-pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle)
+static bool
+start_worker(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle, uint64 report_delay_us)
 {
 	BackgroundWorker worker = build_bgworker(spec, BGW_NEVER_RESTART);
 	MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
 	bool		started = RegisterDynamicBackgroundWorker(&worker, handle);
 
 	MemoryContextSwitchTo(context);
+	record_attempt(spec->name, started, report_delay_us);
 	if (!started)
 		log_no_free_worker_slot(spec);
 	return started;
+}
+
+/*
+ * Start a dynamic background worker that is not restarted.  *handle is allocated in
+ * TopMemoryContext.  Returns false if no worker slot is free; quorum.status reports that if the
+ * caller keeps trying.  The caller must be attached to shared memory.
+ */
+bool
+pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle)
+{
+	return start_worker(spec, handle, SHORTAGE_REPORT_DELAY_US);
+}
+
+/*
+ * Like pgq_bgworker_start(), for a worker that should always run.  quorum.status reports a failure
+ * at once.
+ */
+void
+pgq_bgworker_start_permanent(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle)
+{
+	(void) start_worker(spec, handle, 0);
 }
 
 /*

@@ -25,9 +25,16 @@ typedef struct PgqBgworkerSpec
 	Datum		arg;
 } PgqBgworkerSpec;
 
+extern const struct PgqBlock pgq_bgworker_block;
+
 extern void pgq_bgworker_register(const PgqBgworkerSpec *spec);
 
 extern bool pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle);
+
+extern void pgq_bgworker_start_permanent(const PgqBgworkerSpec *spec,
+										 BackgroundWorkerHandle **handle);
+
+extern void pgq_bgworker_describe_shortage(char *buffer);
 
 extern bool pgq_bgworker_is_running(BackgroundWorkerHandle **handle);
 

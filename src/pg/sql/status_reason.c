@@ -14,6 +14,7 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "base/background_worker.h"
 #include "base/guc.h"
 #include "commit/replay_staleness.h"
 #include "core/quorum_members.h"
@@ -276,6 +277,20 @@ describe_rejected_secret(const QuorumView *view, char *buffer)
 	}
 }
 
+/* That a learner cannot be elected is normal, and must not hide these problems. */
+static void
+describe_learner_problem(const QuorumView *view, const QuorumMemberView *self, char *buffer)
+{
+	if (!pgq_shared->is_delayed)
+		describe_stalled_replay(buffer);
+	if (buffer[0] == '\0')
+		describe_failed_probe(view, buffer);
+	if (buffer[0] == '\0')
+		pgq_bgworker_describe_shortage(buffer);
+	if (buffer[0] == '\0' && !pgq_shared->is_delayed)
+		describe_read_obstacle(view, self, buffer);
+}
+
 /*
  * Return the most serious problem of this server, for the column "reason" of quorum.status, or an
  * empty string if there is none.  "view" may be NULL.  The result is a constant or points to
@@ -285,7 +300,6 @@ const char *
 pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 {
 	const QuorumMemberView *self;
-	bool		is_read_replica;
 
 	if (pgq_shared == NULL)
 		return "pg_quorum is not in shared_preload_libraries";
@@ -294,6 +308,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	strlcpy(buffer, pgq_shared->worker_pid != 0 ? pgq_shared->notice :
 			"the worker of pg_quorum is not running: see the server log", QUORUM_REASON_SIZE);
 	LWLockRelease(pgq_shared->lock);
+	if (pgq_shared->worker_starts == 0)
+		pgq_bgworker_describe_shortage(buffer);
 	if (buffer[0] != '\0' || view == NULL)
 		return buffer;
 
@@ -315,16 +331,9 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] == '\0')
 		describe_own_faults(view, buffer);
 
-	/* That a read replica cannot be elected is normal, and must not hide why it gets no reads. */
 	self = quorum_view_find(view, view->node_id);
-	is_read_replica = self != NULL && self->member.kind == QUORUM_LEARNER &&
-		!pgq_shared->is_delayed;
-	if (buffer[0] == '\0' && is_read_replica)
-		describe_stalled_replay(buffer);
 	if (buffer[0] == '\0' && self != NULL && self->member.kind == QUORUM_LEARNER)
-		describe_failed_probe(view, buffer);
-	if (buffer[0] == '\0' && is_read_replica)
-		describe_read_obstacle(view, self, buffer);
+		describe_learner_problem(view, self, buffer);
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
 		pgq_features_describe_delayed_replay(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
@@ -346,6 +355,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] == '\0')
 		describe_failed_probe(view, buffer);
 	describe_rejected_secret(view, buffer);
+	if (buffer[0] == '\0')
+		pgq_bgworker_describe_shortage(buffer);
 
 	/* These reasons do not degrade the cluster, so they must not hide one that does. */
 	if (buffer[0] == '\0')
