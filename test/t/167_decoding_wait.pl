@@ -44,7 +44,7 @@ sub peek { return "SELECT count(*) FROM pg_logical_slot_peek_changes('$_[0]', NU
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int); CREATE SEQUENCE s');
 $leader->safe_psql('postgres', join ';', map { "SELECT pg_create_logical_replication_slot('$_', 'test_decoding')" } qw(streamed peeked advanced));
 $cluster->wait_for_followers;
-my $reader = IPC::Run::start([ 'pg_recvlogical', '-d', $leader->connstr('postgres') . " application_name=reader options='-c wal_sender_timeout=4s'", '-S', 'streamed',
+my $reader = IPC::Run::start([ 'pg_recvlogical', '-d', $leader->connstr('postgres') . ' application_name=reader', '-S', 'streamed',
 	'--start', '--no-loop', '-f', $output ], '2>', \my $reader_errors);
 my $walsender = "application_name = 'reader'";
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (1)');

@@ -13,7 +13,10 @@
 
 #include <limits.h>
 
+#include "access/parallel.h"
+#include "access/xact.h"
 #include "datatype/timestamp.h"
+#include "miscadmin.h"
 #include "postmaster/postmaster.h"
 #include "utils/guc.h"
 
@@ -23,6 +26,7 @@
 #include "files.h"
 #include "guc.h"
 #include "http/http.h"
+#include "shmem.h"
 #include "slot_name.h"
 
 #define LEASE_MS_MIN	100
@@ -232,8 +236,10 @@ check_hook_for(const Setting *setting)
 static void
 assign_conninfo(const char *value, void *extra)
 {
-	if (!process_shared_preload_libraries_in_progress)
-		pgq_certificate_set_guc_defaults();
+	if (process_shared_preload_libraries_in_progress)
+		return;
+	pgq_certificate_set_guc_defaults();
+	pgq_guc_override_settings_after_bootstrap();
 }
 
 /* Return the assign hook for a string setting, or NULL if it has none. */
@@ -259,9 +265,26 @@ set_slot_sync_defaults(void)
 #endif
 }
 
+/* True if this process has, or has inherited, the overrides of a member. */
+static bool settings_overridden = false;
+
+/*
+ * Give this process the overrides if quorum.bootstrap() has made the running server a member.
+ * Every other member gets them when it starts.  Called in any process during a reload, which the
+ * bootstrap requests, and at login in case quorum.conninfo is in no configuration file.
+ */
+void
+pgq_guc_override_settings_after_bootstrap(void)
+{
+	/* The syslogger has no shared memory, and a parallel operation must not change settings. */
+	if (!settings_overridden && MyBackendType != B_LOGGER && !IsInParallelMode() &&
+		!IsParallelWorker() && pgq_is_member())
+		pgq_guc_override_replication_settings(PGQ_BOOTSTRAP_NODE_ID);
+}
+
 /*
  * Override the replication and recovery settings that pg_quorum manages on a member.  The overrides
- * exist only in memory.  Called in the postmaster.
+ * exist only in memory, and child processes inherit them from the postmaster.
  */
 void
 pgq_guc_override_replication_settings(QuorumNodeId node_id)
@@ -291,6 +314,7 @@ pgq_guc_override_replication_settings(QuorumNodeId node_id)
 #endif
 	};
 
+	settings_overridden = true;
 	pgq_slot_name_for_node(node_id, slot);
 
 	/*

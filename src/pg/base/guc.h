@@ -45,7 +45,11 @@ extern int	pgq_replay_delay;	/* quorum.replay_delay, seconds; 0 = at once */
 extern void pgq_guc_init(bool preloaded);
 
 /* From _PG_init of a member: what the extension manages itself, overridden in memory. */
+/* ID of the member that quorum.bootstrap() creates. */
+#define PGQ_BOOTSTRAP_NODE_ID	1
+
 extern void pgq_guc_override_replication_settings(QuorumNodeId node_id);
+extern void pgq_guc_override_settings_after_bootstrap(void);
 
 /*
  * Are the settings fit for taking part?  When not, why says so to a person.  Usable in the

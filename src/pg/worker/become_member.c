@@ -7,6 +7,8 @@
  */
 #include "postgres.h"
 
+#include <signal.h>
+
 #include "access/xlog.h"
 #include "postmaster/postmaster.h"
 
@@ -14,6 +16,7 @@
 #include "base/guc.h"
 #include "base/history.h"
 #include "boot/boot.h"
+#include "maintenance/blocking_tasks_and_probes.h"
 #include "net/invitation.h"
 #include "net/state.h"
 #include "net/transport_log.h"
@@ -60,14 +63,14 @@ pgq_bootstrap_start_one_member_cluster(PgqRequest *request)
 	if (!pgq_new_uuid(hard.cluster_id) || !pgq_new_uuid(hard.uuid))
 		elog(FATAL, "could not generate random numbers");
 	hard.system_identifier = GetSystemIdentifier();
-	hard.node_id = 1;
-	hard.vote = 1;
+	hard.node_id = PGQ_BOOTSTRAP_NODE_ID;
+	hard.vote = hard.node_id;
 	hard.term = GetWALInsertionTimeLine();
 	hard.members.id.term = hard.term;
 	hard.members.id.version = 1;
 	hard.members.next_node_id = 2;
 	hard.members.count = 1;
-	self->id = 1;
+	self->id = hard.node_id;
 	self->kind = QUORUM_VOTER;
 	self->pg_port = (uint16) PostPortNumber;
 	memcpy(self->uuid, hard.uuid, QUORUM_UUID_SIZE);
@@ -97,6 +100,8 @@ pgq_bootstrap_finish_if_gate_open(void)
 	if (!pgq_engine_running() || !pgq_engine_view()->gate_open)
 		return false;
 	pg_atomic_write_u32(&pgq_shared->is_member, 1);
+	pgq_maintenance_ignore_next_reload();
+	(void) kill(PostmasterPid, SIGHUP); /* see pgq_guc_override_settings_after_bootstrap() */
 	return true;
 }
 
