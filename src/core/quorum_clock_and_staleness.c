@@ -104,6 +104,26 @@ quorum_clock_set_cluster_time_to_median(QuorumNode *node)
 }
 
 /*
+ * Return the time on the boot clock until which the WAL position in a heartbeat counts as current:
+ * one lease after the heartbeat was sent (rule Q10).  The estimate of that time is too late after
+ * this host was suspended, and too early if the clocks drift apart, so the echo of our own clock
+ * limits it in both directions.
+ */
+static QuorumTime
+leader_lsn_expiry(const QuorumNode *node, const QuorumMessage *beat)
+{
+	QuorumTime	lease = beat->lease_us > node->config.lease_us ? beat->lease_us :
+		node->config.lease_us;
+	QuorumTime	sent_at = node->trail.heard_at + (node->now.boot - node->now.mono);
+
+	if (beat->clock <= 0 || beat->clock > node->now.boot)
+		return sent_at + lease;
+	if (sent_at > beat->clock + lease)
+		sent_at = beat->clock + lease;
+	return (sent_at > beat->clock ? sent_at : beat->clock) + lease;
+}
+
+/*
  * Update a follower's cluster time and data freshness from a heartbeat.  Must be called after
  * quorum_loss_sample_leader_wal_position(), which estimates when the heartbeat was sent.
  */
@@ -112,6 +132,7 @@ quorum_clock_update_from_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 {
 	if (beat->position.tli != beat->term || !node->facts_known)
 		return;
+	node->following.leader_lsn_until = leader_lsn_expiry(node, beat);
 	if (beat->wall > 0 && beat->wall < QUORUM_NEVER / 2)
 		node->clock_offset = beat->wall - node->trail.heard_at - (node->now.boot - node->now.mono);
 

@@ -46,6 +46,8 @@ bool
 quorum_drive(QuorumNode *node, const QuorumEvent *event, QuorumScratch *scratch,
 			 const QuorumDriverOps *ops, void *arg)
 {
+	bool		fresh_facts = event->type == QUORUM_EVENT_FACTS;
+
 	quorum_step(node, event, &scratch->update);
 	if (!carry_out(node, scratch, ops, arg))
 		return false;
@@ -65,5 +67,7 @@ quorum_drive(QuorumNode *node, const QuorumEvent *event, QuorumScratch *scratch,
 		quorum_view_state(node, &scratch->view);
 	else
 		quorum_view(node, &scratch->view);
+	if (scratch->lag != NULL)
+		quorum_lag_track(scratch->lag, node, fresh_facts, &scratch->view);
 	return ops->publish(arg, &scratch->view);
 }

@@ -11,6 +11,7 @@
 #ifndef QUORUM_DRIVE_H
 #define QUORUM_DRIVE_H
 
+#include "quorum_lag.h"
 #include "quorum_node.h"
 
 typedef struct QuorumDriverOps
@@ -30,10 +31,11 @@ typedef struct QuorumDriverOps
 	bool		(*publish) (void *arg, const QuorumView *view);
 } QuorumDriverOps;
 
-/* Room for one drive; large, so the host owns it.  But for `brief`, nothing is kept in between. */
+/* Room for one drive; large, so the host owns it.  The host sets `brief` and `lag`. */
 typedef struct QuorumScratch
 {
 	bool		brief;			/* publish() gets what quorum_view_state() says, no more */
+	QuorumLagTracker *lag;		/* of this node; NULL = the view reports every lag as unknown */
 	QuorumUpdate update;
 	QuorumEvent again;
 	QuorumView	view;

@@ -43,10 +43,7 @@ typedef struct HttpLiveStatus
  */
 typedef struct HttpMemberStats
 {
-	bool		lag_known;
-	int64_t		lag_bytes;		/* amount of the leader's WAL that the member has not replayed */
-	bool		delay_known;
-	int64_t		delay_us;		/* replay lag as a duration */
+	QuorumLag	lag;
 	bool		needs_wal;		/* we are the leader and this standby should be receiving WAL */
 	const char *walsender_state;	/* state of the member's walsender on this server; NULL =
 									 * none */

@@ -201,22 +201,19 @@ static bool
 is_within_lag_limit(const HttpSnapshot *snapshot, LagLimit limit, bool received_counts)
 {
 	const QuorumView *view = &snapshot->view;
-	const HttpPostgresStatus *server = &snapshot->server;
 
 	if (limit.bytes < 0 && limit.us < 0)
 		return true;
 	for (int i = 0; i < view->member_count; i++)
 	{
-		const HttpMemberStats *self = &snapshot->members[i];
-		int64_t		lag = self->lag_bytes;
+		const QuorumLag *lag = &snapshot->members[i].lag;
 
 		if (!view->members[i].is_self)
 			continue;
 		if (limit.us >= 0)
-			return self->delay_known && self->delay_us <= limit.us;
-		if (received_counts && server->received > server->replayed)
-			lag -= (int64_t) (server->received - server->replayed);
-		return self->lag_known && lag <= limit.bytes;
+			return lag->time_known && lag->time_us <= limit.us;
+		return lag->bytes_known &&
+			(received_counts ? lag->unreceived_bytes : lag->bytes) <= limit.bytes;
 	}
 	return false;
 }

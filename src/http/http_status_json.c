@@ -162,19 +162,6 @@ http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, 
 	http_buf_append(body, "}}\n");
 }
 
-/* Return the end of the leader's WAL as known to this node, or 0 if it is unknown. */
-static uint64_t
-leader_end_lsn(const HttpSnapshot *snapshot)
-{
-	const QuorumView *view = &snapshot->view;
-
-	for (int i = 0; i < view->member_count; i++)
-		if (view->members[i].is_leader)
-			return view->members[i].is_self ? snapshot->server.flushed :
-				view->members[i].position.lsn;
-	return 0;
-}
-
 /*
  * Append the fields "lsn" and "lag" with a name prefix, for example "replay_lsn" and "replay_lag".
  * Missing values are written as "unknown".
@@ -202,13 +189,10 @@ static void
 add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 {
 	const QuorumMemberView *member = &snapshot->view.members[index];
-	const HttpMemberStats *stats = &snapshot->members[index];
-	uint64_t	end = leader_end_lsn(snapshot);
+	const QuorumLag *lag = &snapshot->members[index].lag;
 	uint64_t	replayed = member->replay_lsn;
 	uint64_t	received = member->stream_flush > member->position.lsn ? member->stream_flush :
 		member->position.lsn;
-	int64_t		lag = stats->lag_bytes;	/* might be more recent than the difference of "end" and
-										 * "received" */
 
 	if (member->is_self && snapshot->server.present)
 	{
@@ -217,13 +201,9 @@ add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 	}
 	if (received < replayed)
 		received = replayed;
-	if (end != 0 && received >= end)
-		lag = 0;
-	else if (end != 0 && (int64_t) (end - received) < lag)
-		lag = (int64_t) (end - received);
-	add_lsn_and_lag_fields("", received, stats->lag_known, lag, body);
-	add_lsn_and_lag_fields("receive_", received, stats->lag_known, lag, body);
-	add_lsn_and_lag_fields("replay_", replayed, stats->lag_known, stats->lag_bytes, body);
+	add_lsn_and_lag_fields("", received, lag->bytes_known, lag->unreceived_bytes, body);
+	add_lsn_and_lag_fields("receive_", received, lag->bytes_known, lag->unreceived_bytes, body);
+	add_lsn_and_lag_fields("replay_", replayed, lag->bytes_known, lag->bytes, body);
 }
 
 static void

@@ -185,33 +185,33 @@ lag_bar_percent(int64_t bytes)
 	return percent > 100 ? 100 : bytes > 0 && percent == 0 ? 2 : percent;
 }
 
-/* Append a standby's lag with a bar or, for a delayed standby, the age of its data. */
+/* Append a standby's lag with a bar or, if only the time is known, the age of its data. */
 static void
-add_lag_cell(const HttpMemberStats *stats, int64_t data_age_us, HttpBuffer *body)
+add_lag_cell(const HttpMemberStats *stats, HttpBuffer *body)
 {
-	if (data_age_us > 0)
+	if (!stats->lag.bytes_known && stats->lag.time_known)
 	{
 		http_buf_append(body, "<div>data of ");
-		http_buf_append_duration(body, data_age_us);
+		http_buf_append_duration(body, stats->lag.time_us);
 		http_buf_append(body, " ago</div>");
 		return;
 	}
-	if (!stats->lag_known)
+	if (!stats->lag.bytes_known)
 	{
 		http_buf_append(body, "<div class=\"quiet\">not known</div>");
 		return;
 	}
 	http_buf_append(body, "<div>");
-	add_size(body, stats->lag_bytes);
-	if (stats->delay_known && stats->delay_us >= 1000)
+	add_size(body, stats->lag.bytes);
+	if (stats->lag.time_known && stats->lag.time_us >= 1000)
 	{
 		http_buf_append(body, ", ");
-		http_buf_append_duration(body, stats->delay_us);
+		http_buf_append_duration(body, stats->lag.time_us);
 	}
 	http_buf_printf(body, "<span class=\"bar%s\" aria-hidden=\"true\"><i%s style=\"width:%d%%\"></i></span></div>",
-					stats->lag_bytes == 0 ? " none" : "",
-					stats->lag_bytes >= LAG_WARNING_BYTES ? " class=\"far\"" : "",
-					lag_bar_percent(stats->lag_bytes));
+					stats->lag.bytes == 0 ? " none" : "",
+					stats->lag.bytes >= LAG_WARNING_BYTES ? " class=\"far\"" : "",
+					lag_bar_percent(stats->lag.bytes));
 }
 
 static void
@@ -249,7 +249,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	else if (member->is_leader)
 		http_buf_append(body, "<div class=\"quiet\">the leader</div>");
 	else
-		add_lag_cell(&snapshot->members[index], member->data_age_us, body);
+		add_lag_cell(&snapshot->members[index], body);
 	http_buf_append(body, "</td></tr>\n");
 }
 

@@ -224,12 +224,12 @@ pgq_features_describe_delayed_replay(char *buffer)
 }
 
 /*
- * Return the age of a delayed standby's data in microseconds, or 0 if it is not known yet.
+ * Return the age of a delayed standby's data in microseconds.
  */
-uint64
+int64
 pgq_features_delayed_data_age_us(void)
 {
-	return pg_atomic_read_u64(&pgq_delayed->data_age_us);
+	return pgq_delayed_data_age_us();
 }
 
 /*

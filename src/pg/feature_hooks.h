@@ -48,7 +48,7 @@ extern void pgq_features_run_checks(const char *topic, PgqReportFinding report,
 									const QuorumView *view);
 
 extern void pgq_features_describe_delayed_replay(char *buffer);
-extern uint64 pgq_features_delayed_data_age_us(void);
+extern int64 pgq_features_delayed_data_age_us(void);
 
 extern bool pgq_features_rolling_restart_is_active(void);
 extern bool pgq_features_member_is_restarting(const char *name);

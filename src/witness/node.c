@@ -24,7 +24,8 @@
 
 static WitnessSettings settings;
 static QuorumNode node;
-static QuorumScratch scratch;
+static QuorumLagTracker lag_tracker;
+static QuorumScratch scratch = {.lag = &lag_tracker};
 static QuorumEvent event;
 static bool running;			/* the core does */
 static bool failed;				/* a promise could not be written: this process must end */

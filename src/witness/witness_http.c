@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "core/quorum_lag.h"
 #include "http/http.h"
 #include "net/seqlock.h"
 
@@ -39,29 +40,6 @@ static uint64 started_at;
 static void start_http_process(void);
 
 /* ---- in the parent process ---- */
-
-/*
- * Compute each member's replay lag as the distance from its replay LSN to the end of the leader's
- * WAL, using the positions that the members have reported.
- */
-static void
-compute_member_lags(HttpSnapshot *snapshot)
-{
-	const QuorumView *view = &snapshot->view;
-	QuorumLsn	end = 0;
-
-	for (int i = 0; i < view->member_count; i++)
-		if (view->members[i].is_leader)
-			end = view->members[i].position.lsn;
-	for (int i = 0; i < view->member_count; i++)
-	{
-		const QuorumMemberView *member = &view->members[i];
-		HttpMemberStats *to = &snapshot->members[i];
-
-		to->lag_known = end != 0 && member->replay_lsn != 0 && !member->diverged;
-		to->lag_bytes = end > member->replay_lsn ? (int64) (end - member->replay_lsn) : 0;
-	}
-}
 
 /*
  * Copy this node's status into the memory shared with the HTTP process.  "view" is the cluster
@@ -93,10 +71,7 @@ witness_http_publish_status(const char *kind, const char *name, const char *memb
 	strlcpy(snapshot->name, name, sizeof(snapshot->name));
 	snapshot->is_member = view != NULL;
 	if (view != NULL)
-	{
 		snapshot->view = *view;
-		compute_member_lags(snapshot);
-	}
 	snapshot->counts.frames_in = witness_counter(PGQ_COUNT_FRAMES_IN);
 	snapshot->counts.frames_out = witness_counter(PGQ_COUNT_FRAMES_OUT);
 	snapshot->counts.rejected_frames = witness_counter(PGQ_COUNT_REJECTED_AUTH) +
@@ -178,15 +153,20 @@ get_live_status(HttpLiveStatus *live)
 
 /*
  * HTTP callback: return a private copy of the published snapshot, or NULL if no consistent copy
- * could be read.
+ * could be read.  The lag is computed here, so that it grows while the parent is stalled.
  */
 static const HttpSnapshot *
 get_snapshot(HttpSnapshotLevel need)
 {
 	static HttpSnapshot copy;
 
-	return pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot,
-							sizeof(copy)) ? &copy : NULL;
+	if (!pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot, sizeof(copy)))
+		return NULL;
+	for (int i = 0; copy.is_member && i < copy.view.member_count; i++)
+		copy.members[i].lag = quorum_lag_of_member(&copy.view, &copy.view.members[i],
+												   (QuorumTime) pgq_now_boot(),
+												   (QuorumLocalWal) {0, 0});
+	return &copy;
 }
 
 /*

@@ -164,8 +164,8 @@ fill(int self, const char *name)
 		member->is_self = i + 1 == self;
 		member->is_leader = i == 0;
 		member->heard = true;
-		snapshot.members[i].lag_known = true;
-		snapshot.members[i].lag_bytes = i == 0 ? 0 : 2048;
+		snapshot.members[i].lag.bytes_known = true;
+		snapshot.members[i].lag.bytes = i == 0 ? 0 : 2048;
 	}
 }
 
@@ -234,11 +234,11 @@ test_health(void)
 	snapshot.view.members[0].heard = false;
 	test_claim(answers("/replica /replica?lag=2kB", "503 503"), "a standby must hear its leader");
 	snapshot.view.members[0].heard = true;
-	snapshot.members[1].delay_known = true;
-	snapshot.members[1].delay_us = 1500000;
+	snapshot.members[1].lag.time_known = true;
+	snapshot.members[1].lag.time_us = 1500000;
 	test_claim(answers("/replica?lag=2s /replica?lag=1500ms /replica?lag=1s /replica?lag=.02min /readiness?lag=1h",
 					   "200 200 503 503 200"), "a limit may be a time");
-	snapshot.members[1].lag_known = snapshot.members[1].delay_known = false;
+	snapshot.members[1].lag.bytes_known = snapshot.members[1].lag.time_known = false;
 	test_claim(answers("/replica /replica?lag=1TB /replica?lag=1h", "200 503 503"),
 			   "what is not known is not near");
 	snapshot.view.member_count = 2;
@@ -277,7 +277,8 @@ test_positions(void)
 	snapshot.view.members[0].position.lsn = 5000;
 	snapshot.server.received = 5000;
 	snapshot.server.replayed = 3000;
-	snapshot.members[1].lag_bytes = 2000;
+	snapshot.members[1].lag.bytes = 2000;
+	snapshot.members[2].lag.unreceived_bytes = 1000;
 	snapshot.view.members[2].position.lsn = 4000;
 	snapshot.view.members[2].replay_lsn = 2952;
 	(void) ask("GET", "/cluster");
@@ -287,7 +288,7 @@ test_positions(void)
 	test_claim(strstr(answered, "\"lsn\": \"0/FA0\", \"lag\": 1000, \"receive_lsn\": \"0/FA0\", "
 					  "\"receive_lag\": 1000, \"replay_lsn\": \"0/B88\", \"replay_lag\": 2048") != NULL,
 			   "WAL that has not arrived is");
-	snapshot.members[2].lag_known = false;
+	snapshot.members[2].lag.bytes_known = false;
 	snapshot.view.members[2].replay_lsn = 0;
 	(void) ask("GET", "/cluster");
 	test_claim(strstr(answered, "\"lag\": \"unknown\", \"receive_lsn\": \"0/FA0\", \"receive_lag\": \"unknown\", "

@@ -66,10 +66,10 @@ fill_members(HttpSnapshot *s)
 		m->position.tli = (uint32_t) number(1);
 		m->position.lsn = number(8);
 		m->replay_lsn = number(8);
-		more->lag_known = f & 128;
-		more->lag_bytes = (int64_t) (number(8) >> 1);
-		more->delay_known = f & 256;
-		more->delay_us = (int64_t) (number(8) >> 1);
+		more->lag.bytes_known = f & 128;
+		more->lag.bytes = (int64_t) (number(8) >> 1);
+		more->lag.time_known = f & 256;
+		more->lag.time_us = (int64_t) (number(8) >> 1);
 		more->walsender_state = f & 512 ? "streaming" : NULL;
 		more->wal_status = wal[f >> 10 & 1 ? 2 : f >> 11 & 1];
 		more->wal_limited = f & 4096;

@@ -235,6 +235,7 @@ canon_node(QuorumNode *node)
 	node->clock_offset = 0;
 	node->following.shown_at = 0;
 	node->following.shown_lsn = 0;
+	node->following.leader_lsn_until = 0;
 	node->resumed_until = 0;
 	node->chosen = false;
 	node->leading.unfollowed_since = 0;

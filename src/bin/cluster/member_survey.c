@@ -12,6 +12,7 @@
 #include "member_survey.h"
 
 #include "bin/base/file_io.h"
+#include "http/http_reason_texts.h"
 
 /*
  * Query sent to every server.  It yields two results: the server's own status (one row), and its
@@ -352,7 +353,7 @@ is_cascading_standby(const Member *member)
 /*
  * Return true if the responding member receives WAL.  pg_stat_wal_receiver shows "streaming" also
  * while the walreceiver tries to reconnect.  The connection error is then both the member's reason
- * and the reason why it is not counted.
+ * and the reason why it is not counted, unless there has been no error yet.
  */
 static bool
 is_streaming(const Member *member)
@@ -360,7 +361,8 @@ is_streaming(const Member *member)
 	const char *why_not = member_get_status_view_column(member, "why_not");
 
 	return status_field_equals(member, "stream", "streaming") &&
-		(why_not == NULL || !status_field_equals(member, "reason", why_not));
+		(why_not == NULL || (strcmp(why_not, PGQ_NOT_CONNECTED_TEXT) != 0 &&
+							 !status_field_equals(member, "reason", why_not)));
 }
 
 /*

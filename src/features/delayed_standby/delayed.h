@@ -37,7 +37,8 @@ typedef struct PgqDelayedShared
 	pg_atomic_uint64 waiting_lsn;	/* start of the record that pgq_delayed_wait_before_redo() is
 									 * holding back; 0 = none */
 	pg_atomic_uint64 last_commit_time;	/* TimestampTz of the last replayed commit; 0 = none */
-	pg_atomic_uint64 data_age_us;	/* age of the replayed data; updated about once a second */
+	pg_atomic_uint64 boot_checkpoint_time;	/* TimestampTz of the last restartpoint at startup */
+	pg_atomic_uint64 no_commit_until;	/* the unreplayed WAL up to here contains no commit */
 
 	/*
 	 * The stop point is the LSN at which replay halts so that "pg_quorum undo" can copy lost data
@@ -124,7 +125,7 @@ extern PGDLLEXPORT void pgq_delayed_receiver_main(Datum arg);
 
 /* ---- delayed_watchdog.c -------------------------------------------------------- */
 
-extern void pgq_delayed_kill_stalled_receiver(void);
+extern int64 pgq_delayed_data_age_us(void);
 
 extern int	pgq_delayed_replay_stalled_seconds(void);
 

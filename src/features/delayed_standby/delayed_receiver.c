@@ -289,27 +289,9 @@ pgq_delayed_receiver_main(Datum arg)
 /* ---- Quorum worker ---- */
 
 /*
- * Return the age of the data visible on this delayed standby, in microseconds; at least 1.
- *
- * Normally this is the age of the last replayed transaction, which can be less than
- * quorum.replay_delay on a freshly cloned member.  If that transaction is older than the delay, the
- * leader was simply idle afterwards, so we return the delay instead.  The exception is when
- * "pg_quorum undo" has stopped replay: then the data really is older.
- */
-static int64
-compute_data_age_us(void)
-{
-	int64		delay = pgq_replay_delay * USECS_PER_SEC;
-	TimestampTz replayed = GetLatestXTime();
-	int64		age = replayed != 0 ? GetCurrentTimestamp() - replayed : delay;
-
-	return Max(pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0 ? age : Min(age, delay), 1);
-}
-
-/*
- * Do the periodic work of a delayed standby: publish the data age, check disk space and the
- * receiver, save the stop point, wake replay, and start the receiver if it is not running.
- * Requests a restart if this member has become a voter, since voters must not be delayed.
+ * Do the periodic work of a delayed standby: check disk space, save the stop point, wake replay,
+ * and start the receiver if it is not running.  Requests a restart if this member has become a
+ * voter, since voters must not be delayed.
  *
  * Called once a second in the quorum worker.  Does nothing on other servers.
  */
@@ -322,9 +304,7 @@ pgq_delayed_supervise_receiver_and_replay(const QuorumView *view)
 
 	if (!pgq_delayed_is_active())
 		return;
-	pg_atomic_write_u64(&pgq_delayed->data_age_us, (uint64) compute_data_age_us());
 	pgq_delayed_update_low_disk_flag();
-	pgq_delayed_kill_stalled_receiver();
 	pgq_delayed_save_stop_point();
 	pgq_delayed_wake_replay();
 	for (int i = 0; i < view->member_count; i++)

@@ -41,6 +41,7 @@
 #include "base/guc.h"
 #include "features/consistency/consistency.h"
 #include "net/state.h"
+#include "wal/controlfile.h"
 #include "delayed.h"
 
 #define RECHECK_SIGNAL		SIGWINCH	/* makes the startup process recompute the delay; PostgreSQL
@@ -71,6 +72,17 @@ PgqDelayedShared *pgq_delayed = NULL;
 static volatile XLogRecPtr next_record_lsn = InvalidXLogRecPtr;
 
 const PgqBlock pgq_delayed_block = {"pg_quorum late", &pgq_delayed, sizeof(PgqDelayedShared), 0, NULL};
+
+/* Publish a time before which all commits are visible, for as long as none has been replayed. */
+static void
+publish_checkpoint_time(void)
+{
+	ControlFileData control;
+
+	if (pgq_controlfile_read(DataDir, &control))
+		pg_atomic_write_u64(&pgq_delayed->boot_checkpoint_time,
+							(uint64) time_t_to_timestamptz(control.checkPointCopy.time));
+}
 
 /*
  * Decide whether this server runs as a delayed standby, set it up if so, and return the decision.
@@ -119,6 +131,7 @@ pgq_delayed_enable_at_boot_if_configured(void)
 		/* Recycled segments would occupy disk space that the unreplayed WAL needs. */
 		SetConfigOption("wal_recycle", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
 		pgq_delayed_load_stop_point();
+		publish_checkpoint_time();
 	}
 	return pgq_shared->is_delayed;
 }
@@ -393,6 +406,9 @@ pgq_delayed_wait_before_redo(XLogReaderState *record)
 	while (HotStandbyActive() &&
 		   (record_must_wait(record, &end) || pgq_delayed_must_wait_for_space(record)))
 	{
+		/* The last record of an idle leader is held back, which must not make the data look old. */
+		if (XLogRecGetRmid(record) != RM_XACT_ID)
+			pg_atomic_write_u64(&pgq_delayed->no_commit_until, record->EndRecPtr);
 		pg_atomic_write_u64(&pgq_delayed->waiting_lsn, record->ReadRecPtr);
 		pg_atomic_write_u64(&pgq_delayed->replay_alive_at, pgq_now_mono());
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,

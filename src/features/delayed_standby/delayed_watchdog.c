@@ -1,64 +1,54 @@
 /*
  * delayed_watchdog.c
- *	  Detect a stalled WAL receiver or startup process on a delayed standby.
+ *	  Watch the replay of a delayed standby: the age of its data, and whether it has stalled.
  *
- * A process that has been stopped, or that waits for a hung disk or a silently dead connection,
- * shows no error.  The member would be reported as healthy and yet lack the WAL when an undo needs
- * it.  Both processes therefore update a timestamp in shared memory, which the functions here
- * check.
+ * Such a standby is behind on purpose, so its replay position alone does not reveal a fault.  The
+ * startup process records its progress in shared memory, and the quorum worker reads it here.
  */
 #include "postgres.h"
 
-#include <signal.h>
-
+#include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "storage/standby.h"
+#include "utils/timestamp.h"
 
+#include "base/guc.h"
+#include "commit/replay_staleness.h"
 #include "delayed.h"
+#include "features/consistency/consistency.h"
 
-/* Longer than the receive timeout, which a working receiver enforces itself. */
-#define RECEIVER_STALL_US	(PGQ_DELAYED_RECEIVE_TIMEOUT_MS * UINT64CONST(1500))
 #define REPLAY_STALL_S		30	/* time allowed for one record on a slow disk */
 
-static uint64
-time_since_message_us(void)
+/* Return the cluster time if it is known, because the local clock may be behind. */
+static TimestampTz
+cluster_timestamp(void)
 {
-	uint64		message_at = pg_atomic_read_u64(&pgq_delayed->last_message_at);
-	uint64		now = pgq_now_mono();
+	uint64		offset = pgq_clock_get_offset();
 
-	return now > message_at ? now - message_at : 0;
+	return GetCurrentTimestamp() +
+		(offset != 0 ? (int64) (pgq_now_boot() + offset - pgq_now_wall()) : 0);
 }
 
 /*
- * Terminate the WAL receiver and mark the stream as disconnected if the receiver is connected but
- * has processed no message for RECEIVER_STALL_US.  Called in the quorum worker, which then starts a
- * new receiver with a fresh connection and walsender.
+ * Return an upper bound for the age of the oldest commit that this delayed standby does not show,
+ * in microseconds (rule Q10).
+ *
+ * Normally this is the age of the last replayed commit.  That is too high if the leader was idle
+ * afterwards, which the samples of the leader's WAL position can prove.  They lower the result only
+ * as far as quorum.replay_delay, so that an idle standby is not mistaken for one without a delay.
  */
-void
-pgq_delayed_kill_stalled_receiver(void)
+int64
+pgq_delayed_data_age_us(void)
 {
-	PgqStreamReport *report = &pgq_shared->stream;
-	int			seconds = (int) (time_since_message_us() / 1000000);
-	pid_t		stalled_pid = 0;
+	TimestampTz commit = (TimestampTz) pg_atomic_read_u64(&pgq_delayed->last_commit_time);
+	TimestampTz checkpoint = (TimestampTz) pg_atomic_read_u64(&pgq_delayed->boot_checkpoint_time);
+	uint64		data_time =
+		pgq_replay_staleness_data_time(pg_atomic_read_u64(&pgq_delayed->no_commit_until));
+	int64		age = cluster_timestamp() - Max(commit, checkpoint);
 
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	if (report->connected && time_since_message_us() >= RECEIVER_STALL_US)
-	{
-		stalled_pid = report->pid;
-		report->connected = false;
-		report->acking_term = 0;
-		strlcpy(report->reason, "the WAL receiver process has stalled", QUORUM_REASON_SIZE);
-	}
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (stalled_pid == 0)
-		return;
-	ereport(WARNING,
-			(errmsg("quorum: restarting the WAL receiver process, which has stalled for %d s",
-					seconds),
-			 errdetail("The WAL receiver has process ID %d.", (int) stalled_pid),
-			 errhint("If this happens again, check the disk that holds the WAL.")));
-	(void) kill(stalled_pid, SIGTERM);
-	(void) kill(stalled_pid, SIGCONT);
+	if (data_time == 0)
+		return age;
+	return Min(age, Max((int64) (pgq_now_boot() - data_time), pgq_replay_delay * USECS_PER_SEC));
 }
 
 /*

@@ -156,55 +156,19 @@ walsender_state_name(WalSndState state)
 	return "unknown";
 }
 
-/*
- * Compute a member's lag in bytes from its replay LSN and the local flush position.  Must not be
- * called during recovery.
- */
-static void
-compute_replay_lag(HttpMemberStats *member, XLogRecPtr replay)
+/* Return the state of the walsender with this PID, or NULL if there is none. */
+static const char *
+find_walsender_state(pid_t pid)
 {
-	XLogRecPtr	end = GetFlushRecPtr(NULL);
-
-	member->lag_known = true;
-	member->lag_bytes = end > replay ? (int64) (end - replay) : 0;
-	member->delay_known = member->lag_bytes == 0;
-}
-
-/*
- * Fill in a member's streaming state and lag from its walsender, which has the most accurate
- * figures.  On a cascading standby only the state is filled in, because the end of the leader's WAL
- * is not available for comparison.
- */
-static void
-collect_walsender_stats(HttpMemberStats *member, pid_t pid)
-{
-	for (int i = 0; i < max_wal_senders; i++)
+	for (int i = 0; pid != 0 && i < max_wal_senders; i++)
 	{
-		WalSnd	   *walsnd = &WalSndCtl->walsnds[i];
-		XLogRecPtr	replay;
-		TimeOffset	delay;
-		WalSndState state;
-		bool		found;
+		const volatile WalSnd *walsnd = &WalSndCtl->walsnds[i];
 
-		SpinLockAcquire(&walsnd->mutex);
-		found = walsnd->pid == pid;
-		replay = walsnd->apply;
-		delay = walsnd->applyLag;
-		state = walsnd->state;
-		SpinLockRelease(&walsnd->mutex);
-		if (!found)
-			continue;
-		member->walsender_state = walsender_state_name(state);
-		if (XLogRecPtrIsInvalid(replay) || RecoveryInProgress())
-			return;
-		compute_replay_lag(member, replay);
-		if (member->lag_bytes > 0 && delay >= 0)
-		{
-			member->delay_known = true;
-			member->delay_us = delay;
-		}
-		return;
+		/* Commits need the walsender's spinlock, and a state that has just changed is harmless. */
+		if (walsnd->pid == pid)
+			return walsender_state_name(walsnd->state);
 	}
+	return NULL;
 }
 
 /*
@@ -228,17 +192,12 @@ slot_active_pid(QuorumNodeId id)
 	return pid;
 }
 
-/*
- * Fill in the slot, streaming and lag statistics of one member.  If no local walsender provides the
- * lag, it is derived, where possible, from the WAL positions that the members report to each other.
- */
+/* Fill in the slot, streaming and lag statistics of one member. */
 static void
 collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member,
 					 HttpMemberStats *to)
 {
 	PgqSlotWal	wal = {0};
-	PgqLag		lag;
-	pid_t		walsender_pid = 0;
 
 	memset(to, 0, sizeof(*to));
 	if (member->member.kind == QUORUM_WITNESS)
@@ -250,23 +209,13 @@ collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *membe
 		to->wal_limited = wal.limited;
 		to->wal_left = wal.left;
 		to->wal_seconds = wal.seconds;
-		walsender_pid = slot_active_pid(member->member.id);
+
+		/* A stalled walsender keeps its state after the member has given up the stream. */
+		if (!member->heard || member->read_obstacle != QUORUM_READS_NOT_STREAMING)
+			to->walsender_state = find_walsender_state(slot_active_pid(member->member.id));
 	}
 	to->needs_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;
-	if (walsender_pid != 0)
-		collect_walsender_stats(to, walsender_pid);
-	else if (to->needs_wal && member->heard && member->source != QUORUM_NO_NODE &&
-			 member->replay_lsn != 0 && !member->late && !member->diverged)
-		compute_replay_lag(to, member->replay_lsn);	/* the member streams from another standby (rule
-													 * I1) */
-	if (to->lag_known || member->diverged ||
-		!(member->is_self || member->is_leader || snapshot->server.recovery))
-		return;
-	pgq_lag_of_member(&snapshot->view, member, &lag);
-	to->lag_known = lag.bytes_known;
-	to->lag_bytes = lag.bytes;
-	to->delay_known = lag.us_known;
-	to->delay_us = lag.us;
+	to->lag = pgq_lag_of_member(&snapshot->view, member);
 }
 
 /*

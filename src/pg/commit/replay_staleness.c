@@ -8,8 +8,8 @@
  * heartbeats the data time does not advance past the last sample, whatever the walreceiver receives
  * (rule Q6).
  *
- * This is the only source of replication lag expressed as a time: quorum.lag_interval(), the HTTP
- * endpoint /replica?lag= and quorum.read_max_age all use it.
+ * quorum.read_max_age and delayed standbys use the data time.  The lag that a member reports comes
+ * from the same samples, by way of src/core/quorum_lag.c.
  *
  * The quorum worker stores the (time, LSN) samples in shared memory under a spinlock, and backends
  * read them.
@@ -117,32 +117,21 @@ pgq_replay_staleness_publish_leader_lsn(const QuorumView *view)
 
 /*
  * Return the time up to which all acknowledged commits are visible on this standby, or 0 if
- * unknown.
+ * unknown.  If the caller knows that no commit lies between the replay position and a later LSN, it
+ * can pass that LSN, and otherwise InvalidXLogRecPtr.
  */
-static uint64
-current_data_time(void)
+uint64
+pgq_replay_staleness_data_time(XLogRecPtr no_commit_until)
 {
 	TimeLineID	tli;
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(&tli);
 	uint64		at;
 
+	replayed = Max(replayed, no_commit_until);
 	SpinLockAcquire(&shared->mutex);
 	at = data_time_at_lsn(tli, replayed);
 	SpinLockRelease(&shared->mutex);
 	return at;
-}
-
-/*
- * Set *age_us to the age of the data that a read on this standby would see.  Returns false if the
- * age is unknown, for example because the leader has sent no sample since this server started.
- */
-bool
-pgq_replay_staleness_get_data_age(uint64 *age_us)
-{
-	uint64		at = shared == NULL ? 0 : current_data_time();
-
-	*age_us = pgq_now_boot() - at;
-	return at != 0;
 }
 
 /*
@@ -172,13 +161,13 @@ pgq_replay_staleness_wait_until_fresh(uint64 min_data_time, uint64 deadline)
 {
 	uint64		next_request_at = 0;
 	long		sleep_ms = 1;
-	uint64		data_time = current_data_time();
+	uint64		data_time = pgq_replay_staleness_data_time(InvalidXLogRecPtr);
 
 	if (data_time >= min_data_time)
 		return data_time;
 	pgq_replay_batching_suspend();
 	ConditionVariablePrepareToSleep(&shared->sample_added);
-	while ((data_time = current_data_time()) < min_data_time)
+	while ((data_time = pgq_replay_staleness_data_time(InvalidXLogRecPtr)) < min_data_time)
 	{
 		uint64		now = pgq_now_mono();
 

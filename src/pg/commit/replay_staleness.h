@@ -14,7 +14,7 @@ extern const PgqBlock pgq_replay_staleness_block;
 
 extern void pgq_replay_staleness_publish_leader_lsn(const QuorumView *view);
 
-extern bool pgq_replay_staleness_get_data_age(uint64 *age_us);
+extern uint64 pgq_replay_staleness_data_time(XLogRecPtr no_commit_until);
 
 extern int	pgq_replay_stalled_seconds(void);
 

@@ -149,12 +149,13 @@ pgq_get_learners(PG_FUNCTION_ARGS)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
+		QuorumLag	lag = pgq_lag_of_member(view, member);
 		PgqRow		row = {0};
 
 		if (member->data_age_us == 0 && member->member.becomes == 0)
 			continue;
 		pgq_row_add_int4(&row, (int32) member->member.id, true);
-		pgq_row_add_interval(&row, member->data_age_us, member->data_age_us != 0);
+		pgq_row_add_interval(&row, lag.time_us, member->data_age_us != 0 && lag.time_known);
 		pgq_row_add_text(&row, member->member.becomes != 0 ?
 						 quorum_kind_names[member->member.becomes] : NULL);
 		pgq_row_emit(&row, fcinfo);

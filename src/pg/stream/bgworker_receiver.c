@@ -42,6 +42,7 @@
 #include "base/slot_name.h"
 #include "bgworker_receiver.h"
 #include "follow_leader.h"
+#include "receiver_watchdog.h"
 #include "stream.h"
 #include "wal/walfiles.h"
 #include "wal/wal_space_thresholds.h"
@@ -577,6 +578,7 @@ receive_until_stream_ends(PgqReceiver *receiver)
 
 		pgq_stream_sleep(0);
 		error_if_stream_must_end(receiver);
+		pgq_receiver_watchdog_reset(false);
 		while (state.batch.len < BATCH_MAX_BYTES)
 		{
 			length = (WalReceiverFunctions->walrcv_receive) (receiver->conn, &message, &fd);

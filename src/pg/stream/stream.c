@@ -44,6 +44,7 @@
 #include "base/server_layout.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
+#include "receiver_watchdog.h"
 #include "slotsync/slotsync.h"
 #include "stream.h"
 #include "walreceiver_timeouts.h"
@@ -279,6 +280,7 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 
 	if (!stream.active)
 		return (real_functions->walrcv_receive) (conn, buffer, wait_fd);
+	pgq_receiver_watchdog_reset(pgq_stream_archive_is_reading());
 	if (stream.parted)
 	{
 		stream_leave_if_behind();

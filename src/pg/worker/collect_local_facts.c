@@ -34,6 +34,7 @@
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "commit/replay_staleness.h"
+#include "core/quorum_lag.h"
 #include "feature_hooks.h"
 #include "slotsync/slotsync.h"
 #include "wal/consistent.h"
@@ -274,7 +275,7 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 	facts->late = pgq_shared->is_delayed;
 	if (!facts->late)
 		return;
-	facts->data_age_us = Max((QuorumTime) pgq_features_delayed_data_age_us(), 1);
+	facts->data_age_us = quorum_lag_encode_data_age(pgq_features_delayed_data_age_us());
 	facts->replay_tli = facts->position.tli;
 	facts->replay_lsn = facts->position.lsn;
 }
@@ -301,10 +302,10 @@ find_read_obstacle(const QuorumFacts *facts)
 {
 	if (facts->phase != QUORUM_PHASE_STANDBY || !HotStandbyActive())
 		return QUORUM_READS_NOT_READY;
-	if (!pgq_serve_reads)
-		return QUORUM_READS_EXCLUDED;
 	if (!facts->streaming)
 		return QUORUM_READS_NOT_STREAMING;
+	if (!pgq_serve_reads)
+		return QUORUM_READS_EXCLUDED;
 	if (facts->late)
 		return QUORUM_READS_DELAYED;
 	if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)

@@ -1,0 +1,230 @@
+/*
+ * test_lag.c
+ *	  The definition of the replication lag (rule Q10), one situation at a time.
+ *
+ * Node 1 is under test.  As a follower it has leader 2 in term 1, and as the leader it has term 2.
+ */
+#include "harness.h"
+
+#define SECOND	(1000 * MS)
+#define UNKNOWN	(-1)
+
+static TestHost host;
+static QuorumLagTracker tracker;
+static QuorumLocalWal local;
+
+static void
+pass_time(QuorumTime duration)
+{
+	host.now.mono += duration;
+	host.now.boot += duration;
+}
+
+static void
+start_tracking(void)
+{
+	memset(&tracker, 0, sizeof(tracker));
+	host.scratch.lag = &tracker;
+	local = (QuorumLocalWal) {0, 0};
+}
+
+static QuorumLag
+lag_of(QuorumNodeId id)
+{
+	return quorum_lag_of_member(&host.view, quorum_view_find(&host.view, id), host.now.boot, local);
+}
+
+static bool
+reports(QuorumNodeId id, int64_t bytes, QuorumTime time_us)
+{
+	QuorumLag	lag = lag_of(id);
+
+	return (lag.bytes_known ? lag.bytes : UNKNOWN) == bytes &&
+		(lag.time_known ? lag.time_us : UNKNOWN) == time_us;
+}
+
+/* ---- On the leader ---- */
+
+static QuorumMessage
+reply(QuorumNodeId from, QuorumTerm tli, QuorumLsn replayed)
+{
+	QuorumMessage ack = test_ack(&host, from, 2, tli == 2 ? replayed : 0);
+
+	ack.position = (QuorumWalPos) {tli, replayed};
+	ack.replay_lsn = replayed;
+	return ack;
+}
+
+static void
+replayed(QuorumNodeId from, QuorumTerm tli, QuorumLsn lsn)
+{
+	QuorumMessage ack = reply(from, tli, lsn);
+
+	(void) test_message(&host, &ack);
+}
+
+/* The leader flushes WAL up to "end", and node 2 replays it, which renews the lease. */
+static void
+flush(QuorumLsn end)
+{
+	test_be_primary(&host, end);
+	replayed(2, 2, end);
+}
+
+static void
+lead(void)
+{
+	test_lead(&host, 1100);
+	start_tracking();
+	flush(1100);
+	flush(1100);
+}
+
+static void
+test_leader(void)
+{
+	lead();
+	test_claim(reports(1, 0, 0) && reports(2, 0, 0), "the leader and a current standby have no lag");
+	test_claim(reports(3, UNKNOWN, UNKNOWN), "the lag of a member that was never heard is unknown");
+	replayed(3, 2, 1100);
+	for (int i = 1; i <= 1000; i++)
+	{
+		pass_time(100 * MS);
+		flush(1100 + (QuorumLsn) i);
+	}
+	test_claim(reports(3, 1000, 100 * SECOND), "the lag of a silent member grows");
+	pass_time(100 * MS);
+	local.end = 2200;
+	test_claim(reports(2, 100, 100 * MS), "the leader's WAL end is exact, and the other samples stay dense");
+	replayed(3, 2, 1050);
+	test_claim(reports(3, 1150, UNKNOWN), "a replay position before the first sample has no time");
+	pass_time(LEASE);
+	test_claim(reports(1, UNKNOWN, LEASE + 100 * MS) && reports(2, UNKNOWN, LEASE + 100 * MS),
+			   "a leader without a lease does not know the end of the WAL");
+}
+
+static void
+test_earlier_timeline(void)
+{
+	QuorumMessage ack;
+
+	lead();
+	replayed(3, 1, 5000);
+	test_claim(reports(3, UNKNOWN, UNKNOWN), "a position on an earlier timeline is not compared");
+	ack = reply(3, 1, 900);
+	ack.source = 1;
+	(void) test_message(&host, &ack);
+	test_claim(reports(3, 200, UNKNOWN), "... unless the member streams, and so is catching up");
+	ack = reply(3, 2, 1100);
+	ack.diverged = true;
+	(void) test_message(&host, &ack);
+	test_claim(reports(3, UNKNOWN, UNKNOWN), "a diverged member has no lag");
+}
+
+static void
+test_delayed_standby(void)
+{
+	QuorumMessage ack;
+
+	lead();
+	ack = reply(3, 2, 1100);
+	ack.late = true;
+	ack.data_age_us = quorum_lag_encode_data_age(3600 * SECOND);
+	(void) test_message(&host, &ack);
+	pass_time(SECOND);
+	flush(1200);
+	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "the age of a delayed standby grows after its report");
+	ack.data_age_us = 3600 * SECOND;
+	(void) test_message(&host, &ack);
+	test_claim(reports(3, UNKNOWN, UNKNOWN), "an age that release 1.5 has capped at the delay is not believed");
+}
+
+/* ---- On a standby ---- */
+
+/* Return a heartbeat that is sent now, and that passes on node 3's replay position. */
+static QuorumMessage
+heartbeat(QuorumNodeId from, QuorumTerm term, QuorumLsn end, QuorumLsn third)
+{
+	QuorumMessage beat = test_from(&host, from, QUORUM_MSG_HEARTBEAT, term);
+
+	beat.role = QUORUM_ROLE_LEADER;
+	beat.lease_us = LEASE;
+	beat.gate_open = true;
+	beat.sent_at = beat.clock = host.now.boot;
+	beat.position = (QuorumWalPos) {term, end};
+	beat.gossip_count = from == 2;
+	beat.gossip[0] = (QuorumGossip) {.id = 3,.position = {1, third},.replay_lsn = third};
+	return beat;
+}
+
+static void
+hear(QuorumNodeId from, QuorumTerm term, QuorumLsn end, QuorumLsn third)
+{
+	QuorumMessage beat = heartbeat(from, term, end, third);
+
+	(void) test_message(&host, &beat);
+}
+
+static void
+follow(void)
+{
+	test_host_init(&host, 3);
+	start_tracking();
+	host.facts.replay_lsn = 1000;
+	(void) test_facts(&host);
+	hear(2, 1, 1000, 1000);
+}
+
+static void
+test_standby(void)
+{
+	follow();
+	pass_time(SECOND);
+	test_claim(reports(1, 0, 0) && reports(2, 0, 0) && reports(3, 0, 0), "an idle cluster has no lag");
+	hear(2, 1, 1500, 1200);
+	test_claim(reports(1, 500, SECOND) && reports(3, 300, SECOND), "a standby measures against the leader");
+	local = (QuorumLocalWal) {1600, 1500};
+	test_claim(reports(1, 100, 0) && lag_of(1).unreceived_bytes == 0 && lag_of(3).unreceived_bytes == 400,
+			   "... and uses its own current positions");
+	pass_time(LEASE);
+	test_claim(reports(1, UNKNOWN, LEASE) && reports(2, UNKNOWN, LEASE) && reports(3, UNKNOWN, LEASE + SECOND),
+			   "without heartbeats the bytes expire and the time grows, even if the worker is stalled");
+}
+
+static void
+test_queued_heartbeats(void)
+{
+	QuorumMessage beat;
+
+	follow();
+	pass_time(100 * MS);
+	beat = heartbeat(2, 1, 1000, 1000);
+	host.now.boot += 60 * SECOND;
+	(void) test_message(&host, &beat);
+	test_claim(reports(1, UNKNOWN, 60 * SECOND), "a heartbeat from before a suspension of the host is old");
+}
+
+static void
+test_new_term(void)
+{
+	follow();
+	pass_time(SECOND);
+	hear(3, 2, 800, 0);
+	test_claim(reports(2, UNKNOWN, SECOND) && reports(1, UNKNOWN, SECOND),
+			   "after a leader change, the time of a member without the new WAL keeps growing");
+	host.facts.replay_lsn = 700;
+	(void) test_facts(&host);
+	test_claim(reports(1, UNKNOWN, UNKNOWN), "... unless its replay has begun again");
+}
+
+int
+main(void)
+{
+	test_leader();
+	test_earlier_timeline();
+	test_delayed_standby();
+	test_standby();
+	test_queued_heartbeats();
+	test_new_term();
+	return test_done();
+}

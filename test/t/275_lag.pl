@@ -1,0 +1,142 @@
+# The lag of standbys outside a cluster, the managed settings of the first leader, and streams that hang.  Test 276 compares the lag
+# that members report with the true lag.
+
+use QuorumTest;
+use JSON::PP;
+use QuorumHttp;
+use Time::HiRes qw(time);
+
+my $cluster = QuorumCluster->new('stall', nodes => 3, lease => 3000, conf => 'log_min_messages = warning');
+my $leader = $cluster->leader;
+my ($stalled, $slow) = $cluster->followers;
+
+# ---- the first leader has the managed settings -------------------------------------------------
+
+my $managed = q{SELECT string_agg(name || '=' || setting, ' ' ORDER BY name) FROM pg_settings
+	WHERE name ~ '^(wal_(sender|receiver|retrieve)|recovery_(target_timeline|min|init)|restore_command|promote_trigger|idle_replication)' AND source <> 'default'};
+like($cluster->ask($leader, $managed), qr/wal_sender_timeout=10000/, 'the first leader has the managed wal_sender_timeout');
+is($cluster->ask($leader, $managed), $cluster->ask($slow, $managed), '... and every other managed setting of a standby');
+
+# A process that is older than the cluster, such as the checkpointer, gets them by a reload.  The syslogger must survive that.
+my $single = PostgreSQL::Test::Cluster->new('single');
+$single->init(allows_streaming => 1, extra => ['--data-checksums']);
+$single->append_conf('postgresql.conf', <<"CONF");
+shared_preload_libraries = 'pg_quorum'
+fsync = on
+logging_collector = on
+quorum.node_name = 'single'
+quorum.address = '127.0.0.1:@{[ PostgreSQL::Test::Cluster::get_free_port() ]}'
+quorum.conninfo = 'dbname=postgres'
+CONF
+$cluster->write_secret($single, $cluster->secret);
+$single->start;
+my ($logger) = $cluster->process($single, qr/logger/);
+my $early = $cluster->session($single);
+is($early->ask('CREATE EXTENSION pg_quorum; SHOW wal_sender_timeout'), '1min', 'a server outside a cluster keeps its own settings');
+$cluster->wait_until('the quorum worker', sub { $cluster->ask($single, 'SELECT worker_pid FROM quorum.status') });
+$single->safe_psql('postgres', 'SELECT quorum.bootstrap()');
+is_eventually(sub { $early->ask('SHOW wal_sender_timeout') }, '10s', 'after the bootstrap, a running process gets the managed settings');
+undef $early;
+
+# ---- a hung receiver, and a slow one -------------------------------------------------------------
+
+sub receiver_of { my ($node) = @_; return $cluster->ask($node, 'SELECT pid FROM pg_stat_wal_receiver') // '' }
+
+sub state_of
+{
+	my ($asked, $node) = @_;
+	my ($status, $body) = http_get($asked, '/cluster');
+
+	return $status == 200 ? (map { $_->{state} } grep { $_->{name} eq $node->{quorum_name} } @{ decode_json($body)->{members} })[0] : '';
+}
+
+http_open($cluster, $_) for $cluster->nodes;
+$cluster->wait_for_followers;
+my ($stalled_pid, $slow_pid) = map { receiver_of($_) } $stalled, $slow;
+my $noticed;
+
+# The slow receiver runs only briefly every two seconds.  The leader's walsender times out before the standby replaces the other.
+QuorumProcesses::suspend($stalled_pid);
+$cluster->wait_until('the standby replaces its receiver', sub {
+	QuorumProcesses::suspend($slow_pid);
+	$cluster->seen_within(2, sub { $noticed ||= state_of($leader, $stalled) eq 'running'; 0 });
+	kill 'CONT', $slow_pid;
+	return receiver_of($stalled) ne $stalled_pid;
+}, 120);
+ok($noticed, 'the leader does not show a standby with a hung receiver as streaming');
+like($cluster->log_since($stalled), qr/restarting the WAL receiver process, which has stalled/, 'the standby replaces that receiver');
+is_eventually(sub { state_of($leader, $stalled) }, 'streaming', '... and streams again');
+is(receiver_of($slow), $slow_pid, 'a slow receiver is left alone');
+is(($cluster->process($single, qr/logger/))[0], $logger, 'the syslogger has survived the reload of the bootstrap');
+$single->stop('immediate');
+
+# ---- a hung sender, and meanwhile a plain primary ---------------------------------------------------
+
+my $sender = $cluster->ask($leader, "SELECT pid FROM quorum.replication WHERE node = '$stalled->{quorum_name}'");
+QuorumProcesses::suspend($sender);
+
+my $primary = PostgreSQL::Test::Cluster->new('primary');
+$primary->init(allows_streaming => 1);
+$primary->start;
+$primary->safe_psql('postgres', 'CREATE EXTENSION pg_quorum; CREATE TABLE t (id int)');
+$primary->backup('base');
+my ($standby, $cascaded) = map { PostgreSQL::Test::Cluster->new($_) } qw(standby cascaded);
+$standby->init_from_backup($primary, 'base', has_streaming => 1);
+$cascaded->init_from_backup($primary, 'base');
+$cascaded->enable_streaming($standby);
+$_->start for $standby, $cascaded;
+
+# Commit a row, and return when it is at least $seconds old.
+sub commit_and_age
+{
+	my ($seconds) = @_;
+
+	$primary->safe_psql('postgres', 'INSERT INTO t VALUES (1)');
+	my $committed_at = time();
+	$cluster->wait_until('the commit has aged', sub { time() - $committed_at > $seconds });
+	return;
+}
+
+sub seconds_behind { my ($asked, $name) = @_; return $asked->safe_psql('postgres', "SELECT extract(epoch FROM quorum.lag_interval($name))") }
+
+sub wait_for_no_lag { return $cluster->wait_until('no lag', sub { ($cluster->ask($primary, 'SELECT quorum.lag()') // '') eq '0' }) }
+
+# PostgreSQL forgets the measured lag of an idle standby, so the receiver must stop soon after a commit.
+wait_for_no_lag();
+commit_and_age(1.5);
+my $receiver = receiver_of($standby);
+$cluster->wait_until('a stopped receiver with a measured lag', sub {
+	kill 'CONT', $receiver;
+	commit_and_age(0.1);
+	QuorumProcesses::suspend($receiver);
+	return $cluster->ask($primary, q{SELECT 1 FROM pg_stat_replication WHERE replay_lag < '0.1 s'});
+});
+commit_and_age(2);
+cmp_ok(seconds_behind($primary, ''), '>=', 2, 'on a plain primary, the time grows while the stream hangs');
+cmp_ok(seconds_behind($standby, ''), '>=', 2, '... and on its standby');
+cmp_ok(seconds_behind($standby, q{'cascaded'}), '>=', 2, '... also for a standby that has all WAL of that one');
+kill 'CONT', $receiver;
+wait_for_no_lag();
+is(seconds_behind($primary, ''), '0.000000', 'the time is 0 when the standby has caught up');
+
+# PostgreSQL's measurements begin with the stream, although the missing WAL is older.
+$standby->stop;
+commit_and_age(5);
+$standby->append_conf('postgresql.conf', 'recovery_min_apply_delay = 1h');
+$standby->start;
+$cluster->wait_until('the standby streams', sub { $cluster->ask($primary, 'SELECT quorum.lag()') && $cluster->ask($standby, 'SELECT quorum.lag()') });
+cmp_ok(seconds_behind($_, '') || 'Inf', '>=', 5, 'after a restart, the time on the ' . $_->name . ' is unknown or includes the downtime') for $primary, $standby;
+$_->stop('immediate') for $cascaded, $standby, $primary;
+
+sub state_in_status
+{
+	IPC::Run::run([ 'pg_quorum', 'status', '--json', '-d', $leader->connstr('postgres') ], '>', \my $out, '2>', \my $err);
+	return (map { $_->{state} } grep { $_->{name} eq $stalled->{quorum_name} } @{ decode_json($out)->{members} })[0];
+}
+
+is_eventually(sub { state_of($_, $stalled) }, 'running', "$_->{quorum_name} does not show a standby with a hung sender as streaming") for $stalled, $leader;
+is($cluster->seen_within(2, sub { state_in_status() =~ /streams/ }), undef, '... nor does status');
+kill 'CONT', $sender;
+is_eventually(sub { state_of($leader, $stalled) }, 'streaming', 'the standby streams again when the sender has exited');
+
+done_testing();
