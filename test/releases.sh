@@ -57,7 +57,7 @@ in_root()
 		mount -t proc proc "$root/proc" && mount --rbind /dev "$root/dev" && mount -t tmpfs -o size=75% tmpfs "$root/dev/shm" || exit 1
 		ip link set lo up
 		exec chroot "$root" env -i HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
-			${SEED:+SEED="$SEED"} ${ROUNDS:+ROUNDS="$ROUNDS"} ${REGRESSION:+REGRESSION=/build/regression} \
+			${SEED:+SEED="$SEED"} ${ROUNDS:+ROUNDS="$ROUNDS"} ${MINUTES:+MINUTES="$MINUTES"} ${REGRESSION:+REGRESSION=/build/regression} \
 			${CHANGES:+CHANGES="$CHANGES"} ${CLUSTERS:+CLUSTERS="$CLUSTERS"} \
 			${UNUSUAL:+UNUSUAL=1} ${DATABASES:+DATABASES="$DATABASES"} ${TABLES:+TABLES="$TABLES"} ${JOBS:+JOBS="$JOBS"} CCACHE_NOHASHDIR=1 \
 			PATH=/usr/lib/ccache:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \

@@ -33,6 +33,13 @@ sub fires
 	return scalar @$left;
 }
 
+sub names_of_alerts
+{
+	read_rules() if !%rules;
+	my @names = sort keys %rules;
+	return @names;
+}
+
 sub read_rules
 {
 	chomp(my $directory = `pg_config --sharedir`);

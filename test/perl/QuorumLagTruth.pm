@@ -1,0 +1,110 @@
+# QuorumLagTruth.pm
+#	  Write numbered rows, and determine from them how far each member really is behind.
+#
+# A report is compared with what the member shows just after the report, and with what it showed before.  The first gives a lower
+# bound for the true lag, and the second an upper bound.  A slow machine therefore only widens the bounds.
+package QuorumLagTruth;
+
+use strict;
+use warnings;
+
+use List::Util qw(first max);
+use Time::HiRes qw(time);
+
+sub new
+{
+	my ($class, $cluster) = @_;
+
+	$cluster->leader->safe_psql('postgres', 'CREATE TABLE beat (id int PRIMARY KEY, filler text); ALTER TABLE beat ALTER filler SET STORAGE EXTERNAL');
+	return bless { cluster => $cluster, last_id => 0, commits => [], shown => {} }, $class;
+}
+
+sub _lsn_number { my ($lsn) = @_; my ($high, $low) = split m{/}, $lsn; return hex($high) * 2**32 + hex($low) }
+
+# Record the outcome of the previous commit, and begin one of about this size unless that is still waiting.  0 begins none.
+sub write_row
+{
+	my ($self, $leader, $bytes) = @_;
+	my $session = $self->{session};
+
+	if (my $commit = $self->{pending})
+	{
+		return if !$session->finished(0) && (!$leader || $leader == $self->{leader});
+		delete $self->{pending};
+		if (($session->{answer} // '') =~ m{^\w+/\w+$}) { push @{ $self->{commits} }, { %$commit, acked_at => time(), lsn => _lsn_number($session->{answer}) } }
+		else                                            { delete $self->{session} }
+	}
+	return if !$bytes || !$leader;
+	@$self{qw(session leader)} = ($self->{cluster}->session($leader), $leader) if !$self->{session} || $leader != $self->{leader};
+	$self->{pending} = { id => ++$self->{last_id}, sent_at => time() };
+	$self->{session}->send("INSERT INTO beat VALUES ($self->{last_id}, repeat('x', $bytes)) RETURNING pg_current_wal_insert_lsn()");
+	return;
+}
+
+sub commit_count { my ($self) = @_; return scalar @{ $self->{commits} } }
+
+sub _record
+{
+	my ($self, $name, $id, $lsn) = @_;
+	my $history = $self->{shown}{$name} //= [];
+	my $before = $history->[-1] // { id => 0, lsn => 0 };
+
+	# Replay begins at a checkpoint after a restart, which the other members cannot know at once.
+	push @$history, { at => time(), id => max($id, $before->{id}), lsn => max($lsn, $before->{lsn}) };
+	return 1;
+}
+
+# Read the newest row and the WAL position of a member.  Returns false if it does not respond.
+sub observe
+{
+	my ($self, $node) = @_;
+	my ($id, $lsn) = split /\|/, $self->{cluster}->ask($node, q{SELECT coalesce(max(id), 0),
+		CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END FROM beat}) // return 0;
+
+	return $self->_record($node->{quorum_name}, $id, _lsn_number($lsn));
+}
+
+# Record that a member has just been stopped.  It may have replayed all that was written until now.
+sub observe_stop
+{
+	my ($self, $node) = @_;
+	return $self->_record($node->{quorum_name}, $self->{last_id}, $self->_wal_end_bound);
+}
+
+# Return a position that no WAL written so far exceeds.  No row is larger than the margin.
+sub _wal_end_bound
+{
+	my ($self) = @_;
+	return 2**20 + max(map { $_->[-1]{lsn} } values %{ $self->{shown} });
+}
+
+# Return the (bytes, seconds) that a report from time $at must at least have.  Commits of the last $slack seconds may be left out.
+sub at_least
+{
+	my ($self, $name, $at, $slack) = @_;
+	my $shown = $self->{shown}{$name}[-1];
+	my ($newest, $oldest);
+
+	for my $commit (reverse @{ $self->{commits} })
+	{
+		last if $commit->{id} <= $shown->{id};
+		next if $commit->{acked_at} > $at - $slack;
+		$newest //= $commit;
+		$oldest = $commit;
+	}
+	return $oldest ? (max($newest->{lsn} - $shown->{lsn}, 1), $at - $slack - $oldest->{acked_at}) : (0, 0);
+}
+
+# Return the (bytes, seconds) that a report from between $from and $to may at most have.  Its information may be $slack seconds old.
+sub at_most
+{
+	my ($self, $name, $from, $to, $slack) = @_;
+	my $history = $self->{shown}{$name};
+	my $before = first { $_->{at} < $from } reverse @$history;
+	my $long_before = first { $_->{at} < $from - $slack } reverse @$history;
+	my $missing = first { $_->{id} > $before->{id} } @{ $self->{commits} };
+
+	return ($self->_wal_end_bound - $long_before->{lsn}, $slack + $to - ($missing && $missing->{sent_at} < $from ? $missing->{sent_at} : $from));
+}
+
+1;
