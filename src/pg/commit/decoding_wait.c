@@ -11,8 +11,6 @@
  * consistent point.  We wrap those functions and wait there.  That holds back the output of any
  * plugin, and also every position that is derived from the last decoded record, such as that of a
  * keepalive message.
- *
- * The decoding process polls, so commits and the members' walsenders do no additional work.
  */
 #include "postgres.h"
 
@@ -23,25 +21,14 @@
 #include "replication/decode.h"
 #include "replication/output_plugin.h"
 #include "replication/walsender.h"
-#include "utils/wait_event.h"
 
 #include "base/shmem.h"
+#include "confirmed_wal.h"
 #include "decoding_wait.h"
-#include "ledger.h"
 #include "slotsync/slotsync.h"
 
-/* The polling interval is this fraction of the time waited so far, within the two limits. */
-#define POLL_FRACTION		8
 #define POLL_MIN_MS			1
-#define POLL_MAX_MS			100
-
 #define WAIT_TIMEOUT_US		(60 * UINT64CONST(1000000))
-
-/*
- * Timeout while the quorum worker is not running, which normally means that the server is shutting
- * down.  A shutdown waits for logical walsenders, and the quorum may never return.
- */
-#define SHUTDOWN_TIMEOUT_US	UINT64CONST(1000000)
 
 typedef void (*DecodeFunction) (LogicalDecodingContext *ctx, XLogRecordBuffer *buf);
 
@@ -53,28 +40,6 @@ static DecodeFunction original_decode[RM_MAX_ID + 1];
 static XLogRecPtr durable_lsn = InvalidXLogRecPtr;
 
 /*
- * Return an LSN up to which every later leader has this server's WAL, or InvalidXLogRecPtr if none
- * is known at the moment.
- */
-static XLogRecPtr
-get_durable_lsn(void)
-{
-	XLogRecPtr	lsn;
-
-	if (RecoveryInProgress())
-		return pg_atomic_read_u64(&pgq_shared->quorum_lsn);
-
-	/* WAL of earlier terms can be lost until a quorum has a record of this term (rule S6). */
-	if (pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0)
-		return InvalidXLogRecPtr;
-
-	/* As for a commit, the LSN must be flushed locally before the sync rule is read (rule M3). */
-	lsn = pgq_ledger_held();
-	lsn = Min(lsn, GetFlushRecPtr(NULL));
-	return pgq_ledger_satisfied(lsn) ? lsn : InvalidXLogRecPtr;
-}
-
-/*
  * Wait until a quorum has flushed the WAL up to the LSN.  Raises an error on timeout; the slot's
  * position is then still before the record that is being decoded.
  */
@@ -83,12 +48,9 @@ wait_for_quorum(LogicalDecodingContext *ctx, const XLogRecordBuffer *buf, XLogRe
 {
 	uint64		start = pgq_now_mono();
 
-	while ((durable_lsn = get_durable_lsn()) < lsn)
+	while ((durable_lsn = pgq_confirmed_wal_current_lsn()) < lsn)
 	{
-		uint64		waited_us = pgq_now_mono() - start;
-		long		sleep_ms = (long) (waited_us / 1000 / POLL_FRACTION);
-
-		if (waited_us > (pgq_shared->worker_pid != 0 ? WAIT_TIMEOUT_US : SHUTDOWN_TIMEOUT_US))
+		if (!pgq_confirmed_wal_sleep(start, WAIT_TIMEOUT_US, POLL_MIN_MS))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("cannot decode WAL at %X/%X because a quorum has not confirmed it yet",
@@ -96,21 +58,12 @@ wait_for_quorum(LogicalDecodingContext *ctx, const XLogRecordBuffer *buf, XLogRe
 					 errdetail("A failover could discard that WAL."),
 					 errhint("Reconnect to the leader. If the error persists, see quorum.status.")));
 
-		/* A standby learns of the quorum's position from heartbeats, so request one. */
-		if (RecoveryInProgress() && pg_atomic_exchange_u32(&pgq_shared->confirm_wanted, 1) == 0)
-			pgq_shmem_wake_worker();
-
 		/* Let a walsender exchange keepalive messages, as it does within a large transaction. */
 		if (ctx->update_progress != NULL)
 		{
 			ctx->end_xact = false;
 			ctx->update_progress(ctx, InvalidXLogRecPtr, InvalidTransactionId, false);
 		}
-
-		/* The latch is not waited for: before version 16, every WAL flush sets it. */
-		(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 Min(Max(sleep_ms, POLL_MIN_MS), POLL_MAX_MS), PG_WAIT_EXTENSION);
-		CHECK_FOR_INTERRUPTS();
 	}
 }
 

@@ -42,12 +42,9 @@
 #include "sync_standby_names.h"
 #include "wal/block_wal_writes.h"
 #include "wal/wal_buffer_read.h"
+#include "xlogdata_message.h"
 
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
-
-#define HEADER_SIZE				25	/* XLogData header: 'w', start LSN, end of WAL, send time */
+#define HEADER_SIZE				PGQ_XLOGDATA_HEADER_SIZE
 #define MESSAGE_MAX_PAGES		64	/* larger amounts of WAL are sent only after the flush */
 #define RECORD_WAIT_US			300	/* longest wait for an announced commit record */
 #define RECORD_POLL_NS			10000	/* initial polling interval, doubled after each poll */
@@ -456,35 +453,20 @@ early_putmessage(char type, const char *data, size_t size)
 static void
 early_putmessage_noblock(char type, const char *data, size_t size)
 {
-	uint64		start;
-	uint64		end;
-	char	   *rest;
+	XLogRecPtr	start;
+	XLogRecPtr	end;
 
 	if (type == 'c')
 		streaming = false;
-	if (type != 'd' || size <= HEADER_SIZE || data[0] != 'w' || !streaming)
+	if (!streaming || !pgq_xlogdata_parse(type, data, size, &start, &end))
 	{
 		real_methods->putmessage_noblock(type, data, size);
 		return;
 	}
-
-	memcpy(&start, data + 1, sizeof(start));
-	start = pg_ntoh64(start);
-	end = start + (size - HEADER_SIZE);
 	if (end <= sent_upto)
 		return;
 	pgq_send_order_await_other_standby(start, end);
-	if (start >= sent_upto)
-		real_methods->putmessage_noblock(type, data, size);
-	else
-	{
-		rest = palloc(size);
-		memcpy(rest, data, HEADER_SIZE);
-		write_uint64_be(rest + 1, sent_upto);
-		memcpy(rest + HEADER_SIZE, data + HEADER_SIZE + (sent_upto - start), end - sent_upto);
-		real_methods->putmessage_noblock(type, rest, HEADER_SIZE + (end - sent_upto));
-		pfree(rest);
-	}
+	pgq_xlogdata_put_part(real_methods, data, start, Max(start, sent_upto), end);
 	sent_upto = end;
 }
 

@@ -1,0 +1,10 @@
+/*
+ * stream_wait.h
+ *	  Make physical streams to servers and tools outside the cluster wait for the quorum.
+ */
+#ifndef PGQ_STREAM_WAIT_H
+#define PGQ_STREAM_WAIT_H
+
+extern void pgq_stream_wait_install(const char *application);
+
+#endif							/* PGQ_STREAM_WAIT_H */
