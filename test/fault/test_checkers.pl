@@ -471,6 +471,19 @@ is(obstacle(wal_name(5, 3) . '.partial'), 'discarded', 'pg_receivewal: nor on a 
 is(obstacle(wal_name(4, 3)), 'boundary', 'pg_receivewal: nor at the exact end of a timeline');
 is(obstacle(wal_name(4, 3), wal_name(7, 4) . '.partial'), 'none', 'pg_receivewal: unless it has reached the next timeline');
 
+# The records are { LSN => length }, and the timeline ends at 0x1FFFF00, 256 bytes before the end of a segment.
+sub unconfirmed
+{
+	my ($records, $request) = @_;
+	return ToolsCheck::has_unconfirmed_wal(sub { pack 'L', $records->{ $_[0] } // 0 }, $segment_size, 0x1FFFF00, $request);
+}
+
+ok(!unconfirmed({}), 'pg_receivewal: its WAL ends with the timeline');
+ok(!unconfirmed({ 0x1FFFF00 => 300 }, 0x2000000), 'pg_receivewal: it may have part of a record that crosses a segment boundary');
+ok(unconfirmed({ 0x1FFFF00 => 300, 0x2000058 => 50 }, 0x2000000), 'pg_receivewal: but no record after that one');
+ok(unconfirmed({ 0x1FFFF00 => 50, 0x1FFFF38 => 50 }), 'pg_receivewal: not even in the same segment');
+ok(unconfirmed({ 0x1FFFF00 => 50 }, 0x2000000), 'pg_receivewal: nor a complete segment that the record does not fill');
+
 my $written = ToolsCheck::parse_writes('C 500.0 5432', 'A 1000.0 5432 1', 'R 2000.0 5432 2', 'U 3000.0 5432 3', 'A 4000.0 5432 4', 'A 5000.0 5432 5');
 sub wrong_rows { my ($ids, @periods) = @_; return join '; ', ToolsCheck::compare_rows($written, $ids, @periods) }
 

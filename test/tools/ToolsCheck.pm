@@ -58,7 +58,7 @@ sub segments_between
 }
 
 # Given the files of pg_receivewal, return why a leader with this history rejects its next request, the file from which it
-# derives that request, and the timeline.  Returns nothing if the request is valid.  The reasons are:
+# derives that request, its timeline and LSN.  Returns nothing if the request is valid.  The reasons are:
 #	discarded  the request is beyond the end of the timeline, or the timeline is not in the history
 #	boundary   the request is exactly at the end of the timeline
 sub receiver_obstacle
@@ -69,9 +69,39 @@ sub receiver_obstacle
 	my $request = $newest->{lsn} + ($newest->{name} =~ /\.partial$/ ? 0 : $size);
 
 	return if $newest->{timeline} >= $history->[-1]{timeline};
-	return ('discarded', @$newest{qw(name timeline)}) if !is_in_history($history, $newest->{timeline}, $request);
-	return ('boundary', @$newest{qw(name timeline)}) if !is_in_history($history, $newest->{timeline}, $request + 1);
+	return ('discarded', @$newest{qw(name timeline)}, $request) if !is_in_history($history, $newest->{timeline}, $request);
+	return ('boundary', @$newest{qw(name timeline)}, $request) if !is_in_history($history, $newest->{timeline}, $request + 1);
 	return;
+}
+
+# Return the LSN after the record that follows an LSN, or nothing if no record begins there.  The function returns the four
+# bytes of WAL at an LSN, or nothing.
+sub end_of_next_record
+{
+	my ($read, $size, $lsn) = @_;
+	my $page = 8192;
+	my $skip_header = sub { $lsn += $lsn % $size == 0 ? 40 : $lsn % $page == 0 ? 24 : 0 };
+
+	$skip_header->();
+	my $left = unpack('L', $read->($lsn) // return) or return;
+	while ($left > $page - $lsn % $page)
+	{
+		$left -= $page - $lsn % $page;
+		$lsn += $page - $lsn % $page;
+		$skip_header->();
+	}
+	return ($lsn + $left + 7) & ~7;
+}
+
+# Return true if the WAL that pg_receivewal has of a timeline goes on after the first record that the cluster has discarded.
+# The position of the quorum can lie inside that record, so it may have been sent in part.  The request is the LSN from which
+# pg_receivewal resumes, if it is stuck on that timeline.
+sub has_unconfirmed_wal
+{
+	my ($read, $size, $fork, $request) = @_;
+	my $end = end_of_next_record($read, $size, $fork) // $fork;
+
+	return ($request // 0) > $end || defined end_of_next_record($read, $size, $end) ? 1 : 0;
 }
 
 # ---- rows ----

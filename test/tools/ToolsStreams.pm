@@ -8,7 +8,7 @@ package ToolsStreams;
 use strict;
 use warnings;
 
-use List::Util qw(all max);
+use List::Util qw(all first max);
 use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time);
@@ -92,6 +92,8 @@ sub supervise
 	my $leader = $cluster->leader // return;
 	my $timeline = $cluster->{timeline};
 
+	$self->check_ended_timelines;
+
 	# pg_receivewal advances its slot only at the end of a segment.  A logical slot has no position until it is complete.
 	my $answer = $cluster->ask($leader, <<'EOQ') // return;
 SELECT slot_name, CASE slot_type WHEN 'logical' THEN confirmed_flush_lsn
@@ -153,16 +155,48 @@ sub collect
 	return;
 }
 
+# Return true if pg_receivewal has WAL of the timeline that no quorum can have had.
+sub has_unconfirmed_wal
+{
+	my ($self, $timeline, $request) = @_;
+	my ($history, $size) = @{ $self->{cluster} }{qw(history segment_size)};
+	my $part = first { $_->{timeline} == $timeline } @$history or return 1;
+	my $read = sub {
+		my ($lsn) = @_;
+		my ($name) = ToolsCheck::segments_between([ { timeline => $timeline, begin => 0 } ], $lsn, $lsn, $size);
+		my ($in, $bytes);
+
+		open($in, '<:raw', "received/$name") or open($in, '<:raw', "received/$name.partial") or return;
+		return seek($in, $lsn % $size, 0) && read($in, $bytes, 4) == 4 ? $bytes : undef;
+	};
+	return ToolsCheck::has_unconfirmed_wal($read, $size, $part->{end}, $request);
+}
+
+# Check each timeline of pg_receivewal once it has ended.  Most discarded WAL would not keep the tool from continuing.
+sub check_ended_timelines
+{
+	my ($self) = @_;
+	my $cluster = $self->{cluster};
+	my %received = map { (ToolsCheck::parse_segment_name($_, $cluster->{segment_size}))[0] // 0 => 1 } $cluster->files_in('received');
+
+	for my $timeline (grep { $_ > 0 && $_ < $cluster->{timeline} && !$self->{checked}{$_}++ } keys %received)
+	{
+		$cluster->count('timelines of pg_receivewal');
+		$cluster->find('pg_receivewal', "it has WAL of timeline $timeline that a failover has discarded") if $self->has_unconfirmed_wal($timeline);
+	}
+	return;
+}
+
 # If the leader rejects the position at which pg_receivewal resumes, remove its newest files until that position is valid.
 sub remove_obstacle
 {
 	my ($self, $error) = @_;
 	my $cluster = $self->{cluster};
 	my $obstacle = sub { ToolsCheck::receiver_obstacle(@$cluster{qw(history segment_size)}, $cluster->files_in('received')) };
-	my ($reason, $newest, $timeline) = $obstacle->() or return;
+	my ($reason, $newest, $timeline, $request) = $obstacle->() or return;
 
-	$cluster->needs_operator($reason eq 'discarded' || $cluster->boundary_is_chance($timeline), 'pg_receivewal',
-		$reason eq 'discarded' ? 'pg_receivewal has discarded WAL' : 'pg_receivewal stops at a segment boundary', "$newest: $error");
+	$cluster->needs_operator($reason eq 'discarded' ? !$self->has_unconfirmed_wal($timeline, $request) : $cluster->boundary_is_chance($timeline),
+		'pg_receivewal', $reason eq 'discarded' ? 'pg_receivewal has part of a discarded record' : 'pg_receivewal stops at a segment boundary', "$newest: $error");
 	while ((undef, $newest) = $obstacle->())
 	{
 		unlink "received/$newest" or die "received/$newest: $!\n";
