@@ -25,9 +25,13 @@
 #
 # With --subscriber each cluster has a logical subscriber, on a server of its own, for all tables.
 #
+# With --standby each cluster has a plain standby that is no member.
+#
+# With --baseline the first cluster is not plain PostgreSQL, but runs the library and SQL scripts in that directory.
+#
 # With --nextval a transaction is one call of nextval().
 #
-# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber] [--nextval]
+# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber] [--standby] [--baseline DIR] [--nextval]
 use strict;
 use warnings;
 use FindBin ();
@@ -41,13 +45,13 @@ use POSIX ();
 use Time::HiRes qw(time sleep);
 
 my %option = (pairs => 100, seconds => 1, settle => 15, clients => '1 8 16', nodes => 3, disks => '', early => 'auto', without => '', encrypt => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber', 'nextval')
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber', 'standby', 'baseline=s', 'nextval')
   or die "usage: bench.pl --bindir DIR --lease-check FILE [--clients \"N …\"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--encrypt 0|1]\n";
 $QuorumNodes::encrypt = $option{encrypt};
 my @clients = grep { $_ > 0 } split /[ ,]+/, $option{clients};
 die "--clients names no number of clients\n" if !@clients;
 my @disks = grep { length } split /[ ,]+/, $option{disks};
-$option{idle} //= @disks || $option{without} || $option{subscriber} || $option{nextval} ? 0 : 60;
+$option{idle} //= @disks || $option{without} || $option{subscriber} || $option{standby} || $option{nextval} ? 0 : 60;
 
 use constant { SEED => 15, WARM_UP => 10, NEW_DISK => 3 };
 
@@ -60,7 +64,8 @@ EOC
 $settings .= "wal_level = logical\n" if $option{subscriber};
 
 $| = 1;
-my ($workspace, $lease_check, $shim) = QuorumNodes::open_workspace('bench', $option{'lease-check'}, @disks ? $option{shim} : ());
+my ($workspace, $lease_check, @copies) = QuorumNodes::open_workspace('bench', $option{'lease-check'}, @disks ? $option{shim} : (), $option{baseline} // ());
+my ($shim, $baseline) = @copies[ 0, -1 ];
 my $parent = getppid();
 $SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
 END { my $status = $?; QuorumNodes::close_workspace($status == 0); $? = $status }
@@ -100,16 +105,30 @@ sub set_disks
 	}
 }
 
+# Copy the installation, whose programs find their files by relative paths, and put the baseline into it.  Returns its bindir.
+sub install_baseline
+{
+	my $root = "$workspace/installation";
+	my ($bin, $lib, $share) = split /\n/, QuorumNodes::run_or_die("$option{bindir}/pg_config", qw(--bindir --pkglibdir --sharedir));
+
+	QuorumNodes::run_or_die('sh', '-c', 'mkdir -p "$1$0" && cp -R "$0/." "$1$0"', $_, $root) for $bin, $lib, $share;
+	die "this PostgreSQL is not relocatable\n" if QuorumNodes::run_or_die("$root$bin/pg_config", '--pkglibdir') ne "$root$lib\n";
+	QuorumNodes::run_or_die('cp', "$baseline/pg_quorum.so", "$root$lib");
+	QuorumNodes::run_or_die('cp', glob("$baseline/control/pg_quorum*"), "$root$share/extension");
+	return "$root$bin";
+}
+
 sub make_cluster
 {
-	my ($extension) = @_;
-	my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => $extension, count => $option{nodes},
-		prefix => $extension ? 'quorum' : 'plain',
+	my ($extension, $is_baseline) = @_;
+	my $cluster = QuorumNodes->new(bindir => $is_baseline ? install_baseline() : $option{bindir}, extension => $extension, count => $option{nodes},
+		prefix => $is_baseline ? 'baseline' : $extension ? 'quorum' : 'plain',
 		settings => $settings . ($extension && @disks ? "quorum.early_wal = $option{early}\n" : ''));
 	give_disks($cluster) if @disks;
-	$cluster->{words} = $extension ? 'with pg_quorum' : 'plain PostgreSQL';
+	$cluster->{words} = $is_baseline ? 'with the baseline' : $extension ? 'with pg_quorum' : 'plain PostgreSQL';
 	print "making $option{nodes} servers, $cluster->{words}\n";
 	$cluster->{leader} = $cluster->create;
+	print 'its library is ', $cluster->query($cluster->{leader}, 'SELECT quorum.library_version()'), "\n" if $option{baseline};
 	return $cluster;
 }
 
@@ -136,11 +155,20 @@ sub subscribe
 		'PUBLICATION bench WITH (copy_data = false)');
 }
 
+sub attach_standby
+{
+	my ($cluster) = @_;
+	my $outside = QuorumNodes->new(bindir => $option{bindir}, extension => 0, count => 1, encrypt => 0,
+		prefix => "$cluster->{prefix}_outside", settings => $settings);
+	($cluster->{outside}) = $outside->nodes;
+	$outside->clone($cluster->{leader}, $cluster->{outside});
+}
+
 sub wait_for_standbys
 {
 	my ($cluster) = @_;
 	my $lsn = $cluster->query($cluster->{leader}, 'SELECT pg_current_wal_flush_lsn()');
-	for my $node (grep { $_ != $cluster->{leader} } $cluster->nodes)
+	for my $node (grep { $_ != $cluster->{leader} } $cluster->nodes, $cluster->{outside} // ())
 	{
 		$cluster->wait_for(120, "$node->{name} has replayed everything",
 			sub { $cluster->query($node, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") eq 't' });
@@ -329,7 +357,8 @@ sub report
 		printf " %s %.1f %+.1f", $kind, median(map { $_->[0]{by_kind}{$kind} } @pairs),
 		  median(map { $_->[1]{by_kind}{$kind} - $_->[0]{by_kind}{$kind} } @pairs);
 	}
-	print "\nbench: nodes=$option{nodes} ", length $disk ? "disk_ms=$disk early_wal=$option{early} " : '', $option{subscriber} ? 'subscribers=1 ' : '', "clients=$clients pairs=", scalar(@pairs), " seconds=$option{seconds}";
+	print "\nbench: nodes=$option{nodes} ", length $disk ? "disk_ms=$disk early_wal=$option{early} " : '', $option{subscriber} ? 'subscribers=1 ' : '',
+	  $option{standby} ? 'outside_standbys=1 ' : '', $option{baseline} ? 'relative_to=baseline ' : '', "clients=$clients pairs=", scalar(@pairs), " seconds=$option{seconds}";
 	for my $what (['throughput', 'tps'], ['commit_latency', 'commit'], ['cpu', 'cpu'])
 	{
 		printf ' %s=%.3f(%.3f-%.3f)', $what->[0], with_interval(map { $_->[1]{ $what->[1] } / $_->[0]{ $what->[1] } } @pairs);
@@ -354,11 +383,13 @@ sub print_table
 }
 
 my $quorum = make_cluster(1);
-my $plain = $option{without} ? bless({ %$quorum, words => "with $option{without}", options => "-c $option{without}" }, ref $quorum) : make_cluster(0);
+my $plain = $option{without} ? bless({ %$quorum, words => "with $option{without}", options => "-c $option{without}" }, ref $quorum) :
+  $option{baseline} ? make_cluster(1, 1) : make_cluster(0);
 my @clusters = $option{without} ? $quorum : ($plain, $quorum);
 print_differences($plain, $quorum) if !$option{without};
 fill($_) for @clusters;
 subscribe($_) for $option{subscriber} ? @clusters : ();
+attach_standby($_) for $option{standby} ? @clusters : ();
 my $idle = $option{idle} ? idle($plain, $quorum) : undef;
 my $look = lease_check($quorum);
 
