@@ -85,6 +85,13 @@ archive_fetch_file(Archive *archive, const char *name, const char *work_name)
 	return !archive->failed && link(psprintf("%s/pg_wal/%s", archive->directory, name), destination) == 0;
 }
 
+/* Return true unless the user has chosen a timeline. */
+bool
+archive_follows_latest_timeline(const Archive *archive)
+{
+	return archive->target->timeline[0] == '\0' || strcmp(archive->target->timeline, "latest") == 0;
+}
+
 /*
  * Return the timeline that recovery_target_timeline selects, or 0 if it is a number for which the
  * archive has no history file.
@@ -97,7 +104,7 @@ resolve_target_timeline(Archive *archive)
 
 	if (strcmp(wanted, "current") == 0)
 		return timeline;
-	if (wanted[0] != '\0' && strcmp(wanted, "latest") != 0)
+	if (!archive_follows_latest_timeline(archive))
 	{
 		timeline = (uint32) strtoul(wanted, NULL, 0);
 		return timeline == 1 || archive_fetch_file(archive, psprintf("%08X.history", timeline), "history") ?
@@ -121,11 +128,10 @@ resolve_target_timeline(Archive *archive)
 static void
 record_earlier_restore(Archive *archive, int index, uint64 switch_lsn, const char *reason)
 {
-	const char *wanted = archive->target->timeline;
 	ArchiveScanResult *found = archive->found;
 
 	reason += strspn(reason, " \t");
-	if ((wanted[0] != '\0' && strcmp(wanted, "latest") != 0) || switch_lsn < archive->backup->start_lsn ||
+	if (!archive_follows_latest_timeline(archive) || switch_lsn < archive->backup->start_lsn ||
 		(strncmp(reason, "before ", 7) != 0 && strncmp(reason, "after ", 6) != 0 &&
 		 strncmp(reason, "at restore point ", 17) != 0))
 		return;
@@ -293,6 +299,21 @@ archive_fetch_segment(Archive *archive, uint64 segment)
 		return !archive->segment_invalid;
 	}
 	return false;
+}
+
+/*
+ * Fetch a segment of the given timeline, which need not be one that recovery follows.  Returns false
+ * if it is absent or invalid.  The file is stored as by archive_fetch_segment().
+ */
+bool
+archive_fetch_segment_of_timeline(Archive *archive, uint32 timeline, uint64 segment)
+{
+	bool		valid = !archive->failed &&
+		archive_fetch_file(archive, archive_segment_name(archive, timeline, segment),
+						   archive_segment_name(archive, 1, segment)) && is_valid_segment(archive, segment);
+
+	archive->segment_wrong_size = false;
+	return valid;
 }
 
 /*

@@ -11,13 +11,6 @@
 #define WORK_DIRECTORY	"pg_wal/pgsql_tmp.restore"
 #define TIMELINES_MAX	4096
 
-/* One timeline in the history that recovery follows, and the LSN at which it starts. */
-typedef struct HistoryEntry
-{
-	uint32		timeline;
-	uint64		begin_lsn;
-} HistoryEntry;
-
 /* State of one scan of a WAL archive. */
 typedef struct Archive
 {
@@ -51,6 +44,8 @@ extern char *archive_work_path(const Archive *archive, const char *name);
 
 extern bool archive_fetch_file(Archive *archive, const char *name, const char *work_name);
 
+extern bool archive_follows_latest_timeline(const Archive *archive);
+
 extern bool archive_read_timeline_history(Archive *archive);
 
 extern char *archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment);
@@ -59,9 +54,19 @@ extern uint64 archive_segment_number(const Archive *archive, const char *name);
 extern bool archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn);
 
 extern bool archive_fetch_segment(Archive *archive, uint64 segment);
+extern bool archive_fetch_segment_of_timeline(Archive *archive, uint32 timeline, uint64 segment);
 
 extern bool archive_check_reachable(Archive *archive);
 
 extern bool archive_retry_segment(Archive *archive, uint64 segment);
+
+/* ---- archive_scan.c ---- */
+
+extern bool archive_segments_have_commit(const Archive *archive, uint64 first, uint64 last, uint64 lsn);
+
+/* ---- other_timelines.c ---- */
+
+extern void archive_find_bypassed_commits(Archive *archive);
+extern bool archive_find_unreachable_timeline(Archive *archive, uint64 segment);
 
 #endif							/* PGQ_ARCHIVE_FETCH_H */

@@ -266,12 +266,27 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 		locate_waldump_error(archive, first);
 }
 
+/* Return true if the fetched segments "first" to "last" have a commit at or after the LSN. */
+bool
+archive_segments_have_commit(const Archive *archive, uint64 first, uint64 last, uint64 lsn)
+{
+	static const RecoveryTarget none = {.kind = TARGET_NONE,.timeline = ""};
+	static Archive branch;
+	ArchiveScanResult found = {0};
+
+	branch = (Archive) {.directory = archive->directory, .target = &none, .found = &found,
+	.backup = archive->backup, .segment_size = archive->segment_size, .last_record_lsn = lsn - 1};
+	(void) run_waldump_on_batch(&branch, first, last);
+	branch.found = NULL;
+	return found.last_commit_time[0] != '\0';
+}
+
 /*
  * Determine whether a segment that is absent or damaged is a gap or just the end of the archive,
  * and record a gap in archive->found.
  *
- * It is a gap if the segment itself has later records, if a later segment exists, or if a later
- * timeline starts after it.
+ * It is a gap if the segment itself has later records, if a later segment exists, if a later
+ * timeline starts after it, or if a later timeline lacks a history file.
  */
 static void
 probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
@@ -297,7 +312,8 @@ probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 	archive->history_index = last;
 	if (found->missing_count == 0)
 	{
-		(void) archive_check_reachable(archive);
+		if (!archive_find_unreachable_timeline(archive, segment))
+			(void) archive_check_reachable(archive);
 		return;
 	}
 	if (damaged)
@@ -478,6 +494,7 @@ archive_predict_recovery_end(const char *directory, const char *restore_command,
 	{
 		scan_segments(&archive, first);
 		found->timeline = find_stop_timeline(&archive);
+		archive_find_bypassed_commits(&archive);
 	}
 	remove_scan_files(&archive);
 	found->segments = (int) (found->end_lsn / archive.segment_size - first);
@@ -542,6 +559,8 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 			strlcpy(found->missing_segment, name, sizeof(found->missing_segment));
 		}
 	}
+	if (opened && name == NULL)
+		archive_find_bypassed_commits(&archive);
 	remove_scan_files(&archive);
 	return opened && !archive.failed && !interrupted();
 }

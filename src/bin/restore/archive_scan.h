@@ -84,6 +84,14 @@ extern bool backup_read_info(BackupInfo *backup, const char *directory, bool rec
 /* ---- archive_scan.c ---------------------------------------------------------- */
 
 #define NEW_TABLESPACES_MAX 32
+#define BRANCHES_MAX		16
+
+/* One timeline in the history that recovery follows, and the LSN at which it starts. */
+typedef struct HistoryEntry
+{
+	uint32		timeline;
+	uint64		begin_lsn;
+} HistoryEntry;
 
 /* A tablespace that was created after the backup, as found in the WAL. */
 typedef struct NewTablespace
@@ -123,6 +131,11 @@ typedef struct ArchiveScanResult
 									 * none */
 	char		bypass_reason[128];	/* where the restore that branched off bypassed_timeline
 									 * stopped, as worded in the history file */
+	HistoryEntry branches[BRANCHES_MAX];	/* other timelines with commits that recovery bypasses,
+											 * and the LSN from which it does */
+	int			branch_count;
+	uint32		unreachable_timeline;	/* later timeline that has WAL; missing_segment is then the
+										 * history file that hides it; 0 = none */
 	NewTablespace new_tablespaces[NEW_TABLESPACES_MAX];
 	int			new_tablespace_count;
 } ArchiveScanResult;

@@ -116,6 +116,10 @@ restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *
 	if (found->stopped_early)
 		printf("unread     WAL after %s: recovery ended there, although the archive has more WAL\n",
 			   found->missing_segment);
+	else if (found->unreachable_timeline != 0)
+		printf("missing    %s: recovery ends without it, although the archive has WAL of timeline %u.\n           "
+			   "Copy the history files from pg_wal of a member into the archive.\n",
+			   found->missing_segment, found->unreachable_timeline);
 	else if (found->damaged)
 		printf("damaged    %s: recovery ends at this segment, although the archive has later WAL\n", found->missing_segment);
 	else if (found->missing_count > 0)
@@ -135,7 +139,7 @@ restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *
 
 /*
  * Point out commits that the operator may expect but recovery will leave out: those on a timeline
- * that an earlier restore branched off from, and those affected by clock skew between leaders.
+ * that it leaves or skips, and those affected by clock skew between leaders.
  */
 void
 restore_print_excluded_commit_hints(const ArchiveScanResult *found)
@@ -144,6 +148,13 @@ restore_print_excluded_commit_hints(const ArchiveScanResult *found)
 		printf("timeline   an earlier restore ended %s. To recover the changes made after that "
 			   "point, use --timeline=%u\n",
 			   found->bypass_reason, found->bypassed_timeline);
+	for (int i = 0; i < found->branch_count; i++)
+		printf("timeline   %u has commits after %X/%X that this restore omits. To recover them, use --timeline=%u\n",
+			   found->branches[i].timeline, LSN_FORMAT_ARGS(found->branches[i].begin_lsn),
+			   found->branches[i].timeline);
+	if (found->branch_count > 0)
+		printf("           They are the cluster's if another server, such as a test restore, has archived a later\n"
+			   "           timeline. A former leader can also leave commits that a failover has discarded.\n");
 	if (found->skewed_commit_lsn[0] != '\0')
 		printf("clocks     differed between leaders: some commits before the target time come "
 			   "later in the WAL. --until=%s includes them\n",
