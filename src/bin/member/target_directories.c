@@ -555,8 +555,13 @@ target_dirs_clean_up_and_check_usable(Clone *clone, bool overwrite)
 		const TablespaceMapping *tablespace = &clone->tablespaces[i];
 
 		/* Skip mappings that match none of the leader's tablespaces; they have no name. */
-		if (tablespace->name != NULL &&
-			!check_external_directory(tablespace->local_path, psprintf(", for tablespace \"%s\",", tablespace->name),
+		if (tablespace->name == NULL)
+			continue;
+		if (is_path_within(tablespace->local_path, directory))
+			return refuse("tablespace \"%s\" would be inside the data directory, where pg_basebackup cannot put it",
+						  psprintf("Specify a directory outside of \"%s\" with --tablespace-mapping=%s=DIRECTORY.",
+								   directory, tablespace->leader_path), tablespace->name);
+		if (!check_external_directory(tablespace->local_path, psprintf(", for tablespace \"%s\",", tablespace->name),
 									  psprintf(" with --tablespace-mapping=%s=DIRECTORY", tablespace->leader_path), overwrite))
 			return false;
 	}
