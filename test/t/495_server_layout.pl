@@ -69,6 +69,10 @@ my ($started, $log) =
 ok(!$started && $log =~ /FATAL: .* built with OpenSSL 2, but .* uses OpenSSL \d/, 'so do the headers of another OpenSSL') or diag $log;
 $node->stop if $started;
 
+($started, $log) = start_with(build(qq{#include "base/log_event_watch.h"\n#undef PGQ_PROMOTION_MESSAGE\n#define PGQ_PROMOTION_MESSAGE "chose timeline %u"}));
+ok(!$started && $log =~ /FATAL: .* cannot check promotions/, 'so does a server without the message that announces a promotion') or diag $log;
+$node->stop if $started;
+
 # This module does what a server with a longer function table would do.
 ($started, $log) = start_with('$libdir/pg_quorum', QuorumPreload::library('appended', <<'C', "-I$headers", '-D_GNU_SOURCE'));
 #include "postgres.h"

@@ -47,7 +47,7 @@ static const LogPattern patterns[] = {
 	{PGQ_LOG_EVENT_SLOTSYNC_CONFIG, POSTMASTER, LOG, "replication slot synchronization requires"},
 
 	/* logged before any file of the new timeline is written (hazard V8) */
-	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, "selected new timeline ID: %u"},
+	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, PGQ_PROMOTION_MESSAGE},
 
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG, "recovery has paused"},
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG,

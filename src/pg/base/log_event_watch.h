@@ -34,6 +34,9 @@ typedef enum PgqLogEvent
 	PGQ_LOG_EVENT_COUNT
 } PgqLogEvent;
 
+/* Format of PostgreSQL's message for PGQ_LOG_EVENT_PROMOTION; server_layout.c checks that it exists. */
+#define PGQ_PROMOTION_MESSAGE		"selected new timeline ID: %u"
+
 /* Format of this library's own error that raises PGQ_LOG_EVENT_UNRECOVERABLE. */
 #define PGQ_DATABASE_COPY_MESSAGE	"cannot replay the creation or move of database %u"
 

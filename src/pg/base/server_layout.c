@@ -17,6 +17,7 @@
 #include "postgres.h"
 
 #include <dlfcn.h>
+#include <link.h>
 #include <openssl/opensslv.h>
 
 #include "access/xact.h"
@@ -34,6 +35,7 @@
 #include "utils/pgstat_internal.h"
 
 #include "compat.h"
+#include "log_event_watch.h"
 #include "server_layout.h"
 #include "try_catch.h"
 
@@ -116,6 +118,42 @@ require_same_openssl(void *handle, const char *user)
 		dlclose(handle);
 }
 
+/*
+ * Callback of dl_iterate_phdr(), whose first object is the server's executable.  Returns 1 if the
+ * read-only segments contain the promotion message, and otherwise -1, which also ends the iteration.
+ */
+static int
+find_promotion_message(struct dl_phdr_info *object, size_t size, void *arg)
+{
+	/* The constants follow the code, so searching backward avoids reading that. */
+	for (int i = object->dlpi_phnum - 1; i >= 0; i--)
+	{
+		const ElfW(Phdr) *segment = &object->dlpi_phdr[i];
+
+		if (segment->p_type == PT_LOAD && (segment->p_flags & (PF_R | PF_W)) == PF_R &&
+			memmem((const void *) (object->dlpi_addr + segment->p_vaddr), segment->p_filesz,
+				   PGQ_PROMOTION_MESSAGE, strlen(PGQ_PROMOTION_MESSAGE)) != NULL)
+			return 1;
+	}
+	return -1;
+}
+
+/*
+ * Raise FATAL if the server lacks the log message on which the promotion guard in promote.c depends.
+ * A member with damaged WAL could otherwise be promoted without commits that it has acknowledged.
+ */
+static void
+require_promotion_message(void)
+{
+	if (dl_iterate_phdr(find_promotion_message, NULL) != 1)
+		ereport(FATAL,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("quorum: this release of pg_quorum cannot check promotions on this PostgreSQL server"),
+				 errdetail("pg_quorum checks a promotion when the server logs \"%s\", but the server does not have that message.",
+						   PGQ_PROMOTION_MESSAGE),
+				 errhint("Install a later release of pg_quorum, or the previous minor release of PostgreSQL.")));
+}
+
 static bool
 statistics_kind_matches(PgStat_Kind kind, Size size, Size data_offset, Size data_size)
 {
@@ -140,6 +178,7 @@ pgq_layout_check_at_load(void)
 
 	if (RmgrTable[RM_XACT_ID].rm_desc != xact_desc)
 		report_mismatch("RmgrData", NULL);
+	require_promotion_message();
 
 	pgq_layout_statistics_match =
 		statistics_kind_matches(PGSTAT_KIND_RELATION, sizeof(PgStatShared_Relation),
