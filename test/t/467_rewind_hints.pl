@@ -121,12 +121,27 @@ $cluster->wait_for_replay(fail_over());
 $cluster->wait_for_followers;
 my $by_index = 'SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(*) FROM indexed WHERE id > 0';
 $session = $cluster->session($leader);
+
+# Directories are in the way of the marker of such commits, and of the file that names the last timeline of this server.
+my ($marker, $led) = map { $leader->data_dir . "/pg_quorum/pgsql_tmp.$_" } qw(unwaited led.tmp0);
+mkdir $_ or die "$_: $!" for $marker, $led;
+my @senders = split /\n/, sql('SELECT pid FROM pg_stat_replication');
+QuorumProcesses::suspend(@senders);
+$session->send('SET quorum.commit = async; CREATE TABLE unmarked ()');
+is($cluster->wait_until('the commit waits or ends', sub {
+	return $session->finished(0) ? 'ends' : sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) && 'waits';
+}), 'waits', 'an asynchronous commit waits for the quorum if its marker cannot be written');
+kill 'CONT', @senders;
+$session->finished(30);
+like(slurp_file($leader->logfile), qr/WARNING: +quorum: asynchronous and local commits wait for the quorum/, '... with a warning');
+rmdir $marker or die "$marker: $!";
 stop_streams_to_voters();
 $session->ask($_) for 'SET quorum.commit = async', 'DELETE FROM indexed WHERE id <= 60', $by_index;
 kill 'CONT', @checkpointers;
 $session->ask('CHECKPOINT');
 $old = fail_over();
 rejoin_of($old);
+rmdir $led;
 $cluster->let_lead($old);
 $leader = $old;
 is(sql($by_index), 100, 'index entries are not left dead by a discarded asynchronous commit');

@@ -355,11 +355,10 @@ arm(void)
 {
 	Assert(!commit_fence.armed);
 	commit_fence.armed = true;
-	if (pgq_commit_level_is_async())
+	if (pgq_commit_level_is_async() && pgq_rewind_record_unwaited_commit())
 	{
 		/* PostgreSQL flushes and does not wait; how near the quorum is, after_commit sees. */
 		commit_fence.async = true;
-		pgq_rewind_record_unwaited_commit();
 		set_level(SYNCHRONOUS_COMMIT_LOCAL_FLUSH);
 		return;
 	}
@@ -367,11 +366,9 @@ arm(void)
 		return;
 
 	/* remote_write: a crash of the other host could take away what was acknowledged (H7) */
-	if (pgq_allow_local_commit && synchronous_commit != SYNCHRONOUS_COMMIT_REMOTE_WRITE)
-	{
+	if (pgq_allow_local_commit && synchronous_commit != SYNCHRONOUS_COMMIT_REMOTE_WRITE &&
+		pgq_rewind_record_unwaited_commit())
 		commit_fence.local_commit = true;
-		pgq_rewind_record_unwaited_commit();
-	}
 	else
 		set_level(SYNCHRONOUS_COMMIT_ON);
 }

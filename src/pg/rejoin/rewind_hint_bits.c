@@ -41,8 +41,9 @@
 #define LED_FILE		"pg_quorum/pgsql_tmp.led"
 #define LED_FORMAT		"%u %X/%X\n"
 
-/* Exists if this server has committed without waiting for the quorum. */
+/* The last timeline on which this server committed without waiting for the quorum; empty up to 1.5. */
 #define UNWAITED_FILE	"pg_quorum/pgsql_tmp.unwaited"
+#define UNWAITED_FORMAT	"%10u\n"	/* of constant length, because it is overwritten in place */
 
 /* The last checkpoint before the fork point. */
 typedef struct CommonCheckpoint
@@ -52,9 +53,17 @@ typedef struct CommonCheckpoint
 	TransactionId oldest_running;	/* as last logged before the fork point; may be invalid */
 } CommonCheckpoint;
 
+/* In shared memory: the timeline that UNWAITED_FILE durably contains; 0 if not known. */
+static pg_atomic_uint32 *unwaited_tli;
+
+const PgqBlock pgq_rewind_hint_bits_block = {"pg_quorum unwaited commits", &unwaited_tli, sizeof(*unwaited_tli), 0, NULL};
+
 /*
  * If this server last ran as a primary, record that for a later rewind.  Forget it if the data have
  * been replaced since.  Call before recovery starts.
+ *
+ * The record can only spare a clone, so a failure to write it is safe.  A record about other data is
+ * not, and a failure to remove it raises FATAL.
  */
 void
 pgq_rewind_record_led_timeline(bool was_primary)
@@ -64,7 +73,11 @@ pgq_rewind_record_led_timeline(bool was_primary)
 
 	if (pgq_file_exists(BACKUP_LABEL_FILE))
 	{
-		(void) unlink(LED_FILE);
+		if (unlink(LED_FILE) != 0 && pgq_file_exists(LED_FILE))
+			ereport(FATAL,
+					(errmsg("quorum: could not remove file \"%s\"", LED_FILE),
+					 errdetail("The file describes the data that a rewind or clone has replaced."),
+					 errhint("Make directory \"pg_quorum\" writable, and start the server again.")));
 		(void) unlink(UNWAITED_FILE);
 	}
 	else if (was_primary && pgq_controlfile_read(DataDir, &control))
@@ -77,14 +90,63 @@ pgq_rewind_record_led_timeline(bool was_primary)
 	}
 }
 
-/* Call in a backend before a commit that will be visible before the quorum has flushed it. */
-void
+/* Overwrite the marker durably.  Concurrent backends write the same text.  Sets errno on failure. */
+static bool
+write_unwaited_marker(TimeLineID tli)
+{
+	char		text[16];
+	int			length = snprintf(text, sizeof(text), UNWAITED_FORMAT, tli);
+	int			fd = BasicOpenFile(UNWAITED_FILE, O_WRONLY | O_CREAT | PG_BINARY);
+	bool		written;
+	int			saved_errno;
+
+	if (fd < 0)
+		return false;
+	errno = ENOSPC;				/* a short write sets no errno */
+	written = write(fd, text, length) == length && fsync(fd) == 0 && pgq_directory_sync("pg_quorum");
+	saved_errno = errno;
+	close(fd);
+	errno = saved_errno;
+	return written;
+}
+
+/*
+ * Call in a backend before a commit that will be visible before the quorum has flushed it.  Returns
+ * false if that could not be recorded; the commit must then wait for the quorum.
+ */
+bool
 pgq_rewind_record_unwaited_commit(void)
 {
-	static bool recorded = false;
+	static bool reported = false;
+	TimeLineID	tli = GetWALInsertionTimeLine();
 
-	if (!recorded)
-		recorded = pgq_file_exists(UNWAITED_FILE) || pgq_file_try_replace(UNWAITED_FILE, "", 0);
+	if (pg_atomic_read_u32(unwaited_tli) == tli)
+		return true;
+	if (write_unwaited_marker(tli))
+	{
+		pg_atomic_write_u32(unwaited_tli, tli);
+		return true;
+	}
+	if (!reported)
+		ereport(WARNING,
+				(errcode_for_file_access(),
+				 errmsg("quorum: asynchronous and local commits wait for the quorum"),
+				 errdetail("Could not write file \"%s\": %m. Without it, a later rewind could leave corrupt indexes.",
+						   UNWAITED_FILE),
+				 errhint("Check the free disk space and the permissions of that directory.")));
+	reported = true;
+	return false;
+}
+
+/* Return true if this server may have committed without the quorum on the timeline or a later one. */
+static bool
+may_have_unwaited_commit(TimeLineID since, QuorumWalPos led)
+{
+	char		text[16];
+
+	if (pgq_file_read(UNWAITED_FILE, text, sizeof(text)) < 0)
+		return errno != ENOENT;
+	return (text[0] != '\0' ? strtoul(text, NULL, 10) : led.tli) >= since;
 }
 
 /* Return the recorded timeline and checkpoint, or zeros. */
@@ -229,7 +291,7 @@ find_hinted_xid(XLogReaderState *reader, const PgqJournal *journal, const PgqTim
 		return InvalidTransactionId;
 	if (TransactionIdIsValid(decided) &&
 		(TransactionIdPrecedes(decided, common.next_xid) ||
-		 (led.tli >= journal->fork.tli && pgq_file_exists(UNWAITED_FILE))))
+		 may_have_unwaited_commit(journal->fork.tli, led)))
 		return decided;
 	return aborted_all && TransactionIdPrecedes(common.oldest_running, common.next_xid) ?
 		common.oldest_running : InvalidTransactionId;

@@ -9,8 +9,10 @@
 
 struct PgqJournal;
 
+extern const struct PgqBlock pgq_rewind_hint_bits_block;
+
 extern void pgq_rewind_record_led_timeline(bool was_primary);
-extern void pgq_rewind_record_unwaited_commit(void);
+extern bool pgq_rewind_record_unwaited_commit(void);
 extern bool pgq_rewind_undoes_all_hints(const struct PgqJournal *journal, char *why);
 
 #endif							/* PGQ_REWIND_HINT_BITS_H */
