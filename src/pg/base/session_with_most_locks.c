@@ -91,19 +91,14 @@ pgq_count_locks_by_holder(void)
 }
 
 /*
- * Return true if the chosen session holds more locks than both max_locks_per_transaction and all
- * prepared transactions, and the table has fewer than "wanted" free entries.
- *
- * The table's capacity is not known, so we take that many advisory locks for a moment.  If they
- * fit, the session that filled it has released its locks, and no other session is to blame.
+ * Return true if the lock table has "wanted" free entries.  Its capacity is not known, so we take
+ * that many advisory locks for a moment.
  */
 bool
-pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted)
+pgq_lock_table_has_room(int wanted)
 {
 	bool		is_full = false;
 
-	if (holders->top_count <= Max(max_locks_per_xact, holders->prepared))
-		return false;
 	for (int i = 0; i < wanted && !is_full; i++)
 	{
 		LOCKTAG		tag;
@@ -112,7 +107,19 @@ pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted)
 		is_full = pgq_lock_acquire_unless_full(&tag, ShareLock) == LOCKACQUIRE_NOT_AVAIL;
 	}
 	LockReleaseSession(USER_LOCKMETHOD);
-	return is_full;
+	return !is_full;
+}
+
+/*
+ * Return true if the chosen session holds more locks than both max_locks_per_transaction and all
+ * prepared transactions, and the table has fewer than "wanted" free entries.  If it has that many,
+ * the session that filled it has released its locks, and no other session is to blame.
+ */
+bool
+pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted)
+{
+	return holders->top_count > Max(max_locks_per_xact, holders->prepared) &&
+		!pgq_lock_table_has_room(wanted);
 }
 
 /*

@@ -20,6 +20,7 @@ typedef struct PgqLockHolders
 } PgqLockHolders;
 
 extern PgqLockHolders pgq_count_locks_by_holder(void);
+extern bool pgq_lock_table_has_room(int wanted);
 extern bool pgq_lock_holders_has_hoarder(const PgqLockHolders *holders, int wanted);
 extern void pgq_lock_holders_terminate_top(const PgqLockHolders *holders);
 

@@ -302,7 +302,7 @@ guard_check(TimeLineID tli)
 		pgq_restart_mark_standby();	/* PostgreSQL exits if it cannot remove standby.signal */
 		pgq_short_timeline_ensure_segments();
 		pgq_archive_rebuild_status_files();
-		pgq_redo_kill_lock_hoarders_at_promotion();
+		pgq_redo_locks_make_room_at_promotion();
 		pgq_features_before_promote();
 		detach_recovery_end_command();
 		if (pgq_optimize_recovery)

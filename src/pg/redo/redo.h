@@ -36,11 +36,20 @@ extern void pgq_redo_locks_check_query(List *range_table);
 extern bool pgq_redo_locks_replay(XLogReaderState *record);
 extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);
 extern void pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag);
-extern void pgq_redo_kill_lock_hoarders_at_promotion(void);
+extern void pgq_redo_locks_make_room_at_promotion(void);
+
+/* ---- redo_prepared_locks.c -------------------------------------------------- */
+
+extern void pgq_redo_prepared_track(XLogReaderState *record);
+extern int	pgq_redo_prepared_max_locks(void);
 
 /* ---- redo_tablespace.c ------------------------------------------------------ */
 
 extern void pgq_redo_tablespace_prepare_location(XLogReaderState *record);
 extern void pgq_redo_tablespace_remove_stale_link(XLogReaderState *record);
+
+/* ---- redo_wait.c ------------------------------------------------------------ */
+
+extern void pgq_redo_wait_until_done(bool (*attempt) (const void *arg, char *problem), const void *arg);
 
 #endif							/* PGQ_REDO_H */

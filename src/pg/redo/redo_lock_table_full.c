@@ -199,8 +199,8 @@ pgq_redo_locks_acquire_relation(const xl_standby_lock *lock)
 }
 
 /*
- * Replay an RM_STANDBY_ID record if it is an XLOG_STANDBY_LOCK record, and return true.  Otherwise
- * return false; the caller must then call PostgreSQL's redo function.
+ * Replay an RM_STANDBY_ID record if it is an XLOG_STANDBY_LOCK record and this server is a member,
+ * and return true.  Otherwise return false; the caller must then call PostgreSQL's redo function.
  */
 bool
 pgq_redo_locks_replay(XLogReaderState *record)
@@ -217,7 +217,7 @@ pgq_redo_locks_replay(XLogReaderState *record)
 			first_unlocked_xid = oldest;
 		pgq_redo_locks_resume_queries();
 	}
-	if (info != XLOG_STANDBY_LOCK || standbyState == STANDBY_DISABLED)
+	if (info != XLOG_STANDBY_LOCK || standbyState == STANDBY_DISABLED || !pgq_is_member())
 		return false;
 	for (int i = 0; i < locks->nlocks; i++)
 		pgq_redo_locks_acquire_relation(&locks->locks[i]);
@@ -232,7 +232,7 @@ pgq_redo_locks_replay(XLogReaderState *record)
 bool
 pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag)
 {
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP || !InHotStandby)
+	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP || !InHotStandby || !pgq_is_member())
 		return false;
 	SET_LOCKTAG_OBJECT(*tag, InvalidOid, DatabaseRelationId,
 					   ((const xl_dbase_drop_rec *) XLogRecGetData(record))->db_id, 0);
@@ -257,23 +257,49 @@ pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag)
 }
 
 /*
- * Terminate sessions that hoard locks until half of the table's nominal size is free, and wait up
- * to TERMINATE_TIMEOUT_US for that.  Called at promotion, which acquires all locks of the prepared
- * transactions and fails if they do not fit.
+ * Return true if "needed" more locks certainly fit.  Beyond its nominal size, the table takes spare
+ * shared memory and never returns it.  A large test could use that up for the wrong kind of entry.
+ */
+static bool
+has_room_for(int needed, const PgqLockHolders *holders)
+{
+	int			nominal = max_locks_per_xact * (MaxBackends + max_prepared_xacts);
+
+	return needed <= nominal / 2 ? pgq_lock_table_has_room(needed) : holders->total + needed <= nominal;
+}
+
+/*
+ * Make room for the locks of the prepared transactions.  Called at promotion, which acquires them
+ * and shuts the server down if they do not fit.
+ *
+ * Sessions that hoard locks are terminated first, for up to TERMINATE_TIMEOUT_US.  The rest belongs
+ * to queries and to replay, whose copies PostgreSQL releases only after it has acquired the same
+ * locks again.  We release them first, so no query may run until the end of recovery.
  */
 void
-pgq_redo_kill_lock_hoarders_at_promotion(void)
+pgq_redo_locks_make_room_at_promotion(void)
 {
 	uint64		give_up_at = pgq_now_mono() + TERMINATE_TIMEOUT_US;
-	int			wanted = max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2;
+	int			needed = pgq_redo_prepared_max_locks();
 
-	while (max_prepared_xacts > 0 && pgq_now_mono() < give_up_at)
+	if (needed == 0 || !InHotStandby)
+		return;
+	while (pgq_now_mono() < give_up_at)
 	{
 		PgqLockHolders holders = pgq_count_locks_by_holder();
 
-		if (!pgq_lock_holders_has_hoarder(&holders, wanted))
+		if (has_room_for(needed, &holders))
+			return;
+		if (holders.top_count <= max_locks_per_xact)
 			break;
 		pgq_lock_holders_terminate_top(&holders);
 		pg_usleep(POLL_US);
 	}
+	ereport(LOG,
+			(errmsg("quorum: canceling all queries to make room for the locks of prepared transactions"),
+			 errdetail("The prepared transactions hold up to %d locks, which the promotion must acquire.", needed)));
+	(void) pg_atomic_exchange_u32(&pgq_shared->queries_suspended, 1);
+	max_standby_streaming_delay = max_standby_archive_delay = 0;	/* only in this process */
+	end_open_transactions();
+	StandbyReleaseAllLocks();
 }
