@@ -15,3 +15,10 @@
  */
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '1.6'" to load this file. \quit
+
+-- The leader seals the argument with the cluster secret, so the role does not matter.
+CREATE FUNCTION quorum.get_tablespace_problem(sealed text) RETURNS text
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_get_tablespace_problem';
+COMMENT ON FUNCTION quorum.get_tablespace_problem(text) IS
+	'internal: why this server could not replay CREATE TABLESPACE with a location, or null';
+GRANT EXECUTE ON FUNCTION quorum.get_tablespace_problem(text) TO PUBLIC;

@@ -159,6 +159,10 @@ extern void pgq_settings_exit_if_declaration_trial(void);
 
 extern void pgq_require_superuser_or_replication(void);
 
+/* ---- tablespace_check.c ------------------------------------------------------ */
+
+extern void pgq_tablespace_check_on_members(const struct Node *statement);
+
 /* ---- canary_apply.c ---------------------------------------------------------- */
 
 extern void pgq_canary_revert_tested_config(void);

@@ -6,7 +6,7 @@
  *
  * - A standby shuts down if it replays CREATE TABLESPACE and the directory does not exist.  All
  *   standbys would fail at the same record and the leader would lose its quorum, so we create the
- *   directory (hazard H105).
+ *   directory (hazard H105).  If a member cannot, its replay waits for the operator.
  * - If a tablespace was dropped and another created at the same location, replaying the drop a
  *   second time leaves the old link, because the directory is not empty.  Two links to one
  *   directory break base backups, and a rewind would delete the new data through the old link, so
@@ -29,6 +29,7 @@
 #include "common/relpath.h"
 #include "miscadmin.h"
 
+#include "base/files.h"
 #include "base/shmem.h"
 #include "redo.h"
 #include "shared/directory_scan.h"
@@ -36,7 +37,7 @@
 #define TABLESPACES					"pg_tblspc"
 #define RELOCATED_TABLESPACES_DIR	"tablespaces"	/* in the data directory of a restored copy */
 
-static void create_location_if_missing(const char *location);
+static bool create_location(const void *arg, char *problem);
 static void relocate_tablespace_of_copy(xl_tblspc_create_rec *create);
 static void remove_duplicate_link(Oid tablespace);
 static bool is_location_shared(const char *name, const char *location);
@@ -49,20 +50,26 @@ record_info(XLogReaderState *record)
 }
 
 /*
- * Before CREATE TABLESPACE is replayed, create its directory if necessary.  On a server that is not
- * a member, the tablespace may be redirected to another directory first.  Other tablespace records
- * are ignored.
+ * Before CREATE TABLESPACE is replayed, create its directory if necessary.  A member waits until
+ * that succeeds.  On another server, the tablespace may be redirected to another directory first,
+ * and a failure is left to PostgreSQL's redo function.  Other tablespace records are ignored.
  */
 void
 pgq_redo_tablespace_prepare_location(XLogReaderState *record)
 {
 	xl_tblspc_create_rec *create = (xl_tblspc_create_rec *) XLogRecGetData(record);
+	char		problem[QUORUM_REASON_SIZE];
 
 	if (record_info(record) != XLOG_TBLSPC_CREATE || create->ts_path[0] == '\0')
 		return;					/* an in-place tablespace has an empty path */
-	if (!pgq_is_member())
+	if (pgq_is_member())
+		pgq_redo_wait_until_done(create_location, create->ts_path);
+	else
+	{
 		relocate_tablespace_of_copy(create);
-	create_location_if_missing(create->ts_path);
+		if (create->ts_path[0] != '\0' && !create_location(create->ts_path, problem))
+			ereport(LOG, (errmsg("quorum: %s", problem)));
+	}
 }
 
 /*
@@ -77,25 +84,31 @@ pgq_redo_tablespace_remove_stale_link(XLogReaderState *record)
 }
 
 /*
- * Create the directory of a tablespace, with its parents.  A failure is only logged; PostgreSQL's
- * redo function then shuts down the server with a suitable hint.
+ * Create the directory "arg" of a tablespace with its parents, and take the steps in it at which
+ * PostgreSQL's redo function could fail; that function accepts their results.  On failure, describes
+ * the problem and returns false.
  */
-static void
-create_location_if_missing(const char *location)
+static bool
+create_location(const void *arg, char *problem)
 {
+	const char *location = arg;
 	struct stat status;
 	char		path[MAXPGPATH];
 
-	if (location[0] == '\0' || stat(location, &status) == 0)
-		return;
 	strlcpy(path, location, sizeof(path));
-	if (pg_mkdir_p(path, pg_dir_create_mode) == 0)
+	if (stat(location, &status) != 0)
+	{
+		if (pg_mkdir_p(path, pg_dir_create_mode) != 0)
+			return pgq_because(problem, "could not create tablespace directory \"%s\": %m", location);
 		ereport(LOG,
 				(errmsg("quorum: created directory \"%s\" for a tablespace of the leader", location)));
-	else
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not create directory \"%s\": %m", path)));
+	}
+	else if (!S_ISDIR(status.st_mode))
+		return pgq_because(problem, "tablespace location \"%s\" is not a directory", location);
+	snprintf(path, sizeof(path), "%s/" TABLESPACE_VERSION_DIRECTORY, location);
+	return (chmod(location, pg_dir_create_mode) == 0 && pg_mkdir_p(path, pg_dir_create_mode) == 0 &&
+			access(path, W_OK | X_OK) == 0) ||
+		pgq_because(problem, "could not use tablespace directory \"%s\": %m", location);
 }
 
 /*
