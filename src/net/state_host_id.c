@@ -76,7 +76,7 @@ static bool known_and_different(uint64 a, uint64 b);
 /*
  * Write the current hardware identifiers to pg_quorum/disk if they have changed.  Called after the
  * state file has been read or written.  "machine" is the hash of the machine-id, or 0 if there is
- * none.  Does nothing on repeated calls with the same hash.  Write errors are ignored.
+ * none.  Does nothing on repeated calls with the same hash, unless the write has failed.
  */
 void
 pgq_host_id_save_hardware_ids(uint64 machine)
@@ -97,7 +97,7 @@ pgq_host_id_save_hardware_ids(uint64 machine)
 		return;
 	snprintf(text, sizeof(text), HEX " " HEX " " HEX "\n" HEX " " HEX " " HEX "\n", id.machine,
 			 id.disk, id.unique_nics, id.plain_disk, id.all_nics, id.volume);
-	(void) pgq_file_replace_via_temp_file(DISK_TEMP, DISK_FILE, text, strlen(text), true);
+	saved = pgq_file_replace_via_temp_file(DISK_TEMP, DISK_FILE, text, strlen(text), true);
 }
 
 /*

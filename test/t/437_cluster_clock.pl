@@ -117,8 +117,18 @@ is_later('it is back');
 
 # ---- all of them ---------------------------------------------------------------------------------
 
-# No record of the clock is behind the checkpoints that they start from.
+# No record of the clock is behind the checkpoints that they start from.  One standby cannot save the bound at first.
+my ($blocked) = $cluster->followers;
+my $file = $blocked->data_dir . '/pg_logical/quorum_clock';
+unlink $file;
+mkdir $file or die "$file: $!";
+
+# A former leader has saved a bound five seconds ahead.
+$cluster->wait_until('a new bound', sub { ($cluster->ask($cluster->leader, 'SELECT extract(epoch FROM quorum.clock()) * 1000000') // 0) > $last + 6e6 });
 $cluster->leader->safe_psql('postgres', 'CHECKPOINT');
+ok($cluster->seen_within(30, sub { ($cluster->ask($blocked, 'SELECT reason FROM quorum.status') // '') =~ /could not write file "pg_logical.quorum_clock"/ }),
+	'a standby does not replay a checkpoint before it has saved the bound');
+rmdir $file or die "$file: $!";
 $cluster->wait_for_replay($_) for $cluster->followers;
 $_->safe_psql('postgres', 'CHECKPOINT') for $cluster->nodes;
 $cluster->kill_all($_) for $cluster->nodes;

@@ -32,6 +32,7 @@
 #include "commit/commit_gate_and_lease.h"
 #include "commit/ledger.h"
 #include "consistency.h"
+#include "redo/redo.h"
 #include "wal/noop_record.h"
 
 /*
@@ -131,9 +132,16 @@ save_bound_to_file(uint64 bound)
 	return true;
 }
 
+static bool
+try_saving_bound(const void *bound, char *problem)
+{
+	return save_bound_to_file(*(const uint64 *) bound) ||
+		pgq_because(problem, "could not write file \"%s\": %m", CLOCK_FILE);
+}
+
 /*
  * Write the last replayed upper bound of quorum.clock() to CLOCK_FILE, if it exceeds the saved one.
- * A failure is only logged.
+ * A member waits until that succeeds; another server only logs a failure.
  *
  * Called in the startup process before replaying a checkpoint record, and just before promotion.  A
  * later recovery may start at that checkpoint, and would then not see the earlier WAL record that
@@ -144,7 +152,11 @@ pgq_clock_save_replayed_upper_bound(void)
 {
 	uint64		found = pg_atomic_read_u64(&shared->recovered_bound);
 
-	if (found > pg_atomic_read_u64(&shared->saved_bound) && !save_bound_to_file(found))
+	if (found <= pg_atomic_read_u64(&shared->saved_bound))
+		return;
+	if (pgq_is_member())
+		pgq_redo_wait_until_done(try_saving_bound, &found);
+	else if (!save_bound_to_file(found))
 		(void) pgq_file_complain("write file", CLOCK_FILE);
 }
 

@@ -66,8 +66,11 @@ pgq_journal_write(const PgqJournal *journal)
 	for (int i = 0; i < journal->unusable_count; i++)
 		snprintf(unusable + strlen(unusable), sizeof(unusable) - strlen(unusable), UNUSABLE_LINE,
 				 journal->unusable_sources[i]);
-	if (mkdir(PGQ_REJOIN_DIR, pg_dir_create_mode) == 0)
-		(void) fsync_fname_ext("pg_quorum", true, false, LOG);
+	if (mkdir(PGQ_REJOIN_DIR, pg_dir_create_mode) == 0 && !pgq_directory_sync("pg_quorum"))
+	{
+		(void) rmdir(PGQ_REJOIN_DIR);	/* the next attempt must sync it again */
+		return false;
+	}
 	length = snprintf(text, sizeof(text),
 					  JOURNAL_TITLE "\n"
 					  "phase %s\nterm %u\nsource %u %s %s %u\nattempts %d\nasked " INT64_FORMAT "\n"

@@ -276,7 +276,8 @@ pgq_parking_restore_saved(void)
 	if (errno != 0)
 		restored = false;
 	closedir(dir);
-	(void) unlink(PGQ_PARKED_DATA "/backup_label");
+	if (unlink(PGQ_PARKED_DATA "/backup_label") != 0 && errno != ENOENT)
+		restored = pgq_file_complain("remove file", PGQ_PARKED_DATA "/backup_label");
 	return restored && pgq_directory_sync(PGQ_PARKED_DATA "/" XLOGDIR) &&
 		pgq_directory_sync(PGQ_PARKED_DATA "/global") && pgq_directory_sync(PGQ_PARKED_DATA);
 }

@@ -78,9 +78,7 @@ create_marker_file(const char *name, const char *marker)
 	 * server start a slot without a marker counts as created on a leader.
 	 */
 	snprintf(path, sizeof(path), SLOT_DIR "/%s", name);
-	if (strcmp(marker, STANDBY_MARKER) == 0)
-		(void) fsync_fname_ext(path, true, true, LOG);
-	return true;
+	return strcmp(marker, STANDBY_MARKER) != 0 || fsync_fname_ext(path, true, true, LOG) == 0;
 }
 
 static bool

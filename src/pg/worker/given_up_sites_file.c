@@ -25,6 +25,9 @@ static char saved_contents[SITE_STATE_FILE_SIZE] = "";
 /*
  * Save the list of remote sites that commits no longer wait for, or remove the file if there are
  * none.  Does nothing if the list is unchanged.
+ *
+ * An outdated file could exempt a site that commits must wait for, so it is removed if it cannot be
+ * replaced.  If that fails too, the next call tries again.
  */
 void
 pgq_site_state_save_given_up_sites(const QuorumSiteBound *bound)
@@ -41,11 +44,9 @@ pgq_site_state_save_given_up_sites(const QuorumSiteBound *bound)
 	}
 	if (strcmp(text, saved_contents) == 0)
 		return;
-	strlcpy(saved_contents, text, sizeof(saved_contents));
-	if (text[0] != '\0')
-		(void) pgq_file_replace(SITE_STATE_FILE, text, strlen(text));
-	else
-		(void) unlink(SITE_STATE_FILE);
+	if ((text[0] != '\0' && pgq_file_try_replace(SITE_STATE_FILE, text, strlen(text))) ||
+		unlink(SITE_STATE_FILE) == 0 || errno == ENOENT)
+		strlcpy(saved_contents, text, sizeof(saved_contents));
 }
 
 /*
