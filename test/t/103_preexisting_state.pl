@@ -50,6 +50,8 @@ my @join = ('join', place(2), @settings, "\@$token");
 like((run_it('pg_quorum', @join, map { "--tablespace-mapping=/old$_=/new$_" } 1 .. 33))[2], qr/too many command-line options/, 'join rejects the 33rd --tablespace-mapping');
 like((run_it('pg_quorum', @join, map { "--allow=127.0.$_.0/24" } 1 .. 17))[2], qr/--allow may be given at most 16 times/, 'join rejects the 17th --allow');
 refused('a tablespace that another server uses', qr/"fast".* is in use by the server in "\S+n1"/, @join, '--overwrite');
+like((run_it('pg_quorum', @join, "--tablespace-mapping=$space.1=" . directory(2) . '/fast', '--waldir=/proc/wal'))[2],
+	qr/"fast" would be inside the data directory.*--tablespace-mapping=\Q$space.1\E=/s, 'join warns of a tablespace inside the data directory');
 mkdir "$space.2";
 append_to_file("$space.2/old", 'of a former life');
 push @join, "--tablespace-mapping=$space.1=$space.2", "--waldir=$wal.2", '--max-rate=500M', '--compress=gzip';

@@ -558,9 +558,11 @@ target_dirs_clean_up_and_check_usable(Clone *clone, bool overwrite)
 		if (tablespace->name == NULL)
 			continue;
 		if (is_path_within(tablespace->local_path, directory))
-			return refuse("tablespace \"%s\" would be inside the data directory, where pg_basebackup cannot put it",
-						  psprintf("Specify a directory outside of \"%s\" with --tablespace-mapping=%s=DIRECTORY.",
-								   directory, tablespace->leader_path), tablespace->name);
+		{
+			pg_log_warning("tablespace \"%s\" would be inside the data directory", tablespace->name);
+			pg_log_warning_detail("The copy fails if the leader's data directory has the same subdirectory.");
+			pg_log_warning_hint("Specify another directory with --tablespace-mapping=%s=DIRECTORY.", tablespace->leader_path);
+		}
 		if (!check_external_directory(tablespace->local_path, psprintf(", for tablespace \"%s\",", tablespace->name),
 									  psprintf(" with --tablespace-mapping=%s=DIRECTORY", tablespace->leader_path), overwrite))
 			return false;
