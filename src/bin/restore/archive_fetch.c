@@ -302,15 +302,16 @@ archive_fetch_segment(Archive *archive, uint64 segment)
 }
 
 /*
- * Fetch a segment of the given timeline, which need not be one that recovery follows.  Returns false
- * if it is absent or invalid.  The file is stored as by archive_fetch_segment().
+ * Fetch a segment of the given timeline, which need not be one that recovery follows.  Returns
+ * false if it is absent or invalid.  The file is stored as by archive_fetch_segment().
  */
 bool
 archive_fetch_segment_of_timeline(Archive *archive, uint32 timeline, uint64 segment)
 {
 	bool		valid = !archive->failed &&
 		archive_fetch_file(archive, archive_segment_name(archive, timeline, segment),
-						   archive_segment_name(archive, 1, segment)) && is_valid_segment(archive, segment);
+						   archive_segment_name(archive, 1, segment)) &&
+		is_valid_segment(archive, segment);
 
 	archive->segment_wrong_size = false;
 	return valid;

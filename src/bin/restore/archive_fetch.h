@@ -62,7 +62,8 @@ extern bool archive_retry_segment(Archive *archive, uint64 segment);
 
 /* ---- archive_scan.c ---- */
 
-extern bool archive_segments_have_commit(const Archive *archive, uint64 first, uint64 last, uint64 lsn);
+extern bool archive_segments_have_commit(const Archive *archive, uint64 first, uint64 last,
+										 uint64 lsn);
 
 /* ---- other_timelines.c ---- */
 

@@ -2,8 +2,8 @@
  * other_timelines.c
  *	  Find WAL in the archive that a recovery to the latest timeline does not read.
  *
- * For PostgreSQL, the latest timeline is the last one before the first missing history file, whoever
- * wrote it.  Recovery then succeeds without the later commits of the cluster in two cases:
+ * For PostgreSQL, the latest timeline is the last one before the first missing history file,
+ * whoever wrote it.  Recovery then succeeds without the later commits of the cluster in two cases:
  *
  * - A history file was not archived, so recovery does not see that timeline or any later one.
  * - Another server, such as a test restore, has archived a timeline of its own, and the cluster has
@@ -18,7 +18,7 @@
 /* Terms without a leader skip timelines, so this many are tried after the latest one. */
 #define LATER_TIMELINES_PROBED	16
 
-/* Return the LSN at which a timeline begins, or 0 if its history file is absent or a placeholder. */
+/* Return the LSN at which a timeline begins, or 0 if its history file is absent or empty. */
 static uint64
 fetch_timeline_begin(Archive *archive, uint32 timeline)
 {
@@ -59,7 +59,8 @@ has_commit_from(Archive *archive, uint32 timeline, uint64 lsn)
 	/* Each segment is read together with the previous one, in which a record may begin. */
 	for (segment = first; !interrupted(); segment++)
 	{
-		found = archive_segments_have_commit(archive, segment > first ? segment - 1 : first, segment, lsn);
+		found = archive_segments_have_commit(archive, segment > first ? segment - 1 : first,
+											 segment, lsn);
 		if (segment > first)
 			remove_segment(archive, segment - 1);
 		if (found || !archive_fetch_segment_of_timeline(archive, timeline, segment + 1))
@@ -84,10 +85,12 @@ archive_find_bypassed_commits(Archive *archive)
 		uint32		parent = archive->history[i - 1].timeline;
 		uint64		fork = archive->history[i].begin_lsn;
 
-		if (fork < archive->backup->start_lsn || (archive->target_reached && fork > archive->stop_lsn))
+		if (fork < archive->backup->start_lsn ||
+			(archive->target_reached && fork > archive->stop_lsn))
 			continue;
-		for (uint32 timeline = archive->history[i].timeline - 1; timeline >= parent && timeline > 0 &&
-			 found->branch_count < BRANCHES_MAX && !archive->failed && !interrupted(); timeline--)
+		for (uint32 timeline = archive->history[i].timeline - 1;
+			 timeline >= Max(parent, 1) && found->branch_count < BRANCHES_MAX &&
+			 !archive->failed && !interrupted(); timeline--)
 		{
 			uint64		from = timeline == parent ? fork : fetch_timeline_begin(archive, timeline);
 

@@ -3,9 +3,9 @@
  *	  Reject CREATE TABLESPACE if another member could not replay it.
  *
  * The WAL record names a directory, which each standby must own or be able to create (hazard H105).
- * The leader's backend asks the other members before it executes the statement.  A member is skipped
- * if it does not answer, or if its library or its SQL objects are older than release 1.6.  If its
- * replay then cannot use the directory, it waits (redo_tablespace.c).
+ * The leader's backend asks the other members before it executes the statement.  A member is
+ * skipped if it does not answer, or if its library or its SQL objects are older than release 1.6.
+ * If its replay then cannot use the directory, it waits (redo_tablespace.c).
  */
 #include "postgres.h"
 
@@ -95,7 +95,7 @@ pgq_get_tablespace_problem(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(why));
 }
 
-/* Ask a member in one database.  Returns true if it answered; *problem is then set if it has one. */
+/* Ask a member in one database.  Returns true if it answered, and sets *problem if it objects. */
 static bool
 ask_in_database(const QuorumMember *member, const char *database, const char *sealed,
 				uint64 deadline, char **problem)
@@ -123,7 +123,7 @@ ask_in_database(const QuorumMember *member, const char *database, const char *se
 	return answered;
 }
 
-/* Return the member's objection to the sealed location, or NULL.  Any database may have the extension. */
+/* Return the member's objection, or NULL.  Any database may have the extension. */
 static char *
 ask_member(const QuorumMember *member, const char *sealed)
 {
@@ -152,21 +152,25 @@ pgq_tablespace_check_on_members(const Node *statement)
 	char	   *sealed;
 	char		why[QUORUM_REASON_SIZE];
 
-	if (!IsA(statement, CreateTableSpaceStmt) || !pgq_is_member() || RecoveryInProgress() || !superuser())
+	if (!IsA(statement, CreateTableSpaceStmt) || !pgq_is_member() || RecoveryInProgress() ||
+		!superuser())
 		return;
 	location = pstrdup(((const CreateTableSpaceStmt *) statement)->location);
 	canonicalize_path(location);
 	view = palloc(sizeof(*view));
-	if (!is_absolute_path(location) || strlen(location) >= MAXPGPATH || !pgq_file_exists(location) ||
-		!can_use_location(location, why) || !pgq_shmem_copy_view(view))
+	if (!is_absolute_path(location) || strlen(location) >= MAXPGPATH ||
+		!pgq_file_exists(location) || !can_use_location(location, why) ||
+		!pgq_shmem_copy_view(view))
 		return;
 	sealed = pgq_seal_string(PGQ_KEY_TRIAL, psprintf(REQUEST_PREFIX "%s", location));
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *other = &view->members[i];
-		const char *problem = other->is_self || !other->heard || other->member.kind == QUORUM_WITNESS ?
-			NULL : ask_member(&other->member, sealed);
+		const char *problem;
 
+		if (other->is_self || !other->heard || other->member.kind == QUORUM_WITNESS)
+			continue;
+		problem = ask_member(&other->member, sealed);
 		if (problem != NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

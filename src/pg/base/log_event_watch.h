@@ -34,7 +34,7 @@ typedef enum PgqLogEvent
 	PGQ_LOG_EVENT_COUNT
 } PgqLogEvent;
 
-/* Format of PostgreSQL's message for PGQ_LOG_EVENT_PROMOTION; server_layout.c checks that it exists. */
+/* Format of PostgreSQL's message for PGQ_LOG_EVENT_PROMOTION, which is checked at startup. */
 #define PGQ_PROMOTION_MESSAGE		"selected new timeline ID: %u"
 
 /* Format of this library's own error that raises PGQ_LOG_EVENT_UNRECOVERABLE. */

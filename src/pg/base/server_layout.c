@@ -120,7 +120,8 @@ require_same_openssl(void *handle, const char *user)
 
 /*
  * Callback of dl_iterate_phdr(), whose first object is the server's executable.  Returns 1 if the
- * read-only segments contain the promotion message, and otherwise -1, which also ends the iteration.
+ * read-only segments contain the promotion message, and otherwise -1, which also ends the
+ * iteration.
  */
 static int
 find_promotion_message(struct dl_phdr_info *object, size_t size, void *arg)
@@ -139,8 +140,9 @@ find_promotion_message(struct dl_phdr_info *object, size_t size, void *arg)
 }
 
 /*
- * Raise FATAL if the server lacks the log message on which the promotion guard in promote.c depends.
- * A member with damaged WAL could otherwise be promoted without commits that it has acknowledged.
+ * Raise FATAL if the server lacks the log message on which the promotion guard in promote.c
+ * depends.  A member with damaged WAL could otherwise be promoted without commits that it has
+ * acknowledged.
  */
 static void
 require_promotion_message(void)

@@ -4,7 +4,8 @@
  *
  * Consumers outside the cluster receive only WAL that a quorum has flushed (rule T10).  The leader
  * learns that position from its walsenders, and a standby from the leader's heartbeats.  The
- * processes that serve a consumer poll, so commits and the members' walsenders do no additional work.
+ * processes that serve a consumer poll, so commits and the members' walsenders do no additional
+ * work.
  *
  * A position stays confirmed when the leader is lost.  The quorum worker therefore keeps the last
  * one in shared memory, and the postmaster carries it over a restart in a file.  An older position
@@ -58,7 +59,8 @@ save_position(int code, Datum arg)
 		return;
 	snprintf(text, sizeof(text), POSITION_FORMAT, shared->position.tli,
 			 LSN_FORMAT_ARGS((XLogRecPtr) shared->position.lsn));
-	(void) pgq_file_replace_via_temp_file(POSITION_FILE ".tmp", POSITION_FILE, text, strlen(text), false);
+	(void) pgq_file_replace_via_temp_file(POSITION_FILE ".tmp", POSITION_FILE, text,
+											  strlen(text), false);
 }
 
 static void
@@ -80,7 +82,8 @@ load_position(void)
 void
 pgq_confirmed_wal_publish(const QuorumView *view)
 {
-	QuorumWalPos position = {.tli = view->term,.lsn = view->gate_open ? view->quorum_lsn : view->held_lsn};
+	XLogRecPtr	lsn = view->gate_open ? view->quorum_lsn : view->held_lsn;
+	QuorumWalPos position = {.tli = view->term,.lsn = lsn};
 
 	if (position.lsn == InvalidXLogRecPtr ||
 		(position.tli == shared->position.tli && position.lsn <= shared->position.lsn))
@@ -119,7 +122,8 @@ pgq_confirmed_wal_current_lsn(void)
 QuorumWalPos
 pgq_confirmed_wal_position(void)
 {
-	XLogRecPtr	current = RecoveryInProgress() ? InvalidXLogRecPtr : pgq_confirmed_wal_current_lsn();
+	XLogRecPtr	current = RecoveryInProgress() ? InvalidXLogRecPtr :
+		pgq_confirmed_wal_current_lsn();
 	QuorumWalPos position;
 
 	SpinLockAcquire(&shared->mutex);

@@ -148,7 +148,8 @@ timeline_of_history_row(char type, const char *data, size_t size)
 	const size_t prefix = sizeof(HISTORY_ROW_PREFIX) - 1;
 	char		name[HISTORY_NAME_LENGTH + 1] = {0};
 
-	if (type != 'D' || size < prefix + HISTORY_NAME_LENGTH || memcmp(data, HISTORY_ROW_PREFIX, prefix) != 0)
+	if (type != 'D' || size < prefix + HISTORY_NAME_LENGTH ||
+		memcmp(data, HISTORY_ROW_PREFIX, prefix) != 0)
 		return 0;
 	memcpy(name, data + prefix, HISTORY_NAME_LENGTH);
 	return IsTLHistoryFileName(name) ? (TimeLineID) strtoul(name, NULL, 16) : 0;
@@ -185,7 +186,8 @@ put_history_when_confirmed(char type, const char *data, size_t size)
 		else
 			stream_tli = GetWALInsertionTimeLine();
 	}
-	while (tli != 0 && pgq_is_member() && pgq_confirmed_wal_position().tli < tli && !has_slot_of_base_backup())
+	while (tli != 0 && pgq_is_member() && pgq_confirmed_wal_position().tli < tli &&
+		   !has_slot_of_base_backup())
 	{
 		if (!pgq_confirmed_wal_sleep(since, WAIT_TIMEOUT_US, POLL_MIN_MS))
 			ereport(ERROR,

@@ -50,6 +50,7 @@ extern void pgq_redo_tablespace_remove_stale_link(XLogReaderState *record);
 
 /* ---- redo_wait.c ------------------------------------------------------------ */
 
-extern void pgq_redo_wait_until_done(bool (*attempt) (const void *arg, char *problem), const void *arg);
+extern void pgq_redo_wait_until_done(bool (*attempt) (const void *arg, char *problem),
+									 const void *arg);
 
 #endif							/* PGQ_REDO_H */

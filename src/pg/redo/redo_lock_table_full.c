@@ -232,7 +232,8 @@ pgq_redo_locks_replay(XLogReaderState *record)
 bool
 pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag)
 {
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP || !InHotStandby || !pgq_is_member())
+	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP || !InHotStandby ||
+		!pgq_is_member())
 		return false;
 	SET_LOCKTAG_OBJECT(*tag, InvalidOid, DatabaseRelationId,
 					   ((const xl_dbase_drop_rec *) XLogRecGetData(record))->db_id, 0);
@@ -265,7 +266,8 @@ has_room_for(int needed, const PgqLockHolders *holders)
 {
 	int			nominal = max_locks_per_xact * (MaxBackends + max_prepared_xacts);
 
-	return needed <= nominal / 2 ? pgq_lock_table_has_room(needed) : holders->total + needed <= nominal;
+	return needed <= nominal / 2 ? pgq_lock_table_has_room(needed) :
+		holders->total + needed <= nominal;
 }
 
 /*

@@ -28,7 +28,7 @@ typedef struct PreparedState
 	uint32		size;
 } PreparedState;
 
-/* The replayed PREPARE records whose transactions have not ended; PostgreSQL limits their number. */
+/* The replayed PREPARE records whose transactions have not ended. */
 static List *prepared = NIL;
 
 static void
@@ -58,7 +58,8 @@ pgq_redo_prepared_track(XLogReaderState *record)
 		MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 		PreparedState *state = palloc(sizeof(*state));
 
-		*state = (PreparedState) {((xl_xact_prepare *) XLogRecGetData(record))->xid, XLogRecGetDataLen(record)};
+		state->xid = ((const xl_xact_prepare *) XLogRecGetData(record))->xid;
+		state->size = XLogRecGetDataLen(record);
 		prepared = lappend(prepared, state);
 		MemoryContextSwitchTo(caller);
 	}
@@ -78,7 +79,7 @@ pgq_redo_prepared_track(XLogReaderState *record)
 	}
 }
 
-/* Return an upper bound on the number of locks of all prepared transactions; 0 if there are none. */
+/* Return an upper bound on the locks of all prepared transactions; 0 if there are none. */
 int
 pgq_redo_prepared_max_locks(void)
 {
@@ -90,7 +91,8 @@ pgq_redo_prepared_max_locks(void)
 	{
 		struct stat status;
 
-		if (stat(psprintf(TWOPHASE_DIR "/%s", entry->d_name), &status) != 0 || !S_ISREG(status.st_mode))
+		if (stat(psprintf(TWOPHASE_DIR "/%s", entry->d_name), &status) != 0 ||
+			!S_ISREG(status.st_mode))
 			continue;
 		bytes += status.st_size;
 		forget_transaction((TransactionId) strtou64(entry->d_name, NULL, 16));

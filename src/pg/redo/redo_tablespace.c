@@ -85,8 +85,8 @@ pgq_redo_tablespace_remove_stale_link(XLogReaderState *record)
 
 /*
  * Create the directory "arg" of a tablespace with its parents, and take the steps in it at which
- * PostgreSQL's redo function could fail; that function accepts their results.  On failure, describes
- * the problem and returns false.
+ * PostgreSQL's redo function could fail; that function accepts their results.  On failure,
+ * describes the problem and returns false.
  */
 static bool
 create_location(const void *arg, char *problem)

@@ -41,7 +41,7 @@
 #define LED_FILE		"pg_quorum/pgsql_tmp.led"
 #define LED_FORMAT		"%u %X/%X\n"
 
-/* The last timeline on which this server committed without waiting for the quorum; empty up to 1.5. */
+/* The last timeline with a commit that did not wait for the quorum.  Empty up to release 1.5. */
 #define UNWAITED_FILE	"pg_quorum/pgsql_tmp.unwaited"
 #define UNWAITED_FORMAT	"%10u\n"	/* of constant length, because it is overwritten in place */
 
@@ -62,8 +62,8 @@ const PgqBlock pgq_rewind_hint_bits_block = {"pg_quorum unwaited commits", &unwa
  * If this server last ran as a primary, record that for a later rewind.  Forget it if the data have
  * been replaced since.  Call before recovery starts.
  *
- * The record can only spare a clone, so a failure to write it is safe.  A record about other data is
- * not, and a failure to remove it raises FATAL.
+ * The record can only spare a clone, so a failure to write it is safe.  A record about other data
+ * is not, and a failure to remove it raises FATAL.
  */
 void
 pgq_rewind_record_led_timeline(bool was_primary)
@@ -90,7 +90,7 @@ pgq_rewind_record_led_timeline(bool was_primary)
 	}
 }
 
-/* Overwrite the marker durably.  Concurrent backends write the same text.  Sets errno on failure. */
+/* Overwrite the marker durably, or set errno.  Concurrent backends write the same text. */
 static bool
 write_unwaited_marker(TimeLineID tli)
 {
@@ -138,7 +138,7 @@ pgq_rewind_record_unwaited_commit(void)
 	return false;
 }
 
-/* Return true if this server may have committed without the quorum on the timeline or a later one. */
+/* Return true if this server may have committed without the quorum since that timeline. */
 static bool
 may_have_unwaited_commit(TimeLineID since, QuorumWalPos led)
 {

@@ -45,7 +45,8 @@ pgq_xlogdata_put_part(const PQcommMethods *methods, const char *data, XLogRecPtr
 	part = palloc(size);
 	memcpy(part, data, PGQ_XLOGDATA_HEADER_SIZE);
 	memcpy(part + 1, &position, sizeof(position));
-	memcpy(part + PGQ_XLOGDATA_HEADER_SIZE, data + PGQ_XLOGDATA_HEADER_SIZE + (from - start), to - from);
+	memcpy(part + PGQ_XLOGDATA_HEADER_SIZE, data + PGQ_XLOGDATA_HEADER_SIZE + (from - start),
+		   to - from);
 	methods->putmessage_noblock('d', part, size);
 	pfree(part);
 }
