@@ -1,6 +1,6 @@
 #!/bin/sh
 # deb.sh
-#	Builds Debian packages in build/deb, for the PostgreSQL that PG_CONFIG names: make deb.
+#	Builds the Debian source and binary packages in build/deb, for the PostgreSQL that PG_CONFIG names: make deb.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -19,6 +19,8 @@ tree=$out/pg-quorum
 rm -rf "$out"
 mkdir -p "$tree"
 control/sources.sh | tar -cT - | tar -x -C "$tree"
+version=$(dpkg-parsechangelog -l control/debian/changelog -S Version)
+tar -C "$out" -czf "$out/pg-quorum_${version%-*}.orig.tar.gz" pg-quorum
 cp -R control/debian "$tree/debian"
 find "$tree/debian" -type f -exec sed -i "s/PGVERSION/$release/g" {} +
 # Older minor releases can lose acknowledged commits: docs/configuration.md.
@@ -29,6 +31,6 @@ for file in "$tree"/debian/*PGVERSION*; do mv "$file" "$tree/debian/postgresql-$
 # What this make was told is not for that of the package.
 unset MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES
 log=$out/build.log
-(cd "$tree" && dpkg-buildpackage -b -us -uc -Jauto) >"$log" 2>&1 || { tail -40 "$log"; fail "see $log"; }
+(cd "$out" && dpkg-source --build pg-quorum && cd "$tree" && dpkg-buildpackage -b -us -uc -Jauto) >"$log" 2>&1 || { tail -40 "$log"; fail "see $log"; }
 rm -rf "$tree"
 for file in "$out"/*.deb; do echo "${file#"$PWD"/}"; done

@@ -42,6 +42,11 @@ BuildRequires:  openssl-devel
 BuildRequires:  perl-interpreter
 BuildRequires:  postgresql%{pgmajorversion}-devel
 BuildRequires:  systemd-rpm-macros
+# For "make check".
+BuildRequires:  diffutils
+BuildRequires:  perl-core
+BuildRequires:  postgresql%{pgmajorversion}-server
+BuildRequires:  tar
 
 %description %{common_description}
 
@@ -91,6 +96,9 @@ install -D -m 0755 -t %{buildroot}%{_bindir} build/bin/pg_quorum_witness
 sed -e '1,2d' -e 's,@bindir@,%{_bindir},' src/witness/pg_quorum-witness.service >%{buildroot}%{_unitdir}/pg_quorum-witness.service
 rm -r %{buildroot}%{pg_sharedir}/pg_quorum %{buildroot}%{pg_mandir}/man1/pg_quorum.1
 touch %{buildroot}%{_bindir}/pg_quorum
+
+%check
+make PG_CONFIG=%{pg_config} with_llvm=no check
 
 %post -n pg_quorum_%{pgmajorversion}
 update-alternatives --install %{_bindir}/pg_quorum pg_quorum %{pg_bindir}/pg_quorum %{pgmajorversion}0
