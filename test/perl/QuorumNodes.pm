@@ -66,7 +66,7 @@ sub open_workspace
 		@INC = grep { ref || -x } @INC;
 	}
 	chdir '/';
-	delete @ENV{ grep { /^PG/ } keys %ENV };
+	delete @ENV{ grep { /^(?:PG|SUDO_)/ } keys %ENV };    # pg_quorum gives a token file to the user that SUDO_UID names
 	$ENV{LC_ALL} = 'C';
 	$owner_pid = $$;
 	start_janitor();
