@@ -68,8 +68,9 @@ check libpgcommon '
 	pg_prng_seed_check pg_realloc pg_strdup pg_strip_crlf pnstrdup psprintf pstrdup resetStringInfo set_pglocale_pgservice
 	hash_bytes_uint32 makeStringInfo pg_clean_ascii pgfnames simple_prompt string_hash update_controlfile'
 
+# Likewise SplitGUCList, which only the library calls.
 check libpgfeutils '
-	CancelRequested ResetCancelConn SetCancelConn appendShellString appendStringLiteralConn
+	CancelRequested ResetCancelConn SetCancelConn SplitGUCList appendShellString appendStringLiteralConn
 	setup_cancel_handler simple_string_list_append'
 
 # Of the server the library may use what an older minor release has (make older).  Nobody need have named

@@ -87,6 +87,14 @@ pg_malloc0(size_t size)
 	return add(size, true);
 }
 
+/* The libpgfeutils of newer minor releases calls this. */
+void *
+pg_malloc_mul(Size count, Size size)
+{
+	fuzz_require(size == 0 || count <= FUZZ_MEMORY_MAX / size);
+	return add(count * size, false);
+}
+
 void *
 pg_malloc_extended(size_t size, int flags)
 {
