@@ -6,8 +6,9 @@
  * acknowledged row was lost.  All preconditions are checked before the first fault.  At the end,
  * even after Ctrl-C, the command waits for the cluster to be healthy and drops its test table.
  *
- * This file has the options, the checks and the main loop.  See drill_round.c for one round,
- * drill_writer.c for the client, and drill_html_report.c for the HTML report.
+ * This file has the options and the main loop.  See drill_prerequisites.c for the checks,
+ * drill_round.c for one round, drill_writer.c for the client, and drill_html_report.c for the HTML
+ * report.
  */
 #include "cmd_drill.h"
 
@@ -20,12 +21,8 @@
 #include "bin/cluster/member_survey.h"
 #include "bin/host/local_server_control.h"
 
-#define QUERY_TIMEOUT_MS		20000
 #define CLEAN_UP_SECONDS		60	/* time limit for dropping the drill's schema */
 #define RETRY_MS				200
-#define ACTIVE_DRILL_SECONDS	60	/* if the test table has a row younger than this, another drill
-									 * is running */
-#define SCHEMA_COMMENT			"made by pg_quorum drill, which removes it"
 #define GAP_MAX_MS				INT64CONST(3600000)
 
 typedef struct Options
@@ -50,8 +47,9 @@ static const char help[] =
 "      --report=FILE      write an HTML report with a chart of each failover\n"
 "      --wait=SECONDS     time to wait for a member to become healthy again (default: 300)\n"
 "  -y, --yes              do not ask for confirmation\n\n"
-"All servers need quorum.allow_drills = on, and the role must be a superuser or have the\n"
-"privileges in docs/drill.md. Every round disconnects all clients and briefly stops writes.\n\n"
+"All servers need quorum.allow_drills = on, and the role needs two privileges. If any are\n"
+"missing, the drill prints the commands that provide them. Every round disconnects all\n"
+"clients and briefly stops writes.\n\n"
 "Exit codes: 0 passed, 1 failed or refused, 2 no leader, 3 no member reachable,\n"
 "4 invalid options.\n\n"
 COMMON_HELP;
@@ -117,146 +115,7 @@ parse_max_gap_option(const Option *option, char *value)
 				  "Specify a time with a unit, such as 500ms, 3s or 1min.", value);
 }
 
-/* ---- preconditions ---- */
-
-/*
- * Call quorum.drill() in dry-run mode on one member, for each requested fault.  Returns false after
- * logging the server's error if the member refuses.
- */
-static bool
-check_member_allows_drill(const Options *options, const Member *member)
-{
-	bool		allowed = true;
-
-	for (int i = 0; i < options->fault_count && allowed; i++)
-	{
-		const char *values[] = {drill_fault_names[options->faults[i]]};
-		PGresult   *result = query(member->endpoint->conn, "SELECT quorum.drill($1, dry_run => true)", 1,
-								   values, QUERY_TIMEOUT_MS, NULL, NULL);
-		const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
-		const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
-
-		allowed = PQresultStatus(result) == PGRES_TUPLES_OK;
-		if (result == NULL || allowed)
-		{
-			PQclear(result);
-			continue;
-		}
-		pg_log_error("a failover drill is not allowed on member \"%s\": %s", member->name,
-					 PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
-		if (detail != NULL)
-			pg_log_error_detail("%s", detail);
-		if (has_sqlstate(result, "42501"))
-			hint = psprintf("Connect as a superuser with -U, or grant the privileges to this role: "
-							"GRANT EXECUTE ON FUNCTION quorum.drill TO %s; GRANT CREATE ON "
-							"DATABASE %s TO %s.", PQuser(member->endpoint->conn),
-							PQdb(member->endpoint->conn), PQuser(member->endpoint->conn));
-		else if (has_sqlstate(result, "42883"))
-			hint = "Install the latest release on every member, restart the members, then run "
-				   "ALTER EXTENSION pg_quorum UPDATE.";
-		if (hint != NULL)
-			pg_log_error_hint("%s", hint);
-		PQclear(result);
-	}
-	return allowed;
-}
-
-static bool
-check_all_members_allow_drill(const Options *options, const Survey *survey)
-{
-	bool		allowed = true;
-
-	for (int i = 0; i < survey->count; i++)
-	{
-		const Member *member = &survey->members[i];
-
-		if (strcmp(member->kind, "witness") == 0)
-			continue;
-		if (member->endpoint == NULL)
-		{
-			pg_log_error("could not connect to member \"%s\" from this host: %s", member->name,
-						 member->error != NULL ? member->error : "its port is not known");
-			pg_log_error_hint("A drill needs a role that can log in on every member. With -D DATADIR on a "
-							  "member's host, the command logs in as the cluster's replication role.");
-			allowed = false;
-		}
-		else
-			allowed &= check_member_allows_drill(options, member);
-	}
-	return allowed && !interrupted();
-}
-
-static bool
-check_cluster_is_healthy(const Survey *survey)
-{
-	if (survey->code == EXIT_FINE)
-		return true;
-	pg_log_error("the cluster is not healthy, so a failover drill could cause an outage");
-	survey_log_problems(survey);
-	pg_log_error_hint("\"%s\" and \"%s\" show what to fix first.", command_line_for_hint("status"),
-					  command_line_for_hint("check"));
-	return false;
-}
-
-/*
- * Return false after logging an error if the database has a publication FOR ALL TABLES.  Its
- * subscribers lack the drill's table, and would stop with an error.
- */
-static bool
-check_no_all_tables_publication(PGconn *leader)
-{
-	PGresult   *result = query_checked(leader, "SELECT pubname, pg_catalog.current_database() AS name"
-									   " FROM pg_catalog.pg_publication WHERE puballtables LIMIT 1",
-									   0, NULL, QUERY_TIMEOUT_MS);
-	bool		none_found = result != NULL && PQntuples(result) == 0;
-
-	if (result != NULL && !none_found)
-	{
-		pg_log_error("publication \"%s\" publishes all tables of database \"%s\"",
-					 result_field(result, 0, "pubname"), result_field(result, 0, "name"));
-		pg_log_error_detail("Its subscribers would stop with an error, because they lack the table "
-							"that a drill writes to.");
-		pg_log_error_hint("Run CREATE EXTENSION pg_quorum in another database, and specify that database with -d.");
-	}
-	PQclear(result);
-	return none_found;
-}
-
-/*
- * Return false after logging an error if another drill is running, or if the schema quorum_drill
- * exists but was not created by a drill of this role.  A schema left by a killed drill is accepted,
- * and replaced later.
- */
-static bool
-check_no_other_drill(PGconn *leader)
-{
-	PGresult   *result = query_checked(leader, "SELECT pg_catalog.obj_description(oid, 'pg_namespace')"
-									   " IS NOT DISTINCT FROM '" SCHEMA_COMMENT "' AND nspowner = (SELECT r.oid FROM"
-									   " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
-									   " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
-									   0, NULL, QUERY_TIMEOUT_MS);
-	bool		schema_exists = result != NULL && PQntuples(result) > 0;
-	bool		busy;
-
-	if (result == NULL || !schema_exists)
-		return result != NULL;
-	if (!is_true(PQgetvalue(result, 0, 0)))
-		return refuse("schema \"%s\" already exists, and was not created by a drill",
-					  "Rename the schema, or specify another database with -d.", DRILL_SCHEMA);
-	PQclear(result);
-	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
-											" pg_catalog.clock_timestamp() - interval '%d s')",
-											ACTIVE_DRILL_SECONDS), 0, NULL, QUERY_TIMEOUT_MS);
-	busy = result == NULL || is_true(PQgetvalue(result, 0, 0));
-	if (result != NULL && busy)
-	{
-		pg_log_error("another drill is running on this cluster");
-		pg_log_error_detail("Schema \"%s\" has rows that were written in the last minute.", DRILL_SCHEMA);
-		pg_log_error_hint("Wait until the other drill has finished. If it was killed, try again in a minute.");
-	}
-	PQclear(result);
-	return !busy;
-}
+/* ---- confirmation ---- */
 
 /* Return true if all members use a loopback address, which indicates a test cluster. */
 static bool
@@ -406,7 +265,7 @@ static const char *const create_schema_statements[] = {
 	"BEGIN",
 	"DROP SCHEMA IF EXISTS " DRILL_SCHEMA " CASCADE",
 	"CREATE SCHEMA " DRILL_SCHEMA,
-	"COMMENT ON SCHEMA " DRILL_SCHEMA " IS '" SCHEMA_COMMENT "'",
+	"COMMENT ON SCHEMA " DRILL_SCHEMA " IS '" DRILL_SCHEMA_COMMENT "'",
 	"CREATE TABLE " DRILL_SCHEMA ".rows (id pg_catalog.int8 PRIMARY KEY,"
 	" at pg_catalog.timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp())",
 	"COMMIT",
@@ -423,7 +282,7 @@ run_statements(PGconn *leader, const char *const *statements)
 {
 	for (int i = 0; statements[i] != NULL; i++)
 	{
-		if (!query_command(leader, statements[i], 0, NULL, QUERY_TIMEOUT_MS))
+		if (!query_command(leader, statements[i], 0, NULL, DRILL_QUERY_TIMEOUT_MS))
 			return false;
 	}
 	return true;
@@ -527,7 +386,6 @@ cmd_drill(int argc, char **argv)
 		.fault_count = DRILL_FAULTS, .rounds = 1, .wait_seconds = 300
 	};
 	Survey	   *survey;
-	PGconn	   *leader;
 	bool		created = false;
 	int			report = -1;
 	int			code;
@@ -549,9 +407,8 @@ cmd_drill(int argc, char **argv)
 		(report = open_report_file(options.report, &created)) < 0)
 		return EXIT_DEGRADED;
 	continue_as_server_owner(&options.common, NULL);	/* to start a killed server */
-	leader = survey_connect_leader_or_exit(&survey, &options.common, 0);
-	if (!check_cluster_is_healthy(survey) || !check_all_members_allow_drill(&options, survey) ||
-		!check_no_all_tables_publication(leader) || !check_no_other_drill(leader))
+	(void) survey_connect_leader_or_exit(&survey, &options.common, 0);
+	if (!drill_check_prerequisites(survey, options.faults, options.fault_count))
 		return EXIT_DEGRADED;
 	if (!confirm_drill(&options, survey) ||
 		(options.report != NULL && report < 0 &&

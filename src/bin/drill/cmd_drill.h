@@ -10,7 +10,9 @@
 
 /* Schema of the drill's test table.  The drill creates nothing else, and drops it at the end. */
 #define DRILL_SCHEMA	"quorum_drill"
+#define DRILL_SCHEMA_COMMENT	"made by pg_quorum drill, which removes it"
 
+#define DRILL_QUERY_TIMEOUT_MS	20000
 #define DRILL_RATE			200	/* rows inserted per second, at most */
 #define DRILL_ROUNDS_MAX	100	/* upper limit of --rounds */
 
@@ -25,6 +27,11 @@ typedef enum DrillFault
 
 /* Names of the faults, as accepted by --fault and by quorum.drill(). */
 extern const char *const drill_fault_names[DRILL_FAULTS];
+
+/* ---- drill_prerequisites.c ---- */
+
+extern bool drill_check_prerequisites(const Survey *survey, const DrillFault *faults,
+									  int fault_count);
 
 /* ---- drill_writer.c ---- */
 
