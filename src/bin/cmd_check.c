@@ -76,7 +76,7 @@ static const char help[] =
 "      --max-rate=RATE    read at most RATE per second, such as 500k or 20M (default: 50M)\n"
 "      --secret-file=FILE with -D: verify that the cluster uses this secret file\n\n"
 COMMON_HELP
-"\nExit codes: 0 healthy, 1 a check failed, 2 no leader, 3 no member reachable.\n";
+"\nExit codes: 0 healthy, 1 a check failed or warned, 2 no leader, 3 no member reachable.\n";
 
 /* ---- members ---------------------------------------------------------------------------- */
 

@@ -7,7 +7,7 @@
  */
 #include "bin/base/parse_timestamp_argument.h"
 #include "bin/cluster/member_survey.h"
-#include "core/quorum_words.h"
+#include "http/http.h"
 
 #include <time.h>
 
@@ -66,10 +66,8 @@ describe_detail(const Event *event)
 	const char *name = get_event_field(event, "event");
 	const char *detail = get_event_field(event, "detail");
 
-	/* The quorum worker also resigns when the postmaster has been killed. */
-	if (strcmp(name, "leader_lost") == 0 && strcmp(detail, quorum_loss_text(QUORUM_LOSS_RESIGNED)) == 0)
-		return "it reported that it had failed or stopped";
-	return strcmp(name, "members_changed") == 0 ? psprintf("revision %s of the member list", detail) : detail;
+	return strcmp(name, "members_changed") == 0 ? psprintf("revision %s of the member list", detail) :
+		http_describe_event_detail(name, detail);
 }
 
 static void

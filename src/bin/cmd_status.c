@@ -216,16 +216,31 @@ print_footnotes(const Survey *survey)
 	}
 }
 
+/*
+ * Return the member that would be elected now, or NULL.  Releases up to 1.5 name their best
+ * candidate even if no majority would remain to elect it.
+ */
+static const char *
+electable_successor(const Survey *survey)
+{
+	if (survey->reference == NULL ||
+		survey->voters_reachable - (survey->leader != NULL) < survey->quorum)
+		return NULL;
+	return result_field(survey->reference->results[0], 0, "next_leader");
+}
+
 /* Who would lead next, and what clients would miss there. */
 static void
 print_next_leader(const Survey *survey)
 {
 	const PGresult *status = survey->reference->results[0];
-	const char *next = result_field(status, 0, "next_leader");
+	const char *next = electable_successor(survey);
 	const char *lacks = result_field(status, 0, "next_lacks");
 
 	if (survey->leader != NULL && next != NULL)
-		printf(" Next leader: %s%s%s\n", next, lacks != NULL ? ", but " : "", lacks != NULL ? lacks : "");
+		printf(" Next leader: %s%s%s%s\n", next,
+			   survey->manual_failover ? " (only after \"pg_quorum failover\")" : "",
+			   lacks != NULL ? ", but " : "", lacks != NULL ? lacks : "");
 }
 
 /* NULL = no rolling restart is under way, or nobody can tell. */
@@ -355,7 +370,7 @@ print_json(const Survey *survey)
 	json_bool("automatic_failover", status == NULL ? NULL : survey->manual_failover ? "f" : "t");
 	json_field("survives", result_field(status, 0, "survives"), true);
 	json_field("fatal_zone", result_field(status, 0, "fatal_zone"), true);
-	json_field("next_leader", result_field(status, 0, "next_leader"), true);
+	json_field("next_leader", electable_successor(survey), true);
 	json_field("next_lacks", result_field(status, 0, "next_lacks"), true);
 	json_field("removed", survey->removed, true);
 	printf(", \"voters\": %d, \"quorum\": %d, \"members\": [", survey->voters, survey->quorum);

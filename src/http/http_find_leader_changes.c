@@ -55,6 +55,18 @@ http_is_leader_change_event(const HttpEvent *event)
 }
 
 /*
+ * Return the detail of a history event, in other words if its stored value would mislead.
+ */
+const char *
+http_describe_event_detail(const char *event, const char *detail)
+{
+	/* The quorum worker also resigns when the postmaster has been killed. */
+	if (strcmp(event, "leader_lost") == 0 && strcmp(detail, "resigned") == 0)
+		return "it reported that it had failed or stopped";
+	return detail;
+}
+
+/*
  * Store up to "limit" of the most recent completed changes of leader in "failovers", newest first,
  * and return their number.  Switchovers are included, but failed handovers are not.
  */

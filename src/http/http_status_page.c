@@ -68,18 +68,27 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 		http_buf_append(body, report->health == HTTP_DOWN ? " is the leader, but rejects clients" : " leads");
 }
 
+/* Return true if another member would take over now, without an operator, if the leader failed. */
+static bool
+fails_over_automatically(const QuorumView *view)
+{
+	return view->outlook.works && !view->manual_failover;
+}
+
 /*
  * Append a paragraph that states how many voters are reachable, and how many more can fail or how
  * many are needed for an election.
  */
 static void
-add_voter_summary(const QuorumOutlook *forecast, bool serves, HttpBuffer *body)
+add_voter_summary(const QuorumView *view, bool serves, HttpBuffer *body)
 {
+	const QuorumOutlook *forecast = &view->outlook;
 	int			spare = forecast->reachable - forecast->needed;
 
 	http_buf_printf(body, "<p>%d of %d voters %s reachable", forecast->reachable, forecast->voters,
 					forecast->reachable == 1 ? "is" : "are");
-	if (serves && forecast->heir != QUORUM_NO_NODE)
+	if (serves && forecast->heir != QUORUM_NO_NODE &&
+		(spare <= 0 || fails_over_automatically(view)))
 		http_buf_printf(body, ", %d may fail.</p>\n", spare > 0 ? spare : 0);
 	else if (spare < 0)
 		http_buf_printf(body, ", %d are needed to elect a leader.</p>\n", forecast->needed);
@@ -130,7 +139,7 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 	add_headline(snapshot, report, body);
 	http_buf_append(body, "</h1>\n");
 	if (snapshot->is_member && !snapshot->view.removed)
-		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN, body);
+		add_voter_summary(&snapshot->view, report->health != HTTP_DOWN, body);
 	http_buf_append(body, "<ul>");
 	for (int i = 0; i < report->problem_count; i++)
 		add_problem(snapshot, &report->problems[i], body);
@@ -239,6 +248,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
 					member->is_leader ? "leader" : member->data_age_us > 0 ? "delayed standby" :
+					!reachable && member->member.kind == QUORUM_VOTER ? "voter" :
 					kinds[member->member.kind]);
 	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",
 					!reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||
@@ -264,7 +274,10 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 	http_buf_append(body, "</tbody>\n</table>\n");
 	if (snapshot->lease_reason != NULL)
 	{
-		http_buf_append(body, "<p>An unresponsive leader is replaced after ");
+		http_buf_append(body, fails_over_automatically(&snapshot->view) ?
+						"<p>An unresponsive leader is replaced after " :
+						"<p>If the leader failed now, no member would take over automatically. "
+						"The leader's lease lasts ");
 		http_buf_append_duration(body, snapshot->view.lease_us);
 		http_buf_append(body, ": ");
 		/* The original text is also a metric label, so it is reworded only here. */
@@ -300,7 +313,7 @@ describe_event(const char *event)
 		{"gate_closed", "refused writes"},
 		{"following", "streamed from the new leader"},
 		{"stepped_down", "stepped down"},
-		{"resigned", "resigned"},
+		{"resigned", "gave up the leadership"},
 		{"lease_lapsed", "lost its lease"},
 		{"leader_lost", "lost its leader"},
 	};
@@ -385,7 +398,7 @@ add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuf
 	if (first->detail[0] != '\0')
 	{
 		http_buf_append(body, ": ");
-		http_buf_append_html_escaped(body, first->detail);
+		http_buf_append_html_escaped(body, http_describe_event_detail(first->event, first->detail));
 	}
 	http_buf_append(body, "</p>\n");
 	add_failover_phases(snapshot, failover, body);
@@ -486,7 +499,7 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 {
 	const char *none = "";
 
-	http_buf_append(body, "<section aria-labelledby=\"findings\">\n<h2 id=\"findings\">Problems</h2>\n");
+	http_buf_append(body, "<section aria-labelledby=\"findings\">\n<h2 id=\"findings\">Checks</h2>\n");
 	if (snapshot->checked_at == 0)
 		http_buf_append(body, "<p class=\"quiet\">quorum.check() has not run yet.</p>\n");
 	else
@@ -495,8 +508,9 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
 		if (add_finding_rows(snapshot, report, "error", body) +
 			add_finding_rows(snapshot, report, "warning", body) == 0)
-			none = report->health != HTTP_HEALTHY ? "No other problems were found." : "None.";
-		http_buf_printf(body, "</tbody></table>\n<p class=\"ok\">%s</p>\n", none);
+			none = report->health == HTTP_HEALTHY ? "<p class=\"ok\">No problems were found.</p>\n" :
+				"<p class=\"quiet\">No other problems were found.</p>\n";
+		http_buf_printf(body, "</tbody></table>\n%s", none);
 		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
 							  "role=\"table\"><tbody role=\"rowgroup\">\n");
 		(void) add_finding_rows(snapshot, report, "ok", body);

@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 
+#include "core/quorum_words.h"
 #include "http/http.h"
 
 #define NASTY "<script>alert(\"1\")</script>'&\\\n\xff"
@@ -416,6 +417,19 @@ test_lease_reason(void)
 	snapshot.lease_reason = "the leader still measures";
 	test_claim(PAGE_HAS("is replaced after", "how quickly the members respond"),
 			   "the page says what the leader measures");
+	snapshot.view.manual_failover = true;
+	test_claim(PAGE_HAS("3 of 3 voters are reachable.", "no member would take over automatically") &&
+			   strstr(answered, "is replaced") == NULL, "with manual failover, it promises no replacement");
+	snapshot.view.manual_failover = snapshot.view.outlook.works = false;
+	test_claim(PAGE_HAS("3 of 3 voters are reachable.", "no member would take over automatically") &&
+			   strstr(answered, "is replaced") == NULL, "nor if an election would fail");
+	snapshot.view.members[2].heard = false;
+	find(0, "ok", "settings", "all is well");
+	test_claim(PAGE_HAS("Degraded: ", "class=\"quiet\">No other problems", "<div>voter</div>", "unreachable"),
+			   "an unreachable voter is not called a standby, and the checks are not green");
+	test_claim(strstr(http_describe_event_detail("leader_lost", quorum_loss_text(QUORUM_LOSS_RESIGNED)),
+					  "failed or stopped") != NULL,
+			   "a killed leader has not resigned");
 }
 
 static void
@@ -428,7 +442,7 @@ test_verdict(void)
 	snapshot.members[1].walsender_state = snapshot.members[2].walsender_state = "streaming";
 	find(0, "warning", "settings", "a warning");
 	test_claim(PAGE_HAS("class=\"healthy\"", "Healthy: a leads", "3 of 3 voters are reachable, 1 may fail",
-						"Problems", "a warning", "Members", "Recent leader changes"),
+						"Checks", "a warning", "Members", "Recent leader changes"),
 			   "first how the cluster is, then what is wrong, members, and old changes last");
 	snprintf(snapshot.restart_progress, sizeof(snapshot.restart_progress), "1 of 3 done, b restarts now");
 	test_claim(PAGE_HAS("Healthy: a leads", "Rolling restart: 1 of 3 done, b restarts now"), "and how far a rolling restart is");
@@ -461,7 +475,7 @@ test_verdict(void)
 	find(2, "error", "members", "b is not reachable, said a minute ago");
 	find(3, "error", "members", "bb is not reachable");
 	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable, 0 may fail", "b is unreachable", "Start the member",
-						"one more of the 2 reachable voters", "Problems", "bb is not") && strstr(answered, "a minute ago") == NULL,
+						"one more of the 2 reachable voters", "Checks", "bb is not") && strstr(answered, "a minute ago") == NULL,
 			   "who is missing is named, with what to do, once");
 	snapshot.view.members[1].member.left_out = true;
 	test_claim(PAGE_HAS("<strong>b is unreachable, and is out of sync</strong>"), "a lost server that is out of sync has not caught up");

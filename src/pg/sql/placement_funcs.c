@@ -185,7 +185,8 @@ pgq_get_survival(PG_FUNCTION_ARGS)
 /*
  * SQL function quorum.get_next_leader().  Returns one row: the member expected to win a failover,
  * how service would be degraded with it as leader, and whether that degradation is severe.  All are
- * NULL if there is no such member.
+ * NULL if no member could lead.  If the best candidate would not be elected now, because failover
+ * is paused or too few voters would remain, only the name is NULL.
  */
 Datum
 pgq_get_next_leader(PG_FUNCTION_ARGS)
@@ -199,7 +200,8 @@ pgq_get_next_leader(PG_FUNCTION_ARGS)
 	if (successor != NULL)
 		quorum_lacks_text(view->outlook.lacks, degradation, sizeof(degradation));
 	InitMaterializedSRF(fcinfo, 0);
-	pgq_row_add_text(&row, successor != NULL ? successor->member.name : NULL);
+	pgq_row_add_text(&row, successor != NULL && view->outlook.works ?
+					 successor->member.name : NULL);
 	pgq_row_add_text(&row, degradation);
 	pgq_row_add_bool(&row, successor != NULL && (view->outlook.lacks & QUORUM_DEGRADED_SEVERE) != 0,
 					 successor != NULL);
