@@ -70,6 +70,7 @@ typedef enum QuorumRefusal
 	QUORUM_REFUSAL_LEADER_ALIVE,	/* takeover rejected because a leader is still alive */
 	QUORUM_REFUSAL_CAN_ELECT,
 	QUORUM_REFUSAL_OTHER_SITE,	/* a learner at another site cannot become a voter */
+	QUORUM_REFUSAL_NO_ANSWER,	/* the new member never answered its invitation */
 	QUORUM_REFUSALS
 } QuorumRefusal;
 

@@ -171,7 +171,9 @@ take_back_invitation(QuorumNode *node, QuorumUpdate *update, int index, const ch
 	QuorumNodeId id = next.members[index].id;
 
 	quorum_assert(next.members[index].kind == QUORUM_LEARNER);
-	if (node->outcome.node_id == id)
+	if (node->outcome.node_id == id && reason == NULL)
+		quorum_outcome_failed(node, QUORUM_REFUSAL_NO_ANSWER);
+	else if (node->outcome.node_id == id)
 		quorum_outcome_told(node, reason);
 	for (int i = index; i + 1 < next.count; i++)
 		next.members[i] = next.members[i + 1];
@@ -215,7 +217,7 @@ invite_missing(QuorumNode *node, QuorumUpdate *update)
 			continue;
 		if (node->now.mono >= node->leading.invite_until)
 		{
-			take_back_invitation(node, update, i, "no server answered at that address");
+			take_back_invitation(node, update, i, NULL);
 			return;
 		}
 		invite = quorum_emit_message(node, update, QUORUM_MSG_INVITE, member->id);

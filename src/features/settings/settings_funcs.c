@@ -403,6 +403,10 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 		require_setting_allowed(setting);
 		settings = lappend(settings, setting);
 	}
+
+	/* The test is that of a member, which an ordinary server would fail for other reasons. */
+	if (settings != NIL && pgq_shared == NULL)
+		pgq_require_worker();
 	if (settings != NIL)
 		pgq_settings_require_startable_with_changes(settings);
 	else if (!pgq_preflight_can_start(problem))

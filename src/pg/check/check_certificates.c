@@ -154,7 +154,7 @@ check_quorum_port(PgqReportFinding report)
 	if (loaded && encrypted)
 		report("ok", NULL, NULL, "the quorum port is encrypted");
 	else if (loaded)
-		report("warning", "The cluster secret has the format of release 1.3.",
+		report("warning", "The cluster secret only authenticates, because it does not begin with \"pgq2-secret:\".",
 			   psprintf("Run: pg_quorum encrypt -D %s", DataDir),
 			   "traffic on the quorum port is not encrypted");
 	return loaded && encrypted;

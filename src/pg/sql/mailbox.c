@@ -28,6 +28,8 @@ pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
 	PgqRequest	outcome;
 
 	wait_for_outcome(put_request(wanted), timeout_us, &outcome);
+	if (outcome.failed && outcome.refusal == QUORUM_REFUSAL_NOT_DONE_YET)
+		pgq_raise_error_if_member_not_ready(outcome.node_id);
 	if (outcome.failed && outcome.refusal != QUORUM_REFUSAL_NONE)
 		pgq_raise_refusal_error(outcome.refusal, outcome.blocking_member, outcome.reason);
 	if (outcome.failed)

@@ -96,6 +96,43 @@ pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, con
 			 0));
 }
 
+/*
+ * Raise an ERROR that gives the cause, if the member with this ID is still waiting to join or to
+ * get its vote.  Called when a request about that member has timed out.
+ */
+void
+pgq_raise_error_if_member_not_ready(QuorumNodeId id)
+{
+	QuorumView *view = palloc(sizeof(QuorumView));
+	const QuorumMemberView *found = pgq_sql_view(view) ? quorum_view_find(view, id) : NULL;
+	const char *hint = "The server log of that member shows the cause.";
+	const char *detail;
+
+	if (found == NULL || found->member.kind != QUORUM_LEARNER ||
+		(quorum_member_joined(&found->member) && found->member.becomes == 0))
+		return;
+	if (!found->heard)
+	{
+		detail = psprintf("It does not answer at %s:%u", found->member.host, found->member.quorum_port);
+		hint = quorum_refusal_words(QUORUM_REFUSAL_NO_ANSWER)->hint;
+	}
+	else if (found->reason[0] != '\0')
+	{
+		detail = psprintf("It reports: %s", found->reason);
+		hint = "Correct the cause; the member keeps trying. It connects with its own quorum.conninfo, "
+			"and ignores primary_conninfo.";
+	}
+	else if (found->member.becomes == QUORUM_VOTER && found->stream_term != view->term)
+		detail = "It does not stream from this server yet";
+	else
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("%s", quorum_refusal_words(QUORUM_REFUSAL_NOT_DONE_YET)->message),
+			 errdetail("Member \"%s\" is not ready. %s.", found->member.name, detail),
+			 errhint("%s", hint)));
+}
+
 /* ---- servers that do not participate in a cluster ---------------------------------------- */
 
 /*
@@ -107,7 +144,7 @@ pgq_nonparticipant_hint(void)
 	if (pgq_shared == NULL)
 		return "Add pg_quorum to shared_preload_libraries, and restart.";
 	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && !pgq_is_member())
-		return "To create a cluster, call quorum.bootstrap() on the primary.";
+		return "To create a cluster, run \"pg_quorum init\" on the primary, or call quorum.bootstrap() there.";
 	if (pgq_shared->boot_membership == PGQ_STATE_FOREIGN)
 		return psprintf("Run \"pg_quorum rejoin -D %s\" on this host.", DataDir);
 	return "Correct the problem described in the detail, and restart.";
