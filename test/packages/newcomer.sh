@@ -2,15 +2,17 @@
 # newcomer.sh
 #	A new user on a bare Debian follows the README and the pages that it names, from the clone to a restored backup.
 #
-# With the network, as root.  The user has sudo and git, and 15 minutes.  Blocks come from the pages, and only names of
+# With the network, as root.  The user has sudo and git, and 20 minutes.  Blocks come from the pages, and only names of
 # directories and hosts are changed in them.
 
-limit=900
+limit=1200
 clone=/home/reader/pg_quorum
 
 apt-get update
 apt-get install -y --no-install-recommends sudo git
 useradd --create-home --shell /bin/bash reader
+# The default of Debian 13: the servers' user cannot see the clone.
+chmod 700 /home/reader
 echo 'reader ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/reader
 
 # block PAGE TEXT: the first block of that page with this text, without prompts.
@@ -39,8 +41,10 @@ soon()
 begin=$(date +%s)
 git clone -q /sources $clone
 chown -R reader: $clone
-block docs/quickstart.md 'sudo make drill' | as_reader
+block README.md 'sudo make drill' | as_reader
 reached 'first failover'
+block README.md 'sudo make test' | sed 's/$/ ONLY="sql 010"/' | as_reader
+reached 'some of the tests'
 
 block README.md 'sudo -iu postgres' | grep -v 'sudo -iu' | as_reader
 test -z "$(find $clone ! -user reader)"
