@@ -61,13 +61,15 @@ sub open_workspace
 		$( = $gid;
 		POSIX::setuid($uid) or die "setuid: $!\n";
 		die "still root\n" if $> == 0 || $< == 0;
+		@ENV{qw(USER LOGNAME)} = ($user, $user);
 
 		# Perl gives up its search for a module at a directory that it may not enter, such as a clone below a private home.
 		@INC = grep { ref || -x } @INC;
 	}
 	chdir '/';
-	delete @ENV{ grep { /^(?:PG|SUDO_)/ } keys %ENV };    # pg_quorum gives a token file to the user that SUDO_UID names
+	delete @ENV{ grep { /^(?:PG|SUDO_|LC_)/ } keys %ENV };    # pg_quorum gives a token file to the user that SUDO_UID names
 	$ENV{LC_ALL} = 'C';
+	$ENV{LANG} = 'C.UTF-8';                                    # PostgreSQL's test modules remove LC_ALL
 	$owner_pid = $$;
 	start_janitor();
 	return ($workspace, @copies);
