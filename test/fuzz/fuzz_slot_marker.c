@@ -8,6 +8,9 @@
 
 #include "../../src/pg/slotsync/slot_marker.c"	/* NOLINT(bugprone-suspicious-include) */
 
+/* The code that reads this setting on PostgreSQL 16 and later is linked, but never called here. */
+bool		EnableHotStandby;
+
 #define SLOT_NAME	"orders"
 #define MARKER_PATH SLOT_DIR "/" SLOT_NAME "/" LEADER_MARKER
 
