@@ -97,9 +97,9 @@ sub close_workspace
 {
 	my ($remove) = @_;
 	return if !defined $workspace || $$ != $owner_pid;
+	chdir '/';    # otherwise the janitor would end this process, too
 	close $janitor_pipe;
 	waitpid($janitor, 0);
-	chdir '/';
 	$network->unmount if $network;
 	File::Path::remove_tree($workspace) if $remove;
 	undef $workspace;
