@@ -23,7 +23,7 @@ my $hoarder = $cluster->session($plain);
 $hoarder->ask("DO \$\$ BEGIN $fill END \$\$", 60) // die $hoarder->error;
 $leader->safe_psql('postgres', 'BEGIN; LOCK t; COMMIT; INSERT INTO t VALUES (0)');
 my $outcome = $cluster->wait_until('replay meets the full lock table', sub {
-	return (slurp_file($plain->logfile) =~ /(FATAL: +out of shared memory|quorum: terminating process)/)[0];
+	return (slurp_file($plain->logfile) =~ /(FATAL: +out of shared memory|the session has filled the lock table)/)[0];
 });
 like($outcome, qr/out of shared memory/, 'a standby that is no member terminates no session for a lock');
 undef $hoarder;
