@@ -299,6 +299,7 @@ sub pairs_of_faults
 	heading('pairs of lasting faults in the simulator');
 	return if !command('the enumeration builds', @quiet, 'pairs-build');
 	commands($cores, map { [ "cluster $_, $pairs_percent % of the pairs", 'build/sim/quorum_pairs', '--percent', $pairs_percent, $_ ] } qw(3 2w 5));
+	command('slow votes beside a member that serves no stream', qw(build/sim/quorum_pairs --probed --vote 500 --seed 2 --only noserve:B 3));
 	return;
 }
 

@@ -321,6 +321,8 @@ quorum_standing_over(QuorumNode *node)
 	node->standing.round_ends_at = QUORUM_NEVER;
 	node->standing.unfit_since = 0;
 	node->standing.distrust_until = 0;
+	node->standing.followable = false;
+	node->standing.refusing_since = 0;
 	node->standing.requested_until = 0;
 	node->standing.withheld = false;
 	node->standing.lost_rounds = 0;

@@ -1,7 +1,7 @@
 /*
  * test_degradation.c
  *	  A leader leads as long as clients can work, and the one that serves them best leads: G2, G7,
- *	  G8, G9, E14.
+ *	  G8, G9, E14, E20.
  */
 #include "harness.h"
 
@@ -226,6 +226,69 @@ nobody_could_follow_it(void)
 	test_claim(host.view.outlook.heir == 2, "when it can be followed again it would lead");
 }
 
+/* The leader, member 3, reports that nobody can follow member 2, and resigns. */
+static void
+lose_leader_of_unfollowable(int voters, QuorumDegradation own, QuorumNodeId successor)
+{
+	QuorumMessage beat;
+
+	test_host_init(&host, voters);
+	(void) test_facts(&host);
+	beat = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	beat.sent_at = host.now.boot;
+	beat.gossip_count = 2;
+	beat.gossip[0] = (QuorumGossip) {.id = 1,.position = host.facts.position,.lacks = own};
+	beat.gossip[1] = (QuorumGossip) {.id = 2,.position = host.facts.position,
+	.lacks = QUORUM_DEGRADED_FOLLOWERS};
+	(void) test_message(&host, &beat);
+	beat = test_from(&host, 3, QUORUM_MSG_RESIGN, 1);
+	beat.role = QUORUM_ROLE_FOLLOWER;
+	beat.resign = successor != QUORUM_NO_NODE ? QUORUM_RESIGN_HANDED_OVER : QUORUM_RESIGN_WORKER_EXIT;
+	beat.node_id = successor;
+	(void) test_message(&host, &beat);
+}
+
+/* Return true if a member with so many more bytes of WAL gets a pre-vote after this many leases. */
+static bool
+gets_pre_vote(QuorumNodeId candidate, QuorumLsn ahead, int leases)
+{
+	QuorumMessage request;
+
+	(void) test_tick_at(&host, host.now.mono + leases * LEASE);
+	request = test_from(&host, candidate, QUORUM_MSG_PRE_VOTE_REQUEST, 1);
+	request.proposed_term = 2;
+	request.position = host.facts.position;
+	request.position.lsn += ahead;
+	return test_answer(&host, &request) == QUORUM_GRANTED;
+}
+
+static void
+unfollowable_candidate(void)
+{
+	lose_leader_of_unfollowable(3, 0, QUORUM_NO_NODE);
+	test_claim(!gets_pre_vote(2, 0, 20),
+			   "E20: a member that could serve refuses a pre-vote to one that nobody can follow");
+	test_claim(!gets_pre_vote(2, 0, 9), "... for as long as slow votes may take");
+	test_claim(gets_pre_vote(2, 0, 1), "... but not for ever, because the test may be outdated");
+	lose_leader_of_unfollowable(3, 0, QUORUM_NO_NODE);
+	test_claim(gets_pre_vote(2, 8, 0), "... and not if that one has more WAL and its vote is needed");
+	lose_leader_of_unfollowable(5, 0, QUORUM_NO_NODE);
+	test_claim(!gets_pre_vote(2, 8, 0) && gets_pre_vote(4, 8, 0), "three others can elect without it");
+	test_claim(gets_pre_vote(2, 8, 2), "... and have two leases for that");
+	lose_leader_of_unfollowable(3, QUORUM_DEGRADED_FOLLOWERS, QUORUM_NO_NODE);
+	test_claim(gets_pre_vote(2, 0, 0), "two members that cannot follow each other refuse nothing");
+	lose_leader_of_unfollowable(3, 0, 2);
+	test_claim(gets_pre_vote(2, 0, 0), "the target of a switchover is not refused");
+	lose_leader_of_unfollowable(3, 0, QUORUM_NO_NODE);
+	host.facts.lacks = QUORUM_DEGRADED_SESSIONS;
+	(void) test_facts(&host);
+	test_claim(gets_pre_vote(2, 0, 0), "a member that would not serve clients refuses nothing");
+	host.facts.lacks = 0;
+	host.facts.fsync_off = true;
+	(void) test_facts(&host);
+	test_claim(gets_pre_vote(2, 0, 0), "... nor does one that cannot be a candidate");
+}
+
 static void
 standbys_cannot_reach_each_other(void)
 {
@@ -398,6 +461,7 @@ main(void)
 	sessions_hang();
 	the_best_one_stands_first();
 	nobody_could_follow_it();
+	unfollowable_candidate();
 	standbys_cannot_reach_each_other();
 	tells_of_itself();
 	successor_is_tested_first();

@@ -71,8 +71,10 @@ faults_are_canonical(const SimOptions *options, const Fault *first, const Fault 
 
 /* Close the ports of "to" that the kind names, for connections of "from". */
 static void
-block_link(Sim *sim, FaultKind kind, SimNode *from, const SimNode *to)
+block_link(Cluster *cluster, FaultKind kind, SimNode *from, const SimNode *to)
 {
+	Sim		   *sim = cluster->sim;
+
 	if (kind != FAULT_WAL)
 	{
 		SimEvent   *event = sim_after(sim, sim->options.lease, SIM_EV_CONN_TIMEOUT, from);
@@ -84,6 +86,8 @@ block_link(Sim *sim, FaultKind kind, SimNode *from, const SimNode *to)
 	if (kind == FAULT_QUORUM || from == to)
 		return;
 	sim->no_wal[from->index][to->index] = true;
+	if (cluster->probed && !from->witness && !to->witness)
+		from->probe_failed |= 1U << to->index;
 	if (from->stream.source == to->index)
 		sim_stream_end(sim, from, from->stream.id);
 }
@@ -126,11 +130,11 @@ fault_inject(Cluster *cluster, const Fault *fault)
 			break;
 		case FAULT_NOSTREAM:
 			for (int i = 0; i < sim->options.nodes; i++)
-				block_link(sim, FAULT_WAL, node, &sim->nodes[i]);
+				block_link(cluster, FAULT_WAL, node, &sim->nodes[i]);
 			break;
 		case FAULT_NOSERVE:
 			for (int i = 0; i < sim->options.nodes; i++)
-				block_link(sim, FAULT_WAL, &sim->nodes[i], node);
+				block_link(cluster, FAULT_WAL, &sim->nodes[i], node);
 			break;
 		case FAULT_SESSIONS:
 			node->lacks = QUORUM_DEGRADED_SESSIONS;
@@ -146,9 +150,9 @@ fault_inject(Cluster *cluster, const Fault *fault)
 				start_copy(cluster, node);
 			break;
 		default:
-			block_link(sim, fault->kind, node, cluster->members[fault->b]);
+			block_link(cluster, fault->kind, node, cluster->members[fault->b]);
 			if (fault->both)
-				block_link(sim, fault->kind, cluster->members[fault->b], node);
+				block_link(cluster, fault->kind, cluster->members[fault->b], node);
 			break;
 	}
 }

@@ -20,7 +20,7 @@ typedef struct Served
 } Served;
 
 static const char *const result_names[RESULT_KINDS] = {
-	"serves", "none-can", "outvoted", "STALL", "CHURN", "BROKEN"
+	"serves", "none-can", "outvoted", "STALL", "MISELECTED", "CHURN", "BROKEN"
 };
 
 static Cluster cluster;
@@ -44,6 +44,8 @@ usage(void)
 			"  --seed N       of delays, ranks and the sample\n"
 			"  --loss N       percent of the messages on the quorum port that are lost\n"
 			"  --copy N       seconds that a slow copy takes\n"
+			"  --vote N       milliseconds that storing a vote may take\n"
+			"  --probed       members know at once from which members they cannot stream\n"
 			"  --percent N    run only a sample of the pairs\n"
 			"  --only TEXT    run only pairs with a fault whose name contains the text\n"
 			"  --verbose      print every result\n");
@@ -68,6 +70,7 @@ parse_options(int argc, char **argv)
 	static const struct option known[] = {
 		{"seed", required_argument, NULL, 's'}, {"loss", required_argument, NULL, 'l'},
 		{"copy", required_argument, NULL, 'c'}, {"percent", required_argument, NULL, 'p'},
+		{"vote", required_argument, NULL, 't'}, {"probed", no_argument, NULL, 'b'},
 		{"only", required_argument, NULL, 'o'}, {"verbose", no_argument, NULL, 'v'}, {0}
 	};
 	SimOptions *options = &cluster.options;
@@ -90,6 +93,10 @@ parse_options(int argc, char **argv)
 			options->loss_ppm = (int) number(optarg, 50) * 10000;
 		else if (option == 'c')
 			cluster.copy_time = number(optarg, 3600) * SIM_SECOND;
+		else if (option == 't')
+			cluster.slow_vote = number(optarg, 10000) * SIM_MS;
+		else if (option == 'b')
+			cluster.probed = true;
 		else if (option == 'p')
 			percent = number(optarg, 100);
 		else if (option == 'o')
@@ -205,5 +212,10 @@ main(int argc, char **argv)
 		for (Result result = 0; result < RESULT_KINDS; result++)
 			printf("%s %d%s", result_names[result], counts[result], result == RESULT_BROKEN ? "\n" : ", ");
 	}
-	return counts[RESULT_STALL] + counts[RESULT_CHURN] + counts[RESULT_BROKEN] > 0 ? SIM_LIVENESS : SIM_OK;
+	for (Result result = RESULT_STALL; result < RESULT_KINDS; result++)
+	{
+		if (counts[result] > 0)
+			return SIM_LIVENESS;
+	}
+	return SIM_OK;
 }

@@ -49,6 +49,8 @@ typedef struct Cluster
 	Sim		   *sim;
 	SimOptions	options;
 	SimTime		copy_time;		/* duration of FAULT_COPY, if its source stays */
+	bool		probed;			/* members know at once from which members they cannot stream */
+	SimTime		slow_vote;		/* longest time that storing a vote takes after the first fault */
 	SimNode    *members[SIM_NODES]; /* by letter */
 } Cluster;
 
@@ -58,6 +60,7 @@ typedef enum Result
 	RESULT_NONE_CAN,			/* no member could lead and commit */
 	RESULT_OUTVOTED,			/* one could, except for a voter's unacknowledged WAL (E3) */
 	RESULT_STALL,				/* from here on, failures: one could be elected and commit */
+	RESULT_MISELECTED,			/* one could, until a member known to serve no stream was elected */
 	RESULT_CHURN,				/* none could, and the term keeps rising */
 	RESULT_BROKEN,				/* a check of the simulator has failed */
 	RESULT_KINDS

@@ -93,18 +93,41 @@ is_copy_necessary(const Cluster *cluster)
 	return oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL | ORACLE_NO_COPY) == 0;
 }
 
+/* Return the standbys for which the probes of all other standbys have failed, as a bitmask. */
+static uint32_t
+find_unfollowable(const Cluster *cluster)
+{
+	uint32_t	found = 0;
+	int			servers = cluster->options.nodes - cluster->options.witnesses;
+
+	for (int i = 1; i < servers; i++)
+	{
+		int			failed = 0;
+
+		for (int j = 1; j < servers; j++)
+			failed += (int) (cluster->members[j]->probe_failed >> cluster->members[i]->index & 1);
+		if (failed > 0 && failed == servers - 2)
+			found |= 1U << cluster->members[i]->index;
+	}
+	return found;
+}
+
 /* Watch the commits after the second fault.  A necessary copy extends the bound when it is reached. */
 static void
-watch_commits(Cluster *cluster, int copies, Outcome *outcome)
+watch_commits(Cluster *cluster, int copies, uint32_t known_unfollowable, Outcome *outcome)
 {
 	Sim		   *sim = cluster->sim;
 	SimTime		began = sim->now;
 	SimTime		deadline = began + BOUND;
 	SimTime		failed_at = began;
+	QuorumTerm	first_term = sim->oracle.newest_term;
 	QuorumTerm	term_at_bound = 0;
+	char		could_before_election = 0;
 
 	while (sim->now < deadline + WATCH)
 	{
+		if (sim->oracle.newest_term == first_term)
+			could_before_election = oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL);
 		if (!step_commits(sim))
 			failed_at = sim->now;
 		if (failed_at == began + BOUND && sim->now == failed_at && copies > 0 && is_copy_necessary(cluster))
@@ -124,6 +147,9 @@ watch_commits(Cluster *cluster, int copies, Outcome *outcome)
 		}
 	}
 	judge_stall(cluster, term_at_bound, outcome);
+	if (outcome->result == RESULT_OUTVOTED && could_before_election != 0 &&
+		sim_leader(sim) != NULL && (known_unfollowable >> sim_leader(sim)->index & 1) != 0)
+		outcome->result = RESULT_MISELECTED;
 }
 
 /* Run the pair on a new cluster.  The simulator's own checks, such as for lost commits, apply too. */
@@ -132,6 +158,7 @@ pair_run(Cluster *cluster, const Pair *pair, Outcome *outcome)
 {
 	Sim		   *sim = cluster->sim;
 	bool		single = pair->second == pair->first;
+	uint32_t	unfollowable;
 
 	memset(outcome, 0, sizeof(*outcome));
 	sim_check_begin(sim);
@@ -142,10 +169,12 @@ pair_run(Cluster *cluster, const Pair *pair, Outcome *outcome)
 		return;
 	}
 	start_cluster(cluster);
+	sim->options.slow_vote = (SimRange) {0, cluster->slow_vote};
 	fault_inject(cluster, pair->first);
 	sim_run_until(sim, sim->now + pair->gap * SIM_SECOND);
+	unfollowable = pair->gap > 0 ? find_unfollowable(cluster) : 0;
 	if (!single)
 		fault_inject(cluster, pair->second);
 	watch_commits(cluster, (pair->first->kind == FAULT_COPY) +
-				  (!single && pair->second->kind == FAULT_COPY), outcome);
+				  (!single && pair->second->kind == FAULT_COPY), unfollowable, outcome);
 }

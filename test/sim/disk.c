@@ -36,6 +36,8 @@ sim_disk_write(Sim *sim, SimNode *node, const QuorumHardState *hard)
 	bool		arrives = !crash || sim_chance(sim, 500000);
 
 	node->busy += sim_fsync_time(sim, node);
+	if (sim->options.slow_vote.max > 0 && node->core.leader == QUORUM_NO_NODE)
+		node->busy += sim_draw(sim, sim->options.slow_vote);
 	if (sim->options.broken == SIM_BREAK_PERSIST && sim_chance(sim, 200000))
 	{
 		arrives = false;

@@ -137,7 +137,7 @@ sim_lacks_facts(const SimNode *node, QuorumFacts *facts)
 	facts->wal_unheld = node->unheld && node->phase == QUORUM_PHASE_PRIMARY;
 	for (int i = 0; i < SIM_NODES; i++)
 	{
-		if ((node->refuses >> i & 1) != 0 && i != node->index)
+		if (((node->refuses | node->probe_failed) >> i & 1) != 0 && i != node->index)
 			facts->refused_by[facts->refused_count++] = (QuorumNodeId) i + 1;
 	}
 }
