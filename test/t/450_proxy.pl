@@ -49,6 +49,16 @@ sub client
 	return join '', $code ? "$code: " : '', @said;
 }
 
+# Return the seconds until the next keepalive probe on the member's end of a session's connection.
+sub keepalive_due_in
+{
+	my ($session) = @_;
+	my $client = sprintf '0100007F:%04X', $session->{socket}->sockport;
+	my ($ticks) = slurp_file('/proc/net/tcp') =~ /^ *\d+: \S+ $client 01 \S+ 02:(\w+)/m;
+
+	return defined $ticks ? hex($ticks) / POSIX::sysconf(POSIX::_SC_CLK_TCK()) : -1;
+}
+
 # A session in the protocol itself, of a role that needs no password: its key comes with the greeting.
 sub wire
 {
@@ -343,6 +353,23 @@ if (!$busy)
 	$client->answer(time() + 60, '');
 	syswrite STDOUT, join ' ', map { $_ // '' } ($client->answer(time() + 60, ''))[ 0, 1 ];
 	POSIX::_exit(0);
+}
+
+# The session's TCP settings apply to the client's connection, so that a lost client releases its locks in time.
+{
+	my $probe_between = sub {
+		my ($session, $least, $most) = @_;
+		return is_eventually(sub { my $due = keepalive_due_in($session); $due > $least && $due <= $most ? 'in time' : $due }, 'in time', $_[3]);
+	};
+
+	on_leader('ALTER ROLE wire SET tcp_keepalives_idle = 300');
+	my $forwarded = wire($near);
+	$probe_between->($forwarded, 0, 300, "the role's keepalives apply to the client of a forwarded session");
+	on_leader('ALTER ROLE wire RESET tcp_keepalives_idle');
+	$forwarded->answer(time() + 20, QuorumQuery::simple('SET tcp_keepalives_idle = 30000'));
+	$probe_between->($forwarded, 29000, 30000, '... and so does a later SET');
+	$forwarded->answer(time() + 20, QuorumQuery::simple('SET tcp_keepalives_idle = 0'));
+	$probe_between->($forwarded, 0, 29000, '... or a return to the default');
 }
 
 # ---- TLS --------------------------------------------------------------------------------------------------

@@ -165,6 +165,11 @@ extern bool pgq_proxy_is_peer_unreachable(int sock);
 
 extern void pgq_proxy_arm_peer_check(void);
 
+#define PGQ_PROXY_TCP_REPORT_SIZE	64	/* enough for the name and the value of a TCP setting */
+
+extern void pgq_proxy_report_tcp_settings(void);
+extern void pgq_proxy_apply_tcp_setting(const char *body, size_t size);
+
 /* ---- proxy_notify_pid.c ---------------------------------------------------------------------- */
 
 extern void pgq_proxy_override_pid_in_notifications(uint32 pid);

@@ -278,6 +278,23 @@ update_pending_ready_count(const MessageTracker *tracker, char previous_type)
 		pending_ready_count++;
 }
 
+/* Collect the next part of a ParameterStatus message from the server, and act on a short one. */
+static void
+track_parameter_status(const char *bytes, uint32 size, bool is_last)
+{
+	static char body[PGQ_PROXY_TCP_REPORT_SIZE];
+	static size_t length = 0;
+
+	if (length + size <= sizeof(body))
+		memcpy(body + length, bytes, size);
+	length += size;
+	if (!is_last)
+		return;
+	if (length <= sizeof(body))
+		pgq_proxy_apply_tcp_setting(body, length);
+	length = 0;
+}
+
 /* Advance the tracker over forwarded bytes, updating pending_ready_count and xact_status. */
 static void
 track_messages(MessageTracker *tracker, const char *bytes, int size)
@@ -292,6 +309,8 @@ track_messages(MessageTracker *tracker, const char *bytes, int size)
 
 			if (tracker->type == 'Z')
 				xact_status = bytes[at];
+			else if (tracker->type == 'S' && tracker == &server)
+				track_parameter_status(bytes + at, here, here == tracker->body_remaining);
 			at += (int) here;
 			tracker->body_remaining -= here;
 			continue;
@@ -384,6 +403,8 @@ filter_startup_messages(bool from_leader, StringInfo received, StringInfo respon
 		received->cursor += (int) size + 1;
 		if (message[0] == 'E' && (!from_leader || is_shutdown_error(message + 5, size - 4)))
 			return STARTUP_RETRY;
+		if (message[0] == 'S')
+			pgq_proxy_apply_tcp_setting(message + 5, size - 4);
 		if (message[0] == 'K')
 		{
 			cancel_key.size = Min(size - 4, (uint32) sizeof(cancel_key.bytes));

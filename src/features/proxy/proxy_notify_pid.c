@@ -5,7 +5,8 @@
  * Drivers and applications recognize their own notifications by comparing the sender PID with that
  * of their session.  A forwarded client knows the PID of its backend on the proxy, to which it
  * sends cancel requests, but PostgreSQL reports the PID on the target.  The target's backend
- * therefore wraps PqCommMethods and substitutes the proxy's PID.
+ * therefore wraps PqCommMethods and substitutes the proxy's PID.  The same wrapper lets
+ * proxy_peer_loss.c send its messages before ReadyForQuery.
  */
 #include "postgres.h"
 
@@ -20,6 +21,7 @@
 #include "libpq/libpq.h"
 
 #define NOTIFICATION	'A'
+#define READY_FOR_QUERY	'Z'
 
 static const PQcommMethods *previous;
 static PGQ_FUNCTION_TABLE(PQcommMethods, methods);
@@ -32,6 +34,8 @@ putmessage_rewriting_pid(char type, const char *body, size_t size)
 	char	   *changed;
 	int			result;
 
+	if (type == READY_FOR_QUERY)
+		pgq_proxy_report_tcp_settings();
 	if (type != NOTIFICATION || size < sizeof(own) || memcmp(body, &own, sizeof(own)) != 0)
 		return previous->putmessage(type, body, size);
 	changed = palloc(size);

@@ -11,6 +11,10 @@
  * running a long statement.  We check the retransmission count instead, so that forwarded sessions
  * end if and only if the host is lost (rule J11).
  *
+ * The loss of the client's host is for the session's own TCP settings to detect.  They take effect
+ * on the target, which does not have the client's socket.  The target therefore reports them in
+ * ParameterStatus messages, and the proxy applies them.  Clients ignore those messages.
+ *
  * Runs in the backends at both ends.  proxy_io.c detects a leader that has been replaced.
  */
 #include "postgres.h"
@@ -20,6 +24,7 @@
 #include <sys/socket.h>
 
 #include "miscadmin.h"
+#include "utils/guc.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
@@ -40,6 +45,61 @@
 #define KEEPALIVE_IDLE_S		5
 #define KEEPALIVE_INTERVAL_S	1
 #define KEEPALIVE_COUNT			6
+
+/* The settings that PostgreSQL applies to the socket of a client.  For each, 0 means unset. */
+static const struct
+{
+	const char *name;
+	const int  *value;
+	int			(*apply) (int value, Port *port);
+}			tcp_settings[] = {
+	{"tcp_keepalives_idle", &tcp_keepalives_idle, pq_setkeepalivesidle},
+	{"tcp_keepalives_interval", &tcp_keepalives_interval, pq_setkeepalivesinterval},
+	{"tcp_keepalives_count", &tcp_keepalives_count, pq_setkeepalivescount},
+	{"tcp_user_timeout", &tcp_user_timeout, pq_settcpusertimeout},
+};
+
+/*
+ * On the target, send the TCP settings that have changed to the proxy.  Called before each
+ * ReadyForQuery message.
+ */
+void
+pgq_proxy_report_tcp_settings(void)
+{
+	static int	reported[lengthof(tcp_settings)];
+
+	for (size_t i = 0; i < lengthof(tcp_settings); i++)
+	{
+		char		body[PGQ_PROXY_TCP_REPORT_SIZE];
+		int			length;
+
+		if (*tcp_settings[i].value == reported[i])
+			continue;
+		reported[i] = *tcp_settings[i].value;
+		length = snprintf(body, sizeof(body), "%s%c%d", tcp_settings[i].name, '\0', reported[i]);
+		(void) pq_putmessage('S', body, length + 1);
+	}
+}
+
+/*
+ * On the proxy, examine the body of a ParameterStatus message from the target, and apply a TCP
+ * setting to the client's socket.  If the session has no value, this server's own one applies.
+ */
+void
+pgq_proxy_apply_tcp_setting(const char *body, size_t size)
+{
+	for (size_t i = 0; i < lengthof(tcp_settings); i++)
+	{
+		size_t		name_size = strlen(tcp_settings[i].name) + 1;
+		int			value;
+
+		if (size <= name_size || body[size - 1] != '\0' ||
+			memcmp(body, tcp_settings[i].name, name_size) != 0)
+			continue;
+		value = atoi(body + name_size);
+		(void) tcp_settings[i].apply(value > 0 ? value : *tcp_settings[i].value, MyProcPort);
+	}
+}
 
 /*
  * Return true if the peer has not acknowledged data on this TCP socket after LOST_AFTER_RETRANSMITS
