@@ -41,6 +41,11 @@ extern void pgq_reject_breaking_replication_role(Oid role);
 extern void pgq_reject_dropping_replication_role(Oid role);
 extern const char *pgq_password_expiry_date(const char *role);
 
+/* ---- warn_rejoin_database.c --------------------------------------------- */
+
+extern void pgq_warn_if_rejoin_database_is_altered(Oid database);
+extern void pgq_warn_if_rejoin_database_is_dropped(Oid class_id, Oid object_id);
+
 /* ---- cross_member_superuser_login.c --------------------------------------------------- */
 
 extern void pgq_delegated_auth_define_guc(void);

@@ -22,6 +22,7 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "catalog/pg_database.h"
+#include "miscadmin.h"
 #include "utils/acl.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -98,6 +99,31 @@ rank_database(Relation catalog, HeapTuple tuple, Oid role)
 	}
 	return strcmp(NameStr(((Form_pg_database) GETSTRUCT(tuple))->datname), "postgres") == 0 ?
 		RANK_POSTGRES : RANK_OTHER;
+}
+
+/*
+ * Return true if this row of pg_database is that of the database in quorum.conninfo, or has a grant
+ * to a replication role that needs one.  Must be called in a transaction.
+ */
+bool
+pgq_database_is_meant_for_members(HeapTuple tuple)
+{
+	char		value[PGQ_CONNINFO_VALUE_SIZE];
+	Relation	catalog;
+	Oid			role;
+	bool		is_granted;
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "dbname", value, sizeof(value));
+	if (strcmp(value, NameStr(((Form_pg_database) GETSTRUCT(tuple))->datname)) == 0)
+		return true;
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", value, sizeof(value));
+	role = get_role_oid(value, true);
+	if (!OidIsValid(role) || superuser_arg(role))
+		return false;
+	catalog = table_open(DatabaseRelationId, AccessShareLock);
+	is_granted = rank_database(catalog, tuple, role) == RANK_GRANTED;
+	table_close(catalog, AccessShareLock);
+	return is_granted;
 }
 
 /*

@@ -7,6 +7,8 @@
 
 #include "postgres.h"
 
+#include "access/htup.h"
+
 #define PGQ_DATABASES_MAX	16
 
 typedef struct PgqDatabaseList
@@ -16,6 +18,8 @@ typedef struct PgqDatabaseList
 } PgqDatabaseList;
 
 extern void pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *preferred);
+
+extern bool pgq_database_is_meant_for_members(HeapTuple tuple);
 
 extern void pgq_database_list_save(void);
 

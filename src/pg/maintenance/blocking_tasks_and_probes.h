@@ -25,12 +25,15 @@
 #define PGQ_TASK_PROBE_ALL				32	/* probe all members */
 #define PGQ_TASK_PROBE_ROTATING			64	/* periodic probe of a few members */
 #define PGQ_TASK_PROBE_BEST				128	/* find a usable successor before a planned stop */
+#define PGQ_TASK_REQUEST_PROBES			256	/* have the other members probe too */
 
 extern bool pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle);
 
 extern void pgq_maintenance_worker_start_if_due(void);
 
 extern void pgq_maintenance_probe_soon(void);
+
+extern void pgq_maintenance_probe_everywhere_soon(void);
 
 extern void pgq_maintenance_ignore_next_reload(void);
 
@@ -53,6 +56,8 @@ typedef enum PgqProbeScope
 } PgqProbeScope;
 
 extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
+
+extern void pgq_connection_probe_request_from_others(void);
 
 extern void pgq_connection_probe_on_login(const char *application_name);
 

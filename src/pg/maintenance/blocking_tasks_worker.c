@@ -157,7 +157,8 @@ pgq_maintenance_worker_start_if_due(void)
 	if (tasks != 0 && pgq_maintenance_worker_start(tasks, &handle))
 		lists_made = true;
 	else if ((tasks & PGQ_TASK_PROBE_ALL) != 0)
-		pgq_maintenance_probe_soon();
+		pg_atomic_fetch_or_u32(&pgq_shared->probe_soon,
+							   tasks & (PGQ_TASK_PROBE_ALL | PGQ_TASK_REQUEST_PROBES));
 }
 
 /*
@@ -178,6 +179,13 @@ void
 pgq_maintenance_probe_soon(void)
 {
 	pg_atomic_fetch_or_u32(&pgq_shared->probe_soon, PGQ_TASK_PROBE_ALL);
+}
+
+/* Like pgq_maintenance_probe_soon(), and have the other members probe too. */
+void
+pgq_maintenance_probe_everywhere_soon(void)
+{
+	pg_atomic_fetch_or_u32(&pgq_shared->probe_soon, PGQ_TASK_PROBE_ALL | PGQ_TASK_REQUEST_PROBES);
 }
 
 /*
@@ -305,6 +313,8 @@ pgq_maintenance_main(Datum arg)
 		report_follow_problem_to_leader();
 	if (DatumGetInt32(arg) & PGQ_TASK_SWITCH_SEGMENT)
 		switch_segment_if_many_timelines();
+	if (DatumGetInt32(arg) & PGQ_TASK_REQUEST_PROBES)
+		pgq_connection_probe_request_from_others();
 	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_BEST)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_BEST);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ALL)

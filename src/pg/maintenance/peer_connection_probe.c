@@ -53,7 +53,7 @@ static bool is_leader_candidate(const QuorumMemberView *member);
 static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
 static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
 static void publish_probe_result(const PgqProbeResult *result);
-static void announce_new_access_rules(const QuorumView *view, TimestampTz since);
+static void announce_new_access_rules(TimestampTz since);
 
 /*
  * Test whether this server could stream and rewind from the members selected by "scope", and
@@ -107,7 +107,7 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 		pgq_local_probe_run_all_tests(&result);
 	publish_probe_result(&result);
 	if (!result.best_first)
-		announce_new_access_rules(&view, Max(last.reloaded_at, PgStartTime));
+		announce_new_access_rules(Max(last.reloaded_at, PgStartTime));
 }
 
 static void
@@ -116,11 +116,32 @@ ignore_line(const char *line, void *arg)
 }
 
 /*
- * If this server has loaded a pg_hba.conf that was changed after "since", have the other members
- * probe it.  We log in to each with an application name that pgq_connection_probe_on_login() knows.
+ * Have the other members start a probe.  We log in to each with an application name that
+ * pgq_connection_probe_on_login() knows.  Runs in the maintenance worker.
  */
+void
+pgq_connection_probe_request_from_others(void)
+{
+	static QuorumView view;
+
+	if (!pgq_shmem_copy_view(&view))
+		return;
+	for (int i = 0; i < view.member_count; i++)
+	{
+		const QuorumMember *member = &view.members[i].member;
+		PgqSource	source = {0};
+
+		if (view.members[i].is_self || !view.members[i].heard || member->pg_port == 0 ||
+			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
+			continue;
+		pgq_conninfo_add(&source.conninfo, "application_name", NEW_RULES_APPLICATION);
+		(void) pgq_rejoin_peer_run_sql_with_callback(&source, "", NULL, ignore_line, NULL);
+	}
+}
+
+/* If this server has loaded a pg_hba.conf that was changed after "since", have the others probe. */
 static void
-announce_new_access_rules(const QuorumView *view, TimestampTz since)
+announce_new_access_rules(TimestampTz since)
 {
 	struct stat file;
 	TimestampTz changed_at;
@@ -128,17 +149,8 @@ announce_new_access_rules(const QuorumView *view, TimestampTz since)
 	if (stat(HbaFileName, &file) != 0)
 		return;
 	changed_at = time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000;
-	for (int i = 0; i < view->member_count && changed_at > since && changed_at <= PgReloadTime; i++)
-	{
-		const QuorumMember *member = &view->members[i].member;
-		PgqSource	source = {0};
-
-		if (view->members[i].is_self || !view->members[i].heard || member->pg_port == 0 ||
-			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
-			continue;
-		pgq_conninfo_add(&source.conninfo, "application_name", NEW_RULES_APPLICATION);
-		(void) pgq_rejoin_peer_run_sql_with_callback(&source, "", NULL, ignore_line, NULL);
-	}
+	if (changed_at > since && changed_at <= PgReloadTime)
+		pgq_connection_probe_request_from_others();
 }
 
 /* Start a probe if another member announces new access rules.  Called at a walsender's login. */
