@@ -211,6 +211,8 @@ cmd_set(int argc, char **argv)
 		return refuse_usage("set", "no change was specified",
 							"Use --kind, --address, --zone, --site, --preferred or --no-preferred.");
 	leader = survey_connect_leader_or_exit(&survey, &admin.common, 0);
+	if (admin.kind != NULL && strcmp(admin.kind, "learner") == 0)
+		admin_warn_about_lost_vote(survey, survey_find_member(survey, admin.argument));
 	if (admin.address != NULL &&
 		!set_one(&admin, leader, "SELECT quorum.set_member_address($1, $2, $3::interval)",
 				 admin.address))

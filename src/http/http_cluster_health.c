@@ -161,6 +161,22 @@ check_redundancy(const HttpCluster *cluster, HttpHealthReport *report)
 }
 
 /*
+ * Return the warning for a change that leaves so many voters, or NULL if a failover remains
+ * possible.  Every command and function that takes a vote away uses this check.
+ */
+const char *
+http_warning_about_remaining_voters(int voters, int reachable, int reachable_with_data)
+{
+	if (voters < 3)
+		return "with fewer than three voters, the cluster cannot survive the loss of a voter";
+	if (reachable - 1 <= voters / 2)
+		return "until the unreachable voters return, the cluster cannot survive the loss of a voter";
+	if (reachable_with_data < 2)
+		return "with only one reachable voter that has data, the cluster cannot survive its loss";
+	return NULL;
+}
+
+/*
  * Determine the health of a cluster and fill in the report.  Notes follow all other problems.
  * Problem texts are copied into the report, but names point to the caller's strings.
  */

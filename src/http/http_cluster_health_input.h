@@ -81,6 +81,9 @@ typedef struct HttpHealthReport
 extern HttpProblem *http_report_add(HttpHealthReport *report, HttpProblemKind kind,
 									const char *member, const char *detail);
 
+extern const char *http_warning_about_remaining_voters(int voters, int reachable,
+													   int reachable_with_data);
+
 extern void http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *report);
 
 #endif							/* PGQ_HTTP_CLUSTER_HEALTH_INPUT_H */

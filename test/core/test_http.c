@@ -599,11 +599,23 @@ test_failovers(void)
 	test_claim(http_find_recent_leader_changes(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
 }
 
+static void
+test_remaining_voters(void)
+{
+	test_claim(http_warning_about_remaining_voters(3, 3, 2) == NULL &&
+			   http_warning_about_remaining_voters(5, 4, 4) == NULL,
+			   "a change that leaves a spare voter and a successor needs no warning");
+	test_claim(http_warning_about_remaining_voters(2, 2, 2) != NULL, "two voters do");
+	test_claim(http_warning_about_remaining_voters(4, 3, 3) != NULL, "... and so does a bare majority");
+	test_claim(http_warning_about_remaining_voters(3, 3, 1) != NULL, "... or one server with witnesses");
+}
+
 int
 main(void)
 {
 	test_requests();
 	test_refused();
+	test_remaining_voters();
 	test_addresses();
 	test_health();
 	test_tags();

@@ -101,3 +101,41 @@ admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost)
 	PQclear(result);
 	return NULL;
 }
+
+/*
+ * Print a warning if no failover is possible with so many voters.
+ */
+void
+admin_warn_about_remaining_voters(int voters, int reachable, int reachable_with_data)
+{
+	const char *warning = http_warning_about_remaining_voters(voters, reachable, reachable_with_data);
+
+	if (warning == NULL)
+		return;
+	pg_log_warning("%s", warning);
+	pg_log_warning_detail("The cluster needs a majority of its voters to elect a leader.");
+}
+
+/*
+ * Print a warning if no failover is possible once this member has lost its vote.  "leaving" may be
+ * NULL.
+ */
+void
+admin_warn_about_lost_vote(const Survey *survey, const Member *leaving)
+{
+	int			reachable = 0;
+	int			with_data = 0;
+
+	if (leaving == NULL || strcmp(leaving->kind, "learner") == 0)
+		return;
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (member == leaving || !member->reachable || member->cut_off)
+			continue;
+		reachable += strcmp(member->kind, "learner") != 0;
+		with_data += strcmp(member->kind, "voter") == 0;
+	}
+	admin_warn_about_remaining_voters(survey->voters - 1, reachable, with_data);
+}

@@ -56,6 +56,10 @@ extern PGconn *admin_get_conn_with_execute_privilege(const Survey *survey, const
 
 extern PGresult *admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost);
 
+extern void admin_warn_about_remaining_voters(int voters, int reachable, int reachable_with_data);
+
+extern void admin_warn_about_lost_vote(const Survey *survey, const Member *leaving);
+
 /*
  * Perform a switchover, wait until the new leader accepts writes, and print how long it took.
  * "seconds" is the timeout, or 0 for the default.  Returns the name of the new leader, or NULL

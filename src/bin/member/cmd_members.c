@@ -35,11 +35,7 @@ confirm(const Survey *survey, const Member *member, bool yes)
 
 	printf("removing %s (%s, %s) would leave %d of %d voters\n", member->name, member->kind,
 		   member->state, voters, survey->voters);
-	if (voters < 3)
-	{
-		pg_log_warning("with fewer than three voters, the cluster cannot survive the loss of a voter");
-		pg_log_warning_detail("The cluster needs a majority of its voters to elect a leader.");
-	}
+	admin_warn_about_lost_vote(survey, member);
 	return yes || ask_yes("Remove the member?");
 }
 

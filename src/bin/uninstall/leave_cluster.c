@@ -17,6 +17,7 @@
 #include "bin/cluster/leader_connection.h"
 #include "bin/member/inherit_attributes.h"
 #include "shared/conninfo_builder.h"
+#include "bin/cluster/admin_function_call.h"
 #include "shared/libpq_env.h"
 
 #define REMOVE_SECONDS	60
@@ -99,7 +100,10 @@ connect_as_member(const Uninstall *uninstall, const char *database)
 	pgq_conninfo_init(&builder, uninstall_current_setting(uninstall, "quorum.conninfo"), NULL, NULL);
 	pgq_conninfo_add_server(&builder, uninstall->primary_host, atoi(uninstall->primary_port), NULL);
 	pgq_conninfo_add(&builder, "dbname", database);
-	pgq_conninfo_add(&builder, "options", SAFE_SESSION_OPTIONS " -c quorum.connect_to=here");
+
+	/* The server would repeat the warning of plan_standby_removals(). */
+	pgq_conninfo_add(&builder, "options",
+					 SAFE_SESSION_OPTIONS " -c quorum.connect_to=here -c client_min_messages=error");
 	pgq_conninfo_add(&builder, "target_session_attrs", "primary");
 	libpq_env_hide();
 	conn = connect_with(builder.text, NULL);
@@ -176,6 +180,8 @@ plan_standby_removals(Uninstall *uninstall, const PGresult *members, int self)
 		}
 	}
 	plan_removal(uninstall, members, self, " (this server)");
+	if (has_kind(members, self, "voter"))
+		admin_warn_about_remaining_voters(voters, Min(reachable, voters), reachable_with_data);
 }
 
 static bool
