@@ -15,6 +15,7 @@
 #include "access/xlogdefs.h"
 #include "storage/lwlock.h"
 
+#include "base/shmem.h"
 #include "base/try_catch.h"
 #include "prewarm.h"
 #include "wal/noop_record.h"
@@ -110,7 +111,7 @@ pgq_prewarm_redo(XLogReaderState *record)
 
 	for (int kind = 0; kind < (int) lengthof(magic); kind++)
 	{
-		if (pgq_noop_match(record, magic[kind], PGQ_MAGIC_SIZE + 1))
+		if (pgq_noop_match(record, magic[kind], PGQ_MAGIC_SIZE + 1) && pgq_is_member())
 			redo_payload_catching_errors((RecordPayload) {kind, data + PGQ_MAGIC_SIZE,
 														  length - PGQ_MAGIC_SIZE});
 	}

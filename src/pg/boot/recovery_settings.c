@@ -39,16 +39,27 @@ static bool is_too_small(void);
 static bool read_needed(int *needed);
 static int	in_force(int setting);
 
-void
-pgq_recovery_settings_init(void)
+/*
+ * Return true if we raise this server's settings to what its WAL needs: it has a member's state
+ * file, or the pg_quorum command has made it.  Can be called before shared memory exists.
+ */
+bool
+pgq_recovery_settings_are_managed(void)
 {
 	static QuorumHardState hard;
 	char		why[QUORUM_REASON_SIZE];
+
+	return pgq_state_read(&hard, why) != PGQ_NO_MEMBER || is_own_copy();
+}
+
+void
+pgq_recovery_settings_init(void)
+{
 	int			needed[PGQ_RECOVERY_SETTINGS];
 
 	pgq_log_watch_register(PGQ_LOG_EVENT_REPLAY_STOPPED, on_replay_stopped);
 
-	if (!EnableHotStandby || (pgq_state_read(&hard, why) == PGQ_NO_MEMBER && !is_own_copy()))
+	if (!EnableHotStandby || !pgq_recovery_settings_are_managed())
 		return;
 	(void) read_needed(needed);
 	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)

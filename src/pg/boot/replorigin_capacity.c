@@ -81,7 +81,7 @@ pgq_raise_replication_origin_limit_if_needed(void)
 						   CAPACITY_MAX);
 	if (pgq_file_read(CAPACITY_FILE, text, sizeof(text)) > 0)
 		needed = Max(needed, Min(atoi(text), CAPACITY_MAX));
-	if (current_origin_capacity() >= needed)
+	if (current_origin_capacity() >= needed || !pgq_recovery_settings_are_managed())
 		return;
 	ereport(LOG,
 			(errmsg("quorum: raising \"%s\" to %d from its configured value %d", PGQ_ORIGINS_SETTING, needed, current_origin_capacity()),

@@ -80,7 +80,7 @@ pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record)
 	pid_t		owner;
 	Oid			database;
 
-	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP)
+	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP || !pgq_is_member())
 		return;
 	database = ((const xl_dbase_drop_rec *) XLogRecGetData(record))->db_id;
 	terminate_database_sessions(database);

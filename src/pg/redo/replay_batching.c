@@ -65,7 +65,7 @@ pgq_replay_batching_after_xact_redo(XLogReaderState *record)
 	static uint64 caught_up_at = 0;
 	uint64		now;
 
-	if (!pgq_optimize_recovery)
+	if (!pgq_optimize_recovery || !pgq_is_member())
 		return;
 	if (waits_for_apply(record))
 		pgq_replay_batching_suspend();
