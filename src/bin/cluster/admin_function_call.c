@@ -108,7 +108,8 @@ admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost)
 void
 admin_warn_about_remaining_voters(int voters, int reachable, int reachable_with_data)
 {
-	const char *warning = http_warning_about_remaining_voters(voters, reachable, reachable_with_data);
+	const char *warning =
+		http_warning_about_remaining_voters(voters, reachable, reachable_with_data);
 
 	if (warning == NULL)
 		return;

@@ -91,7 +91,8 @@ pgq_warn_if_rejoin_database_is_altered(Oid database)
 	if (row == NULL)
 		return;
 	catalog = table_open(DatabaseRelationId, AccessShareLock);
-	ScanKeyInit(&key, Anum_pg_database_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(database));
+	ScanKeyInit(&key, Anum_pg_database_oid, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(database));
 	scan = systable_beginscan(catalog, DatabaseOidIndexId, true, SnapshotSelf, 1, &key);
 	changed = systable_getnext(scan);
 	before = (const FormData_pg_database *) GETSTRUCT(row);

@@ -65,7 +65,9 @@ pgq_replay_batching_after_xact_redo(XLogReaderState *record)
 	static uint64 caught_up_at = 0;
 	uint64		now;
 
-	if (!pgq_optimize_recovery || !pgq_is_member())
+	if (!pgq_is_member())
+		return;
+	if (!pgq_optimize_recovery)
 		return;
 	if (waits_for_apply(record))
 		pgq_replay_batching_suspend();
