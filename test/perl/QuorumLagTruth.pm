@@ -8,7 +8,7 @@ package QuorumLagTruth;
 use strict;
 use warnings;
 
-use List::Util qw(first max);
+use List::Util qw(first max min);
 use Time::HiRes qw(time);
 
 sub new
@@ -99,12 +99,11 @@ sub at_least
 sub at_most
 {
 	my ($self, $name, $from, $to, $slack) = @_;
-	my $history = $self->{shown}{$name};
-	my $before = first { $_->{at} < $from } reverse @$history;
-	my $long_before = first { $_->{at} < $from - $slack } reverse @$history;
+	my $before = first { $_->{at} < $from - $slack } reverse @{ $self->{shown}{$name} };
 	my $missing = first { $_->{id} > $before->{id} } @{ $self->{commits} };
 
-	return ($self->_wal_end_bound - $long_before->{lsn}, $slack + $to - ($missing && $missing->{sent_at} < $from ? $missing->{sent_at} : $from));
+	# The report may be based on a sample from shortly before the missing commit.
+	return ($self->_wal_end_bound - $before->{lsn}, $to - min($from - $slack, $missing ? $missing->{sent_at} - $slack / 3 : ()));
 }
 
 1;

@@ -5,7 +5,7 @@
 #
 #	SEED=1         the seed of the faults and the load
 #	MINUTES=10     how long to draw faults; the default is two pairs of faults
-#	RELEASED=n1    these members run release 1.5, and their reports are ignored; "all" checks the reports of that release
+#	OLD=n1         these members run release 1.5, and their reports are ignored; "all" checks the reports of that release
 
 use QuorumSites;
 use QuorumTest;
@@ -23,7 +23,7 @@ my $delay = 3;              # of the delayed standby
 my $round_seconds = 0.2;
 my $quiet_seconds = 5;      # after the faults, until the reports must be exact again
 my $seed = $ENV{SEED} // 1;
-my $released = $ENV{RELEASED} // '';
+my $released = $ENV{OLD} // '';
 
 # ---- the cluster ---------------------------------------------------------------------------
 
@@ -134,6 +134,15 @@ sub compare
 	return;
 }
 
+# Return true if "status" may have had only the values of release 1.5 for this report.
+sub may_be_from_release
+{
+	my ($report) = @_;
+	my $member = first { $_->{quorum_name} eq $report->{member} } $cluster->nodes;
+
+	return $report->{source} eq 'status' && $released && $released ne 'all' && (runs_release($member) || !is_up($member));
+}
+
 # Read the frequent reports of all members, and the expensive ones of one member in turn.
 sub round
 {
@@ -142,7 +151,7 @@ sub round
 	my @asked = grep { is_up($_) && (!runs_release($_) || $released eq 'all') } $cluster->nodes, $witness;
 	my $chosen = $asked[ ++$rounds % @asked ];
 
-	push @more, \&QuorumLagReports::from_status_command if $rounds % 11 == 0 && !runs_release($leader // $witness);
+	push @more, \&QuorumLagReports::from_status_command if $rounds % 11 == 0;
 	@more = () if $chosen == $witness;
 	find_leader();
 	$truth->write_row($leader, $load);
@@ -152,7 +161,7 @@ sub round
 
 	# An overloaded machine can replace the leader without any fault.
 	$sound &&= find_leader() && $began - $term_changed_at > $quiet_seconds;
-	compare($_, $sound) for grep { $observed{ $_->{member} } } @reports;
+	compare($_, $sound) for grep { $observed{ $_->{member} } && !may_be_from_release($_) } @reports;
 	sleep(max(0, $began + $round_seconds - time()));
 	return $sound;
 }
@@ -268,7 +277,7 @@ my @episodes = map {
 @episodes = map { +{ faults => $_, seconds => 6, loads => [ 20_000, 20_000, 0 ] } }
   [ [ 'stalled receiver', 2 ], [ 'paused replay', 5 ] ], [ [ 'crash', 0 ], [ 'cut stream', 3 ] ] if !$ENV{MINUTES};
 
-$cluster->let_lead($voters[0]) if $released;
+$cluster->wait_until('n1 leads', sub { $cluster->leader == $voters[0] || do { $cluster->on_leader(q{SELECT quorum.switchover('n1')}); 0 } });
 $cluster->wait_until('one learner cascades', sub { $cluster->on_leader(q{SELECT count(*) FROM quorum.members WHERE upstream IN ('n4', 'n5')}) eq '1' });
 $cluster->{kept} = {};
 $load = 20_000;

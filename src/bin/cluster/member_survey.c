@@ -206,6 +206,24 @@ member_get_members_view_column(const Member *member, const char *column)
 }
 
 /*
+ * Return the member's lag in seconds, or NULL if it is unknown.  A leader of release 1.5 or earlier
+ * can understate that time, so the member's own value is used if it is larger or unknown.
+ */
+const char *
+member_get_lag_seconds(const Member *member)
+{
+	const char *reported = member_get_members_view_column(member, "lag_seconds");
+	const Endpoint *e = member->endpoint;
+	int			row = e != NULL ? find_member_row(e, member->name) : -1;
+	const char *own;
+
+	if (reported == NULL || row < 0)
+		return reported;
+	own = result_field(e->results[1], row, "lag_seconds");
+	return own == NULL || atof(own) > atof(reported) ? own : reported;
+}
+
+/*
  * Return a column of the member's own quorum.status.  Returns NULL if the member did not respond,
  * the value is null or the column does not exist.
  */
