@@ -251,8 +251,8 @@ my %faults = (
 	'stalled sender' => sub { suspend_processes((walsender_of($_[0]))[0] // ()) },
 	'stalled replay' => sub { suspend_titled($_[0], qr/startup/) },
 	'stalled quorum worker' => sub { suspend_titled($_[0], QuorumProcesses::worker_title()) },
-	'cut stream' => sub { drop_packets((walsender_of($_[0]))[1], '') },
-	'slow stream' => sub { drop_packets((walsender_of($_[0]))[1], 'limit rate over 70 kbytes/second') },
+	'cut stream' => sub { drop_packets((walsender_of($_[0]))[1] // 0, '') },
+	'slow stream' => sub { drop_packets((walsender_of($_[0]))[1] // 0, 'limit rate over 70 kbytes/second') },
 	'cut heartbeats' => sub { drop_packets($_[0]{quorum_port}, '') },
 	'paused replay' => sub {
 		my ($node) = @_;
@@ -303,6 +303,7 @@ while (time() < $until && (my $episode = shift @episodes))
 	check_sound_cluster('QuorumCheckWarning', 'QuorumCheckError');
 }
 
+delete $cluster->{kept};
 note(sprintf 'figure: seed %s: %d episodes, %d rounds, %d commits, %d reports; the largest true lag was over %.0f s',
 	$seed, $episode_count, $rounds, $truth->commit_count, List::Util::sum(values %compared), $largest_lag) if $ENV{MINUTES};
 cmp_ok($largest_lag, '>', 1, 'members have really been behind');
