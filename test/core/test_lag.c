@@ -192,29 +192,51 @@ test_standby(void)
 }
 
 static void
-test_queued_heartbeats(void)
+test_heartbeat_age(void)
 {
 	QuorumMessage beat;
 
 	follow();
 	pass_time(100 * MS);
 	beat = heartbeat(2, 1, 1000, 1000);
+	beat.gossip[0].data_age_us = quorum_lag_encode_data_age(SECOND);
 	host.now.boot += 60 * SECOND;
 	(void) test_message(&host, &beat);
 	test_claim(reports(1, UNKNOWN, 60 * SECOND), "a heartbeat from before a suspension of the host is old");
+	test_claim(!lag_of(3).time_known || lag_of(3).time_us > 60 * SECOND, "... and so is the data age in it");
+
+	/* The leader's clock is 1 % slow, which makes each heartbeat look older than the last. */
+	follow();
+	for (QuorumTime slow = 10 * MS; slow < 2 * LEASE; slow += 10 * MS)
+	{
+		pass_time(SECOND);
+		beat = heartbeat(2, 1, 1000, 1000);
+		beat.sent_at -= slow;
+		(void) test_message(&host, &beat);
+	}
+	test_claim(reports(1, 0, 0), "drifting clocks do not make the lag unknown");
 }
 
 static void
 test_new_term(void)
 {
+	QuorumMessage beat;
+
 	follow();
 	pass_time(SECOND);
 	hear(3, 2, 800, 0);
 	test_claim(reports(2, UNKNOWN, SECOND) && reports(1, UNKNOWN, SECOND),
 			   "after a leader change, the time of a member without the new WAL keeps growing");
+	local = (QuorumLocalWal) {5000, 5000};
+	beat = heartbeat(3, 2, 800, 0);
+	beat.gossip_count = 1;
+	beat.gossip[0] = (QuorumGossip) {.id = 2,.position = {2, 800},.replay_lsn = 800};
+	(void) test_message(&host, &beat);
+	test_claim(reports(1, UNKNOWN, SECOND) && reports(2, 0, 0), "... and its own WAL is not taken for the leader's");
+	local = (QuorumLocalWal) {0, 0};
 	host.facts.replay_lsn = 700;
 	(void) test_facts(&host);
-	test_claim(reports(1, UNKNOWN, UNKNOWN), "... unless its replay has begun again");
+	test_claim(reports(1, UNKNOWN, UNKNOWN), "the time is unknown when replay has begun again");
 }
 
 int
@@ -224,7 +246,7 @@ main(void)
 	test_earlier_timeline();
 	test_delayed_standby();
 	test_standby();
-	test_queued_heartbeats();
+	test_heartbeat_age();
 	test_new_term();
 	return test_done();
 }
