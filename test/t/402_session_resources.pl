@@ -189,6 +189,8 @@ for my $batch (1 .. 200)
 	$creator->ask(qq{DO \$\$ BEGIN FOR i IN 1 .. 100 LOOP EXECUTE format('CREATE VIEW many${batch}_%s AS SELECT', i); END LOOP; END \$\$}, 60);
 	last if $creator->error || !standbys_replay() || $cluster->log_since($other, $size) =~ $suspended;
 }
+my ($bystander) = tenant($leader);
+$bystander->ask($_) for 'BEGIN', 'SELECT pg_current_xact_id()';
 $rewriter->ask($_) for 'BEGIN', 'ALTER TABLE rewritten ALTER n TYPE bigint';
 $leader->safe_psql('postgres', 'DROP DATABASE doomed_later');
 undef $creator;
@@ -206,7 +208,7 @@ SKIP:
 		$cluster->ask($other, $read);
 		like($cluster->{last_error}, qr/cannot read tables while WAL replay lacks a lock/, "... and rejects $read until each transaction that lacks a lock has ended");
 	}
-	is(ask($other, 'SELECT count(*) FROM quorum.status'), 1, '... but shows its status');
+	like_eventually(sub { ask($other, 'SELECT reason FROM quorum.status') }, qr/^not used for reads: its lock table is full/, '... and reports that it takes no readers');
 	$other->safe_psql('postgres', 'ALTER SYSTEM SET max_standby_streaming_delay = 0; SELECT pg_reload_conf()');
 
 	# The startup process does not reload while it waits for a conflicting transaction.
@@ -214,9 +216,9 @@ SKIP:
 	$reader->ask($_) for 'BEGIN', 'LOCK rewritten IN ACCESS SHARE MODE';
 }
 $rewriter->ask('COMMIT');
-ok(comes(sub { ask($other, 'SELECT count(*) FROM t, rewritten') eq '2' }), '... and then serves queries again');
+ok(comes(sub { ask($other, 'SELECT count(*) FROM t, rewritten') eq '2' }), '... and then serves queries again, although another transaction is still open');
 is(ask($other, q{SELECT count(*) FROM pg_locks WHERE relation = 'rewritten'::regclass}), 0, '... but not to a transaction that has opened a table meanwhile');
-undef $_ for $reader, $rewriter;
+undef $_ for $reader, $rewriter, $bystander;
 
 # ---- space that is freed when the session ends ----
 

@@ -31,7 +31,7 @@ extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 /* ---- redo_lock_table_full.c ----------------------------------------------------- */
 
 extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
-extern void pgq_redo_locks_resume_queries(void);
+extern void pgq_redo_locks_resume_queries(TransactionId oldest_running);
 extern void pgq_redo_locks_check_query(List *range_table);
 extern bool pgq_redo_locks_replay(XLogReaderState *record);
 extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);

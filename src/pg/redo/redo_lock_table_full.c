@@ -30,6 +30,7 @@
 #include "postmaster/startup.h"
 #include "storage/lock.h"
 #include "storage/standby.h"
+#include "utils/hsearch.h"
 
 #include "base/compat.h"
 #include "base/session_with_most_locks.h"
@@ -40,9 +41,9 @@
 #define POLL_US					10000
 #define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* total wait for sessions to exit */
 
-/* The range of XIDs that may lack a lock.  Valid only while queries are suspended. */
-static TransactionId first_unlocked_xid = InvalidTransactionId;
-static TransactionId last_unlocked_xid = InvalidTransactionId;
+/* The set of XIDs that lack a lock, or NULL unless queries are suspended. */
+static HTAB *unlocked_xids = NULL;
+static TransactionId awaited_xid;	/* one of them; the set is searched when it has ended */
 
 static bool
 has_ended(TransactionId xid)
@@ -84,7 +85,7 @@ acquire_evicting_sessions(const LOCKTAG *tag)
 static bool
 acquire_for_relation(const LOCKTAG *tag)
 {
-	return TransactionIdIsValid(last_unlocked_xid) ?
+	return unlocked_xids != NULL ?
 		pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL :
 		acquire_evicting_sessions(tag);
 }
@@ -103,14 +104,15 @@ end_open_transactions(void)
 static void
 suspend_queries(TransactionId xid)
 {
-	if (TransactionIdIsValid(last_unlocked_xid))
-	{
-		first_unlocked_xid = TransactionIdOlder(first_unlocked_xid, xid);
-		if (TransactionIdFollows(xid, last_unlocked_xid))
-			last_unlocked_xid = xid;
+	HASHCTL		sizes = {.keysize = sizeof(TransactionId), .entrysize = sizeof(TransactionId)};
+	bool		is_first = unlocked_xids == NULL;
+
+	if (is_first)
+		unlocked_xids = hash_create("XIDs that lack a lock", 16, &sizes, HASH_ELEM | HASH_BLOBS);
+	(void) hash_search(unlocked_xids, &xid, HASH_ENTER, NULL);
+	if (!is_first)
 		return;
-	}
-	first_unlocked_xid = last_unlocked_xid = xid;
+	awaited_xid = xid;
 	(void) pg_atomic_exchange_u32(&pgq_shared->queries_suspended, 1);
 	ereport(WARNING,
 			(errmsg("quorum: this standby suspends queries because the lock table is full"),
@@ -122,23 +124,31 @@ suspend_queries(TransactionId xid)
 }
 
 /*
- * Admit queries again if all transactions that lack a lock have ended.  Called after the redo of
- * each RM_XACT_ID record.  A transaction that began earlier may have opened a table that has been
- * replaced since, so it must end first.
+ * Admit queries again if all transactions that lack a lock have ended, or precede oldest_running,
+ * which may be invalid.  Called after the redo of each RM_XACT_ID record.  A transaction that began
+ * earlier may have opened a table that has been replaced since, so it must end first.
  */
 void
-pgq_redo_locks_resume_queries(void)
+pgq_redo_locks_resume_queries(TransactionId oldest_running)
 {
-	if (!TransactionIdIsValid(last_unlocked_xid))
+	HASH_SEQ_STATUS scan;
+	const TransactionId *xid;
+
+	if (unlocked_xids == NULL || (!TransactionIdIsValid(oldest_running) && !has_ended(awaited_xid)))
 		return;
-	while (TransactionIdPrecedesOrEquals(first_unlocked_xid, last_unlocked_xid))
+	hash_seq_init(&scan, unlocked_xids);
+	while ((xid = hash_seq_search(&scan)) != NULL)
 	{
-		if (!has_ended(first_unlocked_xid))
-			return;
-		TransactionIdAdvance(first_unlocked_xid);
+		if (TransactionIdPrecedes(*xid, oldest_running) || has_ended(*xid))
+			(void) hash_search(unlocked_xids, xid, HASH_REMOVE, NULL);
+		else
+			awaited_xid = *xid;
 	}
+	if (hash_get_num_entries(unlocked_xids) > 0)
+		return;
 	end_open_transactions();
-	first_unlocked_xid = last_unlocked_xid = InvalidTransactionId;
+	hash_destroy(unlocked_xids);
+	unlocked_xids = NULL;
 	pg_atomic_write_u32(&pgq_shared->queries_suspended, 0);
 	ereport(LOG, (errmsg("quorum: this standby accepts queries again")));
 }
@@ -208,15 +218,9 @@ pgq_redo_locks_replay(XLogReaderState *record)
 	const xl_standby_locks *locks = (const xl_standby_locks *) XLogRecGetData(record);
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
-	if (info == XLOG_RUNNING_XACTS && TransactionIdIsValid(last_unlocked_xid))
-	{
-		/* The transactions that a crash or a failover has ended have no abort record. */
-		TransactionId oldest = ((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid;
-
-		if (TransactionIdFollows(oldest, first_unlocked_xid))
-			first_unlocked_xid = oldest;
-		pgq_redo_locks_resume_queries();
-	}
+	/* The transactions that a crash or a failover has ended have no abort record. */
+	if (info == XLOG_RUNNING_XACTS)
+		pgq_redo_locks_resume_queries(((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid);
 	if (info != XLOG_STANDBY_LOCK || standbyState == STANDBY_DISABLED || !pgq_is_member())
 		return false;
 	for (int i = 0; i < locks->nlocks; i++)

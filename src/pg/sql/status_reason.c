@@ -166,8 +166,8 @@ describe_stalled_replay(char *buffer)
 }
 
 /*
- * Write a message if this standby is excluded from reads or its replay is paused.  The other
- * obstacles to reads have their own messages.
+ * Write a message if this standby rejects queries, is excluded from reads, or has paused its replay.
+ * The other obstacles to reads have their own messages.
  */
 static void
 describe_read_obstacle(const QuorumView *view, const QuorumMemberView *self, char *buffer)
@@ -175,7 +175,9 @@ describe_read_obstacle(const QuorumView *view, const QuorumMemberView *self, cha
 	QuorumReadObstacle obstacle = self != NULL ? quorum_read_obstacle(view, self) :
 		QUORUM_READS_FIT;
 
-	if (obstacle == QUORUM_READS_EXCLUDED || obstacle == QUORUM_READS_PAUSED)
+	if (obstacle == QUORUM_READS_FAULTY && pg_atomic_read_u32(&pgq_shared->queries_suspended) != 0)
+		strlcpy(buffer, "not used for reads: its lock table is full, so it rejects queries", QUORUM_REASON_SIZE);
+	else if (obstacle == QUORUM_READS_EXCLUDED || obstacle == QUORUM_READS_PAUSED)
 		snprintf(buffer, QUORUM_REASON_SIZE, "not used for reads: %s",
 				 quorum_read_obstacle_text(obstacle));
 }

@@ -302,6 +302,8 @@ find_read_obstacle(const QuorumFacts *facts)
 {
 	if (facts->phase != QUORUM_PHASE_STANDBY || !HotStandbyActive())
 		return QUORUM_READS_NOT_READY;
+	if (pg_atomic_read_u32(&pgq_shared->queries_suspended) != 0)
+		return QUORUM_READS_FAULTY;
 	if (!facts->streaming)
 		return QUORUM_READS_NOT_STREAMING;
 	if (!pgq_serve_reads)
