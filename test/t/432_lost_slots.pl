@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use QuorumAdvice;
+use Time::HiRes ();
 
 my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nlog_min_messages = warning\nquorum.allow_drills = on");
 my $leader = $cluster->leader;
@@ -78,6 +79,8 @@ is($cluster->leader, $leader, 'the leader has not changed');
 
 # ---- an unplanned loss ----
 
+my $table_slot = 'pg_16400_sync_16390_7000000000000000000';
+create_slot($table_slot);
 my $old = $leader;
 $cluster->kill_all($old);
 $leader = $cluster->wait_for_leader(not => $old);
@@ -88,7 +91,7 @@ $cluster->seen_within(20, sub { reason() =~ /slot/ });
 like(command($leader, 'status'), qr/^1: .*degraded.*lost logical replication slot "(?:first|second)" and 1 more.*forget_lost_slot/s,
 	'status names a slot that a failover lost');
 is_deeply([ sort(findings() =~ /^error a leader change lost logical replication slot "(\w+)" .*forget_lost_slot\('\1'\)/mg) ], [qw(first second)],
-	'check names each lost slot, but none that was kept or dropped');
+	'check names each lost slot, but none that was kept or dropped, or that a subscriber replaces');
 like($cluster->log_since($leader, 0), qr/WARNING: .*logical replication slot "first" was lost in the leader change/, '... and so does the server log');
 
 my ($next) = grep { $_ != $leader } @standbys;
@@ -104,6 +107,16 @@ like($cluster->{last_error}, qr/permission denied/, 'an unprivileged role cannot
 is($cluster->ask($old, "SELECT quorum.forget_lost_slot('second')"), undef, '... nor can a standby');
 is($cluster->ask($leader, "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('second')"), 'f|t', 'only a lost slot can be acknowledged');
 is_eventually(\&reason, '', '... which ends the report');
+
+# ---- the slot of a table's first copy ----
+
+sub replication_command { return $leader->psql('postgres', $_[0], replication => 'database') }
+sub create_and_drop { return replication_command(qq{CREATE_REPLICATION_SLOT "$table_slot" LOGICAL pgoutput; DROP_REPLICATION_SLOT "$table_slot"}) }
+
+replication_command(qq{START_REPLICATION SLOT "$_" LOGICAL 0/0}) for 'misspelled', $table_slot;
+like_eventually(\&reason, qr/slot "$table_slot"$/, "the lost slot of a table's copy is reported when the subscriber needs it");
+is(create_and_drop(), 0, 'the subscriber copies the table again');
+is_eventually(\&reason, '', '... which ends the report, however briefly the new slot exists');
 
 # ---- an invalidated slot, and a slot that the logger has not seen yet ----
 
@@ -121,6 +134,9 @@ set_wal_limit(-1);
 $cluster->wait_until('the logger has noticed', \&horizon_is_gone);
 my ($logger) = $cluster->process($leader, qr/slot logger/);
 QuorumProcesses::suspend($logger);
+my $begin = Time::HiRes::time();
+create_and_drop();
+cmp_ok(Time::HiRes::time() - $begin, '>=', 4, 'a walsender waits up to two seconds for the record of each new or dropped slot');
 create_slot('unseen');
 $old = $leader;
 $cluster->kill_all($old);

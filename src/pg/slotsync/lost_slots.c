@@ -12,6 +12,9 @@
  * further leader changes, until a usable slot of that name exists again or
  * quorum.forget_lost_slot() is called (rule T8).
  *
+ * A subscriber replaces the slot of a table's first copy automatically, unless the copy was
+ * complete.  Such a slot is therefore marked only when the subscriber tries to stream from it.
+ *
  * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  On the
  * leader it is changed by the slot logger and by backends, under an LWLock.
  */
@@ -177,25 +180,42 @@ pgq_lost_slots_need_update(void)
 		(pg_atomic_read_u32(&shared->checked) == 0 && pgq_file_exists(LIST_FILE));
 }
 
+/* Return true if a subscriber's tablesync worker would give its slot this name. */
+static bool
+is_tablesync_slot(const char *name)
+{
+	int			length = 0;
+
+	(void) sscanf(name, "pg_%*[0-9]_sync_%*[0-9]_%*[0-9]%n", &length);
+	return length > 0 && name[length] == '\0';
+}
+
 /*
  * Bring the list up to date with this leader's slots, and flush its record.  The first update after
- * a promotion marks the missing slots as lost, and logs them.  Raises an error if the file cannot
- * be written.
+ * a promotion marks the missing slots as lost, and logs them.  "wanted" is NULL, or a slot from
+ * which a consumer has failed to stream.  Raises an error if the file cannot be written.
  */
 void
-pgq_lost_slots_update(void)
+pgq_lost_slots_update(const char *wanted)
 {
 	SlotNames	names;
 	List	   *newly_lost = NIL;
 	List	   *lost;
 	ListCell   *cell;
 
-	if (!pgq_lost_slots_need_update())
+	if (wanted != NULL ? !is_tablesync_slot(wanted) : !pgq_lost_slots_need_update())
 		return;
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
 	names = get_slot_names();
 	if (pg_atomic_read_u32(&shared->checked) == 0)
 		newly_lost = append_missing(NIL, read_names(MARK_PRESENT), names.usable);
+	foreach(cell, newly_lost)
+	{
+		if (is_tablesync_slot(lfirst(cell)))
+			newly_lost = foreach_delete_current(newly_lost, cell);
+	}
+	if (wanted != NULL && !contains_name(names.usable, wanted) && !contains_name(read_names(MARK_LOST), wanted))
+		newly_lost = lappend(newly_lost, pstrdup(wanted));
 	lost = append_missing(list_copy(newly_lost), read_names(MARK_LOST), names.usable);
 	publish_list(append_missing(names.usable, names.unusable, lost), lost);
 	pg_atomic_write_u64(&shared->names_hash, names.hash);

@@ -434,7 +434,7 @@ on_logger_exit(int code, Datum arg)
 static void
 update_slot_list(void *argument)
 {
-	pgq_lost_slots_update();
+	pgq_lost_slots_update(NULL);
 }
 
 /* Call the function.  Returns false after a warning if it raises an error. */
@@ -565,7 +565,8 @@ pgq_slot_logger_launch_if_needed(void)
 /*
  * Have the final state of the slots logged before a switchover.  Returns true once the sessions
  * have ended, and the WAL contains the state that the slots had afterwards.  The quorum worker
- * calls this frequently, also while no sessions are being drained.
+ * calls this frequently, also while no sessions are being drained.  So does a walsender that waits
+ * for the record of a slot that it has created or dropped.
  */
 bool
 pgq_slot_logger_flush_for_switchover(bool draining, bool sessions_ended)

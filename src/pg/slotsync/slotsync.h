@@ -68,7 +68,7 @@ extern const PgqBlock pgq_lost_slots_block;
 
 extern bool pgq_lost_slots_need_update(void);
 
-extern void pgq_lost_slots_update(void);
+extern void pgq_lost_slots_update(const char *wanted);
 
 extern void pgq_lost_slots_redo(XLogReaderState *record);
 
