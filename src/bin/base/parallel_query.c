@@ -686,6 +686,11 @@ endpoints_connect_and_query_all(Endpoints *endpoints, ConnSpec *spec, const char
 {
 	bool		again = false;
 
+	for (ConnSpec *each = spec; each != NULL; each = each->fallback)
+	{
+		if (each->refresh_password != NULL)
+			each->refresh_password(each);
+	}
 	connect_and_query_all(endpoints, spec, sql);
 	if (spec->fallback != NULL && !interrupted())
 		retry_denied_with_fallback(endpoints, spec->fallback, sql);

@@ -54,6 +54,9 @@ typedef struct ConnSpec
 	const char *command_line_options;	/* command-line options that select these parameters, each
 										 * preceded by a space; used in hints */
 	const char *passfile_name;	/* with -D: the member's password file, as a relative path */
+	const char *passfile_directory; /* the data directory from which the password was read */
+	int64		passfile_version;	/* changes when that file is replaced */
+	void		(*refresh_password) (struct ConnSpec *spec);	/* may be NULL */
 } ConnSpec;
 
 /* The steps of setting up a connection and running the caller's query, in order. */

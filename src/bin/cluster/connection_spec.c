@@ -172,6 +172,32 @@ resolve_option_path(const char *directory, const PQconninfoOption *option)
 }
 
 /*
+ * Read the replication password again if its file has changed, as it does in a rotation.  Root,
+ * which "pg_quorum hold" remains, reads it with the privileges of its owner.
+ */
+static void
+refresh_replication_password(ConnSpec *spec)
+{
+	char	   *path = passfile_locate(spec->passfile_directory);
+	bool		as_root = geteuid() == 0;
+	struct stat file;
+
+	if (stat(path, &file) == 0 && file.st_ctim.tv_sec + file.st_ctim.tv_nsec != spec->passfile_version)
+	{
+		const char *password;
+
+		spec->passfile_version = file.st_ctim.tv_sec + file.st_ctim.tv_nsec;
+		if (as_root)
+			switch_effective_user(find_directory_owner_or_exit("hold", spec->passfile_directory));
+		if (euidaccess(path, R_OK) == 0 && (password = passfile_read_password(spec->passfile_directory, REPLICATION_ROLE)) != NULL)
+			connspec_set_option(spec, "password", password);
+		if (as_root)
+			switch_effective_user(NULL);
+	}
+	free(path);
+}
+
+/*
  * Set up the spec to connect as the members' replication role, with the local member's password and
  * its options from quorum.conninfo.  Besides replicating, that role (created by "pg_quorum init")
  * is allowed to read the cluster status and request changes.  Returns false if the member does not
@@ -204,7 +230,11 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 		spec_relax_channel_binding(spec);
 	}
 	if (password != NULL)
+	{
 		connspec_set_option(spec, "password", password);
+		spec->passfile_directory = absolute_path(server->directory);
+		spec->refresh_password = refresh_replication_password;
+	}
 	return known;
 }
 

@@ -332,7 +332,10 @@ passfile_locate(const char *directory)
 {
 	char	   *path = psprintf("%s/" PGQ_KEY_DIR_PASSFILE, directory);
 
-	return access(path, F_OK) == 0 ? path : psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
+	if (access(path, F_OK) == 0)
+		return path;
+	free(path);
+	return psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
 }
 
 /* Return the user's password from a password file, or NULL if it has no entry for that user. */
