@@ -49,23 +49,15 @@ is(ask(1, 'SELECT quorum.encrypt()'), undef, '... and so does the SQL function')
 $witness->start;
 healthy();
 
-# ---- access rules that admit members only without TLS ----------------------------------------
-
-my $rules = slurp_file(directory(2) . '/pg_hba.conf');
-for my $case ([ 'replication', qr/"quorum_replicator" and database "replication"/ ], [ 'all', qr/"quorum_replicator" and database "postgres"/ ])
-{
-	set_access(2, $rules =~ s/^host(?=\s+$case->[0]\s)/hostnossl/mgr);
-	like((encrypt())[2], qr/member "n2" would reject TLS connections from other members.*$case->[1].*"hostnossl" rule/s, "encrypt refuses hostnossl $case->[0]");
-	is(reads_any_file() . ' ' . ask(1, 'SHOW quorum.secret_file'), 't pg_quorum.secret', '... before it has changed anything');
-}
-
 # ---- step 1, and a member that refuses TLS ---------------------------------------------------
 
-# Only a real connection shows that a rule for a group applies.
+my $rules = slurp_file(directory(2) . '/pg_hba.conf');
 set_access(2, "hostssl replication +quorum_replicator all reject\n$rules");
 without_failed_commit('step 1', sub {
 	like((encrypt())[2], qr/member "n2" does not accept TLS connections from other members/, 'TLS is tested before it is required');
 });
+set_access(2, $rules =~ s/^host(?=\s+all\s)/hostnossl/mgr);
+like((encrypt())[2], qr/member "n2" does not accept TLS connections from other members/, '... also for ordinary sessions');
 unlike(ask(1, 'SHOW quorum.conninfo'), qr/sslmode/, '... and is not required yet');
 is(reads_any_file(), 'f', 'the role has lost its right to read any file');
 set_access(2, $rules);
@@ -98,11 +90,11 @@ like(ask($_, 'SHOW quorum.conninfo'), qr{passfile=pgsql_tmp.quorum/pgpass sslmod
 is(ask(leader(), q{SELECT string_agg(DISTINCT severity, ' ') FROM quorum.check() WHERE topic = 'encryption'}), 'ok', 'check finds no clear text');
 
 my $standby = 3 - leader();
-my $access_errors = q{SELECT count(*) FROM quorum.check() WHERE topic = 'access' AND severity = 'error'};
+my $access_errors = q{SELECT count(*) FROM quorum.check() WHERE topic = 'ways' AND severity = 'error'};
 $rules = slurp_file(directory($standby) . '/pg_hba.conf');
-is(ask($standby, $access_errors), 0, 'check accepts the access rules');
+is_eventually(sub { ask(leader(), $access_errors) }, 0, 'check accepts the access rules');
 set_access($standby, $rules =~ s/^host(?=\s+replication\s)/hostnossl/mgr);
-cmp_ok(ask($standby, $access_errors), '>', 0, '... but not hostnossl, now that TLS is required');
+is_eventually(sub { ask(leader(), $access_errors) }, 1, '... but not hostnossl, now that TLS is required');
 set_access($standby, $rules);
 
 my $secret = secret_of(1);

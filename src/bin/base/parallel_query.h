@@ -185,7 +185,6 @@ extern bool has_sqlstate(const PGresult *result, const char *sqlstate);
 extern bool is_recovery_conflict(const PGconn *conn, const PGresult *result);
 
 extern bool is_superuser(const PGconn *conn);
-extern const char *resolve_nth_address(const char *host, int index);
 
 extern const char *result_field(const PGresult *result, int row, const char *column);
 extern bool is_true(const char *value);

@@ -55,68 +55,11 @@ static const char stream_is_back_sql[] =
 "SELECT EXISTS (SELECT" MEMBER_STREAMS " AND s.slot_name = $1 AND r.pid <> $2 AND r.state = 'streaming')";
 
 /*
- * Find a login of another member, from address $1, that pg_hba.conf admits only without TLS.
- *
- * We cannot evaluate groups, patterns and host names.  Such a rule is assumed to match only where
- * that avoids a false alarm; the leader tests real connections before TLS becomes required.
- */
-static const char login_without_tls_sql[] =
-"WITH rules AS MATERIALIZED (SELECT pg_catalog.row_number() OVER () AS number, type, database, user_name,"
-"  auth_method <> 'reject' AS admits, pg_catalog.array_to_string(user_name, ',') ~ '(^|,)[+/]' AS has_pattern,"
-"  CASE WHEN address = 'all' THEN true WHEN netmask IS NULL THEN NULL"
-"   WHEN pg_catalog.family(address::inet) <> pg_catalog.family($1::inet) THEN false"
-"   ELSE (address::inet & netmask::inet) = ($1::inet & netmask::inet) END AS matches"
-" FROM pg_catalog.pg_hba_file_rules)"
-" SELECT l.role, l.database FROM (VALUES (quorum.get_stream_role(), 'replication'),"
-"  (quorum.get_stream_role(), pg_catalog.current_database()::text),"
-"  ('" PROXY_ROLE "', pg_catalog.current_database()::text)) AS l (role, database),"
-" LATERAL (SELECT pg_catalog.array_agg(coalesce((SELECT r.admits FROM rules r"
-"   WHERE r.type IN ('host', 'hostnogssenc', t.type)"
-"   AND (l.database = ANY (r.database) OR l.database <> 'replication' AND 'all' = ANY (r.database))"
-"   AND (r.user_name && ARRAY['all', l.role] OR r.has_pattern AND r.admits AND t.tls)"
-"   AND coalesce(r.matches, r.admits AND (t.tls OR l.role <> '" PROXY_ROLE "'))"
-"   ORDER BY r.number LIMIT 1), false) ORDER BY t.tls)"
-"  FROM (VALUES (false, 'hostnossl'), (true, 'hostssl')) AS t (tls, type)) AS a (admitted)"
-" WHERE a.admitted = '{t,f}' AND l.role IS NOT NULL"
-" AND pg_catalog.current_setting('quorum.conninfo') !~ 'mode *= *''?(require|verify-)'";
-
-/*
- * Print an error and return false if the member's pg_hba.conf would lock out the host of "peer" once
- * TLS is required.  Passes if our role may not read the rules.
- */
-static bool
-check_access_rules(const Member *member, const Member *peer)
-{
-	const char *address;
-	bool		ok = true;
-
-	for (int i = 0; ok && (address = resolve_nth_address(peer->host, i)) != NULL; i++)
-	{
-		PGresult   *logins = query(member->endpoint->conn, login_without_tls_sql, 1, &address,
-								   STATEMENT_TIMEOUT_MS, NULL, NULL);
-
-		if (PQresultStatus(logins) == PGRES_TUPLES_OK && PQntuples(logins) > 0)
-		{
-			pg_log_error("pg_hba.conf of member \"%s\" would reject TLS connections from other members",
-						 member->name);
-			pg_log_error_detail("For role \"%s\" and database \"%s\", it accepts connections from address %s "
-								"only without TLS.",
-								PQgetvalue(logins, 0, 0), PQgetvalue(logins, 0, 1), address);
-			pg_log_error_hint("If a \"hostnossl\" rule matches this connection, change it to \"host\". If a "
-							  "\"hostssl\" rule rejects the connection, remove that rule. Then reload the server.");
-			ok = false;
-		}
-		PQclear(logins);
-	}
-	return ok;
-}
-
-/*
  * Print an error and return false if the member is not ready for the migration.  An older library
  * could no longer rewind, or serve a rewind, once we have restricted the members' role.
  */
 static bool
-check_member(const Survey *survey, const Member *member)
+check_member(const Member *member)
 {
 	const char *is_old;
 
@@ -132,12 +75,6 @@ check_member(const Survey *survey, const Member *member)
 	if (is_true(is_old))
 		return refuse("member \"%s\" runs a release before 1.4",
 					  "Install this release on its host, and restart it.", member->name);
-	for (int i = 0; i < survey->count; i++)
-	{
-		if (strcmp(survey->members[i].kind, "witness") != 0 &&
-			!check_access_rules(member, &survey->members[i]))
-			return false;
-	}
 	return true;
 }
 
@@ -162,7 +99,7 @@ check_cluster(const Survey *survey)
 			return refuse("member \"%s\" is unreachable",
 						  psprintf("Start it, or remove it with \"%s\".", command_line_for_hint("remove NAME")),
 						  member->name);
-		if (strcmp(member->kind, "witness") != 0 && !check_member(survey, member))
+		if (strcmp(member->kind, "witness") != 0 && !check_member(member))
 			return false;
 	}
 	return true;

@@ -41,9 +41,8 @@ pgq_delayed_describe_replay_state(char *buffer)
 /*
  * Query that lists the members from whose hosts no superuser could log in to this server.
  *
- * For each member address, role and kind of encryption, the subquery "way" finds the first matching
- * pg_hba.conf line.  The role must have the kind of password that this line requires.  Roles and
- * passwords are those that this delayed standby has replayed so far.
+ * No real connection can test this, and a backend cannot call PostgreSQL's matching.  A line with a
+ * host name, group or pattern is therefore assumed to match only if it would admit the role.
  */
 static const char locked_out_members_sql[] =
 "SELECT string_agg(m.name, ', ' ORDER BY m.name) FROM quorum.get_members() m"
@@ -51,21 +50,15 @@ static const char locked_out_members_sql[] =
 "  CROSS JOIN unnest(quorum.get_addresses(m.host)) a(address)"
 "  JOIN (VALUES ('{host,hostnossl,hostnogssenc}'::text[], true), ('{hostgssenc}', true),"
 "   ('{host,hostssl,hostnogssenc}', current_setting('ssl')::bool)) t(types, available) ON t.available"
-"  CROSS JOIN LATERAL ("
-"  SELECT h.auth_method FROM pg_hba_file_rules h WHERE h.error IS NULL AND h.type = ANY (t.types)"
-"   AND (current_database() = ANY (h.database) OR 'all' = ANY (h.database))"
-"   AND EXISTS (SELECT FROM unnest(h.user_name) u WHERE u IN ('all', r.rolname)"
-"    OR u LIKE '/%' AND r.rolname ~ substr(u, 2) OR u LIKE '+%' AND EXISTS (SELECT FROM pg_roles g"
-"     WHERE g.rolname = substr(u, 2) AND pg_has_role(r.oid, g.oid, 'MEMBER')))"
-"   AND CASE WHEN h.netmask IS NOT NULL THEN family(a.address::inet) = family(h.address::inet)"
-"     AND (a.address::inet & h.netmask::inet) = (h.address::inet & h.netmask::inet)"
-"    ELSE h.address IN ('all', 'samehost', 'samenet', m.host)"
-"     OR h.address LIKE '.%' AND right(m.host, length(h.address)) = h.address END"
-"   ORDER BY coalesce((to_jsonb(h) ->> 'rule_number')::int4, h.line_number) LIMIT 1) way"
-"  WHERE r.rolsuper AND r.rolcanlogin AND coalesce(r.rolvaliduntil > now(), true)"
-"   AND CASE way.auth_method WHEN 'reject' THEN false WHEN 'scram-sha-256'"
-"    THEN coalesce(r.rolpassword LIKE 'SCRAM-%', false) WHEN 'md5' THEN r.rolpassword IS NOT NULL"
-"    WHEN 'password' THEN r.rolpassword IS NOT NULL ELSE true END)";
+"  WHERE r.rolsuper AND r.rolcanlogin AND coalesce(r.rolvaliduntil > now(), true) AND ("
+"  SELECT admits FROM pg_hba_file_rules h, LATERAL (SELECT CASE WHEN h.auth_method IN ('md5', 'password', 'scram-sha-256')"
+"    THEN coalesce(r.rolpassword LIKE 'SCRAM-%' OR h.auth_method <> 'scram-sha-256' AND r.rolpassword <> '', false)"
+"    ELSE h.auth_method <> 'reject' END) x(admits) WHERE h.error IS NULL AND h.type = ANY (t.types)"
+"   AND (h.database && ARRAY['all', current_database()::text] OR admits AND array_to_string(h.database, ',') ~ '(^|,)(/|same)')"
+"   AND (h.user_name && ARRAY['all', r.rolname::text] OR admits AND array_to_string(h.user_name, ',') ~ '(^|,)[+/]')"
+"   AND CASE WHEN h.netmask IS NULL THEN h.address = 'all' OR admits WHEN family(a.address::inet) = family(h.address::inet)"
+"    THEN (a.address::inet & h.netmask::inet) = (h.address::inet & h.netmask::inet) END"
+"   ORDER BY coalesce((to_jsonb(h) ->> 'rule_number')::int4, h.line_number) LIMIT 1))";
 
 /*
  * Warn if "pg_quorum undo" could not log in as a superuser from the host of some member.  The

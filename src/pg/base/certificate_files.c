@@ -12,9 +12,6 @@
  */
 #include "postgres.h"
 
-#include <openssl/err.h>
-#include <openssl/pem.h>
-#include <openssl/x509v3.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -218,6 +215,13 @@ pgq_certificate_set_guc_defaults(void)
 		SetConfigOption("ssl", "on", PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
 }
 
+/* Return true if this server presents a certificate that the cluster has not issued. */
+bool
+pgq_certificate_is_users(void)
+{
+	return ssl_is_on() && strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0;
+}
+
 /*
  * Return true if this server has a certificate of the cluster, but presents a different one.
  */
@@ -267,89 +271,17 @@ pgq_certificate_set_verification(bool enabled, const PgqSecrets *secrets)
 	explicit_bzero(&roots, sizeof(roots));
 }
 
-/* ---- would the other members accept our certificate? ---- */
-
-/* Return the certificates in a PEM file, or NULL if memory is short. */
-static STACK_OF(X509) *
-read_certificate_chain(const char *path)
-{
-	STACK_OF(X509) *chain = sk_X509_new_null();
-	BIO		   *input = BIO_new_file(path, "r");
-	X509	   *cert;
-
-	while (chain != NULL && input != NULL &&
-		   (cert = PEM_read_bio_X509(input, NULL, NULL, NULL)) != NULL)
-		if (sk_X509_push(chain, cert) == 0)
-			X509_free(cert);
-	BIO_free(input);
-	return chain;
-}
-
-/* Return why the roots in a file reject the chain, or NULL if they accept it or cannot be read. */
-static const char *
-verify_chain(STACK_OF(X509) *chain, const char *root_file)
-{
-	X509_STORE *store = X509_STORE_new();
-	X509_STORE_CTX *context = X509_STORE_CTX_new();
-	const char *error = NULL;
-
-	if (store != NULL && context != NULL && X509_STORE_load_locations(store, root_file, NULL) &&
-		X509_STORE_CTX_init(context, store, sk_X509_value(chain, 0), chain) &&
-		X509_verify_cert(context) == 0)
-		error = X509_verify_cert_error_string(X509_STORE_CTX_get_error(context));
-	X509_STORE_CTX_free(context);
-	X509_STORE_free(store);
-	return error;
-}
-
-/* Match wildcards as libpq does.  OpenSSL would reject "*.domain", and accept "db*.a.domain". */
-static bool
-is_issued_for_host(X509 *cert, const char *host)
-{
-	char		wildcard[QUORUM_HOST_SIZE + 1];
-
-	snprintf(wildcard, sizeof(wildcard), "*%s", host + strcspn(host, "."));
-	return X509_check_ip_asc(cert, host, 0) == 1 ||
-		X509_check_host(cert, host, 0, X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1 ||
-		(wildcard[1] != '\0' &&
-		 X509_check_host(cert, wildcard, 0, X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1);
-}
-
 /*
- * Return true unless a member with our quorum.conninfo would reject this server's certificate.
- * Otherwise "problem" (QUORUM_REASON_SIZE bytes) receives the reason.
+ * Return false, and fill in "problem" (QUORUM_REASON_SIZE bytes), if a member with our
+ * quorum.conninfo would demand TLS from this server in vain.  Whether the other members accept our
+ * certificate is decided by libpq, in their probes.
  */
 bool
-pgq_certificate_passes_verification(char *problem)
+pgq_certificate_is_offered_if_required(char *problem)
 {
 	char		mode[PGQ_CONNINFO_VALUE_SIZE];
-	char		root_file[PGQ_CONNINFO_VALUE_SIZE];
-	char		host[QUORUM_HOST_SIZE];
-	uint16		port;
-	STACK_OF(X509) *chain;
-	const char *error = NULL;
 
 	pgq_conninfo_get_value(pgq_conninfo, "sslmode", mode, sizeof(mode));
-	if (strcmp(mode, "require") != 0 && strncmp(mode, "verify-", strlen("verify-")) != 0)
-		return true;
-	if (!ssl_is_on())
-		return pgq_because(problem, PGQ_UNFOLLOWABLE_TEXT ": ssl is off, but quorum.conninfo requires it");
-	if (pgq_conninfo_uses_cluster_root())
-		return true;
-
-	pgq_conninfo_get_value(pgq_conninfo, "sslrootcert", root_file, sizeof(root_file));
-	chain = read_certificate_chain(get_setting("ssl_cert_file"));
-	if (sk_X509_num(chain) > 0)
-	{
-		error = verify_chain(chain, root_file);
-		if (error == NULL && strcmp(mode, "verify-full") == 0 &&
-			pgq_guc_split_address(pgq_address, host, &port) &&
-			!is_issued_for_host(sk_X509_value(chain, 0), host))
-			error = "not issued for the host in quorum.address";
-	}
-	sk_X509_pop_free(chain, X509_free);
-	ERR_clear_error();
-	return error == NULL ||
-		pgq_because(problem, PGQ_UNFOLLOWABLE_TEXT ": its certificate fails verification (%s)",
-					error);
+	return ssl_is_on() || (strcmp(mode, "require") != 0 && strncmp(mode, "verify-", strlen("verify-")) != 0) ||
+		pgq_because(problem, PGQ_UNFOLLOWABLE_TEXT ": ssl is off, but quorum.conninfo requires it");
 }

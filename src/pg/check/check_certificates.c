@@ -221,7 +221,7 @@ pgq_check_encryption(PgqReportFinding report)
 	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
 	check_member_connections(report, check_quorum_port(report));
-	if (!pgq_certificate_passes_verification(problem))
+	if (!pgq_certificate_is_offered_if_required(problem))
 		report("warning", NULL, "Correct ssl, ssl_cert_file and ssl_key_file on this member, and "
 								"reload the server.",
 			   "%s", problem);

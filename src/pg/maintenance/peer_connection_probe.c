@@ -22,6 +22,7 @@
 #include "utils/timestamp.h"
 
 #include "base/background_worker.h"
+#include "base/certificate_files.h"
 #include "base/compat.h"
 #include "base/files.h"
 #include "base/program.h"
@@ -139,7 +140,7 @@ pgq_connection_probe_request_from_others(void)
 	}
 }
 
-/* If this server has loaded a pg_hba.conf that was changed after "since", have the others probe. */
+/* Have the others probe if we have loaded a new pg_hba.conf or certificate after "since". */
 static void
 announce_new_access_rules(TimestampTz since)
 {
@@ -148,7 +149,8 @@ announce_new_access_rules(TimestampTz since)
 
 	if (stat(HbaFileName, &file) != 0)
 		return;
-	changed_at = time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000;
+	changed_at = pgq_certificate_is_users() ? PgReloadTime :
+		time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000;
 	if (changed_at > since && changed_at <= PgReloadTime)
 		pgq_connection_probe_request_from_others();
 }

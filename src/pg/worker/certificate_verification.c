@@ -25,7 +25,7 @@
 static bool own_is_foreign = false;
 static bool verification_is_off = false;
 
-/* Why other members would reject our certificate; empty if they would not. */
+/* Why other members could not connect with TLS; empty if they could. */
 static char own_problem[QUORUM_REASON_SIZE];
 
 /* Members that have reported the cluster's certificate since we last followed a leader. */
@@ -85,7 +85,7 @@ pgq_certificate_reload(void)
 	own_is_foreign = pgq_certificate_is_foreign();
 	if (own_is_foreign)
 		set_verification(false);
-	if (pgq_certificate_passes_verification(own_problem))
+	if (pgq_certificate_is_offered_if_required(own_problem))
 		own_problem[0] = '\0';
 }
 
