@@ -10,6 +10,7 @@
 #	clone		the trial also clones a member;
 #	deliberate	the change turns automation off, so a warning is enough;
 #	repaired	the member must write this file again by itself;
+#	found_at_start	no check can predict the failure, as the manual states;
 #	firewall	the change needs a network namespace.
 package QuorumChanges;
 
@@ -158,11 +159,12 @@ my $BROKEN_PROGRAM = "#!/bin/sh\necho 'error while loading shared libraries: lib
 change('pg_rewind-removed', qr/pg_rewind/, installed('bindir', 'pg_rewind'));
 change('pg_rewind-broken', qr/pg_rewind/, installed('bindir', 'pg_rewind', $BROKEN_PROGRAM));
 change('pg_basebackup-broken', qr/pg_basebackup/, installed('bindir', 'pg_basebackup', $BROKEN_PROGRAM), clone => 1, places => [qw(standby all)]);
+change('pg_rewind-hangs', qr/pg_rewind" hangs/, installed('bindir', 'pg_rewind', "#!/bin/sh\nexec sleep 600\n"), places => ['leader']);
 change('psql-broken', qr/psql|libpq/, installed('bindir', 'psql', $BROKEN_PROGRAM));
 change('pg_dump-removed', $NO_CAUSE, installed('bindir', 'pg_dump'));
 change('postgres-removed', qr/postgres/, installed('bindir', 'postgres'));
 change('postgres-not-executable', qr/postgres/, sub { chmod 0644, $_[0]->installed_file('bindir', 'postgres') });
-change('library-truncated', qr/could not load library/, installed('pkglibdir', 'pg_quorum.so', ''));
+change('library-truncated', $NO_CAUSE, installed('pkglibdir', 'pg_quorum.so', ''), found_at_start => 1);
 change('walreceiver-library-removed', qr/libpqwalreceiver/, installed('pkglibdir', 'libpqwalreceiver.so'));
 change('time-zone-files-removed', qr/timezone/, installed('sharedir', 'timezonesets'));
 change('preloaded-library-missing', qr/pg_absent/, setting("shared_preload_libraries = 'pg_quorum, pg_absent'"));
@@ -199,6 +201,9 @@ change('hba-rejects-application', $NO_CAUSE, reloaded(first_rule('host all app a
 
 change('ssl-off', qr/SSL|ssl/, setting('ssl = off'));
 change('ssl-ciphers-invalid', qr/cipher|ssl/, setting("ssl_ciphers = 'NONE-SUCH'"));
+change('ssl-curve-invalid', qr/curve/, setting("ssl_ecdh_curve = 'none-such'"));
+change('ssl-protocols-reversed', qr/protocol/, setting("ssl_max_protocol_version = 'TLSv1.1'"));
+change('ssl-dh-file-missing', qr/ssl_dh_params_file/, setting("ssl_dh_params_file = '/nonexistent'"));
 change('conninfo-other-role', qr/somebody|password/, reloaded(edited('postgresql.auto.conf', sub { s/user=$ROLE/user=somebody/ })));
 change('fsync-off', qr/fsync/, setting('fsync = off'));
 change('wal-level-minimal', qr/wal_level/, setting('wal_level = minimal'));

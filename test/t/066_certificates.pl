@@ -155,22 +155,30 @@ chdir $work or die "chdir: $!";
 my ($rc, $out, $err) = run_it(@join);
 like("$rc $err", qr/^1 .*"n5" stays a learner, because the other members would reject its certificate/s, 'without a certificate, the new member stays a learner');
 ok(!-e directory(5) . '/server.key', "... and has not the leader's key");
-wait_until('the reason', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /could not follow it: its certificate fails verification/ });
-like_eventually(sub { (run_it('pg_quorum', 'status', '-D', directory($own)))[1] }, qr/n5.*certificate/, '... which status explains');
 
-# libpq accepts a wildcard only for the whole first label.
-for my $names ([ '12*.0.0.1', '*.0.0.1' ], [ 'another.host', '127.0.0.1' ])
-{
-	my ($rejected, $accepted) = @$names;
+# libpq decides whether a certificate is valid for a host.  It accepts a wildcard only for the whole first label.
+sub renew { my ($node, $name) = @_; certify(directory($node), $name); return reload($node) }
+renew(5, '12*.0.0.1');
+like((run_it(@join))[2], qr/"n5" stays a learner/, '... and so it does with a certificate for another host');
+renew(5, '*.0.0.1');
+like_eventually(sub { (run_it(@join))[1] }, qr/"n5" is now a voter/, 'with a certificate, the same command makes it a voter');
+renew(5, 'another.host');
+like_eventually(sub { ask($own, 'SELECT reason FROM quorum.status') }, qr/could not follow the next leader: n5: .*certificate/, "the other members test a voter's new certificate");
+renew(5);
+is_eventually(sub { ask($own, q{SELECT coalesce(reason, '') FROM quorum.status}) }, '', '... and accept a correct one');
 
-	certify(directory(5), $rejected);
-	reload(5);
-	wait_until('the host name', sub { (ask(5, 'SELECT reason FROM quorum.status') // '') =~ /not issued for the host/ });
-	certify(directory(5), $accepted);
-	reload(5);
-	wait_until('no reason', sub { (ask(5, q{SELECT coalesce(reason, '') FROM quorum.status}) // 'follow') !~ /follow/ });
-}
-like(succeeds(@join), qr/"n5" is now a voter/, 'with a certificate, the same command makes it a voter');
+# PostgreSQL cannot reload a key with a passphrase.
+sub reload_warning { return ask(5, q{SELECT count(*) FROM quorum.check() WHERE severity = 'warning' AND what ~ 'without a restart'}) }
+sub encrypt_key { my $key = directory(5) . '/server.key'; return write_file($key, succeeds(qw(openssl pkey -aes128 -passout pass:example -in), $key)) }
+ask(5, q{ALTER SYSTEM SET ssl_passphrase_command = 'echo example'});
+reload(5);
+is(reload_warning(), 0, 'a renewed key without a passphrase needs no restart');
+certify(directory(5));
+encrypt_key();
+is_eventually(\&reload_warning, 1, '... but one with a passphrase does');
+succeeds('pg_ctl', '-D', directory(5), '-w', 'stop');
+start(5);
+is_eventually(\&reload_warning, 0, '... which ends the warning');
 
 certify($work);
 like(succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"), qr/using "server.key" from the current directory.*is now a voter/s, 'join takes the files from the current directory');

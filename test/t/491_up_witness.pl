@@ -3,6 +3,7 @@
 use QuorumTest;
 use QuorumAdvice;
 use QuorumByCommand;
+use QuorumPreload ();
 use QuorumUp;
 use Encode qw(encode);
 use File::Path qw(make_path);
@@ -111,6 +112,11 @@ for my $options ([ '--set=shared_preload_libraries=plpgsql' ], [])
 	up(2, @$options);
 	like(slurp_file(directory(2) . '/postgresql.auto.conf'), qr/^shared_preload_libraries = '.*pg_quorum'$/m, "pg_quorum stays preloaded (@$options)");
 }
+
+my $marking = QuorumPreload::library('marking', qq{#include <stdlib.h>\n__attribute__((constructor)) static void mark(void) { exit(system("touch $token.loaded")); }\n});
+like(up(2, "--set=shared_preload_libraries=$marking"), qr/^0 /, 'another library is declared');
+ok(!-e "$token.loaded", '... and is not loaded beside the running server');
+up(2);
 
 my $lower = '--set=max_locks_per_transaction=20';
 my $refusal = up(2, $lower);

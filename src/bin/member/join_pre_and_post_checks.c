@@ -17,16 +17,24 @@
 
 /*
  * Check that the leader's shared_preload_libraries are installed on this host; the new server would
- * not start without them.
+ * not start without them.  With another dynamic_library_path, we leave the search to the server.
  */
 static bool
-check_preload_libraries(const Join *join)
+check_preload_libraries(const Join *join, PGconn *leader)
 {
+	const char *path = sql_get_value(leader, "SELECT pg_catalog.current_setting('dynamic_library_path')");
 	const Settings *cluster = &join->clone.leader_settings;
 	const char *list = "pg_quorum";
 	char		directory[MAXPGPATH];
 	char	   *name;
 
+	for (int i = 0; i < join->clone.extra.count; i++)
+	{
+		if (pg_strcasecmp(join->clone.extra.names[i], "dynamic_library_path") == 0)
+			path = join->clone.extra.values[i];
+	}
+	if (path == NULL || strcmp(path, "$libdir") != 0)
+		return path != NULL;
 	get_pkglib_path(program_path, directory);
 	for (int i = 0; i < cluster->count; i++)
 	{
@@ -271,7 +279,7 @@ join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 {
 	settings_warn_about_unknown(&join->clone.extra, leader);
 	if (!check_site(join, survey) || !check_versions_name_and_address(join, survey, leader) ||
-		!check_preload_libraries(join) || !check_ports_free(join))
+		!check_preload_libraries(join, leader) || !check_ports_free(join))
 		return false;
 	if (join->resumes)
 		return true;

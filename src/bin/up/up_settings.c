@@ -8,7 +8,8 @@
  *
  * Changes must first pass the checks of "pg_quorum settings", which are in the library.  The server
  * may be stopped, so "postgres -C" loads the library for us.  That needs a data directory that is
- * not locked, and gets one that consists of symbolic links and the new postgresql.auto.conf.
+ * not locked, and gets one that consists of symbolic links and the new postgresql.auto.conf.  No
+ * other library is loaded: it would take the trial for a start, and might remove its work files.
  */
 #include "up.h"
 
@@ -166,7 +167,7 @@ up_try_settings(const Up *up, const Settings *changes, const char *const *droppe
 		psprintf("--data_directory=%s", trial),
 		psprintf("--config_file=%s/postgresql.conf",
 				 server->config_directory != NULL ? server->config_directory : server->directory),
-	"--log_line_prefix=", NULL, NULL};
+	"--shared_preload_libraries=pg_quorum", "--log_line_prefix=", NULL, NULL};
 	const char *names = "port";
 	bool		passed;
 

@@ -32,8 +32,7 @@ validate_setting_value(const PgqBroadcastItem *setting)
 {
 	if (strchr(setting->name, '.') != NULL && pgq_find_setting(setting->name) == NULL)
 		return;
-	(void) set_config_option(setting->name, setting->value, PGC_POSTMASTER, PGC_S_FILE,
-							 GUC_ACTION_SET, false, ERROR, false);
+	(void) pgq_preflight_value_is_valid(setting->name, setting->value, PGC_S_TEST, ERROR);
 }
 
 /*
@@ -101,12 +100,17 @@ void
 pgq_settings_exit_if_declaration_trial(void)
 {
 	const char *list = GetConfigOption("pg_quorum_up.changed", true, false);
+	const char *libraries;
 	List	   *names = NIL;
 	List	   *changes = NIL;
 	ListCell   *cell;
 
 	if (list == NULL)
 		return;
+
+	/* The trial's command line preloads only this library, but the next start will use the files. */
+	libraries = pgq_config_find_value(pgq_config_read_files(), "shared_preload_libraries");
+	pgq_config_note_command_line("shared_preload_libraries", libraries != NULL ? libraries : "");
 	pgq_certificate_files_init();
 	(void) SplitIdentifierString(pstrdup(list), ',', &names);
 	foreach(cell, names)

@@ -196,13 +196,6 @@
 #define pgq_hba_close(file) ((void) FreeFile(file))
 #endif
 
-/*
- * Whether a child of the postmaster may call secure_initialize().  In PostgreSQL 19 that function
- * deletes the memory context of its previous call, which a child has already freed together with
- * PostmasterContext.
- */
-#define PGQ_CAN_REPEAT_SECURE_INITIALIZE	(PG_VERSION_NUM < 190000)
-
 /* Whether DETACH PARTITION CONCURRENTLY adds a CHECK constraint in the given server version. */
 #define PGQ_DETACH_ADDS_CONSTRAINT(version_num)	((version_num) < 190000)
 

@@ -13,10 +13,14 @@
 #include "lib/stringinfo.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
 
 #include "compat.h"
 #include "config_file.h"
 #include "files.h"
+
+/* The options "-c name=value" of the next start.  Children inherit them from the postmaster. */
+static ConfigVariable *command_line = NULL;
 
 /*
  * Return true, with errno set, if postgresql.auto.conf exists but this server cannot read it.
@@ -198,24 +202,42 @@ pgq_config_prepend(const char *name, const char *value, ConfigVariable *next)
 }
 
 /*
+ * Record a setting of the next start's command line.  Its source cannot tell us that once
+ * PostgreSQL, a library or a session has overridden the value.  Called in the postmaster.
+ */
+void
+pgq_config_note_command_line(const char *name, const char *value)
+{
+	MemoryContext previous = MemoryContextSwitchTo(TopMemoryContext);
+	ConfigVariable **end = &command_line;
+
+	while (*end != NULL)
+		end = &(*end)->next;
+	*end = pgq_config_prepend(name, value, NULL);
+	MemoryContextSwitchTo(previous);
+}
+
+/*
  * Return the value that a setting would have at the next server start.
  *
  * "settings" is the contents of the configuration files, or NULL to get the value in effect.
- * Returns "fallback" if the files do not set the value.  A value from the command line takes
- * precedence, because a restart uses the same command line.  This library's own overrides are
- * ignored, because it applies them only after PostgreSQL has checked the configured value.
+ * Returns "fallback" if neither the files nor the environment set the value.  The command line takes
+ * precedence, because a restart uses the same one.  This library's own overrides are ignored,
+ * because it applies them only after PostgreSQL has checked the configured value.
  */
 const char *
 pgq_config_get_next_start_string(const ConfigVariable *settings, const char *name,
 								 const char *fallback)
 {
 	const struct config_generic *guc = pgq_find_setting(name);
-	const char *value;
+	GucSource	source = guc != NULL ? guc->source : PGC_S_DEFAULT;
+	const char *value = pgq_config_find_value(command_line, name);
 
-	if (settings == NULL || (guc != NULL && guc->source == PGC_S_ARGV))
+	if (settings == NULL || (value == NULL && source == PGC_S_ARGV))
 		return GetConfigOption(name, false, false);
-	value = pgq_config_find_value(settings, name);
-	return value != NULL ? value : fallback;
+	if (value == NULL)
+		value = pgq_config_find_value(settings, name);
+	return value != NULL ? value : source == PGC_S_ENV_VAR ? GetConfigOption(name, false, false) : fallback;
 }
 
 /*
@@ -296,8 +318,9 @@ pgq_config_list_pending_restart(void)
 	return pending;
 }
 
-static bool
-list_has_setting(const ConfigVariable *changes, const char *name)
+/* Return true if the list sets or removes the setting. */
+bool
+pgq_config_list_has(const ConfigVariable *changes, const char *name)
 {
 	for (; changes != NULL; changes = changes->next)
 	{
@@ -343,7 +366,7 @@ pgq_config_update_auto_file(const ConfigVariable *changes)
 						   "# It will be overwritten by the ALTER SYSTEM command.\n");
 	for (; file != NULL; file = file->next)
 	{
-		if (!list_has_setting(changes, file->name))
+		if (!pgq_config_list_has(changes, file->name))
 			append_setting_line(&text, file->name, file->value);
 	}
 	for (; changes != NULL; changes = changes->next)

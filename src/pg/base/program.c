@@ -37,6 +37,7 @@
 #include "notify.h"
 #include "program.h"
 
+#include "core/quorum_types.h"
 #include "files.h"
 #include "net/clock.h"
 #include "shared/libpq_env.h"
@@ -48,6 +49,7 @@
 #define LINE_SIZE		1024
 #define POLL_MS			50
 #define LOCK_SAY_MS		5000
+#define TRY_LIMIT_US	UINT64CONST(10000000)
 
 /* A program that says nothing: its server is asked for an answer, and without one it is ended. */
 #define SILENT_MS		5000
@@ -58,6 +60,7 @@
 static int	lock_fd = -1;
 static sigset_t mask_before;	/* signals were held back */
 static pid_t waiting_pid = 0;	/* the program that runs while its server is asked */
+static uint64 try_until = 0;	/* when pgq_program_try() kills its program; 0 = not in it */
 
 static const char **make_argv(const char *path, const char *const *arguments);
 static void pass_secrets(const PgqConninfoSecrets *secrets);
@@ -127,6 +130,25 @@ pgq_program_run(const char *name, const char *const *arguments, const PgqProgram
 		ereport(LOG,
 				(errmsg("quorum: %s was terminated by signal %d", name, WTERMSIG(status))));
 	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+static void
+keep_last_line(const char *line, void *last)
+{
+	strlcpy(last, line, QUORUM_REASON_SIZE);
+}
+
+PgqProgramOutcome
+pgq_program_try(const char *name, const char *const *arguments, char *last_line)
+{
+	uint64		until = try_until = pgq_now_mono() + TRY_LIMIT_US;
+	bool		succeeded;
+
+	last_line[0] = '\0';
+	succeeded = pgq_program_run(name, arguments, NULL, keep_last_line, last_line);
+	try_until = 0;
+	return succeeded ? PGQ_PROGRAM_SUCCEEDED :
+		pgq_now_mono() < until ? PGQ_PROGRAM_FAILED : PGQ_PROGRAM_TIMED_OUT;
 }
 
 /* A clone has one for each tablespace. */
@@ -331,8 +353,11 @@ read_output(const char *name, int input, pid_t pid, const PgqProgramServer *serv
 		text[length] = '\0';
 		line(text, arg);
 	}
-	while (!ended && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-		;
+	while (!ended && waitpid(pid, &status, WNOHANG) == 0)
+	{
+		look_around(pid);
+		pg_usleep(1000);
+	}
 	return status;
 }
 
@@ -411,6 +436,12 @@ pgq_program_pause(int ms)
 static void
 look_around(pid_t pid)
 {
+	if (try_until != 0)
+	{
+		if (pgq_now_mono() >= try_until)
+			(void) kill(-pid, SIGKILL);
+		return;
+	}
 	if (shutdown_pending())
 		end_server(pid);
 	if (MyProcPid == PostmasterPid)

@@ -65,6 +65,20 @@ extern bool pgq_program_find(const char *name, char *path);
 extern bool pgq_program_run(const char *name, const char *const *arguments,
 							const PgqProgramServer *server, PgqProgramLineCallback line, void *arg);
 
+typedef enum PgqProgramOutcome
+{
+	PGQ_PROGRAM_SUCCEEDED,
+	PGQ_PROGRAM_FAILED,
+	PGQ_PROGRAM_TIMED_OUT
+} PgqProgramOutcome;
+
+/*
+ * Run a program that should exit at once, and kill it after ten seconds.  last_line has
+ * QUORUM_REASON_SIZE bytes.  No interrupt is processed, so any process may call this.
+ */
+extern PgqProgramOutcome pgq_program_try(const char *name, const char *const *arguments,
+										 char *last_line);
+
 /* Like fork(), but on return the child leads its own process group. */
 extern pid_t pgq_program_fork(void);
 

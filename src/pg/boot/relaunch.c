@@ -18,6 +18,7 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
+#include "base/config_file.h"
 #include "base/files.h"
 #include "base/program.h"
 #include "boot.h"
@@ -103,13 +104,6 @@ pgq_relaunch_keep_arguments(void)
 		 (given.config_file != NULL || strcmp(directory, DataDir) != 0)))
 		append_setting("data_directory", DataDir);
 	return true;
-}
-
-char	  **
-pgq_relaunch_get_arguments(int *count)
-{
-	*count = argument_count;
-	return arguments;
 }
 
 /* /proc gives them as the kernel got them: spaces and quotes in values need no parsing. */
@@ -226,6 +220,7 @@ note_setting(GivenPaths *given, const char *assignment)
 	for (size_t i = 0; i < length; i++)
 		name[i] = assignment[i] == '-' ? '_' : (char) tolower((unsigned char) assignment[i]);
 	name[length] = '\0';
+	pgq_config_note_command_line(name, value);
 
 	if (strcmp(name, "config_file") == 0)
 		given->config_file = value;
@@ -273,6 +268,7 @@ append_setting(const char *name, const char *value)
 
 	snprintf(assignment, sizeof(assignment), "%s=%s", name, value);
 	append_argument("-c", assignment);
+	pgq_config_note_command_line(name, value);
 }
 
 /* Where the server has found it; nothing on a release without that setting. */

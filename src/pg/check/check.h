@@ -23,6 +23,7 @@ extern void pgq_check_archive(PgqReportFinding report);
 extern void pgq_check_inactive_nonmember_slots(PgqReportFinding report);
 /* ---- check_certificates.c ---------------------------------------------- */
 
+extern void pgq_check_remember_ssl_files(void);
 extern void pgq_check_certificates(PgqReportFinding report);
 extern void pgq_check_encryption(PgqReportFinding report);
 

@@ -14,6 +14,7 @@
 #include <openssl/x509.h>
 
 #include "access/xlog.h"
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
@@ -23,6 +24,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "check.h"
+#include "preflight/preflight.h"
 #include "shared/key_directory.h"
 #include "net/secret_keys.h"
 
@@ -37,6 +39,8 @@ typedef struct Validity
 	int64		remaining_s;	/* negative if it has expired */
 	int64		lifetime_s;
 } Validity;
+
+static uint64 ssl_files_at_start;
 
 static int64
 seconds_between(const ASN1_TIME *from, const ASN1_TIME *to)
@@ -109,6 +113,29 @@ check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_f
 			   validity.remaining_s / SECONDS_PER_DAY);
 }
 
+/* Hash the contents of the server's certificate, CA and CRL files. */
+static uint64
+hash_ssl_files(void)
+{
+	static const char *const settings[] = {"ssl_cert_file", "ssl_ca_file", "ssl_crl_file"};
+	static char text[65536];
+	uint64		hash = 0;
+
+	for (size_t i = 0; i < lengthof(settings); i++)
+	{
+		(void) pgq_file_read(GetConfigOption(settings[i], false, false), text, sizeof(text));
+		hash = hash_bytes_extended((const unsigned char *) text, (int) strlen(text), hash);
+	}
+	return hash;
+}
+
+/* Remember the SSL files that the server is about to load.  Called in the postmaster. */
+void
+pgq_check_remember_ssl_files(void)
+{
+	ssl_files_at_start = hash_ssl_files();
+}
+
 /*
  * Report the findings of the topic "certificates", for the server's SSL files and for those named
  * in quorum.conninfo.
@@ -117,13 +144,18 @@ void
 pgq_check_certificates(PgqReportFinding report)
 {
 	const char *conninfo = pgq_conninfo != NULL ? pgq_conninfo : "";
-	const char *certificate = GetConfigOption("ssl_cert_file", false, false);
 	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
 	{
-		if (strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) != 0)	/* the quorum worker renews it */
-			check_certificate_expiry(report, certificate, false, "ssl_cert_file");
+		if (strcmp(GetConfigOption("ssl_passphrase_command_supports_reload", false, false), "off") == 0 &&
+			GetConfigOption("ssl_passphrase_command", false, false)[0] != '\0' &&
+			pgq_ssl_key_needs_passphrase(GetConfigOption("ssl_key_file", false, false)) &&
+			hash_ssl_files() != ssl_files_at_start)
+			report("warning", "The key has a passphrase, and ssl_passphrase_command_supports_reload is off.",
+				   "Restart this server.", "this server cannot load its changed certificate files without a restart");
+		if (pgq_certificate_is_users())	/* the quorum worker renews the cluster's own */
+			check_certificate_expiry(report, GetConfigOption("ssl_cert_file", false, false), false, "ssl_cert_file");
 		check_certificate_expiry(report, GetConfigOption("ssl_ca_file", false, false), true, "ssl_ca_file");
 	}
 	pgq_conninfo_get_value(conninfo, "sslcert", path, sizeof(path));

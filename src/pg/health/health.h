@@ -171,8 +171,6 @@ extern PGDLLEXPORT void pgq_inspection_main(Datum arg);
 
 /* ---- inspect_database_files.c ---------------------------------------------- */
 
-extern bool pgq_inspection_library_exists(const char *name);
-
 extern bool pgq_inspection_store_error_as_verdict(const ErrorData *edata);
 
 extern PGDLLEXPORT void pgq_inspection_database_main(Datum arg);

@@ -45,6 +45,7 @@
 
 #include "base/background_worker.h"
 #include "health.h"
+#include "preflight/preflight.h"
 
 /* A role that holds a lock on a catalog must not delay the inspection of other databases. */
 #define LOCK_TIMEOUT_SETTING	"1s"
@@ -114,39 +115,6 @@ inspect_index(HeapTuple row, TupleDesc descriptor)
 	return NULL;
 }
 
-/* Return true if the file exists, with or without DLSUFFIX.  The path may start with $libdir. */
-static bool
-library_file_exists(const char *path)
-{
-	if (strncmp(path, "$libdir", strlen("$libdir")) == 0)
-		path = psprintf("%s%s", pkglib_path, path + strlen("$libdir"));
-	return access(psprintf("%s%s", path, DLSUFFIX), R_OK) == 0 || access(path, R_OK) == 0;
-}
-
-/*
- * Return true if PostgreSQL would find a library of this name, without loading it.  Like PostgreSQL
- * 18, we also search dynamic_library_path for a name directly under $libdir.
- */
-bool
-pgq_inspection_library_exists(const char *name)
-{
-	char	   *rest = NULL;
-
-	if (first_dir_separator(name) != NULL && library_file_exists(name))
-		return true;
-	if (strncmp(name, "$libdir/", strlen("$libdir/")) == 0)
-		name += strlen("$libdir/");
-	if (first_dir_separator(name) != NULL)
-		return false;
-	for (char *directory = strtok_r(pstrdup(Dynamic_library_path), ":", &rest); directory != NULL;
-		 directory = strtok_r(NULL, ":", &rest))
-	{
-		if (library_file_exists(psprintf("%s/%s", directory, name)))
-			return true;
-	}
-	return false;
-}
-
 /* RowInspector for pg_proc. */
 static const char *
 inspect_function(HeapTuple row, TupleDesc descriptor)
@@ -155,7 +123,7 @@ inspect_function(HeapTuple row, TupleDesc descriptor)
 	const char *library = function->prolang == ClanguageId ?
 		get_text_column(row, descriptor, Anum_pg_proc_probin) : NULL;
 
-	if (library == NULL || pgq_inspection_library_exists(library))
+	if (library == NULL || pgq_library_exists(library, Dynamic_library_path))
 		return NULL;
 	return psprintf("function \"%s\" needs library \"%s\"", NameStr(function->proname), library);
 }

@@ -34,6 +34,7 @@
 #include "base/background_worker.h"
 #include "core/quorum_words.h"
 #include "health.h"
+#include "preflight/preflight.h"
 
 #define SUSPECTS_MAX			16	/* with more suspects, all databases are inspected */
 #define DIRECTORIES_PER_PROBE	250	/* bounds the cost of a health probe */
@@ -379,7 +380,7 @@ inspect_preload_libraries(void)
 
 			if (settings[i] == local_preload_libraries_string && first_dir_separator(name) == NULL)
 				name = psprintf("$libdir/plugins/%s", name);
-			if (pgq_inspection_library_exists(name))
+			if (pgq_library_exists(name, Dynamic_library_path))
 				continue;
 			problem.is_damage = true;
 			snprintf(problem.text, sizeof(problem.text),

@@ -5,15 +5,13 @@
  * The quorum worker tests only what it can without blocking before it starts one of these
  * operations.  We repeat those tests, and add the ones that run programs or read many files.
  *
- * PostgreSQL's own code tests the next start.  "postgres -C shared_memory_size" loads the
- * configuration and the preloaded libraries as a starting server does, and exits before it creates
- * shared memory or sockets.  It locks its data directory, so it gets a temporary one.
+ * No test loads another library.  Its initialization could remove the running server's work files,
+ * or wait for an external service.
  *
  * Runs in the maintenance worker, as a part of each probe (peer_connection_probe.c).
  */
 #include "postgres.h"
 
-#include <sys/sysinfo.h>
 #include <unistd.h>
 
 #include "access/xact.h"
@@ -22,7 +20,6 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
-#include "storage/ipc.h"
 
 #include "base/config_file.h"
 #include "base/files.h"
@@ -30,7 +27,6 @@
 #include "base/program.h"
 #include "base/try_catch.h"
 #include "blocking_tasks_and_probes.h"
-#include "boot/boot.h"
 #include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
 #include "health/health.h"
@@ -174,7 +170,7 @@ static bool
 test_next_address(char *problem)
 {
 	static QuorumView view;
-	const char *next = pgq_config_find_value(pgq_config_read_files(), "quorum.address");
+	const char *next = pgq_config_get_next_start_string(pgq_config_read_files(), "quorum.address", NULL);
 	const QuorumMemberView *self = pgq_shmem_copy_view(&view) ?
 		quorum_view_find(&view, view.node_id) : NULL;
 	char		host[QUORUM_HOST_SIZE];
@@ -189,25 +185,16 @@ test_next_address(char *problem)
 
 /* ---- programs ---- */
 
-static void
-keep_last_line(const char *line, void *last)
-{
-	strlcpy(last, line, QUORUM_REASON_SIZE);
-}
-
-/* Run a program.  "output" receives its last line, or the problem if it fails. */
+/* Describe how a program has failed, whose last line of output was "line".  Returns false. */
 static bool
-test_program(const char *name, const char *const *arguments, char *output)
+describe_failure(const char *name, PgqProgramOutcome outcome, const char *line, char *problem)
 {
 	char		path[MAXPGPATH];
-	char		line[QUORUM_REASON_SIZE] = "";
 
 	if (!pgq_program_find(name, path))
-		return pgq_because(output, "could not execute program \"%s\": %m", name);
-	if (!pgq_program_run(name, arguments, NULL, keep_last_line, line))
-		return pgq_because(output, "program \"%s\" fails%s%s", name, line[0] != '\0' ? ": " : "", line);
-	strlcpy(output, line, QUORUM_REASON_SIZE);
-	return true;
+		return pgq_because(problem, "could not execute program \"%s\": %m", name);
+	return pgq_because(problem, "program \"%s\" %s%s%s", name, outcome == PGQ_PROGRAM_FAILED ? "fails" : "hangs",
+					   line[0] != '\0' ? ": " : "", line);
 }
 
 /* Test that a client program runs, and is of this major version. */
@@ -215,105 +202,23 @@ static bool
 test_client_program(const char *name, char *problem)
 {
 	static const char *const arguments[] = {"--version", NULL};
-	char		output[QUORUM_REASON_SIZE];
-	const char *version;
+	char		line[QUORUM_REASON_SIZE];
+	PgqProgramOutcome outcome = pgq_program_try(name, arguments, line);
+	const char *version = strchr(line, ')');
 
-	if (!test_program(name, arguments, output))
-		return pgq_because(problem, "%s", output);
-	version = strchr(output, ')');
+	if (outcome != PGQ_PROGRAM_SUCCEEDED)
+		return describe_failure(name, outcome, line, problem);
 	return (version != NULL && atoi(version + 1) == PG_MAJORVERSION_NUM) ||
 		pgq_because(problem, "program \"%s\" is not of PostgreSQL " PG_MAJORVERSION, name);
 }
 
-/* ---- the trial start ---- */
-
-static bool
-link_into(const char *directory, const char *name)
-{
-	return symlink(psprintf("%s/%s", DataDir, name), psprintf("%s/%s", directory, name)) == 0;
-}
-
-/*
- * Link pg_control and the configuration into a directory, along with any other files that a library
- * may read.  The data and the state of the member stay out of the libraries' reach.
- */
-static bool
-fill_trial_directory(const char *path)
-{
-	DIR		   *directory = AllocateDir(".");
-	struct dirent *entry;
-	bool		filled = MakePGDirectory(psprintf("%s/global", path)) == 0 &&
-		link_into(path, XLOG_CONTROL_FILE);
-
-	while (filled && (entry = ReadDirExtended(directory, ".", LOG)) != NULL)
-	{
-		const char *name = entry->d_name;
-		bool		is_left_out = strspn(name, ".") == strlen(name) || strcmp(name, "pg_quorum") == 0 ||
-			strcmp(name, "postmaster.pid") == 0;
-
-		for (int i = 0; pgq_parking_entry(i) != NULL; i++)
-			is_left_out |= strcmp(name, pgq_parking_entry(i)) == 0;
-		filled = is_left_out || link_into(path, name);
-	}
-	FreeDir(directory);
-	return filled;
-}
-
-/*
- * Run "postgres -C" with the arguments of this server.  SSL is left to preflight.c, which knows our
- * own certificate and never asks for a passphrase.
- */
-static bool
-run_trial_start(const char *directory, char *problem)
-{
-	const char *const added[] = {"-C", "shared_memory_size", psprintf("--data_directory=%s", directory),
-	"--ssl=off", "--log_line_prefix=", "--log_error_verbosity=terse", NULL};
-	int			count;
-	char	  **original = pgq_relaunch_get_arguments(&count);
-	const char **arguments = palloc(count * sizeof(char *) + sizeof(added));
-	char		output[QUORUM_REASON_SIZE];
-	struct sysinfo host;
-	double		host_mb;
-
-	if (count == 0)
-		return pgq_because(problem, "its command line could not be read from /proc");
-	memcpy(arguments, original + 1, (count - 1) * sizeof(char *));
-	memcpy(arguments + count - 1, added, sizeof(added));
-	if (!test_program("postgres", arguments, output))
-		return pgq_because(problem, "%s", output);
-	if (sysinfo(&host) != 0)
-		return true;
-	host_mb = ((double) host.totalram + host.totalswap) * host.mem_unit / (1024 * 1024);
-	return atof(output) <= host_mb ||
-		pgq_because(problem, "its settings need %s MB of shared memory, but this host has %.0f MB", output, host_mb);
-}
-
-static void
-remove_trial_directory(int code, Datum directory)
-{
-	(void) pgq_file_remove(DatumGetCString(directory));
-}
-
-/*
- * The directory is not in the data directory, where backups and rewinds would follow its links.  If
- * it cannot be created, the test is skipped.
- */
 static bool
 test_trial_start(char *problem)
 {
-	const char *parent = getenv("TMPDIR");
-	char	   *directory = psprintf("%s/pg_quorum.XXXXXX", parent != NULL && parent[0] == '/' ? parent : "/tmp");
-	bool		passed;
+	char		line[QUORUM_REASON_SIZE];
+	PgqProgramOutcome outcome = pgq_preflight_run_trial_start(line);
 
-	if (mkdtemp(directory) == NULL)
-		return true;
-	PG_ENSURE_ERROR_CLEANUP(remove_trial_directory, PointerGetDatum(directory));
-	{
-		passed = !fill_trial_directory(directory) || run_trial_start(directory, problem);
-	}
-	PG_END_ENSURE_ERROR_CLEANUP(remove_trial_directory, PointerGetDatum(directory));
-	(void) pgq_file_remove(directory);
-	return passed;
+	return outcome == PGQ_PROGRAM_SUCCEEDED || describe_failure("postgres", outcome, line, problem);
 }
 
 /* ---- all tests ---- */

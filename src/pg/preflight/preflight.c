@@ -10,13 +10,15 @@
  * settings against each other and the host, preflight_libraries_and_ssl.c checks libraries and
  * certificates, and preflight_binary.c checks the installed postgres executable.
  *
+ * A refusal keeps a former leader from rejoining, so a check passes unless the start would certainly
+ * fail.  A value that only locks clients out is refused when it is changed, and at no other time.
+ *
  * The checks run in the calling process.  Each returns false and writes the first problem to a
  * buffer of QUORUM_REASON_SIZE bytes.
  */
 #include "postgres.h"
 
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/file_perm.h"
 #include "miscadmin.h"
@@ -39,7 +41,6 @@
 static bool check_all_settings(const ConfigVariable *changes, char *problem);
 static bool is_overridden_by_later_line(const ConfigVariable *setting);
 static bool check_setting_value(const ConfigVariable *setting, char *problem);
-static bool shared_buffers_fit_in_ram(const char *buffers, char *problem);
 static bool check_datadir_permissions(char *problem);
 
 /*
@@ -161,15 +162,29 @@ overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)
 }
 
 /*
- * Return the path of the pg_hba.conf that the next start will read.  A relative hba_file depends on
- * the directory in which the server is started, so we assume that it is the current file.
+ * Check the pg_hba.conf that the next start will read, if we know which that is.  A new relative
+ * hba_file, and the default after the setting's removal, depend on how the server is started.
  */
-static const char *
-next_hba_file(const ConfigVariable *settings)
+static bool
+check_next_hba_file(const ConfigVariable *settings, char *problem)
 {
-	const char *path = pgq_config_find_value(settings, "hba_file");
+	const char *path = pgq_config_get_next_start_string(settings, "hba_file",
+														pgq_find_setting("hba_file")->sourcefile == NULL ? HbaFileName : "");
 
-	return path != NULL && is_absolute_path(path) ? path : HbaFileName;
+	return !is_absolute_path(path) || pgq_preflight_check_hba(path, problem);
+}
+
+/*
+ * Have a new postmaster read the configuration files; see pgq_program_try().  "postgres -C" exits
+ * before it locks the data directory or loads a library, unless the setting is computed at run time.
+ */
+PgqProgramOutcome
+pgq_preflight_run_trial_start(char *last_line)
+{
+	const char *const arguments[] = {"-C", "port", "-D", DataDir, psprintf("--data_directory=%s", DataDir),
+	psprintf("--config_file=%s", ConfigFileName), "--log_line_prefix=", "--log_error_verbosity=terse", NULL};
+
+	return pgq_program_try("postgres", arguments, last_line);
 }
 
 /*
@@ -200,9 +215,9 @@ check_all_settings(const ConfigVariable *changes, char *problem)
 			!check_setting_value(setting, problem))
 			return false;
 	}
-	return pgq_preflight_check_setting_values(settings, problem) &&
-		pgq_preflight_check_libs_and_ssl(settings, problem) &&
-		pgq_preflight_check_hba(next_hba_file(settings), problem);
+	return pgq_preflight_check_setting_values(settings, changes, problem) &&
+		pgq_preflight_check_libs_and_ssl(settings, changes, problem) &&
+		check_next_hba_file(settings, problem);
 }
 
 /* Return true if a later line sets the same parameter.  PostgreSQL validates only the last one. */
@@ -217,46 +232,39 @@ is_overridden_by_later_line(const ConfigVariable *setting)
 	return false;
 }
 
-/* Return true if a starting server would accept the name and value of this setting. */
-static bool
-check_setting_value(const ConfigVariable *setting, char *problem)
+/*
+ * Test a value without applying it, and report a rejection at elevel.  With PGC_S_TEST, a table
+ * access method need not exist in the current database.  A starting server accepts any text search
+ * configuration, whereas its check hook may raise an error here.
+ */
+bool
+pgq_preflight_value_is_valid(const char *name, const char *value, GucSource source, int elevel)
 {
-	/*
-	 * Validate the value without applying it.  Names with a dot are skipped: a starting server
-	 * accepts them, because it has not loaded the libraries that define them yet.
-	 */
-	if (strchr(setting->name, '.') == NULL &&
-		set_config_option(setting->name, setting->value, PGC_POSTMASTER, PGC_S_FILE,
-						  GUC_ACTION_SET, false, LOG, false) == 0)
-	{
-		if (GetConfigOption(setting->name, true, false) == NULL)
-			snprintf(problem, QUORUM_REASON_SIZE, "line %d of %s: there is no setting %s",
-					 setting->sourceline, base_name(setting->filename), setting->name);
-		else
-			snprintf(problem, QUORUM_REASON_SIZE, "line %d of %s: %s cannot be \"%s\"",
-					 setting->sourceline, base_name(setting->filename), setting->name,
-					 setting->value);
-		return false;
-	}
-	if (pg_strcasecmp(setting->name, "shared_buffers") == 0)
-		return shared_buffers_fit_in_ram(setting->value, problem);
-	return true;
+	return pg_strcasecmp(name, "default_text_search_config") == 0 ||
+		set_config_option(name, value, PGC_POSTMASTER, source, GUC_ACTION_SET, false, elevel, false) != 0;
 }
 
 /*
- * Return true unless shared_buffers exceeds the physical memory of this host, as it might after a
- * typo.
+ * Return true if a starting server would accept the name and value of this setting.  It accepts
+ * names with a dot, because it has not loaded the libraries that define them yet.
  */
 static bool
-shared_buffers_fit_in_ram(const char *buffers, char *problem)
+check_setting_value(const ConfigVariable *setting, char *problem)
 {
-	double		size = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
-	int			blocks;
+	bool		is_in_file = setting->sourceline > 0;
+	char		ignored[QUORUM_REASON_SIZE];
 
-	if (!parse_int(buffers, &blocks, GUC_UNIT_BLOCKS, NULL) || (double) blocks * BLCKSZ <= size)
+	if (strchr(setting->name, '.') != NULL ||
+		pgq_preflight_value_is_valid(setting->name, setting->value, is_in_file ? PGC_S_FILE : PGC_S_TEST, LOG))
 		return true;
-	return pgq_because(problem, "shared_buffers is \"%s\", but this host has only %.0f MB of memory", buffers,
-					   size / (1024 * 1024));
+	if (GetConfigOption(setting->name, true, false) == NULL)
+		return pgq_because(problem, "line %d of %s: there is no setting %s", setting->sourceline,
+						   base_name(setting->filename), setting->name);
+
+	/* Some check hooks consult the session or other settings, so a new postmaster has the last word. */
+	return (is_in_file && IsUnderPostmaster && pgq_preflight_run_trial_start(ignored) != PGQ_PROGRAM_FAILED) ||
+		pgq_because(problem, "line %d of %s: %s cannot be \"%s\"", setting->sourceline,
+					base_name(setting->filename), setting->name, setting->value);
 }
 
 /*

@@ -17,6 +17,7 @@
 
 #include "utils/guc.h"
 
+#include "base/program.h"
 #include "base/shmem.h"
 
 /* ---- preflight.c -------------------------------------------------- */
@@ -26,6 +27,8 @@ extern bool pgq_preflight_can_start(char *problem);
 extern bool pgq_preflight_check_config(const ConfigVariable *changes, char *problem);
 
 extern bool pgq_preflight_check_hba(const char *path, char *problem);
+extern PgqProgramOutcome pgq_preflight_run_trial_start(char *last_line);
+extern bool pgq_preflight_value_is_valid(const char *name, const char *value, GucSource source, int elevel);
 
 /* ---- in_place_restart_request.c ------------------------------------------------- */
 
@@ -80,8 +83,12 @@ extern void pgq_fallback_disarm_or_revert_and_restart(bool healthy, bool has_lea
 
 extern bool pgq_preflight_check_binary(char *problem);
 
-extern bool pgq_preflight_check_setting_values(const ConfigVariable *settings, char *problem);
-extern bool pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, char *problem);
+extern bool pgq_preflight_check_setting_values(const ConfigVariable *settings,
+											   const ConfigVariable *changes, char *problem);
+extern bool pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings,
+											 const ConfigVariable *changes, char *problem);
+extern bool pgq_library_exists(const char *name, const char *search_path);
+extern bool pgq_ssl_key_needs_passphrase(const char *path);
 
 extern char *pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address,
 											 bool resolve_names);

@@ -12,7 +12,6 @@
 #include <unistd.h>
 
 #include "miscadmin.h"
-#include "storage/fd.h"
 #include "utils/guc.h"
 
 #include "base/files.h"
@@ -66,23 +65,6 @@ is_executable_replaced(void)
 	return strcmp(path + length - strlen(gone), gone) == 0;
 }
 
-/* Run "postgres --version" and parse its output.  Returns false if the program fails. */
-static bool
-get_installed_version(PgVersion *version)
-{
-	char		command[MAXPGPATH + 32];
-	char		line[256] = "";
-	FILE	   *output;
-
-	snprintf(command, sizeof(command), "\"%s\" --version 2>/dev/null", my_exec_path);
-	output = OpenPipeStream(command, "r");
-	if (output == NULL)
-		return false;
-	if (fgets(line, sizeof(line), output) == NULL)
-		line[0] = '\0';
-	return ClosePipeStream(output) == 0 && parse_version(line, version);
-}
-
 /*
  * Return the lowest minor version, not below the installed one, that can replay WAL written by the
  * running version.
@@ -112,6 +94,8 @@ pgq_preflight_check_binary(char *problem)
 {
 	PgVersion	running;
 	PgVersion	installed;
+	char		line[QUORUM_REASON_SIZE];
+	PgqProgramOutcome outcome;
 
 	/*
 	 * Nothing to check if the executable is unchanged, or if this is a beta, which has no minor
@@ -120,7 +104,10 @@ pgq_preflight_check_binary(char *problem)
 	if (!is_executable_replaced() ||
 		!parse_version(psprintf(" %s", GetConfigOption("server_version", false, false)), &running))
 		return true;
-	if (!get_installed_version(&installed))
+	outcome = pgq_program_try(my_exec_path, (const char *const[]) {"--version", NULL}, line);
+	if (outcome == PGQ_PROGRAM_TIMED_OUT)
+		return true;			/* the host may only be slow; local_probe.c reports it */
+	if (outcome == PGQ_PROGRAM_FAILED || !parse_version(line, &installed))
 		return pgq_because(problem, "the installed program \"postgres\" does not run");
 	if (installed.major != running.major)
 		return pgq_because(problem, "PostgreSQL %d is installed, but the data directory is of version %d", installed.major,

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include <dlfcn.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -18,7 +19,6 @@
 #include "utils/varlena.h"
 
 #include "base/certificate_files.h"
-#include "base/compat.h"
 #include "base/config_file.h"
 #include "base/files.h"
 #include "core/quorum_types.h"
@@ -31,55 +31,44 @@
 
 /* ---- libraries ------------------------------------------------------------------------------- */
 
-/*
- * Return true if the library exists in the directory, with or without DLSUFFIX.  A path that is too
- * long to check is assumed to exist.
- */
 static bool
-library_file_exists(const char *directory, const char *name)
+library_file_exists(const char *path)
 {
-	char		path[MAXPGPATH];
-
-	if (snprintf(path, sizeof(path), "%s%s%s", directory, directory[0] != '\0' ? "/" : "", name) >=
-		(int) sizeof(path) - (int) strlen(DLSUFFIX) || access(path, F_OK) == 0)
-		return true;
-	strlcat(path, DLSUFFIX, sizeof(path));
-	return access(path, F_OK) == 0;
+	if (strncmp(path, "$libdir", strlen("$libdir")) == 0)
+		path = psprintf("%s%s", pkglib_path, path + strlen("$libdir"));
+	return access(psprintf("%s%s", path, DLSUFFIX), R_OK) == 0 || access(path, R_OK) == 0;
 }
 
 /*
- * Return true if PostgreSQL would find the library.  As in dfmgr.c, only a name without a directory
- * is looked up in search_path.
+ * Return true if PostgreSQL would find a library of this name, without loading it.  Like PostgreSQL
+ * 18, we also use search_path, a dynamic_library_path, for a name directly under $libdir.
  */
-static bool
-library_exists(const char *name, const char *search_path)
+bool
+pgq_library_exists(const char *name, const char *search_path)
 {
-	static const char macro[] = "$libdir";
-	char	   *rest = pstrdup(search_path);
-	char	   *directory;
+	char	   *rest = NULL;
 
-	if (strncmp(name, macro, strlen(macro)) == 0 && name[strlen(macro)] == '/')
-		return library_file_exists(pkglib_path, name + strlen(macro) + 1);
+	if (first_dir_separator(name) != NULL && library_file_exists(name))
+		return true;
+	if (strncmp(name, "$libdir/", strlen("$libdir/")) == 0)
+		name += strlen("$libdir/");
 	if (first_dir_separator(name) != NULL)
-		return library_file_exists("", name);
-	while ((directory = strsep(&rest, ":")) != NULL)
+		return false;
+	for (char *directory = strtok_r(pstrdup(search_path), ":", &rest); directory != NULL;
+		 directory = strtok_r(NULL, ":", &rest))
 	{
-		if (strncmp(directory, macro, strlen(macro)) == 0)
-			directory = psprintf("%s%s", pkglib_path, directory + strlen(macro));
-
-		/*
-		 * Skip relative entries.  An empty one would mean the data directory, where the directory
-		 * "pg_quorum" would be mistaken for the library.
-		 */
-		if (is_absolute_path(directory) && library_file_exists(directory, name))
+		if (library_file_exists(psprintf("%s/%s", directory, name)))
 			return true;
 	}
 	return false;
 }
 
-/* Check that every library in the three preload settings is installed. */
+/*
+ * Check that the libraries that the postmaster loads are installed, and those of sessions if a
+ * change concerns them.  No library is loaded, because that runs its code.
+ */
 static bool
-check_preload_libraries(const ConfigVariable *settings, char *problem)
+check_preload_libraries(const ConfigVariable *settings, const ConfigVariable *changes, char *problem)
 {
 	static const char *const lists[] = {"shared_preload_libraries", "session_preload_libraries",
 	"local_preload_libraries"};
@@ -91,6 +80,8 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 		List	   *names = NIL;
 		ListCell   *cell;
 
+		if (i > 0 && !pgq_config_list_has(changes, lists[i]) && !pgq_config_list_has(changes, "dynamic_library_path"))
+			continue;
 		if (!SplitDirectoriesString(list, ',', &names))
 			return pgq_because(problem, "%s is not a valid list of names", lists[i]);
 		foreach(cell, names)
@@ -103,12 +94,13 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 			 */
 			if (i == 2 && first_dir_separator(name) == NULL)
 				name = psprintf("$libdir/plugins/%s", name);
-			if (!library_exists(name, search_path))
+			if (!pgq_library_exists(name, search_path))
 				return pgq_because(problem, "%s names \"%s\", which is not installed here",
 								   lists[i], (char *) lfirst(cell));
 		}
 	}
-	return true;
+	return pgq_library_exists("libpqwalreceiver", search_path) ||
+		pgq_because(problem, "the library \"libpqwalreceiver\" is not in dynamic_library_path");
 }
 
 /* ---- certificates ---------------------------------------------------------------------------- */
@@ -121,112 +113,113 @@ note_passphrase_request(char *buffer, int size, int writing, void *requested)
 	return -1;
 }
 
-/* Return true if ssl_dh_params_file is valid.  PostgreSQL ignores it if it cannot be opened. */
-static bool
-dh_params_are_usable(void)
+/* Return true if the file has an encrypted private key. */
+bool
+pgq_ssl_key_needs_passphrase(const char *path)
 {
-	BIO		   *file = ssl_dh_params_file[0] != '\0' ? BIO_new_file(ssl_dh_params_file, "r") : NULL;
+	BIO		   *file = BIO_new_file(path, "r");
+	bool		requested = false;
+
+	if (file != NULL)
+		EVP_PKEY_free(PEM_read_bio_PrivateKey(file, NULL, note_passphrase_request, &requested));
+	BIO_free(file);
+	ERR_clear_error();
+	return requested;
+}
+
+/* Return true if the next start has a command for the passphrase, or a library may supply it. */
+static bool
+has_passphrase_source(const ConfigVariable *settings)
+{
+	Dl_info		hook;
+	Dl_info		server;
+
+	return pgq_config_get_next_start_string(settings, "ssl_passphrase_command", "")[0] != '\0' ||
+		!dladdr(openssl_tls_init_hook, &hook) || !dladdr(&openssl_tls_init_hook, &server) ||
+		hook.dli_fbase != server.dli_fbase;
+}
+
+static bool
+dh_params_are_usable(const char *path)
+{
+	BIO		   *file = BIO_new_file(path, "r");
 	EVP_PKEY   *parameters = file != NULL ? PEM_read_bio_Parameters(file, NULL) : NULL;
-	bool		usable = file == NULL || parameters != NULL;
+	bool		usable = parameters != NULL;
 
 	EVP_PKEY_free(parameters);
 	BIO_free(file);
 	return usable;
 }
 
-/*
- * Return true if the files in the ssl_ settings can be loaded into a private OpenSSL context.  This
- * replaces secure_initialize() where we must not call it.  An encrypted key is assumed to be valid.
- */
-static bool
-ssl_files_load_into_private_context(void)
+/* Return the next start's value of a setting, or NULL if that is empty. */
+static const char *
+next_value(const ConfigVariable *settings, const char *name)
 {
-	SSL_CTX    *context = SSL_CTX_new(TLS_method());
-	const char *crl_file = ssl_crl_file[0] != '\0' ? ssl_crl_file : NULL;
-	const char *crl_dir = ssl_crl_dir[0] != '\0' ? ssl_crl_dir : NULL;
-	bool		encrypted = false;
-	bool		usable;
+	const char *value = pgq_config_get_next_start_string(settings, name, "");
 
-	if (context == NULL)
-		return false;
-	SSL_CTX_set_default_passwd_cb(context, note_passphrase_request);
-	SSL_CTX_set_default_passwd_cb_userdata(context, &encrypted);
-	usable = SSL_CTX_use_certificate_chain_file(context, ssl_cert_file) == 1 &&
-		(SSL_CTX_use_PrivateKey_file(context, ssl_key_file, SSL_FILETYPE_PEM) == 1 ?
-		 SSL_CTX_check_private_key(context) == 1 : encrypted) &&
-		(ssl_ca_file[0] == '\0' ||
-		 SSL_CTX_load_verify_locations(context, ssl_ca_file, NULL) == 1) &&
-		((crl_file == NULL && crl_dir == NULL) ||
-		 X509_STORE_load_locations(SSL_CTX_get_cert_store(context), crl_file, crl_dir) == 1) &&
-		dh_params_are_usable();
-	SSL_CTX_free(context);
-	ERR_clear_error();
-	return usable && check_ssl_key_file_permissions(ssl_key_file, false);
+	return value[0] != '\0' ? value : NULL;
 }
 
 /*
- * Return true if the SSL files that the next start would use can be loaded.
- * The variables with the file names are changed temporarily and then restored.
+ * Load the next start's SSL files and settings into a private OpenSSL context.  Returns what is
+ * rejected, or NULL.  PostgreSQL's secure_initialize() would run ssl_passphrase_command, which may
+ * block, so we do not decrypt a key.
  */
-static bool
-try_load_ssl_files(const ConfigVariable *settings)
+static const char *
+load_ssl_settings(SSL_CTX *context, const ConfigVariable *settings)
 {
 	bool		ours = pgq_certificate_is_default();
-	const struct
-	{
-		const char *name;
-		char	  **value;
-		const char *by_default;
-	}			files[] = {
-		{"ssl_cert_file", &ssl_cert_file, ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE},
-		{"ssl_key_file", &ssl_key_file, ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE},
-		{"ssl_ca_file", &ssl_ca_file, ""}, {"ssl_crl_file", &ssl_crl_file, ""},
-		{"ssl_crl_dir", &ssl_crl_dir, ""}, {"ssl_dh_params_file", &ssl_dh_params_file, ""}
-	};
-	char	   *before[lengthof(files)];
-	bool		usable;
+	const char *certificate = pgq_config_get_next_start_string(settings, "ssl_cert_file", ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE);
+	const char *key = pgq_config_get_next_start_string(settings, "ssl_key_file", ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE);
+	const char *crl_file = next_value(settings, "ssl_crl_file");
+	const char *value;
 
-	for (size_t i = 0; i < lengthof(files); i++)
-	{
-		before[i] = *files[i].value;
-		*files[i].value = pstrdup(pgq_config_get_next_start_string(settings, files[i].name,
-																   files[i].by_default));
-	}
-	usable = PGQ_CAN_REPEAT_SECURE_INITIALIZE ? secure_initialize(false) == 0 :
-		ssl_files_load_into_private_context();
-	for (size_t i = 0; i < lengthof(files); i++)
-		*files[i].value = before[i];
-	return usable;
+	if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1 || !check_ssl_key_file_permissions(key, false) ||
+		(pgq_ssl_key_needs_passphrase(key) ? !has_passphrase_source(settings) :
+		 SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 || SSL_CTX_check_private_key(context) != 1))
+		return "the certificate of this server or its key";
+	if ((value = next_value(settings, "ssl_ca_file")) && SSL_CTX_load_verify_locations(context, value, NULL) != 1)
+		return "the certificate in ssl_ca_file";
+	if (crl_file != NULL && X509_STORE_load_locations(SSL_CTX_get_cert_store(context), crl_file, NULL) != 1)
+		return "ssl_crl_file";
+	if ((value = next_value(settings, "ssl_dh_params_file")) && !dh_params_are_usable(value))
+		return "ssl_dh_params_file";
+	if ((value = next_value(settings, "ssl_ciphers")) && SSL_CTX_set_cipher_list(context, value) != 1)
+		return "ssl_ciphers";
+	if ((value = next_value(settings, "ssl_tls13_ciphers")) && SSL_CTX_set_ciphersuites(context, value) != 1)
+		return "ssl_tls13_ciphers";
+	if (((value = next_value(settings, "ssl_groups")) || (value = next_value(settings, "ssl_ecdh_curve"))) &&
+		OBJ_sn2nid(value) == NID_undef && SSL_CTX_set1_groups_list(context, value) != 1)
+		return "ssl_groups or ssl_ecdh_curve";
+	if ((value = next_value(settings, "ssl_max_protocol_version")) &&
+		pg_strcasecmp(value, pgq_config_get_next_start_string(settings, "ssl_min_protocol_version", "TLSv1.2")) < 0)
+		return "ssl_max_protocol_version";
+	return NULL;
 }
 
 /*
- * Check that the SSL certificate and key can be loaded, if ssl will be on.  The check is skipped if
- * the key needs a passphrase and ssl_passphrase_command_supports_reload is off: that command must
- * not be run after startup, so we cannot load the key now.  It is also skipped if ssl_sni
- * (PostgreSQL 19) is on, because the files are then named in pg_hosts.conf.
+ * Check the SSL settings if ssl will be on.  The check is skipped if ssl_sni (PostgreSQL 19) is on,
+ * because the files are then named in pg_hosts.conf.
  */
 static bool
 check_ssl_files(const ConfigVariable *settings, char *problem)
 {
-	bool		needs_passphrase = ssl_passphrase_command[0] != '\0' &&
-		!ssl_passphrase_command_supports_reload;
-	const char *by_default = pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM) ? "on" : "off";
-	bool		on;
+	SSL_CTX    *context;
+	const char *rejected;
 
-	if (!parse_bool(pgq_config_get_next_start_string(settings, "ssl", by_default), &on) || !on ||
-		needs_passphrase || pgq_config_get_next_start_bool(settings, "ssl_sni", false) ||
-		try_load_ssl_files(settings))
+	if (!pgq_config_get_next_start_bool(settings, "ssl", pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM)) ||
+		pgq_config_get_next_start_bool(settings, "ssl_sni", false) || (context = SSL_CTX_new(TLS_method())) == NULL)
 		return true;
-	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");
+	rejected = load_ssl_settings(context, settings);
+	SSL_CTX_free(context);
+	ERR_clear_error();
+	return rejected == NULL || pgq_because(problem, "ssl is on, and %s cannot be used", rejected);
 }
 
-/*
- * Return true if the preload libraries named in "settings", the parsed configuration files, exist
- * and the SSL files load.  Otherwise "problem" (QUORUM_REASON_SIZE bytes) receives the first
- * problem.
- */
+/* Check the libraries and SSL files.  The arguments are as for pgq_preflight_check_setting_values(). */
 bool
-pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, char *problem)
+pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, const ConfigVariable *changes,
+								 char *problem)
 {
-	return check_preload_libraries(settings, problem) && check_ssl_files(settings, problem);
+	return check_preload_libraries(settings, changes, problem) && check_ssl_files(settings, problem);
 }

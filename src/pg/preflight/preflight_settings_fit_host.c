@@ -17,6 +17,7 @@
 #include <netdb.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/sysinfo.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -41,25 +42,26 @@
 static bool check_membership_settings(const ConfigVariable *settings, char *problem);
 static bool check_reserved_connections(const ConfigVariable *settings, char *problem);
 static bool check_slot_settings(const ConfigVariable *settings, char *problem);
-static bool check_unix_socket_settings(const ConfigVariable *settings, char *problem);
+static bool check_unix_socket_settings(const ConfigVariable *settings, const ConfigVariable *changes, char *problem);
 static bool check_listen_addresses(const ConfigVariable *settings, char *problem);
 static bool check_new_port_is_free(const ConfigVariable *settings, char *problem);
 static bool check_log_file_writable(const ConfigVariable *settings, char *problem);
-static double extra_session_shmem_bytes(const ConfigVariable *settings);
+static bool check_memory_size(const ConfigVariable *settings, char *problem);
 static bool check_huge_pages_available(const ConfigVariable *settings, char *problem);
 static long read_proc_number(const char *path, const char *key);
 
 /*
  * Return true if "settings", the parsed configuration files, are valid for a member, consistent
  * with each other, and usable on this host.  Otherwise "problem" (QUORUM_REASON_SIZE bytes)
- * receives the first problem.
+ * receives the first problem.  "changes" are those of the settings that are about to be written.
  */
 bool
-pgq_preflight_check_setting_values(const ConfigVariable *settings, char *problem)
+pgq_preflight_check_setting_values(const ConfigVariable *settings, const ConfigVariable *changes,
+								   char *problem)
 {
 	return check_membership_settings(settings, problem) &&
 		check_reserved_connections(settings, problem) && check_slot_settings(settings, problem) &&
-		check_unix_socket_settings(settings, problem) &&
+		check_unix_socket_settings(settings, changes, problem) && check_memory_size(settings, problem) &&
 		check_listen_addresses(settings, problem) && check_new_port_is_free(settings, problem) &&
 		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
@@ -86,7 +88,7 @@ check_membership_settings(const ConfigVariable *settings, char *problem)
 
 /* ---- consistency with other settings and with the data ----------------------------------- */
 
-/* Check that the reserved connections are fewer than max_connections. */
+/* Check that the reserved connections are fewer than max_connections, and that all fit. */
 static bool
 check_reserved_connections(const ConfigVariable *settings, char *problem)
 {
@@ -94,9 +96,9 @@ check_reserved_connections(const ConfigVariable *settings, char *problem)
 	int			reserved = pgq_config_get_next_start_int(settings, "superuser_reserved_connections", 3) +
 		pgq_config_get_next_start_int(settings, "reserved_connections", 0);
 
-	if (reserved < all)
-		return true;
-	return pgq_because(problem, "max_connections is %d, and %d are reserved", all, reserved);
+	if (all + pgq_config_get_next_start_int(settings, "max_wal_senders", 0) >= MAX_BACKENDS)
+		return pgq_because(problem, "max_connections is %d, which makes too many processes", all);
+	return reserved < all || pgq_because(problem, "max_connections is %d, and %d are reserved", all, reserved);
 }
 
 /*
@@ -147,7 +149,7 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
  * no directory.
  */
 static bool
-check_unix_socket_settings(const ConfigVariable *settings, char *problem)
+check_unix_socket_settings(const ConfigVariable *settings, const ConfigVariable *changes, char *problem)
 {
 	char	   *directory_list = pstrdup(pgq_config_get_next_start_string(settings, "unix_socket_directories",
 										   DEFAULT_PGSOCKET_DIR));
@@ -156,12 +158,8 @@ check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 	List	   *directories = NIL;
 	ListCell   *cell;
 
-	/* PostgreSQL accepts a numeric group ID without looking it up. */
-	if (group[strspn(group, "0123456789")] != '\0' && getgrnam(group) == NULL)
-		return pgq_because(problem, "unix_socket_group is \"%.60s\", which does not exist on this host", group);
-
 	/* This catches 777 written without the leading 0, which is read as decimal. */
-	if ((mode & S_IWUSR) == 0)
+	if ((mode & S_IWUSR) == 0 && pgq_config_list_has(changes, "unix_socket_permissions"))
 		return pgq_because(problem, "unix_socket_permissions is %04o, which would reject all local clients",
 						   (unsigned) mode);
 	(void) SplitDirectoriesString(directory_list, ',', &directories);
@@ -169,10 +167,14 @@ check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 	{
 		const char *directory = lfirst(cell);
 
-		if (directory[0] == '@' || access(directory, W_OK | X_OK) == 0)
+		if (directory[0] == '@')
 			continue;
-		return pgq_because(problem, "unix_socket_directories names \"%.80s\": %s", directory,
-						   strerror(errno));
+		if (access(directory, W_OK | X_OK) != 0)
+			return pgq_because(problem, "unix_socket_directories names \"%.80s\": %m", directory);
+
+		/* PostgreSQL accepts a numeric group ID without looking it up. */
+		if (group[strspn(group, "0123456789")] != '\0' && getgrnam(group) == NULL)
+			return pgq_because(problem, "unix_socket_group is \"%.60s\", which does not exist on this host", group);
 	}
 	return true;
 }
@@ -193,7 +195,7 @@ check_listen_addresses(const ConfigVariable *settings, char *problem)
 
 /*
  * If the port changes, check that no program listens on the new one.  We try the host of
- * quorum.address if that is an IPv4 address, and otherwise all IPv4 addresses.
+ * quorum.address if that is an IPv4 address, or else all addresses if the server listens on all.
  */
 static bool
 check_new_port_is_free(const ConfigVariable *settings, char *problem)
@@ -208,10 +210,10 @@ check_new_port_is_free(const ConfigVariable *settings, char *problem)
 
 	if (test < 0)
 		return true;
-	if (pgq_guc_split_address(pgq_address, host, &quorum_port))
-		(void) inet_pton(AF_INET, host, &address.sin_addr);
 	(void) setsockopt(test, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-	is_free = bind(test, (struct sockaddr *) &address, sizeof(address)) == 0 ||
+	is_free = (!(pgq_guc_split_address(pgq_address, host, &quorum_port) && inet_pton(AF_INET, host, &address.sin_addr) == 1) &&
+			   strcmp(pgq_config_get_next_start_string(settings, "listen_addresses", ""), "*") != 0) ||
+		bind(test, (struct sockaddr *) &address, sizeof(address)) == 0 ||
 		errno == EADDRNOTAVAIL || pgq_because(problem, "port is %d: %m", port);
 	close(test);
 	return is_free;
@@ -258,49 +260,41 @@ pgq_find_missing_listen_address(const char *listen_addresses, const char *own_ad
 }
 
 /*
- * Check that the next logging collector could create its log file.  The running collector has its
- * file open and does not notice if the directory is gone.  A new one creates the last component of
- * log_directory, but no parent directories.
+ * Check that the next logging collector could open its log file.  The running collector has its
+ * file open and does not notice if the directory is gone.  A new one appends to an existing file,
+ * and creates the last component of log_directory, but no parent directories.
  */
 static bool
 check_log_file_writable(const ConfigVariable *settings, char *problem)
 {
 	const char *directory = pgq_config_get_next_start_string(settings, "log_directory", "log");
-	const char *pattern = pgq_config_get_next_start_string(settings, "log_filename", "");
+	const char *pattern = pgq_config_get_next_start_string(settings, "log_filename", "postgresql-%Y-%m-%d_%H%M%S.log");
 	char		path[MAXPGPATH];
 	char		name[MAXPGPATH];
 	pg_time_t	now = (pg_time_t) time(NULL);
 
 	if (!pgq_config_get_next_start_bool(settings, "logging_collector", false))
 		return true;
-	strlcpy(path, directory, sizeof(path));
-	if (!pgq_file_exists(path))
-	{
-		get_parent_directory(path);
-		if (path[0] == '\0')
-			strlcpy(path, ".", sizeof(path));
-	}
-	if (access(path, W_OK | X_OK) != 0)
-		return pgq_because(problem, "log_directory is \"%.80s\": %s", directory, strerror(errno));
-
-	/* The log file may exist but belong to root, for example after an external log rotation. */
 	pg_strftime(name, sizeof(name), pattern, pg_localtime(&now, log_timezone));
 	snprintf(path, sizeof(path), "%s/%s", directory, name);
-	if (pattern[0] == '\0' || access(path, W_OK) == 0 || errno == ENOENT)
+	if (access(path, W_OK) == 0)
 		return true;
-	return pgq_because(problem, "the log file would be \"%.80s\": %s", path, strerror(errno));
+	if (pgq_file_exists(path))
+		return pgq_because(problem, "the log file would be \"%.80s\": %s", path, strerror(EACCES));
+	if (!pgq_file_exists(directory))
+		strlcpy(path, directory, sizeof(path));
+	get_parent_directory(path);
+	return access(path[0] != '\0' ? path : ".", W_OK | X_OK) == 0 ||
+		pgq_because(problem, "log_directory is \"%.80s\": %m", directory);
 }
 
 /*
- * Estimate how much more shared memory the next start needs for backends and locks than the running
- * server.  A standby uses at least the values in pg_control, whatever is configured (see
- * boot/recovery_settings.c).
+ * Estimate how much more shared memory the next start needs than the running server.  A standby
+ * uses at least the values in "control", whatever is configured (see boot/recovery_settings.c).
  */
 static double
-extra_session_shmem_bytes(const ConfigVariable *settings)
+extra_shmem_bytes(const ConfigVariable *settings, const ControlFileData *control)
 {
-	bool		crc_ok;
-	const ControlFileData *control = get_controlfile(DataDir, &crc_ok);
 	const struct
 	{
 		const char *name;
@@ -316,14 +310,34 @@ extra_session_shmem_bytes(const ConfigVariable *settings)
 	double		next = now;
 	int			locks = pgq_config_get_next_start_int(settings, "max_locks_per_transaction", 64);
 
-	if (!crc_ok)
-		return 0;
 	for (int i = 0; i < (int) lengthof(parts); i++)
 		next += Max(pgq_config_get_next_start_int(settings, parts[i].name, 0), parts[i].needed) -
 			parts[i].now;
 	locks = Max(locks, control->max_locks_per_xact);
-	return next * PGQ_SHMEM_BYTES_PER_SESSION(locks) -
-		now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
+	return ((double) pgq_config_get_next_start_int(settings, "shared_buffers", NBuffers) - NBuffers) * BLCKSZ +
+		next * PGQ_SHMEM_BYTES_PER_SESSION(locks) - now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
+}
+
+/*
+ * Check that the shared memory does not outgrow the host's memory and swap, as it might after a
+ * typo.  A size with which this server is running passes.
+ */
+static bool
+check_memory_size(const ConfigVariable *settings, char *problem)
+{
+	static const ControlFileData no_minimum;
+	double		now = (double) NBuffers * BLCKSZ;
+	double		next = now + extra_shmem_bytes(settings, &no_minimum);
+	struct sysinfo host;
+	double		size = sysinfo(&host) == 0 ? ((double) host.totalram + host.totalswap) * host.mem_unit : next;
+
+	if (next <= size || (IsUnderPostmaster && next <= now))
+		return true;
+	if ((double) pgq_config_get_next_start_int(settings, "shared_buffers", 0) * BLCKSZ > size)
+		return pgq_because(problem, "shared_buffers is \"%s\", but this host has only %.0f MB of memory",
+						   pgq_config_get_next_start_string(settings, "shared_buffers", ""), size / (1024 * 1024));
+	return pgq_because(problem, "its limits for connections and locks need %.0f MB of memory, but this host has only %.0f MB",
+					   next / (1024 * 1024), size / (1024 * 1024));
 }
 
 /*
@@ -339,9 +353,8 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 		read_proc_number("/proc/meminfo", "HugePages_Rsvd:") -
 		read_proc_number("/proc/meminfo", "HugePages_Surp:") +
 		read_proc_number("/proc/sys/vm/nr_overcommit_hugepages", "");
-	double		extra_bytes;
 	long		needed;
-	int			buffers = NBuffers;
+	bool		crc_ok;
 
 	/*
 	 * /proc/meminfo counts only pages of the default size, so we cannot check another
@@ -352,12 +365,8 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 		return true;
 	if (read_proc_number("/proc/self/status", "HugetlbPages:") > 0)
 		available += now;
-	(void) parse_int(pgq_config_get_next_start_string(settings, "shared_buffers", ""), &buffers, GUC_UNIT_BLOCKS,
-					 NULL);
-	extra_bytes = ((double) buffers - NBuffers) * BLCKSZ +
-		extra_session_shmem_bytes(settings);
-	needed = now + (long) ceil(extra_bytes / size);
-	if (needed <= available)
+	needed = now + (long) ceil(extra_shmem_bytes(settings, get_controlfile(DataDir, &crc_ok)) / size);
+	if (needed <= available || !crc_ok)
 		return true;
 	return pgq_because(problem, "huge_pages is on and %ld pages are needed, but this host has %ld", needed,
 					   Max(available, 0));
