@@ -58,7 +58,7 @@ in_root()
 		ip link set lo up
 		exec chroot "$root" env -i HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
 			${SEED:+SEED="$SEED"} ${ROUNDS:+ROUNDS="$ROUNDS"} ${MINUTES:+MINUTES="$MINUTES"} ${REGRESSION:+REGRESSION=/build/regression} \
-			${CHANGES:+CHANGES="$CHANGES"} ${CLUSTERS:+CLUSTERS="$CLUSTERS"} \
+			${CHANGES:+CHANGES="$CHANGES"} ${CONFIGURATIONS:+CONFIGURATIONS="$CONFIGURATIONS"} ${CLUSTERS:+CLUSTERS="$CLUSTERS"} \
 			${UNUSUAL:+UNUSUAL=1} ${DATABASES:+DATABASES="$DATABASES"} ${TABLES:+TABLES="$TABLES"} ${JOBS:+JOBS="$JOBS"} CCACHE_NOHASHDIR=1 \
 			PATH=/usr/lib/ccache:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
 			sh -euc "$@"' sh "$root" "$1" sh "$@"

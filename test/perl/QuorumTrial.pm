@@ -4,6 +4,9 @@
 # A trial passes if the commands report nothing and the failover and the rejoin succeed, or if the commands name the
 # cause and an operation fails.  The changes are in QuorumChanges.pm, and test/t/485_readiness.pl draws them.
 #
+# A second kind of trial starts the members with valid configurations (QuorumConfigurations.pm).  The commands must
+# then report nothing and write no file, and every operation must succeed.
+#
 # The cluster is created once, with "init" and "join".  Each trial starts from a copy of its stopped members.  Every
 # member has a PostgreSQL installation of its own, made of links, from which a change can remove a file.
 package QuorumTrial;
@@ -16,6 +19,7 @@ use IPC::Run ();
 use List::Util qw(first max min);
 use POSIX ();
 use QuorumChanges ();
+use QuorumConfigurations ();
 use QuorumNodes ();
 use QuorumProcesses ();
 use QuorumQuery ();
@@ -35,7 +39,9 @@ my $slowest_seconds = 0;
 
 sub data_dir { my ($member) = @_; return "$root/data/$member->{name}" }
 sub path { my ($member, $file) = @_; return $member->data_dir . "/$file" }
-sub log_file { my ($member) = @_; return "$root/$member->{name}.log" }
+sub log_file { my ($member) = @_; return $member->{log} // "$root/$member->{name}.log" }
+sub own_dir { my ($member) = @_; return "$root/data/of_$member->{name}" }
+sub socket_dir { return "$root/sockets" }
 sub log_size { my ($member) = @_; return -s $member->log_file || 0 }
 sub log_since { my ($member, $offset) = @_; return substr QuorumState::content($member->log_file), $offset }
 sub database { return $database }
@@ -102,7 +108,8 @@ sub start
 	POSIX::setsid();
 	open(STDOUT, '>>', $member->log_file);
 	open(STDERR, '>&', \*STDOUT);
-	{ no warnings 'exec'; exec $member->program('postgres'), '-D', $member->data_dir }
+	local %ENV = (%ENV, %{ $member->{environment} // {} });
+	{ no warnings 'exec'; exec $member->program('postgres'), '-D', $member->data_dir, @{ $member->{options} // [] } }
 	print "could not execute postgres: $!\n";
 	POSIX::_exit(127);
 }
@@ -252,7 +259,9 @@ sub create_template
 
 sub start_from_template
 {
-	$_->crash, delete $_->{held} for @members;
+	my (@configurations) = @_;
+
+	$_->crash, delete @$_{qw(held log options environment)} for @members;
 	run('nft', 'flush', 'ruleset') if $ENV{QUORUM_OWN_NETWORK};
 	must('chmod', '-R', 'u+rwX', "$root/data") if (run('rm', '-rf', "$root/data"))[0] != 0;
 	must('rm', '-rf', "$root/data", "$root/sockets", map { $_->log_file } @members);
@@ -262,6 +271,8 @@ sub start_from_template
 	{
 		$member->install if $member->{installation_changed};
 		QuorumState::make_own($member);
+		mkdir $member->own_dir;
+		$_->{make}->($member) for @configurations;
 	}
 	$_->start for @members;
 	return must_settle();
@@ -369,12 +380,73 @@ sub trial
 		my $begin = time();
 		my $failure = $operation->($member, $alarm ? max($PATIENCE_SECONDS, 1.5 * $slowest_seconds) : $LIMIT_SECONDS);
 
+		return "$name: $failure, and was not predicted" if $failure && !$alarm && $change->{found_at_start};
 		return "$name: $failure, as reported: " . substr($alarm, 0, 200) if $failure && $alarm;
 		die "nothing was reported, but the $name has failed: $failure\n" if $failure;
 		$slowest_seconds = max(0.8 * $slowest_seconds, time() - $begin);
 	}
 	die "false alarm: $alarm\n" if $alarm;
+	die "the change has had no effect\n" if $change->{found_at_start};
 	return 'no effect on: ' . join ', ', map { $_->[0] } @steps;
+}
+
+# ---- a trial of valid configurations ----
+
+sub require_no_alarm { my ($member) = @_; return find_alarm(QuorumChanges::find('nothing'), $member) }
+
+# Trace "check", the member's quorum worker, and the processes that its postmaster starts.  With $periodic, first wait
+# for the periodic tests.  Dies if one of them writes a file that is not pg_quorum's.  Returns what was traced.
+sub trace_tests
+{
+	my ($member, $periodic) = @_;
+	my $worker = first { join('', QuorumNodes::read_lines("/proc/$_/cmdline")) =~ /: pg_quorum[ \0]*$/ } QuorumNodes::pids_below($member->data_dir);
+	my @strace = (qw(strace -f -y -s 0 -e), 'trace=%file,write,ftruncate');
+	my $attached = '';
+	my $tracer = eval { IPC::Run::start([ @strace, '-o', "$root/server.trace", map { ('-p', $_) } $member->{pid}, $worker // () ], '2>', \$attached) };
+
+	wait_for($LIMIT_SECONDS, sub { $tracer->pump_nb; $attached =~ /attach/ }) if $tracer;
+	return 'nothing, because strace is missing or cannot attach' if $attached !~ /attached/;
+	my $has_tested = sub { QuorumState::content("$root/server.trace") =~ /execve\(".*pg_basebackup/ };
+	my $was_periodic = $periodic && wait_for(2 * $LIMIT_SECONDS, $has_tested);
+	run(@strace, '-o', "$root/check.trace", qw(pg_quorum check -D), $member->data_dir);
+	$tracer->kill_kill;
+	die "the trace does not contain the tests\n" if !$has_tested->() || ($periodic && !$was_periodic);
+
+	# Each session of PostgreSQL may write the relation cache and dynamic shared memory.
+	my $log = $member->log_file;
+	my $allowed = qr{["/](pg_quorum|pgsql_tmp\.quorum|pg_dynshmem)/|pg_internal\.init|pgsql_tmp\.visit|["<]/dev/(null|shm/PostgreSQL\.)|<(pipe|socket|anon_inode):|\Q$log\E};
+	my @writes = grep { /^\d+ +(open.*O_(WRONLY|CREAT|TRUNC)|creat|write|f?truncate|mkdir|mknod|rmdir|rename|(sym|un)?link|f?ch(mod|own)|utime)/ && !/$allowed/ }
+	  map { s/AT_FDCWD<.*?>//gr } map { QuorumNodes::read_lines("$root/$_.trace") } qw(server check);
+	die join("\n", 'a test has written a file:', @writes[ 0 .. min(9, $#writes) ], '') if @writes;
+	return $periodic ? 'check and the periodic tests' : 'check';
+}
+
+sub idle_trial
+{
+	my $leader = start_from_template();
+	return 'traced: ' . trace_tests((first { $_ != $leader } @members), 1);
+}
+
+# Returns a description of the outcome.  Dies if the trial fails.
+sub configured_trial
+{
+	my (@names) = @_;
+	my $leader = start_from_template(map { QuorumConfigurations::find($_) } @names);
+	my $standby = first { $_ != $leader } @members;
+	my $runs = sub { -s $standby->own_dir . '/runs' || 0 };
+
+	require_no_alarm($leader);
+	my $runs_before = $runs->();
+	my $traced = trace_tests($standby);
+	die "a check has run a program or library of the user\n" if $runs->() != $runs_before;
+
+	my $failure = fail_over($standby, $LIMIT_SECONDS);
+	die "the failover has failed: $failure\n" if $failure;
+	$leader->log_since(0) =~ /pg_rewind took/ or die "$leader->{name} was not rewound\n";
+	must(qw(pg_quorum settings --yes work_mem=9MB -D), must_settle()->data_dir);
+	must(qw(pg_quorum restart --all --yes -D), must_settle()->data_dir);
+	require_no_alarm(must_settle());
+	return "no effect on: failover, rewind, settings, rolling restart; traced: $traced";
 }
 
 sub log_tails
@@ -385,7 +457,8 @@ sub log_tails
 	} @members;
 }
 
-# Run trials, given as "name:place", in the directory $in.  Prints "ok" or "not ok" for each, and indented details.
+# Run trials in the directory $in.  Each is "change:place", "configuration+...:configured" or "idle:traced".  Prints
+# "ok" or "not ok" for each, and indented details.
 sub main
 {
 	my ($in, $layout, $ports, @trials) = @_;
@@ -403,7 +476,9 @@ sub main
 	for my $trial (@trials)
 	{
 		my ($name, $place) = split /:/, $trial;
-		my $outcome = eval { trial(QuorumChanges::find($name), $place) };
+		my $outcome = eval {
+			$place eq 'configured' ? configured_trial(split /\+/, $name) : $place eq 'traced' ? idle_trial() : trial(QuorumChanges::find($name), $place);
+		};
 
 		print defined $outcome ? "ok $trial:$layout $outcome\n" : "not ok $trial:$layout\n" . ($@ . log_tails()) =~ s/^/\t/mgr;
 	}

@@ -3,21 +3,27 @@
 #
 # CHANGES=all runs every change of test/perl/QuorumChanges.pm, and SEED draws the place and the kind of cluster for each.
 # CHANGES="name:place:kind ..." repeats trials, and CLUSTERS=6 runs six clusters at once.  See docs/internals/long-tests.md.
+#
+# Conversely, a valid configuration is healthy.  CONFIGURATIONS=all tries those of test/perl/QuorumConfigurations.pm, and
+# traces the periodic tests; it may also list names.  By default, SEED draws as many as one cluster takes.
 
 use QuorumTest;
 use QuorumChanges ();
+use QuorumConfigurations ();
 use Digest::MD5 qw(md5);
 use List::Util qw(max min);
 use PostgreSQL::Test::Cluster ();
 
-my $FIXED_TRIALS = 'pg_rewind-broken:leader:new state-removed:leader:converted library-truncated:leader:new '
+my $FIXED_TRIALS = 'pg_rewind-broken:leader:new state-removed:leader:converted time-zone-files-removed:leader:new '
   . 'public-privileges-revoked:catalog:converted quorum-port-rejected:standby:new fsync-off:standby:new '
   . 'walreceiver-library-removed:leader:converted role-resource-limits:catalog:new standby-signal-removed:all:converted '
   . 'read-only-by-default:standby:converted';
 my @KINDS = qw(new converted);
+my $CONFIGURATIONS_PER_CLUSTER = 10;
 
 my $seed = $ENV{SEED} // 1;
-my $wanted = $ENV{CHANGES} // $FIXED_TRIALS;
+my $wanted = $ENV{CHANGES} // (defined $ENV{CONFIGURATIONS} ? '' : $FIXED_TRIALS);
+my $configurations = $ENV{CONFIGURATIONS} // (defined $ENV{CHANGES} ? '' : 'drawn');
 my $clusters_of_a_kind = max(1, int(($ENV{CLUSTERS} // 2) / @KINDS));
 
 sub drawn_item { my ($purpose, @items) = @_; return $items[ unpack('N', md5("$seed $purpose")) % @items ] }
@@ -40,6 +46,13 @@ for my $trial ($wanted eq 'all' ? map { $_->{name} } QuorumChanges::all() : spli
 		push @{ $trials{ $kind // drawn_item("$name kind", @KINDS) } }, "$name:" . ($place // drawn_item("$name place", @{ $change->{places} }));
 	}
 }
+
+my @groups = QuorumConfigurations::groups($CONFIGURATIONS_PER_CLUSTER, $configurations =~ /^(all|drawn)$/
+	? sort { md5("$seed $a->{name}") cmp md5("$seed $b->{name}") } QuorumConfigurations::all()
+	: map { QuorumConfigurations::find($_) } split ' ', $configurations);
+splice @groups, 1 if $configurations eq 'drawn';
+push @{ $trials{ $KINDS[ ($seed + $_) % @KINDS ] } }, join('+', @{ $groups[$_] }) . ':configured' for 0 .. $#groups;
+push @{ $trials{new} }, 'idle:traced' if $configurations eq 'all';
 
 delete @ENV{ grep { /^PG(DATA|HOST|PORT|USER|DATABASE|PASS|SERVICE|APPNAME|_QUORUM)/ } keys %ENV };
 my @clusters;
@@ -72,7 +85,7 @@ for my $cluster (@clusters)
 
 		ok(defined $outcome, "check and status predict the failover: $trial") or diag($results =~ /^not ok \Q$trial\E\n((?:\t.*\n)*)/m ? $1 : $results);
 		note($outcome) if defined $outcome;
-		$outcomes{ $outcome =~ /^no effect/ ? 'harmless' : 'reported' }++ if defined $outcome;
+		$outcomes{ $trial =~ /:(configured|traced):/ ? $1 : $outcome =~ /^no effect/ ? 'harmless' : $outcome =~ /as reported/ ? 'reported' : 'not predicted' }++ if defined $outcome;
 	}
 }
 note('figure: ' . join ', ', map { "$outcomes{$_} $_" } sort keys %outcomes);
