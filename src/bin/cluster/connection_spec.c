@@ -182,14 +182,16 @@ refresh_replication_password(ConnSpec *spec)
 	bool		as_root = geteuid() == 0;
 	struct stat file;
 
-	if (stat(path, &file) == 0 && file.st_ctim.tv_sec + file.st_ctim.tv_nsec != spec->passfile_version)
+	if (stat(path, &file) == 0 &&
+		file.st_ctim.tv_sec + file.st_ctim.tv_nsec != spec->passfile_version)
 	{
 		const char *password;
 
 		spec->passfile_version = file.st_ctim.tv_sec + file.st_ctim.tv_nsec;
 		if (as_root)
 			switch_effective_user(find_directory_owner_or_exit("hold", spec->passfile_directory));
-		if (euidaccess(path, R_OK) == 0 && (password = passfile_read_password(spec->passfile_directory, REPLICATION_ROLE)) != NULL)
+		if (euidaccess(path, R_OK) == 0 &&
+			(password = passfile_read_password(spec->passfile_directory, REPLICATION_ROLE)) != NULL)
 			connspec_set_option(spec, "password", password);
 		if (as_root)
 			switch_effective_user(NULL);

@@ -32,7 +32,7 @@ validate_setting_value(const PgqBroadcastItem *setting)
 {
 	if (strchr(setting->name, '.') != NULL && pgq_find_setting(setting->name) == NULL)
 		return;
-	(void) pgq_preflight_value_is_valid(setting->name, setting->value, PGC_S_TEST, ERROR);
+	(void) pgq_preflight_try_value(setting->name, setting->value, PGC_S_TEST, ERROR);
 }
 
 /*
@@ -108,7 +108,7 @@ pgq_settings_exit_if_declaration_trial(void)
 	if (list == NULL)
 		return;
 
-	/* The trial's command line preloads only this library, but the next start will use the files. */
+	/* The trial's command line preloads only this library, but the next start uses the files. */
 	libraries = pgq_config_find_value(pgq_config_read_files(), "shared_preload_libraries");
 	pgq_config_note_command_line("shared_preload_libraries", libraries != NULL ? libraries : "");
 	pgq_certificate_files_init();

@@ -24,7 +24,6 @@
 #include "conninfo.h"
 #include "files.h"
 #include "guc.h"
-#include "http/http_reason_texts.h"
 #include "net/replace_file.h"
 #include "shared/cluster_certificates.h"
 #include "shared/key_directory.h"
@@ -215,11 +214,12 @@ pgq_certificate_set_guc_defaults(void)
 		SetConfigOption("ssl", "on", PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
 }
 
-/* Return true if this server presents a certificate that the cluster has not issued. */
+/* Return true if the user has installed a certificate, or has turned off that of the cluster. */
 bool
-pgq_certificate_is_users(void)
+pgq_certificate_is_custom(void)
 {
-	return ssl_is_on() && strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0;
+	return ssl_is_on() ? strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0 :
+		pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM);
 }
 
 /*
@@ -269,19 +269,4 @@ pgq_certificate_set_verification(bool enabled, const PgqSecrets *secrets)
 	collect_root_secrets(&roots, secrets);
 	update_root_certificates(&roots);
 	explicit_bzero(&roots, sizeof(roots));
-}
-
-/*
- * Return false, and fill in "problem" (QUORUM_REASON_SIZE bytes), if a member with our
- * quorum.conninfo would demand TLS from this server in vain.  Whether the other members accept our
- * certificate is decided by libpq, in their probes.
- */
-bool
-pgq_certificate_is_offered_if_required(char *problem)
-{
-	char		mode[PGQ_CONNINFO_VALUE_SIZE];
-
-	pgq_conninfo_get_value(pgq_conninfo, "sslmode", mode, sizeof(mode));
-	return ssl_is_on() || (strcmp(mode, "require") != 0 && strncmp(mode, "verify-", strlen("verify-")) != 0) ||
-		pgq_because(problem, PGQ_UNFOLLOWABLE_TEXT ": ssl is off, but quorum.conninfo requires it");
 }

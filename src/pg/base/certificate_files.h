@@ -14,11 +14,10 @@ extern void pgq_certificate_files_init(void);
 extern bool pgq_certificate_files_update(const PgqSecrets *secrets);
 extern bool pgq_certificate_is_default(void);
 extern void pgq_certificate_set_guc_defaults(void);
-extern bool pgq_certificate_is_users(void);
+extern bool pgq_certificate_is_custom(void);
 extern bool pgq_certificate_is_foreign(void);
 extern bool pgq_conninfo_uses_cluster_root(void);
 extern bool pgq_certificate_verification_is_off(void);
 extern void pgq_certificate_set_verification(bool enabled, const PgqSecrets *secrets);
-extern bool pgq_certificate_is_offered_if_required(char *problem);
 
 #endif							/* PGQ_CERTIFICATE_FILES_H */

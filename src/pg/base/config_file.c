@@ -237,7 +237,9 @@ pgq_config_get_next_start_string(const ConfigVariable *settings, const char *nam
 		return GetConfigOption(name, false, false);
 	if (value == NULL)
 		value = pgq_config_find_value(settings, name);
-	return value != NULL ? value : source == PGC_S_ENV_VAR ? GetConfigOption(name, false, false) : fallback;
+	if (value != NULL)
+		return value;
+	return source == PGC_S_ENV_VAR ? GetConfigOption(name, false, false) : fallback;
 }
 
 /*

@@ -154,7 +154,7 @@ pgq_check_certificates(PgqReportFinding report)
 			hash_ssl_files() != ssl_files_at_start)
 			report("warning", "The key has a passphrase, and ssl_passphrase_command_supports_reload is off.",
 				   "Restart this server.", "this server cannot load its changed certificate files without a restart");
-		if (pgq_certificate_is_users())	/* the quorum worker renews the cluster's own */
+		if (pgq_certificate_is_custom())	/* the quorum worker renews the cluster's own */
 			check_certificate_expiry(report, GetConfigOption("ssl_cert_file", false, false), false, "ssl_cert_file");
 		check_certificate_expiry(report, GetConfigOption("ssl_ca_file", false, false), true, "ssl_ca_file");
 	}
@@ -249,14 +249,9 @@ check_key_is_not_in_backups(PgqReportFinding report, const char *path, const cha
 void
 pgq_check_encryption(PgqReportFinding report)
 {
-	char		problem[QUORUM_REASON_SIZE];
 	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
 	check_member_connections(report, check_quorum_port(report));
-	if (!pgq_certificate_is_offered_if_required(problem))
-		report("warning", NULL, "Correct ssl, ssl_cert_file and ssl_key_file on this member, and "
-								"reload the server.",
-			   "%s", problem);
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
 		check_key_is_not_in_backups(report, GetConfigOption("ssl_key_file", false, false), "ssl_key_file");
 	pgq_conninfo_get_value(pgq_conninfo, "sslkey", path, sizeof(path));

@@ -149,7 +149,7 @@ announce_new_access_rules(TimestampTz since)
 
 	if (stat(HbaFileName, &file) != 0)
 		return;
-	changed_at = pgq_certificate_is_users() ? PgReloadTime :
+	changed_at = pgq_certificate_is_custom() ? PgReloadTime :
 		time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000;
 	if (changed_at > since && changed_at <= PgReloadTime)
 		pgq_connection_probe_request_from_others();

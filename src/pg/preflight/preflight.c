@@ -10,8 +10,8 @@
  * settings against each other and the host, preflight_libraries_and_ssl.c checks libraries and
  * certificates, and preflight_binary.c checks the installed postgres executable.
  *
- * A refusal keeps a former leader from rejoining, so a check passes unless the start would certainly
- * fail.  A value that only locks clients out is refused when it is changed, and at no other time.
+ * A refusal keeps a former leader from rejoining, so a check passes in case of doubt.  A value that
+ * only locks clients out is refused when it is changed, and at no other time.
  *
  * The checks run in the calling process.  Each returns false and writes the first problem to a
  * buffer of QUORUM_REASON_SIZE bytes.
@@ -168,15 +168,15 @@ overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)
 static bool
 check_next_hba_file(const ConfigVariable *settings, char *problem)
 {
-	const char *path = pgq_config_get_next_start_string(settings, "hba_file",
-														pgq_find_setting("hba_file")->sourcefile == NULL ? HbaFileName : "");
+	const char *unless_set = pgq_find_setting("hba_file")->sourcefile == NULL ? HbaFileName : "";
+	const char *path = pgq_config_get_next_start_string(settings, "hba_file", unless_set);
 
 	return !is_absolute_path(path) || pgq_preflight_check_hba(path, problem);
 }
 
 /*
  * Have a new postmaster read the configuration files; see pgq_program_try().  "postgres -C" exits
- * before it locks the data directory or loads a library, unless the setting is computed at run time.
+ * before it locks the data directory or loads a library, unless it must compute the setting.
  */
 PgqProgramOutcome
 pgq_preflight_run_trial_start(char *last_line)
@@ -238,10 +238,11 @@ is_overridden_by_later_line(const ConfigVariable *setting)
  * configuration, whereas its check hook may raise an error here.
  */
 bool
-pgq_preflight_value_is_valid(const char *name, const char *value, GucSource source, int elevel)
+pgq_preflight_try_value(const char *name, const char *value, GucSource source, int elevel)
 {
 	return pg_strcasecmp(name, "default_text_search_config") == 0 ||
-		set_config_option(name, value, PGC_POSTMASTER, source, GUC_ACTION_SET, false, elevel, false) != 0;
+		set_config_option(name, value, PGC_POSTMASTER, source, GUC_ACTION_SET, false, elevel,
+						  false) != 0;
 }
 
 /*
@@ -251,18 +252,19 @@ pgq_preflight_value_is_valid(const char *name, const char *value, GucSource sour
 static bool
 check_setting_value(const ConfigVariable *setting, char *problem)
 {
-	bool		is_in_file = setting->sourceline > 0;
+	GucSource	source = setting->sourceline > 0 ? PGC_S_FILE : PGC_S_TEST;
 	char		ignored[QUORUM_REASON_SIZE];
 
 	if (strchr(setting->name, '.') != NULL ||
-		pgq_preflight_value_is_valid(setting->name, setting->value, is_in_file ? PGC_S_FILE : PGC_S_TEST, LOG))
+		pgq_preflight_try_value(setting->name, setting->value, source, LOG))
 		return true;
 	if (GetConfigOption(setting->name, true, false) == NULL)
 		return pgq_because(problem, "line %d of %s: there is no setting %s", setting->sourceline,
 						   base_name(setting->filename), setting->name);
 
-	/* Some check hooks consult the session or other settings, so a new postmaster has the last word. */
-	return (is_in_file && IsUnderPostmaster && pgq_preflight_run_trial_start(ignored) != PGQ_PROGRAM_FAILED) ||
+	/* Some check hooks consult the session or other settings, so a new postmaster decides. */
+	return (source == PGC_S_FILE && IsUnderPostmaster &&
+			pgq_preflight_run_trial_start(ignored) != PGQ_PROGRAM_FAILED) ||
 		pgq_because(problem, "line %d of %s: %s cannot be \"%s\"", setting->sourceline,
 					base_name(setting->filename), setting->name, setting->value);
 }

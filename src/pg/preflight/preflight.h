@@ -28,7 +28,8 @@ extern bool pgq_preflight_check_config(const ConfigVariable *changes, char *prob
 
 extern bool pgq_preflight_check_hba(const char *path, char *problem);
 extern PgqProgramOutcome pgq_preflight_run_trial_start(char *last_line);
-extern bool pgq_preflight_value_is_valid(const char *name, const char *value, GucSource source, int elevel);
+extern bool pgq_preflight_try_value(const char *name, const char *value, GucSource source,
+									int elevel);
 
 /* ---- in_place_restart_request.c ------------------------------------------------- */
 

@@ -68,7 +68,7 @@ pgq_library_exists(const char *name, const char *search_path)
  * change concerns them.  No library is loaded, because that runs its code.
  */
 static bool
-check_preload_libraries(const ConfigVariable *settings, const ConfigVariable *changes, char *problem)
+check_libraries(const ConfigVariable *settings, const ConfigVariable *changes, char *problem)
 {
 	static const char *const lists[] = {"shared_preload_libraries", "session_preload_libraries",
 	"local_preload_libraries"};
@@ -169,18 +169,23 @@ static const char *
 load_ssl_settings(SSL_CTX *context, const ConfigVariable *settings)
 {
 	bool		ours = pgq_certificate_is_default();
-	const char *certificate = pgq_config_get_next_start_string(settings, "ssl_cert_file", ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE);
-	const char *key = pgq_config_get_next_start_string(settings, "ssl_key_file", ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE);
-	const char *crl_file = next_value(settings, "ssl_crl_file");
+	const char *cert = ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE;
+	const char *key = ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE;
 	const char *value;
 
-	if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1 || !check_ssl_key_file_permissions(key, false) ||
+	cert = pgq_config_get_next_start_string(settings, "ssl_cert_file", cert);
+	key = pgq_config_get_next_start_string(settings, "ssl_key_file", key);
+	if (SSL_CTX_use_certificate_chain_file(context, cert) != 1 ||
+		!check_ssl_key_file_permissions(key, false) ||
 		(pgq_ssl_key_needs_passphrase(key) ? !has_passphrase_source(settings) :
-		 SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 || SSL_CTX_check_private_key(context) != 1))
+		 SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 ||
+		 SSL_CTX_check_private_key(context) != 1))
 		return "the certificate of this server or its key";
-	if ((value = next_value(settings, "ssl_ca_file")) && SSL_CTX_load_verify_locations(context, value, NULL) != 1)
+	if ((value = next_value(settings, "ssl_ca_file")) &&
+		SSL_CTX_load_verify_locations(context, value, NULL) != 1)
 		return "the certificate in ssl_ca_file";
-	if (crl_file != NULL && X509_STORE_load_locations(SSL_CTX_get_cert_store(context), crl_file, NULL) != 1)
+	if ((value = next_value(settings, "ssl_crl_file")) &&
+		X509_STORE_load_locations(SSL_CTX_get_cert_store(context), value, NULL) != 1)
 		return "ssl_crl_file";
 	if ((value = next_value(settings, "ssl_dh_params_file")) && !dh_params_are_usable(value))
 		return "ssl_dh_params_file";
@@ -208,7 +213,8 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 	const char *rejected;
 
 	if (!pgq_config_get_next_start_bool(settings, "ssl", pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM)) ||
-		pgq_config_get_next_start_bool(settings, "ssl_sni", false) || (context = SSL_CTX_new(TLS_method())) == NULL)
+		pgq_config_get_next_start_bool(settings, "ssl_sni", false) ||
+		(context = SSL_CTX_new(TLS_method())) == NULL)
 		return true;
 	rejected = load_ssl_settings(context, settings);
 	SSL_CTX_free(context);
@@ -216,10 +222,10 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 	return rejected == NULL || pgq_because(problem, "ssl is on, and %s cannot be used", rejected);
 }
 
-/* Check the libraries and SSL files.  The arguments are as for pgq_preflight_check_setting_values(). */
+/* Check the libraries and SSL files.  See pgq_preflight_check_setting_values(). */
 bool
 pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, const ConfigVariable *changes,
 								 char *problem)
 {
-	return check_preload_libraries(settings, changes, problem) && check_ssl_files(settings, problem);
+	return check_libraries(settings, changes, problem) && check_ssl_files(settings, problem);
 }

@@ -39,10 +39,13 @@
 #include "preflight.h"
 #include "shared/local_address.h"
 
+#define MB	(1024 * 1024)
+
 static bool check_membership_settings(const ConfigVariable *settings, char *problem);
 static bool check_reserved_connections(const ConfigVariable *settings, char *problem);
 static bool check_slot_settings(const ConfigVariable *settings, char *problem);
-static bool check_unix_socket_settings(const ConfigVariable *settings, const ConfigVariable *changes, char *problem);
+static bool check_unix_sockets(const ConfigVariable *settings, const ConfigVariable *changes,
+							   char *problem);
 static bool check_listen_addresses(const ConfigVariable *settings, char *problem);
 static bool check_new_port_is_free(const ConfigVariable *settings, char *problem);
 static bool check_log_file_writable(const ConfigVariable *settings, char *problem);
@@ -61,7 +64,7 @@ pgq_preflight_check_setting_values(const ConfigVariable *settings, const ConfigV
 {
 	return check_membership_settings(settings, problem) &&
 		check_reserved_connections(settings, problem) && check_slot_settings(settings, problem) &&
-		check_unix_socket_settings(settings, changes, problem) && check_memory_size(settings, problem) &&
+		check_unix_sockets(settings, changes, problem) && check_memory_size(settings, problem) &&
 		check_listen_addresses(settings, problem) && check_new_port_is_free(settings, problem) &&
 		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
@@ -149,7 +152,7 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
  * no directory.
  */
 static bool
-check_unix_socket_settings(const ConfigVariable *settings, const ConfigVariable *changes, char *problem)
+check_unix_sockets(const ConfigVariable *settings, const ConfigVariable *changes, char *problem)
 {
 	char	   *directory_list = pstrdup(pgq_config_get_next_start_string(settings, "unix_socket_directories",
 										   DEFAULT_PGSOCKET_DIR));
@@ -211,7 +214,8 @@ check_new_port_is_free(const ConfigVariable *settings, char *problem)
 	if (test < 0)
 		return true;
 	(void) setsockopt(test, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-	is_free = (!(pgq_guc_split_address(pgq_address, host, &quorum_port) && inet_pton(AF_INET, host, &address.sin_addr) == 1) &&
+	is_free = (!(pgq_guc_split_address(pgq_address, host, &quorum_port) &&
+				 inet_pton(AF_INET, host, &address.sin_addr) == 1) &&
 			   strcmp(pgq_config_get_next_start_string(settings, "listen_addresses", ""), "*") != 0) ||
 		bind(test, (struct sockaddr *) &address, sizeof(address)) == 0 ||
 		errno == EADDRNOTAVAIL || pgq_because(problem, "port is %d: %m", port);
@@ -315,7 +319,8 @@ extra_shmem_bytes(const ConfigVariable *settings, const ControlFileData *control
 			parts[i].now;
 	locks = Max(locks, control->max_locks_per_xact);
 	return ((double) pgq_config_get_next_start_int(settings, "shared_buffers", NBuffers) - NBuffers) * BLCKSZ +
-		next * PGQ_SHMEM_BYTES_PER_SESSION(locks) - now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
+		next * PGQ_SHMEM_BYTES_PER_SESSION(locks) -
+		now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
 }
 
 /*
@@ -328,16 +333,18 @@ check_memory_size(const ConfigVariable *settings, char *problem)
 	static const ControlFileData no_minimum;
 	double		now = (double) NBuffers * BLCKSZ;
 	double		next = now + extra_shmem_bytes(settings, &no_minimum);
-	struct sysinfo host;
-	double		size = sysinfo(&host) == 0 ? ((double) host.totalram + host.totalswap) * host.mem_unit : next;
+	struct sysinfo host = {0};
+	double		size;
 
-	if (next <= size || (IsUnderPostmaster && next <= now))
+	(void) sysinfo(&host);
+	size = ((double) host.totalram + host.totalswap) * host.mem_unit;
+	if (size == 0 || next <= size || (IsUnderPostmaster && next <= now))
 		return true;
 	if ((double) pgq_config_get_next_start_int(settings, "shared_buffers", 0) * BLCKSZ > size)
 		return pgq_because(problem, "shared_buffers is \"%s\", but this host has only %.0f MB of memory",
-						   pgq_config_get_next_start_string(settings, "shared_buffers", ""), size / (1024 * 1024));
+						   pgq_config_get_next_start_string(settings, "shared_buffers", ""), size / MB);
 	return pgq_because(problem, "its limits for connections and locks need %.0f MB of memory, but this host has only %.0f MB",
-					   next / (1024 * 1024), size / (1024 * 1024));
+					   next / MB, size / MB);
 }
 
 /*
@@ -365,7 +372,8 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 		return true;
 	if (read_proc_number("/proc/self/status", "HugetlbPages:") > 0)
 		available += now;
-	needed = now + (long) ceil(extra_shmem_bytes(settings, get_controlfile(DataDir, &crc_ok)) / size);
+	needed = now +
+		(long) ceil(extra_shmem_bytes(settings, get_controlfile(DataDir, &crc_ok)) / size);
 	if (needed <= available || !crc_ok)
 		return true;
 	return pgq_because(problem, "huge_pages is on and %ld pages are needed, but this host has %ld", needed,

@@ -216,11 +216,12 @@ bool
 pgq_redo_locks_replay(XLogReaderState *record)
 {
 	const xl_standby_locks *locks = (const xl_standby_locks *) XLogRecGetData(record);
+	const xl_running_xacts *running = (const xl_running_xacts *) XLogRecGetData(record);
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
 	/* The transactions that a crash or a failover has ended have no abort record. */
 	if (info == XLOG_RUNNING_XACTS)
-		pgq_redo_locks_resume_queries(((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid);
+		pgq_redo_locks_resume_queries(running->oldestRunningXid);
 	if (info != XLOG_STANDBY_LOCK || standbyState == STANDBY_DISABLED || !pgq_is_member())
 		return false;
 	for (int i = 0; i < locks->nlocks; i++)

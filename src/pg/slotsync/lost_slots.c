@@ -214,7 +214,8 @@ pgq_lost_slots_update(const char *wanted)
 		if (is_tablesync_slot(lfirst(cell)))
 			newly_lost = foreach_delete_current(newly_lost, cell);
 	}
-	if (wanted != NULL && !contains_name(names.usable, wanted) && !contains_name(read_names(MARK_LOST), wanted))
+	if (wanted != NULL && !contains_name(names.usable, wanted) &&
+		!contains_name(read_names(MARK_LOST), wanted))
 		newly_lost = lappend(newly_lost, pstrdup(wanted));
 	lost = append_missing(list_copy(newly_lost), read_names(MARK_LOST), names.usable);
 	publish_list(append_missing(names.usable, names.unusable, lost), lost);

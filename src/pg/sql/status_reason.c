@@ -166,7 +166,7 @@ describe_stalled_replay(char *buffer)
 }
 
 /*
- * Write a message if this standby rejects queries, is excluded from reads, or has paused its replay.
+ * Write a message if this standby rejects queries, is excluded from reads, or has paused replay.
  * The other obstacles to reads have their own messages.
  */
 static void
@@ -176,7 +176,7 @@ describe_read_obstacle(const QuorumView *view, const QuorumMemberView *self, cha
 		QUORUM_READS_FIT;
 
 	if (obstacle == QUORUM_READS_FAULTY && pg_atomic_read_u32(&pgq_shared->queries_suspended) != 0)
-		strlcpy(buffer, "not used for reads: its lock table is full, so it rejects queries", QUORUM_REASON_SIZE);
+		snprintf(buffer, QUORUM_REASON_SIZE, "not used for reads: %s", "its lock table is full, so it rejects queries");
 	else if (obstacle == QUORUM_READS_EXCLUDED || obstacle == QUORUM_READS_PAUSED)
 		snprintf(buffer, QUORUM_REASON_SIZE, "not used for reads: %s",
 				 quorum_read_obstacle_text(obstacle));
@@ -206,7 +206,7 @@ describe_stream_failure(const QuorumView *view, char *buffer)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
-/* Describe damage to this member's data, or else a certificate that other members would reject. */
+/* Describe damage to this member's data, or else why other members could not follow it. */
 static void
 describe_own_faults(const QuorumView *view, char *buffer)
 {

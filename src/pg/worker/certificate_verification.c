@@ -25,9 +25,6 @@
 static bool own_is_foreign = false;
 static bool verification_is_off = false;
 
-/* Why other members could not connect with TLS; empty if they could. */
-static char own_problem[QUORUM_REASON_SIZE];
-
 /* Members that have reported the cluster's certificate since we last followed a leader. */
 static QuorumNodeId confirmed[QUORUM_MAX_NODES];
 
@@ -85,8 +82,6 @@ pgq_certificate_reload(void)
 	own_is_foreign = pgq_certificate_is_foreign();
 	if (own_is_foreign)
 		set_verification(false);
-	if (pgq_certificate_is_offered_if_required(own_problem))
-		own_problem[0] = '\0';
 }
 
 /*
@@ -128,6 +123,4 @@ pgq_certificate_add_to_facts(QuorumFacts *facts)
 	if (leads && verification_is_off && !own_is_foreign && all_members_confirmed(view))
 		set_verification(true);
 	facts->foreign_certificate = leads ? verification_is_off : own_is_foreign;
-	if (facts->reason[0] == '\0')
-		strlcpy(facts->reason, own_problem, sizeof(facts->reason));
 }
