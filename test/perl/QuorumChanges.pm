@@ -11,6 +11,7 @@
 #	deliberate	the change turns automation off, so a warning is enough;
 #	repaired	the member must write this file again by itself;
 #	found_at_start	no check can predict the failure, as the manual states;
+#	rejects_clients	the change is a fault by itself, so a report is true even if every operation succeeds;
 #	firewall	the change needs a network namespace.
 package QuorumChanges;
 
@@ -234,7 +235,7 @@ change('quorum-port-dropped', qr/quorum port/, closed_port('quorum_port', 'drop'
 
 # ---- resources ----
 
-change('connections-in-use', qr/connection/, sub { 1 while $_[0]->hold_session(user => 'app') }, places => ['standby']);
+change('connections-in-use', qr/connection slots are in use/, sub { 1 while $_[0]->hold_session(user => 'app') }, places => ['standby'], rejects_clients => 1);
 change('walsenders-in-use', qr/max_wal_senders/, sub { 1 while $_[0]->hold_session(replication => 'true') }, clone => 1);
 change('slots-in-use', qr/slots/, sub { $_[0]->try_query("SELECT pg_create_physical_replication_slot('other_$_')") for 1 .. 20 }, clone => 1);
 change('replay-paused', $NO_CAUSE, sub { $_[0]->query('SELECT pg_wal_replay_pause()') }, places => ['standby']);

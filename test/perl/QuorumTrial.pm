@@ -385,7 +385,7 @@ sub trial
 		die "nothing was reported, but the $name has failed: $failure\n" if $failure;
 		$slowest_seconds = max(0.8 * $slowest_seconds, time() - $begin);
 	}
-	die "false alarm: $alarm\n" if $alarm;
+	die "false alarm: $alarm\n" if $alarm && !$change->{rejects_clients};
 	die "the change has had no effect\n" if $change->{found_at_start};
 	return 'no effect on: ' . join ', ', map { $_->[0] } @steps;
 }
