@@ -99,7 +99,7 @@ check_reserved_connections(const ConfigVariable *settings, char *problem)
 	int			reserved = pgq_config_get_next_start_int(settings, "superuser_reserved_connections", 3) +
 		pgq_config_get_next_start_int(settings, "reserved_connections", 0);
 
-	if (all + pgq_config_get_next_start_int(settings, "max_wal_senders", 0) >= MAX_BACKENDS)
+	if (all + pgq_config_get_next_start_int(settings, "max_wal_senders", 0) >= (int) MAX_BACKENDS)
 		return pgq_because(problem, "max_connections is %d, which makes too many processes", all);
 	return reserved < all || pgq_because(problem, "max_connections is %d, and %d are reserved", all, reserved);
 }
