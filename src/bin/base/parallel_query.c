@@ -686,11 +686,10 @@ endpoints_connect_and_query_all(Endpoints *endpoints, ConnSpec *spec, const char
 {
 	bool		again = false;
 
-	for (ConnSpec *each = spec; each != NULL; each = each->fallback)
-	{
-		if (each->refresh_password != NULL)
-			each->refresh_password(each);
-	}
+	if (spec->refresh_password != NULL)
+		spec->refresh_password(spec);
+	if (spec->fallback != NULL && spec->fallback->refresh_password != NULL)
+		spec->fallback->refresh_password(spec->fallback);
 	connect_and_query_all(endpoints, spec, sql);
 	if (spec->fallback != NULL && !interrupted())
 		retry_denied_with_fallback(endpoints, spec->fallback, sql);
