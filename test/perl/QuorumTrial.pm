@@ -408,7 +408,7 @@ sub trace_tests
 	return 'nothing, because strace is missing or cannot attach' if $attached !~ /attached/;
 	my $has_tested = sub { QuorumState::content("$root/server.trace") =~ /execve\(".*pg_basebackup/ };
 	my $was_periodic = $periodic && wait_for(2 * $LIMIT_SECONDS, $has_tested);
-	run(@strace, '-o', "$root/check.trace", qw(pg_quorum check -D), $member->data_dir);
+	wait_for($LIMIT_SECONDS, sub { run(@strace, '-o', "$root/check.trace", qw(pg_quorum check --timeout=30 -D), $member->data_dir); $has_tested->() });
 	$tracer->kill_kill;
 	die "the trace does not contain the tests\n" if !$has_tested->() || ($periodic && !$was_periodic);
 
