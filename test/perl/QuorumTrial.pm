@@ -412,9 +412,10 @@ sub trace_tests
 	$tracer->kill_kill;
 	die "the trace does not contain the tests\n" if !$has_tested->() || ($periodic && !$was_periodic);
 
-	# Each session of PostgreSQL may write the relation cache and dynamic shared memory.
+	# Each session of PostgreSQL may write the relation cache, dynamic shared memory and the texts of pg_stat_statements,
+	# and updates pg_control when it evicts a dirty buffer on a standby.
 	my $log = $member->log_file;
-	my $allowed = qr{["/](pg_quorum|pgsql_tmp\.quorum|pg_dynshmem)/|pg_internal\.init|pgsql_tmp\.visit|["<]/dev/(null|shm/PostgreSQL\.)|<(pipe|socket|anon_inode):|\Q$log\E};
+	my $allowed = qr{["/](pg_quorum|pgsql_tmp\.quorum|pg_dynshmem|pg_stat_tmp)/|global/pg_control|pg_internal\.init|pgsql_tmp\.visit|["<]/dev/(null|shm/PostgreSQL\.)|<(pipe|socket|anon_inode):|\Q$log\E};
 	my @writes = grep { /^\d+ +(open.*O_(WRONLY|CREAT|TRUNC)|creat|write|f?truncate|mkdir|mknod|rmdir|rename|(sym|un)?link|f?ch(mod|own)|utime)/ && !/$allowed/ }
 	  map { s/AT_FDCWD<.*?>//gr } map { QuorumNodes::read_lines("$root/$_.trace") } qw(server check);
 	die join("\n", 'a test has written a file:', @writes[ 0 .. min(9, $#writes) ], '') if @writes;
