@@ -41,6 +41,26 @@ quorum_lag_encode_data_age(QuorumTime age_us)
 	return (age_us > 0 ? age_us : 0) | 1;
 }
 
+static bool
+is_true_data_age(QuorumTime age_us)
+{
+	return age_us % SECOND_US != 0 && age_us < QUORUM_NEVER / 4;
+}
+
+/*
+ * Add the time since a delayed standby was last heard to the age of its data, which is always read
+ * together with that time.  Call this for each message, because not every type reports a new age.
+ */
+void
+quorum_lag_advance_data_age(const QuorumNode *node, QuorumPeer *peer)
+{
+	QuorumTime	heard_at = peer->heard_at > peer->gossip_heard_at ? peer->heard_at :
+		peer->gossip_heard_at;
+
+	if (is_true_data_age(peer->data_age_us))
+		peer->data_age_us += (node->now.mono - heard_at) / 2 * 2;	/* stays odd */
+}
+
 /* Store E and its expiry in the view, and return the newest sample of the leader's WAL. */
 static WalSample
 find_leader_wal_end(const QuorumNode *node, bool fresh_facts, QuorumView *view)
@@ -131,8 +151,7 @@ track_data_age(QuorumMemberProgress *progress, const QuorumNode *node, bool fres
 	/* Messages that have waited in a queue look recent; E has then expired. */
 	bool		is_recent = member->is_self ? fresh_facts : node->now.boot < view->wal_end_until;
 
-	if (member->data_age_us % SECOND_US == 0 || member->heard_ago_us == QUORUM_NEVER ||
-		member->data_age_us > QUORUM_NEVER / 4)
+	if (!is_true_data_age(member->data_age_us) || member->heard_ago_us == QUORUM_NEVER)
 		progress->current_at = 0;
 	else if (is_recent)
 		progress->current_at = node->now.boot - member->heard_ago_us - member->data_age_us;

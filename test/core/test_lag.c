@@ -125,6 +125,7 @@ static void
 test_delayed_standby(void)
 {
 	QuorumMessage ack;
+	QuorumMessage query;
 
 	lead();
 	ack = reply(3, 2, 1100);
@@ -134,6 +135,9 @@ test_delayed_standby(void)
 	pass_time(SECOND);
 	flush(1200);
 	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "the age of a delayed standby grows after its report");
+	query = test_from(&host, 3, QUORUM_MSG_PRE_VOTE_REQUEST, 2);
+	(void) test_message(&host, &query);
+	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "... also if it then sends a message without an age");
 	ack.data_age_us = 3600 * SECOND;
 	(void) test_message(&host, &ack);
 	test_claim(reports(3, UNKNOWN, UNKNOWN), "an age that release 1.5 has capped at the delay is not believed");

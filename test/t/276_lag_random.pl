@@ -127,7 +127,7 @@ sub compare
 
 		note_wrong('low', $report, "$value $unit instead of $least{$unit} or more") if defined $value && $value * ($report->{rounded} ? 1.1 : 1) < $least{$unit};
 		next if !$sound || $report->{is_limit} || ($is_delayed && $unit eq 'bytes');
-		next if !defined $value && $is_delayed && runs_release($delayed);
+		next if !defined $value && (($is_delayed && runs_release($delayed)) || ($report->{source} eq 'status' && runs_release($leader)));
 		if    (!defined $value) { note_wrong('unknown', $report, "no $unit") }
 		elsif ($value > $most{$unit} + ($is_delayed ? $delay : 0)) { note_wrong('high', $report, "$value $unit instead of $most{$unit} or less") }
 	}
