@@ -12,7 +12,7 @@
 #include "utils/guc.h"
 
 #define palloc0(size) server_piece(size)
-#define pstrdup(text) strcpy(server_piece(strlen(text) + 1), (text))
+#define pstrdup(text) memcpy(server_piece(strlen(text) + 1), (text), strlen(text) + 1)
 #include "../../src/pg/preflight/fallback_settings.c"	/* NOLINT(bugprone-suspicious-include) */
 
 MemoryContext CurrentMemoryContext;
