@@ -187,9 +187,10 @@ sub check_alerts
 	my %pages = map { $_->{quorum_name} => (http_get($_, '/metrics'))[1] } $cluster->nodes, $witness;
 
 	s/^.*topic="encryption".*\n//mg for grep { defined } values %pages;    # the test cluster is not encrypted
+	my @findings = map { /^pg_quorum_check_findings(\{.*(?:warning|error).*\}) [1-9]/mg } grep { defined } values %pages;
 	for my $alert (QuorumAlerts::names_of_alerts())
 	{
-		push @{ $wrong{alert} }, "$story: $alert" if !grep({ $_ eq $alert } @ignored) && fires($alert, \%pages);
+		push @{ $wrong{alert} }, "$story: $alert @findings" if !grep({ $_ eq $alert } @ignored) && fires($alert, \%pages);
 	}
 	return;
 }
@@ -279,6 +280,7 @@ my @episodes = map {
 
 $cluster->wait_until('n1 leads', sub { $cluster->leader == $voters[0] || do { $cluster->on_leader(q{SELECT quorum.switchover('n1')}); 0 } });
 $cluster->wait_until('one learner cascades', sub { $cluster->on_leader(q{SELECT count(*) FROM quorum.members WHERE upstream IN ('n4', 'n5')}) eq '1' });
+$cluster->wait_until('all members stream', sub { find_leader(); all_stream() });
 $cluster->{kept} = {};
 $load = 20_000;
 check_sound_cluster();
