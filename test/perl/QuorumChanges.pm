@@ -144,7 +144,7 @@ change('empty-directory-removed', qr/pg_twophase/, removed('pg_twophase'));
 change('unused-directories-removed', qr/pg_s|archive_status/, removed('{pg_serial,pg_snapshots,pg_wal/archive_status}'));
 change('wal-directory-read-only', qr/pg_wal/, mode(0500, 'pg_wal'), places => ['standby']);
 change('slot-directory-read-only', qr/pg_replslot/, mode(0500, 'pg_replslot'));
-change('control-file-read-only', qr/pg_control/, sub { $_[0]->query('CHECKPOINT'); mode(0400, 'global/pg_control')->(@_) }, places => ['leader']);
+change('control-file-read-only', qr/pg_control/, sub { $_[0]->finish_checkpoints; mode(0400, 'global/pg_control')->(@_) }, places => ['leader']);
 change('version-file-removed', qr/PG_VERSION/, removed('PG_VERSION'));
 change('history-files-removed', qr/history/, removed('pg_wal/*.history'));
 change('standby-signal-removed', $NO_CAUSE, removed('standby.signal'));

@@ -75,6 +75,16 @@ sub query
 	return $result // die "$member->{name}: $sql: $error\n";
 }
 
+# Perform a checkpoint on the leader, after the one that it requests itself shortly after it has begun to accept commits.
+sub finish_checkpoints
+{
+	my ($member) = @_;
+	my $settled = q{SELECT max(at) < now() - interval '1 s' FROM quorum.history WHERE event = 'gate_open'};
+
+	wait_for($LIMIT_SECONDS, sub { $member->query($settled, $database) eq 't' }) or die "$member->{name} has not begun to accept commits\n";
+	return $member->query('CHECKPOINT');
+}
+
 # Open a session that lasts until the end of the trial.  Returns it, or undef if the server rejects it.
 sub hold_session
 {
