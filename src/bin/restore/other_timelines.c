@@ -3,7 +3,8 @@
  *	  Find WAL in the archive that a recovery to the latest timeline does not read.
  *
  * For PostgreSQL, the latest timeline is the last one before the first missing history file,
- * whoever wrote it.  Recovery then succeeds without the later commits of the cluster in two cases:
+ * whichever server wrote it.  Recovery then succeeds without the later commits of the cluster in
+ * two cases:
  *
  * - A history file was not archived, so recovery does not see that timeline or any later one.
  * - Another server, such as a test restore, has archived a timeline of its own, and the cluster has
