@@ -5,6 +5,7 @@
 #
 #	SEED=1         the seed of the faults and the load
 #	MINUTES=10     how long to draw faults; the default is two pairs of faults
+#	FIRST=20       begin with this episode of the seed
 #	OLD=n1         these members run release 1.5, and their reports are ignored; "all" checks the reports of that release
 
 use QuorumSites;
@@ -106,6 +107,9 @@ sub note_wrong
 {
 	my ($kind, $report, $text) = @_;
 	push @{ $wrong{$kind} }, "$story: $report->{source} on $report->{asked}{quorum_name} about $report->{member}: $text";
+
+	# The runner shows these lines even if the servers' logs displace the diagnostics.
+	note("figure: $kind: $wrong{$kind}[-1]") if @{ $wrong{$kind} } <= 5;
 	return;
 }
 
@@ -287,7 +291,8 @@ check_sound_cluster();
 round(1, \&QuorumLagReports::from_check_command) while !$compared{check} && $rounds < 200 && !$released;
 
 my $until = time() + 60 * ($ENV{MINUTES} // 60);
-my $episode_count = 0;
+my $episode_count = ($ENV{FIRST} // 1) - 1;
+splice @episodes, 0, $episode_count;
 while (time() < $until && (my $episode = shift @episodes))
 {
 	my @chosen = map { [ $_->[0], $cluster->node($_->[1] + 1) ] } @{ $episode->{faults} };
