@@ -14,6 +14,9 @@
  */
 #include "quorum_internal.h"
 
+/* First minor version whose heartbeats echo the receiver's clock: release 1.3. */
+#define ECHO_MIN_MINOR	3
+
 /*
  * Fill in the clock fields of a heartbeat for the given peer: the boot clock reading from the
  * peer's last acknowledgement, and the cluster time (0 if not yet known).  Called on the leader.
@@ -108,6 +111,9 @@ quorum_clock_set_cluster_time_to_median(QuorumNode *node)
  * one lease after the heartbeat was sent (rule Q10).  The estimate of that time is too late after
  * this host was suspended, and too early if the clocks drift apart, so the echo of our own clock
  * limits it in both directions.
+ *
+ * Returns 0 for a heartbeat from before our first reply to this leader.  It has no echo, and may
+ * have waited in a queue for as long as this node was frozen.
  */
 static QuorumTime
 leader_lsn_expiry(const QuorumNode *node, const QuorumMessage *beat)
@@ -117,7 +123,7 @@ leader_lsn_expiry(const QuorumNode *node, const QuorumMessage *beat)
 	QuorumTime	sent_at = node->trail.heard_at + (node->now.boot - node->now.mono);
 
 	if (beat->clock <= 0 || beat->clock > node->now.boot)
-		return sent_at + lease;
+		return beat->minor < ECHO_MIN_MINOR ? sent_at + lease : 0;
 	if (sent_at > beat->clock + lease)
 		sent_at = beat->clock + lease;
 	return (sent_at > beat->clock ? sent_at : beat->clock) + lease;

@@ -209,6 +209,14 @@ test_heartbeat_age(void)
 	test_claim(reports(1, UNKNOWN, 60 * SECOND), "a heartbeat from before a suspension of the host is old");
 	test_claim(!lag_of(3).time_known || lag_of(3).time_us > 60 * SECOND, "... and so is the data age in it");
 
+	follow();
+	pass_time(60 * SECOND);
+	beat = heartbeat(3, 2, 1200, 0);
+	beat.clock = 0;
+	beat.minor = QUORUM_FORMAT_MINOR;
+	(void) test_message(&host, &beat);
+	test_claim(!lag_of(3).bytes_known, "a new leader's heartbeat has no known age before our first reply");
+
 	/* The leader's clock is 1 % slow, which makes each heartbeat look older than the last. */
 	follow();
 	for (QuorumTime slow = 10 * MS; slow < 2 * LEASE; slow += 10 * MS)
