@@ -285,6 +285,13 @@ my @episodes = map {
 $cluster->wait_until('n1 leads', sub { $cluster->leader == $voters[0] || do { $cluster->on_leader(q{SELECT quorum.switchover('n1')}); 0 } });
 $cluster->wait_until('one learner cascades', sub { $cluster->on_leader(q{SELECT count(*) FROM quorum.members WHERE upstream IN ('n4', 'n5')}) eq '1' });
 $cluster->wait_until('all members stream', sub { find_leader(); all_stream() });
+
+# The first scrape runs the checks, and its findings stay for a minute.
+for my $node ($cluster->nodes)
+{
+	$cluster->wait_until("$node->{quorum_name} knows the complete cluster",
+		sub { $cluster->on($node, q{SELECT count(*) FROM quorum.check() WHERE severity <> 'ok' AND topic IN ('members', 'failover')}) eq '0' });
+}
 $cluster->{kept} = {};
 $load = 20_000;
 check_sound_cluster();
