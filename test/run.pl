@@ -8,9 +8,9 @@
 #
 # usage: run.pl [NAME …]     only these: "sql", or the number of a program in test/t
 #        run.pl --root DIR sql    builds and installs nothing: the servers are those of this copy of PostgreSQL (make check)
-#        EXTENDED=1          includes the programs of test/extended, the model checker and all simulator modes, as in CI
-#        LONG=1              also includes the programs of test/long, and more seeds
-#        RECORD=1            with LONG=1: notes how long each program took, for the order of the next runs: test/seconds
+#        EXTENDED=1          includes the programs of test/t/extended, the model checker and all simulator modes, as in CI
+#        LONG=1              also includes the programs of test/t/long, and more seeds
+#        RECORD=1            with LONG=1: notes how long each program took, for the order of the next runs: test/t/seconds
 use strict;
 use warnings;
 use feature 'state';
@@ -59,7 +59,7 @@ $SIG{$_} = sub { print "\ninterrupted\n"; beside_interrupt(); QuorumNodes::close
 
 sub pg_config { my $value = `$pg_config --$_[0]`; chomp $value; return $value }
 
-sub listed_programs { my ($list) = @_; return map { $_ => $list } grep { !/^#/ } QuorumNodes::read_lines("test/$list") }
+sub listed_programs { my ($list) = @_; return map { $_ => $list } grep { !/^#/ } QuorumNodes::read_lines("test/t/$list") }
 
 # ---- the kinds of suites -------------------------------------------------------------------
 
@@ -282,8 +282,8 @@ sub manual
 sub computing
 {
 	style();
-	tap([ [ 'dependencies between folders', 'test/layers.sh' ] ], 1);
-	tap([ [ 'what is used of PostgreSQL\'s static libraries', 'test/imports.sh' ] ], 1);
+	tap([ [ 'dependencies between folders', 'test/lint/layers.sh' ] ], 1);
+	tap([ [ 'what is used of PostgreSQL\'s static libraries', 'test/lint/imports.sh' ] ], 1);
 
 	manual();
 	pairs_of_faults();
@@ -462,7 +462,7 @@ sub with_servers
 	my @programs = longest_first(selected_programs());
 
 	my $record;                                       # opened while this process may
-	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/seconds') or die "test/seconds: $!\n" }
+	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/t/seconds') or die "test/t/seconds: $!\n" }
 	$ENV{TMPDIR} ||= in_memory() ? '/dev/shm' : '/tmp';
 	($workspace, my $root_copy) = QuorumNodes::open_workspace('test', $root // (),
 		grep { -e } qw(sql expected test build/drill/writer build/next/pg_quorum.so build/released build/older control docs src Makefile));
@@ -501,7 +501,7 @@ sub in_memory
 sub longest_first
 {
 	my (@programs) = @_;
-	my %seconds = map { split } grep { !/^#/ } QuorumNodes::read_lines('test/seconds');
+	my %seconds = map { split } grep { !/^#/ } QuorumNodes::read_lines('test/t/seconds');
 
 	return sort { ($seconds{$b} // 60) <=> ($seconds{$a} // 60) || $a cmp $b } @programs;
 }
@@ -616,7 +616,7 @@ sub report_skipped
 	printf "%5d  %s\n", $skip_reasons{$_}, $_ for sort keys %skip_reasons;
 	for my $list (List::Util::uniq(sort values %left_out))
 	{
-		printf "%d programs (test/%s)%s were left out: make test %s=1 includes them.\n", scalar(grep { $_ eq $list } values %left_out),
+		printf "%d programs (test/t/%s)%s were left out: make test %s=1 includes them.\n", scalar(grep { $_ eq $list } values %left_out),
 		  $list, $list eq 'extended' ? ', the model checker and three simulator modes' : '', uc $list;
 	}
 	print "make release-check runs all of these, with the tools and PostgreSQL releases that they need.\n" if !@only && ($skipped || %left_out);

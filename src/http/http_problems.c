@@ -9,7 +9,7 @@
  * port.  The receiver converts that text with http_problem_kind_of_reason(), and then decides by
  * the kind alone.  The column "reason" of a released row must therefore not change.
  *
- * A test must run each command as it is printed; see test/advice.pl.  Advice that can lose or
+ * A test must run each command as it is printed; see test/lint/advice.pl.  Advice that can lose or
  * replace data says so, and belongs only to kinds for which no milder remedy exists.
  */
 #include "http_problems.h"

@@ -2,10 +2,10 @@
 # ansible.sh
 #	Runs the example playbook over SSH against hosts that boot systemd: make ansible-test.
 #
-# usage: [STEPS="debian pgdg ..."] ansible.sh DIRECTORY LAYERS PACKAGES MINIO, from test/packages.sh
+# usage: [STEPS="debian pgdg ..."] ansible.sh DIRECTORY LAYERS PACKAGES MINIO, from test/deploy/packages.sh
 # The Red Hat hosts are imitated: Debian's programs with the paths and the unit of PGDG's packages.
 set -eu
-. test/packages/hosts.sh
+. test/deploy/packages/hosts.sh
 . test/deploy/services.sh
 work=$1 minio=$4
 
@@ -17,7 +17,7 @@ say() { echo "== $1"; }
 in_project() { on control env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/bin ANSIBLE_PIPELINING=true sh -euc "cd /root/cluster; $1"; }
 main_process() { on "$1" systemctl show --property=MainPID --value "$unit"; }
 runs_another_process() { [ "$(main_process "$1")" != "$2" ] && [ "$(main_process "$1")" != 0 ]; }
-block() { test/pages/block.sh ansible.md "$1"; }
+block() { test/deploy/pages/block.sh ansible.md "$1"; }
 follow() { on "$1" sh -euc "cd /; $(block "$2")"; }
 leader() { sql alpha 'SELECT leader FROM quorum.status'; }
 is_healthy() { on beta pg_quorum status -D "$data" | grep '^ healthy: .* 3 voters'; }
@@ -28,7 +28,7 @@ has_row() { [ "$(sql "$1" 'TABLE written')" = 1 ]; }
 play()
 {
 	status=0
-	playbook=$(test/pages/block.sh ansible.md 'ansible-playbook' | sed 's,--ask-vault-pass,--vault-password-file=/root/vault,')
+	playbook=$(test/deploy/pages/block.sh ansible.md 'ansible-playbook' | sed 's,--ask-vault-pass,--vault-password-file=/root/vault,')
 	in_project "$playbook -e pg_quorum_postgresql_version=$release $*" </dev/null >"$work/play" 2>&1 || status=$?
 	cat "$work/play"
 	return $status
@@ -47,7 +47,7 @@ changes_only()
 # write_secret TIME: a new secret, which is also stored in $secret, and a creation window that ends at that time.
 write_secret()
 {
-	in_project "$(test/pages/block.sh ansible.md 'cat >secret.yml' | sed "s/+1 hour/$1/")"
+	in_project "$(test/deploy/pages/block.sh ansible.md 'cat >secret.yml' | sed "s/+1 hour/$1/")"
 	secret=$(in_project 'cat secret.yml' | sed -n 's/^pg_quorum_secret: "\(.*\)"/\1/p')
 	in_project 'ansible-vault encrypt --vault-password-file=/root/vault secret.yml' </dev/null >"$work/vault" 2>&1
 }
@@ -110,7 +110,7 @@ done
 start_host control "$layers" "$volumes" sleep infinity
 for name in $hosts; do boot_host "$name" "$layers" "$volumes"; done
 wait_until 20 'the control node runs' on control true
-on control env HOME=/root sh -euc "cd /sources; $(test/pages/block.sh ansible.md 'cp -R' | sed 's,build/deb/15,/built,')"
+on control env HOME=/root sh -euc "cd /sources; $(test/deploy/pages/block.sh ansible.md 'cp -R' | sed 's,build/deb/15,/built,')"
 in_project 'openssl rand -hex 16 >/root/vault'
 servers=$hosts data=/var/lib/postgresql/$release/main unit=postgresql@$release-main
 

@@ -24,7 +24,7 @@ ln -sfn /sources/control control
 
 # ---- the cluster --------------------------------------------------------------------------
 
-block() { /sources/test/pages/block.sh kubernetes.md "$1"; }
+block() { /sources/test/deploy/pages/block.sh kubernetes.md "$1"; }
 follow() { eval "$(block "$1")"; }
 pods() { kubectl get pods -l "app.kubernetes.io/instance=$release" "$@"; }
 in_pod() { pod=$1; shift; timeout 120 kubectl exec "$pod" -- "$@"; }

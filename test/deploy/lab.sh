@@ -137,7 +137,7 @@ build_image()
 	fi
 	docker push localhost/pause:1
 	cd /sources
-	eval "$(test/pages/block.sh kubernetes.md "$2")"
+	eval "$(test/deploy/pages/block.sh kubernetes.md "$2")"
 }
 
 build_variants()

@@ -76,7 +76,7 @@ refused()
 
 step_commands()
 {
-	eval "$(/sources/test/pages/block.sh containers.md 'docker run')" | grep '^psql (PostgreSQL) 15'
+	eval "$(/sources/test/deploy/pages/block.sh containers.md 'docker run')" | grep '^psql (PostgreSQL) 15'
 	podman run --rm --network none $IMAGE --version | grep '^postgres (PostgreSQL) 15'
 	expect 'compilers in the image' "$(podman run --rm --network none $IMAGE find /usr -name 'cc1*' -o -name 'clang*' -o -name make)" ''
 	refused 'PG_QUORUM_MEMBERS is not set' $IMAGE
@@ -190,13 +190,13 @@ step_first_write()
 	cp /sources/control/container/compose.yaml /sources/control/container/create-secrets.sh "$project"
 	since=$(now_ms)
 	cd "$state"
-	eval "$(/sources/test/pages/block.sh containers.md 'docker compose up')"
-	eval "$(/sources/test/pages/block.sh containers.md 'CREATE TABLE')"
+	eval "$(/sources/test/deploy/pages/block.sh containers.md 'docker compose up')"
+	eval "$(/sources/test/deploy/pages/block.sh containers.md 'CREATE TABLE')"
 	echo "figure: from nothing to the first write: $(($(now_ms) - since)) ms"
 	PGPASSWORD=$(cat secrets/app-password) psql -X postgresql://app@127.0.0.1:6001/app -c 'CREATE TABLE written (id serial)'
 	sql pg-0 'SELECT system_identifier FROM pg_control_system()' >"$state/compose-identifier"
 	verify
-	eval "$(/sources/test/pages/block.sh containers.md 'docker compose exec')"
+	eval "$(/sources/test/deploy/pages/block.sh containers.md 'docker compose exec')"
 	podman exec "$(container pg-1)" pg_quorum check
 }
 

@@ -2,7 +2,7 @@
 # rpm.sh
 #	Builds the RPMs from the archive of "make dist", runs rpmlint, and installs and removes them: make rpm-test.
 #
-# test/packages.sh runs it on Debian, against Debian's PostgreSQL.  It therefore checks the build, the file lists
+# test/deploy/packages.sh runs it on Debian, against Debian's PostgreSQL.  It therefore checks the build, the file lists
 # and the scriptlets, but neither the dependencies nor SELinux.
 
 say() { echo "== $1"; }

@@ -70,7 +70,7 @@ sub replay_backlog
 
 # One standby replays a commit that the cluster then discards, and a query there sets hint bits for it.  The transaction was open
 # during a checkpoint, so the WAL that a rewind reads does not mention its pages.  Three voters can discard a commit that a standby
-# has only if the leader loses it, so the leader's fsync hangs until a power cut.  test/tools/attach.pl defines the procedures.
+# has only if the leader loses it, so the leader's fsync hangs until a power cut.  test/fault/tools/attach.pl defines the procedures.
 sub discarded_commit
 {
 	my ($self) = @_;

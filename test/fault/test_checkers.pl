@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib $FindBin::RealBin, "$FindBin::RealBin/../perl", "$FindBin::RealBin/../tools";
+use lib $FindBin::RealBin, "$FindBin::RealBin/../perl", "$FindBin::RealBin/tools";
 use File::Temp ();
 use PairList;
 use PairOracle;

@@ -4,7 +4,7 @@
 #	  afterwards everything that clients were told is held against what is there.
 #
 # Faults are TortureNemesis.pm, clients client*.c, the judgement TortureJudge.pm.  PostgreSQL's
-# standard tools are attached all the time (test/tools/Tools.pm).  Every draw
+# standard tools are attached all the time (test/fault/tools/Tools.pm).  Every draw
 # of a fault comes from the seed; what it meets depends on the machine.
 #
 # usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N]
@@ -18,7 +18,7 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../tools", $FindBin::RealBin;
+use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/tools", $FindBin::RealBin;
 use QuorumNet;
 use QuorumNodes;
 use Tools;
@@ -51,7 +51,7 @@ QuorumNet::enter('--seed', $option{seed}, @arguments);
 QuorumNodes::use_network($option{nodes} + ($option{witness} ? 1 : 0), File::Spec->rel2abs($option{relay}), $option{seed});
 $| = 1;
 my ($workspace, $client_program, $writer_program, $shim) = QuorumNodes::open_workspace('torture', @option{qw(client writer shim)},
-	map { "$FindBin::RealBin/../$_" } qw(perl tools));
+	map { "$FindBin::RealBin/../$_" } qw(perl fault));
 $SIG{$_} = sub { print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
 
 # A generator of the nemesis alone: what else draws does not move its draws.
@@ -166,7 +166,7 @@ sub prepare
 	TortureJudge::make_tables($cluster, $first);
 	$cluster->query($first, 'CREATE TABLE drill (id bigint PRIMARY KEY)');    # what the writer writes to
 	$nemesis->try_power($first);
-	$tools = Tools->start(program => "$workspace/tools/attach.pl", bindir => $option{bindir}, directory => "$workspace/attached",
+	$tools = Tools->start(program => "$workspace/fault/tools/attach.pl", bindir => $option{bindir}, directory => "$workspace/attached",
 		servers => [ map { +{ %$_{qw(name host port log)} } } $cluster->nodes ], sockets => $workspace, superuser => 'postgres',
 		password => 'of-the-tools', writers => \@writer_files, archive => $archive, prune => 1);
 	return;

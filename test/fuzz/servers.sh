@@ -89,7 +89,7 @@ status=0
 ASAN_OPTIONS="$ASAN_OPTIONS:detect_stack_use_after_return=0:verify_asan_link_order=0:abort_on_error=1:log_path=$root/reports/report" \
 	UBSAN_OPTIONS=print_stacktrace=1 QUORUM_LOG_FINDINGS=$finding \
 	make --no-print-directory -C "$root/source" test-run PG_CONFIG="$copy" COPT="$flags" JOBS="${JOBS:-3}" \
-	ONLY="${*:-sql $(cd test/t && ls | sed 's/_.*//' | tr '\n' ' ')}" || status=1
+	ONLY="${*:-sql $(cd test/t && ls [0-9]*.pl | sed 's/_.*//' | tr '\n' ' ')}" || status=1
 
 for report in "$root"/reports/*; do
 	grep -qsE "$finding" "$report" || continue

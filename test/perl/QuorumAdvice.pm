@@ -1,7 +1,7 @@
 # QuorumAdvice.pm
 #	  Run a command as the product has printed it, and check that it solves the problem.
 #
-# test/advice.pl fails for advice with a command that no test names in a call of follow_advice().
+# test/lint/advice.pl fails for advice with a command that no test names in a call of follow_advice().
 package QuorumAdvice;
 
 use strict;

@@ -1,5 +1,5 @@
 # QuorumPageBlocks.pm
-#	  Reads the code blocks of README.md and docs/*.md for test/pages/run.pl.
+#	  Reads the code blocks of README.md and docs/*.md for test/deploy/pages/run.pl.
 #
 #	```, ```sh	shell: "beta$ command" is typed on beta, "beta=# SELECT 1" into psql there; what follows is
 #				the output.  Without a prompt the whole block is pasted.

@@ -1,5 +1,5 @@
 # QuorumPageMarks.pm
-#	  Checks that each command block of the manual is typed by test/pages/run.pl, or has a mark that says what runs it.
+#	  Checks that each command block of the manual is typed by test/deploy/pages/run.pl, or has a mark that says what runs it.
 #
 # A block in a language that QuorumPageBlocks.pm does not list is an error.  A command block is typed unless one of
 # these marks precedes it:
@@ -42,7 +42,7 @@ sub target_of
 {
 	my ($file) = @_;
 	return "make test ONLY=$1" if $file =~ m{^test/t/(\d+)_};
-	return 'make packages-test' if $file =~ m{^test/packages/};
+	return 'make packages-test' if $file =~ m{^test/deploy/packages/};
 	return 'make kubernetes-test' if $file eq 'test/deploy/lab.sh';
 	return "make $1-test" if $file =~ m{^test/deploy/(ansible|kubernetes|podman|rpm)\.sh$};
 	return;

@@ -20,7 +20,7 @@ my $connection = sprintf q{host=%s port=%s dbname=postgres user=%s target_sessio
 $leader->safe_psql('postgres', qq{
 	CREATE TABLE fenced (name text PRIMARY KEY, token int8, writes int8, late bool);
 	INSERT INTO fenced SELECT 'name' || i, 0, 0, false FROM generate_series(0, $names - 1) i});
-system_or_bail('sh', '-c', "cc -std=gnu11 -D_GNU_SOURCE -O2 -I\$(pg_config --includedir) -o $dir/workers $FindBin::RealBin/../app_lease/workers.c -L\$(pg_config --libdir) -lpq -lpthread");
+system_or_bail('sh', '-c', "cc -std=gnu11 -D_GNU_SOURCE -O2 -I\$(pg_config --includedir) -o $dir/workers $FindBin::RealBin/../fault/app_lease/workers.c -L\$(pg_config --libdir) -lpq -lpthread");
 my $run = IPC::Run::start([ "$dir/workers", $connection, $workers, $names, $ttl ], '<', \'', '>', "$dir/held");
 my $end = time() + 60 * $minutes;
 

@@ -29,7 +29,7 @@ sub release_check
 
 	unlink "$state/ran";
 	append_to_file("$state/ran", '');
-	IPC::Run::run([ $^X, "$top/test/release_check.pl", "--steps=$state/steps", "--results=$state/results", @arguments ], '>&', \$output);
+	IPC::Run::run([ $^X, "$top/test/release/release_check.pl", "--steps=$state/steps", "--results=$state/results", @arguments ], '>&', \$output);
 	return ($? >> 8, $output, slurp_file("$state/ran") =~ s/\n//gr);
 }
 
@@ -57,7 +57,7 @@ my ($database) = run_command([ 'make', '-s', '-C', $top, '-p', 'help' ]);
 my %listed = map { $_ => 1 } $help =~ /^  (\S+)/mg;
 ok($listed{test} && $listed{install}, 'make help lists the targets');
 is(join(' ', grep { $database !~ /^\Q$_\E:/m } sort keys %listed), '', 'each of them exists');
-is(join(' ', grep { !$listed{$_} } slurp_file("$top/test/release-steps") =~ /^[^#\s]+ +make (\S+)/mg), '', 'the release check calls only these');
+is(join(' ', grep { !$listed{$_} } slurp_file("$top/test/release/release-steps") =~ /^[^#\s]+ +make (\S+)/mg), '', 'the release check calls only these');
 
 # The output of a test program that has passed with a mutant, which the check "gate" should have detected.
 sub skip_reason { my (@lines) = @_; return scalar MutantSuites::skip_reason('gate', @lines) }

@@ -144,7 +144,7 @@ tools() {
 }
 
 # discarded_commit n4: this learner replays a commit that no voter gets, and a query there sets hint bits for it.  Then the leader
-# is lost, and the learner is rewound.  test/tools/attach.pl defines the procedures, and checks the rows.
+# is lost, and the learner is rewound.  test/fault/tools/attach.pl defines the procedures, and checks the rows.
 discarded_commit() {
 	local primary senders session
 	primary=$(leader) &&

@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../drill", "$FindBin::RealBin/../tools", $FindBin::RealBin;
+use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../drill", "$FindBin::RealBin/../fault/tools", $FindBin::RealBin;
 use Cwd ();
 use Time::HiRes qw(time);
 use Tools;
@@ -52,7 +52,7 @@ sub begin_writer
 sub attach_tools
 {
 	my ($bindir) = type('command -v postgres')->{said} =~ m{^(.*)/};
-	$tools = Tools->start(program => "$FindBin::RealBin/../tools/attach.pl", bindir => $bindir, directory => "$base/attached",
+	$tools = Tools->start(program => "$FindBin::RealBin/../fault/tools/attach.pl", bindir => $bindir, directory => "$base/attached",
 		servers => [ map { +{ name => "n$_", host => '127.0.0.1', port => port($_), log => "$base/n$_/server.log" } } 1 .. 5 ], sockets => $base,
 		superuser => scalar getpwuid($<), password => $ENV{PGPASSWORD}, writers => [ "$base/writer", "$base/writer.pool" ],
 		archive => -d 'archive' ? "$base/archive" : undef);

@@ -8,7 +8,7 @@ run() { su builder -s /bin/sh -c "set -eu; cd; export PATH=$PATH CCACHE_DIR=$CCA
 rm -rf /home/builder/*
 git config --system safe.directory '*'
 check 'packages, from a clone'
-make_deb=$(/sources/test/pages/block.sh packages.md 'make deb' | grep -v '^sudo ')
+make_deb=$(/sources/test/deploy/pages/block.sh packages.md 'make deb' | grep -v '^sudo ')
 run "git clone -q file:///built/sources.git clone && cd clone && $make_deb"
 run 'cd clone && cp build/deb/*/*.deb build/deb/*/*.changes build/deb/*/*.buildinfo /built'
 run 'cd clone && test -z "$(git status --porcelain)"'

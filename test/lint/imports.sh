@@ -7,7 +7,7 @@
 # compat.h have.  Whoever needs another name looks it up in the sources of all of them first.
 # Prints TAP; wants what `make` has built.
 set -u
-cd "$(dirname "$0")/.." || exit 1
+cd "$(dirname "$0")/../.." || exit 1
 LC_ALL=C
 export LC_ALL
 

@@ -5,7 +5,7 @@
 #
 # usage: production.sh DIRECTORY LAYERS PACKAGES
 set -eu
-. test/packages/hosts.sh
+. test/deploy/packages/hosts.sh
 work=$1
 
 release=$(ls "$3" | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
@@ -42,19 +42,19 @@ run_blocks()
 }
 
 # as_root PAGE TEXT: a block of another page, with root's prompt and Debian's data directory.
-as_root() { test/pages/block.sh "$1" "$2" | sed "s/^\([a-z]*\)[$] */\1# /; s,/srv/pg,$data,"; }
+as_root() { test/deploy/pages/block.sh "$1" "$2" | sed "s/^\([a-z]*\)[$] */\1# /; s,/srv/pg,$data,"; }
 as_postgres() { on alpha su - postgres -c "$1"; }
 has_lost_gamma() { on alpha pg_quorum status | grep 'gamma.* unreachable'; }
 is_archived() { ! as_postgres "ls $data/pg_wal/archive_status" | grep ready; }
 data=/var/lib/postgresql/$release/main
 
-run_blocks "$(test/pages/block.sh production.md '# ')"
+run_blocks "$(test/deploy/pages/block.sh production.md '# ')"
 wait_until 60 'WAL is archived' sh -c 'ls "$1" | grep -x "[0-9A-F]\{24\}"' sh "$work/archive"
 on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
 
 wait_until 60 'the cluster is healthy' is_healthy
 # One round of the loop that the reader watches during a failover.
-on beta env HOME=/root sh -euc "$(test/pages/block.sh production.md 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
+on beta env HOME=/root sh -euc "$(test/deploy/pages/block.sh production.md 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
 is_healthy | grep 'leader alpha' || on alpha pg_quorum switchover --to=alpha
 on alpha install -d -o postgres /backup
 as_postgres 'pg_basebackup -D /backup/monday -c fast -X none'

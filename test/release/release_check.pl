@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # release_check.pl
-#	  Runs the steps of test/release-steps, one after the other, and prints one table.
+#	  Runs the steps of test/release/release-steps, one after the other, and prints one table.
 #
 # The result of each step is stored in build/release-check, together with a fingerprint of the sources.  A later run on the
 # same sources repeats only the steps that have not passed, so an interrupted run resumes where it stopped.
@@ -20,7 +20,7 @@ use Getopt::Long ();
 use List::Util qw(any max);
 use POSIX ();
 
-my %option = (steps => 'test/release-steps', results => 'build/release-check');
+my %option = (steps => 'test/release/release-steps', results => 'build/release-check');
 my $child;    # the process group of the running step
 
 sub usage_error
@@ -145,8 +145,8 @@ sub is_selected
 	return any { $step->{name} eq $_ || index($step->{name}, "$_-") == 0 } @names;
 }
 
-chdir "$FindBin::RealBin/.." or die "$FindBin::RealBin/..: $!\n";
-Getopt::Long::GetOptions(\%option, 'list', 'restart', 'steps=s', 'results=s') or usage_error('see the head of test/release_check.pl');
+chdir "$FindBin::RealBin/../.." or die "$FindBin::RealBin/../..: $!\n";
+Getopt::Long::GetOptions(\%option, 'list', 'restart', 'steps=s', 'results=s') or usage_error('see the head of test/release/release_check.pl');
 
 my @steps = read_steps();
 for my $name (@ARGV)

@@ -3,10 +3,10 @@
 #	Builds and tests pg_quorum on several releases of PostgreSQL.  Each has a Debian of its own in a
 #	directory outside of the repository, made once, where tests see no network but loopback.
 #
-# usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all] [ROOTS=directory] test/releases.sh
+# usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all] [ROOTS=directory] test/release/releases.sh
 #	15+18: both side by side, for the tests of a major upgrade; SEED and ROUNDS are those of test 345
 set -u
-cd "$(dirname "$0")/.." || exit 1
+cd "$(dirname "$0")/../.." || exit 1
 
 releases=${RELEASES:-15 16 17 18 19}
 roots=${ROOTS:-/var/cache/pg_quorum-releases}
@@ -130,7 +130,7 @@ has_release()
 	fi
 }
 
-# What test/older.sh leaves out: headers, as those of a newer minor release may call what an older
+# What test/release/older.sh leaves out: headers, as those of a newer minor release may call what an older
 # server has not got, and pg_dump, which pg_upgrade wants to be of the same one.
 older_rest()
 {
@@ -152,10 +152,10 @@ make_pair()
 	older=$1 donor=$2 newer=$3 root=$4
 	programs=usr/lib/postgresql/$older
 
-	test/two-releases.sh "$older" "$donor" "$roots/$newer" "$root" || return 1
+	test/release/two-releases.sh "$older" "$donor" "$roots/$newer" "$root" || return 1
 	if grep -q pg_attver "$root/$programs/bin/postgres" &&
 		! grep -q pg_attver "$root/usr/lib/postgresql/$newer/bin/postgres"; then
-		PG_CONFIG="/$programs/bin/pg_config" test/older.sh "$root/older" || return 1
+		PG_CONFIG="/$programs/bin/pg_config" test/release/older.sh "$root/older" || return 1
 		[ -e "$root/older/bin" ] || { rm "$root/complete"; return $skipped; }
 		cp -a "$root/older/bin/." "$root/$programs/bin" && cp -a "$root/older/lib/." "$root/$programs/lib" || return 1
 		cp -a "$root/older/share/." "$root/usr/share/postgresql/$older" || return 1
@@ -186,11 +186,11 @@ test_conda()
 		echo "PostgreSQL $1: installing it from conda-forge in $root"
 		rm -rf "$root"
 		mkdir -p "$root"
-		confined "" test/conda-pair.sh make "$root" "$older" "$newer" >"$log" 2>&1 || { tail -20 "$log"; return 1; }
+		confined "" test/release/conda-pair.sh make "$root" "$older" "$newer" >"$log" 2>&1 || { tail -20 "$log"; return 1; }
 		touch "$root/complete"
 	fi
 	copy_sources "$root" && rm -rf "$root/build-newer" &&
-		confined --net test/conda-pair.sh test "$root" "$older" "$newer" "$2" >"$log" 2>&1
+		confined --net test/release/conda-pair.sh test "$root" "$older" "$newer" "$2" >"$log" 2>&1
 	status=$?
 	[ $status = 0 ] || grep -vE '^ok|^ *[|]' "$log" | tail -30
 	return $status
@@ -227,7 +227,7 @@ test_pair()
 	fi
 	copy_sources "$root" && rm -rf "$root/build-newer" &&
 		in_root --net "$root" "$run_pair" "$older" "$newer" "${ONLY:-341 349}" >"$log" 2>&1 &&
-		confined --net sh test/packages/in_place.sh "$root.hosts" "$root" "$older" "$newer" >>"$log" 2>&1
+		confined --net sh test/deploy/packages/in_place.sh "$root.hosts" "$root" "$older" "$newer" >>"$log" 2>&1
 	status=$?
 	[ $status = 0 ] || grep -vE '^ok|^ *[|]' "$log" | tail -30
 	return $status

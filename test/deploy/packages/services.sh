@@ -4,7 +4,7 @@
 #
 # usage: services.sh DIRECTORY LAYERS PACKAGES
 set -eu
-. test/packages/hosts.sh
+. test/deploy/packages/hosts.sh
 work=$1
 
 layers=$2 volumes=$3:/built
@@ -100,7 +100,7 @@ check_witness()
 }
 
 # What witness.md says, but for the unit when a package has brought it.
-commands() { echo 'cd /root'; test/pages/block.sh witness.md 'systemctl enable' | sed 's/^# //'; }
+commands() { echo 'cd /root'; test/deploy/pages/block.sh witness.md 'systemctl enable' | sed 's/^# //'; }
 [ "$(commands | wc -l)" = 6 ] || fail "witness.md has other commands"
 
 say 'the witness of the package'

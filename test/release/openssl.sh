@@ -5,7 +5,7 @@
 #
 # usage: openssl.sh [VERSION...]		the default is the oldest supported version and the newest
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 [ $# -gt 0 ] || set -- 1.1.1 '*'
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

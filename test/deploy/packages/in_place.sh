@@ -5,7 +5,7 @@
 #
 # usage: in_place.sh DIRECTORY ROOT OLDER NEWER, with a root that has both releases and pg_quorum for them
 set -eu
-. test/packages/hosts.sh
+. test/deploy/packages/hosts.sh
 unset TMPDIR
 layers=$2 older=$3 newer=$4
 data=/var/lib/postgresql/$older/main

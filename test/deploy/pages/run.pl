@@ -11,13 +11,13 @@
 #        STANDBY=1					alpha, where most is typed, does not lead.  What is printed differs, and is not
 #									compared; SQL that only a leader takes is typed there
 #
-# A host is a system of namespaces on this machine's files (test/packages/hosts.sh): what it writes goes with
-# it, and no other network is in reach.  What a page takes for granted is in test/pages/stages.txt.
+# A host is a system of namespaces on this machine's files (test/deploy/packages/hosts.sh): what it writes goes with
+# it, and no other network is in reach.  What a page takes for granted is in test/deploy/pages/stages.txt.
 # QuorumPageBlocks.pm reads the blocks of a page, and QuorumPageMarks.pm checks those that are not typed here.
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl";
+use lib "$FindBin::RealBin/../../perl";
 use File::Temp ();
 use IO::Handle ();
 use POSIX ();
@@ -32,7 +32,7 @@ my ($count, $failed) = (0, 0);
 my ($work, %terminals, %running);
 my $started = 0;
 my $check_only = "@ARGV" eq '--check' && shift @ARGV;
-chdir "$FindBin::RealBin/../.." or die "$!\n";
+chdir "$FindBin::RealBin/../../.." or die "$!\n";
 $| = 1;
 
 # ---- in namespaces of its own ----------------------------------------------------------------
@@ -54,7 +54,7 @@ $work = shift @ARGV;
 
 # ---- hosts -----------------------------------------------------------------------------------
 
-sub hosts { return system('sh', '-euc', ". test/packages/hosts.sh; work=\$1; shift; $_[0]", 'sh', "$work/hosts", @_[ 1 .. $#_ ]) == 0 }
+sub hosts { return system('sh', '-euc', ". test/deploy/packages/hosts.sh; work=\$1; shift; $_[0]", 'sh', "$work/hosts", @_[ 1 .. $#_ ]) == 0 }
 
 sub open_hosts
 {

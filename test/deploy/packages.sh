@@ -2,11 +2,11 @@
 # packages.sh
 #	Builds the packages on bare Debian systems, and does with them there what people do: make packages-test.
 #
-# usage, as root: [DEBIANS="bookworm trixie"] [ONLY="build walk …"] [ROOTS=directory] test/packages.sh
+# usage, as root: [DEBIANS="bookworm trixie"] [ONLY="build walk …"] [ROOTS=directory] test/deploy/packages.sh
 # A system is a directory with layers on it: each test begins with what debootstrap has made, and sees no
 # network but loopback, unless it installs packages.
 set -u
-cd "$(dirname "$0")/.." || exit 1
+cd "$(dirname "$0")/../.." || exit 1
 
 suites=${DEBIANS:-bookworm trixie}
 tests=${ONLY:-newcomer build walk upgrade witness services production}
@@ -28,7 +28,7 @@ confined()
 	wait $!
 }
 
-# in_layer <"--net" or ""> <layer> <script of test/packages> [<argument> …]: the layer lies on that of
+# in_layer <"--net" or ""> <layer> <script of test/deploy/packages> [<argument> …]: the layer lies on that of
 # $below, or on the bare system.
 in_layer()
 {
@@ -44,7 +44,7 @@ in_layer()
 		ip link set lo up
 		exec chroot "$root" env -i HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive CCACHE_DIR=/var/cache/ccache CCACHE_UMASK=000 \
 			PATH=/usr/lib/ccache:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-			sh -eu "/sources/test/packages/$script" "$@"' sh "$layer/root" "${below:+$roots/$suite.$below/changes:}$roots/$suite" "$PWD" "$packages" "$script" "$@"
+			sh -eu "/sources/test/deploy/packages/$script" "$@"' sh "$layer/root" "${below:+$roots/$suite.$below/changes:}$roots/$suite" "$PWD" "$packages" "$script" "$@"
 }
 
 make_system()
@@ -100,7 +100,7 @@ test_deb() { test_build packages; }
 test_walk()
 {
 	new_layer walk
-	in_layer "" walk install.sh && confined --net sh test/packages/walk.sh "$roots/$suite.hosts" "$roots/$suite.walk/changes:$roots/$suite"
+	in_layer "" walk install.sh && confined --net sh test/deploy/packages/walk.sh "$roots/$suite.hosts" "$roots/$suite.walk/changes:$roots/$suite"
 }
 
 test_upgrade()
@@ -120,7 +120,7 @@ on_booted_hosts()
 {
 	new_layer "$1" build
 	in_layer "" "$1" machine.sh &&
-		confined --net sh "test/packages/$1.sh" "$roots/$suite.hosts" \
+		confined --net sh "test/deploy/packages/$1.sh" "$roots/$suite.hosts" \
 			"$roots/$suite.$1/changes:$roots/$suite.build/changes:$roots/$suite" "$packages"
 }
 
@@ -131,14 +131,14 @@ test_ansible()
 {
 	below=build
 	[ -x "$roots/minio/bin/minio" ] || micromamba create -y -p "$roots/minio" -c conda-forge minio-server || return
-	in_layer "" ansible ../deploy/ansible_setup.sh &&
+	in_layer "" ansible ../ansible_setup.sh &&
 		confined --net sh test/deploy/ansible.sh "$roots/$suite.ansible-hosts" \
 			"$roots/$suite.ansible/changes:$roots/$suite.build/changes:$roots/$suite" "$packages" "$roots/minio/bin/minio"
 }
 
 test_rpm()
 {
-	prepare_build && below=build && in_layer "" rpm ../deploy/rpm_setup.sh && in_layer --net rpm ../deploy/rpm.sh
+	prepare_build && below=build && in_layer "" rpm ../rpm_setup.sh && in_layer --net rpm ../rpm.sh
 }
 
 # -------------------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ awk -v text="$2" '
 		next
 	}
 	{ lines = lines substr($0, index(fence, "`")) "\n" }
-	END { exit !found }' "$(dirname "$0")/../../docs/$1" && exit
+	END { exit !found }' "$(dirname "$0")/../../../docs/$1" && exit
 echo "docs/$1 has no block with \"$2\"" >&2
 echo 'exit 1'
 exit 1

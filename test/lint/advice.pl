@@ -3,7 +3,7 @@
 #
 # Advice is a row of src/http/http_problems.c that names a command, called after its kind
 # (HTTP_PROBLEM_LOST_SLOT is "lost-slot"), or any other code after a comment "advice: NAME".  A test
-# runs it with follow_advice('NAME', ...) of QuorumAdvice.pm.  Otherwise test/advice-not-run needs a
+# runs it with follow_advice('NAME', ...) of QuorumAdvice.pm.  Otherwise test/lint/advice-not-run needs a
 # line "NAME: reason".
 use strict;
 use warnings;
@@ -11,7 +11,7 @@ use warnings;
 sub text_of { my ($path) = @_; open(my $file, '<', $path) or die "$path: $!\n"; local $/ = undef; return scalar <$file> }
 
 my $table = 'src/http/http_problems.c';
-my $exceptions = 'test/advice-not-run';
+my $exceptions = 'test/lint/advice-not-run';
 my %is_run = map { $_ => 1 } map { text_of($_) =~ /^[^#\n]*\bfollow_advice\('([\w-]+)'/mg } glob 'test/t/*.pl';
 my %is_listed = map { $_ => 1 } text_of($exceptions) =~ /^([\w-]+): \S/mg;
 my %rows = text_of($table) =~ /^\t\[HTTP_PROBLEM_(\w+)\] = (.*?)(?=^\t\[|^\};)/msg;

@@ -8,7 +8,7 @@ use strict;
 use warnings;
 
 use FindBin ();
-use lib "$FindBin::RealBin/../perl", $FindBin::RealBin;
+use lib "$FindBin::RealBin/../../perl", $FindBin::RealBin;
 use JSON::PP ();
 use POSIX ();
 use QuorumNodes;

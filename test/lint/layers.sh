@@ -5,7 +5,7 @@
 # Dependencies are taken from #include lines and from the symbols of the object files, so this
 # script needs a finished build.  Prints TAP.
 set -u
-cd "$(dirname "$0")/.." || exit 1
+cd "$(dirname "$0")/../.." || exit 1
 LC_ALL=C
 export LC_ALL
 
@@ -145,7 +145,7 @@ check 'every file of src/net has a layer, and includes nothing of a later one' \
 			stem = name; sub(/_.*/, "", stem)
 			return (stem in layer) ? layer[stem] : 0
 		}
-		FNR == 1 { own = layer_of(FILENAME); if (!own) print FILENAME ": has no layer in test/layers.sh" }
+		FNR == 1 { own = layer_of(FILENAME); if (!own) print FILENAME ": has no layer in test/lint/layers.sh" }
 		/^#include "/ {
 			split($0, part, "\""); name = part[2]
 			if (name ~ /\// || system("test -e src/net/" name) != 0) next

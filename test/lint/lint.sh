@@ -7,7 +7,7 @@
 #
 # usage: lint.sh [FILE …]     these files, whatever their age
 set -u
-cd "$(dirname "$0")/.." || exit 1
+cd "$(dirname "$0")/../.." || exit 1
 LC_ALL=C
 export LC_ALL
 

@@ -4,7 +4,7 @@
 #
 # usage: walk.sh DIRECTORY LAYERS
 set -eu
-. test/packages/hosts.sh
+. test/deploy/packages/hosts.sh
 
 open_network "$1"
 number=0

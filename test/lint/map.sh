@@ -3,7 +3,7 @@
 #	Prints what each file of src is for: the sentence that it begins with, folder by folder.
 #	A header that belongs to a source file has no line of its own.  `make map`; `make map ONLY=src/pg/wal`.
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 folders=${1:-src}
 [ -d "$folders" ] || { echo "there is no folder \"$folders\"" >&2; exit 1; }

@@ -80,7 +80,7 @@ boot_host()
 	remove_group "$name"
 	mkdir "$group"
 	ip netns exec "$name" unshare --mount --uts --ipc --pid --fork --kill-child --propagation private \
-		sh test/packages/boot.sh "$name" "$place" "$2" "$3" "$group" >>"$work/$name.log" 2>&1 &
+		sh test/deploy/packages/boot.sh "$name" "$place" "$2" "$3" "$group" >>"$work/$name.log" 2>&1 &
 	echo $! >"$work/$name.pid"
 	wait_until 60 "$name has booted" on "$name" systemctl is-active multi-user.target
 	# A child of process 1, which collects it when the host is switched off.

@@ -8,9 +8,9 @@
 # outside of the repository.  Tests that are known to fail are listed below; each other failure
 # counts, and so does one of these that passes.
 #
-# usage, as root: [RELEASE=15] [ONLY="regress compare"] [ROOTS=directory] [PORT=25400] test/suites.sh
+# usage, as root: [RELEASE=15] [ONLY="regress compare"] [ROOTS=directory] [PORT=25400] test/release/suites.sh
 set -u
-cd "$(dirname "$0")/.." || exit 1
+cd "$(dirname "$0")/../.." || exit 1
 
 # What fails, and why.  A test of pg_regress has its own name, a program of TAP that of its file.
 known='

@@ -8,6 +8,6 @@ apt-get update
 apt-get install -y --no-install-recommends make git ccache lintian ca-certificates
 cd /sources || exit
 # build.sh runs the other command of this block.
-eval "$(test/pages/block.sh packages.md 'make deb' | sed '/^make deb$/d; s/sudo //g')"
+eval "$(test/deploy/pages/block.sh packages.md 'make deb' | sed '/^make deb$/d; s/sudo //g')"
 id builder >/dev/null 2>&1 || useradd --create-home builder
 install -d -m 1777 /var/cache/ccache
