@@ -34,7 +34,7 @@ sub new
 
 	$self->{cluster} = QuorumNodes->new(%self{qw(bindir template)}, extension => 1, encrypt => 1, witness => $pair->{witness},
 		count => @{ $pair->{letters} } - ($pair->{witness} ? 1 : 0), sql_version => %{ $pair->{released} } ? $self->{released_version} : undef,
-		settings => "shared_buffers = 16MB\nlog_min_messages = log\n");
+		settings => "shared_buffers = 16MB\n");
 	$self->{faults} = PairFaults->new(%$self{qw(cluster workspace shim)});
 	$self->{faults}->host($_)->{bindir} = $self->{released_bindir} for keys %{ $pair->{released} };
 	return $self;

@@ -58,7 +58,6 @@ shared_buffers = 16MB
 min_wal_size = 2MB
 max_wal_size = 4MB
 autovacuum = off
-log_min_messages = log
 quorum.lease_duration = 1000
 archive_mode = on
 archive_command = 'sh $workspace/archive.sh "%p" "%f"'

@@ -49,7 +49,6 @@ $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => 
 shared_buffers = 16MB
 min_wal_size = 32MB
 quorum.lease_duration = 1000
-log_min_messages = log
 EOC
 
 # ---- the writer ----------------------------------------------------------------------------

@@ -66,7 +66,6 @@ shared_buffers = 32MB
 min_wal_size = 64MB
 max_wal_size = 256MB
 max_prepared_transactions = 50
-log_min_messages = warning
 log_min_error_statement = log
 quorum.promotion_limit = 30s
 quorum.early_wal = on

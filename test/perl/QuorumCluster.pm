@@ -109,7 +109,6 @@ listen_addresses = '127.0.0.1'
 fsync = on
 full_page_writes = on
 restart_after_crash = on
-log_min_messages = log
 log_line_prefix = '%m %b[%p] %q%a '
 log_statement = none
 log_replication_commands = off

@@ -9,7 +9,7 @@ my $key = PostgreSQL::Test::Utils::tempdir() . '/server.key';
 PostgreSQL::Test::Utils::system_log('openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '10', '-subj', '/CN=server',
 	'-keyout', $key, '-out', "$key.crt") == 0 or BAIL_OUT('openssl');
 chmod 0600, $key;
-my $cluster = QuorumCluster->new('spoiled', nodes => 3, conf => "ssl = on\nssl_cert_file = '$key.crt'\nssl_key_file = '$key'\nlog_min_messages = warning\n");
+my $cluster = QuorumCluster->new('spoiled', nodes => 3, conf => "ssl = on\nssl_cert_file = '$key.crt'\nssl_key_file = '$key'\n");
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 $cluster->wait_for_followers;
 my %pid = map { $_->{quorum_name} => $cluster->postmaster_pid($_) } $cluster->nodes;

@@ -12,7 +12,6 @@ max_replication_slots = 6
 max_prepared_transactions = 2
 hot_standby_feedback = off
 autovacuum = off
-log_min_messages = warning
 });
 my ($n1, $n2, $n3) = $cluster->nodes;
 my $leader = $n1;

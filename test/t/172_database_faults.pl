@@ -8,7 +8,7 @@ use QuorumTest;
 use QuorumProcesses;
 
 # The successor has half a lease to win before another member may run for election.
-my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 2000, conf => "max_connections = 12\nlog_min_messages = warning");
+my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 2000, conf => "max_connections = 12");
 my $leader = $cluster->leader;
 my $term;
 

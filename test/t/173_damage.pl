@@ -8,7 +8,7 @@ use QuorumHttp;
 
 # ICU collations do not work with SQL_ASCII, which is the default if the environment names no locale.
 # The successor has half a lease to win before another member may run for election.
-my $cluster = QuorumCluster->new('damage', nodes => 3, lease => 2000, initdb => [ '--locale=C', '--encoding=UTF8' ], conf => "log_min_messages = warning\nautovacuum = off");
+my $cluster = QuorumCluster->new('damage', nodes => 3, lease => 2000, initdb => [ '--locale=C', '--encoding=UTF8' ], conf => "autovacuum = off");
 my $leader = $cluster->leader;
 my ($damaged, $sound) = $cluster->followers;
 my $term;

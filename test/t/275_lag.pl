@@ -6,7 +6,7 @@ use JSON::PP;
 use QuorumHttp;
 use Time::HiRes qw(time);
 
-my $cluster = QuorumCluster->new('stall', nodes => 3, lease => 3000, conf => 'log_min_messages = warning');
+my $cluster = QuorumCluster->new('stall', nodes => 3, lease => 3000);
 my $leader = $cluster->leader;
 my ($stalled, $slow) = $cluster->followers;
 

@@ -40,7 +40,7 @@ C
 my %ROOM = (plenty => 900, standbys => 230, leader => 157, programs => 107, full => 20);
 
 $ENV{LD_PRELOAD} = $disk;
-my $cluster = QuorumCluster->new('absent', nodes => 3, conf => "archive_mode = on\narchive_command = 'true'\nmax_wal_size = 100MB\nmin_wal_size = 32MB\nmax_wal_senders = 5\nwal_keep_size = 0\nlog_min_messages = warning\n");
+my $cluster = QuorumCluster->new('absent', nodes => 3, conf => "archive_mode = on\narchive_command = 'true'\nmax_wal_size = 100MB\nmin_wal_size = 32MB\nmax_wal_senders = 5\nwal_keep_size = 0\n");
 my $leader = $cluster->leader;
 my ($standby, $away) = $cluster->followers;
 my %id = map { $_->{quorum_name} => substr($_->{quorum_name}, 1) } $cluster->nodes;

@@ -65,7 +65,6 @@ quorum.min_free_space = 8MB
 wal_keep_size = 0
 max_prepared_transactions = 2
 allow_in_place_tablespaces = on
-log_min_messages = warning
 CONF
 my $leader = $cluster->leader;
 my ($standby, $other) = $cluster->followers;

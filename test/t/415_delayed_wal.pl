@@ -4,7 +4,7 @@ use QuorumTest;
 use QuorumArchive;
 
 my $archive = QuorumArchive->new;
-my $cluster = QuorumCluster->new('late_wal', nodes => 3, conf => $archive->conf . 'log_min_messages = warning', initdb => $archive->initdb);
+my $cluster = QuorumCluster->new('late_wal', nodes => 3, conf => $archive->conf, initdb => $archive->initdb);
 $cluster->leader->safe_psql('postgres', 'CREATE ROLE reader LOGIN');
 my $late = $cluster->copy_of_leader(4);
 $late->append_conf('postgresql.conf', "quorum.replay_delay = '1h'\nquorum.restore_command = 'cp \"$archive->{files}/%f\" %p'");

@@ -14,7 +14,7 @@ my $seed = $ENV{SEED} || 52;
 srand($seed);
 note("SEED=$seed CHANGES=$changes");
 
-my $cluster = QuorumCluster->new('published', nodes => 3, conf => "log_min_messages = warning\n" . ($version < 19 ? "wal_level = logical\n" : '') .
+my $cluster = QuorumCluster->new('published', nodes => 3, conf => ($version < 19 ? "wal_level = logical\n" : '') .
 	# PostgreSQL's own synchronization must not interfere.
 	($version >= 17 ? "sync_replication_slots = on\nhot_standby_feedback = on\n" : ''));
 my @nodes = $cluster->nodes;

@@ -5,7 +5,7 @@ use QuorumTest;
 use QuorumAdvice;
 use Time::HiRes ();
 
-my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nlog_min_messages = warning\nquorum.allow_drills = on");
+my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nquorum.allow_drills = on");
 my $leader = $cluster->leader;
 
 # The exit code and the output of a pg_quorum command.

@@ -7,7 +7,7 @@ use QuorumRejoin;
 
 my $flags = PostgreSQL::Test::Utils::tempdir();
 my $cluster = QuorumCluster->new('repair', lease => 3000, initdb => ['--wal-segsize=4'],
-	conf => "log_min_messages = warning\nautovacuum = off\nwal_keep_size = 64MB\nwal_buffers = 64kB");
+	conf => "autovacuum = off\nwal_keep_size = 64MB\nwal_buffers = 64kB");
 my ($n1, $n2, $n3) = $cluster->nodes;
 
 $n1->safe_psql('postgres', 'CREATE TABLE t (id int, filler text); CREATE TABLE cold AS SELECT generate_series(1, 5000) AS id');

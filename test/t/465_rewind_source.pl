@@ -6,7 +6,7 @@ use QuorumTest;
 use QuorumDelayed;
 
 my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'], secret => 'pgq2-secret:' . '5a' x 32,
-	conf => "log_min_messages = warning\nautovacuum = off\nwal_keep_size = 64MB");
+	conf => "autovacuum = off\nwal_keep_size = 64MB");
 my $digest = 'SELECT count(*), sum(id), (SELECT sum(id) FROM kept) FROM t';
 
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT generate_series(1, 5000) AS id; CREATE TABLE kept AS TABLE t; CHECKPOINT');

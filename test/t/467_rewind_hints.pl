@@ -6,7 +6,7 @@ use QuorumHba;
 
 # The lease lets a leader write alone for a while.  Only the test requests checkpoints.
 my $cluster = QuorumCluster->new('hints', nodes => 3, lease => 3000,
-	conf => "autovacuum = off\nmax_prepared_transactions = 2\ncheckpoint_timeout = 1h\nbgwriter_lru_maxpages = 0\nlog_min_messages = warning");
+	conf => "autovacuum = off\nmax_prepared_transactions = 2\ncheckpoint_timeout = 1h\nbgwriter_lru_maxpages = 0");
 my $leader = $cluster->leader;
 my @voters = $cluster->nodes;
 my $replica = $cluster->copy_of_leader(4);
