@@ -1,7 +1,7 @@
 /*
  * test_backlog.c
- *	  The member with the smaller replay backlog leads next, and a switchover waits for replay
- *	  (rules E15 and T11).
+ *	  Test that elections and switchovers prefer the member with the smaller replay backlog, and
+ *	  that a switchover waits for replay (rules E15 and T11).
  */
 #include "harness.h"
 
@@ -12,7 +12,7 @@
 
 static TestHost host;
 
-/* Nodes 2 and 3 acknowledge all WAL, and have this much left to replay. */
+/* Let nodes 2 and 3 acknowledge all WAL and report the given replay backlogs. */
 static void
 acknowledge(uint64_t second_backlog, uint64_t third_backlog)
 {
@@ -84,7 +84,10 @@ test_switchover(void)
 	test_claim(!host.node.leading.gate_open, "a leader that fails its clients does not wait");
 }
 
-/* Leader 3 dies.  Returns how long node 1, which has the most WAL, waits before it stands. */
+/*
+ * Simulate the death of the leader, node 3.  Returns how long node 1, which has the most WAL, waits
+ * before it starts an election.
+ */
 static QuorumTime
 time_until_standing(uint64_t own_backlog, uint64_t other_backlog)
 {

@@ -1,6 +1,6 @@
 /*
  * test_catch_up.c
- *	  When a member counts as caught up while the leader writes continuously (M5).
+ *	  Test when a member counts as caught up while the leader writes continuously (M5).
  */
 #include "harness.h"
 

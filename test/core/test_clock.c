@@ -1,6 +1,7 @@
 /*
  * test_clock.c
- *	  What time it is, as most members say (Q7), and of when the data of a follower are (Q6).
+ *	  Test the cluster time, which is the median of the members' wall clocks (Q7), and how a
+ *	  follower determines the age of its data (Q6).
  */
 #include "harness.h"
 
@@ -9,7 +10,7 @@
 
 static TestHost host;
 
-/* Node `from` answers a heartbeat that left just now; its host's clock is wrong by so much. */
+/* Deliver an immediate heartbeat reply from a node whose wall clock is off by "wrong". */
 static void
 answer(QuorumNodeId from, QuorumTime clock, QuorumTime wrong)
 {
@@ -34,7 +35,7 @@ beat_for(QuorumNodeId to)
 	return NULL;
 }
 
-/* How much the time that the cluster agrees on differs from the true one. */
+/* Return the cluster time minus the wall clock time of this node. */
 static QuorumTime
 error_now(void)
 {

@@ -1,6 +1,7 @@
 /*
  * test_cutover.c
- *	  Standby clusters: which of two clusters accepts commits of clients, whoever asks and dies.
+ *	  Test the cutover between two clusters: at most one of them accepts client commits, even if
+ *	  cutover commands run concurrently or are killed.
  */
 #include "harness.h"
 #include "quorum_random.h"
@@ -10,7 +11,7 @@
 
 static uint64_t last_request;
 
-/* Node 1 leads, and its gate is open; the others store its set and hold everything. */
+/* Let all followers acknowledge the current member set and all WAL of the leader, node 1. */
 static void
 acknowledge(TestHost *host, uint8_t minor)
 {
@@ -110,7 +111,10 @@ busy_for_long(void)
 	test_claim(!host.view.clients_commit, "nobody waits longer than a second for a long transaction");
 }
 
-/* Members come and go while transactions end: that is no answer to whoever gives the turn away. */
+/*
+ * Test that an unrelated member set change does not complete a request to demote the cluster while
+ * that request still waits for running transactions.
+ */
 static void
 other_change_meanwhile(void)
 {
@@ -166,13 +170,13 @@ older_members(void)
 	test_claim(quorum_members_find(&host.node.hard.members, 3) < 0, "so none joins later, either");
 }
 
-/* ---- two clusters, and whoever changes the direction ------------------------------------- */
+/* ---- Concurrent cutovers between two clusters -------------------------------------------- */
 
-/* A change of direction, as the command makes it; it may end between any two steps. */
+/* State of a simulated cutover command, which may be killed between any two steps. */
 typedef struct Carrier
 {
 	int			step;
-	int			from;			/* index of the cluster that gives writes up, or declines them */
+	int			from;			/* index of the cluster that must stop accepting writes */
 	uint32_t	known[2];
 	uint32_t	turn;
 } Carrier;
@@ -227,7 +231,7 @@ two_clusters(uint64_t seed, int steps)
 		Carrier    *carrier = &carriers[quorum_random_between(&dice, 0, 2)];
 
 		if (quorum_random_between(&dice, 0, 9) == 0)
-			carrier->step = 0;	/* killed */
+			carrier->step = 0;	/* the command is killed and starts again */
 		else
 			step(carrier, clusters);
 		for (int j = 0; j < 2; j++)

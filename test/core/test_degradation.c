@@ -1,13 +1,13 @@
 /*
  * test_degradation.c
- *	  A leader leads as long as clients can work, and the one that serves them best leads: G2, G7,
- *	  G8, G9, E14, E20.
+ *	  Test that a leader keeps its role while it can serve clients, and that the least degraded
+ *	  member succeeds it (rules G2, G7, G8, G9, E14 and E20).
  */
 #include "harness.h"
 
 static TestHost host;
 
-/* What members 2 and 3 say of themselves. */
+/* The status that nodes 2 and 3 report in their heartbeat replies, indexed by node ID. */
 static struct
 {
 	QuorumDegradation lacks;
@@ -44,7 +44,10 @@ serving_leader(void)
 	test_claim(host.view.gate_open, "a leader serves");
 }
 
-/* Both others answer heartbeats twice per lease; true when this node leads to the end. */
+/*
+ * Run for the given number of leases, with heartbeat replies from both followers.  Returns true if
+ * the leader still serves clients.
+ */
 static bool
 leads_for(int leases)
 {
@@ -74,7 +77,10 @@ wal_does_not_arrive(void)
 	test_claim(leads_for(20), "WAL that waits for the disks of the others: none of them would do better");
 }
 
-/* Its server has restarted in place after its own term, and counts nothing any more. */
+/*
+ * Test that a follower adopts the count of consecutive failed leaders from a resignation message.
+ * Its own count may have been lost in a restart.
+ */
 static void
 told_by_the_last_one(void)
 {
@@ -93,7 +99,7 @@ told_by_the_last_one(void)
 	test_claim(host.node.failed_leaders == 4, "... also when that one had forgotten the others");
 }
 
-/* A leader after a leader that gave up for the same reason. */
+/* Test that a leader waits longer before it resigns if its predecessors have failed too. */
 static void
 everywhere_the_same(void)
 {
@@ -134,7 +140,7 @@ sessions_hang(void)
 	test_claim(host.view.role == QUORUM_ROLE_FOLLOWER,
 			   "... and when that comes to nothing, the others elect");
 
-	/* the better member takes the term */
+	/* This time the handover to a healthy member succeeds. */
 	serving_leader();
 	host.facts.lacks = QUORUM_DEGRADED_SESSIONS;
 	(void) test_facts(&host);
@@ -153,7 +159,10 @@ sessions_hang(void)
 	test_claim(leads_for(30), "what does not stop clients is no reason for a change");
 }
 
-/* What its leader told of members 1, 2 and 3, before it was lost. */
+/*
+ * Let the leader report the degradation flags of nodes 1 ("own") and 2 ("other"), and then resign.
+ * Returns how long node 1 waits before it starts an election.
+ */
 static QuorumTime
 stands_after(QuorumDegradation own, QuorumDegradation other, QuorumLsn others_end)
 {
@@ -226,7 +235,7 @@ nobody_could_follow_it(void)
 	test_claim(host.view.outlook.heir == 2, "when it can be followed again it would lead");
 }
 
-/* The leader, member 3, reports that nobody can follow member 2, and resigns. */
+/* Let the leader, node 3, report that no member can stream from node 2, and then resign. */
 static void
 lose_leader_of_unfollowable(int voters, QuorumDegradation own, QuorumNodeId successor)
 {
@@ -248,7 +257,10 @@ lose_leader_of_unfollowable(int voters, QuorumDegradation own, QuorumNodeId succ
 	(void) test_message(&host, &beat);
 }
 
-/* Return true if a member with so many more bytes of WAL gets a pre-vote after this many leases. */
+/*
+ * Wait for the given number of leases, and return true if this node then grants a pre-vote to a
+ * candidate that has "ahead" more bytes of WAL.
+ */
 static bool
 gets_pre_vote(QuorumNodeId candidate, QuorumLsn ahead, int leases)
 {

@@ -1,6 +1,7 @@
 /*
  * test_failback.c
- *	  A preferred member leads again when it has been healthy for a while, and not too often (G6).
+ *	  Test failback: a preferred member becomes the leader again after it has been healthy for the
+ *	  configured time, and failbacks are rate-limited (G6).
  */
 #include "harness.h"
 
@@ -10,7 +11,10 @@
 static TestHost host;
 static bool third_is_rewinding = false;
 
-/* The others, but for those that are away, follow and hold everything. */
+/*
+ * Advance the time, or stop early if a handover begins.  All followers acknowledge all WAL, except
+ * those in the bitmask "away".
+ */
 static void
 pass(QuorumTime time, unsigned away)
 {
@@ -34,7 +38,7 @@ pass(QuorumTime time, unsigned away)
 	}
 }
 
-/* Node 1 of three leads, and node 2 shall. */
+/* Make node 1 the leader of three nodes, with node 2 as the preferred leader. */
 static void
 lead(void)
 {

@@ -1,6 +1,7 @@
 /*
  * test_hardware_id.c
- *	  Names of disks, network cards and machines as clouds and hypervisors give them (R10).
+ *	  Test which disk IDs, MAC addresses and machine IDs are trusted to be unique, using the formats
+ *	  of common clouds and hypervisors (R10).
  */
 #include "harness.h"
 

@@ -1,6 +1,6 @@
 /*
  * test_lag.c
- *	  The definition of the replication lag (rule Q10), one situation at a time.
+ *	  Test how the leader and the standbys compute the replication lag (rule Q10).
  *
  * Node 1 is under test.  As a follower it has leader 2 in term 1, and as the leader it has term 2.
  */

@@ -1,6 +1,6 @@
 /*
  * test_leader_report.c
- *	  The leader's description of a problem reaches the other members, and disappears again.
+ *	  Test that the leader sends its problem report to the followers, and withdraws it.
  */
 #include "harness.h"
 

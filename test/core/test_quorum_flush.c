@@ -1,6 +1,6 @@
 /*
  * test_quorum_flush.c
- *	  How far a leader says that the quorum holds its log.
+ *	  Test the LSN that the leader reports as flushed by a quorum.
  */
 #include "harness.h"
 

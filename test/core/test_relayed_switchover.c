@@ -1,13 +1,13 @@
 /*
  * test_relayed_switchover.c
- *	  A switchover that is ordered on another node than the leader: T9.
+ *	  Test a switchover that is requested on a follower and forwarded to the leader (T9).
  */
 #include "harness.h"
 #include "quorum_words.h"
 
 static TestHost host;
 
-/* On node 1. */
+/* Request a switchover to the named member on node 1, and return the outcome. */
 static const QuorumOutcome *
 order(const char *name)
 {
@@ -23,7 +23,7 @@ order(const char *name)
 	return &host.node.outcome;
 }
 
-/* Node 1 hears a heartbeat of that one, and answers. */
+/* Deliver a heartbeat from the given leader to node 1, and return the reply. */
 static const QuorumMessage *
 beat_from(QuorumNodeId id, QuorumTerm term)
 {
@@ -77,11 +77,11 @@ where_it_is_given(void)
 	test_claim(order(third)->refusal == QUORUM_REFUSAL_NOT_LEADER, "without a leader there is nobody to go");
 }
 
-static QuorumMessage resigned;	/* what the leader said when it gave its term up */
-static bool disk_is_full = false;	/* of both others */
+static QuorumMessage resigned;	/* the leader's last resignation message */
+static bool disk_is_full = false;	/* both followers report low disk space */
 static bool third_is_rewinding = false;
 
-/* Both others answer, and member 3 has an order for that one. */
+/* Deliver heartbeat replies from both followers.  Node 3 requests a switchover to "successor". */
 static void
 answers(QuorumLsn flush, QuorumNodeId successor)
 {
@@ -100,7 +100,7 @@ answers(QuorumLsn flush, QuorumNodeId successor)
 	}
 }
 
-/* Twice per lease, for so many. */
+/* Run for the given number of leases, or until the leader resigns. */
 static void
 time_passes(int leases, QuorumNodeId successor)
 {
@@ -150,7 +150,7 @@ on_the_leader(void)
 	test_claim(resigned.node_id == 2 && resigned.failed_leaders == 0,
 			   "... and names the successor all the same");
 
-	/* it confirms nothing of what was written last */
+	/* The switchover target never acknowledges the last 10 bytes of WAL. */
 	serving_leader();
 	answers(1080, 2);
 	host.facts.wal_held = true;

@@ -1,13 +1,14 @@
 /*
  * test_site.c
- *	  Sites: all voters with data are of one, and a member of another site gets no vote.
+ *	  Test that all voters with data belong to one site, and that a member at another site cannot
+ *	  become a voter.
  */
 #include "harness.h"
 
 static TestHost host;
 static uint64_t last_request;
 
-/* The others store the set and hold everything. */
+/* Let all followers acknowledge the current member set and all WAL. */
 static void
 acknowledge(void)
 {
@@ -35,7 +36,7 @@ pass(QuorumTime time)
 	}
 }
 
-/* Members 1 to 3 vote, 4 is a witness, 5 and 6 are learners. */
+/* Make node 1 the leader.  Nodes 1 to 3 are voters, 4 is a witness, and 5 and 6 are learners. */
 static void
 lead(void)
 {

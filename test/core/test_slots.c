@@ -1,6 +1,7 @@
 /*
  * test_slots.c
- *	  Logical slots of the leader: who leads next has them, if any member does (T8, E14).
+ *	  Test that a member that has all logical replication slots of the leader is preferred as its
+ *	  successor (T8, E14).
  */
 #include "harness.h"
 
@@ -10,7 +11,7 @@
 
 static TestHost host;
 
-/* What these members can serve, node 2 first; the others hold everything. */
+/* Let nodes 2 and 3 acknowledge all WAL and report the given sets of logical slots. */
 static void
 acknowledge(uint64_t second, uint64_t third)
 {
@@ -38,7 +39,7 @@ lead(uint64_t second, uint64_t third)
 	(void) test_tick_at(&host, host.now.mono);
 }
 
-/* To whom, or 0. */
+/* Request a switchover.  Returns the chosen target, or 0 if the request is refused. */
 static QuorumNodeId
 hand_over(const char *name, bool keeps_slots)
 {
@@ -138,7 +139,10 @@ automatic(void)
 			   "a preferred member that lacks a slot does not take over from a degraded leader");
 }
 
-/* The leader is told to stop; the others acknowledge for so long. */
+/*
+ * Request a shutdown of the leader, and run for the given time while no standby has its slots.
+ * Returns the handover target, or 0.
+ */
 static QuorumNodeId
 stop_for(QuorumTime time)
 {
@@ -159,7 +163,10 @@ stopped(void)
 	test_claim(stop_for(4000 * MS) != 0, "... but not for long");
 }
 
-/* Node 3 led and is lost: how long until node 1 stands?  Its log is the longest. */
+/*
+ * Simulate the death of the leader, node 3.  Returns how long node 1, which has the most WAL, waits
+ * before it starts an election.  The arguments select whether nodes 1 and 2 lack a slot.
+ */
 static QuorumTime
 stands_after(bool own_lacks, bool other_lacks)
 {

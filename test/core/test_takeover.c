@@ -1,6 +1,7 @@
 /*
  * test_takeover.c
- *	  A site takes over: who may know of a leader is asked first, what is lost is known, who votes then.
+ *	  Test a takeover by the second site: the check for a surviving leader, the estimate of lost
+ *	  WAL, and the resulting set of voters.
  */
 #include "harness.h"
 
@@ -13,7 +14,7 @@ member(QuorumNodeId id)
 	return &host.node.hard.members.members[id - 1];
 }
 
-/* Node 1 is a learner at west, 5 its neighbour; 2 and 3 vote at east, 4 is a witness. */
+/* Set up learners 1 and 5 at site "west", voters 2 and 3 at site "east", and witness 4. */
 static void
 be_at_west(void)
 {
@@ -27,7 +28,7 @@ be_at_west(void)
 	(void) test_facts(&host);
 }
 
-/* A heartbeat that left so long ago. */
+/* Deliver a heartbeat that the leader, node 2, sent "delay" microseconds ago. */
 static void
 late_beat(QuorumLsn end, QuorumTime delay)
 {
@@ -139,7 +140,7 @@ answers(void)
 	test_claim(test_answer(&host, &question) == QUORUM_REFUSED_PROMISE, "... and with one that it has promised");
 }
 
-/* It has a majority, and one of them has heard of another leader. */
+/* Test that a leader with a majority still resigns if a voter reports a later leader. */
 static void
 is_deposed(void)
 {
@@ -165,7 +166,7 @@ hear(void *message)
 	(void) test_message(&host, message);
 }
 
-/* Behind a cut both sides have come to one term. */
+/* Test two leaders with the same term, which a forced takeover during a partition can cause. */
 static void
 shares_its_term(void)
 {
@@ -260,7 +261,10 @@ sole_voter_is_deposed(void)
 	test_claim(!leads_after_restart(), "a removed sole voter is not elected after a restart (F11)");
 }
 
-/* Its leader is gone, and somebody of the old site has heard of another one. */
+/*
+ * Test that a voter without a leader starts no election while a peer reports the member set of a
+ * later leader.
+ */
 static void
 hears_of_later_set(void)
 {
@@ -273,7 +277,7 @@ hears_of_later_set(void)
 	status.set_id = (QuorumSetId) {19, 7};
 	(void) test_message(&host, &status);
 	test_claim(host.node.hard.term == 1, "a term is not taken without the set of its leader (F9)");
-	wait_us(LEASE / 10);		/* a round that was open ends */
+	wait_us(LEASE / 10);		/* let the current pre-vote round end */
 	test_claim(!sends_within(QUORUM_MSG_PRE_VOTE_REQUEST, LEASE / 2), "nobody stands by an older one");
 	test_claim(sends_within(QUORUM_MSG_STATUS, LEASE / 4), "... but asks for it");
 	test_claim(sends_within(QUORUM_MSG_PRE_VOTE_REQUEST, 2 * LEASE), "... until who has it is silent for a lease");
@@ -300,7 +304,10 @@ loses(void)
 			   "it gets less as WAL comes, and never too little");
 }
 
-/* Its leader wrote on for 20 leases, and was lost; then it reads all that had come meanwhile. */
+/*
+ * Test the loss estimate of a node that was frozen.  The leader wrote for 20 more leases and then
+ * died, and the node reads all queued heartbeats at once.
+ */
 static void
 loses_while_frozen(void)
 {
@@ -315,7 +322,10 @@ loses_while_frozen(void)
 	test_claim(host.view.loss.heard_ago_us >= 19 * LEASE, "... as does the last one");
 }
 
-/* Its last leader gave way to one that had been forced beside it. */
+/*
+ * Test that the loss estimate becomes unknown when a node learns of a forced leader, which may have
+ * accepted writes at the same time as the previous leader.
+ */
 static void
 follows_forced(void)
 {
@@ -379,7 +389,10 @@ hears_next_leader_without_set(void)
 			   "a heartbeat that precedes its member set counts for the loss estimate (F8)");
 }
 
-/* The heartbeat of this leader arrives before its member set, and cannot be accepted yet. */
+/*
+ * Test that a heartbeat blocks a takeover even if the sender cannot be accepted as the leader yet,
+ * because its member set has not arrived.
+ */
 static void
 hears_unaccepted_leader(QuorumNodeId leader, QuorumTerm term)
 {

@@ -1,12 +1,13 @@
 /*
  * test_trial.c
- *	  Trial votes, and the resignations that depend on them: G11, G12 and G13.
+ *	  Test trial votes, by which a faulty leader learns whether a standby could be elected without
+ *	  it, and the resignations that depend on them (G11, G12 and G13).
  */
 #include "harness.h"
 
 static TestHost host;
 
-/* ---- the standby and the voter: node 1 follows node 3 ------------------- */
+/* ---- Tests on a follower: node 1 follows node 3 ------------------------- */
 
 static void
 heartbeat(bool trial)
@@ -77,7 +78,7 @@ standby_runs_trial(void)
 			   "a standby that could not be a candidate runs no trial");
 }
 
-/* Return true if this node would vote for node 2, which has that much WAL. */
+/* Return true if this node grants a trial vote to node 2, whose WAL ends at "lsn". */
 static bool
 grants_trial(QuorumLsn lsn)
 {
@@ -105,13 +106,13 @@ voter_answers_trial(void)
 	test_claim(!host.node.chosen, "... which gives it no right to stand in a pause (E10)");
 }
 
-/* ---- the leader: node 1 leads nodes 2 and 3 ----------------------------- */
+/* ---- Tests on the leader: node 1 leads nodes 2 and 3 -------------------- */
 
 typedef struct Standby
 {
 	bool		silent;
 	bool		old_release;
-	bool		wins;			/* a trial, if the leader asks for one */
+	bool		wins;			/* wins any trial vote that the leader requests */
 	QuorumLsn	flush;			/* 0 = no stream */
 	QuorumLsn	written;
 	QuorumDegradation lacks;
@@ -245,7 +246,10 @@ leader_without_streams(void)
 	test_claim(leads_for(11) && !leads_for(3), "G8: a restarted leader adopts the count of a winner");
 }
 
-/* Node 2 cannot stream and wins trials, while node 3 is recovering. */
+/*
+ * Set up a leader whose node 2 cannot stream but wins trial votes, while node 3 is recovering with
+ * the given kind of copy (rewind or clone).
+ */
 static void
 serve_beside_copy(QuorumCopy copy)
 {
@@ -296,7 +300,7 @@ resign_of_node_3(QuorumResignReason reason)
 	(void) test_message(&host, &resign);
 }
 
-/* Answer a pre-vote of a member that has this much WAL. */
+/* Return this node's verdict on a pre-vote request from a member whose WAL ends at "lsn". */
 static QuorumVerdict
 answer_pre_vote(QuorumNodeId from, QuorumLsn lsn)
 {
@@ -337,7 +341,10 @@ failed_leaders_come_last(void)
 	test_claim(leads_for(2) && host.node.transfer.target == 2, "... but not one with the leader's fault");
 }
 
-/* Node 1 has lost the leader that it voted for some time ago, and pauses between its attempts. */
+/*
+ * Test that a node cuts its election backoff short when a candidate with less WAL requests its
+ * pre-vote.
+ */
 static void
 longer_wal_stands_at_once(void)
 {

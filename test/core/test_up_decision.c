@@ -1,6 +1,7 @@
 /*
  * test_up_decision.c
- *	  The decision table of "pg_quorum up": each row, and its safety for all combinations of facts.
+ *	  Test each row of the decision table of "pg_quorum up", and check that its decisions are safe
+ *	  for all combinations of inputs.
  */
 #include "harness.h"
 
@@ -8,7 +9,7 @@
 
 #define NODES	3
 
-/* The facts with which the first node creates the cluster. */
+/* Return the inputs with which the first node creates the cluster: all nodes are empty. */
 static UpFacts
 all_empty(void)
 {

@@ -1,6 +1,7 @@
 /*
  * test_upstream.c
- *	  From whom the members of another site stream: one from the leader, the others from that one.
+ *	  Test the choice of the upstream at a remote site: one member streams from the leader, and the
+ *	  others cascade from that member.
  */
 #include "harness.h"
 #include "quorum_upstream.h"
@@ -8,7 +9,10 @@
 static QuorumView view;
 static bool refused[QUORUM_MAX_NODES];
 
-/* Node 1 leads, 2 follows it; 3, 4 and 5 are in the west, and have not streamed yet. */
+/*
+ * Reset the view.  Node 1 (the leader) and node 2 are at site "east".  Nodes 3 to 5 are at site
+ * "west" and do not stream yet.
+ */
 static void
 begin(void)
 {
@@ -95,7 +99,7 @@ try_alone(void)
 	test_claim(is(1, 1, 1), "and everybody in the site of the leader");
 }
 
-/* Members that know the same never stream in a circle. */
+/* Test that members with the same view of the cluster never form a replication cycle. */
 static void
 try_circles(void)
 {

@@ -1,6 +1,7 @@
 /*
  * test_walclock.c
- *	  Which WAL is how old: never younger than it is, whatever was forgotten.
+ *	  Test that the map from LSNs to times never underestimates the age of WAL, even after samples
+ *	  have been discarded.
  */
 #include "harness.h"
 #include "quorum_lsn_time_map.h"

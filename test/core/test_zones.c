@@ -1,9 +1,11 @@
 /*
  * test_zones.c
- *	  Zones: every layout of up to seven voters, whatever is lost of it; and what an operator is refused.
+ *	  Test zones: all layouts of up to seven voters with all combinations of lost members, and the
+ *	  operator requests that must be refused.
  *
- * What is tried out is what the core uses: the rule for commits (Y2), who wins an election (Y3), who
- * may be left out (Y1).  Members are bits, the ones with data first.
+ * The exhaustive test covers the core's commit rule (Y2), election quorum (Y3) and limit on members
+ * outside the sync set (Y1).  Sets of members are bitmasks, in which the members with data have the
+ * lowest bits.
  */
 #include "harness.h"
 #include "quorum_words.h"
@@ -27,7 +29,10 @@ bits(unsigned mask)
 	return __builtin_popcount(mask);
 }
 
-/* Zone of member i is the i-th digit of `layout`; which of them has which name does not matter. */
+/*
+ * Build a member set in which the zone of member i is digit i of "layout", in base ZONES.  Returns
+ * false for a layout that differs from another only in the zone names.
+ */
 static bool
 make(int voters, int witnesses, int layout)
 {
@@ -70,7 +75,10 @@ zones_with(unsigned members)
 	return count;
 }
 
-/* So few are left out that a commit finds its holders among those with data that live (Y4, Y10). */
+/*
+ * Return the smallest number of dead members that must leave the sync set so that the live ones can
+ * commit, or -1 if no permitted number is enough (Y4, Y10).
+ */
 static int
 fewest_left_out(unsigned alive)
 {
@@ -84,7 +92,10 @@ fewest_left_out(unsigned alive)
 	return -1;
 }
 
-/* Each smallest set of holders among these: is it in two zones, if they are? */
+/*
+ * Return true if every minimal commit quorum of the live members spans two zones.  This is not
+ * required if all live members with data are in one zone.
+ */
 static bool
 commits_span(unsigned alive)
 {
@@ -152,9 +163,9 @@ every_layout(void)
 	printf("# %ld layouts, %ld losses\n", layouts, losses);
 }
 
-/* ---- requests -------------------------------------------------------------------------------- */
+/* ---- Operator requests ----------------------------------------------------------------------- */
 
-/* The others store the set and hold everything, but for those that are away. */
+/* Let the followers acknowledge the member set and all WAL, except those in the bitmask "away". */
 static void
 acknowledge(unsigned away, uint8_t minor)
 {
@@ -175,7 +186,7 @@ acknowledge(unsigned away, uint8_t minor)
 	(void) test_tick_at(&host, host.now.mono + 1);
 }
 
-/* Heartbeats go to and fro for so long. */
+/* Exchange heartbeats for the given time, except with the members in the bitmask "away". */
 static void
 pass(QuorumTime time, unsigned away)
 {
@@ -262,7 +273,7 @@ requests(void)
 	test_claim(survive(false) == QUORUM_REFUSAL_NONE, "and the operator may give it up");
 }
 
-/* ---- who is left out --------------------------------------------------------------------------- */
+/* ---- Removal from the sync set ----------------------------------------------------------------- */
 
 static bool
 left_out(int number)
@@ -270,7 +281,10 @@ left_out(int number)
 	return host.node.hard.members.members[number - 1].left_out;
 }
 
-/* Members 1 and 2 are in one zone, 3 and 4 in another one, the witness in a third. */
+/*
+ * Lose a zone with two members, and bring back the one that stayed in the sync set.  Returns true
+ * if a member is still outside the sync set afterwards.
+ */
 static bool
 one_returns(bool zones)
 {

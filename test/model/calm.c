@@ -1,20 +1,23 @@
 /*
  * calm.c
- *	  The other half of the promise: from every state somebody serves again.
+ *	  Liveness check of the model checker: the cluster must recover from any reachable state.
  *
- * A majority that runs and hears each other has an open gate after a few leases, whatever was
- * lost before.  Tried from a share of the states of the search, the other way round than it goes:
- * nothing is lost any more, everything that is due happens, in turns.  With one of three voters
- * gone for good, and with none.
+ * A connected majority must have a serving leader within a few leases, regardless of earlier
+ * faults.  Starting from a sample of the explored states, the check runs the model without message
+ * loss and with round-robin scheduling.  It does so with all voters, and with one of three voters
+ * permanently down.
  */
 #include <string.h>
 
 #include "model.h"
 
-#define ROUNDS		60			/* of a quarter of a lease */
-#define STREAMS		12			/* records that a follower may be behind */
+#define ROUNDS		60			/* each round lasts a quarter of a lease */
+#define STREAMS		12			/* maximum number of records streamed to a follower per round */
 
-/* False: outside of what the model can hold, which says nothing. */
+/*
+ * Apply one transition.  Returns false if it exceeds the bounds of the model or violates an
+ * invariant; the liveness check is then inconclusive.
+ */
 static bool
 apply(World *world, ChoiceKind kind, int node, int other)
 {
@@ -27,7 +30,10 @@ apply(World *world, ChoiceKind kind, int node, int other)
 	return true;
 }
 
-/* Where the core may not, a person rewinds who has diverged: exactly, so that it goes on voting. */
+/*
+ * Rewind a diverged node as an operator would, if automatic rewinds are disabled.  Only the
+ * diverged WAL is removed, so the node keeps its vote.
+ */
 static void
 operator_rewinds(World *world, int node)
 {
@@ -45,7 +51,7 @@ operator_rewinds(World *world, int node)
 	world_set_pg(world, node, &pg);
 }
 
-/* Everything that its server has to do. */
+/* Perform all pending steps of the node's server.  Returns false if a transition fails. */
 static bool
 server_goes_on(World *world, int node)
 {
@@ -100,7 +106,7 @@ links_come_up(World *world, int node, int lost)
 	return true;
 }
 
-/* 1: somebody serves, 0: nobody yet, -1: outside of the model. */
+/* Run one round.  Returns 1 if a leader serves, 0 if none does yet, or -1 if inconclusive. */
 static int
 goes_on(World *world, int lost, int turn)
 {
@@ -115,7 +121,7 @@ goes_on(World *world, int lost, int turn)
 			return -1;
 	}
 
-	/* A leader beats; of the others one may stand at a time. */
+	/* Fire the leader's heartbeat timer, and the election timer of one other node per round. */
 	for (int i = 0; i < scope.nodes; i++)
 	{
 		const Shared *shared = core_shared(world->core[i]);

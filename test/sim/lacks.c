@@ -1,10 +1,11 @@
 /*
  * lacks.c
- *	  What members say of themselves, right or wrong: what clients would miss (E14, G7), whom they
- *	  could not follow, and WAL that the quorum does not get (G2).
+ *	  Inject degradation reports, which may be false: faults that affect clients (E14, G7), peers
+ *	  from which a member cannot stream, and stalled replication (G2).
  *
- * For a while one of them lacks something, or all lack the same: a test that is wrong, or a
- * directory service that hangs.  Then nobody is any better, and whoever could serve has to.
+ * A report comes either from one member or from all members, as with a faulty health check or a
+ * hung directory service.  In the second case, no member is a better leader than another, and the
+ * cluster must keep serving clients.
  */
 #include "sim.h"
 
@@ -66,7 +67,7 @@ all_say(Sim *sim, const Said *said)
 	}
 }
 
-/* Long enough for a leader after a leader to give up. */
+/* Draw the duration of a fault.  It can be long enough for several leaders to resign in turn. */
 static SimTime
 length(Sim *sim)
 {
@@ -78,7 +79,10 @@ sim_lacks_one(Sim *sim, SimNode *node)
 {
 	Said		said = draw(sim);
 
-	/* How long that may take grows with each leader that gives up (G8): majority.c has no such bound. */
+	/*
+	 * Do not really stall replication if majority.c checks availability.  Its time limit does not
+	 * allow for the backoff that grows with each failed leader (G8).
+	 */
 	said.stuck = said.unheld && !sim_majority_is_asked(&sim->options);
 	sim_trace(sim, node, "lacks %04x, could not follow %x%s%s%s", said.lacks, said.refuses,
 			  said.slots != 0 ? ", has slots" : "", said.unheld ? ", its WAL does not arrive" : "",
@@ -115,7 +119,10 @@ sim_lacks_over(Sim *sim, SimNode *node, int what)
 	}
 }
 
-/* A test that is wrong everywhere may stay so for good; that WAL arrives is no guess. */
+/*
+ * End the injected faults.  A false report by all members may remain, because the cluster must
+ * tolerate it indefinitely.  Reports of stalled replication always end.
+ */
 void
 sim_lacks_heal(Sim *sim)
 {
@@ -131,7 +138,7 @@ void
 sim_lacks_facts(const SimNode *node, QuorumFacts *facts)
 {
 	facts->lacks = node->lacks;
-	/* A member that could not follow some other one also never finishes its test (G9). */
+	/* A member that cannot stream from some peer never completes its test as a successor (G9). */
 	facts->tested_for = node->refuses != 0 ? 0 : QUORUM_DEGRADED_CURABLE;
 	facts->slots = node->slots;
 	facts->wal_unheld = node->unheld && node->phase == QUORUM_PHASE_PRIMARY;

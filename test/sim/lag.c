@@ -2,9 +2,9 @@
  * lag.c
  *	  Compare the lag that each node reports for each member with the true lag (rule Q10).
  *
- * A report is too low if the member has never replayed a commit that was acknowledged before the
- * time that the report covers.  A report on a sound cluster must also be known and small.  A node's
- * view is checked just before it is replaced, when it is oldest, as after a freeze.
+ * A reported lag is too low if the member lacks an acknowledged commit that is older than that lag.
+ * In a healthy cluster, the lag must also be known and small.  Each view is checked just before the
+ * node replaces it, when it is most out of date.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -13,25 +13,25 @@
 #include "sim.h"
 
 #define COMMITS_MAX			8192
-#define COMMIT_SPACING		(10 * SIM_MS)	/* later commits within this time are not recorded */
+#define COMMIT_SPACING		(10 * SIM_MS)	/* minimum time between recorded commits */
 #define CHECK_SPACING		(20 * SIM_MS)
 #define SETTLE_LEASES		4
 
 typedef struct NodeState
 {
 	QuorumLagTracker tracker;
-	QuorumView	view;			/* as last published */
+	QuorumView	view;			/* the view that the node published last */
 	int			replayed;		/* how many of the recorded commits this node has ever replayed */
 	SimTime		checked_at;
 	SimTime		unsound_at;
-	SimTime		exact_at[SIM_NODES];	/* its report on each member was last exact, or need not be */
+	SimTime		exact_at[SIM_NODES];	/* time of the last acceptable report on each member */
 } NodeState;
 
 static struct
 {
 	bool		enabled;
 	NodeState	nodes[SIM_NODES];
-	QuorumTerm	term;			/* of the serving leader at the last check; 0 = none */
+	QuorumTerm	term;			/* serving leader's term at the last check; 0 = none */
 	int			count;
 	struct
 	{
@@ -62,7 +62,7 @@ sim_lag_tracker(const SimNode *node)
 	return lag.enabled ? &lag.nodes[node->index].tracker : NULL;
 }
 
-/* Forget what the node's previous worker knew. */
+/* Reset the node's lag tracking when its quorum worker starts. */
 void
 sim_lag_worker_starts(const Sim *sim, const SimNode *node)
 {
@@ -86,7 +86,7 @@ sim_lag_note_commit(const Sim *sim, const SimCommit *commit)
 	lag.commits[lag.count++].at = sim->now;
 }
 
-/* Record how far the node has replayed.  Call this before the node tells any other. */
+/* Record how far the node has replayed.  Call this before the node reports its position. */
 void
 sim_lag_note_replay(const SimNode *node)
 {
@@ -97,7 +97,7 @@ sim_lag_note_replay(const SimNode *node)
 		(*replayed)++;
 }
 
-/* Update since when each node has followed the same serving leader without a fault. */
+/* Set unsound_at for each node that has a fault or does not follow a stable, serving leader. */
 static void
 note_unsound_nodes(Sim *sim)
 {
@@ -161,7 +161,7 @@ sim_lag_check(Sim *sim, const SimNode *node, const QuorumView *view)
 	const QuorumView *old = &state->view;
 	QuorumLocalWal local = {0, 0};
 
-	/* A forced leader gives up commits, which then no member will ever replay. */
+	/* A forced leader may discard acknowledged commits, so the true lag is undefined. */
 	if (!lag.enabled || sim->forced)
 		return;
 	if (node->phase == QUORUM_PHASE_PRIMARY)

@@ -11,7 +11,7 @@
 #include "quorum_members.h"
 #include "sim.h"
 
-#define REQUEST_ID		UINT32_MAX	/* not one that change.c waits for */
+#define REQUEST_ID		UINT32_MAX	/* distinct from the request IDs of change.c */
 
 /* Return the time at which the operator turns automatic failover on. */
 static SimTime
@@ -26,7 +26,7 @@ manual_until(const Sim *sim)
 void
 sim_manual_start(Sim *sim)
 {
-	/* The other checks demand no automatic failover during a pause. */
+	/* Pretend that failover is paused, so that the other checks expect no automatic failover. */
 	sim->operator.paused_until = manual_until(sim) + sim->options.lease;
 	sim_after(sim, sim->options.lease, SIM_EV_MANUAL, NULL);
 }
@@ -48,7 +48,10 @@ request_election(Sim *sim, SimNode *node, SimTime limit)
 	sim_drive(sim, node);
 }
 
-/* Return true if a member has promised a later term than the leader's.  Manual mode waives E7. */
+/*
+ * Return true if a member has a later term than the leader.  With manual failover, the leader does
+ * not resign for such a member (E7).
+ */
 static bool
 has_member_of_later_term(Sim *sim)
 {
@@ -75,7 +78,7 @@ end_manual_mode(Sim *sim)
 		SimNode    *node = &sim->nodes[i];
 
 		node->config.manual_failover = node->core.config.manual_failover = false;
-		request_election(sim, node, 1); /* any event makes it plan again */
+		request_election(sim, node, 1); /* any event makes the core notice the setting */
 	}
 }
 

@@ -1,10 +1,10 @@
 /*
  * outlook.c
- *	  After a run: does the outlook of the leader say what happens when that leader is lost?
+ *	  Check the leader's failover forecast at the end of a run, by killing the leader.
  *
- * Everything works again by then.  Some members are lost for good, and another one may have to be
- * rewound, or boot.  Then the leader is asked, and lost: the others elect one of them if the
- * outlook says so, and only then.
+ * After all faults have ended, some members are shut down permanently, and another may be made to
+ * restart or rewind.  The check then reads the forecast and kills the leader.  The remaining
+ * members must elect a leader if and only if the forecast predicted it.
  */
 #include "quorum_members.h"
 #include "quorum_walpos.h"
@@ -19,7 +19,7 @@ lose(Sim *sim, SimNode *node)
 	sim_power_off(sim, node);
 }
 
-/* A leader that serves; NULL = none. */
+/* Return the leader if it serves clients, otherwise NULL. */
 static SimNode *
 serving(Sim *sim)
 {
@@ -28,7 +28,10 @@ serving(Sim *sim)
 	return leader != NULL && sim_pg_serves(sim, leader) ? leader : NULL;
 }
 
-/* It votes for nobody, but streams what it has lost: it is whole as soon as it looks (S8). */
+/*
+ * Return true if the node cannot vote because it lost WAL, but is streaming that WAL and will soon
+ * vote again (S8).
+ */
 static bool
 is_about_to_vote(const Sim *sim, const SimNode *node)
 {
@@ -37,8 +40,8 @@ is_about_to_vote(const Sim *sim, const SimNode *node)
 }
 
 /*
- * No vote will come by itself: whoever is there follows or recovers, and no change of members is
- * under way.  Nor will somebody be able to lead, if nobody recovers.
+ * Return true if the available votes will not change: all running members follow the leader, and no
+ * membership change is in progress.  Recovering members are accepted only with may_recover.
  */
 static bool
 is_settled(const Sim *sim, const SimNode *leader, bool may_recover)
@@ -61,7 +64,10 @@ is_settled(const Sim *sim, const SimNode *leader, bool may_recover)
 	return leader->core.change.step == QUORUM_CHANGE_NONE;
 }
 
-/* What the leader has heard of each member is still true: the outlook can know no more than that. */
+/*
+ * Return true if the leader's information on each running member is current.  Otherwise its
+ * forecast may be wrong.
+ */
 static bool
 is_up_to_date(const Sim *sim, const SimNode *leader)
 {
@@ -82,8 +88,8 @@ is_up_to_date(const Sim *sim, const SimNode *leader)
 }
 
 /*
- * Who led last comes back with WAL that nobody else has: at any moment it boots, waits for its turn,
- * or rewinds itself.
+ * Isolate and kill the leader, so that it returns with diverged WAL.  Then run for a random time,
+ * which ends at an arbitrary stage of its restart or rewind.
  */
 static void
 let_leader_return(Sim *sim, SimNode *leader)
@@ -136,7 +142,7 @@ sim_outlook_trial(Sim *sim)
 			  "not work", outlook.votes, outlook.needed, outlook.heir);
 	lose(sim, leader);
 
-	/* Two that stand at the same time may split the votes twice: one of some 200,000 trials. */
+	/* Allow extra time for two split votes in a row, which occur in about 1 of 200,000 runs. */
 	until = sim->now + (outlook.works ? 2 : 1) * sim_election_bound(&sim->options);
 	while (sim->oracle.elections == elections && sim->now < until)
 		sim_run_until(sim, sim->now + sim->options.lease / 2);
@@ -163,9 +169,9 @@ misses_running_member(Sim *sim, const SimNode *node, const SimNode *other)
 }
 
 /*
- * Lose the leader for good, with automatic failover off, and check that the remaining nodes still
- * count each other.  "pg_quorum status" advises a forced leader only if they count fewer
- * than a majority.  A single observation could fall into a restart.
+ * Kill the leader with automatic failover off, and check that the remaining nodes still report each
+ * other as reachable.  Otherwise "pg_quorum status" would wrongly advise forcing a leader.  Three
+ * observations are needed, because one could coincide with a restart.
  */
 void
 sim_silence_trial(Sim *sim)

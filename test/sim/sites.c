@@ -1,10 +1,10 @@
 /*
  * sites.c
- *	  Two sites: what happens to them, and the person who lets the other one take over.
+ *	  Simulate two sites: site failures, and an operator who runs "pg_quorum takeover".
  *
- * The steps are those of src/bin/takeover/cmd_takeover.c.  What must be true of a takeover without the first
- * site is in takeover.c; one with it is a row of ordinary changes, so everything else in the oracle
- * holds, and nothing is lost.
+ * The steps follow src/bin/takeover/cmd_takeover.c.  The checks of a forced takeover are in
+ * takeover.c.  A planned takeover consists of ordinary membership changes, so all usual invariants
+ * apply and no commit may be lost.
  */
 #include <string.h>
 
@@ -14,7 +14,7 @@
 
 #define LOOK_EVERY		(200 * SIM_MS)
 
-/* A run is longer: after healing a takeover has yet to end. */
+/* Extra run time, so that a takeover can finish after the faults have ended. */
 #define LONGER			(30 * SIM_SECOND)
 
 static int
@@ -23,7 +23,10 @@ between(QuorumRandom *random, int low, int high)
 	return (int) quorum_random_between(random, low, high);
 }
 
-/* Few other faults, and a network that loses nothing: else nobody knows who could have heard what. */
+/*
+ * Draw a reduced set of faults without message loss, because the takeover checks must know which
+ * messages each node has received.
+ */
 static void
 draw_faults(SimOptions *options, QuorumRandom *random)
 {
@@ -40,7 +43,10 @@ draw_faults(SimOptions *options, QuorumRandom *random)
 	options->async_ppm = 0;
 }
 
-/* So that a question, a write to disk and the answer fit into a third of a lease; 0 = none does. */
+/*
+ * Return the highest latency between sites at which a round trip and an fsync fit into a third of a
+ * lease, or 0 if they never fit.
+ */
 static SimTime
 longest_line(const SimOptions *options)
 {
@@ -71,7 +77,7 @@ sim_sites_draw(SimOptions *options)
 	options->site_every = between(random, 2, 12) * SIM_SECOND;
 	options->line = between(random, 0, 2) * between(random, 0, 20) * SIM_MS;
 
-	/* A round of votes ends after half a lease: who sets a lease for such a line leaves room for it. */
+	/* Limit the latency to what the lease permits: a voting round times out after half a lease. */
 	if (options->line > longest_line(options))
 		options->line = longest_line(options);
 	options->duration += LONGER;
@@ -106,9 +112,9 @@ other_site(char site)
 	return site == 'e' ? 'w' : 'e';
 }
 
-/* ---- what happens to a site ------------------------------------------------------------------ */
+/* ---- Site faults ----------------------------------------------------------------------------- */
 
-/* From the other one, the third place, or both. */
+/* Partition a site temporarily from the other site, from the witness's site, or from both. */
 static void
 cut_off(Sim *sim, char site, bool from_other, bool from_third)
 {
@@ -154,8 +160,8 @@ strike(Sim *sim, char site, int how)
 }
 
 /*
- * Has it a member that knows of the last takeover?  Nobody lets one lead that does not, without the
- * site that took over: two terms of one number could follow.
+ * Return true if the site has a surviving member that knows of the last forced takeover.  Forcing
+ * any other member to lead could produce two leaders with the same term.
  */
 static bool
 lives(const Sim *sim, char site)
@@ -168,7 +174,7 @@ lives(const Sim *sim, char site)
 	return any;
 }
 
-/* Where the leader is: or was, as its voters are there. */
+/* Return the site of the leader, or the site of node 1 if there is no leader. */
 static char
 home(Sim *sim)
 {
@@ -206,7 +212,10 @@ answers(const Sim *sim, const SimNode *node)
 		!sim_frozen(sim, node) && sim->now >= node->busy_until;
 }
 
-/* A voter before a learner, if that counts, then who has the longest log; NULL = nobody answers. */
+/*
+ * Return the responding member of the target site that has the most WAL, or NULL.  If voters_of is
+ * given, prefer the voters of that member set.
+ */
 static SimNode *
 best_of(Sim *sim, const QuorumMemberSet *voters_of)
 {
@@ -231,7 +240,11 @@ best_of(Sim *sim, const QuorumMemberSet *voters_of)
 	return best;
 }
 
-/* Those at the site get a vote, then the others lose theirs.  Who is away first. */
+/*
+ * Request the next membership change after the leader has moved to the target site.  First make
+ * that site's learners voters.  Then make the other site's voters learners, starting with those
+ * that are down.
+ */
 static void
 settle(Sim *sim, const SimNode *leader)
 {
@@ -263,7 +276,7 @@ settle(Sim *sim, const SimNode *leader)
 	sim->sites.planned++;
 }
 
-/* F6 */
+/* Perform the next step of a planned takeover, in which a leader is reachable (F6). */
 static void
 take_over_planned(Sim *sim, const SimNode *leader)
 {
@@ -305,7 +318,7 @@ ask_taker(Sim *sim, SimNode *node, bool acts)
 	sim_drive(sim, node);
 }
 
-/* What the command prints is what is held against the loss. */
+/* Record the loss estimate that the command would print, to compare it with the actual loss. */
 static void
 hear_loss(Sim *sim, const SimNode *node)
 {
@@ -314,7 +327,7 @@ hear_loss(Sim *sim, const SimNode *node)
 	quorum_view(&node->core, &sim->scratch->view);
 	sites->loss = sim->scratch->view.loss;
 
-	/* The view is as old as the last event of that node. */
+	/* heard_ago_us is relative to the node's last event, so subtract the time since then. */
 	sites->heard_at = sites->loss.heard_ago_us == QUORUM_NEVER ? -1 :
 		sim->now - sites->loss.heard_ago_us -
 		(sim_clock(sim, node).mono - node->core.now.mono);
@@ -322,7 +335,10 @@ hear_loss(Sim *sim, const SimNode *node)
 			  sites->loss.known ? "" : ", perhaps more");
 }
 
-/* First the question, then, of the same member, the act (F4). */
+/*
+ * Perform the next step of a forced takeover: query a member for its loss estimate, and then force
+ * the same member to lead (F4).
+ */
 static void
 take_over_forced(Sim *sim)
 {
@@ -330,7 +346,7 @@ take_over_forced(Sim *sim)
 	SimNode    *node = sites->taker < 0 ? NULL : &sim->nodes[sites->taker];
 
 	if (node != NULL && node->worker && node->life == sites->life && !answers(sim, node))
-		return;					/* the command waits */
+		return;					/* wait until the member responds again */
 	if (node == NULL || !answers(sim, node) || node->life != sites->life)
 	{
 		node = best_of(sim, NULL);
@@ -356,7 +372,7 @@ take_over_forced(Sim *sim)
 	}
 }
 
-/* Somebody who serves, and whom a member of the site reaches, tells the command who leads. */
+/* Return a serving leader that the command can reach from the target site, or NULL. */
 static SimNode *
 visible_leader(Sim *sim)
 {
@@ -376,7 +392,7 @@ visible_leader(Sim *sim)
 	return leader;
 }
 
-/* It ends, or whoever was asked is gone. */
+/* Drop the operator's pending request if the worker that received it has exited. */
 static void
 forget_request(Sim *sim)
 {
@@ -387,7 +403,10 @@ forget_request(Sim *sim)
 		memset(&operator->asked, 0, sizeof(operator->asked));
 }
 
-/* M12: that is refused to a learner of the other site. */
+/*
+ * Request that a random learner become a voter.  The leader must refuse if the learner is at the
+ * other site (M12).
+ */
 static void
 ask_for_vote(Sim *sim, const SimNode *leader)
 {

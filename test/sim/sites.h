@@ -1,15 +1,15 @@
 /*
  * sites.h
- *	  Two sites: their members, the line between them, takeovers.
+ *	  State and functions for simulating two sites and takeovers between them.
  *
- * Part of sim.h, which includes it.
+ * Include sim.h rather than this file.
  */
 #ifndef SITES_H
 #define SITES_H
 
-#define SIM_TOLD_MAX	8192	/* commits that a takeover may lose; a run has fewer between two */
+#define SIM_TOLD_MAX	8192	/* maximum number of commits tracked between forced takeovers */
 
-/* One that a client was told of. */
+/* A commit that was acknowledged to a client, with the time of the acknowledgement. */
 typedef struct SimTold
 {
 	SimCommit	commit;
@@ -18,27 +18,27 @@ typedef struct SimTold
 
 typedef struct SimSites
 {
-	/* the person who runs pg_quorum takeover */
-	char		target;			/* the site that shall lead; 0 = no takeover is under way */
+	/* State of the simulated "pg_quorum takeover" command */
+	char		target;			/* site that is taking over; 0 = no takeover in progress */
 	SimTime		begins_at;
-	int			taker;			/* index of who was asked to lead without a majority; -1 = nobody */
-	uint32_t	life;			/* of its worker */
+	int			taker;			/* index of the node being forced to lead; -1 = none */
+	uint32_t	life;			/* incarnation of the worker that got the request */
 	uint64_t	request;
 	SimTime		asked_at;
-	bool		acts;			/* not only a question any more */
-	QuorumLoss	loss;			/* what the command said */
-	SimTime		heard_at;		/* the last heartbeat before it */
-	int			planned;		/* takeovers that are over, ... */
-	int			forced;			/* ... and those without the first site */
+	bool		acts;			/* true for the takeover itself, false for its dry run */
+	QuorumLoss	loss;			/* loss estimate that the command printed */
+	SimTime		heard_at;		/* time of the last heartbeat before the estimate */
+	int			planned;		/* number of completed planned takeovers */
+	int			forced;			/* number of forced takeovers */
 
-	/* what the oracle remembers */
-	QuorumTerm	forced_term;	/* of the last one; 0 = none */
+	/* State of the checks in takeover.c */
+	QuorumTerm	forced_term;	/* term of the last forced takeover; 0 = none */
 	SimTime		forced_at;
-	SimTime		up_at[SIM_NODES][SIM_NODES];	/* the link was cut until then */
-	SimTime		cut_at;			/* a line was cut last */
-	int			told_count;		/* since the last forced takeover */
+	SimTime		up_at[SIM_NODES][SIM_NODES];	/* time at which each link was last restored */
+	SimTime		cut_at;			/* start of the last partition between sites */
+	int			told_count;		/* commits acknowledged since the last forced takeover */
 	SimTold		told[SIM_TOLD_MAX];
-	int			lost;			/* commits, in all takeovers */
+	int			lost;			/* total number of commits lost in takeovers */
 } SimSites;
 
 /* sites.c */

@@ -1,19 +1,19 @@
 /*
  * takeover.c
- *	  The oracle on a site that takes over without the first one.
+ *	  Check the invariants of a forced takeover, in which the previous site is unreachable.
  *
- *	F4	not while a voter that can be asked follows a leader that serves
- *	F5	who led the first site serves no longer than until it can have heard of the next leader
- *	F8	no more is lost than the command said
- *	M12	only a takeover gives a vote to a member of the other site
+ *	F4	No takeover succeeds while a reachable voter follows a serving leader.
+ *	F5	The previous leader stops serving as soon as it can learn of the new leader.
+ *	F8	The actual loss does not exceed the estimate that the command printed.
+ *	M12	Only a takeover makes a member of the other site a voter.
  *
- * From then on nothing is demanded of the first site but F5: its members are *old* until they store
- * the set of the next leader, or a later one.
+ * After a takeover, a member is "old" until it stores the new leader's member set or a later one.
+ * Only F5 is checked for old members.
  */
 #include "quorum_members.h"
 #include "sim.h"
 
-/* A clock of a node is off by so much, in percent (L2). */
+/* Tolerance for the rate error of a node's clock, in percent (L2). */
 #define CLOCKS		2
 
 bool
@@ -32,7 +32,10 @@ sim_told(Sim *sim, const SimCommit *commit)
 		sites->told[sites->told_count++] = (SimTold) {*commit, sim->now};
 }
 
-/* How long both have run, reaching each other; 0 = they do not.  A server that stops ends its worker first. */
+/*
+ * Return how long both nodes have been running and connected, or 0 if they are not.  A node whose
+ * worker has shut down counts as stopped.
+ */
 static SimTime
 in_touch(const Sim *sim, const SimNode *a, const SimNode *b)
 {
@@ -46,7 +49,7 @@ in_touch(const Sim *sim, const SimNode *a, const SimNode *b)
 	return sim->now - since;
 }
 
-/* A heartbeat, its answer, and before them a connection that is made anew. */
+/* Return the maximum time for a reconnection, a heartbeat and its reply. */
 static SimTime
 hears_within(const SimOptions *options)
 {
@@ -54,7 +57,7 @@ hears_within(const SimOptions *options)
 		2 * options->fsync.max;
 }
 
-/* A voter that this one asked follows a leader, and has for long. */
+/* Fail if the node that takes over could reach a voter that has a stable, serving leader. */
 static void
 check_asked(Sim *sim, const SimNode *taker)
 {
@@ -109,7 +112,7 @@ check_loss(Sim *sim, const SimNode *taker)
 				 (long long) ((last - first) / SIM_MS));
 }
 
-/* Its fence goes up: is it for a term in which it leads without a majority? */
+/* Check and record a forced takeover, if that is why the node is entering a new term. */
 void
 sim_check_takeover(Sim *sim, const SimNode *node)
 {
@@ -131,7 +134,10 @@ sim_check_takeover(Sim *sim, const SimNode *node)
 	sim_give_up_lost(sim);
 }
 
-/* One of the first site would serve a client. */
+/*
+ * Fail if a leader that a takeover has replaced still serves after it could have learned of its
+ * successor.
+ */
 void
 sim_check_old(Sim *sim, const SimNode *node)
 {
@@ -151,7 +157,10 @@ sim_check_old(Sim *sim, const SimNode *node)
 	}
 }
 
-/* M12: the operator hears that this member is a voter. */
+/*
+ * Check that a successful request did not make a member of the other site a voter, except in a
+ * takeover (M12).
+ */
 void
 sim_check_vote(Sim *sim, QuorumNodeId id, const QuorumAdmin *asked)
 {

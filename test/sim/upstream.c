@@ -1,9 +1,11 @@
 /*
  * upstream.c
- *	  From whom a member of another site streams: one from the leader, the others from that one.
+ *	  Simulate cascading replication at a remote site, where one member streams from the leader and
+ *	  the others stream from that member.
  *
- * Who that is says the core (quorum_upstream.c).  Here is what src/pg/stream/cascade_upstream.c adds: whoever
- * cannot stream from that member does without it for a while (I3).
+ * The core chooses the upstream (quorum_upstream.c).  This file models
+ * src/pg/stream/cascade_upstream.c, which avoids an upstream for a while after streaming from it
+ * has failed (I3).
  */
 #include "quorum_upstream.h"
 #include "sim.h"
@@ -33,7 +35,10 @@ sim_upstream_facts(const Sim *sim, const SimNode *node, QuorumFacts *facts)
 	facts->passes_on = node->phase == QUORUM_PHASE_STANDBY;
 }
 
-/* Can this one, which does not lead, send WAL of that term?  Its own stream has reached it (I4). */
+/*
+ * Return true if the standby "source" can forward WAL of the term, because its own stream has
+ * reached that timeline (I4).
+ */
 bool
 sim_passes_on(const Sim *sim, const SimNode *source, QuorumTerm term)
 {
@@ -42,7 +47,7 @@ sim_passes_on(const Sim *sim, const SimNode *source, QuorumTerm term)
 		source->log.count > 0 && source->log.records[source->log.count - 1].tli == term;
 }
 
-/* The next one then, or the leader. */
+/* Avoid the node's current upstream for a while, and fall back to the leader. */
 void
 sim_upstream_refuse(Sim *sim, SimNode *node)
 {
@@ -55,7 +60,7 @@ sim_upstream_refuse(Sim *sim, SimNode *node)
 	node->shared.upstream = node->shared.leader;
 }
 
-/* Now and then: is there more than what comes? */
+/* Abandon an upstream that has sent no WAL for too long although the leader has more. */
 void
 sim_upstream_look(Sim *sim, SimNode *node)
 {

@@ -1,11 +1,12 @@
 /*
  * zones.c
- *	  Zones: where each node is, the loss of a zone as a whole, and who is left out for it.
+ *	  Assign nodes to zones, inject failures of entire zones, and check the sync set.
  *
- *	Y10	as few are left out as those that are there allow; that commits are in two zones then,
- *		as long as members with data live in two, test/core/test_zones.c has tried out
+ *	Y10→The leader removes no more members from the sync set than necessary.
+ *		test/core/test_zones.c shows that each commit then reaches two zones, if two are alive.
  *
- * Runs with zones are drawn apart, so that other seeds stay what they are.
+ * Zone parameters use a separate random generator, so they do not affect the other parameters of a
+ * seed.
  */
 #include <string.h>
 
@@ -13,7 +14,7 @@
 #include "quorum_zone_survival.h"
 #include "sim.h"
 
-/* So long one may be left out who need not be. */
+/* Number of leases for which a member may stay outside the sync set unnecessarily. */
 #define PATIENCE_LEASES	4
 
 static int
@@ -22,7 +23,7 @@ between(QuorumRandom *random, int low, int high)
 	return (int) quorum_random_between(random, low, high);
 }
 
-/* So that no zone has more than `most` votes, if that is possible in so many. */
+/* Assign members to random zones, with at most "most" members in each zone if possible. */
 static void
 spread(SimOptions *options, QuorumRandom *random, int most)
 {
@@ -39,7 +40,10 @@ spread(SimOptions *options, QuorumRandom *random, int most)
 	}
 }
 
-/* In a third of the runs, and in each one of four servers and a witness; `always`: in all. */
+/*
+ * Draw the zone parameters.  Unless "always" is set, zones are used in a third of the runs, and in
+ * all runs with four servers and a witness.
+ */
 void
 sim_zones_draw(SimOptions *options, bool always)
 {
@@ -67,7 +71,7 @@ sim_zones_draw(SimOptions *options, bool always)
 	options->survives_zone = between(random, 1, 4) > 1;
 }
 
-/* At the start of the run; what its members would be refused they do not have. */
+/* Store the zones in the initial member set.  Enable survives_zone only if the layout allows it. */
 void
 sim_zones_begin(const SimOptions *options, QuorumMemberSet *set)
 {
@@ -79,7 +83,7 @@ sim_zones_begin(const SimOptions *options, QuorumMemberSet *set)
 		quorum_zones_check_survival(set, &about) == QUORUM_REFUSAL_NONE;
 }
 
-/* What the operator asks about them, some of the time. */
+/* Occasionally send a random operator request about zones.  Returns true if one was sent. */
 bool
 sim_zones_ask(Sim *sim, const SimNode *leader)
 {
@@ -96,7 +100,7 @@ sim_zones_ask(Sim *sim, const SimNode *leader)
 	return true;
 }
 
-/* ---- a zone is lost -------------------------------------------------------------------------- */
+/* ---- Zone failures --------------------------------------------------------------------------- */
 
 static uint32_t
 nodes_of(const Sim *sim, char zone)
@@ -143,8 +147,8 @@ strike(Sim *sim, uint32_t nodes, int how)
 }
 
 /*
- * True: instead of the fault that was due.  Where the others have to serve, no zone is lost that has
- * too many votes, and nothing else is hurt before they have had their time.
+ * Inject a zone failure if one is due.  Returns true if it replaces the next ordinary fault.  With
+ * minority_only, the zone must be a minority, and other nodes are spared for a while afterwards.
  */
 bool
 sim_zones_fault(Sim *sim)
@@ -174,11 +178,12 @@ sim_zones_fault(Sim *sim)
 	return true;
 }
 
-/* ---- Y10 --------------------------------------------------------------------------------------- */
+/* ---- Check of the sync set (Y10) --------------------------------------------------------------- */
 
 /*
- * Each time a client is told of a commit: so many wait for nothing else than to be counted.  What was
- * before this leader, or before a pause in which nobody was told, is not its fault.
+ * Fail if the leader keeps a member outside the sync set for too long, although enough standbys
+ * stream for a larger commit quorum.  Runs at each acknowledged commit.  An election or an outage
+ * restarts the time limit.
  */
 void
 sim_check_zones(Sim *sim, const SimNode *leader)

@@ -1,11 +1,11 @@
 /*
  * zones.h
- *	  Zones: where each node is, and their loss as a whole.
+ *	  Functions for simulating zones and their failures.
  */
 #ifndef ZONES_H
 #define ZONES_H
 
-#define SIM_ZONES	4			/* their names are letters */
+#define SIM_ZONES	4			/* zones are named 'a' to 'd' */
 
 extern void sim_zones_draw(SimOptions *options, bool always);
 extern void sim_zones_begin(const SimOptions *options, QuorumMemberSet *set);
