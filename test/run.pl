@@ -567,7 +567,7 @@ sub sql_tests
 sub on_sql_servers
 {
 	my ($name, $options, $work) = @_;
-	my $servers = QuorumNodes->new(extension => 0, prefix => $name, %$options);
+	my $servers = QuorumNodes->new(extension => 0, encrypt => 0, prefix => $name, %$options);
 	my ($first) = $servers->nodes;
 	local @ENV{qw(PGHOST PGPORT PGUSER)} = ($workspace, $first->{port}, 'postgres');
 	my $bad = eval { $servers->init_first; $work->($servers, $servers->nodes) };

@@ -46,7 +46,8 @@ if ($option{tls})
 	QuorumNodes::run_or_die(qw(openssl req -new -x509 -days 9 -nodes -subj /CN=127.0.0.1 -keyout), $key, '-out', $certificate);
 	$settings .= "ssl = on\nssl_cert_file = '$certificate'\nssl_key_file = '$key'\n";
 }
-my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => 3, settings => $settings, conninfo => 'user=postgres password=members');
+my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => 3, settings => $settings, conninfo => 'user=postgres password=members',
+	encrypt => 0);    # --tls decides which connections use TLS
 print "making 3 servers\n";
 my $leader = $cluster->create;
 my ($member) = grep { $_ != $leader } $cluster->nodes;

@@ -251,6 +251,7 @@ sub copy_anew
 				'-U', 'postgres', '-X', 'stream', '-R', '--checkpoint=fast', '--no-sync');
 			if ($status == 0)
 			{
+				$cluster->write_secret($node);
 				$cluster->configure($node);
 				return 1;
 			}

@@ -22,6 +22,7 @@ use warnings;
 
 use Carp;
 use Fcntl qw(LOCK_EX);
+use File::Basename qw(dirname);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use QuorumDirect;
@@ -32,11 +33,16 @@ use QuorumWitness;
 use Test::More;
 use Time::HiRes qw(time usleep);
 
-my $secret = 'a secret that only the tests of this cluster know';
+my %encrypted = (secret => 'pgq2-secret:' . '5a' x 32, secret_file => 'pgsql_tmp.quorum/secret',
+	conninfo => 'sslmode=require gssencmode=disable sslrootcert=pgsql_tmp.quorum/root.crt');
+my %clear_text = (secret => 'a secret that only the tests of this cluster know', secret_file => 'pg_quorum.secret', conninfo => '');
 my @clusters;
 
 # Milliseconds; short enough for fast tests, long enough for two busy cores.
 my $default_lease = 1000;
+
+# For TLS, libpq looks for client certificates in the home directory, which may still be that of root.
+INIT { $ENV{HOME} = PostgreSQL::Test::Utils::tempdir() if !-x ($ENV{HOME} // '') }
 
 sub new
 {
@@ -44,10 +50,11 @@ sub new
 	my $self = bless {
 		name => $name,
 		nodes => [],
-		secret => $options{secret} // $secret,
+		($options{encrypt} // 0) ? %encrypted : %clear_text,
 		lease => $options{lease} // $default_lease,
 		initdb => $options{initdb} // [],
 		conf => $options{conf} // '',
+		more_conninfo => $options{conninfo},
 		host => $options{host} // '127.0.0.1',
 		inside => $options{inside},    # what the command of a server begins with: QuorumSites
 		past => $options{past},    # given the first server before it has been started
@@ -67,6 +74,14 @@ sub node { return $_[0]{nodes}[ $_[1] - 1 ]; }
 sub witness { return $_[0]{witness}; }
 
 sub secret { return $_[0]{secret}; }
+sub secret_file { return $_[1]->data_dir . "/$_[0]{secret_file}"; }
+
+# A value for quorum.conninfo: the TLS options of this cluster, and the given options.
+sub conninfo
+{
+	my ($self, @options) = @_;
+	return join ' ', grep { length } @$self{qw(conninfo more_conninfo)}, @options;
+}
 
 # Settings of one member; the rest comes from the node it was copied from.
 sub _configure
@@ -80,6 +95,7 @@ sub _configure
 	PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/postgresql.conf', qq{
 quorum.node_name = 'n$number'
 quorum.address = '$self->{host}:$port'
+quorum.secret_file = '$self->{secret_file}'
 port = @{[ $node->port ]}
 });
 	$self->write_secret($node, $self->{secret});
@@ -88,8 +104,9 @@ port = @{[ $node->port ]}
 sub write_secret
 {
 	my ($self, $node, $text) = @_;
-	my $file = $node->data_dir . '/pg_quorum.secret';
+	my $file = $self->secret_file($node);
 
+	mkdir dirname($file), 0700;
 	unlink $file;
 	open(my $fh, '>', $file) or croak "$file: $!";
 	chmod 0600, $fh;
@@ -117,6 +134,7 @@ max_wal_senders = 12
 max_replication_slots = 12
 autovacuum_naptime = 1d    # otherwise a slow run gets WAL and commits that a fast one never sees
 quorum.lease_duration = $self->{lease}
+quorum.conninfo = '@{[ $self->conninfo ]}'
 $self->{conf}
 });
 	$self->_configure($node, 1);
@@ -218,7 +236,7 @@ sub new_witness
 		name => $name,
 		host => $self->{witness_host} // '127.0.0.1',
 		port => PostgreSQL::Test::Cluster::get_free_port(),
-		secret => $self->{secret},
+		secret => QuorumWitness::key_of($self->{secret}),
 		lease => $self->{lease});
 
 	push @{ $self->{witnesses} }, $witness;

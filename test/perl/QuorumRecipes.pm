@@ -128,6 +128,7 @@ sub start
 
 	local @ENV{qw(NAME DATABASE)} = ($self->{name},
 		$options{database} // uri($node, "--format=$format", '--database=postgres', "--user=$user", @{ $options{uri} // [] }));
+	$ENV{DATABASE} =~ s/sslmode=require/sslmode=disable/ if $driver eq 'rust';    # Debian has no TLS crate for it
 	$self->{run} = IPC::Run::start(\@command, '<', '/dev/null', '>', \$self->{out}, '2>', \$self->{err});
 	return $self;
 }

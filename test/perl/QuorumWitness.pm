@@ -21,6 +21,7 @@ use strict;
 use warnings;
 
 use Carp;
+use Digest::SHA qw(hmac_sha256);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time usleep);
 
@@ -34,6 +35,15 @@ sub new
 	$self->{log} = "$self->{directory}.log";
 	$self->_secret;
 	return $self;
+}
+
+# Return what a witness stores of a cluster secret.  In an encrypted cluster, that is only a key for its own links.
+sub key_of
+{
+	my ($secret) = @_;
+
+	return $secret if $secret !~ /^pgq2-secret:/;
+	return 'pgq2-witness:' . unpack 'H*', hmac_sha256("pg_quorum 2 witness port\x01", hmac_sha256($secret, ''));
 }
 
 sub _secret

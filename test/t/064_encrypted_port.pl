@@ -9,9 +9,9 @@ use QuorumQuery;
 use QuorumTicket;
 use QuorumWire;
 
-my $secret = 'pgq2-secret:' . '5a' x 32;
 my $proxy_role = 'quorum_members_log_in_by_this_name_with_the_session_of_a_client';
-my $cluster = QuorumCluster->new('encrypted', nodes => 2, secret => $secret);
+my $cluster = QuorumCluster->new('encrypted', nodes => 2, encrypt => 1);
+my $secret = $cluster->secret;
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;
 

@@ -16,7 +16,7 @@ sub utf16 { return "\xff\xfe" . encode('UTF-16LE', $_[0]); }
 
 # ---- three writings of one secret ---------------------------------------------------------------
 
-my $cluster = QuorumCluster->new('typed', nodes => 3);
+my $cluster = QuorumCluster->new('typed', nodes => 3, encrypt => 0);    # the test reads the handshake
 my ($leader, $second, $third) = ($cluster->leader, $cluster->followers);
 my $secret = $cluster->secret;
 my $marked = "\xef\xbb\xbf$secret";

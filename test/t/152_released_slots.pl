@@ -16,7 +16,7 @@ unlink glob("$root$dir{sharedir}/extension/pg_quorum*");
 system("cp '$released'/pg_quorum.control '$released'/pg_quorum--*.sql '$root$dir{sharedir}/extension'") == 0 or die;
 my $cluster = do {
 	local $ENV{PATH} = "$path/bin:$ENV{PATH}";
-	QuorumCluster->new('released_slots', nodes => 3, conf => "wal_level = logical");
+	QuorumCluster->new('released_slots', nodes => 3, conf => 'wal_level = logical', encrypt => 0);    # release 1.3 cannot encrypt
 };
 $_->{_install_path} = $path for $cluster->nodes;
 my $leader = $cluster->leader;

@@ -27,6 +27,7 @@ logging_collector = on
 quorum.node_name = 'single'
 quorum.address = '127.0.0.1:@{[ PostgreSQL::Test::Cluster::get_free_port() ]}'
 quorum.conninfo = 'dbname=postgres'
+quorum.secret_file = '@{[ $cluster->secret_file($single) ]}'
 CONF
 $cluster->write_secret($single, $cluster->secret);
 $single->start;

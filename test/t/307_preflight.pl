@@ -43,9 +43,9 @@ depose('the directory of a socket is gone', qr{unix_socket_directories names "\Q
 mkdir "$dir/sockets";
 
 # Who lets others read the data directory, "chmod -R a+rX", does not think of this file.
-chmod 0644, $cluster->leader->data_dir . '/pg_quorum.secret';
+chmod 0644, $cluster->secret_file($cluster->leader);
 like(check(), qr/the cluster secret file is accessible to other users/, 'a secret that others can read: quorum.check() says so before a restart');
-chmod 0600, $cluster->leader->data_dir . '/pg_quorum.secret';
+chmod 0600, $cluster->secret_file($cluster->leader);
 
 # ---- settings that wait for a restart -----------------------------------------------------------
 

@@ -121,14 +121,14 @@ sub connects_with
 $leader = $cluster->leader;
 $leader->safe_psql('postgres', 'CREATE TABLE dropped AS SELECT generate_series(1, 2000)');
 has_it_all('it has a table');
-connects_with('sslmode=require');
+connects_with($cluster->conninfo('user=unknown_role'));
 $leader->safe_psql('postgres', q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'quorum_4'});
-$cluster->wait_until('it receives no WAL', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /SSL/ });
+$cluster->wait_until('it receives no WAL', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /unknown_role/ });
 $leader->safe_psql('postgres', 'DROP TABLE dropped');
 $cluster->wait_until('the list ends', sub { ($said = command('undo', '--list')) =~ /has no WAL after .*, so later changes are not listed/ }, 90);
 unlike($said, qr/^0$/m, 'the list does not claim what it cannot know');
 like(command('status'), qr/^ degraded:.*n4 receives no WAL/s, '... and status is degraded');
-connects_with('');
+connects_with($cluster->conninfo);
 $cluster->wait_until('the accident is in the list', sub { ($said = command('undo', '--list')) =~ /^ \S+ \S+ +\d+ +drop .*\nno other changes .*\n0$/m });
 pass('when it has the WAL the accident is in the list');
 

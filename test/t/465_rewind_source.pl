@@ -5,7 +5,7 @@
 use QuorumTest;
 use QuorumDelayed;
 
-my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'], secret => 'pgq2-secret:' . '5a' x 32,
+my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'], encrypt => 1,
 	conf => "autovacuum = off\nwal_keep_size = 64MB");
 my $digest = 'SELECT count(*), sum(id), (SELECT sum(id) FROM kept) FROM t';
 
@@ -17,7 +17,7 @@ $cluster->leader->safe_psql('postgres', q{
 for my $node ($cluster->nodes)
 {
 	$cluster->wait_for_replay($node) if $node != $cluster->leader;
-	$node->append_conf('postgresql.conf', "quorum.conninfo = 'user=member sslmode=require sslrootcert=pgsql_tmp.quorum/root.crt'");
+	$node->append_conf('postgresql.conf', "quorum.conninfo = '@{[ $cluster->conninfo('user=member') ]}'");
 	$cluster->reload($node);
 }
 
