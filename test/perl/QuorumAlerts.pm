@@ -1,11 +1,11 @@
 # QuorumAlerts.pm
-#	  Does an alert of docs/monitoring/alerts.yml fire for what the members' /metrics say?
+#	  Evaluate the rules of docs/monitoring/alerts.yml against the members' /metrics output.
 #
-#	fires('QuorumVoterLost', { n1 => $text, n2 => undef })		# undef: that member does not answer
-#	fires('QuorumManyElections', $earlier, $later, …)			# for what has increased
+#   fires('QuorumVoterLost', { n1 => $text, n2 => undef })    # undef: the member is unreachable
+#   fires('QuorumManyElections', $earlier, $later, …)         # several scrapes, for increase()
 #
-# The expression of the rule is evaluated as Prometheus would, with all pages in one job.  For how long it has to hold is
-# not looked at.  Here is what these rules use of the language; what it does not know ends the test.
+# All members are treated as one Prometheus job, and a rule's "for" duration is ignored.  Only the subset of
+# PromQL that these rules use is implemented; other syntax is a fatal error.
 package QuorumAlerts;
 
 use strict;
@@ -16,10 +16,10 @@ use PostgreSQL::Test::Utils;
 
 our @EXPORT = qw(fires);
 
-our $later = 0;    # so many seconds after the pages were read: nothing new has come since
+our $later = 0;    # seconds added to PromQL's time(), to simulate stale metrics
 my %rules;
 my @tokens;
-my @scrapes;    # each a list of samples: { name, labels => {}, value }
+my @scrapes;    # each scrape is a list of samples: { name, labels => {}, value }
 
 sub fires
 {
@@ -65,12 +65,12 @@ sub samples
 	return \@samples;
 }
 
-# ---- the language: the weakest operator first --------------------------------------------------------
+# ---- PromQL evaluator, from the lowest operator precedence to the highest -------------------
 
 sub taken { return @tokens && $tokens[0] =~ /^(?:$_[0])$/ ? shift @tokens : '' }
 sub expect { return taken($_[0]) || die "$_[0] is missing before @tokens\n" }
 
-# What tells one sample from another: these labels, or all.
+# Return a hash key that identifies a sample by the given labels, or by all its labels.
 sub key
 {
 	my ($sample, @names) = @_;
@@ -158,7 +158,7 @@ sub selected
 	return [ grep { my $sample = $_; $sample->{name} eq $name && !grep { $sample->{labels}{$_} ne $wanted->{$_} } keys %$wanted } @$samples ];
 }
 
-# A counter begins again with 0 when its server starts.
+# Evaluate increase() over all scrapes, allowing for counters that a server restart has reset.
 sub increased
 {
 	my ($word) = @_;

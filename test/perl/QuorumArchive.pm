@@ -1,5 +1,6 @@
 # QuorumArchive.pm
-#	  A WAL archive that refuses a file which it has with other contents, and restores from it.
+#	  A WAL archive for tests, with a helper for point-in-time recovery.  Its archive_command fails if a file is
+#	  already archived with different contents.
 package QuorumArchive;
 
 use strict;
@@ -35,7 +36,7 @@ EOS
 	return $self;
 }
 
-# Settings of a cluster that uses it: small segments, and no WAL is kept without a reason.
+# Return the settings that make a cluster archive here and recycle its WAL early.
 sub conf
 {
 	my ($self, $mode) = @_;
@@ -49,7 +50,7 @@ autovacuum = off
 EOC
 }
 
-# Members read it, and keep little WAL for one that is away.
+# Return the settings that make members restore from this archive, and limit the WAL retained by slots.
 sub reading
 {
 	my ($self) = @_;
@@ -61,7 +62,7 @@ EOC
 
 sub initdb { return ['--wal-segsize=1'] }
 
-# While it is closed it takes nothing.
+# Make archive_command fail until open_again() is called.
 sub shut { PostgreSQL::Test::Utils::append_to_file("$_[0]{dir}/closed", '') }
 sub open_again { unlink "$_[0]{dir}/closed" }
 
@@ -79,7 +80,7 @@ sub refused { return $_[0]->lines('refused') }
 sub again { return $_[0]->lines('again') }
 sub asked { return $_[0]->lines('asked') }
 
-# All that is there, by what follows the timeline in their names.
+# Return the names of all archived segments, sorted by segment number regardless of timeline.
 sub segments
 {
 	my ($self) = @_;
@@ -87,8 +88,9 @@ sub segments
 	return @names;
 }
 
-# That member stops, something may happen, and then only the archive has the WAL that comes next for it:
-# the names of its whole segments.
+# Stop the standby $late, and write WAL until the segments that it needs exist only in the archive.  The
+# optional callback $then runs after the stop and returns the current leader.  Returns the names of the complete
+# segments that the standby has missed.
 sub misses
 {
 	my ($self, $cluster, $leader, $late, $then) = @_;
@@ -108,9 +110,10 @@ sub misses
 	return grep { substr($_, 8) gt substr($first, 8) } $self->segments;
 }
 
-# The files that a restore up to here in the log of $leader may ask for: from the oldest one in the
-# archive on.  In an empty segment, pg_switch_wal() does nothing and returns the segment's start, which
-# pg_walfile_name() assigns to the previous segment only before PostgreSQL 17.  So subtract one byte.
+# Return the files that recovery needs to get from the oldest archived segment to the end of $leader's WAL.
+#
+# In an empty segment, pg_switch_wal() does nothing and returns the segment's start, which pg_walfile_name()
+# assigns to the previous segment only before PostgreSQL 17.  The query therefore subtracts one byte.
 sub wanted
 {
 	my ($self, $leader) = @_;
@@ -143,8 +146,8 @@ sub name
 	return sprintf '%08X%08X%08X', $timeline, int($segment / $in_file), $segment % $in_file;
 }
 
-# An ordinary server, restored from the backup of that name as PostgreSQL's manual says; the
-# settings name the target.  It is up when recovery has ended.
+# Restore $backup as a server without pg_quorum, and return the server once archive recovery has ended.
+# $settings specifies the recovery target.
 sub restore
 {
 	my ($self, $from, $backup, $settings) = @_;

@@ -67,7 +67,7 @@ ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 C
 }
 
-# Hold replay at the leader's next WAL, or this many bytes later.
+# Block replay on the standby when it reads the page at the current end of WAL, or $bytes after it.
 sub hold_replay
 {
 	my ($cluster, $node, $bytes) = @_;
@@ -100,8 +100,8 @@ sub write_segments
 		"SELECT count(pg_logical_emit_message(false, 'x', repeat('x', 20000))) FROM generate_series(1, 52 * $megabytes)");
 }
 
-# Kill the leader after it has run $sql, which $lagging does not receive.  So the other standby wins,
-# and is returned without waiting for its gate.
+# Kill the leader after it has written WAL, including that of $sql, which $lagging has not received.  Returns
+# the other standby, which will win the election, without waiting until it accepts writes.
 sub fail_over
 {
 	my ($cluster, $lagging, $sql) = @_;

@@ -1,5 +1,5 @@
 # QuorumBrowser.pm
-#	  A headless Chromium, led by chromedriver: what a page looks like to who reads it.
+#	  Control a headless Chromium through chromedriver, to test how a web page is rendered.
 package QuorumBrowser;
 
 use strict;
@@ -13,7 +13,7 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Time::HiRes qw(time usleep);
 
-# Nothing when there is no browser.
+# Start the browser.  Returns undef if chromium or chromedriver is not installed.
 sub new
 {
 	my ($class) = @_;
@@ -52,10 +52,10 @@ sub _ask
 sub visit { my ($self, $url) = @_; return $self->_ask('/url', { url => $url }) }
 sub run { my ($self, $script) = @_; return $self->_ask('/execute/sync', { script => "return $script", args => [] }) }
 
-# What the browser has complained of since the last call, but for its own pages.
+# Return the console messages logged since the last call, except those of Chromium's internal pages.
 sub complaints { my ($self) = @_; return join "\n", grep { !/^chrome/ } map { $_->{message} } @{ $self->_ask('/se/log', { type => 'browser' }) } }
 
-# A window of this size, as a phone would be when it is narrow; dark or light.
+# Set the viewport size and the color scheme ("dark" or "light").
 sub look
 {
 	my ($self, $width, $height, $scheme) = @_;

@@ -1,18 +1,17 @@
 # QuorumChanges.pm
-#	  What a failover and a rejoin need, and how an administrator might change each of these things.
+#	  A list of changes by an administrator that might break a later failover or rejoin.
 #
-# An entry does not state whether the change is harmful: the trial finds that out (QuorumTrial.pm).  It has
+# QuorumTrial.pm applies each change to a cluster and finds out whether it is harmful.  An entry has a name, a
+# pattern that a problem reported by "pg_quorum check" must match, a function that makes the change on one
+# member, and these options:
 #
-#	a name;
-#	a pattern for the cause, which a finding of "pg_quorum check" must match if there is one;
-#	a function that makes the change on one member;
-#	places		where the change can be made: leader, standby or all, or catalog for SQL that reaches all members;
-#	clone		the trial also clones a member;
-#	deliberate	the change turns automation off, so a warning is enough;
-#	repaired	the member must write this file again by itself;
-#	found_at_start	no check can predict the failure, as the manual states;
-#	rejects_clients	the change is a fault by itself, so a report is true even if every operation succeeds;
-#	firewall	the change needs a network namespace.
+#   places           where to make the change: leader, standby, all, or catalog (replicated SQL)
+#   clone            also test cloning a member
+#   deliberate       the change turns automation off, so a warning is enough
+#   repaired         a file that the member must rewrite automatically
+#   found_at_start   no check can predict the failure, as the manual states
+#   rejects_clients  the change locks clients out, so a report is correct even if failover works
+#   firewall         the change needs a network namespace
 package QuorumChanges;
 
 use strict;
@@ -39,7 +38,7 @@ sub change
 	return push @changes, { name => $name, cause => $cause, make => $make, places => [qw(leader standby all)], %option };
 }
 
-# ---- ways to make a change: each returns a function of the member ----
+# ---- helpers that return a function which changes one member --------------------------------
 
 sub removed { my ($pattern) = @_; return sub { remove_tree(glob $_[0]->path($pattern)) or die "there is no $pattern\n" } }
 sub mode { my ($mode, $pattern) = @_; return sub { chmod $mode, glob $_[0]->path($pattern) or die "$pattern: $!\n" } }
@@ -61,7 +60,7 @@ sub edited
 
 sub first_rule { my ($rule) = @_; return edited('pg_hba.conf', sub { s/^/$rule\n/ }) }
 
-# Remove a file from the installation, or replace it with an executable one.
+# Return a function that removes an installed file, or replaces it with an executable containing $text.
 sub installed
 {
 	my ($directory, $file, $text) = @_;
@@ -74,7 +73,8 @@ sub installed
 	};
 }
 
-# Statements in the database of the extension, for which DATABASE_NAME stands.  pg_quorum may refuse them.
+# Define a change that consists of SQL statements, which pg_quorum may reject.  DATABASE_NAME is replaced with
+# the database that contains the extension.
 sub sql_change
 {
 	my ($name, $cause, $statements, %option) = @_;
@@ -89,7 +89,7 @@ sub sql_change
 	}, places => ['catalog'], %option);
 }
 
-# Established connections continue, as with a stateful firewall.
+# Return a function that blocks new connections to a port.  Established connections are not affected.
 sub closed_port
 {
 	my ($port, $verdict) = @_;
@@ -99,7 +99,8 @@ sub closed_port
 	};
 }
 
-# Another program listens on the member's spare port, for which PORT stands in the setting.
+# Return a function that occupies the member's spare port and applies the setting $line, with PORT replaced by
+# that port's number.
 sub moved_to_busy_port
 {
 	my ($line) = @_;

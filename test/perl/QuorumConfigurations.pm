@@ -46,7 +46,8 @@ sub groups
 	return map { $_->{names} } @groups;
 }
 
-# ---- ways to configure a member.  OWN stands for a directory of the member outside its data directory. ----
+# ---- helpers that configure a member --------------------------------------------------------
+# In their arguments, OWN is replaced with a per-member directory outside the data directory.
 
 sub expand { my ($member, $text) = @_; return $text =~ s/\bOWN\b/$member->own_dir/ger }
 sub append { my ($member, $file, @lines) = @_; return QuorumChanges::appended($file, expand($member, join "\n", @lines))->($member) }
@@ -63,7 +64,7 @@ sub shell
 	return sub { QuorumNodes::run_or_die('sh', '-ec', expand($_[0], join "\n", 'cd "$0"', @commands), $_[0]->data_dir) };
 }
 
-# The server log is the file OWN/log/server.log.
+# Enable the logging collector, which then writes to OWN/log/server.log.
 sub collected_log
 {
 	my (@lines) = @_;
@@ -71,7 +72,7 @@ sub collected_log
 		settings('logging_collector = on', "log_directory = 'OWN/log'", "log_filename = 'server.log'", @lines));
 }
 
-# A certificate from an authority that all members share, with these options of "openssl req".
+# Install a server certificate signed by a CA common to all members.  $options is passed to "openssl req".
 sub certificate
 {
 	my ($options) = @_;
@@ -83,7 +84,7 @@ sub certificate
 			"quorum.conninfo = 'user=$ROLE passfile=pgsql_tmp.quorum/pgpass sslmode=verify-full sslrootcert=OWN/../ca.crt gssencmode=disable'"));
 }
 
-# OWN/other.so must be loaded first, and needs the directory "base", as Citus does.
+# Build OWN/other.so, a library that must be preloaded first and creates a directory in base/, as Citus does.
 sub other_library
 {
 	my ($member) = @_;

@@ -1,5 +1,5 @@
 # QuorumDelayed.pm
-#	  A late member of a test cluster, and "pg_quorum undo" on it.
+#	  Add delayed standbys to a test cluster, and run "pg_quorum undo" against them.
 package QuorumDelayed;
 
 use strict;
@@ -7,14 +7,15 @@ use warnings;
 
 use IPC::Run ();
 
-# The cluster, its numbers there, and the delay: one hour when none is given.
+# Add a delayed standby for each node number in @$numbers.  The default delay is one hour.
 sub new
 {
 	my ($class, $cluster, $numbers, $delay) = @_;
 	my $leader = $cluster->leader;
 	my @nodes;
 
-	# one after the other: a copy has no slot yet, and the checkpoint of the next one may remove the WAL that it needs
+	# Add the standbys one at a time.  A new copy has no slot yet, so the checkpoint of the next base backup
+	# could remove WAL that it needs.
 	for my $number (@{$numbers})
 	{
 		my $node = $cluster->copy_of_leader($number);
@@ -32,7 +33,7 @@ sub new
 
 sub nodes { my ($self) = @_; return @{ $self->{nodes} } }
 
-# The time of the delay passes: each of them, or this one, replays what there is by now.
+# Simulate the end of the delay: make the given delayed standbys (default: all) replay the WAL written so far.
 sub hours_later
 {
 	my ($self, @nodes) = @_;
@@ -41,7 +42,7 @@ sub hours_later
 	{
 		my $lsn = $self->{leader}->safe_psql('postgres', 'SELECT pg_current_wal_lsn()');
 
-		# The last record is replayed when the next one is there.
+		# A delayed standby replays its last record only after another one has arrived.
 		$self->{leader}->safe_psql('postgres', 'SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
 		my $session = $self->{cluster}->session($node);
 		$self->{cluster}->wait_until('the late member has replayed', sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }, 600);
@@ -49,7 +50,7 @@ sub hours_later
 	return;
 }
 
-# Wait until each of them has received all WAL that the leader has flushed.  No commit waits for that.
+# Wait until all delayed standbys have received the leader's flushed WAL.  Commits do not wait for them.
 sub wait_for_wal
 {
 	my ($self) = @_;
@@ -63,7 +64,8 @@ sub wait_for_wal
 	return;
 }
 
-# Wait until no session holds replay.  A backend releases it shortly after its client has exited.
+# Wait until no session is blocking replay with quorum.stop_replay().  A backend releases replay shortly after
+# its client has exited.
 sub wait_for_release
 {
 	my ($self) = @_;
@@ -76,7 +78,7 @@ sub wait_for_release
 	return;
 }
 
-# The exit code, and what the command says on either stream.
+# Run "pg_quorum undo", and return its exit code, stdout and stderr.
 sub undo
 {
 	my ($self, @arguments) = @_;
@@ -89,7 +91,7 @@ sub undo
 	return ($? >> 8, $out, $err);
 }
 
-# All of that in one text, which ends with the exit code.
+# Run "pg_quorum undo", and return stdout, stderr and the exit code as one string.
 sub said
 {
 	my ($self, @arguments) = @_;

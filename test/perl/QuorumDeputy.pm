@@ -1,14 +1,15 @@
 # QuorumDeputy.pm
-#	  A cluster of three of which one has to be rewound, and the time to look at its deputy.
+#	  A three-member cluster in which a test can pause a rewind or clone.  This gives the test time to examine
+#	  the deputy, the process that represents a member while its server is down for the repair.
 #
-#	my $deputy = QuorumDeputy->new($name);
-#	my ($old, $leader, $third) = $deputy->diverge;	# $old and $third are down
-#	$deputy->hold('pg_rewind');						# waits before it changes anything
-#	$deputy->hold('pg_basebackup');					# ... before it writes WAL
-#	$deputy->hold('psql');							# ... before it asks
-#	$deputy->hold('checkpointer');					# ... before its checkpoint is on the disk
-#	my ($from, $pid) = $deputy->start($old);
-#	$deputy->go;									# all of them, or the one that is named
+#   my $deputy = QuorumDeputy->new($name);
+#   my ($old, $leader, $third) = $deputy->diverge;  # $old and $third are down
+#   $deputy->hold('pg_rewind');                     # block it before it changes a file
+#   $deputy->hold('pg_basebackup');                 # block it before it writes WAL
+#   $deputy->hold('psql');                          # block it at startup
+#   $deputy->hold('checkpointer');                  # block it in fsync()
+#   my ($from, $pid) = $deputy->start($old);
+#   $deputy->go;                                    # release all programs, or the named one
 package QuorumDeputy;
 
 use strict;
@@ -71,7 +72,8 @@ sub cluster { return $_[0]{cluster} }
 sub hold { PostgreSQL::Test::Utils::append_to_file("$_[0]{file}.$_[1]", "x\n"); return }
 sub go { unlink glob("$_[0]{file}." . ($_[1] // '*')); return }
 
-# The leader dies with WAL that nobody has, then one of the two others, which has followed the next one.
+# Kill the leader while it has unreplicated WAL, wait for the failover, and kill the remaining standby too.
+# Returns the old leader, the new leader and that standby.
 sub diverge
 {
 	my ($self) = @_;
@@ -88,7 +90,7 @@ sub diverge
 	return ($old, $leader, $third);
 }
 
-# Start a node that has to be rewound; its log since then, and its deputy.
+# Start a node that needs a rewind.  Returns its log offset before the start, and the PID of its deputy process.
 sub start
 {
 	my ($self, $node) = @_;
@@ -100,7 +102,7 @@ sub start
 	return ($from, $cluster->wait_until('its deputy', sub { return $self->of($node) }));
 }
 
-# The process id of the deputy of a node; undef when it has none.
+# Return the PID of the node's deputy process, or undef if there is none.
 sub of
 {
 	my ($self, $node) = @_;

@@ -1,8 +1,7 @@
 # QuorumDirect.pm
-#	  Starts the servers of PostgreSQL::Test::Cluster and asks them without a program for it.
+#	  Override start() and safe_psql() of PostgreSQL::Test::Cluster with versions that avoid pg_ctl and psql.
 #
-# pg_ctl runs postgres once more for its version, which takes 25 ms of a processor, and a psql takes 15 ms
-# before it does anything.
+# This saves CPU time: pg_ctl spends 25 ms on checking the version of postgres, and psql needs 15 ms to start.
 package QuorumDirect;
 
 use strict;
@@ -23,7 +22,8 @@ my $safe_psql = \&PostgreSQL::Test::Cluster::safe_psql;
 	*PostgreSQL::Test::Cluster::safe_psql = \&safe_psql;
 }
 
-# Where something is left of an earlier server, or a start may fail, pg_ctl has to judge.
+# Start the server and wait until it is ready.  Falls back to pg_ctl if options such as fail_ok are given, or if
+# an earlier postmaster may still exist.
 sub start
 {
 	my ($node, @options) = @_;
@@ -35,7 +35,7 @@ sub start
 	while (1)
 	{
 		my $runs = -d "/proc/$pid";
-		my @lines = split /\n/, eval { PostgreSQL::Test::Utils::slurp_file($lock) } // '';    # a restart in place removes it
+		my @lines = split /\n/, eval { PostgreSQL::Test::Utils::slurp_file($lock) } // '';    # briefly absent during a restart
 		last if @lines > 7 && $lines[0] == $pid && $lines[7] =~ /^(?:ready|standby)/;
 		if (!$runs || time() > $until)
 		{
@@ -49,7 +49,7 @@ sub start
 	return 1;
 }
 
-# Its pid.  It is no child of the test, which would have to reap it.
+# Start the postmaster and return its PID.  Fork twice, so that the test does not have to reap it.
 sub postmaster
 {
 	my ($node) = @_;
@@ -67,7 +67,7 @@ sub postmaster
 			POSIX::_exit(0);
 		}
 		POSIX::setsid();
-		POSIX::close($_) for grep { $_ > 2 } map { m{(\d+)$} } glob '/proc/self/fd/*';    # IPC::Run's pipes, too
+		POSIX::close($_) for grep { $_ > 2 } map { m{(\d+)$} } glob '/proc/self/fd/*';    # including IPC::Run's pipes
 		open(STDIN, '<', '/dev/null');
 		open(STDOUT, '>>', $node->logfile);
 		open(STDERR, '>&', \*STDOUT);

@@ -174,7 +174,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 END
 
-# The packages of Debian: no registry is asked.
+# Cargo.toml of the Rust example.  The crates come from Debian packages, so the build works offline.
 my $cargo = <<'END';
 [package]
 name = "recipe"
@@ -189,13 +189,13 @@ tokio-postgres = "0.7"
 [profile.dev]
 debug = false
 END
-my $target = $ENV{CARGO_TARGET_DIR} // 'DIR/target';    # the crates take minutes: one that stays has them
+my $target = $ENV{CARGO_TARGET_DIR} // 'DIR/target';    # a persistent directory saves minutes of compiling
 my @crates = ('--config', 'source.crates-io.replace-with="debian"', '--config', 'source.debian.directory="/usr/share/cargo/registry"');
 
 my $python_new = $ENV{PYTHON} // '/usr/bin/python3';
 
-# format of pg_quorum uri, recipe, what follows it, how to see that the driver is here, how to run it
-# DIR stands for the directory of the programs.
+# Each entry has the output format of "pg_quorum uri", the example file, the code to append, a command that
+# tests whether the driver is installed, and the command that runs the program.  DIR is the build directory.
 my %drivers = (
 	libpq => [ 'libpq', 'recipe.c', $c, 'cc --version', 'DIR/recipe' ],
 	psycopg3 => [ 'psycopg', 'recipe_psycopg3.py', $python_plain, q{/usr/bin/python3 -c 'import psycopg'}, '/usr/bin/python3', 'DIR/recipe_psycopg3.py' ],
@@ -211,7 +211,7 @@ my %drivers = (
 	node => [ 'node', 'recipe.js', $js, "test -d $node_modules/pg && node --version", 'node', 'DIR/recipe.js' ],
 );
 
-# Those that are installed, of the given ones or of all.
+# Return those of the given drivers (default: all) that are installed.
 sub installed
 {
 	my (@wanted) = @_;
@@ -222,7 +222,7 @@ sub installed
 # Return the format of "pg_quorum uri" that the driver takes.
 sub uri_format { my ($driver) = @_; return $drivers{$driver}[0] }
 
-# Takes the directory of the examples, a directory for the programs, and the path of pg_config.
+# Named arguments: examples (source directory), dir (build directory) and pg_config (path of the program).
 sub new
 {
 	my ($class, %self) = @_;
@@ -256,7 +256,7 @@ sub command
 	{
 		my $text = join '', map { "$_\n" } QuorumNodes::read_lines("$self->{examples}/$file");
 
-		$text =~ s/^\}\n\z//m if $file =~ /java$/;    # the class goes on
+		$text =~ s/^\}\n\z//m if $file =~ /java$/;    # reopen the class to append main()
 		QuorumNodes::write_file("$dir/main.go", '>', $loop) if $file =~ /go$/;
 		QuorumNodes::write_file("$dir/Cargo.toml", '>', $cargo) if $file =~ /rs$/;
 		QuorumNodes::write_file("$dir/$file", '>', $file =~ /go$/ ? $text : $text . $loop);

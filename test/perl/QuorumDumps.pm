@@ -1,8 +1,9 @@
 # QuorumDumps.pm
-#	  Holds what one pg_dump prints of two servers against each other, with a list of the differences that have a reason.
+#	  Compare the pg_dump output of two servers, ignoring a list of expected differences.
 #
-# pg_quorum upgrade compares schemas itself (src/bin/upgrade/dump_normalize.c).  This list is independent of that one, and stricter:
-# it also sees rows, sequences, large objects, each word of a query, and what belongs to the database itself.
+# "pg_quorum upgrade" has its own schema comparison (src/bin/upgrade/dump_normalize.c).  This module is
+# independent of it and stricter: it also compares rows, sequences, large objects, the full text of queries, and
+# database properties.
 package QuorumDumps;
 
 use strict;
@@ -12,8 +13,8 @@ use List::Util ();
 use QuorumByCommand;
 use Test::More;
 
-# Each entry is a reason, and what evens it out in the text of an object.  The text is in $_, and the arguments are the name
-# of the object and all objects of its dump.
+# Differences expected after any major upgrade.  Each entry has an explanation and a function that normalizes an
+# object's text in $_.  The function receives the object's name and all objects of the dump.
 my @of_any_upgrade = (
 	[ 'Each cluster has members, settings and leases of its own.', sub { $_ = '' if $_[0] =~ /; Schema: quorum;/ } ],
 	[ 'From 16 on the query of a view does not name its only table before each column.',
@@ -26,7 +27,7 @@ my @of_any_upgrade = (
 		sub { s/\(ARRAY\[([^][]*)\]\)::text\[\]/'ARRAY[' . join(', ', map { "($_)::text" } split ', ', $1) . ']'/ge } ],
 );
 
-# While one cluster follows the other one.
+# Additional differences expected while one cluster is a logical replica of the other.
 my @of_a_copy = (
 	[ 'The upgrade sends rows and commands with these, until its way back ends.', sub { $_ = '' if $_[0] =~ /\bquorum_upgrade/ } ],
 	[ 'Rows of unlogged tables are in no WAL, as the check says.',
@@ -35,7 +36,7 @@ my @of_a_copy = (
 		sub { s/^ALTER TABLE .* (?:ENABLE ALWAYS|ENABLE REPLICA|DISABLE) TRIGGER .*\n//mg } ],
 );
 
-# Name => text of each object of a database.
+# Dump a database, and return a hash that maps object names to their text.
 sub of
 {
 	my ($program, $port, $database) = @_;
@@ -45,7 +46,7 @@ sub of
 	return objects($out);
 }
 
-# Rows of a table have no order.
+# Split a dump into objects.  Table rows are sorted, because their order in a dump is arbitrary.
 sub objects
 {
 	my ($dump) = @_;
@@ -54,7 +55,7 @@ sub objects
 
 	while (my ($name, $text) = splice @parts, 0, 2)
 	{
-		$text =~ s/^(?:\\(?:un)?restrict .*|SET default_table.*|--(?: PostgreSQL database dump complete)?)?\n//mg;    # of no object
+		$text =~ s/^(?:\\(?:un)?restrict .*|SET default_table.*|--(?: PostgreSQL database dump complete)?)?\n//mg;    # boilerplate
 		$text = join "\n", sort split /\n/, $text if $name =~ /; Type: TABLE DATA;/;
 		$objects{$name} .= $text;
 	}
@@ -70,7 +71,7 @@ sub evened_out
 	return $_;
 }
 
-# Lines that only one of the two has, object by object.
+# Return a description of each object that differs between two dumps, with up to ten differing lines.
 sub differences
 {
 	my ($one, $other, $follows) = @_;
@@ -91,7 +92,7 @@ sub differences
 	return @found;
 }
 
-# One test.  follows => 1: one of the two follows the other one.
+# Assert that two dumps are equivalent.  Pass follows => 1 if one cluster is a logical replica of the other.
 sub same
 {
 	my ($one, $other, $what, %option) = @_;

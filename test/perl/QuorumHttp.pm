@@ -1,5 +1,5 @@
 # QuorumHttp.pm
-#	  Requests to the HTTP port of a node, byte for byte as a test wants them.
+#	  A minimal HTTP client that lets tests send arbitrary bytes to a node's HTTP port.
 package QuorumHttp;
 
 use strict;
@@ -14,7 +14,7 @@ use PostgreSQL::Test::Utils;
 
 our @EXPORT = qw(http_open http_connect http_raw http_get http_status);
 
-# Opens the HTTP port of a server that runs; its number.
+# Enable the HTTP port of a running server, and return the port number.
 sub http_open
 {
 	my ($cluster, $node) = @_;
@@ -32,7 +32,7 @@ sub http_connect
 	return IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $node->{http_port}, Timeout => 5);
 }
 
-# What comes back on a connection until it is closed, or until $enough->($answer) says so.
+# Send $request and return the response.  Reads until EOF, until $enough->($answer) is true, or for 10 s.
 sub http_raw
 {
 	my ($socket, $request, $enough) = @_;
@@ -50,7 +50,7 @@ sub http_raw
 	return $answer;
 }
 
-# (status, body, head); status 0: nobody answers.
+# Request $path, and return (status, body, headers).  The status is 0 if the node does not respond.
 sub http_get
 {
 	my ($node, $path, $method) = @_;

@@ -1,8 +1,9 @@
 # QuorumLagReports.pm
-#	  Read the replication lag from every place in which a member reports it.
+#	  Read the replication lag from every interface that reports it: SQL, HTTP and the pg_quorum command.
 #
-# Each function returns a list of reports: { source, member, bytes, seconds }.  An unknown value is undef, and a value that the source
-# never has is absent.  "rounded" marks values that the source has rounded.  A member that does not respond has no reports.
+# Each function returns a list of reports: { source, member, bytes, seconds }. An unknown value is undef, and a
+# field that the source does not provide is absent.  "rounded" is set if the source rounds its values.  The list
+# is empty if the member does not respond.
 package QuorumLagReports;
 
 use strict;
@@ -24,7 +25,8 @@ UNION ALL SELECT 'largest', name, quorum.lag(), extract(epoch FROM quorum.lag_in
 UNION ALL SELECT 'quorum.replication', m.name, NULL, extract(epoch FROM u.replay_lag) FROM quorum.members m, quorum.get_upstream() u WHERE is_self
 SQL
 
-# The views and functions.  On a primary, quorum.lag() without an argument must cover each voter; its source is "largest".
+# Read the lag from the SQL views and functions.  On a primary, quorum.lag() without an argument is the maximum
+# over all voters, so it is returned once for each voter, with the source "largest".
 sub from_sql
 {
 	my ($cluster, $node) = @_;
@@ -52,7 +54,7 @@ sub from_metrics
 	} @members;
 }
 
-# A health check that passes reports that the lag is within its limit.
+# Query the HTTP health checks that take a lag limit.  Each check that passes yields an upper bound on the lag.
 sub from_health_checks
 {
 	my ($node) = @_;

@@ -1,8 +1,8 @@
 # QuorumLagTruth.pm
-#	  Write numbered rows, and determine from them how far each member really is behind.
+#	  Measure each member's true replication lag by writing numbered rows, to verify the lag that is reported.
 #
-# A report is compared with what the member shows just after the report, and with what it showed before.  The first gives a lower
-# bound for the true lag, and the second an upper bound.  A slow machine therefore only widens the bounds.
+# The rows visible on a member just after a report give a lower bound for its lag, and those visible before the
+# report give an upper bound.  A slow machine therefore only widens the bounds.
 package QuorumLagTruth;
 
 use strict;
@@ -21,7 +21,8 @@ sub new
 
 sub _lsn_number { my ($lsn) = @_; my ($high, $low) = split m{/}, $lsn; return hex($high) * 2**32 + hex($low) }
 
-# Record the outcome of the previous commit, and begin one of about this size unless that is still waiting.  0 begins none.
+# Record the outcome of the previous INSERT, and send a new one with a row of about $bytes.  Sends nothing if
+# $bytes is 0 or the previous INSERT is still waiting.
 sub write_row
 {
 	my ($self, $leader, $bytes) = @_;
@@ -49,7 +50,8 @@ sub _record
 	my $history = $self->{shown}{$name} //= [];
 	my $before = $history->[-1] // { id => 0, lsn => 0 };
 
-	# Replay begins at a checkpoint after a restart, which the other members cannot know at once.
+	# Never record a lower position.  After a restart, replay goes back to a checkpoint, but the other members
+	# cannot know that immediately.
 	push @$history, { at => time(), id => max($id, $before->{id}), lsn => max($lsn, $before->{lsn}) };
 	return 1;
 }
@@ -71,14 +73,15 @@ sub observe_stop
 	return $self->_record($node->{quorum_name}, $self->{last_id}, $self->_wal_end_bound);
 }
 
-# Return a position that no WAL written so far exceeds.  No row is larger than the margin.
+# Return an upper bound for the end of WAL: the highest observed LSN plus 1 MB, which exceeds any row.
 sub _wal_end_bound
 {
 	my ($self) = @_;
 	return 2**20 + max(map { $_->[-1]{lsn} } values %{ $self->{shown} });
 }
 
-# Return the (bytes, seconds) that a report from time $at must at least have.  Commits of the last $slack seconds may be left out.
+# Return the minimum lag (bytes, seconds) that a report made at time $at must show.  Commits of the preceding
+# $slack seconds are ignored.
 sub at_least
 {
 	my ($self, $name, $at, $slack) = @_;
@@ -95,14 +98,15 @@ sub at_least
 	return $oldest ? (max($newest->{lsn} - $shown->{lsn}, 1), $at - $slack - $oldest->{acked_at}) : (0, 0);
 }
 
-# Return the (bytes, seconds) that a report from between $from and $to may at most have.  Its information may be $slack seconds old.
+# Return the maximum lag (bytes, seconds) that a report made between $from and $to may show, given that its data
+# may be $slack seconds old.
 sub at_most
 {
 	my ($self, $name, $from, $to, $slack) = @_;
 	my $before = first { $_->{at} < $from - $slack } reverse @{ $self->{shown}{$name} };
 	my $missing = first { $_->{id} > $before->{id} } @{ $self->{commits} };
 
-	# The report may be based on a sample from shortly before the missing commit.
+	# The reported lag may be measured from a sample taken shortly before the first unreplayed commit.
 	return ($self->_wal_end_bound - $before->{lsn}, $to - min($from - $slack, $missing ? $missing->{sent_at} - $slack / 3 : ()));
 }
 

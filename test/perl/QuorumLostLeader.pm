@@ -1,12 +1,13 @@
 # QuorumLostLeader.pm
-#	  Three nodes that the command makes, and a leader that is lost with WAL that nobody else has.
+#	  Create a three-member cluster with the pg_quorum command, and kill its leader while it has unreplicated
+#	  WAL.
 #
-#	three(@options);			# of init and join
-#	my $old = lose_leader();		# n1, n2 or n3; another one leads then
-#	start($old);
-#	streams($old);
+#   three(@options);            # options for "init" and "join"
+#   my $old = lose_leader();    # returns the old leader's number after the failover
+#   start($old);
+#   streams($old);
 #
-# A follower is asked whether it streams: its leader may have no connection to spare.
+# streams() queries the standby, because the leader may have no free connection slot.
 package QuorumLostLeader;
 
 use strict;

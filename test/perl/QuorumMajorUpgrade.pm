@@ -1,8 +1,9 @@
 # QuorumMajorUpgrade.pm
-#	  A newer major release of PostgreSQL beside the one under test, with pg_quorum installed for it.
+#	  Helpers for tests of major upgrades.
 #
-# `make releases RELEASES=15+18` makes a machine that has two.  Elsewhere programs of this release call
-# themselves the next one, which pg_upgrade takes as well, as long as there are no tablespaces.
+# The target is a newer major version of PostgreSQL with pg_quorum installed, as provided by `make releases
+# RELEASES=15+18`. If there is none, wrapper scripts make the current version pose as the next one.  pg_upgrade
+# accepts this as long as there are no tablespaces.
 package QuorumMajorUpgrade;
 
 use strict;
@@ -21,7 +22,7 @@ use Test::More;
 sub major { my ($major) = `pg_config --version` =~ /(\d+)/; return $major }
 sub bindir { my ($release) = @_; return "/usr/lib/postgresql/$release/bin" }
 
-# undef: there is none.
+# Return the lowest newer major version that is installed with pg_quorum, or undef.
 sub release
 {
 	my $major = major();
@@ -29,13 +30,13 @@ sub release
 	return $found;
 }
 
-# A program for servers of that release.
+# Return the path of a program of the newer major version, or just its name if no such version is installed.
 sub program { my ($name) = @_; my $release = release(); return $release ? bindir($release) . "/$name" : $name }
 
 sub why_not { return 'no newer release of PostgreSQL with pg_quorum is installed beside this one: make releases RELEASES=15+18 has both' }
 
-# What the old cluster needs.  A worker that follows the other
-# cluster begins again after that time: with the default of 5 s tests mostly wait, and their servers take processors.
+# Return the options that the old cluster needs.  The short retry interval restarts logical replication workers
+# quickly; with the default of 5 s, the tests would spend most of their time waiting.
 sub settings
 {
 	return ('--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms');
@@ -51,9 +52,10 @@ sub make_program
 	return chmod 0755, $path;
 }
 
-# Makes the stand-in in that directory, and returns the release that it claims to be.  From 16 on
-# pg_upgrade gives the new server the locale of the old one; before, initdb has to be told.  It
-# works once, and what it has made is copied then: an upgrade asks for two such directories.
+# Fill $directory with programs that pose as the next major version, and return that version.
+#
+# The initdb wrapper passes the old cluster's encoding and locale, which pg_upgrade copies only from PostgreSQL
+# 16 on.  It also caches its result, because an upgrade runs initdb twice.
 sub stand_in
 {
 	my ($directory, $encoding, $locale) = @_;
@@ -73,7 +75,8 @@ END
 	return $next;
 }
 
-# The option for another directory of the same programs, where this one is replaced.  Its text may call the others in BIN.
+# Return a --new-bindir option for a directory in which the program $name is replaced by the shell script $text.
+# The script finds the original programs in $BIN.
 sub replaced
 {
 	my ($release, $option, $name, $text) = @_;
@@ -85,7 +88,8 @@ sub replaced
 	return "--new-bindir=$directory";
 }
 
-# The same for a newer release whose ICU says that it has another version; nothing if there is no ICU.
+# Return a --new-bindir option whose servers report a different ICU collation version, or nothing if PostgreSQL
+# was built without ICU.
 sub with_other_icu
 {
 	my ($release, $option) = @_;
@@ -101,12 +105,12 @@ void $function(const void *collator, unsigned char *version)
 	version[1]++;
 }
 END
-	# Either of them starts servers.
+	# Wrap both programs that start servers.
 	$option = replaced($release, $option, $_, qq{LD_PRELOAD=$library exec "\$BIN/$_" "\$@"}) for qw(pg_ctl pg_quorum);
 	return $option;
 }
 
-# For LD_PRELOAD: every process is in the control group that this file names.
+# Return an LD_PRELOAD library that redirects reads of /proc/*/cgroup to $file.
 sub group_of_processes
 {
 	my ($file) = @_;
@@ -123,7 +127,8 @@ FILE *fopen(const char *path, const char *mode)
 END
 }
 
-# Servers that start from now on speak German: for that a locale only has to have such a name.  False if there is none to copy.
+# Make servers created from now on write German messages, using a copy of the C.UTF-8 locale named de_DE.UTF-8.
+# Returns false if that locale cannot be copied.
 sub speak_german
 {
 	my $languages = PostgreSQL::Test::Utils::tempdir();
@@ -135,7 +140,8 @@ sub speak_german
 	return 1;
 }
 
-# With UNUSUAL=1 a cluster has at once what has each stopped an upgrade by itself.  Returns more options for initdb.
+# With UNUSUAL=1, enable settings that are known to complicate an upgrade: German messages and
+# allow_alter_system = off.  Returns additional options for initdb.
 sub unusual_settings
 {
 	return if !$ENV{UNUSUAL};
@@ -144,7 +150,8 @@ sub unusual_settings
 	return qw(--locale=de_DE.UTF-8 --encoding=UTF8);
 }
 
-# The rest of it: passwords for local sessions, eleven subscriptions in that database, and another libc than it was made with.
+# With UNUSUAL=1, require passwords for local connections, create eleven subscriptions in the database $in, and
+# give that database a collation version mismatch.
 sub make_unusual
 {
 	my ($in) = @_;
@@ -167,18 +174,17 @@ sub make_unusual
 	return;
 }
 
-my $host = 2;    # the member on whose host the copy is
+my $host = 2;    # the member on whose host the upgraded copy is created
 
-# A cluster of two, with a database "shop", that can be upgraded on the host of the second one, which vouches for its
-# superuser on the leader; or of one, where the other has nothing to do.  Returns the release, the port that the copy
-# gets, and the command.
+# Create a cluster of $members members (one or two, default two) with a database "shop".  Returns the target
+# major version, the port for the upgraded copy, and the command that upgrades from the last member.
 sub cluster
 {
 	my ($members) = @_;
 	my $release = release();
 	my ($port, @programs) = $port{3}[0];
 
-	# From 17 on sessions are told something about event triggers that 16 does not know.
+	# PostgreSQL 16 cannot pose as 17, because the upgrade would then set event_triggers, which 16 lacks.
 	plan skip_all => why_not() if !$release && major() == 16;
 	my @initdb = unusual_settings();
 	my $http = '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
@@ -197,7 +203,8 @@ sub cluster
 	return ($release, $port, 'pg_quorum', 'upgrade', '-D', directory($host), "--to=$release", "--new-port=$port", "--address=127.0.0.1:$port{3}[1]", @programs);
 }
 
-# As a run leaves it that was interrupted behind its checks: they take as long as the copy, and 340 and 341 have them.
+# Skip the upgrade's slow initial checks, by creating the state of a run that was interrupted after them.  Tests
+# 340 and 341 cover the checks.
 sub pass_checks
 {
 	my ($release) = @_;
@@ -206,7 +213,7 @@ sub pass_checks
 	return append_to_file("$work/pg_quorum.upgrade", '');
 }
 
-# The answer of a server, or its error; in one session.
+# Run $sql in a single session in the database $in, and return the result or the error message.
 sub at
 {
 	my ($port, $in, $sql) = @_;
@@ -217,10 +224,11 @@ sub at
 	return $rc == 0 ? $out : "$out$err";
 }
 
-# All that the programs of the newer release dump of a database.
+# Dump a database with the newer version's pg_dump.
 sub dump_of { my ($port, $in) = @_; return QuorumDumps::of(program('pg_dump'), $port, $in) }
 
-# The copy goes, and the leader itself is upgraded.  Returns the dump of each database from between the two.
+# Remove the upgraded copy, upgrade the leader in place, and check that the databases are unchanged.  Returns
+# the dumps taken just before the in-place upgrade.
 sub in_place
 {
 	my ($release, $upgrade, @databases) = @_;
@@ -234,9 +242,10 @@ sub in_place
 	return \%before;
 }
 
-# ---- clients that write to whichever cluster takes it ----------------------------------------------------
+# ---- clients that write to whichever cluster accepts writes ---------------------------------
 
-# Each row needs a session, and half of its time would go into the password.  The copy takes the rules of its host along.
+# Use trust authentication for the role "writer".  It connects once per row, and a password check would double
+# the cost.  The upgraded copy inherits this pg_hba.conf.
 sub let_writers_in
 {
 	my (@nodes) = @_;
@@ -251,11 +260,12 @@ sub let_writers_in
 	return;
 }
 
-# Three of the role "writer", into the tables orders and keyless: each row has who wrote it, and his number.
+# Start three clients that insert into the tables "orders" and "keyless".  Each row contains the client's number
+# and a sequence number.
 sub clients
 {
 	my (@ports) = @_;
-	local $QuorumRows::pause = 500;    # shorter than a change: each of them comes to a cluster that takes no writes
+	local $QuorumRows::pause = 500;    # shorter than a cutover, so every client tries to write during one
 	return QuorumRows->new('host=' . join(',', ('127.0.0.1') x @ports) . ' port=' . join(',', @ports) .
 		' dbname=shop user=writer password=known target_session_attrs=read-write connect_timeout=10',
 		map { "BEGIN; INSERT INTO orders (writer, number, place) VALUES ($_, \$n, current_setting('server_version_num')); INSERT INTO keyless VALUES ($_, \$n); COMMIT" } 1 .. 3);

@@ -1,5 +1,5 @@
 # QuorumMedian.pm
-#	  What many short turns of a benchmark say together.
+#	  Summarize repeated benchmark measurements by their median and its confidence interval.
 package QuorumMedian;
 
 use strict;
@@ -17,7 +17,7 @@ sub median
 	return ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2;
 }
 
-# Median, and between which two values 95 % of the medians of drawn samples lie (bootstrap).
+# Return the median and the bounds of its 95 % bootstrap confidence interval.
 sub with_interval
 {
 	my (@values) = @_;

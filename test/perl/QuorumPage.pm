@@ -1,12 +1,12 @@
 # QuorumPage.pm
-#	  Commands as a page of docs has them, for a test to run: word for word, but for the places that they name.
+#	  Extract commands from the manual, so that tests run them verbatim except for substitutions such as paths.
 #
-#	my $page = QuorumPage->new('backup.md', 'pitr.md');	# undef if a page is not beside the tests
-#	$page->command('pg_quorum join', '/srv/pg' => $directory);
-#	$page->block('patronictl pause', ...);			# the commands of the block with that text
-#	$page->file('[global]', '/repo' => $repository);	# a configuration
-#	$page->option('--command=', '/srv/pg' => $directory);	# in a table: `--option='value'`
-#	$page->left;						# what no test has asked for
+#   my $page = QuorumPage->new('backup.md', 'pitr.md');     # undef if a page is missing
+#   $page->command('pg_quorum join', '/srv/pg' => $directory);
+#   $page->block('patronictl pause', ...);                  # all commands of the block with that text
+#   $page->file('[global]', '/repo' => $repository);        # a configuration file
+#   $page->option('--command=', '/srv/pg' => $directory);   # `--option='value'` in a table
+#   $page->left;                                            # commands that command() has not returned
 package QuorumPage;
 
 use strict;
@@ -34,7 +34,7 @@ sub new
 	return bless { name => "@names", options => \@options, blocks => \@blocks, commands => [ map { commands_of($_) } @blocks ], run => {} }, $class;
 }
 
-# If a block has prompts, such as "alpha$ ", its other lines are output.
+# Return the commands of a code block.  If it has prompts, such as "alpha$ ", the other lines are output.
 sub commands_of
 {
 	my ($block) = @_;
@@ -44,7 +44,7 @@ sub commands_of
 	return @typed ? @typed : grep { /^(?:pg_|barman |pgbackrest )/ } @lines;
 }
 
-# The one that begins so; places are replaced from left to right.
+# Return the only command that starts with $begin, after applying the substitutions in %places.
 sub command
 {
 	my ($self, $begin, %places) = @_;
@@ -54,7 +54,7 @@ sub command
 	return $self->_moved($found, %places);
 }
 
-# The commands of the only block that contains $text, without prompts.
+# Return the commands of the only block that contains $text, without prompts.
 sub block
 {
 	my ($self, $text, %places) = @_;
@@ -64,14 +64,14 @@ sub block
 	return split /\n/, $self->_moved(join("\n", commands_of($found[0])), %places);
 }
 
-# A block that is no commands, from its first line on.
+# Return the whole text of the only block that starts with $begin, such as a configuration file.
 sub file
 {
 	my ($self, $begin, %places) = @_;
 	return $self->_moved($self->_only($self->{blocks}, $begin), %places);
 }
 
-# An option of a table, as the shell hands it over.
+# Return the command-line option that starts with $begin from a table of the page, without shell quotes.
 sub option
 {
 	my ($self, $begin, %places) = @_;

@@ -16,7 +16,8 @@ our @EXPORT_OK = qw(blocks has_commands read_file typed);
 
 sub read_file { open(my $in, '<', $_[0]) or return ''; local $/; return readline $in }
 
-# The blocks of a page: line, language, text without its indentation, the mark above it, and the anchors of all headings before it.
+# Return the code blocks of a page.  Each has its line number, language, unindented text, the "run by" or "not
+# run" annotation above it (mark), and the anchors of all preceding headings.
 sub blocks
 {
 	my ($page) = @_;
@@ -37,7 +38,7 @@ sub blocks
 
 sub has_commands { return $_[0]{language} =~ /^(?:|sh|sql)$/ }
 
-# Commands with a prompt, and what the page shows of their output: [ host, user or "psql", text, output ].
+# Parse a block with prompts.  Returns [ host, user or "psql", command, expected output ] for each command.
 sub typed
 {
 	my ($text, $here, $user) = @_;

@@ -16,9 +16,9 @@ use QuorumPageBlocks qw(has_commands read_file typed);
 
 our @EXPORT_OK = qw(check_block print_untyped_blocks);
 
-my %untyped;    # what runs the blocks that run.pl does not type => [ page:line … ]
+my %untyped;    # blocks that run.pl skips: make target or reason => [ page:line … ]
 
-# Whether the test $file selects this block of $page: as a whole, or each of its commands by its beginning.
+# Return true if the test $file extracts this block of $page, either as a whole or command by command.
 sub takes_from_page
 {
 	my ($file, $page, $block) = @_;
@@ -26,7 +26,8 @@ sub takes_from_page
 	my $literal = qr/'((?:[^'\\]|\\.)+)'/;
 	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /block\.sh \Q$page\E $literal/g;
 
-	# The tests of the deployments pass the text through a function, after a host or a Debian release if it needs one.
+	# The deployment tests call block.sh through wrapper functions, whose first argument may be a host or a
+	# Debian release.
 	my @texts = $source =~ /\b(?:block|follow|_build)(?: [^'\s]+(?= '))? (?|$literal|([\w.=-]+))/g;
 	return 1 if $source =~ /block\.sh \Q$page\E "\$/ && grep { /[ .=-]/ && index($block->{text}, $_) >= 0 } @texts;
 	return 0 if $source !~ /QuorumPage->new\([^)]*'\Q$page\E'/;
@@ -37,7 +38,7 @@ sub takes_from_page
 	return $begins ne '' && @commands && !grep { !/^(?:$begins)/ } @commands;
 }
 
-# The make target that runs a test.
+# Return the make command that runs a test file, or undef if none is known.
 sub target_of
 {
 	my ($file) = @_;
@@ -48,7 +49,7 @@ sub target_of
 	return;
 }
 
-# Returns what is wrong with the mark of a block, or records what runs the block.
+# Validate a block's annotation and record it in %untyped.  Returns an error message, or undef if it is valid.
 sub check_mark
 {
 	my ($page, $block) = @_;
@@ -63,7 +64,8 @@ sub check_mark
 	return;
 }
 
-# Returns why a block would be neither typed nor accounted for.  $stage is the page's entry in stages.txt, or undef.
+# Return an error message if a block is neither run by run.pl nor validly annotated.  $stage is the page's entry
+# in stages.txt, or undef.
 sub check_block
 {
 	my ($page, $block, $stage) = @_;
@@ -76,7 +78,7 @@ sub check_block
 	return "unknown language \"$block->{language}\"" if $block->{language} !~ /^(?:text|ini|yaml)$/;
 	return if $block->{language} ne 'text';
 
-	# A synopsis has options in brackets.
+	# Detect commands mislabelled as "text".  A usage synopsis, recognized by its square brackets, is allowed.
 	my $is_command = $block->{text} =~ /^[a-z]*(?:\$|=#) /m || $block->{text} =~ /\A(?:[a-z]*#|sudo|psql|pg_ctl|pg_quorum) [^\[]*\z/;
 	return $is_command ? 'these are commands, but "text" marks them as output' : undef;
 }

@@ -1,12 +1,12 @@
 # QuorumQuery.pm
-#	  Questions to a server over its socket, without a psql for each.
+#	  A minimal client for PostgreSQL's wire protocol over a Unix-domain socket.
 #
-# A test that waits asks again and again.  To start a psql and a session each time takes more of a
-# processor than the answer does, and other tests want that, too.
+# Tests poll servers frequently, and starting psql and a backend for each query would cost more CPU time than
+# the query itself.
 #
-#	my ($answer, $error) = QuorumQuery::ask($host, $port, 'postgres', 'SELECT 1', 5);
-#	my %kept;		# sessions for the next questions; they end with this hash
-#	($answer, $error) = QuorumQuery::ask($host, $port, 'postgres', 'SELECT 1', 5, \%kept);
+#   my ($answer, $error) = QuorumQuery::ask($host, $port, 'postgres', 'SELECT 1', 5);
+#   my %kept;    # connection cache; the sessions end when the hash is destroyed
+#   ($answer, $error) = QuorumQuery::ask($host, $port, 'postgres', 'SELECT 1', 5, \%kept);
 package QuorumQuery;
 
 use strict;
@@ -17,9 +17,9 @@ use IO::Socket::UNIX;
 use List::Util qw(min);
 use Time::HiRes qw(time);
 
-# The answer as psql -XAtq prints it, or undef, and what went wrong, within $limit seconds.  Nothing at
-# all where psql has to ask: several statements, commands of its own, a server that is elsewhere or
-# wants a password.
+# Run $sql with a timeout of $limit seconds, and return (result, error).  The result is formatted as by psql
+# -XAtq, and is undef on failure.  Returns an empty list if the caller must use psql instead: for multiple
+# statements, meta-commands, COPY, TCP connections and unsupported authentication methods.
 sub ask
 {
 	my ($host, $port, $database, $sql, $limit, $kept) = @_;
@@ -28,8 +28,8 @@ sub ask
 
 	return if $host !~ m{^/} || $sql =~ /[;\\]|^\s*copy\b/i;
 
-	# A session that only reads is as good as a new one, unless its server has said something since.
-	# Who wants to know no more than 1 asks whether somebody new is let in.
+	# Reuse a cached session only for SELECT and SHOW, and only if the server has sent nothing since the last
+	# query.  "SELECT 1" always reconnects, because tests use it to check that connections are accepted.
 	undef $kept if $sql !~ /^\s*(?:select|show)\b/i || $sql =~ /^\s*select 1\s*$/i;
 	my $session = $kept && delete $kept->{$place};
 	$session = undef if $session && IO::Select->new($session->{socket})->can_read(0);
@@ -60,7 +60,7 @@ sub begin
 	return bless { socket => $socket, buffer => '', owner => $$ }, __PACKAGE__;
 }
 
-# What libpq would send from this environment.
+# Build a startup packet from PGUSER, PGAPPNAME and PGOPTIONS, as libpq would.
 sub startup
 {
 	my ($database) = @_;
@@ -73,7 +73,8 @@ sub startup
 
 sub simple { my ($sql) = @_; return 'Q' . pack('N', 5 + length $sql) . "$sql\0" }
 
-# What is asked again and again is planned once: for a view that takes ten times as long as the answer.
+# Return the protocol messages that run $sql, using a prepared statement from the second call on.  Planning a
+# query on a view takes about ten times as long as executing it.
 sub again
 {
 	my ($self, $sql) = @_;
@@ -85,7 +86,8 @@ sub again
 		"B\0$name\0" . "\0" x 6, "E\0" . "\0" x 4, 'S';
 }
 
-# Sends this; rows, error, and the last message: Z when the server waits for more, R when it wants a password.
+# Send $bytes, and return (rows, error, last message type).  The type is Z for ReadyForQuery, R for an
+# unsupported authentication request, and empty after a timeout or disconnection.
 sub answer
 {
 	my ($self, $until, $bytes) = @_;
@@ -96,7 +98,7 @@ sub answer
 	while (my ($type, $body) = $self->message($until))
 	{
 		my $wants = $type eq 'R' ? unpack 'N', $body : 0;
-		if ($wants == 3 && defined $ENV{PGPASSWORD})    # as it is
+		if ($wants == 3 && defined $ENV{PGPASSWORD})    # cleartext password requested
 		{
 			$self->{socket}->syswrite('p' . pack('N', 5 + length $ENV{PGPASSWORD}) . "$ENV{PGPASSWORD}\0");
 			next;
@@ -110,7 +112,7 @@ sub answer
 	return (undef, $error || (time() < $until ? 'server closed the connection unexpectedly' : 'timed out'), '');
 }
 
-# The next message: its type, and what is in it.  Nothing when the connection ends, or time is up.
+# Return the type and body of the next message, or an empty list on EOF or timeout.
 sub message
 {
 	my ($self, $until) = @_;
@@ -152,7 +154,7 @@ sub error
 	return "$field{S}:  $field{M}" . join '', map { $field{ substr $_, 0, 1 } ? "\n$_:  $field{ substr $_, 0, 1 }" : () } qw(DETAIL HINT);
 }
 
-# The server closes the connection when its process is gone: nobody meets this session any more.
+# Send Terminate and wait for EOF, so that the backend has exited before the test continues.
 sub DESTROY
 {
 	my ($self) = @_;

@@ -1,5 +1,5 @@
 # QuorumRecipes.pm
-#	  The recipes of docs/examples/clients in tests: they write rows while the leader changes.
+#	  Run the client examples of docs/examples/clients, and check that they keep writing across leader changes.
 #
 # QuorumDrivers.pm builds the programs.
 package QuorumRecipes;
@@ -39,7 +39,8 @@ sub _command
 	return $programs->command($driver);
 }
 
-# Builds the programs of these drivers in advance.  Otherwise the clients that already run starve the compilers.
+# Build the programs of these drivers in advance, so that the compilers do not compete with running clients for
+# CPU.
 sub build
 {
 	my ($node, @names) = @_;
@@ -59,7 +60,7 @@ sub uri
 	return $out;
 }
 
-# What follows the recipes with which a client reads elsewhere what it has written.
+# Test programs for the read-your-writes examples: driver => [ URI format, code to append, command ].
 my %own = (
 	node => [ 'node', <<'END', 'node', "$dir/own.js" ],
 ;(async () => {
@@ -97,7 +98,7 @@ class Own {
 END
 );
 
-# Output and errors of such a client.
+# Run a driver's read-your-writes example, and return its stdout and stderr.
 sub own_writes
 {
 	my ($driver, $node) = @_;
@@ -117,7 +118,8 @@ sub own_writes
 	return $out . $err;
 }
 
-# name: under which its rows go into the table; uri: more options for pg_quorum uri; database: instead of what that prints.
+# Start a driver's example in the background.  Options: name (the label of its rows), uri (extra arguments for
+# "pg_quorum uri"), and database (a connection string to use instead of that command's output).
 sub start
 {
 	my ($class, $driver, $node, %options) = @_;
@@ -136,7 +138,8 @@ sub start
 sub _pump { my ($self) = @_; $self->{run}->pump_nb if !$self->{finished} && $self->{run}->pumpable; return }
 sub name { return $_[0]{name} }
 
-# libpq writes on standard error how an idle session has ended, and what pgpool-II warns of: the application is not told.
+# Return the client's stderr, without the notices that libpq prints but the application never sees: the
+# termination of an idle session, and warnings from pgpool-II.
 sub errors
 {
 	return $_[0]{err} =~ s/^(?:FATAL:  terminating connection due to administrator command|FATAL:  terminating connection because the leader has ended the forwarded session|HINT:  Reconnect\.|WARNING:  write on backend .*|DETAIL:  while trying to write data .*)\n//gmr;
@@ -155,7 +158,7 @@ my %mend = (
 	freeze => sub { my ($cluster, $old) = @_; $cluster->thaw($old) },
 );
 
-# Each of them writes some more rows.
+# Assert that every client commits at least two more rows.
 sub _all_write
 {
 	my ($cluster, $when, @runs) = @_;
@@ -169,8 +172,9 @@ sub _all_write
 	return;
 }
 
-# The faults that FAULTS names, one after the other, CHANGES times; then what the applications were told is held
-# against what is there.  With $cut a frozen server goes on only when everybody writes elsewhere.
+# Inject the faults listed in $ENV{FAULTS}, $ENV{CHANGES} times over.  Then check that no client saw an error
+# and that all acknowledged rows exist.  With $cut, the old leader is resumed or restarted only after all
+# clients are writing to the new one.
 sub through_faults
 {
 	my ($cluster, $cut, @runs) = @_;

@@ -21,7 +21,7 @@ our @EXPORT = qw($witness $delayed make_cluster succeeds healthy secret_of passw
 our $witness;
 our $delayed = 4;
 
-# Run pg_quorum, and return its output.  The rest of the test depends on its success.
+# Run pg_quorum, and return its output.  Dies if the command fails.
 sub succeeds
 {
 	my (@arguments) = @_;
@@ -94,7 +94,7 @@ sub without_failed_commit
 	return;
 }
 
-# Check that all nodes have the leader's secret, or its witness key, and nothing else.
+# Check that all members have only the leader's current secret, and that the witness has only its derived key.
 sub all_use_only
 {
 	my ($what) = @_;

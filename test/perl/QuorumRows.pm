@@ -1,11 +1,11 @@
 # QuorumRows.pm
-#	  Clients that write one row after the other, each through a connection of its own.
+#	  Background clients that keep inserting rows, opening a new connection for each row.
 #
-#	my $clients = QuorumRows->new($conninfo, 'INSERT INTO t VALUES ($n)');    # one for each statement
-#	wait_until('more rows', sub { $clients->done >= 20 });
-#	$clients->stop;
+#   my $clients = QuorumRows->new($conninfo, 'INSERT INTO t VALUES ($n)');    # one client per statement
+#   wait_until('more rows', sub { $clients->done >= 20 });
+#   $clients->stop;
 #
-# A psql for each row takes as much of a processor as the server does: test/drill/rows.c does without.
+# The client is test/drill/rows.c, because starting psql for each row would use as much CPU as the server.
 package QuorumRows;
 
 use strict;
@@ -17,7 +17,7 @@ use PostgreSQL::Test::Utils;
 use QuorumProcesses;
 use Time::HiRes qw(time usleep);
 
-our $pause = 200;    # milliseconds between two rows of a client
+our $pause = 200;    # milliseconds that a client sleeps between rows
 
 sub new
 {
@@ -31,7 +31,7 @@ sub new
 	return $self;
 }
 
-# [ number, done or failed, when, which client ] of each row.
+# Return [ row number, "done" or "failed", time, client number ] for each attempted row.
 sub rows
 {
 	my ($self) = @_;
@@ -76,7 +76,7 @@ sub stop
 	return;
 }
 
-# Between two rows of a client.
+# Return the longest interval between two consecutive commits of the same client.
 sub longest_pause
 {
 	my ($self) = @_;

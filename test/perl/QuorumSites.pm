@@ -1,12 +1,11 @@
 # QuorumSites.pm
-#	  Two sites and a third place on one machine: each site has a network of its own, and the line
-#	  between them can be cut or made slow.
+#	  Simulate two sites as network namespaces, with a link between them that can be cut or throttled.
 #
-# An ordinary user may do all of this in a user namespace.  The test and a witness are in the third
-# place, which every packet between the sites passes: it reaches both when the line is cut.
+# The test and any witness run in a third namespace, which routes between the sites and still reaches both when
+# the link is cut.  A user namespace makes this possible without root.
 #
-# "use QuorumSites" takes the test there, or skips it where that cannot be done.  It stands before the
-# modules of PostgreSQL, which lead the output elsewhere.
+# "use QuorumSites" re-executes the test in the third namespace, or skips it if namespaces are unavailable.  It
+# must precede the PostgreSQL::Test modules, which redirect the output.
 package QuorumSites;
 
 use strict;
@@ -20,7 +19,7 @@ my @network = qw(unshare --user --map-current-user --keep-caps --net);
 my @tools = qw(ip nsenter tc unshare);
 my %number = (east => 1, west => 2);
 
-# Why there can be no such network here; undef when there can.
+# Return the reason why the namespaces cannot be created on this machine, or undef if they can.
 sub missing
 {
 	$ENV{PATH} .= ':/usr/sbin:/sbin';
@@ -29,7 +28,7 @@ sub missing
 	return undef;
 }
 
-# Run this program again, in the third place; returns when it is there.
+# Re-execute this program in a new network namespace, unless that has already been done.
 sub import
 {
 	return if delete $ENV{QUORUM_SITES};
@@ -82,10 +81,11 @@ sub new
 
 sub address { my ($self, $site) = @_; return defined $site ? "10.97.$number{$site}.2" : '10.97.1.1' }
 
-# What a command begins with that is to run at a site.
+# Return the command prefix that runs a program in a site's network namespace.
 sub inside { my ($self, $site) = @_; return ('nsenter', "--net=/proc/$self->{pid}{$site}/ns/net") }
 
-# What QuorumCluster->new needs for members that are at the first site, and let those of the other one in.
+# Return options for QuorumCluster->new that put members at the site "east" and allow connections from both
+# sites.
 sub options
 {
 	my ($self, $conf) = @_;
@@ -94,7 +94,7 @@ sub options
 	return (host => $self->address('east'), inside => [ $self->inside('east') ], past => $past, conf => "listen_addresses = '*'\n" . ($conf // ''));
 }
 
-# The next members of that cluster are at this site.
+# Put the members that are added to the cluster from now on at $site.
 sub settle
 {
 	my ($self, $cluster, $site) = @_;
@@ -104,7 +104,7 @@ sub settle
 	return;
 }
 
-# Does a packet get from one site to the other?
+# Enable or disable IP forwarding between the two sites.
 sub _forward
 {
 	my ($on) = @_;
@@ -116,7 +116,7 @@ sub _forward
 sub cut { return _forward(0) }
 sub heal { return _forward(1) }
 
-# Bytes that a site has received from outside; asked in the third place.
+# Return the number of bytes that a site has received, as counted by the routing namespace.
 sub received
 {
 	my ($self, $site) = @_;
@@ -124,10 +124,10 @@ sub received
 	open(my $in, '<', '/proc/self/net/dev') or die "/proc/self/net/dev: $!\n";
 	my ($line) = grep { /^\s*$site:/ } <$in>;
 	my (undef, @numbers) = split ' ', $line =~ s/:/: /r;
-	return $numbers[8];    # sent by this end of the line
+	return $numbers[8];    # bytes transmitted on the interface to the site
 }
 
-# What a site receives is no more than so many kbit a second; 0 = as much as it can.
+# Limit a site's incoming traffic to $kbits kbit/s.  0 removes the limit.
 sub slow
 {
 	my ($self, $site, $kbits) = @_;

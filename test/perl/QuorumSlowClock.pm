@@ -17,7 +17,7 @@ use Carp;
 use PostgreSQL::Test::Utils ();
 use QuorumPreload;
 
-# $more_code is added to the library, and may set shared->slow.
+# Build the LD_PRELOAD library.  $more_code is C code to append to it, which may set shared->slow.
 sub new
 {
 	my ($class, $more_code) = @_;

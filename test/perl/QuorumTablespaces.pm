@@ -1,8 +1,8 @@
 # QuorumTablespaces.pm
-#	  Three members whose tablespace lies outside of their data directories, each in a place of its own.
+#	  Create a three-member cluster with a tablespace that has a different external location on each member.
 #
-#	my ($cluster, $places) = QuorumTablespaces::three('name');
-#	# "$places/n2" is where n2 has the tablespace "side", with the table s: id, changed
+#   my ($cluster, $places) = QuorumTablespaces::three('name');
+#   # On n2, the tablespace "side" is in "$places/n2".  It contains the table s (id, changed).
 package QuorumTablespaces;
 
 use strict;

@@ -1,10 +1,12 @@
 # QuorumTicket.pm
-#	  Tickets with which members pass on the sessions of clients, made by hand: a test hands in wrong ones.
+#	  Build the authentication tickets that a member sends when it forwards a client's session, so that tests
+#	  can submit invalid ones.
 #
-# The layout is that of src/features/proxy/proxy_client_info_encoding.c, sealed as in src/features/settings/encrypt.c.
+# See src/features/proxy/proxy_client_info_encoding.c for the format, and src/features/settings/encrypt.c for
+# the encryption.
 #
-#	my $ticket = QuorumTicket::text(role => 'app', purpose => $purpose, settings => [ work_mem => '5MB' ]);
-#	my $sealed = QuorumTicket::seal($ticket, $secret);
+#   my $ticket = QuorumTicket::text(role => 'app', purpose => $purpose, settings => [ work_mem => '5MB' ]);
+#   my $sealed = QuorumTicket::seal($ticket, $secret);
 package QuorumTicket;
 
 use strict;
@@ -14,7 +16,7 @@ use Digest::SHA qw(hmac_sha256);
 
 my @fields = qw(from process purpose role password host port tls method identity options);
 
-# A client that a member has let in without a password.
+# Return the plaintext of a ticket.  By default it describes a client that was accepted without a password.
 sub text
 {
 	my (%field) = (from => 0, process => 4711, host => '127.0.0.1', port => 4711, method => '2 0', @_);
@@ -32,10 +34,11 @@ sub seal
 	return unpack 'H*', $bytes . mac($secret, 'pg_quorum sealed tag', $bytes, 0);
 }
 
-# As with a format 2 secret: the text and its tag under a derived key.
+# Append a MAC under the derived key $key without encrypting the text, as clusters with a format 2 secret do.
 sub sign { my ($text, $key) = @_; return unpack 'H*', $text . mac($key, 'pg_quorum sealed tag', $text, 0) }
 
-# Whoever knows what a sealed text says can put something as long in its place, but for the tag.
+# Replace $from with the equally long $to in an encrypted ticket whose plaintext is known.  The MAC is not
+# updated, so the server must reject the result.
 sub change
 {
 	my ($sealed, $text, $from, $to) = @_;

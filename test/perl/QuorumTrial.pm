@@ -26,16 +26,17 @@ use QuorumQuery ();
 use QuorumState ();
 use Time::HiRes qw(time usleep);
 
-my $LIMIT_SECONDS = 90;       # for whatever is expected to succeed
-my $PATIENCE_SECONDS = 10;    # for an operation that is expected to fail; more if others have been slow
+my $LIMIT_SECONDS = 90;       # timeout for operations that should succeed
+my $PATIENCE_SECONDS = 10;    # minimum timeout for operations that should fail
 
-# The database of the workload.  No change concerns it, so a failed write means that the cluster has failed.
+# The workload runs in a database that QuorumChanges.pm never alters, so a failed write means that the cluster
+# has failed.
 my $WORKLOAD = 'template1';
 
 my ($root, $database, @members, %installed);
 my $slowest_seconds = 0;
 
-# ---- a member ----
+# ---- methods of a member --------------------------------------------------------------------
 
 sub data_dir { my ($member) = @_; return "$root/data/$member->{name}" }
 sub path { my ($member, $file) = @_; return $member->data_dir . "/$file" }
@@ -56,12 +57,12 @@ sub installed_file
 
 sub program { my ($member, $name) = @_; return "$root/$member->{name}$installed{bindir}/$name" }
 
-# The port on which the member listens now.
+# Return the port on which the member currently listens.
 sub port { my ($member) = @_; return (QuorumNodes::read_lines($member->path('postmaster.pid')))[3] // $member->{port} }
 
 sub is_running { my ($member) = @_; return $member->{pid} && waitpid($member->{pid}, POSIX::WNOHANG) == 0 }
 
-# Returns the result, or undef and the error.
+# Run a query.  Returns the result, or undef and the error message.
 sub try_query
 {
 	my ($member, $sql, $in, $seconds) = @_;
@@ -75,7 +76,8 @@ sub query
 	return $result // die "$member->{name}: $sql: $error\n";
 }
 
-# Perform a checkpoint on the leader, after the one that it requests itself shortly after it has begun to accept commits.
+# Run CHECKPOINT on the leader.  First wait until it has accepted commits for a second, so that its automatic
+# checkpoint has already been requested.
 sub finish_checkpoints
 {
 	my ($member) = @_;
@@ -140,7 +142,8 @@ sub crash
 	return;
 }
 
-# PostgreSQL finds its files relative to the real path of a program, so three programs are copies.
+# Create the member's private PostgreSQL installation from symbolic links.  Three programs must be real copies,
+# because they locate the installation by resolving their own path.
 sub install
 {
 	my ($member) = @_;
@@ -163,7 +166,7 @@ sub install
 
 # ---- the cluster ----
 
-# Returns the exit code and the output.
+# Run a command, and return its exit code and output.
 sub run
 {
 	my (@command) = @_;
@@ -178,7 +181,7 @@ sub must
 	return $code == 0 ? $output : die "@command: exit code $code\n$output";
 }
 
-# Returns the first true result of the function, or false when the time is up.
+# Poll $condition and return its first true result, or false after $seconds.
 sub wait_for
 {
 	my ($seconds, $condition) = @_;
@@ -207,7 +210,7 @@ sub is_complete
 
 	return 0 if ($streams // 0) != 2;
 	my ($unfit) = $leader->try_query("SELECT count(*) FROM quorum.members WHERE NOT electable AND reason !~ 'paused'", $database);
-	return !$unfit;    # a change may have removed the view
+	return !$unfit;    # also true if the change under test has removed the view
 }
 
 # Wait until a write succeeds and all members have it.  Returns the leader, or undef and what has failed.
@@ -228,8 +231,8 @@ sub settle
 
 sub must_settle { my ($leader, $failure) = settle($LIMIT_SECONDS); return $leader // die "$failure\n" }
 
-# A server as it may exist before it meets pg_quorum: no checksums, a broad access rule, an included file, and a
-# database of an application.  Returns the options with which "init" converts it.
+# Create a typical server without pg_quorum: no checksums, trust authentication, an included configuration file,
+# and an application database.  Returns the options with which "pg_quorum init" converts it.
 sub create_existing_server
 {
 	my ($member) = @_;
@@ -288,7 +291,7 @@ sub start_from_template
 	return must_settle();
 }
 
-# ---- operations: each returns what has failed, or undef ----
+# ---- operations: each returns an error message, or undef on success -------------------------
 
 sub stop_stream
 {
@@ -299,7 +302,8 @@ sub stop_stream
 	return;
 }
 
-# Kill the leader when $successor has more WAL than the other standby, and the leader has WAL that needs a rewind.
+# Force a failover to $successor by giving it more WAL than the other standby and killing the leader.  Then
+# restart the old leader, which has unreplicated WAL and must be rewound.
 sub fail_over
 {
 	my ($successor, $seconds) = @_;
@@ -336,10 +340,11 @@ sub clone
 	return (settle($seconds))[1];
 }
 
-# ---- a trial ----
+# ---- testing one change ---------------------------------------------------------------------
 
-# Run "check" and "status".  Returns the line that names the cause, or undef if both find the cluster healthy.  Dies
-# if they keep reporting something else, or disagree.  A warning beside "healthy" is advice, and no alarm.
+# Run "pg_quorum check" and "pg_quorum status".  Returns the output line that matches the change's expected
+# cause, or undef if both commands find the cluster healthy (warnings are allowed).  Dies if they keep
+# disagreeing or reporting a different problem.
 sub find_alarm
 {
 	my ($change, $member) = @_;
@@ -360,7 +365,8 @@ sub find_alarm
 	return $alarm;
 }
 
-# Returns a description of the outcome.  Dies if the trial fails.
+# Apply one change to a fresh cluster, and check that a problem is reported if and only if an operation fails.
+# Returns a description of the outcome, or dies.
 sub trial
 {
 	my ($change, $place) = @_;
@@ -378,7 +384,8 @@ sub trial
 	my @steps = ($change->{clone} ? [ clone => \&clone, $standby ] : (), [ failover => \&fail_over, $standby ]);
 	my $second = [ 'second failover' => \&fail_over, $leader ];
 
-	# A changed standby first becomes the leader, and then fails.  More operations are tried to confirm an alarm.
+	# A changed standby needs two failovers: one promotes it, and the next kills it.  If a problem was reported,
+	# also try more operations, since at least one of them must fail.
 	my $alarm = find_alarm($change, $leader);
 	push @steps, $second if $alarm || $place eq 'standby';
 	unshift @steps, $restart if $alarm && $place eq 'standby';
@@ -400,12 +407,13 @@ sub trial
 	return 'no effect on: ' . join ', ', map { $_->[0] } @steps;
 }
 
-# ---- a trial of valid configurations ----
+# ---- testing valid configurations -----------------------------------------------------------
 
 sub require_no_alarm { my ($member) = @_; return find_alarm(QuorumChanges::find('nothing'), $member) }
 
-# Trace "check", the member's quorum worker, and the processes that its postmaster starts.  With $periodic, first wait
-# for the periodic tests.  Dies if one of them writes a file that is not pg_quorum's.  Returns what was traced.
+# Use strace to verify that the readiness checks write only pg_quorum's own files, and die otherwise.  Traces
+# "pg_quorum check", the quorum worker, and new children of the postmaster.  With $periodic, also waits for the
+# server's periodic checks.  Returns a description of what was traced.
 sub trace_tests
 {
 	my ($member, $periodic) = @_;
@@ -438,7 +446,8 @@ sub idle_trial
 	return 'traced: ' . trace_tests((first { $_ != $leader } @members), 1);
 }
 
-# Returns a description of the outcome.  Dies if the trial fails.
+# Start a cluster with the named configurations, and check that no problem is reported and all operations
+# succeed.  Returns a description of the outcome, or dies.
 sub configured_trial
 {
 	my (@names) = @_;

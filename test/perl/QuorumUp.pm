@@ -21,7 +21,7 @@ my (%pid, %status, %started);
 
 INIT
 {
-	# "up" expects the default quorum port.
+	# "pg_quorum up" expects the quorum port at its default offset from the PostgreSQL port.
 	$port{$_} = reserve_port_pair() for keys %port;
 	$secret_file = "$token.secret";
 	append_to_file($secret_file, "d41f7b09c6e25a83907e1cb4f2d86a35\n");
@@ -31,7 +31,7 @@ sub address { my ($number) = @_; return "127.0.0.1:$port{$number}[1]" }
 sub members { my (@numbers) = @_; return '--members=' . join(',', map { address($_) } @numbers) }
 sub output_file { my ($number) = @_; return directory($number) . '.out' }
 
-# The command line of a node.  Later options override the defaults.
+# Return the "pg_quorum up" command line for a node.  @options override the defaults.
 sub up_command
 {
 	my ($number, @options) = @_;
@@ -61,7 +61,7 @@ sub up_start
 
 sub up_output { my ($number) = @_; return slurp_file(output_file($number)) }
 
-# Wait until the output matches.
+# Wait until the output of the node's "pg_quorum up" matches $pattern.
 sub up_wait_for
 {
 	my ($number, $pattern) = @_;

@@ -1,6 +1,6 @@
 # QuorumUpgrade.pm
-#	  What tests of mixed versions share: an installation of PostgreSQL for each library, and a
-#	  cluster whose nodes change from one to another.
+#	  Helpers for mixed-version tests.  Each build of pg_quorum gets its own PostgreSQL installation, and nodes
+#	  are switched between the installations.
 package QuorumUpgrade;
 
 use strict;
@@ -16,10 +16,11 @@ our %dir = map { chomp(my $value = `pg_config --$_`); $_ => $value } qw(bindir p
 our $old_path = $dir{bindir} =~ s{/bin$}{}r;
 my $rows = 0;
 
-# How many rows works() has written.
+# Return the number of rows that works() has inserted.
 sub rows { return $rows }
 
-# A copy of the installation with another library: PostgreSQL finds its files beside the program that runs.
+# Copy the PostgreSQL installation, replace its pg_quorum.so with $its_library, and return the copy's root.
+# This works because PostgreSQL locates its files relative to the executable.
 sub installation
 {
 	my ($name, $its_library) = @_;
@@ -45,7 +46,8 @@ sub replace_library
 	$node->start;
 }
 
-# Each member streams, a commit counts, and no member has sent what another one could not read.
+# Check that all standbys stream, a commit succeeds, and no member has received a malformed message.  Returns
+# the leader.
 sub works
 {
 	my ($cluster, $what) = @_;
@@ -89,7 +91,7 @@ sub switch_to
 	works($cluster, "$what, after the switchover");
 }
 
-# The version of the SQL objects that a node has.
+# Return the version of the extension that is installed on a node.
 sub extension
 {
 	my ($cluster, $node) = @_;

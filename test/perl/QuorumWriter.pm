@@ -79,7 +79,7 @@ sub longest_pause
 	return int(1000 * max(map { $times[$_] - $times[ $_ - 1 ] } grep { $times[$_] > $from && $times[ $_ - 1 ] < $to } 1 .. $#times));
 }
 
-# Return the acknowledged ids that are not in the result of the function, which runs a query.
+# Return the IDs of acknowledged rows that are missing from the table.  $ask is a function that runs a query.
 sub missing
 {
 	my ($self, $ask) = @_;

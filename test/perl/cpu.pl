@@ -1,11 +1,11 @@
 # cpu.pl
-#	  Runs a command, and says last how many seconds of a processor it took.
+#	  Run a command, and then print the CPU time that it used, in seconds.
 #
-# Servers leave the program that starts them.  They are inherited here, so that they count, too.
+# This process becomes a subreaper, so that the time of daemonized servers is included.
 #
-# The command gets its own session.  With sched_autogroup_enabled, Linux gives each session an equal share
-# of the CPU, and every PostgreSQL process is a session.  If all test programs shared one, the busy backends
-# of one test would stall the others for seconds.
+# The command gets its own session.  With sched_autogroup_enabled, Linux gives each session an equal share of
+# the CPU, and every PostgreSQL process is a session.  If all test programs shared one, the busy backends of one
+# test would stall the others for seconds.
 #
 # usage: perl cpu.pl COMMAND …
 use strict;

@@ -1,7 +1,7 @@
-# Whose postmaster was killed can be started again, whatever its sessions were doing (H84).
+# Test that all backends exit when the postmaster is killed, so that the server can be restarted (H84).
 #
-# Method: on a leader one session computes without ever waiting, one waits for the quorum, which
-# gets no WAL, and a connection has not said who it is.  Only the postmaster is killed.
+# When the leader's postmaster is killed, one backend is in an endless loop, one is waiting for the quorum to
+# acknowledge a commit, and one has not received a startup packet.
 
 use QuorumTest;
 use IO::Socket::INET;

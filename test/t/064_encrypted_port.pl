@@ -1,7 +1,8 @@
-# A cluster with a format 2 secret: TLS on the quorum port, and one key for each purpose.
+# Test a cluster with a format 2 secret, which enables TLS on the quorum port and derives a separate key for
+# each purpose.
 #
-# The witness holds only its own key, which is good for nothing but its links.  The bytes of the TLS
-# handshake and what travels inside are tested by test/fuzz/fuzz_tls.c.
+# The witness has only its own key, which must be valid only for its quorum connections.  Malformed TLS
+# handshakes and payloads are covered by test/fuzz/fuzz_tls.c.
 
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256);
@@ -46,7 +47,7 @@ $cluster->add_witness($witness);
 $leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT 1 AS id; CREATE ROLE app LOGIN REPLICATION');
 $cluster->wait_for_followers;
 
-# ---- refused on the quorum port ------------------------------------------------------------
+# ---- connections that the quorum port rejects -----------------------------------------------
 
 for my $case ([ 'the secret', $secret ], [ 'the member key', derive($secret, 'member port') ],
 	[ 'the witness key', derive($secret, 'witness port') ])
@@ -62,9 +63,9 @@ $stalled->challenge && $stalled->send_bytes("\x16\x03\x01\x01\x00\x01") || die $
 ok($stalled->is_closed_by_node(30), 'a stalled TLS handshake is closed');
 ok($cluster->seen_within(30, sub { counter('timeouts') > $timeouts }), '... as a timeout');
 
-# ---- purpose keys --------------------------------------------------------------------------
+# ---- each derived key is valid for one purpose only -----------------------------------------
 
-# Return the error, if any, of a trial whose payload is authenticated with this key.
+# Call quorum.settings_trial() as $role with a payload authenticated by $seal, and return the error, if any.
 sub trial_error
 {
 	my ($role, $seal) = @_;
@@ -85,7 +86,7 @@ like(trial_error('app', signed_with(derive($secret, 'trial'))), $refused, "... b
 like(trial_error(undef, signed_with(derive($secret, $_))), $refused, "... nor with the $_ key") for 'witness port', 'ticket';
 like(trial_error(undef, sub { QuorumTicket::seal($_[0], $secret) }), $refused, '... nor encrypted with the secret itself');
 
-# Return why the leader rejects a ticket that is authenticated with this key.
+# Send a proxy authentication ticket signed with the key $with, and return the leader's log of the rejection.
 sub ticket_error
 {
 	my ($with) = @_;
@@ -103,7 +104,8 @@ $leader->safe_psql('postgres', qq{SELECT 'CREATE ROLE $proxy_role' WHERE to_regr
 like(ticket_error(derive($secret, 'ticket')), qr/created for another connection/, 'a ticket with its own key passes authentication');
 like(ticket_error(derive($secret, $_)), qr/not created with/, "... but not with the $_ key") for 'witness port', 'trial';
 
-# A stream proof covers the boot nonces, which a witness knows.  A second secret lets us read them too.
+# The MAC that authenticates a replication connection covers both nodes' boot nonces, which a witness knows.  To
+# read the nonces without TLS, temporarily add a format 1 secret.
 my $plain = 'a second secret, of format 1';
 my %identity;
 for my $node ($leader, $standby)
@@ -119,7 +121,8 @@ for my $node ($leader, $standby)
 	$cluster->reload($node);
 }
 
-# Return why the leader rejects the standby's first stream proof, made again with this key.
+# Replay the standby's first quorum.stream_proof, with its MAC computed from the key $with.  Returns the
+# leader's error message.
 sub proof_error
 {
 	my ($with) = @_;
@@ -156,7 +159,7 @@ for my $case ([ 'a truncated secret', substr($secret, 0, -1), qr/the cluster sec
 
 # ---- a revoked key -------------------------------------------------------------------------
 
-# The servers get a new secret by hand, once in quotes, and the witness does not.
+# Replace the secret manually on the servers, but not on the witness.  One step also tests a quoted secret.
 my $next = 'pgq2-secret:' . '6b' x 32;
 for my $lines ("$secret\n$next", "\"$next\"\n$secret", $next)
 {

@@ -1,8 +1,8 @@
-# Nothing that members send to each other reveals a row, a name or a secret.
+# Test that the traffic between members reveals no rows, names or secrets.
 #
-# A preloaded library records every byte that the servers, the command and their child programs write to
-# a TCP socket, during a join, streaming, a forwarded session, a cancel request, a failover and a rewind.
-# The test's own sessions use Unix sockets.  A cluster made with --no-encrypt is the control.
+# An LD_PRELOAD library records everything that the servers, pg_quorum and their child programs write to TCP
+# sockets during a join, streaming, a forwarded session, a cancel request, a failover and a rewind.  The test's
+# own sessions use Unix sockets.  A cluster created with --no-encrypt is the control.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -55,7 +55,8 @@ sub succeeds
 
 sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) // 0 }
 
-# A session that a standby forwards to the leader, with a statement that the client cancels.
+# Open a session that the standby forwards to the leader, and cancel a statement in it.  Returns the leading
+# bytes of the cancel request, to search for in the recording.
 sub forward_session
 {
 	my ($standby, $leader) = @_;
@@ -71,13 +72,13 @@ sub forward_session
 	return pack('NN', 80877102, $pid);
 }
 
-# Logins with a role, a password and a database that the standby has to ask the leader about.
+# Log in to a standby with a role and a database that it has not replayed yet, so that it must query the leader.
 sub log_in_during_replay_lag
 {
 	my ($standby, $leader, $tls) = @_;
 	my $where = sub {
 		my ($node, $more) = @_;
-		local $ENV{HOME} = $recordings;    # psql must be able to look for certificates there
+		local $ENV{HOME} = $recordings;    # libpq looks for certificates in $HOME
 		return join '', (run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$port{$node}[0] user=fresh password=right dbname=tenant $tls $more",
 			'-c', 'SELECT inet_server_port(), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'))[ 1, 2 ];
 	};
@@ -94,7 +95,7 @@ sub log_in_during_replay_lag
 	return;
 }
 
-# The leader dies with WAL that no other member has, and returns.
+# Kill the leader while it has unreplicated WAL, restart it after the failover, and check that it is rewound.
 sub fail_over_and_rewind
 {
 	my ($old, @others) = @_;
@@ -111,7 +112,7 @@ sub fail_over_and_rewind
 	return;
 }
 
-# Run a cluster of these three nodes, and return the names of the things that its traffic reveals.
+# Run the scenario on a new cluster, and return the kinds of data that appear in clear text in its traffic.
 sub revealed_by
 {
 	my ($nodes, $secret_file, $password_file, @options) = @_;
@@ -144,7 +145,7 @@ sub revealed_by
 	return [ grep { index($traffic, $searched{$_}) >= 0 } sort keys %searched ];
 }
 
-# As after "su": TLS has to work although libpq cannot look into the home directory.
+# TLS must work even if libpq cannot read the home directory, as can happen after "su".
 mkdir "$recordings/home", 0 or die "mkdir: $!";
 local $ENV{HOME} = "$recordings/home";
 

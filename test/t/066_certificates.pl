@@ -1,5 +1,6 @@
-# Certificates and keys of an encrypted cluster: the derived root, what backups and the replication role
-# can see, a certificate for applications only, and the user's own PKI.
+# Test the certificates and keys of an encrypted cluster: the root certificate derived from the secret, keeping
+# keys away from backups and the replication role, a server certificate installed for applications, and a
+# user-managed PKI.
 
 use QuorumTest;
 use Cwd ();
@@ -25,7 +26,7 @@ sub start { return succeeds('pg_ctl', '-D', directory($_[0]), '-l', directory($_
 sub warnings { return ask($_[0], q{SELECT string_agg(what, E'\n') FROM quorum.check() WHERE topic = 'encryption' AND severity <> 'ok'}) // 'no answer' }
 sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state = 'streaming' AND ssl}) // 0 }
 
-# Output and errors of a statement, run as the replication role with the files of node 1.
+# Run $sql as the replication role, with node 1's password and root certificate.  Returns stdout and stderr.
 sub as_member
 {
 	my ($node, $sql, $options) = @_;
@@ -46,7 +47,7 @@ sub certify
 	return;
 }
 
-# ---- the derived root ----------------------------------------------------------------------
+# ---- the root certificate derived from the secret -------------------------------------------
 
 my $secret = 'pgq2-secret:' . unpack 'H*', pack 'C*', 0 .. 31;
 write_file("$work/secret", "$secret\n");
@@ -55,7 +56,7 @@ succeeds('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 is_eventually(sub { streams(1) }, 2, 'with a secret of the user in format 2, all streams use TLS');
 is_eventually(sub { warnings(2) }, '', '... and check has no warning');
 
-# Computed with Python's hmac and integers, following RFC 5869 and FIPS 186-5.
+# The expected public key was computed independently in Python, following RFC 5869 and FIPS 186-5.
 like(succeeds('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr, qr/pub043362c7a1f19be6e5c05e8f960e43173cad59c25cc183708cebfa6f091f621428/, 'the root has the known public key');
 like(succeeds('openssl', 'x509', '-in', key_file(2, 'server.pem'), '-noout', '-dates'), qr/1970 GMT\n.*9999 GMT/, 'a certificate is valid from 1970 to 9999');
 is(scalar keys %{ { map { slurp_file(key_file($_, 'server.pem')) =~ /(-----BEGIN PRIVATE KEY.*)/s, 1 } 1 .. 3 } }, 3, 'each member has its own key');
@@ -85,7 +86,7 @@ start(4);
 is(ask(4, 'SHOW ssl'), 'off', 'it also starts without the library');
 kill_node(4);
 
-# ---- the files follow the secret -----------------------------------------------------------
+# ---- certificates are regenerated when the secret changes -----------------------------------
 
 my $next = 'pgq2-secret:' . 'ab' x 32;
 my $before = slurp_file(key_file(3, 'server.pem'));
@@ -116,7 +117,7 @@ start(3);
 wait_until('n3 streams', sub { streams(leader()) == 2 && as_member(3, 'SELECT 1') eq "1\n" });
 pass('... and works again with a copy of secret and password');
 
-# ---- a certificate for applications only ---------------------------------------------------
+# ---- one member gets its own certificate for applications -----------------------------------
 
 my $old = leader();
 my ($own, $third) = grep { $_ != $old } 1 .. 3;

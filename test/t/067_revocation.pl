@@ -1,5 +1,6 @@
-# Removing a member and rotating the secret end all access that relied on them (rule K9).  The second part follows the
-# manual's procedure for a leaked token.  A role that another library has locked gets no forwarded session either.
+# Test that removing a member or rotating the secret revokes all access that depended on it (rule K9).  The
+# rotation follows the manual's procedure for a leaked token.  Also test that another library's authentication
+# hook can reject a forwarded session.
 
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256 sha256);
@@ -31,7 +32,7 @@ static void guard(Port *port, int status)
 void _PG_init(void) { previous = ClientAuthentication_hook; ClientAuthentication_hook = guard; }
 C
 
-s/lease_duration=\K\d+/5000/ for @settings;    # two voters must keep their leader on a busy machine
+s/lease_duration=\K\d+/5000/ for @settings;    # avoid spurious elections on a busy machine
 succeeds('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--set=shared_preload_libraries=pg_quorum,$guard", "--token-file=$token");
 ask(1, q{CREATE ROLE app LOGIN PASSWORD 'app'; ALTER ROLE app SET quorum.connect_to = leader}) // die;
 succeeds('join', place($_), @settings, "\@$token") for 2, 3;
@@ -48,7 +49,7 @@ sub conninfo
 	return "host=127.0.0.1 port=$port{$number}[0] dbname=postgres user=$user password=$password " . ($more // '');
 }
 
-# The answer or the error of a new session.
+# Open a new session, and return the port of the server that runs it, or the error message.
 sub try_login
 {
 	my (@where) = @_;
@@ -108,7 +109,7 @@ hold("superuser$_", 1, 1, 'quorum_replicator', proof_of($_)) for 2, 3;
 my $unused_proof = proof_of(3);
 my $stream = ask(1, q{SELECT pid FROM pg_stat_replication WHERE application_name = 'quorum_2'});
 
-# n3 does not learn of its removal, and keeps presenting valid proofs and tickets.
+# Suspend n3's quorum worker, so that n3 does not learn of its removal and keeps using its credentials.
 my ($worker) = QuorumProcesses::titled(QuorumProcesses::postmaster_of(directory(3)), QuorumProcesses::worker_title());
 QuorumProcesses::suspend($worker);
 succeeds('remove', 'n3', '-D', directory(1), '--yes');
@@ -172,7 +173,7 @@ my ($procedure) = slurp_file("$FindBin::RealBin/../../docs/security.md") =~ /^##
 my ($terminate, $inspect) = $procedure =~ /```sql\n(.*?)```/sg;
 is(scalar(() = $procedure =~ /^\d\. Run `pg_quorum rotate`/mg), 2, 'the procedure has two rotations');
 
-# On a standby, the command itself depends on a proof and on the password.
+# Rotate from a standby, where the command's own connection to the leader uses the credentials being replaced.
 is(succeeds('rotate', '-D', directory(2), '--yes'),
 	"every member accepts the new credentials\nthe new credentials are in use\nthe old credentials are revoked\n", 'the first rotation');
 is_eventually(sub { sessions_on(1) }, 'direct intruder', '... ends the sessions of the old password, proofs and tickets on the leader');

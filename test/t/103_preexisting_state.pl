@@ -1,5 +1,5 @@
-# Servers and hosts that have lived: what people give to initdb and pg_basebackup, what a restore and
-# a former member leave behind, and a backup that a tool has restored already.
+# Test "init" and "join" with options for initdb and pg_basebackup, with files left by a restore or a former
+# member, and with a backup that another tool has already restored.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -23,7 +23,7 @@ sub refused
 	like($err, $message, "$what is refused for its own reason");
 }
 
-# The superuser of n1 is "dba", whatever the user of the operating system is called.
+# Run statements on n1 as its superuser "dba", whose name differs from that of the operating system user.
 sub as_dba
 {
 	my (@statements) = @_;
@@ -32,7 +32,7 @@ sub as_dba
 	return $rc == 0 ? $out : diag($err);
 }
 
-# ---- a new server as people want it --------------------------------------------------------
+# ---- init passes options to initdb ----------------------------------------------------------
 
 refused('an option of initdb without --initdb', qr/--locale=C applies only to a new server/, 'init', place(1), '--locale=C');
 works('init', 'init', '--initdb', '-U', 'dba', place(1), @settings, '--locale=C', '--encoding=UTF8', '--wal-segsize=1', "--waldir=$wal.1", "--log=$base/log/",
@@ -44,7 +44,7 @@ is(as_dba("SELECT pg_current_logfile() ~ '^$base/log/postgresql-...\.log\$'"), '
 mkdir "$space.1";
 as_dba("CREATE TABLESPACE fast LOCATION '$space.1'", 'CREATE TABLE t (n int) TABLESPACE fast', 'INSERT INTO t VALUES (1)');
 
-# ---- a copy, with the other member's tablespace on the same host ------------------------------
+# ---- join, with the leader's tablespace on the same host ------------------------------------
 
 my @join = ('join', place(2), @settings, "\@$token");
 like((run_it('pg_quorum', @join, map { "--tablespace-mapping=/old$_=/new$_" } 1 .. 33))[2], qr/too many command-line options/, 'join rejects the 33rd --tablespace-mapping');
@@ -99,12 +99,12 @@ is(readlink(directory(2) . '/pg_wal'), "$wal.2", '... has its WAL where it was t
 	chmod 0755, $parent;
 }
 
-# ---- it leaves, and joins anew ------------------------------------------------------------------
+# ---- a removed member joins again -----------------------------------------------------------
 
 works('remove', 'remove', 'n2', '-D', directory(1), '--yes');
 run_it('pg_ctl', '-D', directory(2), '-m', 'immediate', '-w', 'stop');
 system('rm', '-rf', "$space.2.before-join");
-splice @join, -3, 1;    # the directory of the WAL is known from the old data
+splice @join, -3, 1;    # omit --waldir, which join must infer from the old data directory
 works('a former member joins anew', @join, '--overwrite');
 is(readlink(directory(2) . '/pg_wal'), "$wal.2", '... with its WAL where it was');
 is(readlink(directory(2) . '.before-join/pg_wal'), "$wal.2.before-join", '... and the old WAL is that of the old data');
@@ -115,7 +115,8 @@ ok(scalar(grep { /^0/ } slurp_dir("$wal.2.before-join")), '... and is whole');
 my @restored = ('join', place(3), @settings, '--restored', "\@$token");
 refused('no backup', qr/there is no backup in/, @restored);
 
-# The cluster has a past of more segments than are read ahead, and the leader has not kept what the backup begins with.
+# Write more WAL segments than a member prefetches from the archive.  The backup's first segment is then moved
+# from the leader's pg_wal to the archive.
 as_dba(q{SELECT count(pg_logical_emit_message(true, 'a', repeat('past', 250000))) FROM generate_series(1, 70)});
 $ENV{PGPASSFILE} = directory(1) . '/pgsql_tmp.quorum/pgpass';
 my ($rc, $out, $err) = run_it('pg_basebackup', '-D', directory(3), '-X', 'none', '-c', 'fast', '-h', '127.0.0.1', '-p', $port{1}[0], '-U', 'quorum_replicator',
@@ -124,7 +125,7 @@ delete $ENV{PGPASSFILE};
 is($rc, 0, 'a backup') or diag($err);
 mkdir "$base/archive";
 my ($first) = slurp_file(directory(3) . '/backup_label') =~ /START WAL LOCATION.*file ([0-9A-F]{24})/;
-as_dba('SELECT pg_switch_wal()', q{SELECT pg_logical_emit_message(true, 'a', '')});    # the commit waits until n2 has that segment
+as_dba('SELECT pg_switch_wal()', q{SELECT pg_logical_emit_message(true, 'a', '')});    # wait for n2 to flush the segment
 rename "$wal.1/$first", "$base/archive/$first" or die "$first: $!\n";
 append_to_file(directory(3) . '/postgresql.auto.conf', "recovery_target_time = '2026-01-27 13:30:00+01'\nrestore_command = 'false'\nquorum.replay_delay = '6h'\n");
 append_to_file(directory(3) . '/recovery.signal', '');

@@ -1,8 +1,8 @@
-# Files that people type, or that Windows writes: with a byte order mark, in UTF-16, with quotes and
-# capitals.  They mean the same as clean ones.
+# Test that secret files and witness.conf may have a byte order mark (BOM), UTF-16 encoding, quotes or uppercase
+# setting names.
 #
-# The secret is the delicate one: release 1.0 takes a mark for a part of it.  So a node proves what it
-# sends with the bytes of its file, as 1.0 does, and accepts whatever writing another node has.
+# Release 1.0 treats a BOM as part of the secret.  For compatibility, a node computes its own MACs with the BOM
+# included, and accepts MACs for any encoding of the secret.
 
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256);
@@ -14,7 +14,7 @@ use Time::HiRes qw(time usleep);
 
 sub utf16 { return "\xff\xfe" . encode('UTF-16LE', $_[0]); }
 
-# ---- three writings of one secret ---------------------------------------------------------------
+# ---- three encodings of the same secret -----------------------------------------------------
 
 my $cluster = QuorumCluster->new('typed', nodes => 3, encrypt => 0);    # the test reads the handshake
 my ($leader, $second, $third) = ($cluster->leader, $cluster->followers);
@@ -29,9 +29,9 @@ $cluster->wait_for_followers;
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (1)');
 pass('nodes whose files differ in their writing work together');
 
-# ---- what a node of release 1.0 sees -----------------------------------------------------------------
+# ---- compatibility with release 1.0 ---------------------------------------------------------
 
-# The test takes the place of the third node, and reads who comes with which proof.
+# Listen on the third node's quorum port, and check which form of the secret each peer uses for its Hello MAC.
 $third->stop('fast');
 my $listener = IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $third->{quorum_port}, Listen => 20, ReuseAddr => 1) or die "listen: $!";
 my %proof;

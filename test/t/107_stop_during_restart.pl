@@ -1,8 +1,9 @@
-# Who stops a server while it restarts in place, right after a switchover for example, stops it at once.
+# Test that a shutdown request during a restart in place (the postmaster re-executing itself, as after a
+# switchover) stops the server before the exec.
 #
-# The next life would obey as well, but replaces its lock file first: pg_ctl may take the instant without
-# one for the end, and a start that follows fails.  A library holds the old life up where it has blocked
-# all signals, until the stop has been asked for.
+# The new postmaster would also shut down, but it first replaces postmaster.pid.  pg_ctl could mistake the
+# missing file for a completed shutdown, and a subsequent start would fail.  An LD_PRELOAD library holds the old
+# postmaster, with all signals blocked, until the request has been sent.
 
 use QuorumTest;
 use QuorumPreload;

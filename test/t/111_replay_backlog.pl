@@ -1,4 +1,5 @@
-# The next leader is the member that is ready first (E15, E18, T11), and its promotion keeps the recycled WAL segments.
+# Test that switchovers and elections prefer a standby without a replay backlog (E15, E18, T11), and that
+# promotion keeps the recycled WAL segments.
 
 use QuorumTest;
 use File::Copy qw(copy);

@@ -1,6 +1,8 @@
-# Alerts of docs/runbook.md, caused on servers: the alert fires, the command of the page is typed as it stands there, what
-# it prints leads to the fix, and the cluster is healthy again.  QuorumMemberDiverged fires in 200, QuorumArchiveIncomplete
-# in 223, QuorumSlotLow and QuorumArchiveFillsDisk in 400.
+# Test the procedures of docs/runbook.md.  For each alert, cause the problem, check that the alert fires, run
+# the documented command, and check that its output leads to the fix.
+#
+# Other tests cover QuorumMemberDiverged (200), QuorumArchiveIncomplete (223), and QuorumSlotLow and
+# QuorumArchiveFillsDisk (400).
 
 use QuorumTest;
 use FindBin;
@@ -19,7 +21,7 @@ sub own { my ($number) = @_; return (place($number), "--http=127.0.0.1:$http{$nu
 sub start { my ($number) = @_; return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', '-w', 'start') }
 sub stop { my ($number) = @_; return run_it('pg_ctl', '-D', directory($number), '-w', '-m', 'fast', 'stop') }
 
-# Does that alert fire for what these members show now?
+# Scrape /metrics from the given members (default: n1 to n3), and return whether the alert fires.
 sub is_firing
 {
 	my ($alert, @numbers) = @_;
@@ -30,7 +32,7 @@ sub is_firing
 }
 sub alert { my ($alert, @numbers) = @_; return sure("$alert fires", sub { is_firing($alert, @numbers) }) }
 
-# What the page says to type, on the host of that member.
+# Run the runbook's command for an alert against a member, and return the output.
 sub typed
 {
 	my ($alert, $number) = @_;
@@ -58,7 +60,8 @@ cmp_ok($alerts, '>', 10, "the page has a command for $alerts alerts");
 
 # ---- a password that is wrong on one host --------------------------------------------------------------
 
-# A server looks when its page is read first, and then once a minute: so these two come before the others.
+# A server runs quorum.check() at the first scrape and then only once a minute.  Test the two alerts that depend
+# on it first, to avoid waiting.
 my $leader = leader();
 my ($other, $third) = grep { $_ != $leader } 1 .. 3;
 my $file = '/pgsql_tmp.quorum/pgpass';
@@ -70,7 +73,7 @@ sure('... the command names the member and the file', sub { typed('QuorumCheckEr
 write_password(slurp_file(directory($third) . $file));
 sure('... and has no failure when the file is copied from another member', sub { typed('QuorumCheckError', $leader) =~ /^0 failures/m });
 
-# ---- a pause that somebody has forgotten ---------------------------------------------------------
+# ---- automatic failover is left paused ------------------------------------------------------
 
 run_it('pg_quorum', 'pause', '-D', directory($leader));
 alert('QuorumCheckWarning', $leader, $third);
@@ -79,9 +82,9 @@ alert('QuorumPaused');
 like(typed('QuorumPaused', $third), qr/^automatic failover is on again$/m, '... one command ends it');
 healthy('QuorumPaused');
 
-# ---- a check that does not run any more ----------------------------------------------------------
+# ---- the periodic check has stopped ---------------------------------------------------------
 
-# As if nothing had come for ten minutes since the page was read.
+# Evaluate the alert as if the metrics had not changed for ten minutes.
 {
 	ok(!is_firing('QuorumCheckStopped'), 'QuorumCheckStopped does not fire while checks run');
 	local $QuorumAlerts::later = 610;
@@ -90,7 +93,7 @@ healthy('QuorumPaused');
 	like(typed('QuorumCheckStopped', $leader), qr/^ logical replication launcher +\| +1$/m, '... the command counts background workers');
 }
 
-# ---- a server that is down, then two ---------------------------------------------------------------
+# ---- one server is down, then two -----------------------------------------------------------
 
 stop($third);
 alert('QuorumVoterLost');
@@ -112,7 +115,7 @@ my $late = $third;
 my ($make_late) = log_of($third) =~ /this server replays its WAL without delay, although quorum.replay_delay is set\n.*Only a learner can be a delayed standby\.\n.*HINT:  Run "(.+)", and restart this server\.$/m;
 ok(defined $make_late, 'a voter that is told to be late says what to type') or diag(log_of($third));
 
-# ---- replay that somebody has paused -------------------------------------------------------------------
+# ---- WAL replay is paused -------------------------------------------------------------------
 
 $leader = leader();
 ($other, $third) = grep { $_ != $leader } 1 .. 3;
@@ -123,7 +126,7 @@ like(typed('QuorumMemberBehind', $other), qr/pg_wal_replay_resume\(\)/, '... the
 ask($other, 'SELECT pg_wal_replay_resume()');
 healthy('QuorumMemberBehind');
 
-# ---- an archive that takes nothing -----------------------------------------------------------------------
+# ---- archive_command fails ------------------------------------------------------------------
 
 sub archive { my ($command) = @_; ask($leader, "ALTER SYSTEM SET archive_command = '$command'"); ask($leader, 'SELECT pg_reload_conf()'); return }
 archive('false');
@@ -133,9 +136,10 @@ like(typed('QuorumArchiveFails', $other), qr/^(?:FAIL|WARN) .*archive/m, '... th
 archive('true');
 sure('... until the archive works', sub { typed('QuorumArchiveFails', $other) !~ /WAL archiving fails for/ });
 
-# ---- changes of the leader ---------------------------------------------------------------------------------
+# ---- frequent elections ---------------------------------------------------------------------
 
-# Members count from 0 when they have restarted, which Prometheus has to see.
+# Return the leader's count of unplanned elections.  The scrape also lets increase() see counters that a restart
+# has reset.
 sub unplanned { is_firing('QuorumManyElections'); return join ' ', $scrapes[-1]{ 'n' . leader() } =~ /^pg_quorum_unplanned_elections_won_total (\d+)$/m }
 run_it('pg_quorum', 'switchover', '-D', directory(leader()));
 healthy('a switchover');
@@ -151,7 +155,7 @@ sure('QuorumManyElections fires', sub {
 sure('... the command tells why', sub { typed('QuorumManyElections', $third) =~ / n\d +leader_lost / });
 healthy('QuorumManyElections');
 
-# ---- a voter that was told to be late ------------------------------------------------------------------------
+# ---- a voter with quorum.replay_delay set ---------------------------------------------------
 
 run_it('pg_quorum', 'switchover', '-D', directory($late)) if leader() == $late;
 sure('the hint of its log can be typed', sub { (run_it('sh', '-c', $make_late))[0] == 0 });
@@ -159,7 +163,7 @@ stop($late);
 start($late);
 sure('... and it replays its WAL late', sub { (run_it('pg_quorum', 'status', '-D', directory(leader())))[1] =~ /^ n$late .* late/m });
 
-# ---- another cluster in the same job -------------------------------------------------------------------------
+# ---- two clusters in one Prometheus job -----------------------------------------------------
 
 is((run_it('pg_quorum', 'init', '--initdb', own(4), "--token-file=$token.other"))[0], 0, 'another cluster');
 alert('QuorumTwoPrimaries', 1 .. 4);

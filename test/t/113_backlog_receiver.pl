@@ -36,7 +36,7 @@ sub switch_point
 	return (slurp_file($history) =~ /^\d+\t(\S+)/mg)[-1];
 }
 
-# Where the lagging member's latest stream from the leader has started.
+# Return the LSN in the lagging member's latest START_REPLICATION command.
 sub stream_start
 {
 	my $slot = $leader->safe_psql('postgres', "SELECT slot_name FROM quorum.replication WHERE node = '$lagging->{quorum_name}'");
@@ -61,7 +61,8 @@ restart_old_leader();
 
 # ---- three leaders during one backlog ----
 
-# The failover ends the pause.  Recovery is then held in pg_wal, and knows one new timeline at most.
+# The failover resumes the paused replay.  hold_replay() then blocks recovery while it reads from pg_wal, when
+# it has seen at most one new timeline.
 hold_replay($cluster, $lagging, 2_500_000);
 $lagging->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 write_segments($leader, 3);
@@ -101,7 +102,7 @@ is($cluster->wait_for_leader, $lagging, 'then it leads');
 $cluster->start($leader);
 is_on_all_members($cluster, '... with every acknowledged row');
 
-# ---- the return of the walreceiver under load ----
+# ---- the walreceiver takes over again under load --------------------------------------------
 
 $leader = $lagging;
 ($lagging) = $cluster->followers;

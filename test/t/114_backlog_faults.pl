@@ -80,7 +80,8 @@ sub damage
 	close($wal) or die "$path: $!\n";
 }
 
-# The lagging member has lost WAL that only $leader has, too.  $leader is down, and $absent never got it.
+# Check that the lagging member detects its loss of WAL, and that all rows exist once $leader is restarted.  On
+# entry, $leader is down and has the only other copy of that WAL; $absent never received it.
 sub is_unavailable_until_leader_returns
 {
 	my ($absent, $name) = @_;
@@ -149,8 +150,8 @@ $cluster->kill_all($leader);
 release_replay($lagging);
 is_unavailable_until_leader_returns($old, 'damage in the backlog of an elected member');
 
-# Recovery must open the new timeline's copy of the segment, so it is held in an earlier one.
-# The damage is in this message, which precedes the switch point however much the new leader writes.
+# Block replay in an earlier segment, so that recovery later opens the new timeline's copy of this one.  Corrupt
+# the large message, which precedes the switch point however much the new leader writes.
 create_backlog(2);
 $leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
 $position = lsn_number($leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 200000))}));

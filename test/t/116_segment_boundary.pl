@@ -1,5 +1,6 @@
-# PostgreSQL's backup tools follow a switchover.  A failover right after a WAL switch ends the timeline at a segment boundary:
-# members and slots follow it, and the tools continue after the steps that docs/backup.md describes.
+# Test timeline switches at a WAL segment boundary, which occur when the leader fails right after
+# pg_switch_wal().  Members and slots must follow the new timeline.  pg_receivewal and incremental backups must
+# continue after the workarounds in docs/backup.md, and must need none after a switchover.
 
 use QuorumTest;
 use QuorumBacklog;
@@ -114,7 +115,8 @@ is($cluster->ask($leader, q{SELECT count(*) FROM pg_logical_slot_get_changes('su
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('sub')});
 is_on_all_members($cluster, '... and all members follow that timeline');
 
-# A release of PostgreSQL without these two defects needs neither step.
+# Because of PostgreSQL bugs, pg_receivewal and incremental backups may fail at the boundary.  Test the
+# documented workarounds, but also accept a PostgreSQL version that does not need them.
 my ($tli, $begin) = timeline();
 my $first_segment = sprintf '%08X%08X%08X', $tli, $begin >> 32, ($begin & 0xFFFFFFFF) / $segment_size;
 if (!receive_wal())
@@ -146,7 +148,7 @@ like(diverge_and_rejoin(), qr/rewound/, 'so is one that diverges right after a W
 note 'the fork point is at a boundary' if timeline_begins_at_boundary();
 is_on_all_members($cluster, '... and has all rows');
 
-# A delayed standby replays a record when it has the next one.
+# Keep writing WAL, because a delayed standby replays a record only after the next one has arrived.
 my $rows = $leader->safe_psql('postgres', 'SELECT count(*) FROM t');
 ok($cluster->seen_within(30, sub {
 	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', 'x')});

@@ -1,11 +1,12 @@
-# The command drops no input silently, accepts PostgreSQL's units, and continues from what an earlier run has left.
+# Test the input handling of the pg_quorum command: it must not ignore input silently, must accept PostgreSQL's
+# units, and must be able to resume an interrupted run.
 
 use QuorumTest;
 use QuorumAdvice;
 use QuorumByCommand;
 use QuorumProcesses;
 
-# The exit code and the output of a run.
+# Run pg_quorum, and return its exit code and output as one string.
 sub command
 {
 	my ($rc, $out, $err) = run_it('pg_quorum', @_);
@@ -67,7 +68,7 @@ system_or_bail('initdb', '-N', '-A', 'trust', '--wal-segsize=1', @n1);
 append_to_file(directory(1) . '/postgresql.conf', "port = $port{1}[0]\nunix_socket_directories = '$sockets'\n");
 system_or_bail('pg_ctl', 'start', @n1, '-l', directory(1) . '/server.log');
 
-# A process that does not exit holds up the shutdown.
+# Suspend the WAL writer, so that the shutdown hangs.
 my $stuck = ask(1, q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'});
 QuorumProcesses::suspend($stuck);
 my $output = '';

@@ -1,5 +1,5 @@
-# What the command prints when a member rejects its login: nothing for a restart, one warning for a
-# lasting failure, and a problem in the status.  Only damaged catalogs justify a clone.
+# Test what pg_quorum prints when a member rejects its login: no warning during a restart, a single warning for
+# a persistent failure, and a problem in "status".  It may suggest a clone only for corrupt catalogs.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -64,7 +64,7 @@ like($output, qr/n1 +leader/, 'status reaches a server that has started between 
 unlike($output, qr/Unix socket is used/, '... without a warning about the first attempt');
 unlike($output, qr/immediate shutdown/, '... or about the shutdown');
 
-# Without arguments, this command only shows the last rolling restart.  It surveys the cluster twice.
+# Without arguments, "pg_quorum restart" only shows the last rolling restart.  It connects to the members twice.
 $output = output_with_fault(1, 'locked_out', 'restart');
 is(scalar(() = $output =~ /Unix socket is used instead: .*locked out/g), 1, 'a lasting failure is reported once') or diag($output);
 like($output, qr/WARNING: .*some other warning/, 'other warnings of the server are shown');

@@ -1,5 +1,5 @@
-# What is installed works without the directory of the build, also where the path of PostgreSQL has a blank:
-# the unit of the witness names its program as systemd reads it, and the programs name the libpq there.
+# Test that installed files do not refer to the build directory, even if PostgreSQL's path contains spaces.  The
+# witness's systemd unit must quote its program correctly, and the rpath must point to PostgreSQL's libpq.
 
 use QuorumTest;
 use Cwd ();
@@ -11,7 +11,7 @@ my $base = Cwd::realpath(PostgreSQL::Test::Utils::tempdir());
 my $top = "$FindBin::RealBin/../..";
 my %at = map { $_ => (run_it('pg_config', "--$_"))[1] =~ s/\n//r } qw(bindir includedir pkglibdir sharedir);
 
-# An installation that was moved.  pg_config finds what has the same way from it as before.
+# Create a relocated installation.  Keep the relative layout, from which pg_config derives its paths.
 my $prefix = $at{bindir};
 $prefix = dirname($prefix) while index($at{includedir}, "$prefix/") != 0;
 my $moved = "$base/it's my PostgreSQL";

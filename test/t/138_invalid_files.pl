@@ -1,7 +1,7 @@
-# Configuration files that somebody has spoiled, on every node, stop no server that runs (H242).
+# Test that invalid configuration files do not bring down a running member (H242).
 #
-# PostgreSQL reads them again when it restarts, and ends over what a reload leaves out.  A leader that
-# loses its term restarts in place, when nobody looks: it goes on with the settings that are in force.
+# Errors that a reload ignores are fatal at server start.  A leader that loses its term restarts automatically
+# as a standby, so it must continue with its current settings if the files are invalid.
 
 use QuorumTest;
 
@@ -33,7 +33,7 @@ sub switch_over
 	return $old;
 }
 
-# ---- a file that the server may not read ----------------------------------------------------------
+# ---- an unreadable postgresql.auto.conf -----------------------------------------------------
 
 {
 	my ($node) = $cluster->followers;
@@ -49,7 +49,7 @@ sub switch_over
 	$node->reload;
 }
 
-# ---- a planned change of the leader, and the way back -------------------------------------------
+# ---- two switchovers with each kind of invalid configuration --------------------------------
 
 for my $case (
 	[ 'a line of pg_hba.conf that cannot be used', 'pg_hba.conf', "host all all 10.0.0.0/24 scram\n", qr/line \d+ of pg_hba\.conf/ ],
@@ -82,7 +82,8 @@ for my $case (
 	}
 	if (($name // '') eq 'postgresql.auto.conf')
 	{
-		# The WAL says it to the startup process of each standby, and the leader hears it behind its commit.
+		# Cluster-wide changes must work despite the syntax error.  A standby applies them in its startup
+		# process, and the leader after the commit.
 		my $leader = $cluster->leader;
 		my ($standby) = $cluster->followers;
 		ok(defined $cluster->ask($leader, "SELECT quorum.hba_add('host all all 10.9.0.0/16 scram-sha-256')"), "$what: a common access rule is added") or diag($cluster->{last_error});
@@ -109,7 +110,7 @@ like($cluster->log_since($open, $from{ $open->{quorum_name} }), qr/the mode of t
 chmod 0700, $_->data_dir for $cluster->nodes;
 is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time") for $cluster->nodes;
 
-# ---- the history of a leader of which no WAL has come ---------------------------------------------
+# ---- a history file for a timeline whose WAL never arrived ----------------------------------
 
 {
 	my ($node) = $cluster->followers;
@@ -129,7 +130,7 @@ is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} h
 	put($hba, $text);
 }
 
-# ---- wal_level is lowered, and a slot was forgotten ------------------------------------------------
+# ---- wal_level is lowered while a logical slot exists ---------------------------------------
 
 SKIP:
 {
@@ -171,7 +172,7 @@ SKIP:
 	is_eventually(sub { $cluster->ask($leader, $told . ($term // 0)) }, 'gate_closed lease_lapsed resigned', 'a leader that loses its lease keeps the reason');
 	is($cluster->postmaster_pid($leader), $postmaster, '... and its postmaster');
 
-	# It may have written WAL that the frozen standbys did not receive, and a rewind needs a valid file.
+	# Repair pg_hba.conf.  The old leader may have unreplicated WAL, and a rewind needs a valid configuration.
 	put($hba, $text);
 	$cluster->wait_for_followers;
 }

@@ -1,4 +1,5 @@
-# With quorum.automatic_failover = off, only the last leader or a member that an operator asks becomes the leader (E16, E17).
+# Test quorum.automatic_failover = off: only the previous leader, or a member chosen with "pg_quorum failover",
+# may be elected (E16, E17).
 
 use QuorumTest;
 use QuorumAdvice;
@@ -91,7 +92,7 @@ wait_until('the election of the last leader', sub { (ask(1, 'SELECT role FROM qu
 wait_until_healthy(1);
 is(leader(), 1, 'the last leader leads again');
 
-# ---- a planned stop hands nothing over, and the operator elects ----
+# ---- after a clean shutdown, the operator chooses the leader --------------------------------
 
 ask(1, 'INSERT INTO t VALUES (2)');
 run_it('pg_ctl', 'stop', '-D', directory(1), '-m', 'fast');

@@ -1,11 +1,10 @@
-# A server joins while one transaction with many subtransactions runs, as batches with an exception block for each row
-# make them.  PostgreSQL answers no queries on a standby that starts meanwhile.  It is a voter all the same: commits
-# count on it, and it can take over.
+# Test a join while a transaction with overflowed subtransactions is open on the leader.  The new standby cannot
+# accept queries until that transaction ends, but it must acknowledge commits and be able to become the leader.
 
 use QuorumTest;
 use QuorumByCommand;
 
-# More than the 64 that PostgreSQL keeps in shared memory for each session.
+# Create 100 subtransactions, which overflows the cache of 64 in PGPROC.
 my $batch = 'BEGIN; DO $$ BEGIN FOR i IN 1 .. 100 LOOP BEGIN INSERT INTO b VALUES (i); EXCEPTION WHEN OTHERS THEN NULL; END; END LOOP; END $$;';
 my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), '--allow=127.0.0.1/32', "--token-file=$token", @settings);
 is($rc, 0, 'a cluster of one') or BAIL_OUT("$out$err");
@@ -28,7 +27,7 @@ wait_until('the new member streams', sub { (ask(1, q{SELECT count(*) FROM quorum
 kill_node(2);
 ok(defined ask(1, 'INSERT INTO t VALUES (1)'), 'without the second member commits count on the new one');
 
-# Who comes back lacks that row, so only the new member can win.
+# n2 was down when the last row was committed, so only n3 can win the election.
 kill_node(1);
 run_it('pg_ctl', '-D', directory(2), '-l', directory(2) . '/server.log', '-W', 'start');
 is(leader(1), 3, 'the new member takes over when the leader is lost');

@@ -88,7 +88,7 @@ works('the delayed standby', uninstall(4, '--yes'));
 is(ask(4, 'SHOW recovery_min_apply_delay'), '1h', '... keeps its delay');
 is(members(), 'n1 n2 n3 n5', '... and removes only itself');
 
-# This standby runs only because the library raises the setting.
+# Set a value below the primary's.  pg_quorum compensates for this, but a plain standby would not start with it.
 ask(2, 'ALTER SYSTEM SET max_locks_per_transaction = 32');
 works('a voter', uninstall(2, '--yes'));
 is(members(), 'n1', '... first removes the absent voter and the witness');
@@ -97,7 +97,7 @@ is(slots(2), '', '... and keeps no slot');
 
 # ---- the leader, with an interruption ------------------------------------------------------
 
-# The restart fails.  The file standby.signal is what a crash just before the restart would leave.
+# Make the restart during uninstall fail.  Then add standby.signal, which a crash just before it would leave.
 ask(1, q(ALTER SYSTEM SET ssl_ca_file = 'missing.crt'));
 refused('the leader does not start again', 'run the command again', uninstall(1, '--yes'));
 append_to_file(directory(1) . '/postgresql.auto.conf', "ssl_ca_file = ''\n");
@@ -154,7 +154,8 @@ like(join(' ', command(@init)), qr/^0 .*Patroni is not running on this host, so 
 works('a plain standby joins with its data', command('join', '-D', directory(2), '--name=n2', "--address=127.0.0.1:$port{2}[1]", '--restored', "\@$token"));
 ok(-e directory(2) . '/server.pem' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
 
-# The WAL writer then flushes full pages at once, and the last one only after the standby's removal.
+# With these settings the WAL writer flushes full pages at once, but delays the last partial page until after
+# the standby has been removed.
 ask(1, $_) for q(ALTER SYSTEM SET wal_writer_delay = '10s'), 'ALTER SYSTEM SET wal_writer_flush_after = 0', 'SELECT pg_reload_conf()';
 works('the leader with --remove-standbys', uninstall(1, '--remove-standbys', '--yes'));
 is(slots(1) . remains(1) . ask(1, q(SELECT count(*) FROM pg_roles WHERE rolname ~ 'quorum')), '0', '... leaves no slot, file or role');

@@ -1,8 +1,8 @@
-# The migration from Patroni of docs/migrate.md and the way back, with a real Patroni and etcd, while
-# a client writes.
+# Test the migration from Patroni and back (docs/migrate.md) with a real Patroni and etcd, while a client
+# writes.
 #
-# LONG=1 adds the way back from the middle of the migration, and a Patroni that is resumed afterwards.
-# COMPARE_PAUSES=1 ("make patroni-migration") asserts that the migration pauses writes no longer than
+# LONG=1 also tests rolling back a partial migration, and resuming Patroni after the migration.
+# COMPARE_PAUSES=1 ("make patroni-migration") asserts that the migration interrupts writes no longer than
 # Patroni's own switchover.
 
 use QuorumTest;
@@ -19,13 +19,13 @@ plan skip_all => 'Patroni or etcd is not installed: PATRONI=1 test/install-deps.
 
 my $page = QuorumPage->new('migrate.md') // plan skip_all => 'docs/migrate.md is not beside the tests';
 
-delete $ENV{PGAPPNAME};    # Patroni's sessions are recognized by their name
+delete $ENV{PGAPPNAME};    # Patroni's sessions are recognized by application_name
 
 my $base = PostgreSQL::Test::Utils::tempdir();
 my $superuser = getpwuid $<;
 my $preloads = 0;
 local $ENV{PATRONICTL_CONFIG_FILE} = "$base/1.yml";
-my %process;    # etcd, and the Patroni of each server
+my %process;    # IPC::Run handles of etcd and the Patroni processes
 
 sub start_process
 {
@@ -114,7 +114,7 @@ my ($reload, $restart, $switchover) = $page->block('patronictl reload');
 my ($pause, @disable_standbys) = $page->block('patronictl pause');
 my ($disable_primary) = $page->block('alpha$ sudo systemctl');
 
-# Wait until the Patronis of these servers have each finished two more cycles, and so have saved their state.
+# Wait until Patroni has run two more HA cycles on each of these servers, and has therefore saved its state.
 sub wait_for_cycles
 {
 	for my $number (@_)
@@ -159,7 +159,7 @@ sub check_rows
 	return time();
 }
 
-# Returns how long writes paused, in milliseconds.
+# Perform a switchover with Patroni, and return how long writes were interrupted, in milliseconds.
 sub patroni_switchover
 {
 	my $from = check_rows("before Patroni's switchover");
@@ -171,7 +171,8 @@ sub patroni_switchover
 	return $writer->longest_pause($from, check_rows("after Patroni's switchover"));
 }
 
-# Patroni's rolling restart.  The switchover restarts the old primary.
+# Preload pg_quorum through a rolling restart by Patroni, whose switchover restarts the old primary.  Returns
+# how long writes were interrupted, in milliseconds.
 sub preload_library
 {
 	$preloads = 1;
@@ -301,7 +302,7 @@ if ($ENV{LONG})
 	wait_for_cluster();
 }
 
-# ---- the way back --------------------------------------------------------------------------
+# ---- migration back to Patroni --------------------------------------------------------------
 
 works("switchover to Patroni's last leader", command('switchover', '-D', directory($primary), "--to=n$former"));
 $primary = $former;

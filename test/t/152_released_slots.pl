@@ -1,5 +1,6 @@
-# A rolling update from release 1.3 while its leader has a logical slot.  From PostgreSQL 17 on, the consumer
-# misses nothing.  Before, the commands refuse to replace that leader until the operator accepts the loss.
+# Test a rolling update from release 1.3 while the leader has a logical slot.  On PostgreSQL 17 and later, the
+# consumer must miss no change.  On older versions, the commands must refuse to replace that leader until the
+# operator accepts the loss of the slot.
 
 use QuorumTest;
 use FindBin;
@@ -33,7 +34,7 @@ sub consume
 	return;
 }
 
-# A failover may repeat rows.
+# Check that the consumer has received every row.  Duplicates are allowed, since a failover may resend changes.
 sub has_all_rows
 {
 	my ($name) = @_;
@@ -43,7 +44,8 @@ sub has_all_rows
 	return is(join(' ', grep { !$seen{$_}++ } @received), join(' ', 1 .. $written), $name);
 }
 
-# PostgreSQL's synchronization completes a copy only after the slot has advanced.
+# Wait until every standby has a persistent copy of the slot.  Keep advancing the slot meanwhile, because
+# PostgreSQL's slot synchronization needs that to finish.
 sub standbys_get_copies
 {
 	return $cluster->seen_within(120, sub {
@@ -55,7 +57,7 @@ sub standbys_get_copies
 	});
 }
 
-# The exit code and the output of a pg_quorum command.
+# Run pg_quorum against the leader, and return its exit code and output as one string.
 sub command
 {
 	IPC::Run::run([ 'pg_quorum', @_, '-d', $leader->connstr('postgres') ], '<', \'', '>&', \my $output, IPC::Run::timeout(120));

@@ -16,7 +16,8 @@ my $output = PostgreSQL::Test::Utils::tempdir() . '/changes';
 
 sub streamed { return -e $output ? PostgreSQL::Test::Utils::slurp_file($output) : '' }
 
-# Wait until the process waits for the quorum.  Returns false if $finished becomes true instead.
+# Wait until the backend matching $which is blocked on the quorum.  Returns false if $finished becomes true
+# first.
 sub waits
 {
 	my ($node, $which, $finished) = @_;
@@ -55,9 +56,9 @@ $cluster->wait_until('the first row', sub { streamed() =~ /id\[integer\]:1/ });
 my @member_senders = split /\n/, $cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'});
 my $writer = $cluster->session($leader);
 
-# PostgreSQL has no decoding function for the record of setval(), but it advances the position.  It
-# must be the first record that no quorum has, or the walsender would stop before it in any case.
-# The first call therefore sets the hint bits in the catalogs, and its commit replicates all WAL.
+# The WAL record of setval() has no decoding callback, but still advances the walsender's position.  To test
+# this, it must be the first record that the quorum has not flushed.  So call setval() once beforehand: that
+# sets the catalog hint bits, and its commit replicates all earlier WAL.
 my $setval = "SELECT pg_current_wal_insert_lsn(), setval('s', 5)";
 $cluster->postpone_background_wal($leader);
 $writer->ask($setval, 60) // die $writer->error;
