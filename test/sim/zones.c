@@ -2,7 +2,7 @@
  * zones.c
  *	  Assign nodes to zones, inject failures of entire zones, and check the sync set.
  *
- *	Y10→The leader removes no more members from the sync set than necessary.
+ *	Y10	The leader removes no more members from the sync set than necessary.
  *		test/core/test_zones.c shows that each commit then reaches two zones, if two are alive.
  *
  * Zone parameters use a separate random generator, so they do not affect the other parameters of a
