@@ -1,10 +1,10 @@
 /*
  * fuzz_accidents.c
- *	  Fuzz target: what was dropped, truncated, deleted or updated, as WAL says it
- *	  (src/features/delayed_standby/accident_scan.c).
+ *	  Fuzz target: the WAL scan that finds accidental drops, truncations, and mass deletes or
+ *	  updates (src/features/delayed_standby/accident_scan.c).
  *
- * The input is a story of four transactions at a time and their savepoints.  Each accident in those
- * that committed is told once, with its rows, and nothing else is.
+ * The input encodes the steps of four concurrent transactions with savepoints.  The scan must
+ * report each committed accident exactly once, with the correct row count, and nothing else.
  */
 #include "server.h"
 
@@ -21,7 +21,7 @@ ErrorContextCallback *error_context_stack;
 PgqDelayedShared    *pgq_delayed;
 
 #define TABLES		4
-#define WRITERS		4			/* at a time; each has a savepoint, too */
+#define WRITERS		4			/* concurrent transactions, each with one subtransaction */
 #define LEAST_ROWS	5
 #define FILES_OF(table) ((PgqRelFileLocator) {1663, 5, 16384 + (table)})
 
@@ -30,23 +30,23 @@ typedef enum Change
 	NOTHING,
 	DROPPED,
 	TRUNCATED,
-	REWRITTEN					/* VACUUM FULL: no accident */
+	REWRITTEN					/* VACUUM FULL, which must not be reported */
 } Change;
 
 typedef struct Writer
 {
 	int64		deleted[TABLES];
 	int64		updated[TABLES];
-	Change		change;			/* one at most, of this table */
+	Change		change;			/* the transaction's only DDL command, applied to "table" */
 	int			table;
 } Writer;
 
 static Writer writers[2 * WRITERS];
-static int	expected;			/* accidents that were not told yet, of the transaction that ends */
+static int	expected;			/* reports still expected for the ending transaction */
 static AccidentScan search;
 static bool commits;
 
-/* ---- of the server ------------------------------------------------------------------------- */
+/* ---- Stubs for server functions ------------------------------------------------------------ */
 
 struct HTAB
 {
@@ -94,7 +94,7 @@ hash_search(HTAB *table, const void *key, HASHACTION action, bool *found)
 	return memcpy(table->entries[at], key, table->key_size);
 }
 
-/* Names (unreplayed_relnames.c) are not looked at. */
+/* Stubs for unreplayed_relnames.c.  This target does not test relation names. */
 void
 pgq_relnames_get_class_and_type_filenodes(Oid database, Oid *pg_class, Oid *pg_type)
 {
@@ -122,7 +122,7 @@ pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber 
 	(void) relation;
 }
 
-/* Each change of a table is one of its own. */
+/* Always false: the generated transactions contain at most one DDL command. */
 bool
 pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
@@ -185,7 +185,7 @@ ParseAbortRecord(uint8 info, xl_xact_abort *record, xl_xact_parsed_abort *parsed
 	parsed->subxacts = &savepoint;
 }
 
-/* ---- what is told ----------------------------------------------------------------------------- */
+/* ---- Checking the reports --------------------------------------------------------------------- */
 
 void
 pgq_accident_list_add(const PgqAccident *accident)
@@ -213,7 +213,7 @@ pgq_accident_list_extend_scanned_time_span(TimestampTz at, bool counts)
 	(void) counts;
 }
 
-/* ---- the story -------------------------------------------------------------------------------- */
+/* ---- Generating WAL records ------------------------------------------------------------------- */
 
 static void
 write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const PgqRelFileLocator *files,
@@ -250,7 +250,10 @@ write_row(TransactionId xid, uint8 what, const PgqRelFileLocator *files, OffsetN
 				 what == XLOG_HEAP_DELETE ? (void *) &delete : (void *) &update, files, 7);
 }
 
-/* As the commands do it: rows 1 to 4 of pg_class and pg_type are those of the tables. */
+/*
+ * Generate the catalog changes of DROP, TRUNCATE or VACUUM FULL.  The test tables have rows 1 to 4
+ * of pg_class and pg_type.
+ */
 static void
 change_table(TransactionId xid, Change change, int table)
 {
@@ -291,7 +294,10 @@ add_up(Writer *writer, const Writer *part)
 	}
 }
 
-/* Partitions may lose few rows each, and many together. */
+/*
+ * Return the number of tables that must be reported.  If only the sum of the rows reaches the
+ * threshold, as with partitions, all affected tables count.
+ */
 static int
 count_tables(const int64 *rows)
 {
@@ -309,7 +315,7 @@ count_tables(const int64 *rows)
 	return count;
 }
 
-/* Returns how many accidents there were. */
+/* Commit or abort a transaction, and check the reports.  Returns the number of accidents. */
 static int
 end_writer(int number, bool committed)
 {
@@ -332,7 +338,7 @@ end_writer(int number, bool committed)
 	return count;
 }
 
-/* Two bytes a step: whose and what, then the table and how many rows. */
+/* Execute one step of transaction "whose".  Returns the number of accidents that it commits. */
 static int
 take_step(int whose, int what, int table, int rows)
 {
@@ -345,7 +351,7 @@ take_step(int whose, int what, int table, int rows)
 		return end_writer(whose % WRITERS, rows % 4 != 0);
 	if (what == 1 && whose >= WRITERS)
 	{
-		/* ROLLBACK TO */
+		/* Simulate ROLLBACK TO SAVEPOINT. */
 		commits = false;
 		savepoint = 0;
 		write_record(xid, RM_XACT_ID, 0, NULL, NULL, 0);
@@ -384,7 +390,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	return found > 0;
 }
 
-/* Rows that are deleted, then COMMIT; among other steps. */
+/* Each seed consists of random steps, followed by a committed mass DELETE. */
 size_t
 fuzz_seed(int number, uint8_t *bytes)
 {
@@ -400,7 +406,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return size + sizeof(last);
 }
 
-/* ROLLBACK, and too few rows. */
+/* Inputs without an accident: a rolled-back DELETE, and a DELETE below the row threshold. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

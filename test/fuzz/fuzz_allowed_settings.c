@@ -1,9 +1,9 @@
 /*
  * fuzz_allowed_settings.c
- *	  Fuzz target: which settings members may have in common (src/features/settings/settings_funcs.c).
+ *	  Fuzz target: validation of cluster-wide settings (src/features/settings/settings_funcs.c).
  *
- * Every copy of the data has them, and a file a line for each.  So a secret that is written out is
- * found whatever stands around it, and what is accepted is one line.
+ * These settings are stored in every copy of the data, one per line.  The validation must therefore
+ * reject newlines, and must detect a plaintext password in any surrounding text.
  */
 #include "server.h"
 
@@ -27,7 +27,7 @@ pgq_settings_require_known(const char *name)
 {
 }
 
-/* As people write them into commands; behind each of them something else may stand. */
+/* Typical ways in which a password appears in a shell command. */
 static const char *const secrets[] = {
 	"PGPASSWORD=geheim", "password = 'geheim'", "AWS_SECRET_ACCESS_KEY=ab12", "--repo1-cipher-pass=ab12",
 	"--token=ab12", "postgresql://app:geheim@db1/shop", "curl -u app:geheim", "curl --user=app:geheim"
@@ -44,7 +44,7 @@ is_allowed(const char *name, const char *value)
 	return true;
 }
 
-/* The name, "=", the value. */
+/* The input has the form name=value.  Returns true if the setting is accepted. */
 bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {

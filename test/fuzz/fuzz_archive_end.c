@@ -1,10 +1,10 @@
 /*
  * fuzz_archive_end.c
- *	  Fuzz target: what a backup and its archive say of where a restore begins and ends
+ *	  Fuzz target: parsing of backup_label and pg_waldump output, and expansion of restore_command
  *	  (src/bin/restore: backup_label.c, archive_fetch.c, archive_scan.c).
  *
- * People name backups and restore points.  Whatever the names are, the rest is read as it was
- * written.
+ * Users choose the names of backups and restore points.  No name may change how the other fields
+ * are parsed.
  */
 #include "../../src/bin/restore/archive_fetch.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/bin/restore/archive_scan.c"	/* NOLINT(bugprone-suspicious-include) */
@@ -24,7 +24,7 @@ interrupted(void)
 	return false;
 }
 
-/* Nothing is on a disk. */
+/* Stub: behave as if no file existed. */
 char *
 file_read_text_if_exists(const char *path)
 {
@@ -69,7 +69,7 @@ target_stops_after(const RecoveryTarget *target, const WalRecordInfo *record)
 	return false;
 }
 
-/* As do_pg_backup_start() writes it. */
+/* Check the parsing of a backup_label with this name, in the format of do_pg_backup_start(). */
 static void
 check_label(const char *name)
 {
@@ -83,7 +83,7 @@ check_label(const char *name)
 	fuzz_require(backup.min_recovery_lsn == 0 && strcmp(backup.started_at, "2026-12-31 23:59:00 UTC") == 0);
 }
 
-/* As pg_waldump prints it. */
+/* Check the parsing of pg_waldump's line for a restore point with this name. */
 static void
 check_record(const char *name)
 {
@@ -97,7 +97,7 @@ check_record(const char *name)
 	fuzz_require(strcmp(record.restore_point, name) == 0);
 }
 
-/* The text as a command: no more than the three parts is put into it. */
+/* Expand the text as a restore_command, and check that only its placeholders are replaced. */
 static void
 check_command(const char *text)
 {
@@ -120,7 +120,9 @@ check_command(const char *text)
 	fuzz_require(strchr(text, '%') != NULL || strstr(command, text) != NULL);
 }
 
-/* True when it is a line of pg_waldump by itself. */
+/*
+ * Run all checks on the first line.  Returns true if that line is itself valid pg_waldump output.
+ */
 bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {

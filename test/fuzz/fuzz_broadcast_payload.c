@@ -1,13 +1,14 @@
 /*
  * fuzz_broadcast_payload.c
- *	  Fuzz target: what all members hear, as a text of the WAL and of files
+ *	  Fuzz target: the text format of broadcast records, which carry cluster-wide settings
  *	  (src/pg/broadcast/payload.c).
  *
- * What is read and written again is the same text, without the lines that make no sense.
+ * Valid lines must survive a round trip through parsing and formatting.  Malformed lines are
+ * dropped.
  */
 #include "server.h"
 
-/* The server gives back a context, not each piece: also those of lines that make no sense. */
+/* Track allocations to free them later, because the code under test relies on a memory context. */
 static void *pieces[2 * FUZZ_INPUT_MAX + 4];
 static int	piece_count;
 
@@ -22,7 +23,7 @@ take(size_t size)
 #include "../../src/pg/broadcast/payload.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef palloc
 
-/* nodes/list.c, as far as it is used */
+/* Minimal replacement for lappend() of PostgreSQL's nodes/list.c. */
 List *
 lappend(List *list, void *datum)
 {

@@ -1,15 +1,15 @@
 /*
  * fuzz_conf.c
- *	  Fuzz target: the configuration files that people have written, and the command writes again
- *	  (src/bin/host/member_config_files.c): nothing is lost, and the server reads what was meant.
+ *	  Fuzz target: editing of configuration files (src/bin/host/member_config_files.c).  Unrelated
+ *	  lines must be preserved, and PostgreSQL must read new values as intended.
  *
- * The first line of the input is a value, the second one a name, the rest a file.
+ * The input consists of a setting's value, a role name on the second line, and then the file.
  */
 #include "postgres_fe.h"
 
 #include "pqexpbuffer.h"
 
-/* What datadir.c takes is given back here: libpq allocates it, and nobody frees it. */
+/* Track PQExpBuffers to free them later, because the code under test does not free all of them. */
 static PQExpBuffer buffers[4096];
 static int	buffer_count;
 
@@ -23,7 +23,7 @@ take_buffer(void)
 
 #define createPQExpBuffer take_buffer
 #define destroyPQExpBuffer(buffer) ((void) (buffer))
-/* its static functions are the parser */
+/* included for access to its static functions */
 #include "bin/host/member_config_files.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef destroyPQExpBuffer
 
@@ -31,7 +31,7 @@ take_buffer(void)
 
 #define MAIN_FILE "postgresql.conf"
 
-static char *file;				/* the one that is there; NULL = none */
+static char *file;				/* contents of the simulated file; NULL = it does not exist */
 
 char *
 file_read_text_if_exists(const char *path)
@@ -53,7 +53,7 @@ file_write_secret(const char *path, const char *text)
 	file_write_durably_or_exit(path, text);
 }
 
-/* ---- as the server reads them ----------------------------------------------------------------- */
+/* ---- Reference parser that follows PostgreSQL's rules ----------------------------------------- */
 
 static bool
 is_letter(char c)
@@ -61,7 +61,7 @@ is_letter(char c)
 	return isalpha((unsigned char) c) || c == '_' || IS_HIGHBIT_SET(c);
 }
 
-/* guc-file.l: the name that a line sets; its length, 0 = none. */
+/* Find the parameter name in a line, as guc-file.l does.  Returns its length, or 0 if none. */
 static size_t
 name_of(const char *line, const char **name)
 {
@@ -78,7 +78,7 @@ name_of(const char *line, const char **name)
 	return longer == length ? length : 0;
 }
 
-/* What may follow is a blank, "=" or the value; else the server refuses the file. */
+/* Return true if PostgreSQL would read the line as an assignment to this setting. */
 static bool
 sets(const char *line, const char *setting)
 {
@@ -89,7 +89,7 @@ sets(const char *line, const char *setting)
 		name[length] != '\0' && strchr("= \t\r'+", name[length]) != NULL;
 }
 
-/* GUC_scanstr() of the value behind "name = " */
+/* Return the unescaped value of a line of the form name = 'value', as GUC_scanstr() would. */
 static char *
 value_of_line(const char *line)
 {
@@ -108,7 +108,7 @@ value_of_line(const char *line)
 	return value->data;
 }
 
-/* ---- what must hold --------------------------------------------------------------------------- */
+/* ---- Checks ----------------------------------------------------------------------------------- */
 
 static const char *
 next_line(const char *line)
@@ -118,7 +118,7 @@ next_line(const char *line)
 	return end != NULL ? end + 1 : line + strlen(line);
 }
 
-/* Also without a value, which the server refuses. */
+/* Return true if the line begins with the setting's name, even if the rest is invalid. */
 static bool
 names_it(const char *line, const char *setting)
 {
@@ -127,7 +127,7 @@ names_it(const char *line, const char *setting)
 		!isalnum((unsigned char) line[strlen(setting)]) && line[strlen(setting)] != '_';
 }
 
-/* Every line stays that sets something else, as it was and where it was. */
+/* Check that removing settings preserves all other lines and their order. */
 static void
 check_without(const char *text, const char *const *names)
 {
@@ -169,7 +169,7 @@ check_change(const char *text, const char *value)
 	fuzz_require(strcmp(file, last) == 0);
 }
 
-/* What was there is behind what is new, and once is enough. */
+/* Check that the members' pg_hba.conf rules are added before the existing text, and only once. */
 static void
 check_allow(const char *text, const char *name)
 {
@@ -191,7 +191,10 @@ check_allow(const char *text, const char *name)
 	fuzz_require(!hba_allow_members("pg_hba.conf", name, name, networks, lengthof(networks)));
 }
 
-/* A carriage return at the end would be that of the line, as libpq reads the file. */
+/*
+ * Check that a password survives a round trip through the password file.  Skip one that ends in a
+ * carriage return, which libpq treats as part of the line ending.
+ */
 static void
 check_password(const char *password)
 {

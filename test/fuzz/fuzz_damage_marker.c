@@ -2,8 +2,9 @@
  * fuzz_damage_marker.c
  *	  Fuzz target: the files that record damage (src/pg/base/damage_marker_files.c).
  *
- * Any file counts as evidence of its kind only.  Its detail is printable ASCII of limited length,
- * and is the same after recording it again.  An input is valid if the detail equals it.
+ * A marker file with any contents must indicate exactly its own kind of damage.  The detail text
+ * that is read from it must be printable ASCII, and must survive a round trip.  An input counts as
+ * valid if it is read unchanged.
  */
 #include "server.h"
 
@@ -63,7 +64,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return number == lengthof(texts) ? QUORUM_REASON_SIZE - 1 : 0;
 }
 
-/* A terminal escape sequence, a second line, and a byte that is not ASCII. */
+/* Invalid inputs: a terminal escape sequence, a second line, and a non-ASCII byte. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

@@ -2,8 +2,8 @@
  * fuzz_declared_secret.c
  *	  Fuzz target: the file of the option --secret-file (src/bin/host/declared_secret.c).
  *
- * An accepted file yields a format 2 secret and a password.  A file that contains this secret yields
- * the same secret.
+ * An accepted file must yield a format 2 secret and a password.  Writing that secret to a file and
+ * reading it again must not change it.
  */
 #include "../../src/bin/host/declared_secret.c"	/* NOLINT(bugprone-suspicious-include) */
 

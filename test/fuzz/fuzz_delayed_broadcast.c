@@ -1,16 +1,16 @@
 /*
  * fuzz_delayed_broadcast.c
- *	  Fuzz target: where a late member finds the record for all members in WAL that comes in parts
+ *	  Fuzz target: a delayed standby's search for broadcast records in received WAL
  *	  (src/features/delayed_standby/apply_broadcast_on_receipt.c).
  *
- * The bytes of the input stand in pages, without their headers.  Byte by byte the same places are
- * found: none is missed, whatever the parts are, and no header counts.
+ * The input is laid out in WAL pages and delivered in chunks.  For any chunk size, the search must
+ * find the same magic strings as a bytewise scan that skips the page headers.
  */
 #include "server.h"
 
 #include "../../src/features/delayed_standby/apply_broadcast_on_receipt.c"	/* NOLINT(bugprone-suspicious-include) */
 
-/* Nothing is read here. */
+/* Stubs: this target tests only the search, and decodes no WAL records. */
 bool
 pgq_delayed_reader_open(PgqWalReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
@@ -46,7 +46,7 @@ is_header(XLogRecPtr at)
 							   SizeOfXLogShortPHD);
 }
 
-/* The first byte says where in a segment it begins, the second one how long the parts are. */
+/* The first input byte selects the start LSN, and the second selects the chunk size. */
 bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
@@ -63,7 +63,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	part = 1 + bytes[1] * bytes[1] / 4;
 	for (size_t i = 2; i < size; length++)
 	{
-		/* headers may have anything in them */
+		/* Fill page headers with the magic string, which the search must ignore there. */
 		if (is_header(begin + length))
 		{
 			wal[length] = PGQ_BROADCAST_MAGIC[length % MAGIC_LENGTH];
@@ -88,7 +88,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 		pgq_delayed_scan_for_broadcasts(exact, Min(part, length - at), begin + at);
 		free(exact);
 	}
-	/* what is found lies within the bytes, or where their end came */
+	/* The first and last reported LSNs must lie within the expected matches. */
 	for (int i = 0; i < 2; i++)
 	{
 		XLogRecPtr	found = i == 0 ? first_match_lsn : last_match_lsn;
@@ -110,7 +110,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	fuzz_dice((uint64_t) number);
 	for (size_t i = 0; i < size; i++)
 		bytes[i] = (uint8_t) fuzz_some(0, 255);
-	/* some without another one before them, some twice */
+	/* Append one to three copies of the magic string. */
 	for (int i = 0; i <= number % 3; i++)
 	{
 		memcpy(bytes + size, magic, MAGIC_LENGTH);

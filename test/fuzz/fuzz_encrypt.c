@@ -1,9 +1,10 @@
 /*
  * fuzz_encrypt.c
- *	  Fuzz target: texts that only members can read and write (src/features/settings/encrypt.c).
+ *	  Fuzz target: authenticated encryption with the cluster secret
+ *	  (src/features/settings/encrypt.c).
  *
- * What can be opened was sealed with the secret of the cluster: sealed again with the same number
- * it is the same, letter by letter.  All else is refused.
+ * If an input can be decrypted, encrypting the result with the same nonce must reproduce the input
+ * exactly.
  */
 #include "server.h"
 
@@ -110,7 +111,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return size;
 }
 
-/* One letter is another one, or there is one more. */
+/* Invalid inputs: a valid ciphertext with one character changed or appended. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

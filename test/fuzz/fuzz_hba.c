@@ -1,10 +1,10 @@
 /*
  * fuzz_hba.c
- *	  Fuzz target: common access rules in the pg_hba.conf that people edit
+ *	  Fuzz target: the block of cluster-wide rules in pg_hba.conf
  *	  (src/features/settings/hba_file.c).
  *
- * Lines of people stay as they are, each rule is there once, and no removed one is left.  A file
- * in which nobody can tell which lines are common is refused.
+ * Replacing the block must preserve the user's lines, must be idempotent, and must leave no old
+ * rules.  A file with unbalanced block markers must be rejected.
  */
 #include "server.h"
 
@@ -12,7 +12,7 @@
 
 static jmp_buf refused;
 
-/* The server gives back a context, not each piece. */
+/* Track allocations to free them later, because the code under test relies on a memory context. */
 static char *taken[16];
 static int	taken_count;
 
@@ -36,7 +36,7 @@ int			MyProcPid = 1;
 sigjmp_buf *PG_exception_stack;
 ErrorContextCallback *error_context_stack;
 
-/* Lines that are not between two marks; the last one may lack its end. */
+/* Return a malloc'd copy of the lines outside the managed block, each ending in a newline. */
 static char *
 own_lines(const char *text)
 {
@@ -67,7 +67,7 @@ own_lines(const char *text)
 static bool
 check(const char *text)
 {
-	char	   *with = replace_managed_block(text, RULES, RULES_FILE);	/* or it is refused */
+	char	   *with = replace_managed_block(text, RULES, RULES_FILE);	/* longjmps on error */
 	char	   *own = own_lines(text);
 	char	   *again = replace_managed_block(with, RULES, RULES_FILE);
 	char	   *without = replace_managed_block(with, "", RULES_FILE);

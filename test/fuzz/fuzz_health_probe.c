@@ -1,9 +1,9 @@
 /*
  * fuzz_health_probe.c
- *	  Fuzz target: what a server says to a session that is opened to see whether it lets clients in
- *	  (src/pg/worker/health_probe.c).
+ *	  Fuzz target: parsing of the server's response to the health probe, which tests whether clients
+ *	  can connect (src/pg/worker/health_probe.c).
  *
- * The answer is the same in whatever parts the bytes come, and nothing behind them counts.
+ * The result must not depend on how the response is split into reads, or on stale buffer contents.
  */
 #include "server.h"
 
@@ -36,7 +36,10 @@ int			PostPortNumber;
 char	   *Unix_socket_directories;
 PgqHealthShared *pgq_health_shared;
 
-/* The first byte says how this server was asked. */
+/*
+ * Parse a response in chunks of "parts" bytes, with the buffer prefilled with the byte "rest".  The
+ * first input byte selects the probe method.
+ */
 static ProbeResult
 answer_to(const uint8_t *bytes, size_t size, size_t parts, int rest)
 {
@@ -115,7 +118,7 @@ fuzz_refused(int number, uint8_t *bytes)
 		case 2:
 			return PUT("\0Ecould not fork new process for connection: no memory\n");
 		case 3:
-			/* a field without an end */
+			/* An ErrorResponse with an unterminated field. */
 			return PUT("\0E\0\0\0\6C5");
 		default:
 			return 0;

@@ -1,6 +1,6 @@
 /*
  * fuzz_http.c
- *	  Fuzz target: requests to the HTTP port (src/http/http_request.c), and its addresses.
+ *	  Fuzz target: parsing of HTTP requests (src/http/http_request.c) and listen addresses.
  */
 #include "http/http.h"
 
@@ -22,7 +22,7 @@ check_parameters(const HttpRequest *request)
 	(void) http_request_get_parameter(request, "lag", value, 2);
 }
 
-/* The first line may be the addresses of a port as well. */
+/* Parse the start of the input as a list of listen addresses. */
 static void
 check_addresses(const uint8_t *bytes, size_t size)
 {
@@ -55,7 +55,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	fuzz_require(used > 0 && used <= size && used <= HTTP_REQUEST_MAX);
 	check_parameters(&request);
 
-	/* what comes behind a request does not change it, and one byte less is not enough */
+	/* Trailing bytes must not affect the result, and a truncated request must be incomplete. */
 	fuzz_require(http_request_parse((const char *) bytes, used, &again, &used_again) == 200);
 	fuzz_require(used_again == used && again.method == request.method &&
 				 again.keep_alive == request.keep_alive && strcmp(again.path, request.path) == 0 &&

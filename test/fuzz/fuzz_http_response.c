@@ -1,7 +1,7 @@
 /*
  * fuzz_http_response.c
- *	  Fuzz target: what the HTTP port says (src/http): whatever the texts of the cluster are, they
- *	  stay texts in JSON, in labels of Prometheus and on the page.
+ *	  Fuzz target: HTTP responses (src/http).  Arbitrary names and messages must be escaped
+ *	  correctly in JSON, in Prometheus labels and in the HTML status page.
  */
 #include "http/http.h"
 
@@ -111,7 +111,7 @@ fill_story(HttpSnapshot *s)
 	}
 }
 
-/* In no other text: the page leaves out a notice that it has told already. */
+/* A prefix that makes the notice unique.  The page omits a notice that repeats another text. */
 #define NOTICE			"qzx "
 #define NOTICE_LENGTH	(sizeof(NOTICE) - 1)
 
@@ -154,7 +154,7 @@ fill(HttpSnapshot *s, HttpLiveStatus *live)
 	fill_story(s);
 }
 
-/* The same cluster with harmless texts. */
+/* Replace a nonempty string with one that needs no escaping. */
 static void
 tame_one(char *value)
 {
@@ -189,7 +189,7 @@ tame(HttpSnapshot *s)
 	}
 }
 
-/* ---- what an answer has to be -------------------------------------------------------------- */
+/* ---- Syntax checks of the responses -------------------------------------------------------- */
 
 static void
 check_utf8(const char *body)
@@ -277,7 +277,7 @@ json(const char *c)
 	return c + length;
 }
 
-/* name{label="value",…} number */
+/* Check that each line is a comment or has the Prometheus form name{label="value",...} number. */
 static void
 check_metrics(const char *c)
 {
@@ -313,7 +313,7 @@ check_metrics(const char *c)
 	}
 }
 
-/* Both pages have the same tags, in the same order. */
+/* Check that the page has the same HTML tags as the page built from harmless strings. */
 static void
 check_page(const char *page, const char *tame_page)
 {
@@ -333,7 +333,7 @@ check_page(const char *page, const char *tame_page)
 	}
 }
 
-/* The body of a whole answer; NULL: it did not fit. */
+/* Build the response for a path, check its headers, and return its body. */
 static const char *
 ask(const char *path, const HttpSnapshot *s, const HttpLiveStatus *live, char *bytes)
 {
@@ -352,7 +352,7 @@ ask(const char *path, const HttpSnapshot *s, const HttpLiveStatus *live, char *b
 	length = strstr(bytes, "Content-Length: ");
 	fuzz_require(body != NULL && length != NULL && length < body);
 	fuzz_require(strtoul(length + 16, NULL, 10) == strlen(body + 4));
-	/* a page about a full cluster and its history has room */
+	/* Even the largest cluster and history must fit into the response buffer. */
 	fuzz_require(strncmp(bytes, "HTTP/1.1 200 ", 13) == 0);
 	return body + 4;
 }

@@ -2,9 +2,10 @@
  * fuzz_inquiry.c
  *	  Fuzz target: login inquiries and their answers (src/features/proxy/proxy_inquiry.c).
  *
- * The input is read as the options of a connection to the leader, and as the leader's answer.  Texts
- * are not sealed here; fuzz_encrypt.c covers that.  An answer is accepted only for the inquiry that
- * it repeats, survives a round trip, and never carries the verifier of a privileged role.
+ * The input is parsed both as the options of a connection to the leader and as the leader's answer.
+ * An answer must be accepted only for its own inquiry, must survive a round trip, and must never
+ * carry the password verifier of a privileged role.  Encryption is stubbed out; fuzz_encrypt.c
+ * covers it.
  */
 #include "server.h"
 
@@ -108,7 +109,10 @@ fuzz_seed(int number, uint8_t *bytes)
 	return strlcpy((char *) bytes, number == 0 ? options : ask_leader(options, &profile), FUZZ_INPUT_MAX);
 }
 
-/* An inquiry without a database, an answer in place of an inquiry, and a truncated answer. */
+/*
+ * Invalid inputs: an inquiry without a database, an answer in place of an inquiry, and a truncated
+ * answer.
+ */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

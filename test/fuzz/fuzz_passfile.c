@@ -1,15 +1,15 @@
 /*
  * fuzz_passfile.c
- *	  Fuzz target: the file with the password of the members' role (src/pg/base/passfile.c).
+ *	  Fuzz target: the password file of the replication role (src/pg/base/passfile.c).
  *
- * What is written is read again, and is what libpq would use; lines of others stay as they are.
+ * Passwords must survive a round trip, and the lines of other roles must be preserved.
  */
 #include "server.h"
 
 #include "../../src/shared/conninfo_builder.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/pg/base/conninfo.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef SYNTAX_HINT
-/* other targets do without it */
+/* Rename this function, because the shared fuzzing code has a stub for it. */
 #define pgq_passfile_swap_on_auth_error try_other
 #include "../../src/pg/base/passfile.c"	/* NOLINT(bugprone-suspicious-include) */
 
@@ -21,7 +21,7 @@ char	   *pgq_node_name;
 
 bool		process_shared_preload_libraries_in_progress;
 
-/* Lines that do not name the role, one after the other. */
+/* Copy the lines that do not belong to ROLE into the buffer, and return their total length. */
 static size_t
 others(char *into)
 {
@@ -57,7 +57,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	fuzz_write_file(FILE_NAME, bytes, size);
 	pgq_passfile_read_role_passwords(ROLE, &first);
 	fuzz_require(first.count >= 0 && first.count <= 2);
-	/* a text with a 0 in it is no password file */
+	/* Skip files that have no password for the role, or that contain a NUL byte. */
 	if (first.count == 0 || memchr(bytes, '\0', size) != NULL)
 		return false;
 	length = others(before);

@@ -2,8 +2,8 @@
  * fuzz_pgbouncer.c
  *	  Fuzz target: the connection strings of quorum.pgbouncer (src/pg/sql/pgbouncer_control.c).
  *
- * Whoever may monitor reads them, and every user the arguments of a program.  So libpq finds no
- * password in any that is accepted.
+ * Monitoring roles can read the setting, and any OS user can see it in process arguments.  An
+ * accepted string must therefore contain nothing that libpq parses as a password.
  */
 #include "server.h"
 
@@ -41,7 +41,7 @@ on_proc_exit(pg_on_exit_callback function, Datum arg)
 static bool
 hides_nothing(const char *console)
 {
-	char	   *text = psprintf("dbname=pgbouncer %s", console);	/* as bin/cluster/pgbouncer_pause.c has it */
+	char	   *text = psprintf("dbname=pgbouncer %s", console);	/* as in bin/cluster/pgbouncer_pause.c */
 	PQconninfoOption *options = PQconninfoParse(text, NULL);
 
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)

@@ -1,9 +1,10 @@
 /*
  * fuzz_restart_revert.c
- *	  Fuzz target: the note with the settings from before a restart (src/pg/preflight/fallback_settings.c).
+ *	  Fuzz target: the file that saves the settings from before a restart
+ *	  (src/pg/preflight/fallback_settings.c).
  *
- * A server that does not start goes back to what it says.  Each setting is one line there and in
- * the configuration file, and what is noted is what is read.
+ * A server that fails to start reverts to these settings.  Each must fit on one line, and the file
+ * must survive a round trip.
  */
 #include "server.h"
 
@@ -26,7 +27,9 @@ is_same_text(const char *one, const char *other)
 	return one != NULL && other != NULL ? strcmp(one, other) == 0 : one == other;
 }
 
-/* The same settings, in the other order: each one that is read comes before those that were. */
+/*
+ * Return true if the lists have the same settings in opposite order.  Reading reverses the order.
+ */
 static bool
 is_reverse(const ConfigVariable *one, const ConfigVariable *other, int count)
 {
@@ -64,7 +67,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	{
 		fuzz_require(write_fallback_file(&note.step, note.state, note.saved_settings));
 		fuzz_require(read_fallback_file(&again));
-		/* Both were cleared as a whole.  NOLINTNEXTLINE(bugprone-suspicious-memory-comparison) */
+		/* Padding is zeroed in both.  NOLINTNEXTLINE(bugprone-suspicious-memory-comparison) */
 		fuzz_require(memcmp(&again.step, &note.step, sizeof(note.step)) == 0 && again.state == note.state);
 		fuzz_require(size >= LINE_SIZE / 2 || is_reverse(note.saved_settings, again.saved_settings, count));
 	}

@@ -2,7 +2,8 @@
  * fuzz_slot_marker.c
  *	  Fuzz target: the marker file of a logical slot (src/pg/slotsync/slot_marker.c).
  *
- * Any file counts as a marker.  Its values, if it has any, are the same after writing them again.
+ * A file with any contents must be recognized as a marker.  Parsed values must survive a round
+ * trip.
  */
 #include "server.h"
 
@@ -52,7 +53,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return (size_t) pgq_file_read(MARKER_PATH, (char *) bytes, FUZZ_INPUT_MAX);
 }
 
-/* A marker that lacks a value yields none. */
+/* Invalid inputs: markers with a missing or malformed field. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

@@ -59,7 +59,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return number < 6 ? write_record(bytes, number, &slot) : 0;
 }
 
-/* A name or a plugin without a terminator, a truncated snapshot, and a surplus byte. */
+/* Invalid inputs: an unterminated slot or plugin name, a truncated snapshot, and an extra byte. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

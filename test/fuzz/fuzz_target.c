@@ -1,10 +1,11 @@
 /*
  * fuzz_target.c
- *	  Fuzz target: where a recovery is to end, as people write it (src/bin/restore/recovery_stop_rules.c, target_time.c).
+ *	  Fuzz target: parsing of recovery targets (src/bin/restore/recovery_stop_rules.c,
+ *	  target_time.c).
  *
- * What is written for PostgreSQL means the same when it is read again.  At the very record that was
- * asked for recovery ends once: before it or behind it.  A shell sees a time as one word, and the
- * server that was asked for it says anything.
+ * A target must survive a round trip through PostgreSQL's recovery settings.  Recovery must stop
+ * either before or after the target record, never both.  A timestamp must be quoted as one shell
+ * word, and any output of the server that converts it must be handled safely.
  */
 #include "../../src/bin/restore/recovery_stop_rules.c"	/* NOLINT(bugprone-suspicious-include) */
 
@@ -75,7 +76,9 @@ nothing(const char *name, void *arg)
 	return "";
 }
 
-/* As a shell reads it: the last word but two. */
+/*
+ * Split the timestamp conversion command as a shell would, and check that the text stays one word.
+ */
 static void
 check_question(const char *text)
 {
@@ -106,7 +109,7 @@ check_question(const char *text)
 	fuzz_require(strcmp(word[0], psprintf("recovery_target_time=%s", text)) == 0);
 }
 
-/* It is the end that counts: "until" gives the kind, the settings the rest. */
+/* Check the round trip and the stop rules of a recovery target.  Exits if the target is invalid. */
 static void
 check(void *until)
 {
@@ -165,7 +168,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return strlen(texts[number]);
 }
 
-/* Neither a time nor an LSN, although it looks like one. */
+/* Invalid inputs: a malformed time, a newline, and LSNs that are out of range. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

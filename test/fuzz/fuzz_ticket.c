@@ -1,9 +1,9 @@
 /*
  * fuzz_ticket.c
- *	  Fuzz target: tickets for sessions that a member passes on (src/features/proxy/proxy_client_info_encoding.c).
+ *	  Fuzz target: the tickets in which a proxying member describes a client session to the leader
+ *	  (src/features/proxy/proxy_client_info_encoding.c).
  *
- * What is read and written again is the same ticket, letter by letter, but for zeros in front of a
- * length.
+ * A ticket must survive a round trip unchanged, except for leading zeros in length fields.
  */
 #include "server.h"
 
@@ -69,7 +69,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return number < 6 ? write_sample(bytes, 1 + number % 2, 2 * (number / 2)) : 0;
 }
 
-/* Too few fields, a name without a value, a length that is too long, a cut end. */
+/* Invalid inputs: too few fields, a name without a value, an excessive length, and truncation. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

@@ -1,9 +1,10 @@
 /*
  * ask.c
- *	  Turns are given away, declined and taken by requests to the leader of a cluster.
+ *	  Send the cutover command's requests to a leader: demote the cluster, promote it, or decline a
+ *	  cutover number ("turn").
  *
- * One request at a time is under way, as in the server.  Whoever has asked may be gone before the
- * answer comes: the request goes on.
+ * As in the server, only one request is in progress at a time.  A request continues even if the
+ * command that sent it is killed.
  */
 #include <string.h>
 
@@ -11,7 +12,7 @@
 
 #define ASK_LIMIT	(3 * SIM_SECOND)
 
-/* T6: transactions run on a leader that is about to give its turn away, some for long. */
+/* Sometimes simulate running transactions, which the leader must drain before a demotion (T6). */
 static void
 let_work(Cutover *cutover, Sim *sim, SimNode *leader)
 {
@@ -23,7 +24,10 @@ let_work(Cutover *cutover, Sim *sim, SimNode *leader)
 	sim_drive(sim, leader);
 }
 
-/* src/pg/sql/mailbox.c: who asks for what is under way waits for it, anybody else is refused. */
+/*
+ * Return true if the same request is already in progress, so that the caller can wait for it.  As
+ * in src/pg/sql/mailbox.c, a different request is refused meanwhile.
+ */
 static bool
 join(const Cutover *cutover, Side *side, const SimNode *node, QuorumAdminType type, uint32_t turn)
 {
@@ -58,7 +62,7 @@ ask(Side *side, SimNode *node, QuorumAdminType type, uint32_t turn)
 	sim_drive(side->sim, node);
 }
 
-/* Is this cluster about to give its turn away, for whoever asked? */
+/* Return true if a request to demote this cluster is in progress. */
 bool
 cutover_is_asked_to_demote(const Side *side)
 {
@@ -68,7 +72,7 @@ cutover_is_asked_to_demote(const Side *side)
 		operator->asked.type == QUORUM_ADMIN_DEMOTE_CLUSTER;
 }
 
-/* Called until it says something else than that it waits. */
+/* Send a request, or poll its result.  Call this again while it returns RESULT_WAITS. */
 Result
 cutover_ask(Cutover *cutover, int number, QuorumAdminType type, uint32_t turn)
 {
@@ -105,7 +109,7 @@ cutover_ask(Cutover *cutover, int number, QuorumAdminType type, uint32_t turn)
 		RESULT_DONE : RESULT_FAILED;
 }
 
-/* A command is killed, and its statement is on its way to the server. */
+/* Schedule a request that was still in transit when its command was killed. */
 void
 cutover_ask_late(Cutover *cutover, int number, QuorumAdminType type, uint32_t turn)
 {
@@ -116,7 +120,7 @@ cutover_ask_late(Cutover *cutover, int number, QuorumAdminType type, uint32_t tu
 	side->late_at = cutover->now + cutover_draw(cutover, 0, SIM_SECOND);
 }
 
-/* There it arrives, however late: a server that was frozen goes on with it. */
+/* Deliver the delayed request of a killed command once it is due and the server responds. */
 void
 cutover_arrive(Cutover *cutover, Side *side)
 {
@@ -131,7 +135,7 @@ cutover_arrive(Cutover *cutover, Side *side)
 	side->late.turn = 0;
 }
 
-/* After every event: whoever was asked is gone, and nobody knows what became of it. */
+/* Drop the pending request if the worker that received it has exited.  Runs after every event. */
 void
 cutover_forget_request(Side *side)
 {

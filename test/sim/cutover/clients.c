@@ -1,14 +1,15 @@
 /*
  * clients.c
- *	  Clients write to whoever accepts, one row a transaction.
+ *	  Simulate clients that insert one row per transaction into the cluster that accepts writes.
  *
- * A commit that was let through is written a moment later, and has an xid until its client knows.
+ * A commit may be written some time after it has passed the permission check.  It counts as in
+ * progress until the client has the result.
  */
 #include "cutover.h"
 
-#define CUT_US		(200 * SIM_MS)	/* a commit that waits for its quorum so long is cut off */
+#define CUT_US		(200 * SIM_MS)	/* a drain terminates commits that wait longer than this */
 
-/* The leader that would let a client commit now; NULL = none. */
+/* Return the node of this cluster that accepts client commits now, or NULL. */
 SimNode *
 cutover_accepting(const Side *side)
 {
@@ -22,7 +23,10 @@ cutover_accepting(const Side *side)
 	return NULL;
 }
 
-/* All together they write half as fast as the other cluster can apply, one commit after the other. */
+/*
+ * End the client's transaction and draw its think time.  Together, the clients write half as fast
+ * as the other cluster can apply their commits.
+ */
 static void
 think(Cutover *cutover, Client *client)
 {
@@ -61,7 +65,7 @@ begin(Cutover *cutover, Client *client)
 	}
 }
 
-/* After every event, and when its time has come. */
+/* Advance a client: begin a transaction, write its commit, or collect the result. */
 void
 cutover_client(Cutover *cutover, Client *client)
 {
@@ -91,7 +95,10 @@ cutover_client(Cutover *cutover, Client *client)
 		client->entry = cutover_write(side, node, client->row, NULL);
 }
 
-/* Z4: how many commits are under way there?  After a moment those that only wait are cut off. */
+/*
+ * Return the number of commits in progress on the node (Z4).  After CUT_US, terminate those that
+ * only wait for their quorum.
+ */
 int
 cutover_drain(Cutover *cutover, int side, const SimNode *node, SimTime since)
 {

@@ -1,28 +1,30 @@
 /*
  * command.c
- *	  What src/bin/upgrade/cutover.c does, statement by statement, for one database.
+ *	  Model of the cutover command (src/bin/upgrade/cutover.c) for a single database.
  *
- * It may be killed in any step, and what it has asked for goes on.  The next run, by somebody else,
- * finds what there is.
+ * Clients move from the source cluster ("from") to the target cluster ("to").  In names, the "way
+ * forth" is the target's subscription, and the "way back" is the reverse subscription.  The command
+ * may be killed in any step while its statement keeps running, and the next run must cope with the
+ * resulting state.
  */
 #include <string.h>
 
 #include "cutover.h"
 
-#define PATIENCE	(3 * SIM_SECOND)	/* then its user presses Ctrl-C */
+#define PATIENCE	(3 * SIM_SECOND)	/* time limit of a step, after which the user cancels it */
 
 typedef Result (*Step) (Cutover *cutover, Command *command);
 
-/* ---- statements --------------------------------------------------------- */
+/* ---- SQL statements ----------------------------------------------------- */
 
-/* The leader that this session has found. */
+/* Return the node to which the command is connected in the given cluster. */
 static SimNode *
 node_of(const Cutover *cutover, const Command *command, int side)
 {
 	return &cutover->sides[side].sim->nodes[command->sessions[side].node];
 }
 
-/* A session ends with its server; one that is frozen does not answer. */
+/* Check the command's session: it fails if the server has stopped, and waits if it is frozen. */
 static Result
 session(const Cutover *cutover, const Command *command, int side)
 {
@@ -33,7 +35,10 @@ session(const Cutover *cutover, const Command *command, int side)
 	return sim_frozen(cutover->sides[side].sim, node) ? RESULT_WAITS : RESULT_DONE;
 }
 
-/* alter NULL: a message, which changes nothing. */
+/*
+ * Commit a change of the subscription, or poll that commit.  If "alter" is NULL, commit only a
+ * logical message, which marks a WAL position.
+ */
 static Result
 run(Cutover *cutover, Command *command, int number, const Subscription *alter)
 {
@@ -81,7 +86,7 @@ drop(Cutover *cutover, Command *command, int side)
 	return run(cutover, command, side, &(Subscription) {.origin = SIM_LSN_START});
 }
 
-/* ---- ahead of the change ------------------------------------------------ */
+/* ---- Preparation -------------------------------------------------------- */
 
 static Result
 look(Cutover *cutover, Command *command)
@@ -106,7 +111,7 @@ drop_way_back(Cutover *cutover, Command *command)
 	return drop(cutover, command, command->from);
 }
 
-/* A run that was killed made it, and another one has dropped its slot since. */
+/* Drop a reverse subscription whose slot is missing, as interrupted runs can leave behind. */
 static Result
 drop_lame_way(Cutover *cutover, Command *command)
 {
@@ -138,7 +143,7 @@ make_way_back(Cutover *cutover, Command *command)
 			   &(Subscription) {.exists = true,.origin = SIM_LSN_START});
 }
 
-/* ---- the change --------------------------------------------------------- */
+/* ---- Cutover ------------------------------------------------------------ */
 
 static Result
 reach_end(Cutover *cutover, Command *command)
@@ -182,7 +187,10 @@ drain(Cutover *cutover, Command *command)
 						 command->since) == 0 ? RESULT_DONE : RESULT_WAITS;
 }
 
-/* Whoever was killed may have altered it in a commit that waits: whoever reads it waits, too. */
+/*
+ * Return true if the command must wait because the subscription is locked by an unfinished commit,
+ * such as that of a killed run.
+ */
 static bool
 is_locked(const Cutover *cutover, const Command *command, int side)
 {
@@ -190,7 +198,10 @@ is_locked(const Cutover *cutover, const Command *command, int side)
 		cutover_is_altered(&cutover->sides[side], node_of(cutover, command, side));
 }
 
-/* Disabled by an earlier run means that this one had found everything there. */
+/*
+ * Wait until the target has applied all changes.  If its subscription is disabled, an earlier run
+ * has already verified that.
+ */
 static Result
 end_forth(Cutover *cutover, Command *command)
 {
@@ -216,7 +227,9 @@ disable_way(Cutover *cutover, Command *command)
 	return run(cutover, command, command->to, &(Subscription) {.exists = true});
 }
 
-/* From where on the other log comes back: no worker may write there any more. */
+/*
+ * Choose the LSN at which reverse replication starts, after the target's apply worker has exited.
+ */
 static Result
 take_position(Cutover *cutover, Command *command)
 {
@@ -233,7 +246,7 @@ take_position(Cutover *cutover, Command *command)
 		return result;
 	if (side->worker.runs && side->worker.node == to->index && side->worker.life == to->pg_life)
 		return RESULT_WAITS;
-	/* autovacuum, or an index that is built: more than its followers have */
+	/* Sometimes write WAL that the standbys lack, as autovacuum or an index build would. */
 	for (int i = cutover_chance(cutover, 20) ? (int) cutover_draw(cutover, 10, 300) : 0;
 		 i > 0 && sim_pg_serves(side->sim, to); i--)
 		sim_pg_write(side->sim, to, false);
@@ -241,14 +254,14 @@ take_position(Cutover *cutover, Command *command)
 	return RESULT_DONE;
 }
 
-/* A commit behind it is held by a quorum, and so is the position. */
+/* Commit on the target, so that a quorum has flushed the start LSN of reverse replication. */
 static Result
 hold_position(Cutover *cutover, Command *command)
 {
 	return cutover->broken == CUTOVER_BREAK_POSITION ? RESULT_DONE : run(cutover, command, command->to, NULL);
 }
 
-/* What clients write from now on comes back. */
+/* Enable the reverse subscription at the chosen start LSN. */
 static Result
 turn_round(Cutover *cutover, Command *command)
 {
@@ -280,7 +293,7 @@ drop_old_way(Cutover *cutover, Command *command)
 	return result;
 }
 
-/* ---- back, if something fails ------------------------------------------- */
+/* ---- Rollback after a failure ------------------------------------------- */
 
 static Result
 decline(Cutover *cutover, Command *command)
@@ -288,7 +301,7 @@ decline(Cutover *cutover, Command *command)
 	return cutover_ask(cutover, command->to, QUORUM_ADMIN_DECLINE_TURN, command->turn + 1);
 }
 
-/* It may have refused before, and accept writes still. */
+/* Repeat the demotion of the source, which may have been refused before.  Ignore a failure. */
 static Result
 demote_again(Cutover *cutover, Command *command)
 {
@@ -306,14 +319,14 @@ take_back(Cutover *cutover, Command *command)
 	return cutover_ask(cutover, command->from, QUORUM_ADMIN_PROMOTE_CLUSTER, command->turn + 1);
 }
 
-/* ---- the whole ---------------------------------------------------------- */
+/* ---- Sequence of steps -------------------------------------------------- */
 
 static const struct
 {
 	const char *name;
 	Step		step;
-	bool		ahead;			/* only if clients write in the first cluster */
-	bool		goes_back;		/* if it fails */
+	bool		ahead;			/* skip the step if the source is already demoted */
+	bool		goes_back;		/* roll the cutover back if the step fails */
 }			steps[] = {
 	{"looks at both clusters", look, false, false},
 	{"drops the way back", drop_way_back, true, false},
@@ -366,7 +379,10 @@ enter(Cutover *cutover, Command *command, int step)
 				  command->goes_back ? back[step].name : steps[step].name);
 }
 
-/* fated: it may be killed, or a leader may be lost meanwhile. */
+/*
+ * Start a cutover to cluster "to".  If "fated" is set, the command may be killed in a random step,
+ * and a leader may fail.
+ */
 void
 cutover_command_begin(Cutover *cutover, int to, bool fated)
 {
@@ -383,7 +399,7 @@ cutover_command_begin(Cutover *cutover, int to, bool fated)
 	enter(cutover, command, 0);
 }
 
-/* It has ended, and clients write where they shall. */
+/* Record that the command has succeeded.  After the final cutover, stop the clients. */
 static void
 finish(Cutover *cutover, Command *command)
 {
@@ -410,7 +426,7 @@ go_on(Cutover *cutover, Command *command)
 		next++;
 	if (command->step == 0 && !command->standby[command->to])
 	{
-		/* Clients write there already: what is left of an earlier change. */
+		/* The target already accepts writes.  Only clean up after the earlier cutover. */
 		command->turn = newest_turn(command);
 		next = command->known[command->to] == 0 ? STEPS : COMPLETE;
 	}
@@ -420,7 +436,7 @@ go_on(Cutover *cutover, Command *command)
 		finish(cutover, command);
 }
 
-/* What it asks for may be on its way when it is killed. */
+/* Sometimes leave the request of a killed command in transit, so that it arrives later. */
 static void
 leave_statement(Cutover *cutover, Command *command)
 {

@@ -1,9 +1,10 @@
 /*
  * cutover.h
- *	  Two simulated clusters that follow each other, and the command that leads clients from one
- *	  to the other.
+ *	  Declarations for quorum_cutover, which simulates two clusters that are linked by logical
+ *	  replication, and the command that moves clients between them.
  *
- * Each of them is a whole world of test/sim, with dice and faults of its own.  Both have one time.
+ * Each cluster is a complete instance of the simulator, with its own random generator and faults.
+ * The two share one clock.  A "turn" is the sequence number of a cutover.
  */
 #ifndef CUTOVER_H
 #define CUTOVER_H
@@ -12,47 +13,47 @@
 
 #define CUTOVER_ROWS		20000
 #define CUTOVER_CLIENTS	8
-#define CUTOVER_LINES		90		/* of the trace of both, shown when a seed fails */
+#define CUTOVER_LINES		90		/* trace lines to print when a seed fails */
 
-/* Protections of the server's side, and of the command, that can be taken out. */
+/* Protections of the server and the command that --break disables, to test the checks. */
 typedef enum CutoverBreak
 {
 	CUTOVER_BREAK_NONE,
-	CUTOVER_BREAK_HELD,			/* the other cluster receives what no quorum holds (Z5) */
-	CUTOVER_BREAK_DRAIN,			/* nobody waits for commits that were under way (Z4) */
-	CUTOVER_BREAK_POSITION,		/* the way back begins at a position that no quorum holds */
-	CUTOVER_BREAK_JOIN,			/* who asks for a turn is told of another one */
-	CUTOVER_BREAK_LOCK,			/* the command overlooks what a killed one is about to commit */
+	CUTOVER_BREAK_HELD,			/* logical decoding does not wait for the quorum (Z5) */
+	CUTOVER_BREAK_DRAIN,			/* the command does not wait for running commits (Z4) */
+	CUTOVER_BREAK_POSITION,		/* reverse replication starts at an LSN that may be lost */
+	CUTOVER_BREAK_JOIN,			/* a request gets the result of one with another turn */
+	CUTOVER_BREAK_LOCK,			/* the command ignores a killed run's unfinished commit */
 	CUTOVER_BREAK_KINDS
 } CutoverBreak;
 
-/* The subscription that a cluster has to the other one. */
+/* A cluster's logical replication subscription to the other cluster. */
 typedef struct Subscription
 {
 	bool		exists;
 	bool		enabled;
-	QuorumLsn	origin;			/* it has everything of the other log up to here */
+	QuorumLsn	origin;			/* publisher's LSN up to which changes have been applied */
 } Subscription;
 
-/* What a record in the log of a cluster means. */
+/* The contents and state of a commit record in a cluster's WAL. */
 typedef struct Entry
 {
 	SimCommit	at;
-	int			row;			/* that it inserts; 0 = none */
-	bool		alters;			/* the subscription, by hand */
-	Subscription after;			/* what that one is then */
+	int			row;			/* number of the inserted row; 0 = none */
+	bool		alters;			/* the commit creates, alters or drops the subscription */
+	Subscription after;			/* state of the subscription after this commit */
 	enum
 	{
 		ENTRY_WAITS,
-		ENTRY_TOLD,				/* whoever wrote it knows that a quorum holds it */
+		ENTRY_TOLD,				/* the commit was acknowledged to its session */
 		ENTRY_UNKNOWN
 	}			state;
-	int			node;			/* index of the leader that waits, ... */
+	int			node;			/* index of the leader that wrote the commit */
 	uint32_t	life;
-	int			waiting;		/* ... and where it does */
+	int			waiting;		/* index in that leader's array of waiting commits */
 } Entry;
 
-/* The worker of a subscription, and the process that sends to it. */
+/* The apply worker of a subscription, together with its walsender. */
 typedef struct Worker
 {
 	bool		runs;
@@ -60,13 +61,13 @@ typedef struct Worker
 	uint32_t	life;
 	int			source;
 	uint32_t	source_life;
-	QuorumLsn	read;			/* of the log of its source */
-	int			applies;		/* entry here that waits for its quorum; -1 = none */
-	QuorumLsn	applies_end;	/* where it ends there */
-	SimTime		at;				/* does something next */
+	QuorumLsn	read;			/* publisher's LSN up to which WAL has been processed */
+	int			applies;		/* local entry that waits for its quorum; -1 = none */
+	QuorumLsn	applies_end;	/* publisher's end LSN of the commit being applied */
+	SimTime		at;				/* time of the worker's next step */
 } Worker;
 
-/* With the leader that it has found. */
+/* A connection of the command to one incarnation of a server. */
 typedef struct Session
 {
 	int			node;
@@ -76,28 +77,28 @@ typedef struct Session
 typedef struct Side
 {
 	Sim		   *sim;
-	Subscription begins;		/* what its subscription is before any of its entries */
-	Entry	   *entries;		/* in the order in which they were written */
+	Subscription begins;		/* initial state of the cluster's subscription */
+	Entry	   *entries;		/* all commits, in the order in which they were written */
 	int			count;
 	int			capacity;
-	int			first_waits;	/* none before does */
-	SimTime		next_at;		/* its next event */
+	int			first_waits;	/* index of the first entry that may still be waiting */
+	SimTime		next_at;		/* time of the cluster's next event */
 	Worker		worker;
-	bool		slot;			/* for the other one's subscription, on whoever leads */
-	QuorumLsn	slot_at;		/* the other one has confirmed so much */
-	bool		older[SIM_NODES];	/* it has a release that knows no turns (Z3) */
-	uint64_t	request;		/* of the command; 0 = none is under way */
-	int			asked;			/* index of who was */
+	bool		slot;			/* a logical slot for the other cluster exists */
+	QuorumLsn	slot_at;		/* confirmed LSN of the logical slot */
+	bool		older[SIM_NODES];	/* nodes whose release does not support cutovers (Z3) */
+	uint64_t	request;		/* ID of the command's last request; 0 = none */
+	int			asked;			/* index of the node that received the request */
 	uint32_t	asked_life;
-	QuorumAdmin late;			/* of a command that was killed; turn 0 = nothing is on its way */
+	QuorumAdmin late;			/* a killed command's request in transit; turn 0 = none */
 	Session		late_for;
 	SimTime		late_at;
-	int			accepts;		/* index of who does, at the last look; -1 = nobody */
+	int			accepts;		/* index of the node last seen accepting writes; -1 = none */
 	uint32_t	accepts_life;
 	FILE	   *log;
 } Side;
 
-/* A client: its commit was let through, or is in the log, or it thinks. */
+/* A client, which is idle, about to write its commit record, or waiting for the result. */
 typedef struct Client
 {
 	bool		commits;
@@ -105,32 +106,32 @@ typedef struct Client
 	int			node;
 	uint32_t	life;
 	int			row;
-	int			entry;			/* -1 = not written yet */
+	int			entry;			/* index of the commit's entry; -1 = not written yet */
 	SimTime		at;
 } Client;
 
-/* One run of the command: from whom to whom clients go. */
+/* State of one run of the cutover command. */
 typedef struct Command
 {
 	bool		runs;
 	int			from;
 	int			to;
-	bool		standby[2];		/* what both said at the beginning */
+	bool		standby[2];		/* whether each cluster was a standby cluster at the start */
 	uint32_t	known[2];
 	uint32_t	turn;
 	Session		sessions[2];
 	bool		goes_back;
 	int			step;
-	SimTime		since;			/* of its step */
-	SimTime		at;				/* looks again */
-	int			entry;			/* statement under way: its commit; -1 = none */
+	SimTime		since;			/* time at which the current step began */
+	SimTime		at;				/* earliest time at which the current step runs */
+	int			entry;			/* entry of the commit in progress; -1 = none */
 	int			entry_side;
-	uint64_t	request;		/* ... or what it has asked for */
-	QuorumLsn	end;			/* ... and where that was written */
-	QuorumLsn	position;		/* where the way back begins */
-	int			dies_in;		/* that step; -1 = it lives */
-	int			strikes_in;		/* a leader is lost then; -1 = none */
-	SimTime		fate_at;		/* so long after the step has begun */
+	uint64_t	request;		/* ID of the request in progress; 0 = none */
+	QuorumLsn	end;			/* end LSN of the current step's commit */
+	QuorumLsn	position;		/* LSN at which reverse replication starts */
+	int			dies_in;		/* step in which the command is killed; -1 = none */
+	int			strikes_in;		/* step in which a leader fails; -1 = none */
+	SimTime		fate_at;		/* time of the kill or leader failure within the step */
 } Command;
 
 typedef struct Cutover
@@ -141,23 +142,23 @@ typedef struct Cutover
 	CutoverBreak	broken;
 	SimTime		now;
 	SimTime		heal_at;
-	SimTime		tick_at;		/* clients, workers and the command are looked at */
-	SimTime		last_since;		/* the last command is repeated until it succeeds; 0 = not yet */
-	int			last_to;		/* where clients shall write in the end */
-	SimTime		quiet_since;	/* they do, and have stopped; 0 = not yet */
-	SimTime		command_at;		/* the next one begins */
+	SimTime		tick_at;		/* next time to advance clients, workers and the command */
+	SimTime		last_since;		/* start of the final, fault-free cutover; 0 = not yet */
+	int			last_to;		/* target cluster of the final cutover */
+	SimTime		quiet_since;	/* end of the final cutover and of all writes; 0 = not yet */
+	SimTime		command_at;		/* time at which the next command starts */
 	SimTime		older_until;
 	Client		clients[CUTOVER_CLIENTS];
 	int			rows;
 	bool		told[CUTOVER_ROWS];
 	uint8_t		seen[CUTOVER_ROWS];
 	Command		command;
-	int			commands;		/* begun, ... */
+	int			commands;		/* number of commands started */
 	int			finished;
-	int			changes;		/* how often clients could write in the other cluster */
-	int			serves;			/* which one that is */
+	int			changes;		/* how often writes have moved to the other cluster */
+	int			serves;			/* index of the cluster that last accepted writes */
 	int			told_count;
-	/* the trace of both sides */
+	/* Combined trace of both clusters */
 	FILE	   *log_to;
 	int			line_count;
 	char		lines[CUTOVER_LINES][SIM_TRACE_WIDTH + 4];
@@ -170,7 +171,7 @@ extern const char *cutover_why(const Cutover *cutover);
 extern int64_t cutover_draw(Cutover *cutover, int64_t low, int64_t high);
 extern bool cutover_chance(Cutover *cutover, int percent);
 
-/* entries.c: what the logs mean */
+/* entries.c */
 extern int	cutover_write(Side *side, SimNode *node, int row, const Subscription *alter);
 extern int	cutover_apply(Side *side, SimNode *node, int row, QuorumLsn origin);
 extern bool cutover_holds(const SimNode *node, const Entry *entry);
@@ -185,7 +186,7 @@ extern SimNode *cutover_accepting(const Side *side);
 extern void cutover_client(Cutover *cutover, Client *client);
 extern int	cutover_drain(Cutover *cutover, int side, const SimNode *node, SimTime since);
 
-/* follow.c: the subscriptions */
+/* follow.c */
 extern void cutover_follow(Cutover *cutover, int side);
 extern QuorumLsn cutover_confirmed(const Cutover *cutover, int source, const SimNode *node);
 extern void cutover_make_slot(Side *side, const SimNode *node);
@@ -194,7 +195,7 @@ extern void cutover_make_slot(Side *side, const SimNode *node);
 extern void cutover_command_begin(Cutover *cutover, int to, bool fated);
 extern void cutover_command(Cutover *cutover);
 
-/* ask.c: what the command asks of a cluster */
+/* ask.c */
 typedef enum Result
 {
 	RESULT_WAITS,
@@ -208,10 +209,10 @@ extern void cutover_arrive(Cutover *cutover, Side *side);
 extern bool cutover_is_asked_to_demote(const Side *side);
 extern void cutover_forget_request(Side *side);
 
-/* strike.c: a leader is lost in the middle of a change */
+/* strike.c */
 extern void cutover_strike(Cutover *cutover);
 
-/* older.c: members of a release that knows no turns */
+/* older.c */
 extern void cutover_older_draw(Cutover *cutover);
 extern void cutover_listen(const Side *side);
 

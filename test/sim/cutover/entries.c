@@ -1,8 +1,9 @@
 /*
  * entries.c
- *	  What the records in the two logs mean: rows, and how far a subscription has got.
+ *	  Track the contents of each commit in both clusters: rows and subscription states.
  *
- * The log of a node decides what its database has, so what a failover takes back is gone here, too.
+ * A node's database consists of the commits in its WAL.  If a failover discards a commit, its row
+ * or subscription change therefore disappears too.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,10 @@ cutover_holds(const SimNode *node, const Entry *entry)
 	return sim_log_holds(&node->log, UINT64_MAX, &entry->at);
 }
 
-/* Others see a commit as soon as its own session knows of it. */
+/*
+ * Return true if other sessions on the node can see the commit, which requires that it no longer
+ * waits for its quorum.
+ */
 static bool
 is_visible(const SimNode *node, const Entry *entry)
 {
@@ -41,7 +45,7 @@ cutover_subscription(const Side *side, const SimNode *node)
 	return newest(side, node, true);
 }
 
-/* Somebody has altered the subscription, and waits for his commit: others wait for him. */
+/* Return true if an unfinished commit has altered the subscription, and so holds its lock. */
 bool
 cutover_is_altered(const Side *side, const SimNode *node)
 {
@@ -55,7 +59,7 @@ cutover_is_altered(const Side *side, const SimNode *node)
 	return false;
 }
 
-/* A commit on this leader, which waits for its quorum; its place in `entries`. */
+/* Write a commit on the leader, and return its index in side->entries. */
 static int
 append(Side *side, SimNode *node, const Entry *content)
 {
@@ -81,7 +85,10 @@ append(Side *side, SimNode *node, const Entry *content)
 	return side->count++;
 }
 
-/* alter NULL: the subscription stays what it is; without an origin it keeps that. */
+/*
+ * Commit a row or a change of the subscription, and return the index of the entry.  "alter" may be
+ * NULL.  If its origin is 0, the subscription keeps its position.
+ */
 int
 cutover_write(Side *side, SimNode *node, int row, const Subscription *alter)
 {
@@ -99,7 +106,7 @@ cutover_write(Side *side, SimNode *node, int row, const Subscription *alter)
 	return append(side, node, &content);
 }
 
-/* One commit has the row, and how far the subscription has got with it. */
+/* Commit a replicated row atomically with the new position of the subscription. */
 int
 cutover_apply(Side *side, SimNode *node, int row, QuorumLsn origin)
 {
@@ -111,7 +118,7 @@ cutover_apply(Side *side, SimNode *node, int row, QuorumLsn origin)
 	return append(side, node, &content);
 }
 
-/* After every event: whose commit is held by a quorum now? */
+/* Mark waiting commits as acknowledged, or as unknown if their server has stopped. */
 void
 cutover_settle(Side *side)
 {
@@ -133,7 +140,7 @@ cutover_settle(Side *side)
 		side->first_waits++;
 }
 
-/* How often does this node have each row? */
+/* Count the copies of each row on the node, in cutover->seen. */
 static void
 count_rows(Cutover *cutover, const Side *side, const SimNode *node)
 {
@@ -147,7 +154,7 @@ count_rows(Cutover *cutover, const Side *side, const SimNode *node)
 	}
 }
 
-/* Whoever accepts writes has every row that a client was told of, and none twice. */
+/* Check that the node has every acknowledged row, and no duplicates. */
 void
 cutover_check(Cutover *cutover, int side, const SimNode *node)
 {
@@ -163,7 +170,7 @@ cutover_check(Cutover *cutover, int side, const SimNode *node)
 	}
 }
 
-/* Does the cluster that follows have all of it? */
+/* Return true if the cluster's leader has every acknowledged row. */
 bool
 cutover_is_level(Cutover *cutover, int side)
 {

@@ -1,15 +1,15 @@
 /*
  * follow.c
- *	  The subscription of a cluster to the other one: PostgreSQL's logical replication.
+ *	  Model of PostgreSQL's logical replication between the two clusters.
  *
- * The sender reads the log of the leader there, commit by commit, as far as a quorum holds it (Z5).
- * The worker here applies each in one commit that has its position, too, and goes on there after any
- * failover.  It sends everything on that its cluster has committed, also what came from the other
- * side: only the position at which the way back begins keeps that from coming back.
+ * The walsender sends only commits that a quorum has flushed (Z5).  The apply worker commits each
+ * row together with its position, and resumes there after a failover.  Replicated rows are
+ * published like any others, so only the start LSN of the reverse subscription prevents them from
+ * returning to their origin.
  */
 #include "cutover.h"
 
-/* How much of its log do the others hold that its commits wait for? */
+/* Return the LSN up to which a quorum has flushed this leader's WAL. */
 static QuorumLsn
 held_by_quorum(const SimNode *source)
 {
@@ -38,7 +38,7 @@ stop(Cutover *cutover, Worker *worker)
 	worker->at = cutover->now + cutover_draw(cutover, SIM_MS, 100 * SIM_MS);
 }
 
-/* A leader there that decodes its log, and one here that commits what comes. */
+/* Start the apply worker if its subscription is enabled and both clusters have a serving leader. */
 static void
 start(Cutover *cutover, int side)
 {
@@ -61,7 +61,7 @@ start(Cutover *cutover, int side)
 		.read = subscription.origin > other->slot_at ? subscription.origin : other->slot_at};
 }
 
-/* The first commit behind what was read; NULL = none that may be sent. */
+/* Return the first commit with a row after LSN "read" and up to LSN "held", or NULL. */
 static const Entry *
 next_commit(const Side *source_side, const SimNode *source, QuorumLsn read, QuorumLsn held)
 {
@@ -81,7 +81,7 @@ next_commit(const Side *source_side, const SimNode *source, QuorumLsn read, Quor
 	return next;
 }
 
-/* Between two transactions it looks whether it shall go on. */
+/* Apply the next commit, or stop the worker if its subscription was disabled or dropped. */
 static void
 work(Cutover *cutover, int side, SimNode *node, const SimNode *source)
 {
@@ -96,7 +96,7 @@ work(Cutover *cutover, int side, SimNode *node, const SimNode *source)
 		stop(cutover, worker);
 	else if (next == NULL)
 	{
-		/* Nothing for it up to there, which it confirms. */
+		/* There is nothing to apply, so only advance the confirmed position. */
 		if (held > worker->read)
 			worker->read = held;
 	}
@@ -109,7 +109,7 @@ work(Cutover *cutover, int side, SimNode *node, const SimNode *source)
 	}
 }
 
-/* After every event, and when its time has come. */
+/* Advance the apply worker of a cluster, starting or stopping it as needed. */
 void
 cutover_follow(Cutover *cutover, int side)
 {
@@ -147,7 +147,7 @@ cutover_follow(Cutover *cutover, int side)
 		work(cutover, side, node, source);
 }
 
-/* It begins where the log is now: nothing before is sent. */
+/* Create the logical slot at the current WAL position, unless it exists. */
 void
 cutover_make_slot(Side *side, const SimNode *node)
 {
@@ -156,7 +156,7 @@ cutover_make_slot(Side *side, const SimNode *node)
 	side->slot = true;
 }
 
-/* What the slot on this leader says: the other cluster has everything up to there, for good. */
+/* Return the LSN that the subscriber has confirmed to this node, or 0 if it is not connected. */
 QuorumLsn
 cutover_confirmed(const Cutover *cutover, int source, const SimNode *node)
 {

@@ -1,11 +1,12 @@
 /*
  * main.c
- *	  quorum_cutover: run seeds of two clusters, report the first that fails and how to repeat it.
+ *	  quorum_cutover: run the cutover simulation with many seeds, and report the first failure.
  *
  *	quorum_cutover --seeds N [--base S] [--jobs 2] [--keep-going 1] [--break NAME]
  *	quorum_cutover --seed S [--log notes|full] [--break NAME]
  *
- * Exit: 0 all good, 1 wrong usage, 2 liveness, 3 safety, 127 crash (an assertion).
+ * Exit status: 0 success, 1 usage error, 2 liveness violation, 3 safety violation, 127 assertion
+ * failure.
  */
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -21,7 +22,7 @@
 
 typedef struct Arguments
 {
-	long		seeds;			/* 0 = the one of `base` */
+	long		seeds;			/* number of seeds; 0 = run only "base", with a trace */
 	uint64_t	base;
 	long		jobs;
 	bool		log;
@@ -30,7 +31,7 @@ typedef struct Arguments
 	CutoverBreak	broken;
 } Arguments;
 
-/* Shared between the jobs. */
+/* Counters in memory that all parallel jobs share. */
 typedef struct Progress
 {
 	atomic_long next;			/* index of the next seed to run */
@@ -39,8 +40,8 @@ typedef struct Progress
 	atomic_long finished;
 	atomic_long changes;
 	atomic_long rows;
-	atomic_long first_failed;	/* lowest index; LONG_MAX = none */
-	atomic_long running[JOBS_MAX];	/* index each job is at; -1 = none */
+	atomic_long first_failed;	/* lowest index of a failed seed; LONG_MAX = none */
+	atomic_long running[JOBS_MAX];	/* index of each job's current seed; -1 = none */
 } Progress;
 
 static const char *const breaks[CUTOVER_BREAK_KINDS] = {"none", "held", "drain", "position", "join", "lock"};
@@ -113,9 +114,9 @@ parse(int argc, char **argv, Arguments *arguments)
 		usage();
 }
 
-/* ---- one seed, told ----------------------------------------------------- */
+/* ---- Running one seed with a trace -------------------------------------- */
 
-/* Lines of both clusters in one story: each begins with the letter of its own. */
+/* Stream cookie that prefixes a cluster's trace lines with its letter, for the combined trace. */
 typedef struct Teller
 {
 	Cutover	   *cutover;
@@ -171,7 +172,7 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 	return verdict;
 }
 
-/* ---- many seeds --------------------------------------------------------- */
+/* ---- Running many seeds in parallel ------------------------------------- */
 
 static void
 remember_failure(Progress *progress, long index)
@@ -238,7 +239,7 @@ run_seeds(const Arguments *arguments)
 		(void) wait(NULL);
 	for (long job = 0; job < arguments->jobs; job++)
 	{
-		/* It died in the middle of a seed: that one is to blame. */
+		/* If a job crashed, count the seed that it was running as failed. */
 		if (atomic_load(&progress->running[job]) >= 0)
 			remember_failure(progress, atomic_load(&progress->running[job]));
 	}

@@ -1,9 +1,10 @@
 /*
  * older.c
- *	  Members of a release that knows no turns (Z3).
+ *	  Simulate members of an older release that does not support cutovers (Z3).
  *
- * They read member sets without what they do not know, store them so, and pass them on.  What they
- * send says which version they have.  The linker puts this between the simulator and the codec.
+ * Such members report an older protocol version, and drop the cutover fields from the member sets
+ * that they store and forward.  The linker's --wrap option inserts this code around the message
+ * decoder.
  */
 #include "quorum_message.h"
 #include "cutover.h"
@@ -13,7 +14,7 @@
 extern bool __real_quorum_message_decode(QuorumMessage *message, const uint8_t *bytes, size_t size);
 extern bool __wrap_quorum_message_decode(QuorumMessage *message, const uint8_t *bytes, size_t size);
 
-/* Which cluster runs now. */
+/* The cluster whose events are being processed. */
 static const Side *listening;
 
 static bool
@@ -43,7 +44,10 @@ cutover_listen(const Side *side)
 	listening = side;
 }
 
-/* In a quarter of the runs: members of the first cluster, and servers that may join either. */
+/*
+ * In a quarter of the runs, give the older release to some members of the first cluster, and to
+ * some servers that may join either cluster.
+ */
 void
 cutover_older_draw(Cutover *cutover)
 {

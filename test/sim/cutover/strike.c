@@ -1,8 +1,8 @@
 /*
  * strike.c
- *	  The leader of one of both clusters is lost in the middle of a change of direction.
+ *	  Inject a failure of either cluster's leader during a cutover.
  *
- * The worlds of both have faults of their own, at any time; a change takes some milliseconds.
+ * A cutover takes only milliseconds, so the simulator's random faults rarely hit one.
  */
 #include "cutover.h"
 

@@ -1,25 +1,26 @@
 /*
  * world.c
- *	  One run: two clusters in one time, with clients, subscriptions and a command that is repeated.
+ *	  Run one seed: two clusters with clients, subscriptions and repeated cutover commands.
  *
- * What must hold:
+ * The run checks these properties:
  *
- *	Z2	never would both clusters accept a commit
- *	Z4	whoever accepts writes has every row that a client was told of ...
- *	Z5	... and none twice (entries.c)
- *	and when the faults have ended, a repeated command finishes, clients write where it leads them, and
- *	the other cluster receives every row.
+ *	Z2	The two clusters never accept commits at the same time.
+ *	Z4	The cluster that accepts writes has every acknowledged row.
+ *	Z5	No row is duplicated (entries.c).
+ *
+ *	After the faults have ended, a repeated command must succeed, its target must accept writes,
+ *	and the other cluster must receive every row.
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cutover.h"
 
-#define TICK			(500)	/* us between two looks at clients, workers and the command */
+#define TICK			(500)	/* microseconds between steps of clients, workers and command */
 #define FAULTS_MIN		(4 * SIM_SECOND)
 #define FAULTS_MAX		(15 * SIM_SECOND)
-#define LAST_AFTER		(2 * SIM_SECOND)	/* the faults have ended */
-#define LAST_LIMIT		(20 * SIM_SECOND)	/* beside what elections may take */
+#define LAST_AFTER		(2 * SIM_SECOND)	/* from the end of the faults to the final cutover */
+#define LAST_LIMIT		(20 * SIM_SECOND)	/* time limit of the final cutover, excluding elections */
 
 int64_t
 cutover_draw(Cutover *cutover, int64_t low, int64_t high)
@@ -51,7 +52,7 @@ cutover_why(const Cutover *cutover)
 	return cutover->sides[cutover->sides[0].sim->verdict == SIM_OK ? 1 : 0].sim->why;
 }
 
-/* ---- how it begins ------------------------------------------------------ */
+/* ---- Setup -------------------------------------------------------------- */
 
 static void
 clear(Cutover *cutover, uint64_t seed, CutoverBreak broken)
@@ -79,7 +80,7 @@ clear(Cutover *cutover, uint64_t seed, CutoverBreak broken)
 	cutover->line_count = 0;
 }
 
-/* The second cluster was made as a standby cluster, by a turn of its own. */
+/* Mark the cluster as a standby cluster in all state files, with cutover number 1. */
 static void
 make_standby(Sim *sim)
 {
@@ -96,7 +97,7 @@ make_standby(Sim *sim)
 	}
 }
 
-/* What one cluster promises by itself is looked at by make sim; here it only has to be safe. */
+/* Start one cluster.  Only its safety checks run here, because "make sim" checks liveness. */
 static void
 start(Cutover *cutover, int number)
 {
@@ -110,7 +111,7 @@ start(Cutover *cutover, int number)
 	if (options.commit_every < 20 * SIM_MS)
 		options.commit_every = 20 * SIM_MS;
 	if (options.fault_every < SIM_SECOND)
-		options.fault_every = SIM_SECOND;	/* both have to serve at times; see strike.c */
+		options.fault_every = SIM_SECOND;	/* a cutover needs both clusters to serve */
 	sim_start(side->sim, &options);
 	side->sim->over = true;
 	side->begins.origin = SIM_LSN_START;
@@ -121,9 +122,9 @@ start(Cutover *cutover, int number)
 	make_standby(side->sim);
 }
 
-/* ---- the oracle --------------------------------------------------------- */
+/* ---- Safety checks ------------------------------------------------------ */
 
-/* After every event. */
+/* Check that at most one cluster accepts writes, and check the rows of each new writable node. */
 static void
 look(Cutover *cutover)
 {
@@ -152,7 +153,7 @@ look(Cutover *cutover)
 	}
 }
 
-/* ---- commands, and the last one ----------------------------------------- */
+/* ---- Scheduling of cutover commands ------------------------------------- */
 
 static SimTime
 patience(const Cutover *cutover)
@@ -172,11 +173,11 @@ patience(const Cutover *cutover)
 	return longest;
 }
 
-/* From here on the command is not killed any more. */
+/* Begin the final cutover, whose command is never killed and is repeated until it succeeds. */
 static void
 begin_last(Cutover *cutover)
 {
-	/* Who is dead for good is in the way of a first turn: somebody removes him. */
+	/* Enable the operator, who removes dead members.  They would block the first cutover. */
 	for (int i = 0; i < 2; i++)
 	{
 		Sim		   *sim = cutover->sides[i].sim;
@@ -184,7 +185,7 @@ begin_last(Cutover *cutover)
 		if (sim->options.change_every == 0)
 			sim_after(sim, 0, SIM_EV_OPERATOR, NULL);
 		sim->options.change_every = SIM_SECOND;
-		cutover->sides[i].late.turn = 0;	/* nothing is on its way any more */
+		cutover->sides[i].late.turn = 0;	/* discard any request in transit */
 	}
 	cutover->last_since = cutover->now;
 	cutover->command.runs = false;
@@ -207,7 +208,7 @@ commands(Cutover *cutover)
 			(last ? 100 * SIM_MS : cutover_draw(cutover, 0, SIM_SECOND / 2));
 }
 
-/* True: all that was asked for is there. */
+/* Return true if the final cutover has finished and both clusters have every row. */
 static bool
 is_over(Cutover *cutover)
 {
@@ -221,7 +222,10 @@ is_over(Cutover *cutover)
 	return true;
 }
 
-/* False: one of both clusters cannot serve, whatever the protocol. */
+/*
+ * Fail if the final cutover has exceeded its time limit.  Returns false, to end the run, if the
+ * faults have left a cluster that cannot possibly serve.
+ */
 static bool
 demand(const Cutover *cutover)
 {
@@ -240,7 +244,7 @@ demand(const Cutover *cutover)
 	return false;
 }
 
-/* ---- time --------------------------------------------------------------- */
+/* ---- Event loop --------------------------------------------------------- */
 
 /* Run one cluster, and find out when it has its next event. */
 static void
@@ -279,7 +283,7 @@ tick(Cutover *cutover)
 	cutover->tick_at = cutover->now + TICK;
 }
 
-/* To the next event of either cluster, or the next look at what is between them. */
+/* Advance the clock to the next event of either cluster, or to the next tick. */
 static void
 advance(Cutover *cutover)
 {

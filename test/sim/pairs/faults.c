@@ -1,6 +1,6 @@
 /*
  * faults.c
- *	  List and inject the lasting faults of members and links.  No fault ever ends, except a copy.
+ *	  List and inject faults of members and links.  All are permanent, except FAULT_COPY.
  */
 #include "pairs.h"
 
@@ -27,7 +27,9 @@ make_fault(FaultKind kind, int a, int b, bool both)
 	return fault;
 }
 
-/* Store every fault of such a cluster in faults[PAIRS_FAULTS_MAX], and return their number. */
+/*
+ * Store all faults that apply to this cluster in faults[PAIRS_FAULTS_MAX].  Returns their number.
+ */
 int
 faults_list(const SimOptions *options, Fault *faults)
 {
@@ -53,7 +55,10 @@ faults_list(const SimOptions *options, Fault *faults)
 	return count;
 }
 
-/* Return true if the faults name standbys in the order B, C, ...  Other pairs only rename those. */
+/*
+ * Return true if the faults use the standbys in the order B, C, and so on.  Any other pair is
+ * equivalent to such a pair by symmetry.
+ */
 bool
 faults_are_canonical(const SimOptions *options, const Fault *first, const Fault *second)
 {
@@ -69,7 +74,7 @@ faults_are_canonical(const SimOptions *options, const Fault *first, const Fault 
 	return true;
 }
 
-/* Close the ports of "to" that the kind names, for connections of "from". */
+/* Block connections from one node to another, on the ports that the fault kind selects. */
 static void
 block_link(Cluster *cluster, FaultKind kind, SimNode *from, const SimNode *to)
 {
@@ -105,7 +110,7 @@ start_copy(Cluster *cluster, SimNode *node)
 		return;
 	}
 
-	/* A leader flushes WAL that it does not send, crashes, and returns after a failover. */
+	/* Make the leader diverge: it flushes WAL without sending it, and then crashes. */
 	node->stuck = true;
 	sim_run_until(sim, sim->now + 2 * PAIRS_STEP);
 	node->stuck = false;

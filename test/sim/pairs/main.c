@@ -2,7 +2,8 @@
  * main.c
  *	  quorum_pairs: run pairs of lasting faults, and report those after which commits do not resume.
  *
- * The exit status is 0 if all pairs agree with the oracle, 1 for a usage error, and otherwise 2.
+ * The exit status is 0 if all results are as oracle.c expects, 1 for a usage error, and otherwise
+ * 2.
  */
 #include <getopt.h>
 #include <stdlib.h>
@@ -26,12 +27,12 @@ static const char *const result_names[RESULT_KINDS] = {
 static Cluster cluster;
 static Fault faults[PAIRS_FAULTS_MAX];
 static int	fault_count;
-static long percent = 100;		/* of the pairs are run */
-static const char *only;		/* part of the name of one of the faults */
+static long percent = 100;		/* percentage of the pairs to run */
+static const char *only;		/* run only pairs with a fault whose name contains this */
 static bool verbose;
 
 static int	counts[RESULT_KINDS];
-static Served served[2 * PAIRS_FAULTS_MAX * PAIRS_FAULTS_MAX];	/* those that needed no copy */
+static Served served[2 * PAIRS_FAULTS_MAX * PAIRS_FAULTS_MAX];	/* pairs that recovered without a copy */
 static int	served_count;
 static SimTime longest_beside_copy;
 
@@ -63,7 +64,7 @@ number(const char *text, long max)
 	return value;
 }
 
-/* The lease and the promotion limit are the server's defaults. */
+/* Parse the command line.  The lease and the promotion limit have the server's default values. */
 static void
 parse_options(int argc, char **argv)
 {
@@ -142,7 +143,7 @@ run_and_count(Pair pair)
 			   pair.second->name, outcome.detail);
 }
 
-/* A fault that is paired with itself is a single fault, which every sample includes. */
+/* Run the selected pairs.  A fault paired with itself is a single fault, and is always sampled. */
 static void
 run_all(void)
 {

@@ -30,7 +30,10 @@ wal_end(const SimNode *node)
 	return node->disk_recovering ? node->disk_votes_by : sim_log_raw(&node->log, node->log.write);
 }
 
-/* A former primary must restart before it votes, which a hung postmaster or disk prevents. */
+/*
+ * Return true if the voter could vote for the candidate.  A former primary must restart before it
+ * votes, which a hung postmaster or disk prevents.
+ */
 static bool
 would_vote(const SimNode *voter, const SimNode *candidate, const SimSet *set, int assumptions)
 {
@@ -42,7 +45,10 @@ would_vote(const SimNode *voter, const SimNode *candidate, const SimSet *set, in
 		quorum_walpos_compare(wal_end(voter), wal_end(candidate)) <= 0;
 }
 
-/* A hung postmaster starts no walreceiver, but one that runs continues under the same leader. */
+/*
+ * Return true if the standby could flush WAL from this leader.  A hung postmaster cannot start a
+ * walreceiver, but an existing stream continues.
+ */
 static bool
 would_flush(const Sim *sim, const SimNode *standby, const SimNode *leader, bool leads,
 			int assumptions)
@@ -55,8 +61,9 @@ would_flush(const Sim *sim, const SimNode *standby, const SimNode *leader, bool 
 }
 
 /*
- * A member needs every acknowledged commit, a connected majority that votes for it unless it is
- * the primary of the newest term already, and enough standbys.  A witness can replace one standby.
+ * Return true if the node could lead and commit.  It needs all acknowledged commits, a connected
+ * majority, and enough standbys, of which a witness can replace one.  Unless it leads already, the
+ * majority must also vote for it.
  */
 static bool
 could_serve(const Sim *sim, const SimNode *node, const SimSet *set, int assumptions)

@@ -1,6 +1,6 @@
 /*
  * pairs.h
- *	  Pairs of lasting faults in the simulator: the faults, the oracle, and the run of one pair.
+ *	  Declarations for quorum_pairs, which simulates all pairs of permanent faults.
  *
  * Members are named by letters.  A is the leader when the first fault begins, and a witness has
  * the last letter.  See docs/internals/simulator.md.
@@ -15,25 +15,25 @@
 
 typedef enum FaultKind
 {
-	FAULT_DOWN,					/* its host is lost */
-	FAULT_NOSTREAM,				/* it can connect to no PostgreSQL, as with a wrong password */
-	FAULT_NOSERVE,				/* no member can connect to its PostgreSQL */
-	FAULT_SESSIONS,				/* it refuses clients, and reports that (G7) */
-	FAULT_HUNG,					/* its postmaster hangs; existing connections work */
-	FAULT_DISK,					/* no flush of its WAL ends; the state file can be written */
-	FAULT_COPY,					/* a leader crashes and is rewound, a standby is cloned; slowly */
-	FAULT_QUORUM,				/* from here on, faults of a link: the quorum port */
-	FAULT_WAL,					/* PostgreSQL's port */
-	FAULT_ALL,					/* both ports */
+	FAULT_DOWN,					/* the member's host is down */
+	FAULT_NOSTREAM,				/* the member cannot stream, as with a wrong password */
+	FAULT_NOSERVE,				/* the member accepts no replication connections */
+	FAULT_SESSIONS,				/* the member rejects clients, and reports that (G7) */
+	FAULT_HUNG,					/* the postmaster hangs; existing connections work */
+	FAULT_DISK,					/* WAL flushes hang; the state file can be written */
+	FAULT_COPY,					/* slow rewind of a crashed leader, or clone of a standby */
+	FAULT_QUORUM,				/* first link fault: the quorum port is blocked */
+	FAULT_WAL,					/* link fault: the PostgreSQL port is blocked */
+	FAULT_ALL,					/* link fault: both ports are blocked */
 	FAULT_KINDS
 } FaultKind;
 
 typedef struct Fault
 {
 	FaultKind	kind;
-	int			a;				/* the member's letter, counted from 0 */
-	int			b;				/* for a link: a cannot connect to b ... */
-	bool		both;			/* ... nor b to a */
+	int			a;				/* the affected member; 0 = A */
+	int			b;				/* for a link fault, the member that "a" cannot reach */
+	bool		both;			/* the link is blocked in both directions */
 	char		name[16];		/* such as "hung:A", "wal:C>A" or "all:A-B" */
 } Fault;
 
@@ -48,20 +48,20 @@ typedef struct Cluster
 {
 	Sim		   *sim;
 	SimOptions	options;
-	SimTime		copy_time;		/* duration of FAULT_COPY, if its source stays */
+	SimTime		copy_time;		/* duration of FAULT_COPY, if it is not interrupted */
 	bool		probed;			/* members know at once from which members they cannot stream */
 	SimTime		slow_vote;		/* longest time that storing a vote takes after the first fault */
-	SimNode    *members[SIM_NODES]; /* by letter */
+	SimNode    *members[SIM_NODES]; /* indexed by letter; 0 = A */
 } Cluster;
 
 typedef enum Result
 {
 	RESULT_SERVES,				/* commits resumed in time */
 	RESULT_NONE_CAN,			/* no member could lead and commit */
-	RESULT_OUTVOTED,			/* one could, except for a voter's unacknowledged WAL (E3) */
-	RESULT_STALL,				/* from here on, failures: one could be elected and commit */
-	RESULT_MISELECTED,			/* one could, until a member known to serve no stream was elected */
-	RESULT_CHURN,				/* none could, and the term keeps rising */
+	RESULT_OUTVOTED,			/* a voter's unacknowledged WAL prevents the election (E3) */
+	RESULT_STALL,				/* first failure: no commits, although a member could lead */
+	RESULT_MISELECTED,			/* a member that is known to serve no streams was elected */
+	RESULT_CHURN,				/* no member can serve, but the term keeps rising */
 	RESULT_BROKEN,				/* a check of the simulator has failed */
 	RESULT_KINDS
 } Result;
@@ -69,12 +69,12 @@ typedef enum Result
 typedef struct Outcome
 {
 	Result		result;
-	SimTime		pause;			/* RESULT_SERVES: from the second fault until commits resumed */
-	bool		needed_copy;	/* ... and no member could commit before a copy had ended */
+	SimTime		pause;			/* time from the second fault until commits resumed */
+	bool		needed_copy;	/* commits had to wait for a rewind or clone */
 	char		detail[512];
 } Outcome;
 
-/* What the oracle assumes. */
+/* Flags for the "assumptions" argument of oracle_who_could_serve() */
 #define ORACLE_COMPARE_WAL	0x1 /* voters reject a candidate with less WAL (E3) */
 #define ORACLE_NO_COPY		0x2 /* a member that is being copied does not count for commits */
 

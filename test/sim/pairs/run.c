@@ -8,10 +8,13 @@
 
 #include "quorum_members.h"
 
-#define BOUND		(60 * SIM_SECOND)	/* commits must resume within this time ... */
-#define STEADY		(25 * SIM_SECOND)	/* ... and then succeed for this long */
+#define BOUND		(60 * SIM_SECOND)	/* commits must resume within this time */
+#define STEADY		(25 * SIM_SECOND)	/* resumed commits must continue for this long */
 
-/* Otherwise the term may rise twice a minute.  With lost messages, one election can take three. */
+/*
+ * If commits do not resume, the term may rise at most TERMS_MAX times within WATCH.  With lost
+ * messages, one election can use three terms.
+ */
 #define WATCH		(120 * SIM_SECOND)
 #define TERMS_MAX	4
 
@@ -112,7 +115,10 @@ find_unfollowable(const Cluster *cluster)
 	return found;
 }
 
-/* Watch the commits after the second fault.  A necessary copy extends the bound when it is reached. */
+/*
+ * Watch whether commits resume after the second fault, and classify the outcome.  The deadline is
+ * extended if they must wait for a rewind or clone.
+ */
 static void
 watch_commits(Cluster *cluster, int copies, uint32_t known_unfollowable, Outcome *outcome)
 {
