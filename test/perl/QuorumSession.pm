@@ -15,12 +15,12 @@ use Time::HiRes qw(time);
 
 sub new
 {
-	my ($class, $node) = @_;
+	my ($class, $node, $connstr) = @_;
 	my $self = bless { error => '', buffer => '', serial => 0 }, $class;
 
 	local $ENV{PGOPTIONS} = '';
 	$self->{pid} = open3($self->{in}, $self->{out}, undef, $node->installed_command('psql'), '-XAtq',
-		'-v', 'VERBOSITY=verbose', '-v', 'ON_ERROR_STOP=0', '-d', $node->connstr('postgres'));
+		'-v', 'VERBOSITY=verbose', '-v', 'ON_ERROR_STOP=0', '-d', $connstr // $node->connstr('postgres'));
 	$self->{in}->autoflush(1);
 	return $self;
 }
