@@ -1,15 +1,15 @@
-# A name has one holder at a time, across a failover: its token grows, its lease lasts.
+# Test application locks: a lock has one holder at a time, its tokens increase, and it survives a failover.
 
 use QuorumTest;
 use Time::HiRes qw(time);
 
-my $cluster = QuorumCluster->new('leases', nodes => 3, conf => 'max_locks_per_transaction = 500');    # for many names in one statement
+my $cluster = QuorumCluster->new('leases', nodes => 3, conf => 'max_locks_per_transaction = 500');    # one statement acquires thousands of locks
 my $leader = $cluster->leader;
 my ($follower) = $cluster->followers;
 
 sub ask { my ($sql) = @_; return $cluster->ask($leader, $sql, timeout => 30) // die $cluster->{last_error} }
 
-# ---- a commit that others do not have would be forgotten by the next leader ----------------------
+# ---- acquiring a lock waits for the quorum, even with asynchronous commit ------------------------
 
 my $lazy = $cluster->session($leader);
 $lazy->ask('SET quorum.commit = async; CREATE TABLE clicks (i int)');
@@ -21,7 +21,7 @@ ok(!$lazy->finished(0.5), 'a lease of the same session waits for the quorum');
 kill 'CONT', @streams;
 ok($lazy->finished(10), '... and is there when the quorum has it');
 
-# ---- who could not give a name back still holds it --------------------------------------------------
+# ---- a lock remains held if the statement that releases it fails ---------------------------------
 
 my $kept = ask(q{SELECT quorum.acquire('kept', ttl => '1 hour')});
 my $until = q{SELECT extract(epoch FROM until) FROM quorum.leases WHERE name = 'kept'};
@@ -29,7 +29,7 @@ my $before = ask($until);
 ok(!defined $cluster->ask($leader, "SELECT quorum.release('kept', $kept), quorum.release('other', NULL)"), 'a statement that gives a name back fails');
 cmp_ok(ask($until), '>', $before - 0.5, '... and its lease lasts as long as before');
 
-# ---- a statement that gives a name out, and does not end --------------------------------------------
+# ---- a long-running statement that acquired a lock does not block other callers ------------------
 
 my $slow = $cluster->session($leader);
 $slow->send(q{SELECT quorum.acquire('slow', ttl => '2s'), pg_sleep(60)});
@@ -42,7 +42,7 @@ ask(q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE '%pg_
 ok($slow->finished(10), 'it is cancelled');
 ok(ask(q{SELECT quorum.acquire('slow', ttl => '1 hour', wait => '10s')}) > 0, '... and the name is free');
 
-# ---- as many leases as there may be, but for one -------------------------------------------------
+# ---- acquire one lock less than the maximum ------------------------------------------------------
 
 my $rest = 'generate_series(1, 16383 - (SELECT count(*) FROM quorum.leases)) n';
 ok(!defined $cluster->ask($leader, "SELECT count(quorum.acquire('failed' || n, ttl => '1 hour')) / 0 FROM $rest", timeout => 30), 'a statement that acquires many names fails');
@@ -51,7 +51,7 @@ ok(defined $cluster->ask($leader, "SELECT count(quorum.acquire('many' || n, ttl 
 
 # ---- one holder at a time ---------------------------------------------------------------------
 
-$cluster->wait_for_replay($follower);    # must not use up the 5 s below
+$cluster->wait_for_replay($follower);    # catch up now, because the next lock expires after 5 s
 my $first = ask(q{SELECT quorum.acquire('feed', ttl => '5s', holder => 'a')});
 ok($first > 0, 'a name that nobody holds is given');
 is(ask(q{SELECT quorum.acquire('feed', holder => 'b')}), '', '... to nobody else');
@@ -79,7 +79,7 @@ is(ask("SELECT quorum.renew('feed', $first)"), 't', '... and renews it for its h
 
 ok(!defined $cluster->ask($leader, q{SELECT quorum.acquire('one more')}), 'it counts what its predecessor has given out');
 
-# These statements can take longer than the 5 s of the lease.
+# Keep renewing "feed" in the background, because the following statements can take longer than its TTL of 5 s.
 my $renewer = $cluster->session($leader);
 my $renewer_pid = $renewer->ask('SELECT pg_backend_pid()');
 $renewer->send("SELECT quorum.renew('feed', $first), pg_sleep(0.2) FROM generate_series(1, 1000)");
@@ -98,7 +98,7 @@ is(ask("SELECT quorum.release('feed', $first)"), 'f', '... and gives back nothin
 is(ask("SELECT quorum.release('feed', $second)"), 't', 'the new one gives it back');
 ok(ask(q{SELECT quorum.acquire('feed')}) > $second, '... and it is free at once');
 
-# ---- a transaction that stands still -----------------------------------------------------------
+# ---- a transaction that stays open after its lock has expired ------------------------------------
 
 ask('CREATE TABLE written (token int8)');
 my $session = $cluster->session($leader);
@@ -111,7 +111,7 @@ like($session->error, qr/application lock "writer" with token $third is no longe
 $session->ask("BEGIN; INSERT INTO written VALUES ($fourth); SELECT quorum.assert_lease('writer', $fourth); COMMIT");
 is(ask('SELECT * FROM written'), $fourth, 'only the holder has written');
 
-# ---- tokens that the clock knows nothing of, and a dump ---------------------------------------------
+# ---- tokens increase regardless of the clock, and pg_dump includes them --------------------------
 
 ask(q{UPDATE quorum.lease_tokens SET token = 8000000000000000000, holder = NULL WHERE name = 'writer'});
 is(ask(q{SELECT quorum.acquire('writer')}), '8000000000000000001', 'a token grows whatever the clock says');

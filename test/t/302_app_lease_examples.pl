@@ -1,4 +1,4 @@
-# The worked examples of docs/leases.md: a load balancer with a virtual address, and storage outside of the database.
+# Test the examples of docs/leases.md: a load balancer with a virtual IP address, and storage with fencing tokens.
 
 use QuorumTest;
 use FindBin;
@@ -31,10 +31,10 @@ SKIP:
 	skip 'no network namespaces for an ordinary user', 1 if system('unshare -Urn true 2>/dev/null') != 0;
 
 	my $cluster = QuorumCluster->new('examples', nodes => 1);
-	my $connection = $cluster->leader->connstr('postgres') . ' user=' . getpwuid($<);    # a socket in the file system: any network will do
+	my $connection = $cluster->leader->connstr('postgres') . ' user=' . getpwuid($<);    # a Unix socket works from any network namespace
 	my (%pid, @runs);
 
-	# Two hosts and a client on one wire, in namespaces of their own.
+	# Simulate two hosts and a client with network namespaces that are connected by a bridge.
 	my $inside = sub {
 		my ($host, @command) = @_;
 		return ('nsenter', '-t', $pid{$host}, '-U', '-n', '--preserve-credentials', @command);
@@ -71,7 +71,7 @@ frontend web
 END
 	}
 
-	# Who answers at the address?
+	# Return the name of the host that responds at the virtual IP address.
 	my $answer = sub {
 		return $run->($inside->('client', 'perl', '-MHTTP::Tiny', '-e',
 			'print HTTP::Tiny->new(timeout => 1)->get("http://10.9.0.100:8080/")->{content}'));

@@ -1,7 +1,8 @@
-# Many workers on 10 names while leaders are killed, frozen and cut off: never two that hold one, tokens only grow.
+# Let many clients compete for 10 application locks while leaders are killed, frozen and isolated.  A lock must never
+# have two holders, and its tokens must increase.
 #
-# QUORUM_LEASE_MINUTES=30 goes on for so long (make leases MINUTES=30).  Without it there are fewer workers:
-# 100 that connect anew at once are too much for two cores on which other tests run.
+# QUORUM_LEASE_MINUTES=30 runs 100 clients for 30 minutes (make leases MINUTES=30).  The default run has 30 clients,
+# because 100 simultaneous reconnections overload two cores that are shared with other tests.
 
 use QuorumTest;
 use FindBin;
@@ -26,7 +27,7 @@ my $end = time() + 60 * $minutes;
 
 # ---- faults -----------------------------------------------------------------------------------
 
-# Its worker and its streams stand still: other members hear nothing of it, clients do.
+# Isolate a node from the other members, but not from clients, by suspending its quorum worker and walsenders.
 sub cut_off
 {
 	my ($node) = @_;
@@ -52,7 +53,7 @@ for (my $i = 0; $i < 3 || time() < $end; $i++)
 	$longest = max($longest, time() - $begin);
 	my $now = $cluster->ask($leader, 'SELECT now()') // die $cluster->{last_error};
 
-	# back at once: libpq takes a primary whose worker stands still for one that can be written to
+	# End the fault immediately, because libpq still considers a primary with a suspended quorum worker writable.
 	$faults{$fault}[1]->($old);
 	$cluster->wait_until('another holder of every name', sub {
 		return ($cluster->ask($leader, "SELECT count(*) FROM quorum.lease_tokens WHERE since > '$now'") // 0) == $names });
@@ -63,14 +64,14 @@ $run->signal('TERM');
 $run->finish;
 note(join ', ', map { "$done{$_} $_" } sort keys %done);
 
-# ---- what the workers say ---------------------------------------------------------------------
+# ---- check the lock intervals that the clients recorded ------------------------------------------
 
 my %held;
 push @{ $held{ $_->[0] } }, $_ for map { [split] } split /\n/, slurp_file("$dir/held");
 my ($count, $twice, $not_larger, $free) = (0, 0, 0, 0);
 for my $leases (values %held)
 {
-	# in the order in which they began to hold it
+	# Sort by the time of acquisition.
 	my ($before, @later) = sort { $a->[2] <=> $b->[2] } @$leases;
 
 	$count += @$leases;

@@ -1,6 +1,5 @@
-# What others keep in the data directory of a leader, or in its tablespaces, is in the way of no
-# rewind: a copy of the configuration that only root may read, a socket, a link that leads back, the
-# directory lost+found of a file system.
+# Test that unrelated files in the data directory or in a tablespace do not prevent a rewind: an unreadable backup of
+# the configuration, a socket, a circular symlink, and lost+found.
 
 use QuorumTest;
 use IO::Socket::UNIX;
@@ -21,7 +20,7 @@ for my $node ($cluster->nodes)
 	mkdir "$places/$node->{quorum_name}/lost+found", 0;
 }
 chdir '/';
-END { rmdir "$places/n$_/lost+found" for defined $places ? 1 .. 3 : () }    # nobody else could remove them
+END { rmdir "$places/n$_/lost+found" for defined $places ? 1 .. 3 : () }    # the normal cleanup cannot remove directories with mode 0
 
 my @writers = $cluster->write_alone($old, 'UPDATE s SET changed = -1');
 $cluster->kill_all($old);
@@ -37,7 +36,7 @@ $cluster->wait_for_replay($old);
 is($cluster->ask($old, 'SELECT count(*), sum(changed) FROM s'), '5000|2500', '... and has what the cluster has');
 is(readlink $old->data_dir . '/data', $old->data_dir, '... and its own files');
 
-# Segments that wait to be written hold nothing: a rewind would copy them whole.
+# Recycled WAL segments hold no useful data.  The file list for pg_rewind must omit them, or it would copy them in full.
 $leader->safe_psql('postgres', 'CREATE TABLE switched (id int)');
 for (1 .. 4)
 {

@@ -1,12 +1,12 @@
 # YearDays.pm
-#	  Draws the days of a year: what people type, line by line, in the words of hosts.sh.
+#	  Generates a random year of cluster operations, as shell command lines that use the functions of hosts.sh.
 #
 #	my @lines = YearDays::draw($seed, $days, @with);
 #
-# Most days are quiet: on some 75 of a year somebody does something, and on some of these two people do, at the same time.
+# Most days are idle.  About 75 days of a year have an operation, and some of those have two concurrent operations.
 #
-# The same seed draws the same lines, whatever becomes of them. So what is drawn keeps in mind only what was typed: who is a
-# member, and who is away. A line that ends with "# wrong" is a mistake, and has to be refused.
+# The lines depend only on the seed, not on the results of running them.  The generator therefore keeps its own model of
+# which servers are members and which one is down.  A line that ends with "# wrong" is invalid, and must be rejected.
 package YearDays;
 
 use strict;
@@ -14,9 +14,9 @@ use warnings;
 
 use YearTenant;
 
-my ($busy, $both) = (0.2, 0.15);    # of all days; of these
+my ($busy, $both) = (0.2, 0.15);    # fraction of days with an operation; fraction of those days with two
 
-# Of a hundred days on which somebody does something.
+# The relative frequency of each operation.  Each key names a function in this file.
 my %often = (
 	switchover => 10, setting => 10, restart_setting => 4, own_setting => 3, unset => 3, wrong_setting => 10,
 	rule => 5, old_rule => 3, wrong_rule => 3, restart => 6, rotate => 4, crash_leader => 6, crash_standby => 4,
@@ -24,17 +24,18 @@ my %often = (
 	copies => 2, by_hand => 4, mistyped => 7, maintenance => 2, busy => 2, looks => 4, frozen => 3, preferred => 1, drill => 1, killed_meanwhile => 5,
 	blackout => 3, killed => 4, promoted => 1, moved => 2, again => 3, majority_lost => 1, job => 3, lease => 3, payment => 3, prepared => 2, script => 2, asks => 6, forgotten => 1, opened => 3, password => 2, priority => 1, any_name => 2, habit => 4, hardened => 1, audited => 1);
 
-# With what, and how much more often then.
+# For each optional feature of the cluster, the frequencies that it adds to %often.
 my %of_features = (released => {}, encrypted => { new_certificates => 4 }, late => { accident => 10, late_away => 3, readers => 3, payment => 3, rotate => 3 }, archive => { restore => 5, archive_away => 5, begun => 4, undone_by_backup => 1 },
 	pgbackrest => { restore => 4, archive_away => 3, begun => 2 }, witness => { witness_away => 5 }, site => { takeover => 4, site_away => 3 }, zones => {},
 	pool => { switchover => 5, any_name => 5 }, feed => { orders => 8, orders_meanwhile => 5 }, subscriber => { prices => 8 }, major => { next_release => 2 },
 	tenant => { tenant => 60 }, manual => { withheld => 15 }, unattended => {});
-# With "unattended" these replace all others.  The switchovers give each member a turn as the leader.
+# The only operations of a year with the feature "unattended".  The switchovers let each member be the leader for a
+# while.
 my %unattended = (tenant => 30, switchover => 1);
-# What one person types while another one does so, too. Who is refused types it again.
+# Operations that may run concurrently.  A command that is rejected is retried afterwards.
 my @at_once = qw(switchover setting restart_setting own_setting unset rule restart rotate reboot busy looks);
 my %at_once = (late => ['lost'], archive => ['from_archive'], pgbackrest => ['from_archive'], feed => ['orders'], pool => ['any_name']);
-# Each list: one of them, or none.
+# Groups of mutually exclusive features.  A random cluster gets at most one feature from each group.
 my @choices = ([qw(released)], [qw(encrypted)], [qw(witness site zones)], [qw(late)], [qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber major)], [qw(tenant)], [qw(manual)]);
 
 my %settings = (
@@ -43,7 +44,7 @@ my %settings = (
 	maintenance_work_mem => [qw(32MB 128MB)], default_statistics_target => [ 50, 200, 500 ], log_connections => ['on'], wal_compression => ['pglz'],
 	max_wal_size => [qw(512MB 2GB)], min_wal_size => [qw(40MB 100MB)], statement_timeout => [qw(5min 1h)], timezone => [qw(UTC Europe/Berlin)],
 	'quorum.connect_to' => [qw(leader here)],
-	# What every session has from then on, also those of the product, and what they meet.
+	# The following settings also affect pg_quorum's own sessions, or replication between the members.
 	synchronous_commit => [qw(off local remote_apply)], idle_session_timeout => [qw(2s 1min)], idle_in_transaction_session_timeout => [qw(1s 10min)], lock_timeout => ['500ms'],
 	intervalstyle => ['sql_standard'], bytea_output => ['escape'], extra_float_digits => [0], standard_conforming_strings => ['off'], transform_null_equals => ['on'],
 	client_min_messages => ['error'], search_path => ['app,public'], session_preload_libraries => ['auto_explain'], track_activities => ['off'], track_counts => ['off'],
@@ -52,7 +53,7 @@ my %settings = (
 my %needs_restart = (max_connections => [ 101 .. 130 ], max_worker_processes => [ 16 .. 20 ], max_locks_per_transaction => [ 64, 80, 128 ],
 	max_prepared_transactions => [ 0, 10, 20 ], wal_level => ['logical'], track_commit_timestamp => ['on'], max_replication_slots => [ 14 .. 19 ],
 	shared_preload_libraries => ['pg_stat_statements,pg_quorum'], wal_log_hints => ['on']);
-# ... and what the role has whose commands those of pg_quorum are
+# Settings for ALTER ROLE on "dba", the role that runs the pg_quorum commands.
 my @habits = ('default_transaction_read_only = on', 'default_transaction_isolation = serializable', 'statement_timeout = 50', 'lock_timeout = 1', 'search_path = nowhere',
 	'client_min_messages = error', 'standard_conforming_strings = off', 'DateStyle = German', 'IntervalStyle = postgres_verbose', 'bytea_output = escape', 'TimeZone = "Asia/Kolkata"',
 	'role = report', 'synchronous_commit = off', 'idle_in_transaction_session_timeout = 10', 'row_security = off', 'transform_null_equals = on', 'quote_all_identifiers = on', 'session_replication_role = replica');
@@ -61,15 +62,15 @@ my @wrong_settings = ('work_mem=12XB', 'shared_bufers=1GB', 'ssl=on ssl_cert_fil
 my @rules = map { my $net = $_; map { "$_ 10.$net.0.0/16 scram-sha-256" } 'host all all', 'host postgres app', 'hostssl all +dba' } 1 .. 9;
 my @wrong_rules = ('host all all 10.0.0.0/24', 'host all all 10.0.0.0/33 md5', 'hosts all all all md5', 'host all "all 10.0.0.0/8 md5');
 
-my ($year, @later);    # what was typed; [ day, line … ]
-my @last_line;         # of each day; 0 is what comes before
+my ($year, @later);    # the model of the cluster; deferred operations as [ day, function that returns lines ]
+my @last_line;         # the number of each day's last line; day 0 is the cluster setup
 
 sub one_of { return $_[ int(rand(@_)) ] }
 sub up { return grep { !$year->{away} || $_ ne $year->{away} } @{ $year->{members} } }
 sub host { return one_of(up()) }
 sub typed { my ($what, @words) = @_; return join ' ', "pg_quorum $what -D " . host() . ' -U dba', @words }
 
-# With "any" the seed decides, too, what the cluster has.
+# Validate the requested features and return them in setup order.  "any" adds a random selection.
 sub features
 {
 	my (%with) = map { $_ => 1 } @_;
@@ -111,14 +112,14 @@ sub draw
 	return @lines;
 }
 
-# The day of a line that was drawn last.
+# Return the day to which a line number belongs, in the most recently generated year.
 sub day_of { my ($line) = @_; return scalar grep { $_ < $line } @last_line[ 0 .. $#last_line - 1 ] }
 
 sub quoted { my ($text) = @_; return "'" . $text =~ s/'/'\\''/gr . "'" }
 sub two
 {
 	my (@names) = @_;
-	my $joins = rand() < 0.2 && !$year->{with}{pool} && may_grow() && next_server();    # a pool hears of it afterwards
+	my $joins = rand() < 0.2 && !$year->{with}{pool} && may_grow() && next_server();    # a pooler would be reconfigured too late
 	my $one = one_of(@names);
 	my @both = map { join ' && ', __PACKAGE__->can($_)->() } $one, $joins ? () : one_of(grep { $_ ne $one } @names);
 	unshift @both, "has_joined $joins || join_from $joins " . host() if $joins;
@@ -126,16 +127,17 @@ sub two
 	return sprintf 'together %.1f %s %s', rand($joins ? 3 : 1.5), map { quoted($_) } @both;
 }
 
-# An end that comes some days later: others do something meanwhile, sometimes.
+# Return a day 1 to 12 days later on which to finish an operation, so that other operations can fall in between.
 sub in_some_days { my ($day) = @_; return $day + 1 + int(rand(12)) }
 
-# ---- what people do ------------------------------------------------------------------------------------------
+# ---- administrative operations -------------------------------------------------------------------
 
 sub switchover { return typed('switchover', rand() < 0.4 ? '--to=' . host() : ()) }
 
 sub value_of { my ($of) = @_; my $name = one_of(sort keys %$of); push @{ $year->{set} }, $name; return "$name=" . one_of(@{ $of->{$name} }) }
 sub setting { return typed('settings', '--yes', value_of(\%settings)) }
-# Without a second standby commits would wait for one that restarts, so none does.
+# Change a setting that needs a restart.  While a member is down, a restart would block commits, so change a reloadable
+# setting instead.
 sub restart_setting
 {
 	return setting() if $year->{away};
@@ -146,9 +148,9 @@ sub own_setting { return typed('settings', '--yes', '--member=' . host(), 'work_
 sub unset
 {
 	my $name = one_of(@{ $year->{set} }) // return setting();
-	return setting() if $year->{away} && $needs_restart{$name};    # the restart would wait five minutes for who is away
+	return setting() if $year->{away} && $needs_restart{$name};    # the restart would wait five minutes for the absent member
 	$year->{set} = [ grep { $_ ne $name } @{ $year->{set} } ];
-	# Logical slots need it, and the product refuses.
+	# Keep wal_level at logical: pg_quorum refuses to lower it while logical slots exist.
 	return typed('settings', '--yes', $name eq 'wal_level' ? 'wal_level=logical' : "--reset=$name");
 }
 sub wrong_setting { return typed('settings', '--yes', (map { quoted($_) } split ' ', one_of(@wrong_settings)), '# wrong') }
@@ -158,7 +160,8 @@ sub old_rule { return @{ $year->{rules} } ? typed('hba', "remove '" . splice(@{ 
 sub wrong_rule { return typed('hba', "add '" . one_of(@wrong_rules) . "' # wrong") }
 
 sub restart { return typed('restart', '--yes', one_of('--all', '--all', '--pending', host()), $year->{away} ? '--wait=20' : ()) }
-# Who is away would not know the new one: the old one stays, until the command is typed again.
+# Rotate the secrets.  A rotation cannot finish while a member is down; in that case expect a failure, and repeat it
+# later.
 sub rotate
 {
 	return typed('rotate', '--yes') if !$year->{away};
@@ -172,7 +175,7 @@ sub habit
 	return ($command =~ /^pg_quorum (?!psql)/ ? "accustomed '" . one_of(@habits) . "' " : '') . $command;
 }
 
-# With one away, the loss of another one stops a cluster of three.
+# Return true if all members are up, so that a cluster of three keeps its quorum when one fails.
 sub may_lose_one { return !$year->{away} }
 sub crash_leader { return may_lose_one() ? ('crash "$(leader)"', 'everybody') : setting() }
 sub crash_standby { my $server = host(); return may_lose_one() ? ("crash $server", "start $server") : quiet() }
@@ -183,7 +186,7 @@ sub killed { return may_lose_one() ? 'killed ' . any_server() . " '" . one_of('c
 sub promoted { return may_lose_one() ? 'promoted ' . any_server() : quiet() }
 sub moved { return may_lose_one() ? 'moved ' . host() : quiet() }
 
-# What a word is given that does something beside a command.
+# Return a random disturbance, such as a switchover or crash, for a function of apps.sh to run during its test.
 sub meanwhile { return may_lose_one() ? one_of('true', typed('switchover'), 'outage "$(leader)"', 'killed "$(leader)" checkpointer', 'reboot ' . host()) : typed('switchover') }
 
 sub away
@@ -208,7 +211,8 @@ sub preferred { my $server = host(); return (typed('set', $server, '--preferred'
 sub priority { my $server = host(); return ("sql $server 'ALTER SYSTEM SET quorum.priority = " . one_of(50, 150) . "' 'SELECT pg_reload_conf()'", switchover(), "sql $server 'ALTER SYSTEM RESET quorum.priority' 'SELECT pg_reload_conf()'") }
 sub drill { return may_lose_one() ? 'drilled ' . host() : quiet() }
 
-# A line that nobody has tried. Meanwhile another member may lead, and no member restarts into it.
+# Add an invalid line to a configuration file.  Until it is removed, the leader may change, but a rolling restart must
+# be rejected.
 sub mistyped
 {
 	my $server = any_server();
@@ -218,9 +222,9 @@ sub mistyped
 	return "mistyped $server $file '$line' $meanwhile";
 }
 
-# ---- members -------------------------------------------------------------------------------------------------
+# ---- membership changes --------------------------------------------------------------------------
 
-# n5 is late, n4 at another site, n6 what is restored.
+# Return an unused server name.  n6 is reserved for restores, n5 for a delayed standby and n4 for a second site.
 sub next_server
 {
 	my %taken = map { $_ => 1 } @{ $year->{members} }, $year->{with}{late} ? 'n5' : (), $year->{with}{site} ? 'n4' : (), 'n6';
@@ -236,7 +240,8 @@ sub newcomer
 	my ($from, $server) = (host(), next_server());
 	push @{ $year->{members} }, $server;
 	return ("join_from $server $from", pool_again()) if rand() < 0.7;
-	# The same command again continues. The newcomer may lead by then, and a pool has to hear of it at once.
+	# Crash the leader during the join, then repeat the join to resume it.  The new member may already be the leader by
+	# then, so reconfigure the pooler after each attempt.
 	my ($pause, @pool) = (rand(3), pool_again());
 	return (join('; ', sprintf('(sleep %.1f; outage "$(leader)") & join_from %s %s; wait', $pause, $server, $from), @pool), "has_joined $server || join_from $server $from", @pool);
 }
@@ -261,7 +266,7 @@ sub again
 
 sub majority_lost { return keeps_its_members() || !may_lose_one() || $year->{with}{late} ? quiet() : 'majority_lost' }
 
-# The host is lost for good, and another one takes its place.
+# Destroy a member's host and replace the member with a new server.
 sub replaced
 {
 	return quiet() if $year->{with}{site} || !may_lose_one() || !next_server();
@@ -272,7 +277,8 @@ sub replaced
 	my $replace = "pg_quorum token -D $from --token-file=token && pg_quorum replace $server \$(place $next) --yes \@token";
 	my $zone = $year->{zone}{$next} = delete $year->{zone}{$server};
 
-	# A member without a zone has no vote where zones count. Nobody replaces a host in the second in which it is lost.
+	# Wait until the leader has noticed the loss, as it would have before an operator reacts.  In a cluster with zones,
+	# the new member becomes a voter only after it is given a zone.
 	return ("crash $server; rm -rf $server; soon is_unheard $server", $zone ? "{ $replace; pg_quorum set $next --zone=$zone -D $from -U dba; } && soon is_voter $next" : $replace, pool_again());
 }
 
@@ -284,16 +290,17 @@ sub learner
 	  typed('set', $server, '--kind=voter');
 }
 
-# Every year ends with this, if there is room for a learner.
+# Return the final test of a year, in which a learner replays a commit that is then lost.  It is skipped if no member
+# can be added.
 sub discarded_commit
 {
 	my $server = may_grow() && next_server() or return;
 	return ("join_from $server " . host() . ' --kind=learner', "discarded_commit $server");
 }
 
-# ---- with more than voters -------------------------------------------------------------------------------------
+# ---- optional features ---------------------------------------------------------------------------
 
-# The last release first, for some days; then new packages, as releases.md says.
+# Run the previous release of pg_quorum for a few days, then update it as docs/releases.md describes.
 sub begin_released
 {
 	my @days = map { one_of('quiet', 'crash "$(leader)"; everybody', 'reboot ' . host(), 'pg_quorum switchover -D n1 -U dba') } 0 .. rand 3;
@@ -328,7 +335,8 @@ sub next_release
 
 sub begin_late { return 'join_from n5 n1 --delay=6h' }
 
-# The earliest one comes back first: replay cannot go back.
+# Destroy a table's data and schedule its recovery.  Tables are recovered in the order of their loss, because the
+# delayed standby cannot replay backwards.
 sub accident
 {
 	my ($day) = @_;
@@ -358,7 +366,8 @@ sub from_archive { return one_of('backup ' . host(), 'restored', 'restored momen
 sub undone_by_backup { return 'undone_by_backup dropped' . ++$year->{made} }
 sub restore { return ((rand() < 0.5 ? 'backup ' . host() : ()), 'restored' . one_of('', ' moment')) }
 
-# It cannot be reached for some days, and another member leads meanwhile. Nothing may be missing in it afterwards.
+# Make the WAL archive unreachable for a few days, in which the leader may change.  A restore then verifies that the
+# archive has no gap.
 sub archive_away
 {
 	my $where = $year->{with}{archive} ? 'archive' : 'repo';
@@ -366,7 +375,7 @@ sub archive_away
 	return ("mv $where $where.away", @days, "reachable $where", 'restored');
 }
 
-# Two servers and a witness: one of them may be lost.
+# Replace n3 with a witness.  The cluster still tolerates the loss of one member.
 sub begin_witness
 {
 	$year->{members} = [qw(n1 n2)];
@@ -403,7 +412,7 @@ sub tenant
 	return @$lines;
 }
 
-# ---- what the application's people do --------------------------------------------------------------------------
+# ---- application activity ------------------------------------------------------------------------
 
 sub job { return 'held ' . meanwhile() }
 sub script { return 'watched ' . meanwhile() }
@@ -412,7 +421,7 @@ sub payment { my ($day) = @_; push @later, [ in_some_days($day), sub { return 'k
 sub prepared { return $year->{away} ? quiet() : (typed('settings', '--yes', 'max_prepared_transactions=10'), 'prepared ' . meanwhile()) }
 sub forgotten { return 'forgotten' }
 sub readers { return 'by_uri ' . host() }
-# Clients who know one member only may write, too.
+# Let every member forward its sessions to the leader, so that clients can write through any of them.
 sub any_name { return typed('settings', '--yes', 'quorum.connect_to=leader') }
 sub opened { return 'opened ' . meanwhile() }
 sub password { return 'password new' . ++$year->{made} }
@@ -447,7 +456,7 @@ sub by_hand
 
 sub maintenance { return on_leader(one_of('VACUUM FULL drill', 'REINDEX TABLE drill', 'ALTER TABLE drill ALTER id TYPE bigint', 'VACUUM ANALYZE')) }
 
-# Whom the application does not need may not connect, and each change of a table is noted. Once a year is enough.
+# Revoke the default privileges of PUBLIC, at most once in a year.
 sub hardened { return $year->{hardened}++ || $year->{with}{pool} ? quiet() : on_leader('REVOKE ALL ON DATABASE postgres FROM PUBLIC', 'GRANT CONNECT ON DATABASE postgres TO app, report', 'REVOKE ALL ON SCHEMA public FROM PUBLIC', 'GRANT USAGE ON SCHEMA public TO app, report') }
 sub audited
 {
@@ -460,12 +469,13 @@ sub quiet { return 'quiet' }
 sub busy { return 'busy' }
 sub looks { return rand() < 0.4 ? 'by_uri ' . host() : typed(one_of('history', 'uri --format=' . one_of(qw(libpq psycopg sqlalchemy jdbc node postgresjs asyncpg)), 'settings', 'hba', 'restart', "psql -c 'SELECT 1'")) }
 
-# The leader dies while somebody changes something.
+# Crash the leader while an administrative command is running.
 sub killed_meanwhile
 {
 	return quiet() if !may_lose_one();
 	my $command = one_of(\&switchover, \&setting, \&restart_setting, \&rule, \&restart, \&rotate)->();
-	# Who is told that a member was left out restarts it when it is back. A rule that has failed is typed again: a later day removes it.
+	# Retry a failed "hba add", because a later day may remove that rule.  An interrupted rolling restart is completed
+	# with --pending.
 	my $again = $command =~ /^pg_quorum hba / ? " || { wait; soon healthy && $command; }" : '';
 	return (sprintf('(sleep %.1f; outage "$(leader)") & %s%s; wait', rand(4), $command, $again), $command =~ / (?:settings|restart) / ? 'pg_quorum restart -D "$(leader)" -U dba --yes --pending' : ());
 }

@@ -1,7 +1,7 @@
 # YearHosts.pm
-#	  The servers n1, n2, … of a year, as seen by who judges them: asked, looked at, ended.
+#	  Helpers to query, inspect and kill the servers n1, n2, … of the year test, and to run commands against them.
 #
-# hosts.sh makes them, in directories below the current one. PORTS has two for each.
+# hosts.sh creates the servers in subdirectories of the current directory.  $ENV{PORTS} lists their ports.
 package YearHosts;
 
 use strict;
@@ -21,15 +21,15 @@ our @EXPORT = qw(port file up ask ask_anew serving members type quiet within);
 
 my $base = Cwd::getcwd();
 my @ports = split ' ', $ENV{PORTS} // '';
-our $kept = {};    # sessions for the next questions: QuorumQuery
-my $led;           # who accepted writes when asked last
+our $kept = {};    # cache of open connections, used by QuorumQuery
+my $led;           # number of the last known leader
 
-# As hosts.sh numbers them: servers that may be members; another server, and a pool.
+# Server numbers, as in hosts.sh: 1 to 6 can be members, 7 is the external server or the witness, and 8 is the pooler.
 sub numbers { return 1 .. 6 }
 sub pool { return 8 }
 sub port { my ($number) = @_; return $ports[ 2 * $number - 2 ] }
 
-# What that server's HTTP port answers.
+# Send an HTTP GET to a server.  Returns the raw response, or '' if the connection fails.
 sub page
 {
 	my ($number, $path) = @_;
@@ -49,10 +49,10 @@ sub file
 	return readline($in) // '';
 }
 
-# Those whose server runs.
+# Return the numbers of the running servers.
 sub up { return grep { my $pid = QuorumProcesses::postmaster_of("$base/n$_"); $pid && QuorumProcesses::runs($pid) } numbers() }
 
-# As the superuser, through the socket; undef when there is no answer.
+# Run a query as the superuser over the Unix socket.  Returns undef on failure.
 sub ask
 {
 	my ($number, $sql) = @_;
@@ -60,7 +60,7 @@ sub ask
 	return $answer;
 }
 
-# ... as who connects now: some settings hold for sessions that begin.
+# Run a query on a new connection, because some settings apply only to new sessions.
 sub ask_anew { local $kept; return ask(@_) }
 
 sub serving
@@ -70,14 +70,15 @@ sub serving
 	return $led;
 }
 
-# number => kind, as the leader has it.
+# Return a hash from server number to member kind, according to the leader.
 sub members
 {
 	my $leader = serving() // return;
 	return map { /^n(\d) (\w+)$/ ? ($1 => $2) : () } split /\n/, ask($leader, "SELECT name || ' ' || kind FROM quorum.members") // '';
 }
 
-# What $check returns, as soon as that is true, or nothing after so many seconds. It pauses as long as it works: others need the processor, too.
+# Poll $check until it returns a true value, and return that value, or nothing after $seconds.  Each pause is at least
+# as long as the preceding check, to leave CPU time for the servers.
 sub within
 {
 	my ($seconds, $check) = @_;
@@ -94,7 +95,8 @@ sub within
 	}
 }
 
-# A line in the words of hosts.sh, or the words of a command. It has an end, whatever its servers do; these have sessions of their own.
+# Run a shell line with hosts.sh loaded, or a command given as an array reference.  Returns its exit code, output and
+# duration.  After $limit seconds, kill its process group, which does not include the servers that it started.
 sub type
 {
 	my ($line, $limit) = @_;
@@ -102,7 +104,7 @@ sub type
 	my @command = ref $line ? @$line : ('bash', '-c', ". '$ENV{YEAR_WORDS}'\n$line");
 	my ($ended, $code);
 
-	$kept = {} if "@command" =~ /\bsmart\b/;    # that stop waits for sessions
+	$kept = {} if "@command" =~ /\bsmart\b/;    # a smart shutdown would wait for the cached connections
 	chomp(my $programs = file('programs/path'));
 	local $ENV{PATH} = "$programs:$ENV{PATH}" if $programs ne '';
 
@@ -122,7 +124,7 @@ sub type
 	return { code => $code, hangs => !$ended, said => file('said'), seconds => time() - $begun, group => $pid };
 }
 
-# The word of hosts.sh, which most lines are: here it needs no program.
+# Simulate idle days like "quiet" in hosts.sh.  This is the most frequent line, so it is run without starting a shell.
 sub quiet
 {
 	my ($days) = @_;
@@ -134,7 +136,7 @@ sub quiet
 	return { code => $leader ? 0 : 1, hangs => 0, said => $leader ? '' : 'no server accepts writes', seconds => time() - $begun };
 }
 
-# The dead may be there for ever, where nobody collects them.
+# Kill all servers, the witness and the poolers.  Zombies count as gone, because a container may never reap them.
 sub end
 {
 	my @pids = map { QuorumProcesses::of($_) } grep { $_ && QuorumProcesses::runs($_) } map { QuorumProcesses::postmaster_of("$base/$_") } 'feed', map { "n$_" } numbers();

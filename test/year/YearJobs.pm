@@ -1,10 +1,10 @@
 # YearJobs.pm
-#	  Lives several years side by side, each in namespaces of its own: its processes, ports and shared memory are out of sight for the others.
+#	  Runs several year tests in parallel.  Linux namespaces isolate the processes, ports and shared memory of each.
 #
 #	my ($found, $processor) = YearJobs::run($jobs, \@seeds, sub { my ($seed) = @_; return @command });    # how many had a finding; seconds
 #
-# Each waits more than it works. What a year leaves running ends with it, also what its servers have left in memory, and its
-# seconds of a processor are counted whole.
+# run() returns the number of failed years and the CPU seconds used.  The namespaces ensure that leftover processes and
+# shared memory disappear when a year ends, and that the CPU time of all its processes is counted.
 package YearJobs;
 
 use strict;
@@ -15,7 +15,7 @@ use File::Temp ();
 use List::Util qw(sum0);
 use POSIX ();
 
-# The shell there is the parent of every server that has lost its own: it collects them.
+# The shell is PID 1 of the namespace, and reaps the orphaned server processes.
 my @apart = ('unshare', qw(--mount --propagation private --net --ipc --pid --fork --kill-child --mount-proc),
 	'sh', '-c', 'ip link set lo up && mount -t tmpfs -o mode=1777 tmpfs /dev/shm && "$@"; exit $?', 'year');
 
@@ -27,7 +27,7 @@ sub run
 	die "JOBS makes namespaces, so it wants root\n" if $> != 0;
 	my $parent = $ENV{TMPDIR} || '/tmp';
 	my $directory = $parent eq '/dev/shm' ? $parent : File::Temp::mkdtemp("$parent/pg_quorum-years-XXXX");
-	chmod 01777, $directory;    # the servers belong to another user, who clears away
+	chmod 01777, $directory;    # the servers' user creates and removes files here
 	local @SIG{qw(INT TERM HUP)} = (sub { kill 'KILL', keys %running; 1 while wait() > 0; File::Path::remove_tree($directory) if $directory ne $parent; exit 130 }) x 3;
 	my @left = @$seeds;
 	while (@left || %running)
@@ -54,7 +54,7 @@ sub run
 		$found++;
 		print "SEED=$seed ended with status $status\n" if $status != 1 << 8;
 	}
-	rmdir $directory if $directory ne $parent;    # files of a finding stay
+	rmdir $directory if $directory ne $parent;    # remains if it holds the files of a failed year
 	return ($found, $processor);
 }
 

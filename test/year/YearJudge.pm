@@ -1,9 +1,10 @@
 # YearJudge.pm
-#	  Holds what the product says against what then happens, after each line of a year.
+#	  Checks the cluster after each command line of the year test, and compares what pg_quorum reported with what
+#	  happened.
 #
 #	my $before = YearJudge::look($line);
-#	…the line is typed: $done has its exit status, what it printed, and how long it took…
-#	my $finding = YearJudge::judge($line, $before, $done);    # undef, or [ what is wrong, the particulars ]
+#	…run the line; $done has its exit status, output and duration…
+#	my $finding = YearJudge::judge($line, $before, $done);    # undef, or [ what is wrong, details ]
 package YearJudge;
 
 use strict;
@@ -16,14 +17,14 @@ use YearLeftovers;
 use YearPromises;
 use YearTenant;
 
-our $patience = 60;    # seconds until all are healthy again
-our $silence = 15;     # ... without a write that is acknowledged
-my $longest_pause = 8; # ... in a planned change, on a busy machine
-my @writers = ('writer', 'writer.pool');    # files: the lines of test/drill/writer.c; the second one only with a pool
-my $excuse = qr/other standbys? in sync, \d+ needed/;    # of a command that waits for one that is away
-my $healthy = 1;       # so it was after the last line
+our $patience = 60;    # seconds allowed for the cluster to become healthy again
+our $silence = 15;     # seconds allowed without an acknowledged write
+my $longest_pause = 8; # seconds for which a planned change may block writes, on a busy machine
+my @writers = ('writer', 'writer.pool');    # output files of test/drill/writer.c: direct, and through the pooler
+my $excuse = qr/other standbys? in sync, \d+ needed/;    # an error that is expected while a member is down
+my $healthy = 1;       # whether the cluster was healthy after the previous line
 
-# ---- before and after a line -------------------------------------------------------------------------------------
+# ---- checks before and after each command line ---------------------------------------------------
 
 sub look
 {
@@ -50,11 +51,12 @@ sub judge
 	my @ended = $line =~ /\b(?:stop|crash) \S+$/ ? () : ended(@{ $before->{up} });
 	return [ 'a server has ended by itself', "@ended\n$done->{said}" ] if @ended;
 	compare_next($before->{next}) if $before->{next};
-	return promised($line, $before, $done) // serves() // whole() if $line =~ /^quiet\b/;    # most days are like this
+	return promised($line, $before, $done) // serves() // whole() if $line =~ /^quiet\b/;    # idle days are frequent, so check less
 	return promised($line, $before, $done) // serves() // paused($before, $done) // whole() // pages() // smooth($before, $done) // kept() // left($done) // (rand() < 0.2 && !leaves_restart($line) ? checked() : undef);
 }
 
-# With manual failover, an operator notices after a few seconds that there is no leader.  serves() then judges the result.
+# With manual failover, act as the operator: run a failover if there is no leader for three seconds and "pg_quorum
+# status" suggests one.
 sub call_operator
 {
 	return if within(3, \&serving);
@@ -62,8 +64,9 @@ sub call_operator
 	return;
 }
 
-# After a tenant's action, and on the quiet days that follow it.  A disturbance explains other findings, so it is reported first.
-# The second comparison finds a disturbance that began while the cluster was recovering from the action.
+# Check the cluster after a tenant's action, and on the idle days that follow.  A leader change, restart or lost slot
+# explains other failures, so it is reported first.  It is checked again at the end, in case it happened while the
+# cluster was recovering.
 sub after_tenant
 {
 	my ($line, $before, $done) = @_;
@@ -78,10 +81,11 @@ sub after_tenant
 	return $finding // (@crashes ? [ 'a server has crashed by itself', join "\n", @crashes ] : undef);
 }
 
-# The leader has died during a change of settings. The next line restarts what waits for that.
+# Return true if the line crashes the leader during a settings change, which may leave a restart pending until the next
+# line.
 sub leaves_restart { my ($line) = @_; return $line =~ /outage .* & pg_quorum settings / }
 
-# What the line has left behind.
+# If the cluster is healthy, check that the command left no stray processes, slots or sessions.
 sub left
 {
 	my ($done) = @_;
@@ -90,7 +94,8 @@ sub left
 	return YearLeftovers::after_line($done->{group}, grep { $members{$_} } up());
 }
 
-# Who ran, and runs no more, although nobody has removed it. To restart may take a moment.
+# Return the servers that were running before, still have a data directory, and are now down.  Allows 15 s for a
+# restart.
 sub ended
 {
 	my (@before) = @_;
@@ -118,20 +123,21 @@ sub promised
 	return [ 'it says done, and is not', "$said\n" . join "\n", @without ];
 }
 
-# With a witness, one that is away may be the only other one with data. "history" ends with 1 without its part (command.md).
+# Return true if a member that is down explains the error message.  In a cluster with a witness, that member may be the
+# only standby.  "pg_quorum history" exits with 1 if a member's history is missing (docs/command.md).
 sub is_excused
 {
 	my ($said) = @_;
 	my %up = map { $_ => 1 } up();
 	my @missing = $said =~ /the history of "n(\d)" is missing/g;
-	push @missing, $said =~ /member "n(\d)" (?:is unreachable|does not answer), so it cannot / if file('w.pid') ne '';    # it is gone for less than a lease
+	push @missing, $said =~ /member "n(\d)" (?:is unreachable|does not answer), so it cannot / if file('w.pid') ne '';    # down for less than one lease duration
 	return $said =~ $excuse || file('w.pid') ne '' && $said =~ /no other voter is ready to (?:become the leader|lead)/ || @missing && !grep { $up{$_} } @missing;
 }
 
-# Whose end nobody can promise: the leader dies meanwhile.
+# Return true if the line crashes a server, in which case its command is allowed to fail.
 sub ends_early { my ($line) = @_; return $line =~ /crash|outage/ }
 
-# What a refused command leaves alone.
+# Return the contents of the configuration files that a rejected command must leave unchanged.
 sub state_of
 {
 	my ($number) = @_;
@@ -139,7 +145,7 @@ sub state_of
 }
 sub changes { my ($before) = @_; return join '', map { state_of($_) eq ($before->{state}{$_} // '') ? '' : "\nn$_ has other files" } grep { $before->{state}{$_} } up() }
 
-# A row that was written from now on is acknowledged, by each way to the cluster.
+# Check that a new write is acknowledged, both on a direct connection and through the pooler, if there is one.
 sub serves
 {
 	my $now = time();
@@ -153,7 +159,7 @@ sub serves
 	return;
 }
 
-# The longest time between two acknowledged rows is in the log; a planned change has a limit.
+# Record the longest interval between two acknowledged writes, and fail if a planned change exceeded $longest_pause.
 sub paused
 {
 	my ($before, $done) = @_;
@@ -167,7 +173,8 @@ sub paused
 	return [ 'writes stand still in a planned change', sprintf "for %.1f s\n%s", $done->{pause}, $done->{said} ];
 }
 
-# Two that are as good may stand at one moment: the one that status has named takes over mostly, not always.
+# Log if the new leader is not the one that status predicted.  This is not a failure, because two equally good standbys
+# may become candidates at the same time.
 sub compare_next
 {
 	my ($next) = @_;
@@ -187,7 +194,7 @@ sub last_acknowledged
 	return $last;
 }
 
-# In a planned change clients of a pool see a pause, and no error.
+# Check that clients of the pooler got no error during a switchover, restart or settings change.
 sub smooth
 {
 	my ($before, $done) = @_;
@@ -196,7 +203,7 @@ sub smooth
 	return @errors ? [ 'a client of the pool sees an error in a planned change', join "\n", @errors ] : undef;
 }
 
-# Metrics have the verdict of status, on every member.
+# If status reports a healthy cluster, check that the metrics and HTTP health checks of every member agree.
 sub pages
 {
 	my @others;
@@ -212,7 +219,7 @@ sub wrong_pages
 	return [ 'status is healthy, and a page says otherwise', join "\n", map { "n$_: " . (YearHosts::page($_, '/status') =~ s/.*<body[^>]*>//sr =~ s/<[^>]*>|\s+/ /gr =~ s/ +/ /gr =~ s/^(.{600}).*/$1/sr) } @others ];
 }
 
-# Load balancers and probes find each member where it is.
+# Check that each member's HTTP endpoints for load balancers and probes match its current role.
 sub answers
 {
 	my (%members, %wrong);
@@ -235,7 +242,7 @@ sub answers
 	return %wrong ? [ "n$leader leads, and HTTP says otherwise", join "\n", map { "$_: $wrong{$_}" } sort keys %wrong ] : undef;
 }
 
-# What was promised once still holds, for members that were away or came later, too.
+# Check that earlier changes are still in effect on all members, including those that were down or joined later.
 sub kept
 {
 	return if !$healthy;
@@ -248,17 +255,18 @@ sub kept
 	return;
 }
 
-# With a directory a command asks "postgres -C" where its server is, which costs more than the rest of it.
+# Return options to connect by host and port.  This is much faster than -D, which runs "postgres -C" to find the server.
 sub by_port { my ($number) = @_; return ('-h', '127.0.0.1', '-p', port($number), '-d', 'postgres') }
 sub said { my ($what, $number, @where) = @_; my $done = type([ 'pg_quorum', split(' ', $what), @where ? @where : ('-D', "n$number"), '-U', 'dba' ], 30); return "pg_quorum $what on n$number, exit code " . ($done->{hangs} ? 'none' : $done->{code}) . ":\n$done->{said}" }
 
-# While everybody is there, status says healthy before long, maybe after what it says to type. While one is away it does not.
+# Check "pg_quorum status".  If a member is down, it must name that member.  Otherwise it must soon report a healthy
+# cluster, at the latest after the commands that it suggests have been run.
 sub whole
 {
 	my ($typed) = @_;
 	my (%members, @away, $status);
 
-	# Status says sooner or later that the archive cannot be reached.
+	# Skip the check while the archive is unreachable, because status reports that only after an unpredictable delay.
 	if (-d 'archive.away' || -d 'repo.away') { $healthy = 0; return }
 	my $told = within($typed ? 30 : $patience, sub {
 		%members = members() or return 0;
@@ -282,7 +290,7 @@ sub whole
 	return whole(1);
 }
 
-# What status and check say to type, for the first server that runs.
+# Extract the commands that status and check suggest, and add the options to run them on the first running server.
 sub advice
 {
 	my ($text) = @_;
@@ -290,14 +298,14 @@ sub advice
 	return map { "$_ -D n$number -U dba" . (/ (?:restart|settings|rotate|remove) / ? ' --yes' : '') } $text =~ /"(pg_quorum (?:resume|restart|rotate|settings|remove)[^"]*)"/g;
 }
 
-# A check without a failure is a promise, and each warning on a healthy cluster needs its reason.
+# The warnings that "pg_quorum check" may print for a healthy cluster, as [ pattern, condition that justifies it ].
 my @reasons = (
-	[ qr/^WARN .*(?:slot "|subscri|logical)/, sub { return -d 'feed' || -s 'next.release' } ],    # also of a copy on the next release
+	[ qr/^WARN .*(?:slot "|subscri|logical)/, sub { return -d 'feed' || -s 'next.release' } ],    # a major upgrade also uses logical replication
 	[ qr/^WARN .*hostssl record cannot match/, sub { return !-e 'root.crt' } ],
 	[ qr/^WARN (\w+): .*(?:is not encrypted|unencrypted) - /, sub { return -e "$_[0]/pg_quorum.secret" } ],    # created by release 1.3
 	[ qr/^WARN pg_hba\.conf of /, sub { return grep { file("n$_/pg_hba.conf") =~ /# typed/ } up() } ],
-	[ qr/^WARN .* (?:has little room|is low on free space) - /, sub { return 1 } ],    # true, of the host that lives the year
-	[ qr/^WARN .* (?:its SQL objects are those of|but the extension is still at version) /, sub { return -d 'programs' } ],    # "one_release" looks when that is over
+	[ qr/^WARN .* (?:has little room|is low on free space) - /, sub { return 1 } ],    # the test machine may really be low on disk space
+	[ qr/^WARN .* (?:its SQL objects are those of|but the extension is still at version) /, sub { return -d 'programs' } ],    # expected during an update of pg_quorum
 	[ qr/^WARN (\w+) differs: /, sub { return YearPromises::is_by_hand($_[0]) } ]);
 
 sub checked
@@ -313,9 +321,9 @@ sub checked
 	return @wrong ? [ 'healthy, and check complains', join "\n", @wrong ] : undef;
 }
 
-# ---- in the end --------------------------------------------------------------------------------------------------
+# ---- checks at the end of the year ---------------------------------------------------------------
 
-# Each row that a client was told of is there, on every member, and none that was refused.
+# Check that every member has all acknowledged rows, and none of the rejected ones.
 sub rows
 {
 	my (%fate);
@@ -324,7 +332,7 @@ sub rows
 	my $end = ask($leader, 'SELECT pg_current_wal_flush_lsn()');
 	my %members = members();
 
-	my @there = grep { $members{$_} && (ask($_, 'SHOW quorum.replay_delay') // '') eq '0' } up();    # a late one has its rows later
+	my @there = grep { $members{$_} && (ask($_, 'SHOW quorum.replay_delay') // '') eq '0' } up();    # exclude the delayed standby
 	for my $number (@there)
 	{
 		within($patience, sub { $number == $leader || (ask($number, "SELECT pg_last_wal_replay_lsn() >= '$end'") // '') eq 't' }) or return [ 'it does not replay', "n$number" ];

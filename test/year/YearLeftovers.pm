@@ -1,8 +1,9 @@
 # YearLeftovers.pm
-#	  What a day may not leave behind on a healthy cluster: crashes in a log, slots and names of old members, open files, orders that never end.
+#	  Checks a healthy cluster for logged crashes, stale slots and members, loose file permissions and unfinished
+#	  operations.
 #
-#	my $finding = YearLeftovers::after_line($group, @members);    # undef, or [ what is wrong, the particulars ]
-#	my $finding = YearLeftovers::in_the_end(@members);            # while nobody writes
+#	my $finding = YearLeftovers::after_line($group, @members);    # undef, or [ what is wrong, details ]
+#	my $finding = YearLeftovers::in_the_end(@members);            # requires that all writers have stopped
 package YearLeftovers;
 
 use strict;
@@ -12,10 +13,11 @@ use List::Util qw(uniq);
 use QuorumProcesses;
 use YearHosts;
 
-my %read;         # inode of a log => bytes of it that were looked at
-my $clock = 0;    # what the cluster has said last
+my %read;         # inode of a server log => number of bytes already scanned
+my $clock = 0;    # the last value read from quorum.clock()
 
-# What a member says in one answer: what is left, if anything, and behind it who the members are. They have to agree on that.
+# This query returns one row for each kind of leftover, with NULL if there is none.  Its last row has the member list,
+# which must be the same on all members.
 my $question = join ' UNION ALL ', map { "SELECT $_->[0], $_->[1]" }
 	[ q{'a slot of no member is left'}, q{(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE slot_name ~ '^quorum_\d+$' AND slot_name NOT IN (SELECT 'quorum_' || node_id FROM quorum.members))} ],
 	[ q{'a slot that nobody has made is left'}, q{(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE slot_name !~ '^(quorum_\d+|pg_quorum_(catalog_xmin|pending_copies)|receiver|consumer|prices|pg_\d+_sync_.*)$')} ],
@@ -50,11 +52,11 @@ sub after_line
 	return @open ? [ 'a file is open to other users', "@open" ] : undef;
 }
 
-# From release 1.3 on
+# quorum.clock() exists only in release 1.3 and later.
 my $has_clock;
 sub has_clock { my ($number) = @_; return $has_clock ||= ask($number, q{SELECT 1 FROM pg_proc WHERE proname = 'clock'}) }
 
-# Lines that no server writes unless it has a fault; kills by the year are signal 9.
+# Server log lines that indicate a crash.  Signal 9 is ignored, because the test itself sends it.
 my @crashes;
 
 sub crashes
@@ -71,7 +73,7 @@ sub crashes
 	return @crashes;
 }
 
-# Servers, pools and witnesses go on; nothing else does.
+# Return the remaining processes of a command's process group, except servers and poolers, which should keep running.
 sub processes
 {
 	my ($group) = @_;
@@ -81,10 +83,10 @@ sub processes
 	} glob('/proc/[0-9]*');
 }
 
-# Certificates may be read by everybody.
+# Return the files of a data directory that other users can access.  Certificates are public, so they are exempt.
 sub open_to_others { my ($directory) = @_; return grep { !/\.crt$/ && !-l && -e && (stat _)[2] & 077 } $directory, glob("$directory/* $directory/pg_quorum/*") }
 
-# ---- in the end --------------------------------------------------------------------------------------------------
+# ---- checks at the end of the year ---------------------------------------------------------------
 
 my $known = qr/^(?:base|global|pg_(?:commit_ts|dynshmem|logical|multixact|notify|replslot|serial|snapshots|stat|stat_tmp|subtrans|tblspc|twophase|wal|xact)|PG_VERSION|postgresql(?:\.auto)?\.conf|pg_hba\.conf|pg_ident\.conf
 	|postmaster\.(?:opts|pid)|standby\.signal|backup_label\.old|backup_manifest|current_logfiles|server\.log(?:\.1)?|pg_quorum|pgsql_tmp\.quorum|root\.crt|server\.(?:crt|key))$/x;

@@ -1,5 +1,6 @@
 # YearPlay.pm
-#	  Has a list of lines typed, and finds the shortest one that still shows a finding. The first line makes the cluster, and stays.
+#	  Runs the command lines of a year through play.pl, and reduces a failing list to a short reproducer.  The first
+#	  line creates the cluster, and is always kept.
 #
 #	my $play = YearPlay->new(directory => $dir, writer => $program, ports => \@ports);
 #	my $finding = $play->lines(@lines);		# undef, or { what, number, line, text }
@@ -16,7 +17,7 @@ use Time::HiRes qw(time usleep);
 
 sub new { my ($class, %self) = @_; return bless { here => dirname(__FILE__), tries => 24, seconds => 1200, %self }, $class }
 
-# Each in a directory of its own, which stays when something was found.
+# Run the lines in a new directory, and return the failure, if any.  The directory is kept only after a failure.
 sub lines
 {
 	my ($self, @lines) = @_;
@@ -57,7 +58,7 @@ sub copy_from_disks
 	return;
 }
 
-# What it logs is shown as it comes, if somebody looks. Returns its exit status.
+# Wait for play.pl and return its exit status.  In verbose mode, print its log as it grows.
 sub tell
 {
 	my ($self, $pid, $log) = @_;
@@ -83,7 +84,7 @@ sub finding
 	return { what => $what, number => $number, line => $line, text => join "\n", @text };
 }
 
-# The same one, whatever the names and numbers.
+# Return a signature of a failure without server names and numbers, to recognize the same failure in another run.
 sub kind
 {
 	my ($finding) = @_;
@@ -91,8 +92,8 @@ sub kind
 	return join ' ', $finding->{what}, map { s/\bn\d\b/n/gr =~ s/[\d.\/]+/0/gr } $finding->{line} =~ /^(\S+ \w+)/ ? $1 : '', substr $first // '', 0, 60;
 }
 
-# First the end of the list: most findings need no more. Then pieces are left out, and smaller ones, as long as it shows. Both end
-# after so many tries, or seconds.
+# Shorten a list of lines while it still reproduces the failure.  First try only its last lines, which usually suffice;
+# then remove ever smaller chunks.  The number of attempts and the total time are limited.
 sub shortest
 {
 	my ($self, $finding, @lines) = @_;
@@ -127,7 +128,7 @@ sub shortest
 	return @lines;
 }
 
-# What a person can type, or run as it stands.
+# Format the lines as a shell script that reproduces the failure.
 sub script
 {
 	my ($finding, @lines) = @_;

@@ -1,10 +1,10 @@
 # YearPromises.pm
-#	  What a command of pg_quorum has promised when it ends with exit code 0: each member has it, then and from then on.
+#	  Checks that a pg_quorum command that exited with 0 has taken effect on every member, and that the effect lasts.
 #
 #	my $command = YearPromises::parse($line);
-#	my @without = YearPromises::without($command, $before, @members);    # who has not got it
+#	my @without = YearPromises::without($command, $before, @members);    # members on which it had no effect
 #	YearPromises::remember($line, $command, $code);
-#	my @broken = YearPromises::broken(@members);                         # who has it no more, also who was away or came later
+#	my @broken = YearPromises::broken(@members);                         # earlier changes that a member now lacks
 package YearPromises;
 
 use strict;
@@ -14,9 +14,9 @@ use List::Util qw(uniq);
 use Text::ParseWords qw(shellwords);
 use YearHosts;
 
-my %managed = map { $_ => 1 } qw(wal_receiver_status_interval wal_sender_timeout);    # configuration.md: a member manages these itself
+my %managed = map { $_ => 1 } qw(wal_receiver_status_interval wal_sender_timeout);    # pg_quorum overrides these (docs/configuration.md)
 my %for_replay = map { $_ => 1 } qw(max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction);
-my (%own, %common, %rules, %by_hand, @lost);    # settings of one member: "n2 work_mem"; of all, access rules; settings that some member has a line of its own for; tables
+my (%own, %common, %rules, %by_hand, @lost);    # member-specific settings; cluster-wide settings; HBA rules; locally set names; lost tables
 
 sub parse
 {
@@ -37,7 +37,8 @@ sub parse
 
 sub shown { my ($number, $name) = @_; return ask_anew($number, "SHOW $name") // 'no answer' }
 
-# A late member keeps a larger value that its old WAL asks for (settings.md).
+# Return true if a setting has the given value.  A delayed standby may keep a larger value that it needs to replay older
+# WAL (docs/settings.md).
 sub has_value
 {
 	my ($number, $name, $value) = @_;
@@ -69,7 +70,8 @@ my %done = (
 	remove => sub { my ($command) = @_; my %members = members(); return map { $members{s/^n//r} ? "$_ is still a member" : () } @{ $command->{words} } },
 );
 
-# What a rotation must change.  In an unencrypted cluster with a witness, that is only the password.
+# Return the credential that a rotation must change: the secret, or only the password in an unencrypted cluster with a
+# witness.
 sub secrets
 {
 	my ($number) = @_;
@@ -79,15 +81,15 @@ sub started { my ($number) = @_; return ask($number, 'SELECT pg_postmaster_start
 
 sub without { my ($command, $before, @there) = @_; my $check = $command && $done{ $command->{name} }; return $check ? $check->($command, $before, @there) : () }
 
-# ---- from then on -------------------------------------------------------------------------------------------------
+# ---- lasting effects -----------------------------------------------------------------------------
 
-# Where the end of a command is not known, all members have the old value, or all have the new one.
+# Record the expected effects of a line.  If its outcome is unknown, any value is accepted as long as all members agree.
 sub remember
 {
 	my ($line, $command, $code) = @_;
 	my $done = $command && $code == 0;
 
-	# Two people: of a setting that both have changed nobody knows which value came last.
+	# If two concurrent commands change the same setting, either value may win.
 	if ($line =~ /^together /)
 	{
 		my (undef, undef, @lines) = shellwords($line);
@@ -116,7 +118,8 @@ sub remember
 
 sub is_by_hand { my ($name) = @_; return $by_hand{$name} }
 
-# The value that a server has, or would have after a restart that waits. A late member has as much as its old WAL asks for (settings.md).
+# Return a member's values of the cluster-wide settings.  The value is "(waits)" if a restart is pending, or if a
+# delayed standby overrides it to replay older WAL (docs/settings.md).
 sub settings_of
 {
 	my ($number) = @_;
@@ -146,7 +149,7 @@ sub broken
 	return @broken;
 }
 
-# Tables that were lost, and have to be in the list of "undo".
+# Return the dropped or emptied tables that "pg_quorum undo --list" must show.
 sub lost { return @lost }
 
 1;

@@ -1,5 +1,6 @@
 # YearTenant.pm
-#	  Draws the days of a careless tenant, and checks that they do not disturb the cluster.  The actions are in tenant.sh.
+#	  Generates random actions of a careless unprivileged user (the tenant), and checks that they do not disturb the
+#	  cluster.  The actions are implemented in tenant.sh.
 #
 #	my ($lines, $later) = YearTenant::draw($year);    # $later: a line for some days later, or undef
 #	my $before = YearTenant::snapshot($line);         # undef unless the tenant is responsible for what happens during this line
@@ -11,7 +12,7 @@ use warnings;
 
 use YearHosts;
 
-# ---- drawing -----------------------------------------------------------------------------------------------------
+# ---- generating actions --------------------------------------------------------------------------
 
 my @settings = ("local_preload_libraries = 'missing'", "local_preload_libraries = 'missing'", 'default_transaction_read_only = on', 'statement_timeout = 1',
 	'idle_session_timeout = 1', 'idle_in_transaction_session_timeout = 1', 'lock_timeout = 1', 'search_path = nowhere', 'default_transaction_isolation = serializable',
@@ -22,12 +23,13 @@ my @errors = ('53100 could not extend file "base/5/1259": No space left on devic
 	'XX000 cache lookup failed for relation 1259', 'XX001 invalid page in block 0 of relation global/1260', 'XX002 index "pg_class_oid_index" contains unexpected zero page',
 	'57P03 the database system is shutting down', '54000 database is not accepting commands to avoid wraparound data loss', '25006 cannot execute INSERT in a read-only transaction');
 
-# In the syntax of bash's $'...'.
+# Awkward database names, in the syntax of bash's $'...'.
 my @names = ('plain', 'x' x 59, 'two words', 'it\\\'s "quoted"', 'line\\nbreak', 'host=nowhere dbname=x', '\\e[8mhidden', '%s%n\\\\', '../<b>&', '\\xc3\\xa4\\xff');
 my @database_options = ('', 'STRATEGY file_copy', "TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'", "TEMPLATE template0 ENCODING 'EUC_JP' LOCALE 'POSIX'",
 	"TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C.@{[ '+' x 70 ]}utf8'", "TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C' LOCALE_PROVIDER icu ICU_LOCALE 'de-u-co-phonebk-kn-true'");
 
-# Where a transaction is open, what it has run, and what the leader runs meanwhile.
+# Each entry has the servers on which a transaction stays open, its statement, and the statements that the leader runs
+# meanwhile.
 my @transactions = ([ 'leader', 'UPDATE items SET n = n + 1' ], [ 'leader', 'LOCK items' ], [ 'leader', 'SELECT count(*) FROM items', 'UPDATE items SET n = n + 1', 'VACUUM items' ],
 	[ 'standbys', 'SELECT count(*) FROM items', 'UPDATE items SET n = n + 1', 'VACUUM items' ], [ 'standbys', 'LOCK items IN ACCESS SHARE MODE', 'VACUUM FULL items' ],
 	[ 'standby', 'SELECT count(*) FROM items', 'REINDEX TABLE items' ]);
@@ -59,7 +61,7 @@ sub connections { return [ line('connections', one_of(qw(leader standby)), secon
 sub errors { return [ line('errors', one_of(qw(leader leader standbys)), seconds(), split ' ', one_of(@errors), 2) ] }
 sub transaction { my ($where, @statements) = @{ one_of(@transactions) }; return [ line('transaction', $where, seconds(), @statements) ] }
 
-# The file either stops just above quorum.min_free_space and stays there, or grows until the query fails.
+# Write a temporary file that either leaves slightly more than quorum.min_free_space, or grows until the query fails.
 sub temp_files { return [ line('temp_files', one_of(qw(leader leader standby)), @{ one_of([ 90, 1000, 4 ], [ -10, 40, 0 ], [ -10, 200, 0 ]) }) ] }
 
 sub log_line
@@ -70,7 +72,8 @@ sub log_line
 	return [ "slow_log $server", "pg_quorum switchover -D $server -U dba --to=$server", line('log_line', 'leader', 12), "reboot $server" ];
 }
 
-# pg_upgrade rejects some of the names, so with "major" the database is dropped on the same day.
+# Create a database with an awkward name.  pg_upgrade rejects some names, so a year with major upgrades drops the
+# database on the same day.
 sub new_database
 {
 	my ($year) = @_;
@@ -84,16 +87,16 @@ my @actions = ((\&setting) x 5, (\&restriction) x 2, (\&advisory_locks) x 3, \&c
 
 sub draw { my ($year) = @_; return one_of(@actions)->($year) }
 
-# ---- judging -----------------------------------------------------------------------------------------------------
+# ---- checking the cluster ------------------------------------------------------------------------
 
-my $responsible;    # only quiet days have passed since the tenant's last action
+my $responsible;    # true from a tenant's action until the next line that is not an idle day
 
 # A restart after a backend crash keeps the postmaster's start time, but replaces the checkpointer.
 my $state = q{SELECT term, pg_postmaster_start_time() || ', checkpointer ' || (SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'),
 	(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE wal_status IN ('reserved', 'extended') AND current_setting('max_slot_wal_keep_size') = '-1')
 	FROM quorum.status};
 
-# Returns undef if the member does not answer.
+# Return a member's term, start time and valid slots, or undef if it does not respond.
 sub state_of
 {
 	my ($number) = @_;
@@ -136,7 +139,7 @@ sub disturbance
 	return;
 }
 
-# The slot exists only during one action, because no client advances it.
+# Drop the slot "lagging" after each action, because no client advances it.
 sub drop_slot
 {
 	my ($number) = file('lagging.slot') =~ /(\d)/ or return;

@@ -1,14 +1,15 @@
 #!/bin/bash
 # apps.sh
-#	  The words for what applications ask of a cluster: leases, common values, the fate of a transaction, what they have just written.
+#	  Shell functions of the year test for application features: locks, shared values, transaction outcomes and
+#	  read-your-writes.
 #
-# hosts.sh reads them. Some take a command, which is typed in the middle of it.
+# Sourced by hosts.sh.  Some functions take a command, such as a switchover, and run it in the middle of their test.
 
 running() { local server; for server in $(servers); do ! runs "$server" || echo "$server"; done; }
 
 late() { local server; for server in $(running); do [ "$(sql "$server" 'SHOW quorum.replay_delay')" = 0 ] || echo "$server"; done; }
 
-# everywhere SQL ANSWER: so says each member before long, but for a late one
+# everywhere SQL ANSWER: wait until the query returns ANSWER on every running member except the delayed standby
 everywhere() {
 	local server try said
 	for server in $(running); do
@@ -18,11 +19,12 @@ everywhere() {
 	done
 }
 
-# held COMMAND…: two hosts run the same job meanwhile, one at a time
+# held COMMAND…: start the same job under "pg_quorum hold" on two hosts during COMMAND, and check that the two runs do
+# not overlap
 held() {
 	local server pid by pids=() codes=() code=0
 	rm -f held
-	# one by the files of its server, one from elsewhere
+	# The first job finds its server through the data directory, and the second connects over TCP.
 	for server in $(running | head -n 2); do
 		[ ${#pids[@]} = 0 ] && by=(-D "$server") || by=(-h 127.0.0.1 -p "$(port "$server")" -d postgres)
 		pg_quorum hold "${by[@]}" -U dba --ttl=4s --wait=1min job -- flock -n -E 99 held.lock sh -c 'echo begun >>held; sleep 0.4; echo done >>held' &
@@ -32,12 +34,13 @@ held() {
 	for pid in "${pids[@]}"; do wait "$pid"; codes+=($?); done
 	[[ " ${codes[*]} " != *" 99 "* ]] || { echo 'two hosts run the job at the same time'; return 1; }
 	[ "$(grep -c begun held)" = 2 ] || { echo "a host has not got the job for a minute, exit codes ${codes[*]}"; return 1; }
-	# A change of the leader may end a job: its host is told so.
+	# A leader change may terminate a job, so both jobs have to finish only if COMMAND does nothing.
 	[ "$*" != true ] || [ "$(grep -c 'done' held)" = 2 ] || { echo "the job has not run twice, exit codes ${codes[*]}"; return 1; }
 	return $code
 }
 
-# leased NAME, and days later kept NAME: nobody else has got it meanwhile, and the next one gets a larger token
+# leased NAME: acquire an application lock
+# kept NAME: check days later that the lock is still held, and that its next holder gets a larger token
 leased() { sql "$(leader)" "SELECT quorum.acquire('$1', ttl => '1d')" >"$1.lease" && [ -s "$1.lease" ]; }
 kept() {
 	local token said next
@@ -46,7 +49,8 @@ kept() {
 	[ "$said" = ttt ] && [ "$next" -gt "$token" ] || { echo "lease $token of $1: renewed, refused to others, released: $said; the next token: $next"; return 1; }
 }
 
-# Transactions whose clients lose their connection, and later: what became of each of them, as every member says
+# paid: commit one transaction, roll back another, and record their tokens
+# known: check that quorum.outcome() reports the right result for the recent tokens on every member
 paid() {
 	local server
 	server=$(leader) && sql "$server" BEGIN 'SELECT quorum.transaction()' COMMIT | sed 's/^/committed /' >>transactions &&
@@ -63,7 +67,7 @@ known() {
 	done < <(tail -n 8 transactions)
 }
 
-# Who has written on the leader reads it at once on that member.
+# read_back n2: insert a row on the leader, and check that quorum.read_after makes it visible on the given member
 read_back() {
 	local id position found
 	id=-$(date +%s%N)
@@ -72,15 +76,15 @@ read_back() {
 	[ "$found" = 1 ] || { echo "$1 has $found rows of id $id, which is at $position"; return 1; }
 }
 
-# Who connects to that member writes on the leader.
+# by_any n2: insert a row through the given member, which forwards the session to the leader
 by_any() {
 	psql -XAtqw "host=127.0.0.1 port=$(port "$1") dbname=postgres user=app options=-cquorum.connect_to=leader" -c "INSERT INTO drill VALUES (-$(date +%s%N))"
 }
 
-# A value that all processes of an application share
+# configured VALUE: store a value with quorum.config_set(), and wait until every member shows it
 configured() { sql "$(leader)" "SELECT quorum.config_set('pool.size', '$1')" >/dev/null && everywhere "SELECT value FROM quorum.config WHERE key = 'pool.size'" "$1"; }
 
-# watched COMMAND…: a script is told who leads, now and after the command
+# watched COMMAND…: check that "pg_quorum watch --leader" reports the right leader after COMMAND
 watched() {
 	local pid try now code=0
 	pg_quorum watch --leader -D "$(running | head -n 1)" -U dba >watched &
@@ -94,7 +98,7 @@ watched() {
 	return $code
 }
 
-# prepared COMMAND…: a transaction of two phases; the command comes between them
+# prepared COMMAND…: run COMMAND between PREPARE TRANSACTION and COMMIT PREPARED, and check that the row survives
 prepared() {
 	local id code=0
 	id=-$(date +%s%N)
@@ -103,11 +107,11 @@ prepared() {
 	sql "$(leader)" "COMMIT PREPARED '$id'" && everywhere "SELECT count(*) FROM drill WHERE id = $id" 1 && return $code
 }
 
-# opened COMMAND…: a report on a standby and a transaction on the leader are open meanwhile
+# opened COMMAND…: run COMMAND while every running server has an open transaction
 opened() {
 	local server pid pids=() code=0
 	for server in $(running); do
-		# The session has to end with its client: its snapshot may hold the replay up on later days.
+		# The backend must exit when its client is killed, or its snapshot could block replay on later days.
 		sql "$server" 'SET client_connection_check_interval = 100' 'BEGIN ISOLATION LEVEL REPEATABLE READ' 'SELECT count(*) FROM drill' 'SELECT pg_sleep(20)' >/dev/null 2>&1 &
 		pids+=($!)
 	done
@@ -117,7 +121,7 @@ opened() {
 	return $code
 }
 
-# password NEW: it works on each member, and the one before on none; a late one has it later
+# password NEW: change a role's password, and wait until all members except the delayed standby accept only the new one
 logs_in() { PGPASSWORD=$2 psql -XAtqw -h 127.0.0.1 -p "$(port "$1")" -U report -d postgres -c 'SELECT 1' >/dev/null 2>&1; }
 password() {
 	local server try old
@@ -131,7 +135,7 @@ password() {
 	done
 }
 
-# Every view answers there, and what scripts read is JSON.
+# views n2: check that every view of the extension can be read on that member, and that the --json output is valid
 views() {
 	local what
 	sql "$1" "DO \$\$ DECLARE v regclass; BEGIN FOR v IN SELECT oid FROM pg_class WHERE relnamespace = 'quorum'::regnamespace AND relkind = 'v' LOOP
@@ -142,7 +146,7 @@ views() {
 	done
 }
 
-# A slot that someone has forgotten keeps WAL: check names it.
+# Check that "pg_quorum check" warns about an unused slot that retains WAL.
 forgotten() {
 	local server said=''
 	server=$(leader) && sql "$server" "SELECT pg_create_physical_replication_slot('forgotten', true)" >/dev/null && quiet && quiet && quiet && said=$(pg_quorum check -D "$server" -U dba)

@@ -1,10 +1,11 @@
 #!/bin/bash
 # beside.sh
-#	  The words for what a cluster has beside its voters: a witness, an archive, a late member, encryption, a pool, other servers.
+#	  Shell functions of the year test for optional components: witness, archive, delayed standby, TLS, pooler and
+#	  external servers.
 #
-# hosts.sh reads them.
+# Sourced by hosts.sh.
 
-# A vote without data.
+# Start the witness "w", a member that votes but has no data.
 witness() {
 	[ -s w/pg_quorum.secret ] || pg_quorum token -D "$(leader)" --token-file=token >/dev/null || return
 	mkdir -p -m 700 w
@@ -16,7 +17,7 @@ witness_away() { kill "$(cat w.pid)" && quiet && witness; }
 
 # ---- backups ------------------------------------------------------------------------------------------------------
 
-# Each member writes its WAL there, and may read it.
+# archive n1: configure all members to archive WAL to a shared directory, and to restore from it
 archive() {
 	local server
 	mkdir -p archive
@@ -27,7 +28,7 @@ archive() {
 		"archive_command=test ! -f $PWD/archive/%f && cp %p $PWD/archive/%f.tmp && mv $PWD/archive/%f.tmp $PWD/archive/%f || cmp -s %p $PWD/archive/%f"
 }
 
-# ... or a repository of pgBackRest. Each member would have a configuration of its own; here they share one.
+# backrest n1 ARGUMENT…: run pgBackRest for that server.  Unlike in production, all members share one configuration.
 backrest() {
 	local server=$1 port=()
 	shift
@@ -41,7 +42,7 @@ repository() {
 		backrest "$(leader)" stanza-create && backrest "$(leader)" check
 }
 
-# backup n2: from that member, or from the leader where the tool wants it so
+# backup n2: take a base backup from that member, or from the leader if pgBackRest is used
 backup() {
 	touch backed.up
 	[ ! -s pgbackrest.conf ] || { backrest "$(leader)" backup; return; }
@@ -49,7 +50,7 @@ backup() {
 	pg_basebackup -D backup -c fast -X none -d "host=127.0.0.1 port=$(port "$1") user=dba dbname=postgres"
 }
 
-# in_archive FILE: before long
+# in_archive FILE: wait up to a minute for a WAL file to be archived
 in_archive() {
 	local try
 	for try in {1..600}; do
@@ -60,10 +61,12 @@ in_archive() {
 	return 1
 }
 
-# Backups are made often enough: else a restore in December reads the WAL of the whole year, a program for each segment.
+# Succeed if fewer than 40 files were archived since the last backup.  Restoring an older backup is slow, because
+# restore_command runs once for each segment.
 is_recent() { [ "$(find archive repo/archive -type f -newer backed.up 2>/dev/null | wc -l)" -lt 40 ]; }
 
-# restored [moment]: what the dry run promises is what a restore brings, all rows that were there at its end, and none that came later
+# restored [moment]: restore the backup as n6, after a dry run, and check its rows.  With "moment", recover to a point
+# in time, and check that a row written after it is absent.
 restored() {
 	local before after now wal command found='' beside='' wals=() until=()
 	is_recent || backup "$(leader)" || return
@@ -87,11 +90,12 @@ restored() {
 	return 1
 }
 
-# reachable repo: the archive is back.  pgBackRest makes its path again for a file that was under way when it went.
+# reachable repo: move the archive back into place.  pgBackRest may have re-created the directory for a file that it was
+# writing when the archive was moved away, so merge the two.
 reachable() { { [ ! -d "$1" ] || { cp -a "$1/." "$1.away" && rm -r "$1"; }; } && mv -T "$1.away" "$1"; }
 
-# begun n4 n1: a new host begins with the backup, and joins by n1; also if that is the backup of a late member, it is not late
-# Where zones count it is told to name one, the third word, and to type the command again.
+# begun n4 n1 [ZONE]: restore the backup as n4 and join it through n1.  Even a backup of the delayed standby must yield
+# a member without a delay.  If the join asks for a zone, set ZONE and repeat it.
 begun() {
 	local said join=(join_from "$1" "$2" --restored)
 	if [ -s pgbackrest.conf ]; then
@@ -104,11 +108,11 @@ begun() {
 		echo "$said"
 		[[ $# = 3 && $said = *'has no zone'* ]] && pg_quorum set "$1" --zone="$3" -D "$2" -U dba && "${join[@]}" || return
 	fi
-	# It has started with the settings of the backup: members.md.
+	# The new member started with the settings of the backup, so it may need a restart (docs/members.md).
 	pg_quorum restart -D "$2" -U dba --yes --pending && [ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
 }
 
-# undone_by_backup TABLE: it is dropped, and comes back without a late member
+# undone_by_backup TABLE: drop a table, and recover it with "pg_quorum undo" from a backup instead of a delayed standby
 undone_by_backup() {
 	local wal number list undo=(pg_quorum undo -h 127.0.0.1 -p "$(port "$(leader)")" -U dba -d postgres --restored="$PWD/restored")
 	rm -rf restored
@@ -121,9 +125,9 @@ undone_by_backup() {
 	return $number
 }
 
-# A table is lost by accident, and comes back from the late member.
+# accident TABLE STATEMENT: create a table, and destroy its data with DROP TABLE, TRUNCATE or DELETE FROM
 accident() { sql "$(leader)" "CREATE TABLE $1 AS SELECT i AS id, md5(i::text) AS t FROM generate_series(1, 3000) i" "$2 $1"; }
-# undone n1 TABLE [query]
+# undone n1 TABLE [query]: recover the table from the delayed standby, with --table or --query, and count its rows
 undone() {
 	local list number what=--table="public.$2"
 	[ -z "${3:-}" ] || what="--query=SELECT * FROM public.$2"
@@ -136,7 +140,7 @@ undone() {
 
 # ---- PostgreSQL's standard tools --------------------------------------------------------------------------------------
 
-# Prepare the cluster for pg_receivewal, a logical consumer and incremental backups.  After this line, play.pl attaches them.
+# Prepare the cluster for pg_receivewal, a logical consumer and incremental backups, which play.pl starts afterwards.
 tools() {
 	local settings=(wal_level=logical quorum.keep_slots=receiver)
 	[ "$(sql "$(leader)" 'SHOW server_version_num')" -lt 170000 ] || settings+=(summarize_wal=on)
@@ -160,7 +164,7 @@ has_deleted() { [ "$(sql "$1" 'SELECT rows FROM tools.batches')" = 40 ]; }
 
 # ---- encryption -----------------------------------------------------------------------------------------------------
 
-# certificates n1 n2 …: new ones of an authority of their own
+# certificates n1 n2 …: issue a new server certificate from a test CA, and reload the given servers
 certificates() {
 	local server
 	[ -s root.crt ] || openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=authority -keyout authority.key -out root.crt 2>/dev/null || return
@@ -192,13 +196,15 @@ encrypted() {
 	pg_quorum switchover -D n1 -U dba
 }
 
-# ---- a pool -----------------------------------------------------------------------------------------------------------
+# ---- connection pooler ---------------------------------------------------------------------------
 
-# HAProxy leads to the leader, and pgbouncer stands before it. After a change of members they are told again.
+# pool n1: start PgBouncer in front of HAProxy, which routes to the leader.  Call it again after a membership change to
+# reconfigure HAProxy.
 pool() {
 	local PATH=$PATH:/usr/sbin server before=()
 	[ -s pgbouncer.ini ] || sql "$(leader)" 'CREATE ROLE haproxy LOGIN' || return
-	# It stands before the line of initdb for this host. A member that was made of an older backup lacks it, too.
+	# HAProxy's rule must precede initdb's rule for localhost.  Check every time, because a member restored from an
+	# older backup lacks it.
 	for server in $(servers); do
 		grep -q '^host postgres haproxy ' "$server/pg_hba.conf" ||
 			{ sed -i '1i host postgres haproxy 127.0.0.0/8 trust' "$server/pg_hba.conf" && pg_ctl -s -D "$server" reload; }
@@ -216,9 +222,9 @@ pool() {
 	pgbouncer -q -d pgbouncer.ini && pg_quorum settings -D "$1" -U dba --yes "quorum.pgbouncer=host=127.0.0.1 port=$(port pool) user=haproxy"
 }
 
-# ---- another team's server --------------------------------------------------------------------------------------------
+# ---- logical replication with an external server -------------------------------------------------
 
-# It has no part in the cluster, which subscribes to its table of orders.
+# Create the external server "feed", and subscribe the cluster to its table "orders".
 feed() {
 	initdb -D feed -N -A trust >/dev/null && printf '%s\n' "port = $(port feed)" "unix_socket_directories = '$SOCKETS'" "listen_addresses = '127.0.0.1'" \
 		'wal_level = logical' 'shared_buffers = 16MB' 'fsync = off' >>feed/postgresql.conf && start feed &&
@@ -227,7 +233,7 @@ feed() {
 			"CREATE SUBSCRIPTION orders CONNECTION 'host=127.0.0.1 port=$(port feed) user=$(id -un) dbname=postgres' PUBLICATION orders"
 }
 
-# same TABLE FROM TO: what one server has is on the other one before long; "leader" is who leads by then
+# same TABLE FROM TO: wait until the table has the same contents on both servers; "leader" means the current leader
 same() {
 	local try wanted has sum="SELECT count(*) || ' rows, sum ' || coalesce(sum(hashtext(t::text)), 0) FROM $1 t"
 	for try in {1..300}; do
@@ -239,7 +245,8 @@ same() {
 }
 orders() { sql feed "INSERT INTO orders (t) SELECT md5(i::text) FROM generate_series(1, $1) i" "UPDATE orders SET t = t || 'x' WHERE id % 7 = 0"; }
 
-# ... and it has the prices of the cluster. Before PostgreSQL 17 a change of the leader ends that: a new slot, and the rows again (logical.md).
+# prices COUNT: insert rows on the leader, and wait until the external subscriber has them.  Before PostgreSQL 17,
+# re-create the subscription if its slot is not active on the current leader (docs/logical.md).
 prices() {
 	sql "$(leader)" 'CREATE TABLE IF NOT EXISTS prices (id bigserial PRIMARY KEY, t text)' "INSERT INTO prices (t) SELECT md5(i::text) FROM generate_series(1, $1) i" || return
 	if [ "$(sql feed "SELECT count(*) FROM pg_subscription")" = 0 ]; then
@@ -258,7 +265,7 @@ subscribe() {
 
 # ---- packages -----------------------------------------------------------------------------------------------------------
 
-# PostgreSQL for these servers alone, with the last release of pg_quorum; "packages" brings the present one.
+# Create a private PostgreSQL installation with the previous release of pg_quorum. packages() updates it later.
 programs_of_release() {
 	local part released
 	released=$(ls -d "$(dirname "${BASH_SOURCE[0]}")"/../../{build/,}released/2d19e6df 2>/dev/null) || [ -n "$released" ] || { echo 'the last release was not built: make released'; return 1; }
@@ -270,7 +277,7 @@ programs_of_release() {
 	PATH=$(cat programs/path):$PATH
 }
 
-# As a package manager does it: a new file takes the name of the old one.
+# Install pg_quorum in the private installation.  Like a package manager, rename the new library over the old one.
 packages() {
 	local bin lib share
 	{ read -r bin; read -r lib; read -r share; } <parts
@@ -278,7 +285,7 @@ packages() {
 		rm -f "programs$share"/extension/pg_quorum* && cp "${2:-$share/extension}"/pg_quorum[.-]* "programs$share/extension" && [ -d "programs$bin" ]
 }
 
-# All members run one release of pg_quorum, and have its SQL objects.
+# Check that the loaded library and the extension have the installed version on every member.
 one_release() {
 	local server wanted has
 	wanted=$(sed -n "s/^default_version = '\(.*\)'/\1/p" "programs$(tail -n 1 parts)/extension/pg_quorum.control")

@@ -1,9 +1,10 @@
 #!/bin/bash
 # hosts.sh
-#	  The words in which a year is typed: servers n1 to n6 in directories below this one, and what people do to them.
+#	  Shell functions that the year test uses to create, operate and crash the servers n1 to n6, in subdirectories of
+#	  the current directory.
 #
-# What "make year" finds is a script that begins with these words. It needs the programs of PostgreSQL in the PATH, and is
-# no root. PORTS has two for each server, of PostgreSQL and of the quorum, and behind them one of HTTP for each.
+# A reproducer printed by "make year" sources this file.  Run it as a non-root user with PostgreSQL's programs in PATH.
+# PORTS lists a PostgreSQL port and a quorum port for each server, followed by the HTTP ports.
 # shellcheck source=test/year/beside.sh
 . "${BASH_SOURCE[0]%/*}/beside.sh"
 # shellcheck source=test/year/apps.sh
@@ -14,19 +15,21 @@
 . "${BASH_SOURCE[0]%/*}/tenant.sh"
 # shellcheck source=test/year/manual.sh
 . "${BASH_SOURCE[0]%/*}/manual.sh"
-# That password, hashed once instead of 4,096 times: each line of a year connects often.
+# The SCRAM secret for PGPASSWORD, with one iteration instead of 4,096, because the test connects very often.
 quick_password='SCRAM-SHA-256$1:YSB5ZWFyIG9mIGRheXMhIQ==$jGMCWFlgkYfDapeJ15nCsS2F9n56TMojLQjy1ILn0rA=:R8lAIq4FuIKxwLie6Bip7WhmVMFEPeZHIVAn7RDQw4w='
 read -ra ports <<<"${PORTS:-$(echo {23101..23122})}"
 export SOCKETS=${SOCKETS:-$PWD} PGPASSWORD='of dba' PGCONNECT_TIMEOUT=10 LC_ALL=C
 [ ! -s programs/path ] || PATH=$(cat programs/path):$PATH
 
-# Servers have the first ones, n1 to n6; what is beside them comes behind.
+# Print the number that selects a server's ports: 1 to 6 for n1 to n6, 7 for the external server or the witness, and 8
+# for the pooler.
 number() { case $1 in feed | w) echo 7 ;; pool) echo 8 ;; *) echo "${1#n}" ;; esac; }
 port() { echo "${ports[$((2 * $(number "$1") - 2))]}"; }
 quorum_port() { echo "${ports[$((2 * $(number "$1") - 1))]}"; }
 http_port() { echo "${ports[$((15 + ${1#n}))]}"; }
 
-# place n4: what init and join are told of a new server.  If it has a disk of its own, its directory becomes a link to that disk.
+# place n4: print the options of init and join for a new server.  If the server has its own disk, link its data
+# directory to that disk.
 place() {
 	[ ! -d "disks/$1" ] || [ -e "$1" ] || { rm -rf "disks/$1"/* && mkdir -m 700 "disks/$1/data" && ln -s "disks/$1/data" "$1"; }
 	echo "-D $1 --name=$1 --address=127.0.0.1:$(quorum_port "$1") --port=$(port "$1") --set=unix_socket_directories=$SOCKETS" \
@@ -34,7 +37,7 @@ place() {
 		"--set=quorum.lease_duration=1000 --set=quorum.http_address=127.0.0.1:$(http_port "$1")"
 }
 
-# sql n1 'SELECT 1' …: as the owner of that server
+# sql n1 'SELECT 1' …: run statements on that server as the bootstrap superuser
 sql() {
 	local server=$1 statement statements=()
 	shift
@@ -45,7 +48,7 @@ sql() {
 runs() { [ -s "$1/postmaster.pid" ] && kill -0 "$(head -n 1 "$1/postmaster.pid")" 2>/dev/null; }
 servers() { local server; for server in n[1-6]; do [ -s "$server/PG_VERSION" ] && echo "$server"; done; }
 
-# The one that accepts writes, as soon as there is one. Mostly it is the same one as the last time.
+# Wait for a leader that accepts writes, and print its name.  The previous leader is tried first.
 leader() {
 	local server try
 	for try in {1..300}; do
@@ -62,7 +65,8 @@ leader() {
 start() { runs "$1" || pg_ctl -s -w -D "$1" -l "$1/server.log" start; }
 # stop n2 [smart], reboot n2 [immediate]
 stop() {
-	# A smart stop waits for clients, and an application never leaves a member that passes its session on.
+	# A smart shutdown would wait forever for an application session that this member forwards to the leader, so fall
+	# back to a fast shutdown if there is one.
 	if [ "${2:-}" = smart ]; then
 		pg_ctl -s -w -t 5 -m smart -D "$1" stop 2>/dev/null || ! runs "$1" || pg_ctl -s -w -m "$(passes_on "$1" && echo fast || echo smart)" -D "$1" stop || ! runs "$1"
 	else
@@ -74,7 +78,7 @@ reboot() { stop "$@" && start "$1"; }
 
 processes() { local postmaster; postmaster=$(head -n 1 "$1/postmaster.pid") && echo "$postmaster" && pgrep -P "$postmaster"; }
 
-# All processes of a server at one instant, as when its host loses its power.
+# Kill all processes of a server at the same instant, as a power failure would.
 crash() {
 	local pids pid
 	pids=$(processes "$1") || return
@@ -86,10 +90,10 @@ crash() {
 	rm -f "$1/postmaster.pid" "$SOCKETS/.s.PGSQL.$(port "$1").lock"
 }
 
-# ... and comes back.
+# Crash a server, and start it again two seconds later.
 outage() { crash "$1" && sleep 2 && start "$1"; }
 
-# Its host stands still, as when a virtual machine is moved.
+# Suspend all processes of a server for four seconds, as the migration of a virtual machine might.
 freeze() {
 	local pids
 	pids=$(processes "$1") || return
@@ -102,11 +106,11 @@ freeze() {
 
 everybody() { local server; for server in $(servers); do start "$server"; done; }
 
-# All hosts lose their power, and have it again.
+# Crash all servers, then start them again.
 blackout() { local server; for server in $(servers); do ! runs "$server" || crash "$server"; done; everybody; }
 weekend() { local server; for server in $(servers); do stop "$server"; done; for server in $(servers | sort -r); do start "$server"; done; }
 
-# killed n2 checkpointer: the kernel ends one process there, as when memory runs out; a service manager starts the server if that has ended, too
+# killed n2 checkpointer: kill one process as the OOM killer would, and start the server again if it has exited
 killed() {
 	local pid
 	pid=$(pgrep -P "$(head -n 1 "$1/postmaster.pid")" -f "$2" | head -n 1) && [ -n "$pid" ] || return 0
@@ -115,13 +119,13 @@ killed() {
 	start "$1"
 }
 
-# Somebody takes that for the way to another leader.
+# Run "pg_ctl promote", as an operator might who mistakes it for a switchover.
 promoted() { pg_ctl -s -W -D "$1" promote; sleep 1; start "$1"; }
 
-# Its data come to another disk.
+# Replace a server's data directory with a copy, as in a move to another disk, and let the member rejoin.
 moved() { local data; data=$(realpath "$1") && stop "$1" && cp -a "$data" moving && rm -rf "$data" && mv moving "$data" && start "$1" && pg_quorum rejoin -D "$1" --yes; }
 
-# quiet [DAYS]: nobody comes, and WAL and slots age. What the last days bring is what the others have brought.
+# quiet [DAYS]: simulate idle days with one WAL switch each (at most eight), followed by a checkpoint on every server
 quiet() {
 	local server pids=() days=$((${1:-1} < 8 ? ${1:-1} : 8))
 	sql "$(leader)" "SELECT pg_logical_emit_message(true, 'year', 'a quiet day'), pg_switch_wal() FROM generate_series(1, $days)" >/dev/null
@@ -129,10 +133,10 @@ quiet() {
 	wait "${pids[@]}"
 }
 
-# A day with more WAL than a server keeps for itself.
+# Write more WAL than a server retains for its own needs.
 busy() { sql "$(leader)" 'DROP TABLE IF EXISTS bulk' 'CREATE TABLE bulk AS SELECT repeat(md5(i::text), 30) AS t FROM generate_series(1, 40000) i' 'DROP TABLE bulk' CHECKPOINT; }
 
-# join n4 from n1
+# join_from n4 n1 [OPTION…]: add n4 to the cluster with a token issued by n1
 join_from() {
 	local server=$1 from=$2
 	shift 2
@@ -141,10 +145,11 @@ join_from() {
 	pg_quorum join $(place "$server") "$@" @token
 }
 
-# It has been removed: its server ends, and its data go.
+# Stop a server that is no longer needed, and delete its data directory.
 scrap() { ! runs "$1" || stop "$1"; rm -rf "$1"; }
 
-# again n2 n1 [copy]: it is removed by mistake, and added while its server runs, or with a new copy; the old data stay until all is well
+# again n2 n1 [copy]: remove n2 through n1, and add it again while it is still running.  With "copy", clone it again
+# instead, and check that the join preserved the old data directory.
 again() {
 	local old
 	pg_quorum remove "$1" -D "$2" -U dba --yes || return
@@ -155,7 +160,7 @@ again() {
 	fi
 }
 
-# All hosts but that of the leader are lost for good. It has every row, goes on alone, and gets new members.
+# Destroy all servers except the leader, force the leader to continue alone, and re-create the other members.
 majority_lost() {
 	local last server others=() try
 	last=$(leader) || return
@@ -166,15 +171,16 @@ majority_lost() {
 }
 is_voter() { [ "$(sql "$(leader)" "SELECT kind FROM quorum.members WHERE name = '$1'")" = voter ]; }
 
-# A join that has failed says to run it again, also if its server has become a voter meanwhile.
+# Succeed if the join has completed.  A failed join must be repeated even if its server has already become a voter.
 has_joined() { [ ! -e "$1/pg_quorum.joining" ] && is_voter "$1"; }
 
 is_unheard() { [ "$(sql "$(leader)" "SELECT reachable FROM quorum.members WHERE name = '$1'")" = f ]; }
 
-# soon COMMAND…: it succeeds before long
+# soon COMMAND…: retry the command until it succeeds, up to 150 times
 soon() { local try; for try in {1..150}; do ! "$@" || return 0; sleep 0.1; done; echo "in vain, try $try: $*"; return 1; }
 
-# together 0.7 COMMAND COMMAND: two people type, the second one so much later. Who is refused types the same again when all is well.
+# together 0.7 COMMAND COMMAND: run two commands concurrently, the second starting 0.7 s later.  A command that fails is
+# retried once the cluster is healthy.
 together() {
 	local pid code=0
 	(eval "$2") >first.said 2>&1 &
@@ -187,13 +193,14 @@ together() {
 typed_again() { cat "$1" && echo 'typed again:' && soon healthy && eval "$2"; }
 healthy() { pg_quorum status -D "$(running | head -n 1)" -U dba >/dev/null; }
 
-# refused COMMAND…: it has to fail
+# refused COMMAND…: succeed only if the command fails
 refused() { if "$@"; then echo "it is not refused: $*"; return 1; fi; }
 
-# mistyped n2 postgresql.conf 'temp_buffers = 12XB' COMMAND…: that line is written by hand, and is wrong. Check names the file; the command is typed before it is corrected.
+# mistyped n2 postgresql.conf 'temp_buffers = 12XB' COMMAND…: append an invalid line to the file, and expect "pg_quorum
+# check" to report it.  Then run COMMAND, and remove the line.
 mistyped() {
 	local server=$1 file=$1/$2 name=$2 try said='' code=1
-	[ -z "$(tail -c 1 "$file")" ] || echo >>"$file"    # an editor does not join two lines
+	[ -z "$(tail -c 1 "$file")" ] || echo >>"$file"    # the file may lack a final newline
 	echo "$3 # mistyped" >>"$file"
 	shift 3
 	pg_ctl -s -D "$server" reload
@@ -202,13 +209,13 @@ mistyped() {
 		! echo "$said" | grep -Eq "^(WARN|FAIL).*$name" || { said=; break; }
 		sleep 0.1
 	done
-	[ -n "$said" ] || { "$@"; code=$?; sleep 2; }    # a server that is about to restart does so first
+	[ -n "$said" ] || { "$@"; code=$?; sleep 2; }    # let any imminent restart happen while the line is still there
 	sed -i '/ # mistyped$/d' "$file" && pg_ctl -s -D "$server" reload
 	[ -z "$said" ] || printf 'check says nothing of the wrong line in %s, try %s\n%s\n' "$file" "$try" "$said"
 	return $code
 }
 
-# While failover is paused, the leader goes on when it is back, and no other member leads.
+# Crash the leader while failover is paused, and check that it is still the leader after its restart.
 paused_crash() {
 	local was now
 	was=$(leader) && pg_quorum pause -D "$was" -U dba --for=10min && crash "$was" && sleep 3 && start "$was" && now=$(leader) || return
@@ -216,7 +223,7 @@ paused_crash() {
 	[ "$was" = "$now" ] || { echo "$now leads, although $was was there and failover was paused"; return 1; }
 }
 
-# accustomed 'lock_timeout = 1' COMMAND…: so the role of the DBA works meanwhile
+# accustomed 'lock_timeout = 1' COMMAND…: run the command while the role "dba" has this setting
 accustomed() {
 	local setting=$1 code=0
 	sql "$(leader)" "ALTER ROLE dba SET $setting" || return
@@ -226,7 +233,7 @@ accustomed() {
 	return $code
 }
 
-# drilled n2: a rehearsal, started on that host. Each host has to allow it.
+# drilled n2: allow drills on all members, and run "pg_quorum drill" on the given one
 drilled() {
 	local server
 	for server in $(servers); do sql "$server" 'ALTER SYSTEM SET quorum.allow_drills = on' 'SELECT pg_reload_conf()' >/dev/null || return; done
@@ -237,7 +244,7 @@ drilled() {
 	fi
 }
 
-# What every table of that member has, in each database
+# rows_of n2: print the row count and a checksum of every user table and sequence, in all databases of that member
 rows_of() {
 	local database
 	for database in $(sql "$1" 'SELECT datname FROM pg_database WHERE datallowconn ORDER BY datname'); do
@@ -250,7 +257,8 @@ rows_of() {
 	done
 }
 
-# Connection strings from that member, for who writes and for who reads: each server that it names to readers has the row soon.
+# by_uri n2: test the connection strings that "pg_quorum uri" prints on that member.  A row written through the
+# read-write string must soon be visible on every running server in the read-only string.
 by_uri() {
 	local id named server
 	[ ! -s root.crt ] || local -x PGSSLROOTCERT=$PWD/root.crt

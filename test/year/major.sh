@@ -1,11 +1,12 @@
 #!/bin/bash
 # major.sh
-#	  The words for the next major release of PostgreSQL: a copy on it, a change there and back.
+#	  Shell functions of the year test for a major upgrade of PostgreSQL: create the upgraded copy, cut over to it, and
+#	  switch back.
 #
-# hosts.sh reads them. The copy has the ports of n6.
+# Sourced by hosts.sh.  The upgraded copy uses the ports of n6.
 
-# The newest release that is installed with pg_quorum. Where that is this one, its own programs call themselves the next one:
-# pg_upgrade takes them as well.
+# Find a newer PostgreSQL installation that has pg_quorum, and record it in next.bin and next.release.  If there is
+# none, wrap the current programs so that they report the next major version; pg_upgrade accepts them.
 next_release() {
 	local bin next place
 	bin=$(pg_config --bindir)
@@ -21,19 +22,19 @@ next_release() {
 	chmod +x next/postgres next/initdb
 }
 
-# ready n1: what the cluster needs
+# ready n1: choose the target version, and set wal_level as the upgrade requires
 ready() {
 	next_release && pg_quorum settings -D "$1" -U dba --yes wal_level=logical
 }
 
-# upgrade n2 [--yes | --back --yes | …]: on that host
+# upgrade n2 [--yes | --back --yes | …]: run "pg_quorum upgrade" on that member
 upgrade() {
 	local server=$1
 	shift
 	pg_quorum upgrade -D "$server" -U dba --to="$(cat next.release)" --new-port="$(port n6)" --address="127.0.0.1:$(quorum_port n6)" --new-bindir="$(cat next.bin)" "$@"
 }
 
-# Clients write there for a moment, and come back with their rows.
+# Cut over to the upgraded copy, insert a row there, switch back, and check that the old cluster has the row.
 there_and_back() {
 	local id
 	id=-$(date +%s%N)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # manual.sh
-#	  Commands for a year with manual failover: the operator, and a failover that must be withheld.
+#	  Shell functions of the year test for a cluster with manual failover.
 #
 # Sourced by hosts.sh.  The file "manual" exists while quorum.automatic_failover is off.
 
@@ -17,7 +17,7 @@ asks_for_failover() {
 	return 1
 }
 
-# The operator runs the failover only if status suggests it.  "leader" calls this while it waits.
+# Run "pg_quorum failover" if status suggests it, as an operator would. leader() calls this while it waits.
 fail_over_if_asked() {
 	local server
 	[ -e manual ] && server=$(asks_for_failover) || return 0
@@ -34,7 +34,7 @@ withheld() {
 	local was before server
 	was=$(leader) && before=$(last_withheld_event)
 	"$1" "$was" && soon asks_for_failover >/dev/null && soon has_new_withheld_event "$before" || return
-	sleep 2    # two leases
+	sleep 2    # two lease durations
 	for server in $(running); do
 		[ "$(sql "$server" 'SELECT role FROM quorum.status')" != leader ] || { echo "$server leads without an operator"; return 1; }
 	done

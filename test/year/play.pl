@@ -1,9 +1,10 @@
 #!/usr/bin/perl
 # play.pl
-#	  Types the lines of a year, of which the first one makes the cluster, and stops at the first finding.
+#	  Runs the command lines of a year, checks the cluster after each, and stops at the first failure.  The first line
+#	  creates the cluster.
 #
-# usage: play.pl WRITER <LINES    in an empty directory, as the owner of the servers; YearPlay.pm says what the environment has
-# The file "finding" has what was found, if anything: what is wrong, the number of the line, its text, and the particulars.
+# usage: play.pl WRITER <LINES    in an empty directory, as the owner of the servers; YearPlay.pm sets the environment
+# A failure is written to the file "finding": a summary, the line number, the line, and the details.
 use strict;
 use warnings;
 use FindBin ();
@@ -40,7 +41,7 @@ sub found
 	exit 1;
 }
 
-# Rows are written all the time: to the servers, and through the pool as soon as there is one.
+# Start a client that inserts rows continuously, either directly on the servers or through the pooler.
 sub begin_writer
 {
 	my ($output, $first, $patience, @numbers) = @_;
@@ -48,7 +49,8 @@ sub begin_writer
 	return;
 }
 
-# The line "tools" has prepared the cluster for them.  n6 is never a member.
+# Start pg_receivewal, a logical consumer and backups against n1 to n5 (n6 is never a member). tools() in beside.sh must
+# have prepared the cluster.
 sub attach_tools
 {
 	my ($bindir) = type('command -v postgres')->{said} =~ m{^(.*)/};
@@ -65,13 +67,13 @@ sub finding_of_tools
 	return [ "a tool has a finding: $findings[0][0]", join "\n", map { $_->[1] } @findings ];
 }
 
-srand(1);    # the judge draws, too
+srand(1);    # YearJudge chooses some checks at random
 chomp(my @lines = <STDIN>);
 for my $number (1 .. @lines)
 {
 	my $line = $lines[ $number - 1 ];
 	my $before = YearJudge::look($line);
-	my $done = $line =~ /^quiet ?(\d*)$/ ? quiet($1 || 1) : type($line, $line =~ /^(?:upgrade|there_and_back|restored)\b/ ? 600 : ());    # a copy of all data, and pg_upgrade; a program for each segment of WAL
+	my $done = $line =~ /^quiet ?(\d*)$/ ? quiet($1 || 1) : type($line, $line =~ /^(?:upgrade|there_and_back|restored)\b/ ? 600 : ());    # upgrades and restores need a longer timeout
 	my $judged = time();
 
 	if (!@writers)

@@ -38,8 +38,9 @@ tenant() {
 	[ -n "$primary" ] && lagging_slot "$segments" && "tenant_$action" "$@"
 }
 
-# Create the slot "lagging", so many WAL segments behind, and write the server's name to lagging.slot.  The judge drops the slot.
-# Do nothing if max_slot_wal_keep_size is set, because PostgreSQL itself may then invalidate the slot.
+# lagging_slot SEGMENTS: create the slot "lagging" with that much lag, and write the server's name to lagging.slot, so
+# that YearTenant.pm can drop it.  Do nothing if max_slot_wal_keep_size is set, because PostgreSQL itself may then
+# invalidate the slot.
 lagging_slot() {
 	[ "$(sql "$primary" 'SHOW max_slot_wal_keep_size')" = -1 ] || return 0
 	sql "$primary" "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'lagging'" \
@@ -121,7 +122,7 @@ tenant_temp_files() {
 	server=$(servers_at "$1")
 	[ -n "$server" ] || return 0
 	[ ! -L "$server" ] || free=$(df -m --output=avail "$server/" | tail -n 1)
-	# A scrollable cursor stores its rows.  Each has 64 kB, so that nearly all of the work is the copying.
+	# A scrollable cursor spills its rows to a temporary file.  Rows of 64 kB keep the executor's overhead small.
 	open_sessions "$1" "$4" "SET work_mem = '64kB'" BEGIN "DECLARE c SCROLL CURSOR FOR SELECT filler, CASE WHEN i % 64 = 0 AND i / 16 > $free - 250
 		THEN pg_sleep(4.0 / $3)::text END FROM (SELECT repeat('x', 65536) AS filler, generate_series(1, 16 * ($free - $2)) AS i) AS s" \
 		'MOVE ALL IN c' "SELECT 'written'" && sessions_reported "$1" 'written|No space left|temp_file_limit'

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # year.pl
-#	  Years of ordinary days on real servers. A finding is printed with its seed, and as the shortest script that still shows it.
+#	  Simulates years of routine operation on real servers.  A failure is printed with its seed and a minimized script
+#	  that reproduces it.
 #
 # usage: year.pl --bindir DIR --writer FILE [--days N] [--years N] [--seed N] [--with "late site …"] [--lines FILE] [--jobs N] [--no-shorten] [--quiet]
 # exit status: 0 nothing was found
@@ -24,7 +25,7 @@ Getopt::Long::GetOptions(\%option, 'bindir=s', 'writer=s', 'days=i', 'years=i', 
 my $seed = $option{seed} // int(rand(1 << 31));
 my @given = defined $option{lines} ? QuorumNodes::read_lines($option{lines}) : ();
 
-# Debian has each of them in a package of the same name.
+# The external programs that each feature needs.  Each is in the Debian package of the same name.
 my %programs = (pool => [qw(haproxy pgbouncer)], pgbackrest => ['pgbackrest'], encrypted => ['openssl']);
 $ENV{PATH} = "$option{bindir}:$ENV{PATH}:/usr/sbin";
 for my $program (map { @{ $programs{$_} // [] } } $option{with} =~ /\bany\b/ ? sort keys %programs : split ' ', $option{with})
@@ -32,7 +33,8 @@ for my $program (map { @{ $programs{$_} // [] } } $option{with} =~ /\bany\b/ ? s
 	die "$program is not installed\n" if !grep { -x "$_/$program" } split /:/, $ENV{PATH};
 }
 
-# A year writes a lot, and nothing of it is kept. In memory that costs no time; only what a finding has left comes to the disk.
+# A year writes much temporary data, so use /dev/shm if it has enough space.  Only the files of a failed year are copied
+# to disk.
 my $memory = '/dev/shm';
 if (!defined $ENV{TMPDIR} && -w $memory && ((`df -Pk $memory` =~ /(\d+) +\d+% /)[0] // 0) > 4e6 * $option{jobs}) { @ENV{qw(TMPDIR YEAR_FILES)} = ($memory, '/tmp') }
 
@@ -58,10 +60,10 @@ if ($option{jobs} > 1 || $needs_disks && $> == 0 && !$ENV{YEAR_APART})
 	exit($found > 0);
 }
 
-# n5 and n6 get none: a delayed standby keeps the WAL of the whole year, and n6 is a restored copy.
+# Only n1 to n4 get small disks: the delayed standby n5 retains the WAL of the whole year, and n6 is a restored copy.
 $ENV{YEAR_DISKS} = YearJobs::mount_disks(800, map { "n$_" } 1 .. 4) if $needs_disks && $ENV{YEAR_APART};
 
-# What the servers need is out of sight for their user, where this clone is.
+# Copy the test files to a workspace, because the servers' user may be unable to read this checkout.
 my ($workspace) = QuorumNodes::open_workspace('year', grep { -e } dirname($FindBin::RealBin), $option{writer}, 'build/released');
 my $remove = 1;
 $SIG{$_} = sub { print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
