@@ -1,5 +1,5 @@
-# A standby's copy of a logical slot is complete whenever it counts as ready: it has the slot's
-# current state, its catalog rows, its serialized snapshot and its rewrite mappings.
+# Test that a standby's copy of a logical slot can be used for decoding as soon as it is marked ready.  It must
+# have the slot's current state, catalog rows, serialized snapshot and rewrite mappings.
 
 use QuorumTest;
 use Fcntl qw(F_GETLEASE F_RDLCK F_SETLEASE);
@@ -26,7 +26,7 @@ sub slot_field
 	return $cluster->ask($node, "SELECT $expression FROM pg_replication_slots WHERE slot_name = '$slot'") // '?';
 }
 
-# One of 'ready', 'pending', 'invalid', and '' if there is no such slot.
+# Return the state of a node's copy of the slot: 'ready', 'pending', 'invalid', or '' if there is none.
 sub copy_state
 {
 	my ($node, $slot) = @_;
@@ -41,7 +41,7 @@ sub becomes
 	return $cluster->seen_within(60, sub { !grep { copy_state($_, $slot) ne $state } @nodes });
 }
 
-# The rows that a slot returns; $how is 'get' or 'peek'.
+# Return the rows of table t that the slot decodes on the leader.  $how is 'get' or 'peek'.
 sub rows
 {
 	my ($how, $slot) = @_;
@@ -49,7 +49,8 @@ sub rows
 		FROM pg_logical_slot_${how}_changes('$slot', NULL, NULL) WHERE data LIKE 'table public.t:%'");
 }
 
-# restart_lsn and catalog_xmin follow the consumer only at a record of the running transactions.
+# Advance the slot's restart_lsn and catalog_xmin.  They move only at xl_running_xacts records, which the
+# checkpoints write.
 sub advance
 {
 	my ($slot) = @_;
@@ -95,7 +96,8 @@ ok(becomes('ready', 's', $n2, $n3), 'a new slot is ready on the standbys before 
 sql("SELECT pg_cancel_backend($report_pid)");
 ok(becomes('', 'pg_quorum_pending_copies', $n2, $n3), '... after which they release their reservation');
 
-# The consumer reads until the switchover ends its session.  The second row shows that it has read once.
+# Consume changes until the switchover ends the session.  The switchover waits for the second row, so that the
+# slot has advanced at least once.
 my $operator = $cluster->session($n1);
 my $script = join('', map { "INSERT INTO t VALUES ($_); SELECT $_ FROM pg_replication_slot_advance('s', pg_current_wal_lsn());\n" } 1000 .. 20000);
 my $file = PostgreSQL::Test::Utils::tempdir() . '/consumer.sql';
@@ -129,7 +131,7 @@ drop_slot('prepared');
 
 # ---- the serialized snapshot ----
 
-# Transactions overlap from restart_lsn on, so decoding could not build a snapshot by itself.
+# Keep a transaction open at all times after restart_lsn, so that decoding needs the serialized snapshot.
 my @sessions = map { $cluster->session($leader) } 1 .. 2;
 $sessions[0]->ask('BEGIN; SELECT pg_current_xact_id()');
 advance('s');
@@ -143,7 +145,8 @@ is(rows('get', 's'), 'id:5', 'a transaction that was running at the position of 
 
 # ---- catalog rows ----
 
-# The logger is stopped, so the standbys do not learn that the slot has advanced.
+# Restart and then suspend the slot logger, the worker that writes slot positions to WAL, so that the standbys
+# do not learn that the slot has advanced.
 $cluster->wait_for_followers;
 sql('INSERT INTO t VALUES (6)');
 wait_for_state_of('s', $n2, $n3);
@@ -173,7 +176,7 @@ sql('BEGIN; ALTER TABLE t ADD price int; INSERT INTO t VALUES (8, 100); COMMIT',
 	'VACUUM FULL pg_attribute', 'CHECKPOINT');
 $cluster->wait_for_replay($_) for $n2, $n3;
 
-# As after a rewind, n2 and n3 have the WAL but no copy.  Only n3 has lost its mappings.
+# Remove the slot from n2 and n3, as a rewind would.  On n3, also remove the rewrite mappings.
 for my $node ($n2, $n3)
 {
 	$node->safe_psql('postgres', 'CHECKPOINT');
@@ -186,9 +189,9 @@ for my $node ($n2, $n3)
 ok(becomes('ready', 's', $n2), 'a new copy of a lagging slot is ready if the standby has all mappings');
 ok(becomes('pending', 's', $n3), 'a copy without them is pending');
 
-# ---- a restartpoint that began before the reservation ----
+# ---- a restartpoint that is running when a slot is created ----------------------------------
 
-# A lease on a mapping file blocks the checkpointer while it scans pg_logical.
+# Take a kernel file lease (F_SETLEASE) on a mapping file, to block the checkpointer while it scans pg_logical.
 my $restartpoint = $cluster->session($n2);
 {
 	local $SIG{IO} = 'IGNORE';
@@ -230,7 +233,7 @@ ok(becomes('ready', 's', $n3), '... until the slot no longer needs the mappings'
 
 # ---- a restart of all members ----
 
-# No checkpoint saves this position.
+# Advance the slot without a checkpoint, so that its state file does not have the new position.
 sql('INSERT INTO t VALUES (0)');
 rows('get', 's');
 my $confirmed = slot_field($n2, 's', 'confirmed_flush_lsn');
@@ -250,7 +253,7 @@ $cluster->wait_for_followers;
 
 # ---- a rolling restart that lowers a limit ----
 
-# The next leader runs with hot_standby off.
+# While max_locks_per_transaction is being lowered, the next leader runs with hot_standby = off.
 sql('INSERT INTO t VALUES (10)');
 $old = $leader;
 $cluster->wait_for_replay($_) for $cluster->followers;
@@ -284,7 +287,7 @@ ok(becomes('ready', 's', $cluster->followers), '... and has the slot copied when
 
 # ---- a former leader's slot that is not copied ----
 
-drop_slot('s');    # first, because the leader names only one slot
+drop_slot('s');    # the warning tested below names only one slot
 for my $node ($cluster->nodes)
 {
 	$node->append_conf('postgresql.conf', 'quorum.keep_logical_slots = off');

@@ -1,10 +1,11 @@
-# A physical stream to a server or tool outside the cluster carries only WAL that a quorum has flushed, from the
-# leader and from a standby.  Confirmed WAL and base backups need no leader, and the wait does not block a shutdown.
+# Test that physical replication to a server or tool outside the cluster sends only WAL that a quorum has
+# flushed, from both the leader and a standby.  Such WAL and base backups must stay available without a leader,
+# and a waiting walsender must not block a shutdown.
 
 use QuorumTest;
 use QuorumBacklog;
 
-# The lease lets the leader write alone for a while.
+# A long lease keeps the leader in office while its standbys are stopped.
 my $cluster = QuorumCluster->new('outside', nodes => 3, lease => 5000, conf => 'wal_keep_size = 256MB');
 my $leader = $cluster->leader;
 my @standbys = $cluster->followers;
@@ -13,7 +14,8 @@ my $outside = PostgreSQL::Test::Cluster->new('plain');
 sub rows { return $cluster->ask($_[0], q{SELECT string_agg(what, ' ' ORDER BY what) FROM t}) // '' }
 sub outside_shows { my ($rows) = @_; return $cluster->seen_within(60, sub { rows($outside) eq $rows }) }
 
-# The name resembles those that pg_quorum's own connections have.
+# Point the external standby at these nodes.  Its application_name deliberately resembles that of pg_quorum's
+# own connections.
 sub stream_from
 {
 	my ($attrs, @nodes) = @_;

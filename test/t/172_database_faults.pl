@@ -1,19 +1,21 @@
-# Faults of databases, and what they must not be confused with.
+# Test how members detect and report faults in their databases.
 #
-# A leader that lacks files hands over to a member that has them (G7).  It stays if all members have
-# the fault (G9), if PostgreSQL has reached a limit, or if a role has provoked the error.  The
-# member's reason and quorum.check() name the cause.
+# A leader with missing files hands over to a member that has them (G7).  It remains the leader if all members
+# have the fault (G9), if PostgreSQL has reached a limit, or if an unprivileged role caused the error.
+# quorum.status and quorum.check() must name the cause.
 
 use QuorumTest;
 use QuorumProcesses;
 
-# The successor has half a lease to win before another member may run for election.
+# Use a longer lease, because the chosen successor has only half of it to win before others may become
+# candidates.
 my $cluster = QuorumCluster->new('database_faults', nodes => 3, lease => 2000, conf => "max_connections = 12");
 my $leader = $cluster->leader;
 my $term;
 
 sub reason { my ($node) = @_; return $cluster->on($node, 'SELECT reason FROM quorum.status') }
-# check() reuses the result of a slow inspection for a while, so a new finding has to be waited for.
+# Return the "clients" findings of quorum.check().  They may come from a cached inspection, so poll for new
+# ones.
 sub findings { my ($node) = @_; return $cluster->on($node, q{SELECT string_agg(concat_ws(' ', severity, what, detail), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
 sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = $cluster->on($leader, 'SELECT term FROM quorum.status'); return }
 sub leader_has_moved { return $cluster->on($leader, 'SELECT term FROM quorum.status') ne $term }
@@ -40,7 +42,8 @@ sub move_file
 	return;
 }
 
-# No background process may need the files that this test takes away.
+# Create the test objects and checkpoint all members, so that no background process needs the files removed
+# below.
 $cluster->on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'CREATE DATABASE shop', 'CREATE DATABASE own OWNER tenant';
 $leader->safe_psql('shop', 'CREATE TABLE orders (id int)');
 my $orders = $leader->safe_psql('shop', q{SELECT pg_relation_filepath('orders')});
@@ -52,7 +55,7 @@ note_term();
 
 # ---- errors that a role provokes ----
 
-# Without a rule for replication, the health probe asks for database "postgres".
+# If pg_hba.conf has no local replication rule, the health probe connects to the database "postgres".
 $cluster->on($leader, 'ALTER DATABASE postgres OWNER TO tenant');
 my $holder = $cluster->session($leader);
 $holder->ask('SELECT 1');
@@ -88,7 +91,8 @@ errors_of($leader, $tenant, "CREATE DATABASE odd_locale TEMPLATE template0 ENCOD
 errors_of($leader, 'user=tenant', q{ALTER DATABASE own SET local_preload_libraries = 'missing'});
 like(errors_of($leader, $tenant, 'SELECT 1'), qr/could not access file/, 'a role makes the logins to its database fail');
 
-# Newer releases of PostgreSQL create a database with such a locale, but then refuse all logins to it.
+# Newer PostgreSQL versions accept these locale names in CREATE DATABASE, but then reject logins to the
+# database.
 my $unusable = grep { errors_of($leader, "dbname=$_", 'SELECT 1') =~ /could not create locale/ } qw(long_locale odd_locale);
 like(findings($leader), $unusable ? qr/^warning the files of $unusable of the databases on \S+ could not be inspected[^\n]*$/ : qr/^$/,
 	'none of that is a fault, nor is a long locale name or one with a semicolon');
@@ -185,7 +189,7 @@ reason_becomes($_, qr/files are missing or damaged/, '... and a standby inspect 
 like_eventually(sub { findings($leader) }, qr/^error $leader->{quorum_name} lacks a file: database "shop": .*"orders"/m, '... and check names the cause');
 ok(!$cluster->seen_within(5, \&leader_has_moved), 'G9: the leader stays');
 
-# ---- ... and then all but one ----
+# ---- the file is restored on one standby ----------------------------------------------------
 
 my ($lacking, $whole) = $cluster->followers;
 move_file($whole, "$orders.away", $orders);
@@ -222,7 +226,7 @@ note_term();
 
 # ---- a database directory that the leader lacks ----
 
-$cluster->on($leader, 'CHECKPOINT');    # the checkpointer must have nothing to write there
+$cluster->on($leader, 'CHECKPOINT');    # flush the database's dirty buffers first
 move_file($leader, $directory, 'away');
 like(errors_of($leader, 'dbname=shop', 'SELECT 1'), qr/subdirectory .* is missing/, 'the directory of a database is gone');
 my $next = $cluster->wait_for_leader(not => $leader);
@@ -230,7 +234,7 @@ reason_becomes($leader, qr/database "shop": could not access "$directory/, 'afte
 move_file($leader, 'away', $directory);
 is(errors_of($next, 'dbname=shop', 'INSERT INTO orders VALUES (1)'), '', 'the new leader accepts writes');
 
-# ---- a standby that has lost its roles, so that no session can inspect it ----
+# ---- a standby with an empty pg_authid, which rejects all logins ----------------------------
 
 my $roles = $cluster->on($next, q{SELECT pg_relation_filepath('pg_authid')});
 $leader->stop;

@@ -1,20 +1,21 @@
-# Damage as a state of a member (G10): the kinds of evidence, where they are shown, how they end, and
-# which member leads.
+# Test how a member is marked as damaged (G10): which errors count as evidence, where the state is reported, how
+# it is cleared, and how it affects the choice of leader.
 
 use QuorumTest;
 use QuorumAdvice;
 use QuorumAlerts;
 use QuorumHttp;
 
-# ICU collations do not work with SQL_ASCII, which is the default if the environment names no locale.
-# The successor has half a lease to win before another member may run for election.
+# Specify UTF8, because ICU collations do not work with SQL_ASCII, the default in the C locale.  Use a longer
+# lease, because a chosen successor has only half of it to win before others may become candidates.
 my $cluster = QuorumCluster->new('damage', nodes => 3, lease => 2000, initdb => [ '--locale=C', '--encoding=UTF8' ], conf => "autovacuum = off");
 my $leader = $cluster->leader;
 my ($damaged, $sound) = $cluster->followers;
 my $term;
 
 sub reason { my ($node) = @_; return $cluster->on($node, 'SELECT reason FROM quorum.status') }
-# check() reuses the result of a slow inspection for a while, so a new finding has to be waited for.
+# Return the "clients" findings of quorum.check().  They may come from a cached inspection, so poll for new
+# ones.
 sub findings { my ($node) = @_; return $cluster->on($node, q{SELECT string_agg(concat_ws(' ', severity, what, hint), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
 sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = $cluster->on($leader, 'SELECT term FROM quorum.status'); return }
 sub leader_has_moved { return $cluster->on($leader, 'SELECT term FROM quorum.status') ne $term }
@@ -55,7 +56,7 @@ $cluster->wait_for_replay($_) for $cluster->followers;
 $cluster->on($_, 'CHECKPOINT') for $cluster->followers;
 note_term();
 
-# ---- what a role can do ----
+# ---- an unprivileged role cannot fake or clear damage ---------------------------------------
 
 like(as_tenant(qq{DO \$\$ BEGIN RAISE 'invalid page in block 7 of relation $table' USING ERRCODE = 'XX001'; END \$\$}), qr/invalid page/, 'a role imitates the error');
 like(as_tenant('SELECT quorum.clear_damage()'), qr/permission denied/, 'a role cannot clear damage');
@@ -71,7 +72,7 @@ if ($has_icu)
 is(reason($leader), '', 'a role cannot mark a member as damaged');
 $cluster->on($leader, $_) for $has_icu ? ('DROP TABLE words, names', 'DROP DATABASE own') : ();
 
-# ---- a standby ----
+# ---- an invalid page on a standby -----------------------------------------------------------
 
 $damaged->append_conf('postgresql.conf', 'quorum.priority = 110');
 $damaged->stop;
@@ -84,7 +85,7 @@ $cluster->on($damaged, 'SET enable_seqscan = off; SELECT n FROM t WHERE n = 1');
 $cluster->wait_for_log($damaged, qr/_vm"?; zeroing out page/, $size);
 ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), 'a page of the visibility map, which PostgreSQL rebuilds, is no evidence');
 $cluster->on($damaged, 'SET ignore_checksum_failure = on; SELECT max(ctid) FROM t');
-my $evidence = $damaged->pg_version->major >= 18 ? $page : 'pg_stat_database counts checksum failures';    # 18 logs the block
+my $evidence = $damaged->pg_version->major >= 18 ? $page : 'pg_stat_database counts checksum failures';    # PostgreSQL 18 logs the block
 reason_becomes($damaged, qr/^files are missing or damaged: $evidence/, 'an ignored checksum failure is evidence');
 is(clear($damaged), 't', 'an operator clears it');
 $cluster->wait_until('the worker has noticed that', sub { reason($damaged) eq '' });
@@ -142,7 +143,7 @@ note_term();
 
 my $data = $other->data_dir;
 rename "$data/pg_notify", "$data/away" or die "pg_notify: $!";
-clear($other);    # brings the next health probe forward
+clear($other);    # triggers a health probe
 reason_becomes($other, qr/could not access directory "pg_notify"/, 'a directory that the server needs to start is missing');
 rename "$data/away", "$data/pg_notify" or die "pg_notify: $!";
 reason_becomes($other, qr/^$/, '... and the damage ends when it is back');

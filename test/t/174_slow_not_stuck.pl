@@ -1,8 +1,9 @@
-# Slow disks, a slow server log reader and a long replay do not cost the cluster its leader.
+# Test that slow disks, a slow reader of the server log and a long replay do not leave the cluster without a
+# leader.
 #
-# In a steady state the quorum worker neither accesses a file system nor waits for a lock that is
-# held across I/O.  A log pipe that is being read is not blocked (G7).  A member that loses its term
-# during replay withdraws its promotion request (G5).
+# In a steady state, the quorum worker must neither access a file system nor wait for a lock that is held across
+# I/O.  A full log pipe is not a fault while it is being read (G7).  A member that loses its term during replay
+# must withdraw its promotion request (G5).
 
 use QuorumTest;
 use IO::Select;
@@ -59,7 +60,7 @@ sub start_trace
 	return;
 }
 
-# The calls that name a file, except for /proc, devices and the server log (descriptor 2).
+# Return the strace lines that access a file, ignoring /proc, devices and the server log (descriptor 2).
 sub file_accesses
 {
 	my @calls = map { s/AT_FDCWD<[^>]*>//r } @_;
@@ -69,7 +70,8 @@ sub file_accesses
 
 SKIP:
 {
-	# A new worker reads some files once.  Its first advance of a slot shows that it is past that.
+	# The quorum worker reads some files at startup.  Wait until it has advanced a slot, so that those are not
+	# traced.
 	my $session = $cluster->session($standby);
 	my $lsn = write_and_checkpoint();
 	$standby->safe_psql('postgres', 'CHECKPOINT');
@@ -85,7 +87,7 @@ SKIP:
 	{
 		$lsn = write_and_checkpoint();
 		$standby->safe_psql('postgres', 'CHECKPOINT');
-		ok(slots_reach($session, $lsn), 'slots advance while the worker is traced');    # idle meanwhile
+		ok(slots_reach($session, $lsn), 'slots advance while the worker is traced');    # the wait also traces an idle worker
 	}
 	ok($cluster->seen_within(30, sub { slurp_file($standby->data_dir . '/pg_quorum/state') ne $state }), 'the standby saves its WAL position after 16 MB');
 	for my $trace (@traces)
@@ -196,7 +198,8 @@ $cluster->wait_for_followers(@voters);
 	ok(!$cluster->seen_within(9, $is_disturbed), 'a long message in a log pipe that is being read is no fault and does not move the leader');
 	unlink "$temp/bytewise";
 
-	# The worker logs these calls.  After each read, the pipe has room until the writer runs again.
+	# Make the quorum worker log messages while the pipe is full.  Wait each time, because the pipe has free
+	# space briefly after each read.
 	for my $function (qw(pause resume pause resume))
 	{
 		$cluster->wait_until('a full log pipe', $is_full);
@@ -236,7 +239,7 @@ $other->safe_psql('postgres', 'INSERT INTO t VALUES (-1)');
 $cluster->kill_all($other);
 waitpid($reader, 0);
 
-# They are elected in turn, until both have noticed that their startup process does not run.
+# The two standbys are elected in turn, until both have noticed that their startup process is stuck.
 $cluster->wait_for_log($_, qr/the startup process of this server has not run/, $offset{$_}) for @survivors;
 $cluster->wait_until('the end of the elections', sub {
 	!grep { ($cluster->ask($_, 'SELECT role FROM quorum.status') // '') ne 'follower' } @survivors });

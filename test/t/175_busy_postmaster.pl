@@ -1,7 +1,7 @@
-# A standby whose postmaster is busy with new walsenders does not report that it hangs (G4).
+# Test that a postmaster that is busy with new walsenders is not reported as hung (G4).
 #
-# The worker tests its postmaster with the signal that every new walsender sends too.  A signal that is pending at some
-# moment may therefore be a new one.
+# The quorum worker checks the postmaster by sending it a signal that every new walsender also sends.  Finding
+# that signal pending therefore does not prove that the worker's own signal was ignored.
 
 use QuorumTest;
 use QuorumQuery;
@@ -32,7 +32,8 @@ sub start_walsender
 	return;
 }
 
-# A signal is pending for about half of the time, and the worker draws its conclusion once per lease.
+# The loop keeps a signal pending about half of the time.  The worker evaluates its check once per lease
+# duration.
 is_eventually(\&reason, '', 'the standby has no problem');
 is($cluster->seen_within(20, sub { start_walsender(); usleep(60_000); reason() }), undef, 'signals of new walsenders are not taken for a hang');
 

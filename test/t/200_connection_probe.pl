@@ -1,6 +1,6 @@
-# What a member would need if another one led is tried before it does: a changed password, a line of
-# pg_hba.conf or a grant that is missing, a file that nobody can copy.  A follower that is refused
-# says why, and so does the leader whose gate waits for it.
+# Test that members detect in advance what would keep them from following a new leader: a changed password, a
+# pg_hba.conf rule, a missing grant, or a file that cannot be copied.  If a standby is rejected after a
+# failover, both it and the waiting leader must report the reason.
 
 use QuorumTest;
 use HTTP::Tiny;
@@ -11,7 +11,7 @@ use QuorumLostLeader;
 use QuorumState;
 use Time::HiRes qw(time usleep);
 
-# What quorum.check() says of the ways of a node.
+# Return the connection probe results (topic "ways") of quorum.check() on a node.
 sub ways
 {
 	my ($number) = @_;
@@ -131,9 +131,9 @@ rename $hurry, directory($old) . '/old';
 streams($old);
 like(log_of($old), qr/pg_rewind: Done/, 'when that is mended it is rewound');
 
-# ---- a leader that refuses for good ------------------------------------------------------------------
+# ---- the leader keeps rejecting the rewind connection ---------------------------------------
 
-# The last attempt was 50 minutes earlier, as its journal says then.
+# Edit the rewind journal, so that the last attempt appears to be 50 minutes older.
 sub age_journal
 {
 	my ($number) = @_;
@@ -167,7 +167,7 @@ reload($_, directory($_) . '/pg_hba.conf', $rules{$_}) for grep { $_ != $old } 1
 streams($old);
 like(log_of($old, $offset), qr/pg_rewind: Done/, 'when it is let in it is rewound');
 
-# ---- a password that was changed, and forgotten on the other members --------------------------------
+# ---- the password is changed on the leader only ---------------------------------------------
 
 sub write_password
 {
@@ -206,7 +206,7 @@ is(leader(), $next, 'with the new password in the files the cluster serves');
 streams($other);
 ok(wait_until('no reason', sub { return (ask($other, $reason) // 'no answer') eq '' }), 'nothing is wrong any more');
 
-# ---- a switchover after which this member could follow nobody ----------------------------------------
+# ---- a switchover is refused if the old leader could not replicate --------------------------
 
 write_password($next, 'wrong');
 like((QuorumQuery::ask($sockets, $port{$next}[0], $database, 'SELECT quorum.switchover()', 180))[1],

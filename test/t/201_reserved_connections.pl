@@ -1,6 +1,6 @@
-# Clients that came back after a failover have taken every connection of the new leader.  The old
-# one is rewound all the same: through a connection that is reserved for superusers and past the
-# limits of database and role, or as soon as there is one.  It never copies all data for that.
+# Test a rewind while clients occupy all connections of the new leader.  The rewind must use a slot reserved for
+# superusers, ignoring database and role connection limits, or else wait for a free slot.  It must not fall back
+# to a clone.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -10,7 +10,7 @@ use Time::HiRes qw(time usleep);
 my $app = 'host=127.0.0.1 user=app password=app';
 my $superuser = "host=$sockets";
 
-# So many sessions that want to stay.
+# Start $count sleeping sessions on a node.  $who contains their connection parameters.
 sub crowd
 {
 	my ($number, $who, $count) = @_;
@@ -22,15 +22,15 @@ sub crowd
 
 my @crowd;
 
-# A replication connection does not count toward max_connections.
+# Run $sql over a replication connection, which does not count toward max_connections.
 sub run_in_walsender
 {
 	my ($number, $sql) = @_;
 	return run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port{$number}[0] dbname=postgres replication=database", '-c', $sql);
 }
 
-# Wait until $count clients stay, and no other one gets in.  A client may have found the last
-# connection taken by one that did not stay: then another one takes it.
+# Wait until $count sessions are sleeping and new connections are rejected.  Start more sessions as needed,
+# because one may have been rejected while a short-lived connection held the last slot.
 sub is_full
 {
 	my ($number, $who, $count) = @_;
@@ -45,7 +45,7 @@ sub is_full
 three('--set=max_connections=12', '--set=superuser_reserved_connections=1');
 ask(leader(), "CREATE ROLE app LOGIN PASSWORD 'app'");
 
-# ---- all but the reserved ones --------------------------------------------------------------------
+# ---- only the reserved connection is free ---------------------------------------------------
 
 my $old = lose_leader();
 my $new = leader($old);
@@ -66,7 +66,7 @@ like_eventually(sub { (run_it('psql', '-XAtqw', '-d', $as_member, '-c', $own_typ
 IPC::Run::kill_kill($_) for @crowd;    # first, or a late client could take a connection that becomes free
 ask($new, "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'app'");
 
-# ---- every one ------------------------------------------------------------------------------------
+# ---- no connection is free ------------------------------------------------------------------
 
 $old = lose_leader();
 $new = leader($old);

@@ -1,5 +1,5 @@
-# The list of what a rewind took out is made beside the server: a node follows before pg_waldump has
-# told a word, and history and views have it later.
+# Test that the transactions discarded by a rewind are listed in the background.  The member must resume
+# streaming before pg_waldump has run, and quorum.rollbacks and quorum.history are completed later.
 
 use QuorumTest;
 use QuorumPreload;
@@ -7,7 +7,7 @@ use QuorumPreload;
 my $cluster = QuorumCluster->new('beside', nodes => 3);
 my $go = PostgreSQL::Test::Utils::tempdir() . '/go';
 
-# pg_waldump waits until there is a file.
+# This library blocks pg_waldump until the file $go exists.
 my $slow = QuorumPreload::library('slow', <<"C");
 #define _GNU_SOURCE
 #include <errno.h>

@@ -3,7 +3,8 @@
 use QuorumTest;
 use QuorumPreload;
 
-# A probe forks to run psql.  If it then finds the file hold_probe, it renames it to held_PID and waits until that is removed.
+# This library blocks a probe when it forks to run psql.  If the file hold_probe exists, the probe renames it to
+# held_PID and waits until the test removes it.
 local $ENV{LD_PRELOAD} = QuorumPreload::library('hold_probe', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -1,4 +1,5 @@
-# quorum.check() waits for a background worker slot that is briefly in use.  It and "status" report a lasting shortage.
+# Test that quorum.check() waits out a brief shortage of background worker slots, and that both it and
+# "pg_quorum status" report a persistent one.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -15,7 +16,7 @@ my %holders;    # PID => session
 $cluster->on($leader, 'CREATE TABLE wide WITH (parallel_workers = 1) AS SELECT generate_series(1, 5000)');
 $cluster->on($leader, q{CREATE FUNCTION slow() RETURNS bool PARALLEL SAFE COST 100000 LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'});
 
-# Return how many processes a query has, with its parallel worker, and how many of them sleep.
+# Return the number of processes of a parallel query, and how many of them are in pg_sleep().
 sub processes_of
 {
 	my ($pid) = @_;
@@ -23,7 +24,8 @@ sub processes_of
 		SELECT count(*), count(*) FILTER (WHERE wait_event = 'PgSleep') FROM pg_stat_activity WHERE $pid IN (pid, leader_pid)});
 }
 
-# Start a query whose parallel worker holds a slot.  It gets no worker while a short-lived one has the last slot.
+# Try to occupy a worker slot with a parallel query.  Give up if the query gets no worker, which happens while a
+# short-lived background worker has the last slot.
 sub hold_slot
 {
 	my $session = $cluster->session($leader);
@@ -53,7 +55,7 @@ sub release_slots
 	return;
 }
 
-# Start quorum.check(), and return when a process of the given type has found no slot for the given worker.
+# Start quorum.check(), and wait until $process logs that no slot is free to start $worker.
 sub start_check
 {
 	my ($process, $worker) = @_;
@@ -65,10 +67,11 @@ sub start_check
 
 sub findings { return $checker->finished(60) ? $checker->{answer} : 'no answer' }
 
-# Complete the inspection that follows the start.
+# Wait for the database inspection that runs after server start, so that it uses no slots later.
 $cluster->on($leader, 'SELECT count(*) FROM quorum.check()');
 
-# The coordinator of the inspection takes the last slot.  The sleep is the length of the shortage, which the check must outlast.
+# Leave one slot for the inspection's coordinator and none for its per-database worker.  quorum.check() must
+# tolerate this shortage for 1.5 seconds.
 hold_slots($free_slots - 1);
 start_check('pg_quorum inspection', 'database inspection');
 $cluster->on($leader, 'SELECT pg_sleep(1.5)');
@@ -87,7 +90,7 @@ like(findings(), qr/^Raise max_worker_processes/, 'a lasting shortage is reporte
 my $shortage = 'max_worker_processes is too low: no background worker slot is free for';
 sub leader_reason { return $cluster->on($leader, 'SELECT reason FROM quorum.status') }
 
-$leader->reload;    # makes the readiness tests due
+$leader->reload;    # triggers the readiness checks, which need a worker
 ok($cluster->wait_until('a report', sub { leader_reason() =~ /^$shortage/ }), 'quorum.status reports a worker that keeps finding no slot');
 release_slots();
 is_eventually(\&leader_reason, '', '... until it has started');
@@ -104,7 +107,8 @@ sub problem { return problem_in((run_it('pg_quorum', 'status', '-D', directory(1
 
 like(problem(), qr/"pg_quorum archive"/, 'status names a worker that could not be registered');
 
-# Follow the advice, and wait until the problem matches the pattern.
+# Raise max_worker_processes with the command that "status" suggests, and wait until the remaining problem
+# matches $pattern.
 sub raise_to
 {
 	my ($slots, $pattern) = @_;

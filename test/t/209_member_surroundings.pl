@@ -1,8 +1,8 @@
-# What a failover and a rejoin need from the surroundings of a member: either they work without it, or
-# "status" reports the loss while the members still run.
+# Test faults in a member's environment, such as unreachable addresses and missing key files.  Either failover
+# and rejoin still work, or "pg_quorum status" must report the fault in advance.
 #
-# The cluster is made of an existing server, whose pg_hba.conf trusts everybody and whose extension is
-# in the application's database.  Its host name can get a first address that drops all packets.
+# The cluster is created from an existing server with trust authentication and the extension in an application
+# database.  An LD_PRELOAD library can make its host name resolve first to an address that drops all packets.
 
 use QuorumTest;
 use IO::Socket::INET;
@@ -102,7 +102,7 @@ $database = 'Shop';
 succeeds('init', 'pg_quorum', 'init', by_name(1), '-h', $sockets, '-d', $database, "--token-file=$token", '--yes', '--restart');
 succeeds('n2 joins', 'pg_quorum', 'join', by_name(2), "\@$token");
 
-# ---- an address that drops packets, and a rule for everybody ------------------------------------------
+# ---- an address that drops packets, and trust authentication --------------------------------
 
 append_to_file("$files/dead_address", '');
 succeeds('n3 joins although the first address of its source drops packets', 'pg_quorum', 'join', by_name(3), "\@$token");
@@ -112,7 +112,8 @@ like(slurp_file(directory(3) . '/postgresql.auto.conf'), qr/^primary_conninfo = 
 	'the connections of join have a timeout and keepalives');
 like(slurp_file(directory(1) . '/pg_quorum/databases'), qr/\AShop\npostgres\n/, 'the database that init has opened to the members comes first');
 
-# The list of an older release begins with "postgres", where libpq rejects the trust rule.
+# Older releases list "postgres" first in pg_quorum/databases.  libpq rejects the trust authentication of that
+# database, so the rewind must try the next one.
 is(lose_leader(), 1, 'the leader is lost');
 overwrite(directory(1) . '/pg_quorum/databases', "postgres\nShop\n");
 start(1);

@@ -1,5 +1,5 @@
-# The network is renumbered: all members have other addresses at once, and find each other again by
-# one command on each.
+# Test changing the addresses of all members at once.  Running quorum.set_member_address() on each member must
+# reconnect the cluster.
 
 use QuorumTest;
 
@@ -12,7 +12,7 @@ $cluster->wait_for_followers;
 sub column { return $cluster->ask($_[0], "SELECT $_[1] FROM quorum.status") // ''; }
 sub places { return $cluster->ask($_[0], "SELECT string_agg(DISTINCT host, ' ') FROM quorum.members") // ''; }
 
-# What PostgreSQL::Test::Cluster talks to is a socket, which stays where it is.
+# Restart all members on the address $host.  The test's own sessions use Unix sockets and are unaffected.
 sub move_all
 {
 	my ($host) = @_;
@@ -32,7 +32,7 @@ sub move_all
 	return;
 }
 
-# The same for each node, so that nobody has to think which one leads meanwhile.
+# Return a statement that sets all new addresses.  It works on any member, whether or not that is the leader.
 sub command
 {
 	my ($host) = @_;
@@ -44,7 +44,7 @@ sub command
 move_all('127.0.0.2');
 is(join(',', map { column($_, 'leader') } @nodes), ',,', 'nobody finds anybody, so nobody leads');
 
-# Whoever is told last may be told while the others elect, or once more when it leads itself.
+# Repeat the statement on all members, so that it also runs during the election and on the new leader.
 my @refused;
 for my $node ((@nodes) x 8) { defined $cluster->ask($node, command('127.0.0.2'), timeout => 30) or push @refused, "$node->{quorum_name}: $cluster->{last_error}" }
 is("@refused", '', 'all are told, however often and whoever leads meanwhile');
@@ -53,7 +53,7 @@ is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2); SELECT count(*) FR
 is_eventually(sub { places($_) }, '127.0.0.2', "$_->{quorum_name} knows where all are") for @nodes;
 is_eventually(sub { column($_, 'reason') }, '', '... and has nothing to say') for @nodes;
 
-# A majority is enough: its leader tells the others.
+# Updating a majority is enough, because the elected leader sends the addresses to the remaining member.
 move_all('127.0.0.3');
 my ($late, @told) = @nodes;
 ok(defined $cluster->ask($_, command('127.0.0.3')), "$_->{quorum_name} is told") or diag($cluster->{last_error}) for @told;
@@ -63,13 +63,13 @@ is(places($late), '127.0.0.3', 'who was not told hears it from the leader');
 ok(defined $cluster->ask($late, command('127.0.0.3')), '... and may be told all the same') or diag($cluster->{last_error});
 is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (3); SELECT count(*) FROM t'), '3', 'it serves');
 
-# Told by hand, it is known for good.
+# The new addresses must survive a restart.
 $_->stop('fast') for @nodes;
 $cluster->start($_) for @nodes;
 $cluster->wait_for_followers;
 pass('they find each other after a restart');
 
-# One needs a copy of the leader's data, and there is no leader.  Then the others are somewhere else.
+# Move two members while the third is waiting for a leader to clone from.
 my ($waits, @moved) = @nodes;
 my @without = ('-w', '-s', '-D', $waits->data_dir, '-l', $waits->logfile);
 $_->stop('fast') for @nodes;

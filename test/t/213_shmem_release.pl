@@ -1,5 +1,5 @@
-# A restart in place does not wait for the kernel to free the shared memory of the server's last life:
-# with many gigabytes that takes longer than a lease, and a new leader may have no other follower.
+# Test that a restart in place (the postmaster re-executing itself) does not wait for the kernel to free the old
+# shared memory.  With many gigabytes that would outlast the lease of a new leader that depends on this standby.
 
 use QuorumTest;
 use IO::Socket::INET;
@@ -9,7 +9,8 @@ use QuorumProcesses;
 
 plan skip_all => 'needs /proc' if !-r "/proc/$$/maps";
 
-# Says which memory a postmaster gives back when it ends, and stops there until it has been looked at.
+# This library records the PID and inode when shared memory is unmapped, and blocks until the test has checked
+# them.  It can also make epoll_create1() fail.
 my $told = PostgreSQL::Test::Utils::tempdir() . '/unmapped';
 my $library = QuorumPreload::library('unmapped', <<"C");
 #define _GNU_SOURCE
@@ -75,7 +76,7 @@ if ($cluster->leader != $old)
 	$cluster->wait_for_followers;
 }
 
-# Who has that memory mapped?
+# Return the PIDs of the processes that have this shared memory segment mapped.
 sub holders
 {
 	my ($inode) = @_;
@@ -97,7 +98,7 @@ $cluster->wait_until('nobody has it', sub { !holders($inode) });
 pass('the old memory is free when the new life has begun');
 is($cluster->ask($next, 'CREATE TABLE t (id int); INSERT INTO t VALUES (1); SELECT count(*) FROM t'), '1', 'the cluster serves');
 
-# The worker of a host without a free descriptor goes on, and tries again all the time.
+# Simulate running out of file descriptors.  The quorum worker must keep retrying without leaking memory.
 my $worker = $cluster->ask($old, 'SELECT worker_pid FROM quorum.status');
 sub data_kb { return (QuorumProcesses::file($worker, 'status') =~ /^VmData:\s+(\d+)/m)[0] }
 my $before = data_kb();

@@ -1,5 +1,5 @@
-# A member that was away for too long, and an archive that cannot help: a segment is missing, or a restored
-# copy of the cluster has written its own timeline there.  The member is copied anew.
+# Test that a member is cloned if neither the leader nor the archive can supply the WAL that it needs.  Either a
+# segment is missing from the archive, or a restored copy of the cluster has archived a conflicting timeline.
 
 use QuorumTest;
 use QuorumArchive;
@@ -12,7 +12,7 @@ my ($late) = $cluster->followers;
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 $cluster->wait_for_followers;
 
-# Returns what is in the archive of the segments that it needs.
+# Stop the standby until the leader has removed its WAL.  Returns the archived segments that the standby needs.
 sub goes_away
 {
 	my @since = $archive->misses($cluster, $leader, $late);
@@ -39,7 +39,7 @@ my @since = goes_away();
 unlink "$archive->{files}/$since[0]" or die "unlink: $!";
 like(returns(), qr/quorum: the leader has removed WAL from \S+ on: fetching it from the archive/, 'a member that the archive cannot help is copied anew');
 
-# ---- a copy beside the cluster began the timeline that the next leader has begun, too ----------------------
+# ---- a restored copy has used the same timeline ID as the leader ----------------------------
 
 $cluster->ask($leader, 'SELECT quorum.switchover()', timeout => 30) // die $cluster->{last_error};
 $leader = $cluster->wait_for_leader(not => $leader);

@@ -1,6 +1,6 @@
-# A base backup of a member is restored as PostgreSQL's manual says: recovery.signal and a
-# restore_command, and nothing is removed by hand.  It becomes an ordinary primary that takes writes.
-# A member does not, whatever is put into its directory.
+# Test restoring a member's base backup with PostgreSQL's standard procedure: recovery.signal and
+# restore_command, with no manual cleanup.  The result must be an ordinary writable primary.  An actual member
+# must not be promoted by recovery.signal or a recovery target.
 
 use QuorumTest;
 
@@ -13,7 +13,7 @@ archive_command = 'test ! -f $archive/%f && cp %p $archive/%f.tmp && mv $archive
 my $leader = $cluster->leader;
 my ($second, $third) = $cluster->followers;
 
-# Everything up to now is in the archive.
+# Switch segments, and wait until all WAL written so far is archived.
 sub archive_all
 {
 	my $wal = $cluster->ask($leader, 'SELECT pg_walfile_name(pg_switch_wal() - 1)');
@@ -21,7 +21,7 @@ sub archive_all
 	return;
 }
 
-# A server from a backup, as the manual says.
+# Restore a backup with plain archive recovery, and return the server once it is a primary.
 sub restored
 {
 	my ($name, $from, $backup, $conf, $as_standby) = @_;
@@ -47,10 +47,10 @@ $second->backup('of_follower');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (1)');
 $leader->safe_psql('postgres', q{SELECT pg_create_restore_point('before')});
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (2)');
-$leader->safe_psql('postgres', q{SELECT quorum.settings_set('archive_mode', 'on')});    # which the backups have not heard
+$leader->safe_psql('postgres', q{SELECT quorum.settings_set('archive_mode', 'on')});    # changed after the backups
 archive_all();
 
-# ---- to a moment, beside the cluster ------------------------------------------------------
+# ---- point-in-time recovery while the cluster is running ------------------------------------
 
 my $term = $cluster->ask($leader, 'SELECT term FROM quorum.status');
 my $copy = restored('moment', $leader, 'of_leader', "recovery_target_name = 'before'\nrecovery_target_action = 'promote'\n");
@@ -62,7 +62,7 @@ $copy->stop('immediate');
 $copy->start;
 ok(defined $cluster->ask($copy, 'INSERT INTO t VALUES (4)'), 'after a crash it is a primary again');
 
-# The timeline that it begins is the cluster's next term.
+# The copy must not archive, because its new timeline ID is the one that the cluster's next term will use.
 is($cluster->ask($copy, 'SHOW archive_mode'), 'off', 'it does not archive into the archive of the cluster');
 is($cluster->ask($copy, 'SHOW max_logical_replication_workers'), '0', '... nor take what is published for it');
 like(findings($copy), qr/restored copy, and does not archive/, '... which quorum.check() says');
@@ -79,14 +79,14 @@ pass('with an archive of its own it is not');
 $copy->stop('immediate');
 is($cluster->ask($leader, 'SELECT term FROM quorum.status'), $term, 'the cluster was not disturbed');
 
-# A backup of a member has standby.signal, with which PostgreSQL recovers to a moment as well.
+# A member's backup contains standby.signal, so also test point-in-time recovery in standby mode.
 $copy = restored('standby', $leader, 'of_leader', "recovery_target_name = 'before'\nrecovery_target_action = 'promote'\n", 1);
 is($cluster->ask($copy, 'SELECT string_agg(id::text, $$,$$) FROM t'), '1', 'with standby.signal it is restored to a moment as well');
 is($cluster->ask($copy, 'SELECT membership FROM quorum.status'), 'none', '... and a member of no cluster');
 unlike(slurp_file($copy->logfile), qr/promotion to timeline \d+ canceled/, '... at once');
 $copy->stop('immediate');
 
-# ---- to the end, from a follower ------------------------------------------------------------
+# ---- recovery of a standby's backup to the end of WAL ---------------------------------------
 
 my $port = PostgreSQL::Test::Cluster::get_free_port();
 $copy = restored('end', $second, 'of_follower', "quorum.address = '127.0.0.1:$port'\n");
@@ -105,9 +105,9 @@ is($cluster->ask($copy, 'SHOW quorum.pgbouncer'), '', '... nor its pgbouncers');
 is($cluster->ask($copy, q{SELECT string_agg(name || '=' || value, ' ' ORDER BY name) FROM quorum.settings}), 'archive_mode=off quorum.pgbouncer=', '... nor do those who join it');
 $copy->stop('immediate');
 
-# ---- a member is none ------------------------------------------------------------------------
+# ---- a member is not mistaken for a restored backup -----------------------------------------
 
-# recovery.signal alone, put there by somebody
+# Create recovery.signal in a member's data directory without restoring a backup.
 $third->stop('fast');
 append_to_file($third->data_dir . '/recovery.signal', '');
 $third->append_conf('postgresql.conf', "restore_command = 'cp $archive/%f %p'");
@@ -119,7 +119,7 @@ unlink $third->data_dir . '/recovery.signal' or die "unlink: $!";
 $cluster->start($third);
 $cluster->wait_for_followers;
 
-# a recovery target, with which it would promote itself at every start
+# Give a member a recovery target, which would make it attempt a promotion at every start.
 my $settings = slurp_file($third->data_dir . '/postgresql.conf');
 $leader->safe_psql('postgres', 'CREATE TABLE beyond ()');
 $cluster->wait_for_replay($third);
@@ -127,7 +127,7 @@ $third->stop('immediate');
 $third->append_conf('postgresql.conf', "recovery_target = 'immediate'\nrecovery_target_action = 'promote'");
 my $from = $cluster->log_size($third);
 
-# It can exit before start_without_waiting() would have seen its pid file.
+# Use pg_ctl directly, because the server may exit before start_without_waiting() sees its postmaster.pid.
 system_or_bail('pg_ctl', '-W', '-s', '-D', $third->data_dir, '-l', $third->logfile, 'start');
 ok($cluster->wait_for_log($third, qr/HINT:  A member of a cluster must not have a recovery target/, $from), 'a member with a recovery target says so');
 $cluster->wait_until('its end', sub { return !-e $third->data_dir . '/postmaster.pid' });
@@ -139,8 +139,8 @@ close $conf;
 $cluster->start($third);
 $cluster->wait_for_followers;
 
-# A tool restores in place, and leaves the files alone that are as they were: the state is still
-# that of this instance, and the log ends earlier than what it has acknowledged.
+# Simulate a delta restore, which leaves unchanged files in place.  The member keeps its original state file,
+# but loses WAL that it has acknowledged.
 sub restore_in_place
 {
 	my ($node, $backup) = @_;
