@@ -1,13 +1,14 @@
-# What a server that runs does not miss, and one that starts does (H242): the directory of its socket
-# was removed, or settings ask for more than this host or the others of them leave.
+# Test problems that do not affect a running server, but would make its next start fail (H242): a missing socket
+# directory, or pending settings that exceed the host's resources or contradict each other.
 #
-# All of it is so on every node.  The old leader goes on in its process, and follows.
+# Each problem exists on all nodes.  After a switchover, the former leader must log it and become a standby without a
+# full restart.
 
 use QuorumTest;
 
 my $dir = PostgreSQL::Test::Utils::tempdir_short();
 my ($memory) = slurp_file('/proc/meminfo') =~ /^MemTotal:\s+(\d+)/m;
-$memory = int(0.9 * $memory);    # all of it would be refused for another reason
+$memory = int(0.9 * $memory);    # the full amount would be rejected by a different check
 mkdir "$dir/sockets";
 append_to_file("$dir/closed.log", '');
 chmod 0400, "$dir/closed.log";
@@ -35,19 +36,19 @@ sub depose
 	return;
 }
 
-# ---- the host -----------------------------------------------------------------------------------
+# ---- problems in the file system -----------------------------------------------------------------
 
 PostgreSQL::Test::Utils::system_or_bail('rm', '-r', "$dir/sockets");
 like(check(), qr/unix_socket_directories names/, 'the directory of a socket is gone: quorum.check() says so');
 depose('the directory of a socket is gone', qr{unix_socket_directories names "\Q$dir\E/sockets": No such file});
 mkdir "$dir/sockets";
 
-# Who lets others read the data directory, "chmod -R a+rX", does not think of this file.
+# Make the secret file world-readable, as "chmod -R a+rX" on the data directory would.
 chmod 0644, $cluster->secret_file($cluster->leader);
 like(check(), qr/the cluster secret file is accessible to other users/, 'a secret that others can read: quorum.check() says so before a restart');
 chmod 0600, $cluster->secret_file($cluster->leader);
 
-# ---- settings that wait for a restart -----------------------------------------------------------
+# ---- invalid settings that are pending a restart -------------------------------------------------
 
 for my $case (
 	[ 'no place for the log', "logging_collector = on\nlog_directory = '$dir/no/log'", qr{log_directory is "\Q$dir\E/no/log": No such file} ],
@@ -74,9 +75,9 @@ for my $case (
 }
 is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time") for $cluster->nodes;
 
-# ---- a server that is to join ---------------------------------------------------------------------
+# ---- adding a member -----------------------------------------------------------------------------
 
-# It becomes a member by a restart.
+# A server restarts to become a member, so it must be rejected if that restart would fail.
 my $new = $cluster->copy_of_leader(4);
 $new->start;
 my $hba = $new->data_dir . '/pg_hba.conf';

@@ -1,9 +1,8 @@
-# The hosts of a cluster are there before their network is, as after a power cut: servers that listen
-# at an address which comes later wait for it, and the cluster serves as soon as it is there (H258).
+# Test servers that start before their network is up, as after a power failure.  They must wait for the addresses in
+# listen_addresses, and the cluster must work as soon as those exist (H258).
 #
-# PostgreSQL would end when it can listen nowhere, and with "localhost" in its list it would never try
-# the other address again.  One member knows its address by name only.  A library between the server and
-# its C library has the address come and go, and the name, and forbids a port.
+# PostgreSQL alone would exit if it cannot bind any address, and would never retry the others if it can bind localhost.
+# One member uses a host name.  A preloaded library makes bind() and getaddrinfo() fail on demand.
 
 use QuorumTest;
 use QuorumPreload;

@@ -1,5 +1,5 @@
-# Every variable that libpq knows is set, for something else, wherever a member is made or started: none reaches
-# a connection between members, nor init, join and restore (H273).
+# Set all of libpq's environment variables to unsuitable values whenever a member is created or started.  They must
+# affect neither the connections between members, nor init, join and restore (H273).
 
 use QuorumTest;
 use QuorumByCommand;
@@ -7,7 +7,8 @@ use QuorumByCommand;
 my $base = PostgreSQL::Test::Utils::tempdir();
 my ($archive, $backup) = ("$base/archive", "$base/backup");
 
-# Those of PostgreSQL 15 to 19.  Wherever they lead, it is this host.  PGDATESTYLE and PGCLIENTENCODING are good ones, as every server reads them.
+# The variables of PostgreSQL 15 to 19.  No value points to another host.  PGDATESTYLE and PGCLIENTENCODING must be
+# valid, because the server itself reads them.
 my %shell = (
 	PGHOST => '/nowhere', PGHOSTADDR => '127.0.0.2', PGPORT => 1, PGDATABASE => 'app', PGUSER => 'app', PGPASSWORD => 'wrong', PGPASSFILE => '/nowhere',
 	PGSERVICE => 'app', PGSERVICEFILE => '/nowhere', PGSYSCONFDIR => '/nowhere', PGREQUIREAUTH => 'none', PGCHANNELBINDING => 'require',
@@ -45,12 +46,13 @@ made("join of n$_", 'pg_quorum', 'join', place($_), @settings, "\@$token") for 2
 ok(defined ask(1, 'CREATE TABLE t AS SELECT 1 AS id'), 'a row');
 wait_until('two streams', sub { return streams(1) });
 
-# For the restore at the end.
+# Take a backup for the restore test at the end.
 is((run_it('pg_basebackup', '-D', $backup, '-d', "host=$sockets port=$port{1}[0] dbname=postgres", '-X', 'none', '-c', 'fast'))[0], 0, 'a backup');
 my $wal = ask(1, 'SELECT pg_walfile_name(pg_switch_wal() - 1)');
 wait_until("$wal in the archive", sub { return -f "$archive/$wal" });
 
-# The old leader has WAL of its own: it is rewound, which takes connections of pg_rewind and of the server.
+# Let the leader's WAL diverge before killing it.  The rewind then exercises the connections of both pg_rewind and the
+# server.
 QuorumProcesses::suspend(grep { QuorumProcesses::file($_, 'cmdline') =~ /walsender/ } QuorumProcesses::of(QuorumProcesses::postmaster_of(directory(1))));
 run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port{1}[0] dbname=postgres", '-c', 'SET statement_timeout = 500', '-c', 'INSERT INTO t SELECT generate_series(1, 10000)');
 kill_node(1);

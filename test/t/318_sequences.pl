@@ -1,9 +1,10 @@
-# Programs draw a number from a sequence in one transaction, and use it in the next ones.  PostgreSQL logs 32 numbers at
-# a time, and only who did it waits for the quorum: the others had numbers that the next leader gave to somebody else (H255).
+# Test that a sequence value that a client has received is never issued again after a failover (H255).  PostgreSQL logs
+# 32 values at a time, and only the transaction that writes the record waits for replication.  Other transactions that
+# use those values must also wait until a quorum has the record.
 
 use QuorumTest;
 
-# A leader without a streaming standby resigns after three leases (G2).
+# Use a long lease, because a leader without a streaming standby resigns after three lease durations (G2).
 my $cluster = QuorumCluster->new('numbers', nodes => 3, lease => 5000, conf => "autovacuum = off\nmax_connections = 30");
 my $leader = $cluster->leader;
 my $draw = q{SELECT nextval('s')};
@@ -11,7 +12,7 @@ my $draw = q{SELECT nextval('s')};
 $leader->safe_psql('postgres', 'CREATE SEQUENCE s');
 $cluster->wait_for_followers;
 
-# The second one finds a number that was logged.
+# After the first nextval(), further calls use values that are already logged, and should write no WAL.
 my $end = 'SELECT pg_current_wal_insert_lsn()';
 my $drawn = $cluster->ask($leader, $draw);
 ok($cluster->wait_until('a number that costs no WAL', sub {
@@ -37,7 +38,7 @@ sub outcome_of
 	});
 }
 
-# ---- a record that only the leader has -----------------------------------------------------------------
+# ---- a sequence record that only the leader has --------------------------------------------------
 
 $leader->safe_psql('postgres', q{CREATE SEQUENCE t; ALTER SEQUENCE s RESTART; SELECT nextval('s');
 	CREATE UNLOGGED TABLE scratch (n int8); CREATE TABLE taken (n int8 GENERATED ALWAYS AS IDENTITY, k int UNIQUE);

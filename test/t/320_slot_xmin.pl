@@ -1,6 +1,6 @@
-# With hot_standby_feedback the slots of a leader keep VACUUM from removing what readers of its followers still see.  Slots
-# that nobody streams from keep nothing: those of a former leader, which would tell the next one of them for ever, and the
-# one of a member that is away (H256).
+# With hot_standby_feedback, the xmin of a member's slot holds back VACUUM on the leader.  Test that inactive slots do
+# not: neither the slot of a member that is down, nor the slots on a former leader, whose xmin would otherwise be sent
+# to the new leader forever (H256).
 
 use QuorumTest;
 
@@ -13,7 +13,7 @@ wal_receiver_status_interval = 1
 });
 my ($n1, $n2, $n3) = $cluster->nodes;
 
-# Rows of transactions before this one are kept for nobody.
+# Check that the xmin of every slot on the leader is cleared, or advances past the current transaction ID.
 sub give_free
 {
 	my ($leader, $what) = @_;
@@ -26,17 +26,18 @@ sub give_free
 }
 
 $cluster->wait_until('feedback', sub { ($cluster->ask($n1, 'SELECT count(xmin) FROM pg_replication_slots') // 0) == 2 });
-$n1->safe_psql('postgres', 'CHECKPOINT');    # which saves the slots
+$n1->safe_psql('postgres', 'CHECKPOINT');    # writes the slots to disk
 give_free($n1, 'a leader whose followers read nothing');
 
-# Leave the next leader no catalog rows to prune.  Pruning would invalidate the slot, which then retains no WAL.
+# Vacuum now, so that the next leader has no catalog rows to prune.  Pruning would invalidate the logical slot below,
+# which would then retain no WAL.
 $n1->safe_psql('postgres', 'VACUUM');
 $n1->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('left', 'pgoutput')});
 $cluster->let_lead($n2);
 $cluster->wait_until('feedback', sub { ($cluster->ask($n2, 'SELECT count(xmin) FROM pg_replication_slots') // 0) == 2 });
 give_free($n2, 'the next leader');
 
-# A logical slot that is not copied stays where it was made, and is of no use there.
+# With quorum.keep_logical_slots = off, the logical slot stays on the former leader.  Write WAL for it to retain.
 for (1 .. 2)
 {
 	$n2->safe_psql('postgres', 'SELECT pg_switch_wal()');

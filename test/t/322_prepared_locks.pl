@@ -1,5 +1,5 @@
-# A member can be promoted while prepared transactions fill most of the lock table.  A standby that is no member
-# replays locks as PostgreSQL does.
+# Test that a member can be promoted while prepared transactions fill most of the lock table, and that a standby outside
+# the cluster replays locks as plain PostgreSQL does.
 
 use QuorumTest;
 
@@ -13,7 +13,7 @@ CONF
 my $leader = $cluster->leader;
 my $fill = 'FOR i IN 1 .. 1000000 LOOP PERFORM pg_advisory_lock(i); END LOOP; EXCEPTION WHEN out_of_memory THEN';
 
-# ---- a standby that is no member ----
+# ---- a standby that is not a member --------------------------------------------------------------
 
 my $plain = $cluster->copy_of_leader(4);
 $plain->start;
@@ -67,7 +67,7 @@ my $former = fail_over('a member is promoted with a prepared transaction that ha
 $cluster->start_without_waiting($former);
 $cluster->wait_for_followers;
 
-# Recovery now begins after the PREPARE record.
+# Restart the standbys after a checkpoint, so that their recovery begins after the PREPARE record.
 $leader->safe_psql('postgres', 'CHECKPOINT');
 for my $node ($cluster->followers)
 {

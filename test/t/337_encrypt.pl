@@ -26,8 +26,8 @@ sub set_access
 	return ask($number, 'SELECT pg_reload_conf()');
 }
 
-# Leave a member as a trial of step 2 does until the next reload: its processes have the new
-# quorum.conninfo, and its files the old one.
+# Put a member in the state that follows a reverted test of step 2, until the next reload: its processes have the new
+# quorum.conninfo, but its files have the old one.
 sub imitate_reverted_trial
 {
 	my ($number) = @_;

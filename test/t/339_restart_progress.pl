@@ -17,7 +17,7 @@ $command->pump until $output =~ /Restart them\?/;
 $cluster->let_lead($successor);
 $cluster->wait_for_replay($lagging);
 
-# The standby neither sees the new plan nor restarts until it resumes replay.
+# While its replay is paused, the standby neither sees the new rolling restart nor restarts.
 $lagging->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $cluster->wait_until('paused replay', sub { ($cluster->ask($lagging, 'SELECT pg_get_wal_replay_pause_state()') // '') eq 'paused' });
 $answer = "y\n";

@@ -1,6 +1,6 @@
-# pg_quorum upgrade: clients go to the new release, back to the old one and forth again, while they write.
-# No row is lost or comes twice, also where the command is killed behind any step.  What replication leaves out comes
-# along all the same, or is named: roles, large objects, users' own subscriptions, materialized views.
+# Test cutovers of "pg_quorum upgrade" in both directions while clients write.  No row may be lost or duplicated, even
+# if the command is killed.  Objects that logical replication omits must be copied or reported: roles, large objects,
+# users' subscriptions and materialized views.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -12,7 +12,7 @@ push @settings, '--set=autovacuum_max_workers=20';
 my $old = QuorumMajorUpgrade::major();
 my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 
-# As between hosts, no rule lets the role of the copy in.  And nobody comes in without a password.
+# Configure pg_hba.conf as on separate hosts: no rule matches the upgrade's role, and every login needs a password.
 my $owner = getpwuid $<;
 $ENV{PGPASSWORD} = 'known';
 for my $node (1, 2)
@@ -41,7 +41,7 @@ ask(1, q{CREATE ROLE erin; CREATE TABLE hers (id int PRIMARY KEY); ALTER TABLE h
 sub at { my ($port, $sql) = @_; return QuorumMajorUpgrade::at($port, 'shop', $sql) }
 my $objects = q{SELECT m.oid, lomowner::regrole, lomacl, obj_description(m.oid, 'pg_largeobject'), encode(lo_get(m.oid), 'escape') FROM pg_largeobject_metadata m ORDER BY 1};
 
-# A server of somebody else, which the cluster subscribes to.
+# Create an external publisher to which the cluster subscribes.
 is((run_it('initdb', '-D', directory(4), '-A', 'trust', '--no-sync'))[0], 0, 'another server');
 append_to_file(directory(4) . '/postgresql.conf', "port = $port{4}[0]\nunix_socket_directories = '$sockets'\nlisten_addresses = ''\nwal_level = logical\nshared_buffers = 16MB\n");
 is((run_it('pg_ctl', '-D', directory(4), '-l', directory(4) . '/server.log', '-w', 'start'))[0], 0, '... runs');
@@ -60,7 +60,7 @@ CREATE SUBSCRIPTION news $from;
 SQL
 wait_until('its row', sub { ask(1, 'SELECT count(*) FROM news') eq '1' });
 
-# Sockets are in /tmp where the path of the data is too long for them, as it is here.
+# The data directory's path is too long for a socket, so the command puts its sockets in /tmp.  It must remove them.
 my %earlier = map { $_ => 1 } glob '/tmp/pg_quorum-*';
 my ($rc, $out, $err) = run_it('sh', '-c', 'echo "process $$"; exec "$@"', 'sh', @upgrade);
 is($rc, 0, 'the copy is ready') or diag($out, $err);
@@ -72,7 +72,7 @@ like($err, qr/warning: shop: table public\.built_on has no statistics, so querie
 
 like($out, qr/^adding cluster-wide pg_hba.conf rules for role "quorum_upgrade"/m, '... after the role was let in, whatever language the servers speak');
 
-# pg_upgrade to 18 or later brings statistics along, but not what autovacuum counts.
+# pg_upgrade 18 and later preserves planner statistics, but not autovacuum's counters, so ANALYZE is still needed.
 is(at($new_port, 'SELECT count(*) FROM pg_stat_user_tables WHERE last_analyze IS NULL AND pg_relation_size(relid) > 0 AND relname <> $$built_on$$'), '0', '... where autovacuum knows each table');
 is(at($new_port, q{SELECT current_setting('autovacuum_worker_slots', true)}), '20', '... and has a place for each worker') if (QuorumMajorUpgrade::release() // 0) >= 18;
 
@@ -94,7 +94,7 @@ sub change
 	return;
 }
 
-# ---- what replication does not bring ----------------------------------------------------------------------
+# ---- changes that logical replication does not carry ---------------------------------------------
 
 ask(1, q{CREATE TABLE late (id int PRIMARY KEY, note text)});
 ask(1, q{INSERT INTO late SELECT n, 'made meanwhile' FROM generate_series(1, 100) n});
@@ -104,7 +104,7 @@ ask(1, q{REVOKE CONNECT ON DATABASE shop FROM PUBLIC; ALTER DATABASE shop SET wo
 ask(1, q{ALTER ROLE one RENAME TO three; ALTER ROLE two RENAME TO one; ALTER ROLE three RENAME TO two; GRANT SELECT ON late TO one});
 ask(1, q{CREATE ROLE "shop-app"});
 
-# Such a session's commands are not replicated, so "pg_quorum upgrade" has to copy the new owner.
+# DDL is not replicated under session_replication_role = replica, so "pg_quorum upgrade" has to copy the new owner.
 ask(1, q{BEGIN; SET LOCAL session_replication_role = replica; ALTER DATABASE shop OWNER TO "shop-app"; COMMIT});
 ask(1, q{ALTER DATABASE shop SET "app.user" = 'nobody'; REASSIGN OWNED BY erin TO app; DROP OWNED BY erin; DROP ROLE erin; DROP ROLE frank});
 ask(1, "CREATE DATABASE $_") for qw(spare copied);
@@ -119,7 +119,8 @@ SQL
 is($rc, 1, 'a subscription of users is in the way');
 like($err, qr/cluster has the enabled subscription "news" in database "shop"/, '... and named') or diag($err);
 
-# A check whose query fails must not pass.  If this one did, the next would report the subscription.
+# Break the query that checks for prepared transactions.  The cutover must stop there; if it continued, the next check
+# would report the subscription.
 my $rename = 'SET session_replication_role = replica; ALTER VIEW pg_catalog.pg_prepared_xacts RENAME COLUMN';
 QuorumMajorUpgrade::at($port{1}[0], 'postgres', "$rename prepared TO hidden");
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
@@ -127,7 +128,7 @@ like("$rc $err", qr/^1 .*column "prepared" does not exist|^1 .*Spalte .{1,2}prep
 unlike($err, qr/cluster has the enabled subscription/, '... which stops the cutover');
 QuorumMajorUpgrade::at($port{1}[0], 'postgres', "$rename hidden TO prepared");
 
-# As docs/upgrade-replication.md has it.
+# Disable the subscription and record its position, as docs/upgrade-replication.md describes.
 ask(1, 'ALTER SUBSCRIPTION news DISABLE');
 theirs('INSERT INTO news VALUES (2)');
 wait_until('its worker to end', sub { ask(1, q{SELECT count(*) FROM pg_stat_subscription WHERE subname = 'news' AND pid IS NOT NULL}) eq '0' });
@@ -153,7 +154,7 @@ is(ask(1, $shared), $expected, 'rights that were given and taken away');
 	like($out, qr/^PostgreSQL $release lacks these access rules: host shop later 127\.0\.0\.7\/32 scram-sha-256$/m, '... and an access rule');
 	like($err, qr/schema of database "shop" differs between the old and the new cluster.*Name: there; Type: VIEW/s, '... and named') or diag($out, $err);
 	is(at($new_port, 'DROP VIEW there'), '', 'it goes');
-	# Templates are not compared.
+	# Use template1, because the schemas of template databases are not compared.
 	is(QuorumMajorUpgrade::at($new_port, 'template1', 'CREATE TABLE his (); ALTER TABLE his OWNER TO frank'), '', 'a role that has gone owns something there');
 }
 
@@ -186,7 +187,7 @@ is((run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$new_port dbname=shop us
 is($rc, 1, 'what clients write to is not removed');
 like($err, qr/clients have already been switched to the upgraded copy/, '... as it says') or diag($out, $err);
 {
-	# The leader of the old cluster does not answer that question.
+	# Break quorum.get_turn() on the old leader, so that the command cannot tell which cluster accepts writes.
 	my $function = 'SET quorum.write_in_standby = on; SET default_transaction_read_only = off; UPDATE pg_proc SET prosrc = $$%s$$ WHERE prosrc = $$%s$$';
 	is(QuorumMajorUpgrade::at($port{1}[0], 'postgres', sprintf $function, 'gone', 'pgq_get_turn'), '', 'when it is not known whether they do');
 	($rc, $out, $err) = run_it(@upgrade, '--remove', '--yes');
@@ -196,7 +197,7 @@ like($err, qr/clients have already been switched to the upgraded copy/, '... as 
 
 is(QuorumMajorUpgrade::at($new_port, 'postgres', 'CREATE DATABASE copied'), '', 'somebody copies a database that was made meanwhile');
 
-# The old release does not have every role of PostgreSQL itself.
+# Grant a predefined role that the old PostgreSQL version does not have.
 at($new_port, 'GRANT pg_maintain TO later') if $old < 17 && (QuorumMajorUpgrade::release() // 0) >= 17;
 change('back', qr/^PostgreSQL $old accepts writes after a pause of \d\.\d s$/m, '--back');
 like($err, qr/warning: skipped a statement that refers to an object missing in PostgreSQL $old: .*pg_maintain/, '... without a role that it does not know') if $old < 17 && (QuorumMajorUpgrade::release() // 0) >= 17;
@@ -205,7 +206,7 @@ is(ask(1, q{SELECT has_database_privilege('later', 'spare', 'CONNECT')}), 't', '
 is(ask(1, q{SELECT nextval('numbers')}), '1002', 'the sequence goes on there, too');
 like(ask(1, $objects), qr/\n4713\|app\|.*IS it was$/, 'large objects go back as well') or diag(ask(1, $objects));
 
-# systemd starts the old server, and nobody has told it of the new one.
+# Simulate a systemd unit for the old server.  The command must warn that the new server has none.
 my $unit = PostgreSQL::Test::Utils::tempdir();
 append_to_file("$unit/group", "0::/system.slice/shop.service\n");
 QuorumMajorUpgrade::make_program("$unit/systemctl", 'echo ' . (split /\n/, slurp_file(directory(2) . '/postmaster.pid'))[0]);
@@ -216,10 +217,10 @@ QuorumMajorUpgrade::make_program("$unit/systemctl", 'echo ' . (split /\n/, slurp
 	  if $ENV{LD_PRELOAD};
 }
 
-# A session that was let in right before a change may begin its transaction right behind it.
+# Allow a few errors: a session that connects just before a cutover may start its transaction just after it.
 cmp_ok(scalar($clients->failed), '<=', 6, 'hardly a client saw an error') or diag($clients->said);
 
-# ---- killed anywhere ---------------------------------------------------------------------------------------
+# ---- kill the command at a random moment ---------------------------------------------------------
 
 srand(my $seed = $ENV{SEED} // 7);
 diag("SEED=$seed");
@@ -234,7 +235,7 @@ for my $round (1 .. $ENV{ROUNDS} // 2)
 
 # ---- Ctrl-C -------------------------------------------------------------------------------------------------
 
-# It puts in order what it has begun: clients can write without another command.
+# After SIGINT the command must clean up, so that clients can write without a further command.
 for my $round (1 .. 2)
 {
 	my $run = IPC::Run::start([ @upgrade, '--yes', '--back' ], '<', \'', '>', \my $said, '2>&1');
@@ -245,7 +246,7 @@ for my $round (1 .. 2)
 }
 change('the next one', qr/accepts writes/);
 
-# ---- the rows ------------------------------------------------------------------------------------------------
+# ---- verify the rows -----------------------------------------------------------------------------
 
 $clients->stop;
 diag(sprintf '%d rows, %d clients saw an error, the longest pause was %.2f s', scalar($clients->done), scalar($clients->failed), $clients->longest_pause);
@@ -256,7 +257,7 @@ like($rows, qr/^(\d+)\|\1\|\1\|\1$/, 'each row is there once, in every table, al
 cmp_ok((split /\|/, $rows)[0], '>=', $acked, 'no acknowledged row is missing');
 cmp_ok((split /\|/, $rows)[0], '<=', $acked + $clients->failed, '... and there is no other');
 
-# ---- its host restarts ---------------------------------------------------------------------------------------
+# ---- the new server crashes ----------------------------------------------------------------------
 
 is((run_it('pg_ctl', 'stop', '-D', directory(2) . ".$release", '-m', 'immediate'))[0], 0, 'the new server is gone');
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
@@ -264,7 +265,7 @@ is($rc, 0, '... and the same command starts it') or diag($out, $err);
 is(at($new_port, 'SELECT count(*) FROM pg_subscription'), '0', '... which follows nobody') or diag($out, $err);
 like(at($new_port, 'INSERT INTO late VALUES (0) RETURNING id'), qr/^0\b/, '... and accepts writes');
 
-# ---- the end ---------------------------------------------------------------------------------------------------
+# ---- finishing the upgrade -----------------------------------------------------------------------
 
 ask(1, q{SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')});
 ($rc, $out, $err) = run_it(@upgrade, '--finish', '--yes');
