@@ -14,8 +14,8 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
-my ($FIFREEZE, $FITHAW) = (0xC0045877, 0xC0045878);    # linux/fs.h
-my $image_size = 16 * 1024**3;                         # sparse
+my ($FIFREEZE, $FITHAW) = (0xC0045877, 0xC0045878);    # ioctl numbers from linux/fs.h
+my $image_size = 16 * 1024**3;                         # the image file is sparse
 my %mounted;                                           # in the child: mount point => open handle
 
 # Start the privileged child.  Call this before QuorumNodes::open_workspace.
@@ -92,7 +92,7 @@ sub _request
 # Create the directory, and mount a new ext4 file system on it.
 sub mount { my ($self, $directory) = @_; return $self->_request('mount', $directory) }
 
-# Freeze these file systems for so many seconds.  Returns how long they were actually frozen.
+# Freeze the file systems for $seconds.  Returns how long they were actually frozen.
 sub freeze { my ($self, $seconds, @directories) = @_; return $self->_request('freeze', $seconds, @directories) }
 
 # Unmount and discard all file systems.

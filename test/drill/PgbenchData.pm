@@ -1,5 +1,5 @@
 # PgbenchData.pm
-#	  The data directory from which all servers of in_use.pl start: pgbench's tables, and those of the drill.
+#	  Build the template data directory of in_use.pl, which contains pgbench's tables and the drill's own.
 #
 # The directory is built once for each PostgreSQL version and scale, and stays in TMPDIR for later runs.
 package PgbenchData;

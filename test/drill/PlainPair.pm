@@ -1,5 +1,5 @@
 # PlainPair.pm
-#	  A plain primary that is killed under many clients, and its standby, promoted by hand at once.
+#	  Baseline without pg_quorum: kill a primary that has many clients, and promote its standby immediately.
 package PlainPair;
 
 use strict;
@@ -9,7 +9,8 @@ use QuorumNodes;
 use Time::HiRes qw(time);
 use Writers;
 
-# bindir, settings; clients: what Writers->start wants, but for servers and output
+# Takes bindir, settings, environment and clients.  "clients" holds the arguments of Writers->start, except
+# for servers and output.
 sub new
 {
 	my ($class, %self) = @_;
@@ -22,7 +23,7 @@ sub new
 	return bless { %self, servers => $servers, primary => $primary, standby => $standby }, $class;
 }
 
-# Milliseconds from the fault until each client was served again.
+# Perform one failover.  Returns the milliseconds from the kill to each client's next commit.
 sub measure
 {
 	my ($self) = @_;

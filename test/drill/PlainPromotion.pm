@@ -1,8 +1,8 @@
 # PlainPromotion.pm
-#	  What a failover is measured by: a plain standby of the same PostgreSQL, promoted by hand.
+#	  Baseline for failover times: the manual promotion of a standby without pg_quorum.
 #
-# It has no primary any more, and a session that waits for the end of recovery to write.  So
-# its time is that of PostgreSQL alone: nobody is missed, elected, or has to connect.
+# The standby has no primary, and an open session writes as soon as recovery ends.  The result is therefore
+# PostgreSQL's own promotion time, without failure detection, election or reconnection.
 package PlainPromotion;
 
 use strict;
@@ -11,7 +11,7 @@ use IPC::Open2 ();
 use QuorumNodes;
 use Time::HiRes qw(time);
 
-# bindir and settings as in QuorumNodes->new; environment of the server.
+# Takes bindir and settings as QuorumNodes->new does, and the server's environment.
 sub new
 {
 	my ($class, %options) = @_;
@@ -33,9 +33,9 @@ sub stop
 	return;
 }
 
-# Milliseconds from the request to promote until the first write is there.  The server stops then:
-# what it starts and writes after its promotion would be a part of the gap that is measured next.
-# If $prepare is given, the server first runs as a primary, and $prepare is called with the servers and the node.
+# Return the milliseconds from the promotion request to the first commit.  The server is then stopped, so that
+# it does not disturb the next measurement.  If $prepare is given, the server first runs as a primary, and
+# $prepare is called with the servers and the node.
 sub measure
 {
 	my ($self, $prepare) = @_;

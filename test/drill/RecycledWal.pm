@@ -1,5 +1,5 @@
 # RecycledWal.pm
-#	  Give a server as many recycled WAL segments as it has after a busy time, or take them away.
+#	  Add or remove recycled WAL segments, to imitate the pg_wal of a server that has been busy.
 #
 # A recycled segment is a file in pg_wal that is named for a future position.  Segments that are taken
 # away move to a spare directory, so that they need not be written again.  The server must be down or

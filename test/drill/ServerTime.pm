@@ -1,9 +1,8 @@
 # ServerTime.pm
-#	  The CPU time that the servers of a drill have used, also those processes of them that are gone.
+#	  Measure the CPU time of a drill's servers, including processes that have exited.
 #
-# The living tell it in nanoseconds, a parent what its collected children used.  Whoever loses
-# its postmaster becomes a child of this process, if the system can do that, so that its time
-# is not lost.
+# /proc gives the time of each running process and of its reaped children.  This process becomes a subreaper,
+# so that the time of processes that outlive their postmaster is counted too.
 package ServerTime;
 
 use strict;
@@ -12,17 +11,17 @@ use List::Util qw(sum0);
 use POSIX ();
 
 use constant SET_CHILD_SUBREAPER => 36;
-my %prctl = (x86_64 => 157, aarch64 => 167, riscv64 => 167, ppc64le => 171, s390x => 172);    # of Linux, by machine
+my %prctl = (x86_64 => 157, aarch64 => 167, riscv64 => 167, ppc64le => 171, s390x => 172);    # Linux system call numbers
 my $ticks = POSIX::sysconf(POSIX::_SC_CLK_TCK());
 
-# Before a server is started.  False where nobody can be told of orphans.
+# Become a subreaper.  Call this before starting a server.  Returns false if the platform does not support it.
 sub adopt_orphans
 {
 	my $number = $prctl{ (POSIX::uname())[4] };
 	return defined $number && syscall($number, SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0;
 }
 
-# Milliseconds of CPU that all descendants of this process have used, but for those named and theirs.
+# Return the CPU time of all descendants in milliseconds, excluding the given PIDs and their descendants.
 sub used_ms
 {
 	my %not = map { $_ => 1 } grep { defined } @_;

@@ -1,7 +1,7 @@
 # Workload.pm
-#	  The clients of in_use.pl: pgbench as the load, and the writer (writer.c) that measures the gap.
+#	  The clients of in_use.pl: pgbench generates load, and writer.c measures the write downtime ("gap").
 #
-# They are the same for pg_quorum and for Patroni.  pgbench ends when it loses its connections.
+# The same clients are used for pg_quorum and for Patroni.  pgbench exits when it loses its connections.
 package Workload;
 
 use strict;
@@ -14,8 +14,8 @@ use Writers;
 my $rows_per_second = 200;
 my $answer_limit_ms = 30_000;
 my $pgbench_clients = 8;
-my $load_seconds = 0.5;      # of pgbench before a fault; a random time of up to as much is added
-my $watch_seconds = 0.3;     # a stall this soon after the first write on the new leader counts as the gap
+my $load_seconds = 0.5;      # pgbench runs for one to two times this long before a fault
+my $watch_seconds = 0.3;     # keep measuring for this long after the new leader's first commit
 my $segment_size = 16 * 1024 * 1024;
 
 # $servers is a QuorumNodes, $writer the path of the program.
@@ -86,7 +86,7 @@ sub stop_clients
 	$self->{writers}->stop;
 	my @writes = $self->writes;
 	push @{ $self->{acknowledged} }, map { $_->{id} } @writes;
-	$self->{next_id} = $writes[-1]{id} + 1_000_000;    # beyond any row whose outcome is unknown
+	$self->{next_id} = $writes[-1]{id} + 1_000_000;    # skip any IDs whose commit outcome is unknown
 	return @writes;
 }
 

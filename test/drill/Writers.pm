@@ -1,12 +1,13 @@
 # Writers.pm
-#	  The clients of a drill (writer.c): started, stopped, and when each was served again.
+#	  Start and stop the clients of a drill (writer.c), and track when each commits again after a failover.
 package Writers;
 
 use strict;
 use warnings;
 use POSIX ();
 
-# program, output, servers ([host:port …]), rate, first (id), patience, clients
+# Start the clients.  Takes program, output (a file), servers (a list of "host:port"), rate (rows per second),
+# first (row ID), patience (response timeout in milliseconds) and clients (their number).
 sub start
 {
 	my ($class, %self) = @_;
@@ -17,8 +18,8 @@ sub start
 	defined($self->{pid} = fork()) or die "fork: $!\n";
 	return $self if $self->{pid};
 	close $self->{input};
-	POSIX::setsid();    # a group to be stopped as a whole
-	chdir $self->{output} =~ s{/[^/]*$}{}r;    # whoever clears away finds them there
+	POSIX::setsid();    # own process group, so that one signal reaches all clients
+	chdir $self->{output} =~ s{/[^/]*$}{}r;    # the cleanup finds processes by their working directory
 	open(STDIN, '<&', $read) or die "stdin: $!\n";
 	open(STDOUT, '>', $self->{output}) or die "$self->{output}: $!\n";
 	{ no warnings 'exec'; exec $self->{program}, join(',', @{ $self->{servers} }), 'app', @$self{qw(rate first patience clients)} }
@@ -34,10 +35,10 @@ sub stop
 	return;
 }
 
-# All of them stand still (STOP), or go on (CONT).
+# Send a signal, such as STOP or CONT, to all clients.
 sub signal { my ($self, $signal) = @_; kill $signal, -$self->{pid}; return }
 
-# From now on it counts which clients are served by another server than that on $port.
+# Record that the server on $port failed at time $at, and start tracking each client's first commit elsewhere.
 sub leave
 {
 	my ($self, $port, $at) = @_;
@@ -52,7 +53,8 @@ sub acknowledged
 	return;
 }
 
-# Milliseconds from the fault to the first write of each client; empty while one is missing.
+# Return the milliseconds from the fault to each client's first commit, or an empty list until all have
+# committed.
 sub back
 {
 	my ($self) = @_;

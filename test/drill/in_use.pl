@@ -1,13 +1,15 @@
 #!/usr/bin/perl
 # in_use.pl
-#	  Measure the write downtime of failovers on a database in use, beside a plain promotion and Patroni.
+#	  Measure the write downtime of failovers on a database in use, compared with a manual promotion and with
+#	  Patroni.
 #
 # "In use" means: pgbench runs, the current WAL segment is filled to a random point, every server has
 # recycled segments, and a long query blocks replay on one standby, which has a backlog of WAL.  Each
 # round takes one measurement of each series, so that a change in the speed of the machine affects all
 # of them.  Patroni runs afterwards, because its processes use the processors even when idle.
 #
-# The sizes are proportional to the scale.  docs/internals/measuring.md describes the output.
+# The amounts of recycled WAL and backlog grow with --scale.  docs/internals/measuring.md describes the
+# output.
 #
 # usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--archive] [--no-patroni] [--keep]
 use strict;
@@ -26,7 +28,7 @@ use RecycledWal;
 use ServerTime;
 use Workload;
 
-my $full_scale = 68;    # 1 GB
+my $full_scale = 68;    # pgbench scale for a database of 1 GB
 my %option = (rounds => 10, scale => $full_scale, patroni => 1);
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'archive', 'patroni!', 'keep')
   and $option{rounds} > 0 and $option{scale} > 0
@@ -165,7 +167,7 @@ sub check_rows
 	return $lost;
 }
 
-# Returns the number of lost rows.
+# Run all rounds for pg_quorum and for the manual promotion.  Returns the number of lost rows.
 sub run_quorum_and_plain
 {
 	mkdir $archive;
@@ -204,7 +206,7 @@ sub run_patroni
 		my $postmaster = $servers->postmaster_pid($leader);
 		QuorumNodes::note_segments($postmaster);
 		
-		# Patroni would take a zombie for a running server.
+		# Reap the killed postmaster, because Patroni would mistake a zombie for a running server.
 		push @{ $gaps{patroni} }, $workload->gap_after($leader, sub { kill 'KILL', $postmaster; waitpid $postmaster, 0 });
 		$leader = $workload->leader;
 		printf "round %d: patroni %.0f ms\n", $round, $gaps{patroni}[-1];

@@ -13,7 +13,7 @@ use lib "$FindBin::RealBin/../perl";
 use Getopt::Long ();
 use QuorumNodes;
 
-my ($few, $many) = (20, 320);    # transactions
+my ($few, $many) = (20, 320);    # transactions in the short and the long session
 my @statements = ([ 'INSERT and commit' => 'INSERT INTO inserted VALUES (1)' ], [ 'SELECT by key' => 'SELECT j FROM selected WHERE i = 5' ],
 	[ 'nextval()' => q{SELECT nextval('counter')} ]);
 my $schema = <<'SQL';
@@ -43,7 +43,7 @@ sub count_session
 	return $count;
 }
 
-# Returns the instructions of each statement.
+# Return the instruction count of each entry of @statements, with or without the extension.
 sub count_statements
 {
 	my ($extension) = @_;
@@ -61,7 +61,7 @@ sub count_statements
 	for my $statement (@statements)
 	{
 		QuorumNodes::write_file("$workspace/script.sql", '>', "$statement->[1];\n");
-		my (undef, $short, $long) = map { count_session($servers, $node, $_) } 1, $few, $many;    # the first one fills the caches
+		my (undef, $short, $long) = map { count_session($servers, $node, $_) } 1, $few, $many;    # the first session warms the caches
 		push @counts, ($long - $short) / ($many - $few);
 	}
 	$servers->destroy;

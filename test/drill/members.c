@@ -1,7 +1,7 @@
 /*
  * members.c
- *	  The name "members", for a client that is linked with this: it has an address for each port of
- *	  MEMBERS="5432 5433 ...", as a name in DNS has one for each member.
+ *	  Resolve the host name "members" like a DNS name with one address for each member.  It yields
+ *	  127.0.0.1 with each port of the variable MEMBERS="5432 5433 ...".
  */
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
@@ -14,7 +14,7 @@
 
 typedef int (*Resolve) (const char *, const char *, const struct addrinfo *, struct addrinfo **);
 
-/* libpq takes this one for that of the C library. */
+/* Override the C library's getaddrinfo(), which libpq calls. */
 int
 getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
 			struct addrinfo **found)

@@ -1,21 +1,22 @@
 /*
  * pool.c
- *	  Clients that run one short transaction after the other, and what a change of the leader costs
- *	  them.
+ *	  Run clients with short transactions, and report the errors that they see when the leader
+ *	  changes.
  *
  * pool CLIENTS tests|trusts|connects [PAUSE] <CONNINFO
  *
- * "tests" and "trusts": each keeps one session, as an application behind a pool does.  "tests" asks
- * SELECT 1 before each transaction, and connects again if that fails.  "connects": a new session for
- * each transaction.  PAUSE: milliseconds between two transactions.  They end when their input does.
+ * With "tests" and "trusts", each client keeps its session, as with a connection pool.  "tests"
+ * validates the session with SELECT 1 before each transaction, and reconnects if that fails.
+ * "connects" opens a new session for each transaction.  PAUSE is the delay between transactions in
+ * milliseconds.  The clients exit at the end of standard input.
  *
- * What it prints, with the time in milliseconds since 1970:
- *	  <client> failed <time> <port> <statement> <SQLSTATE>	statement 1 is the first of a transaction
- *	  <client> refused <time> <why>		it found no server to connect to, and tries again
- *	  <client> moved <time> <port>		it was served elsewhere; the last statement that was answered
- *										at this port was sent at that time
- *	  <client> mixed <time> <answer>	the answer is not for what it has asked, or for another client
- *	  <client> did <transactions>		at the end
+ * Output lines, with times in milliseconds since the Unix epoch:
+ *	  <client> failed <time> <port> <statement> <SQLSTATE>	statements are numbered from 1
+ *	  <client> refused <time> <why>		a connection attempt failed, and will be retried
+ *	  <client> moved <time> <port>		the client has changed servers; <time> is when it sent its
+ *										last successful statement to the old <port>
+ *	  <client> mixed <time> <answer>	a result belongs to another query or client
+ *	  <client> did <transactions>		total, printed at exit
  */
 #include <libpq-fe.h>
 #include <poll.h>
@@ -28,20 +29,20 @@
 #include <unistd.h>
 
 #define CLIENTS_MAX 1000
-#define PAUSE_MS 50				/* between two transactions */
-#define PAUSE_CONNECTS_MS 300	/* likewise, where each needs a process of its own */
+#define PAUSE_MS 50				/* default delay between transactions */
+#define PAUSE_CONNECTS_MS 300	/* default delay in "connects" mode */
 
 static const char *const statements[] = {
 	"BEGIN; INSERT INTO pooled VALUES (1)",
-	NULL,						/* own_question() */
+	NULL,						/* replaced by the query from own_question() */
 	"UPDATE pooled SET id = 2 WHERE false",
 	"COMMIT",
 };
 
 static int	number;
 static PGconn *conn;
-static char port[16];			/* of the server that answered last */
-static double sent_at;			/* the statement that it answered */
+static char port[16];			/* port of the server that answered last */
+static double sent_at;			/* when the last successful statement was sent */
 static char told[6];			/* SQLSTATE with which the server has ended the idle session */
 static char answer[64];			/* the last value that a server has sent */
 
@@ -63,7 +64,7 @@ input_ended(int wait_ms)
 	return poll(&input, 1, wait_ms) > 0 && read(STDIN_FILENO, &c, 1) <= 0;
 }
 
-/* libpq hands over here what comes while it waits for no answer. */
+/* Record the SQLSTATE of a FATAL error on an idle session, which libpq delivers as a notice. */
 static void
 on_notice(void *arg, const PGresult *result)
 {
@@ -92,8 +93,8 @@ connect_again(void)
 }
 
 /*
- * NULL: answered; else the SQLSTATE, "" for a connection that was lost without one.  PQexec() would
- * only keep that the connection is lost, which comes behind it.
+ * Run a statement.  Returns NULL on success, otherwise the first SQLSTATE, or "" if the connection
+ * was lost without one.  PQexec() would return only the last error, the loss of the connection.
  */
 static const char *
 run(const char *sql)
@@ -129,7 +130,9 @@ run(const char *sql)
 	return NULL;
 }
 
-/* The session knows who the client is, and only this client asks for this number now. */
+/*
+ * Build a query whose result is unique to this client and transaction, to detect mixed-up results.
+ */
 static const char *
 own_question(long asked, char *expected, size_t size)
 {
@@ -196,7 +199,7 @@ main(int argc, char **argv)
 	int			count = argc == 3 || argc == 4 ? atoi(argv[1]) : 0;
 	size_t		length = 0;
 
-	/* not by stdio, which would read on */
+	/* Read the connection string without stdio, which would buffer input beyond the first line. */
 	while (length < sizeof(conninfo) - 1 && read(STDIN_FILENO, conninfo + length, 1) == 1 && conninfo[length] != '\n')
 		length++;
 	conninfo[length] = '\0';

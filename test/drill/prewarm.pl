@@ -1,26 +1,26 @@
 #!/usr/bin/perl
 # prewarm.pl
-#	  How fast is a new leader in each of its first seconds?  Beside a plain standby that is promoted.
+#	  Measure the read throughput of a new leader in its first seconds, compared with a promoted standby
+#	  without pg_quorum.
 #
-# Clients read single rows of a database that is several times as large as shared_buffers, until the
-# leader is warm.  The standbys are made cold: what their system has cached of their files is dropped,
-# as if they had just been made.  Then the next leader gets the time to read what is in use, which is what
-# it does in a cluster that runs.  The plain standby gets the same time, and does nothing with it.
-# After a planned change, or a kill, the same clients read on the new leader.
+# Clients read single rows of a database several times the size of shared_buffers, until the leader's cache is
+# warm.  The standbys' files are then evicted from the OS cache, and pg_quorum gets time to prewarm the next
+# leader.  After a switchover or a kill, the same workload runs on the new leader.
 #
-# A line says for each second how many transactions there were, divided by the warm rate of the old leader.  Clients that
-# connect again have to learn the tables first: the first second of new clients on the warm leader says what that costs.
+# The output gives each second's throughput as a fraction of the old leader's warm rate.  New sessions are
+# slower at first even on a warm server, so the first second of new sessions on the old leader is shown too.
 #
-# All servers share this machine here, and its host may take processors away.  So a rate is that of the processor time which
-# was left to the server and its clients.  Time in which they waited, as for a disk, counts against them.
+# All servers share one machine, which may be virtual.  Rates are therefore corrected for CPU time that other
+# processes or the hypervisor took.  They are not corrected for I/O waits.
 #
-# Most of that is mapping shared memory, page by page; with --huge-pages it falls away.  The system needs vm.nr_hugepages=400 for it.
+# --huge-pages: avoid the page faults on shared memory that slow new sessions down.  Needs
+# vm.nr_hugepages=400.
 #
-# --rounds: so many changes of one cluster, and the median of each second.  One second says little on a shared machine.
+# --rounds: change the leader this many times, and report the median for each second.
 #
-# --updated: all rows were updated once.  Who reads a row first then marks its writer as committed, and a standby cannot keep that.
+# --updated: update all rows first, so that readers must set hint bits, which a standby cannot persist.
 #
-# --memory MB: each server, with what the system caches of its files, has so much.  It needs root.
+# --memory MB: limit the memory of each server, including the OS cache of its files.  Needs root.
 #
 # usage: prewarm.pl --bindir DIR [--times "4 8"] [--fault "planned kill"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]
 use strict;
@@ -47,7 +47,8 @@ my $nanoseconds_of_a_tick = 1e9 / POSIX::sysconf(POSIX::_SC_CLK_TCK());
 
 my $settings = 'shared_buffers = ' . BUFFERS_MB . "MB\nmax_wal_size = 8GB\nautovacuum = off\nhuge_pages = " . ($option{'huge-pages'} ? 'on' : 'off') . "\n";
 
-# Gives each line of processes a group with that limit, as root, and removes the groups in the end.
+# For each line of PIDs read from $lines, create a cgroup with the memory limit.  Remove the cgroups at the
+# end of the input.  Runs as root.
 sub keep_groups
 {
 	my ($lines) = @_;
@@ -85,7 +86,7 @@ END { my $status = $?; QuorumNodes::close_workspace($status == 0) if defined $wo
 
 sub confine { my ($cluster, $node) = @_; print $groups join(' ', $cluster->pids($node)), "\n"; <$groups> // die "no group for $node->{name}\n"; return }
 
-# ---- what keeping warm costs --------------------------------------------------------------------
+# ---- CPU cost of prewarming ---------------------------------------------------------------------
 
 sub children_of
 {
@@ -98,7 +99,7 @@ sub title { my ($text) = QuorumNodes::read_lines("/proc/$_[0]/cmdline"); return 
 
 sub keeps_warm { my ($cluster, $node) = @_; return grep { title($_) =~ /pg_quorum warm/ } children_of($cluster, $node) }
 
-# Milliseconds of a processor that the processes "pg_quorum warm" of each node have taken when the condition holds.
+# Wait for the condition.  Returns the CPU milliseconds that each node's prewarm workers have used by then.
 sub cost_until
 {
 	my ($cluster, $seconds, $what, $condition) = @_;
@@ -124,9 +125,10 @@ sub cost_until
 	return map { $_->{name} => sum0(values %{ $spent{ $_->{name} } }) } $cluster->nodes;
 }
 
-# ---- a change -------------------------------------------------------------------------------
+# ---- Measuring a leader change --------------------------------------------------------------
 
-# Nanoseconds: the time of now, what this machine and its host have used of the processors, and what each process of the server and its clients has.
+# Return, in nanoseconds, the current time, the machine's used and stolen CPU time, and a hash with the CPU
+# time of pgbench and of each server process.
 sub processor_time
 {
 	my ($cluster, $node, $clients) = @_;
@@ -135,7 +137,8 @@ sub processor_time
 	return (1e9 * time(), ($user + $nice + $system + $interrupts + $soft + $taken) * $nanoseconds_of_a_tick, \%own);
 }
 
-# Transactions of each second, as if the machine had had nothing else to do.  Of the last one pgbench tells when its sessions have ended: it is not among them.
+# Run read-only pgbench, and return the throughput of each second, corrected for other load on the machine.
+# pgbench runs one second longer, because its last progress report includes the end of its sessions.
 sub reads
 {
 	my ($cluster, $node, $seconds) = @_;
@@ -157,7 +160,7 @@ sub reads
 		my $rate = $1;
 		my @now = processor_time($cluster, $node, $pid);
 		my ($passed, $used) = map { $now[$_] - $before[$_] } 0, 1;
-		my $own = sum0(map { $now[2]{$_} - ($before[2]{$_} // 0) } keys %{ $now[2] });    # not of those that have ended
+		my $own = sum0(map { $now[2]{$_} - ($before[2]{$_} // 0) } keys %{ $now[2] });    # omits processes that have exited
 		push @rates, $rate / max(0.05, 1 - ($used - $own) / ($passed * $processors));
 		@before = @now;
 	}
@@ -185,7 +188,7 @@ sub make_cold
 	return;
 }
 
-# Percent of its data that the system has in memory.
+# Return the percentage of the node's data files that is in the OS cache.
 sub cached
 {
 	my ($node) = @_;
@@ -196,7 +199,7 @@ sub cached
 	return 100 * $in_memory / $size;
 }
 
-# The pages that a server has in its shared buffers.
+# Return the set of pages in the node's shared buffers.
 sub buffers_of
 {
 	my ($cluster, $node) = @_;
@@ -205,7 +208,7 @@ sub buffers_of
 			q{SELECT concat_ws(' ', reltablespace, reldatabase, relfilenode, relforknumber, relblocknumber) FROM pg_buffercache WHERE relfilenode IS NOT NULL}) };
 }
 
-# Percent of the former that are among the latter.
+# Return the percentage of the pages in $wanted that are also in $found.
 sub in_common
 {
 	my ($wanted, $found) = @_;
@@ -225,7 +228,8 @@ sub wait_for_standbys
 	return;
 }
 
-# The percentage that the next leader has in memory, as pg_quorum check prints it.
+# Return the next leader's name and the percentage of hot pages that it has cached, according to
+# quorum.check().
 sub warmth
 {
 	my ($cluster, $leader) = @_;
@@ -254,7 +258,7 @@ sub leader_of
 	return $leader;
 }
 
-# The old leader is $leader; who leads next.
+# Replace the leader by a kill or a switchover, and return the new leader.
 sub change
 {
 	my ($cluster, $leader, $fault) = @_;
@@ -273,7 +277,8 @@ sub change
 
 sub median { my @sorted = sort { $a <=> $b } @_; return ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2 }
 
-# The next leader, and as parts of the warm rate: the first second of new clients before the change, then each second behind it.
+# Measure one leader change.  Returns the new leader and a list of rates relative to the warm rate: the first
+# second of new sessions on the old leader, followed by each second on the new leader.
 sub measure
 {
 	my ($cluster, $leader, $fault, $warm_up) = @_;
@@ -301,7 +306,7 @@ sub measure
 	return ($next, \@rates);
 }
 
-# The leader that was killed in the round before is a standby again.
+# Restart any server that the previous round killed, and wait until it is a healthy standby.
 sub bring_back
 {
 	my ($cluster, $leader) = @_;
@@ -320,7 +325,7 @@ my $clusters = 0;
 sub round
 {
 	my ($times, $fault) = @_;
-	my $scale = int($times * BUFFERS_MB / MB_OF_SCALE / ($option{updated} ? 2 : 1)) + 1;    # the old rows stay in the files
+	my $scale = int($times * BUFFERS_MB / MB_OF_SCALE / ($option{updated} ? 2 : 1)) + 1;    # updating all rows doubles the size
 	my (%rates, %unchanged);
 
 	for my $extension (1, 0)
@@ -332,7 +337,8 @@ sub round
 		QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', $scale, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
 		$cluster->query($leader, $_) for 'CREATE EXTENSION pg_buffercache', $option{updated} ? 'UPDATE pgbench_accounts SET abalance = 1' : (), 'VACUUM ANALYZE', 'CHECKPOINT';
 
-		# To load so much through little memory stalls a server for longer than its lease.  What it has cached by now counts for no group.
+		# Apply the memory limit only after the bulk load, which would otherwise stall a server for longer
+		# than its lease.  Evict the cached files first, because they would not be charged to the cgroup.
 		wait_for_standbys($cluster, $leader);
 		for my $node ($option{memory} ? $cluster->nodes : ()) { make_cold($cluster, $node); confine($cluster, $node) }
 		for my $change (0 .. ($extension ? $option{rounds} - 1 : 0))

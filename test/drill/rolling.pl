@@ -1,12 +1,12 @@
 #!/usr/bin/perl
 # rolling.pl
-#	  What do clients see of a rolling restart?  A writer runs while the five settings that a standby
-#	  must not have lower go up, then down, each time with one command.  With --kills the leader is
-#	  killed in each step of these plans, once, then twice.
+#	  Measure write pauses during rolling restarts.  The drill raises and then lowers max_connections and the
+#	  four other settings that must not be lower on a standby than on the primary.  With --kills, it kills the
+#	  leader once or twice in each step of the rolling restart.
 #
 # usage: rolling.pl --bindir DIR --writer FILE [--rounds N] [--limit MILLISECONDS] [--story] [--kills]
-# exit status: 0 nothing is lost, and writes paused once for each command, no longer than the limit (0 = any), and each
-# plan whose leader was killed has ended with the same values everywhere; else 1.
+# exit status: 1 if a row is lost or the members end up with different values.  With a nonzero --limit, also if
+# a command pauses writes more than once or for longer than the limit.
 use strict;
 use warnings;
 use FindBin ();
@@ -17,7 +17,7 @@ use Getopt::Long ();
 use List::Util qw(max sum0);
 use Time::HiRes qw(time sleep);
 
-my $pause_ms = 100;    # a shorter one is a slow disk
+my $pause_ms = 100;    # ignore shorter pauses, which a slow disk can cause
 my %option = (rounds => 1, limit => 0);
 my $usage = "usage: rolling.pl --bindir DIR --writer FILE [--rounds N] [--limit MILLISECONDS] [--story] [--kills]\n";
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'writer=s', 'rounds=i', 'limit=i', 'story', 'kills') or die $usage;
@@ -47,7 +47,7 @@ $writers = Writers->start(program => $writer, rate => 200, first => 1, patience 
 	servers => [ map { "$_->{host}:$_->{port}" } $cluster->nodes ]);
 $cluster->wait_for(30, 'the writer writes', sub { acknowledged() >= 100 });
 
-# [seconds since 1970, id] of each row
+# Return [Unix time, ID] for each acknowledged row.
 sub acknowledged
 {
 	return map { /^A (\S+) \d+ (\d+)$/ ? [ $1 / 1000, $2 ] : () } QuorumNodes::read_lines("$workspace/writer.out");
@@ -60,7 +60,7 @@ sub leader
 	return $leader;
 }
 
-# What the servers' logs say of a pause, with milliseconds since its begin.
+# Print the server log lines around a write pause, with times in milliseconds since its start.
 sub tell_story
 {
 	my ($since, $until) = @_;
@@ -73,7 +73,7 @@ sub tell_story
 	return;
 }
 
-# The pauses of the writer while the members take these values, in milliseconds.
+# Apply the settings with a rolling restart, and return the resulting write pauses in milliseconds.
 sub change
 {
 	my ($what, %values) = @_;
@@ -96,9 +96,9 @@ sub change
 	return @ms;
 }
 
-# ---- a leader that is killed ------------------------------------------------------------------
+# ---- Killing the leader during a rolling restart ----------------------------------------------
 
-# Of a member that may not answer just now.
+# Return the result of a query, or undef if the member does not respond.
 sub ask
 {
 	my ($node, $sql) = @_;
@@ -117,7 +117,7 @@ sub kill_server
 
 sub states { return ask(leader(), q{SELECT coalesce(string_agg(member || ' ' || state, ', ' ORDER BY begun_at), '') FROM quorum.restarts}) // 'waiting' }
 
-# Has the plan come so far, or has the leader gone already?
+# Return true if the rolling restart has reached $step, or if the leader no longer responds.
 sub has_begun
 {
 	my ($leader, $step) = @_;
@@ -131,7 +131,8 @@ sub all_have
 	return !grep { my $name = $_; grep { (ask($_, "SHOW $name") // '') ne $values{$name} } $cluster->nodes } keys %values;
 }
 
-# The leader is killed so many times, from that step of a plan on.  Returns what has become of the plan.
+# Start a rolling restart, and kill the leader $times times once it reaches $step.  Returns the outcome as
+# text.
 sub change_and_kill
 {
 	my ($step, $times, %values) = @_;
@@ -162,7 +163,7 @@ sub kill_in_each_step
 	for my $case (map { my $times = $_; map { my $step = $_; map { [ $step, $times, $_ ] } 'up', 'down' } 1 .. 4 } 1, 2)
 	{
 		my ($step, $times, $what) = @$case;
-		next if $step == 4 && $what eq 'up';    # three members restart once each
+		next if $step == 4 && $what eq 'up';    # raising the values takes only three steps
 		change('up', %larger) if $what eq 'down' && !all_have(%larger);
 		my $begun = time();
 		my $end = change_and_kill($step, $times, $what eq 'up' ? %larger : %usual);

@@ -1,12 +1,12 @@
 /*
  * rows.c
- *	  A client that connects anew for each row it writes, for test/perl/QuorumRows.pm.
+ *	  A client that opens a new connection for each row that it writes, for test/perl/QuorumRows.pm.
  *
  * rows CONNINFO SQL FILE PAUSE
  *
- * $n in SQL is the number of the row.  FILE gets a line for each: <number> done|failed <seconds since
- * 1970>.  What a server says about a failure goes to standard error.  It ends when its input does.
- * Each row needs a process of the server, so there are PAUSE milliseconds between two.
+ * $n in SQL is replaced by the row number.  For each row, FILE gets the line "<number> done|failed
+ * <Unix time>".  Error messages go to standard error.  The client waits PAUSE milliseconds between
+ * rows, and exits at the end of standard input.
  */
 #include <libpq-fe.h>
 #include <poll.h>

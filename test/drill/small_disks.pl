@@ -1,17 +1,18 @@
 #!/usr/bin/perl
 # small_disks.pl
-#	  What becomes of a cluster on small disks while members are away, and the others write more WAL than any disk holds?
+#	  Test that a cluster keeps accepting writes while members are down and it writes more WAL than fits on
+#	  any disk.
 #
-# Each server has a file system of its own, in memory.  Settings are the defaults, but for those that put several servers
-# on one machine.
+# Each server has its own small in-memory file system.  All settings have their defaults, except those needed
+# to run several servers on one machine.
 #
 # usage: small_disks.pl --bindir DIR --writer FILE [--sizes "MB MB MB"] [--away N] [--write MB] [--witness] [--slot] [--late] [--archive MB]
 #                       [--limit MILLISECONDS] [--story]
-# --slot: a backup tool has a slot on the leader and does not read
-# --late: one more member replays its WAL an hour late
-# --archive: archive_command fails until so many MB are written
-# exit status: 0 writes never paused for longer than the limit (0 = any), no acknowledged row is missing, no server has
-# ended, and whoever was away is healthy again; else 1.
+# --slot: create an inactive replication slot on the leader, as a stalled backup tool would leave
+# --late: add a standby with a replay delay of one hour
+# --archive: make archive_command fail until this much WAL has been written
+# exit status: 1 if writes pause for longer than a nonzero --limit, an acknowledged row is lost, a server runs
+# out of disk space, or a stopped member does not become healthy again.
 use strict;
 use warnings;
 use FindBin ();
@@ -23,9 +24,9 @@ use Getopt::Long ();
 use List::Util qw(max sum0);
 use Time::HiRes qw(time sleep);
 
-my $pause_ms = 300;       # a shorter one is a slow disk
-my $bulk = 40;            # megabytes at a time, beside the writer
-my $stands_still = 30;    # seconds without progress: the cluster does not serve any more
+my $pause_ms = 300;       # ignore shorter pauses, which a slow disk can cause
+my $bulk = 40;            # megabytes per batch of the bulk load
+my $stands_still = 30;    # fail after this many seconds without new WAL
 my $return_limit = 180;
 my @arguments = @ARGV;
 my %option = (sizes => '1000 1000 1000', away => 1, write => 2400, limit => 0, archive => 0);
@@ -76,7 +77,7 @@ sub put_on_disk
 	return;
 }
 
-# A learner on a disk of the smallest size; it is no voter, so the others are asked for their health alone.
+# Add a delayed standby as a learner, on a disk of the smallest size.  healthy() ignores this member.
 sub add_late
 {
 	my $number = 1 + @sizes + !!$option{witness};
@@ -94,7 +95,7 @@ sub add_late
 
 sub acknowledged { return map { /^A (\S+) \d+ (\d+)$/ ? [ $1 / 1000, $2 ] : () } QuorumNodes::read_lines("$workspace/writer.out") }
 
-# It may have changed, and a server whose disk is full may not answer.
+# Return the server that currently accepts writes, or nothing.
 sub leader
 {
 	for my $node (@servers)
@@ -113,7 +114,7 @@ sub written
 
 sub used { my ($status, $text) = QuorumNodes::run('df', '--output=used', '-BM', map { $_->{disk} } @servers, $late // ()); return join(' ', $text =~ /(\d+)M/g) }
 
-# What the servers' logs say of a pause, with milliseconds since its begin.
+# Print the server log lines around a write pause, with times in milliseconds since its start.
 sub tell_story
 {
 	my ($since, $until) = @_;
@@ -126,7 +127,7 @@ sub tell_story
 	return;
 }
 
-# So many megabytes more, or nobody takes writes any more.
+# Wait until the bulk load has written this much more WAL.  Dies if writing stalls.
 sub write_wal
 {
 	my ($megabytes) = @_;

@@ -1,11 +1,11 @@
 #!/usr/bin/perl
 # ways.pl
-#	  What a way to the leader costs beside a direct connection: a member that passes the session on, pgbouncer in
-#	  session mode, HAProxy.
+#	  Compare the throughput of a direct connection to the leader with that of pg_quorum's proxy, PgBouncer in
+#	  session mode, and HAProxy.
 #
-# All ways take short turns of pgbench, one after the other, and each round begins with another one.  A ratio is that to
-# the direct turn of the same round; the median of all rounds is told, with the interval in which it lies with 95 %
-# confidence.  Every login is by password, also that of members and pools.
+# Each round runs pgbench briefly over every connection method ("way"), in rotating order, and divides the
+# results by that of the direct connection.  The output is the median ratio with its 95 % confidence interval.
+# All logins use passwords, including those of members and of PgBouncer.
 #
 # usage: ways.pl --bindir DIR [--rounds N] [--seconds N] [--tls]
 use strict;
@@ -37,7 +37,7 @@ $ENV{HOME} = $workspace;    # libpq looks for certificates there
 $SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
 END { my $status = $?; QuorumNodes::close_workspace($status == 0) if defined $workspace; $? = $status }
 
-# ---- the servers --------------------------------------------------------------------------
+# ---- Servers ------------------------------------------------------------------------------
 
 my ($certificate, $key) = ("$workspace/server.crt", "$workspace/server.key");
 my $settings = "shared_buffers = 256MB\nmax_wal_size = 32GB\ncheckpoint_timeout = 1d\nautovacuum = off\n";
@@ -56,7 +56,7 @@ QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', 10, '-h', $w
 $cluster->query($leader, $_) for q{CREATE ROLE app LOGIN PASSWORD 'app'}, 'GRANT ALL ON ALL TABLES IN SCHEMA public TO app',
   q{ALTER ROLE app SET quorum.connect_to = 'leader'}, 'VACUUM ANALYZE', 'CHECKPOINT';
 
-# ---- the ways -----------------------------------------------------------------------------
+# ---- Connection methods -------------------------------------------------------------------
 
 my %port = (direct => $leader->{port}, member => $member->{port});
 @port{qw(pgbouncer haproxy)} = QuorumNodes::free_ports(2);
@@ -101,7 +101,7 @@ for my $way (@ways)
 	});
 }
 
-# ---- turns --------------------------------------------------------------------------------
+# ---- Measurements -------------------------------------------------------------------------
 
 sub turn
 {
@@ -116,7 +116,7 @@ for my $work (@works)
 {
 	my ($name, @options) = @$work;
 	my %tps;
-	turn($_, @options) for @ways;    # the first one finds nothing in memory
+	turn($_, @options) for @ways;    # warm up the caches
 	for my $round (1 .. $option{rounds})
 	{
 		push @{ $tps{$_} }, turn($_, @options) for map { $ways[ ($_ + $round) % @ways ] } 0 .. $#ways;

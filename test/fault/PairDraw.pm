@@ -1,5 +1,5 @@
 # PairDraw.pm
-#	  Run one pair of lasting faults on a cluster of its own, under a light load, and judge the result.
+#	  Run one pair of permanent faults on a new cluster under light load, and classify the result.
 package PairDraw;
 
 use strict;
@@ -14,13 +14,13 @@ use QuorumQuery;
 use Time::HiRes qw(time sleep);
 use TortureFiles;
 
-my $bound_s = 60;      # from the second fault until commits resume ...
-my $copy_max_s = 150;  # ... plus the time of a necessary copy, but at most this
-my $steady_s = 25;     # commits must then continue for this time ...
-my $pause_s = 3;       # ... with no longer pause
-my $watch_s = 60;      # if they do not, the terms are counted for this time
-my $heal_s = 180;      # until all members are healthy after the faults
-my $interval_s = 0.5;  # between two commits
+my $bound_s = 60;      # commits must resume within this time after the second fault
+my $copy_max_s = 150;  # maximum extension of that limit for a necessary rewind or clone
+my $steady_s = 25;     # resumed commits must continue for this long
+my $pause_s = 3;       # longest gap between commits that still counts as continuous
+my $watch_s = 60;      # period for counting new terms if commits do not resume
+my $heal_s = 180;      # time limit for all members to recover after the faults end
+my $interval_s = 0.5;  # delay between two commits of a client
 
 my $insert = q{INSERT INTO written VALUES (%d) RETURNING txid_current(), pg_current_wal_insert_lsn(), pg_walfile_name(pg_current_wal_insert_lsn())};
 
@@ -49,8 +49,8 @@ sub note
 
 # ---- the clients ----------------------------------------------------------------------------
 
-# Each server has a client of its own, so that one that hangs does not delay the others.  Each commit
-# uses a new session, because a server that accepts none does not serve.
+# Fork a client for one server, so that a hung server delays no other client.  Each commit uses a new session,
+# so that a server that rejects new connections counts as unavailable.
 sub start_writer
 {
 	my ($self, $node) = @_;
@@ -97,7 +97,7 @@ sub commits
 	return grep { $_->{sent_at} >= ($since // 0) } @$commits;
 }
 
-# ---- the steps ------------------------------------------------------------------------------
+# ---- Steps of a run -------------------------------------------------------------------------
 
 sub idle { my ($self) = @_; $self->{faults}->tick; return sleep $interval_s }
 
@@ -158,8 +158,8 @@ sub inject_faults
 
 sub members { my ($self) = @_; return [ PairOracle::read_members($self->{cluster}, ($self->commits)[-1], $self->{faults}->hosts) ] }
 
-# Watch until commits are steady, or the time is over.  Returns the letter of the member that serves
-# and the seconds until it did, or nothing and the number of terms in the last minute.
+# Wait until commits are steady or the time limit expires.  Returns the leader's letter and the downtime in
+# seconds, or undef and the number of new terms in the last minute.
 sub watch
 {
 	my ($self) = @_;
@@ -172,7 +172,7 @@ sub watch
 		$needs_copy //= $self->{faults}->copy_seconds && PairOracle::is_copy_necessary($self->members, $self->{faults}->blocked)
 		  if time() > $began + $bound_s;
 
-		# A copy that is running moves the limit as fast as the time passes.
+		# Extend the time limit by the time that a necessary rewind or clone has taken so far.
 		my $limit = $began + $bound_s + ($needs_copy ? min($copy_max_s, $self->{faults}->copy_seconds) : 0);
 		($term, $counted_from) = (PairOracle::stored_term($self->{faults}->hosts), time()) if !$counted_from && time() > $limit;
 		my @commits = $self->commits($injected) or next;
@@ -199,7 +199,7 @@ sub lost_rows
 	return grep { !$present{$_} } @acknowledged;
 }
 
-# Return the result and its explanation.  Dies if the draw could not be carried out.
+# Run the pair, and return the result and its explanation.  Dies if the setup fails or a fault has no effect.
 sub run
 {
 	my ($self) = @_;

@@ -1,5 +1,5 @@
 # PairFaults.pm
-#	  Inject lasting faults into real servers, verify that they have taken effect, and remove them.
+#	  Inject permanent faults into real servers, verify that they have taken effect, and remove them.
 #
 #	down		the host loses power
 #	nostream	its connections to every PostgreSQL are reset
@@ -24,12 +24,12 @@ use QuorumQuery;
 use Time::HiRes qw(time);
 use TortureLog;
 
-my $copy_kb_per_s = 1000;    # a copy then takes about 25 s, and longer on a busy machine
-my $slow_copy_s = 10;        # a faster copy has escaped that limit
-my $crashed_s = 10;          # a crashed leader returns when it is replaced, or after this time
+my $copy_kb_per_s = 1000;    # bandwidth limit at which a rewind or clone takes about 25 s
+my $slow_copy_s = 10;        # a copy that takes less time was not throttled
+my $crashed_s = 10;          # restart a crashed leader after its failover, or after this time
 my %port_field = (quorum => 'quorum_port', wal => 'port');
 
-# Runs on a host, and prints whether each "address:port" answers, refuses or is silent.
+# A script that runs on a host, and prints whether each "address:port" answers, refuses or is silent.
 my $probe = <<'EOP';
 use Socket;
 use Fcntl;
@@ -63,7 +63,8 @@ sub new
 sub hosts { my ($self) = @_; return grep { $_ } $self->{cluster}->nodes, $self->{cluster}{witness} }
 sub host { my ($self, $letter) = @_; return first { $_->{letter} eq $letter } $self->hosts }
 
-# The keys are like "wal B A": B cannot connect to PostgreSQL on A.  Values are "silent" or "refuses".
+# Return the blocked links.  The key "wal B A" means that B cannot connect to PostgreSQL on A.  Each value is
+# "silent" or "refuses".
 sub blocked { my ($self) = @_; return $self->{blocked} }
 
 # ---- injecting ------------------------------------------------------------------------------
@@ -96,7 +97,7 @@ sub inject
 	return;
 }
 
-# The first rule for a link decides.
+# Block one port in one direction.  If it is blocked already, the earlier firewall rule takes precedence.
 sub block
 {
 	my ($self, $port, $from, $to, $how) = @_;
@@ -107,7 +108,7 @@ sub block
 	return $how eq 'silent' ? QuorumNodes::network()->drop(@link, 100, $number) : QuorumNodes::network()->reject(@link, $number);
 }
 
-# A server that restarts in place has no lock file for a moment.
+# Return the postmaster's PID.  Wait for it, because postmaster.pid is briefly absent during a restart.
 sub postmaster
 {
 	my ($self, $node) = @_;
@@ -152,7 +153,7 @@ sub start_copy
 		return;
 	}
 
-	# This is what "pg_quorum rejoin --clone --yes" does, but it needs no session.
+	# Request a clone as "pg_quorum rejoin --clone --yes" does, but without needing a session.
 	QuorumNodes::write_file("$node->{dir}/pg_quorum/pgsql_tmp.clone_request", '>', "running\n");
 	kill 'HUP', $self->postmaster($node);
 	return;
@@ -178,7 +179,8 @@ sub write_alone
 	return $timeline;
 }
 
-# Start a crashed leader when that is due, and measure the copies.  Call this about twice a second.
+# Restart a crashed leader when that is due, and track the duration of rewinds and clones.  Call this about
+# twice a second.
 sub tick
 {
 	my ($self) = @_;
@@ -200,7 +202,7 @@ sub tick
 	return;
 }
 
-# Return the time that the copies need: the longest attempt of each member.  Repetitions do not count.
+# Return the total time of rewinds and clones, counting only the longest attempt of each member.
 sub copy_seconds
 {
 	my ($self) = @_;
@@ -216,7 +218,8 @@ sub copy_program
 
 # ---- verifying ------------------------------------------------------------------------------
 
-# Is a member that could copy from this leader still to show that it does?  A requested clone may be given up.
+# Return true if a member with the "copy" fault can reach the leader, but has not yet spent $slow_copy_s on
+# its rewind or clone.  A member whose clone request has failed does not count.
 sub awaits_copy
 {
 	my ($self, $leader) = @_;
@@ -229,7 +232,7 @@ sub awaits_copy
 	} $self->{cluster}->nodes;
 }
 
-# Return a line for each fault that has no effect, and for each link that is not as the oracle assumes.
+# Return a message for each fault that has no effect, and for each link that is not in its expected state.
 sub without_effect
 {
 	my ($self) = @_;
@@ -257,7 +260,8 @@ sub has_finished_copy
 	return any { $_->{event} =~ /^(?:rewound|cloned)$/ } map { TortureLog::parse_course($_) } QuorumNodes::read_lines($node->{log});
 }
 
-# Connect from each host to each port of the others.  A port may refuse because its server is restarting.
+# Probe all ports between all hosts, and return a message for each unexpected result.  An unblocked port may
+# refuse the connection, because its server may be restarting.
 sub unexpected_links
 {
 	my ($self) = @_;
@@ -285,7 +289,7 @@ sub unexpected_links
 			my ($link, $answer) = ("$port $from->{letter} $to->{letter}", shift @answers);
 			my $expected = $self->{blocked}{$link} // ($to->{has}{down} ? 'silent' : 'answers|refuses');
 
-			# The limit of a running copy may drop the answer.
+			# The bandwidth limit for a slow copy may drop the probe's reply.
 			next if $answer eq 'silent' && $port eq 'wal' && $from->{has}{copy};
 			push @found, "the link \"$link\" is not as expected: $answer" if $answer !~ /^(?:$expected)$/;
 		}

@@ -1,5 +1,5 @@
 # PairList.pm
-#	  The names of pairs of lasting faults, and their seeded draw.
+#	  Parse the names of fault pairs, and generate random pairs from a seed.
 #
 # A pair is written "CLUSTER FAULT SECONDS FAULT", such as "3 all:A-B 20 wal:C>A", and a single fault
 # "CLUSTER FAULT".  The names are those of the simulator.  CLUSTER is 3, 5 or 2w (two servers and the
@@ -15,7 +15,7 @@ my @member_kinds = qw(down nostream noserve sessions hung disk copy);
 my @link_kinds = qw(quorum wal all);
 my $gap_s = 20;
 
-# Draws take these in turn, so that every run of twelve has all kinds of clusters.
+# Random pairs cycle through these cluster types, so that any twelve consecutive pairs cover all of them.
 my @clusters = qw(3 5 2w 3/A 3 5 2w 3/BC 3 2w/? 3/B 5/?);
 
 # Return { cluster, letters, witness, released => { letter => 1 }, faults, gap_s }, or die.
@@ -40,7 +40,8 @@ sub cluster_named
 	return { cluster => $name, letters => [ 'A' .. ($name eq '5' ? 'E' : 'C') ], witness => $name eq '2w' ? 'C' : '' };
 }
 
-# Return { name, kind, on }.  A link also has "to", to which "on" cannot connect, and "both".
+# Parse a fault name into { name, kind, on }.  For a link fault, "to" is the member that "on" cannot reach,
+# and "both" is true if the reverse direction is blocked too.
 sub parse_fault
 {
 	my ($name) = @_;
@@ -71,7 +72,8 @@ sub obstacle
 
 sub pick { my (@from) = @_; return $from[ rand @from ] }
 
-# All kinds are equally likely, although there are more links than members, and the leader is hit most.
+# Return the name of a random fault.  All kinds are equally likely, and the leader has double weight as a
+# target.
 sub draw_fault
 {
 	my (@letters) = @_;
@@ -81,7 +83,8 @@ sub draw_fault
 	return "$kind:$on" . ((any { $_ eq $kind } @link_kinds) ? pick('>', '-') . $to : '');
 }
 
-# Return the texts of so many different pairs.  A shorter run of the same seed has the first of them.
+# Return $count distinct random pairs as text.  With the same seed, a smaller count yields a prefix of the
+# list.
 sub draw
 {
 	my ($seed, $count) = @_;

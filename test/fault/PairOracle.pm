@@ -1,8 +1,9 @@
 # PairOracle.pm
-#	  Decide whether some member could lead and commit under lasting faults, and judge a draw by that.
+#	  Decide whether any member could lead and commit under the injected faults, and compare that with what
+#	  the cluster did.
 #
-# The oracle asks no server for its opinion.  It knows the faults, and reads the WAL, pg_control, the
-# state files and the process list.  The rules are those of the simulator's enumeration.
+# The decision does not rely on pg_quorum's own status.  It uses only the faults, the WAL, pg_control, the
+# state files and the process list.  The rules are the same as in test/sim/pairs/oracle.c.
 package PairOracle;
 
 use strict;
@@ -15,7 +16,7 @@ use QuorumProcesses;
 use QuorumState;
 use TortureFiles;
 
-my $terms_max = 2;    # a minute, while no member can serve (G8)
+my $terms_max = 2;    # new terms allowed per minute while no member can serve (G8)
 
 # ---- reading the disks ----------------------------------------------------------------------
 
@@ -45,7 +46,8 @@ sub read_wal
 	};
 }
 
-# Does this WAL contain the commit { timeline, after => a position just before its record, xid }?
+# Return true if the node's WAL contains the commit.  $commit has a timeline, an xid, and "after", an LSN just
+# before the commit record.
 sub has_commit
 {
 	my ($node, $wal, $commit) = @_;
@@ -65,7 +67,7 @@ sub is_primary
 
 sub stored_term { my (@hosts) = @_; return max map { QuorumState::in_directory($_->{dir})->{term} } @hosts }
 
-# Return what the rules need to know about each host, given the last acknowledged commit.
+# Return the faults, role and WAL position of each host.  $commit is the last acknowledged commit.
 sub read_members
 {
 	my ($cluster, $commit, @hosts) = @_;
@@ -93,7 +95,7 @@ sub read_members
 	return @members;
 }
 
-# ---- the rules ------------------------------------------------------------------------------
+# ---- Deciding which member could serve ------------------------------------------------------
 
 # Would $voter elect $member?  A server whose postmaster or disk hangs cannot restart as a standby.
 sub would_vote
@@ -138,9 +140,9 @@ sub is_copy_necessary
 	return (any { $_->{rewinds} } @$members) || !any { could_serve($_, $members, $blocked, no_copy => 1) } @$members;
 }
 
-# Return the result of a draw and its explanation.  Results in capitals disagree with the oracle.
-# $served_by is the letter of the member on which commits resumed in time, and $terms the number of
-# terms in the minute after that limit.
+# Return the result of a run and its explanation.  Uppercase results are failures.  $served_by is the letter
+# of the member on which commits resumed in time, if any.  $terms is the number of new terms in the minute
+# after the time limit.
 sub judge
 {
 	my ($members, $blocked, $served_by, $terms) = @_;
@@ -159,8 +161,8 @@ sub judge
 	return ('none-can', "no member can serve, $terms terms in the last minute");
 }
 
-# Return the first and last time of the last series of commits that no longer pause interrupts.  The
-# times must be sorted.
+# Return the start and end of the last series of commits without a gap longer than $pause.  @times must be
+# sorted.
 sub last_series
 {
 	my ($pause, @times) = @_;

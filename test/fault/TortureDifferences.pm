@@ -1,8 +1,9 @@
 # TortureDifferences.pm
-#	  What torture.pl makes different on one host only: a password, a variable of the environment, access rules, a directory.
+#	  Faults for torture.pl that misconfigure a single host: a wrong password, an environment variable, access
+#	  rules, or a missing directory.
 #
-# None of it is in the data, so no member gets it from the leader.  Streams that exist go on; the next
-# one needs it.  A part of TortureNemesis.pm, whose methods it uses.
+# None of these is replicated.  Existing replication connections keep working, and only new ones are affected.
+# This module is a part of TortureNemesis.pm, and uses its methods.
 package TortureDifferences;
 
 use strict;
@@ -11,7 +12,7 @@ use File::Path ();
 use QuorumNodes;
 
 my $password = 'of-all-members';
-my $rules = join '', map { "host replication postgres $_ scram-sha-256\n" } '10.99.0.0/16', 'fd99::/16';    # before those that trust everybody
+my $rules = join '', map { "host replication postgres $_ scram-sha-256\n" } '10.99.0.0/16', 'fd99::/16';    # placed before the trust rules
 my $closed = join '', map { "host replication all $_ reject\n" } '10.99.0.0/16', 'fd99::/16';
 
 sub difference_menu
@@ -19,14 +20,14 @@ sub difference_menu
 	return ([ 3, 'wrong_password' ], [ 2, 'odd_environment' ], [ 3, 'other_rules' ], [ 2, 'lost_directory' ]);
 }
 
-# For quorum.conninfo of every member.
+# Return the value of quorum.conninfo for all members.
 sub conninfo { return "user=postgres password=$password" }
 
-# Streams need a password from now on.
+# Require a password for replication connections from now on.
 sub prepare_differences
 {
 	my ($self, $leader) = @_;
-	$ENV{PGPASSWORD} = $password;    # for copies that are made later; servers get none
+	$ENV{PGPASSWORD} = $password;    # for later base backups; removed from the servers' environment
 	$self->{cluster}->query($leader, "ALTER ROLE postgres PASSWORD '$password'");
 	for my $node ($self->{cluster}->nodes)
 	{
@@ -49,7 +50,7 @@ sub change_rules
 	return;
 }
 
-# Nobody else can be blamed for what this node cannot do meanwhile.
+# Mark the node as faulty for this time, so that the availability check does not count on it.
 sub differs
 {
 	my ($self, $node, $seconds) = @_;
@@ -73,7 +74,7 @@ sub wrong_password
 	return sprintf '%s has a wrong password for %.1f s', $node->{name}, $seconds;
 }
 
-# The next start is in a shell that has variables for another server.
+# Kill a postmaster, and let it restart with a libpq environment variable that would break its connections.
 sub odd_environment
 {
 	my ($self) = @_;
@@ -109,7 +110,7 @@ sub open_rules
 	return;
 }
 
-# As on a disk that is empty after each start of its host.
+# Delete the directory for temporary files, as if it were on ephemeral storage, and run a sort that needs it.
 sub lost_directory
 {
 	my ($self) = @_;

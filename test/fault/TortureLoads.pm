@@ -1,9 +1,9 @@
 # TortureLoads.pm
-#	  What torture.pl does to nodes with much to do: standbys that are megabytes behind when their
-#	  leader dies, backends that hold locks and stand still, processes that hang until somebody does
-#	  something about it.
+#	  Faults for torture.pl that involve heavy load or hangs: standbys that lag by megabytes when the leader
+#	  dies, frozen backends that hold locks, and hung server processes.
 #
-# Not at a pace: each takes some seconds.  A part of TortureNemesis.pm, whose methods it uses.
+# Each takes several seconds, so runs at a fixed pace omit them.  This module is a part of TortureNemesis.pm,
+# and uses its methods.
 package TortureLoads;
 
 use strict;
@@ -12,12 +12,12 @@ use QuorumNodes;
 use Time::HiRes qw(sleep time);
 
 my $lease = 2;            # seconds; as in TortureNemesis.pm
-my $wal = 1;              # a place of the disk; as in TortureHosts.pm
+my $wal = 1;              # selects pg_wal for disk faults; as in TortureHosts.pm
 
 sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ], [ 4, 'discarded_commit' ], [ 3, 'slow_summarizer' ]) }
 
-# The WAL receivers stand still while much is written, and go on when the leader is gone: with what
-# has arrived meanwhile, which nobody has acknowledged.
+# Freeze the walreceivers during a bulk write, kill the leader, and resume them.  They then read buffered WAL
+# that no standby has acknowledged.
 sub leave_behind
 {
 	my ($self) = @_;
@@ -35,9 +35,9 @@ sub leave_behind
 	return sprintf 'much is written on %s, and the WAL receivers of the others stand still for %.1f s', $node->{name}, $seconds;
 }
 
-# Some standbys pause replay while much is written, and then the leader is killed or hands over.  The
-# failover ends the pause, so it is set again whenever a standby acknowledges the new leader: the
-# backlog then outlasts several leaders, and meets the other faults.
+# Pause replay on some standbys during a bulk write, and then kill the leader or switch over.  A failover
+# resumes replay, so pause it again under each new leader.  The backlog then persists while other faults
+# occur.
 sub replay_backlog
 {
 	my ($self) = @_;
@@ -109,7 +109,8 @@ sub discarded_commit
 	return "a transaction on $node->{name} is open during a checkpoint";
 }
 
-# The WAL summarizers of the standbys (PostgreSQL 17 and later) have not read the end of the timeline when the leader changes.
+# Freeze the standbys' WAL summarizers (PostgreSQL 17 and later) during a leader change, so that they have not
+# reached the end of the old timeline.
 sub slow_summarizer
 {
 	my ($self) = @_;
@@ -126,7 +127,7 @@ sub slow_summarizer
 	return "the WAL summarizers of the standbys of $node->{name} stand still";
 }
 
-# One process of a server, for longer than a leader may take to be given up.
+# Freeze one server process for five to seven leases, which is long enough for a failover.
 sub hang_process
 {
 	my ($self) = @_;
@@ -138,7 +139,8 @@ sub hang_process
 	return sprintf 'a %s of %s hangs for %.1f s', $kind, $node->{name}, $seconds;
 }
 
-# A session that has locked what others write to stands still; sometimes its leader shall hand over meanwhile.
+# Freeze a backend that has locked the workload's tables.  In half of the cases, request a switchover
+# meanwhile.
 sub freeze_holder
 {
 	my ($self) = @_;

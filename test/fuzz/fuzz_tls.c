@@ -6,9 +6,9 @@
  * the other end of a socket pair.  The input is the peer's role, the node ID that it claims, the
  * number of bytes that one recv() returns (0 = no limit), and what the peer sends.
  *
- * No frame may be handled unless the peer's key is valid for the node that it claims to be, and no
- * delivery unless it comes inside TLS from a member with data.  An input counts as valid if a
- * delivery or a receipt was handled, or if the node has connected to the peer.
+ * The node must handle a frame only if the peer's key is valid for its claimed ID.  It must accept
+ * a new secret (a "delivery") only inside TLS and from a member with data.  An input counts as
+ * valid if a delivery or its receipt was handled, or if the node has connected to the peer.
  */
 #include "transport_handshake.h"
 
@@ -21,8 +21,8 @@
 #define SELF		1
 #define VOTER		2
 #define WITNESS		3
-#define HEAD_SIZE	3			/* role, node ID, piece */
-#define TURNS		4000		/* enough for a handshake, one byte at a time */
+#define HEAD_SIZE	3			/* input header: role, node ID, bytes per recv() */
+#define TURNS		4000		/* enough iterations for a handshake at one byte each */
 
 #define DIGITS		"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 #define SECRET		PGQ_SECRET_PREFIX DIGITS
@@ -30,7 +30,7 @@
 
 typedef enum Role
 {
-	/* The peer connects, and sends a Hello and then items. */
+	/* Roles in which the peer connects, and sends a Hello followed by the input's items. */
 	MEMBER_KEY,
 	WITNESS_KEY,
 	WITNESS_TURNED_VOTER,		/* after the Hello, a member set lists the witness as a voter */
@@ -38,15 +38,15 @@ typedef enum Role
 	RETIRED_KEY,
 	UNKNOWN_KEY,
 	CLEAR_TEXT,
-	/* The peer connects, and sends the bytes as they are. */
+	/* The peer connects, and sends the input without any handshake. */
 	RAW_BYTES,
-	/* The node connects.  The peer sends the bytes directly after its Challenge. */
+	/* Roles in which the node connects.  The peer sends the input directly after its Challenge. */
 	ACCEPTS_WITH_KEY,
 	ACCEPTS_WITH_CERTIFICATE,
 	ROLES
 } Role;
 
-/* An item is its kind, a 16-bit length and the bytes.  Kinds 1 to 3 are frames of that type. */
+/* Each input item has a kind byte, a 16-bit length and data.  Kinds 1 to 3 are frame types. */
 #define ITEM_INSIDE_TLS		0
 #define ITEM_OUTSIDE_TLS	4
 #define ITEM_KINDS			5
@@ -64,7 +64,7 @@ static QuorumNodeId claimed;
 static size_t piece;
 static int	handled;
 
-/* ---- what src/net needs ------------------------------------------------------ */
+/* ---- Stubs required by src/net ----------------------------------------------- */
 
 uint64
 pgq_now_mono(void)
@@ -130,7 +130,7 @@ pgq_host_wait_stop(void)
 {
 }
 
-/* ---- what the node handles --------------------------------------------------- */
+/* ---- Callbacks of the node under test ---------------------------------------- */
 
 static void
 require_authenticated(QuorumNodeId peer)
@@ -220,7 +220,7 @@ run_node(void)
 		(void) pgq_transport_wait(0);
 }
 
-/* ---- the peer ---------------------------------------------------------------- */
+/* ---- The simulated peer ------------------------------------------------------ */
 
 static void
 send_raw(const uint8 *bytes, size_t size)
@@ -284,7 +284,10 @@ start_tls_as_dialler(PgqSecrets *secrets)
 	use_as_secret(secrets, key.hmac_key, sizeof(key.hmac_key));
 }
 
-/* Items inside TLS are sent together, so that a record can be larger than the node's buffer. */
+/*
+ * Send the input's items.  Consecutive items inside TLS are sent together, so that a TLS record can
+ * exceed the node's buffer.
+ */
 static void
 send_items(const uint8 *bytes, size_t size, const uint8 *key)
 {
@@ -351,7 +354,7 @@ connect_to_node(const uint8 *bytes, size_t size)
 	pgq_peer_find(WITNESS)->member.kind = QUORUM_WITNESS;
 }
 
-/* The peer has no key, and completes the handshake with a certificate if the node lets it. */
+/* Act as a TLS server with a certificate but no pre-shared key.  The node must send it no Hello. */
 static void
 accept_with_certificate(void)
 {
@@ -463,7 +466,7 @@ typedef struct Seed
 	int			piece;
 	int			padding;		/* bytes in each of two malformed messages before the item */
 	int			kind;
-	const char *item;			/* NULL = none */
+	const char *item;			/* item data; NULL = no item */
 } Seed;
 
 static size_t
@@ -519,7 +522,7 @@ fuzz_refused(int number, uint8_t *bytes)
 		{UNKNOWN_KEY, VOTER, 0, 0, RECEIPT},
 		{CLEAR_TEXT, VOTER, 0, 0, DELIVERY(SECRET)},
 		{MEMBER_KEY, VOTER, 0, 0, DELIVERY(PGQ_WITNESS_KEY_PREFIX DIGITS)},
-		{MEMBER_KEY, SELF, 0, 0, RECEIPT},	/* a reflected connection */
+		{MEMBER_KEY, SELF, 0, 0, RECEIPT},	/* the peer claims the node's own ID */
 		{RAW_BYTES, VOTER, 0, 0, PGQ_TLS_FIRST_BYTE, "not a ClientHello"},
 		{ACCEPTS_WITH_CERTIFICATE, VOTER, 0, 0, 0, NULL},
 	};

@@ -106,7 +106,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	return number == 2 ? strlcpy((char *) bytes, CHALLENGE_MAGIC, FUZZ_INPUT_MAX) : 0;
 }
 
-/* The report of another node, and a truncated report. */
+/* Invalid inputs: the report of a different node, and a truncated report. */
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {

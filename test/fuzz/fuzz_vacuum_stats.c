@@ -1,15 +1,16 @@
 /*
  * fuzz_vacuum_stats.c
- *	  Fuzz target: the counters of relations that a leader puts into its WAL (src/features/prewarm/varint_stats_encoding.c).
+ *	  Fuzz target: the encoding of per-relation vacuum counters, which the leader writes to WAL
+ *	  (src/features/prewarm/varint_stats_encoding.c).
  *
- * Relations come in their order, each once.  Written again they take no more bytes, and say the
- * same.
+ * Decoded relations must be in strictly ascending order.  Encoding them again must preserve the
+ * values, and must not take more bytes.
  */
 #include "server.h"
 
 #include "../../src/features/prewarm/varint_stats_encoding.c"	/* NOLINT(bugprone-suspicious-include) */
 
-/* Returns how many bytes it takes. */
+/* Check that the counters survive encoding and decoding.  Returns the encoded length. */
 static size_t
 check_round_trip(const PgqRelationCounters *counters, const PgqRelationCounters *before)
 {
@@ -72,7 +73,7 @@ fuzz_seed(int number, uint8_t *bytes)
 size_t
 fuzz_refused(int number, uint8_t *bytes)
 {
-	/* cut off, a database that is no later one, a number of more than 64 bits, an unknown field */
+	/* Truncation, a database OID that does not increase, a 65-bit number, and an unknown field. */
 	static const char *const texts[] = {
 		"\x05\x01", "\x00\x00\x05\x00", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02",
 		"\x05\xff\xff\xff\xff\x1f"
