@@ -1,5 +1,5 @@
 # advice.pl
-#	  Prints each piece of advice with a command that no test runs: a rule of tidy.sh.
+#	  Prints each command that pg_quorum advises users to run, but that no test runs.  Called by tidy.sh.
 #
 # Advice is a row of src/http/http_problems.c that names a command, called after its kind
 # (HTTP_PROBLEM_LOST_SLOT is "lost-slot"), or any other code after a comment "advice: NAME".  A test

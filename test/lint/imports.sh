@@ -1,11 +1,10 @@
 #!/bin/sh
 # imports.sh
-#	  What library and programs take from PostgreSQL's static libraries is in every minor release that they accept.
+#	  Checks that every supported minor release of PostgreSQL has the symbols that we use from its static libraries.
 #
-# Minor releases add functions to libpgport, libpgcommon and libpgfeutils: what is built on a new one
-# does not build, or does not load, on an old one.  The lists name what the oldest releases of
-# compat.h have.  Whoever needs another name looks it up in the sources of all of them first.
-# Prints TAP; wants what `make` has built.
+# Minor releases add functions to libpgport, libpgcommon and libpgfeutils.  Code that calls one of them fails to build
+# or load on an older release.  Before you add a symbol to the lists below, find it in the oldest minor release of
+# each major version that compat.h accepts.  Needs a finished build, and prints TAP.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 LC_ALL=C
@@ -30,7 +29,7 @@ awk '$2 ~ /^[A-Z]$/ { own[$3] } $1 == "U" { from[$2] } END { for (name in from) 
 count=0
 failed=0
 
-# check <library> <what may be used of it>
+# check <library> <allowed symbols>
 check()
 {
 	count=$((count + 1))
@@ -56,7 +55,7 @@ check libpgport '
 	pg_strcasecmp pg_strerror pg_strncasecmp pg_strong_random pg_tolower pg_usleep pg_vprintf pg_vsnprintf
 	strlcat strlcpy'
 
-# add_size and mul_size are the server's own wherever the library of the extension is loaded.
+# Only the extension calls add_size and mul_size, and the server always provides them.
 check libpgcommon '
 	fsync_fname pgfnames_cleanup rmtree wait_result_to_str
 	GetDatabasePath add_size mul_size BuildRestoreCommand __pg_log_level appendBinaryStringInfo appendStringInfo appendStringInfoChar appendStringInfoString
@@ -68,13 +67,13 @@ check libpgcommon '
 	pg_prng_seed_check pg_realloc pg_strdup pg_strip_crlf pnstrdup psprintf pstrdup resetStringInfo set_pglocale_pgservice
 	hash_bytes_uint32 makeStringInfo pg_clean_ascii pgfnames simple_prompt string_hash update_controlfile'
 
-# Likewise SplitGUCList, which only the library calls.
+# Only the extension calls SplitGUCList, and the server always provides it.
 check libpgfeutils '
 	CancelRequested ResetCancelConn SetCancelConn SplitGUCList appendShellString appendStringLiteralConn
 	setup_cancel_handler simple_string_list_append'
 
-# Of the server the library may use what an older minor release has (make older).  Nobody need have named
-# a newer function: inline functions of the headers call some.
+# Check the extension's server symbols against an older minor release ("make older").  An inline function in the
+# server headers can call a new function that our sources never name.
 for older in older build/older; do
 	[ -x "$older/bin/postgres" ] || continue
 	count=$((count + 1))

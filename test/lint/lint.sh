@@ -1,11 +1,11 @@
 #!/bin/sh
 # lint.sh
-#	  What clang-tidy, perlcritic and shellcheck find in the files that came after release 1.0.
+#	  Runs clang-tidy, perlcritic and shellcheck on the files that were added after release 1.0.
 #
-# The files of that release are exempt; test/release-1.0-files lists them.
-# .clang-tidy and .perlcriticrc say what is looked for.  Prints TAP: a test for each file.
+# test/release-1.0-files lists the exempt files.  .clang-tidy and .perlcriticrc select the checks.  Prints TAP, with
+# one test for each file.
 #
-# usage: lint.sh [FILE …]     these files, whatever their age
+# usage: lint.sh [FILE …]     checks only these files, even if they are exempt
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 LC_ALL=C
@@ -39,9 +39,8 @@ language()
 	esac
 }
 
-# clang-tidy sees a file as make has it compiled: with its macros and directories, which are $1.  Without the
-# limit its analyzer follows so many ways through each function that half of the processor time goes into the
-# last few.
+# Run clang-tidy with the macros and include paths from the compiler arguments in $1.  max-nodes limits the paths that
+# the analyzer explores in each function, which halves its CPU time.
 check_c()
 {
 	words=$1
@@ -66,7 +65,7 @@ check_c()
 		-Xclang -analyzer-config -Xclang max-nodes=50000
 }
 
-# check LANGUAGE "WORDS OF THE COMPILER" FILE …
+# check LANGUAGE "COMPILER ARGUMENTS" FILE …
 check()
 {
 	language=$1
@@ -93,8 +92,8 @@ else
 	: >"$work/commands"
 fi
 
-# Half of the time for a file goes into the start of its linter, so that one looks at ten: "language|words of the
-# compiler|file …".
+# Starting a linter is slow, so group the files into batches of ten.  Each output line has the form "language|compiler
+# arguments|file …".
 awk '
 	FILENAME ~ /files$/ { file[++count] = $2; language[$2] = $1; next }
 	{
@@ -115,7 +114,7 @@ awk '
 		for (i = 1; i <= batches; i++) print line[i]
 	}' "$work/files" "$work/commands" >"$work/batches"
 
-# Where something was found each file is asked for what is its own.
+# Check a batch.  If it has findings, check each file alone to attribute them.
 check_each()
 {
 	language=$1
@@ -131,8 +130,8 @@ check_each()
 	fi
 }
 
-# As many at a time as there are cores: each takes the next files that nobody has taken.  What is said
-# stays in one piece.
+# One worker runs on each core, and claims the next batch with mkdir.  Each batch has its own result file, so that the
+# output is not interleaved.
 check_rest()
 {
 	number=0

@@ -1,7 +1,7 @@
 #!/bin/sh
 # map.sh
-#	Prints what each file of src is for: the sentence that it begins with, folder by folder.
-#	A header that belongs to a source file has no line of its own.  `make map`; `make map ONLY=src/pg/wal`.
+#	Prints the summary from the header comment of each file in src, by folder: "make map [ONLY=src/pg/wal]".
+#	A .h file is left out if there is a .c file of the same name.
 set -eu
 cd "$(dirname "$0")/../.."
 

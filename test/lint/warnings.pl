@@ -1,13 +1,14 @@
 # warnings.pl
-#	  Prints each warning of the product that no test names, and each alert that none lets fire: a rule of tidy.sh.
+#	  Prints each warning message and each Prometheus alert that no test covers.  Called by tidy.sh.
 #
-# A test names a warning when it has five words in a row of its longest piece between values.
+# A warning counts as covered if a test contains five consecutive words from the longest fixed part of its format
+# string.
 use strict;
 use warnings;
 
 sub text_of { my ($path) = @_; open(my $file, '<', $path) or die "$path: $!\n"; local $/ = undef; return scalar <$file> }
 
-# Words alone, in both.
+# Strip punctuation and escapes, so that a C string can be compared with a Perl pattern.
 sub words { return join ' ', '', (map { s/\\[nt]/ /gr =~ s/[^\w\s]/ /gr =~ s/^\s+|\s+$//gr =~ s/\s+/ /gr } @_), '' }
 
 my $code = join '', map { text_of($_) } glob 'test/t/*.pl test/perl/*.pm';

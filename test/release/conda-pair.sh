@@ -2,9 +2,9 @@
 # conda-pair.sh
 #	Installs one or two releases of PostgreSQL from conda-forge, and tests with them.
 #
-# They are mounted where Debian's packages have theirs, which only this script and its tests see.
+# The releases are mounted at Debian's paths, in a mount namespace that only this script and its tests share.
 #
-# usage, as root, with mounts of its own: conda-pair.sh make|test DIRECTORY OLDER NEWER ["TESTS"]
+# usage, as root, in a private mount namespace: conda-pair.sh make|test DIRECTORY OLDER NEWER ["TESTS"]
 #	DIRECTORY has the sources in "build", and keeps the releases.  OLDER and NEWER may be the same.
 set -eu
 
@@ -12,8 +12,8 @@ task=$1 directory=$2 older=$3 newer=$4
 places=/usr/lib/postgresql
 test_modules=$(dirname "$("${PG_CONFIG:-pg_config}" --pgxs)")/../test/perl
 
-# What conda-forge leaves out are the modules for tests, and what its compiler alone has: a header
-# of older C libraries, and a warning.
+# Install a release, and add the Perl test modules, which conda-forge omits.  Its build also refers to a header and a
+# warning option that the host's compiler lacks.
 install_release()
 {
 	micromamba create -y -q -p "$1" -c conda-forge "postgresql=$2"
@@ -39,7 +39,7 @@ ip link set lo up
 if pgbackrest=$(command -v pgbackrest); then mount --bind /dev/null "$pgbackrest"; fi
 PATH=/usr/lib/ccache:$PATH
 unset MAKEFLAGS
-# The newer one's first: the tests then take the directory of the older one's.
+# Install pg_quorum for the newer release from a copy of the sources.  The tests build it for the older release.
 if [ "$newer" != "$older" ]; then
 	cp -a "$directory/build" "$directory/build-newer"
 	make -s -C "$directory/build-newer" -j2 CC=gcc WERROR=1 PG_CONFIG="$places/$newer/bin/pg_config" install

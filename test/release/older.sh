@@ -2,8 +2,8 @@
 # older.sh
 #	  Fetches an older minor release of the PostgreSQL that pg_config names, for the test of an upgrade.
 #
-# It comes from Debian's archive as a package, and is unpacked without being installed: the parts
-# that lie in bindir, pkglibdir and sharedir.  Without an older one there the directory stays empty.
+# The Debian package is unpacked into DIRECTORY/bin, lib and share, and is not installed.  If Debian's archive has no
+# older version, DIRECTORY stays empty.
 #
 # usage: older.sh DIRECTORY
 set -eu

@@ -1,6 +1,6 @@
 /*
  * released.h
- *	  Headers of the server that most files of a release include, compiled once for all of them: make released.
+ *	  Commonly used headers, which "make released" precompiles to build old releases faster.
  */
 #include "postgres.h"
 #include <dirent.h>

@@ -1,24 +1,24 @@
 #!/bin/sh
 # releases.sh
-#	Builds and tests pg_quorum on several releases of PostgreSQL.  Each has a Debian of its own in a
-#	directory outside of the repository, made once, where tests see no network but loopback.
+#	Builds and tests pg_quorum on several PostgreSQL releases.  Each release is installed once, outside the repository,
+#	in a Debian root file system or from conda-forge.  The tests can reach only the loopback network.
 #
 # usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all] [ROOTS=directory] test/release/releases.sh
-#	15+18: both side by side, for the tests of a major upgrade; SEED and ROUNDS are those of test 345
+#	15+18 installs both releases and tests a major upgrade.  SEED and ROUNDS are passed to test 345.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 
 releases=${RELEASES:-15 16 17 18 19}
 roots=${ROOTS:-/var/cache/pg_quorum-releases}
-# What depends most on the server's insides: commits, promotion, rewind, clones, slots, archive, deputy.
+# By default, run the tests that depend most on PostgreSQL's internals.
 only=${ONLY:-sql 010 030 051 080 081 100 160 161 220 240 260 261}
 [ "$only" != all ] || only="sql $(find test/t -name '[0-9]*.pl' | sed 's,.*/,,; s,_.*,,' | sort | tr '\n' ' ')"
-# Debian has never released 16: it comes from conda-forge, or is built from these sources.
+# No Debian release has PostgreSQL 16.  It comes from conda-forge, or is built from this repository.
 postgres=${POSTGRES:-https://git.postgresql.org/git/postgresql.git}
 # shellcheck disable=SC2016
 mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
 
-# The status of a release that cannot be tested here.  Not 2, which make returns when a test fails.
+# The exit status for a release that cannot be tested here.  It must differ from 2, which make returns on failure.
 skipped=77
 
 fail() { echo "releases: $*" >&2; exit 1; }
@@ -33,8 +33,8 @@ suite_of()
 	esac
 }
 
-# confined <"--net" or ""> <command …>: with mounts and processes of its own, which end with this
-# script, however that ends.
+# confined <"--net" or ""> <command …>: run a command in new mount and PID namespaces.  Its processes and mounts
+# disappear when this script exits or is killed.
 confined()
 {
 	env --default-signal=INT,QUIT setpriv --pdeathsig KILL \
@@ -66,7 +66,7 @@ in_root()
 
 # ---- a root file system -------------------------------------------------------------------
 
-# With the packages of PostgreSQL, which must not make a cluster, nor start anything.
+# Install PostgreSQL and the build tools, without creating a cluster or starting a service.
 # shellcheck disable=SC2016
 install_packages='
 	release=$2 suite=$3 mirror=$4
@@ -105,10 +105,10 @@ make_root()
 	command -v debootstrap >/dev/null || { apt-get update && apt-get install -y --no-install-recommends debootstrap; } || return 1
 	rm -rf "$root"
 	mkdir -p "$root"
-	# Newer suites than this machine's have no script of their own here; that of sid suits all of them.
+	# debootstrap has no script for suites newer than the host's, but the script for sid works for all suites.
 	confined "" debootstrap --variant=minbase "$suite" "$root" "$mirror" /usr/share/debootstrap/scripts/sid || return 1
 	cat /etc/resolv.conf >"$root/etc/resolv.conf"
-	# The way to the mirror, and what this machine's owner accepts of it, are the same.
+	# Copy the host's apt settings for proxies, retries and validity checks.
 	apt-config dump | grep -E '^Acquire::(Check-|http|ftp|Retries|Force)' >"$root/etc/apt/apt.conf.d/90machine"
 	in_root "" "$root" "$install_packages" "$release" "$suite" "$mirror" || return 1
 	if [ "$release" = 16 ]; then
@@ -120,7 +120,7 @@ make_root()
 
 # ---- two releases ----------------------------------------------------------------------------
 
-# Where a root with that release is, or this machine if it has all that building needs.
+# Print the root file system that has the given release: a cached one, or "/" if the host has its PGXS.
 has_release()
 {
 	if [ -e "$roots/$1/complete" ]; then
@@ -130,8 +130,8 @@ has_release()
 	fi
 }
 
-# What test/release/older.sh leaves out: headers, as those of a newer minor release may call what an older
-# server has not got, and pg_dump, which pg_upgrade wants to be of the same one.
+# Complete a downgrade by older.sh with the matching headers and client programs.  Newer headers may call functions
+# that the older server lacks, and pg_upgrade requires a pg_dump of the same minor release.
 older_rest()
 {
 	version=$(chroot "$2" "/usr/lib/postgresql/$1/bin/postgres" --version | sed -n 's/.*(Debian \(.*\))$/\1/p')
@@ -144,9 +144,9 @@ older_rest()
 	done
 }
 
-# The minor releases have to suit each other: from August 2026 on columns have an option that
-# older ones do not know.  Then the older one of the archive takes the place of the newest.  Without
-# one there is nothing to test: the check of the upgrade refuses such a pair, too.
+# Create a root file system with two major releases.  Minor releases since August 2026 have a column option that
+# earlier ones reject.  If only the older major release has it, downgrade that one to an earlier minor release.  If
+# the archive has none, skip the pair, which "pg_quorum upgrade" would refuse too.
 make_pair()
 {
 	older=$1 donor=$2 newer=$3 root=$4
@@ -163,8 +163,8 @@ make_pair()
 	fi
 }
 
-# pg_quorum for the newer one is installed first; the tests then build it for the older one, whose
-# headers are of before C23.  They build it in a directory of their own, with the same options.
+# Install pg_quorum for the newer release from a copy of the sources.  Then build and test it with the older release,
+# whose headers do not compile as C23.
 # shellcheck disable=SC2016
 run_pair='
 	cp -a /build /build-newer
@@ -175,7 +175,7 @@ run_pair='
 	"$PG_CONFIG" --version
 	make --no-print-directory test-run EXTENDED=1 CC="gcc -std=gnu17" ONLY="$4"'
 
-# Programs of conda-forge need no Debian, and their minor releases suit each other: a pair, or one.
+# Test one release or a pair from conda-forge.  This needs no root file system, and the minor releases are compatible.
 test_conda()
 {
 	older=${1%+*} newer=${1#*+} root=$roots/$1.conda log=$roots/$1.log
@@ -235,7 +235,7 @@ test_pair()
 
 # ---- tests --------------------------------------------------------------------------------
 
-# As they are in the directory, committed or not; the history is there for the test of an upgrade.
+# Copy the working tree, including uncommitted changes.  The upgrade tests also need the git history.
 copy_sources()
 {
 	rm -rf "$1/build"

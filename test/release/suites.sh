@@ -1,18 +1,17 @@
 #!/bin/sh
 # suites.sh
-#	Runs PostgreSQL's own tests with pg_quorum: on the leader of three members, whose followers are
-#	compared with it afterwards, and with the library loaded into the servers that tests make.  Then
-#	the tests of common settings, as replay takes these.
+#	Runs PostgreSQL's own test suites with pg_quorum.  The SQL suites run on the leader of three members, and the
+#	standbys are then compared with it.  The TAP suites load the library into their own servers.  Our tests of
+#	cluster-wide settings also run here, so that their replay is checked by assertions.
 #
-# PostgreSQL is built with assertions from the sources of Debian's package, once, in a directory
-# outside of the repository.  Tests that are known to fail are listed below; each other failure
-# counts, and so does one of these that passes.
+# PostgreSQL is built once from Debian's source package, with assertions, outside the repository.  The run fails on
+# any failure that is not listed below, and if a listed test passes.
 #
 # usage, as root: [RELEASE=15] [ONLY="regress compare"] [ROOTS=directory] [PORT=25400] test/release/suites.sh
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 
-# What fails, and why.  A test of pg_regress has its own name, a program of TAP that of its file.
+# Expected failures: suite, test and reason.  A TAP test is named after its file.
 known='
 test_decoding  slot         the test wants max_replication_slots = 4, which its own configuration has
 test_decoding  stats        likewise
@@ -26,7 +25,7 @@ ours='settings'
 only=${ONLY:-$on_leader $loaded $ours}
 roots=${ROOTS:-/var/cache/pg_quorum-suites}
 port=${PORT:-25400}
-# Where the sources come from that Debian has not got: those of 16, and of some versions.
+# The repository for releases that have no Debian source package, such as 16.
 postgres=${POSTGRES:-https://git.postgresql.org/git/postgresql.git}
 # shellcheck disable=SC2016
 mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
@@ -40,7 +39,8 @@ data=$root/servers
 logs=$root/log
 passed=0
 failed=0
-# What of the caller's is meant for another PostgreSQL, whose make generates headers at its top level only.
+# The caller's variables refer to another PostgreSQL.  With MAKELEVEL set, PostgreSQL's make would not generate its
+# headers.
 unset PG_CONFIG PG_BINDIR MAKEFLAGS MFLAGS MAKEOVERRIDES MAKELEVEL
 
 fail() { echo "suites: $*" >&2; exit 1; }
@@ -59,8 +59,8 @@ suites_of()
 	esac
 }
 
-# Only sources come from there, so every release can be built on this Debian.  The machine's own
-# list of packages stays as it is.  The newest version may not be on the mirror any more.
+# Download and unpack Debian's source package, using private package lists.  Try each version, newest first, because
+# the mirror may no longer have all of them.
 fetch_package()
 {
 	apt=$root/apt
@@ -81,14 +81,14 @@ build_postgres()
 	mkdir -p "$root"
 	[ -e "$source/configure" ] || fetch_package ||
 		{ rm -rf "$source" && git clone -q --depth 1 --branch "REL_${release}_STABLE" "$postgres" "$source"; } || return 1
-	# What these make is in the packages up to 16 only.
+	# From PostgreSQL 17 on, the source archive lacks the generated parsers.
 	[ -e "$source/src/backend/parser/gram.c" ] || { command -v bison && command -v flex; } || apt-get install -y --no-install-recommends bison flex || return 1
 	(cd "$source" && { [ -e config.status ] || ./configure --prefix="$root/install" --enable-cassert --enable-tap-tests --enable-debug \
 		--with-openssl --without-icu CFLAGS='-O1 -g'; } && make -s -j"$(nproc)" world-bin && make -s install-world-bin) &&
 		touch "$root/complete"
 }
 
-# As it is in the directory, committed or not.
+# Build and install pg_quorum from the working tree, including uncommitted changes.
 build_quorum()
 {
 	mkdir -p "$root/pg_quorum"
@@ -104,8 +104,8 @@ start_members()
 	stop_members
 	rm -rf "$data"
 	install -d -o "$user" "$data"
-	# Logical decoding as the configuration of its tests has it, but for the number of slots.  Backends that
-	# connect to their own server, as those of dblink, look in /tmp: this PostgreSQL is built so.
+	# Use the settings of test_decoding, except for the number of slots.  The socket in /tmp serves dblink, which connects
+	# to this build's default socket directory.
 	set -- --set=logical_decoding_work_mem=64kB --set=unix_socket_directories="$data,/tmp" --set=wal_level=logical --set=max_prepared_transactions=10 --set=max_locks_per_transaction=256 \
 		--set=max_worker_processes=24 --allow=127.0.0.1/32
 	as_user pg_quorum init --initdb --locale=C --encoding=UTF8 -D "$data/n1" --name=n1 -p "$port" --address="127.0.0.1:$((port + 10))" \
@@ -123,7 +123,8 @@ stop_members()
 	done
 }
 
-# Everything that the leader has is replayed: false when that takes minutes, or another one leads.
+# Wait until both standbys have replayed the leader's WAL.  Fails after five minutes, or if n1 is no longer the
+# leader.
 level()
 {
 	end=$(as_user psql -XAtc 'SELECT pg_current_wal_lsn()') || return 1
@@ -139,15 +140,15 @@ level()
 
 # ---- suites -----------------------------------------------------------------------------------
 
-# Each prints what make says of its tests.
+# Run one suite, and print its output for results().
 suite()
 {
 	case $1 in
 		regress) as_user make -C "$source/src/test/regress" installcheck-parallel ;;
 		isolation) as_user make -C "$source/src/test/isolation" installcheck ;;
-		# Their programs of TAP make servers of their own, in which nothing is replicated.
+		# Skip the TAP tests of contrib, which start their own servers outside the cluster.
 		contrib) as_user make -k -C "$source/contrib" installcheck TAP_TESTS= ;;
-		# Its second half runs whatever becomes of the first.
+		# With -i, the isolation tests run even after an expected failure of the SQL tests.
 		test_decoding) as_user make -i -C "$source/contrib/test_decoding" installcheck-force ;;
 		compare) compare ;;
 		settings) make -C "$root/pg_quorum" PG_CONFIG="$bin/pg_config" JOBS=1 test-run ONLY='331 332 333 405 410' ;;
@@ -156,14 +157,15 @@ suite()
 	esac
 }
 
-# Most of these programs wait most of the time.
+# Run a TAP suite with pg_quorum preloaded.  The tests mostly wait, so run four at a time.
 with_library()
 {
 	echo "shared_preload_libraries = 'pg_quorum'" >"$root/loaded.conf"
 	as_user env -u PGHOST -u PGPORT -u PGUSER -u PGDATABASE TEMP_CONFIG="$root/loaded.conf" make -C "$source/$1" installcheck PROVE_FLAGS=-j4
 }
 
-# Sequences of a standby may be 32 numbers ahead, as with plain PostgreSQL.
+# Compare each standby's dump with the leader's, and run pg_amcheck.  Sequences are left out, because a PostgreSQL
+# standby may be 32 values ahead.
 compare()
 {
 	dump() { as_user pg_dumpall -p "$1" --no-unlogged-table-data | grep -vE "^SELECT pg_catalog.setval|^\\\\(un)?restrict "; }
@@ -186,7 +188,8 @@ compare()
 
 said() { [ "$2" = 0 ] || printf 'not '; echo "ok - $1"; }
 
-# results <log>: "ok name" or "failed name" for each test, of pg_regress up to 15 and since, of TAP, and of compare().
+# results <log>: print "ok name" or "failed name" for each test.  Reads the output of pg_regress (both formats), prove
+# and compare().
 results()
 {
 	sed -nE \

@@ -1,9 +1,9 @@
 #!/bin/sh
 # two-releases.sh
-#	  Makes a root file system with two releases of PostgreSQL side by side, out of two that have one each.
+#	  Combines two root file systems into one that has both of their PostgreSQL releases.
 #
-# The newer one's is copied, and gets the files of the older release and the libraries that it
-# does not find there.  Neither of the two is changed.
+# NEW_ROOT is a copy of NEWER_ROOT, plus the older release and the shared libraries that it needs.  The two source
+# directories are not changed.
 #
 # usage, as root: two-releases.sh OLDER_RELEASE OLDER_ROOT NEWER_ROOT NEW_ROOT
 set -eu
@@ -15,7 +15,7 @@ rm -rf "$root"
 mkdir -p "$root"
 tar -C "$newer" --one-file-system --exclude=./build --exclude=./complete --exclude=./proc/* --exclude=./dev/* -cf - . | tar -C "$root" -xpf -
 tar -C "$older" -cf - "usr/lib/postgresql/$release" "usr/share/postgresql/$release" "usr/include/postgresql/$release" | tar -C "$root" -xpf -
-# Those of libpq have one place for all releases: who builds for the older one mounts this there.
+# All releases install libpq's headers at one path.  A build for the older release mounts this copy there.
 cp -a "$older/usr/include/postgresql" "$root/usr/include/postgresql-$release"
 
 missing()
@@ -25,7 +25,7 @@ missing()
 		"/usr/lib/postgresql/$release" "/$libraries" | awk '/not found/ { print $1 }' | sort -u
 }
 
-# A library may need others in its turn.
+# Repeat until no library is missing, because a copied library may depend on others.
 mkdir -p "$root/$libraries"
 echo "/$libraries" >"$root/etc/ld.so.conf.d/pg$release.conf"
 while names=$(missing) && [ -n "$names" ]; do
