@@ -1,4 +1,4 @@
-# pg_quorum: a PGXS extension.  "make help" lists the targets.
+# pg_quorum: a PGXS extension.  "make help" lists the common targets.
 #
 ## Build (PG_CONFIG=/path/to/pg_config selects the PostgreSQL installation)
 ##   all               build the library, pg_quorum and pg_quorum_witness
@@ -47,7 +47,16 @@ include src/rules.mk
 include control/rules.mk
 -include test/rules.mk
 
-help:
-	@sed -n -e 's/^##$$//p' -e 's/^## //p' $(filter-out %.d,$(MAKEFILE_LIST:$(dir $(PGXS))%=))
+COMMON_TARGETS = all install check clean docs deb drill test release-check tidy lint unit
+print_targets = sed -n -e 's/^\#\#$$//p' -e 's/^\#\# //p' $(filter-out %.d,$(MAKEFILE_LIST:$(dir $(PGXS))%=))
 
-.PHONY: help
+help:
+	@echo 'Common targets (PG_CONFIG=/path/to/pg_config selects the PostgreSQL installation)'
+	@$(print_targets) | grep $(foreach target,$(COMMON_TARGETS),-e '^  $(target) ')
+	@echo
+	@echo 'drill, test and release-check need root.  "make help-all" lists all targets.'
+
+help-all:
+	@$(print_targets)
+
+.PHONY: help help-all

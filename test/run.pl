@@ -619,7 +619,7 @@ sub report_skipped
 		printf "%d programs (test/t/%s)%s were left out: make test %s=1 includes them.\n", scalar(grep { $_ eq $list } values %left_out),
 		  $list, $list eq 'extended' ? ', the model checker and three simulator modes' : '', uc $list;
 	}
-	print "make release-check runs all of these, with the tools and PostgreSQL releases that they need.\n" if !@only && ($skipped || %left_out);
+	print "make release-check SEARCH=1 runs all of these, with the tools and PostgreSQL releases that they need.\n" if !@only && ($skipped || %left_out);
 	return;
 }
 

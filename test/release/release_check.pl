@@ -1,14 +1,20 @@
 #!/usr/bin/perl
 # release_check.pl
-#	  Runs the steps of test/release/release-steps, one after the other, and prints one table.
+#	  Runs the steps of the release gate, or of the search for new faults, and prints a table of their results.
 #
-# The result of each step is stored in build/release-check, together with a fingerprint of the sources.  A later run on the
-# same sources repeats only the steps that have not passed, so an interrupted run resumes where it stopped.
+# Each line of release-steps and search-steps has the form "NAME [manual] COMMAND".  The literal mark "[manual]" is
+# present if the command reads Markdown files.  A name must be unique across both lists.
 #
-# usage, as root: release_check.pl [--list] [--restart] [--steps FILE] [--results DIR] [STEP...]
+# The result of each step is stored in build/release-check, with a fingerprint of the sources.  A later run on the same
+# sources repeats only the steps that have not passed.  Markdown files count as sources only for the marked steps.
+# The log of attempt N is kept as NAME.N.log or NAME.N.failed.log, so that a later pass does not hide a rare failure.
+#
+# usage, as root: release_check.pl [--search] [--list] [--restart] [--steps FILE] [--results DIR] [STEP...]
+#	--search	use search-steps instead of release-steps
 #	--list		print the table of the stored results and run nothing
 #	--restart	repeat the steps that have passed, too
-#	STEP		run only these steps; "postgresql" selects all steps whose names begin with "postgresql-"
+#	STEP		run only these steps; "postgresql" selects all steps whose names begin with "postgresql-".
+#			A name that selects no step is looked up in search-steps.
 #
 # exit status: 0 every selected step has passed, 1 one has failed or has not run, 2 wrong usage
 use strict;
@@ -21,6 +27,7 @@ use List::Util qw(any max);
 use POSIX ();
 
 my %option = (steps => 'test/release/release-steps', results => 'build/release-check');
+my $search_steps = 'test/release/search-steps';
 my $child;    # the process group of the running step
 
 sub usage_error
@@ -41,32 +48,53 @@ sub read_lines
 
 sub read_steps
 {
-	my @steps = map { /^(\S+)\s+(.+)/ ? { name => $1, command => $2 } : () } grep { !/^#/ } read_lines($option{steps});
-	usage_error("$option{steps} lists no steps") if !@steps;
+	my ($path) = @_;
+	my @steps;
+
+	for my $line (grep { !/^\s*(?:#|$)/ } read_lines($path))
+	{
+		my ($name, $mark, $command) = $line =~ /^([\w-]+)\s+(\[manual\]\s+)?([^\s\[].*)/
+		  or usage_error("$path has an invalid line: $line");
+		push @steps, { name => $name, reads_manual => defined $mark, command => $command };
+	}
+	usage_error("$path lists no steps") if !@steps;
 	return @steps;
 }
 
-# A digest of all sources, committed or not.
-sub fingerprint
+# Returns two digests of the working tree: {manual} for the Markdown files, and {code} for all other files.
+sub digest_sources
 {
-	my $digest = Digest::SHA->new(256);
+	my %digest = map { $_ => Digest::SHA->new(256) } qw(code manual);
 
 	open(my $list, '-|', 'control/sources.sh') or die "control/sources.sh: $!\n";
 	chomp(my @files = <$list>);
 	close $list or die "control/sources.sh failed\n";
-	$digest->add("$_\0")->addfile($_) for sort grep { -f } @files;
-	return $digest->hexdigest;
+	$digest{ /\.md$/ ? 'manual' : 'code' }->add("$_\0")->addfile($_) for sort grep { -f } @files;
+	return { map { $_ => $digest{$_}->hexdigest } keys %digest };
 }
 
-sub log_path { my ($step) = @_; return "$option{results}/$step->{name}.log" }
+sub fingerprint
+{
+	my ($step, $sources) = @_;
+	return join ' ', $sources->{code}, $step->{reads_manual} ? $sources->{manual} : (), $step->{command};
+}
+
+# Returns the names of the step's log files, including those of attempts on other sources.
+sub logs_of
+{
+	my ($step) = @_;
+
+	opendir(my $directory, $option{results}) or die "$option{results}: $!\n";
+	return grep { /^\Q$step->{name}\E\.\d+\.(?:failed\.)?log$/ } readdir $directory;
+}
 
 # Returns (result, seconds, summary).  A result for other sources does not count.
 sub stored_result
 {
-	my ($step, $fingerprint) = @_;
-	my ($sources, @result) = read_lines("$option{results}/$step->{name}.result");
+	my ($step, $sources) = @_;
+	my ($fingerprint, @result) = read_lines("$option{results}/$step->{name}.result");
 
-	return @result == 3 && $sources eq $fingerprint ? @result : ('not run', '', '');
+	return @result == 3 && $fingerprint eq fingerprint($step, $sources) ? @result : ('not run', '', '');
 }
 
 sub store_result
@@ -102,39 +130,49 @@ sub run_logged
 
 sub run_step
 {
-	my ($step, $fingerprint) = @_;
+	my ($step, $sources) = @_;
 	my $started = time();
+	my $attempt = "$option{results}/$step->{name}." . (1 + max(0, map { /\.(\d+)\./ } logs_of($step)));
 
 	print "$step->{name}: $step->{command}\n";
 	unlink "$option{results}/$step->{name}.result";
-	my $status = run_logged($step->{command}, log_path($step));
-	my ($summary) = reverse grep { /\S/ && !/^make(?:\[\d+\])?: / } read_lines(log_path($step));
+	my $status = run_logged($step->{command}, "$attempt.log");
+	my ($summary) = reverse grep { /\S/ && !/^make(?:\[\d+\])?: / } read_lines("$attempt.log");
 	$summary //= '';
+	if ($status != 0) { rename "$attempt.log", "$attempt.failed.log" or die "$attempt.log: $!\n" }
 
 	# A step that cannot run on this machine ends with a line "skipped - REASON".  That is not a pass.
 	my $result = $status != 0 ? 'FAILED' : $summary =~ s/^skipped - // ? 'could not run' : 'passed';
-	store_result($step, $fingerprint, $result, time() - $started, $summary);
+	store_result($step, fingerprint($step, $sources), $result, time() - $started, $summary);
 	print "$step->{name}: $result\n";
 	return;
 }
 
+sub minutes_and_seconds { my ($seconds) = @_; return $seconds eq '' ? '' : sprintf('%d:%02d', $seconds / 60, $seconds % 60) }
+
 sub print_table
 {
-	my ($steps, $fingerprint) = @_;
-	my @rows = ([ 'step', 'result', 'time', 'last line' ]);
+	my ($steps, $sources) = @_;
+	my @rows = ([ 'step', 'result', 'time', 'failed attempts', 'last line' ]);
+	my ($total_seconds, $total_failures) = (0, 0);
 
 	for my $step (@$steps)
 	{
-		my ($result, $seconds, $summary) = stored_result($step, $fingerprint);
-		push @rows, [ $step->{name}, $result, $seconds eq '' ? '' : sprintf('%d:%02d', $seconds / 60, $seconds % 60), substr($summary, 0, 100) ];
+		my ($result, $seconds, $summary) = stored_result($step, $sources);
+		my $failures = grep { /\.failed\.log$/ } logs_of($step);
+
+		push @rows, [ $step->{name}, $result, minutes_and_seconds($seconds), $failures, substr($summary, 0, 100) ];
+		$total_seconds += $seconds || 0;
+		$total_failures += $failures;
 	}
+	push @rows, [ 'total', '', minutes_and_seconds($total_seconds), $total_failures, '' ];
 	my @widths;
-	for my $column (0 .. 2)
+	for my $column (0 .. 3)
 	{
 		push @widths, max(map { length $_->[$column] } @rows);
 	}
 	print "\n";
-	print sprintf("%-$widths[0]s  %-$widths[1]s  %$widths[2]s  %s", @$_) =~ s/\s+$//r, "\n" for @rows;
+	print sprintf("%-$widths[0]s  %-$widths[1]s  %$widths[2]s  %$widths[3]s  %s", @$_) =~ s/\s+$//r, "\n" for @rows;
 	print "\nThe logs are in $option{results}.\n";
 	return;
 }
@@ -146,30 +184,34 @@ sub is_selected
 }
 
 chdir "$FindBin::RealBin/../.." or die "$FindBin::RealBin/../..: $!\n";
-Getopt::Long::GetOptions(\%option, 'list', 'restart', 'steps=s', 'results=s') or usage_error('see the head of test/release/release_check.pl');
+Getopt::Long::GetOptions(\%option, 'search', 'list', 'restart', 'steps=s', 'results=s') or usage_error('see the head of test/release/release_check.pl');
 
-my @steps = read_steps();
-for my $name (@ARGV)
+my @steps = read_steps($option{search} ? $search_steps : $option{steps});
+my @unknown = grep { my $name = $_; !any { is_selected($_, $name) } @steps } @ARGV;
+push @steps, grep { is_selected($_, @unknown) } read_steps($search_steps) if @unknown;
+for my $name (@unknown)
 {
-	usage_error("there is no step \"$name\"; the steps are " . join(' ', map { $_->{name} } @steps)) if !any { is_selected($_, $name) } @steps;
+	usage_error("there is no step \"$name\" in $option{steps} or $search_steps") if !any { is_selected($_, $name) } @steps;
 }
 my @selected = grep { !@ARGV || is_selected($_, @ARGV) } @steps;
-my $fingerprint = fingerprint();
+my $sources = digest_sources();
 
 # The options of "make release-check" must not reach the targets that the steps call.
-delete @ENV{qw(MAKEFLAGS MFLAGS MAKELEVEL ONLY LIST RESTART)};
+delete @ENV{qw(MAKEFLAGS MFLAGS MAKELEVEL ONLY LIST RESTART SEARCH)};
 STDOUT->autoflush(1);
 File::Path::make_path($option{results});
 local @SIG{qw(INT TERM HUP)} = (
 	sub {
 		if ($child) { kill 'TERM', -$child; waitpid($child, 0) }
-		print "\ninterrupted; \"make release-check\" resumes the run\n";
+		print "\ninterrupted; the same command resumes the run\n";
 		exit 130;
 	}) x 3;
 
 for my $step ($option{list} ? () : @selected)
 {
-	run_step($step, $fingerprint) if $option{restart} || (stored_result($step, $fingerprint))[0] ne 'passed';
+	next if !$option{restart} && (stored_result($step, $sources))[0] eq 'passed';
+	run_step($step, $sources);
+	$sources = digest_sources();    # a file may have been edited while the step ran
 }
-print_table(\@steps, $fingerprint);
-exit((any { (stored_result($_, $fingerprint))[0] ne 'passed' } @selected) ? 1 : 0);
+print_table(\@steps, $sources);
+exit((any { (stored_result($_, $sources))[0] ne 'passed' } @selected) ? 1 : 0);

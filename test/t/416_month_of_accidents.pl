@@ -8,7 +8,7 @@ use QuorumPreload;
 
 my $days = $ENV{DAYS} // 3;
 my $accidents = $ENV{ACCIDENTS} // 2;
-my $seed = $ENV{SEED} // int(rand(1 << 31));
+my $seed = $ENV{SEED} // ($ENV{DAYS} ? int(rand(1 << 31)) : 1);
 srand($seed);
 note("SEED=$seed DAYS=$days ACCIDENTS=$accidents");
 sub one_of { return $_[ int(rand(@_)) ] }

@@ -16,8 +16,8 @@ system_or_bail('cp', '-R', map({ "$FindBin::RealBin/../../$_" } qw(Makefile cont
 
 append_to_file("$state/steps", <<"END");
 good-1  echo 1 >>$state/ran; echo all is well
-good-2  echo 2 >>$state/ran
-flaky   echo 3 >>$state/ran; test -e $state/fixed
+good-2  [manual] echo 2 >>$state/ran
+flaky   echo 3 >>$state/ran; ls $state/fixed
 absent  test -e $state/fixed || echo skipped - no such tool
 END
 
@@ -35,7 +35,7 @@ sub release_check
 
 my ($status, $output, $ran) = release_check('good');
 is("$status $ran", '0 12', 'a prefix selects steps');
-like($output, qr/^good-1 +passed +\d+:\d\d  all is well\n.*\nflaky +not run$/m, 'the table has every step');
+like($output, qr/^good-1 +passed +\d+:\d\d +0  all is well\n.*\nflaky +not run +0$/m, 'the table has every step');
 
 ($status, $output, $ran) = release_check();
 is("$status $ran", '1 3', 'the next run skips what has passed');
@@ -44,20 +44,41 @@ like($output, qr/^flaky +FAILED.*\nabsent +could not run .* no such tool$/m, 'a 
 append_to_file("$state/fixed", '');
 ($status, undef, $ran) = release_check('--list');
 is("$status $ran", '1 ', '--list runs nothing');
-($status, undef, $ran) = release_check();
+($status, $output, $ran) = release_check();
 is("$status $ran", '0 3', 'a failed step is repeated');
+like($output, qr/^flaky +passed +\S+ +1  .*^total +\S+ +1$/ms, 'the failed attempt is still counted');
+like(slurp_file("$state/results/flaky.1.failed.log"), qr/^ls: /, 'the log of the failed attempt is kept');
+is(slurp_file("$state/results/flaky.2.log"), "$state/fixed\n", 'the next attempt has its own log');
+
+append_to_file("$top/README.md", "edited\n");
+($status, undef, $ran) = release_check();
+is("$status $ran", '0 2', 'an edit of the manual invalidates only the steps that read it');
 
 append_to_file("$top/src/core/new.c", '');
 ($status, undef, $ran) = release_check();
 is("$status $ran", '0 123', 'results for other sources do not count');
 is((release_check('goo'))[0], 2, 'an unknown step is refused');
+like((release_check('--list', 'podman'))[1], qr/^podman +not run/m, 'a step of the search can be named');
 
-my ($help) = run_command([ 'make', '-s', '-C', $top, 'help' ]);
+my @tables = map { (release_check('--list', $_))[1] } '--steps=test/release/release-steps', '--search';
+my %seen;
+is(join(' ', grep { $seen{$_}++ } map { /^(\S+) +not run/mg } @tables), '', 'the two lists share no name');
+ok($seen{tests} && $seen{years}, 'both lists are valid');
+
+append_to_file("$state/steps", "editor  echo edited >>src/core/new.c\n");
+is((release_check())[0], 1, 'the run fails if the sources change meanwhile');
+append_to_file("$state/steps", "typo  [manaul] true\n");
+is((release_check())[0], 2, 'an invalid line is refused');
+
+my ($short_help) = run_command([ 'make', '-s', '-C', $top, 'help' ]);
+like($short_help, qr/\A.*\n(?:  \S.*\n){12}\n.*make help-all/, 'make help lists twelve targets, and refers to the rest');
+my ($help) = run_command([ 'make', '-s', '-C', $top, 'help-all' ]);
 my ($database) = run_command([ 'make', '-s', '-C', $top, '-p', 'help' ]);
 my %listed = map { $_ => 1 } $help =~ /^  (\S+)/mg;
-ok($listed{test} && $listed{install}, 'make help lists the targets');
+ok($listed{test} && $listed{install}, 'make help-all lists the targets');
 is(join(' ', grep { $database !~ /^\Q$_\E:/m } sort keys %listed), '', 'each of them exists');
-is(join(' ', grep { !$listed{$_} } slurp_file("$top/test/release/release-steps") =~ /^[^#\s]+ +make (\S+)/mg), '', 'the release check calls only these');
+my @called = map { slurp_file("$top/test/release/$_-steps") =~ /^\w.*? make (\S+)/mg } qw(release search);
+is(join(' ', grep { !$listed{$_} } @called), '', 'the release check calls only these');
 
 # The output of a test program that has passed with a mutant, which the check "gate" should have detected.
 sub skip_reason { my (@lines) = @_; return scalar MutantSuites::skip_reason('gate', @lines) }
