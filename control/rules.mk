@@ -7,6 +7,7 @@
 ##   command-reference renew docs/command.md from the --help texts and option tables
 ##   deb               build Debian packages in build/deb
 ##   dist              build the release archives of the last commit in build/dist
+##   version           copy the version in control/pg_quorum.control to the chart, the RPM and the image tags
 
 docs:
 	@MKDOCS=1 test/install-deps.sh
@@ -22,4 +23,7 @@ deb:
 dist:
 	@control/dist.sh
 
-.PHONY: docs command-reference deb dist
+version:
+	@control/version.sh
+
+.PHONY: docs command-reference deb dist version
