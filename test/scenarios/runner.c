@@ -15,6 +15,7 @@
 #define TEXT_MAX	200000
 #define WORDS_MAX	16
 #define WAIT_MAX	(60 * SIM_SECOND)
+#define THROTTLE_BYTES	500
 
 typedef struct Scenario
 {
@@ -214,6 +215,8 @@ condition_holds(Scenario *scenario, char **words, int count)
 		return !sim_pg_serves(sim, node);
 	if (strcmp(words[0], "promoted") == 0)
 		return node->phase == QUORUM_PHASE_PRIMARY;
+	if (strcmp(words[0], "deputy") == 0)
+		return node->deputy;
 	if (strcmp(words[0], "following") == 0)
 		return sim_stream_counts(sim, node);
 	if (strcmp(words[0], "history") == 0 && count == 3)
@@ -299,6 +302,7 @@ static void
 lag(Sim *sim, SimNode *node, bool lags)
 {
 	node->stream_blocked = lags;
+	node->receive_limit = 0;
 	if (lags && node->stream.state != SIM_STREAM_NONE)
 		sim_stream_end(sim, node, node->stream.id);
 	sim_stream_follow(sim, node);
@@ -335,6 +339,10 @@ node_command(Scenario *scenario, const char *word, SimNode *node, SimTime time)
 		lag(sim, node, true);
 	else if (strcmp(word, "catch-up") == 0)
 		lag(sim, node, false);
+	else if (strcmp(word, "throttle") == 0)
+		node->receive_limit = THROTTLE_BYTES;
+	else if (strcmp(word, "busy") == 0 && time > 0)
+		node->works_until = sim->now + time;
 	else if (strcmp(word, "freeze") == 0 && time > 0)
 		sim_freeze(sim, node, time, false);
 	else if (strcmp(word, "suspend") == 0 && time > 0)
