@@ -1,5 +1,5 @@
-# Rejoining without copying everything from the leader: a rewind skips the common WAL, and
-# quorum.clone_command restores a backup with pgBackRest.  The same cluster serves for "check --data".
+# Test the ways to rejoin without copying everything from the leader: a rewind skips the shared WAL, and
+# quorum.clone_command restores a pgBackRest backup.  Also test "pg_quorum check --data".
 
 use QuorumTest;
 use QuorumByCommand;
@@ -50,7 +50,7 @@ sub wait_for_rejoin
 	return log_of($node, $offset);
 }
 
-# Start n1 with the given command and with data that needs a clone.  Returns the offset in its log.
+# Set quorum.clone_command on n1, force a clone with pg_resetwal, and start n1.  Returns its log offset.
 sub begin_clone
 {
 	my ($command) = @_;
@@ -98,7 +98,7 @@ is_deeply([ glob(directory(1) . '/pg_wal/xlogtemp.DS*') ], [], 'no link is left 
 
 # ---- a delta restore of a backup from an older timeline, interrupted once ----
 
-# The first run loses a table file and pg_control, and then hangs, like a restore that is half done.
+# Simulate a half-finished restore: the command's first run deletes a table file and pg_control, and then hangs.
 my $config = slurp_file(directory(1) . '/postgresql.conf');
 my $table = ask(1, q{SELECT pg_relation_filepath('t')});
 $offset = begin_clone("$delta && if mkdir $base/once; then rm %d/$table %d/global/pg_control; touch %d/PG_VERSION $base/hangs; sleep 300; fi");

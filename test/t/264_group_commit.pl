@@ -1,5 +1,5 @@
-# Where a flush takes long, the commits of several sessions share one: more of them fit into the same
-# flushes than when each goes by itself.  A session that waits for the others can be cancelled.
+# Test that quorum.gather_commits increases the number of commits per WAL flush on a slow disk, and that a
+# session waiting for a group commit can be canceled.
 
 use QuorumTest;
 use QuorumPreload;
@@ -29,12 +29,12 @@ sub gather
 	$leader->reload;
 }
 
-# Time is counted in flushes of the leader, because a busy machine stretches the seconds.  TIMING=1 uses seconds.
+# Measure commits per WAL flush of the leader, which is robust on a busy machine.  TIMING=1 measures per second.
 my $flushes = $leader->data_dir . '/flushes';
 append_to_file($flushes, 'x');
 sub now { return $ENV{TIMING} ? time() : -s $flushes }
 
-# Rows per unit of time, for two seconds.
+# Return the number of commits per flush (or per second), measured for two seconds.
 sub rate
 {
 	my $begin = now();    # first, so that a delay cannot inflate the rate
@@ -44,7 +44,7 @@ sub rate
 	return ($rows[1] - $rows[0]) / ((now() - $begin) || 1);
 }
 
-# A session reads settings between two statements of its client, so each choice has writers of its own.
+# Start six writing sessions.  Each setting needs new ones, because a running DO block does not see a reload.
 sub writers
 {
 	my @writers = map { $cluster->session($leader) } 1 .. 6;

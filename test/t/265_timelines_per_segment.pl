@@ -1,12 +1,12 @@
-# Many changes of the leader while little is written: each timeline has a file for the segment in which it
-# begins, and none of them is removed while the log is there.  So a leader goes on to the next segment.
+# Test that the leader switches to a new WAL segment once many timelines begin in the current one.  Each
+# timeline has its own copy of that segment, and none can be removed until WAL has moved past it.
 
 use QuorumTest;
 
 my $cluster = QuorumCluster->new('crowded', nodes => 1, initdb => ['--wal-segsize=1'], conf => "min_wal_size = 2MB\nmax_wal_size = 4MB\nautovacuum = off");
 my $leader = $cluster->leader;
 
-# A leader that starts again leads a term of its own.
+# Each restart of the only member begins a new term and timeline.
 $leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
 for my $count (1 .. 8)
 {

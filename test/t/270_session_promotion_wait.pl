@@ -1,9 +1,8 @@
-# On a node that takes over new sessions wait until they may write.
+# Test that new sessions on an elected leader wait until its promotion is complete.
 #
-# The startup processes of both followers stand still, so that a promotion lasts as long as this test wants.
-# A session there waits and then writes, at its first attempt; whoever watches, replicates or is
-# a superuser does not wait, and nobody waits on the other follower.  A client that leaves while it
-# waits, and a promotion that fails, leave no session behind.
+# The test prolongs the promotion by suspending the startup processes.  An application's session must wait and
+# then write successfully.  Monitoring roles, replication roles, superusers and sessions on the other standby
+# must not wait.  A waiting session must end if its client disconnects or the server stops.
 
 use QuorumTest;
 
@@ -20,7 +19,7 @@ $leader->safe_psql('postgres', q{
 	CREATE ROLE copier LOGIN REPLICATION});
 $cluster->wait_for_followers;
 
-# A psql of that role at that node; it writes at once, or reads.
+# Run $sql as $role in a background psql.
 sub client
 {
 	my ($node, $role, $sql) = @_;
@@ -47,13 +46,14 @@ sub waiting
 	}, 20);
 }
 
-# One of the two is elected and cannot be promoted yet; it, and the other one.
+# Kill the leader while the standbys' startup processes are suspended, so that the promotion hangs.  Returns the
+# elected node, the other standby, and the suspended PIDs.
 sub half_a_failover
 {
 	my ($old) = @_;
 	my @others = grep { $_ != $old } $cluster->nodes;
 
-	# Each must accept queries, and be idle, when its startup process is stopped.
+	# Let the standbys catch up first, so that they accept queries and their startup processes are idle.
 	$cluster->wait_for_replay($_) for @others;
 	my @startups = map { ($cluster->process($_, qr/: startup /))[0] } @others;
 
@@ -76,7 +76,7 @@ ok(waiting($new, 2), 'one whose client has left does not');
 kill 'CONT', @startups;
 is(ended($clients[$_]), $_ + 1 . "\n", 'a session that waited writes') for 0, 1;
 
-# A server that ends while sessions wait, as one does that could not be promoted: their clients are told.
+# Waiting clients must get a message if the server stops, as it does after a failed promotion.
 $cluster->start($leader);
 $leader = $cluster->wait_for_leader;
 $cluster->wait_for_followers;

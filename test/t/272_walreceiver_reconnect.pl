@@ -1,7 +1,5 @@
-# The process that receives WAL goes over to the next leader.
-#
-# When a leader is lost nobody makes a process for that: the follower's stays, and shows whom it
-# follows now.
+# Test that a standby's walreceiver reconnects to the new leader after a failover without being restarted, and
+# that pg_stat_wal_receiver shows the new sender.
 
 use QuorumTest;
 
@@ -28,7 +26,7 @@ is(($cluster->process($follower, qr/: walreceiver /))[0], $before{$follower}, 't
 ok(!-e $follower->data_dir . "/pg_wal/archive_status/$last.done", '... which does not take the end of the timeline for archived');
 is($cluster->ask($follower, 'SELECT sender_port FROM pg_stat_wal_receiver'), $leader->port, 'it tells from whom');
 
-# What PostgreSQL starts on a new primary leaves the first moment to clients, for half a second after its promotion at most.
+# To let clients reconnect first, the autovacuum launcher is delayed by up to half a second after a promotion.
 $cluster->wait_for_log($leader, qr/autovacuum launcher started/, $size{$leader});
 my $log = $cluster->log_since($leader, $size{$leader});
 

@@ -1,11 +1,11 @@
-# To the background workers of other extensions, a new leader is an ordinary primary: they can commit as soon as recovery has
-# ended, and they get no messages that are meant for clients.  No process pays for the memory of pg_quorum's own workers.
+# Test that background workers of other extensions can commit on a new leader as soon as recovery has ended, and
+# receive no protocol messages meant for clients.  Also check that the library's static memory stays small.
 
 use QuorumTest;
 use QuorumPreload;
 
-# One worker starts when recovery has ended, and the other polls for that.  Like a job of pg_cron, each sends its output to its
-# own functions.  It commits, and then records the types of the messages that it was given.
+# This library registers two workers: one starts when recovery has ended, and the other polls for that.  Like a
+# pg_cron job, each redirects its protocol output.  It commits, and records the message types that it received.
 my $headers = (run_command([qw(pg_config --includedir-server)]))[0];
 my $library = QuorumPreload::library('starter', <<'C', "-I$headers");
 #include "postgres.h"
@@ -71,7 +71,7 @@ CONF
 my $leader = $cluster->leader;
 $cluster->wait_for_followers;
 
-# The other standby needs longer to log in on the new leader than a client would wait for its first commit.
+# Delay the remaining standby's connection to the new leader for longer than a client's first commit would wait.
 $_->safe_psql('postgres', 'ALTER SYSTEM SET pre_auth_delay = 3; SELECT pg_reload_conf()') for $cluster->followers;
 my @standbys = $cluster->followers;
 $cluster->kill_all($leader);

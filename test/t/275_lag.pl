@@ -1,5 +1,5 @@
-# The lag of standbys outside a cluster, the managed settings of the first leader, and streams that hang.  Test 276 compares the lag
-# that members report with the true lag.
+# Test the settings that pg_quorum manages on the first leader, the detection of stalled replication, and
+# quorum.lag_interval() on servers outside a cluster.  Test 276 checks the accuracy of the lag within a cluster.
 
 use QuorumTest;
 use JSON::PP;
@@ -17,7 +17,8 @@ my $managed = q{SELECT string_agg(name || '=' || setting, ' ' ORDER BY name) FRO
 like($cluster->ask($leader, $managed), qr/wal_sender_timeout=10000/, 'the first leader has the managed wal_sender_timeout');
 is($cluster->ask($leader, $managed), $cluster->ask($slow, $managed), '... and every other managed setting of a standby');
 
-# A process that is older than the cluster, such as the checkpointer, gets them by a reload.  The syslogger must survive that.
+# Processes started before quorum.bootstrap() get the managed settings through a reload.  The syslogger must
+# survive that reload.
 my $single = PostgreSQL::Test::Cluster->new('single');
 $single->init(allows_streaming => 1, extra => ['--data-checksums']);
 $single->append_conf('postgresql.conf', <<"CONF");
@@ -56,7 +57,8 @@ $cluster->wait_for_followers;
 my ($stalled_pid, $slow_pid) = map { receiver_of($_) } $stalled, $slow;
 my $noticed;
 
-# The slow receiver runs only briefly every two seconds.  The leader's walsender times out before the standby replaces the other.
+# Suspend one walreceiver permanently, and let the other run briefly every two seconds.  The leader's walsender
+# times out before the standby restarts the suspended one.
 QuorumProcesses::suspend($stalled_pid);
 $cluster->wait_until('the standby replaces its receiver', sub {
 	QuorumProcesses::suspend($slow_pid);
@@ -71,7 +73,7 @@ is(receiver_of($slow), $slow_pid, 'a slow receiver is left alone');
 is(($cluster->process($single, qr/logger/))[0], $logger, 'the syslogger has survived the reload of the bootstrap');
 $single->stop('immediate');
 
-# ---- a hung sender, and meanwhile a plain primary ---------------------------------------------------
+# ---- a hung walsender; while it times out, test servers outside a cluster -------------------
 
 my $sender = $cluster->ask($leader, "SELECT pid FROM quorum.replication WHERE node = '$stalled->{quorum_name}'");
 QuorumProcesses::suspend($sender);
@@ -120,7 +122,7 @@ kill 'CONT', $receiver;
 wait_for_no_lag();
 is(seconds_behind($primary, ''), '0.000000', 'the time is 0 when the standby has caught up');
 
-# PostgreSQL's measurements begin with the stream, although the missing WAL is older.
+# PostgreSQL measures lag only from the start of streaming, but our value must include the standby's downtime.
 $standby->stop;
 commit_and_age(5);
 $standby->append_conf('postgresql.conf', 'recovery_min_apply_delay = 1h');

@@ -1,12 +1,12 @@
-# Under random faults, no report of the replication lag is too low (rule Q10).  On a sound cluster, no report is unknown or too high, and
-# no shipped alert fires.
+# Test the reported replication lag under random faults.  It must never be lower than the true lag (rule Q10).
+# While the cluster is healthy, it must also not be unknown or too high, and no alert may fire.
 #
-# The cluster has three voters, two learners at another site of which one cascades, a delayed standby and a witness.
+# The cluster has three voters, two learners at another site (one cascading), a delayed standby and a witness.
 #
-#	SEED=1         the seed of the faults and the load
-#	MINUTES=10     how long to draw faults; the default is two pairs of faults
-#	FIRST=20       begin with this episode of the seed
-#	OLD=n1         these members run release 1.5, and their reports are ignored; "all" checks the reports of that release
+#   SEED=1         the seed of the faults and the load
+#   MINUTES=10     how long to inject random faults; the default is two fixed pairs of faults
+#   FIRST=20       begin with this episode of the seed
+#   OLD=n1         these members run release 1.5, and their reports are ignored; "all" checks that release's reports
 
 use QuorumSites;
 use QuorumTest;
@@ -20,9 +20,9 @@ use QuorumUpgrade qw($old_path installation replace_library);
 use Time::HiRes qw(sleep time);
 
 my $lease = 3;              # seconds
-my $delay = 3;              # of the delayed standby
+my $delay = 3;              # replay delay of the delayed standby, in seconds
 my $round_seconds = 0.2;
-my $quiet_seconds = 5;      # after the faults, until the reports must be exact again
+my $quiet_seconds = 5;      # time allowed after a fault for the reports to become accurate
 my $seed = $ENV{SEED} // 1;
 my $released = $ENV{OLD} // '';
 
@@ -72,12 +72,12 @@ $witness->{http_port} = PostgreSQL::Test::Cluster::get_free_port();
 append_to_file($witness->data_dir . '/witness.conf', "http_address = '127.0.0.1:$witness->{http_port}'\n");
 $witness->reload;
 
-# ---- comparing the reports with the truth ---------------------------------------------------
+# ---- comparing the reported lag with the true lag -------------------------------------------
 
 my $leader;
 my $term = 0;
 my $term_changed_at = 0;
-my $load = 0;    # bytes of each row
+my $load = 0;    # size of each inserted row, in bytes
 my $story = 'before any fault';
 my (%wrong, %compared, $rounds, $largest_lag);
 
@@ -108,12 +108,13 @@ sub note_wrong
 	my ($kind, $report, $text) = @_;
 	push @{ $wrong{$kind} }, "$story: $report->{source} on $report->{asked}{quorum_name} about $report->{member}: $text";
 
-	# The runner shows these lines even if the servers' logs displace the diagnostics.
+	# Use the prefix "figure:", which test/run.pl prints even if server logs crowd out the other diagnostics.
 	note("figure: $kind: $wrong{$kind}[-1]") if @{ $wrong{$kind} } <= 5;
 	return;
 }
 
-# Elsewhere than on the leader, the end of the leader's WAL may be one lease old.  The HTTP port reuses its data for 0.2 s.
+# Check one report against the bounds of the true lag.  Allow for stale data: other members may know the
+# leader's WAL position one lease duration late, and the HTTP process caches its data for 0.2 s.
 sub compare
 {
 	my ($report, $sound) = @_;
@@ -138,7 +139,7 @@ sub compare
 	return;
 }
 
-# Return true if "status" may have had only the values of release 1.5 for this report.
+# Return true if this report of "pg_quorum status" may be based only on data from release 1.5.
 sub may_be_from_release
 {
 	my ($report) = @_;
@@ -147,7 +148,7 @@ sub may_be_from_release
 	return $report->{source} eq 'status' && $released && $released ne 'all' && (runs_release($member) || !is_up($member));
 }
 
-# Read the frequent reports of all members, and the expensive ones of one member in turn.
+# Write a row and check the reported lag.  Cheap sources are read on all members, expensive ones on one in turn.
 sub round
 {
 	my ($sound, @more) = @_;
@@ -184,7 +185,8 @@ sub all_stream
 	return $leader && !grep { $_ != $leader && ($cluster->ask($_, 'SELECT acked_term FROM quorum.get_upstream()') // '') ne $term } $cluster->nodes;
 }
 
-# The findings of quorum.check() are up to a minute old, so the alerts on them wait for longer than a fault here lasts.
+# Record all firing alerts except @ignored.  After a fault, callers ignore the alerts based on quorum.check(),
+# because its findings are cached for a minute.
 sub check_alerts
 {
 	my (@ignored) = @_;
@@ -271,7 +273,7 @@ my %faults = (
 
 # ---- the run ---------------------------------------------------------------------------------
 
-# All draws come first, because the modules of the tests use rand() too.
+# Generate all random choices in advance, because the test modules also call rand().
 srand $seed;
 my @loads = (0, 200, 20_000, 20_000, 300_000);
 my @kinds = map { shuffle sort keys %faults } 1 .. 200;
@@ -286,7 +288,7 @@ $cluster->wait_until('n1 leads', sub { $cluster->leader == $voters[0] || do { $c
 $cluster->wait_until('one learner cascades', sub { $cluster->on_leader(q{SELECT count(*) FROM quorum.members WHERE upstream IN ('n4', 'n5')}) eq '1' });
 $cluster->wait_until('all members stream', sub { find_leader(); all_stream() });
 
-# The first scrape runs the checks, and its findings stay for a minute.
+# Wait until quorum.check() is clean, because the first scrape of /metrics caches its findings for a minute.
 for my $node ($cluster->nodes)
 {
 	$cluster->wait_until("$node->{quorum_name} knows the complete cluster",

@@ -1,5 +1,6 @@
-# "status", "check", the status page, its JSON and the metrics agree, whichever member is asked.
-# Every subcommand also ends properly without a cluster, with a starting one, and without a leader.
+# Test that "pg_quorum status", "pg_quorum check", the status page, the JSON endpoints and the metrics report
+# the same health on every member.  Also test that every subcommand exits cleanly if the cluster is absent, is
+# starting, or has no leader.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -37,7 +38,7 @@ sub all_report
 my $secret_file = "$scratch/secret";
 append_to_file($secret_file, '8c3e5f107ba9d2643f0ae7915bd8c426');
 
-# These take the connection options.
+# The subcommands that accept the connection options.
 my @connecting = (
 	[qw(status)], [qw(status --json)], [qw(check)], [qw(history)], [qw(history --json)], [qw(token)],
 	(map { [ 'uri', "--format=$_" ] } qw(uri conninfo libpq psycopg sqlalchemy jdbc node postgresjs asyncpg pgbouncer)),
@@ -48,7 +49,7 @@ my @connecting = (
 	[qw(set n2 --zone=a)], [qw(survive server)], [qw(takeover --site=a)], [qw(pause)], [qw(resume)], [qw(force n2)],
 	[qw(failover n9 --wait=1)], [qw(encrypt --yes --wait=1)], [qw(drill --yes)], [qw(upgrade --lost)]);
 
-# With more, a server can miss the connection timeout of the subcommands on a busy machine.
+# Limit concurrency, because otherwise the subcommands can hit their connection timeout on a busy machine.
 my $most_at_once = 8;
 
 sub start_subcommand
@@ -59,7 +60,7 @@ sub start_subcommand
 	return $run;
 }
 
-# Wait for the end of a subcommand.  Returns what is wrong with it, or nothing.
+# Wait for a subcommand to exit.  Returns an error description, or nothing if it behaved correctly.
 sub finish_subcommand
 {
 	my ($run, $status_code) = @_;
@@ -78,7 +79,7 @@ sub finish_subcommand
 	return defined $fault ? "$run->{command}: $fault\n$run->{err}" : ();
 }
 
-# Run all subcommands against the server with this number.  The exit code of "status" is given.
+# Run all subcommands against node $number.  $status_code is the exit code expected from "status" and "check".
 sub run_all_subcommands
 {
 	my ($what, $number, $status_code) = @_;
@@ -96,7 +97,8 @@ sub run_all_subcommands
 
 	is(join(' ', grep { !$tried{$_} } (run_it('pg_quorum', '--help'))[1] =~ /^  ([a-z]+) {2,}[a-z]/mg), '', "$what: every subcommand is tried");
 
-	# "join" would wait half a minute for a leader.  It runs beside all others, and is then interrupted.
+	# "join" would wait 30 seconds for a leader, so run it concurrently with the other commands and then
+	# interrupt it.
 	my $join = start_subcommand(pop @commands);
 	for my $command (@commands)
 	{
@@ -138,7 +140,7 @@ unlink "$scratch/archive_fails";
 wait_until('the archive works', sub { ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()}); metric(1) == 0 });
 wait_until_healthy();
 
-# ---- clients cannot write, and no other member would do better ---------------------------------
+# ---- all members are read-only --------------------------------------------------------------
 
 # The order matters: the leader hands over if it is read-only and another member is not.
 sub set_read_only
@@ -191,7 +193,7 @@ wait_until_healthy();
 
 # ---- a leader that accepts no connections ------------------------------------------------------
 
-# During a pause, it does not resign by itself.
+# Pause automatic failover, so that the leader does not resign when its postmaster is suspended.
 on(1, 'pause');
 my $postmaster = QuorumProcesses::postmaster_of(directory(1));
 kill 'STOP', $postmaster;
@@ -236,7 +238,7 @@ follow_advice('state-unreadable', $out, cwd => $scratch, with => { DIRECTORY => 
 ask(3, $_) for "ALTER SYSTEM SET quorum.http_address = '127.0.0.1:$http{3}{http_port}'", 'SELECT pg_reload_conf()';
 wait_until_healthy();
 
-# ---- a member that the leader does not hear ----------------------------------------------------
+# ---- a member that is cut off from the leader -----------------------------------------------
 
 my $worker = ask(3, 'SELECT worker_pid FROM quorum.status');
 QuorumProcesses::suspend($worker);

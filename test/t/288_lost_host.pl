@@ -1,11 +1,12 @@
-# With what `pg_quorum uri` prints, applications continue soon after the leader's host is lost, and healthy
-# sessions survive packet loss and a long wait for a lock.  `make lost-host` measures the pauses.
+# Test the connection settings that `pg_quorum uri` prints.  Applications must recover quickly when the leader's
+# host disappears, and healthy sessions must survive packet loss and long lock waits.  `make lost-host` measures
+# the downtime.
 #
-# The test runs in a network namespace of its own, in which nftables drops the packets.
+# The test runs in its own network namespace, in which nftables drops the packets.
 
 use QuorumTest;
 
-# This must happen before PostgreSQL's test modules redirect the output.
+# Re-execute in a new network namespace, before PostgreSQL's test modules redirect the output.
 BEGIN
 {
 	my @network = qw(unshare --user --map-current-user --keep-caps --net);
@@ -82,7 +83,7 @@ sub start_psql
 
 sub output_of { my ($psql) = @_; $psql->{run}->finish; return $psql->{out} }
 
-# Its 25 MB exceed all socket buffers on the way.
+# This COPY sends 25 MB, enough to fill all socket buffers between the client and the server.
 my $copy = q{\copy driven (driver) FROM PROGRAM 'perl -le "print 1 x 10000 for 1 .. 2500"' WHERE wait()};
 my %copy_string = (%string, 'a host list without tcp_user_timeout' => "$string{'a host list'} tcp_user_timeout=0");
 my $holder = $cluster->session($leader);
@@ -93,8 +94,8 @@ my %copies = map { $_ => start_psql($copy_string{$_}, $copy) } keys %copy_string
 $cluster->wait_until('all statements wait',
 	sub { ($cluster->ask($leader, 'SELECT count(*) FROM pg_locks WHERE NOT granted') // 0) == keys(%queries) + keys(%copies) });
 
-# Lose 5 % in bursts, which is harsher than random loss and repeatable: the first 3 of every 60 connection
-# attempts to each of the leader's ports, and of every 60 packets that each client sends to it.
+# Drop 5 % of the packets in bursts, which is repeatable and harsher than random loss: the first 3 of every 60
+# connection attempts to each of the leader's ports, and of every 60 packets from each client.
 my $port = $leader->port;
 my @client_ports = `ss -Htn state established dport = :$port` =~ /:(\d+) +\S+:$port\b/g;
 cmp_ok(scalar @client_ports, '>=', keys(%queries) + keys(%copies), 'all connections to the leader will lose packets');

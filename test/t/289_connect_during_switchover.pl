@@ -1,9 +1,8 @@
-# Clients that connect for every transaction, many at a time, through planned changes of the leader:
-# none of them finds a connection that the server has closed without a word.  They wait, or are told
-# SQLSTATE 57P03, at which libpq goes on to its next host.
+# Test switchovers while many clients open a new connection for every transaction.  No connection may be closed
+# without an error message: a client either waits, or gets SQLSTATE 57P03, on which libpq tries its next host.
 #
-# CHANGES=100 CLIENTS=60 PAUSE=100: so many changes under so many clients, which rest for so many
-# milliseconds between two transactions.  SEARCHES=2: their connection string names each server twice.
+# CHANGES=100 CLIENTS=60 PAUSE=100 set the number of leader changes, the number of clients, and the milliseconds
+# between transactions.  SEARCHES=2 lists each server twice in the connection string.
 
 use QuorumTest;
 use Fcntl qw(F_SETFD);
@@ -15,8 +14,9 @@ use QuorumSlowClock;
 
 my ($changes, $count, $pause) = ($ENV{CHANGES} // 4, $ENV{CLIENTS} // 30, $ENV{PAUSE} // 100);
 
-# A restart gives up on a client that is silent for 100 ms, so the clock is slow while it waits for
-# clients.  It sends SIGUSR2 to the postmaster all that time; an old leader sends one more before.
+# A restarting server waits only 100 ms for a silent client, so slow down the clock during that phase.  The
+# phase is recognized by repeated SIGUSR2 signals to the postmaster; a former leader sends one extra signal
+# beforehand.
 my $clock = QuorumSlowClock->new(<<'C');
 #include <signal.h>
 int kill(pid_t pid, int signal)
@@ -35,7 +35,7 @@ my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
 my $leader = $cluster->leader;
 system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
   or die "gcc could not build the client\n";
-# An ordinary role: a session of a superuser does not wait until the next leader serves.
+# Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 
 my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app');
@@ -51,13 +51,14 @@ for my $change (1 .. $changes)
 	$cluster->wait_for_followers;
 	my $before = served();
 	$cluster->wait_until("clients work before change $change", sub { served() > $before + $count });
-	# The last one by pg_ctl: a leader that is told to stop hands over first.
+	# Trigger the last change with pg_ctl restart, since a leader hands over before it shuts down.
 	if ($change == $changes) { restart($old) }
 	else { defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) or BAIL_OUT("change $change: $cluster->{last_error}") }
 	$cluster->wait_for_leader(not => $old);
 }
 
-# Every member restarts, the leader last.  So none keeps the input of the clients, which pg_ctl has passed on.
+# Test a rolling restart.  It also closes the clients' stdin pipe in the server that inherited it through
+# pg_ctl.
 $cluster->ask($cluster->leader, 'SELECT quorum.restart()');
 $cluster->wait_until('every member has restarted', sub { served(); ($cluster->ask($cluster->wait_for_leader, q{SELECT string_agg(DISTINCT state, ' ') FROM quorum.restarts}) // '') eq 'done' }, 120);
 
@@ -66,7 +67,7 @@ $cluster->wait_until('clients work after the last change', sub { served() > $bef
 $clients{run}->finish;
 is($clients{err}, '', 'clients run to the end');
 
-# What the last server said that a client asked.
+# Count the failed connection attempts by the error message of the last host that was tried.
 my %refusals;
 while ($clients{out} =~ /^\d+ refused \S+ (.*)$/mg)
 {
@@ -81,9 +82,9 @@ note("figure: $changes changes, $count clients, $connected transactions, $failed
 note($_) for $clients{out} =~ /^(\d+ (?:refused|failed) .*)$/mg;
 is(scalar(grep { /closed the connection|reset by peer/ } keys %refusals), 0, 'nobody finds a closed connection');
 
-# The old leader waits for clients that send nothing, as long as some of them go.  Its ports refuse all
-# others by then, and nothing can undo that.  So a server that crashes now has to restart once more.
-# Whoever has started that server may have left it a port of his own.
+# Test a crash while the old leader waits for slow clients before its restart.  Its listen sockets are already
+# shut down for good, so it must still restart to reopen them.  A listen socket that the server merely inherited
+# from its parent process must be left alone.
 my $mine = IO::Socket::INET->new(Listen => 5, LocalAddr => '127.0.0.1') or die "no port: $!\n";
 fcntl($mine, F_SETFD, 0);
 ($leader) = $cluster->followers;
@@ -98,7 +99,8 @@ my $operator = $cluster->session($leader);
 $operator->send('SELECT quorum.switchover()');
 $cluster->wait_until('its port refuses clients', sub { !knock() });
 
-# The ports are closed before the restart is due, so watch for a while.  Each client that leaves extends the wait.
+# Check that the restart is delayed after the ports have closed.  Each client that disconnects extends the
+# delay.
 for (1 .. 3)
 {
 	shift @silent;

@@ -1,8 +1,8 @@
-# A leader that stops leading ends its sessions in the way that drivers and pools know: SQLSTATE
-# 57P01, never 25006.  Who read on a follower stays, also when that follower takes over.
+# Test that a switchover ends the old leader's sessions with SQLSTATE 57P01 (admin_shutdown), on which drivers
+# and pools reconnect, and never with 25006 (read_only_sql_transaction).  Sessions on standbys must survive,
+# including those on the new leader.
 #
-# Busy sessions run one statement after the other through a switchover; idle ones are asked when
-# it is over.
+# Busy sessions run statements throughout the switchover, and idle sessions are checked afterwards.
 
 use QuorumTest;
 use QuorumProcesses;
@@ -17,7 +17,7 @@ $cluster->ask($old, 'CREATE ROLE app LOGIN');
 $cluster->ask($old, 'CREATE TABLE t (id int)');
 $cluster->wait_for_replay($_) for $next, $third;
 
-# A client that sends the same statement all the time.
+# Start a psql that runs the same statement repeatedly.
 sub busy
 {
 	my ($node, $sql) = @_;
@@ -32,7 +32,8 @@ sub busy
 
 sub begun { $_->{run}->pump_nb for @_; return !grep { !length $_->{out} } @_ }
 
-# One session after the other, on whoever takes writes.  An application's, as a superuser waits for no promotion (J1).
+# Keep opening sessions on the current primary until the file $stop exists.  Use an ordinary role, because
+# superusers do not wait for a promotion (J1).
 sub connects
 {
 	my ($node, $stop) = @_;
@@ -43,8 +44,8 @@ sub connects
 	return \%connects;
 }
 
-# Sessions from another host, one after the other, until a standby there lets one in.  What all of
-# them were told; that one says whether it came late, reads, and tries to write.
+# Keep connecting to $node over TCP until it is a standby.  The last session prints how soon after the restart
+# it began, reads a table and tries to write.  The output of all attempts is collected.
 sub comes_back
 {
 	my ($node) = @_;
@@ -57,7 +58,7 @@ sub comes_back
 	return \%comes;
 }
 
-# The errors that it has seen until its connection ended.
+# Wait for a busy client to exit, and return the SQLSTATEs that it received.
 sub errors
 {
 	my ($busy) = @_;
@@ -79,7 +80,8 @@ my $stays = $cluster->session($next);
 my $backend = $stays->ask('SELECT pg_backend_pid()');
 $cluster->wait_until('everybody is busy', sub { begun($writer, $reader, $connects, values %follower) });
 
-# The open transaction ends only after the handover, and the restart waits only briefly for it.
+# Slow down the clock after the handover, because the restart waits only briefly for the open transaction to
+# end.
 my $operator = $cluster->session($old);
 my $from = $cluster->log_size($old);
 $operator->send("SELECT quorum.switchover('$next->{quorum_name}')");
@@ -97,11 +99,13 @@ $comes->{run}->finish;
 my ($when, $rows, $refused) = $comes->{err} =~ /(early|between|late) with (\d+) rows\n\w+:\s+(\w{5})$/m or diag($comes->{err});
 cmp_ok($rows, '>', 0, 'a former leader serves readers as soon as it follows');
 
-# The server decides at the login, so a session that began at the end of its first second may get either error.
+# A write gets 57P01 if the session logged in during the first second after the restart, and 25006 otherwise.
+# Accept both near that boundary.
 my %expected = (early => qr/^57P01$/, between => qr/^(?:57P01|25006)$/, late => qr/^25006$/);
 like($refused, $expected{$when}, '... and a client that a load balancer sends there to write connects again');
 
-# One whose commit was under way learns nothing of its outcome: its connection is cut without an error.
+# If the writer was in the middle of a commit, its connection is closed without an error, since the outcome is
+# unknown.
 my $writer_saw = errors($writer);
 my $cut = $cluster->log_since($old) =~ /closed the client connection, outcome of transaction \d+ unknown/;
 is($writer_saw, $cut ? '' : '57P01', 'a busy writer ends once, with 57P01');

@@ -1,5 +1,5 @@
-# pg_quorum drill kills a server that it cannot start, as one on another host: it says what somebody
-# has to do, and goes on when that is done.
+# Test "pg_quorum drill" when it cannot restart the server that it has killed, as on a remote host.  It must
+# tell the operator what to do, and continue once the server is running.
 
 use QuorumTest;
 use QuorumMajorUpgrade;
@@ -11,7 +11,7 @@ my $directory = PostgreSQL::Test::Utils::tempdir();
 
 $cluster->wait_for_health;
 
-# What tells the command that the server is here.
+# Make postmaster.pid unreadable, so that the command treats the server as remote.
 my @processes = $cluster->processes($leader);
 my $lock_file = $leader->data_dir . '/postmaster.pid';
 chmod 0, $lock_file;
@@ -30,7 +30,7 @@ like($out, qr/none was lost; $leader->{quorum_name} was healthy again after/, 't
 is($run->full_result(0) >> 8, 1, 'a longer gap than allowed has an exit code of its own');
 like($out, qr/^NOT PASSED: Writes stopped for at most .* \(the limit is 1 ms\)/m, '... and is said');
 
-# One that systemd runs, and whose owner may not start it there.
+# Simulate a server that runs under systemd, and whose unit only root may start.
 my $unit = PostgreSQL::Test::Utils::tempdir();
 my $group = QuorumMajorUpgrade::group_of_processes("$unit/group");
 {

@@ -1,5 +1,6 @@
-# A leader comes to rest before it hands over.  Transactions that run may end, no other one begins:
-# idle sessions end with 57P01, new ones wait until somebody leads.  What never ends is cut.
+# Test that the leader drains its sessions before a switchover.  Running transactions may finish, idle sessions
+# end with SQLSTATE 57P01, and new sessions wait for the next leader.  Transactions that run too long are
+# terminated.
 
 use QuorumTest;
 use IO::Socket::INET;
@@ -11,7 +12,7 @@ my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new(
 my $everywhere = QuorumRecipes::uri($cluster->leader, '--format=libpq');
 $cluster->ask($cluster->leader, $_) for 'CREATE TABLE t (id int)', 'CREATE ROLE app LOGIN';
 
-# Statements that are there when the server looks for the next one: its session is never idle.
+# Connect and send all statements without waiting for results, so that the session is never idle.
 sub sent_at_once
 {
 	my ($node, @statements) = @_;
@@ -23,7 +24,7 @@ sub sent_at_once
 	return $server;
 }
 
-# Command tags and SQLSTATEs, until the server closes the connection.
+# Read until the server closes the connection, and return the command tags and SQLSTATEs.
 sub answers
 {
 	my ($server) = @_;
@@ -48,10 +49,11 @@ sub leads_next
 	return $new;
 }
 
-# Reading a table keeps the session from getting the grace period of a tested connection.
+# Return the session's PID.  Read a table, because a query without one counts as a pool's connection test and
+# would give the session a grace period.
 sub idle_pid { my ($session) = @_; return $session->ask('SELECT pg_backend_pid() FROM pg_class LIMIT 1') }
 
-# The transaction ends by itself soon after another session has been sent away.
+# Start a transaction that commits shortly after the drain has terminated the idle session.
 my $old = $cluster->leader;
 my %session = map { $_ => $cluster->session($old) } qw(operator works idle);
 my $idle = idle_pid($session{idle});
@@ -61,7 +63,7 @@ $clock->slow;
 $session{operator}->send('SELECT quorum.switchover()');
 $cluster->wait_for_log($old, qr/handing term/);
 my %late = (out => '', err => '');
-# An application's, as a superuser waits for no promotion (J1).
+# Connect as an ordinary role, because superusers do not wait for a promotion (J1).
 $late{run} = IPC::Run::start([ 'psql', '-XAtqd', "$everywhere user=app", '-c', 'SELECT current_setting($$quorum.node_name$$)' ],
 	'<', \undef, '>', \$late{out}, '2>', \$late{err});
 ok($session{operator}->finished(30), 'the switchover ends');
@@ -73,8 +75,8 @@ is($cluster->ask($next, 'SELECT count(*) FROM t'), 1, 'a transaction that runs m
 $late{run}->finish;
 is("$late{out}$late{err}", "$next->{quorum_name}\n", 'a session that comes meanwhile is let in where somebody leads');
 
-# A pool has tested these connections when the leader begins to come to rest, so they are used once.
-# The next test fails.  A procedure is one statement, however often it commits.
+# A connection that a pool is testing when the drain begins may be used once more, and its next test must fail.
+# A procedure call counts as one use, however often it commits.
 $next->safe_psql('postgres', <<'END');
 CREATE FUNCTION tested(p int) RETURNS int LANGUAGE plpgsql AS $$
 BEGIN WHILE EXISTS (SELECT FROM pg_stat_get_activity(p)) LOOP PERFORM pg_stat_clear_snapshot(), pg_sleep(0.001); END LOOP; RETURN 1; END $$;
@@ -92,8 +94,7 @@ ok($session{operator}->finished(30), '... and the leader hands over');
 $next = leads_next($next);
 is($cluster->ask($next, 'SELECT count(*) FROM t WHERE id = 2'), 6, '... with what was written');
 
-# Sessions that have ended are waited for no more; that takes the whole 0.9 s where their processes
-# are taken for living ones.
+# The drain must not wait for sessions that have already exited.  If it did, it would take its full 0.9 s.
 my $rest;
 for my $try (1 .. 5)
 {
@@ -106,7 +107,7 @@ for my $try (1 .. 5)
 }
 cmp_ok($rest, '<', 0.8, 'nobody is waited for when nobody works');
 
-# Nobody waits for ever.  What was read on a server that has handed over is no answer.
+# A transaction that never ends must be terminated, and none of its statements may succeed after the handover.
 $old = $cluster->leader;
 my ($operator, $endless) = map { $cluster->session($old) } 1 .. 2;
 $endless->ask('BEGIN; INSERT INTO t VALUES (0)');
@@ -128,8 +129,8 @@ cmp_ok($last, '<=', $shut, '... no statement of it succeeds once the gate is shu
 is($cluster->ask($new, 'SELECT count(*) FROM t WHERE id = 0'), 0, '... and nothing of it is left');
 
 
-# The session that asked for the change is spared until the server restarts.  A pgbouncer that is not
-# there keeps no leader.
+# The session that requested the switchover survives until the restart, but must fail a pool's connection test.
+# An unreachable PgBouncer must not block the switchover.
 $operator = $cluster->session($new);
 my $nowhere = 'host=127.0.0.1 port=' . PostgreSQL::Test::Cluster::get_free_port();
 $operator->ask("SET quorum.pgbouncer = '$nowhere'");

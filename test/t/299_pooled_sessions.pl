@@ -1,10 +1,9 @@
-# What clients that keep their sessions notice of a planned change of the leader: one that tests a
-# connection before it uses it hardly ever an error, one that does not a single 57P01, one that
-# connects for each transaction as rarely.  Never within a transaction, and no statement succeeds on a
-# server that has handed over.
+# Test the errors that three kinds of clients see during a switchover.  Clients that test a pooled connection
+# before use, or connect for each transaction, should almost never fail.  Clients that reuse a connection
+# untested get one 57P01 between transactions.  No statement may succeed on the old leader after the handover.
 #
-# CHANGES=100 CLIENTS=60: so many changes under so many clients of each kind, with the
-# servers' clock at its normal speed.
+# CHANGES=100 CLIENTS=60 set the number of switchovers and of clients of each kind.  With CHANGES, the servers'
+# clock runs at its normal speed.
 
 use QuorumTest;
 use FindBin;
@@ -20,7 +19,7 @@ my $leader = $cluster->leader;
 my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
 system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
   or die "gcc could not build the client\n";
-# An ordinary role: a session of a superuser does not wait until the next leader serves.
+# Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 
 my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app') . "\n";
@@ -33,8 +32,8 @@ for my $name (qw(tests trusts connects))
 sub look { $_->{run}->pump_nb for values %kind; return }
 sub served { return $cluster->ask($cluster->leader, 'SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = $$pooled$$') // 0 }
 
-my @since;    # when each change began
-my %shut;     # port => when its gate was shut
+my @since;    # start time of each switchover
+my %shut;     # port => times at which that server stopped accepting writes
 for my $change (1 .. $changes)
 {
 	my $old = $cluster->leader;
@@ -54,7 +53,7 @@ my $before = served();
 $cluster->wait_until('clients work after the last change', sub { look(); served() > $before + 2 * $count });
 for my $name (sort keys %kind) { $kind{$name}{run}->finish; is($kind{$name}{err}, '', "clients run to the end ($name)") }
 
-# Failures by change, in the order of their time.
+# Return the failures of one kind of client, as one list for each switchover.
 sub failures
 {
 	my ($name) = @_;
@@ -93,7 +92,7 @@ for my $change (@trusted)
 }
 is($twice, 0, '... once');
 
-# A statement that was sent after the gate of its server was shut, and before that server led again.
+# Count the statements that succeeded although they were sent after their server had handed over.
 my $late = 0;
 for my $name (keys %kind)
 {
