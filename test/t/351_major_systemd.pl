@@ -1,7 +1,9 @@
-# pg_quorum upgrade --in-place where a unit of systemd that somebody has written runs the server: clients only wait when the
-# command may stop that, none of them holds the stop up, and in the end it says what to change in the unit.
+# Test "pg_quorum upgrade --in-place" on a server that a custom systemd unit runs.  The command must verify that it may
+# stop the unit before it blocks writes.  An idle client must not delay the stop.  At the end, the command must explain
+# how to change the unit.
 #
-# A program answers for systemd. The unit has no KillSignal, and is killed when it has not stopped in time.
+# systemctl is a mock.  Like a unit without KillSignal, it sends SIGTERM (a smart shutdown), and SIGKILL after a
+# timeout.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -17,7 +19,7 @@ chomp(my $bindir = `pg_config --bindir`);
 sub write_row { return ask(1, 'INSERT INTO t DEFAULT VALUES RETURNING id') // '' }
 ask(1, 'CREATE TABLE t (id bigserial PRIMARY KEY)');
 
-# ---- systemd ---------------------------------------------------------------------------------------------------
+# ---- the mock systemctl --------------------------------------------------------------------------
 
 append_to_file("$base/group", "0::/system.slice/$unit\n");
 append_to_file("$base/ExecStart", "$bindir/postgres -D $data\n");
@@ -53,7 +55,7 @@ $ENV{PATH} = "$base/bin:$ENV{PATH}";
 sub asked { return slurp_file("$base/asked") }
 sub typed { local $ENV{LD_PRELOAD} = $library; return run_it(@_) }
 
-# ---- what it says before ---------------------------------------------------------------------------------------
+# ---- preliminary checks --------------------------------------------------------------------------
 
 my ($rc, $out, $err) = typed(@upgrade, '--check');
 like($out, qr/^0 failures, 1 warning$/m, 'nothing is in the way') or diag($out, $err);
@@ -68,7 +70,7 @@ rename "$data/postgresql.conf", "$base/postgresql.conf" or die;
 rename "$base/postgresql.conf", "$data/postgresql.conf" or die;
 like($out, qr/^FAIL the server's configuration files are not in its data directory "$data" - /m, 'a configuration elsewhere is in the way') or diag($out, $err);
 
-# ---- killed, and back --------------------------------------------------------------------------------------------
+# ---- rolling back after the command was killed ---------------------------------------------------
 
 append_to_file("$base/allowed", '');
 {
@@ -88,7 +90,7 @@ append_to_file("$base/allowed", '');
 is((run_it('sh', '-c', $root // 'false'))[0], 0, 'after the command in the hint, systemd runs the server again') or diag($err, slurp_file("$base/log"));
 ok(wait_until('a row', sub { write_row() =~ /^\d+$/ }), '... and clients can write');
 
-# ---- through, where only root gets answers from systemd ----------------------------------------------------------
+# ---- a successful upgrade on a host where only root can query systemd ----------------------------
 
 append_to_file("$base/no_bus", '');
 my ($typed, $read, $complaint) = ("SELECT 'here';\n", '', '');

@@ -1,5 +1,5 @@
-# The database that PostgreSQL's own regression tests leave goes to a newer release and back: whatever PostgreSQL knows
-# is in it.  Needs their sources: REGRESSION=directory of src/test/regress, of the release under test.
+# Upgrade the database that PostgreSQL's regression tests leave behind, and switch back.  It contains nearly every kind
+# of object.  Set REGRESSION to the src/test/regress directory of the PostgreSQL version under test.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -22,14 +22,15 @@ my ($rc, $out, $err) = run_it("$libdir/pgxs/src/test/regress/pg_regress", "--inp
 like($out, qr/^=+.*\n|tests/m, 'the tests have run') or diag($out, $err);
 diag($1) if $out =~ /(\d+ of \d+ tests \w+)/;
 
-# Their library is of one release, and PostgreSQL::Test::AdjustUpgrade has what else no upgrade takes.
+# Drop what no upgrade can carry over: functions from the version-specific regress.so, and the objects that
+# PostgreSQL::Test::AdjustUpgrade removes.
 $database = 'regression';
 while (my $function = ask(1, q{SELECT oid::regprocedure FROM pg_proc WHERE probin ~ 'regress' LIMIT 1})) { last if !defined ask(1, "DROP FUNCTION $function CASCADE") }
 ask(1, $_) for 'ALTER TABLE tab_core_types DROP COLUMN aclitem', 'DROP TABLE gtest_normal_child, gtest_normal_child2';
-# From 19 on a position in the log is printed in other words.
+# PostgreSQL 19 prints LSNs in a different format, which would make the dumps differ.
 my @positions = $release < 19 ? () : map { "UPDATE $_ = NULL" } 'tab_core_types SET pg_lsn', map { "brintest$_ SET lsncol" } '', '_multi', '_bloom';
 ask(1, $_) for @positions;
-# Tables with generated columns need a key of others, as the check says.
+# Give each table with generated columns a primary key on an ordinary column, as "upgrade --check" advises.
 is(ask(1, q{DO $$ DECLARE t regclass; k name; BEGIN
 	FOR t IN SELECT DISTINCT attrelid::regclass FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attgenerated <> '' AND relkind = 'r' LOOP
 		FOR k IN SELECT conname FROM pg_constraint WHERE conrelid = t AND contype = 'p' LOOP EXECUTE format('ALTER TABLE %s DROP CONSTRAINT %I CASCADE', t, k); END LOOP;
@@ -38,7 +39,7 @@ is(ask(1, q{DO $$ DECLARE t regclass; k name; BEGIN
 cmp_ok(ask(1, 'SELECT count(*) FROM pg_class WHERE oid > 16384'), '>', 1000, 'a database with everything');
 QuorumMajorUpgrade::make_unusual('regression');
 
-# ---- forth and back --------------------------------------------------------------------------------------
+# ---- cut over, and switch back -------------------------------------------------------------------
 
 my $before = QuorumMajorUpgrade::dump_of($port{1}[0], 'regression');
 ($rc, $out, $err) = run_it(@upgrade);

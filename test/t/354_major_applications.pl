@@ -1,5 +1,5 @@
-# The schemas of applications that people run go to a newer release and back, as their own programs make them, and
-# change them while the copy follows.  APPLICATIONS=1 test/install-deps.sh installs these.
+# Upgrade the databases of real applications, and switch back.  The applications create their own schemas, and migrate
+# them while the upgraded copy is replicating.  APPLICATIONS=1 test/install-deps.sh installs them.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -16,7 +16,7 @@ my @databases = qw(unleash wiki zabbix);
 
 # ---- the applications --------------------------------------------------------------------------------------
 
-# Feature flags, in hundreds of migrations; up to that one, or to the last.
+# Unleash, a feature flag service with hundreds of schema migrations. migrate_unleash() applies them up to $last.
 my @migrations = map { m{([^/]+)\.js$} } sort glob "$place/node_modules/unleash-server/dist/migrations/*.js";
 sub migrate_unleash
 {
@@ -28,7 +28,7 @@ migrateDb({ db: { driver: 'postgres', host: '127.0.0.1', port: $port, user: '$ow
 JS
 }
 
-# An encyclopedia.  The file that its installation writes has the port of its server.
+# MediaWiki.  Its installer writes the server's port to LocalSettings.php, so each port needs its own copy of that file.
 my $wiki = PostgreSQL::Test::Utils::tempdir();
 sub install_wiki
 {
@@ -45,7 +45,7 @@ sub edit_page
 	return run_it(\$text, 'php', "$place/mediawiki/maintenance/edit.php", "--conf=$file", '--user=Admin', 'Main_Page');
 }
 
-# Monitoring, with the files that its manual names.
+# Load the given SQL files of Zabbix, a monitoring system.
 sub load_zabbix
 {
 	my ($port, @files) = @_;
@@ -61,7 +61,7 @@ works('... and has a page', edit_page($port{1}[0], 'Written before.'));
 works('Zabbix has its tables', load_zabbix($port{1}[0], qw(schema.sql.gz images.sql.gz)));
 QuorumMajorUpgrade::make_unusual('zabbix');
 
-# ---- forth and back ----------------------------------------------------------------------------------------
+# ---- cut over, and switch back -------------------------------------------------------------------
 
 sub same
 {
@@ -86,7 +86,7 @@ diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
 same('the same dumps again');
 works('MediaWiki works as before', edit_page($port{1}[0], 'Written in the old release.'));
 
-# ---- in place ------------------------------------------------------------------------------------------------
+# ---- in-place upgrade ----------------------------------------------------------------------------
 
 QuorumMajorUpgrade::in_place($release, \@upgrade, @databases);
 

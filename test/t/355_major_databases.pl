@@ -1,4 +1,4 @@
-# A cluster with hundreds of databases, or thousands of tables, goes to a newer release and back:
+# Upgrade a cluster with hundreds of databases or thousands of tables, and switch back:
 # DATABASES=300 make test ONLY=355, or DATABASES=1 TABLES=10000.
 
 use QuorumTest;
@@ -8,7 +8,7 @@ use Time::HiRes qw(time);
 
 my $count = $ENV{DATABASES} or plan skip_all => 'DATABASES says how many';
 
-# What the check asks for, with postgres and shop.
+# Allow as many slots and workers as "upgrade --check" requires, counting the databases "postgres" and "shop" too.
 my $places = $count + 12;
 @settings = grep { !/max_wal_senders/ } @settings;
 push @settings, map { "--set=$_=$places" } qw(max_wal_senders max_replication_slots max_logical_replication_workers max_worker_processes);
@@ -18,7 +18,7 @@ push @settings, "--set=max_active_replication_origins=$places" if `postgres --de
 my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 
 sub at { my ($port, $in, $sql) = @_; my ($rc, $out, $err) = run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port dbname=$in", '-c', $sql); chomp $out; return $out . $err }
-# With the seconds at which it said something: hundreds of databases take longer than other tests wait.
+# Run a command with a two-hour timeout, and print each line of its output with the elapsed seconds.
 sub timed
 {
 	my ($what, @command) = @_;

@@ -1,12 +1,12 @@
-# A late member whose disk gets short of room replays its WAL at once, removes it, and is late again when there is room.
-# If the disk fills nevertheless, it receives no more WAL, and lives on.
+# Test a delayed standby that runs low on disk space.  It must replay and remove its WAL immediately, and resume the
+# delay when space is available.  If the disk fills anyway, it must stop receiving WAL and keep running.
 
 use QuorumTest;
 use QuorumPreload;
 
 my $room = PostgreSQL::Test::Utils::tempdir() . '/room';
 
-# As many MB are free as the file says.
+# This library makes statvfs() report the number of free megabytes that is stored in the file $room.
 my $disk = QuorumPreload::library('room', <<"C");
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -52,7 +52,7 @@ $leader->safe_psql('postgres', "SELECT quorum.add_member('n2', '127.0.0.1:$late-
 sub on_late { return $cluster->ask($late, $_[0]) // '' }
 sub says { my ($what) = @_; return $cluster->seen_within(20, sub { on_late('SELECT reason FROM quorum.status') =~ $what }) }
 
-# A late member replays a record when the next one is there.
+# Insert a row, and write one more record, because a delayed standby replays a record only after the next has arrived.
 sub insert
 {
 	$leader->safe_psql('postgres', $_) for 'INSERT INTO t VALUES (1)', 'SELECT pg_logical_emit_message(true, $$test$$, $$next$$)';
@@ -94,7 +94,7 @@ ok(says(qr/replays its WAL 1h late/), '... and is late again');
 ok(has(insert()), '... with new WAL');
 cmp_ok(rows(), '<', 4, '... which it does not replay');
 
-# ---- a disk that refuses new files ------------------------------------------------------------------
+# ---- creating a WAL segment fails ----------------------------------------------------------------
 
 PostgreSQL::Test::Utils::append_to_file("$room.refuses", '');
 segments();

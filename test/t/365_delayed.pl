@@ -1,7 +1,7 @@
-# A late member has all WAL at once and replays it later, whatever happens to it and its leader.
+# Test that a delayed standby receives all WAL immediately and replays it later, across restarts and leader changes.
 #
-# PostgreSQL's own delay lets a standby ask for a stream when it has replayed what it has: after a
-# restart, and after each change of the leader, that would be hours later.
+# With PostgreSQL's recovery_min_apply_delay, a standby starts streaming only after it has replayed its local WAL.
+# After a restart or a leader change, that would take hours.
 
 use QuorumPreload;
 use QuorumTest;
@@ -11,7 +11,7 @@ my $cluster = QuorumCluster->new('late', nodes => 3);
 my $first = $cluster->leader;
 $first->safe_psql('postgres', 'CREATE TABLE t (id int)');
 
-# With the first session that may be passed on, the members get their role for it.
+# The proxy role is created when a session first uses quorum.connect_to.  Trigger that before cloning the standby.
 my $passes_on = q{SELECT count(*) FROM pg_roles WHERE rolname ~ '_with_the_session_of_a_client$'};
 $first->safe_psql('postgres', 'SELECT', connstr => $first->connstr('postgres') . ' options=-cquorum.connect_to=leader');
 $cluster->wait_until('the role for sessions', sub { return $cluster->ask($first, $passes_on) });
@@ -23,7 +23,7 @@ $first->safe_psql('postgres', "SELECT quorum.add_member('n4', '127.0.0.1:$late->
 
 sub rows { return $cluster->ask($late, 'SELECT count(*) FROM t') // ''; }
 
-# Nothing but the WAL of this row comes: the member must have it in seconds, and not replay it.
+# Insert a row on the leader, and check that the delayed standby receives its WAL promptly but does not replay it.
 my $id = 0;
 sub has_it_at_once
 {
@@ -58,9 +58,9 @@ sub stops_at
 	return $cluster->wait_until('replay stands there', sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' });
 }
 
-# ---- other leaders --------------------------------------------------------------------------
+# ---- leader changes ------------------------------------------------------------------------------
 
-# It takes two looks of the worker.
+# Wait until the pause of replay is recorded on disk, which takes two polling cycles of the worker.
 sub pause_is_noted
 {
 	my $file = $late->data_dir . '/pg_quorum/undo';
@@ -86,9 +86,9 @@ $cluster->ask($late, 'SELECT pg_wal_replay_resume()');
 $cluster->start($second);
 $cluster->wait_for_followers($cluster->nodes);
 
-# ---- WAL that only the old leader and the late member have -------------------------------------
+# ---- WAL that only the old leader and the delayed standby have -----------------------------------
 
-# Voters stand still, and get nothing; the late member streams on.
+# Suspend the walsenders of the voters, so that only the delayed standby receives WAL.
 my @voters = grep { $_ != $third } $cluster->nodes;
 my $pids = join ',', map { $_->{quorum_name} =~ /(\d+)/ ? "'quorum_$1'" : () } @voters;
 my $lost = $cluster->session($third);
@@ -96,13 +96,13 @@ QuorumProcesses::suspend(split /\n/, $cluster->ask($third, "SELECT pid FROM pg_s
 $lost->send('INSERT INTO t SELECT -1 FROM generate_series(1, 1000)');
 my $end = $cluster->wait_until('WAL that no voter has', sub {
 	my $waits = $cluster->ask($third, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") // 0;
-	my $lsn = $cluster->ask($third, 'SELECT pg_current_wal_flush_lsn()');    # read second, so it includes that commit
+	my $lsn = $cluster->ask($third, 'SELECT pg_current_wal_flush_lsn()');    # read after $waits, so that it includes the waiting commit
 	return $waits > 0 && ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' ? $lsn : undef;
 });
 my $offset = $cluster->log_size($late);
 my $hba = $late->data_dir . '/pg_hba.conf';
 my $lines = slurp_file($hba);
-append_to_file($hba, "host all all 10.0.0.0/24 scram\n");    # with which it could not start again
+append_to_file($hba, "host all all 10.0.0.0/24 scram\n");    # an invalid line, so that a restart would fail
 $cluster->kill_all($third);
 $cluster->wait_for_leader(not => $third);
 $cluster->wait_for_log($late, qr/removed the WAL after .* because the new leader does not have it/, $offset);
@@ -111,17 +111,17 @@ unlink $hba;
 append_to_file($hba, $lines);
 unlike(slurp_file($late->logfile, $offset), qr/pg_rewind|needs a rewind/, 'its data need no rewind');
 
-# A setting that the server refuses would make it a member that is not late.
+# join must validate --delay itself: a value that the server rejects would leave the member without a delay.
 like(`pg_quorum join --delay=30d 2>&1`, qr/"30d" is too long\n.*24 days/, 'a delay that is too long is refused');
 like(`pg_quorum join --delay=6 2>&1`, qr/"6" is not a valid delay\n.*a unit/, '... as is one that might be of hours or seconds');
 
-# ---- what it may not become -----------------------------------------------------------------------
+# ---- a delayed standby cannot become a voter -----------------------------------------------------
 
 my $leader = $cluster->leader;
 is($cluster->ask($leader, "SELECT quorum.set_member_kind('n4', 'voter', '5 s')"), undef, 'it cannot become a voter');
 like($cluster->{last_error}, qr/is a delayed standby and cannot become a voter/, '... and the leader says why');
 
-# ---- its host starts with a clock that is two hours ahead ------------------------------------------
+# ---- the delayed standby starts with a clock that is two hours ahead -----------------------------
 
 my $clock = QuorumPreload::clock();
 my $ahead = $late->data_dir . '/clock_is_ahead';
@@ -148,7 +148,7 @@ my $ahead = $late->data_dir . '/clock_is_ahead';
 
 # ---- a short delay ---------------------------------------------------------------------------------
 
-# While a member is not late it replays all, and so ends a pause.
+# Running once without a delay replays all WAL, and must also clear a recorded pause.
 $cluster->ask($late, 'SELECT pg_wal_replay_pause()');
 pause_is_noted();
 for my $delay ('0', '2s')
@@ -162,7 +162,8 @@ my $begun = $cluster->ask($cluster->leader, 'INSERT INTO t VALUES (0) RETURNING 
 $cluster->wait_until('a new row is replayed', sub { rows() eq $id + 1 });
 cmp_ok(time() - $begun, '>=', 1.5, 'two seconds after its commit a row is replayed');
 
-# The next leader has more connections.  The late member could not start again when it comes to that, so it waits.
+# Switch to a leader with a higher max_connections, for which the delayed standby must restart.  An invalid pg_hba.conf
+# makes it wait, and that wait must not be recorded as a pause of replay.
 $third->append_conf('postgresql.conf', 'max_connections = 120');
 $cluster->start($third);
 $cluster->wait_for_followers($cluster->nodes);
@@ -178,7 +179,7 @@ is($cluster->ask($late, 'SHOW max_connections'), '120', '... and replays on when
 $cluster->kill_all($third);
 $cluster->wait_for_leader(not => $third);
 
-# The leader writes exclusive locks once more with each checkpoint.
+# Each checkpoint logs all held exclusive locks again.  The delayed standby must not accumulate duplicates of them.
 $late->append_conf('postgresql.conf', 'log_min_messages = debug1');
 $late->reload;
 $cluster->ask($cluster->leader, 'CREATE TABLE locked ()');
@@ -194,7 +195,8 @@ cmp_ok((sort { $b <=> $a } $cluster->log_since($late, 0) =~ /(\d+) exclusive loc
 $locker->ask('COMMIT');
 $late->append_conf('postgresql.conf', 'log_min_messages = warning');
 
-# An undo finds replay paused, and leaves it there for the next one.  The last record waits for the one behind it.
+# An undo overrides a pause, and replay then stays at its stop position until the next undo.  The final message is
+# needed because a record is replayed only after the next has arrived.
 $cluster->ask($late, 'SELECT pg_wal_replay_pause()');
 $cluster->ask($cluster->leader, 'INSERT INTO t VALUES (0)');
 my $stop = $cluster->ask($cluster->leader, 'SELECT pg_current_wal_lsn()');
@@ -215,14 +217,14 @@ $cluster->ask($cluster->leader, 'CREATE TABLE next ()');
 stops_at($cluster->ask($cluster->leader, 'SELECT pg_current_wal_lsn()'));
 is(rows(), $id + 3, '... until the next one');
 
-# ---- away for longer than any member keeps WAL --------------------------------------------------------
+# ---- the delayed standby is down until no member retains its WAL ---------------------------------
 
 my $old = rows();
 $late->append_conf('postgresql.conf', "quorum.replay_delay = '10s'");
 $late->stop('fast');
-unlink $late->data_dir . '/pg_quorum/undo';    # an hour has passed
+unlink $late->data_dir . '/pg_quorum/undo';    # discard the stop position, as if it had expired
 $leader = $cluster->leader;
-my @there = grep { $_ != $third } $cluster->nodes;    # that one is still down
+my @there = grep { $_ != $third } $cluster->nodes;    # $third is still down
 for my $node (@there)
 {
 	$node->safe_psql('postgres', $_) for q{ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'}, 'SELECT pg_reload_conf()';

@@ -1,11 +1,12 @@
-# pg_quorum takeover: a late member at the site that takes over neither leads nor votes, and is in nobody's way.
+# Test that in "pg_quorum takeover" a delayed standby at the target site becomes neither leader nor voter, and does not
+# block the takeover.
 
 use QuorumTest;
 
 my $cluster = QuorumCluster->new('late_site', nodes => 1);
 my $east = $cluster->leader;
 
-# It is the first one of its site, and has all WAL: nothing but the delay speaks against it.
+# The delayed standby is the first member of its site and has all WAL, so only its delay keeps it from being chosen.
 my $late = $cluster->copy_of_leader(2);
 $late->append_conf('postgresql.conf', "quorum.replay_delay = '1h'");
 $late->start;

@@ -32,7 +32,7 @@ $east->safe_psql('postgres', "SELECT quorum.add_member('n2', '$cluster->{host}:$
 $east->safe_psql('postgres', q{SELECT quorum.set_member_site('n2', 'west')});
 $cluster->wait_for_replay($west);
 
-# The former leader is still a member.
+# First case: the former leader is still a member when the link returns.
 cut_link_and_take_over($west, 'west');
 $east->safe_psql('postgres', q{INSERT INTO written VALUES ('east')});
 $west->safe_psql('postgres', q{INSERT INTO written VALUES ('west')});
@@ -42,7 +42,7 @@ ok(wait_for_result($east, 'SELECT site FROM written', 'west'), 'the former leade
 unlike($cluster->log_since($east, $offset), qr/elected leader/, 'it was not elected again');
 is($east->safe_psql('postgres', q{SELECT count(*) FROM quorum.history WHERE event = 'cloned'}), 0, 'it needed no clone');
 
-# The former leader has been removed, so it never receives the new member set.
+# Second case: the former leader has been removed, so it never receives the new member set.
 cut_link_and_take_over($east, 'east');
 $east->safe_psql('postgres', q{SELECT quorum.remove_member('n2')});
 $offset = $cluster->log_size($west);

@@ -23,7 +23,7 @@ sub start_join
 sub leaders_lost { return scalar(() = slurp_file($said) =~ /^lost the leader/mg) }
 sub is_true { my ($number, $sql) = @_; return (ask($number, $sql) // '') eq 't' }
 
-# The output of the join, followed by its exit code.
+# Wait for the join to exit, and return its output followed by its exit code.
 sub finish_join
 {
 	my $ended = eval { wait_until('the end of the join', sub { waitpid($join, POSIX::WNOHANG()) == $join }) };
@@ -39,7 +39,7 @@ END { kill 'KILL', $join if $join && $$ == $test }
 my $copies = q{FROM pg_stat_replication WHERE application_name = 'pg_basebackup' AND state = 'backup'};
 sub is_copied { return is_true($_[0], "SELECT true $copies") }
 
-# Freeze the leader until the join has turned to its successor.  Returns whether it has.
+# Freeze the leader until the join has switched to the next leader.  Returns false on a timeout.
 sub turns_from_frozen
 {
 	my ($number) = @_;
@@ -64,7 +64,7 @@ kill_node(1);
 system_or_bail('pg_ctl', '-s', '-W', '-D', directory(1), '-l', directory(1) . '/server.log', 'start');
 like(finish_join(), qr/^lost the leader n1.*^copying n1 .*"n2" is now a voter\n0\z/ms, 'join copies again after the leader has restarted');
 
-# ---- the leader ends the session again and again during the first checks, which wait for a lock ----
+# ---- the join's session is terminated repeatedly during its initial checks -----------------------
 
 my $lock = IPC::Run::start([ 'psql', '-XAtqw', '-d', "host=$sockets port=$port{1}[0] dbname=postgres", '-c', 'BEGIN', '-c', 'LOCK pg_settings', '-c', 'SELECT pg_sleep(300)' ],
 	'&>', '/dev/null');
@@ -80,7 +80,7 @@ $lock->finish;
 start_join(3);
 like(finish_join(), qr/"n3" is now a voter\n0\z/, '... and can be run again');
 
-# ---- the leader freezes during the copy, and its successor during the admission ----
+# ---- the leader freezes during the copy, and its successor while adding the member ---------------
 
 my $leader = leader();
 start_join(4, '--max-rate=8M');
@@ -88,7 +88,7 @@ wait_until('the copy of a standby is broken off', sub { grep { is_true($_, "SELE
 wait_until('the copy of the leader', sub { is_copied($leader) });
 ok(turns_from_frozen($leader), 'join stops copying a frozen leader that has been replaced');
 
-# The join is stopped until the member is a voter, so it learns the outcome only from the next leader.
+# Suspend the join until the new member is a voter, so that it learns the outcome only from the next leader.
 $leader = leader($leader);
 wait_until('the request', sub { is_true($leader, q{SELECT true FROM quorum.members WHERE name = 'n4'}) });
 kill 'STOP', $join;

@@ -1,14 +1,14 @@
-# A member that is away never fills the disks of the others: they let go of its WAL in time, and it is cloned when it is back.
-# A standby whose disk is full receives nothing, and goes on when there is room.  Programs cannot take the places of members.
-# A server that a full disk has stopped makes room and starts, or the command says how.
+# Test the handling of low disk space.  Members discard the WAL of an absent member before their disks fill, and that
+# member is cloned when it returns.  A standby with a full disk pauses streaming.  A server that a full disk has stopped
+# frees space at startup, or "pg_quorum status" explains how.  Also test that walsenders are reserved for members.
 
 use QuorumTest;
 use QuorumAlerts;
 use QuorumHttp;
 use QuorumPreload;
 
-# In the data directory of a server the file "room" says how many MB are free there, of 1000.  A second number is for the data,
-# as if the WAL had a disk of its own.
+# This library simulates a disk of 1000 MB, whose free megabytes are read from the file "room" in the data directory.
+# If the file has two numbers, the first is for the WAL disk and the second for the data disk.
 my $disk = QuorumPreload::library('room', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -36,7 +36,8 @@ int statvfs(const char *path, struct statvfs *space)
 }
 C
 
-# Steps of 100 MB; what is written lately adds 0 to 36 MB to the 64 of quorum.min_free_space.
+# Free megabytes at which each stage begins: standbys discard an absent member's WAL, then the leader does, then users'
+# slots are invalidated.  The recent WAL rate adds 0 to 36 MB to quorum.min_free_space, which is 64 MB.
 my %ROOM = (plenty => 900, standbys => 230, leader => 157, programs => 107, full => 20);
 
 $ENV{LD_PRELOAD} = $disk;
@@ -53,7 +54,7 @@ sub oldest { return ask($_[0], q{SELECT min(substr(name, 9)) FROM pg_ls_waldir()
 
 sub archive_with { my ($command) = @_; $leader->safe_psql('postgres', "ALTER SYSTEM SET archive_command = '$command'"); $leader->reload; return }
 
-# Seven segments, and a checkpoint behind them, up to which their WAL can go.
+# Write seven WAL segments, and a checkpoint after which they can be removed.
 sub write_wal
 {
 	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (1); SELECT pg_switch_wal()') for 1 .. 7;
@@ -66,7 +67,7 @@ http_open($cluster, $leader);
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 $cluster->wait_for_followers;
 
-# ---- a member is away ------------------------------------------------------------------------
+# ---- a member is down ----------------------------------------------------------------------------
 
 $away->stop('fast');
 my $slot = "quorum_$id{$away->{quorum_name}}";
@@ -116,7 +117,7 @@ $cluster->wait_for_followers;
 unlike($cluster->log_since($away, $log), qr/cloned and is following/, 'a member that only restarts is not cloned, however little room there is');
 room($_, $ROOM{plenty}) for $leader, $standby;
 
-# ---- a slot that nobody reads -----------------------------------------------------------------
+# ---- an inactive slot of a user ------------------------------------------------------------------
 
 $leader->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('backup', true)});
 write_wal();
@@ -139,7 +140,7 @@ ok(!$cluster->seen_within(4, sub { $leader->safe_psql('postgres', 'INSERT INTO t
 my $checkpoints = () = $cluster->log_since($leader, $log) =~ /checkpoint starting/g;
 cmp_ok($checkpoints, '<', 3, '... and the leader does not make one checkpoint after the other for WAL that stays');
 archive_with('true');
-$leader->safe_psql('postgres', 'INSERT INTO t VALUES (5); SELECT pg_switch_wal()');    # the archiver tries again
+$leader->safe_psql('postgres', 'INSERT INTO t VALUES (5); SELECT pg_switch_wal()');    # wakes the archiver
 ok(comes(sub { slot($leader, 'backup') eq 'lost' }), '... otherwise it is not kept until the disk is full');
 ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: disk space is low: no longer retaining WAL for replication slot "backup"\n.*\n.*Drop the slot if it is unused/, $log), '... and the log says so');
 is(ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'quorum%' AND wal_status <> 'lost'}), 2, '... and members that stream keep theirs');
@@ -148,7 +149,7 @@ $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('backup')});
 
 # ---- temporary files --------------------------------------------------------------------------
 
-# With what was written lately a standby calls less than 200 MB little room.
+# At the recent WAL rate, a standby considers less than 200 MB to be low.  That alone must not cancel a query.
 my $with_files = q{SET work_mem = '64kB'; SELECT count(pg_sleep(CASE x WHEN 1 THEN 3 ELSE 0 END)) FROM generate_series(1, 700000) x};
 room($standby, 195);
 is(($standby->psql('postgres', $with_files))[2], '', 'a query may have temporary files while there is more room than quorum.min_free_space');
@@ -167,15 +168,15 @@ like(ask($standby, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE top
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (4)');
 my ($code, $out, $error);
 
-# Until the leader has heard of the disk, it refuses for another reason.
+# Retry, because the leader rejects the switchover for another reason until it learns of the full disk.
 comes(sub { ($code, $out, $error) = $leader->psql('postgres', "SELECT quorum.switchover('$standby->{quorum_name}')"); $code == 0 || $error =~ /nearly full/ });
 like($error, qr/disk of that member is nearly full/, '... and cannot lead');
 room($standby, $ROOM{plenty});
 ok(comes(sub { ask($standby, 'SELECT count(*) FROM t WHERE id = 4') > 0 }), 'with room it goes on');
 
-# ---- a full disk, and no server runs ----------------------------------------------------------
+# ---- the disk is full while the server is down ---------------------------------------------------
 
-# Old WAL is there, with that much room the server stops, and something else fills its disk.
+# Accumulate old WAL on the standby, and stop it with $room MB free.  Returns its number of segments before the stop.
 sub stop_with_old_wal
 {
 	my ($room) = @_;
@@ -223,7 +224,7 @@ cmp_ok(scalar segments(), '<', $before, '... which is gone');
 room($standby, $ROOM{plenty});
 $cluster->wait_for_followers;
 
-# ---- places for members -----------------------------------------------------------------------
+# ---- walsenders reserved for members -------------------------------------------------------------
 
 my @programs;
 for my $i (1 .. 6)
@@ -240,7 +241,7 @@ like($error, qr/reserved for members of the cluster/, '... which no program take
 $log = $cluster->log_size($leader);
 my $clone = IPC::Run::start([ 'pg_receivewal', '-D', PostgreSQL::Test::Utils::tempdir(), '-d', $leader->connstr('postgres') . ' application_name=pg_quorum' ], '>', '/dev/null', '2>', '/dev/null');
 ok(comes(sub { ask($leader, 'SELECT count(*) FROM pg_stat_replication') == 5 }), '... but a clone for that member does');
-# A checkpoint of the leader would not help a standby that receives nothing.
+# The leader must not force checkpoints for a standby with a full disk, which would not receive them.
 $leader->safe_psql('postgres', 'ALTER SYSTEM SET max_wal_size = 1000');
 $leader->reload;
 room($standby, $ROOM{full});

@@ -1,15 +1,16 @@
-# A role without superuser rights cannot stop a member, move the leader or invalidate a slot by using up locks or disk space
-# (rules O7 and O8).  WAL is not discarded on the basis of missing or misleading figures.  A full tablespace moves the leader
-# only if another member has space.
+# Test that a role without superuser rights cannot stop a member, cause a leader change or invalidate a slot by
+# exhausting locks or disk space (rules O7 and O8).  WAL must not be discarded because of missing or misleading disk
+# statistics.  A full tablespace causes a switchover only if another member has space.
 
 use QuorumTest;
 use Time::HiRes ();
 use QuorumBacklog;
 use QuorumPreload;
 
-# The file "free" in a data directory sets the free MB of a 200 MB disk; -1 stands for a file system without figures.  If a path
-# follows, the figure applies only while that file has contents.  "free_tablespace" does the same for tablespaces, which appear to
-# be on a device of their own.  While the file "unreadable" exists, the directory that it names cannot be opened.
+# This library simulates a disk of 200 MB.  The file "free" in a data directory has the free megabytes, or -1 for a file
+# system that reports no sizes.  If a path follows the number, the number applies only while that file is not empty.
+# "free_tablespace" does the same for tablespaces, which appear to be on a separate device.  While the file "unreadable"
+# exists, the directory that it names cannot be opened.
 my $disk = QuorumPreload::library('free', <<'C');
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -93,7 +94,7 @@ sub tenant
 	return ($session, $session->ask('SELECT pg_backend_pid()'));
 }
 
-# Returns false if a commit does not complete.
+# Create a slot, and write the given number of WAL segments after it.  Returns false if a commit does not complete.
 sub create_lagging_slot
 {
 	$leader->safe_psql('postgres', "SELECT pg_create_physical_replication_slot('$_[0]', true)");
@@ -163,15 +164,17 @@ for my $case ([ $leader, 'a login', 'SELECT 1' ], [ $standby, 'replay', 'CREATE 
 	is($dump->ask($has_many_locks), 't', "... and a dump that holds more locks continues after $what");
 }
 
-# Return whether both standbys replay all WAL.  A standby with a full lock table cannot be asked itself.
+# Return whether both standbys replay all WAL.  Query the leader, because a full lock table prevents logins on a
+# standby.
 sub standbys_replay
 {
 	my $end = ask($leader, q{SELECT pg_logical_emit_message(true, 'x', 'x')});
 	return comes(sub { ask($leader, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= '$end'") eq '2' });
 }
 
-# The lock table of a standby cannot be smaller than the leader's.  But its memory is divided between locks and their holders, and
-# locks that many sessions have shared leave too little for the former.  PostgreSQL 19 gives both a fixed size, so the locks fit.
+# Make a standby's lock table hold fewer locks than the leader's.  LOCK and PROCLOCK entries share one pool of memory,
+# so many shared locks permanently leave less for LOCK entries.  This has no effect in PostgreSQL 19, where both have a
+# fixed size.
 my @sharers = map { (tenant($other))[0] } 1 .. 10;
 $_->ask('SELECT count(pg_advisory_lock_shared(i)) FROM generate_series(1, 1000) i', 60) for @sharers;
 $_->ask('SELECT pg_advisory_unlock_all()') for @sharers;
@@ -201,7 +204,7 @@ SKIP:
 	skip 'the lock table has room for all locks of the leader', 4 if $other->pg_version->major >= 19;
 	like($cluster->log_since($other, $size), $suspended, '... and logs that');
 
-	# Not the table "rewritten": the leader's next list of locks gives replay the lock on it, and a query would wait for that.
+	# Avoid the table "rewritten": replay locks it when the leader next logs its locks, and a query would then block.
 	for my $read ('SELECT count(*) FROM t', 'COPY t TO STDOUT')
 	{
 		$cluster->ask($other, $read);
@@ -294,7 +297,7 @@ $leader->safe_psql('postgres', 'TRUNCATE scratch');
 ok(comes(sub { defined $cluster->ask($leader, q{INSERT INTO scratch VALUES ('x')}) }), 'a small unlogged table is writable');
 undef $writer;
 
-# ---- missing and misleading figures ----
+# ---- missing and misleading disk statistics ------------------------------------------------------
 
 set_file($_, 'free', -1) for $cluster->nodes;
 ok(create_lagging_slot('second', 2), 'commits complete on file systems without figures');
@@ -331,8 +334,8 @@ ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: less than \d+ MB are fre
 like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE severity = 'error'}), qr/tablespace "archive" is nearly full/, 'the check names it');
 ok(!$cluster->seen_within(3, sub { term() != $term }), 'the leader stays while it is full on all members');
 
-# The successor needs lock table entries for the prepared transaction.  Enough are left for new sessions, or the health
-# probe would have the hoarder terminated before the promotion.
+# Nearly fill the lock table of the successor, which needs entries for the prepared transaction at its promotion.  Leave
+# enough for new sessions, or the health probe would get the lock holder terminated before the promotion.
 my $dump = start_dump($standby, 0.45);
 my ($hoarder, $hoarder_pid) = tenant($standby);
 $leader->safe_psql('postgres', q{BEGIN; SELECT pg_advisory_xact_lock(0, i) FROM generate_series(1, 200) i; PREPARE TRANSACTION 'open'});

@@ -1,4 +1,5 @@
-# Who may learn the cluster's secrets, and how long an old one lets somebody in: also on a member that replays its WAL an hour later.
+# Test that the cluster's secrets do not leak, and that old credentials stop working after a rotation, even on a delayed
+# standby.
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT file_of);
@@ -11,7 +12,7 @@ like($err, qr/"pg_quorum undo" could not connect to this delayed standby\n.*from
 
 sub says { my ($sql) = @_; return join '', (run_it('psql', '-XAtq', '-h', $sockets, '-p', $port{1}[0], '-d', $database, '-c', $sql))[1, 2]; }
 
-# ---- answers that quote a file --------------------------------------------------------------
+# ---- error messages must not reveal the contents of files ----------------------------------------
 
 chomp(my $secret = file_of(1, 'pg_quorum.secret'));
 is(says('CREATE ROLE watcher IN ROLE pg_monitor'), '', 'a role that watches');
@@ -28,7 +29,7 @@ like(says("SELECT quorum.takeover_vote('n1', NULL)"), qr/must not be null/, 'a v
 like(says("SELECT quorum.settings_set('archive_command', '$_')"), qr/cannot be a cluster-wide setting/, "every copy of the data would have it: $_")
   for 'curl -u backup:geheim -T %p https://wal/%f', 'AWS_SECRET_ACCESS_KEY=wJalr aws s3 cp %p s3://wal/%f';
 
-# ---- new secrets, settings and rules on a late member ---------------------------------------
+# ---- new secrets, settings and access rules on a delayed standby ---------------------------------
 
 my $old = PostgreSQL::Test::Utils::tempdir() . '/old.pgpass';
 append_to_file($old, file_of(2, 'pg_quorum.pgpass'));
@@ -41,7 +42,8 @@ sub with_password
 }
 is(with_password(2, $old), "1\n", 'the password of the members, on the late member');
 
-# Rows of users may look like the record, and it may lie across pages.
+# A delayed standby scans unreplayed WAL for settings records.  It must ignore user data that contains their magic
+# string, and find records that cross a page boundary.
 is(says("CREATE TABLE looks (t text); INSERT INTO looks SELECT 'pgqsett1' || repeat('x', n) FROM generate_series(1, 3000) n"), '', 'rows that look like the record');
 says("SELECT quorum.settings_set('work_mem', '${_}MB')") for 5 .. 30;
 wait_until('the last of many settings', sub { return (ask(2, 'SHOW work_mem') // '') eq '30MB' });
@@ -60,7 +62,7 @@ is($rc, 0, 'new secrets once more, which the late member cannot be asked about')
 isnt(file_of(1, 'pg_quorum.secret'), $replaced, '... are new');
 wait_until('the late member has them', sub { file_of(2, 'pg_quorum.secret') eq file_of(1, 'pg_quorum.secret') });
 
-# ---- text of people -------------------------------------------------------------------------
+# ---- malformed user input ------------------------------------------------------------------------
 
 my $other = PostgreSQL::Test::Utils::tempdir() . '/other';
 my @init = ('pg_quorum', 'init', '--initdb', '--no-encrypt', '-D', $other, '--name=n9', "--port=$port{3}[0]", @settings);

@@ -1,18 +1,19 @@
-# Drawn changes of common settings and access rules, plausible and wrong, while members are away or somebody has spoiled a file:
-# after each one a client gets into every member, every member could start, and a refused change has left no trace.
+# Apply random valid and invalid changes of cluster-wide settings and access rules, while members are down or have a
+# broken pg_hba.conf.  After each change, every member must accept clients and be able to restart, and a rejected change
+# must have left no trace.
 
 use QuorumDelayed;
 use QuorumTest;
 use Time::HiRes ();
 
-# Many of them by hand: then others each time, and with a late member.
+# DRAWS=N makes N changes, with a random seed and an additional delayed standby.
 my $draws = $ENV{DRAWS} || 15;
 my $seed = $ENV{SEED} // ($ENV{DRAWS} ? int(rand(1 << 31)) : 4510);
 srand($seed);
 note("SEED=$seed DRAWS=$draws");
 
-# A standby has no serializable transactions, which may be everybody's default.  Servers that the test starts must not
-# inherit the remedy.
+# Run $ask with READ COMMITTED, because a random change may have made SERIALIZABLE the default, which a standby rejects.
+# PGOPTIONS is set only locally, so that the servers started by the test do not inherit it.
 sub reading { my ($ask) = @_; local $ENV{PGOPTIONS} = '-cdefault_transaction_isolation=read\ committed'; return $ask->() }
 my $reads = 'BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1; COMMIT';
 
@@ -21,7 +22,7 @@ $cluster->wait_for_followers;
 my @others = $cluster->followers;
 my @late = $ENV{DRAWS} ? QuorumDelayed->new($cluster, [4])->nodes : ();
 
-# A standby that is killed while it has a change on trial, the first one ever.
+# Simulate a standby that is killed while it tests the cluster's first change.  It must revert the change at startup.
 $others[0]->append_conf('postgresql.auto.conf', "work_mem = '77MB'");
 PostgreSQL::Test::Utils::append_to_file($others[0]->data_dir . '/pg_quorum/trying', "\twork_mem\tgone\t\n");
 $cluster->kill_all($others[0]);
@@ -29,10 +30,10 @@ $cluster->start($others[0]);
 $cluster->wait_until('it has its old state again', sub { ($cluster->ask($others[0], 'SHOW work_mem') // '') eq '4MB' });
 $cluster->wait_for_followers;
 
-my ($away, $spoiled);                    # a member that is down; one whose pg_hba.conf has a line that nobody can read
+my ($away, $spoiled);                    # the member that is down; the member with an invalid pg_hba.conf
 my (%own, @log, $taken, $refused);
 
-# What a setting says of its kind: name, type, smallest and largest value, words, the value now.
+# For each setting: name, type, minimum, maximum, enum values and built-in default.
 my @settings = map { [ split /\t/, $_, -1 ] } split /\n/, $cluster->ask($cluster->leader, q{
 	SELECT concat_ws(E'\t', name, vartype, coalesce(min_val, ''), coalesce(max_val, ''), array_to_string(enumvals, ','), replace(coalesce(boot_val, ''), E'\n', ' '))
 	FROM pg_settings WHERE name !~ '^quorum' AND context <> 'internal' ORDER BY name});
@@ -51,16 +52,16 @@ sub quoted { my ($text) = @_; return 'E\'' . ($text =~ s/([\\'])/\\$1/gr) . '\''
 sub file { my ($node, $name) = @_; return slurp_file($node->data_dir . "/$name") }
 sub up { return grep { !$away || $_ != $away } $cluster->nodes, @late }
 
-# Whatever was set before: no session of an operator depends on it.
+# Run SQL on the leader, overriding the settings with which an earlier random change could make it fail.
 sub as_operator { my ($sql) = @_; return $cluster->ask($cluster->leader, "SET default_transaction_read_only = off; SET statement_timeout = 0; SET search_path = ''; $sql", timeout => 60) }
 
-# The order of settings is PostgreSQL's affair.  What was told before has been taken.
-# The quorum worker rewrites its list of synchronous standbys some time after a member has left or returned.
+# state_of_all() returns the configuration files of all running members for comparison.  It ignores the order of
+# settings, and synchronous_standby_names, which the quorum worker rewrites after a member has left or returned.
 my $managed = qr/^synchronous_standby_names = '(?:ANY \d+ \(quorum_[^)]*\))?'$/;
 sub state_of_all { return join '|', map { join('', sort grep { !/$managed/ } split /^/, file($_, 'postgresql.auto.conf')) . file($_, 'pg_hba.conf') } up() }
 sub heard { return -e $_[0]->data_dir . '/pg_logical/quorum_settings' ? file($_[0], 'pg_logical/quorum_settings') =~ s/^.*\n.*\n//r : '' }
 
-# It notes what it has heard before it writes its files.
+# Return true if a member has applied the last change that it received.  It stores a change before it applies it.
 sub has_taken { my ($heard, $written) = map { (Time::HiRes::stat($_[0]->data_dir . "/$_"))[9] // 0 } qw(pg_logical/quorum_settings pg_quorum/settings); return $written >= $heard }
 
 sub settled_state
@@ -94,7 +95,7 @@ sub draw_change
 	return 'SELECT quorum.settings_set(' . quoted($name) . ', ' . ($what > 0.9 ? 'NULL' : quoted($value)) . ')';
 }
 
-# A person stops a member, or mistypes a line, and corrects that later.
+# End the current fault if there is one.  Otherwise stop a random member, or add an invalid line to its pg_hba.conf.
 sub draw_trouble
 {
 	if ($away) { $cluster->start($away); reading(sub { $cluster->wait_for_followers }); undef $away }
@@ -115,7 +116,8 @@ sub write_hba
 	return;
 }
 
-# None of it would help a cluster in which nobody gets in.
+# Check that every member accepts clients and could restart, and that a rejected change has altered no file.  Returns a
+# description of the first problem.
 sub problem
 {
 	my ($sql, $before, $done) = @_;
@@ -149,7 +151,7 @@ note(join "\n", @log);
 cmp_ok($taken, '>', 0, "some of them were taken: $taken");
 cmp_ok($refused, '>', 0, "... and some refused: $refused");
 
-# Every host loses its power with all that was set.
+# Kill all servers, and check that they start with the accumulated settings.
 if (!$failure)
 {
 	$cluster->kill_all($_) for $cluster->nodes, @late;

@@ -1,4 +1,4 @@
-# A late member gets its WAL wherever the leader, another member or the archive has it.
+# Test that a delayed standby obtains its WAL from the leader, from another member or from the archive.
 
 use QuorumTest;
 use QuorumArchive;
@@ -12,7 +12,7 @@ $late->start;
 $cluster->leader->safe_psql('postgres', "SELECT quorum.add_member('n4', '127.0.0.1:$late->{quorum_port}', kind => 'learner')");
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 
-# It has what the leader has written up to now.
+# Commit a row, and check that the delayed standby receives all WAL up to it.
 sub has_it_all
 {
 	my ($when) = @_;
@@ -25,7 +25,7 @@ sub has_it_all
 	  || diag($cluster->ask($late, 'SELECT reason FROM quorum.status'));
 }
 
-# A small write, a new segment, and checkpoints that remove the old ones.
+# Simulate an idle hour: a small write, a WAL switch, and checkpoints that remove the old segments.
 sub quiet_hour
 {
 	my $leader = $cluster->leader;
@@ -43,7 +43,7 @@ sub quiet_hour
 
 has_it_all('it has the WAL of its leader');
 
-# A standby that kept the old command would archive into the old archive one day.
+# quorum.check() must report a standby with a different archive_command, which it would use after a promotion.
 my ($standby) = $cluster->followers;
 my $differs = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'the archive command of this server differs%'};
 for my $command ([ q{SET archive_command = 'false'}, 1 ], [ 'RESET archive_command', 0 ])
@@ -60,9 +60,9 @@ for my $round (1 .. 3)
 	$cluster->wait_for_followers($cluster->nodes);
 }
 
-# ---- away while members remove WAL ----------------------------------------------------------------------
+# ---- the delayed standby is down while members remove its WAL ------------------------------------
 
-# These members keep none for it any more, and write some.
+# Stop the delayed standby until the given members have invalidated its slot, and start it again.  Returns its log size.
 sub removed_by
 {
 	my (@nodes) = @_;
@@ -88,7 +88,7 @@ my $offset = removed_by($leader);
 has_it_all('it gets WAL from other members that the leader has removed');
 like($cluster->log_since($late, $offset), qr/fetched WAL segment "\w+" from n\d because this delayed standby needs it/, '... as its log says');
 
-# ---- what it says about itself, and about a time that it does not know ----------------------------------------
+# ---- status and "undo --list", with and without recent WAL ---------------------------------------
 
 sub command
 {
@@ -109,7 +109,7 @@ like($cluster->ask($cluster->leader, q{SELECT string_agg(concat_ws(' ', name, la
 }
 like(command('undo', '--list'), qr/^nothing was .* between \S+ \S+ and \S+ \S+ \(threshold: 1000 rows\)\n0$/, 'nothing was dropped, between two moments');
 
-# The leader refuses its stream, and it does not see the end of a table.
+# Set quorum.conninfo on the delayed standby.  The test uses this to break its stream, so that it misses a DROP TABLE.
 sub connects_with
 {
 	my ($conninfo) = @_;
@@ -132,9 +132,9 @@ connects_with($cluster->conninfo);
 $cluster->wait_until('the accident is in the list', sub { ($said = command('undo', '--list')) =~ /^ \S+ \S+ +\d+ +drop .*\nno other changes .*\n0$/m });
 pass('when it has the WAL the accident is in the list');
 
-# ---- what stands still ------------------------------------------------------------------------------------
+# ---- a stalled walsender or WAL receiver ---------------------------------------------------------
 
-# A stopped process and a connection that hangs look as before, but nothing comes.
+# Suspend a process, so that the stream stays open but carries nothing.  The delayed standby must notice, and reconnect.
 sub stands_still
 {
 	my ($what, $node, $process) = @_;
