@@ -24,7 +24,7 @@ is_healthy() { on beta pg_quorum status -D "$data" | grep '^ healthy: .* 3 voter
 sql() { on "$1" su - postgres -c "psql -XAtc \"$2\""; }
 has_row() { [ "$(sql "$1" 'TABLE written')" = 1 ]; }
 
-# play [OPTION...]: the output is in $work/play.
+# play [OPTION...]: runs the playbook, and saves its output in $work/play.
 play()
 {
 	status=0
@@ -34,7 +34,7 @@ play()
 	return $status
 }
 
-# changes_only HOSTS [OPTION...]: a run succeeds, and reports changes on exactly these hosts.
+# changes_only HOSTS [OPTION...]: runs the playbook, and checks that it changes exactly these hosts.
 changes_only()
 {
 	expected=$1
@@ -44,7 +44,8 @@ changes_only()
 	[ "$changed" = "$expected" ] || fail "the run changed \"$changed\", not \"$expected\""
 }
 
-# write_secret TIME: a new secret, which is also stored in $secret, and a creation window that ends at that time.
+# write_secret TIME: generates a cluster secret, also stored in $secret, and allows cluster creation until
+# TIME.
 write_secret()
 {
 	in_project "$(test/deploy/pages/block.sh ansible.md 'cat >secret.yml' | sed "s/+1 hour/$1/")"
@@ -52,7 +53,7 @@ write_secret()
 	in_project 'ansible-vault encrypt --vault-password-file=/root/vault secret.yml' </dev/null >"$work/vault" 2>&1
 }
 
-# reinstall HOST...: a power failure, and a new disk.
+# reinstall HOST...: powers the hosts off, and boots them with a fresh system disk.
 reinstall()
 {
 	for host; do
@@ -64,7 +65,7 @@ reinstall()
 	done
 }
 
-# check_cluster: on each of $servers the unit runs the member, and starts it again after a crash.
+# check_cluster: checks that systemd runs the member on each of $servers, and restarts it after a crash.
 check_cluster()
 {
 	wait_until 60 'the cluster is healthy' is_healthy
@@ -114,7 +115,7 @@ on control env HOME=/root sh -euc "cd /sources; $(test/deploy/pages/block.sh ans
 in_project 'openssl rand -hex 16 >/root/vault'
 servers=$hosts data=/var/lib/postgresql/$release/main unit=postgresql@$release-main
 
-# The steps up to "all_lost" continue with the cluster of this one.
+# Creates the cluster that the following steps use, up to "all_lost".
 step_create()
 {
 	write_secret '+1 hour'
@@ -129,7 +130,7 @@ step_create()
 	changes_only ''
 }
 
-# set_variables: the standard input is added to the variables of all hosts.
+# set_variables: appends standard input to the Ansible variables of all hosts.
 set_variables() { in_project 'mkdir -p group_vars; touch group_vars/all.yml; cat >>group_vars/all.yml'; }
 yaml_block() { awk -v text="$1" '/^```/ { if (index(lines, text)) printf "%s", lines; lines = ""; inside = /yaml/; next } inside { lines = lines $0 "\n" }' docs/ansible.md; }
 
@@ -220,7 +221,8 @@ step_backup()
 	for host in $servers; do on "$host" systemctl stop pg_quorum-backup@incr.timer pg_quorum-backup@incr.service; done
 	wait_until 60 'a backup by hand' follow "$(leader)" 'pg_quorum-backup@full'
 
-	# "all_lost" restores the first row only.  pgBackRest compares the target with the end of a backup in whole seconds.
+	# Choose a recovery target before the second row, for the step "all_lost".  Wait for the next second
+	# first, because pgBackRest compares the target with the end of the backup in whole seconds.
 	backup_end=$(date +%s)
 	wait_until 5 'the second of the backup has passed' is_later_than "$backup_end"
 	recovery_target=$(sql alpha 'SELECT now()')

@@ -8,7 +8,7 @@ apt-get install -y --no-install-recommends systemd systemd-sysv dbus adduser sud
 apt-get install -y --download-only pgbackrest postgresql-15-hypopg
 rm -f /usr/sbin/policy-rc.d
 
-# All hosts share this system, and so one key admits the control node to each of them.
+# All hosts share this system image, so one SSH key gives the control node access to all of them.
 if [ ! -e /root/.ssh/id_ed25519 ]; then
 	ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
 	cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys

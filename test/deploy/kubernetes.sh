@@ -13,7 +13,7 @@ state=$LAB/state
 all_steps='lint from_1_4 install delete_leader delete_all rolling_update pod_down lose_claim scale keep_secret existing_secret
 	access certificate extension backup restore volumes major_upgrade lose_all_claims'
 
-# The release that the functions below examine, and the pod of its client.
+# The Helm release under test, and the name of its client pod.
 release=pg writer=writer
 export REGISTRY="${IMAGE%/*}"
 
@@ -44,7 +44,7 @@ is_healthy()
 	[ "$(ready_pods)" = "$1" ] && in_pod "$release-0" pg_quorum status --json | jq ".status == \"healthy\" and .voters == $1" | grep -x true
 }
 
-# Kubernetes deletes a claim when its pod has ended.
+# lose_claims POD...: deletes the pods' volume claims, and the pods, because a claim in use is not removed.
 lose_claims()
 {
 	for pod; do kubectl delete pvc "data-$pod" --wait=false; done
@@ -88,14 +88,16 @@ has_written_since() { [ "$(acknowledged | tail -n 1 | cut -d' ' -f1)" -gt "$1" ]
 # Prints the length and the end of the longest interval between two acknowledged rows since the given time.
 longest_pause() { acknowledged | awk -v last="$1" '$1 > last { if ($1 - last > most) { most = $1 - last; end = $1 } last = $1 } END { print most, end }'; }
 
-# figure DESCRIPTION MILLISECONDS [TARGET]
+# figure DESCRIPTION MILLISECONDS [TARGET]: prints a measurement.  With TIMING=1, fails if it misses the
+# target.
 figure()
 {
 	echo "figure: $1: $2 ms${3:+ (target: under $3 ms)}"
 	[ -z "$TIMING" ] || [ -z "${3:-}" ] || [ "$2" -lt "$3" ] || fail "$1: the target was missed"
 }
 
-# verify MEMBERS: the cluster recovers, is the original one, and has every acknowledged row.
+# verify MEMBERS: waits for that many healthy members, and checks the system identifier and all acknowledged
+# rows.
 verify()
 {
 	wait_until 400 "$1 healthy members" is_healthy "$1"
@@ -129,7 +131,7 @@ step_lint()
 schema='bootstrap.scripts.schema\.sql=SET ROLE app; CREATE TABLE written (id bigint PRIMARY KEY)'
 start_cluster() { kubectl get --raw /readyz 2>/dev/null || /sources/test/deploy/kubernetes_cluster.sh; }
 
-# Both charts run the current image.
+# Tests an upgrade from the chart of release 1.4.  Both charts use the current image.
 step_from_1_4()
 {
 	release=old writer=old-writer
@@ -218,7 +220,7 @@ step_rolling_update()
 	report_pause 1000
 }
 
-# refused COMMAND...: Helm fails because pg-0 is down, and restarts no pod.
+# refused COMMAND...: checks that the Helm command fails because pg-0 is down, and restarts no pod.
 refused()
 {
 	ids=$(pod_ids)
@@ -229,7 +231,8 @@ refused()
 
 deployed_revision() { helm history pg -o json | jq 'map(select(.status == "deployed"))[-1].revision'; }
 
-# pg-0 runs without PostgreSQL.  Meanwhile its files are copied, as in a move to another volume.
+# Tests repair mode, in which pg-0 runs without PostgreSQL.  Its files are copied, as in a move to another
+# volume.
 step_pod_down()
 {
 	since=$(now_ms) original=$(deployed_revision)
@@ -260,7 +263,8 @@ step_pod_down()
 	expect 'work_mem after the rollback' "$(sql pg-0 'SHOW work_mem')" 4MB
 }
 
-# pg-0 is the member that creates clusters, and the leader has the newest data.
+# Tests the worst case of a lost volume: pg-0 is both the leader and the only member that may create a
+# cluster.
 step_lose_claim()
 {
 	[ "$(leader)" = pg-0 ] || in_pod pg-0 pg_quorum switchover --to=pg-0
@@ -271,7 +275,7 @@ step_lose_claim()
 	report_pause
 }
 
-# scale_down FILTER...: the procedure of the manual, as the filter passes it on.
+# scale_down FILTER...: runs the manual's commands for removing members, after piping them through FILTER.
 scale_down()
 {
 	eval "$(block 'pg_quorum remove' | "$@")"
@@ -288,7 +292,8 @@ step_scale()
 	verify 5
 	scale_down grep -v 'delete pvc'
 
-	# pg-3 follows the procedure.  pg-4 starts with the volume of a removed member, and must name the remedy.
+	# Scale up again.  pg-3 gets a new volume.  pg-4 keeps that of a removed member, and must report the
+	# removal.
 	kubectl delete pvc data-pg-3
 	upgrade --set replicas=5
 	wait_until 180 'pg-4 reports that it was removed' has_logged pg-4 'removed'
@@ -319,7 +324,8 @@ step_keep_secret()
 	verify 3
 }
 
-# A second release, installed as Argo CD would do it, under a user ID that the image does not know.
+# Installs a second release with "helm template", as Argo CD does, and with a user ID that the image does not
+# know.
 step_existing_secret()
 {
 	SECRET=pg-secret follow cluster-secret=
@@ -393,7 +399,7 @@ step_extension()
 backups() { in_pod pg-0 pgbackrest info --output=json | jq -r '[.[0].backup[].type] | unique | join(" ")'; }
 has_backups() { [ "$(backups)" = "$1" ]; }
 
-# Requires the image of the step "extension".
+# Tests manual and scheduled backups.  Requires the image of the step "extension".
 step_backup()
 {
 	[ -e s3/log ] || start_object_store minio
@@ -404,7 +410,7 @@ step_backup()
 	kubectl wait --for=condition=Complete job/first-backup --timeout=300s
 	expect 'backups' "$(backups)" full
 
-	# The schedule works on any leader.
+	# Scheduled backups must still work after a switchover.
 	in_pod pg-0 pg_quorum switchover
 	upgrade --set 'backup.schedule.incr=* * * * *'
 	wait_until 240 'a scheduled backup' has_backups 'full incr'
@@ -417,7 +423,8 @@ step_backup()
 	verify 3
 }
 
-# restore_release FILTER...: the procedure of the manual, as the filter passes it on.  Writes the restored rows to a file.
+# restore_release FILTER...: runs the manual's restore commands, after piping them through FILTER.  Writes the
+# restored rows to $state/restored.
 restore_release()
 {
 	in_pod "$(leader)" pgbackrest check
@@ -435,7 +442,7 @@ restore_release()
 	release=pg
 }
 
-# Requires the step "backup".  The original cluster keeps running.
+# Restores into a second release while the original cluster keeps running.  Requires the step "backup".
 step_restore()
 {
 	in_pod pg-0 pg_quorum switchover
@@ -454,7 +461,8 @@ step_restore()
 
 claims() { kubectl get pvc -l app.kubernetes.io/instance=pg -o "jsonpath={.items[*].spec.$1}"; }
 
-# No driver resizes the volumes of the lab, so only the request is checked.
+# Tests changing the size and class of the volumes.  The lab cannot resize volumes, so only the claims are
+# checked.
 step_volumes()
 {
 	ids=$(pod_ids)
@@ -472,7 +480,8 @@ step_volumes()
 	expect 'classes of the claims' "$(claims storageClassName)" 'fast fast fast'
 }
 
-# The client moves to another release, so only "lose_all_claims" can follow.
+# Tests a major upgrade.  The client moves to another Helm release, so only "lose_all_claims" can follow this
+# step.
 step_major_upgrade()
 {
 	follow 'helm install pg17'
@@ -489,7 +498,7 @@ step_major_upgrade()
 
 window_has_ended() { [ "$(date +%s)" -gt "$(date -d "$(secret create-before pg)" +%s)" ]; }
 
-# Leaves no cluster, so it comes last.
+# Checks that no empty cluster is created after all volumes are lost.  This step must be the last one.
 step_lose_all_claims()
 {
 	wait_until 300 'the creation window ends' window_has_ended

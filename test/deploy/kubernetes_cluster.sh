@@ -10,7 +10,7 @@ set -eu
 state=$LAB/state
 server=https://10.0.0.254:6443
 
-# daemon NAME COMMAND...
+# daemon NAME COMMAND...: starts the command in the background, with its output in NAME.log.
 daemon()
 {
 	name=$1
@@ -18,7 +18,7 @@ daemon()
 	setsid "$@" >"$LAB/logs/$name.log" 2>&1 </dev/null &
 }
 
-# One certificate is both the authority and that of the API server.  All components share one token.
+# Creates a self-signed certificate for the API server, and one token that all components share.
 make_credentials()
 {
 	openssl req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=lab -addext subjectAltName=IP:10.0.0.254 \
@@ -31,7 +31,8 @@ make_credentials()
 	kubectl config use-context lab
 }
 
-# make_volumes CLASS COUNT IS_DEFAULT: a released volume is never bound again, so a new claim always gets an empty one.
+# make_volumes CLASS COUNT IS_DEFAULT: creates a storage class and its volumes.  Volumes are never reused, so
+# each new claim gets an empty one.
 make_volumes()
 {
 	kubectl create -f - <<-END
@@ -85,7 +86,8 @@ start_control_plane()
 	make_volumes fast 20 false
 }
 
-# The image store of containerd is outside $state, so that the next run imports only the layers that have changed.
+# Writes a node's configuration.  The image store is outside $state, so that later runs import only changed
+# layers.
 configure_node()
 {
 	mkdir -p "$node/cni" "$node/kubelet" "$node/logs" "$LAB/containerd/$1"
@@ -130,7 +132,7 @@ configure_node()
 	END
 }
 
-# Process 1 of a node.
+# Runs as PID 1 of a node: sets up its mounts, and starts containerd, kubelet and kube-proxy.
 init_node()
 {
 	mount -t proc proc /proc
@@ -144,7 +146,8 @@ init_node()
 	mount -t tmpfs tmpfs /var/log/containers
 	touch /etc/machine-id
 	mount --bind "$node/machine-id" /etc/machine-id
-	# kubelet would change these kernel settings, which are global.  It reads plain files instead.
+	# kubelet would change these machine-wide kernel settings.  Cover them with files that have the values it
+	# expects.
 	for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
 		kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
 		file=$(mktemp -p /run)
@@ -164,7 +167,7 @@ init_node()
 		touch "$stamp"
 	done
 	daemon "kubelet$1" kubelet --config "$node/kubelet.yaml" --kubeconfig "$KUBECONFIG" --node-ip "10.0.0.$((100 + $1))"
-	# The size of the connection tracking table is global, too: 0 leaves it alone.
+	# --conntrack-max-per-core=0 keeps kube-proxy from resizing the machine-wide connection tracking table.
 	daemon "proxy$1" kube-proxy --kubeconfig "$KUBECONFIG" --cluster-cidr=10.244.0.0/16 --conntrack-max-per-core=0 --oom-score-adj=0
 	exec catatonit -P
 }

@@ -1,6 +1,7 @@
 #!/bin/sh
 # lab.sh
-#	An isolated Debian system with podman and Kubernetes, for the tests of the container image and the Helm chart.
+#	Manages the "lab", an isolated Debian system with podman and Kubernetes, in which the container image and
+#	the Helm chart are tested.
 #
 # usage, as root: [LAB=directory] lab.sh ACTION
 #   test SCRIPT [STEP...]   install, image, start, run the script of this directory, stop; KEEP=1 leaves the lab running
@@ -59,7 +60,7 @@ enter_root()
 # Runs a command in the lab's file system, with the network of the machine.
 online() { unshare --mount --uts --ipc --pid --fork --kill-child --propagation private "$0" _online "$@"; }
 
-# install_base SUITE: the result of debootstrap stands in for the image debian:SUITE-slim.
+# install_base SUITE: runs debootstrap to create a substitute for the image debian:SUITE-slim.
 install_base()
 {
 	suite=$1
@@ -99,7 +100,8 @@ install_missing()
 	fi
 }
 
-# For the commands of the manual, in the lab.  podman uses the same image store; the nodes of Kubernetes import the archives.
+# Emulates the manual's "docker build" and "docker push" with buildah.  podman shares buildah's image store,
+# and a push writes an archive that the Kubernetes nodes import.
 docker()
 {
 	if [ "$1" = build ]; then
@@ -163,7 +165,7 @@ start()
 	wait_until 30 'the lab starts' process_1
 }
 
-# Process 1 of the lab.
+# Runs as PID 1 of the lab: sets up its file systems and network, and then reaps orphaned processes.
 init()
 {
 	enter_root

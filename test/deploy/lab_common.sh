@@ -35,7 +35,7 @@ run_steps()
 	echo "1..$#"
 	for step; do
 		began=$(date +%s) log=$LAB/logs/${0##*/}.$step.log
-		# In a condition, the shell would ignore "set -e" within the step.
+		# Do not run the step inside "if" or "||", where the shell would ignore "set -e".
 		set +e
 		(set -e; "step_$step") >"$log" 2>&1
 		status=$?
@@ -50,7 +50,7 @@ run_steps()
 	done
 }
 
-# child_of PIDFILE: prints the ID of the process that the unshare in the file has started.
+# child_of PIDFILE: prints the PID of the first child of the process in the file.
 child_of()
 {
 	pid=$(cat "$1") && children=$(cat "/proc/$pid/task/$pid/children") && [ -n "$children" ] && echo "${children%% *}"
@@ -78,7 +78,8 @@ make_cgroups()
 # join_cgroups FILE: moves this shell into the groups that make_cgroups has printed.
 join_cgroups() { while read -r group; do echo $$ >"$group/cgroup.procs"; done <"$1"; }
 
-# mount_cgroups ROOT: in a new cgroup namespace, each mount shows only the current group and its descendants.
+# mount_cgroups ROOT: mounts all cgroup hierarchies.  In a new cgroup namespace, they show only the current
+# subtree.
 mount_cgroups()
 {
 	top=$1/sys/fs/cgroup
@@ -94,7 +95,8 @@ mount_cgroups()
 	done </proc/self/cgroup
 }
 
-# protect_sysctls ROOT: only /proc/sys/net, which belongs to the network namespace, stays writable.
+# protect_sysctls ROOT: makes /proc/sys read-only, except for /proc/sys/net, which is private to the network
+# namespace.
 protect_sysctls()
 {
 	mount --bind "$1/proc/sys/net" "$1/proc/sys/net"

@@ -10,7 +10,8 @@ state=$LAB/state
 project=$state/control/container
 all_steps='commands conventions failed_script witness first_write lose_volume recreate lose_two_volumes lose_all_volumes'
 
-# The lab has no systemd.  podman's default limits require CAP_SYS_RESOURCE, which root may lack in a sandbox.
+# Configures podman to run without systemd, and starts its API service.  The default ulimits would require
+# CAP_SYS_RESOURCE, which root may lack in a sandbox.
 configure_podman()
 {
 	cat >/etc/containers/containers.conf <<-END
@@ -34,7 +35,8 @@ show_state()
 	for container in $(podman ps --all --format '{{.Names}}'); do echo "== $container"; podman logs --tail 15 "$container"; done
 }
 
-# For the commands of the manual.  Without systemd, podman does not schedule the health checks that Compose can wait for.
+# Runs the manual's docker commands with podman.  Also triggers the health checks that Compose waits for,
+# because podman does not schedule them without systemd.
 docker()
 {
 	[ "$1" = compose ] || { podman "$@"; return; }
@@ -64,7 +66,8 @@ member()
 		--env PG_QUORUM_MEMBERS="$members" --env PG_QUORUM_SECRET_FILE=/secret --env PG_QUORUM_CREATE_BEFORE=2100-01-01 "$@"
 }
 
-# refused MESSAGE [OPTION...] IMAGE [ARGUMENT...]: the entry point rejects its input.
+# refused MESSAGE [OPTION...] IMAGE [ARGUMENT...]: checks that the entry point fails with the message and exit
+# code 4.
 refused()
 {
 	message=$1 status=0
@@ -92,7 +95,8 @@ step_commands()
 	echo "figure: size of the image: $(($(podman image inspect --format '{{.Size}}' $IMAGE) / 1000000)) MB"
 }
 
-# The variables and scripts of the postgres image.  One member has an unknown user ID, the other is started as root.
+# Tests compatibility with the environment variables and init scripts of the official postgres image.  One
+# member runs with an unknown user ID, and the other is started as root.
 step_conventions()
 {
 	rm -rf "$state/owned-by-root"
@@ -127,7 +131,7 @@ step_conventions()
 	podman rm --volumes one two
 }
 
-# A cluster whose script has failed must never accept clients.  The next start begins again.
+# Checks that a failed init script stops the container, and that the next start initializes it from scratch.
 step_failed_script()
 {
 	mkdir -p "$state/failing"
@@ -172,7 +176,7 @@ write_rows()
 		psql -XAtq postgresql://app@db/app -c 'INSERT INTO written DEFAULT VALUES RETURNING id' >>"$state/compose-rows"
 }
 
-# The cluster recovers, is the original one, and has every acknowledged row.
+# Waits until the cluster is healthy, and checks its system identifier and all acknowledged rows.
 verify()
 {
 	wait_until 300 'three healthy members' is_healthy
@@ -200,7 +204,7 @@ step_first_write()
 	podman exec "$(container pg-1)" pg_quorum check
 }
 
-# pg-0 may still create a cluster, because the hour has not passed.  It must join instead.
+# Checks that pg-0 rejoins after losing its volume, although it is still allowed to create a new cluster.
 step_lose_volume()
 {
 	[ "$(status | jq -r .leader)" = pg-0 ] || podman exec "$(container pg-0)" pg_quorum switchover --to=pg-0
@@ -217,7 +221,7 @@ step_recreate()
 	verify
 }
 
-# The empty members wait until an operator forces the remaining one to lead.
+# Checks that two members that have lost their volumes wait until an operator forces the third to lead.
 step_lose_two_volumes()
 {
 	[ "$(status | jq -r .leader)" = pg-2 ] || podman exec "$(container pg-0)" pg_quorum switchover --to=pg-2
@@ -229,7 +233,7 @@ step_lose_two_volumes()
 	verify
 }
 
-# Leaves no cluster, so it comes last.
+# Checks that no empty cluster is created after all volumes are lost.  This step must be the last one.
 step_lose_all_volumes()
 {
 	compose down --volumes

@@ -1,6 +1,7 @@
 #!/bin/sh
 # services.sh
-#	What a user brings along: a certificate authority and an object store.  To be sourced.
+#	External services for the deployment tests: a certificate authority and an S3 object store.  To be
+#	sourced.
 
 # issue_certificate NAME SUBJECT_ALT_NAMES: writes NAME.crt and NAME.key, and ca.crt if it is missing, to the current directory.
 issue_certificate()
@@ -12,7 +13,8 @@ issue_certificate()
 		-keyout "$file.key" -out "$file.crt"
 }
 
-# presents_certificate ADDRESS FILE: the PostgreSQL server at the address presents the certificate in the file.
+# presents_certificate ADDRESS FILE: succeeds if the PostgreSQL server at the address presents this
+# certificate.
 presents_certificate()
 {
 	[ "$(openssl s_client -starttls postgres -connect "$1:5432" </dev/null | openssl x509 -noout -serial)" = "$(openssl x509 -in "$2" -noout -serial)" ]
@@ -21,7 +23,7 @@ presents_certificate()
 # The variables of the manual's pgbackrest.conf.
 export S3_ENDPOINT=10.0.0.254:9000 S3_REGION=us-east-1 S3_BUCKET=backups S3_KEY=tester S3_SECRET=only-for-this-test
 
-# start_object_store PROGRAM: runs MinIO on an address that this network namespace must have, with its files in s3.
+# start_object_store PROGRAM: starts MinIO with its files in ./s3.  $S3_ENDPOINT must be a local address.
 start_object_store()
 {
 	mkdir -p "s3/data/$S3_BUCKET"

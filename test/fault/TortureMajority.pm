@@ -1,10 +1,10 @@
 # TortureMajority.pm
-#	  The promise to those who want to write: a majority that lives, serves.
+#	  Availability check for torture.pl: a healthy majority must accept writes within a time limit.
 #
-# As soon as a majority of the voters runs, is well and reaches each other for bound(), a write has
-# been acknowledged, whatever happened before and whatever happens to the others.  Looked at all the
-# time of a run, by two writers that try every host (test/drill/writer.c).  The simulator's rule is
-# test/sim/majority.c.  A part of TortureNemesis.pm, whose methods it uses.
+# Once a majority of the voters has been healthy and connected for bound() seconds, a write must have been
+# acknowledged, regardless of earlier faults and of faults on other members.  Two writers
+# (test/drill/writer.c) try all hosts throughout the run.  test/sim/majority.c is the simulator's equivalent.
+# This module is a part of TortureNemesis.pm, and uses its methods.
 package TortureMajority;
 
 use strict;
@@ -14,23 +14,23 @@ use Time::HiRes qw(time);
 use QuorumNodes;
 
 my $lease = 2;            # seconds; as in TortureNemesis.pm
-my $look_every = 0.1;     # seconds
-my $syncs = 20;           # fsyncs one after the other in an election and a promotion
-my $copied = 20;          # megabytes a second, when a node is rewound or cloned beside all the others
-my $boots = 3;            # seconds, the same
-my $half = 15;            # seconds: heartbeats of a leader pass, and its WAL does not (G2)
-my $ways = 10;            # seconds until members have found another way to each other
-my $size_every = 3;       # seconds
-my $forbids = qr/^(fsync|full_page_writes)$/;    # settings with which a server takes no part
+my $look_every = 0.1;     # seconds between availability checks
+my $syncs = 20;           # sequential fsyncs in an election and a promotion
+my $copied = 20;          # assumed speed of a rewind or clone, in MB/s
+my $boots = 3;            # seconds allowed for a server start
+my $half = 15;            # seconds to replace a leader that sends heartbeats but no WAL (G2)
+my $ways = 10;            # seconds for members to reconnect over a different network path
+my $size_every = 3;       # seconds between measurements of the data size
+my $forbids = qr/^(fsync|full_page_writes)$/;    # a server with these turned off counts as faulty
 
-# How long a majority may need, in seconds.
+# Return the longest permitted outage in seconds.
 #
-# One lease until the leader is given up, and a second for the election, the promotion and the
-# messages, with $syncs times what an fsync of the run's disks takes, and what the writer waits for
-# an answer.  A leader that speaks although it cannot serve is given up after four leases at the
-# latest (G2, G4), and one whose WAL does not get through after $half seconds.  Who was started or thawed within the outage, or shortly before, boots and is rewound,
-# and when that is interrupted, cloned: copy is what it takes to copy all data and start.  With a
-# witness two more leases, until somebody is left out (Y4).
+# Detecting the leader's failure takes one lease.  It takes four if the faulty leader still sends heartbeats
+# ("speaks"; G2, G4), and $half seconds if only its WAL is blocked ("half").  The limit adds:
+# - one second and $syncs fsyncs for the election and the promotion;
+# - the writer's response timeout ("patience");
+# - a lease, a rewind and a clone if a member has only just recovered ("fresh"), each taking "copy" seconds;
+# - with a witness, two leases to remove a member from the sync set (Y4).
 sub bound
 {
 	my (%run) = @_;
@@ -38,10 +38,13 @@ sub bound
 	  + ($run{witness} ? 2 * $lease : 0);
 }
 
-# What is missing at this moment, or nothing: { waited, bound, group }.  run: now; wrote: instant of the last acknowledged
-# write; hosts: of each its name, number, hurt: instant at which something was last wrong with it, speaks:
-# its worker runs, data: true unless it is a witness, behind: it may lack what was acknowledged;
-# cut: { "number number" => instant }; fsync, patience, copy: see bound().
+# Return { waited, bound, group } for the majority that has been healthy longest, or nothing if none can serve.
+# "waited" is how long that group has been healthy without a write.  The arguments are:
+#   now, wrote  the current time, and the time of the last acknowledged write
+#   hosts       for each: name, number, hurt (time of its last fault), speaks (its worker runs),
+#               data (it is not a witness), behind (it may lack acknowledged commits)
+#   cut         { "number number" => time at which that link was last broken }
+#   fsync, patience, copy: see bound()
 sub outage
 {
 	my (%run) = @_;
@@ -68,7 +71,7 @@ sub outage
 	return { waited => $run{now} - $from, bound => $bound, group => [ map { $hosts[$_]{name} } @{ $best->{group} } ] };
 }
 
-# With a witness one that has the data is enough, if it was not left out.
+# Return true if the group has all commits.  With a witness, one data node is enough if it is in the sync set.
 sub can_serve
 {
 	my ($hosts, @group) = @_;
@@ -77,9 +80,10 @@ sub can_serve
 	return $data == @$hosts || @with == $data || grep { !$_->{behind} } @with;
 }
 
-# ---- what is seen -----------------------------------------------------------------------------
+# ---- Observing the cluster --------------------------------------------------------------------
 
-# files: of the writers; disks: fsync and patience of bound().
+# Start the availability check.  $files lists the writers' output files; %disks has fsync and patience for
+# bound().
 sub watch_writes
 {
 	my ($self, $files, %disks) = @_;
@@ -89,14 +93,14 @@ sub watch_writes
 
 sub stop_watching { my ($self) = @_; delete @$self{qw(writes awaited)}; return }
 
-# The longest wait for each bound there was.
+# Return a summary of the longest outage that was observed under each time limit.
 sub waits
 {
 	my ($self) = @_;
 	return join(', ', map { sprintf '%.1f s of %.1f s', $self->{longest}{$_}, $_ } sort { $a <=> $b } keys %{ $self->{longest} // {} }) || 'nobody looked';
 }
 
-# Something was done to this node that cannot be seen, or goes on for so many seconds.
+# Mark the node as faulty now, and optionally for the next $seconds.
 sub hurt
 {
 	my ($self, $node, $seconds) = @_;
@@ -104,10 +108,10 @@ sub hurt
 	return;
 }
 
-# This node can be heard, and does not get WAL through.
+# Record that the node's heartbeats arrive, but its WAL is blocked.
 sub half_connected { my ($self, $node) = @_; $self->{half}{ $node->{name} } = time(); return }
 
-# All connections may have to be made again.
+# Treat all links as broken for $ways seconds, because the members may have to reconnect.
 sub change_ways
 {
 	my ($self) = @_;
@@ -132,7 +136,7 @@ sub read_writes
 	return;
 }
 
-# Seconds until a node has all data of another one, and has started.
+# Update the estimated time for cloning and starting a node, from the size of the largest data directory.
 sub look_at_size
 {
 	my ($self) = @_;
@@ -144,7 +148,8 @@ sub look_at_size
 	return;
 }
 
-# Of each node: does a process of it stand still?  worker: that one.
+# Find frozen processes.  Returns { node name => { any, worker } }; "worker" is set for a process of
+# pg_quorum.
 sub stopped
 {
 	my ($self) = @_;
@@ -179,7 +184,7 @@ sub is_ill
 	  || ($self->{filled} && $host == $self->{small}) || grep { /$forbids/ } keys %{ $self->{altered}{$name} // {} };
 }
 
-# Called all the time.  Whoever waits for longer than it may is written down once.
+# Check availability, and report each outage that exceeds its limit once.  Call this continually.
 sub look_at_majority
 {
 	my ($self) = @_;
@@ -230,7 +235,8 @@ sub note_outage
 	return;
 }
 
-# A data node to which something happened may have been left out, until its leader says that it was not.
+# Assume that a data node may lack commits after any fault, until the leader reports that it is in the sync
+# set.
 sub look_who_is_behind
 {
 	my ($self, $hosts) = @_;
@@ -244,7 +250,7 @@ sub look_who_is_behind
 	return;
 }
 
-# A server that was away when a setting was to be reset is asked again.
+# Retry resetting the altered settings of a node that was down during the previous attempt.
 sub reset_when_well
 {
 	my ($self, $node) = @_;
@@ -256,10 +262,10 @@ sub reset_when_well
 	return;
 }
 
-# ---- the pace of the others ---------------------------------------------------------------------
+# ---- Pausing fault injection --------------------------------------------------------------------
 
-# Half of the faults are the last ones until somebody has written since: what is under way ends, and
-# nothing new begins.
+# Return true while no new fault may be injected.  After half of the faults, injection pauses until writes
+# resume, so that the recovery time can be checked.
 sub waits_for_writes
 {
 	my ($self) = @_;

@@ -1,21 +1,20 @@
 #!/usr/bin/perl
 # archive_random.pl
-#	  Draws histories of a cluster that archives, and restores each from a base backup: to the latest
-#	  state and to three random moments.
+#	  Inject random faults into a cluster that archives WAL, and verify point-in-time recovery to three random
+#	  times and to the end of the archive.
 #
-# A draw: a base backup of any member, then leaders and followers are killed, frozen, cut off or
-# replaced, while a client writes and the archive may take nothing.  Then the archive catches up.  A
-# restore to a moment must have every row that was acknowledged by then, and none that was sent later; one
-# to the latest state what was acknowledged, and nothing that the cluster does not have at the end.
+# Each round ("draw") takes a base backup of a random member.  It then kills, freezes or partitions members,
+# or switches over, while a client writes and archiving may fail.  Finally the archive catches up.  A recovery
+# to a point in time must contain every row acknowledged before it, and none sent after it.  A complete
+# recovery must contain all acknowledged rows, and none that the cluster lacks.
 #
-# One cluster lives through all draws.  A process of its own restores each, from the archive as it was
-# then, while the next faults go on: the cluster mostly waits, recovery computes.  It goes from one moment to
-# the next one in the same directory.
+# All rounds use the same cluster.  A child process restores each backup from a snapshot of the archive while
+# the next round runs.  It visits the recovery targets in ascending order, in one data directory.
 #
-# Every draw comes from its seed, which is printed; what happens at which instruction does not.
+# The printed seed determines the faults of a round, but not their exact timing.
 #
 # usage: archive_random.pl --bindir DIR --writer FILE [--draws N] [--seed N]
-# exit status: 0 every restore was right, 1 one was not.
+# exit status: 0 if every restore is correct, otherwise 1.
 use strict;
 use warnings;
 use FindBin ();
@@ -46,7 +45,7 @@ $SIG{$_} = sub { print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
 my ($archive, $shut) = ("$workspace/archive", "$workspace/shut");
 my $parent = getppid();
 
-# It refuses a file that it has with other contents, as PostgreSQL's manual asks for.
+# The archive command refuses to overwrite a file with different contents, as PostgreSQL's manual recommends.
 mkdir $archive or die "$archive: $!\n";
 QuorumNodes::write_file("$workspace/archive.sh", '>', <<"EOS");
 test ! -e $shut || exit 1
@@ -69,8 +68,8 @@ my ($writer_pid, $writer_input, $writer_output);
 my $next_id = 1;
 my $unfinished = '';
 my $last_event = 0;
-my %sent_after;           # id => milliseconds since 1970; not sent before
-my %acked_at;             # id => milliseconds since 1970
+my %sent_after;           # row ID => earliest possible send time, in Unix milliseconds
+my %acked_at;             # row ID => time of the acknowledgement, in Unix milliseconds
 
 sub start_writer
 {
@@ -126,12 +125,12 @@ sub stop_writer
 	return;
 }
 
-# How long each part of a draw took, as one line at its end.
+# The name and start time of each phase of the current round, for the timing summary.
 my @phases;
 sub phase { push @phases, [ $_[0], time() ]; return }
 sub phases { return join ', ', map { sprintf '%s %.1f s', $phases[$_][0], $phases[ $_ + 1 ][1] - $phases[$_][1] } 0 .. $#phases - 1 }
 
-# ---- one history ---------------------------------------------------------------------------
+# ---- Fault injection -----------------------------------------------------------------------
 
 sub idle { watch_writer(); sleep 0.02 }
 
@@ -142,7 +141,7 @@ sub wait_some
 	return;
 }
 
-# Who leads, and serves.
+# Wait until a leader accepts writes, and return it.
 sub leader
 {
 	my $leader;
@@ -186,7 +185,7 @@ sub bring_back
 	return;
 }
 
-# Writes some WAL and ends segments, as far as somebody leads.
+# Generate $count WAL segments on the leader, and request restartpoints on the standbys.  Errors are ignored.
 sub fill
 {
 	my ($count) = @_;
@@ -196,7 +195,7 @@ sub fill
 	return;
 }
 
-# One or two faults at a time; a cluster that has lost two members waits for one of them.
+# Inject one or two random faults, which may overlap, and then bring all members back.
 sub play
 {
 	my @story;
@@ -221,7 +220,7 @@ sub play
 	return;
 }
 
-# Everything up to now is in the archive, and a commit behind it.
+# Let archiving succeed again, and wait until the archive has all WAL from segment $from up to a new commit.
 sub archive_catches_up
 {
 	my ($from) = @_;
@@ -240,14 +239,14 @@ sub archive_catches_up
 		}
 		return 1 if -e "$archive/$last" && is_whole($from, $last);
 		return 0 if time() < $woken + 1;
-		$cluster->psql($leader, 'SELECT pg_switch_wal()');    # an archiver that has failed waits for work
+		$cluster->psql($leader, 'SELECT pg_switch_wal()');    # wake the archiver, which sleeps after failures
 		$woken = time();
 		return 0;
 	}, sub { idle() for 1 .. 5 });
 	return;
 }
 
-# The archiver of a server that has stood still may be writing another one.
+# Snapshot the archive with hard links.  Skip temporary files, which an archiver may still be writing.
 sub link_whole_files
 {
 	my ($from, $to) = @_;
@@ -260,7 +259,7 @@ sub link_whole_files
 	return;
 }
 
-# Every segment from there on, and every history.
+# Return true if the archive has all segments from $from to $last, and all timeline history files.
 sub is_whole
 {
 	my ($from, $last) = @_;
@@ -279,7 +278,8 @@ sub when
 	return sprintf '%04d-%02d-%02d %02d:%02d:%02d.%03d+00', 1900 + $time[5], 1 + $time[4], @time[ 3, 2, 1, 0 ], $ms % 1000;
 }
 
-# What is there at that moment, or at the end: a plain server, restored by the book.
+# Recover the backup without pg_quorum to the target time, or completely if there is none.  Returns the row
+# IDs.
 sub rows_at
 {
 	my ($copy, $target) = @_;
@@ -319,13 +319,14 @@ sub complaint
 	  scalar @missing, @missing ? ' (' . min(@missing) . ' to ' . max(@missing) . ')' : '', scalar @extra, @extra ? ' (' . min(@extra) . ' to ' . max(@extra) . ')' : '';
 }
 
-# Leaves what it has found in a file, and the rows of the latest state in another one.
+# In a child process, check all recovery targets and exit.  Writes problems to DIR.checked, and the rows of
+# the complete recovery to DIR.rows.
 sub check_restores
 {
 	my ($copy, $end, @moments) = @_;
 	my @complaints;
 
-	chdir $workspace;    # whoever cleans up finds this process
+	chdir $workspace;    # the cleanup finds processes by their working directory
 	close $writer_input;
 	$SIG{$_} = 'DEFAULT' for qw(INT TERM HUP);
 	my $fine = eval {
@@ -344,11 +345,11 @@ sub check_restores
 	POSIX::_exit(0);
 }
 
-# ---- draws ---------------------------------------------------------------------------------
+# ---- Rounds --------------------------------------------------------------------------------
 
 my @restoring;
 
-# Until no more than so many are left; dies when one was wrong.
+# Wait until at most $left restores are still running.  Dies if a restore was incorrect.
 sub wait_for_restores
 {
 	my ($left) = @_;
@@ -366,7 +367,8 @@ sub wait_for_restores
 	return;
 }
 
-# Of any member: one that restarts in place, or is promoted meanwhile, gives none.
+# Take a base backup of a random member, retrying if a restart or promotion interrupts it.  Returns the member
+# and the first WAL segment of the backup.
 sub backup
 {
 	my ($dir) = @_;
@@ -402,7 +404,7 @@ sub draw
 	my @moments = map { int $begin + rand $end - $begin } 1 .. $moments;
 	phase('archive');
 
-	# The process that checks the restores knows only the rows that were read before it began.
+	# Read the writer's output beyond $end before forking, because the child sees no later acknowledgements.
 	$cluster->wait_for(60, 'a row behind the last moment', sub { $last_event > $end }, \&idle);
 	archive_catches_up($wal);
 	link_whole_files($archive, $copy->{archive});
@@ -415,7 +417,7 @@ sub draw
 	return;
 }
 
-# Nobody has anything that the cluster does not have, and the cluster has what it acknowledged.
+# Check that the cluster has every acknowledged row, and every row that any complete recovery has produced.
 sub compare_with_cluster
 {
 	$cluster->wait_for(60, 'every member streams', sub { $cluster->all_stream(leader()) }, \&idle);

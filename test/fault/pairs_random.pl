@@ -1,15 +1,17 @@
 #!/usr/bin/perl
 # pairs_random.pl
-#	  Draws pairs of lasting faults, runs each on real servers, and compares the outcome with an oracle.
+#	  Run random pairs of permanent faults on real servers, and check that commits resume whenever some member
+#	  could serve.
 #
-# Each draw runs in a process and a network of its own, several at a time.  PairList.pm has the names
-# of the pairs, PairFaults.pm the faults, PairOracle.pm the rules, and PairDraw.pm the steps of a draw.
+# Each pair ("draw") runs in its own process and network namespaces, several at a time.  PairList.pm generates
+# the pairs, PairFaults.pm injects the faults, PairOracle.pm computes the expected result, and PairDraw.pm
+# runs one pair.
 #
 # Members of the last release follow older rules.  If a cluster of both releases stalls, the pair is
 # therefore repeated with that release on all members, and passes only if that cluster stalls too.
 #
 # usage: pairs_random.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]
-# exit status: 0 all draws agree with the oracle, 1 one does not.
+# exit status: 0 if all results are as expected, otherwise 1.
 use strict;
 use warnings;
 use FindBin ();
@@ -37,9 +39,9 @@ $SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
 my ($shared, $draw, %running);
 my $main_pid = $$;
 
-# ---- one draw -------------------------------------------------------------------------------
+# ---- Running one pair -----------------------------------------------------------------------
 
-# Prints the workspace, the result and its explanation.
+# Run one pair, and print its workspace, result and explanation for the parent process.
 sub run_one
 {
 	my ($pair) = @_;
@@ -60,10 +62,11 @@ sub run_one
 
 sub disagrees { my ($result) = @_; return $result =~ /^[A-Z]+$/ }
 
-# ---- all draws ------------------------------------------------------------------------------
+# ---- Running all pairs ----------------------------------------------------------------------
 
-# Make a directory with a template data directory, and with a copy of PostgreSQL for the last release
-# if that is given.  A child does it, because this process must remain root.
+# Create the directory that all pairs share: a template data directory and, if $released is given, an
+# installation with the previous pg_quorum release.  A child does the work, because this process must remain
+# root.
 sub prepare_shared
 {
 	my ($released) = @_;
@@ -82,7 +85,7 @@ sub prepare_shared
 	return;
 }
 
-# PostgreSQL finds its files relative to the program that runs.
+# Copy the PostgreSQL installation, which is relocatable, and install the previous pg_quorum release into it.
 sub install_released
 {
 	my ($workspace, $copy) = @_;
@@ -107,7 +110,7 @@ sub start
 	return;
 }
 
-# Wait for the next draw that ends, and return it.
+# Wait until a running job ends, and return it with its result.
 sub finish_next
 {
 	my ($ready) = IO::Select->new(map { $_->{output} } values %running)->can_read or return;
@@ -120,7 +123,8 @@ sub finish_next
 	return $job;
 }
 
-# Return the same pair with the last release on all members, if this is a stall of a mixed cluster.
+# If a mixed-version cluster has stalled, return a job that repeats the pair with the previous release on all
+# members.
 sub control_for
 {
 	my ($job) = @_;

@@ -1,11 +1,11 @@
 #!/usr/bin/perl
 # typed_by_root.pl
-#	  "sudo pg_quorum init" and "join" where systemd runs the servers: one command each, which goes on
-#	  as the owner of the server, and restarts and starts its unit with the rights of root.
+#	  Test "sudo pg_quorum init" and "join" with servers that systemd manages.  Each command must continue as
+#	  the server's owner, but start or restart the unit as root.
 #
-# There is no systemd here: a program named systemctl answers for it.  Like the real one it returns
-# when the unit is up, starts none that is, tells which process it knows, and lets only root change
-# something.  It wants root, and has mounts of its own for the places where Debian and systemd look.
+# A mock systemctl replaces systemd.  Like the real one, it waits until the unit is up, ignores the start of a
+# running unit, reports the main PID, and accepts changes only from root.  The test needs root, and mounts
+# private file systems over the directories that Debian and systemd use.
 #
 # usage: unshare --mount --propagation private typed_by_root.pl BINDIR
 use strict;
@@ -33,7 +33,7 @@ my %port;
 mkdir "$base/$_" for qw(bin home sockets);
 chown $uid, $gid, $base, "$base/sockets";
 chmod 0755, $base;
-chmod 0700, "$base/home";    # of root, as /root is
+chmod 0700, "$base/home";    # root's private home directory, like /root
 delete @ENV{ grep { /^(PG|SUDO)/ } keys %ENV };
 @ENV{qw(PATH LC_ALL)} = ("$base/bin:$bindir:$ENV{PATH}", 'C');
 
@@ -78,7 +78,7 @@ END
 	$? = $status;
 }
 
-# As pg_createcluster makes it.
+# Create a server with its configuration in /etc/postgresql, as pg_createcluster does.
 sub create
 {
 	my ($name) = @_;
@@ -92,7 +92,7 @@ sub create
 	return;
 }
 
-# In the home of root, where nobody else may look.
+# Run a command in root's private home directory.  Returns its exit code and output.
 sub typed
 {
 	my (@command) = @_;
@@ -140,7 +140,7 @@ is(of("$base/two/pgsql_tmp.quorum/secret"), "$owner 0600", '... and its files be
 like($text, qr/2 voters/, 'both are members');
 is(of("/etc/systemd/system/postgresql\@$major-$_.service.d/10-pg_quorum.conf"), 'root 0644', "systemd restarts $_ after a crash") for qw(one two);
 
-# Root's own files keep working, although the command continues as the owner.
+# The command must be able to use root's private files, although it continues as the server's owner.
 my @one = ('-D', "$base/one");
 typed('pg_quorum', 'psql', @one, '-c', "CREATE ROLE app SUPERUSER LOGIN PASSWORD 'of root'");
 QuorumNodes::write_file("/etc/postgresql/$major/one/pg_hba.conf", '>', join "\n", 'local all app scram-sha-256', 'host all app all scram-sha-256',
@@ -157,7 +157,7 @@ chmod 0600, "$base/home/.pgpass";
 like((typed('pg_quorum', 'status', @one, '--token=@token'))[1], qr/2 voters/, 'status reads a token that only root can read');
 is((typed('pg_quorum', 'token', @one, '--witness', '--token-file=key'))[0], 0, 'token writes where only root can write');
 
-# The owner directs root to a file that only root can read.
+# A symbolic link of the server's owner must not make the command read a file that only root can read.
 my $private = "$base/home/private";
 QuorumNodes::write_file($private, '>', "1\n/\n0\nPRIVATE\nPRIVATE\n");
 mkdir "$base/fake";
@@ -171,14 +171,14 @@ for my $command (['status'], [qw(status -U app)], ['token'], ['check'], ['uri'],
 system('runuser', '-u', $owner, '--', 'ln', '-s', $private, "$base/link") == 0 or die;
 like((typed('pg_quorum', 'settings', @one, "--file=$base/link"))[1], qr/root does not follow a symbolic link/, 'root does not read its own file through a link of the owner');
 
-# ... or to the directory of another user.
+# A symbolic link to another user's directory must not make the command switch to that user.
 mkdir "$base/other";
 chown $other, -1, "$base/other";
 system('runuser', '-u', $owner, '--', 'ln', '-s', "$base/other", "$base/redirected") == 0 or die;
 symlink "$base/redirected", "$base/shortcut";
 like((typed('pg_quorum', 'uninstall', '-D', "$base/$_", '--dry-run'))[1], qr/continuing as user "$owner"/, "a link selects no other account: $_") for qw(redirected shortcut);
 
-# With this key libpq would load a library that the owner of the server has named.
+# Root must not use an sslkey from the owner's configuration: with "engine:key", libpq would load a library.
 my ($key, $certificate) = map { "$base/one/server.$_" } qw(key crt);
 system("openssl req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN=one -keyout '$key' -out '$certificate' 2>/dev/null") == 0 or die "no certificate\n";
 chown $uid, $gid, $key, $certificate;

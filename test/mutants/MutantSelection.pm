@@ -1,5 +1,5 @@
 # MutantSelection.pm
-#	  Subsets of the mutants, for runs that cannot afford all of them.
+#	  Select subsets of the mutants, for runs that cannot afford all of them.
 #
 # Every mutant belongs to exactly one set:
 #	safety	its description cites a rule of docs/internals/protocol.md
@@ -14,7 +14,7 @@ use File::Temp ();
 use List::Util qw(min);
 use MutantList;
 
-# What a mutant does.  Moving the code to another file or function does not change that.
+# Return a key for the mutant's name, edits and tests.  It stays the same if the code moves to another file.
 sub signature
 {
 	my ($mutant) = @_;
@@ -42,7 +42,8 @@ sub in_set
 	return grep { !MutantList::rules_of($_) && ($known->{ signature($_) } ? 'rest' : 'new') eq $name } @mutants;
 }
 
-# The draw depends only on the seed and the names, so adding a mutant leaves most of a sample unchanged.
+# Return a random sample.  It depends only on the seed and the names, so a new mutant leaves most of it
+# unchanged.
 sub sample
 {
 	my ($count, $seed, @mutants) = @_;

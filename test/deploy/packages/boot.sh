@@ -1,13 +1,13 @@
 #!/bin/sh
 # boot.sh
-#	Becomes systemd: process 1 of a host, which sees nothing of this machine.
+#	Sets up the isolated root file system of a test host, and executes systemd as its PID 1.
 #
 # usage: boot.sh NAME DIRECTORY LAYERS "directory:mounted …" [CONTROL GROUP], in the namespaces that hosts.sh has made.
 set -eu
 
 name=$1 place=$2 layers=$3 volumes=$4 root=$2/root
 
-# Its group is all that it sees of them.
+# Join the host's control group, and enter a cgroup namespace that hides all others.
 if [ $# = 5 ]; then
 	echo 0 >"$5/cgroup.procs"
 	exec unshare --cgroup sh "$0" "$name" "$place" "$layers" "$volumes"
@@ -34,6 +34,6 @@ cp "$place/hosts" "$root/etc/hosts"
 
 cd "$root"
 pivot_root . mnt
-# What is not of this host alone it cannot change.
+# Drop the capabilities that would affect the real machine, such as setting the clock.
 exec setpriv --bounding-set -sys_module,-sys_time,-sys_rawio,-syslog env -i container=pg_quorum \
 	PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin chroot . sh -c 'umount -l /mnt; exec /lib/systemd/systemd'

@@ -1,6 +1,7 @@
 #!/bin/sh
 # build.sh
-#	Builds from a clone, as a user without rights: packages, archives, and from the archive without git.
+#	Builds the packages and source archives from a clone as an unprivileged user, and then builds from an
+#	archive without git.
 
 check() { echo "== $1"; }
 run() { su builder -s /bin/sh -c "set -eu; cd; export PATH=$PATH CCACHE_DIR=$CCACHE_DIR CCACHE_UMASK=000 CCACHE_NOHASHDIR=1; $1"; }

@@ -1,15 +1,15 @@
 #!/bin/sh
 # hosts.sh
-#	Hosts of a test: each has a system, a name, an address and processes of its own.  For sourcing.
+#	Functions that simulate hosts, each with its own file system, name, address and processes.  To be sourced.
 #
-# Where that happens no other network is in reach, and everything ends with the first process.
+# The caller runs in private network and PID namespaces, so the hosts reach no other network and end with it.
 
-# A file that only the system of a host has.
+# A marker file that distinguishes a test host's root file system from that of the real machine.
 export mark=etc/pg_quorum-host
 
 fail() { echo "hosts: $*" >&2; exit 1; }
 
-# open_network <directory for the systems>
+# open_network <directory>: creates the network bridge, and an empty directory for the hosts' files.
 open_network()
 {
 	work=$1
@@ -22,7 +22,7 @@ open_network()
 	echo '127.0.0.1 localhost' >"$work/hosts"
 }
 
-# add_host <name> <number> [<other name>]: 10.0.0.<number>
+# add_host <name> <number> [<alias>]: creates the host's network namespace, with the address 10.0.0.<number>.
 add_host()
 {
 	echo "10.0.0.$2 $1${3:+ $3}" >>"$work/hosts"
@@ -34,7 +34,8 @@ add_host()
 	ip -n "$1" address add "10.0.0.$2/24" dev eth0
 }
 
-# start_host <name> <layers of its system> <"directory:mounted …" or ""> <command …>
+# start_host <name> <overlay layers> <"directory:mountpoint …" or ""> <command …>: starts a fresh host with
+# the command as PID 1.
 start_host()
 {
 	name=$1 place=$work/$1
@@ -62,7 +63,7 @@ start_host()
 	echo $! >"$work/$name.pid"
 }
 
-# remove_group <name>: the control group of a host that has ended; sets $group, where it was.
+# remove_group <name>: removes the control group of a stopped host, and sets $group to its path.
 remove_group()
 {
 	mountpoint -q "$work/groups" || { mkdir "$work/groups" && mount -t cgroup2 cgroup2 "$work/groups"; }
@@ -70,8 +71,8 @@ remove_group()
 	[ ! -e "$group" ] || find "$group" -depth -type d -exec rmdir {} +
 }
 
-# boot_host <name> <layers of its system> <"directory:mounted …" or "">: systemd is its process 1.  A host
-# that was switched off has what it had.
+# boot_host <name> <overlay layers> <"directory:mountpoint …" or "">: boots a host with systemd as PID 1.  The
+# host keeps its files from any earlier boot.
 boot_host()
 {
 	name=$1 place=$work/$1
@@ -83,11 +84,12 @@ boot_host()
 		sh test/deploy/packages/boot.sh "$name" "$place" "$2" "$3" "$group" >>"$work/$name.log" 2>&1 &
 	echo $! >"$work/$name.pid"
 	wait_until 60 "$name has booted" on "$name" systemctl is-active multi-user.target
-	# A child of process 1, which collects it when the host is switched off.
+	# Copy the journal to the host's log.  journalctl is detached, so that the host's PID 1 reaps it at
+	# shutdown.
 	on "$name" sh -c 'journalctl --boot --follow --lines=all --output=cat &' >>"$work/$name.log" 2>&1
 }
 
-# end_hosts <name> …: those that have booted, as when the power goes.
+# end_hosts <name> …: kills booted hosts, as a power failure would.
 end_hosts()
 {
 	for name; do kill -9 "$(process_1 "$name")" || true; done 2>/dev/null
@@ -95,7 +97,7 @@ end_hosts()
 	for name; do remove_group "$name"; done
 }
 
-# Process 1 of a host, as it is seen from here.
+# process_1 <name>: prints the PID that the host's init process has in the caller's namespace.
 process_1()
 {
 	pid=$(cat "$work/$1.pid")
@@ -103,8 +105,8 @@ process_1()
 	echo "${children%% *}"
 }
 
-# on <host> <command …>: as somebody who is logged in there.  Until a host has its own root, the command
-# would change the files of this machine.
+# on <host> <command …>: runs the command on the host.  Fails if the host has not switched to its own root
+# directory yet, because the command would then change the files of the real machine.
 on()
 {
 	target=$(process_1 "$1")
@@ -113,7 +115,7 @@ on()
 	nsenter --target "$target" --mount --uts --ipc --net --pid --cgroup --root --wd "$@"
 }
 
-# wait_until <seconds> <what> <command …>
+# wait_until <seconds> <description> <command …>: repeats the command until it succeeds, or ends the script.
 wait_until()
 {
 	left=$(($1 * 5)) what=$2

@@ -1,9 +1,10 @@
 #!/bin/sh
 # in_place.sh
-#	An upgrade in place of a server that Debian's unit runs, on a host that has booted: only root may, and
-#	afterwards the new server is the one that starts with the host.
+#	Tests an in-place major upgrade of a server that Debian's systemd unit runs.  The upgrade must require
+#	root, and only the new server may start after a reboot.
 #
-# usage: in_place.sh DIRECTORY ROOT OLDER NEWER, with a root that has both releases and pg_quorum for them
+# usage: in_place.sh DIRECTORY ROOT OLDER NEWER
+# ROOT is a root file system with both PostgreSQL versions, and with pg_quorum for each.
 set -eu
 . test/deploy/packages/hosts.sh
 unset TMPDIR

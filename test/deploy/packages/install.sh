@@ -1,6 +1,7 @@
 #!/bin/sh
 # install.sh
-#	Installs the packages on a bare Debian as docs/packages.md says: with the network, as root.
+#	Installs the packages on a minimal Debian system as docs/packages.md describes.  Runs as root, with
+#	network access.
 
 cd /built || exit
 eval "$(/sources/test/deploy/pages/block.sh packages.md 'create_main_cluster' |

@@ -1,8 +1,9 @@
 #!/bin/sh
 # machine.sh
-#	A Debian that boots, with what the packages depend on: with the network, as root.
+#	Installs systemd and the other packages that make a test host bootable.  Runs as root, with network
+#	access.
 
 apt-get update
 apt-get install -y --no-install-recommends systemd systemd-sysv dbus adduser
-# Where services may start.
+# Allow packages to start their services.
 rm /usr/sbin/policy-rc.d

@@ -1,9 +1,10 @@
 #!/bin/sh
 # newcomer.sh
-#	A new user on a bare Debian follows the README and the pages that it names, from the clone to a restored backup.
+#	Follows the README and the pages that it links to as a new user on a minimal Debian system would, from
+#	cloning the repository to restoring a backup.
 #
-# With the network, as root.  The user has sudo and git, and 20 minutes.  Blocks come from the pages, and only names of
-# directories and hosts are changed in them.
+# Runs as root, with network access.  The user starts with only sudo and git, and must finish within 20
+# minutes.  The commands come from the pages, with adapted directory and host names.
 
 limit=1200
 clone=/home/reader/pg_quorum
@@ -11,11 +12,11 @@ clone=/home/reader/pg_quorum
 apt-get update
 apt-get install -y --no-install-recommends sudo git
 useradd --create-home --shell /bin/bash reader
-# The default of Debian 13: the servers' user cannot see the clone.
+# Make the home directory private, as Debian 13 does, so that the postgres user cannot read the clone.
 chmod 700 /home/reader
 echo 'reader ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/reader
 
-# block PAGE TEXT: the first block of that page with this text, without prompts.
+# block PAGE TEXT: prints the page's first code block that contains the text, without shell prompts.
 block()
 {
 	awk -v text="$2" '
@@ -28,7 +29,7 @@ as_reader() { su - reader -c "bash -ec 'cd $clone; $(cat)'"; }
 as_postgres() { su - postgres -c 'PATH=$PATH:$(pg_config --bindir) bash -ec "$1"' sh "$(cat)" </dev/null; }
 reached() { echo "figure: $1 after $(($(date +%s) - begin)) s"; }
 
-# soon COMMAND: as postgres, until it succeeds.
+# soon COMMAND: repeats the command as postgres until it succeeds, for about a minute.
 soon()
 {
 	for _ in $(seq 300); do
@@ -52,7 +53,7 @@ block README.md 'pg_quorum init' | as_postgres
 reached 'three servers'
 
 block docs/quickstart.md 'CREATE ROLE app' | as_postgres
-# As in the reader's shell, the loop goes on after the statement that the failure interrupts.
+# Turn off "set -e", as in an interactive shell, so that the write loop survives the failover.
 { echo 'set +e'; block docs/quickstart.md 'while sleep'; } | as_postgres >/tmp/beats 2>&1 &
 soon 'grep "|6001$" /tmp/beats'
 block docs/quickstart.md 'kill -9' | as_postgres
@@ -64,7 +65,7 @@ reached 'an application that has lost its primary'
 install -d -m 700 -o postgres /archive /backup /restore
 here='s,/srv/pg/,a/,; s,/srv/pg,a,; s/host=beta/host=127.0.0.1 port=6002/'
 block docs/backup.md 'archive_command=' | head -2 | sed "$here; s/ settings / settings --yes /" | as_postgres
-# Any member may lead after the rolling restart, and the commands below are typed on the leader.
+# The following commands must run on the leader, which the rolling restart may have moved.
 soon 'pg_quorum status -D a && pg_quorum switchover -D a --to=alpha'
 block docs/backup.md 'pg_basebackup -D' | sed "$here" | as_postgres
 as_postgres <<'END'

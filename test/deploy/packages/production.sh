@@ -21,10 +21,10 @@ for name in alpha beta gamma delta; do
 	on $name sh -euc "dpkg -i /built/pg-quorum_*.deb /built/postgresql-$release-quorum_*.deb"
 done
 
-# run_blocks BLOCKS: the commands that have root's prompt.
+# run_blocks BLOCKS: runs each line of the form "host# command" as root on that host.
 run_blocks()
 {
-	# One line for each command: the host and the command.
+	# Adapt the PostgreSQL version and the recovery target, and write one "host command" line per command.
 	printf '%s\n' "$1" |
 		sed -n "s, 15 main, $release main,; s,/15/,/$release/,g; s,@15-,@$release-,; s/--until='[^']*'/--until='${moment:-}' --yes/
 			s/^\([a-z][a-z]*\)# /\1 /p" >"$work/commands"
@@ -41,7 +41,7 @@ run_blocks()
 	done <"$work/commands"
 }
 
-# as_root PAGE TEXT: a block of another page, with root's prompt and Debian's data directory.
+# as_root PAGE TEXT: prints a block of the manual, rewritten for root's prompt and Debian's data directory.
 as_root() { test/deploy/pages/block.sh "$1" "$2" | sed "s/^\([a-z]*\)[$] */\1# /; s,/srv/pg,$data,"; }
 as_postgres() { on alpha su - postgres -c "$1"; }
 has_lost_gamma() { on alpha pg_quorum status | grep 'gamma.* unreachable'; }
@@ -53,7 +53,7 @@ wait_until 60 'WAL is archived' sh -c 'ls "$1" | grep -x "[0-9A-F]\{24\}"' sh "$
 on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
 
 wait_until 60 'the cluster is healthy' is_healthy
-# One round of the loop that the reader watches during a failover.
+# Run one iteration of the manual's loop for watching a failover.
 on beta env HOME=/root sh -euc "$(test/deploy/pages/block.sh production.md 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
 is_healthy | grep 'leader alpha' || on alpha pg_quorum switchover --to=alpha
 on alpha install -d -o postgres /backup

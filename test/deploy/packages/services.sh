@@ -1,6 +1,6 @@
 #!/bin/sh
 # services.sh
-#	Two servers and a witness that systemd runs, as the documentation has it, on hosts that have booted.
+#	Tests two servers and a witness under systemd, set up as the manual describes.
 #
 # usage: services.sh DIRECTORY LAYERS PACKAGES
 set -eu
@@ -21,7 +21,7 @@ is_another() { is_active "$1" "$2" && [ "$(main_process "$1" "$2")" != "$3" ]; }
 is_healthy() { as_owner alpha pg_quorum status | grep '^ healthy: .* 3 voters'; }
 leads() { as_owner "$1" pg_quorum status | grep ": leader $1,"; }
 
-# What the last command has told root to type, on that host.
+# Helpers for the hint in $work/said that tells root to run a command.  obey runs that command on a host.
 is_told() { grep -q ' root.*: ' "$work/said"; }
 is_not_told() { ! is_told || { cat "$work/said"; fail "root has to type something"; }; }
 obey()
@@ -76,7 +76,7 @@ is_active beta "$server"
 
 # ---- the witness ------------------------------------------------------------------------------
 
-# check_witness: it runs as its unit says.
+# check_witness: checks the witness unit's sandboxing, its restart after a crash, and a clean stop.
 check_witness()
 {
 	wait_until 10 'the witness runs' is_active gamma "$witness"
@@ -99,7 +99,8 @@ check_witness()
 	on gamma systemctl start "$witness"
 }
 
-# What witness.md says, but for the unit when a package has brought it.
+# Prints the setup commands of witness.md.  With the package, the caller omits the one that copies the unit
+# file.
 commands() { echo 'cd /root'; test/deploy/pages/block.sh witness.md 'systemctl enable' | sed 's/^# //'; }
 [ "$(commands | wc -l)" = 6 ] || fail "witness.md has other commands"
 
@@ -115,7 +116,7 @@ boot_host gamma "$layers" "$volumes"
 is_active gamma "$witness"
 wait_until 20 'the witness is back after a restart of its host' is_healthy
 
-# ---- members that restart, are killed, go with their host --------------------------------------
+# ---- Restarts, crashes and reboots of members --------------------------------------------------
 
 say 'systemd does not notice a restart in place'
 processes="$(main_process alpha "$server") $(main_process beta "$server")"

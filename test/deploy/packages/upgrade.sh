@@ -1,10 +1,11 @@
 #!/bin/sh
 # upgrade.sh
-#	Packages come, are replaced and go beside a server that runs: it, its data and PostgreSQL stay.
+#	Upgrades, removes and reinstalls the packages while a server runs.  The server, its data and PostgreSQL
+#	must survive.
 
 say() { echo "== $1"; }
 as_owner() { su - postgres -c "$1"; }
-# A cluster of one is degraded at best.
+# Accept exit code 1, because a cluster with a single member is always reported as degraded.
 status() { as_owner 'pg_quorum status -D /srv/pg' || [ $? = 1 ]; }
 lead() { until status | grep -q ': leader alpha'; do sleep 0.2; done; }
 release=$(ls /built | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')

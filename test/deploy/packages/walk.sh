@@ -1,6 +1,6 @@
 #!/bin/sh
 # walk.sh
-#	What docs/quickstart.md says about three hosts, word for word.
+#	Runs the commands of the section "Three hosts" of docs/quickstart.md verbatim.
 #
 # usage: walk.sh DIRECTORY LAYERS
 set -eu

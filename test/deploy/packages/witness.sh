@@ -1,6 +1,7 @@
 #!/bin/sh
 # witness.sh
-#	The witness on a host without PostgreSQL: its unit, and a purge that keeps its votes unless told otherwise.
+#	Tests the witness package on a host without PostgreSQL.  Its unit must work, and a purge must keep its
+#	state unless the user agrees to delete it.
 
 say() { echo "== $1"; }
 directory=/var/lib/pg_quorum

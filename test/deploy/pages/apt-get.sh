@@ -1,6 +1,6 @@
 #!/bin/sh
 # apt-get.sh
-#	On a host without a network: is there what a page wants to install?
+#	Replaces apt-get on hosts without a network.  Succeeds if the requested packages are already installed.
 for word; do
 	case $word in
 		-*) ;;

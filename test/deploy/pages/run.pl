@@ -1,19 +1,19 @@
 #!/usr/bin/perl
 # run.pl
-#	  Types every command of README.md and docs/*.md, as a reader would, on hosts of their own, and holds
-#	  what they print against what the page shows.  Prints TAP.
+#	  Runs the commands of README.md and docs/*.md on isolated hosts, and compares their output with what the
+#	  pages show.  Prints TAP.
 #
 # usage, as root: run.pl [PAGE[#ANCHOR] …]	for example: run.pl backup.md
-#        run.pl --check				types nothing, and needs no root: only verifies that no block is left out
-#        LOG=1						shows what is typed, and the answers
-#        SHOTS=1					makes the screenshots of docs/images again, light and dark
-#        LAYERS=DIRECTORY:/			what a host has besides this machine's files
-#        STANDBY=1					alpha, where most is typed, does not lead.  What is printed differs, and is not
-#									compared; SQL that only a leader takes is typed there
+#        run.pl --check       only verify that every block is tested or marked; needs no root
+#        LOG=1                show the commands and their output
+#        SHOTS=1              regenerate the light and dark screenshots in docs/images
+#        LAYERS=DIRECTORY:/   overlay layers of the hosts' root file system
+#        STANDBY=1            make alpha, where most commands run, a standby.  Output is not compared,
+#									and SQL that needs the leader is repeated there
 #
-# A host is a system of namespaces on this machine's files (test/deploy/packages/hosts.sh): what it writes goes with
-# it, and no other network is in reach.  What a page takes for granted is in test/deploy/pages/stages.txt.
-# QuorumPageBlocks.pm reads the blocks of a page, and QuorumPageMarks.pm checks those that are not typed here.
+# Each host is a set of namespaces with a temporary overlay of this machine's files, and without an external
+# network (test/deploy/packages/hosts.sh).  stages.txt lists the prerequisites of each page.
+# QuorumPageBlocks.pm parses the code blocks, and QuorumPageMarks.pm checks those that are not run here.
 use strict;
 use warnings;
 use FindBin ();
@@ -26,7 +26,7 @@ use QuorumPageBlocks qw(blocks has_commands read_file typed);
 use QuorumPageMarks qw(check_block print_untyped_blocks);
 use Time::HiRes qw(time);
 
-my $limit = 180;          # seconds for one block: the machine may be busy
+my $limit = 180;          # time limit for one command in seconds, generous for busy machines
 my @names = qw(alpha beta gamma delta);
 my ($count, $failed) = (0, 0);
 my ($work, %terminals, %running);
@@ -35,7 +35,7 @@ my $check_only = "@ARGV" eq '--check' && shift @ARGV;
 chdir "$FindBin::RealBin/../../.." or die "$!\n";
 $| = 1;
 
-# ---- in namespaces of its own ----------------------------------------------------------------
+# ---- Re-execute in private namespaces --------------------------------------------------------
 
 if (!$ENV{QUORUM_PAGES} && !$check_only)
 {
@@ -70,12 +70,12 @@ sub process_1
 	return (split ' ', read_file("/proc/$pid/task/$pid/children"))[0];
 }
 
-# Directories of a host that have nothing of this machine's.  They are made here and mounted there: nothing
-# is ever written or deleted by a path that exists outside as well.
+# Create a host's private directories, and return their mount list.  They are prepared under $work, so that
+# this script never writes to or deletes a system path of the real machine.
 sub volumes
 {
 	my ($name, $path) = @_;
-	my $here = "$work/volumes/$name." . ++$started;    # what an earlier host has left may still be in use
+	my $here = "$work/volumes/$name." . ++$started;    # unique, because an earlier host's directory may still be in use
 	system('sh', '-euc', <<'END', 'sh', $here, $FindBin::RealBin, $ENV{PG_BINDIR}) == 0 or die "$here\n";
 mkdir -p "$1"
 cd "$1"
@@ -94,7 +94,7 @@ END
 		profile:/etc/profile.d bin:/usr/local/bin);
 }
 
-# A host with nothing of an earlier one, whose process 1 collects the dead.  Its login shells find PostgreSQL if $path is true.
+# Start a fresh host whose PID 1 reaps orphans.  If $path is true, login shells have PostgreSQL in their PATH.
 sub start_host
 {
 	my ($name, $path) = @_;
@@ -115,14 +115,14 @@ sub end_host
 	delete @terminals{ grep { /^$name / } keys %terminals };
 	1 while waitpid(-1, POSIX::WNOHANG()) > 0;
 
-	# The data of all pages together would fill the file system.  A dying process may still leave a file behind.
+	# Delete the host's data to save space.  Ignore errors, because a dying process may still create files.
 	system('sh', '-c', 'rm -rf --one-file-system "$1".* 2>/dev/null', 'sh', "$work/volumes/$name");
 	return;
 }
 
 # ---- terminals -------------------------------------------------------------------------------
 
-# A login shell on a host, that stays: what one command sets the next one has.
+# Return the user's persistent login shell on a host, so that shell state carries over between commands.
 sub terminal
 {
 	my ($host, $user) = @_;
@@ -149,7 +149,7 @@ sub terminal
 	};
 }
 
-# What has failed (or undef), and everything that was printed.
+# Run commands in a terminal.  Returns a description of the first failure (or undef), and the output.
 sub type
 {
 	my ($terminal, $text) = @_;
@@ -171,7 +171,7 @@ sub type
 	return ($bad, $said);
 }
 
-# In a terminal that nobody reads any more: it goes with its host.
+# Start commands in a separate terminal, without waiting.  Their output goes to /tmp/beside.log on the host.
 sub type_beside
 {
 	my ($host, $user, $text) = @_;
@@ -184,7 +184,7 @@ sub quoted { return "'" . ($_[0] =~ s/'/'\\''/gr) . "'" }
 
 # ---- output ----------------------------------------------------------------------------------
 
-# Figures differ from run to run, and with them the width of a column.
+# Normalize an output line for comparison, by masking numbers and column widths, which vary between runs.
 sub pattern
 {
 	my ($line) = @_;
@@ -197,11 +197,13 @@ sub pattern
 	return $line;
 }
 
-# The first line of the page that was not printed, in this order.
+# Return the first line of the page's output ($shown) that is missing or out of order in the actual output
+# ($said).
 sub missing_line
 {
 	my ($shown, $said) = @_;
-	# An answer comes from a pipe: what the command says next follows its question.
+	# Piped answers are not echoed.  Remove them from the expected output, and end the actual line after each
+	# prompt.
 	$shown =~ s/^(.*\[y\/N\]|.*type the name .*:) \S+$/$1/mg;
 	$said =~ s/(\[y\/N\]|type the name [^:\n]*:) /$1\n/g;
 	my @said = map { pattern($_) } split /\n/, $said;
@@ -219,7 +221,7 @@ sub missing_line
 
 # ---- stages ----------------------------------------------------------------------------------
 
-# page or page#anchor => { do => [ [ verb, text of the block, rest ] … ] }
+# Parse stages.txt into %stages: page or page#anchor => { do => [ [ verb, block text, argument ] … ] }.
 my (%stages, @pages);
 for (split /\n/, read_file("$FindBin::RealBin/stages.txt"))
 {
@@ -229,7 +231,7 @@ for (split /\n/, read_file("$FindBin::RealBin/stages.txt"))
 	else { die "stages.txt: $_\n" }
 }
 
-# The name of the stage of a block: that of the last heading before it that has one, and otherwise that of the page.
+# Return the name of a block's stage: the nearest preceding heading that has one, or otherwise the page.
 sub stage_name
 {
 	my ($page, $block) = @_;
@@ -243,14 +245,15 @@ sub stage_blocks
 	return grep { stage_name($page, $_) eq $name } blocks($page);
 }
 
-# What the stage has for this block, in order.  "=TEXT" is the whole block.
+# Return the stage's entries with this verb that match the block.  "=TEXT" must match the entire block.
 sub orders
 {
 	my ($stage, $verb, $text) = @_;
 	return grep { $_->[0] eq $verb && ($_->[1] =~ /^=(.*)/ ? $text eq "$1\n" : index($text, $_->[1]) >= 0) } @{ $stage->{do} };
 }
 
-# What a reader types instead of the names of the page: "write TEXT :: OTHER", or "… :: BLOCK" for one block.
+# Apply the stage's "write TEXT :: OTHER" substitutions to a block.  An appended ":: BLOCK" restricts one to
+# the blocks that contain BLOCK.
 sub written
 {
 	my ($stage, $text) = @_;
@@ -302,8 +305,8 @@ sub leader
 	return 'alpha';
 }
 
-# With STANDBY=1: before each block, as some of them change the leader.  A page that makes its cluster itself may not have
-# one yet, or has broken it.
+# With STANDBY=1, move the leader away from alpha.  This runs before each block, because blocks can change the
+# leader.  Failures are ignored, because the page may not have a working cluster at this point.
 sub follow_another
 {
 	my ($stage) = @_;
@@ -313,7 +316,7 @@ sub follow_another
 	return;
 }
 
-# Three members, as quickstart.md makes them.  Those of the last page will do if they are healthy.
+# Create a cluster of three members as in quickstart.md, or reuse that of the previous page if it is healthy.
 sub cluster
 {
 	my $status = 'pg_quorum status -D /srv/pg';
@@ -335,7 +338,7 @@ sub cluster
 	return;
 }
 
-# As people do who can log in on both hosts.
+# Copy the join token from alpha to another host.
 sub copy_token
 {
 	my ($host) = @_;
@@ -384,7 +387,7 @@ sub run_block
 	return;
 }
 
-# What a browser on that host shows, as docs/images/NAME-light.png and NAME-dark.png.
+# With SHOTS=1, save browser screenshots of the address as docs/images/NAME-light.png and NAME-dark.png.
 sub shot
 {
 	my ($host, $address, $name, $size) = @_;
@@ -426,7 +429,7 @@ sub check_page
 	return;
 }
 
-# A stage, and each of its entries, must apply to a block that is typed.
+# Check that the stage and each of its entries match at least one block that is run.
 sub check_stage
 {
 	my ($name) = @_;

@@ -1,6 +1,6 @@
 #!/bin/sh
 # sudo.sh
-#	What the pages ask of sudo, on a host without it: sudo [-i] [-u USER] [NAME=VALUE …] [COMMAND …]
+#	A minimal replacement for sudo on the test hosts: sudo [-i] [-u USER] [NAME=VALUE …] [COMMAND …]
 user=root login=
 while :; do
 	case $1 in

@@ -1,12 +1,13 @@
 /*
  * workers.c
- *	  Many workers on a few names: when each believed to hold one, for a test to compare.
+ *	  Let many threads compete for a few application locks, and print when each held one.
  *
  * usage: workers CONNINFO WORKERS NAMES TTL_MS     until SIGTERM
  *
- * A line for each lease that a worker had: name, token, from when until when it held the name by its own
- * clock, in microseconds.  All read the same clock, so what overlaps was held by two.  Workers renew, give
- * back, forget their lease, and write in transactions that assert it, sometimes long after its end.
+ * Each acquisition yields one line: the lock name, the token, and the start and end of the holding
+ * period in microseconds.  All threads use the same clock, so overlapping periods mean that two
+ * held the lock.  Workers renew, release or abandon their locks, and write in transactions that
+ * call quorum.assert_lease(), sometimes until after the lock's expiry.
  */
 #include <libpq-fe.h>
 #include <poll.h>
@@ -27,8 +28,8 @@ typedef struct Worker
 	unsigned int seed;
 	char		name[16];
 	char		token[32];
-	int64_t		begin;			/* of the request that holds it now */
-	int64_t		from;			/* since when it is known to be held */
+	int64_t		begin;			/* send time of the last acquisition or renewal */
+	int64_t		from;			/* time at which the acquisition was confirmed */
 } Worker;
 
 static const char *conninfo;
@@ -66,7 +67,7 @@ end_of(const Worker *worker)
 	return worker->begin + (int64_t) ttl_ms * 1000;
 }
 
-/* The first value of the answer, in memory of the caller; NULL: none, or an error. */
+/* Run a query, reconnecting if needed.  Returns the first value, malloc'd, or NULL if none. */
 static char *
 ask(Worker *worker, const char *sql, int count, const char *const *values, int extra_ms)
 {
@@ -140,7 +141,7 @@ acquire(Worker *worker)
 	return worker->from < end_of(worker) || (renew(worker) && (worker->from = now_us()) < end_of(worker));
 }
 
-/* A statement within the transaction that was begun: never on another connection. */
+/* Run a statement in the open transaction.  Returns 0, without reconnecting, if there is none. */
 static int
 go_on(Worker *worker, const char *sql, int count, const char *const *values)
 {
@@ -150,7 +151,10 @@ go_on(Worker *worker, const char *sql, int count, const char *const *values)
 	return 1;
 }
 
-/* What a successor has written must never be followed by what this one writes. */
+/*
+ * Write under quorum.assert_lease().  The column "late" records a fencing violation: a write after
+ * that of a newer lock holder.
+ */
 static void
 write_fenced(Worker *worker)
 {

@@ -1,5 +1,5 @@
 # Tools.pm
-#	  Keeps PostgreSQL's standard tools attached to the cluster of a long test, and reports what they find.
+#	  Run PostgreSQL's standard backup and replication tools during a long test, and report their problems.
 #
 # The tools are pg_receivewal and pg_recvlogical (ToolsStreams.pm), and base backups with their restores
 # (ToolsBackups.pm).  They run in attach.pl, a separate program, so that they inherit no pipe or session of the test.
@@ -66,7 +66,7 @@ sub start
 	return $self;
 }
 
-# Record a finding if attach.pl does not create the file.  If it has died, its error is the last line of "events".
+# Wait until attach.pl creates the file.  On failure, record a finding with the last line of its output.
 sub wait_for_file
 {
 	my ($self, $name, $limit) = @_;
@@ -95,7 +95,7 @@ sub finish
 	return;
 }
 
-# Return a line that counts what was checked, and each case in which the manual required an operator.
+# Return a one-line summary with the numbers of checks and of documented manual interventions.
 sub summary
 {
 	my ($self) = @_;
@@ -104,7 +104,7 @@ sub summary
 	return join ', ', map { "$_ $count{$_}" } sort keys %count;
 }
 
-# SIGQUIT lets a restored server release its shared memory.
+# Stop attach.pl and its children.  SIGQUIT lets a restored server release its shared memory.
 sub stop
 {
 	my ($self) = @_;

@@ -1,5 +1,6 @@
 # ToolsBackups.pm
-#	  Base backups from the leader, incremental on PostgreSQL 17 and later, and a restore of each.
+#	  Take base backups from the leader, incremental ones on PostgreSQL 17 and later, and restore each of
+#	  them.
 #
 # After each backup, a commit sets a mark in the WAL.  The previous backup is restored up to that mark, and must then have all rows
 # that were acknowledged before it.  That backup and its WAL are removed afterwards, so the whole WAL is replayed once, and the
@@ -28,7 +29,8 @@ my $clone_time = 30;        # seconds between the start of a clone and the log l
 
 sub new { my ($class, $cluster) = @_; return bless { cluster => $cluster, number => 0 }, $class }
 
-# Return the first true result of the code.  While faults are injected, there is no time limit.
+# Call $code until it returns true, and return that result.  The time limit starts only when the faults have
+# ended.
 sub persist
 {
 	my ($self, $code) = @_;
@@ -49,7 +51,7 @@ sub attach
 	return;
 }
 
-# Take a backup, and restore the previous one.  Returns the mark.
+# Take a backup, restore the previous one, and remove obsolete WAL.  Returns the new mark (see set_mark).
 sub rotate
 {
 	my ($self) = @_;
@@ -81,7 +83,8 @@ sub has_summarizer { my ($self) = @_; return $self->{cluster}{version} >= 170000
 
 # ---- backups ----
 
-# Return a full or combined backup whose end no failover can discard, and a mark after it.
+# Take and verify a backup, repeating it if a failover discards its end.  An incremental backup is combined
+# with its predecessor.  Returns the backup and a recovery target after it.
 sub take
 {
 	my ($self) = @_;
@@ -113,7 +116,8 @@ sub take
 	return ($backup, $mark);
 }
 
-# Make one attempt.  Faults can interrupt it, but only a clone or a segment boundary explains missing WAL summaries.
+# Run pg_basebackup once, and return the backup or nothing.  Faults may interrupt it.  Missing WAL summaries
+# are a finding, unless a member was cloned or a timeline ended at a segment boundary.
 sub run_basebackup
 {
 	my ($self, $directory) = @_;
@@ -143,7 +147,8 @@ sub run_basebackup
 	return;
 }
 
-# Commit a WAL record, and complete its segment.  The commit record follows the switch, so no failover can discard that segment.
+# Write a WAL record as a recovery target ("mark"), and switch to a new segment.  The transaction commits
+# after the switch, so no failover can discard the mark's segment.
 sub set_mark
 {
 	my ($self) = @_;
@@ -156,7 +161,7 @@ sub set_mark
 	return { at => $at, lsn => ToolsCheck::parse_lsn($lsn), history => $cluster->{history} };
 }
 
-# The summarizer of every member must have passed the start of the last backup, which was a checkpoint.
+# Check that the WAL summarizer of every member reaches the checkpoint at which the last backup started.
 sub check_summarizers
 {
 	my ($self) = @_;
@@ -174,8 +179,9 @@ sub check_summarizers
 
 # ---- restores ----
 
-# Link the segments and the history files of a store into a new directory, as they arrive.  Returns false if some never do.
-# History files are looked up as by a recovery to the latest timeline, but pg_receivewal has only those that it has followed.
+# Link the WAL files that a restore needs from $store into a new directory, waiting for them to arrive.
+# Returns false if some never do.  The archive must have all history files since the backup, and pg_receivewal
+# only the last.
 sub collect_wal
 {
 	my ($self, $store, $into, $backup, $mark) = @_;
@@ -226,7 +232,7 @@ sub restore
 	return;
 }
 
-# Run the backup as a server up to the mark, and describe what is wrong with it.
+# Recover the backup up to the mark, check its rows, and return a list of problems.
 sub recover
 {
 	my ($self, $backup, $mark, $wal, $timeline) = @_;

@@ -1,5 +1,6 @@
 # ToolsCheck.pm
-#	  The rules by which the tools are judged.  Nothing here contacts a server; test/fault/test_checkers.pl tests each rule.
+#	  Functions that check the results of the backup and replication tools.  They contact no server, and
+#	  test/fault/test_checkers.pl tests them.
 #
 # A history is a list of { timeline, begin, end }, oldest first.  The last timeline has no end.  LSNs are numbers.
 package ToolsCheck;
@@ -57,8 +58,8 @@ sub segments_between
 	return @names;
 }
 
-# Given the files of pg_receivewal, return why a leader with this history rejects its next request, the file from which it
-# derives that request, its timeline and LSN.  Returns nothing if the request is valid.  The reasons are:
+# Check whether a leader with this history would reject the position at which pg_receivewal resumes, given its
+# files.  If so, return the reason, the newest file, and the requested timeline and LSN.  The reasons are:
 #	discarded  the request is beyond the end of the timeline, or the timeline is not in the history
 #	boundary   the request is exactly at the end of the timeline
 sub receiver_obstacle
@@ -74,8 +75,8 @@ sub receiver_obstacle
 	return;
 }
 
-# Return the LSN after the record that follows an LSN, or nothing if no record begins there.  The function returns the four
-# bytes of WAL at an LSN, or nothing.
+# Return the end of the WAL record that begins at $lsn, or nothing if there is none.  The callback $read
+# returns the four bytes of WAL at an LSN, or nothing.
 sub end_of_next_record
 {
 	my ($read, $size, $lsn) = @_;
@@ -93,9 +94,9 @@ sub end_of_next_record
 	return ($lsn + $left + 7) & ~7;
 }
 
-# Return true if the WAL that pg_receivewal has of a timeline goes on after the first record that the cluster has discarded.
-# The position of the quorum can lie inside that record, so it may have been sent in part.  The request is the LSN from which
-# pg_receivewal resumes, if it is stuck on that timeline.
+# Return true if pg_receivewal has more than one record beyond $fork, the end of a timeline.  One is allowed,
+# because the quorum's flush position can lie inside a record.  $request is the LSN from which pg_receivewal
+# tries to resume, if it is stuck on that timeline.
 sub has_unconfirmed_wal
 {
 	my ($read, $size, $fork, $request) = @_;
@@ -106,7 +107,8 @@ sub has_unconfirmed_wal
 
 # ---- rows ----
 
-# Parse the lines of test/drill/writer.c into { id => [ A or R, seconds ] }.
+# Parse the output of test/drill/writer.c into { id => [ outcome, Unix time ] }: A = acknowledged, R =
+# rejected.
 sub parse_writes
 {
 	my (@lines) = @_;
@@ -152,7 +154,8 @@ sub compare_with_cluster
 
 # ---- cases in which the manual requires an operator ----
 
-# A member has no earlier WAL and no WAL summaries after a clone, and after the torture test has removed them.
+# Server log messages that can explain a tool's failure.  "cloned" also covers a member whose earlier WAL and
+# WAL summaries the torture test has removed.
 my @log_events = (
 	[ cloned => qr/quorum: (?:cloning from |joining the cluster with member ID)|^torture: removed the earlier WAL/ ],
 	[ rewound => qr/quorum: pg_rewind took / ],
@@ -178,16 +181,17 @@ sub parse_log_line
 	return;
 }
 
-# The functions below take a list of events, each { at, server, what }, in which those of one server are in order.
+# The following functions take a list of log events { at, server, what }, in chronological order for each
+# server.
 
-# Return true if a member has been the leader since the given time without the WAL that a slot needed.  A member lacks that WAL
-# after a rewind or clone, and after it has discarded the WAL to free disk space.  A physical slot needs nothing from before the
-# given time, but its copy is created again only when the member has rejoined, or has disk space again.  A logical slot needs
-# older WAL, so for it the member has recovered only when it has reported that its copy is ready.
+# Return true if the logs explain the loss of a slot: since $since, a member has been the leader without the
+# slot's WAL.  A member loses that WAL in a rewind or clone, or when it frees disk space.  For a physical
+# slot, only events after $since count, including the re-creation of the member's copy of the slot.  For a
+# logical slot, any earlier loss counts until the member logs that its copy is ready.
 sub leader_lacked_slot
 {
 	my ($events, $slot, $kind, $since) = @_;
-	my $low_disk_seconds = 60;    # a release explains nothing if the disk has space only later than this
+	my $low_disk_seconds = 60;    # how long after discarding a slot's WAL low disk space explains its loss
 	my (%lacks, %explained_until, $leader);
 
 	for my $event (@$events)
@@ -227,8 +231,8 @@ sub archive_may_have_gap
 	return $seen{archive_gap} && any { $seen{$_} } qw(cloned rewound disk_full archive_released);
 }
 
-# Return true if chance explains that the timeline ends at a segment boundary.  A failover can happen anywhere.  A switchover ends
-# there only directly after a WAL switch, as at the start of a backup.  We accept that once, or for under a tenth of the switchovers.
+# Return true if it is plausible that the timeline ends at a segment boundary by coincidence.  That is always
+# so after a failover.  After a switchover, it is accepted once, or in fewer than a tenth of the switchovers.
 sub boundary_is_chance
 {
 	my ($events, $history, $size, $timeline) = @_;

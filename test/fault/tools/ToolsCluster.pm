@@ -1,5 +1,6 @@
 # ToolsCluster.pm
-#	  The cluster as the tools see it: its leader, its timeline history, and the events in its server logs.
+#	  Give the tool checks access to the cluster: its leader, its timeline history, and the events in its
+#	  server logs.
 package ToolsCluster;
 
 use strict;
@@ -40,7 +41,8 @@ sub find
 	return;
 }
 
-# A tool needs an operator.  That is a finding, unless the manual describes the case.
+# Record that a tool needs manual intervention.  This counts as a failure unless the manual documents the
+# case.
 sub needs_operator
 {
 	my ($self, $is_documented, $kind, $case, $details) = @_;
@@ -77,7 +79,7 @@ sub run
 	return ($? == 0, join "\n", QuorumNodes::read_lines("output.$$"), time() > $until ? "killed after $seconds s" : ());
 }
 
-# Return the first true result of the code, or nothing after so many seconds.
+# Call $code until it returns true, and return that result.  Returns nothing after $seconds.
 sub retry
 {
 	my ($self, $seconds, $code) = @_;
@@ -106,8 +108,8 @@ sub execute
 	return;
 }
 
-# Return the leader if its gate is open, so that no failover can discard its timeline.  Updates the fields "history", "timeline",
-# "flushed", "segment_size" and "version".
+# Return the leader if it accepts writes, which implies that no failover can discard its timeline.  Updates
+# the fields "history", "timeline", "flushed", "segment_size" and "version".
 sub leader
 {
 	my ($self) = @_;

@@ -1,8 +1,10 @@
 # ToolsStreams.pm
-#	  pg_receivewal and a logical consumer, each with a slot and with all members in its connection string.
+#	  Supervise pg_receivewal and pg_recvlogical, each with a slot and with all members in its connection
+#	  string.
 #
-# A tool that exits is started again, as by a service manager.  Any other help is a finding, unless docs/backup.md or
-# docs/logical.md describes the case.  The help is given in either case, so that the test can continue.
+# A tool that exits is restarted, as a service manager would do.  Any other intervention counts as a failure,
+# unless docs/backup.md or docs/logical.md documents the case.  The repair is made either way, so that the
+# test can continue.
 package ToolsStreams;
 
 use strict;
@@ -14,7 +16,7 @@ use QuorumNodes;
 use Time::HiRes qw(time);
 use ToolsCheck;
 
-my $stall_limit = 90;    # seconds with a leader, but without progress
+my $stall_limit = 90;    # seconds for which a tool may make no progress although there is a leader
 my $finish_limit = 60;
 my $replace_limit = 300;    # seconds to create a slot again; a logical slot waits for all open transactions
 
@@ -112,7 +114,7 @@ EOQ
 			$self->replace_slot($tool, $leader, defined $status);
 			next;
 		}
-		$self->end_replacement($tool) if $tool->{replacing};    # the answer was lost
+		$self->end_replacement($tool) if $tool->{replacing};    # the slot was created, but the reply was lost
 		$self->track_progress($tool, ToolsCheck::parse_lsn($position), $now, $elapsed);
 		next if $tool->{pid};
 		$tool->{pid} = $cluster->spawn("$tool->{slot}.out", @{ $tool->{command} });
@@ -138,7 +140,8 @@ sub track_progress
 	return;
 }
 
-# If the tool has exited, record its error.  The error is final only if the tool was started under the current leader.
+# If the tool has exited, record its error.  Repair pg_receivewal only if the leader has not changed since its
+# start.
 sub collect
 {
 	my ($self, $tool, $timeline) = @_;
@@ -155,7 +158,7 @@ sub collect
 	return;
 }
 
-# Return true if pg_receivewal has WAL of the timeline that no quorum can have had.
+# Return true if pg_receivewal has received WAL of the timeline that no quorum has flushed.
 sub has_unconfirmed_wal
 {
 	my ($self, $timeline, $request) = @_;
@@ -172,7 +175,8 @@ sub has_unconfirmed_wal
 	return ToolsCheck::has_unconfirmed_wal($read, $size, $part->{end}, $request);
 }
 
-# Check each timeline of pg_receivewal once it has ended.  Most discarded WAL would not keep the tool from continuing.
+# Check each ended timeline for received WAL that a failover has discarded.  pg_receivewal usually reports no
+# error for it.
 sub check_ended_timelines
 {
 	my ($self) = @_;
@@ -210,7 +214,8 @@ sub leader_lacked_slot
 	return ToolsCheck::leader_lacked_slot($self->{cluster}->read_logs, @$tool{qw(slot kind)}, $tool->{complete_at} - $copy_lag);
 }
 
-# Without files, pg_receivewal starts at the position of its slot.  ToolsBackups.pm learns of the gap from the file's time.
+# Skip WAL that the leader has removed: delete pg_receivewal's segments, so that it restarts at its slot.  The
+# time in "received.gap" tells ToolsBackups.pm about the gap.
 sub skip_removed_wal
 {
 	my ($self, $tool) = @_;
@@ -223,7 +228,7 @@ sub skip_removed_wal
 	return;
 }
 
-# The slot is missing or invalid on the leader.  This is called again until the new slot exists.
+# Re-create a slot that is missing or invalidated on the leader.  Called repeatedly until it succeeds.
 sub replace_slot
 {
 	my ($self, $tool, $leader, $exists) = @_;
@@ -237,7 +242,8 @@ sub replace_slot
 			$finding = $cluster->ask($leader, qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
 		});
 
-		# A query without an answer proves nothing, so try again.  The third one counts as a missing report.
+		# Retry if the leader has changed or did not respond.  After three unanswered queries, count the loss
+		# as unreported.
 		return if !$is_reported && (($cluster->leader // 0) != $leader || (!defined $finding && ++$tool->{unanswered} < 3));
 		delete $tool->{unanswered};
 		$cluster->needs_operator($is_reported && $self->leader_lacked_slot($tool), $tool->{command}[0], "the $tool->{kind} slot is lost",
@@ -246,7 +252,7 @@ sub replace_slot
 		$tool->{replacing} = time();
 	}
 
-	# No missing row counts while the slot is being replaced, so that must not go on unnoticed.
+	# Limit the time for replacing the slot, because rows that are missing from that period are tolerated.
 	if (time() > $tool->{replacing} + $replace_limit)
 	{
 		$cluster->find($tool->{command}[0], "the $tool->{kind} slot could not be created again for $replace_limit s");

@@ -69,7 +69,8 @@ my $cluster = ToolsCluster->new(%$option);
 my $streams = ToolsStreams->new($cluster);
 my $backups = ToolsBackups->new($cluster);
 
-# Queries can be canceled, and members can be down.  Only wrong answers count.
+# Check the row counts of all batches on the servers.  Ignore failed queries, which faults can cause at any
+# time.
 my %reported;
 sub query_members
 {
@@ -106,7 +107,7 @@ QuorumNodes::write_file('attached', '>', '');
 defined(my $backup_pid = fork()) or die "fork: $!\n";
 if ($backup_pid == 0)
 {
-	POSIX::nice(5);    # the test has time limits for the servers
+	POSIX::nice(5);    # keep backups from delaying the servers, which have time limits
 	run_backups();
 	exit 0;
 }
