@@ -1,8 +1,8 @@
 # QuorumPageMarks.pm
-#	  Checks that each command block of the manual is typed by test/deploy/pages/run.pl, or has a mark that says what runs it.
+#	  Check that test/deploy/pages/run.pl runs each command block of the manual, unless the block is annotated.
 #
-# A block in a language that QuorumPageBlocks.pm does not list is an error.  A command block is typed unless one of
-# these marks precedes it:
+# A block in a language that QuorumPageBlocks.pm does not list is an error.  A command block is run unless one of
+# these annotations (marks) precedes it:
 #
 #	<!-- run by FILE -->	the test FILE takes the commands from the page, with block.sh or QuorumPage.pm
 #	<!-- not run: REASON -->
