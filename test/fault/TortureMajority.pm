@@ -29,7 +29,7 @@ my $forbids = qr/^(fsync|full_page_writes)$/;    # a server with these turned of
 # ("speaks"; G2, G4), and $half seconds if only its WAL is blocked ("half").  The limit adds:
 # - one second and $syncs fsyncs for the election and the promotion;
 # - the writer's response timeout ("patience");
-# - a lease, a rewind and a clone if a member has only just recovered ("fresh"), each taking "copy" seconds;
+# - if a member has only just recovered ("fresh"), a lease, and "copy" seconds each for a rewind and a clone;
 # - with a witness, two leases to remove a member from the sync set (Y4).
 sub bound
 {

@@ -9,7 +9,7 @@
 #        SHOTS=1              regenerate the light and dark screenshots in docs/images
 #        LAYERS=DIRECTORY:/   overlay layers of the hosts' root file system
 #        STANDBY=1            make alpha, where most commands run, a standby.  Output is not compared,
-#									and SQL that needs the leader is repeated there
+#                             and SQL that needs the leader is repeated there
 #
 # Each host is a set of namespaces with a temporary overlay of this machine's files, and without an external
 # network (test/deploy/packages/hosts.sh).  stages.txt lists the prerequisites of each page.
