@@ -1,5 +1,5 @@
-# Drawn days of an ordinary month, and accidents between them: each one is in the list of pg_quorum undo, with nothing else, and one
-# command on any host brings its table back.  DAYS=30 ACCIDENTS=10 SEED=1 is a month.
+# Run random routine operations, and accidentally destroy tables in between.  "pg_quorum undo --list" must show exactly
+# those accidents, and one command on any host must recover each table.  DAYS=30 ACCIDENTS=10 SEED=1 simulates a month.
 
 use QuorumTest;
 use QuorumArchive;
@@ -13,7 +13,7 @@ srand($seed);
 note("SEED=$seed DAYS=$days ACCIDENTS=$accidents");
 sub one_of { return $_[ int(rand(@_)) ] }
 
-# The file "room" in a data directory says how many MB are free there.
+# This library makes statvfs() report the number of free megabytes in the file "room" of the data directory.
 my $disk = QuorumPreload::library('room', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -35,13 +35,13 @@ int statvfs(const char *path, struct statvfs *space)
 C
 local $ENV{LD_PRELOAD} = $disk;
 
-# ---- a cluster as the pages make it ----------------------------------------------------------------------
+# ---- a cluster that is set up as the manual describes --------------------------------------------
 
 my $archive = QuorumArchive->new;
 my @own = map { s/ *= *'?/=/r =~ s/'$//r } split /\n/, $archive->conf . $archive->reading;
 my $late = 4;
-my %away;    # number => 1
-my %file;    # what the command is told
+my %away;    # numbers of the members that are down
+my %file;
 sub done { my ($what, @arguments) = @_; my ($rc, $said) = command_output(@arguments); return $rc == 0 || BAIL_OUT("$what: $said") }
 sub up { return grep { !$away{$_} } 1 .. 4 }
 sub serving { return leader(grep { $away{$_} } 1 .. 3) }
@@ -56,11 +56,11 @@ sub on_leader { my ($sql) = @_; my $answer; wait_until($sql, sub { defined($answ
 sub start { my ($number) = @_; delete $away{$number}; my ($rc, @said) = run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', '-w', 'start'); return $rc == 0 || BAIL_OUT("n$number does not start: @said") }
 sub healthy { my $said; my $done = eval { wait_until('a healthy cluster', sub { my $rc; ($rc, $said) = command_output('status', '-D', directory(one_of(up())), '-U', 'dba'); return $rc == 0 }) }; return $done || BAIL_OUT($said) }
 
-my @happened;     # what, table, its contents before
-my $next = 0;     # of them comes back next
-my $first = 0;    # that replay has not passed
+my @happened;     # accidents as [ action, table, checksum before the accident ]
+my $next = 0;     # index of the next accident to undo
+my $first = 0;    # index of the first accident that the delayed standby has not replayed
 
-# ---- ordinary days ------------------------------------------------------------------------------------------
+# ---- routine operations --------------------------------------------------------------------------
 
 sub quiet_hour
 {
@@ -69,7 +69,7 @@ sub quiet_hour
 	return;
 }
 
-# Members that are here remove WAL that one which is away still needs.
+# Stop or crash a member, and write WAL and checkpoints on the others while it is down.
 sub day_without
 {
 	my ($number, $how) = @_;
@@ -94,7 +94,7 @@ my %kinds = (
 		quiet_hour() for 1 .. 3;
 		unlink directory($number) . '/room';
 	},
-	# It replays its WAL at once, and what was not brought back by then is lost.
+	# Low disk space makes the delayed standby replay all its WAL, so earlier accidents can no longer be undone.
 	'a full disk of the late member' => sub {
 		append_to_file(directory($late) . '/room', "70\n");
 		on_leader('SELECT pg_logical_emit_message(true, $$test$$, $$next$$)');
@@ -129,7 +129,7 @@ sub accident
 
 sub undo { my (@arguments) = @_; return command_output('undo', @arguments, '-D', directory(one_of(up())), '-U', 'dba') }
 
-# Each accident once, in its order.
+# Check that "undo --list" shows exactly the unreplayed accidents, in order.
 sub list_has_all
 {
 	my ($when) = @_;
@@ -145,7 +145,7 @@ sub list_has_all
 	return is($found, $wanted, "after $when the list has each accident, and nothing else") || BAIL_OUT($said);
 }
 
-# The earliest one: replay cannot go back.
+# Undo the earliest remaining accident.  The order matters, because replay cannot go backwards.
 sub comes_back
 {
 	my ($what, $table, $before) = @{ $happened[ $first = $next++ ] };
@@ -157,7 +157,7 @@ sub comes_back
 	return is($rc == 0 && contents("shop.$name"), $before, "... and $table comes back after its $what") || BAIL_OUT($said);
 }
 
-# Tables that are older than the delay.
+# Create the tables, and let the delayed standby replay them, as if they were older than its delay.
 on_leader('CREATE SCHEMA shop');
 make("shop.t$_") for 0 .. $accidents - 1;
 on_leader($_) for 'CREATE TABLE shop.kept AS SELECT i, i::text AS t FROM generate_series(1, 2000) i', 'ALTER TABLE shop.kept ADD PRIMARY KEY (i)', 'CREATE MATERIALIZED VIEW shop.seen AS SELECT t FROM shop.kept';

@@ -1,5 +1,6 @@
-# Another archive_command, and another repository behind the same one: what pg_quorum restore --dry-run promises is then restored.
-# What is restored beside a member leaves the member's tablespaces alone.
+# Test restores after the WAL archive has changed, through a new archive_command or a new repository behind the same
+# command.  A restore must match the result of "pg_quorum restore --dry-run".  A restore on a member's host must not
+# touch that member's tablespaces.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -8,7 +9,7 @@ my $base = PostgreSQL::Test::Utils::tempdir();
 my ($first, $second, $backup) = map { "$base/$_" } qw(first second backup);
 mkdir $_ or die "$_: $!" for $first, $second;
 
-# It takes no history file twice.
+# Return an archive_command that fails if a timeline history file is already in the archive.
 sub archive_to { my ($directory, $how) = @_; return "case %f in *.history) test ! -f $directory/%f;; esac && $how %p $directory/%f.tmp && mv $directory/%f.tmp $directory/%f" }
 
 my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, "--token-file=$token", '--set=archive_mode=on', '--set=archive_command=' . archive_to($first, 'cp'));
@@ -26,7 +27,7 @@ sub archives_with
 	return;
 }
 
-# The next segment, which is whole by then.
+# Switch to a new WAL segment, and wait until the completed one is in the given archive.
 sub archived
 {
 	my ($directory) = @_;
@@ -51,7 +52,7 @@ pass('an archive that takes no file twice gets on after another change of the co
 my $missed = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'no base backup has been taken since%'};
 wait_until('check asks for a backup', sub { (ask(1, $missed) // '') eq '1' });
 
-# ---- a backup, with the archive of then --------------------------------------------------------------------
+# ---- restoring from a new repository -------------------------------------------------------------
 
 my $id = 0;
 sub insert { ask(1, 'INSERT INTO t VALUES (' . ++$id . ')'); return ask(1, 'SELECT clock_timestamp()') }
@@ -62,7 +63,7 @@ sub back_up
 	return;
 }
 
-# First asked, then done.
+# Run a dry run and then the real restore.  Both must succeed, and the table must have $rows rows.
 sub keeps_its_word
 {
 	my ($what, $rows, @target) = @_;
@@ -78,7 +79,7 @@ sub keeps_its_word
 	return system_or_bail('rm', '-r', directory(2));
 }
 
-# As after "stanza-create" of another repository: nothing tells the server.
+# Replace the archive with an empty one without the server noticing, as creating a new pgBackRest repository would.
 rename $second, "$second.old" or die "rename: $!";
 mkdir $second or die "mkdir: $!";
 back_up();
@@ -96,7 +97,7 @@ wait_until('the next history', sub { my @histories = glob("$second/*.history"); 
 keeps_its_word('to the next timeline', 3);
 keeps_its_word('to a time before it', 1, "--until=$moment");
 
-# ---- a backup tool that breaks off -------------------------------------------------------------------------
+# ---- the backup tool fails during the restore ----------------------------------------------------
 
 for my $command ([ '--command=cp -a ' . $backup . ' ' . directory(2) . '; exit 3' ], [])
 {
@@ -106,9 +107,9 @@ for my $command ([ '--command=cp -a ' . $backup . ' ' . directory(2) . '; exit 3
 like($err, qr/the --command of an earlier run did not finish restoring the backup/, '... as the message says');
 system_or_bail('rm', '-r', directory(2), directory(2) . '.pg_quorum.unfinished');
 
-# ---- WAL that is missing -----------------------------------------------------------------------------------
+# ---- a gap in the archive ------------------------------------------------------------------------
 
-# Without hot_standby a server may have less than its WAL asks for.
+# Lower max_connections.  Only with hot_standby off can a server recover with a lower value than its WAL records.
 ask(1, 'ALTER SYSTEM SET max_connections = 50');
 restart('-c hot_standby=off');
 restart();
@@ -146,7 +147,7 @@ system_or_bail('rm', '-r', directory(2));
 
 # ---- a tablespace of the member on this host ---------------------------------------------------------------
 
-my $space = directory(2) . '_fast';    # which is not in that directory
+my $space = directory(2) . '_fast';    # has the data directory's path as a prefix, but is outside it
 mkdir $space or die "mkdir: $!";
 ask(1, "CREATE TABLESPACE space LOCATION '$space'");
 ask(1, 'CREATE TABLE placed TABLESPACE space AS SELECT 1 AS id');
@@ -156,7 +157,7 @@ ask(1, 'DROP TABLE t');
 archived($second);
 ask(1, 'CHECKPOINT');
 
-# One that is gone again has to be made again, and its directory with it.
+# Create and drop a tablespace, and remove its directory.  Replaying this in a restore must re-create the directory.
 my $above = "$base/above";
 mkdir $_ or die "$_: $!" for $above, "$above/gone";
 ask(1, $_) for "CREATE TABLESPACE gone LOCATION '$above/gone'", 'DROP TABLESPACE gone';
@@ -181,7 +182,7 @@ chmod 0700, $above;
 ($rc, $out, $err) = run_it(@dry_run);
 like("$rc $out", qr{^0 .*^tablespace directory \Q$space\E \(created after the backup\) is in use on this host}ms, '... and names those that the backup has not') or diag($out, $err);
 
-# The server of a lost host has listened at an address that is not here.
+# Give the backup a listen address that this host lacks, as if it came from another host.
 append_to_file(directory(2) . '/postgresql.auto.conf', "listen_addresses = '192.0.2.1'\n");
 ($rc, $out, $err) = run_it('pg_quorum', 'restore', place(2), @settings, "--from=cp $second/%f %p", "--until=$moment", '--no-archive', "--http=127.0.0.1:$port{3}[0]", "--token-file=$token");
 like($out, qr/^listen_addresses was "192\.0\.2\.1", .* it is now "127\.0\.0\.1"$/m, 'a restore on another host says where its server listens') or diag($out, $err);

@@ -1,4 +1,4 @@
-# A host joins from a backup that is older than the common settings.
+# Test "pg_quorum join --restored" with a backup that predates the current cluster-wide settings.
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
@@ -16,7 +16,7 @@ command_or_bail('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scra
 }
 local $ENV{PGPASSWORD} = 'of dba';
 
-# Its WAL asks for 20, then for 30, and the leader has 10.
+# Replay from the backup will need max_prepared_transactions = 20 and then 30, although the leader ends up with 10.
 command_or_bail('settings', @as_dba, '--yes', $_, 'max_files_per_process=900') for map { "max_prepared_transactions=$_" } 30, 10;
 is(shown(1), '10 900', 'the leader has other settings by now');
 

@@ -1,9 +1,9 @@
-# A refusal names its reason, and nothing that sends the reader elsewhere.
+# Test that a rejected join or switchover reports the real reason, without misleading hints.
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
 
-# With such a lease a member counts as heard for longer than the switchover below takes.
+# With this long lease, the leader still considers the killed member reachable when the switchover below begins.
 my @slow = (@settings, '--set=quorum.lease_duration=6000', '--set=quorum.heartbeat_interval=100');
 command_or_bail('init', '--initdb', place(1), @slow, "--token-file=$token");
 command_or_bail('join', place($_), @slow, "\@$token") for 2, 3;

@@ -1,4 +1,4 @@
-# "pg_quorum resume" finds no leader, and one is elected before it has told the members.
+# Test a race in "pg_quorum resume": the command finds no leader, but one is elected before its request takes effect.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -10,7 +10,7 @@ done('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token"
 done('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 
-# The call takes until there is a leader.
+# Wrap quorum.resume() so that it blocks until a leader is elected.
 ask(1, "ALTER FUNCTION quorum.resume() RENAME TO resume_now; CREATE FUNCTION quorum.resume() RETURNS void LANGUAGE plpgsql AS
 	\$\$ BEGIN WHILE ($leaders) = 0 LOOP PERFORM pg_sleep(0.02); END LOOP; PERFORM quorum.resume_now(); END \$\$") // BAIL_OUT('no slow function');
 done('pg_quorum', 'hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');

@@ -1,6 +1,6 @@
-# A subscription of another server, and a reader of changes such as Debezium, outlive changes of the
-# leader that come at any moment: every row arrives, in order, and no table is copied again.  Nothing
-# is set for it but wal_level.  CHANGES=50 SEED=n for a long run.
+# Test that an external subscriber and a CDC client (pg_recvlogical) survive leader changes at random moments.  Every
+# row must arrive in order, and no table may be copied again.  This needs no setting other than wal_level.  Use
+# CHANGES=50 SEED=n for a long run.
 
 use QuorumTest;
 use PostgreSQL::Test::Cluster;
@@ -15,7 +15,7 @@ srand($seed);
 note("SEED=$seed CHANGES=$changes");
 
 my $cluster = QuorumCluster->new('published', nodes => 3, conf => ($version < 19 ? "wal_level = logical\n" : '') .
-	# PostgreSQL's own synchronization must not interfere.
+	# Enable PostgreSQL's own slot synchronization, to check that it does not interfere.
 	($version >= 17 ? "sync_replication_slots = on\nhot_standby_feedback = on\n" : ''));
 my @nodes = $cluster->nodes;
 my $anywhere = 'host=' . join(',', ($nodes[0]->host) x 3) . ' port=' . join(',', map { $_->port } @nodes) .
@@ -25,7 +25,7 @@ $subscriber->init;
 $subscriber->append_conf('postgresql.conf', "wal_retrieve_retry_interval = 200ms\n");
 $subscriber->start;
 
-# ---- who reads ----------------------------------------------------------------------------------
+# ---- the consumers -------------------------------------------------------------------------------
 
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE p (id int PRIMARY KEY); CREATE PUBLICATION pub FOR TABLE p; INSERT INTO p VALUES (0)');
 $subscriber->safe_psql('postgres', q{
@@ -37,7 +37,7 @@ $subscriber->safe_psql('postgres', q{
 });
 $subscriber->safe_psql('postgres', "CREATE SUBSCRIPTION s CONNECTION '$anywhere' PUBLICATION pub");
 
-# It confirms what it has written, and begins there again when its connection has ended.
+# Run pg_recvlogical in a loop.  After losing its connection, it resumes from its last confirmed position.
 my $read = PostgreSQL::Test::Utils::tempdir() . '/changes';
 $cluster->leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('reader', 'pgoutput')");
 my $reader = fork() // die "fork: $!";
@@ -60,7 +60,7 @@ if ($reader == 0)
 	}
 }
 
-# Each row once, in the order of its first arrival.
+# Return the IDs that pg_recvlogical has received, without duplicates, in order of first arrival.
 sub read_ids
 {
 	my %seen;
@@ -69,7 +69,7 @@ sub read_ids
 	return grep { !$seen{$_}++ } $text =~ /I.{4}N\x00\x01t\x00\x00\x00.(\d+)/gs;
 }
 
-# ---- changes --------------------------------------------------------------------------------------
+# ---- leader changes ------------------------------------------------------------------------------
 
 my $last = 0;
 
@@ -82,7 +82,7 @@ sub write_for
 	{
 		my $next = $last + 1;
 
-		# a row whose outcome is not known is there, or is written now
+		# A failed insert may have committed, so retry it with ON CONFLICT DO NOTHING.
 		$last = $next if system_log('psql', '-XqAt', '-v', 'ON_ERROR_STOP=1', '-d', $anywhere, '-c',
 			"INSERT INTO p VALUES ($next) ON CONFLICT DO NOTHING") == 0;
 	} while (time < $until);
@@ -98,7 +98,7 @@ sub change_leader
 	{
 		my ($rc, $out, $err) = $old->psql('postgres', "SELECT quorum.switchover(timeout => '30 s')", timeout => 60);
 
-		$err =~ s/^.*NOTICE: .*\n?//m;    # the next leader may have pages to read first
+		$err =~ s/^.*NOTICE: .*\n?//m;    # ignore the notice about prewarming the next leader
 		like($err, qr/^$|server closed the connection|terminating connection|leader has changed/, 'a planned change is not refused');
 		$cluster->wait_for_leader(not => $old);
 		return;
@@ -130,9 +130,10 @@ ok($cluster->seen_within(30, sub { join(' ', 0, read_ids()) eq $all }), 'the rea
 kill 'TERM', $reader;
 waitpid($reader, 0);
 
-# ---- who reads on a standby ------------------------------------------------------------------------
+# ---- logical decoding on a standby ---------------------------------------------------------------
 
-# Its slot belongs to that server, whoever leads; and the leader may have one of the same name.
+# A slot created on a standby stays local to that server, even if it becomes the leader or the leader has a slot of the
+# same name.
 my ($standby) = $cluster->followers;
 my $leader = $cluster->leader;
 SKIP:
@@ -161,9 +162,9 @@ SKIP:
 }
 $subscriber->stop('immediate');
 
-# ---- a database that is dropped and made again --------------------------------------------------
+# ---- a database that is dropped and re-created ---------------------------------------------------
 
-# A standby that is behind has a copy in the old database when the slot is created in the new one.
+# A lagging standby still has a slot copy in the dropped database when the leader creates a slot in the new one.
 $leader = $cluster->leader;
 ($standby) = $cluster->followers;
 $leader->safe_psql('postgres', 'CREATE DATABASE nightly');
@@ -187,7 +188,8 @@ ok($cluster->seen_within(60, sub { ($cluster->ask($standby, "SELECT count(*) FRO
 
 # ---- a subscriber that is far behind --------------------------------------------------------------
 
-# The WAL that its slot needs has gone from the standbys.  So their copies begin later, and have to wait for it there.
+# The standbys have already removed the WAL that the slot needs.  Their copies therefore start at a later position, and
+# become usable only when the subscriber has reached it.
 sub set_on_all { my ($sql) = @_; for my $node (@nodes) { $node->safe_psql('postgres', $sql); $node->reload } return }
 my $copies = q{SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical'};
 sub next_segment
@@ -224,7 +226,7 @@ my @reached = map { next_segment(); $leader->safe_psql('postgres', 'SELECT pg_cu
 next_segment() for 1 .. 3;
 ok(is_pending(), 'a copy without the WAL of its slot is not ready');
 
-# What a slot needs follows what it has confirmed, one step behind.
+# Advance the slot several times, because restart_lsn lags one step behind confirmed_flush_lsn.
 $leader->safe_psql('postgres', "SELECT pg_replication_slot_advance('behind', '$_')") for @reached;
 ok($cluster->seen_within(60, sub { ($cluster->ask($standby, $valid_slots) // '') eq 'behind' }), 'the copy of a slot that is far behind is ready when its subscriber has come to where the copy begins') or
 	diag($cluster->ask($standby, 'SELECT s::text FROM pg_replication_slots s'), $cluster->ask($leader, 'SELECT s::text FROM pg_replication_slots s'));

@@ -1,6 +1,6 @@
-# Logical consumers outlive a random sequence of leader changes: switchovers, shutdowns, crashes, and
-# crashes of an isolated leader, which lose a transaction and are followed by a rewind or a clone.
-# Between the changes the test runs DDL, rewrites catalogs, and recreates a slot.
+# Test that logical consumers survive a random sequence of leader changes: switchovers, shutdowns, crashes, and crashes
+# of an isolated leader, which lose a transaction and are followed by a rewind or a clone.  Between the changes the test
+# runs DDL, rewrites catalogs, and recreates a slot.
 #
 # The consumers are a subscription, pg_recvlogical with test_decoding and with wal2json (if installed),
 # and an SQL reader that lags by several changes.  Each must receive exactly the rows that the cluster
@@ -80,7 +80,7 @@ for my $plugin (@plugins)
 }
 my $slot_count = 3 + @plugins;
 
-# The inserts in the output of either plugin, as "id" or "id column=value".  NULL values are left out.
+# Extract the inserts from the output of test_decoding or wal2json, as "id" or "id column=value", omitting NULL values.
 sub parse_rows
 {
 	my ($text) = @_;
@@ -113,7 +113,7 @@ sub read_lagging
 
 # ---- the workload ----
 
-# This writer never repeats an ID, so a consumer's row from a lost transaction stays a surplus.
+# The writer never reuses an ID, so a row that a consumer received from a lost transaction is detected as an extra row.
 my $written = 1_000_000;
 my $target = 0;
 repeat_in_background(100_000, sub {
@@ -146,7 +146,8 @@ my @disturbances = (
 
 # ---- the leader changes ----
 
-# A copy on a rewound or cloned member may become ready only after the slot's consumer has advanced.
+# Wait until every standby has a copy of every slot.  On a rewound or cloned member, a copy may become usable only after
+# the slot's consumer has advanced.
 sub wait_for_copies
 {
 	my $polls = 0;
@@ -167,7 +168,7 @@ sub wait_for_copies
 
 my @recreation_faults;
 
-# The new leader must have the current state of a slot that was recreated just before the change.
+# Re-create a slot just before a leader change, and check that the new leader has the new slot, not the old one.
 sub with_recreated_slot
 {
 	my ($change) = @_;
@@ -193,7 +194,7 @@ sub crash
 
 my $lost_count = 0;
 
-# Commit a transaction that no standby receives, give every reader the chance to see it, and crash.
+# Commit a transaction that no standby receives, let the consumers try to read it, and crash the leader.
 sub lose_transaction
 {
 	my ($session, $reader) = map { $cluster->session($leader) } 1, 2;
@@ -242,7 +243,7 @@ my %changes = (
 		PostgreSQL::Test::Utils::run_log([ 'pg_quorum', 'rejoin', '--clone', '--yes', '--wait=120', '-D', $old->data_dir ]) or die 'the clone failed';
 	});
 
-# Each kind occurs once in a random order before any is repeated.
+# Every kind of leader change occurs once, in random order, before any is repeated.
 my @kinds;
 $cluster->wait_for_followers;
 for my $round (1 .. $rounds)
@@ -273,7 +274,8 @@ my $rows_sql = q{SELECT concat_ws(' ', id, (SELECT string_agg(key || '=' || valu
 my %expected = map { $_ => 1 } split /\n/, $leader->safe_psql('postgres', $rows_sql);
 is(scalar(grep { /^-/ } keys %expected), 0, "the cluster has lost the $lost_count transactions of isolated leaders");
 
-# Wait for the final row, then compare.  A consumer may receive a row again after a crash.
+# Wait until a consumer has the final row, and compare its rows with the cluster's.  Duplicates are ignored, because a
+# crash may repeat rows.
 sub has_all_rows
 {
 	my ($name, $get_rows) = @_;

@@ -1,5 +1,5 @@
-# No planned leader change loses a logical slot unless the operator accepts that.  After a loss, status
-# and check name the slot until it exists again or is acknowledged.
+# Test that a planned leader change loses no logical slot unless the operator accepts that.  After a loss, "status" and
+# "check" must report the slot until it is re-created or the loss is acknowledged.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -8,7 +8,7 @@ use Time::HiRes ();
 my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nquorum.allow_drills = on");
 my $leader = $cluster->leader;
 
-# The exit code and the output of a pg_quorum command.
+# Run pg_quorum against a node, and return its exit code and output.
 sub command
 {
 	my ($node, @arguments) = @_;
@@ -22,7 +22,7 @@ sub reason { return $cluster->ask($leader, 'SELECT reason FROM quorum.status') /
 sub findings { return $cluster->ask($leader, q{SELECT concat_ws(' ', severity, what, hint) FROM quorum.check() WHERE topic = 'slots'}, timeout => 30) // '' }
 sub create_slot { return $leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_[0]', 'pgoutput')") }
 
-# Wait until the slot list in each member's data directory matches.
+# Wait until the list of logical slots in each member's data directory matches $pattern.
 sub wait_for_list
 {
 	my ($pattern) = @_;
@@ -67,7 +67,8 @@ SKIP:
 {
 	skip 'release 1.3 copies slots from PostgreSQL 17 on', 2 if $cluster->ask($leader, 'SHOW server_version_num') >= 170000;
 
-	# A leader of release 1.3 would not refuse, so the command does.  It knows the release from this function.
+	# A leader of release 1.3 would not reject the switchover, so the command must.  Fake that release by replacing
+	# quorum.library_version().
 	$leader->safe_psql('postgres', q{ALTER FUNCTION quorum.library_version() RENAME TO real_version;
 		CREATE FUNCTION quorum.library_version() RETURNS text RETURN '1.3'});
 	my $old_release = qr/^1: .*would lose logical replication slot.*quorum\.keep_logical_slots = off/s;
@@ -108,7 +109,7 @@ is($cluster->ask($old, "SELECT quorum.forget_lost_slot('second')"), undef, '... 
 is($cluster->ask($leader, "SELECT quorum.forget_lost_slot('kept'), quorum.forget_lost_slot('second')"), 'f|t', 'only a lost slot can be acknowledged');
 is_eventually(\&reason, '', '... which ends the report');
 
-# ---- the slot of a table's first copy ----
+# ---- table synchronization slots -----------------------------------------------------------------
 
 sub replication_command { return $leader->psql('postgres', $_[0], replication => 'database') }
 sub create_and_drop { return replication_command(qq{CREATE_REPLICATION_SLOT "$table_slot" LOGICAL pgoutput; DROP_REPLICATION_SLOT "$table_slot"}) }
@@ -118,7 +119,7 @@ like_eventually(\&reason, qr/slot "$table_slot"$/, "the lost slot of a table's c
 is(create_and_drop(), 0, 'the subscriber copies the table again');
 is_eventually(\&reason, '', '... which ends the report, however briefly the new slot exists');
 
-# ---- an invalidated slot, and a slot that the logger has not seen yet ----
+# ---- an invalidated slot, and a slot that is not yet recorded in the WAL -------------------------
 
 sub set_wal_limit { return $leader->safe_psql('postgres', "ALTER SYSTEM SET max_slot_wal_keep_size = $_[0]; SELECT pg_reload_conf()") }
 sub horizon_is_gone { return $cluster->ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'pg_quorum_catalog_xmin'}) eq '0' }

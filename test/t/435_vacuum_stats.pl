@@ -1,16 +1,17 @@
-# The next leader, and the old one when it is back, know the dead and new rows of each table that autovacuum acts on.
+# Test that the table statistics that autovacuum uses reach the next leader, and the former leader when it returns.
 #
-# After a planned change it is all that the leader knew, after a kill what it told last.  A standby
-# without memory for them goes on replaying.  It also has the pages in memory that the old leader used, as far as
-# its group of processes may have memory.
+# After a switchover the statistics must be complete; after a crash they are those last written to the WAL.  A standby
+# that lacks memory for them must continue replay.  Also test that a standby prewarms the pages that the leader uses,
+# within the memory limit of its cgroup.
 
 use QuorumTest;
 use QuorumPreload;
 use QuorumProcesses;
 
-# The system seems to have no page in memory, or what a file in the data directory says: three of four pages, or all but the first
-# piece of 128 kB of each file.  A server notes there each piece and block that it reads of a table, and finds there the limit of its
-# group, and whether memory is short.
+# This library fakes the page cache, controlled by files in the data directory. mincore() reports no cached pages, or
+# three in four ("most_pages"), or all but the first 128 kB chunk of each file ("most_pieces").  "limit" replaces the
+# cgroup's memory limit, and "short" the memory pressure.  Prewarming reads are counted in "pieces_read" and
+# "blocks_read".
 local $ENV{LD_PRELOAD} = QuorumPreload::library('cold', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -75,7 +76,7 @@ my $counters = q{SELECT concat_ws(' ', n_live_tup, n_dead_tup, n_mod_since_analy
 my $scans = q{SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname = 't_pkey'};
 my $entries = q{SELECT count(*) FROM pg_stat_user_tables WHERE n_live_tup = 3};
 
-# A checkpoint has the leader tell them soon.
+# Check that a statistics query on $node soon returns $answer.  The checkpoint makes the leader send its statistics.
 sub knows
 {
 	my ($node, $question, $answer, $what) = @_;
@@ -100,11 +101,11 @@ my ($startup) = $cluster->process($third, qr/: startup /);
 my ($size) = slurp_file("/proc/$startup/status") =~ /^VmSize:\s+(\d+) kB/m;
 my $log = $cluster->log_size($third);
 
-# An error in the startup process would end the server, also one that is caught.
+# With exit_on_error, any error in the startup process would stop the server, even inside PG_TRY.
 $third->safe_psql('postgres', 'ALTER SYSTEM SET exit_on_error = on');
 $third->reload;
 
-# These tables have no files that standbys would know of.
+# Limit the startup process's memory, and create many temporary tables, which have statistics but no files on standbys.
 system_or_bail('prlimit', "--pid=$startup", '--as=' . ($size + 500) * 1024 . ':');
 my $session = $cluster->session($first);
 $session->ask(q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP
@@ -135,7 +136,7 @@ is($cluster->ask($fourth, $ignored), 0, '... except on a standby with quorum.tra
 $fourth->safe_psql('postgres', 'ALTER SYSTEM RESET quorum.transfer_stats');
 $fourth->reload;
 
-# ---- planned, there and back --------------------------------------------------------------------
+# ---- switchovers ---------------------------------------------------------------------------------
 
 $first->safe_psql('postgres', 'CREATE TABLE gone AS SELECT generate_series(1, 3)');
 knows($second, $entries, 5001, 'a standby hears of a new table');
@@ -146,7 +147,7 @@ $first->safe_psql('postgres', 'DROP TABLE gone');
 undef $session;
 $first->safe_psql('postgres', $_) for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 12000)';
 
-# The names in the list of pages (prewarm_list_cached_pages.c).
+# Return the file names in a node's list of cached pages (see prewarm_list_cached_pages.c for the format).
 sub listed
 {
 	my ($node) = @_;
@@ -166,7 +167,7 @@ sub listed
 	{
 		my $length = $number->();
 		push @names, substr($list, 0, $length, '');
-		do { $number->() } while ($number->() > 0);    # pieces that are not in use, and that are
+		do { $number->() } while ($number->() > 0);    # skip the run lengths of unused and used chunks
 	}
 	return @names;
 }
@@ -177,7 +178,7 @@ sub pretend { my ($node, $file, $text) = @_; append_to_file($node->data_dir . "/
 sub forget { my ($node, @files) = @_; unlink map { $node->data_dir . "/$_" } @files; return }
 
 pretend($second, 'most_pages');
-forget($second, 'pieces_read');    # it may have had a list
+forget($second, 'pieces_read');    # ignore any earlier prewarming
 $cluster->let_lead($second);
 $cluster->wait_until('reads of pages', sub { return pieces($second) >= 30 });
 cmp_ok(pieces($second), '>=', 30, 'the next leader reads the pages that are in use, also of pieces that are there in part');
@@ -192,7 +193,7 @@ cmp_ok($second->safe_psql('postgres', $scans), '>=', $uses, '... and that the in
 $cluster->wait_for_replay($first);
 is($cluster->ask($first, $counters), '900 200 300 100 1 t', 'so does the old one');
 
-# Of the 20 pieces for which there is memory most are there.
+# Limit memory to 20 chunks, and report most chunks as already cached, so that few are left to read.
 forget($first, 'blocks_read');
 pretend($first, 'limit', 20 * 131072 . "\n");
 pretend($first, 'most_pieces');
@@ -201,7 +202,7 @@ is($first->safe_psql('postgres', $counters), '900 200 300 100 1 t', '... when it
 $cluster->wait_until('a look at the limit', sub { return -s $first->data_dir . '/limit_read' && !$cluster->process($first, qr/pg_quorum warm/) });
 cmp_ok(blocks($first), '<', 10 * 16, 'a server reads no more than its group has memory for');
 
-# The system needs a minute to say what it has in memory.
+# Slow down mincore(), so that listing all cached pages would take about a minute.
 pretend($first, 'slow');
 is($cluster->ask($first, "SELECT quorum.switchover('$second->{quorum_name}', '15 s')", timeout => 20),
 	$second->{quorum_name}, 'a planned change does not wait until all files have been looked at');
@@ -211,18 +212,18 @@ pretend($_, 'limit', 3000 * 8192 . "\n") for $first, $fourth;
 pretend($third, 'short', "some avg10=50.00 avg60=0.00 avg300=0.00 total=0\n");
 $cluster->wait_for_followers;
 
-# ---- a kill -------------------------------------------------------------------------------------
+# ---- a failover ----------------------------------------------------------------------------------
 
 $second->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1101, 1150)');
 knows($_, $counters, '950 200 350 150 1 t', "$_->{quorum_name} hears of new rows") for $first, $third;
 
-# A reader needs more than half of the memory.  Its table is twice as large as shared_buffers, so at least
-# 2,000 blocks come from files, whatever replay has left in the buffers.
+# Run a query on a standby that needs more than half of its memory limit.  The table is twice as large as
+# shared_buffers, so at least 2,000 blocks come from files, whatever replay has left in the buffers.
 $second->safe_psql('postgres', q{CREATE TABLE report WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 4100)});
 $cluster->wait_for_replay($fourth);
 $fourth->safe_psql('postgres', 'SELECT count(*) FROM report');
 
-# The first list for all comes a minute after the change.
+# A new leader first sends its list of cached pages to all standbys after a minute.
 $cluster->wait_until('reads of a standby that could lead', sub { return pieces($first) >= 30 && pieces($fourth) >= 30 && -s $third->data_dir . '/short_read' }, 120);
 $cluster->wait_until('the end of the reads', sub { return !grep { $cluster->process($_, qr/pg_quorum warm/) } $first, $third, $fourth });
 cmp_ok(blocks($first), '>', 1800, 'a standby without readers takes most of its memory');

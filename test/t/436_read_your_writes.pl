@@ -1,6 +1,6 @@
-# What a client can know of its commit: where it is, whether a member has it, and what became of it
-# when the connection was lost.  Through a paused replay, a planned change, and a leader that is lost
-# with commits that nobody else has.
+# Test commit positions (quorum.position), reads that wait for them (quorum.read_after), bounded staleness
+# (quorum.read_max_age), and the outcome of a transaction after a lost connection (quorum.outcome()).  The cases include
+# paused replay, and a leader that fails with unreplicated commits.
 
 use QuorumTest;
 use IO::Select;
@@ -17,7 +17,7 @@ my $position = 'SHOW quorum.position';
 
 sub told { my ($session, @statements) = @_; $session->ask($_) // die $session->error for @statements; return $session->ask($position) }
 
-# Each member with its own session; what it says of a position, or the SQLSTATE.
+# Set quorum.read_after in a new session on $node, and return "reads" with the row count, or the SQLSTATE of the error.
 sub read_after
 {
 	my ($node, $where, $ms) = @_;
@@ -28,7 +28,7 @@ sub read_after
 	return 'reads ' . $reader->ask('SELECT count(*) FROM t');
 }
 
-# ---- where a commit is --------------------------------------------------------------------------
+# ---- commit positions ----------------------------------------------------------------------------
 
 my $empty = told($writer);
 is($empty, '', 'no commit yet');
@@ -42,7 +42,7 @@ my $two = told($writer);
 is(told($writer, 'SET quorum.report_position = off', 'DELETE FROM t WHERE i = 7', 'INSERT INTO t VALUES (3)', 'RESET quorum.report_position'), $two, 'unless the session wants none');
 is($writer->ask("SET quorum.position = 'on'"), undef, 'nobody can set it');
 
-# ---- reads behind it ------------------------------------------------------------------------------
+# ---- reads that wait for a position --------------------------------------------------------------
 
 my $three = told($writer, 'UPDATE t SET i = 3 WHERE i = 3');    # $two precedes the third row
 is(read_after($_, $three), 'reads 3', "$_->{quorum_name} has it") for $first, $second, $third;
@@ -60,7 +60,8 @@ is(read_after($second, $late =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}$)/00000007/r), '2
 $reader->ask($_) for 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1 FROM t';
 is($reader->ask("SET quorum.read_after = '$late'"), undef, 'too late once a transaction has its snapshot');
 
-# The transaction takes no new lock after the wait, which would update its catalog caches anyway.
+# quorum.read_after must refresh the catalog caches.  Avoid taking a new lock after the wait, which would do that
+# anyway.
 $writer->ask('CREATE FUNCTION version_of_schema() RETURNS int IMMUTABLE RETURN 1');
 $cluster->wait_for_replay($second);
 $reader->ask($_) for 'ROLLBACK', 'BEGIN', ('SELECT version_of_schema()') x 2;
@@ -69,7 +70,7 @@ $reader->ask("SET quorum.read_after = '$replaced'");
 is($reader->ask('SELECT version_of_schema()'), 2, 'read_after covers the catalogs within a transaction');
 undef $reader;
 
-# A position in the connection options is awaited during the login.
+# If the connection options set quorum.read_after, the login itself waits for that position.
 {
 	local $ENV{PGOPTIONS} = '-cquorum.read_after_timeout=10min -cquorum.read_after=' . $late =~ s{:0/}{:7/}r;
 	my $logins = sub { delete local $ENV{PGOPTIONS}; $cluster->ask($second, q{SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass}) };
@@ -84,9 +85,9 @@ undef $reader;
 	like((QuorumCluster::try_psql($second, 'SELECT 1', timeout => 60))[2], qr/was not replayed on this server in time/, '... and after a few seconds in any case');
 }
 
-# ---- a bound on age --------------------------------------------------------------------------------
+# ---- bounded staleness ---------------------------------------------------------------------------
 
-# What a standby answers that may be so far behind, or the SQLSTATE.
+# Run statements with the given quorum.read_max_age, and return the last result or the SQLSTATE of the first error.
 sub read_with_max_age
 {
 	my ($timeout, $session, $age, @statements) = @_;
@@ -97,7 +98,7 @@ sub read_with_max_age
 	return $answer;
 }
 
-# A read that should succeed gets enough time for a busy machine.  One that should time out gets little.
+# no_older() expects success, so its timeout allows for a busy machine. too_old() expects a timeout, so it is short.
 sub no_older { my (@arguments) = @_; return read_with_max_age('8s', @arguments) }
 sub too_old { my (@arguments) = @_; return read_with_max_age('300ms', @arguments) }
 
@@ -142,7 +143,7 @@ END $c$ $b$; END $a$
 SQL
 is(no_older($near, 0, 'DO $$ DECLARE x int; BEGIN x := twice(); END $$', 'PREPARE p AS SELECT count(*) FROM t', 'EXECUTE p'), 4, '... and to functions that share a snapshot');
 
-# One snapshot for all queries of a transaction, while others write.
+# A REPEATABLE READ transaction has only one snapshot, so it must wait for replay at BEGIN.
 sub write_and_replay { $writer->ask($_) for 'INSERT INTO t VALUES (100)', 'DELETE FROM t WHERE i = 100'; $cluster->wait_for_replay($second); return }
 for my $age ('0', '1s')
 {
@@ -166,7 +167,7 @@ is(too_old($near, 0, $count), 'QR003', '... and cannot wait');
 like($near->error, qr/BEGIN, which waits/, '... which BEGIN does');
 $near->ask('RESET default_transaction_isolation');
 
-# Who waits while replay waits for him gives up.
+# A query that waits for replay must not block replay.  If its locks or snapshot do, it must fail promptly.
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $writer->ask($_) for 'BEGIN', 'LOCK TABLE c', 'COMMIT';
 no_older($near, 0, q{SET quorum.read_timeout = '10s'});
@@ -236,9 +237,9 @@ is(no_older($near, 0, $count), 5, '... and sees it');
 is(no_older($writer, 0, 'DELETE FROM t WHERE i = 100 RETURNING 1', $count), 4, 'the leader is never behind');
 undef $near;
 
-# ---- what time it is: 437 has the rest ----------------------------------------------------------------
+# ---- the cost of quorum.clock(); 437_cluster_clock.pl tests its values ---------------------------
 
-# The least of some, as others work here, too.
+# Take the fastest of three runs, because other tests load the machine.
 my %ns;
 for my $call (('clock_timestamp()', 'quorum.clock()') x 3)
 {
@@ -250,7 +251,7 @@ for my $call (('clock_timestamp()', 'quorum.clock()') x 3)
 note(sprintf '%s takes %d ns', $_, $ns{$_}) for sort keys %ns;
 cmp_ok($ns{'quorum.clock()'} - $ns{'clock_timestamp()'}, '<', 10000, 'a clock that never goes back costs less than 10 microseconds more');
 
-# ---- what became of it ----------------------------------------------------------------------------
+# ---- transaction outcomes ------------------------------------------------------------------------
 
 sub outcome { my ($node, $token) = @_; return $cluster->ask($node, "SELECT coalesce(quorum.outcome('$token'), 'unknown')") // $cluster->{last_error} }
 
@@ -276,7 +277,7 @@ like(outcome($second, $token{committed} =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}:)/0000
 like(outcome($second, $late), qr/not a transaction token/, 'a position is no token');
 is(outcome($second, $token{committed} =~ s/:\K0+(?=\d+$)//r), 'committed', 'a token in the format of release 1.3 is valid');
 
-# Every way to change, drop, double or cut off one character of a token.
+# Generate every token with one character changed, dropped or doubled, and every truncation of it.
 my %damaged;
 for my $at (0 .. length($token{committed}) - 1)
 {
@@ -291,12 +292,12 @@ SQL
 is($cluster->ask($first, q[SELECT token FROM unnest('{"] . join('","', sort keys %damaged) . q["}'::text[]) token WHERE NOT is_rejected(token)], timeout => 60),
 	'', 'a damaged token is an error');
 
-# ---- the owner of a token ends an abandoned transaction ---------------------------------------------
+# ---- quorum.outcome() terminates an abandoned transaction of the caller's role -------------------
 
 $writer->ask($_) // die $writer->error for 'CREATE ROLE payer LOGIN', 'CREATE ROLE stranger LOGIN', 'CREATE ROLE tenant ROLE payer';
 $cluster->wait_for_replay($second);
 
-# A session of a role, which $node forwards to the leader unless it leads.
+# Open a session as $role through $node.  A standby forwards it to the leader.
 sub session_of
 {
 	my ($role, $node) = @_;
@@ -344,7 +345,7 @@ is(ask_for('foreign'), 'in progress', '... nor the same login under another role
 %old = ();
 undef $payer;
 
-# ---- a leader that is lost with commits that nobody else has ----------------------------------------
+# ---- the leader fails with unreplicated commits --------------------------------------------------
 
 my $kept = told($writer, 'INSERT INTO t VALUES (7)');
 my $alone = $cluster->session($first);
@@ -352,7 +353,8 @@ my $alone_pid = $alone->ask('SELECT pg_backend_pid()');
 $alone->ask('BEGIN');
 $token{lost} = $alone->ask('SELECT quorum.transaction()');
 
-# Its number is in no other record that the next leader reads, and a commit would bring a higher one.
+# The next leader learns this XID only from the record that quorum.transaction() writes.  Flush that with a WAL switch,
+# because a commit would reveal a higher XID.
 my $early = $cluster->session($first);
 $early->ask($_) for 'BEGIN', 'SAVEPOINT s';
 $token{numbered} = $early->ask('SELECT quorum.transaction()');
@@ -379,7 +381,7 @@ for my $node ($second, $third)
 	is(read_after($node, $kept), 'reads ' . (1 + 5 + 20000), "$name has what was kept");
 	is(read_after($node, $lost), 'QR002', '... and knows what was lost, also behind more WAL');
 	is(outcome($node, $token{committed}), 'committed', '... and what was committed');
-	# A standby says "in progress" until it has heard what runs on the new leader.
+	# A standby returns "in progress" until it has replayed the new leader's list of running transactions.
 	for my $kind ('aborted', 'in progress', 'lost', 'unheld', 'numbered')
 	{
 		my $outcome;
@@ -388,7 +390,7 @@ for my $node ($second, $third)
 	}
 }
 
-# Histories get long, so the first session of a leader reads its own for all of them.
+# A timeline history file can be long, so only a leader's first session reads it.  Hide it from the second one.
 told($cluster->session($next), 'CREATE TABLE begun ()');
 my ($history) = sort { $b cmp $a } glob $next->data_dir . '/pg_wal/*.history';
 rename $history, "$history.away" or die "$history: $!";
@@ -400,12 +402,12 @@ $cluster->wait_for_replay($first);
 is(outcome($first, $token{$_}), 'aborted', "so does the old leader when it is back: $_") for 'lost', 'unheld';
 is(read_after($first, $lost), 'QR002', '... and that a commit was lost');
 
-# ---- the recipes, with node-postgres and pgjdbc ---------------------------------------------------
+# ---- the client examples for node-postgres and pgjdbc --------------------------------------------
 
 $next->safe_psql('postgres', q{ALTER DATABASE postgres SET default_transaction_isolation = 'repeatable read'});
 is(QuorumRecipes::own_writes($_, $next), "stale 0\n", "$_: a client reads on another member what it has written") for QuorumRecipes::installed('node', 'pgjdbc');
 
-# ---- the recipes, with psycopg 2 --------------------------------------------------------------------
+# ---- the client examples for psycopg 2 -----------------------------------------------------------
 
 sub recipe
 {

@@ -1,8 +1,7 @@
-# quorum.clock() goes forward and never gives a time twice, whatever the clocks of the hosts do: through
-# planned changes, a kill, and the loss of all servers at once.
+# Test that quorum.clock() is strictly increasing even if the hosts' clocks jump: across switchovers, a failover, and a
+# crash of all servers.
 #
-# A library between the servers and their C library shows each of them a time that is off by the seconds
-# in a file of its data directory.
+# A preloaded library shifts each server's clock by the seconds in the file "clock_wrong_by" of its data directory.
 
 use QuorumTest;
 use QuorumPreload;
@@ -57,7 +56,7 @@ my $last = 0;
 
 sub set_wrong { my ($node, $seconds) = @_; my $file = $node->data_dir . '/clock_wrong_by'; unlink "$file.new"; append_to_file("$file.new", $seconds); return rename "$file.new", $file }
 
-# Later than the last one, and how far from the time of this program.
+# Check that quorum.clock() has advanced since the last call and, unless $far is set, is within 3 s of the real time.
 sub is_later
 {
 	my ($when, $far) = @_;
@@ -83,7 +82,7 @@ $_->send('INSERT INTO told SELECT quorum.clock() FROM generate_series(1, 20000)'
 ok($_->finished(30) && $_->error eq '', 'two sessions never get the same time') or diag($_->error) for @sessions;
 undef @sessions;
 
-# ---- one wrong host ------------------------------------------------------------------------------
+# ---- one host has a wrong clock ------------------------------------------------------------------
 
 for my $hours (1, -2)
 {
@@ -94,7 +93,7 @@ for my $hours (1, -2)
 set_wrong($first, 0);
 set_wrong($second, 3600);
 
-# Who is there before the promotion asks before the gate is open.
+# These sessions call the functions right after the promotion, before the new leader accepts writes.  They must wait.
 my $asker = $cluster->session($first);
 $asker->ask('BEGIN');
 my $token = $asker->ask('SELECT quorum.transaction()');
@@ -115,15 +114,16 @@ $cluster->start($second);
 $cluster->wait_for_followers;
 is_later('it is back');
 
-# ---- all of them ---------------------------------------------------------------------------------
+# ---- all hosts crash, and restart with wrong clocks ----------------------------------------------
 
-# No record of the clock is behind the checkpoints that they start from.  One standby cannot save the bound at first.
+# Recovery will start after the last WAL record of the clock, so its upper bound must come from the file quorum_clock.
+# At first, prevent one standby from writing that file.
 my ($blocked) = $cluster->followers;
 my $file = $blocked->data_dir . '/pg_logical/quorum_clock';
 unlink $file;
 mkdir $file or die "$file: $!";
 
-# A former leader has saved a bound five seconds ahead.
+# Wait until the clock needs a new upper bound.  A former leader has saved one that is five seconds ahead.
 $cluster->wait_until('a new bound', sub { ($cluster->ask($cluster->leader, 'SELECT extract(epoch FROM quorum.clock()) * 1000000') // 0) > $last + 6e6 });
 $cluster->leader->safe_psql('postgres', 'CHECKPOINT');
 ok($cluster->seen_within(30, sub { ($cluster->ask($blocked, 'SELECT reason FROM quorum.status') // '') =~ /could not write file "pg_logical.quorum_clock"/ }),

@@ -7,7 +7,7 @@ my $cluster = QuorumCluster->new('changes', nodes => 2, conf => "autovacuum = of
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;
 
-# Wait until the standby shows that many live rows for the tables whose names match.
+# Wait until the standby's statistics show $rows live rows in the tables that match $pattern.
 sub standby_counts
 {
 	my ($pattern, $rows, $what) = @_;
@@ -16,7 +16,7 @@ sub standby_counts
 	return ok($cluster->wait_until($what, sub { ($cluster->ask($standby, $query) // '') eq $rows }, 120), $what);
 }
 
-# The sizes of the records with counters, from that position on.
+# Return the sizes of the statistics records (XLOG NOOP) in the leader's WAL after $start.
 sub record_sizes
 {
 	my ($start) = @_;
@@ -31,14 +31,14 @@ $leader->safe_psql('postgres',
 $leader->safe_psql('postgres', 'CHECKPOINT');
 standby_counts('^t', 1000, 'the record after a checkpoint has all tables');
 
-# The counters may have come with the record for an earlier checkpoint.
+# The standby may have got the counters from an earlier checkpoint's record, so wait for this checkpoint's record too.
 my $redo = $leader->safe_psql('postgres', 'SELECT redo_lsn FROM pg_control_checkpoint()');
 $cluster->wait_until('the record for this checkpoint', sub { grep { $_ > 2000 } record_sizes($redo) });
 
 my $start = $leader->lsn('insert');
 $leader->safe_psql('postgres', 'INSERT INTO t500 VALUES (2), (3); CREATE TABLE added AS SELECT generate_series(1, 7)');
 
-# These records are limited to a share of the other WAL.
+# Write filler WAL, because statistics records may take up only a fraction of the WAL volume.
 $leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'filler', repeat('x', 2000000))});
 standby_counts('^added$', 7, 'the periodic record has a new table');
 standby_counts('^t', 1002, 'it has the changed table, and the standby keeps the counters of the others');

@@ -1,7 +1,7 @@
-# Programs that look for the leader in their own way, as the pages say to set them up: pgpool-II carries clients
-# through changes of the leader, and pg_repack finds the next one.
+# Test pgpool-II and pg_repack, configured as the manual describes.  Clients of pgpool-II must survive a leader change,
+# and pg_repack must find the new leader.
 #
-# The programs are Debian's; without them the test is skipped.
+# The test is skipped unless Debian's packages of both are installed.
 
 use QuorumTest;
 use FindBin;
@@ -51,7 +51,7 @@ $pgpool = IPC::Run::start([ 'pgpool', '-n', '-f', "$dir/pgpool.conf", '-F', "$di
 	'<', \undef, '>', "$dir/pgpool.out", '2>&1');
 my $run = QuorumRecipes->start('libpq', $leader, name => 'pgpool', database => "host=127.0.0.1 port=$port dbname=postgres user=$user");
 {
-	local $ENV{FAULTS} = 'switchover';    # a second change may lead back before pgpool-II has taken that server back
+	local $ENV{FAULTS} = 'switchover';    # a second change might pick a server that pgpool-II has not reattached yet
 	QuorumRecipes::through_faults($cluster, undef, $run);
 }
 
@@ -64,7 +64,7 @@ local $ENV{PGAPPNAME} = 'repack';
 sub repack { my ($out, $err); IPC::Run::run([ 'sh', '-c', $command ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(60)); return ($? >> 8, $err) }
 is((repack())[0], 0, 'pg_repack finds the leader');
 
-# A transaction that has read the table keeps it waiting, until the leader changes.
+# Block pg_repack with an open transaction on its table, and change the leader meanwhile.
 $leader = $cluster->leader;
 my $reader = $cluster->session($leader);
 $reader->ask('BEGIN; SELECT count(*) FROM bloated');

@@ -1,5 +1,6 @@
-# A client reaches any member, and its session is on the leader: rights, settings, addresses and errors are those of
-# a direct connection.  Who should not get there does not, and an existing cluster needs nothing but the setting.
+# Test the proxy, with which any member forwards sessions to the leader.  Privileges, settings, addresses and errors
+# must match those of a direct connection, and unauthorized clients must be rejected.  An existing cluster needs only
+# quorum.connect_to.
 
 use QuorumTest;
 use Digest::SHA qw(hmac_sha256_hex);
@@ -13,9 +14,9 @@ use QuorumTicket;
 use QuorumWire;
 use Time::HiRes qw(time usleep);
 
-$ENV{HOME} = PostgreSQL::Test::Utils::tempdir();    # libpq looks for certificates there, and may not look into that of root
+$ENV{HOME} = PostgreSQL::Test::Utils::tempdir();    # libpq looks for certificates there, and cannot read root's home
 push @settings, '--set=max_connections=30';
-# Without encryption, so that the test can make tickets of release 1.3 and turn TLS on and off.
+# Create an unencrypted cluster, so that the test can build login tickets in the format of release 1.3, and toggle TLS.
 my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), @settings, "--token-file=$token");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 for my $number (2, 3)
@@ -39,7 +40,7 @@ sub replayed
 
 sub on_leader { ask($leader, $_) // die "$_\n" for @_; replayed(); return }
 
-# Exit code, and all that psql says.
+# Run psql as $user against a member.  Returns its output, preceded by the exit code if it failed.
 sub client
 {
 	my ($number, $user, $sql, $more) = @_;
@@ -59,7 +60,7 @@ sub keepalive_due_in
 	return defined $ticks ? hex($ticks) / POSIX::sysconf(POSIX::_SC_CLK_TCK()) : -1;
 }
 
-# A session in the protocol itself, of a role that needs no password: its key comes with the greeting.
+# Open a raw protocol session for a role that needs no password, and save its cancel key.
 sub wire
 {
 	my ($number, $user, $from) = @_;
@@ -78,7 +79,7 @@ sub wire
 	return $session;
 }
 
-# As PQcancel(): over when the server closes the connection.
+# Send a cancel request, and wait until the server closes the connection, as PQcancel() does.
 sub cancel
 {
 	my ($number, $key) = @_;
@@ -102,7 +103,7 @@ on_leader('CREATE TABLE t (i int)', "CREATE ROLE app LOGIN PASSWORD 'geheim'", "
 	"CREATE ROLE chief LOGIN SUPERUSER PASSWORD 'alles'", 'CREATE ROLE wire LOGIN', 'CREATE ROLE loose LOGIN', "CREATE ROLE copier LOGIN REPLICATION PASSWORD 'kopie'",
 	q{ALTER ROLE wire SET quorum.connect_to = 'leader'}, 'CREATE ROLE far LOGIN', q{ALTER ROLE far SET quorum.connect_to = 'leader'}, 'GRANT ALL ON t TO app, quiet, far');
 
-# ---- the setting is all ---------------------------------------------------------------------------
+# ---- routing with quorum.connect_to --------------------------------------------------------------
 
 my $where = 'SELECT pg_is_in_recovery(), inet_server_port()';
 is(client($near, 'app', $where), "t|$port{$near}[0]\n", 'a client is where it connects to');
@@ -134,7 +135,7 @@ on_leader(q{ALTER ROLE quiet SET quorum.connect_to = 'standby'});
 }
 on_leader('ALTER ROLE quiet RESET quorum.connect_to');
 
-# ---- which standby ----------------------------------------------------------------------------------
+# ---- choosing a standby --------------------------------------------------------------------------
 
 sub reads_on
 {
@@ -148,11 +149,11 @@ sub set_zone
 	return is((run_it('pg_quorum', 'set', "n$number", "--zone=$zone", '-D', directory($leader)))[0], 0, "n$number is in zone $zone");
 }
 
-# 471 has the choice among standbys that are fit for reads.
+# This section tests zones and unreachable standbys. 471_read_fitness.pl tests the other criteria.
 set_zone($near, 'a');
 set_zone($far, 'b');
 
-# The client's hash favours one of the standbys, so the leader joins the zone of each in turn.
+# A hash of the client selects one of equal standbys.  To rule out a lucky choice, move the leader to each zone in turn.
 for ([ $far, 'b' ], [ $near, 'a' ])
 {
 	my ($there, $zone) = @$_;
@@ -167,18 +168,18 @@ kill 'STOP', @frozen;
 wait_until('a standby that is not heard', sub { return ask($leader, "SELECT reachable FROM quorum.members WHERE name = 'n$near'") eq 'f' });
 my $asked = time();
 reads_on($far, '... which has to be healthy');
-cmp_ok(time() - $asked, '<', 20, '... or nobody tries it');    # each try takes 5 s
+cmp_ok(time() - $asked, '<', 20, '... or nobody tries it');    # each attempt on the frozen standby would take 5 s
 is(client($far, 'app', 'INSERT INTO t VALUES (1) RETURNING i'), "1\n", 'a member that stands still holds up nobody');
 kill 'CONT', @frozen;
 is(($kept->answer(time() + 20, QuorumQuery::simple('SELECT 7')))[0], '7', '... and its clients continue with it');
 undef $kept;
 wait_until('both standbys', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
 
-# This setting must not change while the settings of two sessions are compared below.
+# Wait until synchronous_standby_names is stable, because all settings of two sessions are compared below.
 wait_until('both are synchronous', sub { return ask($leader, 'SHOW synchronous_standby_names') =~ /,/ });
 replayed();
 
-# ---- one setting for all ----------------------------------------------------------------------------
+# ---- quorum.connect_to as a cluster-wide setting -------------------------------------------------
 
 for (['quorum.connect_to=leader', $leader, 'one command for all clients'], ['--reset=quorum.connect_to', $near, '... which takes it back'])
 {
@@ -189,7 +190,7 @@ for (['quorum.connect_to=leader', $leader, 'one command for all clients'], ['--r
 	wait_until($name, sub { client($near, 'quiet', $where) =~ /\|$port{$there}[0]\n/ });
 }
 
-# ---- it is the session of the client ----------------------------------------------------------------
+# ---- a forwarded session behaves like a direct one -----------------------------------------------
 
 my $seen = q{SELECT session_user, current_setting('application_name'), current_setting('work_mem'), inet_client_addr(), usename, client_port > 0
 	FROM pg_stat_activity WHERE pid = pg_backend_pid()};
@@ -209,7 +210,7 @@ on_leader('ALTER ROLE app RESET search_path');
 like(client($near, 'app', 'SELECT 1/0'), qr/ERROR:  22012: division by zero/, 'errors');
 is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(1, 20000) i) TO STDOUT') =~ tr/\n//, 20000, 'much data');
 
-# ---- who should not get there ------------------------------------------------------------------------
+# ---- authentication and authorization ------------------------------------------------------------
 
 is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHERE rolname = '$role'"), 'f|f|f', 'the role of the members may do nothing');
 {
@@ -226,12 +227,12 @@ is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHER
 	like(client($near, 'app', 'SELECT 1'), qr/password authentication failed for user "app"/, 'a wrong password');
 }
 
-# Where a standby asks for less than the leader.
+# A standby whose pg_hba.conf is more permissive than the leader's must not give access to the leader.
 is(client($near, 'loose', $where), "t|$port{$near}[0]\n", 'a standby that asks for no password');
 like(client($near, 'loose', $where, 'options=-cquorum.connect_to=leader'), qr/FATAL:  pg_hba.conf of the target member requires different authentication/, '... does not open the leader');
 like(client($near, 'loose', $where, "host=$sockets options=-cquorum.connect_to=leader"), qr/FATAL:  pg_hba.conf of the target member requires different authentication/, '... nor does its socket');
 
-# What a standby has not replayed counts all the same.
+# Changes to roles and databases must apply to forwarded sessions even before the standby has replayed them.
 ask($near, 'SELECT pg_wal_replay_pause()');
 ask($leader, $_) // die for "ALTER ROLE app PASSWORD 'neu'", 'GRANT pg_write_server_files TO quiet', 'ALTER ROLE wire NOLOGIN', 'REVOKE INSERT ON t FROM far';
 like(client($near, 'app', $where), qr/FATAL:  password authentication failed for user "app"/, 'a password that has changed');
@@ -265,20 +266,21 @@ on_leader('ALTER DATABASE tenant OWNER TO plain');
 is(client($near, 'plain', q{CREATE TABLE owned (); SELECT pg_has_role('pg_database_owner', 'member')}, 'dbname=tenant'), "t\n",
 	'the owner of a database has the privileges of pg_database_owner');
 
-# ---- tickets --------------------------------------------------------------------------------------------
+# ---- tickets, with which a member vouches for a client that it has authenticated -----------------
 
 my ($secret) = split /\n/, slurp_file(directory($leader) . '/pg_quorum.secret');
 my (%id, %life, $ticket, $sealed, $guest);
 for my $number (1 .. 3)
 {
-	my $told = QuorumWire->new(port => $port{$number}[1], secret => $secret, node_id => 1000);    # who was removed is told something else
+	my $told = QuorumWire->new(port => $port{$number}[1], secret => $secret, node_id => 1000);    # an unused ID, because a removed member gets a different reply
 	$told->handshake;
 	$life{$number} = $told->{peer}{boot_nonce};
 	$id{$number} = ask($leader, "SELECT node_id FROM quorum.members WHERE name = 'n$number'");
 }
 on_leader('CREATE ROLE maker LOGIN CREATEROLE', 'CREATE ROLE runner LOGIN', 'GRANT pg_execute_server_program TO runner', 'CREATE ROLE heir LOGIN', 'GRANT chief TO heir');
 
-# A member hands in a ticket of $near for the leader: whose session that opens, or why none.
+# Act as member $near and present a ticket to the leader, with the fields in %change altered.  Returns the session's
+# user, or the reason for the rejection.
 sub by_ticket
 {
 	my (%change) = @_;
@@ -313,7 +315,7 @@ ask($leader, 'ALTER ROLE far SET quorum.allow_proxy = off') // die;
 like(by_ticket(role => 'far'), qr/cannot be forwarded to the target member/, 'the target enforces quorum.allow_proxy too');
 on_leader('ALTER ROLE far RESET quorum.allow_proxy');
 
-# The settings of the role are read behind the look at it: here that waits.
+# A login reads pg_db_role_setting after it has checked the role.  Block it there, and make the role a superuser.
 my $chief = QuorumQuery::begin($sockets, $port{$leader}[0], time() + 20);
 $chief->answer(time() + 20, $_) for QuorumQuery::startup('postgres'), QuorumQuery::simple('BEGIN; LOCK pg_db_role_setting');
 my $comes = open(my $answered, '-|') // die $!;
@@ -333,16 +335,17 @@ $chief->answer(time() + 20, QuorumQuery::simple('ALTER ROLE wire SUPERUSER; COMM
 is(<$answered>, 'The role of the session has become a superuser.', '... nor for one that has just become a superuser');
 on_leader('ALTER ROLE wire NOSUPERUSER');
 
-# ---- a host that is lost, and one that only does not read -------------------------------------------------
+# ---- a lost host, and a server that is merely slow to read ---------------------------------------
 
-# They drop each packet, as none has crossed so few routers: the leader hears nothing of this member any more.  One session
-# rests, the other one gets an answer then.
+# Simulate the loss of the forwarding host: with a minimum TTL of 255, its sockets drop every incoming packet.  One
+# session is idle, and the leader is about to send a result to the other.
 my @lost = map { is(by_ticket(role => 'far'), 'far', 'a session of another host'); $guest } 1, 2;
 $_->answer(time() + 20, QuorumQuery::simple('BEGIN; LOCK t IN SHARE MODE')) for @lost;
 $lost[0]{socket}->syswrite(QuorumQuery::simple('SELECT pg_sleep(0.5)'));
 $_->{socket}->setsockopt(Socket::IPPROTO_IP(), 21, 255), $_->{lost} = 1 for @lost;    # IP_MINTTL
 
-# The leader reads nothing for longer than TCP_USER_TIMEOUT between members: a direct connection has none.
+# Keep the backend from reading for longer than the TCP_USER_TIMEOUT between members.  The session must survive, as a
+# direct connection would.
 my $busy = open(my $heard, '-|') // die $!;
 if (!$busy)
 {
@@ -418,7 +421,7 @@ set_tls('off', $near, $leader);
 
 # ---- cancel requests ------------------------------------------------------------------------------------
 
-# One or two of them, while a statement runs and right behind it: what comes next is not cancelled.
+# Send one or two cancel requests during or just after a statement.  They must never cancel the next statement.
 srand($ENV{SEED} // 1);
 my $session = wire($near);
 my ($rounds, $cancelled, $ended, $wrong) = ($ENV{CANCELS} // 50, 0, 0, 0);
@@ -426,7 +429,7 @@ for my $round (1 .. 10 * $rounds)
 {
 	last if $round > $rounds && $cancelled > $rounds / 10;
 
-	# A busy machine is late with most requests, so the statements of the extra rounds get longer.
+	# On a busy machine most cancel requests arrive too late, so add rounds with ever longer statements.
 	my $seconds = 0.03 + ($round > $rounds ? 0.003 * ($round - $rounds) : 0);
 	$session->{socket}->syswrite(QuorumQuery::simple("SELECT pg_sleep($seconds)"));
 	usleep(rand 40_000);
@@ -440,7 +443,7 @@ for my $round (1 .. 10 * $rounds)
 is($wrong, 0, 'cancel requests end statements, and no session') or diag("cancelled $cancelled, ended $ended");
 cmp_ok($cancelled, '>', $rounds / 10, '... many of them') or diag("cancelled $cancelled, ended $ended");
 
-# ---- what the member shows of it ------------------------------------------------------------------------
+# ---- the session's state on the forwarding member ------------------------------------------------
 
 sub shown
 {
@@ -455,13 +458,13 @@ $session->answer(time() + 20, QuorumQuery::simple('BEGIN'));
 shown('idle in transaction', 'a transaction that rests');
 $session->answer(time() + 20, QuorumQuery::simple('COMMIT'));
 
-# A driver that ignores its own notifications compares that process with the one of its session.
+# Drivers recognize their own notifications by comparing the sender's PID with the PID in BackendKeyData.
 $session->{socket}->syswrite(QuorumQuery::simple('LISTEN own; NOTIFY own'));
 my @notified;
 while (my ($type, $body) = $session->message(time() + 20)) { push @notified, unpack 'N', $body if $type eq 'A'; last if @notified && $type eq 'Z' }
 is("@notified", unpack('N', $session->{key}), 'a client recognizes its own notifications');
 
-# A driver may send the Sync of a copy only when it has sent the data.
+# With the extended protocol, a driver may send the Sync for COPY FROM only after the data.
 my $bytes = sub { return join '', map { substr($_, 0, 1) . pack('N', 3 + length $_) . substr $_, 1 } @_ };
 $session->{socket}->syswrite($bytes->("P\0COPY slow FROM STDIN\0\0\0", "B\0\0" . "\0" x 6, "E\0" . "\0" x 4, 'H'));
 while (my ($type) = $session->message(time() + 20)) { last if $type eq 'G' }
@@ -481,7 +484,7 @@ $session = wire($near);
 
 wait_until('a lost host leaves no lock behind', sub { return ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'ShareLock'}) eq '0' });
 
-# As on a direct connection: the server finds out when it answers.
+# If the client disconnects during a statement, the statement must still complete, as on a direct connection.
 my $vanishes = wire($near, 'far');
 $chief->answer(time() + 20, QuorumQuery::simple('SELECT pg_advisory_lock(77)'));
 $vanishes->{socket}->syswrite(QuorumQuery::simple('INSERT INTO t SELECT 77 FROM pg_advisory_xact_lock(77)'));
@@ -494,7 +497,8 @@ is(ask($leader, 'SELECT count(*) FROM t WHERE i = 77'), 1, '... whose statement 
 
 # ---- a client that does not read ------------------------------------------------------------------------
 
-# On the leader itself DROP DATABASE would wait for the session: PostgreSQL's own writes obey no such signal.
+# A proxy that is blocked writing to its client must not block the replay of DROP DATABASE.  Drop the database first,
+# because on the leader itself a backend that is blocked in a write would make DROP DATABASE wait.
 on_leader('CREATE DATABASE gone');
 ask($near, 'SELECT pg_wal_replay_pause()');
 wait_until('replay has paused', sub { return ask($near, 'SELECT pg_get_wal_replay_pause_state()') eq 'paused' });
@@ -508,15 +512,16 @@ wait_until('a full connection', sub
 	my ($now) = slurp_file('/proc/net/tcp') =~ /$line ([0-9A-F]+):/;
 	$full = hex $now && $now eq $queued ? $full + 1 : 0;
 	$queued = $now;
-	kill 'USR1', $process;    # who wakes up finds room that the kernel had kept, and obeys signals behind that
+	kill 'USR1', $process;    # wake the proxy, so that it also fills the rest of the socket buffer
 	return $full == 10;
 });
 ask($near, 'SELECT pg_wal_replay_resume()');
 wait_until('a client that does not read holds up no replay', sub { return ask($near, q{SELECT count(*) FROM pg_database WHERE datname = 'gone'}) eq '0' });
 
-# ---- limits ---------------------------------------------------------------------------------------------
+# ---- connection limits ---------------------------------------------------------------------------
 
-# A session of the members themselves that ends leaves room once more.
+# Fill a server's connection slots, and return the next client's error.  Retry, because an internal session may end and
+# free a slot.
 sub when_full
 {
 	my ($others, @place) = @_;
@@ -538,7 +543,7 @@ like(when_full(\@others, $leader), qr/FATAL:  (the leader has no free connection
 undef $session;
 like(when_full(\@others, $near, 'loose'), qr/FATAL:  (sorry, too many clients|remaining connection slots are reserved)/, '... or on the member');
 
-# For the same reason a server is filled again until no reader gets in.
+# Fill a standby's connection slots until a reader is routed elsewhere, and check where it ends up.
 sub passes_over
 {
 	my ($there, $name) = @_;
@@ -560,10 +565,10 @@ passes_over("t|$port{$far}[0]\n", 'a standby that is full is passed over');
 }
 undef @others;
 
-# ---- passwords of members -------------------------------------------------------------------------------
+# ---- the proxy role is repaired automatically ----------------------------------------------------
 
 on_leader("DROP ROLE $role");
-run_it('pg_quorum', 'pause', '-D', directory($leader));    # a leader whose WAL does not arrive would hand over
+run_it('pg_quorum', 'pause', '-D', directory($leader));    # otherwise the leader would resign while replication is stalled
 my @receivers = map { ask($_, 'SELECT pid FROM pg_stat_wal_receiver') } $near, $far;
 QuorumProcesses::suspend(@receivers);
 client($leader, 'app', 'SELECT 1');
@@ -576,7 +581,7 @@ unlike(log_of($leader), qr/PANIC/, '... and the server runs on');
 on_leader("ALTER ROLE $role PASSWORD 'anders' VALID UNTIL '2001-01-01'");
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and gets the right password');
 
-# ---- what became of the two hosts ----------------------------------------------------------------------
+# ---- results for the lost host and the slow reader above -----------------------------------------
 
 is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
 wait_until('a lost host leaves no session behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
@@ -604,7 +609,7 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and sessions are 
 
 # ---- the leader changes ---------------------------------------------------------------------------------
 
-# One that stands still closes no connection.
+# A frozen leader closes no connections, so the proxy itself must end this idle session.
 my $resting = wire($near);
 
 # This client sends a Flush message every 50 ms, so the proxy's periodic check of idle sessions never runs.
@@ -625,14 +630,15 @@ if (!$waiting)
 	POSIX::_exit(0);
 }
 
-# Meanwhile, find out when the next leader is ready.  The old one would not answer.
+# Meanwhile, record when the next leader is ready.  Skip the old leader, which is frozen.
 leader($leader);
 my $elected = time();
 my ($served_at, $answer) = split / /, join('', <$served>), 2;
 like($answer, qr/^f/, 'who waits for the next leader has no transaction that takes too long');
 is(client($_, 'app', 'INSERT INTO t VALUES (2) RETURNING i'), "2\n", "by n$_ to the next leader") for $near, $far;
 
-# The login to the old leader would time out after 5 s.  A slow election is not the fault of the proxy.
+# The proxy must not wait for its login to the old leader to time out after 5 s.  Allow more time if the election was
+# slow.
 cmp_ok($served_at, '<', max($begun + 4.9, $elected + 3), '... in time');
 cmp_ok(time() - $begun, '<', 4.5, '... including the election') if $ENV{TIMING};
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest leaves one that stands still');
@@ -651,7 +657,7 @@ kill_node($leader);
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest hears why it ends');
 is(($working->message(time() + 20))[0], undef, '... and one that waits for an answer does not');
 
-# The last member has no leader.  libpq goes on to its next host, where nothing listens.
+# The last member has no leader.  Its error must make libpq try the next host, where nothing listens.
 like(client($near, 'far', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
 	qr/cannot be reached from this member.*port $port{$leader}[0] failed/s, 'a member without a leader sends libpq to the next host');
 

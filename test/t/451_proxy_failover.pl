@@ -1,7 +1,7 @@
-# Many sessions that members pass on to the leader, through its planned changes and its kills: no connection is refused,
-# nobody gets the answer of somebody else, and each acknowledged row is there once.
+# Test many forwarded sessions across switchovers and leader crashes.  No connection may be refused, no client may get
+# another client's result, and each acknowledged row must exist exactly once.
 #
-# CHANGES=100 SESSIONS=200: so many changes under so many sessions.
+# CHANGES=100 SESSIONS=200 runs 100 leader changes with 200 sessions.
 
 use QuorumTest;
 use FindBin;
@@ -19,8 +19,8 @@ $cluster->ask($leader, $_) // die $cluster->{last_error}
   for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app', q{ALTER ROLE app SET quorum.connect_to = 'leader'};
 $cluster->wait_for_replay($_) for $cluster->followers;
 
-# Each third of the clients begins with another member.  The first one knows a name that has the addresses of all: libpq
-# asks no other address then once a server has answered.
+# Each third of the clients tries a different member first.  The first third uses one host name that resolves to all
+# members; libpq tries no further address of a name once a server has responded.
 my @ports = map { $_->port } $cluster->nodes;
 my @runs;
 for my $way (1 .. 3)
@@ -34,7 +34,7 @@ for my $way (1 .. 3)
 	push @ports, shift @ports;
 }
 
-# Every one of them has a session there, and has used it.
+# Return true if every client has a session on $node, and has run a query in it.
 sub served
 {
 	my ($node) = @_;
@@ -49,8 +49,8 @@ for my $change (1 .. $changes)
 	my $old = $cluster->leader;
 	$cluster->wait_for_followers;
 
-	# A short run is too small a sample for the bound on clients that meet a starting server.  So the old leader does not
-	# finish its shutdown before they have all reconnected.  An idle machine (TIMING=1) does not need this.
+	# One client in a thousand may hit a starting server, which a short run cannot measure.  In such a run, delay the
+	# old leader's shutdown until all clients have reconnected.  An idle machine (TIMING=1) does not need this.
 	my ($held) = $change % 2 && !$ENV{TIMING} && $changes * $count < 1000 ? $cluster->process($old, qr/logical replication launcher/) : ();
 	kill 'STOP', $held if $held;
 	my $at = time();
@@ -61,15 +61,15 @@ for my $change (1 .. $changes)
 	push @pauses, time() - $at;
 	kill 'CONT', $held if $held;
 	next if $change % 2;
-	$larger = $old if $change == $changes;    # it must not lead again: all members would get as many
+	$larger = $old if $change == $changes;    # only after the last change: as leader it would raise the limit on all members
 	$old->append_conf('postgresql.auto.conf', 'max_connections = ' . (4 * $count + 40)) if $larger;
 	$cluster->start($old);
 }
 $_->{run}->finish for @runs;
 
 my $said = join '', map { $_->{out} } @runs;
-# Who is just logging in where all processes are killed finds a closed connection, and libpq tries no other address then.
-# Of a name it says port 5432.
+# Ignore logins that were in progress on a killed server: libpq tries no other address after a closed connection.  For
+# the shared host name, its message shows port 5432.
 $said =~ s{^\d+ refused (\S+) .*port (\d+) failed: server closed the connection.*\n}{(grep { ($_->[0] == $2 || $2 == 5432) && abs($1 - $_->[1]) < 5000 } @killed) ? '' : $&}gme;
 my %lines = map { my $what = $_; $what => [ $said =~ /^(\d+ $what .*)$/mg ] } qw(refused mixed failed did);
 my $done = sum0(map { (split ' ')[2] } @{ $lines{did} });
@@ -80,7 +80,8 @@ is(join('', map { $_->{err} } @runs) =~ s/^(?:FATAL|HINT):.*\n//gmr, '', 'client
 is(scalar @{ $lines{did} }, $count, '... all of them');
 my %why = map { (/.*failed: (.{0,80})/ ? $1 : $_) => 1 } @{ $lines{refused} };
 note("figure: $_") for sort keys %why;
-# PostgreSQL refuses clients for some milliseconds of each start, and libpq then asks no other address of the same name (proxy.md).
+# A starting server rejects clients for a few milliseconds, and libpq then tries no other address of the same host name
+# (docs/proxy.md).
 my $starts = qr/at "members" .*FATAL:  the database system is starting up/;
 is(join("\n", grep { !/$starts/ } @{ $lines{refused} }), '', 'nobody is refused by a member that runs');
 cmp_ok(scalar(grep { /$starts/ } @{ $lines{refused} }), '<=', $changes * $count / 1000, '... and one of a thousand at most by one that starts');

@@ -1,4 +1,5 @@
-# A few weeks of ordinary days, always the same ones: what the product says is held against what then happens. "make year" draws others.
+# Run a few weeks of the year test (test/year) with a fixed seed.  It performs routine operations, and compares what
+# pg_quorum reports with what happens.  "make year" runs other seeds.
 
 use QuorumTest;
 use FindBin ();
@@ -10,11 +11,11 @@ my ($writer) = grep { -x } map { "$FindBin::RealBin/../../$_" } qw(writer build/
 my $play = YearPlay->new(directory => PostgreSQL::Test::Utils::tempdir(), writer => $writer,
 	ports => [ map { PostgreSQL::Test::Cluster::get_free_port() } 1 .. 22 ]);
 
-# What years have found. Each line once ended as it should not.
+# Regression cases: command lines that once failed in a run of "make year".
 my @found = (
-	# It hung: a leader restarts only while its successor could commit, and the command ends when that takes too long.
+	# With a standby down, the leader cannot restart without blocking commits.  The command must time out, not hang.
 	'stop n3', 'pg_quorum restart -D n1 -U dba --yes --wait=3 n1', 'start n3',
-	# It had the rights of the role that this one has by default.
+	# The command must keep its superuser rights even if ALTER ROLE has set a default "role" for its user.
 	q{accustomed 'role = report' pg_quorum settings -D n1 -U dba --yes work_mem=5MB});
 
 for my $seed (split ' ', $ENV{SEED} // '1')

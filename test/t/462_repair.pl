@@ -1,5 +1,5 @@
-# A damaged member is repaired from a sound one: invalid WAL is replaced, a clone tries one source after
-# the other, and the old data stay until a source is known to be readable (rules W10 and W11).
+# Test the repair of a damaged member from an undamaged one.  Invalid WAL is replaced, a clone tries one source after
+# another, and the old data is kept until a source is known to be readable (rules W10 and W11).
 
 use QuorumTest;
 use QuorumPreload;
@@ -36,7 +36,7 @@ sub has_all_rows
 	my ($node, $what) = @_;
 	my $count;
 
-	# A damaged leader may hand over at any moment, also to this node.
+	# A damaged leader may switch over at any moment, possibly to this node.
 	$cluster->wait_for_followers($node);
 	$cluster->wait_until("replay of $node->{quorum_name}", sub {
 		($count, my $lsn) = split /\|/, $cluster->ask($cluster->leader, 'SELECT count(*), pg_current_wal_flush_lsn() FROM t') // return 0;
@@ -46,7 +46,7 @@ sub has_all_rows
 	return;
 }
 
-# Returns the output and exit code of the command, and what the server logged meanwhile.
+# Run "pg_quorum rejoin --clone".  Returns its output with the exit code, and what the server logged meanwhile.
 sub reclone
 {
 	my ($node) = @_;
@@ -58,7 +58,7 @@ sub reclone
 	return ($output . 'exit ' . ($? >> 8), $cluster->log_since($node, $offset));
 }
 
-# Stop n3, and damage WAL that it lacks on the given members, in the segment that is still being written.
+# Stop n3, write WAL, corrupt it in the current segment of the given members, and start n3 again.
 sub start_behind_damaged_wal
 {
 	my (@damaged) = @_;
@@ -108,7 +108,7 @@ $n3->append_conf('postgresql.conf', "quorum.auto_clone = off\nquorum.auto_rewind
 ok($cluster->wait_for_log($n3, qr/HINT:  Run "pg_quorum rejoin --clone -D /, $offset), 'if it may not clone, it names the command');
 ok(-e evidence($n3, 'wal'), '... and is damaged');
 
-# ---- sources ----
+# ---- choosing the source of a clone --------------------------------------------------------------
 
 $n2->safe_psql('postgres', 'CHECKPOINT');
 flip($n2, $cold, 12_000);
@@ -124,7 +124,7 @@ like($output, qr/the leader n1 is damaged, and no undamaged standby can be copie
 has_all_rows($n3, '... and the member continues with its data');
 unlink evidence($n1, 'page');
 
-# ---- no room for the old data and a copy ----
+# ---- too little disk space for both the old data and the clone -----------------------------------
 
 my $full_disk = QuorumPreload::library('full_at_boot', <<"C");
 #define _GNU_SOURCE
@@ -156,7 +156,7 @@ like($output, qr/n1 cannot read its data: .*checksum.*exit 1$/s, 'a source is re
 unlike($log, qr/removing the old data/, '... and they stay if that fails');
 has_all_rows($n3, '... with all rows');
 
-# ---- the leader, and a stopped member ----
+# ---- cloning the leader, and a stopped member ----------------------------------------------------
 
 $cluster->let_lead($n3);
 $n2->stop;
@@ -191,7 +191,7 @@ $cluster->start($standby);
 has_all_rows($lost, '... and is cloned when there is one');
 ok(!-e evidence($lost, 'recovery'), '... which removes the evidence');
 
-# ---- a request that is pending during an election ----
+# ---- a clone request that is pending during an election ------------------------------------------
 
 sub request_file { return $_[0]->data_dir . '/pg_quorum/pgsql_tmp.clone_request' }
 
@@ -211,7 +211,7 @@ is(PostgreSQL::Test::Utils::slurp_file(request_file($leader)), "failed\nit has b
 like($cluster->log_since($leader, $offset), qr/the requested clone is canceled, because this member has become the leader/, '... with a warning');
 $cluster->wait_for_followers($standby);
 
-# ---- clones that fail before recovery, or in it ----
+# ---- clones that fail during the copy, or during recovery ----------------------------------------
 
 my $bad_copies = QuorumPreload::library('bad_copies', <<"C");
 #define _GNU_SOURCE
@@ -324,7 +324,7 @@ $leader = $cluster->wait_for_leader(not => $diverged);
 ($standby) = grep { $_ != $diverged && $_ != $leader } $cluster->nodes;
 $cluster->wait_for_followers($standby);
 
-# The leader does not read this file while it runs, so it does not hand over.
+# Mark the leader as damaged.  A running leader does not read the marker file itself, so it does not switch over.
 PostgreSQL::Test::Utils::append_to_file(evidence($leader, 'page'), 'by the test');
 $offset = $cluster->log_size($diverged);
 {

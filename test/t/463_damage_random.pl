@@ -1,5 +1,5 @@
-# Seeded damage to one file of one member.  After each draw no acknowledged row may be lost, and the cluster
-# must become healthy, either automatically or with the command that "pg_quorum status" prints.
+# Damage a random file of a random member.  After each trial (a "draw"), no acknowledged row may be lost, and the
+# cluster must become healthy, either automatically or with the command that "pg_quorum status" prints.
 #
 # DRAWS=200 SEED=1 runs the draws 1 to 200, and CLUSTERS=4 spreads them over four clusters.  A draw depends
 # only on its number, so SEED=n repeats it alone.  See docs/internals/long-tests.md.
@@ -11,7 +11,7 @@ use File::Path qw(remove_tree);
 use List::Util qw(first min);
 use Time::HiRes qw(time usleep);
 
-# A truncated WAL segment, a missing pg_filenode.map, a damaged state file and a truncated pg_authid.
+# The default draws: a truncated WAL segment, a missing pg_filenode.map, a damaged state file and a truncated pg_authid.
 my @FIXED_DRAWS = (26, 29, 23, 143);
 
 my $SETTLE_SECONDS = 40;      # limit for the cluster to become healthy
@@ -27,7 +27,7 @@ my %FILES = (
 
 my (@acknowledged, $last_id, %outcomes);
 
-# ---- drawing ----
+# ---- choosing the damage -------------------------------------------------------------------------
 
 sub drawn_number { my ($seed, $purpose, $limit) = @_; return unpack('N', md5("$seed $purpose")) % $limit }
 sub drawn_item { my ($seed, $purpose, @items) = @_; return $items[ drawn_number($seed, $purpose, scalar @items) ] }
@@ -74,7 +74,7 @@ sub must
 	return $out;
 }
 
-# Returns the result, or undef and the error.
+# Run a query on a node.  Returns the result, or undef and the error.
 sub try_query { my ($node, $sql) = @_; return QuorumQuery::ask($sockets, $port{$node}[0], 'postgres', $sql, 20) }
 
 sub query
@@ -173,9 +173,9 @@ sub locate_file
 	return ($draw->{file}, $draw->{file} eq 'global/pg_control' ? 288 : undef);
 }
 
-# ---- judging ----
+# ---- checking the result -------------------------------------------------------------------------
 
-# Read the table, its index and the drawn catalog on a member.  Returns a digest, and the first fault found.
+# Read the table, its index and any damaged catalog on a member.  Returns a digest, and the first fault found.
 sub read_member
 {
 	my ($draw, $node) = @_;
@@ -212,7 +212,7 @@ sub find_data_fault
 	return @faults ? join('; ', @faults) : keys %digests > 1 ? 'the members have different data' : undef;
 }
 
-# Run a command of "status" on the host of the member.  Only the placeholders are filled in.
+# Run a command that "pg_quorum status" suggested for the damaged member, with only its placeholders filled in.
 sub run_printed_command
 {
 	my ($draw, $command) = @_;
@@ -245,7 +245,8 @@ sub follow_status
 		die "the cluster does not become healthy:\n$out$err" if time() > $begin + $SETTLE_SECONDS || @{ $draw->{commands} } > 2;
 		my ($problem, $command) = $out =~ /^( ! n$node\b.*\n(?: {3}\S.*\n)*)(?: {5}(pg_quorum .*)\n)?/m;
 
-		# Without evidence of damage, status advises no repair.  The manual does, if the server log shows damage.
+		# If no damage was recorded, status only suggests starting the member.  If that fails, replace it as the manual
+		# says.
 		if (($problem // '') =~ /\b[Ss]tart (?:it|the (?:member|server))\b/)
 		{
 			start_server($node), next if !is_running($node) && $starts++ < 2;
@@ -273,7 +274,7 @@ sub expose_damage
 		follow_status($draw);
 	}
 
-	# The member may need a moment to draw its conclusion from a failed read.
+	# After a failed read, the member may need a moment to mark itself as damaged.
 	my $until = time() + 3;
 	while (defined(my $fault = find_data_fault($draw)))
 	{
@@ -285,7 +286,8 @@ sub expose_damage
 	return;
 }
 
-# Returns the outcome and its details.  Dies if the cluster cannot be repaired.
+# Damage one file and follow the repair.  Returns the outcome and its details, or dies if the cluster cannot be
+# repaired.
 sub run_draw
 {
 	my ($draw) = @_;

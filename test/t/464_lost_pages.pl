@@ -61,7 +61,8 @@ is($cluster->ask($n1, "SELECT count(*) FROM quorum.relation_files() WHERE path =
 $_->safe_psql('postgres', "SET ROLE backup; SELECT quorum.report_lost_page('$cold', 1000)") for $n1, $n2;
 is(damage_of($n1) . damage_of($n2), '', 'a role for backups cannot mark a member as damaged');
 
-# Positions in a long record, in the unused rest of a segment, and in a segment that has only the end of a switch record.
+# Report positions at which no WAL record starts: inside a long record, in the unused rest of a segment, and in a
+# segment that holds only the end of a switch record.  None may count as damage.
 my $start = $n1->safe_psql('postgres', 'SELECT pg_current_wal_insert_lsn()');
 $n1->safe_psql('postgres', q{
 	SELECT pg_logical_emit_message(true, 'x', repeat('x', 30000));
@@ -89,7 +90,7 @@ $n1->safe_psql('postgres', 'CHECKPOINT');
 is($cluster->ask($n1, "SELECT quorum.first_written_page('$cold', 2, 5, lsn) FROM unnest(ARRAY[pg_current_wal_lsn(), '0/1000000']) lsn ORDER BY 1 NULLS FIRST"),
 	"\n2", 'a page that was modified later is no evidence');
 
-# PostgreSQL leaves such pages when it extends a relation by several at once.
+# Append all-zero pages, as PostgreSQL does when it extends a relation by several pages.  They are not damage.
 write_file($n1, $cold, -s $n1->data_dir . "/$cold", "\0" x 16384);
 
 my $script = PostgreSQL::Test::Utils::tempdir() . '/load.sql';

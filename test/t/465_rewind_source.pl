@@ -51,7 +51,7 @@ sub rejoin
 	return $cluster->log_since($node, $offset);
 }
 
-# pg_rewind copies this file, and the server does not use it.
+# Make a rewind from this node fail, with an unreadable file that pg_rewind copies but the server does not use.
 sub make_unreadable
 {
 	my $file = $_[0]->data_dir . '/pg_xact/unreadable';
@@ -78,7 +78,8 @@ unlink $file;
 $standby->safe_psql('postgres', 'CHECKPOINT');
 $file = make_unreadable($standby);
 
-# A standby may have recycled segments with the names of the diverged ones.  pg_rewind then overwrites those.
+# Give the standby zero-filled segments with the names of the diverged ones, as recycling might.  pg_rewind then
+# overwrites the diverged WAL before it fails.
 for my $name (map { m{/([0-9A-F]{24})$} } glob($node->data_dir . '/pg_wal/*'))
 {
 	append_to_file($standby->data_dir . "/pg_wal/$name", "\0" x (1024 * 1024)) if !-e $standby->data_dir . "/pg_wal/$name";
@@ -88,7 +89,7 @@ like($log, qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unr
 is(scalar(() = $log =~ /pg_rewind: error/g), 1, '... and the leader has completed the rewind at the first attempt') or diag($log);
 unlink $file;
 
-# The leader does not read the evidence while it runs, so it does not hand over.
+# Mark the leader as damaged.  A running leader does not read the marker file itself, so it does not switch over.
 ($node, $leader, $standby) = diverge();
 $standby->safe_psql('postgres', 'CHECKPOINT');
 append_to_file($file = $leader->data_dir . '/pg_quorum/pgsql_tmp.damage.page', 'by the test');

@@ -4,7 +4,7 @@
 use QuorumTest;
 use QuorumHba;
 
-# The lease lets a leader write alone for a while.  Only the test requests checkpoints.
+# The long lease lets an isolated leader keep writing for a while.  Checkpoints happen only when the test requests them.
 my $cluster = QuorumCluster->new('hints', nodes => 3, lease => 3000,
 	conf => "autovacuum = off\nmax_prepared_transactions = 2\ncheckpoint_timeout = 1h\nbgwriter_lru_maxpages = 0");
 my $leader = $cluster->leader;
@@ -21,7 +21,7 @@ sub sql { return (map { $leader->safe_psql('postgres', $_) } @_)[-1] }
 sub rows { return $cluster->ask($_[0], "SELECT count(*) FROM $_[1]") // '' }
 sub other_voters { return grep { $_ != $leader } @voters }
 
-# A checkpoint of the leader that all standbys replay.  They perform no restartpoint for it yet.
+# Run a checkpoint on the leader, and wait until all standbys have replayed it.  They perform no restartpoint yet.
 sub checkpoint
 {
 	sql('CHECKPOINT', 'CREATE TABLE scratch ()', 'DROP TABLE scratch');
@@ -70,7 +70,8 @@ sub set_hints_on_replica
 
 # ---- a transaction that was open during the last checkpoint ----
 
-# Replay of DROP TABLE advances the minimum recovery point, which a hint for a commit requires.
+# A standby sets a commit hint bit only after its minimum recovery point has passed the commit.  Replaying DROP TABLE
+# advances that point.
 sql('CREATE TABLE accounts AS SELECT generate_series(1, 100) id', 'CREATE TABLE dropped ()');
 my $session = $cluster->session($leader);
 $session->ask('BEGIN; DELETE FROM accounts WHERE id <= 60');
@@ -122,7 +123,8 @@ $cluster->wait_for_followers;
 my $by_index = 'SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(*) FROM indexed WHERE id > 0';
 $session = $cluster->session($leader);
 
-# Directories are in the way of the marker of such commits, and of the file that names the last timeline of this server.
+# Create directories in place of two files, so that writing them fails: the marker for asynchronous commits, and the
+# record of the last timeline on which this server was the leader.
 my ($marker, $led) = map { $leader->data_dir . "/pg_quorum/pgsql_tmp.$_" } qw(unwaited led.tmp0);
 mkdir $_ or die "$_: $!" for $marker, $led;
 my @senders = split /\n/, sql('SELECT pid FROM pg_stat_replication');
@@ -149,8 +151,8 @@ $cluster->wait_for_followers(@voters);
 
 # ---- a promotion that is discarded ----
 
-# It aborts an open transaction, whose commit the old leader has.  That leader is then elected again.
-# The pages of "ballast" come first in the checkpoint after the promotion, which is spread.
+# A promoted standby treats an open transaction as aborted, although the old leader has its commit.  That leader is then
+# elected again.  The table "ballast" keeps the spread checkpoint after the promotion busy with other pages.
 sql('CREATE TABLE ballast AS SELECT generate_series(1, 20000)', 'CREATE TABLE orders (id int)');
 $session = $cluster->session($leader);
 $session->ask('BEGIN; INSERT INTO orders SELECT generate_series(1, 100)');

@@ -3,7 +3,8 @@
 # acknowledges DDL or a role change that the member has not replayed.  The answers must be equal.  The standby may
 # instead raise QR003 where docs/configuration.md allows it, and must then give the leader's answer when asked again.
 #
-# The paths take turns; changes and faults are drawn.  ROUNDS=5000 SEED=7 runs longer and draws differently.
+# Each round uses the next protocol path, with a random change and fault.  ROUNDS=5000 SEED=7 runs longer with another
+# seed.
 
 use QuorumTest;
 use Digest::MD5 qw(md5);
@@ -43,7 +44,7 @@ sub send_requests
 	return;
 }
 
-# The answers to the requests as text, with everything that must be equal on all servers.
+# Read the responses to all outstanding requests, and return as text the parts that must be equal on all servers.
 sub transcript
 {
 	my ($session) = @_;
@@ -95,11 +96,12 @@ sub open_sessions
 
 sub close_sessions { %session = (); undef $_ for $admin, $replay_control; return }
 
-# ---- what is drawn ----
+# ---- changes and protocol paths ------------------------------------------------------------------
 
-# In all texts, # stands for the number of the round.  "setup" is replayed everywhere, "change" only later on the lagging
-# member.  "repeats": the change concerns what a statement looks up before it can wait.  "unlocked": the read locks no
-# table, so within a transaction even the leader may use old cache entries.
+# In all SQL below, # stands for the round number.  "setup" is replayed everywhere before the read; "change" is not yet
+# replayed on the lagging member.  "repeats" allows one QR003, because the statement looks up the changed object before
+# it can wait.  "unlocked" means that the read locks no table, so within a transaction even the leader may use stale
+# cache entries.
 my $table = 'CREATE TABLE t# AS SELECT generate_series(1, 3) AS n';
 my @CHANGES = (
 	{ name => 'rows', setup => $table, change => 'UPDATE t# SET n = n + 10; INSERT INTO t# VALUES (#)' },
@@ -127,7 +129,8 @@ my @CHANGES = (
 	{   name => 'schema in the search path', unlocked => 1, repeats => 1, setup => "DROP SCHEMA IF EXISTS reader CASCADE; $table",
 		change => 'CREATE SCHEMA AUTHORIZATION reader; CREATE TABLE reader.t# AS SELECT # AS n' });
 
-# A path returns the requests to send before the change, and those to send after it.  Some bring their own change.
+# A path is a way to send the read.  It returns the requests for before and after the change.  "own" replaces the random
+# change with a specific one.
 my @PATHS = (
 	{ name => 'simple query', requests => sub { [], [ query($_) ] } },
 	{ name => 'cached catalogs', requests => sub { [ query($_) ], [ query($_) ] } },
@@ -176,7 +179,7 @@ sub stop_receiver
 	return sub { kill 'CONT', $pid };
 }
 
-# Each starts a fault, and returns the function that ends it.  During an outage the standby's wait times out.
+# Each function starts a fault, and returns a function that ends it.  "outage" lasts until the standby's wait times out.
 my %FAULTS = (none => sub { sub { } }, 'paused replay' => \&pause_replay, 'stopped walreceiver' => \&stop_receiver, outage => \&pause_replay);
 my @FAULT_WEIGHTS = ('none', 'outage', ('stopped walreceiver') x 2, ('paused replay') x 6);
 
@@ -233,7 +236,8 @@ sub run_round
 	$answer{standby} //= transcript($session{standby});
 	compare('proxied', $title, @answer{qw(leader proxied)});
 
-	# Each cause allows one QR003.  After a timeout, the second attempt may be the first to see the change replayed.
+	# Retry once for each permitted cause of QR003: an outage, and a change or path marked "repeats".  Both may occur in
+	# turn.
 	for my $cause (grep { $_ } $fault eq 'outage', $change->{repeats} || $path->{repeats})
 	{
 		last if $answer{standby} !~ /^E QR003 /m;
@@ -268,7 +272,7 @@ is_deeply($differences{proxied}, [], "a session through a lagging member gets th
 is_deeply($differences{standby}, [], "a standby with read_max_age = 0 gives the leader's answers");
 note("figure: $ROUNDS rounds, $repeated repetitions after QR003");
 
-# This warning has the SQLSTATE of a failed lookup, and is raised before the statement has resolved a name.
+# CURRENT_TIMESTAMP(9) raises a warning during parse analysis, whose SQLSTATE must not be mistaken for a failed lookup.
 my %warned = map { $_ => exchange($session{$_}, query('SELECT CURRENT_TIMESTAMP(9) IS NULL')) } 'leader', 'standby';
 is($warned{standby}, $warned{leader}, 'a statement continues after a warning in its analysis');
 
@@ -286,7 +290,8 @@ $cluster->wait_until('the second statement waits', sub {
 $resume->();
 is(transcript($session{standby}), exchange($session{leader}, $pipeline), 'a finished statement of a pipeline does not block replay');
 
-# The leader sends whole buffers, so the end of the first row stays there while the second row is computed.
+# Stop the proxy in the middle of a row.  The leader sends only full buffers, so it holds back the end of the first row
+# while it computes the second.
 my $socket = $session{proxied}{socket};
 my $received = '';
 send_requests($session{proxied}, query(q{COPY (SELECT repeat('7', 8240) || CASE WHEN i = 2 THEN pg_sleep(100)::text ELSE '' END FROM generate_series(1, 2) i) TO STDOUT}));

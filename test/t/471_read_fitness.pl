@@ -1,5 +1,5 @@
-# Which standbys get readers.  The proxy, the HTTP health check and the status must agree, for the member that a client
-# reached and for the others.
+# Test which standbys receive read-only sessions.  The proxy, the HTTP health check and the status must agree, whichever
+# member the client connects to.
 
 use QuorumTest;
 use List::Util qw(any);
@@ -18,7 +18,7 @@ $leader->safe_psql('postgres', join '', map { "CREATE ROLE $_ LOGIN; ALTER ROLE 
 $leader->safe_psql('postgres', q{CREATE ROLE app LOGIN; ALTER ROLE app SET quorum.connect_to = 'leader'});
 $cluster->wait_for_replay($_) for @standbys;
 
-# The member on which a session of this role runs if the client connects to $node, or the error.
+# Connect to $node as $role, and return the name of the member on which the session runs, or the error.
 sub place
 {
 	my ($node, $role) = @_;
@@ -34,9 +34,9 @@ sub configure
 	return;
 }
 
-# ---- one client, one standby ----
+# ---- a client always gets the same standby -------------------------------------------------------
 
-# The leader learns of each standby separately that it is fit for reads.
+# Wait for both standbys, because each reports separately to the leader that it can serve reads.
 for my $name (map { $_->{quorum_name} } @standbys)
 {
 	$cluster->wait_until("the proxy reaches $name", sub { any { place($leader, $_) eq $name } @roles });
@@ -46,7 +46,7 @@ is_deeply({ map { $_ => place($leader, $_) } @roles }, \%place, 'the sessions of
 my %role_on = reverse %place;
 is_deeply([ sort keys %role_on ], [ sort map { $_->{quorum_name} } @standbys ], 'different clients spread over the standbys');
 
-# ---- a standby that is not fit ----
+# ---- a standby that cannot serve reads -----------------------------------------------------------
 
 my ($unfit, $other) = @standbys;
 my $role = $role_on{ $unfit->{quorum_name} };
@@ -95,7 +95,7 @@ for my $format (qw(uri conninfo libpq))
 like(QuorumRecipes::uri($leader, "--format=$_", '--read-only'), qr/options\W+-cquorum\.connect_to(=|%3D)standby/, "... and $_")
   for qw(jdbc sqlalchemy node postgresjs asyncpg);
 
-# ---- no standby is fit ----
+# ---- no standby can serve reads ------------------------------------------------------------------
 
 configure($_, 'ALTER SYSTEM SET quorum.serve_reads = off') for @standbys;
 $cluster->wait_until('both are excluded', sub { !grep { http_status($_, '/replica') != 503 } @standbys });

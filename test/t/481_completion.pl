@@ -8,7 +8,7 @@ use Test::More;
 
 my $scripts = (run_command([ 'pg_config', '--sharedir' ]))[0] . '/pg_quorum';
 
-# The words that bash offers for the last of the given ones.
+# Return bash's completions for the last of the given words.
 sub bash_offers
 {
 	my (@words) = @_;

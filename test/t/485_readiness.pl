@@ -1,11 +1,14 @@
-# "healthy" means that the next failover works.  Each trial changes one thing that a failover or a rejoin needs, runs
-# "check" and "status", kills the leader and starts it again.  It fails on an unreported failure and on a false alarm.
+# Test that a cluster reported as healthy can really fail over.  Each trial changes one thing that a failover or a
+# rejoin needs, runs "check" and "status", kills the leader and starts it again.  An unreported failure and a false
+# alarm both fail the test.
 #
-# CHANGES=all runs every change of test/perl/QuorumChanges.pm, and SEED draws the place and the kind of cluster for each.
-# CHANGES="name:place:kind ..." repeats trials, and CLUSTERS=6 runs six clusters at once.  See docs/internals/long-tests.md.
+# CHANGES=all runs every change of test/perl/QuorumChanges.pm, and SEED selects the affected members and the kind of
+# cluster for each.  CHANGES="name:place:kind ..." repeats trials, and CLUSTERS=6 runs six clusters at once.  See
+# docs/internals/long-tests.md.
 #
-# Conversely, a valid configuration is healthy.  CONFIGURATIONS=all tries those of test/perl/QuorumConfigurations.pm, and
-# traces the periodic tests; it may also list names.  By default, SEED draws as many as one cluster takes.
+# Conversely, a valid configuration must be reported as healthy.  CONFIGURATIONS lists names from
+# test/perl/QuorumConfigurations.pm; "all" tries every one, and also traces the members' periodic self-tests.  By
+# default, SEED selects up to ten for one cluster.
 
 use QuorumTest;
 use QuorumChanges ();
@@ -28,8 +31,8 @@ my $clusters_of_a_kind = max(1, int(($ENV{CLUSTERS} // 2) / @KINDS));
 
 sub drawn_item { my ($purpose, @items) = @_; return $items[ unpack('N', md5("$seed $purpose")) % @items ] }
 
-# A cluster gets a network of its own if the kernel allows that.  Its processes may change the firewall there, but
-# get no other capability, so that the modes of files apply to them.
+# Run each cluster in its own network namespace, if the kernel allows that.  Its processes get only CAP_NET_ADMIN, so
+# that they can change the firewall but are still subject to file permissions.
 local $ENV{PATH} = "$ENV{PATH}:/usr/sbin:/sbin";
 my @own_network = (qw(unshare --map-current-user --net --keep-caps setpriv), map({ "--$_-caps=-all,+net_admin" } qw(inh ambient)), qw(env QUORUM_OWN_NETWORK=1));
 @own_network = () if !eval { IPC::Run::run([ @own_network, qw(sh -c), 'ip link set lo up && nft list ruleset' ], '>&', \my $ignored) };

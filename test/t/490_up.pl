@@ -1,4 +1,4 @@
-# pg_quorum up --exec: the life of a cluster of three, from the first start to the loss of all volumes.
+# Test "pg_quorum up --exec" with a cluster of three, from the first start to the loss of all volumes.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -42,7 +42,7 @@ sub wait_for_rows
 	return wait_until("the row on n$number", sub { as_boss($number, 'TABLE t') eq '1' });
 }
 
-# ---- creation needs the consent of all ----
+# ---- a cluster is created only if all declared servers confirm that they are empty ---------------
 
 make_path(directory(1) . '/lost+found', directory(1) . '/pgsql_tmp.quorum');
 up_start(1, @first, $permit);
@@ -60,7 +60,7 @@ up_start(3, '--exec', members(3, 2, 1), $permit);
 ok(up_wait_for(1, qr/$third: it was started with a different member list/), 'an answer with another member list does not count');
 up_kill(3);
 
-# ---- a creation is complete, or starts over ----
+# ---- an interrupted creation starts over ---------------------------------------------------------
 
 append_to_file($hold, '');
 up_start(3, '--exec');
@@ -85,7 +85,7 @@ like(as_boss($_, 'SELECT'), qr/the cluster is being created/, "n$_ rejects clien
 is(http_code('/readiness'), 503, '... and the leader is not ready');
 unlike(up_output(2), qr/pg_quorum force|start over/, 'a first start advises nothing that loses data');
 
-# ---- the loss of a volume before the cluster has opened ----
+# ---- a volume is lost before the cluster has accepted clients ------------------------------------
 
 lose_volume(1);
 up_start(1, @first, $permit);
@@ -108,7 +108,7 @@ ok(wait_until('no agent', sub { !grep { QuorumProcesses::title($_) =~ /^pg_quoru
 is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
 is(ask(2, 'SHOW max_worker_processes'), '16', 'parallel queries leave worker slots for pg_quorum');
 
-# The environment of a pod, where the superuser needs a password on the other members.
+# Simulate a Kubernetes pod: PGDATA and PGUSER are set, and that superuser would need a password on the other members.
 {
 	my ($standby) = grep { $_ != leader() } 1 .. 3;
 	local $ENV{PGDATA} = directory($standby);

@@ -10,7 +10,7 @@ use File::Path qw(make_path);
 
 my @declared = (members(1, 2), '--witness=' . address(3), '--create-before=@99999999999');
 
-# The exit code and the output of a run.
+# Run "pg_quorum up" for a node, and return its exit code and output.
 sub up
 {
 	my ($number, @options) = @_;
@@ -31,7 +31,7 @@ sub file_with
 
 sub member_kinds { return ask(leader(), q{SELECT string_agg(name || ' ' || kind, ', ' ORDER BY name) FROM quorum.members WHERE reachable}) }
 
-# ---- refusals ----
+# ---- invalid options and directories -------------------------------------------------------------
 
 like(up(1, '--secret-file=/nonexistent'), qr/^4 .*is missing or unusable/, 'a missing secret is an error');
 like(up(1, file_with($_->[0])), qr/^4 .*cannot be used: .*$_->[1]/, "a secret is rejected: $_->[1]")
@@ -53,7 +53,7 @@ make_path(directory(4) . '/lost+found/precious');
 like(up(4), qr/^1 .*is not empty, and cannot be used as the data directory of a cluster member/, 'other data is an error');
 ok(-d directory(4) . '/lost+found/precious', '... and is kept');
 
-# A backup of the user, with a label that resembles that of a clone.
+# A user's backup whose label resembles that of a clone must not be mistaken for an interrupted clone.
 append_to_file(directory(4) . '/backup_label', "START TIMELINE: 1\nLABEL: pg_quorum n4 20300131\n");
 like(up(4, '--wait=1'), qr/^1 .*cannot be used as the data directory of a cluster member/, 'a restored backup is no interrupted copy');
 
@@ -145,7 +145,7 @@ is(join('', run_it(@rotate)), "0the cluster already uses this secret\n", '... on
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^ok   the cluster uses the secret/m, '... and check is content');
 push @declared, $new_secret;
 
-# As in a cluster that an earlier release has created from a key of zeros.
+# Simulate a cluster that an earlier release created with an all-zero secret.
 my $zeros = 'pgq2-secret:' . '0' x 64;
 append_to_file("$token.zeros", $zeros);
 like(join('', run_it(@rotate[ 0 .. 3 ], "--secret-file=$token.zeros", '--yes')), qr/^4.*cannot change to the secret/s, 'rotate refuses a secret that can be guessed');
@@ -156,7 +156,7 @@ like(up($_, "--secret-file=$token.zeros"), qr/^0 .*can be guessed/, "a cluster t
 like((run_it('pg_quorum', 'check', '-D', directory(1)))[1], qr/^WARN the cluster secret can be guessed/m, '... and check warns of it');
 is((run_it(@rotate))[0], 0, '... until it is replaced');
 
-# ---- certificates of the user ----
+# ---- user-supplied certificates ------------------------------------------------------------------
 
 my $certificate = "$token.crt";
 run_it(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj /CN=db -addext subjectAltName=IP:127.0.0.1),
@@ -183,7 +183,7 @@ up_start(5, @declared);
 up_wait_for(5, qr/copying/);
 wait_until('a part of the copy', sub { -s directory(5) . '/backup_label' || -e directory(5) . '/standby.signal' });
 up_kill(5);
-unlink directory(5) . '.joining';    # as if the directory were a volume of a container
+unlink directory(5) . '.joining';    # a new container would lose this file outside its volume
 like(up(5), qr/^0 .*"n5" is now a learner\n.*changed\n\z/s, 'a delayed standby that is not listed joins, also after an interrupted copy');
 
 up_kill(5);
@@ -192,7 +192,8 @@ up_kill(5);
 like(up(5, '--address=' . address(4), "--secret-file=$secret_file"), qr/^1 .*belongs to a member of another cluster/,
 	'a member with another secret and address is not started');
 
-# As if the member had been down while the cluster was completed, and a declared address had changed since.
+# Restore the marker of an incomplete cluster, with an outdated address, as if the member had been down when the
+# cluster's creation completed.
 append_to_file(directory(5) . '/pg_quorum.forming', "127.0.0.1 $port{4}[1]\n");
 like(up(5, '--wait=30'), qr/^0 /, 'a member learns from the others that the cluster was completed');
 up_kill(5);

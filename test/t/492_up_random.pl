@@ -1,7 +1,7 @@
-# Seeded starts of three servers with "pg_quorum up --exec" in random order, with kills and lost volumes.  The permission
-# to create never expires here, so only the answers of the servers prevent a second cluster.
+# Start three servers with "pg_quorum up --exec" in random order, with kills and lost volumes. --create-before never
+# expires here, so only the servers' responses to each other prevent the creation of a second cluster.
 #
-# DRAWS=200 SEED=1 runs the draws 1 to 200.  The faults of a draw depend only on its number; their exact timing does not.
+# DRAWS=200 SEED=1 runs trials 1 to 200.  The faults of a trial depend only on its number; their exact timing varies.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -10,11 +10,11 @@ use List::Util qw(any shuffle uniq);
 use Time::HiRes qw(time usleep);
 
 my @FIXED_DRAWS = (1, 2, 3);
-my $STALLED_SECONDS = 1;    # how long a cluster that may be unable to proceed runs before the next fault
+my $STALLED_SECONDS = 1;    # how long to wait for a milestone that may never come
 $QuorumByCommand::wait_seconds = 300;    # one wait can include a creation and two joins
 my $ledger = "$token.creations";
 
-# A fault strikes shortly after a node has printed one of these.  The last two stand for a complete cluster.
+# A fault is injected shortly after a node has printed one of these messages. undef means that the cluster is complete.
 my @MILESTONES = (qr/waiting/, qr/creating the cluster/, qr/running the command given with --init-command/, qr/starting the server/, qr/copying/,
 	qr/adding this server to the cluster as voter/, qr/is now a voter/, undef, undef);
 
@@ -86,13 +86,13 @@ sub strike
 		next if !$fault->{loses};
 		mkdir directory($number);
 
-		# Only a complete cluster is certain to survive a loss, and only one.
+		# Automatic recovery is required only if the cluster was complete, and has lost at most one volume.
 		$must_recover = 0 if ++$losses > 1 || !$acknowledged;
 	}
 	return;
 }
 
-# All other nodes have answered, and this node has found that an operator must act.  Returns the start of its advice.
+# If a node's output ends with a request for an operator to act, return the first words of that advice.
 sub waits_for_leader
 {
 	my ($number) = @_;
@@ -100,8 +100,8 @@ sub waits_for_leader
 	return up_output($number) =~ /  (To start over|Too many voters have lost their data).*\n\z/ && $1;
 }
 
-# The cluster becomes complete.  After a loss that it need not survive, the empty nodes may wait for an operator instead.
-# They give no advice if only a copy that cannot vote is left.
+# Wait until the cluster is complete, and return the outcome.  After a loss that it need not survive, the empty nodes
+# may instead wait for an operator.  They print no advice if the only remaining data belongs to a non-voter.
 sub settle
 {
 	my $began = time();

@@ -1,4 +1,4 @@
-# A library that was built with other headers than those of the server does not run unnoticed.
+# Test that the library detects when it was built with headers that do not match the running server.
 #
 # Each case compiles server_layout.c against modified headers, and links it with the other objects of the library.
 
@@ -37,13 +37,13 @@ sub start_with
 
 	$node->append_conf('postgresql.conf', "shared_preload_libraries = '" . join(',', @libraries) . "'");
 
-	# Background workers load the library by its name.
+	# Set dynamic_library_path too, because background workers load the library by name.
 	$node->append_conf('postgresql.conf', "dynamic_library_path = '$1:\$libdir'") if $libraries[0] =~ m{^(.*)/};
 	my $started = $node->start(fail_ok => 1);
 	return ($started, slurp_file($node->logfile, $offset));
 }
 
-# Build the library with the given C text in place of the headers that it contains.
+# Build the library with $text before server_layout.c.  A header that is pasted into $text replaces the real one.
 sub build
 {
 	my ($text) = @_;
@@ -73,7 +73,7 @@ $node->stop if $started;
 ok(!$started && $log =~ /FATAL: .* cannot check promotions/, 'so does a server without the message that announces a promotion') or diag $log;
 $node->stop if $started;
 
-# This module does what a server with a longer function table would do.
+# This module calls one entry past the end of WalReceiverFunctions, as a server with an appended function would.
 ($started, $log) = start_with('$libdir/pg_quorum', QuorumPreload::library('appended', <<'C', "-I$headers", '-D_GNU_SOURCE'));
 #include "postgres.h"
 #include "fmgr.h"
@@ -84,7 +84,7 @@ C
 ok(!$started, 'a call of an appended function ends the process');
 like($log, qr/DETAIL: +The layout of WalReceiverFunctionsType/, '... with a message');
 
-# Return the warnings of quorum.check() that call for another build, as the given library computes them.
+# Run quorum.check() from the given library, and return the warnings that advise a different build of pg_quorum.
 sub build_warnings
 {
 	my ($library) = @_;
