@@ -5,4 +5,4 @@
 
 cd /built || exit
 eval "$(/sources/test/deploy/pages/block.sh packages.md 'create_main_cluster' |
-	sed 's/sudo //g; s/install -y/& --no-install-recommends/; s/postgresql-15-/postgresql-[0-9][0-9]-/')"
+	sed 's/sudo //g; s/install -y/& --no-install-recommends/')"

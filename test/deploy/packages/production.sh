@@ -9,6 +9,7 @@ set -eu
 work=$1
 
 release=$(ls "$3" | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
+set_version=$(test/deploy/pages/block.sh production.md 'version=')
 is_healthy() { on alpha pg_quorum status | grep '^ healthy: .* 3 voters'; }
 
 trap 'end_hosts alpha beta gamma delta' EXIT
@@ -24,9 +25,9 @@ done
 # run_blocks BLOCKS: runs each line of the form "host# command" as root on that host.
 run_blocks()
 {
-	# Adapt the PostgreSQL version and the recovery target, and write one "host command" line per command.
+	# Adapt the recovery target, and write one "host command" line per command.
 	printf '%s\n' "$1" |
-		sed -n "s, 15 main, $release main,; s,/15/,/$release/,g; s,@15-,@$release-,; s/--until='[^']*'/--until='${moment:-}' --yes/
+		sed -n "s/--until='[^']*'/--until='${moment:-}' --yes/
 			s/^\([a-z][a-z]*\)# /\1 /p" >"$work/commands"
 	[ -s "$work/commands" ] || fail "the page has no commands"
 
@@ -37,7 +38,7 @@ run_blocks()
 			'systemctl stop '*) wait_until 60 'all WAL is archived' is_archived </dev/null ;;
 		esac
 		echo "$name# $command"
-		on "$name" env HOME=/root sh -euc "cd; $command" </dev/null
+		on "$name" env HOME=/root sh -euc "cd; $set_version; $command" </dev/null
 	done <"$work/commands"
 }
 
@@ -60,9 +61,9 @@ on alpha install -d -o postgres /backup
 as_postgres 'pg_basebackup -D /backup/monday -c fast -X none'
 moment=$(as_postgres "psql -qAt shop -c 'INSERT INTO first_write DEFAULT VALUES' -c 'SELECT now()' -c 'DROP TABLE first_write'")
 run_blocks "alpha# pg_quorum psql -D $data -Atc 'SELECT pg_walfile_name(pg_switch_wal())'
-gamma# systemctl stop postgresql@15-main
-beta# systemctl stop postgresql@15-main
-alpha# systemctl stop postgresql@15-main
+gamma# systemctl stop postgresql@$release-main
+beta# systemctl stop postgresql@$release-main
+alpha# systemctl stop postgresql@$release-main
 alpha# mv $data $data.old
 alpha# cp -a /backup/monday $data
 $(as_root pitr.md 'pg_quorum restore')
@@ -73,7 +74,7 @@ as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 2
 end_hosts gamma
 wait_until 60 'gamma is lost' has_lost_gamma
 run_blocks "$(as_root members.md 'token --token-file')
-delta# pg_createcluster 15 main
+delta# pg_createcluster $release main
 $(as_root members.md 'pg_quorum replace' | sed 's,@token,--overwrite --allow=10.0.0.0/24 &,')
 delta# pg_quorum check
 delta# rm -r token $data.before-join"
