@@ -73,7 +73,7 @@ is(ask("SELECT quorum.renew('feed', $first)"), 't', 'renewed right before the le
 $cluster->kill_postmaster($leader);
 my $old = $leader;
 $leader = $cluster->wait_for_leader(not => $old);
-# A leader that considered the name free would raise an error here, because the maximum number of locks is reached.
+# The new leader must know that the lock is held.  Otherwise this call would fail, because no further lock fits.
 is($cluster->ask($leader, q{SELECT quorum.acquire('feed', holder => 'b')}, timeout => 30) // $cluster->{last_error}, '', 'the next leader knows who holds it');
 is(ask("SELECT quorum.renew('feed', $first)"), 't', '... and renews it for its holder');
 

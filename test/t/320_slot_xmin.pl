@@ -46,7 +46,8 @@ for (1 .. 2)
 $cluster->wait_for_replay($n1);
 $n1->safe_psql('postgres', 'CHECKPOINT');
 
-# Any inactive slot is reported if the disk will be full soon.  Only the hint shows that this one was recognized as left over.
+# Match the hint too, which shows that the slot was recognized as a former leader's.  The main message alone could also
+# be caused by low disk space.
 ok($cluster->wait_until('a finding', sub {
 	return ($cluster->ask($n1, q{SELECT what, hint FROM quorum.check()}) // '')
 	  =~ /slot "left" is not in use, but retains WAL on this member\|The subscriber uses the slot on the leader/;

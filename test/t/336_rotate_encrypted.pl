@@ -30,7 +30,7 @@ my $size = length log_of($delayed);
 run_it('pg_ctl', '-D', directory($delayed), '-l', directory($delayed) . '/server.log', '-w', 'start');
 wait_until('the step arrives before the secret', sub { log_of($delayed, $size) =~ /has not received the new cluster secret yet/ });
 
-# A witness that cannot write its file must not be locked out.
+# Make the witness's key directory read-only.  The rotation must then wait, or it would lock the witness out.
 my $read_only = "$witness->{directory}.etc";
 mkdir($read_only) && rename($witness->{secret_file}, "$read_only/key") && symlink("$read_only/key", $witness->{secret_file})
 	&& chmod(0500, $read_only) || die $!;

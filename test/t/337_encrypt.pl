@@ -1,5 +1,5 @@
-# pg_quorum encrypt moves a cluster with the files and protocol of release 1.3 to encryption while it
-# serves.  The cluster has a witness and a delayed standby, and its leader is killed in each step.
+# Test that "pg_quorum encrypt" migrates a running cluster from the unencrypted files and protocol of release 1.3.  The
+# cluster has a witness and a delayed standby, and its leader is killed in each step.
 
 use QuorumTest;
 use QuorumByCommand;

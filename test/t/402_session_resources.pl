@@ -58,8 +58,8 @@ DIR *opendir(const char *path)
 }
 C
 
-# Depending on the WAL rate, the leader hands over below 8 to 20 MB, invalidates a slot below 18 to 30 MB, and stops unlogged
-# writes below 48 to 60 MB.
+# With these settings, and depending on the WAL rate, the leader stops unlogged writes below 48 to 60 MB of free space,
+# invalidates a slot below 18 to 30 MB, and switches over below 8 to 20 MB.
 $ENV{LD_PRELOAD} = $disk;
 my $cluster = QuorumCluster->new('session_resources', nodes => 3, conf => <<'CONF');
 quorum.min_free_space = 8MB
@@ -213,7 +213,8 @@ SKIP:
 	like_eventually(sub { ask($other, 'SELECT reason FROM quorum.status') }, qr/^not used for reads: its lock table is full/, '... and reports that it takes no readers');
 	$other->safe_psql('postgres', 'ALTER SYSTEM SET max_standby_streaming_delay = 0; SELECT pg_reload_conf()');
 
-	# The startup process does not reload while it waits for a conflicting transaction.
+	# Wait for the reload first, because the startup process does not reload while it waits for a conflicting
+	# transaction.
 	$cluster->wait_until('the reload', sub { ask($other, 'SHOW max_standby_streaming_delay') eq '0' });
 	$reader->ask($_) for 'BEGIN', 'LOCK rewritten IN ACCESS SHARE MODE';
 }

@@ -257,7 +257,7 @@ sub run_until_exit
 	$cluster->start_without_waiting($former);
 	$cluster->wait_for_log($former, qr/This was attempt 1 of/, $offset);
 
-	# Meanwhile the other standby is to be cloned too, and has no disk space for a second copy.
+	# Meanwhile, request a clone of the other standby too, which has no disk space to keep its old data.
 	$standby->stop;
 	unlink request_file($standby);
 	PostgreSQL::Test::Utils::append_to_file(request_file($standby), "stopped\n");

@@ -80,7 +80,7 @@ is(join(' ', grep { $database !~ /^\Q$_\E:/m } sort keys %listed), '', 'each of 
 my @called = map { slurp_file("$top/test/release/$_-steps") =~ /^\w.*? make (\S+)/mg } qw(release search);
 is(join(' ', grep { !$listed{$_} } @called), '', 'the release check calls only these');
 
-# The output of a test program that has passed with a mutant, which the check "gate" should have detected.
+# Return why a mutant counts as not run, given the TAP output of a program whose check "gate" should have detected it.
 sub skip_reason { my (@lines) = @_; return scalar MutantSuites::skip_reason('gate', @lines) }
 is(skip_reason('1..0 # SKIP no tool'), 'no tool', 'a mutant is not run if its program is skipped');
 is(skip_reason('ok 1 - other', 'ok 2 # skip no tool', 'ok 3 # skip no tool'), 'no tool', 'a mutant is not run if its check is skipped');

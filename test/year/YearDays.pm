@@ -408,7 +408,7 @@ sub tenant
 {
 	my ($day) = @_;
 	my ($lines, $last) = YearTenant::draw($year);
-	unshift @later, [ in_some_days($day), sub { return $last } ] if $last;    # rotate() reads the last element
+	unshift @later, [ in_some_days($day), sub { return $last } ] if $last;    # not push, because rotate() reads the last element
 	return @$lines;
 }
 

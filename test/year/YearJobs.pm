@@ -1,7 +1,7 @@
 # YearJobs.pm
 #	  Runs several year tests in parallel.  Linux namespaces isolate the processes, ports and shared memory of each.
 #
-#	my ($found, $processor) = YearJobs::run($jobs, \@seeds, sub { my ($seed) = @_; return @command });    # how many had a finding; seconds
+#	my ($found, $processor) = YearJobs::run($jobs, \@seeds, sub { my ($seed) = @_; return @command });
 #
 # run() returns the number of failed years and the CPU seconds used.  The namespaces ensure that leftover processes and
 # shared memory disappear when a year ends, and that the CPU time of all its processes is counted.
@@ -38,7 +38,7 @@ sub run
 			defined(my $pid = fork()) or die "fork: $!\n";
 			if ($pid == 0)
 			{
-				POSIX::setsid();    # its own share of the CPU: see test/perl/cpu.pl
+				POSIX::setsid();    # a separate session gets its own share of the CPU: see test/perl/cpu.pl
 				@ENV{qw(TMPDIR YEAR_APART)} = ($directory, 1);
 				{ no warnings 'exec'; exec @apart, $command->($seed) }
 				print "unshare: $!\n";

@@ -302,7 +302,7 @@ sub advice
 my @reasons = (
 	[ qr/^WARN .*(?:slot "|subscri|logical)/, sub { return -d 'feed' || -s 'next.release' } ],    # a major upgrade also uses logical replication
 	[ qr/^WARN .*hostssl record cannot match/, sub { return !-e 'root.crt' } ],
-	[ qr/^WARN (\w+): .*(?:is not encrypted|unencrypted) - /, sub { return -e "$_[0]/pg_quorum.secret" } ],    # created by release 1.3
+	[ qr/^WARN (\w+): .*(?:is not encrypted|unencrypted) - /, sub { return -e "$_[0]/pg_quorum.secret" } ],    # the cluster was created without encryption
 	[ qr/^WARN pg_hba\.conf of /, sub { return grep { file("n$_/pg_hba.conf") =~ /# typed/ } up() } ],
 	[ qr/^WARN .* (?:has little room|is low on free space) - /, sub { return 1 } ],    # the test machine may really be low on disk space
 	[ qr/^WARN .* (?:its SQL objects are those of|but the extension is still at version) /, sub { return -d 'programs' } ],    # expected during an update of pg_quorum

@@ -37,7 +37,7 @@ my @transactions = ([ 'leader', 'UPDATE items SET n = n + 1' ], [ 'leader', 'LOC
 sub one_of { return $_[ int(rand(@_)) ] }
 sub line { return join ' ', 'tenant', map { m{^[\w.-]+$} || /^\$'/ ? $_ : !/'/ ? "'$_'" : '"' . s/(["\$\\])/\\$1/gr . '"' } @_ }
 
-# Most actions are short.  Some last longer than the few seconds after which a member acts on a fault.
+# Return a random duration for an action.  Most are short, but some last long enough for a member to react to a fault.
 sub seconds { return one_of(1, 1, 2, 2, 8) }
 sub database { my ($year) = @_; return one_of('shop', $year->{exposed} ? 'postgres' : ()) }
 

@@ -276,7 +276,7 @@ has_row() { [ "$(sql "$1" "SELECT count(*) FROM drill WHERE id = $2")" = 1 ]; }
 # pg_quorum.  With "disks" they use the small file systems $YEAR_DISKS/n1, $YEAR_DISKS/n2 and so on, if that variable is set.
 cluster() {
 	local options=()
-	# The library of release 1.3 cannot run an encrypted cluster.
+	# With "released", start unencrypted, like a cluster that release 1.3 created.
 	[[ " $* " != *' released '* ]] || { options=(--no-encrypt) && programs_of_release; } || return
 	[[ " $* " != *' disks '* ]] || [ -z "${YEAR_DISKS:-}" ] || ln -s "$YEAR_DISKS" disks || return
 	# shellcheck disable=SC2046

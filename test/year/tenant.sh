@@ -20,7 +20,8 @@ expose_postgres() {
 	sql "$(leader)" 'ALTER DATABASE postgres OWNER TO tenant'
 }
 
-# slow_log n2: restart the server with its log going to a pipe that is read at 1 MB a second.  The reader drops tildes.
+# slow_log n2: restart the server with its log going to a pipe that is read at 1 MB a second.  The reader discards the
+# tildes with which tenant_log_line fills its long lines.
 slow_log() {
 	stop "$1" && rm -f "$1.pipe" && mkfifo "$1.pipe" || return
 	# shellcheck disable=SC2016
