@@ -42,7 +42,7 @@ quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack)
  * Record the clock readings in a peer's heartbeat acknowledgement.  Called on the leader.
  *
  * The peer read its wall clock between the sending of the heartbeat and now; we assume the
- * midpoint.  If the round trip took as long as the maximum lease duration, the reading is too
+ * midpoint.  If the round trip took as long as a lease, the reading is too
  * imprecise and is ignored.
  */
 void

@@ -79,7 +79,6 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->sent_at = sent_at;
 	if (type == QUORUM_MSG_HEARTBEAT_ACK)
 		quorum_clock_fill_ack(node, ack);
-	quorum_lease_put_backoff_and_duration(node, ack);
 	ack->priority = node->config.priority;
 	ack->pg_port = node->config.pg_port;
 	ack->recovering = node->hard.recovering;

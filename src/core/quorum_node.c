@@ -221,7 +221,7 @@ on_peer_lost(QuorumNode *node, QuorumPeer *peer)
 		return;
 	quorum_syncset_doubt(node, peer);
 	peer->stream_term = 0;
-	peer->in_touch_since = 0;
+	peer->beat_acked = false;
 }
 
 static void
@@ -467,8 +467,7 @@ quorum_view_state(const QuorumNode *node, QuorumView *view)
 	view->phase = node->facts_known ? node->facts.phase : QUORUM_PHASE_STARTING;
 	view->lease_until_boot = node->role == QUORUM_ROLE_LEADER ? node->leading.lease_until : 0;
 	view->promise_until_mono = node->promise_until;
-	view->lease_us = node->role == QUORUM_ROLE_LEADER ? quorum_lease_duration(node) : 0;
-	view->lease_reason = quorum_lease_duration_reason(node);
+	view->lease_us = node->role == QUORUM_ROLE_LEADER ? node->config.lease_us : 0;
 	view->hold_wal = quorum_transfer_holds(node);
 	view->gate_open = node->leading.gate_open;
 	view->clients_commit = quorum_clients_may_commit(node);

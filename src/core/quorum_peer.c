@@ -111,8 +111,6 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 
 	if (peer == NULL)
 		return;
-	quorum_lease_backoff_if_false_failover(node, peer);
-	quorum_lease_adopt_backoff_and_duration(node, message);
 	quorum_lag_advance_data_age(node, peer);
 	peer->heard_at = node->now.mono;
 	peer->gone = false;

@@ -55,14 +55,4 @@ typedef enum QuorumHandoverCause
 	QUORUM_HANDOVER_HEALTH		/* another member would serve clients better (rule G7) */
 } QuorumHandoverCause;
 
-/* Why the leader lease has its current duration (rule L7). */
-typedef enum QuorumLeaseReason
-{
-	QUORUM_LEASE_FIXED = 1,		/* quorum.lease_duration fixes it */
-	QUORUM_LEASE_MINIMUM,		/* replies are fast, so the minimum is used */
-	QUORUM_LEASE_SLOW_REPLIES,	/* lengthened because replies were slow */
-	QUORUM_LEASE_BACKOFF,		/* maximum, because a briefly stalled leader was replaced */
-	QUORUM_LEASE_MEASURING		/* still shrinking while reply delays are being measured */
-} QuorumLeaseReason;
-
 #endif							/* QUORUM_REASONS_H */

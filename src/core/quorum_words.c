@@ -109,25 +109,6 @@ quorum_verdict_text(QuorumVerdict verdict)
 	return "unknown reason";
 }
 
-const char *
-quorum_pace_text(QuorumLeaseReason reason)
-{
-	switch (reason)
-	{
-		case QUORUM_LEASE_FIXED:
-			return "quorum.lease_duration is set";
-		case QUORUM_LEASE_MINIMUM:
-			return "members answer at once";
-		case QUORUM_LEASE_SLOW_REPLIES:
-			return "members have answered late";
-		case QUORUM_LEASE_BACKOFF:
-			return "a leader was replaced that had only paused";
-		case QUORUM_LEASE_MEASURING:
-			return "the leader still measures";
-	}
-	return "unknown reason";
-}
-
 void
 quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 {

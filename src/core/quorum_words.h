@@ -7,7 +7,6 @@
 
 #include "quorum_types.h"
 
-extern const char *quorum_pace_text(QuorumLeaseReason reason);
 extern const char *quorum_loss_text(QuorumLossReason reason);
 extern const char *quorum_resign_text(QuorumResignReason reason);
 extern const char *quorum_handover_text(QuorumHandoverCause cause);

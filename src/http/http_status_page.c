@@ -280,11 +280,7 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 						"The leader's lease lasts ");
 		http_buf_append_duration(body, snapshot->view.lease_us);
 		http_buf_append(body, ": ");
-		/* The original text is also a metric label, so it is reworded only here. */
-		if (snapshot->view.lease_reason == QUORUM_LEASE_MEASURING)
-			http_buf_append(body, "the leader is still measuring how quickly the members respond");
-		else
-			http_buf_append_html_escaped(body, snapshot->lease_reason);
+		http_buf_append_html_escaped(body, snapshot->lease_reason);
 		http_buf_append(body, ".</p>\n");
 	}
 	http_buf_append(body, "</section>\n");

@@ -413,10 +413,9 @@ static void
 test_lease_reason(void)
 {
 	fill(1, "a");
-	snapshot.view.lease_reason = QUORUM_LEASE_MEASURING;
-	snapshot.lease_reason = "the leader still measures";
-	test_claim(PAGE_HAS("is replaced after", "how quickly the members respond"),
-			   "the page says what the leader measures");
+	snapshot.lease_reason = "quorum.lease_duration is auto";
+	test_claim(PAGE_HAS("is replaced after", "quorum.lease_duration is auto"),
+			   "the page gives the reason for the length of the lease");
 	snapshot.view.manual_failover = true;
 	test_claim(PAGE_HAS("3 of 3 voters are reachable.", "no member would take over automatically") &&
 			   strstr(answered, "is replaced") == NULL, "with manual failover, it promises no replacement");

@@ -29,7 +29,6 @@ my $serve_limit = 30;     # seconds until a new leader must have served
 my $return_limit = 90;    # seconds until every member must be whole again
 my $calm = 1;             # seconds watched after a new leader served
 my $cut_for = 5;          # seconds of silence at least: two and a half of the longest leases
-my $settle_limit = 120;   # seconds in which a lease has got its length, at most
 my $held = 0.03;          # seconds a line waits for an earlier one of another node
 my $stories = 20;         # in a drill of more rounds each is one line
 my $bulk = 40;            # megabytes of a bulk load at one time
@@ -485,19 +484,6 @@ sub make_cluster
 	wait_for(60, 'every client writes', sub { @acks >= ($patience > 100 ? 5 : $rate / 2) && $writers->back });
 }
 
-# A new leader asks for the longest lease until it knows how fast the members answer.
-sub settle_lease
-{
-	my $leader = $cluster->by_port($acks[-1][1]);
-	my $limit = time() + $settle_limit;
-	my $length = 'SELECT lease_reason, round(1000 * extract(epoch FROM lease_length)) FROM quorum.status';
-
-	print "waiting until the lease has got its length\n";
-	watch_for(1) while time() < $limit && $cluster->query($leader, $length) =~ /^the leader still measures/;
-	printf "a lease lasts %s ms: %s\n", reverse split /\|/, $cluster->query($leader, $length);
-	return;
-}
-
 # With the settings and the disk of a member, on ports behind those of the members.
 sub make_plain
 {
@@ -591,7 +577,6 @@ sub drill
 {
 	print "SEED=$option{draw} draws whom each fault strikes\n" if defined $option{draw};
 	make_cluster();
-	settle_lease() if $option{rounds} > 1 && grep { /^(?:freeze|partition|power)/ } @faults;
 	round($_) for 1 .. $option{rounds};
 	my $lost = verify();
 	print "writes refused with an error: ${\($refused // 0)}, without an answer: ${\($unknown // 0)}\n";

@@ -57,7 +57,6 @@ canon_init(Local *local)
 	memset(&config, 0, sizeof(config));
 	config.lease_us = LEASE;
 	config.heartbeat_us = HEARTBEAT;
-	config.lease_min_us = scope.lengths != 0 ? LEASE / 2 : 0;
 	config.promotion_limit_us = PROMOTION_LIMIT;
 	config.auto_rewind = config.deputy = scope.rewinds > 0;
 	if (local->disk.node_id == (QuorumNodeId) scope.witness + 1)
@@ -104,9 +103,8 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	memset(&peer->position, 0, sizeof(peer->position));
 	memset(&peer->last_position, 0, sizeof(peer->last_position));
 	peer->acked_sent = 0;
-	peer->asked_at = 0;
+	peer->beat_acked = false;
 	peer->clock = peer->clock_offset = 0;
-	peer->in_touch_since = 0;
 	peer->priority = 0;
 	peer->replay_lsn = peer->replay_max = 0;
 	peer->replayed_at = 0;
@@ -218,7 +216,7 @@ static void
 canon_node(QuorumNode *node)
 {
 	node->random.state = 1;
-	memset(&node->pace, 0, sizeof(node->pace));
+	node->leading.beat_at = 0;
 	node->now = (QuorumInstant) {NOW, NOW, NOW};
 	node->standing.probe_at = QUORUM_NEVER;
 	node->takeover.ask_at = QUORUM_NEVER;	/* the query of silent members decides nothing */

@@ -247,6 +247,9 @@ do_persist(void *arg, const QuorumHardState *hard)
 	return true;
 }
 
+/* The heartbeats of this step request half a lease, as those of release 1.5 may (L7). */
+static bool half_lease;
+
 static bool
 do_send(void *arg, const QuorumMessage *message)
 {
@@ -254,6 +257,8 @@ do_send(void *arg, const QuorumMessage *message)
 	uint32_t	number;
 
 	(void) arg;
+	if (half_lease && copy.type == QUORUM_MSG_HEARTBEAT)
+		copy.lease_us = LEASE / 2;
 	number = message_number(&copy);
 	for (int i = 0; i < step_now->sent_count; i++)
 	{
@@ -425,15 +430,13 @@ static void
 dispatch(CoreEvent event, uint32_t param)
 {
 	canon_prepare(&local.node, event == CORE_FIRE, event == CORE_GIVE_UP);
+	half_lease = event == CORE_FIRE && param != 0;
 	switch (event)
 	{
 		case CORE_FACTS:
 			drive_facts();
 			break;
 		case CORE_FIRE:
-			/* What was measured, the next heartbeat may ask for another length (L7). */
-			local.node.pace.length = param != 0 ? LEASE / 2 : LEASE;
-			/* FALLTHROUGH */
 		case CORE_GIVE_UP:
 			memset(&event_now, 0, sizeof(event_now));
 			drive(QUORUM_EVENT_TICK);

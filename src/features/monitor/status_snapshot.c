@@ -366,7 +366,7 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 	snapshot->taken_at = (int64) pgq_now_wall();
 	snapshot->is_member = pgq_is_member() && pgq_shmem_copy_view_lockless(&snapshot->view);
 	snapshot->lease_reason = snapshot->is_member && snapshot->view.role == QUORUM_ROLE_LEADER ?
-		quorum_pace_text(snapshot->view.lease_reason) : NULL;
+		pgq_guc_lease_reason() : NULL;
 	snapshot->membership = pgq_membership_name();
 	snapshot->directory = DataDir;
 	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE,

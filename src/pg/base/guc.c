@@ -31,9 +31,7 @@
 
 #define LEASE_MS_MIN	100
 #define LEASE_MS_MAX	(10 * 60 * 1000)
-/* The longest and shortest lease that a leader uses with quorum.lease_duration = auto (rule L7). */
-#define LEASE_MS_AUTO		2000
-#define LEASE_MS_AUTO_MIN	300
+#define LEASE_MS_AUTO	2000
 #define PROMOTION_MS_MAX	(60 * 60 * 1000)
 
 char	   *pgq_node_name = "";
@@ -43,7 +41,6 @@ char	   *pgq_secret_file = "pg_quorum.secret";
 char	   *pgq_conninfo = "";
 char	   *pgq_lease_setting = "auto";
 int			pgq_lease_duration = LEASE_MS_AUTO;
-static bool lease_is_adaptive = true;
 int			pgq_heartbeat_interval = 0;
 int			pgq_promotion_limit = 60000;
 int			pgq_priority = 100;
@@ -108,8 +105,8 @@ static const Setting settings[] = {
 		"libpq keywords such as user, password or sslmode. The host and port come from the member list.",
 	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_conninfo, NULL, NULL, 0, 0},
 	{"quorum.lease_duration", "Sets how long the leader may serve clients after its last contact with a majority.",
-		"An unresponsive leader is replaced after this time. \"auto\" adapts to the response times "
-		"of the members, up to 2 s. Use the same value on every member.",
+		"An unresponsive leader is replaced after this time. \"auto\" means 2 s. "
+		"Use the same value on every member.",
 	PGC_SIGHUP, 0, &pgq_lease_setting, NULL, NULL, 0, 0},
 	{"quorum.heartbeat_interval", "Sets the time between heartbeats of the leader.",
 		"0 means a tenth of quorum.lease_duration. The maximum is a third of quorum.lease_duration.",
@@ -379,7 +376,6 @@ pgq_guc_build_core_config(QuorumConfig *config)
 {
 	memset(config, 0, sizeof(*config));
 	config->lease_us = (QuorumTime) pgq_lease_duration * 1000;
-	config->lease_min_us = lease_is_adaptive ? (QuorumTime) LEASE_MS_AUTO_MIN * 1000 : 0;
 	config->heartbeat_us = pgq_guc_heartbeat_us();
 	config->promotion_limit_us = (QuorumTime) pgq_promotion_limit * 1000;
 	config->priority = (uint8) pgq_priority;
@@ -455,8 +451,7 @@ check_lease_duration(char **value, void **extra, GucSource source)
 }
 
 /*
- * Convert a value of quorum.lease_duration to milliseconds.  For "auto", return the longest
- * automatic lease.
+ * Convert a value of quorum.lease_duration to milliseconds.
  */
 int
 pgq_guc_parse_lease_ms(const char *value)
@@ -468,16 +463,25 @@ pgq_guc_parse_lease_ms(const char *value)
 	return lease_ms != 0 ? lease_ms : LEASE_MS_AUTO;
 }
 
+/*
+ * Return the text of the column lease_reason, which is also the label of a metric.
+ */
+const char *
+pgq_guc_lease_reason(void)
+{
+	return pg_strcasecmp(pgq_lease_setting, "auto") == 0 ?
+		"quorum.lease_duration is auto" : "quorum.lease_duration is set";
+}
+
 static void
 assign_lease_duration(const char *value, void *extra)
 {
-	lease_is_adaptive = pg_strcasecmp(value, "auto") == 0;
 	pgq_lease_duration = pgq_guc_parse_lease_ms(value);
 }
 
 /*
- * GUC show hook for quorum.lease_duration.  Always shows a time, which for "auto" is the longest
- * lease.  Members compare this value, and those that run release 1.1 do not understand "auto".
+ * GUC show hook for quorum.lease_duration.  Always shows a time, also for "auto".  Members
+ * compare this value, and those that run release 1.1 do not understand "auto".
  */
 static const char *
 show_lease_duration(void)

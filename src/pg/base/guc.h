@@ -13,7 +13,7 @@ extern bool pgq_listen_all;	/* quorum.listen_all */
 extern char *pgq_secret_file;	/* quorum.secret_file, relative to the data directory */
 extern char *pgq_conninfo;		/* quorum.conninfo: libpq options for streams between members */
 extern char *pgq_lease_setting; /* quorum.lease_duration as it was written */
-extern int	pgq_lease_duration; /* ... in ms; auto: the longest */
+extern int	pgq_lease_duration; /* ... in ms */
 extern int	pgq_heartbeat_interval; /* quorum.heartbeat_interval, ms; 0 = a tenth of the lease */
 extern int	pgq_promotion_limit;	/* quorum.promotion_limit, ms */
 extern int	pgq_priority;		/* quorum.priority */
@@ -61,7 +61,9 @@ extern bool pgq_guc_current_values_allow_membership(PgqReport *why);
 struct ConfigVariable;
 extern bool pgq_guc_next_start_allows_membership(const struct ConfigVariable *next, PgqReport *why);
 
-/* quorum.lease_duration as it is written; auto: the longest. */
+extern const char *pgq_guc_lease_reason(void);
+
+/* quorum.lease_duration as it is written. */
 extern int	pgq_guc_parse_lease_ms(const char *value);
 
 /* Is this slot one of quorum.keep_slots? */
