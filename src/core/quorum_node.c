@@ -261,7 +261,7 @@ dispatch(QuorumNode *node, QuorumUpdate *update, const QuorumEvent *event)
 		case QUORUM_EVENT_PEER_LOST:
 			on_peer_lost(node, quorum_peer_find(node, event->peer));
 			if (event->peer == node->leader && node->role != QUORUM_ROLE_LEADER)
-				node->standing.probe_at = node->now.mono;
+				quorum_doubt_leader(node);
 			break;
 		case QUORUM_EVENT_PEER_DEAD:
 			on_peer_over(node, update, event->peer, QUORUM_LOSS_DEAD);
@@ -476,6 +476,7 @@ quorum_view_state(const QuorumNode *node, QuorumView *view)
 	view->survives_zone = node->hard.members.survives_zone;
 	view->leads_next = node->following.leads_next &&
 		quorum_replay_is_current(node->facts.position.lsn, node->facts.replay_lsn);
+	view->expected_leader = node->standing.expected;
 	view->leader_serves = node->following.gate_open;
 	view->closed = node->closed;
 	view->removed = quorum_is_removed(node);

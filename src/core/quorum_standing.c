@@ -201,14 +201,21 @@ quorum_stands_before(const QuorumCandidate *a, const QuorumCandidate *b)
 	return a->priority != b->priority ? a->priority > b->priority : a->id < b->id;
 }
 
+/* Return true if "other", the member at this index, could be elected. */
+static bool
+is_eligible(const QuorumNode *node, int index, const QuorumCandidate *other)
+{
+	return quorum_members_is_in(&node->hard.members, other->id) &&
+		quorum_walpos_known(other->position) && !node->peers[index].recovering;
+}
+
 /* Return true if the member at this index is a voter with a better claim than "own". */
 static bool
 ranks_before(const QuorumNode *node, int index, const QuorumCandidate *own)
 {
 	QuorumCandidate other = quorum_candidate(node, index);
 
-	return other.id != own->id && quorum_members_is_in(&node->hard.members, other.id) &&
-		quorum_walpos_known(other.position) && !node->peers[index].recovering &&
+	return other.id != own->id && is_eligible(node, index, &other) &&
 		quorum_stands_before(&other, own);
 }
 
@@ -313,9 +320,32 @@ quorum_plan_election(QuorumNode *node)
 		node->standing.election_at += quorum_random_between(&node->random, 0, step / 2);
 }
 
+/*
+ * The connection to the leader has broken.  Start to probe it (rule L4), and expect the best of the
+ * other candidates to succeed it.  This node is left out, because it needs no stream if it wins.
+ */
+void
+quorum_doubt_leader(QuorumNode *node)
+{
+	QuorumCandidate best = {0};
+
+	node->standing.probe_at = node->now.mono;
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		QuorumCandidate other = quorum_candidate(node, i);
+
+		if (other.id != node->hard.node_id && other.id != node->leader &&
+			is_eligible(node, i, &other) &&
+			(best.id == QUORUM_NO_NODE || quorum_stands_before(&other, &best)))
+			best = other;
+	}
+	node->standing.expected = best.id;
+}
+
 void
 quorum_standing_over(QuorumNode *node)
 {
+	node->standing.expected = QUORUM_NO_NODE;
 	node->standing.probe_at = QUORUM_NEVER;
 	node->standing.election_at = QUORUM_NEVER;
 	node->standing.round_ends_at = QUORUM_NEVER;

@@ -246,7 +246,7 @@ canon_node(QuorumNode *node)
 	node->leading.heartbeat_sent = node->leading.round_start = 0;
 	node->standing.late = 0;
 	node->standing.followable = false;
-	node->standing.successor = QUORUM_NO_NODE;
+	node->standing.successor = node->standing.expected = QUORUM_NO_NODE;
 	node->linger_until = node->handed_over != 0 ? FAR : 0;
 	node->outcome_until = 0;
 	memset(&node->following.gossip_position, 0, sizeof(node->following.gossip_position));
