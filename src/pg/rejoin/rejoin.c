@@ -49,7 +49,6 @@
 #include "rejoin.h"
 #include "wal/controlfile.h"
 
-#define SEGMENTS_KEPT_MAX 128	/* so that an interrupted rewind can be repeated */
 #define RERUNS_MAX		5		/* of a rewind that was interrupted, in one boot */
 #define LEADER_POLL_MS	1000
 #define LEADER_SAY_MS	30000
@@ -440,8 +439,6 @@ choose_sources(const PgqJournal *journal, const QuorumHardState *hard, char *why
 static PgqRejoinPhase
 park(PgqJournal *journal)
 {
-	XLogRecPtr	most = (XLogRecPtr) SEGMENTS_KEPT_MAX * wal_segment_size;
-	XLogRecPtr	begin = 0;
 	XLogRecPtr	end;
 	ControlFileData control;
 
@@ -449,12 +446,8 @@ park(PgqJournal *journal)
 	(void) pgq_controlfile_read(DataDir, &control);
 	end = Max(journal->end.lsn, Max(control.minRecoveryPoint, control.checkPoint));
 
-	/* pg_rewind reads from the last checkpoint before the fork */
-	if (control.checkPoint < journal->fork.lsn)
-		begin = control.checkPointCopy.redo;
-	if (end - begin > most)
-		begin = Min(journal->fork.lsn, end - most);
-	if (!pgq_parking_save(begin, end + wal_segment_size))
+	/* Earlier segments are protected by rewind_skip_common_wal.c, or fetched again (W9). */
+	if (!pgq_parking_save(journal->fork.lsn, end + wal_segment_size))
 		return give_up(journal, PGQ_REJOIN_FAILED, "its WAL could not be copied aside");
 	if (!pgq_parking_has_wal() && pgq_rollback_keep_size > 0)
 		pgq_parking_save_end(journal->fork.lsn, journal->end.lsn);

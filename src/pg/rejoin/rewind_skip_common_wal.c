@@ -83,19 +83,24 @@ pgq_rewind_relink_saved_common_wal(void)
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
 	{
 		struct stat status;
+		const char *name;
 
 		if (strncmp(entry->d_name, LINK_PREFIX, strlen(LINK_PREFIX)) != 0)
 			continue;
 
-		/* An interrupted copy from a leader that ignores our option may have truncated the file. */
+		/*
+		 * An interrupted copy from a leader that ignores our option may have truncated the file.
+		 * Remove it, because only a missing segment is fetched again (rule W9).
+		 */
+		name = entry->d_name + strlen(LINK_PREFIX);
 		if (fstatat(dirfd(dir), entry->d_name, &status, 0) == 0 &&
-			status.st_size == wal_segment_size &&
-			linkat(dirfd(dir), entry->d_name,
-				   dirfd(dir), entry->d_name + strlen(LINK_PREFIX), 0) != 0 && errno != EEXIST)
+			status.st_size != wal_segment_size)
+			(void) unlinkat(dirfd(dir), name, 0);
+		else if (linkat(dirfd(dir), entry->d_name, dirfd(dir), name, 0) != 0 && errno != EEXIST)
 			ereport(LOG,
 					(errcode_for_file_access(),
 					 errmsg("quorum: could not put WAL segment \"%s\" back after pg_rewind: %m",
-							entry->d_name + strlen(LINK_PREFIX)),
+							name),
 					 errdetail("The segment was saved under another name while pg_rewind ran. "
 							   "If recovery needs the segment, this member will request it "
 							   "from the other members or the archive.")));
