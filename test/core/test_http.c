@@ -1,6 +1,6 @@
 /*
  * test_http.c
- *	  The HTTP port without sockets: what is a request, which answer it gets, what stays text.
+ *	  Test the HTTP server without sockets: request parsing, responses and escaping.
  */
 #include "harness.h"
 
@@ -15,7 +15,10 @@ static HttpSnapshot snapshot;
 static HttpLiveStatus live;
 static char answered[HTTP_RESPONSE_MAX + 1];
 
-/* The status of a request that is all there is on a connection; 0 = not complete. */
+/*
+ * Parse one request.  Returns the HTTP status, 0 if the request is incomplete, or -1 if input is
+ * left over.
+ */
 static int
 parse(const char *text, HttpRequest *request)
 {
@@ -35,7 +38,7 @@ parse_line(const char *line)
 	return parse(text, &request);
 }
 
-/* A path that is longer than any here. */
+/* Parse a request with the given method and a path that exceeds the length limit. */
 static int
 parse_line_as(const char *method, HttpRequest *request)
 {
@@ -127,9 +130,9 @@ test_addresses(void)
 			   "what is no address is refused");
 }
 
-/* ---- a cluster of three ------------------------------------------------------------------- */
+/* ---- Responses in a cluster of three members ---------------------------------------------- */
 
-/* Seen from this node; 1 leads. */
+/* Fill the snapshot with a healthy cluster as node "self" sees it.  Node 1 is the leader. */
 static void
 fill(int self, const char *name)
 {
@@ -186,7 +189,10 @@ ask(const char *method, const char *target)
 	return text.overflowed ? -1 : atoi(answered + strlen("HTTP/1.1 "));
 }
 
-/* "200 503 …" for a list of paths. */
+/*
+ * Request each of the space-separated paths, and return true if the status codes match "expected",
+ * such as "200 503".
+ */
 static bool
 answers(const char *paths, const char *expected)
 {
@@ -255,7 +261,7 @@ test_health(void)
 	test_claim(answers("/liveness", "503"), "... until its worker stands still");
 }
 
-/* What the clients of Patroni look at. */
+/* Test the tag_* query parameters that clients of Patroni's API may send. */
 static void
 test_tags(void)
 {
@@ -270,7 +276,7 @@ test_tags(void)
 	test_claim(answers("/replica?tag_x=y /read-only?tag_x=y", "503 503"), "no standby has a tag");
 }
 
-/* Of three servers the first leads; this is told by the second, whose replay has been paused. */
+/* Test the WAL positions and lags that a standby with a replay backlog reports. */
 static void
 test_positions(void)
 {
@@ -363,7 +369,7 @@ test_documents(void)
 	test_claim(answers("/nothing /patroni/x //", "404 404 404"), "nothing else is there");
 }
 
-/* Does the page have these texts, in this order?  The last one is NULL. */
+/* Return true if the status page contains the texts in this order.  The list ends with NULL. */
 static bool
 page_has(const char *const *texts)
 {
@@ -499,7 +505,10 @@ test_verdict(void)
 	test_claim(PAGE_HAS("class=\"alone\"", "b is inactive in its cluster"), "a copy of a member is none either");
 }
 
-/* What a standby makes of the text that a leader of any release reports, and of its own view. */
+/*
+ * Test how a standby's status page presents its own problems and those that the leader reports as
+ * text, including texts of other releases.
+ */
 static void
 test_problem_kinds(void)
 {
@@ -554,7 +563,7 @@ test_problem_kinds(void)
 			test_claim(false, "every kind has a text, and a reason that no other kind claims");
 }
 
-/* quorum.check() becomes metrics: every topic once, also when all is well there. */
+/* Test that the metrics count the findings of quorum.check() by topic, including zero counts. */
 static void
 test_findings(void)
 {
