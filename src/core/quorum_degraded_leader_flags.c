@@ -79,11 +79,15 @@ QuorumDegradation
 quorum_own_degraded_flags_to_report(const QuorumNode *node)
 {
 	int			leader = quorum_members_find(&node->hard.members, node->leader);
+	QuorumDegradation flags = node->facts.lacks;
 
+	/* Releases up to 1.5 ignore STARTING, but avoid a member that refuses sessions (rule P14). */
+	if ((flags & QUORUM_DEGRADED_STARTING) != 0)
+		flags |= QUORUM_DEGRADED_SESSIONS;
 	if (leader >= 0 && node->leader != node->hard.node_id &&
 		(node->peers[leader].lacks & QUORUM_DEGRADED_CURABLE & ~node->facts.tested_for) != 0)
-		return node->facts.lacks | QUORUM_DEGRADED_UNTESTED;
-	return node->facts.lacks;
+		return flags | QUORUM_DEGRADED_UNTESTED;
+	return flags;
 }
 
 /*

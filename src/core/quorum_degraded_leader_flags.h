@@ -32,6 +32,7 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DAMAGE_TEXT		"files are missing or damaged"
 #define QUORUM_COLLATION_TEXT	"its collation library does not match the indexes"
 #define QUORUM_LIMIT_TEXT		"it refuses logins or writes"
+#define QUORUM_STARTING_TEXT	"it is still replaying its WAL after a restart"
 
 /*
  * First minor version of the message format that carries the degradation flags.  Members running an
@@ -63,6 +64,8 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DEGRADED_SETTINGS	0x0020	/* its wal_level is lower than the leader's */
 #define QUORUM_DEGRADED_REPLAY		0x0010	/* it must replay a lot of WAL before it could accept
 											 * clients */
+#define QUORUM_DEGRADED_STARTING	0x0002	/* it has verified its WAL after a restart, and cannot
+											 * lead before it has replayed it (rule P14) */
 #define QUORUM_DEGRADED_UNTESTED	0x0001	/* it has not yet tested itself for a fault that its
 											 * leader reports (rule G9) */
 

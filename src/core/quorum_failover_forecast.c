@@ -48,7 +48,8 @@ could_be_candidate(const QuorumNode *node, int index)
 
 	if (peer->id == node->hard.node_id)
 		return quorum_may_stand(node, NULL);
-	return quorum_members_is_in(&node->hard.members, peer->id) && !peer->recovering;
+	return quorum_members_is_in(&node->hard.members, peer->id) && !peer->recovering &&
+		(peer->lacks & QUORUM_DEGRADED_STARTING) == 0;
 }
 
 /*

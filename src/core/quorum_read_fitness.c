@@ -28,7 +28,7 @@ quorum_read_obstacle(const QuorumView *view, const QuorumMemberView *member)
 		return QUORUM_READS_NOT_STANDBY;
 	if (leader == NULL || !leader->heard || !member->heard)
 		return QUORUM_READS_NO_LEADER;
-	if (member->recovering || member->diverged)
+	if (member->recovering || member->diverged || (member->lacks & QUORUM_DEGRADED_STARTING) != 0)
 		return QUORUM_READS_NOT_READY;
 	if ((member->lacks & FAULTS_THAT_AFFECT_READS) != 0)
 		return QUORUM_READS_FAULTY;

@@ -98,6 +98,8 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 		why = "recovering: its WAL may lack acknowledged commits";
 	else if (!node->facts_known || node->facts.phase == QUORUM_PHASE_STARTING)
 		why = "it has not yet read all of its WAL";
+	else if ((node->facts.lacks & QUORUM_DEGRADED_STARTING) != 0)
+		why = QUORUM_STARTING_TEXT;
 	else if (node->facts.phase == QUORUM_PHASE_PRIMARY)
 		why = node->role == QUORUM_ROLE_LEADER ? NULL : "it has to restart as a standby first";
 	else if (!quorum_walpos_known(node->facts.position))

@@ -50,7 +50,7 @@ not_ready(const QuorumNode *node, int index)
 		return QUORUM_REFUSAL_TARGET_LEFT_OUT;
 	if (!quorum_peer_is_here(node, peer))
 		return QUORUM_REFUSAL_TARGET_SILENT;
-	if (peer->recovering)
+	if (peer->recovering || (peer->lacks & QUORUM_DEGRADED_STARTING) != 0)
 		return QUORUM_REFUSAL_TARGET_RECOVERS;
 	if (peer->space_low)
 		return QUORUM_REFUSAL_TARGET_FULL;

@@ -465,6 +465,32 @@ damaged_leader(void)
 	test_claim(host.view.gate_open, "G10: a damaged leader stays while the others need its vote");
 }
 
+static void
+replays_after_restart(void)
+{
+	QuorumMessage message;
+
+	test_host_init(&host, 3);
+	host.facts.lacks = QUORUM_DEGRADED_STARTING;
+	(void) test_facts(&host);
+	test_claim(!host.view.electable, "P14: a member that replays its verified WAL is no candidate");
+	message = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
+	message.sent_at = host.now.boot;
+	(void) test_message(&host, &message);
+	test_claim((test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK)->lacks & QUORUM_DEGRADED_SESSIONS) != 0,
+			   "P14: it reports a flag that a leader of release 1.5 knows");
+
+	serving_leader();
+	others[2].lacks = others[3].lacks = QUORUM_DEGRADED_STARTING;
+	they_answer();
+	quorum_view(&host.node, &host.view);
+	test_claim(host.view.outlook.votes == 2 && host.view.outlook.heir == QUORUM_NO_NODE,
+			   "P14: the forecast counts its vote, but does not name it");
+	host.facts.lacks = QUORUM_DEGRADED_FILES;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "P14: the leader does not hand over to it");
+}
+
 int
 main(void)
 {
@@ -479,5 +505,6 @@ main(void)
 	successor_is_tested_first();
 	no_member_would_do_better();
 	damaged_leader();
+	replays_after_restart();
 	return test_done();
 }
