@@ -57,9 +57,9 @@ sub idle_pid { my ($session) = @_; return $session->ask('SELECT pg_backend_pid()
 my $old = $cluster->leader;
 my %session = map { $_ => $cluster->session($old) } qw(operator works idle);
 my $idle = idle_pid($session{idle});
+$clock->slow;
 $session{works}->ask('BEGIN; INSERT INTO t VALUES (1)');
 $session{works}->send("DO 'BEGIN WHILE EXISTS (SELECT FROM pg_stat_activity WHERE pid = $idle) LOOP PERFORM pg_stat_clear_snapshot(), pg_sleep(0.001); END LOOP; PERFORM pg_sleep(0.3); END' \\; COMMIT");
-$clock->slow;
 $session{operator}->send('SELECT quorum.switchover()');
 $cluster->wait_for_log($old, qr/handing term/);
 my %late = (out => '', err => '');
@@ -94,13 +94,16 @@ ok($session{operator}->finished(30), '... and the leader hands over');
 $next = leads_next($next);
 is($cluster->ask($next, 'SELECT count(*) FROM t WHERE id = 2'), 6, '... with what was written');
 
-# The drain must not wait for sessions that have already exited.  If it did, it would take its full 0.9 s.
+# The drain must not wait for sessions that have already exited, nor for a transaction that is older than its
+# limit.  If it did, it would take its full 0.9 s.
 my $rest;
 for my $try (1 .. 5)
 {
 	$old = $cluster->leader;
+	my $forgotten = $cluster->session($old);
+	$forgotten->ask('BEGIN; INSERT INTO t VALUES (0); SELECT pg_sleep(1)');
 	{ my @ended = map { $cluster->session($old) } 1 .. 3; $_->ask('SELECT 1') for @ended }
-	ok(defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30), 'a switchover without any other session');
+	ok(defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30), 'a switchover beside an old transaction');
 	leads_next($old);
 	$rest = $cluster->ask($old, q{SELECT extract(epoch FROM max(at) FILTER (WHERE event = 'gate_closed') - max(at) FILTER (WHERE event = 'hand_over')) FROM quorum.history});
 	last if $rest < 0.8;

@@ -69,12 +69,13 @@ typedef enum PgqDisconnectMode
 static pid_t *signaled_pids;	/* by proc number: PID that we have sent SIGTERM to */
 static pid_t exempt_pid;
 
-static void terminate_idle_sessions(int *exiting, int *active);
+static void terminate_idle_sessions(uint64 max_age_us, int *exiting, int *active);
 static bool can_terminate_session(const volatile PGPROC *proc, int procno);
 static bool can_start_transaction(int procno);
 static bool is_disconnect_deferred(const volatile PGPROC *proc, int procno);
 static PgqDisconnectMode get_disconnect_mode(int procno);
 static bool in_grace_period(int procno);
+static bool transaction_is_older_than(int procno, uint64 age_us);
 static void exempt_backend(pid_t pid);
 
 /*
@@ -107,7 +108,7 @@ pgq_drain_extend_and_kill_idle_sessions(pid_t outcome_waiter_pid)
 	exempt_backend(outcome_waiter_pid);
 	pg_atomic_write_u64(&pgq_shared->drain_until, pgq_now_mono() + DRAIN_EXTENSION_US);
 	pg_memory_barrier();
-	terminate_idle_sessions(&exiting, &active);
+	terminate_idle_sessions(0, &exiting, &active);
 }
 
 /*
@@ -134,16 +135,19 @@ pgq_drain_clients_can_fail_over(void)
 /*
  * Return true if any session is still working or exiting, or if no drain is in progress.  As a side
  * effect, terminates sessions that have become idle.  Called by the quorum worker.
+ *
+ * A transaction that is older than max_age_us does not count, unless that is 0.  It is unlikely to
+ * end soon, and all other clients would wait for it.
  */
 bool
-pgq_drain_kill_idle_and_check_any_active(void)
+pgq_drain_kill_idle_and_check_any_active(uint64 max_age_us)
 {
 	int			exiting = 0;
 	int			active = 0;
 
 	if (!pgq_drain_in_progress())
 		return true;
-	terminate_idle_sessions(&exiting, &active);
+	terminate_idle_sessions(max_age_us, &exiting, &active);
 	return exiting + active > 0;
 }
 
@@ -164,23 +168,24 @@ pgq_drain_disconnect_clients_before_restart(void)
 	if (RecoveryInProgress() || pg_atomic_exchange_u32(&pgq_shared->stepping_down, 1) != 0)
 		return;
 	exempt_pid = 0;
-	terminate_idle_sessions(&exiting, &active);
+	terminate_idle_sessions(0, &exiting, &active);
 	while (exiting > 0 && pgq_now_mono() < until)
 	{
 		pg_usleep(TERMINATE_POLL_US);
-		terminate_idle_sessions(&exiting, &active);
+		terminate_idle_sessions(0, &exiting, &active);
 	}
 }
 
 /*
  * Send SIGTERM to each session that can be terminated safely.  Sets *exiting to the number of
- * sessions that were signaled and still exist, and *active to the number that must be left running.
+ * sessions that were signaled and still exist, and *active to the number that must be left running,
+ * without the transactions that are older than a nonzero max_age_us.
  *
  * PostgreSQL 15 leaves the PID in the PGPROC of an exited backend, and an unrelated process may
  * have reused that PID.  We therefore signal only backends that are still in the proc array.
  */
 static void
-terminate_idle_sessions(int *exiting, int *active)
+terminate_idle_sessions(uint64 max_age_us, int *exiting, int *active)
 {
 	if (signaled_pids == NULL)
 		signaled_pids = MemoryContextAllocZero(TopMemoryContext, sizeof(pid_t) * MaxBackends);
@@ -199,7 +204,7 @@ terminate_idle_sessions(int *exiting, int *active)
 			signaled_pids[i] = pid;
 		if (signaled_pids[i] == pid)
 			(*exiting)++;
-		else
+		else if (max_age_us == 0 || !transaction_is_older_than(i, max_age_us))
 			(*active)++;
 	}
 }
@@ -255,6 +260,8 @@ typedef struct DrainSession
 {
 	pg_atomic_uint64 grace_until;	/* end of the grace period (CLOCK_MONOTONIC); 0 if none */
 	pg_atomic_uint32 disconnect_mode;	/* a PgqDisconnectMode */
+	pg_atomic_uint64 xact_start;	/* first statement of the last transaction (CLOCK_MONOTONIC) */
+	char		pad[PG_CACHE_LINE_SIZE];	/* each transaction writes xact_start */
 } DrainSession;
 
 typedef struct DrainShared
@@ -296,6 +303,20 @@ static bool
 in_grace_period(int procno)
 {
 	return pg_atomic_read_u64(&shared->sessions[procno].grace_until) > pgq_now_mono();
+}
+
+/*
+ * Return true if the backend with this proc number is in a transaction that is older than age_us.
+ *
+ * Until a new transaction reaches the drain check, xact_start is that of the previous one.  This is
+ * harmless, because without a grace period that check will not admit the transaction.
+ */
+static bool
+transaction_is_older_than(int procno, uint64 age_us)
+{
+	return pgq_proc_lxid(&ProcGlobal->allProcs[procno]) != InvalidLocalTransactionId &&
+		!in_grace_period(procno) &&
+		pg_atomic_read_u64(&shared->sessions[procno].xact_start) + age_us < pgq_now_mono();
 }
 
 /*
@@ -353,12 +374,16 @@ pgq_drain_try_admit_new_session(void)
 void
 pgq_drain_terminate_self_if_draining(void)
 {
+	uint64		now;
+
 	pgq_drain_xact.admitted = true;
 	if (MyBackendType != B_BACKEND || !pgq_is_member())
 		return;
-	pgq_drain_xact.grace_expired = my_grace_until != 0 && my_grace_until < pgq_now_mono();
+	now = pgq_now_mono();
+	pg_atomic_write_u64(&shared->sessions[pgq_my_proc_number()].xact_start, now);
+	pgq_drain_xact.grace_expired = my_grace_until != 0 && my_grace_until < now;
 	pg_memory_barrier();
-	pgq_drain_xact.before_drain = !pgq_drain_in_progress();
+	pgq_drain_xact.before_drain = pg_atomic_read_u64(&pgq_shared->drain_until) <= now;
 	if (pgq_drain_xact.before_drain || in_grace_period(pgq_my_proc_number()) ||
 		pg_atomic_read_u32(&shared->exempt_pid) == (uint32) MyProcPid ||
 		(get_disconnect_mode(pgq_my_proc_number()) != PGQ_DISCONNECT_WHEN_IDLE &&

@@ -13,7 +13,7 @@
 
 extern void pgq_drain_extend_and_kill_idle_sessions(pid_t outcome_waiter_pid);
 
-extern bool pgq_drain_kill_idle_and_check_any_active(void);
+extern bool pgq_drain_kill_idle_and_check_any_active(uint64 max_age_us);
 
 extern bool pgq_drain_in_progress(void);
 
