@@ -9,7 +9,7 @@ my $leader = $cluster->leader;
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int PRIMARY KEY)');
 for my $node ($cluster->nodes)
 {
-	$node->append_conf('postgresql.conf', "log_min_messages = debug1\n");
+	$node->append_conf('postgresql.conf', "log_min_messages = debug1\nlog_connections = on\n");
 	$node->reload;
 }
 $cluster->wait_for_followers;
@@ -29,6 +29,13 @@ is($cluster->ask($follower, 'SELECT sender_port FROM pg_stat_wal_receiver'), $le
 # To let clients reconnect first, the autovacuum launcher is delayed by up to half a second after a promotion.
 $cluster->wait_for_log($leader, qr/autovacuum launcher started/, $size{$leader});
 my $log = $cluster->log_since($leader, $size{$leader});
+
+# Each login and each command costs round trips (P12).
+my $name = 'quorum_' . $cluster->ask($follower, 'SELECT node_id FROM quorum.status');
+my @walsenders = $log =~ /\[(\d+)\].*replication connection authorized: .*name=$name\b/g;
+is(scalar @walsenders, 1, 'the follower logs in to the new leader once');
+my $commands = join ' ', $log =~ /\[$walsenders[0]\].*received replication command: (\w+(?: \d+)?)/g;
+like($commands, qr/^(?:IDENTIFY_SYSTEM )+(TIMELINE_HISTORY \d+) (?!.*(?:IDENTIFY_SYSTEM|\1))/, '... and repeats no command once it has the history');
 
 sub logged_at
 {

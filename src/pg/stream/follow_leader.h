@@ -19,6 +19,10 @@ extern void pgq_follow_ensure_quorum_worker_running(void);
 
 extern bool pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term);
 
+extern void pgq_follow_await_leader_loss(QuorumTerm term);
+
+extern bool pgq_follow_begin_early_login(QuorumNodeId tried, QuorumMember *expected);
+
 extern bool pgq_follow_id_is_leader_or_no_leader(QuorumNodeId id);
 
 extern bool pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader);

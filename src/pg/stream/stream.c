@@ -80,6 +80,8 @@ static struct
 	TimeLineID	tli;			/* of the current START_REPLICATION */
 	bool		checked;		/* history holds the leader's, and our log fits into it */
 	PgqTimelines history;
+	char	   *history_file;	/* its text, until PostgreSQL asks for it; NULL if none */
+	int			history_length;
 	XLogRecPtr	claimed;		/* the message that is being written ends here */
 	bool		parted;			/* from its leader: this process goes over to the next one */
 	bool		asking;			/* the source has not answered yet whether it streams */
@@ -91,6 +93,8 @@ static const WalReceiverFunctionsType *real_functions;
 
 static WalReceiverConn *stream_connect(PGQ_WALRCV_CONNECT_PARAMS);
 static char *stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS);
+static void stream_read_history(WalReceiverConn *conn, TimeLineID tli, char **filename,
+								char **content, int *length);
 static bool stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options);
 static int	stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd);
 static void stream_send(WalReceiverConn *conn, const char *buffer, int nbytes);
@@ -129,6 +133,7 @@ pgq_stream_init(void)
 	wrapped.copy = *real_functions;
 	wrapped.copy.walrcv_connect = stream_connect;
 	wrapped.copy.walrcv_identify_system = stream_identify_system;
+	wrapped.copy.walrcv_readtimelinehistoryfile = stream_read_history;
 	wrapped.copy.walrcv_startstreaming = stream_startstreaming;
 	wrapped.copy.walrcv_receive = stream_receive;
 	wrapped.copy.walrcv_send = stream_send;
@@ -172,7 +177,6 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 		(pgq_follow_id_is_leader_or_no_leader(stream.source) ? PROMOTION_WAIT_MS :
 		 PASSED_ON_WAIT_MS);
 	char		own_sysid[32];
-	char	   *sysid;
 	QuorumWalPos replayed;
 
 	if (!stream.active)
@@ -181,8 +185,13 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	stream_arrived();
 	stream.asking = true;
 	snprintf(own_sysid, sizeof(own_sysid), UINT64_FORMAT, GetSystemIdentifier());
-	for (;;)
+
+	/* P12: a connection that has been checked is not asked again */
+	*primary_tli = stream.term;
+	while (!stream.checked)
 	{
+		char	   *sysid;
+
 		stream_leave_if_told();
 
 		pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
@@ -192,6 +201,7 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 		/* the caller says what is wrong with a foreign system */
 		if (strcmp(sysid, own_sysid) != 0)
 			return sysid;
+		pfree(sysid);
 		if (*primary_tli == stream.term)
 			break;
 		if (pgq_now_mono() >= deadline)
@@ -202,7 +212,6 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 							stream.term),
 					 errdetail("That member has not switched to the timeline of the new leader "
 							   "in time. The connection will be retried automatically.")));
-		pfree(sysid);
 
 		/* P12: use the time of the leader's promotion to copy our part of the segment */
 		replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
@@ -227,7 +236,24 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	/* the caller fetches missing history files next, which may hang as well */
 	pgq_archive_set_walreceiver_archive_mode(false);
 	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
-	return sysid;
+	return pstrdup(own_sysid);
+}
+
+/* P12: hand over the history file that stream_check_history() has already fetched. */
+static void
+stream_read_history(WalReceiverConn *conn, TimeLineID tli, char **filename, char **content,
+					int *length)
+{
+	if (!stream.checked || stream.history_file == NULL || tli != stream.term)
+	{
+		(real_functions->walrcv_readtimelinehistoryfile) (conn, tli, filename, content, length);
+		return;
+	}
+	*filename = palloc(MAXFNAMELEN);
+	TLHistoryFileName(*filename, tli);
+	*content = stream.history_file;
+	*length = stream.history_length;
+	stream.history_file = NULL;
 }
 
 static bool
@@ -455,10 +481,11 @@ stream_check_history(WalReceiverConn *conn)
 				(errcode(ERRCODE_PROTOCOL_VIOLATION),
 				 errmsg("history of timeline %u on the leader is damaged", stream.term)));
 	if (content != NULL)
-	{
 		pfree(filename);
-		pfree(content);
-	}
+	if (stream.history_file != NULL)
+		pfree(stream.history_file);
+	stream.history_file = content;
+	stream.history_length = length;
 
 	misfit = pgq_stream_misfit(&stream.history, stream.term);
 	if (misfit != NULL)
@@ -597,6 +624,7 @@ stream_go_over(WalReceiverConn *conn)
 	XLogRecPtr *server_lsn pg_attribute_unused() = &lsn;
 	char	   *err;
 
+	pgq_follow_await_leader_loss(stream.term);
 	if (pgq_stream_conn_await_leader_and_connect("", &stream.source, &stream.term, &err) == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),

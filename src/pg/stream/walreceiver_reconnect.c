@@ -13,6 +13,9 @@
  * The target is always the accepted leader or a member that cascades its WAL, regardless of
  * primary_conninfo (rule S3).  While there is no leader, unsynced WAL is made durable (assumption
  * A4).
+ *
+ * A login takes up to seven round trips, so it begins during the election, with the member that is
+ * expected to win.  No command is sent on that connection before that member is accepted (rule P12).
  */
 #include "postgres.h"
 
@@ -31,10 +34,19 @@
 										 * retry */
 #define CONNECT_RETRY_MS		10
 #define CONNECT_RETRY_MS_MAX	500
+#define EARLY_LOGIN_VALID_US	UINT64CONST(2000000)
 
 static const WalReceiverFunctionsType *real_functions;
 static WalReceiverConn *first_conn;	/* handle known to PostgreSQL; NULL before the first connect */
 static WalReceiverConn *current_conn;	/* connection that is open now; NULL if none */
+
+/* The last login to an expected leader since the stream was lost. */
+static struct
+{
+	QuorumNodeId member;		/* 0 if there was none */
+	WalReceiverConn *conn;		/* NULL if the login failed, or the connection has been taken */
+	uint64		expires_at;		/* an older connection may have broken unnoticed */
+}			early;
 
 static WalReceiverConn *connect_once(const char *appname, const char *conninfo, char **err);
 static long connect_retry_delay_ms(uint64 refused_since);
@@ -141,6 +153,57 @@ pgq_stream_conn_close(void)
 		(real_functions->walrcv_disconnect) (conn);
 }
 
+static void
+close_early_connection(void)
+{
+	if (early.conn != NULL)
+		(real_functions->walrcv_disconnect) (early.conn);
+	early.conn = NULL;
+}
+
+/*
+ * Log in to the member that is expected to become the leader, once.  A failure is ignored, because
+ * the regular attempt will report it.  If the guess proves wrong during the login, the quorum
+ * worker terminates this process.
+ */
+static void
+log_in_early(void)
+{
+	QuorumMember expected;
+	char	   *conninfo;
+	char	   *err = NULL;
+
+	if (pgq_now_mono() >= early.expires_at)
+		close_early_connection();
+	if (!pgq_follow_begin_early_login(early.member, &expected))
+		return;
+	close_early_connection();
+	early.member = expected.id;
+	pgq_walsync_make_durable();	/* this member may still become the candidate (assumption A4) */
+	conninfo = pgq_conninfo_for_streaming_as_member(&expected, &err);
+	if (conninfo != NULL)
+	{
+		early.conn = connect_once("", conninfo, &err);
+		early.expires_at = pgq_now_mono() + EARLY_LOGIN_VALID_US;
+		pfree(conninfo);
+	}
+	if (err != NULL)
+		pfree(err);
+	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
+}
+
+/* Return the connection of a recent early login to this member, or NULL. */
+static WalReceiverConn *
+take_early_connection(QuorumNodeId member)
+{
+	WalReceiverConn *conn = early.conn;
+
+	if (early.member != member)
+		return NULL;
+	early.conn = NULL;
+	return conn;
+}
+
 /*
  * Wait until there is a leader, and connect to it or to the member that cascades its WAL.  Sets
  * *source and *term, and always returns the handle of this process's first connection.
@@ -175,12 +238,14 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 		if (conninfo == NULL)
 			return NULL;
 
-		pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
-		conn = connect_once(appname, conninfo, err);
-		pgq_stream_set_terminate_timeout(0);
+		conn = take_early_connection(leader.id);
+		if (conn == NULL)
+			conn = connect_once(appname, conninfo, err);
 		pfree(conninfo);
 		if (conn != NULL)
 		{
+			close_early_connection();
+			early.member = QUORUM_NO_NODE;
 			set_current_connection(conn);
 			return first_conn;
 		}
@@ -225,8 +290,12 @@ connect_once(const char *appname, const char *conninfo, char **err)
 	bool		replication pg_attribute_unused() = true;
 	bool		logical = false;
 	bool		must_use_password pg_attribute_unused() = false;
+	WalReceiverConn *conn;
 
-	return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
+	conn = (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
+	pgq_stream_set_terminate_timeout(0);
+	return conn;
 }
 
 /*
@@ -258,8 +327,11 @@ set_current_connection(WalReceiverConn *conn)
 static bool
 wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 {
-	while (!pgq_follow_choose_upstream(leader, term))
+	for (;;)
 	{
+		log_in_early();
+		if (pgq_follow_choose_upstream(leader, term))
+			return true;
 		if (pgq_now_mono() >= deadline)
 			return false;
 		pgq_follow_ensure_quorum_worker_running();
@@ -268,7 +340,6 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 		/* The quorum worker sets our latch.  The timeout covers the case that it is not running. */
 		pgq_stream_sleep(1000);
 	}
-	return true;
 }
 
 /*
