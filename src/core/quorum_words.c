@@ -164,7 +164,8 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_NOT_DONE_YET] = {"55000", "the request is still in progress; see quorum.members"},
 	[QUORUM_REFUSAL_NO_ANSWER] = {"55000", "no server answered at that address",
 		NULL, "Check that the new member is running with pg_quorum in shared_preload_libraries, that "
-			  "address in quorum.address, and the same secret as this server."},
+			  "address in quorum.address, and the same secret as this server. Its kind must be \"witness\" "
+			  "if, and only if, it is a witness."},
 	[QUORUM_REFUSAL_NOT_REPLICATED] = {"55000", "the remaining members did not receive all WAL in time"},
 	[QUORUM_REFUSAL_NO_MEMBER] = {"42704", "no member has that name",
 		NULL, "See quorum.members."},

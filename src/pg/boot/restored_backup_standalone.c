@@ -282,6 +282,7 @@ log_standalone_conversion(void)
 {
 	bool		archives = XLogArchiveMode != ARCHIVE_MODE_OFF;
 
+	/* advice: restored-copy */
 	ereport(LOG,
 			(errmsg("quorum: this server was restored from a backup of a member, and starts as a "
 					"standalone primary"),
@@ -293,7 +294,7 @@ log_standalone_conversion(void)
 					 "max_logical_replication_workers again. If it still exists, leave "
 					 "max_logical_replication_workers at 0, and enable archive_mode only if this "
 					 "server has its own archive. To create a new cluster from this server, wait "
-					 "until it accepts writes, and run \"SELECT quorum.bootstrap()\".")));
+					 "until it accepts writes, and run \"pg_quorum init -D %s\".", DataDir)));
 }
 
 /* ---- after the conversion ---------------------------------------------------------------- */
