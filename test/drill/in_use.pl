@@ -61,7 +61,6 @@ my @ratios = (
 	[ qw(switchover plain_no_recycled), 'switchover / plain promotion without recycled WAL' ]);
 
 STDOUT->autoflush(1);
-$QuorumNodes::encrypt = 1;
 my ($workspace, $writer, $root) = QuorumNodes::open_workspace('in-use', @option{qw(writer root)});
 local @SIG{qw(INT TERM HUP)} = (sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }) x 3;
 END { my $status = $?; QuorumNodes::close_workspace($status == 0 && !$option{keep}); $? = $status }    ## no critic (RequireLocalizedPunctuationVars)

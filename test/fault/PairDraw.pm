@@ -32,7 +32,7 @@ sub new
 	my $self = bless { %self, writers => [] }, $class;
 	my $pair = $self->{pair};
 
-	$self->{cluster} = QuorumNodes->new(%self{qw(bindir template)}, extension => 1, encrypt => 1, witness => $pair->{witness},
+	$self->{cluster} = QuorumNodes->new(%self{qw(bindir template)}, extension => 1, witness => $pair->{witness},
 		count => @{ $pair->{letters} } - ($pair->{witness} ? 1 : 0), sql_version => %{ $pair->{released} } ? $self->{released_version} : undef,
 		settings => "shared_buffers = 16MB\n");
 	$self->{faults} = PairFaults->new(%$self{qw(cluster workspace shim)});

@@ -10,6 +10,9 @@ QuorumCluster - a pg_quorum cluster of real servers for TAP tests
   $cluster->kill_postmaster($old);
   my $new = $cluster->wait_for_leader(not => $old);
 
+The cluster is encrypted unless C<< encrypt => 0 >> is given.  The option C<conninfo> is appended
+to quorum.conninfo.
+
 Waits are for conditions, with a limit; nothing sleeps in the hope that something
 has happened.  When a test fails, the end of every server log is printed.
 
@@ -50,7 +53,7 @@ sub new
 	my $self = bless {
 		name => $name,
 		nodes => [],
-		($options{encrypt} // 0) ? %encrypted : %clear_text,
+		($options{encrypt} // 1) ? %encrypted : %clear_text,
 		lease => $options{lease} // $default_lease,
 		initdb => $options{initdb} // [],
 		conf => $options{conf} // '',

@@ -210,7 +210,7 @@ sub free_ports
 
 # The default of the option "encrypt": a format 2 secret for members, and TLS on all streams, also of
 # plain PostgreSQL.
-our $encrypt = 0;
+our $encrypt = 1;
 my $tls = 'sslmode=require gssencmode=disable sslcert=/dev/null/none';    # HOME may still be root's
 
 # copy_options: more options for the copy of (from, node); conninfo: quorum.conninfo of every node

@@ -11,7 +11,7 @@ use QuorumTicket;
 use QuorumWire;
 
 my $proxy_role = 'quorum_members_log_in_by_this_name_with_the_session_of_a_client';
-my $cluster = QuorumCluster->new('encrypted', nodes => 2, encrypt => 1);
+my $cluster = QuorumCluster->new('encrypted', nodes => 2);
 my $secret = $cluster->secret;
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;

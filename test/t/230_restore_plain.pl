@@ -3,6 +3,7 @@
 # must not be promoted by recovery.signal or a recovery target.
 
 use QuorumTest;
+use QuorumAdvice;
 
 my $archive = PostgreSQL::Test::Utils::tempdir() . '/archive';
 mkdir $archive or die "mkdir: $!";
@@ -92,9 +93,9 @@ my $port = PostgreSQL::Test::Cluster::get_free_port();
 $copy = restored('end', $second, 'of_follower', "quorum.address = '127.0.0.1:$port'\n");
 is($cluster->ask($copy, 'SELECT count(*) FROM t'), '2', 'a backup of a follower is restored to the end');
 is($cluster->ask($copy, 'SHOW synchronous_standby_names'), '', '... and its commits wait for nobody');
-my ($typed) = slurp_file($copy->logfile) =~ /HINT: .*To create a new cluster from this server, wait until it accepts writes, and run "(.+)"/;
-ok(defined $cluster->ask($copy, $typed // 'nothing', timeout => 60), '... and can found a cluster, as its log says');
-is($cluster->ask($copy, 'SELECT membership FROM quorum.status'), 'member', '... of which it is a member');
+my ($hint) = slurp_file($copy->logfile) =~ /HINT: .*(To create a new cluster from this server.*)/;
+follow_advice('restored-copy', $hint // '', with => { init => 'init --yes' },
+	solved => sub { $cluster->on($copy, 'SELECT membership, quorum.is_encrypted() FROM quorum.status') eq 'member|t' });
 my $still = $cluster->ask($copy, q{SELECT what || ': ' || hint FROM quorum.check() WHERE what LIKE '%subscription%'}) // '';
 like($still, qr/^1 subscription is enabled, and receives nothing: .*max_logical_replication_workers=4/, '... and says that its subscription stands still');
 $cluster->ask($copy, $_) for map { s/SUBSCRIPTION \S+/SUBSCRIPTION feed/r } $still =~ /((?:ALTER|DROP) SUBSCRIPTION [^,]+)/g;
@@ -149,6 +150,7 @@ sub restore_in_place
 	system_or_bail('find', $data, '-mindepth', '1', '-maxdepth', '1', '!', '-name', 'pg_quorum*',
 		'!', '-name', '*.conf', '-exec', 'rm', '-r', '{}', '+');
 	system_or_bail('sh', '-c', "cd '$backup' && cp -a \$(ls | grep -v '^pg_quorum\\|conf\$') '$data/'");
+	$cluster->write_secret($node, $cluster->secret);    # a backup lacks the key directory
 	return;
 }
 $third->backup('of_third');

@@ -192,7 +192,6 @@ sub check_alerts
 	my (@ignored) = @_;
 	my %pages = map { $_->{quorum_name} => (http_get($_, '/metrics'))[1] } $cluster->nodes, $witness;
 
-	s/^.*topic="encryption".*\n//mg for grep { defined } values %pages;    # the test cluster is not encrypted
 	my @findings = map { /^pg_quorum_check_findings(\{.*(?:warning|error).*\}) [1-9]/mg } grep { defined } values %pages;
 	for my $alert (QuorumAlerts::names_of_alerts())
 	{

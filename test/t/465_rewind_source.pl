@@ -5,7 +5,7 @@
 use QuorumTest;
 use QuorumDelayed;
 
-my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'], encrypt => 1,
+my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'],
 	conf => "autovacuum = off\nwal_keep_size = 64MB");
 my $digest = 'SELECT count(*), sum(id), (SELECT sum(id) FROM kept) FROM t';
 
