@@ -15,7 +15,7 @@
  * A4).
  *
  * A login takes up to seven round trips, so it begins during the election, with the member that is
- * expected to win.  No command is sent on that connection before that member is accepted (rule P12).
+ * expected to win.  No command is sent before that member is the accepted leader (rule P12).
  */
 #include "postgres.h"
 
