@@ -7,21 +7,23 @@
 [ "$1" != "${PG_QUORUM_ROLLOUT:-}" ] || exit 0
 members=${PG_QUORUM_MEMBERS:-}
 
+# is_ready HOST MODE: in mode "write", a standby need not have replayed the WAL that it has received.
 is_ready()
 {
 	# shellcheck disable=SC2016
-	timeout 3 bash -c 'exec 3<>"/dev/tcp/$0/8008" && printf "GET /readiness HTTP/1.0\r\n\r\n" >&3 &&
-		read -r _ status _ <&3 && [ "$status" = 200 ]' "$1" 2>/dev/null
+	timeout 3 bash -c 'exec 3<>"/dev/tcp/$0/8008" && printf "GET /readiness?mode=$1 HTTP/1.0\r\n\r\n" >&3 &&
+		read -r _ status _ <&3 && [ "$status" = 200 ]' "$1" "$2" 2>/dev/null
 }
 
 # DNS can return the old address of a pod for 30 seconds.
 while [ $SECONDS -lt 35 ]; do
-	count=0 ready=0 down=''
+	count=0 ready=0 streaming=0 down=''
 	for member in ${members//,/ }; do
 		count=$((count + 1))
-		if is_ready "$member"; then ready=$((ready + 1)); else down="$down ${member%%.*}"; fi
+		if is_ready "$member" write; then streaming=$((streaming + 1)); fi
+		if is_ready "$member" apply; then ready=$((ready + 1)); else down="$down ${member%%.*}"; fi
 	done
-	[ $ready -gt $((count / 2)) ] || exit 0 # there is no majority to lose
+	[ $streaming -gt $((count / 2)) ] || exit 0 # there is no majority to lose
 
 	# No other pod is replaced until the highest one is ready.
 	[[ $down = *" ${member%%.*}" ]] || ready=$((ready - 1))
@@ -29,5 +31,5 @@ while [ $SECONDS -lt 35 ]; do
 	sleep 1
 done
 echo "Restarting another pod would remove the majority, because these pods are not ready:$down." >&2
-echo "Repair them first, or set updateStrategy=OnDelete and delete one pod at a time." >&2
+echo "Repair them or let them replay their WAL first, or set updateStrategy=OnDelete and delete one pod at a time." >&2
 exit 1
