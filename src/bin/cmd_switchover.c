@@ -6,6 +6,7 @@
 
 #include <time.h>
 
+#include "core/quorum_replay_backlog.h"
 #include "net/messages_matched_by_cli.h"
 #include "portability/instr_time.h"
 #include "shared/peer_release.h"
@@ -15,7 +16,8 @@ static const char switchover_help[] =
 "Usage:\n  pg_quorum switchover [--to=NAME] [OPTION]... [connection options]\n\n"
 "      --to=NAME          the new leader (default: chosen automatically)\n"
 "      --wait=SECONDS     cancel the switchover after this time\n"
-"                         (default: 5 seconds after the leader's checkpoint)\n"
+"                         (default: 5 seconds after the target's replay and the\n"
+"                         leader's checkpoint)\n"
 "      --pause=CONNSTR    pause the pgbouncer with this admin console during the\n"
 "                         switchover, so that its clients see no error; may be repeated\n\n"
 "Exit codes: 0 success, 1 refused or timed out, 2 no leader, 3 no member reachable,\n"
@@ -25,6 +27,17 @@ COMMON_HELP;
 #define HAND_OVER_S		5
 #define CHECKPOINT_S	600
 #define REPAIR_S		60		/* enough for most rewinds; a clone may take hours */
+#define REPLAY_S		600
+#define PROGRESS_S		5
+
+/* The target $1, or else the voter with the least to replay.  No row if the check is turned off. */
+static const char backlog_sql[] =
+"SELECT name, flush_lsn - replay_lsn AS backlog, replay_lsn - '0/0'::pg_catalog.pg_lsn AS replayed,"
+" reason IS NOT DISTINCT FROM '" QUORUM_STARTING_TEXT "' AS starting"
+" FROM quorum.members WHERE kind = 'voter' AND reachable AND NOT is_self AND name = coalesce($1, name)"
+" AND flush_lsn IS NOT NULL AND replay_lsn IS NOT NULL"
+" AND pg_catalog.current_setting('quorum.switchover_check', true) IS DISTINCT FROM 'off'"
+" ORDER BY starting, backlog LIMIT 1";
 
 static const char uncopied_slot_sql[] =
 "SELECT slot_name, quorum.library_version() FROM pg_catalog.pg_replication_slots"
@@ -38,6 +51,46 @@ has_error(const PGresult *result, const char *sqlstate, const char *words)
 	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
 
 	return has_sqlstate(result, sqlstate) && message != NULL && strstr(message, words) != NULL;
+}
+
+/*
+ * Wait while the target of a switchover, which may be NULL, is busy with a long replay, and show
+ * the progress.  Returns false if interrupted, or with an error after "seconds" (0 = the default).
+ *
+ * The leader checks this too (rule T14), but not before release 1.6, and only when our pools are
+ * paused already.  A replay that stands still is left to the leader, which can unblock it.  A
+ * restarted member cannot lead before the very end of its replay.
+ */
+bool
+admin_wait_for_replay(PGconn *leader, const char *target, int seconds)
+{
+	double		previous = 0;
+
+	for (int waited_s = 0; !interrupted(); waited_s++)
+	{
+		PGresult   *row = query(leader, backlog_sql, 1, &target, HAND_OVER_S * 1000, NULL, NULL);
+		double		backlog = PQntuples(row) == 1 ? atof(result_field(row, 0, "backlog")) : 0;
+		bool		starting = PQntuples(row) == 1 && is_true(result_field(row, 0, "starting"));
+		double		speed;
+		char		text[256];
+
+		if (backlog < QUORUM_BACKLOG_NEGLIGIBLE && !starting)
+			return !interrupted();
+		speed = atof(result_field(row, 0, "replayed")) - previous;
+		previous += speed;
+		if (waited_s > 0 && (speed <= 0 || (backlog <= speed * QUORUM_SHORT_REPLAY_S && !starting)))
+			return true;
+		snprintf(text, sizeof(text), "member \"%s\" has %.1f MB of WAL to replay (about %.0f s)",
+				 result_field(row, 0, "name"), backlog / (1024 * 1024), backlog / Max(speed, 1));
+		PQclear(row);
+		if (waited_s >= (seconds > 0 ? seconds : REPLAY_S))
+			return refuse("cannot switch over while %s",
+						  "Writes would stop for that long. Try again when the write load is lower.", text);
+		if (waited_s % PROGRESS_S == 1)
+			pg_log_info("%s; the leader keeps serving meanwhile", text);
+		pg_usleep(1000 * 1000);
+	}
+	return false;
 }
 
 /*
@@ -61,12 +114,16 @@ ask_leader(PGconn *leader, const char *name, const AdminOptions *admin, int seco
 		const char *constraint = PQresultErrorField(result, PG_DIAG_CONSTRAINT_NAME);
 		bool		repairs = constraint != NULL &&
 			strcmp(constraint, PGQ_CONSTRAINT_NO_REPAIR) == 0;
+		bool		replays = constraint != NULL &&
+			strcmp(constraint, PGQ_CONSTRAINT_SHORT_REPLAY) == 0;
 		int			limit = has_error(result, "57014", "checkpoint") ? CHECKPOINT_S :
-			repairs && admin->pause_count == 0 ? REPAIR_S : 0;
+			admin->pause_count > 0 ? 0 : repairs ? REPAIR_S : replays ? REPLAY_S : 0;
 
 		if (seconds > 0 || interrupted() || monotonic_ms() - since >= limit * INT64CONST(1000))
 			return admin_result_or_report_error(leader, result, lost);
-		if (limit != told && limit == REPAIR_S)
+		if (replays)
+			pg_log_info("%s; waiting", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+		else if (limit != told && limit == REPAIR_S)
 			pg_log_info("%s; waiting for up to %d s",
 						PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), REPAIR_S);
 		else if (limit != told)
@@ -195,6 +252,25 @@ stop_poolers(const AdminOptions *admin, PGconn *leader)
 		pgbouncer_pause_all_with_auto_resume(admin->pause, admin->pause_count, leader);
 }
 
+/*
+ * Wait for the target's replay, and deduct that time from the user's limit.  A leader that has a
+ * fault decides itself whether the switchover can wait.
+ */
+static bool
+let_target_replay(const AdminOptions *admin, const Survey *survey, PGconn *leader, int *seconds)
+{
+	const HttpProblem *problem = survey->leader->problem;
+	int64		since = monotonic_ms();
+
+	if (problem != NULL && problem->type->severity == HTTP_FAILURE && !problem->type->from_probe)
+		return true;
+	if (!admin_wait_for_replay(leader, admin->to, *seconds))
+		return false;
+	if (*seconds > 0)
+		*seconds = Max(*seconds - (int) ((monotonic_ms() - since) / 1000), 1);
+	return true;
+}
+
 /* The member through which a leader can be asked that answers nobody here; NULL = none. */
 static const Member *
 find_carrier(const Survey *survey, const char *to)
@@ -264,7 +340,8 @@ admin_switchover(const AdminOptions *admin, int seconds)
 	INSTR_TIME_SET_CURRENT(begin);
 	if (carrier != NULL)
 		new = change_silent_leader(admin, survey, carrier, seconds);
-	else if (admin_check_old_leader_has_no_slots(leader) && stop_poolers(admin, leader))
+	else if (admin_check_old_leader_has_no_slots(leader) &&
+			 let_target_replay(admin, survey, leader, &seconds) && stop_poolers(admin, leader))
 		new = change_leader(admin, survey, leader, seconds);
 	if (!pgbouncer_resume_all_when_primary_up() || new == NULL)
 		return NULL;

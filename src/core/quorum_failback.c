@@ -111,6 +111,11 @@ quorum_fail_back_to_preferred_if_ready(QuorumNode *node, QuorumUpdate *update)
 	}
 	if (successor == QUORUM_NO_NODE || !can_fail_back_now(node))
 		return;
+
+	/* Wait here, because a refused attempt would count for the rate limit (rules T14, T15). */
+	if (quorum_transfer_awaits_replay(node, index) ||
+		quorum_transfer_find_missing_standby(node, index) != QUORUM_NO_NODE)
+		return;
 	if (leading->takes_back)
 	{
 		leading->takes_back = false;

@@ -342,6 +342,7 @@ quorum_step(QuorumNode *node, const QuorumEvent *event, QuorumUpdate *update)
 	if (!node->closed)
 	{
 		dispatch(node, update, event);
+		quorum_replay_measure(node);
 		if (!update->facts_wanted && !node->closed)
 		{
 			quorum_leader_tick(node, update);
@@ -401,6 +402,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	view->member = node->hard.members.members[index];
 	view->is_leader = node->leader == view->member.id;
 	view->lacks = quorum_member_health_problem_flags(node, index);
+	view->replay = quorum_replay_estimate(node, index);
 	for (int i = 0; i < rule->count; i++)
 		view->in_sync_rule = view->in_sync_rule || rule->ids[i] == view->member.id;
 	if (view->member.id == node->hard.node_id)

@@ -15,6 +15,9 @@
 /* A busy standby often lags by less than this, which says nothing about the next moment. */
 #define QUORUM_BACKLOG_SIGNIFICANT	(UINT64_C(4) * 1024 * 1024)
 
+/* An optional action may stop writes for a replay of this duration (rule T14). */
+#define QUORUM_SHORT_REPLAY_S	2
+
 /* Return the backlog in bytes, or 0 if the replay position is not known. */
 static inline uint64_t
 quorum_replay_backlog(QuorumLsn received, QuorumLsn replayed)

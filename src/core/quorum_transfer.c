@@ -36,6 +36,9 @@
 /* How often the leader asks the target for its replay position while it waits for replay. */
 #define QUORUM_CATCH_UP_STEP_US		10000
 
+/* How long it waits with a closed gate for the target to replay the WAL of the drain. */
+#define QUORUM_LAST_REPLAY_US		2000000
+
 static QuorumRefusal
 not_ready(const QuorumNode *node, int index)
 {
@@ -65,6 +68,45 @@ bool
 quorum_transfer_possible(const QuorumNode *node, int index)
 {
 	return not_ready(node, index) == QUORUM_REFUSAL_NONE;
+}
+
+/*
+ * Return true if an optional handover to the member at this index must wait for its replay (rule
+ * T14).  No handover is optional for a leader that has a fault or has to stop.
+ */
+bool
+quorum_transfer_awaits_replay(const QuorumNode *node, int index)
+{
+	return (node->facts.lacks & QUORUM_DEGRADED_CURABLE) == 0 && !node->facts.space_low &&
+		!node->facts.stopping && quorum_replay_estimate(node, index).must_wait;
+}
+
+/*
+ * If commits would wait for the restart of the leader after a handover to the member at this index,
+ * return a standby whose absence is the cause, and otherwise QUORUM_NO_NODE (rule T15).  Only the
+ * leader knows whether a standby that it hears also streams.
+ */
+QuorumNodeId
+quorum_transfer_find_missing_standby(const QuorumNode *node, int index)
+{
+	QuorumNodeId missing = QUORUM_NO_NODE;
+	QuorumSyncRule rule;
+	int			available = 0;
+
+	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
+	for (int i = 0; i < rule.count; i++)
+	{
+		int			other = quorum_members_find(&node->hard.members, rule.ids[i]);
+
+		if (rule.ids[i] == node->leader)
+			continue;
+		if (quorum_is_heard(node, other) &&
+			(node->role != QUORUM_ROLE_LEADER || node->peers[other].stream_term == node->hard.term))
+			available++;
+		else
+			missing = rule.ids[i];
+	}
+	return available < rule.need ? missing : QUORUM_NO_NODE;
 }
 
 static bool
@@ -114,8 +156,9 @@ quorum_transfer_loses_slots(const QuorumNode *node)
 static void
 give_up(QuorumNode *node, QuorumUpdate *update, QuorumRefusal why)
 {
-	quorum_emit_note(update, QUORUM_NOTE_HAND_OVER_FAILED, node->hard.term,
-					 node->transfer.target, 0);
+	if (!node->transfer.catch_up_only)
+		quorum_emit_note(update, QUORUM_NOTE_HAND_OVER_FAILED, node->hard.term,
+						 node->transfer.target, 0);
 	memset(&node->transfer, 0, sizeof(node->transfer));
 	quorum_outcome_failed(node, why);
 }
@@ -161,13 +204,22 @@ come_to_rest(QuorumNode *node, QuorumUpdate *update)
 		return;
 	}
 	node->transfer.rest_until = 0;
+	node->transfer.replay_until = node->now.mono + QUORUM_LAST_REPLAY_US;
 	node->leading.heartbeat_at = node->now.mono;
 	quorum_close_gate(node, update);
 }
 
+static void
+poll_replay_position(QuorumNode *node)
+{
+	if (node->leading.heartbeat_at > node->now.mono + QUORUM_CATCH_UP_STEP_US)
+		node->leading.heartbeat_at = node->now.mono + QUORUM_CATCH_UP_STEP_US;
+}
+
 /*
  * Wait until the target has replayed the WAL that it has, or until the time for that is over (rule
- * T11).  Then begin to drain the sessions, unless the request was only to catch up.
+ * T11).  Then begin to drain the sessions, unless the request was only to catch up, or the rest of
+ * the replay is too long for an optional handover (rule T14).
  */
 static void
 await_replay(QuorumNode *node, QuorumUpdate *update)
@@ -176,12 +228,20 @@ await_replay(QuorumNode *node, QuorumUpdate *update)
 	int			index = quorum_members_find(&node->hard.members, transfer->target);
 	const QuorumPeer *peer = &node->peers[index];
 	QuorumTime	half_of_time_left = (transfer->give_up_at - node->now.mono) / 2;
+	bool		too_long = transfer->optional && quorum_transfer_awaits_replay(node, index);
 
 	if (node->now.mono < transfer->catch_up_until && quorum_transfer_possible(node, index) &&
-		!quorum_replay_is_current(peer->position.lsn, peer->replay_lsn))
+		(too_long || !quorum_replay_is_current(peer->position.lsn, peer->replay_lsn)))
 	{
-		if (node->leading.heartbeat_at > node->now.mono + QUORUM_CATCH_UP_STEP_US)
-			node->leading.heartbeat_at = node->now.mono + QUORUM_CATCH_UP_STEP_US;
+		poll_replay_position(node);
+		return;
+	}
+	if (too_long)
+	{
+		QuorumRefusal why = not_ready(node, index);
+
+		node->outcome.in_the_way = transfer->target;
+		give_up(node, update, why != QUORUM_REFUSAL_NONE ? why : QUORUM_REFUSAL_TARGET_REPLAYS);
 		return;
 	}
 	if (transfer->catch_up_only)
@@ -211,7 +271,8 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 		return admin->name[0] == '\0' ? QUORUM_REFUSAL_NO_TARGET :
 			QUORUM_REFUSAL_NO_MEMBER;
 	why = not_ready(node, index);
-	if (why == QUORUM_REFUSAL_NONE && admin->keeps_slots && quorum_member_lacks_slots(node, index))
+	if (why == QUORUM_REFUSAL_NONE && admin->keeps_slots && !admin->catch_up_only &&
+		quorum_member_lacks_slots(node, index))
 		why = QUORUM_REFUSAL_TARGET_SLOTS;
 	if (why != QUORUM_REFUSAL_NONE)
 	{
@@ -224,7 +285,8 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 	memset(&node->transfer, 0, sizeof(node->transfer));
 	node->transfer.target = node->hard.members.members[index].id;
 	node->transfer.keeps_slots = admin->keeps_slots;
-	node->transfer.spares_repairs = must_spare_repairs(admin);
+	node->transfer.optional = must_spare_repairs(admin);
+	node->transfer.spares_repairs = node->transfer.optional && !admin->catch_up_only;
 	node->transfer.give_up_at = node->now.mono + admin->limit_us;
 	node->transfer.rest_until = node->transfer.give_up_at;
 	node->transfer.catch_up_only = admin->catch_up_only;
@@ -267,6 +329,16 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 		return;
 	quorum_assert(!node->leading.gate_open);
 	peer = quorum_peer_find(node, transfer->target);
+
+	/* T14: the transactions that ran during the drain may have written a new backlog. */
+	if (peer != NULL && transfer->optional &&
+		quorum_transfer_awaits_replay(node, (int) (peer - node->peers)))
+	{
+		poll_replay_position(node);
+		if (node->now.mono >= transfer->replay_until || node->now.mono >= transfer->give_up_at)
+			give_up(node, update, QUORUM_REFUSAL_TARGET_BEHIND);
+		return;
+	}
 
 	/* T8: a slot may have been created since the handover began. */
 	lacks_slots = peer != NULL && transfer->keeps_slots &&

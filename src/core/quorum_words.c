@@ -219,6 +219,13 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_TARGET_FULL] = {"55000", "the disk of that member is nearly full"},
 	[QUORUM_REFUSAL_TARGET_IDLE] = {"55000", "that member does not stream from this leader"},
 	[QUORUM_REFUSAL_TARGET_BEHIND] = {"55000", "that member is too far behind"},
+	[QUORUM_REFUSAL_TARGET_REPLAYS] = {"55000", "cannot switch over while member \"%n\" %r",
+		"Writes would stop until that member has replayed its WAL. The leader keeps serving.",
+		"\"pg_quorum switchover -D %d\" waits for the replay. To accept the outage, SET "
+		"quorum.switchover_check = off in a session on the leader, and switch over there."},
+	[QUORUM_REFUSAL_STANDBY_MISSING] = {"55000", "cannot switch over from a standby while member \"%n\" is unavailable",
+		"Writes would stop until the old leader has replayed all WAL since its last checkpoint.",
+		"Call quorum.switchover() on the leader, which performs a checkpoint first."},
 	[QUORUM_REFUSAL_TARGET_TIMEOUT] = {"55000", "the switchover target did not confirm the last "
 												"WAL in time; this server remains the leader"},
 	[QUORUM_REFUSAL_LEADER_TIMEOUT] = {"55000", "the leader did not hand over leadership in time",

@@ -28,6 +28,8 @@ typedef enum HttpProblemKind
 	/* Problems that a member reports about itself, as the reason in quorum.status. */
 	HTTP_PROBLEM_OTHER,
 	HTTP_PROBLEM_REPLAY_STALLED,
+	HTTP_PROBLEM_SLOW_FAILOVER,
+	HTTP_PROBLEM_STARTING,
 	HTTP_PROBLEM_ARCHIVE,
 	HTTP_PROBLEM_DUPLICATE_ID,
 	HTTP_PROBLEM_DISK_FULL,

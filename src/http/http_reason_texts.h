@@ -29,6 +29,15 @@
  */
 #define PGQ_DUPLICATE_ID_TEXT	"two servers run as"
 
+/* Start of the status reason of a leader whose successor has a long replay ahead. */
+#define PGQ_SLOW_FAILOVER_TEXT	"a failover would take about"
+
+/* Advice for that problem. */
+#define PGQ_SLOW_FAILOVER_ADVICE	"Reduce the write load, or give the standbys more memory or faster disks."
+
+/* What a standby reports while it streams, but recovery does not allow sessions yet. */
+#define PGQ_STARTING_TEXT	"it does not accept connections yet"
+
 /* Start of the status reason of a leader that lacks a logical slot.  The name follows. */
 #define PGQ_LOST_SLOT_TEXT	"a leader change lost logical replication slot"
 

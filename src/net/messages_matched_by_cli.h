@@ -12,6 +12,9 @@
 /* The constraint name of the error for a switchover that would interrupt a rewind or clone. */
 #define PGQ_CONSTRAINT_NO_REPAIR	"no_repair_running"
 
+/* The constraint name of the error for a switchover whose target has too much WAL to replay. */
+#define PGQ_CONSTRAINT_SHORT_REPLAY	"short_replay"
+
 /* Ends the leader's finding about a damaged standby, which that standby reports in more detail. */
 #define PGQ_REPORTS_DAMAGE	" reports that it is damaged"
 

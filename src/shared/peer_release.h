@@ -19,5 +19,6 @@
 
 /* For a session in the extension's database, where the server reports its release itself. */
 #define PGQ_SQL_REPORTS_1_3_OR_EARLIER	"quorum.library_version() ~ '^1[.][0-3]([^0-9]|$)'"
+#define PGQ_SQL_REPORTS_1_5_OR_EARLIER	"quorum.library_version() ~ '^1[.][0-5]([^0-9]|$)'"
 
 #endif							/* PGQ_PEER_RELEASE_H */

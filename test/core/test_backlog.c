@@ -1,7 +1,7 @@
 /*
  * test_backlog.c
  *	  Test that elections and switchovers prefer the member with the smaller replay backlog, and
- *	  that a switchover waits for replay (rules E15 and T11).
+ *	  that a switchover waits for replay (rules E15, T11 and T14).
  */
 #include "harness.h"
 
@@ -11,6 +11,7 @@
 #define WAL_END	(1000 * MB)
 
 static TestHost host;
+static QuorumNodeId ordered;	/* the successor that the standbys ask for */
 
 /* Let nodes 2 and 3 acknowledge all WAL and report the given replay backlogs. */
 static void
@@ -21,6 +22,7 @@ acknowledge(uint64_t second_backlog, uint64_t third_backlog)
 		QuorumMessage ack = test_ack(&host, id, host.node.hard.term, WAL_END);
 
 		ack.pg_port = 5432;
+		ack.ordered = ordered;
 		ack.minor = QUORUM_FORMAT_MINOR;
 		ack.position = (QuorumWalPos) {host.node.hard.term, WAL_END};
 		ack.replay_lsn = WAL_END - (id == 2 ? second_backlog : third_backlog);
@@ -84,6 +86,134 @@ test_switchover(void)
 	test_claim(!host.node.leading.gate_open, "a leader that fails its clients does not wait");
 }
 
+/* ---- the duration of a replay (T14) ---- */
+
+static uint64_t backlog;		/* of both standbys */
+
+static void
+lead_with_backlog(uint64_t bytes)
+{
+	test_host_init(&host, 3);
+	test_become_leader(&host);
+	test_be_primary(&host, WAL_END);
+	backlog = bytes;
+	acknowledge(backlog, backlog);
+}
+
+/* Let both standbys replay at this speed.  Returns true if the leader has served all the time. */
+static bool
+replay_for(int seconds, uint64_t bytes_per_s)
+{
+	bool		served = true;
+
+	for (int i = 0; i < 10 * seconds; i++)
+	{
+		(void) test_tick_at(&host, host.now.mono + 100 * MS);
+		backlog -= backlog < bytes_per_s / 10 ? backlog : bytes_per_s / 10;
+		acknowledge(backlog, backlog);
+		served &= host.node.leading.gate_open;
+	}
+	return served;
+}
+
+/* Request a handover with all checks, which waits for 4 seconds at most. */
+static void
+request_handover(QuorumHandoverCause cause)
+{
+	static QuorumEvent event = {.type = QUORUM_EVENT_ADMIN};
+
+	event.u.admin = (QuorumAdmin) {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1, .cause = cause,
+	.keeps_slots = true, .limit_us = 8000 * MS};
+	(void) test_drive(&host, &event);
+}
+
+static bool
+is_refused(uint64_t bytes_per_s)
+{
+	request_handover(QUORUM_HANDOVER_REQUESTED);
+	return replay_for(5, bytes_per_s) && host.node.outcome.refusal == QUORUM_REFUSAL_TARGET_REPLAYS;
+}
+
+static void
+test_optional_handover(void)
+{
+	lead_with_backlog(40 * MB);
+	test_claim(is_refused(MB), "a switchover into a long replay is refused");
+	lead_with_backlog(40 * MB);
+	test_claim(is_refused(0), "... and so is one into a replay that stands still");
+	lead_with_backlog(MB / 2);
+	(void) replay_for(1, MB / 100);
+	test_claim(is_refused(MB / 100), "... or into a small backlog that is replayed slowly");
+	lead_with_backlog(840 * MB);
+	(void) replay_for(2, 400 * MB);
+	test_claim(is_refused(MB), "... or into a replay that was fast before");
+	lead_with_backlog(550 * MB);
+	request_handover(QUORUM_HANDOVER_REQUESTED);
+	test_claim(!replay_for(5, 100 * MB), "a large backlog that is replayed quickly is accepted");
+
+	lead_with_backlog(40 * MB);
+	request_handover(QUORUM_HANDOVER_PLANNED_STOP);
+	test_claim(!replay_for(5, MB), "a shutdown hands over in spite of a long replay");
+	lead_with_backlog(40 * MB);
+	host.facts.lacks = QUORUM_DEGRADED_FILES;
+	(void) test_facts(&host);
+	test_claim(!is_refused(MB), "so does a leader with a fault");
+
+	lead_with_backlog(0);
+	host.facts.busy = true;
+	(void) test_facts(&host);
+	request_handover(QUORUM_HANDOVER_REQUESTED);
+	backlog = 40 * MB;
+	(void) replay_for(1, MB);
+	host.facts.wal_held = true;
+	(void) test_facts(&host);
+	(void) replay_for(3, MB);
+	test_claim(host.node.role == QUORUM_ROLE_LEADER && host.node.transfer.target == QUORUM_NO_NODE,
+			   "a backlog that arises during the drain cancels the switchover");
+}
+
+static void
+test_handover_without_session(void)
+{
+	lead_with_backlog(20 * MB);
+	host.now.wall = 1000 * MS;
+	host.node.config.take_back_us = LEASE;
+	host.node.hard.members.members[1].preferred = true;
+	test_claim(replay_for(15, MB) && !replay_for(6, MB), "a failback waits for the replay, and then follows");
+
+	lead_with_backlog(20 * MB);
+	ordered = 2;
+	test_claim(replay_for(15, MB) && !replay_for(6, MB), "so does a switchover that a standby has requested");
+	ordered = QUORUM_NO_NODE;
+}
+
+static QuorumReplayEstimate
+estimate(void)
+{
+	static QuorumView view;
+
+	quorum_view(&host.node, &view);
+	return view.members[1].replay;
+}
+
+static void
+test_estimate(void)
+{
+	lead_with_backlog(100 * MB);
+	(void) replay_for(5, MB);
+	test_claim(estimate().time_us / (1000 * MS) == 95, "the estimate is the backlog at the measured speed");
+	test_claim(!estimate().is_long, "a burst of WAL raises no alarm");
+	(void) replay_for(10, MB);
+	test_claim(estimate().is_long, "a lasting backlog does");
+	(void) replay_for(60, MB);
+	test_claim(!estimate().is_long, "the alarm ends below 30 seconds");
+	(void) replay_for(60, 0);
+	(void) replay_for(1, MB);
+	test_claim(estimate().time_us / (1000 * MS) == 24, "a pause does not lower the measured speed");
+	acknowledge(500 * MB, 0);
+	test_claim(estimate().time_us == 0 && estimate().must_wait, "a restarted member is measured again");
+}
+
 /*
  * Simulate the death of the leader, node 3.  Returns how long node 1, which has the most WAL, waits
  * before it starts an election.
@@ -117,6 +247,9 @@ int
 main(void)
 {
 	test_switchover();
+	test_optional_handover();
+	test_handover_without_session();
+	test_estimate();
 	test_claim(time_until_standing(100 * MB, 0) >= 50 * MS,
 			   "a member with a backlog leaves the first round to one without");
 	test_claim(time_until_standing(MB, 0) == 0 && time_until_standing(0, 100 * MB) == 0,

@@ -107,6 +107,12 @@ main(void)
 	test_claim(hands_over(), "... and follows as soon as the rewind has ended");
 
 	lead();
+	pass(2 * MINUTE, 1 << 3);
+	test_claim(!hands_over(), "T15: a failback waits while commits would depend on the old leader");
+	pass(LEASE, 0);
+	test_claim(hands_over(), "... and follows when the other standby is back");
+
+	lead();
 	host.facts.occupied = true;
 	(void) test_facts(&host);
 	pass(2 * MINUTE, 0);

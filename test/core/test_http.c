@@ -570,6 +570,10 @@ test_findings(void)
 	fill(1, "a");
 	(void) ask("GET", "/metrics");
 	test_claim(strstr(answered, "pg_quorum_check_") == NULL, "a check that has not run has no metrics");
+	snapshot.view.members[1].replay.time_us = 87500000;
+	(void) ask("GET", "/metrics");
+	test_claim(strstr(answered, "\npg_quorum_failover_replay_seconds 87.5\n") != NULL,
+			   "the replay time of the next leader needs no check");
 	find(0, "error", "ways", "x");
 	find(1, "warning", "disk", "x");
 	find(2, "error", "ways", "x");

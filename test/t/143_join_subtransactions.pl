@@ -23,6 +23,8 @@ is($rc, 0, 'a server joins meanwhile') or diag($out, $err);
 like($out, qr/"n3" does not accept queries yet: a transaction on the leader with many subtransactions .* must finish first/, '... and is told why it answers no queries');
 is(ask(3, 'SELECT 1'), undef, '... which it does not');
 wait_until('the new member streams', sub { (ask(1, q{SELECT count(*) FROM quorum.replication WHERE direction = 'to' AND node = 'n3' AND counted}) // '') eq '1' });
+($rc, $out, $err) = run_it('pg_quorum', 'status', '-D', directory(1));
+like($out, qr/degraded.*n3: it does not accept connections yet/s, 'the cluster is not healthy meanwhile');
 
 kill_node(2);
 ok(defined ask(1, 'INSERT INTO t VALUES (1)'), 'without the second member commits count on the new one');

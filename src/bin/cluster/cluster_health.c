@@ -10,6 +10,7 @@
 #include "member_survey.h"
 
 #include "bin/host/member_config_files.h"
+#include "http/http_reason_texts.h"
 
 /*
  * Return true if we can tell whether a learner is streaming: either it responded itself, or the
@@ -127,6 +128,11 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 		member_get_status_view_column(member, "reason");
 	if (member->endpoint == NULL && electable)
 		info->own_reason = member_get_members_view_column(member, "reason");
+
+	/* The leader passes on no such report of a learner, and releases up to 1.5 make none. */
+	if (info->own_reason == NULL && member->error != NULL &&
+		strstr(member->error, "not yet accepting connections") != NULL)
+		info->own_reason = PGQ_STARTING_TEXT;
 	if (info->votes && info->reachable)
 		survey->voters_reachable++;
 	if (survey->leader != NULL && member->reachable && member->port_closed && electable)

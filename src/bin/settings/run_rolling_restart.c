@@ -9,6 +9,7 @@
 #include "settings_hba_restart.h"
 
 #include "bin/cluster/admin_function_call.h"
+#include "shared/peer_release.h"
 
 #define POLL_INTERVAL_MS		300
 #define NO_RESPONSE_TIMEOUT_MS	60000	/* give up if no member reports progress for this long */
@@ -160,8 +161,8 @@ is_step_unchanged(const PGresult *one, const PGresult *other, int row)
 
 /*
  * Print the steps that have changed since "before" or, if that is NULL, all steps that are not
- * waiting.  Returns true if the plan has ended.  *failed tells whether a step failed or was
- * canceled.
+ * just waiting for their turn.  Returns true if the plan has ended.  *failed tells whether a step
+ * failed or was canceled.
  */
 static bool
 print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
@@ -178,7 +179,8 @@ print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
 
 		ended &= !waits && strcmp(state, "restarting") != 0;
 		*failed |= strcmp(state, "failed") == 0 || strcmp(state, "canceled") == 0;
-		if (before != NULL ? !is_step_unchanged(rows, before, i) : !waits)
+		if (before != NULL ? !is_step_unchanged(rows, before, i) :
+			!waits || result_field(rows, i, "reason") != NULL)
 			print_step(rows, i);
 	}
 	return ended;
@@ -312,6 +314,20 @@ changes_leader(const Survey *survey, const RestartRequest *restart)
 }
 
 /*
+ * Make the checks that a leader of an older release omits before it hands over, as in an update.
+ * Returns false after printing an error.
+ */
+static bool
+prepare_old_leader(PGconn *leader, const Survey *survey, const RestartRequest *restart)
+{
+	if (!is_true(query_value(leader, "SELECT " PGQ_SQL_REPORTS_1_5_OR_EARLIER, 0, NULL,
+							 survey->spec->timeout_ms)))
+		return true;
+	return admin_check_old_leader_has_no_slots(leader) &&
+		admin_wait_for_replay(leader, NULL, restart->seconds);
+}
+
+/*
  * Start a rolling restart of the requested members, without asking for confirmation, and show its
  * progress until it ends or the user interrupts.  Returns the exit code.
  */
@@ -327,7 +343,7 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey,
 
 	if (leader == NULL)
 		return code;
-	if (!changes_leader(survey, restart) || admin_check_old_leader_has_no_slots(leader))
+	if (!changes_leader(survey, restart) || prepare_old_leader(leader, survey, restart))
 		result = leader_execute_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
 									   survey->spec->timeout_ms * 3);
 	PQfinish(leader);

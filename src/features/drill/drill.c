@@ -31,6 +31,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "shared/directory_scan.h"
+#include "core/quorum_members.h"
 #include "sql/sql.h"
 #include "commit/switchover_target_connectable.h"
 
@@ -252,6 +253,8 @@ freeze_server(int ms)
 #define SWITCHOVER_TIMEOUT_US		(30 * USECS_PER_SEC)
 
 /* How long a drill waits for a member that has all logical slots. */
+#define REPLAY_TIMEOUT_US		(2 * USECS_PER_SEC)
+#define REPLAY_POLL_MS			20
 #define SLOTS_TIMEOUT_US	(3 * USECS_PER_SEC)
 #define POSTMASTER_DEATH_WAIT_MS	10000	/* how long the backend waits to be terminated after the
 											 * kill */
@@ -348,6 +351,32 @@ require_successor(const QuorumView *view)
 			 errhint("See quorum.members and quorum.check().")));
 }
 
+/*
+ * Raise an error if writes would stop for a long replay on the next leader (rule T14).  A burst of
+ * WAL gets some time to be replayed or measured.  Refreshes *view.
+ */
+static void
+require_short_replay(QuorumView *view)
+{
+	uint64		until = pgq_now_mono() + REPLAY_TIMEOUT_US;
+	const QuorumMemberView *successor;
+	char		replay[QUORUM_REASON_SIZE];
+
+	while ((successor = quorum_view_find(view, view->outlook.heir)) != NULL &&
+		   successor->replay.must_wait)
+	{
+		if (pgq_now_mono() >= until)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("cannot run the drill while member \"%s\" %s", successor->member.name,
+							pgq_reason_for_replay(successor, replay)),
+					 errdetail("Writes would stop until that member has replayed its WAL."),
+					 errhint("Repeat the drill when quorum.members shows less lag.")));
+		pgq_latch_sleep(REPLAY_POLL_MS);
+		pgq_require_leader(view);
+	}
+}
+
 /* Call quorum.switchover() and let it choose the new leader.  Returns the name of that member. */
 static Datum
 call_switchover(FunctionCallInfo fcinfo)
@@ -400,6 +429,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 	if (fault == FAULT_SWITCHOVER)
 		return call_switchover(fcinfo);
 
+	require_short_replay(view);
 	require_successor(view);
 	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SLOTS_TIMEOUT_US);
 	ereport(LOG,

@@ -26,6 +26,7 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
+#include "postmaster/bgwriter.h"
 #include "storage/ipc.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
@@ -48,6 +49,7 @@
 #define POLL_MS				100
 #define REPORT_DELAY_US		(15 * UINT64CONST(1000000))	/* wait this long before recording why a
 														 * step is delayed */
+#define PROGRESS_INTERVAL_US	(5 * UINT64CONST(1000000))	/* between reports of a backlog */
 #define MEMBER_DOWN_US		(30 * UINT64CONST(1000000))	/* skip a member that is unreachable for
 														 * this long */
 #define RETRY_INTERVAL_US	(2 * UINT64CONST(1000000))	/* between switchover attempts, and between
@@ -73,6 +75,9 @@ typedef struct Step
 	uint64		since;			/* monotonic time when we first saw the step in this state */
 	uint64		progress_at;	/* monotonic time when the member's replay last advanced */
 	uint64		replayed;		/* the member's replay LSN at the last check */
+	uint64		least_backlog;	/* smallest replay backlog that the step has waited for; 0 = none */
+	uint64		report_at;		/* monotonic time at which to record that backlog again */
+	XLogRecPtr	checkpoint_lsn; /* a checkpoint was requested at this position; 0 = not yet */
 	uint64		repeat_at;		/* monotonic time at which to broadcast the step again */
 	bool		reason_recorded;	/* the reason for a delay has been written to the table */
 	bool		accepted_clients;	/* the member accepted clients before its restart */
@@ -141,6 +146,9 @@ read_current_step(Step *step)
 			step->since = pgq_now_mono();
 			step->progress_at = 0;
 			step->replayed = 0;
+			step->least_backlog = 0;
+			step->report_at = 0;
+			step->checkpoint_lsn = InvalidXLogRecPtr;
 			step->repeat_at = step->since + RETRY_INTERVAL_US;
 			step->reason_recorded = false;
 		}
@@ -361,20 +369,83 @@ track_replay_progress(Step *step, const QuorumMemberView *member)
 	step->replayed = member->replay_lsn;
 }
 
+/* Record why a step is delayed, once, after REPORT_DELAY_US. */
+static void
+record_delay(Step *step, const char *reason)
+{
+	if (step->reason_recorded || pgq_now_mono() - step->since <= REPORT_DELAY_US)
+		return;
+	step->reason_recorded = true;
+	update_step_state(step, step->started ? "restarting" : "waiting", NULL, reason);
+}
+
 /*
- * Handle a step that cannot proceed yet.  Records the reason once after REPORT_DELAY_US, and fails
- * the step, and with it the plan, when the step times out.
+ * Handle a step that cannot proceed yet.  Records the reason, and fails the step, and with it the
+ * plan, when the step times out.
  */
 static void
 wait_or_fail(Step *step, const char *reason)
 {
 	if (has_step_timed_out(step))
 		update_step_state(step, "failed", NULL, psprintf("%s for %d s", reason, step->timeout_s));
-	else if (!step->reason_recorded && pgq_now_mono() - step->since > REPORT_DELAY_US)
+	else
+		record_delay(step, reason);
+}
+
+/*
+ * Handle a step that waits for the replay of a member, and keep "reason" current in the table.  The
+ * step times out only if the backlog does not shrink (rule T14).
+ */
+static void
+wait_for_replay(Step *step, const QuorumMemberView *member, const char *reason)
+{
+	uint64		now = pgq_now_mono();
+
+	if (step->least_backlog == 0 || member->replay.bytes < step->least_backlog)
 	{
-		step->reason_recorded = true;
+		step->least_backlog = member->replay.bytes;
+		step->progress_at = now;
+	}
+	if (has_step_timed_out(step))
+		update_step_state(step, "failed", NULL, psprintf("%s; the backlog has not shrunk for %d s",
+														 reason, step->timeout_s));
+	else if (now >= step->report_at)
+	{
+		step->report_at = now + PROGRESS_INTERVAL_US;
+		step->reason_recorded = false;
 		update_step_state(step, step->started ? "restarting" : "waiting", NULL, reason);
 	}
+}
+
+/*
+ * Return true if the standby will have little WAL to replay after its restart.  Otherwise work
+ * toward that (rule T15).
+ *
+ * A clean shutdown makes a restartpoint, but only at the last checkpoint record.  We therefore
+ * write a checkpoint just before the request to restart, which the standby also gets by replay.
+ */
+static bool
+prepare_standby_restart(Step *step, const QuorumMemberView *member)
+{
+	char		replay[QUORUM_REASON_SIZE];
+
+	if (step->checkpoint_lsn == InvalidXLogRecPtr)
+	{
+		if (member->member.kind == QUORUM_VOTER && member->replay.must_wait &&
+			pgq_switchover_is_checked())
+		{
+			wait_for_replay(step, member, psprintf("it %s", pgq_reason_for_replay(member, replay)));
+			return false;
+		}
+		step->checkpoint_lsn = GetXLogInsertRecPtr();
+		RequestCheckpoint(CHECKPOINT_FAST | CHECKPOINT_FORCE);
+	}
+
+	/* The restart is safe without the checkpoint, so a slow one does not fail the step. */
+	if (pgq_last_checkpoint_redo() >= step->checkpoint_lsn || has_step_timed_out(step))
+		return true;
+	record_delay(step, "the leader performs a checkpoint first");
+	return false;
 }
 
 /*
@@ -437,7 +508,12 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 																	 "--pending\" restarts it if a "
 																	 "setting requires a restart");
 	}
-	else if (pgq_rolling_member_can_restart(view, member, reason) &&
+	else if (!pgq_rolling_member_can_restart(view, member, reason))
+	{
+		blocker = reason;
+		step->checkpoint_lsn = InvalidXLogRecPtr;	/* it will be too old */
+	}
+	else if ((member->is_self || member->late || prepare_standby_restart(step, member)) &&
 			 (blocker = get_restart_blocker(member)) == NULL)
 	{
 		/*
@@ -450,8 +526,8 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 			strlcat(boot_nonce, ACCEPTED_CLIENTS_MARK, sizeof(boot_nonce));
 		update_step_state(step, "restarting", boot_nonce, NULL);
 	}
-	else
-		wait_or_fail(step, blocker != NULL ? blocker : reason);
+	if (blocker != NULL)
+		wait_or_fail(step, blocker);
 }
 
 /*
@@ -523,10 +599,17 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	}
 	else if (!call_switchover(step->successor, reason))
 	{
+		const QuorumMemberView *successor = step->successor[0] != '\0' ?
+			quorum_view_find_name(view, step->successor) :
+			quorum_view_find(view, view->outlook.heir);
+
 		(void) pgq_fallback_record_step_skipped(&restart);
 		if (pgq_switchover_find_target_if_all_lack_slots(view, step->successor) != NULL)
 			strlcat(reason, " (quorum.switchover_check = off accepts the loss)", sizeof(reason));
-		wait_or_fail(step, reason);
+		if (successor != NULL && successor->replay.must_wait)
+			wait_for_replay(step, successor, reason);
+		else
+			wait_or_fail(step, reason);
 	}
 	tried_at = pgq_now_mono();
 }
@@ -569,8 +652,11 @@ advance_step(Step *step, const QuorumView *view)
 	else if (pgq_member_boot_nonce(member->member.id) == step->boot_nonce)
 	{
 		rebroadcast_step(step);
-		wait_or_fail(step, "it did not restart: see its server log; a member with an older release "
-						   "of pg_quorum must be restarted manually");
+		if (member->heard && member->replay.must_wait)
+			wait_for_replay(step, member, psprintf("it %s", pgq_reason_for_replay(member, reason)));
+		else
+			wait_or_fail(step, "it did not restart: see its server log; a member with an older "
+							   "release of pg_quorum must be restarted manually");
 	}
 	else if (PGQ_NONCE_SHOWS_FALLBACK(pgq_member_boot_nonce(member->member.id)))
 	{

@@ -21,6 +21,7 @@
 
 #include "base/shmem.h"
 #include "boot/boot.h"
+#include "core/quorum_members.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 
@@ -153,6 +154,21 @@ is_streaming_from_leader(void)
 }
 
 /*
+ * Return true if the cluster would lose its majority without this member, unless it always does.
+ * The leader has checked that, but its request is old if our replay was slow or paused (rule T15).
+ */
+static bool
+is_needed_for_majority(void)
+{
+	static QuorumView view;
+	const QuorumMemberView *self = pgq_shmem_copy_view(&view) ?
+		quorum_view_find(&view, view.node_id) : NULL;
+
+	return self != NULL && self->member.kind == QUORUM_VOTER && view.outlook.voters > 2 &&
+		view.outlook.reachable <= view.outlook.needed;
+}
+
+/*
  * Process the rolling restart information in "all", the items that the leader has broadcast through
  * the WAL.  Stores the progress in shared memory, and restarts this server if the items contain a
  * new restart request for "member", the local member's name.
@@ -184,6 +200,6 @@ pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member
 	if (MyProcPid == PostmasterPid)
 		(void) pgq_fallback_record_step_done(&step);	/* the server is starting anyway, so count
 														 * the step as done */
-	else if (RecoveryInProgress() && is_streaming_from_leader())
+	else if (RecoveryInProgress() && is_streaming_from_leader() && !is_needed_for_majority())
 		restart_for_step(&step);
 }

@@ -62,6 +62,15 @@ pgq_switchover_check_define_guc(void)
 }
 
 /*
+ * Return false if the operator has turned quorum.switchover_check off.
+ */
+bool
+pgq_switchover_is_checked(void)
+{
+	return switchover_check;
+}
+
+/*
  * Return the best reachable voter that this server could stream from according to the probe, or
  * NULL if there is none.  If name is not empty, only that member is considered.
  *

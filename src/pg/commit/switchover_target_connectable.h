@@ -11,6 +11,8 @@
 
 extern void pgq_switchover_check_define_guc(void);
 
+extern bool pgq_switchover_is_checked(void);
+
 extern void pgq_switchover_choose_target(const QuorumView *view, char *name);
 
 extern const QuorumMemberView *pgq_switchover_find_target_if_all_lack_slots(const QuorumView *view,

@@ -35,12 +35,13 @@ count_votes_in_zone(const QuorumView *view, const char *zone)
 /*
  * Return a palloc'd copy of a message from quorum_words.c with its placeholders expanded.  %d is
  * the data directory.  %n, %i, %a, %z and %s are the member's name, ID, address, zone and site.  %v
- * is the number of votes in its zone, and %t the total number.
+ * is the number of votes in its zone, and %t the total number.  %r describes its replay backlog.
  */
 static const char *
 expand_message_template(const char *text, const QuorumView *view, const QuorumMember *member)
 {
 	StringInfoData result;
+	char		replay[QUORUM_REASON_SIZE];
 
 	initStringInfo(&result);
 	for (; *text != '\0'; text++)
@@ -56,6 +57,10 @@ expand_message_template(const char *text, const QuorumView *view, const QuorumMe
 			appendStringInfoString(&result, member->name);
 		else if (*text == 'i')
 			appendStringInfo(&result, "%u", member->id);
+		else if (*text == 'r')
+			appendStringInfoString(&result,
+								   pgq_reason_for_replay(quorum_view_find(view, member->id),
+														 replay));
 		else if (*text == 'z')
 			appendStringInfoString(&result, member->zone);
 		else if (*text == 's')
@@ -90,6 +95,8 @@ pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, con
 					expand_message_template(words->message, view, member)),
 			 refusal == QUORUM_REFUSAL_REPAIR_RUNNING ?
 			 err_generic_string(PG_DIAG_CONSTRAINT_NAME, PGQ_CONSTRAINT_NO_REPAIR) : 0,
+			 refusal == QUORUM_REFUSAL_TARGET_REPLAYS ?
+			 err_generic_string(PG_DIAG_CONSTRAINT_NAME, PGQ_CONSTRAINT_SHORT_REPLAY) : 0,
 			 words->detail != NULL && member != NULL ?
 			 errdetail("%s", expand_message_template(words->detail, view, member)) : 0,
 			 words->hint != NULL ? errhint("%s", expand_message_template(words->hint, view, member)) :

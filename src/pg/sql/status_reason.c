@@ -29,6 +29,8 @@
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
 
+#define MEGABYTES(bytes)	((unsigned int) ((bytes) / (1024 * 1024) + 1))	/* rounded up */
+
 static void
 describe_pause(const QuorumView *view, char *buffer)
 {
@@ -153,6 +155,37 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 			strlcat(buffer, i < count - 1 ? ", " : last, QUORUM_REASON_SIZE);
 		strlcat(buffer, lost[i]->member.name, QUORUM_REASON_SIZE);
 	}
+}
+
+/*
+ * Describe a member's replay backlog in words that follow its name.  Returns "buffer".
+ */
+const char *
+pgq_reason_for_replay(const QuorumMemberView *member, char *buffer)
+{
+	int			length = snprintf(buffer, QUORUM_REASON_SIZE, "has %u MB of WAL to replay",
+								  MEGABYTES(member->replay.bytes));
+
+	if (member->replay.time_us >= USECS_PER_SEC)
+		snprintf(buffer + length, QUORUM_REASON_SIZE - length, " (about %u s)",
+				 (unsigned int) (member->replay.time_us / USECS_PER_SEC));
+	return buffer;
+}
+
+/*
+ * If the member that would win a failover has a long replay ahead, write a message and return true.
+ */
+bool
+pgq_reason_for_slow_failover(const QuorumView *view, char *buffer)
+{
+	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
+
+	if (!view->outlook.works || successor == NULL || !successor->replay.is_long)
+		return false;
+	snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_FAILOVER_TEXT " %u s, because %s must first replay %u MB of WAL",
+			 (unsigned int) (successor->replay.time_us / USECS_PER_SEC), successor->member.name,
+			 MEGABYTES(successor->replay.bytes));
+	return true;
 }
 
 /* Write a message if WAL replay has been stalled for too long. */
@@ -354,6 +387,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_archive_backlog(buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
 		pgq_lost_slots_describe(buffer);
+	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
+		(void) pgq_reason_for_slow_failover(view, buffer);
 	if (buffer[0] == '\0')
 		describe_failed_probe(view, buffer);
 	describe_rejected_secret(view, buffer);

@@ -13,6 +13,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "access/xlogrecovery.h"
 
 #include "base/guc.h"
 #include "base/shmem.h"
@@ -353,6 +354,9 @@ pgq_add_health_problems_to_facts(QuorumFacts *facts)
 	if (facts->phase != QUORUM_PHASE_PRIMARY)
 		add_stream_error(facts);
 	add_unreached_members(facts);
+	if (facts->reason[0] == '\0' && facts->phase == QUORUM_PHASE_STANDBY && facts->streaming &&
+		EnableHotStandby && !HotStandbyActive())
+		strlcpy(facts->reason, PGQ_STARTING_TEXT, QUORUM_REASON_SIZE);
 	if (facts->reason[0] == '\0')
 		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, facts->reason);
 }
