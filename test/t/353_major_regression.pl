@@ -19,7 +19,7 @@ my ($include, $libdir) = map { my $value = `pg_config --$_`; chomp $value; $valu
 is((run_it('gcc', '-shared', '-fPIC', '-w', "-I$include", '-o', "$work/regress.so", "$ENV{REGRESSION}/regress.c"))[0], 0, 'the library of the tests');
 my ($rc, $out, $err) = run_it("$libdir/pgxs/src/test/regress/pg_regress", "--inputdir=$ENV{REGRESSION}", "--outputdir=$work", "--bindir=", "--dlpath=$work",
 	"--host=$sockets", "--port=$port{1}[0]", '--max-concurrent-tests=20', "--schedule=$ENV{REGRESSION}/parallel_schedule");
-like($out, qr/^=+.*\n|tests/m, 'the tests have run') or diag($out, $err);
+like($out, qr/\d{3} tests (?:passed|failed)/, 'the tests have run') or diag($out, $err);
 diag($1) if $out =~ /(\d+ of \d+ tests \w+)/;
 
 # Drop what no upgrade can carry over: functions from the version-specific regress.so, and the objects that

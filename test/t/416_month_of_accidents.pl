@@ -41,7 +41,6 @@ my $archive = QuorumArchive->new;
 my @own = map { s/ *= *'?/=/r =~ s/'$//r } split /\n/, $archive->conf . $archive->reading;
 my $late = 4;
 my %away;    # numbers of the members that are down
-my %file;
 sub done { my ($what, @arguments) = @_; my ($rc, $said) = command_output(@arguments); return $rc == 0 || BAIL_OUT("$what: $said") }
 sub up { return grep { !$away{$_} } 1 .. 4 }
 sub serving { return leader(grep { $away{$_} } 1 .. 3) }
