@@ -38,7 +38,8 @@ system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader
 # Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 
-my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app');
+# Two cores cannot do a TLS handshake for each transaction of so many clients.
+my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app') =~ s/sslmode=require/sslmode=disable/r;
 $everywhere =~ s{\b(host|port)=('?)([^' ]+)}{"$1=$2" . join(',', ($3) x ($ENV{SEARCHES} // 1))}ge;
 my %clients = (in => "$everywhere\n", out => '', err => '');
 $clients{run} = IPC::Run::start([ $program, $count, 'connects', $pause ], '<', \$clients{in}, '>', \$clients{out}, '2>', \$clients{err});

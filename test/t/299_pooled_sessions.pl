@@ -22,7 +22,8 @@ system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader
 # Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 
-my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app') . "\n";
+# Two cores cannot do a TLS handshake for each transaction of so many clients.
+my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app') =~ s/sslmode=require/sslmode=disable/r . "\n";
 my %kind;
 for my $name (qw(tests trusts connects))
 {
