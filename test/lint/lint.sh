@@ -11,6 +11,9 @@ cd "$(dirname "$0")/../.." || exit 1
 LC_ALL=C
 export LC_ALL
 
+# The static analyzer is faster if its heap stays allocated and uses huge pages.
+malloc_options=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864
+
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM HUP
@@ -61,7 +64,7 @@ check_c()
 				left=$((left - 1)) ;;
 		esac
 	done
-	eval "clang-tidy --quiet --warnings-as-errors='*' --header-filter=\"\$headers\" $files" -- '"$@"' \
+	eval "GLIBC_TUNABLES=$malloc_options clang-tidy --quiet --warnings-as-errors='*' --header-filter=\"\$headers\" $files" -- '"$@"' \
 		-Xclang -analyzer-config -Xclang max-nodes=50000
 }
 
