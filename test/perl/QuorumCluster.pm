@@ -322,7 +322,7 @@ sub session
 # Wait until $check returns something true, and return it.
 sub wait_until
 {
-	my ($self, $what, $check, $limit) = @_;
+	my ($self, $what, $check, $limit, $pause_ms) = @_;
 	my $until = time() + ($limit // 60);
 
 	local $self->{kept} = $self->{kept} // {};    # who waits keeps the sessions in which it asks
@@ -331,7 +331,7 @@ sub wait_until
 		my $result = $check->();
 		return $result if $result;
 		last if time() > $until;
-		usleep(20_000);
+		usleep(1000 * ($pause_ms // 20));
 	}
 	$self->show_logs;
 	diag("waited in vain for: $what");
@@ -366,13 +366,16 @@ sub wait_for_leader
 	my ($self, %options) = @_;
 
 	return $self->wait_until('a leader with an open gate', sub {
-		for my $node ($self->nodes)
+		# Each node that is asked costs a new session, so begin with the last leader.
+		my $last = $self->{last_leader} // 0;
+
+		for my $node (sort { ($b == $last) <=> ($a == $last) } $self->nodes)
 		{
 			next if defined $options{not} && $node == $options{not};
 			next unless $self->_answers($node);
 			my $gate = $self->ask($node,
 				"SELECT role || ' ' || gate FROM quorum.status");
-			return $node if defined $gate && $gate eq 'leader open';
+			return $self->{last_leader} = $node if defined $gate && $gate eq 'leader open';
 		}
 		return undef;
 	}, $options{limit});
@@ -417,7 +420,7 @@ sub wait_for_followers
 			SELECT count(*) FROM quorum.replication
 			WHERE direction = 'to' AND node IN ($names) AND counted});
 		return defined $streaming && $streaming == @others;
-	});
+	}, undef, 80);
 }
 
 # Wait until "pg_quorum status" finds no problem.  Members learn of each other by heartbeats.
@@ -427,7 +430,7 @@ sub wait_for_health
 
 	return $self->wait_until('a healthy cluster', sub {
 		return PostgreSQL::Test::Utils::run_log([ 'pg_quorum', 'status', '-d', $self->leader->connstr('postgres') ]);
-	});
+	}, undef, 200);
 }
 
 # The node has replayed all that the leader has flushed by now.
