@@ -139,7 +139,8 @@ connect_to(int index)
 	PostgresPollingStatusType state = PGRES_POLLING_WRITING;
 	int64_t		until = now_us() + CONNECT_LIMIT_US;
 
-	snprintf(conninfo, sizeof(conninfo), "host=%s port=%s user=%s dbname=postgres application_name=torture",
+	snprintf(conninfo, sizeof(conninfo), "host=%s port=%s user=%s dbname=postgres application_name=torture"
+			 " sslmode=disable gssencmode=disable",
 			 hosts[index], ports[index], user);
 	conn = PQconnectStart(conninfo);
 	while (conn != NULL && state != PGRES_POLLING_OK && state != PGRES_POLLING_FAILED && !input_ended)

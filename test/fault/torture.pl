@@ -278,6 +278,7 @@ my $fine = eval {
 	$check->find('snapshot', $_) for QuorumNodes::read_lines($findings);
 	$check->find(@$_) for $tools->findings;
 	$check->find('nobody served', $_) for @{ $nemesis->{gaps} // [] };
+	$check->find('no workload', 'no transaction was acknowledged, so the checks prove nothing') if !$check->{ok};
 	1;
 };
 print "\n$@" if !$fine;
