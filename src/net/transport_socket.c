@@ -41,6 +41,17 @@ prepare(pgsocket fd)
 	set_option(fd, SOL_SOCKET, SO_SNDBUF, KERNEL_BUFFER);
 	set_option(fd, SOL_SOCKET, SO_RCVBUF, KERNEL_BUFFER);
 	set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+
+	/*
+	 * TCP's exponential backoff would stretch an outage of 1 s to 1.9 s without a heartbeat, so
+	 * retransmit at a constant rate.  That option has no effect under BBR; Reno is always available.
+	 * In a longer outage, we reconnect instead of waiting for the next retransmission.  A closed
+	 * connection ends no lease, so USER_TIMEOUT_MS must not grow with the lease.
+	 */
+#ifdef TCP_THIN_LINEAR_TIMEOUTS
+	(void) setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, "reno", strlen("reno"));
+	set_option(fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1);
+#endif
 #ifdef TCP_USER_TIMEOUT
 	set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUT_MS);
 #endif
