@@ -17,6 +17,7 @@
 #include "nodes/parsenodes.h"
 #include "utils/guc.h"
 
+#include "base/guc.h"
 #include "base/passfile.h"
 #include "base/shmem.h"
 #include "check/check.h"
@@ -40,7 +41,7 @@ struct pg_conn;
 #define PGQ_PROXY_PROFILE_PARAM		"quorum.login_profile"
 
 /* How long to keep trying to forward a session.  A normal election finishes well within this. */
-#define PGQ_PROXY_FORWARD_TIMEOUT_US	UINT64CONST(10000000)
+#define PGQ_PROXY_FORWARD_TIMEOUT_US	((uint64) Max(10000, 2 * pgq_lease_duration) * 1000)
 
 /* ---- proxy.c ---- */
 
@@ -160,6 +161,8 @@ extern void pgq_proxy_send_ticket_and_relay(const PgqProxyTarget *target, const 
 											const PgqLoginProfile *profile, char **reason);
 
 /* ---- proxy_peer_loss.c ----------------------------------------------------------------------- */
+
+extern int	pgq_proxy_keepalive_count(void);
 
 extern bool pgq_proxy_is_peer_unreachable(int sock);
 

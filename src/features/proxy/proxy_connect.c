@@ -270,6 +270,7 @@ build_target_conninfo(const PgqProxyTarget *target, const char *options, int pas
 {
 	static PgqConninfo conninfo;
 	PgqPasswords passwords;
+	char		configured[PGQ_CONNINFO_VALUE_SIZE];
 	char	   *name = pgq_seal_string(PGQ_KEY_TICKET, PGQ_PROXY_APPLICATION_NAME);
 	char	   *text = pgq_conninfo_for_proxy(&target->member, MyProcPort->database_name, name,
 											  options, reason);
@@ -283,6 +284,8 @@ build_target_conninfo(const PgqProxyTarget *target, const char *options, int pas
 															 * and handles only TLS */
 	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_peer_loss.c detects a lost host
 															 * instead */
+	if (!pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "keepalives_count", configured, sizeof(configured)))
+		pgq_conninfo_add(&conninfo, "keepalives_count", psprintf("%d", pgq_proxy_keepalive_count()));
 	pgq_proxy_derive_role_passwords(&passwords);
 	if (passwords.count > 0)
 		pgq_conninfo_add(&conninfo, "password", passwords.text[password_index % passwords.count]);

@@ -45,6 +45,7 @@
 #define KEEPALIVE_IDLE_S		5
 #define KEEPALIVE_INTERVAL_S	1
 #define KEEPALIVE_COUNT			6
+#define KEEPALIVE_COUNT_MAX		127 /* Linux rejects more */
 
 /* The settings that PostgreSQL applies to the socket of a client.  For each, 0 means unset. */
 static const struct
@@ -101,9 +102,19 @@ pgq_proxy_apply_tcp_setting(const char *body, size_t size)
 	}
 }
 
+/* Return the number of keepalive probes with which a session survives an outage of one lease. */
+int
+pgq_proxy_keepalive_count(void)
+{
+	int			count = pgq_lease_duration / (1000 * KEEPALIVE_INTERVAL_S) + 2;
+
+	return Max(KEEPALIVE_COUNT, Min(count, KEEPALIVE_COUNT_MAX));
+}
+
 /*
  * Return true if the peer has not acknowledged data on this TCP socket after LOST_AFTER_RETRANSMITS
- * retransmissions.  Safe to call in a signal handler.
+ * retransmissions and two leases; the backoff can stall a connection for twice the outage.
+ * Safe to call in a signal handler.
  */
 bool
 pgq_proxy_is_peer_unreachable(int sock)
@@ -112,7 +123,8 @@ pgq_proxy_is_peer_unreachable(int sock)
 	socklen_t	length = sizeof(info);
 
 	return getsockopt(sock, IPPROTO_TCP, TCP_INFO, &info, &length) == 0 &&
-		info.tcpi_unacked > 0 && info.tcpi_retransmits >= LOST_AFTER_RETRANSMITS;
+		info.tcpi_unacked > 0 && info.tcpi_retransmits >= LOST_AFTER_RETRANSMITS &&
+		info.tcpi_last_ack_recv > 2 * (uint32) pgq_lease_duration;
 }
 
 /*
@@ -165,7 +177,7 @@ pgq_proxy_arm_peer_check(void)
 		(void) pq_getkeepalivescount(MyProcPort);
 		set_keepalive_default(TCP_KEEPIDLE, KEEPALIVE_IDLE_S, MyProcPort->keepalives_idle);
 		set_keepalive_default(TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S, MyProcPort->keepalives_interval);
-		set_keepalive_default(TCP_KEEPCNT, KEEPALIVE_COUNT, MyProcPort->keepalives_count);
+		set_keepalive_default(TCP_KEEPCNT, pgq_proxy_keepalive_count(), MyProcPort->keepalives_count);
 		watch = RegisterTimeout(USER_TIMEOUT, shutdown_socket_if_peer_lost);
 		RegisterSubXactCallback(rearm_after_subxact_abort, NULL);
 	}
