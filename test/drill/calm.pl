@@ -4,8 +4,7 @@
 #	  and every change of leader in them is a false failover.
 #
 # With --pauses all processes of the leader stand still for 100 to 1,500 ms, again and again, as
-# those of a virtual machine do whose host is busy or moves it.  The first such pause may cost a
-# failover.  After it the lease is long enough for all of them.
+# those of a virtual machine do whose host is busy or moves it.  No pause may cause a failover.
 #
 # With --freezes (as root) each node has its data and its server log on a file system of its own.
 # These are frozen for 100 to 1,500 ms, as for a disk snapshot.  No freeze may cause a failover.
@@ -30,12 +29,11 @@ my @between = (1, 10);     # likewise, between a whole cluster and the next paus
 my $overslept = 0.1;       # who was to end a pause came so much later: its length was not one of these
 my $whole_limit = 120;     # seconds until a cluster that changed its leader is whole again
 
-my %option = (minutes => 30, clients => 16, nodes => 3, lease => 0, draw => int(rand 1_000_000));
+my %option = (minutes => 30, clients => 16, nodes => 3, lease => 0, allowed => 0, draw => int(rand 1_000_000));
 my $usage = "usage: calm.pl --bindir DIR [--minutes N] [--clients N] [--nodes N] [--lease MILLISECONDS] [--allowed N] [--pauses | --freezes] [--draw SEED]\n";
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'minutes=i', 'clients=i', 'nodes=i', 'lease=i', 'allowed=i', 'pauses', 'freezes', 'draw=i') or die $usage;
 die $usage if $option{pauses} && $option{freezes};
 $option{minutes} >= 1 or die "MINUTES is at least 1\n";
-$option{allowed} //= $option{pauses} ? 1 : 0;
 srand $option{draw};
 
 $| = 1;
@@ -129,7 +127,6 @@ sub pause_leaders
 	while (time() < $end)
 	{
 		my $node = wait_until_whole();
-		my ($lease, $reason) = split /\|/, $cluster->query($node, 'SELECT extract(epoch FROM lease_length) * 1000, lease_reason FROM quorum.status');
 		sleep $between[0] + rand($between[1] - $between[0]);
 		my $length = $pause[0] + rand($pause[1] - $pause[0]);
 		my $real = pause_node($node, $length);
@@ -138,8 +135,8 @@ sub pause_leaders
 		my $now = max(terms());
 		next if $now == $last;
 		my $late = $real > $length + $overslept;
-		printf "pause %d, of %s for %.0f ms (%.0f drawn), lease %.0f ms (%s): term %d, then %d%s\n",
-		  $pauses, $node->{name}, 1000 * $real, 1000 * $length, $lease, $reason, $last, $now, $late ? '; not counted, it took longer than it should' : '';
+		printf "pause %d, of %s for %.0f ms (%.0f drawn): term %d, then %d%s\n",
+		  $pauses, $node->{name}, 1000 * $real, 1000 * $length, $last, $now, $late ? '; not counted, it took longer than it should' : '';
 		$excused += $now - $last if $late;
 		$last = $now;
 	}
@@ -200,6 +197,6 @@ print "pgbench failed:\n", map { "   $_\n" } @output[ max(0, @output - 20) .. $#
 printf "\ncalm: nodes=%d lease=%s clients=%d minutes=%d%s transactions=%d tps=%.0f false_failovers=%d\n",
   $option{nodes}, $lease, $option{clients}, $option{minutes}, $option{pauses} || $disks ? " seed=$option{draw}" : '', $transactions,
   $transactions / 60 / $option{minutes}, $failovers;
-$remove = $failovers <= $option{allowed} && ($failed == 0 || $failovers > 0 || $option{pauses});
+$remove = $failovers <= $option{allowed} && ($failed == 0 || $failovers > 0 || $option{pauses} && $excused > 0);
 print "the servers' logs are in $workspace\n" if !$remove;
 exit !$remove;
