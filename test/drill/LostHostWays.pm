@@ -4,7 +4,8 @@
 # Each way uses what "pg_quorum uri" prints, with only ports and file names added.  Applications, HAProxy
 # and pgbouncer run in the hub of a QuorumNet.  A way is a hash with a title, a driver of
 # QuorumDrivers.pm, its connection string, and the longest median pause that meets the target: "limit"
-# seconds in all, or "margin" seconds more than the cluster's pause.
+# seconds in all, or "margin" seconds more than the cluster's pause.  A way that "is_slow" waits for a
+# timeout of the client, which is the same for both leases.
 package LostHostWays;
 
 use strict;
@@ -13,18 +14,22 @@ use QuorumDrivers;
 use QuorumNodes;
 
 my $vip_manager = '/usr/local/lib/pg_quorum-tools/vip-manager';    # see install-deps.sh
-my $virtual_address = '10.99.100.100';
-my %port = (haproxy => 5000, sql_check => 5002, behind_pgbouncer => 5003, patroni => 5004, pgbouncer => 6432);
+my %first_port = (haproxy => 5000, sql_check => 5002, behind_pgbouncer => 5003, patroni => 5004, pgbouncer => 6432);
 my %is_based_on_libpq = map { $_ => 1 } qw(libpq psycopg2 psycopg3 sqlalchemy php ruby);
 my $example_timeout_s = 10;
+my $haproxy_margin_s = 1.1;    # beyond the lease
 
 our $http_port = 8008;
 our $password = 'change-me';
 
-# Takes the workspace, the cluster, the names of the drivers, and Patroni's servers if there are any.
+# Takes the workspace, the cluster, its index among the clusters, its lease_s, the names of the drivers,
+# and Patroni's servers if they are to get this cluster's HAProxy settings.
 sub new
 {
 	my ($class, %self) = @_;
+
+	$self{port} = { map { $_ => $first_port{$_} + 10 * $self{index} } keys %first_port };
+	$self{virtual_address} = '10.99.100.' . (100 + $self{index});
 	return bless {%self}, $class;
 }
 
@@ -41,32 +46,26 @@ sub uri
 sub start_in_hub
 {
 	my ($self, $name, $config, @command) = @_;
+	my $file = "$self->{workspace}/$self->{index}-$name";
 
-	QuorumNodes::write_file("$self->{workspace}/$name", '>', $config);
-	QuorumNodes::run_server({ log => "$self->{workspace}/$name.log" }, @command, "$self->{workspace}/$name");
+	QuorumNodes::write_file($file, '>', $config);
+	QuorumNodes::run_server({ log => "$file.log" }, @command, $file);
 	return;
 }
 
-# The settings are those of haproxy.cfg in Patroni's repository.  Its REST API uses TLS here.
-sub patroni_section
-{
-	my ($self) = @_;
-	my @settings = ("bind :$port{patroni}", 'mode tcp', 'retries 2', 'timeout connect 4s', 'timeout check 5s', 'timeout client 30m',
-		'timeout server 30m', 'option httpchk', 'http-check expect status 200', 'default-server inter 3s fall 3 rise 2 on-marked-down shutdown-sessions',
-		map { "server $_->{name} $_->{host}:$_->{port} maxconn 100 check port $_->{quorum_port} check-ssl verify none" } $self->{patroni}->nodes);
-
-	return join "\n    ", 'listen patroni', @settings;
-}
-
+# Patroni's section differs from ours only in the addresses.
 sub start_haproxy
 {
 	my ($self, $leader) = @_;
-	my @sections = $self->{patroni} ? $self->patroni_section : ();
+	my @sections;
 
-	for my $name (qw(haproxy sql_check behind_pgbouncer))
+	for my $name (qw(haproxy sql_check behind_pgbouncer), $self->{patroni} ? 'patroni' : ())
 	{
 		push @sections, $self->uri($leader, 'haproxy', $name eq 'sql_check' ? () : "--http-port=$http_port")
-		  =~ s/pg_quorum_leader/$name/gr =~ s/:5000/:$port{$name}/r;
+		  =~ s/pg_quorum_leader/$name/gr =~ s/:5000/:$self->{port}{$name}/r;
+		next if $name ne 'patroni';
+		$sections[-1] =~ s/\n +server .*//g;
+		$sections[-1] .= "\n    server $_->{name} $_->{host}:$_->{port} check port $_->{quorum_port}" for $self->{patroni}->nodes;
 	}
 	return $self->start_in_hub('haproxy.cfg', join("\n", 'global', '    maxconn 500', @sections, ''), qw(haproxy -db -f));
 }
@@ -74,13 +73,13 @@ sub start_haproxy
 sub start_pgbouncer
 {
 	my ($self, $leader) = @_;
-	my $printed = $self->uri($leader, 'pgbouncer') =~ s/port=5000/port=$port{behind_pgbouncer}/r;
+	my $printed = $self->uri($leader, 'pgbouncer') =~ s/port=5000/port=$self->{port}{behind_pgbouncer}/r;
 
 	QuorumNodes::write_file("$self->{workspace}/users", '>', qq{"app" "$password"\n});
 	return $self->start_in_hub('pgbouncer.ini', <<"END", 'pgbouncer');
 $printed
 listen_addr = 127.0.0.1
-listen_port = $port{pgbouncer}
+listen_port = $self->{port}{pgbouncer}
 unix_socket_dir =
 auth_type = scram-sha-256
 auth_file = $self->{workspace}/users
@@ -97,7 +96,7 @@ sub start_vip_managers
 	for my $node (-x $vip_manager ? $self->{cluster}->nodes : ())
 	{
 		QuorumNodes::run_server({ number => $node->{number}, log => "$node->{dir}.vip.log" },
-			'--pdeathsig=KILL', map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)), $vip_manager, "--ip=$virtual_address", '--netmask=24', '--interface=e1', '--interval=200',
+			'--pdeathsig=KILL', map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)), $vip_manager, "--ip=$self->{virtual_address}", '--netmask=24', '--interface=e1', '--interval=200',
 			'--dcs-type=patroni', "--dcs-endpoints=http://$node->{host}:$http_port", '--trigger-key=/leader', '--trigger-value=200');
 	}
 	return;
@@ -119,8 +118,23 @@ sub host_list_way
 
 	$string =~ s/sslmode=require/sslmode=disable password=$password/ if $driver eq 'rust';    # Debian has no TLS crate for it
 	$string .= "&password=$password" if $driver eq 'pgjdbc';                                  # the others read PGPASSWORD
-	return { title => "host list, $driver", driver => $driver, string => $string, is_example => 1,
+	return { title => "host list, $driver", driver => $driver, string => $string, is_example => 1, is_slow => 1,
 		limit => $is_based_on_libpq{$driver} ? 8 : $example_timeout_s + 3 };
+}
+
+sub address_way
+{
+	my ($self, $leader, @way) = @_;
+	my ($title, $address, $user, %more) = @way;
+
+	return { title => $title, driver => 'libpq', string => $self->uri($leader, 'libpq', "--address=$address", "--user=$user"), %more };
+}
+
+# Return the way to Patroni's leader.  Our leader prints the connection string.
+sub patroni_way
+{
+	my ($self, $leader) = @_;
+	return $self->address_way($leader, 'HAProxy', "127.0.0.1:$self->{port}{patroni}", 'app');
 }
 
 # Return the ways while this member is the leader.  Host lists begin with it, which is the worst case.
@@ -128,18 +142,15 @@ sub list
 {
 	my ($self, $leader) = @_;
 	my @standbys = grep { $_ != $leader } $self->{cluster}->nodes;
-	my $way = sub {
-		my ($title, $address, $user, %more) = @_;
-		return { title => $title, driver => 'libpq', string => $self->uri($leader, 'libpq', "--address=$address", "--user=$user"), %more };
-	};
+	my $way = sub { $self->address_way($leader, @_) };
+	my $limit = $self->{lease_s} + $haproxy_margin_s;
 	my @ways = (
-		$way->('HAProxy', "127.0.0.1:$port{haproxy}", 'app', margin => 1),
-		$way->('HAProxy, SQL check', "127.0.0.1:$port{sql_check}", 'app', margin => 1),
-		$way->('pgbouncer and HAProxy', "127.0.0.1:$port{pgbouncer}", 'app', margin => 1),
+		$way->('HAProxy', "127.0.0.1:$self->{port}{haproxy}", 'app', limit => $limit),
+		$way->('HAProxy, SQL check', "127.0.0.1:$self->{port}{sql_check}", 'app', limit => $limit),
+		$way->('pgbouncer and HAProxy', "127.0.0.1:$self->{port}{pgbouncer}", 'app', limit => $limit),
 		map({ $way->('proxy, surviving member', "$_->{host}:$_->{port}", 'proxied', margin => 0.2, member => $_) } @standbys),
-		$way->('proxy, lost member', join(',', map { $_->{host} } $leader, @standbys) . ":$leader->{port}", 'proxied'),
-		-x $vip_manager ? $way->('virtual IP address', "$virtual_address:$leader->{port}", 'app') : (),
-		$self->{patroni} ? $way->('Patroni and HAProxy', "127.0.0.1:$port{patroni}", 'app', is_patroni => 1) : ());
+		$way->('proxy, lost member', join(',', map { $_->{host} } $leader, @standbys) . ":$leader->{port}", 'proxied', is_slow => 1, is_slowest => 1),
+		-x $vip_manager ? $way->('virtual IP address', "$self->{virtual_address}:$leader->{port}", 'app') : ());
 
 	$_->{string} =~ s/ sslmode=require// for grep { $_->{title} =~ /^pgbouncer/ } @ways;    # it has no certificate
 	return (@ways, map { $self->host_list_way($leader, $_) } @{ $self->{drivers} });

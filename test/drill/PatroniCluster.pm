@@ -25,6 +25,7 @@ sub versions
 
 # Start the cluster.  Takes the workspace, and bindir, template and settings as QuorumNodes->new does.
 # In a QuorumNet, the servers run on the hosts after the first hosts_in_use, and etcd runs in the hub.
+# With plain_http, the REST API does not use TLS.
 sub new
 {
 	my ($class, $workspace, %options) = @_;
@@ -32,6 +33,7 @@ sub new
 	my $self = bless { servers => $servers, workspace => $workspace, certificate => "$workspace/patroni.crt", key => "$workspace/patroni.key" }, $class;
 	my $network = QuorumNodes::network();
 
+	$self->{scheme} = $options{plain_http} ? 'http' : 'https';
 	for my $node ($network ? $servers->nodes : ())
 	{
 		$node->{number} += $options{hosts_in_use};
@@ -78,7 +80,7 @@ sub start_patroni
 		scope => 'drill',
 		name => $node->{name},
 		etcd3 => { host => $self->{etcd}, protocol => 'https', cacert => $self->{certificate} },
-		restapi => { listen => $api, connect_address => $api, certfile => $self->{certificate}, keyfile => $self->{key} },
+		restapi => { listen => $api, connect_address => $api, $self->{scheme} eq 'https' ? (certfile => $self->{certificate}, keyfile => $self->{key}) : () },
 		ctl => { cacert => $self->{certificate} },
 		watchdog => { mode => 'off' },
 		bootstrap => { dcs => { %fastest, postgresql => { use_pg_rewind => JSON::PP::true, parameters => { max_wal_senders => 20, max_replication_slots => 20 } } } },
@@ -125,7 +127,7 @@ sub wait_until_ready
 sub has_role
 {
 	my ($self, $node, $role) = @_;
-	my ($status) = QuorumNodes::run('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate}, "https://$node->{host}:$node->{quorum_port}/$role");
+	my ($status) = QuorumNodes::run('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate}, "$self->{scheme}://$node->{host}:$node->{quorum_port}/$role");
 	return $status == 0;
 }
 

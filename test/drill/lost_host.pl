@@ -5,6 +5,7 @@
 # Each way has three clients, and all of them go through the same cuts.  The first sends a statement on
 # an open connection after the cut, the second is waiting for a statement at the cut, and the third
 # opens its first connection after the cut.  A pause lasts from the cut until the client has committed.
+# Each round cuts three clusters: ours with the default lease and with 300 ms, and Patroni's.
 # Finally, statements wait for a long time while the clients' packets are dropped at random.
 #
 # docs/internals/measuring.md describes the method and the output.
@@ -37,8 +38,7 @@ Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'rounds=i', 'loss-secon
 
 my @situations = qw(after waiting new);
 my $pause_limit_s = 90;
-my $shortest_lease_ms = 300;
-my $lease_wait_s = 30;
+my $rounds_of_slowest_way = 3;    # it waits for a fixed timeout, and would double the length of a round
 my $loss_percent = 5;
 my $sessions_under_loss = 10;
 
@@ -46,7 +46,7 @@ if (defined(my $why = QuorumNet::missing())) { die "cannot make network namespac
 QuorumNet::enter(@arguments);
 STDOUT->autoflush(1);
 $QuorumNodes::encrypt = 1;
-QuorumNodes::use_network(6);
+QuorumNodes::use_network(9);
 my ($workspace, $root, $examples) = QuorumNodes::open_workspace('lost-host', $option{root}, "$FindBin::RealBin/../../docs/examples/clients");
 local @SIG{qw(INT TERM HUP)} = (sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }) x 3;
 END { my $status = $?; QuorumNodes::close_workspace($status == 0 && !$option{keep}); $? = $status }
@@ -57,9 +57,11 @@ my $network = QuorumNodes::network();
 my $bindir = $root . $option{bindir};
 my $programs = QuorumDrivers->new(examples => $examples, dir => $workspace, pg_config => "$option{bindir}/pg_config");
 my @drivers = QuorumDrivers::installed(@ARGV);
-my ($cluster, $patroni, $ways);
-my %pauses;    # title => situation => [seconds]
-my (%way_of, @cluster_pauses, @leases, @busy);
+my ($patroni, @busy);
+
+# A "site" is a hash with a title, the servers, their leader, the clients of this round, and the results:
+# "pauses" (way => situation => [seconds]), "way_of" and "cluster_pauses".  Ours also have "ways".
+my ($default_site, $short_site, $patroni_site);
 my ($acknowledged, $lost) = (0, 0);
 
 # ---- servers --------------------------------------------------------------------------------
@@ -81,29 +83,43 @@ END
 	return $servers->add_rule('host all app,proxied,quorum_members_log_in_by_this_name_with_the_session_of_a_client 10.99.0.0/16 scram-sha-256');
 }
 
-sub start_servers
+sub start_site
 {
-	$network->add_segment;
-	$cluster = QuorumNodes->new(bindir => $bindir, extension => 1, count => 3, prefix => 'quorum', conninfo => 'user=postgres password=members',
-		settings => "listen_addresses = '*'\nmax_connections = 200\nquorum.http_address = '*:$LostHostWays::http_port'\n");
+	my ($index, $lease, %way_options) = @_;
+	my $cluster = QuorumNodes->new(bindir => $bindir, extension => 1, count => 3, prefix => "quorum$index-", conninfo => 'user=postgres password=members',
+		settings => "listen_addresses = '*'\nmax_connections = 200\nquorum.http_address = '*:$LostHostWays::http_port'\nquorum.lease_duration = '$lease'\n");
 
 	# One address needs the same port on all members.  QuorumNodes finds their sockets by the port.
 	for my $node ($cluster->nodes)
 	{
+		$node->{number} += 3 * $index;
+		$node->{host} = $node->{known} = $network->address($node->{number});
 		@$node{qw(port sockets)} = (5432, "$node->{dir}.sockets");
 		mkdir $node->{sockets} or die "$node->{sockets}: $!\n";
 	}
 	my $leader = $cluster->create;
 	create_schema($cluster, $leader);
 	$cluster->query($leader, q{ALTER ROLE proxied SET quorum.connect_to = 'leader'});
+	my $lease_s = 0 + $cluster->query($leader, 'SELECT extract(epoch FROM lease_length) FROM quorum.status');
+	my $ways = LostHostWays->new(workspace => $workspace, cluster => $cluster, index => $index, lease_s => $lease_s, %way_options);
+	$ways->start($leader);
+	return { title => "pg_quorum with a lease of $lease_s s", servers => $cluster, ways => $ways };
+}
+
+sub start_servers
+{
+	$network->add_segment;
 	if ($option{patroni})
 	{
-		print PatroniCluster::versions() // die("Patroni or etcd is not installed; PATRONI=0 omits the comparison\n"), "\n";
-		$patroni = PatroniCluster->new($workspace, bindir => $bindir, hosts_in_use => 3);
+		my $versions = PatroniCluster::versions() // die "Patroni or etcd is not installed; PATRONI=0 omits the comparison\n";
+
+		$patroni = PatroniCluster->new($workspace, bindir => $bindir, hosts_in_use => 6, plain_http => 1);
+		$patroni_site = { title => $versions, servers => $patroni->servers };
 		create_schema($patroni->servers, ($patroni->servers->nodes)[0]);
 	}
-	$ways = LostHostWays->new(workspace => $workspace, cluster => $cluster, drivers => \@drivers, patroni => $patroni && $patroni->servers);
-	return $ways->start($leader);
+	$default_site = start_site(0, 'auto', drivers => \@drivers, patroni => $patroni && $patroni->servers);
+	$short_site = start_site(1, '300ms', drivers => []);
+	return;
 }
 
 sub find_primary
@@ -117,33 +133,20 @@ sub find_primary
 	return $primary;
 }
 
-# Wait until our cluster is healthy.  Returns a "site", a hash with the servers and their leader.
-sub healthy_site
+# Wait until all servers of the site are healthy.  Notes the leader, and returns it.
+sub await_health
 {
-	my $leader;
+	my ($site) = @_;
+	my $servers = $site->{servers};
 
-	$cluster->wait_for(180, 'all members are healthy', sub { !$cluster->complaints($leader = find_primary($cluster)) }, sub { sleep 0.5 });
-	return { servers => $cluster, leader => $leader };
-}
-
-sub healthy_patroni_site
-{
-	my $primary;
-
-	$cluster->wait_for(60, 'Patroni has a leader', sub { $primary = first { $patroni->has_role($_, 'primary') } $patroni->servers->nodes }, sub { sleep 0.5 });
-	$patroni->wait_until_ready($primary);
-	return { servers => $patroni->servers, leader => $primary };
-}
-
-# A new leader begins with the longest lease.  On a busy machine, the lease does not reach its minimum.
-sub wait_for_short_lease
-{
-	my ($leader) = @_;
-	my $until = time() + $lease_wait_s;
-	my $length;
-
-	sleep 1 while ($length = $cluster->query($leader, 'SELECT round(1000 * extract(epoch FROM lease_length)) FROM quorum.status')) > $shortest_lease_ms && time() < $until;
-	return $length;
+	if ($site->{ways})
+	{
+		$servers->wait_for(180, 'all members are healthy', sub { !$servers->complaints($site->{leader} = find_primary($servers)) }, sub { sleep 0.5 });
+		return $site->{leader};
+	}
+	$servers->wait_for(60, 'Patroni has a leader', sub { $site->{leader} = first { $patroni->has_role($_, 'primary') } $servers->nodes }, sub { sleep 0.5 });
+	$patroni->wait_until_ready($site->{leader});
+	return $site->{leader};
 }
 
 sub count_lock_waits
@@ -168,9 +171,9 @@ sub hold_lock
 # The examples run with a low priority, so that their first logins do not delay the election.
 sub start_client
 {
-	my ($way, $situation, $sites) = @_;
+	my ($way, $situation, $site) = @_;
 	state $count = 0;
-	my $client = { way => $way, situation => $situation, site => $sites->[ $way->{is_patroni} ? 1 : 0 ], name => ++$count . " $situation", rows => 0 };
+	my $client = { way => $way, situation => $situation, site => $site, name => ++$count . " $situation", rows => 0 };
 	my @command = ($way->{is_example} ? qw(nice -n 5) : (), $programs->command($way->{driver}));
 
 	pipe(my $stdin, $client->{input}) and pipe($client->{output}, my $stdout) or die "pipe: $!\n";
@@ -212,12 +215,27 @@ sub await_row
 
 sub start_waiting
 {
-	my ($sites, @clients) = @_;
-	my $count = sub { sum0(map { count_lock_waits($_) } @$sites) };
-	my $expected = $count->() + @clients;
+	my ($site, @clients) = @_;
+	my $expected = count_lock_waits($site) + @clients;
 
 	request_row(@clients);
-	$cluster->wait_for(30, 'the statements wait', sub { $count->() == $expected });
+	$site->{servers}->wait_for(30, "the statements wait on $site->{title}", sub { count_lock_waits($site) == $expected });
+	return;
+}
+
+sub clients_in
+{
+	my ($site, @wanted) = @_;
+	return map { @$_ } @{ $site->{clients} }{@wanted};
+}
+
+# Start a client for each way and situation.  All but the new ones log in.
+sub start_clients
+{
+	my ($site, @ways) = @_;
+
+	for my $situation (reverse @situations) { $site->{clients}{$situation} = [ map { start_client($_, $situation, $site) } @ways ] }
+	request_row($_), await_row($_) for clients_in($site, qw(after waiting));
 	return;
 }
 
@@ -228,10 +246,10 @@ sub finish_clients
 
 	kill 'KILL', map { $_->{pid} } @clients;
 	waitpid $_->{pid}, 0 for @clients;
-	for my $client (grep { !$_->{way}{is_patroni} } @clients)
+	for my $client (grep { $_->{site}{ways} } @clients)
 	{
 		$acknowledged += $client->{rows};
-		$lost += $client->{rows} - $cluster->query($client->{site}{leader}, "SELECT count(*) FROM driven WHERE driver = '$client->{name}'");
+		$lost += $client->{rows} - $client->{site}{servers}->query($client->{site}{leader}, "SELECT count(*) FROM driven WHERE driver = '$client->{name}'");
 	}
 	return;
 }
@@ -245,80 +263,84 @@ sub cpu_ticks
 	return (sum0(@ticks) - $ticks[3] - $ticks[4], sum0(@ticks));
 }
 
-# Cut the leaders' hosts off, ours last.  Each probe is a connection attempt that must stay unanswered.
+# Put the clients into their situations, and cut the leader's host off.  The probe is a connection
+# attempt that must stay unanswered.
 sub cut
 {
-	my (@sites) = @_;
+	my ($site) = @_;
+	my $leader = $site->{leader};
 
-	for my $site (reverse @sites)
-	{
-		$site->{cut_at} = time();
-		$network->power_off($site->{leader}{number});
-	}
-	return map { IO::Socket::INET->new(PeerAddr => $_->{leader}{host}, PeerPort => $_->{leader}{port}, Blocking => 0) // die "probe: $!\n" } @sites;
+	request_row(clients_in($site, qw(after waiting)));    # a pool may have closed its idle connection
+	await_row(clients_in($site, qw(after waiting)));
+	hold_lock($site);
+	start_waiting($site, clients_in($site, 'waiting'));
+	$site->{cut_at} = time();
+	$network->power_off($leader->{number});
+	$site->{probe} = IO::Socket::INET->new(PeerAddr => $leader->{host}, PeerPort => $leader->{port}, Blocking => 0) // die "probe: $!\n";
+	return request_row(clients_in($site, qw(after new)));
 }
 
 sub record_pauses
 {
-	my ($site, @clients) = @_;
-	my $opened_at = $cluster->query($site->{leader}, q{SELECT extract(epoch FROM max(at)) FROM quorum.history WHERE event = 'gate_open'});
+	my ($site) = @_;
 
-	push @cluster_pauses, $opened_at - $site->{cut_at};
-	for my $client (@clients)
+	die "the cut was not silent\n" if IO::Select->new(delete $site->{probe})->can_write(0);
+	if ($site->{ways})
+	{
+		$site->{leader} = find_primary($site->{servers}, $site->{leader});
+		my $opened_at = $site->{servers}->query($site->{leader},
+			"SELECT extract(epoch FROM min(at)) FROM quorum.history WHERE event = 'gate_open' AND at > to_timestamp($site->{cut_at})");
+		push @{ $site->{cluster_pauses} }, $opened_at - $site->{cut_at};
+	}
+	for my $client (clients_in($site, @situations))
 	{
 		my $way = $client->{way};
 		my $title = $way->{title} . (!$way->{member} ? '' : $way->{member} == $site->{leader} ? ' that becomes the leader' : ' that stays a standby');
 
-		$way_of{$title} //= $way;
-		push @{ $pauses{$title}{ $client->{situation} } }, $client->{committed_at} - $client->{site}{cut_at};
+		$site->{way_of}{$title} //= $way;
+		push @{ $site->{pauses}{$title}{ $client->{situation} } }, $client->{committed_at} - $site->{cut_at};
 	}
-	return;
+	return finish_clients(clients_in($site, @situations));
 }
 
-sub measure_cut
+# Our clusters fail over one after the other while Patroni waits for its ttl, so no two failovers compete for the CPU.
+sub measure_cuts
 {
-	my @sites = reverse($patroni ? healthy_patroni_site() : (), healthy_site());
-	my @ways = $ways->list($sites[0]{leader});
-	my %clients;
+	my ($round) = @_;
 
-	for my $situation (reverse @situations) { $clients{$situation} = [ map { start_client($_, $situation, \@sites) } @ways ] }
-	my @connected = map { @$_ } @clients{qw(after waiting)};
-	my @all = (@connected, @{ $clients{new} });
+	start_clients($default_site, grep { !$_->{is_slowest} || $round <= $rounds_of_slowest_way } $default_site->{ways}->list(await_health($default_site)));
+	await_health($patroni_site) if $patroni;
+	start_clients($patroni_site, $default_site->{ways}->patroni_way($default_site->{leader})) if $patroni;
+	start_clients($short_site, grep { !$_->{is_slow} } $short_site->{ways}->list(await_health($short_site)));
 
-	request_row($_), await_row($_) for @connected;    # concurrent logins would lengthen the lease
-	push @leases, wait_for_short_lease($sites[0]{leader});
-	request_row(@connected);    # a pool may have closed its idle connection
-	await_row(@connected);
-	hold_lock($_) for @sites;
-	start_waiting(\@sites, @{ $clients{waiting} });
-
-	my @probes = cut(@sites);
-	request_row(map { @$_ } @clients{qw(after new)});
 	my @before = cpu_ticks();
-	await_row(@all);
+	cut($_) for $patroni_site // (), $short_site;
+	await_row(clients_in($short_site, @situations));
+	cut($default_site);
+	die "the machine is too busy: Patroni's clients have committed unobserved\n"
+	  if $patroni && IO::Select->new(map { $_->{output} } clients_in($patroni_site, @situations))->can_read(0);
+	await_row(map { clients_in($_, @situations) } $default_site, $patroni_site // ());
 	my @after = cpu_ticks();
 	push @busy, 100 * ($after[0] - $before[0]) / ($after[1] - $before[1]);
-	die "the cut was not silent\n" if IO::Select->new(@probes)->can_write(0);
 
-	$sites[0]{leader} = find_primary($cluster, $sites[0]{leader});
-	record_pauses($sites[0], @all);
-	finish_clients(@all);
-	$patroni->kill_member($sites[1]{leader}) if $patroni;
+	record_pauses($_) for $default_site, $short_site, $patroni_site // ();
+	$patroni->kill_member($patroni_site->{leader}) if $patroni;
 	$network->heal;
-	$patroni->start_patroni($sites[1]{leader}) if $patroni;
+	$patroni->start_patroni($patroni_site->{leader}) if $patroni;
 	return;
 }
 
 # A session has survived if the backend that began to wait also inserts the row.
 sub measure_loss
 {
-	my $site = healthy_site();
-	my @ways = grep { $_->{driver} eq 'libpq' && !$_->{is_patroni} } $ways->list($site->{leader});
-	my @clients = map { start_client($_, 'waiting', [$site]) } map { ($_) x $sessions_under_loss } @ways;
+	my ($site) = @_;
+	my $cluster = $site->{servers};
+	my @ways = grep { $_->{driver} eq 'libpq' } $site->{ways}->list(await_health($site));
+	my @clients = map { start_client($_, 'waiting', $site) } map { ($_) x $sessions_under_loss } @ways;
 	my (%count, %survived);
 
 	hold_lock($site);
-	start_waiting([$site], $_) for @clients;
+	start_waiting($site, $_) for @clients;
 	my $pids = $cluster->query($site->{leader}, q{SELECT string_agg(pid::text, ',') FROM pg_locks WHERE NOT granted});
 	$network->drop_everywhere($loss_percent, $site->{leader}{port}, $LostHostWays::http_port);
 	sleep $option{'loss-seconds'};
@@ -337,35 +359,44 @@ sub measure_loss
 
 sub print_pauses
 {
-	my $cluster_pause = median(@cluster_pauses);
-	my %slowest;
+	my ($site) = @_;
+	my @cluster_pauses = @{ $site->{cluster_pauses} // [] };
 
+	print "\n$site->{title}\n";
+	printf "the cluster's pause: %.2f s (max %.2f)\n", median(@cluster_pauses), max(@cluster_pauses) if @cluster_pauses;
 	print "\n| Pause in s: median (max) | Statement after the cut | Statement already waiting | New connection | Target |\n|---|---|---|---|---|\n";
-	for my $title (sort keys %pauses)
+	for my $title (sort keys %{ $site->{pauses} })
 	{
-		my ($way, @series) = ($way_of{$title}, @{ $pauses{$title} }{@situations});
-		my $target = $way->{margin} ? $cluster_pause + $way->{margin} : $way->{limit};
+		my ($way, @series) = ($site->{way_of}{$title}, @{ $site->{pauses}{$title} }{@situations});
+		my $target = $way->{margin} ? median(@cluster_pauses) + $way->{margin} : $way->{limit};
+		my $slowest = max map { median(@$_) } @series;
 
-		$slowest{$title} = max map { median(@$_) } @series;
 		print join(' | ', "| $title", map({ sprintf '%.2f (%.2f)', median(@$_), max(@$_) } @series),
-			$target ? sprintf('%.2f, %s', $target, $slowest{$title} <= $target ? 'met' : 'MISSED') : 'none'), " |\n";
+			$target ? sprintf('%.2f, %s', $target, $slowest <= $target ? 'met' : 'MISSED') : 'none'), " |\n";
 	}
-	printf "\nthe cluster's pause: %.2f s (max %.2f), with a lease of %d ms (max %d)\n", $cluster_pause, max(@cluster_pauses), median(@leases), max(@leases);
-	printf "Patroni's shortest median / our longest, both behind HAProxy: %.1f\n",
-	  min(map { median(@$_) } values %{ $pauses{'Patroni and HAProxy'} }) / $slowest{HAProxy} if $patroni;
-	printf "CPU use of the machine during the cuts: %.0f %% (max %.0f)\n", median(@busy), max(@busy);
+	printf "\nbehind HAProxy, the shortest median of %s / our longest: %.1f\n", $patroni_site->{title},
+	  min(haproxy_medians($patroni_site)) / max(haproxy_medians($site)) if $patroni && $site->{ways};
 	return;
 }
+
+sub haproxy_medians { my ($site) = @_; return map { median(@$_) } values %{ $site->{pauses}{HAProxy} } }
 
 print "building the examples for @drivers, and starting the servers in $workspace\n";
 $programs->command($_) for uniq 'libpq', @drivers;
 start_servers();
 for my $round (1 .. $option{rounds})
 {
-	measure_cut();
-	printf "cut %d: the cluster paused for %.2f s; lease %d ms, CPU use %.0f %%\n", $round, $cluster_pauses[-1], $leases[-1], $busy[-1];
+	if (!eval { measure_cuts($round); 1 })
+	{
+		chomp(my $error = $@);
+		print_pauses($_) for $round > 1 ? ($default_site, $short_site, $patroni_site // ()) : ();
+		die "round $round has failed: $error\n";
+	}
+	printf "round %d, after %d s: the clusters paused for %.2f s and %.2f s; CPU use %.0f %%\n", $round, time() - $^T,
+	  map({ $_->{cluster_pauses}[-1] } $default_site, $short_site), $busy[-1];
 }
-print_pauses();
-measure_loss() if $option{'loss-seconds'} > 0;
+print_pauses($_) for $default_site, $short_site, $patroni_site // ();
+printf "\nCPU use of the machine during the cuts: %.0f %% (max %.0f)\n", median(@busy), max(@busy);
+measure_loss($default_site) if $option{'loss-seconds'} > 0;
 print "\n$lost of $acknowledged acknowledged rows lost\n";
 exit($lost > 0);
