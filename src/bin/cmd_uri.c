@@ -135,6 +135,26 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 	destroyPQExpBuffer(text);
 }
 
+/* Return the longest quorum.lease_duration among the members that respond. */
+static int
+longest_lease_ms(const Survey *survey)
+{
+	int			longest = 0;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Endpoint *endpoint = survey->members[i].endpoint;
+		const char *lease = endpoint == NULL ? NULL :
+			query_value(endpoint->conn, "SHOW quorum.lease_duration", 0, NULL, survey->spec->timeout_ms);
+
+		if (lease != NULL)
+			longest = Max(longest, (int) parse_milliseconds(lease, 1));
+	}
+	if (longest == 0)
+		pg_log_warning("could not read quorum.lease_duration; the printed timeouts may be too short");
+	return longest;
+}
+
 static void
 print_other(const Survey *survey, const UriOptions *wanted)
 {
@@ -145,6 +165,7 @@ print_other(const Survey *survey, const UriOptions *wanted)
 	target.count = order(survey, wanted, target.members);
 	target.check_database = connspec_get_option(survey->spec, "dbname");
 	target.proxy_supported = survey_members_support_proxy(survey);
+	target.lease_ms = longest_lease_ms(survey);
 	target.single_address = wanted->host != NULL;
 	target.request_standby = wanted->request_standby;
 	(void) uri_append_in_named_format(text, wanted->format, &target);

@@ -23,6 +23,7 @@
  */
 #define HOST_LIST_TIMEOUT_MS		5000
 #define SINGLE_ADDRESS_TIMEOUT_MS	35000
+#define KEEPALIVE_COUNT_MAX			127 /* Linux rejects more */
 
 #define UNQUOTED_NAME_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_.-"
 
@@ -185,6 +186,16 @@ append_host_or_port_list(PQExpBuffer text, const UriTarget *target, bool ports)
 						  ports ? target->members[i]->pg_port : target->members[i]->host);
 }
 
+/*
+ * Return timeout_ms, or more if a session needs that to survive a network outage of one lease.  TCP
+ * doubles the time between retransmissions, so a connection can stall for twice the outage.
+ */
+static int
+outlast_lease_ms(const UriTarget *target, int timeout_ms)
+{
+	return Max(timeout_ms, 2 * target->lease_ms + 1000);
+}
+
 /* ---- drivers ---- */
 
 /*
@@ -215,8 +226,10 @@ static void
 append_libpq_options(PQExpBuffer text, char separator, const UriTarget *target)
 {
 	static const char *const timeouts[] = {
-		"connect_timeout=2", "keepalives_idle=1", "keepalives_interval=1", "keepalives_count=4"
+		"connect_timeout=2", "keepalives_idle=1", "keepalives_interval=1"
 	};
+	int			probes = outlast_lease_ms(target, HOST_LIST_TIMEOUT_MS) / 1000 - 1;
+	int			timeout_ms = target->single_address ? SINGLE_ADDRESS_TIMEOUT_MS : HOST_LIST_TIMEOUT_MS;
 
 	appendPQExpBuffer(text, "%ctarget_session_attrs=%s", separator,
 					  target->read_only ? "prefer-standby" : "read-write");
@@ -224,8 +237,8 @@ append_libpq_options(PQExpBuffer text, char separator, const UriTarget *target)
 		appendPQExpBuffer(text, "%cload_balance_hosts=random", separator);
 	for (size_t i = 0; i < lengthof(timeouts); i++)
 		appendPQExpBuffer(text, "%c%s", separator, timeouts[i]);
-	appendPQExpBuffer(text, "%ctcp_user_timeout=%d", separator,
-					  target->single_address ? SINGLE_ADDRESS_TIMEOUT_MS : HOST_LIST_TIMEOUT_MS);
+	appendPQExpBuffer(text, "%ckeepalives_count=%d", separator, Min(probes, KEEPALIVE_COUNT_MAX));
+	appendPQExpBuffer(text, "%ctcp_user_timeout=%d", separator, outlast_lease_ms(target, timeout_ms));
 	append_sslmode(text, separator, target);
 }
 
@@ -366,8 +379,9 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 	appendPQExpBuffer(text, " = host=127.0.0.1 port=%d dbname=",
 					  target->read_only ? READERS_PORT : LEADER_PORT);
 	append_escaped(text, '\'', target->database, "'", '\'');
-	appendPQExpBufferStr(text, "\n\n[pgbouncer]\n"
-						 "server_login_retry = 0.1\nserver_connect_timeout = 3\nquery_wait_timeout = 30");
+	appendPQExpBuffer(text, "\n\n[pgbouncer]\n"
+					  "server_login_retry = 0.1\nserver_connect_timeout = %d\nquery_wait_timeout = %d",
+					  Max(3, target->lease_ms / 1000 + 1), outlast_lease_ms(target, 30000) / 1000);
 	/* Verification would need a CA file, and a certificate for HAProxy's address. */
 	if (target->sslmode != NULL)
 		appendPQExpBufferStr(text, "\nserver_tls_sslmode = require");
@@ -377,6 +391,9 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
  * Append an HAProxy tcp-check that speaks the PostgreSQL protocol.  It sends a startup packet, one
  * boolean query and Terminate, and expects a DataRow with "t".  After any other result, HAProxy
  * waits until the server closes the connection, so Terminate must be sent first.
+ *
+ * A server without a free connection slot returns SQLSTATE 53300, whether or not it is the leader.
+ * With the result L7OKC, HAProxy sends it no new sessions, but does not close the existing ones.
  */
 static void
 append_sql_check(PQExpBuffer text, const UriTarget *target)
@@ -402,7 +419,8 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
 	}
 	appendPQExpBuffer(text, "00\n    tcp-check send-binary 51%08x", (uint32) strlen(sql) + 5);
 	append_hex(text, sql);
-	appendPQExpBufferStr(text, "5800000004\n    tcp-check expect binary 440000000b00010000000174\n");
+	appendPQExpBufferStr(text, "5800000004\n    tcp-check expect min-recv 1 error-status L7OKC ! string C53300\n"
+						 "    tcp-check expect binary 440000000b00010000000174\n");
 }
 
 /*
@@ -415,7 +433,12 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
  *
  * HAProxy uses "inter" as the connect timeout of a check, so one lost packet can fail the check.
  * Marking a server down closes its sessions.  We therefore require as many consecutive failures as
- * fit into one second.  An SQL check costs a backend process, so it runs less often.
+ * fit into the lease, or into one second if that is longer.  An SQL check costs a backend process,
+ * so it runs less often.
+ *
+ * A crashed or former leader fails each check at once.  "fastinter" shrinks as "fall" grows, so that
+ * a long lease does not delay a switchover.  The timeout of the HTTP check shrinks too, so that a
+ * frozen leader is marked down as soon as a lost one.  A login on a busy server needs more time.
  *
  * Marking a server down does not end the connection attempts that were assigned to it.  "timeout
  * connect" is thus just long enough for one retransmission of the SYN packet.
@@ -425,6 +448,8 @@ format_haproxy(PQExpBuffer text, const UriTarget *target)
 {
 	const char *name = target->read_only ? "pg_quorum_readers" : "pg_quorum_leader";
 	bool		http = target->http_port != 0;
+	int			interval_ms = http ? 150 : 200;
+	int			fall = Max(target->lease_ms, 1000) / interval_ms;
 
 	appendPQExpBuffer(text, "listen %s\n    bind :%d\n    mode tcp\n    balance %s\n",
 					  name, target->read_only ? READERS_PORT : LEADER_PORT,
@@ -433,15 +458,15 @@ format_haproxy(PQExpBuffer text, const UriTarget *target)
 		appendPQExpBuffer(text, "    tcp-request connection reject if { nbsrv(%s) gt 1 }\n"
 						  "    retries 0\n", name);
 	appendPQExpBuffer(text, "    timeout connect 1100ms\n    timeout client 1d\n    timeout server 1d\n"
-					  "    timeout check %s\n", http ? "250ms" : "1s");
+					  "    timeout check %dms\n", http ? Max(interval_ms, 1500 / fall) : 1000);
 	if (http)
 		appendPQExpBuffer(text, "    option httpchk OPTIONS %s\n    http-check expect status 200\n",
 						  target->read_only ? "/replica" : "/primary");
 	else
 		append_sql_check(text, target);
-	appendPQExpBuffer(text, "    default-server %s rise 1 on-marked-down shutdown-sessions",
-					  http ? "inter 150ms fastinter 10ms downinter 100ms fall 6" :
-					  "inter 200ms fastinter 10ms downinter 500ms fall 5");
+	appendPQExpBuffer(text, "    default-server inter %dms fastinter %dms downinter %dms fall %d rise 1"
+					  " on-marked-down shutdown-sessions",
+					  interval_ms, Max(1, (http ? 60 : 50) / fall), http ? 100 : 500, fall);
 	for (int i = 0; i < target->count; i++)
 	{
 		const Member *member = target->members[i];

@@ -26,6 +26,7 @@ typedef struct UriTarget
 	bool		read_only;
 	bool		request_standby;	/* add STANDBY_OPTIONS */
 	int			http_port;		/* HTTP port, the same on all members; 0 if none */
+	int			lease_ms;		/* no timeout may end a session in a pause of this length */
 	const char *sslmode;		/* "require", "verify-ca" or "verify-full"; NULL for the default */
 } UriTarget;
 
