@@ -5,6 +5,8 @@
 #include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_keys.h"
 
+#define DEFAULT_LEASE_MS	2000
+
 typedef struct UriOptions
 {
 	const char *format;			/* uri, conninfo, jdbc, or one of client_config_formats.c */
@@ -135,7 +137,7 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 	destroyPQExpBuffer(text);
 }
 
-/* Return the longest quorum.lease_duration among the members that respond. */
+/* Return the longest quorum.lease_duration among the members that respond, or its default. */
 static int
 longest_lease_ms(const Survey *survey)
 {
@@ -150,9 +152,7 @@ longest_lease_ms(const Survey *survey)
 		if (lease != NULL)
 			longest = Max(longest, (int) parse_milliseconds(lease, 1));
 	}
-	if (longest == 0)
-		pg_log_warning("could not read quorum.lease_duration; the printed timeouts may be too short");
-	return longest;
+	return longest > 0 ? longest : DEFAULT_LEASE_MS;
 }
 
 static void
