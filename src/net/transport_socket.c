@@ -44,7 +44,7 @@ prepare(pgsocket fd)
 
 	/*
 	 * TCP's exponential backoff would stretch an outage of 1 s to 1.9 s without a heartbeat, so
-	 * retransmit at a constant rate.  That option has no effect under BBR; Reno is always available.
+	 * retransmit at a constant rate.  That option has no effect under BBR; Reno always exists.
 	 * In a longer outage, we reconnect instead of waiting for the next retransmission.  A closed
 	 * connection ends no lease, so USER_TIMEOUT_MS must not grow with the lease.
 	 */

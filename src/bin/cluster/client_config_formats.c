@@ -229,7 +229,8 @@ append_libpq_options(PQExpBuffer text, char separator, const UriTarget *target)
 		"connect_timeout=2", "keepalives_idle=1", "keepalives_interval=1"
 	};
 	int			probes = outlast_lease_ms(target, HOST_LIST_TIMEOUT_MS) / 1000 - 1;
-	int			timeout_ms = target->single_address ? SINGLE_ADDRESS_TIMEOUT_MS : HOST_LIST_TIMEOUT_MS;
+	int			timeout_ms = target->single_address ? SINGLE_ADDRESS_TIMEOUT_MS :
+		HOST_LIST_TIMEOUT_MS;
 
 	appendPQExpBuffer(text, "%ctarget_session_attrs=%s", separator,
 					  target->read_only ? "prefer-standby" : "read-write");

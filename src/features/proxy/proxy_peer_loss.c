@@ -177,7 +177,8 @@ pgq_proxy_arm_peer_check(void)
 		(void) pq_getkeepalivescount(MyProcPort);
 		set_keepalive_default(TCP_KEEPIDLE, KEEPALIVE_IDLE_S, MyProcPort->keepalives_idle);
 		set_keepalive_default(TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S, MyProcPort->keepalives_interval);
-		set_keepalive_default(TCP_KEEPCNT, pgq_proxy_keepalive_count(), MyProcPort->keepalives_count);
+		set_keepalive_default(TCP_KEEPCNT, pgq_proxy_keepalive_count(),
+							  MyProcPort->keepalives_count);
 		watch = RegisterTimeout(USER_TIMEOUT, shutdown_socket_if_peer_lost);
 		RegisterSubXactCallback(rearm_after_subxact_abort, NULL);
 	}
