@@ -1,5 +1,5 @@
 # LostHostWays.pm
-#	  Set up every documented way from an application to the leader, for lost_host.pl.
+#	  Set up each documented method ("way") of connecting to the leader, for lost_host.pl.
 #
 # Each way uses what "pg_quorum uri" prints, with only ports and file names added.  Applications, HAProxy
 # and pgbouncer run in the hub of a QuorumNet.  A way is a hash with a title, a driver of
@@ -87,8 +87,8 @@ pool_mode = transaction
 END
 }
 
-# With the settings of docs/monitoring.md.  The first words are options for setpriv, which starts the program.
-# Its capabilities hide it from the workspace's janitor, so it ends with its parent.
+# Start vip-manager on each member, configured as in docs/monitoring.md.  The first arguments are options for
+# setpriv.  The workspace cleanup cannot see a process with extra capabilities, so --pdeathsig ends it.
 sub start_vip_managers
 {
 	my ($self) = @_;
@@ -116,8 +116,8 @@ sub host_list_way
 	my ($self, $leader, $driver) = @_;
 	my $string = $self->uri($leader, QuorumDrivers::uri_format($driver), '--user=app');
 
-	$string =~ s/sslmode=require/sslmode=disable password=$password/ if $driver eq 'rust';    # Debian has no TLS crate for it
-	$string .= "&password=$password" if $driver eq 'pgjdbc';                                  # the others read PGPASSWORD
+	$string =~ s/sslmode=require/sslmode=disable password=$password/ if $driver eq 'rust';    # Debian packages no TLS crate for this driver
+	$string .= "&password=$password" if $driver eq 'pgjdbc';                                  # the other drivers read PGPASSWORD
 	return { title => "host list, $driver", driver => $driver, string => $string, is_example => 1, is_slow => 1,
 		limit => $is_based_on_libpq{$driver} ? 8 : $example_timeout_s + 3 };
 }
@@ -137,7 +137,8 @@ sub patroni_way
 	return $self->address_way($leader, 'HAProxy', "127.0.0.1:$self->{port}{patroni}", 'app');
 }
 
-# Return the ways while this member is the leader.  Host lists begin with it, which is the worst case.
+# Return all connection methods for the given leader.  Host lists name the leader first, which is the worst
+# case.
 sub list
 {
 	my ($self, $leader) = @_;
@@ -152,7 +153,7 @@ sub list
 		$way->('proxy, lost member', join(',', map { $_->{host} } $leader, @standbys) . ":$leader->{port}", 'proxied', is_slow => 1, is_slowest => 1),
 		-x $vip_manager ? $way->('virtual IP address', "$self->{virtual_address}:$leader->{port}", 'app') : ());
 
-	$_->{string} =~ s/ sslmode=require// for grep { $_->{title} =~ /^pgbouncer/ } @ways;    # it has no certificate
+	$_->{string} =~ s/ sslmode=require// for grep { $_->{title} =~ /^pgbouncer/ } @ways;    # PgBouncer has no certificate here
 	return (@ways, map { $self->host_list_way($leader, $_) } @{ $self->{drivers} });
 }
 

@@ -70,7 +70,7 @@ sub start_etcd
 	return;
 }
 
-# Patroni adopts the first server, and clones the others from it.
+# Start Patroni on a node.  It adopts the existing first server, and clones the others from it.
 sub start_patroni
 {
 	my ($self, $node) = @_;
@@ -123,7 +123,7 @@ sub wait_until_ready
 	return;
 }
 
-# Query a health check of the REST API.
+# Return true if the node passes Patroni's REST health check for the role.
 sub has_role
 {
 	my ($self, $node, $role) = @_;
@@ -131,7 +131,7 @@ sub has_role
 	return $status == 0;
 }
 
-# Patroni cannot restart a killed server before its processes have been reaped.
+# Sleep between polls, and reap zombies, which would prevent Patroni from restarting a killed server.
 sub pause
 {
 	QuorumNodes::reap();

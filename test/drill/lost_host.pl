@@ -66,7 +66,8 @@ my ($acknowledged, $lost) = (0, 0);
 
 # ---- servers --------------------------------------------------------------------------------
 
-# A row of a client whose name ends in "waiting" waits for the lock of hold_lock().
+# Create the roles and the table.  A trigger blocks the inserts of clients whose name ends in "waiting" while
+# hold_lock() holds its lock.
 sub create_schema
 {
 	my ($servers, $leader) = @_;
@@ -89,7 +90,7 @@ sub start_site
 	my $cluster = QuorumNodes->new(bindir => $bindir, extension => 1, count => 3, prefix => "quorum$index-", conninfo => 'user=postgres password=members',
 		settings => "listen_addresses = '*'\nmax_connections = 200\nquorum.http_address = '*:$LostHostWays::http_port'\nquorum.lease_duration = '$lease'\n");
 
-	# One address needs the same port on all members.  QuorumNodes finds their sockets by the port.
+	# A virtual IP address requires the same port on all members, so each needs its own socket directory.
 	for my $node ($cluster->nodes)
 	{
 		$node->{number} += 3 * $index;
@@ -155,7 +156,8 @@ sub count_lock_waits
 	return $site->{servers}->query($site->{leader}, 'SELECT count(*) FROM pg_locks WHERE NOT granted');
 }
 
-# The lock is not replicated, so a client that repeats its statement on the new leader does not wait.
+# Take the advisory lock that blocks the "waiting" clients.  It is not replicated, so a statement that is
+# retried on the new leader does not wait.
 sub hold_lock
 {
 	my ($site) = @_;
@@ -168,7 +170,7 @@ sub hold_lock
 
 # ---- clients --------------------------------------------------------------------------------
 
-# The examples run with a low priority, so that their first logins do not delay the election.
+# Start a client.  The driver examples run at low priority, so that their logins do not delay the election.
 sub start_client
 {
 	my ($way, $situation, $site) = @_;
@@ -330,7 +332,8 @@ sub measure_cuts
 	return;
 }
 
-# A session has survived if the backend that began to wait also inserts the row.
+# Count the waiting statements that survive packet loss.  A statement has survived if its original backend
+# inserts the row.
 sub measure_loss
 {
 	my ($site) = @_;
