@@ -103,4 +103,20 @@ ok(!$cluster->seen_within(2, sub { !defined $session->ask('SELECT 1') }), 'a sta
 $cluster->start($other);
 ok($cluster->seen_within(120, sub { $state_is->($leader, 'done') }), '... until the other one is back');
 
+# ---- a checkpoint that ends between two calls ----
+
+$cluster->wait_for_health;
+my ($checkpointer) = $cluster->process($leader, qr/checkpointer/);
+$session = $cluster->session($leader);
+QuorumProcesses::suspend($checkpointer);
+$session->ask('SELECT quorum.switchover()', 60);
+like($session->error, qr/checkpoint before the switchover did not complete/, 'a switchover times out in a long checkpoint');
+kill 'CONT', $checkpointer;
+$leader->safe_psql('postgres', 'CHECKPOINT');
+QuorumProcesses::suspend($checkpointer);
+$offset = $cluster->log_size($leader);
+$session->ask('SELECT quorum.switchover()', 60);
+kill 'CONT', $checkpointer;
+like($cluster->log_since($leader, $offset), qr/handing term \d+ over/, 'the next call does not begin another one');
+
 done_testing();
