@@ -7,6 +7,7 @@ package Workload;
 use strict;
 use warnings;
 use List::Util qw(max);
+use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 use Writers;
@@ -14,15 +15,15 @@ use Writers;
 my $rows_per_second = 200;
 my $answer_limit_ms = 30_000;
 my $pgbench_clients = 8;
-my $load_seconds = 0.5;      # pgbench runs for one to two times this long before a fault
+my $jitter_seconds = 0.5;    # a random time of up to this is added to the load before a fault
 my $watch_seconds = 0.3;     # keep measuring for this long after the new leader's first commit
 my $segment_size = 16 * 1024 * 1024;
 
-# $servers is a QuorumNodes, $writer the path of the program.
+# $servers is a QuorumNodes, $writer the path of the program.  pgbench runs for $load_seconds before a fault.
 sub new
 {
-	my ($class, $servers, $writer) = @_;
-	return bless { servers => $servers, writer => $writer, next_id => 1, acknowledged => [] }, $class;
+	my ($class, $servers, $writer, $load_seconds) = @_;
+	return bless { servers => $servers, writer => $writer, load_seconds => $load_seconds, next_id => 1, acknowledged => [] }, $class;
 }
 
 # Write a random amount of WAL, so that the current segment is filled to a random point.
@@ -41,11 +42,11 @@ sub gap_after
 
 	fill_segment($servers, $leader);
 	$self->start_clients($leader);
-	sleep $load_seconds * (1 + rand);
+	sleep $self->{load_seconds} + rand $jitter_seconds;
 	my $fault_at = 1000 * time();
 	$fault->();
 	sleep $watch_seconds;    # polling would take processor time from the failover
-	$servers->wait_for(120, 'another server accepts writes', sub { ($self->writes)[-1]{port} != $leader->{port} }, sub { sleep 0.1 });
+	$servers->wait_for(600, 'another server accepts writes', sub { ($self->writes)[-1]{port} != $leader->{port} }, sub { sleep 0.1 });
 	sleep $watch_seconds;
 
 	my @writes = $self->stop_clients;
@@ -64,6 +65,25 @@ sub lost_rows
 	return (scalar(grep { !$present{$_} } @{ $self->{acknowledged} }), scalar @{ $self->{acknowledged} });
 }
 
+sub start_pgbench
+{
+	my ($self, $leader) = @_;
+
+	$self->{pgbench} = QuorumNodes::run_server({ log => "$leader->{log}.pgbench" }, $self->{servers}->bin('pgbench'), '-n', '-c', $pgbench_clients,
+		'-T', 3600, "host=$leader->{host} port=$leader->{port} user=postgres dbname=postgres sslmode=disable");
+	return;
+}
+
+sub stop_pgbench
+{
+	my ($self) = @_;
+
+	kill 'KILL', $self->{pgbench} if waitpid($self->{pgbench}, POSIX::WNOHANG) == 0;
+	return;
+}
+
+sub signal_writer { my ($self, $signal) = @_; $self->{writers}->signal($signal); return }
+
 sub start_clients
 {
 	my ($self, $leader) = @_;
@@ -71,8 +91,7 @@ sub start_clients
 
 	$self->{writers} = Writers->start(program => $self->{writer}, output => "$leader->{log}.writer", rate => $rows_per_second,
 		first => $self->{next_id}, patience => $answer_limit_ms, clients => 1, servers => [ map { "$_->{host}:$_->{port}" } $servers->nodes ]);
-	QuorumNodes::run_server({ log => "$leader->{log}.pgbench" }, $servers->bin('pgbench'), '-n', '-c', $pgbench_clients, '-T', 600,
-		"host=$leader->{host} port=$leader->{port} user=postgres dbname=postgres sslmode=disable");
+	$self->start_pgbench($leader);
 	$servers->wait_for(60, 'the clients write', sub {
 		$self->writes && $servers->query($leader, q{SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'}) >= $pgbench_clients;
 	});

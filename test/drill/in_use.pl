@@ -8,35 +8,44 @@
 # round takes one measurement of each series, so that a change in the speed of the machine affects all
 # of them.  Patroni runs afterwards, because its processes use the processors even when idle.
 #
-# The amounts of recycled WAL and backlog grow with --scale.  docs/internals/measuring.md describes the
+# With a memory limit, pgbench runs for longer and is the only load.  There is no plain promotion then,
+# so that the disk holds four copies of the data at most.  docs/internals/measuring.md describes the
 # output.
 #
-# usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--archive] [--no-patroni] [--keep]
+# usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]
+#	[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep]
 use strict;
 use warnings;
 use FindBin ();
 use lib "$FindBin::RealBin/../perl", $FindBin::RealBin;
 use Getopt::Long ();
 use List::Util qw(max min);
-use PatroniCluster;
+use MemoryLimit;
+use PatroniInUse;
 use PgbenchData;
 use PlainPromotion;
 use POSIX qw(ceil);
 use QuorumMedian;
 use QuorumNodes;
 use RecycledWal;
+use Rejoins;
 use ServerTime;
 use Workload;
 
 my $full_scale = 68;    # pgbench scale for a database of 1 GB
 my %option = (rounds => 10, scale => $full_scale, patroni => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'archive', 'patroni!', 'keep')
-  and $option{rounds} > 0 and $option{scale} > 0
-  or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--archive] [--no-patroni] [--keep]\n";
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'memory=i', 'load=f', 'minutes=f',
+	'prepare', 'archive', 'patroni!', 'keep')
+  and not grep { defined && $_ <= 0 } @option{qw(rounds scale memory load minutes)}
+  or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]\n"
+  . "\t[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep]\n";
+$option{load} //= $option{memory} ? 20 : 0.5;
 
-my $recycled_segments = ceil(64 * $option{scale} / $full_scale);
-my $backlog_mb = ceil(124 * $option{scale} / $full_scale);
+my $fraction = min(1, $option{scale} / $full_scale);
+my $recycled_segments = ceil(64 * $fraction);
+my $backlog_mb = ceil(124 * $fraction);
 my $recycled_mb = 16 * $recycled_segments;
+my $memory = $option{memory} && MemoryLimit->new($option{memory}, 3);
 
 # The standby with the long query must be elected if it alone has the last WAL.  The suffixes _reader and
 # _other select the rounds in which that did and did not happen.
@@ -50,13 +59,15 @@ my @series = (
 	[ no_recycled_other => '... the standby without a backlog was elected' ],
 	[ plain => 'plain promotion' ],
 	[ plain_no_recycled => 'plain promotion, no recycled WAL' ],
-	[ patroni => 'Patroni, no long query, no recycled WAL' ]);
+	[ patroni => 'Patroni, no long query, no recycled WAL' ],
+	[ patroni_switchover => 'Patroni, switchover' ]);
 my @ratios = (
 	[ qw(kill plain), 'kill / plain promotion' ],
 	[ qw(switchover plain), 'switchover / plain promotion' ],
 	[ qw(kill_other no_backlog), "kill with $backlog_mb MB of backlog on the other standby / without" ],
 	[ qw(kill_other no_recycled_other), "kill with $recycled_mb MB of recycled WAL / without" ],
 	[ qw(patroni kill), 'Patroni / pg_quorum, after a kill' ],
+	[ qw(patroni_switchover switchover), 'Patroni / pg_quorum, in a switchover' ],
 	[ qw(kill plain_no_recycled), 'kill / plain promotion without recycled WAL' ],
 	[ qw(switchover plain_no_recycled), 'switchover / plain promotion without recycled WAL' ]);
 
@@ -67,11 +78,15 @@ END { my $status = $?; QuorumNodes::close_workspace($status == 0 && !$option{kee
 ServerTime::adopt_orphans();
 
 my $bindir = $root . $option{bindir};
-my %common = (bindir => $bindir, template => PgbenchData::path($workspace, $bindir, $option{scale}), settings => "shared_buffers = 256MB\n");
+my $buffers_mb = $memory ? ceil($option{memory} / 4) : 256;
+my %common = (bindir => $bindir, template => PgbenchData::path($workspace, $bindir, $option{scale}), settings => "shared_buffers = ${buffers_mb}MB\n");
 my $wal_settings = sprintf "min_wal_size = %dMB\nmax_wal_size = %dMB\n", $recycled_mb + 32, $recycled_mb + 1024;
 my $spare = "$workspace/spare";
 my $archive = "$workspace/archive";
 my %gaps;    # series => [milliseconds]
+my @rejoins;
+my $started_at = time();
+exit 0 if $option{prepare};
 
 sub current_segment
 {
@@ -87,7 +102,7 @@ sub wait_for_wal
 	my ($cluster, $leader, $column, $standbys) = @_;
 	my $lsn = $cluster->query($leader, 'SELECT pg_current_wal_flush_lsn()');
 
-	$cluster->wait_for(120, "$column of the standbys advances",
+	$cluster->wait_for(600, "$column of the standbys advances",
 		sub { $cluster->query($leader, "SELECT count(*) FROM pg_stat_replication WHERE $column >= '$lsn'") >= $standbys });
 	return;
 }
@@ -106,39 +121,100 @@ sub start_long_query
 	return;
 }
 
+# Begin a round with no WAL to replay, on any server.
+sub checkpoint_all
+{
+	my ($servers, $leader) = @_;
+
+	$servers->query($leader, 'TRUNCATE bulk');
+	$servers->query($leader, 'CHECKPOINT');
+	wait_for_wal($servers, $leader, 'replay_lsn', 2);
+	$servers->query($_, 'CHECKPOINT') for grep { $_ != $leader } $servers->nodes;
+	return;
+}
+
+sub limit_memory
+{
+	my ($servers) = @_;
+
+	for my $node ($memory ? $servers->nodes : ())
+	{
+		$memory->confine($servers, $node);
+		MemoryLimit::evict($node);
+	}
+	return;
+}
+
+# Call $measure for each series in each round.  With --minutes, a round begins only if it and the
+# missing rejoins are likely to end within $share of that time.
+sub run_rounds
+{
+	my ($rejoins, $share, $measure, @names) = @_;
+	my $begin = time();
+	my $round = 0;
+
+	printf "%s is ready after %d s\n", $rejoins->{name}, $begin - $started_at;
+	while ($round < $option{rounds})
+	{
+		$measure->($_) for @names;
+		printf "round %d: %s\n", ++$round, join ', ', map { sprintf '%s %.0f ms', $_, $gaps{$_}[-1] } @names;
+		last if $option{minutes} && time() + 1.5 * (time() - $begin) / $round > $started_at + 60 * $option{minutes} * $share;
+	}
+	$rejoins->complete(ceil($round / 5));
+	push @rejoins, $rejoins;
+	printf "memory in use: %s MB\n", join ', ', map { $memory->used_mb($_) } $rejoins->{servers}->nodes if $memory;
+	return;
+}
+
+sub restart_member
+{
+	my ($cluster, $node) = @_;
+
+	$cluster->wait_for(60, 'the killed server is gone', sub { QuorumNodes::reap(); !$cluster->pids($node) });
+	QuorumNodes::run_server($node, $cluster->bin('postgres'), '-D', $node->{dir});
+	return;
+}
+
+# Both standbys acknowledge commits, and they could elect a leader.
+sub quorum_survives
+{
+	my ($cluster, $leader) = @_;
+
+	return ($cluster->psql($leader, q{SELECT next_leader IS NOT NULL AND
+		(SELECT count(*) FROM quorum.replication WHERE direction = 'to' AND counted) = 2 FROM quorum.status}))[1] eq "t\n";
+}
+
 # Measure one change of the leader, and wait until the cluster is healthy again.  Returns the new leader.
 sub measure_quorum
 {
-	my ($cluster, $workload, $leader, $series) = @_;
+	my ($rejoins, $leader, $series) = @_;
+	my ($cluster, $workload) = @$rejoins{qw(servers workload)};
+	my $has_long_query = !$memory && $series ne 'no_backlog';
 	my $reader = (grep { $_ != $leader } $cluster->nodes)[ rand 2 ];
 
 	unlink glob "$archive/*";
-	$cluster->query($leader, 'TRUNCATE bulk');
-	$cluster->query($leader, 'CHECKPOINT');
-	wait_for_wal($cluster, $leader, 'replay_lsn', 2);
-	$cluster->query($_, 'CHECKPOINT') for grep { $_ != $leader } $cluster->nodes;
-	start_long_query($cluster, $leader, $reader) if $series ne 'no_backlog';
+	checkpoint_all($cluster, $leader);
+	start_long_query($cluster, $leader, $reader) if $has_long_query;
 	my $segment = current_segment($cluster, $leader);
-	RecycledWal::remove($_, $segment, $spare) for $cluster->nodes;
-	RecycledWal::provide($_, $segment, $spare, $recycled_segments) for $series eq 'no_recycled' ? () : $cluster->nodes;
+	my @recycling = $memory ? () : $cluster->nodes;
+	RecycledWal::remove($_, $segment, $spare) for @recycling;
+	RecycledWal::provide($_, $segment, $spare, $recycled_segments) for $series eq 'no_recycled' ? () : @recycling;
 	flush_disk();
 
-	my $postmaster = $cluster->postmaster_pid($leader);
-	QuorumNodes::note_segments($postmaster);
-	push @{ $gaps{$series} }, $workload->gap_after($leader, $series ne 'switchover' ? sub { kill 'KILL', $postmaster } :
+	QuorumNodes::note_segments($cluster->postmaster_pid($leader));
+	push @{ $gaps{$series} }, $workload->gap_after($leader, $series ne 'switchover' ? sub { $rejoins->kill_leader($leader) } :
 		  sub { QuorumNodes::run_or_die($cluster->bin('pg_quorum'), 'switchover', '-h', $leader->{host}, '-p', $leader->{port}, '-U', 'postgres') });
-	push @{ $gaps{ $workload->leader == $reader ? "${series}_reader" : "${series}_other" } }, $gaps{$series}[-1];
+	push @{ $gaps{ $workload->leader == $reader ? "${series}_reader" : "${series}_other" } }, $gaps{$series}[-1] if $has_long_query;
 
 	# A rewind and the replay of a timeline switch would delete the recycled segments.
 	$segment = current_segment($cluster, $workload->leader);
-	RecycledWal::remove($_, $segment, $spare) for $cluster->nodes;
+	RecycledWal::remove($_, $segment, $spare) for @recycling;
 	$cluster->psql($reader, q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'});
 	if ($series ne 'switchover')
 	{
-		$cluster->wait_for(60, 'the killed server is gone', sub { QuorumNodes::reap(); !$cluster->pids($leader) });
-		$cluster->start($leader);
+		$has_long_query ? restart_member($cluster, $leader) : $rejoins->measure($leader);
 	}
-	$cluster->wait_for(120, 'all members are healthy', sub { !$cluster->complaints($workload->leader) });
+	$cluster->wait_for(600, 'all members are healthy', sub { !$cluster->complaints($workload->leader) });
 	return $workload->leader;
 }
 
@@ -173,18 +249,22 @@ sub run_quorum_and_plain
 	my $archive_settings = $option{archive} ? "archive_mode = on\narchive_command = 'cp %p $archive/%f'\n" : '';
 	my %options = (%common, settings => $common{settings} . $wal_settings . $archive_settings);
 	my $cluster = QuorumNodes->new(%options, extension => 1, count => 3, prefix => 'quorum');
-	my $workload = Workload->new($cluster, $writer);
+	my $workload = Workload->new($cluster, $writer, $option{load});
 	my $leader = $cluster->create;
-	my $plain = PlainPromotion->new(%options);
-	my @quorum_series = qw(kill switchover no_backlog no_recycled);
-	my @plain_series = qw(plain plain_no_recycled);
+	my $plain = $memory ? undef : PlainPromotion->new(%options);
+	my $rejoins = Rejoins->new(name => 'pg_quorum', servers => $cluster, workload => $workload,
+		prepare => sub { checkpoint_all($cluster, @_) },
+		restart => sub { restart_member($cluster, @_) },
+		survives => sub { quorum_survives($cluster, @_) },
+		healthy => sub { !$cluster->complaints(@_) });
 
-	for my $round (1 .. $option{rounds})
-	{
-		$leader = measure_quorum($cluster, $workload, $leader, $_) for @quorum_series;
-		measure_plain($plain, $_) for @plain_series;
-		printf "round %d: %s\n", $round, join ', ', map { sprintf '%s %.0f ms', $_, $gaps{$_}[-1] } @quorum_series, @plain_series;
-	}
+	limit_memory($cluster);
+	run_rounds($rejoins, !$option{patroni} ? 1 : $memory ? 0.5 : 0.75, sub {
+		my ($series) = @_;
+
+		return measure_plain($plain, $series) if $series =~ /^plain/;
+		$leader = measure_quorum($rejoins, $leader, $series);
+	}, qw(kill switchover), $memory ? () : qw(no_backlog no_recycled plain plain_no_recycled));
 	my $lost = check_rows('pg_quorum', $workload);
 	$cluster->destroy if !$lost && !$option{keep};
 	return $lost;
@@ -193,23 +273,27 @@ sub run_quorum_and_plain
 sub run_patroni
 {
 	my $versions = PatroniCluster::versions() // die "Patroni or etcd is not installed; PATRONI=0 omits the comparison\n";
-	my $patroni = PatroniCluster->new($workspace, %common);
+	my $patroni = PatroniInUse->new($workspace, %common, $memory ? (settings => $common{settings} . $wal_settings) : ());
 	my $servers = $patroni->servers;
-	my $workload = Workload->new($servers, $writer);
+	my $workload = Workload->new($servers, $writer, $option{load});
 	my ($leader) = $servers->nodes;
+	my $rejoins = Rejoins->new(name => 'Patroni', servers => $servers, workload => $workload,
+		prepare => sub { $patroni->wait_until_ready(@_); checkpoint_all($servers, @_); flush_disk() },
+		restart => sub { },
+		survives => sub { $patroni->sync_standby(@_) },
+		healthy => sub { $servers->all_stream(@_) && !grep { ($servers->psql($_, 'SELECT 1'))[0] } $servers->nodes });
 
-	for my $round (1 .. $option{rounds})
-	{
-		$patroni->wait_until_ready($leader);
-		flush_disk();
-		my $postmaster = $servers->postmaster_pid($leader);
-		QuorumNodes::note_segments($postmaster);
-		
-		# Reap the killed postmaster, because Patroni would mistake a zombie for a running server.
-		push @{ $gaps{patroni} }, $workload->gap_after($leader, sub { kill 'KILL', $postmaster; waitpid $postmaster, 0 });
+	limit_memory($servers);
+	run_rounds($rejoins, 1, sub {
+		my ($series) = @_;
+		my $kills = $series eq 'patroni';
+
+		$rejoins->{prepare}->($leader);
+		push @{ $gaps{$series} }, $workload->gap_after($leader, sub { $kills ? $rejoins->kill_leader($leader) : $patroni->switch_over($leader) });
+		$rejoins->measure($leader) if $kills;
 		$leader = $workload->leader;
-		printf "round %d: patroni %.0f ms\n", $round, $gaps{patroni}[-1];
-	}
+		$servers->wait_for(600, 'all members are healthy', sub { $rejoins->{healthy}->($leader) }, \&PatroniCluster::pause);
+	}, 'patroni', $memory ? 'patroni_switchover' : ());
 	check_rows($versions, $workload);
 	return;
 }
@@ -222,6 +306,12 @@ sub print_results
 		my $gaps = $gaps{ $series->[0] } // next;
 		printf "| %s | %d | %.0f | %.0f | %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps), min(@$gaps), max(@$gaps);
 	}
+	print "\n| Seconds after a kill until | Rounds | Median | Min | Max |\n|---|---|---|---|---|\n";
+	for my $result (map { $_->results } @rejoins)
+	{
+		my ($label, $times) = @$result;
+		printf "| %s | %d | %.1f | %.1f | %.1f |\n", $label, scalar @$times, median(@$times), min(@$times), max(@$times) if @$times;
+	}
 	print "\n| Gaps compared | Ratio of medians |\n|---|---|\n";
 	for my $ratio (@ratios)
 	{
@@ -231,8 +321,9 @@ sub print_results
 	return;
 }
 
-print "starting the servers in $workspace: pgbench scale $option{scale}, $recycled_mb MB of recycled WAL, $backlog_mb MB of backlog\n";
+print "starting the servers in $workspace: pgbench scale $option{scale}, ",
+  $memory ? "$option{memory} MB of memory each, $option{load} s of load\n" : "$recycled_mb MB of recycled WAL, $backlog_mb MB of backlog\n";
 my $lost = run_quorum_and_plain();
-run_patroni() if $option{patroni};
+run_patroni() if $option{patroni} && !$lost;
 print_results();
 exit($lost > 0);

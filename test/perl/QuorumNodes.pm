@@ -394,11 +394,25 @@ sub init_first
 	return $node;
 }
 
+# Much faster than a base backup.  $from must still have all WAL that it has written since the template.
+sub copy_template_as_standby
+{
+	my ($self, $from, $node) = @_;
+
+	run_or_die('cp', '-a', $self->{template}, $node->{dir});
+	run_or_die('cp', "$from->{dir}/pg_hba.conf", $node->{dir});
+	run_or_die('sync', '-f', $node->{dir});
+	write_file("$node->{dir}/standby.signal", '>', '');
+	write_file("$node->{dir}/postgresql.auto.conf", '>>',
+		"primary_conninfo = 'host=$from->{host} port=$from->{port} user=postgres @{[$self->{encrypt} ? $tls : '']}'\n") if $self->{extension};
+	return;
+}
+
 sub clone
 {
 	my ($self, $from, $node) = @_;
 
-	run_or_die($self->bin('pg_basebackup'), '-D', $node->{dir}, '-h', $from->{host}, '-p', $from->{port},
+	$self->{template} && $self->{extension} ? $self->copy_template_as_standby($from, $node) : run_or_die($self->bin('pg_basebackup'), '-D', $node->{dir}, '-h', $from->{host}, '-p', $from->{port},
 		'-U', 'postgres', '-X', 'stream', '-R', '--checkpoint=fast', '--no-sync',
 		$self->{extension} ? () : ('-C', '-S', "slot_$node->{name}"),
 		$self->{encrypt} ? ('-d', $tls) : (), $self->{copy_options} ? $self->{copy_options}->($from, $node) : ());

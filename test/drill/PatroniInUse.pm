@@ -1,0 +1,43 @@
+# PatroniInUse.pm
+#	  The Patroni cluster of in_use.pl, whose servers all start from the same large data directory.
+package PatroniInUse;
+
+use strict;
+use warnings;
+use parent 'PatroniCluster';
+use List::Util qw(first);
+use QuorumNodes;
+
+# Provide a standby's data, because a clone by Patroni would take minutes.
+sub start_patroni
+{
+	my ($self, $node) = @_;
+	my ($first) = $self->{servers}->nodes;
+
+	if (!-d $node->{dir})
+	{
+		$self->{servers}->copy_template_as_standby($first, $node);
+		QuorumNodes::run_or_die('cp', '-a', glob("$first->{dir}/server.*"), "$first->{dir}/servers.conf", $node->{dir});
+	}
+	return $self->SUPER::start_patroni($node);
+}
+
+# Return the standby that Patroni would promote if this leader failed, or undef.
+sub sync_standby
+{
+	my ($self, $leader) = @_;
+	my (undef, $name) = $self->{servers}->psql($leader, q{SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'});
+	return first { "$_->{name}\n" eq $name && $self->has_role($_, 'sync') } $self->{servers}->nodes;
+}
+
+# The request may time out during a long replay, while the switchover continues.
+sub switch_over
+{
+	my ($self, $leader) = @_;
+	my $answer = QuorumNodes::run_or_die('curl', '-s', '--noproxy', '*', '--cacert', $self->{certificate}, '-d', qq({"leader": "$leader->{name}"}),
+		"https://$leader->{host}:$leader->{quorum_port}/switchover");
+	$answer =~ /switched over|status unknown/i or die "Patroni refuses the switchover: $answer\n";
+	return;
+}
+
+1;
