@@ -351,6 +351,21 @@ decline_leader(const char *reason)
 			 errdetail_internal("%s", reason)));
 }
 
+/*
+ * Return true if the record that was just read is left over from the previous use of a recycled
+ * segment.  Its checksum is valid, but only the first record of a page can point to an earlier page.
+ */
+static bool
+is_leftover_record(XLogReaderState *reader)
+{
+	XLogRecPtr	page = reader->ReadRecPtr - reader->ReadRecPtr % XLOG_BLCKSZ;
+	XLogPageHeaderData header;
+
+	return XLogRecGetPrev(reader) < page &&
+		pgq_walread_page(reader->private_data, page, (char *) &header, sizeof(header)) &&
+		reader->ReadRecPtr > pgq_wal_skip_page_header(page) + MAXALIGN64(header.xlp_rem_len);
+}
+
 /* Return true if the local files have a complete record where this part of the history ends. */
 static bool
 has_record_at_switch_point(int part)
@@ -366,7 +381,7 @@ has_record_at_switch_point(int part)
 	if (reader == NULL)
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
 	XLogBeginRead(reader, pgq_wal_skip_page_header(switch_point));
-	found = XLogReadRecord(reader, &error) != NULL;
+	found = XLogReadRecord(reader, &error) != NULL && !is_leftover_record(reader);
 	XLogReaderFree(reader);
 	pgq_walread_close(&pages);
 
