@@ -61,7 +61,8 @@ server_goes_on(World *world, int node)
 
 	if ((pg->phase == PG_DOWN || pg->doomed) && !apply(world, DO_RESTART, node, copies ? 1 : 0))
 		return false;
-	if (world_pg(world, node)->phase == PG_STARTING && !apply(world, DO_READ_LOG, node, 0))
+	if ((world_pg(world, node)->phase == PG_STARTING || world_pg(world, node)->replaying) &&
+		!apply(world, DO_READ_LOG, node, 0))
 		return false;
 	if (world_pg(world, node)->unflushed != 0 && !apply(world, DO_FLUSH, node, 0))
 		return false;

@@ -272,8 +272,8 @@ canon_local(Local *local)
 {
 	canon_set(&local->disk.members);
 
-	/* Only a rewind shortens a log. */
-	if (scope.rewinds == 0)
+	/* Only a rewind or damage shortens a log. */
+	if (scope.rewinds == 0 && scope.scans == 0)
 	{
 		local->disk.ack_floor = (QuorumWalPos) {0, 0};
 		local->node.hard.ack_floor = (QuorumWalPos) {0, 0};

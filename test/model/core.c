@@ -186,6 +186,14 @@ make_facts(uint64_t key, QuorumFacts *facts)
 	if (of.f.phase == PG_PRIMARY)
 		return;
 	facts->replay_tli = of.f.tli;
+	if ((of.f.set & FACTS_REPLAYING) != 0)
+	{
+		facts->lacks = QUORUM_DEGRADED_STARTING;
+		facts->replay_tli = 1;
+		facts->replay_lsn = LSN_STEP;
+		if (of.f.acked > 0)
+			facts->acked_record_end = facts->position;
+	}
 	facts->promotable = of.f.phase == PG_STANDBY && of.f.tli != 0;
 	facts->consistent = (of.f.set & FACTS_CONSISTENT) != 0;
 	facts->rewind_begun = (of.f.set & FACTS_REWIND) != 0;

@@ -24,6 +24,8 @@ static const Scope scopes[] = {
 	.step = 1000, .slow = -1, .pair = 1},
 	{.name = "crash", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
 	.crashes = 1, .step = 1000, .slow = -1, .pair = 1},
+	{.name = "restart", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .crashes = 1,
+	.step = 1000, .slow = -1, .start = 3, .pair = 1, .scans = 1},
 	{.name = "messages", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
 	.net = 1, .step = 1000, .slow = -1, .pair = 1},
 	{.name = "late", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .net = 2,
@@ -53,7 +55,8 @@ static const Scope scopes[] = {
 };
 
 static const char *const breaks[BREAK_KINDS] = {
-	"none", "ack-fence", "state-lost", "gate-check", "ledger", "rule", "early-alone", "stop-held"
+	"none", "ack-fence", "state-lost", "gate-check", "ledger", "rule", "early-alone", "stop-held",
+	"scan-short", "scan-unsynced", "scan-hidden", "scan-rewound"
 };
 
 /* ---- the first state ------------------------------------------------------- */
@@ -145,6 +148,36 @@ fail_over(World *world)
 	do_it(world, DO_STREAM, 0, 0);
 }
 
+/* Node 3 acknowledges the first of three commits.  Node 2 has none of them. */
+static void
+commit_with_one_standby(World *world)
+{
+	world->commits = 3;
+	while (world->commits > 0)
+		do_it(world, DO_COMMIT, 0, 0);
+	do_it(world, DO_STREAM, 2, 0);
+}
+
+/* After fail_over(), node 1 is rewound and acknowledges a commit as early as it may. */
+static void
+commit_with_rewound_standby(World *world)
+{
+	fail_over(world);
+	for (int i = 0; i < 4; i++)
+	{
+		do_it(world, DO_STREAM, 2, 0);
+		do_it(world, DO_FIRE, 1, 0);
+	}
+	do_it(world, DO_RESTART, 0, 1);
+	do_it(world, scope.broken == BREAK_SCAN_REWOUND ? DO_SCAN : DO_READ_LOG, 0, 0);
+	do_it(world, DO_HELLO, 0, 1);
+	do_it(world, DO_FIRE, 1, 0);
+	world->commits = 1;
+	do_it(world, DO_COMMIT, 1, 0);
+	do_it(world, DO_STREAM, 0, 0);
+	do_it(world, DO_STREAM, 0, 0);
+}
+
 /* Node 1 leads term 2 with an open gate, the others follow, nothing is on its way. */
 void
 world_start(World *world)
@@ -193,6 +226,10 @@ world_start(World *world)
 		fail_over(world);
 	else if (scope.start == 2)
 		leave_out(world);
+	else if (scope.start == 3)
+		commit_with_one_standby(world);
+	else if (scope.start == 4)
+		commit_with_rewound_standby(world);
 	scope_begun = true;
 	scope.lazy = lazy;
 	world->commits = (uint8_t) scope.commits;
@@ -214,7 +251,7 @@ usage(void)
 	for (int i = 1; i < BREAK_KINDS; i++)
 		printf(" %s", breaks[i]);
 	printf("\nfields: nodes witness learner terms commits crashes changes switches stops rewinds\n"
-		   "        net step slow lazy pair calm early lengths zones limit seconds\n");
+		   "        net step slow lazy pair calm early lengths zones scans limit seconds\n");
 	exit(1);
 }
 
@@ -230,7 +267,7 @@ set_field(const char *text)
 		{"terms", &scope.terms}, {"commits", &scope.commits}, {"crashes", &scope.crashes},
 		{"changes", &scope.changes}, {"switches", &scope.switches}, {"stops", &scope.stops}, {"rewinds", &scope.rewinds},
 		{"net", &scope.net}, {"step", &scope.step}, {"slow", &scope.slow}, {"lazy", &scope.lazy},
-		{"pair", &scope.pair}, {"start", &scope.start},
+		{"pair", &scope.pair}, {"start", &scope.start}, {"scans", &scope.scans},
 		{"calm", &scope.calm}, {"early", &scope.early}, {"lengths", &scope.lengths}, {"zones", &scope.zones}, {"slow-pre-votes", &scope.slow_pre_votes}, {"trivial", &scope.trivial}
 	};
 	const char *equals = strchr(text, '=');

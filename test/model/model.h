@@ -44,6 +44,10 @@ typedef enum Break
 	BREAK_RULE,					/* commits go by the rule of a node that leads no more */
 	BREAK_EARLY_ALONE,			/* a commit does without the flush of its leader (U4) */
 	BREAK_STOP_HELD,			/* PostgreSQL stops as planned though its log is held (T5) */
+	BREAK_SCAN_SHORT,			/* a read error counts as the end of the WAL (P13) */
+	BREAK_SCAN_UNSYNCED,		/* verified WAL is not synced (P13) */
+	BREAK_SCAN_HIDDEN,			/* a record after a torn one is overlooked (P13) */
+	BREAK_SCAN_REWOUND,			/* a rewound node counts before it has replayed (P13) */
 	BREAK_KINDS
 } Break;
 
@@ -65,7 +69,10 @@ typedef struct Scope
 	int			slow;			/* index of a node whose clock is 0.9 % slower; -1 = none */
 	int			lazy;			/* 1: the core hears of facts later than they come true */
 	int			start;			/* 0: node 1 serves; 1: node 2 has taken over, node 1 has diverged;
-								 * 2: one of five is left out, and another lacks a commit */
+								 * 2: one of five is left out, and another lacks a commit;
+								 * 3: node 3 alone has acknowledged a commit, and crashes next;
+								 * 4: node 1 was rewound, and alone has acknowledged a commit */
+	int			scans;			/* 1: a restarted node may verify its WAL ahead of replay (P13) */
 	int			pair;			/* 1: of one kind of message only the newest per pair is on its way */
 	int			trivial;		/* 1: messages that change nothing where they would arrive stay, too */
 	int			slow_pre_votes;	/* 1: also pre-votes are on their way for a while */
@@ -129,7 +136,21 @@ typedef struct Pg
 	uint8_t		hand_over;		/* 1: its core wants it to stop; 2: it stops */
 	uint8_t		told;			/* to stop, by an operator: a Told */
 	uint8_t		needs[TERMS];	/* rewound data: consistent when the log has all of this (W4) */
+	uint8_t		replaying;		/* it has verified its WAL, and replayed only the first record */
+	uint8_t		unsynced;		/* 1: the last record has survived a crash, but is not on disk */
+	uint8_t		hidden;			/* timeline on which a valid record follows a torn one; 0 = none */
+	uint8_t		unscanned;		/* 1: the scan has missed the last record */
+	uint8_t		rewound;		/* 1: replay has not yet shown that the rewound data are usable */
 } Pg;
+
+/* What a crash does to the WAL of a standby, in a scope with "scans". */
+typedef enum Crash
+{
+	CRASH_POWER,				/* loses what is not synced */
+	CRASH_UNSYNCED,				/* leaves one more record in the cache of the operating system */
+	CRASH_TORN,					/* of the next two records, only the second reaches the disk */
+	CRASH_DAMAGED				/* its last timeline becomes unreadable, which ack_floor reveals */
+} Crash;
 
 extern int	log_count(const uint8_t *log);
 extern int	log_tli(const uint8_t *log);
@@ -170,6 +191,7 @@ typedef struct Shared
 #define FACTS_CONSISTENT 4		/* a server could start with its data */
 #define FACTS_UNFLUSHED	8		/* members may have more than its disk */
 #define FACTS_STOPPING	16		/* somebody has told the server to stop */
+#define FACTS_REPLAYING	32		/* see Pg.replaying */
 
 /* Facts of a PostgreSQL in one number: an event's payload, and part of a remembered step. */
 typedef union FactsKey
@@ -252,7 +274,7 @@ typedef enum ChoiceKind
 {
 	DO_TIME, DO_MESSAGE, DO_FIRE, DO_GIVE_UP, DO_FACTS, DO_COMMIT, DO_STREAM, DO_PROMOTE,
 	DO_READ_LOG, DO_DEAD, DO_HELLO, DO_CRASH, DO_CLOSE, DO_RESTART, DO_STOP, DO_CHANGE,
-	DO_SWITCH, DO_FLUSH, DO_TELL, DO_CHECKPOINT, DO_KINDS
+	DO_SWITCH, DO_FLUSH, DO_TELL, DO_CHECKPOINT, DO_SCAN, DO_REPLAY_FAILS, DO_KINDS
 } ChoiceKind;
 
 typedef struct Choice

@@ -10,7 +10,7 @@ static const char *const choice_names[DO_KINDS] = {
 	"time passes", "message", "it is its turn", "gives up waiting", "facts", "a commit",
 	"WAL streams", "promotes", "local WAL is read", "proof of death", "connect", "every process dies",
 	"postmaster dies, its worker says so", "starts", "stops as planned", "request", "switchover", "its WAL is flushed",
-	"is told to stop", "writes its shutdown checkpoint"
+	"is told to stop", "writes its shutdown checkpoint", "verifies its WAL", "its replay fails"
 };
 
 static const char *const message_names[] = {
@@ -51,6 +51,7 @@ print_choice(const World *world, Choice choice, FILE *to)
 {
 	static const char *const requests[] = {"to learner", "to voter", "remove"};
 	static const char *const variants[] = {"", ", rewound", ", rewound deep"};
+	static const char *const crashes[] = {"", ", with unsynced WAL", ", with torn WAL", ", with damaged WAL"};
 
 	if (choice.kind == DO_MESSAGE)
 	{
@@ -67,6 +68,8 @@ print_choice(const World *world, Choice choice, FILE *to)
 		fprintf(to, " %s %d", requests[choice.other / 16], choice.other % 16 + 1);
 	if (choice.kind == DO_RESTART)
 		fprintf(to, "%s", variants[choice.other]);
+	if (choice.kind == DO_CRASH)
+		fprintf(to, "%s", crashes[choice.other]);
 	if (choice.deaf != 0)
 		fprintf(to, "; cut off: %x", choice.deaf);
 	if (choice.mute != 0)
@@ -113,7 +116,7 @@ print_node(const World *world, int node, FILE *to)
 	}
 	if (pg->stream != 0)
 		fprintf(to, " from %u, acked %u", pg->stream, pg->acked);
-	fprintf(to, "%s", stops[pg->told]);
+	fprintf(to, "%s%s", stops[pg->told], pg->replaying ? " replaying" : "");
 	fprintf(to, "%s%s\n", pg->doomed ? " doomed" : "", pg->diverged ? " diverged" : "");
 }
 

@@ -105,7 +105,9 @@ node_dies(Outcome *outcome, int node)
 	memset(&dead, 0, sizeof(dead));
 	dead.phase = PG_DOWN;
 	memcpy(dead.log, pg.log, sizeof(dead.log));
-	dead.log[log_tli(pg.log)] = (uint8_t) (dead.log[log_tli(pg.log)] - pg.unflushed);
+	dead.log[log_tli(pg.log)] = (uint8_t) (dead.log[log_tli(pg.log)] - pg.unflushed - pg.unsynced);
+	dead.hidden = pg.hidden;
+	dead.rewound = pg.rewound;
 	memcpy(dead.needs, pg.needs, sizeof(dead.needs));
 	world_set_pg(world, node, &dead);
 	lose_messages(world, node, false);
@@ -118,6 +120,28 @@ node_dies(Outcome *outcome, int node)
 		if (core_shared(world->core[i])->alive)
 			world->knew |= UINT32_C(1) << (i * NODES + node);
 	}
+}
+
+static void
+crash(Outcome *outcome, int node, Crash kind)
+{
+	Pg			pg;
+	int			tli;
+
+	outcome->world.crashes--;
+	node_dies(outcome, node);
+	pg = *world_pg(&outcome->world, node);
+	tli = log_tli(pg.log);
+	if (kind == CRASH_UNSYNCED)
+	{
+		pg.log[tli]++;
+		pg.unsynced = 1;
+	}
+	else if (kind == CRASH_TORN)
+		pg.hidden = (uint8_t) tli;
+	else if (kind == CRASH_DAMAGED)
+		pg.log[tli] = pg.hidden = 0;
+	world_set_pg(&outcome->world, node, &pg);
 }
 
 static void
@@ -134,6 +158,7 @@ restart(Outcome *outcome, int node, int variant)
 	pg = *world_pg(world, node);
 	if (rewound)
 		memcpy(pg.needs, world_pg(world, source)->log, sizeof(pg.needs));
+	pg.rewound |= rewound && scope.scans != 0;
 	if (rewound && variant == 1)
 		log_cut_to(pg.log, world_pg(world, source)->log);
 	else if (rewound)
@@ -218,7 +243,7 @@ stream(Outcome *outcome, int node)
 			return;
 		if (!log_fits(pg.log, source.log) || !log_holds(source.log, pg.needs))
 		{
-			pg.diverged = shared->term;
+			pg.diverged = pg.replaying ? 0 : shared->term;	/* P10: it replays first */
 			world_set_pg(world, node, &pg);
 			return;
 		}
@@ -236,10 +261,15 @@ stream(Outcome *outcome, int node)
 	{
 		if (pg.log[t] < available[t])
 		{
-			pg.log[t]++;
+			pg.log[t] = (uint8_t) (pg.log[t] + (pg.replaying && pg.hidden == t ? 2 : 1));
+			pg.hidden = pg.unscanned = 0;
 			break;
 		}
 	}
+
+	/* P13: the stream has repaired a torn record, and the one after it is not the leader's. */
+	if (pg.replaying && !log_fits(pg.log, source.log) && scope.broken != BREAK_SCAN_HIDDEN)
+		pg.stream = pg.stream_term = pg.acked = 0;
 	if (log_holds(pg.log, pg.needs))
 		memset(pg.needs, 0, sizeof(pg.needs));
 	if ((shared->fence == pg.stream_term || scope.broken == BREAK_ACK_FENCE) &&
@@ -273,12 +303,39 @@ flush(World *world, int node)
 }
 
 static void
-set_phase(World *world, int node, Phase phase)
+finish_replay(World *world, int node)
 {
 	Pg			pg = *world_pg(world, node);
 
-	pg.phase = (uint8_t) phase;
+	pg.phase = PG_STANDBY;
+	pg.replaying = pg.unsynced = pg.unscanned = pg.rewound = pg.hidden = 0;
 	world_set_pg(world, node, &pg);
+}
+
+static void
+scan(World *world, int node)
+{
+	Pg			pg = *world_pg(world, node);
+
+	pg.phase = PG_STANDBY;
+	pg.replaying = 1;
+	pg.unsynced = pg.unsynced && scope.broken == BREAK_SCAN_UNSYNCED;
+	pg.unscanned = pg.log[log_tli(pg.log)] > 1 && scope.broken == BREAK_SCAN_SHORT;
+	world_set_pg(world, node, &pg);
+}
+
+/* H65: the rewound data are unusable.  A clone of "source" replaces them and their WAL (W10). */
+static void
+fail_replay(Outcome *outcome, int node, int source)
+{
+	Pg			pg;
+
+	node_dies(outcome, node);
+	pg = *world_pg(&outcome->world, node);
+	memcpy(pg.log, world_pg(&outcome->world, source)->log, sizeof(pg.log));
+	memset(pg.needs, 0, sizeof(pg.needs));
+	pg.rewound = pg.hidden = 0;
+	world_set_pg(&outcome->world, node, &pg);
 }
 
 static bool
@@ -370,7 +427,13 @@ transition_of_node(Outcome *outcome, Choice choice, int node)
 			promote(outcome, node);
 			break;
 		case DO_READ_LOG:
-			set_phase(world, node, PG_STANDBY);
+			finish_replay(world, node);
+			break;
+		case DO_SCAN:
+			scan(world, node);
+			break;
+		case DO_REPLAY_FAILS:
+			fail_replay(outcome, node, choice.other);
 			break;
 		case DO_HELLO:
 			hello(outcome, node, choice.other);
@@ -379,8 +442,7 @@ transition_of_node(Outcome *outcome, Choice choice, int node)
 			world_core(outcome, node, CORE_CLOSING, 0, false);
 			/* FALLTHROUGH */
 		case DO_CRASH:
-			world->crashes--;
-			node_dies(outcome, node);
+			crash(outcome, node, (Crash) choice.other);
 			break;
 		case DO_RESTART:
 			restart(outcome, node, choice.other);

@@ -51,11 +51,13 @@ world_facts(const World *world, int node)
 		key.f.set |= FACTS_CONSISTENT;
 	if (pg->told != TOLD_NOTHING)
 		key.f.set |= FACTS_STOPPING;
+	if (pg->replaying)
+		key.f.set |= FACTS_REPLAYING;
 	key.f.phase = pg->phase;
 	if (node == scope.witness)
 		return key.key;
 	key.f.tli = (uint8_t) log_tli(pg->log);
-	key.f.lsn = (uint8_t) (log_count(pg->log) - pg->unflushed);
+	key.f.lsn = (uint8_t) (log_count(pg->log) - pg->unflushed - pg->unscanned);
 	if (pg->unflushed != 0)
 		key.f.set |= FACTS_UNFLUSHED;
 	if (pg->phase == PG_STARTING)
@@ -255,6 +257,12 @@ check_log(Outcome *outcome, int node)
 	const Pg   *pg = world_pg(world, node);
 	int			own = world_serves(world, node) ? TERMS : log_tli(pg->log);
 
+	if (pg->replaying && core_shared(world->core[node])->role != QUORUM_ROLE_FOLLOWER)
+		broken(outcome, "P14", "node %d is a candidate before it has replayed timeline %d", node + 1, own);
+	if (pg->acked != 0 && (pg->unsynced || (!log_fits(pg->log, world_pg(world, pg->stream - 1)->log) &&
+											scope.scans != 0)))
+		broken(outcome, "P13", "node %d acknowledges WAL that is not synced, or not that of node %d",
+			   node + 1, pg->stream);
 	if (pg->phase != PG_PRIMARY)
 		return;
 	for (int t = 1; t < own; t++)
@@ -387,6 +395,43 @@ may_operate(const World *world, List *list, int node)
 	}
 }
 
+/* P13.  The scan is never forced, because any doubt leaves the node to recovery. */
+static void
+may_replay(const World *world, List *list, int node)
+{
+	const Pg   *pg = world_pg(world, node);
+	bool		is_intact = !core_shared(world->core[node])->recovering && log_holds(pg->log, pg->needs);
+
+	if (pg->phase != PG_STARTING && !pg->replaying)
+		return;
+	may(list, DO_READ_LOG, node, 0);
+	for (int source = 0; source < scope.nodes && pg->rewound; source++)
+	{
+		if (source != node && log_tli(world_pg(world, source)->log) == core_shared(world->core[node])->term)
+			may(list, DO_REPLAY_FAILS, node, source);
+	}
+	if (scope.scans != 0 && !pg->replaying && (is_intact || scope.broken == BREAK_SCAN_REWOUND))
+		may(list, DO_SCAN, node, 0);
+}
+
+static void
+may_crash(const World *world, List *list, int node)
+{
+	const Pg   *pg = world_pg(world, node);
+	int			tli = log_tli(pg->log);
+	int			unsent;
+
+	may(list, DO_CRASH, node, CRASH_POWER);
+	if (scope.scans == 0 || pg->acked == 0)
+		return;
+	unsent = world_pg(world, pg->stream - 1)->log[tli] - pg->log[tli];
+	if (unsent >= 1 && pg->hidden == 0)
+		may(list, DO_CRASH, node, CRASH_UNSYNCED);
+	if (unsent >= 2)
+		may(list, DO_CRASH, node, CRASH_TORN);
+	may(list, DO_CRASH, node, CRASH_DAMAGED);
+}
+
 static void
 may_of_server(const World *world, List *list, int node)
 {
@@ -400,8 +445,7 @@ may_of_server(const World *world, List *list, int node)
 		may(list, DO_RESTART, node, 1);
 		may(list, DO_RESTART, node, 2);
 	}
-	if (pg->phase == PG_STARTING)
-		may(list, DO_READ_LOG, node, 0);
+	may_replay(world, list, node);
 	if (pg->promoting != 0)
 		may(list, DO_PROMOTE, node, 0);
 	if (pg->hand_over == 1 || (pg->told == TOLD_SERVER && pg->hand_over == 0))
@@ -446,7 +490,7 @@ may_of_worker(const World *world, List *list, int node)
 	}
 	if (world->crashes > 0)
 	{
-		may(list, DO_CRASH, node, 0);
+		may_crash(world, list, node);
 		if (shared->role == QUORUM_ROLE_LEADER)
 			may(list, DO_CLOSE, node, 0);
 	}
@@ -458,6 +502,11 @@ world_choices(const World *world, Choice *choices, int limit)
 {
 	List		list = {choices, 0, limit};
 
+	if (scope.start == 3 && world->crashes > 0 && world->crashes == scope.crashes)
+	{
+		may_crash(world, &list, 2);
+		return list.count;
+	}
 	for (int i = 0; i < scope.net && world->net[i] != 0; i++)
 		may(&list, DO_MESSAGE, 0, i);
 	for (int i = 0; i < scope.nodes; i++)

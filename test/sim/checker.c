@@ -131,6 +131,8 @@ sim_check_send(Sim *sim, SimNode *node, const QuorumMessage *message)
 	if (disk.recovering && (asks || !quorum_walpos_known(disk.votes_by)))
 		sim_fail(sim, SIM_SAFETY, "S8: node %u votes in term %u and is recovering", node->id,
 				 message->term);
+	if (asks && node->replaying)
+		sim_fail(sim, SIM_SAFETY, "P14: node %u is a candidate before it has replayed its WAL", node->id);
 	remember_vote(sim, node, message->term, grants ? message->to : node->id);
 	if (sim->options.broken != SIM_BREAK_PERSIST)
 	{

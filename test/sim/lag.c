@@ -108,7 +108,7 @@ note_unsound_nodes(Sim *sim)
 	{
 		const SimNode *node = &sim->nodes[i];
 
-		if (!sim->healed || sim->over || term == 0 || term != lag.term || !node->worker ||
+		if (!sim->healed || sim->over || term == 0 || term != lag.term || !node->worker || node->replaying ||
 			node->core.leader != leader->id || node->hurt_at > lag.nodes[i].unsound_at ||
 			(node != leader && !node->witness && !sim_stream_counts(sim, node)))
 			lag.nodes[i].unsound_at = sim->now;

@@ -57,6 +57,8 @@ is_settled(const Sim *sim, const SimNode *leader, bool may_recover)
 		if (!node->worker || node->core.leader != leader->id || set->members[i].becomes != 0 ||
 			node->core.hard.members.id.version != set->id.version || is_about_to_vote(sim, node))
 			return false;
+		if (node->replaying || (leader->core.peers[i].lacks & QUORUM_DEGRADED_STARTING) != 0)
+			return false;
 		if (node->core.hard.recovering ? !may_recover || node->phase == QUORUM_PHASE_STARTING :
 			!node->witness && !sim_stream_counts(sim, node))
 			return false;

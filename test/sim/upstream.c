@@ -32,7 +32,7 @@ sim_upstream_facts(const Sim *sim, const SimNode *node, QuorumFacts *facts)
 		return;
 	facts->source = node->stream.state == SIM_STREAM_LIVE ?
 		(QuorumNodeId) node->stream.source + 1 : node->facts_told.source;
-	facts->passes_on = node->phase == QUORUM_PHASE_STANDBY;
+	facts->passes_on = node->phase == QUORUM_PHASE_STANDBY && !node->replaying;
 }
 
 /*
@@ -42,7 +42,7 @@ sim_upstream_facts(const Sim *sim, const SimNode *node, QuorumFacts *facts)
 bool
 sim_passes_on(const Sim *sim, const SimNode *source, QuorumTerm term)
 {
-	return sim->options.sites && source->phase == QUORUM_PHASE_STANDBY &&
+	return sim->options.sites && source->phase == QUORUM_PHASE_STANDBY && !source->replaying &&
 		source->stream.state == SIM_STREAM_LIVE && source->stream.term == term &&
 		source->log.count > 0 && source->log.records[source->log.count - 1].tli == term;
 }
