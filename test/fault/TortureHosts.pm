@@ -20,8 +20,8 @@ my %places = (WAL => 1, state => 2, data => 4);
 # Where shim.c has what: bytes from the beginning of the file.
 my $lines_max = 2000;
 my %field = (places => 0, delay => 8, error => 16, wall => 24, mono => 32, boot => 40 + 24 * $lines_max,
-	no_sessions => 48 + 48 * $lines_max);
-my $file_size = 56 + 48 * $lines_max;
+	no_sessions => 48 + 48 * $lines_max, replay => 56 + 48 * $lines_max);
+my $file_size = 64 + 48 * $lines_max;
 my %clock_id = (mono => Time::HiRes::CLOCK_MONOTONIC(), boot => 7);    # CLOCK_BOOTTIME
 
 sub host_menu

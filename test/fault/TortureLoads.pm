@@ -14,7 +14,7 @@ use Time::HiRes qw(sleep time);
 my $lease = 2;            # seconds; as in TortureNemesis.pm
 my $wal = 1;              # selects pg_wal for disk faults; as in TortureHosts.pm
 
-sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ], [ 4, 'discarded_commit' ], [ 3, 'slow_summarizer' ]) }
+sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 6, 'slow_replay' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ], [ 4, 'discarded_commit' ], [ 3, 'slow_summarizer' ]) }
 
 # Freeze the walreceivers during a bulk write, kill the leader, and resume them.  They then read buffered WAL
 # that no standby has acknowledged.
@@ -66,6 +66,34 @@ sub replay_backlog
 	my $names = join ', ', map { $_->{name} } @lagging;
 	$self->later($writing + $seconds + 0.5, "replay resumes on $names", sub { $self->ask($_, 'SELECT pg_wal_replay_resume()') for @lagging });
 	return sprintf 'much is written on %s, and replay pauses on %s for %.1f s', $node->{name}, $names, $writing + $seconds;
+}
+
+# A member loses power while its replay is slow, so that it has to verify its WAL instead
+# (rule P13).  Then it does so again, or the leader does.  If the slow member has the most WAL, no
+# leader can be elected before its replay ends, so it counts as hurt.
+sub slow_replay
+{
+	my ($self) = @_;
+	return if $self->somebody_is_out;
+	my $node = $self->node;
+	my $leader = $self->{leader}->() // return;
+	my $seconds = $self->between(14, 20);
+	my $cut_power = sub {
+		my ($host) = @_;
+		1 while $self->{cluster}->signal_all($host, 'KILL');
+		$self->lose($host);
+	};
+
+	$self->hurt($node, $seconds);
+	$self->set_fault($node, replay => 250_000);
+	$self->ask($leader, q{SELECT count(pg_logical_emit_message(true, 'torture', repeat('x', 5000))) FROM generate_series(1, 200)});
+	$self->later($self->between(0.5, 1.5), "power cut of $node->{name}", sub {
+		my $next = $self->draw(3) ? $leader : $node;
+		$cut_power->($node);
+		$self->later($self->between(4, 10), "power cut of $next->{name}", sub { $cut_power->($next) });
+	});
+	$self->later($seconds, "replay is fast again on $node->{name}", sub { $self->set_fault($node, replay => 0) });
+	return sprintf 'replay is slow on %s for %.1f s', $node->{name}, $seconds;
 }
 
 # One standby replays a commit that the cluster then discards, and a query there sets hint bits for it.  The transaction was open

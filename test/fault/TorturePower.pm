@@ -83,6 +83,7 @@ sub wait_gone
 {
 	my ($self, $host) = @_;
 	$self->{cluster}->wait_for($gone_limit, "everything of $host->{name} is gone", sub {
+		$self->{cluster}->signal_all($host, 'KILL');    # a server that was just being started has escaped
 		QuorumNodes::reap();
 		return !$self->{cluster}->pids($host);
 	});

@@ -66,6 +66,7 @@ typedef struct Faults
 	Clock		mono;
 	Clock		boot;
 	int64_t		no_sessions;	/* fork() fails for a new connection */
+	int64_t		replay_us;		/* recovery needs this long for each page that it reads */
 } Faults;
 
 #define PLACE_WAL 1
@@ -345,6 +346,23 @@ write(int fd, const void *buffer, size_t length)
 		*(void **) &real_write = dlsym(RTLD_NEXT, "write");
 	remember_bytes(fd, length, -1);
 	return real_write(fd, buffer, length);
+}
+
+/* Slow replay down, as a database that is larger than memory does.  Other processes keep their speed. */
+ssize_t
+pread(int fd, void *buffer, size_t length, off_t offset)
+{
+	static ssize_t (*real_pread) (int, void *, size_t, off_t);
+	static const bool *in_recovery;
+
+	if (real_pread == NULL)
+	{
+		*(void **) &real_pread = dlsym(RTLD_NEXT, "pread");
+		in_recovery = dlsym(RTLD_DEFAULT, "InRecovery");
+	}
+	if (faults != NULL && faults->replay_us > 0 && in_recovery != NULL && *in_recovery)
+		usleep((useconds_t) faults->replay_us);
+	return real_pread(fd, buffer, length, offset);
 }
 
 ssize_t
