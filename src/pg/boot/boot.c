@@ -17,6 +17,7 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
+#include "storage/pmsignal.h"
 
 #include "base/files.h"
 #include "base/guc.h"
@@ -48,6 +49,16 @@ restart_if_crash_recovery_cannot_begin(const char *message)
 }
 
 /*
+ * After a crash, the postmaster would start the quorum worker only when hot standby begins (hazard
+ * V12), which is too late for rule P13.  Called in the startup process.
+ */
+static void
+request_background_workers(const char *message)
+{
+	SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
+}
+
+/*
  * Load the member's persistent state into shared memory and prepare the data directory for
  * recovery.  Called in the postmaster each time shared memory is created, at startup and after a
  * crash, before any child process exists.
@@ -64,8 +75,11 @@ pgq_boot_load_state_and_prepare_datadir(void)
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
 		pgq_promote_keep_log_level();
 	if (after_crash && pgq_shared->boot_membership == PGQ_MEMBER)
+	{
 		pgq_log_watch_register(PGQ_LOG_EVENT_STARTUP_FAILED,
 							   restart_if_crash_recovery_cannot_begin);
+		pgq_log_watch_register(PGQ_LOG_EVENT_REDO_START, request_background_workers);
+	}
 	after_crash = true;
 	pgq_restart_prepare_boot();
 }

@@ -13,6 +13,9 @@
  * reads its files from pg_wal.  At their end it requests a walreceiver, which takes over again
  * (rule P11).
  *
+ * After a restart with a long replay, no walreceiver has run yet.  The background worker then
+ * verifies the local WAL, and continues as if a walreceiver had handed over at its end (rule P13).
+ *
  * If the background worker cannot follow a leader, it waits for the next term.  Nothing else is
  * needed, because the walreceiver deals with rewinds, cascading and the archive after replay.
  *
@@ -36,17 +39,21 @@
 
 #include "backlog_receiver.h"
 #include "base/background_worker.h"
+#include "base/damage_marker_files.h"
 #include "base/passfile.h"
 #include "base/shmem.h"
 #include "bgworker_receiver.h"
+#include "core/quorum_members.h"
 #include "follow_leader.h"
 #include "stream.h"
 #include "wal/abort_contrecord.h"
 #include "wal/consistent.h"
+#include "wal/startup_scan.h"
 #include "wal/walfiles.h"
 #include "wal/walcopy.h"
 #include "wal/wal_space_thresholds.h"
 #include "wal/walread.h"
+#include "wal/walsync.h"
 #include "wal_repair.h"
 #include "walreceiver_timeouts.h"
 
@@ -55,6 +62,7 @@
 #define RETRY_MS			10	/* first pause after an error; doubles while no WAL arrives */
 #define RETRY_MS_MAX		1000
 #define RELAUNCH_US			UINT64CONST(100000)
+#define VERIFY_AFTER_US		UINT64CONST(500000) /* a shorter replay at startup needs no scan */
 
 typedef struct BacklogShared
 {
@@ -65,6 +73,8 @@ typedef struct BacklogShared
 	QuorumTerm	declined_term;	/* term whose leader only the walreceiver may follow */
 	QuorumWalPos requested_at;	/* end.tli and the replay LSN at recovery's last early request */
 	int			early_requests; /* number of requests at that position */
+	bool		scan_begun;		/* the local WAL is verified at most once */
+	QuorumWalPos verified;		/* its end, if the worker has taken charge there; otherwise zero */
 } BacklogShared;
 
 static BacklogShared *shared = NULL;
@@ -261,9 +271,28 @@ pgq_backlog_stop_receiver(void)
 		SetLatch(latch);
 }
 
+/* Return true if this is a voter with proven data whose replay at startup takes long (rule P13). */
+static bool
+scan_is_due(void)
+{
+	static QuorumView view;		/* static, because it is too large for the stack */
+	static uint64 due_at = 0;
+	const QuorumMemberView *self;
+
+	if (pg_atomic_read_u32(&pgq_shared->local_wal_read) != 0 || pgq_shared->is_delayed ||
+		pgq_damage_recorded_kinds_mask() != 0 || GetXLogReplayRecPtr(NULL) == InvalidXLogRecPtr)
+		return false;
+	if (due_at == 0)
+		due_at = pgq_now_mono() + VERIFY_AFTER_US;
+	if (pgq_now_mono() < due_at || !pgq_shmem_copy_view(&view))
+		return false;
+	self = quorum_view_find(&view, view.node_id);
+	return self != NULL && self->member.kind == QUORUM_VOTER && !self->recovering;
+}
+
 /*
- * Start the background worker if a walreceiver has handed over and the worker is not running.
- * Called by the quorum worker whenever it wakes up; never waits.
+ * Start the background worker if a walreceiver has handed over and the worker is not running, or to
+ * verify the WAL at startup.  Called by the quorum worker whenever it wakes up; never waits.
  */
 void
 pgq_backlog_launch_receiver_if_needed(void)
@@ -272,10 +301,12 @@ pgq_backlog_launch_receiver_if_needed(void)
 	BgWorkerStart_PostmasterStart, false, 0};
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 launched_at = 0;
+	bool		may_scan = scan_is_due();
 	bool		needed;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	needed = shared->end.tli != 0 && !shared->stop && pgq_shared->stream.pid == 0;
+	needed = (shared->end.tli != 0 || (may_scan && !shared->scan_begun)) && !shared->stop &&
+		pgq_shared->stream.pid == 0;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
 	if (!needed || !RecoveryInProgress() || pgq_now_mono() < launched_at + RELAUNCH_US ||
@@ -321,7 +352,101 @@ pgq_backlog_is_streaming(void)
 	return streaming;
 }
 
+/*
+ * Return true if this member counts by its verified WAL, but could not serve yet (rule P14).  That
+ * also ends when recovery stops at damage, which is then handled as in any other backlog.
+ */
+static bool
+is_startup_replay(void)
+{
+	BacklogShared state = copy_shared_state();
+
+	return state.verified.tli != 0 && !state.stop &&
+		(GetXLogReplayRecPtr(NULL) < state.verified.lsn ||
+		 GetRecoveryState() == RECOVERY_STATE_CRASH || (EnableHotStandby && !HotStandbyActive()));
+}
+
+/*
+ * Report the state of rule P14.  Called by the quorum worker after it has the other facts.
+ */
+void
+pgq_backlog_add_to_facts(QuorumFacts *facts)
+{
+	if (facts->phase != QUORUM_PHASE_STANDBY || !is_startup_replay())
+		return;
+	facts->lacks |= QUORUM_DEGRADED_STARTING;
+	facts->passes_on = false;
+
+	/* Releases up to 1.5 recognize the first words, and then show the cluster as degraded. */
+	if (facts->streaming || facts->reason[0] == '\0')
+		strlcpy(facts->reason, QUORUM_LIMIT_TEXT ": " QUORUM_STARTING_TEXT, QUORUM_REASON_SIZE);
+}
+
 /* ---- In the background worker ---- */
+
+/* Make the end of the local WAL this member's position, unless a walreceiver has started. */
+static void
+take_charge_at(QuorumWalPos end)
+{
+	bool		is_first;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	is_first = !shared->stop && shared->end.tli == 0;
+	if (is_first)
+	{
+		/* All of it may have been acknowledged, so a promotion must reach it (rule P7). */
+		pgq_shared->stream.written = pgq_shared->stream.acked_end = end;
+		shared->end = shared->verified = end;
+		pg_atomic_write_u32(&pgq_shared->local_wal_read, 1);
+	}
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (!is_first)
+		return;
+	pgq_receiver_publish_flush(end.tli, end.lsn);
+	pgq_shmem_wake_worker();
+	ereport(LOG,
+			(errmsg("quorum: verified the local WAL up to %X/%X of timeline %u",
+					LSN_FORMAT_ARGS(end.lsn), end.tli),
+			 errdetail("This member votes while it replays that WAL.")));
+}
+
+/* Verify the local WAL and take charge at its end, if we were started for that (rule P13). */
+static void
+verify_local_wal(void)
+{
+	QuorumWalPos end;
+	const char *doubt;
+	bool		is_wanted;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	is_wanted = !shared->scan_begun && !shared->stop && shared->end.tli == 0;
+	shared->scan_begun = true;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (!is_wanted)
+		return;
+
+	doubt = pgq_startup_scan(&end);
+	if (doubt == NULL)
+	{
+		pgq_walsync_make_durable();
+		take_charge_at(end);
+	}
+	else if (!copy_shared_state().stop)
+		ereport(LOG,
+				(errmsg("quorum: this member will vote after it has replayed its local WAL"),
+				 errdetail_internal("%s", doubt)));
+}
+
+/*
+ * Return true if the crash recovery of a former leader could read what we append to this timeline.
+ * It does not maintain minRecoveryPoint, so it could write a data page before we have flushed the
+ * WAL for it (rule P10).  It never reads a timeline that was unknown at startup.
+ */
+static bool
+crash_recovery_reads(TimeLineID tli)
+{
+	return tli <= shared->verified.tli && GetRecoveryState() == RECOVERY_STATE_CRASH;
+}
 
 static void
 set_wal_end(TimeLineID tli, XLogRecPtr lsn)
@@ -353,7 +478,7 @@ decline_leader(const char *reason)
 
 /*
  * Return true if the record that was just read is left over from the previous use of a recycled
- * segment.  Its checksum is valid, but only the first record of a page can point to an earlier page.
+ * segment.  Its checksum is valid, but only the first record of a page points to an earlier page.
  */
 static bool
 is_leftover_record(XLogReaderState *reader)
@@ -483,6 +608,8 @@ stream_timelines(void)
 
 		if (is_last || shared->end.lsn < history->parts[part].end)
 		{
+			if (crash_recovery_reads(shared->end.tli))
+				return "Crash recovery is still reading this timeline.";
 			ereport(LOG,
 					(errmsg("quorum: receiving timeline %u from %X/%X while replay is still at %X/%X",
 							shared->end.tli, LSN_FORMAT_ARGS(shared->end.lsn),
@@ -494,6 +621,10 @@ stream_timelines(void)
 		}
 		if (is_last || shared->end.lsn < history->parts[part].end)
 			return "The leader has sent less WAL than its history contains.";
+
+		/* The stream may have repaired a torn page, whose later records were unreadable before. */
+		if (has_record_at_switch_point(part))
+			return "A repaired page has records that the leader does not have.";
 		obstacle = begin_timeline(&history->parts[part + 1]);
 	}
 	return obstacle;
@@ -560,6 +691,7 @@ pgq_backlog_receiver_main(Datum arg)
 	bool		in_charge;
 
 	pgq_receiver_init_process();
+	verify_local_wal();
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	in_charge = shared->end.tli != 0 && shared->pid == 0 && pgq_shared->stream.pid == 0;
 	if (in_charge)

@@ -27,6 +27,8 @@ extern bool pgq_backlog_delays_promotion(void);
 
 extern bool pgq_backlog_is_streaming(void);
 
+extern void pgq_backlog_add_to_facts(QuorumFacts *facts);
+
 extern PGDLLEXPORT void pgq_backlog_receiver_main(Datum arg);
 
 #endif							/* PGQ_BACKLOG_RECEIVER_H */

@@ -14,6 +14,7 @@
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "miscadmin.h"
 
 #include "base/shmem.h"
 #include "stream.h"
@@ -105,7 +106,9 @@ pgq_ack_is_allowed(TimeLineID tli, QuorumTerm term)
 		return false;
 	if (tli != term)			/* S3: not the leader's own timeline yet */
 		return false;
-	if (!pgq_data_consistent()) /* W4 */
+
+	/* W4.  The backlog receiver runs only if the flushed WAL reaches minRecoveryPoint (P13). */
+	if (AmWalReceiverProcess() && !pgq_data_consistent())
 		return false;
 	if (pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0) /* W2 */
 		return false;

@@ -9,7 +9,7 @@
  * - The fence is read before the WAL positions (rule S2).
  * - All WAL that recovery will read counts, whether or not it was acknowledged (rule P2).
  * - A timeline from which no WAL has arrived is never claimed (hazard V4).
- * - The phase is STARTING until the local WAL has been read to its end (rules R5 and S9).
+ * - The phase is STARTING until the local WAL has been replayed or verified (rules P4 and P13).
  */
 #include "postgres.h"
 
@@ -366,6 +366,7 @@ void
 pgq_local_state_collect_facts(QuorumFacts *facts)
 {
 	PgqStreamReport report;
+	bool		wal_is_read;
 
 	/* Like the fence, this stops acknowledgements, and must be read before the WAL positions. */
 	bool		clone_requested = pg_atomic_read_u32(&pgq_shared->clone_requested) != 0;
@@ -383,7 +384,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	pg_memory_barrier();
 	facts->fence_term = pg_atomic_read_u64(&pgq_shared->fence_term);
 
+	/* The flag must not be newer than the report, which has the end of verified WAL (rule P13). */
 	SpinLockAcquire(&pgq_shared->stream_mutex);
+	wal_is_read = pg_atomic_read_u32(&pgq_shared->local_wal_read) != 0;
 	report = pgq_shared->stream;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
@@ -391,14 +394,12 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	{
 		TimeLineID	tli = 0;
 
-		facts->phase = pg_atomic_read_u32(&pgq_shared->local_wal_read) ?
-			QUORUM_PHASE_STANDBY : QUORUM_PHASE_STARTING;
+		facts->phase = wal_is_read ? QUORUM_PHASE_STANDBY : QUORUM_PHASE_STARTING;
 		facts->replay_lsn = GetXLogReplayRecPtr(&tli);
 		if (facts->replay_lsn != InvalidXLogRecPtr)
 		{
 			facts->replay_tli = tli;
-			facts->position.tli = tli;
-			facts->position.lsn = facts->replay_lsn;
+			facts->position = (QuorumWalPos) {tli, facts->replay_lsn};
 		}
 		if (position_is_later(report.acked_end, facts->position))
 			facts->position = report.acked_end;

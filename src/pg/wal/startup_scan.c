@@ -1,0 +1,183 @@
+/*
+ * startup_scan.c
+ *	  Find the end of the local WAL after a restart, without replaying it.
+ *
+ * Replay can take minutes, because it reads data pages at random.  Reading the WAL and verifying
+ * its checksums is much faster, and is all that a vote or an acknowledgement needs (rule P13).
+ *
+ * The result must be exactly the position at which recovery will request a stream.  The scan
+ * therefore handles only the ordinary case.  Anything else is left to recovery (rule P4).
+ *
+ * Runs in the backlog receiver while the startup process replays.  No process writes WAL meanwhile.
+ */
+#include "postgres.h"
+
+#include "access/timeline.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogreader.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "storage/lwlock.h"
+
+#include "controlfile.h"
+#include "startup_scan.h"
+#include "walfiles.h"
+#include "walread.h"
+
+/* How far to search for WAL after an invalid record.  ack_floor reveals larger losses (rule P7). */
+#define SEARCH_BYTES	(UINT64CONST(32) * 1024 * 1024)
+
+typedef struct Scan
+{
+	PgqWalPages pages;
+	XLogRecPtr	last_page;		/* highest page that the reader has requested */
+	bool		read_failed;	/* an existing file could not be read, or is truncated */
+} Scan;
+
+static bool
+read_bytes(Scan *scan, XLogRecPtr page, void *buffer, int length)
+{
+	CHECK_FOR_INTERRUPTS();
+	if (pgq_walread_page(&scan->pages, page, buffer, length))
+		return true;
+	if (scan->pages.fd >= 0 || errno != ENOENT)
+		scan->read_failed = true;
+	return false;
+}
+
+/* XLogReader page_read callback. */
+static int
+read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
+{
+	Scan	   *scan = reader->private_data;
+
+	scan->last_page = Max(scan->last_page, page);
+	return read_bytes(scan, page, buffer, XLOG_BLCKSZ) ? XLOG_BLCKSZ : XLREAD_FAIL;
+}
+
+/*
+ * Advance *end over all valid records.  Its timeline changes only with a record that says so.  The
+ * history does not suffice: if a file is missing, we read the parent past its switch point.
+ */
+static void
+read_records(XLogReaderState *reader, const PgqTimelines *history, QuorumWalPos *end)
+{
+	char	   *error;
+
+	XLogBeginRead(reader, pgq_wal_skip_page_header(end->lsn));
+	while (XLogReadRecord(reader, &error) != NULL &&
+		   (reader->latestPageTLI == end->tli || pgq_timeline_has(history, reader->latestPageTLI)))
+	{
+		uint8		info = XLogRecGetInfo(reader) & ~XLR_INFO_MASK;
+
+		if (XLogRecGetRmid(reader) == RM_XLOG_ID && info == XLOG_END_OF_RECOVERY)
+			end->tli = ((xl_end_of_recovery *) XLogRecGetData(reader))->ThisTimeLineID;
+		else if (XLogRecGetRmid(reader) == RM_XLOG_ID && info == XLOG_CHECKPOINT_SHUTDOWN)
+			end->tli = ((CheckPoint *) XLogRecGetData(reader))->ThisTimeLineID;
+		end->lsn = reader->EndRecPtr;
+	}
+}
+
+/*
+ * Return true if a valid record after "end" begins between "from" and the end of that page.  The
+ * old records in a recycled segment point back to an earlier position.
+ */
+static bool
+page_has_later_record(XLogReaderState *reader, XLogRecPtr from, XLogRecPtr end)
+{
+	for (XLogRecPtr lsn = pgq_wal_skip_page_header(from); lsn % XLOG_BLCKSZ != 0;
+		 lsn += MAXIMUM_ALIGNOF)
+	{
+		char	   *error;
+
+		XLogBeginRead(reader, lsn);
+		if (XLogReadRecord(reader, &error) != NULL && XLogRecGetPrev(reader) >= end)
+			return true;
+	}
+	return false;
+}
+
+/* Return true if more WAL follows the invalid record at "end", which was read up to last_page. */
+static bool
+has_later_wal(XLogReaderState *reader, QuorumWalPos end, XLogRecPtr last_page)
+{
+	XLogRecPtr	page = last_page + XLOG_BLCKSZ;
+
+	while (page <= last_page + SEARCH_BYTES)
+	{
+		XLogPageHeaderData header;
+
+		if (!read_bytes(reader->private_data, page, &header, sizeof(header)))
+			page += wal_segment_size - XLogSegmentOffset(page, wal_segment_size);
+		else if (header.xlp_pageaddr == page && header.xlp_tli >= end.tli)
+			return true;
+		else
+			page += XLOG_BLCKSZ;
+	}
+	return page_has_later_record(reader, end.lsn, end.lsn) ||
+		(last_page > end.lsn && page_has_later_record(reader, last_page, end.lsn));
+}
+
+/* Return why "end", where the reader has stopped, cannot be relied on, or NULL if it can. */
+static const char *
+check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *control)
+{
+	Scan	   *scan = reader->private_data;
+
+	/* A restartpoint may then have removed the file that we were about to read. */
+	if (end.lsn < GetCurrentReplayRecPtr(NULL))
+		return "Replay has overtaken the verification.";
+	if (end.lsn < control->minRecoveryPoint)
+		return "WAL that the data files depend on is missing or damaged.";
+	if (end.tli != pgq_walfiles_newest(false))
+		return "The WAL ends before the newest timeline.";
+
+	/* Only the walreceiver can make recovery abandon such a record (rule P5). */
+	if (scan->last_page / wal_segment_size > end.lsn / wal_segment_size)
+		return "An incomplete record crosses a segment boundary.";
+	if (has_later_wal(reader, end, scan->last_page))
+		return "An invalid record is followed by more WAL.";
+	return scan->read_failed ? "A WAL segment could not be read." : NULL;
+}
+
+/*
+ * Verify the WAL from the last restartpoint on, and set *end to the end of its last valid record.
+ * Returns NULL on success.  Otherwise returns the reason why only recovery can find the end.
+ *
+ * Redo must have begun.  Before that, PostgreSQL has not copied a backup label into pg_control, nor
+ * checked that the checkpoint and minRecoveryPoint are in the history of its target timeline.
+ */
+const char *
+pgq_startup_scan(QuorumWalPos *end)
+{
+	static PgqTimelines history;
+	Scan		scan = {.pages = {&history, 0, -1, 0}};
+	ControlFileData control;
+	XLogReaderState *reader;
+	const char *doubt;
+	bool		is_valid;
+
+	/* Replay updates the file all the time. */
+	LWLockAcquire(ControlFileLock, LW_SHARED);
+	is_valid = pgq_controlfile_read(DataDir, &control);
+	LWLockRelease(ControlFileLock);
+	if (!is_valid)
+		return "The control file could not be read.";
+	if (control.backupStartPoint != InvalidXLogRecPtr)
+		return "The data were copied, and have not been consistent since.";
+	*end = (QuorumWalPos) {control.checkPointCopy.ThisTimeLineID, control.checkPointCopy.redo};
+	if (!pgq_timeline_load(&history, findNewestTimeLine(end->tli)))
+		return "The timeline history could not be read.";
+
+	scan.pages.part = history.count - 1;
+	reader = XLogReaderAllocate(wal_segment_size, NULL, XL_ROUTINE(.page_read = read_page), &scan);
+	if (reader == NULL)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	reader->system_identifier = GetSystemIdentifier();
+	read_records(reader, &history, end);
+	doubt = check_end(reader, *end, &control);
+	XLogReaderFree(reader);
+	pgq_walread_close(&scan.pages);
+	return doubt;
+}
