@@ -29,6 +29,8 @@ COMMON_HELP;
 #define REPAIR_S		60		/* enough for most rewinds; a clone may take hours */
 #define REPLAY_S		600
 #define PROGRESS_S		5
+#define PROMOTION_MS	1000
+#define PROMOTION_POLL_MS	20
 
 /* The target $1, or else the voter with the least to replay.  No row if the check is turned off. */
 static const char backlog_sql[] =
@@ -222,6 +224,25 @@ admin_check_old_leader_has_no_slots(PGconn *leader)
 	return has_none;
 }
 
+/*
+ * Wait briefly, on the connection that is already open, until the successor accepts writes.  New
+ * connections to all members would compete with its promotion and with the standbys' logins.
+ */
+static void
+wait_for_successor(const Member *successor)
+{
+	bool		waits = successor != NULL && successor->endpoint != NULL;
+
+	for (Retry retry = retry_for(PROMOTION_MS, PROMOTION_POLL_MS); waits && retry_next(&retry);)
+	{
+		PGresult   *row = query_quietly(successor->endpoint->conn, "SELECT quorum.is_leader()",
+										PROMOTION_MS);
+
+		waits = PQntuples(row) == 1 && !is_true(PQgetvalue(row, 0, 0));
+		PQclear(row);
+	}
+}
+
 /* Asks for the hand-over, and waits for it: name of the new leader. */
 static char *
 change_leader(const AdminOptions *admin, const Survey *survey, PGconn *leader, int seconds)
@@ -231,6 +252,8 @@ change_leader(const AdminOptions *admin, const Survey *survey, PGconn *leader, i
 
 	if (result == NULL && (!lost || interrupted()))
 		return NULL;
+	if (PQntuples(result) == 1)
+		wait_for_successor(survey_find_member(survey, PQgetvalue(result, 0, 0)));
 	return wait_for_new_leader(survey, survey->leader->name,
 							   (seconds > 0 ? seconds : HAND_OVER_S) + 5);
 }

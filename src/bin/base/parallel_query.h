@@ -150,6 +150,8 @@ extern PGresult *query_checked(PGconn *conn, const char *sql, int count, const c
 extern bool query_command(PGconn *conn, const char *sql, int count, const char *const *values,
 						  int timeout_ms);
 
+extern PGresult *query_quietly(PGconn *conn, const char *sql, int timeout_ms);
+
 extern char *query_value(PGconn *conn, const char *sql, int count, const char *const *values,
 						 int timeout_ms);
 

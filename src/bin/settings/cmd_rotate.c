@@ -42,22 +42,6 @@ COMMON_HELP
 "3 no member reachable, 4 invalid options.\n";
 
 /*
- * Like query(), but print nothing if the connection is lost or times out.  The last step terminates
- * our own sessions too, and the wait for a step reconnects.
- */
-static PGresult *
-query_quietly(PGconn *conn, const char *sql, int timeout_ms)
-{
-	enum pg_log_level level = __pg_log_level;
-	PGresult   *result;
-
-	pg_logging_set_level(PG_LOG_OFF);
-	result = query(conn, sql, 0, NULL, timeout_ms, NULL, NULL);
-	pg_logging_set_level(level);
-	return result;
-}
-
-/*
  * Return the rotation step in effect on the member: 0 if there is none, or -1 if the member does
  * not respond or the query fails.
  */

@@ -252,9 +252,11 @@ freeze_server(int ms)
 
 #define SWITCHOVER_TIMEOUT_US		(30 * USECS_PER_SEC)
 
-/* How long a drill waits for a member that has all logical slots. */
+/* How long a drill waits for the replay of the next leader. */
 #define REPLAY_TIMEOUT_US		(2 * USECS_PER_SEC)
 #define REPLAY_POLL_MS			20
+
+/* How long a drill waits for a member that has all logical slots. */
 #define SLOTS_TIMEOUT_US	(3 * USECS_PER_SEC)
 #define POSTMASTER_DEATH_WAIT_MS	10000	/* how long the backend waits to be terminated after the
 											 * kill */
