@@ -270,7 +270,7 @@ END
 	changes_only "$hosts"
 	check_cluster
 	on gamma systemctl is-active pg_quorum-witness
-	! on gamma grep -rs "$secret" /etc /run /var/lib/pg_quorum /root || fail "the witness has the cluster secret"
+	! on gamma grep -rqs "$secret" /etc /run /var/lib/pg_quorum /root || fail "the witness has the cluster secret"
 	changes_only ''
 	sed -n '/Write the secret/,/^$/p' "$work/play" | grep '^skipping: \[gamma\]' || fail "the witness has received the cluster secret again"
 

@@ -46,8 +46,8 @@ for my $change (1 .. $changes)
 	defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) or BAIL_OUT("change $change: $cluster->{last_error}");
 	$cluster->wait_for_leader(not => $old);
 	$clock->normal;
-	my $at = $cluster->ask($old, q{SELECT 1000 * extract(epoch FROM max(at)) FROM quorum.history WHERE event = 'gate_closed'});
-	push @{ $shut{ $old->port } }, $at if defined $at;
+	push @{ $shut{ $old->port } }, $cluster->wait_until('the old leader answers',
+		sub { $cluster->ask($old, q{SELECT 1000 * extract(epoch FROM max(at)) FROM quorum.history WHERE event = 'gate_closed'}) });
 	look();
 }
 my $before = served();

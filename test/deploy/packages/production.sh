@@ -46,7 +46,7 @@ run_blocks()
 as_root() { test/deploy/pages/block.sh "$1" "$2" | sed "s/^\([a-z]*\)[$] */\1# /; s,/srv/pg,$data,"; }
 as_postgres() { on alpha su - postgres -c "$1"; }
 has_lost_gamma() { on alpha pg_quorum status | grep 'gamma.* unreachable'; }
-is_archived() { ! as_postgres "ls $data/pg_wal/archive_status" | grep ready; }
+is_archived() { listing=$(as_postgres "ls $data/pg_wal/archive_status") && ! echo "$listing" | grep ready; }
 data=/var/lib/postgresql/$release/main
 
 run_blocks "$(test/deploy/pages/block.sh production.md '# ')"
