@@ -121,6 +121,7 @@ sub _found
 {
 	my ($self) = @_;
 	my $node = PostgreSQL::Test::Cluster->new("$self->{name}_n1");
+	my $conninfo = $self->conninfo ? "quorum.conninfo = '@{[ $self->conninfo ]}'" : '';
 
 	$self->_initdb($node, allows_streaming => 1, extra => [ '--data-checksums', @{ $self->{initdb} } ]);
 	$node->append_conf('postgresql.conf', qq{
@@ -137,7 +138,7 @@ max_wal_senders = 12
 max_replication_slots = 12
 autovacuum_naptime = 1d    # otherwise a slow run gets WAL and commits that a fast one never sees
 quorum.lease_duration = $self->{lease}
-quorum.conninfo = '@{[ $self->conninfo ]}'
+$conninfo
 $self->{conf}
 });
 	$self->_configure($node, 1);
