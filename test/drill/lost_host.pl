@@ -45,7 +45,6 @@ my $sessions_under_loss = 10;
 if (defined(my $why = QuorumNet::missing())) { die "cannot make network namespaces: $why\n" }
 QuorumNet::enter(@arguments);
 STDOUT->autoflush(1);
-$QuorumNodes::encrypt = 1;
 QuorumNodes::use_network(9);
 my ($workspace, $root, $examples) = QuorumNodes::open_workspace('lost-host', $option{root}, "$FindBin::RealBin/../../docs/examples/clients");
 local @SIG{qw(INT TERM HUP)} = (sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }) x 3;

@@ -134,7 +134,7 @@ sub own_files_change
 
 	mkdir "$dir/$_" for 'own', 'own/deep', 'log', '.hidden dir';
 	QuorumNodes::write_file("$dir/$_", '>>', "round $self->{number} of $self->{node}{name}\n")
-	  for 'own/notes', 'own/deep/file', 'log/old.log', '.hidden dir/a file', 'a file of its own', 'server.crt', 'server.key', 'root.crt';
+	  for 'own/notes', 'own/deep/file', 'log/old.log', '.hidden dir/a file', 'a file of its own', 'client.crt', 'server.key', 'root.crt';
 	QuorumNodes::write_file("$dir/$_", '>>', "# round $self->{number}\n")
 	  for qw(postgresql.conf postgresql.auto.conf pg_hba.conf pg_ident.conf servers.conf);
 	chmod 0600, "$dir/server.key";

@@ -70,7 +70,7 @@ $_->{run}->finish for @runs;
 my $said = join '', map { $_->{out} } @runs;
 # Ignore logins that were in progress on a killed server: libpq tries no other address after a closed connection.  For
 # the shared host name, its message shows port 5432.
-$said =~ s{^\d+ refused (\S+) .*port (\d+) failed: server closed the connection.*\n}{(grep { ($_->[0] == $2 || $2 == 5432) && abs($1 - $_->[1]) < 5000 } @killed) ? '' : $&}gme;
+$said =~ s{^\d+ refused (\S+) .*port (\d+) failed: (?:server closed the connection|SSL SYSCALL error|SSL connection has been closed).*\n}{(grep { ($_->[0] == $2 || $2 == 5432) && abs($1 - $_->[1]) < 5000 } @killed) ? '' : $&}gme;
 my %lines = map { my $what = $_; $what => [ $said =~ /^(\d+ $what .*)$/mg ] } qw(refused mixed failed did);
 my $done = sum0(map { (split ' ')[2] } @{ $lines{did} });
 my $rows = $cluster->ask($leader, 'SELECT count(*) FROM pooled', timeout => 60);
