@@ -62,6 +62,7 @@ my @series = (
 	[ patroni => 'Patroni, no long query, no recycled WAL' ],
 	[ patroni_switchover => 'Patroni, switchover' ]);
 my @ratios = (
+	[ qw(switchover kill), 'switchover / kill' ],
 	[ qw(kill plain), 'kill / plain promotion' ],
 	[ qw(switchover plain), 'switchover / plain promotion' ],
 	[ qw(kill_other no_backlog), "kill with $backlog_mb MB of backlog on the other standby / without" ],

@@ -110,6 +110,21 @@ for my $try (1 .. 5)
 }
 cmp_ok($rest, '<', 0.8, 'nobody is waited for when nobody works');
 
+# A standby that only follows the new leader keeps a query that blocks its replay (E9).
+$old = $cluster->leader;
+my ($target, $reporting) = $cluster->followers;
+my $report = $cluster->session($reporting);
+my $rows = $report->ask('BEGIN; SELECT count(*) FROM t');
+$cluster->ask($old, 'BEGIN; LOCK t; INSERT INTO t VALUES (3); COMMIT');
+$cluster->wait_until('replay waits for the query', sub { $cluster->on($reporting, 'SELECT count(*) FROM pg_locks WHERE NOT granted') });
+$target->append_conf('postgresql.conf', q{recovery_end_command = 'sleep 0.5'});
+$cluster->reload($target);
+$clock->slow;
+$cluster->ask($old, "SELECT quorum.switchover('$target->{quorum_name}')", timeout => 30);
+$cluster->wait_for_leader(not => $old);
+is($report->ask('SELECT count(*) FROM t; COMMIT'), $rows // 'the first count', 'a query on the other standby survives a switchover');
+leads_next($old);
+
 # A transaction that never ends must be terminated, and none of its statements may succeed after the handover.
 $old = $cluster->leader;
 my ($operator, $endless) = map { $cluster->session($old) } 1 .. 2;

@@ -34,6 +34,12 @@
 #define STALLED_CLIENT_US	UINT64CONST(500000)	/* a live client would have read some data within
 												 * this time */
 
+/*
+ * A standby that only has to follow the new leader normally does so without replay
+ * (backlog_receiver.c), so its queries get this long before the first cancellation.
+ */
+#define FOLLOWER_GRACE_US	UINT64CONST(500000)
+
 typedef enum ReplayBlocker
 {
 	BLOCKER_NONE,
@@ -146,6 +152,7 @@ void
 pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next, bool leader_known)
 {
 	static uint64 blocked_since;
+	static uint64 canceled_at;
 	static uint64 stalled_since;
 	uint64		now = pgq_now_mono();
 	ReplayBlocker blocker;
@@ -183,9 +190,10 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next, 
 		return;
 	if (blocked_since == 0)
 		blocked_since = now;
-	if (now - blocked_since < CANCEL_DELAY_US)
+	if (now - blocked_since < (leads_next ? CANCEL_DELAY_US : FOLLOWER_GRACE_US) ||
+		now - canceled_at < CANCEL_DELAY_US)
 		return;
-	blocked_since = now;
+	canceled_at = now;
 	ereport(LOG,
 			(errmsg("quorum: canceling queries that block WAL replay"),
 			 errdetail("The leader has changed. This member must replay its WAL before it can "
