@@ -29,7 +29,6 @@
 #include "common/relpath.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
-#include "nodes/pg_list.h"
 #include "utils/memutils.h"
 
 #include "base/log_event_watch.h"
@@ -45,11 +44,8 @@
 static StringInfoData databases_before_rewind;
 static XLogRecPtr rewind_source_end_lsn = InvalidXLogRecPtr;
 
-static List *empty_copies = NIL;	/* OIDs of databases that replay copied from a missing source */
-
 static bool can_keep_existing_copy(XLogReaderState *record);
 static bool is_recovering_from_backup(void);
-static void set_empty_copy_flag(Oid database, bool is_empty);
 static bool was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn);
 static void record_database_paths(const char *directory);
 
@@ -112,7 +108,8 @@ pgq_redo_dbcopy_should_skip(XLogReaderState *record)
  * to copy again (false).  Raises FATAL if neither is safe.
  *
  * After a plain crash, the existing copy is complete if the original directory is gone, because
- * PostgreSQL removes the original only after copying it.
+ * PostgreSQL removes the original only after copying it.  Replay of earlier records can create that
+ * directory again with some of its files, so we look for its PG_VERSION.
  */
 static bool
 can_keep_existing_copy(XLogReaderState *record)
@@ -122,13 +119,11 @@ can_keep_existing_copy(XLogReaderState *record)
 	char	   *path = GetDatabasePath(copy->db_id, copy->tablespace_id);
 	char	   *source = GetDatabasePath(copy->src_db_id, copy->src_tablespace_id);
 	bool		target_exists = access(path, F_OK) == 0;
-	bool		source_gone = access(source, F_OK) != 0 ||
-		list_member_oid(empty_copies, copy->src_db_id);
+	bool		source_gone = access(psprintf("%s/PG_VERSION", source), F_OK) != 0;
 	bool		placed;
 	bool		rewound;
 	PgqJournal	journal;
 
-	set_empty_copy_flag(copy->db_id, source_gone && !target_exists);
 	placed = pgq_journal_read(&journal) && journal.phase == PGQ_REJOIN_PLACED;
 	rewound = placed && !journal.cloned;
 	if (!target_exists || (!source_gone && !rewound))
@@ -157,18 +152,6 @@ is_recovering_from_backup(void)
 
 	(void) pgq_controlfile_read(DataDir, &control);
 	return !XLogRecPtrIsInvalid(control.backupStartPoint);
-}
-
-/* Add the database to empty_copies, or remove it from that list. */
-static void
-set_empty_copy_flag(Oid database, bool is_empty)
-{
-	MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
-
-	empty_copies = list_delete_oid(empty_copies, database);
-	if (is_empty)
-		empty_copies = lappend_oid(empty_copies, database);
-	MemoryContextSwitchTo(context);
 }
 
 /*
