@@ -111,7 +111,7 @@ ask_leader(PGconn *leader, const char *name, const AdminOptions *admin, int seco
 	for (;;)
 	{
 		PGresult   *result = query(leader, "SELECT quorum.switchover($1, $2::interval) AS leader",
-								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000,
+								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 10) * 1000,
 								   NULL, NULL);
 		const char *constraint = PQresultErrorField(result, PG_DIAG_CONSTRAINT_NAME);
 		bool		repairs = constraint != NULL &&
