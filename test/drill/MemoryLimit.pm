@@ -80,7 +80,7 @@ sub confine
 	QuorumNodes::write_file($procs, '>', $_) for $node->{patroni_pid} // (), $servers->postmaster_pid($node);
 	for my $pid ($servers->pids($node))
 	{
-		eval { QuorumNodes::write_file($procs, '>', $pid); 1 } or !kill(0, $pid) or die $@;
+		die $@ if !eval { QuorumNodes::write_file($procs, '>', $pid); 1 } && kill(0, $pid);
 	}
 	return;
 }
