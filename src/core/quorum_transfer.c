@@ -25,12 +25,7 @@
 /* Whoever comes back to a successor that serves is served before this server restarts. */
 #define QUORUM_LINGER_SERVED_US		100000
 
-/*
- * How long transactions may take to end before a hand-over, how often somebody looks whether they
- * have.  Long ones are cut: others wait for this, and for them it is a second more at most, with
- * what it takes to end those.
- */
-#define QUORUM_REST_US				900000
+/* How often the leader checks whether the transactions have ended. */
 #define QUORUM_REST_STEP_US			1000
 
 /* How often the leader asks the target for its replay position while it waits for replay. */
