@@ -291,6 +291,7 @@ sub record_pauses
 		$site->{leader} = find_primary($site->{servers}, $site->{leader});
 		my $opened_at = $site->{servers}->query($site->{leader},
 			"SELECT extract(epoch FROM min(at)) FROM quorum.history WHERE event = 'gate_open' AND at > to_timestamp($site->{cut_at})");
+		die "$site->{title} has failed over again\n" if $opened_at eq '';
 		push @{ $site->{cluster_pauses} }, $opened_at - $site->{cut_at};
 	}
 	for my $client (clients_in($site, @situations))
