@@ -28,7 +28,8 @@ ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 	int error;
 	FILE *file;
 
-	if (!&IsBackgroundWorker || !IsBackgroundWorker || result < 16 || !(file = fopen("scan_fault", "r")))
+	if (!&IsBackgroundWorker || !IsBackgroundWorker || result < 16 || *(unsigned short *) buffer >> 8 != 0xD1 ||
+		!(file = fopen("scan_fault", "r")))
 		return result;
 	memcpy(&address, (char *) buffer + 8, 8);
 	if (fscanf(file, "%llu %d", &from, &error) == 2 && address >= from)
