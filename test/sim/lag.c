@@ -22,6 +22,7 @@ typedef struct NodeState
 	QuorumLagTracker tracker;
 	QuorumView	view;			/* the view that the node published last */
 	int			replayed;		/* how many of the recorded commits this node has ever replayed */
+	QuorumWalPos highest;		/* its highest replay position on its latest timeline */
 	SimTime		checked_at;
 	SimTime		unsound_at;
 	SimTime		exact_at[SIM_NODES];	/* time of the last acceptable report on each member */
@@ -86,15 +87,21 @@ sim_lag_note_commit(const Sim *sim, const SimCommit *commit)
 	lag.commits[lag.count++].at = sim->now;
 }
 
-/* Record how far the node has replayed.  Call this before the node reports its position. */
+/*
+ * Record how far the node has replayed.  Call this before the node reports its position.  The node
+ * may replay a commit and crash before that commit is acknowledged and recorded.
+ */
 void
 sim_lag_note_replay(const SimNode *node)
 {
-	int		   *replayed = &lag.nodes[node->index].replayed;
+	NodeState  *state = &lag.nodes[node->index];
 
-	while (lag.enabled && *replayed < lag.count &&
-		   sim_log_holds(&node->log, node->core.facts.replay_lsn, &lag.commits[*replayed].commit))
-		(*replayed)++;
+	if (state->highest.tli < node->core.facts.position.tli || node->core.hard.recovering ||
+		state->highest.lsn < node->core.facts.replay_lsn)
+		state->highest = (QuorumWalPos) {node->core.facts.position.tli, node->core.facts.replay_lsn};
+	while (lag.enabled && state->replayed < lag.count &&
+		   sim_log_holds(&node->log, state->highest.lsn, &lag.commits[state->replayed].commit))
+		state->replayed++;
 }
 
 /* Set unsound_at for each node that has a fault or does not follow a stable, serving leader. */
