@@ -7,7 +7,8 @@ use QuorumPreload;
 use QuorumTest;
 use Time::HiRes qw(time);
 
-my $cluster = QuorumCluster->new('late', nodes => 3);
+# The lease must outlast a restart, because a leader with a higher max_connections makes both standbys restart.
+my $cluster = QuorumCluster->new('late', nodes => 3, lease => 3000);
 my $first = $cluster->leader;
 $first->safe_psql('postgres', 'CREATE TABLE t (id int)');
 
