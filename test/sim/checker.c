@@ -372,6 +372,10 @@ sim_check_commit(Sim *sim, SimNode *node, const SimCommit *commit, uint32_t rewo
 	{
 		const SimNode *other = &sim->nodes[i];
 
+		/* An asynchronous commit promises older WAL, which damage may have removed before it began. */
+		if (other->before_damage.tli == sim_log_end(&node->log).tli && commit->end <= other->before_damage.lsn)
+			rewound |= UINT32_C(1) << i;
+
 		/* Who held it and has been rewound since votes for nobody before it is whole (S8). */
 		if (sim_log_holds(&other->log, other->log.flush, commit) ||
 			(other->disk_recovering && (rewound >> i & 1) != 0))
