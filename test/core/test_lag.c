@@ -196,6 +196,21 @@ test_standby(void)
 }
 
 static void
+test_rejoined_member(void)
+{
+	QuorumMessage status;
+
+	follow();
+	status = test_from(&host, 3, QUORUM_MSG_STATUS, 1);
+	status.diverged = true;
+	(void) test_message(&host, &status);
+	test_claim(reports(3, UNKNOWN, UNKNOWN), "a standby knows no lag of a diverged member");
+	pass_time(SECOND);
+	hear(2, 1, 1000, 1000);
+	test_claim(reports(3, 0, 0), "... until the leader reports that it has WAL of this term");
+}
+
+static void
 test_heartbeat_age(void)
 {
 	QuorumMessage beat;
@@ -258,6 +273,7 @@ main(void)
 	test_earlier_timeline();
 	test_delayed_standby();
 	test_standby();
+	test_rejoined_member();
 	test_heartbeat_age();
 	test_new_term();
 	return test_done();
