@@ -159,7 +159,7 @@ sub DESTROY
 {
 	my ($self) = @_;
 	local ($., $@, $!, $^E, $?);
-	return if $self->{lost} || $self->{owner} != $$;
+	return if $self->{lost} || !$self->{socket} || $self->{owner} != $$;
 	local $SIG{PIPE} = 'IGNORE';
 	$self->{socket}->syswrite('X' . pack('N', 4));
 	1 while $self->message(time() + 1);
