@@ -18,6 +18,7 @@
 #include "postmaster/bgworker.h"
 #include "postmaster/bgworker_internals.h"
 #include "postmaster/interrupt.h"
+#include "storage/proc.h"
 #include "storage/spin.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -276,4 +277,20 @@ pgq_bgworker_connect_db_as_superuser(const char *database, Oid database_oid)
 			SetConfigOption(session_settings[i][0], session_settings[i][1], PGC_SUSET,
 							PGC_S_OVERRIDE);
 	}
+}
+
+/*
+ * Return true if an auxiliary process, such as the checkpointer, has this wait event.
+ */
+bool
+pgq_auxiliary_process_waits_for(uint32 event)
+{
+	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
+	{
+		const volatile PGPROC *proc = &ProcGlobal->allProcs[MaxBackends + i];
+
+		if (proc->pid != 0 && proc->wait_event_info == event)
+			return true;
+	}
+	return false;
 }

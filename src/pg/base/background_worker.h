@@ -44,4 +44,6 @@ extern void pgq_reload_config_if_pending(void);
 
 extern void pgq_bgworker_connect_db_as_superuser(const char *database, Oid database_oid);
 
+extern bool pgq_auxiliary_process_waits_for(uint32 event);
+
 #endif							/* PGQ_BACKGROUND_WORKER_H */

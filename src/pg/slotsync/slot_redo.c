@@ -31,6 +31,7 @@
 #include "utils/memutils.h"
 #include "utils/wait_event.h"
 
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "base/try_catch.h"
@@ -205,19 +206,6 @@ get_reserved_lsn(void)
 		local.data.restart_lsn : PG_UINT64_MAX;
 }
 
-static bool
-is_checkpointer_waiting_for(uint32 event)
-{
-	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
-	{
-		const PGPROC *proc = &ProcGlobal->allProcs[MaxBackends + i];
-
-		if (proc->pid != 0 && proc->wait_event_info == event)
-			return true;
-	}
-	return false;
-}
-
 /*
  * Update protected_from.  "is_new" means that PENDING_SLOT has just been created or moved back.
  *
@@ -236,10 +224,10 @@ update_protected_lsn(bool is_new)
 		redo_at_reservation = GetRedoRecPtr();
 		protected_from = PG_UINT64_MAX;
 	}
-	if (is_checkpointer_waiting_for(WAIT_EVENT_CHECKPOINTER_MAIN) ||
+	if (pgq_auxiliary_process_waits_for(WAIT_EVENT_CHECKPOINTER_MAIN) ||
 		GetRedoRecPtr() != redo_at_reservation)
 		protected_from = InvalidXLogRecPtr;
-	else if (is_checkpointer_waiting_for(WAIT_EVENT_CHECKPOINT_WRITE_DELAY))
+	else if (pgq_auxiliary_process_waits_for(WAIT_EVENT_CHECKPOINT_WRITE_DELAY))
 		protected_from = Min(protected_from, redo_at_reservation);
 }
 

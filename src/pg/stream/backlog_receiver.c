@@ -126,14 +126,7 @@ unreplayed_wal_end(TimeLineID tli)
 static bool
 recovery_waits_for_stream(void)
 {
-	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
-	{
-		const volatile PGPROC *proc = &ProcGlobal->allProcs[MaxBackends + i];
-
-		if (proc->pid != 0 && proc->wait_event_info == WAIT_EVENT_RECOVERY_WAL_STREAM)
-			return true;
-	}
-	return false;
+	return pgq_auxiliary_process_waits_for(WAIT_EVENT_RECOVERY_WAL_STREAM);
 }
 
 /*
