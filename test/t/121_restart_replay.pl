@@ -20,7 +20,7 @@ my $scan_fault = QuorumPreload::library('scan_fault', <<'C');
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-extern char IsBackgroundWorker __attribute__((weak));
+extern void *MyBgworkerEntry __attribute__((weak));
 ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 {
 	ssize_t result = ((ssize_t (*)(int, void *, size_t, off_t)) dlsym(RTLD_NEXT, "pread"))(fd, buffer, length, offset);
@@ -28,7 +28,7 @@ ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 	int error;
 	FILE *file;
 
-	if (!&IsBackgroundWorker || !IsBackgroundWorker || result < 16 || *(unsigned short *) buffer >> 8 != 0xD1 ||
+	if (!&MyBgworkerEntry || !MyBgworkerEntry || result < 16 || *(unsigned short *) buffer >> 8 != 0xD1 ||
 		!(file = fopen("scan_fault", "r")))
 		return result;
 	memcpy(&address, (char *) buffer + 8, 8);
