@@ -235,6 +235,8 @@ is_on_all_members($cluster, 'the former leader has every row');
 
 # ---- a torn page hides a record that the next leader lacks ----
 
+# Background WAL on a later page would make the member wait for replay.
+$cluster->postpone_background_wal($cluster->leader);
 write_since_restartpoint();
 $old = $leader;
 ($other) = grep { $_ != $slow } $cluster->followers;
