@@ -60,7 +60,7 @@ has_error(const PGresult *result, const char *sqlstate, const char *words)
  * the progress.  Returns false if interrupted, or with an error after "seconds" (0 = the default).
  *
  * The leader checks this too (rule T14), but not before release 1.6, and only when our pools are
- * paused already.  A replay that stands still is left to the leader, which can unblock it.  A
+ * paused already.  A replay that is stalled is left to the leader, which can unblock it.  A
  * restarted member cannot lead before the very end of its replay.
  */
 bool

@@ -7,7 +7,7 @@
  * works for members of any release.  Implements rule T14.
  *
  * A member that has caught up replays only as fast as the leader writes, so its speed is forgotten.
- * The time during which replay stands still is not counted either, because a leader change ends
+ * The time during which replay is stalled is not counted either, because a leader change ends
  * pauses and cancels conflicting queries.
  */
 #include "quorum_replay_backlog.h"
