@@ -114,6 +114,62 @@ is_known_to_be_whole(void)
 	test_claim(!tells_others(false), "once");
 }
 
+/* Return true if node 3 still counts as recovering after this report of the leader of term 2. */
+static bool
+third_recovers_after(QuorumGossip gossip)
+{
+	QuorumMessage beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 2);
+
+	host.now.mono += 10 * MS;
+	host.now.boot += 10 * MS;
+	beat.gossip_count = 1;
+	beat.gossip[0] = gossip;
+	beat.gossip[0].id = 3;
+	(void) test_message(&host, &beat);
+	return quorum_view_find(&host.view, 3)->recovering;
+}
+
+/* A member that finishes before its first heartbeat sends no second status to the followers. */
+static void
+follower_learns_of_the_end(void)
+{
+	QuorumMessage status;
+
+	boots_with(2000);
+	status = test_from(&host, 3, QUORUM_MSG_STATUS, 1);
+	status.recovering = true;
+	(void) test_message(&host, &status);
+	test_claim(third_recovers_after((QuorumGossip) {.position = {2, 3000},.heard_ago_us = 20 * MS}),
+			   "a report that is older than the member's own does not end its recovery");
+	test_claim(third_recovers_after((QuorumGossip) {.position = {1, 2000}}),
+			   "nor does that of a leader that the member has not followed");
+	test_claim(third_recovers_after((QuorumGossip) {.position = {2, 3000},.recovering = true}),
+			   "nor does WAL of this term alone");
+	test_claim(!third_recovers_after((QuorumGossip) {.position = {2, 3000}}),
+			   "a follower learns from its leader that another member has recovered");
+}
+
+/* Return true if a witness with this state of its disk reports it to all members. */
+static bool
+witness_announces(bool space_low)
+{
+	const QuorumMessage *status;
+
+	host.facts.space_low = space_low;
+	(void) test_facts(&host);
+	status = test_sent(&host, QUORUM_MSG_STATUS);
+	return status != NULL && status->space_low == space_low;
+}
+
+static void
+witness_recovers_from_full_disk(void)
+{
+	test_host_init(&host, 3);
+	host.node.hard.members.members[0].kind = QUORUM_WITNESS;
+	test_claim(witness_announces(true) && !witness_announces(true), "a witness announces a full disk once");
+	test_claim(witness_announces(false), "... and also that it has space again");
+}
+
 /* Diverged, and its leader lets it rewind itself.  The server has not begun. */
 static void
 is_let_go(void)
@@ -253,6 +309,8 @@ main(void)
 	backlog();
 	returns();
 	is_known_to_be_whole();
+	follower_learns_of_the_end();
+	witness_recovers_from_full_disk();
 	not_begun();
 	follows_another();
 	votes_by_its_old_end();
