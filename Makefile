@@ -33,9 +33,11 @@ PG_CFLAGS = -Werror=implicit-function-declaration
 SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS)
 EXTRA_CLEAN = $(OBJS:.o=.d) build tmp_check tmp_regress results regression.diffs regression.out log
 
+WERROR_CFLAGS = -Wall -Wextra -Wno-unused-parameter -Werror
+WERROR_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server)
 ifeq ($(WERROR),1)
-PG_CFLAGS += -Wall -Wextra -Wno-unused-parameter -Werror
-PG_CPPFLAGS += -isystem $(shell $(PG_CONFIG) --includedir-server)
+PG_CFLAGS += $(WERROR_CFLAGS)
+PG_CPPFLAGS += $(WERROR_CPPFLAGS)
 endif
 
 # No function is called per row, so JIT bitcode would only add a dependency on clang.

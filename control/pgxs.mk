@@ -26,7 +26,9 @@ ifneq ($(and $(DESTDIR),$(findstring $(CURDIR)/build/postgresql/,$(libdir))),)
 $(error DESTDIR needs a path of PostgreSQL without a blank or quote: install without it)
 endif
 
-# Rebuild every object when the installation or the flags change.
+# Rebuild every object when the installation or the flags change.  WERROR=1 does not change the code, so only turning
+# it on causes a rebuild, which finds the warnings.
+code_flags = $(filter-out $(WERROR_CFLAGS) $(WERROR_CPPFLAGS),$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS))
 $(OBJS): build/flags
 build/flags: FORCE
 	@[ '$(with_ssl)' = openssl ] || { echo "pg_quorum requires a PostgreSQL built with OpenSSL (--with-ssl=openssl), and that of $(PG_CONFIG) is not: set PG_CONFIG" >&2; exit 1; }
@@ -34,7 +36,8 @@ build/flags: FORCE
 		$(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -E - >/dev/null 2>&1 || \
 		{ echo "pg_quorum requires the headers of OpenSSL 1.1.1 or later, not LibreSSL: install libssl-dev or openssl-devel (sudo test/install-deps.sh)" >&2; exit 1; }
 	@mkdir -p build
-	@echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' | cmp -s - $@ || echo '$(PGXS) $(CC) $(CPPFLAGS) $(CFLAGS)' > $@
+	@echo '$(code_flags)' | cmp -s - $@ || echo '$(code_flags)' > $@
+	@$(if $(filter 1,$(WERROR)),[ -e build/werror ] || touch $@ build/werror,rm -f build/werror)
 else
 all install uninstall check installcheck:
 	@echo "$(PG_CONFIG) does not name a PostgreSQL with PGXS: install postgresql-server-dev-NN (sudo test/install-deps.sh) or set PG_CONFIG" >&2; exit 1
