@@ -23,7 +23,8 @@ sub wait_for_sql
 	return $cluster->wait_until($what, sub { ($cluster->ask($node, "SELECT $sql") // '') eq 't' });
 }
 
-# Return the library that servers need in LD_PRELOAD for hold_replay(), or undef if it cannot be built.
+# Return the library that servers need in LD_PRELOAD for hold_replay(), or undef if it cannot be built.  The file
+# "hold_replay" has an LSN, and optionally the PID of a startup process that is exempt.
 sub hold_library
 {
 	return QuorumPreload::library('hold', <<'C');
@@ -37,8 +38,9 @@ static int is_held(uint64_t page)
 {
 	FILE *file = fopen("hold_replay", "r");
 	unsigned long long from = UINT64_MAX;
+	int exempt_pid = 0;
 
-	if (file && fscanf(file, "%llu", &from) != 1)
+	if (file && (fscanf(file, "%llu %d", &from, &exempt_pid) < 1 || exempt_pid == getpid()))
 		from = UINT64_MAX;
 	if (file)
 		fclose(file);

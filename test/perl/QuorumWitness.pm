@@ -141,13 +141,13 @@ sub status
 	return ($text, $? >> 8);
 }
 
-# Resident memory in kB.
+# Resident memory in kB, without the shared pages of libraries, whose size depends on the system.
 sub resident
 {
 	my ($self) = @_;
 
 	open(my $fh, '<', "/proc/$self->{pid}/status") or return;
-	while (my $line = <$fh>) { return $1 if $line =~ /^VmRSS:\s+(\d+)/; }
+	while (my $line = <$fh>) { return $1 if $line =~ /^RssAnon:\s+(\d+)/; }
 	return;
 }
 

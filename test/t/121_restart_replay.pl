@@ -258,7 +258,9 @@ $slow->append_conf('postgresql.conf', 'quorum.auto_rewind = off');
 release_replay($slow);
 start_slow();
 log_until(qr/needs a rewind/);
-hold_at($begin + 50 * $page);
+
+# The running startup process rereads its last page.  Holding it would block the shutdown before the rewind.
+hold_at(join ' ', $begin + 50 * $page, ($cluster->process($slow, qr/startup/))[0]);
 $offset = $cluster->log_size($slow);
 $slow->append_conf('postgresql.conf', 'quorum.auto_rewind = on');
 $slow->reload;
