@@ -7,7 +7,15 @@ say() { echo "== $1"; }
 as_owner() { su - postgres -c "$1"; }
 # Accept exit code 1, because a cluster with a single member is always reported as degraded.
 status() { as_owner 'pg_quorum status -D /srv/pg' || [ $? = 1 ]; }
-lead() { until status | grep -q ': leader alpha'; do sleep 0.2; done; }
+lead()
+{
+	for _ in $(seq 300); do
+		! status | grep -q ': leader alpha' || return 0
+		sleep 0.2
+	done
+	echo 'alpha has not become the leader'
+	return 1
+}
 release=$(ls /built | sed -n 's/^postgresql-\([0-9]*\)-quorum_.*/\1/p')
 
 say 'a member runs'
