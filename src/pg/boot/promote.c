@@ -108,10 +108,6 @@ pgq_promote(QuorumTerm term, char *why)
 	pg_atomic_write_u64(&pgq_shared->elected_term, term);
 	if (!RecoveryInProgress())
 		return true;
-
-	/* Recovery can miss the request, and would then sleep for wal_retrieve_retry_interval. */
-	if (signalled_term == term)
-		WakeupRecovery();
 	if (signalled_term == term && pgq_now_mono() < signalled_at + SIGNAL_AGAIN_US)
 		return true;
 

@@ -182,8 +182,7 @@ pgq_drain_disconnect_clients_before_restart(void)
  * without the transactions that are older than a nonzero max_age_us.
  *
  * PostgreSQL 15 leaves the PID in the PGPROC of an exited backend, and an unrelated process may
- * have reused that PID.  We therefore signal only backends that are still in the proc array.  A
- * session has ended once it has disowned its latch; the rest of its exit takes milliseconds.
+ * have reused that PID.  We therefore signal only backends that are still in the proc array.
  */
 static void
 terminate_idle_sessions(uint64 max_age_us, int *exiting, int *active)
@@ -197,8 +196,7 @@ terminate_idle_sessions(uint64 max_age_us, int *exiting, int *active)
 		pid_t		pid = ((volatile PGPROC *) proc)->pid;
 
 		if (pid == 0 || pid == exempt_pid || !pgq_proc_is_client_backend(proc) ||
-			proc->procLatch.owner_pid != pid ||
-			(!OidIsValid(proc->databaseId) && !can_start_transaction(i)) ||
+			kill(pid, 0) != 0 || (!OidIsValid(proc->databaseId) && !can_start_transaction(i)) ||
 			is_disconnect_deferred(proc, i))
 			continue;
 		if (signaled_pids[i] != pid && can_terminate_session(proc, i) &&
