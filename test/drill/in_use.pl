@@ -13,7 +13,7 @@
 # output.
 #
 # usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]
-#	[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep]
+#	[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]
 use strict;
 use warnings;
 use FindBin ();
@@ -38,8 +38,12 @@ Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i',
 	'prepare', 'archive', 'patroni!', 'keep')
   and not grep { defined && $_ <= 0 } @option{qw(rounds scale memory load minutes)}
   or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]\n"
-  . "\t[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep]\n";
+  . "\t[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]\n";
 $option{load} //= $option{memory} ? 20 : 0.5;
+
+my @available = (qw(kill switchover), $option{memory} ? () : qw(no_backlog no_recycled plain plain_no_recycled));
+my @selected = @ARGV ? @ARGV : @available;
+for my $name (@selected) { die "there is no series \"$name\" among: @available\n" if !grep { $_ eq $name } @available }
 
 my $fraction = min(1, $option{scale} / $full_scale);
 my $recycled_segments = ceil(64 * $fraction);
@@ -252,7 +256,7 @@ sub run_quorum_and_plain
 	my $cluster = QuorumNodes->new(%options, extension => 1, count => 3, prefix => 'quorum');
 	my $workload = Workload->new($cluster, $writer, $option{load});
 	my $leader = $cluster->create;
-	my $plain = $memory ? undef : PlainPromotion->new(%options);
+	my $plain = (grep { /^plain/ } @selected) ? PlainPromotion->new(%options) : undef;
 	my $rejoins = Rejoins->new(name => 'pg_quorum', servers => $cluster, workload => $workload,
 		prepare => sub { checkpoint_all($cluster, @_) },
 		restart => sub { restart_member($cluster, @_) },
@@ -265,7 +269,7 @@ sub run_quorum_and_plain
 
 		return measure_plain($plain, $series) if $series =~ /^plain/;
 		$leader = measure_quorum($rejoins, $leader, $series);
-	}, qw(kill switchover), $memory ? () : qw(no_backlog no_recycled plain plain_no_recycled));
+	}, @selected);
 	my $lost = check_rows('pg_quorum', $workload);
 	$cluster->destroy if !$lost && !$option{keep};
 	return $lost;
@@ -301,11 +305,12 @@ sub run_patroni
 
 sub print_results
 {
-	print "\n| Gap in ms | Rounds | Median | Min | Max |\n|---|---|---|---|---|\n";
+	print "\n| Gap in ms | Rounds | Median | Min | Max | 95 % interval of the median |\n|---|---|---|---|---|---|\n";
 	for my $series (@series)
 	{
 		my $gaps = $gaps{ $series->[0] } // next;
-		printf "| %s | %d | %.0f | %.0f | %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps), min(@$gaps), max(@$gaps);
+		printf "| %s | %d | %.0f | %.0f | %.0f | %.0f to %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps), min(@$gaps), max(@$gaps),
+		  (with_interval(@$gaps))[ 1, 2 ];
 	}
 	print "\n| Seconds after a kill until | Rounds | Median | Min | Max |\n|---|---|---|---|---|\n";
 	for my $result (map { $_->results } @rejoins)
