@@ -139,7 +139,7 @@ step_mistyped_setting()
 	say 'every host refuses a mistyped library'
 	echo 'pg_quorum_settings: {shared_preload_libraries: pg_stat_statement}' | in_project 'cat >mistyped.yml'
 	! play -e @mistyped.yml || fail "the run succeeded"
-	[ "$(grep -c '^fatal.*could not access file.*pg_stat_statement' "$work/play")" = 3 ] || fail "not every host has named the library"
+	[ "$(grep -c '^fatal.*names ..pg_stat_statement.., which is not installed' "$work/play")" = 3 ] || fail "not every host has named the library"
 	for host in $servers; do on "$host" systemctl restart "$unit"; done
 	wait_until 60 'the cluster is healthy after a restart' is_healthy
 }
