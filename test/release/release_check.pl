@@ -2,8 +2,11 @@
 # release_check.pl
 #	  Runs the steps of the release gate, or of the search for new faults, and prints a table of their results.
 #
-# Each line of release-steps and search-steps has the form "NAME [manual] COMMAND".  The literal mark "[manual]" is
-# present if the command reads Markdown files.  A name must be unique across both lists.
+# Each line of release-steps and search-steps has the form "NAME @QUEUE [manual] COMMAND".  The literal mark "[manual]"
+# is present if the command reads Markdown files.  A name must be unique across both lists.
+#
+# "@QUEUE" is optional.  The steps of one queue run in order, and different queues run concurrently.  A step without a
+# queue runs alone, after all steps above it and before all steps below it.
 #
 # The result of each step is stored in build/release-check, with a fingerprint of the sources.  A later run on the same
 # sources repeats only the steps that have not passed.  Markdown files count as sources only for the marked steps.
@@ -28,7 +31,7 @@ use POSIX ();
 
 my %option = (steps => 'test/release/release-steps', results => 'build/release-check');
 my $search_steps = 'test/release/search-steps';
-my $child;    # the process group of the running step
+my %running;    # the attempts in progress, by process group
 
 sub usage_error
 {
@@ -53,9 +56,9 @@ sub read_steps
 
 	for my $line (grep { !/^\s*(?:#|$)/ } read_lines($path))
 	{
-		my ($name, $mark, $command) = $line =~ /^([\w-]+)\s+(\[manual\]\s+)?([^\s\[].*)/
+		my ($name, $queue, $mark, $command) = $line =~ /^([\w-]+)\s+(?:\@(\w+)\s+)?(\[manual\]\s+)?([^\s\[\@].*)/
 		  or usage_error("$path has an invalid line: $line");
-		push @steps, { name => $name, reads_manual => defined $mark, command => $command };
+		push @steps, { name => $name, queue => $queue, reads_manual => defined $mark, command => $command };
 	}
 	usage_error("$path lists no steps") if !@steps;
 	return @steps;
@@ -109,13 +112,13 @@ sub store_result
 	return;
 }
 
-# Runs the command in a process group of its own and returns its wait status.
-sub run_logged
+# Starts the command in a process group of its own and returns its pid.
+sub start_logged
 {
 	my ($command, $log) = @_;
+	my $pid = fork() // die "fork: $!\n";
 
-	$child = fork() // die "fork: $!\n";
-	if ($child == 0)
+	if ($pid == 0)
 	{
 		setpgrp(0, 0);
 		open(STDIN, '<', '/dev/null') or POSIX::_exit(127);
@@ -123,20 +126,27 @@ sub run_logged
 		open(STDERR, '>&', \*STDOUT) or POSIX::_exit(127);
 		exec('sh', '-c', $command) or POSIX::_exit(127);
 	}
-	waitpid($child, 0);
-	undef $child;
-	return $?;
+	return $pid;
 }
 
-sub run_step
+sub start_step
 {
 	my ($step, $sources) = @_;
-	my $started = time();
 	my $attempt = "$option{results}/$step->{name}." . (1 + max(0, map { /\.(\d+)\./ } logs_of($step)));
 
 	print "$step->{name}: $step->{command}\n";
 	unlink "$option{results}/$step->{name}.result";
-	my $status = run_logged($step->{command}, "$attempt.log");
+	my $pid = start_logged($step->{command}, "$attempt.log");
+	$running{$pid} = { step => $step, sources => $sources, attempt => $attempt, started => time() };
+	return;
+}
+
+# Waits until one of the running steps ends, stores its result and returns the step.
+sub finish_step
+{
+	my $pid = wait();
+	my $status = $?;
+	my ($step, $sources, $attempt, $started) = @{ delete $running{$pid} }{qw(step sources attempt started)};
 	my ($summary) = reverse grep { /\S/ && !/^make(?:\[\d+\])?: / } read_lines("$attempt.log");
 	$summary //= '';
 	if ($status != 0) { rename "$attempt.log", "$attempt.failed.log" or die "$attempt.log: $!\n" }
@@ -145,6 +155,34 @@ sub run_step
 	my $result = $status != 0 ? 'FAILED' : $summary =~ s/^skipped - // ? 'could not run' : 'passed';
 	store_result($step, fingerprint($step, $sources), $result, time() - $started, $summary);
 	print "$step->{name}: $result\n";
+	return $step;
+}
+
+sub must_not_overlap
+{
+	my ($one, $other) = @_;
+	return !defined $one->{queue} || !defined $other->{queue} || $one->{queue} eq $other->{queue};
+}
+
+# Starts each step as soon as the earlier steps that it must not overlap have ended.
+sub run_steps
+{
+	my (@unfinished) = @_;
+	my %started;
+
+	while (@unfinished)
+	{
+		my $sources = digest_sources();    # a file may have been edited since the last step began
+
+		for my $index (0 .. $#unfinished)
+		{
+			my $step = $unfinished[$index];
+			next if any { must_not_overlap($_, $step) } @unfinished[ 0 .. $index - 1 ];
+			start_step($step, $sources) if !$started{ $step->{name} }++;
+		}
+		my $finished = finish_step();
+		@unfinished = grep { $_->{name} ne $finished->{name} } @unfinished;
+	}
 	return;
 }
 
@@ -202,16 +240,17 @@ STDOUT->autoflush(1);
 File::Path::make_path($option{results});
 local @SIG{qw(INT TERM HUP)} = (
 	sub {
-		if ($child) { kill 'TERM', -$child; waitpid($child, 0) }
+		kill 'TERM', -$_ for keys %running;
+		waitpid($_, 0) for keys %running;
 		print "\ninterrupted; the same command resumes the run\n";
 		exit 130;
 	}) x 3;
 
-for my $step ($option{list} ? () : @selected)
+if (!$option{list})
 {
-	next if !$option{restart} && (stored_result($step, $sources))[0] eq 'passed';
-	run_step($step, $sources);
-	$sources = digest_sources();    # a file may have been edited while the step ran
+	run_steps(grep { $option{restart} || (stored_result($_, $sources))[0] ne 'passed' } @selected);
+	print "\nelapsed time: ", minutes_and_seconds(time() - $^T), "\n";
+	$sources = digest_sources();
 }
 print_table(\@steps, $sources);
 exit((any { (stored_result($_, $sources))[0] ne 'passed' } @selected) ? 1 : 0);

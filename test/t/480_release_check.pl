@@ -70,6 +70,21 @@ is((release_check())[0], 1, 'the run fails if the sources change meanwhile');
 append_to_file("$state/steps", "typo  [manaul] true\n");
 is((release_check())[0], 2, 'an invalid line is refused');
 
+# left-1 can end only after right-2 has begun, so the queues must overlap.
+append_to_file("$state/queues", <<"END");
+first             true
+left-1   \@left    timeout $PostgreSQL::Test::Utils::timeout_default sh -c 'until test -e $state/overlap; do sleep 0.1; done'
+left-2   \@left    [manual] true
+right-1  \@right   false
+right-2  \@right   touch $state/overlap
+last              true
+END
+($status, $output) = release_check("--steps=$state/queues");
+like($output, qr/^left-1 +passed/m, 'different queues run concurrently');
+like($output, qr/^left-1: passed\n.*^left-2: true$/ms, 'the steps of one queue run in order');
+like($output, qr/\Afirst: true\nfirst: passed\n.*^last: true\nlast: passed\n\nelapsed time: /ms, 'a step without a queue runs alone');
+is(join(' ', $status, $output =~ /^(\S+) +FAILED +\d/mg), '1 right-1', 'a failure is attributed to the step that failed');
+
 my ($short_help) = run_command([ 'make', '-s', '-C', $top, 'help' ]);
 like($short_help, qr/\A.*\n(?:  \S.*\n){12}\n.*make help-all/, 'make help lists twelve targets, and refers to the rest');
 my ($help) = run_command([ 'make', '-s', '-C', $top, 'help-all' ]);
