@@ -3,8 +3,9 @@
 #	Builds and tests pg_quorum on several PostgreSQL releases.  Each release is installed once, outside the repository,
 #	in a Debian root file system or from conda-forge.  The tests can reach only the loopback network.
 #
-# usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all] [ROOTS=directory] test/release/releases.sh
+# usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all|2/4] [ROOTS=directory] test/release/releases.sh
 #	15+18 installs both releases and tests a major upgrade.  SEED and ROUNDS are passed to test 345.
+#	ONLY=2/4 divides all tests into four parts, and runs the second.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 
@@ -12,7 +13,11 @@ releases=${RELEASES:-15 16 17 18 19}
 roots=${ROOTS:-/var/cache/pg_quorum-releases}
 # By default, run the tests that depend most on PostgreSQL's internals.
 only=${ONLY:-sql 010 030 051 080 081 100 160 161 220 240 260 261}
-[ "$only" != all ] || only="sql $(find test/t -name '[0-9]*.pl' | sed 's,.*/,,; s,_.*,,' | sort | tr '\n' ' ')"
+[ "$only" != all ] || only=1/1
+case $only in */*)
+	only=$({ echo sql; find test/t -name '[0-9]*.pl' | sed 's,.*/,,; s,_.*,,' | sort -u; } | split --number="r/$only") || exit 1
+	only=$(echo "$only" | tr '\n' ' ') ;;
+esac
 # No Debian release has PostgreSQL 16.  It comes from conda-forge, or is built from this repository.
 postgres=${POSTGRES:-https://git.postgresql.org/git/postgresql.git}
 # shellcheck disable=SC2016
