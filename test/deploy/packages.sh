@@ -165,7 +165,8 @@ for suite in $suites; do
 			sed -n 's/^figure: /   /p' "$log"
 		else
 			word='not ok' failed=$((failed + 1))
-			tail -30 "$log"
+			# Print the whole log, because the next run overwrites it.
+			cat "$log"
 		fi
 		echo "$word - $suite: $test ($(($(date +%s) - begin)) s)"
 	done

@@ -28,6 +28,9 @@ skipped=77
 
 fail() { echo "releases: $*" >&2; exit 1; }
 
+# Print all details of the failed tests, because the next run overwrites the log.
+show_failures() { grep -av '^ok' "$1"; }
+
 suite_of()
 {
 	case $1 in
@@ -197,7 +200,7 @@ test_conda()
 	copy_sources "$root" && rm -rf "$root/build-newer" &&
 		confined --net test/release/conda-pair.sh test "$root" "$older" "$newer" "$2" >"$log" 2>&1
 	status=$?
-	[ $status = 0 ] || grep -vE '^ok|^ *[|]' "$log" | tail -30
+	[ $status = 0 ] || show_failures "$log"
 	return $status
 }
 
@@ -234,7 +237,7 @@ test_pair()
 		in_root --net "$root" "$run_pair" "$older" "$newer" "${ONLY:-341 349}" >"$log" 2>&1 &&
 		confined --net sh test/deploy/packages/in_place.sh "$root.hosts" "$root" "$older" "$newer" >>"$log" 2>&1
 	status=$?
-	[ $status = 0 ] || grep -vE '^ok|^ *[|]' "$log" | tail -30
+	[ $status = 0 ] || show_failures "$log"
 	return $status
 }
 
@@ -274,7 +277,7 @@ test_release()
 	fi
 	copy_sources "$root" && in_root --net "$root" "$run_tests" "$only" "${JOBS:-1}" >"$log" 2>&1
 	status=$?
-	[ $status = 0 ] || grep -vE '^ok|^ *[|]' "$log" | tail -30
+	[ $status = 0 ] || show_failures "$log"
 	return $status
 }
 
