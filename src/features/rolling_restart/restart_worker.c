@@ -713,10 +713,12 @@ pgq_rolling_restart_main(Datum arg)
 	context = AllocSetContextCreate(TopMemoryContext, "rolling restart", ALLOCSET_DEFAULT_SIZES);
 	while (pgq_shmem_copy_view(&view) && view.role == QUORUM_ROLE_LEADER && view.gate_open)
 	{
+		uint64		generation = pgq_rolling_restart_status_generation();
+
 		MemoryContextSwitchTo(context);
 		if (!read_current_step(&step))
 		{
-			pgq_rolling_restart_publish_status(&(PgqRestartPlanStatus) {0});
+			pgq_rolling_restart_clear_status(generation);
 			break;
 		}
 		MemoryContextSwitchTo(context);

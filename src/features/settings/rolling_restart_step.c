@@ -29,8 +29,9 @@
 
 static struct
 {
-	LWLock	   *lock;			/* protects plan */
+	LWLock	   *lock;			/* protects the other fields */
 	PgqRestartPlanStatus plan;
+	uint64		generation;		/* incremented by publish_status() */
 }		   *shared = NULL;
 
 static void
@@ -56,11 +57,42 @@ pgq_rolling_restart_copy_status(PgqRestartPlanStatus *plan)
 /*
  * Publish the status of the rolling restart.  Takes an LWLock, so the postmaster must not call it.
  */
-void
-pgq_rolling_restart_publish_status(const PgqRestartPlanStatus *plan)
+static void
+publish_status(const PgqRestartPlanStatus *plan)
 {
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	shared->plan = *plan;
+	shared->generation++;
+	LWLockRelease(shared->lock);
+}
+
+/*
+ * Return a number that changes whenever a status is published.
+ */
+uint64
+pgq_rolling_restart_status_generation(void)
+{
+	uint64		generation;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	generation = shared->generation;
+	LWLockRelease(shared->lock);
+	return generation;
+}
+
+/*
+ * Record that no rolling restart is in progress, unless a status was published after "generation".
+ *
+ * The caller must get the generation before it takes the snapshot in which it finds no plan.  A
+ * plan is published after its commit, so one that the snapshot misses is never cleared.  Without
+ * its status, no worker would be started for that plan.
+ */
+void
+pgq_rolling_restart_clear_status(uint64 generation)
+{
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	if (shared->generation == generation)
+		memset(&shared->plan, 0, sizeof(shared->plan));
 	LWLockRelease(shared->lock);
 }
 
@@ -189,7 +221,7 @@ pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member
 		PgqRestartPlanStatus plan;
 
 		parse_restart_plan(all, &plan);
-		pgq_rolling_restart_publish_status(&plan);
+		publish_status(&plan);
 	}
 	if (item == NULL || sscanf(item->value, "%d %d", &step.timeout_s, &smaller) != 2)
 		return;

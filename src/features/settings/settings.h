@@ -183,7 +183,8 @@ extern const PgqBlock pgq_rolling_restart_block;
 extern void pgq_rolling_restart_load_initial_status(const List *all);
 
 extern void pgq_rolling_restart_copy_status(PgqRestartPlanStatus *plan);
-extern void pgq_rolling_restart_publish_status(const PgqRestartPlanStatus *plan);
+extern uint64 pgq_rolling_restart_status_generation(void);
+extern void pgq_rolling_restart_clear_status(uint64 generation);
 
 extern void pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member);
 
