@@ -125,7 +125,13 @@ start(3);
 wait_for_operator_hint(2);
 is((command_output('failover', 'n3', '--wait=1', '-D', directory(2)))[0], 1, 'a member that lacks a commit is not elected');
 is(count_events('candidate', 2), 0, 'the member that refused it does not run for election by itself');
-wait_for_operator_hint(3);    # its status omits the hint until it notices that the request has expired
+
+# After a restart, n3 can neither win nor grant a pre-vote.  The advice must come from n2.
+kill_node(3);
+start(3);
+wait_until('n3 reaches n2', sub { (ask(3, 'SELECT count(*) FROM quorum.members WHERE reachable') // '') eq '2' });
+wait_until('n3 has no problem of its own', sub { ask(3, 'SELECT reason FROM quorum.status') eq '' });
+wait_for_operator_hint(2);
 like(follow_advice('awaits-failover', problem_in((command_output('status', '-D', directory(3)))[1], qr/there is no leader/), solved => sub { ask(2, 'SELECT quorum.is_leader()') eq 't' }),
 	qr/^n2 is the leader$/m, 'without a name, the member with the most WAL is elected');
 

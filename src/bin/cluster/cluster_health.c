@@ -371,6 +371,28 @@ strip_fractional_seconds(const char *timestamp)
 }
 
 /*
+ * Return the reason that the reference member reports, or else that of a member that waits for an
+ * operator.  A member that was down during the pre-vote (rule E17) may not know of that wait.
+ */
+static const char *
+find_no_leader_reason(const Survey *survey)
+{
+	const char *reason = result_field(survey->reference->results[0], 0, "reason");
+
+	if (reason != NULL && reason[0] != '\0')
+		return reason;
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (member->endpoint != NULL &&
+			http_problem_kind_of_reason(member->reason) == HTTP_PROBLEM_AWAITS_FAILOVER)
+			return member->reason;
+	}
+	return reason;
+}
+
+/*
  * Evaluate the members of a survey and fill in its voter counts, problem list and exit code.  At
  * least one member must have responded.
  */
@@ -383,7 +405,8 @@ survey_evaluate_health(Survey *survey)
 	const char *voters = result_field(status, 0, "voters");
 	const char *quorum = result_field(status, 0, "quorum");
 	const char *automatic = result_field(status, 0, "automatic_failover");
-	HttpProblemKind own_problem = http_problem_kind_of_reason(result_field(status, 0, "reason"));
+	const char *reason = find_no_leader_reason(survey);
+	HttpProblemKind own_problem = http_problem_kind_of_reason(reason);
 
 	memset(&cluster, 0, sizeof(cluster));
 	survey->voters_reachable = survey->electable = 0;
@@ -406,7 +429,7 @@ survey_evaluate_health(Survey *survey)
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
 	cluster.serves = survey->leader != NULL;
 	if (survey->leader == NULL)
-		cluster.no_leader_reason = result_field(status, 0, "reason");
+		cluster.no_leader_reason = reason;
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
 	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
