@@ -119,8 +119,15 @@ cmp_ok(seconds_behind($primary, ''), '>=', 2, 'on a plain primary, the time grow
 cmp_ok(seconds_behind($standby, ''), '>=', 2, '... and on its standby');
 cmp_ok(seconds_behind($standby, q{'cascaded'}), '>=', 2, '... also for a standby that has all WAL of that one');
 kill 'CONT', $receiver;
-wait_for_no_lag();
-is(seconds_behind($primary, ''), '0.000000', 'the time is 0 when the standby has caught up');
+
+# With data checksums, even our queries write WAL.  Use a sample during which none was flushed.
+my %sample;
+$cluster->wait_until('no lag, and no new WAL', sub {
+	@sample{qw(before bytes seconds after)} = split /\|/, $primary->safe_psql('postgres',
+		'SELECT pg_current_wal_flush_lsn(), quorum.lag(), extract(epoch FROM quorum.lag_interval()), pg_current_wal_flush_lsn()');
+	return $sample{bytes} eq '0' && $sample{before} eq $sample{after};
+});
+is($sample{seconds}, '0.000000', 'the time is 0 when the standby has caught up');
 
 # PostgreSQL measures lag only from the start of streaming, but our value must include the standby's downtime.
 $standby->stop;
