@@ -46,7 +46,7 @@ local $ENV{LD_PRELOAD} = hold_library();
 
 my $cluster = QuorumCluster->new('restart_replay', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,
 	conf => "autovacuum = off\nwal_keep_size = 64MB\nwal_recycle = off\nbgwriter_lru_maxpages = 0\n"
-	  . "restart_after_crash = on\nrecovery_prefetch = off");
+	  . "restart_after_crash = on\nrecovery_prefetch = off\nquorum.keep_warm = off\nquorum.transfer_stats = off");
 my $leader = $cluster->leader;
 my ($slow, $other) = $cluster->followers;
 my $directory = $slow->data_dir;
@@ -178,7 +178,8 @@ like($cluster->{last_error}, qr/still replaying/, 'a switchover to it is refused
 
 # ---- a failover, with repeated crashes ----
 
-# A recycled segment can have an old record exactly where the timeline ends.
+# A recycled segment can have an old record exactly where the timeline ends.  It is recognized only after another
+# record that begins on the same page, which is why the long records of page lists and counters are disabled.
 my $old = $leader;
 my $flushed = commit_row($cluster, $leader);
 wait_for_sql($cluster, $leader, 'both standbys', "bool_and(flush_lsn >= '$flushed') FROM pg_stat_replication");
