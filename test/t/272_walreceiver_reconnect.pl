@@ -17,6 +17,11 @@ $cluster->wait_for_followers;
 my %before = map { $_ => ($cluster->process($_, qr/: walreceiver /))[0] } $cluster->followers;
 my %size = map { $_ => $cluster->log_size($_) } $cluster->nodes;
 my $last = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_lsn())');
+
+# A follower that lacks WAL fetches it from the next leader, and PostgreSQL then marks that segment as usual.
+# With data checksums even queries write WAL, so flush it with a commit that both followers must have.
+$leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
+$cluster->wait_for_replay($_) for $cluster->followers;
 my $old = $leader;
 $cluster->kill_postmaster($old);
 $leader = $cluster->wait_for_leader(not => $old, limit => 30);
