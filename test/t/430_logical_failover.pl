@@ -134,6 +134,7 @@ waitpid($reader, 0);
 
 # A slot created on a standby stays local to that server, even if it becomes the leader or the leader has a slot of the
 # same name.
+$cluster->wait_for_followers;    # the last leader may still be rewinding
 my ($standby) = $cluster->followers;
 my $leader = $cluster->leader;
 SKIP:
