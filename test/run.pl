@@ -19,6 +19,7 @@ use FindBin ();
 use lib "$FindBin::RealBin/perl";
 use List::Util ();
 use QuorumNodes;
+use QuorumProcesses ();
 use TAP::Parser;
 use TAP::Parser::Multiplexer;
 use Time::HiRes qw(time);
@@ -364,15 +365,6 @@ sub beside_begin
 	return;
 }
 
-# nice() ranks the processes of one session; the autogroup ranks the sessions, if the kernel has it.
-sub lower_priority
-{
-	POSIX::nice(19);
-	open(my $group, '>', '/proc/self/autogroup') or return;
-	print $group 19;
-	return close $group;
-}
-
 sub beside_end
 {
 	while (my $one = shift @beside)
@@ -629,8 +621,8 @@ elsif (!$built) { style() }
 else
 {
 	beside_begin(\&hosts);
-	beside_begin(sub { lower_priority(); computing() });
-	beside_begin(sub { lower_priority(); sanitized() });
+	beside_begin(sub { QuorumProcesses::lower_priority(); computing() });
+	beside_begin(sub { QuorumProcesses::lower_priority(); sanitized() });
 	with_servers();
 	beside_end();
 }

@@ -4,6 +4,7 @@ package QuorumProcesses;
 
 use strict;
 use warnings;
+use POSIX ();
 use Time::HiRes qw(time usleep);
 
 my @left;    # shared memory of the killed
@@ -167,6 +168,15 @@ sub postmaster_of
 	my $pid = <$in>;
 	chomp $pid if defined $pid;
 	return $pid;
+}
+
+# nice() ranks the processes of one session; the autogroup ranks the sessions, if the kernel has it.
+sub lower_priority
+{
+	POSIX::nice(19);
+	open(my $group, '>', '/proc/self/autogroup') or return;
+	print $group 19;
+	return close $group;
 }
 
 1;

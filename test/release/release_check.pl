@@ -6,7 +6,7 @@
 # is present if the command reads Markdown files.  A name must be unique across both lists.
 #
 # "@QUEUE" is optional.  The steps of one queue run in order, and different queues run concurrently.  A step without a
-# queue runs alone, after all steps above it and before all steps below it.
+# queue runs alone, after all steps above it and before all steps below it.  The queue "idle" has the lowest priority.
 #
 # The result of each step is stored in build/release-check, with a fingerprint of the sources.  A later run on the same
 # sources repeats only the steps that have not passed.  Markdown files count as sources only for the marked steps.
@@ -25,9 +25,11 @@ use warnings;
 use Digest::SHA ();
 use File::Path ();
 use FindBin ();
+use lib "$FindBin::RealBin/../perl";
 use Getopt::Long ();
 use List::Util qw(any max);
 use POSIX ();
+use QuorumProcesses ();
 
 my %option = (steps => 'test/release/release-steps', results => 'build/release-check');
 my $search_steps = 'test/release/search-steps';
@@ -112,19 +114,20 @@ sub store_result
 	return;
 }
 
-# Starts the command in a process group of its own and returns its pid.
+# Starts the step's command in a session of its own and returns its pid.
 sub start_logged
 {
-	my ($command, $log) = @_;
+	my ($step, $log) = @_;
 	my $pid = fork() // die "fork: $!\n";
 
 	if ($pid == 0)
 	{
-		setpgrp(0, 0);
+		POSIX::setsid();
+		QuorumProcesses::lower_priority() if ($step->{queue} // '') eq 'idle';
 		open(STDIN, '<', '/dev/null') or POSIX::_exit(127);
 		open(STDOUT, '>', $log) or POSIX::_exit(127);
 		open(STDERR, '>&', \*STDOUT) or POSIX::_exit(127);
-		exec('sh', '-c', $command) or POSIX::_exit(127);
+		exec('sh', '-c', $step->{command}) or POSIX::_exit(127);
 	}
 	return $pid;
 }
@@ -136,7 +139,7 @@ sub start_step
 
 	print "$step->{name}: $step->{command}\n";
 	unlink "$option{results}/$step->{name}.result";
-	my $pid = start_logged($step->{command}, "$attempt.log");
+	my $pid = start_logged($step, "$attempt.log");
 	$running{$pid} = { step => $step, sources => $sources, attempt => $attempt, started => time() };
 	return;
 }

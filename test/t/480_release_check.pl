@@ -77,12 +77,14 @@ left-1   \@left    timeout $PostgreSQL::Test::Utils::timeout_default sh -c 'unti
 left-2   \@left    [manual] true
 right-1  \@right   false
 right-2  \@right   touch $state/overlap
+niceness \@idle    nice
 last              true
 END
 ($status, $output) = release_check("--steps=$state/queues");
 like($output, qr/^left-1 +passed/m, 'different queues run concurrently');
 like($output, qr/^left-1: passed\n.*^left-2: true$/ms, 'the steps of one queue run in order');
 like($output, qr/\Afirst: true\nfirst: passed\n.*^last: true\nlast: passed\n\nelapsed time: /ms, 'a step without a queue runs alone');
+like($output, qr/^niceness +passed .* 19$/m, 'the queue "idle" has the lowest priority');
 is(join(' ', $status, $output =~ /^(\S+) +FAILED +\d/mg), '1 right-1', 'a failure is attributed to the step that failed');
 
 my ($short_help) = run_command([ 'make', '-s', '-C', $top, 'help' ]);
