@@ -44,6 +44,7 @@ sub content
 
 # wal: { node => directory }; a history of one name is the same everywhere.  Where a clone
 # has none, the node has put a placeholder, and one that is not needed any more becomes a comment: both say nothing.
+# The comment is not synced, so a power cut can leave an empty file instead.
 sub check_histories
 {
 	my ($wal, $find) = @_;
@@ -52,10 +53,12 @@ sub check_histories
 	$compared = 0;
 	for my $node (sort keys %$wal)
 	{
+		my ($oldest_tli) = map { (place($_))[0] } names($wal->{$node}, qr/^[0-9A-F]{24}$/);
+
 		for my $name (names($wal->{$node}, qr/^[0-9A-F]{8}\.history$/))
 		{
 			my $text = content("$wal->{$node}/$name");
-			next if $text =~ /^# pg_quorum: /;
+			next if $text =~ /^# pg_quorum: / || ($text eq '' && hex(substr $name, 0, 8) < $oldest_tli);
 			my $other = $first{$name} //= [ $node, $text ];
 			$compared++ if $other->[0] ne $node;
 			$find->('history files differ', "$name of $node is not that of $other->[0]") if $text ne $other->[1];

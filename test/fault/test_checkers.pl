@@ -341,6 +341,11 @@ put('n3', '00000003.history', "# pg_quorum: no leader in term 3\n");
 is(of_histories(), '1 compared', 'nothing wrong: the same histories, and a placeholder');
 put('n3', '00000003.history', "1\t0/507C040\tno recovery target specified\n");
 is(of_histories(), '2 compared; history files differ 00000003.history of n3 is not that of n1', 'history files differ: in a position');
+put('n3', '00000003.history', '');
+is(of_histories(), '2 compared; history files differ 00000003.history of n3 is not that of n1', 'history files differ: one that is still needed is empty');
+unlink glob("$wal{n3}/0000000[23]00000001*");
+put('n3', '00000004000000010000000C', '');
+is(of_histories(), '1 compared', 'nothing wrong: an empty history file that is older than all WAL');
 
 # ---- a power cut -----------------------------------------------------------------------------
 
