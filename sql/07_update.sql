@@ -70,6 +70,12 @@ CREATE EXTENSION pg_quorum VERSION '1.5';
 ALTER EXTENSION pg_quorum UPDATE;
 SELECT count(*) AS different
 FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
+DROP EXTENSION pg_quorum;
+
+CREATE EXTENSION pg_quorum VERSION '1.6';
+ALTER EXTENSION pg_quorum UPDATE;
+SELECT count(*) AS different
+FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
 
 -- A role that was granted everything of 1.0, and its own view, go on.
 DROP EXTENSION pg_quorum;
