@@ -61,7 +61,7 @@ restart_old_leader();
 
 # ---- three leaders during one backlog ----
 
-# The failover resumes the paused replay.  hold_replay() then blocks recovery while it reads from pg_wal, when
+# Replay is resumed after the failover.  hold_replay() then blocks recovery while it reads from pg_wal, when
 # it has seen at most one new timeline.
 hold_replay($cluster, $lagging, 2_500_000);
 $lagging->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
@@ -69,6 +69,7 @@ write_segments($leader, 3);
 my $held = commit_row($cluster, $leader);
 write_segments($leader, 2);
 my $end = commit_after_failover(q{pg_logical_emit_message(true, 'x', repeat('x', 1500000))});
+$lagging->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
 is_held($held, 'a member that lacks the end of the old timeline acknowledges the new one before replay');
 is(stream_start(), switch_point(), '... which it streams from the switch point');
 is($cluster->ask($lagging, "SELECT pg_last_wal_receive_lsn() >= '$end'"), 't', 'pg_last_wal_receive_lsn() advances');

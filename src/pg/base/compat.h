@@ -524,17 +524,8 @@ pgq_get_xlog_ctl(void)
 #define pgq_is_buffer_pin_wait(event)	(((event) & 0xFF000000U) == PG_WAIT_BUFFER_PIN)
 #endif
 
-/*
- * Cancel all queries on a standby, as a snapshot conflict with recovery would.  PostgreSQL 19 has a
- * separate enum for the conflict reason.  Version 19 also renamed CHECKPOINT_IMMEDIATE to
- * CHECKPOINT_FAST, and we use the new name.
- */
-#if PG_VERSION_NUM >= 190000
-#define pgq_cancel_standby_queries() \
-	SignalRecoveryConflictWithDatabase(InvalidOid, RECOVERY_CONFLICT_SNAPSHOT)
-#else
-#define pgq_cancel_standby_queries() \
-	CancelDBBackends(InvalidOid, PROCSIG_RECOVERY_CONFLICT_SNAPSHOT, true)
+/* PostgreSQL 19 renamed CHECKPOINT_IMMEDIATE to CHECKPOINT_FAST; we use the new name. */
+#if PG_VERSION_NUM < 190000
 #define CHECKPOINT_FAST		CHECKPOINT_IMMEDIATE
 #endif
 
