@@ -248,20 +248,6 @@ assign_hook_for(const Setting *setting)
 	return setting->string_var == &pgq_lease_setting ? assign_lease_duration : NULL;
 }
 
-/*
- * Enable hot_standby_feedback unless the user has set it.  PostgreSQL's slot synchronization needs
- * it while the leader runs release 1.3 (builtin_slotsync.c).  A delayed standby copies no slots.
- */
-static void
-set_slot_sync_defaults(void)
-{
-#ifdef PGQ_HAVE_SLOT_SYNC
-	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
-		return;
-	SetConfigOption("hot_standby_feedback", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-#endif
-}
-
 /* True if this process has, or has inherited, the overrides of a member. */
 static bool settings_overridden = false;
 
@@ -330,7 +316,6 @@ pgq_guc_override_replication_settings(QuorumNodeId node_id)
 	 */
 	if (strcmp(level, "fatal") == 0 || strcmp(level, "panic") == 0)
 		SetConfigOption("log_min_messages", "log", PGC_POSTMASTER, PGC_S_OVERRIDE);
-	set_slot_sync_defaults();
 
 	/*
 	 * Default to one syncfs() per file system instead of one fsync() per file.  Otherwise syncing

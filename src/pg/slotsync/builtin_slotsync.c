@@ -16,7 +16,8 @@
  * So the postmaster turns the setting off after the first such message.  When the worker is needed,
  * the quorum worker sets a flag in shared memory and sends SIGHUP, and the postmaster turns the
  * setting on.  We change only the default value; an explicit sync_replication_slots in the
- * configuration takes precedence.
+ * configuration takes precedence.  The same holds for hot_standby_feedback, which the worker
+ * requires: its default is on only while the worker is needed.
  */
 #include "postgres.h"
 
@@ -63,12 +64,6 @@ typedef struct BuiltinSlotSyncShared
 
 static BuiltinSlotSyncShared *shared;
 
-static void
-init_shared_state(void)
-{
-	pg_atomic_init_u32(&shared->state, sync_replication_slots ? SLOTSYNC_ON : SLOTSYNC_OFF);
-}
-
 /* Change the default of sync_replication_slots in the postmaster, and publish the new state. */
 static void
 set_sync_replication_slots(SlotSyncState new_state)
@@ -85,11 +80,14 @@ on_slotsync_config_error(const char *message)
 	set_sync_replication_slots(SLOTSYNC_OFF);
 }
 
-/* Turn synchronization on at a reload in the postmaster, if the quorum worker has requested it. */
+/* At a reload in the postmaster, turn synchronization on or off as the quorum worker requests. */
 static void
 on_config_reload(const char *message)
 {
-	if (pg_atomic_read_u32(&shared->state) == SLOTSYNC_REQUESTED)
+	pgq_builtin_slotsync_set_feedback_default();
+	if (pg_atomic_read_u32(&shared->needed) == 0)
+		set_sync_replication_slots(SLOTSYNC_OFF);
+	else if (pg_atomic_read_u32(&shared->state) == SLOTSYNC_REQUESTED)
 		set_sync_replication_slots(SLOTSYNC_ON);
 }
 
@@ -99,10 +97,10 @@ enable_setting_if_needed(bool needed)
 	static uint64 next = 0;
 	static uint64 retry_us = RETRY_INITIAL_US;
 
+	pgq_builtin_slotsync_set_feedback_default();
 	if (!needed || pg_atomic_read_u32(&shared->state) == SLOTSYNC_ON)
 		retry_us = RETRY_INITIAL_US;
-	else if (pgq_now_mono() >= next && hot_standby_feedback && pgq_keep_logical_slots &&
-			 pgq_find_setting("sync_replication_slots")->source <= PGC_S_DYNAMIC_DEFAULT)
+	else if (pgq_now_mono() >= next && hot_standby_feedback && pgq_keep_logical_slots)
 	{
 		next = pgq_now_mono() + retry_us;
 		retry_us = Min(2 * retry_us, RETRY_MAX_US);
@@ -162,11 +160,29 @@ void
 pgq_builtin_slotsync_init(void)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
-	static const PgqBlock block = {"pg_quorum slot sync", &shared, sizeof(*shared), 0, init_shared_state};
+	static const PgqBlock block = {"pg_quorum slot sync", &shared, sizeof(*shared), 0, NULL};
 
 	pgq_shmem_register_block(&block);
 	pgq_log_watch_register(PGQ_LOG_EVENT_SLOTSYNC_CONFIG, on_slotsync_config_error);
 	pgq_log_watch_register(PGQ_LOG_EVENT_RELOAD, on_config_reload);
+#endif
+}
+
+/*
+ * Make hot_standby_feedback default to on in this process exactly while the slot sync worker is
+ * needed.  Called in the postmaster, the quorum worker and the walreceiver.
+ */
+void
+pgq_builtin_slotsync_set_feedback_default(void)
+{
+#ifdef PGQ_HAVE_SLOT_SYNC
+	static bool is_on = false;
+
+	if (is_on == (pg_atomic_read_u32(&shared->needed) != 0 && pgq_keep_logical_slots))
+		return;
+	is_on = !is_on;
+	SetConfigOption("hot_standby_feedback", is_on ? "on" : "off", PGC_POSTMASTER,
+					PGC_S_DYNAMIC_DEFAULT);
 #endif
 }
 
@@ -194,7 +210,10 @@ pgq_builtin_slotsync_update(const QuorumView *view)
 	if (needed)
 		adopt_own_failover_slots();
 	if (pg_atomic_exchange_u32(&shared->needed, needed) != 0 && !needed)
+	{
 		pgq_builtin_slotsync_terminate_worker();
+		(void) kill(PostmasterPid, SIGHUP);
+	}
 	enable_setting_if_needed(needed);
 #endif
 }

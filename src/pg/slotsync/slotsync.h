@@ -96,12 +96,10 @@ extern void pgq_builtin_slotsync_init(void);
 
 extern void pgq_builtin_slotsync_update(const struct QuorumView *view);
 
+extern void pgq_builtin_slotsync_set_feedback_default(void);
+
 extern void pgq_builtin_slotsync_wait_until_needed(void);
 
 extern void pgq_builtin_slotsync_terminate_worker(void);
-
-/* ---- slotsync_feedback_filter.c ------------------------------------------------ */
-
-extern const char *pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length);
 
 #endif							/* PGQ_SLOTSYNC_H */

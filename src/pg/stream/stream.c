@@ -350,11 +350,10 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 		return;
 	if (!stream.active || nbytes < 1 || buffer[0] != 'r')
 	{
-		(real_functions->walrcv_send) (conn,
-									   pgq_slotsync_strip_feedback_xmin_if_unwanted(buffer, nbytes),
-									   nbytes);
+		(real_functions->walrcv_send) (conn, buffer, nbytes);
 		return;
 	}
+	pgq_builtin_slotsync_set_feedback_default();
 	if (nbytes < REPLY_POSITIONS_END || nbytes > REPLY_SIZE_MAX)
 		elog(FATAL, "unexpected size %d of a standby status update", nbytes);
 	flush = reply_position(buffer, REPLY_FLUSH_OFFSET);
