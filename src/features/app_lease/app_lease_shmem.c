@@ -133,6 +133,7 @@ find_entry_link(const PgqAppLeaseKey *key)
 {
 	int		   *link = hash_bucket(key);
 
+	Assert(LWLockHeldByMe(shared->lock));
 	while (*link != INVALID_INDEX && (shared->entries[*link].key.token != key->token ||
 									  !is_same_name(&shared->entries[*link].key, key)))
 		link = &shared->entries[*link].next;
@@ -148,6 +149,7 @@ remove_entry(int *link)
 {
 	int			index = *link;
 
+	Assert(LWLockHeldByMeInMode(shared->lock, LW_EXCLUSIVE));
 	*link = shared->entries[index].next;
 	shared->entries[index].next = shared->free;
 	shared->free = index;
@@ -206,6 +208,7 @@ find_or_add_entry(const PgqAppLeaseKey *key, int limit)
 	int		   *link = find_entry_link(key);
 	int			index = *link;
 
+	Assert(LWLockHeldByMeInMode(shared->lock, LW_EXCLUSIVE));
 	if (index != INVALID_INDEX)
 		return index;
 	if (shared->used >= limit)
@@ -377,6 +380,7 @@ find_first_waiter(const PgqAppLeaseKey *key)
 	uint64		now = pgq_now_mono();
 	int			first = INVALID_INDEX;
 
+	Assert(LWLockHeldByMe(shared->lock));
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		const Waiter *waiter = &shared->waiters[i];

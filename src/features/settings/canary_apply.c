@@ -86,6 +86,7 @@ pgq_canary_revert_tested_config(void)
 	const char *old_secrets = NULL;
 	ListCell   *cell;
 
+	Assert(!IsUnderPostmaster || LWLockHeldByMeInMode(AutoFileLock, LW_EXCLUSIVE));
 	if (text == NULL)
 		return;
 	foreach(cell, before)

@@ -21,6 +21,7 @@
 
 #include "miscadmin.h"
 #include "storage/fd.h"
+#include "storage/lwlock.h"
 
 #include "base/compat.h"
 #include "base/files.h"
@@ -361,6 +362,7 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	const char *text;
 	bool		changed;
 
+	Assert(!IsUnderPostmaster || LWLockHeldByMeInMode(AutoFileLock, LW_EXCLUSIVE));
 	if (contents == NULL)
 		return false;
 

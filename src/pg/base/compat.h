@@ -387,6 +387,7 @@ pgq_slot_set_persistency(ReplicationSlotPersistency persistency)
 static inline void
 pgq_slot_invalidate(ReplicationSlot *slot)
 {
+	Assert(LWLockHeldByMe(ReplicationSlotControlLock));
 #if PG_VERSION_NUM >= 160000
 	slot->data.invalidated = RS_INVAL_WAL_REMOVED;
 #else

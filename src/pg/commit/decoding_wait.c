@@ -122,6 +122,7 @@ decode_after_quorum_flush(LogicalDecodingContext *ctx, XLogRecordBuffer *buf)
 void
 pgq_decoding_wait_install(void)
 {
+	Assert(!IsUnderPostmaster);
 	for (int i = 0; i <= RM_MAX_ID; i++)
 	{
 		if (RmgrTable[i].rm_name == NULL || RmgrTable[i].rm_decode == decode_after_quorum_flush)

@@ -61,6 +61,7 @@ acquire_evicting_sessions(const LOCKTAG *tag)
 {
 	uint64		give_up_at = 0;
 
+	Assert(InRecovery);
 	while (pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) == LOCKACQUIRE_NOT_AVAIL)
 	{
 		uint64		now = pgq_now_mono();
@@ -191,6 +192,7 @@ pgq_redo_locks_acquire_relation(const xl_standby_lock *lock)
 	LOCKTAG		spare;
 	bool		has_spare;
 
+	Assert(InRecovery);
 	/* StandbyAcquireAccessExclusiveLock() ignores these, so they must cause no conflict. */
 	if (!TransactionIdIsValid(lock->xid) || has_ended(lock->xid))
 		return;
@@ -289,6 +291,7 @@ pgq_redo_locks_make_room_at_promotion(void)
 	uint64		give_up_at = pgq_now_mono() + TERMINATE_TIMEOUT_US;
 	int			needed = pgq_redo_prepared_max_locks();
 
+	Assert(AmStartupProcess());
 	if (needed == 0 || !InHotStandby)
 		return;
 	while (pgq_now_mono() < give_up_at)

@@ -132,6 +132,7 @@ leader_does_not_log_slots(const QuorumView *view)
 static void
 adopt_own_failover_slots(void)
 {
+	Assert(MyProcPid == pgq_shared->worker_pid);
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
 	{

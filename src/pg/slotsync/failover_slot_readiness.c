@@ -46,6 +46,7 @@ pgq_slot_is_eligible_for_copy(const ReplicationSlot *slot)
 bool
 pgq_slot_is_copied_to_standbys(const ReplicationSlot *slot)
 {
+	Assert(LWLockHeldByMe(ReplicationSlotControlLock));
 	if (!slot->in_use || !SlotIsLogical(slot) || slot->data.persistency != RS_PERSISTENT ||
 		pgq_slot_is_invalidated(slot))
 		return false;

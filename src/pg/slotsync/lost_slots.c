@@ -135,6 +135,7 @@ publish_list(const List *present, const List *lost)
 	NameData	first_lost;
 	ListCell   *cell;
 
+	Assert(LWLockHeldByMeInMode(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE));
 	initStringInfo(&text);
 	foreach(cell, present)
 		appendStringInfo(&text, "%c%s\n", MARK_PRESENT, (char *) lfirst(cell));

@@ -230,6 +230,7 @@ set_catalog_horizon(const SlotList *list, TransactionId also)
 {
 	TransactionId oldest = also;
 
+	Assert(strcmp(NameStr(MyReplicationSlot->data.name), HORIZON_SLOT) == 0);
 	for (int i = 0; i < list->count; i++)
 	{
 		if (!TransactionIdIsValid(oldest) ||

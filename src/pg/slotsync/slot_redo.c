@@ -25,6 +25,7 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "access/xlogutils.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -106,6 +107,7 @@ store_copy(const LoggedSlot *state)
 {
 	ReplicationSlot *slot;
 
+	Assert(InRecovery && MyReplicationSlot == NULL);
 	/* A restartpoint must not miss both a new copy and the former position of PENDING_SLOT. */
 	LWLockAcquire(ReplicationSlotControlLock, LW_EXCLUSIVE);
 	slot = SearchNamedReplicationSlot(NameStr(state->name), false);
@@ -139,6 +141,7 @@ invalidate_slot(const char *name)
 	ReplicationSlot *slot;
 	pid_t		owner = 0;
 
+	Assert(InRecovery);
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	slot = SearchNamedReplicationSlot(name, false);
 	if (slot != NULL && SlotIsLogical(slot))

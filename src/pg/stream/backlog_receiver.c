@@ -156,6 +156,7 @@ pgq_backlog_hand_over(TimeLineID tli)
 {
 	XLogRecPtr	flushed = unreplayed_wal_end(tli);
 
+	Assert(AmWalReceiverProcess());
 	if (flushed == InvalidXLogRecPtr || recovery_waits_for_stream())
 		return;
 

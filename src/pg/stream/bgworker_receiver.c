@@ -108,6 +108,7 @@ open_segment(TimeLineID tli, XLogRecPtr lsn)
 	char		path[MAXPGPATH];
 	struct stat status;
 
+	Assert(LWLockHeldByMe(ControlFileLock));
 	XLogFilePath(path, tli, lsn / wal_segment_size, wal_segment_size);
 	if (XLogSegmentOffset(lsn, wal_segment_size) == 0 &&
 		(stat(path, &status) != 0 || status.st_size != wal_segment_size))
@@ -361,6 +362,7 @@ pgq_receiver_store_history_files(PgqReceiver *receiver, TimeLineID first, TimeLi
 void
 pgq_receiver_publish_flush(TimeLineID tli, XLogRecPtr flushed)
 {
+	Assert(MyBackendType == B_BG_WORKER);
 	SpinLockAcquire(&WalRcv->mutex);
 	if (WalRcv->walRcvState == WALRCV_STOPPED)
 	{
@@ -387,6 +389,7 @@ publish_leader_wal_end(const char *fields)
 	XLogRecPtr	end = read_int64(fields);
 	TimestampTz sent_at = (TimestampTz) read_int64(fields + sizeof(uint64));
 
+	Assert(MyBackendType == B_BG_WORKER);
 	SpinLockAcquire(&WalRcv->mutex);
 	if (WalRcv->latestWalEnd < end)
 		WalRcv->latestWalEndTime = sent_at;

@@ -505,6 +505,7 @@ stream_skip_local_wal(XLogRecPtr start)
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(&tli);
 	bool		resumes = stream.resume_tli == stream.tli && tli == stream.tli;
 
+	Assert(AmWalReceiverProcess());
 	stream.resume_tli = 0;
 	if (replayed <= start || replayed - start >= (uint64) wal_segment_size ||
 		!(resumes || pgq_walcopy_begin_timeline(&stream.history, tli, stream.tli, replayed)))

@@ -29,6 +29,7 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "miscadmin.h"
 #include "replication/walreceiver.h"
 #include "storage/ipc.h"
 
@@ -145,6 +146,7 @@ note_new(TimeLineID tli, XLogRecPtr lsn)
 static void
 send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 {
+	Assert(AmWalReceiverProcess());
 	if (pg_atomic_read_u32(&pgq_shared->record_aborted_tli) == tli ||
 		!pgq_contrecord_create_abort_page(tli, start))
 		return;

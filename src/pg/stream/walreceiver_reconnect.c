@@ -308,6 +308,7 @@ set_current_connection(WalReceiverConn *conn)
 	char	   *host = NULL;
 	int			port = 0;
 
+	Assert(AmWalReceiverProcess());
 	current_conn = conn;
 	if (first_conn == NULL)
 	{

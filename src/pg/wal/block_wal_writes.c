@@ -25,6 +25,7 @@
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "miscadmin.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
 
@@ -71,6 +72,7 @@ zero_rest_of_page(XLogRecPtr end)
 	XLogSegNo	segno;
 	int			fd;
 
+	Assert(LWLockHeldByMeInMode(WALWriteLock, LW_EXCLUSIVE));
 	if (rest == 0)
 		return;
 	XLByteToSeg(end, segno, wal_segment_size);
@@ -98,6 +100,7 @@ zero_rest_of_page(XLogRecPtr end)
 bool
 pgq_wal_try_flush_and_block_writes(void)
 {
+	Assert(MyProcPid == pgq_shared->worker_pid);
 	if (writes_blocked)
 		return true;
 	if (!stop_early_sends())
@@ -129,6 +132,7 @@ pgq_wal_try_flush_and_block_writes(void)
 void
 pgq_wal_unblock_writes(void)
 {
+	Assert(writes_blocked == LWLockHeldByMe(WALWriteLock));
 	if (pg_atomic_read_u32(&pgq_shared->early_send.blocked) != 0)	/* possibly set by a previous
 																	 * quorum worker */
 		pg_atomic_write_u32(&pgq_shared->early_send.blocked, 0);
