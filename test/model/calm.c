@@ -5,26 +5,48 @@
  * A connected majority must have a serving leader within a few leases, regardless of earlier
  * faults.  Starting from a sample of the explored states, the check runs the model without message
  * loss and with round-robin scheduling.  It does so with all voters, and with one of three voters
- * permanently down.
+ * permanently down.  These runs reach states beyond the scope, in which the invariants must hold too.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "model.h"
 
 #define ROUNDS		60			/* each round lasts a quarter of a lease */
 #define STREAMS		12			/* maximum number of records streamed to a follower per round */
+#define EXIT_BROKEN	3			/* as in main() */
+
+/* The explored state from which the current run started. */
+static const World *origin;
+
+/* Print the transition that has violated an invariant, and exit. */
+static void
+fail(const World *before, Choice choice, const Outcome *outcome)
+{
+	printf("The liveness check started from:\n");
+	print_world(origin, stdout);
+	printf("Its last step was:\n");
+	print_world(before, stdout);
+	print_choice(before, choice, stdout);
+	print_world(&outcome->world, stdout);
+	printf("\nBROKEN %s: %s\n", outcome->broken, outcome->why);
+	exit(EXIT_BROKEN);
+}
 
 /*
- * Apply one transition.  Returns false if it exceeds the bounds of the model or violates an
- * invariant; the liveness check is then inconclusive.
+ * Apply one transition.  Returns false if it exceeds the bounds of the model; the liveness check is
+ * then inconclusive.  Exits if it violates an invariant.
  */
 static bool
 apply(World *world, ChoiceKind kind, int node, int other)
 {
 	static Outcome outcome;
+	Choice		choice = {(uint8_t) kind, (uint8_t) node, (uint8_t) other, 0, 0, 0};
 
-	world_apply(world, (Choice) {(uint8_t) kind, (uint8_t) node, (uint8_t) other, 0, 0, 0}, &outcome);
-	if (outcome.beyond || outcome.broken != NULL)
+	world_apply(world, choice, &outcome);
+	if (outcome.broken != NULL)
+		fail(world, choice, &outcome);
+	if (outcome.beyond)
 		return false;
 	*world = outcome.world;
 	return true;
@@ -143,6 +165,7 @@ calm_serves(const World *from, int lost)
 	World		world = *from;
 	int			result = 0;
 
+	origin = from;
 	scope.terms = TERMS - 3;
 	scope.step = 250;
 	scope.lazy = 0;

@@ -278,7 +278,9 @@ sub command_of
 	return ($self->program('pairs'), '--only', number_of($kill, 'only'), $word) if $kind eq 'pairs';
 	return ($self->program('cutover'), '--jobs', $self->{changed} || defined $break ? 1 : 2, '--seeds', number_of($kill, 'seeds', 200), '--base', number_of($kill, 'base', 1), @break)
 	  if $kind eq 'cutover';
-	return ($self->program('model'), map({ ('--set', $_) } grep { !/^break=/ } @{ $kill->{words} }), @break,
+
+	# The liveness check could meet another invariant first than the one that the list names.
+	return ($self->program('model'), '--set', 'calm=0', map({ ('--set', $_) } grep { !/^break=/ } @{ $kill->{words} }), @break,
 		'--set', 'seconds=' . ($self->{changed} || $break ? 600 : 5)) if $kind eq 'model';
 	if ($kind eq 'fuzz')    # its seeds, and the inputs that it must refuse
 	{
