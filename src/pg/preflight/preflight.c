@@ -20,6 +20,7 @@
 
 #include <sys/stat.h>
 
+#include "catalog/pg_authid_d.h"
 #include "common/file_perm.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
@@ -236,13 +237,16 @@ is_overridden_by_later_line(const ConfigVariable *setting)
  * Test a value without applying it, and report a rejection at elevel.  With PGC_S_TEST, a table
  * access method need not exist in the current database.  A starting server accepts any text search
  * configuration, whereas its check hook may raise an error here.
+ *
+ * We name the role, because set_config_option() would ask for the current user, which the startup
+ * process does not have.
  */
 bool
 pgq_preflight_try_value(const char *name, const char *value, GucSource source, int elevel)
 {
 	return pg_strcasecmp(name, "default_text_search_config") == 0 ||
-		set_config_option(name, value, PGC_POSTMASTER, source, GUC_ACTION_SET, false, elevel,
-						  false) != 0;
+		set_config_option_ext(name, value, PGC_POSTMASTER, source, BOOTSTRAP_SUPERUSERID,
+							  GUC_ACTION_SET, false, elevel, false) != 0;
 }
 
 /*
