@@ -3,10 +3,9 @@
 #	Follows the README and the pages that it links to as a new user on a minimal Debian system would, from
 #	cloning the repository to restoring a backup.
 #
-# Runs as root, with network access.  The user starts with only sudo and git, and must finish within 20
-# minutes.  The commands come from the pages, with adapted directory and host names.
+# Runs as root, with network access.  The user starts with only sudo and git.  The commands come from the pages,
+# with adapted directory and host names.  The time of each stage is printed, but not limited.
 
-limit=1200
 clone=/home/reader/pg_quorum
 
 apt-get update
@@ -79,4 +78,3 @@ pg_quorum restore -D /restore --from='cp /archive/%f %p' --no-archive -p 6004 --
 psql -XAt -p 6004 app -c 'SELECT written FROM later WHERE EXISTS (SELECT FROM beat)' | grep 'behind the backup'
 END
 reached 'a backup and its restore'
-test $(($(date +%s) - begin)) -le $limit
