@@ -56,7 +56,7 @@ help:
 	@echo 'Common targets (PG_CONFIG=/path/to/pg_config selects the PostgreSQL installation)'
 	@$(print_targets) | grep $(foreach target,$(COMMON_TARGETS),-e '^  $(target) ')
 	@echo
-	@echo 'drill, test and release-check need root.  "make help-all" lists all targets.'
+	@echo 'drill and test need root to install missing packages.  "make help-all" lists all targets.'
 
 help-all:
 	@$(print_targets)

@@ -42,7 +42,7 @@ case ${FAULT:-}:$(id -u) in
 		have_admin_tool ip || need iproute2 ;;
 esac
 
-# "make test" traces the system calls of the quorum worker.  That check is skipped without strace.
+# The full test suite traces the system calls of the quorum worker.  That check is skipped without strace.
 [ "${FAULT:-}:$(id -u)" != all:0 ] || have_tool strace || need strace
 
 # Their tests are skipped where they are missing.  The packages of two have a service, which this

@@ -7,13 +7,18 @@
 # them, and takes what they leave of the cores.  Started by `make test`.
 #
 # usage: run.pl [NAME …]     only these: "sql", or the number of a program in test/t
-#        run.pl --root DIR sql    builds and installs nothing: the servers are those of this copy of PostgreSQL (make check)
-#        EXTENDED=1          includes the programs of test/t/extended, the model checker and all simulator modes, as in CI
+#        run.pl              the full suite (make test EXTENDED=1)
+#        run.pl --root DIR [NAME …]    builds and installs nothing: the servers are those of this copy of PostgreSQL.
+#                            Without a name: the unit tests, the scenarios, the SQL tests and test/t/quick (make test).
+#        SKIP_QUICK=1        leaves the SQL tests and test/t/quick out of the full suite, after "make test" has run them
 #        LONG=1              also includes the programs of test/t/long, and more seeds
+#        MAY_SKIP="283 292"  fails if anything is skipped as a whole, except these programs
+#        TIME_LIMIT=600      seconds after which a program counts as hung; 0 for no limit
 #        RECORD=1            with LONG=1: notes how long each program took, for the order of the next runs: test/t/seconds
 use strict;
 use warnings;
 use feature 'state';
+use File::Path ();
 use File::Temp ();
 use FindBin ();
 use lib "$FindBin::RealBin/perl";
@@ -28,27 +33,34 @@ my $source = "$FindBin::RealBin/..";
 chdir $source or die "$source: $!\n";
 my $pg_config = $ENV{PG_CONFIG} || 'pg_config';
 my $make = $ENV{MAKE} || 'make';
-chomp(my $cores = `nproc`);                       # side by side: what only computes
-my $jobs = $ENV{JOBS} || $cores + 3;              # and programs on servers: they mostly wait
-my $jobs_most = $ENV{JOBS} || $cores + 8;         # ... as many while there is room
+my $root = @ARGV > 1 && $ARGV[0] eq '--root' ? (splice @ARGV, 0, 2)[1] : undef;
+my @only = @ARGV;
+my $quick = defined $root && !@only;
 my $long = $ENV{LONG};
-my $extended = $long || $ENV{EXTENDED};
+
+# Programs on servers mostly wait, so more of them run than there are cores, and still more while the cores idle.
+# Under a CPU quota, the idle cores of the host are not ours.
+my $cores = List::Util::min(QuorumProcesses::cores(), 8);
+my $jobs = $ENV{JOBS} || ($quick ? List::Util::min(2 * $cores, 8) : $cores + 3);
+my $jobs_most = $ENV{JOBS} || $quick || $cores < `nproc` ? $jobs : $cores + 8;
+
+# Variables such as ROUNDS or MINUTES can make a program run for hours.  Such runs name at most three programs.
+my $time_limit = $ENV{TIME_LIMIT} // ($quick ? 600 : @only && @only <= 3 ? 0 : 1800);
+die "TIME_LIMIT must be a number of seconds\n" if $time_limit !~ /^\d+$/;
 my ($sim_seeds, $cutover_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
 my $pairs_percent = $long ? 100 : 20;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_random = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
 my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A', '5 disk:B 0 down:A');    # each has caused a stall
-my $root = @ARGV > 1 && $ARGV[0] eq '--root' ? (splice @ARGV, 0, 2)[1] : undef;
-my @only = @ARGV;
-die "--root is for the SQL tests only\n" if defined $root && "@only" ne 'sql';
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
 
 my ($passed, $failed, $skipped) = (0, 0, 0);
 my @failures;
 my %skip_reasons;                                 # reason => number of tests
-my @lists_left_out = @only || $long ? () : $extended ? qw(long) : qw(extended long);
-my %left_out = map { listed_programs($_) } @lists_left_out;    # program => name of its list
+my %is_quick = listed_programs('quick');
+my %is_long = listed_programs('long');
+my $skip_quick = $ENV{SKIP_QUICK} && !$quick && !@only;
 my $workspace;
 my @clearing;                                     # processes that remove what is not needed any more
 my %took;                                         # seconds of each program on servers
@@ -60,7 +72,7 @@ $SIG{$_} = sub { print "\ninterrupted\n"; beside_interrupt(); QuorumNodes::close
 
 sub pg_config { my $value = `$pg_config --$_[0]`; chomp $value; return $value }
 
-sub listed_programs { my ($list) = @_; return map { $_ => $list } grep { !/^#/ } QuorumNodes::read_lines("test/t/$list") }
+sub listed_programs { my ($list) = @_; return map { $_ => 1 } grep { !/^#/ } QuorumNodes::read_lines("test/t/$list") }
 
 # ---- the kinds of suites -------------------------------------------------------------------
 
@@ -91,9 +103,32 @@ sub some
 # Was the suite of that name asked for?  Everything is when nothing was named.
 sub wanted { my ($name) = @_; return !@only || grep { $_ eq $name } @only }
 
+sub is_selected
+{
+	my ($program) = @_;
+
+	return wanted($program =~ /^(\d+)_/) if @only;
+	return $is_quick{$program} ? !$skip_quick : !$quick && ($long || !$is_long{$program});
+}
+
+# Does MAY_SKIP forbid skipping the whole of this program or suite?
+sub must_run
+{
+	my ($name) = @_;
+	return defined $ENV{MAY_SKIP} && !grep { $name =~ m{^test/t/\Q$_\E_} } split ' ', $ENV{MAY_SKIP};
+}
+
+sub skip_suite
+{
+	my ($name, $reason) = @_;
+
+	print must_run($name) ? "not ok - $name must not be skipped: $reason\n" : "skipped: $name: $reason\n";
+	return must_run($name) ? count($name, 0, 1) : count($name, 0, 0, 1);
+}
+
 sub selected_programs
 {
-	return grep { !$left_out{$_} && wanted(/^(\d+)_/) } map { m{([^/]+)\.pl$} } some('tests on real clusters', sort glob('test/t/*.pl'));
+	return grep { is_selected($_) } map { m{([^/]+)\.pl$} } some('tests on real clusters', sort glob('test/t/*.pl'));
 }
 
 # A command that is one test by itself.
@@ -166,6 +201,7 @@ sub tap
 	my ($programs, $jobs, $show_logs) = @_;
 	my @waiting = @$programs;
 	my $running = TAP::Parser::Multiplexer->new;
+	my $ended = 0;
 
 	while (@waiting || $running->parsers)
 	{
@@ -176,8 +212,9 @@ sub tap
 			$running->add(TAP::Parser->new({ exec => \@command, merge => 1 }), $suite);
 		}
 		my ($parser, $suite, $result) = $running->next;
+		my $progress = !$result && @$programs > 1 ? sprintf(' [%d/%d]', ++$ended, scalar @$programs) : '';
 		if ($result) { tap_line($suite, $result) }
-		elsif (!tap_end($suite, $parser)) { clear_away($suite->{name}) if $show_logs }
+		elsif (!tap_end($suite, $parser, $progress)) { clear_away($suite->{name}) if $show_logs }
 		elsif ($show_logs) { $show_logs->($suite->{name}) }
 	}
 	return;
@@ -189,6 +226,7 @@ sub tap_line
 	push @{ $suite->{said} }, $result->raw;
 	push @{ $suite->{shown} }, $1 if $result->is_comment && $result->comment =~ /^figure: (.*)/;
 	$suite->{cpu} = $1 if $result->is_comment && $result->comment =~ /^cpu: ([\d.]+)$/;
+	$suite->{hung} = $1 if $result->is_comment && $result->comment =~ /^hung: (.*)/;
 	return if !$result->is_test;
 	if ($result->has_skip) { $suite->{skip}++; push @{ $suite->{shown} }, 'skipped: ' . $result->explanation }
 	elsif ($result->is_ok) { $suite->{ok}++ }
@@ -199,7 +237,7 @@ sub tap_line
 # How many have failed?
 sub tap_end
 {
-	my ($suite, $parser) = @_;
+	my ($suite, $parser, $progress) = @_;
 	my ($name, $ok, $bad, $skip) = @$suite{qw(name ok bad skip)};
 	my @said = @{ $suite->{said} };
 	my $reason = $parser->skip_all;
@@ -209,15 +247,18 @@ sub tap_end
 	push @{ $suite->{shown} }, "skipped: $reason" if $reason;
 	push @why, 'exit status ' . $parser->exit if $parser->exit && !$bad;
 	push @why, 'said nothing' if !@said;
+	push @why, $suite->{hung} // ();
+	push @why, 'it must not be skipped: MAY_SKIP does not name it' if $reason && must_run($name);
 	push @why, failed_assertion($1) if $name =~ m{^test/t/(.*)\.pl$};
 	$bad ||= 1 if @why;
 	splice @said, 0, @said - 120 if @said > 120;
 	print map { "   $_\n" } @{ $suite->{shown} }, $bad ? (map({ "| $_" } @said), @why) : ();
-	printf "%s - %s: %d passed%s%s (%.0f s%s)\n", $bad ? 'not ok' : 'ok', $name, $ok, $bad ? ", $bad failed" : '',
-	  $skip || $reason ? ', ' . ($skip || 'all') . ' skipped' : '', time() - $suite->{begin}, $suite->{cpu} ? ", $suite->{cpu} s of a core" : '';
+	printf "%s - %s: %d passed%s%s (%.0f s%s)%s\n", $bad ? 'not ok' : 'ok', $name, $ok, $bad ? ", $bad failed" : '',
+	  $skip || $reason ? ', ' . ($skip || 'all') . ' skipped' : '', time() - $suite->{begin}, $suite->{cpu} ? ", $suite->{cpu} s of a core" : '',
+	  $progress;
 	$cpu += $suite->{cpu} // 0;
 	$skip_reasons{$_}++ for map { /^skipped: (.*)/ } @{ $suite->{shown} };
-	return count($name, $ok, $bad, $reason ? 1 : $skip);
+	return count($suite->{hung} ? "$name, which hung" : $name, $ok, $bad, $reason ? 1 : $skip);
 }
 
 # A server that one has ended starts again, maybe before its test misses it.  test/fuzz/servers.sh extends the pattern
@@ -275,9 +316,7 @@ sub style
 sub manual
 {
 	if (system('command -v mkdocs >/dev/null') == 0) { return command('the manual builds as a site', 'control/site.sh') }
-	print "skipped: mkdocs is not installed: make docs installs it\n";
-	$skipped++;
-	return;
+	return skip_suite('the manual', 'mkdocs is not installed: make docs installs it');
 }
 
 sub computing
@@ -288,7 +327,7 @@ sub computing
 
 	manual();
 	pairs_of_faults();
-	simulators_and_model() if $extended;
+	simulators_and_model();
 
 	heading('what judges a torture');
 	tap([ [ 'checkers, each with what it must find', 'perl', 'test/fault/test_checkers.pl' ] ], 1);
@@ -322,12 +361,7 @@ sub simulators_and_model
 sub hosts
 {
 	heading('hosts of their own, under faults');
-	if (defined(my $why = QuorumNet::missing()))
-	{
-		print "skipped: torture: $why\n";
-		$skipped++;
-		return;
-	}
+	if (defined(my $why = QuorumNet::missing())) { return skip_suite('torture', $why) }
 	my @bindir = ('--bindir', pg_config('bindir'), '--writer', 'build/drill/writer');
 	commands(1,
 		[ "torture @torture", $^X, 'test/fault/torture.pl', @bindir, '--client', 'build/fault/client',
@@ -406,6 +440,16 @@ sub beside_interrupt
 	return;
 }
 
+sub unit_tests_and_scenarios
+{
+	heading('unit tests and scenarios of the consensus core');
+	tap([
+		map({ [ $_, "build/core-tests/$_" ] } map { m{.*/(.*)\.c$} } some('unit tests', sort glob('test/core/test_*.c'))),
+		[ 'scenarios', 'build/sim/quorum_scenario', some('scenarios', sort glob('test/scenarios/*.txt')) ]
+	], $cores);
+	return;
+}
+
 # Unit tests and scenarios with the sanitizers, and every decoder fed with what it should refuse.
 sub sanitized
 {
@@ -428,7 +472,8 @@ sub sanitized
 # Libraries of other releases take longer to build than most tests do.  Returns the make targets that are needed.
 sub upgrade_targets
 {
-	my @lines = map { QuorumNodes::read_lines("test/t/$_.pl") } selected_programs();
+	my @programs = grep { $ENV{OLD} || !/^276_/ } selected_programs();    # 276 runs a release only with OLD
+	my @lines = map { QuorumNodes::read_lines("test/t/$_.pl") } @programs;
 	return List::Util::uniq(map { /QuorumUpgrade/ ? 'next' : m{build/(next|released|older)} } @lines);
 }
 
@@ -457,12 +502,15 @@ sub with_servers
 	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/t/seconds') or die "test/t/seconds: $!\n" }
 	$ENV{TMPDIR} ||= in_memory() ? '/dev/shm' : '/tmp';
 	($workspace, my $root_copy) = QuorumNodes::open_workspace('test', $root // (),
-		grep { -e } qw(sql expected test build/drill/writer build/next/pg_quorum.so build/released build/older control docs src Makefile));
+		grep { -e } qw(sql expected test build/drill/writer control docs src Makefile),
+		defined $root ? () : qw(build/next/pg_quorum.so build/released build/older));
+	my $server_bindir = defined $root ? "$root_copy$bindir" : $bindir;
 	chdir $workspace;
-	sql_tests($bindir, defined $root ? "$root_copy$bindir" : $bindir, @sql) if wanted('sql');
+	link_client_files($root_copy) if defined $root;
+	sql_tests($bindir, $server_bindir, @sql) if wanted('sql') && !$skip_quick;
 
 	heading('real clusters') if @programs;
-	$ENV{PATH} = "$bindir:$ENV{PATH}";
+	$ENV{PATH} = "$server_bindir:$ENV{PATH}";
 	$ENV{PERL5LIB} = "$pg_test/perl:$workspace/test/perl";
 	$ENV{PG_REGRESS} = "$pg_test/regress/pg_regress";
 	$ENV{PG_TEST_TIMEOUT_DEFAULT} //= 120;
@@ -472,8 +520,23 @@ sub with_servers
 	$ENV{PG_TEST_NOCLEAN} = 1;                                      # clear_away() does it
 	mkdir($ENV{TMPDIR} = "$workspace/tmp");
 	mkdir($ENV{QUORUM_INITDB} = "$workspace/initdb");               # QuorumCluster
-	tap([ map { [ "test/t/$_.pl", 'env', places_of($_), 'perl', "$workspace/test/perl/cpu.pl", 'perl', "$workspace/test/t/$_.pl" ] } @programs ], $jobs, \&show_logs);
+	tap([ map { [ "test/t/$_.pl", 'env', places_of($_), 'perl', "$workspace/test/perl/cpu.pl", $time_limit, 'perl', "$workspace/test/t/$_.pl" ] } @programs ], $jobs, \&show_logs);
 	record_seconds($record) if $record;
+	return;
+}
+
+# Some programs compile a client, with the headers and libraries that the pg_config of the copy names.
+sub link_client_files
+{
+	my ($copy) = @_;
+
+	for my $directory (map { pg_config($_) } qw(includedir includedir-server libdir))
+	{
+		File::Path::make_path("$copy$directory" =~ s{/[^/]*$}{}r);
+		next if symlink($directory, "$copy$directory");
+		opendir(my $entries, $directory) or die "$directory: $!\n";
+		symlink("$directory/$_", "$copy$directory/$_") for grep { !-e "$copy$directory/$_" } readdir $entries;
+	}
 	return;
 }
 
@@ -591,7 +654,8 @@ sub own_port
 sub show_logs
 {
 	my ($name) = $_[0] =~ m{([^/]+)\.pl$};
-	show_end($_, 60) for glob("$workspace/$name/tmp_check/log/*"), glob("$workspace/$name/log/*");
+	show_end($_, 60) for glob("$workspace/$name/tmp_check/log/*"), glob("$workspace/$name/log/*"),
+	  glob("$workspace/$name/{tmp_check,data}/*/*/server.log");
 }
 
 sub show_end
@@ -606,17 +670,20 @@ sub report_skipped
 {
 	print "\n$skipped tests were skipped:\n" if $skipped;
 	printf "%5d  %s\n", $skip_reasons{$_}, $_ for sort keys %skip_reasons;
-	for my $list (List::Util::uniq(sort values %left_out))
+	if ($quick)
 	{
-		printf "%d programs (test/t/%s)%s were left out: make test %s=1 includes them.\n", scalar(grep { $_ eq $list } values %left_out),
-		  $list, $list eq 'extended' ? ', the model checker and three simulator modes' : '', uc $list;
+		print "\nFor the full suite, run: sudo make test EXTENDED=1\n",
+		  "It takes much longer, and installs pg_quorum into PostgreSQL.\n";
 	}
-	print "make release-check SEARCH=1 runs all of these, with the tools and PostgreSQL releases that they need.\n" if !@only && ($skipped || %left_out);
+	return if $quick || @only;
+	printf "%d programs (test/t/long) were left out: make test LONG=1 includes them.\n", scalar keys %is_long if !$long;
+	print "make release-check SEARCH=1 runs all of these, with the tools and PostgreSQL releases that they need.\n" if $skipped || !$long;
 	return;
 }
 
 my $built = defined $root || installed();
-if (@only) { with_servers() if $built }
+unit_tests_and_scenarios() if $quick;
+if (@only || $quick) { with_servers() if $built }
 elsif (!$built) { style() }
 else
 {

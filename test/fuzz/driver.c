@@ -26,7 +26,7 @@
 #define SEEDS_MAX		256
 
 /*
- * Limits for one input.  "make test" runs the targets at the lowest priority, where a process can
+ * Limits for one input.  The full suite runs the targets at the lowest priority, where a process can
  * wait many seconds for a core.  The limit on elapsed time therefore only detects a blocked input.
  */
 #define INPUT_CPU_SECONDS		10

@@ -4,6 +4,7 @@ package QuorumProcesses;
 
 use strict;
 use warnings;
+use List::Util ();
 use POSIX ();
 use Time::HiRes qw(time usleep);
 
@@ -177,6 +178,36 @@ sub lower_priority
 	open(my $group, '>', '/proc/self/autogroup') or return;
 	print $group 19;
 	return close $group;
+}
+
+# Return the CPU quota of a cgroup directory of version 2 or 1 in cores, or nothing if it has none.
+sub _quota_of
+{
+	my ($directory) = @_;
+	my $text = '';
+
+	for my $name (qw(cpu.max cpu.cfs_quota_us cpu.cfs_period_us))
+	{
+		open(my $in, '<', "$directory/$name") or next;
+		$text .= readline($in) // '';
+	}
+	return $text =~ /^(\d+)\s+([1-9]\d*)/ ? POSIX::ceil($1 / $2) : ();
+}
+
+# Return the number of cores that this process can keep busy.  nproc ignores the CPU quota of a container, which
+# may be set on the cgroup of this process or on any above it.
+sub cores
+{
+	my ($mount) = @_;
+	my @limits = `nproc` + 0;
+
+	$mount //= '/sys/fs/cgroup';
+	for my $line (split /\n/, file($$, 'cgroup'))
+	{
+		my ($controllers, $path) = $line =~ /^\d+:(|(?:\w+,)*cpu(?:,\w+)*):(.*)/ or next;
+		do { push @limits, _quota_of("$mount/$controllers$path") } while $path =~ s{/[^/]*$}{};
+	}
+	return List::Util::min(@limits);
 }
 
 1;
