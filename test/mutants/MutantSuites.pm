@@ -16,7 +16,7 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
-my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, pairs => 400, cutover => 400, model => 900, tap => 900, year => 1800, build => 1800);
+my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, pairs => 400, cutover => 400, model => 900, tap => 900, year => 1800, quick => 1800, build => 1800);
 
 # Waits of the tests on real servers: short, for most mutants die of one that is in vain.
 my $patience = 60;
@@ -194,7 +194,7 @@ sub program
 sub build_shared
 {
 	my ($self, @kills) = @_;
-	$self->program($_->{kind}, $_->{words}[0]) for grep { $_->{kind} !~ /^(?:fuzz|tap|torture|year)$/ } @kills;
+	$self->program($_->{kind}, $_->{words}[0]) for grep { $_->{kind} !~ /^(?:fuzz|tap|torture|year|quick)$/ } @kills;
 	$self->build_for_servers if $self->{pg};
 	return;
 }
@@ -287,6 +287,11 @@ sub command_of
 		$self->make("build/fuzz/check/fuzz_$word");
 		return ('env', 'ASAN_OPTIONS=detect_leaks=0', "$self->{tree}/build/fuzz/check/fuzz_$word", '--runs', 0);
 	}
+	if ($kind eq 'quick')
+	{
+		return ('env', '-i', "PATH=$ENV{PATH}", "HOME=$self->{dir}", "TMPDIR=$self->{dir}/tmp",
+			$self->{make}, '--no-print-directory', "PG_CONFIG=$self->{build_pg_config}", 'quick-run');
+	}
 	if ($kind eq 'tap')
 	{
 		$self->install;
@@ -345,14 +350,14 @@ sub judge
 	my $sign;
 
 	# A test that is not ok will not get better; the rest of it need not run.
-	my $enough = $kill->{kind} ne 'tap' ? undef : sub {
+	my $enough = $kill->{kind} !~ /^(?:tap|quick)$/ ? undef : sub {
 		my ($line) = @_;
 		return 0 if $line !~ /^\s*not ok\b/ || $line =~ /# TODO/;
 		return defined $says && is_sign($line, $says);
 	};
 	my ($status, @lines) = $kill->{kind} eq 'torture' ? $self->torture(@command) : $self->watch($limit{ $kill->{kind} }, $enough, @command);
 	my $seconds = time() - $begin;
-	$self->sweep if $kill->{kind} =~ /^(?:tap|year)$/;
+	$self->sweep if $kill->{kind} =~ /^(?:tap|year|quick)$/;
 	$self->keep($kill, @lines);
 	($sign) = grep { is_sign($_, $says) } @lines if defined $says;
 	return ('dies', $seconds, $sign) if defined $sign && (!defined $status || $status != 0);

@@ -5,6 +5,7 @@
 # perl test/mutants/run.pl [--suites fast|all|KIND,…] [--jobs N] [--all] [--logs DIR] [NAME…]
 #	prints a table.  --all: every suite of the list, not only the first that notices.
 #	--set safety|new|rest [--since COMMIT], --sample N [--seed N]: a subset, see MutantSelection.pm.
+#	--quick: run "make test" instead of the listed suites, to measure how many mutants it kills alone.
 #	A suite must pass on the unchanged sources before it may kill anybody.
 # perl test/mutants/run.pl --check		does every edit still apply, and can each test fail with the listed text?
 # perl test/mutants/run.pl --page		prints the list as a page
@@ -27,10 +28,10 @@ use Storable ();
 use Time::HiRes qw(time);
 
 my $usage = "usage: run.pl [--check | --page | --record] [--suites fast|all|KIND,...] [--jobs N] [--all] [--logs DIR]\n"
-  . "              [--set safety|new|rest] [--since COMMIT] [--sample N] [--seed N] [NAME...]\n";
+  . "              [--set safety|new|rest] [--since COMMIT] [--sample N] [--seed N] [--quick] [NAME...]\n";
 my $source = "$FindBin::RealBin/../..";
 my %option = (suites => 'all', jobs => 1, since => '6a424610', seed => 1);
-Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'logs=s', 'set=s', 'since=s', 'sample=i', 'seed=i')
+Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'quick', 'logs=s', 'set=s', 'since=s', 'sample=i', 'seed=i')
   or do { print STDERR $usage; exit 2 };
 chdir $source or die "$source: $!\n";
 chomp($source = `pwd`);
@@ -59,9 +60,14 @@ if ($option{suites} ne 'all')
 	$without = grep { !@{ $_->{kills} } } @mutants;
 	@mutants = grep { @{ $_->{kills} } } @mutants;
 }
+@mutants = grep { @{ $_->{edits} } } @mutants if $option{quick};    # the others are options of a simulator
 @mutants = MutantSelection::in_set($option{set}, $option{since}, @mutants) if defined $option{set};
 @mutants = MutantSelection::sample($option{sample}, $option{seed}, @mutants) if defined $option{sample};
 die "no mutant is left to run\n" if !@mutants;
+if ($option{quick})
+{
+	$_->{kills} = [ { kind => 'quick', words => [], call => 'make test', says => 'not ok - ' } ] for @mutants;
+}
 
 my @kills = map { @{ $_->{kills} } } @mutants;
 my $slow = grep { $_->{kind} =~ /^(?:tap|torture|year)$/ } @kills;
@@ -204,7 +210,8 @@ sub try_mutant
 		elsif ($verdict ne 'dies') { push @missed, "$kill->{call} $verdict: $said" }
 		else
 		{
-			push @killed, defined $kill->{says} ? "$kill->{call}: $kill->{says}" : $kill->{call};
+			push @killed, $option{quick} ? $said =~ s/^not ok - |:.*//gr
+			  : defined $kill->{says} ? "$kill->{call}: $kill->{says}" : $kill->{call};
 			last if !$option{all};
 		}
 	}
