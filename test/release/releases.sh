@@ -13,12 +13,16 @@ releases=${RELEASES:-15 16 17 18 19}
 roots=${ROOTS:-/var/cache/pg_quorum-releases}
 # By default, run the tests that depend most on PostgreSQL's internals.
 only=${ONLY:-sql 010 030 051 080 081 100 160 161 220 240 260 261}
+# A server with assertions also runs the tests of the code that changes its shared state.
+only_with_assertions=
+[ -n "${ONLY:-}" ] || only_with_assertions=$(sed -n 's/^\([0-9]*\)_.*/\1/p' test/t/shared-state | tr '\n' ' ')
 [ "$only" != all ] || only=1/1
 case $only in */*)
 	only=$({ echo sql; find test/t -name '[0-9]*.pl' | sed 's,.*/,,; s,_.*,,' | sort -u; } | split --number="r/$only") || exit 1
 	only=$(echo "$only" | tr '\n' ' ') ;;
 esac
-# No Debian release has PostgreSQL 16.  It comes from conda-forge, or is built from this repository.
+# No Debian release has PostgreSQL 16.  It is built from this repository, with assertions.  If the repository is
+# unreachable, it comes from conda-forge, without them.
 postgres=${POSTGRES:-https://git.postgresql.org/git/postgresql.git}
 # shellcheck disable=SC2016
 mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -1)}
@@ -100,7 +104,7 @@ install_packages='
 # shellcheck disable=SC2016
 build_postgres='
 	cd /postgres
-	./configure --prefix=/usr/local --with-openssl --with-lz4 --with-zstd --without-icu --enable-tap-tests CFLAGS=-O1
+	./configure --prefix=/usr/local --with-openssl --with-lz4 --with-zstd --without-icu --enable-tap-tests --enable-cassert CFLAGS=-O1
 	make -s -j"$(nproc)" world-bin
 	make -s install-world-bin
 	cd /
@@ -265,20 +269,38 @@ run_tests='
 	pg_config --version
 	make --no-print-directory test EXTENDED=1 ONLY="$2" JOBS="$3"'
 
+# Is the root file system of this release ready?  One of release 16 without assertions is built again.
+is_installed()
+{
+	[ -e "$roots/$1/complete" ] &&
+		{ [ "$1" != 16 ] || grep -qs '^#define USE_ASSERT_CHECKING' "$roots/16/usr/local/include/pg_config.h"; }
+}
+
+# test_release <release> <tests>
 test_release()
 {
 	release=$1 root=$roots/$1 log=$roots/$1.log
 
 	exec 9>"$root.lock"
 	flock -n 9 || fail "somebody else is testing in $root"
-	if [ ! -e "$root/complete" ]; then
+	if ! is_installed "$release"; then
 		echo "PostgreSQL $release: installing it in $root"
 		make_root "$release" "$root" >"$log" 2>&1 || { tail -20 "$log"; return 1; }
 	fi
-	copy_sources "$root" && in_root --net "$root" "$run_tests" "$only" "${JOBS:-1}" >"$log" 2>&1
+	copy_sources "$root" && in_root --net "$root" "$run_tests" "$2" "${JOBS:-1}" >"$log" 2>&1
 	status=$?
 	[ $status = 0 ] || show_failures "$log"
 	return $status
+}
+
+test_16()
+{
+	if is_installed 16 || ! command -v micromamba >/dev/null || timeout 30 git ls-remote "$postgres" REL_16_STABLE >/dev/null 2>&1; then
+		test_release 16 "$only $only_with_assertions"
+	else
+		echo "PostgreSQL 16: $postgres is unreachable, so this run has no assertions"
+		test_conda 16 "$only"
+	fi
 }
 
 [ "$(id -u)" = 0 ] || fail "only root can install in a directory of its own; use sudo"
@@ -292,8 +314,8 @@ for release in $releases; do
 	begin=$(date +%s)
 	case $release in
 		*+*) test_pair "$release" ;;
-		16) if command -v micromamba >/dev/null; then test_conda 16 "$only"; else test_release 16; fi ;;
-		*) test_release "$release" ;;
+		16) test_16 ;;
+		*) test_release "$release" "$only" ;;
 	esac
 	case $? in
 		0) word=ok ;;

@@ -2,7 +2,7 @@
 # suites.sh
 #	Runs PostgreSQL's own test suites with pg_quorum.  The SQL suites run on the leader of three members, and the
 #	standbys are then compared with it.  The TAP suites load the library into their own servers.  Our tests of
-#	cluster-wide settings also run here, so that their replay is checked by assertions.
+#	cluster-wide settings, and of the code that changes PostgreSQL's shared state, also run here for the assertions.
 #
 # PostgreSQL is built once from Debian's source package, with assertions, outside the repository.  The run fails on
 # any failure that is not listed below, and if a listed test passes.
@@ -20,7 +20,7 @@ test_decoding  permissions  likewise
 '
 on_leader='regress isolation contrib test_decoding compare'
 loaded='recovery subscription pg_rewind pg_basebackup'
-ours='settings'
+ours='settings shared_state'
 
 only=${ONLY:-$on_leader $loaded $ours}
 roots=${ROOTS:-/var/cache/pg_quorum-suites}
@@ -151,11 +151,15 @@ suite()
 		# With -i, the isolation tests run even after an expected failure of the SQL tests.
 		test_decoding) as_user make -i -C "$source/contrib/test_decoding" installcheck-force ;;
 		compare) compare ;;
-		settings) make -C "$root/pg_quorum" PG_CONFIG="$bin/pg_config" JOBS=1 test-run ONLY='331 332 333 405 410' ;;
+		settings) our_tests 1 '331 332 333 405 410' ;;
+		shared_state) our_tests 3 "$(sed -n 's/^\([0-9]*\)_.*/\1/p' test/t/shared-state | tr '\n' ' ')" ;;
 		recovery | subscription) with_library "src/test/$1" ;;
 		*) with_library "src/bin/$1" ;;
 	esac
 }
+
+# our_tests <jobs> <numbers of programs in test/t>
+our_tests() { make -C "$root/pg_quorum" PG_CONFIG="$bin/pg_config" JOBS="$1" test-run ONLY="$2"; }
 
 # Run a TAP suite with pg_quorum preloaded.  The tests mostly wait, so run four at a time.
 with_library()
