@@ -18,7 +18,6 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
-#include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 
 #include "base/compat.h"
@@ -35,13 +34,14 @@
 #include "sequence_durability.h"
 #include "site_lag_throttle.h"
 #include "standby_cluster_readonly.h"
+#include "subscription_commit.h"
 #include "walsender/early_send.h"
 
 /* What the callbacks of one transaction tell each other; all zero between transactions. */
 typedef struct CommitFence
 {
 	bool		armed;			/* the rules of a member apply to this commit */
-	bool		local_commit;	/* the session chose it and the administrator allows it */
+	bool		local_commit;	/* the administrator allows it, or a subscription has a backlog */
 	bool		two_phase;		/* COMMIT PREPARED or ROLLBACK PREPARED wrote for another xact */
 	bool		async;			/* the quorum only has to be near */
 	bool		level_set;		/* synchronous_commit is ours for this commit */
@@ -53,9 +53,8 @@ static CommitFence commit_fence;
 static bool works(const Node *stmt) pg_attribute_hot;
 static void before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
 			pg_attribute_hot;
+static void arm_two_phase(const char *gid);
 static void before_commit(void) pg_attribute_hot;
-static bool applied_two_phase(void);
-static void keep_level_of_subscription(void) pg_attribute_hot;
 static void after_commit(XLogRecPtr lsn) pg_attribute_hot;
 static void commit_over(void) pg_attribute_hot;
 static bool postgresql_waits(void) pg_attribute_hot;
@@ -132,10 +131,30 @@ before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
 		!pgq_is_member() || RecoveryInProgress() ||
 		IsInTransactionBlock(context == PROCESS_UTILITY_TOPLEVEL))
 		return;
+	arm_two_phase(stmt->gid);
+}
+
+/* A subscription with two_phase finishes prepared transactions without a command (H9). */
+void
+pgq_fence_begin_applied_two_phase(void)
+{
+	arm_two_phase("of a subscription");
+}
+
+void
+pgq_fence_end_applied_two_phase(void)
+{
+	if (commit_fence.two_phase)
+		commit_over();
+}
+
+static void
+arm_two_phase(const char *gid)
+{
 	let_worker_wait_for_gate();
 	arm();
 	commit_fence.two_phase = true;
-	pgq_commit_wait_begin(stmt->gid, postgresql_waits());
+	pgq_commit_wait_begin(gid, postgresql_waits());
 	if (!pgq_gate_is_open_with_valid_lease())
 		refuse_commit(true);
 	if (pgq_standby_cluster_forbids_commit())
@@ -180,7 +199,7 @@ void
 pgq_fence_fail_utility(PgqUtility kind, MemoryContext caller)
 {
 	if (kind == PGQ_UTILITY_READS || kind == PGQ_UTILITY_COPIES_IN)
-		pgq_fence_judge_error(caller, kind == PGQ_UTILITY_COPIES_IN);
+		pgq_fence_judge_error(caller, kind == PGQ_UTILITY_COPIES_IN, true);
 }
 
 void
@@ -237,8 +256,6 @@ before_commit(void)
 	if (RecoveryInProgress())
 		return;
 
-	if (IsLogicalWorker() && applied_two_phase())
-		return;
 	pgq_sequence_force_sync_commit_if_used();
 
 	if ((pgq_sequence_xact_called_nextval() || TransactionIdIsValid(GetTopTransactionIdIfAny())) &&
@@ -260,35 +277,6 @@ before_commit(void)
 		refuse_commit(false);
 	if (postgresql_waits())
 		pgq_early_send_wake_walsenders_for_commit();
-}
-
-/*
- * A subscription with two_phase finishes prepared transactions without a command (H9): what this
- * transaction wrote is such a commit, and done.  The publisher is not told before this one ends.
- */
-static bool
-applied_two_phase(void)
-{
-	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || XLogRecPtrIsInvalid(XactLastRecEnd))
-		return false;
-	arm();
-	commit_fence.two_phase = true;
-	pgq_commit_wait_begin("of a subscription", false);
-	return true;
-}
-
-/*
- * PostgreSQL's own wait for such a commit has no other moment at which its level could be set; it
- * lets these processes commit locally by default.  Until it is over nobody sees the rows.
- */
-static void
-keep_level_of_subscription(void)
-{
-	if (!IsLogicalWorker() || !pgq_is_member() || pgq_allow_local_commit ||
-		pgq_commit_level_is_async() || synchronous_commit >= SYNCHRONOUS_COMMIT_ON)
-		return;
-	synchronous_commit = SYNCHRONOUS_COMMIT_ON;
-	assign_synchronous_commit(synchronous_commit, NULL);
 }
 
 /* An asynchronous or local commit waits for nobody, so no wait can be ended too early. */
@@ -345,7 +333,7 @@ commit_over(void)
 		synchronous_commit = ended.session_level;
 		assign_synchronous_commit(synchronous_commit, NULL);
 	}
-	keep_level_of_subscription();
+	pgq_subscription_commit_end();
 	pgq_group_commit_restore_commit_delay();
 	pgq_commit_wait_end();
 }
@@ -355,6 +343,11 @@ arm(void)
 {
 	Assert(!commit_fence.armed);
 	commit_fence.armed = true;
+	if (pgq_subscription_commit_begin_unwaited())
+	{
+		commit_fence.local_commit = true;
+		return;
+	}
 	if (pgq_commit_level_is_async() && pgq_rewind_record_unwaited_commit())
 	{
 		/* PostgreSQL flushes and does not wait; how near the quorum is, after_commit sees. */

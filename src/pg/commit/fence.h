@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "executor/execdesc.h"
 #include "nodes/plannodes.h"
 #include "tcop/utility.h"
 
@@ -40,6 +41,14 @@ extern void pgq_fence_wait_early(void);
  * Meaningful in the pre-commit and commit callbacks.
  */
 extern bool pgq_fence_writes(void) pg_attribute_hot;
+
+/*
+ * Apply the checks of COMMIT PREPARED and ROLLBACK PREPARED to an apply worker, which runs neither
+ * command.  Call the first function on a member before it finishes a prepared transaction, and the
+ * second afterwards, in case it has skipped that transaction.
+ */
+extern void pgq_fence_begin_applied_two_phase(void);
+extern void pgq_fence_end_applied_two_phase(void);
 
 /*
  * Classification of a utility statement.  It determines which leadership checks
@@ -81,11 +90,11 @@ extern void pgq_fence_end_utility(PgqUtility kind) pg_attribute_hot;
  * a not-leader error.
  *
  * After success, pgq_fence_end_query() rechecks the leader lease and waits as
- * quorum.read_consistency requires.
+ * quorum.read_consistency and the commits of subscriptions require.
  */
 extern bool pgq_fence_begin_query(PlannedStmt *pstmt) pg_attribute_hot;
-extern void pgq_fence_fail_query(const PlannedStmt *pstmt, bool judged, MemoryContext caller);
-extern void pgq_fence_end_query(PlannedStmt *pstmt) pg_attribute_hot;
+extern void pgq_fence_fail_query(const QueryDesc *query, bool judged, MemoryContext caller);
+extern void pgq_fence_end_query(const QueryDesc *query) pg_attribute_hot;
 
 /* Return true if no query is currently executing in this backend. */
 extern bool pgq_fence_is_outermost(void);
@@ -119,9 +128,9 @@ extern void pgq_fence_confirm_read(void);
  * Replace the current error by a not-leader error if this server has lost its leadership, because
  * the original error may be based on stale data.  Call in PG_CATCH for a statement that started
  * while the server was the serving leader; "context" is the memory context that was current before
- * PG_TRY.
+ * PG_TRY.  An error for the client also waits for the commits of subscriptions, as a result does.
  */
-extern void pgq_fence_judge_error(MemoryContext context, bool write);
+extern void pgq_fence_judge_error(MemoryContext context, bool write, bool for_client);
 
 /*
  * Before commit, apply pgq_fence_confirm_read() if the transaction has made a fast-path function

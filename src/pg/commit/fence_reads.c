@@ -8,6 +8,7 @@
  *	S6, V10	no reads before the gate is open
  *	S7, R25	the lease is looked at after the rows were read: what was read while it was
  *			valid is what the leader had; an error is an answer, too
+ *	Q11		an answer waits for the unwaited commits of subscriptions that it may rest on
  */
 #include "postgres.h"
 
@@ -31,6 +32,7 @@
 #include "commit_gate_and_lease.h"
 #include "read_level.h"
 #include "sequence_durability.h"
+#include "subscription_commit.h"
 
 #define STATUS_SCHEMA	"quorum"
 
@@ -43,6 +45,8 @@ static bool is_request(PlannedStmt *pstmt) pg_attribute_hot;
 static bool may_begin(const PlannedStmt *pstmt) pg_attribute_hot;
 static void check_query(PlannedStmt *pstmt) pg_attribute_hot;
 static void confirm_query(PlannedStmt *pstmt);
+static bool answers_client(const QueryDesc *query) pg_attribute_hot;
+static bool await_subscriptions(PlannedStmt *pstmt) pg_attribute_hot;
 static void refuse(const char *what);
 static bool plan_shows_status(Plan *plan, Oid *schema);
 static bool list_shows_status(List *plans, Oid *schema);
@@ -108,6 +112,8 @@ pgq_fence_confirm_read(void)
 	if (is_client() && depth == 0 && pgq_read_level_waits() &&
 		!pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease))
 		refuse("read");
+	if (!await_subscriptions(NULL))
+		refuse("read");
 }
 
 /*
@@ -132,20 +138,49 @@ pgq_fence_begin_query(PlannedStmt *pstmt)
 }
 
 void
-pgq_fence_fail_query(const PlannedStmt *pstmt, bool judged, MemoryContext caller)
+pgq_fence_fail_query(const QueryDesc *query, bool judged, MemoryContext caller)
 {
 	depth--;
 	if (judged)
-		pgq_fence_judge_error(caller, writes(pstmt));
+		pgq_fence_judge_error(caller, writes(query->plannedstmt), answers_client(query));
 }
 
 void
-pgq_fence_end_query(PlannedStmt *pstmt)
+pgq_fence_end_query(const QueryDesc *query)
 {
+	PlannedStmt *pstmt = query->plannedstmt;
+
 	depth--;
 	check_query(pstmt);
 	if (depth == 0 && pgq_read_level_waits())
 		confirm_query(pstmt);
+
+	/* A write that returns no rows leaves the wait to its commit. */
+	if (answers_client(query) &&
+		(pstmt->commandType == CMD_SELECT || pstmt->hasReturning || !pgq_fence_writes()) &&
+		!await_subscriptions(pstmt))
+		refuse("read");
+}
+
+/* The queries of AFTER triggers and of DO run outside any other, but are part of a statement. */
+static bool
+answers_client(const QueryDesc *query)
+{
+	return query->dest->mydest != DestSPI && query->dest->mydest != DestSQLFunction;
+}
+
+/*
+ * Wait until a quorum has the commits of subscriptions that the client's statement may have seen.
+ * "pstmt" is its plan, or NULL.  Returns false if this server may no longer serve clients.
+ */
+static bool
+await_subscriptions(PlannedStmt *pstmt)
+{
+	XLogRecPtr	lsn = depth == 0 && is_client() ? pgq_subscription_commit_unconfirmed_lsn() :
+		InvalidXLogRecPtr;
+
+	return likely(lsn == InvalidXLogRecPtr) || pgq_read_level_is_local() ||
+		(pstmt != NULL && pgq_fence_shows_only_status(pstmt)) || pgq_subscription_commit_await(lsn);
 }
 
 bool
@@ -184,11 +219,12 @@ may_begin(const PlannedStmt *pstmt)
  * Without the lease the cluster may never have had that.  Who was cancelled or terminated knows it.
  */
 void
-pgq_fence_judge_error(MemoryContext context, bool write)
+pgq_fence_judge_error(MemoryContext context, bool write, bool for_client)
 {
-	if (!is_client() || (!write && pgq_read_level_is_local()) ||
-		pgq_gate_is_open_with_valid_lease() || RecoveryInProgress() ||
+	if (!is_client() || (!write && pgq_read_level_is_local()) || RecoveryInProgress() ||
 		ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_OPERATOR_INTERVENTION)
+		return;
+	if (pgq_gate_is_open_with_valid_lease() && (!for_client || await_subscriptions(NULL)))
 		return;
 	MemoryContextSwitchTo(context);
 	FlushErrorState();
