@@ -40,7 +40,7 @@
 typedef struct ConfirmedWal
 {
 	slock_t		mutex;
-	QuorumWalPos position;		/* zeros if none is known; the quorum worker is the only writer */
+	QuorumWalPos position;		/* zeros if none is known */
 } ConfirmedWal;
 
 static void load_position(void);
@@ -78,19 +78,32 @@ load_position(void)
 	on_shmem_exit(save_position, (Datum) 0);
 }
 
+static void
+remember_position(QuorumWalPos position)
+{
+	SpinLockAcquire(&shared->mutex);
+	if (position.lsn != InvalidXLogRecPtr &&
+		(position.tli != shared->position.tli || position.lsn > shared->position.lsn))
+		shared->position = position;
+	SpinLockRelease(&shared->mutex);
+}
+
 /* Remember the position that the view confirms, if any.  Called by the quorum worker. */
 void
 pgq_confirmed_wal_publish(const QuorumView *view)
 {
-	XLogRecPtr	lsn = view->gate_open ? view->quorum_lsn : view->held_lsn;
-	QuorumWalPos position = {.tli = view->term,.lsn = lsn};
+	remember_position((QuorumWalPos) {view->term, view->gate_open ? view->quorum_lsn : view->held_lsn});
+}
 
-	if (position.lsn == InvalidXLogRecPtr ||
-		(position.tli == shared->position.tli && position.lsn <= shared->position.lsn))
-		return;
-	SpinLockAcquire(&shared->mutex);
-	shared->position = position;
-	SpinLockRelease(&shared->mutex);
+/*
+ * On a primary, remember the position that the walsenders confirm now.  Commits are acknowledged by
+ * that position, which is ahead of the quorum worker's.  Call before it becomes unavailable.
+ */
+void
+pgq_confirmed_wal_remember_current(void)
+{
+	if (!RecoveryInProgress())
+		remember_position((QuorumWalPos) {GetWALInsertionTimeLine(), pgq_confirmed_wal_current_lsn()});
 }
 
 /*
@@ -100,6 +113,7 @@ pgq_confirmed_wal_publish(const QuorumView *view)
 XLogRecPtr
 pgq_confirmed_wal_current_lsn(void)
 {
+	XLogRecPtr	flushed;
 	XLogRecPtr	lsn;
 
 	if (RecoveryInProgress())
@@ -110,9 +124,14 @@ pgq_confirmed_wal_current_lsn(void)
 		return InvalidXLogRecPtr;
 
 	/* As for a commit, the LSN must be flushed locally before the sync rule is read (rule M3). */
+	flushed = GetFlushRecPtr(NULL);
+	pg_memory_barrier();
+
+	/* A leader that has resigned counts for the quorum only until it may have voted (rule S2). */
+	if (pg_atomic_read_u64(&pgq_shared->fence_term) > GetWALInsertionTimeLine())
+		return InvalidXLogRecPtr;
 	lsn = pgq_ledger_held();
-	lsn = Min(lsn, GetFlushRecPtr(NULL));
-	return pgq_ledger_satisfied(lsn) ? lsn : InvalidXLogRecPtr;
+	return Min(lsn, flushed);
 }
 
 /*

@@ -32,7 +32,8 @@
 typedef struct RuleCopy
 {
 	uint64		version;		/* 0 = none */
-	QuorumSyncRule rule;
+	QuorumSyncRule rule;		/* the last one as the leader */
+	bool		withdrawn;		/* no commit is acknowledged any more */
 	int			slot[QUORUM_MAX_NODES];
 	int			walsnd[QUORUM_MAX_NODES];	/* where the owner was found last */
 	int			proof[QUORUM_MAX_NODES];	/* likewise that it proved to be the member's */
@@ -77,6 +78,8 @@ pgq_ledger_publish(const QuorumSyncRule *rule)
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	pgq_shared->sync_rule = *rule;
+	if (rule->need <= QUORUM_MAX_NODES)
+		pgq_shared->leader_rule = *rule;
 	for (int i = 0; i < rule->count; i++)
 		pgq_shared->sync_slot[i] = index[i];
 	pg_atomic_fetch_add_u64(&pgq_shared->rule_version, 1);
@@ -98,8 +101,8 @@ pgq_ledger_satisfied(XLogRecPtr lsn)
 	pg_memory_barrier();
 	refresh_copy();
 
-	if (copy.version == 0)
-		return false;			/* nobody has said yet what a commit needs */
+	if (copy.version == 0 || copy.withdrawn)
+		return false;			/* nobody has said yet what a commit needs, or nothing is enough */
 	if (copy.rule.need == 0)
 		return true;
 
@@ -139,7 +142,8 @@ refresh_copy(void)
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	copy.version = pg_atomic_read_u64(&pgq_shared->rule_version);
-	copy.rule = pgq_shared->sync_rule;
+	copy.rule = pgq_shared->leader_rule;
+	copy.withdrawn = pgq_shared->sync_rule.need > QUORUM_MAX_NODES;
 	memcpy(copy.slot, pgq_shared->sync_slot, sizeof(copy.slot));
 	LWLockRelease(pgq_shared->lock);
 

@@ -33,7 +33,7 @@ extern bool pgq_ledger_satisfied(XLogRecPtr lsn) pg_attribute_hot;
 /*
  * Return the LSN up to which enough members have flushed WAL for commits to be acknowledged.
  * Returns the local flush position if commits need no other member, or if pgq_ledger_publish() has
- * not been called yet.
+ * not been called yet.  A former leader continues to apply its last rule.
  */
 extern XLogRecPtr pgq_ledger_held(void);
 
