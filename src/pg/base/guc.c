@@ -285,10 +285,6 @@ pgq_guc_override_replication_settings(QuorumNodeId node_id)
 		{"restore_command", ""},	/* the archive may contain an abandoned timeline (hazard V13) */
 		{"recovery_min_apply_delay", "0"},	/* a delay would slow down every failover (hazard
 											 * H34) */
-		{"wal_retrieve_retry_interval", "100ms"},
-		{"wal_receiver_status_interval", "1s"},
-		{"wal_sender_timeout", "10s"},
-		{"wal_receiver_timeout", "10s"},
 #ifdef PGQ_HAVE_IDLE_SLOT_TIMEOUT
 		{"idle_replication_slot_timeout", "0"},	/* member slots are idle until a failover */
 #endif
@@ -326,6 +322,21 @@ pgq_guc_override_replication_settings(QuorumNodeId node_id)
 		SetConfigOption("recovery_init_sync_method", "syncfs", PGC_POSTMASTER,
 						PGC_S_DYNAMIC_DEFAULT);
 #endif
+}
+
+/*
+ * Set the intervals and timeouts of a stream between members, in a process that serves one.
+ * Subscriptions and outside clients use the same settings, and keep the user's values.
+ */
+void
+pgq_guc_override_stream_timeouts(void)
+{
+	if (!pgq_is_member())
+		return;
+	SetConfigOption("wal_retrieve_retry_interval", "100ms", PGC_POSTMASTER, PGC_S_OVERRIDE);
+	SetConfigOption("wal_receiver_status_interval", "1s", PGC_POSTMASTER, PGC_S_OVERRIDE);
+	SetConfigOption("wal_sender_timeout", "10s", PGC_POSTMASTER, PGC_S_OVERRIDE);
+	SetConfigOption("wal_receiver_timeout", "10s", PGC_POSTMASTER, PGC_S_OVERRIDE);
 }
 
 /*

@@ -50,6 +50,7 @@ extern void pgq_guc_init(bool preloaded);
 
 extern void pgq_guc_override_replication_settings(QuorumNodeId node_id);
 extern void pgq_guc_override_settings_after_bootstrap(void);
+extern void pgq_guc_override_stream_timeouts(void);
 
 /*
  * Are the settings fit for taking part?  When not, why says so to a person.  Usable in the

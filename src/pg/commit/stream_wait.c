@@ -8,8 +8,10 @@
  * then abandons, so the history file of an unconfirmed timeline waits too.
  *
  * There is no hook for this, so the walsender gets a wrapped copy of PqCommMethods.  While it waits
- * there, it neither reads replies nor sends keepalives.  The wait therefore ends with an error well
- * before wal_sender_timeout, and the client reconnects, possibly to a new leader.
+ * there, it neither reads replies nor sends keepalives.  The wait therefore soon ends with an error,
+ * and the client reconnects, possibly to a new leader.
+ *
+ * These streams have the user's wal_sender_timeout, so a restart in place does not wait for them.
  */
 #include "postgres.h"
 
@@ -19,7 +21,10 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "replication/slot.h"
+#include "replication/walsender_private.h"
+#include "storage/ipc.h"
 
+#include "base/guc.h"
 #include "base/program.h"
 #include "base/server_layout.h"
 #include "base/slot_name.h"
@@ -28,6 +33,10 @@
 #include "walsender/xlogdata_message.h"
 
 #define WAIT_TIMEOUT_US		UINT64CONST(5000000)
+
+/* After a handover, a shutdown waits this long for outside streams, unless they stall. */
+#define DELIVERY_LIMIT_US	UINT64CONST(5000000)
+#define DELIVERY_STALL_US	UINT64CONST(1000000)
 
 /* On a standby, each poll costs the leader a heartbeat. */
 #define POLL_MIN_MS			(RecoveryInProgress() ? 10 : 1)
@@ -200,34 +209,95 @@ put_history_when_confirmed(char type, const char *data, size_t size)
 }
 
 /*
- * Return true if a client with this application_name receives WAL without waiting.  The quorum
- * depends on the streams of members and on what they fetch, as "pg_quorum" or "pg_quorum PURPOSE".
- * A base backup must be possible without a quorum.
+ * Wrapper for pq_flush_if_writable(), which a walsender calls in every cycle.  It exits if that
+ * fails.  A fast shutdown would otherwise wait until the client has all WAL.
  */
-static bool
-is_exempt(const char *application)
+static int
+flush_unless_restarting(void)
 {
-	return application != NULL &&
-		(pgq_slot_name_to_node_id(application) != QUORUM_NO_NODE ||
-		 strcmp(application, PGQ_PROGRAM_NAME) == 0 ||
-		 strncmp(application, PGQ_PROGRAM_NAME " ", sizeof(PGQ_PROGRAM_NAME)) == 0 ||
-		 strcmp(application, "pg_basebackup") == 0);
+	int			result = real_methods->flush_if_writable();
+
+	return pg_atomic_read_u32(&pgq_shared->restart_mode) == PGQ_RESTART_FAST ? EOF : result;
+}
+
+/* Exit callback of a member's walsender.  In a shutdown, an outside stream may still need its acks. */
+static void
+remember_acknowledged_wal(int code, Datum arg)
+{
+	if (code == 0)
+		pgq_confirmed_wal_remember_current();
+}
+
+/* Return true if the application_name is "pg_quorum" or "pg_quorum PURPOSE". */
+static bool
+is_own_program(const char *application)
+{
+	return strcmp(application, PGQ_PROGRAM_NAME) == 0 ||
+		strncmp(application, PGQ_PROGRAM_NAME " ", sizeof(PGQ_PROGRAM_NAME)) == 0;
 }
 
 /*
- * Make this walsender wait for the quorum whenever the server is a member, unless its client is
- * exempt.  Call at login, after pgq_proof_examine() has rejected a false use of a member's name.
+ * Set up this walsender for its kind of client.  The quorum depends on the streams of members and
+ * on what their programs fetch, so those have our timeouts and never wait.  A base backup must be
+ * possible without a quorum.  All other streams wait whenever the server is a member.
+ *
+ * Call at login, after pgq_proof_examine() has rejected a false use of a member's name.
  */
 void
 pgq_stream_wait_install(const char *application)
 {
 	static PGQ_FUNCTION_TABLE(PQcommMethods, wrapped);
 
-	if (is_exempt(application))
+	if (application == NULL)
+		application = "";
+	if (pgq_slot_name_to_node_id(application) != QUORUM_NO_NODE || is_own_program(application))
+	{
+		if (!am_db_walsender)
+			pgq_guc_override_stream_timeouts();
+		before_shmem_exit(remember_acknowledged_wal, (Datum) 0);
 		return;
+	}
 	real_methods = PqCommMethods;
 	wrapped.copy = *real_methods;
-	wrapped.copy.putmessage = put_history_when_confirmed;
-	wrapped.copy.putmessage_noblock = put_wal_when_confirmed;
+	wrapped.copy.flush_if_writable = flush_unless_restarting;
+	if (strcmp(application, "pg_basebackup") != 0)
+	{
+		wrapped.copy.putmessage = put_history_when_confirmed;
+		wrapped.copy.putmessage_noblock = put_wal_when_confirmed;
+	}
 	PqCommMethods = &wrapped.copy;
+}
+
+/*
+ * Return true while a stream lacks confirmed WAL, and is making progress.  The quorum worker polls
+ * this before it ends a server that has handed over for a shutdown, because PostgreSQL does not
+ * wait for walsenders in an immediate shutdown.
+ */
+bool
+pgq_stream_wait_is_delivering(void)
+{
+	static uint64 started_at = 0;
+	static uint64 progressed_at;
+	static uint64 last_progress = 0;
+	XLogRecPtr	confirmed = pgq_confirmed_wal_position().lsn;
+	uint64		now = pgq_now_mono();
+	uint64		progress = 0;
+
+	for (int i = 0; i < max_wal_senders; i++)
+	{
+		WalSnd	   *sender = &WalSndCtl->walsnds[i];
+
+		SpinLockAcquire(&sender->mutex);
+		if (sender->pid != 0 && sender->write < confirmed &&
+			(sender->state == WALSNDSTATE_CATCHUP || sender->state == WALSNDSTATE_STREAMING))
+			progress += sender->sentPtr + sender->write;
+		SpinLockRelease(&sender->mutex);
+	}
+	if (started_at == 0)
+		started_at = now;
+	if (progress != last_progress)
+		progressed_at = now;
+	last_progress = progress;
+	return progress != 0 && now - progressed_at < DELIVERY_STALL_US &&
+		now - started_at < DELIVERY_LIMIT_US;
 }

@@ -6,5 +6,6 @@
 #define PGQ_STREAM_WAIT_H
 
 extern void pgq_stream_wait_install(const char *application);
+extern bool pgq_stream_wait_is_delivering(void);
 
 #endif							/* PGQ_STREAM_WAIT_H */

@@ -38,6 +38,7 @@
 
 #include "base/background_worker.h"
 #include "base/compat.h"
+#include "base/guc.h"
 #include "base/shmem.h"
 #include "base/slot_name.h"
 #include "bgworker_receiver.h"
@@ -180,6 +181,7 @@ error_if_stream_must_end(const PgqReceiver *receiver)
 void
 pgq_receiver_init_process(void)
 {
+	pgq_guc_override_stream_timeouts();
 	pgq_stream_register_terminate_timeout();
 	pgq_bgworker_handle_signals(die);
 }

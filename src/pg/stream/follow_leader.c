@@ -57,13 +57,21 @@ static void log_connect_failure_once(const char *reason, uint64 *failing_since);
 static void on_hidden_wal_error(const char *message);
 static void on_stream_error(const char *message);
 
+/* The startup process restarts the walreceiver after wal_retrieve_retry_interval. */
+static void
+on_standby_mode(const char *message)
+{
+	pgq_guc_override_stream_timeouts();
+}
+
 /*
- * Register handlers for two error messages of recovery and the walreceiver.  Called from _PG_init()
- * in the postmaster.
+ * Register handlers for messages of recovery and the walreceiver.  Called from _PG_init() in the
+ * postmaster.
  */
 void
 pgq_follow_register_error_log_hooks(void)
 {
+	pgq_log_watch_register(PGQ_LOG_EVENT_STANDBY_MODE, on_standby_mode);
 	pgq_log_watch_register(PGQ_LOG_EVENT_HIDDEN_WAL, on_hidden_wal_error);
 	pgq_log_watch_register(PGQ_LOG_EVENT_STREAM_ENDED, on_stream_error);
 }

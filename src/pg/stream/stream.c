@@ -41,6 +41,7 @@
 
 #include "backlog_receiver.h"
 #include "base/compat.h"
+#include "base/guc.h"
 #include "base/server_layout.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
@@ -421,6 +422,7 @@ stream_begin(void)
 {
 	if (!stream.active)
 	{
+		pgq_guc_override_stream_timeouts();
 		stream.resume_tli = pgq_backlog_take_over();
 		pgq_stream_register_terminate_timeout();
 		before_shmem_exit(stream_exit, (Datum) 0);
