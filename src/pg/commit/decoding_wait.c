@@ -21,28 +21,21 @@
 #include "replication/decode.h"
 #include "replication/output_plugin.h"
 #include "replication/walsender.h"
-#include "tcop/tcopprot.h"
 
-#include "base/server_layout.h"
 #include "base/shmem.h"
 #include "confirmed_wal.h"
 #include "decoding_wait.h"
+#include "slot_wait.h"
 #include "slotsync/slotsync.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 #define POLL_MIN_MS			1
 #define WAIT_TIMEOUT_US		(60 * UINT64CONST(1000000))
-#define SLOT_TIMEOUT_US		(2 * UINT64CONST(1000000))
 
 typedef void (*DecodeFunction) (LogicalDecodingContext *ctx, XLogRecordBuffer *buf);
 
 extern PGDLLEXPORT void _PG_output_plugin_init(OutputPluginCallbacks *callbacks);
 
 static DecodeFunction original_decode[RM_MAX_ID + 1];
-static const PQcommMethods *original_methods;
 
 /* Every later leader has the WAL up to this LSN, as far as this process has checked. */
 static XLogRecPtr durable_lsn = InvalidXLogRecPtr;
@@ -109,6 +102,7 @@ decode_after_quorum_flush(LogicalDecodingContext *ctx, XLogRecordBuffer *buf)
 	{
 		pgq_lost_slots_update(NULL);
 		wait_for_quorum(ctx, buf, GetFlushRecPtr(NULL));
+		pgq_slot_wait_note_creation();
 	}
 }
 
@@ -130,58 +124,6 @@ pgq_decoding_wait_install(void)
 		original_decode[i] = RmgrTable[i].rm_decode;
 		RmgrTable[i].rm_decode = decode_after_quorum_flush;
 	}
-}
-
-/* Wait up to SLOT_TIMEOUT_US until a quorum has a record with the present logical slots. */
-static void
-wait_for_slot_record(void)
-{
-	uint64		deadline = pgq_now_mono() + SLOT_TIMEOUT_US;
-	XLogRecPtr	lsn;
-
-	(void) pgq_slot_logger_flush_for_switchover(false, false);
-	while (!pgq_slot_logger_flush_for_switchover(false, true) && pgq_now_mono() < deadline)
-		pg_usleep(1000);
-	lsn = GetFlushRecPtr(NULL);
-	while (pgq_confirmed_wal_current_lsn() < lsn && pgq_now_mono() < deadline)
-		pg_usleep(1000);
-}
-
-/*
- * Send a message of a logical walsender.  A subscriber creates and drops a slot for each table in
- * quick succession, so the next leader must know of each change before the subscriber relies on it.
- * A failed START_REPLICATION is noted after the error has been cleaned up.
- */
-static int
-putmessage_after_slot_record(char type, const char *body, size_t length)
-{
-	static char failed_slot[NAMEDATALEN];
-	bool		leads = pgq_is_member() && !RecoveryInProgress();
-
-	if (leads && type == 'C' && (strcmp(body, "CREATE_REPLICATION_SLOT") == 0 || strcmp(body, "DROP_REPLICATION_SLOT") == 0))
-		wait_for_slot_record();
-	else if (leads && type == 'E' && debug_query_string != NULL)
-		(void) sscanf(debug_query_string, "START_REPLICATION SLOT \"%63[^\"]", failed_slot);
-	else if (type == 'Z' && failed_slot[0] != '\0')
-	{
-		const char *name = pstrdup(failed_slot);
-
-		failed_slot[0] = '\0';
-		pgq_lost_slots_update(name);
-	}
-	return original_methods->putmessage(type, body, length);
-}
-
-/* Observe the replies to replication commands.  Called at the login of a logical walsender. */
-void
-pgq_decoding_wait_on_login(void)
-{
-	static PGQ_FUNCTION_TABLE(PQcommMethods, methods);
-
-	original_methods = PqCommMethods;
-	methods.copy = *original_methods;
-	methods.copy.putmessage = putmessage_after_slot_record;
-	PqCommMethods = &methods.copy;
 }
 
 /*

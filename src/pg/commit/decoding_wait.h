@@ -6,6 +6,5 @@
 #define PGQ_DECODING_WAIT_H
 
 extern void pgq_decoding_wait_install(void);
-extern void pgq_decoding_wait_on_login(void);
 
 #endif							/* PGQ_DECODING_WAIT_H */

@@ -15,8 +15,9 @@
  * A subscriber replaces the slot of a table's first copy automatically, unless the copy was
  * complete.  Such a slot is therefore marked only when the subscriber tries to stream from it.
  *
- * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  On the
- * leader it is changed by the slot logger and by backends, under an LWLock.
+ * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  The slot
+ * of a copy that has ended has a second line with MARK_ENDED (slot_wait.c), which releases before 1.7
+ * ignore.  On the leader the list is changed by the slot logger and by backends, under an LWLock.
  */
 #include "postgres.h"
 
@@ -24,6 +25,7 @@
 
 #include "access/xlog.h"
 #include "common/hashfn.h"
+#include "nodes/value.h"
 #include "replication/slot.h"
 #include "utils/builtins.h"
 
@@ -38,6 +40,7 @@
 #define LOCK_NAME		"pg_quorum lost slots"
 #define MARK_PRESENT	'+'
 #define MARK_LOST		'-'
+#define MARK_ENDED		'.'
 
 typedef struct LostSlotsShared
 {
@@ -129,7 +132,7 @@ write_file(const char *text, size_t length)
 
 /* Store a new list locally, in WAL and in the summary.  The caller must hold the LWLock. */
 static void
-publish_list(const List *present, const List *lost)
+publish_list(const List *present, const List *lost, const List *ended)
 {
 	StringInfoData text;
 	NameData	first_lost;
@@ -141,6 +144,11 @@ publish_list(const List *present, const List *lost)
 		appendStringInfo(&text, "%c%s\n", MARK_PRESENT, (char *) lfirst(cell));
 	foreach(cell, lost)
 		appendStringInfo(&text, "%c%s\n", MARK_LOST, (char *) lfirst(cell));
+	foreach(cell, ended)
+	{
+		if (contains_name(present, lfirst(cell)))
+			appendStringInfo(&text, "%c%s\n", MARK_ENDED, (char *) lfirst(cell));
+	}
 	if (!write_file(text.data, text.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),
@@ -219,7 +227,7 @@ pgq_lost_slots_update(const char *wanted)
 		!contains_name(read_names(MARK_LOST), wanted))
 		newly_lost = lappend(newly_lost, pstrdup(wanted));
 	lost = append_missing(list_copy(newly_lost), read_names(MARK_LOST), names.usable);
-	publish_list(append_missing(names.usable, names.unusable, lost), lost);
+	publish_list(append_missing(names.usable, names.unusable, lost), lost, read_names(MARK_ENDED));
 	pg_atomic_write_u64(&shared->names_hash, names.hash);
 	pg_atomic_write_u32(&shared->checked, 1);
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
@@ -231,6 +239,41 @@ pgq_lost_slots_update(const char *wanted)
 				 errdetail("The slot existed on a previous leader. This member had no usable "
 						   "copy of the slot when it became the leader."),
 				 errhint(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell))));
+}
+
+/*
+ * On the leader, set or clear the mark that the subscriber is about to drop this slot, and flush
+ * the record.  Returns false if the slot is not that of an initial copy, or already has that state.
+ */
+bool
+pgq_lost_slots_mark_copy_ended(const char *name, bool ended)
+{
+	List	   *marked;
+	bool		changes;
+
+	if (!is_tablesync_slot(name))
+		return false;
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	marked = read_names(MARK_ENDED);
+	changes = contains_name(marked, name) != ended;
+	if (changes)
+		publish_list(read_names(MARK_PRESENT), read_names(MARK_LOST),
+					 ended ? lappend(marked, pstrdup(name)) :
+					 append_missing(NIL, marked, list_make1(pstrdup(name))));
+	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+	return changes;
+}
+
+/* Return the slots that their subscribers were about to drop, as a list of String nodes. */
+List *
+pgq_lost_slots_get_ended_copies(void)
+{
+	List	   *names = read_names(MARK_ENDED);
+	ListCell   *cell;
+
+	foreach(cell, names)
+		lfirst(cell) = makeString(lfirst(cell));
+	return names;
 }
 
 /* Return the palloc'd names of the lost slots. */
@@ -272,7 +315,7 @@ pgq_lost_slots_forget(const char *name)
 	found = contains_name(lost, name);
 	if (found)
 		publish_list(read_names(MARK_PRESENT),
-					 append_missing(NIL, lost, list_make1(pstrdup(name))));
+					 append_missing(NIL, lost, list_make1(pstrdup(name))), read_names(MARK_ENDED));
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
 	return found;
 }

@@ -34,6 +34,7 @@
 #include "catalog/pg_control.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "nodes/value.h"
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
@@ -56,6 +57,7 @@
 #define POSITIONS_INTERVAL_US	(1 * UINT64CONST(1000000))
 #define REPEAT_INITIAL_US		(200 * UINT64CONST(1000))	/* grows while nothing changes */
 #define REPEAT_MAX_US			(30 * UINT64CONST(1000000))
+#define ENDED_COPY_GRACE_US		(10 * UINT64CONST(1000000))
 #define WARNING_INTERVAL_US		(60 * UINT64CONST(1000000))
 
 typedef struct SlotLoggerShared
@@ -84,6 +86,8 @@ static SlotLoggerShared *shared;
 static SlotList logged;
 static XLogRecPtr logged_redo_lsn = InvalidXLogRecPtr;	/* invalid before the first record */
 static uint64 logged_at;
+
+static List *inherited_ended_copies;	/* String nodes */
 
 /* ---- reading the slots ---- */
 
@@ -438,6 +442,55 @@ update_slot_list(void *argument)
 	pgq_lost_slots_update(NULL);
 }
 
+static bool
+has_consumer(void)
+{
+	bool		found = false;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+
+		found |= slot->in_use && SlotIsLogical(slot) && pgq_slot_active_pid(slot) != 0;
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	return found;
+}
+
+/*
+ * Drop the slots of initial copies that had ended under a previous leader (slot_wait.c).  A
+ * subscriber that still needs one resumes from it as soon as it has reconnected, which clears the
+ * mark.  The grace period therefore begins when the first consumer has found this leader.
+ */
+static void
+drop_ended_copies(void *argument)
+{
+	static uint64 due_at = 0;
+	List	   *marked;
+	ListCell   *cell;
+
+	if (inherited_ended_copies == NIL || (due_at == 0 && !has_consumer()))
+		return;
+	if (due_at == 0)
+		due_at = pgq_now_mono() + ENDED_COPY_GRACE_US;
+	if (pgq_now_mono() < due_at)
+		return;
+	marked = pgq_lost_slots_get_ended_copies();
+	foreach(cell, marked)
+	{
+		const char *name = strVal(lfirst(cell));
+
+		if (!list_member(inherited_ended_copies, lfirst(cell)) || !SearchNamedReplicationSlot(name, true))
+			continue;
+		if (MyReplicationSlot != NULL)
+			ReplicationSlotRelease();
+		ReplicationSlotDrop(name, true);
+		ereport(LOG, (errmsg("quorum: dropped replication slot \"%s\" of a completed table copy", name)));
+	}
+	inherited_ended_copies = NIL;
+}
+
 /* Call the function.  Returns false after a warning if it raises an error. */
 static bool
 try_step(void (*function) (void *), void *argument)
@@ -458,6 +511,7 @@ run_cycle(void)
 	uint64		request = pg_atomic_read_u64(&shared->requested);
 	bool		is_current = false;
 
+	(void) try_step(drop_ended_copies, NULL);
 	(void) try_step(log_slots_if_due, &is_current);
 	if (try_step(update_slot_list, NULL) && is_current)
 		pg_atomic_write_u64(&shared->completed, request);
@@ -514,6 +568,7 @@ pgq_slot_logger_main(Datum arg)
 	while (RecoveryInProgress() || !is_elected())
 		sleep_and_handle_signals(is_elected() ? PROMOTION_POLL_MS : STANDBY_POLL_MS);
 	pg_atomic_write_u32(&shared->is_active, 1);
+	inherited_ended_copies = pgq_lost_slots_get_ended_copies();
 	MemoryContextSwitchTo(cycle_context);
 	for (;;)
 	{
@@ -534,6 +589,13 @@ pgq_slot_logger_register_bgworker(void)
 {
 	if (can_have_logical_slots())
 		pgq_bgworker_register(&worker_spec);
+}
+
+/* Return false if no worker slot was left for the slot logger when the server started. */
+bool
+pgq_slot_logger_has_started(void)
+{
+	return shared->latch != NULL || pg_atomic_read_u32(&shared->is_active) != 0;
 }
 
 /* ---- in the quorum worker ---- */
@@ -566,7 +628,7 @@ pgq_slot_logger_launch_if_needed(void)
 /*
  * Have the final state of the slots logged before a switchover.  Returns true once the sessions
  * have ended, and the WAL contains the state that the slots had afterwards.  The quorum worker
- * calls this frequently, also while no sessions are being drained.  So does a walsender that waits
+ * calls this frequently, also while no sessions are being drained.  So does a session that waits
  * for the record of a slot that it has created or dropped.
  */
 bool

@@ -28,6 +28,7 @@
 #include "access/xlogutils.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
+#include "postmaster/startup.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 #include "utils/wait_event.h"
@@ -41,6 +42,7 @@
 #include "wal/old_segments.h"
 #include "wal/wal_space_thresholds.h"
 
+#define RESTARTPOINT_WAIT_US	(5 * UINT64CONST(1000000))
 #define WARNING_INTERVAL_US		(60 * UINT64CONST(1000000))
 
 /* The record being replayed. */
@@ -244,6 +246,7 @@ reserve_for_pending_slot(void *argument)
 	const RedoStep *step = argument;
 	LoggedSlot	state = *step->logged;
 	XLogRecPtr	reserved = get_reserved_lsn();
+	uint64		deadline = pgq_now_mono() + RESTARTPOINT_WAIT_US;
 	PgqWalSpace space;
 
 	namestrcpy(&state.name, PENDING_SLOT);
@@ -261,6 +264,18 @@ reserve_for_pending_slot(void *argument)
 		create_copy(&state, step->record);
 	}
 	update_protected_lsn(state.restart_lsn < reserved);
+
+	/*
+	 * The leader has acknowledged a new slot once a quorum has the next record, and may fail before
+	 * it repeats that record.  So wait if the checkpointer is busy just now.
+	 */
+	while (state.restart_lsn < reserved && protected_from == PG_UINT64_MAX &&
+		   step->record->header.kind == SLOT_RECORD_STATE && pgq_now_mono() < deadline)
+	{
+		pg_usleep(1000);
+		ProcessStartupProcInterrupts();
+		update_protected_lsn(false);
+	}
 }
 
 /*
