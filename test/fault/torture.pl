@@ -9,6 +9,8 @@
 #
 # usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N]
 #		[--witness] [--clients N] [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep]
+#		[--subscription quorum|local|async]
+#	--subscription: how the cluster's subscription commits (TortureSubscription.pm)
 #	--archive: with archive_mode = on
 #	--pace: most of the time goes into changes of leader
 #	--load bulk: megabytes are written all the time, so that standbys are behind
@@ -24,6 +26,7 @@ use QuorumNodes;
 use Tools;
 use TortureJudge;
 use TortureNemesis;
+use TortureSubscription;
 use File::Spec ();
 use Getopt::Long ();
 use POSIX ();
@@ -34,11 +37,12 @@ my $writes = 50;          # a second, of who looks whether somebody serves
 my %patient = (writes => 10, first_id => 1_000_000_000, limit_ms => 4000);    # the second writer; see start_writer()
 my $bulk = 40;            # megabytes of a bulk load at one time
 my @arguments = @ARGV;
-my %option = (minutes => 1, seed => int(time() * 1000) % 1_000_000, clients => 4, load => '', 'fsync-ms' => 0);
+my %option = (minutes => 1, seed => int(time() * 1000) % 1_000_000, clients => 4, load => '', 'fsync-ms' => 0,
+	subscription => 'quorum');
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'client=s', 'writer=s', 'relay=s', 'shim=s', 'minutes=f', 'seed=i', 'nodes=i', 'witness',
-	'clients=i', 'pace', 'load=s', 'fsync-ms=i', 'faults=s', 'archive', 'keep')
+	'clients=i', 'pace', 'load=s', 'fsync-ms=i', 'faults=s', 'archive', 'keep', 'subscription=s')
   or die "usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N] [--witness] [--clients N]"
-  . " [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep]\n";
+  . " [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep] [--subscription MODE]\n";
 $option{load} eq '' || $option{load} eq 'bulk' or die "LOAD is bulk or nothing, not $option{load}\n";
 $option{nodes} //= $option{witness} ? 2 : 3;
 
@@ -61,7 +65,8 @@ sub dice { $dice = $dice * 48271 % 2147483647; return $dice / 2147483647 }
 my $archive = $option{archive} ? "$workspace/archive" : undef;
 mkdir $archive or die "$archive: $!\n" if $archive;
 my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => $option{nodes}, witness => $option{witness},
-	conninfo => TortureDifferences::conninfo(), settings => Tools::settings($option{bindir}, $archive) . <<'EOC');
+	conninfo => TortureDifferences::conninfo(), settings => Tools::settings($option{bindir}, $archive)
+	  . TortureSubscription::settings($option{subscription}) . <<'EOC');
 shared_buffers = 32MB
 min_wal_size = 64MB
 max_wal_size = 256MB
@@ -73,7 +78,7 @@ quorum.rollback_keep_size = 128MB    # the default exceeds the smallest disk
 EOC
 my $began = time();
 my @writer_files = map { "$workspace/$_" } qw(writes writes.patient);
-my (@events, @clients, $nemesis, $bulk_pid, $tools);
+my (@events, @clients, $nemesis, $bulk_pid, $tools, $subscription);
 
 sub event
 {
@@ -165,6 +170,8 @@ sub prepare
 	TortureJudge::make_tables($cluster, $first);
 	$cluster->query($first, 'CREATE TABLE drill (id bigint PRIMARY KEY)');    # what the writer writes to
 	$nemesis->try_power($first);
+	$subscription = TortureSubscription->start(cluster => $cluster, leader => leader() // $first, workspace => $workspace,
+		mode => $option{subscription});
 	$tools = Tools->start(program => "$workspace/fault/tools/attach.pl", bindir => $option{bindir}, directory => "$workspace/attached",
 		servers => [ map { +{ %$_{qw(name host port log)} } } $cluster->nodes ], sockets => $workspace, superuser => 'postgres',
 		password => 'of-the-tools', writers => \@writer_files, archive => $archive, prune => 1);
@@ -177,6 +184,7 @@ sub torture
 	my $until = time() + 60 * $option{minutes};
 
 	$bulk_pid = $cluster->start_bulk($bulk, create_first => 1) if $option{load};    # before there are pipes that it would keep open
+	$subscription->start_load;
 	start_client($_) for 1 .. $option{clients};
 	start_client(1 + $option{clients}, 'standby');
 	start_client(2 + $option{clients}, 'reader');
@@ -223,7 +231,7 @@ sub wait_healthy
 }
 
 # Prepared transactions that nobody decided are decided by chance: both are right.  Those that
-# have a file in the workspace are decided by their clients.
+# have a file in the workspace are decided by their clients, and those of the subscription by its publisher.
 # Those that wait for longer block everybody else: in a child, a server may not answer.
 my $decided_at = 0;
 sub decide_old
@@ -239,7 +247,7 @@ sub decide_old
 	{
 		# A leader whose clock was ahead has left times in the future.
 		my ($status, $text) = answer_of($leader, "SELECT gid FROM pg_prepared_xacts WHERE prepared NOT BETWEEN now() - interval '3 s' AND now()");
-		for my $gid (grep { !-e "$workspace/$_" } $status == 0 ? split /\n/, $text : ())
+		for my $gid (grep { !-e "$workspace/$_" && !/^pg_gid_/ } $status == 0 ? split /\n/, $text : ())
 		{
 			answer_of($leader, "$commit PREPARED '$gid'");
 		}
@@ -258,7 +266,8 @@ sub decide
 
 my $again = "make torture MINUTES=$option{minutes} SEED=$option{seed} NODES=$option{nodes}" . ($option{witness} ? ' WITNESS=1' : '') . ($option{pace} ? ' PACE=1' : '')
   . ($option{load} ? " LOAD=$option{load}" : '') . ($option{'fsync-ms'} ? " FSYNC_MS=$option{'fsync-ms'}" : '')
-  . ($option{archive} ? ' ARCHIVE=1' : '') . ($option{faults} ? qq{ FAULTS="$option{faults}"} : '');
+  . ($option{archive} ? ' ARCHIVE=1' : '') . ($option{faults} ? qq{ FAULTS="$option{faults}"} : '')
+  . " SUBSCRIPTION=$option{subscription}";
 QuorumNodes::write_file("$workspace/again", '>', "$again\n");
 printf "torture: seed %d, %g minutes, %d servers%s, %d clients, in %s\n", $option{seed}, $option{minutes}, $option{nodes},
   $option{witness} ? ' and a witness' : '', $option{clients}, $workspace;
@@ -272,11 +281,12 @@ my $fine = eval {
 	stop_clients();
 	$cluster->stop_bulk($bulk_pid, $leader) if $bulk_pid;
 	TortureJudge::settle($cluster, $leader);
+	my @of_subscription = $subscription->finish($leader);
 	decide($leader);
 	$tools->finish;
 	$check = TortureJudge::judge($cluster, $leader, clients => [ grep { !$_->{writer} } @clients ], shifted => $nemesis->{shifted});
 	$check->find('snapshot', $_) for QuorumNodes::read_lines($findings);
-	$check->find(@$_) for $tools->findings;
+	$check->find(@$_) for $tools->findings, @of_subscription;
 	$check->find('nobody served', $_) for @{ $nemesis->{gaps} // [] };
 	$check->find('no workload', 'no transaction was acknowledged, so the checks prove nothing') if !$check->{ok};
 	1;
