@@ -109,6 +109,65 @@ $leader->safe_psql('postgres', q{INSERT INTO t VALUES ('e_switched')});
 ok(outside_shows('a_confirmed c_next d_cascaded e_switched'), '... also on the next timeline');
 unlike(slurp_file($outside->logfile), qr/A failover has discarded/, '... without an error');
 
+# ---- the user's timeouts, and a client that hangs ----
+
+sub shown
+{
+	my ($node, $options) = @_;
+	return (QuorumCluster::try_psql($node, 'SHOW wal_sender_timeout', connstr => $node->connstr('postgres') . " $options"))[1];
+}
+
+sub suspend_outside_receiver
+{
+	my ($node) = @_;
+
+	wait_for_sql($cluster, $node, 'the outside stream', q{state = 'streaming' FROM pg_stat_replication WHERE application_name = 'pg_quorum_reports'});
+	QuorumProcesses::suspend(my $receiver = $outside->safe_psql('postgres', 'SELECT pid FROM pg_stat_wal_receiver'));
+	$cluster->leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'batch', repeat('x', 2000000))});
+	return $receiver;
+}
+
+$upstream->safe_psql('postgres', 'ALTER SYSTEM SET wal_sender_timeout = 0; SELECT pg_reload_conf()');
+is_eventually(sub { shown($upstream, 'replication=true') }, '0', 'an outside stream has the configured wal_sender_timeout');
+is(shown($upstream, 'replication=database options=-cwal_sender_timeout=7min'), '7min', '... or that of its connection');
+is(shown($upstream, 'replication=true application_name=pg_quorum'), '10s', q{... unlike a stream of the members' programs});
+
+my $receiver = suspend_outside_receiver($upstream);
+my $started = $upstream->safe_psql('postgres', 'SELECT pg_postmaster_start_time()');
+$leader->safe_psql('postgres', "SELECT quorum.restart('{$upstream->{quorum_name}}')");
+is_eventually(sub { $cluster->ask($upstream, "SELECT pg_postmaster_start_time() > '$started'") }, 't',
+	'a hung outside standby does not block a restart in place');
+kill 'CONT', $receiver;
+$cluster->wait_for_health;
+
+# ---- a shutdown while clients commit and the outside standby is behind ----
+
+sub stop_leader_during_commits
+{
+	my ($what) = @_;
+
+	stream_from('any', $leader);
+	$outside->restart;
+	my $receiver = suspend_outside_receiver($leader);
+	my $writer = $cluster->session($leader);
+	my $offset = $cluster->log_size($leader);
+	$writer->ask("INSERT INTO t VALUES ('$what')") // die $writer->error;
+	kill 'INT', my $postmaster = $cluster->postmaster_pid($leader);
+	$cluster->wait_for_log($leader, qr/aborting any active transactions|quorum: (?:voted for|leader is)/, $offset);
+	kill 'CONT', $receiver;
+	$cluster->wait_until('the end of the leader', sub { !QuorumProcesses::runs($postmaster) });
+	like_eventually(sub { rows($outside) }, qr/$what/, "an outside standby has the last commit before a shutdown: $what");
+	$leader->{_pid} = undef;
+	$cluster->start($leader);
+	$leader = $cluster->wait_for_leader;
+	$cluster->wait_for_followers;
+	return;
+}
+
+stop_leader_during_commits('f_handover');
+$leader->safe_psql('postgres', 'SELECT quorum.pause()');
+stop_leader_during_commits('g_paused');
+
 # ---- a timeline that no quorum has ----
 
 my $timeline = 1 + $cluster->ask($leader, 'SELECT term FROM quorum.status');

@@ -13,8 +13,8 @@ my ($stalled, $slow) = $cluster->followers;
 # ---- the first leader has the managed settings -------------------------------------------------
 
 my $managed = q{SELECT string_agg(name || '=' || setting, ' ' ORDER BY name) FROM pg_settings
-	WHERE name ~ '^(wal_(sender|receiver|retrieve)|recovery_(target_timeline|min|init)|restore_command|promote_trigger|idle_replication)' AND source <> 'default'};
-like($cluster->ask($leader, $managed), qr/wal_sender_timeout=10000/, 'the first leader has the managed wal_sender_timeout');
+	WHERE name ~ '^(wal_receiver|recovery_(target_timeline|min|init)|restore_command|promote_trigger|idle_replication)' AND source <> 'default'};
+like($cluster->ask($leader, $managed), qr/recovery_target_timeline=latest/, 'the first leader has the managed recovery_target_timeline');
 is($cluster->ask($leader, $managed), $cluster->ask($slow, $managed), '... and every other managed setting of a standby');
 
 # Processes started before quorum.bootstrap() get the managed settings through a reload.  The syslogger must
@@ -34,10 +34,10 @@ $cluster->write_secret($single, $cluster->secret);
 $single->start;
 my ($logger) = $cluster->process($single, qr/logger/);
 my $early = $cluster->session($single);
-is($early->ask('CREATE EXTENSION pg_quorum; SHOW wal_sender_timeout'), '1min', 'a server outside a cluster keeps its own settings');
+is($early->ask('CREATE EXTENSION pg_quorum; SHOW primary_slot_name'), '', 'a server outside a cluster keeps its own settings');
 $cluster->wait_until('the quorum worker', sub { $cluster->ask($single, 'SELECT worker_pid FROM quorum.status') });
 $single->safe_psql('postgres', 'SELECT quorum.bootstrap()');
-is_eventually(sub { $early->ask('SHOW wal_sender_timeout') }, '10s', 'after the bootstrap, a running process gets the managed settings');
+is_eventually(sub { $early->ask('SHOW primary_slot_name') }, 'quorum_1', 'after the bootstrap, a running process gets the managed settings');
 undef $early;
 
 # ---- a hung receiver, and a slow one -------------------------------------------------------------

@@ -14,7 +14,6 @@ use List::Util qw(uniq);
 use Text::ParseWords qw(shellwords);
 use YearHosts;
 
-my %managed = map { $_ => 1 } qw(wal_receiver_status_interval wal_sender_timeout);    # pg_quorum overrides these (docs/configuration.md)
 my %for_replay = map { $_ => 1 } qw(max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction);
 my (%own, %common, %rules, %by_hand, @lost);    # member-specific settings; cluster-wide settings; HBA rules; locally set names; lost tables
 
@@ -49,7 +48,7 @@ sub has_value
 my %done = (
 	settings => sub {
 		my ($command, undef, @there) = @_;
-		my %values = map { $managed{$_} ? () : ($_ => $command->{values}{$_}) } keys %{ $command->{values} };
+		my %values = %{ $command->{values} };
 		@there = grep { "n$_" eq $command->{member} } @there if $command->{member};
 		return map { my $name = $_; map { has_value($_, $name, $values{$name}) || !$command->{member} && $own{"n$_ $name"} ? () : "n$_ has $name = " . shown($_, $name) } @there } sort keys %values;
 	},
@@ -134,7 +133,7 @@ sub broken
 	my %has = map { $_ => %common ? { settings_of($_) } : {} } @there;
 	my @broken;
 
-	for my $name (grep { !$managed{$_} } sort keys %common)
+	for my $name (sort keys %common)
 	{
 		my @with = grep { ($has{$_}{$name} // '(waits)') ne '(waits)' && !$own{"n$_ $name"} } @there;
 		push @broken, map { $has{$_}{$name} eq $common{$name} ? () : "n$_ has $name = $has{$_}{$name}, and $common{$name} was promised" } @with if defined $common{$name};
