@@ -108,15 +108,15 @@ can_run_queries(PGconn *conn, uint64 deadline)
 }
 
 /*
- * Return true if an ordinary connection to the member works after it has reloaded its
+ * Test whether an ordinary connection to the member works after it has reloaded its
  * configuration.  On failure, the libpq error is stored in reason.
  *
  * prev_load_time is the member's pg_conf_load_time() before the change, in microseconds since the
  * Unix epoch.  We reconnect until a session shows a later load time.  If none does within
- * RESPONSE_TIMEOUT_US but all of them worked, the result is still true.
+ * RESPONSE_TIMEOUT_US but all of them worked, the result is CANARY_NOT_TESTED.
  */
-static bool
-can_connect_as_client(const char *conninfo, const char *prev_load_time, char *reason)
+static CanaryResult
+test_client_connection(const char *conninfo, const char *prev_load_time, char *reason)
 {
 	/*
 	 * Override the "options" in conninfo.  Those of our internal connections disable timeouts, but
@@ -146,7 +146,9 @@ can_connect_as_client(const char *conninfo, const char *prev_load_time, char *re
 		if (ok && !loaded)
 			pgq_latch_sleep(RETRY_INTERVAL_MS);
 	}
-	return ok;
+	if (!ok)
+		return CANARY_CLIENTS_LOCKED_OUT;
+	return loaded ? CANARY_PASSED : CANARY_NOT_TESTED;
 }
 
 /*
@@ -189,13 +191,11 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 		outcome = classify_canary_error(result, reason);
 	else if (!PQgetisnull(result, 0, 0))
 	{
-		outcome = can_connect_as_client(conninfo, PQgetvalue(result, 0, 0),
-										reason) ? CANARY_PASSED :
-			CANARY_CLIENTS_LOCKED_OUT;
+		outcome = test_client_connection(conninfo, PQgetvalue(result, 0, 0), reason);
 		PQclear(result);
 		result = pgq_remote_query(conn, "SELECT quorum.settings_trial(NULL)", NULL,
 								  pgq_now_mono() + REVERT_TIMEOUT_US);
-		if (outcome == CANARY_PASSED &&
+		if (outcome != CANARY_CLIENTS_LOCKED_OUT &&
 			classify_canary_error(result, reason) == CANARY_CHANGE_REJECTED)
 			outcome = CANARY_CHANGE_REJECTED;
 	}
@@ -254,7 +254,7 @@ pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
 											"pg_quorum trial", &conninfo_error);
 
-	return conninfo != NULL && can_connect_as_client(conninfo, "0", reason);
+	return conninfo != NULL && test_client_connection(conninfo, "0", reason) == CANARY_PASSED;
 }
 
 /* Run a boolean query.  An error or a timeout counts as false. */
