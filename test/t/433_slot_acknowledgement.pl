@@ -94,11 +94,13 @@ is(slots(), "by_command by_copy by_function main $finished $interrupted $copying
 	'the next leader has every acknowledged slot');
 
 # The subscriber returns, and resumes the copy for which it has received no reply.
-my $apply = stream('main');
 ok(my $resumed = stream($interrupted), 'an interrupted copy resumes');
-close $resumed;
-is_eventually(\&slots, "by_command by_copy by_function main $interrupted $copying",
-	'the leader drops the slot of the finished copy, and only that');
+$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('$_')") for qw(by_command by_copy by_function), $copying;
+$leader->safe_psql('postgres', q{SELECT pg_replication_slot_advance('main', pg_current_wal_lsn())});
+is($cluster->seen_within(12, sub { slots() ne "main $finished $interrupted" }), undef,
+	'the leader drops no slot while a copy is running');
+put($resumed, 'c', '') && read_until($resumed, 'Z') && command($resumed, "DROP_REPLICATION_SLOT $interrupted WAIT");
+is_eventually(\&slots, 'main', '... but afterwards that of the finished copy');
 is($cluster->on($leader, q{SELECT count(*) FROM quorum.check() AS c WHERE c::text ~ 'lost logical'}), 0,
 	'... and reports no slot as lost');
 

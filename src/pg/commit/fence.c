@@ -19,6 +19,7 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 #include "replication/syncrep.h"
+#include "utils/guc.h"
 
 #include "base/compat.h"
 #include "base/guc.h"
@@ -49,6 +50,7 @@ typedef struct CommitFence
 } CommitFence;
 
 static CommitFence commit_fence;
+static bool level_pinned = false;	/* by pgq_fence_begin_applied_two_phase() */
 
 static bool works(const Node *stmt) pg_attribute_hot;
 static void before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
@@ -134,18 +136,37 @@ before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
 	arm_two_phase(stmt->gid);
 }
 
-/* A subscription with two_phase finishes prepared transactions without a command (H9). */
+/*
+ * A subscription with two_phase finishes prepared transactions without a command (H9).  No
+ * transaction is open yet, so no abort would disarm a refused one.  The worker may reread its
+ * subscription before it commits, which must not lower the level: a session's value outranks that.
+ */
 void
 pgq_fence_begin_applied_two_phase(void)
 {
-	arm_two_phase("of a subscription");
+	PG_TRY();
+	{
+		arm_two_phase("of a subscription");
+	}
+	PG_CATCH();
+	{
+		commit_over();
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	SetConfigOption("synchronous_commit", GetConfigOption("synchronous_commit", false, false),
+					PGC_USERSET, PGC_S_SESSION);
+	level_pinned = true;
 }
 
 void
 pgq_fence_end_applied_two_phase(void)
 {
-	if (commit_fence.two_phase)
-		commit_over();
+	if (!level_pinned)
+		return;
+	commit_over();
+	SetConfigOption("synchronous_commit", NULL, PGC_USERSET, PGC_S_SESSION);
+	level_pinned = false;
 }
 
 static void

@@ -97,17 +97,17 @@ pgq_slot_wait_after_creation(void)
 	has_created_slot = false;
 	if (!is_member_primary())
 		return;
-	if (!pgq_slot_logger_has_started())
-		ereport(WARNING,
-				(errmsg("quorum: the new replication slot will not survive a leader change"),
-				 errdetail("The background worker that copies slots to the standbys is not running."),
-				 errhint("Raise max_worker_processes on every member.")));
-	else if (!wait_for_slot_record())
+	if (pgq_slot_logger_has_started() && !wait_for_slot_record())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a quorum has not confirmed the new replication slot"),
 				 errdetail("The slot exists on this server, but a failover could lose it."),
 				 errhint("Check the server log and the view quorum.members. Then drop the slot, and create it again.")));
+	if (pgq_slot_logger_omits_slots())
+		ereport(WARNING,
+				(errmsg("quorum: the new replication slot will not survive a leader change"),
+				 errdetail("Copying slots to the standbys needs a background worker and one more slot."),
+				 errhint("Raise max_worker_processes or max_replication_slots on every member.")));
 }
 
 /* Handle the completion of a replication command.  "streamed" is the slot of the last stream. */

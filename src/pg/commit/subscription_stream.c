@@ -254,7 +254,8 @@ receive_and_confirm(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 
 /*
  * Wrapper for walrcv_endstreaming().  A tablesync worker drops its slot next, and the next leader
- * could then not repeat what the quorum lacks.
+ * could then not repeat what the quorum lacks, or what this leader is about to refuse.  A timeout
+ * is FATAL, so that it does not trigger disable_on_error.
  */
 static void
 end_streaming(WalReceiverConn *conn, TimeLineID *next_tli)
@@ -271,12 +272,13 @@ end_streaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	while (pgq_confirmed_wal_current_lsn() < XactLastCommitEnd)
 	{
 		if (!pgq_confirmed_wal_sleep(start, END_TIMEOUT_US, 1))
-			ereport(ERROR,
+			ereport(FATAL,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("quorum: a quorum has not confirmed the changes of this subscription"),
 					 errdetail("The publisher retains the changes, and the worker will be started again."),
 					 errhint("If the error persists, query the view quorum.members.")));
 	}
+	pgq_fence_wait_early();
 }
 
 /*

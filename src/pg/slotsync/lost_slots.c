@@ -190,8 +190,8 @@ pgq_lost_slots_need_update(void)
 }
 
 /* Return true if a subscriber's tablesync worker would give its slot this name. */
-static bool
-is_tablesync_slot(const char *name)
+bool
+pgq_slot_is_tablesync(const char *name)
 {
 	int			length = 0;
 
@@ -212,7 +212,7 @@ pgq_lost_slots_update(const char *wanted)
 	List	   *lost;
 	ListCell   *cell;
 
-	if (wanted != NULL ? !is_tablesync_slot(wanted) : !pgq_lost_slots_need_update())
+	if (wanted != NULL ? !pgq_slot_is_tablesync(wanted) : !pgq_lost_slots_need_update())
 		return;
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
 	names = get_slot_names();
@@ -220,7 +220,7 @@ pgq_lost_slots_update(const char *wanted)
 		newly_lost = append_missing(NIL, read_names(MARK_PRESENT), names.usable);
 	foreach(cell, newly_lost)
 	{
-		if (is_tablesync_slot(lfirst(cell)))
+		if (pgq_slot_is_tablesync(lfirst(cell)))
 			newly_lost = foreach_delete_current(newly_lost, cell);
 	}
 	if (wanted != NULL && !contains_name(names.usable, wanted) &&
@@ -251,7 +251,7 @@ pgq_lost_slots_mark_copy_ended(const char *name, bool ended)
 	List	   *marked;
 	bool		changes;
 
-	if (!is_tablesync_slot(name))
+	if (!pgq_slot_is_tablesync(name))
 		return false;
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
 	marked = read_names(MARK_ENDED);

@@ -87,7 +87,9 @@ static SlotList logged;
 static XLogRecPtr logged_redo_lsn = InvalidXLogRecPtr;	/* invalid before the first record */
 static uint64 logged_at;
 
+/* As the worker found them when this server began to lead. */
 static List *inherited_ended_copies;	/* String nodes */
+static XLogRecPtr term_start_lsn;
 
 /* ---- reading the slots ---- */
 
@@ -442,26 +444,29 @@ update_slot_list(void *argument)
 	pgq_lost_slots_update(NULL);
 }
 
+/*
+ * Return true if a subscriber may not have had the occasion to resume a marked copy: it has not
+ * caught up with this term yet, or its workers are busy with other tables.
+ */
 static bool
-has_consumer(void)
+has_busy_consumer(const List *marked)
 {
-	bool		found = false;
+	SlotList	list = collect_slots();
 
-	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	for (int i = 0; i < max_replication_slots; i++)
+	for (int i = 0; i < list.count; i++)
 	{
-		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+		char	   *name = NameStr(list.slots[i].name);
 
-		found |= slot->in_use && SlotIsLogical(slot) && pgq_slot_active_pid(slot) != 0;
+		if (pgq_slot_is_tablesync(name) ? !list_member(marked, makeString(name)) :
+			list.slots[i].confirmed_flush < term_start_lsn)
+			return true;
 	}
-	LWLockRelease(ReplicationSlotControlLock);
-	return found;
+	return false;
 }
 
 /*
  * Drop the slots of initial copies that had ended under a previous leader (slot_wait.c).  A
- * subscriber that still needs one resumes from it as soon as it has reconnected, which clears the
- * mark.  The grace period therefore begins when the first consumer has found this leader.
+ * subscriber that still needs one resumes from it, which clears the mark.
  */
 static void
 drop_ended_copies(void *argument)
@@ -470,13 +475,13 @@ drop_ended_copies(void *argument)
 	List	   *marked;
 	ListCell   *cell;
 
-	if (inherited_ended_copies == NIL || (due_at == 0 && !has_consumer()))
+	if (inherited_ended_copies == NIL)
 		return;
-	if (due_at == 0)
+	marked = pgq_lost_slots_get_ended_copies();
+	if (due_at == 0 || has_busy_consumer(marked))
 		due_at = pgq_now_mono() + ENDED_COPY_GRACE_US;
 	if (pgq_now_mono() < due_at)
 		return;
-	marked = pgq_lost_slots_get_ended_copies();
 	foreach(cell, marked)
 	{
 		const char *name = strVal(lfirst(cell));
@@ -568,6 +573,7 @@ pgq_slot_logger_main(Datum arg)
 	while (RecoveryInProgress() || !is_elected())
 		sleep_and_handle_signals(is_elected() ? PROMOTION_POLL_MS : STANDBY_POLL_MS);
 	pg_atomic_write_u32(&shared->is_active, 1);
+	term_start_lsn = GetFlushRecPtr(NULL);
 	inherited_ended_copies = pgq_lost_slots_get_ended_copies();
 	MemoryContextSwitchTo(cycle_context);
 	for (;;)
@@ -596,6 +602,13 @@ bool
 pgq_slot_logger_has_started(void)
 {
 	return shared->latch != NULL || pg_atomic_read_u32(&shared->is_active) != 0;
+}
+
+/* Return true if this leader has slots to copy, but its last record lists none. */
+bool
+pgq_slot_logger_omits_slots(void)
+{
+	return pg_atomic_read_u32(&shared->listed_count) == 0 && collect_slots().count > 0;
 }
 
 /* ---- in the quorum worker ---- */

@@ -270,8 +270,15 @@ reserve_for_pending_slot(void *argument)
 	 * it repeats that record.  So wait if the checkpointer is busy just now.
 	 */
 	while (state.restart_lsn < reserved && protected_from == PG_UINT64_MAX &&
-		   step->record->header.kind == SLOT_RECORD_STATE && pgq_now_mono() < deadline)
+		   step->record->header.kind == SLOT_RECORD_STATE)
 	{
+		if (pgq_now_mono() >= deadline)
+		{
+			ereport(LOG,
+					(errmsg("quorum: a restartpoint delays the copy of logical replication slot \"%s\"",
+							NameStr(step->logged->name))));
+			break;
+		}
 		pg_usleep(1000);
 		ProcessStartupProcInterrupts();
 		update_protected_lsn(false);

@@ -25,6 +25,8 @@ extern void pgq_slot_logger_launch_if_needed(void);
 
 extern bool pgq_slot_logger_has_started(void);
 
+extern bool pgq_slot_logger_omits_slots(void);
+
 extern bool pgq_slot_logger_flush_for_switchover(bool draining, bool sessions_ended);
 
 extern PGDLLEXPORT void pgq_slot_logger_main(Datum arg);
@@ -73,6 +75,8 @@ extern bool pgq_lost_slots_need_update(void);
 extern void pgq_lost_slots_update(const char *wanted);
 
 extern bool pgq_lost_slots_mark_copy_ended(const char *name, bool ended);
+
+extern bool pgq_slot_is_tablesync(const char *name);
 
 extern List *pgq_lost_slots_get_ended_copies(void);
 
