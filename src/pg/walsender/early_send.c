@@ -382,16 +382,18 @@ send_unflushed_wal(void)
 {
 	char	   *message = NULL;
 	XLogRecPtr	end = read_unflushed_wal(&message);
+	bool		delayed;
 
 	if (end == sent_upto)
 		return;
+	delayed = pgq_send_order_await_other_standby(sent_upto, end);
 	message[0] = 'w';
 	write_uint64_be(message + 1, sent_upto);
 	write_uint64_be(message + 9, end);
 	write_uint64_be(message + 17, GetCurrentTimestamp());
 	real_methods->putmessage_noblock('d', message, HEADER_SIZE + (end - sent_upto));
 	sent_upto = end;
-	if (timed_flush_lsn == InvalidXLogRecPtr)
+	if (timed_flush_lsn == InvalidXLogRecPtr && !delayed)
 	{
 		timed_flush_lsn = end;
 		INSTR_TIME_SET_CURRENT(timed_flush_start);
@@ -406,7 +408,7 @@ try_send_early(void)
 		MyWalSnd->state == WALSNDSTATE_STREAMING && !RecoveryInProgress() &&
 		pg_atomic_read_u32(&pgq_shared->early_send.paused) == 0 &&
 		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 &&
-		is_synchronous_standby() && !pgq_send_order_applies();
+		is_synchronous_standby();
 
 	set_latch_registered(allowed);
 	if (!allowed || real_methods->is_send_pending())
@@ -465,7 +467,7 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 	}
 	if (end <= sent_upto)
 		return;
-	pgq_send_order_await_other_standby(start, end);
+	(void) pgq_send_order_await_other_standby(Max(start, sent_upto), end);
 	pgq_xlogdata_put_part(real_methods, data, start, Max(start, sent_upto), end);
 	sent_upto = end;
 }

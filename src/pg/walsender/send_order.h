@@ -9,7 +9,6 @@
 
 #include "access/xlogdefs.h"
 
-extern bool pgq_send_order_applies(void);
-extern void pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end);
+extern bool pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end);
 
 #endif							/* PGQ_SEND_ORDER_H */
