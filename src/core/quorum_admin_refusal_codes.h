@@ -52,7 +52,6 @@ typedef enum QuorumRefusal
 	QUORUM_REFUSAL_TARGET_IDLE,	/* the target is not streaming from this leader */
 	QUORUM_REFUSAL_TARGET_BEHIND,
 	QUORUM_REFUSAL_TARGET_REPLAYS,	/* writes would stop while the target replays its backlog */
-	QUORUM_REFUSAL_STANDBY_MISSING, /* writes would stop while the old leader replays its WAL */
 	QUORUM_REFUSAL_TARGET_TIMEOUT,
 	QUORUM_REFUSAL_TARGET_SLOTS,	/* the target is missing logical replication slots */
 	QUORUM_REFUSAL_REPAIR_RUNNING,	/* the switchover would interrupt a rewind or clone */

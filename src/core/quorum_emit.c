@@ -28,6 +28,7 @@ quorum_emit_message(QuorumNode *node, QuorumUpdate *update, QuorumMessageType ty
 	/* A position that was not read since boot is no position (R5). */
 	if (node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING)
 		message->position = node->facts.position;
+	message->position.lsn -= node->facts.incomplete_bytes;	/* E19 */
 	return message;
 }
 

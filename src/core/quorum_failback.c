@@ -114,7 +114,7 @@ quorum_fail_back_to_preferred_if_ready(QuorumNode *node, QuorumUpdate *update)
 
 	/* Wait here, because a refused attempt would count for the rate limit (rules T14, T15). */
 	if (quorum_transfer_awaits_replay(node, index) ||
-		quorum_transfer_find_missing_standby(node, index) != QUORUM_NO_NODE)
+		quorum_transfer_needs_old_leader(node, index))
 		return;
 	if (leading->takes_back)
 	{

@@ -5,7 +5,7 @@
  * Leases and commits work as in automatic mode, and no safety rule depends on this file.  It
  * only keeps members from becoming candidates.  A member that has lost its leader still runs the
  * pre-vote, which changes no term.  If it wins, it has proved that a failover would have happened,
- * and records that instead of requesting votes.  Implements rules E16 and E17; see also E19.
+ * and records that instead of requesting votes.  Implements rules E16 and E17.
  */
 #include "quorum_internal.h"
 

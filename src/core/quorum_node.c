@@ -308,13 +308,20 @@ query_deadline(const QuorumNode *node)
  * Without a leader, ask the members that have been silent for half a lease, so that only one that
  * fails to reply is reported as unreachable.  We use the query of a site takeover, which
  * has no effect on its recipient.  Releases before 1.2 would take it for a pre-vote.
+ *
+ * A node that replays after a restart also reports its progress, which the others display.
  */
 static void
 query_silent_members(QuorumNode *node, QuorumUpdate *update)
 {
+	bool		replays = (node->facts.lacks & QUORUM_DEGRADED_STARTING) != 0;
+
 	if (node->now.mono < query_deadline(node) || update->facts_wanted || update->message_count > 0)
 		return;
 	node->takeover.ask_at = node->now.mono + node->config.lease_us / 4;
+	if (replays || node->standing.told_replay)
+		quorum_emit_status_to_all(node, update);
+	node->standing.told_replay = replays;
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
 		const QuorumPeer *peer = &node->peers[i];
@@ -455,6 +462,8 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	view->warm = peer->warm;
 	view->secret = peer->secret;
 	view->answered = peer->answered;
+	view->has_returned = peer->id == node->standing.lost_leader &&
+		peer->heard_at > node->standing.lost_at && view->heard;
 	if (node->role == QUORUM_ROLE_LEADER)
 		quorum_text_copy(view->reason, peer->reason, QUORUM_REASON_SIZE);
 }

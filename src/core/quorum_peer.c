@@ -116,6 +116,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 	peer->gone = false;
 	peer->returns = false;
 	peer->silent = false;
+	peer->promised = message->verdict == QUORUM_REFUSED_PROMISE;
 	peer->doubt_at = 0;
 	peer->term = message->term;
 	peer->minor = message->minor;

@@ -41,7 +41,8 @@ typedef enum QuorumResignReason
 	QUORUM_RESIGN_POSTMASTER_HANGS = 11,
 	QUORUM_RESIGN_SAME_TERM = 12,
 	QUORUM_RESIGN_FAILS_CLIENTS = 13,	/* another member would serve clients better (rule G7) */
-	QUORUM_RESIGN_ORDERED = 14	/* a switchover requested on another node failed (rule T9) */
+	QUORUM_RESIGN_ORDERED = 14, /* a switchover requested on another node failed (rule T9) */
+	QUORUM_RESIGN_REPLAYS = 15	/* another member can serve without a long replay (rule E21) */
 } QuorumResignReason;
 
 /* Why a leader starts a handover.  Recorded in its history; not part of the wire protocol. */

@@ -94,7 +94,8 @@ quorum_replay_measure(QuorumNode *node)
 		if (peer->id != node->hard.node_id)
 			measure_member(node, &peer->replay, peer->position.lsn, peer->replay_lsn);
 		else
-			measure_member(node, &peer->replay, node->facts.position.lsn,
+			measure_member(node, &peer->replay,
+						   node->facts.position.lsn - node->facts.incomplete_bytes,
 						   node->facts.phase == QUORUM_PHASE_PRIMARY ? 0 : node->facts.replay_lsn);
 	}
 }
@@ -120,4 +121,13 @@ quorum_replay_estimate(const QuorumNode *node, int index)
 	estimate.is_long = meter->long_since != 0 &&
 		node->now.mono - meter->long_since >= LONG_REPLAY_GRACE_US;
 	return estimate;
+}
+
+/* Return true if this node's own replay would delay its promotion (rule E21). */
+bool
+quorum_has_long_replay(const QuorumNode *node)
+{
+	int			self = quorum_members_find(&node->hard.members, node->hard.node_id);
+
+	return quorum_replay_estimate(node, self).must_wait;
 }

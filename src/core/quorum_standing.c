@@ -119,6 +119,58 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 	return why == NULL;
 }
 
+/* Return true if the leader has a fault, and no other member could replace it (G7, G11). */
+static bool
+is_only_successor(const QuorumNode *node)
+{
+	int			leader = quorum_members_find(&node->hard.members, node->leader);
+	bool		wanted = node->following.seeks_successor ||
+		(leader >= 0 && (node->peers[leader].lacks & QUORUM_DEGRADED_OUTAGE) != 0);
+
+	for (int i = 0; i < node->hard.members.count; i++)
+	{
+		const QuorumPeer *peer = &node->peers[i];
+
+		if (i != leader && peer->id != node->hard.node_id && quorum_is_heard(node, i) &&
+			quorum_members_is_in(&node->hard.members, peer->id) && !peer->recovering &&
+			(peer->lacks & QUORUM_DEGRADED_OUTAGE) == 0)
+			return false;
+	}
+	return wanted;
+}
+
+/*
+ * E9: return true if the cluster needs another leader, and this node could be elected after its
+ * replay at startup.  The replies to query_silent_members() show which voters would elect it.
+ */
+bool
+quorum_election_awaits_replay(const QuorumNode *node)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+	bool		has_position = node->facts.phase != QUORUM_PHASE_STARTING;
+	int			votes = 1;
+
+	if ((has_position && (node->facts.lacks & QUORUM_DEGRADED_STARTING) == 0) ||
+		!quorum_members_is_in(set, node->hard.node_id) || node->hard.recovering ||
+		quorum_pause_holds(node) || quorum_manual_failover_forbids_candidacy(node))
+		return false;
+	if (node->leader != QUORUM_NO_NODE)
+		return is_only_successor(node);
+	for (int i = 0; i < set->count; i++)
+	{
+		const QuorumPeer *peer = &node->peers[i];
+		bool		is_ahead = has_position && peer->log_read && !set->members[i].left_out &&
+			quorum_walpos_compare(peer->position, node->facts.position) > 0;
+
+		votes += quorum_members_votes(set, peer->id) && quorum_peer_is_here(node, peer) &&
+			!peer->gone && !peer->promised && !is_ahead;
+	}
+
+	/* Another member may be about to be elected. */
+	return votes >= quorum_members_majority(set) && !quorum_promise_active(node) &&
+		node->now.mono >= node->standing.lost_at + node->config.lease_us / 2;
+}
+
 /* How long somebody else may take to lead before this node does something about itself. */
 static QuorumTime
 forget_at(const QuorumNode *node)
@@ -168,17 +220,22 @@ QuorumCandidate
 quorum_candidate(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
+	QuorumWalPos position = node->following.gossip_position;
+	QuorumLsn	replay_lsn = node->following.gossip_replay_lsn;
 
 	if (peer->id != node->hard.node_id)
 		return (QuorumCandidate) {peer->id, peer->priority, peer->position,
 			quorum_member_health_problem_flags(node, index),
 			quorum_replay_backlog_class(peer->position.lsn, peer->replay_lsn)};
-	return (QuorumCandidate) {peer->id, node->config.priority,
-		quorum_walpos_known(node->following.gossip_position) ?
-		node->following.gossip_position : node->facts.position,
+	if (!quorum_walpos_known(position))
+	{
+		position = node->facts.position;
+		position.lsn -= node->facts.incomplete_bytes;
+		replay_lsn = node->facts.replay_lsn;
+	}
+	return (QuorumCandidate) {peer->id, node->config.priority, position,
 		quorum_member_health_problem_flags(node, index),
-		quorum_replay_backlog_class(node->following.gossip_position.lsn,
-									node->following.gossip_replay_lsn)};
+		quorum_replay_backlog_class(position.lsn, replay_lsn)};
 }
 
 bool

@@ -77,16 +77,15 @@ quorum_transfer_awaits_replay(const QuorumNode *node, int index)
 }
 
 /*
- * If commits would wait for the restart of the leader after a handover to the member at this index,
- * return a standby whose absence is the cause, and otherwise QUORUM_NO_NODE (rule T15).  Only the
- * leader knows whether a standby that it hears also streams.
+ * Return true if, after a handover to the member at this index, commits would wait for the restart
+ * of this leader because a standby is absent (rule T15).
  */
-QuorumNodeId
-quorum_transfer_find_missing_standby(const QuorumNode *node, int index)
+bool
+quorum_transfer_needs_old_leader(const QuorumNode *node, int index)
 {
-	QuorumNodeId missing = QUORUM_NO_NODE;
 	QuorumSyncRule rule;
 	int			available = 0;
+	bool		absent = false;
 
 	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
 	for (int i = 0; i < rule.count; i++)
@@ -95,13 +94,12 @@ quorum_transfer_find_missing_standby(const QuorumNode *node, int index)
 
 		if (rule.ids[i] == node->leader)
 			continue;
-		if (quorum_is_heard(node, other) &&
-			(node->role != QUORUM_ROLE_LEADER || node->peers[other].stream_term == node->hard.term))
+		if (quorum_is_heard(node, other) && node->peers[other].stream_term == node->hard.term)
 			available++;
 		else
-			missing = rule.ids[i];
+			absent = true;
 	}
-	return available < rule.need ? missing : QUORUM_NO_NODE;
+	return absent && available < rule.need;
 }
 
 static bool

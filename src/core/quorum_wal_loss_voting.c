@@ -55,8 +55,7 @@ quorum_wal_position_for_voting(const QuorumNode *node)
 {
 	QuorumWalPos end = node->facts.position;
 
-	if (node->facts.incomplete_tail)
-		end.lsn = node->facts.replay_lsn;
+	end.lsn -= node->facts.incomplete_bytes;
 	return node->hard.recovering ? node->hard.votes_by : end;
 }
 

@@ -62,6 +62,8 @@ quorum_resign_text(QuorumResignReason reason)
 			return "it cannot serve clients, and another member reports that it can";
 		case QUORUM_RESIGN_ORDERED:
 			return "an operator has ordered a switchover on another member";
+		case QUORUM_RESIGN_REPLAYS:
+			return "it has a replay backlog, and another member can serve at once";
 	}
 	return "unknown reason";
 }
@@ -223,9 +225,6 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 		"Writes would stop until that member has replayed its WAL. The leader keeps serving.",
 		"\"pg_quorum switchover -D %d\" waits for the replay. To accept the outage, SET "
 		"quorum.switchover_check = off in a session on the leader, and switch over there."},
-	[QUORUM_REFUSAL_STANDBY_MISSING] = {"55000", "cannot switch over from a standby while member \"%n\" is unavailable",
-		"Writes would stop until the old leader has replayed all WAL since its last checkpoint.",
-		"Call quorum.switchover() on the leader, which performs a checkpoint first."},
 	[QUORUM_REFUSAL_TARGET_TIMEOUT] = {"55000", "the switchover target did not confirm the last "
 												"WAL in time; this server remains the leader"},
 	[QUORUM_REFUSAL_LEADER_TIMEOUT] = {"55000", "the leader did not hand over leadership in time",

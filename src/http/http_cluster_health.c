@@ -117,7 +117,7 @@ report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 					cluster->needed);
 	if (kind == HTTP_PROBLEM_AWAITS_FAILOVER)
 	{
-		http_report_add(report, kind, NULL, NULL);
+		http_report_add(report, kind, NULL, cluster->no_leader_reason);
 		return;
 	}
 	if (only_candidate != NULL && cluster->reachable >= cluster->needed)

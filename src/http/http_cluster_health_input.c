@@ -148,7 +148,8 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	cluster.successor_problems = snapshot->successor_problems[0] != '\0' ?
 		snapshot->successor_problems : NULL;
 	cluster.fatal_zone = view->outlook.fatal_zone[0] != '\0' ? view->outlook.fatal_zone : NULL;
-	if (view->leader == QUORUM_NO_NODE && snapshot->notice[0] != '\0')
+	if ((view->leader == QUORUM_NO_NODE && snapshot->notice[0] != '\0') ||
+		skip_words(snapshot->notice, PGQ_AWAITED_REPLAY_TEXT) != NULL)
 		cluster.no_leader_reason = snapshot->notice;
 	if (view->removed)
 		cluster.removed = snapshot->name;

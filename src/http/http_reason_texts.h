@@ -35,6 +35,9 @@
 /* Advice for that problem. */
 #define PGQ_SLOW_FAILOVER_ADVICE	"Reduce the write load, or give the standbys more memory or faster disks."
 
+/* Start of the status reason while no member can serve before one has replayed its WAL. */
+#define PGQ_AWAITED_REPLAY_TEXT	"writes wait for"
+
 /* What a standby reports while it streams, but recovery does not allow sessions yet. */
 #define PGQ_STARTING_TEXT	"it does not accept connections yet"
 

@@ -1,7 +1,7 @@
 /*
  * test_backlog.c
  *	  Test that elections and switchovers prefer the member with the smaller replay backlog, and
- *	  that a switchover waits for replay (rules E15, T11 and T14).
+ *	  that a switchover waits for replay (rules E9, E15, E19, E21, T11, T14 and Y12).
  */
 #include "harness.h"
 
@@ -243,6 +243,183 @@ time_until_standing(uint64_t own_backlog, uint64_t other_backlog)
 		host.node.standing.election_at - host.now.mono;
 }
 
+/* ---- elections beside an incomplete record or a long replay ---- */
+
+/* Start node 1 of three, with WAL up to WAL_END and this backlog.  Node 3 may be a witness. */
+static void
+start_with_backlog(uint64_t bytes, QuorumMemberKind third)
+{
+	test_host_init(&host, 3);
+	host.node.hard.members.members[2].kind = third;
+	host.disk = host.node.hard;
+	host.facts.position.lsn = WAL_END;
+	host.facts.replay_lsn = WAL_END - bytes;
+	(void) test_facts(&host);
+}
+
+static QuorumVerdict
+answer_to_candidate_at(QuorumLsn lsn)
+{
+	QuorumMessage request;
+
+	start_with_backlog(100 * MB, QUORUM_VOTER);
+	host.facts.incomplete_bytes = 500;
+	(void) test_facts(&host);
+	request = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
+	request.position.lsn = lsn;
+	return test_answer(&host, &request);
+}
+
+static void
+test_incomplete_record(void)
+{
+	test_claim(answer_to_candidate_at(WAL_END - 500) == QUORUM_GRANTED,
+			   "E19: a voter does not count an incomplete record");
+	test_claim(answer_to_candidate_at(WAL_END - 501) == QUORUM_REFUSED_BEHIND,
+			   "E19: it counts all complete ones, replayed or not");
+	test_claim(test_sent(&host, QUORUM_MSG_VOTE_REPLY)->position.lsn == WAL_END - 500,
+			   "E19: it reports the end of the last one");
+	test_until_it_asks(&host);
+	test_claim(test_sent(&host, QUORUM_MSG_PRE_VOTE_REQUEST)->position.lsn == WAL_END,
+			   "E19: a request includes the incomplete record, which older voters count");
+}
+
+/* Return a reply of node 2, which has the same WAL and no backlog, and has won a trial vote. */
+static QuorumMessage
+ready_to_serve(void)
+{
+	QuorumMessage ack = test_ack(&host, 2, 0, 0);
+
+	ack.minor = QUORUM_FORMAT_MINOR;
+	ack.replay_lsn = WAL_END;
+	ack.trial = true;
+	return ack;
+}
+
+/* Elect node 1, and repeat this reply for five seconds.  Returns true if it resigns for node 2. */
+static bool
+gives_way(QuorumMessage ack)
+{
+	test_become_leader(&host);
+	for (int i = 0; i < 50 && host.node.role == QUORUM_ROLE_LEADER; i++)
+	{
+		host.now.mono += 100 * MS;
+		host.now.boot += 100 * MS;
+		ack.term = host.node.hard.term;
+		ack.set_id = host.node.hard.members.id;
+		ack.sent_at = host.now.boot;
+		(void) test_message(&host, &ack);
+	}
+	return host.node.role != QUORUM_ROLE_LEADER && test_sent(&host, QUORUM_MSG_RESIGN) != NULL &&
+		test_sent(&host, QUORUM_MSG_RESIGN)->node_id == 2;
+}
+
+static void
+test_giving_way(void)
+{
+	static const char *const obstacles[] = {
+		"E21: not for a member that lacks a record", "E21: not for one that has a backlog too",
+		"E21: not for one that has a fault", "E21: not for one that could not be elected"
+	};
+
+	start_with_backlog(100 * MB, QUORUM_VOTER);
+	test_claim(gives_way(ready_to_serve()), "E21: an elected member with a long replay gives way");
+	test_claim(!gives_way(ready_to_serve()), "E21: it stays if it is then elected again");
+	start_with_backlog(100 * MB, QUORUM_WITNESS);
+	test_claim(gives_way(ready_to_serve()), "E21: it leaves no member out during that replay");
+	for (int i = 0; i < 4; i++)
+	{
+		QuorumMessage ack;
+
+		start_with_backlog(100 * MB, QUORUM_VOTER);
+		ack = ready_to_serve();
+		ack.position.lsn -= i == 0;
+		ack.replay_lsn -= i == 1 ? 50 * MB : 0;
+		ack.lacks = i == 2 ? QUORUM_DEGRADED_SESSIONS : 0;
+		ack.trial = i != 3;
+		test_claim(!gives_way(ack) && host.node.role == QUORUM_ROLE_LEADER, obstacles[i]);
+	}
+	start_with_backlog(100 * MB, QUORUM_VOTER);
+	host.facts.incomplete_bytes = 100 * MB;
+	(void) test_facts(&host);
+	test_claim(!gives_way(ready_to_serve()), "E21: a large incomplete record is no backlog");
+}
+
+/*
+ * Node 1 replays after a restart, and its leader dies.  Node 2, whose WAL ends at "lsn", answers a
+ * query after "delay".  Returns true if queries that block the replay would be canceled.
+ */
+static bool
+unblocks_replay(QuorumLsn lsn, QuorumVerdict verdict, QuorumTime delay, bool manual)
+{
+	QuorumMessage message;
+
+	start_with_backlog(100 * MB, QUORUM_VOTER);
+	host.node.config.manual_failover = manual;
+	host.facts.lacks = QUORUM_DEGRADED_STARTING;
+	(void) test_facts(&host);
+	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	(void) test_message(&host, &message);
+	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 3);
+	(void) test_tick_at(&host, host.now.mono + delay);
+	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, 1);
+	message.position.lsn = lsn;
+	message.verdict = verdict;
+	if (lsn != 0)
+		(void) test_message(&host, &message);
+	return quorum_election_awaits_replay(&host.node);
+}
+
+static void
+test_unblocking(void)
+{
+	test_claim(unblocks_replay(WAL_END, QUORUM_GRANTED, LEASE / 2, false),
+			   "E9: no query blocks a restarted member that could be elected");
+	test_claim(!unblocks_replay(WAL_END, QUORUM_GRANTED, LEASE / 4, false),
+			   "E9: the other members get the first try");
+	test_claim(!unblocks_replay(WAL_END + 1, QUORUM_GRANTED, LEASE / 2, false),
+			   "E9: queries continue if the voter has more WAL");
+	test_claim(!unblocks_replay(WAL_END, QUORUM_REFUSED_PROMISE, LEASE / 2, false),
+			   "E9: ... or still follows a leader");
+	test_claim(!unblocks_replay(0, QUORUM_GRANTED, LEASE / 2, false), "E9: ... or is down");
+	test_claim(!unblocks_replay(WAL_END, QUORUM_GRANTED, LEASE / 2, true),
+			   "E9: ... or if failover is manual");
+}
+
+/* Return true if node 2, which has flushed all WAL, ends up in the sync set beside a witness. */
+static bool
+is_in_sync_set(bool was_left_out, bool remote_apply, QuorumDegradation lacks, uint64_t bytes)
+{
+	start_with_backlog(0, QUORUM_WITNESS);
+	host.node.hard.members.members[1].left_out = was_left_out;
+	test_elect(&host, 3, 3);
+	host.facts.remote_apply = remote_apply;
+	test_be_primary(&host, WAL_END);
+	for (int i = 0; i < 100; i++)
+	{
+		QuorumMessage ack = test_ack(&host, 2 + i % 2, host.node.hard.term, i % 2 ? 0 : WAL_END);
+
+		ack.replay_lsn = WAL_END - bytes;
+		ack.lacks = i % 2 ? 0 : lacks;
+		ack.pg_port = 5432;
+		(void) test_message(&host, &ack);
+		(void) test_tick_at(&host, host.now.mono + 100 * MS);
+		(void) test_facts(&host);
+	}
+	return !host.node.hard.members.members[1].left_out;
+}
+
+static void
+test_remote_apply(void)
+{
+	test_claim(is_in_sync_set(true, false, QUORUM_DEGRADED_STARTING, 100 * MB),
+			   "Y12: a returning member counts before it has replayed its WAL");
+	test_claim(!is_in_sync_set(true, true, 0, 100 * MB), "Y12: ... unless commits use remote_apply");
+	test_claim(is_in_sync_set(true, true, 0, 0), "Y12: it counts when its replay has caught up");
+	test_claim(!is_in_sync_set(false, true, QUORUM_DEGRADED_STARTING, 100 * MB),
+			   "Y12: a member that has just restarted is left out for them");
+}
+
 int
 main(void)
 {
@@ -250,6 +427,10 @@ main(void)
 	test_optional_handover();
 	test_handover_without_session();
 	test_estimate();
+	test_incomplete_record();
+	test_giving_way();
+	test_unblocking();
+	test_remote_apply();
 	test_claim(time_until_standing(100 * MB, 0) >= 50 * MS,
 			   "a member with a backlog leaves the first round to one without");
 	test_claim(time_until_standing(MB, 0) == 0 && time_until_standing(0, 100 * MB) == 0,

@@ -1,4 +1,5 @@
 # No optional action stops writes for a long replay, and a slow failover is reported (T14, T15).
+# An election waits for no replay that it can avoid (E9, E21).
 
 use QuorumTest;
 use QuorumPreload;
@@ -102,6 +103,45 @@ $cluster->wait_for_replay($standby);
 ok(!$cluster->seen_within(2, sub { !defined $session->ask('SELECT 1') }), 'a standby that has become indispensable does not restart');
 $cluster->start($other);
 ok($cluster->seen_within(120, sub { $state_is->($leader, 'done') }), '... until the other one is back');
+
+# ---- elections while a member is down ----
+
+sub status_on { return join "\n", run_command([ 'pg_quorum', 'status', '-d', $_[0]->connstr('postgres') ]) }
+sub shows { my ($node, $text) = @_; return $cluster->seen_within(30, sub { status_on($node) =~ $text }) }
+
+# Only the slow standby has the last commit, and the leader has flushed all WAL that it has sent.
+$leader->safe_psql('postgres', 'ALTER SYSTEM SET quorum.early_wal = off; CHECKPOINT');
+$leader->reload;
+$cluster->wait_for_replay($standby);
+$standby->safe_psql('postgres', 'CHECKPOINT');
+fall_behind($standby);
+$other->stop('immediate');
+$leader->safe_psql('postgres', 'INSERT INTO t VALUES (2)');
+$cluster->kill_all($leader);
+$cluster->start($other);
+my $awaited = qr/writes wait for $standby->{quorum_name}, which has \d+ MB of WAL to replay/;
+ok(shows($_, $awaited), "status on $_->{quorum_name} names the elected member that replays") for $standby, $other;
+$other->stop('immediate');
+$cluster->start($leader);
+is($cluster->wait_for_leader, $leader, 'the restarted leader serves instead of a standby with a backlog');
+
+$leader->safe_psql('postgres', 'INSERT INTO t VALUES (3)');
+$cluster->kill_all($_) for $standby, $leader;
+$cluster->start($standby);
+$standby->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
+my $is_paused = sub { $standby->safe_psql('postgres', 'SELECT pg_is_wal_replay_paused()') eq 't' };
+ok(!$cluster->seen_within(5, sub { !$is_paused->() }), 'a restarted member without a majority stays paused');
+$cluster->start($other);
+ok($cluster->seen_within(30, sub { !$is_paused->() }), 'its replay is resumed once it could be elected');
+ok(shows($other, $awaited), 'status names the restarted member that replays');
+catch_up();
+is($cluster->wait_for_leader, $standby, 'it is elected after its replay');
+$cluster->wait_for_followers($other);
+my (undef, $elected, $warning) = $other->psql('postgres', "SELECT quorum.switchover('$other->{quorum_name}')");
+is($elected, $other->{quorum_name}, 'a switchover from a standby works while a member is down');
+like($warning, qr/WARNING: .* member "$leader->{quorum_name}" is unavailable/, '... with a warning');
+$cluster->start($leader);
+$leader = $cluster->wait_for_leader;
 
 # ---- a checkpoint that ends between two calls ----
 

@@ -60,8 +60,11 @@ is(ask(1, q{SELECT has_function_privilege('tenant', 'quorum.failover(interval)',
 # ---- the leader fails and returns ----
 
 # The WAL writer flushes only the full pages of an open transaction, so the WAL of all members ends within a record (E19).
+# The standbys have not replayed the records before it.
 my $before = metrics(2, 3);
+ask($_, 'SELECT pg_wal_replay_pause()') for 2, 3;
 QuorumProcesses::suspend(process_of(1, 'background writer'));
+ask(1, q{SELECT count(pg_logical_emit_message(true, 'test', repeat('x', 1000))) FROM generate_series(1, 20)});
 my $record_start = ask(1, 'SELECT pg_current_wal_insert_lsn()');
 my $transaction = IPC::Run::start([ 'psql', '-Xq', '-d', "host=$sockets port=$port{1}[0] dbname=postgres",
 	'-c', q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000)), pg_sleep(600)} ], '<', \undef, '>&', \my $ignored);
@@ -89,6 +92,7 @@ like($output, qr/automatic failover is off.*pg_quorum failover/s, 'it names the 
 unlike($output, qr/force|cut off/, 'it suggests neither force nor a partition');
 start(1);
 wait_until('the election of the last leader', sub { (ask(1, 'SELECT role FROM quorum.status') // '') eq 'leader' });
+ask($_, 'SELECT pg_wal_replay_resume()') for 2, 3;
 wait_until_healthy(1);
 is(leader(), 1, 'the last leader leads again');
 

@@ -67,13 +67,15 @@ describe_closed_gate(const QuorumView *view, char *buffer)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
+		char		replay[QUORUM_REASON_SIZE];
 
 		if (!member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
-			member->stream_term != view->term)
+			member->stream_term != view->term && view->phase == QUORUM_PHASE_PRIMARY)
 		{
-			snprintf(buffer, QUORUM_REASON_SIZE,
-					 "accepts no writes yet: %s is running but does not stream; see its reason",
-					 member->member.name);
+			snprintf(buffer, QUORUM_REASON_SIZE, "accepts no writes yet: %s %.70s",
+					 member->member.name,
+					 member->replay.must_wait ? pgq_reason_for_replay(member, replay) :
+					 "is running but does not stream; see its reason");
 			return;
 		}
 	}
@@ -169,6 +171,56 @@ pgq_reason_for_replay(const QuorumMemberView *member, char *buffer)
 	if (member->replay.time_us >= USECS_PER_SEC)
 		snprintf(buffer + length, QUORUM_REASON_SIZE - length, " (about %u s)",
 				 (unsigned int) (member->replay.time_us / USECS_PER_SEC));
+	return buffer;
+}
+
+/*
+ * Name the member for whose replay the cluster waits.  That is the elected leader or, if there is
+ * none, the restarted voter with the most WAL (rule P14).
+ */
+static void
+describe_awaited_replay(const QuorumView *view, char *buffer)
+{
+	const QuorumMemberView *awaited = quorum_view_find(view, view->leader);
+	char		replay[QUORUM_REASON_SIZE];
+
+	for (int i = 0; i < view->member_count && view->leader == QUORUM_NO_NODE; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (member->heard && !member->member.left_out && view->paused_until == 0 &&
+			(member->lacks & QUORUM_DEGRADED_STARTING) != 0 &&
+			(awaited == NULL || quorum_walpos_compare(member->position, awaited->position) > 0))
+			awaited = member;
+	}
+	if (awaited != NULL && awaited->replay.bytes > 0 && !view->leader_serves)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_AWAITED_REPLAY_TEXT " %s, which %.50s",
+				 awaited->member.name, pgq_reason_for_replay(awaited, replay));
+}
+
+/*
+ * In manual failover mode, advise starting the last leader, unless it is known to run.  A member
+ * that has restarted itself does not know which one led last.
+ */
+static const char *
+describe_manual_failover(const QuorumView *view, char *buffer)
+{
+	char		advice[QUORUM_REASON_SIZE] = "start the last leader, or ";
+	char		replay[QUORUM_REASON_SIZE];
+
+	if (view->outlook.reachable == view->outlook.voters)
+		advice[0] = '\0';
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (member->has_returned && member->replay.bytes > 0)
+			snprintf(advice, sizeof(advice), "%s %.50s; wait, or ", member->member.name,
+					 pgq_reason_for_replay(member, replay));
+		else if (member->has_returned)
+			advice[0] = '\0';
+	}
+	snprintf(buffer, QUORUM_REASON_SIZE, QUORUM_MANUAL_TEXT ": %.80srun pg_quorum failover", advice);
 	return buffer;
 }
 
@@ -352,13 +404,15 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		return "it " PGQ_REMOVED_TEXT;
 	if (view->awaits_failover && view->electable &&
 		view->outlook.reachable >= view->outlook.needed)
-		return QUORUM_MANUAL_TEXT ": start the last leader, or run pg_quorum failover";
+		return describe_manual_failover(view, buffer);
 	describe_duplicated_member(view, buffer);
 	/* A wrong address explains why no leader is known, so report it before missing voters. */
 	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
 		describe_address_mismatch(view, buffer);
 	if (buffer[0] == '\0')
 		describe_missing_voters(view, buffer);
+	if (buffer[0] == '\0' && pgq_damage_get_degraded_flags() == 0)
+		describe_awaited_replay(view, buffer);
 	if (buffer[0] != '\0')
 		return buffer;
 

@@ -38,7 +38,7 @@ typedef struct Tail
 	bool		beyond;			/* the reader asked for bytes that never came */
 } Tail;
 
-static bool is_incomplete_record(Tail *tail, XLogRecPtr from);
+static XLogRecPtr find_incomplete_record(Tail *tail, XLogRecPtr from);
 static bool has_record_behind(XLogReaderState *reader, XLogRecPtr from, XLogRecPtr end);
 static int	read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record,
 					  char *buffer);
@@ -63,7 +63,7 @@ pgq_logend_reached(void)
 	reached = pgq_timeline_load(&history, said.tli) &&
 		pgq_timeline_contains(&history, tli, replayed);
 	if (reached && said.lsn > replayed)
-		reached = pgq_logend_is_incomplete(said.tli, replayed, said.lsn);
+		reached = pgq_logend_find_incomplete(said.tli, replayed, said.lsn) == replayed;
 	free(history.parts);
 	if (!reached)
 		ereport(LOG,
@@ -78,21 +78,21 @@ pgq_logend_reached(void)
 	return reached;
 }
 
-bool
-pgq_logend_is_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end)
+XLogRecPtr
+pgq_logend_find_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end)
 {
 	PgqTimelines history = {0};
-	bool		incomplete = false;
+	XLogRecPtr	found = InvalidXLogRecPtr;
 
 	if (pgq_timeline_load(&history, tli))
 	{
 		Tail		tail = {{&history, history.count - 1, -1, 0}, end, false};
 
-		incomplete = is_incomplete_record(&tail, from);
+		found = find_incomplete_record(&tail, from);
 		pgq_walread_close(&tail.pages);
 	}
 	free(history.parts);
-	return incomplete;
+	return found;
 }
 
 bool
@@ -109,9 +109,9 @@ pgq_logend_keep(void)
 	return false;
 }
 
-/* Its beginning is here, and to read on takes bytes that nobody has sent. */
-static bool
-is_incomplete_record(Tail *tail, XLogRecPtr from)
+/* A record is incomplete if its beginning is here, and reading it takes bytes that never came. */
+static XLogRecPtr
+find_incomplete_record(Tail *tail, XLogRecPtr from)
 {
 	XLogReaderState *reader = XLogReaderAllocate(wal_segment_size, NULL,
 												 XL_ROUTINE(.page_read = read_page), tail);
@@ -123,12 +123,13 @@ is_incomplete_record(Tail *tail, XLogRecPtr from)
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of memory")));
 
-	from = pgq_wal_skip_page_header(from);
-	XLogBeginRead(reader, from);
-	incomplete = XLogReadRecord(reader, &error) == NULL && tail->beyond &&
-		!has_record_behind(reader, from, tail->end);
+	XLogBeginRead(reader, pgq_wal_skip_page_header(from));
+	while (from < tail->end && XLogReadRecord(reader, &error) != NULL)
+		from = reader->EndRecPtr;
+	incomplete = from < tail->end && tail->beyond &&
+		!has_record_behind(reader, pgq_wal_skip_page_header(from), tail->end);
 	XLogReaderFree(reader);
-	return incomplete;
+	return incomplete ? from : InvalidXLogRecPtr;
 }
 
 /*

@@ -19,10 +19,11 @@
 extern bool pgq_logend_reached(void);
 
 /*
- * Return true if the WAL between "from", the end of a record, and "end" is only the beginning of
- * one record.  Both positions must be in the history of timeline "tli".
+ * Read the WAL from "from", the end of a record, up to "end".  If it ends with an incomplete
+ * record, return the end of the record before that one.  Otherwise, or if the WAL is invalid,
+ * return InvalidXLogRecPtr.  Both positions must be in the history of timeline "tli".
  */
-extern bool pgq_logend_is_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end);
+extern XLogRecPtr pgq_logend_find_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end);
 
 /*
  * After pgq_logend_reached() has returned false, have the quorum worker persist that acknowledged

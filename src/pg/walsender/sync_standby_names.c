@@ -78,3 +78,16 @@ pgq_sync_names_apply_in_walsender(void)
 	SyncRepInitConfig();
 	SyncRepReleaseWaiters();
 }
+
+/*
+ * Transaction callback: note that a commit is to wait for replay on the standbys.  The leader then
+ * keeps a member out of the sync set until it has replayed its backlog (rule Y12).
+ */
+void
+pgq_sync_names_note_remote_apply(XactEvent event)
+{
+	if (synchronous_commit == SYNCHRONOUS_COMMIT_REMOTE_APPLY &&
+		(event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
+		TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		pg_atomic_write_u64(&pgq_shared->remote_apply_at, pgq_now_mono());
+}

@@ -7,6 +7,8 @@
 
 #include "postgres.h"
 
+#include "access/xact.h"
+
 #include "core/quorum_types.h"
 
 #define PGQ_SYNC_NAMES_SIZE	(32 + QUORUM_MAX_NODES * 24)
@@ -14,5 +16,7 @@
 extern void pgq_sync_names_format(const QuorumSyncRule *rule, char *names);
 
 extern void pgq_sync_names_apply_in_walsender(void);
+
+extern void pgq_sync_names_note_remote_apply(XactEvent event);
 
 #endif							/* PGQ_SYNC_STANDBY_NAMES_H */

@@ -229,6 +229,12 @@ startup_process_is_hung(void)
 
 /* ---- collecting the facts ---- */
 
+/* The worker reads no more than this to find the last complete record, as it must not be delayed. */
+#define TAIL_READ_MAX_BYTES		(UINT64CONST(64) * 1024 * 1024)
+
+/* remote_apply counts as in use for this long after a commit with it (rule Y12). */
+#define REMOTE_APPLY_US			(10 * USECS_PER_MINUTE)
+
 static TimeLineID get_newest_timeline_cached(const QuorumFacts *facts,
 											 const PgqStreamReport *report);
 static bool is_promotable_cached(const QuorumFacts *facts);
@@ -316,28 +322,32 @@ find_read_obstacle(const QuorumFacts *facts)
 }
 
 /*
- * Return true if a standby in manual failover mode has lost its stream in the middle of a record,
- * and has replayed everything before that record (rule E19).  The WAL is read only when a position
- * has changed.
+ * Return the length of the incomplete record with which the WAL of a standby without a stream ends,
+ * or 0 if there is none or in any doubt (rule E19).
+ *
+ * A walsender splits a record only at the start of a page, so most positions need no test.  The
+ * receiver claims a position before it writes the WAL, so we read again when it has disconnected.
  */
-static bool
-has_incomplete_tail(const QuorumFacts *facts)
+static uint64
+count_incomplete_bytes(const QuorumFacts *facts, const PgqStreamReport *report)
 {
 	static QuorumWalPos checked_end;
-	static QuorumLsn checked_from;
-	static bool incomplete;
+	static bool was_connected;
+	static XLogRecPtr record_end;
+	QuorumWalPos end = facts->position;
+	QuorumWalPos from = {facts->replay_tli, facts->replay_lsn};
 
-	if (pgq_automatic_failover || facts->phase != QUORUM_PHASE_STANDBY || facts->streaming ||
-		facts->replay_tli != facts->position.tli || facts->replay_lsn >= facts->position.lsn)
-		return false;
-	if (facts->replay_lsn != checked_from || facts->position.lsn != checked_end.lsn ||
-		facts->position.tli != checked_end.tli)
-	{
-		checked_from = facts->replay_lsn;
-		checked_end = facts->position;
-		incomplete = pgq_logend_is_incomplete(checked_end.tli, checked_from, checked_end.lsn);
-	}
-	return incomplete;
+	if (position_is_later(report->acked_record_end, from))
+		from = report->acked_record_end;
+	if (facts->phase != QUORUM_PHASE_STANDBY || facts->streaming || from.tli != end.tli ||
+		end.lsn % XLOG_BLCKSZ > SizeOfXLogLongPHD || end.lsn - from.lsn > TAIL_READ_MAX_BYTES)
+		return 0;
+	if (end.lsn != checked_end.lsn || end.tli != checked_end.tli ||
+		report->connected != was_connected)
+		record_end = pgq_logend_find_incomplete(end.tli, from.lsn, end.lsn);
+	checked_end = end;
+	was_connected = report->connected;
+	return record_end != InvalidXLogRecPtr ? end.lsn - record_end : 0;
 }
 
 /*
@@ -354,7 +364,7 @@ collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 		facts->stream_term = report->acking_term;
 		facts->stream_flush = report->acked_flush;
 	}
-	facts->incomplete_tail = has_incomplete_tail(facts);
+	facts->incomplete_bytes = count_incomplete_bytes(facts, report);
 	facts->read_obstacle = (uint8_t) find_read_obstacle(facts);
 }
 
@@ -410,6 +420,10 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	}
 	else
 	{
+		uint64		remote_apply_at = pg_atomic_read_u64(&pgq_shared->remote_apply_at);
+
+		facts->remote_apply = remote_apply_at != 0 &&
+			pgq_now_mono() < remote_apply_at + REMOTE_APPLY_US;
 		facts->phase = QUORUM_PHASE_PRIMARY;
 		facts->position.tli = GetWALInsertionTimeLine();
 		facts->position.lsn = GetFlushRecPtr(NULL);

@@ -213,7 +213,8 @@ commits_wait_for_this_standby(const QuorumFacts *facts, uint64 now)
  * If the cluster needs this standby's replay, remove whatever blocks it.  Also tracks replay
  * stalls.  Called in the quorum worker; "facts" is the freshly collected state of the local server.
  *
- * "leads_next" means that this member has won the election or is the target of a switchover.
+ * "leads_next" means that this member has won the election, is the target of a switchover, or could
+ * be elected after its replay at startup.
  */
 void
 pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next)
@@ -230,9 +231,9 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next)
 	track_replay_stall(facts);
 
 	/* A delayed standby receives WAL regardless of replay, and never becomes leader. */
-	if (facts->late || facts->phase != QUORUM_PHASE_STANDBY)
+	if (facts->late || facts->phase == QUORUM_PHASE_PRIMARY)
 		return;
-	needed &= !facts->diverged;
+	needed &= !facts->diverged && (leads_next || facts->phase == QUORUM_PHASE_STANDBY);
 
 	/* Restore the delays after each conflict, because without them it has no wait event. */
 	if (canceling && (!needed || facts->replay_lsn != blocked_lsn))
