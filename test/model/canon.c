@@ -103,7 +103,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	memset(&peer->position, 0, sizeof(peer->position));
 	memset(&peer->last_position, 0, sizeof(peer->last_position));
 	peer->acked_sent = 0;
-	peer->beat_acked = false;
+	peer->beat_acked = peer->promised = false;
 	peer->clock = peer->clock_offset = 0;
 	peer->priority = 0;
 	peer->replay_lsn = peer->replay_max = 0;
@@ -245,7 +245,10 @@ canon_node(QuorumNode *node)
 	node->leading.invite_at = node->leading.invite_until = 0;
 	node->leading.heartbeat_sent = node->leading.round_start = 0;
 	node->standing.late = 0;
-	node->standing.followable = false;
+	node->standing.followable = node->standing.told_replay = false;
+	node->following.seeks_successor = false;
+	node->standing.lost_at = 0;
+	node->standing.lost_leader = QUORUM_NO_NODE;
 	node->standing.successor = node->standing.expected = QUORUM_NO_NODE;
 	node->linger_until = node->handed_over != 0 ? FAR : 0;
 	node->outcome_until = 0;

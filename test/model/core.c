@@ -204,6 +204,11 @@ make_facts(uint64_t key, QuorumFacts *facts)
 		facts->stream_term = of.f.stream_term;
 		facts->stream_flush = (QuorumLsn) of.f.acked * LSN_STEP;
 	}
+	if ((of.f.set & FACTS_TAIL) == 0)
+		return;
+	facts->position.lsn += LSN_STEP / 2;
+	if (!facts->streaming && (scope.old >> local.self & 1) == 0)
+		facts->incomplete_bytes = LSN_STEP / 2 + (scope.broken == BREAK_TAIL_LONG ? LSN_STEP : 0);
 }
 
 static bool

@@ -25,7 +25,9 @@ static const Scope scopes[] = {
 	{.name = "crash", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
 	.crashes = 1, .step = 1000, .slow = -1, .pair = 1},
 	{.name = "restart", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .crashes = 1,
-	.step = 1000, .slow = -1, .start = 3, .pair = 1, .scans = 1},
+	.step = 1000, .slow = -1, .start = 3, .pair = 1, .scans = 1, .stay_down = 1},
+	{.name = "tails", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 2,
+	.step = 1000, .slow = -1, .pair = 1, .tails = 1},
 	{.name = "messages", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
 	.net = 1, .step = 1000, .slow = -1, .pair = 1},
 	{.name = "late", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .net = 2,
@@ -56,7 +58,7 @@ static const Scope scopes[] = {
 
 static const char *const breaks[BREAK_KINDS] = {
 	"none", "ack-fence", "state-lost", "gate-check", "ledger", "rule", "early-alone", "stop-held",
-	"scan-short", "scan-unsynced", "scan-hidden", "scan-rewound"
+	"scan-short", "scan-unsynced", "scan-hidden", "scan-rewound", "tail-long"
 };
 
 /* ---- the first state ------------------------------------------------------- */
@@ -251,7 +253,7 @@ usage(void)
 	for (int i = 1; i < BREAK_KINDS; i++)
 		printf(" %s", breaks[i]);
 	printf("\nfields: nodes witness learner terms commits crashes changes switches stops rewinds\n"
-		   "        net step slow lazy pair calm early lengths zones scans limit seconds\n");
+		   "        net step slow lazy pair calm early lengths zones scans tails old stay-down limit seconds\n");
 	exit(1);
 }
 
@@ -268,6 +270,7 @@ set_field(const char *text)
 		{"changes", &scope.changes}, {"switches", &scope.switches}, {"stops", &scope.stops}, {"rewinds", &scope.rewinds},
 		{"net", &scope.net}, {"step", &scope.step}, {"slow", &scope.slow}, {"lazy", &scope.lazy},
 		{"pair", &scope.pair}, {"start", &scope.start}, {"scans", &scope.scans},
+		{"tails", &scope.tails}, {"old", &scope.old}, {"stay-down", &scope.stay_down},
 		{"calm", &scope.calm}, {"early", &scope.early}, {"lengths", &scope.lengths}, {"zones", &scope.zones}, {"slow-pre-votes", &scope.slow_pre_votes}, {"trivial", &scope.trivial}
 	};
 	const char *equals = strchr(text, '=');

@@ -48,6 +48,7 @@ typedef enum Break
 	BREAK_SCAN_UNSYNCED,		/* verified WAL is not synced (P13) */
 	BREAK_SCAN_HIDDEN,			/* a record after a torn one is overlooked (P13) */
 	BREAK_SCAN_REWOUND,			/* a rewound node counts before it has replayed (P13) */
+	BREAK_TAIL_LONG,			/* a complete record is taken for a part of the next one (E19) */
 	BREAK_KINDS
 } Break;
 
@@ -73,6 +74,9 @@ typedef struct Scope
 								 * 3: node 3 alone has acknowledged a commit, and crashes next;
 								 * 4: node 1 was rewound, and alone has acknowledged a commit */
 	int			scans;			/* 1: a restarted node may verify its WAL ahead of replay (P13) */
+	int			tails;			/* 1: a standby may receive only a part of a record (E19) */
+	int			old;			/* nodes that count such a part, like release 1.6, a bit each */
+	int			stay_down;		/* nodes that do not start again, a bit each */
 	int			pair;			/* 1: of one kind of message only the newest per pair is on its way */
 	int			trivial;		/* 1: messages that change nothing where they would arrive stay, too */
 	int			slow_pre_votes;	/* 1: also pre-votes are on their way for a while */
@@ -140,6 +144,7 @@ typedef struct Pg
 	uint8_t		unsynced;		/* 1: the last record has survived a crash, but is not on disk */
 	uint8_t		hidden;			/* timeline on which a valid record follows a torn one; 0 = none */
 	uint8_t		unscanned;		/* 1: the scan has missed the last record */
+	uint8_t		tail;			/* 1: the beginning of another record follows its log */
 	uint8_t		rewound;		/* 1: replay has not yet shown that the rewound data are usable */
 } Pg;
 
@@ -192,6 +197,7 @@ typedef struct Shared
 #define FACTS_UNFLUSHED	8		/* members may have more than its disk */
 #define FACTS_STOPPING	16		/* somebody has told the server to stop */
 #define FACTS_REPLAYING	32		/* see Pg.replaying */
+#define FACTS_TAIL		64		/* see Pg.tail */
 
 /* Facts of a PostgreSQL in one number: an event's payload, and part of a remembered step. */
 typedef union FactsKey

@@ -219,6 +219,7 @@ promote(Outcome *outcome, int node)
 	}
 	world->promoted |= (uint8_t) (1 << term);
 	pg.log[term]++;
+	pg.tail = 0;
 	pg.phase = PG_PRIMARY;
 	memset(pg.held, 0, sizeof(pg.held));
 	world_set_pg(world, node, &pg);
@@ -262,7 +263,7 @@ stream(Outcome *outcome, int node)
 		if (pg.log[t] < available[t])
 		{
 			pg.log[t] = (uint8_t) (pg.log[t] + (pg.replaying && pg.hidden == t ? 2 : 1));
-			pg.hidden = pg.unscanned = 0;
+			pg.hidden = pg.unscanned = pg.tail = 0;
 			break;
 		}
 	}
@@ -280,6 +281,15 @@ stream(Outcome *outcome, int node)
 	}
 	world_set_pg(world, node, &pg);
 	world_set_pg(world, source_node, &source);
+}
+
+static void
+receive_part_of_record(World *world, int node)
+{
+	Pg			pg = *world_pg(world, node);
+
+	pg.tail = 1;
+	world_set_pg(world, node, &pg);
 }
 
 static void
@@ -421,7 +431,10 @@ transition_of_node(Outcome *outcome, Choice choice, int node)
 			flush(world, node);
 			break;
 		case DO_STREAM:
-			stream(outcome, node);
+			if (choice.other == 0)
+				stream(outcome, node);
+			else
+				receive_part_of_record(world, node);
 			break;
 		case DO_PROMOTE:
 			promote(outcome, node);

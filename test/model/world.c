@@ -53,6 +53,8 @@ world_facts(const World *world, int node)
 		key.f.set |= FACTS_STOPPING;
 	if (pg->replaying)
 		key.f.set |= FACTS_REPLAYING;
+	if (pg->tail)
+		key.f.set |= FACTS_TAIL;
 	key.f.phase = pg->phase;
 	if (node == scope.witness)
 		return key.key;
@@ -438,7 +440,7 @@ may_of_server(const World *world, List *list, int node)
 	const Shared *shared = core_shared(world->core[node]);
 	const Pg   *pg = world_pg(world, node);
 
-	if (pg->phase == PG_DOWN || pg->doomed)
+	if ((pg->phase == PG_DOWN || pg->doomed) && (scope.stay_down >> node & 1) == 0)
 		may(list, DO_RESTART, node, 0);
 	if (pg->doomed && pg->rewind != 0 && world_pg(world, pg->rewind - 1)->phase == PG_PRIMARY)
 	{
@@ -462,6 +464,9 @@ may_of_server(const World *world, List *list, int node)
 		(pg->stream != 0 || (shared->leader != 0 && shared->leader != node + 1 &&
 							 pg->diverged != shared->term)))
 		may(list, DO_STREAM, node, 0);
+	if (scope.tails != 0 && pg->stream != 0 && !pg->tail &&
+		pg->log[log_tli(pg->log)] < world_pg(world, pg->stream - 1)->log[log_tli(pg->log)])
+		may(list, DO_STREAM, node, 1);
 }
 
 static void

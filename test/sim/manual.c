@@ -31,8 +31,9 @@ sim_manual_start(Sim *sim)
 	sim_after(sim, sim->options.lease, SIM_EV_MANUAL, NULL);
 }
 
-static void
-request_election(Sim *sim, SimNode *node, SimTime limit)
+/* Call quorum.failover() on a node, if it can take the request. */
+void
+sim_manual_request_election(Sim *sim, SimNode *node, SimTime limit)
 {
 	if (!node->worker || node->deputy || sim_frozen(sim, node) || sim->now < node->busy_until ||
 		node->core.leader != QUORUM_NO_NODE ||
@@ -78,7 +79,7 @@ end_manual_mode(Sim *sim)
 		SimNode    *node = &sim->nodes[i];
 
 		node->config.manual_failover = node->core.config.manual_failover = false;
-		request_election(sim, node, 1); /* any event makes the core notice the setting */
+		sim_manual_request_election(sim, node, 1); /* any event makes the core notice the setting */
 	}
 }
 
@@ -98,9 +99,10 @@ sim_manual_operator(Sim *sim)
 	for (int i = 0; i < sim->options.nodes; i++)
 	{
 		if (sim->healed)
-			request_election(sim, &sim->nodes[i], 4 * lease);
+			sim_manual_request_election(sim, &sim->nodes[i], 4 * lease);
 		else if (sim_chance(sim, 50000))
-			request_election(sim, &sim->nodes[i], sim_draw(sim, (SimRange) {SIM_MS, 4 * lease}));
+			sim_manual_request_election(sim, &sim->nodes[i],
+										sim_draw(sim, (SimRange) {SIM_MS, 4 * lease}));
 	}
 	sim_after(sim, sim_draw(sim, (SimRange) {lease / 4, lease}), SIM_EV_MANUAL, NULL);
 }

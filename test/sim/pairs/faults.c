@@ -1,11 +1,16 @@
 /*
  * faults.c
- *	  List and inject faults of members and links.  All are permanent, except FAULT_COPY.
+ *	  List and inject faults of members and links.  All are permanent, except copies and crashes.
  */
 #include "pairs.h"
 
+/* A slow replay of the backlog lasts longer than any run. */
+#define BACKLOG_BYTES	(UINT64_C(400) * 1024 * 1024)
+#define SLOW_SPEED		(UINT64_C(1024) * 1024)
+
 static const char *const kind_names[FAULT_KINDS] = {
-	"down", "nostream", "noserve", "sessions", "hung", "disk", "copy", "quorum", "wal", "all"
+	"down", "nostream", "noserve", "sessions", "hung", "disk", "copy",
+	"slow", "query", "slowstart", "querystart", "crash", "torn", "quorum", "wal", "all"
 };
 
 static bool
@@ -39,7 +44,8 @@ faults_list(const SimOptions *options, Fault *faults)
 	{
 		for (int a = 0; a < options->nodes; a++)
 		{
-			if (kind < FAULT_QUORUM && (kind == FAULT_DOWN || !is_witness(options, a)))
+			if (kind < FAULT_QUORUM && (kind == FAULT_DOWN || !is_witness(options, a)) &&
+				(kind != FAULT_TORN || a == 0))
 				faults[count++] = make_fault(kind, a, a, false);
 			for (int b = 0; kind >= FAULT_QUORUM && b < options->nodes; b++)
 			{
@@ -120,6 +126,51 @@ start_copy(Cluster *cluster, SimNode *node)
 	sim_boot(sim, node);
 }
 
+/* Return true for a fault that changes what a member has to replay. */
+bool
+fault_concerns_replay(const Fault *fault)
+{
+	return fault->kind >= FAULT_SLOW && fault->kind <= FAULT_TORN;
+}
+
+/* Let the serving leader, if any, flush a record of this size, or only its first half. */
+static void
+write_large_record(Sim *sim, QuorumLsn size, bool torn)
+{
+	SimNode    *leader = sim_leader(sim);
+	SimRecord	last;
+
+	if (leader == NULL || !sim_pg_serves(sim, leader) || leader->disk_hung)
+		return;
+	last = leader->log.records[leader->log.count - 1];
+	sim_log_append(&leader->log, last.tli, last.end + size, ++sim->payload);
+	leader->log.write = leader->log.flush = last.end + (torn ? size / 2 : size);
+	sim->options.early_wal = false;
+	sim_stream_send(sim, leader);
+	sim->options.early_wal = !leader->config.manual_failover;
+}
+
+static void
+hinder_replay(Sim *sim, SimNode *node, FaultKind kind)
+{
+	if (kind == FAULT_SLOW || kind == FAULT_SLOWSTART)
+		node->replay_speed = SLOW_SPEED;
+	else
+		node->runs_query = true;
+	write_large_record(sim, BACKLOG_BYTES, false);
+	sim_run_until(sim, sim->now + 2 * PAIRS_STEP);
+}
+
+static void
+crash_and_restart(Sim *sim, SimNode *node)
+{
+	if (node->retired || node->hung_at != 0)
+		return;
+	sim_kill_all(sim, node);
+	node->down_until = sim->now + SIM_SECOND;
+	sim_boot(sim, node);
+}
+
 void
 fault_inject(Cluster *cluster, const Fault *fault)
 {
@@ -153,6 +204,22 @@ fault_inject(Cluster *cluster, const Fault *fault)
 		case FAULT_COPY:
 			if (!node->retired)
 				start_copy(cluster, node);
+			break;
+		case FAULT_SLOW:
+		case FAULT_QUERY:
+			hinder_replay(sim, node, fault->kind);
+			break;
+		case FAULT_SLOWSTART:
+		case FAULT_QUERYSTART:
+			hinder_replay(sim, node, fault->kind);
+			crash_and_restart(sim, node);
+			break;
+		case FAULT_TORN:
+			if (node == sim_leader(sim))
+				write_large_record(sim, 1000, true);
+			/* FALLTHROUGH */
+		case FAULT_CRASH:
+			crash_and_restart(sim, node);
 			break;
 		default:
 			block_link(cluster, fault->kind, node, cluster->members[fault->b]);

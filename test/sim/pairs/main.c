@@ -30,6 +30,7 @@ static int	fault_count;
 static long percent = 100;		/* percentage of the pairs to run */
 static const char *only;		/* run only pairs with a fault whose name contains this */
 static bool verbose;
+static Pair single;				/* the one pair that the command line names */
 
 static int	counts[RESULT_KINDS];
 static Served served[2 * PAIRS_FAULTS_MAX * PAIRS_FAULTS_MAX];	/* pairs that recovered without a copy */
@@ -47,6 +48,8 @@ usage(void)
 			"  --copy N       seconds that a slow copy takes\n"
 			"  --vote N       milliseconds that storing a vote may take\n"
 			"  --probed       members know at once from which members they cannot stream\n"
+			"  --manual       for one pair: automatic failover is off\n"
+			"  --absent       for one pair: the last member is down\n"
 			"  --percent N    run only a sample of the pairs\n"
 			"  --only TEXT    run only pairs with a fault whose name contains the text\n"
 			"  --verbose      print every result\n");
@@ -72,6 +75,7 @@ parse_options(int argc, char **argv)
 		{"seed", required_argument, NULL, 's'}, {"loss", required_argument, NULL, 'l'},
 		{"copy", required_argument, NULL, 'c'}, {"percent", required_argument, NULL, 'p'},
 		{"vote", required_argument, NULL, 't'}, {"probed", no_argument, NULL, 'b'},
+		{"manual", no_argument, NULL, 'm'}, {"absent", no_argument, NULL, 'a'},
 		{"only", required_argument, NULL, 'o'}, {"verbose", no_argument, NULL, 'v'}, {0}
 	};
 	SimOptions *options = &cluster.options;
@@ -98,6 +102,10 @@ parse_options(int argc, char **argv)
 			cluster.slow_vote = number(optarg, 10000) * SIM_MS;
 		else if (option == 'b')
 			cluster.probed = true;
+		else if (option == 'm')
+			single.manual = true;
+		else if (option == 'a')
+			single.absent = true;
 		else if (option == 'p')
 			percent = number(optarg, 100);
 		else if (option == 'o')
@@ -153,8 +161,20 @@ run_and_count(Pair pair)
 	else if (outcome.pause - cluster.copy_time > longest_beside_copy)
 		longest_beside_copy = outcome.pause - cluster.copy_time;
 	if (outcome.result >= RESULT_KNOWN_CHURN || verbose)
-		printf("%-8s %s %d %s  %s\n", result_names[outcome.result], pair.first->name, pair.gap,
-			   pair.second->name, outcome.detail);
+		printf("%-8s %s %d %s%s%s  %s\n", result_names[outcome.result], pair.first->name, pair.gap,
+			   pair.second->name, pair.manual ? " --manual" : "", pair.absent ? " --absent" : "",
+			   outcome.detail);
+}
+
+/*
+ * Return true if the pair is also run with manual failover, and with an absent member.  Elections
+ * beside a backlog are decided by a single voter only then.
+ */
+static bool
+has_variants(const Fault *first, const Fault *second)
+{
+	return (fault_concerns_replay(first) || (first->kind == FAULT_HUNG && first->a != 0)) &&
+		(fault_concerns_replay(second) || second->kind == FAULT_DOWN);
 }
 
 /* Run the selected pairs.  A fault paired with itself is a single fault, and is always sampled. */
@@ -174,8 +194,11 @@ run_all(void)
 			continue;
 		for (int gap = 0; gap <= (first == second ? 0 : GAP); gap += GAP)
 		{
-			if (first == second || quorum_random_between(&random, 1, 100) <= percent)
-				run_and_count((Pair) {first, gap, second});
+			for (int variant = 0; variant < (has_variants(first, second) ? 4 : 1); variant++)
+			{
+				if ((first == second && variant == 0) || quorum_random_between(&random, 1, 100) <= percent)
+					run_and_count((Pair) {first, gap, second, (variant & 1) != 0, (variant & 2) != 0});
+			}
 		}
 	}
 }
@@ -201,7 +224,7 @@ print_pauses(void)
 	for (int i = 0; i < paused && i < SLOWEST_SHOWN; i++)
 		printf("slowest  %s %d %s  after %.1f s\n", served[i].pair.first->name, served[i].pair.gap,
 			   served[i].pair.second->name, (double) served[i].pause / SIM_SECOND);
-	printf("%d served without a pause; %d paused, median %.1f s; %d waited for a copy, and at most %.1f s more\n",
+	printf("%d served without a pause; %d paused, median %.1f s; %d waited for a copy or a replay, and at most %.1f s more\n",
 		   served_count - paused, paused, (double) median / SIM_SECOND,
 		   counts[RESULT_SERVES] - served_count, (double) longest_beside_copy / SIM_SECOND);
 }
@@ -216,8 +239,10 @@ main(int argc, char **argv)
 	{
 		cluster.sim->log_to = stdout;
 		cluster.sim->log_coarse = verbose = true;
-		run_and_count((Pair) {fault_named(argv[optind + 1]), (int) number(argv[optind + 2], 3600),
-					  fault_named(argv[optind + 3])});
+		single.first = fault_named(argv[optind + 1]);
+		single.gap = (int) number(argv[optind + 2], 3600);
+		single.second = fault_named(argv[optind + 3]);
+		run_and_count(single);
 	}
 	else
 	{

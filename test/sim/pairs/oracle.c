@@ -24,10 +24,21 @@ is_in_sync_set(const SimSet *set, const SimNode *node)
 	return (set->in >> node->index & 1) != 0;
 }
 
+/* Return the end of the last complete record, or the claim of a recovering node. */
 static QuorumWalPos
 wal_end(const SimNode *node)
 {
-	return node->disk_recovering ? node->disk_votes_by : sim_log_raw(&node->log, node->log.write);
+	const SimRecord *last = &node->log.records[sim_log_complete(&node->log, node->log.write) - 1];
+
+	return node->disk_recovering ? node->disk_votes_by : (QuorumWalPos) {last->tli, last->end};
+}
+
+/* Return true if the node would need more than two seconds to replay its WAL. */
+static bool
+has_slow_backlog(const SimNode *node)
+{
+	return node->replay_speed != 0 && node->phase != QUORUM_PHASE_PRIMARY &&
+		wal_end(node).lsn > node->replayed + 2 * node->replay_speed;
 }
 
 /*
@@ -57,6 +68,11 @@ would_flush(const Sim *sim, const SimNode *standby, const SimNode *leader, bool 
 		return false;
 	if ((assumptions & ORACLE_NO_COPY) != 0 && standby->copy_time != 0)
 		return false;
+
+	/* It has to finish crash recovery before it can follow (P13). */
+	if ((assumptions & ORACLE_NO_REPLAY) != 0 && standby->replaying && has_slow_backlog(standby) &&
+		standby->declined_term != 0)
+		return false;
 	return standby->hung_at == 0 || (leads && sim_stream_counts(sim, standby));
 }
 
@@ -76,6 +92,8 @@ could_serve(const Sim *sim, const SimNode *node, const SimSet *set, int assumpti
 	if (!oracle_accepts_clients(node) || node->disk_recovering || node->wants_clone ||
 		!is_in_sync_set(set, node) || !sim_log_holds(&node->log, UINT64_MAX, &sim->oracle.tip))
 		return false;
+	if ((assumptions & ORACLE_NO_REPLAY) != 0 && has_slow_backlog(node))
+		return false;
 	for (int i = 0; i < sim->options.nodes; i++)
 	{
 		const SimNode *other = &sim->nodes[i];
@@ -90,7 +108,10 @@ could_serve(const Sim *sim, const SimNode *node, const SimSet *set, int assumpti
 		standbys >= sim->options.nodes / 2 - sim->options.witnesses;
 }
 
-/* Return the letter of a member that could serve under the ORACLE_* assumptions, or 0. */
+/*
+ * Return the letter of a member that could serve under the ORACLE_* assumptions, or 0.  With manual
+ * failover, that must be A, unless A is down.
+ */
 char
 oracle_who_could_serve(const Cluster *cluster, int assumptions)
 {
@@ -104,7 +125,8 @@ oracle_who_could_serve(const Cluster *cluster, int assumptions)
 	}
 	for (int i = 0; i < sim->options.nodes; i++)
 	{
-		if (could_serve(sim, cluster->members[i], newest, assumptions))
+		if ((i == 0 || !cluster->manual || cluster->members[0]->retired) &&
+			could_serve(sim, cluster->members[i], newest, assumptions))
 			return (char) ('A' + i);
 	}
 	return 0;

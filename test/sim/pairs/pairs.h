@@ -22,6 +22,12 @@ typedef enum FaultKind
 	FAULT_HUNG,					/* the postmaster hangs; existing connections work */
 	FAULT_DISK,					/* WAL flushes hang; the state file can be written */
 	FAULT_COPY,					/* slow rewind of a crashed leader, or clone of a standby */
+	FAULT_SLOW,					/* first replay fault: a backlog that takes minutes */
+	FAULT_QUERY,				/* a query blocks the replay of a backlog */
+	FAULT_SLOWSTART,			/* FAULT_SLOW, and a restart */
+	FAULT_QUERYSTART,			/* FAULT_QUERY, and a restart */
+	FAULT_CRASH,				/* the server crashes, and starts again within seconds */
+	FAULT_TORN,					/* likewise, while the leader has sent a part of a record */
 	FAULT_QUORUM,				/* first link fault: the quorum port is blocked */
 	FAULT_WAL,					/* link fault: the PostgreSQL port is blocked */
 	FAULT_ALL,					/* link fault: both ports are blocked */
@@ -42,6 +48,8 @@ typedef struct Pair
 	const Fault *first;
 	int			gap;			/* seconds between the faults */
 	const Fault *second;		/* the same as first for a single fault */
+	bool		manual;			/* automatic failover is off */
+	bool		absent;			/* the last member is down before the first fault */
 } Pair;
 
 typedef struct Cluster
@@ -51,6 +59,7 @@ typedef struct Cluster
 	SimTime		copy_time;		/* duration of FAULT_COPY, if it is not interrupted */
 	bool		probed;			/* members know at once from which members they cannot stream */
 	SimTime		slow_vote;		/* longest time that storing a vote takes after the first fault */
+	bool		manual;			/* as in the current pair */
 	SimNode    *members[SIM_NODES]; /* indexed by letter; 0 = A */
 } Cluster;
 
@@ -71,17 +80,19 @@ typedef struct Outcome
 {
 	Result		result;
 	SimTime		pause;			/* time from the second fault until commits resumed */
-	bool		needed_copy;	/* commits had to wait for a rewind or clone */
+	bool		needed_copy;	/* commits had to wait for a rewind, a clone or a replay */
 	char		detail[512];
 } Outcome;
 
 /* Flags for the "assumptions" argument of oracle_who_could_serve() */
 #define ORACLE_COMPARE_WAL	0x1 /* voters reject a candidate with less WAL (E3) */
 #define ORACLE_NO_COPY		0x2 /* a member that is being copied does not count for commits */
+#define ORACLE_NO_REPLAY	0x4 /* a member with a slow backlog cannot lead */
 
 /* faults.c */
 extern int	faults_list(const SimOptions *options, Fault *faults);
 extern bool faults_are_canonical(const SimOptions *options, const Fault *first, const Fault *second);
+extern bool fault_concerns_replay(const Fault *fault);
 extern void fault_inject(Cluster *cluster, const Fault *fault);
 
 /* oracle.c */

@@ -9,6 +9,7 @@
 #include "quorum_members.h"
 
 #define BOUND		(60 * SIM_SECOND)	/* commits must resume within this time */
+#define PATIENCE	(10 * SIM_SECOND)	/* interval at which an outage is examined */
 #define STEADY		(25 * SIM_SECOND)	/* resumed commits must continue for this long */
 
 /*
@@ -96,6 +97,30 @@ is_copy_necessary(const Cluster *cluster)
 	return oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL | ORACLE_NO_COPY) == 0;
 }
 
+/* If no member could serve without its slow replay, shorten the run by ending that replay. */
+static bool
+end_necessary_replay(const Cluster *cluster)
+{
+	char		could = oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL);
+
+	if (could == 0 || oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL | ORACLE_NO_REPLAY) != 0)
+		return false;
+	for (int i = 0; i < cluster->options.nodes; i++)
+	{
+		if (cluster->members[i]->replay_speed != 0)
+			cluster->members[i]->replay_speed = UINT64_C(1) << 30;
+	}
+	return true;
+}
+
+/* Act as the operator of a cluster with manual failover, who asks all members if A is down. */
+static void
+request_failover(const Cluster *cluster)
+{
+	for (int i = 1; i < cluster->options.nodes && cluster->manual && cluster->members[0]->retired; i++)
+		sim_manual_request_election(cluster->sim, cluster->members[i], PATIENCE);
+}
+
 /* Return the standbys for which the probes of all other standbys have failed, as a bitmask. */
 static uint32_t
 find_unfollowable(const Cluster *cluster)
@@ -136,6 +161,11 @@ watch_commits(Cluster *cluster, int copies, uint32_t known_unfollowable, Outcome
 			could_before_election = oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL);
 		if (!step_commits(sim))
 			failed_at = sim->now;
+		if (failed_at == sim->now && (failed_at - began) % PATIENCE == 0)
+		{
+			outcome->needed_copy |= end_necessary_replay(cluster);
+			request_failover(cluster);
+		}
 		if (failed_at == began + BOUND && sim->now == failed_at && copies > 0 && is_copy_necessary(cluster))
 		{
 			deadline += copies * cluster->copy_time;
@@ -176,6 +206,15 @@ pair_run(Cluster *cluster, const Pair *pair, Outcome *outcome)
 	}
 	start_cluster(cluster);
 	sim->options.slow_vote = (SimRange) {0, cluster->slow_vote};
+	cluster->manual = pair->manual;
+	for (int i = 0; i < cluster->options.nodes && pair->manual; i++)
+		sim->nodes[i].config.manual_failover = sim->nodes[i].core.config.manual_failover = true;
+	sim->options.early_wal = !pair->manual;
+	if (pair->absent)
+	{
+		fault_inject(cluster, &(Fault) {FAULT_DOWN, cluster->options.nodes - 1, 0, false, "absent"});
+		sim_run_until(sim, sim->now + 2 * cluster->options.lease);
+	}
 	fault_inject(cluster, pair->first);
 	sim_run_until(sim, sim->now + pair->gap * SIM_SECOND);
 	unfollowable = pair->gap > 0 ? find_unfollowable(cluster) : 0;
