@@ -12,7 +12,7 @@ sub text_of { my ($path) = @_; open(my $file, '<', $path) or die "$path: $!\n"; 
 
 my $table = 'src/http/http_problems.c';
 my $exceptions = 'test/lint/advice-not-run';
-my %is_run = map { $_ => 1 } map { text_of($_) =~ /^[^#\n]*\bfollow_advice\('([\w-]+)'/mg } glob 'test/t/*.pl';
+my %is_run = map { $_ => 1 } map { text_of($_) =~ /^[^#\n]*\bfollow_advice\(\s*'([\w-]+)'/mg } glob 'test/t/*.pl';
 my %is_listed = map { $_ => 1 } text_of($exceptions) =~ /^([\w-]+): \S/mg;
 my %rows = text_of($table) =~ /^\t\[HTTP_PROBLEM_(\w+)\] = (.*?)(?=^\t\[|^\};)/msg;
 my %home = map { lc(tr/_/-/r) => $table } grep { $rows{$_} =~ /\.command\b|pg_quorum [a-z]/ } keys %rows;

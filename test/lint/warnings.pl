@@ -37,5 +37,5 @@ for my $path (glob 'src/*/*.c src/*/*/*.c')
 }
 for my $alert (text_of('docs/monitoring/alerts.yml') =~ /- alert: (\w+)/g)
 {
-	print "docs/monitoring/alerts.yml: $alert\n" if $code !~ /\b(?:alert|fires|is_firing)\('$alert'/;
+	print "docs/monitoring/alerts.yml: $alert\n" if $code !~ /\b(?:alert|fires|is_firing)\(\s*'$alert'/;
 }

@@ -31,9 +31,9 @@ sub takes_from_page
 	my @texts = $source =~ /\b(?:block|follow|_build)(?: [^'\s]+(?= '))? (?|$literal|([\w.=-]+))/g;
 	return 1 if $source =~ /block\.sh \Q$page\E "\$/ && grep { /[ .=-]/ && index($block->{text}, $_) >= 0 } @texts;
 	return 0 if $source !~ /QuorumPage->new\([^)]*'\Q$page\E'/;
-	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /->block\($literal/g;
+	return 1 if grep { index($block->{text}, $_) >= 0 } $source =~ /->block\(\s*$literal/g;
 
-	my $begins = join '|', map { quotemeta s/\\'/'/gr } $source =~ /->command\($literal/g;
+	my $begins = join '|', map { quotemeta s/\\'/'/gr } $source =~ /->command\(\s*$literal/g;
 	my @commands = map { $_->[2] =~ s/\\\n\s*//gr } typed($block->{text});
 	return $begins ne '' && @commands && !grep { !/^(?:$begins)/ } @commands;
 }
