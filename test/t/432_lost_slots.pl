@@ -3,7 +3,6 @@
 
 use QuorumTest;
 use QuorumAdvice;
-use Time::HiRes ();
 
 my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nquorum.allow_drills = on");
 my $leader = $cluster->leader;
@@ -135,10 +134,10 @@ set_wal_limit(-1);
 $cluster->wait_until('the logger has noticed', \&horizon_is_gone);
 my ($logger) = $cluster->process($leader, qr/slot logger/);
 QuorumProcesses::suspend($logger);
-my $begin = Time::HiRes::time();
-create_and_drop();
-cmp_ok(Time::HiRes::time() - $begin, '>=', 4, 'a walsender waits up to two seconds for the record of each new or dropped slot');
-create_slot('unseen');
+my $creator = $cluster->session($leader);
+$creator->send(q{SELECT pg_create_logical_replication_slot('unseen', 'pgoutput')});
+$cluster->wait_until('the slot is complete, although not acknowledged',
+	sub { $cluster->ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'unseen' AND NOT active}) });
 $old = $leader;
 $cluster->kill_all($old);
 $leader = $cluster->wait_for_leader(not => $old);

@@ -59,17 +59,20 @@ sub stream
 # ---- a delayed slot logger ----
 
 my ($logger) = $cluster->process($leader, qr/slot logger/);
-$leader->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('main', 'test_decoding')});
+$leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_', 'test_decoding')") for qw(main dropped);
 QuorumProcesses::suspend($logger);
 my ($by_command, $by_function, $by_copy) = (connect_to_leader(), map { $cluster->session($leader) } 1, 2);
+command(my $dropper = connect_to_leader(), 'DROP_REPLICATION_SLOT dropped');
 command($by_command, 'CREATE_REPLICATION_SLOT by_command LOGICAL test_decoding NOEXPORT_SNAPSHOT');
 $by_function->send(q{SELECT pg_create_logical_replication_slot('by_function', 'test_decoding')});
 $by_copy->send(q{SELECT pg_copy_logical_replication_slot('main', 'by_copy')});
-is_eventually(\&slots, 'by_command by_copy by_function main', 'the leader creates slots without its slot logger');
+is_eventually(\&slots, 'by_command by_copy by_function main', 'the leader changes slots without its slot logger');
 ok(!has_answered($by_command, 3), '... but does not acknowledge the command');
+ok(!has_answered($dropper, 0), '... or the removal of a slot');
 ok(!$by_function->finished(0) && !$by_copy->finished(0), '... or the SQL functions');
 kill 'CONT', $logger;
-ok(read_until($by_command, 'Z') && $by_function->finished(60) && $by_copy->finished(60), '... until it has logged them');
+ok(read_until($by_command, 'Z') && read_until($dropper, 'Z') && $by_function->finished(60) && $by_copy->finished(60),
+	'... until it has logged them');
 
 # ---- initial copies whose end is interrupted by a failover ----
 
