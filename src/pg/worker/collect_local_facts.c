@@ -229,7 +229,7 @@ startup_process_is_hung(void)
 
 /* ---- collecting the facts ---- */
 
-/* The worker reads no more than this to find the last complete record, as it must not be delayed. */
+/* The worker must not be delayed, so it reads no more than this to find the last record. */
 #define TAIL_READ_MAX_BYTES		(UINT64CONST(64) * 1024 * 1024)
 
 /* remote_apply counts as in use for this long after a commit with it (rule Y12). */
@@ -357,6 +357,10 @@ count_incomplete_bytes(const QuorumFacts *facts, const PgqStreamReport *report)
 static void
 collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 {
+	uint64		applied_at = pg_atomic_read_u64(&pgq_shared->remote_apply_at);
+
+	facts->remote_apply = facts->phase == QUORUM_PHASE_PRIMARY && applied_at != 0 &&
+		pgq_now_mono() < applied_at + REMOTE_APPLY_US;
 	facts->streaming = report->connected && !report->must_disconnect &&
 		report->term == facts->fence_term;
 	if (facts->streaming && report->acking_term == report->term)
@@ -420,10 +424,6 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	}
 	else
 	{
-		uint64		remote_apply_at = pg_atomic_read_u64(&pgq_shared->remote_apply_at);
-
-		facts->remote_apply = remote_apply_at != 0 &&
-			pgq_now_mono() < remote_apply_at + REMOTE_APPLY_US;
 		facts->phase = QUORUM_PHASE_PRIMARY;
 		facts->position.tli = GetWALInsertionTimeLine();
 		facts->position.lsn = GetFlushRecPtr(NULL);
