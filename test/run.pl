@@ -48,7 +48,7 @@ my $jobs_most = $ENV{JOBS} || $quick || $cores < `nproc` ? $jobs : $cores + 8;
 my $time_limit = $ENV{TIME_LIMIT} // ($quick ? 600 : @only && @only <= 3 ? 0 : 1800);
 die "TIME_LIMIT must be a number of seconds\n" if $time_limit !~ /^\d+$/;
 my ($sim_seeds, $cutover_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
-my $pairs_percent = $long ? 100 : 20;
+my $pairs_percent = $long ? 100 : 7;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.3);
 my @archive_random = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);

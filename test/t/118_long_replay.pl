@@ -139,7 +139,7 @@ is($cluster->wait_for_leader, $standby, 'it is elected after its replay');
 $cluster->wait_for_followers($other);
 my (undef, $elected, $warning) = $other->psql('postgres', "SELECT quorum.switchover('$other->{quorum_name}')");
 is($elected, $other->{quorum_name}, 'a switchover from a standby works while a member is down');
-like($warning, qr/WARNING: .* member "$leader->{quorum_name}" is unavailable/, '... with a warning');
+like($warning, qr/switching over from a standby while member "$leader->{quorum_name}"/, '... with a warning');
 $cluster->start($leader);
 $leader = $cluster->wait_for_leader;
 
