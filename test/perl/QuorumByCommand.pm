@@ -13,6 +13,7 @@ use Exporter qw(import);
 use IPC::Run ();
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
+use QuorumLease;
 use QuorumProcesses;
 use QuorumQuery;
 use Test::More;
@@ -38,7 +39,7 @@ INIT
 	$token = "$base/token";
 	%port = map { $_ => [ map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2 ] } 1 .. $count;
 	@settings = ("--set=unix_socket_directories=$sockets", '--set=shared_buffers=16MB',
-		'--set=max_wal_senders=12', '--set=quorum.lease_duration=1000');
+		'--set=max_wal_senders=12', '--set=quorum.lease_duration=' . QuorumLease::ms());
 	delete @ENV{ grep { /^PG(DATA|HOST|PORT|USER|DATABASE|PASS|SERVICE|_QUORUM)/ } keys %ENV };
 	$ENV{LC_ALL} = 'C';
 	$ENV{HOME} = $base;    # for TLS, libpq must be able to look for certificates there

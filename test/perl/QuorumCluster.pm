@@ -29,6 +29,7 @@ use File::Basename qw(dirname);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use QuorumDirect;
+use QuorumLease;
 use QuorumProcesses;
 use QuorumQuery;
 use QuorumSession;
@@ -41,9 +42,6 @@ my %encrypted = (secret => 'pgq2-secret:' . '5a' x 32, secret_file => 'pgsql_tmp
 my %clear_text = (secret => 'a secret that only the tests of this cluster know', secret_file => 'pg_quorum.secret', conninfo => '');
 my @clusters;
 
-# Milliseconds; short enough for fast tests, long enough for two busy cores.
-my $default_lease = 1000;
-
 # For TLS, libpq looks for client certificates in the home directory, which may still be that of root.
 INIT { $ENV{HOME} = PostgreSQL::Test::Utils::tempdir() if !-x ($ENV{HOME} // '') }
 
@@ -54,7 +52,7 @@ sub new
 		name => $name,
 		nodes => [],
 		($options{encrypt} // 1) ? %encrypted : %clear_text,
-		lease => $options{lease} // $default_lease,
+		lease => $options{lease} // QuorumLease::ms(),
 		initdb => $options{initdb} // [],
 		conf => $options{conf} // '',
 		more_conninfo => $options{conninfo},

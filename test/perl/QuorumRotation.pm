@@ -40,7 +40,7 @@ sub make_cluster
 	succeeds('join', place(2), @all, "\@$token");
 	succeeds('join', place($delayed), @all, '--delay=10h', "\@$token");
 	$witness = QuorumWitness->new(command => 'pg_quorum', directory => directory(5), name => 'w', port => $port{5}[1],
-		secret => '', lease => 1000, more => ["--token=\@$token"]);
+		secret => '', more => ["--token=\@$token"]);
 	unlink $witness->{secret_file};
 	$witness->start or die $witness->log_since;
 	ask(1, "SELECT quorum.add_member('w', '127.0.0.1:$port{5}[1]', kind => 'witness')");

@@ -23,6 +23,7 @@ use warnings;
 use Carp;
 use Digest::SHA qw(hmac_sha256);
 use POSIX qw(:sys_wait_h);
+use QuorumLease;
 use Time::HiRes qw(time usleep);
 
 sub new
@@ -66,7 +67,7 @@ sub arguments
 	my ($self) = @_;
 	return ('witness', '-D', $self->{directory}, "--name=$self->{name}",
 		"--address=$self->{host}:$self->{port}", "--secret-file=$self->{secret_file}",
-		"--lease-duration=$self->{lease}ms", @{ $self->{more} // [] });
+		'--lease-duration=' . ($self->{lease} // QuorumLease::ms()) . 'ms', @{ $self->{more} // [] });
 }
 
 # Start it and wait until it has opened its port, or has ended.

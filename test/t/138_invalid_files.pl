@@ -4,6 +4,7 @@
 # as a standby, so it must continue with its current settings if the files are invalid.
 
 use QuorumTest;
+use QuorumLease ms => 1000;    # not yet tried with the default
 
 my $key = PostgreSQL::Test::Utils::tempdir() . '/server.key';
 PostgreSQL::Test::Utils::system_log('openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '10', '-subj', '/CN=server',

@@ -40,7 +40,7 @@ ask(1, q(ALTER SYSTEM SET synchronous_standby_names = ''));
 works("n$_ joins", command('join', place($_), @settings, "\@$token", $_ == 4 ? '--delay=1h' : ())) for 2 .. 4;
 my $witness_directory = directory(5);
 my $witness = IPC::Run::start([ 'pg_quorum', 'witness', '-D', $witness_directory, '--name=n5', "--address=127.0.0.1:$port{5}[1]",
-	"--token=\@$token", '--lease-duration=1000' ], '<', '/dev/null', '>', '/dev/null', '2>', '/dev/null');
+	"--token=\@$token" ], '<', '/dev/null', '>', '/dev/null', '2>', '/dev/null');
 END { local $? = $?; $witness->kill_kill if $witness }
 ask(1, "SELECT quorum.add_member('n5', '127.0.0.1:$port{5}[1]', 'witness')");
 is(members(), 'n1 n2 n3 n4 n5', 'the cluster has five members');

@@ -3,6 +3,7 @@
 # users' subscriptions and materialized views.
 
 use QuorumTest;
+use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumMajorUpgrade;
 use Time::HiRes qw(usleep);
