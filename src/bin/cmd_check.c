@@ -23,17 +23,7 @@
 
 /* One row for each node, from its own connection. */
 static const char node_question[] =
-"SELECT pg_catalog.current_setting('server_version') AS version,"
-" pg_catalog.current_setting('quorum.lease_duration') AS lease,"
-" (SELECT CASE pg_catalog.lower(reset_val) WHEN 'auto' THEN 'auto' ELSE setting END FROM pg_catalog.pg_settings"
-"  WHERE name = 'quorum.lease_duration' AND vartype = 'string') AS lease_or_auto,"
-" pg_catalog.current_setting('max_connections') AS max_connections,"
-" pg_catalog.current_setting('max_worker_processes') AS max_worker_processes,"
-" pg_catalog.current_setting('max_wal_senders') AS max_wal_senders,"
-" pg_catalog.current_setting('max_prepared_transactions') AS max_prepared_transactions,"
-" pg_catalog.current_setting('max_locks_per_transaction') AS max_locks_per_transaction,"
-" pg_catalog.pg_database_collation_actual_version((SELECT oid FROM pg_catalog.pg_database"
-"  WHERE datname = pg_catalog.current_database())) AS collation_version,"
+"SELECT"
 " (SELECT installed_version FROM pg_catalog.pg_available_extensions WHERE name = 'pg_quorum')"
 "  AS objects,"
 " (SELECT default_version FROM pg_catalog.pg_available_extensions WHERE name = 'pg_quorum')"
@@ -62,12 +52,6 @@ static const char own_question[] =
 "SELECT severity, topic, what, detail, hint FROM quorum.check()"
 " WHERE topic = 'failover' OR (severity <> 'ok' AND topic NOT IN ('members', 'versions')"
 " AND what NOT LIKE '%" PGQ_REPORTS_DAMAGE "')";
-
-/* Those of which a standby must not have less than its leader. */
-static const char *const recovery_settings[] = {
-	"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions",
-	"max_locks_per_transaction"
-};
 
 static const char help[] =
 "pg_quorum check: test whether a failover would work, and report problems.\n\n"
@@ -209,43 +193,6 @@ check_node(const Survey *survey, const Member *m, const PGresult *rows, CheckCou
 		else
 			WARN(report, "%s", text);
 	}
-}
-
-/* The same on every node, or else said with both values. */
-static void
-check_same(const Survey *survey, PGresult *const *rows, const char *column, const char *what,
-		   const char *hint, CheckCounts *report)
-{
-	int			first = -1;
-
-	for (int i = 0; i < survey->count; i++)
-	{
-		const char *value = result_field(rows[i], 0, column);
-
-		if (value == NULL)
-			continue;
-		if (first < 0)
-			first = i;
-		else if (strcmp(value, result_field(rows[first], 0, column)) != 0)
-		{
-			WARN(report, "%s differs: %s on %s, %s on %s - %s", what,
-				 result_field(rows[first], 0, column), survey->members[first].name, value,
-				 survey->members[i].name, hint);
-			return;
-		}
-	}
-	if (first >= 0)
-		OK("%s is the same on every reachable member: %s", what, result_field(rows[first], 0, column));
-}
-
-/* Return the column by which to compare the leases.  Releases before 1.2 do not know "auto". */
-static const char *
-lease_column(const Survey *survey, PGresult *const *rows)
-{
-	for (int i = 0; i < survey->count; i++)
-		if (result_field(rows[i], 0, "lease") != NULL && result_field(rows[i], 0, "lease_or_auto") == NULL)
-			return "lease";
-	return "lease_or_auto";
 }
 
 /* A clock was read at some moment between question and answer: that is no difference. */
@@ -412,7 +359,6 @@ check_nodes(const Survey *survey, CheckCounts *report)
 {
 	PGconn	   *conns[MEMBERS_MAX] = {NULL};
 	PGresult   *rows[MEMBERS_MAX];
-	PGresult   *present[MEMBERS_MAX];
 	PGresult   *clocks[MEMBERS_MAX];
 	PGresult   *found[MEMBERS_MAX];
 	QueryTiming spans[MEMBERS_MAX];
@@ -430,20 +376,7 @@ check_nodes(const Survey *survey, CheckCounts *report)
 			check_node(survey, &survey->members[i], found[i], report);
 	if (interrupted())
 		return;
-	check_same(survey, rows, "version", "the PostgreSQL version", "install the same version on every member", report);
-	check_same(survey, rows, "files", "the pg_quorum version", "install the same version on every member", report);
 	check_objects(survey, rows, report);
-	check_same(survey, rows, lease_column(survey, rows), "quorum.lease_duration",
-			   "set the same value on every member", report);
-	check_same(survey, rows, "collation_version", "the collation version",
-			   "indexes may return wrong results after a failover; use the same operating system version", report);
-	/* A late member has as much as its old WAL asks for. */
-	for (int i = 0; i < survey->count; i++)
-		present[i] = member_is_delayed(&survey->members[i]) ? NULL : rows[i];
-	for (size_t i = 0; i < lengthof(recovery_settings); i++)
-		check_same(survey, present, recovery_settings[i], recovery_settings[i],
-				   "set the same value on every member; a standby with a lower value than the "
-				   "leader must be restarted", report);
 	check_rules(survey, conns, rows, report);
 	compare_member_config(survey, conns, report);
 	check_clocks(survey, clocks, spans, report);
@@ -572,6 +505,10 @@ cmd_check(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (rate_kb != 0 && !data)
 		return refuse_usage("check", "--max-rate needs --data", NULL);
+
+	/* These would hide the values of the members. */
+	unsetenv("PGTZ");
+	unsetenv("PGDATESTYLE");
 
 	/* Root may lose its privileges when it connects. */
 	if (secret_file != NULL)

@@ -3,18 +3,69 @@
  *	  Compare the members' configuration for "pg_quorum check".
  *
  * A member whose configuration differs works until it becomes the leader, and then behaves
- * differently or locks clients out.  This file compares the settings that decide how the cluster
- * behaves, the presence of an HTTP port, and pg_ident.conf.  cmd_check.c compares pg_hba.conf and
- * the settings that recovery depends on.
+ * differently or locks clients out.  This file compares versions, the settings that matter for a
+ * failover, the presence of an HTTP port, and pg_ident.conf.  cmd_check.c compares pg_hba.conf.
  */
 #include "compare_config.h"
 
-/* Settings that must be equal on all members.  A member's release may lack some of them. */
-static const char *const equal_settings[] = {
-	"quorum.allow_drills", "quorum.allow_local_commit", "quorum.automatic_failover",
-	"quorum.death_proof", "quorum.heartbeat_interval", "quorum.keep_logical_slots",
-	"quorum.keep_slots", "quorum.promotion_limit", "quorum.site_lag_timeout", "quorum.site_max_lag",
-	"quorum.strict", "quorum.take_back_after", "wal_level"
+/* The members on which a value must be the same. */
+typedef enum Scope
+{
+	ALL_MEMBERS,
+	UNDELAYED,					/* a delayed standby has the limits that its old WAL needs */
+	VOTERS						/* only a leader's value matters */
+} Scope;
+
+typedef struct Comparison
+{
+	const char *name;
+	Scope		scope;
+	const char *advice;			/* NULL = use "pg_quorum settings", and report only a difference */
+	const char *sql;			/* NULL = the setting of that name */
+} Comparison;
+
+#define SAME_VERSION	"install the same version on every member"
+#define SAME_VALUE		"set the same value on every member"
+#define LIMIT(name) \
+	{name, UNDELAYED, SAME_VALUE "; a standby with a lower value than the leader must be restarted", NULL}
+#define CLUSTER(name)	{name, ALL_MEMBERS, NULL, NULL}	/* decides how the cluster behaves */
+#define RESULTS(name)	{name, VOTERS, NULL, NULL}	/* changes the results of queries */
+
+/* A member's release may lack a setting.  Settings for memory, planning and logging may differ. */
+static const Comparison comparisons[] = {
+	{"the PostgreSQL version", ALL_MEMBERS, SAME_VERSION, "pg_catalog.current_setting('server_version')"},
+	{"the pg_quorum version", ALL_MEMBERS, SAME_VERSION,
+	"SELECT default_version FROM pg_catalog.pg_available_extensions WHERE name = 'pg_quorum'"},
+	{"quorum.lease_duration", ALL_MEMBERS, SAME_VALUE,
+	"SELECT CASE pg_catalog.lower(reset_val) WHEN 'auto' THEN 'auto' ELSE setting END FROM s"
+	" WHERE name = 'quorum.lease_duration' AND vartype = 'string'"},
+	{"the collation version", ALL_MEMBERS,
+		"indexes may return wrong results after a failover; use the same operating system version",
+	"SELECT pg_catalog.pg_database_collation_actual_version(oid) FROM pg_catalog.pg_database"
+	" WHERE datname = pg_catalog.current_database()"},
+	LIMIT("max_connections"), LIMIT("max_worker_processes"),
+	LIMIT("max_wal_senders"), LIMIT("max_prepared_transactions"),
+	LIMIT("max_locks_per_transaction"),
+	{"WAL archiving", VOTERS,
+		"a leader that does not archive ends point-in-time recovery; set archive_mode and "
+		"archive_command on every voter",
+	"CASE pg_catalog.current_setting('archive_mode') WHEN 'off' THEN 'off' ELSE 'on' END"},
+
+	CLUSTER("quorum.allow_drills"), CLUSTER("quorum.allow_local_commit"), CLUSTER("quorum.automatic_failover"),
+	CLUSTER("quorum.death_proof"), CLUSTER("quorum.heartbeat_interval"), CLUSTER("quorum.keep_logical_slots"),
+	CLUSTER("quorum.keep_slots"), CLUSTER("quorum.promotion_limit"), CLUSTER("quorum.site_lag_timeout"),
+	CLUSTER("quorum.site_max_lag"), CLUSTER("quorum.strict"), CLUSTER("quorum.take_back_after"), CLUSTER("wal_level"),
+
+	{"TimeZone", VOTERS, NULL,
+	"SELECT pg_catalog.regexp_replace(reset_val, '^(Etc/)?(UTC|GMT)$', 'UTC') FROM s WHERE name = 'TimeZone'"},
+	RESULTS("DateStyle"), RESULTS("IntervalStyle"), RESULTS("timezone_abbreviations"),
+	RESULTS("lc_monetary"), RESULTS("lc_numeric"), RESULTS("lc_time"),
+	RESULTS("default_text_search_config"), RESULTS("search_path"), RESULTS("extra_float_digits"),
+	RESULTS("bytea_output"), RESULTS("xmlbinary"), RESULTS("xmloption"), RESULTS("array_nulls"),
+	RESULTS("backslash_quote"), RESULTS("standard_conforming_strings"),
+	RESULTS("transform_null_equals"), RESULTS("quote_all_identifiers"), RESULTS("row_security"),
+	RESULTS("gin_fuzzy_search_limit"), RESULTS("default_transaction_isolation"),
+	RESULTS("session_replication_role"), RESULTS("track_commit_timestamp")
 };
 
 /* The map "pg_quorum" is skipped: it names the operating system user of each server. */
@@ -28,49 +79,61 @@ append_name(const char *list, const char *name)
 	return list != NULL ? psprintf("%s, %s", list, name) : name;
 }
 
-static const char *
-column_for_setting(const char *name)
-{
-	return strchr(name, '.') != NULL ? strchr(name, '.') + 1 : name;
-}
-
-/* Return a query for one row that has a column for each setting that we compare. */
+/* Return a query for one row, whose first columns correspond to comparisons[]. */
 static char *
 build_settings_query(void)
 {
 	PQExpBuffer sql = createPQExpBuffer();
 
-	appendPQExpBufferStr(sql, "SELECT pg_catalog.current_setting('quorum.http_address', true) AS http,"
+	/* Our session has changed some settings. */
+	appendPQExpBufferStr(sql, "WITH s AS MATERIALIZED (SELECT *, CASE source WHEN 'session' THEN reset_val"
+						 " ELSE pg_catalog.current_setting(name) END AS value FROM pg_catalog.pg_settings) SELECT ");
+	for (size_t i = 0; i < lengthof(comparisons); i++)
+		appendPQExpBuffer(sql, "(%s), ", comparisons[i].sql != NULL ? comparisons[i].sql :
+						  psprintf("SELECT value FROM s WHERE name = '%s'", comparisons[i].name));
+	appendPQExpBufferStr(sql, "pg_catalog.current_setting('quorum.http_address', true) AS http,"
 						 " pg_catalog.has_table_privilege('pg_catalog.pg_ident_file_mappings', 'SELECT') AND"
 						 " pg_catalog.has_function_privilege('pg_catalog.pg_ident_file_mappings()', 'EXECUTE')"
 						 " AS reads_mappings");
-	for (size_t i = 0; i < lengthof(equal_settings); i++)
-		appendPQExpBuffer(sql, ", pg_catalog.current_setting('%s', true) AS %s", equal_settings[i],
-						  column_for_setting(equal_settings[i]));
 	return sql->data;
 }
 
-/* Warn if the members have different values of a setting. */
+/* Warn if the members have different values in a column. */
 static void
-compare_setting(const Survey *survey, PGresult *const *rows, const char *name, CheckCounts *report)
+compare_column(const Survey *survey, PGresult *const *rows, int column, CheckCounts *report)
 {
-	const char *column = column_for_setting(name);
-	int			first = -1;
+	const Comparison *what = &comparisons[column];
+	const char *quote = what->advice == NULL ? "\"" : "";
+	const Member *first = NULL;
+	const char *first_value = NULL;
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *value = result_field(rows[i], 0, column);
+		const Member *member = &survey->members[i];
+		const char *value;
 
-		if (value != NULL && first < 0)
-			first = i;
-		else if (value != NULL && strcmp(value, result_field(rows[first], 0, column)) != 0)
+		if (rows[i] == NULL || PQgetisnull(rows[i], 0, column) ||
+			(what->scope == UNDELAYED && member_is_delayed(member)) ||
+			(what->scope == VOTERS && strcmp(member->kind, "voter") != 0))
+			continue;
+		value = PQgetvalue(rows[i], 0, column);
+		if (first == NULL)
 		{
-			WARN(report, "%s differs: \"%s\" on %s, \"%s\" on %s - set it for all members with \"%s\"", name,
-				 result_field(rows[first], 0, column), survey->members[first].name, value,
-				 survey->members[i].name, command_line_for_hint(psprintf("settings %s=VALUE", name)));
+			first = member;
+			first_value = value;
+		}
+		else if (strcmp(value, first_value) != 0)
+		{
+			WARN(report, "%s differs: %s%s%s on %s, %s%s%s on %s - %s", what->name, quote, first_value,
+				 quote, first->name, quote, value, quote, member->name, what->advice != NULL ? what->advice :
+				 psprintf("set it for all members with \"%s\"",
+						  command_line_for_hint(psprintf("settings %s=VALUE", what->name))));
 			return;
 		}
 	}
+	if (first != NULL && what->advice != NULL)
+		OK("%s is the same on every reachable %s: %s", what->name, what->scope == VOTERS ? "voter" : "member",
+		   first_value);
 }
 
 /* Warn if a voter has no HTTP port although another member has one. */
@@ -174,8 +237,8 @@ compare_member_config(const Survey *survey, PGconn *const *conns, CheckCounts *r
 
 	query_in_parallel(conns, survey->count, build_settings_query(), survey->spec->timeout_ms, rows,
 					  ignored);
-	for (size_t i = 0; i < lengthof(equal_settings); i++)
-		compare_setting(survey, rows, equal_settings[i], report);
+	for (int i = 0; i < (int) lengthof(comparisons); i++)
+		compare_column(survey, rows, i, report);
 	check_http_ports(survey, rows, report);
 	check_ident_files(survey, conns, rows, report);
 }
