@@ -15,3 +15,13 @@
  */
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '1.7'" to load this file. \quit
+
+CREATE FUNCTION quorum.get_configuration(
+	OUT source text, OUT name text, OUT value text, OUT in_backup boolean)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_get_configuration';
+COMMENT ON FUNCTION quorum.get_configuration() IS
+	'internal: the settings and access rules in the files of this server, for "pg_quorum join"';
+REVOKE ALL ON FUNCTION quorum.get_configuration() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.get_configuration() TO pg_monitor;

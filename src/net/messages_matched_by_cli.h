@@ -18,4 +18,9 @@
 /* Ends the leader's finding about a damaged standby, which that standby reports in more detail. */
 #define PGQ_REPORTS_DAMAGE	" reports that it is damaged"
 
+/* "pg_quorum init" prints this warning of quorum.bootstrap() before it asks for confirmation. */
+#define PGQ_SYNC_REPLICATION_ENDS	"synchronous replication ends until a standby has joined the cluster"
+#define PGQ_SYNC_REPLICATION_ENDS_DETAIL \
+	"pg_quorum replaces synchronous_standby_names. Until then, commits wait for no standby, and are lost with this server."
+
 #endif							/* PGQ_MESSAGES_MATCHED_BY_CLI_H */

@@ -220,6 +220,16 @@ canonicalize_hba_rule(const char *rule)
 	return result;
 }
 
+/* Return true if a line of pg_hba.conf or pg_ident.conf is an include directive, or has an @file. */
+bool
+config_hba_line_refers_to_file(const char *line)
+{
+	const char *rule = canonicalize_hba_rule(line);
+
+	return strncmp(rule, "include", strlen("include")) == 0 || strstr(rule, " @") != NULL ||
+		strstr(rule, ",@") != NULL;
+}
+
 /*
  * Return true if two lines of pg_hba.conf differ at most in whitespace and comments.
  */

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "bin/host/member_config_files.h"
 #include "bin/host/local_server_control.h"
 #include "bin/base/file_io.h"
 #include "bin/cluster/member_survey.h"
@@ -38,20 +39,6 @@ read_pid_file(const char *directory, pid_t *postmaster, int *segment)
 			*postmaster = atoi(line);
 	}
 	return line != NULL && sscanf(line, "%*u %d", segment) == 1 && *postmaster > 0;
-}
-
-/* Return the regular file to which the postmaster's stderr is redirected, or NULL. */
-static char *
-postmaster_log_path(pid_t postmaster)
-{
-	char		path[MAXPGPATH];
-	struct stat of_file;
-	ssize_t		length = readlink(psprintf("/proc/%d/fd/%d", (int) postmaster, STDERR_FILENO), path,
-								  sizeof(path) - 1);
-
-	path[Max(length, 0)] = '\0';
-	return path[0] == '/' && stat(path, &of_file) == 0 && S_ISREG(of_file.st_mode) ?
-		pg_strdup(path) : NULL;
 }
 
 static bool
@@ -102,7 +89,7 @@ drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 	victim->unit = systemd_unit_of_running_server(&server);
 	if (!is_own_directory(server.directory))
 		return;
-	server.log = postmaster_log_path(victim->postmaster);
+	server.log = log_path_of_postmaster(victim->postmaster);
 	victim->server = server;
 	victim->unit_restarts = victim->unit != NULL && unit_restarts_automatically(victim->unit);
 	victim->supervised = process_parent(victim->postmaster) > 1;

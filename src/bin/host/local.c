@@ -250,6 +250,13 @@ ask_program(const char *const *arguments, char **answer)
 /* ---- servers ---------------------------------------------------------------------------- */
 
 char *
+server_config_file(const LocalServer *server)
+{
+	return psprintf("%s/postgresql.conf",
+					server->config_directory != NULL ? server->config_directory : server->directory);
+}
+
+char *
 server_setting(const LocalServer *server, const char *setting)
 {
 	/* -C comes first, or the program would reject the real user ID of "pg_quorum hold". */
@@ -260,7 +267,7 @@ server_setting(const LocalServer *server, const char *setting)
 	if (server->config_directory != NULL)
 	{
 		arguments[5] = "-c";
-		arguments[6] = psprintf("config_file=%s/postgresql.conf", server->config_directory);
+		arguments[6] = psprintf("config_file=%s", server_config_file(server));
 	}
 
 	/* Root does not read a server's configuration; see drop_root_privileges.c. */

@@ -63,6 +63,9 @@ extern bool ask_program(const char *const *arguments, char **answer);
 extern bool hear_program(const char *const *arguments,
 						 bool (*on_line) (const char *line, void *arg), void *arg);
 
+/* Return the path of the server's postgresql.conf. */
+extern char *server_config_file(const LocalServer *server);
+
 /*
  * Return the value of a setting according to the server's configuration files, including included
  * files ("postgres -C").  Returns NULL if the value is empty or cannot be determined.

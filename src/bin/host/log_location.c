@@ -8,6 +8,7 @@
 #include "member_config_files.h"
 
 #include <sys/stat.h>
+#include <unistd.h>
 
 /*
  * Return true if the --log value names a directory: an existing one, or any path with a trailing
@@ -22,13 +23,36 @@ is_directory(const char *log)
 						   log[strlen(log) - 1] == '/');
 }
 
+/* Return the regular file to which the postmaster's stderr is redirected, or NULL. */
+char *
+log_path_of_postmaster(pid_t postmaster)
+{
+	char		path[MAXPGPATH];
+	struct stat of_file;
+	ssize_t		length = readlink(psprintf("/proc/%d/fd/%d", (int) postmaster, STDERR_FILENO), path,
+								  sizeof(path) - 1);
+
+	path[Max(length, 0)] = '\0';
+	return path[0] == '/' && stat(path, &of_file) == 0 && S_ISREG(of_file.st_mode) ?
+		pg_strdup(path) : NULL;
+}
+
 /*
  * Return the file name to pass to "pg_ctl -l".  If --log names a directory, creates it if
- * necessary, and exits if that fails.
+ * necessary, and exits if that fails.  Without --log, a running server keeps its file.
  */
 char *
 log_prepare_pg_ctl_log_path(const LocalServer *server)
 {
+	const char *pid = server->log == NULL ? pid_file_line(server->directory, 1) : NULL;
+	char	   *host;
+	char	   *port;
+	char	   *current = pid != NULL && server_address(server->directory, &host, &port) ?
+		log_path_of_postmaster(atoi(pid)) : NULL;
+
+	if (current != NULL && access(current, W_OK) == 0)
+		return current;
+
 	/* start.log receives the messages written before the logging collector has started. */
 	if (is_directory(server->log))
 	{

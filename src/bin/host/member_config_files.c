@@ -33,6 +33,30 @@ settings_add(Settings *settings, const char *name, const char *value)
 	settings->values[settings->count++] = value;
 }
 
+/* Return the last value of a setting in the list, or NULL if there is none. */
+const char *
+settings_get(const Settings *settings, const char *name)
+{
+	for (int i = settings->count - 1; i >= 0; i--)
+		if (pg_strcasecmp(settings->names[i], name) == 0)
+			return settings->values[i];
+	return NULL;
+}
+
+/* Like settings_add(), but replace the value if the list has that setting already. */
+void
+settings_put(Settings *settings, const char *name, const char *value)
+{
+	int			i = 0;
+
+	while (i < settings->count && pg_strcasecmp(settings->names[i], name) != 0)
+		i++;
+	if (i < settings->count)
+		settings->values[i] = value;
+	else
+		settings_add(settings, name, value);
+}
+
 /*
  * Parse a setting and append it to the list.  "location" is the file name and line number, or NULL
  * for a command-line argument.  Exits with EXIT_USAGE if the setting is malformed.
@@ -264,7 +288,7 @@ conf_create_missing_files(const char *directory)
 	char	   *ident = psprintf("%s/pg_ident.conf", directory);
 
 	if (access(conf, F_OK) != 0)
-		file_write_durably_or_exit(conf, "# the settings of this node are in postgresql.auto.conf\n");
+		file_write_durably_or_exit(conf, "# More settings of this server are in postgresql.auto.conf.\n");
 	if (access(ident, F_OK) != 0)
 		file_write_durably_or_exit(ident, "");
 	if (access(hba, F_OK) != 0)

@@ -40,6 +40,8 @@ typedef struct Settings
 } Settings;
 
 extern void settings_add(Settings *settings, const char *name, const char *value);
+extern void settings_put(Settings *settings, const char *name, const char *value);
+extern const char *settings_get(const Settings *settings, const char *name);
 extern void settings_add_from_assignment(Settings *settings, const char *assignment);
 extern void settings_add_from_file_text(Settings *settings, char *text, const char *path);
 extern Settings settings_without_overridden(const Settings *settings);
@@ -75,6 +77,8 @@ extern bool hba_allow_members(const char *path, const char *user, const char *db
 extern void hba_add_peer_map_for_os_user(const char *directory, const char *role);
 
 /* ---- log_location.c ------------------------------------------------------------- */
+
+extern char *log_path_of_postmaster(pid_t postmaster);
 
 extern char *log_prepare_pg_ctl_log_path(const LocalServer *server);
 

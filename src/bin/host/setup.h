@@ -43,7 +43,7 @@ extern bool server_is_local(PGconn *conn, const char *directory);
 /* The changes that a running server needs; false when something cannot be mended. */
 extern bool setup_plan(Setup *setup, PGconn *conn, Settings *changes);
 
-extern int	setup_worker_slots_needed(const Setup *setup, const char *parallel_workers);
+extern void setup_write_worker_slots_default(const Setup *setup);
 
 /* The next name of a list such as shared_preload_libraries; NULL at its end. */
 extern char *next_name(const char **list);

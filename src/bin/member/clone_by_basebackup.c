@@ -381,15 +381,17 @@ passfile_name(const Token *token)
 
 /*
  * Build postgresql.auto.conf from the version in the base backup, replacing the settings specific
- * to the cloned member by those of the new member.
+ * to the cloned member by those of the new member, and complete postgresql.conf.  Returns true if
+ * the latter has changed.
  */
-static void
-write_auto_conf(const Clone *clone, const Token *token)
+static bool
+write_settings(const Clone *clone, const Token *token)
 {
 	static const char *const restore_command[] = {"restore_command", NULL};
-	Settings	settings = clone->leader_settings;
+	Settings	settings = {0};
 	Settings	none = {0};
 	const char *listen = "";
+	bool		changed;
 
 	file_write_durably_or_exit(path_in_data_directory(clone, AUTO_CONF),
 							   read_settings_from_marker(clone));
@@ -401,6 +403,7 @@ write_auto_conf(const Clone *clone, const Token *token)
 	 */
 	if (!clone->restored)
 		conf_update_file(path_in_data_directory(clone, AUTO_CONF), restore_command, &none);
+	changed = leader_config_write_settings(clone, &settings);
 	if (clone->server.config_directory != NULL || clone_is_existing_standby(clone))
 		listen = server_setting(&clone->server, "listen_addresses");
 	listen = listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost");
@@ -418,27 +421,25 @@ write_auto_conf(const Clone *clone, const Token *token)
 	for (int i = 0; i < clone->extra.count; i++)
 		settings_add(&settings, clone->extra.names[i], clone->extra.values[i]);
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), NULL, &settings);
+	return changed;
 }
 
 /*
- * Create any missing configuration files, and add pg_hba.conf rules for the --allow networks and,
- * if necessary, for the existing members.
+ * Add the leader's access rules and user name mappings, and pg_hba.conf rules for the --allow
+ * networks and, if necessary, for the existing members.
  */
 static void
-write_hba_and_missing_config(const Clone *clone, const Token *token)
+write_access_rules(const Clone *clone, const Token *token, const char *directory, bool own_hba)
 {
-	char	   *directory = pg_strdup(clone->server.config_directory ?
-									 clone->server.config_directory : clone->server.directory);
-	char	   *hba = psprintf("%s/pg_hba.conf", directory);
+	const char *hba = server_setting(&clone->server, "hba_file");
+	const char *ident = server_setting(&clone->server, "ident_file");
 
-	/*
-	 * Only a pg_hba.conf copied from a current member already admits all members.  A restored
-	 * backup may have an outdated one.
-	 */
-	bool		own_hba = access(hba, F_OK) != 0 || clone->server.config_directory != NULL ||
-		clone->restored;
-
-	conf_create_missing_files(directory);
+	/* If the settings are invalid, the start of the server will report that. */
+	if (hba == NULL || ident == NULL)
+		hba = psprintf("%s/pg_hba.conf", directory);
+	else
+		leader_config_write_rules(clone, "ident", ident);
+	leader_config_write_rules(clone, "hba", hba);
 	if (own_hba && strcmp(token->user, REPLICATION_ROLE) == 0 &&
 		secret_enables_encryption(token->secret) && conninfo_requires_tls(token->conninfo))
 		hba_reject_members_without_tls(hba);
@@ -561,8 +562,19 @@ clone_write_config_and_credentials(const Clone *clone, const Token *token)
 	char	   *old_settings = file_read_text_if_exists(auto_conf);
 	char	   *old_secret = file_read_text_if_exists(secret_file);
 	Settings	tls_settings = {0};
+	const char *directory = clone->server.config_directory != NULL ?
+		clone->server.config_directory : clone->server.directory;
 
-	write_auto_conf(clone, token);
+	/*
+	 * Only a pg_hba.conf copied from a current member already admits all members.  A restored
+	 * backup may have an outdated one.
+	 */
+	bool		own_hba = !exists_in_directory(directory, "pg_hba.conf") ||
+		clone->server.config_directory != NULL || clone->restored;
+	bool		changed;
+
+	conf_create_missing_files(directory);
+	changed = write_settings(clone, token);
 	if (secret_enables_encryption(token->secret))
 		key_directory_create(clone->server.directory);
 	if (token->unverified != NULL && secret_enables_encryption(token->secret))
@@ -570,9 +582,10 @@ clone_write_config_and_credentials(const Clone *clone, const Token *token)
 	file_write_secret(secret_file, secret);
 	if (token->password != NULL)
 		passfile_write(clone->server.directory, passfile_name(token), token->user, token->password);
-	write_hba_and_missing_config(clone, token);
+	write_access_rules(clone, token, directory, own_hba);
 	clone_install_tls_files(clone, &tls_settings);
 	conf_update_file(auto_conf, NULL, &tls_settings);
-	return old_settings == NULL || strcmp(old_settings, file_read_text_if_exists(auto_conf)) != 0 ||
+	return changed || old_settings == NULL ||
+		strcmp(old_settings, file_read_text_if_exists(auto_conf)) != 0 ||
 		old_secret == NULL || strcmp(old_secret, secret) != 0;
 }

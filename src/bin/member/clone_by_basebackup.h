@@ -50,6 +50,7 @@ typedef struct Clone
 	bool		disk_full;		/* the last base backup failed because a disk on this host was
 								 * full */
 	bool		restored;		/* --restored: a backup tool has filled the data directory */
+	bool		has_own_config;	/* its configuration files are not those of a fresh copy */
 	Settings	leader_settings;	/* the leader's values of settings that all members must
 									 * share */
 	Settings	extra;			/* settings given with --set */
@@ -66,6 +67,14 @@ extern bool clone_write_config_and_credentials(const Clone *clone, const Token *
 extern void clone_remove_join_marker(const Clone *clone);
 
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
+
+/* ---- leader_config.c ---- */
+
+extern bool leader_config_read(const Clone *clone, PGconn *conn);
+extern bool leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited);
+extern bool leader_config_write_settings(const Clone *clone, Settings *settings);
+extern void leader_config_write_rules(const Clone *clone, const char *source, const char *path);
+extern bool clone_config_sets(const Clone *clone, const char *name);
 
 /* ---- join_tls_files.c ---- */
 

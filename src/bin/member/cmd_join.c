@@ -299,6 +299,10 @@ configure_new_member(Join *join, const Survey *survey)
 		join->networks[join->network_count++] = survey->members[i].host;
 	join->networks[join->network_count++] = join->clone.host;
 	join->clone.member_count = join->network_count - join->clone.network_count;
+
+	/* The leader's configuration may have changed during the copy. */
+	if (survey->leader->endpoint != NULL)
+		(void) leader_config_read(&join->clone, survey->leader->endpoint->conn);
 	join->config_changed = clone_write_config_and_credentials(&join->clone, join->token);
 	return true;
 }
@@ -514,6 +518,7 @@ check_and_plan(Join *join, const Survey *survey, PGconn *leader)
 		!clone_adopt_restored_backup(&join->clone, leader))
 		return false;
 	join->resumes = clone_has_join_marker(&join->clone);
+	join->clone.has_own_config = join->resumes || join->clone.server.config_directory != NULL;
 	if (!inherit_replaced_attributes(join, survey))
 		return false;
 	if (join->kind_unspecified && !join_is_at_leader_site(join, survey))
@@ -523,6 +528,7 @@ check_and_plan(Join *join, const Survey *survey, PGconn *leader)
 	join->clone.source_host = survey->leader->host;
 	join->follows_leader = true;
 	if (clone_read_leader_settings(&join->clone, leader) &&
+		leader_config_read(&join->clone, leader) &&
 		join_check_preconditions(join, survey, leader) &&
 		(join->resumes || target_dirs_read_leader_layout(&join->clone, leader)) &&
 		target_dirs_clean_up_and_check_usable(&join->clone, join->overwrite) &&

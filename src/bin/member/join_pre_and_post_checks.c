@@ -16,31 +16,25 @@
 #define CHECK_TIMEOUT_MS 30000	/* quorum.check() can be slow, because it resolves host names */
 
 /*
- * Check that the leader's shared_preload_libraries are installed on this host; the new server would
- * not start without them.  With another dynamic_library_path, we leave the search to the server.
+ * Check that the libraries that the leader preloads are installed on this host.  Without them, the
+ * new server would not start, or would reject all sessions.  With another dynamic_library_path, we
+ * leave the search to the server.
  */
 static bool
-check_preload_libraries(const Join *join, PGconn *leader)
+check_preload_libraries(const Join *join, PGconn *leader, const Settings *inherited)
 {
-	const char *path = sql_get_value(leader, "SELECT pg_catalog.current_setting('dynamic_library_path')");
-	const Settings *cluster = &join->clone.leader_settings;
-	const char *list = "pg_quorum";
+	const char *path = settings_get(&join->clone.extra, "dynamic_library_path");
+	const char *shared = settings_get(&join->clone.leader_settings, "shared_preload_libraries");
+	const char *session = settings_get(inherited, "session_preload_libraries");
+	const char *list = psprintf("%s,%s", shared != NULL ? shared : "pg_quorum", session != NULL ? session : "");
 	char		directory[MAXPGPATH];
 	char	   *name;
 
-	for (int i = 0; i < join->clone.extra.count; i++)
-	{
-		if (pg_strcasecmp(join->clone.extra.names[i], "dynamic_library_path") == 0)
-			path = join->clone.extra.values[i];
-	}
+	if (path == NULL)
+		path = sql_get_value(leader, "SELECT pg_catalog.current_setting('dynamic_library_path')");
 	if (path == NULL || strcmp(path, "$libdir") != 0)
 		return path != NULL;
 	get_pkglib_path(program_path, directory);
-	for (int i = 0; i < cluster->count; i++)
-	{
-		if (strcmp(cluster->names[i], "shared_preload_libraries") == 0)
-			list = cluster->values[i];
-	}
 	while ((name = next_name(&list)) != NULL)
 	{
 		const char *file = strncmp(name, "$libdir/", 8) == 0 ? name + 8 : name;
@@ -277,9 +271,12 @@ check_site(const Join *join, const Survey *survey)
 bool
 join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 {
+	Settings	inherited = {0};
+
 	settings_warn_about_unknown(&join->clone.extra, leader);
 	if (!check_site(join, survey) || !check_versions_name_and_address(join, survey, leader) ||
-		!check_preload_libraries(join, leader) || !check_ports_free(join))
+		!leader_config_check(&join->clone, leader, &inherited) ||
+		!check_preload_libraries(join, leader, &inherited) || !check_ports_free(join))
 		return false;
 	if (join->resumes)
 		return true;

@@ -26,10 +26,9 @@ static const char *const conninfo_file_options[] = {"sslkey", "sslcert", "sslroo
 static const char *
 leader_conninfo(const Clone *clone)
 {
-	for (int i = 0; i < clone->leader_settings.count; i++)
-		if (strcmp(clone->leader_settings.names[i], "quorum.conninfo") == 0)
-			return clone->leader_settings.values[i];
-	return "";
+	const char *conninfo = settings_get(&clone->leader_settings, "quorum.conninfo");
+
+	return conninfo != NULL ? conninfo : "";
 }
 
 /* Return true for a path that names a file of the user's in the data directory. */
@@ -111,8 +110,10 @@ clone_install_tls_files(const Clone *clone, Settings *settings)
 	const char *certificate = server_setting(&clone->server, "ssl_cert_file");
 	const char *key = server_setting(&clone->server, "ssl_key_file");
 	const char *conninfo = server_setting(&clone->server, "quorum.conninfo");
-	bool		has_default_files = certificate != NULL && key != NULL &&
-		strcmp(certificate, PGQ_DEFAULT_CERT_FILE) == 0 && strcmp(key, PGQ_DEFAULT_KEY_FILE) == 0;
+
+	/* The library replaces only the defaults, not a line that names the same files. */
+	bool		has_default_files = !clone_config_sets(clone, "ssl_cert_file") &&
+		!clone_config_sets(clone, "ssl_key_file");
 
 	/* server_setting() does not see that the library turns ssl on in an encrypted cluster. */
 	bool		uses_ssl = (ssl != NULL && strcmp(ssl, "on") == 0) ||

@@ -457,6 +457,12 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 	if (user != NULL)
 		return refuse("directory \"%s\"%s is in use by the server in \"%s\"",
 					  psprintf("Specify another directory%s.", option_hint), directory, purpose, user);
+	if (!overwrite && exists_in_directory(directory, "standby.signal") &&
+		!exists_in_directory(directory, "pg_quorum/state"))
+		return refuse("directory \"%s\" is not empty: it holds a standby",
+					  psprintf("If it is a standby of this cluster, add --restored to use its data. To copy the "
+							   "data again, use --overwrite, which keeps the old contents as \"%s\".", kept),
+					  directory);
 	if (!overwrite)
 		return refuse("directory \"%s\"%s is not empty",
 					  psprintf("Specify another directory%s, or use --overwrite, which keeps the "

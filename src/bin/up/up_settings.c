@@ -126,10 +126,10 @@ compare_with_record(const Up *up, Settings *changes, const char **dropped)
 			settings_add(changes, name, listen_addresses_override_for_host(up->self.host, ""));
 		else if (pg_strcasecmp(name, "quorum.conninfo") == 0)
 			settings_add(changes, name, up_default_conninfo(up));
-		else if (pg_strcasecmp(name, "max_worker_processes") == 0)
-			settings_add(changes, name, psprintf("%d", setup_worker_slots_needed(&up->setup, NULL)));
 		else
 			dropped[count++] = name;
+		if (pg_strcasecmp(name, "max_worker_processes") == 0)
+			setup_write_worker_slots_default(&up->setup);
 	}
 	dropped[count] = NULL;
 	return count + changes->count > 0;
@@ -165,8 +165,7 @@ up_try_settings(const Up *up, const Settings *changes, const char *const *droppe
 	const char *current = file_read_text_if_exists(up_path(up, AUTO_CONF));
 	const char *arguments[] = {program("postgres"), "-C", "shared_memory_size", "-D", trial,
 		psprintf("--data_directory=%s", trial),
-		psprintf("--config_file=%s/postgresql.conf",
-				 server->config_directory != NULL ? server->config_directory : server->directory),
+		psprintf("--config_file=%s", server_config_file(server)),
 	"--shared_preload_libraries=pg_quorum", "--log_line_prefix=", NULL, NULL};
 	const char *names = "port";
 	bool		passed;

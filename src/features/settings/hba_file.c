@@ -47,8 +47,8 @@ static char *join_rules(const List *settings);
  * Return true if the rule has a token that starts with "@", which PostgreSQL would read from a
  * file.  A token can follow a comma or any whitespace character.
  */
-static bool
-has_file_reference(const char *rule)
+bool
+pgq_hba_has_file_reference(const char *rule)
 {
 	for (const char *at = strchr(rule, '@'); at != NULL; at = strchr(at + 1, '@'))
 	{
@@ -78,7 +78,7 @@ pgq_hba_validate_rule(const char *rule)
 				 errmsg("\"%s\" is not a valid access rule", rule),
 				 errhint("Write the rule as in pg_hba.conf, for example: host shop app 10.0.0.0/24 "
 						 "scram-sha-256")));
-	if (has_file_reference(rule))
+	if (pgq_hba_has_file_reference(rule))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a cluster-wide access rule cannot refer to a file"),
@@ -275,6 +275,13 @@ replace_managed_block(const char *text, const char *rules, const char *file)
 	appendStringInfo(&result, "%s" PGQ_HBA_BEGIN "\n%s" PGQ_HBA_END "\n",
 					 result.len > 0 && result.data[result.len - 1] != '\n' ? "\n" : "", rules);
 	return result.data;
+}
+
+/* Return a copy of the pg_hba.conf text without the cluster-wide rules. */
+char *
+pgq_hba_without_managed_block(const char *text)
+{
+	return replace_managed_block(text, "", NULL);
 }
 
 /* Raise an error saying that the cluster-wide rules cannot be written to this file. */

@@ -65,6 +65,10 @@ extern bool pgq_member_has_pending_restart(const QuorumMember *member);
 
 /* ---- hba_file.c -------------------------------------------------------- */
 
+extern bool pgq_hba_has_file_reference(const char *rule);
+
+extern char *pgq_hba_without_managed_block(const char *text);
+
 extern void pgq_hba_validate_rule(const char *rule);
 
 extern void pgq_hba_validate_file_with_rules(const List *settings);
