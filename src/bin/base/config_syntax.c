@@ -220,7 +220,7 @@ canonicalize_hba_rule(const char *rule)
 	return result;
 }
 
-/* Return true if a line of pg_hba.conf or pg_ident.conf is an include directive, or has an @file. */
+/* Return true if a line of pg_hba.conf or pg_ident.conf includes a file, or has an @file. */
 bool
 config_hba_line_refers_to_file(const char *line)
 {

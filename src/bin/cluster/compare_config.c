@@ -125,7 +125,8 @@ compare_column(const Survey *survey, PGresult *const *rows, int column, CheckCou
 		else if (strcmp(value, first_value) != 0)
 		{
 			WARN(report, "%s differs: %s%s%s on %s, %s%s%s on %s - %s", what->name, quote, first_value,
-				 quote, first->name, quote, value, quote, member->name, what->advice != NULL ? what->advice :
+				 quote, first->name, quote, value, quote, member->name,
+				 what->advice != NULL ? what->advice :
 				 psprintf("set it for all members with \"%s\"",
 						  command_line_for_hint(psprintf("settings %s=VALUE", what->name))));
 			return;

@@ -252,8 +252,8 @@ ask_program(const char *const *arguments, char **answer)
 char *
 server_config_file(const LocalServer *server)
 {
-	return psprintf("%s/postgresql.conf",
-					server->config_directory != NULL ? server->config_directory : server->directory);
+	return psprintf("%s/postgresql.conf", server->config_directory != NULL ?
+					server->config_directory : server->directory);
 }
 
 char *

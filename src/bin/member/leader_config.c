@@ -63,7 +63,7 @@ static const char old_configuration_sql[] =
 " WHERE source = 'command line' OR sourcefile !~ '/postgresql.auto.conf$'"
 " AND ($1 OR NOT starts_with(sourcefile, current_setting('data_directory') || '/'))";
 
-/* What we have read from the leader.  Each list has the value of a setting that takes precedence. */
+/* What we have read from the leader.  Each list has only the last value of a setting. */
 static struct
 {
 	PGresult   *rows;
@@ -77,7 +77,7 @@ static struct
 /* The contents of the new member's configuration files, except for postgresql.auto.conf. */
 typedef struct HostConfig
 {
-	bool		is_own;			/* they are no fresh copy, so the administrator may have edited them */
+	bool		is_own;			/* no fresh copy; the administrator may have edited them */
 	Settings	own;			/* to be kept */
 	Settings	replaceable;	/* generated or copied lines of postgresql.conf */
 	PQExpBuffer text;			/* postgresql.conf, with the obsolete lines disabled */
@@ -111,7 +111,8 @@ is_host_setting(const Clone *clone, const char *name, const char *value)
 	static const char *const log_location[] = {"logging_collector", "log_destination", "log_directory",
 	"log_filename", NULL};
 
-	return matches(host_settings, name) || (matches(log_location, name) && clone_is_existing_standby(clone)) ||
+	return matches(host_settings, name) ||
+		(matches(log_location, name) && clone_is_existing_standby(clone)) ||
 		(pg_strcasecmp(name, "log_directory") == 0 && is_missing(clone, value));
 }
 
@@ -125,10 +126,12 @@ leader_config_read(const Clone *clone, PGconn *conn)
 	const char *has_own_files = clone->server.config_directory != NULL ? "true" : "false";
 	PGresult   *rows = query(conn, configuration_sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	bool		is_complete = !has_sqlstate(rows, SQLSTATE_UNDEFINED_FUNCTION) &&
-		!has_sqlstate(rows, SQLSTATE_UNDEFINED_TABLE) && !has_sqlstate(rows, SQLSTATE_INSUFFICIENT_PRIVILEGE);
+		!has_sqlstate(rows, SQLSTATE_UNDEFINED_TABLE) &&
+		!has_sqlstate(rows, SQLSTATE_INSUFFICIENT_PRIVILEGE);
 
 	if (!is_complete)
-		rows = query(conn, old_configuration_sql, 1, &has_own_files, STATEMENT_TIMEOUT_MS, NULL, NULL);
+		rows = query(conn, old_configuration_sql, 1, &has_own_files, STATEMENT_TIMEOUT_MS, NULL,
+					 NULL);
 	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
 	{
 		if (leader.rows == NULL && rows != NULL)
@@ -328,7 +331,8 @@ check_values(const Settings *settings)
 	/* Free huge pages do not count as ordinary memory, so "try" needs both attempts. */
 	size = strtoul(blocks, NULL, 10) * BLCKSZ;
 	huge = strcmp(huge_pages, "off") != 0;
-	memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS | (huge ? MAP_HUGETLB : 0), -1, 0);
+	memory = mmap(NULL, size, PROT_READ | PROT_WRITE,
+				  MAP_SHARED | MAP_ANONYMOUS | (huge ? MAP_HUGETLB : 0), -1, 0);
 	if (memory == MAP_FAILED && strcmp(huge_pages, "on") == 0)
 		return refuse_value("huge_pages", huge_pages, "This host has too few free huge pages.");
 	if (memory == MAP_FAILED)
@@ -347,7 +351,8 @@ bool
 leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited)
 {
 	static const char *const copied_paths[] = {"ssl_*_file", "unix_socket_directories", NULL};
-	const HostConfig *host = read_host_config(clone, clone->has_own_config ? server_config_file(&clone->server) : "");
+	const char *path = clone->has_own_config ? server_config_file(&clone->server) : "";
+	const HostConfig *host = read_host_config(clone, path);
 	char	   *ignored;
 
 	for (int i = 0; i < leader.effective.count; i++)
@@ -391,7 +396,8 @@ inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Sett
 		const char *value = leader.altered.values[i];
 		const char *own = host->is_own ? settings_get(&host->own, name) : NULL;
 
-		if (is_host_setting(clone, name, value) || settings_get(&clone->leader_settings, name) != NULL)
+		if (is_host_setting(clone, name, value) ||
+			settings_get(&clone->leader_settings, name) != NULL)
 			continue;
 
 		/* Without a Debian cluster, the own files may be a copy that the leader overrides too. */
@@ -464,7 +470,7 @@ leader_config_write_settings(const Clone *clone, Settings *settings)
 	return changed;
 }
 
-/* Return the first row from "start" on that is a line of the leader's file and equals "line", or -1. */
+/* Return the first row of that source from "start" on that equals "line" (NULL = any), or -1. */
 static int
 find_rule(const char *source, const char *line, int start)
 {
@@ -515,7 +521,8 @@ leader_config_write_rules(const Clone *clone, const char *source, const char *pa
 	char	   *lines = block != NULL ? pnstrdup(rest, block - rest) : rest;
 	bool	   *present = pg_malloc0(PQntuples(leader.rows) + 1);
 	PQExpBuffer text = createPQExpBuffer();
-	bool		is_copy = !clone->has_own_config && path_is_prefix_of_path(clone->server.directory, path);
+	bool		is_copy = !clone->has_own_config &&
+		path_is_prefix_of_path(clone->server.directory, path);
 	bool		is_outdated = false;
 	int			taken = 0;
 	int			disabled = 0;
@@ -523,7 +530,8 @@ leader_config_write_rules(const Clone *clone, const char *source, const char *pa
 
 	if (find_rule(source, NULL, 0) < 0)
 	{
-		if (!leader.is_complete && clone->server.config_directory != NULL && strcmp(source, "hba") == 0)
+		if (!leader.is_complete && clone->server.config_directory != NULL &&
+			strcmp(source, "hba") == 0)
 			printf("not taken from the leader, because quorum.get_configuration() is not available: "
 				   "pg_hba.conf, pg_ident.conf\n");
 		return;
