@@ -213,7 +213,7 @@ for my $layout (qw(packaged plain))
 	wait_until('the restart', sub { (command_output('status', '-D', directory(1)))[1] =~ /^ healthy/ });
 	is(join(', ', warnings() =~ /^WARN (.*) differs: /mg), 'max_prepared_transactions, WAL archiving, TimeZone',
 		'later edits take effect, and check reports those that a failover would expose');
-	unlink file($tuned, 'conf.d/host.conf');
+	replace_file(file($tuned, 'conf.d/host.conf'), lines(work_mem => $configuration{work_mem}));
 	control($tuned, 'restart');
 	wait_until('the restart', sub { (command_output('status', '-D', directory(1)))[1] =~ /^ healthy/ });
 
