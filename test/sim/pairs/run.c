@@ -102,15 +102,19 @@ static bool
 end_necessary_replay(const Cluster *cluster)
 {
 	char		could = oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL);
+	bool		ended = false;
 
-	if (could == 0 || oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL | ORACLE_NO_REPLAY) != 0)
+	if (could == 0 ||
+		oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL | ORACLE_NO_REPLAY | ORACLE_NO_COPY) != 0)
 		return false;
 	for (int i = 0; i < cluster->options.nodes; i++)
 	{
-		if (cluster->members[i]->replay_speed != 0)
-			cluster->members[i]->replay_speed = UINT64_C(1) << 30;
+		if (cluster->members[i]->replay_speed == 0)
+			continue;
+		cluster->members[i]->replay_speed = UINT64_C(1) << 30;
+		ended = true;
 	}
-	return true;
+	return ended;
 }
 
 /* Act as the operator of a cluster with manual failover, who asks all members if A is down. */
