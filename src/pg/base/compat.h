@@ -847,4 +847,12 @@ pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, Pgq
 	const char *condition, const char *type pg_attribute_unused(), const char *file, int line
 #endif
 
+/* From version 16 on, an apply worker waits for a parallel worker's transaction through a lock. */
+#if PG_VERSION_NUM >= 160000
+#define pgq_is_wait_for_parallel_apply(event) \
+	((event) == (PG_WAIT_LOCK | LOCKTAG_APPLY_TRANSACTION))
+#else
+#define pgq_is_wait_for_parallel_apply(event)	false
+#endif
+
 #endif							/* PGQ_COMPAT_H */

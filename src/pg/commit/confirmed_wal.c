@@ -92,7 +92,9 @@ remember_position(QuorumWalPos position)
 void
 pgq_confirmed_wal_publish(const QuorumView *view)
 {
-	remember_position((QuorumWalPos) {view->term, view->gate_open ? view->quorum_lsn : view->held_lsn});
+	XLogRecPtr	lsn = view->gate_open ? view->quorum_lsn : view->held_lsn;
+
+	remember_position((QuorumWalPos) {view->term, lsn});
 }
 
 /*
@@ -103,7 +105,8 @@ void
 pgq_confirmed_wal_remember_current(void)
 {
 	if (!RecoveryInProgress())
-		remember_position((QuorumWalPos) {GetWALInsertionTimeLine(), pgq_confirmed_wal_current_lsn()});
+		remember_position((QuorumWalPos) {GetWALInsertionTimeLine(),
+						  pgq_confirmed_wal_current_lsn()});
 }
 
 /*

@@ -1,14 +1,14 @@
 /*
  * slot_wait.c
- *	  Acknowledge the creation or removal of a logical slot only when the next leader would know of it.
+ *	  Acknowledge the creation or removal of a logical slot once a quorum has recorded it.
  *
  * Slots reach the standbys in the records of slot_logger.c.  A command or function that creates a
  * slot returns once a quorum has flushed such a record, and otherwise fails (rule T8).
  *
  * The slot of a table's initial copy is dropped in another order.  Its subscriber records that the
  * copy is complete only after the reply to DROP_REPLICATION_SLOT, and needs the slot again if that
- * reply is lost.  So the reply must not wait.  Instead, we mark the slot when the subscriber ends its
- * stream, and wait for that record.  A new leader drops a marked slot unless the subscriber returns.
+ * reply is lost.  So the reply must not wait.  Instead, we mark the slot when the subscriber ends
+ * its stream, and wait for that record.  A new leader drops a marked slot that is not resumed.
  *
  * There is no hook for replication commands, so a logical walsender gets a wrapped copy of
  * PqCommMethods, and recognizes them by their command tags.

@@ -1,6 +1,6 @@
 /*
  * slot_wait.h
- *	  Acknowledge the creation or removal of a logical slot only when the next leader would know of it.
+ *	  Acknowledge the creation or removal of a logical slot once a quorum has recorded it.
  */
 #ifndef PGQ_SLOT_WAIT_H
 #define PGQ_SLOT_WAIT_H

@@ -8,8 +8,8 @@
  * then abandons, so the history file of an unconfirmed timeline waits too.
  *
  * There is no hook for this, so the walsender gets a wrapped copy of PqCommMethods.  While it waits
- * there, it neither reads replies nor sends keepalives.  The wait therefore soon ends with an error,
- * and the client reconnects, possibly to a new leader.
+ * there, it neither reads replies nor sends keepalives.  The wait therefore soon ends with an
+ * error, and the client reconnects, possibly to a new leader.
  *
  * These streams have the user's wal_sender_timeout, so a restart in place does not wait for them.
  */
@@ -220,7 +220,7 @@ flush_unless_restarting(void)
 	return pg_atomic_read_u32(&pgq_shared->restart_mode) == PGQ_RESTART_FAST ? EOF : result;
 }
 
-/* Exit callback of a member's walsender.  In a shutdown, an outside stream may still need its acks. */
+/* Exit callback of a member's walsender.  An outside stream may still need its position. */
 static void
 remember_acknowledged_wal(int code, Datum arg)
 {

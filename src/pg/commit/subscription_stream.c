@@ -33,6 +33,7 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
+#include "base/compat.h"
 #include "base/server_layout.h"
 #include "confirmed_wal.h"
 #include "fence.h"
@@ -88,17 +89,13 @@ build_reply(char *reply, bool wants_answer)
 	reply[REPLY_SIZE - 1] = (char) wants_answer;
 }
 
-/* Return true if this worker sleeps until a commit, its own or a parallel worker's, has a quorum. */
+/* Return true if this worker sleeps until its own commit or a parallel worker's has ended. */
 static bool
 is_waiting_for_commit(void)
 {
 	uint32		event = *(volatile uint32 *) &MyProc->wait_event_info;
 
-#if PG_VERSION_NUM >= 160000
-	if (event == (PG_WAIT_LOCK | LOCKTAG_APPLY_TRANSACTION))
-		return true;
-#endif
-	return event == WAIT_EVENT_SYNC_REP;
+	return event == WAIT_EVENT_SYNC_REP || pgq_is_wait_for_parallel_apply(event);
 }
 
 /*
@@ -150,7 +147,8 @@ update_timer(void)
 static void
 start_timer_before_commit(XactEvent event, void *arg)
 {
-	if (event == XACT_EVENT_PRE_COMMIT && libpq_conn != NULL && pgq_is_member() && pgq_fence_writes())
+	if (event == XACT_EVENT_PRE_COMMIT && libpq_conn != NULL && pgq_is_member() &&
+		pgq_fence_writes())
 		set_timer(KEEPALIVE_MS);
 }
 

@@ -486,7 +486,8 @@ drop_ended_copies(void *argument)
 	{
 		const char *name = strVal(lfirst(cell));
 
-		if (!list_member(inherited_ended_copies, lfirst(cell)) || !SearchNamedReplicationSlot(name, true))
+		if (!list_member(inherited_ended_copies, lfirst(cell)) ||
+			!SearchNamedReplicationSlot(name, true))
 			continue;
 		if (MyReplicationSlot != NULL)
 			ReplicationSlotRelease();

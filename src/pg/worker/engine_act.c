@@ -181,7 +181,8 @@ hand_over(QuorumTerm term)
 	waiting = false;
 	pgq_drain_disconnect_clients_before_restart();
 	if (pgq_listener_drain_advance_and_check_done() &&
-		(pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) == 0 || !pgq_stream_wait_is_delivering()))
+		(pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) == 0 ||
+		 !pgq_stream_wait_is_delivering()))
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed over leadership");
 }
 
