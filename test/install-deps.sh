@@ -136,6 +136,7 @@ fi
 if [ -n "${LINT:-}" ]; then
 	have_tool clang-tidy || need clang-tidy
 	have_tool perlcritic || need libperl-critic-perl
+	have_tool perltidy || need perltidy
 	have_tool shellcheck || need shellcheck
 	have_tool git || need git
 fi

@@ -1,9 +1,9 @@
 #!/bin/sh
 # lint.sh
-#	  Runs clang-tidy, perlcritic and shellcheck on the files that were added after release 1.0.
+#	  Runs clang-tidy, perlcritic, perltidy and shellcheck on the files that were added after release 1.0.
 #
-# test/release-1.0-files lists the exempt files.  .clang-tidy and .perlcriticrc select the checks.  Prints TAP, with
-# one test for each file.
+# test/release-1.0-files lists the exempt files.  .clang-tidy, .perlcriticrc and .perltidyrc select the checks.
+# Prints TAP, with one test for each file.
 #
 # usage: lint.sh [FILE …]     checks only these files, even if they are exempt
 set -u
@@ -13,6 +13,8 @@ export LC_ALL
 
 # The static analyzer is faster if its heap stays allocated and uses huge pages.
 malloc_options=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864
+
+perltidy_version=20220613
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -68,6 +70,30 @@ check_c()
 		-Xclang -analyzer-config -Xclang max-nodes=50000
 }
 
+# List the files whose format is not checked.  perltidy is slow, so these are the files that have not changed since the
+# last commit in .git-blame-ignore-revs, which formatted all of them.  Each version of perltidy formats differently, so
+# with another version it is all files.
+list_unchecked_formats()
+{
+	commit=$(grep -s '^[0-9a-f]' .git-blame-ignore-revs | tail -1)
+	if ! perltidy --version | grep -q "v$perltidy_version"; then
+		echo "# the format of Perl files is not checked: that needs perltidy $perltidy_version" >&2
+		cat "$work/new"
+	elif git diff --quiet "${commit:-none}" -- .perltidyrc 2>/dev/null; then
+		git diff --name-only "$commit" >"$work/changed"
+		git ls-tree -r --name-only "$commit" | grep -vxFf "$work/changed"
+	fi
+}
+
+check_perl()
+{
+	perlcritic --profile .perlcriticrc --quiet --verbose '%f:%l: %m (%p)\n' "$@" || return 1
+	for source; do
+		grep -qxF "$source" "$work/unchecked" || perltidy --profile=.perltidyrc -st "$source" | cmp -s - "$source" ||
+			{ echo "$source: not formatted; run perltidy -b -bext=/ --converge $source"; return 1; }
+	done
+}
+
 # check LANGUAGE "COMPILER ARGUMENTS" FILE …
 check()
 {
@@ -77,7 +103,7 @@ check()
 	case $language in
 		c) check_c "$words" "$@" ;;
 		none) echo "no command of make compiles it"; return 1 ;;
-		perl) perlcritic --profile .perlcriticrc --quiet --verbose '%f:%l: %m (%p)\n' "$@" ;;
+		perl) check_perl "$@" ;;
 		shell) shellcheck --severity=warning --format=gcc "$@" ;;
 	esac
 }
@@ -88,6 +114,7 @@ headers="(^|/)(${headers:-none})\$"
 while read -r file; do
 	[ ! -f "$file" ] || echo "$(language "$file") $file"
 done <"$work/new" | grep '^[a-z]' >"$work/files"
+list_unchecked_formats >"$work/unchecked"
 if grep -q '^c ' "$work/files"; then
 	"${MAKE:-make}" -nB --no-print-directory all core next unit-build sim-build pairs-build cutover-build scenarios-build model-build writer fuzz-build \
 		build/drill/lease_check.so build/recipes/recipe.o >"$work/commands" || { echo "Bail out! make does not say how it compiles"; exit 1; }
