@@ -27,7 +27,8 @@ sub reference
 {
 	my ($subcommand) = @_;
 	my $text = output($subcommand, '--help');
-	my @unnamed = grep { $_ ne '--help' && $text !~ /\Q$_\E(?![\w-])/ } output($subcommand, '--list-options') =~ /^([\w-]+)/mg;
+	my @unnamed =
+	  grep { $_ ne '--help' && $text !~ /\Q$_\E(?![\w-])/ } output($subcommand, '--list-options') =~ /^([\w-]+)/mg;
 
 	$text =~ s/$connection_options//;
 	$text =~ s/^Exit codes: 0 success, 1 (?:failed|refused|refused or failed),[^.]*\.\n\z//m;
@@ -44,6 +45,7 @@ my %blocks = map { ("pg_quorum $_:" => reference($_)) } $overview =~ /^  ([a-z]+
 
 for my $start (sort keys %blocks)
 {
-	$page =~ s/^```text\n\K\Q$start\E.*?(?=^```$)/$blocks{$start}/ms or die "the page has no block that begins with \"$start\"\n";
+	$page =~ s/^```text\n\K\Q$start\E.*?(?=^```$)/$blocks{$start}/ms
+	  or die "the page has no block that begins with \"$start\"\n";
 }
 print $page;

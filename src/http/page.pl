@@ -32,5 +32,4 @@ exit 0 if !defined $script;
 die "the script must be ASCII and must not end itself\n" if $script =~ m{[^\x00-\x7F]|</script}i;
 my $hash = sha256_base64($script);
 $hash .= '=' while length($hash) % 4;
-print define('PAGE_SCRIPT', $script), "\n",
-	qq{#define PAGE_SCRIPT_HASH "sha256-$hash"\n};
+print define('PAGE_SCRIPT', $script), "\n", qq{#define PAGE_SCRIPT_HASH "sha256-$hash"\n};

@@ -7,7 +7,8 @@ use warnings;
 my $directory = $ENV{BINDIR} // die "unit.pl: BINDIR is not set\n";
 $directory =~ s/([\\"])/\\$1/g;
 $directory =~ s/%/%%/g;
-while (<>) {
+while (<>)
+{
 	s/\@bindir\@/$directory/;
 	print;
 }

@@ -15,8 +15,8 @@ use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
 my ($FIFREEZE, $FITHAW) = (0xC0045877, 0xC0045878);    # ioctl numbers from linux/fs.h
-my $image_size = 16 * 1024**3;                         # the image file is sparse
-my %mounted;                                           # in the child: mount point => open handle
+my $image_size = 16 * 1024**3;    # the image file is sparse
+my %mounted;    # in the child: mount point => open handle
 
 # Start the privileged child.  Call this before QuorumNodes::open_workspace.
 sub new

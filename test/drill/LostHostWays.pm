@@ -36,7 +36,11 @@ sub new
 sub uri
 {
 	my ($self, $leader, $format, @options) = @_;
-	my $text = QuorumNodes::run_or_die('sh', '-c', 'exec "$0" "$@" 2>>uri.log', $self->{cluster}->bin('pg_quorum'), 'uri', '-h', $leader->{host},
+	my $text = QuorumNodes::run_or_die(
+		'sh', '-c',
+		'exec "$0" "$@" 2>>uri.log',
+		$self->{cluster}->bin('pg_quorum'),
+		'uri', '-h', $leader->{host},
 		'-p', $leader->{port}, '-U', 'postgres', '--database=postgres', "--format=$format", @options);
 
 	chomp $text;
@@ -61,13 +65,16 @@ sub start_haproxy
 
 	for my $name (qw(haproxy sql_check behind_pgbouncer), $self->{patroni} ? 'patroni' : ())
 	{
-		push @sections, $self->uri($leader, 'haproxy', $name eq 'sql_check' ? () : "--http-port=$http_port")
-		  =~ s/pg_quorum_leader/$name/gr =~ s/:5000/:$self->{port}{$name}/r;
+		push @sections,
+		  $self->uri($leader, 'haproxy', $name eq 'sql_check' ? () : "--http-port=$http_port") =~
+		  s/pg_quorum_leader/$name/gr =~ s/:5000/:$self->{port}{$name}/r;
 		next if $name ne 'patroni';
 		$sections[-1] =~ s/\n +server .*//g;
-		$sections[-1] .= "\n    server $_->{name} $_->{host}:$_->{port} check port $_->{quorum_port}" for $self->{patroni}->nodes;
+		$sections[-1] .= "\n    server $_->{name} $_->{host}:$_->{port} check port $_->{quorum_port}"
+		  for $self->{patroni}->nodes;
 	}
-	return $self->start_in_hub('haproxy.cfg', join("\n", 'global', '    maxconn 500', @sections, ''), qw(haproxy -db -f));
+	return $self->start_in_hub('haproxy.cfg', join("\n", 'global', '    maxconn 500', @sections, ''),
+		qw(haproxy -db -f));
 }
 
 sub start_pgbouncer
@@ -95,9 +102,19 @@ sub start_vip_managers
 
 	for my $node (-x $vip_manager ? $self->{cluster}->nodes : ())
 	{
-		QuorumNodes::run_server({ number => $node->{number}, log => "$node->{dir}.vip.log" },
-			'--pdeathsig=KILL', map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)), $vip_manager, "--ip=$self->{virtual_address}", '--netmask=24', '--interface=e1', '--interval=200',
-			'--dcs-type=patroni', "--dcs-endpoints=http://$node->{host}:$http_port", '--trigger-key=/leader', '--trigger-value=200');
+		QuorumNodes::run_server(
+			{ number => $node->{number}, log => "$node->{dir}.vip.log" },
+			'--pdeathsig=KILL',
+			map({ "--$_-caps=+net_admin,+net_raw" } qw(inh ambient)),
+			$vip_manager,
+			"--ip=$self->{virtual_address}",
+			'--netmask=24',
+			'--interface=e1',
+			'--interval=200',
+			'--dcs-type=patroni',
+			"--dcs-endpoints=http://$node->{host}:$http_port",
+			'--trigger-key=/leader',
+			'--trigger-value=200');
 	}
 	return;
 }
@@ -117,9 +134,15 @@ sub host_list_way
 	my $string = $self->uri($leader, QuorumDrivers::uri_format($driver), '--user=app');
 
 	$string =~ s/sslmode=require/sslmode=disable password=$password/ if $driver eq 'rust';    # Debian packages no TLS crate for this driver
-	$string .= "&password=$password" if $driver eq 'pgjdbc';                                  # the other drivers read PGPASSWORD
-	return { title => "host list, $driver", driver => $driver, string => $string, is_example => 1, is_slow => 1,
-		limit => $is_based_on_libpq{$driver} ? 8 : $example_timeout_s + 3 };
+	$string .= "&password=$password" if $driver eq 'pgjdbc';    # the other drivers read PGPASSWORD
+	return {
+		title => "host list, $driver",
+		driver => $driver,
+		string => $string,
+		is_example => 1,
+		is_slow => 1,
+		limit => $is_based_on_libpq{$driver} ? 8 : $example_timeout_s + 3
+	};
 }
 
 sub address_way
@@ -127,7 +150,12 @@ sub address_way
 	my ($self, $leader, @way) = @_;
 	my ($title, $address, $user, %more) = @way;
 
-	return { title => $title, driver => 'libpq', string => $self->uri($leader, 'libpq', "--address=$address", "--user=$user"), %more };
+	return {
+		title => $title,
+		driver => 'libpq',
+		string => $self->uri($leader, 'libpq', "--address=$address", "--user=$user"),
+		%more
+	};
 }
 
 # Return the way to Patroni's leader.  Our leader prints the connection string.
@@ -149,8 +177,12 @@ sub list
 		$way->('HAProxy', "127.0.0.1:$self->{port}{haproxy}", 'app', limit => $limit),
 		$way->('HAProxy, SQL check', "127.0.0.1:$self->{port}{sql_check}", 'app', limit => $limit),
 		$way->('pgbouncer and HAProxy', "127.0.0.1:$self->{port}{pgbouncer}", 'app', limit => $limit),
-		map({ $way->('proxy, surviving member', "$_->{host}:$_->{port}", 'proxied', margin => 0.2, member => $_) } @standbys),
-		$way->('proxy, lost member', join(',', map { $_->{host} } $leader, @standbys) . ":$leader->{port}", 'proxied', is_slow => 1, is_slowest => 1),
+		map({ $way->('proxy, surviving member', "$_->{host}:$_->{port}", 'proxied', margin => 0.2, member => $_) }
+			@standbys),
+		$way->(
+			'proxy, lost member', join(',', map { $_->{host} } $leader, @standbys) . ":$leader->{port}", 'proxied',
+			is_slow => 1,
+			is_slowest => 1),
 		-x $vip_manager ? $way->('virtual IP address', "$self->{virtual_address}:$leader->{port}", 'app') : ());
 
 	$_->{string} =~ s/ sslmode=require// for grep { $_->{title} =~ /^pgbouncer/ } @ways;    # PgBouncer has no certificate here

@@ -91,7 +91,8 @@ sub evict
 	my ($node) = @_;
 
 	QuorumNodes::run_or_die('sync', '-f', $node->{dir});
-	QuorumNodes::run_or_die('dd', "if=$_", qw(iflag=nocache count=0)) for grep { (-s) > 1024 * 1024 } glob "$node->{dir}/base/*/*";
+	QuorumNodes::run_or_die('dd', "if=$_", qw(iflag=nocache count=0))
+	  for grep { (-s) > 1024 * 1024 } glob "$node->{dir}/base/*/*";
 	return;
 }
 
@@ -99,7 +100,10 @@ sub evict
 sub used_mb
 {
 	my ($self, $node) = @_;
-	return int(first_line("$self->{top}/$node->{number}/" . ($self->{version} == 1 ? 'memory.usage_in_bytes' : 'memory.current')) / 1024**2);
+	return int(
+		first_line(
+			"$self->{top}/$node->{number}/" . ($self->{version} == 1 ? 'memory.usage_in_bytes' : 'memory.current')
+		) / 1024**2);
 }
 
 1;

@@ -14,12 +14,14 @@ use QuorumNodes;
 use Time::HiRes ();
 
 my $etcd = first { -x } '/usr/bin/etcd', '/usr/local/lib/pg_quorum-tools/etcd';    # see install-deps.sh
-my %fastest = (loop_wait => 1, retry_timeout => 3, ttl => 20, primary_start_timeout => 0, synchronous_mode => JSON::PP::true);
+my %fastest =
+  (loop_wait => 1, retry_timeout => 3, ttl => 20, primary_start_timeout => 0, synchronous_mode => JSON::PP::true);
 
 # Return the versions of Patroni and etcd as text, or undef if one of them is not installed.
 sub versions
 {
-	my @versions = map { (QuorumNodes::run($_, '--version'))[1] =~ /^(?:patroni|etcd Version:) (\S+)/ } 'patroni', $etcd // ();
+	my @versions = map { (QuorumNodes::run($_, '--version'))[1] =~ /^(?:patroni|etcd Version:) (\S+)/ } 'patroni',
+	  $etcd // ();
 	return @versions == 2 ? "Patroni $versions[0] with etcd $versions[1]" : undef;
 }
 
@@ -30,7 +32,12 @@ sub new
 {
 	my ($class, $workspace, %options) = @_;
 	my $servers = QuorumNodes->new(%options, extension => 0, count => 3, prefix => 'patroni');
-	my $self = bless { servers => $servers, workspace => $workspace, certificate => "$workspace/patroni.crt", key => "$workspace/patroni.key" }, $class;
+	my $self = bless {
+		servers => $servers,
+		workspace => $workspace,
+		certificate => "$workspace/patroni.crt",
+		key => "$workspace/patroni.key"
+	}, $class;
 	my $network = QuorumNodes::network();
 
 	$self->{scheme} = $options{plain_http} ? 'http' : 'https';
@@ -40,9 +47,14 @@ sub new
 		$node->{host} = $node->{known} = $network->address($node->{number});
 	}
 	$self->{etcd_host} = $network ? '10.99.1.1' : '127.0.0.1';
-	QuorumNodes::run_or_die(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=patroni),
-		'-addext', 'subjectAltName=' . join(',', map { "IP:$_" } $self->{etcd_host}, map { $_->{host} } $servers->nodes),
-		'-keyout', $self->{key}, '-out', $self->{certificate});
+	QuorumNodes::run_or_die(
+		qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=patroni),
+		'-addext',
+		'subjectAltName=' . join(',', map { "IP:$_" } $self->{etcd_host}, map { $_->{host} } $servers->nodes),
+		'-keyout',
+		$self->{key},
+		'-out',
+		$self->{certificate});
 	$self->start_etcd;
 	my ($first, @others) = $servers->nodes;
 	$servers->init_first;
@@ -50,7 +62,13 @@ sub new
 	$servers->wait_for(60, 'Patroni has a leader', sub { $self->has_role($first, 'primary') }, \&pause);
 	$self->start_patroni($_) for @others;
 	$self->wait_until_ready($first);
-	$servers->wait_for(60, "Patroni's standbys accept sessions", sub { !grep { ($servers->psql($_, 'SELECT 1'))[1] ne "1\n" } @others }, \&pause);
+	$servers->wait_for(
+		60,
+		"Patroni's standbys accept sessions",
+		sub {
+			!grep { ($servers->psql($_, 'SELECT 1'))[1] ne "1\n" } @others;
+		},
+		\&pause);
 	return $self;
 }
 
@@ -64,9 +82,12 @@ sub start_etcd
 	my ($client, $peer) = ("https://$self->{etcd_host}:$client_port", "http://127.0.0.1:$peer_port");
 
 	$self->{etcd} = "$self->{etcd_host}:$client_port";
-	QuorumNodes::run_server({ log => "$self->{workspace}/etcd.log" }, $etcd, "--data-dir=$self->{workspace}/etcd",
-		"--listen-client-urls=$client", "--advertise-client-urls=$client", "--cert-file=$self->{certificate}", "--key-file=$self->{key}",
-		"--listen-peer-urls=$peer", "--initial-advertise-peer-urls=$peer", "--initial-cluster=default=$peer");
+	QuorumNodes::run_server(
+		{ log => "$self->{workspace}/etcd.log" }, $etcd,
+		"--data-dir=$self->{workspace}/etcd", "--listen-client-urls=$client",
+		"--advertise-client-urls=$client", "--cert-file=$self->{certificate}",
+		"--key-file=$self->{key}", "--listen-peer-urls=$peer",
+		"--initial-advertise-peer-urls=$peer", "--initial-cluster=default=$peer");
 	return;
 }
 
@@ -80,10 +101,22 @@ sub start_patroni
 		scope => 'drill',
 		name => $node->{name},
 		etcd3 => { host => $self->{etcd}, protocol => 'https', cacert => $self->{certificate} },
-		restapi => { listen => $api, connect_address => $api, $self->{scheme} eq 'https' ? (certfile => $self->{certificate}, keyfile => $self->{key}) : () },
+		restapi => {
+			listen => $api,
+			connect_address => $api,
+			$self->{scheme} eq 'https' ? (certfile => $self->{certificate}, keyfile => $self->{key}) : ()
+		},
 		ctl => { cacert => $self->{certificate} },
 		watchdog => { mode => 'off' },
-		bootstrap => { dcs => { %fastest, postgresql => { use_pg_rewind => JSON::PP::true, parameters => { max_wal_senders => 20, max_replication_slots => 20 } } } },
+		bootstrap => {
+			dcs => {
+				%fastest,
+				postgresql => {
+					use_pg_rewind => JSON::PP::true,
+					parameters => { max_wal_senders => 20, max_replication_slots => 20 }
+				}
+			}
+		},
 		postgresql => {
 			listen => $address,
 			connect_address => $address,
@@ -95,7 +128,9 @@ sub start_patroni
 		});
 
 	QuorumNodes::write_file("$node->{dir}.yml", '>', JSON::PP->new->pretty->encode(\%config));
-	$node->{patroni_pid} = QuorumNodes::run_server({ %$node{qw(number log)}, environment => ["HOME=$self->{workspace}"] }, 'patroni', "$node->{dir}.yml");
+	$node->{patroni_pid} =
+	  QuorumNodes::run_server({ %$node{qw(number log)}, environment => ["HOME=$self->{workspace}"] },
+		'patroni', "$node->{dir}.yml");
 	return;
 }
 
@@ -119,7 +154,13 @@ sub wait_until_ready
 	my $servers = $self->{servers};
 
 	$servers->wait_for(300, "Patroni's standbys stream", sub { $servers->all_stream($leader) }, \&pause);
-	$servers->wait_for(60, 'Patroni has a synchronous standby', sub { first { $self->has_role($_, 'sync') } $servers->nodes }, \&pause);
+	$servers->wait_for(
+		60,
+		'Patroni has a synchronous standby',
+		sub {
+			first { $self->has_role($_, 'sync') } $servers->nodes;
+		},
+		\&pause);
 	return;
 }
 
@@ -127,7 +168,8 @@ sub wait_until_ready
 sub has_role
 {
 	my ($self, $node, $role) = @_;
-	my ($status) = QuorumNodes::run('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate}, "$self->{scheme}://$node->{host}:$node->{quorum_port}/$role");
+	my ($status) = QuorumNodes::run('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate},
+		"$self->{scheme}://$node->{host}:$node->{quorum_port}/$role");
 	return $status == 0;
 }
 

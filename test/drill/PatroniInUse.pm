@@ -26,7 +26,8 @@ sub start_patroni
 sub sync_standby
 {
 	my ($self, $leader) = @_;
-	my (undef, $name) = $self->{servers}->psql($leader, q{SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'});
+	my (undef, $name) =
+	  $self->{servers}->psql($leader, q{SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'});
 	return first { "$_->{name}\n" eq $name && $self->has_role($_, 'sync') } $self->{servers}->nodes;
 }
 
@@ -34,7 +35,9 @@ sub sync_standby
 sub switch_over
 {
 	my ($self, $leader) = @_;
-	my $answer = QuorumNodes::run_or_die('curl', '-s', '--noproxy', '*', '--cacert', $self->{certificate}, '-d', qq({"leader": "$leader->{name}"}),
+	my $answer = QuorumNodes::run_or_die(
+		'curl', '-s', '--noproxy', '*', '--cacert', $self->{certificate}, '-d',
+		qq({"leader": "$leader->{name}"}),
 		"https://$leader->{host}:$leader->{quorum_port}/switchover");
 	$answer =~ /switched over|status unknown/i or die "Patroni refuses the switchover: $answer\n";
 	return;

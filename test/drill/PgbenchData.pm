@@ -33,12 +33,18 @@ sub build
 {
 	my ($path, $bindir, $scale) = @_;
 	my $settings = "fsync = off\nmax_wal_size = 64MB\nmin_wal_size = 32MB\nmaintenance_work_mem = 512MB\n";
-	my $servers = QuorumNodes->new(bindir => $bindir, extension => 0, encrypt => 0, count => 1, prefix => 'data',
+	my $servers = QuorumNodes->new(
+		bindir => $bindir,
+		extension => 0,
+		encrypt => 0,
+		count => 1,
+		prefix => 'data',
 		settings => $settings . "wal_level = minimal\nmax_wal_senders = 0\n");
 
 	print "building $path, which later runs reuse\n";
 	my $node = $servers->init_first;
-	QuorumNodes::run_or_die($servers->bin('pgbench'), '-i', '-q', '-s', $scale, '-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', 'postgres');
+	QuorumNodes::run_or_die($servers->bin('pgbench'),
+		'-i', '-q', '-s', $scale, '-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', 'postgres');
 	$servers->query($node, $schema);
 	QuorumNodes::run_or_die($servers->bin('pg_ctl'), '-D', $node->{dir}, '-t', 600, 'stop');
 

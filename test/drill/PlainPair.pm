@@ -14,12 +14,18 @@ use Writers;
 sub new
 {
 	my ($class, %self) = @_;
-	my $servers = QuorumNodes->new(bindir => $self{bindir}, settings => $self{settings}, extension => 0, count => 2, prefix => 'pair');
+	my $servers = QuorumNodes->new(
+		bindir => $self{bindir},
+		settings => $self{settings},
+		extension => 0,
+		count => 2,
+		prefix => 'pair');
 	my ($primary, $standby) = $servers->nodes;
 
 	$_->{environment} = $self{environment} for $primary, $standby;
 	$servers->init_first;
-	$servers->query($primary, $_) for 'CREATE TABLE drill (id bigint PRIMARY KEY)', 'CREATE ROLE app LOGIN', 'GRANT INSERT ON drill TO app';
+	$servers->query($primary, $_)
+	  for 'CREATE TABLE drill (id bigint PRIMARY KEY)', 'CREATE ROLE app LOGIN', 'GRANT INSERT ON drill TO app';
 	return bless { %self, servers => $servers, primary => $primary, standby => $standby }, $class;
 }
 
@@ -31,8 +37,13 @@ sub measure
 
 	$servers->clone($primary, $standby);
 	$servers->query($primary, 'TRUNCATE drill');
-	$servers->wait_for(60, 'the plain standby streams', sub { $servers->query($primary, 'SELECT count(*) FROM pg_stat_replication') == 1 });
-	my $writers = Writers->start(%{ $self->{clients} }, output => "$primary->{log}.clients",
+	$servers->wait_for(
+		60,
+		'the plain standby streams',
+		sub { $servers->query($primary, 'SELECT count(*) FROM pg_stat_replication') == 1 });
+	my $writers = Writers->start(
+		%{ $self->{clients} },
+		output => "$primary->{log}.clients",
 		servers => [ map { "$_->{host}:$_->{port}" } $primary, $standby ]);
 	$self->wait_for_all($writers, 0, 0);
 
@@ -54,15 +65,18 @@ sub wait_for_all
 	my ($self, $writers, $port, $at) = @_;
 	my @times;
 
-	$self->{servers}->wait_for(120, 'a plain server serves every client', sub {
-		$writers->leave($port, $at);
-		for my $line (QuorumNodes::read_lines($writers->{output}))
-		{
-			my ($what, $ms, $on, $id) = split ' ', $line;
-			$writers->acknowledged($ms / 1000, $on, $id) if $what eq 'A' && $ms / 1000 > $at;
-		}
-		return @times = $writers->back;
-	});
+	$self->{servers}->wait_for(
+		120,
+		'a plain server serves every client',
+		sub {
+			$writers->leave($port, $at);
+			for my $line (QuorumNodes::read_lines($writers->{output}))
+			{
+				my ($what, $ms, $on, $id) = split ' ', $line;
+				$writers->acknowledged($ms / 1000, $on, $id) if $what eq 'A' && $ms / 1000 > $at;
+			}
+			return @times = $writers->back;
+		});
 	return @times;
 }
 

@@ -49,8 +49,8 @@ sub measure
 	}
 	QuorumNodes::write_file("$node->{dir}/standby.signal", '>', '');
 	$servers->start($node);
-	my $psql = IPC::Open2::open2(my $answers, my $requests, $servers->bin('psql'), '-XAtq', '-v', 'ON_ERROR_STOP=1',
-		'-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', '-d', 'postgres');
+	my $psql = IPC::Open2::open2(my $answers, my $requests, $servers->bin('psql'),
+		'-XAtq', '-v', 'ON_ERROR_STOP=1', '-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', '-d', 'postgres');
 	$requests->autoflush(1);
 	print $requests "SELECT 'waits';\n";
 	(readline($answers) // '') eq "waits\n" or die "the plain standby takes no session\n";

@@ -15,7 +15,11 @@ my $segments_per_id = 2**32 / $segment_size;
 
 sub number_of { my ($name) = @_; return hex(substr $name, -16, 8) * $segments_per_id + hex(substr $name, -8) }
 
-sub segments_of { my ($node) = @_; return grep { m{/[0-9A-F]{24}$} } glob "$node->{dir}/pg_wal/*" }
+sub segments_of
+{
+	my ($node) = @_;
+	return grep { m{/[0-9A-F]{24}$} } glob "$node->{dir}/pg_wal/*";
+}
 
 # Move the recycled segments of $node to the directory $spare.  $current names the segment being written.
 sub remove

@@ -45,13 +45,18 @@ sub measure
 	$self->{restart}->($killed);
 	for my $state (qw(survives healthy))
 	{
-		$self->{servers}->wait_for($limit_s, "state \"$state\"", sub { $self->{$state}->($leader) }, sub { QuorumNodes::reap(); sleep 0.1 });
+		$self->{servers}->wait_for(
+			$limit_s,
+			"state \"$state\"",
+			sub { $self->{$state}->($leader) },
+			sub { QuorumNodes::reap(); sleep 0.1 });
 		$seconds{$state} = time() - $self->{killed_at};
 	}
 	$self->{workload}->stop_pgbench;
 	my $outcome = -e "$killed->{dir}/backup_label.old" ? 'with' : 'without';
 	push @{ $self->{times}{$outcome} }, \%seconds;
-	printf "  rejoin %s a rewind: survives a failure after %.1f s, healthy after %.1f s\n", $outcome, @seconds{qw(survives healthy)};
+	printf "  rejoin %s a rewind: survives a failure after %.1f s, healthy after %.1f s\n", $outcome,
+	  @seconds{qw(survives healthy)};
 	return;
 }
 
@@ -63,7 +68,10 @@ sub kill_diverged
 	my @walsenders = split /\n/, $servers->query($leader, 'SELECT pid FROM pg_stat_replication');
 
 	kill 'STOP', @walsenders;
-	QuorumNodes::run_server({ log => "$leader->{log}.diverge" }, $servers->bin('psql'), '-X', '-h', $leader->{host}, '-p', $leader->{port},
+	QuorumNodes::run_server(
+		{ log => "$leader->{log}.diverge" },
+		$servers->bin('psql'),
+		'-X', '-h', $leader->{host}, '-p', $leader->{port},
 		'-U', 'postgres', '-c', q{INSERT INTO bulk SELECT repeat('x', 960) FROM generate_series(1, 1000)});
 	sleep 0.5;    # a query for the flush position could wait for the standbys
 	$self->kill_leader($leader);
@@ -79,8 +87,13 @@ sub kill_replicated
 
 	$self->{workload}->stop_pgbench;
 	$self->{workload}->signal_writer('STOP');
-	$servers->wait_for(120, 'the standbys have all WAL',
-		sub { $servers->query($leader, 'SELECT count(*) FROM pg_stat_replication WHERE flush_lsn >= pg_current_wal_lsn()') == 2 });
+	$servers->wait_for(
+		120,
+		'the standbys have all WAL',
+		sub {
+			$servers->query($leader, 'SELECT count(*) FROM pg_stat_replication WHERE flush_lsn >= pg_current_wal_lsn()')
+			  == 2;
+		});
 	$self->kill_leader($leader);
 	$self->{workload}->signal_writer('CONT');
 	return;
@@ -97,7 +110,8 @@ sub complete
 
 		next if @{ $self->{times}{$outcome} } >= $count;
 		$self->{prepare}->($leader);
-		$self->{workload}->gap_after($leader, sub { $outcome eq 'with' ? $self->kill_diverged($leader) : $self->kill_replicated($leader) });
+		$self->{workload}->gap_after($leader,
+			sub { $outcome eq 'with' ? $self->kill_diverged($leader) : $self->kill_replicated($leader) });
 		$self->measure($leader);
 	}
 	return;
@@ -112,7 +126,8 @@ sub results
 
 	for my $state (qw(survives healthy))
 	{
-		push @results, [ "$self->{name} $words{$state}, $_ a rewind", [ map { $_->{$state} } @{ $self->{times}{$_} } ] ] for qw(without with);
+		push @results, [ "$self->{name} $words{$state}, $_ a rewind", [ map { $_->{$state} } @{ $self->{times}{$_} } ] ]
+		  for qw(without with);
 	}
 	return @results;
 }

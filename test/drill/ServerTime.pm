@@ -38,7 +38,10 @@ sub used_ms
 	}
 	my (undef, undef, @collected) = times;
 	my @found = ($$);
-	for (my $i = 0; $i < @found; $i++) { push @found, grep { !$not{$_} } @{ $children{ $found[$i] } // [] } }
+	for (my $i = 0; $i < @found; $i++)
+	{
+		push @found, grep { !$not{$_} } @{ $children{ $found[$i] } // [] };
+	}
 	return 1000 * sum0(@collected) + sum0(map { $used{$_} // 0 } @found[ 1 .. $#found ]);
 }
 

@@ -16,21 +16,26 @@ my $rows_per_second = 200;
 my $answer_limit_ms = 30_000;
 my $pgbench_clients = 8;
 my $jitter_seconds = 0.5;    # a random time of up to this is added to the load before a fault
-my $watch_seconds = 0.3;     # keep measuring for this long after the new leader's first commit
+my $watch_seconds = 0.3;    # keep measuring for this long after the new leader's first commit
 my $segment_size = 16 * 1024 * 1024;
 
 # $servers is a QuorumNodes, $writer the path of the program.  pgbench runs for $load_seconds before a fault.
 sub new
 {
 	my ($class, $servers, $writer, $load_seconds) = @_;
-	return bless { servers => $servers, writer => $writer, load_seconds => $load_seconds, next_id => 1, acknowledged => [] }, $class;
+	return
+	  bless { servers => $servers, writer => $writer, load_seconds => $load_seconds, next_id => 1, acknowledged => [] },
+	  $class;
 }
 
 # Write a random amount of WAL, so that the current segment is filled to a random point.
 sub fill_segment
 {
 	my ($servers, $node) = @_;
-	$servers->query($node, sprintf q{SELECT pg_logical_emit_message(true, 'drill', repeat('x', %d))}, rand $segment_size);
+	$servers->query(
+		$node,
+		sprintf q{SELECT pg_logical_emit_message(true, 'drill', repeat('x', %d))},
+		rand $segment_size);
 	return;
 }
 
@@ -46,7 +51,11 @@ sub gap_after
 	my $fault_at = 1000 * time();
 	$fault->();
 	sleep $watch_seconds;    # polling would take processor time from the failover
-	$servers->wait_for(600, 'another server accepts writes', sub { ($self->writes)[-1]{port} != $leader->{port} }, sub { sleep 0.1 });
+	$servers->wait_for(
+		600,
+		'another server accepts writes',
+		sub { ($self->writes)[-1]{port} != $leader->{port} },
+		sub { sleep 0.1 });
 	sleep $watch_seconds;
 
 	my @writes = $self->stop_clients;
@@ -69,7 +78,10 @@ sub start_pgbench
 {
 	my ($self, $leader) = @_;
 
-	$self->{pgbench} = QuorumNodes::run_server({ log => "$leader->{log}.pgbench" }, $self->{servers}->bin('pgbench'), '-n', '-c', $pgbench_clients,
+	$self->{pgbench} = QuorumNodes::run_server(
+		{ log => "$leader->{log}.pgbench" },
+		$self->{servers}->bin('pgbench'),
+		'-n', '-c', $pgbench_clients,
 		'-T', 3600, "host=$leader->{host} port=$leader->{port} user=postgres dbname=postgres sslmode=disable");
 	return;
 }
@@ -89,12 +101,23 @@ sub start_clients
 	my ($self, $leader) = @_;
 	my $servers = $self->{servers};
 
-	$self->{writers} = Writers->start(program => $self->{writer}, output => "$leader->{log}.writer", rate => $rows_per_second,
-		first => $self->{next_id}, patience => $answer_limit_ms, clients => 1, servers => [ map { "$_->{host}:$_->{port}" } $servers->nodes ]);
+	$self->{writers} = Writers->start(
+		program => $self->{writer},
+		output => "$leader->{log}.writer",
+		rate => $rows_per_second,
+		first => $self->{next_id},
+		patience => $answer_limit_ms,
+		clients => 1,
+		servers => [ map { "$_->{host}:$_->{port}" } $servers->nodes ]);
 	$self->start_pgbench($leader);
-	$servers->wait_for(60, 'the clients write', sub {
-		$self->writes && $servers->query($leader, q{SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'}) >= $pgbench_clients;
-	});
+	$servers->wait_for(
+		60,
+		'the clients write',
+		sub {
+			$self->writes
+			  && $servers->query($leader, q{SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'})
+			  >= $pgbench_clients;
+		});
 	return;
 }
 
@@ -113,7 +136,8 @@ sub stop_clients
 sub writes
 {
 	my ($self) = @_;
-	my @writes = map { /^A (\S+) (\d+) (\d+)$/ ? { ms => $1, port => $2, id => $3 } : () } QuorumNodes::read_lines($self->{writers}{output});
+	my @writes = map { /^A (\S+) (\d+) (\d+)$/ ? { ms => $1, port => $2, id => $3 } : () }
+	  QuorumNodes::read_lines($self->{writers}{output});
 	return @writes;
 }
 

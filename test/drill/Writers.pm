@@ -22,7 +22,10 @@ sub start
 	chdir $self->{output} =~ s{/[^/]*$}{}r;    # the cleanup finds processes by their working directory
 	open(STDIN, '<&', $read) or die "stdin: $!\n";
 	open(STDOUT, '>', $self->{output}) or die "$self->{output}: $!\n";
-	{ no warnings 'exec'; exec $self->{program}, join(',', @{ $self->{servers} }), 'app', @$self{qw(rate first patience clients)} }
+	{
+		no warnings 'exec';
+		exec $self->{program}, join(',', @{ $self->{servers} }), 'app', @$self{qw(rate first patience clients)}
+	}
 	die "$self->{program}: $!\n";
 }
 
@@ -49,7 +52,8 @@ sub leave
 sub acknowledged
 {
 	my ($self, $at, $port, $id) = @_;
-	$self->{back}{ $id % $self->{clients} } //= 1000 * ($at - $self->{at}) if defined $self->{left} && $port != $self->{left};
+	$self->{back}{ $id % $self->{clients} } //= 1000 * ($at - $self->{at})
+	  if defined $self->{left} && $port != $self->{left};
 	return;
 }
 

@@ -34,8 +34,9 @@ use Workload;
 
 my $full_scale = 68;    # pgbench scale for a database of 1 GB
 my %option = (rounds => 10, scale => $full_scale, patroni => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'memory=i', 'load=f', 'minutes=f',
-	'prepare', 'archive', 'patroni!', 'keep')
+Getopt::Long::GetOptions(
+	\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'memory=i', 'load=f',
+	'minutes=f', 'prepare', 'archive', 'patroni!', 'keep')
   and not grep { defined && $_ <= 0 } @option{qw(rounds scale memory load minutes)}
   or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]\n"
   . "\t[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]\n";
@@ -43,7 +44,10 @@ $option{load} //= $option{memory} ? 20 : 0.5;
 
 my @available = (qw(kill switchover), $option{memory} ? () : qw(no_backlog no_recycled plain plain_no_recycled));
 my @selected = @ARGV ? @ARGV : @available;
-for my $name (@selected) { die "there is no series \"$name\" among: @available\n" if !grep { $_ eq $name } @available }
+for my $name (@selected)
+{
+	die "there is no series \"$name\" among: @available\n" if !grep { $_ eq $name } @available;
+}
 
 my $fraction = min(1, $option{scale} / $full_scale);
 my $recycled_segments = ceil(64 * $fraction);
@@ -84,7 +88,10 @@ ServerTime::adopt_orphans();
 
 my $bindir = $root . $option{bindir};
 my $buffers_mb = $memory ? ceil($option{memory} / 4) : 256;
-my %common = (bindir => $bindir, template => PgbenchData::path($workspace, $bindir, $option{scale}), settings => "shared_buffers = ${buffers_mb}MB\n");
+my %common = (
+	bindir => $bindir,
+	template => PgbenchData::path($workspace, $bindir, $option{scale}),
+	settings => "shared_buffers = ${buffers_mb}MB\n");
 my $wal_settings = sprintf "min_wal_size = %dMB\nmax_wal_size = %dMB\n", $recycled_mb + 32, $recycled_mb + 1024;
 my $spare = "$workspace/spare";
 my $archive = "$workspace/archive";
@@ -107,8 +114,12 @@ sub wait_for_wal
 	my ($cluster, $leader, $column, $standbys) = @_;
 	my $lsn = $cluster->query($leader, 'SELECT pg_current_wal_flush_lsn()');
 
-	$cluster->wait_for(600, "$column of the standbys advances",
-		sub { $cluster->query($leader, "SELECT count(*) FROM pg_stat_replication WHERE $column >= '$lsn'") >= $standbys });
+	$cluster->wait_for(
+		600,
+		"$column of the standbys advances",
+		sub {
+			$cluster->query($leader, "SELECT count(*) FROM pg_stat_replication WHERE $column >= '$lsn'") >= $standbys;
+		});
 	return;
 }
 
@@ -117,10 +128,17 @@ sub start_long_query
 {
 	my ($cluster, $leader, $standby) = @_;
 
-	QuorumNodes::run_server({ log => "$workspace/report.log" }, $cluster->bin('psql'), '-X', '-h', $workspace, '-p', $standby->{port},
+	QuorumNodes::run_server(
+		{ log => "$workspace/report.log" },
+		$cluster->bin('psql'),
+		'-X', '-h', $workspace, '-p', $standby->{port},
 		'-U', 'postgres', '-c', 'SELECT pg_sleep(600), (SELECT count(*) FROM report)');
-	$cluster->wait_for(60, 'the long query runs', sub { $cluster->query($standby, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
-	$cluster->query($leader, "LOCK report; INSERT INTO bulk SELECT repeat('x', 960) FROM generate_series(1, 1024 * $backlog_mb)");
+	$cluster->wait_for(
+		60,
+		'the long query runs',
+		sub { $cluster->query($standby, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
+	$cluster->query($leader,
+		"LOCK report; INSERT INTO bulk SELECT repeat('x', 960) FROM generate_series(1, 1024 * $backlog_mb)");
 	wait_for_wal($cluster, $leader, 'flush_lsn', 2);
 	wait_for_wal($cluster, $leader, 'replay_lsn', 1);
 	return;
@@ -163,7 +181,9 @@ sub run_rounds
 	{
 		$measure->($_) for @names;
 		printf "round %d: %s\n", ++$round, join ', ', map { sprintf '%s %.0f ms', $_, $gaps{$_}[-1] } @names;
-		last if $option{minutes} && time() + 1.5 * (time() - $begin) / $round > $started_at + 60 * $option{minutes} * $share;
+		last
+		  if $option{minutes}
+		  && time() + 1.5 * (time() - $begin) / $round > $started_at + 60 * $option{minutes} * $share;
 	}
 	$rejoins->complete(ceil($round / 5));
 	push @rejoins, $rejoins;
@@ -185,7 +205,8 @@ sub quorum_survives
 {
 	my ($cluster, $leader) = @_;
 
-	return ($cluster->psql($leader, q{SELECT next_leader IS NOT NULL AND
+	return ($cluster->psql(
+		$leader, q{SELECT next_leader IS NOT NULL AND
 		(SELECT count(*) FROM quorum.replication WHERE direction = 'to' AND counted) = 2 FROM quorum.status}))[1] eq "t\n";
 }
 
@@ -207,9 +228,16 @@ sub measure_quorum
 	flush_disk();
 
 	QuorumNodes::note_segments($cluster->postmaster_pid($leader));
-	push @{ $gaps{$series} }, $workload->gap_after($leader, $series ne 'switchover' ? sub { $rejoins->kill_leader($leader) } :
-		  sub { QuorumNodes::run_or_die($cluster->bin('pg_quorum'), 'switchover', '-h', $leader->{host}, '-p', $leader->{port}, '-U', 'postgres') });
-	push @{ $gaps{ $workload->leader == $reader ? "${series}_reader" : "${series}_other" } }, $gaps{$series}[-1] if $has_long_query;
+	push @{ $gaps{$series} }, $workload->gap_after(
+		$leader,
+		$series ne 'switchover'
+		? sub { $rejoins->kill_leader($leader) }
+		: sub {
+			QuorumNodes::run_or_die($cluster->bin('pg_quorum'),
+				'switchover', '-h', $leader->{host}, '-p', $leader->{port}, '-U', 'postgres');
+		});
+	push @{ $gaps{ $workload->leader == $reader ? "${series}_reader" : "${series}_other" } }, $gaps{$series}[-1]
+	  if $has_long_query;
 
 	# A rewind and the replay of a timeline switch would delete the recycled segments.
 	$segment = current_segment($cluster, $workload->leader);
@@ -257,19 +285,26 @@ sub run_quorum_and_plain
 	my $workload = Workload->new($cluster, $writer, $option{load});
 	my $leader = $cluster->create;
 	my $plain = (grep { /^plain/ } @selected) ? PlainPromotion->new(%options) : undef;
-	my $rejoins = Rejoins->new(name => 'pg_quorum', servers => $cluster, workload => $workload,
+	my $rejoins = Rejoins->new(
+		name => 'pg_quorum',
+		servers => $cluster,
+		workload => $workload,
 		prepare => sub { checkpoint_all($cluster, @_) },
 		restart => sub { restart_member($cluster, @_) },
 		survives => sub { quorum_survives($cluster, @_) },
 		healthy => sub { !$cluster->complaints(@_) });
 
 	limit_memory($cluster);
-	run_rounds($rejoins, !$option{patroni} ? 1 : $memory ? 0.5 : 0.75, sub {
-		my ($series) = @_;
+	run_rounds(
+		$rejoins,
+		!$option{patroni} ? 1 : $memory ? 0.5 : 0.75,
+		sub {
+			my ($series) = @_;
 
-		return measure_plain($plain, $series) if $series =~ /^plain/;
-		$leader = measure_quorum($rejoins, $leader, $series);
-	}, @selected);
+			return measure_plain($plain, $series) if $series =~ /^plain/;
+			$leader = measure_quorum($rejoins, $leader, $series);
+		},
+		@selected);
 	my $lost = check_rows('pg_quorum', $workload);
 	$cluster->destroy if !$lost && !$option{keep};
 	return $lost;
@@ -277,28 +312,45 @@ sub run_quorum_and_plain
 
 sub run_patroni
 {
-	my $versions = PatroniCluster::versions() // die "Patroni or etcd is not installed; PATRONI=0 omits the comparison\n";
-	my $patroni = PatroniInUse->new($workspace, %common, $memory ? (settings => $common{settings} . $wal_settings) : ());
+	my $versions = PatroniCluster::versions()
+	  // die "Patroni or etcd is not installed; PATRONI=0 omits the comparison\n";
+	my $patroni =
+	  PatroniInUse->new($workspace, %common, $memory ? (settings => $common{settings} . $wal_settings) : ());
 	my $servers = $patroni->servers;
 	my $workload = Workload->new($servers, $writer, $option{load});
 	my ($leader) = $servers->nodes;
-	my $rejoins = Rejoins->new(name => 'Patroni', servers => $servers, workload => $workload,
+	my $rejoins = Rejoins->new(
+		name => 'Patroni',
+		servers => $servers,
+		workload => $workload,
 		prepare => sub { $patroni->wait_until_ready(@_); checkpoint_all($servers, @_); flush_disk() },
 		restart => sub { },
 		survives => sub { $patroni->sync_standby(@_) },
-		healthy => sub { $servers->all_stream(@_) && !grep { ($servers->psql($_, 'SELECT 1'))[0] } $servers->nodes });
+		healthy => sub {
+			$servers->all_stream(@_) && !grep { ($servers->psql($_, 'SELECT 1'))[0] } $servers->nodes;
+		});
 
 	limit_memory($servers);
-	run_rounds($rejoins, 1, sub {
-		my ($series) = @_;
-		my $kills = $series eq 'patroni';
+	run_rounds(
+		$rejoins, 1,
+		sub {
+			my ($series) = @_;
+			my $kills = $series eq 'patroni';
 
-		$rejoins->{prepare}->($leader);
-		push @{ $gaps{$series} }, $workload->gap_after($leader, sub { $kills ? $rejoins->kill_leader($leader) : $patroni->switch_over($leader) });
-		$rejoins->measure($leader) if $kills;
-		$leader = $workload->leader;
-		$servers->wait_for(600, 'all members are healthy', sub { $rejoins->{healthy}->($leader) }, \&PatroniCluster::pause);
-	}, 'patroni', $memory ? 'patroni_switchover' : ());
+			$rejoins->{prepare}->($leader);
+			push @{ $gaps{$series} },
+			  $workload->gap_after($leader,
+				sub { $kills ? $rejoins->kill_leader($leader) : $patroni->switch_over($leader) });
+			$rejoins->measure($leader) if $kills;
+			$leader = $workload->leader;
+			$servers->wait_for(
+				600,
+				'all members are healthy',
+				sub { $rejoins->{healthy}->($leader) },
+				\&PatroniCluster::pause);
+		},
+		'patroni',
+		$memory ? 'patroni_switchover' : ());
 	check_rows($versions, $workload);
 	return;
 }
@@ -309,14 +361,16 @@ sub print_results
 	for my $series (@series)
 	{
 		my $gaps = $gaps{ $series->[0] } // next;
-		printf "| %s | %d | %.0f | %.0f | %.0f | %.0f to %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps), min(@$gaps), max(@$gaps),
+		printf "| %s | %d | %.0f | %.0f | %.0f | %.0f to %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps),
+		  min(@$gaps), max(@$gaps),
 		  (with_interval(@$gaps))[ 1, 2 ];
 	}
 	print "\n| Seconds after a kill until | Rounds | Median | Min | Max |\n|---|---|---|---|---|\n";
 	for my $result (map { $_->results } @rejoins)
 	{
 		my ($label, $times) = @$result;
-		printf "| %s | %d | %.1f | %.1f | %.1f |\n", $label, scalar @$times, median(@$times), min(@$times), max(@$times) if @$times;
+		printf "| %s | %d | %.1f | %.1f | %.1f |\n", $label, scalar @$times, median(@$times), min(@$times), max(@$times)
+		  if @$times;
 	}
 	print "\n| Gaps compared | Ratio of medians |\n|---|---|\n";
 	for my $ratio (@ratios)
@@ -328,7 +382,9 @@ sub print_results
 }
 
 print "starting the servers in $workspace: pgbench scale $option{scale}, ",
-  $memory ? "$option{memory} MB of memory each, $option{load} s of load\n" : "$recycled_mb MB of recycled WAL, $backlog_mb MB of backlog\n";
+  $memory
+  ? "$option{memory} MB of memory each, $option{load} s of load\n"
+  : "$recycled_mb MB of recycled WAL, $backlog_mb MB of backlog\n";
 my $lost = run_quorum_and_plain();
 run_patroni() if $option{patroni} && !$lost;
 print_results();

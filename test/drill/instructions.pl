@@ -14,7 +14,9 @@ use Getopt::Long ();
 use QuorumNodes;
 
 my ($few, $many) = (20, 320);    # transactions in the short and the long session
-my @statements = ([ 'INSERT and commit' => 'INSERT INTO inserted VALUES (1)' ], [ 'SELECT by key' => 'SELECT j FROM selected WHERE i = 5' ],
+my @statements = (
+	[ 'INSERT and commit' => 'INSERT INTO inserted VALUES (1)' ],
+	[ 'SELECT by key' => 'SELECT j FROM selected WHERE i = 5' ],
 	[ 'nextval()' => q{SELECT nextval('counter')} ]);
 my $schema = <<'SQL';
 CREATE TABLE inserted (i int);
@@ -34,12 +36,18 @@ sub count_session
 {
 	my ($servers, $node, $transactions) = @_;
 
-	QuorumNodes::run_or_die($servers->bin('pgbench'), '-n', '-M', 'prepared', '-t', $transactions, '-f', "$workspace/script.sql",
+	QuorumNodes::run_or_die($servers->bin('pgbench'),
+		'-n', '-M', 'prepared', '-t', $transactions, '-f', "$workspace/script.sql",
 		'-h', $node->{host}, '-p', $node->{port}, '-U', 'app', 'postgres');
 	my $pid = (map { /^(\d+) .*connection authorized: user=app/ } QuorumNodes::read_lines($node->{log}))[-1];
 	my $count;
-	$servers->wait_for(60, 'callgrind writes its result',
-		sub { ($count) = map { /^(?:summary|totals): (\d+)/ } QuorumNodes::read_lines("$workspace/callgrind.$pid"); $count });
+	$servers->wait_for(
+		60,
+		'callgrind writes its result',
+		sub {
+			($count) = map { /^(?:summary|totals): (\d+)/ } QuorumNodes::read_lines("$workspace/callgrind.$pid");
+			$count;
+		});
 	return $count;
 }
 
@@ -47,16 +55,26 @@ sub count_session
 sub count_statements
 {
 	my ($extension) = @_;
-	my $servers = QuorumNodes->new(bindir => $root . $option{bindir}, extension => $extension, count => 1, prefix => $extension ? 'quorum' : 'plain',
-		settings => "autovacuum = off\njit = off\nlog_connections = on\nlog_line_prefix = '%p '\nquorum.lease_duration = 20s\n");
+	my $servers = QuorumNodes->new(
+		bindir => $root . $option{bindir},
+		extension => $extension,
+		count => 1,
+		prefix => $extension ? 'quorum' : 'plain',
+		settings =>
+		  "autovacuum = off\njit = off\nlog_connections = on\nlog_line_prefix = '%p '\nquorum.lease_duration = 20s\n");
 	my $node = $servers->init_first;
 	my $writable = sub { ($servers->psql($node, 'SELECT pg_current_xact_id()'))[0] == 0 };
 	my @counts;
 
-	$servers->query($node, $_) for $schema, $extension ? ('CREATE EXTENSION pg_quorum', 'SELECT quorum.bootstrap()') : ();
+	$servers->query($node, $_)
+	  for $schema, $extension ? ('CREATE EXTENSION pg_quorum', 'SELECT quorum.bootstrap()') : ();
 	QuorumNodes::run_or_die($servers->bin('pg_ctl'), '-D', $node->{dir}, 'stop');
-	QuorumNodes::run_server($node, 'valgrind', '-q', '--tool=callgrind', '--trace-children=yes', "--callgrind-out-file=$workspace/callgrind.%p",
-		'--zero-before=InitPostmasterChild', $servers->bin('postgres'), '-D', $node->{dir});
+	QuorumNodes::run_server(
+		$node, 'valgrind', '-q', '--tool=callgrind', '--trace-children=yes',
+		"--callgrind-out-file=$workspace/callgrind.%p",
+		'--zero-before=InitPostmasterChild',
+		$servers->bin('postgres'),
+		'-D', $node->{dir});
 	$servers->wait_for(300, 'the server accepts writes', $writable, sub { sleep 1 });
 	for my $statement (@statements)
 	{
@@ -71,4 +89,5 @@ sub count_statements
 my @plain = count_statements(0);
 my @quorum = count_statements(1);
 print "| instructions, prepared | plain | with pg_quorum | ratio |\n|---|---|---|---|\n";
-printf "| %s | %.0f | %.0f | %.3f |\n", $statements[$_][0], $plain[$_], $quorum[$_], $quorum[$_] / $plain[$_] for 0 .. $#statements;
+printf "| %s | %.0f | %.0f | %.3f |\n", $statements[$_][0], $plain[$_], $quorum[$_], $quorum[$_] / $plain[$_]
+  for 0 .. $#statements;

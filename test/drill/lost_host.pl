@@ -33,8 +33,10 @@ use Time::HiRes qw(sleep time);
 
 my @arguments = @ARGV;
 my %option = (rounds => 10, 'loss-seconds' => 100, patroni => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'rounds=i', 'loss-seconds=i', 'patroni!', 'keep') and $option{rounds} > 0
-  or die "usage: lost_host.pl --bindir DIR --root DIR [--rounds N] [--loss-seconds N] [--no-patroni] [--keep] [DRIVER ...]\n";
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'rounds=i', 'loss-seconds=i', 'patroni!', 'keep')
+  and $option{rounds} > 0
+  or die
+  "usage: lost_host.pl --bindir DIR --root DIR [--rounds N] [--loss-seconds N] [--no-patroni] [--keep] [DRIVER ...]\n";
 
 my @situations = qw(after waiting new);
 my $pause_limit_s = 90;
@@ -46,7 +48,8 @@ if (defined(my $why = QuorumNet::missing())) { die "cannot make network namespac
 QuorumNet::enter(@arguments);
 STDOUT->autoflush(1);
 QuorumNodes::use_network(9);
-my ($workspace, $root, $examples) = QuorumNodes::open_workspace('lost-host', $option{root}, "$FindBin::RealBin/../../docs/examples/clients");
+my ($workspace, $root, $examples) =
+  QuorumNodes::open_workspace('lost-host', $option{root}, "$FindBin::RealBin/../../docs/examples/clients");
 local @SIG{qw(INT TERM HUP)} = (sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }) x 3;
 END { my $status = $?; QuorumNodes::close_workspace($status == 0 && !$option{keep}); $? = $status }
 local $SIG{PIPE} = 'IGNORE';
@@ -80,14 +83,23 @@ GRANT ALL ON driven TO app;
 CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
 CREATE TRIGGER wait BEFORE INSERT ON driven FOR EACH ROW WHEN (NEW.driver ~ 'waiting\$') EXECUTE FUNCTION wait();
 END
-	return $servers->add_rule('host all app,proxied,quorum_members_log_in_by_this_name_with_the_session_of_a_client 10.99.0.0/16 scram-sha-256');
+	return $servers->add_rule(
+		'host all app,proxied,quorum_members_log_in_by_this_name_with_the_session_of_a_client 10.99.0.0/16 scram-sha-256'
+	);
 }
 
 sub start_site
 {
 	my ($index, $lease, %way_options) = @_;
-	my $cluster = QuorumNodes->new(bindir => $bindir, extension => 1, count => 3, prefix => "quorum$index-", conninfo => 'user=postgres password=members',
-		settings => "listen_addresses = '*'\nmax_connections = 200\nquorum.http_address = '*:$LostHostWays::http_port'\nquorum.lease_duration = '$lease'\n");
+	my $cluster = QuorumNodes->new(
+		bindir => $bindir,
+		extension => 1,
+		count => 3,
+		prefix => "quorum$index-",
+		conninfo => 'user=postgres password=members',
+		settings =>
+		  "listen_addresses = '*'\nmax_connections = 200\nquorum.http_address = '*:$LostHostWays::http_port'\nquorum.lease_duration = '$lease'\n"
+	);
 
 	# A virtual IP address requires the same port on all members, so each needs its own socket directory.
 	for my $node ($cluster->nodes)
@@ -101,7 +113,12 @@ sub start_site
 	create_schema($cluster, $leader);
 	$cluster->query($leader, q{ALTER ROLE proxied SET quorum.connect_to = 'leader'});
 	my $lease_s = 0 + $cluster->query($leader, 'SELECT extract(epoch FROM lease_length) FROM quorum.status');
-	my $ways = LostHostWays->new(workspace => $workspace, cluster => $cluster, index => $index, lease_s => $lease_s, %way_options);
+	my $ways = LostHostWays->new(
+		workspace => $workspace,
+		cluster => $cluster,
+		index => $index,
+		lease_s => $lease_s,
+		%way_options);
 	$ways->start($leader);
 	return { title => "pg_quorum with a lease of $lease_s s", servers => $cluster, ways => $ways };
 }
@@ -111,7 +128,8 @@ sub start_servers
 	$network->add_segment;
 	if ($option{patroni})
 	{
-		my $versions = PatroniCluster::versions() // die "Patroni or etcd is not installed; PATRONI=0 omits the comparison\n";
+		my $versions = PatroniCluster::versions()
+		  // die "Patroni or etcd is not installed; PATRONI=0 omits the comparison\n";
 
 		$patroni = PatroniCluster->new($workspace, bindir => $bindir, hosts_in_use => 6, plain_http => 1);
 		$patroni_site = { title => $versions, servers => $patroni->servers };
@@ -127,9 +145,13 @@ sub find_primary
 	my ($servers, $except) = @_;
 	my $primary;
 
-	$servers->wait_for(60, 'a server is the primary', sub {
-		$primary = first { $_ != ($except // 0) && ($servers->psql($_, 'SELECT pg_is_in_recovery()'))[1] eq "f\n" } $servers->nodes;
-	});
+	$servers->wait_for(
+		60,
+		'a server is the primary',
+		sub {
+			$primary = first { $_ != ($except // 0) && ($servers->psql($_, 'SELECT pg_is_in_recovery()'))[1] eq "f\n" }
+			  $servers->nodes;
+		});
 	return $primary;
 }
 
@@ -141,10 +163,20 @@ sub await_health
 
 	if ($site->{ways})
 	{
-		$servers->wait_for(180, 'all members are healthy', sub { !$servers->complaints($site->{leader} = find_primary($servers)) }, sub { sleep 0.5 });
+		$servers->wait_for(
+			180,
+			'all members are healthy',
+			sub { !$servers->complaints($site->{leader} = find_primary($servers)) },
+			sub { sleep 0.5 });
 		return $site->{leader};
 	}
-	$servers->wait_for(60, 'Patroni has a leader', sub { $site->{leader} = first { $patroni->has_role($_, 'primary') } $servers->nodes }, sub { sleep 0.5 });
+	$servers->wait_for(
+		60,
+		'Patroni has a leader',
+		sub {
+			$site->{leader} = first { $patroni->has_role($_, 'primary') } $servers->nodes;
+		},
+		sub { sleep 0.5 });
 	$patroni->wait_until_ready($site->{leader});
 	return $site->{leader};
 }
@@ -161,9 +193,11 @@ sub hold_lock
 {
 	my ($site) = @_;
 
-	$site->{holder} = QuorumQuery::begin($site->{leader}{sockets} // $workspace, $site->{leader}{port}, time() + 10) // die "no session: $!\n";
+	$site->{holder} = QuorumQuery::begin($site->{leader}{sockets} // $workspace, $site->{leader}{port}, time() + 10)
+	  // die "no session: $!\n";
 	local $ENV{PGUSER} = 'postgres';
-	$site->{holder}->answer(time() + 10, $_) for QuorumQuery::startup('postgres'), QuorumQuery::simple('SELECT pg_advisory_lock(1)');
+	$site->{holder}->answer(time() + 10, $_)
+	  for QuorumQuery::startup('postgres'), QuorumQuery::simple('SELECT pg_advisory_lock(1)');
 	return;
 }
 
@@ -181,7 +215,11 @@ sub start_client
 	$client->{pid} = fork() // die "fork: $!\n";
 	return $client if $client->{pid};
 	local @ENV{qw(NAME DATABASE PGPASSWORD)} = ($client->{name}, $way->{string}, $LostHostWays::password);
-	chdir $workspace and open(STDIN, '<&', $stdin) and open(STDOUT, '>&', $stdout) and open(STDERR, '>>', 'clients.log') and exec @command;
+	chdir $workspace
+	  and open(STDIN, '<&', $stdin)
+	  and open(STDOUT, '>&', $stdout)
+	  and open(STDERR, '>>', 'clients.log')
+	  and exec @command;
 	return POSIX::_exit(127);
 }
 
@@ -200,10 +238,12 @@ sub await_row
 		my @ready = $select->can_read(max(0, $until - time()));
 		my $now = time();
 
-		die 'still waiting: ' . join('; ', map { "$_->{way}{title} ($_->{situation})" } values %pending) . "\n" if !@ready;
+		die 'still waiting: ' . join('; ', map { "$_->{way}{title} ($_->{situation})" } values %pending) . "\n"
+		  if !@ready;
 		for my $client (map { $pending{ fileno $_ } } @ready)
 		{
-			sysread($client->{output}, my $text, 100) or die "$client->{way}{title} ($client->{situation}) has failed: see $workspace/clients.log\n";
+			sysread($client->{output}, my $text, 100)
+			  or die "$client->{way}{title} ($client->{situation}) has failed: see $workspace/clients.log\n";
 			next if $text !~ /\n/;
 			$client->{rows}++;
 			$client->{committed_at} = $now;
@@ -220,7 +260,8 @@ sub start_waiting
 	my $expected = count_lock_waits($site) + @clients;
 
 	request_row(@clients);
-	$site->{servers}->wait_for(30, "the statements wait on $site->{title}", sub { count_lock_waits($site) == $expected });
+	$site->{servers}
+	  ->wait_for(30, "the statements wait on $site->{title}", sub { count_lock_waits($site) == $expected });
 	return;
 }
 
@@ -235,7 +276,10 @@ sub start_clients
 {
 	my ($site, @ways) = @_;
 
-	for my $situation (reverse @situations) { $site->{clients}{$situation} = [ map { start_client($_, $situation, $site) } @ways ] }
+	for my $situation (reverse @situations)
+	{
+		$site->{clients}{$situation} = [ map { start_client($_, $situation, $site) } @ways ];
+	}
 	request_row($_), await_row($_) for clients_in($site, qw(after waiting));
 	return;
 }
@@ -250,7 +294,10 @@ sub finish_clients
 	for my $client (grep { $_->{site}{ways} } @clients)
 	{
 		$acknowledged += $client->{rows};
-		$lost += $client->{rows} - $client->{site}{servers}->query($client->{site}{leader}, "SELECT count(*) FROM driven WHERE driver = '$client->{name}'");
+		$lost +=
+		  $client->{rows} -
+		  $client->{site}{servers}
+		  ->query($client->{site}{leader}, "SELECT count(*) FROM driven WHERE driver = '$client->{name}'");
 	}
 	return;
 }
@@ -277,7 +324,8 @@ sub cut
 	start_waiting($site, clients_in($site, 'waiting'));
 	$site->{cut_at} = time();
 	$network->power_off($leader->{number});
-	$site->{probe} = IO::Socket::INET->new(PeerAddr => $leader->{host}, PeerPort => $leader->{port}, Blocking => 0) // die "probe: $!\n";
+	$site->{probe} = IO::Socket::INET->new(PeerAddr => $leader->{host}, PeerPort => $leader->{port}, Blocking => 0)
+	  // die "probe: $!\n";
 	return request_row(clients_in($site, qw(after new)));
 }
 
@@ -290,14 +338,19 @@ sub record_pauses
 	{
 		$site->{leader} = find_primary($site->{servers}, $site->{leader});
 		my $opened_at = $site->{servers}->query($site->{leader},
-			"SELECT extract(epoch FROM min(at)) FROM quorum.history WHERE event = 'gate_open' AND at > to_timestamp($site->{cut_at})");
+			"SELECT extract(epoch FROM min(at)) FROM quorum.history WHERE event = 'gate_open' AND at > to_timestamp($site->{cut_at})"
+		);
 		die "$site->{title} has failed over again\n" if $opened_at eq '';
 		push @{ $site->{cluster_pauses} }, $opened_at - $site->{cut_at};
 	}
 	for my $client (clients_in($site, @situations))
 	{
 		my $way = $client->{way};
-		my $title = $way->{title} . (!$way->{member} ? '' : $way->{member} == $site->{leader} ? ' that becomes the leader' : ' that stays a standby');
+		my $title = $way->{title}
+		  . (
+			 !$way->{member} ? ''
+			: $way->{member} == $site->{leader} ? ' that becomes the leader'
+			: ' that stays a standby');
 
 		$site->{way_of}{$title} //= $way;
 		push @{ $site->{pauses}{$title}{ $client->{situation} } }, $client->{committed_at} - $site->{cut_at};
@@ -310,7 +363,9 @@ sub measure_cuts
 {
 	my ($round) = @_;
 
-	start_clients($default_site, grep { !$_->{is_slowest} || $round <= $rounds_of_slowest_way } $default_site->{ways}->list(await_health($default_site)));
+	start_clients($default_site,
+		grep { !$_->{is_slowest} || $round <= $rounds_of_slowest_way }
+		  $default_site->{ways}->list(await_health($default_site)));
 	await_health($patroni_site) if $patroni;
 	start_clients($patroni_site, $default_site->{ways}->patroni_way($default_site->{leader})) if $patroni;
 	start_clients($short_site, grep { !$_->{is_slow} } $short_site->{ways}->list(await_health($short_site)));
@@ -353,7 +408,8 @@ sub measure_loss
 	for my $client (@clients)
 	{
 		$count{ $client->{way}{title} }++;
-		$survived{ $client->{way}{title} } += $cluster->query($site->{leader}, "SELECT count(*) FROM driven WHERE driver = '$client->{name}' AND pid IN ($pids)");
+		$survived{ $client->{way}{title} } += $cluster->query($site->{leader},
+			"SELECT count(*) FROM driven WHERE driver = '$client->{name}' AND pid IN ($pids)");
 	}
 	print "\n| Way | Statements that survived $option{'loss-seconds'} s of $loss_percent % packet loss |\n|---|---|\n";
 	print "| $_ | $survived{$_} of $count{$_} |\n" for sort keys %count;
@@ -367,22 +423,31 @@ sub print_pauses
 
 	print "\n$site->{title}\n";
 	printf "the cluster's pause: %.2f s (max %.2f)\n", median(@cluster_pauses), max(@cluster_pauses) if @cluster_pauses;
-	print "\n| Pause in s: median (max) | Statement after the cut | Statement already waiting | New connection | Target |\n|---|---|---|---|---|\n";
+	print
+	  "\n| Pause in s: median (max) | Statement after the cut | Statement already waiting | New connection | Target |\n|---|---|---|---|---|\n";
 	for my $title (sort keys %{ $site->{pauses} })
 	{
 		my ($way, @series) = ($site->{way_of}{$title}, @{ $site->{pauses}{$title} }{@situations});
 		my $target = $way->{margin} ? median(@cluster_pauses) + $way->{margin} : $way->{limit};
 		my $slowest = max map { median(@$_) } @series;
 
-		print join(' | ', "| $title", map({ sprintf '%.2f (%.2f)', median(@$_), max(@$_) } @series),
-			$target ? sprintf('%.2f, %s', $target, $slowest <= $target ? 'met' : 'MISSED') : 'none'), " |\n";
+		print join(' | ',
+			"| $title",
+			map({ sprintf '%.2f (%.2f)', median(@$_), max(@$_) } @series),
+			$target ? sprintf('%.2f, %s', $target, $slowest <= $target ? 'met' : 'MISSED') : 'none'),
+		  " |\n";
 	}
 	printf "\nbehind HAProxy, the shortest median of %s / our longest: %.1f\n", $patroni_site->{title},
-	  min(haproxy_medians($patroni_site)) / max(haproxy_medians($site)) if $patroni && $site->{ways};
+	  min(haproxy_medians($patroni_site)) / max(haproxy_medians($site))
+	  if $patroni && $site->{ways};
 	return;
 }
 
-sub haproxy_medians { my ($site) = @_; return map { median(@$_) } values %{ $site->{pauses}{HAProxy} } }
+sub haproxy_medians
+{
+	my ($site) = @_;
+	return map { median(@$_) } values %{ $site->{pauses}{HAProxy} };
+}
 
 print "building the examples for @drivers, and starting the servers in $workspace\n";
 $programs->command($_) for uniq 'libpq', @drivers;

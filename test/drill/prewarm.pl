@@ -37,24 +37,38 @@ use Socket;
 use Time::HiRes qw(sleep time);
 
 my %option = (times => '4 8', fault => 'planned kill', seconds => 60, rounds => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'times=s', 'fault=s', 'seconds=i', 'rounds=i', 'huge-pages', 'updated', 'memory=i')
-  or die "usage: prewarm.pl --bindir DIR [--times \"4 8\"] [--fault \"planned kill\"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]\n";
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'times=s', 'fault=s', 'seconds=i', 'rounds=i', 'huge-pages', 'updated',
+	'memory=i')
+  or die
+  "usage: prewarm.pl --bindir DIR [--times \"4 8\"] [--fault \"planned kill\"] [--seconds N] [--rounds N] [--huge-pages] [--updated] [--memory MB]\n";
 
 use constant { BUFFERS_MB => 64, MB_OF_SCALE => 15, WARM_UP => 20, CLIENTS => 4, LIST_LIMIT => 400 };
 
 my $processors = grep { /^cpu\d/ } QuorumNodes::read_lines('/proc/stat');
 my $nanoseconds_of_a_tick = 1e9 / POSIX::sysconf(POSIX::_SC_CLK_TCK());
 
-my $settings = 'shared_buffers = ' . BUFFERS_MB . "MB\nmax_wal_size = 8GB\nautovacuum = off\nhuge_pages = " . ($option{'huge-pages'} ? 'on' : 'off') . "\n";
+my $settings =
+	'shared_buffers = '
+  . BUFFERS_MB
+  . "MB\nmax_wal_size = 8GB\nautovacuum = off\nhuge_pages = "
+  . ($option{'huge-pages'} ? 'on' : 'off') . "\n";
 
 # For each line of PIDs read from $lines, create a cgroup with the memory limit.  Remove the cgroups at the
 # end of the input.  Runs as root.
 sub keep_groups
 {
 	my ($lines) = @_;
-	my ($root, $limit) = -e '/sys/fs/cgroup/cgroup.controllers' ? ('/sys/fs/cgroup', 'memory.max') : ('/sys/fs/cgroup/memory', 'memory.limit_in_bytes');
+	my ($root, $limit) =
+	  -e '/sys/fs/cgroup/cgroup.controllers'
+	  ? ('/sys/fs/cgroup', 'memory.max')
+	  : ('/sys/fs/cgroup/memory', 'memory.limit_in_bytes');
 	my @made;
-	my $write = sub { my ($path, $text) = @_; open(my $file, '>', $path) or die "$path: $!\n"; syswrite($file, $text) // die "$path: $!\n"; return };
+	my $write = sub {
+		my ($path, $text) = @_;
+		open(my $file, '>', $path) or die "$path: $!\n";
+		syswrite($file, $text) // die "$path: $!\n";
+		return;
+	};
 
 	while (my $line = <$lines>)
 	{
@@ -74,17 +88,31 @@ if ($option{memory})
 	$> == 0 or die "--memory needs root\n";
 	socketpair($groups, my $other, AF_UNIX, SOCK_STREAM, PF_UNSPEC) or die "socketpair: $!\n";
 	defined(my $pid = fork()) or die "fork: $!\n";
-	if ($pid == 0) { $SIG{$_} = 'IGNORE' for qw(INT TERM HUP); close $groups; $other->autoflush; keep_groups($other); exit 0 }
+	if ($pid == 0)
+	{
+		$SIG{$_} = 'IGNORE' for qw(INT TERM HUP);
+		close $groups;
+		$other->autoflush;
+		keep_groups($other);
+		exit 0;
+	}
 	close $other;
 	$groups->autoflush;
 }
 
 $| = 1;
 my ($workspace) = QuorumNodes::open_workspace('warm');
-$SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }
+  for qw(INT TERM HUP);
 END { my $status = $?; QuorumNodes::close_workspace($status == 0) if defined $workspace; $? = $status }
 
-sub confine { my ($cluster, $node) = @_; print $groups join(' ', $cluster->pids($node)), "\n"; <$groups> // die "no group for $node->{name}\n"; return }
+sub confine
+{
+	my ($cluster, $node) = @_;
+	print $groups join(' ', $cluster->pids($node)), "\n";
+	<$groups> // die "no group for $node->{name}\n";
+	return;
+}
 
 # ---- CPU cost of prewarming ---------------------------------------------------------------------
 
@@ -97,7 +125,11 @@ sub children_of
 
 sub title { my ($text) = QuorumNodes::read_lines("/proc/$_[0]/cmdline"); return $text // '' }
 
-sub keeps_warm { my ($cluster, $node) = @_; return grep { title($_) =~ /pg_quorum warm/ } children_of($cluster, $node) }
+sub keeps_warm
+{
+	my ($cluster, $node) = @_;
+	return grep { title($_) =~ /pg_quorum warm/ } children_of($cluster, $node);
+}
 
 # Wait for the condition.  Returns the CPU milliseconds that each node's prewarm workers have used by then.
 sub cost_until
@@ -105,23 +137,25 @@ sub cost_until
 	my ($cluster, $seconds, $what, $condition) = @_;
 	my (%spent, %other);
 
-	$cluster->wait_for($seconds, $what, sub {
-		for (1 .. 100)
-		{
-			for my $node ($cluster->nodes)
+	$cluster->wait_for(
+		$seconds, $what,
+		sub {
+			for (1 .. 100)
 			{
-				for my $process (grep { !$other{$_} } children_of($cluster, $node))
+				for my $node ($cluster->nodes)
 				{
-					my $title = title($process);
-					if ($title !~ /pg_quorum warm/) { $other{$process} = $title =~ /: /; next }
-					my ($ns) = map { split ' ' } QuorumNodes::read_lines("/proc/$process/schedstat");
-					$spent{ $node->{name} }{$process} = $ns / 1e6 if defined $ns;
+					for my $process (grep { !$other{$_} } children_of($cluster, $node))
+					{
+						my $title = title($process);
+						if ($title !~ /pg_quorum warm/) { $other{$process} = $title =~ /: /; next }
+						my ($ns) = map { split ' ' } QuorumNodes::read_lines("/proc/$process/schedstat");
+						$spent{ $node->{name} }{$process} = $ns / 1e6 if defined $ns;
+					}
 				}
+				sleep 0.005;
 			}
-			sleep 0.005;
-		}
-		return $condition->();
-	});
+			return $condition->();
+		});
 	return map { $_->{name} => sum0(values %{ $spent{ $_->{name} } }) } $cluster->nodes;
 }
 
@@ -132,8 +166,12 @@ sub cost_until
 sub processor_time
 {
 	my ($cluster, $node, $clients) = @_;
-	my (undef, $user, $nice, $system, undef, undef, $interrupts, $soft, $taken) = map { split ' ' } grep { /^cpu / } QuorumNodes::read_lines('/proc/stat');
-	my %own = map { my ($line) = QuorumNodes::read_lines("/proc/$_/schedstat"); defined $line ? ($_ => (split ' ', $line)[0]) : () } $clients, children_of($cluster, $node);
+	my (undef, $user, $nice, $system, undef, undef, $interrupts, $soft, $taken) =
+	  map { split ' ' } grep { /^cpu / } QuorumNodes::read_lines('/proc/stat');
+	my %own = map {
+		my ($line) = QuorumNodes::read_lines("/proc/$_/schedstat");
+		defined $line ? ($_ => (split ' ', $line)[0]) : ()
+	} $clients, children_of($cluster, $node);
 	return (1e9 * time(), ($user + $nice + $system + $interrupts + $soft + $taken) * $nanoseconds_of_a_tick, \%own);
 }
 
@@ -148,7 +186,8 @@ sub reads
 	if ($pid == 0)
 	{
 		open(STDERR, '>&', \*STDOUT) or die "stderr: $!\n";
-		exec $cluster->bin('pgbench'), '-n', '-S', '-M', 'prepared', '-c', CLIENTS, '-j', 1, '-T', $seconds + 1, '-P', 1, '-h', $workspace, '-p', $node->{port}, '-U', 'postgres', 'postgres'
+		exec $cluster->bin('pgbench'), '-n', '-S', '-M', 'prepared', '-c', CLIENTS, '-j', 1, '-T', $seconds + 1, '-P',
+		  1, '-h', $workspace, '-p', $node->{port}, '-U', 'postgres', 'postgres'
 		  or die "pgbench: $!\n";
 	}
 	my @before = processor_time($cluster, $node, $pid);
@@ -204,8 +243,13 @@ sub buffers_of
 {
 	my ($cluster, $node) = @_;
 
-	return { map { $_ => 1 } split /\n/, $cluster->query($node,
-			q{SELECT concat_ws(' ', reltablespace, reldatabase, relfilenode, relforknumber, relblocknumber) FROM pg_buffercache WHERE relfilenode IS NOT NULL}) };
+	return {
+		map { $_ => 1 } split /\n/,
+		$cluster->query(
+			$node,
+			q{SELECT concat_ws(' ', reltablespace, reldatabase, relfilenode, relforknumber, relblocknumber) FROM pg_buffercache WHERE relfilenode IS NOT NULL}
+		)
+	};
 }
 
 # Return the percentage of the pages in $wanted that are also in $found.
@@ -223,7 +267,10 @@ sub wait_for_standbys
 
 	for my $node (grep { $_ != $leader } $cluster->nodes)
 	{
-		$cluster->wait_for(300, "$node->{name} has replayed everything", sub { ($cluster->psql($node, "SELECT pg_last_wal_replay_lsn() >= '$end'"))[1] eq "t\n" });
+		$cluster->wait_for(
+			300,
+			"$node->{name} has replayed everything",
+			sub { ($cluster->psql($node, "SELECT pg_last_wal_replay_lsn() >= '$end'"))[1] eq "t\n" });
 	}
 	return;
 }
@@ -233,7 +280,9 @@ sub wait_for_standbys
 sub warmth
 {
 	my ($cluster, $leader) = @_;
-	my ($name, $percent) = $cluster->query($leader, q{SELECT what FROM quorum.check() WHERE what ~ 'of the pages that the leader uses'}) =~ /^(\S+) has cached (\d+) %/;
+	my ($name, $percent) =
+	  $cluster->query($leader, q{SELECT what FROM quorum.check() WHERE what ~ 'of the pages that the leader uses'}) =~
+	  /^(\S+) has cached (\d+) %/;
 	return ($name, $percent // -1);
 }
 
@@ -242,7 +291,10 @@ sub next_leader
 	my ($cluster, $leader) = @_;
 	my $name;
 
-	$cluster->wait_for(60, 'a next leader', sub { return $name = $cluster->query($leader, 'SELECT next_leader FROM quorum.status') });
+	$cluster->wait_for(
+		60,
+		'a next leader',
+		sub { return $name = $cluster->query($leader, 'SELECT next_leader FROM quorum.status') });
 	return (grep { ($_->{quorum_name} // $_->{name}) eq $name } $cluster->nodes)[0];
 }
 
@@ -251,10 +303,16 @@ sub leader_of
 	my ($cluster, @nodes) = @_;
 	my $leader;
 
-	$cluster->wait_for(60, 'a leader', sub {
-		($leader) = grep { my ($status, $text) = $cluster->psql($_, 'SELECT quorum.is_leader()'); $status == 0 && $text eq "t\n" } @nodes;
-		return defined $leader;
-	});
+	$cluster->wait_for(
+		60,
+		'a leader',
+		sub {
+			($leader) = grep {
+				my ($status, $text) = $cluster->psql($_, 'SELECT quorum.is_leader()');
+				$status == 0 && $text eq "t\n"
+			} @nodes;
+			return defined $leader;
+		});
 	return $leader;
 }
 
@@ -266,7 +324,9 @@ sub change
 
 	if ($cluster->{extension})
 	{
-		$fault eq 'kill' ? $cluster->signal_all($leader, 'KILL') : $cluster->query($leader, 'SELECT quorum.switchover()');
+		$fault eq 'kill'
+		  ? $cluster->signal_all($leader, 'KILL')
+		  : $cluster->query($leader, 'SELECT quorum.switchover()');
 		return leader_of($cluster, @others);
 	}
 	$cluster->signal_all($leader, 'KILL');
@@ -275,7 +335,11 @@ sub change
 	return $others[0];
 }
 
-sub median { my @sorted = sort { $a <=> $b } @_; return ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2 }
+sub median
+{
+	my @sorted = sort { $a <=> $b } @_;
+	return ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2;
+}
 
 # Measure one leader change.  Returns the new leader and a list of rates relative to the warm rate: the first
 # second of new sessions on the old leader, followed by each second on the new leader.
@@ -290,16 +354,26 @@ sub measure
 	{
 		my $heir = next_leader($cluster, $leader);
 		unlink "$heir->{dir}/pg_quorum/cached";
-		my %cost = cost_until($cluster, LIST_LIMIT, 'the standbys have read what is in use', sub { return -s "$heir->{dir}/pg_quorum/cached" && !grep { keeps_warm($cluster, $_) } grep { $_ != $leader } $cluster->nodes });
-		printf "%s has %d %% of the pages in memory; a list of them has %.0f kB, and takes %.0f ms of a processor on the leader, to read them %.0f ms\n",
-		  warmth($cluster, $leader), (-s "$heir->{dir}/pg_quorum/cached") / 1024, @cost{ $leader->{name}, $heir->{name} };
+		my %cost = cost_until(
+			$cluster,
+			LIST_LIMIT,
+			'the standbys have read what is in use',
+			sub {
+				return -s "$heir->{dir}/pg_quorum/cached" && !grep { keeps_warm($cluster, $_) }
+				  grep { $_ != $leader } $cluster->nodes;
+			});
+		printf
+		  "%s has %d %% of the pages in memory; a list of them has %.0f kB, and takes %.0f ms of a processor on the leader, to read them %.0f ms\n",
+		  warmth($cluster, $leader), (-s "$heir->{dir}/pg_quorum/cached") / 1024,
+		  @cost{ $leader->{name}, $heir->{name} };
 	}
 	my ($first, @more) = reads($cluster, $leader, 10);
 	my $held = buffers_of($cluster, $leader);
 	my @cached = map { sprintf '%.0f', cached($_) } $cluster->nodes;
 	my $at = time();
 	my $next = change($cluster, $leader, $fault);
-	printf "%% of their data that the servers had in memory: @cached; the new leader has %.0f, and %.0f of the old one's shared buffers; the change took %.1f s\n",
+	printf
+	  "%% of their data that the servers had in memory: @cached; the new leader has %.0f, and %.0f of the old one's shared buffers; the change took %.1f s\n",
 	  cached($next), in_common($held, buffers_of($cluster, $next)), time() - $at;
 	my @rates = map { $_ / mean(@more) } $first, reads($cluster, $next, $option{seconds});
 	printf "first second of new clients: %.2f on the warm leader, %.2f on the new one\n", @rates[ 0, 1 ];
@@ -330,12 +404,19 @@ sub round
 
 	for my $extension (1, 0)
 	{
-		my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => $extension, count => $extension ? 3 : 2, settings => $settings,
+		my $cluster = QuorumNodes->new(
+			bindir => $option{bindir},
+			extension => $extension,
+			count => $extension ? 3 : 2,
+			settings => $settings,
 			prefix => 'warm' . ++$clusters . '-');
 		my $leader = $cluster->create;
 		my @changes;
-		QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', $scale, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
-		$cluster->query($leader, $_) for 'CREATE EXTENSION pg_buffercache', $option{updated} ? 'UPDATE pgbench_accounts SET abalance = 1' : (), 'VACUUM ANALYZE', 'CHECKPOINT';
+		QuorumNodes::run_or_die($cluster->bin('pgbench'),
+			'-i', '-q', '-s', $scale, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
+		$cluster->query($leader, $_)
+		  for 'CREATE EXTENSION pg_buffercache', $option{updated} ? 'UPDATE pgbench_accounts SET abalance = 1' : (),
+		  'VACUUM ANALYZE', 'CHECKPOINT';
 
 		# Apply the memory limit only after the bulk load, which would otherwise stall a server for longer
 		# than its lease.  Evict the cached files first, because they would not be charged to the cgroup.
@@ -346,13 +427,19 @@ sub round
 			bring_back($cluster, $leader);
 			($leader, $changes[$change]) = measure($cluster, $leader, $fault, $change == 0 ? WARM_UP : 1);
 		}
-		($unchanged{$extension}, @{ $rates{$extension} }) = map { my $second = $_; median(map { $_->[$second] } @changes) } 0 .. $option{seconds};
+		($unchanged{$extension}, @{ $rates{$extension} }) = map {
+			my $second = $_;
+			median(map { $_->[$second] } @changes)
+		} 0 .. $option{seconds};
 		$cluster->signal_all($_, 'KILL') for $cluster->nodes;
 		QuorumNodes::reap();
-		printf "%s, %d times shared_buffers, %s, of the warm rate in each second: %s\n", $extension ? 'pg_quorum' : 'plain', $times, $fault,
+		printf "%s, %d times shared_buffers, %s, of the warm rate in each second: %s\n",
+		  $extension ? 'pg_quorum' : 'plain', $times, $fault,
 		  join ' ', map { sprintf '%.2f', $_ } @{ $rates{$extension} };
 	}
-	printf "warm: times=%d fault=%s first_second=%.2f first_5=%.2f all=%.2f plain_first_second=%.2f plain_first_5=%.2f plain_all=%.2f unchanged_first_second=%.2f\n", $times, $fault,
+	printf
+	  "warm: times=%d fault=%s first_second=%.2f first_5=%.2f all=%.2f plain_first_second=%.2f plain_first_5=%.2f plain_all=%.2f unchanged_first_second=%.2f\n",
+	  $times, $fault,
 	  (map { my @of = @$_; ($of[0], mean(@of[ 0 .. min(4, $#of) ]), mean(@of)) } @rates{ 1, 0 }), $unchanged{1};
 	return;
 }

@@ -24,18 +24,22 @@ use Getopt::Long ();
 use List::Util qw(max sum0);
 use Time::HiRes qw(time sleep);
 
-my $pause_ms = 300;       # ignore shorter pauses, which a slow disk can cause
-my $bulk = 40;            # megabytes per batch of the bulk load
+my $pause_ms = 300;    # ignore shorter pauses, which a slow disk can cause
+my $bulk = 40;    # megabytes per batch of the bulk load
 my $stands_still = 30;    # fail after this many seconds without new WAL
 my $return_limit = 180;
 my @arguments = @ARGV;
 my %option = (sizes => '1000 1000 1000', away => 1, write => 2400, limit => 0, archive => 0);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'writer=s', 'sizes=s', 'away=i', 'write=i', 'witness', 'slot', 'late', 'archive=i', 'limit=i', 'story')
-  or die "usage: small_disks.pl --bindir DIR --writer FILE [--sizes \"MB MB MB\"] [--away N] [--write MB] [--witness] [--slot] [--late] [--archive MB]"
+Getopt::Long::GetOptions(
+	\%option, 'bindir=s', 'writer=s', 'sizes=s', 'away=i', 'write=i',
+	'witness', 'slot', 'late', 'archive=i', 'limit=i', 'story')
+  or die
+  "usage: small_disks.pl --bindir DIR --writer FILE [--sizes \"MB MB MB\"] [--away N] [--write MB] [--witness] [--slot] [--late] [--archive MB]"
   . " [--limit MILLISECONDS] [--story]\n";
 my @sizes = $option{sizes} =~ /\d+/g;
 @sizes >= ($option{witness} ? 2 : 3) or die "SIZES has a number for each server with data\n";
-($option{away} >= 0 && $option{away} < (@sizes + !!$option{witness}) / 2) or die "AWAY is less than half of the members\n";
+($option{away} >= 0 && $option{away} < (@sizes + !!$option{witness}) / 2)
+  or die "AWAY is less than half of the members\n";
 
 if (defined(my $why = QuorumNet::missing()))
 {
@@ -47,7 +51,9 @@ QuorumNodes::use_network(@sizes + !!$option{witness} + !!$option{late});
 $| = 1;
 my ($workspace, $writer) = QuorumNodes::open_workspace('disks', $option{writer});
 my ($writers, $bulk_pid, $remove) = (undef, undef, 0);
-$SIG{$_} = sub { $remove = 1; print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { $remove = 1; print "\ninterrupted\n"; exit 130 }
+  for qw(INT TERM HUP);
+
 END
 {
 	my $status = $?;
@@ -57,7 +63,11 @@ END
 	$? = $status;
 }
 
-my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => scalar @sizes, witness => $option{witness},
+my $cluster = QuorumNodes->new(
+	bindir => $option{bindir},
+	extension => 1,
+	count => scalar @sizes,
+	witness => $option{witness},
 	settings => $option{archive} ? "archive_mode = on\narchive_command = 'test -e $workspace/archive'\n" : '');
 my @servers = $cluster->nodes;
 put_on_disk($servers[$_], $sizes[$_]) for 0 .. $#sizes;
@@ -83,24 +93,39 @@ sub add_late
 	my $number = 1 + @sizes + !!$option{witness};
 	local $ENV{QUORUM_PORTS} = 1 + max(map { $_->{quorum_port} } $cluster->nodes, $cluster->{witness} // ());
 	my ($port, $quorum_port) = QuorumNodes::free_ports(2);
-	my $node = { name => 'late', number => $number, host => QuorumNodes::network()->address($number), dir => "$workspace/late", log => "$workspace/late.log",
-		port => $port, quorum_port => $quorum_port };
+	my $node = {
+		name => 'late',
+		number => $number,
+		host => QuorumNodes::network()->address($number),
+		dir => "$workspace/late",
+		log => "$workspace/late.log",
+		port => $port,
+		quorum_port => $quorum_port
+	};
 	put_on_disk($node, (sort { $a <=> $b } @sizes)[0]);
 	local $cluster->{settings} = "$cluster->{settings}quorum.replay_delay = '1h'\n";
 	$cluster->clone($first, $node);
 	$cluster->query($first, "SELECT quorum.add_member('late', '$node->{host}:$quorum_port', kind => 'learner')");
-	$cluster->wait_for(60, 'the late member follows', sub { ($cluster->psql($node, 'SELECT reason FROM quorum.status'))[1] =~ /late/ });
+	$cluster->wait_for(
+		60,
+		'the late member follows',
+		sub { ($cluster->psql($node, 'SELECT reason FROM quorum.status'))[1] =~ /late/ });
 	return $node;
 }
 
-sub acknowledged { return map { /^A (\S+) \d+ (\d+)$/ ? [ $1 / 1000, $2 ] : () } QuorumNodes::read_lines("$workspace/writer.out") }
+sub acknowledged
+{
+	return map { /^A (\S+) \d+ (\d+)$/ ? [ $1 / 1000, $2 ] : () } QuorumNodes::read_lines("$workspace/writer.out");
+}
 
 # Return the server that currently accepts writes, or nothing.
 sub leader
 {
 	for my $node (@servers)
 	{
-		return $node if -e "$node->{dir}/postmaster.pid" && ($cluster->psql($node, 'SELECT gate FROM quorum.status'))[1] eq "open\n";
+		return $node
+		  if -e "$node->{dir}/postmaster.pid"
+		  && ($cluster->psql($node, 'SELECT gate FROM quorum.status'))[1] eq "open\n";
 	}
 	return;
 }
@@ -112,7 +137,11 @@ sub written
 	return $status == 0 && $text =~ /^(\d+)/ ? $1 : undef;
 }
 
-sub used { my ($status, $text) = QuorumNodes::run('df', '--output=used', '-BM', map { $_->{disk} } @servers, $late // ()); return join(' ', $text =~ /(\d+)M/g) }
+sub used
+{
+	my ($status, $text) = QuorumNodes::run('df', '--output=used', '-BM', map { $_->{disk} } @servers, $late // ());
+	return join(' ', $text =~ /(\d+)M/g);
+}
 
 # Print the server log lines around a write pause, with times in milliseconds since its start.
 sub tell_story
@@ -121,9 +150,11 @@ sub tell_story
 	my @lines;
 	for my $node (@servers, $late // ())
 	{
-		push @lines, map { /^(\d+\.\d+) (.*)/ && $1 > $since - 1.5 && $1 < $until + 0.2 ? [ $1, $node->{name}, $2 ] : () } QuorumNodes::read_lines($node->{log});
+		push @lines,
+		  map { /^(\d+\.\d+) (.*)/ && $1 > $since - 1.5 && $1 < $until + 0.2 ? [ $1, $node->{name}, $2 ] : () }
+		  QuorumNodes::read_lines($node->{log});
 	}
-	printf "%+8.0f ms  %-4s %s\n", 1000 * ($_->[0] - $since), @$_[1, 2] for sort { $a->[0] <=> $b->[0] } @lines;
+	printf "%+8.0f ms  %-4s %s\n", 1000 * ($_->[0] - $since), @$_[ 1, 2 ] for sort { $a->[0] <=> $b->[0] } @lines;
 	return;
 }
 
@@ -151,7 +182,13 @@ sub healthy
 	return !grep { !/^there are|^late / } $cluster->complaints($leader);
 }
 
-$writers = Writers->start(program => $writer, rate => 200, first => 1, patience => 1000, clients => 1, output => "$workspace/writer.out",
+$writers = Writers->start(
+	program => $writer,
+	rate => 200,
+	first => 1,
+	patience => 1000,
+	clients => 1,
+	output => "$workspace/writer.out",
 	servers => [ map { "$_->{host}:$_->{port}" } @servers ]);
 $cluster->wait_for(30, 'the writer writes', sub { acknowledged() >= 100 });
 my $begun = time();
@@ -169,7 +206,8 @@ my $fine = eval {
 		QuorumNodes::write_file("$workspace/archive", '>', '');
 	}
 	write_wal($option{write} - $option{archive});
-	printf "%d MB written in %.0f s while %s away; MB used: %s\n", $option{write}, time() - $begun, join(' and ', map { $_->{name} } @away) || 'nobody was', used();
+	printf "%d MB written in %.0f s while %s away; MB used: %s\n", $option{write}, time() - $begun,
+	  join(' and ', map { $_->{name} } @away) || 'nobody was', used();
 	my $back = time();
 	$cluster->start($_) for @away;
 	$cluster->wait_for($return_limit, 'every member is healthy', sub { healthy() });
@@ -184,21 +222,32 @@ $writers->stop;
 undef $writers;
 
 my @acks = grep { $_->[0] > $begun } acknowledged();
-my @pauses = map { [ @acks[ $_ - 1, $_ ] ] } grep { 1000 * ($acks[$_][0] - $acks[ $_ - 1 ][0]) > $pause_ms } 1 .. $#acks;
+my @pauses =
+  map { [ @acks[ $_ - 1, $_ ] ] } grep { 1000 * ($acks[$_][0] - $acks[ $_ - 1 ][0]) > $pause_ms } 1 .. $#acks;
 for my $pause (@pauses)
 {
-	printf "no write for %.0f ms, %.1f s after the beginning\n", 1000 * ($pause->[1][0] - $pause->[0][0]), $pause->[0][0] - $begun;
+	printf "no write for %.0f ms, %.1f s after the beginning\n", 1000 * ($pause->[1][0] - $pause->[0][0]),
+	  $pause->[0][0] - $begun;
 	tell_story($pause->[0][0], $pause->[1][0]) if $option{story};
 }
 my %there = $leader ? map { $_ => 1 } split /\n/, $cluster->query($leader, 'SELECT id FROM drill') : ();
 my $lost = $leader ? grep { !$there{ $_->[1] } } acknowledged() : -1;
 my $longest = max(0, map { 1000 * ($_->[1][0] - $_->[0][0]) } @pauses);
-my $ended = sum0 map { scalar grep { /No space left on device/ && /PANIC|FATAL/ } QuorumNodes::read_lines($_->{log}) } @servers, $late // ();
-my $cloned = sum0 map { scalar grep { /cloned and is following/ } QuorumNodes::read_lines($_->{log}) } @servers, $late // ();
+my $ended = sum0 map {
+	scalar grep { /No space left on device/ && /PANIC|FATAL/ }
+	  QuorumNodes::read_lines($_->{log})
+} @servers, $late // ();
+my $cloned = sum0 map {
+	scalar grep { /cloned and is following/ }
+	  QuorumNodes::read_lines($_->{log})
+} @servers, $late // ();
 $fine &&= $lost == 0 && $ended == 0 && (!$option{limit} || $longest <= $option{limit});
 $remove = $fine;
 print "the servers' logs are in $workspace\n" if !$remove;
-printf "\nsmall-disks: sizes=%s%s away=%d written_mb=%d pauses=%d longest_ms=%.0f acked=%d lost=%d cloned=%d full=%d %s\n", join('+', @sizes),
-  join('', map { $option{$_} ? "+$_" : '' } qw(witness slot late archive)), $option{away}, $option{write}, scalar @pauses, $longest, scalar acknowledged(), $lost,
+printf
+  "\nsmall-disks: sizes=%s%s away=%d written_mb=%d pauses=%d longest_ms=%.0f acked=%d lost=%d cloned=%d full=%d %s\n",
+  join('+', @sizes),
+  join('', map { $option{$_} ? "+$_" : '' } qw(witness slot late archive)), $option{away}, $option{write},
+  scalar @pauses, $longest, scalar acknowledged(), $lost,
   $cloned, $ended, $fine ? 'passed' : 'FAILED';
 exit !$fine;

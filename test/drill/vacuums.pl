@@ -27,7 +27,8 @@ my %tables = (quick => [ 3, 5000 ], steady => [ 20, 50_000 ], slow => [ 1.5 * $o
 
 $| = 1;
 my ($workspace) = QuorumNodes::open_workspace('vacuums');
-$SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }
+  for qw(INT TERM HUP);
 END { my $status = $?; QuorumNodes::close_workspace($status == 0) if defined $workspace; $? = $status }
 
 my %next_row;
@@ -51,12 +52,17 @@ sub updates
 my %server;
 for my $extension (1, 0)
 {
-	my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => $extension, count => $extension ? 3 : 2, prefix => $extension ? 'n' : 'plain',
+	my $cluster = QuorumNodes->new(
+		bindir => $option{bindir},
+		extension => $extension,
+		count => $extension ? 3 : 2,
+		prefix => $extension ? 'n' : 'plain',
 		settings => "autovacuum_naptime = 1s\nlog_autovacuum_min_duration = 0\n");
 	$server{$extension} = { cluster => $cluster, leader => $cluster->create };
 	for my $name (sort keys %tables)
 	{
-		$cluster->query($server{$extension}{leader}, $_) for "CREATE TABLE $name (i int PRIMARY KEY, n int NOT NULL)",
+		$cluster->query($server{$extension}{leader}, $_)
+		  for "CREATE TABLE $name (i int PRIMARY KEY, n int NOT NULL)",
 		  "INSERT INTO $name SELECT i, 0 FROM generate_series(0, $tables{$name}[1] - 1) i", "VACUUM ANALYZE $name";
 	}
 }
@@ -65,11 +71,17 @@ sub find_leader
 {
 	my ($of) = @_;
 
-	$of->{cluster}->wait_for(60, 'a leader', sub {
-		my ($found) = grep { my ($status, $text) = $of->{cluster}->psql($_, 'SELECT NOT pg_is_in_recovery()'); $status == 0 && $text eq "t\n" } $of->{cluster}->nodes;
-		$of->{leader} = $found if $found;
-		return defined $found;
-	});
+	$of->{cluster}->wait_for(
+		60,
+		'a leader',
+		sub {
+			my ($found) = grep {
+				my ($status, $text) = $of->{cluster}->psql($_, 'SELECT NOT pg_is_in_recovery()');
+				$status == 0 && $text eq "t\n"
+			} $of->{cluster}->nodes;
+			$of->{leader} = $found if $found;
+			return defined $found;
+		});
 	return;
 }
 
@@ -117,7 +129,8 @@ for my $extension (1, 0)
 {
 	for my $node ($server{$extension}{cluster}->nodes)
 	{
-		/automatic vacuum of table "postgres\.public\.(\w+)"/ and $ran{$1}[$extension]++ for QuorumNodes::read_lines($node->{log});
+		/automatic vacuum of table "postgres\.public\.(\w+)"/ and $ran{$1}[$extension]++
+		  for QuorumNodes::read_lines($node->{log});
 	}
 }
 my $missed = 0;

@@ -34,7 +34,8 @@ srand(15);
 $ENV{PATH} .= ':/usr/sbin:/sbin';
 my ($workspace) = QuorumNodes::open_workspace('ways');
 $ENV{HOME} = $workspace;    # libpq looks for certificates there
-$SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }
+  for qw(INT TERM HUP);
 END { my $status = $?; QuorumNodes::close_workspace($status == 0) if defined $workspace; $? = $status }
 
 # ---- Servers ------------------------------------------------------------------------------
@@ -43,17 +44,25 @@ my ($certificate, $key) = ("$workspace/server.crt", "$workspace/server.key");
 my $settings = "shared_buffers = 256MB\nmax_wal_size = 32GB\ncheckpoint_timeout = 1d\nautovacuum = off\n";
 if ($option{tls})
 {
-	QuorumNodes::run_or_die(qw(openssl req -new -x509 -days 9 -nodes -subj /CN=127.0.0.1 -keyout), $key, '-out', $certificate);
+	QuorumNodes::run_or_die(qw(openssl req -new -x509 -days 9 -nodes -subj /CN=127.0.0.1 -keyout),
+		$key, '-out', $certificate);
 	$settings .= "ssl = on\nssl_cert_file = '$certificate'\nssl_key_file = '$key'\n";
 }
-my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => 3, settings => $settings, conninfo => 'user=postgres password=members',
+my $cluster = QuorumNodes->new(
+	bindir => $option{bindir},
+	extension => 1,
+	count => 3,
+	settings => $settings,
+	conninfo => 'user=postgres password=members',
 	encrypt => 0);    # --tls decides which connections use TLS
 print "making 3 servers\n";
 my $leader = $cluster->create;
 my ($member) = grep { $_ != $leader } $cluster->nodes;
 $cluster->add_rule('host all app,quorum_members_log_in_by_this_name_with_the_session_of_a_client all scram-sha-256');
-QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', 10, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
-$cluster->query($leader, $_) for q{CREATE ROLE app LOGIN PASSWORD 'app'}, 'GRANT ALL ON ALL TABLES IN SCHEMA public TO app',
+QuorumNodes::run_or_die($cluster->bin('pgbench'),
+	'-i', '-q', '-s', 10, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
+$cluster->query($leader, $_)
+  for q{CREATE ROLE app LOGIN PASSWORD 'app'}, 'GRANT ALL ON ALL TABLES IN SCHEMA public TO app',
   q{ALTER ROLE app SET quorum.connect_to = 'leader'}, 'VACUUM ANALYZE', 'CHECKPOINT';
 
 # ---- Connection methods -------------------------------------------------------------------
@@ -93,12 +102,19 @@ QuorumNodes::run_server({ log => "$workspace/haproxy.log" }, 'haproxy', '-db', '
 @ENV{qw(PGPASSWORD PGSSLMODE PGCONNECT_TIMEOUT)} = ('app', $option{tls} ? 'require' : 'disable', 10);
 for my $way (@ways)
 {
-	$cluster->wait_for(30, "$title{$way} listens", sub { IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $port{$way}) });
-	$cluster->wait_for(30, "$title{$way} leads to the leader", sub {
-		my ($status, $text) = QuorumNodes::run($cluster->bin('psql'), '-XAtqw', '-h', '127.0.0.1', '-p', $port{$way}, '-U', 'app', '-d', 'postgres',
-			'-c', 'SELECT NOT pg_is_in_recovery()');
-		return $status == 0 && $text eq "t\n";
-	});
+	$cluster->wait_for(
+		30,
+		"$title{$way} listens",
+		sub { IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $port{$way}) });
+	$cluster->wait_for(
+		30,
+		"$title{$way} leads to the leader",
+		sub {
+			my ($status, $text) = QuorumNodes::run($cluster->bin('psql'),
+				'-XAtqw', '-h', '127.0.0.1', '-p', $port{$way}, '-U', 'app', '-d', 'postgres',
+				'-c', 'SELECT NOT pg_is_in_recovery()');
+			return $status == 0 && $text eq "t\n";
+		});
 }
 
 # ---- Measurements -------------------------------------------------------------------------
@@ -106,7 +122,8 @@ for my $way (@ways)
 sub turn
 {
 	my ($way, @work) = @_;
-	my $text = QuorumNodes::run_or_die($cluster->bin('pgbench'), '-n', '-T', $option{seconds}, @work, '-h', '127.0.0.1', '-p', $port{$way}, '-U', 'app', 'postgres');
+	my $text = QuorumNodes::run_or_die($cluster->bin('pgbench'),
+		'-n', '-T', $option{seconds}, @work, '-h', '127.0.0.1', '-p', $port{$way}, '-U', 'app', 'postgres');
 	my ($tps) = $text =~ /^tps = ([\d.]+)/m or die $text;
 	return $tps;
 }
@@ -125,7 +142,9 @@ for my $work (@works)
 	push @rows, sprintf '| %s | %.0f |', $name, median(@{ $tps{direct} });
 	for my $way (@ways[ 1 .. $#ways ])
 	{
-		$rows[-1] .= sprintf ' %.2f (%.2f - %.2f) |', with_interval(map { $tps{$way}[$_] / $tps{direct}[$_] } 0 .. $#{ $tps{direct} });
+		$rows[-1] .= sprintf ' %.2f (%.2f - %.2f) |',
+		  with_interval(map { $tps{$way}[$_] / $tps{direct}[$_] } 0 .. $#{ $tps{direct} });
 	}
 }
-print "\n| ", ($option{tls} ? 'with TLS' : ''), ' | ', join(' | ', @title{@ways}), " |\n", '|---' x (1 + @ways), "|\n", map { "$_\n" } @rows;
+print "\n| ", ($option{tls} ? 'with TLS' : ''), ' | ', join(' | ', @title{@ways}), " |\n", '|---' x (1 + @ways), "|\n",
+  map { "$_\n" } @rows;

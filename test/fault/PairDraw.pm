@@ -14,15 +14,16 @@ use QuorumQuery;
 use Time::HiRes qw(time sleep);
 use TortureFiles;
 
-my $bound_s = 60;      # commits must resume within this time after the second fault
-my $copy_max_s = 150;  # maximum extension of that limit for a necessary rewind or clone
-my $steady_s = 25;     # resumed commits must continue for this long
-my $pause_s = 3;       # longest gap between commits that still counts as continuous
-my $watch_s = 60;      # period for counting new terms if commits do not resume
-my $heal_s = 180;      # time limit for all members to recover after the faults end
-my $interval_s = 0.5;  # delay between two commits of a client
+my $bound_s = 60;    # commits must resume within this time after the second fault
+my $copy_max_s = 150;    # maximum extension of that limit for a necessary rewind or clone
+my $steady_s = 25;    # resumed commits must continue for this long
+my $pause_s = 3;    # longest gap between commits that still counts as continuous
+my $watch_s = 60;    # period for counting new terms if commits do not resume
+my $heal_s = 180;    # time limit for all members to recover after the faults end
+my $interval_s = 0.5;    # delay between two commits of a client
 
-my $insert = q{INSERT INTO written VALUES (%d) RETURNING txid_current(), pg_current_wal_insert_lsn(), pg_walfile_name(pg_current_wal_insert_lsn())};
+my $insert =
+  q{INSERT INTO written VALUES (%d) RETURNING txid_current(), pg_current_wal_insert_lsn(), pg_walfile_name(pg_current_wal_insert_lsn())};
 
 # Takes pair, workspace, shim, bindir, template, and the bindir and SQL version of the last release
 # as released_bindir and released_version.
@@ -32,8 +33,12 @@ sub new
 	my $self = bless { %self, writers => [] }, $class;
 	my $pair = $self->{pair};
 
-	$self->{cluster} = QuorumNodes->new(%self{qw(bindir template)}, extension => 1, witness => $pair->{witness},
-		count => @{ $pair->{letters} } - ($pair->{witness} ? 1 : 0), sql_version => %{ $pair->{released} } ? $self->{released_version} : undef,
+	$self->{cluster} = QuorumNodes->new(
+		%self{qw(bindir template)},
+		extension => 1,
+		witness => $pair->{witness},
+		count => @{ $pair->{letters} } - ($pair->{witness} ? 1 : 0),
+		sql_version => %{ $pair->{released} } ? $self->{released_version} : undef,
 		settings => "shared_buffers = 16MB\n");
 	$self->{faults} = PairFaults->new(%$self{qw(cluster workspace shim)});
 	$self->{faults}->host($_)->{bindir} = $self->{released_bindir} for keys %{ $pair->{released} };
@@ -67,7 +72,9 @@ sub start_writer
 		next if ((QuorumQuery::ask(@server, 'SELECT pg_is_in_recovery()', 5, \%kept))[0] // '') ne 'f';
 		my $sent_at = time();
 		my ($answer) = QuorumQuery::ask(@server, sprintf($insert, $id), 10);
-		QuorumNodes::write_file("$self->{workspace}/commits", '>>', join('|', $id, $node->{letter}, $sent_at, time(), $answer) . "\n") if $answer;
+		QuorumNodes::write_file("$self->{workspace}/commits", '>>',
+			join('|', $id, $node->{letter}, $sent_at, time(), $answer) . "\n")
+		  if $answer;
 	}
 	return POSIX::_exit(0);
 }
@@ -109,12 +116,16 @@ sub wait_until_healthy
 	my ($leader, @complaints);
 
 	eval {
-		$self->{cluster}->wait_for($limit_s, 'a healthy cluster', sub {
-			my $last = ($self->commits($since))[-1];
-			$leader = $last && $self->{faults}->host($last->{letter});
-			@complaints = $leader ? $self->{cluster}->complaints($leader) : 'no commit succeeds';
-			return !@complaints;
-		}, sub { sleep $interval_s });
+		$self->{cluster}->wait_for(
+			$limit_s,
+			'a healthy cluster',
+			sub {
+				my $last = ($self->commits($since))[-1];
+				$leader = $last && $self->{faults}->host($last->{letter});
+				@complaints = $leader ? $self->{cluster}->complaints($leader) : 'no commit succeeds';
+				return !@complaints;
+			},
+			sub { sleep $interval_s });
 		1;
 	} or die "not healthy after $limit_s s: @{[ join '; ', @complaints ]}\n";
 	return $leader;
@@ -128,14 +139,18 @@ sub set_up
 
 	$cluster->query($first, 'CREATE TABLE written (id int)');
 	$self->start_writer($_) for $cluster->nodes;
-	$cluster->wait_for(120, 'A leads', sub {
-		my $leader = $self->wait_until_healthy(120);
-		$cluster->psql($leader, "SELECT quorum.switchover('$first->{name}')") if $leader != $first;
-		return $leader == $first;
-	});
+	$cluster->wait_for(
+		120,
+		'A leads',
+		sub {
+			my $leader = $self->wait_until_healthy(120);
+			$cluster->psql($leader, "SELECT quorum.switchover('$first->{name}')") if $leader != $first;
+			return $leader == $first;
+		});
 
 	my %version = map { $_->{letter} => $cluster->query($_, 'SELECT quorum.library_version()') } $cluster->nodes;
-	my @wrong = grep { $self->{pair}{released}{$_} xor $version{$_} =~ /^\Q$self->{released_version}\E\b/ } sort keys %version;
+	my @wrong =
+	  grep { $self->{pair}{released}{$_} xor $version{$_} =~ /^\Q$self->{released_version}\E\b/ } sort keys %version;
 	die "$wrong[0] runs version $version{ $wrong[0] }\n" if @wrong && %{ $self->{pair}{released} };
 	return;
 }
@@ -156,7 +171,11 @@ sub inject_faults
 	return;
 }
 
-sub members { my ($self) = @_; return [ PairOracle::read_members($self->{cluster}, ($self->commits)[-1], $self->{faults}->hosts) ] }
+sub members
+{
+	my ($self) = @_;
+	return [ PairOracle::read_members($self->{cluster}, ($self->commits)[-1], $self->{faults}->hosts) ];
+}
 
 # Wait until commits are steady or the time limit expires.  Returns the leader's letter and the downtime in
 # seconds, or undef and the number of new terms in the last minute.
@@ -169,12 +188,14 @@ sub watch
 	until ($counted_from && time() > $counted_from + $watch_s)
 	{
 		$self->idle;
-		$needs_copy //= $self->{faults}->copy_seconds && PairOracle::is_copy_necessary($self->members, $self->{faults}->blocked)
+		$needs_copy //=
+		  $self->{faults}->copy_seconds && PairOracle::is_copy_necessary($self->members, $self->{faults}->blocked)
 		  if time() > $began + $bound_s;
 
 		# Extend the time limit by the time that a necessary rewind or clone has taken so far.
 		my $limit = $began + $bound_s + ($needs_copy ? min($copy_max_s, $self->{faults}->copy_seconds) : 0);
-		($term, $counted_from) = (PairOracle::stored_term($self->{faults}->hosts), time()) if !$counted_from && time() > $limit;
+		($term, $counted_from) = (PairOracle::stored_term($self->{faults}->hosts), time())
+		  if !$counted_from && time() > $limit;
 		my @commits = $self->commits($injected) or next;
 		my ($from, $to) = PairOracle::last_series($pause_s, map { $_->{at} } @commits);
 		my $leader = $commits[-1]{letter};
@@ -195,7 +216,8 @@ sub lost_rows
 	$self->{faults}->heal;
 	$self->wait_until_healthy($heal_s);
 	my @acknowledged = map { $_->{id} } $self->commits;
-	my %present = map { $_ => 1 } split /\n/, $self->{cluster}->query($self->wait_until_healthy($heal_s), 'SELECT id FROM written');
+	my %present = map { $_ => 1 } split /\n/,
+	  $self->{cluster}->query($self->wait_until_healthy($heal_s), 'SELECT id FROM written');
 	return grep { !$present{$_} } @acknowledged;
 }
 
@@ -214,7 +236,11 @@ sub run
 
 	for my $member (@$members)
 	{
-		$self->note(sprintf '%s: WAL %d:%s %s', $member->{letter}, $member->{end}[0], TortureFiles::lsn($member->{end}[1]),
+		$self->note(
+			sprintf '%s: WAL %d:%s %s',
+			$member->{letter},
+			$member->{end}[0],
+			TortureFiles::lsn($member->{end}[1]),
 			join ' ', grep { $member->{$_} && !/^(?:letter|end)$/ } sort keys %$member);
 	}
 	$text .= sprintf ' after %.1f s', $figure if $served_by;

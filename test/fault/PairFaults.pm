@@ -25,8 +25,8 @@ use Time::HiRes qw(time);
 use TortureLog;
 
 my $copy_kb_per_s = 1000;    # bandwidth limit at which a rewind or clone takes about 25 s
-my $slow_copy_s = 10;        # a copy that takes less time was not throttled
-my $crashed_s = 10;          # restart a crashed leader after its failover, or after this time
+my $slow_copy_s = 10;    # a copy that takes less time was not throttled
+my $crashed_s = 10;    # restart a crashed leader after its failover, or after this time
 my %port_field = (quorum => 'quorum_port', wal => 'port');
 
 # A script that runs on a host, and prints whether each "address:port" answers, refuses or is silent.
@@ -60,8 +60,17 @@ sub new
 	return $self;
 }
 
-sub hosts { my ($self) = @_; return grep { $_ } $self->{cluster}->nodes, $self->{cluster}{witness} }
-sub host { my ($self, $letter) = @_; return first { $_->{letter} eq $letter } $self->hosts }
+sub hosts
+{
+	my ($self) = @_;
+	return grep { $_ } $self->{cluster}->nodes, $self->{cluster}{witness};
+}
+
+sub host
+{
+	my ($self, $letter) = @_;
+	return first { $_->{letter} eq $letter } $self->hosts;
+}
 
 # Return the blocked links.  The key "wal B A" means that B cannot connect to PostgreSQL on A.  Each value is
 # "silent" or "refuses".
@@ -105,7 +114,9 @@ sub block
 	my $number = $to->{ $port_field{$port} };
 
 	$self->{blocked}{"$port $from->{letter} $to->{letter}"} //= $how;
-	return $how eq 'silent' ? QuorumNodes::network()->drop(@link, 100, $number) : QuorumNodes::network()->reject(@link, $number);
+	return $how eq 'silent'
+	  ? QuorumNodes::network()->drop(@link, 100, $number)
+	  : QuorumNodes::network()->reject(@link, $number);
 }
 
 # Return the postmaster's PID.  Wait for it, because postmaster.pid is briefly absent during a restart.
@@ -114,7 +125,8 @@ sub postmaster
 	my ($self, $node) = @_;
 	my $pid;
 
-	$self->{cluster}->wait_for(30, "$node->{name} has a postmaster", sub { $pid = $self->{cluster}->postmaster_pid($node) });
+	$self->{cluster}
+	  ->wait_for(30, "$node->{name} has a postmaster", sub { $pid = $self->{cluster}->postmaster_pid($node) });
 	return $pid;
 }
 
@@ -166,16 +178,20 @@ sub write_alone
 	my $cluster = $self->{cluster};
 	my $timeline = 0;
 
-	$cluster->wait_for(60, "$node->{name} has WAL of its own", sub {
-		return 1 if !PairOracle::is_primary($cluster, $node);
-		my @senders = grep { QuorumProcesses::title($_) =~ /walsender/ } $cluster->pids($node);
-		QuorumProcesses::suspend(@senders);
-		QuorumQuery::ask($self->{workspace}, $node->{port}, 'postgres', 'INSERT INTO written VALUES (0)', 0.5);
-		my ($own, @others) = map { PairOracle::read_wal($cluster, $_)->{end} } $node, grep { $_ != $node } $cluster->nodes;
-		return $timeline = $own->[0] if all { $_->[0] != $own->[0] || $_->[1] < $own->[1] } @others;
-		kill 'CONT', @senders;
-		return 0;
-	});
+	$cluster->wait_for(
+		60,
+		"$node->{name} has WAL of its own",
+		sub {
+			return 1 if !PairOracle::is_primary($cluster, $node);
+			my @senders = grep { QuorumProcesses::title($_) =~ /walsender/ } $cluster->pids($node);
+			QuorumProcesses::suspend(@senders);
+			QuorumQuery::ask($self->{workspace}, $node->{port}, 'postgres', 'INSERT INTO written VALUES (0)', 0.5);
+			my ($own, @others) = map { PairOracle::read_wal($cluster, $_)->{end} } $node,
+			  grep { $_ != $node } $cluster->nodes;
+			return $timeline = $own->[0] if all { $_->[0] != $own->[0] || $_->[1] < $own->[1] } @others;
+			kill 'CONT', @senders;
+			return 0;
+		});
 	return $timeline;
 }
 
@@ -196,7 +212,8 @@ sub tick
 			$node->{attempts}{$program} += $elapsed;
 		}
 		my $crashed = $node->{crashed} or next;
-		my $replaced = any { m{/(\w+)\.history$} && hex $1 > $crashed->{timeline} } map { glob "$_->{dir}/pg_wal/*.history" } @nodes;
+		my $replaced =
+		  any { m{/(\w+)\.history$} && hex $1 > $crashed->{timeline} } map { glob "$_->{dir}/pg_wal/*.history" } @nodes;
 		$self->restart($node) if $replaced || time() > $crashed->{at} + $crashed_s;
 	}
 	return;
@@ -226,9 +243,12 @@ sub awaits_copy
 
 	return any {
 		my $letter = $_->{letter};
-		$_->{has}{copy} && $_->{copied_s} < $slow_copy_s && $letter ne $leader
+			 $_->{has}{copy}
+		  && $_->{copied_s} < $slow_copy_s
+		  && $letter ne $leader
 		  && !(any { $self->{blocked}{$_} } "wal $letter $leader", "quorum $letter $leader", "quorum $leader $letter")
-		  && !any { $_ eq 'failed' } QuorumNodes::read_lines("$_->{dir}/pg_quorum/pgsql_tmp.clone_request")
+		  && !any { $_ eq 'failed' }
+		  QuorumNodes::read_lines("$_->{dir}/pg_quorum/pgsql_tmp.clone_request")
 	} $self->{cluster}->nodes;
 }
 
@@ -239,25 +259,38 @@ sub without_effect
 	my $cluster = $self->{cluster};
 	my %is_effective = (
 		down => sub { !$cluster->pids($_[0]) },
-		sessions => sub { $self->has_shim($_[0]) && !(QuorumQuery::ask($self->{workspace}, $_[0]{port}, 'postgres', 'SELECT 1', 3))[0] },
+		sessions => sub {
+			$self->has_shim($_[0])
+			  && !(QuorumQuery::ask($self->{workspace}, $_[0]{port}, 'postgres', 'SELECT 1', 3))[0];
+		},
 		hung => sub { QuorumProcesses::file($_[0]{stopped}, 'stat') =~ /\) T / },
-		disk => sub { $self->has_shim($_[0]) && (QuorumNodes::run('env', @{ $_[0]{environment} }, qw(timeout -s KILL 1 sync), "$_[0]{dir}/pg_wal/."))[0] == 9 },
+		disk => sub {
+			$self->has_shim($_[0])
+			  && (QuorumNodes::run('env', @{ $_[0]{environment} }, qw(timeout -s KILL 1 sync), "$_[0]{dir}/pg_wal/."))
+			  [0] == 9;
+		},
 		copy => sub { $_[0]{copied_s} >= $slow_copy_s || !has_finished_copy($_[0]) });
 	my @found;
 
 	for my $host ($self->hosts)
 	{
-		push @found, map { "$_:$host->{letter} has no effect" } grep { $host->{has}{$_} && !$is_effective{$_}->($host) } sort keys %is_effective;
+		push @found, map { "$_:$host->{letter} has no effect" }
+		  grep { $host->{has}{$_} && !$is_effective{$_}->($host) } sort keys %is_effective;
 	}
 	return (@found, $self->unexpected_links);
 }
 
-sub has_shim { my ($self, $node) = @_; return index(QuorumProcesses::file($self->postmaster($node), 'maps'), $node->{faults}) >= 0 }
+sub has_shim
+{
+	my ($self, $node) = @_;
+	return index(QuorumProcesses::file($self->postmaster($node), 'maps'), $node->{faults}) >= 0;
+}
 
 sub has_finished_copy
 {
 	my ($node) = @_;
-	return any { $_->{event} =~ /^(?:rewound|cloned)$/ } map { TortureLog::parse_course($_) } QuorumNodes::read_lines($node->{log});
+	return any { $_->{event} =~ /^(?:rewound|cloned)$/ }
+	  map { TortureLog::parse_course($_) } QuorumNodes::read_lines($node->{log});
 }
 
 # Probe all ports between all hosts, and return a message for each unexpected result.  An unblocked port may
@@ -276,7 +309,8 @@ sub unexpected_links
 			push @{ $targets{$from} }, map { [ $_, $to ] } grep { $to->{ $port_field{$_} } } sort keys %port_field;
 		}
 		QuorumNodes::write_file("$from->{log}.links", '>', '');
-		QuorumNodes::network()->start($from->{number}, "$from->{log}.links", $^X, "$self->{workspace}/probe.pl",
+		QuorumNodes::network()
+		  ->start($from->{number}, "$from->{log}.links", $^X, "$self->{workspace}/probe.pl",
 			map { "$_->[1]{host}:$_->[1]{ $port_field{ $_->[0] } }" } @{ $targets{$from} });
 	}
 	for my $from (@running)

@@ -60,9 +60,11 @@ sub obstacle
 	for my $fault (@faults)
 	{
 		my @named = ($fault->{on}, $fault->{to} // ());
-		return 'the cluster has no such member' if any { $_ gt $pair->{letters}[-1] } @named, keys %{ $pair->{released} };
+		return 'the cluster has no such member'
+		  if any { $_ gt $pair->{letters}[-1] } @named, keys %{ $pair->{released} };
 		return 'a link has two ends' if @named == 2 && $named[0] eq $named[1];
-		return 'a witness has no PostgreSQL' if $fault->{kind} !~ /^(?:down|quorum)$/ && any { $_ eq $pair->{witness} } @named;
+		return 'a witness has no PostgreSQL'
+		  if $fault->{kind} !~ /^(?:down|quorum)$/ && any { $_ eq $pair->{witness} } @named;
 	}
 	return if @faults < 2 || $faults[0]{on} ne $faults[1]{on} || any { $_->{to} } @faults;
 	my $kinds = join ' ', sort map { $_->{kind} } @faults;

@@ -37,8 +37,8 @@ sub read_wal
 	}
 	my $pieces = TortureFiles::pieces("$links");
 	my $timeline = max(keys %$pieces) // return { end => [ 0, 0 ] };
-	my (undef, $text) = QuorumNodes::run($cluster->bin('pg_waldump'), '-r', 'Transaction', '-p', "$links", '-t', $timeline,
-		'-s', TortureFiles::lsn($pieces->{$timeline}));
+	my (undef, $text) = QuorumNodes::run($cluster->bin('pg_waldump'),
+		'-r', 'Transaction', '-p', "$links", '-t', $timeline, '-s', TortureFiles::lsn($pieces->{$timeline}));
 	return {
 		end => [ $timeline, TortureFiles::end_of_wal($text) ],
 		start => $pieces->{$timeline},
@@ -55,17 +55,23 @@ sub has_commit
 
 	return 0 if $timeline < $commit->{timeline};
 	return $wal->{commits}{ $commit->{xid} } || $wal->{start} > $commit->{after} if $timeline == $commit->{timeline};
-	return any { /^$commit->{timeline}\t(\S+)/ && TortureFiles::position($1) > $commit->{after} }
+	return
+	  any { /^$commit->{timeline}\t(\S+)/ && TortureFiles::position($1) > $commit->{after} }
 	  QuorumNodes::read_lines(sprintf '%s/pg_wal/%08X.history', $node->{dir}, $timeline);
 }
 
 sub is_primary
 {
 	my ($cluster, $node) = @_;
-	return (QuorumNodes::run($cluster->bin('pg_controldata'), $node->{dir}))[1] =~ /^Database cluster state: +in production/m ? 1 : 0;
+	return (QuorumNodes::run($cluster->bin('pg_controldata'), $node->{dir}))[1] =~
+	  /^Database cluster state: +in production/m ? 1 : 0;
 }
 
-sub stored_term { my (@hosts) = @_; return max map { QuorumState::in_directory($_->{dir})->{term} } @hosts }
+sub stored_term
+{
+	my (@hosts) = @_;
+	return max map { QuorumState::in_directory($_->{dir})->{term} } @hosts;
+}
 
 # Return the faults, role and WAL position of each host.  $commit is the last acknowledged commit.
 sub read_members
@@ -78,8 +84,13 @@ sub read_members
 	for my $host (@hosts)
 	{
 		my $state = shift @states;
-		my %member = (%{ $host->{has} }, letter => $host->{letter}, witness => !$host->{port}, recovering => $state->{recovering},
-			left_out => $newest->{left_out}{ $host->{name} }, end => [ 0, 0 ]);
+		my %member = (
+			%{ $host->{has} },
+			letter => $host->{letter},
+			witness => !$host->{port},
+			recovering => $state->{recovering},
+			left_out => $newest->{left_out}{ $host->{name} },
+			end => [ 0, 0 ]);
 		push @members, \%member;
 		next if $member{witness};
 
@@ -119,11 +130,16 @@ sub could_serve
 	my $leads = $member->{primary} && $member->{end}[0] == max map { $_->{end}[0] } @$members;
 	my ($votes, $standbys) = (1, 0);
 
-	return 0 if !$member->{has_commits} || any { $member->{$_} } qw(witness down hung disk sessions recovering left_out);
+	return 0
+	  if !$member->{has_commits} || any { $member->{$_} } qw(witness down hung disk sessions recovering left_out);
 	for my $other (grep { $_ != $member && !$_->{down} } @$members)
 	{
-		my $talks = !$blocked->{"quorum $other->{letter} $member->{letter}"} && !$blocked->{"quorum $member->{letter} $other->{letter}"};
-		my $can_stream = !$other->{witness} && !$other->{disk} && !$blocked->{"wal $other->{letter} $member->{letter}"}
+		my $talks = !$blocked->{"quorum $other->{letter} $member->{letter}"}
+		  && !$blocked->{"quorum $member->{letter} $other->{letter}"};
+		my $can_stream =
+			 !$other->{witness}
+		  && !$other->{disk}
+		  && !$blocked->{"wal $other->{letter} $member->{letter}"}
 		  && (!$other->{hung} || ($leads && $other->{streams}));
 
 		$votes++ if $talks && ($leads || would_vote($other, $member, $assume{ignore_wal}));

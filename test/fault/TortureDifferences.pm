@@ -66,11 +66,14 @@ sub wrong_password
 	$self->differs($node, $seconds);
 	$self->{altered}{ $node->{name} }{'quorum.conninfo'} = 1;
 	$self->ask($node, "ALTER SYSTEM SET quorum.conninfo = 'user=postgres password=wrong'", 'SELECT pg_reload_conf()');
-	$self->later($seconds, "$node->{name} knows the password again", sub {
-		$self->differs($node, 2);
-		$self->reset_settings($node);
-		$self->{reset_due}{ $node->{name} } = time() + 1;
-	});
+	$self->later(
+		$seconds,
+		"$node->{name} knows the password again",
+		sub {
+			$self->differs($node, 2);
+			$self->reset_settings($node);
+			$self->{reset_due}{ $node->{name} } = time() + 1;
+		});
 	return sprintf '%s has a wrong password for %.1f s', $node->{name}, $seconds;
 }
 
@@ -81,10 +84,16 @@ sub odd_environment
 	my $node = $self->victim;
 	my $pid = $self->alive($node) // return;
 	my $before = $node->{environment};
-	my $variable = $self->pick('PGPASSWORD=wrong', 'PGHOSTADDR=127.0.0.2', 'PGSSLMODE=verify-full', 'PGOPTIONS=-c nonsense=1', 'PGSERVICE=nowhere',
-		'PGTARGETSESSIONATTRS=standby', 'PGUSER=nobody');
+	my $variable = $self->pick(
+		'PGPASSWORD=wrong', 'PGHOSTADDR=127.0.0.2',
+		'PGSSLMODE=verify-full', 'PGOPTIONS=-c nonsense=1',
+		'PGSERVICE=nowhere', 'PGTARGETSESSIONATTRS=standby',
+		'PGUSER=nobody');
 	$node->{environment} = [ @$before, $variable ];
-	$self->later($self->between(4, 10), "the next shell of $node->{name} has no $variable", sub { $node->{environment} = $before });
+	$self->later(
+		$self->between(4, 10),
+		"the next shell of $node->{name} has no $variable",
+		sub { $node->{environment} = $before });
 	kill 'KILL', $pid;
 	return "kill -9 of the postmaster of $node->{name}, which starts with $variable";
 }
@@ -96,10 +105,13 @@ sub other_rules
 	my $seconds = $self->between(0.5, 4);
 	$self->differs($node, $seconds);
 	$self->change_rules($node, sub { return $closed . $_[0] });
-	$self->later($seconds, "$node->{name} lets streams in again", sub {
-		$self->differs($node, 1);
-		$self->open_rules($node);
-	});
+	$self->later(
+		$seconds,
+		"$node->{name} lets streams in again",
+		sub {
+			$self->differs($node, 1);
+			$self->open_rules($node);
+		});
 	return sprintf '%s lets no stream in for %.1f s', $node->{name}, $seconds;
 }
 
@@ -117,7 +129,9 @@ sub lost_directory
 	my $node = $self->victim;
 	$self->alive($node) // return;
 	File::Path::remove_tree("$node->{dir}/base/pgsql_tmp", { error => \my $ignored });
-	$self->ask($node, q{SET work_mem = '64kB'; SELECT count(*) FROM (SELECT g FROM generate_series(1, 100000) AS g ORDER BY g::text) AS sorted});
+	$self->ask($node,
+		q{SET work_mem = '64kB'; SELECT count(*) FROM (SELECT g FROM generate_series(1, 100000) AS g ORDER BY g::text) AS sorted}
+	);
 	return "$node->{name} loses its directory for temporary files";
 }
 

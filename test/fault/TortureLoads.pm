@@ -11,10 +11,20 @@ use warnings;
 use QuorumNodes;
 use Time::HiRes qw(sleep time);
 
-my $lease = 2;            # seconds; as in TortureNemesis.pm
-my $wal = 1;              # selects pg_wal for disk faults; as in TortureHosts.pm
+my $lease = 2;    # seconds; as in TortureNemesis.pm
+my $wal = 1;    # selects pg_wal for disk faults; as in TortureHosts.pm
 
-sub load_menu { return ([ 5, 'leave_behind' ], [ 8, 'replay_backlog' ], [ 6, 'slow_replay' ], [ 4, 'freeze_holder' ], [ 6, 'hang_process' ], [ 4, 'discarded_commit' ], [ 3, 'slow_summarizer' ]) }
+sub load_menu
+{
+	return (
+		[ 5, 'leave_behind' ],
+		[ 8, 'replay_backlog' ],
+		[ 6, 'slow_replay' ],
+		[ 4, 'freeze_holder' ],
+		[ 6, 'hang_process' ],
+		[ 4, 'discarded_commit' ],
+		[ 3, 'slow_summarizer' ]);
+}
 
 # Freeze the walreceivers during a bulk write, kill the leader, and resume them.  They then read buffered WAL
 # that no standby has acknowledged.
@@ -27,12 +37,17 @@ sub leave_behind
 	return if !@receivers;
 	my $seconds = $self->between(0.3, 2.5);
 	kill 'STOP', @receivers;
-	$self->ask($node, "DROP TABLE IF EXISTS behind; CREATE TABLE behind AS SELECT repeat('x', 1000) FROM generate_series(1, 30000)");
-	$self->later($seconds, "kill -9 of everything of $node->{name}; the others go on with what has arrived", sub {
-		$self->{cluster}->signal_all($node, 'KILL');
-		kill 'CONT', @receivers;
-	});
-	return sprintf 'much is written on %s, and the WAL receivers of the others stand still for %.1f s', $node->{name}, $seconds;
+	$self->ask($node,
+		"DROP TABLE IF EXISTS behind; CREATE TABLE behind AS SELECT repeat('x', 1000) FROM generate_series(1, 30000)");
+	$self->later(
+		$seconds,
+		"kill -9 of everything of $node->{name}; the others go on with what has arrived",
+		sub {
+			$self->{cluster}->signal_all($node, 'KILL');
+			kill 'CONT', @receivers;
+		});
+	return sprintf 'much is written on %s, and the WAL receivers of the others stand still for %.1f s', $node->{name},
+	  $seconds;
 }
 
 # Pause replay on some standbys during a bulk write, and then kill the leader or switch over.  A failover
@@ -49,23 +64,36 @@ sub replay_backlog
 	my $until = time() + $writing + $seconds;
 	for my $standby (@lagging)
 	{
-		$self->in_child(30, sub {
-			local $self->{cluster}{kept} = {};
-			while (time() < $until)
-			{
-				$self->{cluster}->psql($standby, q{SELECT pg_wal_replay_pause() FROM quorum.replication WHERE direction = 'from' AND counted});
-				sleep 0.02;
-			}
-			$self->{cluster}->psql($standby, 'SELECT pg_wal_replay_resume()');
-		});
+		$self->in_child(
+			30,
+			sub {
+				local $self->{cluster}{kept} = {};
+				while (time() < $until)
+				{
+					$self->{cluster}->psql($standby,
+						q{SELECT pg_wal_replay_pause() FROM quorum.replication WHERE direction = 'from' AND counted});
+					sleep 0.02;
+				}
+				$self->{cluster}->psql($standby, 'SELECT pg_wal_replay_resume()');
+			});
 	}
-	$self->ask($node, 'DROP TABLE IF EXISTS backlog; CREATE TABLE backlog (i int PRIMARY KEY)', 'INSERT INTO backlog SELECT generate_series(1, 200000)');
-	$self->later($writing, $hand_over ? "switchover on $node->{name}" : "kill -9 of everything of $node->{name}", sub {
-		$hand_over ? $self->ask($node, 'SELECT quorum.switchover()') : $self->{cluster}->signal_all($node, 'KILL');
-	});
+	$self->ask(
+		$node,
+		'DROP TABLE IF EXISTS backlog; CREATE TABLE backlog (i int PRIMARY KEY)',
+		'INSERT INTO backlog SELECT generate_series(1, 200000)');
+	$self->later(
+		$writing,
+		$hand_over ? "switchover on $node->{name}" : "kill -9 of everything of $node->{name}",
+		sub {
+			$hand_over ? $self->ask($node, 'SELECT quorum.switchover()') : $self->{cluster}->signal_all($node, 'KILL');
+		});
 	my $names = join ', ', map { $_->{name} } @lagging;
-	$self->later($writing + $seconds + 0.5, "replay resumes on $names", sub { $self->ask($_, 'SELECT pg_wal_replay_resume()') for @lagging });
-	return sprintf 'much is written on %s, and replay pauses on %s for %.1f s', $node->{name}, $names, $writing + $seconds;
+	$self->later(
+		$writing + $seconds + 0.5,
+		"replay resumes on $names",
+		sub { $self->ask($_, 'SELECT pg_wal_replay_resume()') for @lagging });
+	return sprintf 'much is written on %s, and replay pauses on %s for %.1f s', $node->{name}, $names,
+	  $writing + $seconds;
 }
 
 # A member loses power while its replay is slow, so that it has to verify its WAL instead
@@ -86,12 +114,16 @@ sub slow_replay
 
 	$self->hurt($node, $seconds);
 	$self->set_fault($node, replay => 250_000);
-	$self->ask($leader, q{SELECT count(pg_logical_emit_message(true, 'torture', repeat('x', 5000))) FROM generate_series(1, 200)});
-	$self->later($self->between(0.5, 1.5), "power cut of $node->{name}", sub {
-		my $next = $self->draw(3) ? $leader : $node;
-		$cut_power->($node);
-		$self->later($self->between(4, 10), "power cut of $next->{name}", sub { $cut_power->($next) });
-	});
+	$self->ask($leader,
+		q{SELECT count(pg_logical_emit_message(true, 'torture', repeat('x', 5000))) FROM generate_series(1, 200)});
+	$self->later(
+		$self->between(0.5, 1.5),
+		"power cut of $node->{name}",
+		sub {
+			my $next = $self->draw(3) ? $leader : $node;
+			$cut_power->($node);
+			$self->later($self->between(4, 10), "power cut of $next->{name}", sub { $cut_power->($next) });
+		});
 	$self->later($seconds, "replay is fast again on $node->{name}", sub { $self->set_fault($node, replay => 0) });
 	return sprintf 'replay is slow on %s for %.1f s', $node->{name}, $seconds;
 }
@@ -109,31 +141,44 @@ sub discarded_commit
 	my $batch = ++$self->{batches};
 	my $is_cut = "$node->{log}.cut.$batch";
 
-	$self->in_child(10, sub {
-		open(my $session, '|-', 'sh', '-c', 'exec "$@" >/dev/null 2>&1', 'sh', 'timeout', '10', $self->{cluster}->bin('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1',
-			'-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', '-d', 'postgres') or die "psql: $!\n";
-		syswrite $session, "CALL tools.create_batch($batch); BEGIN; CALL tools.begin_delete($batch); CHECKPOINT;\n";
-		sleep 0.01 until -e $is_cut;
-		syswrite $session, "CALL tools.end_delete($batch); COMMIT;\n";
-		for (1 .. 10)
-		{
-			sleep 0.1;
-			$self->{cluster}->psql($reader, 'SELECT tools.wrong_batches()');
-		}
-	});
-	$self->later(1, "only $reader->{name} gets the WAL of $node->{name}, whose fsync hangs", sub {
-		$self->set_fault($node, places => $wal, delay => 5e6, error => 0);
-		$network->drop($node->{number}, $_->{number}, 100, $node->{port}) for grep { $_ != $reader } $self->other_nodes($node);
-		QuorumNodes::write_file($is_cut, '>', '');
-		$self->later(0.8, "power cut of $node->{name}, and $reader->{name} is cut off", sub {
-			$network->cut($reader->{number});
-			1 while $self->{cluster}->signal_all($node, 'KILL');
-			$self->lose($node);
-			$network->heal;
-			$network->cut($reader->{number});
-			$self->later(4 * $lease, 'the network heals', sub { $network->heal });
+	$self->in_child(
+		10,
+		sub {
+			open(
+				my $session, '|-', 'sh', '-c',
+				'exec "$@" >/dev/null 2>&1', 'sh', 'timeout', '10',
+				$self->{cluster}->bin('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1',
+				'-h', $node->{host}, '-p', $node->{port},
+				'-U', 'postgres', '-d', 'postgres') or die "psql: $!\n";
+			syswrite $session, "CALL tools.create_batch($batch); BEGIN; CALL tools.begin_delete($batch); CHECKPOINT;\n";
+			sleep 0.01 until -e $is_cut;
+			syswrite $session, "CALL tools.end_delete($batch); COMMIT;\n";
+			for (1 .. 10)
+			{
+				sleep 0.1;
+				$self->{cluster}->psql($reader, 'SELECT tools.wrong_batches()');
+			}
 		});
-	});
+	$self->later(
+		1,
+		"only $reader->{name} gets the WAL of $node->{name}, whose fsync hangs",
+		sub {
+			$self->set_fault($node, places => $wal, delay => 5e6, error => 0);
+			$network->drop($node->{number}, $_->{number}, 100, $node->{port})
+			  for grep { $_ != $reader } $self->other_nodes($node);
+			QuorumNodes::write_file($is_cut, '>', '');
+			$self->later(
+				0.8,
+				"power cut of $node->{name}, and $reader->{name} is cut off",
+				sub {
+					$network->cut($reader->{number});
+					1 while $self->{cluster}->signal_all($node, 'KILL');
+					$self->lose($node);
+					$network->heal;
+					$network->cut($reader->{number});
+					$self->later(4 * $lease, 'the network heals', sub { $network->heal });
+				});
+		});
 	return "a transaction on $node->{name} is open during a checkpoint";
 }
 
@@ -148,9 +193,12 @@ sub slow_summarizer
 	my $hand_over = $self->draw(2);
 	kill 'STOP', @summarizers;
 	$self->ask($node, 'SELECT pg_switch_wal()', 'CHECKPOINT');    # so that the timeline does not end in its first segment
-	$self->later(1, $hand_over ? "switchover on $node->{name}" : "kill -9 of everything of $node->{name}", sub {
-		$hand_over ? $self->ask($node, 'SELECT quorum.switchover()') : $self->{cluster}->signal_all($node, 'KILL');
-	});
+	$self->later(
+		1,
+		$hand_over ? "switchover on $node->{name}" : "kill -9 of everything of $node->{name}",
+		sub {
+			$hand_over ? $self->ask($node, 'SELECT quorum.switchover()') : $self->{cluster}->signal_all($node, 'KILL');
+		});
 	$self->later(1 + 2 * $lease, 'the WAL summarizers continue', sub { kill 'CONT', @summarizers });
 	return "the WAL summarizers of the standbys of $node->{name} stand still";
 }
@@ -159,7 +207,8 @@ sub slow_summarizer
 sub hang_process
 {
 	my ($self) = @_;
-	my ($node, $kind) = ($self->victim, $self->pick(qw(postmaster worker startup walreceiver walsender checkpointer walwriter backend)));
+	my ($node, $kind) =
+	  ($self->victim, $self->pick(qw(postmaster worker startup walreceiver walsender checkpointer walwriter backend)));
 	my $pid = $self->process($node, $kind) // return;
 	my $seconds = $self->between(5, 7) * $lease;
 	kill 'STOP', $pid;
@@ -175,16 +224,24 @@ sub freeze_holder
 	my $node = $self->{leader}->() // return;
 	my $seconds = $self->between(0.5, 4) * $lease;
 	my $hand_over = $self->draw(2);
-	$self->in_child(30, sub {
-		my @psql = ($self->{cluster}->bin('psql'), '-XAtq', '-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', '-d', 'postgres');
-		open(my $out, '-|', @psql, '-c', 'BEGIN', '-c', 'LOCK TABLE lists, accounts', '-c', 'SELECT pg_backend_pid()', '-c', 'SELECT pg_sleep(20)') or die "psql: $!\n";
-		my ($pid) = (readline($out) // '') =~ /^(\d+)$/ or return;
-		kill 'STOP', $pid;
-		$self->{cluster}->psql($node, 'SELECT quorum.switchover()') if $hand_over;
-		sleep $seconds;
-		kill 'CONT', $pid;
-	});
-	return sprintf 'a backend of %s that holds locks stands still for %.1f s%s', $node->{name}, $seconds, $hand_over ? ', and a switchover' : '';
+	$self->in_child(
+		30,
+		sub {
+			my @psql = (
+				$self->{cluster}->bin('psql'),
+				'-XAtq', '-h', $node->{host}, '-p', $node->{port}, '-U', 'postgres', '-d', 'postgres');
+			open(
+				my $out, '-|', @psql, '-c',
+				'BEGIN', '-c', 'LOCK TABLE lists, accounts', '-c',
+				'SELECT pg_backend_pid()', '-c', 'SELECT pg_sleep(20)') or die "psql: $!\n";
+			my ($pid) = (readline($out) // '') =~ /^(\d+)$/ or return;
+			kill 'STOP', $pid;
+			$self->{cluster}->psql($node, 'SELECT quorum.switchover()') if $hand_over;
+			sleep $seconds;
+			kill 'CONT', $pid;
+		});
+	return sprintf 'a backend of %s that holds locks stands still for %.1f s%s', $node->{name}, $seconds,
+	  $hand_over ? ', and a switchover' : '';
 }
 
 1;

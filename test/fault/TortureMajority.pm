@@ -13,14 +13,14 @@ use List::Util qw(max min);
 use Time::HiRes qw(time);
 use QuorumNodes;
 
-my $lease = 2;            # seconds; as in TortureNemesis.pm
-my $look_every = 0.1;     # seconds between availability checks
-my $syncs = 20;           # sequential fsyncs in an election and a promotion
-my $copied = 20;          # assumed speed of a rewind or clone, in MB/s
-my $boots = 3;            # seconds allowed for a server start
-my $half = 15;            # seconds to replace a leader that sends heartbeats but no WAL (G2)
-my $ways = 10;            # seconds for members to reconnect over a different network path
-my $size_every = 3;       # seconds between measurements of the data size
+my $lease = 2;    # seconds; as in TortureNemesis.pm
+my $look_every = 0.1;    # seconds between availability checks
+my $syncs = 20;    # sequential fsyncs in an election and a promotion
+my $copied = 20;    # assumed speed of a rewind or clone, in MB/s
+my $boots = 3;    # seconds allowed for a server start
+my $half = 15;    # seconds to replace a leader that sends heartbeats but no WAL (G2)
+my $ways = 10;    # seconds for members to reconnect over a different network path
+my $size_every = 3;    # seconds between measurements of the data size
 my $forbids = qr/^(fsync|full_page_writes)$/;    # a server with these turned off counts as faulty
 
 # Return the longest permitted outage in seconds.
@@ -34,8 +34,11 @@ my $forbids = qr/^(fsync|full_page_writes)$/;    # a server with these turned of
 sub bound
 {
 	my (%run) = @_;
-	return ($run{half} ? $half : $run{speaks} ? 4 * $lease : $lease) + 1 + $syncs * $run{fsync} + $run{patience} + ($run{fresh} ? $lease + 2 * $run{copy} : 0)
-	  + ($run{witness} ? 2 * $lease : 0);
+	return ($run{half} ? $half : $run{speaks} ? 4 * $lease : $lease) + 1 +
+	  $syncs * $run{fsync} +
+	  $run{patience} +
+	  ($run{fresh} ? $lease + 2 * $run{copy} : 0) +
+	  ($run{witness} ? 2 * $lease : 0);
 }
 
 # Return { waited, bound, group } for the majority that has been healthy longest, or nothing if none can serve.
@@ -64,10 +67,13 @@ sub outage
 	return if !$best;
 	my %in = map { $_ => 1 } @{ $best->{group} };
 	my $from = max($best->{since}, $run{wrote});
-	my $bound = bound(%run, witness => scalar(grep { !$_->{data} } @hosts),
+	my $bound = bound(
+		%run,
+		witness => scalar(grep { !$_->{data} } @hosts),
 		fresh => $best->{since} > $run{wrote} - $lease - 2 * $run{copy},
 		half => scalar(grep { !$in{$_} && ($hosts[$_]{half} // 0) > $run{wrote} - $lease } 0 .. $#hosts),
-		speaks => scalar(grep { !$in{$_} && $hosts[$_]{speaks} && $hosts[$_]{hurt} > $run{wrote} - $lease } 0 .. $#hosts));
+		speaks =>
+		  scalar(grep { !$in{$_} && $hosts[$_]{speaks} && $hosts[$_]{hurt} > $run{wrote} - $lease } 0 .. $#hosts));
 	return { waited => $run{now} - $from, bound => $bound, group => [ map { $hosts[$_]{name} } @{ $best->{group} } ] };
 }
 
@@ -97,7 +103,10 @@ sub stop_watching { my ($self) = @_; delete @$self{qw(writes awaited)}; return }
 sub waits
 {
 	my ($self) = @_;
-	return join(', ', map { sprintf '%.1f s of %.1f s', $self->{longest}{$_}, $_ } sort { $a <=> $b } keys %{ $self->{longest} // {} }) || 'nobody looked';
+	return join(', ',
+		map { sprintf '%.1f s of %.1f s', $self->{longest}{$_}, $_ }
+		sort { $a <=> $b } keys %{ $self->{longest} // {} })
+	  || 'nobody looked';
 }
 
 # Mark the node as faulty now, and optionally for the next $seconds.
@@ -115,7 +124,10 @@ sub half_connected { my ($self, $node) = @_; $self->{half}{ $node->{name} } = ti
 sub change_ways
 {
 	my ($self) = @_;
-	for my $one ($self->hosts) { $self->{cut_at}{"$one->{number} $_->{number}"} = time() + $ways for $self->others($one) }
+	for my $one ($self->hosts)
+	{
+		$self->{cut_at}{"$one->{number} $_->{number}"} = time() + $ways for $self->others($one);
+	}
 	return;
 }
 
@@ -180,8 +192,14 @@ sub is_ill
 {
 	my ($self, $host, $stopped) = @_;
 	my $name = $host->{name};
-	return !$self->runs($host) || $stopped->{$name} || $host->{disk_fault} || $self->{replacing}{$name} || $self->{out}{$name}
-	  || ($self->{filled} && $host == $self->{small}) || grep { /$forbids/ } keys %{ $self->{altered}{$name} // {} };
+	return
+		!$self->runs($host)
+	  || $stopped->{$name}
+	  || $host->{disk_fault}
+	  || $self->{replacing}{$name}
+	  || $self->{out}{$name}
+	  || ($self->{filled} && $host == $self->{small})
+	  || grep { /$forbids/ } keys %{ $self->{altered}{$name} // {} };
 }
 
 # Check availability, and report each outage that exceeds its limit once.  Call this continually.
@@ -197,15 +215,30 @@ sub look_at_majority
 	my @hosts;
 	for my $host ($self->hosts)
 	{
-		$self->hurt($host) if $self->is_ill($host, $stopped) || $self->{forgetful} || ($self->{forgetting} && $self->{forgetting}{step} ne 'calm');
-		push @hosts, { name => $host->{name}, number => $host->{number}, hurt => $self->{hurt}{ $host->{name} } // 0,
-			speaks => $self->runs($host) && !($stopped->{ $host->{name} } // {})->{worker}, data => $host != ($self->{cluster}{witness} // 0),
-			behind => $self->{behind}{ $host->{name} }, half => $self->{half}{ $host->{name} } };
+		$self->hurt($host)
+		  if $self->is_ill($host, $stopped)
+		  || $self->{forgetful}
+		  || ($self->{forgetting} && $self->{forgetting}{step} ne 'calm');
+		push @hosts,
+		  {
+			name => $host->{name},
+			number => $host->{number},
+			hurt => $self->{hurt}{ $host->{name} } // 0,
+			speaks => $self->runs($host) && !($stopped->{ $host->{name} } // {})->{worker},
+			data => $host != ($self->{cluster}{witness} // 0),
+			behind => $self->{behind}{ $host->{name} },
+			half => $self->{half}{ $host->{name} }
+		  };
 	}
 	$self->{cut_at}{$_} = max($now, $self->{cut_at}{$_} // 0) for $self->{cluster}->network->bad_links;
 	$self->look_who_is_behind(\@hosts) if $self->{cluster}{witness};
 	$self->reset_when_well($_) for grep { !$stopped->{ $_->{name} } } $self->{cluster}->nodes;
-	my $outage = outage(now => $now, wrote => $self->{wrote} // $now, hosts => \@hosts, cut => $self->{cut_at} // {}, %{ $self->{disks} });
+	my $outage = outage(
+		now => $now,
+		wrote => $self->{wrote} // $now,
+		hosts => \@hosts,
+		cut => $self->{cut_at} // {},
+		%{ $self->{disks} });
 	$self->note_outage($outage) if $outage;
 	return;
 }
@@ -223,11 +256,13 @@ sub note_outage
 	}
 	return if !$late || $self->{late};
 	$self->{late} = $self->{wrote};
-	my $text = sprintf '%s are well for %.1f s, and no write was acknowledged (%.1f s are allowed), after: %s', join(' and ', @{ $outage->{group} }),
+	my $text = sprintf '%s are well for %.1f s, and no write was acknowledged (%.1f s are allowed), after: %s',
+	  join(' and ', @{ $outage->{group} }),
 	  @$outage{qw(waited bound)}, join('; ', @{ $self->{recent} // [] });
 	for my $node ($self->{cluster}->nodes)
 	{
-		my ($status, $said) = $self->{answer}->($node, q{SELECT concat_ws(', ', role, phase, 'term ' || term, 'gate ' || gate, reason) FROM quorum.status});
+		my ($status, $said) = $self->{answer}->($node,
+			q{SELECT concat_ws(', ', role, phase, 'term ' || term, 'gate ' || gate, reason) FROM quorum.status});
 		$text .= "; $node->{name}: " . ($said =~ s/\n.*//sr || 'no answer');
 	}
 	$self->{log}->("NOBODY SERVES: $text");
@@ -240,11 +275,16 @@ sub note_outage
 sub look_who_is_behind
 {
 	my ($self, $hosts) = @_;
-	for (grep { $_->{data} && $_->{hurt} > time() - $look_every } @$hosts) { $self->{behind}{ $_->{name} } = 1 }
+	for (grep { $_->{data} && $_->{hurt} > time() - $look_every } @$hosts)
+	{
+		$self->{behind}{ $_->{name} } = 1;
+	}
 	return if !%{ $self->{behind} // {} } || time() < ($self->{ask_behind_at} // 0);
 	$self->{ask_behind_at} = time() + 1;
 	my $leader = $self->{leader}->() // return;
-	my ($status, $text) = $self->{answer}->($leader, q{SELECT name FROM quorum.members WHERE kind = 'voter' AND electable AND in_sync_rule AND NOT left_out});
+	my ($status, $text) = $self->{answer}->(
+		$leader, q{SELECT name FROM quorum.members WHERE kind = 'voter' AND electable AND in_sync_rule AND NOT left_out}
+	);
 	return if $status != 0;
 	delete $self->{behind}{$_} for $leader->{name}, split /\n/, $text;
 	return;

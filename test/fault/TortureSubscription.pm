@@ -37,7 +37,11 @@ sub start
 {
 	my ($class, %self) = @_;
 	my ($cluster, $leader) = @self{qw(cluster leader)};
-	my $servers = QuorumNodes->new(bindir => $cluster->{bindir}, count => 1, prefix => 'publisher', encrypt => 0,
+	my $servers = QuorumNodes->new(
+		bindir => $cluster->{bindir},
+		count => 1,
+		prefix => 'publisher',
+		encrypt => 0,
 		settings => "listen_addresses = ''\nwal_level = logical\nfsync = off\nmax_prepared_transactions = 2\n"
 		  . "logical_decoding_work_mem = 64kB\nwal_sender_timeout = 5s\n");
 	my ($publisher) = $servers->nodes;
@@ -53,9 +57,12 @@ sub start
 	  "CREATE SUBSCRIPTION s CONNECTION 'host=$self{workspace} port=$publisher->{port} user=postgres' PUBLICATION p"
 	  . ' WITH (streaming = on, two_phase = true, enabled = false)',
 	  'ALTER SUBSCRIPTION s OWNER TO subscriber', 'ALTER SUBSCRIPTION s ENABLE';
-	$cluster->wait_for($catch_up_limit, 'the initial copy of the subscription', sub {
-		return $cluster->query($leader, 'SELECT srsubstate FROM pg_subscription_rel') eq 'r';
-	});
+	$cluster->wait_for(
+		$catch_up_limit,
+		'the initial copy of the subscription',
+		sub {
+			return $cluster->query($leader, 'SELECT srsubstate FROM pg_subscription_rel') eq 'r';
+		});
 	return bless { %self, servers => $servers, publisher => $publisher }, $class;
 }
 
@@ -85,7 +92,8 @@ sub publish
 
 	push @statements, 'UPDATE subscribed SET version = version + 1 WHERE id > (SELECT max(id) - 1000 FROM subscribed)'
 	  if $round % 20 == 0;
-	push @statements, "BEGIN; $insert(1, 3); PREPARE TRANSACTION 'p'", ($round % 2 ? 'COMMIT' : 'ROLLBACK') . " PREPARED 'p'"
+	push @statements, "BEGIN; $insert(1, 3); PREPARE TRANSACTION 'p'",
+	  ($round % 2 ? 'COMMIT' : 'ROLLBACK') . " PREPARED 'p'"
 	  if $round % 3 == 0;
 	$self->{servers}->query($self->{publisher}, $_) for @statements;
 	return;
@@ -96,7 +104,10 @@ sub read_newest
 {
 	my ($self) = @_;
 	my $cluster = $self->{cluster};
-	my ($hosts, $ports) = map { my $what = $_; join ',', map { $_->{$what} } $cluster->nodes } qw(host port);
+	my ($hosts, $ports) = map {
+		my $what = $_;
+		join ',', map { $_->{$what} } $cluster->nodes
+	} qw(host port);
 	my $target = "host=$hosts port=$ports user=postgres target_session_attrs=read-write connect_timeout=2";
 	my @reads = ('-c', 'SELECT stamp FROM subscribed ORDER BY id DESC LIMIT 1', '-c', 'SELECT pg_sleep(0.02)') x 50;
 	my (undef, $text) = QuorumNodes::run('timeout', '10', $cluster->bin('psql'), '-XAtq', '-d', $target, @reads);

@@ -41,7 +41,8 @@ else
 $| = 1;
 my $moments = 3;
 my ($workspace, $writer_program) = QuorumNodes::open_workspace('archive', $option{writer});
-$SIG{$_} = sub { print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { print "\ninterrupted\n"; exit 130 }
+  for qw(INT TERM HUP);
 my ($archive, $shut) = ("$workspace/archive", "$workspace/shut");
 my $parent = getppid();
 
@@ -52,7 +53,12 @@ test ! -e $shut || exit 1
 if test -e "$archive/\$2"; then cmp -s "\$1" "$archive/\$2" && exit 0; echo "\$2" >>$workspace/refused; exit 1; fi
 cp "\$1" "$archive/tmp.\$\$" && mv "$archive/tmp.\$\$" "$archive/\$2"
 EOS
-my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => 3, initdb => ['--wal-segsize=1'], settings => <<"EOC");
+my $cluster = QuorumNodes->new(
+	bindir => $option{bindir},
+	extension => 1,
+	count => 3,
+	initdb => ['--wal-segsize=1'],
+	settings => <<"EOC");
 shared_buffers = 16MB
 min_wal_size = 2MB
 max_wal_size = 4MB
@@ -68,8 +74,8 @@ my ($writer_pid, $writer_input, $writer_output);
 my $next_id = 1;
 my $unfinished = '';
 my $last_event = 0;
-my %sent_after;           # row ID => earliest possible send time, in Unix milliseconds
-my %acked_at;             # row ID => time of the acknowledgement, in Unix milliseconds
+my %sent_after;    # row ID => earliest possible send time, in Unix milliseconds
+my %acked_at;    # row ID => time of the acknowledgement, in Unix milliseconds
 
 sub start_writer
 {
@@ -82,7 +88,10 @@ sub start_writer
 		close $writer_input;
 		open(STDIN, '<&', $read) or die "writer: $!\n";
 		open(STDOUT, '>', "$workspace/writer.out") or die "writer: $!\n";
-		{ no warnings 'exec'; exec $writer_program, join(',', map { "$_->{host}:$_->{port}" } $cluster->nodes), 'postgres', 100, $next_id }
+		{
+			no warnings 'exec';
+			exec $writer_program, join(',', map { "$_->{host}:$_->{port}" } $cluster->nodes), 'postgres', 100, $next_id
+		}
 		die "$writer_program: $!\n";
 	}
 	close $read;
@@ -128,7 +137,12 @@ sub stop_writer
 # The name and start time of each phase of the current round, for the timing summary.
 my @phases;
 sub phase { push @phases, [ $_[0], time() ]; return }
-sub phases { return join ', ', map { sprintf '%s %.1f s', $phases[$_][0], $phases[ $_ + 1 ][1] - $phases[$_][1] } 0 .. $#phases - 1 }
+
+sub phases
+{
+	return join ', ',
+	  map { sprintf '%s %.1f s', $phases[$_][0], $phases[ $_ + 1 ][1] - $phases[$_][1] } 0 .. $#phases - 1;
+}
 
 # ---- Fault injection -----------------------------------------------------------------------
 
@@ -145,10 +159,17 @@ sub wait_some
 sub leader
 {
 	my $leader;
-	$cluster->wait_for(60, 'somebody leads', sub {
-		$leader = first { my ($status, $text) = $_->{away} ? (1) : $cluster->psql($_, 'SELECT quorum.is_leader()'); $status == 0 && $text =~ /^t$/m } $cluster->nodes;
-		return $leader;
-	}, \&idle);
+	$cluster->wait_for(
+		60,
+		'somebody leads',
+		sub {
+			$leader = first {
+				my ($status, $text) = $_->{away} ? (1) : $cluster->psql($_, 'SELECT quorum.is_leader()');
+				$status == 0 && $text =~ /^t$/m
+			} $cluster->nodes;
+			return $leader;
+		},
+		\&idle);
 	return $leader;
 }
 
@@ -190,7 +211,9 @@ sub fill
 {
 	my ($count) = @_;
 	my $leader = leader();
-	$cluster->psql($leader, "SELECT pg_logical_emit_message(false, 'filler', repeat('x', 100000)), pg_switch_wal(); CHECKPOINT") for 1 .. $count;
+	$cluster->psql($leader,
+		"SELECT pg_logical_emit_message(false, 'filler', repeat('x', 100000)), pg_switch_wal(); CHECKPOINT")
+	  for 1 .. $count;
 	$cluster->psql($_, 'CHECKPOINT') for grep { !$_->{away} && $_ != $leader } $cluster->nodes;
 	return;
 }
@@ -209,7 +232,8 @@ sub play
 		if (rand() < 0.5) { QuorumNodes::write_file($shut, '>', '') }
 		elsif (rand() < 0.5) { unlink $shut }
 		fill(1 + int rand 3);
-		push @story, "$fault $victim->{name}" . ($victim == $leader ? ', which led' : '') . (-e $shut ? ', archive shut' : '');
+		push @story,
+		  "$fault $victim->{name}" . ($victim == $leader ? ', which led' : '') . (-e $shut ? ', archive shut' : '');
 		strike($fault, $victim);
 		wait_some(0.5) if rand() < 0.5;
 		bring_back($_) for grep { $_ != $victim || rand() < 0.7 } shuffle $cluster->nodes;
@@ -228,21 +252,27 @@ sub archive_catches_up
 	my $woken = 0;
 
 	unlink $shut;
-	$cluster->wait_for(60, 'the archive gets everything', sub {
-		my $leader = leader();
-		if (!$asked || $asked != $leader)
-		{
-			my ($status, $text) = $cluster->psql($leader, 'INSERT INTO later VALUES (1)');
-			($status, $text) = $cluster->psql($leader, 'SELECT pg_walfile_name(pg_current_wal_lsn()), pg_switch_wal()') if $status == 0;
-			return 0 if $status != 0 || $text !~ /^([0-9A-F]{24})\|/m;
-			($asked, $last) = ($leader, $1);
-		}
-		return 1 if -e "$archive/$last" && is_whole($from, $last);
-		return 0 if time() < $woken + 1;
-		$cluster->psql($leader, 'SELECT pg_switch_wal()');    # wake the archiver, which sleeps after failures
-		$woken = time();
-		return 0;
-	}, sub { idle() for 1 .. 5 });
+	$cluster->wait_for(
+		60,
+		'the archive gets everything',
+		sub {
+			my $leader = leader();
+			if (!$asked || $asked != $leader)
+			{
+				my ($status, $text) = $cluster->psql($leader, 'INSERT INTO later VALUES (1)');
+				($status, $text) =
+				  $cluster->psql($leader, 'SELECT pg_walfile_name(pg_current_wal_lsn()), pg_switch_wal()')
+				  if $status == 0;
+				return 0 if $status != 0 || $text !~ /^([0-9A-F]{24})\|/m;
+				($asked, $last) = ($leader, $1);
+			}
+			return 1 if -e "$archive/$last" && is_whole($from, $last);
+			return 0 if time() < $woken + 1;
+			$cluster->psql($leader, 'SELECT pg_switch_wal()');    # wake the archiver, which sleeps after failures
+			$woken = time();
+			return 0;
+		},
+		sub { idle() for 1 .. 5 });
 	return;
 }
 
@@ -266,7 +296,8 @@ sub is_whole
 	my $number = sub { return hex(substr $_[0], 8, 8) * 4096 + hex substr $_[0], 16 };
 	my %has = map { m{/([0-9A-F]{24})$} ? ($number->($1) => 1) : () } glob "$archive/*";
 
-	return !grep({ !$has{$_} } $number->($from) .. $number->($last)) && !grep { !-e sprintf '%s/%08X.history', $archive, $_ } 2 .. hex substr $last, 0, 8;
+	return !grep({ !$has{$_} } $number->($from) .. $number->($last))
+	  && !grep { !-e sprintf '%s/%08X.history', $archive, $_ } 2 .. hex substr $last, 0, 8;
 }
 
 # ---- restores ------------------------------------------------------------------------------
@@ -275,7 +306,8 @@ sub when
 {
 	my ($ms) = @_;
 	my @time = gmtime int $ms / 1000;
-	return sprintf '%04d-%02d-%02d %02d:%02d:%02d.%03d+00', 1900 + $time[5], 1 + $time[4], @time[ 3, 2, 1, 0 ], $ms % 1000;
+	return sprintf '%04d-%02d-%02d %02d:%02d:%02d.%03d+00', 1900 + $time[5], 1 + $time[4], @time[ 3, 2, 1, 0 ],
+	  $ms % 1000;
 }
 
 # Recover the backup without pg_quorum to the target time, or completely if there is none.  Returns the row
@@ -296,12 +328,18 @@ restore_command = 'cp $copy->{archive}/%f "%p" 2>/dev/null'
 recovery_target_action = @{[ defined $target ? 'pause' : 'promote' ]}
 @{[ defined $target ? sprintf(q{recovery_target_time = '%s'}, when($target)) : '' ]}
 EOC
-	my ($status, $text) = QuorumNodes::run($cluster->bin('pg_ctl'), '-D', $copy->{dir}, '-l', $copy->{log}, '-s', '-w', 'start');
-	$cluster->wait_for(60, "$copy->{dir} is restored", sub {
-		die 'a restore failed', defined $target ? ' to ' . when($target) : '', "\n", $cluster->log_tail($copy) if $status != 0 || !-e "$copy->{dir}/postmaster.pid";
-		(undef, $text) = $cluster->psql($copy, q{SELECT CASE WHEN pg_is_in_recovery() THEN pg_get_wal_replay_pause_state() ELSE 'primary' END});
-		return $text =~ /^$wanted$/m;
-	});
+	my ($status, $text) =
+	  QuorumNodes::run($cluster->bin('pg_ctl'), '-D', $copy->{dir}, '-l', $copy->{log}, '-s', '-w', 'start');
+	$cluster->wait_for(
+		60,
+		"$copy->{dir} is restored",
+		sub {
+			die 'a restore failed', defined $target ? ' to ' . when ($target) : '', "\n", $cluster->log_tail($copy)
+			  if $status != 0 || !-e "$copy->{dir}/postmaster.pid";
+			(undef, $text) = $cluster->psql($copy,
+				q{SELECT CASE WHEN pg_is_in_recovery() THEN pg_get_wal_replay_pause_state() ELSE 'primary' END});
+			return $text =~ /^$wanted$/m;
+		});
 	$text = $cluster->query($copy, 'SELECT id FROM drill ORDER BY id');
 	QuorumNodes::run_or_die($cluster->bin('pg_ctl'), '-D', $copy->{dir}, '-s', '-m', 'immediate', 'stop');
 	return split /\n/, $text;
@@ -315,8 +353,10 @@ sub complaint
 	my @extra = defined $target ? grep { ($sent_after{$_} // $end) > $target } @rows : ();
 
 	return if !@missing && !@extra;
-	return sprintf "restored to %s: %d rows, %d missing%s, %d that should not be there%s\n", defined $target ? when($target) : 'the latest state', scalar @rows,
-	  scalar @missing, @missing ? ' (' . min(@missing) . ' to ' . max(@missing) . ')' : '', scalar @extra, @extra ? ' (' . min(@extra) . ' to ' . max(@extra) . ')' : '';
+	return sprintf "restored to %s: %d rows, %d missing%s, %d that should not be there%s\n",
+	  defined $target ? when ($target) : 'the latest state', scalar @rows,
+	  scalar @missing, @missing ? ' (' . min(@missing) . ' to ' . max(@missing) . ')' : '', scalar @extra,
+	  @extra ? ' (' . min(@extra) . ' to ' . max(@extra) . ')' : '';
 }
 
 # In a child process, check all recovery targets and exit.  Writes problems to DIR.checked, and the rows of
@@ -354,16 +394,20 @@ sub wait_for_restores
 {
 	my ($left) = @_;
 
-	$cluster->wait_for(300, 'the restores end', sub {
-		for my $copy (grep { -e "$_->{dir}.checked" } @restoring)
-		{
-			my @complaints = QuorumNodes::read_lines("$copy->{dir}.checked");
-			die map { "$_\n" } "draw $copy->{draw}:", @complaints if @complaints;
-			$copy->{done} = 1;
-		}
-		@restoring = grep { !$_->{done} } @restoring;
-		return @restoring <= $left;
-	}, \&idle);
+	$cluster->wait_for(
+		300,
+		'the restores end',
+		sub {
+			for my $copy (grep { -e "$_->{dir}.checked" } @restoring)
+			{
+				my @complaints = QuorumNodes::read_lines("$copy->{dir}.checked");
+				die map { "$_\n" } "draw $copy->{draw}:", @complaints if @complaints;
+				$copy->{done} = 1;
+			}
+			@restoring = grep { !$_->{done} } @restoring;
+			return @restoring <= $left;
+		},
+		\&idle);
 	return;
 }
 
@@ -374,13 +418,19 @@ sub backup
 	my ($dir) = @_;
 	my $from;
 
-	$cluster->wait_for(60, 'a base backup', sub {
-		$from = ($cluster->nodes)[ rand 3 ];
-		my ($status) = QuorumNodes::run($cluster->bin('pg_basebackup'), '-D', $dir, '-h', $from->{host}, '-p', $from->{port}, '-U', 'postgres', '-X', 'none',
-			'--checkpoint=fast', '--no-sync');
-		return $status == 0;
-	}, \&idle);
-	my ($wal) = map { /^START WAL LOCATION: .*\(file ([0-9A-F]{24})\)/ ? $1 : () } QuorumNodes::read_lines("$dir/backup_label");
+	$cluster->wait_for(
+		60,
+		'a base backup',
+		sub {
+			$from = ($cluster->nodes)[ rand 3 ];
+			my ($status) = QuorumNodes::run($cluster->bin('pg_basebackup'),
+				'-D', $dir, '-h', $from->{host}, '-p', $from->{port}, '-U', 'postgres', '-X', 'none',
+				'--checkpoint=fast', '--no-sync');
+			return $status == 0;
+		},
+		\&idle);
+	my ($wal) =
+	  map { /^START WAL LOCATION: .*\(file ([0-9A-F]{24})\)/ ? $1 : () } QuorumNodes::read_lines("$dir/backup_label");
 	return ($from, $wal);
 }
 
@@ -388,7 +438,13 @@ sub draw
 {
 	my ($number) = @_;
 	my $seed = $option{seed} + $number - 1;
-	my $copy = { name => "restored$number", dir => "$workspace/restored$number", archive => "$workspace/archive$number", port => 40000 + $number, draw => $number };
+	my $copy = {
+		name => "restored$number",
+		dir => "$workspace/restored$number",
+		archive => "$workspace/archive$number",
+		port => 40000 + $number,
+		draw => $number
+	};
 
 	srand($seed);
 	@phases = ();
@@ -428,7 +484,8 @@ sub compare_with_cluster
 	for my $number (1 .. $option{draws})
 	{
 		my @extra = grep { !$has{$_} } QuorumNodes::read_lines("$workspace/restored$number.rows");
-		die "draw $number: restored to the latest state: " . @extra . " rows that the cluster does not have\n" if @extra;
+		die "draw $number: restored to the latest state: " . @extra . " rows that the cluster does not have\n"
+		  if @extra;
 	}
 	return;
 }
@@ -458,7 +515,8 @@ print "the archive refused: @refused\n" if @refused;
 $fine &&= !@refused;
 QuorumNodes::close_workspace($fine);
 print "the servers' directories and logs are in $workspace\n" if !$fine;
-printf "\narchive-random: seed=%d draws=%d passed=%d failed=%d rows=%d\n", $option{seed}, $option{draws}, $passed, $fine ? 0 : 1, scalar keys %acked_at;
+printf "\narchive-random: seed=%d draws=%d passed=%d failed=%d rows=%d\n", $option{seed}, $option{draws}, $passed,
+  $fine ? 0 : 1, scalar keys %acked_at;
 exit($fine ? 0 : 1);
 
 END

@@ -32,10 +32,15 @@ my %option = (draws => 12, seed => int(time() * 1000) % 1_000_000, jobs => 6);
 
 # --shared is internal: run one pair, with the files that prepare_shared() has put into that directory.
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'shim=s', 'released=s', 'draws=i', 'seed=i', 'jobs=i', 'shared=s')
-  && $option{bindir} && $option{shim} && $option{draws} > 0 && $option{jobs} > 0
-  || die "usage: pairs_random.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]\n";
+  && $option{bindir}
+  && $option{shim}
+  && $option{draws} > 0
+  && $option{jobs} > 0
+  || die
+  "usage: pairs_random.pl --bindir DIR --shim FILE [--released DIR] [--draws N] [--seed N] [--jobs N] [PAIR ...]\n";
 $| = 1;
-$SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { exit 130 }
+  for qw(INT TERM HUP);
 my ($shared, $draw, %running);
 my $main_pid = $$;
 
@@ -45,13 +50,20 @@ my $main_pid = $$;
 sub run_one
 {
 	my ($pair) = @_;
-	my ($version) = map { /^default_version = '(.*)'/ } QuorumNodes::read_lines("$option{shared}/released/pg_quorum.control");
+	my ($version) =
+	  map { /^default_version = '(.*)'/ } QuorumNodes::read_lines("$option{shared}/released/pg_quorum.control");
 
 	QuorumNet::enter(@arguments);
 	QuorumNodes::use_network(scalar @{ $pair->{letters} });
 	my ($workspace, $shim) = QuorumNodes::open_workspace('pair', $option{shim});
-	$draw = PairDraw->new(pair => $pair, workspace => $workspace, shim => $shim, bindir => $option{bindir}, template => "$option{shared}/template",
-		released_bindir => "$option{shared}/root$option{bindir}", released_version => $version // '');
+	$draw = PairDraw->new(
+		pair => $pair,
+		workspace => $workspace,
+		shim => $shim,
+		bindir => $option{bindir},
+		template => "$option{shared}/template",
+		released_bindir => "$option{shared}/root$option{bindir}",
+		released_version => $version // '');
 	my ($result, $text) = eval { $draw->run };
 	($result, $text) = ('BROKEN', $@ =~ s/\s+$//r) if !$result;
 	$draw->stop_writers;
@@ -89,7 +101,8 @@ sub prepare_shared
 sub install_released
 {
 	my ($workspace, $copy) = @_;
-	my ($bindir, $libdir, $sharedir) = split /\n/, QuorumNodes::run_or_die("$option{bindir}/pg_config", qw(--bindir --pkglibdir --sharedir));
+	my ($bindir, $libdir, $sharedir) = split /\n/,
+	  QuorumNodes::run_or_die("$option{bindir}/pg_config", qw(--bindir --pkglibdir --sharedir));
 	my $root = "$workspace/root";
 
 	rename $copy, "$workspace/released" or die "$copy: $!\n";
@@ -104,7 +117,8 @@ sub start
 {
 	my ($job) = @_;
 
-	$job->{pid} = open($job->{output}, '-|', $^X, $0, map({ ("--$_", $option{$_}) } qw(bindir shim)), '--shared', $shared, $job->{text})
+	$job->{pid} = open($job->{output}, '-|', $^X, $0, map({ ("--$_", $option{$_}) } qw(bindir shim)),
+		'--shared', $shared, $job->{text})
 	  or die "$0: $!\n";
 	$running{ fileno $job->{output} } = $job;
 	return;
@@ -153,7 +167,8 @@ sub report
 
 	printf "%-10s %-34s %s\n", @$job{qw(result text detail)};
 	return if !disagrees($job->{result}) || !$job->{workspace};
-	print map { "    $_\n" } QuorumNodes::read_lines("$job->{workspace}/events"), "the servers' directories and logs are in $job->{workspace}";
+	print map { "    $_\n" } QuorumNodes::read_lines("$job->{workspace}/events"),
+	  "the servers' directories and logs are in $job->{workspace}";
 	return;
 }
 
@@ -181,12 +196,14 @@ sub run_all
 sub summarize
 {
 	my (@done) = @_;
-	my @served = sort { $b->[0] <=> $a->[0] } map { $_->{result} eq 'serves' && $_->{detail} =~ /after ([\d.]+) s/ ? [ $1, $_->{text} ] : () } @done;
+	my @served = sort { $b->[0] <=> $a->[0] }
+	  map { $_->{result} eq 'serves' && $_->{detail} =~ /after ([\d.]+) s/ ? [ $1, $_->{text} ] : () } @done;
 	my @paused = grep { $_->[0] > 1 } @served;
 	my %count;
 
 	printf "\ncommits resumed after a median of %.1f s", median(map { $_->[0] } @served) if @served;
-	printf ", and of %.1f s in the %d draws that took over a second", median(map { $_->[0] } @paused), scalar @paused if @paused;
+	printf ", and of %.1f s in the %d draws that took over a second", median(map { $_->[0] } @paused), scalar @paused
+	  if @paused;
 	print "; the slowest:\n" if @served;
 	printf "  %5.1f s  %s\n", @$_ for @served[ 0 .. min(4, $#served) ];
 	$count{ $_->{result} }++ for @done;

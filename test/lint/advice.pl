@@ -8,7 +8,13 @@
 use strict;
 use warnings;
 
-sub text_of { my ($path) = @_; open(my $file, '<', $path) or die "$path: $!\n"; local $/ = undef; return scalar <$file> }
+sub text_of
+{
+	my ($path) = @_;
+	open(my $file, '<', $path) or die "$path: $!\n";
+	local $/ = undef;
+	return scalar <$file>;
+}
 
 my $table = 'src/http/http_problems.c';
 my $exceptions = 'test/lint/advice-not-run';
@@ -22,6 +28,7 @@ for my $path (glob 'src/*/*.c src/*/*/*.c')
 {
 	$home{$_} = $path for text_of($path) =~ m{/\* advice: ([\w-]+) \*/}g;
 }
-print "$home{$_}: no test runs the advice $_, and $exceptions does not list it\n" for grep { !$is_run{$_} && !$is_listed{$_} } sort keys %home;
+print "$home{$_}: no test runs the advice $_, and $exceptions does not list it\n"
+  for grep { !$is_run{$_} && !$is_listed{$_} } sort keys %home;
 print "$exceptions: a test runs $_\n" for grep { $is_run{$_} } sort keys %is_listed;
 print "there is no advice $_\n" for grep { !$home{$_} } sort(keys %is_run, keys %is_listed);

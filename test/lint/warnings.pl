@@ -6,10 +6,19 @@
 use strict;
 use warnings;
 
-sub text_of { my ($path) = @_; open(my $file, '<', $path) or die "$path: $!\n"; local $/ = undef; return scalar <$file> }
+sub text_of
+{
+	my ($path) = @_;
+	open(my $file, '<', $path) or die "$path: $!\n";
+	local $/ = undef;
+	return scalar <$file>;
+}
 
 # Strip punctuation and escapes, so that a C string can be compared with a Perl pattern.
-sub words { return join ' ', '', (map { s/\\[nt]/ /gr =~ s/[^\w\s]/ /gr =~ s/^\s+|\s+$//gr =~ s/\s+/ /gr } @_), '' }
+sub words
+{
+	return join ' ', '', (map { s/\\[nt]/ /gr =~ s/[^\w\s]/ /gr =~ s/^\s+|\s+$//gr =~ s/\s+/ /gr } @_), '';
+}
 
 my $code = join '', map { text_of($_) } glob 'test/t/*.pl test/perl/*.pm';
 my $tests = words($code);

@@ -18,7 +18,8 @@ use MutantList;
 sub signature
 {
 	my ($mutant) = @_;
-	return join "\0", $mutant->{name}, (map { (@{ $_->{old} }, @{ $_->{new} }) } @{ $mutant->{edits} }), map { $_->{call} } @{ $mutant->{kills} };
+	return join "\0", $mutant->{name}, (map { (@{ $_->{old} }, @{ $_->{new} }) } @{ $mutant->{edits} }),
+	  map { $_->{call} } @{ $mutant->{kills} };
 }
 
 sub signatures_at

@@ -52,12 +52,16 @@ sub follow_advice
 	}
 	else
 	{
-		IPC::Run::run([ 'sh', '-c', $command ], '<', \($option{input} // ''), '>&', \$output,
-			init => sub { chdir($option{cwd} // '.') or die "$option{cwd}: $!\n" }, IPC::Run::timeout(400));
+		IPC::Run::run(
+			[ 'sh', '-c', $command ], '<', \($option{input} // ''), '>&', \$output,
+			init => sub { chdir($option{cwd} // '.') or die "$option{cwd}: $!\n" },
+			IPC::Run::timeout(400));
 		$status = $? >> 8;
 	}
-	is($status, $option{status} // 0, "advice $name: the command works as printed") or diag("$command\n", $output // '');
-	is_eventually(sub { $option{solved}->($output // '') ? 1 : 0 }, 1, "advice $name: it solves the problem") or diag($output // '');
+	is($status, $option{status} // 0, "advice $name: the command works as printed")
+	  or diag("$command\n", $output // '');
+	is_eventually(sub { $option{solved}->($output // '') ? 1 : 0 }, 1, "advice $name: it solves the problem")
+	  or diag($output // '');
 	return $output // '';
 }
 

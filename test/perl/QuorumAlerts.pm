@@ -89,7 +89,11 @@ sub names
 sub either
 {
 	my $left = both();
-	while (taken('or')) { my %here = map { key($_) => 1 } @$left; $left = [ @$left, grep { !$here{ key($_) } } @{ both() } ] }
+	while (taken('or'))
+	{
+		my %here = map { key($_) => 1 } @$left;
+		$left = [ @$left, grep { !$here{ key($_) } } @{ both() } ];
+	}
 	return $left;
 }
 
@@ -119,7 +123,11 @@ sub difference
 	while (taken('-'))
 	{
 		my $right = product();
-		if ($left->[0]{is_time}) { $left = [ map { { %$_, value => $left->[0]{value} - $_->{value} } } @$right ]; next }
+		if ($left->[0]{is_time})
+		{
+			$left = [ map { { %$_, value => $left->[0]{value} - $_->{value} } } @$right ];
+			next;
+		}
 		my %less = map { key($_) => $_->{value} } @$right;
 		$left = [ map { { %$_, value => $_->{value} - $less{ key($_) } } } grep { defined $less{ key($_) } } @$left ];
 	}
@@ -129,7 +137,11 @@ sub difference
 sub product
 {
 	my $left = term();
-	while (taken('\*')) { my $by = term()->[0]{value}; $left = [ map { { %$_, value => $_->{value} * $by } } @$left ] }
+	while (taken('\*'))
+	{
+		my $by = term()->[0]{value};
+		$left = [ map { { %$_, value => $_->{value} * $by } } @$left ];
+	}
 	return $left;
 }
 
@@ -139,7 +151,12 @@ sub term
 
 	return [ { labels => {}, value => $word } ] if $word =~ /^\d+$/;
 	return aggregated($word) if $word =~ /^(?:sum|max|min)$/;
-	if ($word eq 'time') { expect('\('); expect('\)'); return [ { labels => {}, value => time + $later, is_time => 1 } ] }
+	if ($word eq 'time')
+	{
+		expect('\(');
+		expect('\)');
+		return [ { labels => {}, value => time + $later, is_time => 1 } ];
+	}
 	if ($word eq '(' || $word eq 'absent' || $word eq 'increase')
 	{
 		expect('\(') if $word ne '(';
@@ -155,7 +172,12 @@ sub selected
 	my ($samples, $word) = @_;
 	my ($name, $text) = $word =~ /^([a-z]\w*)(?:\{(.*)\})?$/ or die "what is $word?\n";
 	my $wanted = labels($text // '');
-	return [ grep { my $sample = $_; $sample->{name} eq $name && !grep { $sample->{labels}{$_} ne $wanted->{$_} } keys %$wanted } @$samples ];
+	return [
+		grep {
+			my $sample = $_;
+			$sample->{name} eq $name && !grep { $sample->{labels}{$_} ne $wanted->{$_} } keys %$wanted
+		} @$samples
+	];
 }
 
 # Evaluate increase() over all scrapes, allowing for counters that a server restart has reset.
@@ -185,12 +207,14 @@ sub aggregated
 	expect('\(');
 	push @{ $groups{ key($_, @by) } }, $_ for @{ either() };
 	expect('\)');
-	return [ map {
-		my $group = $_;
-		my ($value, @others) = map { $_->{value} } @$group;
-		$value = $how eq 'sum' ? $value + $_ : ($how eq 'max') == ($_ > $value) ? $_ : $value for @others;
-		{ labels => { map { $_ => $group->[0]{labels}{$_} } @by }, value => $value };
-	} map { $groups{$_} } sort keys %groups ];
+	return [
+		map {
+			my $group = $_;
+			my ($value, @others) = map { $_->{value} } @$group;
+			$value = $how eq 'sum' ? $value + $_ : ($how eq 'max') == ($_ > $value) ? $_ : $value for @others;
+			{ labels => { map { $_ => $group->[0]{labels}{$_} } @by }, value => $value };
+		} map { $groups{$_} } sort keys %groups
+	];
 }
 
 1;

@@ -84,7 +84,8 @@ sub asked { return $_[0]->lines('asked') }
 sub segments
 {
 	my ($self) = @_;
-	my @names = sort { substr($a, 8) cmp substr($b, 8) } grep { /^[0-9A-F]{24}$/ } map { s{.*/}{}r } glob "$self->{files}/*";
+	my @names =
+	  sort { substr($a, 8) cmp substr($b, 8) } grep { /^[0-9A-F]{24}$/ } map { s{.*/}{}r } glob "$self->{files}/*";
 	return @names;
 }
 
@@ -99,11 +100,13 @@ sub misses
 	$cluster->wait_for_replay($late);
 	$late->stop('fast');
 	$leader = $then->() if $then;
-	$cluster->wait_until('the WAL that it needs is gone', sub {
-		$leader->safe_psql('postgres', 'INSERT INTO t VALUES (1); SELECT pg_switch_wal(); CHECKPOINT');
-		my ($next) = grep { substr($_, 8) gt substr($first, 8) } $self->segments;
-		return $next && !grep { -e $leader->data_dir . "/pg_wal/$_" } $first, $next;
-	});
+	$cluster->wait_until(
+		'the WAL that it needs is gone',
+		sub {
+			$leader->safe_psql('postgres', 'INSERT INTO t VALUES (1); SELECT pg_switch_wal(); CHECKPOINT');
+			my ($next) = grep { substr($_, 8) gt substr($first, 8) } $self->segments;
+			return $next && !grep { -e $leader->data_dir . "/pg_wal/$_" } $first, $next;
+		});
 	my $last = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_lsn())');
 	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (1); SELECT pg_switch_wal()');
 	$cluster->wait_until("$last in the archive", sub { return $self->has($last) });
@@ -117,7 +120,8 @@ sub misses
 sub wanted
 {
 	my ($self, $leader) = @_;
-	my $answer = $leader->safe_psql('postgres', q{SELECT pg_walfile_name(pg_switch_wal() - 1),
+	my $answer = $leader->safe_psql(
+		'postgres', q{SELECT pg_walfile_name(pg_switch_wal() - 1),
 		(SELECT setting::int8 * CASE unit WHEN 'B' THEN 1 ELSE 8192 END FROM pg_settings WHERE name = 'wal_segment_size')});
 	my ($last, $size) = split /\|/, $answer;
 	my $timeline = hex substr $last, 0, 8;
@@ -125,8 +129,9 @@ sub wanted
 	my $history = $timeline == 1 ? '' : PostgreSQL::Test::Utils::slurp_file($path);
 	my @wanted = map { sprintf '%08X.history', $_ } 2 .. $timeline;
 	my $number = sub { return $_[0] * (2**32 / $size) + $_[1] };
-	my ($segment) = sort { $a <=> $b } map { /^[0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})$/ ? $number->(hex $1, hex $2) : () }
-		map { s{.*/}{}r } glob "$self->{files}/*";
+	my ($segment) =
+	  sort { $a <=> $b } map { /^[0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})$/ ? $number->(hex $1, hex $2) : () }
+	  map { s{.*/}{}r } glob "$self->{files}/*";
 
 	my ($tli, $end);
 	while ($history =~ m{^(\d+)\t([0-9A-F]+)/([0-9A-F]+)\t}mg)
@@ -165,7 +170,8 @@ restore_command = 'cp "$self->{files}/%f" "%p"'
 recovery_target_action = promote
 $settings
 EOC
-	PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/postgresql.auto.conf', "synchronous_standby_names = ''\n");
+	PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/postgresql.auto.conf',
+		"synchronous_standby_names = ''\n");
 	$node->start;
 	$node->poll_query_until('postgres', 'SELECT NOT pg_is_in_recovery()') or croak 'recovery does not end';
 	return $node;

@@ -89,7 +89,8 @@ sub release_replay
 sub commit_row
 {
 	my ($cluster, $leader) = @_;
-	push @{ $cluster->{committed} }, $cluster->ask($leader, 'INSERT INTO t DEFAULT VALUES RETURNING id', timeout => 60)
+	push @{ $cluster->{committed} },
+	  $cluster->ask($leader, 'INSERT INTO t DEFAULT VALUES RETURNING id', timeout => 60)
 	  // die "no commit on $leader->{quorum_name}: $cluster->{last_error}\n";
 	return $leader->safe_psql('postgres', 'SELECT pg_current_wal_flush_lsn()');
 }
@@ -99,7 +100,8 @@ sub write_segments
 {
 	my ($leader, $megabytes) = @_;
 	$leader->safe_psql('postgres',
-		"SELECT count(pg_logical_emit_message(false, 'x', repeat('x', 20000))) FROM generate_series(1, 52 * $megabytes)");
+		"SELECT count(pg_logical_emit_message(false, 'x', repeat('x', 20000))) FROM generate_series(1, 52 * $megabytes)"
+	);
 }
 
 # Kill the leader after it has written WAL, including that of $sql, which $lagging has not received.  Returns
@@ -113,10 +115,11 @@ sub fail_over
 
 	$cluster->wait_for_followers;
 	wait_for_sql($cluster, $lagging, 'the WAL on the lagging member', "pg_last_wal_receive_lsn() >= '$end'");
-	QuorumProcesses::suspend($leader->safe_psql('postgres',
-		"SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$lagging->{quorum_name}'"));
+	QuorumProcesses::suspend($leader->safe_psql(
+		'postgres', "SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$lagging->{quorum_name}'"));
 	commit_row($cluster, $leader);
-	$end = $leader->safe_psql('postgres', "SELECT pg_current_wal_flush_lsn() FROM (SELECT $sql OFFSET 0) done") if defined $sql;
+	$end = $leader->safe_psql('postgres', "SELECT pg_current_wal_flush_lsn() FROM (SELECT $sql OFFSET 0) done")
+	  if defined $sql;
 	wait_for_sql($cluster, $other, 'the WAL on the other standby', "pg_last_wal_receive_lsn() >= '$end'");
 	$cluster->kill_all($leader);
 	return $other;

@@ -31,10 +31,26 @@ sub new
 		exec 'chromedriver', "--port=$port" or die "chromedriver: $!";
 	}
 	my $end = time + 30;
-	until ($self->{http}->get("$self->{url}/status")->{success}) { time < $end or croak 'chromedriver does not answer'; usleep(50_000) }
-	my $session = $self->_ask('', { capabilities => { alwaysMatch => {
-		'goog:chromeOptions' => { args => [qw(--headless=new --no-sandbox --disable-gpu --disable-dev-shm-usage --hide-scrollbars), "--user-data-dir=$home/chromium"] },
-		'goog:loggingPrefs' => { browser => 'ALL' } } } });
+	until ($self->{http}->get("$self->{url}/status")->{success})
+	{
+		time < $end or croak 'chromedriver does not answer';
+		usleep(50_000);
+	}
+	my $session = $self->_ask(
+		'',
+		{
+			capabilities => {
+				alwaysMatch => {
+					'goog:chromeOptions' => {
+						args => [
+							qw(--headless=new --no-sandbox --disable-gpu --disable-dev-shm-usage --hide-scrollbars),
+							"--user-data-dir=$home/chromium"
+						]
+					},
+					'goog:loggingPrefs' => { browser => 'ALL' }
+				}
+			}
+		});
 	$self->{session} = "/$session->{sessionId}";
 	return $self;
 }
@@ -53,16 +69,29 @@ sub visit { my ($self, $url) = @_; return $self->_ask('/url', { url => $url }) }
 sub run { my ($self, $script) = @_; return $self->_ask('/execute/sync', { script => "return $script", args => [] }) }
 
 # Return the console messages logged since the last call, except those of Chromium's internal pages.
-sub complaints { my ($self) = @_; return join "\n", grep { !/^chrome/ } map { $_->{message} } @{ $self->_ask('/se/log', { type => 'browser' }) } }
+sub complaints
+{
+	my ($self) = @_;
+	return join "\n", grep { !/^chrome/ } map { $_->{message} } @{ $self->_ask('/se/log', { type => 'browser' }) };
+}
 
 # Set the viewport size and the color scheme ("dark" or "light").
 sub look
 {
 	my ($self, $width, $height, $scheme) = @_;
 
-	$self->_ask('/goog/cdp/execute', { cmd => 'Emulation.setDeviceMetricsOverride',
-		params => { width => $width, height => $height, deviceScaleFactor => 1, mobile => JSON::PP::false } });
-	$self->_ask('/goog/cdp/execute', { cmd => 'Emulation.setEmulatedMedia', params => { features => [ { name => 'prefers-color-scheme', value => $scheme } ] } });
+	$self->_ask(
+		'/goog/cdp/execute',
+		{
+			cmd => 'Emulation.setDeviceMetricsOverride',
+			params => { width => $width, height => $height, deviceScaleFactor => 1, mobile => JSON::PP::false }
+		});
+	$self->_ask(
+		'/goog/cdp/execute',
+		{
+			cmd => 'Emulation.setEmulatedMedia',
+			params => { features => [ { name => 'prefers-color-scheme', value => $scheme } ] }
+		});
 	return;
 }
 

@@ -22,11 +22,13 @@ sub new
 		push @nodes, $node;
 		$node->append_conf('postgresql.conf', "quorum.replay_delay = '" . ($delay // '1h') . "'");
 		$node->start;
-		$leader->safe_psql('postgres', "SELECT quorum.add_member('$node->{quorum_name}', '127.0.0.1:$node->{quorum_port}', kind => 'learner')");
+		$leader->safe_psql('postgres',
+			"SELECT quorum.add_member('$node->{quorum_name}', '127.0.0.1:$node->{quorum_port}', kind => 'learner')");
 	}
 	for my $node (@nodes)
 	{
-		$cluster->wait_until('the late member follows', sub { ($cluster->ask($node, 'SELECT reason FROM quorum.status') // '') =~ /late/ });
+		$cluster->wait_until('the late member follows',
+			sub { ($cluster->ask($node, 'SELECT reason FROM quorum.status') // '') =~ /late/ });
 	}
 	return bless { cluster => $cluster, leader => $leader, nodes => \@nodes }, $class;
 }
@@ -45,7 +47,8 @@ sub hours_later
 		# A delayed standby replays its last record only after another one has arrived.
 		$self->{leader}->safe_psql('postgres', 'SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
 		my $session = $self->{cluster}->session($node);
-		$self->{cluster}->wait_until('the late member has replayed', sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }, 600);
+		$self->{cluster}->wait_until('the late member has replayed',
+			sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }, 600);
 	}
 	return;
 }
@@ -59,7 +62,8 @@ sub wait_for_wal
 
 	for my $node ($self->nodes)
 	{
-		$cluster->wait_until('the late member has the WAL', sub { ($cluster->ask($node, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' });
+		$cluster->wait_until('the late member has the WAL',
+			sub { ($cluster->ask($node, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' });
 	}
 	return;
 }
@@ -73,7 +77,8 @@ sub wait_for_release
 
 	for my $node ($self->nodes)
 	{
-		$cluster->wait_until('no session holds replay', sub { ($cluster->ask($node, 'SELECT stopped_by IS NULL FROM quorum.get_late()') // '') ne 'f' });
+		$cluster->wait_until('no session holds replay',
+			sub { ($cluster->ask($node, 'SELECT stopped_by IS NULL FROM quorum.get_late()') // '') ne 'f' });
 	}
 	return;
 }
@@ -86,8 +91,18 @@ sub undo
 	my ($out, $err) = ('', '');
 
 	$self->wait_for_release;
-	IPC::Run::run([ 'pg_quorum', 'undo', @arguments, '-h', join(',', map { $_->host } @all), '-p', join(',', map { $_->port } @all) ],
-		'<', \'', '>', \$out, '2>', \$err, IPC::Run::timeout(900));
+	IPC::Run::run(
+		[
+			'pg_quorum', 'undo', @arguments, '-h',
+			join(',', map { $_->host } @all), '-p', join(',', map { $_->port } @all)
+		],
+		'<',
+		\'',
+		'>',
+		\$out,
+		'2>',
+		\$err,
+		IPC::Run::timeout(900));
 	return ($? >> 8, $out, $err);
 }
 

@@ -79,7 +79,8 @@ sub diverge
 	my ($self) = @_;
 	my $cluster = $self->{cluster};
 	my $old = $cluster->leader;
-	my @writers = $cluster->write_alone($old, "INSERT INTO t SELECT -1, repeat('x', 100) FROM generate_series(1, 2000)");
+	my @writers =
+	  $cluster->write_alone($old, "INSERT INTO t SELECT -1, repeat('x', 100) FROM generate_series(1, 2000)");
 
 	$cluster->kill_all($old);
 	my $leader = $cluster->wait_for_leader(not => $old);

@@ -71,7 +71,10 @@ sub postmaster
 		open(STDIN, '<', '/dev/null');
 		open(STDOUT, '>>', $node->logfile);
 		open(STDERR, '>&', \*STDOUT);
-		{ no warnings 'exec'; exec @{ $node->{inside} // [] }, $program, '-D', $node->data_dir, '--cluster-name=' . $node->name }
+		{
+			no warnings 'exec';
+			exec @{ $node->{inside} // [] }, $program, '-D', $node->data_dir, '--cluster-name=' . $node->name
+		}
 		POSIX::_exit(127);
 	}
 	close $write;

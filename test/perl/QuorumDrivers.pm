@@ -26,8 +26,8 @@ while not os.path.exists(stop):
     time.sleep(0.01)
 END
 my $python_plain = $python =~ s/INSERT/"INSERT INTO driven VALUES (%s, %s) ON CONFLICT DO NOTHING", (name, number)/r;
-my $python_text = "\nfrom sqlalchemy import text\n"
-  . $python =~ s/INSERT/text("INSERT INTO driven VALUES (:n, :i) ON CONFLICT DO NOTHING"), {"n": name, "i": number}/r;
+my $python_text = "\nfrom sqlalchemy import text\n" . $python =~
+  s/INSERT/text("INSERT INTO driven VALUES (:n, :i) ON CONFLICT DO NOTHING"), {"n": name, "i": number}/r;
 
 my $c = <<'END';
 #include <stdio.h>
@@ -83,7 +83,8 @@ my $js = <<'END';
 })().catch((error) => { console.error(error); process.exit(1) })
 END
 
-my $postgresjs = $js =~ s/c\.query\(.*\)\)$/c`INSERT INTO driven VALUES (\${process.env.NAME}, \${i}) ON CONFLICT DO NOTHING`)/mr;
+my $postgresjs =
+  $js =~ s/c\.query\(.*\)\)$/c`INSERT INTO driven VALUES (\${process.env.NAME}, \${i}) ON CONFLICT DO NOTHING`)/mr;
 
 my $asyncpg = <<'END';
 
@@ -190,7 +191,9 @@ tokio-postgres = "0.7"
 debug = false
 END
 my $target = $ENV{CARGO_TARGET_DIR} // 'DIR/target';    # a persistent directory saves minutes of compiling
-my @crates = ('--config', 'source.crates-io.replace-with="debian"', '--config', 'source.debian.directory="/usr/share/cargo/registry"');
+my @crates = (
+	'--config', 'source.crates-io.replace-with="debian"',
+	'--config', 'source.debian.directory="/usr/share/cargo/registry"');
 
 my $python_new = $ENV{PYTHON} // '/usr/bin/python3';
 
@@ -198,18 +201,52 @@ my $python_new = $ENV{PYTHON} // '/usr/bin/python3';
 # tests whether the driver is installed, and the command that runs the program.  DIR is the build directory.
 my %drivers = (
 	libpq => [ 'libpq', 'recipe.c', $c, 'cc --version', 'DIR/recipe' ],
-	psycopg3 => [ 'psycopg', 'recipe_psycopg3.py', $python_plain, q{/usr/bin/python3 -c 'import psycopg'}, '/usr/bin/python3', 'DIR/recipe_psycopg3.py' ],
-	psycopg2 => [ 'psycopg', 'recipe_psycopg2.py', $python_plain, q{/usr/bin/python3 -c 'import psycopg2'}, '/usr/bin/python3', 'DIR/recipe_psycopg2.py' ],
-	sqlalchemy => [ 'sqlalchemy', 'recipe_sqlalchemy.py', $python_text, q{/usr/bin/python3 -c 'import sqlalchemy, psycopg2'}, '/usr/bin/python3', 'DIR/recipe_sqlalchemy.py' ],
-	pgjdbc => [ 'jdbc', 'Recipe.java', $java, "test -e $jar && javac -version", qw(java -XX:TieredStopAtLevel=1 -cp), "$jar:DIR", 'Recipe' ],
-	php => [ 'libpq', 'recipe.php', $php, q{php -m | grep -q pdo_pgsql}, 'php', '-r', 'eval(file_get_contents($argv[1]));', 'DIR/recipe.php' ],
+	psycopg3 => [
+		'psycopg', 'recipe_psycopg3.py',
+		$python_plain, q{/usr/bin/python3 -c 'import psycopg'},
+		'/usr/bin/python3', 'DIR/recipe_psycopg3.py'
+	],
+	psycopg2 => [
+		'psycopg', 'recipe_psycopg2.py',
+		$python_plain, q{/usr/bin/python3 -c 'import psycopg2'},
+		'/usr/bin/python3', 'DIR/recipe_psycopg2.py'
+	],
+	sqlalchemy => [
+		'sqlalchemy', 'recipe_sqlalchemy.py',
+		$python_text, q{/usr/bin/python3 -c 'import sqlalchemy, psycopg2'},
+		'/usr/bin/python3', 'DIR/recipe_sqlalchemy.py'
+	],
+	pgjdbc => [
+		'jdbc', 'Recipe.java', $java,
+		"test -e $jar && javac -version",
+		qw(java -XX:TieredStopAtLevel=1 -cp),
+		"$jar:DIR", 'Recipe'
+	],
+	php => [
+		'libpq', 'recipe.php', $php, q{php -m | grep -q pdo_pgsql},
+		'php', '-r', 'eval(file_get_contents($argv[1]));',
+		'DIR/recipe.php'
+	],
 	ruby => [ 'libpq', 'recipe.rb', $ruby, q{ruby -e 'require "pg"'}, 'ruby', 'DIR/recipe.rb' ],
-	postgresjs => [ 'postgresjs', 'recipe_postgresjs.js', $postgresjs, "test -d $node_modules/postgres && node --version", 'node', 'DIR/recipe_postgresjs.js' ],
-	asyncpg => [ 'asyncpg', 'recipe_asyncpg.py', $asyncpg, "$python_new -c 'from asyncpg import TargetServerAttributeNotMatched'", $python_new, 'DIR/recipe_asyncpg.py' ],
-	pgx => [ 'uri', 'recipe.go', $go, 'go version && test -d /usr/share/gocode/src/github.com/jackc/pgx/v4', 'DIR/recipe_go' ],
-	rust => [ 'conninfo', 'recipe.rs', $rust, 'test -x /usr/bin/cargo && ls -d /usr/share/cargo/registry/tokio-postgres-0.7*', "$target/debug/recipe" ],
-	node => [ 'node', 'recipe.js', $js, "test -d $node_modules/pg && node --version", 'node', 'DIR/recipe.js' ],
-);
+	postgresjs => [
+		'postgresjs', 'recipe_postgresjs.js',
+		$postgresjs, "test -d $node_modules/postgres && node --version",
+		'node', 'DIR/recipe_postgresjs.js'
+	],
+	asyncpg => [
+		'asyncpg', 'recipe_asyncpg.py',
+		$asyncpg, "$python_new -c 'from asyncpg import TargetServerAttributeNotMatched'",
+		$python_new, 'DIR/recipe_asyncpg.py'
+	],
+	pgx => [
+		'uri', 'recipe.go', $go, 'go version && test -d /usr/share/gocode/src/github.com/jackc/pgx/v4',
+		'DIR/recipe_go'
+	],
+	rust => [
+		'conninfo', 'recipe.rs', $rust, 'test -x /usr/bin/cargo && ls -d /usr/share/cargo/registry/tokio-postgres-0.7*',
+		"$target/debug/recipe"
+	],
+	node => [ 'node', 'recipe.js', $js, "test -d $node_modules/pg && node --version", 'node', 'DIR/recipe.js' ],);
 
 # Return those of the given drivers (default: all) that are installed.
 sub installed
@@ -238,8 +275,15 @@ sub _compile
 	my %compile = (
 		c => [ 'cc', '-o', "$dir/recipe", "$dir/$file", "-I$include", "-L$lib", '-lpq' ],
 		java => [ 'javac', '-d', $dir, "$dir/$file" ],
-		go => [ 'env', 'GO111MODULE=off', 'GOPATH=/usr/share/gocode', 'GOCACHE=' . ($ENV{GOCACHE} // "$dir/go"), 'go', 'build', '-o', "$dir/recipe_go", "$dir/$file", "$dir/main.go" ],
-		rs => [ 'env', "CARGO_HOME=$dir", 'PATH=/usr/bin:/bin', 'cargo', 'build', '--quiet', '--offline', @crates, '--manifest-path', "$dir/Cargo.toml" ]);
+		go => [
+			'env', 'GO111MODULE=off', 'GOPATH=/usr/share/gocode', 'GOCACHE=' . ($ENV{GOCACHE} // "$dir/go"),
+			'go', 'build', '-o', "$dir/recipe_go", "$dir/$file", "$dir/main.go"
+		],
+		rs => [
+			'env', "CARGO_HOME=$dir", 'PATH=/usr/bin:/bin', 'cargo',
+			'build', '--quiet', '--offline', @crates,
+			'--manifest-path', "$dir/Cargo.toml"
+		]);
 
 	system(@{ $compile{$kind} }) == 0 or die "could not compile $file\n";
 	return;

@@ -17,24 +17,47 @@ use Test::More;
 # object's text in $_.  The function receives the object's name and all objects of the dump.
 my @of_any_upgrade = (
 	[ 'Each cluster has members, settings and leases of its own.', sub { $_ = '' if $_[0] =~ /; Schema: quorum;/ } ],
-	[ 'From 16 on the query of a view does not name its only table before each column.',
-		sub { s/(?<![\w."])(?!public\.|pg_catalog\.)(?:[a-z_]\w*|"[^"]+")\.(?=[a-z_"])//g if $_[0] =~ /; Type: (?:(?:MATERIALIZED )?VIEW|RULE);/ } ],
+	[
+		'From 16 on the query of a view does not name its only table before each column.',
+		sub {
+			s/(?<![\w."])(?!public\.|pg_catalog\.)(?:[a-z_]\w*|"[^"]+")\.(?=[a-z_"])//g
+			  if $_[0] =~ /; Type: (?:(?:MATERIALIZED )?VIEW|RULE);/;
+		}
+	],
 	[ 'From 16 on XMLSERIALIZE prints its default.', sub { s/ NO INDENT\)/)/g } ],
-	[ 'From 17 on MAINTAIN is one of all rights on a table, and an owner has it.',
-		sub { s/^(?:GRANT|REVOKE|ALTER DEFAULT).*\K,MAINTAIN//mg; s/SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE ON/ALL ON/g } ],
-	[ 'From 18 on NOT NULL has a name, which stays when its table or column gets another one.', sub { s/ CONSTRAINT \w+(?= NOT NULL)//g } ],
-	[ 'PostgreSQL moves the cast of a list to its members when it reads an expression again.',
-		sub { s/\(ARRAY\[([^][]*)\]\)::text\[\]/'ARRAY[' . join(', ', map { "($_)::text" } split ', ', $1) . ']'/ge } ],
-);
+	[
+		'From 17 on MAINTAIN is one of all rights on a table, and an owner has it.',
+		sub {
+			s/^(?:GRANT|REVOKE|ALTER DEFAULT).*\K,MAINTAIN//mg;
+			s/SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE ON/ALL ON/g;
+		}
+	],
+	[
+		'From 18 on NOT NULL has a name, which stays when its table or column gets another one.',
+		sub { s/ CONSTRAINT \w+(?= NOT NULL)//g }
+	],
+	[
+		'PostgreSQL moves the cast of a list to its members when it reads an expression again.',
+		sub { s/\(ARRAY\[([^][]*)\]\)::text\[\]/'ARRAY[' . join(', ', map { "($_)::text" } split ', ', $1) . ']'/ge }
+	],);
 
 # Additional differences expected while one cluster is a logical replica of the other.
 my @of_a_copy = (
-	[ 'The upgrade sends rows and commands with these, until its way back ends.', sub { $_ = '' if $_[0] =~ /\bquorum_upgrade/ } ],
-	[ 'Rows of unlogged tables are in no WAL, as the check says.',
-		sub { $_ = '' if $_[0] =~ /; Type: TABLE DATA;/ && $_[1]{ $_[0] =~ s/Type: TABLE\K DATA//r } =~ /^CREATE UNLOGGED /m } ],
-	[ 'Triggers that would work on rows that arrive rest in the cluster that follows.',
-		sub { s/^ALTER TABLE .* (?:ENABLE ALWAYS|ENABLE REPLICA|DISABLE) TRIGGER .*\n//mg } ],
-);
+	[
+		'The upgrade sends rows and commands with these, until its way back ends.',
+		sub { $_ = '' if $_[0] =~ /\bquorum_upgrade/ }
+	],
+	[
+		'Rows of unlogged tables are in no WAL, as the check says.',
+		sub {
+			$_ = ''
+			  if $_[0] =~ /; Type: TABLE DATA;/ && $_[1]{ $_[0] =~ s/Type: TABLE\K DATA//r } =~ /^CREATE UNLOGGED /m;
+		}
+	],
+	[
+		'Triggers that would work on rows that arrive rest in the cluster that follows.',
+		sub { s/^ALTER TABLE .* (?:ENABLE ALWAYS|ENABLE REPLICA|DISABLE) TRIGGER .*\n//mg }
+	],);
 
 # Dump a database, and return a hash that maps object names to their text.
 sub of

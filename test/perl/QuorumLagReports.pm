@@ -35,7 +35,13 @@ sub from_sql
 	for my $row (split /\n/, $cluster->ask($node, $query) // '')
 	{
 		my ($source, $member, $bytes, $seconds) = map { $_ eq '' ? undef : $_ } split /\|/, $row, -1;
-		push @reports, { source => $source, member => $member, seconds => $seconds, $source =~ /data_age|replication/ ? () : (bytes => $bytes) };
+		push @reports,
+		  {
+			source => $source,
+			member => $member,
+			seconds => $seconds,
+			$source =~ /data_age|replication/ ? () : (bytes => $bytes)
+		  };
 	}
 	return @reports;
 }
@@ -49,7 +55,12 @@ sub from_metrics
 
 	return map {
 		my $age = $value{qq{data_age_seconds{member="$_"}}};
-		({ source => 'metrics', member => $_, bytes => $value{qq{lag_bytes{member="$_"}}}, seconds => $value{qq{lag_seconds{member="$_"}}} },
+		(   {
+				source => 'metrics',
+				member => $_,
+				bytes => $value{qq{lag_bytes{member="$_"}}},
+				seconds => $value{qq{lag_seconds{member="$_"}}}
+			},
 			defined $age ? { source => 'data age metric', member => $_, seconds => $age } : ())
 	} @members;
 }
@@ -58,7 +69,10 @@ sub from_metrics
 sub from_health_checks
 {
 	my ($node) = @_;
-	my %limits = ('/replica?lag=1s' => { seconds => 1 }, '/replica?lag=16kB' => { bytes => 16_384 }, '/readiness?lag=1s' => { seconds => 1 });
+	my %limits = (
+		'/replica?lag=1s' => { seconds => 1 },
+		'/replica?lag=16kB' => { bytes => 16_384 },
+		'/readiness?lag=1s' => { seconds => 1 });
 
 	return map { +{ source => $_, member => $node->{quorum_name}, is_limit => 1, %{ $limits{$_} } } }
 	  grep { http_status($node, $_) == 200 } sort keys %limits;
@@ -70,7 +84,13 @@ sub from_cluster_json
 	my ($status, $body) = http_get($node, '/cluster');
 	return if $status != 200;
 
-	return map { +{ source => '/cluster', member => $_->{name}, bytes => $_->{replay_lag} eq 'unknown' ? undef : $_->{replay_lag} } }
+	return map {
+		+{
+			source => '/cluster',
+			member => $_->{name},
+			bytes => $_->{replay_lag} eq 'unknown' ? undef : $_->{replay_lag}
+		}
+	  }
 	  grep { exists $_->{replay_lag} } @{ decode_json($body)->{members} };
 }
 
@@ -86,8 +106,14 @@ sub from_status_page
 		my ($size, $size_unit) = $cell{$member} =~ /([\d.]+) (bytes|[kMG]B)\b/;
 		my ($time, $time_unit) = $cell{$member} =~ /([\d.]+) (ms|s|min)\b/;
 
-		push @reports, { source => 'status page', member => $member, rounded => 1, bytes => $size_unit && $size * $unit{$size_unit},
-			$time_unit ? (seconds => $time * $unit{$time_unit}) : () };
+		push @reports,
+		  {
+			source => 'status page',
+			member => $member,
+			rounded => 1,
+			bytes => $size_unit && $size * $unit{$size_unit},
+			$time_unit ? (seconds => $time * $unit{$time_unit}) : ()
+		  };
 	}
 	return @reports;
 }
@@ -96,7 +122,8 @@ sub _run_command
 {
 	my ($node, @arguments) = @_;
 
-	IPC::Run::run([ $node->installed_command('pg_quorum'), @arguments, '--timeout=1', '-d', $node->connstr('postgres') ],
+	IPC::Run::run(
+		[ $node->installed_command('pg_quorum'), @arguments, '--timeout=1', '-d', $node->connstr('postgres') ],
 		'<', \'', '>', \my $out, '2>', \my $err, IPC::Run::timeout(120));
 	return $out;
 }
@@ -106,7 +133,9 @@ sub from_status_command
 	my ($node) = @_;
 	my $status = eval { decode_json(_run_command($node, 'status', '--json')) } // {};
 
-	return map { +{ source => 'status', member => $_->{name}, bytes => $_->{lag_bytes}, seconds => $_->{lag_seconds} } } @{ $status->{members} // [] };
+	return
+	  map { +{ source => 'status', member => $_->{name}, bytes => $_->{lag_bytes}, seconds => $_->{lag_seconds} } }
+	  @{ $status->{members} // [] };
 }
 
 sub from_check_command
@@ -114,7 +143,8 @@ sub from_check_command
 	my ($node) = @_;
 	my %bytes = _run_command($node, 'check') =~ /(\w+) is streaming, (\d+|\?) bytes behind/g;
 
-	return map { +{ source => 'check', member => $_, bytes => $bytes{$_} eq '?' ? undef : $bytes{$_} } } sort keys %bytes;
+	return
+	  map { +{ source => 'check', member => $_, bytes => $bytes{$_} eq '?' ? undef : $bytes{$_} } } sort keys %bytes;
 }
 
 1;

@@ -15,7 +15,8 @@ sub new
 {
 	my ($class, $cluster) = @_;
 
-	$cluster->leader->safe_psql('postgres', 'CREATE TABLE beat (id int PRIMARY KEY, filler text); ALTER TABLE beat ALTER filler SET STORAGE EXTERNAL');
+	$cluster->leader->safe_psql('postgres',
+		'CREATE TABLE beat (id int PRIMARY KEY, filler text); ALTER TABLE beat ALTER filler SET STORAGE EXTERNAL');
 	return bless { cluster => $cluster, last_id => 0, commits => [], shown => {} }, $class;
 }
 
@@ -32,13 +33,18 @@ sub write_row
 	{
 		return if !$session->finished(0) && (!$leader || $leader == $self->{leader});
 		delete $self->{pending};
-		if (($session->{answer} // '') =~ m{^\w+/\w+$}) { push @{ $self->{commits} }, { %$commit, acked_at => time(), lsn => _lsn_number($session->{answer}) } }
-		else                                            { delete $self->{session} }
+		if (($session->{answer} // '') =~ m{^\w+/\w+$})
+		{
+			push @{ $self->{commits} }, { %$commit, acked_at => time(), lsn => _lsn_number($session->{answer}) };
+		}
+		else { delete $self->{session} }
 	}
 	return if !$bytes || !$leader;
-	@$self{qw(session leader)} = ($self->{cluster}->session($leader), $leader) if !$self->{session} || $leader != $self->{leader};
+	@$self{qw(session leader)} = ($self->{cluster}->session($leader), $leader)
+	  if !$self->{session} || $leader != $self->{leader};
 	$self->{pending} = { id => ++$self->{last_id}, sent_at => time() };
-	$self->{session}->send("INSERT INTO beat VALUES ($self->{last_id}, repeat('x', $bytes)) RETURNING pg_current_wal_insert_lsn()");
+	$self->{session}
+	  ->send("INSERT INTO beat VALUES ($self->{last_id}, repeat('x', $bytes)) RETURNING pg_current_wal_insert_lsn()");
 	return;
 }
 
@@ -60,8 +66,10 @@ sub _record
 sub observe
 {
 	my ($self, $node) = @_;
-	my ($id, $lsn) = split /\|/, $self->{cluster}->ask($node, q{SELECT coalesce(max(id), 0),
-		CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END FROM beat}) // return 0;
+	my ($id, $lsn) = split /\|/, $self->{cluster}->ask(
+		$node, q{SELECT coalesce(max(id), 0),
+		CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END FROM beat}
+	) // return 0;
 
 	return $self->_record($node->{quorum_name}, $id, _lsn_number($lsn));
 }
@@ -107,7 +115,8 @@ sub at_most
 	my $missing = first { $_->{id} > $before->{id} } @{ $self->{commits} };
 
 	# The reported lag may be measured from a sample taken shortly before the first unreplayed commit.
-	return ($self->_wal_end_bound - $before->{lsn}, $to - min($from - $slack, $missing ? $missing->{sent_at} - $slack / 3 : ()));
+	return ($self->_wal_end_bound - $before->{lsn},
+		$to - min($from - $slack, $missing ? $missing->{sent_at} - $slack / 3 : ()));
 }
 
 1;

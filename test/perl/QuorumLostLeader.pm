@@ -39,15 +39,19 @@ sub three
 sub streams
 {
 	my ($number) = @_;
-	return wait_until("n$number streams", sub {
-		return (ask($number, "SELECT count(*) FROM quorum.replication WHERE direction = 'from' AND counted") // 0) == 1;
-	});
+	return wait_until(
+		"n$number streams",
+		sub {
+			return (ask($number, "SELECT count(*) FROM quorum.replication WHERE direction = 'from' AND counted") // 0)
+			  == 1;
+		});
 }
 
 sub start
 {
 	my ($number) = @_;
-	my ($rc, $out, $err) = run_it('pg_ctl', '-w', '-t', '60', '-D', directory($number), '-l', directory($number) . '/server.log', 'start');
+	my ($rc, $out, $err) =
+	  run_it('pg_ctl', '-w', '-t', '60', '-D', directory($number), '-l', directory($number) . '/server.log', 'start');
 	return is($rc, 0, "n$number starts") || diag($out, $err);
 }
 
@@ -57,11 +61,23 @@ sub lose_leader
 
 	streams($_) for grep { $_ != $old } 1 .. 3;
 	QuorumProcesses::suspend(split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication'));
-	my $writer = IPC::Run::start([ 'psql', '-XAtqw', '-d', "host=$sockets port=$port{$old}[0] dbname=$database",
-			'-c', 'CREATE TABLE lost AS SELECT FROM generate_series(1, 1000)' ], '<', \undef, '>', \my $out, '2>', \my $err);
-	wait_until('WAL that only the old leader has', sub {
-		return (ask($old, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") // 0) > 0;
-	});
+	my $writer = IPC::Run::start(
+		[
+			'psql', '-XAtqw',
+			'-d', "host=$sockets port=$port{$old}[0] dbname=$database",
+			'-c', 'CREATE TABLE lost AS SELECT FROM generate_series(1, 1000)'
+		],
+		'<',
+		\undef,
+		'>',
+		\my $out,
+		'2>',
+		\my $err);
+	wait_until(
+		'WAL that only the old leader has',
+		sub {
+			return (ask($old, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") // 0) > 0;
+		});
 	kill_node($old);
 	IPC::Run::finish($writer);
 	leader($old);

@@ -33,7 +33,11 @@ sub release
 # Return the path of a program of the newer major version, or just its name if no such version is installed.
 sub program { my ($name) = @_; my $release = release(); return $release ? bindir($release) . "/$name" : $name }
 
-sub why_not { return 'no newer release of PostgreSQL with pg_quorum is installed beside this one: make releases RELEASES=15+18 has both' }
+sub why_not
+{
+	return
+	  'no newer release of PostgreSQL with pg_quorum is installed beside this one: make releases RELEASES=15+18 has both';
+}
 
 # Return the options that the old cluster needs.  The short retry interval restarts logical replication workers
 # quickly; with the default of 5 s, the tests would spend most of their time waiting.
@@ -64,7 +68,8 @@ sub stand_in
 
 	chomp $bin;
 	symlink $_, "$directory/" . basename($_) for glob "$bin/*";
-	make_program("$directory/postgres", qq{[ "\$1" != --version ] || { echo "postgres (PostgreSQL) $next.1"; exit; }\nexec $bin/postgres "\$@"});
+	make_program("$directory/postgres",
+		qq{[ "\$1" != --version ] || { echo "postgres (PostgreSQL) $next.1"; exit; }\nexec $bin/postgres "\$@"});
 	make_program("$directory/initdb", <<"END");
 [ "\$1" = -D ] || exec $bin/initdb "\$@"
 made=$directory/made.\$(echo "\$@" | sed 's/^-D [^ ]*//' | cksum | tr ' ' .) target=\$2
@@ -94,7 +99,9 @@ sub with_other_icu
 {
 	my ($release, $option) = @_;
 	my $bin = $option ? $option =~ s/^[^=]*=//r : bindir($release);
-	my ($function) = `grep -aoh 'ucol_getVersion[_0-9]*' \$(readlink -f $bin/pg_ctl | sed 's/pg_ctl\$/postgres/')` =~ /(\w+)/ or return;
+	my ($function) =
+	  `grep -aoh 'ucol_getVersion[_0-9]*' \$(readlink -f $bin/pg_ctl | sed 's/pg_ctl\$/postgres/')` =~ /(\w+)/
+	  or return;
 	my $library = QuorumPreload::library('icu', <<"END");
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -167,10 +174,14 @@ sub make_unusual
 		ask($node, 'SELECT pg_reload_conf()');
 	}
 	local $QuorumByCommand::database = $in;
-	ask(1, "SET client_min_messages = error; CREATE SUBSCRIPTION s$_ CONNECTION 'dbname=elsewhere' PUBLICATION p WITH (connect = false)") for 1 .. 11;
+	ask(1,
+		"SET client_min_messages = error; CREATE SUBSCRIPTION s$_ CONNECTION 'dbname=elsewhere' PUBLICATION p WITH (connect = false)"
+	) for 1 .. 11;
 	is(ask(1, q{SELECT count(*) FROM pg_subscription WHERE subname ~ '^s\d'}), 11, 'eleven subscriptions');
-	ask(1, q{UPDATE pg_database SET datcollversion = '2.17' WHERE datname = current_database() AND datlocprovider = 'c'});
-	like((run_it('psql', '-Xw', '-d', "host=$sockets port=$port{1}[0] dbname=$in", '-c', ''))[2], qr/2\.17/, 'each session is warned of another libc');
+	ask(1,
+		q{UPDATE pg_database SET datcollversion = '2.17' WHERE datname = current_database() AND datlocprovider = 'c'});
+	like((run_it('psql', '-Xw', '-d', "host=$sockets port=$port{1}[0] dbname=$in", '-c', ''))[2],
+		qr/2\.17/, 'each session is warned of another libc');
 	return;
 }
 
@@ -188,19 +199,25 @@ sub cluster
 	plan skip_all => why_not() if !$release && major() == 16;
 	my @initdb = unusual_settings();
 	my $http = '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
-	is((run_it('pg_quorum', 'init', '--initdb', @initdb, $http, place(1), '--allow=127.0.0.1/32', "--token-file=$token", settings(), @settings))[0], 0, 'a cluster');
+	is( (run_it(
+			'pg_quorum', 'init', '--initdb', @initdb, $http, place(1), '--allow=127.0.0.1/32',
+			"--token-file=$token", settings(), @settings))[0],
+		0,
+		'a cluster');
 	$host = $members // 2;
 	is((run_it('pg_quorum', 'join', place(2), settings(), @settings, "\@$token"))[0], 0, 'of two') if $host == 2;
 	if (!$release)
 	{
 		my $directory = PostgreSQL::Test::Utils::tempdir();
-		$release = stand_in($directory, split /\|/, ask(1, q{SELECT pg_encoding_to_char(encoding), datcollate FROM pg_database WHERE datname = 'template0'}));
+		$release = stand_in($directory, split /\|/,
+			ask(1, q{SELECT pg_encoding_to_char(encoding), datcollate FROM pg_database WHERE datname = 'template0'}));
 		@programs = ("--new-bindir=$directory");
 	}
 	ask(1, q{ALTER ROLE CURRENT_USER PASSWORD 'known'});
 	ask(1, 'CREATE DATABASE shop');
 	$database = 'shop';
-	return ($release, $port, 'pg_quorum', 'upgrade', '-D', directory($host), "--to=$release", "--new-port=$port", "--address=127.0.0.1:$port{3}[1]", @programs);
+	return ($release, $port, 'pg_quorum', 'upgrade', '-D', directory($host), "--to=$release", "--new-port=$port",
+		"--address=127.0.0.1:$port{3}[1]", @programs);
 }
 
 # Skip the upgrade's slow initial checks, by creating the state of a run that was interrupted after them.  Tests
@@ -219,7 +236,8 @@ sub at
 	my ($port, $in, $sql) = @_;
 	my ($answer, $error) = QuorumQuery::ask($sockets, $port, $in, $sql, 180, $QuorumByCommand::kept);
 	return $answer // $error if defined $error;
-	my ($rc, $out, $err) = run_it(\$sql, 'psql', '-XAtqw', '-v', 'ON_ERROR_STOP=1', '-d', "host=$sockets port=$port dbname=$in");
+	my ($rc, $out, $err) =
+	  run_it(\$sql, 'psql', '-XAtqw', '-v', 'ON_ERROR_STOP=1', '-d', "host=$sockets port=$port dbname=$in");
 	chomp $out;
 	return $rc == 0 ? $out : "$out$err";
 }
@@ -235,7 +253,8 @@ sub in_place
 	my ($rc, $out, $err) = run_it(@$upgrade, '--remove', '--yes');
 	is($rc, 0, 'the copy is removed') or diag($out, $err);
 	my %before = map { $_ => dump_of($port{1}[0], $_) } @databases;
-	($rc, $out, $err) = run_it(qw(pg_quorum upgrade --in-place --yes -D), directory(1), "--to=$release", grep { /^--new-bindir/ } @$upgrade);
+	($rc, $out, $err) = run_it(qw(pg_quorum upgrade --in-place --yes -D),
+		directory(1), "--to=$release", grep { /^--new-bindir/ } @$upgrade);
 	is($rc, 0, 'the server is upgraded in place') or diag($out, $err);
 	diag($1) if $out =~ /(after \d+ s)/;
 	QuorumDumps::same($before{$_}, dump_of($port{1}[0], $_), "... with all of $_") for @databases;
@@ -266,9 +285,15 @@ sub clients
 {
 	my (@ports) = @_;
 	local $QuorumRows::pause = 500;    # shorter than a cutover, so every client tries to write during one
-	return QuorumRows->new('host=' . join(',', ('127.0.0.1') x @ports) . ' port=' . join(',', @ports) .
-		' dbname=shop user=writer password=known target_session_attrs=read-write connect_timeout=10',
-		map { "BEGIN; INSERT INTO orders (writer, number, place) VALUES ($_, \$n, current_setting('server_version_num')); INSERT INTO keyless VALUES ($_, \$n); COMMIT" } 1 .. 3);
+	return QuorumRows->new(
+		'host='
+		  . join(',', ('127.0.0.1') x @ports)
+		  . ' port='
+		  . join(',', @ports)
+		  . ' dbname=shop user=writer password=known target_session_attrs=read-write connect_timeout=10',
+		map {
+			"BEGIN; INSERT INTO orders (writer, number, place) VALUES ($_, \$n, current_setting('server_version_num')); INSERT INTO keyless VALUES ($_, \$n); COMMIT"
+		} 1 .. 3);
 }
 
 sub more

@@ -21,7 +21,9 @@ sub median
 sub with_interval
 {
 	my (@values) = @_;
-	my @medians = sort { $a <=> $b } map { median(map { $values[ rand @values ] } @values) } 1 .. RESAMPLES;
+	my @medians = sort { $a <=> $b } map {
+		median(map { $values[ rand @values ] } @values)
+	} 1 .. RESAMPLES;
 	return (median(@values), $medians[ RESAMPLES * 0.025 ], $medians[ RESAMPLES * 0.975 ]);
 }
 

@@ -31,7 +31,13 @@ sub new
 	}
 	my @blocks = grep { defined } $text =~ /^```(?:(?!ini)\w+\n.*?|(?:ini)?\n(.*?))^```$/msg;
 	my @options = $text =~ /\| `(--[^`]*)` \|/g;
-	return bless { name => "@names", options => \@options, blocks => \@blocks, commands => [ map { commands_of($_) } @blocks ], run => {} }, $class;
+	return bless {
+		name => "@names",
+		options => \@options,
+		blocks => \@blocks,
+		commands => [ map { commands_of($_) } @blocks ],
+		run => {}
+	}, $class;
 }
 
 # Return the commands of a code block.  If it has prompts, such as "alpha$ ", the other lines are output.
@@ -96,6 +102,10 @@ sub _moved
 	return %places ? $text =~ s/($places)/$places{$1}/gr : $text;
 }
 
-sub left { my ($self) = @_; return grep { !$self->{run}{$_} } @{ $self->{commands} } }
+sub left
+{
+	my ($self) = @_;
+	return grep { !$self->{run}{$_} } @{ $self->{commands} };
+}
 
 1;

@@ -29,7 +29,17 @@ sub blocks
 		$number++;
 		if ($block && $line =~ /^\s*```$/) { push @blocks, $block; undef $block; undef $mark }
 		elsif ($block) { $block->{text} .= $line =~ s/^ {0,$block->{indent}}//r . "\n" }
-		elsif ($line =~ /^(\s*)```(\w*)$/) { $block = { indent => length $1, language => $2, line => $number, anchors => [@anchors], text => '', mark => $mark } }
+		elsif ($line =~ /^(\s*)```(\w*)$/)
+		{
+			$block = {
+				indent => length $1,
+				language => $2,
+				line => $number,
+				anchors => [@anchors],
+				text => '',
+				mark => $mark
+			};
+		}
 		elsif ($line =~ /^\s*<!-- ((?:run by|not run:) \S.*) -->$/) { $mark = $1 }
 		elsif ($line =~ /\S/) { undef $mark; push @anchors, lc($1) =~ s/[^\w -]//gr =~ tr/ /-/r if $line =~ /^#+ (.*)/ }
 	}
@@ -47,9 +57,16 @@ sub typed
 	for my $line (split /\n/, $text)
 	{
 		my $last = $commands[-1];
-		if ($line =~ /^([a-z]*)(\$|=?#) +(.*)/) { push @commands, [ $1 || $here, { '$' => $user // 'postgres', '#' => 'root', '=#' => 'psql' }->{$2}, $3, '' ] }
+		if ($line =~ /^([a-z]*)(\$|=?#) +(.*)/)
+		{
+			push @commands,
+			  [ $1 || $here, { '$' => $user // 'postgres', '#' => 'root', '=#' => 'psql' }->{$2}, $3, '' ];
+		}
 		elsif (!$last) { return }
-		elsif ($last->[3] eq '' && ($last->[1] eq 'psql' ? $last->[2] !~ /;\s*$/ : $last->[2] =~ /\\$/)) { $last->[2] .= "\n$line" }
+		elsif ($last->[3] eq '' && ($last->[1] eq 'psql' ? $last->[2] !~ /;\s*$/ : $last->[2] =~ /\\$/))
+		{
+			$last->[2] .= "\n$line";
+		}
 		else { $last->[3] .= "$line\n" }
 	}
 	return @commands;

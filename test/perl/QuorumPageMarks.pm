@@ -79,7 +79,8 @@ sub check_block
 	return if $block->{language} ne 'text';
 
 	# Detect commands mislabelled as "text".  A usage synopsis, recognized by its square brackets, is allowed.
-	my $is_command = $block->{text} =~ /^[a-z]*(?:\$|=#) /m || $block->{text} =~ /\A(?:[a-z]*#|sudo|psql|pg_ctl|pg_quorum) [^\[]*\z/;
+	my $is_command =
+	  $block->{text} =~ /^[a-z]*(?:\$|=#) /m || $block->{text} =~ /\A(?:[a-z]*#|sudo|psql|pg_ctl|pg_quorum) [^\[]*\z/;
 	return $is_command ? 'these are commands, but "text" marks them as output' : undef;
 }
 

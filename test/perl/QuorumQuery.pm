@@ -42,7 +42,8 @@ sub ask
 		return (undef, $error) if $type ne 'Z';
 	}
 	my ($answer, $error, $type) = $session->answer($until, $kept ? $session->again($sql) : simple($sql));
-	($answer, $error, $type) = $session->answer($until, simple($sql)) if $type eq 'Z' && $error =~ /cached plan must not change/;
+	($answer, $error, $type) = $session->answer($until, simple($sql))
+	  if $type eq 'Z' && $error =~ /cached plan must not change/;
 
 	# The error may have come from preparing the statement, which then does not exist.
 	if (!defined $answer)
@@ -56,7 +57,8 @@ sub ask
 sub begin
 {
 	my ($host, $port, $until) = @_;
-	my $socket = IO::Socket::UNIX->new(Type => SOCK_STREAM, Peer => "$host/.s.PGSQL.$port", Timeout => $until - time()) // return;
+	my $socket = IO::Socket::UNIX->new(Type => SOCK_STREAM, Peer => "$host/.s.PGSQL.$port", Timeout => $until - time())
+	  // return;
 	return bless { socket => $socket, buffer => '', owner => $$ }, __PACKAGE__;
 }
 
@@ -64,7 +66,10 @@ sub begin
 sub startup
 {
 	my ($database) = @_;
-	my %option = (user => $ENV{PGUSER} // scalar getpwuid($<), database => $database, application_name => $ENV{PGAPPNAME} // 'psql');
+	my %option = (
+		user => $ENV{PGUSER} // scalar getpwuid($<),
+		database => $database,
+		application_name => $ENV{PGAPPNAME} // 'psql');
 
 	$option{options} = $ENV{PGOPTIONS} if defined $ENV{PGOPTIONS};
 	my $text = join '', map { "$_\0$option{$_}\0" } sort keys %option;
@@ -82,8 +87,9 @@ sub again
 
 	return simple($sql) if !$times;
 	my $name = $self->{names}{$sql} //= 'q' . ++$self->{prepared};
-	return join '', map { substr($_, 0, 1) . pack('N', 3 + length $_) . substr $_, 1 } $times == 1 ? "P$name\0$sql\0\0\0" : (),
-		"B\0$name\0" . "\0" x 6, "E\0" . "\0" x 4, 'S';
+	return join '',
+	  map { substr($_, 0, 1) . pack('N', 3 + length $_) . substr $_, 1 } $times == 1 ? "P$name\0$sql\0\0\0" : (),
+	  "B\0$name\0" . "\0" x 6, "E\0" . "\0" x 4, 'S';
 }
 
 # Send $bytes, and return (rows, error, last message type).  The type is Z for ReadyForQuery, R for an
@@ -151,7 +157,8 @@ sub row
 sub error
 {
 	my %field = map { substr($_, 0, 1) => substr $_, 1 } grep { $_ ne '' } split /\0/, $_[0];
-	return "$field{S}:  $field{M}" . join '', map { $field{ substr $_, 0, 1 } ? "\n$_:  $field{ substr $_, 0, 1 }" : () } qw(DETAIL HINT);
+	return "$field{S}:  $field{M}" . join '',
+	  map { $field{ substr $_, 0, 1 } ? "\n$_:  $field{ substr $_, 0, 1 }" : () } qw(DETAIL HINT);
 }
 
 # Send Terminate and wait for EOF, so that the backend has exited before the test continues.

@@ -34,7 +34,9 @@ sub _command
 {
 	my ($node, $driver) = @_;
 
-	$programs //= QuorumDrivers->new(examples => "$FindBin::RealBin/../../docs/examples/clients", dir => $dir,
+	$programs //= QuorumDrivers->new(
+		examples => "$FindBin::RealBin/../../docs/examples/clients",
+		dir => $dir,
 		pg_config => $node->installed_command('pg_config'));
 	return $programs->command($driver);
 }
@@ -54,7 +56,8 @@ sub uri
 	my ($node, @options) = @_;
 	my ($out, $err) = ('', '');
 
-	IPC::Run::run([ $node->installed_command('pg_quorum'), 'uri', '-d', $node->connstr('postgres'), @options ], '>', \$out, '2>', \$err)
+	IPC::Run::run([ $node->installed_command('pg_quorum'), 'uri', '-d', $node->connstr('postgres'), @options ],
+		'>', \$out, '2>', \$err)
 	  or die "pg_quorum uri @options: $err";
 	chomp $out;
 	return $out;
@@ -107,13 +110,19 @@ sub own_writes
 	my @uri = ("--format=$format", '--database=postgres', '--user=' . getpwuid $>);
 	my ($out, $err) = ('', '');
 
-	if ($driver eq 'node') { _put('own.js', join '', map({ slurp_file("$recipes/$_") } 'recipe.js', 'recipe_own_writes.js'), $follows) }
+	if ($driver eq 'node')
+	{
+		_put('own.js', join '', map({ slurp_file("$recipes/$_") } 'recipe.js', 'recipe_own_writes.js'), $follows);
+	}
 	else
 	{
 		_put('Own.java', $follows);
-		system('javac', '-d', $dir, '-cp', $jar, "$recipes/Recipe.java", "$recipes/OwnWrites.java", "$dir/Own.java") == 0 or die "could not compile OwnWrites.java\n";
+		system('javac', '-d', $dir, '-cp', $jar, "$recipes/Recipe.java", "$recipes/OwnWrites.java", "$dir/Own.java") ==
+		  0
+		  or die "could not compile OwnWrites.java\n";
 	}
-	local @ENV{qw(NODE_PATH DATABASE READERS)} = ($node_modules, uri($node, @uri), $driver eq 'node' ? '' : uri($node, @uri, '--read-only'));
+	local @ENV{qw(NODE_PATH DATABASE READERS)} =
+	  ($node_modules, uri($node, @uri), $driver eq 'node' ? '' : uri($node, @uri, '--read-only'));
 	IPC::Run::run(\@command, '<', \undef, '>', \$out, '2>', \$err);
 	return $out . $err;
 }
@@ -128,8 +137,10 @@ sub start
 	my $self = bless { name => $options{name} // $driver, out => '', err => '' }, $class;
 	my $user = getpwuid $>;
 
-	local @ENV{qw(NAME DATABASE)} = ($self->{name},
-		$options{database} // uri($node, "--format=$format", '--database=postgres', "--user=$user", @{ $options{uri} // [] }));
+	local @ENV{qw(NAME DATABASE)} = (
+		$self->{name},
+		$options{database}
+		  // uri($node, "--format=$format", '--database=postgres', "--user=$user", @{ $options{uri} // [] }));
 	$ENV{DATABASE} =~ s/sslmode=require/sslmode=disable/ if $driver eq 'rust';    # Debian has no TLS crate for it
 	$self->{run} = IPC::Run::start(\@command, '<', '/dev/null', '>', \$self->{out}, '2>', \$self->{err});
 	return $self;
@@ -142,21 +153,23 @@ sub name { return $_[0]{name} }
 # termination of an idle session, and warnings from pgpool-II.
 sub errors
 {
-	return $_[0]{err} =~ s/^(?:FATAL:  terminating connection due to administrator command|FATAL:  terminating connection because the leader has ended the forwarded session|HINT:  Reconnect\.|WARNING:  write on backend .*|DETAIL:  while trying to write data .*)\n//gmr;
+	return $_[0]{err} =~
+	  s/^(?:FATAL:  terminating connection due to administrator command|FATAL:  terminating connection because the leader has ended the forwarded session|HINT:  Reconnect\.|WARNING:  write on backend .*|DETAIL:  while trying to write data .*)\n//gmr;
 }
 sub ended { $_[0]->_pump; return !$_[0]{run}->pumpable }
 sub count { my ($self) = @_; $self->_pump; return scalar(() = $self->{out} =~ /\n/g) }
 
 my %make = (
-	switchover => sub { my ($cluster, $old) = @_; $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) // die $cluster->{last_error} },
+	switchover => sub {
+		my ($cluster, $old) = @_;
+		$cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) // die $cluster->{last_error};
+	},
 	kill => sub { my ($cluster, $old) = @_; $cluster->kill_all($old) },
-	freeze => sub { my ($cluster, $old) = @_; $cluster->freeze($old) },
-);
+	freeze => sub { my ($cluster, $old) = @_; $cluster->freeze($old) },);
 my %mend = (
 	switchover => sub { },
 	kill => sub { my ($cluster, $old) = @_; $cluster->start($old) },
-	freeze => sub { my ($cluster, $old) = @_; $cluster->thaw($old) },
-);
+	freeze => sub { my ($cluster, $old) = @_; $cluster->thaw($old) },);
 
 # Assert that every client commits at least two more rows.
 sub _all_write
@@ -166,7 +179,10 @@ sub _all_write
 
 	for my $run (@runs)
 	{
-		eval { $cluster->wait_until($run->name . ' writes', sub { $run->count > $before{ $run->name } + 1 || $run->ended }, 40) };
+		eval {
+			$cluster->wait_until($run->name . ' writes',
+				sub { $run->count > $before{ $run->name } + 1 || $run->ended }, 40);
+		};
 		cmp_ok($run->count, '>', $before{ $run->name } + 1, $run->name . " writes $when") or diag($run->errors);
 	}
 	return;
@@ -201,7 +217,10 @@ sub through_faults
 		$run->{finished} = 1;
 		is($run->errors, '', $run->name . ' has seen no error');
 		my $count = $run->count;
-		is($cluster->ask($last, sprintf q{SELECT count(*) FROM driven WHERE driver = '%s' AND id <= %d}, $run->name, $count), $count,
+		is( $cluster->ask(
+				$last, sprintf q{SELECT count(*) FROM driven WHERE driver = '%s' AND id <= %d},
+				$run->name, $count),
+			$count,
 			"... and all its $count rows are there");
 	}
 	return;

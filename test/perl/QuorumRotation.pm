@@ -16,7 +16,7 @@ use QuorumWitness;
 use Test::More;
 
 our @EXPORT = qw($witness $delayed make_cluster succeeds healthy secret_of password_of kill_and_restart_leader
-	without_failed_commit leaks_of all_use_only);
+  without_failed_commit leaks_of all_use_only);
 
 our $witness;
 our $delayed = 4;
@@ -39,8 +39,13 @@ sub make_cluster
 	ask(1, 'CREATE TABLE t (n int)');
 	succeeds('join', place(2), @all, "\@$token");
 	succeeds('join', place($delayed), @all, '--delay=10h', "\@$token");
-	$witness = QuorumWitness->new(command => 'pg_quorum', directory => directory(5), name => 'w', port => $port{5}[1],
-		secret => '', more => ["--token=\@$token"]);
+	$witness = QuorumWitness->new(
+		command => 'pg_quorum',
+		directory => directory(5),
+		name => 'w',
+		port => $port{5}[1],
+		secret => '',
+		more => ["--token=\@$token"]);
 	unlink $witness->{secret_file};
 	$witness->start or die $witness->log_since;
 	ask(1, "SELECT quorum.add_member('w', '127.0.0.1:$port{5}[1]', kind => 'witness')");
@@ -52,10 +57,14 @@ END { local $?; $witness->kill_all if $witness }
 # Wait until the standby could take over, and the leader reaches all nodes.
 sub healthy
 {
-	return wait_until('a healthy cluster', sub {
-		(ask(leader(), 'SELECT count(*) FILTER (WHERE reachable), count(*) FILTER (WHERE electable) FROM quorum.members') // '') eq '4|2'
-			&& (run_it('pg_quorum', 'status', '-D', directory(leader())))[0] == 0;
-	});
+	return wait_until(
+		'a healthy cluster',
+		sub {
+			(   ask(leader(),
+					'SELECT count(*) FILTER (WHERE reachable), count(*) FILTER (WHERE electable) FROM quorum.members')
+				  // '') eq '4|2'
+			  && (run_it('pg_quorum', 'status', '-D', directory(leader())))[0] == 0;
+		});
 }
 
 sub secret_of { return slurp_file(directory($_[0]) . '/pgsql_tmp.quorum/secret') }
@@ -78,11 +87,14 @@ sub without_failed_commit
 	my $leader = leader();
 	my $term = ask($leader, 'SELECT term FROM quorum.status');
 	my $errors = '';
-	my $writer = IPC::Run::start([ 'psql', '-XAtqw', '-h', $sockets, '-p', $port{$leader}[0], '-d', 'postgres' ],
-		'<', \"SET log_statement = none;\nINSERT INTO t VALUES (1) \\watch 0.02\n", '>', '/dev/null', '2>', \$errors);
+	my $writer = IPC::Run::start(
+		[ 'psql', '-XAtqw', '-h', $sockets, '-p', $port{$leader}[0], '-d', 'postgres' ],
+		'<', \"SET log_statement = none;\nINSERT INTO t VALUES (1) \\watch 0.02\n",
+		'>', '/dev/null', '2>', \$errors);
 	my $commits_go_on = sub {
 		my $rows = ask($leader, 'SELECT count(*) FROM t');
-		wait_until('a commit', sub { $writer->pump_nb; $errors ne '' || ask($leader, 'SELECT count(*) FROM t') > $rows + 1 });
+		wait_until('a commit',
+			sub { $writer->pump_nb; $errors ne '' || ask($leader, 'SELECT count(*) FROM t') > $rows + 1 });
 	};
 
 	$commits_go_on->();
@@ -101,11 +113,21 @@ sub all_use_only
 	my $leader = leader();
 
 	like(secret_of($leader), qr/^pgq2-secret:[0-9a-f]{64}\n\z/, "$what: the leader has one secret");
-	is_deeply([ map { secret_of($_) . password_of($_) } 1, 2, $delayed ], [ (secret_of($leader) . password_of($leader)) x 3 ],
+	is_deeply(
+		[ map { secret_of($_) . password_of($_) } 1, 2, $delayed ],
+		[ (secret_of($leader) . password_of($leader)) x 3 ],
 		'... all members have the same secret and password');
-	is(slurp_file($witness->{secret_file}), succeeds('token', '--witness', '-D', directory($leader)), '... and the witness only its key');
-	is_deeply([ grep { -e } map { (directory($_) . '/pgsql_tmp.quorum/next', directory($_) . '/pgsql_tmp.quorum/saved') } 1, 2, $delayed ],
-		[], '... no other copy is left');
+	is( slurp_file($witness->{secret_file}),
+		succeeds('token', '--witness', '-D', directory($leader)),
+		'... and the witness only its key');
+	is_deeply(
+		[
+			grep { -e } map { (directory($_) . '/pgsql_tmp.quorum/next', directory($_) . '/pgsql_tmp.quorum/saved') } 1,
+			2,
+			$delayed
+		],
+		[],
+		'... no other copy is left');
 	return;
 }
 
@@ -115,8 +137,12 @@ sub leaks_of
 {
 	my ($leader) = @_;
 	my @texts = map { /(\w+)$/ } secret_of($leader), password_of($leader);
-	my ($rc, $out) = run_it('grep', '-rlF', '--exclude-dir=pgsql_tmp.quorum', (map { ('-e', $_, '-e', unpack 'H*', $_) } @texts),
-		(map { directory($_) } 1, 2, $delayed, 5), $witness->{log}, $witness->{secret_file});
+	my ($rc, $out) = run_it(
+		'grep', '-rlF',
+		'--exclude-dir=pgsql_tmp.quorum',
+		(map { ('-e', $_, '-e', unpack 'H*', $_) } @texts),
+		(map { directory($_) } 1, 2, $delayed, 5),
+		$witness->{log}, $witness->{secret_file});
 	return $out;
 }
 

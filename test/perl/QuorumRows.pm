@@ -25,9 +25,14 @@ sub new
 	my $self = bless { dir => PostgreSQL::Test::Utils::tempdir(), in => '' }, $class;
 	my ($include, $lib) = map { my $value = `pg_config --$_`; chomp $value; $value } qw(includedir libdir);
 
-	system_or_bail('cc', '-o', "$self->{dir}/rows", dirname(__FILE__) . '/../drill/rows.c', "-I$include", "-L$lib", '-lpq');
-	$self->{runs} = [ map { IPC::Run::start([ "$self->{dir}/rows", $conninfo, $statements[$_], "$self->{dir}/log$_", $pause ],
-		'<', \$self->{in}, '>', "$self->{dir}/said$_", '2>&1') } 0 .. $#statements ];
+	system_or_bail('cc', '-o', "$self->{dir}/rows", dirname(__FILE__) . '/../drill/rows.c',
+		"-I$include", "-L$lib", '-lpq');
+	$self->{runs} = [
+		map {
+			IPC::Run::start([ "$self->{dir}/rows", $conninfo, $statements[$_], "$self->{dir}/log$_", $pause ],
+				'<', \$self->{in}, '>', "$self->{dir}/said$_", '2>&1')
+		} 0 .. $#statements
+	];
 	return $self;
 }
 
@@ -35,12 +40,29 @@ sub new
 sub rows
 {
 	my ($self) = @_;
-	return map { my $client = $_; map { [ split, $client ] } split /\n/, -e "$self->{dir}/log$_" ? slurp_file("$self->{dir}/log$_") : '' } 0 .. $#{ $self->{runs} };
+	return map {
+		my $client = $_;
+		map { [ split, $client ] } split /\n/, -e "$self->{dir}/log$_" ? slurp_file("$self->{dir}/log$_") : ''
+	} 0 .. $#{ $self->{runs} };
 }
 
-sub done { my ($self) = @_; return grep { $_->[1] eq 'done' } $self->rows }
-sub failed { my ($self) = @_; return grep { $_->[1] eq 'failed' } $self->rows }
-sub said { my ($self) = @_; return map { slurp_file($_) } glob "$self->{dir}/said*" }
+sub done
+{
+	my ($self) = @_;
+	return grep { $_->[1] eq 'done' } $self->rows;
+}
+
+sub failed
+{
+	my ($self) = @_;
+	return grep { $_->[1] eq 'failed' } $self->rows;
+}
+
+sub said
+{
+	my ($self) = @_;
+	return map { slurp_file($_) } glob "$self->{dir}/said*";
+}
 
 # Run $action while all clients are stopped, and none has a connection.
 sub while_disconnected

@@ -23,8 +23,12 @@ my %number = (east => 1, west => 2);
 sub missing
 {
 	$ENV{PATH} .= ':/usr/sbin:/sbin';
-	for my $tool (@tools) { return "$tool is missing" if !grep { -x "$_/$tool" } split /:/, $ENV{PATH} }
-	return 'no network for an ordinary user' if system("@network ip link add east type veth peer name wire 2>/dev/null") != 0;
+	for my $tool (@tools)
+	{
+		return "$tool is missing" if !grep { -x "$_/$tool" } split /:/, $ENV{PATH};
+	}
+	return 'no network for an ordinary user'
+	  if system("@network ip link add east type veth peer name wire 2>/dev/null") != 0;
 	return undef;
 }
 
@@ -89,9 +93,16 @@ sub inside { my ($self, $site) = @_; return ('nsenter', "--net=/proc/$self->{pid
 sub options
 {
 	my ($self, $conf) = @_;
-	my $past = sub { PostgreSQL::Test::Utils::append_to_file($_[0]->data_dir . '/pg_hba.conf', "host all,replication all 10.97.0.0/16 trust\n") };
+	my $past = sub {
+		PostgreSQL::Test::Utils::append_to_file($_[0]->data_dir . '/pg_hba.conf',
+			"host all,replication all 10.97.0.0/16 trust\n");
+	};
 
-	return (host => $self->address('east'), inside => [ $self->inside('east') ], past => $past, conf => "listen_addresses = '*'\n" . ($conf // ''));
+	return (
+		host => $self->address('east'),
+		inside => [ $self->inside('east') ],
+		past => $past,
+		conf => "listen_addresses = '*'\n" . ($conf // ''));
 }
 
 # Put the members that are added to the cluster from now on at $site.

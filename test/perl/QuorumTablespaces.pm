@@ -21,13 +21,17 @@ sub three
 
 	mkdir "$places/n$_" for 1 .. 3;
 	$first->safe_psql('postgres', "CREATE TABLESPACE side LOCATION '$places/n1'");
-	$first->safe_psql('postgres', 'CREATE TABLE s TABLESPACE side AS SELECT id, 0 AS changed FROM generate_series(1, 5000) AS id');
+	$first->safe_psql('postgres',
+		'CREATE TABLE s TABLESPACE side AS SELECT id, 0 AS changed FROM generate_series(1, 5000) AS id');
 	for my $number (2, 3)
 	{
 		my $node = PostgreSQL::Test::Cluster->new("${name}_n$number");
 
-		PostgreSQL::Test::Utils::system_or_bail($first->installed_command('pg_basebackup'), '-D', $node->data_dir, '-R', '-N',
-			'--checkpoint=fast', '-d', $first->connstr('postgres'), "--tablespace-mapping=$places/n1=$places/n$number");
+		PostgreSQL::Test::Utils::system_or_bail(
+			$first->installed_command('pg_basebackup'),
+			'-D', $node->data_dir, '-R', '-N', '--checkpoint=fast', '-d',
+			$first->connstr('postgres'),
+			"--tablespace-mapping=$places/n1=$places/n$number");
 		$cluster->_configure($node, $number);
 		push @{ $cluster->{nodes} }, $node;
 		$cluster->start($node);

@@ -20,10 +20,15 @@ my @fields = qw(from process purpose role password host port tls method identity
 sub text
 {
 	my (%field) = (from => 0, process => 4711, host => '127.0.0.1', port => 4711, method => '2 0', @_);
-	return "session 1\n" . join '', map { length($_) . ":$_\n" } map({ $field{$_} // '' } @fields), @{ $field{settings} // [] };
+	return "session 1\n" . join '', map { length($_) . ":$_\n" } map({ $field{$_} // '' } @fields),
+	  @{ $field{settings} // [] };
 }
 
-sub mac { my ($secret, $label, $bytes, $counter) = @_; return hmac_sha256("$label\0" . pack('N', $counter) . $bytes, $secret) }
+sub mac
+{
+	my ($secret, $label, $bytes, $counter) = @_;
+	return hmac_sha256("$label\0" . pack('N', $counter) . $bytes, $secret);
+}
 
 sub seal
 {

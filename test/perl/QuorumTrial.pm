@@ -26,7 +26,7 @@ use QuorumQuery ();
 use QuorumState ();
 use Time::HiRes qw(time usleep);
 
-my $LIMIT_SECONDS = 90;       # timeout for operations that should succeed
+my $LIMIT_SECONDS = 90;    # timeout for operations that should succeed
 my $PATIENCE_SECONDS = 10;    # minimum timeout for operations that should fail
 
 # The workload runs in a database that QuorumChanges.pm never alters, so a failed write means that the cluster
@@ -66,7 +66,10 @@ sub is_running { my ($member) = @_; return $member->{pid} && waitpid($member->{p
 sub try_query
 {
 	my ($member, $sql, $in, $seconds) = @_;
-	return QuorumQuery::ask("$root/sockets", $member->port, $in // $WORKLOAD, $sql, $seconds // $LIMIT_SECONDS, $member->{sessions});
+	return QuorumQuery::ask(
+		"$root/sockets", $member->port, $in // $WORKLOAD,
+		$sql, $seconds // $LIMIT_SECONDS,
+		$member->{sessions});
 }
 
 sub query
@@ -83,7 +86,8 @@ sub finish_checkpoints
 	my ($member) = @_;
 	my $settled = q{SELECT max(at) < now() - interval '1 s' FROM quorum.history WHERE event = 'gate_open'};
 
-	wait_for($LIMIT_SECONDS, sub { $member->query($settled, $database) eq 't' }) or die "$member->{name} has not begun to accept commits\n";
+	wait_for($LIMIT_SECONDS, sub { $member->query($settled, $database) eq 't' })
+	  or die "$member->{name} has not begun to accept commits\n";
 	return $member->query('CHECKPOINT');
 }
 
@@ -106,7 +110,8 @@ sub reload
 	my $offset = $member->log_size;
 
 	kill 'HUP', $member->{pid};
-	return wait_for($LIMIT_SECONDS, sub { $member->log_since($offset) =~ /received SIGHUP/ }) || die "$member->{name} does not reload\n";
+	return wait_for($LIMIT_SECONDS, sub { $member->log_since($offset) =~ /received SIGHUP/ })
+	  || die "$member->{name} does not reload\n";
 }
 
 sub start
@@ -198,18 +203,23 @@ sub wait_for
 # Insert a row, and return the member that has accepted it.
 sub write_row
 {
-	return first { $_->is_running && (($_->try_query('SELECT pg_is_in_recovery()', undef, 5))[0] // '') eq 'f' &&
-		  defined(($_->try_query('INSERT INTO t VALUES (1)', undef, 5))[0]) } @members;
+	return first {
+			 $_->is_running
+		  && (($_->try_query('SELECT pg_is_in_recovery()', undef, 5))[0] // '') eq 'f'
+		  && defined(($_->try_query('INSERT INTO t VALUES (1)', undef, 5))[0])
+	} @members;
 }
 
 # Return true if both standbys have replayed the leader's WAL up to $lsn, count for commits, and can be elected.
 sub is_complete
 {
 	my ($leader, $lsn) = @_;
-	my ($streams) = $leader->try_query("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum' AND replay_lsn >= '$lsn'");
+	my ($streams) = $leader->try_query(
+		"SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum' AND replay_lsn >= '$lsn'");
 
 	return 0 if ($streams // 0) != 2;
-	my ($unfit) = $leader->try_query("SELECT count(*) FROM quorum.members WHERE NOT electable AND reason !~ 'paused'", $database);
+	my ($unfit) =
+	  $leader->try_query("SELECT count(*) FROM quorum.members WHERE NOT electable AND reason !~ 'paused'", $database);
 	return !$unfit;    # also true if the change under test has removed the view
 }
 
@@ -219,13 +229,15 @@ sub settle
 	my ($seconds) = @_;
 	my ($leader, $lsn);
 
-	my $failure = wait_for($seconds, sub {
-		my $down = first { !$_->is_running } @members;
-		return "$down->{name} has stopped" if $down;
-		undef $leader if $leader && (($leader->try_query('SELECT pg_is_in_recovery()'))[0] // '') ne 'f';
-		($lsn) = $leader->try_query('SELECT pg_current_wal_flush_lsn()') if !$leader && ($leader = write_row());
-		return $leader && is_complete($leader, $lsn // 'FFFFFFFF/0') ? 'none' : undef;
-	}) || ($leader ? 'a standby does not rejoin' : 'no member accepts writes');
+	my $failure = wait_for(
+		$seconds,
+		sub {
+			my $down = first { !$_->is_running } @members;
+			return "$down->{name} has stopped" if $down;
+			undef $leader if $leader && (($leader->try_query('SELECT pg_is_in_recovery()'))[0] // '') ne 'f';
+			($lsn) = $leader->try_query('SELECT pg_current_wal_flush_lsn()') if !$leader && ($leader = write_row());
+			return $leader && is_complete($leader, $lsn // 'FFFFFFFF/0') ? 'none' : undef;
+		}) || ($leader ? 'a standby does not rejoin' : 'no member accepts writes');
 	return $failure eq 'none' ? $leader : (undef, $failure);
 }
 
@@ -237,11 +249,14 @@ sub create_existing_server
 {
 	my ($member) = @_;
 
-	must('initdb', '-D', $member->data_dir, qw(-N --wal-segsize=1 -A trust -E UTF8),
+	must(
+		'initdb', '-D', $member->data_dir,
+		qw(-N --wal-segsize=1 -A trust -E UTF8),
 		must('initdb', '--help') =~ /--no-data-checksums/ ? '--no-data-checksums' : ());
 	mkdir $member->path('conf.d');
 	QuorumNodes::write_file($member->path('postgresql.conf'), '>>', "include_dir 'conf.d'\n");
-	QuorumNodes::write_file($member->path('conf.d/site.conf'), '>', "port = $member->{port}\nunix_socket_directories = '$root/sockets'\n");
+	QuorumNodes::write_file($member->path('conf.d/site.conf'),
+		'>', "port = $member->{port}\nunix_socket_directories = '$root/sockets'\n");
 	must($member->program('pg_ctl'), '-D', $member->data_dir, '-l', $member->log_file, 'start');
 	$member->query(qq{CREATE DATABASE "$database" STRATEGY file_copy}, 'postgres');
 	return ('-h', "$root/sockets", '-d', $database, '--yes', '--restart');
@@ -253,14 +268,21 @@ sub create_template
 	my ($first, @others) = @members;
 	my $options = sub {
 		my ($member) = @_;
-		return ('-D', $member->data_dir, "--name=$member->{name}", "--port=$member->{port}", "--address=127.0.0.1:$member->{quorum_port}",
+		return (
+			'-D',
+			$member->data_dir,
+			"--name=$member->{name}",
+			"--port=$member->{port}",
+			"--address=127.0.0.1:$member->{quorum_port}",
 			map { "--set=$_" } "unix_socket_directories=$root/sockets",
 			qw(shared_buffers=2MB max_connections=20 min_wal_size=2MB autovacuum=off quorum.lease_duration=5s));
 	};
 
 	$_->install for @members;
 	make_path("$root/data", "$root/sockets");
-	must($first->program('pg_quorum'), 'init', $layout eq 'new' ? qw(--initdb --wal-segsize=1) : create_existing_server($first),
+	must(
+		$first->program('pg_quorum'),
+		'init', $layout eq 'new' ? qw(--initdb --wal-segsize=1) : create_existing_server($first),
 		$options->($first), '--allow=127.0.0.1/32', "--token-file=$root/token");
 	QuorumChanges::first_rule('local all app trust')->($first);
 	must($_->program('pg_quorum'), 'join', $options->($_), "\@$root/token") for @others;
@@ -296,7 +318,8 @@ sub start_from_template
 sub stop_stream
 {
 	my ($leader, $standby) = @_;
-	my ($pid) = $leader->try_query("SELECT pid FROM pg_stat_replication WHERE application_name = 'quorum_$standby->{id}' LIMIT 1");
+	my ($pid) = $leader->try_query(
+		"SELECT pid FROM pg_stat_replication WHERE application_name = 'quorum_$standby->{id}' LIMIT 1");
 
 	QuorumProcesses::suspend($pid) if $pid;
 	return;
@@ -318,7 +341,8 @@ sub fail_over
 	wait_for($seconds, \&write_row) or return 'no member accepts writes';
 	my $offset = $leader->log_size;
 	$leader->start;
-	return (settle($seconds))[1] // ($leader->log_since($offset) =~ /needs to be cloned/ ? 'a clone replaced the rewind' : undef);
+	return (settle($seconds))[1]
+	  // ($leader->log_since($offset) =~ /needs to be cloned/ ? 'a clone replaced the rewind' : undef);
 }
 
 sub restart
@@ -336,7 +360,10 @@ sub clone
 	my $leader = wait_for($seconds, \&write_row) or return 'no member accepts writes';
 	my $member = first { $_ != $leader } $preferred, @members;
 
-	return 'the clone has failed' if (run('timeout', int $seconds, $member->program('pg_quorum'), 'rejoin', '--clone', '--yes', '-D', $member->data_dir))[0];
+	return 'the clone has failed'
+	  if (
+		run('timeout', int $seconds, $member->program('pg_quorum'),
+			'rejoin', '--clone', '--yes', '-D', $member->data_dir))[0];
 	return (settle($seconds))[1];
 }
 
@@ -350,18 +377,20 @@ sub find_alarm
 	my ($change, $member) = @_;
 	my ($check, $status, $alarm);
 
-	wait_for($LIMIT_SECONDS / 3, sub {
-		(undef, $check) = run('pg_quorum', 'check', '-D', $member->data_dir);
-		(my $status_code, $status) = run('pg_quorum', 'status', '-D', $member->data_dir);
-		my $passed = $check =~ /^0 failures/m;
+	wait_for(
+		$LIMIT_SECONDS / 3,
+		sub {
+			(undef, $check) = run('pg_quorum', 'check', '-D', $member->data_dir);
+			(my $status_code, $status) = run('pg_quorum', 'status', '-D', $member->data_dir);
+			my $passed = $check =~ /^0 failures/m;
 
-		$alarm = first { !/^(ok|--) / && $_ =~ $change->{cause} } split /\n/, $check;
-		return 1 if $alarm && ($change->{deliberate} || (!$passed && $status_code != 0));
-		undef $alarm;
-		return 1 if $passed && $status_code == 0 && $check !~ /^WARN.*could not test whether/m;
-		sleep 1;
-		return 0;
-	}) or die "check and status disagree, or do not name the cause:\n" . ($check =~ s/^ok .*\n//mgr) . $status;
+			$alarm = first { !/^(ok|--) / && $_ =~ $change->{cause} } split /\n/, $check;
+			return 1 if $alarm && ($change->{deliberate} || (!$passed && $status_code != 0));
+			undef $alarm;
+			return 1 if $passed && $status_code == 0 && $check !~ /^WARN.*could not test whether/m;
+			sleep 1;
+			return 0;
+		}) or die "check and status disagree, or do not name the cause:\n" . ($check =~ s/^ok .*\n//mgr) . $status;
 	return $alarm;
 }
 
@@ -377,7 +406,8 @@ sub trial
 	settle($PATIENCE_SECONDS) if $place eq 'catalog';
 	for my $member ($change->{repaired} ? @members : ())
 	{
-		wait_for($PATIENCE_SECONDS, sub { -s $member->path($change->{repaired}) }) or die "$member->{name} does not repair the file\n";
+		wait_for($PATIENCE_SECONDS, sub { -s $member->path($change->{repaired}) })
+		  or die "$member->{name} does not repair the file\n";
 	}
 
 	my $restart = [ restart => \&restart, $standby ];
@@ -417,24 +447,37 @@ sub require_no_alarm { my ($member) = @_; return find_alarm(QuorumChanges::find(
 sub trace_tests
 {
 	my ($member, $periodic) = @_;
-	my $worker = first { join('', QuorumNodes::read_lines("/proc/$_/cmdline")) =~ /: pg_quorum[ \0]*$/ } QuorumNodes::pids_below($member->data_dir);
+	my $worker = first { join('', QuorumNodes::read_lines("/proc/$_/cmdline")) =~ /: pg_quorum[ \0]*$/ }
+	  QuorumNodes::pids_below($member->data_dir);
 	my @strace = (qw(strace -f -y -s 0 -e), 'trace=%file,write,ftruncate');
 	my $attached = '';
-	my $tracer = eval { IPC::Run::start([ @strace, '-o', "$root/server.trace", map { ('-p', $_) } $member->{pid}, $worker // () ], '2>', \$attached) };
+	my $tracer = eval {
+		IPC::Run::start([ @strace, '-o', "$root/server.trace", map { ('-p', $_) } $member->{pid}, $worker // () ],
+			'2>', \$attached);
+	};
 
 	wait_for($LIMIT_SECONDS, sub { $tracer->pump_nb; $attached =~ /attach/ }) if $tracer;
 	return 'nothing, because strace is missing or cannot attach' if $attached !~ /attached/;
 	my $has_tested = sub { QuorumState::content("$root/server.trace") =~ /execve\(".*pg_basebackup/ };
 	my $was_periodic = $periodic && wait_for(2 * $LIMIT_SECONDS, $has_tested);
-	wait_for($LIMIT_SECONDS, sub { run(@strace, '-o', "$root/check.trace", qw(pg_quorum check --timeout=30 -D), $member->data_dir); $has_tested->() });
+	wait_for(
+		$LIMIT_SECONDS,
+		sub {
+			run(@strace, '-o', "$root/check.trace", qw(pg_quorum check --timeout=30 -D), $member->data_dir);
+			$has_tested->();
+		});
 	$tracer->kill_kill;
 	die "the trace does not contain the tests\n" if !$has_tested->() || ($periodic && !$was_periodic);
 
 	# Each session of PostgreSQL may write the relation cache, dynamic shared memory and the texts of pg_stat_statements,
 	# and updates pg_control when it evicts a dirty buffer on a standby.
 	my $log = $member->log_file;
-	my $allowed = qr{["/](pg_quorum|pgsql_tmp\.quorum|pg_dynshmem|pg_stat_tmp)/|global/pg_control|pg_internal\.init|pgsql_tmp\.visit|["<]/dev/(null|shm/PostgreSQL\.)|<(pipe|socket|anon_inode):|\Q$log\E};
-	my @writes = grep { /^\d+ +(open.*O_(WRONLY|CREAT|TRUNC)|creat|write|f?truncate|mkdir|mknod|rmdir|rename|(sym|un)?link|f?ch(mod|own)|utime)/ && !/$allowed/ }
+	my $allowed =
+	  qr{["/](pg_quorum|pgsql_tmp\.quorum|pg_dynshmem|pg_stat_tmp)/|global/pg_control|pg_internal\.init|pgsql_tmp\.visit|["<]/dev/(null|shm/PostgreSQL\.)|<(pipe|socket|anon_inode):|\Q$log\E};
+	my @writes = grep {
+		/^\d+ +(open.*O_(WRONLY|CREAT|TRUNC)|creat|write|f?truncate|mkdir|mknod|rmdir|rename|(sym|un)?link|f?ch(mod|own)|utime)/
+		  && !/$allowed/
+	  }
 	  map { s/AT_FDCWD<.*?>//gr } map { QuorumNodes::read_lines("$root/$_.trace") } qw(server check);
 	die join("\n", 'a test has written a file:', @writes[ 0 .. min(9, $#writes) ], '') if @writes;
 	return $periodic ? 'check and the periodic tests' : 'check';
@@ -472,7 +515,8 @@ sub configured_trial
 sub log_tails
 {
 	return join '', map {
-		my @lines = grep { !/^\t|(DETAIL|HINT|STATEMENT):|checkpoint|reset by peer/ } QuorumNodes::read_lines($_->log_file);
+		my @lines =
+		  grep { !/^\t|(DETAIL|HINT|STATEMENT):|checkpoint|reset by peer/ } QuorumNodes::read_lines($_->log_file);
 		map { substr($_, 0, 250) . "\n" } "---- $_->{name}", @lines[ max(0, @lines - 8) .. $#lines ];
 	} @members;
 }
@@ -490,17 +534,30 @@ sub main
 	local @SIG{qw(INT TERM)} = (sub { exit 1 }) x 2;
 	local $| = 1;
 	%installed = map { $_ => must('pg_config', "--$_") =~ s/\n//r } qw(bindir pkglibdir sharedir);
-	@members = map { bless { id => $_, name => "n$_", port => shift @ports, quorum_port => shift @ports, spare_port => shift @ports }, __PACKAGE__ } 1 .. 3;
+	@members = map {
+		bless {
+			id => $_,
+			name => "n$_",
+			port => shift @ports,
+			quorum_port => shift @ports,
+			spare_port => shift @ports
+		  },
+		  __PACKAGE__
+	} 1 .. 3;
 	must(qw(ip link set lo up)) if $ENV{QUORUM_OWN_NETWORK};
 	create_template($layout);
 	for my $trial (@trials)
 	{
 		my ($name, $place) = split /:/, $trial;
 		my $outcome = eval {
-			$place eq 'configured' ? configured_trial(split /\+/, $name) : $place eq 'traced' ? idle_trial() : trial(QuorumChanges::find($name), $place);
+				$place eq 'configured' ? configured_trial(split /\+/, $name)
+			  : $place eq 'traced' ? idle_trial()
+			  : trial(QuorumChanges::find($name), $place);
 		};
 
-		print defined $outcome ? "ok $trial:$layout $outcome\n" : "not ok $trial:$layout\n" . ($@ . log_tails()) =~ s/^/\t/mgr;
+		print defined $outcome
+		  ? "ok $trial:$layout $outcome\n"
+		  : "not ok $trial:$layout\n" . ($@ . log_tails()) =~ s/^/\t/mgr;
 	}
 	return;
 }

@@ -14,7 +14,8 @@ use QuorumByCommand;
 use QuorumProcesses;
 use Test::More;
 
-our @EXPORT = qw($secret_file address members up_command up_start up_output up_wait_for up_has_ended up_finish up_kill lose_volume);
+our @EXPORT =
+  qw($secret_file address members up_command up_start up_output up_wait_for up_has_ended up_finish up_kill lose_volume);
 
 our $secret_file;
 my (%pid, %status, %started);
@@ -28,7 +29,12 @@ INIT
 }
 
 sub address { my ($number) = @_; return "127.0.0.1:$port{$number}[1]" }
-sub members { my (@numbers) = @_; return '--members=' . join(',', map { address($_) } @numbers) }
+
+sub members
+{
+	my (@numbers) = @_;
+	return '--members=' . join(',', map { address($_) } @numbers);
+}
 sub output_file { my ($number) = @_; return directory($number) . '.out' }
 
 # Return the "pg_quorum up" command line for a node.  @options override the defaults.
@@ -37,10 +43,12 @@ sub up_command
 	my ($number, @options) = @_;
 	my %seen;
 
-	return ('pg_quorum', 'up', '-D', directory($number),
+	return (
+		'pg_quorum', 'up', '-D', directory($number),
 		reverse grep { !/^--(?!set=|allow=|initdb-arg=)([\w-]+)=/ || !$seen{$1}++ }
-		reverse "--name=n$number", '--address=' . address($number),
-		members(1 .. 3), "--secret-file=$secret_file", '--allow=127.0.0.1/32', '--initdb-arg=--wal-segsize=1', @settings, @options);
+		  reverse "--name=n$number", '--address=' . address($number),
+		members(1 .. 3), "--secret-file=$secret_file", '--allow=127.0.0.1/32', '--initdb-arg=--wal-segsize=1',
+		@settings, @options);
 }
 
 # Start the command in its own process group, and return its process ID.
@@ -94,7 +102,9 @@ sub up_kill
 	if (defined $pid{$number} && !defined $status{$number})
 	{
 		my $title = join "\0", 'pg_quorum', 'up', '-D', directory($number), '';
-		my @victims = $only_command ? grep { index(QuorumProcesses::title($_), $title) == 0 } map { m{(\d+)} } glob '/proc/[0-9]*'
+		my @victims =
+		  $only_command
+		  ? grep { index(QuorumProcesses::title($_), $title) == 0 } map { m{(\d+)} } glob '/proc/[0-9]*'
 		  : (-$pid{$number}, QuorumProcesses::inside(directory($number)));
 
 		kill 'STOP', $pid{$number}, @victims;
@@ -102,11 +112,13 @@ sub up_kill
 		up_finish($number);
 	}
 	return if $only_command;
-	wait_until("no process in n$number", sub {
-		my @left = QuorumProcesses::inside(directory($number));
-		QuorumProcesses::kill_now(@left);
-		return !@left;
-	});
+	wait_until(
+		"no process in n$number",
+		sub {
+			my @left = QuorumProcesses::inside(directory($number));
+			QuorumProcesses::kill_now(@left);
+			return !@left;
+		});
 	unlink "$sockets/.s.PGSQL.$port{$number}[0].lock";
 	return;
 }
@@ -125,7 +137,8 @@ END
 	my $status = $?;
 	for my $number (sort keys %started)
 	{
-		diag("---- up of n$number\n" . substr(up_output($number), -4000)) if !Test::More->builder->is_passing || $status;
+		diag("---- up of n$number\n" . substr(up_output($number), -4000))
+		  if !Test::More->builder->is_passing || $status;
 		up_kill($number);
 	}
 	$? = $status;

@@ -58,7 +58,11 @@ sub works
 	ok(defined $cluster->ask($leader, 'INSERT INTO t VALUES (1)'), "$what: the cluster accepts writes");
 
 	# A member that has been rewound streams before it accepts sessions.
-	$cluster->wait_until('all members accept sessions', sub { !grep { !$cluster->ask($_, 'SELECT 1') } $cluster->nodes });
+	$cluster->wait_until(
+		'all members accept sessions',
+		sub {
+			!grep { !$cluster->ask($_, 'SELECT 1') } $cluster->nodes;
+		});
 	my @garbage = map { $cluster->ask($_, 'SELECT rejected_garbage FROM quorum.transport') } $cluster->nodes;
 	is_deeply(\@garbage, [ map { 0 } @garbage ], "$what: every node reads every message");
 	return $leader;

@@ -76,7 +76,10 @@ sub longest_pause
 {
 	my ($self, $from, $to) = @_;
 	my @times = map { $_->[1] } $self->rows;
-	return int(1000 * max(map { $times[$_] - $times[ $_ - 1 ] } grep { $times[$_] > $from && $times[ $_ - 1 ] < $to } 1 .. $#times));
+	return
+	  int(1000 *
+		  max(map { $times[$_] - $times[ $_ - 1 ] } grep { $times[$_] > $from && $times[ $_ - 1 ] < $to } 1 .. $#times)
+	  );
 }
 
 # Return the IDs of acknowledged rows that are missing from the table.  $ask is a function that runs a query.

@@ -18,7 +18,7 @@ use QuorumProcesses ();
 my $limit = shift @ARGV;
 my %prctl = (x86_64 => 157, aarch64 => 167);
 my $call = $prctl{ (POSIX::uname())[4] };
-syscall($call, 36, 1, 0, 0, 0) if $call;              # PR_SET_CHILD_SUBREAPER
+syscall($call, 36, 1, 0, 0, 0) if $call;    # PR_SET_CHILD_SUBREAPER
 
 defined(my $program = fork()) or die "fork: $!\n";
 if ($program == 0)

@@ -189,7 +189,11 @@ sub run_steps
 	return;
 }
 
-sub minutes_and_seconds { my ($seconds) = @_; return $seconds eq '' ? '' : sprintf('%d:%02d', $seconds / 60, $seconds % 60) }
+sub minutes_and_seconds
+{
+	my ($seconds) = @_;
+	return $seconds eq '' ? '' : sprintf('%d:%02d', $seconds / 60, $seconds % 60);
+}
 
 sub print_table
 {
@@ -225,14 +229,19 @@ sub is_selected
 }
 
 chdir "$FindBin::RealBin/../.." or die "$FindBin::RealBin/../..: $!\n";
-Getopt::Long::GetOptions(\%option, 'search', 'list', 'restart', 'steps=s', 'results=s') or usage_error('see the head of test/release/release_check.pl');
+Getopt::Long::GetOptions(\%option, 'search', 'list', 'restart', 'steps=s', 'results=s')
+  or usage_error('see the head of test/release/release_check.pl');
 
 my @steps = read_steps($option{search} ? $search_steps : $option{steps});
-my @unknown = grep { my $name = $_; !any { is_selected($_, $name) } @steps } @ARGV;
+my @unknown = grep {
+	my $name = $_;
+	!any { is_selected($_, $name) } @steps
+} @ARGV;
 push @steps, grep { is_selected($_, @unknown) } read_steps($search_steps) if @unknown;
 for my $name (@unknown)
 {
-	usage_error("there is no step \"$name\" in $option{steps} or $search_steps") if !any { is_selected($_, $name) } @steps;
+	usage_error("there is no step \"$name\" in $option{steps} or $search_steps")
+	  if !any { is_selected($_, $name) } @steps;
 }
 my @selected = grep { !@ARGV || is_selected($_, @ARGV) } @steps;
 my $sources = digest_sources();
@@ -241,13 +250,12 @@ my $sources = digest_sources();
 delete @ENV{qw(MAKEFLAGS MFLAGS MAKELEVEL ONLY LIST RESTART SEARCH)};
 STDOUT->autoflush(1);
 File::Path::make_path($option{results});
-local @SIG{qw(INT TERM HUP)} = (
-	sub {
-		kill 'TERM', -$_ for keys %running;
-		waitpid($_, 0) for keys %running;
-		print "\ninterrupted; the same command resumes the run\n";
-		exit 130;
-	}) x 3;
+local @SIG{qw(INT TERM HUP)} = (sub {
+	kill 'TERM', -$_ for keys %running;
+	waitpid($_, 0) for keys %running;
+	print "\ninterrupted; the same command resumes the run\n";
+	exit 130;
+}) x 3;
 
 if (!$option{list})
 {

@@ -16,8 +16,11 @@ $cluster->wait_for_followers;
 my $busy = $cluster->session($leader);
 my $pid = $busy->ask('SELECT pg_backend_pid()');
 $busy->send('DO $$ BEGIN LOOP END LOOP; END $$');
-$cluster->wait_until('the loop', sub {
-	return ($cluster->ask($leader, "SELECT state FROM pg_stat_activity WHERE pid = $pid") // '') eq 'active' });
+$cluster->wait_until(
+	'the loop',
+	sub {
+		return ($cluster->ask($leader, "SELECT state FROM pg_stat_activity WHERE pid = $pid") // '') eq 'active';
+	});
 my $silent = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $leader->port) or die "connect: $!";
 my ($writer) = $cluster->write_alone($leader, 'INSERT INTO t VALUES (1)');
 
@@ -25,7 +28,12 @@ my $postmaster = $cluster->postmaster_pid($leader);
 my @all = $cluster->processes($leader);
 my $size = $cluster->log_size($leader);
 kill 'KILL', $postmaster;
-$cluster->wait_until('the end of all processes', sub { return !grep { QuorumProcesses::runs($_) } @all }, 20);
+$cluster->wait_until(
+	'the end of all processes',
+	sub {
+		return !grep { QuorumProcesses::runs($_) } @all;
+	},
+	20);
 pass('a server whose postmaster was killed ends, also when a statement does not');
 ok($writer->finished(10), 'so does a commit that waits for the quorum');
 is($writer->{answer}, undef, '... without an acknowledgement (R23)');

@@ -49,7 +49,9 @@ $cluster->wait_for_followers;
 
 # ---- connections that the quorum port rejects -----------------------------------------------
 
-for my $case ([ 'the secret', $secret ], [ 'the member key', derive($secret, 'member port') ],
+for my $case (
+	[ 'the secret', $secret ],
+	[ 'the member key', derive($secret, 'member port') ],
 	[ 'the witness key', derive($secret, 'witness port') ])
 {
 	my $wire = QuorumWire->new(port => $leader->{quorum_port}, secret => $case->[1], node_id => 2, target => 1);
@@ -78,13 +80,20 @@ sub trial_error
 	return $error;
 }
 
-sub signed_with { my ($with) = @_; return sub { QuorumTicket::sign($_[0], $with) } }
+sub signed_with
+{
+	my ($with) = @_;
+	return sub { QuorumTicket::sign($_[0], $with) }
+}
 
 my $refused = qr/only the leader of this cluster may test cluster-wide settings/;
 is(trial_error(undef, signed_with(derive($secret, 'trial'))), '', 'a trial is accepted with its own key');
-like(trial_error('app', signed_with(derive($secret, 'trial'))), $refused, "... but not from another role than the members'");
-like(trial_error(undef, signed_with(derive($secret, $_))), $refused, "... nor with the $_ key") for 'witness port', 'ticket';
-like(trial_error(undef, sub { QuorumTicket::seal($_[0], $secret) }), $refused, '... nor encrypted with the secret itself');
+like(trial_error('app', signed_with(derive($secret, 'trial'))),
+	$refused, "... but not from another role than the members'");
+like(trial_error(undef, signed_with(derive($secret, $_))), $refused, "... nor with the $_ key")
+  for 'witness port', 'ticket';
+like(trial_error(undef, sub { QuorumTicket::seal($_[0], $secret) }),
+	$refused, '... nor encrypted with the secret itself');
 
 # Send a proxy authentication ticket signed with the key $with, and return the leader's log of the rejection.
 sub ticket_error
@@ -95,14 +104,19 @@ sub ticket_error
 	my $session = QuorumQuery::begin($leader->host, $leader->port, time() + 30);
 
 	local $ENV{PGUSER} = $proxy_role;
-	$session->answer(time() + 30, $_) for QuorumQuery::startup('postgres'), 'd' . pack('N', 4 + length $ticket) . $ticket;
+	$session->answer(time() + 30, $_)
+	  for QuorumQuery::startup('postgres'), 'd' . pack('N', 4 + length $ticket) . $ticket;
 	$cluster->wait_for_log($leader, qr/The authentication ticket .*\n/, $size);
 	return $cluster->log_since($leader, $size);
 }
 
 $leader->safe_psql('postgres', qq{SELECT 'CREATE ROLE $proxy_role' WHERE to_regrole('$proxy_role') IS NULL \\gexec});
-like(ticket_error(derive($secret, 'ticket')), qr/created for another connection/, 'a ticket with its own key passes authentication');
-like(ticket_error(derive($secret, $_)), qr/not created with/, "... but not with the $_ key") for 'witness port', 'trial';
+like(
+	ticket_error(derive($secret, 'ticket')),
+	qr/created for another connection/,
+	'a ticket with its own key passes authentication');
+like(ticket_error(derive($secret, $_)), qr/not created with/, "... but not with the $_ key")
+  for 'witness port', 'trial';
 
 # The MAC that authenticates a replication connection covers both nodes' boot nonces, which a witness knows.  To
 # read the nonces without TLS, temporarily add a format 1 secret.
@@ -112,11 +126,13 @@ for my $node ($leader, $standby)
 {
 	$cluster->write_secret($node, "$secret\n$plain");
 	$cluster->reload($node);
-	$identity{$node} = $cluster->wait_until('the identity', sub {
-		my $wire = QuorumWire->new(port => $node->{quorum_port}, secret => $plain, node_id => 1000);
-		$wire->handshake;
-		return $wire->{peer}{boot_nonce} && $wire->{peer};
-	});
+	$identity{$node} = $cluster->wait_until(
+		'the identity',
+		sub {
+			my $wire = QuorumWire->new(port => $node->{quorum_port}, secret => $plain, node_id => 1000);
+			$wire->handshake;
+			return $wire->{peer}{boot_nonce} && $wire->{peer};
+		});
 	$cluster->write_secret($node, $secret);
 	$cluster->reload($node);
 }
@@ -127,15 +143,21 @@ sub proof_error
 {
 	my ($with) = @_;
 	my ($from, $to) = @identity{ $standby, $leader };
-	my $claim = pack 'Q< L< L< Q< Q< Q<', $to->{system_identifier}, $from->{node_id}, $to->{node_id}, $from->{boot_nonce}, $to->{boot_nonce}, 1;
+	my $claim = pack 'Q< L< L< Q< Q< Q<', $to->{system_identifier}, $from->{node_id}, $to->{node_id},
+	  $from->{boot_nonce}, $to->{boot_nonce}, 1;
 
-	local $ENV{PGOPTIONS} = "-c quorum.stream_proof=$from->{node_id}.1." . unpack 'H*', hmac_sha256("pg_quorum stream\0$claim", $with);
+	local $ENV{PGOPTIONS} = "-c quorum.stream_proof=$from->{node_id}.1." . unpack 'H*',
+	  hmac_sha256("pg_quorum stream\0$claim", $with);
 	return (QuorumCluster::try_psql($leader, 'IDENTIFY_SYSTEM', replication => 'true'))[2];
 }
 
-like(proof_error(derive($secret, 'stream')), qr/has been used before/, 'a stream proof with its own key passes authentication');
+like(
+	proof_error(derive($secret, 'stream')),
+	qr/has been used before/,
+	'a stream proof with its own key passes authentication');
 like(proof_error($_->[1]), qr/or with another secret/, "... but not with $_->[0]")
-  for [ 'the witness key', derive($secret, 'witness port') ], [ 'the line of a witness', witness_line($secret) ], [ 'the secret itself', $secret ];
+  for [ 'the witness key', derive($secret, 'witness port') ], [ 'the line of a witness', witness_line($secret) ],
+  [ 'the secret itself', $secret ];
 
 # ---- a failover with the vote of the witness -----------------------------------------------
 
@@ -148,7 +170,8 @@ $cluster->wait_for_followers;
 
 # ---- unusable secret files -----------------------------------------------------------------
 
-for my $case ([ 'a truncated secret', substr($secret, 0, -1), qr/the cluster secret is malformed/ ],
+for my $case (
+	[ 'a truncated secret', substr($secret, 0, -1), qr/the cluster secret is malformed/ ],
 	[ 'a witness key', witness_line($secret), qr/contains a witness key/ ])
 {
 	my $size = $cluster->log_size($standby);
@@ -171,15 +194,18 @@ for my $lines ("$secret\n$next", "\"$next\"\n$secret", $next)
 		$cluster->wait_until('the reload', sub { $cluster->ask($node, 'SELECT pg_conf_load_time()') ne $loaded });
 	}
 }
-$cluster->wait_until('the witness is disconnected', sub { $cluster->ask($leader, q{SELECT reachable FROM quorum.members WHERE name = 'w'}) eq 'f' });
+$cluster->wait_until('the witness is disconnected',
+	sub { $cluster->ask($leader, q{SELECT reachable FROM quorum.members WHERE name = 'w'}) eq 'f' });
 pass('a link whose key was revoked is closed');
-is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2) RETURNING id', timeout => 60), '2', '... and the servers continue with the new one');
+is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2) RETURNING id', timeout => 60),
+	'2', '... and the servers continue with the new one');
 
 $witness->stop;
 $cluster->leader->safe_psql('postgres', q{SELECT quorum.remove_member('w')});
 my $size = $witness->log_size;
 $witness->start;
-$cluster->wait_until('the witness is told', sub { $witness->log_since($size) =~ /this witness was removed from the cluster/ });
+$cluster->wait_until('the witness is told',
+	sub { $witness->log_since($size) =~ /this witness was removed from the cluster/ });
 pass('a removed node with a former key learns that it was removed (M8)');
 
 done_testing();

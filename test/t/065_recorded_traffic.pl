@@ -60,12 +60,17 @@ sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication WHERE
 sub forward_session
 {
 	my ($standby, $leader) = @_;
-	my @psql = ('psql', '-XAtq', '-d', "host=$sockets port=$port{$standby}[0] user=app dbname=postgres options=-cquorum.connect_to=leader");
+	my @psql = (
+		'psql', '-XAtq', '-d',
+		"host=$sockets port=$port{$standby}[0] user=app dbname=postgres options=-cquorum.connect_to=leader");
 	my ($out, $err) = ('', '');
 
-	is(succeeds(@psql, '-c', q{SELECT 'forwarded-row', pg_is_in_recovery()}), "forwarded-row|f\n", 'a session is forwarded');
-	my $session = IPC::Run::start([ @psql, '-c', 'SELECT pg_sleep(170)' ], '>', \$out, '2>', \$err, IPC::Run::timeout(160));
-	my $pid = wait_until('the statement', sub { ask($leader, q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
+	is(succeeds(@psql, '-c', q{SELECT 'forwarded-row', pg_is_in_recovery()}),
+		"forwarded-row|f\n", 'a session is forwarded');
+	my $session =
+	  IPC::Run::start([ @psql, '-c', 'SELECT pg_sleep(170)' ], '>', \$out, '2>', \$err, IPC::Run::timeout(160));
+	my $pid = wait_until('the statement',
+		sub { ask($leader, q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
 	$session->signal('INT');
 	$session->finish;
 	like($err, qr/canceling statement due to user request/, '... and so is its cancel request');
@@ -79,18 +84,28 @@ sub log_in_during_replay_lag
 	my $where = sub {
 		my ($node, $more) = @_;
 		local $ENV{HOME} = $recordings;    # libpq looks for certificates in $HOME
-		return join '', (run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$port{$node}[0] user=fresh password=right dbname=tenant $tls $more",
+		return join '',
+		  (run_it(
+			'psql', '-XAtqw',
+			'-d', "host=127.0.0.1 port=$port{$node}[0] user=fresh password=right dbname=tenant $tls $more",
 			'-c', 'SELECT inet_server_port(), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'))[ 1, 2 ];
 	};
 	my $ssl = $tls ? 't' : 'f';
 
 	ask($standby, 'SELECT pg_wal_replay_pause()');
-	ask($leader, $_) // die for "CREATE ROLE fresh LOGIN PASSWORD 'right'", 'CREATE DATABASE tenant', "ALTER ROLE fresh SET quorum.connect_to = 'leader'";
-	is($where->($standby, ''), "$port{$leader}[0]|$ssl\n", 'a new role logs in through a standby that has not replayed it');
-	like($where->($standby, 'password=wrong'), qr/password authentication failed/, 'a wrong password is rejected there');
-	is($where->($standby, 'options=-cquorum.connect_to=leader'), "$port{$leader}[0]|$ssl\n", 'the inquiry also works on the connection that carries the session');
+	ask($leader, $_) // die
+	  for "CREATE ROLE fresh LOGIN PASSWORD 'right'", 'CREATE DATABASE tenant',
+	  "ALTER ROLE fresh SET quorum.connect_to = 'leader'";
+	is($where->($standby, ''),
+		"$port{$leader}[0]|$ssl\n", 'a new role logs in through a standby that has not replayed it');
+	like($where->($standby, 'password=wrong'), qr/password authentication failed/,
+		'a wrong password is rejected there');
+	is($where->($standby, 'options=-cquorum.connect_to=leader'),
+		"$port{$leader}[0]|$ssl\n", 'the inquiry also works on the connection that carries the session');
 	ask($standby, 'SELECT pg_wal_replay_resume()');
-	ok(wait_until('a reader on a standby', sub { $where->($leader, 'options=-cquorum.connect_to=standby') =~ /^(?!$port{$leader}[0]\|)\d+\|$ssl$/ }),
+	ok( wait_until(
+			'a reader on a standby',
+			sub { $where->($leader, 'options=-cquorum.connect_to=standby') =~ /^(?!$port{$leader}[0]\|)\d+\|$ssl$/ }),
 		'the leader forwards a reader to a standby');
 	return;
 }
@@ -103,7 +118,11 @@ sub fail_over_and_rewind
 	QuorumProcesses::suspend(split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication'));
 	ask($old, q{SELECT pg_logical_emit_message(false, 'lost', repeat('x', 100000)); SELECT pg_switch_wal()});
 	kill_node($old);
-	my $new = wait_until('a new leader', sub { (grep { (ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } @others)[0] });
+	my $new = wait_until(
+		'a new leader',
+		sub {
+			(grep { (ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } @others)[0];
+		});
 	wait_until('a commit', sub { defined ask($new, q{INSERT INTO t VALUES ('row-after-' || 'failover')}) });
 	succeeds('pg_ctl', '-D', directory($old), '-l', directory($old) . '/server.log', '-w', 'start');
 	wait_until('the former leader streams', sub { streams($new) == 2 });
@@ -120,11 +139,14 @@ sub revealed_by
 	local $ENV{LD_PRELOAD} = $recorder;
 
 	unlink "$recordings/traffic";
-	succeeds('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token", @options);
+	succeeds('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+		@options);
 	my $hba = directory($first) . '/pg_hba.conf';
 	my $rules = slurp_file($hba);
 	unlink $hba;
-	append_to_file($hba, "local all app trust\n${rules}host all app 127.0.0.1/32 trust\nhost all fresh 127.0.0.1/32 scram-sha-256\n" =~ s/^host +all +all .*//gmr);
+	append_to_file($hba,
+		"local all app trust\n${rules}host all app 127.0.0.1/32 trust\nhost all fresh 127.0.0.1/32 scram-sha-256\n" =~
+		  s/^host +all +all .*//gmr);
 	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text; SELECT pg_reload_conf()});
 	succeeds('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
 	ask($first, q{INSERT INTO t VALUES ('streamed-' || 'row')});
@@ -135,12 +157,19 @@ sub revealed_by
 
 	my $traffic = slurp_file("$recordings/traffic");
 	my %searched = (
-		'base backup' => 'row-before-join', 'cancel key' => $cancel_request, 'forwarded session' => 'forwarded-row',
-		'member name' => 'member_name_', 'password' => slurp_file(directory($first) . "/$password_file") =~ /([^:\n]+)$/,
-		'rewind' => 'pg_read_binary_file(path', 'role' => 'quorum_replicator',
-		'secret' => slurp_file(directory($first) . "/$secret_file") =~ /([0-9a-f]{64})/, 'stream' => 'streamed-row',
-		'stream after failover' => 'row-after-failover', 'stream proof' => 'quorum.stream_proof=',
-		'verifier inquiry' => 'pg_quorum.login_inquiry=', 'verifier reply' => 'quorum.login_profile');
+		'base backup' => 'row-before-join',
+		'cancel key' => $cancel_request,
+		'forwarded session' => 'forwarded-row',
+		'member name' => 'member_name_',
+		'password' => slurp_file(directory($first) . "/$password_file") =~ /([^:\n]+)$/,
+		'rewind' => 'pg_read_binary_file(path',
+		'role' => 'quorum_replicator',
+		'secret' => slurp_file(directory($first) . "/$secret_file") =~ /([0-9a-f]{64})/,
+		'stream' => 'streamed-row',
+		'stream after failover' => 'row-after-failover',
+		'stream proof' => 'quorum.stream_proof=',
+		'verifier inquiry' => 'pg_quorum.login_inquiry=',
+		'verifier reply' => 'quorum.login_profile');
 	cmp_ok(length $traffic, '>', 20_000_000, 'the recording includes two base backups');
 	return [ grep { index($traffic, $searched{$_}) >= 0 } sort keys %searched ];
 }
@@ -149,10 +178,25 @@ sub revealed_by
 mkdir "$recordings/home", 0 or die "mkdir: $!";
 local $ENV{HOME} = "$recordings/home";
 
-is_deeply(revealed_by([ 1, 2, 3 ], 'pgsql_tmp.quorum/secret', 'pgsql_tmp.quorum/pgpass'), [], 'the traffic of a new cluster reveals nothing');
-is_deeply(revealed_by([ 4, 5, 6 ], 'pg_quorum.secret', 'pg_quorum.pgpass', '--no-encrypt'),
-	[ 'base backup', 'cancel key', 'forwarded session', 'member name', 'password', 'rewind', 'role', 'secret', 'stream', 'stream after failover', 'stream proof',
-		'verifier inquiry', 'verifier reply' ],
+is_deeply(revealed_by([ 1, 2, 3 ], 'pgsql_tmp.quorum/secret', 'pgsql_tmp.quorum/pgpass'),
+	[], 'the traffic of a new cluster reveals nothing');
+is_deeply(
+	revealed_by([ 4, 5, 6 ], 'pg_quorum.secret', 'pg_quorum.pgpass', '--no-encrypt'),
+	[
+		'base backup',
+		'cancel key',
+		'forwarded session',
+		'member name',
+		'password',
+		'rewind',
+		'role',
+		'secret',
+		'stream',
+		'stream after failover',
+		'stream proof',
+		'verifier inquiry',
+		'verifier reply'
+	],
 	'with --no-encrypt it reveals everything');
 ok(!-e directory($_) . '/pgsql_tmp.quorum', "... and n$_ has no key directory") for 4, 5;
 

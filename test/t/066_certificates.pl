@@ -23,15 +23,38 @@ sub key_file { return directory($_[0]) . "/pgsql_tmp.quorum/$_[1]" }
 sub write_file { my ($path, $text) = @_; unlink $path; append_to_file($path, $text); chmod 0600, $path; return }
 sub reload { ask($_, 'SELECT pg_reload_conf()') for @_; return }
 sub start { return succeeds('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-w', 'start') }
-sub warnings { return ask($_[0], q{SELECT string_agg(what, E'\n') FROM quorum.check() WHERE topic = 'encryption' AND severity <> 'ok'}) // 'no answer' }
-sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state = 'streaming' AND ssl}) // 0 }
+
+sub warnings
+{
+	return ask($_[0],
+		q{SELECT string_agg(what, E'\n') FROM quorum.check() WHERE topic = 'encryption' AND severity <> 'ok'})
+	  // 'no answer';
+}
+
+sub streams
+{
+	return ask($_[0],
+		q{SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state = 'streaming' AND ssl})
+	  // 0;
+}
 
 # Run $sql as the replication role, with node 1's password and root certificate.  Returns stdout and stderr.
 sub as_member
 {
 	my ($node, $sql, $options) = @_;
-	return join '', (run_it('psql', '-XAtqw', '-c', $sql, '-d', "host=127.0.0.1 port=$port{$node}[0] dbname=postgres user=quorum_replicator sslmode=require"
-		. ' channel_binding=require passfile=' . key_file(1, 'pgpass') . ' sslrootcert=' . key_file(1, 'root.crt') . ' ' . ($options // '')))[1, 2];
+	return join '',
+	  (run_it(
+		'psql',
+		'-XAtqw',
+		'-c',
+		$sql,
+		'-d',
+		"host=127.0.0.1 port=$port{$node}[0] dbname=postgres user=quorum_replicator sslmode=require"
+		  . ' channel_binding=require passfile='
+		  . key_file(1, 'pgpass')
+		  . ' sslrootcert='
+		  . key_file(1, 'root.crt') . ' '
+		  . ($options // '')))[ 1, 2 ];
 }
 
 # Write server.crt and server.key for 127.0.0.1, issued by the test's own authority.
@@ -40,9 +63,15 @@ sub certify
 	my ($directory, $name) = @_;
 	my @key = qw(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes);
 
-	succeeds('openssl', 'req', '-x509', @key, '-keyout', "$work/ca.key", '-out', "$work/root.crt", '-subj', '/CN=authority') if !-e "$work/ca.key";
-	my $request = succeeds('openssl', 'req', @key, '-keyout', "$directory/server.key", '-subj', '/CN=' . ($name // '127.0.0.1'));
-	succeeds(\$request, 'openssl', 'x509', '-req', '-CA', "$work/root.crt", '-CAkey', "$work/ca.key", '-set_serial', 1 + int rand 1e9, '-out', "$directory/server.crt");
+	succeeds(
+		'openssl', 'req', '-x509', @key, '-keyout', "$work/ca.key",
+		'-out', "$work/root.crt", '-subj', '/CN=authority') if !-e "$work/ca.key";
+	my $request =
+	  succeeds('openssl', 'req', @key, '-keyout', "$directory/server.key", '-subj', '/CN=' . ($name // '127.0.0.1'));
+	succeeds(
+		\$request, 'openssl', 'x509', '-req',
+		'-CA', "$work/root.crt", '-CAkey', "$work/ca.key",
+		'-set_serial', 1 + int rand 1e9, '-out', "$directory/server.crt");
 	chmod 0600, "$directory/server.key";
 	return;
 }
@@ -51,32 +80,48 @@ sub certify
 
 my $secret = 'pgq2-secret:' . unpack 'H*', pack 'C*', 0 .. 31;
 write_file("$work/secret", "$secret\n");
-succeeds('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token", "--set=quorum.secret_file=$work/secret");
+succeeds('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+	"--set=quorum.secret_file=$work/secret");
 succeeds('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 is_eventually(sub { streams(1) }, 2, 'with a secret of the user in format 2, all streams use TLS');
 is_eventually(sub { warnings(2) }, '', '... and check has no warning');
 
 # The expected public key was computed independently in Python, following RFC 5869 and FIPS 186-5.
-like(succeeds('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr, qr/pub043362c7a1f19be6e5c05e8f960e43173cad59c25cc183708cebfa6f091f621428/, 'the root has the known public key');
-like(succeeds('openssl', 'x509', '-in', key_file(2, 'server.pem'), '-noout', '-dates'), qr/1970 GMT\n.*9999 GMT/, 'a certificate is valid from 1970 to 9999');
-is(scalar keys %{ { map { slurp_file(key_file($_, 'server.pem')) =~ /(-----BEGIN PRIVATE KEY.*)/s, 1 } 1 .. 3 } }, 3, 'each member has its own key');
+like(
+	succeeds('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr,
+	qr/pub043362c7a1f19be6e5c05e8f960e43173cad59c25cc183708cebfa6f091f621428/,
+	'the root has the known public key');
+like(
+	succeeds('openssl', 'x509', '-in', key_file(2, 'server.pem'), '-noout', '-dates'),
+	qr/1970 GMT\n.*9999 GMT/,
+	'a certificate is valid from 1970 to 9999');
+is(scalar keys %{ { map { slurp_file(key_file($_, 'server.pem')) =~ /(-----BEGIN PRIVATE KEY.*)/s, 1 } 1 .. 3 } },
+	3, 'each member has its own key');
 is(as_member(2, 'SELECT 1'), "1\n", "one member's root verifies another member");
 
 # ---- the replication role ------------------------------------------------------------------
 
-is(as_member(2, q{SELECT length(pg_read_binary_file('global/pg_control'))}, $_), "8192\n", "the replication role reads data files $_") for '', 'replication=database';
+is(as_member(2, q{SELECT length(pg_read_binary_file('global/pg_control'))}, $_),
+	"8192\n", "the replication role reads data files $_")
+  for '', 'replication=database';
 for my $path ('pgsql_tmp.quorum/secret', key_file(2, 'secret'), 'base/../pgsql_tmp.quorum/secret', 'pg_tblspc/1/secret')
 {
-	like(as_member(2, "SELECT $_"), qr/permission denied for file/, "... but not $_") for "pg_read_binary_file('$path')", "quorum.read_data_file('$path', 0, 99, true)";
+	like(as_member(2, "SELECT $_"), qr/permission denied for file/, "... but not $_")
+	  for "pg_read_binary_file('$path')", "quorum.read_data_file('$path', 0, 99, true)";
 }
-like(as_member(2, q{SELECT pg_read_binary_file('pgsql_tmp.quorum/secret', 0, 99)}), qr/permission denied for function/, '... nor with another function');
+like(
+	as_member(2, q{SELECT pg_read_binary_file('pgsql_tmp.quorum/secret', 0, 99)}),
+	qr/permission denied for function/,
+	'... nor with another function');
 
 # ---- a base backup -------------------------------------------------------------------------
 
 succeeds('pg_basebackup', '-D', directory(4), '-c', 'fast', '-h', $sockets, '-p', $port{1}[0]);
 my ($password) = slurp_file(key_file(1, 'pgpass')) =~ /([^:\n]+)$/;
-is((run_it('grep', '-rlF', '-e', substr($secret, 12), '-e', $password, '-e', 'PRIVATE KEY', directory(4)))[1], '', 'a base backup has no secret, password or private key');
-append_to_file(directory(4) . '/postgresql.auto.conf', "port = $port{4}[0]\nquorum.address = '127.0.0.1:$port{4}[1]'\nquorum.secret_file = 'none'\n");
+is((run_it('grep', '-rlF', '-e', substr($secret, 12), '-e', $password, '-e', 'PRIVATE KEY', directory(4)))[1],
+	'', 'a base backup has no secret, password or private key');
+append_to_file(directory(4) . '/postgresql.auto.conf',
+	"port = $port{4}[0]\nquorum.address = '127.0.0.1:$port{4}[1]'\nquorum.secret_file = 'none'\n");
 start(4);
 like(as_member(4, 'SELECT 1'), qr/certificate verify failed/, 'a server that runs on it cannot pose as a member');
 kill_node(4);
@@ -94,23 +139,39 @@ for my $lines ([ $secret, $next ], [ $next, $secret ], [$next])
 {
 	write_file($_, join '', map { "$_\n" } @$lines) for "$work/secret", key_file(2, 'secret'), key_file(3, 'secret');
 	reload(1 .. 3);
-	wait_until('the roots', sub { !grep { (() = slurp_file(key_file($_, 'root.crt')) =~ /BEGIN/g) != @$lines } 1 .. 3 });
-	wait_until('a verified connection', sub { !grep { as_member($_, 'SELECT 1') ne "1\n" } @$lines == 1 ? 1 .. 3 : 3 });
+	wait_until(
+		'the roots',
+		sub {
+			!grep { (() = slurp_file(key_file($_, 'root.crt')) =~ /BEGIN/g) != @$lines } 1 .. 3;
+		});
+	wait_until(
+		'a verified connection',
+		sub {
+			!grep { as_member($_, 'SELECT 1') ne "1\n" } @$lines == 1 ? 1 .. 3 : 3;
+		});
 }
 isnt(slurp_file(key_file(3, 'server.pem')), $before, 'a new secret signs the certificate again');
-is(slurp_file(key_file(3, 'server.pem')) =~ s/.*END CERTIFICATE//sr, $before =~ s/.*END CERTIFICATE//sr, '... and the key stays');
-like((run_it('pg_quorum', 'status', "--token=\@$token"))[2], qr/certificate verify failed.*Print a new token/s, '... and the old token is useless');
+is( slurp_file(key_file(3, 'server.pem')) =~ s/.*END CERTIFICATE//sr,
+	$before =~ s/.*END CERTIFICATE//sr,
+	'... and the key stays');
+like(
+	(run_it('pg_quorum', 'status', "--token=\@$token"))[2],
+	qr/certificate verify failed.*Print a new token/s,
+	'... and the old token is useless');
 
 my %saved = map { $_ => slurp_file(key_file(3, $_)) } qw(secret pgpass);
 succeeds('rm', '-r', key_file(3, ''));
-like(ask(3, q{SELECT string_agg(c::text, ' ') FROM quorum.check() c WHERE severity = 'error'}), qr/secret file cannot be read/,
+like(
+	ask(3, q{SELECT string_agg(c::text, ' ') FROM quorum.check() c WHERE severity = 'error'}),
+	qr/secret file cannot be read/,
 	'check notices that the key directory was deleted');
 ok(wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 'SELECT 1') eq "1\n" }),
 	'... and the member writes its certificates again');
 kill_node(3);
 succeeds('rm', '-r', key_file(3, ''));
 start(3);
-ok(wait_until('the reason', sub { (ask(3, 'SELECT reason FROM quorum.status') // '') =~ /secret/ }), 'a stopped member starts without the directory, and reports the missing secret');
+ok( wait_until('the reason', sub { (ask(3, 'SELECT reason FROM quorum.status') // '') =~ /secret/ }),
+	'a stopped member starts without the directory, and reports the missing secret');
 kill_node(3);
 write_file(key_file(3, $_), $saved{$_}) for keys %saved;
 start(3);
@@ -123,11 +184,20 @@ my $old = leader();
 my ($own, $third) = grep { $_ != $old } 1 .. 3;
 certify(directory($own), 'db.example.com');
 reload($own);
-wait_until('no member verifies', sub { !grep { -e key_file($_, 'root.crt') } 1 .. 3 });
-ok(wait_until('the warning', sub { log_of($third) =~ /WARNING:  quorum: the certificates of other members are no longer verified/ }),
+wait_until(
+	'no member verifies',
+	sub {
+		!grep { -e key_file($_, 'root.crt') } 1 .. 3;
+	});
+ok( wait_until(
+		'the warning',
+		sub { log_of($third) =~ /WARNING:  quorum: the certificates of other members are no longer verified/ }),
 	"one member's own certificate turns verification off on all");
 like(warnings($third), qr/certificates of other members are not verified/, '... which check reports');
-like(warnings($own), qr/every base backup contains the private key "server.key"/, '... as well as the key in the data directory');
+like(
+	warnings($own),
+	qr/every base backup contains the private key "server.key"/,
+	'... as well as the key in the data directory');
 succeeds('pg_quorum', 'switchover', "--to=n$own", '-D', directory($old));
 wait_until('streams from it', sub { streams($own) == 2 });
 pass('the others follow that member');
@@ -135,7 +205,11 @@ succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
 is((run_it('pg_quorum', 'uri', "--token=\@$token"))[0], 0, '... and a new token works');
 unlink map { directory($own) . "/server.$_" } qw(crt key);
 reload($own);
-wait_until('all members verify', sub { !grep { !-e key_file($_, 'root.crt') } 1 .. 3 });
+wait_until(
+	'all members verify',
+	sub {
+		!grep { !-e key_file($_, 'root.crt') } 1 .. 3;
+	});
 is_eventually(sub { warnings($third) }, '', 'verification returns when the certificate is removed');
 
 # ---- the user's own PKI --------------------------------------------------------------------
@@ -144,17 +218,25 @@ for my $node (1 .. 3)
 {
 	certify(directory($node));
 	write_file(directory($node) . '/root.crt', slurp_file("$work/root.crt"));
-	ask($node, q{ALTER SYSTEM SET quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass sslmode=verify-full sslrootcert=root.crt'});
+	ask($node,
+		q{ALTER SYSTEM SET quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass sslmode=verify-full sslrootcert=root.crt'}
+	);
 }
 reload(1 .. 3);
 wait_until('verify-full', sub { (run_it('pg_quorum', 'uri', '-D', directory($own)))[1] =~ /&sslmode=verify-full$/ });
 succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
 my @join = ('pg_quorum', 'join', place(5), @settings, "\@$token");
-like((run_it(@join))[2], qr/"root.crt" does not exist.*current directory/s, 'join says where the root certificate has to be');
+like(
+	(run_it(@join))[2],
+	qr/"root.crt" does not exist.*current directory/s,
+	'join says where the root certificate has to be');
 
 chdir $work or die "chdir: $!";
 my ($rc, $out, $err) = run_it(@join);
-like("$rc $err", qr/^1 .*"n5" stays a learner, because the other members would reject its certificate/s, 'without a certificate, the new member stays a learner');
+like(
+	"$rc $err",
+	qr/^1 .*"n5" stays a learner, because the other members would reject its certificate/s,
+	'without a certificate, the new member stays a learner');
 ok(!-e directory(5) . '/server.key', "... and has not the leader's key");
 
 # libpq decides whether a certificate is valid for a host.  It accepts a wildcard only for the whole first label.
@@ -162,15 +244,29 @@ sub renew { my ($node, $name) = @_; certify(directory($node), $name); return rel
 renew(5, '12*.0.0.1');
 like((run_it(@join))[2], qr/"n5" stays a learner/, '... and so it does with a certificate for another host');
 renew(5, '*.0.0.1');
-like_eventually(sub { (run_it(@join))[1] }, qr/"n5" is now a voter/, 'with a certificate, the same command makes it a voter');
+like_eventually(
+	sub { (run_it(@join))[1] },
+	qr/"n5" is now a voter/,
+	'with a certificate, the same command makes it a voter');
 renew(5, 'another.host');
-like_eventually(sub { ask($own, 'SELECT reason FROM quorum.status') }, qr/could not follow the next leader: n5: .*certificate/, "the other members test a voter's new certificate");
+like_eventually(
+	sub { ask($own, 'SELECT reason FROM quorum.status') },
+	qr/could not follow the next leader: n5: .*certificate/,
+	"the other members test a voter's new certificate");
 renew(5);
 is_eventually(sub { ask($own, q{SELECT coalesce(reason, '') FROM quorum.status}) }, '', '... and accept a correct one');
 
 # PostgreSQL cannot reload a key with a passphrase.
-sub reload_warning { return ask(5, q{SELECT count(*) FROM quorum.check() WHERE severity = 'warning' AND what ~ 'without a restart'}) }
-sub encrypt_key { my $key = directory(5) . '/server.key'; return write_file($key, succeeds(qw(openssl pkey -aes128 -passout pass:example -in), $key)) }
+sub reload_warning
+{
+	return ask(5, q{SELECT count(*) FROM quorum.check() WHERE severity = 'warning' AND what ~ 'without a restart'});
+}
+
+sub encrypt_key
+{
+	my $key = directory(5) . '/server.key';
+	return write_file($key, succeeds(qw(openssl pkey -aes128 -passout pass:example -in), $key));
+}
 ask(5, q{ALTER SYSTEM SET ssl_passphrase_command = 'echo example'});
 reload(5);
 is(reload_warning(), 0, 'a renewed key without a passphrase needs no restart');
@@ -182,7 +278,10 @@ start(5);
 is_eventually(\&reload_warning, 0, '... which ends the warning');
 
 certify($work);
-like(succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"), qr/using "server.key" from the current directory.*is now a voter/s, 'join takes the files from the current directory');
+like(
+	succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"),
+	qr/using "server.key" from the current directory.*is now a voter/s,
+	'join takes the files from the current directory');
 chdir $started_in or die "chdir: $!";
 kill_node($_) for 1 .. 6;
 
@@ -192,18 +291,29 @@ for my $node (1, 2)
 {
 	succeeds('rm', '-r', directory($node));
 	succeeds('initdb', '-N', '-A', 'trust', '-D', directory($node));
-	append_to_file(directory($node) . '/postgresql.conf', "port = $port{$node}[0]\nunix_socket_directories = '$sockets'\n");
+	append_to_file(directory($node) . '/postgresql.conf',
+		"port = $port{$node}[0]\nunix_socket_directories = '$sockets'\n");
 }
 rename("$work/server.$_", "$work/ssl-cert-snakeoil.$_") or die "rename: $!" for qw(crt key);
-append_to_file(directory(1) . '/postgresql.conf', "ssl = on\nssl_cert_file = '$work/ssl-cert-snakeoil.crt'\nssl_key_file = '$work/ssl-cert-snakeoil.key'\n");
+append_to_file(directory(1) . '/postgresql.conf',
+	"ssl = on\nssl_cert_file = '$work/ssl-cert-snakeoil.crt'\nssl_key_file = '$work/ssl-cert-snakeoil.key'\n");
 write_file(directory(2) . '/pg_quorum.secret', 'f' x 64 . "\n");
 start($_) for 1, 2;
-like(succeeds('pg_quorum', 'init', place(1), '--yes', '--restart', "--token-file=$token"), qr/replaces the configured one, such as Debian's snakeoil/, "init announces that it replaces Debian's certificate");
+like(
+	succeeds('pg_quorum', 'init', place(1), '--yes', '--restart', "--token-file=$token"),
+	qr/replaces the configured one, such as Debian's snakeoil/,
+	"init announces that it replaces Debian's certificate");
 is(ask(1, 'SHOW ssl_cert_file') . warnings(1), 'pgsql_tmp.quorum/server.pem', '... and does');
-unlike(ask(1, 'SHOW quorum.conninfo'), qr/channel_binding/, 'channel binding is not required where pg_hba.conf trusts the members');
-like(join('', run_it('pg_quorum', 'init', place(2), '--yes', '--restart')), qr/^1.*cannot create a cluster with the secret/s, 'init refuses a secret that can be guessed');
+unlike(ask(1, 'SHOW quorum.conninfo'),
+	qr/channel_binding/, 'channel binding is not required where pg_hba.conf trusts the members');
+like(
+	join('', run_it('pg_quorum', 'init', place(2), '--yes', '--restart')),
+	qr/^1.*cannot create a cluster with the secret/s,
+	'init refuses a secret that can be guessed');
 write_file(directory(2) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
-like((run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token"))[2],
-	qr/the cluster is not encrypted, because its secret has the format of release 1.3/, 'init keeps an existing secret of format 1, and warns');
+like(
+	(run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token"))[2],
+	qr/the cluster is not encrypted, because its secret has the format of release 1.3/,
+	'init keeps an existing secret of format 1, and warns');
 
 done_testing();

@@ -33,7 +33,9 @@ void _PG_init(void) { previous = ClientAuthentication_hook; ClientAuthentication
 C
 
 s/lease_duration=\K\d+/5000/ for @settings;    # avoid spurious elections on a busy machine
-succeeds('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--set=shared_preload_libraries=pg_quorum,$guard", "--token-file=$token");
+succeeds('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32',
+	"--set=shared_preload_libraries=pg_quorum,$guard",
+	"--token-file=$token");
 ask(1, q{CREATE ROLE app LOGIN PASSWORD 'app'; ALTER ROLE app SET quorum.connect_to = leader}) // die;
 succeeds('join', place($_), @settings, "\@$token") for 2, 3;
 ask(1, 'SELECT quorum.pause()') // die;    # n1 remains the leader
@@ -59,7 +61,8 @@ sub try_login
 sub sessions_on
 {
 	my ($number) = @_;
-	return ask($number, q{SELECT string_agg(substr(application_name, 6), ' ' ORDER BY application_name) FROM pg_stat_activity
+	return ask(
+		$number, q{SELECT string_agg(substr(application_name, 6), ' ' ORDER BY application_name) FROM pg_stat_activity
 		WHERE application_name ~ '^held ' AND (wait_event = 'PgSleep' OR backend_type = 'walsender')}) // 'no answer';
 }
 
@@ -68,13 +71,21 @@ sub hold
 {
 	my ($name, $on, $via, $user, $more) = @_;
 	my $conninfo = conninfo($via, $user, "application_name='held $name' " . ($more // ''));
-	my @command = $name =~ /stream/ ? ('pg_receivewal', '--no-loop', '-D', PostgreSQL::Test::Utils::tempdir()) : ('psql', '-X', '-c', 'SELECT pg_sleep(300)');
+	my @command =
+	  $name =~ /stream/
+	  ? ('pg_receivewal', '--no-loop', '-D', PostgreSQL::Test::Utils::tempdir())
+	  : ('psql', '-X', '-c', 'SELECT pg_sleep(300)');
 
-	push @running, IPC::Run::start([ @command, '-d', $conninfo ], '<', '/dev/null', '>', '/dev/null', '2>', '/dev/null');
+	push @running,
+	  IPC::Run::start([ @command, '-d', $conninfo ], '<', '/dev/null', '>', '/dev/null', '2>', '/dev/null');
 	return wait_until("session $name", sub { sessions_on($on) =~ /\b$name\b/ });
 }
 
-sub proof_of { my ($number) = @_; return "options='-c quorum.owner_proof=" . ask($number, 'SHOW quorum.owner_proof') . "'" }
+sub proof_of
+{
+	my ($number) = @_;
+	return "options='-c quorum.owner_proof=" . ask($number, 'SHOW quorum.owner_proof') . "'";
+}
 
 sub has_table
 {
@@ -86,7 +97,8 @@ sub has_table
 
 # The rules of initdb would accept any role from this address without TLS.
 like(try_login(2, @$_[ 0, 1 ]), qr/pg_hba.conf rejects .*no encryption/, "a new cluster rejects $_->[2] without TLS")
-  for [ 'quorum_replicator', 'sslmode=disable', 'a session' ], [ 'quorum_replicator', 'sslmode=disable replication=true', 'a stream' ],
+  for [ 'quorum_replicator', 'sslmode=disable', 'a session' ],
+  [ 'quorum_replicator', 'sslmode=disable replication=true', 'a stream' ],
   [ 'quorum_members_log_in_by_this_name_with_the_session_of_a_client', 'sslmode=disable', 'a proxy' ];
 
 # ---- the login checks of other libraries ----
@@ -97,7 +109,10 @@ for my $case ([ 1, 'locked', 'before' ], [ 1, 'locked_late', 'after' ], [ 2, 'lo
 	my ($number, $file, $when) = @$case;
 
 	append_to_file(directory($number) . "/$file.app", '');
-	like(try_login(2, 'app'), qr/locked $when the other hooks/, "a library that is loaded later rejects a forwarded session: $file on n$number");
+	like(
+		try_login(2, 'app'),
+		qr/locked $when the other hooks/,
+		"a library that is loaded later rejects a forwarded session: $file on n$number");
 	unlink directory($number) . "/$file.app";
 }
 
@@ -113,14 +128,22 @@ my $stream = ask(1, q{SELECT pid FROM pg_stat_replication WHERE application_name
 my ($worker) = QuorumProcesses::titled(QuorumProcesses::postmaster_of(directory(3)), QuorumProcesses::worker_title());
 QuorumProcesses::suspend($worker);
 succeeds('remove', 'n3', '-D', directory(1), '--yes');
-is_eventually(sub { sessions_on(1) }, 'direct forwarded2 superuser2', 'the sessions that came through a removed member end');
-is_eventually(sub { ask(1, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'quorum_3'}) }, '0', '... and its slot is dropped');
-is(ask(1, q{SELECT pid FROM pg_stat_replication WHERE state <> 'startup'}), $stream, '... and only the stream of the other standby remains');
+is_eventually(
+	sub { sessions_on(1) },
+	'direct forwarded2 superuser2',
+	'the sessions that came through a removed member end');
+is_eventually(sub { ask(1, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'quorum_3'}) },
+	'0', '... and its slot is dropped');
+is(ask(1, q{SELECT pid FROM pg_stat_replication WHERE state <> 'startup'}),
+	$stream, '... and only the stream of the other standby remains');
 ask(1, 'CREATE TABLE after_removal ()') // die;
 
 my $rejected_stream = qr/with ID 3\n.*That server is not a member of the cluster/;
 ok(wait_until('a new stream', sub { log_of(1) =~ $rejected_stream }), 'it cannot stream again');
-like(try_login(1, 'quorum_replicator', $unused_proof), qr/That server is not a member of the cluster/, '... nor open a superuser session');
+like(
+	try_login(1, 'quorum_replicator', $unused_proof),
+	qr/That server is not a member of the cluster/,
+	'... nor open a superuser session');
 unlike(try_login(3, 'app'), qr/^\d+$/, '... nor forward a session');
 like(log_of(1), qr/The forwarding server is not a member of the cluster/, '... because the leader rejects its ticket');
 
@@ -151,7 +174,8 @@ sub begin_login
 	$salted ^= ($block = hmac_sha256($block, $leaked)) for 2 .. $rounds;
 	my $key = hmac_sha256('Client Key', $salted);
 	return sub {
-		$send->("c=biws,r=$nonce,p=" . encode_base64($key ^ hmac_sha256("$first,$challenge,c=biws,r=$nonce", sha256($key)), ''));
+		$send->("c=biws,r=$nonce,p="
+			  . encode_base64($key ^ hmac_sha256("$first,$challenge,c=biws,r=$nonce", sha256($key)), ''));
 		$session->message(time() + 30);    # the server's signature
 		return ($session->answer(time() + 30, ''))[1];
 	};
@@ -174,23 +198,40 @@ my ($terminate, $inspect) = $procedure =~ /```sql\n(.*?)```/sg;
 is(scalar(() = $procedure =~ /^\d\. Run `pg_quorum rotate`/mg), 2, 'the procedure has two rotations');
 
 # Rotate from a standby, where the command's own connection to the leader uses the credentials being replaced.
-is(succeeds('rotate', '-D', directory(2), '--yes'),
-	"every member accepts the new credentials\nthe new credentials are in use\nthe old credentials are revoked\n", 'the first rotation');
-is_eventually(sub { sessions_on(1) }, 'direct intruder', '... ends the sessions of the old password, proofs and tickets on the leader');
+is( succeeds('rotate', '-D', directory(2), '--yes'),
+	"every member accepts the new credentials\nthe new credentials are in use\nthe old credentials are revoked\n",
+	'the first rotation');
+is_eventually(
+	sub { sessions_on(1) },
+	'direct intruder',
+	'... ends the sessions of the old password, proofs and tickets on the leader');
 is_eventually(sub { sessions_on(2) }, '', '... and on a standby');
-is_eventually(sub { ask(1, "SELECT count(*) FILTER (WHERE pid <> $stream), count(*) FROM pg_stat_replication WHERE state = 'streaming'") }, '1|1',
+is_eventually(
+	sub {
+		ask(1,
+			"SELECT count(*) FILTER (WHERE pid <> $stream), count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+		);
+	},
+	'1|1',
 	'... and the standby has a new stream');
 like($complete_login->(), qr/password authentication failed/, 'a login that began before the rotation fails');
-like(try_login($_, 'quorum_replicator'), qr/password authentication failed/, "the leaked password fails on n$_") for 1, 2;
+like(try_login($_, 'quorum_replicator'), qr/password authentication failed/, "the leaked password fails on n$_")
+  for 1, 2;
 chomp($leaked = password_of(1));
-like(try_login(1, 'quorum_replicator', $unused_proof), qr/the proof of a member's superuser is refused/, 'a proof under the old secret fails');
+like(
+	try_login(1, 'quorum_replicator', $unused_proof),
+	qr/the proof of a member's superuser is refused/,
+	'a proof under the old secret fails');
 is(try_login(2, 'app'), "$port{1}[0]\n", 'new sessions are forwarded');
-is(scalar(() = log_of(1) =~ /$rejected_stream/g), $rejections, 'a server that knows of its removal has stopped connecting');
+is(scalar(() = log_of(1) =~ /$rejected_stream/g),
+	$rejections, 'a server that knows of its removal has stopped connecting');
 
 sub on_each_member
 {
 	my ($sql) = @_;
-	return join '', map { join '', (run_it(\$sql, 'psql', '-XAtq', '-h', $sockets, '-p', $port{$_}[0], '-d', 'postgres'))[ 1, 2 ] } 1, 2;
+	return join '',
+	  map { join '', (run_it(\$sql, 'psql', '-XAtq', '-h', $sockets, '-p', $port{$_}[0], '-d', 'postgres'))[ 1, 2 ] } 1,
+	  2;
 }
 
 unlike(on_each_member($terminate), qr/ERROR|FATAL/, 'the statement that terminates sessions runs');
@@ -200,7 +241,8 @@ like($found, qr/^intruder\|t\|.*^intruder\|physical/ms, 'the queries of the manu
 unlike($found, qr/ERROR|^quorum_\d/m, '... but no error, and no slot of a member');
 
 my $secret = secret_of(1);
-unlike(succeeds('rotate', '-D', directory(1), '--yes'), qr/error|warning|FATAL/, 'the command does not complain that its own sessions end');
+unlike(succeeds('rotate', '-D', directory(1), '--yes'),
+	qr/error|warning|FATAL/, 'the command does not complain that its own sessions end');
 isnt(secret_of(2), $secret, 'the second rotation replaces the secret that the intruder could have read');
 is((run_it('pg_quorum', 'status', "--token=\@$token"))[0], 3, 'the leaked token reaches no member');
 ask(1, 'CREATE TABLE after_rotation ()') // die;

@@ -33,7 +33,9 @@ pass('nodes whose files differ in their writing work together');
 
 # Listen on the third node's quorum port, and check which form of the secret each peer uses for its Hello MAC.
 $third->stop('fast');
-my $listener = IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $third->{quorum_port}, Listen => 20, ReuseAddr => 1) or die "listen: $!";
+my $listener =
+  IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $third->{quorum_port}, Listen => 20, ReuseAddr => 1)
+  or die "listen: $!";
 my %proof;
 my $until = time() + 30;
 while (keys %proof < 2 && time() < $until)
@@ -53,7 +55,8 @@ while (keys %proof < 2 && time() < $until)
 	my ($content, $mac) = unpack 'a98 a32', $hello;
 	my $from = unpack 'x38 L<', $content;
 	my $text = "pg_quorum hello\0" . $nonce . substr($content, -32) . $content;
-	$proof{$from} = $mac eq hmac_sha256($text, $secret) ? 'clean' : $mac eq hmac_sha256($text, $marked) ? 'marked' : 'unknown';
+	$proof{$from} =
+	  $mac eq hmac_sha256($text, $secret) ? 'clean' : $mac eq hmac_sha256($text, $marked) ? 'marked' : 'unknown';
 }
 close $listener;
 my %number = map { $_->{quorum_name} => $cluster->ask($_, 'SELECT node_id FROM quorum.status') } $leader, $second;
@@ -63,7 +66,8 @@ is($proof{ $number{ $second->{quorum_name} } }, 'marked', 'a secret with a byte 
 # ---- the settings of a witness ---------------------------------------------------------------------------
 
 my $port = PostgreSQL::Test::Cluster::get_free_port();
-my $text = "Name = w9\r\nAddress \"127.0.0.1:$port\"\r\nSecret-File = 'secret'\r\n\r\nLEASE_DURATION 1 s\r\ndeath_proof = Off\r\n";
+my $text =
+  "Name = w9\r\nAddress \"127.0.0.1:$port\"\r\nSecret-File = 'secret'\r\n\r\nLEASE_DURATION 1 s\r\ndeath_proof = Off\r\n";
 my %writing = (
 	'a byte order mark' => "\xef\xbb\xbf$text",
 	'UTF-16' => utf16($text),
@@ -75,7 +79,8 @@ for my $what (sort keys %writing)
 	append_to_file("$directory/secret", $marked);
 	chmod 0700, $directory;
 	chmod 0600, "$directory/secret";
-	my $witness = IPC::Run::start([ 'pg_quorum', 'witness', '-D', $directory ], '<', '/dev/null', '>', \my $out, '2>', \my $err);
+	my $witness =
+	  IPC::Run::start([ 'pg_quorum', 'witness', '-D', $directory ], '<', '/dev/null', '>', \my $out, '2>', \my $err);
 	$until = time() + 20;
 	my $link;
 	while (!$link && time() < $until && $witness->pumpable)

@@ -5,7 +5,10 @@ use QuorumTest;
 use File::Copy qw(copy);
 
 # The standby with a backlog waits for one election round, which lasts one heartbeat interval.
-my $cluster = QuorumCluster->new('backlog', nodes => 3, lease => 2500,
+my $cluster = QuorumCluster->new(
+	'backlog',
+	nodes => 3,
+	lease => 2500,
 	conf => "quorum.heartbeat_interval = 700\narchive_mode = on\narchive_command = 'true'");
 
 # Pause replay on a standby, and give it a backlog of some 10 MB that the leader knows of.
@@ -15,15 +18,20 @@ sub fall_behind
 
 	$cluster->wait_for_followers;
 	$cluster->ask($standby, 'SELECT pg_wal_replay_pause()');
-	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 100000)) FROM generate_series(1, 100)});
+	$leader->safe_psql('postgres',
+		q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 100000)) FROM generate_series(1, 100)});
 	my $end = $leader->lsn('flush');
 	for my $node ($leader, $cluster->followers)
 	{
-		$cluster->wait_until('all members know of the backlog', sub {
-			my $found = $cluster->ask($node, "SELECT count(*) FILTER (WHERE flush_lsn >= '$end'), count(*) FILTER (WHERE replay_lsn < '$end')
+		$cluster->wait_until(
+			'all members know of the backlog',
+			sub {
+				my $found = $cluster->ask(
+					$node,
+					"SELECT count(*) FILTER (WHERE flush_lsn >= '$end'), count(*) FILTER (WHERE replay_lsn < '$end')
 				FROM quorum.members WHERE role <> 'leader'");
-			return ($found // '') eq '2|1';
-		});
+				return ($found // '') eq '2|1';
+			});
 	}
 	return;
 }
@@ -34,7 +42,8 @@ $slow->safe_psql('postgres', 'ALTER SYSTEM SET quorum.priority = 200');
 $slow->reload;
 fall_behind($leader, $slow);
 $cluster->ask($leader, q{SELECT quorum.switchover(timeout => '60s')}, timeout => 70);
-is($cluster->wait_for_leader(not => $leader)->name, $current->name, 'a switchover chooses the standby that has replayed its WAL');
+is($cluster->wait_for_leader(not => $leader)->name,
+	$current->name, 'a switchover chooses the standby that has replayed its WAL');
 
 # ---- a named target ----
 
@@ -42,10 +51,13 @@ $leader = $current;
 fall_behind($leader, $slow);
 my $log_start = $cluster->log_size($slow);
 my $name = $cluster->ask($slow, 'SELECT name FROM quorum.members WHERE is_self');
-is($cluster->ask($leader, "SELECT quorum.switchover('$name', '60s')", timeout => 70), $name, 'a named target with a backlog takes over')
+is($cluster->ask($leader, "SELECT quorum.switchover('$name', '60s')", timeout => 70),
+	$name, 'a named target with a backlog takes over')
   or die $cluster->{last_error};
 $cluster->wait_for_leader(not => $leader);
-like(slurp_file($slow->logfile, $log_start), qr/resuming WAL replay, which was paused.*leader \S+ .*lost/s,
+like(
+	slurp_file($slow->logfile, $log_start),
+	qr/resuming WAL replay, which was paused.*leader \S+ .*lost/s,
 	'the target resumes replay while the old leader still leads');
 
 # ---- a failover, with recycled segments ----
@@ -61,14 +73,18 @@ $leader->safe_psql('postgres', 'ALTER SYSTEM SET log_min_messages = debug1');
 $leader->reload;
 my ($receiver) = $cluster->process($current, qr/walreceiver/);
 my $commit = q{SELECT pg_logical_emit_message(true, 'x', 'x')};
-ok($cluster->wait_until('the walsender waits for the other standby', sub {
-	$cluster->wait_for_replay($current);
-	$log_start = $cluster->log_size($leader);
-	QuorumProcesses::suspend($receiver);
-	my $committed = defined $cluster->ask($leader, $commit, timeout => 30);
-	kill 'CONT', $receiver;
-	return $committed && $cluster->log_since($leader, $log_start) =~ /sending WAL to a standby with a replay backlog first/;
-}), 'a standby with a backlog receives WAL first only after a wait for the other one');
+ok( $cluster->wait_until(
+		'the walsender waits for the other standby',
+		sub {
+			$cluster->wait_for_replay($current);
+			$log_start = $cluster->log_size($leader);
+			QuorumProcesses::suspend($receiver);
+			my $committed = defined $cluster->ask($leader, $commit, timeout => 30);
+			kill 'CONT', $receiver;
+			return $committed
+			  && $cluster->log_since($leader, $log_start) =~ /sending WAL to a standby with a replay backlog first/;
+		}),
+	'a standby with a backlog receives WAL first only after a wait for the other one');
 $cluster->wait_for_replay($current);
 
 my $wal = $current->data_dir . '/pg_wal';

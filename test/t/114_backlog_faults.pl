@@ -13,7 +13,11 @@ my $segment = 2**20;
 my $shim = QuorumPreload::library('shim', slurp_file("$FindBin::RealBin/../fault/shim.c"), '-D_GNU_SOURCE');
 local $ENV{LD_PRELOAD} = hold_library();
 
-my $cluster = QuorumCluster->new('backlog_faults', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,
+my $cluster = QuorumCluster->new(
+	'backlog_faults',
+	nodes => 3,
+	initdb => ['--wal-segsize=1'],
+	lease => 2000,
 	conf => "autovacuum = off\nwal_keep_size = 64MB");
 my $leader = $cluster->leader;
 my ($lagging, $other) = $cluster->followers;
@@ -75,7 +79,8 @@ sub damage
 	my $bytes;
 
 	open(my $wal, '+<:raw', $path) or die "$path: $!\n";
-	seek($wal, $lsn % $segment, 0) and read($wal, $bytes, 64) == 64 and seek($wal, $lsn % $segment, 0) or die "$path: $!\n";
+	seek($wal, $lsn % $segment, 0) and read($wal, $bytes, 64) == 64 and seek($wal, $lsn % $segment, 0)
+	  or die "$path: $!\n";
 	print {$wal} ~$bytes;
 	close($wal) or die "$path: $!\n";
 }
@@ -87,10 +92,14 @@ sub is_unavailable_until_leader_returns
 	my ($absent, $name) = @_;
 
 	$cluster->start($absent);
-	$cluster->wait_until('a notice of the loss, or a leader', sub {
-		grep { ($cluster->ask($_, 'SELECT reason, gate FROM quorum.status') // '') =~ /recovering|\|open$/ } $lagging, $absent;
-	});
-	like($cluster->ask($lagging, 'SELECT reason FROM quorum.status'), qr/recovering/, "$name: the member knows that it has lost WAL");
+	$cluster->wait_until(
+		'a notice of the loss, or a leader',
+		sub {
+			grep { ($cluster->ask($_, 'SELECT reason, gate FROM quorum.status') // '') =~ /recovering|\|open$/ }
+			  $lagging, $absent;
+		});
+	like($cluster->ask($lagging, 'SELECT reason FROM quorum.status'),
+		qr/recovering/, "$name: the member knows that it has lost WAL");
 	$cluster->start($leader);
 	is_on_all_members($cluster, "$name: every row is there when the leader returns");
 	wait_for_sql($cluster, $lagging, 'its vote', 'electable FROM quorum.status');
@@ -121,13 +130,18 @@ $cluster->let_lead($leader = $other) if $leader == $lagging;
 my ($walwriter) = $cluster->process($leader, qr/walwriter/);
 QuorumProcesses::suspend($walwriter);
 $leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(false, 'x', repeat('x', 35000000))});
-wait_for_sql($cluster, $leader, 'acknowledgements', 'bool_and(flush_lsn = pg_current_wal_flush_lsn()) FROM pg_stat_replication');
+wait_for_sql($cluster, $leader, 'acknowledgements',
+	'bool_and(flush_lsn = pg_current_wal_flush_lsn()) FROM pg_stat_replication');
 $cluster->kill_all($_) for $lagging, $leader;
 start_lagging();
-$cluster->wait_until('a leader, or a notice of a loss', sub {
-	grep { ($cluster->ask($_, 'SELECT reason, gate FROM quorum.status') // '') =~ /recovering|\|open$/ } $cluster->nodes;
-});
-unlike($cluster->ask($lagging, 'SELECT reason FROM quorum.status'), qr/recovering/, 'a crash with an incomplete record at the end is no loss of WAL');
+$cluster->wait_until(
+	'a leader, or a notice of a loss',
+	sub {
+		grep { ($cluster->ask($_, 'SELECT reason, gate FROM quorum.status') // '') =~ /recovering|\|open$/ }
+		  $cluster->nodes;
+	});
+unlike($cluster->ask($lagging, 'SELECT reason FROM quorum.status'),
+	qr/recovering/, 'a crash with an incomplete record at the end is no loss of WAL');
 $cluster->start($leader);
 
 # ---- damage in WAL that was received ahead of replay ----
@@ -154,7 +168,8 @@ is_unavailable_until_leader_returns($old, 'damage in the backlog of an elected m
 # the large message, which precedes the switch point however much the new leader writes.
 create_backlog(2);
 $leader->safe_psql('postgres', 'SELECT pg_switch_wal()');
-$position = lsn_number($leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 200000))}));
+$position =
+  lsn_number($leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 200000))}));
 commit_after_failover();
 damage(term(), $position - 100_000);
 $cluster->kill_all($leader);
@@ -188,9 +203,11 @@ for my $step ([ 'history file', '%08X.history' ], [ 'first segment', '%08X' . '?
 	$tli = term();
 	delay_wal_fsync(0.3);
 	$leader = fail_over($cluster, $lagging);
-	$cluster->wait_until("the new $name", sub {
-		grep { -e } map { glob sprintf "%s/pg_wal/$pattern", $lagging->data_dir, $_ } $tli + 1 .. $tli + 5;
-	});
+	$cluster->wait_until(
+		"the new $name",
+		sub {
+			grep { -e } map { glob sprintf "%s/pg_wal/$pattern", $lagging->data_dir, $_ } $tli + 1 .. $tli + 5;
+		});
 	cut_power();
 	start_lagging();
 	commit_row($cluster, $cluster->wait_for_leader);
@@ -214,9 +231,12 @@ release_replay($lagging);
 wait_for_sql($cluster, $lagging, 'replay of unflushed WAL', "pg_last_wal_replay_lsn() > '$flushed' OR $waits");
 my $session = $cluster->session($lagging);
 $session->send('CHECKPOINT');
-wait_for_sql($cluster, $lagging, 'the restartpoint', "min_recovery_end_lsn > '$flushed' OR $waits FROM pg_control_recovery()");
-is($cluster->ask($lagging, "SELECT min_recovery_end_lsn <= '$flushed' FROM pg_control_recovery()"), 't',
-	'minRecoveryPoint does not advance into WAL that is not flushed');
+wait_for_sql(
+	$cluster, $lagging,
+	'the restartpoint',
+	"min_recovery_end_lsn > '$flushed' OR $waits FROM pg_control_recovery()");
+is($cluster->ask($lagging, "SELECT min_recovery_end_lsn <= '$flushed' FROM pg_control_recovery()"),
+	't', 'minRecoveryPoint does not advance into WAL that is not flushed');
 cmp_ok(cut_power(), '>', 0, 'a power cut removes that WAL');
 start_lagging();
 is_on_all_members($cluster, '... and the member follows again');

@@ -21,7 +21,9 @@ sub is_replay_batched
 	for my $writer (@$writers)
 	{
 		$writer->ask("SET synchronous_commit = $synchronous_commit");
-		$writer->send('DO $$ BEGIN WHILE NOT EXISTS (TABLE finished) LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$');
+		$writer->send(
+			'DO $$ BEGIN WHILE NOT EXISTS (TABLE finished) LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$'
+		);
 	}
 	my $seen = $standby->safe_psql('postgres', "SELECT startup_sleeps($startup, '$seconds s')");
 	$leader->safe_psql('postgres', 'INSERT INTO finished DEFAULT VALUES');

@@ -7,7 +7,8 @@ use QuorumBacklog;
 use QuorumDelayed;
 
 my $segment_size = 1024 * 1024;
-my $cluster = QuorumCluster->new('boundary', nodes => 3, lease => 3000, initdb => ['--wal-segsize=1'], conf => <<'CONF');
+my $cluster =
+  QuorumCluster->new('boundary', nodes => 3, lease => 3000, initdb => ['--wal-segsize=1'], conf => <<'CONF');
 wal_level = logical
 quorum.keep_slots = 'receiver'
 CONF
@@ -31,7 +32,9 @@ sub timeline_begins_at_boundary { return (timeline())[1] % $segment_size == 0 }
 sub receive_wal
 {
 	my $end = $leader->safe_psql('postgres', 'SELECT pg_switch_wal() - 1');
-	return system_log('timeout', 60, 'pg_receivewal', '-D', "$work/received", '-d', $leader->connstr('postgres'),
+	return system_log(
+		'timeout', 60, 'pg_receivewal', '-D', "$work/received", '-d',
+		$leader->connstr('postgres'),
 		qw(-S receiver --no-loop --no-sync --endpos), $end) == 0;
 }
 
@@ -39,7 +42,8 @@ sub receive_wal
 sub back_up
 {
 	my ($name, $earlier) = @_;
-	my @command = (qw(timeout 120 pg_basebackup -N -c fast -X none -D), "$work/$name", '-d', $leader->connstr('postgres'));
+	my @command =
+	  (qw(timeout 120 pg_basebackup -N -c fast -X none -D), "$work/$name", '-d', $leader->connstr('postgres'));
 	my $errors = '';
 
 	push @command, '-i', "$work/$earlier/backup_manifest" if defined $earlier;
@@ -52,19 +56,22 @@ sub fail_over_at_boundary
 {
 	my @voters = @_;
 
-	$cluster->wait_until('a failover at a boundary', sub {
-		my $old = $leader;
+	$cluster->wait_until(
+		'a failover at a boundary',
+		sub {
+			my $old = $leader;
 
-		commit_row($cluster, $old);
-		$cluster->postpone_background_wal($old);
-		receive_wal() or die "pg_receivewal fails\n";
-		$cluster->wait_for_replay($_) for grep { $_ != $old } @voters;
-		$cluster->kill_all($old);
-		$leader = $cluster->wait_for_leader(not => $old);
-		$cluster->start($old);
-		$cluster->wait_for_followers;
-		return timeline_begins_at_boundary();
-	}, 240);
+			commit_row($cluster, $old);
+			$cluster->postpone_background_wal($old);
+			receive_wal() or die "pg_receivewal fails\n";
+			$cluster->wait_for_replay($_) for grep { $_ != $old } @voters;
+			$cluster->kill_all($old);
+			$leader = $cluster->wait_for_leader(not => $old);
+			$cluster->start($old);
+			$cluster->wait_for_followers;
+			return timeline_begins_at_boundary();
+		},
+		240);
 	return;
 }
 
@@ -84,7 +91,8 @@ sub diverge_and_rejoin
 }
 
 my @voters = $cluster->nodes;
-$_->safe_psql('postgres', 'ALTER SYSTEM SET summarize_wal = on; SELECT pg_reload_conf()') for $has_summarizer ? @voters : ();
+$_->safe_psql('postgres', 'ALTER SYSTEM SET summarize_wal = on; SELECT pg_reload_conf()')
+  for $has_summarizer ? @voters : ();
 my ($delayed) = QuorumDelayed->new($cluster, [4], '1s')->nodes;
 $cluster->wait_for_followers;
 
@@ -92,7 +100,10 @@ $cluster->wait_for_followers;
 
 mkdir "$work/received" or die "mkdir: $!";
 $leader->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('receiver', true)});
-wait_for_sql($cluster, $_, 'the slot of pg_receivewal', q{EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'receiver')}) for @voters;
+wait_for_sql(
+	$cluster, $_,
+	'the slot of pg_receivewal',
+	q{EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'receiver')}) for @voters;
 is(back_up('full'), '', 'a full backup') if $has_summarizer;
 commit_row($cluster, $leader);
 ok(receive_wal(), 'pg_receivewal receives WAL');
@@ -105,13 +116,22 @@ is(back_up('after_switchover', 'full'), '', '... as does an incremental backup')
 # ---- a failover at a segment boundary ----
 
 $cluster->wait_for_followers;
-$leader->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('sub', 'test_decoding'" . ($leader->pg_version >= 17 ? ', failover => true)' : ')'));
+$leader->safe_psql('postgres',
+	"SELECT pg_create_logical_replication_slot('sub', 'test_decoding'"
+	  . ($leader->pg_version >= 17 ? ', failover => true)' : ')'));
 my $rows_before_slot = @{ $cluster->{committed} };
-wait_for_sql($cluster, $_, 'the copy of the slot', q{EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'sub' AND NOT temporary)}) for @voters;
+wait_for_sql(
+	$cluster, $_,
+	'the copy of the slot',
+	q{EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'sub' AND NOT temporary)}) for @voters;
 fail_over_at_boundary(@voters);
 commit_row($cluster, $leader);
-is($cluster->ask($leader, q{SELECT count(*) FROM pg_logical_slot_get_changes('sub', NULL, NULL) WHERE data LIKE 'table public.t:%'}, timeout => 30),
-	@{ $cluster->{committed} } - $rows_before_slot, 'a logical slot decodes across a timeline that begins at a boundary');
+is( $cluster->ask(
+		$leader,
+		q{SELECT count(*) FROM pg_logical_slot_get_changes('sub', NULL, NULL) WHERE data LIKE 'table public.t:%'},
+		timeout => 30),
+	@{ $cluster->{committed} } - $rows_before_slot,
+	'a logical slot decodes across a timeline that begins at a boundary');
 $leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('sub')});
 is_on_all_members($cluster, '... and all members follow that timeline');
 
@@ -134,7 +154,10 @@ if ($has_summarizer)
 {
 	my $errors = back_up('across', 'after_switchover');
 	note $errors;
-	like($errors, qr/\A\z|WAL summaries are required on timeline $tli/, 'an incremental backup across the boundary succeeds, or reports missing summaries');
+	like(
+		$errors,
+		qr/\A\z|WAL summaries are required on timeline $tli/,
+		'an incremental backup across the boundary succeeds, or reports missing summaries');
 	is(back_up('full_again') . back_up('after_failover', 'full_again'), '', '... and works again after a full backup');
 }
 
@@ -150,9 +173,12 @@ is_on_all_members($cluster, '... and has all rows');
 
 # Keep writing WAL, because a delayed standby replays a record only after the next one has arrived.
 my $rows = $leader->safe_psql('postgres', 'SELECT count(*) FROM t');
-ok($cluster->seen_within(30, sub {
-	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', 'x')});
-	return ($cluster->ask($delayed, 'SELECT count(*) FROM t') // 0) == $rows;
-}), 'a delayed standby has followed all these timelines');
+ok( $cluster->seen_within(
+		30,
+		sub {
+			$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', 'x')});
+			return ($cluster->ask($delayed, 'SELECT count(*) FROM t') // 0) == $rows;
+		}),
+	'a delayed standby has followed all these timelines');
 
 done_testing();

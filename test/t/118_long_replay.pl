@@ -22,14 +22,23 @@ ssize_t pread(int fd, void *buffer, size_t count, off_t offset)
 	return next(fd, buffer, count, offset);
 }
 C
-my $cluster = QuorumCluster->new('long_replay', nodes => 3, lease => 3000, conf => "quorum.allow_drills = on\nrecovery_prefetch = off");
+my $cluster = QuorumCluster->new(
+	'long_replay',
+	nodes => 3,
+	lease => 3000,
+	conf => "quorum.allow_drills = on\nrecovery_prefetch = off");
 my ($leader, $standby, $other) = $cluster->nodes;
 my $backlog = qr/has [\d.]+ MB of WAL to replay \(about \d+ s\)/;
 my $slow_failover = qr/a failover would take about \d+ s, because n[23] must first replay/;
 
 sub command { my (@words) = @_; return [ 'pg_quorum', @words, '-d', $leader->connstr('postgres') ] }
 sub output_of { my (@words) = @_; return join "\n", run_command(command(@words)) }
-sub error_of { my ($node, $sql) = @_; return defined $cluster->ask($node, $sql, timeout => 60) ? 'no error' : $cluster->{last_error} }
+
+sub error_of
+{
+	my ($node, $sql) = @_;
+	return defined $cluster->ask($node, $sql, timeout => 60) ? 'no error' : $cluster->{last_error};
+}
 sub catch_up { unlink $_->data_dir . '/slow' for $cluster->nodes; return }
 
 sub fall_behind
@@ -38,9 +47,14 @@ sub fall_behind
 
 	$cluster->wait_for_health;
 	append_to_file($_->data_dir . '/slow', '') for @standbys;
-	$leader->safe_psql('postgres', q{SELECT count(pg_logical_emit_message(true, 'x', repeat('x', 4000))) FROM generate_series(1, 8000)});
-	$cluster->wait_until('the backlog', sub {
-		$leader->safe_psql('postgres', 'SELECT count(*) FROM quorum.members WHERE flush_lsn - replay_lsn > 25e6') >= @standbys });
+	$leader->safe_psql('postgres',
+		q{SELECT count(pg_logical_emit_message(true, 'x', repeat('x', 4000))) FROM generate_series(1, 8000)});
+	$cluster->wait_until(
+		'the backlog',
+		sub {
+			$leader->safe_psql('postgres', 'SELECT count(*) FROM quorum.members WHERE flush_lsn - replay_lsn > 25e6')
+			  >= @standbys;
+		});
 	return;
 }
 
@@ -61,12 +75,22 @@ sub waits_and_succeeds
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (n int)');
 fall_behind($standby, $other);
-like(error_of($leader, 'SELECT quorum.switchover()'), qr/cannot switch over while member "n[23]" $backlog/, 'a switchover in SQL is refused');
+like(
+	error_of($leader, 'SELECT quorum.switchover()'),
+	qr/cannot switch over while member "n[23]" $backlog/,
+	'a switchover in SQL is refused');
 like(error_of($standby, q{SELECT quorum.switchover('n3', '2 s')}), qr/"n3" $backlog/, '... also on a standby');
-like(output_of('switchover', '--wait=2'), qr/error: cannot switch over while .* $backlog/, '... and by the command after its time limit');
-like(error_of($leader, q{SELECT quorum.drill('kill')}), qr/cannot run the drill while .* $backlog/, 'a drill is refused');
+like(
+	output_of('switchover', '--wait=2'),
+	qr/error: cannot switch over while .* $backlog/,
+	'... and by the command after its time limit');
+like(
+	error_of($leader, q{SELECT quorum.drill('kill')}),
+	qr/cannot run the drill while .* $backlog/,
+	'a drill is refused');
 
-ok($cluster->seen_within(60, sub { $leader->safe_psql('postgres', 'SELECT reason FROM quorum.status') =~ $slow_failover }),
+ok( $cluster->seen_within(
+		60, sub { $leader->safe_psql('postgres', 'SELECT reason FROM quorum.status') =~ $slow_failover }),
 	'the leader reports how long a failover would take');
 like(output_of('status'), qr/degraded.*$slow_failover/s, 'so does "status"');
 my $check = output_of('check');
@@ -80,9 +104,13 @@ waits_and_succeeds('a switchover', 'switchover', '--to=n2');
 fall_behind($other);
 my $end = $leader->lsn('flush');
 my $offset = $cluster->log_size($other);
-like(waits_and_succeeds('the restart of a standby', 'restart', 'n3', '--yes'), qr/n3 +waiting: it $backlog/, 'its step begins after the replay');
+like(
+	waits_and_succeeds('the restart of a standby', 'restart', 'n3', '--yes'),
+	qr/n3 +waiting: it $backlog/,
+	'its step begins after the replay');
 my ($redo) = $cluster->log_since($other, $offset) =~ /redo starts at (\S+)/;
-is($leader->safe_psql('postgres', "SELECT '$redo'::pg_lsn >= '$end'"), 't', 'the restarted standby does not replay that WAL again');
+is($leader->safe_psql('postgres', "SELECT '$redo'::pg_lsn >= '$end'"),
+	't', 'the restarted standby does not replay that WAL again');
 
 fall_behind($standby, $other);
 waits_and_succeeds('the restart of the leader', 'restart', 'n2', '--yes');
@@ -94,20 +122,28 @@ $cluster->wait_for_health;
 my $session = $cluster->session($standby);
 $session->ask('SELECT pg_wal_replay_pause()');
 $leader->safe_psql('postgres', "SELECT quorum.restart('{$standby->{quorum_name}}')");
-my $state_is = sub { my ($node, $state) = @_; ($cluster->ask($node, 'SELECT state FROM quorum.restarts') // '') eq $state };
+my $state_is =
+  sub { my ($node, $state) = @_; ($cluster->ask($node, 'SELECT state FROM quorum.restarts') // '') eq $state };
 $cluster->wait_until('the request', sub { $state_is->($leader, 'restarting') });
 $other->stop('immediate');
-$cluster->wait_until('the loss is known', sub { $session->ask('SELECT count(*) FROM quorum.members WHERE reachable') == 2 });
+$cluster->wait_until('the loss is known',
+	sub { $session->ask('SELECT count(*) FROM quorum.members WHERE reachable') == 2 });
 $session->ask('SELECT pg_wal_replay_resume()');
 $cluster->wait_for_replay($standby);
-ok(!$cluster->seen_within(2, sub { !defined $session->ask('SELECT 1') }), 'a standby that has become indispensable does not restart');
+ok( !$cluster->seen_within(2, sub { !defined $session->ask('SELECT 1') }),
+	'a standby that has become indispensable does not restart');
 $cluster->start($other);
 ok($cluster->seen_within(120, sub { $state_is->($leader, 'done') }), '... until the other one is back');
 
 # ---- elections while a member is down ----
 
 sub status_on { return join "\n", run_command([ 'pg_quorum', 'status', '-d', $_[0]->connstr('postgres') ]) }
-sub shows { my ($node, $text) = @_; return $cluster->seen_within(30, sub { status_on($node) =~ $text }) }
+
+sub shows
+{
+	my ($node, $text) = @_;
+	return $cluster->seen_within(30, sub { status_on($node) =~ $text });
+}
 
 # Only the slow standby has the last commit, and the leader has flushed all WAL that it has sent.
 $leader->safe_psql('postgres', 'ALTER SYSTEM SET quorum.early_wal = off; CHECKPOINT');
@@ -150,7 +186,10 @@ my ($checkpointer) = $cluster->process($leader, qr/checkpointer/);
 $session = $cluster->session($leader);
 QuorumProcesses::suspend($checkpointer);
 $session->ask('SELECT quorum.switchover()', 60);
-like($session->error, qr/checkpoint before the switchover did not complete/, 'a switchover times out in a long checkpoint');
+like(
+	$session->error,
+	qr/checkpoint before the switchover did not complete/,
+	'a switchover times out in a long checkpoint');
 kill 'CONT', $checkpointer;
 $leader->safe_psql('postgres', 'CHECKPOINT');
 QuorumProcesses::suspend($checkpointer);

@@ -57,7 +57,8 @@ sub output_with_fault
 }
 
 push @settings, "--set=session_preload_libraries=$library";
-command_ok([ 'pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token" ], 'init');
+command_ok([ 'pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token" ],
+	'init');
 
 my $output = output_with_fault(1, 'restarting', 'status');
 like($output, qr/n1 +leader/, 'status reaches a server that has started between two attempts');
@@ -66,7 +67,8 @@ unlike($output, qr/immediate shutdown/, '... or about the shutdown');
 
 # Without arguments, "pg_quorum restart" only shows the last rolling restart.  It connects to the members twice.
 $output = output_with_fault(1, 'locked_out', 'restart');
-is(scalar(() = $output =~ /Unix socket is used instead: .*locked out/g), 1, 'a lasting failure is reported once') or diag($output);
+is(scalar(() = $output =~ /Unix socket is used instead: .*locked out/g), 1, 'a lasting failure is reported once')
+  or diag($output);
 like($output, qr/WARNING: .*some other warning/, 'other warnings of the server are shown');
 
 $output = output_with_fault(1, 'locked_out_after_one_login', 'restart');
@@ -75,16 +77,22 @@ like($output, qr/some other warning/, 'a login fails only in the second survey')
 unlike($output, qr/Unix socket is used/, '... which uses the socket without a warning');
 
 command_ok([ 'pg_quorum', 'join', place($_), @settings, "\@$token" ], "n$_ joins") for 2, 3;
-like_eventually(sub { $output = output_with_fault(2, 'banned', 'status') }, qr/^ ! n2 rejects our session: .*account is banned/m,
+like_eventually(
+	sub { $output = output_with_fault(2, 'banned', 'status') },
+	qr/^ ! n2 rejects our session: .*account is banned/m,
 	'status names a member that rejects a login without an SQLSTATE');
 unlike($output, qr/--clone|damaged/, '... which is no evidence of damage');
-like_eventually(sub { output_with_fault(2, 'locked_out', 'status') }, qr/^ ! n2 rejects our session: .*locked out/m,
+like_eventually(
+	sub { output_with_fault(2, 'locked_out', 'status') },
+	qr/^ ! n2 rejects our session: .*locked out/m,
 	'status names a member that rejects the replication role');
 
 append_to_file(directory(2) . '/base/1/damaged', '');
 $output = problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/catalogs/);
 like($output, qr/n2 cannot read its catalogs: .*invalid page/, 'status names a member that cannot read its catalogs');
-follow_advice('catalog-damage', $output, with => { DIRECTORY => directory(2) },
+follow_advice(
+	'catalog-damage', $output,
+	with => { DIRECTORY => directory(2) },
 	solved => sub { (run_it('pg_quorum', 'status', '-D', directory(1)))[1] =~ /^ n2 .* streams /m });
 
 done_testing();

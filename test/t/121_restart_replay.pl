@@ -44,7 +44,11 @@ ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 C
 local $ENV{LD_PRELOAD} = hold_library();
 
-my $cluster = QuorumCluster->new('restart_replay', nodes => 3, initdb => ['--wal-segsize=1'], lease => 2000,
+my $cluster = QuorumCluster->new(
+	'restart_replay',
+	nodes => 3,
+	initdb => ['--wal-segsize=1'],
+	lease => 2000,
 	conf => "autovacuum = off\nwal_keep_size = 64MB\nwal_recycle = off\nbgwriter_lru_maxpages = 0\n"
 	  . "restart_after_crash = on\nrecovery_prefetch = off\nquorum.keep_warm = off\nquorum.transfer_stats = off");
 my $leader = $cluster->leader;
@@ -55,7 +59,10 @@ my $verified = qr/verified the local WAL/;
 my $verdict = qr/$verified|will vote after it has replayed.*\n.*DETAIL/;
 my ($offset, $tli, $begin, $end);
 
-sub emit { return lsn_number($leader->safe_psql('postgres', "SELECT pg_logical_emit_message(true, 'x', repeat('x', $_[0]))")) }
+sub emit
+{
+	return lsn_number($leader->safe_psql('postgres', "SELECT pg_logical_emit_message(true, 'x', repeat('x', $_[0]))"));
+}
 
 # Write WAL that a restart has to replay, from the segment boundary $begin to $end, early in a page.
 sub write_since_restartpoint
@@ -127,7 +134,10 @@ sub waits_after
 	append_to_file($_, $saved{$_}) for keys %saved;
 }
 
-sub ask_about_slow { return $cluster->ask($leader, "SELECT $_[0] FROM quorum.members WHERE name = '$slow->{quorum_name}'") // '' }
+sub ask_about_slow
+{
+	return $cluster->ask($leader, "SELECT $_[0] FROM quorum.members WHERE name = '$slow->{quorum_name}'") // '';
+}
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (id serial)');
 
@@ -137,14 +147,28 @@ write_since_restartpoint();
 $cluster->kill_all($slow);
 my $last_page = $end - $end % $page;
 my $middle = $begin + $segment + 10 * $page;
-waits_after('a read error is not the end of the WAL', qr/could not be read/,
+waits_after(
+	'a read error is not the end of the WAL',
+	qr/could not be read/,
 	sub { append_to_file("$directory/scan_fault", "$middle 5") });
-waits_after('a scan that ends before the replay position is discarded', qr/Replay has overtaken/,
+waits_after(
+	'a scan that ends before the replay position is discarded',
+	qr/Replay has overtaken/,
 	sub { append_to_file("$directory/scan_fault", ($begin + 5 * $page) . ' 0') });
-waits_after('a torn page before valid ones is left to recovery', qr/followed by more WAL/, sub { overwrite($middle, "\0" x $page) });
-waits_after('so is a damaged record on the last page', qr/followed by more WAL/, sub { overwrite($last_page + 32, 'damaged') });
-waits_after('so is an incomplete record across a segment boundary', qr/crosses a segment boundary/, sub { unlink segment_path($end) });
-waits_after('so is a truncated segment', qr/could not be read/, sub { truncate segment_path($end), $middle % $segment });
+waits_after(
+	'a torn page before valid ones is left to recovery',
+	qr/followed by more WAL/,
+	sub { overwrite($middle, "\0" x $page) });
+waits_after(
+	'so is a damaged record on the last page',
+	qr/followed by more WAL/,
+	sub { overwrite($last_page + 32, 'damaged') });
+waits_after(
+	'so is an incomplete record across a segment boundary',
+	qr/crosses a segment boundary/,
+	sub { unlink segment_path($end) });
+waits_after('so is a truncated segment', qr/could not be read/,
+	sub { truncate segment_path($end), $middle % $segment });
 
 erase_from($middle);
 like(restart_held(), $verified, 'a torn last record is the ordinary end of the WAL');
@@ -154,9 +178,15 @@ is_on_all_members($cluster, '... and is received again');
 
 # A clean shutdown moves minRecoveryPoint to the end of the WAL.
 $slow->stop;
-like(restart_held(), qr/unsynced data are now on disk.*$verified/s, 'after a clean shutdown, the WAL is synced before it counts');
+like(
+	restart_held(),
+	qr/unsynced data are now on disk.*$verified/s,
+	'after a clean shutdown, the WAL is synced before it counts');
 $cluster->kill_all($slow);
-waits_after('WAL that ends before minRecoveryPoint does not count', qr/data files depend on/, sub { erase_from($middle) });
+waits_after(
+	'WAL that ends before minRecoveryPoint does not count',
+	qr/data files depend on/,
+	sub { erase_from($middle) });
 
 restart_held();
 $cluster->wait_for_followers;
@@ -189,7 +219,9 @@ $cluster->kill_all($old);
 overwrite(lsn_number($other->safe_psql('postgres', 'SELECT pg_last_wal_receive_lsn()')),
 	substr(slurp_file(segment_path($begin)), 40, 100));
 restart_held();
-like(log_until(qr/receiving timeline (?!$tli )|will automatically follow/), qr/receiving timeline (?!$tli )/,
+like(
+	log_until(qr/receiving timeline (?!$tli )|will automatically follow/),
+	qr/receiving timeline (?!$tli )/,
 	'the member elects and follows a leader, despite a leftover record');
 commit_row($cluster, $leader = $cluster->wait_for_leader);
 
@@ -203,9 +235,10 @@ $cluster->kill_all($_) for $slow, $leader;
 TorturePower::undo($disk);
 like(restart_held(), $verified, 'it verifies several timelines after a power cut');
 $cluster->start($old);
-$cluster->wait_until('its position', sub { $cluster->ask($old, "SELECT flush_lsn FROM quorum.members WHERE name = '$slow->{quorum_name}'") });
-is($cluster->ask($old, "SELECT timeline > $tli FROM quorum.members WHERE name = '$slow->{quorum_name}'"), 't',
-	'it votes by the end of its WAL, not by its replay position');
+$cluster->wait_until('its position',
+	sub { $cluster->ask($old, "SELECT flush_lsn FROM quorum.members WHERE name = '$slow->{quorum_name}'") });
+is($cluster->ask($old, "SELECT timeline > $tli FROM quorum.members WHERE name = '$slow->{quorum_name}'"),
+	't', 'it votes by the end of its WAL, not by its replay position');
 release_replay($slow);
 is($cluster->wait_for_leader, $slow, 'it is elected after its replay');
 $cluster->start($leader);
@@ -219,11 +252,16 @@ $cluster->kill_all($slow);
 $leader = $cluster->wait_for_leader(not => $slow);
 restart_held();
 $cluster->wait_for_followers;
-like($cluster->log_since($slow, $offset), qr/automatic recovery in progress.*$verified/s, 'a former leader acknowledges during crash recovery');
+like(
+	$cluster->log_since($slow, $offset),
+	qr/automatic recovery in progress.*$verified/s,
+	'a former leader acknowledges during crash recovery');
 commit_row($cluster, $leader);
 $cluster->kill_all($slow);
 restart_held();
-like(log_until(qr/receiving timeline|Crash recovery is/), qr/Crash recovery is still reading/,
+like(
+	log_until(qr/receiving timeline|Crash recovery is/),
+	qr/Crash recovery is still reading/,
 	'no WAL is appended to a timeline that crash recovery reads');
 $cluster->kill_all($slow);
 
@@ -241,13 +279,15 @@ $cluster->postpone_background_wal($cluster->leader);
 write_since_restartpoint();
 $old = $leader;
 ($other) = grep { $_ != $slow } $cluster->followers;
-QuorumProcesses::suspend($leader->safe_psql('postgres',
-	"SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$other->{quorum_name}'"));
+QuorumProcesses::suspend($leader->safe_psql(
+	'postgres', "SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$other->{quorum_name}'"));
 emit(1);
 $cluster->kill_all($_) for $slow, $old;
 overwrite($end - $end % $page, "\0" x 24);
 restart_held();
-like(log_until(qr/receiving timeline (?!$tli )|A repaired page/), qr/A repaired page has records/,
+like(
+	log_until(qr/receiving timeline (?!$tli )|A repaired page/),
+	qr/A repaired page has records/,
 	'a member does not follow if the stream uncovers a diverged record');
 
 # ---- a rewound member ----
@@ -266,15 +306,18 @@ $offset = $cluster->log_size($slow);
 $slow->append_conf('postgresql.conf', 'quorum.auto_rewind = on');
 $slow->reload;
 $cluster->wait_for_log($slow, qr/pg_rewind took.*redo starts/s, $offset);
-ok(!$cluster->seen_within(4, sub { $cluster->log_since($slow, $offset) =~ $verdict }), 'a recovering member does not verify its WAL');
+ok(!$cluster->seen_within(4, sub { $cluster->log_since($slow, $offset) =~ $verdict }),
+	'a recovering member does not verify its WAL');
 
 # Data that an operator has copied need not be marked as recovering.
 $cluster->kill_all($slow);
 my $claim = pack 'L< Q<', @{ QuorumState::of($slow)->{votes_by} };
-QuorumState::change($slow, sub {
-	substr($_[0], 70 + unpack('x68 S<', $_[0]) + 4 + 54, 1, "\0");
-	substr($_[0], rindex($_[0], $claim), length $claim, "\0" x length $claim);
-});
+QuorumState::change(
+	$slow,
+	sub {
+		substr($_[0], 70 + unpack('x68 S<', $_[0]) + 4 + 54, 1, "\0");
+		substr($_[0], rindex($_[0], $claim), length $claim, "\0" x length $claim);
+	});
 like(restart_held(), qr/have not been consistent since/, 'copied data do not count before they are consistent');
 release_replay($slow);
 is_on_all_members($cluster, 'the rewound member has every row');

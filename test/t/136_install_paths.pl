@@ -23,26 +23,32 @@ for my $part (qw(bindir includedir pkglibdir sharedir))
 }
 my $bindir = $moved . substr($at{bindir}, length $prefix);
 system('cp', "$at{bindir}/pg_config", $bindir) == 0 or die;
-plan skip_all => 'this PostgreSQL is not relocatable' if (run_it("$bindir/pg_config", '--pkglibdir'))[1] eq "$at{pkglibdir}\n";
+plan skip_all => 'this PostgreSQL is not relocatable'
+  if (run_it("$bindir/pg_config", '--pkglibdir'))[1] eq "$at{pkglibdir}\n";
 my $libdir = (run_it("$bindir/pg_config", '--libdir'))[1] =~ s/\n//r;
 
 system('mkdir', "$base/sources") == 0 or die;
 system("cd '$top' && cp -R Makefile control docs src test '$base/sources'") == 0 or die;
-my ($rc, $out, $err) = run_it('make', '-C', "$base/sources", '-n', 'all', 'install-bin', 'enable_rpath=yes', "PG_CONFIG=$bindir/pg_config");
+my ($rc, $out, $err) =
+  run_it('make', '-C', "$base/sources", '-n', 'all', 'install-bin', 'enable_rpath=yes', "PG_CONFIG=$bindir/pg_config");
 is($rc, 0, 'make knows what to do') or diag($err);
 my %named = map { $_ => 1 } $out =~ /-rpath,('.*?')(?:,|\s+-)/g;
 is_deeply([ map { `printf %s $_` } sort keys %named ], [$libdir], 'the programs name the libpq of that PostgreSQL');
 
-like((run_it('make', '-C', "$base/sources", '-n', 'install', 'DESTDIR=/stage', "PG_CONFIG=$bindir/pg_config"))[2],
-	qr/DESTDIR needs a path of PostgreSQL without a blank/, 'no directory of the build is made below DESTDIR');
+like(
+	(run_it('make', '-C', "$base/sources", '-n', 'install', 'DESTDIR=/stage', "PG_CONFIG=$bindir/pg_config"))[2],
+	qr/DESTDIR needs a path of PostgreSQL without a blank/,
+	'no directory of the build is made below DESTDIR');
 
 my ($write) = $out =~ /^(BINDIR=.*) >/m;
 my $unit = `cd '$base/sources' && $write`;
 like($unit, qr{^ExecStart="\Q$bindir\E/pg_quorum_witness" -D /var/lib/pg_quorum$}m, 'so does the unit of the witness');
 {
 	local $ENV{BINDIR} = '/opt/100% "mine"\\own';
-	like(`perl '$top/src/witness/unit.pl' '$top/src/witness/pg_quorum-witness.service'`,
-		qr{^ExecStart="/opt/100%% \\"mine\\"\\\\own/}m, 'characters that mean something to systemd lose that');
+	like(
+		`perl '$top/src/witness/unit.pl' '$top/src/witness/pg_quorum-witness.service'`,
+		qr{^ExecStart="/opt/100%% \\"mine\\"\\\\own/}m,
+		'characters that mean something to systemd lose that');
 }
 
 done_testing();

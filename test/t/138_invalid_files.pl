@@ -7,10 +7,12 @@ use QuorumTest;
 use QuorumLease ms => 1000;    # not yet tried with the default
 
 my $key = PostgreSQL::Test::Utils::tempdir() . '/server.key';
-PostgreSQL::Test::Utils::system_log('openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '10', '-subj', '/CN=server',
-	'-keyout', $key, '-out', "$key.crt") == 0 or BAIL_OUT('openssl');
+PostgreSQL::Test::Utils::system_log(
+	'openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '10',
+	'-subj', '/CN=server', '-keyout', $key, '-out', "$key.crt") == 0 or BAIL_OUT('openssl');
 chmod 0600, $key;
-my $cluster = QuorumCluster->new('spoiled', nodes => 3, conf => "ssl = on\nssl_cert_file = '$key.crt'\nssl_key_file = '$key'\n");
+my $cluster =
+  QuorumCluster->new('spoiled', nodes => 3, conf => "ssl = on\nssl_cert_file = '$key.crt'\nssl_key_file = '$key'\n");
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 $cluster->wait_for_followers;
 my %pid = map { $_->{quorum_name} => $cluster->postmaster_pid($_) } $cluster->nodes;
@@ -44,7 +46,8 @@ sub switch_over
 
 	chmod 0, $auto;
 	$node->reload;
-	$cluster->wait_for_log($node, qr/could not set synchronous_standby_names in postgresql\.auto\.conf: could not open file/, $size);
+	$cluster->wait_for_log($node,
+		qr/could not set synchronous_standby_names in postgresql\.auto\.conf: could not open file/, $size);
 	chmod 0600, $auto;
 	is(slurp_file($auto), $text, 'a postgresql.auto.conf that the server may not read stays as it is');
 	$node->reload;
@@ -53,14 +56,39 @@ sub switch_over
 # ---- two switchovers with each kind of invalid configuration --------------------------------
 
 for my $case (
-	[ 'a line of pg_hba.conf that cannot be used', 'pg_hba.conf', "host all all 10.0.0.0/24 scram\n", qr/line \d+ of pg_hba\.conf/ ],
+	[
+		'a line of pg_hba.conf that cannot be used',
+		'pg_hba.conf',
+		"host all all 10.0.0.0/24 scram\n",
+		qr/line \d+ of pg_hba\.conf/
+	],
 	[ 'a value', 'postgresql.conf', "work_mem = 64XB\n", qr/line \d+ of postgresql\.conf: work_mem cannot be "64XB"/ ],
 	[ 'a name', 'postgresql.conf', "shared_bufers = 32MB\n", qr/there is no setting shared_bufers/ ],
-	[ 'a quote that does not end', 'postgresql.auto.conf', "work_mem = '64MB\n", qr/line \d+ of postgresql\.auto\.conf: syntax error/ ],
-	[ 'a library that is not installed', 'postgresql.conf', "shared_preload_libraries = 'pg_quorum, pg_stat_statement'\n", qr/"pg_stat_statement", which is not installed here/ ],
-	[ 'more memory than there is', 'postgresql.conf', "shared_buffers = 4TB\n", qr/shared_buffers is "4TB", but this host has only \d+ MB/ ],
+	[
+		'a quote that does not end',
+		'postgresql.auto.conf',
+		"work_mem = '64MB\n",
+		qr/line \d+ of postgresql\.auto\.conf: syntax error/
+	],
+	[
+		'a library that is not installed',
+		'postgresql.conf',
+		"shared_preload_libraries = 'pg_quorum, pg_stat_statement'\n",
+		qr/"pg_stat_statement", which is not installed here/
+	],
+	[
+		'more memory than there is',
+		'postgresql.conf',
+		"shared_buffers = 4TB\n",
+		qr/shared_buffers is "4TB", but this host has only \d+ MB/
+	],
 	[ 'a bulk load that is to come', 'postgresql.conf', "wal_level = minimal\n", qr/wal_level is too low/ ],
-	[ 'a list without pg_quorum', 'postgresql.conf', "shared_preload_libraries = 'auto_explain'\n", qr/shared_preload_libraries is "auto_explain", which does not include pg_quorum/ ],
+	[
+		'a list without pg_quorum',
+		'postgresql.conf',
+		"shared_preload_libraries = 'auto_explain'\n",
+		qr/shared_preload_libraries is "auto_explain", which does not include pg_quorum/
+	],
 	[ 'a key that others can read', undef, '', qr/certificate of this server or its key/ ])
 {
 	my ($what, $name, $line, $says) = @$case;
@@ -79,7 +107,8 @@ for my $case (
 	{
 		my $old = switch_over();
 		$cluster->wait_for_followers;
-		like($cluster->log_since($old, $size{ $old->{quorum_name} }), $says, "$what: the old leader says so, and follows");
+		like($cluster->log_since($old, $size{ $old->{quorum_name} }),
+			$says, "$what: the old leader says so, and follows");
 	}
 	if (($name // '') eq 'postgresql.auto.conf')
 	{
@@ -87,14 +116,33 @@ for my $case (
 		# process, and the leader after the commit.
 		my $leader = $cluster->leader;
 		my ($standby) = $cluster->followers;
-		ok(defined $cluster->ask($leader, "SELECT quorum.hba_add('host all all 10.9.0.0/16 scram-sha-256')"), "$what: a common access rule is added") or diag($cluster->{last_error});
+		ok(defined $cluster->ask($leader, "SELECT quorum.hba_add('host all all 10.9.0.0/16 scram-sha-256')"),
+			"$what: a common access rule is added")
+		  or diag($cluster->{last_error});
 		$cluster->wait_for_followers;
-		ok($cluster->seen_within(10, sub { 3 == grep { slurp_file($_->data_dir . '/pg_hba.conf') =~ /10\.9\.0\.0|include_if_exists/ } $cluster->nodes }), '... and is in each pg_hba.conf');
+		ok( $cluster->seen_within(
+				10,
+				sub {
+					3 == grep { slurp_file($_->data_dir . '/pg_hba.conf') =~ /10\.9\.0\.0|include_if_exists/ }
+					  $cluster->nodes;
+				}),
+			'... and is in each pg_hba.conf');
 		$cluster->ask($leader, "SELECT quorum.restart('{$standby->{quorum_name}}', '3 s')");
-		$cluster->wait_until('the plan to end', sub { ($cluster->ask($leader, q{SELECT count(*) FROM quorum.restarts WHERE state IN ('waiting', 'restarting')}) // '') eq '0' });
+		$cluster->wait_until(
+			'the plan to end',
+			sub {
+				(   $cluster->ask($leader,
+						q{SELECT count(*) FROM quorum.restarts WHERE state IN ('waiting', 'restarting')}) // '') eq '0';
+			});
 		$cluster->wait_for_followers;
-		unlike($cluster->log_since($standby, $size{ $standby->{quorum_name} }), qr/a rolling restart is restarting this member/, '... and a member whose turn to restart has come goes on, as it could not start');
-		like($cluster->log_since($standby, $size{ $standby->{quorum_name} }), qr/WARNING:  quorum: this server cannot restart for the rolling restart\n.*The server would fail to start again: .*postgresql\.auto\.conf/, '... as it says');
+		unlike(
+			$cluster->log_since($standby, $size{ $standby->{quorum_name} }),
+			qr/a rolling restart is restarting this member/,
+			'... and a member whose turn to restart has come goes on, as it could not start');
+		like(
+			$cluster->log_since($standby, $size{ $standby->{quorum_name} }),
+			qr/WARNING:  quorum: this server cannot restart for the rolling restart\n.*The server would fail to start again: .*postgresql\.auto\.conf/,
+			'... as it says');
 	}
 	for my $file (keys %saved)
 	{
@@ -107,9 +155,13 @@ chmod 0755, $_->data_dir for $cluster->nodes;
 my %from = map { $_->{quorum_name} => $cluster->log_size($_) } $cluster->nodes;
 my $open = switch_over();
 $cluster->wait_for_followers;
-like($cluster->log_since($open, $from{ $open->{quorum_name} }), qr/the mode of the data directory is 0755/, 'a data directory that others can read: likewise');
+like(
+	$cluster->log_since($open, $from{ $open->{quorum_name} }),
+	qr/the mode of the data directory is 0755/,
+	'a data directory that others can read: likewise');
 chmod 0700, $_->data_dir for $cluster->nodes;
-is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time") for $cluster->nodes;
+is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time")
+  for $cluster->nodes;
 
 # ---- a history file for a timeline whose WAL never arrived ----------------------------------
 
@@ -122,12 +174,18 @@ is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} h
 	my $size = $cluster->log_size($node);
 
 	append_to_file($hba, "host all all 10.0.0.0/24 scram\n");
-	put(sprintf('%s/%08X.history', $wal, hex($newest) + 1), slurp_file(sprintf '%s/%08X.history', $wal, $timeline) . "$timeline\tFFFF/0\tlost\n");
+	put(sprintf('%s/%08X.history', $wal, hex($newest) + 1),
+		slurp_file(sprintf '%s/%08X.history', $wal, $timeline) . "$timeline\tFFFF/0\tlost\n");
 	kill 'TERM', $receiver;
 	$cluster->wait_for_log($node, qr/restarting as a standby: .*timeline/, $size);
 	$cluster->wait_for_followers;
-	is($cluster->postmaster_pid($node), $pid{ $node->{quorum_name} }, 'a member forgets a leader of which it has no WAL, though it could not start again');
-	like($cluster->log_since($node, $size), qr/removed file "pg_wal\/[0-9A-F]{8}\.history" of an abandoned timeline/, '... and logs the file that it removes');
+	is( $cluster->postmaster_pid($node),
+		$pid{ $node->{quorum_name} },
+		'a member forgets a leader of which it has no WAL, though it could not start again');
+	like(
+		$cluster->log_since($node, $size),
+		qr/removed file "pg_wal\/[0-9A-F]{8}\.history" of an abandoned timeline/,
+		'... and logs the file that it removes');
 	put($hba, $text);
 }
 
@@ -135,22 +193,31 @@ is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} h
 
 SKIP:
 {
-	skip 'from 19 on a logical slot needs no more', 3 if $cluster->leader->safe_psql('postgres', 'SHOW server_version_num') >= 190000;
+	skip 'from 19 on a logical slot needs no more', 3
+	  if $cluster->leader->safe_psql('postgres', 'SHOW server_version_num') >= 190000;
 	$_->append_conf('postgresql.conf', 'wal_level = logical') for $cluster->nodes;
 	$_->restart for $cluster->followers;
 	$cluster->wait_for_followers;
 	switch_over();
 	$cluster->wait_for_followers;
 	my $with = $cluster->leader;
-	ok(defined $cluster->ask($with, "SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')"), 'a logical slot');
+	ok(defined $cluster->ask($with, "SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')"),
+		'a logical slot');
 	$_->append_conf('postgresql.conf', 'wal_level = replica'), $_->reload for $cluster->nodes;
 	my $size = $cluster->log_size($with);
 	switch_over();
 	$cluster->wait_for_followers;
-	like($cluster->log_since($with, $size), qr/wal_level is "replica", but logical replication slot "forgotten"/,
+	like(
+		$cluster->log_since($with, $size),
+		qr/wal_level is "replica", but logical replication slot "forgotten"/,
 		'is there when wal_level is lowered: the old leader says so, and follows');
-	ok(defined $cluster->ask($cluster->leader, "SELECT pg_drop_replication_slot('forgotten')"), '... until somebody drops it');
-	$cluster->wait_until('no copy is left', sub { !grep { -e $_->data_dir . '/pg_replslot/forgotten' } $cluster->nodes });
+	ok(defined $cluster->ask($cluster->leader, "SELECT pg_drop_replication_slot('forgotten')"),
+		'... until somebody drops it');
+	$cluster->wait_until(
+		'no copy is left',
+		sub {
+			!grep { -e $_->data_dir . '/pg_replslot/forgotten' } $cluster->nodes;
+		});
 }
 
 # ---- a leader that loses its lease ----------------------------------------------------------------
@@ -170,7 +237,10 @@ SKIP:
 	my $told = "SELECT string_agg(DISTINCT event, ' ' ORDER BY event) FROM quorum.history "
 	  . "WHERE event IN ('gate_closed', 'lease_lapsed', 'resigned') AND term = ";
 	my ($term) = $cluster->log_since($leader, $size) =~ /lease of term (\d+) lapsed/;
-	is_eventually(sub { $cluster->ask($leader, $told . ($term // 0)) }, 'gate_closed lease_lapsed resigned', 'a leader that loses its lease keeps the reason');
+	is_eventually(
+		sub { $cluster->ask($leader, $told . ($term // 0)) },
+		'gate_closed lease_lapsed resigned',
+		'a leader that loses its lease keeps the reason');
 	is($cluster->postmaster_pid($leader), $postmaster, '... and its postmaster');
 
 	# Repair pg_hba.conf.  The old leader may have unreplicated WAL, and a rewind needs a valid configuration.
@@ -189,9 +259,11 @@ append_to_file($hba, "host all all 10.0.0.0/24 scram\n");
 $cluster->freeze($old);
 my $new = $cluster->wait_for_leader(not => $old);
 $cluster->thaw($old);
-$cluster->wait_until('the reason of the old leader', sub {
-	return ($cluster->ask($old, 'SELECT reason FROM quorum.status') // '') =~ /line \d+ of pg_hba\.conf/;
-});
+$cluster->wait_until(
+	'the reason of the old leader',
+	sub {
+		return ($cluster->ask($old, 'SELECT reason FROM quorum.status') // '') =~ /line \d+ of pg_hba\.conf/;
+	});
 pass('a node that waits for its rewind says which line it could not start with');
 put($hba, $text);
 $cluster->wait_for_followers;

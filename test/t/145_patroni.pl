@@ -58,8 +58,12 @@ sub write_configuration
 {
 	my ($number) = @_;
 	my ($api, $address) = map { "127.0.0.1:$_" } $port{ $number + 3 }[0], $port{$number}[0];
-	my %preload = (shared_preload_libraries => 'pg_quorum', 'quorum.node_name' => "n$number", 'quorum.address' => "127.0.0.1:$port{$number}[1]");
-	my $parameters = JSON::PP->new->encode({ unix_socket_directories => $sockets, shared_buffers => '16MB', $preloads ? %preload : () });
+	my %preload = (
+		shared_preload_libraries => 'pg_quorum',
+		'quorum.node_name' => "n$number",
+		'quorum.address' => "127.0.0.1:$port{$number}[1]");
+	my $parameters = JSON::PP->new->encode(
+		{ unix_socket_directories => $sockets, shared_buffers => '16MB', $preloads ? %preload : () });
 	chomp(my $bindir = `pg_config --bindir`);
 
 	unlink "$base/$number.yml";
@@ -89,8 +93,17 @@ END
 }
 
 sub start_patroni { start_process($_, 'patroni', "$base/$_.yml") for @_; return; }
-sub primaries { return grep { (ask($_, 'SELECT pg_is_in_recovery()') // '') eq 'f' } 1 .. 3; }
-sub others { my ($number) = @_; return grep { $_ != $number } 1 .. 3; }
+
+sub primaries
+{
+	return grep { (ask($_, 'SELECT pg_is_in_recovery()') // '') eq 'f' } 1 .. 3;
+}
+
+sub others
+{
+	my ($number) = @_;
+	return grep { $_ != $number } 1 .. 3;
+}
 sub patroni_log { return slurp_file("$base/$_[0].log"); }
 
 sub works
@@ -121,7 +134,8 @@ sub wait_for_cycles
 	for my $number (@_)
 	{
 		my $offset = length patroni_log($number);
-		wait_until("Patroni on n$number", sub { (() = substr(patroni_log($number), $offset) =~ /INFO: (?:PAUSE: )?(?:no action|continue)/g) >= 2 });
+		wait_until("Patroni on n$number",
+			sub { (() = substr(patroni_log($number), $offset) =~ /INFO: (?:PAUSE: )?(?:no action|continue)/g) >= 2 });
 	}
 	return;
 }
@@ -129,24 +143,34 @@ sub wait_for_cycles
 # Wait until Patroni has a primary with two standbys.  Returns the primary and the synchronous standby.
 sub wait_for_patroni
 {
-	return @{ wait_until('Patroni is healthy', sub {
-		my ($primary) = primaries() or return;
-		my $states = ask($primary, q(SELECT string_agg(application_name || sync_state, ' ') FROM pg_stat_replication
+	return @{
+		wait_until(
+			'Patroni is healthy',
+			sub {
+				my ($primary) = primaries() or return;
+				my $states = ask(
+					$primary, q(SELECT string_agg(application_name || sync_state, ' ') FROM pg_stat_replication
 			WHERE state = 'streaming' AND usename = 'replicator' HAVING count(*) = 2)) // '';
-		my ($synchronous) = $states =~ /n(\d)sync/ or return;
-		wait_for_cycles(1 .. 3);
-		return [ $primary, $synchronous ];
-	}) };
+				my ($synchronous) = $states =~ /n(\d)sync/ or return;
+				wait_for_cycles(1 .. 3);
+				return [ $primary, $synchronous ];
+			})
+	};
 }
 
-start_process('etcd', $etcd, "--data-dir=$base/etcd", "--initial-cluster=default=http://127.0.0.1:$port{5}[1]",
+start_process(
+	'etcd',
+	$etcd,
+	"--data-dir=$base/etcd",
+	"--initial-cluster=default=http://127.0.0.1:$port{5}[1]",
 	(map { "--$_-urls=http://127.0.0.1:$port{4}[1]" } qw(listen-client advertise-client)),
 	(map { "--$_-urls=http://127.0.0.1:$port{5}[1]" } qw(listen-peer initial-advertise-peer)));
 write_configuration($_) for 1 .. 3;
 start_patroni(1 .. 3);
 my ($primary, $synchronous) = wait_for_patroni();
 ask($primary, 'CREATE TABLE written (id int PRIMARY KEY)');
-my $writer = QuorumWriter->new('host=' . join(',', ($sockets) x 3) . ' port=' . join(',', map { $port{$_}[0] } 1 .. 3) . ' dbname=postgres');
+my $writer = QuorumWriter->new(
+	'host=' . join(',', ($sockets) x 3) . ' port=' . join(',', map { $port{$_}[0] } 1 .. 3) . ' dbname=postgres');
 
 # Wait for a new row, check that the only primary has all rows, and return the time.
 sub check_rows
@@ -182,16 +206,24 @@ sub preload_library
 	wait_for_cycles(1 .. 3);
 	shell($restart);
 	my $paused = patroni_switchover();
-	is(join(' ', map { ask($_, 'SHOW quorum.node_name') . ask($_, 'SHOW shared_preload_libraries') } 1 .. 3),
-		'n1pg_quorum n2pg_quorum n3pg_quorum', 'Patroni works with the library on all servers');
+	is( join(' ', map { ask($_, 'SHOW quorum.node_name') . ask($_, 'SHOW shared_preload_libraries') } 1 .. 3),
+		'n1pg_quorum n2pg_quorum n3pg_quorum',
+		'Patroni works with the library on all servers');
 	return $paused;
 }
 
-sub wait_for_cluster { return wait_until('a healthy cluster', sub { (command('status', '-D', directory($primary)))[0] == 0 }); }
+sub wait_for_cluster
+{
+	return wait_until('a healthy cluster', sub { (command('status', '-D', directory($primary)))[0] == 0 });
+}
 
 sub init
 {
-	my ($command) = $page->block('init -D /srv/pg --allow', '/srv/pg' => directory($primary), '10.0.0.0/24' => '127.0.0.1/32', '=token' => "=$token");
+	my ($command) = $page->block(
+		'init -D /srv/pg --allow',
+		'/srv/pg' => directory($primary),
+		'10.0.0.0/24' => '127.0.0.1/32',
+		'=token' => "=$token");
 	return run_it('sh', '-c', "$command --yes");
 }
 
@@ -199,10 +231,15 @@ sub join_standby
 {
 	my ($number) = @_;
 	pg_ctl($number, 'stop');
-	return command('join', '-D', directory($number), "--name=n$number", "--address=127.0.0.1:$port{$number}[1]", '--restored', "\@$token");
+	return command('join', '-D', directory($number), "--name=n$number", "--address=127.0.0.1:$port{$number}[1]",
+		'--restored', "\@$token");
 }
 
-sub pause { shell($pause); return wait_for_cycles(grep { $process{$_} } 1 .. 3); }
+sub pause
+{
+	shell($pause);
+	return wait_for_cycles(grep { $process{$_} } 1 .. 3);
+}
 
 sub back_to_patroni
 {
@@ -225,7 +262,8 @@ sub back_to_patroni
 	patronictl('resume', '--wait');
 	(undef, $synchronous) = wait_for_patroni();
 	check_rows('back with Patroni');
-	wait_until("only Patroni's slots", sub { ask($primary, q(SELECT bool_and(slot_name ~ '^n\d$') FROM pg_replication_slots)) eq 't' });
+	wait_until("only Patroni's slots",
+		sub { ask($primary, q(SELECT bool_and(slot_name ~ '^n\d$') FROM pg_replication_slots)) eq 't' });
 	return;
 }
 
@@ -248,7 +286,10 @@ if ($ENV{LONG})
 my $from = check_rows('before the migration');
 my $started = ask($primary, 'SELECT pg_postmaster_start_time()');
 my ($one, $other) = others($primary);
-like(join(' ', init()), qr/^1 .*Patroni manages this server, and is not paused/s, 'init refuses while Patroni is active');
+like(
+	join(' ', init()),
+	qr/^1 .*Patroni manages this server, and is not paused/s,
+	'init refuses while Patroni is active');
 ok(!-e directory($primary) . '/pgsql_tmp.quorum', '... and changes nothing');
 pause();
 disable_patroni($one, $disable_standbys[0]);
@@ -263,10 +304,12 @@ pause();
 
 my %inode = map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other;
 works('the first standby joins', join_standby($one));
-like(join(' ', join_standby($other)), qr/^1 .*Patroni is still running/s, 'join refuses while Patroni runs on its host');
+like(join(' ', join_standby($other)), qr/^1 .*Patroni is still running/s,
+	'join refuses while Patroni runs on its host');
 disable_patroni($other, $disable_standbys[1]);
 works('the second standby joins', join_standby($other));
-is_deeply({ map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other }, \%inode, '... both without a new copy');
+is_deeply({ map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other },
+	\%inode, '... both without a new copy');
 disable_patroni($primary, $disable_primary);
 ask($primary, q(SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ '^n\d$'));
 is(ask($primary, 'SELECT pg_postmaster_start_time()'), $started, 'the primary was not restarted');
@@ -278,11 +321,12 @@ $primary = $one;
 wait_for_cluster();
 shell($_) for @stop_and_start;
 wait_for_cluster();
-is(ask($former, q(SELECT count(*) FROM pg_settings WHERE name = 'max_connections' AND source = 'command line')), '0',
-	"Patroni's command-line options are gone");
+is(ask($former, q(SELECT count(*) FROM pg_settings WHERE name = 'max_connections' AND source = 'command line')),
+	'0', "Patroni's command-line options are gone");
 my $migration_pause = $writer->longest_pause($from, check_rows('after the migration'));
 diag("longest pause of writes: Patroni's switchover $patroni_pause ms, migration to pg_quorum $migration_pause ms");
-cmp_ok($migration_pause, '<=', $patroni_pause, "the migration pauses writes no longer than Patroni's switchover") if $ENV{COMPARE_PAUSES};
+cmp_ok($migration_pause, '<=', $patroni_pause, "the migration pauses writes no longer than Patroni's switchover")
+  if $ENV{COMPARE_PAUSES};
 
 if ($ENV{LONG})
 {
@@ -290,12 +334,15 @@ if ($ENV{LONG})
 	my $hba = directory($former) . '/pg_hba.conf';
 	my $rules = slurp_file($hba);
 	start_patroni($former);
-	wait_until('Patroni runs', sub { (ask($former, q(SELECT count(*) FROM pg_stat_activity WHERE application_name ~ '^Patroni')) // 0) > 0 });
+	wait_until('Patroni runs',
+		sub { (ask($former, q(SELECT count(*) FROM pg_stat_activity WHERE application_name ~ '^Patroni')) // 0) > 0 });
 	patronictl('resume');
-	ok(wait_until('a promotion', sub { log_of($former) =~ /promotion to timeline \d+ canceled/ }), "a member stops Patroni's promotion");
+	ok(wait_until('a promotion', sub { log_of($former) =~ /promotion to timeline \d+ canceled/ }),
+		"a member stops Patroni's promotion");
 	check_rows('Patroni is resumed after the migration');
 	patronictl('pause');
-	wait_until('Patroni is paused', sub { slurp_file(directory($former) . '/patroni.dynamic.json') =~ /"pause": true/ });
+	wait_until('Patroni is paused',
+		sub { slurp_file(directory($former) . '/patroni.dynamic.json') =~ /"pause": true/ });
 	stop_process($former);
 	unlink $hba;
 	append_to_file($hba, $rules);

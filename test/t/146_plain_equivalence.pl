@@ -18,25 +18,59 @@ local $ENV{PG_CLUSTER_CONF_ROOT} = "$base/etc";
 mkdir "$base/$_" for qw(etc archive);
 
 my %configuration = (
-	archive_mode => 'on', archive_command => "cp %p $base/archive/%f", archive_timeout => '5min',
-	timezone => 'Asia/Tokyo', log_timezone => 'Asia/Kathmandu', datestyle => 'German, DMY', intervalstyle => 'iso_8601',
-	default_text_search_config => 'pg_catalog.german', search_path => '"$user", shop, public', bytea_output => 'escape',
-	extra_float_digits => 0, xmloption => 'document', default_transaction_isolation => 'repeatable read',
-	shared_buffers => '20MB', work_mem => '7MB', maintenance_work_mem => '33MB', temp_buffers => '9MB',
-	effective_cache_size => '1GB', random_page_cost => 1.1, default_statistics_target => 250, jit => 'off',
-	max_connections => 40, max_prepared_transactions => 3, max_locks_per_transaction => 90, max_wal_senders => 12,
-	wal_level => 'logical', wal_compression => 'pglz', max_wal_size => '300MB', checkpoint_timeout => '11min',
-	wal_sender_timeout => '45s', wal_receiver_timeout => '50s', wal_receiver_status_interval => '7s',
-	wal_retrieve_retry_interval => '3s', max_standby_streaming_delay => '12s', track_commit_timestamp => 'on',
-	synchronous_commit => 'local', synchronous_standby_names => 'old_standby', statement_timeout => '10min',
-	lock_timeout => '5min', idle_in_transaction_session_timeout => '1h', autovacuum_naptime => '2min',
-	autovacuum_freeze_max_age => 300000000, log_line_prefix => q{%m '%a' \\ #}, log_lock_waits => 'on',
-	track_io_timing => 'on', shared_preload_libraries => 'pg_stat_statements', 'pg_stat_statements.max' => 700,
+	archive_mode => 'on',
+	archive_command => "cp %p $base/archive/%f",
+	archive_timeout => '5min',
+	timezone => 'Asia/Tokyo',
+	log_timezone => 'Asia/Kathmandu',
+	datestyle => 'German, DMY',
+	intervalstyle => 'iso_8601',
+	default_text_search_config => 'pg_catalog.german',
+	search_path => '"$user", shop, public',
+	bytea_output => 'escape',
+	extra_float_digits => 0,
+	xmloption => 'document',
+	default_transaction_isolation => 'repeatable read',
+	shared_buffers => '20MB',
+	work_mem => '7MB',
+	maintenance_work_mem => '33MB',
+	temp_buffers => '9MB',
+	effective_cache_size => '1GB',
+	random_page_cost => 1.1,
+	default_statistics_target => 250,
+	jit => 'off',
+	max_connections => 40,
+	max_prepared_transactions => 3,
+	max_locks_per_transaction => 90,
+	max_wal_senders => 12,
+	wal_level => 'logical',
+	wal_compression => 'pglz',
+	max_wal_size => '300MB',
+	checkpoint_timeout => '11min',
+	wal_sender_timeout => '45s',
+	wal_receiver_timeout => '50s',
+	wal_receiver_status_interval => '7s',
+	wal_retrieve_retry_interval => '3s',
+	max_standby_streaming_delay => '12s',
+	track_commit_timestamp => 'on',
+	synchronous_commit => 'local',
+	synchronous_standby_names => 'old_standby',
+	statement_timeout => '10min',
+	lock_timeout => '5min',
+	idle_in_transaction_session_timeout => '1h',
+	autovacuum_naptime => '2min',
+	autovacuum_freeze_max_age => 300000000,
+	log_line_prefix => q{%m '%a' \\ #},
+	log_lock_waits => 'on',
+	track_io_timing => 'on',
+	shared_preload_libraries => 'pg_stat_statements',
+	'pg_stat_statements.max' => 700,
 	'shop.tenant' => "it's ours");
 my $rules = "local all intruder reject\nlocal shop \@$base/staff peer map=staff\n";
 append_to_file("$base/staff", qq{anna\n"Bo b"\n});
 
-my ($table) = slurp_file("$FindBin::RealBin/../../docs/limits.md") =~ /^## Differences from plain PostgreSQL$(.*?)^## /ms;
+my ($table) =
+  slurp_file("$FindBin::RealBin/../../docs/limits.md") =~ /^## Differences from plain PostgreSQL$(.*?)^## /ms;
 my %may_differ = map { $_ => 1 } map({ /`(\w+)`/g } $table =~ /^\|([^|]*)\|/mg),
   qw(port data_directory config_file hba_file ident_file external_pid_file cluster_name unix_socket_directories),
   qw(shared_memory_size shared_memory_size_in_huge_pages);    # follow from the preloaded libraries
@@ -45,7 +79,12 @@ my %packaged;    # number => name of the Debian cluster
 
 sub file { return ($packaged{ $_[0] } ? "$base/etc/$version/$packaged{$_[0]}" : directory($_[0])) . "/$_[1]" }
 sub must { my ($rc, @output) = run_it(@_); return $rc == 0 ? $output[0] : BAIL_OUT("@_: @output") }
-sub lines { my (%values) = @_; return map { "$_ = '" . ($values{$_} =~ s/(['\\])/$1$1/gr) . "'\n" } sort keys %values }
+
+sub lines
+{
+	my (%values) = @_;
+	return map { "$_ = '" . ($values{$_} =~ s/(['\\])/$1$1/gr) . "'\n" } sort keys %values;
+}
 
 sub replace_file
 {
@@ -65,8 +104,9 @@ sub create_package
 {
 	my ($number, $name) = @_;
 	$packaged{$number} = "q$$" . $name . $number;
-	return must('pg_createcluster', '-d', directory($number), '-p', $port{$number}[0], '-s', $sockets,
-		'-l', "$base/n$number.log", $version, $packaged{$number}, qw(-- -N -k));
+	return must(
+		'pg_createcluster', '-d', directory($number), '-p', $port{$number}[0], '-s',
+		$sockets, '-l', "$base/n$number.log", $version, $packaged{$number}, qw(-- -N -k));
 }
 
 # Configure and start a primary.  Half of the settings are in an included directory.
@@ -98,8 +138,8 @@ sub settings_of
 	for ([ client => 'false', $view ], [ logical => 'database', $view ], [ physical => 'true', 'SHOW ALL' ])
 	{
 		my ($kind, $replication, $sql) = @$_;
-		my $rows = must('psql', '-XAt', '-c', $sql, '-c', 'SHOW shop.tenant', '-d',
-			"host=$sockets port=$port{$number}[0] dbname=postgres replication=$replication");
+		my $rows = must('psql', '-XAt', '-c', $sql, '-c', 'SHOW shop.tenant',
+			'-d', "host=$sockets port=$port{$number}[0] dbname=postgres replication=$replication");
 
 		$values{"shop.tenant in a $kind session"} = ($rows =~ /(.*)\n\z/)[0];
 		$values{"$1 in a $kind session"} = $2 while $rows =~ /^([\w.]+)\|([^|\n]*)/mg;
@@ -112,7 +152,8 @@ sub is_like_plain
 {
 	my ($number, $expected, $name) = @_;
 	my $found = settings_of($number);
-	my @differing = grep { ($found->{$_} // 'unset') ne ($expected->{$_} // 'unset') } keys %{ { %$found, %$expected } };
+	my @differing =
+	  grep { ($found->{$_} // 'unset') ne ($expected->{$_} // 'unset') } keys %{ { %$found, %$expected } };
 
 	return is(join('', map { "$_: " . ($found->{$_} // 'unset') . "\n" } sort @differing), '', $name);
 }
@@ -153,8 +194,10 @@ for my $layout (qw(packaged plain))
 	start_primary(1);
 	if ($layout eq 'plain')
 	{
-		must(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 900 -subj /CN=db),
-			'-keyout', file(1, 'server.key'), '-out', file(1, 'server.crt'));
+		must(
+			qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 900 -subj /CN=db),
+			'-keyout', file(1, 'server.key'),
+			'-out', file(1, 'server.crt'));
 		append_to_file(file(1, 'postgresql.conf'),
 			"ssl = on\nssl_cert_file = 'server.crt'\nssl_key_file = 'server.key'\n");
 		control(1, 'restart');
@@ -164,24 +207,31 @@ for my $layout (qw(packaged plain))
 
 	my $log_size = -s "$base/n1.log";
 	my @init = ('init', '-D', directory(1), '--name=n1', "--address=127.0.0.1:$port{1}[1]", '--allow=127.0.0.1/32');
-	like((command_output(@init))[1], qr/synchronous replication ends until a standby has joined.*cannot ask/s,
+	like(
+		(command_output(@init))[1],
+		qr/synchronous replication ends until a standby has joined.*cannot ask/s,
 		"$layout: init announces the end of synchronous replication before it asks");
 	command_or_bail(@init, "--token-file=$token", '--yes', '--restart');
-	like(slurp_file("$base/n1.log", $log_size), qr/WARNING: +quorum: synchronous replication ends/,
+	like(
+		slurp_file("$base/n1.log", $log_size),
+		qr/WARNING: +quorum: synchronous replication ends/,
 		'... and so does quorum.bootstrap(), in the same server log as before');
 	command_or_bail('hba', 'add', '-D', directory(1), 'host shop app 10.0.0.0/24 scram-sha-256');
 
 	# ---- join ----
 
 	my $before = slurp_file(file(1, 'conf.d/shop.conf'));
-	for ([ lc_monetary => 'xx_YY.UTF-8' ], [ ssl_ca_file => '/nonexistent/ca.crt' ],
+	for (
+		[ lc_monetary => 'xx_YY.UTF-8' ],
+		[ ssl_ca_file => '/nonexistent/ca.crt' ],
 		[ session_preload_libraries => 'pg_absent' ])
 	{
 		my ($name, $value) = @$_;
 
 		replace_file(file(1, 'conf.d/shop.conf'), $before, lines($name, $value));
 		my ($rc, $output) = join_cluster(2);
-		ok($rc == 1 && $output =~ /\Q$value\E/ && $output !~ /^copying/m, "join reports an unusable $name before the copy")
+		ok($rc == 1 && $output =~ /\Q$value\E/ && $output !~ /^copying/m,
+			"join reports an unusable $name before the copy")
 		  or diag($output);
 	}
 	replace_file(file(1, 'conf.d/shop.conf'), $before);
@@ -195,11 +245,15 @@ for my $layout (qw(packaged plain))
 		my ($rc, $output) = join_cluster($number);
 
 		is($rc, 0, "$layout: n$number joins") or BAIL_OUT($output);
-		like($output, qr/^taken from the leader, in \S+: .*archive_mode.*^kept as set on this host: work_mem$/ms,
+		like(
+			$output,
+			qr/^taken from the leader, in \S+: .*archive_mode.*^kept as set on this host: work_mem$/ms,
 			'... and prints what it has taken and kept') if $number == $tuned;
 	}
 	is(ask($tuned, 'SHOW work_mem'), '11MB', 'a setting of the host is kept');
-	like(warnings(), qr/\AWARN pg_hba.conf of n1 lacks rules that n$tuned has: host all backup \S+ \S+ \S+ - .*\n\z/,
+	like(
+		warnings(),
+		qr/\AWARN pg_hba.conf of n1 lacks rules that n$tuned has: host all backup \S+ \S+ \S+ - .*\n\z/,
 		'so is its access rule; check finds no other difference in the rules, mappings and settings');
 	replace_file(file($tuned, 'pg_hba.conf'), slurp_file(file($tuned, 'pg_hba.conf')) =~ s/^host all backup.*\n//mr);
 	command_or_bail('hba', 'remove', '-D', directory(1), 'host shop app 10.0.0.0/24 scram-sha-256');
@@ -211,7 +265,8 @@ for my $layout (qw(packaged plain))
 		lines(timezone => 'Europe/Oslo', archive_mode => 'off', max_prepared_transactions => 5, work_mem => '12MB'));
 	control($tuned, 'restart');
 	wait_until('the restart', sub { (command_output('status', '-D', directory(1)))[1] =~ /^ healthy/ });
-	is(join(', ', warnings() =~ /^WARN (.*) differs: /mg), 'max_prepared_transactions, WAL archiving, TimeZone',
+	is( join(', ', warnings() =~ /^WARN (.*) differs: /mg),
+		'max_prepared_transactions, WAL archiving, TimeZone',
 		'later edits take effect, and check reports those that a failover would expose');
 	replace_file(file($tuned, 'conf.d/host.conf'), lines(work_mem => $configuration{work_mem}));
 	control($tuned, 'restart');

@@ -7,7 +7,8 @@ use QuorumLease ms => 1000;    # not yet tried with the default
 use FindBin;
 use QuorumUpgrade;
 
-my ($released) = grep { -e "$_/pg_quorum.so" } map { "$FindBin::RealBin/../../$_/819b2f78" } qw(released build/released);
+my ($released) =
+  grep { -e "$_/pg_quorum.so" } map { "$FindBin::RealBin/../../$_/819b2f78" } qw(released build/released);
 plan skip_all => 'release 1.3 was not built: make released, in a clone with its history' if !$released;
 
 my $version = int(`pg_config --version` =~ /(\d+)/ ? $1 : 0);
@@ -16,7 +17,8 @@ my $path = "$root$old_path";
 
 unlink glob("$root$dir{sharedir}/extension/pg_quorum*");
 system("cp '$released'/pg_quorum.control '$released'/pg_quorum--*.sql '$root$dir{sharedir}/extension'") == 0 or die;
-my $cluster = do {
+my $cluster = do
+{
 	local $ENV{PATH} = "$path/bin:$ENV{PATH}";
 	QuorumCluster->new('released_slots', nodes => 3, conf => 'wal_level = logical', encrypt => 0);    # release 1.3 cannot encrypt
 };
@@ -29,7 +31,8 @@ sub write_row { return $leader->safe_psql('postgres', 'INSERT INTO feed VALUES (
 
 sub consume
 {
-	my $changes = $cluster->ask($leader, q{SELECT data FROM pg_logical_slot_get_changes('feed', NULL, NULL)}, timeout => 60);
+	my $changes =
+	  $cluster->ask($leader, q{SELECT data FROM pg_logical_slot_get_changes('feed', NULL, NULL)}, timeout => 60);
 
 	push @received, ($changes // '') =~ /public\.feed: INSERT: id\[integer\]:(\d+)/g;
 	return;
@@ -49,23 +52,30 @@ sub has_all_rows
 # PostgreSQL's slot synchronization needs that to finish.
 sub standbys_get_copies
 {
-	return $cluster->seen_within(120, sub {
-		write_row();
-		$leader->safe_psql('postgres', 'CHECKPOINT');
-		consume();
-		return !grep { !$cluster->ask($_, q{SELECT 1 FROM pg_replication_slots WHERE slot_name = 'feed' AND NOT temporary AND wal_status <> 'lost'}) }
-			$cluster->followers;
-	});
+	return $cluster->seen_within(
+		120,
+		sub {
+			write_row();
+			$leader->safe_psql('postgres', 'CHECKPOINT');
+			consume();
+			return !grep {
+				!$cluster->ask($_,
+					q{SELECT 1 FROM pg_replication_slots WHERE slot_name = 'feed' AND NOT temporary AND wal_status <> 'lost'}
+				)
+			} $cluster->followers;
+		});
 }
 
 # Run pg_quorum against the leader, and return its exit code and output as one string.
 sub command
 {
-	IPC::Run::run([ 'pg_quorum', @_, '-d', $leader->connstr('postgres') ], '<', \'', '>&', \my $output, IPC::Run::timeout(120));
+	IPC::Run::run([ 'pg_quorum', @_, '-d', $leader->connstr('postgres') ],
+		'<', \'', '>&', \my $output, IPC::Run::timeout(120));
 	return ($? >> 8) . ": $output";
 }
 
-$leader->safe_psql('postgres', q{CREATE TABLE feed (id int); SELECT pg_create_logical_replication_slot('feed', 'test_decoding')});
+$leader->safe_psql('postgres',
+	q{CREATE TABLE feed (id int); SELECT pg_create_logical_replication_slot('feed', 'test_decoding')});
 like($cluster->ask($leader, 'SELECT quorum.library_version()'), qr/^1\.3/, 'the leader runs release 1.3');
 write_row();
 for my $standby ($cluster->followers)
@@ -95,7 +105,8 @@ like(command('switchover', '--wait=60'), qr/^0: /, 'the switchover to an updated
 $leader = $cluster->wait_for_leader(not => $old);
 if ($version < 17)
 {
-	is($cluster->ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical'}), '0', '... which has no slot that could skip changes');
+	is($cluster->ask($leader, q{SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical'}),
+		'0', '... which has no slot that could skip changes');
 	$leader->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('feed', 'test_decoding')});
 }
 write_row();
@@ -114,6 +125,11 @@ write_row();
 $cluster->kill_all($old);
 $leader = $cluster->wait_for_leader(not => $old);
 has_all_rows('... and after a failover');
-is($cluster->ask($leader, q{SELECT count(*) FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'}, timeout => 60), '0', 'no slot is reported as lost');
+is( $cluster->ask(
+		$leader,
+		q{SELECT count(*) FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'},
+		timeout => 60),
+	'0',
+	'no slot is reported as lost');
 
 done_testing();

@@ -12,11 +12,17 @@ $publisher->safe_psql('postgres', 'CREATE TABLE t (id int PRIMARY KEY); CREATE P
 
 # A long lease keeps the leader in office while its standbys receive nothing.  A worker that had to be started again
 # after a leader change would miss every time limit.
-my $cluster = QuorumCluster->new('backlog', nodes => 3, lease => 10000,
+my $cluster = QuorumCluster->new(
+	'backlog',
+	nodes => 3,
+	lease => 10000,
 	conf => "max_prepared_transactions = 2\nwal_retrieve_retry_interval = 10min");
 my $leader = $cluster->leader;
 
-sub sql { return (map { $leader->safe_psql('postgres', $_) } @_)[-1] }
+sub sql
+{
+	return (map { $leader->safe_psql('postgres', $_) } @_)[-1];
+}
 sub on_publisher { return $cluster->on($publisher, $_[0]) }
 sub rows { return $cluster->on($leader, 'SET quorum.read_consistency = local; SELECT count(*) FROM t') }
 sub published_rows { return on_publisher('SELECT count(*) FROM t') }
@@ -58,7 +64,8 @@ sub apply_backlog_alone
 	my $id = 10000 * ++$round;
 
 	$gate->ask("SELECT pg_advisory_lock($first), pg_advisory_lock($second)");
-	$publisher->safe_psql('postgres',
+	$publisher->safe_psql(
+		'postgres',
 		"INSERT INTO t VALUES ($first); INSERT INTO t VALUES ($second);
 		BEGIN; INSERT INTO t VALUES ($id); PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p'");
 	my $end = on_publisher('SELECT pg_current_wal_lsn()');
@@ -106,8 +113,13 @@ sub reload
 
 my $end = apply_backlog_alone();
 is_eventually(\&rows, published_rows(), 'a backlog is applied without the quorum, including a prepared transaction');
-for my $statement ('TABLE t', 'COPY t TO STDOUT', 'BEGIN; DELETE FROM t RETURNING id', 'INSERT INTO t VALUES (10000)',
-	'UPDATE t SET id = 0 WHERE false', q{DO 'BEGIN PERFORM FROM t; END'})
+for my $statement (
+	'TABLE t',
+	'COPY t TO STDOUT',
+	'BEGIN; DELETE FROM t RETURNING id',
+	'INSERT INTO t VALUES (10000)',
+	'UPDATE t SET id = 0 WHERE false',
+	q{DO 'BEGIN PERFORM FROM t; END'})
 {
 	like(outcome($statement), qr/the read was not confirmed by a quorum/, "this waits for the quorum: $statement");
 }
@@ -136,7 +148,8 @@ for my $case (
 
 # ---- a switchover ----
 
-my $worker_starts = sub { scalar(() = $cluster->log_since($leader, 0) =~ /apply worker for subscription "s" has started/g) };
+my $worker_starts =
+  sub { scalar(() = $cluster->log_since($leader, 0) =~ /apply worker for subscription "s" has started/g) };
 ($leader) = $cluster->followers;
 $cluster->let_lead($leader);
 on_publisher('INSERT INTO t SELECT max(id) + 1 FROM t');
@@ -147,7 +160,8 @@ is($worker_starts->(), 1, '... with its first worker');
 
 for my $setting ('quorum.commit = async', 'quorum.allow_local_commit = on')
 {
-	sql('ALTER SYSTEM RESET quorum.commit', "ALTER SYSTEM SET $setting",
+	sql('ALTER SYSTEM RESET quorum.commit',
+		"ALTER SYSTEM SET $setting",
 		q{ALTER SYSTEM SET wal_retrieve_retry_interval = '100ms'});
 	reload();
 	$end = apply_backlog_alone();
@@ -161,9 +175,11 @@ for my $setting ('quorum.commit = async', 'quorum.allow_local_commit = on')
 # A new worker starts after the commits of its predecessor.
 my $worker = on_publisher('SELECT pid FROM pg_stat_replication');
 sql('SET synchronous_commit = local; ALTER SUBSCRIPTION s SET (binary = true)');
-is_held_back($end, '... also by the next worker') if $cluster->wait_until('the next worker', sub {
-	return on_publisher("SELECT pid FROM pg_stat_replication WHERE pid <> $worker AND reply_time IS NOT NULL");
-});
+is_held_back($end, '... also by the next worker') if $cluster->wait_until(
+	'the next worker',
+	sub {
+		return on_publisher("SELECT pid FROM pg_stat_replication WHERE pid <> $worker AND reply_time IS NOT NULL");
+	});
 
 $cluster->kill_all($leader);
 $leader = $cluster->wait_for_leader(not => $leader);

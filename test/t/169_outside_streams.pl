@@ -12,14 +12,22 @@ my @standbys = $cluster->followers;
 my $outside = PostgreSQL::Test::Cluster->new('plain');
 
 sub rows { return $cluster->ask($_[0], q{SELECT string_agg(what, ' ' ORDER BY what) FROM t}) // '' }
-sub outside_shows { my ($rows) = @_; return $cluster->seen_within(60, sub { rows($outside) eq $rows }) }
+
+sub outside_shows
+{
+	my ($rows) = @_;
+	return $cluster->seen_within(60, sub { rows($outside) eq $rows });
+}
 
 # Point the external standby at these nodes.  Its application_name deliberately resembles that of pg_quorum's
 # own connections.
 sub stream_from
 {
 	my ($attrs, @nodes) = @_;
-	my ($hosts, $ports) = map { my $what = $_; join ',', map { $_->$what } @nodes } qw(host port);
+	my ($hosts, $ports) = map {
+		my $what = $_;
+		join ',', map { $_->$what } @nodes
+	} qw(host port);
 
 	$outside->append_conf('postgresql.auto.conf',
 		"primary_conninfo = 'host=$hosts port=$ports target_session_attrs=$attrs application_name=pg_quorum_reports'");
@@ -31,17 +39,24 @@ sub is_held_back
 {
 	my ($node, $row) = @_;
 
-	return 'waits' eq $cluster->wait_until('the walsender waits or sends', sub {
-		return 'sent' if rows($outside) =~ /$row/;
-		return ($cluster->ask($node, q{SELECT wait_event FROM pg_stat_activity WHERE application_name = 'pg_quorum_reports'}) // '') eq 'Extension'
-		  && !$cluster->seen_within(1, sub { rows($outside) =~ /$row/ }) && 'waits';
-	});
+	return 'waits' eq $cluster->wait_until(
+		'the walsender waits or sends',
+		sub {
+			return 'sent' if rows($outside) =~ /$row/;
+			return (
+				$cluster->ask($node,
+					q{SELECT wait_event FROM pg_stat_activity WHERE application_name = 'pg_quorum_reports'}) // ''
+			  ) eq 'Extension'
+			  && !$cluster->seen_within(1, sub { rows($outside) =~ /$row/ })
+			  && 'waits';
+		});
 }
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (what text)');
 $leader->backup('plain');
 $outside->init_from_backup($leader, 'plain', has_streaming => 1);
-$outside->append_conf('postgresql.auto.conf', "shared_preload_libraries = ''\nprimary_slot_name = ''\nssl = off\nwal_retrieve_retry_interval = 200ms");
+$outside->append_conf('postgresql.auto.conf',
+	"shared_preload_libraries = ''\nprimary_slot_name = ''\nssl = off\nwal_retrieve_retry_interval = 200ms");
 stream_from('read-write', $cluster->nodes);
 $outside->start;
 $leader->safe_psql('postgres', q{INSERT INTO t VALUES ('a_confirmed')});
@@ -49,14 +64,17 @@ ok(outside_shows('a_confirmed'), 'a plain standby receives a commit');
 
 # This read returns once the leader's quorum worker knows that the commit is confirmed.
 $cluster->wait_for_replay($standbys[0]);
-$standbys[0]->safe_psql('postgres', 'SET quorum.read_consistency = committed; SET quorum.read_timeout = 60000; TABLE t');
+$standbys[0]
+  ->safe_psql('postgres', 'SET quorum.read_consistency = committed; SET quorum.read_timeout = 60000; TABLE t');
 
 # ---- WAL that only the leader has ----
 
 my $writer = $cluster->session($leader);
-QuorumProcesses::suspend(my @senders = split /\n/, $cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'}));
+QuorumProcesses::suspend(my @senders = split /\n/,
+	$cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'}));
 $writer->send(q{INSERT INTO t VALUES ('b_discarded')});
-$cluster->wait_until('the commit waits', sub { $cluster->ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
+$cluster->wait_until('the commit waits',
+	sub { $cluster->ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
 ok(is_held_back($leader, 'b_discarded'), 'it does not receive a commit that no quorum has');
 $cluster->kill_all($_) for @standbys;
 kill 'CONT', @senders;
@@ -66,16 +84,23 @@ ok($leader->stop('fast', fail_ok => 1), 'the waiting walsender does not block a 
 
 $cluster->start($leader);
 my $received = PostgreSQL::Test::Utils::tempdir();
-IPC::Run::run([ 'pg_receivewal', '--no-loop', '-D', $received, '-d', $leader->connstr('postgres') ], '2>', \my $errors, IPC::Run::timeout(120));
+IPC::Run::run([ 'pg_receivewal', '--no-loop', '-D', $received, '-d', $leader->connstr('postgres') ],
+	'2>', \my $errors, IPC::Run::timeout(120));
 my $wal = join '', map { slurp_file($_) } glob("$received/*");
 ok(index($wal, 'a_confirmed') >= 0, 'confirmed WAL stays available without a leader, also after a restart');
 ok(index($wal, 'b_discarded') < 0, '... but the WAL after it is not sent');
-like($errors, qr/cannot send WAL at \S+ because a quorum has not confirmed it/, '... and the client receives the reason');
+like(
+	$errors,
+	qr/cannot send WAL at \S+ because a quorum has not confirmed it/,
+	'... and the client receives the reason');
 for my $case ([ 'its own name', 'pg_basebackup', '--no-slot' ], [ 'another name', 'nightly' ])
 {
 	my ($what, $name, @options) = @$case;
 	local $ENV{PGAPPNAME} = $name;
-	is(system_log('pg_basebackup', '-D', "$received/$name", '-d', $leader->connstr('postgres'), '-c', 'fast', '--no-sync', @options), 0,
+	is( system_log(
+			'pg_basebackup', '-D', "$received/$name", '-d', $leader->connstr('postgres'),
+			'-c', 'fast', '--no-sync', @options),
+		0,
 		"a base backup with its WAL needs no quorum, under $what");
 }
 $leader->stop;
@@ -94,7 +119,10 @@ $cluster->wait_for_followers;
 my ($upstream) = grep { $_ != $next } @standbys;
 stream_from('any', $upstream);
 $outside->reload;
-wait_for_sql($cluster, $upstream, 'the cascading stream', q{state = 'streaming' FROM pg_stat_replication WHERE application_name = 'pg_quorum_reports'});
+wait_for_sql(
+	$cluster, $upstream,
+	'the cascading stream',
+	q{state = 'streaming' FROM pg_stat_replication WHERE application_name = 'pg_quorum_reports'});
 
 # Without its quorum worker, the standby receives WAL but does not learn that a quorum has it.
 my ($worker) = $cluster->process($upstream, QuorumProcesses::worker_title());
@@ -114,29 +142,36 @@ unlike(slurp_file($outside->logfile), qr/A failover has discarded/, '... without
 sub shown
 {
 	my ($node, $options) = @_;
-	return (QuorumCluster::try_psql($node, 'SHOW wal_sender_timeout', connstr => $node->connstr('postgres') . " $options"))[1];
+	return (
+		QuorumCluster::try_psql($node, 'SHOW wal_sender_timeout', connstr => $node->connstr('postgres') . " $options"))
+	  [1];
 }
 
 sub suspend_outside_receiver
 {
 	my ($node) = @_;
 
-	wait_for_sql($cluster, $node, 'the outside stream', q{state = 'streaming' FROM pg_stat_replication WHERE application_name = 'pg_quorum_reports'});
+	wait_for_sql(
+		$cluster, $node,
+		'the outside stream',
+		q{state = 'streaming' FROM pg_stat_replication WHERE application_name = 'pg_quorum_reports'});
 	QuorumProcesses::suspend(my $receiver = $outside->safe_psql('postgres', 'SELECT pid FROM pg_stat_wal_receiver'));
 	$cluster->leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'batch', repeat('x', 2000000))});
 	return $receiver;
 }
 
 $upstream->safe_psql('postgres', 'ALTER SYSTEM SET wal_sender_timeout = 0; SELECT pg_reload_conf()');
-is_eventually(sub { shown($upstream, 'replication=true') }, '0', 'an outside stream has the configured wal_sender_timeout');
+is_eventually(sub { shown($upstream, 'replication=true') },
+	'0', 'an outside stream has the configured wal_sender_timeout');
 is(shown($upstream, 'replication=database options=-cwal_sender_timeout=7min'), '7min', '... or that of its connection');
-is(shown($upstream, 'replication=true application_name=pg_quorum'), '10s', q{... unlike a stream of the members' programs});
+is(shown($upstream, 'replication=true application_name=pg_quorum'),
+	'10s', q{... unlike a stream of the members' programs});
 
 my $receiver = suspend_outside_receiver($upstream);
 my $started = $upstream->safe_psql('postgres', 'SELECT pg_postmaster_start_time()');
 $leader->safe_psql('postgres', "SELECT quorum.restart('{$upstream->{quorum_name}}')");
-is_eventually(sub { $cluster->ask($upstream, "SELECT pg_postmaster_start_time() > '$started'") }, 't',
-	'a hung outside standby does not block a restart in place');
+is_eventually(sub { $cluster->ask($upstream, "SELECT pg_postmaster_start_time() > '$started'") },
+	't', 'a hung outside standby does not block a restart in place');
 kill 'CONT', $receiver;
 $cluster->wait_for_health;
 
@@ -156,7 +191,8 @@ sub stop_leader_during_commits
 	$cluster->wait_for_log($leader, qr/aborting any active transactions|quorum: (?:voted for|leader is)/, $offset);
 	kill 'CONT', $receiver;
 	$cluster->wait_until('the end of the leader', sub { !QuorumProcesses::runs($postmaster) });
-	like_eventually(sub { rows($outside) }, qr/$what/, "an outside standby has the last commit before a shutdown: $what");
+	like_eventually(sub { rows($outside) },
+		qr/$what/, "an outside standby has the last commit before a shutdown: $what");
 	$leader->{_pid} = undef;
 	$cluster->start($leader);
 	$leader = $cluster->wait_for_leader;
@@ -172,7 +208,9 @@ stop_leader_during_commits('g_paused');
 
 my $timeline = 1 + $cluster->ask($leader, 'SELECT term FROM quorum.status');
 append_to_file(sprintf('%s/pg_wal/%08X.history', $leader->data_dir, $timeline), "# not confirmed\n");
-like((QuorumCluster::try_psql($leader, "TIMELINE_HISTORY $timeline", replication => 'true'))[2],
-	qr/cannot send the history of timeline $timeline because a quorum has not confirmed it/, 'the history of an unconfirmed timeline is not sent');
+like(
+	(QuorumCluster::try_psql($leader, "TIMELINE_HISTORY $timeline", replication => 'true'))[2],
+	qr/cannot send the history of timeline $timeline because a quorum has not confirmed it/,
+	'the history of an unconfirmed timeline is not sent');
 
 done_testing();

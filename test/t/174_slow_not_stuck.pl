@@ -13,8 +13,13 @@ use QuorumPreload;
 use Time::HiRes qw(sleep);
 
 my $temp = PostgreSQL::Test::Utils::tempdir();
-my $cluster = QuorumCluster->new('slow', nodes => 3, initdb => ['--wal-segsize=1'],
-	conf => "wal_level = logical\narchive_mode = on\narchive_command = 'true'\nmax_wal_size = 32MB\nquorum.min_free_space = 0");
+my $cluster = QuorumCluster->new(
+	'slow',
+	nodes => 3,
+	initdb => ['--wal-segsize=1'],
+	conf =>
+	  "wal_level = logical\narchive_mode = on\narchive_command = 'true'\nmax_wal_size = 32MB\nquorum.min_free_space = 0"
+);
 my $leader = $cluster->leader;
 my ($standby, $other) = $cluster->followers;
 
@@ -37,7 +42,8 @@ sub write_and_checkpoint
 sub slots_reach
 {
 	my ($session, $lsn) = @_;
-	my $sql = "SELECT count(*) >= 2 FROM pg_replication_slots WHERE restart_lsn >= '$lsn'::pg_lsn - ('$lsn'::pg_lsn - '0/0') % 1048576";
+	my $sql =
+	  "SELECT count(*) >= 2 FROM pg_replication_slots WHERE restart_lsn >= '$lsn'::pg_lsn - ('$lsn'::pg_lsn - '0/0') % 1048576";
 
 	return $cluster->seen_within(30, sub { ($session->ask($sql) // '') eq 't' });
 }
@@ -52,7 +58,9 @@ sub start_trace
 	my $trace = { node => $node, file => "$temp/$node->{quorum_name}.trace", errors => '' };
 
 	$trace->{run} = eval {
-		IPC::Run::start([ 'strace', '-y', '-s', '0', '-e', 'trace=%file,%desc,%statfs,%fstatfs', '-o', $trace->{file}, '-p', $pid ], '2>', \$trace->{errors});
+		IPC::Run::start(
+			[ 'strace', '-y', '-s', '0', '-e', 'trace=%file,%desc,%statfs,%fstatfs', '-o', $trace->{file}, '-p', $pid ],
+			'2>', \$trace->{errors});
 	} or return;
 	$trace->{run}->pump while $trace->{errors} !~ /\n/ && $trace->{run}->pumpable;
 	return $trace if $trace->{errors} =~ /attached/;
@@ -65,7 +73,8 @@ sub file_accesses
 {
 	my @calls = map { s/AT_FDCWD<[^>]*>//r } @_;
 
-	return grep { /"[^",]+"|<\// && !m{["<]/(?:proc/|dev/(?:null|u?random)\b)} && !/^(?:write\(|poll\(\[\{fd=)2</ } @calls;
+	return
+	  grep { /"[^",]+"|<\// && !m{["<]/(?:proc/|dev/(?:null|u?random)\b)} && !/^(?:write\(|poll\(\[\{fd=)2</ } @calls;
 }
 
 SKIP:
@@ -76,8 +85,12 @@ SKIP:
 	my $lsn = write_and_checkpoint();
 	$standby->safe_psql('postgres', 'CHECKPOINT');
 	slots_reach($session, $lsn) or die 'the slots of the standby do not advance';
-	$cluster->wait_until('the end of the first tasks after the promotion', sub {
-		$leader->safe_psql('postgres', q{SELECT now() - max(at) > '7 s' FROM quorum.history WHERE event = 'gate_open'}) eq 't' });
+	$cluster->wait_until(
+		'the end of the first tasks after the promotion',
+		sub {
+			$leader->safe_psql('postgres',
+				q{SELECT now() - max(at) > '7 s' FROM quorum.history WHERE event = 'gate_open'}) eq 't';
+		});
 
 	my @traces = map { start_trace($_) } $leader, $standby, $delayed;
 	skip 'strace is missing or cannot attach to the quorum worker', 9 if @traces < 3;
@@ -89,7 +102,8 @@ SKIP:
 		$standby->safe_psql('postgres', 'CHECKPOINT');
 		ok(slots_reach($session, $lsn), 'slots advance while the worker is traced');    # the wait also traces an idle worker
 	}
-	ok($cluster->seen_within(30, sub { slurp_file($standby->data_dir . '/pg_quorum/state') ne $state }), 'the standby saves its WAL position after 16 MB');
+	ok($cluster->seen_within(30, sub { slurp_file($standby->data_dir . '/pg_quorum/state') ne $state }),
+		'the standby saves its WAL position after 16 MB');
 	for my $trace (@traces)
 	{
 		$trace->{run}->signal('INT');
@@ -167,11 +181,13 @@ my $reader = start_log_reader($other, "$temp/log_pipe", "$temp/slow", "$temp/byt
 	$cluster->start_without_waiting($other);
 }
 $cluster->wait_for_followers(@voters);
-$cluster->wait_until('the member with the log pipe leads', sub {
-	return 1 if $cluster->leader == $other;
-	$cluster->ask($cluster->leader, "SELECT quorum.switchover('$other->{quorum_name}')", timeout => 20);
-	return 0;
-});
+$cluster->wait_until(
+	'the member with the log pipe leads',
+	sub {
+		return 1 if $cluster->leader == $other;
+		$cluster->ask($cluster->leader, "SELECT quorum.switchover('$other->{quorum_name}')", timeout => 20);
+		return 0;
+	});
 $cluster->wait_for_followers(@voters);
 {
 	my $term = term();
@@ -192,10 +208,12 @@ $cluster->wait_for_followers(@voters);
 	# over at least 4 seconds later, when the standbys have tested themselves (G9).
 	$cluster->wait_until('a full log pipe', $is_full);
 	my $is_disturbed = sub {
-		return ($observer->ask('SELECT reason FROM quorum.status', 60) // die $observer->error) =~ /new sessions hang or are refused/
+		return ($observer->ask('SELECT reason FROM quorum.status', 60) // die $observer->error) =~
+		  /new sessions hang or are refused/
 		  || ($cluster->ask($standby, 'SELECT term FROM quorum.status') // $term) != $term;
 	};
-	ok(!$cluster->seen_within(9, $is_disturbed), 'a long message in a log pipe that is being read is no fault and does not move the leader');
+	ok(!$cluster->seen_within(9, $is_disturbed),
+		'a long message in a log pipe that is being read is no fault and does not move the leader');
 	unlink "$temp/bytewise";
 
 	# Make the quorum worker log messages while the pipe is full.  Wait each time, because the pipe has free
@@ -208,13 +226,15 @@ $cluster->wait_for_followers(@voters);
 	close $pipe;
 	unlink "$temp/slow";
 	is(term(), $term, 'the term is unchanged when the message has been read');
-	ok($cluster->wait_for_log($other, qr/quorum: dropped [1-9]\d* messages? because the server log was not read fast enough/, $offset),
+	ok( $cluster->wait_for_log(
+			$other, qr/quorum: dropped [1-9]\d* messages? because the server log was not read fast enough/, $offset),
 		'the number of dropped messages is logged');
 }
 
 # ---- a replay that stalls for longer than quorum.promotion_limit ----
 
 my @survivors = ($leader, $standby);
+
 sub set_promotion_limit
 {
 	my ($limit) = @_;
@@ -223,32 +243,43 @@ sub set_promotion_limit
 	{
 		$node->append_conf('postgresql.conf', "quorum.promotion_limit = '$limit'");
 		$node->reload;
-		$cluster->wait_until('the new limit', sub { ($cluster->ask($node, 'SHOW quorum.promotion_limit') // '') eq $limit });
+		$cluster->wait_until('the new limit',
+			sub { ($cluster->ask($node, 'SHOW quorum.promotion_limit') // '') eq $limit });
 	}
 	return;
 }
 
-sub promotion_files { return join ' ', map { glob $_->data_dir . '/{promote*,pg_wal/*.history}' } @survivors }
+sub promotion_files
+{
+	return join ' ', map { glob $_->data_dir . '/{promote*,pg_wal/*.history}' } @survivors;
+}
 
 set_promotion_limit('300ms');
 $cluster->wait_for_replay($_) for @survivors;
 my %offset = map { $_ => $cluster->log_size($_) } @survivors;
 my $files = promotion_files();
-$cluster->freeze($_, $_->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'})) for @survivors;
+$cluster->freeze($_, $_->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'}))
+  for @survivors;
 $other->safe_psql('postgres', 'INSERT INTO t VALUES (-1)');
 $cluster->kill_all($other);
 waitpid($reader, 0);
 
 # The two standbys are elected in turn, until both have noticed that their startup process is stuck.
 $cluster->wait_for_log($_, qr/the startup process of this server has not run/, $offset{$_}) for @survivors;
-$cluster->wait_until('the end of the elections', sub {
-	!grep { ($cluster->ask($_, 'SELECT role FROM quorum.status') // '') ne 'follower' } @survivors });
+$cluster->wait_until(
+	'the end of the elections',
+	sub {
+		!grep { ($cluster->ask($_, 'SELECT role FROM quorum.status') // '') ne 'follower' } @survivors;
+	});
 $cluster->seen_within(5, sub { promotion_files() eq $files });
 is(promotion_files(), $files, 'a lost term leaves no promotion request and no placeholder behind');
 set_promotion_limit('1min');
 $cluster->thaw($_) for @survivors;
-is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (-2); SELECT count(*) FROM t WHERE n < 0', timeout => 60), 2,
-	'one of them accepts writes when replay continues');
-unlike(join('', map { $cluster->log_since($_, $offset{$_}) } @survivors), qr/redo starts/, 'no standby replays its WAL twice');
+is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (-2); SELECT count(*) FROM t WHERE n < 0', timeout => 60),
+	2, 'one of them accepts writes when replay continues');
+unlike(
+	join('', map { $cluster->log_since($_, $offset{$_}) } @survivors),
+	qr/redo starts/,
+	'no standby replays its WAL twice');
 
 done_testing();

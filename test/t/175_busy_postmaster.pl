@@ -7,7 +7,8 @@ use QuorumTest;
 use QuorumQuery;
 use Time::HiRes qw(time usleep);
 
-my $cluster = QuorumCluster->new('busy_postmaster', nodes => 2, lease => 2000, conf => 'quorum.heartbeat_interval = 50ms');
+my $cluster =
+  QuorumCluster->new('busy_postmaster', nodes => 2, lease => 2000, conf => 'quorum.heartbeat_interval = 50ms');
 my ($standby) = $cluster->followers;
 my $postmaster = $cluster->postmaster_pid($standby);
 my $observer = $cluster->session($standby);
@@ -35,7 +36,8 @@ sub start_walsender
 # The loop keeps a signal pending about half of the time.  The worker evaluates its check once per lease
 # duration.
 is_eventually(\&reason, '', 'the standby has no problem');
-is($cluster->seen_within(20, sub { start_walsender(); usleep(60_000); reason() }), undef, 'signals of new walsenders are not taken for a hang');
+is($cluster->seen_within(20, sub { start_walsender(); usleep(60_000); reason() }),
+	undef, 'signals of new walsenders are not taken for a hang');
 
 kill 'STOP', $postmaster;
 like_eventually(\&reason, qr/new sessions hang/, 'a postmaster that does not answer is reported');

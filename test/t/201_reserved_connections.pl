@@ -15,8 +15,9 @@ sub crowd
 {
 	my ($number, $who, $count) = @_;
 	return map {
-		IPC::Run::start([ 'psql', '-XAtqw', '-d', "$who port=$port{$number}[0] dbname=postgres",
-				'-c', 'SELECT pg_sleep(600)' ], '<', \undef, '>', '/dev/null', '2>', '/dev/null')
+		IPC::Run::start(
+			[ 'psql', '-XAtqw', '-d', "$who port=$port{$number}[0] dbname=postgres", '-c', 'SELECT pg_sleep(600)' ],
+			'<', \undef, '>', '/dev/null', '2>', '/dev/null')
 	} 1 .. $count;
 }
 
@@ -26,7 +27,8 @@ my @crowd;
 sub run_in_walsender
 {
 	my ($number, $sql) = @_;
-	return run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port{$number}[0] dbname=postgres replication=database", '-c', $sql);
+	return run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port{$number}[0] dbname=postgres replication=database",
+		'-c', $sql);
 }
 
 # Wait until $count sessions are sleeping and new connections are rejected.  Start more sessions as needed,
@@ -34,12 +36,18 @@ sub run_in_walsender
 sub is_full
 {
 	my ($number, $who, $count) = @_;
-	return wait_until('no connection is left', sub {
-		my ($rc, $out, $err) = run_it('psql', '-XAtqw', '-d', "$who port=$port{$number}[0] dbname=postgres", '-c', 'SELECT 1');
-		push @crowd, crowd($number, $who, 1) if $rc == 0;
-		return $rc != 0 && $err =~ /too many clients|slots are reserved/ &&
-		  (run_in_walsender($number, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}))[1] eq "$count\n";
-	});
+	return wait_until(
+		'no connection is left',
+		sub {
+			my ($rc, $out, $err) =
+			  run_it('psql', '-XAtqw', '-d', "$who port=$port{$number}[0] dbname=postgres", '-c', 'SELECT 1');
+			push @crowd, crowd($number, $who, 1) if $rc == 0;
+			return
+				 $rc != 0
+			  && $err =~ /too many clients|slots are reserved/
+			  && (run_in_walsender($number, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}))[1]
+			  eq "$count\n";
+		});
 }
 
 three('--set=max_connections=12', '--set=superuser_reserved_connections=1');
@@ -51,18 +59,27 @@ my $old = lose_leader();
 my $new = leader($old);
 @crowd = crowd($new, $app, 12);
 is_full($new, $app, 11);
-is((run_in_walsender($new, $_))[0], 0, "the limit is reached: $_") for 'ALTER DATABASE postgres CONNECTION LIMIT 10', 'ALTER ROLE quorum_replicator CONNECTION LIMIT 0';
+is((run_in_walsender($new, $_))[0], 0, "the limit is reached: $_")
+  for 'ALTER DATABASE postgres CONNECTION LIMIT 10', 'ALTER ROLE quorum_replicator CONNECTION LIMIT 0';
 start($old);
 streams($old);
 is(scalar(() = log_of($old) =~ /pg_rewind: Done/g), 1, 'it is rewound through a connection that is reserved');
 unlike(log_of($old), qr/was not rewound/, '... at the first attempt');
-is((run_in_walsender($new, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}))[1], "11\n", '... while the clients have all others');
-my $as_member = "host=127.0.0.1 port=$port{$new}[0] dbname=postgres user=quorum_replicator passfile=" . directory($new) . '/pgsql_tmp.quorum/pgpass';
+is((run_in_walsender($new, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}))[1],
+	"11\n", '... while the clients have all others');
+my $as_member =
+	"host=127.0.0.1 port=$port{$new}[0] dbname=postgres user=quorum_replicator passfile="
+  . directory($new)
+  . '/pgsql_tmp.quorum/pgpass';
 my $own_type = 'SELECT backend_type FROM pg_stat_activity WHERE pid = pg_backend_pid()';
-like_eventually(sub { (run_it('psql', '-XAtqw', '-d', "$as_member application_name=pg_quorum", '-c', $own_type))[1] },
-	qr/^client backend$/, 'a session that is exempt from the limits is an ordinary one afterwards');
-like_eventually(sub { (run_it('psql', '-XAtqw', '-d', $as_member, '-c', $own_type))[2] },
-	qr/too many connections for role/, 'other sessions of the role are not exempt');
+like_eventually(
+	sub { (run_it('psql', '-XAtqw', '-d', "$as_member application_name=pg_quorum", '-c', $own_type))[1] },
+	qr/^client backend$/,
+	'a session that is exempt from the limits is an ordinary one afterwards');
+like_eventually(
+	sub { (run_it('psql', '-XAtqw', '-d', $as_member, '-c', $own_type))[2] },
+	qr/too many connections for role/,
+	'other sessions of the role are not exempt');
 IPC::Run::kill_kill($_) for @crowd;    # first, or a late client could take a connection that becomes free
 ask($new, "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'app'");
 
@@ -75,8 +92,16 @@ is_full($new, $superuser, 12);
 my $offset = -s directory($old) . '/server.log';
 start($old);
 wait_until('an attempt', sub { return log_of($old, $offset) =~ /was not rewound: / });
-like(log_of($old, $offset), qr/was not rewound: n$new: FATAL: +sorry, too many clients already\n.*DETAIL: +This does not count as a failed rewind attempt, because the leader was unreachable/, 'who finds no connection says for whom it waits');
-wait_until('the reason', sub { return (ask($old, 'SELECT reason FROM quorum.status') // '') =~ /^n$new: FATAL: +sorry, too many clients already/ });
+like(
+	log_of($old, $offset),
+	qr/was not rewound: n$new: FATAL: +sorry, too many clients already\n.*DETAIL: +This does not count as a failed rewind attempt, because the leader was unreachable/,
+	'who finds no connection says for whom it waits');
+wait_until(
+	'the reason',
+	sub {
+		return (ask($old, 'SELECT reason FROM quorum.status') // '') =~
+		  /^n$new: FATAL: +sorry, too many clients already/;
+	});
 pass('... in quorum.status, too');
 my $until = time() + 10;
 usleep(100_000) while time() < $until && (() = log_of($old, $offset) =~ /was not rewound: /g) == 1;

@@ -31,14 +31,21 @@ $cluster->wait_for_leader(not => $old);
 	$cluster->start($old);
 }
 $cluster->wait_for_followers($old);
-is($cluster->ask($old, 'SELECT commits, relations, bytes > 0 FROM quorum.rollbacks'), '||t', 'it follows, and there is no list yet');
-is($cluster->ask($old, "SELECT count(*) FROM quorum.history WHERE event = 'rewound'"), '0', 'the history waits for what was lost');
+is($cluster->ask($old, 'SELECT commits, relations, bytes > 0 FROM quorum.rollbacks'),
+	'||t', 'it follows, and there is no list yet');
+is($cluster->ask($old, "SELECT count(*) FROM quorum.history WHERE event = 'rewound'"),
+	'0', 'the history waits for what was lost');
 PostgreSQL::Test::Utils::append_to_file($go, '');
-$cluster->wait_until('the list', sub { return ($cluster->ask($old, 'SELECT commits FROM quorum.rollbacks') // '') eq '1' });
-is($cluster->ask($old, 'SELECT sum(inserted) FROM quorum.rollback_transactions((SELECT id FROM quorum.rollbacks))'), '1000', 'the list is made later');
-$cluster->wait_until('the history', sub {
-	return ($cluster->ask($old, "SELECT detail FROM quorum.history WHERE event = 'rewound'") // '') =~ /^lost 1 commits, /;
-});
+$cluster->wait_until('the list',
+	sub { return ($cluster->ask($old, 'SELECT commits FROM quorum.rollbacks') // '') eq '1' });
+is($cluster->ask($old, 'SELECT sum(inserted) FROM quorum.rollback_transactions((SELECT id FROM quorum.rollbacks))'),
+	'1000', 'the list is made later');
+$cluster->wait_until(
+	'the history',
+	sub {
+		return ($cluster->ask($old, "SELECT detail FROM quorum.history WHERE event = 'rewound'") // '') =~
+		  /^lost 1 commits, /;
+	});
 pass('... and the history tells what was lost');
 
 done_testing();

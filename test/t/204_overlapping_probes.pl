@@ -37,7 +37,11 @@ sub start_probe
 {
 	append_to_file("$data/hold_probe", '');
 	$session->send(q{SELECT what FROM quorum.check() WHERE topic = 'ways'});
-	return $cluster->wait_until('a blocked probe', sub { (grep { !$is_held{$_}++ } map { /(\d+)$/ } glob "$data/held_*")[0] });
+	return $cluster->wait_until(
+		'a blocked probe',
+		sub {
+			(grep { !$is_held{$_}++ } map { /(\d+)$/ } glob "$data/held_*")[0];
+		});
 }
 
 sub findings { return $session->finished(60) ? $session->{answer} : 'no answer' }
@@ -53,6 +57,8 @@ for my $pid ($later, $earlier)
 	$cluster->wait_until('the end of a probe', sub { !QuorumProcesses::runs($pid) });
 }
 kill 'CONT', $backend;
-is(findings(), 'this member could replicate from every member that can become the leader', 'the result of the later probe is retained');
+is( findings(),
+	'this member could replicate from every member that can become the leader',
+	'the result of the later probe is retained');
 
 done_testing();

@@ -50,11 +50,13 @@ $cluster->wait_until('a worker has forked', sub { -d $held });
 
 my $postmaster = $cluster->postmaster_pid($old);
 kill 'INT', $postmaster;
-ok($cluster->seen_within(30, sub { !QuorumProcesses::runs($postmaster) }), 'the server stops although the child has not run');
+ok($cluster->seen_within(30, sub { !QuorumProcesses::runs($postmaster) }),
+	'the server stops although the child has not run');
 rmdir $held or die "$held: $!";
 $old->_update_pid(0);
 
 $cluster->start($old);
-is_eventually(sub { $cluster->ask($old, 'SELECT commits FROM quorum.rollbacks') }, '1', 'the discarded commit is listed after the next start');
+is_eventually(sub { $cluster->ask($old, 'SELECT commits FROM quorum.rollbacks') },
+	'1', 'the discarded commit is listed after the next start');
 
 done_testing();

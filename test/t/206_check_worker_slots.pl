@@ -7,21 +7,28 @@ use QuorumByCommand;
 
 # The quorum worker and the slot logger have one slot each, and there is no logical replication launcher.
 my $free_slots = 3;
-my $cluster = QuorumCluster->new('worker_slots', nodes => 2, lease => 10000,
+my $cluster = QuorumCluster->new(
+	'worker_slots',
+	nodes => 2,
+	lease => 10000,
 	conf => "max_worker_processes = 5\nmax_logical_replication_workers = 0\nwal_level = logical");
 my $leader = $cluster->leader;
 my $checker = $cluster->session($leader);
 my %holders;    # PID => session
 
 $cluster->on($leader, 'CREATE TABLE wide WITH (parallel_workers = 1) AS SELECT generate_series(1, 5000)');
-$cluster->on($leader, q{CREATE FUNCTION slow() RETURNS bool PARALLEL SAFE COST 100000 LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'});
+$cluster->on($leader,
+	q{CREATE FUNCTION slow() RETURNS bool PARALLEL SAFE COST 100000 LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END'}
+);
 
 # Return the number of processes of a parallel query, and how many of them are in pg_sleep().
 sub processes_of
 {
 	my ($pid) = @_;
-	return split /\|/, $cluster->on($leader, qq{
-		SELECT count(*), count(*) FILTER (WHERE wait_event = 'PgSleep') FROM pg_stat_activity WHERE $pid IN (pid, leader_pid)});
+	return split /\|/, $cluster->on(
+		$leader, qq{
+		SELECT count(*), count(*) FILTER (WHERE wait_event = 'PgSleep') FROM pg_stat_activity WHERE $pid IN (pid, leader_pid)}
+	);
 }
 
 # Try to occupy a worker slot with a parallel query.  Give up if the query gets no worker, which happens while a
@@ -61,8 +68,10 @@ sub start_check
 	my ($process, $worker) = @_;
 	my $size = $cluster->log_size($leader);
 
-	$checker->send(q{SELECT string_agg(what, ', ') FROM quorum.check() WHERE what ~ 'could not (be inspected|test whether)'});
-	return $cluster->wait_for_log($leader, qr/ $process\[.*no background worker slot is free for "pg_quorum $worker"/, $size);
+	$checker->send(
+		q{SELECT string_agg(what, ', ') FROM quorum.check() WHERE what ~ 'could not (be inspected|test whether)'});
+	return $cluster->wait_for_log($leader, qr/ $process\[.*no background worker slot is free for "pg_quorum $worker"/,
+		$size);
 }
 
 sub findings { return $checker->finished(60) ? $checker->{answer} : 'no answer' }
@@ -91,17 +100,24 @@ my $shortage = 'max_worker_processes is too low: no background worker slot is fr
 sub leader_reason { return $cluster->on($leader, 'SELECT reason FROM quorum.status') }
 
 $leader->reload;    # triggers the readiness checks, which need a worker
-ok($cluster->wait_until('a report', sub { leader_reason() =~ /^$shortage/ }), 'quorum.status reports a worker that keeps finding no slot');
+ok( $cluster->wait_until('a report', sub { leader_reason() =~ /^$shortage/ }),
+	'quorum.status reports a worker that keeps finding no slot');
 release_slots();
 is_eventually(\&leader_reason, '', '... until it has started');
 
 # ---- too few slots for the permanent workers ----
 
 # The logical replication launcher and the quorum worker take both slots.
-my (undef, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token",
-	'--set=max_worker_processes=2', '--set=archive_mode=on', '--set=archive_command=true',
-	'--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port());
-like($err, qr/max_worker_processes may be too low for a member.*max_worker_processes=16/s, 'init keeps a low value that was given, with a warning');
+my (undef, $out, $err) = run_it(
+	'pg_quorum', 'init',
+	'--initdb', place(1),
+	@settings, "--token-file=$token",
+	'--set=max_worker_processes=2', '--set=archive_mode=on',
+	'--set=archive_command=true', '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port());
+like(
+	$err,
+	qr/max_worker_processes may be too low for a member.*max_worker_processes=16/s,
+	'init keeps a low value that was given, with a warning');
 
 sub problem { return problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/$shortage/) }
 
@@ -114,10 +130,14 @@ sub raise_to
 	my ($slots, $pattern) = @_;
 	my $restarts = 0;
 
-	return follow_advice('no-worker-slot', problem(), with => { NUMBER => "$slots --yes" }, solved => sub {
-		run_it('pg_ctl', 'restart', '-D', directory(1), '-l', directory(1) . '/server.log') if !$restarts++;
-		return (ask(1, 'SELECT gate FROM quorum.status') // '') eq 'open' && problem() =~ $pattern;
-	});
+	return follow_advice(
+		'no-worker-slot',
+		problem(),
+		with => { NUMBER => "$slots --yes" },
+		solved => sub {
+			run_it('pg_ctl', 'restart', '-D', directory(1), '-l', directory(1) . '/server.log') if !$restarts++;
+			return (ask(1, 'SELECT gate FROM quorum.status') // '') eq 'open' && problem() =~ $pattern;
+		});
 }
 
 raise_to(3, qr/"pg_quorum http"/);

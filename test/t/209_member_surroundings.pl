@@ -99,18 +99,23 @@ append_to_file(directory(1) . '/postgresql.conf', "port = $port{1}[0]\nunix_sock
 start(1);
 ask(1, 'CREATE DATABASE "Shop"');
 $database = 'Shop';
-succeeds('init', 'pg_quorum', 'init', by_name(1), '-h', $sockets, '-d', $database, "--token-file=$token", '--yes', '--restart');
+succeeds('init', 'pg_quorum', 'init', by_name(1), '-h', $sockets, '-d', $database, "--token-file=$token", '--yes',
+	'--restart');
 succeeds('n2 joins', 'pg_quorum', 'join', by_name(2), "\@$token");
 
 # ---- an address that drops packets, and trust authentication --------------------------------
 
 append_to_file("$files/dead_address", '');
-succeeds('n3 joins although the first address of its source drops packets', 'pg_quorum', 'join', by_name(3), "\@$token");
+succeeds('n3 joins although the first address of its source drops packets', 'pg_quorum', 'join', by_name(3),
+	"\@$token");
 like(slurp_file("$files/waited"), qr/^pg_quorum in/m, 'join has tried that address');
 unlike(slurp_file("$files/waited"), qr/^pg_basebackup in/m, 'pg_basebackup has not waited for it');
-like(slurp_file(directory(3) . '/postgresql.auto.conf'), qr/^primary_conninfo = .*connect_timeout=10 keepalives_idle=5/m,
+like(
+	slurp_file(directory(3) . '/postgresql.auto.conf'),
+	qr/^primary_conninfo = .*connect_timeout=10 keepalives_idle=5/m,
 	'the connections of join have a timeout and keepalives');
-like(slurp_file(directory(1) . '/pg_quorum/databases'), qr/\AShop\npostgres\n/, 'the database that init has opened to the members comes first');
+like(slurp_file(directory(1) . '/pg_quorum/databases'),
+	qr/\AShop\npostgres\n/, 'the database that init has opened to the members comes first');
 
 # Older releases list "postgres" first in pg_quorum/databases.  libpq rejects the trust authentication of that
 # database, so the rewind must try the next one.
@@ -119,7 +124,10 @@ overwrite(directory(1) . '/pg_quorum/databases', "postgres\nShop\n");
 start(1);
 streams(1);
 like(log_of(1), qr/pg_rewind: Done/, 'it is rewound through the second database');
-unlike(slurp_file("$files/waited"), qr{^(psql|pg_rewind) in .*/n1$}m, 'no program of the rewind has waited for the dead address');
+unlike(
+	slurp_file("$files/waited"),
+	qr{^(psql|pg_rewind) in .*/n1$}m,
+	'no program of the rewind has waited for the dead address');
 unlink "$files/dead_address";
 like_eventually(\&status, qr/^exit 0/, 'the cluster is healthy');
 
@@ -131,8 +139,13 @@ my $firewall = directory(1) . "/closed_$port{$other}[1]";
 append_to_file($firewall, '');
 kill_node(1);
 start(1);
-like_eventually(\&status, qr/^exit 1.*n1: .*no connection with n$other on the quorum port/s, 'status reports a quorum port that one standby cannot reach');
-like(ask($leader, q{SELECT what FROM quorum.check() WHERE topic = 'failover' AND severity = 'error'}), qr/^a failover would not work now/,
+like_eventually(
+	\&status,
+	qr/^exit 1.*n1: .*no connection with n$other on the quorum port/s,
+	'status reports a quorum port that one standby cannot reach');
+like(
+	ask($leader, q{SELECT what FROM quorum.check() WHERE topic = 'failover' AND severity = 'error'}),
+	qr/^a failover would not work now/,
 	'the leader does not count on that vote');
 unlink $firewall;
 like_eventually(\&status, qr/^exit 0/, 'the cluster is healthy when the port is open again');
@@ -142,7 +155,10 @@ like_eventually(\&status, qr/^exit 0/, 'the cluster is healthy when the port is 
 my $keys = directory($other) . '/pgsql_tmp.quorum';
 my $secret = slurp_file("$keys/secret");
 overwrite("$keys/secret", $secret =~ s/[0-9a-f]{8}$/0a1b2c30/mr);
-like_eventually(\&status, qr/^exit 1.*n$other: .*secret.* differs from the one in use/s, 'status reports an overwritten secret without a reload');
+like_eventually(
+	\&status,
+	qr/^exit 1.*n$other: .*secret.* differs from the one in use/s,
+	'status reports an overwritten secret without a reload');
 overwrite("$keys/secret", $secret);
 like_eventually(\&status, qr/^exit 0/, 'the cluster is healthy when the secret is back');
 
@@ -156,7 +172,11 @@ for my $case ([ 'secret', qr/secret/ ], [ 'pgpass', qr/no password supplied/ ])
 	like_eventually(\&status, qr/^exit 0/, "the cluster is healthy when $name is back");
 }
 unlink "$keys/root.crt", "$keys/server.pem";
-like_eventually(sub { join ' ', grep { -s "$keys/$_" } qw(root.crt server.pem) }, qr/^root.crt server.pem$/,
+like_eventually(
+	sub {
+		join ' ', grep { -s "$keys/$_" } qw(root.crt server.pem);
+	},
+	qr/^root.crt server.pem$/,
 	'the certificates of the cluster are written again');
 
 done_testing();

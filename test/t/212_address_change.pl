@@ -21,13 +21,15 @@ sub move_all
 	$_->stop('fast') for (grep { $_ != $leader } @nodes), $leader;
 	for my $node (@nodes)
 	{
-		$node->append_conf('postgresql.conf', "quorum.address = '$host:$node->{quorum_port}'\nlisten_addresses = '$host'");
+		$node->append_conf('postgresql.conf',
+			"quorum.address = '$host:$node->{quorum_port}'\nlisten_addresses = '$host'");
 		$node->append_conf('pg_hba.conf', 'host all,replication all 127.0.0.0/8 trust');
 		$cluster->start($node);
 	}
 	for my $node (@nodes)
 	{
-		$cluster->wait_until('it is not where the others look', sub { return column($node, 'reason') =~ /but the cluster expects this member at/; });
+		$cluster->wait_until('it is not where the others look',
+			sub { return column($node, 'reason') =~ /but the cluster expects this member at/; });
 	}
 	return;
 }
@@ -36,9 +38,10 @@ sub move_all
 sub command
 {
 	my ($host) = @_;
-	return 'SELECT quorum.set_member_address(name, address) FROM (VALUES '
-		. join(', ', map { "('$_->{quorum_name}', '$host:$_->{quorum_port}')" } @nodes)
-		. ') AS moved (name, address)';
+	return
+		'SELECT quorum.set_member_address(name, address) FROM (VALUES '
+	  . join(', ', map { "('$_->{quorum_name}', '$host:$_->{quorum_port}')" } @nodes)
+	  . ') AS moved (name, address)';
 }
 
 move_all('127.0.0.2');
@@ -46,21 +49,29 @@ is(join(',', map { column($_, 'leader') } @nodes), ',,', 'nobody finds anybody, 
 
 # Repeat the statement on all members, so that it also runs during the election and on the new leader.
 my @refused;
-for my $node ((@nodes) x 8) { defined $cluster->ask($node, command('127.0.0.2'), timeout => 30) or push @refused, "$node->{quorum_name}: $cluster->{last_error}" }
+for my $node ((@nodes) x 8)
+{
+	defined $cluster->ask($node, command('127.0.0.2'), timeout => 30)
+	  or push @refused, "$node->{quorum_name}: $cluster->{last_error}";
+}
 is("@refused", '', 'all are told, however often and whoever leads meanwhile');
 $cluster->wait_for_followers;
-is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2); SELECT count(*) FROM t'), '2', 'it serves again, with all rows');
+is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2); SELECT count(*) FROM t'),
+	'2', 'it serves again, with all rows');
 is_eventually(sub { places($_) }, '127.0.0.2', "$_->{quorum_name} knows where all are") for @nodes;
 is_eventually(sub { column($_, 'reason') }, '', '... and has nothing to say') for @nodes;
 
 # Updating a majority is enough, because the elected leader sends the addresses to the remaining member.
 move_all('127.0.0.3');
 my ($late, @told) = @nodes;
-ok(defined $cluster->ask($_, command('127.0.0.3')), "$_->{quorum_name} is told") or diag($cluster->{last_error}) for @told;
+ok(defined $cluster->ask($_, command('127.0.0.3')), "$_->{quorum_name} is told")
+  or diag($cluster->{last_error})
+  for @told;
 $cluster->wait_for_leader;
 $cluster->wait_for_followers;
 is(places($late), '127.0.0.3', 'who was not told hears it from the leader');
-ok(defined $cluster->ask($late, command('127.0.0.3')), '... and may be told all the same') or diag($cluster->{last_error});
+ok(defined $cluster->ask($late, command('127.0.0.3')), '... and may be told all the same')
+  or diag($cluster->{last_error});
 is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (3); SELECT count(*) FROM t'), '3', 'it serves');
 
 # The new addresses must survive a restart.
@@ -82,13 +93,22 @@ $cluster->start_without_waiting($waits);
 $cluster->wait_for_log($waits, qr/waiting for a leader from which to clone this member/, $size);
 for my $node (@moved)
 {
-	$node->append_conf('postgresql.conf', "quorum.address = '127.0.0.4:$node->{quorum_port}'\nlisten_addresses = '127.0.0.4'");
+	$node->append_conf('postgresql.conf',
+		"quorum.address = '127.0.0.4:$node->{quorum_port}'\nlisten_addresses = '127.0.0.4'");
 	$cluster->start($node);
 }
 my $there = join ', ', map { "('$_->{quorum_name}', '127.0.0.4:$_->{quorum_port}')" } @moved;
-$cluster->wait_until('the others are told', sub { 2 == grep { defined $cluster->ask($_, "SELECT quorum.set_member_address(name, address) FROM (VALUES $there) AS moved (name, address)") } @moved });
+$cluster->wait_until(
+	'the others are told',
+	sub {
+		2 == grep {
+			defined $cluster->ask($_,
+				"SELECT quorum.set_member_address(name, address) FROM (VALUES $there) AS moved (name, address)")
+		} @moved;
+	});
 $cluster->wait_for_leader;
 $cluster->wait_for_followers;
-is($cluster->ask($waits, 'SELECT count(*) FROM t'), '3', 'a member that waits for a leader to clone finds it where it is now');
+is($cluster->ask($waits, 'SELECT count(*) FROM t'),
+	'3', 'a member that waits for a leader to clone finds it where it is now');
 
 done_testing();

@@ -80,7 +80,8 @@ if ($cluster->leader != $old)
 sub holders
 {
 	my ($inode) = @_;
-	return grep { QuorumProcesses::file($_, 'maps') =~ m{ \Q$inode\E +/dev/zero }m } map { m{(\d+)$} } glob('/proc/[0-9]*');
+	return
+	  grep { QuorumProcesses::file($_, 'maps') =~ m{ \Q$inode\E +/dev/zero }m } map { m{(\d+)$} } glob('/proc/[0-9]*');
 }
 
 append_to_file("$told.wanted", '');
@@ -96,7 +97,8 @@ $cluster->wait_for_followers;
 is($cluster->postmaster_pid($old), $pid, 'it is back in place');
 $cluster->wait_until('nobody has it', sub { !holders($inode) });
 pass('the old memory is free when the new life has begun');
-is($cluster->ask($next, 'CREATE TABLE t (id int); INSERT INTO t VALUES (1); SELECT count(*) FROM t'), '1', 'the cluster serves');
+is($cluster->ask($next, 'CREATE TABLE t (id int); INSERT INTO t VALUES (1); SELECT count(*) FROM t'),
+	'1', 'the cluster serves');
 
 # Simulate running out of file descriptors.  The quorum worker must keep retrying without leaking memory.
 my $worker = $cluster->ask($old, 'SELECT worker_pid FROM quorum.status');

@@ -5,7 +5,8 @@ use QuorumTest;
 use QuorumArchive;
 
 my $archive = QuorumArchive->new;
-my $cluster = QuorumCluster->new('others', nodes => 3, initdb => $archive->initdb, conf => $archive->conf . $archive->reading);
+my $cluster =
+  QuorumCluster->new('others', nodes => 3, initdb => $archive->initdb, conf => $archive->conf . $archive->reading);
 my $leader = $cluster->leader;
 my ($late) = $cluster->followers;
 
@@ -26,10 +27,13 @@ sub returns
 	my $size = $cluster->log_size($late);
 
 	$cluster->start_without_waiting($late);
-	$cluster->wait_until('a clone', sub { return $cluster->log_since($late, $size) =~ /quorum: this member was cloned/ });
+	$cluster->wait_until('a clone',
+		sub { return $cluster->log_since($late, $size) =~ /quorum: this member was cloned/ });
 	$cluster->wait_for_followers($late);
 	$cluster->wait_for_replay($late);
-	is($cluster->ask($late, 'SELECT count(*) FROM t'), $cluster->ask($leader, 'SELECT count(*) FROM t'), 'it has every row');
+	is( $cluster->ask($late, 'SELECT count(*) FROM t'),
+		$cluster->ask($leader, 'SELECT count(*) FROM t'),
+		'it has every row');
 	return $cluster->log_since($late, $size);
 }
 
@@ -37,7 +41,10 @@ sub returns
 
 my @since = goes_away();
 unlink "$archive->{files}/$since[0]" or die "unlink: $!";
-like(returns(), qr/quorum: the leader has removed WAL from \S+ on: fetching it from the archive/, 'a member that the archive cannot help is copied anew');
+like(
+	returns(),
+	qr/quorum: the leader has removed WAL from \S+ on: fetching it from the archive/,
+	'a member that the archive cannot help is copied anew');
 
 # ---- a restored copy has used the same timeline ID as the leader ----------------------------
 
@@ -49,8 +56,11 @@ $cluster->wait_for_followers;
 my $history = "$archive->{files}/" . substr($since[0], 0, 8) . '.history';
 my $text = PostgreSQL::Test::Utils::slurp_file($history);
 unlink $history;
-PostgreSQL::Test::Utils::append_to_file($history, $text =~ s{\t0/\K([0-9A-F]+)(?=\t[^\n]*\n\z)}{sprintf '%X', hex($1) - 8}er);
-like(returns(), qr/quorum: ignoring WAL segment "\w+" from the archive, because the archived file "\w+\.history" differs from the leader's/,
+PostgreSQL::Test::Utils::append_to_file($history,
+	$text =~ s{\t0/\K([0-9A-F]+)(?=\t[^\n]*\n\z)}{sprintf '%X', hex($1) - 8}er);
+like(
+	returns(),
+	qr/quorum: ignoring WAL segment "\w+" from the archive, because the archived file "\w+\.history" differs from the leader's/,
 	'the timeline of a restored copy is not followed');
 
 done_testing();

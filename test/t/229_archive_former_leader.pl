@@ -4,13 +4,19 @@ use QuorumTest;
 use QuorumArchive;
 
 my $archive = QuorumArchive->new;
-my $cluster = QuorumCluster->new('former', nodes => 3, lease => 3000, initdb => $archive->initdb, conf => $archive->conf . 'max_wal_size = 1GB');
+my $cluster = QuorumCluster->new(
+	'former',
+	nodes => 3,
+	lease => 3000,
+	initdb => $archive->initdb,
+	conf => $archive->conf . 'max_wal_size = 1GB');
 
 # Completes a segment and lets every member remove old WAL.  Returns the name of the segment and a position in it.
 sub write_segment
 {
 	my $leader = $cluster->wait_for_leader;
-	my $written = $leader->safe_psql('postgres', 'INSERT INTO t SELECT 0; SELECT pg_walfile_name(lsn), lsn FROM pg_switch_wal() lsn; CHECKPOINT');
+	my $written = $leader->safe_psql('postgres',
+		'INSERT INTO t SELECT 0; SELECT pg_walfile_name(lsn), lsn FROM pg_switch_wal() lsn; CHECKPOINT');
 
 	for my $standby ($cluster->followers)
 	{
@@ -28,7 +34,11 @@ $archive->shut;
 my ($segment, $lsn) = write_segment();
 write_segment() for 1 .. 2;
 
-sub reserves_wal { my ($node) = @_; return $cluster->ask($node, "SELECT bool_or(restart_lsn <= '$lsn') FROM pg_replication_slots") }
+sub reserves_wal
+{
+	my ($node) = @_;
+	return $cluster->ask($node, "SELECT bool_or(restart_lsn <= '$lsn') FROM pg_replication_slots");
+}
 
 for my $next (map { $cluster->node($_) } 2, 3, 1)
 {
@@ -61,8 +71,14 @@ $cluster->wait_for_log($former, qr/this member was rewound and is following/, $s
 is_eventually(sub { reserves_wal($former) }, 't', 'a rewound member reserves it with its new slots');
 
 $archive->open_again;
-ok($cluster->seen_within(60, sub { write_segment(); return $archive->has($segment) }), 'the segment reaches the archive');
-ok($cluster->seen_within(60, sub { write_segment(); return !grep { -e $_->data_dir . "/pg_wal/$segment" } $cluster->nodes }),
+ok($cluster->seen_within(60, sub { write_segment(); return $archive->has($segment) }),
+	'the segment reaches the archive');
+ok( $cluster->seen_within(
+		60,
+		sub {
+			write_segment();
+			return !grep { -e $_->data_dir . "/pg_wal/$segment" } $cluster->nodes;
+		}),
 	'... and then every member removes it');
 
 done_testing();

@@ -7,7 +7,10 @@ use QuorumAdvice;
 
 my $archive = PostgreSQL::Test::Utils::tempdir() . '/archive';
 mkdir $archive or die "mkdir: $!";
-my $cluster = QuorumCluster->new('asis', nodes => 3, conf => qq{
+my $cluster = QuorumCluster->new(
+	'asis',
+	nodes => 3,
+	conf => qq{
 archive_mode = on
 archive_command = 'test ! -f $archive/%f && cp %p $archive/%f.tmp && mv $archive/%f.tmp $archive/%f || cmp -s %p $archive/%f'
 });
@@ -32,14 +35,20 @@ sub restored
 	$node->append_conf('postgresql.conf', "restore_command = 'cp $archive/%f %p'\n" . ($conf // ''));
 	$as_standby ? $node->set_standby_mode : $node->set_recovery_mode;
 	$node->start;
-	$cluster->wait_until("$name is a primary", sub { return ($cluster->ask($node, 'SELECT pg_is_in_recovery()') // '') eq 'f' });
+	$cluster->wait_until("$name is a primary",
+		sub { return ($cluster->ask($node, 'SELECT pg_is_in_recovery()') // '') eq 'f' });
 	return $node;
 }
 
-sub findings { return $cluster->ask($_[0], "SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'archive'") // '' }
+sub findings
+{
+	return $cluster->ask($_[0], "SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'archive'") // '';
+}
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
-$leader->safe_psql('postgres', $_) for q{CREATE SUBSCRIPTION feed CONNECTION 'host=127.0.0.1 port=1' PUBLICATION feed WITH (connect = false)}, 'ALTER SUBSCRIPTION feed ENABLE';
+$leader->safe_psql('postgres', $_)
+  for q{CREATE SUBSCRIPTION feed CONNECTION 'host=127.0.0.1 port=1' PUBLICATION feed WITH (connect = false)},
+  'ALTER SUBSCRIPTION feed ENABLE';
 $leader->safe_psql('postgres', q{SELECT quorum.settings_set('quorum.pgbouncer', 'host=127.0.0.1 port=1 user=admin')});
 $cluster->wait_until('it is common', sub { ($cluster->ask($second, 'SHOW quorum.pgbouncer') // '') ne '' });
 $cluster->wait_for_followers;
@@ -54,11 +63,16 @@ archive_all();
 # ---- point-in-time recovery while the cluster is running ------------------------------------
 
 my $term = $cluster->ask($leader, 'SELECT term FROM quorum.status');
-my $copy = restored('moment', $leader, 'of_leader', "recovery_target_name = 'before'\nrecovery_target_action = 'promote'\n");
-is($cluster->ask($copy, 'SELECT string_agg(id::text, $$,$$) FROM t'), '1', 'a backup of the leader is restored to a moment');
+my $copy =
+  restored('moment', $leader, 'of_leader', "recovery_target_name = 'before'\nrecovery_target_action = 'promote'\n");
+is($cluster->ask($copy, 'SELECT string_agg(id::text, $$,$$) FROM t'),
+	'1', 'a backup of the leader is restored to a moment');
 ok(defined $cluster->ask($copy, 'INSERT INTO t VALUES (3)'), '... and takes writes');
 is($cluster->ask($copy, 'SELECT membership FROM quorum.status'), 'none', '... as a member of no cluster');
-like(slurp_file($copy->logfile), qr/LOG:  quorum: this server was restored from a backup of a member/, '... which its log says');
+like(
+	slurp_file($copy->logfile),
+	qr/LOG:  quorum: this server was restored from a backup of a member/,
+	'... which its log says');
 $copy->stop('immediate');
 $copy->start;
 ok(defined $cluster->ask($copy, 'INSERT INTO t VALUES (4)'), 'after a crash it is a primary again');
@@ -72,7 +86,10 @@ $copy->stop('fast');
 my $taken = join ' ', sort glob("$archive/*");
 $copy->append_conf('postgresql.conf', 'archive_mode = on');
 $copy->start;
-like(findings($copy), qr/uses the same WAL archive as the original cluster/, 'turned on with the same command it is named');
+like(
+	findings($copy),
+	qr/uses the same WAL archive as the original cluster/,
+	'turned on with the same command it is named');
 $copy->append_conf('postgresql.conf', "archive_command = 'true'");
 $copy->reload;
 $cluster->wait_until('no finding', sub { return findings($copy) eq '' });
@@ -81,8 +98,10 @@ $copy->stop('immediate');
 is($cluster->ask($leader, 'SELECT term FROM quorum.status'), $term, 'the cluster was not disturbed');
 
 # A member's backup contains standby.signal, so also test point-in-time recovery in standby mode.
-$copy = restored('standby', $leader, 'of_leader', "recovery_target_name = 'before'\nrecovery_target_action = 'promote'\n", 1);
-is($cluster->ask($copy, 'SELECT string_agg(id::text, $$,$$) FROM t'), '1', 'with standby.signal it is restored to a moment as well');
+$copy =
+  restored('standby', $leader, 'of_leader', "recovery_target_name = 'before'\nrecovery_target_action = 'promote'\n", 1);
+is($cluster->ask($copy, 'SELECT string_agg(id::text, $$,$$) FROM t'),
+	'1', 'with standby.signal it is restored to a moment as well');
 is($cluster->ask($copy, 'SELECT membership FROM quorum.status'), 'none', '... and a member of no cluster');
 unlike(slurp_file($copy->logfile), qr/promotion to timeline \d+ canceled/, '... at once');
 $copy->stop('immediate');
@@ -94,16 +113,29 @@ $copy = restored('end', $second, 'of_follower', "quorum.address = '127.0.0.1:$po
 is($cluster->ask($copy, 'SELECT count(*) FROM t'), '2', 'a backup of a follower is restored to the end');
 is($cluster->ask($copy, 'SHOW synchronous_standby_names'), '', '... and its commits wait for nobody');
 my ($hint) = slurp_file($copy->logfile) =~ /HINT: .*(To create a new cluster from this server.*)/;
-follow_advice('restored-copy', $hint // '', with => { init => 'init --yes' },
+follow_advice(
+	'restored-copy', $hint // '',
+	with => { init => 'init --yes' },
 	solved => sub { $cluster->on($copy, 'SELECT membership, quorum.is_encrypted() FROM quorum.status') eq 'member|t' });
-my $still = $cluster->ask($copy, q{SELECT what || ': ' || hint FROM quorum.check() WHERE what LIKE '%subscription%'}) // '';
-like($still, qr/^1 subscription is enabled, and receives nothing: .*max_logical_replication_workers=4/, '... and says that its subscription stands still');
-$cluster->ask($copy, $_) for map { s/SUBSCRIPTION \S+/SUBSCRIPTION feed/r } $still =~ /((?:ALTER|DROP) SUBSCRIPTION [^,]+)/g;
-is($cluster->ask($copy, 'SELECT count(*) FROM pg_subscription'), '0', '... which ends as it says, without a word to the publisher');
+my $still = $cluster->ask($copy, q{SELECT what || ': ' || hint FROM quorum.check() WHERE what LIKE '%subscription%'})
+  // '';
+like(
+	$still,
+	qr/^1 subscription is enabled, and receives nothing: .*max_logical_replication_workers=4/,
+	'... and says that its subscription stands still');
+$cluster->ask($copy, $_)
+  for map { s/SUBSCRIPTION \S+/SUBSCRIPTION feed/r } $still =~ /((?:ALTER|DROP) SUBSCRIPTION [^,]+)/g;
+is($cluster->ask($copy, 'SELECT count(*) FROM pg_subscription'),
+	'0', '... which ends as it says, without a word to the publisher');
 $copy->restart;
-is($cluster->ask($copy, q{SELECT (array_agg(setting ORDER BY seqno DESC))[1] FROM pg_file_settings WHERE name = 'archive_mode'}), 'off', '... and does not take the archive of the old one for its next start');
+is( $cluster->ask(
+		$copy, q{SELECT (array_agg(setting ORDER BY seqno DESC))[1] FROM pg_file_settings WHERE name = 'archive_mode'}),
+	'off',
+	'... and does not take the archive of the old one for its next start');
 is($cluster->ask($copy, 'SHOW quorum.pgbouncer'), '', '... nor its pgbouncers');
-is($cluster->ask($copy, q{SELECT string_agg(name || '=' || value, ' ' ORDER BY name) FROM quorum.settings}), 'archive_mode=off quorum.pgbouncer=', '... nor do those who join it');
+is( $cluster->ask($copy, q{SELECT string_agg(name || '=' || value, ' ' ORDER BY name) FROM quorum.settings}),
+	'archive_mode=off quorum.pgbouncer=',
+	'... nor do those who join it');
 $copy->stop('immediate');
 
 # ---- a member is not mistaken for a restored backup -----------------------------------------
@@ -113,8 +145,8 @@ $third->stop('fast');
 append_to_file($third->data_dir . '/recovery.signal', '');
 $third->append_conf('postgresql.conf', "restore_command = 'cp $archive/%f %p'");
 $cluster->start($third);
-is_eventually(sub { $cluster->ask($third, 'SELECT membership, pg_is_in_recovery() FROM quorum.status') }, 'misconfigured|t',
-	'a member with a recovery.signal stays a standby');
+is_eventually(sub { $cluster->ask($third, 'SELECT membership, pg_is_in_recovery() FROM quorum.status') },
+	'misconfigured|t', 'a member with a recovery.signal stays a standby');
 $third->stop('fast');
 unlink $third->data_dir . '/recovery.signal' or die "unlink: $!";
 $cluster->start($third);
@@ -130,10 +162,12 @@ my $from = $cluster->log_size($third);
 
 # Use pg_ctl directly, because the server may exit before start_without_waiting() sees its postmaster.pid.
 system_or_bail('pg_ctl', '-W', '-s', '-D', $third->data_dir, '-l', $third->logfile, 'start');
-ok($cluster->wait_for_log($third, qr/HINT:  A member of a cluster must not have a recovery target/, $from), 'a member with a recovery target says so');
+ok($cluster->wait_for_log($third, qr/HINT:  A member of a cluster must not have a recovery target/, $from),
+	'a member with a recovery target says so');
 $cluster->wait_until('its end', sub { return !-e $third->data_dir . '/postmaster.pid' });
 $third->_update_pid(0);
-is(scalar(() = $cluster->log_since($third, $from) =~ /promotion to timeline \d+ canceled/g), 1, '... and ends, after one start');
+is(scalar(() = $cluster->log_since($third, $from) =~ /promotion to timeline \d+ canceled/g),
+	1, '... and ends, after one start');
 open(my $conf, '>', $third->data_dir . '/postgresql.conf') or die "open: $!";
 print $conf $settings;
 close $conf;
@@ -147,8 +181,10 @@ sub restore_in_place
 	my ($node, $backup) = @_;
 	my $data = $node->data_dir;
 
-	system_or_bail('find', $data, '-mindepth', '1', '-maxdepth', '1', '!', '-name', 'pg_quorum*',
-		'!', '-name', '*.conf', '-exec', 'rm', '-r', '{}', '+');
+	system_or_bail(
+		'find', $data, '-mindepth', '1', '-maxdepth', '1',
+		'!', '-name', 'pg_quorum*', '!', '-name', '*.conf',
+		'-exec', 'rm', '-r', '{}', '+');
 	system_or_bail('sh', '-c', "cd '$backup' && cp -a \$(ls | grep -v '^pg_quorum\\|conf\$') '$data/'");
 	$cluster->write_secret($node, $cluster->secret);    # a backup lacks the key directory
 	return;
@@ -163,7 +199,9 @@ restore_in_place($third, $third->backup_dir . '/of_third');
 $cluster->kill_all($leader);
 my $size = $cluster->log_size($third);
 $cluster->start($third);
-like($cluster->log_since($third, $size), qr/this member was restored from a backup, and will not vote/,
+like(
+	$cluster->log_since($third, $size),
+	qr/this member was restored from a backup, and will not vote/,
 	'a member whose data were restored in place does not vote');
 $cluster->start($leader);
 $cluster->wait_for_followers;
@@ -176,7 +214,8 @@ unlink $third->data_dir . '/standby.signal';
 append_to_file($third->data_dir . '/recovery.signal', '');
 $cluster->start($third);
 $cluster->wait_until('a primary', sub { return ($cluster->ask($third, 'SELECT pg_is_in_recovery()') // '') eq 'f' });
-is($cluster->ask($third, 'SELECT membership FROM quorum.status'), 'none', 'restored in place with recovery.signal it is an ordinary server');
+is($cluster->ask($third, 'SELECT membership FROM quorum.status'),
+	'none', 'restored in place with recovery.signal it is an ordinary server');
 ok(defined $cluster->ask($third, 'INSERT INTO t VALUES (6)'), '... that takes writes');
 isnt($cluster->ask($cluster->leader, 'SELECT max(id) FROM t'), '6', '... of which the cluster knows nothing');
 

@@ -6,7 +6,8 @@ use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumPreload;
 
-plan skip_all => 'pgbackrest is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it' if system('command -v pgbackrest >/dev/null') != 0;
+plan skip_all => 'pgbackrest is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it'
+  if system('command -v pgbackrest >/dev/null') != 0;
 
 my $base = PostgreSQL::Test::Utils::tempdir();
 my $backrest = "pgbackrest --config=$base/pgbackrest.conf --stanza=main";
@@ -33,7 +34,8 @@ sub must
 sub backrest
 {
 	my ($node, $command) = @_;
-	return must('sh', '-c', "$backrest --pg1-path=" . directory($node) . " --pg1-port=$port{$node}[0] --pg1-socket-path=$sockets $command");
+	return must('sh', '-c',
+		"$backrest --pg1-path=" . directory($node) . " --pg1-port=$port{$node}[0] --pg1-socket-path=$sockets $command");
 }
 
 sub start { return must('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-W', 'start') }
@@ -44,7 +46,8 @@ my $marker = 0;
 sub wait_for_rejoin
 {
 	my ($node, $offset) = @_;
-	wait_until("n$node to rejoin", sub { log_of($node, $offset) =~ /quorum: this member was (cloned|rewound) and is following/ });
+	wait_until("n$node to rejoin",
+		sub { log_of($node, $offset) =~ /quorum: this member was (cloned|rewound) and is following/ });
 	$marker--;
 	ask(leader(), "INSERT INTO t VALUES ($marker)");
 	wait_until("n$node to stream", sub { ask($node, "SELECT count(*) FROM t WHERE id = $marker") });
@@ -68,7 +71,8 @@ sub clone_with { return wait_for_rejoin(1, begin_clone(@_)) }
 sub rows { return ask($_[0], 'SELECT count(*), sum(id) FROM t') }
 
 push @settings, '--set=wal_keep_size=1GB';
-must('pg_quorum', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+must('pg_quorum', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, '--allow=127.0.0.1/32',
+	"--token-file=$token",
 	'--set=archive_mode=on', qq{--set=archive_command=$backrest --pg1-path="\$PWD" archive-push %p});
 backrest(1, 'stanza-create');
 must('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
@@ -83,7 +87,8 @@ my $common = ask(1, 'SELECT pg_walfile_name(pg_current_wal_lsn() - 2000000)');
 backrest(1, 'backup');
 ask(1, 'CHECKPOINT');
 ask(1, 'INSERT INTO t VALUES (0)');
-wait_until('standbys', sub { ask(1, q{SELECT count(*) = 2 FROM quorum.replication WHERE direction = 'to' AND counted}) eq 't' });
+wait_until('standbys',
+	sub { ask(1, q{SELECT count(*) = 2 FROM quorum.replication WHERE direction = 'to' AND counted}) eq 't' });
 QuorumProcesses::suspend(split /\n/, ask(1, 'SELECT pid FROM pg_stat_replication'));
 ask(1, q{SELECT pg_logical_emit_message(false, 'x', 'diverged'), pg_switch_wal()});
 kill_node(1);
@@ -102,7 +107,9 @@ is_deeply([ glob(directory(1) . '/pg_wal/xlogtemp.DS*') ], [], 'no link is left 
 # Simulate a half-finished restore: the command's first run deletes a table file and pg_control, and then hangs.
 my $config = slurp_file(directory(1) . '/postgresql.conf');
 my $table = ask(1, q{SELECT pg_relation_filepath('t')});
-$offset = begin_clone("$delta && if mkdir $base/once; then rm %d/$table %d/global/pg_control; touch %d/PG_VERSION $base/hangs; sleep 300; fi");
+$offset = begin_clone(
+	"$delta && if mkdir $base/once; then rm %d/$table %d/global/pg_control; touch %d/PG_VERSION $base/hangs; sleep 300; fi"
+);
 wait_until('the first restore', sub { -e "$base/hangs" });
 like(log_of(1, $offset), qr/\Q$file\E - exists and matches backup/, 'a delta restore reuses the old data');
 kill_node(1);
@@ -114,7 +121,8 @@ unlike($log, qr/pg_basebackup/, 'the leader is not copied');
 is(rows(1), rows($leader), 'the member has all rows');
 is(ask(1, 'SHOW quorum.node_name'), 'n1', 'the member keeps its name');
 is(slurp_file(directory(1) . '/postgresql.conf'), $config, 'the member keeps its configuration');
-ok(!-e directory(1) . '/recovery.signal' && !-e directory(1) . '/pg_quorum/pgsql_tmp.rewind', 'nothing else is left of the restore');
+ok(!-e directory(1) . '/recovery.signal' && !-e directory(1) . '/pg_quorum/pgsql_tmp.rewind',
+	'nothing else is left of the restore');
 
 # ---- a backup of the current timeline, into a linked pg_wal ----
 
@@ -167,12 +175,27 @@ for (
 	[ 'a command that fails', 'echo no repository; false', 'the command failed: no repository' ],
 	[ 'a command that restores nothing', 'true %d', 'no valid pg_control' ],
 	[ 'another cluster', 'initdb -N -D %p >/dev/null', 'belongs to another cluster' ],
-	[ 'a damaged page', "$delta >/dev/null && printf damage | dd of=%d/$file bs=1 seek=12000 conv=notrunc", "block 1 of \"$file\" in the backup is damaged" ],
-	[ 'an abandoned timeline', "$delta >/dev/null && sed -i 's/file 0000000./file 00000001/' %d/backup_label", 'not on the timeline history' ],
-	[ 'damaged WAL', "$delta >/dev/null && cd %d && head -c 1M /dev/zero >pg_wal/\$(sed -n '1s/.*file \\(.*\\))/\\1/p' backup_label)", 'the WAL of the backup is damaged' ])
+	[
+		'a damaged page',
+		"$delta >/dev/null && printf damage | dd of=%d/$file bs=1 seek=12000 conv=notrunc",
+		"block 1 of \"$file\" in the backup is damaged"
+	],
+	[
+		'an abandoned timeline',
+		"$delta >/dev/null && sed -i 's/file 0000000./file 00000001/' %d/backup_label",
+		'not on the timeline history'
+	],
+	[
+		'damaged WAL',
+		"$delta >/dev/null && cd %d && head -c 1M /dev/zero >pg_wal/\$(sed -n '1s/.*file \\(.*\\))/\\1/p' backup_label)",
+		'the WAL of the backup is damaged'
+	])
 {
 	my ($what, $command, $reason) = @$_;
-	like(clone_with($command), qr/WARNING: +quorum: could not clone with quorum.clone_command, falling back to pg_basebackup\n[^\n]*\Q$reason\E/, "$what: warning, then pg_basebackup");
+	like(
+		clone_with($command),
+		qr/WARNING: +quorum: could not clone with quorum.clone_command, falling back to pg_basebackup\n[^\n]*\Q$reason\E/,
+		"$what: warning, then pg_basebackup");
 }
 is(rows(1), rows($leader), 'the member has all rows after the fallback');
 
@@ -194,19 +217,29 @@ ask(1, "ALTER SYSTEM SET quorum.restore_command = '$get'");
 unlike(clone_with($delta), qr/pg_basebackup/, 'the WAL comes from the archive');
 is(rows(1), rows($leader), 'the member has all rows after replaying the archive');
 ask(1, "ALTER SYSTEM SET quorum.restore_command = 'test %f != $gap && $get'");
-like(clone_with($delta), qr/could not catch up from the backup/, 'a gap in the archive leads to pg_basebackup, not to an endless loop');
+like(
+	clone_with($delta),
+	qr/could not catch up from the backup/,
+	'a gap in the archive leads to pg_basebackup, not to an endless loop');
 
 # ---- check --data ----
 
 sub check_data { return run_it('pg_quorum', 'check', '-D', directory($leader), '--data', @_) }
 
 my ($rc, $out, $err) = check_data('--max-rate=1024M');
-is(scalar(() = $out =~ /^ok +n\d has no checksum failure in \d\d MB/mg), 3, 'check --data verifies every member') or diag($out, $err);
+is(scalar(() = $out =~ /^ok +n\d has no checksum failure in \d\d MB/mg), 3, 'check --data verifies every member')
+  or diag($out, $err);
 like($err, qr/verifying n1: \d+ of \d\d MB \(\d+%\)/, 'it shows its progress');
 is((check_data('--max-rate=1k'))[0], 4, 'an invalid rate is rejected');
 
-my $slow = IPC::Run::start([ 'pg_quorum', 'check', '-D', directory($leader), '--data', '--max-rate=32k' ], '>', \$out, '2>', \$err);
-wait_until('a backup', sub { ask($leader, q{SELECT 1 FROM pg_stat_activity WHERE wait_event = 'BaseBackupThrottle' AND query ~ 'MAX_RATE 32\)'}) });
+my $slow = IPC::Run::start([ 'pg_quorum', 'check', '-D', directory($leader), '--data', '--max-rate=32k' ],
+	'>', \$out, '2>', \$err);
+wait_until(
+	'a backup',
+	sub {
+		ask($leader,
+			q{SELECT 1 FROM pg_stat_activity WHERE wait_event = 'BaseBackupThrottle' AND query ~ 'MAX_RATE 32\)'});
+	});
 $slow->signal('INT');
 $slow->finish;
 is($? >> 8, 130, 'the server reads at the given rate, and the check can be interrupted');
@@ -219,9 +252,14 @@ wait_until("n$other", sub { ask($other, 'SELECT 1') });
 must(\'damage', 'dd', 'of=' . directory(1) . "/$file", 'bs=1', 'seek=12000', 'conv=notrunc');
 ($rc, $out) = check_data('--max-rate=1024M');
 $out =~ s/\s+/ /g;
-like($out, qr/FAIL n1 has pages with wrong checksums.*\Q$file\E", block 1/, 'a damaged page is reported with its member, file and block');
+like(
+	$out,
+	qr/FAIL n1 has pages with wrong checksums.*\Q$file\E", block 1/,
+	'a damaged page is reported with its member, file and block');
 like($out, qr/WARN data checksums are off on n$other/, 'a member without checksums is reported');
 is($rc, 1, 'the exit code is 1');
-ok(wait_until('the damage', sub { (run_it('pg_quorum', 'status', '-D', directory($leader)))[1] =~ /n1\b[^\n]*damaged/ }), 'status then shows the member as damaged');
+ok( wait_until(
+		'the damage', sub { (run_it('pg_quorum', 'status', '-D', directory($leader)))[1] =~ /n1\b[^\n]*damaged/ }),
+	'status then shows the member as damaged');
 
 done_testing();

@@ -25,7 +25,10 @@ sub begin_rewind
 sub switch_over
 {
 	my ($node, $timeout, $prefix) = @_;
-	return $cluster->ask($node, ($prefix // '') . "SELECT quorum.switchover('$third->{quorum_name}', '$timeout')", timeout => 90) // $cluster->{last_error};
+	return $cluster->ask(
+		$node,
+		($prefix // '') . "SELECT quorum.switchover('$third->{quorum_name}', '$timeout')",
+		timeout => 90) // $cluster->{last_error};
 }
 
 sub has_rejoined { return $cluster->wait_for_log($member, qr/(?:rewound|cloned) and is following in term/, $from) }
@@ -44,11 +47,14 @@ is($cluster->ask($leader, $checkpoint), $before, '... before it has prepared any
 like(switch_over($third, '1 s'), $refusal, 'a switchover that is requested on a standby reports the rewind too');
 
 $leader->safe_psql('postgres', "SELECT quorum.restart(ARRAY['$leader->{quorum_name}'], '1 s')");
-like_eventually(sub { $cluster->ask($leader, q{SELECT s::text FROM quorum.restart_steps s WHERE state IN ('failed', 'done')}) },
-	qr/is being rewound or cloned/, 'a rolling restart does not restart the leader during a rewind');
+like_eventually(
+	sub { $cluster->ask($leader, q{SELECT s::text FROM quorum.restart_steps s WHERE state IN ('failed', 'done')}) },
+	qr/is being rewound or cloned/,
+	'a rolling restart does not restart the leader during a rewind');
 
 my $said = '';
-my $command = IPC::Run::start([ 'pg_quorum', 'switchover', '-d', $leader->connstr('postgres'), "--to=$third->{quorum_name}" ],
+my $command =
+  IPC::Run::start([ 'pg_quorum', 'switchover', '-d', $leader->connstr('postgres'), "--to=$third->{quorum_name}" ],
 	'<', \'', '>&', \$said, IPC::Run::timeout(120));
 $command->pump while $command->pumpable && $said !~ /waiting for up to/;
 like($said, qr/$refusal; waiting for up to 60 s/, 'the command waits for the rewind');
@@ -62,9 +68,13 @@ unlike(its_log(), qr/needs to be cloned/, '... so the member needs no clone');
 begin_rewind();
 $cluster->freeze($leader);
 has_rejoined();
-like(its_log(), qr/pg_rewind: error: its server does not answer, and another leader has been elected/,
+like(
+	its_log(),
+	qr/pg_rewind: error: its server does not answer, and another leader has been elected/,
 	'pg_rewind is ended when another leader is elected');
-like(its_log(), qr/needs to be cloned.*psql was terminated by signal.*cloning from $third->{quorum_name}/s,
+like(
+	its_log(),
+	qr/needs to be cloned.*psql was terminated by signal.*cloning from $third->{quorum_name}/s,
 	'... and so is a probe of the frozen leader, before its connect_timeout');
 $cluster->thaw($leader);
 $deputy->go;
@@ -74,12 +84,14 @@ $deputy->go;
 begin_rewind();
 $cluster->kill_all($member);
 $deputy->go;
-is(switch_over($leader, '60 s'), $third->{quorum_name}, 'a member that died during its rewind does not block a switchover');
+is(switch_over($leader, '60 s'),
+	$third->{quorum_name}, 'a member that died during its rewind does not block a switchover');
 $cluster->wait_for_followers($leader);
 ($leader, $third) = ($third, $leader);
 
 my $restoring = PostgreSQL::Test::Utils::tempdir() . '/restoring';
-$member->append_conf('postgresql.auto.conf', "quorum.clone_command = 'pg_basebackup -N -c fast -h @{[ $leader->host ]} -p @{[ $leader->port ]} -D %p"
+$member->append_conf('postgresql.auto.conf',
+		"quorum.clone_command = 'pg_basebackup -N -c fast -h @{[ $leader->host ]} -p @{[ $leader->port ]} -D %p"
 	  . " && touch $restoring && while test -e $restoring; do sleep 0.1; done'");
 ($from) = $deputy->start($member);
 $cluster->wait_until('the backup is restored', sub { return -e $restoring });
@@ -91,6 +103,7 @@ has_rejoined();
 unlike(its_log(), qr/falling back to pg_basebackup/, 'a restored backup is used although the leader has changed');
 
 $cluster->wait_for_replay($member);
-is($cluster->ask($member, q{SELECT string_agg(id::text, ' ') FROM t}), '1 1 1', 'the member has exactly the acknowledged rows');
+is($cluster->ask($member, q{SELECT string_agg(id::text, ' ') FROM t}),
+	'1 1 1', 'the member has exactly the acknowledged rows');
 
 done_testing();

@@ -18,7 +18,11 @@ int fdatasync(int fd)
 }
 C
 $ENV{LD_PRELOAD} = $disk;
-my $cluster = QuorumCluster->new('gather', nodes => 3, lease => 10000, conf => "quorum.gather_commits = off\nlog_min_messages = debug1\nmax_connections = 20");
+my $cluster = QuorumCluster->new(
+	'gather',
+	nodes => 3,
+	lease => 10000,
+	conf => "quorum.gather_commits = off\nlog_min_messages = debug1\nmax_connections = 20");
 delete $ENV{LD_PRELOAD};
 my $leader = $cluster->leader;
 
@@ -48,7 +52,8 @@ sub rate
 sub writers
 {
 	my @writers = map { $cluster->session($leader) } 1 .. 6;
-	$_->send('DO $$ BEGIN FOR i IN 1 .. 1000000 LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$') for @writers;
+	$_->send('DO $$ BEGIN FOR i IN 1 .. 1000000 LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$')
+	  for @writers;
 	return @writers;
 }
 
@@ -70,7 +75,8 @@ gather('on');
 my ($together, $limit) = (0, time() + 40);
 $together = rate() while $together < 1.2 * $alone && time() < $limit;
 cmp_ok($together, '>', 1.2 * $alone, 'commits that share a flush are more in the same time');
-note sprintf('figure: %.1f commits per %s by themselves, %.1f together', $alone, $ENV{TIMING} ? 'second' : 'flush', $together);
+note sprintf('figure: %.1f commits per %s by themselves, %.1f together',
+	$alone, $ENV{TIMING} ? 'second' : 'flush', $together);
 
 is(scalar(cancel(@sessions)), 6, 'who writes so is cancelled at once');
 

@@ -3,7 +3,11 @@
 
 use QuorumTest;
 
-my $cluster = QuorumCluster->new('crowded', nodes => 1, initdb => ['--wal-segsize=1'], conf => "min_wal_size = 2MB\nmax_wal_size = 4MB\nautovacuum = off");
+my $cluster = QuorumCluster->new(
+	'crowded',
+	nodes => 1,
+	initdb => ['--wal-segsize=1'],
+	conf => "min_wal_size = 2MB\nmax_wal_size = 4MB\nautovacuum = off");
 my $leader = $cluster->leader;
 
 # Each restart of the only member begins a new term and timeline.
@@ -16,14 +20,23 @@ for my $count (1 .. 8)
 }
 my $shared = substr $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())'), 8;
 cmp_ok(scalar(() = glob $leader->data_dir . "/pg_wal/*$shared"), '>=', 8, 'each has a file of its own for it');
-$cluster->wait_until('the next segment', sub {
-	return substr($leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn() + 1)'), 8) gt $shared;
-});
-like($cluster->log_since($leader), qr/quorum: 8 timelines begin in the current WAL segment/, 'a leader leaves a segment that eight share');
-$cluster->wait_until('their files are gone', sub {
-	$leader->safe_psql('postgres', 'CREATE TABLE IF NOT EXISTS t (); SELECT pg_switch_wal(); CHECKPOINT');
-	return !(() = glob $leader->data_dir . "/pg_wal/*$shared");
-});
+$cluster->wait_until(
+	'the next segment',
+	sub {
+		return
+		  substr($leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn() + 1)'), 8)
+		  gt $shared;
+	});
+like(
+	$cluster->log_since($leader),
+	qr/quorum: 8 timelines begin in the current WAL segment/,
+	'a leader leaves a segment that eight share');
+$cluster->wait_until(
+	'their files are gone',
+	sub {
+		$leader->safe_psql('postgres', 'CREATE TABLE IF NOT EXISTS t (); SELECT pg_switch_wal(); CHECKPOINT');
+		return !(() = glob $leader->data_dir . "/pg_wal/*$shared");
+	});
 pass('... and their files are removed');
 
 done_testing();

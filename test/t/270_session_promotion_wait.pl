@@ -9,7 +9,8 @@ use QuorumTest;
 my $cluster = QuorumCluster->new('waiting', nodes => 3, lease => 4000);
 my $leader = $cluster->leader;
 
-$leader->safe_psql('postgres', q{
+$leader->safe_psql(
+	'postgres', q{
 	CREATE TABLE t (id int PRIMARY KEY);
 	CREATE ROLE app LOGIN;
 	GRANT INSERT, SELECT ON t TO app;
@@ -25,7 +26,8 @@ sub client
 	my ($node, $role, $sql) = @_;
 	my $client = { out => '', err => '' };
 
-	$client->{run} = IPC::Run::start([ $node->installed_command('psql'), '-XAtq', '-d', $node->connstr('postgres') . " user=$role", '-c', $sql ],
+	$client->{run} = IPC::Run::start(
+		[ $node->installed_command('psql'), '-XAtq', '-d', $node->connstr('postgres') . " user=$role", '-c', $sql ],
 		'<', \undef, '>', \$client->{out}, '2>', \$client->{err}, IPC::Run::timeout(60));
 	return $client;
 }
@@ -40,10 +42,14 @@ sub ended
 sub waiting
 {
 	my ($node, $count) = @_;
-	return $cluster->wait_until("$count sessions wait", sub {
-		my $found = $cluster->ask($node, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event = 'Extension'});
-		return defined $found && $found == $count;
-	}, 20);
+	return $cluster->wait_until(
+		"$count sessions wait",
+		sub {
+			my $found = $cluster->ask($node,
+				q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event = 'Extension'});
+			return defined $found && $found == $count;
+		},
+		20);
 }
 
 # Kill the leader while the standbys' startup processes are suspended, so that the promotion hangs.  Returns the
@@ -59,9 +65,11 @@ sub half_a_failover
 
 	QuorumProcesses::suspend(@startups);
 	$cluster->kill_all($old);
-	my $new = $cluster->wait_until('a node is elected', sub {
-		return (grep { ($cluster->ask($_, 'SELECT role FROM quorum.status') // '') eq 'leader' } @others)[0];
-	});
+	my $new = $cluster->wait_until(
+		'a node is elected',
+		sub {
+			return (grep { ($cluster->ask($_, 'SELECT role FROM quorum.status') // '') eq 'leader' } @others)[0];
+		});
 	return ($new, (grep { $_ != $new } @others)[0], @startups);
 }
 

@@ -36,9 +36,12 @@ $node->safe_psql('postgres', 'CREATE TABLE t (n int)');
 $node->backup('backup');
 $standby->init_from_backup($node, 'backup', has_streaming => 1);
 $standby->start;
-my $writer = IPC::Run::start([ 'psql', '-Xq', '-d', $node->connstr('postgres'), '-c',
-		'DO $$ BEGIN FOR i IN 1 .. 20000 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END $$' ]);
-my (undef, undef, $sleeps) = $standby->psql('postgres', q{
+my $writer = IPC::Run::start([
+	'psql', '-Xq', '-d', $node->connstr('postgres'),
+	'-c', 'DO $$ BEGIN FOR i IN 1 .. 20000 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END $$'
+]);
+my (undef, undef, $sleeps) = $standby->psql(
+	'postgres', q{
 	DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM t WHERE n = 20000) LOOP
 		FOR i IN 1 .. 100 LOOP
 			PERFORM pg_stat_clear_snapshot();
@@ -49,9 +52,12 @@ $writer->finish;
 is($sleeps, '', 'a standby replays each commit at once');
 $standby->stop;
 
-$node->safe_psql('postgres', q{
-	SELECT pg_replication_origin_create('o' || i), pg_replication_origin_advance('o' || i, '0/1') FROM generate_series(1, 3) i});
-my $limit = $node->safe_psql('postgres', q{
+$node->safe_psql(
+	'postgres', q{
+	SELECT pg_replication_origin_create('o' || i), pg_replication_origin_advance('o' || i, '0/1') FROM generate_series(1, 3) i}
+);
+my $limit = $node->safe_psql(
+	'postgres', q{
 	SELECT min(name) FROM pg_settings WHERE name IN ('max_active_replication_origins', 'max_replication_slots')});
 $node->stop;
 like(slurp_file($ends), qr/^$session$/m, 'a session runs the exit handlers of other libraries');

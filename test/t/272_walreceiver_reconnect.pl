@@ -27,8 +27,10 @@ $cluster->kill_postmaster($old);
 $leader = $cluster->wait_for_leader(not => $old, limit => 30);
 my ($follower) = grep { $_ != $leader && $_ != $old } $cluster->nodes;
 ok(defined $cluster->ask($leader, 'INSERT INTO t VALUES (1)'), 'the next leader serves');
-is(($cluster->process($follower, qr/: walreceiver /))[0], $before{$follower}, 'the follower receives with the same process');
-ok(!-e $follower->data_dir . "/pg_wal/archive_status/$last.done", '... which does not take the end of the timeline for archived');
+is(($cluster->process($follower, qr/: walreceiver /))[0],
+	$before{$follower}, 'the follower receives with the same process');
+ok( !-e $follower->data_dir . "/pg_wal/archive_status/$last.done",
+	'... which does not take the end of the timeline for archived');
 is($cluster->ask($follower, 'SELECT sender_port FROM pg_stat_wal_receiver'), $leader->port, 'it tells from whom');
 
 # To let clients reconnect first, the autovacuum launcher is delayed by up to half a second after a promotion.
@@ -40,7 +42,10 @@ my $name = 'quorum_' . $cluster->ask($follower, 'SELECT node_id FROM quorum.stat
 my @walsenders = $log =~ /\[(\d+)\].*replication connection authorized: .*name=$name\b/g;
 is(scalar @walsenders, 1, 'the follower logs in to the new leader once');
 my $commands = join ' ', $log =~ /\[$walsenders[0]\].*received replication command: (\w+(?: \d+)?)/g;
-like($commands, qr/^(?:IDENTIFY_SYSTEM )+(TIMELINE_HISTORY \d+) (?!.*(?:IDENTIFY_SYSTEM|\1))/, '... and repeats no command once it has the history');
+like(
+	$commands,
+	qr/^(?:IDENTIFY_SYSTEM )+(TIMELINE_HISTORY \d+) (?!.*(?:IDENTIFY_SYSTEM|\1))/,
+	'... and repeats no command once it has the history');
 
 sub logged_at
 {

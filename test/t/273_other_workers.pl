@@ -75,7 +75,11 @@ $cluster->wait_for_followers;
 $_->safe_psql('postgres', 'ALTER SYSTEM SET pre_auth_delay = 3; SELECT pg_reload_conf()') for $cluster->followers;
 my @standbys = $cluster->followers;
 $cluster->kill_all($leader);
-$leader = $cluster->wait_until('a new leader', sub { (grep { slurp_file($_->logfile) =~ /quorum: gate open/ } @standbys)[0] });
+$leader = $cluster->wait_until(
+	'a new leader',
+	sub {
+		(grep { slurp_file($_->logfile) =~ /quorum: gate open/ } @standbys)[0];
+	});
 append_to_file($leader->data_dir . '/postgresql.auto.conf', "pre_auth_delay = 0\n");
 $cluster->reload($leader);
 
@@ -83,7 +87,8 @@ my @messages;
 for my $start ('starts when', 'polls until')
 {
 	my $table = 'start_' . $leader->port . '_' . @messages;
-	ok($cluster->seen_within(20, sub { $cluster->ask($leader, "TABLE $table") }), "a worker that $start recovery has ended commits");
+	ok($cluster->seen_within(20, sub { $cluster->ask($leader, "TABLE $table") }),
+		"a worker that $start recovery has ended commits");
 	push @messages, $cluster->ask($leader, "TABLE $table");
 }
 is("@messages", 'Z Z', 'workers are sent no position of their commit');

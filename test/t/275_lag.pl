@@ -14,8 +14,12 @@ my ($stalled, $slow) = $cluster->followers;
 
 my $managed = q{SELECT string_agg(name || '=' || setting, ' ' ORDER BY name) FROM pg_settings
 	WHERE name ~ '^(wal_receiver|recovery_(target_timeline|min|init)|restore_command|promote_trigger|idle_replication)' AND source <> 'default'};
-like($cluster->ask($leader, $managed), qr/recovery_target_timeline=latest/, 'the first leader has the managed recovery_target_timeline');
-is($cluster->ask($leader, $managed), $cluster->ask($slow, $managed), '... and every other managed setting of a standby');
+like(
+	$cluster->ask($leader, $managed),
+	qr/recovery_target_timeline=latest/,
+	'the first leader has the managed recovery_target_timeline');
+is($cluster->ask($leader, $managed), $cluster->ask($slow, $managed),
+	'... and every other managed setting of a standby');
 
 # Processes started before quorum.bootstrap() get the managed settings through a reload.  The syslogger must
 # survive that reload.
@@ -34,10 +38,12 @@ $cluster->write_secret($single, $cluster->secret);
 $single->start;
 my ($logger) = $cluster->process($single, qr/logger/);
 my $early = $cluster->session($single);
-is($early->ask('CREATE EXTENSION pg_quorum; SHOW primary_slot_name'), '', 'a server outside a cluster keeps its own settings');
+is($early->ask('CREATE EXTENSION pg_quorum; SHOW primary_slot_name'),
+	'', 'a server outside a cluster keeps its own settings');
 $cluster->wait_until('the quorum worker', sub { $cluster->ask($single, 'SELECT worker_pid FROM quorum.status') });
 $single->safe_psql('postgres', 'SELECT quorum.bootstrap()');
-is_eventually(sub { $early->ask('SHOW primary_slot_name') }, 'quorum_1', 'after the bootstrap, a running process gets the managed settings');
+is_eventually(sub { $early->ask('SHOW primary_slot_name') },
+	'quorum_1', 'after the bootstrap, a running process gets the managed settings');
 undef $early;
 
 # ---- a hung receiver, and a slow one -------------------------------------------------------------
@@ -49,7 +55,9 @@ sub state_of
 	my ($asked, $node) = @_;
 	my ($status, $body) = http_get($asked, '/cluster');
 
-	return $status == 200 ? (map { $_->{state} } grep { $_->{name} eq $node->{quorum_name} } @{ decode_json($body)->{members} })[0] : '';
+	return $status == 200
+	  ? (map { $_->{state} } grep { $_->{name} eq $node->{quorum_name} } @{ decode_json($body)->{members} })[0]
+	  : '';
 }
 
 http_open($cluster, $_) for $cluster->nodes;
@@ -60,14 +68,20 @@ my $noticed;
 # Suspend one walreceiver permanently, and let the other run briefly every two seconds.  The leader's walsender
 # times out before the standby restarts the suspended one.
 QuorumProcesses::suspend($stalled_pid);
-$cluster->wait_until('the standby replaces its receiver', sub {
-	QuorumProcesses::suspend($slow_pid);
-	$cluster->seen_within(2, sub { $noticed ||= state_of($leader, $stalled) eq 'running'; 0 });
-	kill 'CONT', $slow_pid;
-	return receiver_of($stalled) ne $stalled_pid;
-}, 120);
+$cluster->wait_until(
+	'the standby replaces its receiver',
+	sub {
+		QuorumProcesses::suspend($slow_pid);
+		$cluster->seen_within(2, sub { $noticed ||= state_of($leader, $stalled) eq 'running'; 0 });
+		kill 'CONT', $slow_pid;
+		return receiver_of($stalled) ne $stalled_pid;
+	},
+	120);
 ok($noticed, 'the leader does not show a standby with a hung receiver as streaming');
-like($cluster->log_since($stalled), qr/restarting the WAL receiver process, which has stalled/, 'the standby replaces that receiver');
+like(
+	$cluster->log_since($stalled),
+	qr/restarting the WAL receiver process, which has stalled/,
+	'the standby replaces that receiver');
 is_eventually(sub { state_of($leader, $stalled) }, 'streaming', '... and streams again');
 is(receiver_of($slow), $slow_pid, 'a slow receiver is left alone');
 is(($cluster->process($single, qr/logger/))[0], $logger, 'the syslogger has survived the reload of the bootstrap');
@@ -100,20 +114,29 @@ sub commit_and_age
 	return;
 }
 
-sub seconds_behind { my ($asked, $name) = @_; return $asked->safe_psql('postgres', "SELECT extract(epoch FROM quorum.lag_interval($name))") }
+sub seconds_behind
+{
+	my ($asked, $name) = @_;
+	return $asked->safe_psql('postgres', "SELECT extract(epoch FROM quorum.lag_interval($name))");
+}
 
-sub wait_for_no_lag { return $cluster->wait_until('no lag', sub { ($cluster->ask($primary, 'SELECT quorum.lag()') // '') eq '0' }) }
+sub wait_for_no_lag
+{
+	return $cluster->wait_until('no lag', sub { ($cluster->ask($primary, 'SELECT quorum.lag()') // '') eq '0' });
+}
 
 # PostgreSQL forgets the measured lag of an idle standby, so the receiver must stop soon after a commit.
 wait_for_no_lag();
 commit_and_age(1.5);
 my $receiver = receiver_of($standby);
-$cluster->wait_until('a stopped receiver with a measured lag', sub {
-	kill 'CONT', $receiver;
-	commit_and_age(0.1);
-	QuorumProcesses::suspend($receiver);
-	return $cluster->ask($primary, q{SELECT 1 FROM pg_stat_replication WHERE replay_lag < '0.1 s'});
-});
+$cluster->wait_until(
+	'a stopped receiver with a measured lag',
+	sub {
+		kill 'CONT', $receiver;
+		commit_and_age(0.1);
+		QuorumProcesses::suspend($receiver);
+		return $cluster->ask($primary, q{SELECT 1 FROM pg_stat_replication WHERE replay_lag < '0.1 s'});
+	});
 commit_and_age(2);
 cmp_ok(seconds_behind($primary, ''), '>=', 2, 'on a plain primary, the time grows while the stream hangs');
 cmp_ok(seconds_behind($standby, ''), '>=', 2, '... and on its standby');
@@ -122,11 +145,15 @@ kill 'CONT', $receiver;
 
 # With data checksums, even our queries write WAL.  Use a sample during which none was flushed.
 my %sample;
-$cluster->wait_until('no lag, and no new WAL', sub {
-	@sample{qw(before bytes seconds after)} = split /\|/, $primary->safe_psql('postgres',
-		'SELECT pg_current_wal_flush_lsn(), quorum.lag(), extract(epoch FROM quorum.lag_interval()), pg_current_wal_flush_lsn()');
-	return $sample{bytes} eq '0' && $sample{before} eq $sample{after};
-});
+$cluster->wait_until(
+	'no lag, and no new WAL',
+	sub {
+		@sample{qw(before bytes seconds after)} = split /\|/,
+		  $primary->safe_psql('postgres',
+			'SELECT pg_current_wal_flush_lsn(), quorum.lag(), extract(epoch FROM quorum.lag_interval()), pg_current_wal_flush_lsn()'
+		  );
+		return $sample{bytes} eq '0' && $sample{before} eq $sample{after};
+	});
 is($sample{seconds}, '0.000000', 'the time is 0 when the standby has caught up');
 
 # PostgreSQL measures lag only from the start of streaming, but our value must include the standby's downtime.
@@ -134,17 +161,23 @@ $standby->stop;
 commit_and_age(5);
 $standby->append_conf('postgresql.conf', 'recovery_min_apply_delay = 1h');
 $standby->start;
-$cluster->wait_until('the standby streams', sub { $cluster->ask($primary, 'SELECT quorum.lag()') && $cluster->ask($standby, 'SELECT quorum.lag()') });
-cmp_ok(seconds_behind($_, '') || 'Inf', '>=', 5, 'after a restart, the time on the ' . $_->name . ' is unknown or includes the downtime') for $primary, $standby;
+$cluster->wait_until('the standby streams',
+	sub { $cluster->ask($primary, 'SELECT quorum.lag()') && $cluster->ask($standby, 'SELECT quorum.lag()') });
+cmp_ok(seconds_behind($_, '') || 'Inf',
+	'>=', 5, 'after a restart, the time on the ' . $_->name . ' is unknown or includes the downtime')
+  for $primary, $standby;
 $_->stop('immediate') for $cascaded, $standby, $primary;
 
 sub state_in_status
 {
-	IPC::Run::run([ 'pg_quorum', 'status', '--json', '-d', $leader->connstr('postgres') ], '>', \my $out, '2>', \my $err);
+	IPC::Run::run([ 'pg_quorum', 'status', '--json', '-d', $leader->connstr('postgres') ],
+		'>', \my $out, '2>', \my $err);
 	return (map { $_->{state} } grep { $_->{name} eq $stalled->{quorum_name} } @{ decode_json($out)->{members} })[0];
 }
 
-is_eventually(sub { state_of($_, $stalled) }, 'running', "$_->{quorum_name} does not show a standby with a hung sender as streaming") for $stalled, $leader;
+is_eventually(sub { state_of($_, $stalled) },
+	'running', "$_->{quorum_name} does not show a standby with a hung sender as streaming")
+  for $stalled, $leader;
 is($cluster->seen_within(2, sub { state_in_status() =~ /streams/ }), undef, '... nor does status');
 kill 'CONT', $sender;
 is_eventually(sub { state_of($leader, $stalled) }, 'streaming', 'the standby streams again when the sender has exited');

@@ -19,10 +19,10 @@ use QuorumLagTruth;
 use QuorumUpgrade qw($old_path installation replace_library);
 use Time::HiRes qw(sleep time);
 
-my $lease = 3;              # seconds
-my $delay = 3;              # replay delay of the delayed standby, in seconds
+my $lease = 3;    # seconds
+my $delay = 3;    # replay delay of the delayed standby, in seconds
 my $round_seconds = 0.2;
-my $quiet_seconds = 5;      # time allowed after a fault for the reports to become accurate
+my $quiet_seconds = 5;    # time allowed after a fault for the reports to become accurate
 my $seed = $ENV{SEED} // 1;
 my $released = $ENV{OLD} // '';
 
@@ -50,7 +50,8 @@ sub add_learner
 	$node->append_conf('postgresql.conf', "quorum.replay_delay = '${delay}s'") if $number == 6;
 	push @{ $cluster->{nodes} }, $node;
 	$node->start;
-	$cluster->leader->safe_psql('postgres', "SELECT quorum.add_member('n$number', '127.0.0.1:$node->{quorum_port}', kind => 'learner')");
+	$cluster->leader->safe_psql('postgres',
+		"SELECT quorum.add_member('n$number', '127.0.0.1:$node->{quorum_port}', kind => 'learner')");
 	$cluster->leader->safe_psql('postgres', "SELECT quorum.set_member_site('n$number', 'west')") if $number < 6;
 	return $node;
 }
@@ -65,7 +66,8 @@ if ($released)
 	replace_library($_, "$root$old_path") for grep { runs_release($_) } $cluster->nodes;
 	$cluster->wait_for_followers(@voters);
 }
-$cluster->wait_until("$_->{quorum_name} has the table", sub { $cluster->on_leader('SELECT pg_logical_emit_message(true, $$$$, $$$$)'); $truth->observe($_) })
+$cluster->wait_until("$_->{quorum_name} has the table",
+	sub { $cluster->on_leader('SELECT pg_logical_emit_message(true, $$$$, $$$$)'); $truth->observe($_) })
   for $cluster->nodes;
 http_open($cluster, $_) for $cluster->nodes;
 $witness->{http_port} = PostgreSQL::Test::Cluster::get_free_port();
@@ -85,7 +87,8 @@ sub is_up { my ($node) = @_; return !$node->{frozen} && !$node->{stopped} }
 
 sub find_leader
 {
-	$leader = first { is_up($_) && ($cluster->ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } $leader // (), @voters;
+	$leader = first { is_up($_) && ($cluster->ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } $leader // (),
+	  @voters;
 	my $now = $leader && $cluster->ask($leader, 'SELECT term FROM quorum.status');
 
 	($term, $term_changed_at) = ($now, time()) if !$now || $now != ($term // 0);
@@ -106,7 +109,8 @@ sub read_reports
 sub note_wrong
 {
 	my ($kind, $report, $text) = @_;
-	push @{ $wrong{$kind} }, "$story: $report->{source} on $report->{asked}{quorum_name} about $report->{member}: $text";
+	push @{ $wrong{$kind} },
+	  "$story: $report->{source} on $report->{asked}{quorum_name} about $report->{member}: $text";
 
 	# Use the prefix "figure:", which test/run.pl prints even if server logs crowd out the other diagnostics.
 	note("figure: $kind: $wrong{$kind}[-1]") if @{ $wrong{$kind} } <= 5;
@@ -130,11 +134,17 @@ sub compare
 	{
 		my $value = $report->{$unit};
 
-		note_wrong('low', $report, "$value $unit instead of $least{$unit} or more") if defined $value && $value * ($report->{rounded} ? 1.1 : 1) < $least{$unit};
+		note_wrong('low', $report, "$value $unit instead of $least{$unit} or more")
+		  if defined $value && $value * ($report->{rounded} ? 1.1 : 1) < $least{$unit};
 		next if !$sound || $report->{is_limit} || ($is_delayed && $unit eq 'bytes');
-		next if !defined $value && (($is_delayed && runs_release($delayed)) || ($report->{source} eq 'status' && runs_release($leader)));
-		if    (!defined $value) { note_wrong('unknown', $report, "no $unit") }
-		elsif ($value > $most{$unit} + ($is_delayed ? $delay : 0)) { note_wrong('high', $report, "$value $unit instead of $most{$unit} or less") }
+		next
+		  if !defined $value
+		  && (($is_delayed && runs_release($delayed)) || ($report->{source} eq 'status' && runs_release($leader)));
+		if (!defined $value) { note_wrong('unknown', $report, "no $unit") }
+		elsif ($value > $most{$unit} + ($is_delayed ? $delay : 0))
+		{
+			note_wrong('high', $report, "$value $unit instead of $most{$unit} or less");
+		}
 	}
 	return;
 }
@@ -145,7 +155,11 @@ sub may_be_from_release
 	my ($report) = @_;
 	my $member = first { $_->{quorum_name} eq $report->{member} } $cluster->nodes;
 
-	return $report->{source} eq 'status' && $released && $released ne 'all' && (runs_release($member) || !is_up($member));
+	return
+		 $report->{source} eq 'status'
+	  && $released
+	  && $released ne 'all'
+	  && (runs_release($member) || !is_up($member));
 }
 
 # Write a row and check the reported lag.  Cheap sources are read on all members, expensive ones on one in turn.
@@ -160,7 +174,10 @@ sub round
 	@more = () if $chosen == $witness;
 	find_leader();
 	$truth->write_row($leader, $load);
-	my @reports = map { read_reports($_, $_ == $chosen ? (\&QuorumLagReports::from_cluster_json, \&QuorumLagReports::from_status_page, @more) : ()) } @asked;
+	my @reports = map {
+		read_reports($_,
+			$_ == $chosen ? (\&QuorumLagReports::from_cluster_json, \&QuorumLagReports::from_status_page, @more) : ())
+	} @asked;
 	$truth->write_row($leader, 0);
 	my %observed = map { $_->{quorum_name} => !is_up($_) || $truth->observe($_) } $cluster->nodes;
 
@@ -182,7 +199,9 @@ sub rounds_for
 
 sub all_stream
 {
-	return $leader && !grep { $_ != $leader && ($cluster->ask($_, 'SELECT acked_term FROM quorum.get_upstream()') // '') ne $term } $cluster->nodes;
+	return $leader
+	  && !grep { $_ != $leader && ($cluster->ask($_, 'SELECT acked_term FROM quorum.get_upstream()') // '') ne $term }
+	  $cluster->nodes;
 }
 
 # Record all firing alerts except @ignored.  After a fault, callers ignore the alerts based on quorum.check(),
@@ -192,10 +211,12 @@ sub check_alerts
 	my (@ignored) = @_;
 	my %pages = map { $_->{quorum_name} => (http_get($_, '/metrics'))[1] } $cluster->nodes, $witness;
 
-	my @findings = map { /^pg_quorum_check_findings(\{.*(?:warning|error).*\}) [1-9]/mg } grep { defined } values %pages;
+	my @findings =
+	  map { /^pg_quorum_check_findings(\{.*(?:warning|error).*\}) [1-9]/mg } grep { defined } values %pages;
 	for my $alert (QuorumAlerts::names_of_alerts())
 	{
-		push @{ $wrong{alert} }, "$story: $alert @findings" if !grep({ $_ eq $alert } @ignored) && fires($alert, \%pages);
+		push @{ $wrong{alert} }, "$story: $alert @findings"
+		  if !grep({ $_ eq $alert } @ignored) && fires($alert, \%pages);
 	}
 	return;
 }
@@ -205,12 +226,15 @@ sub check_sound_cluster
 	my (@ignored_alerts) = @_;
 	my $sound_rounds = 0;
 
-	$cluster->wait_until("$story: sound rounds", sub {
-		$cluster->wait_until("$story: all members stream", sub { round(0); all_stream() }, 180);
-		rounds_for($quiet_seconds);
-		$sound_rounds++ while $sound_rounds < 7 && round(1);
-		return $sound_rounds == 7;
-	}, 300);
+	$cluster->wait_until(
+		"$story: sound rounds",
+		sub {
+			$cluster->wait_until("$story: all members stream", sub { round(0); all_stream() }, 180);
+			rounds_for($quiet_seconds);
+			$sound_rounds++ while $sound_rounds < 7 && round(1);
+			return $sound_rounds == 7;
+		},
+		300);
 	check_alerts(@ignored_alerts);
 	return;
 }
@@ -219,7 +243,12 @@ sub check_sound_cluster
 
 # Each function starts a fault on a member, and returns a function that ends it.
 
-sub suspend_processes { my (@pids) = @_; QuorumProcesses::suspend(@pids); return sub { kill 'CONT', @pids } }
+sub suspend_processes
+{
+	my (@pids) = @_;
+	QuorumProcesses::suspend(@pids);
+	return sub { kill 'CONT', @pids }
+}
 
 sub suspend_titled { my ($node, $title) = @_; return suspend_processes(($cluster->process($node, $title))[0] // ()) }
 
@@ -229,7 +258,11 @@ sub walsender_of
 	my ($node) = @_;
 	my $stream = $node->{quorum_name} =~ s/n/quorum_/r;
 
-	return split /\|/, (first { $_ } map { $cluster->ask($_, "SELECT pid, client_port FROM pg_stat_replication WHERE application_name = '$stream' LIMIT 1") }
+	return split /\|/, (
+		first { $_ } map {
+			$cluster->ask($_,
+				"SELECT pid, client_port FROM pg_stat_replication WHERE application_name = '$stream' LIMIT 1")
+		  }
 		  grep { is_up($_) } $cluster->nodes) // '';
 }
 
@@ -265,10 +298,20 @@ my %faults = (
 		$cluster->ask($node, 'SELECT pg_wal_replay_pause()');
 		return sub { $cluster->ask($node, 'SELECT pg_wal_replay_resume()') };
 	},
-	'freeze' => sub { my ($node) = @_; $cluster->freeze($node); $truth->observe_stop($node); return sub { $cluster->thaw($node) } },
-	'crash' => sub { my ($node) = @_; stop_member($node, sub { $cluster->kill_all($node) }) },
-	'switchover' => sub { $cluster->ask($leader, q{SELECT quorum.switchover(timeout => '3 s')}) if $leader && is_up($leader); return sub { } },
-);
+	'freeze' => sub {
+		my ($node) = @_;
+		$cluster->freeze($node);
+		$truth->observe_stop($node);
+		return sub { $cluster->thaw($node) }
+	},
+	'crash' => sub {
+		my ($node) = @_;
+		stop_member($node, sub { $cluster->kill_all($node) });
+	},
+	'switchover' => sub {
+		$cluster->ask($leader, q{SELECT quorum.switchover(timeout => '3 s')}) if $leader && is_up($leader);
+		return sub { }
+	},);
 
 # ---- the run ---------------------------------------------------------------------------------
 
@@ -278,20 +321,36 @@ my @loads = (0, 200, 20_000, 20_000, 300_000);
 my @kinds = map { shuffle sort keys %faults } 1 .. 200;
 my @episodes = map {
 	my @members = (shuffle 0 .. 5)[ 0 .. (rand() < 0.7 ? 1 : 0) ];
-	+{ faults => [ map { [ shift @kinds, $_ ] } @members ], seconds => rand() < 0.15 ? 20 : 6 + rand 3, loads => [ map { $loads[ rand @loads ] } 1 .. 3 ] }
+	+{
+		faults => [ map { [ shift @kinds, $_ ] } @members ],
+		seconds => rand() < 0.15 ? 20 : 6 + rand 3,
+		loads => [ map { $loads[ rand @loads ] } 1 .. 3 ]
+	}
 } 1 .. 1000;
-@episodes = map { +{ faults => $_, seconds => 6, loads => [ 20_000, 20_000, 0 ] } }
-  [ [ 'stalled receiver', 2 ], [ 'paused replay', 5 ] ], [ [ 'crash', 0 ], [ 'cut stream', 3 ] ] if !$ENV{MINUTES};
+@episodes =
+  map { +{ faults => $_, seconds => 6, loads => [ 20_000, 20_000, 0 ] } }
+  [ [ 'stalled receiver', 2 ], [ 'paused replay', 5 ] ], [ [ 'crash', 0 ], [ 'cut stream', 3 ] ]
+  if !$ENV{MINUTES};
 
-$cluster->wait_until('n1 leads', sub { $cluster->leader == $voters[0] || do { $cluster->on_leader(q{SELECT quorum.switchover('n1')}); 0 } });
-$cluster->wait_until('one learner cascades', sub { $cluster->on_leader(q{SELECT count(*) FROM quorum.members WHERE upstream IN ('n4', 'n5')}) eq '1' });
+$cluster->wait_until(
+	'n1 leads',
+	sub {
+		$cluster->leader == $voters[0] || do { $cluster->on_leader(q{SELECT quorum.switchover('n1')}); 0 }
+	});
+$cluster->wait_until('one learner cascades',
+	sub { $cluster->on_leader(q{SELECT count(*) FROM quorum.members WHERE upstream IN ('n4', 'n5')}) eq '1' });
 $cluster->wait_until('all members stream', sub { find_leader(); all_stream() });
 
 # Wait until quorum.check() is clean, because the first scrape of /metrics caches its findings for a minute.
 for my $node ($cluster->nodes)
 {
-	$cluster->wait_until("$node->{quorum_name} knows the complete cluster",
-		sub { $cluster->on($node, q{SELECT count(*) FROM quorum.check() WHERE severity <> 'ok' AND topic IN ('members', 'failover')}) eq '0' });
+	$cluster->wait_until(
+		"$node->{quorum_name} knows the complete cluster",
+		sub {
+			$cluster->on($node,
+				q{SELECT count(*) FROM quorum.check() WHERE severity <> 'ok' AND topic IN ('members', 'failover')}) eq
+			  '0';
+		});
 }
 $cluster->{kept} = {};
 $load = 20_000;
@@ -320,15 +379,21 @@ while (time() < $until && (my $episode = shift @episodes))
 
 delete $cluster->{kept};
 note(sprintf 'figure: seed %s: %d episodes, %d rounds, %d commits, %d reports; the largest true lag was over %.0f s',
-	$seed, $episode_count, $rounds, $truth->commit_count, List::Util::sum(values %compared), $largest_lag) if $ENV{MINUTES};
+	$seed, $episode_count, $rounds, $truth->commit_count, List::Util::sum(values %compared), $largest_lag)
+  if $ENV{MINUTES};
 cmp_ok($largest_lag, '>', 1, 'members have really been behind');
-cmp_ok(scalar keys %compared, '>=', $released ? 12 : 15, 'every kind of report was read') or diag(join ', ', sort keys %compared);
-for my $claim ([ low => 'no report is too low' ], [ unknown => 'no report on a sound cluster is unknown' ],
-	[ high => 'no report on a sound cluster is too high' ], [ alert => 'no alert fires on a sound cluster' ])
+cmp_ok(scalar keys %compared, '>=', $released ? 12 : 15, 'every kind of report was read')
+  or diag(join ', ', sort keys %compared);
+for my $claim (
+	[ low => 'no report is too low' ],
+	[ unknown => 'no report on a sound cluster is unknown' ],
+	[ high => 'no report on a sound cluster is too high' ],
+	[ alert => 'no alert fires on a sound cluster' ])
 {
 	my @found = @{ $wrong{ $claim->[0] } // [] };
 
-	is(scalar @found, 0, $claim->[1]) or diag(join "\n", @found[ grep { $_ % (1 + int(@found / 15)) == 0 } 0 .. $#found ]);
+	is(scalar @found, 0, $claim->[1])
+	  or diag(join "\n", @found[ grep { $_ % (1 + int(@found / 15)) == 0 } 0 .. $#found ]);
 }
 
 done_testing();

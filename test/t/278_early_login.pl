@@ -4,28 +4,42 @@
 use QuorumTest;
 use List::Util qw(first);
 
-my $cluster = QuorumCluster->new('early', nodes => 4,
+my $cluster = QuorumCluster->new(
+	'early',
+	nodes => 4,
 	conf => "log_connections = on\nlog_replication_commands = on\nquorum.automatic_failover = off\n");
 my ($standby, @others) = $cluster->followers;
 my $name = 'quorum_' . $cluster->on($standby, 'SELECT node_id FROM quorum.status');
 my %offset;
 
-sub mark_logs { %offset = map { $_ => $cluster->log_size($_) } $cluster->nodes; return }
+sub mark_logs
+{
+	%offset = map { $_ => $cluster->log_size($_) } $cluster->nodes;
+	return;
+}
 sub new_log { my ($node) = @_; return $cluster->log_since($node, $offset{$node}) }
 sub restart_walreceiver { return kill 'TERM', ($cluster->process($standby, qr/: walreceiver/))[0] }
 
 # Wait until the standby has logged in to another standby, and return that one.
 sub await_login
 {
-	return $cluster->wait_until('the standby logs in', sub { first { new_log($_) =~ /replication connection authorized: .*name=$name\b/ } @others });
+	return $cluster->wait_until(
+		'the standby logs in',
+		sub {
+			first { new_log($_) =~ /replication connection authorized: .*name=$name\b/ } @others;
+		});
 }
 
 $cluster->wait_for_replay($_) for $standby, @others;
 mark_logs();
 $cluster->kill_all($cluster->leader);
 my $expected = await_login();
-ok($cluster->seen_within(30, sub { $cluster->on($expected, 'SELECT count(*) FROM pg_stat_replication') eq '0' }), 'an unused connection is closed');
-unlike(new_log($expected), qr/replication command: (?:TIMELINE_HISTORY|START_REPLICATION)/, 'no WAL is requested before an election');
+ok($cluster->seen_within(30, sub { $cluster->on($expected, 'SELECT count(*) FROM pg_stat_replication') eq '0' }),
+	'an unused connection is closed');
+unlike(
+	new_log($expected),
+	qr/replication command: (?:TIMELINE_HISTORY|START_REPLICATION)/,
+	'no WAL is requested before an election');
 
 # Pre-votes may have changed the guess.  A new walreceiver shows the current one.
 mark_logs();
@@ -38,10 +52,18 @@ $expected->append_conf('postgresql.conf', 'pre_auth_delay = 60');
 $cluster->reload($expected);
 $cluster->wait_for_log($expected, qr/"pre_auth_delay" changed/, $offset{$expected});
 restart_walreceiver();
-$cluster->wait_until('the login hangs', sub { $cluster->on($standby, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event ILIKE 'LibPQWalReceiverConnect'}) });
+$cluster->wait_until(
+	'the login hangs',
+	sub {
+		$cluster->on($standby,
+			q{SELECT count(*) FROM pg_stat_activity WHERE wait_event ILIKE 'LibPQWalReceiverConnect'});
+	});
 mark_logs();
 $operator->send('SELECT quorum.failover()');
 $cluster->wait_for_log($standby, qr/quorum: following $winner->{quorum_name} /, $offset{$standby});
-unlike(new_log($standby), qr/quorum: leader is .*did not respond to the replication request in time/s, 'a login to the wrong member ends before its timeout');
+unlike(
+	new_log($standby),
+	qr/quorum: leader is .*did not respond to the replication request in time/s,
+	'a login to the wrong member ends before its timeout');
 
 done_testing();

@@ -14,8 +14,10 @@ BEGIN
 	$ENV{PATH} .= ':/usr/sbin:/sbin';
 	if (!delete $ENV{QUORUM_OWN_NETWORK})
 	{
-		plan skip_all => 'haproxy is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it' if system('command -v haproxy >/dev/null') != 0;
-		plan skip_all => 'no nftables for an ordinary user' if system("@network nft add table inet probe 2>/dev/null") != 0;
+		plan skip_all => 'haproxy is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it'
+		  if system('command -v haproxy >/dev/null') != 0;
+		plan skip_all => 'no nftables for an ordinary user'
+		  if system("@network nft add table inet probe 2>/dev/null") != 0;
 		$ENV{QUORUM_OWN_NETWORK} = 1;
 		exec(@network, $^X, $0) or die "unshare: $!\n";
 	}
@@ -31,8 +33,13 @@ my $count = $ENV{PAUSES} || 4;
 my $longest_ms = $ENV{LONGEST} || 1000;
 
 system_or_bail(qw(ip link set lo up));
-system_or_bail('nft', join '; ', 'add table inet test', 'add chain inet test in { type filter hook input priority 0; }',
-	'add set inet test lost { type inet_service; flags timeout; }', map { "add rule inet test in tcp $_ \@lost drop" } qw(sport dport));
+system_or_bail(
+	'nft',
+	join '; ',
+	'add table inet test',
+	'add chain inet test in { type filter hook input priority 0; }',
+	'add set inet test lost { type inet_service; flags timeout; }',
+	map { "add rule inet test in tcp $_ \@lost drop" } qw(sport dport));
 
 my $cluster = QuorumCluster->new('pauses', nodes => 3, lease => $ENV{LEASE} || 'auto', conf => 'max_connections = 40');
 my $leader = $cluster->leader;
@@ -51,9 +58,18 @@ $cluster->wait_for_replay($_) for @standbys;
 
 my %http = map { $_->{quorum_name} => http_open($cluster, $_) } $cluster->nodes;
 my $config = PostgreSQL::Test::Utils::tempdir() . '/haproxy.cfg';
-append_to_file($config, join "\n", 'global', '    maxconn 100', 'defaults', '    option log-health-checks',
-	map({ QuorumRecipes::uri($leader, '--format=haproxy', '--http-port=8008', @$_) =~ s/^( *server (\w+) .*port) 8008$/$1 $http{$2}/gmr } [], ['--read-only']),
-	QuorumRecipes::uri($leader, '--format=haproxy') =~ s/pg_quorum_leader/by_sql/gr =~ s/:5000/:5002/r, '');
+append_to_file(
+	$config,
+	join "\n",
+	'global',
+	'    maxconn 100',
+	'defaults',
+	'    option log-health-checks',
+	map({ QuorumRecipes::uri($leader, '--format=haproxy', '--http-port=8008', @$_) =~
+			  s/^( *server (\w+) .*port) 8008$/$1 $http{$2}/gmr } [],
+		['--read-only']),
+	QuorumRecipes::uri($leader, '--format=haproxy') =~ s/pg_quorum_leader/by_sql/gr =~ s/:5000/:5002/r,
+	'');
 my $haproxy = IPC::Run::start([ 'haproxy', '-db', '-f', $config ], '<', \undef, '&>', "$config.log");
 END { my $status = $?; $haproxy->kill_kill(grace => 1) if $haproxy; $? = $status }
 
@@ -68,10 +84,12 @@ my %string = (
 
 # Each way has a session that commits during a pause, and one that is idle in a transaction.  They never reconnect.
 my (%busy, %idle);
-$cluster->wait_until('HAProxy excludes the leader from reads', sub { slurp_file("$config.log") =~ m{readers/$leader->{quorum_name} is DOWN} });
+$cluster->wait_until('HAProxy excludes the leader from reads',
+	sub { slurp_file("$config.log") =~ m{readers/$leader->{quorum_name} is DOWN} });
 for my $way (sort keys %string)
 {
-	$cluster->wait_until("a session through $way", sub { run_log([ 'psql', '-Xq', '-d', $string{$way}, '-c', 'SELECT 1' ]) });
+	$cluster->wait_until("a session through $way",
+		sub { run_log([ 'psql', '-Xq', '-d', $string{$way}, '-c', 'SELECT 1' ]) });
 	$_->{$way} = QuorumSession->new($leader, $string{$way}) for \%busy, \%idle;
 }
 
@@ -92,7 +110,8 @@ sub send_commits { my ($sessions) = @_; $_->send('COMMIT') for values %$sessions
 sub failed_commits
 {
 	my ($sessions) = @_;
-	return map { "$_: " . $sessions->{$_}->error } grep { !$sessions->{$_}->finished(60) || $sessions->{$_}->error } sort keys %$sessions;
+	return map { "$_: " . $sessions->{$_}->error }
+	  grep { !$sessions->{$_}->finished(60) || $sessions->{$_}->error } sort keys %$sessions;
 }
 
 # ---- pauses ---------------------------------------------------------------------------------
@@ -103,7 +122,10 @@ sub lose_packets
 	my ($ms, @nodes) = @_;
 	my @ports = map { ($_->port, $_->{quorum_port}, $_->{http_port}) } @nodes;
 
-	system_or_bail('nft', 'flush set inet test lost; add element inet test lost { ' . join(', ', map { "$_ timeout ${ms}ms" } @ports) . ' }');
+	system_or_bail('nft',
+			'flush set inet test lost; add element inet test lost { '
+		  . join(', ', map { "$_ timeout ${ms}ms" } @ports)
+		  . ' }');
 	send_commits(\%busy);
 	sleep $ms / 1000;
 	return;
@@ -112,7 +134,9 @@ sub lose_packets
 sub freeze
 {
 	my ($ms, @nodes) = @_;
-	my @pids = map { ($cluster->processes($_), QuorumProcesses::children(($cluster->process($_, qr/pg_quorum http/))[0])) } @nodes;
+	my @pids =
+	  map { ($cluster->processes($_), QuorumProcesses::children(($cluster->process($_, qr/pg_quorum http/))[0])) }
+	  @nodes;
 	my $until = time() + $ms / 1000;
 
 	kill 'STOP', @pids;
@@ -122,7 +146,10 @@ sub freeze
 	return;
 }
 
-sub terms { return join ' ', map { $cluster->ask($_, 'SELECT term FROM quorum.status') // 'none' } $cluster->nodes }
+sub terms
+{
+	return join ' ', map { $cluster->ask($_, 'SELECT term FROM quorum.status') // 'none' } $cluster->nodes;
+}
 
 # Every four pauses include each kind.  The first four have the full length, as do half of the others.
 my @pauses;
@@ -131,7 +158,8 @@ while (@pauses < $count)
 {
 	my $is_first = !@pauses;
 
-	push @pauses, map { [ $is_first || rand() < 0.5 ? $longest_ms : int($longest_ms * (0.1 + rand 0.9)), @$_ ] } shuffle(
+	push @pauses,
+	  map { [ $is_first || rand() < 0.5 ? $longest_ms : int($longest_ms * (0.1 + rand 0.9)), @$_ ] } shuffle(
 		[ 'packet loss', \&lose_packets, $is_first || rand() < 0.5 ? $cluster->nodes : $leader ],
 		[ 'a frozen leader', \&freeze, $leader ],
 		[ 'a frozen standby', \&freeze, $standbys[ rand @standbys ] ],
@@ -148,7 +176,8 @@ for my $number (1 .. $count)
 	my @failures = failed_commits(\%busy);
 
 	# TCP's backoff can prolong a pause to twice its length.
-	push @failures, 'the terms are ' . terms() if $cluster->seen_within($longest_ms / 1000, sub { sleep 0.3; terms() ne $terms });
+	push @failures, 'the terms are ' . terms()
+	  if $cluster->seen_within($longest_ms / 1000, sub { sleep 0.3; terms() ne $terms });
 	send_commits(\%idle);
 	push @failures, failed_commits(\%idle);
 	is(join("\n", @failures), '', "no election and no abort: $kind for $ms ms (pause $number of seed $seed)")
@@ -163,12 +192,20 @@ my $log_size = $cluster->log_size($leader);
 my $haproxy_log_size = -s "$config.log";
 begin_transactions();
 $leader->safe_psql('postgres', 'ALTER ROLE haproxy CONNECTION LIMIT 0');
-$cluster->wait_until('enough checks are rejected', sub { (() = $cluster->log_since($leader, $log_size) =~ /too many connections/g) > $fall });
+$cluster->wait_until('enough checks are rejected',
+	sub { (() = $cluster->log_since($leader, $log_size) =~ /too many connections/g) > $fall });
 send_commits($_) for \%busy, \%idle;
-is(join("\n", map { failed_commits($_) } \%busy, \%idle), '', 'HAProxy retains the sessions of a leader without a free connection');
-unlike(slurp_file("$config.log", $haproxy_log_size), qr{by_sql/\w+ is UP}, '... and does not mistake a full standby for the leader');
+is(join("\n", map { failed_commits($_) } \%busy, \%idle),
+	'', 'HAProxy retains the sessions of a leader without a free connection');
+unlike(
+	slurp_file("$config.log", $haproxy_log_size),
+	qr{by_sql/\w+ is UP},
+	'... and does not mistake a full standby for the leader');
 $leader->safe_psql('postgres', 'ALTER ROLE haproxy CONNECTION LIMIT -1');
-$cluster->wait_until('HAProxy accepts sessions again', sub { run_log([ 'psql', '-Xq', '-d', $string{'HAProxy with the SQL check'}, '-c', 'SELECT 1' ]) });
+$cluster->wait_until('HAProxy accepts sessions again',
+	sub { run_log([ 'psql', '-Xq', '-d', $string{'HAProxy with the SQL check'}, '-c', 'SELECT 1' ]) });
 
-is($cluster->ask($leader, 'SELECT count(*) FROM written'), 2 * ($count + 1) * grep({ !/reads/ } keys %string), 'every transaction has written its row');
+is( $cluster->ask($leader, 'SELECT count(*) FROM written'),
+	2 * ($count + 1) * grep({ !/reads/ } keys %string),
+	'every transaction has written its row');
 done_testing();

@@ -17,8 +17,21 @@ my ($rc, $out, $err);
 sub on { my ($number, @arguments) = @_; return run_it('pg_quorum', @arguments, '-D', directory($number)); }
 sub page { return (http_get($http{ $_[0] }, '/status'))[1] // ''; }
 sub metric { return ((http_get($http{ $_[0] }, '/metrics'))[1] // '') =~ /^pg_quorum_cluster_health (\d)$/m ? $1 : -1; }
-sub pg_ctl { my ($number, @arguments) = @_; return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', @arguments); }
-sub wait_until_healthy { return wait_until('a healthy cluster', sub { !grep({ metric($_) != 0 } 1 .. 3) && (on(1, 'status'))[0] == 0 }); }
+
+sub pg_ctl
+{
+	my ($number, @arguments) = @_;
+	return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', @arguments);
+}
+
+sub wait_until_healthy
+{
+	return wait_until(
+		'a healthy cluster',
+		sub {
+			!grep({ metric($_) != 0 } 1 .. 3) && (on(1, 'status'))[0] == 0;
+		});
+}
 
 # Wait until status, the page and the metric of each given member report the problem.
 sub all_report
@@ -41,14 +54,39 @@ append_to_file($secret_file, '8c3e5f107ba9d2643f0ae7915bd8c426');
 
 # The subcommands that accept the connection options.
 my @connecting = (
-	[qw(status)], [qw(status --json)], [qw(check)], [qw(history)], [qw(history --json)], [qw(token)],
+	[qw(status)],
+	[qw(status --json)],
+	[qw(check)],
+	[qw(history)],
+	[qw(history --json)],
+	[qw(token)],
 	(map { [ 'uri', "--format=$_" ] } qw(uri conninfo libpq psycopg sqlalchemy jdbc node postgresjs asyncpg pgbouncer)),
-	[qw(uri --format=haproxy --http-port=8008)], [qw(undo --list)], [qw(undo --table=public.t --before=1)],
-	[qw(watch --leader --once --wait=1)], [qw(watch --once --wait=1 key)], [qw(switchover)], [qw(remove n2 --yes)],
-	[qw(replace n2 --yes)], [qw(rejoin)], [qw(settings)], [qw(settings work_mem=8MB --yes)], [qw(hba list)],
-	[ 'hba', 'add', 'host all all 127.0.0.1/32 reject' ], [qw(restart)], [qw(restart --all --yes)], [qw(rotate --yes --wait=1)],
-	[qw(set n2 --zone=a)], [qw(survive server)], [qw(takeover --site=a)], [qw(pause)], [qw(resume)], [qw(force n2)],
-	[qw(failover n9 --wait=1)], [qw(encrypt --yes --wait=1)], [qw(drill --yes)], [qw(upgrade --lost)]);
+	[qw(uri --format=haproxy --http-port=8008)],
+	[qw(undo --list)],
+	[qw(undo --table=public.t --before=1)],
+	[qw(watch --leader --once --wait=1)],
+	[qw(watch --once --wait=1 key)],
+	[qw(switchover)],
+	[qw(remove n2 --yes)],
+	[qw(replace n2 --yes)],
+	[qw(rejoin)],
+	[qw(settings)],
+	[qw(settings work_mem=8MB --yes)],
+	[qw(hba list)],
+	[ 'hba', 'add', 'host all all 127.0.0.1/32 reject' ],
+	[qw(restart)],
+	[qw(restart --all --yes)],
+	[qw(rotate --yes --wait=1)],
+	[qw(set n2 --zone=a)],
+	[qw(survive server)],
+	[qw(takeover --site=a)],
+	[qw(pause)],
+	[qw(resume)],
+	[qw(force n2)],
+	[qw(failover n9 --wait=1)],
+	[qw(encrypt --yes --wait=1)],
+	[qw(drill --yes)],
+	[qw(upgrade --lost)]);
 
 # Limit concurrency, because otherwise the subcommands can hit their connection timeout on a busy machine.
 my $most_at_once = 8;
@@ -57,7 +95,8 @@ sub start_subcommand
 {
 	my ($command) = @_;
 	my $run = { command => "@$command", out => '', err => '' };
-	$run->{harness} = IPC::Run::start([ 'pg_quorum', @$command ], '<', '/dev/null', '>', \$run->{out}, '2>', \$run->{err}, IPC::Run::timeout(120));
+	$run->{harness} = IPC::Run::start([ 'pg_quorum', @$command ],
+		'<', '/dev/null', '>', \$run->{out}, '2>', \$run->{err}, IPC::Run::timeout(120));
 	return $run;
 }
 
@@ -72,11 +111,15 @@ sub finish_subcommand
 	my $json = $run->{command} =~ /--json/ ? eval { decode_json($run->{out}) } : 1;
 
 	# Exit code 4 would mean that the options are wrong, and nothing was tested.
-	my $fault = !$ended ? 'does not end' : $result & 127 ? 'signal ' . ($result & 127) :
-	  $code > 3 && $code != 130 ? "exit code $code" : !$json ? 'invalid JSON' :
-	  $code != 0 && $code != 130 && $run->{out} . $run->{err} eq '' ? 'no message' :
-	  $run->{command} =~ /^(?:status|check) .*-D/ && $code != $status_code ? "exit code $code" :
-	  ref $json eq 'HASH' && $json->{exit_code} != $code ? 'another exit code in the JSON' : undef;
+	my $fault =
+	   !$ended ? 'does not end'
+	  : $result & 127 ? 'signal ' . ($result & 127)
+	  : $code > 3 && $code != 130 ? "exit code $code"
+	  : !$json ? 'invalid JSON'
+	  : $code != 0 && $code != 130 && $run->{out} . $run->{err} eq '' ? 'no message'
+	  : $run->{command} =~ /^(?:status|check) .*-D/ && $code != $status_code ? "exit code $code"
+	  : ref $json eq 'HASH' && $json->{exit_code} != $code ? 'another exit code in the JSON'
+	  : undef;
 	return defined $fault ? "$run->{command}: $fault\n$run->{err}" : ();
 }
 
@@ -88,15 +131,24 @@ sub run_all_subcommands
 	my @commands = (
 		(map { [ @$_, @where ] } @connecting),
 		(map { [ @$_, '-h', '127.0.0.1', '-p', $port{6}[0] ] } [qw(status --json)], [qw(history --json)]),
-		[ 'hold', @where, qw(--wait=1 name true) ], [ 'psql', @where, '-Xw', '-c', 'SELECT 1' ],
+		[ 'hold', @where, qw(--wait=1 name true) ],
+		[ 'psql', @where, '-Xw', '-c', 'SELECT 1' ],
 		[ 'init', @where, "--address=127.0.0.1:$port{$number}[1]" ],
-		[ 'restore', @where, '--dry-run' ], [ 'uninstall', @where, '--dry-run' ], [ 'witness', '-D', "$scratch/witness", '--status' ],
-		[ 'up', '-D', "$scratch/up", "--members=127.0.0.1:$port{6}[1]", "--port=$port{6}[0]", "--secret-file=$secret_file", '--wait=1' ],
+		[ 'restore', @where, '--dry-run' ],
+		[ 'uninstall', @where, '--dry-run' ],
+		[ 'witness', '-D', "$scratch/witness", '--status' ],
+		[
+			'up', '-D',
+			"$scratch/up", "--members=127.0.0.1:$port{6}[1]",
+			"--port=$port{6}[0]", "--secret-file=$secret_file",
+			'--wait=1'
+		],
 		[ 'join', place(5), @settings, "\@$token" ]);
 	my %tried = map { $_->[0] => 1 } @commands;
 	my (@runs, @wrong);
 
-	is(join(' ', grep { !$tried{$_} } (run_it('pg_quorum', '--help'))[1] =~ /^  ([a-z]+) {2,}[a-z]/mg), '', "$what: every subcommand is tried");
+	is(join(' ', grep { !$tried{$_} } (run_it('pg_quorum', '--help'))[1] =~ /^  ([a-z]+) {2,}[a-z]/mg),
+		'', "$what: every subcommand is tried");
 
 	# "join" would wait 30 seconds for a leader, so run it concurrently with the other commands and then
 	# interrupt it.
@@ -115,12 +167,15 @@ sub run_all_subcommands
 
 # ---- a new cluster -----------------------------------------------------------------------------
 
-($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token", "--http=127.0.0.1:$http{1}{http_port}",
+($rc, $out, $err) =
+  run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token",
+	"--http=127.0.0.1:$http{1}{http_port}",
 	'--set=archive_mode=on', "--set=archive_command=test ! -e $scratch/archive_fails");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 for my $number (2, 3)
 {
-	($rc, $out, $err) = run_it('pg_quorum', 'join', place($number), @settings, "\@$token", "--http=127.0.0.1:$http{$number}{http_port}");
+	($rc, $out, $err) =
+	  run_it('pg_quorum', 'join', place($number), @settings, "\@$token", "--http=127.0.0.1:$http{$number}{http_port}");
 	is($rc, 0, "n$number joins") or BAIL_OUT($out . $err);
 }
 wait_until_healthy();
@@ -130,15 +185,23 @@ unlike(log_of(1), qr/is far behind/, 'a new member is not far behind');
 
 # The problem is reported when the disk would be full within a week, so keep writing WAL.
 append_to_file("$scratch/archive_fails", '');
-wait_until('the archive is a problem', sub {
-	ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()}) if ask(1, 'SELECT count(*) < 20 FROM pg_ls_archive_statusdir()') eq 't';
-	return ask(1, 'SELECT reason FROM quorum.status') =~ /^the WAL archive fails/ });
+wait_until(
+	'the archive is a problem',
+	sub {
+		ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()})
+		  if ask(1, 'SELECT count(*) < 20 FROM pg_ls_archive_statusdir()') eq 't';
+		return ask(1, 'SELECT reason FROM quorum.status') =~ /^the WAL archive fails/;
+	});
 all_report('the archive fails', qr/n1: the WAL archive fails/, 1 .. 3);
 ($rc, $out) = on(2, 'check');
 like("$rc $out", qr/^1 FAIL n1: the WAL archive fails/, '... check names it');
-like(ask(3, q{SELECT what FROM quorum.check() WHERE severity <> 'ok'}), qr/^n1: the WAL archive fails/m, '... and so does quorum.check() on a standby');
+like(
+	ask(3, q{SELECT what FROM quorum.check() WHERE severity <> 'ok'}),
+	qr/^n1: the WAL archive fails/m,
+	'... and so does quorum.check() on a standby');
 unlink "$scratch/archive_fails";
-wait_until('the archive works', sub { ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()}); metric(1) == 0 });
+wait_until('the archive works',
+	sub { ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()}); metric(1) == 0 });
 wait_until_healthy();
 
 # ---- all members are read-only --------------------------------------------------------------
@@ -170,8 +233,8 @@ ask(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication});
 all_report('no password', qr/n3 receives no WAL: cannot follow n1/, 1, 2);
 for my $number (1 .. 3)
 {
-	is_eventually(sub { decode_json((http_get($http{$number}, '/cluster'))[1])->{members}[2]{state} }, 'running',
-		"... /cluster on n$number does not show it as streaming");
+	is_eventually(sub { decode_json((http_get($http{$number}, '/cluster'))[1])->{members}[2]{state} },
+		'running', "... /cluster on n$number does not show it as streaming");
 	like_eventually(sub { page($number) }, qr{>n3<small>[^\n]*>waits<}, '... nor does the page');
 }
 like((on(1, 'status'))[1], qr/^ n3 +follower +voter +waits /m, '... nor does status');
@@ -182,13 +245,18 @@ wait_until_healthy();
 
 my $grant = 'EXECUTE ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean)';
 ask(1, "REVOKE $grant FROM quorum_replicator");
-wait_until('check finds the missing privilege', sub { (on(1, 'check'))[1] =~ /^(?:WARN|FAIL) n1: .*could not be rewound/m });
+wait_until('check finds the missing privilege',
+	sub { (on(1, 'check'))[1] =~ /^(?:WARN|FAIL) n1: .*could not be rewound/m });
 ($rc, $out) = on(2, 'status');
 is($rc, 1, 'once check has found that a rejoin would fail, the cluster is degraded');
 all_report('no rewind', qr/n1: could not be rewound/, 1 .. 3);
 ask(1, "GRANT $grant TO quorum_replicator");
 my $lsn = ask(1, 'SELECT pg_current_wal_lsn()');
-wait_until('the standbys have the privilege', sub { !grep { ask($_, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") ne 't' } 2, 3 });
+wait_until(
+	'the standbys have the privilege',
+	sub {
+		!grep { ask($_, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") ne 't' } 2, 3;
+	});
 follow_advice('failed-probe', problem_in($out, qr/could not be rewound/), solved => sub { (on(2, 'status'))[0] == 0 });
 wait_until_healthy();
 
@@ -198,7 +266,9 @@ wait_until_healthy();
 on(1, 'pause');
 my $postmaster = QuorumProcesses::postmaster_of(directory(1));
 kill 'STOP', $postmaster;
-follow_advice('leader-silent', problem_in((on(2, 'status', '--timeout=2'))[1], qr/does not answer queries/),
+follow_advice(
+	'leader-silent',
+	problem_in((on(2, 'status', '--timeout=2'))[1], qr/does not answer queries/),
 	solved => sub { (on(2, 'status', '--timeout=2'))[1] =~ /\A \w+: leader n[23]/ });
 kill 'CONT', $postmaster;
 
@@ -210,10 +280,21 @@ my $other = 5 - $lost;
 kill_node($lost);
 append_to_file(directory($other) . '/pg_hba.conf.new', "local all all trust\n");
 link directory($other) . '/pg_hba.conf', directory($other) . '/pg_hba.conf.old' or die "pg_hba.conf: $!";
-sub put_rules { my ($suffix) = @_; rename directory($other) . "/pg_hba.conf.$suffix", directory($other) . '/pg_hba.conf' or die "pg_hba.conf: $!"; return pg_ctl($other, 'reload'); }
+
+sub put_rules
+{
+	my ($suffix) = @_;
+	rename directory($other) . "/pg_hba.conf.$suffix", directory($other) . '/pg_hba.conf' or die "pg_hba.conf: $!";
+	return pg_ctl($other, 'reload');
+}
 put_rules('new');
 my $seen = '';
-wait_until('the last heartbeat is old', sub { $seen .= (on(1, 'status'))[1]; ask(1, "SELECT last_heard > '4 s' FROM quorum.members WHERE name = 'n$lost'") eq 't' });
+wait_until(
+	'the last heartbeat is old',
+	sub {
+		$seen .= (on(1, 'status'))[1];
+		ask(1, "SELECT last_heard > '4 s' FROM quorum.members WHERE name = 'n$lost'") eq 't';
+	});
 unlike($seen, qr/force|n$other is unreachable/, 'an idle voter that status cannot query is not taken for lost');
 put_rules('old');
 follow_advice('paused', problem_in((on(1, 'status'))[1], qr/is paused/), solved => sub { (on(1, 'status'))[0] == 1 });
@@ -227,7 +308,8 @@ wait_until_healthy();
 pg_ctl(3, 'stop', '-m', 'fast');
 truncate directory(3) . '/pg_quorum/state', 10;
 pg_ctl(3, 'start');
-$out = wait_until('status names the state file', sub { problem_in((on(1, 'status'))[1], qr/n3 cannot read its state file/) });
+$out = wait_until('status names the state file',
+	sub { problem_in((on(1, 'status'))[1], qr/n3 cannot read its state file/) });
 kill_node(1);
 wait_until('n2 is alone', sub { ask(2, 'SELECT count(*) FROM quorum.members WHERE reachable') eq '1' });
 unlike((on(2, 'status'))[1], qr/force|--overwrite/, 'a running voter with a fault is no reason for force');
@@ -235,7 +317,11 @@ pg_ctl(1, 'start');
 wait_until('n1 leads', sub { leader() == 1 || (on(2, 'switchover', '--to=n1'))[0] == 0 });
 pg_ctl(3, 'stop', '-m', 'fast');
 append_to_file("$scratch/token", (on(1, 'token'))[1]);
-follow_advice('state-unreadable', $out, cwd => $scratch, with => { DIRECTORY => directory(3) }, solved => sub { (on(1, 'status'))[0] == 0 });
+follow_advice(
+	'state-unreadable', $out,
+	cwd => $scratch,
+	with => { DIRECTORY => directory(3) },
+	solved => sub { (on(1, 'status'))[0] == 0 });
 ask(3, $_) for "ALTER SYSTEM SET quorum.http_address = '127.0.0.1:$http{3}{http_port}'", 'SELECT pg_reload_conf()';
 wait_until_healthy();
 
@@ -244,13 +330,19 @@ wait_until_healthy();
 my $worker = ask(3, 'SELECT worker_pid FROM quorum.status');
 QuorumProcesses::suspend($worker);
 all_report('cut off', qr/n3 is unreachable/, 1, 2);
-like((on(3, 'status'))[1], qr/^ ! n3 is unreachable\n +The member is running, but cut off from the leader/m, '... and status on its host says that it is cut off');
+like(
+	(on(3, 'status'))[1],
+	qr/^ ! n3 is unreachable\n +The member is running, but cut off from the leader/m,
+	'... and status on its host says that it is cut off');
 kill 'CONT', $worker;
 wait_until_healthy();
 
 # ---- the reason for a handover, and status while the local server restarts ----------------------
 
-sub last_handover { return ask($_[0], q{SELECT detail FROM quorum.history WHERE event = 'hand_over' ORDER BY at DESC LIMIT 1}); }
+sub last_handover
+{
+	return ask($_[0], q{SELECT detail FROM quorum.history WHERE event = 'hand_over' ORDER BY at DESC LIMIT 1});
+}
 
 is((on(1, 'switchover', '--to=n2'))[0], 0, 'switchover');
 like((on(1, 'status'))[1], qr/\A \w+: leader n2/, 'status on the old leader works at once');
@@ -274,11 +366,21 @@ my @silent = map { QuorumProcesses::of(QuorumProcesses::postmaster_of(directory(
 kill 'STOP', @silent;
 wait_until('n2 has lost its leader', sub { page(2) =~ /Down: no leader.*n2 may be cut off/s });
 ($rc, $out) = on(2, 'status', '--timeout=2');
-like("$rc$out", qr/\A[2] no leader is reachable from here: .*^ ! n2 may be cut off/ms, 'a member that reaches no other one may be cut off');
+like(
+	"$rc$out",
+	qr/\A[2] no leader is reachable from here: .*^ ! n2 may be cut off/ms,
+	'a member that reaches no other one may be cut off');
 unlike($out, qr/pg_quorum force/, '... and does not advise force');
-follow_advice('isolated', problem_in($out, qr/may be cut off/), with => { DIRECTORY => directory(1) }, status => 2, solved => sub { $_[0] =~ /^ n1\* /m });
+follow_advice(
+	'isolated', problem_in($out, qr/may be cut off/),
+	with => { DIRECTORY => directory(1) },
+	status => 2,
+	solved => sub { $_[0] =~ /^ n1\* /m });
 kill_node($_) for 1, 3;
-like((on(2, 'status'))[1], qr/\A no leader: .*pg_quorum force n2/s, 'force is advised if the other servers are known to be down');
+like(
+	(on(2, 'status'))[1],
+	qr/\A no leader: .*pg_quorum force n2/s,
+	'force is advised if the other servers are known to be down');
 run_all_subcommands('no leader', 2, 2);
 
 kill_node(2);
@@ -299,12 +401,18 @@ my $leader = leader();
 my $removed = $leader % 3 + 1;
 is((on($leader, 'remove', "n$removed", '--yes'))[0], 0, 'remove');
 wait_until('its page says so', sub { page($removed) =~ /<h1[^>]*>Down: this member was removed/ });
-like((on($removed, 'status'))[1], qr/\A this member, n$removed, was removed from the cluster\n degraded: leader n$leader/, 'a removed member says so in the first line');
+like(
+	(on($removed, 'status'))[1],
+	qr/\A this member, n$removed, was removed from the cluster\n degraded: leader n$leader/,
+	'a removed member says so in the first line');
 kill_node($_) for grep { $_ != $removed } 1 .. 3;
 for my $command ('status', 'check')
 {
 	($rc, $out) = on($removed, $command);
-	like("$rc $out", qr/\A[2] .*this member, n$removed, was removed from the cluster/, "$command says so also if no other member answers");
+	like(
+		"$rc $out",
+		qr/\A[2] .*this member, n$removed, was removed from the cluster/,
+		"$command says so also if no other member answers");
 	unlike($out, qr/force|permanently lost/, '... and does not advise force');
 }
 

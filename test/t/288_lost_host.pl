@@ -14,8 +14,10 @@ BEGIN
 	$ENV{PATH} .= ':/usr/sbin:/sbin';
 	if (!delete $ENV{QUORUM_OWN_NETWORK})
 	{
-		plan skip_all => 'haproxy is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it' if system('command -v haproxy >/dev/null') != 0;
-		plan skip_all => 'no nftables for an ordinary user' if system("@network nft add table inet probe 2>/dev/null") != 0;
+		plan skip_all => 'haproxy is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it'
+		  if system('command -v haproxy >/dev/null') != 0;
+		plan skip_all => 'no nftables for an ordinary user'
+		  if system("@network nft add table inet probe 2>/dev/null") != 0;
 		$ENV{QUORUM_OWN_NETWORK} = 1;
 		exec(@network, $^X, $0) or die "unshare: $!\n";
 	}
@@ -34,9 +36,13 @@ system_or_bail(qw(ip link set lo up));
 system_or_bail('nft', 'add table inet test; add chain inet test in { type filter hook input priority 0; }');
 
 # Replace the rules that select the TCP packets to be dropped.
-sub drop_packets { return system_or_bail('nft', join '; ', 'flush chain inet test in', map { "add rule inet test in tcp $_ drop" } @_) }
+sub drop_packets
+{
+	return system_or_bail('nft', join '; ', 'flush chain inet test in', map { "add rule inet test in tcp $_ drop" } @_);
+}
 
-my $cluster = QuorumCluster->new('lost_host', nodes => 3, lease => $ENV{TIMING} ? 1000 : 2000, conf => 'max_connections = 40');
+my $cluster =
+  QuorumCluster->new('lost_host', nodes => 3, lease => $ENV{TIMING} ? 1000 : 2000, conf => 'max_connections = 40');
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;
 $leader->safe_psql('postgres', <<'END');
@@ -52,9 +58,15 @@ QuorumRecipes::build($leader, 'libpq');
 
 my %http = map { $_->{quorum_name} => http_open($cluster, $_) } $cluster->nodes;
 my $config = PostgreSQL::Test::Utils::tempdir() . '/haproxy.cfg';
-append_to_file($config, join "\n", 'global', '    maxconn 100',
-	QuorumRecipes::uri($leader, '--format=haproxy', '--http-port=8008') =~ s/^( *server (\w+) .*port) 8008$/$1 $http{$2}/gmr,
-	QuorumRecipes::uri($leader, '--format=haproxy') =~ s/pg_quorum_leader/by_sql/gr =~ s/:5000/:5002/r, '');
+append_to_file(
+	$config,
+	join "\n",
+	'global',
+	'    maxconn 100',
+	QuorumRecipes::uri($leader, '--format=haproxy', '--http-port=8008') =~
+	  s/^( *server (\w+) .*port) 8008$/$1 $http{$2}/gmr,
+	QuorumRecipes::uri($leader, '--format=haproxy') =~ s/pg_quorum_leader/by_sql/gr =~ s/:5000/:5002/r,
+	'');
 my $haproxy = IPC::Run::start([ 'haproxy', '-db', '-f', $config ], '<', \undef, '&>', "$config.log");
 END { my $status = $?; $haproxy->kill_kill(grace => 1) if $haproxy; $? = $status }
 
@@ -67,7 +79,8 @@ my %string = (
 	'the proxy' => printed('--address=127.0.0.1:' . $standby->port));
 for my $way (sort keys %string)
 {
-	$cluster->wait_until("a session through $way", sub { run_log([ 'psql', '-Xq', '-d', $string{$way}, '-c', 'SELECT 1' ]) });
+	$cluster->wait_until("a session through $way",
+		sub { run_log([ 'psql', '-Xq', '-d', $string{$way}, '-c', 'SELECT 1' ]) });
 }
 
 # ---- no false alarms ------------------------------------------------------------------------
@@ -91,21 +104,29 @@ $holder->ask('SELECT pg_advisory_lock(1)') // die $holder->error;
 my %queries = map { $_ => start_psql($string{$_}, 'SELECT wait()') } keys %string;
 my $release_at = time() + $lock_wait_s;
 my %copies = map { $_ => start_psql($copy_string{$_}, $copy) } keys %copy_string;
-$cluster->wait_until('all statements wait',
-	sub { ($cluster->ask($leader, 'SELECT count(*) FROM pg_locks WHERE NOT granted') // 0) == keys(%queries) + keys(%copies) });
+$cluster->wait_until(
+	'all statements wait',
+	sub {
+		($cluster->ask($leader, 'SELECT count(*) FROM pg_locks WHERE NOT granted') // 0) == keys(%queries) +
+		  keys(%copies);
+	});
 
 # Drop 5 % of the packets in bursts, which is repeatable and harsher than random loss: the first 3 of every 60
 # connection attempts to each of the leader's ports, and of every 60 packets from each client.
 my $port = $leader->port;
 my @client_ports = `ss -Htn state established dport = :$port` =~ /:(\d+) +\S+:$port\b/g;
 cmp_ok(scalar @client_ports, '>=', keys(%queries) + keys(%copies), 'all connections to the leader will lose packets');
-drop_packets(map { "$_ numgen inc mod 60 < 3" } map({ "dport $_ tcp flags syn" } $port, $leader->{http_port}), map { "sport $_ tcp dport $port" } @client_ports);
-is($cluster->seen_within($release_at - time(), sub { sleep 1; $cluster->leader != $leader }), undef, 'packet loss causes no failover');
+drop_packets(map { "$_ numgen inc mod 60 < 3" } map({ "dport $_ tcp flags syn" } $port, $leader->{http_port}),
+	map { "sport $_ tcp dport $port" } @client_ports);
+is($cluster->seen_within($release_at - time(), sub { sleep 1; $cluster->leader != $leader }),
+	undef, 'packet loss causes no failover');
 drop_packets();
 $holder->ask('SELECT pg_advisory_unlock(1)') // die $holder->error;
 
 is(output_of($queries{$_}), "f\n", "a long query survives packet loss: $_") for sort keys %queries;
-like(output_of(delete $copies{'a host list'}), qr/timed out|connection (?:to server was lost|not open)|server closed/,
+like(
+	output_of(delete $copies{'a host list'}),
+	qr/timed out|connection (?:to server was lost|not open)|server closed/,
 	'with a host list, tcp_user_timeout ends a COPY that waits, as the manual says');
 is(output_of($copies{$_}), "COPY 0\n", "a COPY survives a long wait for a lock: $_") for sort keys %copies;
 
@@ -127,13 +148,20 @@ cmp_ok(time() - $cut_at, '<', 2.5, 'a new connection through HAProxy writes with
 my $next = $cluster->wait_for_leader(not => $leader);
 my $elected_after = time() - $cut_at;
 $cluster->wait_until('a write with the host list', sub { $open->count > $rows_before });
-cmp_ok(time() - $cut_at, '<', $ENV{TIMING} ? 9 : max(12, $elected_after + 5), 'an application with a host list soon leaves the lost host');
+cmp_ok(
+	time() - $cut_at,
+	'<',
+	$ENV{TIMING} ? 9 : max(12, $elected_after + 5),
+	'an application with a host list soon leaves the lost host');
 
 for my $run ($open, $new)
 {
 	my $count = $run->count;
 
-	is($cluster->ask($next, sprintf q{SELECT count(*) FROM driven WHERE driver = '%s' AND id <= %d}, $run->name, $count), $count,
+	is( $cluster->ask(
+			$next, sprintf q{SELECT count(*) FROM driven WHERE driver = '%s' AND id <= %d},
+			$run->name, $count),
+		$count,
 		'no acknowledged row is lost: ' . $run->name . ' connection');
 	$run->{run}->kill_kill;
 }

@@ -31,10 +31,18 @@ int kill(pid_t pid, int signal)
 	return syscall(SYS_kill, pid, signal);
 }
 C
-my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('connects', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40)) };
+my $cluster = do
+{
+	local $ENV{LD_PRELOAD} = $clock->library;
+	QuorumCluster->new('connects', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40));
+};
 my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
 my $leader = $cluster->leader;
-system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
+system(
+	'cc', '-o', $program,
+	"$FindBin::RealBin/../drill/pool.c",
+	'-I' . $leader->config_data('--includedir'),
+	'-L' . $leader->config_data('--libdir'), '-lpq') == 0
   or die "gcc could not build the client\n";
 # Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
@@ -43,8 +51,14 @@ $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app 
 my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app') =~ s/sslmode=require/sslmode=disable/r;
 $everywhere =~ s{\b(host|port)=('?)([^' ]+)}{"$1=$2" . join(',', ($3) x ($ENV{SEARCHES} // 1))}ge;
 my %clients = (in => "$everywhere\n", out => '', err => '');
-$clients{run} = IPC::Run::start([ $program, $count, 'connects', $pause ], '<', \$clients{in}, '>', \$clients{out}, '2>', \$clients{err});
-sub served { $clients{run}->pump_nb; return $cluster->ask($cluster->leader, 'SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = $$pooled$$') // 0 }
+$clients{run} = IPC::Run::start([ $program, $count, 'connects', $pause ],
+	'<', \$clients{in}, '>', \$clients{out}, '2>', \$clients{err});
+
+sub served
+{
+	$clients{run}->pump_nb;
+	return $cluster->ask($cluster->leader, 'SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = $$pooled$$') // 0;
+}
 sub restart { my ($node) = @_; local $ENV{LD_PRELOAD} = $clock->library; return $node->restart }
 
 for my $change (1 .. $changes)
@@ -55,14 +69,25 @@ for my $change (1 .. $changes)
 	$cluster->wait_until("clients work before change $change", sub { served() > $before + $count });
 	# Trigger the last change with pg_ctl restart, since a leader hands over before it shuts down.
 	if ($change == $changes) { restart($old) }
-	else { defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) or BAIL_OUT("change $change: $cluster->{last_error}") }
+	else
+	{
+		defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30)
+		  or BAIL_OUT("change $change: $cluster->{last_error}");
+	}
 	$cluster->wait_for_leader(not => $old);
 }
 
 # Test a rolling restart.  It also closes the clients' stdin pipe in the server that inherited it through
 # pg_ctl.
 $cluster->ask($cluster->leader, 'SELECT quorum.restart()');
-$cluster->wait_until('every member has restarted', sub { served(); ($cluster->ask($cluster->wait_for_leader, q{SELECT string_agg(DISTINCT state, ' ') FROM quorum.restarts}) // '') eq 'done' }, 120);
+$cluster->wait_until(
+	'every member has restarted',
+	sub {
+		served();
+		($cluster->ask($cluster->wait_for_leader, q{SELECT string_agg(DISTINCT state, ' ') FROM quorum.restarts}) // '')
+		  eq 'done';
+	},
+	120);
 
 my $before = served();
 $cluster->wait_until('clients work after the last change', sub { served() > $before + $count });
@@ -80,7 +105,8 @@ my $connected = 0;
 $connected += $1 while $clients{out} =~ /^\d+ did (\d+)$/mg;
 my $failed = () = $clients{out} =~ /^\d+ failed /mg;
 note($everywhere);
-note("figure: $changes changes, $count clients, $connected transactions, $failed failed, refused: " . (join(', ', map { "$refusals{$_} x $_" } sort keys %refusals) || 'none'));
+note("figure: $changes changes, $count clients, $connected transactions, $failed failed, refused: "
+	  . (join(', ', map { "$refusals{$_} x $_" } sort keys %refusals) || 'none'));
 note($_) for $clients{out} =~ /^(\d+ (?:refused|failed) .*)$/mg;
 is(scalar(grep { /closed the connection|reset by peer/ } keys %refusals), 0, 'nobody finds a closed connection');
 
@@ -114,7 +140,12 @@ kill 'KILL', $checkpointer;
 $cluster->wait_for_log($leader, qr/terminating any other active server processes|restarting in place/, $begun);
 $clock->normal;
 $cluster->wait_for_leader(not => $leader);
-$cluster->wait_until('the old leader lets clients in again', sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
-like($cluster->log_since($leader, $begun), qr/all server processes terminated; reinitializing/, '... and a crash meanwhile does not leave the server without ports');
-ok(IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $mine->sockport), 'a port that it has inherited still takes clients');
+$cluster->wait_until('the old leader lets clients in again',
+	sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
+like(
+	$cluster->log_since($leader, $begun),
+	qr/all server processes terminated; reinitializing/,
+	'... and a crash meanwhile does not leave the server without ports');
+ok(IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $mine->sockport),
+	'a port that it has inherited still takes clients');
 done_testing();

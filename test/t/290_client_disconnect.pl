@@ -10,7 +10,11 @@ use QuorumRecipes;
 use QuorumSlowClock;
 
 my $clock = QuorumSlowClock->new;
-my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('farewell', nodes => 3, conf => 'max_connections = 40') };
+my $cluster = do
+{
+	local $ENV{LD_PRELOAD} = $clock->library;
+	QuorumCluster->new('farewell', nodes => 3, conf => 'max_connections = 40');
+};
 my $old = $cluster->leader;
 my ($next, $third) = $cluster->followers;
 $cluster->ask($old, 'CREATE ROLE app LOGIN');
@@ -25,12 +29,17 @@ sub busy
 	my $file = PostgreSQL::Test::Utils::tempdir() . '/statements';
 
 	append_to_file($file, "$sql\n" x 1_000_000);
-	$busy{run} = IPC::Run::start([ $node->installed_command('psql'), '-XAtq', '-v', 'VERBOSITY=sqlstate', '-d', $node->connstr('postgres') ],
+	$busy{run} = IPC::Run::start(
+		[ $node->installed_command('psql'), '-XAtq', '-v', 'VERBOSITY=sqlstate', '-d', $node->connstr('postgres') ],
 		'<', $file, '>', \$busy{out}, '2>', \$busy{err});
 	return \%busy;
 }
 
-sub begun { $_->{run}->pump_nb for @_; return !grep { !length $_->{out} } @_ }
+sub begun
+{
+	$_->{run}->pump_nb for @_;
+	return !grep { !length $_->{out} } @_;
+}
 
 # Keep opening sessions on the current primary until the file $stop exists.  Use an ordinary role, because
 # superusers do not wait for a promotion (J1).
@@ -39,8 +48,18 @@ sub connects
 	my ($node, $stop) = @_;
 	my %connects = (out => '', err => '');
 
-	$connects{run} = IPC::Run::start([ 'sh', '-c', 'while test ! -e "$0"; do psql -XAtqd "$1" -c "SELECT 1 FROM pg_class LIMIT 1"; done', $stop, QuorumRecipes::uri($node, '--format=libpq') . ' user=app' ],
-		'<', \undef, '>', \$connects{out}, '2>', \$connects{err});
+	$connects{run} = IPC::Run::start(
+		[
+			'sh', '-c',
+			'while test ! -e "$0"; do psql -XAtqd "$1" -c "SELECT 1 FROM pg_class LIMIT 1"; done', $stop,
+			QuorumRecipes::uri($node, '--format=libpq') . ' user=app'
+		],
+		'<',
+		\undef,
+		'>',
+		\$connects{out},
+		'2>',
+		\$connects{err});
 	return \%connects;
 }
 
@@ -49,12 +68,15 @@ sub connects
 sub comes_back
 {
 	my ($node) = @_;
-	my $tries = q{until psql -XAtqd "$0" -v VERBOSITY=sqlstate -c "SELECT CASE WHEN backend_start - pg_postmaster_start_time() > '1 s' THEN 'late'
+	my $tries =
+	  q{until psql -XAtqd "$0" -v VERBOSITY=sqlstate -c "SELECT CASE WHEN backend_start - pg_postmaster_start_time() > '1 s' THEN 'late'
 		WHEN clock_timestamp() - pg_postmaster_start_time() > '0.9 s' THEN 'between' ELSE 'early' END
 		|| ' with ' || (SELECT count(*) FROM t) || ' rows' FROM pg_stat_get_activity(pg_backend_pid()) WHERE pg_is_in_recovery()" -c 'INSERT INTO t VALUES (5)' 2>&1 | tee /dev/stderr | grep -q rows; do :; done};
 	my %comes = (err => '');
 
-	$comes{run} = IPC::Run::start([ 'timeout', 60, 'sh', '-c', $tries, 'host=127.0.0.1 dbname=postgres port=' . $node->port ], '<', \undef, '2>', \$comes{err});
+	$comes{run} =
+	  IPC::Run::start([ 'timeout', 60, 'sh', '-c', $tries, 'host=127.0.0.1 dbname=postgres port=' . $node->port ],
+		'<', \undef, '2>', \$comes{err});
 	return \%comes;
 }
 
@@ -93,10 +115,12 @@ $clock->normal;
 $cluster->wait_for_leader(not => $old);
 append_to_file($stop, '');
 $connects->{run}->finish;
-unlike($connects->{err}, qr/^psql: error/m, 'who connects during it gets in at the first try') or diag($connects->{err});
+unlike($connects->{err}, qr/^psql: error/m, 'who connects during it gets in at the first try')
+  or diag($connects->{err});
 
 $comes->{run}->finish;
-my ($when, $rows, $refused) = $comes->{err} =~ /(early|between|late) with (\d+) rows\n\w+:\s+(\w{5})$/m or diag($comes->{err});
+my ($when, $rows, $refused) = $comes->{err} =~ /(early|between|late) with (\d+) rows\n\w+:\s+(\w{5})$/m
+  or diag($comes->{err});
 cmp_ok($rows, '>', 0, 'a former leader serves readers as soon as it follows');
 
 # A write gets 57P01 if the session logged in during the first second after the restart, and 25006 otherwise.
@@ -126,7 +150,10 @@ for my $name (sort keys %follower)
 }
 my $there = $cluster->session($third);
 is($there->ask('INSERT INTO t VALUES (4)'), undef, 'a follower takes no writes');
-like($there->error, qr/ERROR:  25006: cannot execute INSERT in a read-only transaction/, "... and says so in PostgreSQL's words");
+like(
+	$there->error,
+	qr/ERROR:  25006: cannot execute INSERT in a read-only transaction/,
+	"... and says so in PostgreSQL's words");
 is($there->ask('SELECT 1 FROM t LIMIT 1'), 1, '... and the session goes on');
 
 done_testing();

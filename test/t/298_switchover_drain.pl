@@ -59,12 +59,15 @@ my %session = map { $_ => $cluster->session($old) } qw(operator works idle);
 my $idle = idle_pid($session{idle});
 $clock->slow;
 $session{works}->ask('BEGIN; INSERT INTO t VALUES (1)');
-$session{works}->send("DO 'BEGIN WHILE EXISTS (SELECT FROM pg_stat_activity WHERE pid = $idle) LOOP PERFORM pg_stat_clear_snapshot(), pg_sleep(0.001); END LOOP; PERFORM pg_sleep(0.3); END' \\; COMMIT");
+$session{works}->send(
+	"DO 'BEGIN WHILE EXISTS (SELECT FROM pg_stat_activity WHERE pid = $idle) LOOP PERFORM pg_stat_clear_snapshot(), pg_sleep(0.001); END LOOP; PERFORM pg_sleep(0.3); END' \\; COMMIT"
+);
 $session{operator}->send('SELECT quorum.switchover()');
 $cluster->wait_for_log($old, qr/handing term/);
 my %late = (out => '', err => '');
 # Connect as an ordinary role, because superusers do not wait for a promotion (J1).
-$late{run} = IPC::Run::start([ 'psql', '-XAtqd', "$everywhere user=app", '-c', 'SELECT current_setting($$quorum.node_name$$)' ],
+$late{run} =
+  IPC::Run::start([ 'psql', '-XAtqd', "$everywhere user=app", '-c', 'SELECT current_setting($$quorum.node_name$$)' ],
 	'<', \undef, '>', \$late{out}, '2>', \$late{err});
 ok($session{operator}->finished(30), 'the switchover ends');
 $session{works}->finished(30);
@@ -87,9 +90,12 @@ END
 $idle = idle_pid($session{idle});
 $clock->slow;
 my @pool = map { sent_at_once($next, "SELECT tested($idle)", 'CALL twice()', "SELECT 'healthy'") } 1 .. 3;
-$cluster->wait_until('the pool tests', sub { $cluster->ask($next, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '^SELECT tested'}) == @pool });
+$cluster->wait_until('the pool tests',
+	sub { $cluster->ask($next, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '^SELECT tested'}) == @pool });
 $session{operator}->send('SELECT quorum.switchover()');
-is(answers($_), 'SELECT 1, CALL, 57P01', 'a connection that was tested right before can be used, and is not healthy any more') for @pool;
+is( answers($_),
+	'SELECT 1, CALL, 57P01',
+	'a connection that was tested right before can be used, and is not healthy any more') for @pool;
 ok($session{operator}->finished(30), '... and the leader hands over');
 $next = leads_next($next);
 is($cluster->ask($next, 'SELECT count(*) FROM t WHERE id = 2'), 6, '... with what was written');
@@ -102,10 +108,16 @@ for my $try (1 .. 5)
 	$old = $cluster->leader;
 	my $forgotten = $cluster->session($old);
 	$forgotten->ask('BEGIN; INSERT INTO t VALUES (0); SELECT pg_sleep(1)');
-	{ my @ended = map { $cluster->session($old) } 1 .. 3; $_->ask('SELECT 1') for @ended }
-	ok(defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30), 'a switchover beside an old transaction');
+	{
+		my @ended = map { $cluster->session($old) } 1 .. 3;
+		$_->ask('SELECT 1') for @ended
+	}
+	ok(defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30),
+		'a switchover beside an old transaction');
 	leads_next($old);
-	$rest = $cluster->ask($old, q{SELECT extract(epoch FROM max(at) FILTER (WHERE event = 'gate_closed') - max(at) FILTER (WHERE event = 'hand_over')) FROM quorum.history});
+	$rest = $cluster->ask($old,
+		q{SELECT extract(epoch FROM max(at) FILTER (WHERE event = 'gate_closed') - max(at) FILTER (WHERE event = 'hand_over')) FROM quorum.history}
+	);
 	last if $rest < 0.8;
 }
 cmp_ok($rest, '<', 0.8, 'nobody is waited for when nobody works');
@@ -116,13 +128,16 @@ my ($target, $reporting) = $cluster->followers;
 my $report = $cluster->session($reporting);
 my $rows = $report->ask('BEGIN; SELECT count(*) FROM t');
 $cluster->ask($old, 'BEGIN; LOCK t; INSERT INTO t VALUES (3); COMMIT');
-$cluster->wait_until('replay waits for the query', sub { $cluster->on($reporting, 'SELECT count(*) FROM pg_locks WHERE NOT granted') });
+$cluster->wait_until('replay waits for the query',
+	sub { $cluster->on($reporting, 'SELECT count(*) FROM pg_locks WHERE NOT granted') });
 $target->append_conf('postgresql.conf', q{recovery_end_command = 'sleep 0.5'});
 $cluster->reload($target);
 $clock->slow;
 $cluster->ask($old, "SELECT quorum.switchover('$target->{quorum_name}')", timeout => 30);
 $cluster->wait_for_leader(not => $old);
-is($report->ask('SELECT count(*) FROM t; COMMIT'), $rows // 'the first count', 'a query on the other standby survives a switchover');
+is( $report->ask('SELECT count(*) FROM t; COMMIT'),
+	$rows // 'the first count',
+	'a query on the other standby survives a switchover');
 leads_next($old);
 
 # A transaction that never ends must be terminated, and none of its statements may succeed after the handover.
@@ -132,12 +147,14 @@ $endless->ask('BEGIN; INSERT INTO t VALUES (0)');
 my $from = $cluster->log_size($old);
 $operator->send('SELECT quorum.switchover()');
 my $last = 0;
-$cluster->wait_until('the endless transaction is cut', sub {
-	$clock->slow if $cluster->log_since($old, $from) =~ /gate closed/;    # the restart waits only briefly for this session
-	my $now = $endless->ask('SELECT extract(epoch FROM clock_timestamp())');
-	$last = $now // $last;
-	return !defined $now;
-});
+$cluster->wait_until(
+	'the endless transaction is cut',
+	sub {
+		$clock->slow if $cluster->log_since($old, $from) =~ /gate closed/;    # the restart waits only briefly for this session
+		my $now = $endless->ask('SELECT extract(epoch FROM clock_timestamp())');
+		$last = $now // $last;
+		return !defined $now;
+	});
 $clock->normal;
 like($endless->error, qr/FATAL:  57P01/, 'a transaction that does not end is cut with 57P01');
 ok($operator->finished(30), '... and the switchover ends');
@@ -145,7 +162,6 @@ my $new = leads_next($old);
 my $shut = $cluster->ask($old, q{SELECT extract(epoch FROM max(at)) FROM quorum.history WHERE event = 'gate_closed'});
 cmp_ok($last, '<=', $shut, '... no statement of it succeeds once the gate is shut');
 is($cluster->ask($new, 'SELECT count(*) FROM t WHERE id = 0'), 0, '... and nothing of it is left');
-
 
 # The session that requested the switchover survives until the restart, but must fail a pool's connection test.
 # An unreachable PgBouncer must not block the switchover.
@@ -155,8 +171,14 @@ $operator->ask("SET quorum.pgbouncer = '$nowhere'");
 $clock->slow;
 my $healthy = $operator->ask(q{SELECT quorum.switchover(); SELECT 'healthy'}, 30) // $operator->error;
 unlike($healthy, qr/healthy/, 'a server that has handed over does not look healthy to a pool');
-like($healthy, qr/WARNING: .*could not pause a PgBouncer instance in quorum.pgbouncer for the leader change\nDETAIL: .*See the server log for the cause\./, '... and its operator hears of a pgbouncer that does not answer');
+like(
+	$healthy,
+	qr/WARNING: .*could not pause a PgBouncer instance in quorum.pgbouncer for the leader change\nDETAIL: .*See the server log for the cause\./,
+	'... and its operator hears of a pgbouncer that does not answer');
 leads_next($new);
-like($cluster->log_since($new), qr/could not connect to pgbouncer/, '... and a pgbouncer that is not there has not kept it');
+like(
+	$cluster->log_since($new),
+	qr/could not connect to pgbouncer/,
+	'... and a pgbouncer that is not there has not kept it');
 
 done_testing();

@@ -15,27 +15,44 @@ use Time::HiRes qw(time);
 
 my ($changes, $count) = ($ENV{CHANGES} // 3, $ENV{CLIENTS} // 30);
 my $clock = QuorumSlowClock->new;
-my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('kept', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40)) };
+my $cluster = do
+{
+	local $ENV{LD_PRELOAD} = $clock->library;
+	QuorumCluster->new('kept', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40));
+};
 my $leader = $cluster->leader;
 my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
-system('cc', '-o', $program, "$FindBin::RealBin/../drill/pool.c", '-I' . $leader->config_data('--includedir'), '-L' . $leader->config_data('--libdir'), '-lpq') == 0
+system(
+	'cc', '-o', $program,
+	"$FindBin::RealBin/../drill/pool.c",
+	'-I' . $leader->config_data('--includedir'),
+	'-L' . $leader->config_data('--libdir'), '-lpq') == 0
   or die "gcc could not build the client\n";
 # Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 
 # Two cores cannot do a TLS handshake for each transaction of so many clients.
-my $everywhere = QuorumRecipes::uri($leader, '--format=libpq', '--user=app') =~ s/sslmode=require/sslmode=disable/r . "\n";
+my $everywhere =
+  QuorumRecipes::uri($leader, '--format=libpq', '--user=app') =~ s/sslmode=require/sslmode=disable/r . "\n";
 my %kind;
 for my $name (qw(tests trusts connects))
 {
 	$kind{$name} = { in => $everywhere, out => '', err => '' };
-	$kind{$name}{run} = IPC::Run::start([ $program, $count, $name ], '<', \$kind{$name}{in}, '>', \$kind{$name}{out}, '2>', \$kind{$name}{err});
+	$kind{$name}{run} = IPC::Run::start(
+		[ $program, $count, $name ],
+		'<', \$kind{$name}{in},
+		'>', \$kind{$name}{out},
+		'2>', \$kind{$name}{err});
 }
 sub look { $_->{run}->pump_nb for values %kind; return }
-sub served { return $cluster->ask($cluster->leader, 'SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = $$pooled$$') // 0 }
+
+sub served
+{
+	return $cluster->ask($cluster->leader, 'SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = $$pooled$$') // 0;
+}
 
 my @since;    # start time of each switchover
-my %shut;     # port => times at which that server stopped accepting writes
+my %shut;    # port => times at which that server stopped accepting writes
 for my $change (1 .. $changes)
 {
 	my $old = $cluster->leader;
@@ -44,16 +61,25 @@ for my $change (1 .. $changes)
 	$cluster->wait_until("clients work before change $change", sub { look(); served() > $before + $count });
 	push @since, 1000 * time();
 	$clock->slow if !$ENV{CHANGES};
-	defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30) or BAIL_OUT("change $change: $cluster->{last_error}");
+	defined $cluster->ask($old, 'SELECT quorum.switchover()', timeout => 30)
+	  or BAIL_OUT("change $change: $cluster->{last_error}");
 	$cluster->wait_for_leader(not => $old);
 	$clock->normal;
-	push @{ $shut{ $old->port } }, $cluster->wait_until('the old leader answers',
-		sub { $cluster->ask($old, q{SELECT 1000 * extract(epoch FROM max(at)) FROM quorum.history WHERE event = 'gate_closed'}) });
+	push @{ $shut{ $old->port } }, $cluster->wait_until(
+		'the old leader answers',
+		sub {
+			$cluster->ask($old,
+				q{SELECT 1000 * extract(epoch FROM max(at)) FROM quorum.history WHERE event = 'gate_closed'});
+		});
 	look();
 }
 my $before = served();
 $cluster->wait_until('clients work after the last change', sub { look(); served() > $before + 2 * $count });
-for my $name (sort keys %kind) { $kind{$name}{run}->finish; is($kind{$name}{err}, '', "clients run to the end ($name)") }
+for my $name (sort keys %kind)
+{
+	$kind{$name}{run}->finish;
+	is($kind{$name}{err}, '', "clients run to the end ($name)");
+}
 
 # Return the failures of one kind of client, as one list for each switchover.
 sub failures
@@ -74,7 +100,9 @@ my @trusted = failures('trusts');
 my $most = max(map { scalar @$_ } @tested);
 my $connected = () = $kind{connects}{out} =~ /^\d+ failed /mg;
 my $refused = () = $kind{connects}{out} =~ /^\d+ refused /mg;
-note(sprintf '%d changes, %d clients of each kind: %d failed transactions of clients that test (at most %d at a change), %d of those that do not, %d of those that connect each time (refused %d times)',
+note(
+	sprintf
+	  '%d changes, %d clients of each kind: %d failed transactions of clients that test (at most %d at a change), %d of those that do not, %d of those that connect each time (refused %d times)',
 	$changes, $count, scalar(map { @$_ } @tested), $most, scalar(map { @$_ } @trusted), $connected, $refused);
 cmp_ok($most, '<=', $count / 30, 'clients that test a connection: at most one transaction in 30 fails at a change');
 is(scalar(grep { $_->{statement} != 1 } map { @$_ } @tested), 0, '... and none after its first statement');
@@ -102,7 +130,9 @@ for my $name (keys %kind)
 	{
 		my ($sent, $port) = ($1, $2);
 		my ($change) = grep { $since[$_] <= $sent } reverse 0 .. $#since;
-		$late++ if defined $change && grep { $_ > $since[$change] && $sent > $_ && $sent < ($since[ $change + 1 ] // 'inf') } @{ $shut{$port} // [] };
+		$late++
+		  if defined $change && grep { $_ > $since[$change] && $sent > $_ && $sent < ($since[ $change + 1 ] // 'inf') }
+		  @{ $shut{$port} // [] };
 	}
 }
 is($late, 0, 'no statement succeeds on a server that has handed over');

@@ -46,17 +46,24 @@ SKIP:
 		return $run;
 	};
 	$pid{client} = $start->('client', 'unshare', '-Urn', 'sleep', 1000)->{KIDS}[0]{PID};
-	$cluster->wait_until('the namespace of the client', sub { return readlink("/proc/$pid{client}/ns/net") ne readlink('/proc/self/ns/net') });
+	$cluster->wait_until('the namespace of the client',
+		sub { return readlink("/proc/$pid{client}/ns/net") ne readlink('/proc/self/ns/net') });
 	my $run = sub { my ($rc, $out) = IPC::Run::run([@_], '>&', \my $text) ? 1 : 0; return $text };
-	$run->($inside->('client', 'sh', '-c', 'ip link add br0 type bridge && ip link set br0 up && ip address add 10.9.0.1/24 dev br0'));
+	$run->($inside->(
+		'client', 'sh', '-c', 'ip link add br0 type bridge && ip link set br0 up && ip address add 10.9.0.1/24 dev br0'
+	));
 	for my $host (qw(web1 web2))
 	{
 		my $holder = $start->($host, $inside->('client', 'unshare', '-n', 'sleep', 1000));
 		$pid{$host} = $holder->{KIDS}[0]{PID};
-		$cluster->wait_until("the namespace of $host", sub {
-			my $own = readlink("/proc/$pid{$host}/ns/net");
-			return $own ne readlink('/proc/self/ns/net') && $own ne readlink("/proc/$pid{client}/ns/net") });
-		$run->($inside->('client', 'sh', '-c',
+		$cluster->wait_until(
+			"the namespace of $host",
+			sub {
+				my $own = readlink("/proc/$pid{$host}/ns/net");
+				return $own ne readlink('/proc/self/ns/net') && $own ne readlink("/proc/$pid{client}/ns/net");
+			});
+		$run->($inside->(
+			'client', 'sh', '-c',
 			"ip link add $host type veth peer name eth0 netns $pid{$host} && ip link set $host master br0 up"));
 		$run->($inside->($host, 'sh', '-c', 'ip link set lo up && ip link set eth0 up'));
 		append_to_file("$dir/$host.cfg", <<"END");
@@ -73,13 +80,17 @@ END
 
 	# Return the name of the host that responds at the virtual IP address.
 	my $answer = sub {
-		return $run->($inside->('client', 'perl', '-MHTTP::Tiny', '-e',
+		return $run->($inside->(
+			'client', 'perl', '-MHTTP::Tiny', '-e',
 			'print HTTP::Tiny->new(timeout => 1)->get("http://10.9.0.100:8080/")->{content}'));
 	};
 	my $balancer = sub {
 		my ($host) = @_;
-		return $start->($host, $inside->($host, 'pg_quorum', 'hold', '--ttl=4', '-d', $connection, 'balancer', '--',
-			"$scripts/active.sh", '10.9.0.100/24', 'eth0', "$dir/$host.cfg"));
+		return $start->(
+			$host,
+			$inside->(
+				$host, 'pg_quorum', 'hold', '--ttl=4', '-d', $connection, 'balancer', '--',
+				"$scripts/active.sh", '10.9.0.100/24', 'eth0', "$dir/$host.cfg"));
 	};
 
 	my $first = $balancer->('web1');
@@ -88,7 +99,8 @@ END
 	$balancer->('web2');
 	kill 'KILL', $first->{KIDS}[0]{PID};
 	$cluster->wait_until('an answer of the second host', sub { return $answer->() eq 'web2' });
-	unlike($run->($inside->('web1', 'ip', 'address')), qr/10\.9\.0\.100/, 'the second one has it when the first has lost it');
+	unlike($run->($inside->('web1', 'ip', 'address')),
+		qr/10\.9\.0\.100/, 'the second one has it when the first has lost it');
 
 	kill 'TERM', map { $_->{KIDS}[0]{PID} } reverse @runs;
 	$_->finish for reverse @runs;

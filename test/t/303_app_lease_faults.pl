@@ -19,10 +19,13 @@ my $dir = PostgreSQL::Test::Utils::tempdir();
 my $connection = sprintf q{host=%s port=%s dbname=postgres user=%s target_session_attrs=read-write connect_timeout=10},
   join(',', map { '127.0.0.1' } $cluster->nodes), join(',', map { $_->port } $cluster->nodes), scalar getpwuid($<);
 
-$leader->safe_psql('postgres', qq{
+$leader->safe_psql(
+	'postgres', qq{
 	CREATE TABLE fenced (name text PRIMARY KEY, token int8, writes int8, late bool);
 	INSERT INTO fenced SELECT 'name' || i, 0, 0, false FROM generate_series(0, $names - 1) i});
-system_or_bail('sh', '-c', "cc -std=gnu11 -D_GNU_SOURCE -O2 -I\$(pg_config --includedir) -o $dir/workers $FindBin::RealBin/../fault/app_lease/workers.c -L\$(pg_config --libdir) -lpq -lpthread");
+system_or_bail('sh', '-c',
+	"cc -std=gnu11 -D_GNU_SOURCE -O2 -I\$(pg_config --includedir) -o $dir/workers $FindBin::RealBin/../fault/app_lease/workers.c -L\$(pg_config --libdir) -lpq -lpthread"
+);
 my $run = IPC::Run::start([ "$dir/workers", $connection, $workers, $names, $ttl ], '<', \'', '>', "$dir/held");
 my $end = time() + 60 * $minutes;
 
@@ -33,7 +36,8 @@ sub cut_off
 {
 	my ($node) = @_;
 	my @streams = split /\n/, $cluster->ask($node, 'SELECT pid FROM pg_stat_replication') // '';
-	$cluster->freeze($node, $cluster->ask($node, 'SELECT worker_pid FROM quorum.status') // die($cluster->{last_error}), @streams);
+	$cluster->freeze($node,
+		$cluster->ask($node, 'SELECT worker_pid FROM quorum.status') // die($cluster->{last_error}), @streams);
 }
 
 my %faults = (
@@ -56,8 +60,12 @@ for (my $i = 0; $i < 3 || time() < $end; $i++)
 
 	# End the fault immediately, because libpq still considers a primary with a suspended quorum worker writable.
 	$faults{$fault}[1]->($old);
-	$cluster->wait_until('another holder of every name', sub {
-		return ($cluster->ask($leader, "SELECT count(*) FROM quorum.lease_tokens WHERE since > '$now'") // 0) == $names });
+	$cluster->wait_until(
+		'another holder of every name',
+		sub {
+			return ($cluster->ask($leader, "SELECT count(*) FROM quorum.lease_tokens WHERE since > '$now'") // 0) ==
+			  $names;
+		});
 	$cluster->wait_for_followers if $i < 2 || $minutes;
 	$done{$fault}++;
 }
@@ -87,7 +95,8 @@ for my $leases (values %held)
 is(keys %held, $names, "every name was held, $count leases in all");
 is($twice, 0, 'never two held one name');
 is($not_larger, 0, 'tokens only grow');
-note(sprintf 'figure: a name was free for %.1f s at most; the longest failover took %.1f s; %d leases', $free, $longest, $count);
+note(sprintf 'figure: a name was free for %.1f s at most; the longest failover took %.1f s; %d leases',
+	$free, $longest, $count);
 cmp_ok($free, '<', $longest + 2 * $ttl / 1000 + 2, 'no name is free for longer than its ttl and one failover');
 is($cluster->ask($cluster->leader, 'SELECT count(*) FROM fenced WHERE late'), 0, 'nobody wrote after its successor');
 cmp_ok($cluster->ask($cluster->leader, 'SELECT sum(writes) FROM fenced'), '>', 0, '... and some wrote');

@@ -45,9 +45,12 @@ for (1 .. 4)
 }
 $leader->safe_psql('postgres', 'CHECKPOINT');
 my $later = "substr(%s, 9) > substr(pg_walfile_name(pg_current_wal_insert_lsn()), 9)";
-my $waiting = $leader->safe_psql('postgres', sprintf "SELECT count(*) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}\$' AND $later", 'name');
+my $waiting = $leader->safe_psql('postgres',
+	sprintf "SELECT count(*) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}\$' AND $later", 'name');
 cmp_ok($waiting, '>', 0, 'segments wait to be written');
-my @listed = split /\n/, $leader->safe_psql('postgres',
+my @listed = split /\n/,
+  $leader->safe_psql(
+	'postgres',
 	'WITH RECURSIVE files (path, filename, size, isdir) AS (SELECT 1, 2, 3, 4) SELECT 1',
 	connstr => $leader->connstr('postgres') . ' application_name=pg_quorum');
 my $present = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())');

@@ -13,7 +13,9 @@ mkdir "$dir/sockets";
 append_to_file("$dir/closed.log", '');
 chmod 0400, "$dir/closed.log";
 
-my $cluster = QuorumCluster->new('next_start', nodes => 3,
+my $cluster = QuorumCluster->new(
+	'next_start',
+	nodes => 3,
 	conf => "unix_socket_directories = '$PostgreSQL::Test::Cluster::test_pghost, $dir/sockets'\n");
 my %pid = map { $_->{quorum_name} => $cluster->postmaster_pid($_) } $cluster->nodes;
 
@@ -45,17 +47,40 @@ mkdir "$dir/sockets";
 
 # Make the secret file world-readable, as "chmod -R a+rX" on the data directory would.
 chmod 0644, $cluster->secret_file($cluster->leader);
-like(check(), qr/the cluster secret file is accessible to other users/, 'a secret that others can read: quorum.check() says so before a restart');
+like(
+	check(),
+	qr/the cluster secret file is accessible to other users/,
+	'a secret that others can read: quorum.check() says so before a restart');
 chmod 0600, $cluster->secret_file($cluster->leader);
 
 # ---- invalid settings that are pending a restart -------------------------------------------------
 
 for my $case (
-	[ 'no place for the log', "logging_collector = on\nlog_directory = '$dir/no/log'", qr{log_directory is "\Q$dir\E/no/log": No such file} ],
-	[ 'a log that somebody else has made', "logging_collector = on\nlog_directory = '$dir'\nlog_filename = 'closed.log'", qr/closed\.log": Permission denied/ ],
-	[ 'more huge pages than there are', "huge_pages = on\nshared_buffers = '${memory}kB'", qr/huge_pages is on and \d+ pages are needed, but this host has \d+/ ],
-	[ 'an address of another host', "listen_addresses = '192.0.2.1'", qr/listen_addresses names "192\.0\.2\.1", which is not an address of this host/ ],
-	[ 'all connections are reserved', "max_connections = 100\nsuperuser_reserved_connections = 100", qr/max_connections is 100, and 100 are reserved/ ],
+	[
+		'no place for the log',
+		"logging_collector = on\nlog_directory = '$dir/no/log'",
+		qr{log_directory is "\Q$dir\E/no/log": No such file}
+	],
+	[
+		'a log that somebody else has made',
+		"logging_collector = on\nlog_directory = '$dir'\nlog_filename = 'closed.log'",
+		qr/closed\.log": Permission denied/
+	],
+	[
+		'more huge pages than there are',
+		"huge_pages = on\nshared_buffers = '${memory}kB'",
+		qr/huge_pages is on and \d+ pages are needed, but this host has \d+/
+	],
+	[
+		'an address of another host',
+		"listen_addresses = '192.0.2.1'",
+		qr/listen_addresses names "192\.0\.2\.1", which is not an address of this host/
+	],
+	[
+		'all connections are reserved',
+		"max_connections = 100\nsuperuser_reserved_connections = 100",
+		qr/max_connections is 100, and 100 are reserved/
+	],
 	[ 'an address without a port', "quorum.address = '127.0.0.1'", qr/quorum\.address is not valid/ ],
 	[ 'a recovery target', "recovery_target_time = '2020-01-01 00:00:00'", qr/a recovery target is set/ ],
 	[ 'fewer slots than there are', 'max_replication_slots = 4', qr/max_replication_slots is 4, and 5 are needed/ ])
@@ -65,7 +90,9 @@ for my $case (
 
 	if ($lines =~ /slots/)
 	{
-		ok(defined $cluster->ask($cluster->leader, q{SELECT pg_create_physical_replication_slot('s' || i) FROM generate_series(1, 3) AS i}),
+		ok( defined $cluster->ask(
+				$cluster->leader,
+				q{SELECT pg_create_physical_replication_slot('s' || i) FROM generate_series(1, 3) AS i}),
 			'slots of others');
 	}
 	$_->append_conf('postgresql.conf', $lines), $_->reload for $cluster->nodes;
@@ -73,7 +100,8 @@ for my $case (
 	unlink($_), append_to_file($_, $saved{$_}) for keys %saved;
 	$_->reload for $cluster->nodes;
 }
-is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time") for $cluster->nodes;
+is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time")
+  for $cluster->nodes;
 
 # ---- adding a member -----------------------------------------------------------------------------
 
@@ -85,7 +113,10 @@ my $right = slurp_file($hba);
 append_to_file($hba, "host all all\n");
 my $add = "SELECT quorum.add_member('n4', '127.0.0.1:$new->{quorum_port}')";
 is($cluster->ask($cluster->leader, $add, timeout => 60), undef, 'a server that could not start again does not join');
-like($cluster->{last_error}, qr/the server would fail to start again: line \d+ of pg_hba\.conf/, '... and the reason comes to the leader');
+like(
+	$cluster->{last_error},
+	qr/the server would fail to start again: line \d+ of pg_hba\.conf/,
+	'... and the reason comes to the leader');
 unlink $hba;
 append_to_file($hba, $right);
 ok(defined $cluster->ask($cluster->leader, $add, timeout => 60), '... until that is corrected');

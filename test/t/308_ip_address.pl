@@ -60,7 +60,14 @@ my ($alone, $other, $named) = $cluster->nodes;
 my $waits = qr/LOG: +quorum: waiting for an address: "127\.0\.0\.1" in listen_addresses is not available/;
 
 $cluster->leader->safe_psql('postgres', q{SELECT quorum.settings_set('max_locks_per_transaction', '160')});
-$cluster->wait_until('a setting waits for the next start everywhere', sub { 3 == grep { $cluster->ask($_, q{SELECT count(*) FROM pg_settings WHERE name = 'max_locks_per_transaction' AND pending_restart}) } $cluster->nodes });
+$cluster->wait_until(
+	'a setting waits for the next start everywhere',
+	sub {
+		3 == grep {
+			$cluster->ask($_,
+				q{SELECT count(*) FROM pg_settings WHERE name = 'max_locks_per_transaction' AND pending_restart})
+		} $cluster->nodes;
+	});
 $other->append_conf('postgresql.conf', "listen_addresses = '127.0.0.2, 127.0.0.1'");
 $named->append_conf('postgresql.conf', "listen_addresses = '$name'");
 $_->stop('fast') for $cluster->followers, $cluster->leader;
@@ -70,10 +77,19 @@ my %from = map { $_->{quorum_name} => $cluster->log_size($_) } $cluster->nodes;
 {
 	local $ENV{LD_PRELOAD} = $network;
 	$cluster->start_without_waiting($_) for $cluster->nodes;
-	ok($cluster->wait_for_log($alone, $waits, $from{ $alone->{quorum_name} }), 'a member that can listen nowhere waits, and says for what');
-	ok($cluster->wait_for_log($other, $waits, $from{ $other->{quorum_name} }), '... as does one that nobody but its own host could reach');
-	ok($cluster->wait_for_log($named, qr/"\Q$name\E" in listen_addresses is not available/, $from{ $named->{quorum_name} }), '... and one whose name nobody knows yet');
-	unlike($cluster->log_since($named, $from{ $named->{quorum_name} }), qr{could not create any TCP/IP sockets}, '... without a failed start before');
+	ok( $cluster->wait_for_log($alone, $waits, $from{ $alone->{quorum_name} }),
+		'a member that can listen nowhere waits, and says for what');
+	ok( $cluster->wait_for_log($other, $waits, $from{ $other->{quorum_name} }),
+		'... as does one that nobody but its own host could reach');
+	ok( $cluster->wait_for_log(
+			$named,
+			qr/"\Q$name\E" in listen_addresses is not available/,
+			$from{ $named->{quorum_name} }),
+		'... and one whose name nobody knows yet');
+	unlike(
+		$cluster->log_since($named, $from{ $named->{quorum_name} }),
+		qr{could not create any TCP/IP sockets},
+		'... without a failed start before');
 	$alone->stop('fast');
 	pass('... it can be stopped meanwhile');
 	$cluster->start_without_waiting($alone);
@@ -82,7 +98,10 @@ unlink $away;
 $cluster->wait_for_followers;
 pass('when the network is there the cluster serves, and everybody follows');
 $cluster->wait_for_replay($_) for $cluster->followers;
-is_deeply([ map { $cluster->ask($_, 'SHOW max_locks_per_transaction') } $cluster->nodes ], [ (160) x 3 ], '... with the setting that waited for a start');
+is_deeply(
+	[ map { $cluster->ask($_, 'SHOW max_locks_per_transaction') } $cluster->nodes ],
+	[ (160) x 3 ],
+	'... with the setting that waited for a start');
 
 # ---- a port that SELinux forbids ----------------------------------------------------------------
 
@@ -94,7 +113,9 @@ my $from = $cluster->log_size($alone);
 	local $ENV{LD_PRELOAD} = $network;
 	$cluster->start_without_waiting($alone);
 }
-ok($cluster->wait_for_log($alone, qr/Permission denied\n.*HINT: .*semanage port -a -t postgresql_port_t -p tcp $alone->{quorum_port}\n/, $from),
+ok( $cluster->wait_for_log(
+		$alone, qr/Permission denied\n.*HINT: .*semanage port -a -t postgresql_port_t -p tcp $alone->{quorum_port}\n/,
+		$from),
 	'who may not open the port is told how to allow it');
 unlink $forbidden;
 $cluster->wait_for_followers;

@@ -22,9 +22,12 @@ $cluster->wait_for_replay($plain);
 my $hoarder = $cluster->session($plain);
 $hoarder->ask("DO \$\$ BEGIN $fill END \$\$", 60) // die $hoarder->error;
 $leader->safe_psql('postgres', 'BEGIN; LOCK t; COMMIT; INSERT INTO t VALUES (0)');
-my $outcome = $cluster->wait_until('replay meets the full lock table', sub {
-	return (slurp_file($plain->logfile) =~ /(FATAL: +out of shared memory|the session has filled the lock table)/)[0];
-});
+my $outcome = $cluster->wait_until(
+	'replay meets the full lock table',
+	sub {
+		return (slurp_file($plain->logfile) =~ /(FATAL: +out of shared memory|the session has filled the lock table)/)
+		  [0];
+	});
 like($outcome, qr/out of shared memory/, 'a standby that is no member terminates no session for a lock');
 undef $hoarder;
 $cluster->kill_all($plain);
@@ -42,7 +45,9 @@ my ($exclusive, $advisory) = map { int($capacity * $_) } 0.6, 0.3;
 $leader->safe_psql('postgres', <<"SQL");
 DO \$\$ BEGIN FOR i IN 1 .. $exclusive LOOP EXECUTE format('CREATE VIEW v%s AS SELECT', i); IF i % 100 = 0 THEN COMMIT; END IF; END LOOP; END \$\$
 SQL
-$leader->safe_psql('postgres', 'BEGIN; LOCK ' . join(',', map { "v$_" } 1 .. $exclusive)
+$leader->safe_psql('postgres',
+		'BEGIN; LOCK '
+	  . join(',', map { "v$_" } 1 .. $exclusive)
 	  . "; SELECT count(pg_advisory_xact_lock(i)) FROM generate_series(1, $advisory) i; PREPARE TRANSACTION 'many'");
 
 # Kill the leader while each standby has an open transaction, and check the promotion.
@@ -58,8 +63,10 @@ sub fail_over
 	my %from = map { $_->name => $cluster->log_size($_) } @standbys;
 	$cluster->kill_all($old);
 	$leader = $cluster->wait_for_leader(not => $old);
-	unlike(join('', map { $cluster->log_since($_, $from{ $_->name }) } @standbys), qr/FATAL: +out of shared memory/, $name);
-	is($cluster->ask($leader, 'SELECT count(*) FROM pg_locks WHERE pid IS NULL AND locktype <> $$transactionid$$'), $exclusive + $advisory,
+	unlike(join('', map { $cluster->log_since($_, $from{ $_->name }) } @standbys),
+		qr/FATAL: +out of shared memory/, $name);
+	is( $cluster->ask($leader, 'SELECT count(*) FROM pg_locks WHERE pid IS NULL AND locktype <> $$transactionid$$'),
+		$exclusive + $advisory,
 		'... and the transaction has all its locks');
 	my ($reader) = map { $readers[$_] } grep { $standbys[$_] == $leader } 0 .. $#standbys;
 	is($reader->ask('TABLE t'), undef, '... and no transaction has run while they were released');

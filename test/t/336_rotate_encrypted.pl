@@ -8,10 +8,16 @@ use QuorumRotation;
 make_cluster();
 
 sub rotate { return run_it('pg_quorum', 'rotate', '-D', directory(leader()), '--yes', @_) }
-sub confirmed { return wait_until('all nodes confirm the step', sub { (ask(leader(), 'SELECT quorum.deliver_secret() IS NULL') // '') eq 't' }) }
+
+sub confirmed
+{
+	return wait_until('all nodes confirm the step',
+		sub { (ask(leader(), 'SELECT quorum.deliver_secret() IS NULL') // '') eq 't' });
+}
 
 my ($secret, $password) = (secret_of(1), password_of(1));
-without_failed_commit('rotate', sub { unlike(succeeds('rotate', '-D', directory(leader()), '--yes'), qr/warning/, 'a witness is no obstacle') });
+without_failed_commit('rotate',
+	sub { unlike(succeeds('rotate', '-D', directory(leader()), '--yes'), qr/warning/, 'a witness is no obstacle') });
 ok(secret_of(1) ne $secret && password_of(1) ne $password, 'secret and password are new');
 all_use_only('after rotate');
 is(leaks_of(leader()), '', '... also not in the WAL, a log or any file that a backup copies');
@@ -22,18 +28,28 @@ $secret = secret_of(1);
 $witness->stop;
 run_it('pg_ctl', '-D', directory($delayed), '-w', 'stop');
 my ($rc, $out, $err) = rotate('--wait=1');
-like("$rc $err", qr/^1 .*the rotation is still waiting for: n$delayed, w$/ms, 'a rotation waits for a member and a witness that are down');
+like(
+	"$rc $err",
+	qr/^1 .*the rotation is still waiting for: n$delayed, w$/ms,
+	'a rotation waits for a member and a witness that are down');
 like(secret_of(1), qr/^\Q$secret\E./, '... and the old secret stays in use');
-like(ask(leader(), 'SELECT value FROM quorum.rotation'), qr/^1 key=[0-9a-f]{16} password$/, 'the WAL only names the new one');
+like(
+	ask(leader(), 'SELECT value FROM quorum.rotation'),
+	qr/^1 key=[0-9a-f]{16} password$/,
+	'the WAL only names the new one');
 
 my $size = length log_of($delayed);
 run_it('pg_ctl', '-D', directory($delayed), '-l', directory($delayed) . '/server.log', '-w', 'start');
-wait_until('the step arrives before the secret', sub { log_of($delayed, $size) =~ /has not received the new cluster secret yet/ });
+wait_until('the step arrives before the secret',
+	sub { log_of($delayed, $size) =~ /has not received the new cluster secret yet/ });
 
 # Make the witness's key directory read-only.  The rotation must then wait, or it would lock the witness out.
 my $read_only = "$witness->{directory}.etc";
-mkdir($read_only) && rename($witness->{secret_file}, "$read_only/key") && symlink("$read_only/key", $witness->{secret_file})
-	&& chmod(0500, $read_only) || die $!;
+mkdir($read_only)
+  && rename($witness->{secret_file}, "$read_only/key")
+  && symlink("$read_only/key", $witness->{secret_file})
+  && chmod(0500, $read_only)
+  || die $!;
 $witness->start;
 wait_until('only the witness is missing', sub { (ask(leader(), 'SELECT quorum.deliver_secret()') // '') eq 'w' });
 pass('a member that returns gets the secret, and applies the step');

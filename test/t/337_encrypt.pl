@@ -9,8 +9,19 @@ make_cluster('--no-encrypt');
 my ($old_password) = slurp_file(directory(1) . '/pg_quorum.pgpass') =~ /([^:\n]+)$/;
 
 sub encrypt { return run_it('pg_quorum', 'encrypt', '-D', directory(leader()), '--yes') }
-sub confirmed { return wait_until('all nodes confirm the step', sub { (ask(leader(), 'SELECT quorum.deliver_secret() IS NULL') // '') eq 't' }) }
-sub streams { return ask(leader(), q{SELECT string_agg(ssl::text, ' ') FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state <> 'startup'}) }
+
+sub confirmed
+{
+	return wait_until('all nodes confirm the step',
+		sub { (ask(leader(), 'SELECT quorum.deliver_secret() IS NULL') // '') eq 't' });
+}
+
+sub streams
+{
+	return ask(leader(),
+		q{SELECT string_agg(ssl::text, ' ') FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state <> 'startup'}
+	);
+}
 
 sub reads_any_file
 {
@@ -31,7 +42,8 @@ sub set_access
 sub imitate_reverted_trial
 {
 	my ($number) = @_;
-	my $tried = 'user=quorum_replicator passfile=pgsql_tmp.quorum/pgpass sslmode=require gssencmode=disable sslrootcert=pgsql_tmp.quorum/root.crt channel_binding=require';
+	my $tried =
+	  'user=quorum_replicator passfile=pgsql_tmp.quorum/pgpass sslmode=require gssencmode=disable sslrootcert=pgsql_tmp.quorum/root.crt channel_binding=require';
 	my $old = ask($number, 'SHOW quorum.conninfo');
 
 	ask($number, $_) // die $_ for "ALTER SYSTEM SET quorum.conninfo = '$tried'", 'SELECT pg_reload_conf()';
@@ -40,7 +52,9 @@ sub imitate_reverted_trial
 	return;
 }
 
-is(streams() . ' ' . reads_any_file(), 'false false t', 'streams are in clear text, and the role of the members can read any file');
+is( streams() . ' ' . reads_any_file(),
+	'false false t',
+	'streams are in clear text, and the role of the members can read any file');
 
 $witness->stop;
 wait_until('the witness is missed', sub { ask(1, q{SELECT reachable FROM quorum.members WHERE name = 'w'}) eq 'f' });
@@ -53,11 +67,19 @@ healthy();
 
 my $rules = slurp_file(directory(2) . '/pg_hba.conf');
 set_access(2, "hostssl replication +quorum_replicator all reject\n$rules");
-without_failed_commit('step 1', sub {
-	like((encrypt())[2], qr/member "n2" does not accept TLS connections from other members/, 'TLS is tested before it is required');
-});
+without_failed_commit(
+	'step 1',
+	sub {
+		like(
+			(encrypt())[2],
+			qr/member "n2" does not accept TLS connections from other members/,
+			'TLS is tested before it is required');
+	});
 set_access(2, $rules =~ s/^host(?=\s+all\s)/hostnossl/mgr);
-like((encrypt())[2], qr/member "n2" does not accept TLS connections from other members/, '... also for ordinary sessions');
+like(
+	(encrypt())[2],
+	qr/member "n2" does not accept TLS connections from other members/,
+	'... also for ordinary sessions');
 unlike(ask(1, 'SHOW quorum.conninfo'), qr/sslmode/, '... and is not required yet');
 is(reads_any_file(), 'f', 'the role has lost its right to read any file');
 set_access(2, $rules);
@@ -67,14 +89,17 @@ set_access(2, $rules);
 for my $step (2, 3)
 {
 	kill_and_restart_leader();
-	without_failed_commit("step $step", sub {
-		confirmed();
-		imitate_reverted_trial($delayed) if $step == 2;
-		is(ask(leader(), "SELECT quorum.rotate($step)"), '', "the next leader takes step $step");
-		confirmed();
-		like(slurp_file(directory($delayed) . '/postgresql.auto.conf'), qr/sslmode=require/, '... which a member writes even just after its trial')
-		  if $step == 2;
-	});
+	without_failed_commit(
+		"step $step",
+		sub {
+			confirmed();
+			imitate_reverted_trial($delayed) if $step == 2;
+			is(ask(leader(), "SELECT quorum.rotate($step)"), '', "the next leader takes step $step");
+			confirmed();
+			like(slurp_file(directory($delayed) . '/postgresql.auto.conf'),
+				qr/sslmode=require/, '... which a member writes even just after its trial')
+			  if $step == 2;
+		});
 }
 healthy();    # the last step has restarted the stream
 kill_and_restart_leader();
@@ -83,11 +108,15 @@ like("$rc $out", qr/^0 .*The cluster is encrypted/s, 'the command completes the 
 
 all_use_only('after encrypt');
 is(leaks_of(leader()), '', '... also not in the WAL, a log or any file that a backup copies');
-is_deeply([ grep { -e } map { (directory($_) . '/pg_quorum.secret', directory($_) . '/pg_quorum.pgpass') } 1, 2, $delayed ], [],
-	'the old files are gone');
-like(ask($_, 'SHOW quorum.conninfo'), qr{passfile=pgsql_tmp.quorum/pgpass sslmode=require .*sslrootcert=.* channel_binding=require},
+is_deeply(
+	[ grep { -e } map { (directory($_) . '/pg_quorum.secret', directory($_) . '/pg_quorum.pgpass') } 1, 2, $delayed ],
+	[], 'the old files are gone');
+like(
+	ask($_, 'SHOW quorum.conninfo'),
+	qr{passfile=pgsql_tmp.quorum/pgpass sslmode=require .*sslrootcert=.* channel_binding=require},
 	"n$_ requires TLS and verifies the other members") for 1, 2, $delayed;
-is(ask(leader(), q{SELECT string_agg(DISTINCT severity, ' ') FROM quorum.check() WHERE topic = 'encryption'}), 'ok', 'check finds no clear text');
+is(ask(leader(), q{SELECT string_agg(DISTINCT severity, ' ') FROM quorum.check() WHERE topic = 'encryption'}),
+	'ok', 'check finds no clear text');
 
 my $standby = 3 - leader();
 my $access_errors = q{SELECT count(*) FROM quorum.check() WHERE topic = 'ways' AND severity = 'error'};
@@ -105,8 +134,12 @@ is(secret_of(1), $secret, '... and changes nothing');
 for my $when ('after encrypt', 'during the next rotation')
 {
 	local $ENV{PGPASSWORD} = $old_password;
-	like((run_it('psql', '-XAtqw', '-c', 'SELECT 1', '-d', "host=127.0.0.1 port=$port{$delayed}[0] user=quorum_replicator dbname=postgres"))[2],
-		qr/use a different password for role/, "the delayed standby rejects the old password $when");
+	like(
+		(run_it(
+			'psql', '-XAtqw', '-c', 'SELECT 1', '-d',
+			"host=127.0.0.1 port=$port{$delayed}[0] user=quorum_replicator dbname=postgres"))[2],
+		qr/use a different password for role/,
+		"the delayed standby rejects the old password $when");
 	next if $when ne 'after encrypt';
 	ask(leader(), 'SELECT quorum.rotate(1)') // die;
 	confirmed();
@@ -137,9 +170,15 @@ sub append_to_conninfo
 
 append_to_conninfo('sslmode=prefer');
 my ($rc, undef, $err) = encrypt();
-like("$rc $err", qr/^1 .*quorum\.conninfo of member "n$weakened" does not require TLS/, 'encrypt fails if a standby permits clear text');
+like(
+	"$rc $err",
+	qr/^1 .*quorum\.conninfo of member "n$weakened" does not require TLS/,
+	'encrypt fails if a standby permits clear text');
 my ($advised) = $err =~ /append "(.*?)"/;
-like(ask($weakened, q{SELECT hint FROM quorum.check() WHERE topic = 'encryption'}), qr/append "\Q$advised\E"/, '... with the same advice as the check');
+like(
+	ask($weakened, q{SELECT hint FROM quorum.check() WHERE topic = 'encryption'}),
+	qr/append "\Q$advised\E"/,
+	'... with the same advice as the check');
 append_to_conninfo($advised);
 like((encrypt())[1], qr/already encrypted/, '... which solves the problem');
 

@@ -13,14 +13,29 @@ my $cluster_certificate = 'pgsql_tmp.quorum/server.pem';
 # A self-signed certificate for 127.0.0.1 is its own root.
 for my $name ('ssl-cert-snakeoil', 'own')
 {
-	my ($rc, $out, $err) = run_it(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=127.0.0.1),
+	my ($rc, $out, $err) =
+	  run_it(qw(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=127.0.0.1),
 		'-keyout', "$work/$name.key", '-out', "$work/$name.crt");
 	$rc == 0 or die $err;
 }
 
-sub streams { return ask($_[0], q{SELECT string_agg(ssl::text, ' ') FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state = 'streaming'}) // '' }
-sub warnings { return ask($_[0], q{SELECT string_agg(what, E'\n') FROM quorum.check() WHERE topic = 'encryption' AND severity <> 'ok'}) }
-sub certificates { return [ map { ask($_, 'SHOW ssl_cert_file') } 1, 2 ] }
+sub streams
+{
+	return ask($_[0],
+		q{SELECT string_agg(ssl::text, ' ') FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE state = 'streaming'}
+	) // '';
+}
+
+sub warnings
+{
+	return ask($_[0],
+		q{SELECT string_agg(what, E'\n') FROM quorum.check() WHERE topic = 'encryption' AND severity <> 'ok'});
+}
+
+sub certificates
+{
+	return [ map { ask($_, 'SHOW ssl_cert_file') } 1, 2 ];
+}
 
 # Create two members without encryption that use the named certificates, and encrypt them.
 sub encrypt_cluster
@@ -35,8 +50,10 @@ sub encrypt_cluster
 	{
 		my $name = $names[ $node - 1 ];
 
-		append_to_file(directory($node) . '/postgresql.auto.conf', "ssl = on\nssl_cert_file = '$work/$name.crt'\nssl_key_file = '$work/$name.key'\n"
-			. "quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass $conninfo'\n");
+		append_to_file(
+			directory($node) . '/postgresql.auto.conf',
+			"ssl = on\nssl_cert_file = '$work/$name.crt'\nssl_key_file = '$work/$name.key'\n"
+			  . "quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass $conninfo'\n");
 		ask($node, 'SELECT pg_reload_conf()');
 		wait_until('the certificate', sub { ask($node, 'SHOW ssl') eq 'on' });
 	}
@@ -50,12 +67,17 @@ sub encrypt_cluster
 
 encrypt_cluster('', 'ssl-cert-snakeoil', 'own');
 is_deeply(certificates(), [ $cluster_certificate, "$work/own.crt" ], 'only the snakeoil certificate is replaced');
-like(warnings(1), qr/certificates of other members are not verified/, '... and check reports that the other prevents verification');
+like(
+	warnings(1),
+	qr/certificates of other members are not verified/,
+	'... and check reports that the other prevents verification');
 
 my $verify = "sslmode=verify-full sslrootcert=$work/own.crt";
 encrypt_cluster($verify, 'own', 'own');
 is_deeply(certificates(), [ ("$work/own.crt") x 2 ], 'the certificates of an own PKI are kept');
-is(ask(1, 'SHOW quorum.conninfo'), "user=quorum_replicator passfile=pgsql_tmp.quorum/pgpass $verify", '... and so is their verification');
+is( ask(1, 'SHOW quorum.conninfo'),
+	"user=quorum_replicator passfile=pgsql_tmp.quorum/pgpass $verify",
+	'... and so is their verification');
 is(warnings(1), '', '... and check has no warning');
 
 done_testing();

@@ -19,7 +19,8 @@ $cluster->wait_for_replay($lagging);
 
 # While its replay is paused, the standby neither sees the new rolling restart nor restarts.
 $lagging->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
-$cluster->wait_until('paused replay', sub { ($cluster->ask($lagging, 'SELECT pg_get_wal_replay_pause_state()') // '') eq 'paused' });
+$cluster->wait_until('paused replay',
+	sub { ($cluster->ask($lagging, 'SELECT pg_get_wal_replay_pause_state()') // '') eq 'paused' });
 $answer = "y\n";
 $command->pump until $output =~ /^ n2 +(?:restarting|done)/m;
 like($output, qr/^ n2 +restarting/m, 'the command shows the restart that it has started');
@@ -30,6 +31,8 @@ isnt($lagging->safe_psql('postgres', $start_time), $started, '... after the memb
 
 $cluster->wait_for_health;
 $lagging->stop('fast');
-command_ok([ 'pg_quorum', 'restart', '--pending', '-d', $successor->connstr('postgres') ], 'the command does not wait for a member that was already down');
+command_ok(
+	[ 'pg_quorum', 'restart', '--pending', '-d', $successor->connstr('postgres') ],
+	'the command does not wait for a member that was already down');
 
 done_testing();

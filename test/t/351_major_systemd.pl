@@ -60,7 +60,8 @@ sub typed { local $ENV{LD_PRELOAD} = $library; return run_it(@_) }
 
 my ($rc, $out, $err) = typed(@upgrade, '--check');
 like($out, qr/^0 failures, 1 warning$/m, 'nothing is in the way') or diag($out, $err);
-like($out, qr/^WARN systemd unit "$unit" starts only the old server - /m, '... but a unit that has to be changed') or diag($out);
+like($out, qr/^WARN systemd unit "$unit" starts only the old server - /m, '... but a unit that has to be changed')
+  or diag($out);
 ($rc, $out, $err) = typed(@upgrade, '--yes');
 is($rc, 1, 'who may not stop the server does not begin');
 like($err, qr/only root may stop it.*as root/s, '... and is told') or diag($out, $err);
@@ -69,7 +70,10 @@ unlike($out . asked(), qr/no longer accepts writes| stop /, '... before clients 
 rename "$data/postgresql.conf", "$base/postgresql.conf" or die;
 ($rc, $out, $err) = typed(@upgrade, '--check');
 rename "$base/postgresql.conf", "$data/postgresql.conf" or die;
-like($out, qr/^FAIL the server's configuration files are not in its data directory "$data" - /m, 'a configuration elsewhere is in the way') or diag($out, $err);
+like(
+	$out,
+	qr/^FAIL the server's configuration files are not in its data directory "$data" - /m,
+	'a configuration elsewhere is in the way') or diag($out, $err);
 
 # ---- rolling back after the command was killed ---------------------------------------------------
 
@@ -88,14 +92,16 @@ like(asked(), qr/ start $unit\n\z/, '... systemd was asked to run the server aga
 my ($root) = $err =~ /warning: the server is running outside systemd.*\n.*hint: .* as root: runuser -u \S+ -- (.+)/;
 like(write_row(), qr/^\d+$/, '... and clients can write');
 append_to_file("$base/allowed", '');
-is((run_it('sh', '-c', $root // 'false'))[0], 0, 'after the command in the hint, systemd runs the server again') or diag($err, slurp_file("$base/log"));
+is((run_it('sh', '-c', $root // 'false'))[0], 0, 'after the command in the hint, systemd runs the server again')
+  or diag($err, slurp_file("$base/log"));
 ok(wait_until('a row', sub { write_row() =~ /^\d+$/ }), '... and clients can write');
 
 # ---- a successful upgrade on a host where only root can query systemd ----------------------------
 
 append_to_file("$base/no_bus", '');
 my ($typed, $read, $complaint) = ("SELECT 'here';\n", '', '');
-my $client = IPC::Run::start([ 'psql', '-XAtq', '-d', "host=$sockets port=$port{1}[0] dbname=postgres" ], '<', \$typed, '>', \$read, '2>', \$complaint);
+my $client = IPC::Run::start([ 'psql', '-XAtq', '-d', "host=$sockets port=$port{1}[0] dbname=postgres" ],
+	'<', \$typed, '>', \$read, '2>', \$complaint);
 $client->pump until $read =~ /here/;
 ($rc, $out, $err) = typed(@upgrade, '--yes');
 is($rc, 0, 'the server is upgraded') or diag($out, $err, slurp_file("$base/log"));
@@ -106,14 +112,20 @@ like($row, qr/^\d+$/, 'clients can write');
 
 my ($line) = $out =~ /^  ExecStart=(.*)$/m;
 like($line, qr{/postgres -D $new$}, 'it says what the unit has to start') or diag($out);
-like($out, qr/^systemd unit "$unit" does not start the new server yet\. As root, .*systemctl edit --full $unit/m, '... and how to change that') or diag($out);
+like(
+	$out,
+	qr/^systemd unit "$unit" does not start the new server yet\. As root, .*systemctl edit --full $unit/m,
+	'... and how to change that') or diag($out);
 my ($stop) = $out =~ /^  runuser -u \S+ -- (.*) && systemctl start $unit$/m;
 isnt((run_it('systemctl', '--no-ask-password', 'start', $unit))[0], 0, 'until then it starts nothing');
 is(write_row(), $row + 1, '... and harms nothing');
 unlink "$base/ExecStart";
 append_to_file("$base/ExecStart", "$line\n");
-is((run_it('sh', '-c', "$stop && systemctl --no-ask-password start $unit"))[0], 0, 'the commands that it prints') or diag($stop, slurp_file("$base/log"));
-is((split /\n/, slurp_file("$new/postmaster.pid"))[0], slurp_file("$base/main") =~ s/\n//r, '... let systemd run the new server');
+is((run_it('sh', '-c', "$stop && systemctl --no-ask-password start $unit"))[0], 0, 'the commands that it prints')
+  or diag($stop, slurp_file("$base/log"));
+is( (split /\n/, slurp_file("$new/postmaster.pid"))[0],
+	slurp_file("$base/main") =~ s/\n//r,
+	'... let systemd run the new server');
 wait_until('it leads', sub { write_row() =~ /^\d+$/ });
 
 done_testing();

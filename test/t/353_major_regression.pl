@@ -17,26 +17,38 @@ $database = 'postgres';
 
 my $work = PostgreSQL::Test::Utils::tempdir();
 my ($include, $libdir) = map { my $value = `pg_config --$_`; chomp $value; $value } qw(includedir-server pkglibdir);
-is((run_it('gcc', '-shared', '-fPIC', '-w', "-I$include", '-o', "$work/regress.so", "$ENV{REGRESSION}/regress.c"))[0], 0, 'the library of the tests');
-my ($rc, $out, $err) = run_it("$libdir/pgxs/src/test/regress/pg_regress", "--inputdir=$ENV{REGRESSION}", "--outputdir=$work", "--bindir=", "--dlpath=$work",
-	"--host=$sockets", "--port=$port{1}[0]", '--max-concurrent-tests=20', "--schedule=$ENV{REGRESSION}/parallel_schedule");
+is( (run_it('gcc', '-shared', '-fPIC', '-w', "-I$include", '-o', "$work/regress.so", "$ENV{REGRESSION}/regress.c"))[0],
+	0,
+	'the library of the tests');
+my ($rc, $out, $err) = run_it(
+	"$libdir/pgxs/src/test/regress/pg_regress", "--inputdir=$ENV{REGRESSION}",
+	"--outputdir=$work", "--bindir=",
+	"--dlpath=$work", "--host=$sockets",
+	"--port=$port{1}[0]", '--max-concurrent-tests=20',
+	"--schedule=$ENV{REGRESSION}/parallel_schedule");
 like($out, qr/\d{3} tests (?:passed|failed)/, 'the tests have run') or diag($out, $err);
 diag($1) if $out =~ /(\d+ of \d+ tests \w+)/;
 
 # Drop what no upgrade can carry over: functions from the version-specific regress.so, and the objects that
 # PostgreSQL::Test::AdjustUpgrade removes.
 $database = 'regression';
-while (my $function = ask(1, q{SELECT oid::regprocedure FROM pg_proc WHERE probin ~ 'regress' LIMIT 1})) { last if !defined ask(1, "DROP FUNCTION $function CASCADE") }
+while (my $function = ask(1, q{SELECT oid::regprocedure FROM pg_proc WHERE probin ~ 'regress' LIMIT 1}))
+{
+	last if !defined ask(1, "DROP FUNCTION $function CASCADE");
+}
 ask(1, $_) for 'ALTER TABLE tab_core_types DROP COLUMN aclitem', 'DROP TABLE gtest_normal_child, gtest_normal_child2';
 # PostgreSQL 19 prints LSNs in a different format, which would make the dumps differ.
-my @positions = $release < 19 ? () : map { "UPDATE $_ = NULL" } 'tab_core_types SET pg_lsn', map { "brintest$_ SET lsncol" } '', '_multi', '_bloom';
+my @positions = $release < 19 ? () : map { "UPDATE $_ = NULL" } 'tab_core_types SET pg_lsn',
+  map { "brintest$_ SET lsncol" } '', '_multi', '_bloom';
 ask(1, $_) for @positions;
 # Give each table with generated columns a primary key on an ordinary column, as "upgrade --check" advises.
-is(ask(1, q{DO $$ DECLARE t regclass; k name; BEGIN
+is( ask(1, q{DO $$ DECLARE t regclass; k name; BEGIN
 	FOR t IN SELECT DISTINCT attrelid::regclass FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attgenerated <> '' AND relkind = 'r' LOOP
 		FOR k IN SELECT conname FROM pg_constraint WHERE conrelid = t AND contype = 'p' LOOP EXECUTE format('ALTER TABLE %s DROP CONSTRAINT %I CASCADE', t, k); END LOOP;
 		EXECUTE format('ALTER TABLE %s ADD %I bigserial PRIMARY KEY', t, 'key_' || t::oid);
-	END LOOP; END $$}), '', '... which get a key');
+	END LOOP; END $$}),
+	'',
+	'... which get a key');
 cmp_ok(ask(1, 'SELECT count(*) FROM pg_class WHERE oid > 16384'), '>', 1000, 'a database with everything');
 QuorumMajorUpgrade::make_unusual('regression');
 
@@ -48,10 +60,16 @@ is($rc, 0, 'the copy is ready') or diag($out, $err);
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 is($rc, 0, 'clients change to it') or diag($out, $err);
 diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-QuorumDumps::same(map({ QuorumMajorUpgrade::dump_of($_, 'regression') } $port{1}[0], $new_port), '... and find the same there', follows => 1);
+QuorumDumps::same(
+	map({ QuorumMajorUpgrade::dump_of($_, 'regression') } $port{1}[0], $new_port),
+	'... and find the same there',
+	follows => 1);
 ($rc, $out, $err) = run_it(@upgrade, '--yes', '--back');
 is($rc, 0, '... and back') or diag($out, $err);
 diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-QuorumDumps::same($before, QuorumMajorUpgrade::in_place($release, \@upgrade, 'regression')->{regression}, 'the copy has left nothing behind');
+QuorumDumps::same(
+	$before,
+	QuorumMajorUpgrade::in_place($release, \@upgrade, 'regression')->{regression},
+	'the copy has left nothing behind');
 
 done_testing();

@@ -7,9 +7,11 @@ use QuorumByCommand;
 use QuorumMajorUpgrade;
 
 my $place = '/usr/local/lib/pg_quorum-applications';
-plan skip_all => "no applications are installed: APPLICATIONS=1 test/install-deps.sh does it" unless -d "$place/node_modules/unleash-server";
+plan skip_all => "no applications are installed: APPLICATIONS=1 test/install-deps.sh does it"
+  unless -d "$place/node_modules/unleash-server";
 
-push @settings, '--set=max_logical_replication_workers=12', '--set=max_worker_processes=20', '--set=synchronous_commit=off';
+push @settings, '--set=max_logical_replication_workers=12', '--set=max_worker_processes=20',
+  '--set=synchronous_commit=off';
 my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 my $owner = ask(1, 'SELECT current_user');
 my ($rc, $out, $err);
@@ -19,6 +21,7 @@ my @databases = qw(unleash wiki zabbix);
 
 # Unleash, a feature flag service with hundreds of schema migrations. migrate_unleash() applies them up to $last.
 my @migrations = map { m{([^/]+)\.js$} } sort glob "$place/node_modules/unleash-server/dist/migrations/*.js";
+
 sub migrate_unleash
 {
 	my ($port, $last) = @_;
@@ -31,12 +34,21 @@ JS
 
 # MediaWiki.  Its installer writes the server's port to LocalSettings.php, so each port needs its own copy of that file.
 my $wiki = PostgreSQL::Test::Utils::tempdir();
+
 sub install_wiki
 {
 	my ($port) = @_;
-	return run_it('php', "$place/mediawiki/maintenance/install.php", '--dbtype=postgres', '--dbserver=127.0.0.1', "--dbport=$port", '--dbname=wiki', "--dbuser=$owner", '--dbpass=known',
-		"--installdbuser=$owner", '--installdbpass=known', '--pass=long enough for it', "--confpath=$wiki", '--server=http://127.0.0.1', '--scriptpath=/wiki', 'Test', 'Admin');
+	return run_it(
+		'php', "$place/mediawiki/maintenance/install.php",
+		'--dbtype=postgres', '--dbserver=127.0.0.1',
+		"--dbport=$port", '--dbname=wiki',
+		"--dbuser=$owner", '--dbpass=known',
+		"--installdbuser=$owner", '--installdbpass=known',
+		'--pass=long enough for it', "--confpath=$wiki",
+		'--server=http://127.0.0.1', '--scriptpath=/wiki',
+		'Test', 'Admin');
 }
+
 sub edit_page
 {
 	my ($port, $text) = @_;
@@ -50,12 +62,19 @@ sub edit_page
 sub load_zabbix
 {
 	my ($port, @files) = @_;
-	return run_it('sh', '-c', 'target=$1; shift; zcat "$@" | psql -Xqw -v ON_ERROR_STOP=1 -d "$target"', 'sh', "host=$sockets port=$port dbname=zabbix", map { "$place/zabbix/$_" } @files);
+	return run_it(
+		'sh', '-c', 'target=$1; shift; zcat "$@" | psql -Xqw -v ON_ERROR_STOP=1 -d "$target"',
+		'sh',
+		"host=$sockets port=$port dbname=zabbix",
+		map { "$place/zabbix/$_" } @files);
 }
 
 sub works { my ($what, @result) = @_; return is($result[0], 0, $what) || diag(@result[ 1, 2 ]) }
 
-ask(1, "CREATE DATABASE $_" . ($ENV{UNUSUAL} && $_ ne 'zabbix' ? " TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'de-DE'" : '')) for @databases;
+ask(1,
+	"CREATE DATABASE $_"
+	  . ($ENV{UNUSUAL} && $_ ne 'zabbix' ? " TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'de-DE'" : ''))
+  for @databases;
 works('half of the migrations of Unleash', migrate_unleash($port{1}[0], $migrations[ @migrations / 2 ]));
 works('MediaWiki is installed', install_wiki($port{1}[0]));
 works('... and has a page', edit_page($port{1}[0], 'Written before.'));
@@ -67,7 +86,10 @@ QuorumMajorUpgrade::make_unusual('zabbix');
 sub same
 {
 	my ($what) = @_;
-	QuorumDumps::same(QuorumMajorUpgrade::dump_of($port{1}[0], $_), QuorumMajorUpgrade::dump_of($new_port, $_), "$what: $_", follows => 1) for @databases;
+	QuorumDumps::same(
+		QuorumMajorUpgrade::dump_of($port{1}[0], $_),
+		QuorumMajorUpgrade::dump_of($new_port, $_),
+		"$what: $_", follows => 1) for @databases;
 	return;
 }
 

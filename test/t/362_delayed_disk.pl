@@ -35,7 +35,15 @@ int ftruncate(int file, off_t length)
 }
 C
 
-sub has_room { my ($mb) = @_; open(my $out, '>', "$room.new") or die "$room: $!"; print $out $mb; close $out; rename "$room.new", $room; return }
+sub has_room
+{
+	my ($mb) = @_;
+	open(my $out, '>', "$room.new") or die "$room: $!";
+	print $out $mb;
+	close $out;
+	rename "$room.new", $room;
+	return;
+}
 
 my $cluster = QuorumCluster->new('late_disk', nodes => 1, conf => "max_wal_size = 1GB\nmin_wal_size = 32MB\n");
 my $leader = $cluster->leader;
@@ -50,22 +58,34 @@ has_room(5000);
 $leader->safe_psql('postgres', "SELECT quorum.add_member('n2', '127.0.0.1:$late->{quorum_port}', kind => 'learner')");
 
 sub on_late { return $cluster->ask($late, $_[0]) // '' }
-sub says { my ($what) = @_; return $cluster->seen_within(20, sub { on_late('SELECT reason FROM quorum.status') =~ $what }) }
+
+sub says
+{
+	my ($what) = @_;
+	return $cluster->seen_within(20, sub { on_late('SELECT reason FROM quorum.status') =~ $what });
+}
 
 # Insert a row, and write one more record, because a delayed standby replays a record only after the next has arrived.
 sub insert
 {
-	$leader->safe_psql('postgres', $_) for 'INSERT INTO t VALUES (1)', 'SELECT pg_logical_emit_message(true, $$test$$, $$next$$)';
+	$leader->safe_psql('postgres', $_)
+	  for 'INSERT INTO t VALUES (1)', 'SELECT pg_logical_emit_message(true, $$test$$, $$next$$)';
 	return $leader->safe_psql('postgres', 'SELECT pg_current_wal_flush_lsn()');
 }
-sub has { my ($lsn) = @_; return $cluster->seen_within(20, sub { on_late("SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) }
+
+sub has
+{
+	my ($lsn) = @_;
+	return $cluster->seen_within(20, sub { on_late("SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' });
+}
 sub rows { return on_late('SELECT count(*) FROM t') }
 
 ok(says(qr/replays its WAL 1h late/), 'it is late');
 
 sub segments
 {
-	$leader->safe_psql('postgres', 'SELECT pg_switch_wal() FROM pg_logical_emit_message(true, $$test$$, $$segment$$)') for 1 .. 4;
+	$leader->safe_psql('postgres', 'SELECT pg_switch_wal() FROM pg_logical_emit_message(true, $$test$$, $$segment$$)')
+	  for 1 .. 4;
 	return $leader->safe_psql('postgres', 'CHECKPOINT');
 }
 segments();
@@ -80,7 +100,8 @@ ok($cluster->seen_within(20, sub { on_late('SELECT min(name) FROM pg_ls_waldir()
 $oldest = on_late('SELECT min(name) FROM pg_ls_waldir()');
 segments();
 insert();
-ok($cluster->seen_within(20, sub { on_late('SELECT min(name) FROM pg_ls_waldir()') gt $oldest }), '... again with each checkpoint');
+ok($cluster->seen_within(20, sub { on_late('SELECT min(name) FROM pg_ls_waldir()') gt $oldest }),
+	'... again with each checkpoint');
 is(on_late('SELECT count(*) FROM pg_replication_slots'), 0, '... and keeps none for other members');
 
 has_room(10);
@@ -100,7 +121,12 @@ PostgreSQL::Test::Utils::append_to_file("$room.refuses", '');
 segments();
 $cluster->wait_for_log($late, qr/could not write file "[^"]*receiver"/);
 my ($receiver) = $cluster->process($late, qr/pg_quorum late/);
-ok($cluster->seen_within(5, sub { !grep { (readlink($_) // '') =~ /\.receiver\b/ } glob("/proc/$receiver/fd/*") }), 'a new segment that cannot be made is closed');
+ok( $cluster->seen_within(
+		5,
+		sub {
+			!grep { (readlink($_) // '') =~ /\.receiver\b/ } glob("/proc/$receiver/fd/*");
+		}),
+	'a new segment that cannot be made is closed');
 unlink "$room.refuses";
 ok(has(insert()), '... and made when that is possible again');
 

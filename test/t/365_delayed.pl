@@ -26,24 +26,34 @@ sub rows { return $cluster->ask($late, 'SELECT count(*) FROM t') // ''; }
 
 # Insert a row on the leader, and check that the delayed standby receives its WAL promptly but does not replay it.
 my $id = 0;
+
 sub has_it_at_once
 {
 	my ($when) = @_;
 	my $leader = $cluster->leader;
 
 	$id++;
-	$cluster->wait_until('a commit', sub { defined $cluster->ask($leader = $cluster->leader, "INSERT INTO t VALUES ($id)") });
+	$cluster->wait_until('a commit',
+		sub { defined $cluster->ask($leader = $cluster->leader, "INSERT INTO t VALUES ($id)") });
 	my $lsn = $cluster->ask($leader, 'SELECT pg_current_wal_flush_lsn()');
 	my $begun = time();
-	$cluster->wait_until("the late member has the WAL of row $id", sub {
-		return ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't';
-	}, 30);
+	$cluster->wait_until(
+		"the late member has the WAL of row $id",
+		sub {
+			return ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't';
+		},
+		30);
 	is(rows(), 0, sprintf('%s: it has the row after %d ms, and has not replayed it', $when, 1000 * (time() - $begun)));
 }
 
-$cluster->wait_until('the late member follows', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /replays its WAL 1h late/ });
-is($cluster->ask($late, q{SELECT count(*) FROM quorum.check() WHERE what ~ '^max_connections is .* on the leader'}, timeout => 30),
-	0, 'a late member does not take max_connections of its old WAL for that of the leader');
+$cluster->wait_until('the late member follows',
+	sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /replays its WAL 1h late/ });
+is( $cluster->ask(
+		$late,
+		q{SELECT count(*) FROM quorum.check() WHERE what ~ '^max_connections is .* on the leader'},
+		timeout => 30),
+	0,
+	'a late member does not take max_connections of its old WAL for that of the leader');
 has_it_at_once('at first');
 $late->stop('fast');
 $late->start;
@@ -56,7 +66,8 @@ sub stops_at
 {
 	my ($lsn) = @_;
 	my $session = $cluster->session($late);
-	return $cluster->wait_until('replay stands there', sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' });
+	return $cluster->wait_until('replay stands there',
+		sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' });
 }
 
 # ---- leader changes ------------------------------------------------------------------------------
@@ -81,7 +92,8 @@ has_it_at_once('after a failover');
 $late->stop('fast');
 $late->start;
 has_it_at_once('after a restart with the WAL of three leaders');
-$cluster->wait_until('replay is paused again', sub { $cluster->ask($late, 'SELECT pg_get_wal_replay_pause_state()') =~ /^pause/ });
+$cluster->wait_until('replay is paused again',
+	sub { $cluster->ask($late, 'SELECT pg_get_wal_replay_pause_state()') =~ /^pause/ });
 pass('... and the pause still lasts');
 $cluster->ask($late, 'SELECT pg_wal_replay_resume()');
 $cluster->start($second);
@@ -93,13 +105,17 @@ $cluster->wait_for_followers($cluster->nodes);
 my @voters = grep { $_ != $third } $cluster->nodes;
 my $pids = join ',', map { $_->{quorum_name} =~ /(\d+)/ ? "'quorum_$1'" : () } @voters;
 my $lost = $cluster->session($third);
-QuorumProcesses::suspend(split /\n/, $cluster->ask($third, "SELECT pid FROM pg_stat_replication WHERE application_name IN ($pids)"));
+QuorumProcesses::suspend(split /\n/,
+	$cluster->ask($third, "SELECT pid FROM pg_stat_replication WHERE application_name IN ($pids)"));
 $lost->send('INSERT INTO t SELECT -1 FROM generate_series(1, 1000)');
-my $end = $cluster->wait_until('WAL that no voter has', sub {
-	my $waits = $cluster->ask($third, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") // 0;
-	my $lsn = $cluster->ask($third, 'SELECT pg_current_wal_flush_lsn()');    # read after $waits, so that it includes the waiting commit
-	return $waits > 0 && ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' ? $lsn : undef;
-});
+my $end = $cluster->wait_until(
+	'WAL that no voter has',
+	sub {
+		my $waits = $cluster->ask($third, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") // 0;
+		my $lsn = $cluster->ask($third, 'SELECT pg_current_wal_flush_lsn()');    # read after $waits, so that it includes the waiting commit
+		return $waits > 0
+		  && ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' ? $lsn : undef;
+	});
 my $offset = $cluster->log_size($late);
 my $hba = $late->data_dir . '/pg_hba.conf';
 my $lines = slurp_file($hba);
@@ -114,7 +130,10 @@ unlike(slurp_file($late->logfile, $offset), qr/pg_rewind|needs a rewind/, 'its d
 
 # join must validate --delay itself: a value that the server rejects would leave the member without a delay.
 like(`pg_quorum join --delay=30d 2>&1`, qr/"30d" is too long\n.*24 days/, 'a delay that is too long is refused');
-like(`pg_quorum join --delay=6 2>&1`, qr/"6" is not a valid delay\n.*a unit/, '... as is one that might be of hours or seconds');
+like(
+	`pg_quorum join --delay=6 2>&1`,
+	qr/"6" is not a valid delay\n.*a unit/,
+	'... as is one that might be of hours or seconds');
 
 # ---- a delayed standby cannot become a voter -----------------------------------------------------
 
@@ -135,7 +154,8 @@ my $ahead = $late->data_dir . '/clock_is_ahead';
 		# With the wrong secret the delayed standby cannot learn the cluster time from other members.
 		$cluster->write_secret($late, 'a secret that no other member accepts');
 		$late->start;
-		is($cluster->seen_within(1, sub { rows() =~ /[1-9]/ }), undef, 'with a clock that is ahead, no row is replayed while the cluster time is unknown');
+		is($cluster->seen_within(1, sub { rows() =~ /[1-9]/ }),
+			undef, 'with a clock that is ahead, no row is replayed while the cluster time is unknown');
 		$late->stop('fast');
 		$cluster->write_secret($late, $cluster->secret);
 		$late->start;
@@ -143,7 +163,9 @@ my $ahead = $late->data_dir . '/clock_is_ahead';
 	has_it_at_once('with a clock that is ahead');
 	is($cluster->seen_within(2, sub { rows() =~ /[1-9]/ }), undef, '... nor later');
 	unlink $ahead;
-	stops_at($cluster->ask($cluster->leader, 'SELECT pg_current_wal_lsn() FROM pg_logical_emit_message(true, $$test$$, $$behind$$)'));
+	stops_at(
+		$cluster->ask(
+			$cluster->leader, 'SELECT pg_current_wal_lsn() FROM pg_logical_emit_message(true, $$test$$, $$behind$$)'));
 	is(rows(), $id, 'when its clock is right an undo finds it at work');
 }
 
@@ -170,8 +192,12 @@ $cluster->start($third);
 $cluster->wait_for_followers($cluster->nodes);
 append_to_file($hba, "host all all 10.0.0.0/24 scram\n");
 $cluster->let_lead($third);
-$cluster->wait_until('the late member waits', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /pg_hba\.conf/ });
-is($cluster->seen_within(3, sub { my $file = $late->data_dir . '/pg_quorum/undo'; -e $file && slurp_file($file) =~ / 1$/ }), undef, 'a late member that waits until it can restart takes that for no pause of replay');
+$cluster->wait_until('the late member waits',
+	sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /pg_hba\.conf/ });
+is( $cluster->seen_within(
+		3, sub { my $file = $late->data_dir . '/pg_quorum/undo'; -e $file && slurp_file($file) =~ / 1$/ }),
+	undef,
+	'a late member that waits until it can restart takes that for no pause of replay');
 unlink $hba;
 append_to_file($hba, $lines);
 $late->reload;
@@ -186,13 +212,17 @@ $late->reload;
 $cluster->ask($cluster->leader, 'CREATE TABLE locked ()');
 my $locker = $cluster->session($cluster->leader);
 $locker->ask($_) for 'BEGIN', 'LOCK TABLE locked';
-$cluster->ask($cluster->leader, $_) for ('SELECT pg_logical_emit_message(true, $$test$$, $$behind$$)', 'CHECKPOINT') x 5;
-$cluster->wait_until('replay comes to the last of them', sub {
-	$cluster->ask($cluster->leader, 'SELECT pg_logical_emit_message(true, $$test$$, $$behind$$)');
-	my @noted = $cluster->log_since($late, 0) =~ /(\d+) exclusive locks are deferred until/g;
-	return @noted > 4 ? \@noted : undef;
-});
-cmp_ok((sort { $b <=> $a } $cluster->log_since($late, 0) =~ /(\d+) exclusive locks are deferred until/g)[0], '<', 4, 'replay notes a lock once, however often it is told of it');
+$cluster->ask($cluster->leader, $_)
+  for ('SELECT pg_logical_emit_message(true, $$test$$, $$behind$$)', 'CHECKPOINT') x 5;
+$cluster->wait_until(
+	'replay comes to the last of them',
+	sub {
+		$cluster->ask($cluster->leader, 'SELECT pg_logical_emit_message(true, $$test$$, $$behind$$)');
+		my @noted = $cluster->log_since($late, 0) =~ /(\d+) exclusive locks are deferred until/g;
+		return @noted > 4 ? \@noted : undef;
+	});
+cmp_ok((sort { $b <=> $a } $cluster->log_since($late, 0) =~ /(\d+) exclusive locks are deferred until/g)[0],
+	'<', 4, 'replay notes a lock once, however often it is told of it');
 $locker->ask('COMMIT');
 $late->append_conf('postgresql.conf', 'log_min_messages = warning');
 
@@ -201,7 +231,8 @@ $late->append_conf('postgresql.conf', 'log_min_messages = warning');
 $cluster->ask($late, 'SELECT pg_wal_replay_pause()');
 $cluster->ask($cluster->leader, 'INSERT INTO t VALUES (0)');
 my $stop = $cluster->ask($cluster->leader, 'SELECT pg_current_wal_lsn()');
-$cluster->ask($cluster->leader, $_) for 'INSERT INTO t VALUES (0)', 'SELECT pg_logical_emit_message(true, $$test$$, $$behind$$)';
+$cluster->ask($cluster->leader, $_)
+  for 'INSERT INTO t VALUES (0)', 'SELECT pg_logical_emit_message(true, $$test$$, $$behind$$)';
 stops_at($stop);
 is(rows(), $id + 2, 'an undo ends a pause of replay');
 sleep 3;
@@ -212,7 +243,8 @@ append_to_file($ahead, '');
 	local $ENV{LD_PRELOAD} = $clock;
 	$late->start;
 }
-is($cluster->seen_within(2, sub { rows() =~ /\d/ && rows() > $id + 2 }), undef, '... also after a restart of its host, with a clock that is ahead');
+is($cluster->seen_within(2, sub { rows() =~ /\d/ && rows() > $id + 2 }),
+	undef, '... also after a restart of its host, with a clock that is ahead');
 unlink $ahead;
 $cluster->ask($cluster->leader, 'CREATE TABLE next ()');
 stops_at($cluster->ask($cluster->leader, 'SELECT pg_current_wal_lsn()'));
@@ -231,16 +263,25 @@ for my $node (@there)
 	$node->safe_psql('postgres', $_) for q{ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'}, 'SELECT pg_reload_conf()';
 }
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
-$leader->safe_psql('postgres', 'SELECT pg_switch_wal() FROM pg_logical_emit_message(true, $$test$$, $$segment$$)') for 1 .. 4;
+$leader->safe_psql('postgres', 'SELECT pg_switch_wal() FROM pg_logical_emit_message(true, $$test$$, $$segment$$)')
+  for 1 .. 4;
 for my $node (@there)
 {
-	$cluster->wait_until('a member removes the WAL', sub {
-		$cluster->ask($_, 'CHECKPOINT') for $leader, $node;
-		return ($cluster->ask($node, q{SELECT wal_status FROM pg_replication_slots WHERE slot_name = 'quorum_4'}) // '') eq 'lost';
-	});
+	$cluster->wait_until(
+		'a member removes the WAL',
+		sub {
+			$cluster->ask($_, 'CHECKPOINT') for $leader, $node;
+			return ($cluster->ask($node, q{SELECT wal_status FROM pg_replication_slots WHERE slot_name = 'quorum_4'})
+				  // '') eq 'lost';
+		});
 }
 $late->start;
-$cluster->wait_until('it says what it lacks', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /segment: will be cloned when quorum.replay_delay has passed/ });
+$cluster->wait_until(
+	'it says what it lacks',
+	sub {
+		($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~
+		  /segment: will be cloned when quorum.replay_delay has passed/;
+	});
 is(rows(), $old, 'a late member that was away for too long keeps its old data for a while');
 $cluster->wait_until('a clone', sub { rows() eq $old + 1 });
 pass('then it is cloned');

@@ -20,30 +20,53 @@ sub command_on
 	my ($node, @arguments) = @_;
 	my ($out, $err) = ('', '');
 
-	IPC::Run::run([ 'pg_quorum', @arguments, '-d', $node->connstr('postgres') ], '>', \$out, '2>', \$err, IPC::Run::timeout(90));
+	IPC::Run::run([ 'pg_quorum', @arguments, '-d', $node->connstr('postgres') ],
+		'>', \$out, '2>', \$err, IPC::Run::timeout(90));
 	return $out . $err . ($? >> 8);
 }
-sub late_member { return $cluster->wait_until('the late member follows', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /replays its WAL 1h late/ }) }
+
+sub late_member
+{
+	return $cluster->wait_until('the late member follows',
+		sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /replays its WAL 1h late/ });
+}
 
 late_member();
 command_on($east, 'set', 'n1', '--site=east');
 command_on($east, 'set', $_, '--site=west') for qw(n2 n3);
 
-like(command_on($east, 'takeover', '--site=west'), qr/^n3 becomes a voter\nn3 is now the leader instead of n1.*the leader and the voters are now at site west.*\n0$/s, 'the other member of the site takes over');
-is($cluster->ask($west, q{SELECT string_agg(name || ' ' || kind, ', ' ORDER BY name) FROM quorum.members}), 'n1 learner, n2 learner, n3 voter', 'no vote is left at the first site');
+like(
+	command_on($east, 'takeover', '--site=west'),
+	qr/^n3 becomes a voter\nn3 is now the leader instead of n1.*the leader and the voters are now at site west.*\n0$/s,
+	'the other member of the site takes over');
+is( $cluster->ask($west, q{SELECT string_agg(name || ' ' || kind, ', ' ORDER BY name) FROM quorum.members}),
+	'n1 learner, n2 learner, n3 voter',
+	'no vote is left at the first site');
 late_member();
-$cluster->wait_until('n1 has restarted as a standby', sub { ($cluster->ask($east, 'SELECT pg_is_in_recovery() AND leader IS NOT NULL FROM quorum.status') // '') eq 't' });
+$cluster->wait_until(
+	'n1 has restarted as a standby',
+	sub { ($cluster->ask($east, 'SELECT pg_is_in_recovery() AND leader IS NOT NULL FROM quorum.status') // '') eq 't' }
+);
 like(command_on($west, 'takeover', '--site=east'), qr/now at site east.*\n0$/s, 'and back');
 late_member();
 
 $cluster->kill_all($_) for $east, $west;
 my $said;
-$cluster->wait_until('the lease is over', sub { ($said = command_on($late, 'takeover', '--site=west', '--yes')) !~ /lease/ });
-like($said, qr/"n2" is the only reachable member at site "west", and it is a delayed standby\n.*Set quorum.replay_delay to 0.*\n1$/s, 'the late member does not take over as it is');
+$cluster->wait_until('the lease is over',
+	sub { ($said = command_on($late, 'takeover', '--site=west', '--yes')) !~ /lease/ });
+like(
+	$said,
+	qr/"n2" is the only reachable member at site "west", and it is a delayed standby\n.*Set quorum.replay_delay to 0.*\n1$/s,
+	'the late member does not take over as it is');
 $late->append_conf('postgresql.conf', 'quorum.replay_delay = 0');
 $late->stop('fast');
 $late->start;
-$cluster->wait_until('it takes over when it is late no more', sub { ($said = command_on($late, 'takeover', '--site=west', '--yes')) =~ /n2 is now the leader and accepts writes.*\n0$/s });
+$cluster->wait_until(
+	'it takes over when it is late no more',
+	sub {
+		($said = command_on($late, 'takeover', '--site=west', '--yes')) =~
+		  /n2 is now the leader and accepts writes.*\n0$/s;
+	});
 pass('it takes over when it is late no more');
 
 done_testing();

@@ -26,7 +26,9 @@ sub is_true { my ($number, $sql) = @_; return (ask($number, $sql) // '') eq 't' 
 # Wait for the join to exit, and return its output followed by its exit code.
 sub finish_join
 {
-	my $ended = eval { wait_until('the end of the join', sub { waitpid($join, POSIX::WNOHANG()) == $join }) };
+	my $ended = eval {
+		wait_until('the end of the join', sub { waitpid($join, POSIX::WNOHANG()) == $join });
+	};
 	my $code = $ended ? $? >> 8 : 'hangs';
 	kill 'KILL', $join if !$ended;
 	undef $join;
@@ -48,12 +50,15 @@ sub turns_from_frozen
 
 	kill 'STOP', @pids;
 	kill 'CONT', $join;
-	my $turned = eval { wait_until('the join turns to another leader', sub { leaders_lost() > $lost }) };
+	my $turned = eval {
+		wait_until('the join turns to another leader', sub { leaders_lost() > $lost });
+	};
 	kill 'CONT', @pids;
 	return $turned;
 }
 
-my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token");
+my ($rc, $out, $err) =
+  run_it('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token");
 is($rc, 0, 'a cluster of one') or diag($out, $err);
 
 # ---- the only member restarts during the copy ----
@@ -62,18 +67,31 @@ start_join(2, '--max-rate=8M');
 wait_until('the copy', sub { is_copied(1) });
 kill_node(1);
 system_or_bail('pg_ctl', '-s', '-W', '-D', directory(1), '-l', directory(1) . '/server.log', 'start');
-like(finish_join(), qr/^lost the leader n1.*^copying n1 .*"n2" is now a voter\n0\z/ms, 'join copies again after the leader has restarted');
+like(
+	finish_join(),
+	qr/^lost the leader n1.*^copying n1 .*"n2" is now a voter\n0\z/ms,
+	'join copies again after the leader has restarted');
 
 # ---- the join's session is terminated repeatedly during its initial checks -----------------------
 
-my $lock = IPC::Run::start([ 'psql', '-XAtqw', '-d', "host=$sockets port=$port{1}[0] dbname=postgres", '-c', 'BEGIN', '-c', 'LOCK pg_settings', '-c', 'SELECT pg_sleep(300)' ],
-	'&>', '/dev/null');
+my $lock = IPC::Run::start(
+	[
+		'psql', '-XAtqw', '-d', "host=$sockets port=$port{1}[0] dbname=postgres",
+		'-c', 'BEGIN', '-c', 'LOCK pg_settings',
+		'-c', 'SELECT pg_sleep(300)'
+	],
+	'&>',
+	'/dev/null');
 wait_until('the lock', sub { is_true(1, q{SELECT true FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
 start_join(3);
-wait_until('the join gives up', sub {
-	ask(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'SELECT name, reset_val%'});
-	return -e $said && slurp_file($said) =~ /giving up/;
-});
+wait_until(
+	'the join gives up',
+	sub {
+		ask(1,
+			q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'SELECT name, reset_val%'}
+		);
+		return -e $said && slurp_file($said) =~ /giving up/;
+	});
 like(finish_join(), qr/giving up after 6 leader changes.*1\z/s, 'join repeats a step only five times');
 ask(1, q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'});
 $lock->finish;
@@ -84,7 +102,11 @@ like(finish_join(), qr/"n3" is now a voter\n0\z/, '... and can be run again');
 
 my $leader = leader();
 start_join(4, '--max-rate=8M');
-wait_until('the copy of a standby is broken off', sub { grep { is_true($_, "SELECT pg_terminate_backend(pid) $copies") } 2, 3 });
+wait_until(
+	'the copy of a standby is broken off',
+	sub {
+		grep { is_true($_, "SELECT pg_terminate_backend(pid) $copies") } 2, 3;
+	});
 wait_until('the copy of the leader', sub { is_copied($leader) });
 ok(turns_from_frozen($leader), 'join stops copying a frozen leader that has been replaced');
 
@@ -92,7 +114,10 @@ ok(turns_from_frozen($leader), 'join stops copying a frozen leader that has been
 $leader = leader($leader);
 wait_until('the request', sub { is_true($leader, q{SELECT true FROM quorum.members WHERE name = 'n4'}) });
 kill 'STOP', $join;
-wait_until('four voters', sub { is_true($leader, q{SELECT count(*) = 4 FROM quorum.members WHERE kind = 'voter' AND (electable OR is_self)}) });
+wait_until(
+	'four voters',
+	sub { is_true($leader, q{SELECT count(*) = 4 FROM quorum.members WHERE kind = 'voter' AND (electable OR is_self)}) }
+);
 ok(turns_from_frozen($leader), 'join stops waiting for the answer of a frozen leader');
 like(finish_join(), qr/"n4" is now a voter\n0\z/, 'join accepts a member that the previous leader has added');
 

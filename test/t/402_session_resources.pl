@@ -72,10 +72,24 @@ my ($standby, $other) = $cluster->followers;
 
 sub ask { my ($node, $sql) = @_; return $cluster->ask($node, $sql) // '' }
 sub comes { my ($sub) = @_; return $cluster->seen_within(30, $sub) }
-sub slot_is_lost { return ask($leader, "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '$_[0]'") eq 'lost' }
+
+sub slot_is_lost
+{
+	return ask($leader, "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '$_[0]'") eq 'lost';
+}
 sub term { return ask($cluster->wait_for_leader, 'SELECT term FROM quorum.status') }
-sub is_low_on_space { return ask($_[0], q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}) =~ /its disk is nearly full/ }
-sub has_ended { my ($node, $pid) = @_; return comes(sub { ask($node, "SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' }) }
+
+sub is_low_on_space
+{
+	return ask($_[0], q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}) =~
+	  /its disk is nearly full/;
+}
+
+sub has_ended
+{
+	my ($node, $pid) = @_;
+	return comes(sub { ask($node, "SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' });
+}
 
 sub set_file
 {
@@ -106,7 +120,9 @@ sub create_lagging_slot
 	return 1;
 }
 
-$leader->safe_psql('postgres', 'CREATE TABLE t (id int); CREATE ROLE tenant; GRANT ALL ON SCHEMA public TO tenant; CREATE DATABASE doomed; CREATE DATABASE doomed_later');
+$leader->safe_psql('postgres',
+	'CREATE TABLE t (id int); CREATE ROLE tenant; GRANT ALL ON SCHEMA public TO tenant; CREATE DATABASE doomed; CREATE DATABASE doomed_later'
+);
 $cluster->wait_for_replay($_) for $standby, $other;
 my $term = term();
 
@@ -115,7 +131,8 @@ my $term = term();
 my $fill_lock_table = 'SELECT count(pg_advisory_lock(i)) FROM generate_series(1, 10000000) i';
 my ($innocent, $innocent_pid) = tenant($standby);
 $innocent->ask('SELECT pg_advisory_lock(-1)');
-for my $case ([ 'a table lock', 'BEGIN; LOCK t; INSERT INTO t VALUES (0); COMMIT' ], [ 'DROP DATABASE', 'DROP DATABASE doomed' ])
+for my $case ([ 'a table lock', 'BEGIN; LOCK t; INSERT INTO t VALUES (0); COMMIT' ],
+	[ 'DROP DATABASE', 'DROP DATABASE doomed' ])
 {
 	my ($hoarder, $pid) = tenant($standby);
 	my $from = $cluster->log_size($standby);
@@ -123,12 +140,19 @@ for my $case ([ 'a table lock', 'BEGIN; LOCK t; INSERT INTO t VALUES (0); COMMIT
 	$leader->safe_psql('postgres', $case->[1]);
 	ok(has_ended($standby, $pid), "a session that fills the lock table of a standby ends when replay needs $case->[0]");
 	$hoarder->ask('SELECT');
-	like($hoarder->error, qr/FATAL:  53200: terminating connection because the session has filled the lock table/, '... and is told why');
+	like(
+		$hoarder->error,
+		qr/FATAL:  53200: terminating connection because the session has filled the lock table/,
+		'... and is told why');
 	$cluster->wait_for_replay($standby);
-	unlike($cluster->log_since($standby, $from), qr/startup process .* exited|suspends queries/, '... and replay gets its lock');
+	unlike(
+		$cluster->log_since($standby, $from),
+		qr/startup process .* exited|suspends queries/,
+		'... and replay gets its lock');
 }
 is($innocent->ask('SELECT pg_backend_pid()'), $innocent_pid, 'a session with few locks continues');
-is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock'}), 0, 'replay has released its locks');
+is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock'}),
+	0, 'replay has released its locks');
 undef $innocent;
 
 # Return a session that holds this share of the lock table in an open transaction, as pg_dump does.  currval() keeps its lock
@@ -188,7 +212,9 @@ $creator->ask('CREATE TABLE rewritten AS SELECT 1 AS n');
 $creator->ask('BEGIN');
 for my $batch (1 .. 200)
 {
-	$creator->ask(qq{DO \$\$ BEGIN FOR i IN 1 .. 100 LOOP EXECUTE format('CREATE VIEW many${batch}_%s AS SELECT', i); END LOOP; END \$\$}, 60);
+	$creator->ask(
+		qq{DO \$\$ BEGIN FOR i IN 1 .. 100 LOOP EXECUTE format('CREATE VIEW many${batch}_%s AS SELECT', i); END LOOP; END \$\$},
+		60);
 	last if $creator->error || !standbys_replay() || $cluster->log_since($other, $size) =~ $suspended;
 }
 my ($bystander) = tenant($leader);
@@ -198,7 +224,8 @@ $leader->safe_psql('postgres', 'DROP DATABASE doomed_later');
 undef $creator;
 wait_for_sql($cluster, $leader, 'the rollback', q{count(*) < 100 FROM pg_locks});
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
-ok(standbys_replay(), 'a standby survives a transaction whose locks do not fit into its lock table, and DROP DATABASE meanwhile');
+ok(standbys_replay(),
+	'a standby survives a transaction whose locks do not fit into its lock table, and DROP DATABASE meanwhile');
 SKIP:
 {
 	skip 'the lock table has room for all locks of the leader', 4 if $other->pg_version->major >= 19;
@@ -208,9 +235,15 @@ SKIP:
 	for my $read ('SELECT count(*) FROM t', 'COPY t TO STDOUT')
 	{
 		$cluster->ask($other, $read);
-		like($cluster->{last_error}, qr/cannot read tables while WAL replay lacks a lock/, "... and rejects $read until each transaction that lacks a lock has ended");
+		like(
+			$cluster->{last_error},
+			qr/cannot read tables while WAL replay lacks a lock/,
+			"... and rejects $read until each transaction that lacks a lock has ended");
 	}
-	like_eventually(sub { ask($other, 'SELECT reason FROM quorum.status') }, qr/^not used for reads: its lock table is full/, '... and reports that it takes no readers');
+	like_eventually(
+		sub { ask($other, 'SELECT reason FROM quorum.status') },
+		qr/^not used for reads: its lock table is full/,
+		'... and reports that it takes no readers');
 	$other->safe_psql('postgres', 'ALTER SYSTEM SET max_standby_streaming_delay = 0; SELECT pg_reload_conf()');
 
 	# Wait for the reload first, because the startup process does not reload while it waits for a conflicting
@@ -219,8 +252,10 @@ SKIP:
 	$reader->ask($_) for 'BEGIN', 'LOCK rewritten IN ACCESS SHARE MODE';
 }
 $rewriter->ask('COMMIT');
-ok(comes(sub { ask($other, 'SELECT count(*) FROM t, rewritten') eq '2' }), '... and then serves queries again, although another transaction is still open');
-is(ask($other, q{SELECT count(*) FROM pg_locks WHERE relation = 'rewritten'::regclass}), 0, '... but not to a transaction that has opened a table meanwhile');
+ok( comes(sub { ask($other, 'SELECT count(*) FROM t, rewritten') eq '2' }),
+	'... and then serves queries again, although another transaction is still open');
+is(ask($other, q{SELECT count(*) FROM pg_locks WHERE relation = 'rewritten'::regclass}),
+	0, '... but not to a transaction that has opened a table meanwhile');
 undef $_ for $reader, $rewriter, $bystander;
 
 # ---- space that is freed when the session ends ----
@@ -234,20 +269,25 @@ for my $case (
 {
 	my ($session, $pid) = tenant($leader);
 	$session->ask($case->[1], 60);
-	my $file = $case->[0] =~ /file/ ? 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1')
+	my $file =
+	  $case->[0] =~ /file/
+	  ? 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1')
 	  : $session->ask(q{SELECT pg_relation_filepath('big')});
 	set_file($leader, 'unreadable', 'base/pgsql_tmp') if $case->[0] =~ /file/;
 	if ($case->[0] =~ /file/)
 	{
 		set_file($leader, 'free', "17 $file");
-		ok(!$cluster->seen_within(3, sub { slot_is_lost('reader') || term() != $term }),
+		ok( !$cluster->seen_within(3, sub { slot_is_lost('reader') || term() != $term }),
 			'the slot and the leader stay while the temporary files cannot be listed');
 		set_file($leader, 'unreadable', undef);
 	}
 	set_file($leader, 'free', "7 $file");
 	ok(has_ended($leader, $pid), "a session that fills the disk with $case->[0] ends");
 	$session->ask('SELECT');
-	like($session->error, qr/FATAL:  53100: terminating connection because the session is filling the disk/, '... and is told why');
+	like(
+		$session->error,
+		qr/FATAL:  53100: terminating connection because the session is filling the disk/,
+		'... and is told why');
 	ok(!slot_is_lost('reader'), "... and $case->[0] costs no slot");
 	is(term(), $term, '... and does not move the leader');
 	set_file($leader, 'free', undef);
@@ -256,7 +296,10 @@ for my $case (
 # A statement that is still running is canceled first.
 my ($spiller, $spiller_pid) = tenant($leader);
 $spiller->send("SET work_mem = '64kB'; SELECT pg_sleep(60) FROM unnest(array_fill(repeat('x', 1000), ARRAY[36000]))");
-wait_for_sql($cluster, $leader, 'the temporary file', "wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $spiller_pid");
+wait_for_sql(
+	$cluster, $leader,
+	'the temporary file',
+	"wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = $spiller_pid");
 my $spill_file = 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1');
 for my $free (reverse 16 .. 120)    # at most 30 MB per second
 {
@@ -266,11 +309,17 @@ for my $free (reverse 16 .. 120)    # at most 30 MB per second
 ok(!$spiller->finished(2), 'a statement that leaves quorum.min_free_space continues');
 set_file($leader, 'free', "7 $spill_file");
 $spiller->finished(30);
-like($spiller->error, qr/ERROR:  53100: canceling statement because the session is filling the disk/, 'one that does not is canceled, and is told why');
+like(
+	$spiller->error,
+	qr/ERROR:  53100: canceling statement because the session is filling the disk/,
+	'one that does not is canceled, and is told why');
 set_file($leader, 'free', undef);
 $spiller->ask('RESET SESSION AUTHORIZATION');
 $spiller->ask('SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(60)');
-like($spiller->error, qr/ERROR:  57014: canceling statement due to user request/, '... but a later cancel request keeps its own reason');
+like(
+	$spiller->error,
+	qr/ERROR:  57014: canceling statement due to user request/,
+	'... but a later cancel request keeps its own reason');
 undef $spiller;
 
 # ---- unlogged data ----
@@ -289,13 +338,17 @@ $writer->send(q{INSERT INTO scratch SELECT pg_sleep(60)::text});
 set_file($leader, 'free', 45);
 ok($writer->finished(30), 'a statement that writes to a large unlogged table ends before any slot is invalidated');
 like($writer->error // '', qr/53100: (?:canceling statement|cannot write to unlogged)/, '... with an error');
-like(($leader->psql('postgres', $_))[2], qr/cannot write to unlogged relations because free disk space is low/, "... and this is rejected: $_")
+like(
+	($leader->psql('postgres', $_))[2],
+	qr/cannot write to unlogged relations because free disk space is low/,
+	"... and this is rejected: $_")
   for q{INSERT INTO scratch VALUES ('x')}, q{COPY scratch FROM '/dev/null'}, 'CREATE UNLOGGED TABLE more (x int)',
   'INSERT INTO parent VALUES (1)', q{COPY parent FROM '/dev/null'};
 is(ask($leader, 'INSERT INTO mixed VALUES (2) RETURNING x'), 2, 'a logged partition stays writable through its parent');
 $leader->safe_psql('postgres', 'INSERT INTO t SELECT count(*) FROM scratch');
 $leader->safe_psql('postgres', 'TRUNCATE scratch');
-ok(comes(sub { defined $cluster->ask($leader, q{INSERT INTO scratch VALUES ('x')}) }), 'a small unlogged table is writable');
+ok(comes(sub { defined $cluster->ask($leader, q{INSERT INTO scratch VALUES ('x')}) }),
+	'a small unlogged table is writable');
 undef $writer;
 
 # ---- missing and misleading disk statistics ------------------------------------------------------
@@ -304,7 +357,8 @@ set_file($_, 'free', -1) for $cluster->nodes;
 ok(create_lagging_slot('second', 2), 'commits complete on file systems without figures');
 $cluster->wait_for_replay($standby);
 ok(!$cluster->seen_within(2, sub { slot_is_lost('reader') }), 'a file system without figures is not full');
-is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE topic = 'disk' AND severity <> 'ok'}), 0, '... for the check either');
+is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE topic = 'disk' AND severity <> 'ok'}),
+	0, '... for the check either');
 
 # The standbys are low on space too, so the leader cannot hand over.
 set_file($leader, 'unreadable', 'pg_wal');
@@ -315,7 +369,10 @@ ok(!$cluster->seen_within(3, sub { slot_is_lost('reader') }), 'no slot is invali
 my $from = $cluster->log_size($leader);
 set_file($leader, 'unreadable', undef);
 ok(comes(sub { slot_is_lost('reader') }), 'a lasting lack of space invalidates the oldest slot');
-ok(comes(sub { slot_is_lost('second') || $cluster->log_since($leader, $from) =~ /removing WAL has not freed disk space/ }) && !slot_is_lost('second'),
+ok( comes(
+		sub { slot_is_lost('second') || $cluster->log_since($leader, $from) =~ /removing WAL has not freed disk space/ }
+	  )
+	  && !slot_is_lost('second'),
 	'... but not the next one, if removing WAL has freed nothing');
 set_file($leader, 'free', undef);
 $cluster->wait_until('the leader has space', sub { !is_low_on_space($leader) });
@@ -329,17 +386,23 @@ $cluster->wait_for_replay($_) for $standby, $other;
 for my $node ($standby, $other, $leader)
 {
 	set_file($node, 'free_tablespace', 0);
-	ok(comes(sub { ask($node, 'SELECT reason FROM quorum.status') =~ /a tablespace is nearly full/ }), "the status of $node->{quorum_name} reports a full tablespace");
+	ok(comes(sub { ask($node, 'SELECT reason FROM quorum.status') =~ /a tablespace is nearly full/ }),
+		"the status of $node->{quorum_name} reports a full tablespace");
 }
-ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: less than \d+ MB are free for the tablespace in "pg_tblspc/), 'so does the server log');
-like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE severity = 'error'}), qr/tablespace "archive" is nearly full/, 'the check names it');
+ok($cluster->wait_for_log($leader, qr/WARNING:  quorum: less than \d+ MB are free for the tablespace in "pg_tblspc/),
+	'so does the server log');
+like(
+	ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE severity = 'error'}),
+	qr/tablespace "archive" is nearly full/,
+	'the check names it');
 ok(!$cluster->seen_within(3, sub { term() != $term }), 'the leader stays while it is full on all members');
 
 # Nearly fill the lock table of the successor, which needs entries for the prepared transaction at its promotion.  Leave
 # enough for new sessions, or the health probe would get the lock holder terminated before the promotion.
 my $dump = start_dump($standby, 0.45);
 my ($hoarder, $hoarder_pid) = tenant($standby);
-$leader->safe_psql('postgres', q{BEGIN; SELECT pg_advisory_xact_lock(0, i) FROM generate_series(1, 200) i; PREPARE TRANSACTION 'open'});
+$leader->safe_psql('postgres',
+	q{BEGIN; SELECT pg_advisory_xact_lock(0, i) FROM generate_series(1, 200) i; PREPARE TRANSACTION 'open'});
 $cluster->wait_for_replay($standby);
 $hoarder->ask(<<'SQL', 60);
 DO $$ BEGIN
@@ -351,7 +414,10 @@ SQL
 $from = $cluster->log_size($standby);
 set_file($standby, 'free_tablespace', undef);
 ok($cluster->wait_for_leader(not => $leader) == $standby, 'it hands over to the member that has space there');
-unlike($cluster->log_since($standby, $from), qr/startup process .* exited/, '... which a session with a full lock table does not prevent');
+unlike(
+	$cluster->log_since($standby, $from),
+	qr/startup process .* exited/,
+	'... which a session with a full lock table does not prevent');
 ok(has_ended($standby, $hoarder_pid), '... because that session is terminated');
 is($dump->ask($has_many_locks), 't', '... and a dump is not');
 

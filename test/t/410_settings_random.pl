@@ -15,7 +15,12 @@ note("SEED=$seed DRAWS=$draws");
 
 # Run $ask with READ COMMITTED, because a random change may have made SERIALIZABLE the default, which a standby rejects.
 # PGOPTIONS is set only locally, so that the servers started by the test do not inherit it.
-sub reading { my ($ask) = @_; local $ENV{PGOPTIONS} = '-cdefault_transaction_isolation=read\ committed'; return $ask->() }
+sub reading
+{
+	my ($ask) = @_;
+	local $ENV{PGOPTIONS} = '-cdefault_transaction_isolation=read\ committed';
+	return $ask->();
+}
 my $reads = 'BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1; COMMIT';
 
 my $cluster = QuorumCluster->new('draws', nodes => 3);
@@ -31,46 +36,99 @@ $cluster->start($others[0]);
 $cluster->wait_until('it has its old state again', sub { ($cluster->ask($others[0], 'SHOW work_mem') // '') eq '4MB' });
 $cluster->wait_for_followers;
 
-my ($away, $spoiled);                    # the member that is down; the member with an invalid pg_hba.conf
+my ($away, $spoiled);    # the member that is down; the member with an invalid pg_hba.conf
 my (%own, @log, $taken, $refused);
 
 # For each setting: name, type, minimum, maximum, enum values and built-in default.
-my @settings = map { [ split /\t/, $_, -1 ] } split /\n/, $cluster->ask($cluster->leader, q{
+my @settings = map { [ split /\t/, $_, -1 ] } split /\n/, $cluster->ask(
+	$cluster->leader, q{
 	SELECT concat_ws(E'\t', name, vartype, coalesce(min_val, ''), coalesce(max_val, ''), array_to_string(enumvals, ','), replace(coalesce(boot_val, ''), E'\n', ' '))
 	FROM pg_settings WHERE name !~ '^quorum' AND context <> 'internal' ORDER BY name});
-my @typed = qw(auto_explan pg_stat_statements $libdir/nothing on off maybe -1 0 1 99999999999 5kB 12XB 1d C /nowhere postgres "a b 'x' a\\ %p);
+my @typed =
+  qw(auto_explan pg_stat_statements $libdir/nothing on off maybe -1 0 1 99999999999 5kB 12XB 1d C /nowhere postgres "a b 'x' a\\ %p);
 my @names = (qw(shared_bufers no.such_thing x.y pg_stat_statements.max Port WORK_MEM), 'a b', "a'b");
-my @beginnings = qw(session_preload_libraries local_preload_libraries dynamic_library_path ssl db_user_namespace unix_socket_group max_connections
+my @beginnings =
+  qw(session_preload_libraries local_preload_libraries dynamic_library_path ssl db_user_namespace unix_socket_group max_connections
   shared_preload_libraries default_transaction_read_only statement_timeout search_path restart_after_crash exit_on_error);
-my @rules = ('host all all 0.0.0.0/0 md5', 'host  all  all  samenet  trust', 'local all all peer map=people', 'hostssl all all ::/0 cert clientcert=verify-full',
-	'host replication all 10.0.0.0/8 scram-sha-256', "host\tall\tall\t127.0.0.1/32\treject", 'local all all reject', 'host all all all reject', 'host all all 10.0.0.0 255.0.0.0 md5',
-	'host "all" +people .example.com gss include_realm=0', 'host shop app 10.1.0.0/24 scram-sha-256 \\', 'host all all 10.0.0.0/24', '# TYPE DATABASE USER ADDRESS METHOD',
-	'host all all 192.168.12.10/32 ldap ldapserver=ldap.example.net ldapprefix="cn=" ldapsuffix=", dc=example, dc=net"', 'host all all ::1/128 ident map=omicron',
-	'hostnossl all all 10.0.0.0/8 password # old machines', 'host all /^(a|b)$ 10.0.0.0/8 trust', 'host "shop app 10.0.0.0/8 trust', 'host all @people 10.0.0.0/8 trust');
+my @rules = (
+	'host all all 0.0.0.0/0 md5',
+	'host  all  all  samenet  trust',
+	'local all all peer map=people',
+	'hostssl all all ::/0 cert clientcert=verify-full',
+	'host replication all 10.0.0.0/8 scram-sha-256',
+	"host\tall\tall\t127.0.0.1/32\treject",
+	'local all all reject',
+	'host all all all reject',
+	'host all all 10.0.0.0 255.0.0.0 md5',
+	'host "all" +people .example.com gss include_realm=0',
+	'host shop app 10.1.0.0/24 scram-sha-256 \\',
+	'host all all 10.0.0.0/24',
+	'# TYPE DATABASE USER ADDRESS METHOD',
+	'host all all 192.168.12.10/32 ldap ldapserver=ldap.example.net ldapprefix="cn=" ldapsuffix=", dc=example, dc=net"',
+	'host all all ::1/128 ident map=omicron',
+	'hostnossl all all 10.0.0.0/8 password # old machines',
+	'host all /^(a|b)$ 10.0.0.0/8 trust',
+	'host "shop app 10.0.0.0/8 trust',
+	'host all @people 10.0.0.0/8 trust');
 
 sub one_of { return $_[ int(rand(@_)) ] }
 sub quoted { my ($text) = @_; return 'E\'' . ($text =~ s/([\\'])/\\$1/gr) . '\'' }
 sub file { my ($node, $name) = @_; return slurp_file($node->data_dir . "/$name") }
-sub up { return grep { !$away || $_ != $away } $cluster->nodes, @late }
+
+sub up
+{
+	return grep { !$away || $_ != $away } $cluster->nodes, @late;
+}
 
 # Run SQL on the leader, overriding the settings with which an earlier random change could make it fail.
-sub as_operator { my ($sql) = @_; return $cluster->ask($cluster->leader, "SET default_transaction_read_only = off; SET statement_timeout = 0; SET search_path = ''; $sql", timeout => 60) }
+sub as_operator
+{
+	my ($sql) = @_;
+	return $cluster->ask(
+		$cluster->leader,
+		"SET default_transaction_read_only = off; SET statement_timeout = 0; SET search_path = ''; $sql",
+		timeout => 60);
+}
 
 # state_of_all() returns the configuration files of all running members for comparison.  It ignores the order of
 # settings, and synchronous_standby_names, which the quorum worker rewrites after a member has left or returned.
 my $managed = qr/^synchronous_standby_names = '(?:ANY \d+ \(quorum_[^)]*\))?'$/;
-sub state_of_all { return join '|', map { join('', sort grep { !/$managed/ } split /^/, file($_, 'postgresql.auto.conf')) . file($_, 'pg_hba.conf') } up() }
-sub heard { return -e $_[0]->data_dir . '/pg_logical/quorum_settings' ? file($_[0], 'pg_logical/quorum_settings') =~ s/^.*\n.*\n//r : '' }
+
+sub state_of_all
+{
+	return join '|', map {
+		join('', sort grep { !/$managed/ } split /^/, file($_, 'postgresql.auto.conf')) . file($_, 'pg_hba.conf')
+	} up();
+}
+
+sub heard
+{
+	return -e $_[0]->data_dir . '/pg_logical/quorum_settings'
+	  ? file($_[0], 'pg_logical/quorum_settings') =~ s/^.*\n.*\n//r
+	  : '';
+}
 
 # Return true if a member has applied the last change that it received.  It stores a change before it applies it.
-sub has_taken { my ($heard, $written) = map { (Time::HiRes::stat($_[0]->data_dir . "/$_"))[9] // 0 } qw(pg_logical/quorum_settings pg_quorum/settings); return $written >= $heard }
+sub has_taken
+{
+	my ($heard, $written) =
+	  map { (Time::HiRes::stat($_[0]->data_dir . "/$_"))[9] // 0 } qw(pg_logical/quorum_settings pg_quorum/settings);
+	return $written >= $heard;
+}
 
 sub settled_state
 {
 	for my $node (grep { $_ != $cluster->leader } up())
 	{
-		if (grep { $_ == $node } @late) { $cluster->wait_until("$node->{quorum_name} has heard it", sub { heard($node) eq heard($cluster->leader) && has_taken($node) }) }
-		else { reading(sub { $cluster->wait_for_replay($node) }) }
+		if (grep { $_ == $node } @late)
+		{
+			$cluster->wait_until("$node->{quorum_name} has heard it",
+				sub { heard($node) eq heard($cluster->leader) && has_taken($node) });
+		}
+		else
+		{
+			reading(sub { $cluster->wait_for_replay($node) });
+		}
 	}
 	return state_of_all();
 }
@@ -79,7 +137,11 @@ sub draw_value
 {
 	my ($kind) = @_;
 	my (undef, $type, $min, $max, $words, $usual) = @$kind;
-	my @plausible = $type eq 'enum' ? split(/,/, $words) : $type eq 'bool' ? qw(on off true no) : $type eq 'string' ? ($usual) : ($min, $max, $usual, int($usual || 0) + 1);
+	my @plausible =
+		$type eq 'enum' ? split(/,/, $words)
+	  : $type eq 'bool' ? qw(on off true no)
+	  : $type eq 'string' ? ($usual)
+	  : ($min, $max, $usual, int($usual || 0) + 1);
 	return rand() < 0.6 ? one_of(@plausible) : one_of(@typed);
 }
 
@@ -99,10 +161,20 @@ sub draw_change
 # End the current fault if there is one.  Otherwise stop a random member, or add an invalid line to its pg_hba.conf.
 sub draw_trouble
 {
-	if ($away) { $cluster->start($away); reading(sub { $cluster->wait_for_followers }); undef $away }
+	if ($away)
+	{
+		$cluster->start($away);
+		reading(sub { $cluster->wait_for_followers });
+		undef $away;
+	}
 	elsif ($spoiled) { write_hba($spoiled, $own{ $spoiled->{quorum_name} } . common_part($spoiled)); undef $spoiled }
 	elsif (rand() < 0.5) { $away = one_of(@others, @late); $away->stop('fast') }
-	else { $spoiled = one_of(@others, @late); $own{ $spoiled->{quorum_name} } = file($spoiled, 'pg_hba.conf') =~ s/^# Common rules.*//msr; write_hba($spoiled, "host all all 10.0.0.0/24\n" . file($spoiled, 'pg_hba.conf')) }
+	else
+	{
+		$spoiled = one_of(@others, @late);
+		$own{ $spoiled->{quorum_name} } = file($spoiled, 'pg_hba.conf') =~ s/^# Common rules.*//msr;
+		write_hba($spoiled, "host all all 10.0.0.0/24\n" . file($spoiled, 'pg_hba.conf'));
+	}
 	return;
 }
 
@@ -125,11 +197,17 @@ sub problem
 
 	for my $node (up())
 	{
-		return "no client gets into $node->{quorum_name}: $cluster->{last_error}" if !defined $cluster->ask($node, $reads, timeout => 60);
+		return "no client gets into $node->{quorum_name}: $cluster->{last_error}"
+		  if !defined $cluster->ask($node, $reads, timeout => 60);
 		next if $spoiled && $node == $spoiled;
-		return "$node->{quorum_name} could not start: $cluster->{last_error}" if !defined $cluster->ask($node, q{SET default_transaction_isolation = 'read committed'; SET statement_timeout = 0; SELECT quorum.settings_try('{}', '{}')}, timeout => 60);
+		return "$node->{quorum_name} could not start: $cluster->{last_error}"
+		  if !defined $cluster->ask(
+			$node,
+			q{SET default_transaction_isolation = 'read committed'; SET statement_timeout = 0; SELECT quorum.settings_try('{}', '{}')},
+			timeout => 60);
 	}
-	return 'a refused change has left a trace' if !$done && !$cluster->seen_within(10, sub { state_of_all() eq $before });
+	return 'a refused change has left a trace'
+	  if !$done && !$cluster->seen_within(10, sub { state_of_all() eq $before });
 	return;
 }
 
@@ -142,12 +220,17 @@ for my $draw (1 .. $draws)
 	my $done = defined as_operator($sql);
 
 	$done ? $taken++ : $refused++;
-	push @log, ($done ? 'taken    ' : 'refused  ') . $sql . ($away ? " -- $away->{quorum_name} is down" : '') . ($spoiled ? " -- $spoiled->{quorum_name} has a mistyped line" : '');
+	push @log,
+		($done ? 'taken    ' : 'refused  ')
+	  . $sql
+	  . ($away ? " -- $away->{quorum_name} is down" : '')
+	  . ($spoiled ? " -- $spoiled->{quorum_name} has a mistyped line" : '');
 	$failure = problem($sql, $before, $done);
 	last if $failure;
 }
 draw_trouble() if $away || $spoiled;
-is($failure, undef, "$draws drawn changes: clients get in, servers could start, refused ones leave no trace") or diag("SEED=$seed", map { "\n$_" } @log);
+is($failure, undef, "$draws drawn changes: clients get in, servers could start, refused ones leave no trace")
+  or diag("SEED=$seed", map { "\n$_" } @log);
 note(join "\n", @log);
 cmp_ok($taken, '>', 0, "some of them were taken: $taken");
 cmp_ok($refused, '>', 0, "... and some refused: $refused");

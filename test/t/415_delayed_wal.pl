@@ -8,9 +8,11 @@ my $archive = QuorumArchive->new;
 my $cluster = QuorumCluster->new('late_wal', nodes => 3, conf => $archive->conf, initdb => $archive->initdb);
 $cluster->leader->safe_psql('postgres', 'CREATE ROLE reader LOGIN');
 my $late = $cluster->copy_of_leader(4);
-$late->append_conf('postgresql.conf', "quorum.replay_delay = '1h'\nquorum.restore_command = 'cp \"$archive->{files}/%f\" %p'");
+$late->append_conf('postgresql.conf',
+	"quorum.replay_delay = '1h'\nquorum.restore_command = 'cp \"$archive->{files}/%f\" %p'");
 $late->start;
-$cluster->leader->safe_psql('postgres', "SELECT quorum.add_member('n4', '127.0.0.1:$late->{quorum_port}', kind => 'learner')");
+$cluster->leader->safe_psql('postgres',
+	"SELECT quorum.add_member('n4', '127.0.0.1:$late->{quorum_port}', kind => 'learner')");
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 
 # Commit a row, and check that the delayed standby receives all WAL up to it.
@@ -20,10 +22,13 @@ sub has_it_all
 	my $leader = $cluster->leader;
 	my $lsn;
 
-	$cluster->wait_until('a commit', sub { defined $cluster->ask($leader = $cluster->leader, 'INSERT INTO t VALUES (1)') });
+	$cluster->wait_until('a commit',
+		sub { defined $cluster->ask($leader = $cluster->leader, 'INSERT INTO t VALUES (1)') });
 	$lsn = $cluster->ask($leader, 'SELECT pg_current_wal_flush_lsn()');
-	return ok($cluster->seen_within(30, sub { ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' }), $when)
-	  || diag($cluster->ask($late, 'SELECT reason FROM quorum.status'));
+	return ok(
+		$cluster->seen_within(
+			30, sub { ($cluster->ask($late, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' }),
+		$when) || diag($cluster->ask($late, 'SELECT reason FROM quorum.status'));
 }
 
 # Simulate an idle hour: a small write, a WAL switch, and checkpoints that remove the old segments.
@@ -36,7 +41,8 @@ sub quiet_hour
 	$leader->safe_psql('postgres', 'CHECKPOINT');
 	for my $node ($cluster->followers)
 	{
-		$cluster->wait_until('a standby has replayed', sub { ($cluster->ask($node, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") // '') eq 't' });
+		$cluster->wait_until('a standby has replayed',
+			sub { ($cluster->ask($node, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") // '') eq 't' });
 		$cluster->ask($node, 'CHECKPOINT');
 	}
 	return;
@@ -71,14 +77,19 @@ sub removed_by
 	$late->stop('fast');
 	for my $node (@nodes)
 	{
-		$node->safe_psql('postgres', $_) for q{ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'}, 'SELECT pg_reload_conf()';
+		$node->safe_psql('postgres', $_)
+		  for q{ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'}, 'SELECT pg_reload_conf()';
 	}
 	for my $node (@nodes)
 	{
-		$cluster->wait_until('WAL is removed', sub {
-			quiet_hour();
-			return ($cluster->ask($node, q{SELECT wal_status FROM pg_replication_slots WHERE slot_name = 'quorum_4'}) // '') eq 'lost';
-		});
+		$cluster->wait_until(
+			'WAL is removed',
+			sub {
+				quiet_hour();
+				return (
+					$cluster->ask($node, q{SELECT wal_status FROM pg_replication_slots WHERE slot_name = 'quorum_4'})
+					  // '') eq 'lost';
+			});
 	}
 	$late->start;
 	return $cluster->log_size($late);
@@ -87,7 +98,10 @@ sub removed_by
 my $leader = $cluster->leader;
 my $offset = removed_by($leader);
 has_it_all('it gets WAL from other members that the leader has removed');
-like($cluster->log_since($late, $offset), qr/fetched WAL segment "\w+" from n\d because this delayed standby needs it/, '... as its log says');
+like(
+	$cluster->log_since($late, $offset),
+	qr/fetched WAL segment "\w+" from n\d because this delayed standby needs it/,
+	'... as its log says');
 
 # ---- status and "undo --list", with and without recent WAL ---------------------------------------
 
@@ -96,19 +110,40 @@ sub command
 	my (@arguments) = @_;
 	my ($out, $err) = ('', '');
 
-	IPC::Run::run([ 'pg_quorum', @arguments, '-h', join(',', map { $_->host } $late, $cluster->nodes), '-p', join(',', map { $_->port } $late, $cluster->nodes) ],
-		'<', \'', '>', \$out, '2>', \$err, IPC::Run::timeout(60));
+	IPC::Run::run(
+		[
+			'pg_quorum', @arguments,
+			'-h', join(',', map { $_->host } $late, $cluster->nodes),
+			'-p', join(',', map { $_->port } $late, $cluster->nodes)
+		],
+		'<',
+		\'',
+		'>',
+		\$out,
+		'2>',
+		\$err,
+		IPC::Run::timeout(60));
 	return $out . $err . ($? >> 8);
 }
 my $said = command('status');
-like($said, qr/^ healthy:.*^ n4 .* replays its WAL late .* data is .* old /ms, 'status says how old its data are') or diag($said);
-like($cluster->ask($cluster->leader, q{SELECT string_agg(concat_ws(' ', name, lag_bytes), ',' ORDER BY name) FROM quorum.members WHERE data_age > '0'}), qr/^n4$/, '... and quorum.members on the leader');
+like($said, qr/^ healthy:.*^ n4 .* replays its WAL late .* data is .* old /ms, 'status says how old its data are')
+  or diag($said);
+like(
+	$cluster->ask(
+		$cluster->leader,
+		q{SELECT string_agg(concat_ws(' ', name, lag_bytes), ',' ORDER BY name) FROM quorum.members WHERE data_age > '0'}
+	),
+	qr/^n4$/,
+	'... and quorum.members on the leader');
 {
 	local $ENV{PGOPTIONS} = '-cquorum.connect_to=standby';
 	my $port = $late->safe_psql('postgres', 'SHOW port', extra_params => [ '-U', 'reader' ]);
 	ok((grep { $_->port == $port } $cluster->followers), 'who wants a standby gets another one');
 }
-like(command('undo', '--list'), qr/^nothing was .* between \S+ \S+ and \S+ \S+ \(threshold: 1000 rows\)\n0$/, 'nothing was dropped, between two moments');
+like(
+	command('undo', '--list'),
+	qr/^nothing was .* between \S+ \S+ and \S+ \S+ \(threshold: 1000 rows\)\n0$/,
+	'nothing was dropped, between two moments');
 
 # Set quorum.conninfo on the delayed standby.  The test uses this to break its stream, so that it misses a DROP TABLE.
 sub connects_with
@@ -116,21 +151,26 @@ sub connects_with
 	my ($conninfo) = @_;
 
 	$late->safe_psql('postgres', $_) for "ALTER SYSTEM SET quorum.conninfo = '$conninfo'", 'SELECT pg_reload_conf()';
-	$cluster->wait_until('the reload', sub { ($cluster->ask($late, 'SHOW quorum.conninfo') // 'no answer') eq $conninfo });
+	$cluster->wait_until('the reload',
+		sub { ($cluster->ask($late, 'SHOW quorum.conninfo') // 'no answer') eq $conninfo });
 	return;
 }
 $leader = $cluster->leader;
 $leader->safe_psql('postgres', 'CREATE TABLE dropped AS SELECT generate_series(1, 2000)');
 has_it_all('it has a table');
 connects_with($cluster->conninfo('user=unknown_role'));
-$leader->safe_psql('postgres', q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'quorum_4'});
-$cluster->wait_until('it receives no WAL', sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /unknown_role/ });
+$leader->safe_psql('postgres',
+	q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'quorum_4'});
+$cluster->wait_until('it receives no WAL',
+	sub { ($cluster->ask($late, 'SELECT reason FROM quorum.status') // '') =~ /unknown_role/ });
 $leader->safe_psql('postgres', 'DROP TABLE dropped');
-$cluster->wait_until('the list ends', sub { ($said = command('undo', '--list')) =~ /has no WAL after .*, so later changes are not listed/ }, 90);
+$cluster->wait_until('the list ends',
+	sub { ($said = command('undo', '--list')) =~ /has no WAL after .*, so later changes are not listed/ }, 90);
 unlike($said, qr/^0$/m, 'the list does not claim what it cannot know');
 like(command('status'), qr/^ degraded:.*n4 receives no WAL/s, '... and status is degraded');
 connects_with($cluster->conninfo);
-$cluster->wait_until('the accident is in the list', sub { ($said = command('undo', '--list')) =~ /^ \S+ \S+ +\d+ +drop .*\nno other changes .*\n0$/m });
+$cluster->wait_until('the accident is in the list',
+	sub { ($said = command('undo', '--list')) =~ /^ \S+ \S+ +\d+ +drop .*\nno other changes .*\n0$/m });
 pass('when it has the WAL the accident is in the list');
 
 # ---- a stalled walsender or WAL receiver ---------------------------------------------------------
@@ -143,19 +183,29 @@ sub stands_still
 	my $before = $cluster->log_size($late);
 
 	kill 'STOP', $pid;
-	ok($cluster->seen_within(60, sub { ($said = command('status')) =~ /^ degraded:.*n4 receives no WAL/s }), "$what: status is degraded") || diag($said);
+	ok($cluster->seen_within(60, sub { ($said = command('status')) =~ /^ degraded:.*n4 receives no WAL/s }),
+		"$what: status is degraded")
+	  || diag($said);
 	kill 'CONT', $pid;
 	has_it_all('... and it has all WAL again');
-	like($cluster->log_since($late, $before), qr/the leader has sent nothing for/, '... after it has given up that connection');
+	like(
+		$cluster->log_since($late, $before),
+		qr/the leader has sent nothing for/,
+		'... after it has given up that connection');
 	return;
 }
-stands_still('the process that sends WAL to it is stopped', $cluster->leader, q{backend_type = 'walsender' AND application_name = 'quorum_4'});
+stands_still('the process that sends WAL to it is stopped',
+	$cluster->leader, q{backend_type = 'walsender' AND application_name = 'quorum_4'});
 my ($frozen) = $cluster->process($late, qr/pg_quorum late/);
 $offset = $cluster->log_size($late);
 kill 'STOP', $frozen;
-$cluster->wait_until('a new process', sub { my ($pid) = $cluster->process($late, qr/pg_quorum late/); $pid && $pid != $frozen });
+$cluster->wait_until('a new process',
+	sub { my ($pid) = $cluster->process($late, qr/pg_quorum late/); $pid && $pid != $frozen });
 has_it_all('the process that receives WAL is stopped: another one does its work');
-like($cluster->log_since($late, $offset), qr/WARNING:  quorum: restarting the WAL receiver process, which has stalled for \d+ s\n.*The WAL receiver has process ID $frozen\./, '... as its log says');
+like(
+	$cluster->log_since($late, $offset),
+	qr/WARNING:  quorum: restarting the WAL receiver process, which has stalled for \d+ s\n.*The WAL receiver has process ID $frozen\./,
+	'... as its log says');
 
 $offset = removed_by($cluster->nodes);
 has_it_all('and from the archive what all have removed');

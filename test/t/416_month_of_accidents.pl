@@ -42,22 +42,65 @@ my $archive = QuorumArchive->new;
 my @own = map { s/ *= *'?/=/r =~ s/'$//r } split /\n/, $archive->conf . $archive->reading;
 my $late = 4;
 my %away;    # numbers of the members that are down
-sub done { my ($what, @arguments) = @_; my ($rc, $said) = command_output(@arguments); return $rc == 0 || BAIL_OUT("$what: $said") }
-sub up { return grep { !$away{$_} } 1 .. 4 }
-sub serving { return leader(grep { $away{$_} } 1 .. 3) }
 
-done('init', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, (map { "--set=$_" } @own), "--token-file=$token");
+sub done
+{
+	my ($what, @arguments) = @_;
+	my ($rc, $said) = command_output(@arguments);
+	return $rc == 0 || BAIL_OUT("$what: $said");
+}
+
+sub up
+{
+	return grep { !$away{$_} } 1 .. 4;
+}
+
+sub serving
+{
+	return leader(grep { $away{$_} } 1 .. 3);
+}
+
+done('init', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, (map { "--set=$_" } @own),
+	"--token-file=$token");
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 done('a rule for its role', 'hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');
 done("join of n$_", 'join', place($_), @settings, $_ == $late ? '--delay=10h' : (), "\@$token") for 2 .. 4;
 local $ENV{PGPASSWORD} = 'of dba';
 
-sub on_leader { my ($sql) = @_; my $answer; wait_until($sql, sub { defined($answer = ask(serving(), $sql)) }); return $answer }
-sub start { my ($number) = @_; delete $away{$number}; my ($rc, @said) = run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', '-w', 'start'); return $rc == 0 || BAIL_OUT("n$number does not start: @said") }
-sub healthy { my $said; my $done = eval { wait_until('a healthy cluster', sub { my $rc; ($rc, $said) = command_output('status', '-D', directory(one_of(up())), '-U', 'dba'); return $rc == 0 }) }; return $done || BAIL_OUT($said) }
+sub on_leader
+{
+	my ($sql) = @_;
+	my $answer;
+	wait_until($sql, sub { defined($answer = ask(serving(), $sql)) });
+	return $answer;
+}
 
-my @happened;     # accidents as [ action, table, checksum before the accident ]
-my $next = 0;     # index of the next accident to undo
+sub start
+{
+	my ($number) = @_;
+	delete $away{$number};
+	my ($rc, @said) =
+	  run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', '-w', 'start');
+	return $rc == 0 || BAIL_OUT("n$number does not start: @said");
+}
+
+sub healthy
+{
+	my $said;
+	my $done = eval {
+		wait_until(
+			'a healthy cluster',
+			sub {
+				my $rc;
+				($rc, $said) = command_output('status', '-D', directory(one_of(up())), '-U', 'dba');
+				return $rc == 0;
+			});
+	};
+	return $done || BAIL_OUT($said);
+}
+
+my @happened;    # accidents as [ action, table, checksum before the accident ]
+my $next = 0;    # index of the next accident to undo
 my $first = 0;    # index of the first accident that the delayed standby has not replayed
 
 # ---- routine operations --------------------------------------------------------------------------
@@ -82,9 +125,16 @@ sub day_without
 my %kinds = (
 	'a switchover' => sub { done('switchover', 'switchover', '-D', directory(one_of(up()))) },
 	'quiet hours' => sub { quiet_hour() for 1 .. 3 },
-	'a restart of all members' => sub { done('restart', 'restart', '--all', '--yes', '-D', directory(one_of(up())), '-U', 'dba') },
-	'a setting' => sub { done('settings', 'settings', '--yes', '-D', directory(one_of(up())), '-U', 'dba', one_of('work_mem=' . one_of(5 .. 50) . 'MB', 'max_connections=' . one_of(100 .. 120))) },
-	'an access rule' => sub { done('hba', 'hba', '-D', directory(one_of(up())), '-U', 'dba', 'add', 'host all all 10.' . one_of(0 .. 255) . '.0.0/16 scram-sha-256') },
+	'a restart of all members' =>
+	  sub { done('restart', 'restart', '--all', '--yes', '-D', directory(one_of(up())), '-U', 'dba') },
+	'a setting' => sub {
+		done('settings', 'settings', '--yes', '-D', directory(one_of(up())),
+			'-U', 'dba', one_of('work_mem=' . one_of(5 .. 50) . 'MB', 'max_connections=' . one_of(100 .. 120)));
+	},
+	'an access rule' => sub {
+		done('hba', 'hba', '-D', directory(one_of(up())),
+			'-U', 'dba', 'add', 'host all all 10.' . one_of(0 .. 255) . '.0.0/16 scram-sha-256');
+	},
 	'new secrets' => sub { done('rotate', 'rotate', '--yes', '-D', directory(one_of(up())), '-U', 'dba') },
 	'a crash of the leader' => sub { my $number = serving(); day_without($number, 'crash'); start($number) },
 	'a host away for a day' => sub { my $number = one_of(1 .. 4); day_without($number, 'stop'); start($number) },
@@ -98,22 +148,46 @@ my %kinds = (
 	'a full disk of the late member' => sub {
 		append_to_file(directory($late) . '/room', "70\n");
 		on_leader('SELECT pg_logical_emit_message(true, $$test$$, $$next$$)');
-		wait_until('it has replayed all', sub { (ask($late, 'SELECT count(*) FROM quorum.accidents(10)') // '') eq '0' });
+		wait_until('it has replayed all',
+			sub { (ask($late, 'SELECT count(*) FROM quorum.accidents(10)') // '') eq '0' });
 		unlink directory($late) . '/room';
 		wait_until('it is late again', sub { (ask($late, 'SELECT reason FROM quorum.status') // '') =~ /10h late/ });
 		$first = $next = @happened;
 	},
 	'maintenance' => sub {
-		on_leader($_) for 'VACUUM FULL shop.kept', 'ALTER TABLE shop.kept ALTER i TYPE ' . one_of(qw(int8 numeric)), 'REINDEX TABLE shop.kept', 'REFRESH MATERIALIZED VIEW shop.seen';
-		run_it('psql', '-XAtqw', '-d', "host=$sockets port=$port{@{[ serving() ]}}[0] dbname=postgres", '-c', 'CREATE TEMP TABLE t AS SELECT i FROM generate_series(1, 2000) i', '-c', 'DELETE FROM t', '-c', 'TRUNCATE t', '-c', 'DROP TABLE t');
+		on_leader($_)
+		  for 'VACUUM FULL shop.kept', 'ALTER TABLE shop.kept ALTER i TYPE ' . one_of(qw(int8 numeric)),
+		  'REINDEX TABLE shop.kept', 'REFRESH MATERIALIZED VIEW shop.seen';
+		run_it(
+			'psql', '-XAtqw',
+			'-d', "host=$sockets port=$port{@{[ serving() ]}}[0] dbname=postgres",
+			'-c', 'CREATE TEMP TABLE t AS SELECT i FROM generate_series(1, 2000) i',
+			'-c', 'DELETE FROM t',
+			'-c', 'TRUNCATE t',
+			'-c', 'DROP TABLE t');
 	});
 
 # ---- accidents ------------------------------------------------------------------------------------------------
 
-my %statements = (drop => 'DROP TABLE %s', truncate => 'TRUNCATE %s', delete => 'DELETE FROM %s', update => q{UPDATE %s SET t = 'x'});
-sub contents { my ($table) = @_; return on_leader("SELECT count(*) || ' ' || sum(hashtext(x::text)::int8) FROM $table x") }
+my %statements = (
+	drop => 'DROP TABLE %s',
+	truncate => 'TRUNCATE %s',
+	delete => 'DELETE FROM %s',
+	update => q{UPDATE %s SET t = 'x'});
 
-sub make { my ($table) = @_; return on_leader("CREATE TABLE $table AS SELECT i AS id, md5(i::text) AS t FROM generate_series(1, " . one_of(20, 200, 20_000) . ') i') }
+sub contents
+{
+	my ($table) = @_;
+	return on_leader("SELECT count(*) || ' ' || sum(hashtext(x::text)::int8) FROM $table x");
+}
+
+sub make
+{
+	my ($table) = @_;
+	return on_leader("CREATE TABLE $table AS SELECT i AS id, md5(i::text) AS t FROM generate_series(1, "
+		  . one_of(20, 200, 20_000)
+		  . ') i');
+}
 
 sub accident
 {
@@ -136,12 +210,16 @@ sub list_has_all
 	my $wanted = join ', ', map { "$$_[0] postgres.$$_[1]" } @happened[ $first .. $#happened ];
 	my ($rc, $said, $found);
 
-	eval { wait_until('the list', sub {
-		($rc, $said) = undo('--list', '--rows=10');
-		$found = join ', ', $said =~ /^ \S+ \S+ +\d+ +(\S.*)$/mg;
-		$found =~ s/ +~?\d+ +| {2,}/ /g;
-		return $rc == 0 && $found eq $wanted;
-	}) };
+	eval {
+		wait_until(
+			'the list',
+			sub {
+				($rc, $said) = undo('--list', '--rows=10');
+				$found = join ', ', $said =~ /^ \S+ \S+ +\d+ +(\S.*)$/mg;
+				$found =~ s/ +~?\d+ +| {2,}/ /g;
+				return $rc == 0 && $found eq $wanted;
+			});
+	};
 	return is($found, $wanted, "after $when the list has each accident, and nothing else") || BAIL_OUT($said);
 }
 
@@ -154,13 +232,16 @@ sub comes_back
 	my $name = 'back_' . int(rand(1 << 31));
 	my ($rc, $said) = undo("--table=$table", "--before=$xid", "--as=$name");
 
-	return is($rc == 0 && contents("shop.$name"), $before, "... and $table comes back after its $what") || BAIL_OUT($said);
+	return is($rc == 0 && contents("shop.$name"), $before, "... and $table comes back after its $what")
+	  || BAIL_OUT($said);
 }
 
 # Create the tables, and let the delayed standby replay them, as if they were older than its delay.
 on_leader('CREATE SCHEMA shop');
 make("shop.t$_") for 0 .. $accidents - 1;
-on_leader($_) for 'CREATE TABLE shop.kept AS SELECT i, i::text AS t FROM generate_series(1, 2000) i', 'ALTER TABLE shop.kept ADD PRIMARY KEY (i)', 'CREATE MATERIALIZED VIEW shop.seen AS SELECT t FROM shop.kept';
+on_leader($_)
+  for 'CREATE TABLE shop.kept AS SELECT i, i::text AS t FROM generate_series(1, 2000) i',
+  'ALTER TABLE shop.kept ADD PRIMARY KEY (i)', 'CREATE MATERIALIZED VIEW shop.seen AS SELECT t FROM shop.kept';
 my $old = on_leader('SELECT pg_current_wal_lsn()');
 on_leader('SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
 wait_until('the late member has these tables', sub { (ask($late, "SELECT quorum.stop_replay('$old')") // '') eq 't' });

@@ -3,7 +3,12 @@
 use QuorumTest;
 use QuorumByCommand;
 
-sub done { my (@arguments) = @_; my ($rc, @said) = run_it(@arguments); return $rc == 0 || BAIL_OUT("@arguments: @said") }
+sub done
+{
+	my (@arguments) = @_;
+	my ($rc, @said) = run_it(@arguments);
+	return $rc == 0 || BAIL_OUT("@arguments: @said");
+}
 my $leaders = q{SELECT count(*) FROM quorum.members WHERE role = 'leader'};
 
 done('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token");
@@ -11,8 +16,10 @@ done('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 
 # Wrap quorum.resume() so that it blocks until a leader is elected.
-ask(1, "ALTER FUNCTION quorum.resume() RENAME TO resume_now; CREATE FUNCTION quorum.resume() RETURNS void LANGUAGE plpgsql AS
-	\$\$ BEGIN WHILE ($leaders) = 0 LOOP PERFORM pg_sleep(0.02); END LOOP; PERFORM quorum.resume_now(); END \$\$") // BAIL_OUT('no slow function');
+ask(1,
+	"ALTER FUNCTION quorum.resume() RENAME TO resume_now; CREATE FUNCTION quorum.resume() RETURNS void LANGUAGE plpgsql AS
+	\$\$ BEGIN WHILE ($leaders) = 0 LOOP PERFORM pg_sleep(0.02); END LOOP; PERFORM quorum.resume_now(); END \$\$"
+) // BAIL_OUT('no slow function');
 done('pg_quorum', 'hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');
 done('pg_quorum', 'pause', '-D', directory(1));
 kill_node(1);
@@ -20,7 +27,8 @@ wait_until('no leader', sub { (ask($_, $leaders) // 1) == 0 }) for 2, 3;
 
 local $ENV{PGPASSWORD} = 'of dba';
 my $said = '';
-my $resume = IPC::Run::start([ 'pg_quorum', 'resume', '-D', directory(2), '-U', 'dba' ], '>&', \$said, IPC::Run::timeout(120));
+my $resume =
+  IPC::Run::start([ 'pg_quorum', 'resume', '-D', directory(2), '-U', 'dba' ], '>&', \$said, IPC::Run::timeout(120));
 wait_until('its call', sub { ask(2, q{SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT quorum.resume()'}) });
 done('pg_ctl', 'start', '-D', directory(1), '-l', directory(1) . '/server.log');
 $resume->finish;

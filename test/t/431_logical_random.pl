@@ -21,10 +21,14 @@ my @plugins = ('test_decoding', -e "$libraries/wal2json.so" ? 'wal2json' : ());
 my $conf = "wal_level = logical\nmax_replication_slots = 16\n";
 $conf .= "output_plugin_libraries = 'pgoutput, test_decoding, wal2json'\n"
   if `postgres --describe-config` =~ /^output_plugin_libraries\t/m;
-my $cluster = QuorumCluster->new('draws', nodes => 3, initdb => ['--wal-segsize=1'], conf => $conf . "min_wal_size = 2MB\n");
+my $cluster =
+  QuorumCluster->new('draws', nodes => 3, initdb => ['--wal-segsize=1'], conf => $conf . "min_wal_size = 2MB\n");
 my @nodes = $cluster->nodes;
-my $anywhere = 'host=' . join(',', ($nodes[0]->host) x 3) . ' port=' . join(',', map { $_->port } @nodes) .
-  ' dbname=postgres target_session_attrs=read-write connect_timeout=3';
+my $anywhere = 'host='
+  . join(',', ($nodes[0]->host) x 3)
+  . ' port='
+  . join(',', map { $_->port } @nodes)
+  . ' dbname=postgres target_session_attrs=read-write connect_timeout=3';
 my $directory = PostgreSQL::Test::Utils::tempdir();
 my $leader = $cluster->leader;
 
@@ -56,7 +60,10 @@ sub stop_children
 
 	kill 'TERM', map { -$_ } @pids;
 	waitpid($_, 0) for @pids;
-	@children = grep { my $child = $_; !grep { $_ == $child } @pids } @children;
+	@children = grep {
+		my $child = $_;
+		!grep { $_ == $child } @pids
+	} @children;
 	return;
 }
 
@@ -68,16 +75,19 @@ $subscriber->append_conf('postgresql.conf', "wal_retrieve_retry_interval = 500ms
 $subscriber->start;
 $_->safe_psql('postgres', 'CREATE TABLE t (id int PRIMARY KEY)') for $leader, $subscriber;
 on_leader('CREATE PUBLICATION pub FOR TABLE t');
-$subscriber->safe_psql('postgres', "CREATE SUBSCRIPTION sub CONNECTION '$anywhere' PUBLICATION pub WITH (copy_data = false)");
+$subscriber->safe_psql('postgres',
+	"CREATE SUBSCRIPTION sub CONNECTION '$anywhere' PUBLICATION pub WITH (copy_data = false)");
 
 on_leader(map { "SELECT pg_create_logical_replication_slot('$_', 'test_decoding')" } 'lagging', 'recreated');
 for my $plugin (@plugins)
 {
 	on_leader("SELECT pg_create_logical_replication_slot('$plugin', '$plugin')");
-	repeat_in_background(400_000, sub {
-		system('pg_recvlogical', '-d', $anywhere, '-S', $plugin, '--start', '--no-loop', '-f', "$directory/$plugin", '-F', 1, '-s', 1,
-			$plugin eq 'wal2json' ? ('-o', 'format-version=2') : ());
-	});
+	repeat_in_background(
+		400_000,
+		sub {
+			system('pg_recvlogical', '-d', $anywhere, '-S', $plugin, '--start', '--no-loop', '-f',
+				"$directory/$plugin", '-F', 1, '-s', 1, $plugin eq 'wal2json' ? ('-o', 'format-version=2') : ());
+		});
 }
 my $slot_count = 3 + @plugins;
 
@@ -96,7 +106,12 @@ sub parse_rows
 }
 
 sub changes_sql { return "SELECT data FROM pg_logical_slot_get_changes('$_[0]', NULL, NULL)" }
-sub read_slot { return parse_rows($cluster->ask($leader, changes_sql($_[0]), timeout => 60) // die "slot $_[0]: $cluster->{last_error}") }
+
+sub read_slot
+{
+	return parse_rows($cluster->ask($leader, changes_sql($_[0]), timeout => 60)
+		  // die "slot $_[0]: $cluster->{last_error}");
+}
 
 my %lagging_rows;
 my %consumed;    # rows that the lagging reader has consumed since the last crash
@@ -117,11 +132,14 @@ sub read_lagging
 # The writer never reuses an ID, so a row that a consumer received from a lost transaction is detected as an extra row.
 my $written = 1_000_000;
 my $target = 0;
-repeat_in_background(100_000, sub {
-	my $node = $nodes[ $target % @nodes ];
-	my (undef, $error) = QuorumQuery::ask($node->host, $node->port, 'postgres', 'INSERT INTO t VALUES (' . $written++ . ')', 2);
-	$target++ if $error;
-});
+repeat_in_background(
+	100_000,
+	sub {
+		my $node = $nodes[ $target % @nodes ];
+		my (undef, $error) =
+		  QuorumQuery::ask($node->host, $node->port, 'postgres', 'INSERT INTO t VALUES (' . $written++ . ')', 2);
+		$target++ if $error;
+	});
 my $writer = $children[-1];
 
 my $last_id = 0;
@@ -134,7 +152,13 @@ my @disturbances = (
 		on_leader("BEGIN; ALTER TABLE t ADD COLUMN c$id int; INSERT INTO t (id, c$id) VALUES ($id, $id); COMMIT",
 			'VACUUM FULL pg_attribute, pg_class');
 	},
-	sub { insert_row(); on_leader('ALTER PUBLICATION pub SET TABLE t WHERE (true)', 'ALTER PUBLICATION pub SET TABLE t', 'VACUUM pg_publication_rel') },
+	sub {
+		insert_row();
+		on_leader(
+			'ALTER PUBLICATION pub SET TABLE t WHERE (true)',
+			'ALTER PUBLICATION pub SET TABLE t',
+			'VACUUM pg_publication_rel');
+	},
 	sub { insert_row(); on_leader('GRANT SELECT ON t TO PUBLIC', 'VACUUM FULL t', 'VACUUM pg_class') },
 	sub {    # restartpoints remove the WAL and the mappings that no slot retains
 		on_leader('SELECT pg_switch_wal()', 'CHECKPOINT');
@@ -153,17 +177,24 @@ sub wait_for_copies
 {
 	my $polls = 0;
 
-	$cluster->wait_until('every standby has every slot', sub {
-		return 1 if !grep { ($cluster->ask($_, q{SELECT count(*) FROM pg_replication_slots
-			WHERE slot_type = 'logical' AND slot_name <> 'pg_quorum_pending_copies' AND wal_status <> 'lost'}) // 0) != $slot_count } grep { $_ != $leader } @nodes;
-		if (++$polls % 25 == 0)
-		{
-			on_leader('CHECKPOINT');    # lets the slots advance
-			read_lagging();
-			read_slot('recreated');
-		}
-		return 0;
-	}, 90);
+	$cluster->wait_until(
+		'every standby has every slot',
+		sub {
+			return 1 if !grep {
+				(   $cluster->ask(
+						$_, q{SELECT count(*) FROM pg_replication_slots
+			WHERE slot_type = 'logical' AND slot_name <> 'pg_quorum_pending_copies' AND wal_status <> 'lost'}) // 0
+				) != $slot_count
+			} grep { $_ != $leader } @nodes;
+			if (++$polls % 25 == 0)
+			{
+				on_leader('CHECKPOINT');    # lets the slots advance
+				read_lagging();
+				read_slot('recreated');
+			}
+			return 0;
+		},
+		90);
 	return;
 }
 
@@ -175,7 +206,9 @@ sub with_recreated_slot
 	my ($change) = @_;
 	my $before = insert_row();
 
-	on_leader(q{SELECT pg_drop_replication_slot('recreated'), pg_create_logical_replication_slot('recreated', 'test_decoding')});
+	on_leader(
+		q{SELECT pg_drop_replication_slot('recreated'), pg_create_logical_replication_slot('recreated', 'test_decoding')}
+	);
 	my $after = insert_row();
 	$change->();
 	my @rows = grep { $_ == $before || $_ == $after } map { /^(\d+)/ } read_slot('recreated');
@@ -201,11 +234,20 @@ sub lose_transaction
 	my ($session, $reader) = map { $cluster->session($leader) } 1, 2;
 	my $pid = $session->ask('SELECT pg_backend_pid()');
 
-	$cluster->wait_until('all consumers stream', sub {
-		($cluster->ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE application_name !~ '^quorum_'}) // 0) == 1 + @plugins });
-	QuorumProcesses::suspend(split /\n/, $cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'}));
+	$cluster->wait_until(
+		'all consumers stream',
+		sub {
+			(   $cluster->ask(
+					$leader, q{SELECT count(*) FROM pg_stat_replication WHERE application_name !~ '^quorum_'}) // 0
+			) == 1 + @plugins;
+		});
+	QuorumProcesses::suspend(split /\n/,
+		$cluster->ask($leader, q{SELECT pid FROM pg_stat_replication WHERE application_name ~ '^quorum_'}));
 	$session->send('INSERT INTO t VALUES (-' . ++$lost_count . ')');
-	$cluster->wait_until('the commit waits', sub { ($cluster->ask($leader, "SELECT wait_event FROM pg_stat_activity WHERE pid = $pid") // '') eq 'SyncRep' });
+	$cluster->wait_until(
+		'the commit waits',
+		sub { ($cluster->ask($leader, "SELECT wait_event FROM pg_stat_activity WHERE pid = $pid") // '') eq 'SyncRep' }
+	);
 	$lagging_rows{$_} = 1 for parse_rows($reader->ask('SET statement_timeout = 300; ' . changes_sql('lagging')) // '');
 	return crash();
 }
@@ -241,7 +283,9 @@ my %changes = (
 		$cluster->start_without_waiting($old);
 		$cluster->wait_for_followers;
 		$disturbances[ rand 3 ]->();
-		PostgreSQL::Test::Utils::run_log([ 'pg_quorum', 'rejoin', '--clone', '--yes', '--wait=120', '-D', $old->data_dir ]) or die 'the clone failed';
+		PostgreSQL::Test::Utils::run_log(
+			[ 'pg_quorum', 'rejoin', '--clone', '--yes', '--wait=120', '-D', $old->data_dir ])
+		  or die 'the clone failed';
 	});
 
 # Every kind of leader change occurs once, in random order, before any is repeated.
@@ -268,10 +312,15 @@ for my $round (1 .. $rounds)
 # ---- the result ----
 
 stop_children($writer);
-$cluster->wait_until('the last insert has ended', sub {
-	$cluster->ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'}) eq '0' });
+$cluster->wait_until(
+	'the last insert has ended',
+	sub {
+		$cluster->ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'})
+		  eq '0';
+	});
 my $final_id = insert_row();
-my $rows_sql = q{SELECT concat_ws(' ', id, (SELECT string_agg(key || '=' || value, ' ') FROM jsonb_each_text(jsonb_strip_nulls(to_jsonb(t)) - 'id'))) FROM t};
+my $rows_sql =
+  q{SELECT concat_ws(' ', id, (SELECT string_agg(key || '=' || value, ' ') FROM jsonb_each_text(jsonb_strip_nulls(to_jsonb(t)) - 'id'))) FROM t};
 my %expected = map { $_ => 1 } split /\n/, $leader->safe_psql('postgres', $rows_sql);
 is(scalar(grep { /^-/ } keys %expected), 0, "the cluster has lost the $lost_count transactions of isolated leaders");
 
@@ -282,17 +331,29 @@ sub has_all_rows
 	my ($name, $get_rows) = @_;
 	my %rows;
 
-	$cluster->seen_within(60, sub { %rows = map { $_ => 1 } $get_rows->(); usleep(200_000) if !$rows{$final_id}; return $rows{$final_id} });
-	is_deeply({ missing => [ sort grep { !$rows{$_} } keys %expected ], surplus => [ sort grep { !$expected{$_} } keys %rows ] },
-		{ missing => [], surplus => [] }, "$name has exactly the cluster's rows after $rounds leader changes") or
-	  diag(map { substr(PostgreSQL::Test::Utils::slurp_file($_), -1000) } "$directory/errors", $subscriber->logfile);
+	$cluster->seen_within(
+		60,
+		sub {
+			%rows = map { $_ => 1 } $get_rows->();
+			usleep(200_000) if !$rows{$final_id};
+			return $rows{$final_id};
+		});
+	is_deeply(
+		{
+			missing => [ sort grep { !$rows{$_} } keys %expected ],
+			surplus => [ sort grep { !$expected{$_} } keys %rows ]
+		},
+		{ missing => [], surplus => [] },
+		"$name has exactly the cluster's rows after $rounds leader changes")
+	  or diag(map { substr(PostgreSQL::Test::Utils::slurp_file($_), -1000) } "$directory/errors", $subscriber->logfile);
 	return;
 }
 
 has_all_rows('the subscriber', sub { split /\n/, $subscriber->safe_psql('postgres', $rows_sql) });
 for my $plugin (@plugins)
 {
-	has_all_rows("pg_recvlogical with $plugin", sub { parse_rows(PostgreSQL::Test::Utils::slurp_file("$directory/$plugin")) });
+	has_all_rows("pg_recvlogical with $plugin",
+		sub { parse_rows(PostgreSQL::Test::Utils::slurp_file("$directory/$plugin")) });
 }
 has_all_rows('the lagging reader', sub { read_lagging(); keys %lagging_rows });
 is("@repeated", '', 'a planned change does not repeat consumed changes');

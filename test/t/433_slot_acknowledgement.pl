@@ -11,7 +11,8 @@ my $leader = $cluster->leader;
 
 sub slots
 {
-	return $cluster->on($leader, q{SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots
+	return $cluster->on(
+		$leader, q{SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots
 		WHERE slot_type = 'logical' AND slot_name <> 'pg_quorum_pending_copies'});
 }
 
@@ -93,18 +94,20 @@ ok(has_answered($worker{$finished}, 20) && read_until($worker{$finished}, 'Z'),
 undef $_ for $by_function, $by_copy;
 $cluster->kill_all($leader);
 $leader = $cluster->wait_for_leader(not => $leader);
-is(slots(), "by_command by_copy by_function main $finished $interrupted $copying",
+is( slots(),
+	"by_command by_copy by_function main $finished $interrupted $copying",
 	'the next leader has every acknowledged slot');
 
 # The subscriber returns, and resumes the copy for which it has received no reply.
 ok(my $resumed = stream($interrupted), 'an interrupted copy resumes');
-$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('$_')") for qw(by_command by_copy by_function), $copying;
+$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('$_')")
+  for qw(by_command by_copy by_function), $copying;
 $leader->safe_psql('postgres', q{SELECT pg_replication_slot_advance('main', pg_current_wal_lsn())});
-is($cluster->seen_within(12, sub { slots() ne "main $finished $interrupted" }), undef,
-	'the leader drops no slot while a copy is running');
+is($cluster->seen_within(12, sub { slots() ne "main $finished $interrupted" }),
+	undef, 'the leader drops no slot while a copy is running');
 put($resumed, 'c', '') && read_until($resumed, 'Z') && command($resumed, "DROP_REPLICATION_SLOT $interrupted WAIT");
 is_eventually(\&slots, 'main', '... but afterwards that of the finished copy');
-is($cluster->on($leader, q{SELECT count(*) FROM quorum.check() AS c WHERE c::text ~ 'lost logical'}), 0,
-	'... and reports no slot as lost');
+is($cluster->on($leader, q{SELECT count(*) FROM quorum.check() AS c WHERE c::text ~ 'lost logical'}),
+	0, '... and reports no slot as lost');
 
 done_testing();

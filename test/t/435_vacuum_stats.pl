@@ -71,7 +71,8 @@ my $cluster = QuorumCluster->new('counters', nodes => 4, conf => "autovacuum = o
 my $first = $cluster->leader;
 my ($second, $third, $fourth) = $cluster->followers;
 
-my $counters = q{SELECT concat_ws(' ', n_live_tup, n_dead_tup, n_mod_since_analyze, n_ins_since_vacuum, vacuum_count, last_analyze IS NOT NULL)
+my $counters =
+  q{SELECT concat_ws(' ', n_live_tup, n_dead_tup, n_mod_since_analyze, n_ins_since_vacuum, vacuum_count, last_analyze IS NOT NULL)
 	FROM pg_stat_user_tables WHERE relname = 't'};
 my $scans = q{SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname = 't_pkey'};
 my $entries = q{SELECT count(*) FROM pg_stat_user_tables WHERE n_live_tup = 3};
@@ -88,7 +89,8 @@ sub knows
 }
 
 $first->safe_psql('postgres', $_)
-  for 'CREATE TABLE t (i int PRIMARY KEY)', 'INSERT INTO t SELECT generate_series(1, 1000)', 'VACUUM ANALYZE t', 'DELETE FROM t WHERE i <= 190',
+  for 'CREATE TABLE t (i int PRIMARY KEY)', 'INSERT INTO t SELECT generate_series(1, 1000)', 'VACUUM ANALYZE t',
+  'DELETE FROM t WHERE i <= 190',
   'INSERT INTO t SELECT generate_series(1001, 1100)',
   'SET enable_seqscan = off; SELECT * FROM t WHERE i = 500; SELECT pg_stat_force_next_flush()';
 my $uses = $first->safe_psql('postgres', $scans);
@@ -108,7 +110,8 @@ $third->reload;
 # Limit the startup process's memory, and create many temporary tables, which have statistics but no files on standbys.
 system_or_bail('prlimit', "--pid=$startup", '--as=' . ($size + 500) * 1024 . ':');
 my $session = $cluster->session($first);
-$session->ask(q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP
+$session->ask(
+	q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP
 	EXECUTE format('CREATE TEMP TABLE m%s AS SELECT generate_series(1, 3)', i);
 	IF i % 250 = 0 THEN COMMIT; END IF;
 END LOOP; END $$}, 120) // die 'the tables were not created in time';
@@ -117,7 +120,8 @@ $first->safe_psql('postgres', 'CHECKPOINT');
 $cluster->wait_for_log($third, qr/could not apply the cache and vacuum statistics of the leader: .*memory/, $log);
 $first->safe_psql('postgres', 'CREATE TABLE later ()');
 $cluster->wait_for_replay($third);
-is($cluster->ask($third, q{SELECT count(*) FROM pg_class WHERE relname = 'later'}), 1, 'a standby without memory for counters replays on');
+is($cluster->ask($third, q{SELECT count(*) FROM pg_class WHERE relname = 'later'}),
+	1, 'a standby without memory for counters replays on');
 system_or_bail('prlimit', "--pid=$startup", '--as=unlimited:');
 $third->safe_psql('postgres', 'ALTER SYSTEM RESET exit_on_error');
 $third->reload;
@@ -145,7 +149,8 @@ my $gone = 'SELECT pg_stat_have_stats($$relation$$, (SELECT oid FROM pg_database
 is($cluster->ask($second, $gone), 't', '... and has an entry for it');
 $first->safe_psql('postgres', 'DROP TABLE gone');
 undef $session;
-$first->safe_psql('postgres', $_) for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 12000)';
+$first->safe_psql('postgres', $_)
+  for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 12000)';
 
 # Return the file names in a node's list of cached pages (see prewarm_list_cached_pages.c for the format).
 sub listed
@@ -175,19 +180,30 @@ sub listed
 sub pieces { my ($node) = @_; return -s $node->data_dir . '/pieces_read' // 0 }
 sub blocks { my ($node) = @_; return -s $node->data_dir . '/blocks_read' // 0 }
 sub pretend { my ($node, $file, $text) = @_; append_to_file($node->data_dir . "/$file", $text // ''); return }
-sub forget { my ($node, @files) = @_; unlink map { $node->data_dir . "/$_" } @files; return }
+
+sub forget
+{
+	my ($node, @files) = @_;
+	unlink map { $node->data_dir . "/$_" } @files;
+	return;
+}
 
 pretend($second, 'most_pages');
 forget($second, 'pieces_read');    # ignore any earlier prewarming
 $cluster->let_lead($second);
 $cluster->wait_until('reads of pages', sub { return pieces($second) >= 30 });
-cmp_ok(pieces($second), '>=', 30, 'the next leader reads the pages that are in use, also of pieces that are there in part');
+cmp_ok(pieces($second), '>=', 30,
+	'the next leader reads the pages that are in use, also of pieces that are there in part');
 my @names = listed($second);
 my @small = grep { (-s $second->data_dir . "/$names[$_]" // 131073) <= 131072 } 0 .. $#names;
-my ($often, $once) = map { $second->safe_psql('postgres', "SELECT pg_relation_filepath('$_')") } qw(pg_class_oid_index pages);
-ok(grep({ $_ eq $often } @names[ 0 .. $small[0] - 1 ]), '... of large files first, as the list may have no room for all');
+my ($often, $once) =
+  map { $second->safe_psql('postgres', "SELECT pg_relation_filepath('$_')") } qw(pg_class_oid_index pages);
+ok( grep({ $_ eq $often } @names[ 0 .. $small[0] - 1 ]),
+	'... of large files first, as the list may have no room for all');
 ok(grep({ $_ eq $once } @names[ $small[-1] + 1 .. $#names ]), '... and last what was used once');
-is($second->safe_psql('postgres', $counters), '900 200 300 100 1 t', 'after a planned change the new leader knows all that the old one did');
+is( $second->safe_psql('postgres', $counters),
+	'900 200 300 100 1 t',
+	'after a planned change the new leader knows all that the old one did');
 is($second->safe_psql('postgres', $gone), 'f', '... and has no entry for a table that is gone');
 cmp_ok($second->safe_psql('postgres', $scans), '>=', $uses, '... and that the index is in use');
 $cluster->wait_for_replay($first);
@@ -199,13 +215,15 @@ pretend($first, 'limit', 20 * 131072 . "\n");
 pretend($first, 'most_pieces');
 $cluster->let_lead($first);
 is($first->safe_psql('postgres', $counters), '900 200 300 100 1 t', '... when it leads again');
-$cluster->wait_until('a look at the limit', sub { return -s $first->data_dir . '/limit_read' && !$cluster->process($first, qr/pg_quorum warm/) });
+$cluster->wait_until('a look at the limit',
+	sub { return -s $first->data_dir . '/limit_read' && !$cluster->process($first, qr/pg_quorum warm/) });
 cmp_ok(blocks($first), '<', 10 * 16, 'a server reads no more than its group has memory for');
 
 # Slow down mincore(), so that listing all cached pages would take about a minute.
 pretend($first, 'slow');
-is($cluster->ask($first, "SELECT quorum.switchover('$second->{quorum_name}', '15 s')", timeout => 20),
-	$second->{quorum_name}, 'a planned change does not wait until all files have been looked at');
+is( $cluster->ask($first, "SELECT quorum.switchover('$second->{quorum_name}', '15 s')", timeout => 20),
+	$second->{quorum_name},
+	'a planned change does not wait until all files have been looked at');
 forget($first, qw(limit most_pieces slow));
 forget($_, qw(pieces_read blocks_read)) for $first, $third, $fourth;
 pretend($_, 'limit', 3000 * 8192 . "\n") for $first, $fourth;
@@ -219,18 +237,29 @@ knows($_, $counters, '950 200 350 150 1 t', "$_->{quorum_name} hears of new rows
 
 # Run a query on a standby that needs more than half of its memory limit.  The table is twice as large as
 # shared_buffers, so at least 2,000 blocks come from files, whatever replay has left in the buffers.
-$second->safe_psql('postgres', q{CREATE TABLE report WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 4100)});
+$second->safe_psql('postgres',
+	q{CREATE TABLE report WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 4100)});
 $cluster->wait_for_replay($fourth);
 $fourth->safe_psql('postgres', 'SELECT count(*) FROM report');
 
 # A new leader first sends its list of cached pages to all standbys after a minute.
-$cluster->wait_until('reads of a standby that could lead', sub { return pieces($first) >= 30 && pieces($fourth) >= 30 && -s $third->data_dir . '/short_read' }, 120);
-$cluster->wait_until('the end of the reads', sub { return !grep { $cluster->process($_, qr/pg_quorum warm/) } $first, $third, $fourth });
+$cluster->wait_until('reads of a standby that could lead',
+	sub { return pieces($first) >= 30 && pieces($fourth) >= 30 && -s $third->data_dir . '/short_read' }, 120);
+$cluster->wait_until(
+	'the end of the reads',
+	sub {
+		return !grep { $cluster->process($_, qr/pg_quorum warm/) } $first, $third, $fourth;
+	});
 cmp_ok(blocks($first), '>', 1800, 'a standby without readers takes most of its memory');
 cmp_ok(blocks($first), '<=', 2700, '... and leaves a tenth of it');
 cmp_ok(blocks($fourth), '<=', 1500, 'one with readers leaves them half of it');
 is(pieces($third), 0, 'another one reads none while memory is short');
-$cluster->wait_until('a percentage', sub { return ($cluster->ask($second, 'SELECT what FROM quorum.check()') // '') =~ /^\S+ has cached \d+ % of the pages that the leader uses/m });
+$cluster->wait_until(
+	'a percentage',
+	sub {
+		return ($cluster->ask($second, 'SELECT what FROM quorum.check()') // '') =~
+		  /^\S+ has cached \d+ % of the pages that the leader uses/m;
+	});
 forget($_, 'pieces_read') for $first, $third, $fourth;
 $cluster->kill_all($second);
 my $next = $cluster->leader;

@@ -15,7 +15,12 @@ my ($second, $third) = $cluster->followers;
 my $writer = $cluster->session($first);
 my $position = 'SHOW quorum.position';
 
-sub told { my ($session, @statements) = @_; $session->ask($_) // die $session->error for @statements; return $session->ask($position) }
+sub told
+{
+	my ($session, @statements) = @_;
+	$session->ask($_) // die $session->error for @statements;
+	return $session->ask($position);
+}
 
 # Set quorum.read_after in a new session on $node, and return "reads" with the row count, or the SQLSTATE of the error.
 sub read_after
@@ -24,7 +29,8 @@ sub read_after
 	my $reader = $cluster->session($node);
 
 	$reader->ask('SET quorum.read_after_timeout = ' . ($ms // 10000));
-	my $rows = $reader->ask("SET quorum.read_after = '$where'") // return $reader->error =~ /ERROR:\s+(\w+)/ ? $1 : $reader->error;
+	my $rows = $reader->ask("SET quorum.read_after = '$where'")
+	  // return $reader->error =~ /ERROR:\s+(\w+)/ ? $1 : $reader->error;
 	return 'reads ' . $reader->ask('SELECT count(*) FROM t');
 }
 
@@ -36,10 +42,18 @@ my $made = told($writer, 'CREATE TABLE t (i int)');
 like($made, qr{^\d+:[0-9A-F]+/[0-9A-F]+:[0-9a-f]{16}$}, 'a commit has a position');
 my $one = told($writer, 'INSERT INTO t VALUES (1)');
 isnt($one, $made, 'the next one has another');
-is(told($writer, 'SELECT * FROM t', 'BEGIN', 'INSERT INTO t VALUES (2)', 'ROLLBACK', 'DISCARD ALL'), $one, 'reads and rollbacks change nothing');
+is(told($writer, 'SELECT * FROM t', 'BEGIN', 'INSERT INTO t VALUES (2)', 'ROLLBACK', 'DISCARD ALL'),
+	$one, 'reads and rollbacks change nothing');
 isnt(told($writer, 'BEGIN', 'INSERT INTO t VALUES (2)', 'COMMIT'), $one, 'the end of a transaction does');
 my $two = told($writer);
-is(told($writer, 'SET quorum.report_position = off', 'DELETE FROM t WHERE i = 7', 'INSERT INTO t VALUES (3)', 'RESET quorum.report_position'), $two, 'unless the session wants none');
+is( told(
+		$writer,
+		'SET quorum.report_position = off',
+		'DELETE FROM t WHERE i = 7',
+		'INSERT INTO t VALUES (3)',
+		'RESET quorum.report_position'),
+	$two,
+	'unless the session wants none');
 is($writer->ask("SET quorum.position = 'on'"), undef, 'nobody can set it');
 
 # ---- reads that wait for a position --------------------------------------------------------------
@@ -55,7 +69,8 @@ ok(!$reader->finished(0.2), 'a read waits');
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
 ok($reader->finished(10), '... until it is there');
 is($reader->ask('SELECT count(*) FROM t'), 4, '... and sees it');
-is(read_after($second, $_), '22023', "\"$_\" is no position") for '0/3000148', "$late ", "$late:5", '-' . $late, '7:0/3000148:zzzzzzzzzzzzzzzz';
+is(read_after($second, $_), '22023', "\"$_\" is no position")
+  for '0/3000148', "$late ", "$late:5", '-' . $late, '7:0/3000148:zzzzzzzzzzzzzzzz';
 is(read_after($second, $late =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}$)/00000007/r), '22023', 'nor is one of another cluster');
 $reader->ask($_) for 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1 FROM t';
 is($reader->ask("SET quorum.read_after = '$late'"), undef, 'too late once a transaction has its snapshot');
@@ -73,7 +88,10 @@ undef $reader;
 # If the connection options set quorum.read_after, the login itself waits for that position.
 {
 	local $ENV{PGOPTIONS} = '-cquorum.read_after_timeout=10min -cquorum.read_after=' . $late =~ s{:0/}{:7/}r;
-	my $logins = sub { delete local $ENV{PGOPTIONS}; $cluster->ask($second, q{SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass}) };
+	my $logins = sub {
+		delete local $ENV{PGOPTIONS};
+		$cluster->ask($second, q{SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass});
+	};
 	my $size = $cluster->log_size($second);
 	my $client = QuorumQuery::begin($second->host, $second->port, time() + 10);
 
@@ -81,8 +99,14 @@ undef $reader;
 	$cluster->wait_until('a login that waits', $logins);
 	$client->{lost} = $client->{socket}->close;
 	$cluster->wait_until('its end', sub { $logins->() eq '0' });
-	unlike($cluster->log_since($second, $size), qr/was not replayed on this server in time/, 'a login stops waiting when its client disconnects');
-	like((QuorumCluster::try_psql($second, 'SELECT 1', timeout => 60))[2], qr/was not replayed on this server in time/, '... and after a few seconds in any case');
+	unlike(
+		$cluster->log_since($second, $size),
+		qr/was not replayed on this server in time/,
+		'a login stops waiting when its client disconnects');
+	like(
+		(QuorumCluster::try_psql($second, 'SELECT 1', timeout => 60))[2],
+		qr/was not replayed on this server in time/,
+		'... and after a few seconds in any case');
 }
 
 # ---- bounded staleness ---------------------------------------------------------------------------
@@ -93,8 +117,12 @@ sub read_with_max_age
 	my ($timeout, $session, $age, @statements) = @_;
 	my $answer;
 
-	$session->ask($_) // return $session->error for "SET quorum.read_max_age = '$age'", "SET quorum.read_timeout = '$timeout'";
-	for (@statements) { $answer = $session->ask($_) // return $session->error =~ /ERROR:\s+(\w+)/ ? $1 : $session->error }
+	$session->ask($_) // return $session->error
+	  for "SET quorum.read_max_age = '$age'", "SET quorum.read_timeout = '$timeout'";
+	for (@statements)
+	{
+		$answer = $session->ask($_) // return $session->error =~ /ERROR:\s+(\w+)/ ? $1 : $session->error;
+	}
 	return $answer;
 }
 
@@ -109,8 +137,9 @@ CREATE FUNCTION caught() RETURNS int LANGUAGE plpgsql STABLE AS $$ DECLARE n int
 SQL
 CREATE FUNCTION twice() RETURNS int LANGUAGE plpgsql AS $$ DECLARE x int; BEGIN x := caught(); x := caught(); RETURN x; END $$
 SQL
-$writer->ask($_) // die $writer->error for 'CREATE TABLE part (k int) PARTITION BY LIST (k)', 'CREATE TABLE part1 PARTITION OF part FOR VALUES IN (1)',
-	'CREATE TABLE part2 PARTITION OF part FOR VALUES IN (2)', <<'SQL';
+$writer->ask($_) // die $writer->error
+  for 'CREATE TABLE part (k int) PARTITION BY LIST (k)', 'CREATE TABLE part1 PARTITION OF part FOR VALUES IN (1)',
+  'CREATE TABLE part2 PARTITION OF part FOR VALUES IN (2)', <<'SQL';
 CREATE FUNCTION chosen() RETURNS int LANGUAGE plpgsql STABLE AS $$ BEGIN
 	PERFORM 1 / count(*) FROM part1; RETURN 1; EXCEPTION WHEN division_by_zero THEN RETURN 1; END $$
 SQL
@@ -122,8 +151,9 @@ CREATE FUNCTION planned() RETURNS int LANGUAGE plpgsql STABLE AS $$ DECLARE x in
 SQL
 CREATE FUNCTION fetched() RETURNS int LANGUAGE plpgsql STABLE AS $$ DECLARE r record; BEGIN FOR r IN SELECT FROM t LOOP NULL; END LOOP; RETURN 1; END $$
 SQL
-$writer->ask($_) // die $writer->error for q{CREATE FUNCTION as_xml(regclass) RETURNS xml STABLE RETURN table_to_xml($1, true, false, '')},
-	'CREATE OPERATOR ### (RIGHTARG = regclass, FUNCTION = as_xml)';
+$writer->ask($_) // die $writer->error
+  for q{CREATE FUNCTION as_xml(regclass) RETURNS xml STABLE RETURN table_to_xml($1, true, false, '')},
+  'CREATE OPERATOR ### (RIGHTARG = regclass, FUNCTION = as_xml)';
 my $near = $cluster->session($second);
 my $stale = 0;
 for my $i (1 .. 30)
@@ -134,17 +164,29 @@ for my $i (1 .. 30)
 is($stale, 0, 'with no age allowed a standby shows each commit at once');
 $writer->ask('DELETE FROM t WHERE i = 100');
 is(no_older($near, 0, 'SELECT count(*) FROM part WHERE k = chosen()'), 0, '... to a function that chooses partitions');
-is(no_older($near, 0, 'SELECT count(*) FROM t WHERE i = planned()'), 1, '... to a command of a function that the planner calls');
+is(no_older($near, 0, 'SELECT count(*) FROM t WHERE i = planned()'),
+	1, '... to a command of a function that the planner calls');
 is(no_older($near, -1, <<'SQL', $count), 4, '... and to a command that asks for it inside');
 DO $a$ BEGIN EXECUTE $b$ DO $c$ BEGIN
 	PERFORM set_config('quorum.read_max_age', '1h', false);
 	BEGIN EXECUTE 'EXPLAIN SELECT 1'; EXCEPTION WHEN OTHERS THEN NULL; END;
 END $c$ $b$; END $a$
 SQL
-is(no_older($near, 0, 'DO $$ DECLARE x int; BEGIN x := twice(); END $$', 'PREPARE p AS SELECT count(*) FROM t', 'EXECUTE p'), 4, '... and to functions that share a snapshot');
+is( no_older(
+		$near, 0,
+		'DO $$ DECLARE x int; BEGIN x := twice(); END $$',
+		'PREPARE p AS SELECT count(*) FROM t',
+		'EXECUTE p'),
+	4,
+	'... and to functions that share a snapshot');
 
 # A REPEATABLE READ transaction has only one snapshot, so it must wait for replay at BEGIN.
-sub write_and_replay { $writer->ask($_) for 'INSERT INTO t VALUES (100)', 'DELETE FROM t WHERE i = 100'; $cluster->wait_for_replay($second); return }
+sub write_and_replay
+{
+	$writer->ask($_) for 'INSERT INTO t VALUES (100)', 'DELETE FROM t WHERE i = 100';
+	$cluster->wait_for_replay($second);
+	return;
+}
 for my $age ('0', '1s')
 {
 	no_older($near, $age);
@@ -198,8 +240,13 @@ my $behind = told($writer, 'INSERT INTO t VALUES (100)', 'DELETE FROM t WHERE i 
 no_older($near, -1, q{SET quorum.read_after_timeout = '10s'});
 $near->send("SELECT set_config('quorum.read_after', '$behind', false)");
 ok(!$near->finished(0.2), 'a query waits for a commit');
-$cluster->wait_until('the query has its snapshot', sub {
-	$cluster->ask($second, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query ~ '^SELECT set_config'}) });
+$cluster->wait_until(
+	'the query has its snapshot',
+	sub {
+		$cluster->ask($second,
+			q{SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query ~ '^SELECT set_config'}
+		);
+	});
 $second->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
 ok($near->finished(5), '... and gives up when its snapshot is in the way');
 like($near->error, qr/QR001.*Use the SET command/s, '... and says why');
@@ -208,9 +255,12 @@ $second->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $writer->ask('INSERT INTO t VALUES (100)');
 my $wrote_at = time();
 is(too_old($near, 0, $count), 'QR003', 'a standby that is too far behind says so in time');
-is(too_old($near, 0, $_), 'QR003', "... to $_") for 'COPY t TO STDOUT', 'DO $$ BEGIN PERFORM FROM t; END $$', 'EXECUTE p', q{SELECT table_to_xml('t', true, false, '')}, 'EXPLAIN ANALYZE SELECT * FROM t';
+is(too_old($near, 0, $_), 'QR003', "... to $_")
+  for 'COPY t TO STDOUT', 'DO $$ BEGIN PERFORM FROM t; END $$', 'EXECUTE p',
+  q{SELECT table_to_xml('t', true, false, '')}, 'EXPLAIN ANALYZE SELECT * FROM t';
 is(too_old($near, 0, q{SELECT ### 't'}), 'QR003', '... and to a query that calls table_to_xml() only in its plan');
-is(too_old($near, 0, 'BEGIN ISOLATION LEVEL REPEATABLE READ', $count), 'QR003', '... and to a transaction with one snapshot');
+is(too_old($near, 0, 'BEGIN ISOLATION LEVEL REPEATABLE READ', $count),
+	'QR003', '... and to a transaction with one snapshot');
 $near->ask('ROLLBACK');
 is(too_old($near, -1, <<'SQL'), '', 'a cursor does not wait for replay while its caller has a snapshot');
 DO $$ DECLARE r record; BEGIN
@@ -220,13 +270,21 @@ END $$
 SQL
 is(no_older($near, 0, 'SELECT 1'), 1, 'a standby that is too far behind answers a query that reads no table');
 is(no_older($near, 0, 'DELETE FROM t'), '25006', '... and who writes');
-is(no_older($near, 0, q{SET quorum.read_timeout = '10min'}, 'SELECT pg_is_in_recovery(), count(*) FROM quorum.members'), 't|3',
+is( no_older(
+		$near, 0, q{SET quorum.read_timeout = '10min'}, 'SELECT pg_is_in_recovery(), count(*) FROM quorum.members'),
+	't|3',
 	'... and a status query, without the full wait');
-is(too_old($near, 0, $_), 'QR003', "... but not $_") for q{SELECT 't'::regclass}, q{SELECT has_table_privilege('t', 'SELECT')};
+is(too_old($near, 0, $_), 'QR003', "... but not $_")
+  for q{SELECT 't'::regclass}, q{SELECT has_table_privilege('t', 'SELECT')};
 is(no_older($near, '1h', $count), 4, '... and who allows for more');
 is(no_older($near, -1, $count), 4, '... or for anything');
-$cluster->wait_until('a standby that is a second behind', sub { return $cluster->ask($second, q{SELECT quorum.lag_interval() > '1 s'}) eq 't' });
-cmp_ok($cluster->ask($second, 'SELECT extract(epoch FROM quorum.lag_interval())'), '<', time() - $wrote_at + 2, 'its lag is that age');
+$cluster->wait_until('a standby that is a second behind',
+	sub { return $cluster->ask($second, q{SELECT quorum.lag_interval() > '1 s'}) eq 't' });
+cmp_ok(
+	$cluster->ask($second, 'SELECT extract(epoch FROM quorum.lag_interval())'),
+	'<',
+	time() - $wrote_at + 2,
+	'its lag is that age');
 is(too_old($near, '1s', $count), 'QR003', '... which is too much for who allows for a second');
 $near->ask(q{SET quorum.read_timeout = '10s'});
 $near->send($count);
@@ -249,11 +307,16 @@ for my $call (('clock_timestamp()', 'quorum.clock()') x 3)
 	$ns{$call} = $took if $took < ($ns{$call} // 1e12);
 }
 note(sprintf '%s takes %d ns', $_, $ns{$_}) for sort keys %ns;
-cmp_ok($ns{'quorum.clock()'} - $ns{'clock_timestamp()'}, '<', 10000, 'a clock that never goes back costs less than 10 microseconds more');
+cmp_ok($ns{'quorum.clock()'} - $ns{'clock_timestamp()'},
+	'<', 10000, 'a clock that never goes back costs less than 10 microseconds more');
 
 # ---- transaction outcomes ------------------------------------------------------------------------
 
-sub outcome { my ($node, $token) = @_; return $cluster->ask($node, "SELECT coalesce(quorum.outcome('$token'), 'unknown')") // $cluster->{last_error} }
+sub outcome
+{
+	my ($node, $token) = @_;
+	return $cluster->ask($node, "SELECT coalesce(quorum.outcome('$token'), 'unknown')") // $cluster->{last_error};
+}
 
 $writer->ask('CREATE TABLE account AS SELECT 0 AS amount');
 $cluster->wait_for_replay($_) for $second, $third;
@@ -272,29 +335,44 @@ $token{'in progress'} = $open->ask('SELECT quorum.transaction()');
 $open->ask('INSERT INTO t VALUES (6)');
 $writer->ask(q{SELECT pg_logical_emit_message(true, 'test', 'flush')});    # a rollback does not flush its record
 $cluster->wait_for_replay($_) for $second, $third;
-for my $what (sort keys %token) { is(outcome($_, $token{$what}), $what, "$_->{quorum_name}: $what") for $first, $second, $third }
-like(outcome($second, $token{committed} =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}:)/00000007/r), qr/another cluster/, 'another cluster has no answer');
+for my $what (sort keys %token)
+{
+	is(outcome($_, $token{$what}), $what, "$_->{quorum_name}: $what") for $first, $second, $third;
+}
+like(
+	outcome($second, $token{committed} =~ s/:\K[0-9a-f]{8}(?=[0-9a-f]{8}:)/00000007/r),
+	qr/another cluster/,
+	'another cluster has no answer');
 like(outcome($second, $late), qr/not a transaction token/, 'a position is no token');
-is(outcome($second, $token{committed} =~ s/:\K0+(?=\d+$)//r), 'committed', 'a token in the format of release 1.3 is valid');
+is(outcome($second, $token{committed} =~ s/:\K0+(?=\d+$)//r),
+	'committed', 'a token in the format of release 1.3 is valid');
 
 # Generate every token with one character changed, dropped or doubled, and every truncation of it.
 my %damaged;
 for my $at (0 .. length($token{committed}) - 1)
 {
 	my ($head, $character, $tail) = unpack "a$at a a*", $token{committed};
-	$damaged{$_} = 1 for $head, "$head$tail", "$head$character$character$tail", map { "$head$_$tail" } 0 .. 9, 'a' .. 'f';
+	$damaged{$_} = 1
+	  for $head, "$head$tail", "$head$character$character$tail", map { "$head$_$tail" } 0 .. 9, 'a' .. 'f';
 }
 delete @damaged{ grep { lc eq lc $token{committed} } keys %damaged };
 $writer->ask(<<'SQL') // die $writer->error;
 CREATE FUNCTION is_rejected(token text) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
 	PERFORM quorum.outcome(token); RETURN false; EXCEPTION WHEN invalid_parameter_value THEN RETURN true; END $$
 SQL
-is($cluster->ask($first, q[SELECT token FROM unnest('{"] . join('","', sort keys %damaged) . q["}'::text[]) token WHERE NOT is_rejected(token)], timeout => 60),
-	'', 'a damaged token is an error');
+is( $cluster->ask(
+		$first,
+		q[SELECT token FROM unnest('{"]
+		  . join('","', sort keys %damaged)
+		  . q["}'::text[]) token WHERE NOT is_rejected(token)],
+		timeout => 60),
+	'',
+	'a damaged token is an error');
 
 # ---- quorum.outcome() terminates an abandoned transaction of the caller's role -------------------
 
-$writer->ask($_) // die $writer->error for 'CREATE ROLE payer LOGIN', 'CREATE ROLE stranger LOGIN', 'CREATE ROLE tenant ROLE payer';
+$writer->ask($_) // die $writer->error
+  for 'CREATE ROLE payer LOGIN', 'CREATE ROLE stranger LOGIN', 'CREATE ROLE tenant ROLE payer';
 $cluster->wait_for_replay($second);
 
 # Open a session as $role through $node.  A standby forwards it to the leader.
@@ -308,12 +386,25 @@ sub session_of
 	$session->answer(time() + 30, QuorumQuery::startup('postgres'));
 	return $session;
 }
-sub answer { my ($session, $sql) = @_; my ($rows, $error) = $session->answer(time() + 30, QuorumQuery::simple($sql)); return $rows // $error }
 
-my %old = map { $_ => session_of('payer', $_ eq 'proxied' ? $second : $first) } qw(idle proxied moved_on lively foreign blocked copying);
-my %old_token = map { $_ => answer($old{$_}, 'BEGIN; SELECT quorum.transaction()') } qw(moved_on lively foreign blocked copying idle proxied);
+sub answer
+{
+	my ($session, $sql) = @_;
+	my ($rows, $error) = $session->answer(time() + 30, QuorumQuery::simple($sql));
+	return $rows // $error;
+}
+
+my %old = map { $_ => session_of('payer', $_ eq 'proxied' ? $second : $first) }
+  qw(idle proxied moved_on lively foreign blocked copying);
+my %old_token = map { $_ => answer($old{$_}, 'BEGIN; SELECT quorum.transaction()') }
+  qw(moved_on lively foreign blocked copying idle proxied);
 my $payer = session_of('payer', $second);
-sub ask_for { my ($name, $session) = @_; return answer($session // $payer, "SELECT quorum.outcome('$old_token{$name}')") }
+
+sub ask_for
+{
+	my ($name, $session) = @_;
+	return answer($session // $payer, "SELECT quorum.outcome('$old_token{$name}')");
+}
 
 answer($old{foreign}, 'SELECT pg_advisory_xact_lock(1)');
 $old{blocked}{socket}->syswrite(QuorumQuery::simple('SELECT pg_advisory_xact_lock(1)'));
@@ -322,15 +413,22 @@ answer($old{moved_on}, 'COMMIT; BEGIN; SELECT quorum.transaction()');
 is(ask_for('idle'), 'in progress', 'a transaction that has just been used is left alone');
 for my $name ('idle', 'proxied')
 {
-	$cluster->wait_until("a final answer: $name", sub { answer($old{lively}, 'SELECT 1'); ask_for('lively'); return ask_for($name) ne 'in progress' });
+	$cluster->wait_until("a final answer: $name",
+		sub { answer($old{lively}, 'SELECT 1'); ask_for('lively'); return ask_for($name) ne 'in progress' });
 	is(ask_for($name), 'aborted', "the owner's question ends an abandoned transaction: $name");
 	like(answer($old{$name}, 'COMMIT'), qr/terminating connection|closed the connection/, '... with its session');
 }
-is(ask_for('moved_on') . answer($old{moved_on}, 'SELECT 1'), 'committed1', '... but not the next transaction of that session');
+is(ask_for('moved_on') . answer($old{moved_on}, 'SELECT 1'),
+	'committed1', '... but not the next transaction of that session');
 is(answer($old{lively}, 'COMMIT') . ask_for('lively'), 'committed', '... nor one whose client still sends statements');
 
-$cluster->wait_until('two long statements', sub {
-	$cluster->ask($first, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'payer' AND state = 'active' AND now() - state_change > '5s'}) == 2 });
+$cluster->wait_until(
+	'two long statements',
+	sub {
+		$cluster->ask($first,
+			q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'payer' AND state = 'active' AND now() - state_change > '5s'}
+		) == 2;
+	});
 is(ask_for('blocked'), 'in progress', 'a statement that waits for a lock is not ended');
 $payer->{socket}->syswrite(QuorumQuery::simple("SELECT quorum.outcome('$old_token{copying}')"));
 $old{copying}{socket}->syswrite('d' . pack('N', 6) . "1\n") until IO::Select->new($payer->{socket})->can_read(0.01);
@@ -368,7 +466,10 @@ $unheld->ask('BEGIN');
 $token{unheld} = $unheld->ask('SELECT quorum.transaction()');
 my $end = $unheld->ask('SELECT pg_current_wal_insert_lsn()');
 $alone->send('COMMIT');
-$cluster->wait_until('a commit that only the old leader has', sub { ($cluster->ask($first, "SELECT wait_event FROM pg_stat_activity WHERE pid = $alone_pid") // '') eq 'SyncRep' });
+$cluster->wait_until(
+	'a commit that only the old leader has',
+	sub { ($cluster->ask($first, "SELECT wait_event FROM pg_stat_activity WHERE pid = $alone_pid") // '') eq 'SyncRep' }
+);
 is(outcome($first, $token{lost}), 'in progress', 'a commit that nobody else has is in progress');
 $cluster->kill_all($first);
 my $next = $cluster->leader;
@@ -394,7 +495,8 @@ for my $node ($second, $third)
 told($cluster->session($next), 'CREATE TABLE begun ()');
 my ($history) = sort { $b cmp $a } glob $next->data_dir . '/pg_wal/*.history';
 rename $history, "$history.away" or die "$history: $!";
-like(told($cluster->session($next), 'DROP TABLE begun'), qr/^\d+:/, 'a commit has a position without the history of its timeline');
+like(told($cluster->session($next), 'DROP TABLE begun'),
+	qr/^\d+:/, 'a commit has a position without the history of its timeline');
 rename "$history.away", $history or die "$history: $!";
 $cluster->start($first);
 $cluster->wait_for_followers;
@@ -405,7 +507,8 @@ is(read_after($first, $lost), 'QR002', '... and that a commit was lost');
 # ---- the client examples for node-postgres and pgjdbc --------------------------------------------
 
 $next->safe_psql('postgres', q{ALTER DATABASE postgres SET default_transaction_isolation = 'repeatable read'});
-is(QuorumRecipes::own_writes($_, $next), "stale 0\n", "$_: a client reads on another member what it has written") for QuorumRecipes::installed('node', 'pgjdbc');
+is(QuorumRecipes::own_writes($_, $next), "stale 0\n", "$_: a client reads on another member what it has written")
+  for QuorumRecipes::installed('node', 'pgjdbc');
 
 # ---- the client examples for psycopg 2 -----------------------------------------------------------
 
@@ -416,8 +519,10 @@ sub recipe
 	my %run = (out => '', err => '');
 
 	append_to_file($program, slurp_file("$FindBin::RealBin/../../docs/examples/clients/$name") . $loop);
-	local $ENV{DATABASE} = QuorumRecipes::uri($next, '--format=psycopg', '--database=' . ($options{database} // 'postgres'));
-	local $ENV{READERS} = QuorumRecipes::uri($next, '--format=psycopg', '--read-only') =~ s/ load_balance_hosts=random//r;
+	local $ENV{DATABASE} =
+	  QuorumRecipes::uri($next, '--format=psycopg', '--database=' . ($options{database} // 'postgres'));
+	local $ENV{READERS} =
+	  QuorumRecipes::uri($next, '--format=psycopg', '--read-only') =~ s/ load_balance_hosts=random//r;
 	$run{run} = IPC::Run::start([ '/usr/bin/python3', $program ], '<', \undef, '>', \$run{out}, '2>', \$run{err});
 	return \%run;
 }
@@ -439,7 +544,8 @@ END
 	$next->safe_psql('postgres', 'ALTER DATABASE postgres RESET default_transaction_isolation');
 
 	$next->safe_psql('postgres', 'CREATE DATABASE forgetful');
-	$next->safe_psql('forgetful', $_) for 'CREATE SCHEMA quorum', q{CREATE FUNCTION quorum.transaction() RETURNS text RETURN 'x'},
+	$next->safe_psql('forgetful', $_)
+	  for 'CREATE SCHEMA quorum', q{CREATE FUNCTION quorum.transaction() RETURNS text RETURN 'x'},
 	  'CREATE FUNCTION quorum.outcome(text) RETURNS text RETURN NULL::text';
 	my $old = recipe('recipe_once.py', <<'END', database => 'forgetful');
 
@@ -458,8 +564,14 @@ END
 	$cluster->wait_until('money moves', sub { $money->{run}->pump_nb; return $money->{out} =~ /^100$/m });
 	$cluster->kill_all($next);
 	my $last = $cluster->leader;
-	$cluster->wait_until('money moves again', sub { $money->{run}->pump_nb; return $money->{out} =~ /^200$/m || $money->{err} });
-	for (1 .. 20) { $cluster->ask($last, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query ~ 'COMMIT|UPDATE account' AND pid <> pg_backend_pid()}) }
+	$cluster->wait_until('money moves again',
+		sub { $money->{run}->pump_nb; return $money->{out} =~ /^200$/m || $money->{err} });
+	for (1 .. 20)
+	{
+		$cluster->ask($last,
+			q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query ~ 'COMMIT|UPDATE account' AND pid <> pg_backend_pid()}
+		);
+	}
 	$money->{run}->finish;
 	is($money->{err}, '', 'clients that are cut off go on');
 	is($cluster->ask($last, 'SELECT amount FROM account'), 99 + 400, '... and nothing was done twice');

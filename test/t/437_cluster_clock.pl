@@ -54,7 +54,14 @@ my $first = $cluster->leader;
 my ($second, $third) = $cluster->followers;
 my $last = 0;
 
-sub set_wrong { my ($node, $seconds) = @_; my $file = $node->data_dir . '/clock_wrong_by'; unlink "$file.new"; append_to_file("$file.new", $seconds); return rename "$file.new", $file }
+sub set_wrong
+{
+	my ($node, $seconds) = @_;
+	my $file = $node->data_dir . '/clock_wrong_by';
+	unlink "$file.new";
+	append_to_file("$file.new", $seconds);
+	return rename "$file.new", $file;
+}
 
 # Check that quorum.clock() has advanced since the last call and, unless $far is set, is within 3 s of the real time.
 sub is_later
@@ -63,7 +70,12 @@ sub is_later
 	my $leader = $cluster->leader;
 	my $value;
 
-	$cluster->wait_until('the clock', sub { $value = $cluster->ask($leader, 'SELECT extract(epoch FROM quorum.clock()) * 1000000'); return defined $value });
+	$cluster->wait_until(
+		'the clock',
+		sub {
+			$value = $cluster->ask($leader, 'SELECT extract(epoch FROM quorum.clock()) * 1000000');
+			return defined $value;
+		});
 	$value =~ s/\..*//;
 	cmp_ok($value, '>', $last, "it goes forward: $when");
 	cmp_ok(abs($value / 1e6 - time()), '<', 3, '... and is right') if !$far;
@@ -87,7 +99,8 @@ undef @sessions;
 for my $hours (1, -2)
 {
 	set_wrong($first, $hours * 3600);
-	$cluster->wait_until('a clock that has jumped', sub { return abs($cluster->ask($first, 'SELECT extract(epoch FROM clock_timestamp())') - time()) > 3000 });
+	$cluster->wait_until('a clock that has jumped',
+		sub { return abs($cluster->ask($first, 'SELECT extract(epoch FROM clock_timestamp())') - time()) > 3000 });
 	is_later("the leader's own clock is wrong by $hours h");
 }
 set_wrong($first, 0);
@@ -99,11 +112,14 @@ $asker->ask('BEGIN');
 my $token = $asker->ask('SELECT quorum.transaction()');
 $asker->ask('COMMIT');
 my %early = map { $_ => $cluster->session($second) } 'quorum.clock()', "quorum.outcome('$token')";
-$early{$_}->send("DO \$\$ DECLARE x text; BEGIN WHILE pg_is_in_recovery() LOOP x := pg_sleep(0.001); END LOOP; x := $_; END \$\$") for keys %early;
+$early{$_}->send(
+	"DO \$\$ DECLARE x text; BEGIN WHILE pg_is_in_recovery() LOOP x := pg_sleep(0.001); END LOOP; x := $_; END \$\$")
+  for keys %early;
 $cluster->let_lead($second);
 for my $call (sort keys %early)
 {
-	ok($early{$call}->finished(10) && $early{$call}->error eq '', 'a new leader answers when its gate is open: ' . $call =~ s/\(.*//r) or diag($early{$call}->error);
+	ok( $early{$call}->finished(10) && $early{$call}->error eq '',
+		'a new leader answers when its gate is open: ' . $call =~ s/\(.*//r) or diag($early{$call}->error);
 }
 undef %early;
 is_later('a member leads whose clock is an hour ahead');
@@ -124,9 +140,17 @@ unlink $file;
 mkdir $file or die "$file: $!";
 
 # Wait until the clock needs a new upper bound.  A former leader has saved one that is five seconds ahead.
-$cluster->wait_until('a new bound', sub { ($cluster->ask($cluster->leader, 'SELECT extract(epoch FROM quorum.clock()) * 1000000') // 0) > $last + 6e6 });
+$cluster->wait_until(
+	'a new bound',
+	sub { ($cluster->ask($cluster->leader, 'SELECT extract(epoch FROM quorum.clock()) * 1000000') // 0) > $last + 6e6 }
+);
 $cluster->leader->safe_psql('postgres', 'CHECKPOINT');
-ok($cluster->seen_within(30, sub { ($cluster->ask($blocked, 'SELECT reason FROM quorum.status') // '') =~ /could not write file "pg_logical.quorum_clock"/ }),
+ok( $cluster->seen_within(
+		30,
+		sub {
+			($cluster->ask($blocked, 'SELECT reason FROM quorum.status') // '') =~
+			  /could not write file "pg_logical.quorum_clock"/;
+		}),
 	'a standby does not replay a checkpoint before it has saved the bound');
 rmdir $file or die "$file: $!";
 $cluster->wait_for_replay($_) for $cluster->followers;

@@ -3,7 +3,10 @@
 
 use QuorumTest;
 
-my $cluster = QuorumCluster->new('changes', nodes => 2, conf => "autovacuum = off\nquorum.keep_warm = off\ncheckpoint_timeout = 1h\n");
+my $cluster = QuorumCluster->new(
+	'changes',
+	nodes => 2,
+	conf => "autovacuum = off\nquorum.keep_warm = off\ncheckpoint_timeout = 1h\n");
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;
 
@@ -21,19 +24,26 @@ sub record_sizes
 {
 	my ($start) = @_;
 	my ($dump) = run_command([
-		'pg_waldump', '--path', $leader->data_dir . '/pg_wal', '--rmgr=XLOG', '--start', $start,
-		'--timeline', $leader->safe_psql('postgres', 'SELECT timeline_id FROM pg_control_checkpoint()') ]);
+		'pg_waldump', '--path', $leader->data_dir . '/pg_wal',
+		'--rmgr=XLOG', '--start', $start,
+		'--timeline', $leader->safe_psql('postgres', 'SELECT timeline_id FROM pg_control_checkpoint()')
+	]);
 	return $dump =~ m{/\s*(\d+), tx: .*NOOP}g;
 }
 
 $leader->safe_psql('postgres',
-	q{DO $$BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE t%s AS SELECT 1 AS i', i); END LOOP; END$$; SELECT pg_stat_force_next_flush()});
+	q{DO $$BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE t%s AS SELECT 1 AS i', i); END LOOP; END$$; SELECT pg_stat_force_next_flush()}
+);
 $leader->safe_psql('postgres', 'CHECKPOINT');
 standby_counts('^t', 1000, 'the record after a checkpoint has all tables');
 
 # The standby may have got the counters from an earlier checkpoint's record, so wait for this checkpoint's record too.
 my $redo = $leader->safe_psql('postgres', 'SELECT redo_lsn FROM pg_control_checkpoint()');
-$cluster->wait_until('the record for this checkpoint', sub { grep { $_ > 2000 } record_sizes($redo) });
+$cluster->wait_until(
+	'the record for this checkpoint',
+	sub {
+		grep { $_ > 2000 } record_sizes($redo);
+	});
 
 my $start = $leader->lsn('insert');
 $leader->safe_psql('postgres', 'INSERT INTO t500 VALUES (2), (3); CREATE TABLE added AS SELECT generate_series(1, 7)');

@@ -20,13 +20,15 @@ my ($port, $pcp) = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
 my $pgpool;
 END { my $status = $?; $pgpool->kill_kill(grace => 5) if $pgpool; $? = $status }
 
-$leader->safe_psql('postgres', 'CREATE EXTENSION pg_repack; CREATE TABLE driven (driver text, id int, PRIMARY KEY (driver, id));
+$leader->safe_psql(
+	'postgres', 'CREATE EXTENSION pg_repack; CREATE TABLE driven (driver text, id int, PRIMARY KEY (driver, id));
 	CREATE TABLE bloated AS SELECT g AS id FROM generate_series(1, 1000) AS g; ALTER TABLE bloated ADD PRIMARY KEY (id)');
 $cluster->wait_for_replay($_) for $cluster->followers;
 
 # ---- pgpool-II -----------------------------------------------------------------------------------
 
-my ($page) = slurp_file("$FindBin::RealBin/../../docs/proxy.md") =~ /^(backend_clustering_mode = .*?)^```/ms or die 'docs/proxy.md has no pgpool.conf';
+my ($page) = slurp_file("$FindBin::RealBin/../../docs/proxy.md") =~ /^(backend_clustering_mode = .*?)^```/ms
+  or die 'docs/proxy.md has no pgpool.conf';
 my $number = 0;
 for my $node ($cluster->nodes)
 {
@@ -47,9 +49,13 @@ pid_file_name = '$dir/pgpool.pid'
 logdir = '$dir'
 END
 append_to_file("$dir/$_", '') for qw(pcp.conf pool_hba.conf);
-$pgpool = IPC::Run::start([ 'pgpool', '-n', '-f', "$dir/pgpool.conf", '-F', "$dir/pcp.conf", '-a', "$dir/pool_hba.conf" ],
+$pgpool =
+  IPC::Run::start([ 'pgpool', '-n', '-f', "$dir/pgpool.conf", '-F', "$dir/pcp.conf", '-a', "$dir/pool_hba.conf" ],
 	'<', \undef, '>', "$dir/pgpool.out", '2>&1');
-my $run = QuorumRecipes->start('libpq', $leader, name => 'pgpool', database => "host=127.0.0.1 port=$port dbname=postgres user=$user");
+my $run = QuorumRecipes->start(
+	'libpq', $leader,
+	name => 'pgpool',
+	database => "host=127.0.0.1 port=$port dbname=postgres user=$user");
 {
 	local $ENV{FAULTS} = 'switchover';    # a second change might pick a server that pgpool-II has not reattached yet
 	QuorumRecipes::through_faults($cluster, undef, $run);
@@ -58,10 +64,17 @@ my $run = QuorumRecipes->start('libpq', $leader, name => 'pgpool', database => "
 # ---- pg_repack -----------------------------------------------------------------------------------
 
 my $hosts = join ',', map { $_->host } $cluster->nodes;
-my ($command) = QuorumPage->new('clients.md')->block('pg_repack', '10.0.0.1,10.0.0.2,10.0.0.3' => $hosts, orders => 'bloated', shop => 'postgres');
+my ($command) = QuorumPage->new('clients.md')
+  ->block('pg_repack', '10.0.0.1,10.0.0.2,10.0.0.3' => $hosts, orders => 'bloated', shop => 'postgres');
 local $ENV{PGPORT} = join ',', map { $_->port } $cluster->nodes;
 local $ENV{PGAPPNAME} = 'repack';
-sub repack { my ($out, $err); IPC::Run::run([ 'sh', '-c', $command ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(60)); return ($? >> 8, $err) }
+
+sub repack
+{
+	my ($out, $err);
+	IPC::Run::run([ 'sh', '-c', $command ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(60));
+	return ($? >> 8, $err);
+}
 is((repack())[0], 0, 'pg_repack finds the leader');
 
 # Block pg_repack with an open transaction on its table, and change the leader meanwhile.
@@ -69,14 +82,25 @@ $leader = $cluster->leader;
 my $reader = $cluster->session($leader);
 $reader->ask('BEGIN; SELECT count(*) FROM bloated');
 my ($out, $err) = ('', '');
-my $waits = IPC::Run::start([ 'sh', '-c', "exec env $command --no-kill-backend --wait-timeout=600" ], '<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(120));
-$cluster->wait_until('pg_repack waits', sub { ($cluster->ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 'bloated'::regclass AND NOT granted}) // 0) > 0 });
+my $waits = IPC::Run::start([ 'sh', '-c', "exec env $command --no-kill-backend --wait-timeout=600" ],
+	'<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(120));
+$cluster->wait_until(
+	'pg_repack waits',
+	sub {
+		(   $cluster->ask($leader,
+				q{SELECT count(*) FROM pg_locks WHERE relation = 'bloated'::regclass AND NOT granted}) // 0) > 0;
+	});
 $cluster->ask($leader, 'SELECT quorum.switchover()', timeout => 30);
 $cluster->wait_for_leader(not => $leader);
 $waits->finish;
 isnt($? >> 8, 0, 'it ends when the leader changes') or diag($err);
 $cluster->wait_for_followers;
-is($cluster->ask($cluster->leader, q{SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = 'repack' AND relname LIKE 'log\_%'}), 0, '... and leaves nothing behind');
+is( $cluster->ask(
+		$cluster->leader,
+		q{SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = 'repack' AND relname LIKE 'log\_%'}
+	),
+	0,
+	'... and leaves nothing behind');
 is((repack())[0], 0, '... so that it can run again');
 
 done_testing();

@@ -17,7 +17,8 @@ use Time::HiRes qw(time usleep);
 $ENV{HOME} = PostgreSQL::Test::Utils::tempdir();    # libpq looks for certificates there, and cannot read root's home
 push @settings, '--set=max_connections=30';
 # Create an unencrypted cluster, so that the test can build login tickets in the format of release 1.3, and toggle TLS.
-my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), @settings, "--token-file=$token");
+my ($rc, $out, $err) =
+  run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), @settings, "--token-file=$token");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 for my $number (2, 3)
 {
@@ -34,7 +35,12 @@ my $own = (slurp_file(directory(1) . '/pg_quorum.pgpass') =~ /([^:\n]+)\n/)[0];
 sub replayed
 {
 	my $lsn = ask(leader(), 'SELECT pg_current_wal_flush_lsn()');
-	wait_until('replay', sub { return !grep { (ask($_, "SELECT pg_is_in_recovery() AND pg_last_wal_replay_lsn() < '$lsn'") // 't') ne 'f' } 1 .. 3 });
+	wait_until(
+		'replay',
+		sub {
+			return !grep { (ask($_, "SELECT pg_is_in_recovery() AND pg_last_wal_replay_lsn() < '$lsn'") // 't') ne 'f' }
+			  1 .. 3;
+		});
 	return;
 }
 
@@ -45,8 +51,10 @@ sub client
 {
 	my ($number, $user, $sql, $more) = @_;
 	local $ENV{PGPASSWORD} = $password{$user} // 'none';
-	my ($code, @said) = run_it('psql', '-XAtqw', '-v', 'VERBOSITY=verbose', '-d',
-		"host=127.0.0.1 port=$port{$number}[0] user=$user dbname=postgres " . ($more // ''), '-c', $sql);
+	my ($code, @said) =
+	  run_it('psql', '-XAtqw', '-v', 'VERBOSITY=verbose', '-d',
+		"host=127.0.0.1 port=$port{$number}[0] user=$user dbname=postgres " . ($more // ''),
+		'-c', $sql);
 	return join '', $code ? "$code: " : '', @said;
 }
 
@@ -64,7 +72,9 @@ sub keepalive_due_in
 sub wire
 {
 	my ($number, $user, $from) = @_;
-	my $socket = IO::Socket::INET->new(LocalHost => $from // '127.0.0.1', PeerHost => '127.0.0.1', PeerPort => $port{$number}[0]) or die $!;
+	my $socket =
+	  IO::Socket::INET->new(LocalHost => $from // '127.0.0.1', PeerHost => '127.0.0.1', PeerPort => $port{$number}[0])
+	  or die $!;
 	my $session = bless { socket => $socket, buffer => '', owner => $$ }, 'QuorumQuery';
 
 	local $ENV{PGUSER} = $user // 'wire';
@@ -94,14 +104,24 @@ for my $number (1 .. 3)
 	my $rules = slurp_file($file);
 	open(my $to, '>', $file) or die $!;
 	print $to "host all loose 127.0.0.1/32 trust\n" if $number == $near;
-	print $to "local all loose trust\nhost all wire,far 127.0.0.1/32 trust\nlocal all far trust\nhost all plain 127.0.0.1/32 password\nhost all legacy 127.0.0.1/32 md5\n"
+	print $to
+	  "local all loose trust\nhost all wire,far 127.0.0.1/32 trust\nlocal all far trust\nhost all plain 127.0.0.1/32 password\nhost all legacy 127.0.0.1/32 md5\n"
 	  . "hostssl all staff 127.0.0.1/32 cert map=staff\nhost all wire,far,$role 127.0.0.9/32 trust\n$rules";
 	close $to or die $!;
 	ask($number, 'SELECT pg_reload_conf()');
 }
-on_leader('CREATE TABLE t (i int)', "CREATE ROLE app LOGIN PASSWORD 'geheim'", "CREATE ROLE quiet LOGIN PASSWORD 'leise'",
-	"CREATE ROLE chief LOGIN SUPERUSER PASSWORD 'alles'", 'CREATE ROLE wire LOGIN', 'CREATE ROLE loose LOGIN', "CREATE ROLE copier LOGIN REPLICATION PASSWORD 'kopie'",
-	q{ALTER ROLE wire SET quorum.connect_to = 'leader'}, 'CREATE ROLE far LOGIN', q{ALTER ROLE far SET quorum.connect_to = 'leader'}, 'GRANT ALL ON t TO app, quiet, far');
+on_leader(
+	'CREATE TABLE t (i int)',
+	"CREATE ROLE app LOGIN PASSWORD 'geheim'",
+	"CREATE ROLE quiet LOGIN PASSWORD 'leise'",
+	"CREATE ROLE chief LOGIN SUPERUSER PASSWORD 'alles'",
+	'CREATE ROLE wire LOGIN',
+	'CREATE ROLE loose LOGIN',
+	"CREATE ROLE copier LOGIN REPLICATION PASSWORD 'kopie'",
+	q{ALTER ROLE wire SET quorum.connect_to = 'leader'},
+	'CREATE ROLE far LOGIN',
+	q{ALTER ROLE far SET quorum.connect_to = 'leader'},
+	'GRANT ALL ON t TO app, quiet, far');
 
 # ---- routing with quorum.connect_to --------------------------------------------------------------
 
@@ -109,29 +129,62 @@ my $where = 'SELECT pg_is_in_recovery(), inet_server_port()';
 is(client($near, 'app', $where), "t|$port{$near}[0]\n", 'a client is where it connects to');
 is(ask($leader, "SELECT count(*) FROM pg_roles WHERE rolname = '$role'"), 0, 'no role is made for that');
 on_leader("ALTER ROLE app SET quorum.connect_to = 'leader'");
-my $keeps_roles = IPC::Run::start([ 'psql', '-XAtq', '-h', $sockets, '-p', $port{$leader}[0], '-d', 'postgres', map { ('-c', $_) } 'BEGIN', 'ALTER ROLE quiet CONNECTION LIMIT 20', 'SELECT pg_sleep(100)' ],
-	'<', \'', '>', \my $slept, '2>', \my $complaint);
-wait_until('somebody changes a role, and does not end', sub { return ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 'pg_authid'::regclass AND mode = 'RowExclusiveLock'}) });
+my $keeps_roles = IPC::Run::start(
+	[
+		'psql', '-XAtq', '-h', $sockets, '-p', $port{$leader}[0], '-d', 'postgres',
+		map { ('-c', $_) } 'BEGIN',
+		'ALTER ROLE quiet CONNECTION LIMIT 20',
+		'SELECT pg_sleep(100)'
+	],
+	'<',
+	\'',
+	'>',
+	\my $slept,
+	'2>',
+	\my $complaint);
+wait_until(
+	'somebody changes a role, and does not end',
+	sub {
+		return ask($leader,
+			q{SELECT count(*) FROM pg_locks WHERE relation = 'pg_authid'::regclass AND mode = 'RowExclusiveLock'});
+	});
 is(client($leader, 'app', $where), "f|$port{$leader}[0]\n", 'a client of the leader stays');
-wait_until('... and tells the members that one name may be all it knows', sub { return ask($near, "SELECT count(*) FROM pg_roles WHERE rolname = '$role'") });
+wait_until('... and tells the members that one name may be all it knows',
+	sub { return ask($near, "SELECT count(*) FROM pg_roles WHERE rolname = '$role'") });
 $keeps_roles->kill_kill(grace => 1);
 is(client($_, 'app', $where), "f|$port{$leader}[0]\n", "by n$_ to the leader") for $near, $far;
 is(client($near, 'app', 'INSERT INTO t VALUES (1) RETURNING i'), "1\n", '... which takes writes');
 is(client($near, 'quiet', $where), "t|$port{$near}[0]\n", 'other roles stay');
-is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), "f|$port{$leader}[0]\n", '... unless the connection says so');
-is(client($near, 'app', $where, 'options=-cquorum.connect_to=here'), "t|$port{$near}[0]\n", '... or the other way round');
-like(client($leader, 'quiet', $where, 'options=-cquorum.connect_to=standby'), qr/^t\|$port{$near}[0]$|^t\|$port{$far}[0]$/m, 'from the leader to a standby');
-is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=standby'), "t|$port{$near}[0]\n", '... where it is one already');
+is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'),
+	"f|$port{$leader}[0]\n", '... unless the connection says so');
+is(client($near, 'app', $where, 'options=-cquorum.connect_to=here'),
+	"t|$port{$near}[0]\n", '... or the other way round');
+like(
+	client($leader, 'quiet', $where, 'options=-cquorum.connect_to=standby'),
+	qr/^t\|$port{$near}[0]$|^t\|$port{$far}[0]$/m,
+	'from the leader to a standby');
+is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=standby'),
+	"t|$port{$near}[0]\n", '... where it is one already');
 my $stays = qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored for privileged role/;
-like(client($near, 'chief', $where, 'options=-cquorum.connect_to=leader'), $stays, 'a superuser stays whatever it says');
-like(client($leader, 'chief', q{ALTER ROLE copier SET quorum.connect_to = 'leader'}), qr/WARNING: .*is ignored for privileged role "copier"/, 'ALTER ROLE warns of an ignored value');
-is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE what ~ 'ignored for privileged role "copier"'}), 1, 'check() reports an ignored value');
-like(client($near, 'copier', $where, 'options=-cquorum.connect_to=leader'), $stays, '... and a role that can copy all data');
-like(client($near, 'app', q{SET quorum.connect_to = 'here'}), qr/cannot be changed in a session/, 'too late in a session');
+like(client($near, 'chief', $where, 'options=-cquorum.connect_to=leader'), $stays,
+	'a superuser stays whatever it says');
+like(
+	client($leader, 'chief', q{ALTER ROLE copier SET quorum.connect_to = 'leader'}),
+	qr/WARNING: .*is ignored for privileged role "copier"/,
+	'ALTER ROLE warns of an ignored value');
+is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE what ~ 'ignored for privileged role "copier"'}),
+	1, 'check() reports an ignored value');
+like(client($near, 'copier', $where, 'options=-cquorum.connect_to=leader'),
+	$stays, '... and a role that can copy all data');
+like(
+	client($near, 'app', q{SET quorum.connect_to = 'here'}),
+	qr/cannot be changed in a session/,
+	'too late in a session');
 on_leader(q{ALTER ROLE quiet SET quorum.connect_to = 'standby'});
 {
 	local $ENV{PGPASSWORD} = $password{quiet};
-	is((run_it('pg_quorum', 'psql', '-D', directory($near), '-U', 'quiet', '-XAtc', $where))[1], "f|$port{$leader}[0]\n", 'pg_quorum psql is on the leader also for a role that reads on standbys');
+	is((run_it('pg_quorum', 'psql', '-D', directory($near), '-U', 'quiet', '-XAtc', $where))[1],
+		"f|$port{$leader}[0]\n", 'pg_quorum psql is on the leader also for a role that reads on standbys');
 }
 on_leader('ALTER ROLE quiet RESET quorum.connect_to');
 
@@ -140,13 +193,15 @@ on_leader('ALTER ROLE quiet RESET quorum.connect_to');
 sub reads_on
 {
 	my ($there, $name) = @_;
-	return is(join('', map { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') } 1 .. 6), "t|$port{$there}[0]\n" x 6, $name);
+	return is(join('', map { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') } 1 .. 6),
+		"t|$port{$there}[0]\n" x 6, $name);
 }
 
 sub set_zone
 {
 	my ($number, $zone) = @_;
-	return is((run_it('pg_quorum', 'set', "n$number", "--zone=$zone", '-D', directory($leader)))[0], 0, "n$number is in zone $zone");
+	return is((run_it('pg_quorum', 'set', "n$number", "--zone=$zone", '-D', directory($leader)))[0],
+		0, "n$number is in zone $zone");
 }
 
 # This section tests zones and unreachable standbys. 471_read_fitness.pl tests the other criteria.
@@ -159,13 +214,15 @@ for ([ $far, 'b' ], [ $near, 'a' ])
 	my ($there, $zone) = @$_;
 
 	set_zone($leader, $zone);
-	wait_until('readers move to the zone of the leader', sub { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') eq "t|$port{$there}[0]\n" });
+	wait_until('readers move to the zone of the leader',
+		sub { client($leader, 'app', $where, 'options=-cquorum.connect_to=standby') eq "t|$port{$there}[0]\n" });
 }
 reads_on($near, 'readers prefer the zone of the member that they reached');
 my $kept = wire($near);
 my @frozen = QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($near)));
 kill 'STOP', @frozen;
-wait_until('a standby that is not heard', sub { return ask($leader, "SELECT reachable FROM quorum.members WHERE name = 'n$near'") eq 'f' });
+wait_until('a standby that is not heard',
+	sub { return ask($leader, "SELECT reachable FROM quorum.members WHERE name = 'n$near'") eq 'f' });
 my $asked = time();
 reads_on($far, '... which has to be healthy');
 cmp_ok(time() - $asked, '<', 20, '... or nobody tries it');    # each attempt on the frozen standby would take 5 s
@@ -173,7 +230,8 @@ is(client($far, 'app', 'INSERT INTO t VALUES (1) RETURNING i'), "1\n", 'a member
 kill 'CONT', @frozen;
 is(($kept->answer(time() + 20, QuorumQuery::simple('SELECT 7')))[0], '7', '... and its clients continue with it');
 undef $kept;
-wait_until('both standbys', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
+wait_until('both standbys',
+	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
 
 # Wait until synchronous_standby_names is stable, because all settings of two sessions are compared below.
 wait_until('both are synchronous', sub { return ask($leader, 'SHOW synchronous_standby_names') =~ /,/ });
@@ -181,7 +239,9 @@ replayed();
 
 # ---- quorum.connect_to as a cluster-wide setting -------------------------------------------------
 
-for (['quorum.connect_to=leader', $leader, 'one command for all clients'], ['--reset=quorum.connect_to', $near, '... which takes it back'])
+for (
+	[ 'quorum.connect_to=leader', $leader, 'one command for all clients' ],
+	[ '--reset=quorum.connect_to', $near, '... which takes it back' ])
 {
 	my ($what, $there, $name) = @$_;
 
@@ -192,13 +252,21 @@ for (['quorum.connect_to=leader', $leader, 'one command for all clients'], ['--r
 
 # ---- a forwarded session behaves like a direct one -----------------------------------------------
 
-my $seen = q{SELECT session_user, current_setting('application_name'), current_setting('work_mem'), inet_client_addr(), usename, client_port > 0
+my $seen =
+  q{SELECT session_user, current_setting('application_name'), current_setting('work_mem'), inet_client_addr(), usename, client_port > 0
 	FROM pg_stat_activity WHERE pid = pg_backend_pid()};
-is(client($near, 'app', $seen, "application_name='a b' options='-c work_mem=5MB'"), "app|a b|5MB|127.0.0.1|app|t\n", 'name, settings and address');
-is(client($near, 'far', 'SELECT inet_client_addr()', "host=$sockets"), "127.0.0.1\n", 'a client of the socket of a member has the address of that member');
+is( client($near, 'app', $seen, "application_name='a b' options='-c work_mem=5MB'"),
+	"app|a b|5MB|127.0.0.1|app|t\n",
+	'name, settings and address');
+is(client($near, 'far', 'SELECT inet_client_addr()', "host=$sockets"),
+	"127.0.0.1\n", 'a client of the socket of a member has the address of that member');
 {
 	my $shown = wire($near);
-	is(ask($leader, "SELECT member, client_host, client_ssl FROM quorum.proxied_sessions WHERE client_port = " . $shown->{socket}->sockport), "n$near|127.0.0.1|f", 'the view names the member and the client');
+	is( ask($leader,
+			"SELECT member, client_host, client_ssl FROM quorum.proxied_sessions WHERE client_port = "
+			  . $shown->{socket}->sockport),
+		"n$near|127.0.0.1|f",
+		'the view names the member and the client');
 }
 my $all = 'SELECT name, setting, source FROM pg_settings ORDER BY name';
 is(client($near, 'app', $all), client($leader, 'app', $all), 'each setting is that of a direct connection');
@@ -208,17 +276,24 @@ on_leader('ALTER ROLE app CONNECTION LIMIT -1');
 is(client($near, 'app', 'SHOW search_path'), qq{"of the role"\n}, 'settings of the role');
 on_leader('ALTER ROLE app RESET search_path');
 like(client($near, 'app', 'SELECT 1/0'), qr/ERROR:  22012: division by zero/, 'errors');
-is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(1, 20000) i) TO STDOUT') =~ tr/\n//, 20000, 'much data');
+is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(1, 20000) i) TO STDOUT') =~ tr/\n//,
+	20000, 'much data');
 
 # ---- authentication and authorization ------------------------------------------------------------
 
-is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHERE rolname = '$role'"), 'f|f|f', 'the role of the members may do nothing');
+is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHERE rolname = '$role'"),
+	'f|f|f', 'the role of the members may do nothing');
 {
 	local $password{$role} = hmac_sha256_hex($role, $own);
-	like(client($leader, $role, 'SELECT 1'), qr/rejected a session that another member tried to forward|server closed the connection|lost synchronization/,
+	like(
+		client($leader, $role, 'SELECT 1'),
+		qr/rejected a session that another member tried to forward|server closed the connection|lost synchronization/,
 		'... also with its password');
 	local $password{$role} = $own;
-	like(client($leader, $role, 'SELECT 1'), qr/password authentication failed/, '... which is not that of their own role');
+	like(
+		client($leader, $role, 'SELECT 1'),
+		qr/password authentication failed/,
+		'... which is not that of their own role');
 	local $password{$role} = 'wrong';
 	like(client($leader, $role, 'SELECT 1'), qr/password authentication failed/, '... and lets nobody in without it');
 }
@@ -229,33 +304,62 @@ is(ask($leader, "SELECT rolcanlogin, rolsuper, rolreplication FROM pg_roles WHER
 
 # A standby whose pg_hba.conf is more permissive than the leader's must not give access to the leader.
 is(client($near, 'loose', $where), "t|$port{$near}[0]\n", 'a standby that asks for no password');
-like(client($near, 'loose', $where, 'options=-cquorum.connect_to=leader'), qr/FATAL:  pg_hba.conf of the target member requires different authentication/, '... does not open the leader');
-like(client($near, 'loose', $where, "host=$sockets options=-cquorum.connect_to=leader"), qr/FATAL:  pg_hba.conf of the target member requires different authentication/, '... nor does its socket');
+like(
+	client($near, 'loose', $where, 'options=-cquorum.connect_to=leader'),
+	qr/FATAL:  pg_hba.conf of the target member requires different authentication/,
+	'... does not open the leader');
+like(
+	client($near, 'loose', $where, "host=$sockets options=-cquorum.connect_to=leader"),
+	qr/FATAL:  pg_hba.conf of the target member requires different authentication/,
+	'... nor does its socket');
 
 # Changes to roles and databases must apply to forwarded sessions even before the standby has replayed them.
 ask($near, 'SELECT pg_wal_replay_pause()');
-ask($leader, $_) // die for "ALTER ROLE app PASSWORD 'neu'", 'GRANT pg_write_server_files TO quiet', 'ALTER ROLE wire NOLOGIN', 'REVOKE INSERT ON t FROM far';
-like(client($near, 'app', $where), qr/FATAL:  password authentication failed for user "app"/, 'a password that has changed');
-like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $stays, 'a role that can become a superuser now');
+ask($leader, $_) // die
+  for "ALTER ROLE app PASSWORD 'neu'", 'GRANT pg_write_server_files TO quiet', 'ALTER ROLE wire NOLOGIN',
+  'REVOKE INSERT ON t FROM far';
+like(
+	client($near, 'app', $where),
+	qr/FATAL:  password authentication failed for user "app"/,
+	'a password that has changed');
+like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'),
+	$stays, 'a role that can become a superuser now');
 like(client($near, 'wire', $where), qr/FATAL:  role "wire" is not permitted to log in/, 'a role that is locked');
-like(client($near, 'far', 'INSERT INTO t VALUES (1)'), qr/ERROR:  42501: permission denied for table t/, 'a right that is revoked');
+like(
+	client($near, 'far', 'INSERT INTO t VALUES (1)'),
+	qr/ERROR:  42501: permission denied for table t/,
+	'a right that is revoked');
 
 @password{qw(fresh plain legacy)} = qw(one two three);
-ask($leader, $_) // die for "CREATE ROLE fresh LOGIN PASSWORD 'one'", "CREATE ROLE plain LOGIN PASSWORD 'two'",
+ask($leader, $_) // die
+  for "CREATE ROLE fresh LOGIN PASSWORD 'one'", "CREATE ROLE plain LOGIN PASSWORD 'two'",
   "SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'three'", 'CREATE DATABASE tenant',
   "ALTER DATABASE tenant SET quorum.connect_to = 'leader'", "ALTER ROLE far SET quorum.connect_to = 'here'",
   q{DO $$ BEGIN EXECUTE format('ALTER DATABASE tenant SET app.toasted = %L', (SELECT string_agg(md5(i::text), '') FROM generate_series(1, 400) i)); END $$};
-is(client($near, $_, $where, 'dbname=tenant'), "f|$port{$leader}[0]\n", "new role $_ and a new database work while replay is paused") for qw(fresh plain legacy);
+is(client($near, $_, $where, 'dbname=tenant'),
+	"f|$port{$leader}[0]\n", "new role $_ and a new database work while replay is paused")
+  for qw(fresh plain legacy);
 {
 	local @password{qw(app plain legacy)} = qw(neu wrong wrong);
 	is(client($near, 'app', $where), "f|$port{$leader}[0]\n", 'a new password works while replay is paused');
-	like(client($near, $_, $where, 'dbname=tenant'), qr/password authentication failed/, "a wrong password of new role $_ is rejected") for qw(plain legacy);
+	like(
+		client($near, $_, $where, 'dbname=tenant'),
+		qr/password authentication failed/,
+		"a wrong password of new role $_ is rejected") for qw(plain legacy);
 }
 is(client($near, 'far', $where), "t|$port{$near}[0]\n", 'quorum.connect_to = here applies before it is replayed');
-ask($leader, $_) // die for "ALTER ROLE far SET quorum.connect_to = 'leader'", 'ALTER ROLE far SET quorum.allow_proxy = off';
-like(client($near, 'far', $where, 'options=-cquorum.connect_to=leader'), qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored because quorum.allow_proxy is off/, 'quorum.allow_proxy = off keeps a role on the member');
-like(client($near, 'far', $where, 'options=-cquorum.allow_proxy=on'), qr/permission denied to set parameter/, 'a client cannot override quorum.allow_proxy');
-ask($leader, $_) // die for 'ALTER ROLE far RESET quorum.allow_proxy', 'ALTER ROLE wire LOGIN', 'GRANT INSERT ON t TO far';
+ask($leader, $_) // die
+  for "ALTER ROLE far SET quorum.connect_to = 'leader'", 'ALTER ROLE far SET quorum.allow_proxy = off';
+like(
+	client($near, 'far', $where, 'options=-cquorum.connect_to=leader'),
+	qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored because quorum.allow_proxy is off/,
+	'quorum.allow_proxy = off keeps a role on the member');
+like(
+	client($near, 'far', $where, 'options=-cquorum.allow_proxy=on'),
+	qr/permission denied to set parameter/,
+	'a client cannot override quorum.allow_proxy');
+ask($leader, $_) // die
+  for 'ALTER ROLE far RESET quorum.allow_proxy', 'ALTER ROLE wire LOGIN', 'GRANT INSERT ON t TO far';
 ask($near, 'SELECT pg_wal_replay_resume()');
 replayed();
 $password{app} = 'neu';
@@ -263,7 +367,9 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... gets in when it i
 like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $stays, '... and stays');
 
 on_leader('ALTER DATABASE tenant OWNER TO plain');
-is(client($near, 'plain', q{CREATE TABLE owned (); SELECT pg_has_role('pg_database_owner', 'member')}, 'dbname=tenant'), "t\n",
+is( client(
+		$near, 'plain', q{CREATE TABLE owned (); SELECT pg_has_role('pg_database_owner', 'member')}, 'dbname=tenant'),
+	"t\n",
 	'the owner of a database has the privileges of pg_database_owner');
 
 # ---- tickets, with which a member vouches for a client that it has authenticated -----------------
@@ -277,7 +383,12 @@ for my $number (1 .. 3)
 	$life{$number} = $told->{peer}{boot_nonce};
 	$id{$number} = ask($leader, "SELECT node_id FROM quorum.members WHERE name = 'n$number'");
 }
-on_leader('CREATE ROLE maker LOGIN CREATEROLE', 'CREATE ROLE runner LOGIN', 'GRANT pg_execute_server_program TO runner', 'CREATE ROLE heir LOGIN', 'GRANT chief TO heir');
+on_leader(
+	'CREATE ROLE maker LOGIN CREATEROLE',
+	'CREATE ROLE runner LOGIN',
+	'GRANT pg_execute_server_program TO runner',
+	'CREATE ROLE heir LOGIN',
+	'GRANT chief TO heir');
 
 # Act as member $near and present a ticket to the leader, with the fields in %change altered.  Returns the session's
 # user, or the reason for the rejection.
@@ -290,34 +401,52 @@ sub by_ticket
 
 	if (!$change{again})
 	{
-		$ticket = QuorumTicket::text(role => 'wire', %change, from => $id{$from},
-			purpose => join ' ', $id{$from}, $change{life} // $life{$from}, $id{$to}, $life{$to}, $member->{challenge}, $change{database} // 'postgres');
+		$ticket = QuorumTicket::text(
+			role => 'wire',
+			%change,
+			from => $id{$from},
+			purpose => join ' ',
+			$id{$from}, $change{life} // $life{$from}, $id{$to}, $life{$to}, $member->{challenge},
+			$change{database} // 'postgres');
 		$sealed = QuorumTicket::seal($ticket, $change{secret} // $secret);
 		$sealed = QuorumTicket::change($sealed, $ticket, @{ $change{forged} }) if $change{forged};
 	}
 	$guest = $member;
 	my (undef, $error, $type) = $member->answer(time() + 20, 'd' . pack('N', 4 + length $sealed) . $sealed);
 	return ($member->answer(time() + 20, QuorumQuery::simple('SELECT session_user')))[0] if $type eq 'Z';
-	return $error =~ /rejected a session that another member tried to forward/ && log_of($leader, $offset) =~ /tried to forward.*?DETAIL:  ([^\n]*)/s ? $1 : $error;
+	return $error =~ /rejected a session that another member tried to forward/
+	  && log_of($leader, $offset) =~ /tried to forward.*?DETAIL:  ([^\n]*)/s ? $1 : $error;
 }
 
 is(by_ticket(), 'wire', 'a ticket opens a session');
 like(by_ticket(again => 1), qr/created for another connection/, '... once');
 like(by_ticket(@$_[ 1, 2 ]), qr/created for another connection/, "... not $_->[0]")
-  for [ 'on another member', to => $far ], [ 'when its member has restarted', life => 4711 ], [ 'for another database', database => 'shop' ];
-like(by_ticket(forged => [ "4:wire\n", "4:loos\n" ]), qr/not created with the cluster secret/, '... not with another name in it');
+  for [ 'on another member', to => $far ], [ 'when its member has restarted', life => 4711 ],
+  [ 'for another database', database => 'shop' ];
+like(
+	by_ticket(forged => [ "4:wire\n", "4:loos\n" ]),
+	qr/not created with the cluster secret/,
+	'... not with another name in it');
 like(by_ticket(secret => 'x' x 64), qr/not created with the cluster secret/, '... not by a stranger');
-like(by_ticket(settings => [ 'work_mem' ]), qr/a format that/, '... not if a part is missing');
-like(by_ticket(role => $_), qr/role "$_" cannot be forwarded to another member/, "... not for $_") for qw(chief copier maker runner heir);
+like(by_ticket(settings => ['work_mem']), qr/a format that/, '... not if a part is missing');
+like(by_ticket(role => $_), qr/role "$_" cannot be forwarded to another member/, "... not for $_")
+  for qw(chief copier maker runner heir);
 
-like(by_ticket(role => 'app', password => 4711), qr/password authentication failed/, 'a ticket for an outdated password is rejected');
+like(
+	by_ticket(role => 'app', password => 4711),
+	qr/password authentication failed/,
+	'a ticket for an outdated password is rejected');
 ask($leader, 'ALTER ROLE far SET quorum.allow_proxy = off') // die;
-like(by_ticket(role => 'far'), qr/cannot be forwarded to the target member/, 'the target enforces quorum.allow_proxy too');
+like(
+	by_ticket(role => 'far'),
+	qr/cannot be forwarded to the target member/,
+	'the target enforces quorum.allow_proxy too');
 on_leader('ALTER ROLE far RESET quorum.allow_proxy');
 
 # A login reads pg_db_role_setting after it has checked the role.  Block it there, and make the role a superuser.
 my $chief = QuorumQuery::begin($sockets, $port{$leader}[0], time() + 20);
-$chief->answer(time() + 20, $_) for QuorumQuery::startup('postgres'), QuorumQuery::simple('BEGIN; LOCK pg_db_role_setting');
+$chief->answer(time() + 20, $_)
+  for QuorumQuery::startup('postgres'), QuorumQuery::simple('BEGIN; LOCK pg_db_role_setting');
 my $comes = open(my $answered, '-|') // die $!;
 if (!$comes)
 {
@@ -326,11 +455,12 @@ if (!$comes)
 }
 
 # Any other session that begins, such as a health probe, waits for that lock too.
-wait_until('a session that begins', sub
-{
-	my ($pids) = $chief->answer(time() + 20, QuorumQuery::simple('SELECT pid FROM pg_locks WHERE NOT granted'));
-	return grep { QuorumProcesses::title($_) =~ / wire postgres / } split /\n/, $pids;
-});
+wait_until(
+	'a session that begins',
+	sub {
+		my ($pids) = $chief->answer(time() + 20, QuorumQuery::simple('SELECT pid FROM pg_locks WHERE NOT granted'));
+		return grep { QuorumProcesses::title($_) =~ / wire postgres / } split /\n/, $pids;
+	});
 $chief->answer(time() + 20, QuorumQuery::simple('ALTER ROLE wire SUPERUSER; COMMIT'));
 is(<$answered>, 'The role of the session has become a superuser.', '... nor for one that has just become a superuser');
 on_leader('ALTER ROLE wire NOSUPERUSER');
@@ -352,7 +482,10 @@ if (!$busy)
 	my $client = wire($near, 'far');
 
 	# Unlike syswrite, print continues after a partial write.
-	$client->{socket}->print(join '', map { QuorumQuery::simple($_) } 'SELECT pg_sleep(14)', q{SELECT length('} . 'x' x 20_000_000 . q{')});
+	$client->{socket}->print(
+		join '',
+		map { QuorumQuery::simple($_) } 'SELECT pg_sleep(14)',
+		q{SELECT length('} . 'x' x 20_000_000 . q{')});
 	$client->answer(time() + 60, '');
 	syswrite STDOUT, join ' ', map { $_ // '' } ($client->answer(time() + 60, ''))[ 0, 1 ];
 	POSIX::_exit(0);
@@ -362,7 +495,9 @@ if (!$busy)
 {
 	my $probe_between = sub {
 		my ($session, $least, $most) = @_;
-		return is_eventually(sub { my $due = keepalive_due_in($session); $due > $least && $due <= $most ? 'in time' : $due }, 'in time', $_[3]);
+		return is_eventually(
+			sub { my $due = keepalive_due_in($session); $due > $least && $due <= $most ? 'in time' : $due },
+			'in time', $_[3]);
 	};
 
 	on_leader('ALTER ROLE wire SET tcp_keepalives_idle = 300');
@@ -384,20 +519,27 @@ sub set_tls
 	for my $number (@numbers)
 	{
 		my $dir = directory($number);
-		system_or_bail(qw(openssl req -new -x509 -days 9 -nodes -subj /CN=127.0.0.1 -keyout), "$dir/server.key", '-out', "$dir/server.crt") if !-e "$dir/server.crt";
+		system_or_bail(
+			qw(openssl req -new -x509 -days 9 -nodes -subj /CN=127.0.0.1 -keyout), "$dir/server.key",
+			'-out', "$dir/server.crt") if !-e "$dir/server.crt";
 		ask($number, $_) for "ALTER SYSTEM SET ssl = $how", 'SELECT pg_reload_conf()';
-		wait_until("ssl = $how", sub { return (client($number, 'quiet', 'SELECT 1', 'sslmode=require') eq "1\n") == ($how eq 'on') });
+		wait_until("ssl = $how",
+			sub { return (client($number, 'quiet', 'SELECT 1', 'sslmode=require') eq "1\n") == ($how eq 'on') });
 	}
 	return;
 }
 
 my $encrypted = 'SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()';
 set_tls('on', $near);
-like(client($near, 'app', 'SELECT 1', 'sslmode=require'), qr/FATAL:  this member cannot forward the session to another member without TLS/, 'what came by TLS goes on by TLS');
+like(
+	client($near, 'app', 'SELECT 1', 'sslmode=require'),
+	qr/FATAL:  this member cannot forward the session to another member without TLS/,
+	'what came by TLS goes on by TLS');
 is(client($near, 'app', $encrypted, 'sslmode=disable'), "f\n", '... and what did not need not');
 set_tls('on', $leader);
 is(client($near, 'app', $encrypted, 'sslmode=require channel_binding=require'), "t\n", 'TLS between the members, too');
-is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(1, 20000) i) TO STDOUT') =~ tr/\n//, 20000, '... with much data');
+is(client($near, 'app', 'COPY (SELECT repeat(i::text, 100) FROM generate_series(1, 20000) i) TO STDOUT') =~ tr/\n//,
+	20000, '... with much data');
 
 # The client's certificate is self-signed, and serves as the authority of both servers.
 my $cert = "$ENV{HOME}/alice";
@@ -411,11 +553,20 @@ sub certificate_login
 
 	append_to_file(directory($number) . '/pg_ident.conf', $map);
 	ask($number, $_) for "ALTER SYSTEM SET ssl_ca_file = '$authority'", 'SELECT pg_reload_conf()';
-	return ok(wait_until($name, sub { client($near, 'staff', $where, "sslmode=require sslcert=$cert.crt sslkey=$cert.key") =~ $expected }), $name);
+	return ok(
+		wait_until(
+			$name,
+			sub { client($near, 'staff', $where, "sslmode=require sslcert=$cert.crt sslkey=$cert.key") =~ $expected }),
+		$name);
 }
-certificate_login($near, "$cert.crt", "staff alice staff\n", qr/does not accept the client certificate/, 'the leader verifies the client certificate');
+certificate_login(
+	$near, "$cert.crt",
+	"staff alice staff\n",
+	qr/does not accept the client certificate/,
+	'the leader verifies the client certificate');
 certificate_login($leader, "$cert.crt", '', qr/does not map the name/, 'pg_ident.conf of the leader applies');
-certificate_login($leader, "$cert.crt", "staff alice staff\n", qr/^f/, 'a certificate that both accept opens a session');
+certificate_login($leader, "$cert.crt", "staff alice staff\n", qr/^f/,
+	'a certificate that both accept opens a session');
 ask($_, 'ALTER SYSTEM RESET ssl_ca_file') for $near, $leader;
 set_tls('off', $near, $leader);
 
@@ -448,11 +599,15 @@ cmp_ok($cancelled, '>', $rounds / 10, '... many of them') or diag("cancelled $ca
 sub shown
 {
 	my ($state, $name) = @_;
-	return wait_until($name, sub { return (ask($near, q{SELECT state FROM pg_stat_activity WHERE usename = 'wire'}) // '') eq $state });
+	return wait_until($name,
+		sub { return (ask($near, q{SELECT state FROM pg_stat_activity WHERE usename = 'wire'}) // '') eq $state });
 }
 
-on_leader('CREATE TABLE slow (i int)', q{CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(100); RETURN NULL; END'},
-	'CREATE TRIGGER wait AFTER INSERT ON slow EXECUTE FUNCTION wait()', 'GRANT ALL ON slow TO wire');
+on_leader(
+	'CREATE TABLE slow (i int)',
+	q{CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(100); RETURN NULL; END'},
+	'CREATE TRIGGER wait AFTER INSERT ON slow EXECUTE FUNCTION wait()',
+	'GRANT ALL ON slow TO wire');
 shown('idle', 'a session that rests');
 $session->answer(time() + 20, QuorumQuery::simple('BEGIN'));
 shown('idle in transaction', 'a transaction that rests');
@@ -461,18 +616,25 @@ $session->answer(time() + 20, QuorumQuery::simple('COMMIT'));
 # Drivers recognize their own notifications by comparing the sender's PID with the PID in BackendKeyData.
 $session->{socket}->syswrite(QuorumQuery::simple('LISTEN own; NOTIFY own'));
 my @notified;
-while (my ($type, $body) = $session->message(time() + 20)) { push @notified, unpack 'N', $body if $type eq 'A'; last if @notified && $type eq 'Z' }
+while (my ($type, $body) = $session->message(time() + 20))
+{
+	push @notified, unpack 'N', $body if $type eq 'A';
+	last if @notified && $type eq 'Z';
+}
 is("@notified", unpack('N', $session->{key}), 'a client recognizes its own notifications');
 
 # With the extended protocol, a driver may send the Sync for COPY FROM only after the data.
-my $bytes = sub { return join '', map { substr($_, 0, 1) . pack('N', 3 + length $_) . substr $_, 1 } @_ };
+my $bytes = sub {
+	return join '', map { substr($_, 0, 1) . pack('N', 3 + length $_) . substr $_, 1 } @_;
+};
 $session->{socket}->syswrite($bytes->("P\0COPY slow FROM STDIN\0\0\0", "B\0\0" . "\0" x 6, "E\0" . "\0" x 4, 'H'));
 while (my ($type) = $session->message(time() + 20)) { last if $type eq 'G' }
 $session->{socket}->syswrite($bytes->("d1\n", 'c', 'S'));
 shown('active', 'a copy that is not over');
 ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'wire'});
 is(($session->message(time() + 20))[0], undef, 'who waits for an answer gets none from a member that ends the session');
-wait_until('the statement ends, too', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'wire'}) eq '0' });
+wait_until('the statement ends, too',
+	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'wire'}) eq '0' });
 $session = wire($near);
 
 # Execute can commit without a Sync, so a client that has only sent Flush waits for an answer too.
@@ -482,17 +644,31 @@ ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usenam
 is(($session->message(time() + 20))[0], undef, 'a client that waits after Flush gets no error');
 $session = wire($near);
 
-wait_until('a lost host leaves no lock behind', sub { return ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'ShareLock'}) eq '0' });
+wait_until(
+	'a lost host leaves no lock behind',
+	sub {
+		return ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'ShareLock'}) eq
+		  '0';
+	});
 
 # If the client disconnects during a statement, the statement must still complete, as on a direct connection.
 my $vanishes = wire($near, 'far');
 $chief->answer(time() + 20, QuorumQuery::simple('SELECT pg_advisory_lock(77)'));
 $vanishes->{socket}->syswrite(QuorumQuery::simple('INSERT INTO t SELECT 77 FROM pg_advisory_xact_lock(77)'));
-wait_until('its statement', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far' AND query ~ '77' AND state = 'active'}) });
+wait_until(
+	'its statement',
+	sub {
+		return ask($leader,
+			q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far' AND query ~ '77' AND state = 'active'});
+	});
 undef $vanishes;
 $chief->answer(time() + 20, QuorumQuery::simple('SELECT pg_advisory_unlock(77)'));
-wait_until('a client that vanishes in a statement leaves the member', sub { return ask($near, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
-wait_until('... and the leader', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '77' AND usename = 'far'}) eq '0' });
+wait_until('a client that vanishes in a statement leaves the member',
+	sub { return ask($near, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
+wait_until(
+	'... and the leader',
+	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '77' AND usename = 'far'}) eq '0' }
+);
 is(ask($leader, 'SELECT count(*) FROM t WHERE i = 77'), 1, '... whose statement is carried out');
 
 # ---- a client that does not read ------------------------------------------------------------------------
@@ -503,20 +679,23 @@ on_leader('CREATE DATABASE gone');
 ask($near, 'SELECT pg_wal_replay_pause()');
 wait_until('replay has paused', sub { return ask($near, 'SELECT pg_get_wal_replay_pause_state()') eq 'paused' });
 ask($leader, 'DROP DATABASE gone') // die;
-$session->{socket}->syswrite(QuorumQuery::simple(q{COPY (SELECT repeat('x', 1000) FROM generate_series(1, 100000)) TO STDOUT}));
+$session->{socket}
+  ->syswrite(QuorumQuery::simple(q{COPY (SELECT repeat('x', 1000) FROM generate_series(1, 100000)) TO STDOUT}));
 my $process = ask($near, q{SELECT pid FROM pg_stat_activity WHERE usename = 'wire'});
 my $line = sprintf ':%04X [0-9A-F]+:%04X \d\d', $port{$near}[0], $session->{socket}->sockport;
 my ($queued, $full) = (0, 0);
-wait_until('a full connection', sub
-{
-	my ($now) = slurp_file('/proc/net/tcp') =~ /$line ([0-9A-F]+):/;
-	$full = hex $now && $now eq $queued ? $full + 1 : 0;
-	$queued = $now;
-	kill 'USR1', $process;    # wake the proxy, so that it also fills the rest of the socket buffer
-	return $full == 10;
-});
+wait_until(
+	'a full connection',
+	sub {
+		my ($now) = slurp_file('/proc/net/tcp') =~ /$line ([0-9A-F]+):/;
+		$full = hex $now && $now eq $queued ? $full + 1 : 0;
+		$queued = $now;
+		kill 'USR1', $process;    # wake the proxy, so that it also fills the rest of the socket buffer
+		return $full == 10;
+	});
 ask($near, 'SELECT pg_wal_replay_resume()');
-wait_until('a client that does not read holds up no replay', sub { return ask($near, q{SELECT count(*) FROM pg_database WHERE datname = 'gone'}) eq '0' });
+wait_until('a client that does not read holds up no replay',
+	sub { return ask($near, q{SELECT count(*) FROM pg_database WHERE datname = 'gone'}) eq '0' });
 
 # ---- connection limits ---------------------------------------------------------------------------
 
@@ -538,10 +717,16 @@ sub when_full
 }
 
 my @others;
-like(when_full(\@others, $leader), qr/FATAL:  (the leader has no free connection slot for this session|remaining connection slots are reserved)/, 'no connection is left on the leader');
+like(
+	when_full(\@others, $leader),
+	qr/FATAL:  (the leader has no free connection slot for this session|remaining connection slots are reserved)/,
+	'no connection is left on the leader');
 @others = ();
 undef $session;
-like(when_full(\@others, $near, 'loose'), qr/FATAL:  (sorry, too many clients|remaining connection slots are reserved)/, '... or on the member');
+like(
+	when_full(\@others, $near, 'loose'),
+	qr/FATAL:  (sorry, too many clients|remaining connection slots are reserved)/,
+	'... or on the member');
 
 # Fill a standby's connection slots until a reader is routed elsewhere, and check where it ends up.
 sub passes_over
@@ -549,12 +734,13 @@ sub passes_over
 	my ($there, $name) = @_;
 	my $answer;
 
-	wait_until('a full standby', sub
-	{
-		push @others, wire($near, 'loose'), $there =~ /^f/ ? wire($far) : ();
-		$answer = client($leader, 'app', $where, 'options=-cquorum.connect_to=standby');
-		return $answer eq $there || $answer !~ /^t/;
-	});
+	wait_until(
+		'a full standby',
+		sub {
+			push @others, wire($near, 'loose'), $there =~ /^f/ ? wire($far) : ();
+			$answer = client($leader, 'app', $where, 'options=-cquorum.connect_to=standby');
+			return $answer eq $there || $answer !~ /^t/;
+		});
 	return is($answer, $there, $name);
 }
 passes_over("t|$port{$far}[0]\n", 'a standby that is full is passed over');
@@ -572,8 +758,13 @@ run_it('pg_quorum', 'pause', '-D', directory($leader));    # otherwise the leade
 my @receivers = map { ask($_, 'SELECT pid FROM pg_stat_wal_receiver') } $near, $far;
 QuorumProcesses::suspend(@receivers);
 client($leader, 'app', 'SELECT 1');
-wait_until('who makes it again is ended while its commit waits, as by DROP DATABASE',
-	sub { return ask($leader, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'pg_quorum role' AND wait_event = 'SyncRep'}) });
+wait_until(
+	'who makes it again is ended while its commit waits, as by DROP DATABASE',
+	sub {
+		return ask($leader,
+			q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'pg_quorum role' AND wait_event = 'SyncRep'}
+		);
+	});
 kill 'CONT', @receivers;
 run_it('pg_quorum', 'resume', '-D', directory($leader));
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", 'the role is made again');
@@ -584,7 +775,8 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and gets the righ
 # ---- results for the lost host and the slow reader above -----------------------------------------
 
 is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
-wait_until('a lost host leaves no session behind', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
+wait_until('a lost host leaves no session behind',
+	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
 
 # ---- a rotation, which ends all forwarded sessions -------------------------------------------------------
 
@@ -600,9 +792,11 @@ is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and sessions are 
 {
 	my ($idle, $open) = map { wire($near) } 1, 2;
 	$open->answer(time() + 20, QuorumQuery::simple('BEGIN'));
-	my $restart = IPC::Run::start([ 'pg_quorum', 'restart', "n$near", '--yes', '-D', directory($leader) ], '<', \'', '>', \$out, '2>', \$err);
+	my $restart = IPC::Run::start([ 'pg_quorum', 'restart', "n$near", '--yes', '-D', directory($leader) ],
+		'<', \'', '>', \$out, '2>', \$err);
 	like(($idle->message(time() + 60))[1] // 'nothing', qr/57P01/, 'a restart ends an idle session');
-	is(join('|', ($open->answer(time() + 20, QuorumQuery::simple('COMMIT')))[ 1, 2 ]), '|Z', 'a restart lets a transaction commit');
+	is(join('|', ($open->answer(time() + 20, QuorumQuery::simple('COMMIT')))[ 1, 2 ]),
+		'|Z', 'a restart lets a transaction commit');
 	like(($open->message(time() + 20))[1] // 'nothing', qr/57P01/, 'the session ends after its transaction');
 	$restart->finish or diag($out, $err);
 }
@@ -642,7 +836,8 @@ is(client($_, 'app', 'INSERT INTO t VALUES (2) RETURNING i'), "2\n", "by n$_ to 
 cmp_ok($served_at, '<', max($begun + 4.9, $elected + 3), '... in time');
 cmp_ok(time() - $begun, '<', 4.5, '... including the election') if $ENV{TIMING};
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest leaves one that stands still');
-ok(IO::Select->new($restless->{socket})->can_read(20), 'the leader change itself ends a forwarded session, not a periodic check');
+ok(IO::Select->new($restless->{socket})->can_read(20),
+	'the leader change itself ends a forwarded session, not a periodic check');
 kill 'KILL', $sender;
 waitpid $sender, 0;
 kill_node($leader);
@@ -652,13 +847,20 @@ $near = $far if $near == $leader;
 $resting = wire($near);
 my $working = wire($near);
 $working->{socket}->syswrite(QuorumQuery::simple('SELECT pg_sleep(100)'));
-wait_until('a statement', sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ 'sleep.100' AND state = 'active'}) == 2 });
+wait_until(
+	'a statement',
+	sub {
+		return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ 'sleep.100' AND state = 'active'}) ==
+		  2;
+	});
 kill_node($leader);
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest hears why it ends');
 is(($working->message(time() + 20))[0], undef, '... and one that waits for an answer does not');
 
 # The last member has no leader.  Its error must make libpq try the next host, where nothing listens.
-like(client($near, 'far', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
-	qr/cannot be reached from this member.*port $port{$leader}[0] failed/s, 'a member without a leader sends libpq to the next host');
+like(
+	client($near, 'far', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
+	qr/cannot be reached from this member.*port $port{$leader}[0] failed/s,
+	'a member without a leader sends libpq to the next host');
 
 done_testing();

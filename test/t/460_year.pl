@@ -7,8 +7,11 @@ use lib "$FindBin::RealBin/../year";
 use YearDays;
 use YearPlay;
 
-my ($writer) = grep { -x } map { "$FindBin::RealBin/../../$_" } qw(writer build/drill/writer) or die "the writer is not built: make writer\n";
-my $play = YearPlay->new(directory => PostgreSQL::Test::Utils::tempdir(), writer => $writer,
+my ($writer) = grep { -x } map { "$FindBin::RealBin/../../$_" } qw(writer build/drill/writer)
+  or die "the writer is not built: make writer\n";
+my $play = YearPlay->new(
+	directory => PostgreSQL::Test::Utils::tempdir(),
+	writer => $writer,
 	ports => [ map { PostgreSQL::Test::Cluster::get_free_port() } 1 .. 22 ]);
 
 # Regression cases: command lines that once failed in a run of "make year".
@@ -23,7 +26,10 @@ for my $seed (split ' ', $ENV{SEED} // '1')
 	my ($cluster, @days) = YearDays::draw($seed, $ENV{DAYS} // 20, split ' ', $ENV{WITH} // '');
 	my @lines = ($cluster, splice(@found), @days);
 	my $finding = $play->lines(@lines);
-	ok(!$finding, "SEED=$seed: what was said is what happened") or diag("$finding->{what}\n$finding->{line}\n$finding->{text}\n", YearPlay::script($finding, @lines[ 0 .. $finding->{number} - 1 ]));
+	ok(!$finding, "SEED=$seed: what was said is what happened")
+	  or diag(
+		"$finding->{what}\n$finding->{line}\n$finding->{text}\n",
+		YearPlay::script($finding, @lines[ 0 .. $finding->{number} - 1 ]));
 }
 
 done_testing();

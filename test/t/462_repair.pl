@@ -6,11 +6,15 @@ use QuorumPreload;
 use QuorumRejoin;
 
 my $flags = PostgreSQL::Test::Utils::tempdir();
-my $cluster = QuorumCluster->new('repair', lease => 3000, initdb => ['--wal-segsize=4'],
+my $cluster = QuorumCluster->new(
+	'repair',
+	lease => 3000,
+	initdb => ['--wal-segsize=4'],
 	conf => "autovacuum = off\nwal_keep_size = 64MB\nwal_buffers = 64kB");
 my ($n1, $n2, $n3) = $cluster->nodes;
 
-$n1->safe_psql('postgres', 'CREATE TABLE t (id int, filler text); CREATE TABLE cold AS SELECT generate_series(1, 5000) AS id');
+$n1->safe_psql('postgres',
+	'CREATE TABLE t (id int, filler text); CREATE TABLE cold AS SELECT generate_series(1, 5000) AS id');
 $n1->safe_psql('postgres', 'VACUUM FREEZE cold');
 my $cold = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('cold')");
 $cluster->wait_for_followers;
@@ -38,10 +42,14 @@ sub has_all_rows
 
 	# A damaged leader may switch over at any moment, possibly to this node.
 	$cluster->wait_for_followers($node);
-	$cluster->wait_until("replay of $node->{quorum_name}", sub {
-		($count, my $lsn) = split /\|/, $cluster->ask($cluster->leader, 'SELECT count(*), pg_current_wal_flush_lsn() FROM t') // return 0;
-		return ($cluster->ask($node, "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= '$lsn'") // '') eq 't';
-	});
+	$cluster->wait_until(
+		"replay of $node->{quorum_name}",
+		sub {
+			($count, my $lsn) = split /\|/,
+			  $cluster->ask($cluster->leader, 'SELECT count(*), pg_current_wal_flush_lsn() FROM t') // return 0;
+			return ($cluster->ask($node, "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= '$lsn'") // '')
+			  eq 't';
+		});
 	is($cluster->ask($node, 'SELECT count(*), (SELECT sum(id) FROM cold) FROM t'), "$count|12502500", $what);
 	return;
 }
@@ -78,19 +86,26 @@ sub start_behind_damaged_wal
 my $before_request = $cluster->log_size($n1);
 PostgreSQL::Test::Utils::append_to_file($n1->data_dir . '/pg_quorum/pgsql_tmp.clone_request', "running\n");
 $n1->reload;
-ok($cluster->wait_for_log($n1, qr/the requested clone is not possible: it is the leader/, $before_request), 'a leader refuses a request for a clone');
+ok($cluster->wait_for_log($n1, qr/the requested clone is not possible: it is the leader/, $before_request),
+	'a leader refuses a request for a clone');
 
 # ---- invalid WAL ----
 
 my ($offset, $segment) = start_behind_damaged_wal($n1);
 has_all_rows($n3, 'a standby gets past WAL that is damaged on the leader');
 my $log = $cluster->log_since($n3, $offset);
-like($log, qr/replacing the invalid WAL record at \S+ on this member with a copy from n2/, '... with a copy from the other standby');
+like(
+	$log,
+	qr/replacing the invalid WAL record at \S+ on this member with a copy from n2/,
+	'... with a copy from the other standby');
 unlike($log, qr/restarting in place/, '... and without a restart');
 my @bytes = map { substr(PostgreSQL::Test::Utils::slurp_file($_->data_dir . "/$segment"), 500_000, 64) } $n2, $n3;
 ok($bytes[0] eq $bytes[1], '... and keeps the valid copy');
 $cluster->wait_for_leader(not => $n1);
-like($cluster->log_since($n1, $before_request), qr/handing term \d+ over/, 'the leader with the invalid record hands over');
+like(
+	$cluster->log_since($n1, $before_request),
+	qr/handing term \d+ over/,
+	'the leader with the invalid record hands over');
 $cluster->wait_until('the end of the damage', sub { !-e evidence($n1, 'wal') });
 $cluster->wait_for_followers;
 $cluster->let_lead($n1);
@@ -99,13 +114,15 @@ $cluster->let_lead($n1);
 $n1->safe_psql('postgres', 'ALTER FUNCTION quorum.report_invalid_wal RENAME TO unavailable');
 
 ($offset) = start_behind_damaged_wal($n1, $n2);
-ok($cluster->wait_for_log($n3, qr/cloning from n2 \(member ID \d+\), which is a standby/, $offset), 'without a valid copy it clones, from a standby');
+ok($cluster->wait_for_log($n3, qr/cloning from n2 \(member ID \d+\), which is a standby/, $offset),
+	'without a valid copy it clones, from a standby');
 has_all_rows($n3, '... and has all rows');
 ok(!-e evidence($n3, 'wal'), '... and is not damaged any more');
 
 $n3->append_conf('postgresql.conf', "quorum.auto_clone = off\nquorum.auto_rewind = off");
 ($offset) = start_behind_damaged_wal($n1, $n2);
-ok($cluster->wait_for_log($n3, qr/HINT:  Run "pg_quorum rejoin --clone -D /, $offset), 'if it may not clone, it names the command');
+ok($cluster->wait_for_log($n3, qr/HINT:  Run "pg_quorum rejoin --clone -D /, $offset),
+	'if it may not clone, it names the command');
 ok(-e evidence($n3, 'wal'), '... and is damaged');
 
 # ---- choosing the source of a clone --------------------------------------------------------------
@@ -114,13 +131,19 @@ $n2->safe_psql('postgres', 'CHECKPOINT');
 flip($n2, $cold, 12_000);
 (my $output, $log) = reclone($n3);
 like($output, qr/n3 has been cloned, and streams again\nexit 0$/, 'the command clones a running member');
-like($log, qr/could not clone from n2, trying n1 instead: pg_basebackup: checksum error/, '... from the next source after a failure');
+like(
+	$log,
+	qr/could not clone from n2, trying n1 instead: pg_basebackup: checksum error/,
+	'... from the next source after a failure');
 has_all_rows($n3, '... which has all rows then');
 ok(!-e evidence($n3, 'wal'), '... and has no evidence of damage any more');
 
 PostgreSQL::Test::Utils::append_to_file(evidence($_, 'page'), 'by the test') for $n1, $n2;
 ($output, $log) = reclone($n3);
-like($output, qr/the leader n1 is damaged, and no undamaged standby can be copied.*exit 1$/s, 'members that are known to be damaged are not copied');
+like(
+	$output,
+	qr/the leader n1 is damaged, and no undamaged standby can be copied.*exit 1$/s,
+	'members that are known to be damaged are not copied');
 has_all_rows($n3, '... and the member continues with its data');
 unlink evidence($n1, 'page');
 
@@ -181,10 +204,12 @@ unlink grep { m{/[0-9A-F]{24}$} } glob($lost->data_dir . '/pg_wal/*');
 my $leader = $cluster->wait_for_leader(not => $lost);
 my ($standby) = grep { $_ != $lost && $_ != $leader } $cluster->nodes;
 $standby->stop;
-$cluster->wait_until('the end of the leadership', sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
+$cluster->wait_until('the end of the leadership',
+	sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
 $offset = $cluster->log_size($lost);
 $cluster->start_without_waiting($lost);
-ok($cluster->wait_for_log($lost, qr/waiting for a member from which to clone this one/, $offset), 'a member whose recovery cannot start waits for a leader');
+ok($cluster->wait_for_log($lost, qr/waiting for a member from which to clone this one/, $offset),
+	'a member whose recovery cannot start waits for a leader');
 ok(!-e QuorumRejoin::journal($lost), '... and changes nothing meanwhile');
 ok(-e evidence($lost, 'recovery'), '... but is damaged');
 $cluster->start($standby);
@@ -206,9 +231,15 @@ PostgreSQL::Test::Utils::append_to_file(request_file($leader) . '.new', "running
 rename(request_file($leader) . '.new', request_file($leader)) or die "rename: $!";
 $leader->reload;
 $cluster->start($standby);
-$cluster->wait_until('the result of the request', sub { PostgreSQL::Test::Utils::slurp_file(request_file($leader)) ne "running\n" });
-is(PostgreSQL::Test::Utils::slurp_file(request_file($leader)), "failed\nit has become the leader", 'a member that is elected drops its request for a clone');
-like($cluster->log_since($leader, $offset), qr/the requested clone is canceled, because this member has become the leader/, '... with a warning');
+$cluster->wait_until('the result of the request',
+	sub { PostgreSQL::Test::Utils::slurp_file(request_file($leader)) ne "running\n" });
+is( PostgreSQL::Test::Utils::slurp_file(request_file($leader)),
+	"failed\nit has become the leader",
+	'a member that is elected drops its request for a clone');
+like(
+	$cluster->log_since($leader, $offset),
+	qr/the requested clone is canceled, because this member has become the leader/,
+	'... with a warning');
 $cluster->wait_for_followers($standby);
 
 # ---- clones that fail during the copy, or during recovery ----------------------------------------
@@ -267,7 +298,9 @@ sub run_until_exit
 		$cluster->start_without_waiting($standby);
 	}
 	$cluster->wait_for_log($standby, qr/This was attempt 1 of|removing the old data/, $offset);
-	like($cluster->log_since($standby, $offset), qr/the old data are kept while no other standby is running/,
+	like(
+		$cluster->log_since($standby, $offset),
+		qr/the old data are kept while no other standby is running/,
 		'two standbys do not remove their data at the same time');
 	unlink "$flags/full";
 	$cluster->wait_for_followers($standby);
@@ -276,12 +309,16 @@ sub run_until_exit
 	unlink request_file($former), "$flags/no_copy";
 	$former->append_conf('postgresql.conf', 'quorum.auto_clone = off');
 	$log = run_until_exit($former, qr/cannot be started/);
-	like($log, qr/HINT:  Correct the cause, then run "pg_quorum rejoin --clone/, 'a failed clone at startup names the command that repeats it');
+	like(
+		$log,
+		qr/HINT:  Correct the cause, then run "pg_quorum rejoin --clone/,
+		'a failed clone at startup names the command that repeats it');
 	unlike($log, qr/bootstrap|without pg_quorum/, '... and does not suggest a new cluster from the damaged data');
 
 	$former->append_conf('postgresql.conf', 'quorum.auto_clone = on');
 	$log = run_until_exit($former, qr/recovery has failed after 3 consecutive clones/);
-	is(join(' ', $log =~ /quorum: cloning from (n\d)/g), join(' ', map { $_->{quorum_name} } $standby, $leader, $standby),
+	is( join(' ', $log =~ /quorum: cloning from (n\d)/g),
+		join(' ', map { $_->{quorum_name} } $standby, $leader, $standby),
 		'a clone on which recovery fails is repeated from the next source, three times in all');
 }
 ($output) = reclone($former);
@@ -296,12 +333,23 @@ has_all_rows($former, '... with all rows');
 	my @ports = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
 
 	$cluster->wait_for_followers;
-	PostgreSQL::Test::Utils::append_to_file($_, 'by the test') for evidence($standby, 'page'), evidence($former, 'page.123'), "$flags/no_copy";
-	PostgreSQL::Test::Utils::system_or_bail($leader->installed_command('pg_quorum'), 'token', '-D', $leader->data_dir, "--token-file=$token");
+	PostgreSQL::Test::Utils::append_to_file($_, 'by the test')
+	  for evidence($standby, 'page'), evidence($former, 'page.123'), "$flags/no_copy";
+	PostgreSQL::Test::Utils::system_or_bail($leader->installed_command('pg_quorum'),
+		'token', '-D', $leader->data_dir, "--token-file=$token");
 	local $ENV{LD_PRELOAD} = $bad_copies;
-	IPC::Run::run([ $leader->installed_command('pg_quorum'), 'join', '-D', "$flags/n4", '--name=n4', "--address=127.0.0.1:$ports[0]",
-			"--port=$ports[1]", "\@$token" ], '<', \undef, '>&', \$output);
-	is(join(' ', $output =~ /^copying (n\d)/mg), join(' ', map { $_->{quorum_name} } $former, $leader),
+	IPC::Run::run(
+		[
+			$leader->installed_command('pg_quorum'),
+			'join', '-D', "$flags/n4", '--name=n4', "--address=127.0.0.1:$ports[0]",
+			"--port=$ports[1]", "\@$token"
+		],
+		'<',
+		\undef,
+		'>&',
+		\$output);
+	is( join(' ', $output =~ /^copying (n\d)/mg),
+		join(' ', map { $_->{quorum_name} } $former, $leader),
 		'join skips a damaged standby, but not one with a leftover temporary file') or diag($output);
 	unlink evidence($standby, 'page'), evidence($former, 'page.123');
 }
@@ -331,9 +379,12 @@ $offset = $cluster->log_size($diverged);
 	local $ENV{LD_PRELOAD} = QuorumPreload::clock();
 	$cluster->start_without_waiting($diverged);
 }
-ok($cluster->wait_for_log($diverged, qr/not rewound: the leader n\d is damaged\n.*rewind attempt 3/, $offset), 'a diverged member is not rewound from a damaged leader');
+ok($cluster->wait_for_log($diverged, qr/not rewound: the leader n\d is damaged\n.*rewind attempt 3/, $offset),
+	'a diverged member is not rewound from a damaged leader');
 PostgreSQL::Test::Utils::append_to_file($diverged->data_dir . '/clock_is_ahead', '');    # skips the delay before the clone
-ok($cluster->wait_for_log($diverged, qr/cloning from $standby->{quorum_name} \(member ID \d+\), which is a standby/, $offset), '... but clones the sound standby');
+ok( $cluster->wait_for_log(
+		$diverged, qr/cloning from $standby->{quorum_name} \(member ID \d+\), which is a standby/, $offset),
+	'... but clones the sound standby');
 has_all_rows($diverged, '... and has all rows');
 
 done_testing();

@@ -15,13 +15,15 @@ use Time::HiRes qw(time usleep);
 # The default draws: a truncated WAL segment, a missing pg_filenode.map, a damaged state file and a truncated pg_authid.
 my @FIXED_DRAWS = (26, 29, 23, 143);
 
-my $SETTLE_SECONDS = 40;      # limit for the cluster to become healthy
+my $SETTLE_SECONDS = 40;    # limit for the cluster to become healthy
 my $PATIENCE_SECONDS = 15;    # how long a running server may be unreachable before it counts as unable to start
 
 my %FILES = (
 	heap => ['t'],
 	index => ['t_pkey'],
-	catalog => [qw(pg_class pg_attribute pg_proc pg_type pg_database pg_authid pg_class_oid_index pg_attribute_relid_attnum_index)],
+	catalog => [
+		qw(pg_class pg_attribute pg_proc pg_type pg_database pg_authid pg_class_oid_index pg_attribute_relid_attnum_index)
+	],
 	wal => ['the current segment'],
 	control => [qw(global/pg_control global/pg_control global/pg_control global/pg_filenode.map PG_VERSION)],
 	state => [ map { "pg_quorum/$_" } qw(state state state state.prev members history) ]);
@@ -59,7 +61,10 @@ sub damage_file
 
 	$offset -= $offset % $length if $draw->{damage} ne 'flipped';
 	seek($file, $offset, 0) and read($file, my $old, $length) and seek($file, $offset, 0) or die "$path: $!\n";
-	if ($draw->{damage} eq 'flipped') { print $file substr($old, 0, 1) ^ chr(1 << drawn_number($draw->{seed}, 'bit', 8)) }
+	if ($draw->{damage} eq 'flipped')
+	{
+		print $file substr($old, 0, 1) ^ chr(1 << drawn_number($draw->{seed}, 'bit', 8));
+	}
 	elsif ($draw->{damage} eq 'zeroed') { print $file "\0" x length $old }
 	else { truncate($file, $offset) or die "$path: $!\n" }
 	close $file or die "$path: $!\n";
@@ -84,24 +89,35 @@ sub query
 	return $result // die "n$_[0]: $_[1]: $error\n";
 }
 
-sub find_primary { return first { ((try_query($_, 'SELECT pg_is_in_recovery()'))[0] // '') eq 'f' } 1 .. 3 }
+sub find_primary
+{
+	return first { ((try_query($_, 'SELECT pg_is_in_recovery()'))[0] // '') eq 'f' } 1 .. 3;
+}
 
 sub create_cluster
 {
 	kill_node($_) for 1 .. 3;
 	remove_tree(map { glob(directory($_) . '*') } 1 .. 3);
 	unlink $token;
-	must('pg_quorum', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+	must(
+		'pg_quorum', 'init', '--initdb', '--wal-segsize=1',
+		place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
 		'--set=autovacuum=off', '--set=min_wal_size=2MB');
 	must('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 	query(leader(), 'CREATE EXTENSION amcheck');
 	return;
 }
 
-sub is_running { return QuorumProcesses::file(QuorumProcesses::postmaster_of(directory($_[0])) // 0, 'stat') =~ /\) [^Z] / }
+sub is_running
+{
+	return QuorumProcesses::file(QuorumProcesses::postmaster_of(directory($_[0])) // 0, 'stat') =~ /\) [^Z] /;
+}
 
 # A damaged server may fail to start or to stop, so neither is checked.
-sub start_server { return run_it('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-t', 2, 'start') }
+sub start_server
+{
+	return run_it('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-t', 2, 'start');
+}
 
 sub stop_server
 {
@@ -126,7 +142,8 @@ sub insert_rows
 		usleep(100_000), next if !$leader;
 		my @ids = ($last_id + 1 .. $last_id + $count);
 		$last_id += $count;
-		my ($result, $error) = try_query($leader, "INSERT INTO t SELECT i, md5(i::text) FROM generate_series($ids[0], $ids[-1]) i");
+		my ($result, $error) =
+		  try_query($leader, "INSERT INTO t SELECT i, md5(i::text) FROM generate_series($ids[0], $ids[-1]) i");
 		return push @acknowledged, @ids if defined $result;
 		return 0 if $error =~ /^ERROR/ && $error !~ /quorum|read-only/;
 		usleep(100_000);
@@ -142,7 +159,9 @@ sub wait_for_replay
 
 	for my $node (defined $lsn ? 1 .. 3 : ())
 	{
-		usleep(20_000) while time() < $until && ((try_query($node, "SELECT pg_is_in_recovery() AND pg_last_wal_replay_lsn() < '$lsn'"))[0] // '') eq 't';
+		usleep(20_000)
+		  while time() < $until
+		  && ((try_query($node, "SELECT pg_is_in_recovery() AND pg_last_wal_replay_lsn() < '$lsn'"))[0] // '') eq 't';
 	}
 	return;
 }
@@ -169,7 +188,9 @@ sub locate_file
 	my ($draw, $leader) = @_;
 
 	return query($leader, "SELECT pg_relation_filepath('$draw->{file}')") if $draw->{is_relation};
-	return split /\|/, query($leader, q{SELECT 'pg_wal/' || file_name, file_offset FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())})
+	return split /\|/,
+	  query($leader,
+		q{SELECT 'pg_wal/' || file_name, file_offset FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())})
 	  if $draw->{kind} eq 'wal';
 	return ($draw->{file}, $draw->{file} eq 'global/pg_control' ? 288 : undef);
 }
@@ -187,8 +208,11 @@ sub read_member
 	my @faults = (!defined $ids ? $error : $missing ? "$missing acknowledged rows are missing" : ());
 	my $digest = $ids // '';
 
-	for my $sql (q{SELECT bt_index_check('t_pkey', true)},
-		!$catalog ? () : $catalog =~ /_index$/ ? "SELECT bt_index_check('$catalog', true)" : "SELECT count(*) FROM $catalog")
+	for my $sql (
+		q{SELECT bt_index_check('t_pkey', true)},
+		!$catalog ? ()
+		: $catalog =~ /_index$/ ? "SELECT bt_index_check('$catalog', true)"
+		: "SELECT count(*) FROM $catalog")
 	{
 		(my $result, $error) = try_query($node, $sql);
 		push @faults, $error if !defined $result;
@@ -243,7 +267,8 @@ sub follow_status
 	{
 		my ($rc, $out, $err) = run_it('pg_quorum', 'status', '-D', directory($draw->{observer}));
 		return if $rc == 0;
-		die "the cluster does not become healthy:\n$out$err" if time() > $begin + $SETTLE_SECONDS || @{ $draw->{commands} } > 2;
+		die "the cluster does not become healthy:\n$out$err"
+		  if time() > $begin + $SETTLE_SECONDS || @{ $draw->{commands} } > 2;
 		my ($problem, $command) = $out =~ /^( ! n$node\b.*\n(?: {3}\S.*\n)*)(?: {5}(pg_quorum .*)\n)?/m;
 
 		# If no damage was recorded, status only suggests starting the member.  If that fails, replace it as the manual
@@ -251,10 +276,13 @@ sub follow_status
 		if (($problem // '') =~ /\b[Ss]tart (?:it|the (?:member|server))\b/)
 		{
 			start_server($node), next if !is_running($node) && $starts++ < 2;
-			$command = "pg_quorum replace n$node -D DIRECTORY -p $port{$node}[0] --address=127.0.0.1:$port{$node}[1] --overwrite \@token"
-			  if !is_running($node) || ($out =~ /^ n$node\* .*Connection refused/m && time() > $begin + $PATIENCE_SECONDS);
+			$command =
+			  "pg_quorum replace n$node -D DIRECTORY -p $port{$node}[0] --address=127.0.0.1:$port{$node}[1] --overwrite \@token"
+			  if !is_running($node)
+			  || ($out =~ /^ n$node\* .*Connection refused/m && time() > $begin + $PATIENCE_SECONDS);
 		}
-		$command = 'pg_quorum rejoin --clone -D DIRECTORY' if ($problem // '') =~ /rejects our session/ && time() > $begin + $PATIENCE_SECONDS;
+		$command = 'pg_quorum rejoin --clone -D DIRECTORY'
+		  if ($problem // '') =~ /rejects our session/ && time() > $begin + $PATIENCE_SECONDS;
 		if (defined $command) { run_printed_command($draw, $command); $begin = time() }
 		else { usleep(250_000) }
 	}
@@ -298,7 +326,8 @@ sub run_draw
 	my ($path, $used) = locate_file($draw, $leader);
 	my $fault;
 
-	@$draw{qw(node observer commands)} = ($node, drawn_item($draw->{seed}, 'observer', grep { $_ != $node } 1 .. 3), []);
+	@$draw{qw(node observer commands)} =
+	  ($node, drawn_item($draw->{seed}, 'observer', grep { $_ != $node } 1 .. 3), []);
 	if ($draw->{server} ne 'running')
 	{
 		$draw->{server} eq 'killed' ? kill_node($node) : stop_server($node);
@@ -317,7 +346,9 @@ sub run_draw
 	if (!defined $fault)
 	{
 		insert_rows(1) or die "the healthy cluster accepts no rows\n";
-		return @{ $draw->{commands} } ? 'repaired by ' . join(', ', @{ $draw->{commands} }) : 'healthy without a command';
+		return @{ $draw->{commands} }
+		  ? 'repaired by ' . join(', ', @{ $draw->{commands} })
+		  : 'healthy without a command';
 	}
 
 	# The damage was not detected.  Find out whether the other members still have all rows.
@@ -362,12 +393,20 @@ sub run_draws
 		my ($outcome, $detail) = eval { run_draw($draw) };
 		($outcome, $detail) = ('FAILED', $@) if !defined $outcome;
 
-		like(log_of($draw->{node}), qr/was truncated, and will be streamed again/, 'a truncated WAL segment is reported')
-		  if !$ENV{SEED} && $draw->{kind} eq 'wal';
+		like(
+			log_of($draw->{node}),
+			qr/was truncated, and will be streamed again/,
+			'a truncated WAL segment is reported') if !$ENV{SEED} && $draw->{kind} eq 'wal';
 		$is_usable = $outcome !~ /FAILED|REPLICATED/;
-		report(!defined $detail,
-			sprintf('SEED=%d %s %s, %s %s: %s => %s (%.0f s%s)', @$draw{qw(seed server role kind file)}, $draw->{done} // 'not damaged',
-				$outcome, time() - $begin, defined $detail ? ': ' . $detail =~ s/\n.*//sr : ''));
+		report(
+			!defined $detail,
+			sprintf(
+				'SEED=%d %s %s, %s %s: %s => %s (%.0f s%s)',
+				@$draw{qw(seed server role kind file)},
+				$draw->{done} // 'not damaged',
+				$outcome,
+				time() - $begin,
+				defined $detail ? ': ' . $detail =~ s/\n.*//sr : ''));
 		next if !defined $detail;
 		diag($detail);
 		diag("---- n$_\n", log_excerpt($_, $offsets{$_})) for 1 .. 3;
@@ -387,8 +426,10 @@ sub run_side_by_side
 		my $directory = "$PostgreSQL::Test::Utils::log_path/$share[0]";
 
 		mkdir $directory or die "$directory: $!\n";
-		local @ENV{qw(CLUSTERS SEED DRAWS TESTDIR TESTDATADIR TESTLOGDIR)} = (1, $share[0], scalar @share, $directory, "$directory/data", "$directory/log");
-		push @runs, [ IPC::Run::start([ $^X, $0 ], '>', "$directory/tap", '2>', "$directory/errors"), $directory, scalar @share ];
+		local @ENV{qw(CLUSTERS SEED DRAWS TESTDIR TESTDATADIR TESTLOGDIR)} =
+		  (1, $share[0], scalar @share, $directory, "$directory/data", "$directory/log");
+		push @runs,
+		  [ IPC::Run::start([ $^X, $0 ], '>', "$directory/tap", '2>', "$directory/errors"), $directory, scalar @share ];
 	}
 	for my $run (@runs)
 	{

@@ -9,7 +9,8 @@ my $cluster = QuorumCluster->new('lost', nodes => 2, conf => "autovacuum = off\n
 my ($n1, $n2) = $cluster->nodes;
 $cluster->join_witness('w');
 
-$n1->safe_psql('postgres', q{
+$n1->safe_psql(
+	'postgres', q{
 	CREATE TABLE cold AS SELECT generate_series(1, 5000) AS id;
 	CREATE UNLOGGED TABLE scratch AS TABLE cold;
 	CREATE TABLE hot (id int, filler text);
@@ -26,7 +27,8 @@ sub check_data
 	my (@options) = @_;
 	my $output;
 
-	IPC::Run::run([ $n1->installed_command('pg_quorum'), 'check', '--data', '--max-rate=1024M', '-D', $n1->data_dir, @options ],
+	IPC::Run::run(
+		[ $n1->installed_command('pg_quorum'), 'check', '--data', '--max-rate=1024M', '-D', $n1->data_dir, @options ],
 		'<', \undef, '>&', \$output);
 	return $output =~ s/\s+/ /gr;
 }
@@ -47,15 +49,23 @@ sub write_file
 
 for my $call ('relation_files()', "report_lost_page('$cold', 1000)", 'wal_barrier()')
 {
-	like(($n1->psql('postgres', "SET ROLE observer; SELECT quorum.$call"))[2], qr/permission denied to verify the data/,
+	like(
+		($n1->psql('postgres', "SET ROLE observer; SELECT quorum.$call"))[2],
+		qr/permission denied to verify the data/,
 		"pg_monitor is not enough for $call" =~ s/\(.*//r);
 }
-like(($n1->psql('postgres', "SELECT quorum.empty_pages('$cold/../../../PG_VERSION', 0, 1)"))[2], qr/invalid range of pages/,
+like(
+	($n1->psql('postgres', "SELECT quorum.empty_pages('$cold/../../../PG_VERSION', 0, 1)"))[2],
+	qr/invalid range of pages/,
 	'only relation files can be read');
-is($cluster->ask($n2, "SELECT quorum.report_lost_page(pg_relation_filepath('pg_am'), 0), quorum.report_lost_page('base/5/999999', 0)"), 'f|f',
+is( $cluster->ask(
+		$n2,
+		"SELECT quorum.report_lost_page(pg_relation_filepath('pg_am'), 0), quorum.report_lost_page('base/5/999999', 0)"
+	),
+	'f|f',
 	'a page with contents, or one of a dropped relation, is not lost');
-is($cluster->ask($n1, "SELECT count(*) FROM quorum.relation_files() WHERE path = pg_relation_filepath('scratch')"), 0,
-	'unlogged relations are not compared');
+is($cluster->ask($n1, "SELECT count(*) FROM quorum.relation_files() WHERE path = pg_relation_filepath('scratch')"),
+	0, 'unlogged relations are not compared');
 
 # ---- no false alarm ----
 
@@ -65,7 +75,8 @@ is(damage_of($n1) . damage_of($n2), '', 'a role for backups cannot mark a member
 # Report positions at which no WAL record starts: inside a long record, in the unused rest of a segment, and in a
 # segment that holds only the end of a switch record.  None may count as damage.
 my $start = $n1->safe_psql('postgres', 'SELECT pg_current_wal_insert_lsn()');
-$n1->safe_psql('postgres', q{
+$n1->safe_psql(
+	'postgres', q{
 	SELECT pg_logical_emit_message(true, 'x', repeat('x', 30000));
 	SELECT pg_switch_wal();
 	DO $$
@@ -81,15 +92,22 @@ $n1->safe_psql('postgres', q{
 		PERFORM pg_switch_wal();
 	END $$;
 	SELECT pg_logical_emit_message(true, 'x', 'x')});
-is( $n1->safe_psql('postgres', qq{
+is( $n1->safe_psql(
+		'postgres', qq{
 		SET ROLE backup;
 		SELECT count(*) FILTER (WHERE quorum.report_invalid_wal('$start'::pg_lsn + i))
-		FROM (SELECT generate_series(0, 30000, 5000) UNION SELECT generate_series(0, (pg_current_wal_lsn() - '$start')::int, 4000000)) s (i)}),
-	0, 'a position at which no record begins is no evidence of invalid WAL');
+		FROM (SELECT generate_series(0, 30000, 5000) UNION SELECT generate_series(0, (pg_current_wal_lsn() - '$start')::int, 4000000)) s (i)}
+	),
+	0,
+	'a position at which no record begins is no evidence of invalid WAL');
 
 $n1->safe_psql('postgres', 'CHECKPOINT');
-is($cluster->ask($n1, "SELECT quorum.first_written_page('$cold', 2, 5, lsn) FROM unnest(ARRAY[pg_current_wal_lsn(), '0/1000000']) lsn ORDER BY 1 NULLS FIRST"),
-	"\n2", 'a page that was modified later is no evidence');
+is( $cluster->ask(
+		$n1,
+		"SELECT quorum.first_written_page('$cold', 2, 5, lsn) FROM unnest(ARRAY[pg_current_wal_lsn(), '0/1000000']) lsn ORDER BY 1 NULLS FIRST"
+	),
+	"\n2",
+	'a page that was modified later is no evidence');
 
 # Append all-zero pages, as PostgreSQL does when it extends a relation by several pages.  They are not damage.
 write_file($n1, $cold, -s $n1->data_dir . "/$cold", "\0" x 16384);
@@ -113,7 +131,8 @@ DROP TABLE t:client_id;
 DELETE FROM hot WHERE :client_id = 0;
 VACUUM hot;
 SQL
-my $load = IPC::Run::start([ $n1->installed_command('pgbench'), '-n', '-c', 2, '-T', 3600, '-f', $script, $n1->connstr('postgres') ],
+my $load = IPC::Run::start(
+	[ $n1->installed_command('pgbench'), '-n', '-c', 2, '-T', 3600, '-f', $script, $n1->connstr('postgres') ],
 	'<', \undef, '>&', \my $load_output);
 $cluster->wait_until('the load', sub { $cluster->ask($n1, 'SELECT count(*) FROM hot') });
 for (1 .. $ENV{LOAD_CHECKS} // 2)
@@ -123,7 +142,8 @@ for (1 .. $ENV{LOAD_CHECKS} // 2)
 }
 $load->kill_kill;
 unlike($load_output, qr/error/i, 'the load has run without errors');
-$cluster->wait_until('the end of the load', sub { !$cluster->ask($n1, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") });
+$cluster->wait_until('the end of the load',
+	sub { !$cluster->ask($n1, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") });
 
 # ---- damage ----
 
@@ -135,8 +155,14 @@ for my $damage ([ 'a zeroed page', 3, sub { write_file($n2, $cold, 3 * 8192, "\0
 
 	$n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
 	$inflict->();
-	like(check_data('-U', 'backup'), qr/this member was not marked as damaged.*FAIL n2 has lost data: block $block /, "a role for backups finds $what");
-	like(check_data(), qr/FAIL n2 has lost data: block $block of relation $cold is empty or missing, but n1 has it/, "$what is found");
+	like(
+		check_data('-U', 'backup'),
+		qr/this member was not marked as damaged.*FAIL n2 has lost data: block $block /,
+		"a role for backups finds $what");
+	like(
+		check_data(),
+		qr/FAIL n2 has lost data: block $block of relation $cold is empty or missing, but n1 has it/,
+		"$what is found");
 	is(damage_of($n2), "block $block of relation $cold is invalid", '... and the standby is damaged');
 	write_file($n2, $cold, 0, $contents);
 }
@@ -146,7 +172,10 @@ $n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
 # initdb writes this index without WAL.
 my $catalog = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('pg_ts_parser_oid_index')");
 write_file($n1, $catalog, 0, "\0" x 8192);
-like(check_data(), qr/FAIL n1 has lost data: block 0 of relation $catalog /, 'a zeroed page of a catalog is found on the leader');
+like(
+	check_data(),
+	qr/FAIL n1 has lost data: block 0 of relation $catalog /,
+	'a zeroed page of a catalog is found on the leader');
 is($cluster->wait_for_leader(not => $n1), $n2, '... which hands over');
 
 done_testing();

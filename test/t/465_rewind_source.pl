@@ -5,12 +5,16 @@
 use QuorumTest;
 use QuorumDelayed;
 
-my $cluster = QuorumCluster->new('source', initdb => ['--wal-segsize=1'],
+my $cluster = QuorumCluster->new(
+	'source',
+	initdb => ['--wal-segsize=1'],
 	conf => "autovacuum = off\nwal_keep_size = 64MB");
 my $digest = 'SELECT count(*), sum(id), (SELECT sum(id) FROM kept) FROM t';
 
-$cluster->leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT generate_series(1, 5000) AS id; CREATE TABLE kept AS TABLE t; CHECKPOINT');
-$cluster->leader->safe_psql('postgres', q{
+$cluster->leader->safe_psql('postgres',
+	'CREATE TABLE t AS SELECT generate_series(1, 5000) AS id; CREATE TABLE kept AS TABLE t; CHECKPOINT');
+$cluster->leader->safe_psql(
+	'postgres', q{
 	CREATE ROLE member LOGIN REPLICATION IN ROLE pg_monitor;
 	GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
 		quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean) TO member});
@@ -46,8 +50,13 @@ sub rejoin
 	$cluster->start_without_waiting($node);
 	$cluster->wait_for_log($node, qr/quorum: this member was (rewound|cloned) and is following/, $offset);
 	$cluster->wait_for_replay($node);
-	is($cluster->ask($node, $digest), $leader->safe_psql('postgres', $digest), "$what: the member has the leader's rows");
-	like($cluster->log_since($node, $offset), qr/quorum: this member was rewound and is following/, '... without a clone');
+	is( $cluster->ask($node, $digest),
+		$leader->safe_psql('postgres', $digest),
+		"$what: the member has the leader's rows");
+	like(
+		$cluster->log_since($node, $offset),
+		qr/quorum: this member was rewound and is following/,
+		'... without a clone');
 	return $cluster->log_since($node, $offset);
 }
 
@@ -82,11 +91,16 @@ $file = make_unreadable($standby);
 # overwrites the diverged WAL before it fails.
 for my $name (map { m{/([0-9A-F]{24})$} } glob($node->data_dir . '/pg_wal/*'))
 {
-	append_to_file($standby->data_dir . "/pg_wal/$name", "\0" x (1024 * 1024)) if !-e $standby->data_dir . "/pg_wal/$name";
+	append_to_file($standby->data_dir . "/pg_wal/$name", "\0" x (1024 * 1024))
+	  if !-e $standby->data_dir . "/pg_wal/$name";
 }
 $log = rejoin($node, $leader, 'a standby that fails');
-like($log, qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unreadable/s, '... after pg_rewind had begun to write');
-is(scalar(() = $log =~ /pg_rewind: error/g), 1, '... and the leader has completed the rewind at the first attempt') or diag($log);
+like(
+	$log,
+	qr/need to copy.*could not rewind from $standby->{quorum_name}: .*unreadable/s,
+	'... after pg_rewind had begun to write');
+is(scalar(() = $log =~ /pg_rewind: error/g), 1, '... and the leader has completed the rewind at the first attempt')
+  or diag($log);
 unlink $file;
 
 # Mark the leader as damaged.  A running leader does not read the marker file itself, so it does not switch over.
@@ -103,17 +117,24 @@ my ($delayed) = $late->nodes;
 
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0); SELECT pg_switch_wal()');
 $leader->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1, 5000)');
-my ($segment, $lsn) = split /\|/, $leader->safe_psql('postgres', 'SELECT pg_walfile_name(lsn), lsn FROM pg_current_wal_lsn() lsn');
-$cluster->wait_until('the WAL', sub { ($cluster->ask($delayed, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' });
+my ($segment, $lsn) = split /\|/,
+  $leader->safe_psql('postgres', 'SELECT pg_walfile_name(lsn), lsn FROM pg_current_wal_lsn() lsn');
+$cluster->wait_until('the WAL',
+	sub { ($cluster->ask($delayed, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") // '') eq 't' });
 open(my $fh, '+<:raw', $delayed->data_dir . "/pg_wal/$segment") or die "$segment: $!";
 seek($fh, 200_000, 0) and print $fh 'x' x 64 and close $fh or die "$segment: $!";
 
 my $offset = $cluster->log_size($delayed);
 my $session = $cluster->session($delayed);
 $leader->safe_psql('postgres', 'SELECT pg_logical_emit_message(true, $$test$$, $$later$$)');
-ok($cluster->seen_within(60, sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }), 'a delayed standby gets past invalid WAL');
+ok($cluster->seen_within(60, sub { ($session->ask("SELECT quorum.stop_replay('$lsn')") // '') eq 't' }),
+	'a delayed standby gets past invalid WAL');
 is($cluster->ask($delayed, $digest), $leader->safe_psql('postgres', $digest), '... and has all rows');
-like($cluster->log_since($delayed, $offset), qr/replacing the invalid WAL record at \S+ on this member with a copy from $leader->{quorum_name}/, '... with a copy from the leader');
-is($cluster->ask($leader, "SELECT quorum.report_invalid_wal('$lsn')"), 'f', 'a leader with a valid record is not marked as damaged');
+like(
+	$cluster->log_since($delayed, $offset),
+	qr/replacing the invalid WAL record at \S+ on this member with a copy from $leader->{quorum_name}/,
+	'... with a copy from the leader');
+is($cluster->ask($leader, "SELECT quorum.report_invalid_wal('$lsn')"),
+	'f', 'a leader with a valid record is not marked as damaged');
 
 done_testing();

@@ -5,7 +5,10 @@ use QuorumTest;
 use QuorumHba;
 
 # The long lease lets an isolated leader keep writing for a while.  Checkpoints happen only when the test requests them.
-my $cluster = QuorumCluster->new('hints', nodes => 3, lease => 3000,
+my $cluster = QuorumCluster->new(
+	'hints',
+	nodes => 3,
+	lease => 3000,
 	conf => "autovacuum = off\nmax_prepared_transactions = 2\ncheckpoint_timeout = 1h\nbgwriter_lru_maxpages = 0");
 my $leader = $cluster->leader;
 my @voters = $cluster->nodes;
@@ -14,12 +17,20 @@ my %log_start;
 
 $replica->start;
 push @{ $cluster->{nodes} }, $replica;
-$leader->safe_psql('postgres', "SELECT quorum.add_member('$replica->{quorum_name}', '$cluster->{host}:$replica->{quorum_port}', 'learner')");
+$leader->safe_psql('postgres',
+	"SELECT quorum.add_member('$replica->{quorum_name}', '$cluster->{host}:$replica->{quorum_port}', 'learner')");
 $cluster->wait_for_followers(@voters);
 
-sub sql { return (map { $leader->safe_psql('postgres', $_) } @_)[-1] }
+sub sql
+{
+	return (map { $leader->safe_psql('postgres', $_) } @_)[-1];
+}
 sub rows { return $cluster->ask($_[0], "SELECT count(*) FROM $_[1]") // '' }
-sub other_voters { return grep { $_ != $leader } @voters }
+
+sub other_voters
+{
+	return grep { $_ != $leader } @voters;
+}
 
 # Run a checkpoint on the leader, and wait until all standbys have replayed it.  They perform no restartpoint yet.
 sub checkpoint
@@ -32,7 +43,9 @@ sub checkpoint
 
 sub stop_streams_to_voters
 {
-	return QuorumProcesses::suspend(split /\n/, sql(q{SELECT pid FROM pg_stat_replication JOIN quorum.members
+	return QuorumProcesses::suspend(
+		split /\n/,
+		sql(q{SELECT pid FROM pg_stat_replication JOIN quorum.members
 		ON application_name = 'quorum_' || node_id WHERE kind = 'voter'}));
 }
 
@@ -50,11 +63,16 @@ sub fail_over
 sub rejoin_of
 {
 	my ($node) = @_;
-	my $how = $cluster->wait_until('a rewind or clone', sub {
-		my $log = $cluster->log_since($node, $log_start{ $node->name });
+	my $how = $cluster->wait_until(
+		'a rewind or clone',
+		sub {
+			my $log = $cluster->log_since($node, $log_start{ $node->name });
 
-		return $log =~ /needs to be cloned: pg_rewind cannot undo the hint bits/ ? 'cloned' : $log =~ /pg_rewind took/ ? 'rewound' : undef;
-	});
+			return
+				$log =~ /needs to be cloned: pg_rewind cannot undo the hint bits/ ? 'cloned'
+			  : $log =~ /pg_rewind took/ ? 'rewound'
+			  : undef;
+		});
 
 	$cluster->wait_for_followers(@voters);
 	$cluster->wait_for_replay($node);
@@ -64,7 +82,8 @@ sub rejoin_of
 # Wait until the replica has replayed the DROP of the table "dropped", and let a query there set hint bits.
 sub set_hints_on_replica
 {
-	$cluster->wait_until('the replica has replayed the DROP', sub { $cluster->ask($replica, q{SELECT 1 WHERE to_regclass('dropped') IS NULL}) });
+	$cluster->wait_until('the replica has replayed the DROP',
+		sub { $cluster->ask($replica, q{SELECT 1 WHERE to_regclass('dropped') IS NULL}) });
 	return rows($replica, 'accounts');
 }
 
@@ -92,7 +111,8 @@ stop_streams_to_voters();
 $session->send('BEGIN; DELETE FROM accounts WHERE id <= 60; DROP TABLE dropped; COMMIT');
 set_hints_on_replica();
 fail_over();
-is(rejoin_of($replica) . ' ' . rows($replica, 'accounts'), 'rewound 100', 'a standby is rewound if the transaction began after the checkpoint');
+is(rejoin_of($replica) . ' ' . rows($replica, 'accounts'),
+	'rewound 100', 'a standby is rewound if the transaction began after the checkpoint');
 
 # ---- a prepared transaction ----
 
@@ -101,7 +121,8 @@ checkpoint();
 $session = $cluster->session($leader);
 stop_streams_to_voters();
 $session->send(q{ROLLBACK PREPARED 'p'});
-$cluster->wait_until('the rollback waits', sub { sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
+$cluster->wait_until('the rollback waits',
+	sub { sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
 my $writer = $cluster->session($leader);
 $writer->send('DROP TABLE dropped');
 set_hints_on_replica();
@@ -130,12 +151,21 @@ mkdir $_ or die "$_: $!" for $marker, $led;
 my @senders = split /\n/, sql('SELECT pid FROM pg_stat_replication');
 QuorumProcesses::suspend(@senders);
 $session->send('SET quorum.commit = async; CREATE TABLE unmarked ()');
-is($cluster->wait_until('the commit waits or ends', sub {
-	return $session->finished(0) ? 'ends' : sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) && 'waits';
-}), 'waits', 'an asynchronous commit waits for the quorum if its marker cannot be written');
+is( $cluster->wait_until(
+		'the commit waits or ends',
+		sub {
+			return $session->finished(0)
+			  ? 'ends'
+			  : sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) && 'waits';
+		}),
+	'waits',
+	'an asynchronous commit waits for the quorum if its marker cannot be written');
 kill 'CONT', @senders;
 $session->finished(30);
-like(slurp_file($leader->logfile), qr/WARNING: +quorum: asynchronous and local commits wait for the quorum/, '... with a warning');
+like(
+	slurp_file($leader->logfile),
+	qr/WARNING: +quorum: asynchronous and local commits wait for the quorum/,
+	'... with a warning');
 rmdir $marker or die "$marker: $!";
 stop_streams_to_voters();
 $session->ask($_) for 'SET quorum.commit = async', 'DELETE FROM indexed WHERE id <= 60', $by_index;
@@ -163,10 +193,16 @@ $_->refuse_streams($cluster) for values %hba;
 $_->ask('SET quorum.read_consistency = local') for values %open;
 stop_streams_to_voters();
 $session->send('COMMIT');
-$cluster->wait_until('the commit waits', sub { sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
+$cluster->wait_until('the commit waits',
+	sub { sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
 $cluster->kill_all($leader);
-my $promoted = $cluster->wait_until('a promotion', sub { (grep { ($open{ $_->name }->ask('SELECT pg_is_in_recovery()') // '') eq 'f' } other_voters())[0] });
-is($open{ $promoted->name }->ask('SELECT count(*) FROM orders'), 0, 'a promoted standby regards the transaction as aborted');
+my $promoted = $cluster->wait_until(
+	'a promotion',
+	sub {
+		(grep { ($open{ $_->name }->ask('SELECT pg_is_in_recovery()') // '') eq 'f' } other_voters())[0];
+	});
+is($open{ $promoted->name }->ask('SELECT count(*) FROM orders'),
+	0, 'a promoted standby regards the transaction as aborted');
 $open{ $promoted->name }->ask('CHECKPOINT');
 $cluster->kill_all($promoted);
 $_->put_back for values %hba;
@@ -174,6 +210,7 @@ $cluster->start_without_waiting($leader);
 $leader = $cluster->wait_for_leader;
 $cluster->start_without_waiting($promoted);
 rejoin_of($promoted);
-is(rows($leader, 'orders') . ' ' . rows($promoted, 'orders'), '100 100', '... but has its rows after the next leader has committed it');
+is(rows($leader, 'orders') . ' ' . rows($promoted, 'orders'),
+	'100 100', '... but has its rows after the next leader has committed it');
 
 done_testing();

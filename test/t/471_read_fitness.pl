@@ -14,7 +14,8 @@ my @standbys = $cluster->followers;
 my @roles = map { "reader$_" } 1 .. 12;
 
 http_open($cluster, $_) for @standbys;
-$leader->safe_psql('postgres', join '', map { "CREATE ROLE $_ LOGIN; ALTER ROLE $_ SET quorum.connect_to = 'standby';" } @roles);
+$leader->safe_psql('postgres', join '',
+	map { "CREATE ROLE $_ LOGIN; ALTER ROLE $_ SET quorum.connect_to = 'standby';" } @roles);
 $leader->safe_psql('postgres', q{CREATE ROLE app LOGIN; ALTER ROLE app SET quorum.connect_to = 'leader'});
 $cluster->wait_for_replay($_) for @standbys;
 
@@ -39,12 +40,19 @@ sub configure
 # Wait for both standbys, because each reports separately to the leader that it can serve reads.
 for my $name (map { $_->{quorum_name} } @standbys)
 {
-	$cluster->wait_until("the proxy reaches $name", sub { any { place($leader, $_) eq $name } @roles });
+	$cluster->wait_until(
+		"the proxy reaches $name",
+		sub {
+			any { place($leader, $_) eq $name } @roles;
+		});
 }
 my %place = map { $_ => place($leader, $_) } @roles;
 is_deeply({ map { $_ => place($leader, $_) } @roles }, \%place, 'the sessions of one client reach the same standby');
 my %role_on = reverse %place;
-is_deeply([ sort keys %role_on ], [ sort map { $_->{quorum_name} } @standbys ], 'different clients spread over the standbys');
+is_deeply(
+	[ sort keys %role_on ],
+	[ sort map { $_->{quorum_name} } @standbys ],
+	'different clients spread over the standbys');
 
 # ---- a standby that cannot serve reads -----------------------------------------------------------
 
@@ -52,21 +60,33 @@ my ($unfit, $other) = @standbys;
 my $role = $role_on{ $unfit->{quorum_name} };
 
 for (
-	[ 'excluded', 'ALTER SYSTEM SET quorum.serve_reads = off', 'ALTER SYSTEM RESET quorum.serve_reads', 'quorum.serve_reads is off' ],
+	[
+		'excluded',
+		'ALTER SYSTEM SET quorum.serve_reads = off',
+		'ALTER SYSTEM RESET quorum.serve_reads',
+		'quorum.serve_reads is off'
+	],
 	[ 'paused', 'SELECT pg_wal_replay_pause()', 'SELECT pg_wal_replay_resume()', 'its replay is paused' ])
 {
 	my ($name, $begin, $end, $reason) = @$_;
 
 	configure($unfit, $begin);
 	$cluster->wait_until("$name: /replica fails", sub { http_status($unfit, '/replica') == 503 });
-	is($cluster->ask($unfit, 'SELECT reason FROM quorum.status'), "not used for reads: $reason", "$name: the status gives the reason");
-	is(place($_, $role), $other->{quorum_name}, "... and a client of $_->{quorum_name} gets the other standby") for $unfit, $leader;
-	$cluster->wait_until("$name: the leader does not try it", sub {
-		my $size = $cluster->log_size($unfit);
-		return place($leader, $role) && $cluster->log_since($unfit, $size) !~ /not available for read-only sessions/;
-	});
+	is( $cluster->ask($unfit, 'SELECT reason FROM quorum.status'),
+		"not used for reads: $reason",
+		"$name: the status gives the reason");
+	is(place($_, $role), $other->{quorum_name}, "... and a client of $_->{quorum_name} gets the other standby")
+	  for $unfit, $leader;
+	$cluster->wait_until(
+		"$name: the leader does not try it",
+		sub {
+			my $size = $cluster->log_size($unfit);
+			return place($leader, $role)
+			  && $cluster->log_since($unfit, $size) !~ /not available for read-only sessions/;
+		});
 	configure($unfit, $end);
-	$cluster->wait_until("$name: readers return", sub { http_status($unfit, '/replica') == 200 && place($leader, $role) eq $unfit->{quorum_name} });
+	$cluster->wait_until("$name: readers return",
+		sub { http_status($unfit, '/replica') == 200 && place($leader, $role) eq $unfit->{quorum_name} });
 }
 
 # ---- a standby that must not forward ----
@@ -74,11 +94,13 @@ for (
 $leader->safe_psql('postgres', 'CREATE ROLE exempt LOGIN');
 $cluster->wait_for_replay($unfit);
 configure($unfit, 'SELECT pg_wal_replay_pause()');
-$leader->safe_psql('postgres', q{ALTER ROLE exempt SET quorum.connect_to = 'leader'; ALTER ROLE exempt SET quorum.allow_proxy = on});
+$leader->safe_psql('postgres',
+	q{ALTER ROLE exempt SET quorum.connect_to = 'leader'; ALTER ROLE exempt SET quorum.allow_proxy = on});
 $cluster->wait_until('the standby asks the leader', sub { place($unfit, 'exempt') eq $leader->{quorum_name} });
 configure($unfit, 'ALTER SYSTEM SET quorum.allow_proxy = off');
 $cluster->wait_until('the reload', sub { $cluster->ask($unfit, 'SHOW quorum.allow_proxy') eq 'off' });
-is(place($unfit, 'exempt'), $unfit->{quorum_name}, 'with quorum.allow_proxy = off, a lagging standby does not ask the leader');
+is(place($unfit, 'exempt'),
+	$unfit->{quorum_name}, 'with quorum.allow_proxy = off, a lagging standby does not ask the leader');
 configure($unfit, 'SELECT pg_wal_replay_resume()');
 $cluster->wait_for_replay($unfit);
 is(place($unfit, 'exempt'), $leader->{quorum_name}, 'an exception for a role applies once it is replayed');
@@ -90,16 +112,24 @@ $cluster->wait_until('the standby is fit again', sub { http_status($unfit, '/rep
 for my $format (qw(uri conninfo libpq))
 {
 	my $string = QuorumRecipes::uri($leader, "--format=$format", '--read-only', '--user=app', '--database=postgres');
-	is(($leader->psql('postgres', 'SELECT pg_is_in_recovery()', connstr => $string))[1], 't', "uri --read-only overrides connect_to = leader: $format");
+	is(($leader->psql('postgres', 'SELECT pg_is_in_recovery()', connstr => $string))[1],
+		't', "uri --read-only overrides connect_to = leader: $format");
 }
-like(QuorumRecipes::uri($leader, "--format=$_", '--read-only'), qr/options\W+-cquorum\.connect_to(=|%3D)standby/, "... and $_")
-  for qw(jdbc sqlalchemy node postgresjs asyncpg);
+like(
+	QuorumRecipes::uri($leader, "--format=$_", '--read-only'),
+	qr/options\W+-cquorum\.connect_to(=|%3D)standby/,
+	"... and $_") for qw(jdbc sqlalchemy node postgresjs asyncpg);
 
 # ---- no standby can serve reads ------------------------------------------------------------------
 
 configure($_, 'ALTER SYSTEM SET quorum.serve_reads = off') for @standbys;
-$cluster->wait_until('both are excluded', sub { !grep { http_status($_, '/replica') != 503 } @standbys });
-is(place($_, $role), $leader->{quorum_name}, "without a fit standby, a client of $_->{quorum_name} gets the leader") for $unfit, $leader;
+$cluster->wait_until(
+	'both are excluded',
+	sub {
+		!grep { http_status($_, '/replica') != 503 } @standbys;
+	});
+is(place($_, $role), $leader->{quorum_name}, "without a fit standby, a client of $_->{quorum_name} gets the leader")
+  for $unfit, $leader;
 configure($unfit, 'ALTER SYSTEM RESET quorum.serve_reads');
 $cluster->wait_until('one is back', sub { http_status($unfit, '/replica') == 200 });
 

@@ -29,7 +29,9 @@ sub release_check
 
 	unlink "$state/ran";
 	append_to_file("$state/ran", '');
-	IPC::Run::run([ $^X, "$top/test/release/release_check.pl", "--steps=$state/steps", "--results=$state/results", @arguments ], '>&', \$output);
+	IPC::Run::run(
+		[ $^X, "$top/test/release/release_check.pl", "--steps=$state/steps", "--results=$state/results", @arguments ],
+		'>&', \$output);
 	return ($? >> 8, $output, slurp_file("$state/ran") =~ s/\n//gr);
 }
 
@@ -39,7 +41,8 @@ like($output, qr/^good-1 +passed +\d+:\d\d +0  all is well\n.*\nflaky +not run +
 
 ($status, $output, $ran) = release_check();
 is("$status $ran", '1 3', 'the next run skips what has passed');
-like($output, qr/^flaky +FAILED.*\nabsent +could not run .* no such tool$/m, 'a skipped step is not reported as passed');
+like($output, qr/^flaky +FAILED.*\nabsent +could not run .* no such tool$/m,
+	'a skipped step is not reported as passed');
 
 append_to_file("$state/fixed", '');
 ($status, undef, $ran) = release_check('--list');
@@ -83,12 +86,17 @@ END
 ($status, $output) = release_check("--steps=$state/queues");
 like($output, qr/^left-1 +passed/m, 'different queues run concurrently');
 like($output, qr/^left-1: passed\n.*^left-2: true$/ms, 'the steps of one queue run in order');
-like($output, qr/\Afirst: true\nfirst: passed\n.*^last: true\nlast: passed\n\nelapsed time: /ms, 'a step without a queue runs alone');
+like(
+	$output,
+	qr/\Afirst: true\nfirst: passed\n.*^last: true\nlast: passed\n\nelapsed time: /ms,
+	'a step without a queue runs alone');
 like($output, qr/^niceness +passed .* 19$/m, 'the queue "idle" has the lowest priority');
-is(join(' ', $status, $output =~ /^(\S+) +FAILED +\d/mg), '1 right-1', 'a failure is attributed to the step that failed');
+is(join(' ', $status, $output =~ /^(\S+) +FAILED +\d/mg),
+	'1 right-1', 'a failure is attributed to the step that failed');
 
 my ($short_help) = run_command([ 'make', '-s', '-C', $top, 'help' ]);
-like($short_help, qr/\A.*\n(?:  \S.*\n){12}\n.*make help-all/, 'make help lists twelve targets, and refers to the rest');
+like($short_help, qr/\A.*\n(?:  \S.*\n){12}\n.*make help-all/,
+	'make help lists twelve targets, and refers to the rest');
 my ($help) = run_command([ 'make', '-s', '-C', $top, 'help-all' ]);
 my ($database) = run_command([ 'make', '-s', '-C', $top, '-p', 'help' ]);
 my %listed = map { $_ => 1 } $help =~ /^  (\S+)/mg;
@@ -100,7 +108,8 @@ is(join(' ', grep { !$listed{$_} } @called), '', 'the release check calls only t
 # Return why a mutant counts as not run, given the TAP output of a program whose check "gate" should have detected it.
 sub skip_reason { my (@lines) = @_; return scalar MutantSuites::skip_reason('gate', @lines) }
 is(skip_reason('1..0 # SKIP no tool'), 'no tool', 'a mutant is not run if its program is skipped');
-is(skip_reason('ok 1 - other', 'ok 2 # skip no tool', 'ok 3 # skip no tool'), 'no tool', 'a mutant is not run if its check is skipped');
+is(skip_reason('ok 1 - other', 'ok 2 # skip no tool', 'ok 3 # skip no tool'),
+	'no tool', 'a mutant is not run if its check is skipped');
 is(skip_reason('ok 1 - gate', 'ok 2 # skip no tool'), undef, 'a mutant survives if only other checks are skipped');
 is(skip_reason('ok 1 - other'), undef, 'a mutant survives if nothing is skipped');
 

@@ -35,7 +35,8 @@ for my $subcommand (@subcommands)
 
 SKIP:
 {
-	skip 'zsh is not installed: SHELLS=1 test/install-deps.sh does it', 3 if !grep { -x "$_/zsh" } split /:/, $ENV{PATH};
+	skip 'zsh is not installed: SHELLS=1 test/install-deps.sh does it', 3
+	  if !grep { -x "$_/zsh" } split /:/, $ENV{PATH};
 
 	# zsh completes only in its line editor, so type the line and a tab into a pseudo-terminal.
 	my $type = <<'END';
@@ -48,11 +49,14 @@ zpty -r shell seen '*line: *end*'
 zpty -d shell
 print -r -- ${${seen##*line: }%% end*}
 END
-	for my $case ([ 'swi', 'switchover' ], [ 'status --js', 'status --json' ], [ 'status --pgdata=/pro', 'status --pgdata=/proc' ])
+	for my $case (
+		[ 'swi', 'switchover' ],
+		[ 'status --js', 'status --json' ],
+		[ 'status --pgdata=/pro', 'status --pgdata=/proc' ])
 	{
 		my $line;
-		IPC::Run::run([ 'zsh', '-f', '-c', $type, 'zsh', $scripts, "pg_quorum $case->[0]" ], '>', \$line,
-			IPC::Run::timeout($PostgreSQL::Test::Utils::timeout_default));
+		IPC::Run::run([ 'zsh', '-f', '-c', $type, 'zsh', $scripts, "pg_quorum $case->[0]" ],
+			'>', \$line, IPC::Run::timeout($PostgreSQL::Test::Utils::timeout_default));
 		like($line, qr{^pg_quorum \Q$case->[1]\E/?$}, "zsh completes $case->[0]");
 	}
 }

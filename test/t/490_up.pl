@@ -11,7 +11,8 @@ my $http = PostgreSQL::Test::Cluster::get_free_port();
 my $permit = '--create-before=2999-01-01T00:00:00+01:00';
 my ($second, $third) = map { quotemeta address($_) } 2, 3;
 my $hold = "$token.hold";
-my $hook = qq{psql -Xqc 'CREATE TABLE t (n int)' && echo 'host all all 127.0.0.1/32 scram-sha-256' >>"\$PGDATA/pg_hba.conf" &&}
+my $hook =
+	qq{psql -Xqc 'CREATE TABLE t (n int)' && echo 'host all all 127.0.0.1/32 scram-sha-256' >>"\$PGDATA/pg_hba.conf" &&}
   . qq{ echo hook ran && while test -e $hold; do sleep 0.1; done};
 my @first = ('--exec', "--http=127.0.0.1:$http", '-U', 'boss', "--pwfile=$token.password", "--init-command=$hook");
 
@@ -30,7 +31,9 @@ sub http_code
 sub as_boss
 {
 	my ($number, $sql) = @_;
-	my (undef, $out, $err) = run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$port{$number}[0] dbname=postgres password='it\\'s me'", '-c', $sql);
+	my (undef, $out, $err) =
+	  run_it('psql', '-XAtqw', '-d', "host=127.0.0.1 port=$port{$number}[0] dbname=postgres password='it\\'s me'",
+		'-c', $sql);
 
 	return "$out$err" =~ s/\n$//r;
 }
@@ -47,7 +50,8 @@ sub wait_for_rows
 make_path(directory(1) . '/lost+found', directory(1) . '/pgsql_tmp.quorum');
 up_start(1, @first, $permit);
 up_start(2, '--exec');
-ok(up_wait_for(1, qr/$second: it has no data yet\n.*$third: Connection refused/), 'a majority of empty servers creates nothing');
+ok(up_wait_for(1, qr/$second: it has no data yet\n.*$third: Connection refused/),
+	'a majority of empty servers creates nothing');
 is(http_code('/liveness') . ' ' . http_code('/readiness'), '200 503', '... and is alive, but not ready');
 
 append_to_file("$token.other", "another secret, which is long enough for a cluster\n");
@@ -57,7 +61,8 @@ kill 'TERM', $pid;
 is(up_finish(3), 130, 'SIGTERM ends the wait');
 
 up_start(3, '--exec', members(3, 2, 1), $permit);
-ok(up_wait_for(1, qr/$third: it was started with a different member list/), 'an answer with another member list does not count');
+ok(up_wait_for(1, qr/$third: it was started with a different member list/),
+	'an answer with another member list does not count');
 up_kill(3);
 
 # ---- an interrupted creation starts over ---------------------------------------------------------
@@ -73,7 +78,8 @@ is_deeply([ glob(directory(1) . '/*'), QuorumProcesses::inside(directory(1)) ], 
 
 # A second process with the address of the first must not create a cluster, too.
 up_start(4, '--exec', '--address=' . address(1), $permit);
-ok(up_wait_for(4, qr/waiting until this member's address .* reaches this process/), 'a process waits until its address leads to itself');
+ok(up_wait_for(4, qr/waiting until this member's address .* reaches this process/),
+	'a process waits until its address leads to itself');
 up_kill($_) for 4, 1;
 
 $pid = up_start(1, @first, $permit);
@@ -81,7 +87,8 @@ up_wait_for(1, qr/hook ran/);
 up_kill(3);
 unlink $hold;
 up_wait_for(2, qr/"n2" is now a voter/);
-like(as_boss($_, 'SELECT'), qr/the cluster is being created/, "n$_ rejects clients while a declared server is missing") for 1, 2;
+like(as_boss($_, 'SELECT'), qr/the cluster is being created/, "n$_ rejects clients while a declared server is missing")
+  for 1, 2;
 is(http_code('/readiness'), 503, '... and the leader is not ready');
 unlike(up_output(2), qr/pg_quorum force|start over/, 'a first start advises nothing that loses data');
 
@@ -92,10 +99,16 @@ up_start(1, @first, $permit);
 up_wait_for(1, qr/$second: it is running\n.*$third: Connection refused\n/);
 unlike(up_output(1), qr/pg_quorum force|start over/, 'a host that does not answer may still have data');
 up_start(3, '--exec');
-ok(up_wait_for(1, qr/no remaining member has ever accepted clients\n  To start over, stop this command and the server on every host/),
+ok( up_wait_for(
+		1,
+		qr/no remaining member has ever accepted clients\n  To start over, stop this command and the server on every host/
+	),
 	'without a majority, a cluster that has not opened must start over');
 unlike(up_output(1), qr/pg_quorum force/, '... because it cannot be forced');
-like((run_it('pg_quorum', 'force', 'n2', '-D', directory(2)))[2], qr/detail: .*the cluster is being created/, '... as force reports');
+like(
+	(run_it('pg_quorum', 'force', 'n2', '-D', directory(2)))[2],
+	qr/detail: .*the cluster is being created/,
+	'... as force reports');
 lose_volume($_) for 1 .. 3;
 $pid = up_start(1, @first, $permit);
 up_start($_, '--exec') for 2, 3;
@@ -103,7 +116,12 @@ up_wait_for($_, qr/"n$_" is now a voter/) for 2, 3;
 wait_until('the first write', sub { as_boss(leader(), 'INSERT INTO t VALUES (1)') eq '' });
 ok(wait_for_rows(3), 'the complete cluster has the superuser, table and access rule of its creation');
 is(QuorumProcesses::postmaster_of(directory(1)), $pid, 'the command has become the postmaster');
-ok(wait_until('no agent', sub { !grep { QuorumProcesses::title($_) =~ /^pg_quorum\0up/ } map { QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($_))) } 1 .. 3 }),
+ok( wait_until(
+		'no agent',
+		sub {
+			!grep { QuorumProcesses::title($_) =~ /^pg_quorum\0up/ }
+			  map { QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($_))) } 1 .. 3;
+		}),
 	'... and no agent remains');
 is(ask(2, 'SELECT quorum.is_encrypted()'), 't', 'the cluster is encrypted');
 is(ask(2, 'SHOW max_worker_processes'), '16', 'parallel queries leave worker slots for pg_quorum');
@@ -113,7 +131,9 @@ is(ask(2, 'SHOW max_worker_processes'), '16', 'parallel queries leave worker slo
 	my ($standby) = grep { $_ != leader() } 1 .. 3;
 	local $ENV{PGDATA} = directory($standby);
 	delete local @ENV{qw(PGHOST PGPORT)};
-	like(join('', run_it('pg_quorum', 'hba', 'add', 'host all nobody 127.0.0.9/32 reject')), qr/^0.*added on n\d, n\d, n\d/s,
+	like(
+		join('', run_it('pg_quorum', 'hba', 'add', 'host all nobody 127.0.0.9/32 reject')),
+		qr/^0.*added on n\d, n\d, n\d/s,
 		"PGUSER does not keep the owner of PGDATA from using the member's credentials");
 }
 
@@ -128,7 +148,8 @@ up_kill(1);
 make_path(directory(1) . '/lost+found', directory(1) . '/pgsql_tmp.quorum');
 append_to_file(directory(1) . '/pgsql_tmp.quorum/server.pem', "outdated\n");
 up_start(1, @first, $permit);
-ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1), 'the first server is replaced, not created again');
+ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1),
+	'the first server is replaced, not created again');
 
 my ($moved) = grep { $_ != leader() } 2, 3;
 up_kill($moved);
@@ -137,7 +158,9 @@ up_start($moved, '--exec', '--address=' . address(4));
 is(up_finish($moved), 1, 'the copy of another member is not started');
 up_start($moved, '--exec');
 ok(up_wait_for($moved, qr/has been copied or moved.*ready to accept/s), 'a copied volume is started');
-follow_advice('up-rejoin', up_output($moved), nth => 1,
+follow_advice(
+	'up-rejoin', up_output($moved),
+	nth => 1,
 	solved => sub { ask(leader(), q{SELECT count(*) FROM quorum.members WHERE kind = 'voter' AND reachable}) eq '3' });
 
 my $backup = "$token.backup";
@@ -155,15 +178,27 @@ run_it('chmod', '-R', 'g+rw', directory(3));
 unlink directory(3) . '/postmaster.pid';
 append_to_file(directory(3) . '/postmaster.pid', join("\n", $pid, directory(3), 0, $port{3}[0], ''));
 up_start(3, '--exec', '--secret-file=/nonexistent');
-ok(up_wait_for(1, qr/waiting for the existing cluster to elect a leader.*pg_quorum force/s), 'one remaining volume prevents a new cluster');
-like(up_output(3), qr{the secret file "/nonexistent" is missing or unusable.*starting PostgreSQL}s, 'a member starts in a new container, without the secret file');
-wait_until('the lease that n3 may have granted before its start has ended',
+ok(up_wait_for(1, qr/waiting for the existing cluster to elect a leader.*pg_quorum force/s),
+	'one remaining volume prevents a new cluster');
+like(
+	up_output(3),
+	qr{the secret file "/nonexistent" is missing or unusable.*starting PostgreSQL}s,
+	'a member starts in a new container, without the secret file');
+wait_until(
+	'the lease that n3 may have granted before its start has ended',
 	sub { as_boss(3, q{SELECT now() - pg_postmaster_start_time() > '6 s'}) eq 't' });
-follow_advice('up-force', up_output(1), input => "n3\n", solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 1 .. 3 });
+follow_advice(
+	'up-force',
+	up_output(1),
+	input => "n3\n",
+	solved => sub {
+		!grep { as_boss($_, 'TABLE t') ne '1' } 1 .. 3;
+	});
 
 lose_volume($_) for 1 .. 3;
 $pid = up_start($_, '--exec', "--http=127.0.0.$_:$http", '-U', 'boss', '--create-before=2020-01-01') for 3, 2, 1;
-ok(up_wait_for(1, qr/--create-before is in the past.*pg_quorum restore/s), 'after the loss of all volumes, an expired permission creates nothing');
+ok( up_wait_for(1, qr/--create-before is in the past.*pg_quorum restore/s),
+	'after the loss of all volumes, an expired permission creates nothing');
 is_deeply([ glob(directory(1) . '/*') ], [], '... and the directory stays empty');
 
 my $advice = up_output(1);
@@ -171,7 +206,13 @@ system_or_bail('cp', '-a', "$backup/.", directory(1));
 ok(up_wait_for(1, qr/no longer empty/), 'a waiting command notices a restored backup');
 follow_advice('up-restore', $advice, nth => 1, solved => sub { as_boss(1, 'TABLE t') eq '1' });
 is(http_code('/liveness'), 200, '... and stays alive during the restore');
-follow_advice('up-restore', $advice, nth => 2, solved => sub { !grep { as_boss($_, 'TABLE t') ne '1' } 2, 3 });
+follow_advice(
+	'up-restore',
+	$advice,
+	nth => 2,
+	solved => sub {
+		!grep { as_boss($_, 'TABLE t') ne '1' } 2, 3;
+	});
 system_or_bail('pg_ctl', 'stop', '-s', '-W', '-D', directory(1));
 is_eventually(sub { QuorumProcesses::postmaster_of(directory(1)) }, $pid, '... and then becomes the server');
 

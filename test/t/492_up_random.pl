@@ -16,12 +16,22 @@ $QuorumByCommand::wait_seconds = 300;    # one wait can include a creation and t
 my $ledger = "$token.creations";
 
 # A fault is injected shortly after a node has printed one of these messages. undef means that the cluster is complete.
-my @MILESTONES = (qr/waiting/, qr/creating the cluster/, qr/running the command given with --init-command/, qr/starting the server/, qr/copying/,
-	qr/adding this server to the cluster as voter/, qr/is now a voter/, undef, undef);
+my @MILESTONES = (
+	qr/waiting/,
+	qr/creating the cluster/,
+	qr/running the command given with --init-command/,
+	qr/starting the server/,
+	qr/copying/,
+	qr/adding this server to the cluster as voter/,
+	qr/is now a voter/,
+	undef, undef);
 
 # The init command records what the other volumes contain at the time of each creation.
-my @options = ('--exec', '--create-before=2999-01-01', '--initdb-arg=--no-sync',
-	"--init-command=psql -Xqc 'CREATE TABLE t (n int)' && { find " . join(' ', map { directory($_) } 2, 3) . " -mindepth 1 >>$ledger; true; }");
+my @options = (
+	'--exec', '--create-before=2999-01-01', '--initdb-arg=--no-sync',
+	"--init-command=psql -Xqc 'CREATE TABLE t (n int)' && { find "
+	  . join(' ', map { directory($_) } 2, 3)
+	  . " -mindepth 1 >>$ledger; true; }");
 
 my (%running, @faults, $losses, $must_recover, $acknowledged, %outcomes);
 
@@ -59,7 +69,8 @@ sub start_missing
 sub is_complete
 {
 	return 0 if any { !-e directory($_) . '/pg_quorum/state' || -e directory($_) . '/pg_quorum.forming' } 1 .. 3;
-	return !any { (ask($_, q{SELECT count(*) FROM quorum.members WHERE kind = 'voter' AND reachable}) // '') ne '3' } 1 .. 3;
+	return !any { (ask($_, q{SELECT count(*) FROM quorum.members WHERE kind = 'voter' AND reachable}) // '') ne '3' }
+	  1 .. 3;
 }
 
 # Wait for the milestone.  If a volume is lost or a node is down, it may never come.
@@ -68,11 +79,14 @@ sub advance_to
 	my ($milestone) = @_;
 	my $until = $must_recover && keys %running == 3 ? undef : time() + $STALLED_SECONDS;
 
-	wait_until('the next milestone', sub {
-		check_invariants();
-		return 1 if defined $until && time() > $until || $milestone && any { up_output($_) =~ $milestone } keys %running;
-		return is_complete() && ($acknowledged ||= any { defined ask($_, 'INSERT INTO t VALUES (1)') } 1 .. 3);
-	});
+	wait_until(
+		'the next milestone',
+		sub {
+			check_invariants();
+			return 1
+			  if defined $until && time() > $until || $milestone && any { up_output($_) =~ $milestone } keys %running;
+			return is_complete() && ($acknowledged ||= any { defined ask($_, 'INSERT INTO t VALUES (1)') } 1 .. 3);
+		});
 	return;
 }
 
@@ -107,14 +121,19 @@ sub settle
 {
 	my $began = time();
 
-	return wait_until('the end of the draw', sub {
-		check_invariants();
-		return 'complete' if is_complete();
-		my @without_server = grep { !-e directory($_) . '/postmaster.pid' } 1 .. 3;
-		return 'waiting without advice' if !$must_recover && time() > $began + 60;
-		return !$must_recover && @without_server && !(any { !waits_for_leader($_) } @without_server) &&
-		  'advised: ' . waits_for_leader($without_server[0]);
-	});
+	return wait_until(
+		'the end of the draw',
+		sub {
+			check_invariants();
+			return 'complete' if is_complete();
+			my @without_server = grep { !-e directory($_) . '/postmaster.pid' } 1 .. 3;
+			return 'waiting without advice' if !$must_recover && time() > $began + 60;
+			return
+				!$must_recover
+			  && @without_server
+			  && !(any { !waits_for_leader($_) } @without_server)
+			  && 'advised: ' . waits_for_leader($without_server[0]);
+		});
 }
 
 sub run_draw
@@ -123,8 +142,12 @@ sub run_draw
 
 	srand($seed);
 	@faults = map { {
-		milestone => $MILESTONES[$_], delay => int(rand(150_000)), loses => rand() < 0.4, stays_down => rand() < 0.3,
-		victims => [ (shuffle 1 .. 3)[ 0 .. pick(0, 0, 0, 1, 1, 2) ] ], order => [ shuffle 1 .. 3 ]
+		milestone => $MILESTONES[$_],
+		delay => int(rand(150_000)),
+		loses => rand() < 0.4,
+		stays_down => rand() < 0.3,
+		victims => [ (shuffle 1 .. 3)[ 0 .. pick(0, 0, 0, 1, 1, 2) ] ],
+		order => [ shuffle 1 .. 3 ]
 	} } sort { $a <=> $b } map { int rand @MILESTONES } 1 .. 3;
 	my @order = shuffle 1 .. 3;
 
@@ -146,7 +169,8 @@ sub run_draw
 	start_missing(@order);
 
 	my $outcome = settle();
-	wait_until('the acknowledged row', sub { ask(leader(), 'SELECT count(*) FROM t') }) if $acknowledged && $must_recover;
+	wait_until('the acknowledged row', sub { ask(leader(), 'SELECT count(*) FROM t') })
+	  if $acknowledged && $must_recover;
 	return $outcome;
 }
 

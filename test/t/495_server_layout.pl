@@ -10,7 +10,8 @@ use FindBin;
 my $source = "$FindBin::RealBin/../../src";
 my @objects;
 find(sub { push @objects, $File::Find::name if /^(.*)\.o$/ && -e "$1.c" && $1 ne 'server_layout' },
-	grep { -d } map { "$source/$_" } qw(core net http shared pg features)) if -e "$source/pg/pg_quorum.o";
+	grep { -d } map { "$source/$_" } qw(core net http shared pg features))
+  if -e "$source/pg/pg_quorum.o";
 plan skip_all => 'the object files of the library are not here' if !@objects;
 
 my $node = PostgreSQL::Test::Cluster->new('layout');
@@ -47,34 +48,47 @@ sub start_with
 sub build
 {
 	my ($text) = @_;
-	my $code = qq{#include "postgres.h"\n#undef StaticAssertDecl\n#define StaticAssertDecl(...)\n$text\n#include "base/server_layout.c"\n};
+	my $code =
+	  qq{#include "postgres.h"\n#undef StaticAssertDecl\n#define StaticAssertDecl(...)\n$text\n#include "base/server_layout.c"\n};
 
-	return QuorumPreload::library('pg_quorum', $code, '-O0', '-w', '-D_GNU_SOURCE', "-I$source", "-I$source/pg", "-I$headers",
-		'-idirafter', $libpq_headers, '-Wl,-Bsymbolic-functions,-S,--no-as-needed', @objects, "-L$libdir", qw(-lpq -lssl -lcrypto))
-	  // die 'could not build the library';
+	return QuorumPreload::library('pg_quorum', $code, '-O0', '-w', '-D_GNU_SOURCE', "-I$source", "-I$source/pg",
+		"-I$headers", '-idirafter', $libpq_headers, '-Wl,-Bsymbolic-functions,-S,--no-as-needed',
+		@objects, "-L$libdir", qw(-lpq -lssl -lcrypto)) // die 'could not build the library';
 }
 
-for my $case ([qw(replication/walsender_private.h WalSnd)], [qw(replication/walreceiver.h WalRcvData)],
-	[qw(replication/slot.h ReplicationSlot)], [qw(storage/proc.h PGPROC)], [qw(access/xlog_internal.h RmgrData)])
+for my $case (
+	[qw(replication/walsender_private.h WalSnd)], [qw(replication/walreceiver.h WalRcvData)],
+	[qw(replication/slot.h ReplicationSlot)], [qw(storage/proc.h PGPROC)],
+	[qw(access/xlog_internal.h RmgrData)])
 {
 	my ($started, $log) = start_with(build(with_new_field(@$case, 8)));
 
-	ok(!$started && $log =~ /FATAL: .* is incompatible with this PostgreSQL server\n.*DETAIL: +The layout of $case->[1] differs/,
+	ok( !$started
+		  && $log =~
+		  /FATAL: .* is incompatible with this PostgreSQL server\n.*DETAIL: +The layout of $case->[1] differs/,
 		"a changed $case->[1] prevents the start") or diag $log;
 	$node->stop if $started;
 }
 
 my ($started, $log) =
-  start_with(build("#include <openssl/opensslv.h>\n#undef OPENSSL_VERSION_NUMBER\n#define OPENSSL_VERSION_NUMBER 0x20000000L"));
-ok(!$started && $log =~ /FATAL: .* built with OpenSSL 2, but .* uses OpenSSL \d/, 'so do the headers of another OpenSSL') or diag $log;
+  start_with(
+	build("#include <openssl/opensslv.h>\n#undef OPENSSL_VERSION_NUMBER\n#define OPENSSL_VERSION_NUMBER 0x20000000L"));
+ok(!$started && $log =~ /FATAL: .* built with OpenSSL 2, but .* uses OpenSSL \d/,
+	'so do the headers of another OpenSSL')
+  or diag $log;
 $node->stop if $started;
 
-($started, $log) = start_with(build(qq{#include "base/log_event_watch.h"\n#undef PGQ_PROMOTION_MESSAGE\n#define PGQ_PROMOTION_MESSAGE "chose timeline %u"}));
-ok(!$started && $log =~ /FATAL: .* cannot check promotions/, 'so does a server without the message that announces a promotion') or diag $log;
+($started, $log) = start_with(
+	build(
+		qq{#include "base/log_event_watch.h"\n#undef PGQ_PROMOTION_MESSAGE\n#define PGQ_PROMOTION_MESSAGE "chose timeline %u"}
+	));
+ok( !$started && $log =~ /FATAL: .* cannot check promotions/,
+	'so does a server without the message that announces a promotion') or diag $log;
 $node->stop if $started;
 
 # This module calls one entry past the end of WalReceiverFunctions, as a server with an appended function would.
-($started, $log) = start_with('$libdir/pg_quorum', QuorumPreload::library('appended', <<'C', "-I$headers", '-D_GNU_SOURCE'));
+($started, $log) =
+  start_with('$libdir/pg_quorum', QuorumPreload::library('appended', <<'C', "-I$headers", '-D_GNU_SOURCE'));
 #include "postgres.h"
 #include "fmgr.h"
 #include "replication/walreceiver.h"
@@ -89,14 +103,17 @@ sub build_warnings
 {
 	my ($library) = @_;
 
-	return $node->safe_psql('postgres', qq{
+	return $node->safe_psql(
+		'postgres', qq{
 		CREATE FUNCTION pg_temp.findings(OUT severity text, OUT topic text, OUT what text, OUT detail text, OUT hint text)
 			RETURNS SETOF record LANGUAGE C AS '$library', 'pgq_get_findings';
 		SELECT what FROM pg_temp.findings() WHERE hint ~ 'build of pg_quorum'});
 }
 
 my $major = $node->pg_version->major;
-my $older = build(with_new_field('pgstat.h', 'PgStat_StatTabEntry', 8) . with_new_field('storage/buf_internals.h', 'BufferDesc', 4)
+my $older =
+  build(with_new_field('pgstat.h', 'PgStat_StatTabEntry', 8)
+	  . with_new_field('storage/buf_internals.h', 'BufferDesc', 4)
 	  . qq{#include "base/compat.h"\n#undef PG_VERSION_NUM\n#define PG_VERSION_NUM ${major}0000\n});
 ($started, $log) = start_with($older);
 ok($started, 'changes that affect only optional features do not prevent the start') or diag $log;
@@ -107,7 +124,10 @@ like($warnings, qr/^the transfer of statistics or cached pages/m, '... and so do
 SKIP:
 {
 	skip 'there is no older minor release', 1 if $node->safe_psql('postgres', 'SHOW server_version_num') % 10000 == 0;
-	like($warnings, qr/^PostgreSQL $major\.\d+ is newer than $major\.0,/m, 'the check warns of a server that is newer than the build');
+	like(
+		$warnings,
+		qr/^PostgreSQL $major\.\d+ is newer than $major\.0,/m,
+		'the check warns of a server that is newer than the build');
 }
 $node->stop;
 

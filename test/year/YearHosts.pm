@@ -22,7 +22,7 @@ our @EXPORT = qw(port file up ask ask_anew serving members type quiet within);
 my $base = Cwd::getcwd();
 my @ports = split ' ', $ENV{PORTS} // '';
 our $kept = {};    # cache of open connections, used by QuorumQuery
-my $led;           # number of the last known leader
+my $led;    # number of the last known leader
 
 # Server numbers, as in hosts.sh: 1 to 6 can be members, 7 is the external server or the witness, and 8 is the pooler.
 sub numbers { return 1 .. 6 }
@@ -50,7 +50,11 @@ sub file
 }
 
 # Return the numbers of the running servers.
-sub up { return grep { my $pid = QuorumProcesses::postmaster_of("$base/n$_"); $pid && QuorumProcesses::runs($pid) } numbers() }
+sub up
+{
+	return
+	  grep { my $pid = QuorumProcesses::postmaster_of("$base/n$_"); $pid && QuorumProcesses::runs($pid) } numbers();
+}
 
 # Run a query as the superuser over the Unix socket.  Returns undef on failure.
 sub ask
@@ -66,7 +70,8 @@ sub ask_anew { local $kept; return ask(@_) }
 sub serving
 {
 	my @up = up();
-	$led = first { (ask($_, "SELECT role || ' ' || gate FROM quorum.status") // '') eq 'leader open' } (grep { $_ == ($led // 0) } @up), @up;
+	$led = first { (ask($_, "SELECT role || ' ' || gate FROM quorum.status") // '') eq 'leader open' }
+	  (grep { $_ == ($led // 0) } @up), @up;
 	return $led;
 }
 
@@ -74,7 +79,8 @@ sub serving
 sub members
 {
 	my $leader = serving() // return;
-	return map { /^n(\d) (\w+)$/ ? ($1 => $2) : () } split /\n/, ask($leader, "SELECT name || ' ' || kind FROM quorum.members") // '';
+	return map { /^n(\d) (\w+)$/ ? ($1 => $2) : () } split /\n/,
+	  ask($leader, "SELECT name || ' ' || kind FROM quorum.members") // '';
 }
 
 # Poll $check until it returns a true value, and return that value, or nothing after $seconds.  Each pause is at least
@@ -131,20 +137,34 @@ sub quiet
 	my $begun = time();
 	my $leader = within(30, \&serving);
 
-	ask($leader, "SELECT pg_logical_emit_message(true, 'year', 'a quiet day'), pg_switch_wal() FROM generate_series(1, least($days, 8))") if $leader;
+	ask($leader,
+		"SELECT pg_logical_emit_message(true, 'year', 'a quiet day'), pg_switch_wal() FROM generate_series(1, least($days, 8))"
+	) if $leader;
 	ask($_, 'CHECKPOINT') for up();
-	return { code => $leader ? 0 : 1, hangs => 0, said => $leader ? '' : 'no server accepts writes', seconds => time() - $begun };
+	return {
+		code => $leader ? 0 : 1,
+		hangs => 0,
+		said => $leader ? '' : 'no server accepts writes',
+		seconds => time() - $begun
+	};
 }
 
 # Kill all servers, the witness and the poolers.  Zombies count as gone, because a container may never reap them.
 sub end
 {
-	my @pids = map { QuorumProcesses::of($_) } grep { $_ && QuorumProcesses::runs($_) } map { QuorumProcesses::postmaster_of("$base/$_") } 'feed', map { "n$_" } numbers();
+	my @pids =
+	  map { QuorumProcesses::of($_) }
+	  grep { $_ && QuorumProcesses::runs($_) } map { QuorumProcesses::postmaster_of("$base/$_") } 'feed',
+	  map { "n$_" } numbers();
 
 	push @pids, map { file($_) =~ /(\d+)/g } qw(w.pid haproxy.pid pgbouncer.pid);
 	kill 'STOP', @pids;
 	QuorumProcesses::kill_now(@pids);
-	within(30, sub { return !grep { QuorumProcesses::file($_, 'stat') =~ /\) [^Z] / } @pids });
+	within(
+		30,
+		sub {
+			return !grep { QuorumProcesses::file($_, 'stat') =~ /\) [^Z] / } @pids;
+		});
 	return;
 }
 

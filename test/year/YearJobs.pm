@@ -16,7 +16,8 @@ use List::Util qw(sum0);
 use POSIX ();
 
 # The shell is PID 1 of the namespace, and reaps the orphaned server processes.
-my @apart = ('unshare', qw(--mount --propagation private --net --ipc --pid --fork --kill-child --mount-proc),
+my @apart = (
+	'unshare', qw(--mount --propagation private --net --ipc --pid --fork --kill-child --mount-proc),
 	'sh', '-c', 'ip link set lo up && mount -t tmpfs -o mode=1777 tmpfs /dev/shm && "$@"; exit $?', 'year');
 
 sub run
@@ -28,7 +29,12 @@ sub run
 	my $parent = $ENV{TMPDIR} || '/tmp';
 	my $directory = $parent eq '/dev/shm' ? $parent : File::Temp::mkdtemp("$parent/pg_quorum-years-XXXX");
 	chmod 01777, $directory;    # the servers' user creates and removes files here
-	local @SIG{qw(INT TERM HUP)} = (sub { kill 'KILL', keys %running; 1 while wait() > 0; File::Path::remove_tree($directory) if $directory ne $parent; exit 130 }) x 3;
+	local @SIG{qw(INT TERM HUP)} = (sub {
+		kill 'KILL', keys %running;
+		1 while wait() > 0;
+		File::Path::remove_tree($directory) if $directory ne $parent;
+		exit 130;
+	}) x 3;
 	my @left = @$seeds;
 	while (@left || %running)
 	{
@@ -69,7 +75,8 @@ sub mount_disks
 	{
 		File::Path::make_path($disk);
 		chmod 0755, $parent;
-		system('mount', '-t', 'tmpfs', '-o', "size=${megabytes}m,mode=1777", 'tmpfs', $disk) == 0 or die "could not mount $disk\n";
+		system('mount', '-t', 'tmpfs', '-o', "size=${megabytes}m,mode=1777", 'tmpfs', $disk) == 0
+		  or die "could not mount $disk\n";
 	}
 	return $parent;
 }

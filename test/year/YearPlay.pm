@@ -15,7 +15,11 @@ use File::Path ();
 use POSIX ();
 use Time::HiRes qw(time usleep);
 
-sub new { my ($class, %self) = @_; return bless { here => dirname(__FILE__), tries => 24, seconds => 1200, %self }, $class }
+sub new
+{
+	my ($class, %self) = @_;
+	return bless { here => dirname(__FILE__), tries => 24, seconds => 1200, %self }, $class;
+}
 
 # Run the lines in a new directory, and return the failure, if any.  The directory is kept only after a failure.
 sub lines
@@ -31,7 +35,8 @@ sub lines
 	if ($pid == 0)
 	{
 		my $here = $self->{here};
-		@ENV{qw(PORTS YEAR_WORDS SOCKETS HOME LC_ALL PGPASSWORD PGCONNECT_TIMEOUT)} = ("@{ $self->{ports} }", "$here/hosts.sh", $directory, $directory, 'C', 'of dba', 10);
+		@ENV{qw(PORTS YEAR_WORDS SOCKETS HOME LC_ALL PGPASSWORD PGCONNECT_TIMEOUT)} =
+		  ("@{ $self->{ports} }", "$here/hosts.sh", $directory, $directory, 'C', 'of dba', 10);
 		chdir $directory;
 		open(STDIN, '<', 'lines');
 		{ no warnings 'exec'; exec $^X, "$here/play.pl", $self->{writer} }
@@ -39,7 +44,8 @@ sub lines
 	}
 	my $status = $self->tell($pid, "$directory/log");
 	my $finding = finding("$directory/finding");
-	$finding //= { what => "the player ended with status $status", number => scalar @lines, line => '', text => '' } if $status != 0;
+	$finding //= { what => "the player ended with status $status", number => scalar @lines, line => '', text => '' }
+	  if $status != 0;
 	File::Path::remove_tree($directory) if !$finding;
 	copy_from_disks($directory) if $finding;
 	return $finding;
@@ -89,7 +95,8 @@ sub kind
 {
 	my ($finding) = @_;
 	my ($first) = grep { /error|FAIL|!|:  / } split /\n/, $finding->{text};
-	return join ' ', $finding->{what}, map { s/\bn\d\b/n/gr =~ s/[\d.\/]+/0/gr } $finding->{line} =~ /^(\S+ \w+)/ ? $1 : '', substr $first // '', 0, 60;
+	return join ' ', $finding->{what},
+	  map { s/\bn\d\b/n/gr =~ s/[\d.\/]+/0/gr } $finding->{line} =~ /^(\S+ \w+)/ ? $1 : '', substr $first // '', 0, 60;
 }
 
 # Shorten a list of lines while it still reproduces the failure.  First try only its last lines, which usually suffice;
@@ -132,7 +139,9 @@ sub shortest
 sub script
 {
 	my ($finding, @lines) = @_;
-	return join "\n", '#!/bin/bash', "# $finding->{what}" . ($finding->{line} eq '' ? '' : ", after: $finding->{line}"), '# Run it in an empty directory, as a user that may have servers.',
+	return join "\n", '#!/bin/bash',
+	  "# $finding->{what}" . ($finding->{line} eq '' ? '' : ", after: $finding->{line}"),
+	  '# Run it in an empty directory, as a user that may have servers.',
 	  '. test/year/hosts.sh', @lines, '';
 }
 

@@ -14,7 +14,8 @@ use List::Util qw(uniq);
 use Text::ParseWords qw(shellwords);
 use YearHosts;
 
-my %for_replay = map { $_ => 1 } qw(max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction);
+my %for_replay = map { $_ => 1 }
+  qw(max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction);
 my (%own, %common, %rules, %by_hand, @lost);    # member-specific settings; cluster-wide settings; HBA rules; locally set names; lost tables
 
 sub parse
@@ -42,7 +43,11 @@ sub has_value
 {
 	my ($number, $name, $value) = @_;
 	my $shown = shown($number, $name);
-	return $shown eq $value || $for_replay{$name} && $shown =~ /^\d+$/ && $shown > $value && shown($number, 'quorum.replay_delay') =~ /^[1-9]/;
+	return $shown eq $value
+	  || $for_replay{$name}
+	  && $shown =~ /^\d+$/
+	  && $shown > $value
+	  && shown($number, 'quorum.replay_delay') =~ /^[1-9]/;
 }
 
 my %done = (
@@ -50,35 +55,73 @@ my %done = (
 		my ($command, undef, @there) = @_;
 		my %values = %{ $command->{values} };
 		@there = grep { "n$_" eq $command->{member} } @there if $command->{member};
-		return map { my $name = $_; map { has_value($_, $name, $values{$name}) || !$command->{member} && $own{"n$_ $name"} ? () : "n$_ has $name = " . shown($_, $name) } @there } sort keys %values;
+		return map {
+			my $name = $_;
+			map {
+				has_value($_, $name, $values{$name})
+				  || !$command->{member} && $own{"n$_ $name"}
+				  ? ()
+				  : "n$_ has $name = "
+				  . shown($_, $name)
+			} @there
+		} sort keys %values;
 	},
 	hba => sub {
 		my ($command, undef, @there) = @_;
 		my ($what, $rule) = @{ $command->{words} };
 		return if !defined $rule;
-		return map { my $has = file("n$_/pg_hba.conf") =~ /^\Q$rule\E$/m ? 'add' : 'remove'; $has eq $what ? () : "n$_ has not" } @there;
+		return map {
+			my $has = file("n$_/pg_hba.conf") =~ /^\Q$rule\E$/m ? 'add' : 'remove';
+			$has eq $what ? () : "n$_ has not"
+		} @there;
 	},
 	restart => sub {
 		my ($command, $before, @there) = @_;
 		my %named = map { $_ => 1 } @{ $command->{words} };
-		return map { ($command->{all} || $named{"n$_"}) && ($before->{started}{$_} // '') eq started($_) ? "n$_ has not restarted" : () } @there;
+		return map {
+				 ($command->{all} || $named{"n$_"})
+			  && ($before->{started}{$_} // '') eq started($_)
+			  ? "n$_ has not restarted"
+			  : ()
+		} @there;
 	},
-	switchover => sub { my ($command) = @_; my $leader = serving() // 'nobody'; return $command->{to} && "n$leader" ne $command->{to} ? "n$leader leads" : () },
-	rotate => sub { my (undef, $before, @there) = @_; return map { secrets($_) eq ($before->{secret}{$_} // '') ? "n$_ has the old ones" : () } @there },
-	set => sub { my ($command) = @_; my %members = members(); return map { s/^n//r } grep { $command->{kind} && ($members{s/^n//r} // '') ne $command->{kind} } @{ $command->{words} } },
-	remove => sub { my ($command) = @_; my %members = members(); return map { $members{s/^n//r} ? "$_ is still a member" : () } @{ $command->{words} } },
-);
+	switchover => sub {
+		my ($command) = @_;
+		my $leader = serving() // 'nobody';
+		return $command->{to} && "n$leader" ne $command->{to} ? "n$leader leads" : ();
+	},
+	rotate => sub {
+		my (undef, $before, @there) = @_;
+		return map { secrets($_) eq ($before->{secret}{$_} // '') ? "n$_ has the old ones" : () } @there;
+	},
+	set => sub {
+		my ($command) = @_;
+		my %members = members();
+		return map { s/^n//r }
+		  grep { $command->{kind} && ($members{s/^n//r} // '') ne $command->{kind} } @{ $command->{words} };
+	},
+	remove => sub {
+		my ($command) = @_;
+		my %members = members();
+		return map { $members{s/^n//r} ? "$_ is still a member" : () } @{ $command->{words} };
+	},);
 
 # Return the credential that a rotation must change: the secret, or only the password in an unencrypted cluster with a
 # witness.
 sub secrets
 {
 	my ($number) = @_;
-	return file("n$number/pgsql_tmp.quorum/secret") || file("n$number/pg_quorum." . (file('w.pid') eq '' ? 'secret' : 'pgpass'));
+	return file("n$number/pgsql_tmp.quorum/secret")
+	  || file("n$number/pg_quorum." . (file('w.pid') eq '' ? 'secret' : 'pgpass'));
 }
 sub started { my ($number) = @_; return ask($number, 'SELECT pg_postmaster_start_time()') // 'no answer' }
 
-sub without { my ($command, $before, @there) = @_; my $check = $command && $done{ $command->{name} }; return $check ? $check->($command, $before, @there) : () }
+sub without
+{
+	my ($command, $before, @there) = @_;
+	my $check = $command && $done{ $command->{name} };
+	return $check ? $check->($command, $before, @there) : ();
+}
 
 # ---- lasting effects -----------------------------------------------------------------------------
 
@@ -93,12 +136,18 @@ sub remember
 	{
 		my (undef, undef, @lines) = shellwords($line);
 		my %times;
-		for my $one (@lines) { my $its = parse($one); remember($one, $its, $code); $times{$_}++ for $its ? (keys %{ $its->{values} }, $its->{reset} // ()) : () }
+		for my $one (@lines)
+		{
+			my $its = parse($one);
+			remember($one, $its, $code);
+			$times{$_}++ for $its ? (keys %{ $its->{values} }, $its->{reset} // ()) : ();
+		}
 		$common{$_} = undef for grep { $times{$_} > 1 } keys %times;
 		return;
 	}
 
-	$by_hand{$1} = 1 if $line =~ /^echo '(\w+) = / || $line =~ /ALTER SYSTEM SET (\w+)/ || $line =~ /--member=\S+ (\w+)=/;
+	$by_hand{$1} = 1
+	  if $line =~ /^echo '(\w+) = / || $line =~ /ALTER SYSTEM SET (\w+)/ || $line =~ /--member=\S+ (\w+)=/;
 	$own{"$1 $2"} = 1 if $line =~ /--member=(\S+) (\w+)=/;
 	delete $own{"$1 $2"} if $done && $line =~ /--member=(\S+) --reset=(\w+)/;
 	if ($line =~ /pg_quorum settings ([^;&|]*)/ && $line !~ /--member=|# wrong$/)
@@ -109,9 +158,16 @@ sub remember
 			elsif ($word =~ /^([\w.]+)=(.*)$/) { $common{$1} = $done ? $2 : undef }
 		}
 	}
-	if ($line =~ /pg_quorum hba [^;&|]*(add|remove) '([^']+)'/ && !($command && $command->{wrong})) { $rules{$2} = $done ? $1 : 'either' }
+	if ($line =~ /pg_quorum hba [^;&|]*(add|remove) '([^']+)'/ && !($command && $command->{wrong}))
+	{
+		$rules{$2} = $done ? $1 : 'either';
+	}
 	push @lost, $1 if $line =~ /^accident (\w+)/ && $code == 0;
-	if ($line =~ /^undone \w+ (\w+)/) { my $table = $1; while (@lost) { last if shift(@lost) eq $table } }
+	if ($line =~ /^undone \w+ (\w+)/)
+	{
+		my $table = $1;
+		while (@lost) { last if shift(@lost) eq $table }
+	}
 	return;
 }
 
@@ -123,7 +179,9 @@ sub settings_of
 {
 	my ($number) = @_;
 	my $names = join ',', map { "'$_'" } sort keys %common;
-	my $text = ask_anew($number, "SELECT string_agg(name || '=' || CASE WHEN pending_restart OR source = 'override' AND current_setting('quorum.replay_delay', true) <> '0' THEN '(waits)' ELSE current_setting(name) END, '|') FROM pg_settings WHERE name IN ($names)") // '';
+	my $text = ask_anew($number,
+		"SELECT string_agg(name || '=' || CASE WHEN pending_restart OR source = 'override' AND current_setting('quorum.replay_delay', true) <> '0' THEN '(waits)' ELSE current_setting(name) END, '|') FROM pg_settings WHERE name IN ($names)"
+	) // '';
 	return map { split /=/, $_, 2 } split /\|/, $text;
 }
 
@@ -136,13 +194,20 @@ sub broken
 	for my $name (sort keys %common)
 	{
 		my @with = grep { ($has{$_}{$name} // '(waits)') ne '(waits)' && !$own{"n$_ $name"} } @there;
-		push @broken, map { $has{$_}{$name} eq $common{$name} ? () : "n$_ has $name = $has{$_}{$name}, and $common{$name} was promised" } @with if defined $common{$name};
-		push @broken, "$name differs: " . join ', ', map { "$has{$_}{$name} on n$_" } @with if !defined $common{$name} && !$by_hand{$name} && uniq(map { $has{$_}{$name} } @with) > 1;
+		push @broken, map {
+			$has{$_}{$name} eq $common{$name} ? () : "n$_ has $name = $has{$_}{$name}, and $common{$name} was promised"
+		} @with if defined $common{$name};
+		push @broken, "$name differs: " . join ', ', map { "$has{$_}{$name} on n$_" } @with
+		  if !defined $common{$name} && !$by_hand{$name} && uniq(map { $has{$_}{$name} } @with) > 1;
 	}
 	for my $rule (sort keys %rules)
 	{
 		my %with = map { $_ => file("n$_/pg_hba.conf") =~ /^\Q$rule\E$/m ? 'add' : 'remove' } @there;
-		push @broken, map { $rules{$rule} eq 'either' || $with{$_} eq $rules{$rule} ? () : "n$_ has not, after hba $rules{$rule}: $rule" } @there;
+		push @broken, map {
+			$rules{$rule} eq 'either' || $with{$_} eq $rules{$rule}
+			  ? ()
+			  : "n$_ has not, after hba $rules{$rule}: $rule"
+		} @there;
 		push @broken, "some members have, and some have not: $rule" if uniq(values %with) > 1;
 	}
 	return @broken;

@@ -8,7 +8,8 @@
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../drill", "$FindBin::RealBin/../fault/tools", $FindBin::RealBin;
+use lib "$FindBin::RealBin/../perl", "$FindBin::RealBin/../drill", "$FindBin::RealBin/../fault/tools",
+  $FindBin::RealBin;
 use Cwd ();
 use Time::HiRes qw(time);
 use Tools;
@@ -20,7 +21,8 @@ my $base = Cwd::getcwd();
 my (@writers, $tools);
 open(STDOUT, '>', "$base/log") or die "log: $!\n";
 $| = 1;
-$SIG{$_} = sub { exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { exit 130 }
+  for qw(INT TERM HUP);
 
 END
 {
@@ -45,7 +47,15 @@ sub found
 sub begin_writer
 {
 	my ($output, $first, $patience, @numbers) = @_;
-	push @writers, Writers->start(program => $ARGV[0], rate => 5, first => $first, patience => $patience, clients => 1, output => "$base/$output", servers => [ map { '127.0.0.1:' . port($_) } @numbers ]);
+	push @writers,
+	  Writers->start(
+		program => $ARGV[0],
+		rate => 5,
+		first => $first,
+		patience => $patience,
+		clients => 1,
+		output => "$base/$output",
+		servers => [ map { '127.0.0.1:' . port($_) } @numbers ]);
 	return;
 }
 
@@ -54,9 +64,16 @@ sub begin_writer
 sub attach_tools
 {
 	my ($bindir) = type('command -v postgres')->{said} =~ m{^(.*)/};
-	$tools = Tools->start(program => "$FindBin::RealBin/../fault/tools/attach.pl", bindir => $bindir, directory => "$base/attached",
-		servers => [ map { +{ name => "n$_", host => '127.0.0.1', port => port($_), log => "$base/n$_/server.log" } } 1 .. 5 ], sockets => $base,
-		superuser => scalar getpwuid($<), password => $ENV{PGPASSWORD}, writers => [ "$base/writer", "$base/writer.pool" ],
+	$tools = Tools->start(
+		program => "$FindBin::RealBin/../fault/tools/attach.pl",
+		bindir => $bindir,
+		directory => "$base/attached",
+		servers =>
+		  [ map { +{ name => "n$_", host => '127.0.0.1', port => port($_), log => "$base/n$_/server.log" } } 1 .. 5 ],
+		sockets => $base,
+		superuser => scalar getpwuid($<),
+		password => $ENV{PGPASSWORD},
+		writers => [ "$base/writer", "$base/writer.pool" ],
 		archive => -d 'archive' ? "$base/archive" : undef);
 	return;
 }
@@ -73,7 +90,10 @@ for my $number (1 .. @lines)
 {
 	my $line = $lines[ $number - 1 ];
 	my $before = YearJudge::look($line);
-	my $done = $line =~ /^quiet ?(\d*)$/ ? quiet($1 || 1) : type($line, $line =~ /^(?:upgrade|there_and_back|restored)\b/ ? 600 : ());    # upgrades and restores need a longer timeout
+	my $done =
+	  $line =~ /^quiet ?(\d*)$/
+	  ? quiet($1 || 1)
+	  : type($line, $line =~ /^(?:upgrade|there_and_back|restored)\b/ ? 600 : ());    # upgrades and restores need a longer timeout
 	my $judged = time();
 
 	if (!@writers)
@@ -81,10 +101,12 @@ for my $number (1 .. @lines)
 		found($number, $line, [ 'no cluster', $done->{said} ]) if $done->{code} != 0;
 		begin_writer('writer', 1, 3000, YearHosts::numbers());
 	}
-	begin_writer('writer.pool', 2_000_000_000, 10_000, YearHosts::pool()) if @writers == 1 && file('pgbouncer.pid') ne '';
+	begin_writer('writer.pool', 2_000_000_000, 10_000, YearHosts::pool())
+	  if @writers == 1 && file('pgbouncer.pid') ne '';
 	attach_tools() if $line eq 'tools' && $done->{code} == 0;
 	my $finding = YearJudge::judge($line, $before, $done) // finding_of_tools();
-	printf "%4d %5.1f s %5.1f s %5.1f s  %s%s\n", $number, $done->{seconds}, time() - $judged, $done->{pause} // 0, $line, $done->{code} ? "  [$done->{code}] " . ((reverse grep { /\S/ } split /\n/, $done->{said})[0] // '') : '';
+	printf "%4d %5.1f s %5.1f s %5.1f s  %s%s\n", $number, $done->{seconds}, time() - $judged, $done->{pause} // 0,
+	  $line, $done->{code} ? "  [$done->{code}] " . ((reverse grep { /\S/ } split /\n/, $done->{said})[0] // '') : '';
 	found($number, $line, $finding) if $finding;
 }
 type('everybody');

@@ -20,15 +20,19 @@ use YearJobs;
 use YearPlay;
 
 my %option = (days => 365, years => 1, with => '', jobs => 1, shorten => 1);
-my $usage = "usage: year.pl --bindir DIR --writer FILE [--days N] [--years N] [--seed N] [--with \"late site …\"] [--lines FILE] [--jobs N] [--no-shorten] [--quiet]\n";
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'writer=s', 'days=i', 'years=i', 'seed=i', 'with=s', 'lines=s', 'jobs=i', 'shorten!', 'quiet') or die $usage;
+my $usage =
+  "usage: year.pl --bindir DIR --writer FILE [--days N] [--years N] [--seed N] [--with \"late site …\"] [--lines FILE] [--jobs N] [--no-shorten] [--quiet]\n";
+Getopt::Long::GetOptions(
+	\%option, 'bindir=s', 'writer=s', 'days=i', 'years=i', 'seed=i',
+	'with=s', 'lines=s', 'jobs=i', 'shorten!', 'quiet') or die $usage;
 my $seed = $option{seed} // int(rand(1 << 31));
 my @given = defined $option{lines} ? QuorumNodes::read_lines($option{lines}) : ();
 
 # The external programs that each feature needs.  Each is in the Debian package of the same name.
 my %programs = (pool => [qw(haproxy pgbouncer)], pgbackrest => ['pgbackrest'], encrypted => ['openssl']);
 $ENV{PATH} = "$option{bindir}:$ENV{PATH}:/usr/sbin";
-for my $program (map { @{ $programs{$_} // [] } } $option{with} =~ /\bany\b/ ? sort keys %programs : split ' ', $option{with})
+for my $program (map { @{ $programs{$_} // [] } } $option{with} =~ /\bany\b/ ? sort keys %programs : split ' ',
+	$option{with})
 {
 	die "$program is not installed\n" if !grep { -x "$_/$program" } split /:/, $ENV{PATH};
 }
@@ -36,7 +40,10 @@ for my $program (map { @{ $programs{$_} // [] } } $option{with} =~ /\bany\b/ ? s
 # A year writes much temporary data, so use /dev/shm if it has enough space.  Only the files of a failed year are copied
 # to disk.
 my $memory = '/dev/shm';
-if (!defined $ENV{TMPDIR} && -w $memory && ((`df -Pk $memory` =~ /(\d+) +\d+% /)[0] // 0) > 4e6 * $option{jobs}) { @ENV{qw(TMPDIR YEAR_FILES)} = ($memory, '/tmp') }
+if (!defined $ENV{TMPDIR} && -w $memory && ((`df -Pk $memory` =~ /(\d+) +\d+% /)[0] // 0) > 4e6 * $option{jobs})
+{
+	@ENV{qw(TMPDIR YEAR_FILES)} = ($memory, '/tmp');
+}
 
 sub keep
 {
@@ -54,8 +61,15 @@ $| = 1;
 if ($option{jobs} > 1 || $needs_disks && $> == 0 && !$ENV{YEAR_APART})
 {
 	my @same = map { defined $option{$_} ? ("--$_", $option{$_}) : () } qw(bindir writer days with lines);
-	my ($found, $processor) = YearJobs::run($option{jobs}, [ $seed .. $seed + $option{years} - 1 ],
-		sub { return ($^X, $0, @same, '--seed', $_[0], $option{jobs} > 1 || $option{quiet} ? '--quiet' : (), $option{shorten} ? () : '--no-shorten') });
+	my ($found, $processor) = YearJobs::run(
+		$option{jobs},
+		[ $seed .. $seed + $option{years} - 1 ],
+		sub {
+			return (
+				$^X, $0, @same, '--seed', $_[0],
+				$option{jobs} > 1 || $option{quiet} ? '--quiet' : (),
+				$option{shorten} ? () : '--no-shorten');
+		});
 	printf "\n%d years, %d findings, %.0f s of a processor\n", $option{years}, $found, $processor;
 	exit($found > 0);
 }
@@ -64,9 +78,12 @@ if ($option{jobs} > 1 || $needs_disks && $> == 0 && !$ENV{YEAR_APART})
 $ENV{YEAR_DISKS} = YearJobs::mount_disks(800, map { "n$_" } 1 .. 4) if $needs_disks && $ENV{YEAR_APART};
 
 # Copy the test files to a workspace, because the servers' user may be unable to read this checkout.
-my ($workspace) = QuorumNodes::open_workspace('year', grep { -e } dirname($FindBin::RealBin), $option{writer}, 'build/released');
+my ($workspace) =
+  QuorumNodes::open_workspace('year', grep { -e } dirname($FindBin::RealBin), $option{writer}, 'build/released');
 my $remove = 1;
-$SIG{$_} = sub { print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
+$SIG{$_} = sub { print "\ninterrupted\n"; exit 130 }
+  for qw(INT TERM HUP);
+
 END
 {
 	my $status = $?;
@@ -74,18 +91,27 @@ END
 	$? = $status;
 }
 
-my $play = YearPlay->new(directory => $workspace, writer => "$workspace/writer", ports => [ QuorumNodes::free_ports(22) ], here => "$workspace/test/year", loud => !$option{quiet});
+my $play = YearPlay->new(
+	directory => $workspace,
+	writer => "$workspace/writer",
+	ports => [ QuorumNodes::free_ports(22) ],
+	here => "$workspace/test/year",
+	loud => !$option{quiet});
 my $found = 0;
 
 for my $this ($seed .. $seed + $option{years} - 1)
 {
-	my @lines = @given ? ($given[0] =~ /^cluster/ ? () : 'cluster', @given) : YearDays::draw($this, $option{days}, split ' ', $option{with});
+	my @lines =
+	  @given
+	  ? ($given[0] =~ /^cluster/ ? () : 'cluster', @given)
+	  : YearDays::draw($this, $option{days}, split ' ', $option{with});
 	my $begun = time();
 	print "\nSEED=$this DAYS=$option{days}", $option{with} ? " WITH=\"$option{with}\"" : '', "\n" if $play->{loud};
 	my $finding = $play->lines(@lines);
 	my $lived = @given ? @lines : $finding ? YearDays::day_of($finding->{number}) : $option{days};
 	my $kept = $finding && keep($play->{last}, $this);
-	my $text = sprintf "SEED=%d: %s in %d days, after %.0f s\n", $this, $finding ? "FOUND: $finding->{what}" : 'nothing was found', $lived, time() - $begun;
+	my $text = sprintf "SEED=%d: %s in %d days, after %.0f s\n", $this,
+	  $finding ? "FOUND: $finding->{what}" : 'nothing was found', $lived, time() - $begun;
 	$text .= "$finding->{line}\n$finding->{text}\nthe servers' files are in $kept\n" if $finding;
 	print $text;
 	next if !$finding;

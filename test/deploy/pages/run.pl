@@ -26,7 +26,7 @@ use QuorumPageBlocks qw(blocks has_commands read_file typed);
 use QuorumPageMarks qw(check_block print_untyped_blocks);
 use Time::HiRes qw(time);
 
-my $limit = 180;          # time limit for one command in seconds, generous for busy machines
+my $limit = 180;    # time limit for one command in seconds, generous for busy machines
 my @names = qw(alpha beta gamma delta);
 my ($count, $failed) = (0, 0);
 my ($work, %terminals, %running);
@@ -45,7 +45,8 @@ if (!$ENV{QUORUM_PAGES} && !$check_only)
 	chomp($ENV{PG_BINDIR} = `\${PG_CONFIG:-pg_config} --bindir`);
 	$ENV{NEWER} = (`$ENV{PG_BINDIR}/pg_config --version` =~ /(\d+)/)[0] + 1;    # see newer.sh
 	$work = File::Temp::tempdir('pg_quorum-pages-XXXXXX', TMPDIR => 1);
-	my $status = system(qw(setpriv --pdeathsig KILL unshare --net --mount --uts --ipc --pid --fork --kill-child --mount-proc --propagation private),
+	my $status = system(
+		qw(setpriv --pdeathsig KILL unshare --net --mount --uts --ipc --pid --fork --kill-child --mount-proc --propagation private),
 		$^X, $0, $work, @ARGV);
 	rmdir $work;
 	exit($status != 0);
@@ -54,12 +55,17 @@ $work = shift @ARGV;
 
 # ---- hosts -----------------------------------------------------------------------------------
 
-sub hosts { return system('sh', '-euc', ". test/deploy/packages/hosts.sh; work=\$1; shift; $_[0]", 'sh', "$work/hosts", @_[ 1 .. $#_ ]) == 0 }
+sub hosts
+{
+	return system('sh', '-euc', ". test/deploy/packages/hosts.sh; work=\$1; shift; $_[0]",
+		'sh', "$work/hosts", @_[ 1 .. $#_ ]) == 0;
+}
 
 sub open_hosts
 {
 	system('mount', '-t', 'tmpfs', '-o', 'size=6g', 'pages', $work) == 0 or die "no file system at $work\n";
-	hosts('open_network "$work"; for name; do number=$((${number:-0} + 1)); add_host $name $number; done', @names) or die "no network\n";
+	hosts('open_network "$work"; for name; do number=$((${number:-0} + 1)); add_host $name $number; done', @names)
+	  or die "no network\n";
 	return;
 }
 
@@ -88,10 +94,13 @@ install -m 755 "$2/apt-get.sh" bin/apt-get
 ln -s "$3/pg_config" bin/pg_config
 END
 	open(my $out, '>', "$here/profile/pages.sh") or die "$here: $!\n";
-	print $out "export SOURCES=$ENV{SOURCES} NEWER=$ENV{NEWER} WERROR=1 COPT=", quoted($ENV{COPT} // ''), "\n", $path ? "PATH=$ENV{PG_BINDIR}:\$PATH\n" : '';
+	print $out "export SOURCES=$ENV{SOURCES} NEWER=$ENV{NEWER} WERROR=1 COPT=", quoted($ENV{COPT} // ''), "\n",
+	  $path ? "PATH=$ENV{PG_BINDIR}:\$PATH\n" : '';
 	close $out or die "$here: $!\n";
-	return join ' ', "$work/volumes/shared:/shared", map { "$here/$_" } qw(home:/var/lib/postgresql server:/srv/pg clusters:/etc/postgresql run:/run tmp:/tmp
-		profile:/etc/profile.d bin:/usr/local/bin);
+	return join ' ', "$work/volumes/shared:/shared",
+	  map { "$here/$_" }
+	  qw(home:/var/lib/postgresql server:/srv/pg clusters:/etc/postgresql run:/run tmp:/tmp
+	  profile:/etc/profile.d bin:/usr/local/bin);
 }
 
 # Start a fresh host whose PID 1 reaps orphans.  If $path is true, login shells have PostgreSQL in their PATH.
@@ -100,8 +109,10 @@ sub start_host
 	my ($name, $path) = @_;
 
 	end_host($name);
-	hosts('start_host "$1" "${LAYERS:-/}" "$2" perl -e "\$SIG{CHLD} = q(IGNORE); sleep 1000 while 1"; wait_until 20 "$1 runs" on "$1" true >/dev/null', $name, volumes($name, $path))
-	  or die "$name does not start\n";
+	hosts(
+		'start_host "$1" "${LAYERS:-/}" "$2" perl -e "\$SIG{CHLD} = q(IGNORE); sleep 1000 while 1"; wait_until 20 "$1 runs" on "$1" true >/dev/null',
+		$name,
+		volumes($name, $path)) or die "$name does not start\n";
 	$running{$name} = 1;
 	return;
 }
@@ -127,7 +138,8 @@ sub terminal
 {
 	my ($host, $user) = @_;
 
-	return $terminals{"$host $user"} //= do {
+	return $terminals{"$host $user"} //= do
+	{
 		pipe(my $read, my $in) or die "pipe: $!\n";
 		pipe(my $out, my $write) or die "pipe: $!\n";
 		my $target = process_1($host);
@@ -141,7 +153,13 @@ sub terminal
 			open(STDOUT, '>&', $write);
 			open(STDERR, '>&', $write);
 			delete @ENV{ grep { !/^(?:PATH|LANG|TERM)$/ } keys %ENV };
-			{ no warnings 'exec'; exec('nsenter', '--target', $target, qw(--mount --uts --ipc --net --pid --root --wd su -), $user =~ s/ .*//r) }
+			{
+				no warnings 'exec';
+				exec(
+					'nsenter', '--target', $target,
+					qw(--mount --uts --ipc --net --pid --root --wd su -),
+					$user =~ s/ .*//r)
+			}
 			POSIX::_exit(127);
 		}
 		$in->autoflush(1);
@@ -162,7 +180,8 @@ sub type
 		vec(my $ready = '', fileno $terminal->{out}, 1) = 1;
 		my $left = $until - time();
 		return ("no answer within $limit s", $terminal->{said}) if $left < 0 || !select($ready, undef, undef, $left);
-		sysread($terminal->{out}, $terminal->{said}, 65536, length $terminal->{said}) or return ('the shell has ended', $terminal->{said});
+		sysread($terminal->{out}, $terminal->{said}, 65536, length $terminal->{said})
+		  or return ('the shell has ended', $terminal->{said});
 	}
 	(my $said, $terminal->{said}) = split /^$end\n/m, $terminal->{said}, 2;
 	$said =~ s/\r+\n?/\n/g;    # a progress line is overwritten after a carriage return
@@ -226,7 +245,14 @@ my (%stages, @pages);
 for (split /\n/, read_file("$FindBin::RealBin/stages.txt"))
 {
 	next if /^\s*(?:#.*)?$/;
-	if (/^(\S+)(?: (.*))?$/) { push @pages, $1; $stages{$1} = { hosts => [ grep { !/^(?:cluster|plain|discard)$/ } split ' ', $2 // '' ], map { $_ => 1 } split ' ', $2 // '' } }
+	if (/^(\S+)(?: (.*))?$/)
+	{
+		push @pages, $1;
+		$stages{$1} = {
+			hosts => [ grep { !/^(?:cluster|plain|discard)$/ } split ' ', $2 // '' ],
+			map { $_ => 1 } split ' ', $2 // ''
+		};
+	}
 	elsif (/^\t(\w+) (.*?)(?: :: (.*))?$/) { push @{ $stages{ $pages[-1] }{do} }, [ $1, $2, $3 // '' ] }
 	else { die "stages.txt: $_\n" }
 }
@@ -249,7 +275,9 @@ sub stage_blocks
 sub orders
 {
 	my ($stage, $verb, $text) = @_;
-	return grep { $_->[0] eq $verb && ($_->[1] =~ /^=(.*)/ ? $text eq "$1\n" : index($text, $_->[1]) >= 0) } @{ $stage->{do} };
+	return
+	  grep { $_->[0] eq $verb && ($_->[1] =~ /^=(.*)/ ? $text eq "$1\n" : index($text, $_->[1]) >= 0) }
+	  @{ $stage->{do} };
 }
 
 # Apply the stage's "write TEXT :: OTHER" substitutions to a block.  An appended ":: BLOCK" restricts one to
@@ -288,10 +316,13 @@ sub run_command
 	{
 		my $psql = $user ne 'psql' ? $text : "psql -X -v ON_ERROR_STOP=1 -d postgres <<'typed-sql'\n$text\ntyped-sql";
 		my ($bad, $said) = type(terminal($host, $user eq 'psql' ? 'postgres' : $user), $psql);
-		return $ENV{STANDBY} && $said =~ /read-only transaction|recovery is in progress|(?:on|not) the leader/ ? type(terminal(leader(), 'postgres'), $psql) : ($bad, $said);
+		return $ENV{STANDBY} && $said =~ /read-only transaction|recovery is in progress|(?:on|not) the leader/
+		  ? type(terminal(leader(), 'postgres'), $psql)
+		  : ($bad, $said);
 	}
 	# The answers are not echoed after the questions, so the output may end in the middle of a line.
-	$text = sprintf "printf '%s\\n' | script -qec %s /dev/null", join('\n', @answers), quoted("trap echo EXIT; $text") if @answers;
+	$text = sprintf "printf '%s\\n' | script -qec %s /dev/null", join('\n', @answers), quoted("trap echo EXIT; $text")
+	  if @answers;
 	return type(terminal($host, $user), $text);
 }
 
@@ -299,7 +330,8 @@ sub leader
 {
 	for my $name (sort keys %running)
 	{
-		my ($bad, $said) = type(terminal($name, 'postgres'), 'psql -XAtd postgres -c "SELECT \'leads\' WHERE NOT pg_is_in_recovery()" 2>&1 || :');
+		my ($bad, $said) = type(terminal($name, 'postgres'),
+			'psql -XAtd postgres -c "SELECT \'leads\' WHERE NOT pg_is_in_recovery()" 2>&1 || :');
 		return $name if $said =~ /^leads$/m;
 	}
 	return 'alpha';
@@ -311,8 +343,14 @@ sub follow_another
 {
 	my ($stage) = @_;
 	return if !$ENV{STANDBY} || !$running{alpha} || leader() ne 'alpha';
-	my $ready = $stage->{cluster} ? 'healthy; pg_quorum switchover -D /srv/pg --to=beta' : 'pg_quorum status -D /srv/pg | grep " leader alpha, .* [2-9] voters" && pg_quorum switchover -D /srv/pg';
-	type(terminal('alpha', 'postgres'), "healthy() { for i in \$(seq 100); do pg_quorum status -D /srv/pg && break; sleep 0.3; done; }; $ready && healthy");
+	my $ready =
+	  $stage->{cluster}
+	  ? 'healthy; pg_quorum switchover -D /srv/pg --to=beta'
+	  : 'pg_quorum status -D /srv/pg | grep " leader alpha, .* [2-9] voters" && pg_quorum switchover -D /srv/pg';
+	type(
+		terminal('alpha', 'postgres'),
+		"healthy() { for i in \$(seq 100); do pg_quorum status -D /srv/pg && break; sleep 0.3; done; }; $ready && healthy"
+	);
 	return;
 }
 
@@ -323,7 +361,8 @@ sub cluster
 	if ($running{alpha} && !$running{delta})
 	{
 		my $leader = $ENV{STANDBY} ? '[a-z]*' : 'alpha';
-		my ($bad, $said) = type(terminal('alpha', 'postgres'), "$status | grep ' healthy: leader $leader, .* 3 voters'");
+		my ($bad, $said) =
+		  type(terminal('alpha', 'postgres'), "$status | grep ' healthy: leader $leader, .* 3 voters'");
 		return if !$bad;
 	}
 	end_host($_) for @names;
@@ -358,21 +397,30 @@ sub run_block
 	my ($host) = map { $_->[2] } orders($stage, 'at', $text);
 
 	follow_another($stage);
-	for my $order (orders($stage, 'before', $text)) { if (my $bad = order_command($order)) { return $bad } }
+	for my $order (orders($stage, 'before', $text))
+	{
+		if (my $bad = order_command($order)) { return $bad }
+	}
 	my $fail = (map { $_->[2] } orders($stage, 'fails', $text))[0] // '';
 	my $user = $stage->{plain} ? 'root' : 'postgres';
 	my $free = orders($stage, 'free', $text) || $ENV{STANDBY};
 	my $beside = orders($stage, 'beside', $text);
 	$text = written($stage, $text);
 	my @commands = typed($text, $host // 'alpha', $user);
-	if ($block->{language} eq 'sql') { @commands = map { [ $_, 'psql', $text, '' ] } split ' ', $host // leader() }
+	if ($block->{language} eq 'sql')
+	{
+		@commands = map { [ $_, 'psql', $text, '' ] } split ' ', $host // leader();
+	}
 	elsif ($beside)
 	{
 		my ($where, $as) = @commands ? @{ $commands[0] } : ('alpha', 'postgres');
 		type_beside($_, $as, @commands ? join "\n", map { $_->[2] } @commands : $text) for split ' ', $host // $where;
 		@commands = ();
 	}
-	elsif (!@commands) { @commands = map { [ $_, $user, $text, '' ] } split ' ', $host // 'alpha' }
+	elsif (!@commands)
+	{
+		@commands = map { [ $_, $user, $text, '' ] } split ' ', $host // 'alpha';
+	}
 	for my $command (@commands)
 	{
 		copy_token($command->[0]) if $command->[2] =~ /\@token/ && $command->[0] ne 'alpha' && $running{alpha};
@@ -382,8 +430,14 @@ sub run_block
 		my $line = $free ? undef : missing_line($command->[3], $said);
 		return "the page shows: $line\n$said" if defined $line;
 	}
-	for my $order (orders($stage, 'after', $block->{text})) { if (my $bad = order_command($order)) { return $bad } }
-	for my $order (orders($stage, 'shot', $block->{text})) { if (my $bad = shot(split ' ', $order->[2])) { return $bad } }
+	for my $order (orders($stage, 'after', $block->{text}))
+	{
+		if (my $bad = order_command($order)) { return $bad }
+	}
+	for my $order (orders($stage, 'shot', $block->{text}))
+	{
+		if (my $bad = shot(split ' ', $order->[2])) { return $bad }
+	}
 	return;
 }
 
@@ -397,8 +451,11 @@ sub shot
 	{
 		my $file = "$name-$scheme.png";
 		my $dark = $scheme eq 'dark' ? 0 : 1;
-		my ($bad, $said) = type(terminal($host, 'postgres'), "chromium --headless --no-sandbox --disable-gpu --hide-scrollbars --virtual-time-budget=3000 "
-			. "--blink-settings=preferredColorScheme=$dark --window-size=$size --screenshot=/shared/$file $address 2>&1");
+		my ($bad, $said) = type(
+			terminal($host, 'postgres'),
+			"chromium --headless --no-sandbox --disable-gpu --hide-scrollbars --virtual-time-budget=3000 "
+			  . "--blink-settings=preferredColorScheme=$dark --window-size=$size --screenshot=/shared/$file $address 2>&1"
+		);
 		return "$bad\n$said" if $bad;
 		system(qw(install -m 644), "$work/volumes/shared/$file", "docs/images/$file") == 0 or return "no $file\n$said";
 	}
@@ -422,10 +479,14 @@ sub check_page
 {
 	my ($page) = @_;
 	my @blocks = blocks($page);
-	my @problems = map { my $problem = check_block($page, $_, $stages{ stage_name($page, $_) }); $problem ? "line $_->{line}: $problem" : () } @blocks;
+	my @problems = map {
+		my $problem = check_block($page, $_, $stages{ stage_name($page, $_) });
+		$problem ? "line $_->{line}: $problem" : ()
+	} @blocks;
 
 	push @problems, 'there is no such page' if !-e $page && !-e "docs/$page";
-	result("$page: every command block is typed or marked", @problems ? join "\n", @problems : undef) if @blocks || @problems;
+	result("$page: every command block is typed or marked", @problems ? join "\n", @problems : undef)
+	  if @blocks || @problems;
 	return;
 }
 
@@ -434,7 +495,10 @@ sub check_stage
 {
 	my ($name) = @_;
 	my @typed = grep { has_commands($_) && !$_->{mark} } stage_blocks($name);
-	my %used = map { $_ => 1 } map { my $verb = $_->[0]; map { orders($stages{$name}, $verb, $_->{text}) } @typed } @{ $stages{$name}{do} };
+	my %used = map { $_ => 1 } map {
+		my $verb = $_->[0];
+		map { orders($stages{$name}, $verb, $_->{text}) } @typed
+	} @{ $stages{$name}{do} };
 	my @unused = @typed ? map { "$_->[0] $_->[1]" } grep { !$used{$_} } @{ $stages{$name}{do} } : 'no block is typed';
 
 	result("$name: stages.txt has no more than it needs", @unused ? join "\n", @unused : undef);
@@ -455,14 +519,22 @@ sub run_stage
 		my ($first) = $block->{text} =~ /^(.{0,70})/;
 		my $name = "$page:$block->{line}: $first";
 		next if !has_commands($block) || $block->{mark};
-		my $shown = @blocks && $blocks[0]{language} eq 'text' && @{ $blocks[0]{anchors} } == @{ $block->{anchors} } ? $blocks[0]{text} : undef;
+		my $shown =
+			 @blocks
+		  && $blocks[0]{language} eq 'text'
+		  && @{ $blocks[0]{anchors} } == @{ $block->{anchors} } ? $blocks[0]{text} : undef;
 		result($name, run_block($stage, $block, $shown));
 	}
 	if ($stage->{discard}) { end_host($_) for @names }
 	return;
 }
 
-my @selected = @ARGV ? map { my $wanted = $_; grep { /^\Q$wanted\E(?:#|$)/ } @pages } @ARGV : @pages;
+my @selected = @ARGV
+  ? map {
+	my $wanted = $_;
+	grep { /^\Q$wanted\E(?:#|$)/ } @pages
+  } @ARGV
+  : @pages;
 check_page($_) for @ARGV ? map { s/#.*//r } @ARGV : map { s{^docs/}{}r } 'README.md', glob('docs/*.md');
 check_stage($_) for @selected;
 if (!$check_only)

@@ -21,7 +21,7 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(sleep time);
 
-my $start_limit = 120;     # seconds
+my $start_limit = 120;    # seconds
 my $finish_limit = 600;    # seconds; the steps have shorter limits of their own
 
 # Return lines for postgresql.conf.  With a directory, they turn on archiving.
@@ -33,7 +33,8 @@ sub settings
 	$text .= "summarize_wal = on\n" if -x "$bindir/pg_combinebackup";
 	return $text if !$archive;
 	my $file = "$archive/%f";
-	return $text . "archive_mode = on\narchive_command = 'test ! -f $file && cp %p $file.\$\$ && mv $file.\$\$ $file || cmp -s %p $file'\n";
+	return $text
+	  . "archive_mode = on\narchive_command = 'test ! -f $file && cp %p $file.\$\$ && mv $file.\$\$ $file || cmp -s %p $file'\n";
 }
 
 # Options:
@@ -59,7 +60,8 @@ sub start
 	{
 		POSIX::setsid();
 		chdir $self->{directory};
-		open(STDIN, '<', '/dev/null') && open(STDOUT, '>>', 'events') && open(STDERR, '>&', \*STDOUT) && exec $^X, $option{program};
+		open(STDIN, '<', '/dev/null') && open(STDOUT, '>>', 'events') && open(STDERR, '>&', \*STDOUT) && exec $^X,
+		  $option{program};
 		POSIX::_exit(127);
 	}
 	$self->wait_for_file('attached', $start_limit);

@@ -23,9 +23,9 @@ use Time::HiRes qw(sleep time);
 use ToolsCheck;
 
 my $program_limit = 300;    # seconds for one backup or restore
-my $finish_limit = 90;      # seconds for each wait once the faults have ended
-my $repair_limit = 75;      # seconds for a leader to fill a gap in the archive
-my $clone_time = 30;        # seconds between the start of a clone and the log line that reports it
+my $finish_limit = 90;    # seconds for each wait once the faults have ended
+my $repair_limit = 75;    # seconds for a leader to fill a gap in the archive
+my $clone_time = 30;    # seconds between the start of a clone and the log line that reports it
 
 sub new { my ($class, $cluster) = @_; return bless { cluster => $cluster, number => 0 }, $class }
 
@@ -98,7 +98,10 @@ sub take
 		$backup = $self->run_basebackup($directory) // return 0;
 		$mark = $self->persist(sub { $self->set_mark }) // return 0;
 		return 1 if ToolsCheck::is_in_history($mark->{history}, @$backup{qw(timeline end)});
-		$cluster->needs_operator(1, 'backup', 'a failover discards the end of a backup', ToolsCheck::format_lsn($backup->{end}));
+		$cluster->needs_operator(
+			1, 'backup',
+			'a failover discards the end of a backup',
+			ToolsCheck::format_lsn($backup->{end}));
 		return 0;
 	});
 	return $cluster->find('backup', "no backup succeeds: $self->{error}") if !$taken;
@@ -107,7 +110,9 @@ sub take
 	if ($self->{base})
 	{
 		rename $directory, 'increment' or die "$directory: $!\n";
-		my ($combined, $output) = $cluster->run($program_limit, 'pg_combinebackup', '--no-sync', '-o', $directory, $self->{base}{directory}, 'increment');
+		my ($combined, $output) =
+		  $cluster->run($program_limit, 'pg_combinebackup', '--no-sync', '-o', $directory, $self->{base}{directory},
+			'increment');
 		File::Path::remove_tree('increment');
 		return $cluster->find('backup', $output) if !$combined;
 	}
@@ -126,23 +131,35 @@ sub run_basebackup
 	my ($base, $begun, $timeline) = ($self->{base}, time(), $cluster->{timeline});
 
 	File::Path::remove_tree($directory);
-	my ($succeeded, $output) = $cluster->run($program_limit, 'pg_basebackup', '-D', $directory, '-d', $cluster->{conninfo}, '--checkpoint=fast',
+	my ($succeeded, $output) =
+	  $cluster->run($program_limit, 'pg_basebackup', '-D', $directory, '-d', $cluster->{conninfo}, '--checkpoint=fast',
 		'--wal-method=none', '--no-sync', $base ? "--incremental=$base->{directory}/backup_manifest" : ());
 	if ($succeeded)
 	{
 		my ($ranges) = join('', QuorumNodes::read_lines("$directory/backup_manifest")) =~ /"WAL-Ranges": (\[.*?\])/;
 		my ($range) = @{ JSON::PP::decode_json($ranges) };
-		return { directory => $directory, begun => $begun, timeline => $range->{Timeline},
-			start => ToolsCheck::parse_lsn($range->{'Start-LSN'}), end => ToolsCheck::parse_lsn($range->{'End-LSN'}) };
+		return {
+			directory => $directory,
+			begun => $begun,
+			timeline => $range->{Timeline},
+			start => ToolsCheck::parse_lsn($range->{'Start-LSN'}),
+			end => ToolsCheck::parse_lsn($range->{'End-LSN'})
+		};
 	}
 	$cluster->note($self->{error} = $output);
 	return if $output !~ /ERROR: +WAL summar/ || !$cluster->leader || $cluster->{timeline} != $timeline;
 
-	my @at_boundary = grep { $_->{timeline} >= $base->{timeline} && $_->{end} && $_->{end} % $cluster->{segment_size} == 0 } @{ $cluster->{history} };
+	my @at_boundary =
+	  grep { $_->{timeline} >= $base->{timeline} && $_->{end} && $_->{end} % $cluster->{segment_size} == 0 }
+	  @{ $cluster->{history} };
 	my $is_documented = $output =~ /WAL summaries are required/
 	  && (ToolsCheck::may_lack_summaries($cluster->read_logs, $leader->{name}, $base->{begun} - $clone_time)
 		|| any { $cluster->boundary_is_chance($_->{timeline}) } @at_boundary);
-	$cluster->needs_operator($is_documented, 'incremental backup', 'a full backup is required', "on $leader->{name}: $output");
+	$cluster->needs_operator(
+		$is_documented,
+		'incremental backup',
+		'a full backup is required',
+		"on $leader->{name}: $output");
 	undef $self->{base};
 	return;
 }
@@ -155,7 +172,10 @@ sub set_mark
 	my $cluster = $self->{cluster};
 	my $leader = $cluster->leader // return;
 	my $at = time();
-	my ($lsn) = ($cluster->ask($leader, q{SELECT pg_logical_emit_message(true, 'tools', 'mark'), pg_switch_wal()}, 10) // '') =~ /^(\S+)\|/ or return;
+	my ($lsn) =
+	  ($cluster->ask($leader, q{SELECT pg_logical_emit_message(true, 'tools', 'mark'), pg_switch_wal()}, 10) // '') =~
+	  /^(\S+)\|/
+	  or return;
 
 	$cluster->leader // return;
 	return { at => $at, lsn => ToolsCheck::parse_lsn($lsn), history => $cluster->{history} };
@@ -170,7 +190,9 @@ sub check_summarizers
 	my @behind = ($cluster->{leader}, $cluster->current_standbys);
 
 	$self->persist(sub {
-		@behind = grep { ($cluster->ask($_, "SELECT summarized_lsn >= '$start' FROM pg_get_wal_summarizer_state()") // '') ne 't' } @behind;
+		@behind = grep {
+			($cluster->ask($_, "SELECT summarized_lsn >= '$start' FROM pg_get_wal_summarizer_state()") // '') ne 't'
+		} @behind;
 		return !@behind;
 	});
 	$cluster->find('WAL summarizer', "$_->{name} has not reached $start") for @behind;
@@ -188,7 +210,8 @@ sub collect_wal
 	my $cluster = $self->{cluster};
 	my $is_archive = $store ne 'received';
 	my $last = $mark->{history}[-1]{timeline};
-	my @missing = (ToolsCheck::segments_between($mark->{history}, $backup->{start}, $mark->{lsn}, $cluster->{segment_size}),
+	my @missing = (
+		ToolsCheck::segments_between($mark->{history}, $backup->{start}, $mark->{lsn}, $cluster->{segment_size}),
 		map { sprintf '%08X.history', $_ } grep { $_ > 1 } $is_archive ? ($backup->{timeline} .. $last) : $last);
 	my ($is_documented, $gap_since);
 
@@ -196,12 +219,19 @@ sub collect_wal
 	$self->persist(sub {
 		@missing = grep { !link "$store/$_", "$into/$_" } @missing;
 		return 1 if !@missing;
-		return $is_documented = 1 if !$is_archive && ((QuorumNodes::read_lines('received.gap'))[0] // 0) > $backup->{begun};
-		$gap_since //= time() if $is_archive && -d $store && ToolsCheck::archive_may_have_gap($cluster->read_logs, $backup->{begun} - $clone_time);
+		return $is_documented = 1
+		  if !$is_archive && ((QuorumNodes::read_lines('received.gap'))[0] // 0) > $backup->{begun};
+		$gap_since //= time()
+		  if $is_archive
+		  && -d $store
+		  && ToolsCheck::archive_may_have_gap($cluster->read_logs, $backup->{begun} - $clone_time);
 		return $is_documented = $gap_since && time() > $gap_since + $repair_limit;
 	});
 	return 1 if !@missing;
-	$cluster->needs_operator($is_documented, $is_archive ? 'archive' : 'pg_receivewal', $is_archive ? 'the archive has a gap' : 'pg_receivewal has a gap',
+	$cluster->needs_operator(
+		$is_documented,
+		$is_archive ? 'archive' : 'pg_receivewal',
+		$is_archive ? 'the archive has a gap' : 'pg_receivewal has a gap',
 		@missing . " files are missing, the first is $missing[0]");
 	return 0;
 }
@@ -215,11 +245,13 @@ sub restore
 
 	for my $name ($has_received && $has_archive ? grep { !/\.history$/ } $cluster->files_in('wal.received') : ())
 	{
-		$cluster->find('archive', "segment $name differs from that of pg_receivewal") if File::Compare::compare("wal.received/$name", "wal.archive/$name", 1 << 20) != 0;
+		$cluster->find('archive', "segment $name differs from that of pg_receivewal")
+		  if File::Compare::compare("wal.received/$name", "wal.archive/$name", 1 << 20) != 0;
 	}
 	if ($has_received || $has_archive)
 	{
-		my @problems = $self->recover($backup, $mark, $has_archive ? ('wal.archive', 'latest') : ('wal.received', $mark->{history}[-1]{timeline}));
+		my @problems = $self->recover($backup, $mark,
+			$has_archive ? ('wal.archive', 'latest') : ('wal.received', $mark->{history}[-1]{timeline}));
 		$cluster->find('restore', "$backup->{directory}: $_") for @problems;
 		$cluster->count('restores');
 		if (@problems)
@@ -261,17 +293,22 @@ recovery_target_action = promote
 EOC
 	my $pid = $cluster->spawn("$directory/restore.log", 'postgres', '-D', $directory);
 	my ($ids, $has_exited);
-	$cluster->retry($program_limit, sub {
-		$cluster->read_logs;
-		return $has_exited = 1 if waitpid($pid, POSIX::WNOHANG) != 0;
-		return 0 if !any { /^ready/ } QuorumNodes::read_lines("$directory/postmaster.pid");
-		return defined($ids = $cluster->ask($server, 'SELECT id FROM public.drill', 60));
-	});
+	$cluster->retry(
+		$program_limit,
+		sub {
+			$cluster->read_logs;
+			return $has_exited = 1 if waitpid($pid, POSIX::WNOHANG) != 0;
+			return 0 if !any { /^ready/ } QuorumNodes::read_lines("$directory/postmaster.pid");
+			return defined($ids = $cluster->ask($server, 'SELECT id FROM public.drill', 60));
+		});
 	my $wrong_batches = $cluster->ask($server, 'SELECT tools.wrong_batches()', 60);
 	waitpid($pid, 0) if !$has_exited && kill 'QUIT', $pid;
 
-	return 'recovery fails: ' . join ' ', grep { /FATAL|PANIC/ && !/not (?:yet )?accepting|starting up/ } QuorumNodes::read_lines("$directory/restore.log") if !defined $ids;
-	return (ToolsCheck::compare_rows($cluster->writes, [ split /\n/, $ids ], [ $mark->{at} ]), split /\n/, $wrong_batches // 'the batches cannot be read');
+	return 'recovery fails: ' . join ' ',
+	  grep { /FATAL|PANIC/ && !/not (?:yet )?accepting|starting up/ } QuorumNodes::read_lines("$directory/restore.log")
+	  if !defined $ids;
+	return (ToolsCheck::compare_rows($cluster->writes, [ split /\n/, $ids ], [ $mark->{at} ]),
+		split /\n/, $wrong_batches // 'the batches cannot be read');
 }
 
 1;

@@ -10,7 +10,12 @@ use warnings;
 
 use List::Util qw(any first uniq);
 
-sub parse_lsn { my ($text) = @_; my ($high, $low) = map { hex } split m{/}, $text; return $high << 32 | $low }
+sub parse_lsn
+{
+	my ($text) = @_;
+	my ($high, $low) = map { hex } split m{/}, $text;
+	return $high << 32 | $low;
+}
 sub format_lsn { my ($lsn) = @_; return sprintf '%X/%X', $lsn >> 32, $lsn & 0xFFFFFFFF }
 
 sub parse_history
@@ -40,7 +45,8 @@ sub is_in_history
 sub parse_segment_name
 {
 	my ($name, $size) = @_;
-	my ($timeline, $high, $low) = map { hex } $name =~ /^([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(?:\.partial)?$/ or return;
+	my ($timeline, $high, $low) = map { hex } $name =~ /^([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(?:\.partial)?$/
+	  or return;
 	return ($timeline, $high << 32 | $low * $size);
 }
 
@@ -65,13 +71,20 @@ sub segments_between
 sub receiver_obstacle
 {
 	my ($history, $size, @names) = @_;
-	my @files = map { my ($timeline, $lsn) = parse_segment_name($_, $size); $timeline ? { name => $_, timeline => $timeline, lsn => $lsn } : () } @names;
-	my ($newest) = sort { $b->{lsn} <=> $a->{lsn} || $b->{timeline} <=> $a->{timeline} || $a->{name} cmp $b->{name} } @files or return;
+	my @files = map {
+		my ($timeline, $lsn) = parse_segment_name($_, $size);
+		$timeline ? { name => $_, timeline => $timeline, lsn => $lsn } : ()
+	} @names;
+	my ($newest) =
+	  sort { $b->{lsn} <=> $a->{lsn} || $b->{timeline} <=> $a->{timeline} || $a->{name} cmp $b->{name} } @files
+	  or return;
 	my $request = $newest->{lsn} + ($newest->{name} =~ /\.partial$/ ? 0 : $size);
 
 	return if $newest->{timeline} >= $history->[-1]{timeline};
-	return ('discarded', @$newest{qw(name timeline)}, $request) if !is_in_history($history, $newest->{timeline}, $request);
-	return ('boundary', @$newest{qw(name timeline)}, $request) if !is_in_history($history, $newest->{timeline}, $request + 1);
+	return ('discarded', @$newest{qw(name timeline)}, $request)
+	  if !is_in_history($history, $newest->{timeline}, $request);
+	return ('boundary', @$newest{qw(name timeline)}, $request)
+	  if !is_in_history($history, $newest->{timeline}, $request + 1);
 	return;
 }
 
@@ -163,7 +176,10 @@ my @log_events = (
 	[ disk_full => qr/quorum: the disk is full: removed / ],
 	[ disk_freed => qr/quorum: enough disk space is free again/ ],
 	[ archive_released => qr/quorum: disk space is low: no longer retaining WAL for the archive/ ],
-	[ 'released %s' => qr/(?:no longer retaining WAL for replication slot|invalidating (?:obsolete replication )?slot) "(\w+)"/ ],
+	[
+		'released %s' =>
+		  qr/(?:no longer retaining WAL for replication slot|invalidating (?:obsolete replication )?slot) "(\w+)"/
+	],
 	[ 'ready %s' => qr/quorum: the copy of logical replication slot "(\w+)" is ready/ ],
 	[ leads => qr/quorum: promoted to timeline |quorum: gate open in term / ],
 	[ 'handed over %s' => qr/quorum: resigned from term (\d+): handed over/ ],
@@ -201,9 +217,14 @@ sub leader_lacked_slot
 		$lacks{$server} = 0 if $what eq "ready $slot";
 		my $has_lost_it = $what =~ /^(?:cloned|rewound|disk_full|released \Q$slot\E)$/;
 		$explained_until{$server} = $event->{at} + $low_disk_seconds if $what eq "released $slot";
-		my $can_copy_again = $what eq 'rejoined' || ($what eq 'disk_freed' && $event->{at} <= ($explained_until{$server} // 0));
-		$lacks{$server} = 1 if $kind eq 'logical' ? $has_lost_it : ($has_lost_it || $can_copy_again) && $event->{at} >= $since;
-		return 1 if $lacks{$server} && $event->{at} >= $since && ($what eq 'leads' || $what eq "released $slot" && $server eq ($leader // ''));
+		my $can_copy_again =
+		  $what eq 'rejoined' || ($what eq 'disk_freed' && $event->{at} <= ($explained_until{$server} // 0));
+		$lacks{$server} = 1
+		  if $kind eq 'logical' ? $has_lost_it : ($has_lost_it || $can_copy_again) && $event->{at} >= $since;
+		return 1
+		  if $lacks{$server}
+		  && $event->{at} >= $since
+		  && ($what eq 'leads' || $what eq "released $slot" && $server eq ($leader // ''));
 	}
 	return 0;
 }

@@ -19,10 +19,14 @@ sub new
 {
 	my ($class, %option) = @_;
 	my $self = bless { %option, events => [] }, $class;
-	my ($hosts, $ports) = map { my $key = $_; join ',', map { $_->{$key} } @{ $self->{servers} } } qw(host port);
+	my ($hosts, $ports) = map {
+		my $key = $_;
+		join ',', map { $_->{$key} } @{ $self->{servers} }
+	} qw(host port);
 
 	$_->{offset} = (-s $_->{log}) // 0 for @{ $self->{servers} };
-	$self->{conninfo} = "host=$hosts port=$ports user=tools dbname=postgres target_session_attrs=read-write connect_timeout=2 "
+	$self->{conninfo} =
+		"host=$hosts port=$ports user=tools dbname=postgres target_session_attrs=read-write connect_timeout=2 "
 	  . 'keepalives_idle=5 keepalives_interval=2 keepalives_count=5';
 	@ENV{qw(PGUSER PGPASSWORD PGCONNECT_TIMEOUT)} = (@option{qw(superuser password)}, 1);
 	return $self;
@@ -95,7 +99,8 @@ sub retry
 sub ask
 {
 	my ($self, $server, $sql, $seconds) = @_;
-	my ($answer) = QuorumQuery::ask($server->{sockets} // $self->{sockets}, $server->{port}, 'postgres', $sql, $seconds // $query_limit);
+	my ($answer) = QuorumQuery::ask($server->{sockets} // $self->{sockets},
+		$server->{port}, 'postgres', $sql, $seconds // $query_limit);
 	return $answer;
 }
 
@@ -103,7 +108,8 @@ sub ask
 sub execute
 {
 	my ($self, $server, $sql) = @_;
-	my ($succeeded, $output) = $self->run(60, 'psql', '-XAtq', '-h', $self->{sockets}, '-p', $server->{port}, '-d', 'postgres', '-c', $sql);
+	my ($succeeded, $output) =
+	  $self->run(60, 'psql', '-XAtq', '-h', $self->{sockets}, '-p', $server->{port}, '-d', 'postgres', '-c', $sql);
 	die "$server->{name}: " . $output =~ s/\s+/ /gr . "\n" if !$succeeded;
 	return;
 }
@@ -126,7 +132,8 @@ EOQ
 		my ($timeline, $flushed, $size, $version, $history) = split /\|/, $self->ask($server, $sql) // '', 5 or next;
 		next if hex($timeline) < ($self->{timeline} // 0);
 		push @{ $self->{events} }, { at => time(), server => $server->{name}, what => 'leads' } if !$self->{leader};
-		@$self{qw(leader timeline flushed segment_size version)} = ($server, hex $timeline, ToolsCheck::parse_lsn($flushed), $size, $version);
+		@$self{qw(leader timeline flushed segment_size version)} =
+		  ($server, hex $timeline, ToolsCheck::parse_lsn($flushed), $size, $version);
 		$self->{history} = ToolsCheck::parse_history($self->{timeline}, $history);
 		return $server;
 	}
@@ -134,7 +141,11 @@ EOQ
 }
 
 # Return the servers other than the last known leader.  Some of them may be down, or not exist.
-sub standbys { my ($self) = @_; return grep { $_ != ($self->{leader} // 0) } @{ $self->{servers} } }
+sub standbys
+{
+	my ($self) = @_;
+	return grep { $_ != ($self->{leader} // 0) } @{ $self->{servers} };
+}
 
 # Return the standbys that are running, are members, and replay without a delay.
 sub current_standbys
@@ -167,7 +178,11 @@ sub read_logs
 	return $self->{events};
 }
 
-sub writes { my ($self) = @_; return ToolsCheck::parse_writes(map { QuorumNodes::read_lines($_) } @{ $self->{writers} }) }
+sub writes
+{
+	my ($self) = @_;
+	return ToolsCheck::parse_writes(map { QuorumNodes::read_lines($_) } @{ $self->{writers} });
+}
 
 sub files_in
 {

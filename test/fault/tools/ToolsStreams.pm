@@ -30,15 +30,21 @@ sub new
 	my @common = ('--no-loop', '--status-interval=1', '-d', $cluster->{conninfo});
 	my @tools = (
 		{
-			slot => 'receiver', kind => 'physical',
+			slot => 'receiver',
+			kind => 'physical',
 			create => q{SELECT pg_create_physical_replication_slot('receiver', true)},
 			command => [ 'pg_receivewal', @common, '--slot=receiver', '--directory=received' ],
 		},
 		{
-			slot => 'consumer', kind => 'logical',
+			slot => 'consumer',
+			kind => 'logical',
 			create => q{SELECT pg_create_logical_replication_slot('consumer', 'pgoutput')},
-			command => [ 'pg_recvlogical', @common, '--slot=consumer', '--start', '--file=decoded', '--fsync-interval=1',
-				'--option=proto_version=1', '--option=publication_names=tools' ],
+			command => [
+				'pg_recvlogical', @common,
+				'--slot=consumer', '--start',
+				'--file=decoded', '--fsync-interval=1',
+				'--option=proto_version=1', '--option=publication_names=tools'
+			],
 		});
 	return bless { cluster => $cluster, tools => \@tools }, $class;
 }
@@ -65,20 +71,23 @@ sub wait_for_copies
 {
 	my ($self) = @_;
 	my $cluster = $self->{cluster};
-	my $sql = q{SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('receiver', 'consumer') AND NOT temporary AND wal_status <> 'lost'};
+	my $sql =
+	  q{SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('receiver', 'consumer') AND NOT temporary AND wal_status <> 'lost'};
 	my $next_checkpoint = time() + 1;
 
 	# The reload makes a standby copy the physical slot at once.  The copy of a logical slot may have to wait for checkpoints.
 	$cluster->ask($_, 'SELECT pg_reload_conf()') for $cluster->standbys;
-	return $cluster->retry($finish_limit, sub {
-		my $leader = $self->supervise // return 0;
-		my @standbys = $cluster->current_standbys;
-		return 1 if all { ($cluster->ask($_, $sql) // 0) == 2 } @standbys;
-		return 0 if time() < $next_checkpoint;
-		$cluster->ask($_, 'CHECKPOINT') for $leader, @standbys;
-		$next_checkpoint = time() + 2;
-		return 0;
-	});
+	return $cluster->retry(
+		$finish_limit,
+		sub {
+			my $leader = $self->supervise // return 0;
+			my @standbys = $cluster->current_standbys;
+			return 1 if all { ($cluster->ask($_, $sql) // 0) == 2 } @standbys;
+			return 0 if time() < $next_checkpoint;
+			$cluster->ask($_, 'CHECKPOINT') for $leader, @standbys;
+			$next_checkpoint = time() + 2;
+			return 0;
+		});
 }
 
 # Check the slots, and start the tools that are not running.  Returns the leader, if there is one.
@@ -132,7 +141,8 @@ sub track_progress
 
 	$tool->{complete_at} = $goal->{at} if $goal && $position >= $goal->{lsn};
 	$tool->{goal} = { at => $now, lsn => $cluster->{flushed} } if !$goal || $position >= $goal->{lsn};
-	$tool->{stalled} = $position > $tool->{position} || $position >= $cluster->{flushed} ? 0 : $tool->{stalled} + $elapsed;
+	$tool->{stalled} =
+	  $position > $tool->{position} || $position >= $cluster->{flushed} ? 0 : $tool->{stalled} + $elapsed;
 	$tool->{position} = max($position, $tool->{position});
 	return if $tool->{stalled} < $stall_limit;
 	$cluster->find($tool->{command}[0], "no progress for $stall_limit s: " . ($tool->{error} // 'no error'));
@@ -153,7 +163,8 @@ sub collect
 	$cluster->note($error) if $error ne ($tool->{error} // '');
 	$tool->{error} = $error;
 	return if $tool->{kind} ne 'physical' || $tool->{timeline} != $timeline;
-	$self->remove_obstacle($error) if $error =~ /could not send replication command "(?:START_REPLICATION|TIMELINE_HISTORY)"/;
+	$self->remove_obstacle($error)
+	  if $error =~ /could not send replication command "(?:START_REPLICATION|TIMELINE_HISTORY)"/;
 	$self->skip_removed_wal($tool) if $error =~ /has already been removed/;
 	return;
 }
@@ -181,12 +192,14 @@ sub check_ended_timelines
 {
 	my ($self) = @_;
 	my $cluster = $self->{cluster};
-	my %received = map { (ToolsCheck::parse_segment_name($_, $cluster->{segment_size}))[0] // 0 => 1 } $cluster->files_in('received');
+	my %received = map { (ToolsCheck::parse_segment_name($_, $cluster->{segment_size}))[0] // 0 => 1 }
+	  $cluster->files_in('received');
 
 	for my $timeline (grep { $_ > 0 && $_ < $cluster->{timeline} && !$self->{checked}{$_}++ } keys %received)
 	{
 		$cluster->count('timelines of pg_receivewal');
-		$cluster->find('pg_receivewal', "it has WAL of timeline $timeline that a failover has discarded") if $self->has_unconfirmed_wal($timeline);
+		$cluster->find('pg_receivewal', "it has WAL of timeline $timeline that a failover has discarded")
+		  if $self->has_unconfirmed_wal($timeline);
 	}
 	return;
 }
@@ -196,11 +209,17 @@ sub remove_obstacle
 {
 	my ($self, $error) = @_;
 	my $cluster = $self->{cluster};
-	my $obstacle = sub { ToolsCheck::receiver_obstacle(@$cluster{qw(history segment_size)}, $cluster->files_in('received')) };
+	my $obstacle =
+	  sub { ToolsCheck::receiver_obstacle(@$cluster{qw(history segment_size)}, $cluster->files_in('received')) };
 	my ($reason, $newest, $timeline, $request) = $obstacle->() or return;
 
-	$cluster->needs_operator($reason eq 'discarded' ? !$self->has_unconfirmed_wal($timeline, $request) : $cluster->boundary_is_chance($timeline),
-		'pg_receivewal', $reason eq 'discarded' ? 'pg_receivewal has part of a discarded record' : 'pg_receivewal stops at a segment boundary', "$newest: $error");
+	$cluster->needs_operator(
+		  $reason eq 'discarded' ? !$self->has_unconfirmed_wal($timeline, $request)
+		: $cluster->boundary_is_chance($timeline),
+		'pg_receivewal',
+		$reason eq 'discarded' ? 'pg_receivewal has part of a discarded record'
+		: 'pg_receivewal stops at a segment boundary',
+		"$newest: $error");
 	while ((undef, $newest) = $obstacle->())
 	{
 		unlink "received/$newest" or die "received/$newest: $!\n";
@@ -211,7 +230,8 @@ sub remove_obstacle
 sub leader_lacked_slot
 {
 	my ($self, $tool) = @_;
-	return ToolsCheck::leader_lacked_slot($self->{cluster}->read_logs, @$tool{qw(slot kind)}, $tool->{complete_at} - $copy_lag);
+	return ToolsCheck::leader_lacked_slot($self->{cluster}->read_logs,
+		@$tool{qw(slot kind)}, $tool->{complete_at} - $copy_lag);
 }
 
 # Skip WAL that the leader has removed: delete pg_receivewal's segments, so that it restarts at its slot.  The
@@ -221,10 +241,14 @@ sub skip_removed_wal
 	my ($self, $tool) = @_;
 	my $cluster = $self->{cluster};
 
-	$cluster->needs_operator($self->leader_lacked_slot($tool), 'pg_receivewal', 'the leader lacks WAL for pg_receivewal', $tool->{error});
+	$cluster->needs_operator(
+		$self->leader_lacked_slot($tool),
+		'pg_receivewal', 'the leader lacks WAL for pg_receivewal',
+		$tool->{error});
 	QuorumNodes::write_file('received.gap', '>', time() . "\n");
 	unlink map { "received/$_" } grep { !/\.history$/ } $cluster->files_in('received');
-	$cluster->ask($cluster->{leader}, "SELECT pg_replication_slot_advance('$tool->{slot}', pg_current_wal_flush_lsn())");
+	$cluster->ask($cluster->{leader},
+		"SELECT pg_replication_slot_advance('$tool->{slot}', pg_current_wal_flush_lsn())");
 	return;
 }
 
@@ -238,16 +262,25 @@ sub replace_slot
 	if (!$tool->{replacing})
 	{
 		my $finding;
-		my $is_reported = $exists || !$is_logical || $cluster->retry(10, sub {
-			$finding = $cluster->ask($leader, qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
-		});
+		my $is_reported = $exists || !$is_logical || $cluster->retry(
+			10,
+			sub {
+				$finding = $cluster->ask($leader,
+					qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
+			});
 
 		# Retry if the leader has changed or did not respond.  After three unanswered queries, count the loss
 		# as unreported.
-		return if !$is_reported && (($cluster->leader // 0) != $leader || (!defined $finding && ++$tool->{unanswered} < 3));
+		return
+		  if !$is_reported && (($cluster->leader // 0) != $leader || (!defined $finding && ++$tool->{unanswered} < 3));
 		delete $tool->{unanswered};
-		$cluster->needs_operator($is_reported && $self->leader_lacked_slot($tool), $tool->{command}[0], "the $tool->{kind} slot is lost",
-			($exists ? 'invalidated' : 'missing') . " on $leader->{name}" . ($is_reported ? '' : ', and quorum.check() does not report it'));
+		$cluster->needs_operator(
+			$is_reported && $self->leader_lacked_slot($tool),
+			$tool->{command}[0],
+			"the $tool->{kind} slot is lost",
+			($exists ? 'invalidated' : 'missing')
+			  . " on $leader->{name}"
+			  . ($is_reported ? '' : ', and quorum.check() does not report it'));
 		push @{ $self->{gaps} }, [ $tool->{complete_at} - 1 ] if $is_logical;
 		$tool->{replacing} = time();
 	}
@@ -273,7 +306,8 @@ sub end_replacement
 	delete $tool->{replacing};
 
 	# The standbys have no copies of the new slot yet.
-	push @{ $cluster->{events} }, map { { at => time(), server => $_->{name}, what => "released $tool->{slot}" } } $cluster->standbys;
+	push @{ $cluster->{events} },
+	  map { { at => time(), server => $_->{name}, what => "released $tool->{slot}" } } $cluster->standbys;
 	return;
 }
 
@@ -292,13 +326,18 @@ sub finish
 	my $writes = $cluster->writes;
 	my @problems = 'there is no leader';
 
-	$cluster->retry($finish_limit, sub {
-		my $leader = $self->supervise // return 0;
-		my $decoded = decoded_ids();
-		my %rows = map { $_ => 1 } split /\n/, $cluster->ask($leader, 'SELECT id FROM public.drill', 30) // return 0;
-		@problems = (ToolsCheck::compare_rows($writes, $decoded, @{ $self->{gaps} }), ToolsCheck::compare_with_cluster($decoded, \%rows));
-		return !@problems;
-	});
+	$cluster->retry(
+		$finish_limit,
+		sub {
+			my $leader = $self->supervise // return 0;
+			my $decoded = decoded_ids();
+			my %rows = map { $_ => 1 } split /\n/,
+			  $cluster->ask($leader, 'SELECT id FROM public.drill', 30) // return 0;
+			@problems = (
+				ToolsCheck::compare_rows($writes, $decoded, @{ $self->{gaps} }),
+				ToolsCheck::compare_with_cluster($decoded, \%rows));
+			return !@problems;
+		});
 	$cluster->find('pg_recvlogical', $_) for @problems;
 	$cluster->find('slots', "a standby has no usable copy of a slot after $finish_limit s") if !$self->wait_for_copies;
 	return;

@@ -17,7 +17,7 @@ use ToolsBackups;
 use ToolsCluster;
 use ToolsStreams;
 
-my $poll_interval = 0.5;     # seconds
+my $poll_interval = 0.5;    # seconds
 my $backup_interval = 30;    # seconds
 
 my $option = JSON::PP::decode_json(join '', QuorumNodes::read_lines('options'));
@@ -72,14 +72,17 @@ my $backups = ToolsBackups->new($cluster);
 # Check the row counts of all batches on the servers.  Ignore failed queries, which faults can cause at any
 # time.
 my %reported;
+
 sub query_members
 {
 	my (@servers) = @_;
 	for my $server (@servers)
 	{
-		my $answer = $cluster->ask($server, 'SELECT tools.wrong_batches() UNION ALL SELECT NULL FROM public.drill HAVING max(id) = 0') // next;
+		my $answer = $cluster->ask($server,
+			'SELECT tools.wrong_batches() UNION ALL SELECT NULL FROM public.drill HAVING max(id) = 0') // next;
 		$cluster->count('standby queries');
-		$cluster->find('wrong rows', $_) for grep { !$reported{$_}++ } map { "$server->{name}: $_" } split /\n/, $answer;
+		$cluster->find('wrong rows', $_)
+		  for grep { !$reported{$_}++ } map { "$server->{name}: $_" } split /\n/, $answer;
 	}
 	return;
 }
