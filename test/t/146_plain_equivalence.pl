@@ -239,7 +239,8 @@ for my $layout (qw(packaged plain))
 
 	my $tuned = $layout eq 'packaged' ? 2 : 3;
 	append_to_file(file($tuned, 'conf.d/host.conf'), "work_mem = 11MB\n");
-	append_to_file(file($tuned, 'pg_hba.conf'), "host all backup 10.9.9.9/32 scram-sha-256\n");
+	my $own_rule = "host all backup 10.9.9.9/32 scram-sha-256\n";
+	replace_file(file($tuned, 'pg_hba.conf'), $own_rule, slurp_file(file($tuned, 'pg_hba.conf')));
 	for my $number (2, 3)
 	{
 		my ($rc, $output) = join_cluster($number);
@@ -250,6 +251,10 @@ for my $layout (qw(packaged plain))
 			qr/^taken from the leader, in \S+: .*archive_mode.*^kept as set on this host: work_mem$/ms,
 			'... and prints what it has taken and kept') if $number == $tuned;
 	}
+	unlike(
+		slurp_file(file($tuned, 'pg_hba.conf')),
+		qr/^\Q$own_rule\E.*^host[^\n]* quorum_replicator /ms,
+		'no rule of the host precedes those of the members');
 	is(ask($tuned, 'SHOW work_mem'), '11MB', 'a setting of the host is kept');
 	like(
 		warnings(),

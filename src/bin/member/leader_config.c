@@ -11,10 +11,13 @@
 
 #include <fnmatch.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "bin/base/config_syntax.h"
 #include "bin/base/parallel_query.h"
+#include "bin/host/member_config_files.h"
 #include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "net/messages_matched_by_cli.h"
@@ -307,6 +310,19 @@ parse_with_postgres(int fd, const char *name)
 	return NULL;
 }
 
+/* Return true if the kernel grants this much shared memory.  A child's exit releases all of it. */
+static bool
+can_map(size_t size, int flags)
+{
+	pid_t		child = fork();
+	int			status = 0;
+
+	if (child == 0)
+		_exit(mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS | flags,
+				   -1, 0) == MAP_FAILED);
+	return child < 0 || waitpid(child, &status, 0) != child || status == 0;
+}
+
 /* Let PostgreSQL check the values, and the kernel the size of the buffers. */
 static bool
 check_values(const Settings *settings)
@@ -316,8 +332,6 @@ check_values(const Settings *settings)
 	const char *blocks;
 	const char *huge_pages;
 	size_t		size;
-	bool		huge;
-	void	   *memory;
 
 	conf_append_settings(text, settings);
 	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t) text->len)
@@ -325,22 +339,19 @@ check_values(const Settings *settings)
 	blocks = parse_with_postgres(fd, "shared_buffers");
 	huge_pages = blocks != NULL ? parse_with_postgres(fd, "huge_pages") : NULL;
 	close(fd);
-	if (huge_pages == NULL || settings_get(settings, "shared_buffers") == NULL)
+	if (huge_pages == NULL || settings_get(settings, "shared_buffers") == NULL ||
+		settings_get(settings, "huge_page_size") != NULL)
 		return huge_pages != NULL;
 
 	/* Free huge pages do not count as ordinary memory, so "try" needs both attempts. */
 	size = strtoul(blocks, NULL, 10) * BLCKSZ;
-	huge = strcmp(huge_pages, "off") != 0;
-	memory = mmap(NULL, size, PROT_READ | PROT_WRITE,
-				  MAP_SHARED | MAP_ANONYMOUS | (huge ? MAP_HUGETLB : 0), -1, 0);
-	if (memory == MAP_FAILED && strcmp(huge_pages, "on") == 0)
+	if (strcmp(huge_pages, "off") != 0 && can_map(size, MAP_HUGETLB))
+		return true;
+	if (strcmp(huge_pages, "on") == 0)
 		return refuse_value("huge_pages", huge_pages, "This host has too few free huge pages.");
-	if (memory == MAP_FAILED)
-		memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	if (memory == MAP_FAILED)
-		return refuse_value("shared_buffers", settings_get(settings, "shared_buffers"), "This host has too little memory.");
-	(void) munmap(memory, size);
-	return true;
+	return can_map(size, 0) ||
+		refuse_value("shared_buffers", settings_get(settings, "shared_buffers"),
+					 "This host has too little memory.");
 }
 
 /*
@@ -427,6 +438,24 @@ inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Sett
 	}
 }
 
+/* Name the settings that may contain a password, if every user can read the file. */
+static void
+print_exposed_names(const char *path, const Settings *taken)
+{
+	static const char *const confidential[] = {"*_command", "*.*", NULL};
+	Settings	exposed = {0};
+	struct stat status;
+
+	if (stat(path, &status) != 0 || (status.st_mode & S_IROTH) == 0)
+		return;
+	for (int i = 0; i < taken->count; i++)
+	{
+		if (matches(confidential, taken->names[i]))
+			settings_add(&exposed, taken->names[i], taken->values[i]);
+	}
+	print_names("every user can read that file, so move these if they contain secrets: ", &exposed);
+}
+
 /*
  * Write the leader's settings to the new member's files, and print their names.  Adds those to
  * *settings that the caller has to write to postgresql.auto.conf.  Returns true if postgresql.conf
@@ -461,9 +490,17 @@ leader_config_write_settings(const Clone *clone, Settings *settings)
 	conf_append_settings(text, &taken);
 	appendPQExpBuffer(text, "%s%s", taken.count > 0 ? "\n" : "", host->text->data);
 	changed = !is_same_value(text->data, file_read_text_if_exists(path));
-	if (changed)
+	if (changed && access(path, W_OK) != 0 && errno != ENOENT)
+	{
+		print_names(psprintf("not taken from the leader, because %s is read-only: ", path), &taken);
+		changed = false;
+	}
+	else if (changed)
+	{
 		file_write_durably_or_exit(path, text->data);
-	print_names(psprintf("taken from the leader, in %s: ", path), &taken);
+		print_names(psprintf("taken from the leader, in %s: ", path), &taken);
+		print_exposed_names(path, &taken);
+	}
 	inherit_altered(clone, host, &kept, settings);
 	print_names("kept as set on this host: ", &kept);
 	print_names("left out as specific to a host: ", &left_out);
@@ -494,6 +531,43 @@ append_missing_rules(PQExpBuffer text, const char *source, bool *present, int en
 		if (!present[i])
 			appendPQExpBuffer(text, "%s\n", result_field(leader.rows, i, "value"));
 		count += !present[i];
+	}
+	return count;
+}
+
+/* Mark the leader's lines that are in "text".  Returns false at a line that refers to a file. */
+static bool
+mark_present_rules(const char *source, const char *text, bool allow_files, bool *present)
+{
+	char	   *rest = pg_strdup(text);
+	char	   *line;
+
+	while ((line = strsep(&rest, "\n")) != NULL)
+	{
+		if (!allow_files && config_hba_line_refers_to_file(line))
+			return false;
+		for (int i = -1; !config_line_is_empty(line) && (i = find_rule(source, line, i + 1)) >= 0;)
+			present[i] = true;
+	}
+	return true;
+}
+
+/* Append the missing rules for the members' own roles, which no rule of this host may shadow. */
+static int
+append_member_rules(PQExpBuffer text, bool *present)
+{
+	int			count = 0;
+
+	for (int i = -1; (i = find_rule("hba", NULL, i + 1)) >= 0;)
+	{
+		const char *rule = result_field(leader.rows, i, "value");
+
+		if (present[i] ||
+			(strstr(rule, " " REPLICATION_ROLE " ") == NULL && strstr(rule, PROXY_ROLE) == NULL))
+			continue;
+		appendPQExpBuffer(text, "%s\n", rule);
+		present[i] = true;
+		count++;
 	}
 	return count;
 }
@@ -538,18 +612,18 @@ leader_config_write_rules(const Clone *clone, const char *source, const char *pa
 	}
 	for (int i = -1; is_copy && (i = find_rule(source, NULL, i + 1)) >= 0;)
 		is_outdated |= !is_true(result_field(leader.rows, i, "in_backup"));
-	for (rest = pg_strdup(lines); (line = strsep(&rest, "\n")) != NULL;)
+
+	/* We do not know which rules the other files have.  "pg_quorum check" compares them. */
+	if (!mark_present_rules(source, lines, is_outdated, present))
 	{
-		/* We do not know which rules the other files have.  "pg_quorum check" compares them. */
-		if (!is_outdated && config_hba_line_refers_to_file(line))
-		{
-			if (!is_copy)
-				printf("kept as set on this host: %s, which includes other files\n", path);
-			return;
-		}
-		for (int i = -1; !config_line_is_empty(line) && (i = find_rule(source, line, i + 1)) >= 0;)
-			present[i] = true;
+		if (!is_copy)
+			printf("kept as set on this host: %s, which includes other files\n", path);
+		return;
 	}
+	if (block != NULL && strstr(block, PGQ_HBA_END) != NULL)
+		(void) mark_present_rules(source, strstr(block, PGQ_HBA_END), true, present);
+	if (strcmp(source, "hba") == 0 && !is_copy)
+		taken = append_member_rules(text, present);
 	for (rest = lines; (line = strsep(&rest, "\n")) != NULL && (rest != NULL || line[0] != '\0');)
 	{
 		int			row = config_line_is_empty(line) ? 0 : find_rule(source, line, 0);

@@ -49,7 +49,7 @@ typedef enum ReplayBlocker
 	BLOCKER_QUERIES
 } ReplayBlocker;
 
-/* 1 while the startup process must not wait for conflicting queries. */
+/* The PID of the startup process while it must not wait for conflicting queries; otherwise 0. */
 static pg_atomic_uint32 *cancel_conflicts;
 
 /* The configured delays, which a signal handler cannot look up. */
@@ -219,12 +219,12 @@ commits_wait_for_this_standby(const QuorumFacts *facts, uint64 now)
 void
 pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next)
 {
-	static pid_t startup_pid;
 	static XLogRecPtr blocked_lsn;
 	static uint64 stalled_since;
 	static uint64 cancel_at;
 	uint64		now = pgq_now_mono();
-	bool		canceling = pg_atomic_read_u32(cancel_conflicts) != 0;
+	pid_t		startup_pid = (pid_t) pg_atomic_read_u32(cancel_conflicts);
+	bool		canceling = startup_pid != 0;
 	bool		needed = commits_wait_for_this_standby(facts, now) || leads_next;
 	ReplayBlocker blocker;
 
@@ -275,6 +275,6 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next)
 		ereport(LOG,
 				(errmsg("quorum: canceling queries that block WAL replay"),
 				 errdetail("This member must replay its WAL before it can follow the leader or be promoted.")));
-	pg_atomic_write_u32(cancel_conflicts, 1);
+	pg_atomic_write_u32(cancel_conflicts, (uint32) startup_pid);
 	(void) kill(startup_pid, CANCEL_SIGNAL);
 }
