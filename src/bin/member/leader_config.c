@@ -52,10 +52,11 @@ static const char *const generated_rules[] = {
 	NULL
 };
 
-/* Every member applies the cluster-wide settings itself. */
+/* Every member applies the cluster-wide settings itself.  An empty value is returned as NULL. */
 static const char configuration_sql[] =
 "SELECT CASE WHEN source = 'auto' AND lower(name) IN (SELECT lower(s.name) FROM quorum.settings s)"
-" THEN 'cluster' ELSE source END AS source, name, value, in_backup FROM quorum.get_configuration()";
+" THEN 'cluster' ELSE source END AS source, name, coalesce(value, '') AS value, in_backup"
+" FROM quorum.get_configuration()";
 
 /*
  * The substitute if the extension is older than 1.7, or our role may not call that function.  $1 is
