@@ -51,7 +51,7 @@ check()
 
 check libpgport '
 	canonicalize_path escape_single_quotes_ascii first_dir_separator get_home_path get_parent_directory get_pkglib_path
-	get_progname last_dir_separator path_is_prefix_of_path path_is_relative_and_below_cwd pg_check_dir pg_comp_crc32c pg_fprintf pg_mkdir_p pg_printf pg_qsort pg_set_noblock pg_snprintf pg_sprintf
+	get_progname last_dir_separator path_is_prefix_of_path path_is_relative_and_below_cwd pg_check_dir pg_comp_crc32c pg_fprintf pg_mkdir_p pg_printf pg_qsort pg_qsort_strcmp pg_set_noblock pg_snprintf pg_sprintf
 	pg_strcasecmp pg_strerror pg_strncasecmp pg_strong_random pg_tolower pg_usleep pg_vprintf pg_vsnprintf
 	strlcat strlcpy'
 
