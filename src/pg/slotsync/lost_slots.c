@@ -42,6 +42,9 @@
 #define MARK_LOST		'-'
 #define MARK_ENDED		'.'
 
+/* So many marks outlive their slots, whose removal the slot logger may not have logged yet. */
+#define RECENT_MARKS	32
+
 typedef struct LostSlotsShared
 {
 	pg_atomic_uint32 checked;	/* this leader has compared the list with its slots */
@@ -146,7 +149,8 @@ publish_list(const List *present, const List *lost, const List *ended)
 		appendStringInfo(&text, "%c%s\n", MARK_LOST, (char *) lfirst(cell));
 	foreach(cell, ended)
 	{
-		if (contains_name(present, lfirst(cell)))
+		if (contains_name(present, lfirst(cell)) ||
+			foreach_current_index(cell) >= list_length(ended) - RECENT_MARKS)
 			appendStringInfo(&text, "%c%s\n", MARK_ENDED, (char *) lfirst(cell));
 	}
 	if (!write_file(text.data, text.len))
