@@ -10,6 +10,7 @@
 MODULE_big = pg_quorum
 EXTENSION = control/pg_quorum
 DATA = $(sort $(wildcard control/pg_quorum--*.sql))
+DATA_built = build/pg_quorum--$(BIN_VERSION).sql
 # These tests pass on any primary, and change nothing outside their database: they call only functions that pg_monitor may
 # execute, and create roles only in a transaction that is rolled back.  The others need the temporary server of "make check".
 REGRESS = 01_surface 07_update 10_views
@@ -48,6 +49,10 @@ include control/pgxs.mk
 include src/rules.mk
 include control/rules.mk
 -include test/rules.mk
+
+$(DATA_built): control/pg_quorum.sql
+	@mkdir -p $(@D)
+	cp $< $@
 
 COMMON_TARGETS = all install check clean docs deb drill test release-check tidy lint unit
 print_targets = sed -n -e 's/^\#\#$$//p' -e 's/^\#\# //p' $(filter-out %.d,$(MAKEFILE_LIST:$(dir $(PGXS))%=))

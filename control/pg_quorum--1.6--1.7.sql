@@ -1,5 +1,5 @@
 /*
- * Update pg_quorum from 1.6 to 1.7.  CREATE EXTENSION runs the script of 1.0, then each update.
+ * Update pg_quorum from 1.6 to 1.7.  Make each change in pg_quorum.sql too.
  *
  * Grants, and user-defined views on our objects, must survive the update:
  * - Change a function with CREATE OR REPLACE FUNCTION, which keeps its owner and grants.
@@ -25,3 +25,12 @@ COMMENT ON FUNCTION quorum.get_configuration() IS
 	'internal: the settings and access rules in the files of this server, for "pg_quorum join"';
 REVOKE ALL ON FUNCTION quorum.get_configuration() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_configuration() TO pg_monitor;
+
+-- Grant lag_interval() to PUBLIC, unless the administrator has revoked lag() from PUBLIC.
+DO $$
+BEGIN
+	IF has_function_privilege('public', 'quorum.lag(text)', 'EXECUTE') THEN
+		GRANT EXECUTE ON FUNCTION quorum.lag_interval(text) TO PUBLIC;
+	END IF;
+END
+$$;

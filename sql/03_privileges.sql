@@ -27,7 +27,8 @@ SELECT quorum.leader() IS NULL OR true AS ok;
 SELECT quorum.is_leader() IN (true, false) AS ok;
 SELECT quorum.lag() IS NULL OR true AS ok;
 SELECT quorum.lag('n1');
-SELECT quorum.lag_interval();
+SELECT quorum.lag_interval() IS NULL OR true AS ok;
+SELECT quorum.lag_interval('n1');
 RESET ROLE;
 
 SET ROLE regress_quorum_monitor;

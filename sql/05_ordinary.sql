@@ -26,3 +26,11 @@ CREATE TABLE ordinary (i int);
 INSERT INTO ordinary VALUES (1);
 SELECT * FROM ordinary;
 DROP TABLE ordinary;
+
+-- The extension can be created in a multibyte encoding other than UTF8.
+\set first :DBNAME
+CREATE DATABASE regression_euc_jp ENCODING 'EUC_JP' LOCALE 'C' LOCALE_PROVIDER libc TEMPLATE template0;
+\connect regression_euc_jp
+CREATE EXTENSION pg_quorum;
+\connect :first
+DROP DATABASE regression_euc_jp;

@@ -10,6 +10,8 @@ WITH objects AS (
 	FROM pg_depend
 	WHERE refclassid = 'pg_extension'::regclass AND deptype = 'e' AND classid <> 'pg_type'::regclass
 		AND refobjid = (SELECT oid FROM pg_extension WHERE extname = 'pg_quorum')
+), relations AS (
+	SELECT * FROM objects WHERE classid = 'pg_class'::regclass
 ), grants AS (
 	SELECT 'pg_proc'::regclass AS classid, oid AS objid, 0 AS objsubid, proowner AS owner, coalesce(proacl, acldefault('f', proowner)) AS acl FROM pg_proc
 	UNION ALL SELECT 'pg_class'::regclass, oid, 0, relowner, coalesce(relacl, acldefault('r', relowner)) FROM pg_class
@@ -18,10 +20,16 @@ WITH objects AS (
 	UNION ALL SELECT classoid, objoid, objsubid, NULL, initprivs FROM pg_init_privs
 )
 SELECT object, 'definition' AS what, pg_get_functiondef(objid) AS value FROM objects WHERE classid = 'pg_proc'::regclass
-UNION ALL SELECT object, 'definition', pg_get_viewdef(objid) FROM objects WHERE classid = 'pg_class'::regclass
-UNION ALL SELECT object, 'options', c.reloptions::text FROM objects JOIN pg_class c ON c.oid = objid WHERE classid = 'pg_class'::regclass
-UNION ALL SELECT object, 'column ' || attnum, attname || ' ' || format_type(atttypid, atttypmod)
-FROM objects JOIN pg_attribute ON attrelid = objid WHERE classid = 'pg_class'::regclass
+UNION ALL SELECT object, 'definition', pg_get_viewdef(objid) FROM relations
+UNION ALL SELECT object, 'options', (reloptions, relpersistence, relreplident, relrowsecurity, relforcerowsecurity)::text
+FROM relations JOIN pg_class c ON c.oid = objid
+UNION ALL SELECT object, 'column ' || attnum,
+	(attname, format_type(atttypid, atttypmod), attcollation, attnotnull, attidentity, pg_get_expr(adbin, adrelid))::text
+FROM relations JOIN pg_attribute ON attrelid = objid LEFT JOIN pg_attrdef ON adrelid = objid AND adnum = attnum
+UNION ALL SELECT object, 'constraint ' || conname, pg_get_constraintdef(c.oid) FROM relations JOIN pg_constraint c ON conrelid = objid
+UNION ALL SELECT object, 'index', pg_get_indexdef(indexrelid) FROM relations JOIN pg_index ON indrelid = objid
+UNION ALL SELECT object, 'trigger', (tgenabled, pg_get_triggerdef(t.oid))::text FROM relations JOIN pg_trigger t ON tgrelid = objid
+UNION ALL SELECT object, 'dumped', extcondition[array_position(extconfig, objid)] FROM relations JOIN pg_extension ON objid = ANY (extconfig)
 UNION ALL SELECT object, 'comment ' || objsubid, description FROM objects o JOIN pg_description d ON d.classoid = o.classid AND d.objoid = o.objid
 UNION ALL SELECT object, 'owner', owner::regrole::text FROM objects JOIN grants USING (classid, objid) WHERE owner IS NOT NULL
 UNION ALL SELECT object, format('grant %s %s', objsubid, CASE WHEN owner IS NULL THEN 'at the start' END), a::text
@@ -76,6 +84,13 @@ CREATE EXTENSION pg_quorum VERSION '1.6';
 ALTER EXTENSION pg_quorum UPDATE;
 SELECT count(*) AS different
 FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
+
+-- The update does not disclose a lag that the administrator has hidden.
+DROP EXTENSION pg_quorum;
+CREATE EXTENSION pg_quorum VERSION '1.6';
+REVOKE EXECUTE ON FUNCTION quorum.lag FROM PUBLIC;
+ALTER EXTENSION pg_quorum UPDATE;
+SELECT has_function_privilege('public', 'quorum.lag_interval(text)', 'EXECUTE');
 
 -- A role that was granted everything of 1.0, and its own view, go on.
 DROP EXTENSION pg_quorum;

@@ -114,6 +114,7 @@ sub install_baseline
 	QuorumNodes::run_or_die('sh', '-c', 'mkdir -p "$1$0" && cp -R "$0/." "$1$0"', $_, $root) for $bin, $lib, $share;
 	die "this PostgreSQL is not relocatable\n" if QuorumNodes::run_or_die("$root$bin/pg_config", '--pkglibdir') ne "$root$lib\n";
 	QuorumNodes::run_or_die('cp', "$baseline/pg_quorum.so", "$root$lib");
+	unlink glob("$root$share/extension/pg_quorum*");
 	QuorumNodes::run_or_die('cp', glob("$baseline/control/pg_quorum*"), "$root$share/extension");
 	return "$root$bin";
 }
