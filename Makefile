@@ -31,7 +31,7 @@ PG_CPPFLAGS = $(DEPENDENCIES) -Isrc -Isrc/pg -Ibuild/http -idirafter $(shell $(P
 # A function that an older minor release lacks must fail the build, not the loading of the library.
 PG_CFLAGS = -Werror=implicit-function-declaration
 # Calls within the library bypass the PLT: some of them are made for every statement.
-SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS)
+SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS) -pthread -ldl
 EXTRA_CLEAN = $(OBJS:.o=.d) build tmp_check tmp_regress results regression.diffs regression.out log
 
 WERROR_CFLAGS = -Wall -Wextra -Wno-unused-parameter -Werror
