@@ -7,6 +7,7 @@
 #include "bin/base/cli_common.h"
 #include "shared/libpq_env.h"
 
+#include <locale.h>
 #include <signal.h>
 
 const char *progname;
@@ -147,6 +148,10 @@ main(int argc, char **argv)
 
 	pg_logging_init(argv[0]);
 	set_pglocale_pgservice(argv[0], PG_TEXTDOMAIN("pg_quorum"));
+
+	/* We parse the messages of libpq and the C library, and exchange numbers with servers. */
+	(void) setlocale(LC_MESSAGES, "C");
+	(void) setlocale(LC_NUMERIC, "C");
 	progname = get_progname(argv[0]);
 	program_path = find_my_exec(argv[0], path) == 0 ? path : argv[0];
 	setvbuf(stdout, NULL, _IOLBF, 0);

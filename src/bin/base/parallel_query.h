@@ -135,6 +135,7 @@ extern void endpoints_disconnect_and_clear(Endpoints *endpoints);
 extern char *endpoint_name(const Endpoint *endpoint);
 
 extern const char *endpoint_error_hint(const ConnSpec *spec, const Endpoint *endpoint);
+extern bool endpoint_error_concerns_certificate(const ConnSpec *spec, const Endpoint *e);
 
 extern PGresult *query(PGconn *conn, const char *sql, int count, const char *const *values,
 					   int timeout_ms, void (*tick) (void *arg), void *arg);

@@ -120,7 +120,8 @@ append_percent_encoded(PQExpBuffer text, const char *value)
 {
 	for (; *value != '\0'; value++)
 	{
-		if (isalnum((unsigned char) *value) || strchr("-._~", *value) != NULL)
+		if ((!IS_HIGHBIT_SET(*value) && isalnum((unsigned char) *value)) ||
+			strchr("-._~", *value) != NULL)
 			appendPQExpBufferChar(text, *value);
 		else
 			appendPQExpBuffer(text, "%%%02X", (unsigned char) *value);

@@ -110,6 +110,7 @@ static void
 fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 {
 	bool		electable = is_true(member_get_members_view_column(member, "electable"));
+	const char *reported = member_get_members_view_column(member, "reason");
 
 	info->name = member->name;
 	info->votes = strcmp(member->kind, "learner") != 0;
@@ -123,13 +124,14 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->state_unreadable = survey->leader != NULL && has_unreadable_state(member);
 	fill_session_error(survey, member, info);
 	if (!electable && strcmp(member->kind, "voter") == 0)
-		info->unelectable_reason = member_get_members_view_column(member, "reason");
+		info->unelectable_reason = reported;
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
 		member_get_status_view_column(member, "reason");
-	if (member->endpoint == NULL && electable)
-		info->own_reason = member_get_members_view_column(member, "reason");
+	if (member->endpoint == NULL &&
+		(electable || http_problem_kind_of_reason(reported) == HTTP_PROBLEM_STARTING))
+		info->own_reason = reported;
 
-	/* The leader passes on no such report of a learner, and releases up to 1.5 make none. */
+	/* Older releases do not report this.  The SQLSTATE is the same as with hot_standby = off. */
 	if (info->own_reason == NULL && member->error != NULL &&
 		strstr(member->error, "not yet accepting connections") != NULL)
 		info->own_reason = PGQ_STARTING_TEXT;

@@ -3,8 +3,8 @@
  *	  Map connection failures to hints for the user.
  *
  * Where the server sent an SQLSTATE, we use it, because it does not depend on the message language.
- * Errors that libpq detects itself have no SQLSTATE, so we match the English message text; in other
- * languages the user gets a generic hint.
+ * Errors that libpq detects itself have no SQLSTATE, so we match their text, which main() keeps
+ * untranslated.
  */
 #include "bin/base/parallel_query.h"
 
@@ -14,6 +14,26 @@ static bool
 error_contains(const Endpoint *e, const char *substring)
 {
 	return strstr(e->error, substring) != NULL;
+}
+
+/*
+ * Return true if the connection failed because of a server or client certificate.
+ *
+ * The server's message may be translated, and its SQLSTATE is that of any refused login.  We go by
+ * the function that raised it, which libpq appends.  All translations keep the name "pg_hba.conf".
+ */
+bool
+endpoint_error_concerns_certificate(const ConnSpec *spec, const Endpoint *e)
+{
+	const char *message = PQerrorMessage(e->conn);
+
+	if (error_contains(e, "certificate"))
+		return true;
+	if (strcmp(e->sqlstate, "28000") != 0 || error_contains(e, "pg_hba.conf"))
+		return false;
+	return strstr(message, "LOCATION:  ClientAuthentication,") != NULL ||
+		(strstr(message, "LOCATION:  auth_failed,") != NULL && !PQconnectionUsedPassword(e->conn) &&
+		 connspec_get_option(spec, "sslcert") != NULL);
 }
 
 /* Return true if the login comes from a token or a member's files, and not from the user. */
@@ -46,7 +66,7 @@ hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role,
 	if (error_contains(e, "pg_hba.conf"))
 		return psprintf("Add this line to pg_hba.conf of that server, and reload it: host %s %s "
 						"ADDRESS scram-sha-256", dbname, role);
-	if (error_contains(e, "certificate"))
+	if (endpoint_error_concerns_certificate(spec, e))
 		return !uses_member_login(spec) ?
 			"Specify a client certificate that the server accepts, with sslcert and sslkey in -d." :
 			"Specify a client certificate that the server accepts, with sslcert and sslkey in quorum.conninfo.";

@@ -284,7 +284,7 @@ bool
 member_is_delayed_and_rejects_password(const Member *member)
 {
 	return member->denied && member->reachable && member_is_delayed(member) &&
-		strstr(member->error, "password authentication failed") != NULL;
+		strcmp(member->failed_endpoint->sqlstate, "28P01") == 0;
 }
 
 /*

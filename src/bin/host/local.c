@@ -46,7 +46,7 @@ program(const char *name)
 /* ---- programs --------------------------------------------------------------------------- */
 
 static pid_t
-start_program(const char *const *arguments, int *output)
+start_program(const char *const *arguments, bool output_is_parsed, int *output)
 {
 	int			pipe_fds[2];
 	pid_t		pid;
@@ -68,6 +68,9 @@ start_program(const char *const *arguments, int *output)
 		if (pipe_fds[1] > STDERR_FILENO)
 			close(pipe_fds[1]);
 		signal(SIGPIPE, SIG_DFL);
+		/* The others keep the user's locale: initdb and the server take their defaults from it. */
+		if (output_is_parsed)
+			setenv("LC_ALL", "C", 1);
 		execv(arguments[0], (char *const *) arguments);
 		fprintf(stderr, "could not run %s: %s\n", arguments[0], strerror(errno));
 		_exit(127);
@@ -140,7 +143,7 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 {
 	PQExpBuffer pending = createPQExpBuffer();
 	int			output;
-	pid_t		pid = start_program(arguments, &output);
+	pid_t		pid = start_program(arguments, on_line != NULL, &output);
 	int			status = 0;
 	bool		ended = false;
 	bool		told = interrupted();	/* cleaning up afterwards goes on */

@@ -244,7 +244,7 @@ on_waldump_line(const char *line, void *arg)
 static uint64
 run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 {
-	const char *arguments[14] = {"/bin/sh", "-c", "export LC_ALL=C TZ=UTC; exec \"$@\" 2>\"$0\"",
+	const char *arguments[14] = {"/bin/sh", "-c", "export TZ=UTC; exec \"$@\" 2>\"$0\"",
 		archive_work_path(archive, WALDUMP_ERROR_FILE), program("pg_waldump"),
 	"-p", psprintf("%s/" WORK_DIRECTORY, archive->directory)};
 	int			count = 7;

@@ -47,6 +47,7 @@ typedef struct Observation
 	char		own_detail[UP_DETAIL_SIZE];
 	bool		has_leader;
 	char		leader_error[UP_DETAIL_SIZE];	/* why a server rejected us; empty = none did */
+	bool		certificate_failed;	/* leader_error concerns a certificate */
 	bool		name_is_member;
 	bool		name_is_reachable;
 	bool		name_has_own_address;

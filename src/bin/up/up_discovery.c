@@ -408,8 +408,11 @@ ask_leader(const Up *up, const char *name, Observation *seen)
 
 		if (endpoint->error != NULL && (endpoint->denied || strstr(endpoint->error, "SSL") != NULL ||
 										strstr(endpoint->error, "certificate") != NULL))
+		{
 			snprintf(seen->leader_error, UP_DETAIL_SIZE, "%s: %s", endpoint_name(endpoint),
 					 endpoint->error);
+			seen->certificate_failed = endpoint_error_concerns_certificate(survey->spec, endpoint);
+		}
 	}
 	if (survey->leader == NULL && seen->own_answer.kind != ANSWER_NONE)
 		examine_leaderless_cluster(up, survey, seen);

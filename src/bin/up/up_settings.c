@@ -235,7 +235,7 @@ check_new_conninfo(const Up *up, const Settings *changes)
 			setup_given_value(&up->setup, "quorum.conninfo", NULL) != NULL)
 			up_observe_leader_briefly(up, up->setup.name, &seen);
 	}
-	return strstr(seen.leader_error, "certificate") == NULL ||
+	return !seen.certificate_failed ||
 		refuse("could not connect with the declared quorum.conninfo to %s",
 			   "Install the certificates on all members first, and declare quorum.conninfo afterwards.",
 			   seen.leader_error);

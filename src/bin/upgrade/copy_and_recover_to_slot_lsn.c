@@ -115,6 +115,7 @@ write_recovery_config(const UpgradeState *upgrade)
 	settings_add(&settings, "unix_socket_directories", upgrade->socket_dir);
 	settings_add(&settings, "unix_socket_permissions", "0700");
 	settings_add(&settings, "hot_standby", "off");
+	settings_add(&settings, "lc_messages", "C");	/* for check_copy_disk_not_full() */
 	settings_add(&settings, "autovacuum", "off");
 	settings_add(&settings, "max_logical_replication_workers", "0");
 	settings_add(&settings, "max_prepared_transactions",

@@ -257,7 +257,7 @@ static bool
 check_settings_accepted(UpgradeEnv *env, const char *directory)
 {
 	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
-	directory, NULL};
+	directory, "-c", "lc_messages=C", NULL};
 	PGresult   *rows = query_checked(env->leader,
 									 psprintf("(%s) UNION %s", inherited_settings_query(env), role_settings_sql),
 									 0, NULL, env->timeout_ms);

@@ -7,6 +7,8 @@
  */
 #include "upgrade.h"
 
+#include <fnmatch.h>
+
 /*
  * Query for the last 64 kB of the server log: the logging collector's current file, or else
  * server.log in the data directory, where pg_ctl redirects the output.
@@ -50,6 +52,18 @@ log_line_error_message(const char *line, bool fatal)
 }
 
 /*
+ * Return true if the line is the hint of a warning about a lack of worker slots.  In any language
+ * it names the setting and ends a sentence, which a primary message does not.
+ */
+static bool
+is_worker_slot_hint(const char *line)
+{
+	return (strstr(line, "max_logical_replication_workers") != NULL ||
+			strstr(line, "max_worker_processes") != NULL) &&
+		(fnmatch("*.", line, 0) == 0 || fnmatch("*。", line, 0) == 0);
+}
+
+/*
  * Print the last error in the subscriber's server log as the detail of an error that the caller has
  * just reported.  If a replicated DDL command failed, also print that command and a hint on how to
  * skip it.  Prints no detail if the log is unavailable.
@@ -57,10 +71,10 @@ log_line_error_message(const char *line, bool fatal)
 void
 report_last_apply_error(PGconn *conn)
 {
-	static const char out_of[] = "WARNING:  out of ";
 	char	   *log = read_server_log_tail(conn);
 	const char *error = NULL;
 	char	   *command = NULL;
+	const char *previous = NULL;	/* the previous line, from the end of its severity */
 
 	for (char *line; log != NULL && (line = strsep(&log, "\n")) != NULL;)
 	{
@@ -69,8 +83,9 @@ report_last_apply_error(PGconn *conn)
 
 		if (context != NULL)
 			command = context + strlen(":  schema command ");
-		if (text == NULL && command == NULL && strstr(line, out_of) != NULL)
-			text = strstr(line, out_of) + strlen("WARNING:  ");
+		if (text == NULL && command == NULL && previous != NULL && is_worker_slot_hint(line))
+			text = previous + strlen(":  ");
+		previous = strstr(line, ":  ");
 		if (text == NULL)
 			continue;
 		error = text;

@@ -116,3 +116,19 @@ pgq_remote_query(PGconn *conn, const char *sql, const char *param, uint64 deadli
 		last = result;
 	}
 }
+
+/*
+ * Skip libpq's "connection to server at ..., port N failed: " in a message, if it is there.  libpq
+ * uses the server's language.  Every translation contains the port, and ends with a colon.
+ */
+const char *
+pgq_remote_error_cause(const char *message, int port)
+{
+	const char *end = strstr(message, ": ");
+	const char *found;
+	char		digits[16];
+
+	snprintf(digits, sizeof(digits), "%d", port);
+	found = strstr(message, digits);
+	return end != NULL && found != NULL && found < end ? end + strlen(": ") : message;
+}

@@ -17,4 +17,6 @@ extern struct pg_conn *pgq_remote_complete_connect(struct pg_conn *conn, uint64 
 extern struct pg_result *pgq_remote_query(struct pg_conn *conn, const char *sql, const char *param,
 										  uint64 deadline);
 
+extern const char *pgq_remote_error_cause(const char *message, int port);
+
 #endif							/* PGQ_REMOTE_QUERY_H */

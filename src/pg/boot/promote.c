@@ -399,7 +399,7 @@ announced_timeline(const char *message)
 {
 	size_t		length = message == NULL ? 0 : strcspn(message, "0123456789");
 
-	if (length == 0 || message[length] == '\0')
+	if (message == NULL || message[length] == '\0')
 		return 0;
 	return (TimeLineID) strtoul(message + length, NULL, 10);
 }

@@ -218,7 +218,7 @@ note_setting(GivenPaths *given, const char *assignment)
 	if (assignment[length] != '=' || length >= sizeof(name))
 		return;
 	for (size_t i = 0; i < length; i++)
-		name[i] = assignment[i] == '-' ? '_' : (char) tolower((unsigned char) assignment[i]);
+		name[i] = assignment[i] == '-' ? '_' : (char) pg_tolower((unsigned char) assignment[i]);
 	name[length] = '\0';
 	pgq_config_note_command_line(name, value);
 

@@ -262,8 +262,7 @@ test_stream(const QuorumMember *member, char *reason)
 	}
 	if (error == NULL)
 		return TEST_PASSED;
-	if (strstr(error, " failed: ") != NULL)
-		error = strstr(error, " failed: ") + strlen(" failed: ");
+	error = pstrdup(pgq_remote_error_cause(error, member->pg_port));
 
 	/* It starts or stops, has no hot standby, or has only the walsender that we already use. */
 	if (strstr(error, ":  57P03: ") != NULL || strstr(error, ":  53300: ") != NULL)

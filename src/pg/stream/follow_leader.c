@@ -28,6 +28,7 @@
 #include "backlog_receiver.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
+#include "base/remote_query.h"
 #include "core/quorum_members.h"
 #include "follow_leader.h"
 #include "preflight/preflight.h"
@@ -382,11 +383,10 @@ pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 								  uint64 *failing_since)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
-	const char *cause = strstr(err, " failed: ");
+	const char *cause = pgq_remote_error_cause(err, upstream->pg_port);
 	char		message[1024];
 	char		reason[QUORUM_REASON_SIZE] = "";
 
-	cause = cause != NULL ? cause + strlen(" failed: ") : err;
 	snprintf(message, sizeof(message), "cannot follow %s: %.*s", upstream->name,
 			 (int) strcspn(cause, "\n"), cause);
 	/* The server log gets the whole message, so mark a shortened one. */
