@@ -103,7 +103,8 @@ print_events(const Event *events, int count, bool json)
 	for (int i = 0; i < count; i++)
 	{
 		if (json)
-			printf("%s%s", i == 0 ? "[" : ",\n ", get_event_field(&events[i], "json"));
+			printf("%s%s", i == 0 ? "[" : ",\n ",
+				   http_replace_invalid_utf8(pg_strdup(get_event_field(&events[i], "json"))));
 		else
 			print_event(&events[i], width);
 	}
@@ -200,5 +201,7 @@ cmd_history(int argc, char **argv)
 	TEXT("since", 0, &since), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, help, 0);
+	if (json)
+		endpoints_request_utf8();
 	return show_history(&common, since, json);
 }

@@ -519,5 +519,7 @@ cmd_status(int argc, char **argv)
 	};
 
 	read_options(argc, argv, options, help, 0);
+	if (json)
+		endpoints_request_utf8();
 	return seconds > 0 ? watch(&common, json, seconds) : show(&common, json, NULL);
 }

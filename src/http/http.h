@@ -177,6 +177,7 @@ extern void http_buf_printf(HttpBuffer *buf, const char *format,...)
 extern void http_buf_append_json_escaped(HttpBuffer *buf, const char *value);
 extern void http_buf_append_prometheus_escaped(HttpBuffer *buf, const char *value);
 extern void http_buf_append_html_escaped(HttpBuffer *buf, const char *value);
+extern char *http_replace_invalid_utf8(char *text);
 
 extern void http_buf_append_duration(HttpBuffer *buf, int64_t us);
 

@@ -90,6 +90,20 @@ utf8_char_length(const unsigned char *at)
 }
 
 /*
+ * Overwrite each byte that is not valid UTF-8 with "?".  Returns its argument.
+ */
+char *
+http_replace_invalid_utf8(char *text)
+{
+	for (unsigned char *at = (unsigned char *) text; *at != '\0'; at += utf8_char_length(at))
+	{
+		if (utf8_char_length(at) == 0)
+			*at = '?';
+	}
+	return text;
+}
+
+/*
  * Append a string, passing each ASCII character through "escape", which returns a replacement or
  * NULL to keep the character.  Bytes that are not valid UTF-8 become "?".
  */

@@ -302,6 +302,18 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 		set_endpoint_error(e, PQerrorMessage(e->conn));
 }
 
+static bool wants_utf8 = false;
+
+/*
+ * Make the sessions that are opened from now on return UTF-8, as JSON requires.  By default a
+ * session uses the encoding of its database.
+ */
+void
+endpoints_request_utf8(void)
+{
+	wants_utf8 = true;
+}
+
 /*
  * Return the SET commands that we run at the start of each session.
  *
@@ -322,8 +334,12 @@ session_setup_sql(const PGconn *conn)
 		" SET lock_timeout = 0; SET idle_session_timeout = 0; SET datestyle = 'ISO';"
 		" SET intervalstyle = 'postgres'; SET extra_float_digits = 1;"
 		" SET standard_conforming_strings = on; SET client_min_messages = notice; SET jit = off";
+	const char *encoding = PQparameterStatus(conn, "server_encoding");
+	bool		converts = wants_utf8 && encoding != NULL && strcmp(encoding, "SQL_ASCII") != 0 &&
+		strcmp(encoding, "MULE_INTERNAL") != 0;
 
-	return psprintf("%s%s%s", is_superuser(conn) ? "" : "SET role = none; ", all,
+	return psprintf("%s%s%s%s", is_superuser(conn) ? "" : "SET role = none; ", all,
+					converts ? "; SET client_encoding = 'UTF8'" : "",
 					PQserverVersion(conn) < 170000 ? "" : "; SET transaction_timeout = 0");
 }
 

@@ -134,6 +134,7 @@ extern void endpoints_disconnect_keep_hosts(Endpoints *endpoints);
 extern void endpoints_disconnect_and_clear(Endpoints *endpoints);
 extern char *endpoint_name(const Endpoint *endpoint);
 
+extern void endpoints_request_utf8(void);
 extern const char *endpoint_error_hint(const ConnSpec *spec, const Endpoint *endpoint);
 extern bool endpoint_error_concerns_certificate(const ConnSpec *spec, const Endpoint *e);
 

@@ -12,6 +12,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "http/http.h"
+
 #define LEADER_PORT			5000	/* ports on which the load balancer listens */
 #define READERS_PORT		5001
 
@@ -156,19 +158,17 @@ append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value
 	append_escaped(text, '\'', value, "'\\", '\\');
 }
 
-/* Append the value as a quoted JSON string. */
+/* Append the value as a quoted JSON string.  Bytes that are not valid UTF-8 become "?". */
 void
 append_json_string(PQExpBuffer text, const char *value)
 {
-	appendPQExpBufferChar(text, '"');
-	for (; *value != '\0'; value++)
-	{
-		if ((unsigned char) *value < ' ')
-			appendPQExpBuffer(text, "\\u%04x", (unsigned char) *value);
-		else
-			appendPQExpBuffer(text, strchr("\"\\", *value) ? "\\%c" : "%c", *value);
-	}
-	appendPQExpBufferChar(text, '"');
+	size_t		size = strlen(value) * strlen("\\u0000") + 1;
+	HttpBuffer	buf;
+
+	http_buf_init(&buf, pg_malloc0(size), size);
+	http_buf_append_json_escaped(&buf, value);
+	appendPQExpBuffer(text, "\"%s\"", buf.bytes);
+	free(buf.bytes);
 }
 
 /* Append a string as it appears in a protocol message: in hex, with its terminator. */

@@ -429,7 +429,7 @@ pgq_get_tables_since(PG_FUNCTION_ARGS)
 		pgq_row_add(&row, ObjectIdGetDatum(entry->u.row.oid), true);
 		pgq_row_add(&row, ObjectIdGetDatum(entry->u.row.relfilenode), true);
 		pgq_row_add(&row, ObjectIdGetDatum(entry->u.row.relnamespace), true);
-		pgq_row_add_text(&row, NameStr(entry->u.row.relname));
+		pgq_row_add_raw_text(&row, NameStr(entry->u.row.relname));
 		pgq_row_add_text(&row, entry->kind != 0 ? (char[]) {entry->kind, '\0'} : "");
 		pgq_row_emit(&row, fcinfo);
 	}

@@ -420,5 +420,5 @@ pgq_restart_reason(PG_FUNCTION_ARGS)
 	append_replaced_files(&text);
 	if (text.len == 0)
 		PG_RETURN_NULL();
-	PG_RETURN_TEXT_P(cstring_to_text(text.data));
+	PG_RETURN_DATUM(pgq_valid_text_datum(text.data));
 }

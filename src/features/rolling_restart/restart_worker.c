@@ -190,7 +190,7 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 	begin_spi_transaction();
 	values[1] = CStringGetTextDatum(state);
 	values[2] = boot_nonce != NULL ? CStringGetTextDatum(boot_nonce) : (Datum) 0;
-	values[3] = reason != NULL ? CStringGetTextDatum(reason) : (Datum) 0;
+	values[3] = reason != NULL ? pgq_valid_text_datum(reason) : (Datum) 0;
 	if (SPI_execute_with_args(update, 4, types, values, nulls, false, 0) != SPI_OK_UPDATE ||
 		(strcmp(state, "failed") == 0 && SPI_execute(cancel, false, 0) != SPI_OK_UPDATE))
 		elog(ERROR, "could not change quorum.restart_steps");

@@ -40,8 +40,8 @@ emit(FunctionCallInfo fcinfo, const char *source, const char *name, const char *
 	struct stat status;
 
 	pgq_row_add_text(&row, source);
-	pgq_row_add_text(&row, name);
-	pgq_row_add_text(&row, value);
+	pgq_row_add_raw_text(&row, name);
+	pgq_row_add_raw_text(&row, value);
 	pgq_row_add_bool(&row, file != NULL && path_is_prefix_of_path(DataDir, file) &&
 					 lstat(file, &status) == 0 && S_ISREG(status.st_mode), true);
 	pgq_row_emit(&row, fcinfo);

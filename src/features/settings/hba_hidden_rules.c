@@ -19,6 +19,7 @@
 #include "utils/tuplestore.h"
 
 #include "base/compat.h"
+#include "base/valid_text.h"
 #include "settings.h"
 
 /* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
@@ -192,7 +193,7 @@ pgq_get_hidden_hba_rules(PG_FUNCTION_ARGS)
 		if (hiding != NULL && pgq_hba_file_has_rule(rule->rawline))
 		{
 			Datum		values[] = {CStringGetTextDatum(rule->rawline),
-			CStringGetTextDatum(hiding->rawline), BoolGetDatum(completely)};
+			pgq_valid_text_datum(hiding->rawline), BoolGetDatum(completely)};
 			bool		nulls[lengthof(values)] = {false};
 
 			tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);

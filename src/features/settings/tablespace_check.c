@@ -25,6 +25,7 @@
 #include "base/files.h"
 #include "base/remote_query.h"
 #include "base/shmem.h"
+#include "base/valid_text.h"
 #include "settings.h"
 #include "stream/follow_leader.h"
 
@@ -92,7 +93,7 @@ pgq_get_tablespace_problem(PG_FUNCTION_ARGS)
 				 errdetail("The leader calls this internal function before CREATE TABLESPACE.")));
 	if (can_use_location(request + strlen(REQUEST_PREFIX), why))
 		PG_RETURN_NULL();
-	PG_RETURN_TEXT_P(cstring_to_text(why));
+	PG_RETURN_DATUM(pgq_valid_text_datum(why));
 }
 
 /* Ask a member in one database.  Returns true if it answered, and sets *problem if it objects. */

@@ -391,7 +391,8 @@ pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 			 (int) strcspn(cause, "\n"), cause);
 	/* The server log gets the whole message, so mark a shortened one. */
 	if (strlcpy(reason, message, sizeof(reason)) >= sizeof(reason))
-		memcpy(reason + pg_mbcliplen(reason, sizeof(reason) - 1, sizeof(reason) - sizeof("...")),
+		memcpy(reason + pg_encoding_mbcliplen(PG_UTF8, reason, sizeof(reason) - 1,
+											  sizeof(reason) - sizeof("...")),
 			   "...", sizeof("..."));
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	report->in_libpq = false;
