@@ -160,6 +160,7 @@ extern char *query_value(PGconn *conn, const char *sql, int count, const char *c
 /* Timeout for statements that are not expected to take long. */
 #define STATEMENT_TIMEOUT_MS	60000
 extern bool sql_exec(PGconn *conn, const char *sql);
+extern bool sql_set_password(PGconn *conn, const char *role, const char *sql);
 extern bool sql_exec_list(PGconn *conn, const char *const *statements, int count);
 extern PGresult *sql_get_rows(PGconn *conn, const char *sql);
 extern char *sql_get_value(PGconn *conn, const char *sql);

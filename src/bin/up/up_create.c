@@ -238,7 +238,8 @@ bootstrap_cluster(const Up *up, const Setup *setup)
 		PQencryptPasswordConn(conn, up->password, setup->superuser, "scram-sha-256");
 	done = (up->password == NULL ||
 			(verifier != NULL &&
-			 sql_exec(conn, psprintf("ALTER ROLE CURRENT_USER PASSWORD '%s'", verifier)))) &&
+			 sql_set_password(conn, setup->superuser,
+							  psprintf("ALTER ROLE CURRENT_USER PASSWORD '%s'", verifier)))) &&
 		setup_finish(setup, conn);
 	PQfinish(conn);
 	return done;

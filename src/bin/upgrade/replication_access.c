@@ -215,7 +215,8 @@ create_or_update_role(const UpgradeState *upgrade)
 												 "scram-sha-256");
 
 	if (verifier == NULL || !check_role_granted_only_to_superusers(leader, UPGRADE_NAME) ||
-		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s' VALID UNTIL 'infinity'",
+		!sql_set_password(leader, UPGRADE_NAME,
+						  psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s' VALID UNTIL 'infinity'",
 								   upgrade_role_exists(upgrade) ? "ALTER" : "CREATE", verifier)) ||
 		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
 		return false;

@@ -43,6 +43,7 @@
 #include "commit/switchover_drain.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
+#include "shared/password_policy.h"
 #include "stream/follow_leader.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
@@ -78,6 +79,7 @@ static struct
 	PgqProxyTarget target;		/* may be connected before the client has authenticated */
 	QuorumNodeId tried_standbys[QUORUM_MAX_NODES];
 	int			tried_count;
+	bool		role_rejected;	/* the leader has just rejected the proxy role's password */
 	bool		in_startup_xact;
 	bool		is_forwarded_here;	/* another member forwarded this session to us */
 }			login;
@@ -237,6 +239,13 @@ plan_login(const Port *port)
 pg_noreturn static void
 reject_for_unreachable_leader(const char *reason)
 {
+	if (login.role_rejected)
+		ereport(FATAL,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("this member cannot log in to the leader to forward the session"),
+				 errdetail("The leader has not set the password of role \"%s\". Its server log shows the cause.",
+						   PGQ_PROXY_ROLE),
+				 errhint(PGQ_PASSWORD_POLICY_HINT)));
 	ereport(FATAL,
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 			 errmsg("the leader of the cluster cannot be reached from this member"),
@@ -521,6 +530,7 @@ try_forward_to(const PgqProxyTarget *chosen, char **reason)
 		*target = *chosen;
 		result = pgq_proxy_log_in(target, "", reason);
 	}
+	login.role_rejected = target->is_leader && result == PGQ_LOGIN_WRONG_PASSWORD;
 	if (result != PGQ_LOGIN_OK)
 		handle_login_failure(result, *reason);
 	else if ((ticket = build_ticket(target)) != NULL)
@@ -547,6 +557,7 @@ forward_session(void)
 		const char *give_up;
 
 		InvalidateCatalogSnapshot();	/* do not block replay while we wait (rule J3) */
+		login.role_rejected = false;
 		if (choose_target(&chosen))
 			try_forward_to(&chosen, &reason);
 		else if (!RecoveryInProgress())

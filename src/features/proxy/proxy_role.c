@@ -177,13 +177,6 @@ pgq_proxy_launch_role_repair_if_needed(Oid database)
 	explicit_bzero(&passwords, sizeof(passwords));
 }
 
-static void
-execute_role_ddl(const char *sql)
-{
-	if (SPI_execute(sql, false, 0) != SPI_OK_UTILITY)
-		elog(ERROR, "could not create role \"%s\"", PGQ_PROXY_ROLE);
-}
-
 /*
  * Entry point of the background worker that creates the proxy role or resets its password.  The
  * argument is the OID of the database to connect to.
@@ -208,14 +201,13 @@ pgq_proxy_role_main(Datum database)
 	pgq_proxy_derive_role_passwords(&passwords);
 	if (!is_role_up_to_date(&passwords))
 	{
-		const char *verifier = passwords.count == 0 ? "NULL" :
-			quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, PGQ_PROXY_ROLE,
-												passwords.text[0]));
-
-		execute_role_ddl(psprintf("%s ROLE %s NOLOGIN PASSWORD %s VALID UNTIL 'infinity'",
-								  pgq_proxy_role_exists() ? "ALTER" : "CREATE", PGQ_PROXY_ROLE, verifier));
-		execute_role_ddl("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
-						 " 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'");
+		pgq_password_set(PGQ_PROXY_ROLE,
+						 psprintf("%s ROLE " PGQ_PROXY_ROLE " NOLOGIN", pgq_proxy_role_exists() ? "ALTER" : "CREATE"),
+						 passwords.count > 0 ? passwords.text[0] : NULL);
+		if (SPI_execute("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
+						" 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'",
+						false, 0) != SPI_OK_UTILITY)
+			elog(ERROR, "could not create role \"%s\"", PGQ_PROXY_ROLE);
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" is ready for forwarded sessions",
 						PGQ_PROXY_ROLE)));

@@ -120,6 +120,18 @@ pgq_rotation_is_readable(const char *value)
 }
 
 /*
+ * Return the new replication password of the rotation that "value" describes.  Returns NULL if the
+ * password does not change, or the credentials are not available.
+ */
+char *
+pgq_rotation_get_password(const char *value)
+{
+	Rotation	rotation;
+
+	return read_rotation(value, &rotation) && rotation.password[0] != '\0' ? rotation.password : NULL;
+}
+
+/*
  * Store in result[] the credentials that the secret file or password file must hold at this step:
  * first the one to use, then the one that is merely accepted, if any.  Returns their number.  "old"
  * is NULL if there is no old credential.
@@ -344,8 +356,7 @@ pgq_rotation_get_step_in_effect(const char *value)
  * one.  The last step also ends the sessions that were opened with the old credentials.
  *
  * Returns true if the server must reload its configuration, because the credential files have
- * changed or have not been loaded yet.  The latter happens on the leader, which writes the files
- * before it commits the step.
+ * changed or have not been loaded yet.
  */
 bool
 pgq_rotation_apply_step_from_broadcast(const List *all)

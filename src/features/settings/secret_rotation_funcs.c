@@ -14,13 +14,15 @@
  */
 #include "postgres.h"
 
+#include <unistd.h>
+
 #include "executor/spi.h"
 #include "fmgr.h"
-#include "libpq/crypt.h"
 #include "miscadmin.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 
+#include "auth/auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/passfile.h"
@@ -190,34 +192,40 @@ modify_rotation_table(const char *sql, const char *value)
 		elog(ERROR, "could not change quorum.rotation");
 }
 
-static void
-set_role_password(const char *role, const char *password)
-{
-	char	   *verifier = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password);
-
-	if (SPI_execute(psprintf("ALTER ROLE %s PASSWORD %s VALID UNTIL 'infinity'", quote_identifier(role),
-							 quote_literal_cstr(verifier)), false, 0) != SPI_OK_UTILITY)
-		elog(ERROR, "could not change the password of role \"%s\"", role);
-}
-
 /*
- * Set the passwords of the replication role and, if it exists, the proxy role, based on the first
- * entry in the local password file.  The file must be updated first, because
- * auth/reject_repl_password_change.c rejects a password that is not in it.
+ * Give the replication role and, if it exists, the proxy role the passwords of the rotation that
+ * "value" describes.  The transaction may still abort, so no file changes here.  The leader applies
+ * the step after the commit, like every member.
  */
 static void
-set_role_passwords_from_file(const char *role)
+set_role_passwords(const char *value, const char *role)
 {
-	PgqPasswords passwords;
+	const char *new_password = pgq_rotation_get_password(value);
+	char		password[PGQ_PASSWORD_SIZE];
 
-	pgq_passfile_read_role_passwords(role, &passwords);
-	if (passwords.count == 0)
+	if (new_password == NULL)
 		return;
-	set_role_password(role, passwords.text[0]);
-	pgq_proxy_derive_password(passwords.text[0]);
+	strlcpy(password, new_password, sizeof(password));
+	pgq_password_set(role, psprintf("ALTER ROLE %s", quote_identifier(role)), password);
+	pgq_proxy_derive_password(password);
 	if (OidIsValid(get_role_oid(PGQ_PROXY_ROLE, true)))
-		set_role_password(PGQ_PROXY_ROLE, passwords.text[0]);
-	explicit_bzero(&passwords, sizeof(passwords));
+		pgq_password_set(PGQ_PROXY_ROLE, "ALTER ROLE " PGQ_PROXY_ROLE, password);
+	explicit_bzero(password, sizeof(password));
+}
+
+/* Raise an error if this server could not switch to the new password after the commit. */
+static void
+require_writable_passfile(void)
+{
+	char		path[MAXPGPATH];
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", path, sizeof(path));
+	if (access(path, W_OK) != 0 && errno != ENOENT)
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not write file \"%s\": %m", path),
+				 errdetail("The rotation must change the replication password in this file."),
+				 errhint("Make the file writable, and run the same command again.")));
 }
 
 /*
@@ -270,8 +278,7 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 				 errhint("Copy that password file from another member to this server, or start the "
 						 "unreachable member. Then repeat the rotation.")));
 	}
-	(void) pgq_rotation_write_secret_and_passfile(value);
-	set_role_passwords_from_file(role);
+	set_role_passwords(value, role);
 }
 
 static void
@@ -319,8 +326,8 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 		bool		binding = pgq_migration_is_requested(value) && pgq_migration_test_members(view);
 
 		value = psprintf("%d%s%s", step, strchr(value, ' '), binding ? PGQ_ROTATION_BINDING : "");
-		(void) pgq_rotation_write_secret_and_passfile(value);
-		set_role_passwords_from_file(role);
+		require_writable_passfile();
+		set_role_passwords(value, role);
 		modify_rotation_table(update, value);
 	}
 	else if (step == PGQ_ROTATION_OLD_REVOKED && delivered)

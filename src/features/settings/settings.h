@@ -115,6 +115,7 @@ extern void pgq_delivery_run(uint64 fingerprint, PgqRotationStep step, uint64 ti
 
 extern uint64 pgq_rotation_get_fingerprint(const char *value);
 
+extern char *pgq_rotation_get_password(const char *value);
 extern bool pgq_rotation_write_secret_and_passfile(const char *value);
 
 extern bool pgq_rotation_apply_step_from_broadcast(const List *all);

@@ -18,6 +18,7 @@ extern void pgq_reject_mismatched_replication_password(const char *role, const c
 													   PasswordType type);
 
 extern char *pgq_password_get_verifier(const char *role);
+extern void pgq_password_set(const char *role, const char *statement, const char *password);
 
 extern void pgq_reject_stale_password_on_delayed_standby(struct Port *port);
 

@@ -15,6 +15,7 @@
 
 #include "access/htup_details.h"
 #include "catalog/pg_authid.h"
+#include "executor/spi.h"
 #include "libpq/crypt.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -26,6 +27,7 @@
 #include "base/guc.h"
 #include "base/passfile.h"
 #include "base/shmem.h"
+#include "shared/password_policy.h"
 
 /*
  * Build without the GSSAPI headers, which the includes below would need and which may not be
@@ -64,8 +66,63 @@ pgq_password_get_verifier(const char *role)
 }
 
 /*
- * Raise an error if the replication role is about to get a password other than the one that this
- * member connects with.  Called from check_password_hook.
+ * Run "statement", a CREATE ROLE or ALTER ROLE for this role, with a password that never expires.
+ * NULL means no password.  The caller must be connected to SPI.
+ *
+ * The error of a password policy names neither the role nor a remedy, so we add both.
+ */
+void
+pgq_password_set(const char *role, const char *statement, const char *password)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	const char *sql = psprintf("%s PASSWORD %s VALID UNTIL 'infinity'", statement, password == NULL ? "NULL" :
+							   quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password)));
+
+	PG_TRY();
+	{
+		if (SPI_execute(sql, false, 0) != SPI_OK_UTILITY)
+			elog(ERROR, "unexpected result of %s", statement);
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(caller);
+		error = CopyErrorData();
+		FlushErrorState();
+		error->context = NULL;	/* it quotes the hash */
+		if (pgq_password_policy_may_raise(unpack_sql_state(error->sqlerrcode)))
+		{
+			error->message = psprintf("could not set the password of role \"%s\": %s", role, error->message);
+			if (error->hint == NULL)
+				error->hint = pstrdup(PGQ_PASSWORD_POLICY_HINT);
+		}
+		ReThrowError(error);
+	}
+	PG_END_TRY();
+}
+
+/*
+ * Return true if the verifier belongs to the second password in the password file.  There are two
+ * during a rotation, and the members try both (see passfile.c).  A password in quorum.conninfo
+ * overrides the file.
+ */
+static bool
+matches_second_password(const char *role, const char *verifier)
+{
+	char		overriding[PGQ_PASSWORD_SIZE];
+	PgqPasswords passwords;
+	const char *detail;
+
+	pgq_conninfo_get_value(pgq_conninfo, "password", overriding, sizeof(overriding));
+	pgq_passfile_read_role_passwords(role, &passwords);
+	return overriding[0] == '\0' && passwords.count == 2 &&
+		plain_crypt_verify(role, verifier, passwords.text[1], &detail) == STATUS_OK;
+}
+
+/*
+ * Raise an error if the replication role is about to get a password that this member does not
+ * connect with.  Called from check_password_hook.
  */
 void
 pgq_reject_mismatched_replication_password(const char *role, const char *new_password,
@@ -83,6 +140,8 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 	if (type == PASSWORD_TYPE_PLAINTEXT)
 		new_password = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, new_password);
 	if (plain_crypt_verify(role, new_password, configured, &detail) == STATUS_OK)
+		return;
+	if (matches_second_password(role, new_password))
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
@@ -144,7 +203,6 @@ bool
 pgq_repl_password_differs_from_catalog(char *role, char *source)
 {
 	char		configured[PGQ_PASSWORD_SIZE];
-	PgqPasswords passwords;
 	const char *detail;
 	char	   *stored;
 
@@ -152,16 +210,8 @@ pgq_repl_password_differs_from_catalog(char *role, char *source)
 	if (role[0] == '\0' || !pgq_find_configured_password(role, configured, source))
 		return false;
 	stored = pgq_password_get_verifier(role);
-	if (stored == NULL || plain_crypt_verify(role, stored, configured, &detail) == STATUS_OK)
-		return false;
-
-	/*
-	 * During a rotation the password file holds two passwords, and either may match (see
-	 * passfile.c).
-	 */
-	pgq_passfile_read_role_passwords(role, &passwords);
-	return passwords.count < 2 ||
-		plain_crypt_verify(role, stored, passwords.text[1], &detail) != STATUS_OK;
+	return stored != NULL && plain_crypt_verify(role, stored, configured, &detail) != STATUS_OK &&
+		!matches_second_password(role, stored);
 }
 
 /*
