@@ -243,7 +243,7 @@ reject_for_unreachable_leader(const char *reason)
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this member cannot log in to the leader to forward the session"),
-				 errdetail("The leader has not set the password of role \"%s\". Its server log shows the cause.",
+				 errdetail("The leader rejects the password of role \"%s\". Its server log shows the cause.",
 						   PGQ_PROXY_ROLE),
 				 errhint(PGQ_PASSWORD_POLICY_HINT)));
 	ereport(FATAL,
