@@ -11,14 +11,23 @@
  * never durations.  quorum_lag_of_member() runs in any process that has a copy of the view.  The
  * reported time therefore keeps growing while messages or the state machine itself are stalled.
  *
+ * Positions in heartbeats are up to four intervals old.  A busy leader therefore also sends progress
+ * reports, with E and the R that each of its walsenders knows.  More heartbeats would delay a
+ * failover, because each renews the lease.  A report has the format of a heartbeat with a lease of
+ * 0, which earlier releases ignore.  It is not answered, and bypasses the state machine.
+ *
  * A delayed standby reports its received position as R, so that no member waits for its replay.
  * Its lag is the age of its data, which it determines itself.
  */
 #include "quorum_lag.h"
 
 #include "quorum_internal.h"
+#include "quorum_message.h"
 
 #define SECOND_US	INT64_C(1000000)
+
+/* Another host's clock may lose this fraction of an interval: twice the limit of rule L2. */
+#define DRIFT_DIVISOR	50
 
 /* The leader's WAL ended at or before "end" at time "at". */
 typedef struct WalSample
@@ -26,6 +35,12 @@ typedef struct WalSample
 	QuorumTime	at;				/* 0 = there is no sample */
 	QuorumLsn	end;
 } WalSample;
+
+static QuorumLsn
+later_lsn(QuorumLsn a, QuorumLsn b)
+{
+	return a > b ? a : b;
+}
 
 /* ---- In the state machine ---- */
 
@@ -61,6 +76,46 @@ quorum_lag_advance_data_age(const QuorumNode *node, QuorumPeer *peer)
 		peer->data_age_us += (node->now.mono - heard_at) / 2 * 2;	/* stays odd */
 }
 
+/*
+ * On the leader, complete a progress report for a peer.  Returns false if the peer gets none.
+ *
+ * As in a heartbeat, the peer's own clock dates the report (rule Q6).  We advance its last reading
+ * by the time that has certainly passed since then.
+ */
+bool
+quorum_lag_address_report(const QuorumNode *node, const QuorumPeer *peer, QuorumTime now_mono,
+						  QuorumMessage *report)
+{
+	QuorumTime	elapsed = now_mono - peer->heard_at;
+
+	if (!quorum_peer_is_here(node, peer) || peer->minor < QUORUM_TRIAL_MIN_MINOR ||
+		peer->clock <= 0 || peer->clock > QUORUM_NEVER / 2)
+		return false;
+	report->to = peer->id;
+	report->clock = peer->clock + elapsed - elapsed / DRIFT_DIVISOR;
+	return true;
+}
+
+/* Store a progress report of the current leader for the next calls of quorum_lag_track(). */
+void
+quorum_lag_take_report(QuorumLagTracker *tracker, const QuorumMessage *report, QuorumTime now_boot)
+{
+	if (report->term != tracker->term || report->from != tracker->leader ||
+		report->clock <= 0 || report->clock > now_boot)
+		return;
+	tracker->reported_at = report->clock;
+	tracker->reported_end = report->position.lsn;
+	for (int i = 0; i < QUORUM_MAX_NODES; i++)
+	{
+		QuorumMemberProgress *progress = &tracker->members[i];
+
+		progress->streamed_lsn = 0;
+		for (int j = 0; j < report->gossip_count; j++)
+			if (report->gossip[j].id == progress->id)
+				progress->streamed_lsn = report->gossip[j].replay_lsn;
+	}
+}
+
 /* Store E and its expiry in the view, and return the newest sample of the leader's WAL. */
 static WalSample
 find_leader_wal_end(const QuorumNode *node, bool fresh_facts, QuorumView *view)
@@ -94,7 +149,7 @@ find_progress(QuorumLagTracker *tracker, const QuorumView *view, QuorumNodeId id
 	while (quorum_view_find(view, progress->id) != NULL)
 		progress++;
 	progress->id = id;
-	progress->replay_lsn = 0;
+	progress->replay_lsn = progress->streamed_lsn = 0;
 	progress->current_at = 0;
 	quorum_lsn_time_map_init(&progress->samples, 0);
 	return progress;
@@ -143,6 +198,27 @@ track_replay(QuorumMemberProgress *progress, QuorumTerm sampled_term, const Quor
 	member->lag.current_at = progress->current_at;
 }
 
+/*
+ * Advance E and each R in the view to the last progress report.  A member may have restarted since,
+ * so nothing that follows from its R is remembered.
+ */
+static void
+apply_report(QuorumLagTracker *tracker, QuorumView *view)
+{
+	view->wal_end = later_lsn(view->wal_end, tracker->reported_end);
+	for (int i = 0; i < view->member_count; i++)
+	{
+		QuorumLagBasis *lag = &view->members[i].lag;
+		QuorumMemberProgress *progress = find_progress(tracker, view, view->members[i].member.id);
+
+		add_sample(&progress->samples, (WalSample) {tracker->reported_at, tracker->reported_end});
+		if (lag->replay_lsn == 0 || progress->streamed_lsn < lag->replay_lsn)
+			continue;
+		lag->replay_lsn = progress->streamed_lsn;
+		lag->current_at = quorum_lsn_time_map_time_at_lsn(&progress->samples, lag->replay_lsn);
+	}
+}
+
 /* Fill in member->lag for a delayed standby. */
 static void
 track_data_age(QuorumMemberProgress *progress, const QuorumNode *node, bool fresh_facts,
@@ -176,6 +252,7 @@ quorum_lag_track(QuorumLagTracker *tracker, const QuorumNode *node, bool fresh_f
 	{
 		tracker->term = view->term;
 		tracker->leader = view->leader;
+		tracker->reported_at = 0;
 	}
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -192,15 +269,12 @@ quorum_lag_track(QuorumLagTracker *tracker, const QuorumNode *node, bool fresh_f
 		else
 			track_replay(progress, tracker->term, view, member);
 	}
+	if (view->wal_end != 0 && tracker->reported_at != 0 &&
+		node->now.boot < tracker->reported_at + node->config.lease_us)
+		apply_report(tracker, view);
 }
 
 /* ---- In any process ---- */
-
-static QuorumLsn
-later_lsn(QuorumLsn a, QuorumLsn b)
-{
-	return a > b ? a : b;
-}
 
 static int64_t
 bytes_missing(QuorumLsn end, QuorumLsn reached)
@@ -210,13 +284,14 @@ bytes_missing(QuorumLsn end, QuorumLsn reached)
 
 /*
  * Return the lag of one of the view's members at time now_boot.  "local" must have been read after
- * the view was copied.  It makes E exact on the leader, and R for the local member.
+ * the view was copied.  It makes E and R exact on the leader, and R for the local member.
  */
 QuorumLag
 quorum_lag_of_member(const QuorumView *view, const QuorumMemberView *member, QuorumTime now_boot,
 					 QuorumLocalWal local)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+	const QuorumMemberView *leader = quorum_view_find(view, view->leader);
 	QuorumTime	current_at = member->lag.current_at;
 	QuorumLsn	replay = member->lag.replay_lsn;
 	QuorumLsn	received = later_lsn(member->position.lsn, member->stream_flush);
@@ -227,12 +302,15 @@ quorum_lag_of_member(const QuorumView *view, const QuorumMemberView *member, Quo
 	if (self != NULL && self->position.tli == view->term && !self->diverged)
 	{
 		end = later_lsn(end, local.end);
-		if (member == self && replay != 0)
+		if (member == self)
+			received = later_lsn(received, local.end);
+		if (replay != 0)
 		{
 			replay = later_lsn(replay, local.replayed);
-			received = later_lsn(received, local.end);
-			if (view->shown_at != 0 && replay >= view->shown_lsn)
-				current_at = view->shown_at;
+
+			/* The leader's entry is the newest sample of its WAL. */
+			if (leader != NULL && leader->lag.replay_lsn != 0 && replay >= leader->lag.replay_lsn)
+				current_at = leader->lag.current_at;
 		}
 	}
 	if (replay != 0 && now_boot < view->wal_end_until)

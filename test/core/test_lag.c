@@ -12,6 +12,7 @@
 static TestHost host;
 static QuorumLagTracker tracker;
 static QuorumLocalWal local;
+static QuorumLsn walsender_lsn; /* replay position of the other members, as the leader reads it */
 
 static void
 pass_time(QuorumTime duration)
@@ -25,13 +26,16 @@ start_tracking(void)
 {
 	memset(&tracker, 0, sizeof(tracker));
 	host.scratch.lag = &tracker;
+	walsender_lsn = 0;
 	local = (QuorumLocalWal) {0, 0};
 }
 
 static QuorumLag
 lag_of(QuorumNodeId id)
 {
-	return quorum_lag_of_member(&host.view, quorum_view_find(&host.view, id), host.now.boot, local);
+	QuorumLocalWal known = {local.end, id == 1 ? local.replayed : walsender_lsn};
+
+	return quorum_lag_of_member(&host.view, quorum_view_find(&host.view, id), host.now.boot, known);
 }
 
 static bool
@@ -266,6 +270,75 @@ test_new_term(void)
 	test_claim(reports(1, UNKNOWN, UNKNOWN), "the time is unknown when replay has begun again");
 }
 
+/* ---- Between heartbeats ---- */
+
+static void
+test_walsender_position(void)
+{
+	lead();
+	pass_time(100 * MS);
+	test_be_primary(&host, 1200);
+	pass_time(10 * MS);
+	local.end = 1300;
+	walsender_lsn = 1199;
+	test_claim(reports(2, 101, 110 * MS), "the leader uses the position that a walsender knows");
+	walsender_lsn = 1200;
+	test_claim(reports(2, 100, 10 * MS), "... and the newest sample, once the member has reached it");
+}
+
+static void
+test_report_date(void)
+{
+	QuorumMessage ack;
+	QuorumMessage report;
+
+	lead();
+	ack = reply(2, 2, 1100);
+	ack.minor = QUORUM_FORMAT_MINOR;
+	ack.clock = 50 * SECOND;
+	(void) test_message(&host, &ack);
+	test_claim(quorum_lag_address_report(&host.node, &host.node.peers[1], host.now.mono + SECOND, &report) &&
+			   report.to == 2 && report.clock > 50900 * MS && report.clock <= 50990 * MS,
+			   "a progress report is dated by the receiver's clock, which may be slow");
+	test_claim(!quorum_lag_address_report(&host.node, &host.node.peers[2], host.now.mono, &report),
+			   "a member whose clock is unknown gets no report");
+}
+
+/* Receive a progress report that was made "age" ago. */
+static void
+hear_report(QuorumTerm term, QuorumLsn end, QuorumLsn third, QuorumTime age)
+{
+	QuorumMessage report = heartbeat(2, term, end, third);
+
+	report.clock -= age;
+	quorum_lag_take_report(&tracker, &report, host.now.boot);
+	(void) test_facts(&host);
+}
+
+static void
+test_progress_reports(void)
+{
+	follow();
+	pass_time(100 * MS);
+	hear_report(1, 1100, 1050, 10 * MS);
+	test_claim(reports(1, 100, 100 * MS) && reports(3, 50, 100 * MS), "a progress report advances both positions");
+	pass_time(100 * MS);
+	hear_report(1, 1200, 1100, 0);
+	test_claim(reports(3, 100, 110 * MS), "... and is a sample of the time at which it was made");
+	hear_report(2, 1200, 1200, 0);
+	hear_report(1, 1200, 1200, -MS);
+	test_claim(reports(3, 100, 110 * MS), "a report of another term or from the future is ignored");
+	hear_report(1, 1200, 0, 0);
+	test_claim(reports(3, 200, 200 * MS), "the heartbeat's position applies again when a stream has ended");
+	hear_report(1, 1200, 1200, 0);
+	pass_time(LEASE);
+	hear(2, 1, 1200, 1000);
+	test_claim(reports(3, 200, LEASE + 200 * MS), "... and when the report has expired");
+	hear_report(1, 1300, 1300, 0);
+	hear(3, 2, 1250, 0);
+	test_claim(host.view.wal_end == 1250, "a report does not outlast its leader");
+}
+
 int
 main(void)
 {
@@ -276,5 +349,8 @@ main(void)
 	test_rejoined_member();
 	test_heartbeat_age();
 	test_new_term();
+	test_walsender_position();
+	test_report_date();
+	test_progress_reports();
 	return test_done();
 }

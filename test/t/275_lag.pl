@@ -125,7 +125,7 @@ sub wait_for_no_lag
 	return $cluster->wait_until('no lag', sub { ($cluster->ask($primary, 'SELECT quorum.lag()') // '') eq '0' });
 }
 
-# PostgreSQL forgets the measured lag of an idle standby, so the receiver must stop soon after a commit.
+# Stop the receiver soon after a commit, while PostgreSQL still has a measured lag.
 wait_for_no_lag();
 commit_and_age(1.5);
 my $receiver = receiver_of($standby);
@@ -141,6 +141,21 @@ commit_and_age(2);
 cmp_ok(seconds_behind($primary, ''), '>=', 2, 'on a plain primary, the time grows while the stream hangs');
 cmp_ok(seconds_behind($standby, ''), '>=', 2, '... and on its standby');
 cmp_ok(seconds_behind($standby, q{'cascaded'}), '>=', 2, '... also for a standby that has all WAL of that one');
+kill 'CONT', $receiver;
+
+# PostgreSQL clears its measurement when a standby repeats a reply.  The next commit must have a known lag.
+$standby->safe_psql('postgres', 'ALTER SYSTEM SET wal_receiver_status_interval = 1; SELECT pg_reload_conf()');
+my $is_cleared = 'SELECT 1 FROM pg_stat_replication WHERE replay_lag IS NULL';
+$cluster->wait_until(
+	'a stopped receiver without a measured lag',
+	sub {
+		kill 'CONT', $receiver;
+		return 0 if !$cluster->ask($primary, $is_cleared);
+		QuorumProcesses::suspend($receiver);
+		return $cluster->ask($primary, $is_cleared);
+	});
+commit_and_age(0.5);
+cmp_ok(seconds_behind($primary, '') || 0, '>=', 0.5, 'the time is known when an idle standby falls behind');
 kill 'CONT', $receiver;
 
 # With data checksums, even our queries write WAL.  Use a sample during which none was flushed.
@@ -181,5 +196,24 @@ is_eventually(sub { state_of($_, $stalled) },
 is($cluster->seen_within(2, sub { state_in_status() =~ /streams/ }), undef, '... nor does status');
 kill 'CONT', $sender;
 is_eventually(sub { state_of($leader, $stalled) }, 'streaming', 'the standby streams again when the sender has exited');
+
+# ---- the lag follows replay between two heartbeats ---------------------------------------------
+
+$cluster->wait_for_followers;
+for my $node ($stalled, $slow, $leader)
+{
+	$node->append_conf('postgresql.auto.conf', "quorum.lease_duration = 600000\nquorum.heartbeat_interval = 190000");
+	$node->reload;
+}
+$cluster->wait_until('heartbeats are rare',
+	sub { $cluster->on_leader(q{SELECT min(last_heard) > '1 s' FROM quorum.members}) eq 't' });
+my $is_behind = "SELECT quorum.lag('$stalled->{quorum_name}') > 10000";
+$stalled->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
+$leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT generate_series(1, 1000)');
+is_eventually(sub { $cluster->ask($_, $is_behind) }, 't', "$_->{quorum_name} reports the lag of a paused standby")
+  for $leader, $slow;
+$stalled->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
+is_eventually(sub { $cluster->ask($_, $is_behind) }, 'f', "$_->{quorum_name} notices its replay without a heartbeat")
+  for $leader, $slow;
 
 done_testing();

@@ -46,6 +46,8 @@ extern bool pgq_slots_in_wrong_hands(QuorumNodeId id);
  */
 extern XLogRecPtr pgq_slots_flushed(QuorumNodeId id);
 
+extern XLogRecPtr pgq_slots_replayed(const QuorumView *view, const QuorumMemberView *member);
+
 /*
  * pgq_member_slot_owner() returns the PID of the process that has acquired the slot, provided that
  * it is a physical slot with the given name.  Otherwise it returns 0.
