@@ -309,7 +309,8 @@ quorum_lag_of_member(const QuorumView *view, const QuorumMemberView *member, Quo
 			replay = later_lsn(replay, local.replayed);
 
 			/* The leader's entry is the newest sample of its WAL. */
-			if (leader != NULL && leader->lag.replay_lsn != 0 && replay >= leader->lag.replay_lsn)
+			if (leader != NULL && leader->lag.replay_lsn != 0 && replay >= leader->lag.replay_lsn &&
+				leader->lag.current_at > current_at)
 				current_at = leader->lag.current_at;
 		}
 	}
