@@ -11,7 +11,7 @@
  * never durations.  quorum_lag_of_member() runs in any process that has a copy of the view.  The
  * reported time therefore keeps growing while messages or the state machine itself are stalled.
  *
- * Positions in heartbeats are up to four intervals old.  A busy leader therefore also sends progress
+ * Positions in heartbeats are up to four intervals old.  So a busy leader also sends progress
  * reports, with E and the R that each of its walsenders knows.  More heartbeats would delay a
  * failover, because each renews the lease.  A report has the format of a heartbeat with a lease of
  * 0, which earlier releases ignore.  It is not answered, and bypasses the state machine.
@@ -88,7 +88,7 @@ quorum_lag_address_report(const QuorumNode *node, const QuorumPeer *peer, Quorum
 {
 	QuorumTime	elapsed = now_mono - peer->heard_at;
 
-	if (!quorum_peer_is_here(node, peer) || peer->minor < QUORUM_TRIAL_MIN_MINOR ||
+	if (elapsed > node->config.lease_us || peer->minor < QUORUM_TRIAL_MIN_MINOR ||
 		peer->clock <= 0 || peer->clock > QUORUM_NEVER / 2)
 		return false;
 	report->to = peer->id;
