@@ -387,6 +387,19 @@ successor_needs_us(const QuorumNode *node)
 }
 
 /*
+ * Return true if this node has handed over, and its elected successor is still being promoted and
+ * will not need this node to accept commits.  A later restart then delays no client (rule T4).
+ */
+bool
+quorum_transfer_may_linger(const QuorumNode *node)
+{
+	int			index = quorum_members_find(&node->hard.members, node->leader);
+
+	return index >= 0 && !node->following.gate_open && !node->facts.stopping &&
+		node->peers[index].position.tli < node->hard.term && !successor_needs_us(node);
+}
+
+/*
  * The vote for the successor leaves in one step, the server stops in a later one; when others
  * follow the successor, only when it has served for a moment: a restart keeps the machine busy.
  */

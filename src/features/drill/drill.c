@@ -23,6 +23,7 @@
 #include "pgstat.h"
 #include "storage/latch.h"
 #include "storage/pg_shmem.h"
+#include "utils/builtins.h"
 #include "utils/ps_status.h"
 #include "utils/timestamp.h"
 
@@ -32,6 +33,8 @@
 #include "base/shmem.h"
 #include "shared/directory_scan.h"
 #include "core/quorum_members.h"
+#include "drill_history.h"
+#include "sql/leader_change.h"
 #include "sql/sql.h"
 #include "commit/switchover_target_connectable.h"
 
@@ -40,6 +43,12 @@
  * members can elect a new leader and the new leader can start accepting clients.
  */
 #define FREEZE_EXTRA_MS	2000
+
+/*
+ * The calling backend is resumed this much earlier, so that it can send its result.  The server
+ * restarts as soon as its other processes run again.
+ */
+#define CALLER_HEAD_START_US	UINT64CONST(300000)
 
 /* ---- freezing the server ---- */
 
@@ -150,9 +159,12 @@ suspend_process_tree(Processes *processes, pid_t postmaster)
 		continue;
 }
 
-/* Send SIGCONT to each listed process, unless it has exited or its PID has been reused. */
+/*
+ * Send SIGCONT to each listed process, unless it has exited or its PID has been reused.  If "only"
+ * is not 0, the other PIDs are skipped.
+ */
 static void
-resume_processes(const Processes *processes)
+resume_processes(const Processes *processes, pid_t only)
 {
 	for (int i = 0; i < processes->count; i++)
 	{
@@ -160,7 +172,8 @@ resume_processes(const Processes *processes)
 		pid_t		parent;
 		unsigned long long started;
 
-		if (read_proc_stat(process->pid, &parent, &started) && started == process->started)
+		if ((only == 0 || process->pid == only) &&
+			read_proc_stat(process->pid, &parent, &started) && started == process->started)
 			(void) kill(process->pid, SIGCONT);
 	}
 }
@@ -183,36 +196,43 @@ detach_from_server(void)
 		(void) close(file);
 }
 
+/* Sleep until a monotonic time, without processing interrupts. */
+static void
+sleep_until(uint64 until)
+{
+	for (uint64 now = pgq_now_mono(); now < until; now = pgq_now_mono())
+		pg_usleep((long) Min(until - now, 10000));
+}
+
 /*
- * Main function of the freezer process: suspend the server, sleep for "ms" milliseconds, resume the
+ * Main function of the freezer process: suspend the server until a monotonic time, resume the
  * server and exit.  "starter" is the intermediate parent process, which must exit first.
  */
 pg_noreturn static void
-freezer_main(Processes *processes, pid_t starter, int ms)
+freezer_main(Processes *processes, pid_t starter, uint64 until)
 {
-	uint64		until;
-
 	detach_from_server();
 	while (getppid() == starter)	/* wait until we are orphaned; otherwise we would suspend
 									 * ourselves with the server's other processes */
 		(void) poll(NULL, 0, 1);
-	until = pgq_now_mono() + (uint64) ms * 1000;
 	suspend_process_tree(processes, PostmasterPid);
 	(void) fork();				/* parent and child both resume the server, for redundancy */
-	while (pgq_now_mono() < until)
-		(void) poll(NULL, 0, (int) ((until - pgq_now_mono()) / 1000) + 1);
-	resume_processes(processes);
+	sleep_until(until - CALLER_HEAD_START_US);
+	resume_processes(processes, MyProcPid); /* still the PID of the calling backend */
+	sleep_until(until);
+	resume_processes(processes, 0);
 	_exit(0);
 }
 
 /*
  * Start a detached process that suspends all processes of this server, including the caller, for
- * "ms" milliseconds.  Raises an error if it cannot be started.
+ * "ms" milliseconds, and wait out the freeze.  Raises an error if the process cannot be started.
  */
 static void
 freeze_server(int ms)
 {
 	Processes	processes = {.max = MaxBackends + EXTRA_PROCESSES_MAX};
+	uint64		until = pgq_now_mono() + (uint64) ms * 1000;
 	sigset_t	all;
 	sigset_t	before;
 	pid_t		starter;
@@ -234,7 +254,7 @@ freeze_server(int ms)
 		pid_t		child = fork();
 
 		if (child == 0)
-			freezer_main(&processes, self, ms);
+			freezer_main(&processes, self, until);
 		_exit(child > 0 ? 0 : 1);
 	}
 	(void) sigprocmask(SIG_SETMASK, &before, NULL);
@@ -246,11 +266,16 @@ freeze_server(int ms)
 				 errmsg("could not start the process that resumes the server after the freeze drill"),
 				 errdetail("The server was not frozen."),
 				 errhint("Check the operating system's limits on processes and memory.")));
+	sleep_until(until - CALLER_HEAD_START_US);
+	(void) pgq_absorb_query_cancel();
 }
 
 /* ---- quorum.drill() ---- */
 
 #define SWITCHOVER_TIMEOUT_US		(30 * USECS_PER_SEC)
+
+/* Until this long after a leader change, a drill waits for the standbys to follow. */
+#define REJOIN_TIMEOUT_US		(10 * USECS_PER_SEC)
 
 /* How long a drill waits for the replay of the next leader. */
 #define REPLAY_TIMEOUT_US		(2 * USECS_PER_SEC)
@@ -262,8 +287,6 @@ freeze_server(int ms)
 											 * kill */
 
 PG_FUNCTION_INFO_V1(pgq_drill);
-
-extern Datum pgq_switchover(PG_FUNCTION_ARGS);
 
 typedef enum Fault
 {
@@ -379,22 +402,73 @@ require_short_replay(QuorumView *view)
 	}
 }
 
-/* Call quorum.switchover() and let it choose the new leader.  Returns the name of that member. */
-static Datum
-call_switchover(FunctionCallInfo fcinfo)
+static bool
+all_voters_follow(const QuorumView *view)
 {
-	LOCAL_FCINFO(call, 2);
-	Interval	limit = {.time = SWITCHOVER_TIMEOUT_US};
-	Datum		successor;
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
 
-	InitFunctionCallInfoData(*call, fcinfo->flinfo, 2, InvalidOid, NULL, NULL);
-	call->args[0].value = (Datum) 0;
-	call->args[0].isnull = true;
-	call->args[1].value = IntervalPGetDatum(&limit);
-	call->args[1].isnull = false;
-	successor = pgq_switchover(call);
-	fcinfo->isnull = call->isnull;
-	return successor;
+		if (!member->is_self && member->member.kind == QUORUM_VOTER &&
+			(member->stream_term != view->term || quorum_member_unfit(member) != NULL))
+			return false;
+	}
+	return true;
+}
+
+/*
+ * If this server has just become the leader, wait for the standbys, so that a script can run a
+ * drill directly after a switchover.  The former leader is still restarting then.  Refreshes *view.
+ */
+static void
+wait_for_standbys_of_new_leader(QuorumView *view)
+{
+	uint64		until = pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) + REJOIN_TIMEOUT_US;
+
+	while (!all_voters_follow(view) && pgq_now_mono() < until)
+	{
+		pgq_latch_sleep(REPLAY_POLL_MS);
+		pgq_require_leader(view);
+	}
+}
+
+/*
+ * Raise an error if the quorum worker would refuse to hand over to "target" (empty: any voter).  A
+ * request to catch up that allows no time for it has no other effect.
+ */
+static void
+require_ready_target(const char *target)
+{
+	QuorumAdmin	request = {.type = QUORUM_ADMIN_SWITCHOVER,.catch_up_only = true,.limit_us = 1};
+
+	strlcpy(request.name, target, sizeof(request.name));
+	(void) pgq_ask_worker(&request, SWITCHOVER_TIMEOUT_US);
+}
+
+/* Raise an error if the cluster is not ready for the fault.  Refreshes *view. */
+static void
+require_ready_cluster(QuorumView *view, Fault fault)
+{
+	char		target[QUORUM_NAME_SIZE] = "";
+
+	if (fault != FAULT_SWITCHOVER || pgq_switchover_is_checked())
+		require_short_replay(view);
+	if (fault == FAULT_SWITCHOVER)
+	{
+		pgq_require_switchover_target(view, target, SWITCHOVER_TIMEOUT_US);
+		require_ready_target(target);
+	}
+	else
+		require_successor(view);
+	(void) pgq_switchover_wait_for_slots(target, pgq_now_mono() + SLOTS_TIMEOUT_US);
+}
+
+/* Record a switchover drill, unless it is going to be refused. */
+static void
+record_switchover(const char *target)
+{
+	require_ready_target(target);
+	pgq_drill_history_record("switchover");
 }
 
 /*
@@ -413,8 +487,11 @@ kill_postmaster(void)
 
 /*
  * SQL function quorum.drill(fault, dry_run): inject the fault "switchover", "kill" or "freeze" into
- * this server, which must be the leader.  A dry run only checks that the drill is permitted.
- * Returns the name of the new leader after a switchover, otherwise NULL.
+ * this server, which must be the leader.  Returns the name of the new leader after a switchover,
+ * otherwise NULL.
+ *
+ * A dry run on a standby only checks that the fault is permitted.  So does that of the pg_quorum
+ * command, which waits for the cluster to become ready afterwards.
  */
 Datum
 pgq_drill(PG_FUNCTION_ARGS)
@@ -422,18 +499,28 @@ pgq_drill(PG_FUNCTION_ARGS)
 	QuorumView *view = palloc(sizeof(QuorumView));
 	char	   *name = pgq_text_arg(fcinfo, 0, "fault");
 	Fault		fault = parse_fault(name);
+	bool		dry_run = pgq_bool_arg(fcinfo, 1, "dry_run");
 
 	pgq_require_part(view);
 	require_permission(view, fault);
-	if (PG_ARGISNULL(1) || PG_GETARG_BOOL(1))
+	if (dry_run && (view->role != QUORUM_ROLE_LEADER || pgq_caller_is_command()))
 		PG_RETURN_NULL();
 	pgq_require_leader(view);
-	if (fault == FAULT_SWITCHOVER)
-		return call_switchover(fcinfo);
+	wait_for_standbys_of_new_leader(view);
+	if (fault == FAULT_SWITCHOVER && !dry_run)
+	{
+		const char *successor =
+			pgq_switchover_from_leader(view, "", SWITCHOVER_TIMEOUT_US, record_switchover);
 
-	require_short_replay(view);
-	require_successor(view);
-	(void) pgq_switchover_wait_for_slots("", pgq_now_mono() + SLOTS_TIMEOUT_US);
+		if (successor == NULL)
+			PG_RETURN_NULL();
+		PG_RETURN_TEXT_P(cstring_to_text(successor));
+	}
+
+	require_ready_cluster(view, fault);
+	if (dry_run)
+		PG_RETURN_NULL();
+	pgq_drill_history_record(name);
 	ereport(LOG,
 			(errmsg("quorum: drill: %s, requested by role \"%s\"",
 					fault == FAULT_KILL ? "killing the postmaster" : "freezing this server",

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "common/file_perm.h"
+#include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/datetime.h"
 #include "utils/timestamp.h"
@@ -183,7 +184,7 @@ append_line(const char *line)
 
 	if (file_lines < 0)
 		count_lines();
-	if (file_lines >= LINES_MAX)
+	if (file_lines >= LINES_MAX && MyProcPid == pgq_shared->worker_pid)
 		trim();
 
 	snprintf(whole, sizeof(whole), "%s%s", file_torn ? "\n" : "", line);

@@ -35,8 +35,8 @@ extern void pgq_history_note(const QuorumNote *note, const QuorumMemberSet *memb
 
 /*
  * Append an event that does not come from the consensus state machine, without writing to the
- * server log.  Pass an empty node or detail, or a negative ms, to omit that field.  Called in the
- * quorum worker.  Never raises an error.
+ * server log.  Pass an empty node or detail, or a negative ms, to omit that field.  Can be called
+ * in any process, but only the quorum worker shortens the file.  Never raises an error.
  */
 extern void pgq_history_tell(const char *event, QuorumTerm term, const char *node,
 							 const char *detail, double ms);

@@ -11,9 +11,10 @@
  * its privileges, but has not yet reported whether the server is in recovery.  The client has been
  * told that authentication succeeded, so it can distinguish this server from one that hangs.
  *
- * Sessions that the promotion may depend on, or that monitor it, never wait: walsenders,
+ * Sessions that the promotion may depend on, or that monitor it, do not wait: walsenders,
  * superusers, roles with REPLICATION or pg_monitor, and roles that may read quorum.status.  Some
- * connection slots are kept free for them.
+ * connection slots are kept free for them.  Directly after a handover, superusers wait too, because
+ * quorum.switchover() has to return early if the new leader needs the old one as a standby.
  *
  * The quorum worker publishes the state in an atomic flag, and wakes the backends with a condition
  * variable.
@@ -28,12 +29,14 @@
 #include "storage/condition_variable.h"
 #include "storage/proc.h"
 #include "utils/acl.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
+#include "base/program.h"
 #include "health/health.h"
 #include "session_promotion_wait.h"
 #include "standby_cluster_readonly.h"
@@ -51,6 +54,13 @@
 /* An election that can succeed is normally decided within this time. */
 #define ELECTION_TIMEOUT_US INT64CONST(300000)
 
+/* For this long after a handover, superusers wait too. */
+#define HANDOVER_TIMEOUT_US	UINT64CONST(3000000)
+
+/* Values of pgq_shared->taking_over other than 0.  Each includes the previous one. */
+#define DELAY_APPLICATIONS	1
+#define DELAY_SUPERUSERS	2
+
 /* How often a waiting session checks that its client is still connected. */
 #define CLIENT_CHECK_INTERVAL_MS	200
 
@@ -63,9 +73,21 @@
 static bool in_startup_xact = false;	/* true in a client backend until its first transaction
 										 * commits */
 
-static bool is_becoming_leader(void);
+static uint64 handover_until = 0;	/* in the quorum worker */
+
+static bool is_delaying(uint32 level);
 static bool is_admin_or_monitor_session(void);
-static void wait_for_gate(void);
+static void wait_for_gate(uint32 level);
+
+/*
+ * Record the monotonic time at which the leader handed over to this member.  Called by the quorum
+ * worker.
+ */
+void
+pgq_session_wait_note_handover(uint64 at)
+{
+	handover_until = at + HANDOVER_TIMEOUT_US;
+}
 
 /*
  * Publish whether this member is about to become the leader, and wake waiting sessions when that
@@ -91,6 +113,8 @@ pgq_session_wait_publish_becoming_leader(const QuorumView *view)
 	taking_over = !view->gate_open && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
 		(view->role == QUORUM_ROLE_LEADER || view->leads_next ||
 		 (is_candidate && now - candidate_since < ELECTION_TIMEOUT_US));
+	if ((taking_over || is_candidate) && now < handover_until)
+		taking_over = DELAY_SUPERUSERS;
 
 	if (pg_atomic_exchange_u32(&pgq_shared->taking_over, taking_over) != taking_over)
 		ConditionVariableBroadcast(&pgq_shared->taking_over_cv);
@@ -116,8 +140,11 @@ pgq_session_wait_for_promotion_or_cutover(XactEvent event)
 	if (!in_startup_xact || event != XACT_EVENT_PRE_COMMIT)
 		return;
 	in_startup_xact = false;
-	if (is_becoming_leader() && !is_admin_or_monitor_session())
-		wait_for_gate();
+	if (is_delaying(DELAY_APPLICATIONS) && !is_admin_or_monitor_session())
+		wait_for_gate(DELAY_APPLICATIONS);
+	else if (is_delaying(DELAY_SUPERUSERS) && superuser_arg(GetSessionUserId()) &&
+			 strncmp(application_name, PGQ_PROGRAM_NAME, strlen(PGQ_PROGRAM_NAME)) != 0)
+		wait_for_gate(DELAY_SUPERUSERS);
 	pgq_standby_cluster_wait_and_set_read_only(is_admin_or_monitor_session);
 	pgq_health_record_session_start();
 }
@@ -129,14 +156,14 @@ pgq_session_wait_for_promotion_or_cutover(XactEvent event)
 void
 pgq_session_wait_while_becoming_leader(void)
 {
-	if (is_becoming_leader())
-		wait_for_gate();
+	if (is_delaying(DELAY_APPLICATIONS))
+		wait_for_gate(DELAY_APPLICATIONS);
 }
 
 static bool
-is_becoming_leader(void)
+is_delaying(uint32 level)
 {
-	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->taking_over) != 0;
+	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->taking_over) >= level;
 }
 
 /*
@@ -157,11 +184,11 @@ is_admin_or_monitor_session(void)
 }
 
 /*
- * Wait until this member is no longer becoming the leader.  Stops early on timeout, if connection
+ * Wait until sessions of this level are no longer delayed.  Stops early on timeout, if connection
  * slots run low, or if the client disconnects.
  */
 static void
-wait_for_gate(void)
+wait_for_gate(uint32 level)
 {
 	uint64		until = pgq_now_mono() + GATE_TIMEOUT_US;
 
@@ -171,7 +198,7 @@ wait_for_gate(void)
 	(void) pq_flush();
 
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
-	while (is_becoming_leader() && pgq_now_mono() < until &&
+	while (is_delaying(level) && pgq_now_mono() < until &&
 		   pgq_have_free_procs(MIN_FREE_CONNECTIONS) && pq_check_connection())
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, CLIENT_CHECK_INTERVAL_MS,
 										   PG_WAIT_EXTENSION);

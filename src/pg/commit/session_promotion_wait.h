@@ -16,6 +16,7 @@ extern void pgq_session_wait_for_promotion_or_cutover(XactEvent event) pg_attrib
 
 extern void pgq_session_wait_while_becoming_leader(void);
 
+extern void pgq_session_wait_note_handover(uint64 at);
 extern void pgq_session_wait_publish_becoming_leader(const QuorumView *view);
 
 #endif							/* PGQ_SESSION_PROMOTION_WAIT_H */

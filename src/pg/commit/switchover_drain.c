@@ -267,6 +267,7 @@ typedef struct DrainSession
 typedef struct DrainShared
 {
 	pg_atomic_uint32 exempt_pid;	/* backend that the drain must not terminate; 0 if none */
+	pg_atomic_uint32 restart_due;	/* 1 once the restart waits only for that backend */
 	DrainSession sessions[FLEXIBLE_ARRAY_MEMBER];	/* indexed by proc number */
 } DrainShared;
 
@@ -293,6 +294,25 @@ static void
 exempt_backend(pid_t pid)
 {
 	pg_atomic_write_u32(&shared->exempt_pid, (uint32) pid);
+}
+
+/*
+ * Make the session that requested the switchover return its result now, because this server has to
+ * restart.  Called by the quorum worker.
+ */
+void
+pgq_drain_announce_restart(void)
+{
+	pg_atomic_write_u32(&shared->restart_due, 1);
+}
+
+/*
+ * Return true after pgq_drain_announce_restart().  Can be called in any process.
+ */
+bool
+pgq_drain_restart_is_due(void)
+{
+	return pg_atomic_read_u32(&shared->restart_due) != 0;
 }
 
 /*

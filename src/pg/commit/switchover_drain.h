@@ -19,6 +19,9 @@ extern bool pgq_drain_in_progress(void);
 
 extern bool pgq_drain_clients_can_fail_over(void);
 
+extern void pgq_drain_announce_restart(void);
+extern bool pgq_drain_restart_is_due(void);
+
 extern void pgq_drain_disconnect_clients_before_restart(void);
 
 /*

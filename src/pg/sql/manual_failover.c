@@ -10,6 +10,7 @@
 #include "utils/builtins.h"
 
 #include "core/quorum_members.h"
+#include "leader_change.h"
 #include "sql.h"
 
 #define POLL_MS		10
@@ -36,7 +37,7 @@ report_no_leader(const QuorumView *view)
 }
 
 /*
- * quorum.failover(timeout interval): return the name of the leader as soon as there is one.  That
+ * quorum.failover(timeout interval): return the name of the leader once it accepts writes.  That
  * may be another member, and it may have been the leader before the call.
  */
 Datum
@@ -57,5 +58,6 @@ pgq_failover(PG_FUNCTION_ARGS)
 		pgq_latch_sleep(POLL_MS);
 		pgq_require_part(view);
 	}
+	leader = pgq_await_serving_leader(leader, view->term, give_up_at);
 	PG_RETURN_TEXT_P(cstring_to_text(leader->member.name));
 }

@@ -21,6 +21,7 @@
 #define PGQ_ARCHIVE_MAGIC			"pgqarch1"	/* archive_progress.c */
 #define PGQ_BROADCAST_MAGIC			"pgqsett"	/* broadcast_record.c, which adds a digit */
 #define PGQ_CLOCK_MAGIC				"pgqclock"	/* cluster_clock.c */
+#define PGQ_DRILL_MAGIC				"pgqdrill"	/* drill_history.c */
 #define PGQ_LOST_SLOTS_MAGIC		"pgqlost1"	/* lost_slots.c */
 #define PGQ_SLOT_MAGIC				"pgqslot1"	/* slot_logger.c */
 #define PGQ_COUNTERS_MAGIC			"pgqcount"	/* prewarm_record.c */

@@ -33,11 +33,16 @@
 /* How long the old leader stays up for whoever asked for a hand-over to get the answer. */
 #define ANSWER_LIMIT_US		INT64CONST(200000)
 
+/* How long the requester may wait for a slow promotion, and for the successor's gate after it. */
+#define PROMOTION_LIMIT_US	UINT64CONST(5000000)
+#define GATE_LIMIT_US		UINT64CONST(100000)
+
 static QuorumTerm promotion_failed_term;
 static bool demoted;			/* and has to restart */
 static bool disk_hangs;			/* that is why */
 static int	requester_pid;		/* who asked for the hand-over; 0 = nobody, or not known */
 
+static bool postpone_restart(const QuorumNode *node);
 static void hand_over(QuorumTerm term);
 static void rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term);
 
@@ -87,7 +92,8 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 				pgq_transport_probe(action->peer);
 			break;
 		case QUORUM_ACTION_HAND_OVER:
-			hand_over(action->term);
+			if (!postpone_restart(node))
+				hand_over(action->term);
 			break;
 		case QUORUM_ACTION_FORGET:
 			pgq_request_restart_discard_timelines(node->facts.position.tli,
@@ -150,6 +156,27 @@ answer_sent(void)
 }
 
 /*
+ * Keep draining, and return true, while quorum.switchover() waits for a slow promotion (rule T4).
+ */
+static bool
+postpone_restart(const QuorumNode *node)
+{
+	static uint64 since = 0;
+	static uint64 until = 0;
+	uint64		now = pgq_now_mono();
+
+	if (since == 0)
+		since = now;
+	if (now - since < PROMOTION_LIMIT_US && quorum_transfer_may_linger(node) && !answer_sent())
+		until = now + GATE_LIMIT_US;
+	if (now >= until || pgq_drain_restart_is_due())
+		return false;
+	pgq_listener_drain_request_socket_shutdown();
+	pgq_drain_extend_and_kill_idle_sessions(requester_pid);
+	return true;
+}
+
+/*
  * The successor does not wait for this, so the answer to quorum.switchover() may leave
  * first.  Asked again until the server stops.  At once, not as planned: a shutdown
  * checkpoint would be a record that the successor does not have.
@@ -167,6 +194,7 @@ hand_over(QuorumTerm term)
 		asked = term;
 		stop_at = now + ANSWER_LIMIT_US;
 		waiting = true;
+		pgq_drain_announce_restart();
 	}
 	if (waiting && !answer_sent())
 	{

@@ -2,12 +2,12 @@
 # block.sh
 #	Prints the command blocks of a page that contain a text, so that a test runs what the manual shows.
 #
-# usage: block.sh PAGE 'TEXT'		for example: block.sh ansible.md 'ansible-playbook'
+# usage: block.sh PAGE 'TEXT' [LANGUAGE]	for example: block.sh ansible.md 'ansible-playbook'
 # The indentation of a block is removed, and continued lines are joined.  If no block matches, the output is a command
 # that fails, because most callers pass it to a shell.
-awk -v text="$2" '
+awk -v text="$2" -v language="${3:-(sh)?}" '
 	/^ *```/ {
-		if (fence ~ /```(sh)?$/ && index(lines, text)) { gsub(/\\\n */, "", lines); printf "%s", lines; found = 1 }
+		if (fence ~ "```" language "$" && index(lines, text)) { gsub(/\\\n */, "", lines); printf "%s", lines; found = 1 }
 		fence = fence == "" ? $0 : ""
 		lines = ""
 		next

@@ -1,0 +1,23 @@
+/*
+ * leader_change.h
+ *	  Steps that the SQL functions which change the leader have in common.
+ */
+#ifndef PGQ_LEADER_CHANGE_H
+#define PGQ_LEADER_CHANGE_H
+
+#include "postgres.h"
+
+#include "core/quorum_types.h"
+
+extern bool pgq_caller_is_command(void);
+extern bool pgq_absorb_query_cancel(void);
+extern const QuorumMemberView *pgq_await_serving_leader(const QuorumMemberView *expected,
+														QuorumTerm min_term, uint64 give_up_at);
+
+/* In admin.c */
+extern void pgq_require_switchover_target(QuorumView *view, char *name, int64 timeout_us);
+extern const char *pgq_switchover_from_leader(QuorumView *view, const char *target,
+											  int64 timeout_us,
+											  void (*before_handover) (const char *target));
+
+#endif							/* PGQ_LEADER_CHANGE_H */
