@@ -266,6 +266,33 @@ check_site(const Join *join, const Survey *survey)
 }
 
 /*
+ * Check that our role may call the functions that this join needs.  "pg_quorum init" grants them,
+ * but a cluster that was created with SQL may lack the grants.
+ */
+static bool
+check_privileges(const Join *join, PGconn *leader)
+{
+	const MemberAttributes *attributes = &join->attributes;
+	const char *needed = psprintf("{add_member%s%s%s%s%s}",
+								  strcmp(join->kind, "voter") == 0 ? ",set_member_kind" : "",
+								  attributes->site != NULL ? ",set_member_site" : "",
+								  attributes->zone != NULL ? ",set_member_zone" : "",
+								  attributes->preferred ? ",set_member_preferred" : "",
+								  join->replaces != NULL ? ",remove_member" : "");
+	const char *grant = query_value(leader, "SELECT coalesce('GRANT EXECUTE ON FUNCTION ' ||"
+									" string_agg(oid::regprocedure::text, ', ' ORDER BY proname) ||"
+									" ' TO ' || quote_ident(current_user), '') FROM pg_proc"
+									" WHERE pronamespace = 'quorum'::regnamespace AND proname = ANY ($1)"
+									" AND NOT has_function_privilege(oid, 'EXECUTE')", 1, &needed, 10000);
+
+	if (grant == NULL || grant[0] == '\0')
+		return grant != NULL;
+	return refuse("role \"%s\" lacks the privileges to add this member",
+				  psprintf("Run this as a superuser in database \"%s\" on the leader: %s", PQdb(leader), grant),
+				  PQuser(leader));
+}
+
+/*
  * Check, before cloning, that the join can succeed.  Logs an error and returns false if it cannot.
  */
 bool
@@ -285,7 +312,8 @@ join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 		return refuse("a cluster can have at most %d members",
 					  psprintf("Remove a member first, or use \"%s replace NAME\" instead of \"%s join\".", progname, progname),
 					  QUORUM_MAX_NODES);
-	return check_walsenders_and_slots(join, survey, leader) && check_quorum_port_reachable(survey);
+	return check_privileges(join, leader) && check_walsenders_and_slots(join, survey, leader) &&
+		check_quorum_port_reachable(survey);
 }
 
 /*
