@@ -210,7 +210,10 @@ ok(-e directory(2) . '/server.pem' && ask(2, 'SHOW port') == $port{2}[0], '... a
 ask(1, $_)
   for q(ALTER SYSTEM SET wal_writer_delay = '10s'), 'ALTER SYSTEM SET wal_writer_flush_after = 0',
   'SELECT pg_reload_conf()';
-works('the leader with --remove-standbys', uninstall(1, '--remove-standbys', '--yes'));
+my $log_start = length log_of(1);
+my @outcome = uninstall(1, '--remove-standbys', '--yes');
+works('the leader with --remove-standbys', @outcome);
+unlike($outcome[2] . log_of(1, $log_start), qr/unable to rejoin/, '... does not warn about its own steps');
 is(slots(1) . remains(1) . ask(1, q(SELECT count(*) FROM pg_roles WHERE rolname ~ 'quorum')),
 	'0', '... leaves no slot, file or role');
 unlike(file_of(1, 'pg_hba.conf'), qr/quorum/, '... and no access rule');

@@ -42,9 +42,12 @@ drop_objects_plan(Uninstall *uninstall)
 	/*
 	 * Standbys replay the locks of this trial.  A commit replicates their release at once.  After a
 	 * plain ROLLBACK, a standby that we remove next could keep them for good.
+	 *
+	 * The server's warning that members need the extension does not apply to an uninstall.
 	 */
 	static const char *const trial[] = {
-		"BEGIN", "SAVEPOINT trial", DROP_EXTENSION_SQL, "ROLLBACK TO trial", "COMMIT"
+		"BEGIN", "SET LOCAL client_min_messages = error", "SET LOCAL log_min_messages = error",
+		"SAVEPOINT trial", DROP_EXTENSION_SQL, "ROLLBACK TO trial", "COMMIT"
 	};
 	const char *in_use;
 
