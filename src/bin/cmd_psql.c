@@ -121,6 +121,7 @@ cmd_psql(int argc, char **argv)
 		return code;
 	append_argument(&arguments, pg_strdup("-d"));
 	append_argument(&arguments, conninfo);
+	connect_close_all();
 	fflush(NULL);
 	signal(SIGPIPE, SIG_DFL);
 	execv(arguments.list[0], arguments.list);

@@ -267,10 +267,12 @@ stop_poolers(const AdminOptions *admin, PGconn *leader)
 {
 	if (admin->pause_count == 0)
 		return true;
-	PQclear(query(leader, "CHECKPOINT", 0, NULL, CHECKPOINT_S * 1000, NULL, NULL));
+	if (is_true(sql_get_value(leader, "SELECT pg_catalog.pg_has_role('pg_checkpoint', 'USAGE')")))
+		PQclear(query(leader, "CHECKPOINT", 0, NULL, CHECKPOINT_S * 1000, NULL, NULL));
 
 	/* who may not set that, or cannot yet, has them stopped twice, which does no harm */
-	PQclear(query(leader, "SET quorum.pgbouncer = ''", 0, NULL, CHECKPOINT_S * 1000, NULL, NULL));
+	if (is_true(sql_get_value(leader, "SELECT pg_catalog.has_parameter_privilege('quorum.pgbouncer', 'SET')")))
+		PQclear(query(leader, "SET quorum.pgbouncer = ''", 0, NULL, CHECKPOINT_S * 1000, NULL, NULL));
 	return !interrupted() &&
 		pgbouncer_pause_all_with_auto_resume(admin->pause, admin->pause_count, leader);
 }

@@ -5,6 +5,7 @@
  * Not here: what the subcommands do (cmd_*.c).
  */
 #include "bin/base/cli_common.h"
+#include "bin/base/parallel_query.h"
 #include "shared/libpq_env.h"
 
 #include <locale.h>
@@ -182,6 +183,7 @@ main(int argc, char **argv)
 	if (signal(SIGHUP, on_end) == SIG_IGN)
 		signal(SIGHUP, SIG_IGN);	/* nohup */
 	code = run(argc - 1, argv + 1);
+	connect_close_all();
 	if (fflush(stdout) != 0)
 		code = code == EXIT_FINE ? EXIT_DEGRADED : code;
 	return interrupted() ? EXIT_INTERRUPTED : code;

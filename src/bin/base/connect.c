@@ -1,6 +1,6 @@
 /*
  * connect.c
- *	  Open the command's libpq connections.
+ *	  Open the command's libpq connections, and close those that remain at its end.
  *
  * Every connection gets the timeouts and keepalives that the members use among themselves
  * (shared/conninfo_builder.c), so that the command does not wait long for a lost host.  They do not
@@ -8,7 +8,63 @@
  */
 #include "parallel_query.h"
 
+#include <unistd.h>
+
+#include "libpq-events.h"
 #include "shared/conninfo_builder.h"
+
+typedef struct OpenConnection
+{
+	PGconn	   *conn;
+	pid_t		owner;			/* a forked child must not end its parent's sessions */
+	struct OpenConnection *next;
+} OpenConnection;
+
+static OpenConnection *open_connections = NULL;
+
+/* libpq event procedure: remove the entry "arg" from the list when its connection is closed. */
+static int
+forget_closed_connection(PGEventId event, void *info, void *arg)
+{
+	OpenConnection **link = &open_connections;
+
+	if (event != PGEVT_CONNDESTROY)
+		return true;
+	while (*link != arg)
+		link = &(*link)->next;
+	*link = (*link)->next;
+	free(arg);
+	return true;
+}
+
+static void
+remember_connection(PGconn *conn)
+{
+	OpenConnection *entry = pg_malloc(sizeof(OpenConnection));
+
+	*entry = (OpenConnection) {conn, getpid(), open_connections};
+	open_connections = entry;
+	if (!PQregisterEventProc(conn, forget_closed_connection, "pg_quorum", entry))
+		pg_fatal("out of memory");
+}
+
+/*
+ * Close the connections of this process before it ends, so that the servers log no broken ones.  A
+ * connection with a running query is skipped, because sending on it could block.  This cannot be an
+ * atexit() callback, which might run after OpenSSL's.
+ */
+void
+connect_close_all(void)
+{
+	OpenConnection *next;
+
+	for (OpenConnection *entry = open_connections; entry != NULL; entry = next)
+	{
+		next = entry->next;
+		if (entry->owner == getpid() && PQtransactionStatus(entry->conn) != PQTRANS_ACTIVE)
+			PQfinish(entry->conn);
+	}
+}
 
 /*
  * Return the value of a keyword in a connection string, or NULL if it has none.  conninfo may be
@@ -56,6 +112,7 @@ connect_with_defaults(PGconn *(*libpq_connect) (const char *conninfo), const cha
 	}
 	text = psprintf("%s %s", defaults.text, conninfo);
 	conn = libpq_connect(text);
+	remember_connection(conn);
 	free(text);
 	free(service);
 	return conn;

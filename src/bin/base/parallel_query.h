@@ -119,6 +119,7 @@ extern bool connspec_add_fallback_socket_endpoint(const ConnSpec *spec, Endpoint
 extern char *conninfo_get_option(const char *conninfo, const char *keyword);
 extern PGconn *connect_with(const char *conninfo,...) __attribute__((sentinel));
 extern PGconn *connect_start(const ConnSpec *spec, const char *const overrides[][2], int count);
+extern void connect_close_all(void);
 
 /*
  * Start of the connection string for a session that may send a lot of data.  tcp_user_timeout also

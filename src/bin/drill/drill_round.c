@@ -341,7 +341,6 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 	else
 	{
 		PGconn	   *leader = survey->leader->endpoint->conn;
-		PGresult   *ignored;
 
 		measure_write_gap(round, log, fault_at);
 		split_gap_into_phases(round, leader,
@@ -352,8 +351,9 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 		 * Each new timeline starts with a copy of the current WAL segment.  Switch segments,
 		 * because many failovers within one segment would fill the disk with copies.
 		 */
-		ignored = query(leader, "SELECT pg_catalog.pg_switch_wal()", 0, NULL, QUERY_TIMEOUT_MS, NULL, NULL);
-		PQclear(ignored);
+		if (is_true(query_value(leader, "SELECT pg_catalog.has_function_privilege("
+								"'pg_catalog.pg_switch_wal()', 'EXECUTE')", 0, NULL, QUERY_TIMEOUT_MS)))
+			PQclear(query_quietly(leader, "SELECT pg_catalog.pg_switch_wal()", QUERY_TIMEOUT_MS));
 	}
 	survey_free(survey);
 	return done && !interrupted();

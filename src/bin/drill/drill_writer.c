@@ -312,6 +312,7 @@ writer_process_main(const Survey *survey, DrillLog *log, pid_t parent)
 			process_insert_result(writer);
 	}
 	log->unknown += writer->sent_at != 0 && writer->id != 0;
+	connect_close_all();
 	_exit(0);
 }
 

@@ -460,6 +460,7 @@ observe_in_child(const Up *up, const char *name, int limit_ms, Observation *seen
 		signal(SIGTERM, SIG_DFL);
 		(void) alarm(limit_ms / 1000);
 		ask(up, name, shared);
+		connect_close_all();
 		_exit(EXIT_FINE);
 	}
 	*seen = up_wait_for_child(pid) ? *shared : (Observation) {.own_detail = "no answer in time"};
