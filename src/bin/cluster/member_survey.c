@@ -764,6 +764,20 @@ survey_collect_settled(const CommonOptions *common)
 }
 
 /*
+ * Return true if this is the Unix socket of query_via_local_socket(), and it has not helped or was
+ * needed only during a restart.  Trying the replication role there would log a failed login.
+ */
+static bool
+is_needless_socket(const Survey *survey, const Endpoint *endpoint)
+{
+	const Endpoint *first = &survey->endpoints.list[0];
+
+	return survey->spec->source == FROM_DIRECTORY && endpoint != first &&
+		endpoint->host != NULL && is_absolute_path(endpoint->host) &&
+		(endpoint->error != NULL || strcmp(first->sqlstate, "57P03") == 0);
+}
+
+/*
  * Make a new survey of all servers known to the previous one, so that it works even while the
  * server that the user named is restarting.  The new survey shares the previous one's ConnSpec,
  * which must not be freed before it.
@@ -776,8 +790,12 @@ survey_recollect_from_known_servers(const Survey *previous)
 	survey->spec = previous->spec;
 	survey->spec_borrowed = true;
 	for (int i = 0; i < previous->endpoints.count; i++)
-		endpoints_add(&survey->endpoints, previous->endpoints.list[i].host,
-					  previous->endpoints.list[i].port);
+	{
+		const Endpoint *known = &previous->endpoints.list[i];
+
+		if (!is_needless_socket(previous, known))
+			endpoints_add(&survey->endpoints, known->host, known->port);
+	}
 	return run_survey(survey, NULL);
 }
 
