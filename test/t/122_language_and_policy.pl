@@ -10,7 +10,7 @@ use QuorumPreload;
 
 $ENV{LOCPATH} = PostgreSQL::Test::Utils::tempdir();
 run_it('localedef', '-i', 'de_DE', '-f', 'UTF-8', "$ENV{LOCPATH}/de_DE.UTF-8");
-system_or_bail('cp', '-RL', '/usr/lib/locale/C.utf8', "$ENV{LOCPATH}/de_DE.UTF-8")
+system_or_bail('cp', '-RLT', '/usr/lib/locale/C.utf8', "$ENV{LOCPATH}/de_DE.UTF-8")
   if !-e "$ENV{LOCPATH}/de_DE.UTF-8/LC_NUMERIC";
 symlink('de_DE.UTF-8', "$ENV{LOCPATH}/ru_RU.UTF-8") or die $!;
 $ENV{LC_ALL} = 'de_DE.UTF-8';
@@ -68,7 +68,7 @@ my @init = (
 	"--set=shared_preload_libraries=$policy,pg_quorum");
 like(
 	join(' ', command_output(@init)),
-	qr/\A1 .*refuses a hash.*role "quorum_replicator".*$remedy/s,
+	qr/^1 .*refuses a hash.*role "quorum_replicator".*$remedy/s,
 	'init names the role and the setting that a policy needs');
 append_to_file($allow_hashes, '');
 command_or_bail(@init);
@@ -86,7 +86,7 @@ ask(1, 'SELECT quorum.rotate(1)') // die 'step 1 has failed';
 my $before = credentials();
 like(
 	join(' ', command_output('rotate', @on_leader, '--yes', '--wait=90')),
-	qr/\A1 .*role "quorum_replicator": the policy refuses a hash.*$remedy/s,
+	qr/^1 .*role "quorum_replicator": the policy refuses a hash.*$remedy/s,
 	'so does rotate');
 is(credentials(), $before, '... and changes no credential');
 

@@ -128,7 +128,8 @@ pgq_rotation_get_password(const char *value)
 {
 	Rotation	rotation;
 
-	return read_rotation(value, &rotation) && rotation.password[0] != '\0' ? rotation.password : NULL;
+	return read_rotation(value, &rotation) && rotation.password[0] != '\0' ?
+		rotation.password : NULL;
 }
 
 /*

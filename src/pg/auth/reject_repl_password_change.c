@@ -75,8 +75,9 @@ void
 pgq_password_set(const char *role, const char *statement, const char *password)
 {
 	MemoryContext caller = CurrentMemoryContext;
-	const char *sql = psprintf("%s PASSWORD %s VALID UNTIL 'infinity'", statement, password == NULL ? "NULL" :
-							   quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password)));
+	const char *verifier = password == NULL ? "NULL" :
+		quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password));
+	const char *sql = psprintf("%s PASSWORD %s VALID UNTIL 'infinity'", statement, verifier);
 
 	PG_TRY();
 	{

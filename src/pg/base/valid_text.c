@@ -47,8 +47,9 @@ convert_or_replace(const char *string, int from, int to)
 			converted[0] = *string;
 		else if (length > 0 && OidIsValid(function))
 			(void) pg_do_encoding_conversion_buf(function, from, to,
-												 (unsigned char *) unconstify(char *, string), length,
-												 (unsigned char *) converted, sizeof(converted), true);
+												 (unsigned char *) unconstify(char *, string),
+												 length, (unsigned char *) converted,
+												 sizeof(converted), true);
 		appendStringInfoString(&result, converted[0] != '\0' ? converted : "?");
 		string += Max(length, 1);
 	}
