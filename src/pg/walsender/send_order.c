@@ -17,6 +17,8 @@
 #include "access/xlog.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
+#include "storage/ipc.h"
+#include "storage/pmsignal.h"
 
 #include "base/shmem.h"
 #include "core/quorum_replay_backlog.h"
@@ -62,6 +64,7 @@ count_ready_standbys(XLogRecPtr *sent, XLogRecPtr *flushed)
  * If this walsender's standby has a backlog, wait until one without a backlog has flushed the WAL
  * from "start" to "end", which we are about to send.  If that standby has not even flushed the WAL
  * before "start", wait only until it was sent this WAL.  Returns true if the order applies.
+ * Exits if the postmaster has died.
  */
 bool
 pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end)
@@ -89,6 +92,9 @@ pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end)
 	{
 		uint64		now = pgq_now_mono();
 
+		/* The other walsenders exit too, so only this standby would receive the WAL. */
+		if (!PostmasterIsAlive())
+			proc_exit(1);
 		if (count_ready_standbys(&sent, &flushed) < need)
 			return false;
 		if (flushed >= end || (flushed < start && sent >= end))
