@@ -4,6 +4,7 @@
 
 use QuorumTest;
 use QuorumBacklog;
+use Time::HiRes ();
 
 # A long lease keeps the leader in office while its standbys are stopped.
 my $cluster = QuorumCluster->new('outside', nodes => 3, lease => 5000, conf => 'wal_keep_size = 256MB');
@@ -182,7 +183,7 @@ sub stop_leader_during_commits
 	my ($what) = @_;
 
 	stream_from('any', $leader);
-	$outside->restart;
+	$outside->reload;
 	my $receiver = suspend_outside_receiver($leader);
 	my $writer = $cluster->session($leader);
 	my $offset = $cluster->log_size($leader);
@@ -201,6 +202,19 @@ sub stop_leader_during_commits
 }
 
 stop_leader_during_commits('f_handover');
+
+# After a handover, the shutdown waits until the stream has stalled for a second.
+stream_from('any', $leader);
+$outside->reload;
+$receiver = suspend_outside_receiver($leader);
+my $stop_began = Time::HiRes::time();
+ok($leader->stop('fast', fail_ok => 1), 'a hung outside standby does not block a shutdown with a handover');
+cmp_ok(Time::HiRes::time() - $stop_began, '>=', 1, '... which first gives it time to continue');
+kill 'CONT', $receiver;
+$cluster->start($leader);
+$leader = $cluster->wait_for_leader;
+$cluster->wait_for_followers;
+
 $leader->safe_psql('postgres', 'SELECT quorum.pause()');
 stop_leader_during_commits('g_paused');
 

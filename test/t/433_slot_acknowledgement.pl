@@ -91,6 +91,9 @@ QuorumProcesses::suspend(split /\n/,
 command($worker{$finished}, "DROP_REPLICATION_SLOT $finished WAIT");
 ok(has_answered($worker{$finished}, 20) && read_until($worker{$finished}, 'Z'),
 	'the slot of a finished copy is dropped without a wait, because a lost reply would stop its subscriber');
+my $list = $leader->data_dir . '/pg_logical/quorum_slots';
+$cluster->wait_until('a list without that slot', sub { slurp_file($list) !~ /^\+$finished$/m });
+like(slurp_file($list), qr/^\.$finished$/m, '... and stays marked, in case the standbys receive only the list');
 undef $_ for $by_function, $by_copy;
 $cluster->kill_all($leader);
 $leader = $cluster->wait_for_leader(not => $leader);
