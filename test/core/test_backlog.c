@@ -321,16 +321,20 @@ test_giving_way(void)
 		"E21: not for a member that lacks a record", "E21: not for one that has a backlog too",
 		"E21: not for one that has a fault", "E21: not for one that could not be elected"
 	};
+	QuorumMessage ack;
 
 	start_with_backlog(100 * MB, QUORUM_VOTER);
 	test_claim(gives_way(ready_to_serve()), "E21: an elected member with a long replay gives way");
 	test_claim(!gives_way(ready_to_serve()), "E21: it stays if it is then elected again");
 	start_with_backlog(100 * MB, QUORUM_WITNESS);
-	test_claim(gives_way(ready_to_serve()), "E21: it leaves no member out during that replay");
+	test_claim(gives_way(ready_to_serve()), "E21: it also gives way beside a witness");
+	start_with_backlog(100 * MB, QUORUM_WITNESS);
+	ack = ready_to_serve();
+	ack.trial = false;
+	test_claim(!gives_way(ack) && quorum_members_left_out(&host.node.hard.members) == 0,
+			   "E21: it leaves no member out during that replay");
 	for (int i = 0; i < 4; i++)
 	{
-		QuorumMessage ack;
-
 		start_with_backlog(100 * MB, QUORUM_VOTER);
 		ack = ready_to_serve();
 		ack.position.lsn -= i == 0;
