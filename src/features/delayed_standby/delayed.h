@@ -64,13 +64,6 @@ pgq_delayed_is_active(void)
 	return pgq_shared != NULL && pgq_shared->is_delayed;
 }
 
-/* Return true if this server is a restored backup, started by "pg_quorum undo --restored". */
-static inline bool
-pgq_delayed_is_backup_copy(void)
-{
-	return pgq_shared != NULL && pgq_shared->is_undo_copy;
-}
-
 /* ---- check_delayed.c ------------------------------------------------------ */
 
 extern void pgq_delayed_describe_replay_state(char *buffer);

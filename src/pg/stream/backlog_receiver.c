@@ -331,22 +331,6 @@ pgq_backlog_delays_promotion(void)
 }
 
 /*
- * Return true if the background worker is streaming, so that there is no walreceiver.
- */
-bool
-pgq_backlog_is_streaming(void)
-{
-	bool		streaming;
-
-	if (shared == NULL)
-		return false;
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	streaming = shared->pid != 0 && pgq_shared->stream.connected;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	return streaming;
-}
-
-/*
  * Return true if this member counts by its verified WAL, but could not serve yet (rule P14).  That
  * also ends when recovery stops at damage, which is then handled as in any other backlog.
  */

@@ -25,8 +25,6 @@ extern void pgq_backlog_launch_receiver_if_needed(void);
 
 extern bool pgq_backlog_delays_promotion(void);
 
-extern bool pgq_backlog_is_streaming(void);
-
 extern void pgq_backlog_add_to_facts(QuorumFacts *facts);
 
 extern PGDLLEXPORT void pgq_backlog_receiver_main(Datum arg);
