@@ -24,7 +24,21 @@ sub adopt_orphans
 # Return the CPU time of all descendants in milliseconds, excluding the given PIDs and their descendants.
 sub used_ms
 {
-	my %not = map { $_ => 1 } grep { defined } @_;
+	my (@excluded) = @_;
+	my (undef, @descendants) = family_ms([$$], @excluded);
+	my (undef, undef, @collected) = times;
+
+	return 1000 * sum0(@collected) + sum0(@descendants);
+}
+
+# Return the CPU time of these postmasters and their descendants in milliseconds.
+sub servers_ms { my (@postmasters) = @_; return sum0(family_ms(\@postmasters)) }
+
+# Return the CPU time of each root, followed by that of each descendant that is not excluded.
+sub family_ms
+{
+	my ($roots, @excluded) = @_;
+	my %not = map { $_ => 1 } grep { defined } @excluded;
 	my %children;
 	my %used;
 
@@ -36,13 +50,12 @@ sub used_ms
 		push @{ $children{ $stat[1] } }, $pid;
 		$used{$pid} = ($nanoseconds // 0) / 1e6 + 1000 * ($stat[13] + $stat[14]) / $ticks;
 	}
-	my (undef, undef, @collected) = times;
-	my @found = ($$);
+	my @found = @$roots;
 	for (my $i = 0; $i < @found; $i++)
 	{
 		push @found, grep { !$not{$_} } @{ $children{ $found[$i] } // [] };
 	}
-	return 1000 * sum0(@collected) + sum0(map { $used{$_} // 0 } @found[ 1 .. $#found ]);
+	return map { $used{$_} // 0 } @found;
 }
 
 sub first_line

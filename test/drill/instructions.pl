@@ -17,7 +17,8 @@ my ($few, $many) = (20, 320);    # transactions in the short and the long sessio
 my @statements = (
 	[ 'INSERT and commit' => 'INSERT INTO inserted VALUES (1)' ],
 	[ 'SELECT by key' => 'SELECT j FROM selected WHERE i = 5' ],
-	[ 'nextval()' => q{SELECT nextval('counter')} ]);
+	[ 'nextval()' => q{SELECT nextval('counter')} ],
+	[ '100 queries of PL/pgSQL' => 'DO $$BEGIN FOR i IN 1..100 LOOP PERFORM i + 1; END LOOP; END$$' ]);
 my $schema = <<'SQL';
 CREATE TABLE inserted (i int);
 CREATE TABLE selected (i int PRIMARY KEY, j int);
