@@ -202,7 +202,9 @@ writes(const PlannedStmt *pstmt)
 static bool
 is_request(PlannedStmt *pstmt)
 {
-	return depth == 0 && pstmt->relationOids == NIL && pgq_fence_shows_only_status(pstmt);
+	/* A plan that calls only built-in functions depends on none. */
+	return depth == 0 && pstmt->relationOids == NIL && pstmt->invalItems != NIL &&
+		pgq_fence_shows_only_status(pstmt);
 }
 
 /* What is written without a lease would have to be rewound, so a write looks at it before, too. */
