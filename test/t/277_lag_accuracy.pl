@@ -36,8 +36,8 @@ sub start_sampling
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (n int)');
 append_to_file($script, 'INSERT INTO t VALUES (1)');
-my $load = IPC::Run::start([ qw(pgbench -n -c 4 -R 200 -T 600 -f), $script, $leader->connstr('postgres') ], '>&',
-	\my $load_output);
+my $load = IPC::Run::start([ qw(pgbench -n -c 4 -R 200 -T 600 -f), $script, $leader->connstr('postgres') ],
+	'>&', \my $load_output);
 
 for my $lease (qw(2s 10s))
 {
@@ -52,8 +52,13 @@ for my $lease (qw(2s 10s))
 		my @lags = sort { $a <=> $b } split ' ', $report->{samples};
 		my @nonzero = grep { $_ > 0 } @lags;
 
-		note(sprintf 'figure: %s: median %.0f ms, 95th percentile %.0f ms, median of the %d values above 0: %.0f ms',
-			$report->{what}, $lags[ @lags / 2 ], $lags[ @lags * 0.95 ], scalar @nonzero, $nonzero[ @nonzero / 2 ] // 0);
+		note(
+			sprintf 'figure: %s: median %.0f ms, 95th percentile %.0f ms, median of the %d values above 0: %.0f ms',
+			$report->{what},
+			$lags[ @lags / 2 ],
+			$lags[ @lags * 0.95 ],
+			scalar @nonzero,
+			$nonzero[ @nonzero / 2 ] // 0);
 		is(scalar @lags, 50 * $seconds, "$report->{what}: the lag is always known");
 		cmp_ok($lags[ @lags / 2 ], '<=', $report->{limit_ms}, '... and accurate') if $ENV{TIMING};
 	}
