@@ -205,15 +205,16 @@ for my $node ($stalled, $slow, $leader)
 	$node->append_conf('postgresql.auto.conf', "quorum.lease_duration = 600000\nquorum.heartbeat_interval = 190000");
 	$node->reload;
 }
-$cluster->wait_until('heartbeats are rare',
-	sub { $cluster->on_leader(q{SELECT min(last_heard) > '1 s' FROM quorum.members}) eq 't' });
+
+# One standby hears of another only through heartbeats.
+my $is_unheard = "SELECT 1 FROM quorum.members WHERE name = '$stalled->{quorum_name}' AND last_heard > '2 s'";
+$cluster->wait_until('heartbeats are rare', sub { $cluster->ask($slow, $is_unheard) });
 my $is_behind = "SELECT quorum.lag('$stalled->{quorum_name}') > 10000";
 $stalled->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $leader->safe_psql('postgres', 'CREATE TABLE t AS SELECT generate_series(1, 1000)');
 is_eventually(sub { $cluster->ask($_, $is_behind) }, 't', "$_->{quorum_name} reports the lag of a paused standby")
   for $leader, $slow;
 $stalled->safe_psql('postgres', 'SELECT pg_wal_replay_resume()');
-is_eventually(sub { $cluster->ask($_, $is_behind) }, 'f', "$_->{quorum_name} notices its replay without a heartbeat")
-  for $leader, $slow;
+is_eventually(sub { $cluster->ask($_, $is_behind) }, 'f', "$_->{quorum_name} notices its replay") for $leader, $slow;
 
 done_testing();
