@@ -161,9 +161,12 @@ get_or_expire_stop_lsn(void)
 {
 	uint64		stop_lsn = pg_atomic_read_u64(&pgq_delayed->stop_lsn);
 
-	if (stop_lsn != InvalidXLogRecPtr && !pgq_shared->is_undo_copy &&
-		pg_atomic_read_u32(&pgq_delayed->stopped_by) == 0 &&
-		(pg_atomic_read_u64(&pgq_delayed->stop_expires_at) < pgq_now_mono() ||
+	pg_read_barrier();			/* pgq_stop_replay() sets the owner before the stop point */
+	if (stop_lsn == InvalidXLogRecPtr || pgq_shared->is_undo_copy ||
+		pg_atomic_read_u32(&pgq_delayed->stopped_by) != 0)
+		return stop_lsn;
+	pg_read_barrier();			/* pairs with release_stop_point() */
+	if ((pg_atomic_read_u64(&pgq_delayed->stop_expires_at) < pgq_now_mono() ||
 		 pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0) &&
 		pg_atomic_compare_exchange_u64(&pgq_delayed->stop_lsn, &stop_lsn, InvalidXLogRecPtr))
 		return InvalidXLogRecPtr;
@@ -308,6 +311,7 @@ start_delayed_replay(void)
 	(void) sigaction(RECHECK_SIGNAL, &action, NULL);
 	pgq_delayed->startup_pid = MyProcPid;
 	pgq_delayed->startup_latch = MyLatch;
+	pg_write_barrier();			/* pairs with pgq_delayed_wake_replay() */
 	pg_atomic_write_u32(&pgq_delayed->receiver_may_start, 1);
 	if (pg_atomic_read_u32(&pgq_delayed->restore_pause) != 0)
 		SetRecoveryPause(true);
@@ -479,6 +483,7 @@ pgq_delayed_wake_replay(void)
 {
 	if (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)
 		return;
+	pg_read_barrier();			/* the latch and the PID were set before that flag */
 	SetLatch(pgq_delayed->startup_latch);
 	(void) kill(pgq_delayed->startup_pid, RECHECK_SIGNAL);
 }

@@ -297,6 +297,7 @@ release_stop_point(int code, Datum arg)
 	 * is replayed.
 	 */
 	pg_atomic_write_u64(&pgq_delayed->stop_expires_at, pgq_now_mono() + PGQ_UNDO_STOP_GRACE_US);
+	pg_write_barrier();			/* without an owner, the old expiry time would resume replay */
 	pg_atomic_write_u32(&pgq_delayed->stopped_by, 0);
 	pgq_delayed_wake_replay();
 }

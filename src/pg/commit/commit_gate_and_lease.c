@@ -107,7 +107,9 @@ pgq_gate_set_open(bool open)
 {
 	if (open && pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0)
 		pg_atomic_write_u64(&pgq_shared->gate_first_opened_at, pgq_now_mono());
+	pg_write_barrier();			/* both barriers pair with pgq_gate_is_open() */
 	pg_atomic_write_u32(&pgq_shared->gate_open, open ? 1 : 0);
+	pg_write_barrier();
 	if (open)
 		pg_atomic_write_u32(&pgq_shared->gate_has_opened, 1);
 }

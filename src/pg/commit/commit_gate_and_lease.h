@@ -16,11 +16,19 @@ extern const char *pgq_gate_refusal_reason(void);
 /*
  * Return true if the quorum worker has allowed commits on this server (opened the commit gate).
  * Does not check that the leader lease is still valid.
+ *
+ * Callers combine the result with fields that the worker writes before it moves the gate, such as
+ * gate_first_opened_at, or after that, such as gate_has_opened.  The barriers preserve this order.
  */
 static inline bool
 pgq_gate_is_open(void)
 {
-	return pg_atomic_read_u32(&pgq_shared->gate_open) != 0;
+	bool		open;
+
+	pg_read_barrier();
+	open = pg_atomic_read_u32(&pgq_shared->gate_open) != 0;
+	pg_read_barrier();
+	return open;
 }
 
 extern uint64 pgq_gate_lease_remaining_us(void);

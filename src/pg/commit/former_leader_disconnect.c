@@ -180,7 +180,9 @@ pgq_wait_for_first_gate_open(void)
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_POLL_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
-	return opens;
+
+	/* The gate may have opened between the tests of the loop condition. */
+	return opens || pgq_gate_is_open_with_valid_lease();
 }
 
 /*

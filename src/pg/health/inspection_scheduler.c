@@ -108,7 +108,10 @@ pgq_inspection_request_full(void)
 bool
 pgq_inspection_is_complete(uint32 ticket)
 {
-	return (int32) (pg_atomic_read_u32(&shared->full_completed) - ticket) >= 0;
+	uint32		completed = pg_atomic_read_u32(&shared->full_completed);
+
+	pg_read_barrier();			/* the caller reads the findings next, possibly without a lock */
+	return (int32) (completed - ticket) >= 0;
 }
 
 /*

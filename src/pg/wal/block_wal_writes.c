@@ -105,6 +105,7 @@ pgq_wal_try_flush_and_block_writes(void)
 		return true;
 	if (!stop_early_sends())
 		return false;
+	pg_read_barrier();			/* a walsender advances sent_lsn, then decrements active_senders */
 	for (int i = 0; !writes_blocked && i < MAX_TRIES; i++)
 	{
 		XLogRecPtr	sent_upto = pg_atomic_read_u64(&pgq_shared->early_send.sent_lsn);
