@@ -17,7 +17,7 @@ all: build/bin/pg_quorum build/bin/pg_quorum_witness
 build/bin/pg_quorum: $(COMMAND_OBJS)
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) $(OPENSSL_LIBS) -lm -o $@
 build/bin/pg_quorum_witness: $(WITNESS_OBJS)
-	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(OPENSSL_LIBS) -lm -o $@
+	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(OPENSSL_LIBS) -lm -pthread -o $@
 build/frontend/%.o: src/%.c build/flags
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) -DFRONTEND $(CPPFLAGS) -idirafter $(includedir) -c -o $@ $<

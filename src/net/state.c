@@ -37,6 +37,17 @@
 #include "hardware_id_unique.h"
 #include "state_host_id.h"
 
+/* Older kernel headers lack these. */
+#ifndef FUSE_SUPER_MAGIC
+#define FUSE_SUPER_MAGIC		0x65735546
+#endif
+#ifndef EROFS_SUPER_MAGIC_V1
+#define EROFS_SUPER_MAGIC_V1	0xE0F5E1E2
+#endif
+#ifndef STATX_ATTR_MOUNT_ROOT
+#define STATX_ATTR_MOUNT_ROOT	0x2000	/* before Linux 5.8, no container's machine ID is used */
+#endif
+
 #define STATE_DIR		"pg_quorum"
 #define STATE_FILE		STATE_DIR "/state"
 #define STATE_PREVIOUS	STATE_DIR "/state.prev"

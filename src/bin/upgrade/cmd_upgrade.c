@@ -17,6 +17,10 @@
  *
  * An interrupted run continues when the command is repeated.
  */
+#include "postgres_fe.h"
+
+#include <unistd.h>
+
 #include "bin/cluster/leader_connection.h"
 #include "cutover.h"
 #include "bin/member/target_directories.h"

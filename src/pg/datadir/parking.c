@@ -43,9 +43,6 @@
 #ifndef RENAME_EXCHANGE
 #define RENAME_EXCHANGE (1 << 1)
 #endif
-#ifndef STATX_ATTR_MOUNT_ROOT
-#define STATX_ATTR_MOUNT_ROOT 0x2000
-#endif
 
 /*
  * PostgreSQL's own directories, in the order in which they leave.  Not in the list: global,
@@ -150,14 +147,17 @@ pgq_parking_in_place(void)
 	return pgq_file_exists(XLOGDIR) && has_data("global");
 }
 
-/* False as well when the kernel does not say. */
+/*
+ * statx() reports mount points only since Linux 5.8.  Renaming "." always fails, but the kernel
+ * compares the mounts first.
+ */
 static bool
 is_mount_point(const char *path)
 {
-	struct statx status;
+	char		inside[MAXPGPATH];
 
-	return statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &status) == 0 &&
-		(status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+	snprintf(inside, sizeof(inside), "%s/.", path);
+	return rename(inside, ".") != 0 && errno == EXDEV;
 }
 
 /*
