@@ -121,6 +121,18 @@ like(ways(1), qr/^ok/, 'nothing is left');
 my $old = lose_leader();
 my $new = leader($old);
 my $moved = directory($old) . '/pg_stat';
+SKIP:
+{
+	my @bound = (
+		qw(unshare --user --map-current-user --keep-caps --mount sh -c),
+		'mount --bind "$0" "$0" && exec setpriv --inh-caps=-all --ambient-caps=-all "$@"', $moved);
+	skip 'no directory can be mounted here', 1 if (run_it(@bound, 'true'))[0] != 0;
+	run_it(@bound, 'pg_ctl', '-D', directory($old), '-l', directory($old) . '/server.log', 'start');
+	wait_until('the mount point',
+		sub { return (ask($old, 'SELECT reason FROM quorum.status') // '') =~ /"pg_stat" .* is a mount point/ });
+	pass('a bind mount in the data directory is found before the rewind');
+	run_it('pg_ctl', '-D', directory($old), 'stop');
+}
 rename $moved, "$moved.old";
 symlink 'nowhere', $moved;
 start($old);
