@@ -6,6 +6,11 @@ all:
 
 CC = gcc
 
+# A sub-make repeats an unsuccessful search, because PostgreSQL may have been installed meanwhile.
+ifeq ($(PG_CONFIG),pg_config)
+PG_CONFIG := $(shell control/find_pg_config.sh 2>/dev/null || echo pg_config)
+endif
+
 # make cannot handle such a path; pg_config.sh reaches the installation through a symbolic link.
 ifneq ($(word 2,$(PG_CONFIG)),)
 override PG_CONFIG := $(shell control/pg_config.sh '$(subst ','\'',$(PG_CONFIG))')
@@ -42,7 +47,7 @@ build/flags: FORCE
 	@$(if $(filter 1,$(WERROR)),[ -e build/werror ] || touch $@ build/werror,rm -f build/werror)
 else
 all install uninstall check installcheck:
-	@echo "$(PG_CONFIG) does not name a PostgreSQL with PGXS: install postgresql-server-dev-NN (sudo test/install-deps.sh) or set PG_CONFIG" >&2; exit 1
+	@echo "$(PG_CONFIG) does not name a PostgreSQL with PGXS: install postgresql-server-dev-NN or postgresqlNN-devel (sudo test/install-deps.sh) or set PG_CONFIG" >&2; exit 1
 clean:
 	rm -rf $(OBJS) $(MODULE_big).so $(EXTRA_CLEAN)
 endif

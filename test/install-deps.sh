@@ -5,7 +5,7 @@
 #	nothing when everything is there, and never makes or starts a database cluster.
 set -eu
 
-pg_config=${PG_CONFIG:-pg_config}
+pg_config=${PG_CONFIG:-$("$(dirname "$0")/../control/find_pg_config.sh")}
 packages=
 
 say() { echo "install-deps: $*"; }
@@ -18,6 +18,11 @@ need() { case " $packages " in *" $1 "*) ;; *) packages="$packages $1" ;; esac; 
 version=$("$pg_config" --version 2>/dev/null | sed -n 's/^PostgreSQL \([0-9]*\).*/\1/p') || true
 pgxs=$("$pg_config" --pgxs 2>/dev/null) || true
 bindir=$("$pg_config" --bindir 2>/dev/null) || true
+if [ "${version:-15}" -lt 15 ]; then
+	[ "$pg_config" = pg_config ] || fail "PG_CONFIG names PostgreSQL $version, but pg_quorum needs 15 or later"
+	say "pg_config belongs to PostgreSQL $version, but pg_quorum needs 15 or later"
+	version='' bindir=''
+fi
 
 have_tool() { command -v "$1" >/dev/null 2>&1; }
 have_perl() { perl "-M$1" -e 1 2>/dev/null; }
@@ -26,7 +31,7 @@ have_headers() { echo "#include <$1>" | gcc -E - >/dev/null 2>&1; }
 have_tool gcc && have_tool nm || need gcc
 have_tool gcc && have_headers stdio.h || need libc6-dev
 have_tool gcc && have_headers openssl/ssl.h || need libssl-dev
-have_tool perl && have_tool prove && have_perl TAP::Parser || need perl
+have_tool perl && have_tool prove && have_perl TAP::Parser && have_perl FindBin && have_perl JSON::PP || need perl
 have_tool perl && have_perl IPC::Run || need libipc-run-perl
 [ -n "$version" ] && [ -e "$pgxs" ] && [ -e "$("$pg_config" --includedir-server)/postgres.h" ] || need server-dev
 [ -n "$version" ] && [ -e "$("$pg_config" --includedir)/libpq-fe.h" ] || need libpq-dev
@@ -157,14 +162,63 @@ fi
 
 # ---- how to get it ------------------------------------------------------------------------
 
-have_tool apt-get || fail "missing here:$packages (server = PostgreSQL with pgbench, server-dev = its headers and PGXS);" \
-	"this script can install them on Debian and its relatives only"
-[ "$(id -u)" = 0 ] || fail "missing:$packages; run this with sudo once"
 [ "$pg_config" = pg_config ] || [ -n "$version" ] || fail "PG_CONFIG=$pg_config does not exist"
-case $bindir in
-	'' | /usr/lib/postgresql/*) ;;
+case $packages in
+	*' server'* | *' libpq-dev'*) needs_postgresql=1 ;;
+	*) needs_postgresql= ;;
+esac
+or_pg_config='If PostgreSQL 15 or later is already installed, set PG_CONFIG=/path/to/pg_config.'
+
+# name_for_other_system <package>: its name for dnf, or a description if there is no dnf.
+name_for_other_system()
+{
+	rpm=postgresql${version:-17}
+	case $1 in
+		libc6-dev) set -- glibc-devel 'the headers of glibc (musl is not supported)' ;;
+		libssl-dev) set -- openssl-devel 'the headers of OpenSSL' ;;
+		perl) set -- perl-core 'Perl with its core modules' ;;
+		libipc-run-perl) set -- perl-IPC-Run 'the Perl module IPC::Run' ;;
+		server) set -- "$rpm-server $rpm-contrib" "PostgreSQL ${version:-15 or later}, with pgbench and the contrib modules" ;;
+		server-dev) set -- "$rpm-devel krb5-devel redhat-rpm-config" "PostgreSQL's server headers and PGXS" ;;
+		libpq-dev) set -- "$rpm-devel" 'the headers of libpq' ;;
+		iproute2) set -- iproute iproute2 ;;
+	esac
+	if have_tool dnf; then echo "$1" | tr ' ' '\n'; else echo "    ${2:-$1}"; fi
+}
+
+if ! have_tool apt-get; then
+	exec >&2
+	names=$(for package in $packages; do name_for_other_system "$package"; done)
+	say 'install the missing packages, and then repeat the command:'
+	if have_tool dnf; then
+		echo "    sudo dnf install -y $(echo "$names" | sort -u | paste -sd ' ')"
+		echo 'On RHEL, first enable CodeReady Builder (crb or powertools on its rebuilds).'
+		[ -z "$needs_postgresql" ] || echo 'PostgreSQL is in the PGDG repository: https://www.postgresql.org/download/linux/redhat/'
+	else
+		echo "$names"
+	fi
+	[ -z "$needs_postgresql" ] || echo "$or_pg_config"
+	exit 1
+fi
+case $needs_postgresql:$bindir in
+	:* | 1: | 1:/usr/lib/postgresql/*) ;;
 	*) fail "missing:$packages; PG_CONFIG names a PostgreSQL in $bindir that is no package: complete it yourself" ;;
 esac
+
+# Set $version to the release that apt-get would install.  Fail if it is too old, as on Ubuntu 22.04.
+choose_version()
+{
+	[ -n "$version" ] && [ -e "/usr/share/doc/postgresql-client-$version" ] ||
+		version=$(apt-cache depends postgresql 2>/dev/null | sed -n 's/.*postgresql-\([0-9][0-9]*\)$/\1/p' | head -1)
+	[ -z "$needs_postgresql" ] || [ "${version:-15}" -ge 15 ] ||
+		fail "this distribution has only PostgreSQL $version. Install a newer release from the PGDG repository, and then repeat the command:
+    sudo apt-get install -y postgresql-common ca-certificates gnupg
+    sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh
+    sudo apt-get install -y postgresql-17 postgresql-server-dev-17
+$or_pg_config"
+}
+
+[ "$(id -u)" = 0 ] || { choose_version; fail "missing:$packages; run this with sudo once"; }
 
 export DEBIAN_FRONTEND=noninteractive
 quietly() { "$@" >"$log" 2>&1 || { cat "$log" >&2; fail "failed: $*"; }; }
@@ -177,8 +231,7 @@ trap restore EXIT
 trap 'exit 1' INT TERM HUP
 
 quietly apt-get update
-[ -n "$version" ] && [ -e "/usr/share/doc/postgresql-client-$version" ] ||
-	version=$(apt-cache depends postgresql 2>/dev/null | sed -n 's/.*postgresql-\([0-9][0-9]*\)$/\1/p' | head -1)
+choose_version
 [ -n "$version" ] || fail "no package postgresql is known to apt-get"
 list=
 for package in $packages; do
@@ -250,4 +303,5 @@ esac
 quietly apt-get -o DPkg::Lock::Timeout=600 install -y --no-install-recommends $list
 say "done"
 restore
+[ "$pg_config" != pg_config ] || unset PG_CONFIG
 INSTALL_DEPS_AGAIN=1 exec "$0"
