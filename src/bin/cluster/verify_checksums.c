@@ -199,7 +199,10 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 {
 	static Endpoints endpoints;
 	const Endpoint *endpoint = &endpoints.list[0];
-	Verification run = {.name = member->name, .progress = {"verifying", member->name}};
+	Verification run = {
+		.name = member->name,
+		.progress = {.action = "verifying", .name = member->name}
+	};
 
 	if (strcmp(member->kind, "witness") == 0 || interrupted())
 		return;

@@ -106,7 +106,9 @@ fetch_toasted_value(const char *stored, Snapshot snapshot)
 	VARATT_EXTERNAL_GET_POINTER(pointer, stored);
 	size = VARATT_EXTERNAL_GET_EXTSIZE(pointer);
 	value = palloc(VARHDRSZ + size);
-	if (VARATT_EXTERNAL_IS_COMPRESSED(pointer))
+
+	/* VARATT_EXTERNAL_IS_COMPRESSED() mixes signed and unsigned values, of which clang warns. */
+	if (VARHDRSZ + size < (Size) pointer.va_rawsize)
 		SET_VARSIZE_COMPRESSED(value, VARHDRSZ + size);
 	else
 		SET_VARSIZE(value, VARHDRSZ + size);

@@ -35,7 +35,7 @@
 
 /* A running member answers every heartbeat, so one that misses this many is considered down. */
 #define DOWN_HEARTBEATS	3
-#define DOWN_TIMEOUT_US	UINT64CONST(5000000)
+#define DOWN_TIMEOUT_US	INT64CONST(5000000)
 
 /*
  * Hint for bypassing the checks.  It gives SQL, because the pg_quorum command opens its own

@@ -127,7 +127,7 @@ pgq_health_check_wal_level_and_locales(void)
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	changed = strcmp(pgq_health_shared->unusable_database, unusable) != 0;
-	strlcpy(pgq_health_shared->unusable_database, unusable, sizeof(unusable));
+	strlcpy(pgq_health_shared->unusable_database, unusable, NAMEDATALEN);
 	strlcpy(pgq_health_shared->missing_locale, unusable[0] != '\0' ? locale : "", sizeof(locale));
 	LWLockRelease(pgq_shared->lock);
 	if (changed && unusable[0] != '\0')

@@ -352,7 +352,7 @@ name_relation(PgqRollback *rollback, const Tally *tally)
 			return;
 	}
 	if (rollback->relation_count < PGQ_ROLLBACK_RELATIONS)
-		strlcpy(rollback->relations[rollback->relation_count++], name, sizeof(name));
+		strlcpy(rollback->relations[rollback->relation_count++], name, PGQ_ROLLBACK_RELATION_SIZE);
 }
 
 /* Under way when the log ended. */
