@@ -20,7 +20,7 @@
 static bool
 set_address(WitnessSettings *settings, const char *value)
 {
-	char	   *host;
+	char	   *host = NULL;
 
 	if (!split_address(value, &host, &settings->port))
 		return false;
