@@ -147,17 +147,36 @@ pgq_parking_in_place(void)
 	return pgq_file_exists(XLOGDIR) && has_data("global");
 }
 
-/*
- * statx() reports mount points only since Linux 5.8.  Renaming "." always fails, but the kernel
- * compares the mounts first.
- */
+/* Return the ID of the mount that holds this path, or -1.  statx() has it only since Linux 5.8. */
+static int
+get_mount_id(const char *path)
+{
+	int			fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	int			id = -1;
+	char		info_path[MAXPGPATH];
+	FILE	   *info;
+
+	if (fd < 0)
+		return -1;
+	snprintf(info_path, sizeof(info_path), "/proc/self/fdinfo/%d", fd);
+	if ((info = fopen(info_path, "re")) != NULL)
+	{
+		if (fscanf(info, "pos: %*s flags: %*s mnt_id: %d", &id) != 1)
+			id = -1;
+		fclose(info);
+	}
+	close(fd);
+	return id;
+}
+
+/* False as well when the kernel does not say. */
 static bool
 is_mount_point(const char *path)
 {
-	char		inside[MAXPGPATH];
+	int			id = get_mount_id(path);
+	int			parent_id = get_mount_id(".");
 
-	snprintf(inside, sizeof(inside), "%s/.", path);
-	return rename(inside, ".") != 0 && errno == EXDEV;
+	return id >= 0 && parent_id >= 0 && id != parent_id;
 }
 
 /*
