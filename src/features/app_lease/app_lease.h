@@ -32,7 +32,7 @@ extern void pgq_app_lease_require_leader(void);
 
 /* ---- app_lease_assert.c ----------------------------------------------------- */
 
-extern void pgq_app_lease_recheck_asserted_at_commit(XactEvent event);
+extern void pgq_app_lease_recheck_asserted_at_commit(XactEvent event) pg_attribute_hot;
 
 /* ---- app_lease_shmem.c ----------------------------------------------------- */
 
@@ -113,7 +113,7 @@ extern void pgq_app_lease_row_upsert_and_close(PgqAppLeaseRow *row, int64 token,
 
 /* ---- app_lease_shmem.c ------------------------------------------------------- */
 
-extern void pgq_app_lease_drop_freed_entries_at_xact_end(XactEvent event);
+extern void pgq_app_lease_drop_freed_entries_at_xact_end(XactEvent event) pg_attribute_hot;
 
 extern void pgq_app_lease_start_ttl_undo_on_abort(const PgqAppLeaseKey *key, int64 ttl_us);
 

@@ -238,7 +238,7 @@ hash_visible_schemas(Oid schema)
 }
 
 /* Return true if the backend is preparing a client's statement that has used no catalog yet. */
-static bool
+static bool pg_attribute_hot
 is_before_first_name(void)
 {
 	/* The login, Sync and Close do not set the statement timestamp. */

@@ -63,7 +63,7 @@ extern PgqPositionStatus pgq_position_token_get_visibility(const PgqPosition *po
 
 extern void pgq_read_your_writes_init(void);
 
-extern void pgq_position_token_update_at_commit(XactEvent event);
+extern void pgq_position_token_update_at_commit(XactEvent event) pg_attribute_hot;
 
 /* ---- bounded_staleness.c --------------------------------------------------------- */
 
@@ -71,13 +71,14 @@ struct QueryDesc;
 
 extern void pgq_staleness_define_max_age_guc(void);
 
-extern void pgq_staleness_enforce_on_namespace_search(Oid schema);
+extern void pgq_staleness_enforce_on_namespace_search(Oid schema) pg_attribute_hot;
 extern void pgq_staleness_note_function_call(void) pg_attribute_hot;
 
 extern void pgq_staleness_enforce_for_select(struct QueryDesc *query) pg_attribute_hot;
 
-extern bool pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext context);
-extern void pgq_staleness_wait_after_begin_or_set(void);
+extern bool pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext context)
+			pg_attribute_hot;
+extern void pgq_staleness_wait_after_begin_or_set(void) pg_attribute_hot;
 
 extern void pgq_staleness_reset_at_xact_end(XactEvent event) pg_attribute_hot;
 

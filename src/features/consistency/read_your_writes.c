@@ -55,14 +55,14 @@ static bool report_this_commit = false;	/* report the position of the commit in 
 static bool report_pending = false;	/* the client has not received last_commit_position */
 static const PQcommMethods *previous_methods = NULL;
 
-static const char *
+static const char *pg_attribute_hot
 show_position(void)
 {
 	return last_commit_position;
 }
 
 /* Send a message to the client.  A pending position is sent ahead of a ReadyForQuery. */
-static int
+static int pg_attribute_hot
 putmessage_with_position(char type, const char *body, size_t length)
 {
 	if (type == 'Z' && report_pending)

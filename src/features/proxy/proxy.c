@@ -193,7 +193,7 @@ adopt_leader_profile(const PgqLoginProfile *leader)
  * is unknown.  If the leader does not answer then, the local catalogs decide.  They also decide if
  * quorum.allow_proxy is off for this server, so that its clients cannot cause load on the leader.
  */
-static void
+static void pg_attribute_hot
 plan_login(const Port *port)
 {
 	PgqLoginProfile leader;

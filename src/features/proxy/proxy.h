@@ -47,11 +47,11 @@ struct pg_conn;
 
 extern void pgq_proxy_install_login_interception(void);
 
-extern void pgq_proxy_begin_client_auth_hook(const struct Port *port, int status);
+extern void pgq_proxy_begin_client_auth_hook(const struct Port *port, int status) pg_attribute_hot;
 extern void pgq_proxy_on_auth_failure(const struct Port *port);
-extern void pgq_proxy_forward_after_auth(const struct Port *port, bool forwarded);
+extern void pgq_proxy_forward_after_auth(const struct Port *port, bool forwarded) pg_attribute_hot;
 
-extern void pgq_proxy_forward_or_recheck_on_xact(XactEvent event);
+extern void pgq_proxy_forward_or_recheck_on_xact(XactEvent event) pg_attribute_hot;
 
 /* ---- role_settings_scan.c ---- */
 
@@ -90,7 +90,7 @@ extern int	pgq_connect_to;
 extern bool pgq_allow_proxy;
 
 extern void pgq_proxy_define_gucs(void);
-extern void pgq_proxy_save_server_settings(void);
+extern void pgq_proxy_save_server_settings(void) pg_attribute_hot;
 
 extern void pgq_proxy_read_profile(const char *role, const char *database,
 								   PgqLoginProfile *profile);
@@ -262,9 +262,9 @@ extern void pgq_proxy_publish_session(const PgqTicket *ticket);
 
 /* ---- proxy_accept_on_target.c ---- */
 
-extern void pgq_proxy_answer_inquiry_and_exit_if_asked(const struct Port *port);
+extern void pgq_proxy_answer_inquiry_and_exit_if_asked(const struct Port *port) pg_attribute_hot;
 
-extern bool pgq_proxy_accept_session(struct Port *port);
+extern bool pgq_proxy_accept_session(struct Port *port) pg_attribute_hot;
 
 extern void pgq_proxy_recheck_accepted_session(void);
 

@@ -166,7 +166,7 @@ extern void pgq_require_superuser_or_replication(void);
 
 /* ---- tablespace_check.c ------------------------------------------------------ */
 
-extern void pgq_tablespace_check_on_members(const struct Node *statement);
+extern void pgq_tablespace_check_on_members(const struct Node *statement) pg_attribute_hot;
 
 /* ---- canary_apply.c ---------------------------------------------------------- */
 

@@ -73,7 +73,7 @@ extern bool pgq_ddl_is_temp_relation(const RangeVar *relation);
 /* ddl_ctas.c */
 extern char *pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt);
 
-extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stmt);
+extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stmt) pg_attribute_hot;
 extern char *pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt);
 
 /* ddl_detach_partition.c */
@@ -87,14 +87,14 @@ extern void pgq_ddl_use_origin_timestamp(TimestampTz at);
 extern bool pgq_ddl_expr_is_nondeterministic(Node *value, void *context);
 
 /* ddl_renamed_roles.c */
-extern bool pgq_ddl_is_replicated_global_command(const Node *stmt);
+extern bool pgq_ddl_is_replicated_global_command(const Node *stmt) pg_attribute_hot;
 extern void pgq_ddl_run_utility_as_superuser(const char *sql);
 extern void pgq_ddl_save_old_role_name(const char *role, const char *old_name);
 extern List *pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command);
 extern void pgq_ddl_restore_current_role_names(const List *renamed);
 
 /* keyless_tables.c */
-extern void pgq_keyless_install_binary_equality(XactEvent event);
+extern void pgq_keyless_install_binary_equality(XactEvent event) pg_attribute_hot;
 
 /* ddl_apply.c */
 extern void pgq_ddl_apply_remember_new_relation(Oid relation);

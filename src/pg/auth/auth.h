@@ -20,7 +20,7 @@ extern void pgq_reject_mismatched_replication_password(const char *role, const c
 extern char *pgq_password_get_verifier(const char *role);
 extern void pgq_password_set(const char *role, const char *statement, const char *password);
 
-extern void pgq_reject_stale_password_on_delayed_standby(struct Port *port);
+extern void pgq_reject_stale_password_on_delayed_standby(struct Port *port) pg_attribute_hot;
 
 extern bool pgq_repl_password_differs_from_catalog(char *role, char *source);
 
@@ -30,11 +30,11 @@ extern bool pgq_find_configured_password(const char *role, char *password, char 
 
 struct QuorumMemberSet;
 
-extern bool pgq_cluster_is_forming(void);
+extern bool pgq_cluster_is_forming(void) pg_attribute_hot;
 extern void pgq_forming_end_if_complete(const struct QuorumMemberSet *set);
 extern bool pgq_forming_has_ended(void);
 extern void pgq_forming_end(void);
-extern void pgq_reject_client_while_forming(const char *user_name);
+extern void pgq_reject_client_while_forming(const char *user_name) pg_attribute_hot;
 
 /* ---- protect_role.c ----------------------------------------------------- */
 
@@ -53,6 +53,6 @@ extern void pgq_delegated_auth_define_guc(void);
 
 extern const char *pgq_change_author_name(void);
 
-extern void pgq_become_superuser_on_valid_owner_proof(struct Port *port);
+extern void pgq_become_superuser_on_valid_owner_proof(struct Port *port) pg_attribute_hot;
 
 #endif							/* PGQ_AUTH_H */

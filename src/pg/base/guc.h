@@ -49,7 +49,7 @@ extern void pgq_guc_init(bool preloaded);
 #define PGQ_BOOTSTRAP_NODE_ID	1
 
 extern void pgq_guc_override_replication_settings(QuorumNodeId node_id);
-extern void pgq_guc_override_settings_after_bootstrap(void);
+extern void pgq_guc_override_settings_after_bootstrap(void) pg_attribute_hot;
 extern void pgq_guc_override_stream_timeouts(void);
 
 /*

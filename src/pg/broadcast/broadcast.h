@@ -59,7 +59,7 @@ extern void pgq_broadcast_init_and_apply_saved_payload(void);
 
 extern void pgq_broadcast_revert_canary_and_load_payload(void);
 
-extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event);
+extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event) pg_attribute_hot;
 
 extern void pgq_broadcast_redo(XLogReaderState *record);
 

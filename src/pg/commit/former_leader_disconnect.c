@@ -99,7 +99,7 @@ pgq_misrouted_start_window_if_was_primary(bool was_primary)
  * that has just restarted as a standby.  That does not apply if this member is becoming the leader
  * again; session_promotion_wait.c then makes the client wait.
  */
-static bool
+static bool pg_attribute_hot
 may_be_misrouted(const Port *port)
 {
 	return misrouted_until > pgq_now_mono() && pgq_is_member() &&
@@ -127,7 +127,7 @@ is_following_leader(void)
  * longer allowed to serve clients.  It will either restart shortly, or resume service if the
  * handover to another member fails.
  */
-static bool
+static bool pg_attribute_hot
 is_former_leader(void)
 {
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_has_opened) != 0 &&

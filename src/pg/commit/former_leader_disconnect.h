@@ -15,7 +15,8 @@ extern bool pgq_was_primary_before_boot(void);
 extern void pgq_misrouted_start_window_if_was_primary(bool was_primary);
 
 extern bool pgq_delay_or_reject_login_on_leader_change(const struct Port *port,
-													   bool (*proxy_in_use) (void));
+													   bool (*proxy_in_use) (void))
+			pg_attribute_hot;
 
 extern int	pgq_not_leader_elevel(void);
 extern int	pgq_not_leader_sqlstate(int elevel);

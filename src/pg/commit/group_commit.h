@@ -40,6 +40,6 @@ extern void pgq_group_commit_join_and_wait(void);
 
 extern void pgq_group_commit_report_quorum_flushed(void);
 
-extern void pgq_group_commit_restore_commit_delay(void);
+extern void pgq_group_commit_restore_commit_delay(void) pg_attribute_hot;
 
 #endif							/* PGQ_GROUP_COMMIT_H */

@@ -18,7 +18,7 @@ extern void pgq_standby_cluster_reject_commit(void);
 
 extern bool pgq_standby_cluster_has_write_override(void);
 
-extern bool pgq_is_standby_cluster(void);
+extern bool pgq_is_standby_cluster(void) pg_attribute_hot;
 
 extern bool pgq_standby_cluster_drain_writers(int64 timeout_us);
 
@@ -26,7 +26,8 @@ extern void pgq_standby_cluster_pause_new_sessions(void);
 
 extern void pgq_standby_cluster_resume_new_sessions(void);
 
-extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void));
+extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void))
+			pg_attribute_hot;
 
 extern void pgq_standby_cluster_disable_commits(void);
 extern void pgq_standby_cluster_publish_status(const QuorumView *view);

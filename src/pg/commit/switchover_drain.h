@@ -15,9 +15,9 @@ extern void pgq_drain_extend_and_kill_idle_sessions(pid_t outcome_waiter_pid);
 
 extern bool pgq_drain_kill_idle_and_check_any_active(uint64 max_age_us);
 
-extern bool pgq_drain_in_progress(void);
+extern bool pgq_drain_in_progress(void) pg_attribute_hot;
 
-extern bool pgq_drain_clients_can_fail_over(void);
+extern bool pgq_drain_clients_can_fail_over(void) pg_attribute_hot;
 
 extern void pgq_drain_announce_restart(void);
 extern bool pgq_drain_restart_is_due(void);
@@ -40,7 +40,7 @@ extern PgqDrainXact pgq_drain_xact;
 
 extern const PgqBlock pgq_drain_block;
 
-extern void pgq_drain_terminate_self_if_draining(void);
+extern void pgq_drain_terminate_self_if_draining(void) pg_attribute_hot;
 extern void pgq_drain_update_grace_period_on_xact(XactEvent event) pg_attribute_hot;
 
 /*
@@ -59,6 +59,6 @@ pgq_drain_before_statement(bool does_work)
 
 extern void pgq_drain_defer_disconnect(void);
 
-extern bool pgq_drain_try_admit_new_session(void);
+extern bool pgq_drain_try_admit_new_session(void) pg_attribute_hot;
 
 #endif							/* PGQ_SWITCHOVER_DRAIN_H */

@@ -68,11 +68,11 @@ extern uint64 pgq_health_log_blocked_us(void);
 
 /* ---- health_probe_backend.c ----------------------------------------------------------- */
 
-extern bool pgq_health_is_probe_session(void);
+extern bool pgq_health_is_probe_session(void) pg_attribute_hot;
 
-extern void pgq_health_run_tests_and_exit_if_probe(void);
+extern void pgq_health_run_tests_and_exit_if_probe(void) pg_attribute_hot;
 
-extern void pgq_health_record_session_start(void);
+extern void pgq_health_record_session_start(void) pg_attribute_hot;
 
 /* ---- locale_and_wal_level.c ------------------------------------------------------ */
 

@@ -32,7 +32,7 @@ extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 
 extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
 extern void pgq_redo_locks_resume_queries(TransactionId oldest_running);
-extern void pgq_redo_locks_check_query(List *range_table);
+extern void pgq_redo_locks_check_query(List *range_table) pg_attribute_hot;
 extern bool pgq_redo_locks_replay(XLogReaderState *record);
 extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);
 extern void pgq_redo_locks_release_for_dropdb(const LOCKTAG *tag);

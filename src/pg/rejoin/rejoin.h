@@ -211,7 +211,7 @@ extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);
 
 /* ---- read_data_file.c --------------------------------------------------------------------- */
 
-extern bool pgq_read_data_file_applies_to(const char *role_name);
+extern bool pgq_read_data_file_applies_to(const char *role_name) pg_attribute_hot;
 extern void pgq_read_data_file_redirect(Query *query);
 
 /* ---- rewind_filter_source_files.c --------------------------------------------------------- */
@@ -257,7 +257,7 @@ extern void pgq_rejoin_write_pending_history_entry(void);
 
 struct Port;
 
-extern bool pgq_rewind_allow_reserved_connection(const struct Port *port);
+extern bool pgq_rewind_allow_reserved_connection(const struct Port *port) pg_attribute_hot;
 
 /* ---- rollback.c -------------------------------------------------------- */
 

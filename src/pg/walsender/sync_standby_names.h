@@ -17,6 +17,6 @@ extern void pgq_sync_names_format(const QuorumSyncRule *rule, char *names);
 
 extern void pgq_sync_names_apply_in_walsender(void);
 
-extern void pgq_sync_names_note_remote_apply(XactEvent event);
+extern void pgq_sync_names_note_remote_apply(XactEvent event) pg_attribute_hot;
 
 #endif							/* PGQ_SYNC_STANDBY_NAMES_H */

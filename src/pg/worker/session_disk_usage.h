@@ -37,8 +37,8 @@ extern const PgqSessionSpace *pgq_session_disk_usage_measure(dev_t device, uint6
 extern bool pgq_session_disk_has_unlogged_writer(void);
 extern void pgq_session_disk_set_reject_unlogged(bool reject);
 
-extern void pgq_session_disk_check_unlogged_write(List *range_table);
+extern void pgq_session_disk_check_unlogged_write(List *range_table) pg_attribute_hot;
 extern void pgq_session_disk_track_or_reject_new_rel(Oid relation_id);
-extern void pgq_session_disk_usage_clear_at_xact_end(XactEvent event);
+extern void pgq_session_disk_usage_clear_at_xact_end(XactEvent event) pg_attribute_hot;
 
 #endif							/* PGQ_SESSION_DISK_USAGE_H */
