@@ -1,0 +1,85 @@
+# Test the documented update from release 1.6 on a cluster that is both a subscriber and a publisher.  Rows keep flowing
+# from an outside server through the cluster, and back into another database of that server.
+
+use QuorumTest;
+use FindBin;
+use QuorumUpgrade;
+
+my ($released) =
+  grep { -e "$_/pg_quorum.so" } map { "$FindBin::RealBin/../../$_/6a424610" } qw(released build/released);
+plan skip_all => 'release 1.6 was not built: make released, in a clone with its history' if !$released;
+
+my $root = installation('logical_1.6', "$released/pg_quorum.so");
+
+# Replace the files as a package manager does, so that running servers keep the old library.
+sub install
+{
+	my ($library_dir, $script_dir) = @_;
+
+	unlink "$root$dir{pkglibdir}/pg_quorum.so", glob("$root$dir{sharedir}/extension/pg_quorum*");
+	system_or_bail('cp', "$library_dir/pg_quorum.so", "$root$dir{pkglibdir}");
+	return system_or_bail('cp', glob("$script_dir/pg_quorum*.{control,sql}"), "$root$dir{sharedir}/extension");
+}
+
+install($released, $released);
+my $cluster = do
+{
+	local $ENV{PATH} = "$root$old_path/bin:$ENV{PATH}";
+	QuorumCluster->new('released_logical',
+		conf => "wal_level = logical\nmax_worker_processes = 16\nmax_connections = 30");
+};
+my $leader = $cluster->leader;
+my $outside = PostgreSQL::Test::Cluster->new('outside');
+$outside->init(allows_streaming => 'logical');
+$outside->append_conf('postgresql.conf', 'log_statement = none');
+$outside->start;
+
+my $table = 'CREATE TABLE feed (id serial PRIMARY KEY)';
+my $members = sprintf 'host=%s port=%s dbname=postgres target_session_attrs=read-write',
+  join(',', map { $_->host } $cluster->nodes), join(',', map { $_->port } $cluster->nodes);
+$_->safe_psql('postgres', "$table; CREATE PUBLICATION feed FOR TABLE feed") for $outside, $leader;
+$leader->safe_psql('postgres',
+	"CREATE SUBSCRIPTION inward CONNECTION '@{[ $outside->connstr ]} dbname=postgres' PUBLICATION feed");
+$outside->safe_psql('postgres', 'CREATE DATABASE sink');
+$outside->safe_psql('sink', $_) for $table, "CREATE SUBSCRIPTION outward CONNECTION '$members' PUBLICATION feed";
+
+my $script = $outside->basedir . '/feed.sql';
+append_to_file($script, "INSERT INTO feed DEFAULT VALUES;\n");
+my $writer =
+  IPC::Run::start([ qw(pgbench -n -R 100 -T 900 -f), $script, $outside->connstr('postgres') ], '>&', \my $said);
+
+sub rows_flow
+{
+	my ($name) = @_;
+	my $id = $outside->safe_psql('postgres', 'SELECT last_value + 100 FROM feed_id_seq');
+
+	return is_eventually(sub { $outside->safe_psql('sink', "SELECT max(id) > $id FROM feed") }, 't', $name);
+}
+
+like($cluster->on($_, 'SELECT quorum.library_version()'), qr/^1\.6\b/, "$_->{quorum_name} runs 1.6")
+  for $cluster->nodes;
+rows_flow('rows flow through release 1.6');
+
+install($dir{pkglibdir}, "$dir{sharedir}/extension");
+command_ok([ qw(pg_quorum restart --all --yes -d), $leader->connstr('postgres') ], 'the members restart one by one');
+my ($version) = slurp_file("$dir{sharedir}/extension/pg_quorum.control") =~ /^default_version = '(.*)'/m;
+like($cluster->on($_, 'SELECT quorum.library_version()'), qr/^\Q$version\E\b/, "$_->{quorum_name} runs $version")
+  for $cluster->nodes;
+$leader = $cluster->wait_for_leader;
+is(extension($cluster, $leader), $version, 'the extension is updated');
+rows_flow('rows flow after the update');
+
+$cluster->wait_for_followers;
+$cluster->kill_postmaster($leader);
+$leader = $cluster->wait_for_leader(not => $leader);
+rows_flow('... and after a failover');
+
+$writer->kill_kill;
+$outside->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE query LIKE 'INSERT%'})
+  or die "the writer's session does not end\n";
+my $summary = 'SELECT count(*), sum(id) FROM feed';
+my $written = $outside->safe_psql('postgres', $summary);
+is_eventually(sub { $cluster->on($leader, $summary) }, $written, 'the cluster has every row of its publisher');
+is_eventually(sub { $outside->safe_psql('sink', $summary) }, $written, "the cluster's subscriber has every row");
+
+done_testing();
