@@ -1,8 +1,8 @@
 # PatroniCluster.pm
-#	  Three servers under Patroni, with the settings that give its shortest failover.
+#	  Three servers under Patroni, tuned for a short failover.
 #
-# loop_wait has its documented minimum.  primary_start_timeout = 0 makes Patroni fail over as soon as
-# it finds PostgreSQL dead, so the ttl never has to expire.  Synchronous mode is not strict: the new
+# loop_wait and ttl have their documented minimums.  primary_start_timeout = 0 makes Patroni fail over as soon as
+# it finds PostgreSQL dead, so the ttl has to expire only if a host is lost.  Synchronous mode is not strict: the new
 # primary does not wait for a standby.  etcd has one member, which saves its own round trips.
 package PatroniCluster;
 
@@ -14,7 +14,7 @@ use QuorumNodes;
 use Time::HiRes ();
 
 my $etcd = first { -x } '/usr/bin/etcd', '/usr/local/lib/pg_quorum-tools/etcd';    # see install-deps.sh
-my %fastest =
+our %settings =
   (loop_wait => 1, retry_timeout => 3, ttl => 20, primary_start_timeout => 0, synchronous_mode => JSON::PP::true);
 
 # Return the versions of Patroni and etcd as text, or undef if one of them is not installed.
@@ -110,7 +110,7 @@ sub start_patroni
 		watchdog => { mode => 'off' },
 		bootstrap => {
 			dcs => {
-				%fastest,
+				%settings,
 				postgresql => {
 					use_pg_rewind => JSON::PP::true,
 					parameters => { max_wal_senders => 20, max_replication_slots => 20 }
@@ -131,6 +131,24 @@ sub start_patroni
 	$node->{patroni_pid} =
 	  QuorumNodes::run_server({ %$node{qw(number log)}, environment => ["HOME=$self->{workspace}"] },
 		'patroni', "$node->{dir}.yml");
+	return;
+}
+
+# Change the dynamic configuration, and wait until every member has saved it.
+sub reconfigure
+{
+	my ($self, $leader, %changes) = @_;
+	my $servers = $self->{servers};
+
+	QuorumNodes::run_or_die($self->curl($leader, 'config'), '-X', 'PATCH', '-d', JSON::PP::encode_json(\%changes));
+	for my $node ($servers->nodes)
+	{
+		my $is_saved = sub {
+			my $saved = JSON::PP::decode_json(join '', QuorumNodes::read_lines("$node->{dir}/patroni.dynamic.json"));
+			return !grep { $saved->{$_} != $changes{$_} } keys %changes;
+		};
+		$servers->wait_for(60, "Patroni on $node->{name} has the new configuration", $is_saved, \&pause);
+	}
 	return;
 }
 
@@ -164,12 +182,19 @@ sub wait_until_ready
 	return;
 }
 
+# Return the command that requests a path of the node's REST API.
+sub curl
+{
+	my ($self, $node, $path) = @_;
+	return ('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate},
+		"$self->{scheme}://$node->{host}:$node->{quorum_port}/$path");
+}
+
 # Return true if the node passes Patroni's REST health check for the role.
 sub has_role
 {
 	my ($self, $node, $role) = @_;
-	my ($status) = QuorumNodes::run('curl', '-sf', '--noproxy', '*', '--cacert', $self->{certificate},
-		"$self->{scheme}://$node->{host}:$node->{quorum_port}/$role");
+	my ($status) = QuorumNodes::run($self->curl($node, $role));
 	return $status == 0;
 }
 
