@@ -13,7 +13,7 @@ use QuorumNodes;
 
 my $wait_s = 600;
 my $scale = 20;
-my $applied_transactions = 30_000;
+my $applied_transactions = 10_000;
 
 sub sql
 {
@@ -102,27 +102,49 @@ sub pgbench
 		});
 }
 
-# A subscription applies a backlog of small transactions.  $ends returns the publisher and the subscriber of a cluster.
+# Write small transactions, which the slot "backlog" retains.  The last one inserts the ID 0.
+sub create_backlog
+{
+	my ($publisher) = @_;
+	my $script = "$publisher->{workspace}/orders.sql";
+
+	return if $publisher->{has_backlog}++;
+	sql($publisher,
+		'CREATE TABLE orders (id int PRIMARY KEY)',
+		'CREATE PUBLICATION orders FOR TABLE orders',
+		q{SELECT pg_create_logical_replication_slot('backlog', 'pgoutput')});
+	QuorumNodes::write_file($script, '>', "\\set n :n + 1\nINSERT INTO orders VALUES (:n * 50 + :client_id);\n");
+	QuorumNodes::run_or_die(
+		$publisher->bin('pgbench'),
+		qw(-n -M prepared -c 50 -D n=0 -t),
+		$applied_transactions / 50,
+		'-f', $script, conninfo($publisher));
+	return sql($publisher, 'INSERT INTO orders VALUES (0)');
+}
+
+sub drop_backlog
+{
+	my ($publisher) = @_;
+
+	return if !delete $publisher->{has_backlog};
+	return sql($publisher, q{SELECT pg_drop_replication_slot('backlog')}, 'DROP PUBLICATION orders',
+		'DROP TABLE orders');
+}
+
+# A new subscription applies the backlog.  $ends returns the publisher and the subscriber of a cluster.
 sub subscription
 {
 	my ($ends) = @_;
 
 	return (
+		setup => sub { create_backlog(($ends->(@_))[0]) },
 		before => sub {
 			my ($publisher, $subscriber) = $ends->(@_);
-			sql($publisher, 'CREATE TABLE orders (id int PRIMARY KEY)', 'CREATE PUBLICATION orders FOR TABLE orders');
+			sql($publisher, q{SELECT pg_copy_logical_replication_slot('backlog', 'orders')});
 			sql($subscriber,
 				'CREATE TABLE orders (id int PRIMARY KEY, applied timestamptz DEFAULT clock_timestamp())',
-				"CREATE SUBSCRIPTION orders CONNECTION '@{[ conninfo($publisher) ]}' PUBLICATION orders WITH (copy_data = off, enabled = off)"
-			);
-			QuorumNodes::write_file(my $script = "$publisher->{workspace}/orders.sql",
-				'>', "\\set n :n + 1\nINSERT INTO orders VALUES (:n * 50 + :client_id);\n");
-			QuorumNodes::run_or_die(
-				$publisher->bin('pgbench'),
-				qw(-n -M prepared -c 50 -D n=0 -t),
-				$applied_transactions / 50,
-				'-f', $script, conninfo($publisher));
-			sql($publisher, 'INSERT INTO orders VALUES (0)');
+				"CREATE SUBSCRIPTION orders CONNECTION '@{[ conninfo($publisher) ]}' PUBLICATION orders"
+				  . ' WITH (create_slot = off, copy_data = off, enabled = off)');
 		},
 		run => sub {
 			my (undef, $subscriber) = $ends->(@_);
@@ -131,11 +153,8 @@ sub subscription
 			return $subscriber->query($subscriber->{leader},
 				'SELECT extract(epoch FROM max(applied) - min(applied)) FROM orders');
 		},
-		after => sub {
-			my ($publisher, $subscriber) = $ends->(@_);
-			sql($subscriber, 'DROP SUBSCRIPTION orders', 'DROP TABLE orders');
-			sql($publisher, 'DROP PUBLICATION orders', 'DROP TABLE orders');
-		});
+		after => sub { sql(($ends->(@_))[1], 'DROP SUBSCRIPTION orders', 'DROP TABLE orders') },
+		cleanup => sub { drop_backlog(($ends->(@_))[0]) });
 }
 
 sub catch_up
@@ -215,14 +234,14 @@ sub remove_joiner
 	return;
 }
 
-my $rows = 'SELECT i, md5(i::text) FROM generate_series(1, 500000) i';
+my $rows = 'SELECT i, md5(i::text) FROM generate_series(1, 250000) i';
 
 our @all = (
 	{
 		name => 'copy',
 		setup => sub { sql($_[0], "COPY ($rows) TO '$_[0]{workspace}/rows'") },
 		before => statements('CREATE TABLE copied (i int, md5 text)'),
-		run => sub { sql($_[0], ("COPY copied FROM '$_[0]{workspace}/rows'") x 2) },
+		run => sub { sql($_[0], "COPY copied FROM '$_[0]{workspace}/rows'") },
 		after => statements('DROP TABLE copied')
 	},
 	{
@@ -239,10 +258,10 @@ our @all = (
 	},
 	{ name => 'tpcb_64', pgbench(0, 64, 3200) },
 	{ name => 'tpcb_200', pgbench(0, 200, 3200) },
-	{ name => 'leader_reads', pgbench(0, 4, 20_000, '-S') },
-	{ name => 'standby_reads', pgbench(1, 4, 20_000, '-S') },
-	{ name => 'connections', pgbench(0, 2, 300, '-S', '-C') },
-	{ name => 'plpgsql', run => statements('DO $$BEGIN FOR i IN 1..500000 LOOP PERFORM i + 1; END LOOP; END$$') },
+	{ name => 'leader_reads', pgbench(0, 4, 6000, '-S') },
+	{ name => 'standby_reads', pgbench(1, 4, 6000, '-S') },
+	{ name => 'connections', pgbench(0, 2, 100, '-S', '-C') },
+	{ name => 'plpgsql', run => statements('DO $$BEGIN FOR i IN 1..200000 LOOP PERFORM i + 1; END LOOP; END$$') },
 	{ name => 'publisher', subscription(sub { return ($_[0], $_[0]{outside}) }) },
 	{ name => 'subscriber', subscription(sub { return ($_[0]{outside}, $_[0]) }) },
 	{ name => 'catch_up', catch_up(0) },

@@ -5,7 +5,7 @@
 # Two clusters of three servers do the same work in turns, and each pair of turns yields one ratio.  With --control, both
 # clusters are plain.  docs/internals/measuring.md describes the method.
 #
-# usage: workloads.pl --bindir DIR --relay FILE [--pairs N] [--megabytes N] [--control] all | WORKLOAD...
+# usage: workloads.pl --bindir DIR --relay FILE [--seconds N] [--megabytes N] [--control] all | WORKLOAD...
 use strict;
 use warnings;
 use FindBin ();
@@ -14,7 +14,6 @@ use BenchWorkloads;
 use Cwd ();
 use Getopt::Long ();
 use List::Util qw(sum0);
-use POSIX qw(ceil);
 use QuorumMedian;
 use QuorumNet;
 use QuorumNodes;
@@ -22,16 +21,17 @@ use ServerTime;
 use Time::HiRes qw(time);
 
 my @arguments = @ARGV;
-my %option = (pairs => 12, megabytes => 1024);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'relay=s', 'pairs=i', 'megabytes=i', 'control')
+my %option = (seconds => 75, megabytes => 1024);
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'relay=s', 'seconds=i', 'megabytes=i', 'control')
   and @ARGV
-  and not grep { $_ <= 0 } @option{qw(pairs megabytes)}
-  or die "usage: workloads.pl --bindir DIR --relay FILE [--pairs N] [--megabytes N] [--control] all | WORKLOAD...\n";
+  and not grep { $_ <= 0 } @option{qw(seconds megabytes)}
+  or die "usage: workloads.pl --bindir DIR --relay FILE [--seconds N] [--megabytes N] [--control] all | WORKLOAD...\n";
 my @names = map { $_->{name} } @BenchWorkloads::all;
 my %by_name = map { $_->{name} => $_ } @BenchWorkloads::all;
 my @workloads =
   map { $by_name{$_} // die "there is no workload \"$_\" among: @names\n" } "@ARGV" eq 'all' ? @names : @ARGV;
 
+my $min_pairs = 4;
 my $settings = <<'END';
 shared_buffers = 512MB
 max_connections = 220
@@ -49,7 +49,7 @@ QuorumNodes::use_network(3, Cwd::abs_path($option{relay}), 1);
 my ($workspace) = QuorumNodes::open_workspace('workloads');
 local $ENV{HOME} = $workspace;
 local @SIG{qw(INT TERM HUP)} = (sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }) x 3;
-END { my $status = $?; QuorumNodes::close_workspace($status == 0); $? = $status }    ## no critic (RequireLocalizedPunctuationVars)
+END { my $status = $?; QuorumNodes::close_workspace($status == 0); $? = $status }
 
 # Return servers whose ports begin at the given one.  No other process has ports in these namespaces.
 sub new_servers
@@ -57,13 +57,15 @@ sub new_servers
 	my ($port, %options) = @_;
 	local $ENV{QUORUM_PORTS} = $port;
 
-	return QuorumNodes->new(
+	my $servers = QuorumNodes->new(
 		bindir => $option{bindir},
 		settings => $settings,
 		workspace => $workspace,
 		megabytes => $option{megabytes},
 		joiner => { dir => "$workspace/$options{prefix}4", port => $port + 10, quorum_port => $port + 11 },
 		%options);
+	$_->{known} = $_->{host} for $servers->nodes;    # with names, members would use IPv6 and plain standbys IPv4
+	return $servers;
 }
 
 # Return the CPU seconds that these servers have used.  A reading can miss a process that is just exiting.
@@ -126,9 +128,12 @@ sub compare
 		checkpoint($cluster);
 		take_turn($cluster, $workload) if !$workload->{is_large};    # warms the caches
 	}
-	for my $pair (0 .. ceil($option{pairs} / ($workload->{is_large} ? 3 : 1)) - 1)
+	my $until = time() + $option{seconds};
+	while (@pairs < $min_pairs || @pairs % 2 || time() < $until)
 	{
-		$pairs[$pair][$_] = take_turn($clusters[$_], $workload) for $pair % 2 ? (1, 0) : (0, 1);
+		my @turns;
+		$turns[$_] = take_turn($clusters[$_], $workload) for @pairs % 2 ? (1, 0) : (0, 1);
+		push @pairs, \@turns;
 	}
 	$workload->{cleanup}->($_) for $workload->{cleanup} ? @clusters : ();
 	printf "| %s | %d | %.2f | %.2f | %s | %s |\n", $workload->{name}, scalar @pairs,
