@@ -164,9 +164,10 @@ sub measure_sizes
 		$add->($cluster, $existing + 1, $size);
 		$existing = $size;
 		checkpoint($cluster);
-		my @command_ms = map { median_ms(\&time_command, $cluster, $_) } qw(status check);
 		sleep max(0, $warm_at - time());
-		printf "| %d %s | %.0f ms | %.1f MB | %.0f ms | %.0f ms | %.0f ms |\n", $size, $unit, idle_cpu_ms($cluster),
+		my $idle_ms = idle_cpu_ms($cluster);    # first, because the inspection that "check" starts can outlast it
+		my @command_ms = map { median_ms(\&time_command, $cluster, $_) } qw(status check);
+		printf "| %d %s | %.0f ms | %.1f MB | %.0f ms | %.0f ms | %.0f ms |\n", $size, $unit, $idle_ms,
 		  private_kb($cluster, $process_groups[0][1]) / 1024 / $cluster->nodes, @command_ms,
 		  median_ms(\&time_failover, $cluster);
 	}
