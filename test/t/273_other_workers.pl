@@ -93,6 +93,18 @@ for my $start ('starts when', 'polls until')
 }
 is("@messages", 'Z Z', 'workers are sent no position of their commit');
 
+# After this switchover, the gate opens only when the old leader has restarted, so the workers wait again.
+my ($successor) = grep { $_ != $leader } @standbys;
+append_to_file($successor->data_dir . '/postgresql.auto.conf', "pre_auth_delay = 0\n");
+$cluster->reload($successor);
+$leader->safe_psql('postgres', 'SELECT quorum.demote_cluster(1)');
+$cluster->ask($leader, q{SELECT quorum.switchover(timeout => '60 s')}, timeout => 90);
+my $refusal = qr/commit refused because this cluster is a read-only standby cluster/;
+ok($cluster->seen_within(30, sub { slurp_file($successor->logfile) =~ /$refusal.*$refusal/s }),
+	'a standby cluster refuses both workers');
+is($cluster->ask($successor, "SELECT count(*) FROM pg_class WHERE relname ~ '^start_" . $successor->port . "_'"),
+	0, '... including the commits that have waited');
+
 # With vm.overcommit_memory = 2, each process is charged for all static variables of the library.
 SKIP:
 {

@@ -389,13 +389,18 @@ arm(void)
 
 /*
  * Other extensions' workers start, or begin to write, when recovery ends, and expect no refusal.
- * Clients have waited before their statement (fence_reads.c).
+ * Clients have waited before their statement (fence_reads.c).  A standby cluster refuses commits
+ * only once the gate is open, so a worker is tested for that after its wait.
  */
 static void
 let_worker_wait_for_gate(void)
 {
 	if (MyBackendType == B_BG_WORKER)
+	{
 		(void) pgq_wait_for_first_gate_open();
+		if (pgq_standby_cluster_forbids_commit())
+			pgq_standby_cluster_reject_commit();
+	}
 }
 
 static void
