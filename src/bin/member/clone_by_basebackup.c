@@ -440,6 +440,11 @@ write_access_rules(const Clone *clone, const Token *token, const char *directory
 	else
 		leader_config_write_rules(clone, "ident", ident);
 	leader_config_write_rules(clone, "hba", hba);
+	if (!path_is_prefix_of_path(directory, hba) && access(hba, W_OK) != 0 && errno != ENOENT)
+	{
+		printf("no rules for the members were added, because %s is read-only\n", hba);
+		return;
+	}
 	if (own_hba && strcmp(token->user, REPLICATION_ROLE) == 0 &&
 		secret_enables_encryption(token->secret) && conninfo_requires_tls(token->conninfo))
 		hba_reject_members_without_tls(hba);

@@ -202,6 +202,7 @@ add_main_setting(const Clone *clone, const char *name, const char *value, HostCo
 	const char *wanted = settings_get(&leader.files, name);
 
 	if (!host->is_own && matches(locations, name) &&
+		!path_is_prefix_of_path(clone->server.directory, value) &&
 		(is_missing(clone, value) || path_is_prefix_of_path(clone->leader_directory, value)))
 		return false;
 	if (matches(host_settings, name) ||
@@ -373,6 +374,12 @@ leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited)
 		const char *value = leader.effective.values[i];
 		bool		is_copied = !clone->has_own_config && matches(copied_paths, name) &&
 			is_same_value(settings_get(&leader.in_backup, name), value);
+		const char *altered =
+			clone->restored ? config_system_value(clone->server.directory, name) : NULL;
+
+		/* An existing standby keeps what ALTER SYSTEM has set there. */
+		if (altered != NULL && strcmp(altered, value) != 0)
+			continue;
 
 		/* The limit for max_stack_depth is that of the service, which we do not know. */
 		if (settings_get(&host->own, name) == NULL && settings_get(&clone->extra, name) == NULL &&
@@ -400,6 +407,7 @@ inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Sett
 {
 	const char *dropped[SETTINGS_MAX + 1] = {NULL};
 	Settings	added = {0};
+	bool		has_taken_files = access(server_config_file(&clone->server), W_OK) == 0;
 	int			count = 0;
 
 	for (int i = 0; i < leader.altered.count; i++)
@@ -434,7 +442,8 @@ inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Sett
 
 		if (here == NULL && (here = settings_get(&host->own, name)) == NULL)
 			here = settings_get(&leader.files, name);
-		if (matches(host_settings, name) || !is_same_value(here, clone->leader_settings.values[i]))
+		if (!has_taken_files || matches(host_settings, name) ||
+			!is_same_value(here, clone->leader_settings.values[i]))
 			settings_add(settings, name, clone->leader_settings.values[i]);
 	}
 }
@@ -598,7 +607,8 @@ leader_config_write_rules(const Clone *clone, const char *source, const char *pa
 	PQExpBuffer text = createPQExpBuffer();
 	bool		is_copy = !clone->has_own_config &&
 		path_is_prefix_of_path(clone->server.directory, path);
-	bool		is_outdated = false;
+	const char *leader_path = settings_get(&leader.effective, psprintf("%s_file", source));
+	bool		is_outdated = is_copy && leader_path != NULL && strcmp(leader_path, path) != 0;
 	int			taken = 0;
 	int			disabled = 0;
 	char	   *line;
@@ -637,6 +647,11 @@ leader_config_write_rules(const Clone *clone, const char *source, const char *pa
 	taken += append_missing_rules(text, source, present, PQntuples(leader.rows));
 	if (taken + disabled == 0)
 		return;
+	if (!is_copy && old != NULL && access(path, W_OK) != 0)
+	{
+		printf("not taken from the leader, because %s is read-only: %d line%s\n", path, taken, taken == 1 ? "" : "s");
+		return;
+	}
 	file_write_durably_or_exit(path, psprintf("%s%s", text->data, block != NULL ? block : ""));
 	printf("taken from the leader, in %s: %d line%s\n", path, taken, taken == 1 ? "" : "s");
 }
