@@ -56,6 +56,12 @@
 #define NO_DELAY_MS	INT_MIN
 
 /*
+ * Added to the delay to hold a commit back at a stop point: 12 days.  With a delay of INT_MAX, a
+ * timestamp in the future would overflow the timeout that PostgreSQL 15 passes to WaitLatch().
+ */
+#define HOLD_MS		(INT_MAX / 2)
+
+/*
  * How long to wait, after first contact with the leader, for it to send the cluster time (the
  * median of the voters' clocks).  Leaders before release 1.3 never send it.
  */
@@ -214,7 +220,7 @@ update_min_apply_delay(void)
 
 	pg_atomic_write_u64(&pgq_delayed->replay_alive_at, pgq_now_mono());
 	if (stop_lsn != InvalidXLogRecPtr)
-		delay = next_record_lsn >= stop_lsn ? INT_MAX : NO_DELAY_MS;
+		delay = next_record_lsn >= stop_lsn ? Min(delay, HOLD_MS) + HOLD_MS : NO_DELAY_MS;
 	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0)
 		delay = NO_DELAY_MS;
 	if (recovery_min_apply_delay == delay)
