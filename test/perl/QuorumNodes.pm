@@ -97,6 +97,7 @@ sub close_workspace
 {
 	my ($remove) = @_;
 	return if !defined $workspace || $$ != $owner_pid;
+	local $/ = "\n";    # a signal handler may have interrupted run()
 	chdir '/';    # otherwise the janitor would end this process, too
 	close $janitor_pipe;
 	waitpid($janitor, 0);
