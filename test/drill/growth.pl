@@ -19,7 +19,7 @@ use ServerTime;
 use Time::HiRes qw(sleep time);
 
 my $idle_s = 60;
-my $warm_up_s = 75;    # includes the first readiness tests, which then run only every 15 minutes
+my $warm_up_s = 120;    # after a minute, members run their first readiness tests and warm their caches
 my $repetitions = 5;
 my $tables_per_transaction = 250;
 my $memory_readings = 6;

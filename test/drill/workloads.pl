@@ -21,7 +21,7 @@ use ServerTime;
 use Time::HiRes qw(time);
 
 my @arguments = @ARGV;
-my %option = (seconds => 75, megabytes => 1024);
+my %option = (seconds => 60, megabytes => 1024);
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'relay=s', 'seconds=i', 'megabytes=i', 'control')
   and @ARGV
   and not grep { $_ <= 0 } @option{qw(seconds megabytes)}
