@@ -407,7 +407,7 @@ inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Sett
 {
 	const char *dropped[SETTINGS_MAX + 1] = {NULL};
 	Settings	added = {0};
-	bool		has_taken_files = access(server_config_file(&clone->server), W_OK) == 0;
+	bool		is_conf_writable = access(server_config_file(&clone->server), W_OK) == 0;
 	int			count = 0;
 
 	for (int i = 0; i < leader.altered.count; i++)
@@ -442,7 +442,7 @@ inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Sett
 
 		if (here == NULL && (here = settings_get(&host->own, name)) == NULL)
 			here = settings_get(&leader.files, name);
-		if (!has_taken_files || matches(host_settings, name) ||
+		if (!is_conf_writable || matches(host_settings, name) ||
 			!is_same_value(here, clone->leader_settings.values[i]))
 			settings_add(settings, name, clone->leader_settings.values[i]);
 	}
