@@ -107,10 +107,30 @@ sub shared_memory
 	return sort keys %found;
 }
 
+# If the file is a server's control segment, return the segments that it lists.  Those of the statistics are pinned, so
+# they can exist although no process has mapped them.  See dsm_control_header in PostgreSQL's dsm.c.
+sub _listed_segments
+{
+	my ($file) = @_;
+	my $item = 'L L L! L! L! C x![L!]';    # begins with the handle and the reference count
+
+	open(my $in, '<:raw', $file) or return;
+	read($in, my $header, length pack 'L3 x![L!]', 0, 0, 0) or return;
+	my ($magic, $count) = unpack 'L2', $header;
+	return if $magic != 0x9a503d32;
+	my @files;
+	while ($count-- && read($in, my $bytes, length pack $item, (0) x 6))
+	{
+		my ($handle, $references) = unpack $item, $bytes;
+		push @files, "/dev/shm/PostgreSQL.$handle" if $references;
+	}
+	return @files;
+}
+
 # Files, and numbers of System V.
 sub remove_shared_memory
 {
-	for my $what (@_) { $what =~ m{^/} ? unlink $what : shmctl($what, 0, 0) }    # 0 = IPC_RMID
+	for my $what (@_) { $what =~ m{^/} ? unlink(_listed_segments($what), $what) : shmctl($what, 0, 0) }    # 0 = IPC_RMID
 	return;
 }
 
