@@ -25,6 +25,8 @@ build/bin/%.o: src/bin/%.c build/flags
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) -DFRONTEND $(CPPFLAGS) -idirafter $(includedir) -c -o $@ $<
 
+# Without this rule, make spends half of its startup time looking for a way to rebuild the dependency files.
+%.d: ;
 -include $(wildcard $(OBJS:.o=.d) $(BIN_OBJS:.o=.d) $(WITNESS_OBJS:.o=.d))
 
 # The manual page is generated from docs/command.md.
