@@ -3,7 +3,6 @@
 # operator accepts the loss of the slot.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use FindBin;
 use QuorumUpgrade;
 

@@ -2,7 +2,6 @@
 # "check" must report the slot until it is re-created or the loss is acknowledged.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumAdvice;
 
 my $cluster = QuorumCluster->new('lost', nodes => 3, conf => "wal_level = logical\nquorum.allow_drills = on");
