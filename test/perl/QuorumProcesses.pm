@@ -103,6 +103,9 @@ sub shared_memory
 	{
 		open(my $maps, '<', "/proc/$pid/maps") or next;
 		for my $line (<$maps>) { $found{$1} = 1 if $line =~ m{ (/dev/shm/PostgreSQL\.\d+)} || $line =~ m{ (\d+) +/SYSV[0-9a-f]+ } }
+
+		# A segment that is being created is open, but not yet mapped.
+		$found{$_} = 1 for grep { m{^/dev/shm/PostgreSQL\.\d+$} } map { readlink($_) // '' } glob "/proc/$pid/fd/*";
 	}
 	return sort keys %found;
 }
@@ -151,7 +154,10 @@ sub end
 	my $polite = time() + 3;
 	my $limit = $polite + 30;
 
-	kill 'QUIT', @$postmasters;
+	# A server does not remove a segment whose creation the stop interrupts.
+	kill 'STOP', @$pids;
+	push @left, grep { m{^/} } shared_memory(@$pids);
+	kill 'QUIT', @$postmasters, grep { title($_) =~ /^postgres: / } @$pids;
 	kill 'CONT', @$pids;
 	while ((my @running = grep { runs($_) } @$pids) && time() < $limit)
 	{
