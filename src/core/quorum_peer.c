@@ -167,6 +167,10 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->refused_by = message->refused_by;
 		peer->unreached = message->unreached;
 		quorum_text_copy(peer->reason, message->reason, QUORUM_REASON_SIZE);
+
+		/* The election ends all streams, so keep their state as of the handover (T4). */
+		if (node->handed_over != 0)
+			return;
 		peer->stream_term = message->stream_term;
 		peer->stream_flush = message->stream_flush;
 	}

@@ -141,6 +141,22 @@ stopping(void)
 	test_claim(stops(), "so it does of two voters");
 }
 
+/* Node 3 ends its stream for the election, and reports that during the promotion of node 2. */
+static void
+standby_between_leaders(void)
+{
+	QuorumMessage status;
+
+	hand_over(3, true);
+	vote();
+	lead(false);
+	status = test_from(&host, 3, QUORUM_MSG_STATUS, host.node.hard.term);
+	status.stream_term = 0;
+	(void) test_message(&host, &status);
+	(void) test_tick_at(&host, host.now.mono + 3 * MS);
+	test_claim(!stops(), "a standby that has ended its stream for the election still counts (T4)");
+}
+
 /* Node 3 leads, serves and stops as planned; its stream has not ended when node 2 stands. */
 static void
 follow_until_another_stands(void)
@@ -477,6 +493,7 @@ main(void)
 	switchover_during_repair();
 	membership_during_handover();
 	stopping();
+	standby_between_leaders();
 	after_another_leader();
 	standing();
 	head_start_of_successor();
