@@ -39,6 +39,7 @@ INIT
 	$token = "$base/token";
 	%port = map { $_ => [ map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2 ] } 1 .. $count;
 	@settings = ("--set=unix_socket_directories=$sockets", '--set=shared_buffers=16MB',
+		'--set=min_dynamic_shared_memory=4MB',    # see QuorumCluster
 		'--set=max_wal_senders=12', '--set=quorum.lease_duration=' . QuorumLease::ms());
 	delete @ENV{ grep { /^PG(DATA|HOST|PORT|USER|DATABASE|PASS|SERVICE|_QUORUM)/ } keys %ENV };
 	$ENV{LC_ALL} = 'C';

@@ -132,6 +132,7 @@ log_line_prefix = '%m %b[%p] %q%a '
 log_statement = none
 log_replication_commands = off
 shared_buffers = 16MB
+min_dynamic_shared_memory = 4MB    # a stop or crash while the statistics grow would leave a file in /dev/shm
 max_wal_senders = 12
 max_replication_slots = 12
 autovacuum_naptime = 1d    # otherwise a slow run gets WAL and commits that a fast one never sees

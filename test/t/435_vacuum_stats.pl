@@ -67,7 +67,9 @@ ssize_t pread(int fd, void *text, size_t size, off_t at)
 }
 C
 
-my $cluster = QuorumCluster->new('counters', nodes => 4, conf => "autovacuum = off\nmax_locks_per_transaction = 512\n");
+# Reserved memory would hide the shortage below.
+my $conf = "autovacuum = off\nmax_locks_per_transaction = 512\nmin_dynamic_shared_memory = 0\n";
+my $cluster = QuorumCluster->new('counters', nodes => 4, conf => $conf);
 my $first = $cluster->leader;
 my ($second, $third, $fourth) = $cluster->followers;
 
