@@ -104,9 +104,12 @@ sub create_package
 {
 	my ($number, $name) = @_;
 	$packaged{$number} = "q$$" . $name . $number;
+	my @include = qw(-o add_include_dir=conf.d);    # Debian's default, which createcluster.conf may lack
 	return must(
-		'pg_createcluster', '-d', directory($number), '-p', $port{$number}[0], '-s',
-		$sockets, '-l', "$base/n$number.log", $version, $packaged{$number}, qw(-- -N -k));
+		'pg_createcluster', @include, '-d', directory($number),
+		'-p', $port{$number}[0], '-s', $sockets,
+		'-l', "$base/n$number.log", $version, $packaged{$number},
+		qw(-- -N -k));
 }
 
 # Configure and start a primary.  Half of the settings are in an included directory.
