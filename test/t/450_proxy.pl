@@ -772,6 +772,12 @@ unlike(log_of($leader), qr/PANIC/, '... and the server runs on');
 on_leader("ALTER ROLE $role PASSWORD 'anders' VALID UNTIL '2001-01-01'");
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... and gets the right password');
 
+# VACUUM or ANALYZE of a catalog can remove this file.  Until a login has rebuilt it, authentication can use no index.
+on_leader("DROP ROLE $role");
+unlink map { directory($_) . '/global/pg_internal.init' } $leader, $near;
+is(client($near, 'app', $where), "f|$port{$leader}[0]\n", 'the role is created without the relation cache file');
+unlike(log_of($leader), qr/cannot read pg_class/, '... and no login fails for lack of that file');
+
 # ---- results for the lost host and the slow reader above -----------------------------------------
 
 is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');

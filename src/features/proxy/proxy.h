@@ -92,6 +92,7 @@ extern bool pgq_allow_proxy;
 extern void pgq_proxy_define_gucs(void);
 extern void pgq_proxy_save_server_settings(void) pg_attribute_hot;
 
+extern Oid	pgq_proxy_find_database(const char *name);
 extern void pgq_proxy_read_profile(const char *role, const char *database,
 								   PgqLoginProfile *profile);
 extern void pgq_proxy_read_privileges(PgqLoginProfile *profile);

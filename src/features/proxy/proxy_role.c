@@ -23,8 +23,6 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/pg_authid.h"
-#include "catalog/pg_database.h"
-#include "commands/dbcommands.h"
 #include "executor/spi.h"
 #include "libpq/crypt.h"
 #include "miscadmin.h"
@@ -132,7 +130,7 @@ pgq_proxy_repair_role_on_auth_failure(const Port *port)
 {
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() &&
 		is_login_from_member(port))
-		pgq_proxy_launch_role_repair_if_needed(get_database_oid(port->database_name, true));
+		pgq_proxy_launch_role_repair_if_needed(pgq_proxy_find_database(port->database_name));
 }
 
 /*

@@ -133,8 +133,8 @@ apply_role_setting(const char *name, const char *value, GucSource source, void *
 /*
  * Like get_database_oid(), which needs an index that may not be usable yet during authentication.
  */
-static Oid
-find_database(const char *name)
+Oid
+pgq_proxy_find_database(const char *name)
 {
 	Relation	databases = table_open(DatabaseRelationId, AccessShareLock);
 	ScanKeyData key;
@@ -163,7 +163,7 @@ pgq_proxy_read_profile(const char *role, const char *database, PgqLoginProfile *
 {
 	*profile = (PgqLoginProfile) {
 		.role = get_role_oid(role, true),
-		.database = find_database(database),
+		.database = pgq_proxy_find_database(database),
 		.verifier = pgq_password_get_verifier(role),
 		.connect_to_source = PGC_S_DEFAULT,
 		.allow_proxy = server_allows_proxy,
