@@ -260,6 +260,9 @@ $leader = $cluster->leader;
 my @there = grep { $_ != $third } $cluster->nodes;    # $third is still down
 for my $node (@there)
 {
+	# A stopped member counts as reachable for one more lease, during which its lost slot would be created again.
+	$cluster->wait_until('the delayed standby is unreachable',
+		sub { $cluster->ask($node, q{SELECT 1 FROM quorum.members WHERE name = 'n4' AND NOT reachable}) });
 	$node->safe_psql('postgres', $_) for q{ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'}, 'SELECT pg_reload_conf()';
 }
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
