@@ -131,7 +131,8 @@ apply_role_setting(const char *name, const char *value, GucSource source, void *
 }
 
 /*
- * Like get_database_oid(), which needs an index that may not be usable yet during authentication.
+ * Return the OID of a database, or InvalidOid if it does not exist.  Unlike get_database_oid(),
+ * this works during authentication, when the indexes of pg_database may not be usable yet.
  */
 Oid
 pgq_proxy_find_database(const char *name)
