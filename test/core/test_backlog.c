@@ -330,6 +330,10 @@ test_giving_way(void)
 	test_claim(gives_way(ready_to_serve()), "E21: it also gives way beside a witness");
 	start_with_backlog(100 * MB, QUORUM_WITNESS);
 	ack = ready_to_serve();
+	ack.position.lsn--;
+	test_claim(!gives_way(ack), "E21: a witness does not replace a missing record");
+	start_with_backlog(100 * MB, QUORUM_WITNESS);
+	ack = ready_to_serve();
 	ack.trial = false;
 	test_claim(!gives_way(ack) && quorum_members_left_out(&host.node.hard.members) == 0,
 			   "E21: it leaves no member out during that replay");
