@@ -139,6 +139,34 @@ count_votes(const QuorumNode *node, int index, int *votes)
 }
 
 /*
+ * Return true if the reachable voters can elect no leader because some have lost WAL.  Those vote
+ * again only after a leader has sent them that WAL (rule S8), so waiting does not help.
+ */
+static bool
+is_blocked_by_wal_loss(const QuorumNode *node)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+	bool		any_lost = false;
+	int			votes = 0;
+	int			sync_voters = 0;
+
+	for (int i = 0; i < set->count; i++)
+	{
+		QuorumNodeId id = set->members[i].id;
+		bool		lost = !could_vote(node, i) &&
+			(id == node->hard.node_id ? node->hard.recovering : node->peers[i].recovering);
+
+		if (!quorum_members_votes(set, id) || !quorum_is_heard(node, i))
+			continue;
+		any_lost |= lost;
+		votes += !lost;
+		sync_voters += !lost && quorum_members_is_in(set, id);
+	}
+	return any_lost &&
+		(votes < quorum_members_majority(set) || sync_voters < quorum_members_read_need(set));
+}
+
+/*
  * Compute what would happen if the current leader failed now: how many votes would be available,
  * which member would be elected, and whether the failover would succeed.
  */
@@ -175,5 +203,6 @@ quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *forecast)
 	forecast->heir = best.id;
 	forecast->lacks = best.lacks;
 	forecast->works = best_wins && !quorum_paused(node);
+	forecast->wal_lost = node->leader == QUORUM_NO_NODE && is_blocked_by_wal_loss(node);
 	find_fatal_zone(node, forecast);
 }

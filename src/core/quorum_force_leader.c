@@ -94,7 +94,7 @@ become_sole_voter(QuorumNode *node, bool site_takeover)
 	hard->vote = QUORUM_NO_NODE;
 	hard->recovering = false;
 	hard->votes_by = (QuorumWalPos) {0, 0};
-	hard->ack_floor = node->facts.position;
+	hard->ack_floor = node->facts.acked_record_end;
 	hard->members.id.term = hard->term;
 	hard->members.id.version++;
 	hard->members.paused_until = 0;

@@ -82,7 +82,7 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 	/* Standbys report a full disk of a witness too, but heartbeats do not pass it on. */
 	if (space_changed && quorum_is_witness(node))
 		quorum_emit_status_to_all(node, update);
-	quorum_update_recovering_and_ack_floor(node);
+	quorum_update_recovering_and_ack_floor(node, update);
 	quorum_follower_facts(node, update);
 	quorum_leader_facts(node, update);
 	quorum_membership_facts(node);

@@ -12,15 +12,9 @@
  * leader decides which node may rewind, and when (see quorum_rewind.c).
  *
  * To detect other losses, the node persists hard.ack_floor, a position that its WAL is known to
- * have reached, and compares its WAL with that position after each start.
+ * have reached, and compares its WAL with that position after each start (rule P15).
  */
 #include "quorum_internal.h"
-
-/*
- * ack_floor is the persisted position that the local WAL is known to have reached.  Update it
- * whenever the WAL has advanced by this much (one default WAL segment).
- */
-#define ACK_FLOOR_STEP_BYTES	(UINT64_C(16) * 1024 * 1024)
 
 /*
  * Mark the node as having lost WAL.  votes_by is the position to use in elections meanwhile; if it
@@ -101,31 +95,31 @@ is_caught_up_after_loss(const QuorumNode *node)
  * it has caught up.
  */
 static void
-detect_wal_loss_at_boot(QuorumNode *node)
+detect_wal_loss_at_boot(QuorumNode *node, QuorumUpdate *update)
 {
 	if (node->floor_checked)
 		return;
 	node->floor_checked = true;
 	if (!node->hard.recovering &&
 		quorum_walpos_compare(node->facts.position, node->hard.ack_floor) < 0)
+	{
 		set_recovering(node, (QuorumWalPos) {0, 0});
+		node->found_wal_loss = true;
+		quorum_emit_status_to_all(node, update);
+	}
 }
 
 /*
- * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the
- * last acknowledged or replayed record if it lags by ACK_FLOOR_STEP_BYTES or by a timeline.
+ * Move ack_floor up to the last acknowledged record.  No promise depends on that, so the state does
+ * not become dirty: the host saves ack_floor in the background.
  *
- * The replay position alone is not enough: after a crash, recovery would take a damaged record in
- * the replay backlog for the end of the WAL, and the loss would go unnoticed (rule P7).
+ * The replay position would not do.  It may be far behind, or ahead of the flushed WAL (rule P10).
  */
 static void
-advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
+advance_ack_floor(QuorumNode *node)
 {
 	const QuorumWalPos *floor = &node->hard.ack_floor;
-	QuorumWalPos reached = replayed;
-
-	if (quorum_walpos_compare(node->facts.acked_record_end, reached) > 0)
-		reached = node->facts.acked_record_end;
+	QuorumWalPos reached = node->facts.acked_record_end;
 
 	/*
 	 * Recovery stopped at damaged WAL before the end position that we have reported to the other
@@ -137,38 +131,32 @@ advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 		node->hard.ack_floor = node->facts.position;
 		node->hard_dirty = true;
 	}
-	if (!node->hard.recovering && quorum_walpos_known(reached) &&
-		quorum_walpos_compare(reached, *floor) > 0 &&
-		(reached.tli != floor->tli || reached.lsn - floor->lsn >= ACK_FLOOR_STEP_BYTES))
-	{
+	if (!node->hard.recovering && !node->facts.fsync_off && reached.lsn != 0 &&
+		node->facts.phase != QUORUM_PHASE_STARTING && quorum_walpos_compare(reached, *floor) > 0)
 		node->hard.ack_floor = reached;
-		node->hard_dirty = true;
-	}
 }
 
 /*
  * Set or clear hard.recovering, which says that this node has lost WAL and has not caught up yet.
- * Also advances ack_floor, the persisted position that the WAL is known to have reached.
  *
  * The flag stays set while a rewind is pending: the rewind will remove WAL at the next restart,
  * even if that WAL matches a new leader's history by then (rule W2).
  */
 static void
-update_recovering_state(QuorumNode *node)
+update_recovering_state(QuorumNode *node, QuorumUpdate *update)
 {
 	QuorumWalPos replayed = {node->facts.replay_tli, node->facts.replay_lsn};
 
 	if (node->facts.phase != QUORUM_PHASE_STANDBY ||
 		!quorum_walpos_known(node->facts.position))
 		return;
-	detect_wal_loss_at_boot(node);
+	detect_wal_loss_at_boot(node, update);
 	if (node->hard.recovering && !node->rewind_awaited && !node->facts.rewind_begun &&
 		(is_caught_up_after_rewind(node, replayed) || is_caught_up_after_loss(node)))
 	{
 		clear_recovering(node);
-		node->hard.ack_floor = replayed;
+		node->hard.ack_floor = node->facts.acked_record_end;
 	}
-	advance_ack_floor(node, replayed);
 }
 
 /*
@@ -194,10 +182,11 @@ cancel_unstarted_rewind(QuorumNode *node)
  * refreshed from the local server.
  */
 void
-quorum_update_recovering_and_ack_floor(QuorumNode *node)
+quorum_update_recovering_and_ack_floor(QuorumNode *node, QuorumUpdate *update)
 {
 	cancel_unstarted_rewind(node);
-	update_recovering_state(node);
+	update_recovering_state(node, update);
+	advance_ack_floor(node);
 }
 
 /*
@@ -210,7 +199,7 @@ quorum_request_rewind_if_permitted(QuorumNode *node, QuorumUpdate *update)
 {
 	if (!node->facts_known || !node->facts.diverged || !node->config.auto_rewind ||
 		node->role != QUORUM_ROLE_FOLLOWER || node->leader == QUORUM_NO_NODE ||
-		!node->following.rewind_granted || node->following.closing)
+		!node->following.rewind_granted || node->following.closing || node->facts.keeps_commits)
 		return;
 	if (!node->hard.recovering)
 	{

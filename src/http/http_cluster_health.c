@@ -65,6 +65,8 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 		http_report_add(report, member->cut_off ? HTTP_PROBLEM_CUT_OFF :
 						member->state_unreadable ? HTTP_PROBLEM_STATE_UNREADABLE :
 						HTTP_PROBLEM_UNREACHABLE, name, describe_absent_member(member));
+	else if (own == HTTP_PROBLEM_KEPT_COMMITS)
+		http_report_add(report, own, name, member->own_reason);
 	else if (member->refuses)
 		http_report_add(report, HTTP_PROBLEM_PORT_CLOSED, name, NULL);
 	else if (member->session_error != NULL && own != HTTP_PROBLEM_DAMAGE)

@@ -66,6 +66,12 @@
 /* Part of the status reason of a member that reaches no majority.  A number precedes it. */
 #define PGQ_TOO_FEW_VOTERS_TEXT	"are needed to elect a leader"
 
+/* Start of the status reason of a diverged member that must not be rewound (rule W15). */
+#define PGQ_KEPT_COMMITS_TEXT	"has acknowledged commits that the leader lacks"
+
+/* Status reason of a member that reaches a majority, of which too few can vote (rule S8). */
+#define PGQ_WAL_LOST_TEXT	"too many of the reachable voters have lost WAL to elect a leader"
+
 /* End of the status reason of a member that knows that it is no longer in the member set. */
 #define PGQ_REMOVED_TEXT	"was removed from the cluster"
 

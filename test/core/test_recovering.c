@@ -74,7 +74,54 @@ backlog(void)
 	test_claim(host.node.hard.ack_floor.lsn == 2000, "a position that may lie inside a record does not raise ack_floor");
 	host.facts.acked_record_end = (QuorumWalPos) {1, 2 * segment};
 	(void) test_facts(&host);
-	test_claim(host.disk.ack_floor.lsn == 2 * segment, "an acknowledged record raises ack_floor before it is replayed");
+	test_claim(host.node.hard.ack_floor.lsn == 2 * segment, "an acknowledged record raises ack_floor before it is replayed");
+}
+
+/* Return ack_floor after the server has reported this end of a record. */
+static QuorumLsn
+floor_after(QuorumLsn record_end)
+{
+	host.facts.position.lsn = host.facts.replay_lsn = record_end + 50;
+	host.facts.acked_record_end = (QuorumWalPos) {1, record_end};
+	(void) test_facts(&host);
+	return host.node.hard.ack_floor.lsn;
+}
+
+/* P15 */
+static void
+floor_follows_each_record(void)
+{
+	boots_with(2000);
+	test_claim(floor_after(2100) == 2100, "ack_floor follows a single record, and not replay of unflushed WAL");
+	test_claim(host.disk.ack_floor.lsn < 2100, "no message waits for that write");
+	host.facts.fsync_off = true;
+	test_claim(floor_after(2200) == 2100, "WAL that is not durable does not count");
+	host.facts.fsync_off = false;
+	host.facts.phase = QUORUM_PHASE_PRIMARY;
+	test_claim(floor_after(2300) == 2300, "ack_floor advances on a primary too");
+}
+
+/* Return true if the node knows that no election can succeed after this status of a peer. */
+static bool
+is_blocked_after(QuorumNodeId from, bool recovering, bool votes)
+{
+	QuorumMessage status = test_from(&host, from, QUORUM_MSG_STATUS, 1);
+
+	status.recovering = recovering;
+	status.votes = votes;
+	(void) test_message(&host, &status);
+	return host.view.outlook.wal_lost;
+}
+
+static void
+loss_is_reported(void)
+{
+	boots_with(1999);
+	test_claim(test_sent(&host, QUORUM_MSG_STATUS) != NULL, "the other members learn of a loss at once");
+	test_claim(is_blocked_after(2, false, false), "one intact voter cannot elect a leader");
+	test_claim(!is_blocked_after(3, false, false), "two can");
+	test_claim(!is_blocked_after(3, true, true), "also if one of them is being rewound");
+	test_claim(is_blocked_after(3, true, false), "but not if it has lost WAL too");
 }
 
 static void
@@ -217,6 +264,11 @@ not_begun(void)
 	is_let_go();
 	leader_resigns();
 	test_claim(host.disk.recovering, "who had lost something before has still lost it");
+
+	boots_with(2000);
+	host.facts.keeps_commits = true;
+	is_let_go();
+	test_claim(!host.disk.recovering, "a member with commits that its leader lacks is not rewound (W15)");
 }
 
 /* Its server restarts in a moment, and is rewound then.  Meanwhile it hears of another leader. */
@@ -307,6 +359,8 @@ main(void)
 	losses();
 	damage();
 	backlog();
+	floor_follows_each_record();
+	loss_is_reported();
 	returns();
 	is_known_to_be_whole();
 	follower_learns_of_the_end();

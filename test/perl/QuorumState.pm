@@ -37,6 +37,10 @@ sub in_directory
 	$state{set_id} = [ $set_term, $set_version ];
 	$state{left_out} = { map { reverse unpack 'x6 C x20 S</a', $_ } @members };
 	$state{votes_by} = \@votes_by;
+
+	# The current ack_floor is in its own file, after the UUID and the value above (src/pg/wal/ack_floor.c).
+	my $floor = "$directory/pg_quorum/pgsql_tmp.ack_floor";
+	@state{qw(floor_tli floor_lsn confirmed_tli confirmed_lsn)} = unpack 'x32 (L x4 Q)2', content($floor) if ((stat $floor)[7] // 0) >= 64;
 	$state{format} = "$major.$minor";
 	return \%state;
 }

@@ -44,7 +44,7 @@ $cluster->wait_until(
 	'the history',
 	sub {
 		return ($cluster->ask($old, "SELECT detail FROM quorum.history WHERE event = 'rewound'") // '') =~
-		  /^lost 1 commits, /;
+		  /^discarded 1 unconfirmed commit, /;
 	});
 pass('... and the history tells what was lost');
 

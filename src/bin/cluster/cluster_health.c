@@ -128,7 +128,8 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
 		member_get_status_view_column(member, "reason");
 	if (member->endpoint == NULL &&
-		(electable || http_problem_kind_of_reason(reported) == HTTP_PROBLEM_STARTING))
+		(electable || http_problem_kind_of_reason(reported) == HTTP_PROBLEM_STARTING ||
+		 http_problem_kind_of_reason(reported) == HTTP_PROBLEM_KEPT_COMMITS))
 		info->own_reason = reported;
 
 	/* Older releases do not report this.  The SQLSTATE is the same as with hot_standby = off. */
@@ -316,11 +317,12 @@ is_majority_down(const Survey *survey, HttpProblemKind own_problem)
  * instead.  Forcing is not suggested if another leader may be serving.
  */
 static void
-advise_force(Survey *survey)
+advise_force(Survey *survey, HttpProblemKind kind)
 {
 	const Member *best = NULL;
 	const Member *lost = NULL;
-	const char *loss = "commits that only they have will be lost";
+	const char *loss = kind == HTTP_PROBLEM_WAL_LOST ? "commits that it lacks will be lost" :
+		"commits that only they have will be lost";
 
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -343,7 +345,7 @@ advise_force(Survey *survey)
 	if (lost != NULL && member_has_more_wal(lost, best))
 		loss = psprintf("commits after %s will be lost (%s had WAL up to %s)",
 						best->lsn ? best->lsn : "its WAL", lost->name, lost->lsn ? lost->lsn : "more");
-	http_report_add(&survey->health, HTTP_PROBLEM_MAJORITY_LOST, best->name, loss);
+	http_report_add(&survey->health, kind, best->name, loss);
 }
 
 /* Link a problem to the member that it concerns, and supply what its command needs to know. */
@@ -435,7 +437,8 @@ survey_evaluate_health(Survey *survey)
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
 	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
-		could_others_have_leader(survey) && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER;
+		could_others_have_leader(survey) && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER &&
+		own_problem != HTTP_PROBLEM_WAL_LOST;
 	cluster.isolated = survey->isolated ? result_field(status, 0, "node_name") : NULL;
 	cluster.removed = survey->removed;
 	fill_successor_health(survey, &cluster);
@@ -447,7 +450,9 @@ survey_evaluate_health(Survey *survey)
 		http_problem_kind_of_reason(survey->leader->reason) == HTTP_PROBLEM_STANDBY_CLUSTER)
 		http_report_add(health, HTTP_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
 	if (survey->leader == NULL && survey->removed == NULL && is_majority_down(survey, own_problem))
-		advise_force(survey);
+		advise_force(survey, HTTP_PROBLEM_MAJORITY_LOST);
+	else if (survey->leader == NULL && own_problem == HTTP_PROBLEM_WAL_LOST)
+		advise_force(survey, own_problem);
 	survey->code = health->health == HTTP_HEALTHY ? EXIT_FINE :
 		health->health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
 }

@@ -40,6 +40,7 @@
 
 #include "base/files.h"
 #include "boot.h"
+#include "wal/ack_floor.h"
 #include "wal/controlfile.h"
 #include "wal/walfiles.h"
 
@@ -122,17 +123,17 @@ recovery_will_promote(void)
 static void
 persist_recovering_flag(QuorumHardState *hard)
 {
-	if (!has_other_voters(hard))
-		return;
-	hard->recovering = true;
+	hard->recovering = has_other_voters(hard);
+	hard->ack_floor = (QuorumWalPos) {0, 0};
 	hard->votes_by = (QuorumWalPos) {0, 0};	/* the former end of its WAL is unknown (rule W7) */
-	if (!pgq_state_write(hard))
+	if ((unlink(PGQ_ACK_FLOOR_FILE) != 0 && errno != ENOENT) || !pgq_state_write(hard))
 		ereport(FATAL,
 				(errmsg("quorum: could not write the state file of this member after its data were "
 						"restored from a backup"),
 				 errhint("The data directory must be writable and have free disk space.")));
-	ereport(LOG,
-			(errmsg("quorum: this member was restored from a backup, and will not vote until it has caught up")));
+	if (hard->recovering)
+		ereport(LOG,
+				(errmsg("quorum: this member was restored from a backup, and will not vote until it has caught up")));
 }
 
 static bool

@@ -34,19 +34,7 @@ pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
 	if (!pgq_timeline_parse(&leader_history, journal->term, history_text, strlen(history_text)) ||
 		!pgq_timeline_load(&local_history, journal->end.tli))
 		return false;
-	for (int i = 0; i < leader_history.count && i < local_history.count; i++)
-	{
-		XLogRecPtr	end = i + 1 < local_history.count ? local_history.parts[i].end :
-			journal->end.lsn;
-
-		if (leader_history.parts[i].tli != local_history.parts[i].tli)
-			break;
-		journal->fork.tli = local_history.parts[i].tli;
-		journal->fork.lsn = leader_history.parts[i].end != InvalidXLogRecPtr ?
-			Min(end, leader_history.parts[i].end) : end;
-		if (end != leader_history.parts[i].end)
-			break;
-	}
+	journal->fork = pgq_timeline_fork_point(&local_history, journal->end.lsn, &leader_history);
 	return journal->fork.tli != 0;
 }
 

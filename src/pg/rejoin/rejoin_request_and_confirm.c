@@ -28,6 +28,7 @@
 #include "datadir/rejoin_data_files.h"
 #include "preflight/preflight.h"
 #include "rejoin.h"
+#include "wal/timeline.h"
 
 #define ATTEMPTS_MAX			3	/* failed rewinds in one term before we clone instead */
 #define RETRY_MS				2000	/* delay after the first failed rewind; doubled each time */
@@ -431,6 +432,18 @@ write_history_at_exit(int code, Datum arg)
 		write_history_entry();
 }
 
+/* Return true if no operator has decided that the diverged WAL was to be discarded (rule W15). */
+static bool
+discarded_only_unconfirmed_wal(const PgqJournal *journal)
+{
+	static PgqTimelines history;
+
+	return strcmp(journal->reason, PGQ_CLONE_OPERATOR_REASON) != 0 &&
+		journal->end.tli - journal->fork.tli < QUORUM_FORCE_TERM_GAP &&
+		pgq_timeline_load(&history, pending_history.term) &&
+		!pgq_timeline_was_forced_after(&history, journal->fork.tli);
+}
+
 /*
  * Report the completed rewind or clone in the server log and in quorum.history, including how much
  * local WAL after the fork point was lost.
@@ -440,6 +453,8 @@ write_history_entry(void)
 {
 	static PgqRollback rollback;
 	const PgqJournal *journal = &pending_history.journal;
+	bool		unconfirmed = discarded_only_unconfirmed_wal(journal);
+	const char *verb = unconfirmed ? "discarded" : "lost";
 	char		lost[PGQ_HISTORY_DETAIL_SIZE];
 	char		id[PGQ_ROLLBACK_ID_SIZE];
 
@@ -450,12 +465,13 @@ write_history_entry(void)
 		strlcpy(lost, "none of its WAL was lost", sizeof(lost));
 	else if (pgq_rollback_read(id, &rollback) && rollback.commits >= 0)
 		snprintf(lost, sizeof(lost),
-				 "lost " INT64_FORMAT " commits, " UINT64_FORMAT " bytes from %X/%X to %X/%X, kept as %s",
-				 rollback.commits, journal->end.lsn - journal->fork.lsn,
+				 "%s " INT64_FORMAT " %scommit%s, " UINT64_FORMAT " bytes from %X/%X to %X/%X, kept as %s",
+				 verb, rollback.commits, unconfirmed ? "unconfirmed " : "", rollback.commits == 1 ? "" : "s",
+				 journal->end.lsn - journal->fork.lsn,
 				 LSN_FORMAT_ARGS(journal->fork.lsn), LSN_FORMAT_ARGS(journal->end.lsn), id);
 	else
-		snprintf(lost, sizeof(lost), "lost " UINT64_FORMAT " bytes from %X/%X to %X/%X, %s%s",
-				 journal->end.lsn - journal->fork.lsn,
+		snprintf(lost, sizeof(lost), "%s " UINT64_FORMAT " bytes from %X/%X to %X/%X, %s%s",
+				 verb, journal->end.lsn - journal->fork.lsn,
 				 LSN_FORMAT_ARGS(journal->fork.lsn), LSN_FORMAT_ARGS(journal->end.lsn),
 				 rollback.end.tli != 0 ? "kept as " : "not kept", rollback.end.tli != 0 ? id : "");
 	ereport(LOG,

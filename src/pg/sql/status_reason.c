@@ -413,8 +413,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_missing_voters(view, buffer);
 	if (buffer[0] == '\0' && pgq_damage_get_degraded_flags() == 0)
 		describe_awaited_replay(view, buffer);
-	if (buffer[0] != '\0')
-		return buffer;
+	if (buffer[0] != '\0' || view->outlook.wal_lost)
+		return buffer[0] != '\0' ? buffer : PGQ_WAL_LOST_TEXT;
 
 	describe_stream_failure(view, buffer);
 	if (buffer[0] == '\0')
@@ -469,6 +469,8 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 
 	if (view->paused_until != 0)
 		describe_pause(view, buffer);
+	if (member->heard && http_problem_kind_of_reason(member->reason) == HTTP_PROBLEM_KEPT_COMMITS)
+		return member->reason;
 	if (member->is_self && view->electable)
 		return NULL;
 	if (member->is_self)

@@ -219,7 +219,7 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 		chosen = false;
 	else
 	{
-		report->diverged_term = 0;
+		report->diverged_term = report->keeping_term = 0;
 		report->wal_missing_term = 0;
 		report->source = upstream->id;
 		report->term = view.term;

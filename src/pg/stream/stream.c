@@ -437,10 +437,17 @@ stream_begin(void)
 static void
 stream_note_local_wal(void)
 {
-	if (pg_atomic_read_u32(&pgq_shared->local_wal_read) == 0 &&
-		GetXLogReplayRecPtr(NULL) != InvalidXLogRecPtr)
+	QuorumWalPos end;
+
+	end.lsn = GetXLogReplayRecPtr(&end.tli);
+	if (pg_atomic_read_u32(&pgq_shared->local_wal_read) == 0 && end.lsn != InvalidXLogRecPtr)
 	{
 		pgq_walsync_make_durable();
+
+		/* All of it may have been acknowledged before the restart (P15). */
+		SpinLockAcquire(&pgq_shared->stream_mutex);
+		pgq_shared->stream.acked_record_end = end;
+		SpinLockRelease(&pgq_shared->stream_mutex);
 		pg_atomic_write_u32(&pgq_shared->local_wal_read, 1);
 		pgq_shmem_wake_worker();
 	}

@@ -4,7 +4,7 @@
  *
  * Runs in the process that receives WAL.  Each acknowledgement is stored in the stream report,
  * under stream_mutex, before it is sent.  The quorum worker reads it there to vote (rule S2) and to
- * advance ack_floor (rule P7).
+ * advance ack_floor (rule P15).
  *
  * A flush position can lie inside a record, whereas after a restart the WAL ends with its last
  * complete record.  As ack_floor, such a position would make intact WAL look too short.  We
@@ -19,6 +19,7 @@
 #include "base/shmem.h"
 #include "stream.h"
 #include "wal/consistent.h"
+#include "wal/walread.h"
 #include "wal/walsync.h"
 #include "wal_ack.h"
 #include "wal_repair.h"
@@ -48,9 +49,25 @@ pgq_ack_begin_stream(void)
 	record_end = previous_record_end = InvalidXLogRecPtr;
 }
 
+/* Advance "end", the end of a record in a message, over the records that end on the same page. */
+static XLogRecPtr
+skip_records_on_page(const char *wal, XLogRecPtr start, XLogRecPtr end, XLogRecPtr page_end)
+{
+	for (XLogRecPtr next = pgq_wal_skip_page_header(end); next < page_end; end = next)
+	{
+		uint32		length;
+
+		memcpy(&length, wal + (next - start) + offsetof(XLogRecord, xl_tot_len), sizeof(length));
+		if (length < SizeOfXLogRecord || length > page_end - next)
+			break;
+		next += MAXALIGN(length);
+	}
+	return end;
+}
+
 /*
- * Return the end of a complete record near the end of an XLogData message, or InvalidXLogRecPtr if
- * the message shows none.
+ * Return the end of the last complete record in an XLogData message, or InvalidXLogRecPtr if the
+ * message shows none.
  *
  * The replication protocol splits a record across messages only at a page boundary, so a message
  * that ends elsewhere ends with a record.  Otherwise a page header shows where the record that
@@ -61,7 +78,7 @@ find_record_end(const char *wal, XLogRecPtr start, int length)
 {
 	XLogRecPtr	end = start + length;
 
-	if (end % XLOG_BLCKSZ > SizeOfXLogLongPHD)
+	if (!pgq_wal_is_page_start(end))
 		return end;
 	for (end -= end % XLOG_BLCKSZ; end >= start + XLOG_BLCKSZ; end -= XLOG_BLCKSZ)
 	{
@@ -73,11 +90,13 @@ find_record_end(const char *wal, XLogRecPtr start, int length)
 			(header.xlp_info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) != 0)
 			continue;
 		if ((header.xlp_info & XLP_FIRST_IS_CONTRECORD) == 0)
-			return page;
+			return skip_records_on_page(wal, start, page, end);
 		if (header.xlp_rem_len <= XLOG_BLCKSZ - XLogPageHeaderSize(&header))
-			return page + XLogPageHeaderSize(&header) + MAXALIGN(header.xlp_rem_len);
+			return skip_records_on_page(wal, start, page + XLogPageHeaderSize(&header) +
+										MAXALIGN(header.xlp_rem_len), end);
 	}
-	return InvalidXLogRecPtr;
+	return pgq_wal_is_page_start(start) ? InvalidXLogRecPtr :
+		skip_records_on_page(wal, start, start, end);
 }
 
 /*
@@ -138,7 +157,8 @@ void
 pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
-	XLogRecPtr	complete = record_end <= flush ? record_end : previous_record_end;
+	XLogRecPtr	complete = !pgq_wal_is_page_start(flush) ? flush :
+		record_end <= flush ? record_end : previous_record_end;
 	QuorumWalPos acked = {pgq_timeline_of(history, flush), flush};
 	QuorumWalPos acked_record = {pgq_timeline_of(history, complete), complete};
 	bool		advanced;

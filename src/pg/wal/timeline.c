@@ -137,6 +137,37 @@ pgq_timeline_has(const PgqTimelines *history, TimeLineID tli)
 	return false;
 }
 
+bool
+pgq_timeline_was_forced_after(const PgqTimelines *history, TimeLineID tli)
+{
+	for (int i = history->count - 1; i > 0 && history->parts[i].tli > tli; i--)
+	{
+		if (history->parts[i].tli - history->parts[i - 1].tli >= QUORUM_FORCE_TERM_GAP)
+			return true;
+	}
+	return false;
+}
+
+QuorumWalPos
+pgq_timeline_fork_point(const PgqTimelines *local, XLogRecPtr end, const PgqTimelines *other)
+{
+	QuorumWalPos fork = {0, InvalidXLogRecPtr};
+
+	for (int i = 0; i < other->count && i < local->count; i++)
+	{
+		XLogRecPtr	local_end = i + 1 < local->count ? local->parts[i].end : end;
+
+		if (other->parts[i].tli != local->parts[i].tli)
+			break;
+		fork.tli = local->parts[i].tli;
+		fork.lsn = other->parts[i].end != InvalidXLogRecPtr ?
+			Min(local_end, other->parts[i].end) : local_end;
+		if (local_end != other->parts[i].end)
+			break;
+	}
+	return fork;
+}
+
 TimeLineID
 pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn)
 {

@@ -12,6 +12,8 @@
 
 #include "access/xlogdefs.h"
 
+#include "core/quorum_types.h"
+
 /*
  * The LSN range that one timeline contributes to a history.  For the newest timeline, end is
  * InvalidXLogRecPtr.
@@ -72,6 +74,16 @@ extern bool pgq_timeline_contains_ours(const PgqTimelines *history, TimeLineID t
 
 /* Return true if tli is the newest timeline of this history or one of its ancestors. */
 extern bool pgq_timeline_has(const PgqTimelines *history, TimeLineID tli);
+
+/*
+ * Return true if the timeline IDs after "tli" make a jump, as they do when an operator has chosen a
+ * leader without a majority (rules F2 and F3).
+ */
+extern bool pgq_timeline_was_forced_after(const PgqTimelines *history, TimeLineID tli);
+
+/* Return the last position that "local", whose WAL ends at "end", shares with "other", or zeros. */
+extern QuorumWalPos pgq_timeline_fork_point(const PgqTimelines *local, XLogRecPtr end,
+											const PgqTimelines *other);
 
 /* Return the timeline that the byte at lsn - 1 belongs to, or 0 if the history is empty. */
 extern TimeLineID pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn);

@@ -21,6 +21,7 @@
 #include "net/state.h"
 #include "net/transport_log.h"
 #include "preflight/preflight.h"
+#include "wal/ack_floor.h"
 #include "worker.h"
 
 static bool restart_requested;	/* we have requested a restart, after which this server is a
@@ -85,6 +86,7 @@ pgq_bootstrap_start_one_member_cluster(PgqRequest *request)
 	pgq_restart_mark_standby();
 	pgq_restored_remove_marker();
 	pg_atomic_write_u64(&pgq_shared->fence_term, hard.term);
+	pgq_ack_floor_rebase(&hard);
 	pgq_engine_start(&hard, true);
 	pgq_shmem_set_status_problem("");
 	return true;
@@ -182,7 +184,6 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 		send_invitation_refusal(invite, reason);
 		return;
 	}
-	pgq_state_writer_cancel_or_await_write();
 	if (!pgq_invitation_accept(invite, &hard))
 	{
 		send_invitation_refusal(invite, "its state file could not be written");

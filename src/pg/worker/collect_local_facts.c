@@ -37,6 +37,7 @@
 #include "core/quorum_lag.h"
 #include "feature_hooks.h"
 #include "slotsync/slotsync.h"
+#include "wal/ack_floor.h"
 #include "wal/consistent.h"
 #include "wal/block_wal_writes.h"
 #include "wal/walfiles.h"
@@ -277,10 +278,12 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 {
 	facts->consistent = report->acked_end.tli != 0 || report->written.tli != 0 ||
 		pgq_data_consistent();
-	facts->acked_record_end = report->acked_record_end;
 	facts->late = pgq_shared->is_delayed;
 	if (!facts->late)
+	{
+		facts->acked_record_end = report->acked_record_end;
 		return;
+	}
 	facts->data_age_us = quorum_lag_encode_data_age(pgq_features_delayed_data_age_us());
 	facts->replay_tli = facts->position.tli;
 	facts->replay_lsn = facts->position.lsn;
@@ -428,12 +431,15 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 		facts->position.tli = GetWALInsertionTimeLine();
 		facts->position.lsn = GetFlushRecPtr(NULL);
 		facts->replay_lsn = facts->position.lsn;
+		facts->acked_record_end = (QuorumWalPos) {facts->position.tli,
+		pgq_ack_floor_of_primary(facts->position.lsn)};
 		facts->consistent = true;
 	}
 
 	collect_stream_facts(facts, &report);
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
+	facts->keeps_commits = report.keeping_term == facts->fence_term && !clone_requested;
 	if (clone_requested && facts->phase != QUORUM_PHASE_PRIMARY)
 		facts->diverged = true;
 

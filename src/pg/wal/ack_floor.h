@@ -1,0 +1,29 @@
+/*
+ * ack_floor.h
+ *	  Durable record of how far the local WAL has reached, and how much of it a quorum had.
+ */
+#ifndef PGQ_ACK_FLOOR_H
+#define PGQ_ACK_FLOOR_H
+
+#include "access/xlogdefs.h"
+
+#include "base/shmem.h"
+
+/* Base backups and pg_rewind skip this name. */
+#define PGQ_ACK_FLOOR_FILE	"pg_quorum/pgsql_tmp.ack_floor"
+
+extern const PgqBlock pgq_ack_floor_block;
+
+/* In the quorum worker. */
+extern bool pgq_ack_floor_load(QuorumHardState *hard);
+extern void pgq_ack_floor_rebase(const QuorumHardState *hard);
+extern void pgq_ack_floor_update(QuorumWalPos floor, QuorumWalPos confirmed, bool is_primary);
+extern bool pgq_ack_floor_save(void);
+extern bool pgq_ack_floor_is_on_own_timeline(void);
+extern XLogRecPtr pgq_ack_floor_of_primary(XLogRecPtr flush);
+
+/* In any process. */
+extern void pgq_ack_floor_note_commit(XLogRecPtr lsn);
+extern QuorumWalPos pgq_ack_floor_confirmed(void);
+
+#endif							/* PGQ_ACK_FLOOR_H */
