@@ -10,6 +10,7 @@ use warnings;
 use Time::HiRes qw(time);
 use QuorumNodes;
 use QuorumProcesses ();
+use TortureDamage;
 use TortureDifferences;
 use TortureHosts;
 use TortureLoads;
@@ -19,7 +20,7 @@ use TorturePower;
 use TortureRejoins;
 use TortureUsers;
 
-our @ISA = qw(TortureDifferences TortureHosts TortureLoads TortureMajority TorturePower TortureRejoins TortureUsers);
+our @ISA = qw(TortureDamage TortureDifferences TortureHosts TortureLoads TortureMajority TorturePower TortureRejoins TortureUsers);
 
 my $lease = 2;            # seconds; the default of quorum.lease_duration
 my $at_once = 4;          # faults that are under way at one time
@@ -55,7 +56,7 @@ sub new
 	my ($class, %self) = @_;
 	my $self = bless { %self, undo => [], count => {}, faults => 0, shifted => {} }, $class;
 	$self->{menu} = [ @own_menu, ($self->hosts > 3 ? @large_menu : ()), $self->host_menu, $self->power_menu, $self->rejoin_menu, $self->user_menu,
-		$self->difference_menu ];
+		$self->difference_menu, $self->damage_menu ];
 	push @{ $self->{menu} }, $self->load_menu if !$self->{pace};
 	if (my %only = map { $_ => 1 } @{ $self->{only} // [] })
 	{

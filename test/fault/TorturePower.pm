@@ -111,9 +111,16 @@ sub stay_dark
 sub lost_fsync
 {
 	my ($self) = @_;
+	return $self->when_whole('lie', 'a disk is going to lie');
+}
+
+# Let all faults end, and then call the method $begin.
+sub when_whole
+{
+	my ($self, $begin, $text) = @_;
 	return if $self->{forgetting};
-	$self->{forgetting} = { step => 'calm', until => time() + $calm_limit, look_at => time() };
-	return 'all faults end: a disk is going to lie';
+	$self->{forgetting} = { step => 'calm', begin => $begin, until => time() + $calm_limit, look_at => time() };
+	return "all faults end: $text";
 }
 
 # May nothing begin because of such a disk?
@@ -121,12 +128,13 @@ sub look_after_forgetting
 {
 	my ($self) = @_;
 	my $course = $self->{forgetting} // return 0;
+	$self->hurt($course->{host}) if $course->{step} eq 'damaged';
 	return 1 if $course->{step} eq 'lying' || time() < $course->{look_at};
 	$course->{look_at} = time() + 0.5;
 	my $leader = $self->whole;
 	if ($course->{step} eq 'calm')
 	{
-		$self->lie($course, $leader) if $leader;
+		$self->can($course->{begin})->($self, $course, $leader) if $leader;
 		if (!$leader && time() > $course->{until})
 		{
 			$self->say_so('no disk lies: not everybody is whole');
@@ -136,7 +144,7 @@ sub look_after_forgetting
 	elsif ($leader)
 	{
 		my ($term) = $self->served;
-		$self->say_so("$course->{host}{name} is whole again" . ($term == $course->{term} ? '' : " in term $term: more was lost than A4 allows for"));
+		$self->say_so("$course->{host}{name} is whole again" . ($term == ($course->{term} // $term) ? '' : " in term $term: more was lost than A4 allows for"));
 		delete $self->{forgetting};
 	}
 	return 1;

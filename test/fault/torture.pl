@@ -287,6 +287,7 @@ my $fine = eval {
 	$check = TortureJudge::judge($cluster, $leader, clients => [ grep { !$_->{writer} } @clients ], shifted => $nemesis->{shifted});
 	$check->find('snapshot', $_) for QuorumNodes::read_lines($findings);
 	$check->find(@$_) for $tools->findings, @of_subscription;
+	$check->find('false alarm', $_) for $nemesis->false_alarms;
 	$check->find('nobody served', $_) for @{ $nemesis->{gaps} // [] };
 	$check->find('no workload', 'no transaction was acknowledged, so the checks prove nothing') if !$check->{ok};
 	1;

@@ -275,8 +275,10 @@ canon_local(Local *local)
 {
 	canon_set(&local->disk.members);
 
-	/* Only a rewind or damage shortens a log. */
-	if (scope.rewinds == 0 && scope.scans == 0)
+	/* The host saves ack_floor (P15).  Only a rewind or damage shortens a log. */
+	if (local->alive)
+		local->disk.ack_floor = local->node.hard.ack_floor;
+	if (scope.rewinds == 0 && scope.scans == 0 && scope.damage == 0)
 	{
 		local->disk.ack_floor = (QuorumWalPos) {0, 0};
 		local->node.hard.ack_floor = (QuorumWalPos) {0, 0};

@@ -179,6 +179,7 @@ make_facts(uint64_t key, QuorumFacts *facts)
 	facts->newest_tli = of.f.tli;
 	facts->fence_term = local.published.fence;
 	facts->replay_lsn = facts->position.lsn;
+	facts->acked_record_end = facts->position;
 	facts->sync_ready = true;
 	facts->wal_held = of.f.phase == PG_PRIMARY && local.published.hold_wal &&
 		(of.f.set & FACTS_UNFLUSHED) == 0;
@@ -191,8 +192,6 @@ make_facts(uint64_t key, QuorumFacts *facts)
 		facts->lacks = QUORUM_DEGRADED_STARTING;
 		facts->replay_tli = 1;
 		facts->replay_lsn = LSN_STEP;
-		if (of.f.acked > 0)
-			facts->acked_record_end = facts->position;
 	}
 	facts->promotable = of.f.phase == PG_STANDBY && of.f.tli != 0;
 	facts->consistent = (of.f.set & FACTS_CONSISTENT) != 0;

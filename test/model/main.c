@@ -26,6 +26,10 @@ static const Scope scopes[] = {
 	.crashes = 1, .step = 1000, .slow = -1, .pair = 1},
 	{.name = "restart", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .crashes = 1,
 	.step = 1000, .slow = -1, .start = 3, .pair = 1, .scans = 1, .stay_down = 1},
+	{.name = "damage", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
+	.crashes = 1, .step = 1000, .slow = -1, .pair = 1, .damage = 1},
+	{.name = "witness-damage", .nodes = 3, .witness = 2, .learner = -1, .terms = 1,
+	.commits = 1, .crashes = 1, .step = 1000, .slow = -1, .pair = 1, .damage = 1},
 	{.name = "tails", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 2,
 	.step = 1000, .slow = -1, .pair = 1, .tails = 1},
 	{.name = "messages", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
@@ -270,6 +274,7 @@ set_field(const char *text)
 		{"changes", &scope.changes}, {"switches", &scope.switches}, {"stops", &scope.stops}, {"rewinds", &scope.rewinds},
 		{"net", &scope.net}, {"step", &scope.step}, {"slow", &scope.slow}, {"lazy", &scope.lazy},
 		{"pair", &scope.pair}, {"start", &scope.start}, {"scans", &scope.scans},
+		{"damage", &scope.damage},
 		{"tails", &scope.tails}, {"old", &scope.old}, {"stay-down", &scope.stay_down},
 		{"calm", &scope.calm}, {"early", &scope.early}, {"lengths", &scope.lengths}, {"zones", &scope.zones}, {"slow-pre-votes", &scope.slow_pre_votes}, {"trivial", &scope.trivial}
 	};

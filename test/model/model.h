@@ -74,6 +74,7 @@ typedef struct Scope
 								 * 3: node 3 alone has acknowledged a commit, and crashes next;
 								 * 4: node 1 was rewound, and alone has acknowledged a commit */
 	int			scans;			/* 1: a restarted node may verify its WAL ahead of replay (P13) */
+	int			damage;			/* 1: a crash may destroy the last flushed record of any server (P15) */
 	int			tails;			/* 1: a standby may receive only a part of a record (E19) */
 	int			old;			/* nodes that count such a part, like release 1.6, a bit each */
 	int			stay_down;		/* nodes that do not start again, a bit each */
@@ -154,7 +155,8 @@ typedef enum Crash
 	CRASH_POWER,				/* loses what is not synced */
 	CRASH_UNSYNCED,				/* leaves one more record in the cache of the operating system */
 	CRASH_TORN,					/* of the next two records, only the second reaches the disk */
-	CRASH_DAMAGED				/* its last timeline becomes unreadable, which ack_floor reveals */
+	CRASH_DAMAGED,				/* its last timeline becomes unreadable, which ack_floor reveals */
+	CRASH_SHORTENED				/* likewise its last record; in a scope with "damage" */
 } Crash;
 
 extern int	log_count(const uint8_t *log);

@@ -51,7 +51,8 @@ print_choice(const World *world, Choice choice, FILE *to)
 {
 	static const char *const requests[] = {"to learner", "to voter", "remove"};
 	static const char *const variants[] = {"", ", rewound", ", rewound deep"};
-	static const char *const crashes[] = {"", ", with unsynced WAL", ", with torn WAL", ", with damaged WAL"};
+	static const char *const crashes[] = {"", ", with unsynced WAL", ", with torn WAL", ", with damaged WAL",
+	", and loses its last record"};
 
 	if (choice.kind == DO_MESSAGE)
 	{

@@ -141,6 +141,8 @@ crash(Outcome *outcome, int node, Crash kind)
 		pg.hidden = (uint8_t) tli;
 	else if (kind == CRASH_DAMAGED)
 		pg.log[tli] = pg.hidden = 0;
+	else if (kind == CRASH_SHORTENED)
+		pg.log[tli]--;
 	world_set_pg(&outcome->world, node, &pg);
 }
 

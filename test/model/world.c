@@ -424,6 +424,10 @@ may_crash(const World *world, List *list, int node)
 	int			unsent;
 
 	may(list, DO_CRASH, node, CRASH_POWER);
+
+	/* WAL that the core has not seen yet stands for that of the last second. */
+	if (scope.damage != 0 && tli > 1 && pg->phase != PG_STARTING && !facts_differ(world, node))
+		may(list, DO_CRASH, node, CRASH_SHORTENED);
 	if (scope.scans == 0 || pg->acked == 0)
 		return;
 	unsent = world_pg(world, pg->stream - 1)->log[tli] - pg->log[tli];

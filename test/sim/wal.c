@@ -67,6 +67,17 @@ sim_log_complete(const SimLog *log, QuorumLsn lsn)
 	return low;
 }
 
+/* The last record that ends at lsn or before. */
+SimCommit
+sim_log_record_before(const SimLog *log, QuorumLsn lsn)
+{
+	int			index = sim_log_complete(log, lsn) - 1;
+
+	if (index < 0)
+		return (SimCommit) {0, 0, 0};
+	return (SimCommit) {index, log->records[index].end, log->records[index].hash};
+}
+
 /* Keep complete records up to lsn, durable. */
 void
 sim_log_cut(SimLog *log, QuorumLsn lsn)

@@ -61,6 +61,7 @@ typedef struct SimAsync
 /* wal.c; what it says of history files is in sim.h */
 extern void sim_log_append(SimLog *log, QuorumTerm tli, QuorumLsn end, uint64_t payload);
 extern int	sim_log_complete(const SimLog *log, QuorumLsn lsn);
+extern SimCommit sim_log_record_before(const SimLog *log, QuorumLsn lsn);
 extern void sim_log_cut(SimLog *log, QuorumLsn lsn);
 extern void sim_log_copy(SimLog *to, const SimLog *from, QuorumLsn upto);
 extern QuorumWalPos sim_log_end(const SimLog *log);
