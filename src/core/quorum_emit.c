@@ -82,7 +82,8 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 		quorum_clock_fill_ack(node, ack);
 	ack->priority = node->config.priority;
 	ack->pg_port = node->config.pg_port;
-	ack->recovering = node->hard.recovering;
+	ack->recovering = node->hard.recovering ||
+		(node->facts.lacked_checkpoint && !node->floor_checked);
 	ack->votes = node->hard.recovering && quorum_walpos_known(node->hard.votes_by);
 	ack->deputy = node->config.deputy;
 	if (!node->facts_known)

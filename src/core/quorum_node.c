@@ -75,12 +75,13 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 {
 	QuorumTerm	acked_before = node->facts_known ? node->facts.stream_term : 0;
 	bool		space_changed = node->facts.space_low != facts->space_low;
+	bool		lost_checkpoint = facts->lacked_checkpoint && !node->facts.lacked_checkpoint;
 
 	node->facts = *facts;
 	node->facts_known = true;
 
 	/* Standbys report a full disk of a witness too, but heartbeats do not pass it on. */
-	if (space_changed && quorum_is_witness(node))
+	if ((space_changed && quorum_is_witness(node)) || lost_checkpoint)
 		quorum_emit_status_to_all(node, update);
 	quorum_update_recovering_and_ack_floor(node, update);
 	quorum_follower_facts(node, update);

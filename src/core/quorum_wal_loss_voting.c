@@ -92,16 +92,18 @@ is_caught_up_after_loss(const QuorumNode *node)
 /*
  * Once after each start, compare the end of the WAL with ack_floor, the persisted position that it
  * is known to have reached.  If the WAL is shorter, the node has lost WAL and must not vote until
- * it has caught up.
+ * it has caught up.  A node that lacked even its checkpoint gets a position only from a stream, so
+ * that position proves nothing.
  */
 static void
 detect_wal_loss_at_boot(QuorumNode *node, QuorumUpdate *update)
 {
+	QuorumWalPos end = node->facts.lacked_checkpoint ? (QuorumWalPos) {0, 0} : node->facts.position;
+
 	if (node->floor_checked)
 		return;
 	node->floor_checked = true;
-	if (!node->hard.recovering &&
-		quorum_walpos_compare(node->facts.position, node->hard.ack_floor) < 0)
+	if (!node->hard.recovering && quorum_walpos_compare(end, node->hard.ack_floor) < 0)
 	{
 		set_recovering(node, (QuorumWalPos) {0, 0});
 		node->found_wal_loss = true;

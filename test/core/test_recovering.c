@@ -122,6 +122,17 @@ loss_is_reported(void)
 	test_claim(!is_blocked_after(3, false, false), "two can");
 	test_claim(!is_blocked_after(3, true, true), "also if one of them is being rewound");
 	test_claim(is_blocked_after(3, true, false), "but not if it has lost WAL too");
+
+	test_host_init(&host, 3);
+	host.node.hard.ack_floor = (QuorumWalPos) {1, 2000};
+	host.facts.phase = QUORUM_PHASE_STARTING;
+	host.facts.lacked_checkpoint = true;
+	(void) test_facts(&host);
+	test_claim(test_sent(&host, QUORUM_MSG_STATUS)->recovering && !host.disk.recovering,
+			   "a missing checkpoint is reported, but an operator can still put the file back");
+	host.facts.phase = QUORUM_PHASE_STANDBY;
+	streams_to(3000);
+	test_claim(host.node.found_wal_loss, "WAL that was streamed in its place does not hide the loss");
 }
 
 static void

@@ -439,8 +439,12 @@ stream_note_local_wal(void)
 {
 	QuorumWalPos end;
 
+	if (pg_atomic_read_u32(&pgq_shared->local_wal_read) != 0)
+		return;
 	end.lsn = GetXLogReplayRecPtr(&end.tli);
-	if (pg_atomic_read_u32(&pgq_shared->local_wal_read) == 0 && end.lsn != InvalidXLogRecPtr)
+	if (end.lsn == InvalidXLogRecPtr)
+		pgq_shared->stream.lacked_checkpoint = true;
+	else
 	{
 		pgq_walsync_make_durable();
 

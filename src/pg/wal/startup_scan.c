@@ -25,7 +25,7 @@
 #include "walfiles.h"
 #include "walread.h"
 
-/* How far to search for WAL after an invalid record.  ack_floor reveals larger losses (rule P15). */
+/* How far to search for WAL after an invalid record.  ack_floor reveals other losses (rule P15). */
 #define SEARCH_BYTES	(UINT64CONST(32) * 1024 * 1024)
 
 typedef struct Scan

@@ -278,6 +278,7 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 {
 	facts->consistent = report->acked_end.tli != 0 || report->written.tli != 0 ||
 		pgq_data_consistent();
+	facts->lacked_checkpoint = report->lacked_checkpoint;
 	facts->late = pgq_shared->is_delayed;
 	if (!facts->late)
 	{
@@ -287,6 +288,17 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 	facts->data_age_us = quorum_lag_encode_data_age(pgq_features_delayed_data_age_us());
 	facts->replay_tli = facts->position.tli;
 	facts->replay_lsn = facts->position.lsn;
+}
+
+static void
+collect_primary_wal_facts(QuorumFacts *facts)
+{
+	facts->phase = QUORUM_PHASE_PRIMARY;
+	facts->position.tli = facts->acked_record_end.tli = GetWALInsertionTimeLine();
+	facts->position.lsn = GetFlushRecPtr(NULL);
+	facts->replay_lsn = facts->position.lsn;
+	facts->acked_record_end.lsn = pgq_ack_floor_of_primary(facts->position.lsn);
+	facts->consistent = true;
 }
 
 /*
@@ -426,15 +438,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 		collect_standby_wal_facts(facts, &report);
 	}
 	else
-	{
-		facts->phase = QUORUM_PHASE_PRIMARY;
-		facts->position.tli = GetWALInsertionTimeLine();
-		facts->position.lsn = GetFlushRecPtr(NULL);
-		facts->replay_lsn = facts->position.lsn;
-		facts->acked_record_end = (QuorumWalPos) {facts->position.tli,
-		pgq_ack_floor_of_primary(facts->position.lsn)};
-		facts->consistent = true;
-	}
+		collect_primary_wal_facts(facts);
 
 	collect_stream_facts(facts, &report);
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
