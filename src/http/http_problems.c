@@ -139,7 +139,7 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 		.text = "if the unreachable voters are permanently lost, {member} can be forced to become the leader; {detail}",
 		.advice = "Run on the host of {member}:",
 		.command = "pg_quorum force {member}", .on_member = true},
-	[HTTP_PROBLEM_WAL_LOST] = {HTTP_FAILURE, .reason = PGQ_WAL_LOST_TEXT,
+	[HTTP_PROBLEM_WAL_LOST] = {HTTP_FAILURE, .reason = "*" PGQ_WAL_LOST_TEXT,
 		.text = "if no other voter can be started, {member} can be forced to become the leader; {detail}",
 		.advice = "Run on the host of {member}:",
 		.command = "pg_quorum force {member}", .on_member = true},

@@ -119,6 +119,13 @@ sub overwrite
 	close($wal) or die "$lsn: $!\n";
 }
 
+# A power failure tears only WAL that was never flushed or acknowledged.  Otherwise rules P15 and W15 would apply.
+sub forget_acknowledgements
+{
+	unlink $_->data_dir . '/pg_quorum/pgsql_tmp.ack_floor' or die "unlink: $!\n" for @_;
+	return;
+}
+
 sub erase_from { overwrite($_[0], "\0" x ($segment - $_[0] % $segment)) }
 
 # Test that the stopped member waits for replay after $damage, which is then undone.
@@ -170,6 +177,7 @@ waits_after(
 waits_after('so is a truncated segment', qr/could not be read/,
 	sub { truncate segment_path($end), $middle % $segment });
 
+forget_acknowledgements($slow);
 erase_from($middle);
 like(restart_held(), $verified, 'a torn last record is the ordinary end of the WAL');
 $cluster->wait_for_followers;
@@ -283,6 +291,7 @@ QuorumProcesses::suspend($leader->safe_psql(
 	'postgres', "SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$other->{quorum_name}'"));
 emit(1);
 $cluster->kill_all($_) for $slow, $old;
+forget_acknowledgements($slow, $old);
 overwrite($end - $end % $page, "\0" x 24);
 restart_held();
 like(

@@ -6,6 +6,7 @@
 # must withdraw its promotion request (G5).
 
 use QuorumTest;
+use QuorumState ();
 use IO::Select;
 use POSIX ();
 use QuorumDelayed;
@@ -94,7 +95,7 @@ SKIP:
 
 	my @traces = map { start_trace($_) } $leader, $standby, $delayed;
 	skip 'strace is missing or cannot attach to the quorum worker', 9 if @traces < 3;
-	my $state = slurp_file($standby->data_dir . '/pg_quorum/state');
+	my $floor = QuorumState::of($standby)->{floor_lsn};
 	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'test', repeat('x', 17000000))});
 	for (1 .. 2)
 	{
@@ -102,8 +103,8 @@ SKIP:
 		$standby->safe_psql('postgres', 'CHECKPOINT');
 		ok(slots_reach($session, $lsn), 'slots advance while the worker is traced');    # the wait also traces an idle worker
 	}
-	ok($cluster->seen_within(30, sub { slurp_file($standby->data_dir . '/pg_quorum/state') ne $state }),
-		'the standby saves its WAL position after 16 MB');
+	ok($cluster->seen_within(30, sub { QuorumState::of($standby)->{floor_lsn} > $floor + 17_000_000 }),
+		'the standby saves its WAL position meanwhile');
 	for my $trace (@traces)
 	{
 		$trace->{run}->signal('INT');

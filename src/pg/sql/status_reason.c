@@ -413,8 +413,10 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_missing_voters(view, buffer);
 	if (buffer[0] == '\0' && pgq_damage_get_degraded_flags() == 0)
 		describe_awaited_replay(view, buffer);
-	if (buffer[0] != '\0' || view->outlook.wal_lost)
-		return buffer[0] != '\0' ? buffer : PGQ_WAL_LOST_TEXT;
+	if (buffer[0] == '\0' && view->outlook.wal_lost)
+		snprintf(buffer, QUORUM_REASON_SIZE, "%.80s%s" PGQ_WAL_LOST_TEXT, view->not_electable, view->electable ? "" : "; ");
+	if (buffer[0] != '\0')
+		return buffer;
 
 	describe_stream_failure(view, buffer);
 	if (buffer[0] == '\0')
