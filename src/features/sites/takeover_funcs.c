@@ -11,6 +11,7 @@
 #include "lib/stringinfo.h"
 #include "utils/timestamp.h"
 
+#include "sql/leader_change.h"
 #include "sql/sql.h"
 #include "core/quorum_members.h"
 
@@ -116,8 +117,10 @@ pgq_takeover(PG_FUNCTION_ARGS)
 {
 	QuorumView *view = palloc(sizeof(QuorumView));
 	int64		timeout_us = pgq_timeout_arg(fcinfo, 1);
+	QueryDesc  *statement = pgq_release_statement_snapshot();
 
 	request_takeover(fcinfo, true, view);
 	pgq_wait_until_it_serves(timeout_us);
+	pgq_retake_statement_snapshot(statement);
 	PG_RETURN_VOID();
 }

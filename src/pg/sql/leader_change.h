@@ -7,10 +7,16 @@
 
 #include "postgres.h"
 
+#include "executor/execdesc.h"
+
 #include "core/quorum_types.h"
 
 extern bool pgq_caller_is_command(void);
 extern bool pgq_absorb_query_cancel(void);
+extern void pgq_sleep_until_next_poll(void);
+extern QueryDesc *pgq_release_statement_snapshot(void);
+extern void pgq_retake_statement_snapshot(QueryDesc *query);
+extern bool pgq_yield_to_replay(void);
 extern const QuorumMemberView *pgq_await_serving_leader(const QuorumMemberView *expected,
 														QuorumTerm min_term, uint64 give_up_at);
 

@@ -13,7 +13,9 @@
 #include "leader_change.h"
 #include "sql.h"
 
-#define POLL_MS		10
+/* Short, so that pgq_yield_to_replay() comes before the cancellation of conflicting queries. */
+#define POLL_MS		1
+#define RETRY_MS	10
 
 PG_FUNCTION_INFO_V1(pgq_failover);
 
@@ -48,6 +50,7 @@ pgq_failover(PG_FUNCTION_ARGS)
 	QuorumView *view = palloc(sizeof(QuorumView));
 	bool		requested = false;
 	const QuorumMemberView *leader;
+	QueryDesc  *statement = pgq_release_statement_snapshot();
 
 	pgq_require_part(view);
 	while ((leader = quorum_view_find(view, view->leader)) == NULL)
@@ -55,9 +58,10 @@ pgq_failover(PG_FUNCTION_ARGS)
 		if (pgq_now_mono() >= give_up_at)
 			report_no_leader(view);
 		requested = requested || pgq_try_worker(&request, request.limit_us);
-		pgq_latch_sleep(POLL_MS);
+		pgq_latch_sleep(requested ? POLL_MS : RETRY_MS);
 		pgq_require_part(view);
 	}
 	leader = pgq_await_serving_leader(leader, view->term, give_up_at);
+	pgq_retake_statement_snapshot(statement);
 	PG_RETURN_TEXT_P(cstring_to_text(leader->member.name));
 }
