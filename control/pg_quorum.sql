@@ -16,7 +16,7 @@
 \echo Use "CREATE EXTENSION pg_quorum" to load this file. \quit
 
 CREATE SCHEMA quorum;
-COMMENT ON SCHEMA quorum IS 'pg_quorum: who leads, who follows, how far behind';
+COMMENT ON SCHEMA quorum IS 'Views and functions of pg_quorum for monitoring and managing the cluster';
 GRANT USAGE ON SCHEMA quorum TO pg_monitor, PUBLIC;
 
 -- ---- read-only functions ------------------------------------------------------------------------
@@ -25,55 +25,67 @@ CREATE FUNCTION quorum.is_leader() RETURNS bool
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_is_leader';
 COMMENT ON FUNCTION quorum.is_leader() IS
-	'does this node lead and serve; false on a server that is no member';
+	'Returns true if this server is the leader and accepts writes; false on any other server, including one outside a '
+	'cluster';
 GRANT EXECUTE ON FUNCTION quorum.is_leader() TO pg_monitor, PUBLIC;
 
 CREATE FUNCTION quorum.leader() RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_leader';
 COMMENT ON FUNCTION quorum.leader() IS
-	'name of the leader this node accepts; null: none known, or no member';
+	'Returns the name of the leader, or NULL if no leader is known or this server is not a member of a cluster';
 GRANT EXECUTE ON FUNCTION quorum.leader() TO pg_monitor, PUBLIC;
+
+CREATE FUNCTION quorum.health() RETURNS text
+LANGUAGE C VOLATILE PARALLEL RESTRICTED
+AS 'MODULE_PATHNAME', 'pgq_cluster_health';
+COMMENT ON FUNCTION quorum.health() IS
+	'Returns the health of the cluster as seen from this member: healthy, degraded or down; NULL if this server is '
+	'not an active member';
+REVOKE ALL ON FUNCTION quorum.health() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.health() TO pg_monitor;
 
 -- Passing a name requires a grant other than the one to PUBLIC.  The same holds for lag_interval().
 CREATE FUNCTION quorum.lag(member text DEFAULT NULL) RETURNS int8
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_lag';
 COMMENT ON FUNCTION quorum.lag(text) IS
-	'bytes of WAL not replayed: of a member or standby; without a name on a standby its own, on a '
-	'primary the largest; null: not known';
+	'Returns the replication lag of the named member or standby, in bytes, or NULL if unknown. The default is this '
+	'server on a standby, and the slowest standby on a primary (in a cluster, the slowest voter)';
 GRANT EXECUTE ON FUNCTION quorum.lag(text) TO pg_monitor, PUBLIC;
 
 CREATE FUNCTION quorum.lag_interval(member text DEFAULT NULL) RETURNS interval
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_lag_interval';
 COMMENT ON FUNCTION quorum.lag_interval(text) IS
-	'the same as quorum.lag(), as time; null: not known';
+	'Returns the replication lag of the named member or standby as a time, or NULL if unknown. The default is this '
+	'server on a standby, and the slowest standby on a primary (in a cluster, the slowest voter)';
 GRANT EXECUTE ON FUNCTION quorum.lag_interval(text) TO pg_monitor, PUBLIC;
 
 CREATE FUNCTION quorum.transaction() RETURNS text
 LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_transaction';
 COMMENT ON FUNCTION quorum.transaction() IS
-	'names this transaction for quorum.outcome(), also when its connection is lost during COMMIT';
+	'Returns a token for the current transaction, to be passed to quorum.outcome() if the connection is lost during '
+	'COMMIT';
 GRANT EXECUTE ON FUNCTION quorum.transaction() TO PUBLIC;
 
 CREATE FUNCTION quorum.outcome(token text) RETURNS text
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_outcome';
 COMMENT ON FUNCTION quorum.outcome(text) IS
-	'on any member: is that transaction committed, aborted or in progress?  null: it is too old';
+	'Returns the status of the transaction with this token: committed, aborted or in progress; NULL if the '
+	'transaction is too old';
 GRANT EXECUTE ON FUNCTION quorum.outcome(text) TO PUBLIC;
 
 CREATE FUNCTION quorum.clock() RETURNS timestamptz
 LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_clock';
 COMMENT ON FUNCTION quorum.clock() IS
-	'on the leader: a time that only goes forward in the whole cluster, and is never given out twice';
+	'Returns a unique current time that never goes backwards, even across a failover. Leader only';
 GRANT EXECUTE ON FUNCTION quorum.clock() TO PUBLIC;
 
 CREATE FUNCTION quorum.library_version() RETURNS text
 LANGUAGE C STABLE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_library_version';
-COMMENT ON FUNCTION quorum.library_version() IS
-	'release and protocol of the library that runs on this node';
+COMMENT ON FUNCTION quorum.library_version() IS 'Returns the release and the protocol version of the loaded library';
 REVOKE ALL ON FUNCTION quorum.library_version() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.library_version() TO pg_monitor;
 
@@ -188,7 +200,7 @@ SELECT 'warning', 'access', format('this server cannot resolve the host name of 
 FROM others WHERE addresses IS NULL
 $$;
 COMMENT ON FUNCTION quorum.check() IS
-	'would a failover work now, who would win, what is wrong, as this node sees it; severity is ok, '
+	'Checks this member, and whether a failover would succeed now. Returns one row per finding, with the severity ok, '
 	'warning or error';
 REVOKE ALL ON FUNCTION quorum.check() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.check() TO pg_monitor;
@@ -199,7 +211,7 @@ CREATE FUNCTION quorum.bootstrap(timeout interval DEFAULT '60s') RETURNS int4
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_bootstrap';
 COMMENT ON FUNCTION quorum.bootstrap(interval) IS
-	'make this running primary the leader of a new cluster of one; returns its node id';
+	'Creates a cluster with this running primary as its only member, and returns the member ID';
 REVOKE ALL ON FUNCTION quorum.bootstrap(interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.add_member(
@@ -208,7 +220,7 @@ RETURNS int4
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_add_member';
 COMMENT ON FUNCTION quorum.add_member(text, text, text, interval) IS
-	'on the leader: let a running standby made by pg_basebackup join; returns its node id';
+	'Adds a running standby or witness to the cluster, and returns its member ID. Leader only';
 REVOKE ALL ON FUNCTION quorum.add_member(text, text, text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.remove_member(name text, timeout interval DEFAULT '60s')
@@ -216,7 +228,7 @@ RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_remove_member';
 COMMENT ON FUNCTION quorum.remove_member(text, interval) IS
-	'on the leader: a member, dead or alive, leaves the cluster; not the leader itself';
+	'Removes a member other than the leader from the cluster, whether it is running or not. Leader only';
 REVOKE ALL ON FUNCTION quorum.remove_member(text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.switchover(target text DEFAULT NULL, timeout interval DEFAULT '5s')
@@ -224,7 +236,8 @@ RETURNS text
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_switchover';
 COMMENT ON FUNCTION quorum.switchover(text, interval) IS
-	'on the leader: hand its term over to a voter; returns who; this server restarts as a standby';
+	'Makes the target (NULL: the best voter) the leader, and returns its name. The former leader restarts as a '
+	'standby';
 REVOKE ALL ON FUNCTION quorum.switchover(text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.drill(fault text DEFAULT 'switchover', dry_run bool DEFAULT false)
@@ -232,7 +245,8 @@ RETURNS text
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_drill';
 COMMENT ON FUNCTION quorum.drill(text, bool) IS
-	'on the leader, where quorum.allow_drills is on: switchover, kill or freeze this server';
+	'Rehearses a failover with the fault switchover, kill or freeze, if quorum.allow_drills is on. Returns the name '
+	'of the new leader after a switchover, otherwise NULL. Leader only';
 REVOKE ALL ON FUNCTION quorum.drill(text, bool) FROM PUBLIC;
 
 CREATE FUNCTION quorum.set_member_kind(name text, kind text, timeout interval DEFAULT '60s')
@@ -240,7 +254,7 @@ RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_set_member_kind';
 COMMENT ON FUNCTION quorum.set_member_kind(text, text, interval) IS
-	'on the leader: a voter becomes a learner, or a learner a voter; not the leader itself';
+	'Changes a voter into a read replica (kind learner), or a read replica into a voter. Leader only';
 REVOKE ALL ON FUNCTION quorum.set_member_kind(text, text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.set_member_address(
@@ -249,28 +263,29 @@ RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_set_member_address';
 COMMENT ON FUNCTION quorum.set_member_address(text, text, interval) IS
-	'on the leader: where the others find a member from now on; its quorum.address says the same';
+	'Records the new address (host:port) of a member, which must match its setting quorum.address';
 REVOKE ALL ON FUNCTION quorum.set_member_address(text, text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.survive(what text, timeout interval DEFAULT '60 seconds') RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_survive';
 COMMENT ON FUNCTION quorum.survive(text, interval) IS
-	'on the leader: the cluster is to survive the loss of a zone, or of a server; an error when it could not';
+	'Sets the loss that the cluster must survive: zone or server. Raises an error if the current members could not '
+	'survive it. Leader only';
 REVOKE ALL ON FUNCTION quorum.survive(text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.set_member_zone(name text, zone text, timeout interval DEFAULT '60 seconds') RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_set_member_zone';
 COMMENT ON FUNCTION quorum.set_member_zone(text, text, interval) IS
-	'on the leader: the zone of a member, which fails as a whole; null: none';
+	'Assigns a member to an availability zone; NULL removes the assignment. Leader only';
 REVOKE ALL ON FUNCTION quorum.set_member_zone(text, text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.set_member_site(name text, site text, timeout interval DEFAULT '60 seconds') RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_set_member_site';
 COMMENT ON FUNCTION quorum.set_member_site(text, text, interval) IS
-	'on the leader: the site of a learner, or that of all voters; null: where the voters are';
+	'Assigns a read replica, or all voters, to a site; NULL means the site of the voters. Leader only';
 REVOKE ALL ON FUNCTION quorum.set_member_site(text, text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.set_member_preferred(name text, preferred bool DEFAULT true,
@@ -278,49 +293,52 @@ CREATE FUNCTION quorum.set_member_preferred(name text, preferred bool DEFAULT tr
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_set_member_preferred';
 COMMENT ON FUNCTION quorum.set_member_preferred(text, bool, interval) IS
-	'on the leader: this member takes the leadership back when it has been healthy for a while; false: no more';
+	'Sets whether a member is a preferred leader, to which the cluster switches back automatically. Leader only';
 REVOKE ALL ON FUNCTION quorum.set_member_preferred(text, bool, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.pause(duration interval DEFAULT '1 hour') RETURNS timestamptz
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_pause';
 COMMENT ON FUNCTION quorum.pause(interval) IS
-	'on the leader: nobody takes over by itself for a while; returns when the pause ends';
+	'Pauses automatic failover for up to one day, and returns the time at which the pause will end. Leader only';
 REVOKE ALL ON FUNCTION quorum.pause(interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.resume() RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_resume';
 COMMENT ON FUNCTION quorum.resume() IS
-	'end a pause: on the leader for all; where no leader is known this node may take over';
+	'Ends a pause of automatic failover. Call it on the leader, or on a standby if the leader has failed';
 REVOKE ALL ON FUNCTION quorum.resume() FROM PUBLIC;
 
 CREATE FUNCTION quorum.failover(timeout interval DEFAULT '30s') RETURNS text
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_failover';
 COMMENT ON FUNCTION quorum.failover(interval) IS
-	'let this member run for election although automatic failover is off; returns the leader';
+	'Starts an election on this standby while automatic failover is off, and returns the name of the new leader, '
+	'which may be another member';
 REVOKE ALL ON FUNCTION quorum.failover(interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.clear_damage() RETURNS boolean
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_clear_damage';
 COMMENT ON FUNCTION quorum.clear_damage() IS
-	'remove the evidence that this member is damaged; returns whether there was any';
+	'Removes the mark that this member is damaged, and returns true if the member was marked';
 REVOKE ALL ON FUNCTION quorum.clear_damage() FROM PUBLIC;
 
 CREATE FUNCTION quorum.forget_lost_slot(slot_name text) RETURNS boolean
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_forget_lost_slot';
 COMMENT ON FUNCTION quorum.forget_lost_slot(text) IS
-	'stop reporting that a leader change lost this logical replication slot; returns whether it was reported';
+	'Dismisses the report that a leader change lost this logical replication slot, and returns true if there was such '
+	'a report. Leader only';
 REVOKE ALL ON FUNCTION quorum.forget_lost_slot(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.force(confirm text, timeout interval DEFAULT '60s') RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_force';
 COMMENT ON FUNCTION quorum.force(text, interval) IS
-	'this node leads without a majority, others follow when they return; data may be lost';
+	'Makes this standby the leader without a majority of the voters, at the risk of data loss and split brain. The '
+	'argument confirm must be the name of this member';
 REVOKE ALL ON FUNCTION quorum.force(text, interval) FROM PUBLIC;
 
 -- ---- view quorum.status -------------------------------------------------------------------------
@@ -335,7 +353,7 @@ CREATE FUNCTION quorum.get_status(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_status';
-COMMENT ON FUNCTION quorum.get_status() IS 'this node; see view quorum.status';
+COMMENT ON FUNCTION quorum.get_status() IS 'Internal: returns the rows of the view quorum.status';
 REVOKE ALL ON FUNCTION quorum.get_status() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_status() TO pg_monitor;
 
@@ -345,66 +363,76 @@ CREATE FUNCTION quorum.get_lease_length(OUT lease_length interval, OUT lease_rea
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_lease_length';
-COMMENT ON FUNCTION quorum.get_lease_length() IS 'on the leader: how long a lease lasts; see view quorum.status';
+COMMENT ON FUNCTION quorum.get_lease_length() IS 'Internal: returns the lease columns of the view quorum.status';
 GRANT EXECUTE ON FUNCTION quorum.get_lease_length() TO PUBLIC;
 
 CREATE FUNCTION quorum.get_survival(OUT survives text, OUT fatal_zone text) RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_survival';
-COMMENT ON FUNCTION quorum.get_survival() IS 'what loss the cluster is to survive; see view quorum.status';
+COMMENT ON FUNCTION quorum.get_survival() IS 'Internal: returns the zone columns of the view quorum.status';
 GRANT EXECUTE ON FUNCTION quorum.get_survival() TO PUBLIC;
 
 CREATE FUNCTION quorum.get_next_leader(OUT next_leader text, OUT next_lacks text, OUT next_fails bool) RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_next_leader';
-COMMENT ON FUNCTION quorum.get_next_leader() IS 'what view quorum.status says of the next leader';
+COMMENT ON FUNCTION quorum.get_next_leader() IS
+	'Internal: returns the columns of the view quorum.status that describe the next leader';
 GRANT EXECUTE ON FUNCTION quorum.get_next_leader() TO PUBLIC;
 
 CREATE VIEW quorum.status AS
 SELECT s.*, l.lease_length, l.lease_reason, z.survives, z.fatal_zone, n.next_leader, n.next_lacks, n.next_fails
 FROM quorum.get_status() s CROSS JOIN quorum.get_lease_length() l CROSS JOIN quorum.get_survival() z
 	CROSS JOIN quorum.get_next_leader() n;
-COMMENT ON VIEW quorum.status IS 'this node, one row';
-COMMENT ON COLUMN quorum.status.node_name IS 'name of this node';
-COMMENT ON COLUMN quorum.status.node_id IS 'its number, never used again for another node';
+COMMENT ON VIEW quorum.status IS 'One row only, showing the state of this member; mostly NULL outside a cluster';
+COMMENT ON COLUMN quorum.status.node_name IS 'Name of this member';
+COMMENT ON COLUMN quorum.status.node_id IS 'ID of this member, which is never reused, or NULL outside a cluster';
 COMMENT ON COLUMN quorum.status.membership IS
-	'member, none, foreign copy, state unreadable, misconfigured, not preloaded';
-COMMENT ON COLUMN quorum.status.role IS 'follower, pre_candidate, candidate, leader';
-COMMENT ON COLUMN quorum.status.phase IS
-	'what PostgreSQL does here: starting, standby, primary';
-COMMENT ON COLUMN quorum.status.term IS 'number of the leadership period';
-COMMENT ON COLUMN quorum.status.leader IS 'name of the leader this node accepts; null: none known';
-COMMENT ON COLUMN quorum.status.leader_id IS 'node id of that leader';
-COMMENT ON COLUMN quorum.status.timeline IS 'timeline of this server''s WAL';
+	'Membership state: member, none, foreign copy, state unreadable, misconfigured or not preloaded';
+COMMENT ON COLUMN quorum.status.role IS
+	'Role of this member: leader, follower (a standby), or during an election pre_candidate or candidate; NULL '
+	'outside a cluster';
+COMMENT ON COLUMN quorum.status.phase IS 'State of PostgreSQL: starting, standby or primary';
+COMMENT ON COLUMN quorum.status.term IS
+	'Current term, a number that increases with each election, or NULL outside a cluster';
+COMMENT ON COLUMN quorum.status.leader IS 'Name of the leader, or NULL if none is known';
+COMMENT ON COLUMN quorum.status.leader_id IS 'Member ID of the leader, or NULL if none is known';
+COMMENT ON COLUMN quorum.status.timeline IS 'Timeline of this server''s WAL, or NULL if unknown';
 COMMENT ON COLUMN quorum.status.lease_left IS
-	'leader: how long it may serve unless a majority hears it again';
-COMMENT ON COLUMN quorum.status.gate IS
-	'open: this node serves as leader; closed: it does not';
+	'Time until the leader''s lease expires, unless a majority renews it; NULL unless this server is the leader';
+COMMENT ON COLUMN quorum.status.gate IS 'Whether this server accepts writes as the leader: open or closed';
 COMMENT ON COLUMN quorum.status.sync_need IS
-	'leader: how many of sync_members must hold a commit before it is acknowledged';
-COMMENT ON COLUMN quorum.status.sync_members IS 'leader: members whose acknowledgements count';
-COMMENT ON COLUMN quorum.status.electable IS 'could this node become leader now';
+	'Number of standbys that must confirm each commit; NULL unless this server is the leader';
+COMMENT ON COLUMN quorum.status.sync_members IS
+	'Names of the members that count for synchronous commit; NULL unless this server is the leader';
+COMMENT ON COLUMN quorum.status.electable IS 'True if this member could become the leader now';
 COMMENT ON COLUMN quorum.status.reason IS
-	'what is wrong, or why this node is not electable; null: nothing';
-COMMENT ON COLUMN quorum.status.voters IS 'number of members that vote';
-COMMENT ON COLUMN quorum.status.quorum IS 'how many votes elect a leader';
-COMMENT ON COLUMN quorum.status.member_set IS 'term.version of the member set known here';
+	'Most serious problem of this member, or why it cannot become the leader; NULL if there is none';
+COMMENT ON COLUMN quorum.status.voters IS 'Number of voting members, including witnesses';
+COMMENT ON COLUMN quorum.status.quorum IS 'Number of votes needed to elect a leader';
+COMMENT ON COLUMN quorum.status.member_set IS 'Revision of this server''s list of members, as term.version';
 COMMENT ON COLUMN quorum.status.set_committed IS
-	'leader: the member set is stored by a majority';
+	'True if a majority has stored the list of members; NULL unless this server is the leader';
 COMMENT ON COLUMN quorum.status.needs_rewind IS
-	'this node has WAL that the leader does not have, so it cannot follow';
-COMMENT ON COLUMN quorum.status.worker_pid IS 'process id of the worker; null: not running';
+	'True if this server has WAL that the leader lacks, and must be rewound';
+COMMENT ON COLUMN quorum.status.worker_pid IS
+	'Process ID of pg_quorum''s main background worker, or NULL if it is not running';
 COMMENT ON COLUMN quorum.status.paused_until IS
-	'nobody takes over by itself before; null: not paused';
-COMMENT ON COLUMN quorum.status.survives IS 'what the cluster is to survive: the loss of a zone or of a server';
+	'Time at which the pause of automatic failover will end, or NULL if there is no pause';
+COMMENT ON COLUMN quorum.status.survives IS 'Loss that the cluster is configured to survive: zone or server';
 COMMENT ON COLUMN quorum.status.fatal_zone IS
-	'the zone whose loss would stop the cluster now, though it is to survive that; null: none';
+	'Zone whose loss would stop the cluster now; NULL if there is none, or if the cluster need not survive the loss '
+	'of a zone';
 COMMENT ON COLUMN quorum.status.lease_length IS
-	'leader: how long a lease lasts, and so how long a silent leader is waited for';
-COMMENT ON COLUMN quorum.status.lease_reason IS 'leader: why it is that long';
-COMMENT ON COLUMN quorum.status.next_leader IS 'the member that would lead if the leader were lost; null: none could';
-COMMENT ON COLUMN quorum.status.next_lacks IS 'what clients would miss with it as their leader; null: nothing';
-COMMENT ON COLUMN quorum.status.next_fails IS 'true: clients could not work with it';
+	'Duration of the leader''s lease, after which an unresponsive leader is replaced; NULL unless this server is the '
+	'leader';
+COMMENT ON COLUMN quorum.status.lease_reason IS
+	'Reason for the duration of the lease; NULL unless this server is the leader';
+COMMENT ON COLUMN quorum.status.next_leader IS
+	'Member that would be elected if the leader failed now, or NULL if an election would fail';
+COMMENT ON COLUMN quorum.status.next_lacks IS
+	'Known problems of the best candidate for the next leader, or NULL if there are none';
+COMMENT ON COLUMN quorum.status.next_fails IS
+	'True if a problem in next_lacks would prevent that candidate from serving clients';
 REVOKE ALL ON quorum.status FROM PUBLIC;
 GRANT SELECT ON quorum.status TO pg_monitor;
 
@@ -420,8 +448,7 @@ CREATE FUNCTION quorum.get_members(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 3
 AS 'MODULE_PATHNAME', 'pgq_get_members';
-COMMENT ON FUNCTION quorum.get_members() IS
-	'every member as this node sees it; see view quorum.members';
+COMMENT ON FUNCTION quorum.get_members() IS 'Internal: returns the rows of the view quorum.members';
 REVOKE ALL ON FUNCTION quorum.get_members() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_members() TO pg_monitor;
 
@@ -429,57 +456,68 @@ CREATE FUNCTION quorum.get_places(OUT node_id int4, OUT zone text, OUT preferred
 	OUT upstream text) RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
 AS 'MODULE_PATHNAME', 'pgq_get_places';
-COMMENT ON FUNCTION quorum.get_places() IS 'zones and sites of members, and who shall lead; see view quorum.members';
+COMMENT ON FUNCTION quorum.get_places() IS
+	'Internal: returns the zone, site, preferred and upstream columns of the view quorum.members';
 GRANT EXECUTE ON FUNCTION quorum.get_places() TO PUBLIC;
 
 CREATE FUNCTION quorum.get_learners(OUT node_id int4, OUT data_age interval, OUT becomes text) RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
 AS 'MODULE_PATHNAME', 'pgq_get_learners';
-COMMENT ON FUNCTION quorum.get_learners() IS 'how old the data of late members are, and what others become when they have caught up';
+COMMENT ON FUNCTION quorum.get_learners() IS
+	'Internal: returns the age of the data on delayed standbys, and the kind that a joining member will have';
 GRANT EXECUTE ON FUNCTION quorum.get_learners() TO PUBLIC;
 
 CREATE VIEW quorum.members AS
 SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age
 FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id);
-COMMENT ON VIEW quorum.members IS 'every member of the cluster as this node sees it';
-COMMENT ON COLUMN quorum.members.node_id IS 'number of the member, never used again';
-COMMENT ON COLUMN quorum.members.name IS 'name of the member';
+COMMENT ON VIEW quorum.members IS
+	'One row per member of the cluster, as seen from this server; empty outside a cluster';
+COMMENT ON COLUMN quorum.members.node_id IS 'ID of the member, which is never reused';
+COMMENT ON COLUMN quorum.members.name IS 'Name of the member';
 COMMENT ON COLUMN quorum.members.kind IS
-	'voter: votes, has data; witness: votes, has no data; learner: has data, does not vote';
-COMMENT ON COLUMN quorum.members.host IS 'host of both its ports';
-COMMENT ON COLUMN quorum.members.quorum_port IS 'port of its worker';
-COMMENT ON COLUMN quorum.members.pg_port IS 'port of its PostgreSQL; null: not yet known';
+	'Kind of member: voter (has data and votes), learner (a read replica, which does not vote) or witness (votes, but '
+	'has no data)';
+COMMENT ON COLUMN quorum.members.host IS 'Host name or IP address of the member';
+COMMENT ON COLUMN quorum.members.quorum_port IS 'TCP port on which the member exchanges heartbeats and votes';
+COMMENT ON COLUMN quorum.members.pg_port IS
+	'TCP port of the member''s PostgreSQL server; NULL if unknown, or for a witness';
 COMMENT ON COLUMN quorum.members.role IS
-	'leader or follower; for this node also pre_candidate, candidate; null: not known';
-COMMENT ON COLUMN quorum.members.is_self IS 'this row is the node you are connected to';
+	'Role of the member: leader or follower, and for this server also pre_candidate or candidate; NULL if unknown';
+COMMENT ON COLUMN quorum.members.is_self IS 'True for the member that you are connected to';
 COMMENT ON COLUMN quorum.members.reachable IS
-	'heard within one lease, directly or through the leader';
-COMMENT ON COLUMN quorum.members.last_heard IS 'time since it was last heard; null: never, or self';
-COMMENT ON COLUMN quorum.members.priority IS 'its quorum.priority; null: not yet known';
-COMMENT ON COLUMN quorum.members.timeline IS 'timeline of the end of its log';
-COMMENT ON COLUMN quorum.members.flush_lsn IS 'end of its log on disk, as last heard';
-COMMENT ON COLUMN quorum.members.replay_lsn IS 'end of what it has replayed, as last heard; null: a primary';
+	'True if this server or the leader has received a message from the member within the lease duration';
+COMMENT ON COLUMN quorum.members.last_heard IS
+	'Time since the member''s last message; NULL for this server, or if there was no message since this server '
+	'started';
+COMMENT ON COLUMN quorum.members.priority IS 'Value of quorum.priority on the member, or NULL if unknown';
+COMMENT ON COLUMN quorum.members.timeline IS 'Timeline of the member''s newest WAL, or NULL if unknown';
+COMMENT ON COLUMN quorum.members.flush_lsn IS 'Last WAL location flushed to disk by the member, or NULL if unknown';
+COMMENT ON COLUMN quorum.members.replay_lsn IS
+	'Last WAL location replayed by the member; NULL if unknown, or for a primary';
 COMMENT ON COLUMN quorum.members.lag_bytes IS
-	'WAL of the leader that it has not replayed, bytes; null: not known';
+	'Amount of WAL that the leader has flushed and the member has not replayed, in bytes, or NULL if unknown';
 COMMENT ON COLUMN quorum.members.lag_interval IS
-	'the same as time; null: not known here';
+	'Time since the member''s data were last known to be current; zero if no WAL is missing, and NULL if unknown';
 COMMENT ON COLUMN quorum.members.in_sync_rule IS
-	'its acknowledgements count for commits; null unless this node leads';
+	'True if the member counts for synchronous commit; NULL unless this server is the leader';
 COMMENT ON COLUMN quorum.members.left_out IS
-	'commits go on without it, it cannot lead until it has caught up';
+	'True if the member is out of sync: commits do not wait for it, and it cannot become the leader until it has '
+	'caught up';
 COMMENT ON COLUMN quorum.members.wal_status IS
-	'WAL kept here for it: reserved, unreserved (may go at the next checkpoint), lost (it needs a '
-	'clone); null: no slot';
+	'Availability on this server of the WAL that the member needs: reserved, unreserved or lost; NULL if the member '
+	'has no slot here';
 COMMENT ON COLUMN quorum.members.safe_wal_size IS
-	'bytes that can be written before that WAL is in danger; null: no limit';
-COMMENT ON COLUMN quorum.members.electable IS 'could it become leader, as far as known here';
-COMMENT ON COLUMN quorum.members.reason IS 'why it is not electable; null: it is';
-COMMENT ON COLUMN quorum.members.zone IS 'what fails as a whole, as set with quorum.set_member_zone(); null: not set';
-COMMENT ON COLUMN quorum.members.site IS 'the data centre, if the cluster has several; null: not set';
-COMMENT ON COLUMN quorum.members.upstream IS 'the member from which it streams, or did last; null: none since it started';
-COMMENT ON COLUMN quorum.members.preferred IS 'it takes the leadership back when it has been healthy for a while';
-COMMENT ON COLUMN quorum.members.data_age IS
-	'how old the data of a late member are, which replays its WAL hours later; null: it replays at once';
+	'Amount of WAL that can be written before this server discards WAL that the member needs, in bytes; NULL if there '
+	'is no limit or no slot';
+COMMENT ON COLUMN quorum.members.electable IS 'True if the member could become the leader now';
+COMMENT ON COLUMN quorum.members.reason IS 'Why the member cannot become the leader, or NULL if it can';
+COMMENT ON COLUMN quorum.members.zone IS 'Availability zone of the member, or NULL if none is assigned';
+COMMENT ON COLUMN quorum.members.site IS 'Site (data centre) of the member, or NULL if none is assigned';
+COMMENT ON COLUMN quorum.members.upstream IS
+	'Server from which the member streams or last streamed, or NULL if it has not streamed since it started';
+COMMENT ON COLUMN quorum.members.preferred IS
+	'True if the member is a preferred leader, to which the cluster switches back automatically';
+COMMENT ON COLUMN quorum.members.data_age IS 'Age of the data on a delayed standby, or NULL for other members';
 REVOKE ALL ON quorum.members FROM PUBLIC;
 GRANT SELECT ON quorum.members TO pg_monitor;
 
@@ -492,7 +530,7 @@ RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_stream';
 COMMENT ON FUNCTION quorum.get_stream(text, text, text) IS
-	'which member an outgoing stream belongs to, and whether it counts; see quorum.replication';
+	'Internal: returns the member and the state of an outgoing stream, for the view quorum.replication';
 REVOKE ALL ON FUNCTION quorum.get_stream(text, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_stream(text, text, text) TO pg_monitor;
 
@@ -503,7 +541,7 @@ RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_upstream';
 COMMENT ON FUNCTION quorum.get_upstream() IS
-	'the stream that comes in to a standby; see view quorum.replication';
+	'Internal: returns the state of the incoming stream, for the view quorum.replication';
 REVOKE ALL ON FUNCTION quorum.get_upstream() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_upstream() TO pg_monitor;
 
@@ -561,39 +599,43 @@ SELECT 'from',
 	NULL
 FROM quorum.get_upstream() u
 	LEFT JOIN pg_catalog.pg_stat_wal_receiver w ON w.pid IS NOT NULL;
-COMMENT ON VIEW quorum.replication IS
-	'every stream of WAL from and to this server; works on any primary or standby';
+COMMENT ON VIEW quorum.replication IS 'One row per WAL stream to or from this server; also works outside a cluster';
 COMMENT ON COLUMN quorum.replication.direction IS
-	'to: this server sends; from: this server receives';
+	'Direction of the stream: "to" if this server sends the WAL, "from" if it receives the WAL';
 COMMENT ON COLUMN quorum.replication.node IS
-	'name of the member at the other end, else its application_name (to) or host:port (from)';
-COMMENT ON COLUMN quorum.replication.address IS 'address of the other end; local: a Unix socket';
+	'Name of the member at the other end; for another server, its application_name or host:port';
+COMMENT ON COLUMN quorum.replication.address IS
+	'Host name or IP address of the other end, or "local" for a standby that uses a Unix-domain socket';
 COMMENT ON COLUMN quorum.replication.pid IS
-	'process id of the walsender (to) or walreceiver (from) here; null: no stream';
+	'Process ID of the WAL sender or receiver on this server, or NULL if there is none';
 COMMENT ON COLUMN quorum.replication.state IS
-	'state of the walsender or walreceiver, as PostgreSQL has it';
+	'State of the WAL sender or receiver, as in pg_stat_replication and pg_stat_wal_receiver';
 COMMENT ON COLUMN quorum.replication.sync_state IS
-	'to: async, potential, sync, quorum, as PostgreSQL has it';
-COMMENT ON COLUMN quorum.replication.write_lag_bytes IS 'WAL not yet written there, bytes';
-COMMENT ON COLUMN quorum.replication.flush_lag_bytes IS 'WAL not yet flushed there, bytes';
-COMMENT ON COLUMN quorum.replication.replay_lag_bytes IS 'WAL not yet replayed there, bytes';
+	'Synchronous state of the standby, as in pg_stat_replication; NULL for the incoming stream';
+COMMENT ON COLUMN quorum.replication.write_lag_bytes IS
+	'Amount of WAL that the standby has not yet written, in bytes, or NULL if unknown';
+COMMENT ON COLUMN quorum.replication.flush_lag_bytes IS
+	'Amount of WAL that the standby has not yet flushed, in bytes, or NULL if unknown';
+COMMENT ON COLUMN quorum.replication.replay_lag_bytes IS
+	'Amount of WAL that the standby has not yet replayed, in bytes, or NULL if unknown';
 COMMENT ON COLUMN quorum.replication.write_lag IS
-	'to: time from the flush here to the news that it is written there; null: nothing new';
+	'Time that the standby took to write recent WAL, as in pg_stat_replication; NULL for an idle or incoming stream';
 COMMENT ON COLUMN quorum.replication.flush_lag IS
-	'to: time from the flush here to the news that it is flushed there; null: nothing new';
+	'Time that the standby took to flush recent WAL, as in pg_stat_replication; NULL for an idle or incoming stream';
 COMMENT ON COLUMN quorum.replication.replay_lag IS
-	'to: time from the flush here to the news that it is replayed there; from: how long WAL waits '
-	'for replay here';
+	'Time that the standby took to replay recent WAL, or NULL if the stream is idle; for the incoming stream, '
+	'quorum.lag_interval()';
 COMMENT ON COLUMN quorum.replication.acked_term IS
-	'members: term whose WAL is acknowledged on this stream; null: none';
-COMMENT ON COLUMN quorum.replication.counted IS
-	'acknowledgements on this stream count in the quorum for commits';
-COMMENT ON COLUMN quorum.replication.why_not IS 'why they do not count; null: they do';
-COMMENT ON COLUMN quorum.replication.slot_name IS 'replication slot of the stream; null: none';
+	'Term whose WAL the standby acknowledges; NULL if there is none, or if the standby is not a member';
+COMMENT ON COLUMN quorum.replication.counted IS 'True if the standby counts for the cluster''s synchronous commit';
+COMMENT ON COLUMN quorum.replication.why_not IS
+	'Why the standby does not count for synchronous commit, or NULL if it does';
+COMMENT ON COLUMN quorum.replication.slot_name IS 'Name of the stream''s replication slot, or NULL if it uses none';
 COMMENT ON COLUMN quorum.replication.wal_status IS
-	'to: is the WAL that the slot keeps still there, as PostgreSQL has it; null: no slot';
+	'Availability of the slot''s WAL, as in pg_replication_slots; NULL without a slot, or for the incoming stream';
 COMMENT ON COLUMN quorum.replication.safe_wal_size IS
-	'to: bytes that can be written before the slot is in danger of losing its WAL; null: no limit';
+	'Amount of WAL that can be written before the slot may be lost, in bytes; NULL without a limit or slot, or for '
+	'the incoming stream';
 REVOKE ALL ON quorum.replication FROM PUBLIC;
 GRANT SELECT ON quorum.replication TO pg_monitor;
 
@@ -605,21 +647,21 @@ CREATE FUNCTION quorum.get_history(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_history';
-COMMENT ON FUNCTION quorum.get_history() IS
-	'what happened on this node; see view quorum.history';
+COMMENT ON FUNCTION quorum.get_history() IS 'Internal: returns the rows of the view quorum.history';
 REVOKE ALL ON FUNCTION quorum.get_history() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_history() TO pg_monitor;
 
 CREATE VIEW quorum.history AS SELECT * FROM quorum.get_history();
 COMMENT ON VIEW quorum.history IS
-	'what happened on this node, oldest first: elections, promotions, changes; survives restarts';
-COMMENT ON COLUMN quorum.history.at IS 'when, by the clock of this node';
-COMMENT ON COLUMN quorum.history.event IS 'what, one of the words in docs/sql.md';
-COMMENT ON COLUMN quorum.history.term IS 'the term it is about';
-COMMENT ON COLUMN quorum.history.node IS 'the other node it is about';
-COMMENT ON COLUMN quorum.history.detail IS 'why, or what exactly';
+	'One row per recent event on this member, such as an election or a rewind, oldest first; retained across restarts';
+COMMENT ON COLUMN quorum.history.at IS 'Time of the event, by this server''s clock';
+COMMENT ON COLUMN quorum.history.event IS
+	'Type of the event, such as leader_lost, elected, gate_open (the leader began to accept writes) or rewound';
+COMMENT ON COLUMN quorum.history.term IS 'Term to which the event belongs, or NULL if none';
+COMMENT ON COLUMN quorum.history.node IS 'Name of the other member involved, or NULL if none';
+COMMENT ON COLUMN quorum.history.detail IS 'Reason for the event or further information, or NULL if none';
 COMMENT ON COLUMN quorum.history.phase_ms IS
-	'milliseconds since the previous event of the same election; null: no election';
+	'Duration of this step of an election, rewind or clone, in milliseconds, or NULL for other events';
 REVOKE ALL ON quorum.history FROM PUBLIC;
 GRANT SELECT ON quorum.history TO pg_monitor;
 
@@ -630,22 +672,29 @@ CREATE FUNCTION quorum.get_sites(OUT site text, OUT member text, OUT lag_bytes i
 	OUT told_ago interval) RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_sites';
-COMMENT ON FUNCTION quorum.get_sites() IS 'how far behind other sites are; see view quorum.sites';
+COMMENT ON FUNCTION quorum.get_sites() IS 'Internal: returns the rows of the view quorum.sites';
 REVOKE ALL ON FUNCTION quorum.get_sites() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_sites() TO pg_monitor;
 
 CREATE VIEW quorum.sites AS SELECT * FROM quorum.get_sites();
 COMMENT ON VIEW quorum.sites IS
-	'sites beside that of the voters: what the loss of the voters'' site would cost there';
-COMMENT ON COLUMN quorum.sites.site IS 'name of the site';
-COMMENT ON COLUMN quorum.sites.member IS 'the member there that has most WAL';
-COMMENT ON COLUMN quorum.sites.lag_bytes IS 'WAL of the leader, as far as known here, that this member does not have';
-COMMENT ON COLUMN quorum.sites.lag IS 'age of the oldest commit that may be missing there; null: quorum.site_max_lag is not set';
-COMMENT ON COLUMN quorum.sites.max_lag IS 'quorum.site_max_lag of the leader';
-COMMENT ON COLUMN quorum.sites.bound IS 'kept: commits wait while the site is further behind; or given up';
-COMMENT ON COLUMN quorum.sites.given_up_since IS 'since when commits do not wait for the site';
-COMMENT ON COLUMN quorum.sites.give_up_after IS 'commits no longer wait for a site that got no WAL for so long; null: they wait for ever';
-COMMENT ON COLUMN quorum.sites.told_ago IS 'how long ago the leader said so; on the leader 0';
+	'One row per remote site, showing the data that would be lost if that site had to take over now';
+COMMENT ON COLUMN quorum.sites.site IS 'Name of the site';
+COMMENT ON COLUMN quorum.sites.member IS 'Name of the site''s member with the most WAL';
+COMMENT ON COLUMN quorum.sites.lag_bytes IS
+	'Amount of the leader''s WAL that the site lacks, in bytes, or NULL if unknown';
+COMMENT ON COLUMN quorum.sites.lag IS
+	'Age of the oldest commit that the site may lack, or NULL if quorum.site_max_lag is not set';
+COMMENT ON COLUMN quorum.sites.max_lag IS 'Value of quorum.site_max_lag on the leader, or NULL if it is not set';
+COMMENT ON COLUMN quorum.sites.bound IS
+	'State of the limit max_lag: "kept" if commits wait whenever the site exceeds it, "given up" if they no longer '
+	'do; NULL without a limit';
+COMMENT ON COLUMN quorum.sites.given_up_since IS
+	'Time at which commits stopped waiting for the site, or NULL if they have not';
+COMMENT ON COLUMN quorum.sites.give_up_after IS
+	'Time after which commits stop waiting for a site that receives no WAL (quorum.site_lag_timeout), or NULL if '
+	'there is no timeout';
+COMMENT ON COLUMN quorum.sites.told_ago IS 'Time since the leader reported the value in lag; zero on the leader';
 REVOKE ALL ON quorum.sites FROM PUBLIC;
 GRANT SELECT ON quorum.sites TO pg_monitor;
 
@@ -658,8 +707,7 @@ CREATE FUNCTION quorum.get_rollbacks(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 10
 AS 'MODULE_PATHNAME', 'pgq_get_rollbacks';
-COMMENT ON FUNCTION quorum.get_rollbacks() IS
-	'what rewinds took out of the log of this node; see view quorum.rollbacks';
+COMMENT ON FUNCTION quorum.get_rollbacks() IS 'Internal: returns the rows of the view quorum.rollbacks';
 REVOKE ALL ON FUNCTION quorum.get_rollbacks() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_rollbacks() TO pg_monitor;
 
@@ -673,7 +721,8 @@ BEGIN ATOMIC
 		format('%s/%s/%s', tablespace, database, filenode));
 END;
 COMMENT ON FUNCTION quorum.relation_of(oid, oid, oid) IS
-	'name of a relation the WAL tells by number; the numbers where this database does not know it';
+	'Internal: returns the name of a relation file, or tablespace/database/filenode if the current database has no '
+	'such relation';
 REVOKE ALL ON FUNCTION quorum.relation_of(oid, oid, oid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.relation_of(oid, oid, oid) TO pg_monitor;
 
@@ -688,21 +737,21 @@ SELECT r.id, r.at, r.from_timeline, r.from_lsn, r.to_timeline, r.to_lsn, r.bytes
 FROM quorum.get_rollbacks() r
 ORDER BY r.id;
 COMMENT ON VIEW quorum.rollbacks IS
-	'what rewinds and clones took out of the log of this node, oldest first; one row each';
+	'One row per rewind or clone of this member, showing the WAL that it discarded, oldest first';
 COMMENT ON COLUMN quorum.rollbacks.id IS
-	'name of its directory below pg_quorum/pgsql_tmp.rollback in the data directory';
-COMMENT ON COLUMN quorum.rollbacks.at IS 'when the rewind was asked for';
-COMMENT ON COLUMN quorum.rollbacks.from_timeline IS 'timeline at the fork';
-COMMENT ON COLUMN quorum.rollbacks.from_lsn IS 'where this node''s log left the leader''s';
-COMMENT ON COLUMN quorum.rollbacks.to_timeline IS 'timeline at the end of what was taken out';
-COMMENT ON COLUMN quorum.rollbacks.to_lsn IS 'end of what was taken out';
-COMMENT ON COLUMN quorum.rollbacks.bytes IS 'size of what is kept of it, bytes';
-COMMENT ON COLUMN quorum.rollbacks.leader IS 'leader that the node was rewound against';
-COMMENT ON COLUMN quorum.rollbacks.term IS 'term of that leader';
-COMMENT ON COLUMN quorum.rollbacks.commits IS
-	'transactions whose commit was taken out, none of them acknowledged; null: not known';
+	'Name of the directory with the saved WAL, under pg_quorum/pgsql_tmp.rollback in the data directory';
+COMMENT ON COLUMN quorum.rollbacks.at IS 'Time at which the rewind or clone was requested';
+COMMENT ON COLUMN quorum.rollbacks.from_timeline IS 'Timeline at the start of the discarded WAL';
+COMMENT ON COLUMN quorum.rollbacks.from_lsn IS 'WAL location at which this member diverged from the leader';
+COMMENT ON COLUMN quorum.rollbacks.to_timeline IS 'Timeline at the end of the discarded WAL';
+COMMENT ON COLUMN quorum.rollbacks.to_lsn IS 'End location of the discarded WAL';
+COMMENT ON COLUMN quorum.rollbacks.bytes IS 'Size of the saved WAL, in bytes';
+COMMENT ON COLUMN quorum.rollbacks.leader IS 'Name of the leader at the time of the rewind or clone';
+COMMENT ON COLUMN quorum.rollbacks.term IS 'Term at the time of the rewind or clone';
+COMMENT ON COLUMN quorum.rollbacks.commits IS 'Number of commits in the discarded WAL, or NULL if unknown';
 COMMENT ON COLUMN quorum.rollbacks.relations IS
-	'relations they touched, at most 100; numbers where this database does not know the name';
+	'Up to 100 relations that the discarded transactions changed, as names or as tablespace/database/filenode; NULL '
+	'if unknown';
 REVOKE ALL ON quorum.rollbacks FROM PUBLIC;
 GRANT SELECT ON quorum.rollbacks TO pg_monitor;
 
@@ -714,7 +763,7 @@ RETURNS SETOF record
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_rollback_transactions';
 COMMENT ON FUNCTION quorum.get_rollback_transactions(text) IS
-	'transactions that a rewind took out, relations by number; see quorum.rollback_transactions';
+	'Internal: returns the rows of quorum.rollback_transactions(), with relations as numbers';
 REVOKE ALL ON FUNCTION quorum.get_rollback_transactions(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_rollback_transactions(text) TO pg_monitor;
 
@@ -729,8 +778,8 @@ BEGIN ATOMIC
 	FROM quorum.get_rollback_transactions($1) t;
 END;
 COMMENT ON FUNCTION quorum.rollback_transactions(text) IS
-	'transactions that a rewind took out: a row for each relation they touched, with rows inserted, '
-	'updated and deleted as far as the WAL tells; outcome: commit, rollback, prepare, unfinished';
+	'For an id in quorum.rollbacks, returns one row per discarded transaction and relation, with the outcome (commit, '
+	'rollback, prepare or unfinished) and the numbers of changed rows';
 REVOKE ALL ON FUNCTION quorum.rollback_transactions(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.rollback_transactions(text) TO pg_monitor;
 
@@ -742,25 +791,23 @@ CREATE FUNCTION quorum.get_transport(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_transport';
-COMMENT ON FUNCTION quorum.get_transport() IS
-	'counters of the quorum port; see view quorum.transport';
+COMMENT ON FUNCTION quorum.get_transport() IS 'Internal: returns the rows of the view quorum.transport';
 REVOKE ALL ON FUNCTION quorum.get_transport() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_transport() TO pg_monitor;
 
 CREATE VIEW quorum.transport AS SELECT * FROM quorum.get_transport();
 COMMENT ON VIEW quorum.transport IS
-	'counters of the quorum port since the server started, one row; null: not preloaded';
-COMMENT ON COLUMN quorum.transport.frames_in IS 'frames accepted from other nodes';
-COMMENT ON COLUMN quorum.transport.frames_out IS 'frames sent to other nodes';
-COMMENT ON COLUMN quorum.transport.rejected_auth IS
-	'frames refused: wrong secret, damaged or replayed';
-COMMENT ON COLUMN quorum.transport.rejected_garbage IS
-	'frames refused: no frames of pg_quorum, or of another version';
+	'One row only, showing statistics of the quorum port since the server started; the values are NULL if pg_quorum '
+	'is not preloaded';
+COMMENT ON COLUMN quorum.transport.frames_in IS 'Number of messages received from other members';
+COMMENT ON COLUMN quorum.transport.frames_out IS 'Number of messages sent to other members';
+COMMENT ON COLUMN quorum.transport.rejected_auth IS 'Number of messages rejected because they failed authentication';
+COMMENT ON COLUMN quorum.transport.rejected_garbage IS 'Number of messages rejected because they violated the protocol';
 COMMENT ON COLUMN quorum.transport.rejected_identity IS
-	'connections refused: other cluster, other system, other incarnation of a node';
+	'Number of connections rejected because the other server does not belong to this cluster';
 COMMENT ON COLUMN quorum.transport.dropped_slow IS
-	'frames not sent because the other node does not read';
-COMMENT ON COLUMN quorum.transport.timeouts IS 'connections given up because they took too long';
+	'Number of messages dropped because the receiving member was too slow';
+COMMENT ON COLUMN quorum.transport.timeouts IS 'Number of connections closed after a timeout';
 REVOKE ALL ON quorum.transport FROM PUBLIC;
 GRANT SELECT ON quorum.transport TO pg_monitor;
 
@@ -772,19 +819,19 @@ CREATE FUNCTION quorum.get_proxied_sessions(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL SAFE ROWS 100
 AS 'MODULE_PATHNAME', 'pgq_get_proxied_sessions';
-COMMENT ON FUNCTION quorum.get_proxied_sessions() IS 'the rows of quorum.proxied_sessions';
+COMMENT ON FUNCTION quorum.get_proxied_sessions() IS 'Internal: returns the rows of the view quorum.proxied_sessions';
 REVOKE ALL ON FUNCTION quorum.get_proxied_sessions() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_proxied_sessions() TO pg_monitor;
 
 CREATE VIEW quorum.proxied_sessions AS SELECT * FROM quorum.get_proxied_sessions();
-COMMENT ON VIEW quorum.proxied_sessions IS
-	'sessions that other members have forwarded to this server, with the member and the client';
-COMMENT ON COLUMN quorum.proxied_sessions.pid IS 'the backend on this server';
-COMMENT ON COLUMN quorum.proxied_sessions.member IS 'the member that the client connected to';
-COMMENT ON COLUMN quorum.proxied_sessions.member_pid IS 'the backend on that member';
-COMMENT ON COLUMN quorum.proxied_sessions.client_host IS 'the address of the client; [local] for a Unix socket';
-COMMENT ON COLUMN quorum.proxied_sessions.client_port IS 'the port of the client; null for a Unix socket';
-COMMENT ON COLUMN quorum.proxied_sessions.client_ssl IS 'whether the connection of the client uses TLS';
+COMMENT ON VIEW quorum.proxied_sessions IS 'One row per session that another member forwards to this server';
+COMMENT ON COLUMN quorum.proxied_sessions.pid IS 'Process ID of the backend on this server';
+COMMENT ON COLUMN quorum.proxied_sessions.member IS 'Name of the member that forwards the session';
+COMMENT ON COLUMN quorum.proxied_sessions.member_pid IS 'Process ID of the backend on the forwarding member';
+COMMENT ON COLUMN quorum.proxied_sessions.client_host IS 'Address of the client, or [local] for a Unix-domain socket';
+COMMENT ON COLUMN quorum.proxied_sessions.client_port IS 'TCP port of the client, or NULL for a Unix-domain socket';
+COMMENT ON COLUMN quorum.proxied_sessions.client_ssl IS
+	'True if the client''s connection to the forwarding member uses TLS';
 REVOKE ALL ON quorum.proxied_sessions FROM PUBLIC;
 GRANT SELECT ON quorum.proxied_sessions TO pg_monitor;
 
@@ -796,7 +843,8 @@ GRANT SELECT ON quorum.proxied_sessions TO pg_monitor;
 CREATE FUNCTION quorum.skip_loaded() RETURNS trigger
 LANGUAGE C AS 'MODULE_PATHNAME', 'pgq_skip_loaded';
 COMMENT ON FUNCTION quorum.skip_loaded() IS
-	'trigger: leaves out common settings and access rules that a dump or a subscription brings from another cluster';
+	'Internal: trigger that ignores cluster-wide configuration which a dump or subscription brings from another '
+	'cluster';
 REVOKE ALL ON FUNCTION quorum.skip_loaded() FROM PUBLIC;
 
 CREATE TABLE quorum.setting_values (
@@ -811,21 +859,21 @@ CREATE TRIGGER skip_loaded BEFORE INSERT OR UPDATE OR DELETE ON quorum.setting_v
 	FOR EACH ROW EXECUTE FUNCTION quorum.skip_loaded();
 ALTER TABLE quorum.setting_values ENABLE ALWAYS TRIGGER skip_loaded;
 ALTER TABLE quorum.setting_values ENABLE ROW LEVEL SECURITY;
-COMMENT ON TABLE quorum.setting_values IS
-	'what quorum.settings_set() has set; see view quorum.settings';
-COMMENT ON COLUMN quorum.setting_values.name IS 'name of the setting';
-COMMENT ON COLUMN quorum.setting_values.member IS 'the member that it is for; empty: every one that has no own value';
-COMMENT ON COLUMN quorum.setting_values.version IS 'how often it was set';
-COMMENT ON COLUMN quorum.setting_values.value IS 'the value, as in postgresql.conf';
-COMMENT ON COLUMN quorum.setting_values.changed_at IS 'when it was set last';
-COMMENT ON COLUMN quorum.setting_values.changed_by IS 'role that did so';
+COMMENT ON TABLE quorum.setting_values IS 'Internal: stores the cluster-wide settings; use the view quorum.settings';
+COMMENT ON COLUMN quorum.setting_values.name IS 'Name of the setting';
+COMMENT ON COLUMN quorum.setting_values.member IS
+	'Member to which the value applies, or an empty string for all members without a value of their own';
+COMMENT ON COLUMN quorum.setting_values.version IS 'Number of times that the value has been set';
+COMMENT ON COLUMN quorum.setting_values.value IS 'Value of the setting, as in postgresql.conf';
+COMMENT ON COLUMN quorum.setting_values.changed_at IS 'Time of the last change';
+COMMENT ON COLUMN quorum.setting_values.changed_by IS 'Role that made the last change';
 REVOKE ALL ON quorum.setting_values FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_setting_state(name text, value text) RETURNS text
 LANGUAGE C VOLATILE STRICT PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_setting_state';
 COMMENT ON FUNCTION quorum.get_setting_state(text, text) IS
-	'what this server makes of a common setting; see view quorum.settings';
+	'Internal: returns the state column of the view quorum.settings';
 REVOKE ALL ON FUNCTION quorum.get_setting_state(text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_setting_state(text, text) TO pg_monitor;
 
@@ -837,14 +885,16 @@ SELECT s.name, nullif(s.member, '') AS member, s.value,
 		THEN quorum.get_setting_state(s.name, s.value) END AS state,
 	s.changed_at, s.changed_by
 FROM quorum.setting_values s;
-COMMENT ON VIEW quorum.settings IS 'settings of PostgreSQL that members have in common';
-COMMENT ON COLUMN quorum.settings.name IS 'name of the setting';
-COMMENT ON COLUMN quorum.settings.member IS 'the member that it is for; null: every one that has no own value';
-COMMENT ON COLUMN quorum.settings.value IS 'the value, as in postgresql.conf';
+COMMENT ON VIEW quorum.settings IS 'One row per cluster-wide setting, and one per member-specific value';
+COMMENT ON COLUMN quorum.settings.name IS 'Name of the setting';
+COMMENT ON COLUMN quorum.settings.member IS
+	'Member to which the value applies, or NULL for all members without a value of their own';
+COMMENT ON COLUMN quorum.settings.value IS 'Value of the setting, as in postgresql.conf';
 COMMENT ON COLUMN quorum.settings.state IS
-	'on this member: applied, needs restart, or differs (the configuration files say something else); null: it is not for this member';
-COMMENT ON COLUMN quorum.settings.changed_at IS 'when it was set last';
-COMMENT ON COLUMN quorum.settings.changed_by IS 'role that did so';
+	'State on this server: applied, needs restart, or differs (its configuration files have another value); NULL if '
+	'the row does not apply here';
+COMMENT ON COLUMN quorum.settings.changed_at IS 'Time of the last change';
+COMMENT ON COLUMN quorum.settings.changed_by IS 'Role that made the last change';
 REVOKE ALL ON quorum.settings FROM PUBLIC;
 GRANT SELECT ON quorum.settings TO pg_monitor;
 
@@ -857,29 +907,28 @@ CREATE TRIGGER skip_loaded BEFORE INSERT OR UPDATE OR DELETE ON quorum.hba_rules
 	FOR EACH ROW EXECUTE FUNCTION quorum.skip_loaded();
 ALTER TABLE quorum.hba_rules ENABLE ALWAYS TRIGGER skip_loaded;
 ALTER TABLE quorum.hba_rules ENABLE ROW LEVEL SECURITY;
-COMMENT ON TABLE quorum.hba_rules IS 'what quorum.hba_add() has added; see view quorum.hba';
-COMMENT ON COLUMN quorum.hba_rules.place IS 'rules are tried in this order';
-COMMENT ON COLUMN quorum.hba_rules.rule IS 'a line of pg_hba.conf';
-COMMENT ON COLUMN quorum.hba_rules.added_at IS 'when it was added';
-COMMENT ON COLUMN quorum.hba_rules.added_by IS 'role that did so';
+COMMENT ON TABLE quorum.hba_rules IS 'Internal: stores the cluster-wide access rules; use the view quorum.hba';
+COMMENT ON COLUMN quorum.hba_rules.place IS 'Position of the rule; lower numbers are tried first';
+COMMENT ON COLUMN quorum.hba_rules.rule IS 'Text of the rule, as a line of pg_hba.conf';
+COMMENT ON COLUMN quorum.hba_rules.added_at IS 'Time at which the rule was added';
+COMMENT ON COLUMN quorum.hba_rules.added_by IS 'Role that added the rule';
 REVOKE ALL ON quorum.hba_rules FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_hba_state(rule text) RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_hba_state';
-COMMENT ON FUNCTION quorum.get_hba_state(text) IS
-	'whether pg_hba.conf of this server has a common access rule; see view quorum.hba';
+COMMENT ON FUNCTION quorum.get_hba_state(text) IS 'Internal: returns the state column of the view quorum.hba';
 REVOKE ALL ON FUNCTION quorum.get_hba_state(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_hba_state(text) TO pg_monitor;
 
 CREATE VIEW quorum.hba AS
 SELECT place, rule, quorum.get_hba_state(rule) AS state, added_at, added_by FROM quorum.hba_rules;
-COMMENT ON VIEW quorum.hba IS 'access rules that members have in common, at the end of pg_hba.conf';
-COMMENT ON COLUMN quorum.hba.place IS 'rules are tried in this order, after the lines of the member''s own';
-COMMENT ON COLUMN quorum.hba.rule IS 'a line of pg_hba.conf';
-COMMENT ON COLUMN quorum.hba.state IS 'on this member: applied, or differs (pg_hba.conf does not have it)';
-COMMENT ON COLUMN quorum.hba.added_at IS 'when it was added';
-COMMENT ON COLUMN quorum.hba.added_by IS 'role that did so';
+COMMENT ON VIEW quorum.hba IS 'One row per cluster-wide access rule in pg_hba.conf';
+COMMENT ON COLUMN quorum.hba.place IS 'Position among the cluster-wide rules; lower numbers are tried first';
+COMMENT ON COLUMN quorum.hba.rule IS 'Text of the rule, as a line of pg_hba.conf';
+COMMENT ON COLUMN quorum.hba.state IS 'State on this server: applied, or differs (its pg_hba.conf lacks the rule)';
+COMMENT ON COLUMN quorum.hba.added_at IS 'Time at which the rule was added';
+COMMENT ON COLUMN quorum.hba.added_by IS 'Role that added the rule';
 REVOKE ALL ON quorum.hba FROM PUBLIC;
 GRANT SELECT ON quorum.hba TO pg_monitor;
 
@@ -899,30 +948,37 @@ CREATE TRIGGER skip_loaded BEFORE INSERT OR UPDATE OR DELETE ON quorum.restart_s
 	FOR EACH ROW EXECUTE FUNCTION quorum.skip_loaded();
 ALTER TABLE quorum.restart_steps ENABLE REPLICA TRIGGER skip_loaded;
 ALTER TABLE quorum.restart_steps ENABLE ROW LEVEL SECURITY;
-COMMENT ON TABLE quorum.restart_steps IS 'the last rolling restart; see view quorum.restarts';
-COMMENT ON COLUMN quorum.restart_steps.step IS 'steps are done in this order; never used again';
-COMMENT ON COLUMN quorum.restart_steps.member IS 'the member that restarts';
-COMMENT ON COLUMN quorum.restart_steps.successor IS 'if it leads: the next leader; null: the best one';
-COMMENT ON COLUMN quorum.restart_steps.smaller IS 'it takes smaller values of settings that a standby needs';
-COMMENT ON COLUMN quorum.restart_steps.seconds IS 'until when it has to be healthy again';
-COMMENT ON COLUMN quorum.restart_steps.state IS 'waiting, restarting, done, failed or canceled';
-COMMENT ON COLUMN quorum.restart_steps.life IS 'what tells its life before the restart from the one after';
-COMMENT ON COLUMN quorum.restart_steps.reason IS 'why it failed, or what it waits for';
-COMMENT ON COLUMN quorum.restart_steps.begun_at IS 'when its turn came';
-COMMENT ON COLUMN quorum.restart_steps.ended_at IS 'when it was healthy again, or was given up';
-COMMENT ON COLUMN quorum.restart_steps.asked_by IS 'role that asked for it';
+COMMENT ON TABLE quorum.restart_steps IS
+	'Internal: stores the steps of the last rolling restart; use the view quorum.restarts';
+COMMENT ON COLUMN quorum.restart_steps.step IS 'Sequence number of the step, which is never reused';
+COMMENT ON COLUMN quorum.restart_steps.member IS 'Name of the member to restart';
+COMMENT ON COLUMN quorum.restart_steps.successor IS
+	'Target of the switchover if the member is the leader, or NULL for the best voter';
+COMMENT ON COLUMN quorum.restart_steps.smaller IS
+	'True if the restart lowers a setting that must not be lower on a standby than on its primary';
+COMMENT ON COLUMN quorum.restart_steps.seconds IS 'Time allowed for the member to become healthy again, in seconds';
+COMMENT ON COLUMN quorum.restart_steps.state IS 'State of the step: waiting, restarting, done, failed or canceled';
+COMMENT ON COLUMN quorum.restart_steps.life IS
+	'Identifier of the member''s run before the restart, or NULL if not yet recorded';
+COMMENT ON COLUMN quorum.restart_steps.reason IS
+	'Why the step failed or is waiting, or NULL if there is no such reason';
+COMMENT ON COLUMN quorum.restart_steps.begun_at IS 'Time at which the step began, or NULL if it has not begun';
+COMMENT ON COLUMN quorum.restart_steps.ended_at IS 'Time at which the step ended, or NULL if it has not ended';
+COMMENT ON COLUMN quorum.restart_steps.asked_by IS 'Role that requested the rolling restart';
 REVOKE ALL ON quorum.restart_steps FROM PUBLIC;
 
 CREATE VIEW quorum.restarts AS
 SELECT member, state, reason, begun_at, ended_at, asked_by FROM quorum.restart_steps ORDER BY step;
-COMMENT ON VIEW quorum.restarts IS 'the steps of the last rolling restart, in their order';
-COMMENT ON COLUMN quorum.restarts.member IS 'the member that restarts';
+COMMENT ON VIEW quorum.restarts IS 'One row per member in the last rolling restart, in the order of the restarts';
+COMMENT ON COLUMN quorum.restarts.member IS 'Name of the member to restart';
 COMMENT ON COLUMN quorum.restarts.state IS
-	'waiting, restarting, done, failed, or canceled (an earlier one failed, or the plan was stopped)';
-COMMENT ON COLUMN quorum.restarts.reason IS 'why it failed, or what it waits for';
-COMMENT ON COLUMN quorum.restarts.begun_at IS 'when its turn came';
-COMMENT ON COLUMN quorum.restarts.ended_at IS 'when it was healthy again, or was given up';
-COMMENT ON COLUMN quorum.restarts.asked_by IS 'role that asked for it';
+	'State of the restart: waiting, restarting, done, failed, or canceled (an earlier restart failed, or the rolling '
+	'restart was stopped)';
+COMMENT ON COLUMN quorum.restarts.reason IS 'Why the restart failed or is waiting, or NULL if there is no such reason';
+COMMENT ON COLUMN quorum.restarts.begun_at IS 'Time at which the restart began, or NULL if it has not begun';
+COMMENT ON COLUMN quorum.restarts.ended_at IS
+	'Time at which the member was healthy again or the restart was abandoned, or NULL until then';
+COMMENT ON COLUMN quorum.restarts.asked_by IS 'Role that requested the rolling restart';
 REVOKE ALL ON quorum.restarts FROM PUBLIC;
 GRANT SELECT ON quorum.restarts TO pg_monitor;
 
@@ -934,34 +990,38 @@ RETURNS int8
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_acquire';
 COMMENT ON FUNCTION quorum.acquire(text, interval, text, interval) IS
-	'hold a name for a while; returns the token, or null when somebody else holds it';
+	'Acquires an application lock for the time ttl, and returns its token, or NULL if the lock is still taken after '
+	'the time wait. Leader only';
 REVOKE ALL ON FUNCTION quorum.acquire(text, interval, text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.renew(name text, token int8) RETURNS bool
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_renew';
 COMMENT ON FUNCTION quorum.renew(text, int8) IS
-	'hold the name for another ttl; false: the lease is over';
+	'Extends an application lock by its time to live. Returns false if the lock has expired or was released. Leader '
+	'only';
 REVOKE ALL ON FUNCTION quorum.renew(text, int8) FROM PUBLIC;
 
 CREATE FUNCTION quorum.release(name text, token int8) RETURNS bool
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_release';
 COMMENT ON FUNCTION quorum.release(text, int8) IS
-	'give the name back; false: it was not held with that token';
+	'Releases an application lock. Returns false if the token is outdated. Leader only';
 REVOKE ALL ON FUNCTION quorum.release(text, int8) FROM PUBLIC;
 
 CREATE FUNCTION quorum.assert_lease(name text, token int8) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_assert_lease';
 COMMENT ON FUNCTION quorum.assert_lease(text, int8) IS
-	'this transaction commits only while the name is held with that token';
+	'Makes the current transaction fail unless the application lock is held with this token until the commit. Leader '
+	'only';
 REVOKE ALL ON FUNCTION quorum.assert_lease(text, int8) FROM PUBLIC;
 
 CREATE FUNCTION quorum.take_replicated() RETURNS trigger
 LANGUAGE C AS 'MODULE_PATHNAME', 'pgq_take_replicated';
 COMMENT ON FUNCTION quorum.take_replicated() IS
-	'trigger: keeps the leases and values of this cluster when a subscription brings those of another one';
+	'Internal: trigger that protects this cluster''s application locks and configuration values when a subscription '
+	'brings those of another cluster';
 REVOKE ALL ON FUNCTION quorum.take_replicated() FROM PUBLIC;
 
 -- One row for each name that was ever held.  Dumps include the tokens, which must never decrease.
@@ -977,12 +1037,13 @@ SELECT pg_extension_config_dump('quorum.lease_tokens', '');
 CREATE TRIGGER take_replicated BEFORE INSERT OR UPDATE OR DELETE ON quorum.lease_tokens
 	FOR EACH ROW EXECUTE FUNCTION quorum.take_replicated();
 ALTER TABLE quorum.lease_tokens ENABLE REPLICA TRIGGER take_replicated;
-COMMENT ON TABLE quorum.lease_tokens IS 'newest token of every name; see view quorum.leases';
-COMMENT ON COLUMN quorum.lease_tokens.name IS 'name that was asked for with quorum.acquire()';
-COMMENT ON COLUMN quorum.lease_tokens.token IS 'its newest token';
-COMMENT ON COLUMN quorum.lease_tokens.holder IS 'who got that token; null: has given it back';
-COMMENT ON COLUMN quorum.lease_tokens.ttl IS 'how long it lasts without a renewal';
-COMMENT ON COLUMN quorum.lease_tokens.since IS 'when it was acquired, or given back';
+COMMENT ON TABLE quorum.lease_tokens IS
+	'Internal: stores the newest token of each application lock; use the view quorum.leases';
+COMMENT ON COLUMN quorum.lease_tokens.name IS 'Name of the application lock';
+COMMENT ON COLUMN quorum.lease_tokens.token IS 'Newest token of the lock';
+COMMENT ON COLUMN quorum.lease_tokens.holder IS 'Description of the holder, or NULL if the lock was released';
+COMMENT ON COLUMN quorum.lease_tokens.ttl IS 'Time for which the lock remains valid without a renewal';
+COMMENT ON COLUMN quorum.lease_tokens.since IS 'Time at which the lock was acquired or released';
 REVOKE ALL ON quorum.lease_tokens FROM PUBLIC;
 GRANT SELECT ON quorum.lease_tokens TO pg_database_owner;
 
@@ -991,7 +1052,7 @@ CREATE FUNCTION quorum.get_lease(
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_lease';
 COMMENT ON FUNCTION quorum.get_lease(text, int8, interval) IS
-	'what the leader alone knows of a lease; see view quorum.leases';
+	'Internal: returns the columns until and waiting of the view quorum.leases';
 REVOKE ALL ON FUNCTION quorum.get_lease(text, int8, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_lease(text, int8, interval) TO pg_monitor;
 
@@ -1000,15 +1061,16 @@ CREATE VIEW quorum.leases AS
 SELECT l.name, l.holder, l.token, l.ttl, l.since, s.until, s.waiting
 FROM quorum.lease_tokens l CROSS JOIN LATERAL quorum.get_lease(l.name, l.token, l.ttl) s
 WHERE l.holder IS NOT NULL AND (s.until IS NULL OR s.until > clock_timestamp());
-COMMENT ON VIEW quorum.leases IS 'who holds which name';
-COMMENT ON COLUMN quorum.leases.name IS 'name that is held';
-COMMENT ON COLUMN quorum.leases.holder IS 'who holds it, in the words of its call';
-COMMENT ON COLUMN quorum.leases.token IS 'token of this lease: the largest that the name ever had';
-COMMENT ON COLUMN quorum.leases.ttl IS 'how long it lasts without a renewal';
-COMMENT ON COLUMN quorum.leases.since IS 'when it was acquired';
+COMMENT ON VIEW quorum.leases IS
+	'One row per application lock that is currently held; a standby also shows expired locks';
+COMMENT ON COLUMN quorum.leases.name IS 'Name of the application lock';
+COMMENT ON COLUMN quorum.leases.holder IS 'Description of the holder, as passed to quorum.acquire()';
+COMMENT ON COLUMN quorum.leases.token IS 'Fencing token, which increases each time the lock is acquired';
+COMMENT ON COLUMN quorum.leases.ttl IS 'Time for which the lock remains valid without a renewal';
+COMMENT ON COLUMN quorum.leases.since IS 'Time at which the lock was acquired';
 COMMENT ON COLUMN quorum.leases.until IS
-	'from when on somebody else can have the name, unless it is renewed; null on a standby';
-COMMENT ON COLUMN quorum.leases.waiting IS 'how many wait for the name; null on a standby';
+	'Time at which the lock will expire unless it is renewed, or NULL on a standby';
+COMMENT ON COLUMN quorum.leases.waiting IS 'Number of sessions waiting for the lock, or NULL on a standby';
 REVOKE ALL ON quorum.leases FROM PUBLIC;
 GRANT SELECT ON quorum.leases TO pg_monitor;
 
@@ -1025,36 +1087,39 @@ SELECT pg_extension_config_dump('quorum.config_values', '');
 CREATE TRIGGER take_replicated BEFORE INSERT OR UPDATE OR DELETE ON quorum.config_values
 	FOR EACH ROW EXECUTE FUNCTION quorum.take_replicated();
 ALTER TABLE quorum.config_values ENABLE REPLICA TRIGGER take_replicated;
-COMMENT ON TABLE quorum.config_values IS 'what quorum.config_set() has set; see view quorum.config';
-COMMENT ON COLUMN quorum.config_values.key IS 'name of the value';
-COMMENT ON COLUMN quorum.config_values.value IS 'the value; null: removed';
-COMMENT ON COLUMN quorum.config_values.version IS 'number of its last change';
-COMMENT ON COLUMN quorum.config_values.changed_at IS 'when it was changed last';
-COMMENT ON COLUMN quorum.config_values.changed_by IS 'role that did so';
+COMMENT ON TABLE quorum.config_values IS
+	'Internal: stores the values of quorum.config_set(); use the view quorum.config';
+COMMENT ON COLUMN quorum.config_values.key IS 'Configuration key';
+COMMENT ON COLUMN quorum.config_values.value IS 'Current value, or NULL if the key was removed';
+COMMENT ON COLUMN quorum.config_values.version IS 'Version number, which increases with each change';
+COMMENT ON COLUMN quorum.config_values.changed_at IS 'Time of the last change';
+COMMENT ON COLUMN quorum.config_values.changed_by IS 'Role that made the last change';
 REVOKE ALL ON quorum.config_values FROM PUBLIC;
 GRANT SELECT ON quorum.config_values TO pg_database_owner;
 
 CREATE VIEW quorum.config AS
 SELECT key, value, version, changed_at, changed_by FROM quorum.config_values WHERE value IS NOT NULL;
-COMMENT ON VIEW quorum.config IS 'configuration of applications';
-COMMENT ON COLUMN quorum.config.key IS 'name of the value';
-COMMENT ON COLUMN quorum.config.value IS 'the value';
-COMMENT ON COLUMN quorum.config.version IS 'number of its last change, for if_version';
-COMMENT ON COLUMN quorum.config.changed_at IS 'when it was changed last';
-COMMENT ON COLUMN quorum.config.changed_by IS 'role that did so';
+COMMENT ON VIEW quorum.config IS 'One row per key of the application configuration that quorum.config_set() stores';
+COMMENT ON COLUMN quorum.config.key IS 'Configuration key';
+COMMENT ON COLUMN quorum.config.value IS 'Current value of the key';
+COMMENT ON COLUMN quorum.config.version IS
+	'Version number, which increases with each change; can be passed to quorum.config_set() as if_version';
+COMMENT ON COLUMN quorum.config.changed_at IS 'Time of the last change';
+COMMENT ON COLUMN quorum.config.changed_by IS 'Role that made the last change';
 REVOKE ALL ON quorum.config FROM PUBLIC;
 
 CREATE FUNCTION quorum.check_name(name text) RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_check_name';
 COMMENT ON FUNCTION quorum.check_name(text) IS
-	'the same name; an error when quorum.name_prefix keeps it from this session';
+	'Internal: returns the name, or raises an error if quorum.name_prefix does not allow it';
 REVOKE ALL ON FUNCTION quorum.check_name(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.check_value(value text) RETURNS text
 LANGUAGE C IMMUTABLE PARALLEL SAFE
 AS 'MODULE_PATHNAME', 'pgq_check_value';
-COMMENT ON FUNCTION quorum.check_value(text) IS 'returns a value of quorum.config, or fails when it is too long';
+COMMENT ON FUNCTION quorum.check_value(text) IS
+	'Internal: returns the value, or raises an error if it is too long for quorum.config';
 REVOKE ALL ON FUNCTION quorum.check_value(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.config_set(key text, value text, if_version int8 DEFAULT NULL) RETURNS int8
@@ -1077,7 +1142,8 @@ BEGIN ATOMIC
 	FROM changed c CROSS JOIN LATERAL (SELECT pg_notify('quorum_config', config_set.key)) told;
 END;
 COMMENT ON FUNCTION quorum.config_set(text, text, int8) IS
-	'set a value, or remove it with null; returns its version, or null when if_version is not its version';
+	'Stores a value in quorum.config (NULL removes the key), and returns its new version, or NULL if if_version is '
+	'not the current version. Leader only';
 REVOKE ALL ON FUNCTION quorum.config_set(text, text, int8) FROM PUBLIC;
 
 -- A token is at least the current time in microseconds, so later tokens exceed the deleted ones (N4).
@@ -1104,7 +1170,8 @@ BEGIN ATOMIC
 	SELECT (SELECT count(*) FROM leases) + (SELECT count(*) FROM removed);
 END;
 COMMENT ON FUNCTION quorum.forget(interval) IS
-	'on the leader: remove names and keys that nobody has used for so long; returns how many';
+	'Deletes unused application lock names and removed configuration keys of at least this age, and returns their '
+	'number. Leader only';
 REVOKE ALL ON FUNCTION quorum.forget(interval) FROM PUBLIC;
 
 -- ---- internal: checks ---------------------------------------------------------------------------
@@ -1114,8 +1181,7 @@ CREATE FUNCTION quorum.get_findings(
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 20
 AS 'MODULE_PATHNAME', 'pgq_get_findings';
-COMMENT ON FUNCTION quorum.get_findings() IS
-	'what is found without a query; see quorum.check()';
+COMMENT ON FUNCTION quorum.get_findings() IS 'Internal: returns the findings of quorum.check() that need no query';
 REVOKE ALL ON FUNCTION quorum.get_findings() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_findings() TO pg_monitor;
 
@@ -1123,14 +1189,14 @@ CREATE FUNCTION quorum.get_addresses(host text) RETURNS text[]
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_addresses';
 COMMENT ON FUNCTION quorum.get_addresses(text) IS
-	'addresses of a host as this server resolves it; null: it cannot';
+	'Internal: returns the IP addresses of a host, or NULL if this server cannot resolve its name';
 REVOKE ALL ON FUNCTION quorum.get_addresses(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_stream_role() RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_stream_role';
 COMMENT ON FUNCTION quorum.get_stream_role() IS
-	'role that members stream as, when quorum.conninfo is the same everywhere';
+	'Internal: returns the role that this member uses for replication connections';
 REVOKE ALL ON FUNCTION quorum.get_stream_role() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_stream_role() TO pg_monitor;
 
@@ -1140,14 +1206,15 @@ CREATE FUNCTION quorum.settings_set(name text, value text, member text DEFAULT N
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_settings_set';
 COMMENT ON FUNCTION quorum.settings_set(text, text, text) IS
-	'on the leader: set a setting of PostgreSQL on every member, or on one; null: end that';
+	'Internal: changes a cluster-wide setting for "pg_quorum settings"; a NULL value removes the setting, and a NULL '
+	'member means all members';
 REVOKE ALL ON FUNCTION quorum.settings_set(text, text, text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.settings_try(names text[], vals text[]) RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_settings_try_all';
 COMMENT ON FUNCTION quorum.settings_try(text[], text[]) IS
-	'an error when this server could not start with these settings';
+	'Internal: raises an error if this server could not start with these settings';
 REVOKE ALL ON FUNCTION quorum.settings_try(text[], text[]) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.settings_try(text[], text[]) TO pg_monitor;
 
@@ -1155,34 +1222,32 @@ GRANT EXECUTE ON FUNCTION quorum.settings_try(text[], text[]) TO pg_monitor;
 CREATE FUNCTION quorum.settings_trial(sealed text) RETURNS int8
 LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_settings_trial';
 COMMENT ON FUNCTION quorum.settings_trial(text) IS
-	'for the leader: common settings and access rules are in force here until this session ends';
+	'Internal: applies the leader''s proposed settings and access rules as a test, until this session ends';
 GRANT EXECUTE ON FUNCTION quorum.settings_trial(text) TO PUBLIC;
 
 CREATE FUNCTION quorum.hba_add(rule text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_add';
-COMMENT ON FUNCTION quorum.hba_add(text) IS
-	'on the leader: add an access rule to pg_hba.conf of every member';
+COMMENT ON FUNCTION quorum.hba_add(text) IS 'Internal: adds a cluster-wide access rule for "pg_quorum hba"';
 REVOKE ALL ON FUNCTION quorum.hba_add(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_remove(rule text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_remove';
-COMMENT ON FUNCTION quorum.hba_remove(text) IS
-	'on the leader: remove a common access rule from pg_hba.conf of every member';
+COMMENT ON FUNCTION quorum.hba_remove(text) IS 'Internal: removes a cluster-wide access rule for "pg_quorum hba"';
 REVOKE ALL ON FUNCTION quorum.hba_remove(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_move(rule text, before text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_move';
 COMMENT ON FUNCTION quorum.hba_move(text, text) IS
-	'on the leader: place a cluster-wide access rule directly before another one, or last if that is null';
+	'Internal: moves a cluster-wide access rule directly before another one, or to the end if that is NULL';
 REVOKE ALL ON FUNCTION quorum.hba_move(text, text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_try(rule text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_try';
-COMMENT ON FUNCTION quorum.hba_try(text) IS 'an error when this server could not use this access rule';
+COMMENT ON FUNCTION quorum.hba_try(text) IS 'Internal: raises an error if this server could not use the access rule';
 REVOKE ALL ON FUNCTION quorum.hba_try(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.hba_try(text) TO pg_monitor;
 
@@ -1191,7 +1256,7 @@ RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10
 AS 'MODULE_PATHNAME', 'pgq_get_hidden_hba_rules';
 COMMENT ON FUNCTION quorum.get_hidden_hba_rules() IS
-	'cluster-wide access rules that an earlier line of this server''s pg_hba.conf hides';
+	'Internal: returns the cluster-wide access rules that an earlier line of this server''s pg_hba.conf hides';
 REVOKE ALL ON FUNCTION quorum.get_hidden_hba_rules() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_hidden_hba_rules() TO pg_monitor;
 
@@ -1202,21 +1267,21 @@ RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_restart';
 COMMENT ON FUNCTION quorum.restart(text[], interval) IS
-	'on the leader: restart these members one after the other, the leader last; null: all';
+	'Internal: starts a rolling restart of these members (NULL: all) for "pg_quorum restart"';
 REVOKE ALL ON FUNCTION quorum.restart(text[], interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.restart_stop() RETURNS int8
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_restart_stop';
 COMMENT ON FUNCTION quorum.restart_stop() IS
-	'on the leader: end a rolling restart after the present member; returns how many are left out';
+	'Internal: stops a rolling restart after the current member, and returns the number of skipped members';
 REVOKE ALL ON FUNCTION quorum.restart_stop() FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_restart_reason() RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_restart_reason';
 COMMENT ON FUNCTION quorum.get_restart_reason() IS
-	'what is in force on this server only after a restart: settings, newly installed files; null: nothing';
+	'Internal: returns the changes that require a restart of this server, or NULL if there are none';
 REVOKE ALL ON FUNCTION quorum.get_restart_reason() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_restart_reason() TO pg_monitor;
 
@@ -1227,7 +1292,8 @@ BEGIN ATOMIC
 	SELECT s.member, s.step, s.seconds::text || ' ' || s.smaller::int4::text
 	FROM quorum.restart_steps s WHERE s.state = 'restarting';
 END;
-COMMENT ON FUNCTION quorum.get_restart_turns() IS 'members whose turn it is in a rolling restart';
+COMMENT ON FUNCTION quorum.get_restart_turns() IS
+	'Internal: returns the members that a rolling restart is restarting now';
 REVOKE ALL ON FUNCTION quorum.get_restart_turns() FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_restart_plan(OUT database oid, OUT state text) RETURNS SETOF record
@@ -1240,7 +1306,7 @@ BEGIN ATOMIC
 	HAVING count(*) FILTER (WHERE s.state IN ('waiting', 'restarting')) > 0;
 END;
 COMMENT ON FUNCTION quorum.get_restart_plan() IS
-	'the rolling restart that is under way in this database; no row: none';
+	'Internal: returns the progress of the rolling restart in this database, or no row if none is running';
 REVOKE ALL ON FUNCTION quorum.get_restart_plan() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_restart_plan() TO pg_monitor;
 
@@ -1254,32 +1320,34 @@ CREATE TRIGGER skip_loaded BEFORE INSERT OR UPDATE OR DELETE ON quorum.rotation
 	FOR EACH ROW EXECUTE FUNCTION quorum.skip_loaded();
 ALTER TABLE quorum.rotation ENABLE REPLICA TRIGGER skip_loaded;
 ALTER TABLE quorum.rotation ENABLE ROW LEVEL SECURITY;
-COMMENT ON TABLE quorum.rotation IS 'new secrets that members are about to take; no row: none';
-COMMENT ON COLUMN quorum.rotation.one IS 'there is one row at most';
+COMMENT ON TABLE quorum.rotation IS 'Internal: stores the state of a secret rotation; empty if none is in progress';
+COMMENT ON COLUMN quorum.rotation.one IS 'Always true; limits the table to one row';
 COMMENT ON COLUMN quorum.rotation.value IS
-	'the step, and the fingerprint of the new secret; without encryption: the new credentials, encrypted with the secret in use';
-COMMENT ON COLUMN quorum.rotation.changed_at IS 'when this step began';
+	'Current step and fingerprint of the new secret; in an unencrypted cluster, the new credentials, encrypted with '
+	'the current secret';
+COMMENT ON COLUMN quorum.rotation.changed_at IS 'Time at which the current step began';
 REVOKE ALL ON quorum.rotation FROM PUBLIC;
 
 CREATE FUNCTION quorum.rotate(step int4) RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_rotate';
 COMMENT ON FUNCTION quorum.rotate(int4) IS
-	'on the leader, a step of "pg_quorum rotate": 1 new secrets are accepted, 2 in use, 3 the only ones, 4 done';
+	'Internal: performs a step of "pg_quorum rotate": 1 accepts the new secret, 2 uses it, 3 revokes the old one, 4 '
+	'finishes';
 REVOKE ALL ON FUNCTION quorum.rotate(int4) FROM PUBLIC;
 
 CREATE FUNCTION quorum.rotate_to(secret text) RETURNS boolean
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_rotate_to';
 COMMENT ON FUNCTION quorum.rotate_to(text) IS
-	'on the leader, for "pg_quorum rotate --secret-file": step 1 of a rotation to this secret; false if it is in use already';
+	'Internal: begins a rotation to the given secret; returns false if that secret is already in use';
 REVOKE ALL ON FUNCTION quorum.rotate_to(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_rotation_step() RETURNS int4
 LANGUAGE C VOLATILE PARALLEL RESTRICTED SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_rotation_step';
 COMMENT ON FUNCTION quorum.get_rotation_step() IS
-	'which step of quorum.rotate() this server has taken; null: none is under way';
+	'Internal: returns the step of the secret rotation that this member has completed, or NULL if none is in progress';
 REVOKE ALL ON FUNCTION quorum.get_rotation_step() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_rotation_step() TO pg_monitor;
 
@@ -1287,21 +1355,21 @@ CREATE FUNCTION quorum.deliver_secret() RETURNS text
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_deliver_secret';
 COMMENT ON FUNCTION quorum.deliver_secret() IS
-	'on the leader, for "pg_quorum rotate": send the new secret to the nodes; returns those that have not confirmed the current step';
+	'Internal: sends the new secret to the members, and returns those that have not confirmed the current step, or '
+	'NULL if all have';
 REVOKE ALL ON FUNCTION quorum.deliver_secret() FROM PUBLIC;
 
 CREATE FUNCTION quorum.encrypt() RETURNS boolean
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_encrypt';
 COMMENT ON FUNCTION quorum.encrypt() IS
-	'on the leader, for "pg_quorum encrypt": step 1 of a rotation that turns on encryption; false if it is on already';
+	'Internal: begins the rotation for "pg_quorum encrypt"; returns false if the cluster is already encrypted';
 REVOKE ALL ON FUNCTION quorum.encrypt() FROM PUBLIC;
 
 CREATE FUNCTION quorum.is_encrypted() RETURNS boolean
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_is_encrypted';
-COMMENT ON FUNCTION quorum.is_encrypted() IS
-	'does this server have the secret of an encrypted cluster, and use TLS on the quorum port?';
+COMMENT ON FUNCTION quorum.is_encrypted() IS 'Internal: returns true if this server uses TLS on the quorum port';
 REVOKE ALL ON FUNCTION quorum.is_encrypted() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.is_encrypted() TO pg_monitor;
 
@@ -1311,7 +1379,8 @@ CREATE FUNCTION quorum.takeover(site text, timeout interval DEFAULT '60 seconds'
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_takeover';
 COMMENT ON FUNCTION quorum.takeover(text, interval) IS
-	'on a member of that site, when the site of the leader is lost: this server leads, its neighbours vote';
+	'Internal: makes this server the leader, and the members of its site voters, after the loss of the leader''s '
+	'site; commits may be lost';
 REVOKE ALL ON FUNCTION quorum.takeover(text, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.check_takeover(site text, OUT answered text, OUT silent text,
@@ -1319,14 +1388,14 @@ CREATE FUNCTION quorum.check_takeover(site text, OUT answered text, OUT silent t
 LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_check_takeover';
 COMMENT ON FUNCTION quorum.check_takeover(text) IS
-	'on a member of that site, when the leader is lost: what quorum.takeover() would lose, and which voters hear no leader either';
+	'Internal: estimates the data loss of quorum.takeover(), and lists the voters that respond';
 REVOKE ALL ON FUNCTION quorum.check_takeover(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.takeover_vote(name text, votes bool, timeout interval DEFAULT '60 seconds') RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_takeover_vote';
 COMMENT ON FUNCTION quorum.takeover_vote(text, bool, interval) IS
-	'on the leader, a step of pg_quorum takeover: a member of another site gets a vote, or loses it';
+	'Internal: grants or removes a member''s vote during a planned site takeover';
 REVOKE ALL ON FUNCTION quorum.takeover_vote(text, bool, interval) FROM PUBLIC;
 
 -- ---- internal: cutover between two clusters -----------------------------------------------------
@@ -1335,35 +1404,35 @@ CREATE FUNCTION quorum.demote_cluster(turn int8, timeout interval DEFAULT '30 se
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_demote_cluster';
 COMMENT ON FUNCTION quorum.demote_cluster(int8, interval) IS
-	'on the leader: from now on clients write to another cluster, and this one refuses their commits';
+	'Internal: makes this cluster read-only in the cutover of a major upgrade';
 REVOKE ALL ON FUNCTION quorum.demote_cluster(int8, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.promote_cluster(turn int8, timeout interval DEFAULT '30 seconds') RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_promote_cluster';
 COMMENT ON FUNCTION quorum.promote_cluster(int8, interval) IS
-	'on the leader of a standby cluster: clients write here, as the other cluster was demoted with this turn';
+	'Internal: makes this cluster writable after the other one was demoted with the same cutover number (turn)';
 REVOKE ALL ON FUNCTION quorum.promote_cluster(int8, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.decline_turn(turn int8, timeout interval DEFAULT '30 seconds') RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_decline_turn';
 COMMENT ON FUNCTION quorum.decline_turn(int8, interval) IS
-	'on the leader of a standby cluster: it stays one, and takes no turn up to this one';
+	'Internal: keeps this cluster read-only, and rejects all cutovers up to this number';
 REVOKE ALL ON FUNCTION quorum.decline_turn(int8, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.expect_clients() RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_expect_clients';
 COMMENT ON FUNCTION quorum.expect_clients() IS
-	'on the leader of a standby cluster, right before a change: new sessions wait for it, for five seconds at most';
+	'Internal: makes new sessions wait for an imminent cutover, for at most five seconds';
 REVOKE ALL ON FUNCTION quorum.expect_clients() FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_turn(OUT standby_cluster bool, OUT turn int8) RETURNS record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_turn';
 COMMENT ON FUNCTION quorum.get_turn() IS
-	'whether clients write to another cluster, and the latest turn that this one knows';
+	'Internal: returns whether this cluster is the read-only side of a major upgrade, and the latest cutover number';
 REVOKE ALL ON FUNCTION quorum.get_turn() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_turn() TO pg_monitor;
 
@@ -1375,7 +1444,7 @@ RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
 AS 'MODULE_PATHNAME', 'pgq_get_late';
 COMMENT ON FUNCTION quorum.get_late() IS
-	'on a late member: how late it replays its WAL, how far it is, and which session has stopped it; elsewhere no row';
+	'Internal: returns the delay and the replay state of this delayed standby, or no row on other members';
 REVOKE ALL ON FUNCTION quorum.get_late() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_late() TO pg_monitor;
 
@@ -1386,7 +1455,7 @@ RETURNS SETOF record
 LANGUAGE C VOLATILE STRICT PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_accidents';
 COMMENT ON FUNCTION quorum.accidents(int8) IS
-	'on a late member: what was dropped, truncated, deleted or updated in bulk, and is not replayed here yet';
+	'Internal: lists the drops, truncations and bulk changes that this delayed standby has not replayed yet';
 REVOKE ALL ON FUNCTION quorum.accidents(int8) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.accidents(int8) TO pg_monitor;
 
@@ -1394,7 +1463,7 @@ CREATE FUNCTION quorum.get_accidents_range(OUT begins timestamptz, OUT ends time
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_accidents_range';
 COMMENT ON FUNCTION quorum.get_accidents_range() IS
-	'the time of which quorum.accidents() knew everything when this session called it last; null: not known';
+	'Internal: returns the period that this session''s last call of quorum.accidents() covered, or NULL if unknown';
 REVOKE ALL ON FUNCTION quorum.get_accidents_range() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_accidents_range() TO pg_monitor;
 
@@ -1403,7 +1472,8 @@ CREATE FUNCTION quorum.get_tables_since(OUT database oid, OUT relation oid, OUT 
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 10
 AS 'MODULE_PATHNAME', 'pgq_get_tables_since';
 COMMENT ON FUNCTION quorum.get_tables_since() IS
-	'tables that were made or rewritten in the WAL that quorum.accidents() read when this session called it last';
+	'Internal: returns the tables created or rewritten in the WAL that this session''s last call of '
+	'quorum.accidents() read';
 REVOKE ALL ON FUNCTION quorum.get_tables_since() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_tables_since() TO pg_monitor;
 
@@ -1411,7 +1481,8 @@ CREATE FUNCTION quorum.undo_point(before timestamptz, xid int8) RETURNS pg_lsn
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_undo_point';
 COMMENT ON FUNCTION quorum.undo_point(timestamptz, int8) IS
-	'on a late member: where replay has to stop for tables as they were before a moment or a transaction';
+	'Internal: returns the WAL location at which this delayed standby shows the data as they were before a time or '
+	'transaction';
 REVOKE ALL ON FUNCTION quorum.undo_point(timestamptz, int8) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.undo_point(timestamptz, int8) TO pg_monitor;
 
@@ -1419,7 +1490,7 @@ CREATE FUNCTION quorum.stop_replay(at pg_lsn) RETURNS bool
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_stop_replay';
 COMMENT ON FUNCTION quorum.stop_replay(pg_lsn) IS
-	'on a late member: let replay go on to this position, and stop there until this session ends; true when it is there';
+	'Internal: lets this delayed standby replay up to a WAL location and stop there; returns true once it has arrived';
 REVOKE ALL ON FUNCTION quorum.stop_replay(pg_lsn) FROM PUBLIC;
 
 -- ---- internal: joining, rewinding and tablespaces -----------------------------------------------
@@ -1430,7 +1501,7 @@ RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_get_configuration';
 COMMENT ON FUNCTION quorum.get_configuration() IS
-	'internal: the settings and access rules in the files of this server, for "pg_quorum join"';
+	'Internal: returns the settings and access rules in this server''s files, for "pg_quorum join"';
 REVOKE ALL ON FUNCTION quorum.get_configuration() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_configuration() TO pg_monitor;
 
@@ -1438,7 +1509,7 @@ CREATE FUNCTION quorum.get_wal_directory() RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_wal_directory';
 COMMENT ON FUNCTION quorum.get_wal_directory() IS
-	'where this server has its WAL; null: in its data directory';
+	'Internal: returns the location of this server''s WAL, or NULL if it is in the data directory';
 REVOKE ALL ON FUNCTION quorum.get_wal_directory() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_wal_directory() TO pg_monitor;
 
@@ -1450,16 +1521,16 @@ CREATE FUNCTION quorum.read_data_file(path text, start bigint, length bigint, mi
 RETURNS bytea
 LANGUAGE C STRICT VOLATILE PARALLEL SAFE AS 'MODULE_PATHNAME', 'pgq_read_data_file';
 COMMENT ON FUNCTION quorum.read_data_file(text) IS
-	'like pg_read_binary_file(), but limited to the data files of PostgreSQL';
+	'Internal: reads a file for pg_rewind like pg_read_binary_file(), but only from PostgreSQL''s data files';
 COMMENT ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean) IS
-	'like pg_read_binary_file(), but limited to the data files of PostgreSQL';
+	'Internal: reads a file for pg_rewind like pg_read_binary_file(), but only from PostgreSQL''s data files';
 REVOKE ALL ON FUNCTION quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean) FROM PUBLIC;
 
 -- The argument is sealed like that of settings_trial().
 CREATE FUNCTION quorum.get_tablespace_problem(sealed text) RETURNS text
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_get_tablespace_problem';
 COMMENT ON FUNCTION quorum.get_tablespace_problem(text) IS
-	'internal: why this server could not replay CREATE TABLESPACE with a location, or null';
+	'Internal: returns why this server could not replay CREATE TABLESPACE with a location, or NULL if it could';
 GRANT EXECUTE ON FUNCTION quorum.get_tablespace_problem(text) TO PUBLIC;
 
 -- ---- internal: verifying data -------------------------------------------------------------------
@@ -1469,7 +1540,7 @@ CREATE FUNCTION quorum.relation_files() RETURNS TABLE (path text, blocks bigint)
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_relation_files';
 COMMENT ON FUNCTION quorum.relation_files() IS
-	'the main forks of the permanent relations on this member, in all databases';
+	'Internal: returns the path and the size in blocks of each permanent relation, in all databases';
 REVOKE ALL ON FUNCTION quorum.relation_files() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.relation_files() TO pg_monitor;
 
@@ -1478,7 +1549,7 @@ RETURNS TABLE (first_block bigint, blocks bigint)
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_empty_pages';
 COMMENT ON FUNCTION quorum.empty_pages(text, bigint, bigint) IS
-	'the runs of uninitialized or missing pages in a range of a relation file';
+	'Internal: returns the runs of uninitialized or missing pages in a range of a relation file';
 REVOKE ALL ON FUNCTION quorum.empty_pages(text, bigint, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.empty_pages(text, bigint, bigint) TO pg_monitor;
 
@@ -1486,7 +1557,8 @@ CREATE FUNCTION quorum.first_written_page(path text, start bigint, count bigint,
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_first_written_page';
 COMMENT ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) IS
-	'the first valid page in a range of a relation file that has not been modified after an LSN';
+	'Internal: returns the first valid page in a range of a relation file that was not modified after a WAL location, '
+	'or NULL if there is none';
 REVOKE ALL ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) TO pg_monitor;
 
@@ -1494,7 +1566,7 @@ CREATE FUNCTION quorum.report_lost_page(path text, block bigint) RETURNS boolean
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_report_lost_page';
 COMMENT ON FUNCTION quorum.report_lost_page(text, bigint) IS
-	'mark this member as damaged if the page is uninitialized or missing; returns whether it is';
+	'Internal: marks this member as damaged and returns true if the page is uninitialized or missing';
 REVOKE ALL ON FUNCTION quorum.report_lost_page(text, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.report_lost_page(text, bigint) TO pg_monitor;
 
@@ -1502,7 +1574,7 @@ CREATE FUNCTION quorum.report_invalid_wal(lsn pg_lsn) RETURNS boolean
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_report_invalid_wal';
 COMMENT ON FUNCTION quorum.report_invalid_wal(pg_lsn) IS
-	'mark this leader as damaged if its WAL record at the LSN is invalid; returns whether it is';
+	'Internal: marks this leader as damaged and returns true if its WAL record at the location is invalid';
 REVOKE ALL ON FUNCTION quorum.report_invalid_wal(pg_lsn) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.report_invalid_wal(pg_lsn) TO pg_monitor;
 
@@ -1510,6 +1582,6 @@ CREATE FUNCTION quorum.wal_barrier(OUT timeline bigint, OUT lsn pg_lsn)
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_wal_barrier';
 COMMENT ON FUNCTION quorum.wal_barrier() IS
-	'on the leader, flush all WAL and return its end; on a standby, return the replay position';
+	'Internal: flushes the leader''s WAL and returns its end; on a standby, returns the replay location';
 REVOKE ALL ON FUNCTION quorum.wal_barrier() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.wal_barrier() TO pg_monitor;

@@ -13,6 +13,7 @@ SELECT * FROM quorum.replication;
 SELECT * FROM quorum.history;
 SELECT rejected_auth, rejected_garbage, rejected_identity, dropped_slow FROM quorum.transport;
 SELECT quorum.is_leader(), quorum.leader(), quorum.lag(), quorum.lag_interval();
+SELECT quorum.health() IS NULL AS no_health;
 SELECT quorum.add_member('n2', 'localhost:6543');
 SELECT quorum.add_member('n2', 'localhost:6543', 'witness');
 SELECT quorum.set_member_kind('n2', 'learner');

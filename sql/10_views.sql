@@ -30,6 +30,7 @@ SELECT phase, timeline = ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))
 FROM quorum.status;
 SELECT pg_temp.holds($$quorum.is_leader() = (membership = 'member') AND quorum.leader() IS NOT DISTINCT FROM leader
 	AND leader IS NOT DISTINCT FROM CASE WHEN membership = 'member' THEN node_name END FROM quorum.status$$) AS leads_if_member;
+SELECT pg_temp.holds($$(quorum.health() IS NULL) = (membership <> 'member') FROM quorum.status$$) AS health_if_member;
 
 -- quorum.members is empty outside a cluster.  In a cluster, it has the voters, and this server as a leader without lag.
 SELECT pg_temp.holds($$coalesce(voters, 0) = (SELECT count(*) FROM quorum.members WHERE kind <> 'learner')

@@ -81,6 +81,12 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	if (member->is_self && snapshot->server.present && view->leader_serves &&
 		!snapshot->server.streams)
 		return true;
+
+	/* The first report of a new leader takes a second, but its heartbeats show who follows it. */
+	if (view->leader_serves && !member->is_self && member->position.tli < view->term &&
+		(member->read_obstacle == QUORUM_READS_NOT_READY ||
+		 member->read_obstacle == QUORUM_READS_NOT_STREAMING))
+		return true;
 	apply_leader_report(view, member, &reported);
 	return reported.not_streaming;
 }

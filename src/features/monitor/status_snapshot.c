@@ -1,6 +1,6 @@
 /*
  * status_snapshot.c
- *	  Collect the status of this server from shared memory for the HTTP endpoints.
+ *	  Collect the status of this server from shared memory for HTTP and quorum.health().
  *
  * The snapshot has the same information as the views in schema quorum (see sql/views.c), but needs
  * no database connection.  This code runs in the monitor worker; the quorum worker also uses the
@@ -20,6 +20,7 @@
 #include "replication/walreceiver.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
@@ -28,6 +29,7 @@
 #include "base/guc.h"
 #include "base/history.h"
 #include "base/slot_name.h"
+#include "commit/commit_gate_and_lease.h"
 #include "core/quorum_words.h"
 #include "features/delayed_standby/delayed.h"
 #include "features/settings/settings.h"
@@ -41,6 +43,8 @@
 
 /* Convert a TimestampTz to microseconds since the Unix epoch. */
 #define TO_UNIX_US(at)	((int64) (at) + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
+
+PG_FUNCTION_INFO_V1(pgq_cluster_health);
 
 /* ---- PostgreSQL ---------------------------------------------------------------------------- */
 
@@ -132,7 +136,6 @@ collect_postgres_status(HttpPostgresStatus *server, const QuorumView *view)
 		server->timeline = GetWALInsertionTimeLine();
 		server->flushed = GetFlushRecPtr(NULL);
 	}
-	collect_archive_status(server);
 }
 
 /* ---- members ------------------------------------------------------------------------------- */
@@ -353,6 +356,17 @@ collect_status_reasons(HttpSnapshot *snapshot)
 	}
 }
 
+/* Fill in what the health classification needs besides the view and the status reasons. */
+static void
+collect_health_input(HttpSnapshot *snapshot)
+{
+	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE,
+					  snapshot->successor_problems, sizeof(snapshot->successor_problems));
+	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
+	collect_postgres_status(&snapshot->server, &snapshot->view);
+	pgq_monitor_collect_member_stats(snapshot);
+}
+
 /*
  * Refresh the snapshot from shared memory.  Below HTTP_SNAPSHOT_FULL, the status reasons, history
  * events, check findings and rolling restart progress are not collected.  Called in the monitor
@@ -369,16 +383,34 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 		pgq_guc_lease_reason() : NULL;
 	snapshot->membership = pgq_membership_name();
 	snapshot->directory = DataDir;
-	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE,
-					  snapshot->successor_problems, sizeof(snapshot->successor_problems));
-	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
-	collect_postgres_status(&snapshot->server, &snapshot->view);
+	collect_health_input(snapshot);
+	collect_archive_status(&snapshot->server);
 	collect_counters(&snapshot->counts);
-	pgq_monitor_collect_member_stats(snapshot);
 	if (level < HTTP_SNAPSHOT_FULL)
 		return;
 	collect_status_reasons(snapshot);
 	collect_failover_events(snapshot);
 	collect_check_findings(snapshot);
 	collect_restart_progress(snapshot);
+}
+
+/*
+ * SQL function quorum.health(): return the state that the metric pg_quorum_cluster_health has now,
+ * or NULL if this server is not an active member.  Runs in the calling backend.
+ */
+Datum
+pgq_cluster_health(PG_FUNCTION_ARGS)
+{
+	static HttpSnapshot snapshot;
+	static HttpHealthReport report;
+	HttpLiveStatus live = {.serves = pgq_gate_is_open_with_valid_lease()};
+
+	snapshot.is_member = pgq_sql_view(&snapshot.view);
+	if (!snapshot.is_member)
+		PG_RETURN_NULL();
+	collect_health_input(&snapshot);
+	collect_status_reasons(&snapshot);
+	http_build_health_report(&snapshot, &live, &report);
+	PG_RETURN_TEXT_P(cstring_to_text(report.health == HTTP_HEALTHY ? "healthy" :
+									 report.health == HTTP_DEGRADED ? "degraded" : "down"));
 }
