@@ -66,7 +66,8 @@ describe_detail(const Event *event)
 	const char *name = get_event_field(event, "event");
 	const char *detail = get_event_field(event, "detail");
 
-	return strcmp(name, "members_changed") == 0 ? psprintf("revision %s of the member list", detail) :
+	return strcmp(name, "members_changed") == 0 ?
+		psprintf("revision %s of the member list; every election also creates one", detail) :
 		http_describe_event_detail(name, detail);
 }
 

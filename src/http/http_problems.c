@@ -42,7 +42,7 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 		"stop the server, save the output of \"pg_quorum token\" in the file \"token\" on its host, and run there:",
 		.command = "pg_quorum replace {member} {argument} --overwrite @token", .on_member = true},
 	[HTTP_PROBLEM_PORT_CLOSED] = {HTTP_FAILURE, .text = "{member} refuses connections",
-		.advice = "Start the server if this persists. The server log shows the cause."},
+		.advice = "This is normal during a restart, rewind or clone. Otherwise, check its server log, and start the server."},
 	[HTTP_PROBLEM_CATALOG_DAMAGE] = {HTTP_FAILURE, .text = "{member} cannot read its catalogs: {detail}",
 		.advice = "Its files are damaged. If you cannot restore the file, " CLONE_ADVICE,
 		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},

@@ -89,7 +89,8 @@ add_voter_summary(const QuorumView *view, bool serves, HttpBuffer *body)
 					forecast->reachable == 1 ? "is" : "are");
 	if (serves && forecast->heir != QUORUM_NO_NODE &&
 		(spare <= 0 || fails_over_automatically(view)))
-		http_buf_printf(body, ", %d may fail.</p>\n", spare > 0 ? spare : 0);
+		http_buf_printf(body, ". The cluster can tolerate the loss of %d of them.</p>\n",
+						spare > 0 ? spare : 0);
 	else if (spare < 0)
 		http_buf_printf(body, ", %d are needed to elect a leader.</p>\n", forecast->needed);
 	else
@@ -248,7 +249,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
 					member->is_leader ? "leader" : member->data_age_us > 0 ? "delayed standby" :
-					!reachable && member->member.kind == QUORUM_VOTER ? "voter" :
+					!reachable && member->member.kind == QUORUM_VOTER ? "unknown" :
 					kinds[member->member.kind]);
 	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",
 					!reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||

@@ -38,8 +38,8 @@ static const struct
 	[QUORUM_NOTE_VOTED] = {"voted", "voted for %p in term %t", LEAVES_CLOCK},
 	[QUORUM_NOTE_LEADER_FOUND] = {"leader_found", "leader is %p in term %t", LEAVES_CLOCK},
 	[QUORUM_NOTE_PROMOTED] = {"promoted", "promoted to timeline %t", LEAVES_CLOCK},
-	[QUORUM_NOTE_GATE_OPEN] = {"gate_open", "gate open in term %t: clients can write", STOPS_CLOCK},
-	[QUORUM_NOTE_GATE_CLOSED] = {"gate_closed", "gate closed in term %t: clients cannot write", LEAVES_CLOCK},
+	[QUORUM_NOTE_GATE_OPEN] = {"gate_open", "now accepting writes in term %t", STOPS_CLOCK},
+	[QUORUM_NOTE_GATE_CLOSED] = {"gate_closed", "stopped accepting writes in term %t", LEAVES_CLOCK},
 	[QUORUM_NOTE_LEASE_LAPSED] = {"lease_lapsed", "lease of term %t lapsed", LEAVES_CLOCK},
 	[QUORUM_NOTE_FOLLOWING] = {"following", "following %p in term %t", STOPS_CLOCK},
 	[QUORUM_NOTE_DIVERGED] = {"diverged", "needs a rewind to follow %p in term %t", LEAVES_CLOCK},
@@ -103,7 +103,11 @@ tell_loss(const QuorumNote *note, const char *peer, PgqStory *story)
 
 	if (note->type == QUORUM_NOTE_LEADER_LOST)
 	{
-		TELL("leader_lost", "leader %s of term %u lost: %s", peer, term, reason);
+		if (note->why == QUORUM_LOSS_HANDED_OVER)
+			TELL("leader_lost", "leader %s of term %u has handed over", peer, term);
+		else
+			TELL("leader_lost", "leader %s of term %u lost: %s", peer, term,
+				 note->why == QUORUM_LOSS_RESIGNED ? QUORUM_RESIGNED_TEXT : reason);
 		story->starts_clock = true;
 	}
 	else if (note->type == QUORUM_NOTE_REFUSED)
@@ -172,7 +176,7 @@ pgq_story_tell(PgqStory *story, const QuorumNote *note, const QuorumMemberSet *m
 		case QUORUM_NOTE_MEMBERS_CHANGED:
 			snprintf(story->detail, sizeof(story->detail), "%u.%u", members->id.term,
 					 members->id.version);
-			TELL("members_changed", "the list of members has changed: version %s", story->detail);
+			TELL("members_changed", "received revision %s of the member list", story->detail);
 			return;
 		case QUORUM_NOTE_MEMBER_MOVED:
 			tell_address(note->peer, members, story);

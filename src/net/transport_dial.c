@@ -49,7 +49,7 @@ dial_failed(PgqPeer *peer, const char *why, uint64 now)
 	else if (!peer->complained && now >= peer->failing_since + PGQ_COMPLAIN_US)
 	{
 		peer->complained = true;
-		pgq_say("could not reach member \"%s\" (%u) at host \"%s\", port %u: %s",
+		pgq_say("quorum: could not reach member \"%s\" (%u) at host \"%s\", port %u: %s",
 				peer->member.name, peer->member.id, peer->member.host,
 				peer->member.quorum_port, why);
 	}

@@ -358,8 +358,9 @@ read_state_of_member(QuorumHardState *hard, PgqMembership *membership)
 
 	*membership = pgq_state_read(hard, why);
 	if (*membership == PGQ_MEMBER)
-		pgq_say("quorum: voting on behalf of the member with ID %u while its server is down, term %u%s",
-				hard->node_id, hard->term, hard->votes_by.lsn != 0 ? "" : ", without a vote");
+		pgq_say("quorum: voting on behalf of member \"%s\" while its server is down, term %u%s",
+				pgq_story_name(hard->node_id, &hard->members), hard->term,
+				hard->votes_by.lsn != 0 ? "" : ", without a vote");
 	else
 		pgq_say("quorum: not responding to other members: %s", why);
 	return *membership == PGQ_MEMBER;

@@ -430,7 +430,7 @@ test_lease_reason(void)
 			   strstr(answered, "is replaced") == NULL, "nor if an election would fail");
 	snapshot.view.members[2].heard = false;
 	find(0, "ok", "settings", "all is well");
-	test_claim(PAGE_HAS("Degraded: ", "class=\"quiet\">No other problems", "<div>voter</div>", "unreachable"),
+	test_claim(PAGE_HAS("Degraded: ", "class=\"quiet\">No other problems", "<div>unknown</div>", "unreachable"),
 			   "an unreachable voter is not called a standby, and the checks are not green");
 	test_claim(strstr(http_describe_event_detail("leader_lost", quorum_loss_text(QUORUM_LOSS_RESIGNED)),
 					  "failed or stopped") != NULL,
@@ -446,7 +446,7 @@ test_verdict(void)
 	snapshot.notice[0] = '\0';
 	snapshot.members[1].walsender_state = snapshot.members[2].walsender_state = "streaming";
 	find(0, "warning", "settings", "a warning");
-	test_claim(PAGE_HAS("class=\"healthy\"", "Healthy: a leads", "3 of 3 voters are reachable, 1 may fail",
+	test_claim(PAGE_HAS("class=\"healthy\"", "Healthy: a leads", "3 of 3 voters are reachable. The cluster can tolerate the loss of 1 of them",
 						"Checks", "a warning", "Members", "Recent leader changes"),
 			   "first how the cluster is, then what is wrong, members, and old changes last");
 	snprintf(snapshot.restart_progress, sizeof(snapshot.restart_progress), "1 of 3 done, b restarts now");
@@ -479,7 +479,8 @@ test_verdict(void)
 	snapshot.view.outlook.reachable = 2;
 	find(2, "error", "members", "b is not reachable, said a minute ago");
 	find(3, "error", "members", "bb is not reachable");
-	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable, 0 may fail", "b is unreachable", "Start the member",
+	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable. The cluster can tolerate the loss of 0 of them",
+						"b is unreachable", "Start the member",
 						"one more of the 2 reachable voters", "Checks", "bb is not") && strstr(answered, "a minute ago") == NULL,
 			   "who is missing is named, with what to do, once");
 	snapshot.view.members[1].member.left_out = true;

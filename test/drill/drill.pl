@@ -150,7 +150,6 @@ sub print_waiting
 sub words_for
 {
 	my ($text) = @_;
-	return "detected: $1 is lost: it reported that it had failed or stopped" if $text =~ /^leader (\S+) .*lost: resigned$/;
 	return "detected: $1 is lost: $2" if $text =~ /^leader (\S+) .*lost: (.*)/;
 	return "streaming from $1 in term $2" if $text =~ /^following (\S+) \(\d+\) in term (\d+)/;
 	return $text;

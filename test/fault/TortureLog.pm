@@ -21,7 +21,7 @@ sub parse
 	  : $text =~ /^elected leader of term (\d+)$/ ? ('elected', $1)
 	  : $text =~ /^leader is (\S+) \(\d+\) in term (\d+)$/ ? ('leader', $2, $1)
 	  : $text =~ /^promoted to timeline (\d+)$/ ? ('promoted', $1)
-	  : $text =~ /^gate open in term (\d+)\b/ ? ('gate', $1)
+	  : $text =~ /^(?:now accepting writes|gate open) in term (\d+)\b/ ? ('gate', $1)
 	  : $text =~ /^joining the cluster with member ID \d+$/ ? ('joined', 0)
 	  : return;
 	return { at => $at, event => $event, term => $term, peer => $peer };
@@ -34,7 +34,7 @@ sub parse_course
 	my ($text) = $line =~ /^\d+\.\d+ LOG:  quorum: (.*)/ or return;
 	my ($event, $term, $why)
 	  = $text =~ /^resigned from term (\d+): (.*)$/ ? ('resigned', $1, $2)
-	  : $text =~ /^leader \S+ \(\d+\) of term (\d+) lost: (.*)$/ ? ('lost', $1, $2)
+	  : $text =~ /^leader \S+ \(\d+\) of term (\d+) (?:lost:|has) (.*)$/ ? ('lost', $1, $2)
 	  : $text =~ /^this member was (rewound|cloned) and is following in term (\d+), / ? ($1, $2)
 	  : $text =~ /^joining the cluster with member ID \d+$/ ? ('joined', 0)
 	  : return;

@@ -147,7 +147,7 @@ sub served
 		{
 			last if $line !~ /\n\z/;
 			$self->{read}{ $node->{name} } += length $line;
-			next if index($line, 'quorum: gate open in term ') < 0;
+			next if $line !~ /quorum: (?:now accepting writes|gate open) in term /;
 			my $event = TortureLog::parse($line) // next;
 			@$newest = ($event->{term}, $node) if $event->{term} > $newest->[0];
 		}

@@ -189,8 +189,8 @@ cmp_ok($verdicts{$_} // 0, '>', 20, "... of which some are: $_") for qw(yes no);
 # ---- logs ------------------------------------------------------------------------------------
 
 my @log = ('1795269131.301 LOG:  quorum: candidate in term 2', '1795269131.305 LOG:  quorum: elected leader of term 2',
-	'1795269131.447 LOG:  quorum: promoted to timeline 2', '1795269131.493 LOG:  quorum: gate open in term 2',
-	'1795269136.669 LOG:  quorum: gate closed in term 2', '1795269139.234 LOG:  quorum: voted for n3 (3) in term 4',
+	'1795269131.447 LOG:  quorum: promoted to timeline 2', '1795269131.493 LOG:  quorum: now accepting writes in term 2',
+	'1795269136.669 LOG:  quorum: stopped accepting writes in term 2', '1795269139.234 LOG:  quorum: voted for n3 (3) in term 4',
 	'1795269139.261 LOG:  quorum: leader is n3 (3) in term 4', '1795269139.300 LOG:  checkpoint starting: force');
 
 sub of_terms

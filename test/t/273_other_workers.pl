@@ -78,7 +78,7 @@ $cluster->kill_all($leader);
 $leader = $cluster->wait_until(
 	'a new leader',
 	sub {
-		(grep { slurp_file($_->logfile) =~ /quorum: gate open/ } @standbys)[0];
+		(grep { slurp_file($_->logfile) =~ /quorum: now accepting writes/ } @standbys)[0];
 	});
 append_to_file($leader->data_dir . '/postgresql.auto.conf', "pre_auth_delay = 0\n");
 $cluster->reload($leader);

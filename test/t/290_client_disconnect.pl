@@ -107,7 +107,7 @@ $cluster->wait_until('everybody is busy', sub { begun($writer, $reader, $connect
 my $operator = $cluster->session($old);
 my $from = $cluster->log_size($old);
 $operator->send("SELECT quorum.switchover('$next->{quorum_name}')");
-$cluster->wait_for_log($old, qr/gate closed/, $from);
+$cluster->wait_for_log($old, qr/stopped accepting writes/, $from);
 $clock->slow;
 ok($operator->finished(30) && $operator->error eq '', 'a switchover') or diag($operator->error);
 $cluster->wait_until('the end of the open transaction', sub { !QuorumProcesses::runs($written_pid) });

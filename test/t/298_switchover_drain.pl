@@ -150,7 +150,7 @@ my $last = 0;
 $cluster->wait_until(
 	'the endless transaction is cut',
 	sub {
-		$clock->slow if $cluster->log_since($old, $from) =~ /gate closed/;    # the restart waits only briefly for this session
+		$clock->slow if $cluster->log_since($old, $from) =~ /stopped accepting writes/;    # the restart waits only briefly for this session
 		my $now = $endless->ask('SELECT extract(epoch FROM clock_timestamp())');
 		$last = $now // $last;
 		return !defined $now;

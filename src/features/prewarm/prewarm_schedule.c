@@ -319,7 +319,10 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 		if (pgq_now_mono() >= until)
 		{
 			ereport(NOTICE,
-					(errmsg("member \"%s\" has cached %d %% of the pages that the leader uses; "
+					(pgq_prewarm_level_to_percent(member->warm) < 0 ?
+					 errmsg("member \"%s\" has not reported the state of its cache; starting the switchover",
+							member->member.name) :
+					 errmsg("member \"%s\" has cached %d %% of the pages that the leader uses; "
 							"starting the switchover",
 							member->member.name, pgq_prewarm_level_to_percent(member->warm)),
 					 errhint("The member did not finish warming its cache in time. A switchover waits "

@@ -118,12 +118,8 @@ pgq_rejoin_boot(void)
 		return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: found an unfinished rewind or clone from election term %u, with "
-					"source %s (member ID %u), in phase \"%s\"",
-					journal.term, journal.source_name, journal.source,
-					pgq_journal_phase_name(journal.phase)),
-			 errdetail("The operation was started before this server last stopped. It now "
-					   "continues automatically.")));
+			(errmsg("quorum: rejoining the cluster by a rewind or clone from %s in term %u, in phase \"%s\"",
+					journal.source_name, journal.term, pgq_journal_phase_name(journal.phase))));
 	on_proc_exit(remove_socket_locks, 0);
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
 		refuse_to_start("the lock file of the rewind could not be locked");

@@ -395,9 +395,7 @@ pgq_rejoin_mark_success_and_clean_up(QuorumTerm term)
 	pending_history.until = pgq_now_mono() + LIST_WAIT_US;
 	ereport(LOG,
 			(errmsg("quorum: this member was %s and is %s in term %u, after %.0f ms", history_event_name(&journal),
-					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms),
-			 errdetail("The rewind or clone is complete. The time shown is measured from when it "
-					   "was requested. The term is the number of the current election.")));
+					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms)));
 	before_shmem_exit(write_history_at_exit, (Datum) 0);
 	pgq_rejoin_write_pending_history_entry();
 }

@@ -62,7 +62,8 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 	{
 		ereport(LOG,
 				(errmsg("quorum: pg_rewind took %.1f s",
-						TimestampDifferenceMilliseconds(start, GetCurrentTimestamp()) / 1000.0)));
+						TimestampDifferenceMilliseconds(start, GetCurrentTimestamp()) / 1000.0),
+				 errdetail("After a rewind, it is normal that PostgreSQL reports an interrupted recovery, with a hint about corruption.")));
 		return true;
 	}
 	pgq_deputy_report_copy(QUORUM_COPY_NONE);

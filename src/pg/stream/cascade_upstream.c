@@ -15,6 +15,7 @@
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"
 #include "cascade_upstream.h"
+#include "follow_leader.h"
 
 /*
  * A standby stops streaming from another standby that delivers no WAL for this long although the
@@ -131,8 +132,8 @@ pgq_upstream_mark_failed(QuorumNodeId id, const char *reason)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (is_new_failure)
 		ereport(LOG,
-				(errmsg("quorum: temporarily not using the member with ID %u as the source of "
-						"cascading replication: %s", id, reason),
+				(errmsg("quorum: temporarily not using member \"%s\" as the source of "
+						"cascading replication: %s", pgq_follow_member_name(id), reason),
 				 errdetail("This standby streams from another member of its site or from the "
 						   "leader instead, and will try that member again later.")));
 	pgq_shmem_wake_worker();

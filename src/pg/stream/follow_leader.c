@@ -581,3 +581,16 @@ pgq_follow_fall_back_on_missing_wal(void)
 			 can_clone ? "" : "; ", can_clone ? "" : clone_obstacle);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
+
+/*
+ * Return the name of a member for a message, or "?" if it has been removed.  The result is valid
+ * until the next call.
+ */
+const char *
+pgq_follow_member_name(QuorumNodeId id)
+{
+	static QuorumView view;
+	const QuorumMemberView *member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
+
+	return member != NULL ? member->member.name : "?";
+}

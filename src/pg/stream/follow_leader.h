@@ -29,6 +29,7 @@ extern bool pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
 
 extern bool pgq_follow_record_wal_end_unless_fenced(QuorumWalPos claim, QuorumTerm term);
 
+extern const char *pgq_follow_member_name(QuorumNodeId id);
 extern const char *pgq_follow_stop_reason(QuorumTerm term);
 
 extern void pgq_follow_set_wal_receiver_process(pid_t pid, Latch *latch);

@@ -208,9 +208,9 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 		if (pgq_now_mono() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("cannot stream from the member with ID %u yet: it is still on "
-							"timeline %u instead of timeline %u", stream.source, *primary_tli,
-							stream.term),
+					 errmsg("cannot stream from member \"%s\" yet: it is still on "
+							"timeline %u instead of timeline %u",
+							pgq_follow_member_name(stream.source), *primary_tli, stream.term),
 					 errdetail("That member has not switched to the timeline of the new leader "
 							   "in time. The connection will be retried automatically.")));
 
@@ -472,7 +472,8 @@ stream_exit(int code, Datum arg)
 
 	if (pgq_stream_terminate_timeout_fired())
 		ereport(LOG,
-				(errmsg("the member with ID %u did not respond to the replication request in time", stream.source)));
+				(errmsg("quorum: member \"%s\" did not respond to the replication request in time",
+						pgq_follow_member_name(stream.source))));
 	pgq_shmem_wake_worker();
 }
 
@@ -595,8 +596,8 @@ static void
 stream_leave(const char *why)
 {
 	ereport(LOG,
-			(errmsg("stopped streaming from the member with ID %u in term %u: %s",
-					stream.source, stream.term, why)));
+			(errmsg("quorum: stopped streaming from member \"%s\" in term %u: %s",
+					pgq_follow_member_name(stream.source), stream.term, why)));
 	proc_exit(0);
 }
 
@@ -614,8 +615,8 @@ static void
 stream_part(const char *why)
 {
 	ereport(LOG,
-			(errmsg("stopped streaming from the member with ID %u in term %u: %s",
-					stream.source, stream.term, why)));
+			(errmsg("quorum: stopped streaming from member \"%s\" in term %u: %s",
+					pgq_follow_member_name(stream.source), stream.term, why)));
 	stream.parted = true;
 	stream.left = (QuorumWalPos) {stream.tli, stream.claimed};
 	pgq_stream_conn_close();

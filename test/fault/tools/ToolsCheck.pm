@@ -181,7 +181,7 @@ my @log_events = (
 		  qr/(?:no longer retaining WAL for replication slot|invalidating (?:obsolete replication )?slot) "(\w+)"/
 	],
 	[ 'ready %s' => qr/quorum: the copy of logical replication slot "(\w+)" is ready/ ],
-	[ leads => qr/quorum: promoted to timeline |quorum: gate open in term / ],
+	[ leads => qr/quorum: promoted to timeline |quorum: now accepting writes in term / ],
 	[ 'handed over %s' => qr/quorum: resigned from term (\d+): handed over/ ],
 	[ archive_gap => qr/quorum: WAL from .* is missing on this server, and may not be in the archive/ ]);
 
