@@ -49,6 +49,10 @@ $standby->poll_query_until('postgres',
 	q{SELECT wait_event = 'RecoveryConflictSnapshot' FROM pg_stat_activity WHERE backend_type = 'startup'})
   or die "no recovery conflict\n";
 $session->ask('CLOSE c');
+like(
+	(QuorumCluster::try_psql($standby, "SELECT quorum.switchover('$standby->{quorum_name}') FROM t"))[2],
+	qr/may block its WAL replay/,
+	'a switchover that would cancel its caller is refused');
 
 # Kill the leader while the other standby is down, so that this one has the most WAL.
 sub lose_other_members

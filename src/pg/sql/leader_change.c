@@ -123,15 +123,24 @@ pgq_retake_statement_snapshot(QueryDesc *query)
 }
 
 /*
+ * Return true if replay waits for a lock of this session, or for any snapshot while we have one.
+ */
+bool
+pgq_caller_may_block_replay(void)
+{
+	return pgq_session_blocks_replay() ||
+		(TransactionIdIsValid(MyProc->xmin) &&
+		 pgq_auxiliary_process_waits_for(WAIT_EVENT_RECOVERY_CONFLICT_SNAPSHOT));
+}
+
+/*
  * Return true, with a warning, if the wait for the new leader has to end because replay may be
  * waiting for this transaction.  The transaction would otherwise be canceled within milliseconds.
  */
 bool
 pgq_yield_to_replay(void)
 {
-	if (!pgq_session_blocks_replay() &&
-		!(TransactionIdIsValid(MyProc->xmin) &&
-		  pgq_auxiliary_process_waits_for(WAIT_EVENT_RECOVERY_CONFLICT_SNAPSHOT)))
+	if (!pgq_caller_may_block_replay())
 		return false;
 	ereport(WARNING,
 			(errmsg("the new leader does not accept writes yet"),

@@ -16,6 +16,7 @@ extern bool pgq_absorb_query_cancel(void);
 extern void pgq_sleep_until_next_poll(void);
 extern QueryDesc *pgq_release_statement_snapshot(void);
 extern void pgq_retake_statement_snapshot(QueryDesc *query);
+extern bool pgq_caller_may_block_replay(void);
 extern bool pgq_yield_to_replay(void);
 extern const QuorumMemberView *pgq_await_serving_leader(const QuorumMemberView *expected,
 														QuorumTerm min_term, uint64 give_up_at);
