@@ -54,7 +54,8 @@ sub logged_at
 	return ($hour * 60 + $minute) * 60 + $second;
 }
 my $started = logged_at('autovacuum launcher started');
-ok($started - logged_at('quorum: now accepting writes') > 0.09 || $started - logged_at('archive recovery complete') > 0.49,
+ok( $started - logged_at('quorum: now accepting writes') > 0.09
+	  || $started - logged_at('archive recovery complete') > 0.49,
 	'autovacuum begins when the first clients are served');
 
 done_testing();

@@ -21,7 +21,10 @@ sub both_report
 	my ($what, $state, @nodes) = @_;
 	for my $node (@nodes)
 	{
-		is_eventually(sub { health($node) . ' ' . metric($node) }, "$state $state", "$what: $state on $node->{quorum_name}");
+		is_eventually(
+			sub { health($node) . ' ' . metric($node) },
+			"$state $state",
+			"$what: $state on $node->{quorum_name}");
 	}
 	return;
 }

@@ -15,7 +15,8 @@ sub remove_rows
 	my ($standby) = @_;
 	$leader->safe_psql('postgres', 'UPDATE t SET n = n + 1; VACUUM t;' x 2);
 	my $end = $leader->lsn('flush');
-	$cluster->wait_until('the WAL', sub { $cluster->on($standby, "SELECT pg_last_wal_receive_lsn() >= '$end'") eq 't' });
+	$cluster->wait_until('the WAL',
+		sub { $cluster->on($standby, "SELECT pg_last_wal_receive_lsn() >= '$end'") eq 't' });
 	return;
 }
 
@@ -82,7 +83,8 @@ for my $call (
 	q{BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT quorum.failover('10 min')})
 {
 	$session->send($call);
-	like_eventually(sub { $cluster->on($standby, "$xmin AND wait_event = 'Extension'") }, qr/^\d+$/, "keeps its snapshot: $call");
+	like_eventually(sub { $cluster->on($standby, "$xmin AND wait_event = 'Extension'") },
+		qr/^\d+$/, "keeps its snapshot: $call");
 	$cluster->on($standby, $xmin =~ s/backend_xmin/pg_cancel_backend(pid)/r);
 	$session->finished(60);
 }
