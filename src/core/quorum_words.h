@@ -7,9 +7,6 @@
 
 #include "quorum_types.h"
 
-/* QUORUM_LOSS_RESIGNED in messages.  A leader also resigns when its postmaster has been killed. */
-#define QUORUM_RESIGNED_TEXT	"it reported that it had failed or stopped"
-
 extern const char *quorum_loss_text(QuorumLossReason reason);
 extern const char *quorum_resign_text(QuorumResignReason reason);
 extern const char *quorum_handover_text(QuorumHandoverCause cause);

@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-#include "core/quorum_words.h"
-
 /* History events that belong to a change of leader, and whether each can begin or end one. */
 static const struct
 {
@@ -62,8 +60,9 @@ http_is_leader_change_event(const HttpEvent *event)
 const char *
 http_describe_event_detail(const char *event, const char *detail)
 {
+	/* The quorum worker also resigns when the postmaster has been killed. */
 	if (strcmp(event, "leader_lost") == 0 && strcmp(detail, "resigned") == 0)
-		return QUORUM_RESIGNED_TEXT;
+		return "it reported that it had failed or stopped";
 	return detail;
 }
 

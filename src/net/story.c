@@ -107,7 +107,7 @@ tell_loss(const QuorumNote *note, const char *peer, PgqStory *story)
 			TELL("leader_lost", "leader %s of term %u has handed over", peer, term);
 		else
 			TELL("leader_lost", "leader %s of term %u lost: %s", peer, term,
-				 note->why == QUORUM_LOSS_RESIGNED ? QUORUM_RESIGNED_TEXT : reason);
+				 note->why == QUORUM_LOSS_RESIGNED ? "it reported that it had failed or stopped" : reason);
 		story->starts_clock = true;
 	}
 	else if (note->type == QUORUM_NOTE_REFUSED)
