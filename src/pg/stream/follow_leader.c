@@ -590,7 +590,8 @@ const char *
 pgq_follow_member_name(QuorumNodeId id)
 {
 	static QuorumView view;
-	const QuorumMemberView *member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
+	const QuorumMemberView *member =
+		pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
 
 	return member != NULL ? member->member.name : "?";
 }
