@@ -112,6 +112,7 @@ is_within_max_age(uint64 data_time, uint64 checked_at)
 static void
 raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 {
+	FlushErrorState();			/* for replace_stale_lookup_error() */
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the data on this server are older than quorum.read_max_age allows"),
@@ -125,6 +126,7 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 static void
 raise_catalogs_too_old(void)
 {
+	FlushErrorState();			/* for replace_stale_lookup_error() */
 	ereport(ERROR,
 			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the statement used catalog entries older than quorum.read_max_age allows"),

@@ -92,11 +92,18 @@ extern void pgq_fence_end_utility(PgqUtility kind) pg_attribute_hot;
  * After success, pgq_fence_end_query() rechecks the leader lease and waits as
  * quorum.read_consistency and the commits of subscriptions require.
  */
-extern bool pgq_fence_begin_query(PlannedStmt *pstmt) pg_attribute_hot;
+extern bool pgq_fence_begin_query(const QueryDesc *query) pg_attribute_hot;
 extern void pgq_fence_fail_query(const QueryDesc *query, bool judged, MemoryContext caller);
 extern void pgq_fence_end_query(const QueryDesc *query) pg_attribute_hot;
 
-/* Return true if no query is currently executing in this backend. */
+/*
+ * Count the nesting of queries and utility statements.  Enter right before PG_TRY, and leave before
+ * anything else in PG_CATCH and after PG_END_TRY.
+ */
+extern void pgq_fence_enter_statement(void) pg_attribute_hot;
+extern void pgq_fence_leave_statement(void) pg_attribute_hot;
+
+/* Return true if no statement is currently executing in this backend. */
 extern bool pgq_fence_is_outermost(void);
 
 /*
@@ -130,7 +137,14 @@ extern void pgq_fence_confirm_read(void);
  * while the server was the serving leader; "context" is the memory context that was current before
  * PG_TRY.  An error for the client also waits for the commits of subscriptions, as a result does.
  */
-extern void pgq_fence_judge_error(MemoryContext context, bool write, bool for_client);
+extern void pgq_fence_judge_error(MemoryContext context, bool write);
+
+/*
+ * Make the error of a writing transaction wait for the commits of subscriptions, if no statement
+ * hook has done so.  No hook surrounds deferred constraints and triggers.  Called from
+ * emit_log_hook.  If the wait fails, the error is discarded, and another one is raised.
+ */
+extern void pgq_fence_hold_back_late_error(const ErrorData *edata);
 
 /*
  * Before commit, apply pgq_fence_confirm_read() if the transaction has made a fast-path function

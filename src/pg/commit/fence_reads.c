@@ -18,6 +18,7 @@
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
 #include "executor/executor.h"
+#include "executor/spi.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "nodes/plannodes.h"
@@ -38,6 +39,11 @@
 
 static bool called = false;		/* by the client itself, in this transaction */
 static int	depth = 0;			/* queries of functions run inside that of the client */
+static bool sent_by_client = false; /* the last statement that began at depth 0 */
+static bool error_is_judged = false;	/* the next error need not wait in the log hook */
+
+/* The last query, if a quorum has all that its snapshot shows.  Never dereferenced. */
+static const QueryDesc *confirmed_query = NULL;
 
 static bool is_client(void) pg_attribute_hot;
 static bool writes(const PlannedStmt *pstmt) pg_attribute_hot;
@@ -45,8 +51,9 @@ static bool is_request(PlannedStmt *pstmt) pg_attribute_hot;
 static bool may_begin(const PlannedStmt *pstmt) pg_attribute_hot;
 static void check_query(PlannedStmt *pstmt) pg_attribute_hot;
 static void confirm_query(PlannedStmt *pstmt);
-static bool answers_client(const QueryDesc *query) pg_attribute_hot;
+static bool is_top_level(void) pg_attribute_hot;
 static bool await_subscriptions(PlannedStmt *pstmt) pg_attribute_hot;
+static void refuse_unconfirmed(const char *what);
 static void refuse(const char *what);
 static bool plan_shows_status(Plan *plan, Oid *schema);
 static bool list_shows_status(List *plans, Oid *schema);
@@ -76,14 +83,16 @@ pgq_fence_call(Oid function)
 void
 pgq_fence_confirm_calls(void)
 {
+	sent_by_client |= called;
 	if (called)
 		pgq_fence_confirm_read();
+	error_is_judged = true;		/* the deferred triggers have run */
 }
 
 void
 pgq_fence_forget_calls(void)
 {
-	called = false;
+	called = error_is_judged = false;
 }
 
 /* SQL comes over connections for replication as well. */
@@ -112,8 +121,8 @@ pgq_fence_confirm_read(void)
 	if (is_client() && depth == 0 && pgq_read_level_waits() &&
 		!pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease))
 		refuse("read");
-	if (!await_subscriptions(NULL))
-		refuse("read");
+	if (is_top_level() && !await_subscriptions(NULL))
+		refuse_unconfirmed("read");
 }
 
 /*
@@ -121,8 +130,9 @@ pgq_fence_confirm_read(void)
  * Parallel workers are no client backends; their leader looks for them.
  */
 bool
-pgq_fence_begin_query(PlannedStmt *pstmt)
+pgq_fence_begin_query(const QueryDesc *query)
 {
+	PlannedStmt *pstmt = query->plannedstmt;
 	bool		served;
 	bool		judged;
 
@@ -133,16 +143,17 @@ pgq_fence_begin_query(PlannedStmt *pstmt)
 	judged = served && !is_request(pstmt);
 	if (!served)
 		check_query(pstmt);
-	depth++;
+	if (query != confirmed_query || !query->already_executed || pstmt->rowMarks != NIL)
+		confirmed_query = NULL;
 	return judged;
 }
 
 void
 pgq_fence_fail_query(const QueryDesc *query, bool judged, MemoryContext caller)
 {
-	depth--;
+	error_is_judged = is_top_level();
 	if (judged)
-		pgq_fence_judge_error(caller, writes(query->plannedstmt), answers_client(query));
+		pgq_fence_judge_error(caller, writes(query->plannedstmt));
 }
 
 void
@@ -150,37 +161,77 @@ pgq_fence_end_query(const QueryDesc *query)
 {
 	PlannedStmt *pstmt = query->plannedstmt;
 
-	depth--;
 	check_query(pstmt);
 	if (depth == 0 && pgq_read_level_waits())
 		confirm_query(pstmt);
 
+	/* Outside a running portal, this is the query of a function, which the planner may call. */
+	if (!is_top_level() || ActivePortal == NULL || ActivePortal->status != PORTAL_ACTIVE)
+		return;
+
 	/* A write that returns no rows leaves the wait to its commit. */
-	if (answers_client(query) &&
+	if (query != confirmed_query &&
 		(pstmt->commandType == CMD_SELECT || pstmt->hasReturning || !pgq_fence_writes()) &&
 		!await_subscriptions(pstmt))
-		refuse("read");
+		refuse_unconfirmed("read");
+	confirmed_query = pgq_read_level_is_local() ? NULL : query;
 }
 
-/* The queries of AFTER triggers and of DO run outside any other, but are part of a statement. */
-static bool
-answers_client(const QueryDesc *query)
+/*
+ * Deferred triggers, and functions that the planner calls, run outside any statement, but are
+ * connected to SPI.  SPI has no test for that, so we ask it for a relation that cannot exist.  We
+ * must ask now, because a function that fails stays connected until the abort.
+ */
+void
+pgq_fence_enter_statement(void)
 {
-	return query->dest->mydest != DestSPI && query->dest->mydest != DestSQLFunction;
+	if (depth++ > 0)
+		return;
+	sent_by_client = is_client() && SPI_unregister_relation("") == SPI_ERROR_UNCONNECTED;
+	error_is_judged = false;
+}
+
+void
+pgq_fence_leave_statement(void)
+{
+	Assert(depth > 0);
+	depth--;
+}
+
+/* Return true if the result or error of the statement that has just ended goes to the client. */
+static bool
+is_top_level(void)
+{
+	return depth == 0 && sent_by_client;
 }
 
 /*
  * Wait until a quorum has the commits of subscriptions that the client's statement may have seen.
- * "pstmt" is its plan, or NULL.  Returns false if this server may no longer serve clients.
+ * "pstmt" is its plan, or NULL.  If the result is false, call refuse_unconfirmed().
  */
 static bool
 await_subscriptions(PlannedStmt *pstmt)
 {
-	XLogRecPtr	lsn = depth == 0 && is_client() ? pgq_subscription_commit_unconfirmed_lsn() :
-		InvalidXLogRecPtr;
+	XLogRecPtr	lsn = pgq_subscription_commit_unconfirmed_lsn();
 
 	return likely(lsn == InvalidXLogRecPtr) || pgq_read_level_is_local() ||
 		(pstmt != NULL && pgq_fence_shows_only_status(pstmt)) || pgq_subscription_commit_await(lsn);
+}
+
+/* Raise the error that explains why an answer is withheld. */
+static void
+refuse_unconfirmed(const char *what)
+{
+	error_is_judged = true;
+	CHECK_FOR_INTERRUPTS();
+	if (!pgq_gate_is_open_with_valid_lease())
+		refuse(what);
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the read was not confirmed by a quorum within %d ms", pgq_read_timeout),
+			 errdetail("The statement may have read changes of a subscription that a failover could still undo."),
+			 errhint("Try again. If the error persists, query the view quorum.members. With "
+					 "quorum.read_consistency = local, reads do not wait.")));
 }
 
 bool
@@ -221,16 +272,32 @@ may_begin(const PlannedStmt *pstmt)
  * Without the lease the cluster may never have had that.  Who was cancelled or terminated knows it.
  */
 void
-pgq_fence_judge_error(MemoryContext context, bool write, bool for_client)
+pgq_fence_judge_error(MemoryContext context, bool write)
 {
 	if (!is_client() || (!write && pgq_read_level_is_local()) || RecoveryInProgress() ||
 		ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_OPERATOR_INTERVENTION)
 		return;
-	if (pgq_gate_is_open_with_valid_lease() && (!for_client || await_subscriptions(NULL)))
+	error_is_judged = is_top_level();
+	if (error_is_judged)
+		LWLockReleaseAll();		/* as the abort is about to; the wait takes locks of its own */
+	if (pgq_gate_is_open_with_valid_lease() && (!error_is_judged || await_subscriptions(NULL)))
 		return;
 	MemoryContextSwitchTo(context);
 	FlushErrorState();
-	refuse(write ? "write" : "read");
+	InterruptHoldoffCount = 0;	/* as any error does, so that a cancel request is reported */
+	refuse_unconfirmed(write ? "write" : "read");
+}
+
+void
+pgq_fence_hold_back_late_error(const ErrorData *edata)
+{
+	if (edata->elevel != ERROR || error_is_judged || depth > 0 || !is_client() ||
+		!pgq_fence_writes())
+		return;
+	LWLockReleaseAll();			/* see pgq_fence_judge_error() */
+	sent_by_client = true;
+	if (pgq_subscription_commit_unconfirmed_lsn() != InvalidXLogRecPtr)
+		pgq_fence_judge_error(TopMemoryContext, true);
 }
 
 /* The query of the client, not those of its functions, is confirmed: it ends last. */

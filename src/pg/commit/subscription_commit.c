@@ -155,25 +155,24 @@ pgq_subscription_commit_unconfirmed_lsn(void)
 
 /*
  * Wait until a quorum has flushed the WAL up to the LSN.  Returns false if this server may no
- * longer serve clients.  Raises an error after quorum.read_timeout.
+ * longer serve clients, after quorum.read_timeout, and when the statement is canceled or the session
+ * terminated.  Raises no error, because the caller may be handling one.
  */
 bool
 pgq_subscription_commit_await(XLogRecPtr lsn)
 {
 	uint64		start = pgq_now_mono();
+	bool		may_wait = true;
 
-	while (pgq_confirmed_wal_current_lsn() < lsn)
+	HOLD_INTERRUPTS();
+	while (may_wait && pgq_confirmed_wal_current_lsn() < lsn)
 	{
-		if (!pgq_gate_is_open_with_valid_lease())
-			return false;
+		may_wait = pgq_gate_is_open_with_valid_lease() && !QueryCancelPending && !ProcDiePending;
+		if (!may_wait)
+			break;
 		XLogFlush(lsn);
-		if (!pgq_confirmed_wal_sleep(start, (uint64) pgq_read_timeout * 1000, 1))
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("the read was not confirmed by a quorum within %d ms", pgq_read_timeout),
-					 errdetail("The statement may have read changes of a subscription that a failover could still undo."),
-					 errhint("Try again. If the error persists, query the view quorum.members. With "
-							 "quorum.read_consistency = local, reads do not wait.")));
+		may_wait = pgq_confirmed_wal_sleep(start, (uint64) pgq_read_timeout * 1000, 1);
 	}
-	return true;
+	RESUME_INTERRUPTS();
+	return may_wait;
 }
