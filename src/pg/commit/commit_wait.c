@@ -22,7 +22,10 @@
 #include <unistd.h>
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "miscadmin.h"
+#include "replication/logicalworker.h"
+#include "storage/pmsignal.h"
 #include "storage/proc.h"
 #include "tcop/dest.h"
 #include "tcop/tcopprot.h"
@@ -31,6 +34,7 @@
 
 #include "commit_wait.h"
 #include "commit_gate_and_lease.h"
+#include "confirmed_wal.h"
 #include "ledger.h"
 #include "site_lag_throttle.h"
 
@@ -156,6 +160,7 @@ pgq_held_signals_terminate(void)
 #define WATCH_INTERVAL_MS		200 /* between two looks at the lease during PostgreSQL's wait */
 #define TERMINATE_LIMIT_US		(10 * INT64CONST(1000000))	/* then the client goes */
 #define WAIT_MS_MAX				20	/* longest nap in our own wait */
+#define SHUTDOWN_LIMIT_US		(5 * INT64CONST(1000000))	/* then a worker gives up */
 
 /* All zero between transactions. */
 typedef struct CommitWait
@@ -164,6 +169,7 @@ typedef struct CommitWait
 	bool		shielded;		/* cancel and terminate are held back, the watch runs */
 	bool		client_gone;	/* its connection was cut */
 	uint64		terminate_seen; /* boot clock when a held terminate was first seen; 0 = none */
+	uint64		shutdown_seen;	/* likewise for the exit of the quorum worker */
 } CommitWait;
 
 static CommitWait commit_wait;
@@ -173,6 +179,7 @@ static TimeoutId watch_timeout = MAX_TIMEOUTS;
 static void hold_signals(void) pg_attribute_hot;
 static void watch_commit(void);
 static void let_client_go(const char *why);
+static bool worker_may_continue(XLogRecPtr lsn);
 static void cut_connection(const char *reason);
 
 void
@@ -287,19 +294,25 @@ pgq_commit_wait_for(XLogRecPtr lsn)
 
 	while (!pgq_ledger_satisfied(lsn) || !pgq_site_lag_is_within_limit())
 	{
-		if (pgq_gate_revoke_lease_if_expired())
+		/* What the worker of a subscription confirms is held back in its connection (T16). */
+		if (MyBackendType == B_BG_WORKER && !IsLogicalWorker())
+		{
+			if (worker_may_continue(lsn))
+				break;
+		}
+		else if (pgq_gate_revoke_lease_if_expired())
 		{
 			cut_connection(pgq_gate_refusal_reason());
 			break;
 		}
-		if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)
+		else if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)
 		{
 			cut_connection("A newer election term has begun.");
 			break;
 		}
 
 		/* nothing is gained by holding a terminate back longer */
-		if (ProcDiePending || pgq_held_signals_terminate())
+		else if (ProcDiePending || pgq_held_signals_terminate())
 		{
 			cut_connection("The session was terminated while it was waiting for the quorum.");
 			break;
@@ -312,6 +325,31 @@ pgq_commit_wait_for(XLogRecPtr lsn)
 
 	/* whoever set the latch meanwhile meant somebody after us */
 	SetLatch(MyLatch);
+}
+
+/*
+ * Return true if a quorum has a background worker's commit although the term has ended, as in a
+ * shutdown.  The worker cannot be told that the outcome is unknown, and may never check for
+ * interrupts.  Without a quorum it therefore waits until the server restarts, or exits here if the
+ * server stops.  That counts as a crash: proc_exit() would abort a committed transaction, and PANIC.
+ */
+static bool
+worker_may_continue(XLogRecPtr lsn)
+{
+	QuorumWalPos confirmed = pgq_confirmed_wal_position();
+
+	if (!pgq_gate_revoke_lease_if_expired())
+		return false;
+	if (!pgq_is_member() || (confirmed.tli == GetWALInsertionTimeLine() && confirmed.lsn >= lsn))
+		return true;
+	if (commit_wait.shutdown_seen == 0 || pgq_shared->worker_pid != 0)
+		commit_wait.shutdown_seen = pgq_now_boot();
+	if (PostmasterIsAlive() && pgq_now_boot() - commit_wait.shutdown_seen < SHUTDOWN_LIMIT_US)
+		return false;
+	ereport(LOG,
+			(errmsg("quorum: terminating a background worker whose commit no quorum has confirmed"),
+			 errdetail("The server is stopping. It will perform crash recovery at its next start.")));
+	_exit(2);
 }
 
 /*
