@@ -85,7 +85,7 @@ quorum_own_degraded_flags_to_report(const QuorumNode *node)
 	if ((flags & QUORUM_DEGRADED_STARTING) != 0)
 		flags |= QUORUM_DEGRADED_SESSIONS;
 	if (leader >= 0 && node->leader != node->hard.node_id &&
-		(node->peers[leader].lacks & QUORUM_DEGRADED_CURABLE & ~node->facts.tested_for) != 0)
+		(node->peers[leader].lacks & QUORUM_DEGRADED_HANDS_OVER & ~node->facts.tested_for) != 0)
 		return flags | QUORUM_DEGRADED_UNTESTED;
 	return flags;
 }
@@ -108,7 +108,11 @@ quorum_member_health_problem_flags(const QuorumNode *node, int index)
 		return node->facts.lacks | node->following.lacks;
 	if (node->role != QUORUM_ROLE_LEADER)
 		return peer->lacks;
+
+	/* A member that cannot report missing libraries is assumed to lack the same as the leader. */
 	return (QuorumDegradation) ((peer->lacks & ~QUORUM_DEGRADED_SET_BY_LEADER) |
+								(peer->minor < QUORUM_LIBRARIES_MIN_MINOR ?
+								 node->facts.lacks & QUORUM_DEGRADED_LIBRARIES : 0) |
 								(has_too_few_followers(node, index) ? QUORUM_DEGRADED_FOLLOWERS :
 								 0) |
 								(quorum_member_lacks_slots(node, index) ? QUORUM_DEGRADED_SLOTS :

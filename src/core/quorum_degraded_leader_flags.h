@@ -64,6 +64,9 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DEGRADED_SETTINGS	0x0020	/* its wal_level is lower than the leader's */
 #define QUORUM_DEGRADED_REPLAY		0x0010	/* it must replay a lot of WAL before it could accept
 											 * clients */
+#define QUORUM_DEGRADED_LIBRARIES	0x000C	/* how many libraries of extensions it lacks, up to 3;
+											 * one that all members lack must not hide another */
+#define QUORUM_DEGRADED_ONE_LIBRARY	0x0004
 #define QUORUM_DEGRADED_STARTING	0x0002	/* it has verified its WAL after a restart, and cannot
 											 * lead before it has replayed it (rule P14) */
 #define QUORUM_DEGRADED_UNTESTED	0x0001	/* it has not yet tested itself for a fault that its
@@ -73,7 +76,14 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
  * Flags that take precedence over the WAL position when candidates are ranked.  The other flags
  * only break ties between equal positions.
  */
-#define QUORUM_DEGRADED_OUTRANKS_WAL		(QUORUM_DEGRADED_SEVERE | QUORUM_DEGRADED_SLOTS)
+#define QUORUM_DEGRADED_OUTRANKS_WAL \
+	(QUORUM_DEGRADED_SEVERE | QUORUM_DEGRADED_SLOTS | QUORUM_DEGRADED_LIBRARIES)
+
+/* Flags for which a leader hands over to a member that has tested itself (rules G7, G9). */
+#define QUORUM_DEGRADED_HANDS_OVER	(QUORUM_DEGRADED_CURABLE | QUORUM_DEGRADED_LIBRARIES)
+
+/* First minor version of the message format that reports missing libraries: release 1.8. */
+#define QUORUM_LIBRARIES_MIN_MINOR	6
 
 /* Flags that the leader computes, because a member cannot determine them for itself. */
 #define QUORUM_DEGRADED_SET_BY_LEADER		(QUORUM_DEGRADED_FOLLOWERS | QUORUM_DEGRADED_SLOTS)

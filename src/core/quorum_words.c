@@ -131,6 +131,7 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 		{QUORUM_DEGRADED_SETTINGS, "wal_level is lower than on the leader"},
 		{QUORUM_DEGRADED_SLOTS, "it lacks logical replication slots"},
 		{QUORUM_DEGRADED_REPLAY, "it has a large replay backlog"},
+		{QUORUM_DEGRADED_LIBRARIES, "its host lacks the library of an extension"},
 		{QUORUM_DEGRADED_STARTING, QUORUM_STARTING_TEXT},
 		{QUORUM_DEGRADED_UNTESTED, "it is still being checked for the fault that the leader has"}
 	};

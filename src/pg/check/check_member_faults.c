@@ -198,8 +198,9 @@ pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *v
 			report("error", NULL, "Run the check on that member for the cause and the repair.",
 				   "%s" PGQ_REPORTS_DAMAGE, member->member.name);
 
-		/* Damage has been reported above, and an untested member has no known fault. */
-		flags &= ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_UNTESTED);
+		/* Damage and libraries are reported above, and an untested member has no known fault. */
+		flags &= ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_LIBRARIES |
+				   QUORUM_DEGRADED_UNTESTED);
 		if (flags != 0 && member->member.kind == QUORUM_VOTER)
 			report_degradation(report, member, flags);
 	}

@@ -130,6 +130,7 @@ typedef struct PgqDatabaseProblem
 {
 	Oid			database;		/* InvalidOid if all databases are affected */
 	bool		is_damage;		/* logins or tables fail, not just a dictionary or a function */
+	uint64		libraries;		/* a bit for the name hash of each missing library of an extension */
 	char		text[QUORUM_REASON_SIZE];	/* printable ASCII; empty if there is no problem */
 } PgqDatabaseProblem;
 
@@ -157,9 +158,11 @@ extern void pgq_inspection_launch_coordinator_if_due(void);
 
 extern bool pgq_inspection_found_damage(void);
 
+extern QuorumDegradation pgq_inspection_get_library_flags(void);
+
 extern void pgq_inspection_get_result(PgqInspectionResult *result);
 
-extern void pgq_inspection_store_db_verdict(bool is_damage, const char *problem);
+extern void pgq_inspection_store_db_verdict(bool is_damage, uint64 libraries, const char *problem);
 
 extern void pgq_health_replace_unprintable(char *text);
 

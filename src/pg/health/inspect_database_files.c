@@ -6,7 +6,7 @@
  * If one is missing, or the catalogs cannot be read, the database is damaged (rule G7).  The worker
  * then looks for files that replication does not copy: libraries of C functions, files of text
  * search dictionaries, and locales of collations.  Users choose those, so a missing one is only
- * reported by quorum.check().
+ * reported by quorum.check().  A missing library of an extension also lowers this member's rank.
  *
  * The database may belong to an untrusted role.  The worker therefore runs no SQL and loads no
  * library.  Its owner can make the worker fail, for example with a setting or a lock, so only a
@@ -23,6 +23,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "catalog/dependency.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_index.h"
@@ -31,6 +32,7 @@
 #include "catalog/pg_ts_dict.h"
 #include "catalog/pg_ts_template.h"
 #include "commands/defrem.h"
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
@@ -54,6 +56,7 @@
 typedef const char *(*RowInspector) (HeapTuple row, TupleDesc descriptor);
 
 static bool is_database_worker = false;
+static uint64 missing_libraries = 0;	/* see PgqDatabaseProblem */
 
 /*
  * Return the text column of a catalog row, or NULL if it is null.  This file avoids heap_getattr(),
@@ -125,6 +128,8 @@ inspect_function(HeapTuple row, TupleDesc descriptor)
 
 	if (library == NULL || pgq_library_exists(library, Dynamic_library_path))
 		return NULL;
+	if (OidIsValid(getExtensionOfObject(ProcedureRelationId, function->oid)))
+		missing_libraries |= UINT64CONST(1) << string_hash(library, MAXPGPATH) % 64;
 	return psprintf("function \"%s\" needs library \"%s\"", NameStr(function->proname), library);
 }
 
@@ -197,7 +202,7 @@ inspect_used_collation(HeapTuple row, TupleDesc descriptor)
 					TextDatumGetCString(locale));
 }
 
-/* Return the first problem that the inspector finds in a row of the catalog, or NULL. */
+/* Pass every row of the catalog to the inspector, and return the first problem, or NULL. */
 static const char *
 inspect_catalog(Oid catalog_oid, RowInspector inspect)
 {
@@ -208,15 +213,18 @@ inspect_catalog(Oid catalog_oid, RowInspector inspect)
 	const char *problem = NULL;
 	HeapTuple	row;
 
-	while (problem == NULL && (row = systable_getnext(scan)) != NULL)
+	while ((row = systable_getnext(scan)) != NULL)
 	{
 		MemoryContext caller;
+		const char *found;
 
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(row_context);
 		caller = MemoryContextSwitchTo(row_context);
-		problem = inspect(row, RelationGetDescr(catalog));
+		found = inspect(row, RelationGetDescr(catalog));
 		MemoryContextSwitchTo(caller);
+		if (problem == NULL && found != NULL)
+			problem = pstrdup(found);
 	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
@@ -254,11 +262,12 @@ connect_and_inspect(Oid database)
 
 		if (problem != NULL)
 		{
-			pgq_inspection_store_db_verdict(steps[i].catalog == RelationRelationId, problem);
+			pgq_inspection_store_db_verdict(steps[i].catalog == RelationRelationId,
+											missing_libraries, problem);
 			return;
 		}
 	}
-	pgq_inspection_store_db_verdict(false, "");
+	pgq_inspection_store_db_verdict(false, 0, "");
 }
 
 /*
@@ -273,7 +282,7 @@ pgq_inspection_store_error_as_verdict(const ErrorData *edata)
 		return false;
 	if (edata->elevel >= ERROR && edata->message != NULL && pgq_health_is_storage_error(edata))
 	{
-		pgq_inspection_store_db_verdict(true, edata->message);
+		pgq_inspection_store_db_verdict(true, 0, edata->message);
 		return true;
 	}
 	return edata->elevel == WARNING;

@@ -6,7 +6,8 @@
  * for each database, so an idle server runs none.  A single database is inspected when a session
  * has had a storage error in it (see session_errors.c), or when the health probe misses its
  * directory.  All databases are inspected after the start, for quorum.check(), and on a standby
- * whose leader reports damage (rule G9).  Damaged databases are inspected until they are repaired.
+ * whose leader reports damage (rule G9).  A database that is damaged, or lacks the library of an
+ * extension, is inspected until it is repaired.
  *
  * The quorum worker starts one coordinator at a time.  The coordinator reads the shared catalogs,
  * and starts a worker in each database in turn (see inspect_database_files.c).  Requests are atomic
@@ -23,6 +24,7 @@
 #include "catalog/pg_database.h"
 #include "common/relpath.h"
 #include "miscadmin.h"
+#include "port/pg_bitutils.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "tcop/tcopprot.h"
@@ -50,6 +52,7 @@ typedef struct InspectionShared
 	pg_atomic_uint32 full_requested;	/* last ticket issued for a full inspection */
 	pg_atomic_uint32 full_completed;	/* last ticket served */
 	pg_atomic_uint32 found_damage;	/* 1 if a problem in "result" has is_damage set */
+	pg_atomic_uint32 missing_libraries; /* how many the problems in "result" have */
 
 	PgqInspectionResult result;
 
@@ -121,6 +124,17 @@ bool
 pgq_inspection_found_damage(void)
 {
 	return pg_atomic_read_u32(&shared->found_damage) != 0;
+}
+
+/*
+ * Return this server's value of QUORUM_DEGRADED_LIBRARIES.  Takes no lock.
+ */
+QuorumDegradation
+pgq_inspection_get_library_flags(void)
+{
+	uint32		count = pg_atomic_read_u32(&shared->missing_libraries);
+
+	return (QuorumDegradation) Min(count * QUORUM_DEGRADED_ONE_LIBRARY, QUORUM_DEGRADED_LIBRARIES);
 }
 
 /*
@@ -208,7 +222,7 @@ pgq_inspection_launch_coordinator_if_due(void)
 	BgWorkerStart_ConsistentState, true, 0};
 	uint32		ticket = pg_atomic_read_u32(&shared->full_requested);
 	bool		wanted = !pgq_inspection_is_complete(ticket) || pgq_inspection_found_damage() ||
-		pg_atomic_read_u32(&shared->has_suspects) != 0 ||
+		pg_atomic_read_u32(&shared->has_suspects) != 0 || pgq_inspection_get_library_flags() != 0 ||
 		(pgq_health_wal_level_and_locale_problems() & QUORUM_DEGRADED_DATABASE) != 0;
 
 	if (!wanted || pgq_shared->is_delayed ||
@@ -225,10 +239,11 @@ pgq_inspection_launch_coordinator_if_due(void)
  * by the worker in that database, possibly before it is fully connected.
  */
 void
-pgq_inspection_store_db_verdict(bool is_damage, const char *problem)
+pgq_inspection_store_db_verdict(bool is_damage, uint64 libraries, const char *problem)
 {
 	/* The coordinator reads the verdict only after this process has exited. */
 	shared->verdict.is_damage = is_damage;
+	shared->verdict.libraries = libraries;
 	strlcpy(shared->verdict.text, problem, sizeof(shared->verdict.text));
 	shared->verdict.database = DatumGetObjectId(MyBgworkerEntry->bgw_main_arg);
 }
@@ -325,14 +340,15 @@ find_database(const List *databases, Oid oid)
 }
 
 /*
- * Replace the stored problem of problem->database.  If the list is full, damage displaces a lesser
- * problem.
+ * Replace the stored problem of problem->database.  If the list is full, damage or a missing library
+ * displaces a lesser problem.
  */
 static void
 store_problem(PgqDatabaseProblem *problem)
 {
 	PgqInspectionResult result;
 	bool		any_damage = false;
+	uint64		libraries = 0;
 	int			kept = 0;
 
 	pgq_health_replace_unprintable(problem->text);
@@ -342,20 +358,25 @@ store_problem(PgqDatabaseProblem *problem)
 		if (result.problems[i].database != problem->database)
 			result.problems[kept++] = result.problems[i];
 	}
-	for (int i = 0; i < kept && kept == PGQ_INSPECTION_PROBLEMS_MAX && problem->is_damage; i++)
+	for (int i = 0; i < kept && kept == PGQ_INSPECTION_PROBLEMS_MAX; i++)
 	{
-		if (!result.problems[i].is_damage)
+		if (!result.problems[i].is_damage &&
+			(problem->is_damage || (problem->libraries != 0 && result.problems[i].libraries == 0)))
 			result.problems[i] = result.problems[--kept];
 	}
 	if (problem->text[0] != '\0' && kept < PGQ_INSPECTION_PROBLEMS_MAX)
 		result.problems[kept++] = *problem;
 	result.count = kept;
 	for (int i = 0; i < kept; i++)
+	{
 		any_damage |= result.problems[i].is_damage;
+		libraries |= result.problems[i].libraries;
+	}
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	shared->result = result;
 	pg_atomic_write_u32(&shared->found_damage, any_damage);
+	pg_atomic_write_u32(&shared->missing_libraries, pg_popcount64(libraries));
 	LWLockRelease(pgq_shared->lock);
 }
 
@@ -473,7 +494,7 @@ inspect_database(const Database *database)
 			return false;
 		if (is_unchanged)
 		{
-			problem.is_damage = verdict.is_damage;
+			problem = verdict;
 			strlcpy(problem.text, psprintf("database \"%s\": %s", NameStr(database->name),
 										   verdict.text), sizeof(problem.text));
 		}
@@ -501,7 +522,7 @@ collect_suspects(const List *databases)
 
 		if (OidIsValid(none.database) && find_database(databases, none.database) == NULL)
 			store_problem(&none);
-		else if (result.problems[i].is_damage)
+		else if (result.problems[i].is_damage || result.problems[i].libraries != 0)
 			oids = lappend_oid(oids, none.database);
 	}
 	return oids;

@@ -120,7 +120,9 @@ pgq_health_note_limit_or_fault_from_error(const ErrorData *edata)
 	limit = limit_of_error(edata);
 	if (limit != PGQ_LIMIT_COUNT)
 		pg_atomic_write_u64(&pgq_health_shared->limit_reached_at[limit], pgq_now_mono());
-	if (OidIsValid(MyDatabaseId) && pgq_health_is_storage_error(edata))
+	if (OidIsValid(MyDatabaseId) &&
+		(pgq_health_is_storage_error(edata) ||
+		 (IsNormalProcessingMode() && is_raised_in_file(edata, "dfmgr.c"))))
 		pgq_inspection_request_for_database(MyDatabaseId);
 	else if (!IsNormalProcessingMode() && !pgq_health_is_probe_session())
 		examine_failed_login(edata);

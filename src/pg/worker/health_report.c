@@ -52,7 +52,8 @@
 #define RECONNECT_GRACE_US			UINT64CONST(3000000)
 
 /* Faults that are found by reading the catalogs (see inspection_scheduler.c). */
-#define CATALOG_FAULTS	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_ANY_DAMAGE)
+#define CATALOG_FAULTS \
+	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_LIBRARIES)
 
 /*
  * Return true if the quorum lacks flushed WAL and has made no progress for REPLICATION_STALL_US
@@ -92,7 +93,7 @@ collect_health_problems(const QuorumFacts *facts)
 {
 	bool		is_primary = facts->phase == QUORUM_PHASE_PRIMARY;
 	uint64		timeout_us = is_primary ? LOG_BLOCKED_LEADER_US : LOG_BLOCKED_STANDBY_US;
-	QuorumDegradation problems =
+	QuorumDegradation problems = pgq_inspection_get_library_flags() |
 		pgq_health_wal_level_and_locale_problems() | pgq_damage_get_degraded_flags();
 
 	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
@@ -178,7 +179,7 @@ test_for_leader_faults(const QuorumFacts *facts, QuorumDegradation faults)
 	}
 
 	/* A test may have found damage after facts->lacks was collected. */
-	if ((pgq_damage_get_degraded_flags() & ~facts->lacks) != 0)
+	if ((pgq_damage_get_degraded_flags() | pgq_inspection_get_library_flags()) & ~facts->lacks)
 		tested = false;
 	return tested && pgq_now_mono() - since >= RETEST_MIN_US ? faults : 0;
 }
@@ -230,7 +231,7 @@ schedule_tests(QuorumFacts *facts)
 		const QuorumMemberView *member = &view->members[i];
 
 		if (member->is_leader && !member->is_self)
-			leader_faults = member->lacks & QUORUM_DEGRADED_CURABLE;
+			leader_faults = member->lacks & QUORUM_DEGRADED_HANDS_OVER;
 		else if (view->role == QUORUM_ROLE_LEADER && member->heard)
 			suspected |= member->lacks & QUORUM_DEGRADED_SESSIONS;
 	}
