@@ -13,10 +13,12 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/xlogrecovery.h"
 #include "catalog/pg_publication.h"
 #include "catalog/pg_subscription.h"
 #include "miscadmin.h"
 #include "replication/logicallauncher.h"
+#include "replication/slot.h"
 #include "utils/lsyscache.h"
 
 #include "base/shmem.h"
@@ -26,6 +28,8 @@
 #include "commit/switchover_target_connectable.h"
 
 #define UPGRADE_PUBLICATION	"quorum_upgrade"	/* "pg_quorum upgrade" replicates our tables on purpose */
+
+#define SQUEEZE_SLOT_PREFIX	"pg_squeeze_slot_"
 
 #define SLOT_AT_RISK_DETAIL \
 	"A failover would lose the slot. Planned leader changes are refused unless quorum.switchover_check is off, and a leader that still serves clients does not hand over."
@@ -42,6 +46,30 @@ check_lost_slots(PgqReportFinding report)
 						"receives no changes.",
 			   psprintf(PGQ_LOST_SLOT_HINT, (char *) lfirst(cell)),
 			   PGQ_LOST_SLOT_TEXT " \"%s\"", (char *) lfirst(cell));
+}
+
+/*
+ * Report each slot of pg_squeeze that is older than this leader's promotion.  Its worker would have
+ * dropped it.  Only the name distinguishes such a slot from that of a consumer which will return.
+ */
+static void
+check_work_slots(PgqReportFinding report)
+{
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		ReplicationSlot slot;
+		const char *name = NameStr(slot.data.name);
+
+		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+		slot = ReplicationSlotCtl->replication_slots[i];
+		LWLockRelease(ReplicationSlotControlLock);
+		if (slot.in_use && strncmp(name, SQUEEZE_SLOT_PREFIX, strlen(SQUEEZE_SLOT_PREFIX)) == 0 &&
+			slot.data.confirmed_flush != InvalidXLogRecPtr &&
+			slot.data.confirmed_flush <= GetXLogReplayRecPtr(NULL))
+			report("warning", "The slot has no consumer, and retains WAL and catalog rows on all members.",
+				   psprintf("Drop the slot on the leader: SELECT pg_drop_replication_slot('%s')", name),
+				   "a leader change has left slot \"%s\" of pg_squeeze behind", name);
+	}
 }
 
 /*
@@ -84,6 +112,7 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 	if (view->role != QUORUM_ROLE_LEADER)
 		return;
 	check_lost_slots(report);
+	check_work_slots(report);
 	if (view->slots == 0)
 		return;
 	missing = pgq_slotsync_is_configured_on_any_voter() ? NULL :
