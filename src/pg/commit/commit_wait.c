@@ -331,7 +331,7 @@ pgq_commit_wait_for(XLogRecPtr lsn)
  * Return true if a quorum has a background worker's commit although the term has ended, as in a
  * shutdown.  The worker cannot be told that the outcome is unknown, and may never check for
  * interrupts.  Without a quorum it therefore waits until the server restarts, or exits here if the
- * server stops.  That counts as a crash: proc_exit() would abort a committed transaction, and PANIC.
+ * server stops.  That counts as a crash, but proc_exit() would try to abort, and PANIC.
  */
 static bool
 worker_may_continue(XLogRecPtr lsn)

@@ -155,8 +155,8 @@ pgq_subscription_commit_unconfirmed_lsn(void)
 
 /*
  * Wait until a quorum has flushed the WAL up to the LSN.  Returns false if this server may no
- * longer serve clients, after quorum.read_timeout, and when the statement is canceled or the session
- * terminated.  Raises no error, because the caller may be handling one.
+ * longer serve clients, after quorum.read_timeout, and when the statement is canceled or the
+ * session terminated.  Raises no error, because the caller may be handling one.
  */
 bool
 pgq_subscription_commit_await(XLogRecPtr lsn)

@@ -130,7 +130,7 @@ typedef struct PgqDatabaseProblem
 {
 	Oid			database;		/* InvalidOid if all databases are affected */
 	bool		is_damage;		/* logins or tables fail, not just a dictionary or a function */
-	uint64		libraries;		/* a bit for the name hash of each missing library of an extension */
+	uint64		libraries;		/* missing libraries of extensions, a bit for each name hash */
 	char		text[QUORUM_REASON_SIZE];	/* printable ASCII; empty if there is no problem */
 } PgqDatabaseProblem;
 

@@ -340,8 +340,8 @@ find_database(const List *databases, Oid oid)
 }
 
 /*
- * Replace the stored problem of problem->database.  If the list is full, damage or a missing library
- * displaces a lesser problem.
+ * Replace the stored problem of problem->database.  If the list is full, damage or a missing
+ * library displaces a lesser problem.
  */
 static void
 store_problem(PgqDatabaseProblem *problem)
