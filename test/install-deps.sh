@@ -114,6 +114,12 @@ if [ -n "${APPLICATIONS:-}" ]; then
 	fi
 fi
 
+if [ -n "${EXTENSIONS:-}" ] && [ -n "$version" ]; then
+	for name in cron partman pg-qualstats pg-stat-kcache pg-wait-sampling pgaudit pglogical pgq3 repack set-user; do
+		dpkg -s "postgresql-$version-$name" >/dev/null 2>&1 || need "postgresql-$version-$name"
+	done
+fi
+
 if [ -n "${WAYS:-}" ]; then
 	have_admin_tool pgbouncer || need pgbouncer
 	have_admin_tool haproxy || need haproxy

@@ -14,6 +14,7 @@ static struct
 	uint16_t	refused_by;
 	uint16_t	unreached;
 	bool		old_release;
+	bool		reports_libraries;
 	QuorumLsn	flush;
 	QuorumLsn	written;
 }			others[4];
@@ -26,6 +27,8 @@ they_answer(void)
 		QuorumMessage ack = test_ack(&host, id, 2, others[id].flush);
 
 		ack.minor = others[id].old_release ? QUORUM_DEGRADATION_MIN_MINOR - 1 : QUORUM_DEGRADATION_MIN_MINOR;
+		if (others[id].reports_libraries)
+			ack.minor = QUORUM_LIBRARIES_MIN_MINOR;
 		ack.lacks = others[id].lacks;
 		ack.refused_by = others[id].refused_by;
 		ack.unreached = others[id].unreached;
@@ -491,6 +494,25 @@ replays_after_restart(void)
 	test_claim(leads_for(30), "P14: the leader does not hand over to it");
 }
 
+static void
+libraries_are_missing(void)
+{
+	const QuorumDegradation one = QUORUM_DEGRADED_ONE_LIBRARY;
+
+	test_claim(stands_after(one, 0, 900) > 0, "E14: a missing library outranks a longer WAL");
+	test_claim(stands_after(one, one, 900) == 0, "... unless the other member lacks it too");
+
+	serving_leader();
+	host.facts.lacks = others[3].lacks = 2 * one;
+	others[3].reports_libraries = true;
+	(void) test_facts(&host);
+	test_claim(leads_for(30) && host.node.leading.failing_since == 0,
+			   "G7: no handover to a member that lacks as many libraries, or cannot report them");
+	others[3].lacks = one;
+	(void) leads_for(3);
+	test_claim(host.node.leading.failing_since != 0, "... but one that lacks fewer is a better leader");
+}
+
 int
 main(void)
 {
@@ -506,5 +528,6 @@ main(void)
 	no_member_would_do_better();
 	damaged_leader();
 	replays_after_restart();
+	libraries_are_missing();
 	return test_done();
 }

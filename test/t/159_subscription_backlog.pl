@@ -53,6 +53,20 @@ sql('CREATE TABLE t (id int PRIMARY KEY)',
 	"CREATE SUBSCRIPTION s CONNECTION '@{[ $publisher->connstr ]} dbname=postgres' PUBLICATION p
 	  WITH (copy_data = false, two_phase = true, streaming = $streaming)");
 
+sql(<<'SQL');
+CREATE TABLE child (immediate int REFERENCES t, deferred int REFERENCES t INITIALLY DEFERRED);
+CREATE PROCEDURE walk(levels int) LANGUAGE plpgsql
+	AS $$BEGIN IF levels > 0 THEN CALL walk(levels - 1); ELSE RAISE 'at the bottom'; END IF; END$$;
+CREATE PROCEDURE look() LANGUAGE sql AS 'TABLE t';
+CREATE FUNCTION latest() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM t';
+CREATE FUNCTION planned() RETURNS bigint IMMUTABLE LANGUAGE sql AS 'SELECT count(*) FROM t';
+CREATE TABLE fired (at_commit bool);
+CREATE FUNCTION fire() RETURNS trigger LANGUAGE plpgsql AS $$DECLARE r record; BEGIN CALL look();
+	FOR r IN INSERT INTO child VALUES (NULL) RETURNING * LOOP END LOOP; RAISE NOTICE 'reached'; RAISE 'refused'; END$$;
+CREATE TRIGGER immediate AFTER INSERT ON fired FOR EACH ROW WHEN (NOT NEW.at_commit) EXECUTE FUNCTION fire();
+CREATE CONSTRAINT TRIGGER deferred AFTER INSERT ON fired INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fire();
+SQL
+
 my ($round, @senders) = (0);
 
 # Give the worker a backlog, and let it apply that while no standby receives WAL.  Returns the end of the publisher's
@@ -111,6 +125,11 @@ sub reload
 
 # ---- default settings ----
 
+my ($plain_cursor, $volatile_cursor) = map { $cluster->session($leader) } 1, 2;
+my $declare = 'SET quorum.read_timeout = 100; BEGIN; DECLARE c CURSOR FOR SELECT %s FROM pg_class; FETCH c';
+$plain_cursor->ask(sprintf($declare, '1'), 60);
+$volatile_cursor->ask(sprintf($declare, 'latest()'), 60);
+
 my $end = apply_backlog_alone();
 is_eventually(\&rows, published_rows(), 'a backlog is applied without the quorum, including a prepared transaction');
 for my $statement (
@@ -119,10 +138,41 @@ for my $statement (
 	'BEGIN; DELETE FROM t RETURNING id',
 	'INSERT INTO t VALUES (10000)',
 	'UPDATE t SET id = 0 WHERE false',
+	'PREPARE q AS TABLE t; EXECUTE q',
+	'EXPLAIN ANALYZE TABLE t',
+	'BEGIN; DECLARE c CURSOR FOR TABLE t; FETCH c',
+	'DECLARE c CURSOR WITH HOLD FOR TABLE t',
+	'CALL walk(20)',
+	'SET log_min_messages = fatal; INSERT INTO child VALUES (7, NULL)',
+	'INSERT INTO child VALUES (NULL, 7)',
+	'BEGIN; INSERT INTO child VALUES (NULL, 7); COMMIT',
+	'BEGIN; INSERT INTO child VALUES (NULL, 7); SET CONSTRAINTS ALL IMMEDIATE',
+	'CREATE TABLE copied AS SELECT 1 / (id - 10000) FROM t',
 	q{DO 'BEGIN PERFORM FROM t; END'})
 {
 	like(outcome($statement), qr/the read was not confirmed by a quorum/, "this waits for the quorum: $statement");
 }
+for my $statement (
+	'INSERT INTO fired VALUES (false)',
+	'INSERT INTO fired VALUES (true)',
+	q{DO $$BEGIN CALL look(); CALL walk(20); EXCEPTION WHEN raise_exception THEN RAISE NOTICE 'reached'; END$$})
+{
+	like(
+		outcome($statement),
+		qr/NOTICE:  reached\n.*the read was not confirmed/,
+		"only the end of this waits: $statement");
+}
+is(outcome('BEGIN; INSERT INTO child SELECT NULL WHERE planned() > 0'), 'answered', 'the planner does not wait');
+is($plain_cursor->ask('FETCH c', 60), 1, 'a cursor waits only for its first rows');
+$volatile_cursor->ask('FETCH c', 60);
+like($volatile_cursor->error, qr/the read was not confirmed/, '... unless it takes new snapshots');
+undef $_ for $plain_cursor, $volatile_cursor;
+like(
+	outcome('SET quorum.read_timeout = 120000; SET statement_timeout = 200; CALL walk(20)'),
+	qr/statement timeout/,
+	'the wait of an error can be canceled');
+my $writer = $cluster->session($leader);
+$writer->send('SET quorum.read_timeout = 120000; INSERT INTO child VALUES (NULL, 7)');
 is(outcome('SELECT role FROM quorum.status'), 'answered', 'the status does not wait');
 is(outcome('TABLE pg_class', 'template1'), 'answered', '... nor does a query in another database');
 my $reader = $cluster->session($leader);
@@ -131,7 +181,9 @@ is_held_back($end, 'the publisher is not told');
 ok(!$reader->finished(0), '... and a reader waits');
 resume($end);
 ok($reader->finished(60) && !$reader->error, '... after which the reader has its answer');
-undef $reader;
+$writer->finished(60);
+like($writer->error, qr/violates foreign key/, '... and a writer its original error');
+undef $_ for $reader, $writer;
 
 for my $case (
 	[ 'ALTER SUBSCRIPTION s SET (synchronous_commit = on)', 'ALTER SUBSCRIPTION s SET (synchronous_commit = off)' ],

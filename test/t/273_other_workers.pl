@@ -6,6 +6,7 @@ use QuorumPreload;
 
 # This library registers two workers: one starts when recovery has ended, and the other polls for that.  Like a
 # pg_cron job, each redirects its protocol output.  It commits, and records the message types that it received.
+# A third worker only sets up a replication origin.
 my $headers = (run_command([qw(pg_config --includedir-server)]))[0];
 my $library = QuorumPreload::library('starter', <<'C', "-I$headers");
 #include "postgres.h"
@@ -51,6 +52,13 @@ PGDLLEXPORT void starter_main(Datum polls)
 	ReadyForQuery(DestRemote);
 	commit(psprintf("INSERT INTO start_%s_%d VALUES ('%s')", GetConfigOption("port", false, false), (int) polls, types));
 }
+PGDLLEXPORT void applier_main(Datum arg)
+{
+	BackgroundWorkerUnblockSignals();
+	BackgroundWorkerInitializeConnection("postgres", NULL, 0);
+	commit("SELECT pg_replication_origin_session_setup(roname) FROM pg_replication_origin");
+	elog(LOG, "the apply worker has read its progress");
+}
 void _PG_init(void)
 {
 	BackgroundWorker worker = {.bgw_name = "starter", .bgw_type = "starter", .bgw_library_name = "starter", .bgw_function_name = "starter_main",
@@ -61,6 +69,9 @@ void _PG_init(void)
 	worker.bgw_start_time = BgWorkerStart_ConsistentState;
 	worker.bgw_main_arg = 1;
 	RegisterBackgroundWorker(&worker);
+	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	strcpy(worker.bgw_function_name, "applier_main");
+	RegisterBackgroundWorker(&worker);
 }
 C
 my $cluster = QuorumCluster->new('workers', nodes => 3, conf => <<"CONF");
@@ -70,6 +81,7 @@ max_worker_processes = 16
 CONF
 my $leader = $cluster->leader;
 $cluster->wait_for_followers;
+$leader->safe_psql('postgres', q{SELECT pg_replication_origin_create('provider')});
 
 # Delay the remaining standby's connection to the new leader for longer than a client's first commit would wait.
 $_->safe_psql('postgres', 'ALTER SYSTEM SET pre_auth_delay = 3; SELECT pg_reload_conf()') for $cluster->followers;
@@ -92,6 +104,10 @@ for my $start ('starts when', 'polls until')
 	push @messages, $cluster->ask($leader, "TABLE $table");
 }
 is("@messages", 'Z Z', 'workers are sent no position of their commit');
+like_eventually(
+	sub { slurp_file($leader->logfile) },
+	qr/quorum: gate open.*has read its progress/s,
+	'an apply worker starts only when a quorum has the WAL of earlier terms');
 
 # After this switchover, the gate opens only when the old leader has restarted, so the workers wait again.
 my ($successor) = grep { $_ != $leader } @standbys;
