@@ -76,6 +76,8 @@ typedef struct Binding
 	char		path[MAXPGPATH];
 } Binding;
 
+void		(*pgq_state_read_error_hook) (const char *why) = NULL;
+
 static PgqMembership read_state(QuorumHardState *hard, bool any_instance, bool may_write,
 								char *why);
 static bool read_file(uint8 *bytes, size_t *size, char *why);
@@ -124,14 +126,16 @@ read_state(QuorumHardState *hard, bool any_instance, bool may_write, char *why)
 	static Binding here;
 	QuorumCodec payload;
 	uint64		system_identifier;
+	bool		has_previous;
 	size_t		size = 0;
 
 	memset(hard, 0, sizeof(*hard));
 	why[0] = '\0';
-	if (access(STATE_FILE, F_OK) != 0 && errno == ENOENT)
+	if (access(STATE_FILE, F_OK) != 0 && errno == ENOENT &&
+		((has_previous = access(STATE_PREVIOUS, F_OK) == 0) || errno == ENOENT))
 	{
 		/* only a member has a previous generation, and it never lacks the newest one */
-		if (access(STATE_PREVIOUS, F_OK) != 0 && errno == ENOENT)
+		if (!has_previous)
 		{
 			strlcpy(why, "this server is not a member of a cluster", QUORUM_REASON_SIZE);
 			return PGQ_NO_MEMBER;
@@ -141,14 +145,16 @@ read_state(QuorumHardState *hard, bool any_instance, bool may_write, char *why)
 		return PGQ_STATE_UNREADABLE;
 	}
 
-	if (!read_file(bytes, &size, why) ||
-		!open_envelope(bytes, size, &written, &payload, why))
-		return PGQ_STATE_UNREADABLE;
-	if (!find_binding(&here, AT_FDCWD))
+	if (!read_file(bytes, &size, why) || !find_binding(&here, AT_FDCWD))
 	{
-		strlcpy(why, "could not identify the data directory", QUORUM_REASON_SIZE);
+		if (why[0] == '\0')
+			snprintf(why, QUORUM_REASON_SIZE, "could not identify the data directory: %m");
+		if (pgq_state_read_error_hook != NULL)
+			pgq_state_read_error_hook(why);
 		return PGQ_STATE_UNREADABLE;
 	}
+	if (!open_envelope(bytes, size, &written, &payload, why))
+		return PGQ_STATE_UNREADABLE;
 	if (!any_instance && !same_instance(&written, &here, why))
 		return PGQ_STATE_FOREIGN;
 	if (!quorum_hard_state_decode(hard, payload.bytes, payload.size))

@@ -27,6 +27,9 @@ typedef enum PgqMembership
  */
 extern PgqMembership pgq_state_read(QuorumHardState *hard, char *why);
 
+/* Called when a system call fails, which says nothing about the file.  It need not return. */
+extern void (*pgq_state_read_error_hook) (const char *why);
+
 /* The same, whatever instance it was written for: an operator may say that it is this one (F3). */
 extern PgqMembership pgq_state_read_any(QuorumHardState *hard, char *why);
 

@@ -8,6 +8,7 @@
  */
 #include "feature_hooks.h"
 
+#include "broadcast/broadcast.h"
 #include "features/consistency/consistency.h"
 #include "features/app_lease/app_lease.h"
 #include "features/monitor/http_monitor.h"
@@ -50,6 +51,7 @@ pgq_features_tick(const QuorumView *view)
 {
 	for (int i = 0; i < (int) lengthof(tick_functions); i++)
 		tick_functions[i] (view);
+	pgq_broadcast_launch_retry_if_due();
 }
 
 /*

@@ -27,7 +27,7 @@ belongs_to_server(const char *directory)
 	char		path[MAXPGPATH];
 
 	snprintf(path, sizeof(path), "%s/PG_VERSION", directory);
-	return access(path, F_OK) == 0 || strstr(directory, "/" PGQ_KEY_DIR) != NULL;
+	return access(path, F_OK) == 0 || errno != ENOENT || strstr(directory, "/" PGQ_KEY_DIR) != NULL;
 }
 
 /* Append a line to text, and return the new length. */

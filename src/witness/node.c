@@ -366,6 +366,14 @@ read_state_of_member(QuorumHardState *hard, PgqMembership *membership)
 	return *membership == PGQ_MEMBER;
 }
 
+/* The file may be intact, so we must not advise its removal.  The service manager tries again. */
+static void
+exit_without_state(const char *why)
+{
+	pgq_say("quorum: this witness cannot participate in its cluster: %s", why);
+	exit(1);
+}
+
 /* False when it must not even wait to be invited. */
 static bool
 read_state(QuorumHardState *hard, PgqMembership *membership)
@@ -373,7 +381,9 @@ read_state(QuorumHardState *hard, PgqMembership *membership)
 	char		why[QUORUM_REASON_SIZE];
 	PgqReport	report;
 
+	pgq_state_read_error_hook = exit_without_state;
 	*membership = pgq_state_read(hard, why);
+	pgq_state_read_error_hook = NULL;
 	if (*membership == PGQ_MEMBER)
 	{
 		pgq_say("quorum: this witness is a member: ID %u, term %u", hard->node_id, hard->term);

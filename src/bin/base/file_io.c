@@ -10,8 +10,28 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/file_utils.h"
 #include "lib/stringinfo.h"
 #include "os_user.h"
+#include "shared/directory_scan.h"
+
+/* Exit with a message that includes errno. */
+void
+pgq_file_fail(const char *doing, const char *path)
+{
+	pg_fatal("could not %s \"%s\": %m", doing, path);
+}
+
+/* Return true if the path exists, following symbolic links.  Exits if that cannot be determined. */
+bool
+file_exists(const char *path)
+{
+	if (access(path, F_OK) == 0)
+		return true;
+	if (errno != ENOENT && errno != ENOTDIR)
+		pgq_file_fail("access", path);
+	return false;
+}
 
 /*
  * Return true if "directory/name" exists.  An empty name tests the directory itself.
@@ -20,7 +40,7 @@ bool
 exists_in_directory(const char *directory, const char *name)
 {
 	char	   *path = psprintf("%s/%s", directory, name);
-	bool		exists = access(path, F_OK) == 0;
+	bool		exists = file_exists(path);
 
 	free(path);
 	return exists;
@@ -69,15 +89,23 @@ read_whole_file(const char *path, StringInfo text)
 }
 
 /*
- * Return the contents of a file as an allocated string.  Returns NULL, with errno set, on any
- * failure.
+ * Return the contents of a file as an allocated string.  Returns NULL, with errno set, if the path
+ * names no file that this user may read.  Exits after any other failure, such as an I/O error.
  */
 char *
 file_read_if_possible(const char *path)
 {
 	StringInfoData text;
 
-	return read_whole_file(path, &text) ? text.data : NULL;
+	if (read_whole_file(path, &text))
+		return text.data;
+
+	/* ESRCH comes from the files in /proc of a process that has ended. */
+	if (errno != ENOENT && errno != ENOTDIR && errno != EISDIR && errno != EACCES &&
+		errno != EPERM && errno != ESRCH && errno != ENAMETOOLONG && errno != ELOOP &&
+		errno != ENXIO && errno != EINVAL)
+		pgq_file_fail("read", path);
+	return NULL;
 }
 
 /*
@@ -126,24 +154,6 @@ file_read_text_if_exists(const char *path)
 	return text.data;
 }
 
-static void
-fsync_parent_directory(const char *path)
-{
-	char	   *parent = pg_strdup(path);
-	char	   *slash = strrchr(parent, '/');
-	int			fd;
-
-	if (slash != NULL)
-		*slash = '\0';
-	fd = open(slash != NULL ? parent : ".", O_RDONLY);
-	if (fd >= 0)
-	{
-		(void) fsync(fd);
-		close(fd);
-	}
-	free(parent);
-}
-
 /*
  * Resolve symbolic links in "path" and return the result, allocated.  *st receives the owner, group
  * and mode that a replacement file must have.
@@ -161,6 +171,8 @@ resolve_path_and_attributes(const char *path, struct stat *st)
 
 	if (real != NULL && stat(real, st) == 0)
 		return real;
+	if (errno != ENOENT && errno != ENOTDIR && errno != EACCES)
+		pgq_file_fail("access", path);
 	*st = (struct stat) {.st_uid = geteuid(), .st_gid = (gid_t) -1, .st_mode = 0600};
 	if (slash != NULL)
 		*slash = '\0';
@@ -203,12 +215,10 @@ try_replace_atomically(const char *path, const char *text, const struct stat *at
 	if (replaced &&
 		(!overwrite_and_fsync(fd, text) || (rename(temporary, path) != 0 && errno != EBUSY)))
 		pg_fatal("could not write \"%s\": %m", path);
-	replaced = replaced && access(temporary, F_OK) != 0;
-	if (fd >= 0)
-		close(fd);
-	if (replaced)
-		fsync_parent_directory(path);
-	else
+	replaced = replaced && !file_exists(temporary);
+	if ((fd >= 0 && close(fd) != 0) || (replaced && fsync_parent_path(path) != 0))
+		pgq_file_fail("write", path);
+	if (!replaced)
 		(void) unlink(temporary);
 	free(temporary);
 	return replaced;

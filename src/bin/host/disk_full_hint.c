@@ -53,7 +53,7 @@ find_redo_segment(const char *directory)
 static char *
 find_oldest_segment(const char *path, const char *suffix, char *oldest)
 {
-	foreach_dir_entry(entry, path)
+	foreach_readable_dir_entry(entry, path)
 	{
 		char	   *name = pg_strdup(entry->d_name);
 

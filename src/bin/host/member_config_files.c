@@ -287,11 +287,11 @@ conf_create_missing_files(const char *directory)
 	char	   *conf = psprintf("%s/postgresql.conf", directory);
 	char	   *ident = psprintf("%s/pg_ident.conf", directory);
 
-	if (access(conf, F_OK) != 0)
+	if (!file_exists(conf))
 		file_write_durably_or_exit(conf, "# More settings of this server are in postgresql.auto.conf.\n");
-	if (access(ident, F_OK) != 0)
+	if (!file_exists(ident))
 		file_write_durably_or_exit(ident, "");
-	if (access(hba, F_OK) != 0)
+	if (!file_exists(hba))
 		file_write_durably_or_exit(hba, "local all all peer\nlocal replication all peer\n");
 }
 
@@ -356,7 +356,7 @@ passfile_locate(const char *directory)
 {
 	char	   *path = psprintf("%s/" PGQ_KEY_DIR_PASSFILE, directory);
 
-	if (access(path, F_OK) == 0)
+	if (access(path, F_OK) == 0 || (errno != EACCES && file_exists(path)))
 		return path;
 	free(path);
 	return psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);

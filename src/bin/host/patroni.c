@@ -133,7 +133,7 @@ process_is_patroni_of(const char *pid, const char *directory)
 static int
 find_patroni_process(const char *directory)
 {
-	foreach_dir_entry(entry, "/proc")
+	foreach_readable_dir_entry(entry, "/proc")
 	{
 		if (atoi(entry->d_name) > 0 && process_is_patroni_of(entry->d_name, directory))
 			return atoi(entry->d_name);

@@ -28,7 +28,7 @@ static const char rule_without_scram_sql[] =
 static bool
 exists_in_data_directory(const Setup *setup, const char *path)
 {
-	return access(resolve_in_directory(setup->server.directory, path), F_OK) == 0;
+	return file_exists(resolve_in_directory(setup->server.directory, path));
 }
 
 /*

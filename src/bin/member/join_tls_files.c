@@ -85,7 +85,7 @@ install_file(const Clone *clone, const char *path)
 	char	   *parent;
 	char	   *text;
 
-	if (target == NULL || access(target, F_OK) == 0)
+	if (target == NULL || file_exists(target))
 		return true;
 	text = file_read_if_possible(path);
 	if (text == NULL)
@@ -117,7 +117,7 @@ clone_install_tls_files(const Clone *clone, Settings *settings)
 
 	/* server_setting() does not see that the library turns ssl on in an encrypted cluster. */
 	bool		uses_ssl = (ssl != NULL && strcmp(ssl, "on") == 0) ||
-		access(resolve_in_directory(clone->server.directory, PGQ_KEY_DIR_SECRET), F_OK) == 0;
+		file_exists(resolve_in_directory(clone->server.directory, PGQ_KEY_DIR_SECRET));
 
 	for (size_t i = 0; i < lengthof(conninfo_file_options); i++)
 		(void) install_file(clone, conninfo_get_option(conninfo, conninfo_file_options[i]));

@@ -15,6 +15,7 @@
 #include "access/xlog_internal.h"
 #include "common/archive.h"
 #include "fe_utils/string_utils.h"
+#include "shared/directory_scan.h"
 
 /*
  * Return a shell command that runs restore_command for the file "name" in the data directory, with
@@ -65,7 +66,11 @@ run_restore_command(Archive *archive, const char *name, const char *destination)
 		archive->failed = true;
 		return false;
 	}
-	return status == 0 && rename(restored, destination) == 0;
+	if (status != 0 || !file_exists(restored))
+		return false;
+	if (rename(restored, destination) != 0)
+		pgq_file_fail("rename", restored);
+	return true;
 }
 
 /*
@@ -214,6 +219,14 @@ archive_segment_number(const Archive *archive, const char *name)
 	return UINT64CONST(0x100000000) / archive->segment_size * high + low;
 }
 
+/* Close the result of fopen().  Exits after a failure, which would look like the end of the WAL. */
+static void
+close_fetched_segment(FILE *file, const char *path)
+{
+	if (file != NULL ? ferror(file) || fclose(file) != 0 : errno != ENOENT)
+		pgq_file_fail("read", path);
+}
+
 /*
  * Return true if a fetched segment has the right size and its first page header has the expected
  * address.  It could be a recycled segment with old contents, or be truncated or zeroed by a power
@@ -231,8 +244,7 @@ is_valid_segment(Archive *archive, uint64 segment)
 
 	archive->segment_wrong_size = file != NULL && fstat(fileno(file), &status) == 0 &&
 		(uint64) status.st_size != archive->segment_size;
-	if (file != NULL)
-		(void) fclose(file);
+	close_fetched_segment(file, path);
 	return begins && !archive->segment_wrong_size;
 }
 
@@ -271,8 +283,7 @@ archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 
 				memcmp(page + at + offsetof(XLogRecord, xl_rmid) + 1, "\0", 2) == 0;	/* padding */
 		}
 	}
-	if (file != NULL)
-		(void) fclose(file);
+	close_fetched_segment(file, path);
 	return found;
 }
 

@@ -87,7 +87,7 @@ is_copy_of_leader_slot(const char *name, const char *keep_slots)
 		if (strcmp(kept, name) == 0)
 			return true;
 	}
-	return access(psprintf("pg_replslot/%s/pg_quorum.leader", name), F_OK) == 0;
+	return file_exists(psprintf("pg_replslot/%s/pg_quorum.leader", name));
 }
 
 /*

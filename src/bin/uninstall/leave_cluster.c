@@ -235,7 +235,7 @@ leave_cluster_plan(Uninstall *uninstall)
 	PGresult   *status;
 	const char *membership;
 
-	if (access("pg_quorum/state", F_OK) != 0)
+	if (!file_exists("pg_quorum/state"))
 		return true;
 	if (uninstall->databases.head == NULL)
 		return refuse("extension pg_quorum is not installed in any database of this member",

@@ -37,7 +37,7 @@ static bool
 uses_cluster_certificate(const Uninstall *uninstall)
 {
 	return is_set_to(uninstall_current_setting(uninstall, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) &&
-		access(PGQ_KEY_DIR_SERVER_PEM, F_OK) == 0;
+		file_exists(PGQ_KEY_DIR_SERVER_PEM);
 }
 
 /*
@@ -300,7 +300,7 @@ plain_config_clean_up(const Uninstall *uninstall)
 		file_write_durably_or_exit(path, text->data);
 
 	/* A server that never was a member has its own value. */
-	if (access("pg_quorum/state", F_OK) == 0)
+	if (file_exists("pg_quorum/state"))
 		clear_setting(uninstall, "synchronous_standby_names");
 	remove_quorum_settings(uninstall);
 }

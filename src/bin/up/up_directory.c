@@ -16,6 +16,7 @@
 #include "bin/member/interrupted_clone_cleanup.h"
 #include "bin/member/target_directories.h"
 #include "common/file_perm.h"
+#include "shared/directory_scan.h"
 
 #define LOCK_WAIT_MS	10000	/* the children of a killed run need a moment to exit */
 
@@ -29,19 +30,18 @@ up_path(const Up *up, const char *name)
 }
 
 /*
- * Return true if the directory is readable and "matches" accepts each of its entries.
+ * Return true if "matches" accepts each entry of the directory.  Exits if it cannot be read.
  */
 bool
 up_directory_has_only(const Up *up, bool (*matches) (const char *name))
 {
-	char	  **names = pgfnames(up->setup.server.directory);
-	bool		only = names != NULL;
-
-	for (int i = 0; only && names[i] != NULL; i++)
-		only = matches(names[i]);
-	if (names != NULL)
-		pgfnames_cleanup(names);
-	return only;
+	foreach_dir_entry(entry, up->setup.server.directory)
+	{
+		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
+			!matches(entry->d_name))
+			return false;
+	}
+	return true;
 }
 
 /* A running server of release 1.5 recreates its key directory when its volume is emptied. */
@@ -140,10 +140,12 @@ find_postmaster(const Up *up)
 	struct stat own;
 	struct stat its;
 
-	if (name == NULL || strncmp(name, "post", 4) != 0 || stat(up->setup.server.directory, &own) != 0)
+	if (name == NULL || strncmp(name, "post", 4) != 0)
 		return 0;
+	if (stat(up->setup.server.directory, &own) != 0)
+		pgq_file_fail("access", up->setup.server.directory);
 	if (stat(psprintf("/proc/%d/cwd", pid), &its) != 0)
-		return errno == EACCES && kill(pid, 0) == 0 ? pid : 0;
+		return errno != ENOENT && kill(pid, 0) == 0 ? pid : 0;
 	return own.st_dev == its.st_dev && own.st_ino == its.st_ino ? pid : 0;
 }
 

@@ -16,6 +16,8 @@
 
 #include <unistd.h>
 
+#include "shared/directory_scan.h"
+
 #define SAVED_SUBSCRIPTIONS_FILE	"pg_quorum.subscriptions"
 #define REPLORIGIN_CHECKPOINT_FILE	"pg_logical/replorigin_checkpoint"
 #define REPLORIGIN_MAGIC			0x1257DADE
@@ -116,6 +118,8 @@ read_origin_lsn(const char *old, int origin)
 	OriginStateOnDisk position;
 	uint64		found = 0;
 
+	if (file == NULL && errno != ENOENT)
+		pgq_file_fail("open", REPLORIGIN_CHECKPOINT_FILE);
 	if (file == NULL)
 		return 0;
 	if (fread(&magic, sizeof(magic), 1, file) == 1 && magic == REPLORIGIN_MAGIC)
@@ -126,6 +130,8 @@ read_origin_lsn(const char *old, int origin)
 				found = position.lsn;
 		}
 	}
+	if (ferror(file))
+		pgq_file_fail("read", REPLORIGIN_CHECKPOINT_FILE);
 	fclose(file);
 	return found;
 }
@@ -241,7 +247,7 @@ bool
 user_subscriptions_restore(const UpgradeState *upgrade)
 {
 	char	   *path = path_join(upgrade->new_server.directory, SAVED_SUBSCRIPTIONS_FILE);
-	char	   *rest = file_read_if_possible(path);
+	char	   *rest = file_read_text_if_exists(path);
 
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{

@@ -406,7 +406,7 @@ append_first_log_error(PQExpBuffer text, char *log)
 static void
 append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 {
-	foreach_dir_entry(entry, directory)
+	foreach_readable_dir_entry(entry, directory)
 	{
 		char	   *path = psprintf("%s/%s", directory, entry->d_name);
 		size_t		length = strlen(entry->d_name);

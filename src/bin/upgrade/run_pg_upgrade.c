@@ -84,8 +84,9 @@ pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 	wait_for_earlier_pg_upgrade(upgrade, old);
 	(void) remove_tree(path_join(upgrade->work_dir, "new"));
 	remove_tablespace_version_dirs(old, psprintf("PG_%d_*", upgrade->env.new_version), false);
-	if (access(control, F_OK) != 0)
-		(void) rename(psprintf("%s.old", control), control);
+	if (!file_exists(control) && rename(psprintf("%s.old", control), control) != 0 &&
+		errno != ENOENT)
+		pg_fatal("could not restore \"%s\": %m", control);
 }
 
 /*
@@ -264,7 +265,7 @@ copy_referenced_file(const char *source_dir, const char *directory, const char *
 	char	   *text;
 
 	if (name[0] == '\0' || name[0] == '/' || access(arguments[2], R_OK) != 0 ||
-		access(arguments[3], F_OK) == 0)
+		file_exists(arguments[3]))
 		return;
 	create_parent_directory(directory, name);
 	text = run_program(arguments, NULL, NULL) ? file_read_if_possible(arguments[3]) : NULL;

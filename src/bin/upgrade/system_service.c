@@ -226,7 +226,7 @@ service_restore_debian_config(UpgradeState *upgrade)
 	if (directory != NULL && strcmp(directory, upgrade->new_server.directory) == 0)
 		(void) remove_tree(configuration);
 	file = path_join(upgrade->env.old_server.config_directory, "postgresql.conf");
-	if (access(file, F_OK) != 0 && rename(psprintf("%s.upgraded", file), file) != 0)
+	if (!file_exists(file) && rename(psprintf("%s.upgraded", file), file) != 0)
 	{
 		pg_log_error("could not rename \"%s.upgraded\" back to \"%s\": %m", file, file);
 		pg_log_error_hint("The upgrade renamed the old server's configuration file, and the old server "

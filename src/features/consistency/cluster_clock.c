@@ -86,7 +86,7 @@ static void
 load_clock_file(void)
 {
 	char		text[32];
-	uint64		saved = pgq_file_read(CLOCK_FILE, text, sizeof(text)) > 0 ?
+	uint64		saved = pgq_file_read_if_exists(CLOCK_FILE, text, sizeof(text)) > 0 ?
 		strtoull(text, NULL, 10) : 0;
 
 	pg_atomic_init_u64(&shared->recovered_bound, saved);

@@ -127,9 +127,9 @@ discard_diverged_wal(void)
 									  (QuorumWalPos) {pgq_timeline_of(&local, end), end}))
 		ereport(ERROR, (errmsg("the WAL of this member has diverged from that of the leader")));
 	common = pgq_delayed_find_fork_point(&stream.history, &local, end);
+	pgq_broadcast_clamp_saved_payload_lsn(common.lsn);	/* first, so that a failure is retried */
 	pg_atomic_write_u64(&pgq_delayed->received_lsn, common.lsn);
 	pgq_delayed_discard_wal_after(&stream.history, common);
-	pgq_broadcast_clamp_saved_payload_lsn(common.lsn);
 	ereport(LOG,
 			(errmsg("quorum: removed the WAL after %X/%X because the new leader does not have it",
 					LSN_FORMAT_ARGS(common.lsn)),

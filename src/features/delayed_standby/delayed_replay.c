@@ -38,6 +38,7 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "features/consistency/consistency.h"
 #include "net/state.h"
@@ -105,7 +106,7 @@ pgq_delayed_enable_at_boot_if_configured(void)
 	static QuorumHardState hard;
 	char		reason[QUORUM_REASON_SIZE];
 
-	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && access(PGQ_UNDO_COPY_FILE, F_OK) == 0)
+	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && pgq_file_exists(PGQ_UNDO_COPY_FILE))
 	{
 		pg_atomic_write_u64(&pgq_delayed->stop_lsn, 1);
 		return pgq_shared->is_delayed = pgq_shared->is_undo_copy = true;

@@ -19,6 +19,7 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 
+#include "base/files.h"
 #include "delayed.h"
 #include "wal/timeline.h"
 #include "wal/walfiles.h"
@@ -48,13 +49,16 @@ segment_has_wal(const PgqTimelines *history, XLogSegNo segno)
 	bool		exists;
 
 	XLogFilePath(path, pgq_delayed_segment_tli(history, segno), segno, wal_segment_size);
-	fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
+	fd = pgq_file_open_if_exists(path, O_RDONLY);
 	if (fd < 0)
 		return false;
+	errno = 0;
 	exists = fstat(fd, &status) == 0 && status.st_size == wal_segment_size &&
 		read(fd, &page, sizeof(page)) == sizeof(page) && page.xlp_magic == XLOG_PAGE_MAGIC &&
 		page.xlp_pageaddr == segno * wal_segment_size;
 	close(fd);
+	if (!exists && errno != 0)
+		pgq_file_fail("read file", path);
 	return exists;
 }
 
@@ -131,7 +135,7 @@ zero_segment_after(TimeLineID tli, XLogRecPtr end)
 
 	XLByteToSeg(end, segno, wal_segment_size);
 	XLogFilePath(path, tli, segno, wal_segment_size);
-	fd = BasicOpenFile(path, O_RDWR | PG_BINARY);
+	fd = pgq_file_open_if_exists(path, O_RDWR);
 	if (fd < 0)
 		return;
 	if (ftruncate(fd, offset) != 0 || ftruncate(fd, wal_segment_size) != 0 || pg_fsync(fd) != 0)

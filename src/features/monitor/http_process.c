@@ -212,7 +212,7 @@ unmap_shared_memory(void)
 		char		perms[5];
 
 		if (sscanf(line, "%lx-%lx %4s", &from, &to, perms) == 3 && perms[1] == 'w' &&
-			perms[3] == 's')
+			perms[3] == 's' && strstr(line, ".profraw") == NULL)	/* keep coverage counters */
 			unmap_shared_range(from, to);
 	}
 }

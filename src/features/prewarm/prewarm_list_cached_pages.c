@@ -240,7 +240,7 @@ scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 {
 	char		path[MAXPGPATH];
 
-	foreach_dir_entry(entry, directory)
+	foreach_readable_dir_entry(entry, directory)
 	{
 		struct stat file;
 
@@ -263,7 +263,7 @@ scan_databases(PageScan *scan, const char *directory, Oid tablespace)
 {
 	char		path[MAXPGPATH];
 
-	foreach_dir_entry(entry, directory)
+	foreach_readable_dir_entry(entry, directory)
 	{
 		ChunkTag	first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
 
@@ -278,7 +278,7 @@ scan_tablespaces(PageScan *scan)
 {
 	char		path[MAXPGPATH];
 
-	foreach_dir_entry(entry, "pg_tblspc")
+	foreach_readable_dir_entry(entry, "pg_tblspc")
 	{
 		snprintf(path, sizeof(path), "pg_tblspc/%s/%s", entry->d_name, TABLESPACE_VERSION_DIRECTORY);
 		if (entry->d_name[0] != '.')

@@ -77,7 +77,7 @@ pgq_proxy_derive_role_passwords(PgqPasswords *passwords)
 	char		password[PGQ_PASSWORD_SIZE];
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
-	pgq_passfile_read_role_passwords(user, passwords);
+	(void) pgq_passfile_try_read_role_passwords(user, passwords);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "password", password, sizeof(password));
 	if (password[0] != '\0')
 	{

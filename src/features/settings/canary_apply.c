@@ -21,6 +21,7 @@
 #include "datatype/timestamp.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "storage/fd.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
 #include "utils/builtins.h"
@@ -107,8 +108,14 @@ pgq_canary_revert_tested_config(void)
 		(void) pgq_hba_file_write_rules(before, NIL);
 	if (old_secrets != NULL)
 		pgq_rotation_restore_credential_files(old_secrets);
-	(void) pgq_file_remove(ROLLBACK_FILE);
 	(void) kill(PostmasterPid, SIGHUP);
+	(void) durable_unlink(ROLLBACK_FILE, ERROR);
+}
+
+static void
+retry_revert(int code, Datum arg)
+{
+	pgq_broadcast_request_retry();
 }
 
 /*
@@ -122,7 +129,10 @@ revert_session_change(int code, Datum arg)
 	canary_active = false;
 	canary_rotation = NULL;
 	LWLockAcquire(AutoFileLock, LW_EXCLUSIVE);
+	pgq_broadcast_set_canary_active(false);
+	PG_ENSURE_ERROR_CLEANUP(retry_revert, (Datum) 0);
 	pgq_canary_revert_tested_config();
+	PG_END_ENSURE_ERROR_CLEANUP(retry_revert, (Datum) 0);
 	LWLockRelease(AutoFileLock);
 }
 
@@ -229,6 +239,7 @@ apply_canary_change(const char *payload)
 				(errcode_for_file_access(),
 				 errmsg("could not write file \"%s\"", ROLLBACK_FILE)));
 	canary_active = true;
+	pgq_broadcast_set_canary_active(true);
 	if (changes != NIL)
 		pgq_settings_write_auto_conf(changes);
 	if (rules)

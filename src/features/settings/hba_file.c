@@ -395,19 +395,19 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 /*
  * Return the cluster-wide pg_hba.conf rules currently in this server's files, one per line.
  * Returns NULL if pg_hba.conf lacks the marker lines around them, or includes them from another
- * data directory.
+ * data directory.  A failed read is reported at elevel.
  */
 static char *
-read_managed_rules(void)
+read_managed_rules(int elevel)
 {
-	char	   *text = pgq_text_file_read(resolve_hba_path());
+	char	   *text = pgq_text_file_read_extended(resolve_hba_path(), elevel);
 	char	   *begin = text != NULL ? find_line(text, PGQ_HBA_BEGIN) : NULL;
 	char	   *end = begin != NULL ? find_line(begin, PGQ_HBA_END) : NULL;
 
 	if (end == NULL || includes_foreign_rules_file(text))
 		return NULL;
 	*end = '\0';
-	return PGQ_HBA_INCLUDES ? pgq_text_file_read(RULES_FILE) : next_line(begin);
+	return PGQ_HBA_INCLUDES ? pgq_text_file_read_extended(RULES_FILE, elevel) : next_line(begin);
 }
 
 /*
@@ -418,7 +418,7 @@ read_managed_rules(void)
 void
 pgq_hba_file_serialize_rules(StringInfo text)
 {
-	char	   *rules = read_managed_rules();
+	char	   *rules = read_managed_rules(ERROR);
 	char	   *line;
 
 	while ((line = strsep(&rules, "\n")) != NULL)
@@ -435,7 +435,7 @@ pgq_hba_file_serialize_rules(StringInfo text)
 const char *
 pgq_hba_file_missing_marker(void)
 {
-	char	   *text = pgq_text_file_read(resolve_hba_path());
+	char	   *text = pgq_text_file_read_extended(resolve_hba_path(), WARNING);
 	bool		begins = find_line(text, PGQ_HBA_BEGIN) != NULL;
 
 	if (begins == (find_line(text, PGQ_HBA_END) != NULL))
@@ -455,7 +455,7 @@ pgq_hba_file_has_rule(const char *rule)
 	for (size_t length = strlen(trimmed);
 		 length > 0 && strchr(" \t\r", trimmed[length - 1]) != NULL; length--)
 		trimmed[length - 1] = '\0';
-	return find_line(read_managed_rules(), trimmed) != NULL;
+	return find_line(read_managed_rules(WARNING), trimmed) != NULL;
 }
 
 /*
@@ -478,11 +478,10 @@ replace_preserving_mode(const char *path, const char *text)
 {
 	struct stat before;
 	struct stat after;
-	bool		known = stat(path, &before) == 0;
 
-	if (!pgq_file_replace(path, text, strlen(text)))
+	if (stat(path, &before) != 0 || !pgq_file_replace(path, text, strlen(text)))
 		return false;
-	if (known && stat(path, &after) == 0 && after.st_ino != before.st_ino &&
+	if ((stat(path, &after) != 0 || after.st_ino != before.st_ino) &&
 		(chown(path, (uid_t) -1, before.st_gid) != 0 ||
 		 chmod(path, before.st_mode & 07777) != 0))
 		(void) pgq_file_complain("set permissions of file", path);

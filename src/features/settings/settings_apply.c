@@ -69,6 +69,7 @@ static bool try_lock_auto_conf(void);
  * Called in the postmaster at startup, in the process that replays or receives the WAL record, or
  * in a backend after its commit.  Anything that this server cannot use is skipped with a WARNING
  * instead of an error.  If AutoFileLock is not free within about a second, nothing is applied.
+ * In both cases a retry is requested.
  */
 void
 pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payload,
@@ -80,19 +81,24 @@ pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payl
 	bool		in_postmaster = MyProcPid == PostmasterPid;
 
 	MemoryContextSwitchTo(scratch);
-	if (payload == NULL)
-		(void) run_task_or_warn(revert_canary_change, NULL);
-	else if (in_postmaster || try_lock_auto_conf())
+	if (in_postmaster || try_lock_auto_conf())
 	{
-		apply_payload(payload, prev_payload, source);
+		if (pgq_broadcast_retry_must_wait())
+			pgq_broadcast_request_retry();
+		else if (payload == NULL)
+			(void) run_task_or_warn(revert_canary_change, NULL);
+		else
+			apply_payload(payload, prev_payload, source);
 		if (!in_postmaster)
 			LWLockRelease(AutoFileLock);
 	}
 	else
+	{
+		pgq_broadcast_request_retry();
 		ereport(WARNING,
 				(errmsg("quorum: could not write cluster-wide settings because an ALTER SYSTEM is in progress"),
-				 errhint("The settings will be written at their next change or at the next server "
-						 "start. Until then, this server keeps its current settings.")));
+				 errhint("The server will try again automatically.")));
+	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }
@@ -129,6 +135,8 @@ run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
 				 errdetail("%s%s%s", error->message, error->detail ? ": " : ".",
 						   error->detail ? error->detail : ""),
 				 errhint("The view quorum.settings shows the cluster-wide settings.")));
+	if (error != NULL)
+		pgq_broadcast_request_retry();
 	return error == NULL;
 }
 
@@ -244,6 +252,8 @@ apply_secrets(ApplyState *work)
 static void
 apply_hba_rules(ApplyState *work)
 {
+	if (!pgq_hba_rules_equal(work->all, work->written) && access(HbaFileName, R_OK) != 0)
+		pgq_file_fail("open file", HbaFileName);
 	if (pgq_hba_file_write_rules(work->all, work->written))
 		request_config_reload("access rules");
 }
@@ -357,7 +367,7 @@ pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
  * Write the secrets, pg_hba.conf rules and settings in "payload", the serialized cluster-wide
  * configuration, to the local files, and record what was applied.  Then restart if a rolling
  * restart asks this member to.  Any change left over from a test is reverted first.  A failure in
- * one part does not prevent the others.
+ * any later part does not prevent the others.
  */
 static void
 apply_payload(const char *payload, const char *prev_payload, const char *source)
@@ -368,13 +378,16 @@ apply_payload(const char *payload, const char *prev_payload, const char *source)
 	.written = read_applied_items(prev_payload, source)};
 	StringInfoData written;
 
-	(void) run_task_or_warn(revert_canary_change, &work);
+	/* A later revert would undo what we write now. */
+	if (!run_task_or_warn(revert_canary_change, &work))
+		return;
 	initStringInfo(&written);
 	(void) run_task_or_warn(apply_secrets, &work);
 	pgq_settings_serialize(&written, run_task_or_warn(apply_hba_rules, &work) ? work.all :
 						   work.written, true);
 	pgq_settings_serialize(&written, apply_valid_settings(work), false);
-	(void) pgq_file_replace(APPLIED_SETTINGS_FILE, written.data, written.len);
+	if (!pgq_file_replace(APPLIED_SETTINGS_FILE, written.data, written.len))
+		pgq_broadcast_request_retry();
 	pgq_restart_step_publish_and_restart_if_ours(all, member);
 }
 
@@ -427,7 +440,10 @@ value_after_reset(const char *name)
 
 	if (pg_strcasecmp(name, "shared_preload_libraries") != 0)
 		return NULL;
-	(void) ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, &first, &last);
+	if (!ParseConfigFile(ConfigFileName, true, NULL, 0, 0, LOG, &first, &last))
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("could not parse contents of file \"%s\"", ConfigFileName)));
 	libraries = pgq_config_find_value(first, name);
 	if (libraries == NULL || libraries[0] == '\0')
 		return "pg_quorum";

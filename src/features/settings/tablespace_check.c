@@ -160,7 +160,7 @@ pgq_tablespace_check_on_members(const Node *statement)
 	canonicalize_path(location);
 	view = palloc(sizeof(*view));
 	if (!is_absolute_path(location) || strlen(location) >= MAXPGPATH ||
-		!pgq_file_exists(location) || !can_use_location(location, why) ||
+		!pgq_file_is_visible(location) || !can_use_location(location, why) ||
 		!pgq_shmem_copy_view(view))
 		return;
 	sealed = pgq_seal_string(PGQ_KEY_TRIAL, psprintf(REQUEST_PREFIX "%s", location));

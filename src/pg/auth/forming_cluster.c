@@ -94,11 +94,11 @@ pgq_forming_end_if_complete(const QuorumMemberSet *set)
 	char	   *line;
 
 	if ((set->id.term == checked.term && set->id.version == checked.version) ||
-		access(PGQ_CREATING_MARKER_DIR, F_OK) == 0)
+		access(PGQ_CREATING_MARKER_DIR, F_OK) == 0 || errno != ENOENT)
 		return;
 	if (pgq_file_read(PGQ_FORMING_MARKER_FILE, text, sizeof(text)) <= 0)
 	{
-		if (!pgq_cluster_is_forming())
+		if (!pgq_cluster_is_forming() && errno == ENOENT)
 			checked = set->id;
 		return;
 	}

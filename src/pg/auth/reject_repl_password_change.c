@@ -206,9 +206,13 @@ pgq_repl_password_differs_from_catalog(char *role, char *source)
 	char		configured[PGQ_PASSWORD_SIZE];
 	const char *detail;
 	char	   *stored;
+	PgqPasswords passwords;
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_CONNINFO_VALUE_SIZE);
-	if (role[0] == '\0' || !pgq_find_configured_password(role, configured, source))
+
+	/* An unreadable file must not end the other checks; the connection probe reports it. */
+	if (role[0] == '\0' || !pgq_passfile_try_read_role_passwords(role, &passwords) ||
+		!pgq_find_configured_password(role, configured, source))
 		return false;
 	stored = pgq_password_get_verifier(role);
 	return stored != NULL && plain_crypt_verify(role, stored, configured, &detail) != STATUS_OK &&

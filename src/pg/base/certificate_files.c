@@ -28,6 +28,14 @@
 #include "shared/cluster_certificates.h"
 #include "shared/key_directory.h"
 
+/* An error fails the start.  Later it must not end the postmaster or the quorum worker. */
+static bool
+has_file(const char *path)
+{
+	return process_shared_preload_libraries_in_progress ? pgq_file_exists(path) :
+		pgq_file_is_visible(path);
+}
+
 static const char *
 get_setting(const char *name)
 {
@@ -44,7 +52,7 @@ ssl_is_on(void)
 static bool
 has_user_certificate(void)
 {
-	return pgq_file_exists(PGQ_DEFAULT_CERT_FILE) && pgq_file_exists(PGQ_DEFAULT_KEY_FILE);
+	return has_file(PGQ_DEFAULT_CERT_FILE) && has_file(PGQ_DEFAULT_KEY_FILE);
 }
 
 /* Replace a file in the key directory, with mode 0600.  Logs a message on failure. */
@@ -69,7 +77,7 @@ bool
 pgq_key_directory_create(void)
 {
 	/* A data directory that was emptied under the running server must stay empty for a new copy. */
-	if (IsUnderPostmaster && !pgq_file_exists("PG_VERSION"))
+	if (IsUnderPostmaster && !has_file("PG_VERSION"))
 		return pgq_file_complain("access file", "PG_VERSION");
 	if (mkdir(PGQ_KEY_DIR, S_IRWXU) != 0)
 		return errno == EEXIST || pgq_file_complain("create directory", PGQ_KEY_DIR);
@@ -176,7 +184,7 @@ pgq_certificate_files_init(void)
 	explicit_bzero(&secrets, sizeof(secrets));
 	if (pgq_conninfo_uses_cluster_root() ||
 		strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) == 0 ||
-		(ssl_is_on() && pgq_file_exists(PGQ_KEY_DIR)))
+		(ssl_is_on() && has_file(PGQ_KEY_DIR)))
 		(void) update_server_certificate(NULL);
 	pgq_certificate_set_guc_defaults();
 }
@@ -187,7 +195,7 @@ pgq_certificate_files_init(void)
 bool
 pgq_certificate_is_default(void)
 {
-	return pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM) && !has_user_certificate();
+	return has_file(PGQ_KEY_DIR_SERVER_PEM) && !has_user_certificate();
 }
 
 /*
@@ -203,14 +211,15 @@ pgq_certificate_set_guc_defaults(void)
 {
 	bool		use_ours;
 
-	if (IsParallelWorker() || IsInParallelMode() || !pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM))
+	if (IsParallelWorker() || IsInParallelMode() || !has_file(PGQ_KEY_DIR_SERVER_PEM))
 		return;
 	use_ours = !has_user_certificate();
 	SetConfigOption("ssl_cert_file", use_ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE,
 					PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
 	SetConfigOption("ssl_key_file", use_ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE,
 					PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
-	if (access(get_setting("ssl_cert_file"), R_OK) == 0)
+	if (access(get_setting("ssl_cert_file"), R_OK) == 0 ||
+		strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) == 0)
 		SetConfigOption("ssl", "on", PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
 }
 
@@ -219,7 +228,7 @@ bool
 pgq_certificate_is_custom(void)
 {
 	return ssl_is_on() ? strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0 :
-		pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM);
+		has_file(PGQ_KEY_DIR_SERVER_PEM);
 }
 
 /*
@@ -229,7 +238,7 @@ bool
 pgq_certificate_is_foreign(void)
 {
 	return strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0 &&
-		pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM);
+		has_file(PGQ_KEY_DIR_SERVER_PEM);
 }
 
 /*
@@ -250,7 +259,7 @@ pgq_conninfo_uses_cluster_root(void)
 bool
 pgq_certificate_verification_is_off(void)
 {
-	return pgq_file_exists(PGQ_KEY_DIR_UNVERIFIED);
+	return has_file(PGQ_KEY_DIR_UNVERIFIED);
 }
 
 /*

@@ -34,6 +34,14 @@ pgq_config_auto_is_unreadable(void)
 	return access(PG_AUTOCONF_FILENAME, R_OK) != 0 && errno != ENOENT;
 }
 
+/* Parse postgresql.auto.conf, if it exists.  The lax mode would skip it after any failed open. */
+static bool
+parse_auto_file(int elevel, ConfigVariable **first, ConfigVariable **last)
+{
+	return (access(PG_AUTOCONF_FILENAME, F_OK) != 0 && errno == ENOENT) ||
+		ParseConfigFile(PG_AUTOCONF_FILENAME, true, NULL, 0, 0, elevel, first, last);
+}
+
 /*
  * Parse postgresql.conf and postgresql.auto.conf into the list *first.  Returns false if a file is
  * unreadable or has a syntax error, in which case the list may be incomplete.
@@ -44,9 +52,7 @@ parse_config_files(ConfigVariable **first)
 	ConfigVariable *last = NULL;
 	bool		main_ok = ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, first, &last);
 
-	return ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG1, first, &last) &&
-		main_ok &&
-		!pgq_config_auto_is_unreadable();
+	return parse_auto_file(DEBUG1, first, &last) && main_ok;
 }
 
 /*
@@ -138,7 +144,7 @@ pgq_config_read_auto_file(void)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not open file \"%s\": %m", PG_AUTOCONF_FILENAME)));
-	if (!ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, LOG, &first, &last))
+	if (!parse_auto_file(LOG, &first, &last))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("could not parse contents of file \"%s\"", PG_AUTOCONF_FILENAME)));

@@ -78,7 +78,9 @@ read_file(PgqDamageKind kind, char *detail)
 	get_file_path(kind, path);
 	(void) pgq_file_read(path, text, sizeof(text));
 	copy_printable(detail, text);
-	return pgq_file_exists(path);
+
+	/* The postmaster must not start a damaged member as a sound one. */
+	return IsUnderPostmaster ? pgq_file_is_visible(path) : pgq_file_exists(path);
 }
 
 /* Unlike pgq_directory_sync(), this logs nothing. */
@@ -178,7 +180,8 @@ pgq_damage_clear(PgqDamageKind kind)
 	char		path[MAXPGPATH];
 
 	get_file_path(kind, path);
-	if (pgq_file_exists(path) && ((unlink(path) != 0 && errno != ENOENT) || !sync_directory()))
+	if ((pgq_file_is_visible(path) || errno != ENOENT) &&
+		((unlink(path) != 0 && errno != ENOENT) || !sync_directory()))
 		return false;
 	if (has_shared_memory())
 		(void) pg_atomic_fetch_and_u32(&shared->kinds, ~PGQ_DAMAGE_BIT(kind));

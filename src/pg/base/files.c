@@ -64,15 +64,14 @@ int64
 pgq_file_size(const char *path)
 {
 	struct stat status;
-	DIR		   *dir;
-	struct dirent *entry;
 	int64		size;
 
 	if (lstat(path, &status) != 0)
 		return 0;
 	size = (int64) status.st_blocks * 512;
-	dir = S_ISDIR(status.st_mode) ? opendir(path) : NULL;
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	if (!S_ISDIR(status.st_mode))
+		return size;
+	foreach_readable_dir_entry(entry, path)
 	{
 		char		inner[MAXPGPATH];
 
@@ -81,8 +80,6 @@ pgq_file_size(const char *path)
 		snprintf(inner, sizeof(inner), "%s/%s", path, entry->d_name);
 		size += pgq_file_size(inner);
 	}
-	if (dir != NULL)
-		closedir(dir);
 	return size;
 }
 
@@ -158,16 +155,18 @@ write_in_place(const char *path, const char *text, size_t length)
  * Whoever keeps a secret elsewhere, and a link to it in the data directory, wants it in no backup:
  * the link stays.
  */
-static void
+static bool
 follow_link(const char *path, char *target)
 {
 	struct stat status;
 	char	   *end = NULL;
 
-	if (lstat(path, &status) == 0 && S_ISLNK(status.st_mode))
-		end = realpath(path, NULL);
+	if ((lstat(path, &status) != 0 ||
+		 (S_ISLNK(status.st_mode) && (end = realpath(path, NULL)) == NULL)) && errno != ENOENT)
+		return false;
 	strlcpy(target, end != NULL ? end : path, MAXPGPATH);
 	free(end);
+	return true;
 }
 
 bool
@@ -178,7 +177,8 @@ pgq_file_try_replace(const char *name, const char *text, size_t length)
 	bool		written;
 	int			fd;
 
-	follow_link(name, path);
+	if (!follow_link(name, path))
+		return false;
 	/* Startup process and worker may write one file at once: each renames what it wrote. */
 	snprintf(temp, sizeof(temp), "%s.tmp%d", path, (int) MyBackendType);
 	(void) unlink(temp);
@@ -211,22 +211,45 @@ pgq_file_read(const char *path, char *text, size_t size)
 	return got < 0 ? -1 : (ssize_t) length;
 }
 
+ssize_t
+pgq_file_read_if_exists(const char *path, char *text, size_t size)
+{
+	ssize_t		length = pgq_file_read(path, text, size);
+
+	if (length < 0 && errno != ENOENT)
+		pgq_file_fail("read file", path);
+	return length;
+}
+
+int
+pgq_file_open_if_exists(const char *path, int flags)
+{
+	int			fd = BasicOpenFile(path, flags | PG_BINARY);
+
+	if (fd < 0 && errno != ENOENT)
+		pgq_file_fail("open file", path);
+	return fd;
+}
+
 /*
  * Return the contents of a file as a palloc'd string.  Returns NULL if the file does not exist.
- * Also returns NULL, with a WARNING, if it is unreadable or larger than PGQ_TEXT_FILE_SIZE.
+ * Also returns NULL, with a WARNING, if it is larger than PGQ_TEXT_FILE_SIZE.  A failed read is
+ * reported at elevel.
  */
 char *
-pgq_text_file_read(const char *path)
+pgq_text_file_read_extended(const char *path, int elevel)
 {
 	char	   *text = palloc(PGQ_TEXT_FILE_SIZE + 2);
 	ssize_t		length = pgq_file_read(path, text, PGQ_TEXT_FILE_SIZE + 2);
 
 	if (length >= 0 && length <= PGQ_TEXT_FILE_SIZE)
 		return text;
-	if (length > 0 || errno != ENOENT)
+	if (length < 0 && errno != ENOENT)
+		ereport(elevel,
+				(errcode_for_file_access(), errmsg("quorum: could not read file \"%s\": %m", path)));
+	if (length > 0)
 		ereport(WARNING,
-				(length < 0 ? errmsg("quorum: could not read file \"%s\": %m", path) :
-				 errmsg("quorum: file \"%s\" has more than %d bytes", path, PGQ_TEXT_FILE_SIZE),
+				(errmsg("quorum: file \"%s\" has more than %d bytes", path, PGQ_TEXT_FILE_SIZE),
 				 errhint("Correct the problem, then set any cluster-wide setting or access rule "
 						 "again. That makes pg_quorum retry updating the configuration files of "
 						 "this server.")));
@@ -239,7 +262,8 @@ bool
 pgq_file_copy(const char *from, const char *to)
 {
 	int			source = BasicOpenFile(from, O_RDONLY | PG_BINARY);
-	int			copy = BasicOpenFile(to, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+	int			copy = source < 0 ? -1 :
+		BasicOpenFile(to, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 	ssize_t		got = -1;
 	bool		copied;
 
@@ -261,8 +285,10 @@ pgq_file_copy(const char *from, const char *to)
 		pgq_file_complain("copy file", from);
 	if (source >= 0)
 		close(source);
-	if (copy >= 0)
-		close(copy);
+	if (copy >= 0 && close(copy) != 0)
+		copied = pgq_file_complain("close file", to);
+	if (copy >= 0 && !copied)
+		(void) unlink(to);		/* it would be taken for a complete copy */
 	return copied;
 }
 
@@ -358,6 +384,22 @@ sync_file_system(int directory, const char *path, Synced *synced)
 
 bool
 pgq_file_exists(const char *path)
+{
+	if (pgq_file_is_visible(path))
+		return true;
+	if (errno != ENOENT && errno != ENOTDIR)
+		pgq_file_fail("stat file", path);
+	return false;
+}
+
+void
+pgq_file_fail(const char *doing, const char *path)
+{
+	ereport(ERROR, (errcode_for_file_access(), errmsg("quorum: could not %s \"%s\": %m", doing, path)));
+}
+
+bool
+pgq_file_is_visible(const char *path)
 {
 	struct stat status;
 

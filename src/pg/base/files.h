@@ -4,6 +4,10 @@
  *
  * These functions use plain system calls, so they work in the postmaster.  Unless noted otherwise,
  * a function that modifies files logs the error and returns false on failure.
+ *
+ * A failed read is never an answer: a function that reads raises an ERROR, unless the file does not
+ * exist.  That ends the postmaster, the startup process or a background worker, so optional work
+ * there must use the variants that ignore errors.
  */
 #ifndef PGQ_FILES_H
 #define PGQ_FILES_H
@@ -12,8 +16,13 @@
 
 #include "lib/stringinfo.h"
 
+#include "shared/directory_scan.h"
+
 /* Return true if the path exists.  A symbolic link counts even if it is dangling. */
 extern bool pgq_file_exists(const char *path);
+
+/* Likewise, but return false with errno set after any failure. */
+extern bool pgq_file_is_visible(const char *path);
 
 /* Remove a file, or a directory recursively.  Returns false if anything is left. */
 extern bool pgq_file_remove(const char *path);
@@ -44,9 +53,16 @@ extern bool pgq_file_try_replace(const char *path, const char *text, size_t leng
  */
 extern ssize_t pgq_file_read(const char *path, char *text, size_t size);
 
+/* Likewise, but return -1 only if the file does not exist, and raise other errors. */
+extern ssize_t pgq_file_read_if_exists(const char *path, char *text, size_t size);
+
+/* Open an existing file.  Returns -1 if there is none, and raises other errors. */
+extern int	pgq_file_open_if_exists(const char *path, int flags);
+
 #define PGQ_TEXT_FILE_SIZE	(1024 * 1024)	/* size limit; large enough for a long pg_hba.conf */
 
-extern char *pgq_text_file_read(const char *path);
+extern char *pgq_text_file_read_extended(const char *path, int elevel);
+#define pgq_text_file_read(path) pgq_text_file_read_extended(path, ERROR)
 
 /* Copy a file and fsync the copy.  The caller must fsync the directory to make the name durable. */
 extern bool pgq_file_copy(const char *from, const char *to);

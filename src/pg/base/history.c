@@ -239,7 +239,7 @@ trim(void)
 {
 	char		block[4096];
 	int			skip = file_lines - LINES_KEPT;
-	ssize_t		length;
+	ssize_t		length = -1;
 	bool		ok = true;
 	int			from = open(HISTORY_FILE, O_RDONLY | PG_BINARY);
 	int			to = open(HISTORY_TEMP, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY,
@@ -258,9 +258,9 @@ trim(void)
 	}
 	if (from >= 0)
 		close(from);
-	if (to >= 0)
-		close(to);
-	if (ok && rename(HISTORY_TEMP, HISTORY_FILE) == 0)
+	if (to >= 0 && close(to) != 0)
+		ok = false;
+	if (ok && length == 0 && rename(HISTORY_TEMP, HISTORY_FILE) == 0)
 		file_lines = LINES_KEPT;
 	else
 	{

@@ -36,15 +36,17 @@ static const char *parse_next_field(const char *text, char *field);
 
 /*
  * Read up to two passwords for a role, in file order, from the best-matching lines of the passfile.
- * passwords->count is 0 if the file is missing or has no matching line.
+ * passwords->count is 0 if the file is missing or has no matching line.  Returns false, with errno
+ * set, if the file could not be read to its end.
  */
-void
-pgq_passfile_read_role_passwords(const char *role, PgqPasswords *passwords)
+bool
+pgq_passfile_try_read_role_passwords(const char *role, PgqPasswords *passwords)
 {
 	char		line[PGQ_PASSWORD_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
 	LineMatch	best = MATCH_ANY_ROLE_ONE_HOST;
 	FILE	   *file;
+	bool		complete;
 
 	memset(passwords, 0, sizeof(*passwords));
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", passwords->path,
@@ -61,10 +63,20 @@ pgq_passfile_read_role_passwords(const char *role, PgqPasswords *passwords)
 		best = match;
 		strlcpy(passwords->text[passwords->count++], password, PGQ_PASSWORD_SIZE);
 	}
+	complete = file != NULL ? !ferror(file) : passwords->path[0] == '\0' || errno == ENOENT;
 	if (file != NULL)
 		FreeFile(file);
 	explicit_bzero(line, sizeof(line));
 	explicit_bzero(password, sizeof(password));
+	return complete;
+}
+
+/* Like pgq_passfile_try_read_role_passwords(), but raise an error on failure. */
+void
+pgq_passfile_read_role_passwords(const char *role, PgqPasswords *passwords)
+{
+	if (!pgq_passfile_try_read_role_passwords(role, passwords))
+		pgq_file_fail("read file", passwords->path);
 }
 
 /*
@@ -164,6 +176,7 @@ pgq_passfile_replace_role_passwords(const char *role, const PgqPasswords *passwo
 	char		ignored[PGQ_PASSWORD_SIZE];
 	FILE	   *file = AllocateFile(passwords->path, "r");
 	bool		written = false;
+	bool		complete;
 
 	if (file == NULL && errno != ENOENT)
 		return pgq_file_complain("open file", passwords->path);
@@ -184,13 +197,14 @@ pgq_passfile_replace_role_passwords(const char *role, const PgqPasswords *passwo
 		if (match != MATCH_ROLE)
 			appendStringInfoString(&text, line);
 	}
+	complete = file == NULL || !ferror(file) || pgq_file_complain("read file", passwords->path);
 	if (file != NULL)
 		FreeFile(file);
 	if (!written && text.len > 0 && text.data[text.len - 1] != '\n')
 		appendStringInfoChar(&text, '\n');
 	if (!written)
 		append_password_lines(&text, role, passwords);
-	written = pgq_file_replace_secret(passwords->path, text.data, text.len);
+	written = complete && pgq_file_replace_secret(passwords->path, text.data, text.len);
 	explicit_bzero(text.data, text.len);
 	explicit_bzero(line, sizeof(line));
 	pfree(text.data);
@@ -224,8 +238,7 @@ pgq_passfile_swap_on_auth_error(const char *error)
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	if (!error_mentions_role(error, role))
 		return false;
-	pgq_passfile_read_role_passwords(role, &passwords);
-	if (passwords.count < 2)
+	if (!pgq_passfile_try_read_role_passwords(role, &passwords) || passwords.count < 2)
 		return false;
 	strlcpy(first, passwords.text[0], sizeof(first));
 	strlcpy(passwords.text[0], passwords.text[1], sizeof(passwords.text[0]));

@@ -17,6 +17,7 @@ typedef struct PgqPasswords
 	char		text[2][PGQ_PASSWORD_SIZE];
 } PgqPasswords;
 
+extern bool pgq_passfile_try_read_role_passwords(const char *role, PgqPasswords *passwords);
 extern void pgq_passfile_read_role_passwords(const char *role, PgqPasswords *passwords);
 
 extern bool pgq_passfile_replace_role_passwords(const char *role, const PgqPasswords *passwords);

@@ -133,7 +133,7 @@ pgq_boot_check_member_settings(char *notice)
 	/*
 	 * With a recovery target, replay would stop before the end of the cluster's WAL (hazard H44).
 	 */
-	if (recoveryTarget != RECOVERY_TARGET_UNSET || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
+	if (recoveryTarget != RECOVERY_TARGET_UNSET || pgq_file_exists(RECOVERY_SIGNAL_FILE))
 		return pgq_because(notice,
 						   "a recovery target or recovery.signal is set on a member of a cluster");
 	if (pgq_guc_current_values_allow_membership(&report))

@@ -95,7 +95,7 @@ pgq_remove_old_wal_if_disk_full(void)
 	/* Temporary files that crashed sessions have left behind go first (rule O7). */
 	RemovePgTempFiles();
 	if (has_space_to_start() ||
-		access(BACKUP_LABEL_FILE, F_OK) == 0 || !pgq_controlfile_read(DataDir, &control) ||
+		pgq_file_exists(BACKUP_LABEL_FILE) || !pgq_controlfile_read(DataDir, &control) ||
 		!is_checkpoint_readable(&control))
 		return;
 	XLByteToSeg(control.checkPointCopy.redo, redo, wal_segment_size);

@@ -30,6 +30,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
+#include "base/try_catch.h"
 #include "boot.h"
 #include "feature_hooks.h"
 #include "preflight/preflight.h"
@@ -283,6 +284,17 @@ on_promotion(const char *message)
 	guard_check(announced_timeline(message));
 }
 
+/* Set *(bool *) is_complete, and if the WAL is complete, prepare its files for a new timeline. */
+static void
+prepare_wal_files(void *is_complete)
+{
+	*(bool *) is_complete = pgq_logend_reached();
+	if (!*(bool *) is_complete)
+		return;
+	pgq_short_timeline_ensure_segments();
+	pgq_archive_rebuild_status_files();
+}
+
 /* Returns only when the promotion may go on. */
 static void
 guard_check(TimeLineID tli)
@@ -290,6 +302,8 @@ guard_check(TimeLineID tli)
 	bool		elected;
 	bool		to_target = recoveryTarget != RECOVERY_TARGET_UNSET;
 	bool		again;
+	bool		is_complete = false;
+	const ErrorData *error;
 
 	if (pgq_shared == NULL ||
 		(pgq_shared->boot_membership == PGQ_NO_MEMBER && !pgq_is_member()))
@@ -297,11 +311,15 @@ guard_check(TimeLineID tli)
 	elected = pgq_is_member() && tli != 0 &&
 		pg_atomic_read_u64(&pgq_shared->elected_term) == tli &&
 		pg_atomic_read_u64(&pgq_shared->fence_term) == tli;
-	if (elected && pgq_logend_reached())
+	error = elected ? pgq_try_catch(prepare_wal_files, &is_complete) : NULL;
+	if (error != NULL)
+	{
+		pgq_request_restart(PGQ_RESTART_IMMEDIATE, psprintf("its promotion failed: %s", error->message));
+		_exit(2);
+	}
+	if (is_complete)
 	{
 		pgq_restart_mark_standby();	/* PostgreSQL exits if it cannot remove standby.signal */
-		pgq_short_timeline_ensure_segments();
-		pgq_archive_rebuild_status_files();
 		pgq_redo_locks_make_room_at_promotion();
 		pgq_features_before_promote();
 		detach_recovery_end_command();

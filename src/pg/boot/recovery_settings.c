@@ -21,6 +21,7 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
+#include "base/files.h"
 #include "base/log_event_watch.h"
 #include "base/shmem.h"
 #include "boot.h"
@@ -100,8 +101,8 @@ pgq_recovery_settings_reject_lowering(const char *name)
 static bool
 is_own_copy(void)
 {
-	return access(PGQ_UNDO_COPY_FILE, F_OK) == 0 ||
-		(access(PGQ_JOIN_MARKER_FILE, F_OK) == 0 && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
+	return pgq_file_exists(PGQ_UNDO_COPY_FILE) ||
+		(pgq_file_exists(PGQ_JOIN_MARKER_FILE) && pgq_file_exists(STANDBY_SIGNAL_FILE));
 }
 
 /* Recovery has paused, for whatever reason, or ends the server before it is consistent. */

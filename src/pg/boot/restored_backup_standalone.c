@@ -79,13 +79,13 @@ PgqMembership
 pgq_restored_detect_and_adjust_membership(PgqMembership membership, QuorumHardState *hard,
 										  char *reason)
 {
-	bool		label = access(BACKUP_LABEL_FILE, F_OK) == 0;
+	bool		label = pgq_file_exists(BACKUP_LABEL_FILE);
 
 	/*
 	 * A backup_label does not prove a restore: our own rewind or clone leaves one too.  We
 	 * recognize that case because the member is marked as recovering and has no recovery.signal.
 	 */
-	bool		own_copy = hard->recovering && access(RECOVERY_SIGNAL_FILE, F_OK) != 0;
+	bool		own_copy = hard->recovering && !pgq_file_exists(RECOVERY_SIGNAL_FILE);
 	bool		other_data = membership == PGQ_STATE_FOREIGN ||
 		(membership == PGQ_MEMBER && label && !own_copy);
 
@@ -111,8 +111,8 @@ pgq_restored_detect_and_adjust_membership(PgqMembership membership, QuorumHardSt
 static bool
 recovery_will_promote(void)
 {
-	return access(RECOVERY_SIGNAL_FILE, F_OK) == 0 ||
-		(recoveryTarget != RECOVERY_TARGET_UNSET && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
+	return pgq_file_exists(RECOVERY_SIGNAL_FILE) ||
+		(recoveryTarget != RECOVERY_TARGET_UNSET && pgq_file_exists(STANDBY_SIGNAL_FILE));
 }
 
 /*
@@ -249,7 +249,7 @@ append_to_auto_conf(const char *lines)
 static bool
 remove_member_files(void)
 {
-	if (access(RECOVERY_SIGNAL_FILE, F_OK) == 0 && unlink(STANDBY_SIGNAL_FILE) != 0 &&
+	if (pgq_file_exists(RECOVERY_SIGNAL_FILE) && unlink(STANDBY_SIGNAL_FILE) != 0 &&
 		errno != ENOENT)
 		return pgq_file_complain("remove file", STANDBY_SIGNAL_FILE);
 	remove_unused_history_files();
@@ -323,7 +323,7 @@ pgq_restored_shares_archive_with_original(void)
 {
 	char	   *now = archive_config_string();
 	char		then[8192];
-	ssize_t		length = pgq_file_read(MARKER_FILE, then, sizeof(then));
+	ssize_t		length = pgq_file_read_if_exists(MARKER_FILE, then, sizeof(then));
 
 	return XLogArchivingActive() && length > 1 && strlen(now) == (size_t) length &&
 		memcmp(now, then, length) == 0;

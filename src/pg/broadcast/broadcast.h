@@ -63,6 +63,13 @@ extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event) pg_attrib
 
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
+extern void pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record);
+extern void pgq_broadcast_request_retry(void);
+extern void pgq_broadcast_set_canary_active(bool active);
+extern bool pgq_broadcast_retry_must_wait(void);
+extern void pgq_broadcast_launch_retry_if_due(void);
+extern PGDLLEXPORT void pgq_broadcast_retry_main(Datum arg);
+
 extern void pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end);
 
 extern void pgq_broadcast_wal_log_last_payload_again(void);

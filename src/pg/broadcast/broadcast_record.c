@@ -23,6 +23,10 @@
  * record.  Each leader therefore repeats the last payload once, for members whose library has been
  * upgraded since.
  *
+ * A payload stays in shared memory until it is in the file.  After any failure, a background worker
+ * saves and applies it again.  Replay passes no checkpoint while a payload is unsaved, because a
+ * restart would then lose it.
+ *
  * An LWLock protects the payload file.  Changes are serialized by pgq_broadcast_lock().
  */
 #include "postgres.h"
@@ -33,13 +37,18 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "catalog/pg_authid.h"
+#include "catalog/pg_control.h"
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
+#include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
+#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
+#include "base/background_worker.h"
 #include "base/files.h"
 #include "base/shmem.h"
 #include "base/try_catch.h"
@@ -49,6 +58,7 @@
 #include "feature_hooks.h"
 #include "net/state.h"
 #include "preflight/preflight.h"
+#include "redo/redo.h"
 #include "wal/noop_record.h"
 
 /*
@@ -77,12 +87,23 @@ static const char *const item_queries[] = {
 	" WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()",
 };
 
-/*
- * Unused shared memory.  The block is registered only to obtain an LWLock, which protects
- * PGQ_BROADCAST_FILE.  The lock is needed on a delayed standby, where two processes may apply
- * broadcast records concurrently.
- */
-static uint64 *shmem_placeholder;
+#define RETRY_MIN_US	UINT64CONST(1000000)
+#define RETRY_MAX_US	(300 * RETRY_MIN_US)
+
+/* The LWLock of this block protects the unsaved payload and PGQ_BROADCAST_FILE. */
+typedef struct BroadcastShared
+{
+	pg_atomic_uint32 needs_retry;
+	pg_atomic_uint64 retry_delay_us;	/* grows with each retry of one payload */
+	bool		canary_active;	/* a change is being tested here; protected by AutoFileLock */
+	pg_atomic_uint64 unsaved_end;	/* end LSN of the record with "unsaved", or 0 */
+	bool		unsaved_is_repeated;	/* that record has REPEATED_MAGIC */
+	char		unsaved[PGQ_BROADCAST_PAYLOAD_SIZE];
+} BroadcastShared;
+
+static BroadcastShared *shared = NULL;
+static bool retry_after_boot = false;	/* needs_retry, while the postmaster has no shared memory */
+static bool is_retry_worker = false;
 static bool tables_changed = false;	/* the current transaction has changed the tables */
 static char *pending_payload = NULL;	/* written to WAL at pre-commit, applied at commit */
 static XLogRecPtr pending_end_lsn;
@@ -91,7 +112,15 @@ static char *build_payload_from_tables(void);
 static XLogRecPtr insert_broadcast_record(const char *magic, const char *payload);
 static bool server_is_member(void);
 static void apply_payload(const char *payload, const char *previous_payload, const char *source);
-static void store_and_apply_payload(const char *payload, XLogRecPtr end);
+static void store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated);
+static void require_saved_payload(void);
+
+/* A pending retry must survive a crash restart. */
+static void
+remember_retry(int code, Datum arg)
+{
+	retry_after_boot = pg_atomic_read_u32(&shared->needs_retry) != 0;
+}
 
 /*
  * Initialize the state that depends on the cluster-wide configuration.  Called in the postmaster
@@ -106,6 +135,8 @@ void
 pgq_broadcast_revert_canary_and_load_payload(void)
 {
 	pgq_shared->boot_nonce = pgq_fallback_boot_nonce_with_revert_tag(pgq_shared->boot_nonce);
+	pg_atomic_write_u32(&shared->needs_retry, retry_after_boot);
+	on_shmem_exit(remember_retry, (Datum) 0);
 	pgq_features_apply_broadcast(NULL, NULL, NULL);
 	pgq_features_init_shmem_from_broadcast(pgq_broadcast_last_items());
 }
@@ -118,7 +149,7 @@ void
 pgq_broadcast_init_and_apply_saved_payload(void)
 {
 	static const PgqBlock block =
-		{LOCK_NAME, &shmem_placeholder, sizeof(*shmem_placeholder), 0, NULL};
+		{LOCK_NAME, &shared, sizeof(*shared), 0, NULL};
 	char	   *contents;
 	const char *source;
 	XLogRecPtr	end;
@@ -146,6 +177,7 @@ pgq_broadcast_mark_xact_changes_config(void)
 	pgq_broadcast_require_home_database();
 	if (tables_changed)
 		return;
+	require_saved_payload();
 	tables_changed = true;
 	pgq_broadcast_restore_missing_rows();
 }
@@ -182,7 +214,7 @@ pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event)
 		case XACT_EVENT_COMMIT:
 			RESUME_INTERRUPTS();
 			tables_changed = false;
-			store_and_apply_payload(pending_payload, pending_end_lsn);
+			store_and_apply_payload(pending_payload, pending_end_lsn, false);
 			pfree(pending_payload);
 			break;
 		case XACT_EVENT_PRE_PREPARE:
@@ -309,7 +341,7 @@ server_is_member(void)
  *
  * If INITIAL_PAYLOAD_FILE exists, this is a new member, and its configuration files reflect that
  * file regardless of the changes that committed while it was being copied.  The file's contents
- * then take the place of previous_payload, and the file is removed.
+ * then take the place of previous_payload, and the file is removed unless a retry needs it.
  */
 static void
 apply_payload(const char *payload, const char *previous_payload, const char *source)
@@ -318,71 +350,185 @@ apply_payload(const char *payload, const char *previous_payload, const char *sou
 
 	pgq_features_apply_broadcast(payload, initial_payload != NULL ? initial_payload :
 								 previous_payload, source);
-	(void) unlink(INITIAL_PAYLOAD_FILE);
+	if (shared != NULL ? pg_atomic_read_u32(&shared->needs_retry) == 0 : !retry_after_boot)
+		(void) unlink(INITIAL_PAYLOAD_FILE);
 }
 
-typedef struct ReceivedPayload
-{
-	const char *payload;
-	XLogRecPtr	end;
-} ReceivedPayload;
-
 /*
- * Save a received cluster-wide configuration in PGQ_BROADCAST_FILE and, on a member, apply it.
- * Does nothing if the saved configuration is at least as new.  The file is written first, so that
- * the next server start applies the configuration if we are interrupted.
+ * Move the unsaved payload to PGQ_BROADCAST_FILE and, on a member, apply it.  The file is written
+ * first, so that the next server start applies the configuration if we are interrupted.
+ *
+ * An outdated payload is dropped.  So is a mere repetition, which would undo changes that the
+ * administrator has since made by hand.  The retry worker then applies the saved one.
  */
 static void
 store_and_apply_callback(void *argument)
 {
-	const ReceivedPayload *received = argument;
 	const char *local_name = GetConfigOption("quorum.node_name", false, false);
 	bool		applies = server_is_member();
+	XLogRecPtr	end = pg_atomic_read_u64(&shared->unsaved_end);
 	XLogRecPtr	previous_end = 0;
-	char	   *previous;
-	const char *source;
-	char	   *contents;
+	char	   *previous = pgq_text_file_read(PGQ_BROADCAST_FILE);
+	const char *source = previous != NULL ? pgq_broadcast_parse_header(&previous, &previous_end) :
+		local_name;
+	char	   *contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source,
+									LSN_FORMAT_ARGS(end), shared->unsaved);
+	bool		is_new = end > previous_end &&
+		!(shared->unsaved_is_repeated && previous && strcmp(previous, shared->unsaved) == 0);
 
-	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
-	previous = pgq_text_file_read(PGQ_BROADCAST_FILE);
-	source = previous != NULL ? pgq_broadcast_parse_header(&previous, &previous_end) : local_name;
-	contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source, LSN_FORMAT_ARGS(received->end),
-						received->payload);
-	if (!applies && previous != NULL && access(INITIAL_PAYLOAD_FILE, F_OK) != 0)
-		(void) pgq_file_replace(INITIAL_PAYLOAD_FILE, previous, strlen(previous));
-	if (received->end > previous_end &&
-		pgq_file_replace(PGQ_BROADCAST_FILE, contents, strlen(contents)) && applies)
-		apply_payload(received->payload, previous, source);
-	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+	if (!applies && previous != NULL && !pgq_file_exists(INITIAL_PAYLOAD_FILE) &&
+		!pgq_file_try_replace(INITIAL_PAYLOAD_FILE, previous, strlen(previous)))
+		pgq_file_fail("write file", INITIAL_PAYLOAD_FILE);
+
+	/* If only the final fsync fails, the next attempt finds the file, and the retry applies it. */
+	if (is_new && !pgq_file_try_replace(PGQ_BROADCAST_FILE, contents, strlen(contents)))
+		pgq_file_fail("write file", PGQ_BROADCAST_FILE);
+	pg_atomic_write_u64(&shared->unsaved_end, 0);
+	if (applies && (is_new || is_retry_worker))
+	{
+		pg_atomic_write_u32(&shared->needs_retry, 0);
+		apply_payload(is_new ? shared->unsaved : previous, previous, source);
+	}
 }
 
 /*
- * Save and apply the cluster-wide configuration from a broadcast record, turning any error into a
- * WARNING.
+ * Run store_and_apply_callback() and return its error, or NULL.  The caller holds our LWLock, which
+ * we release.
  *
- * After an error we release all LWLocks.  That is safe because the caller holds none: it is the
- * startup process, or a backend that has just committed.
+ * After an error we release all LWLocks.  That is safe because the caller holds no other: it is the
+ * startup process, a background worker, or a backend that has just committed.
  */
-static void
-store_and_apply_payload(const char *payload, XLogRecPtr end)
+static const ErrorData *
+try_store_and_apply(void)
 {
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings in the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	const ErrorData *error =
-		pgq_try_catch(store_and_apply_callback, &(ReceivedPayload) {payload, end});
+	const ErrorData *error = pgq_try_catch(store_and_apply_callback, NULL);
 
 	if (error != NULL)
-	{
+		pgq_broadcast_request_retry();
+
+	/* Only the lock that was taken before the error still holds off interrupts. */
+	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+	if (error != NULL)
 		LWLockReleaseAll();
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+	return error;
+}
+
+/*
+ * Save and apply the cluster-wide configuration from the broadcast record that ends at "end",
+ * turning any error into a WARNING.  A retry has no record, and passes InvalidXLogRecPtr.
+ */
+static void
+store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated)
+{
+	const ErrorData *error;
+
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	if (end > pg_atomic_read_u64(&shared->unsaved_end))
+	{
+		strlcpy(shared->unsaved, payload, sizeof(shared->unsaved));
+		shared->unsaved_is_repeated = is_repeated;
+		pg_atomic_write_u64(&shared->unsaved_end, end);
+		pg_atomic_write_u64(&shared->retry_delay_us, 0);
+	}
+	if ((error = try_store_and_apply()) != NULL)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 errmsg("quorum: this server could not apply the cluster-wide configuration"),
 				 errdetail("%s.", error->message),
-				 errhint("The server will apply the cluster-wide configuration at its next start.")));
-	}
-	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(scratch);
+				 errhint("The server will try again automatically.")));
+}
+
+/* Return true if PGQ_BROADCAST_FILE is current, or now is.  Otherwise describe the problem. */
+static bool
+save_unsaved_payload(const void *arg, char *problem)
+{
+	const ErrorData *error;
+
+	if (shared == NULL || pg_atomic_read_u64(&shared->unsaved_end) == 0)
+		return true;
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	error = try_store_and_apply();
+	return error == NULL || pgq_because(problem, "%s", error->message);
+}
+
+/* A leader that builds on an outdated file would undo the last change on all members. */
+static void
+require_saved_payload(void)
+{
+	char		problem[QUORUM_REASON_SIZE];
+
+	if (!save_unsaved_payload(NULL, problem))
+		ereport(ERROR,
+				(errcode(ERRCODE_IO_ERROR),
+				 errmsg("could not save the previous change of the cluster-wide configuration"),
+				 errdetail("%s.", problem)));
+}
+
+/* Before a checkpoint record is replayed, wait until the last payload is saved. */
+void
+pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record)
+{
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+
+	if (info == XLOG_CHECKPOINT_ONLINE || info == XLOG_CHECKPOINT_SHUTDOWN)
+		pgq_redo_wait_until_done(save_unsaved_payload, NULL);
+}
+
+/* Have the configuration applied again later.  Can be called in any process. */
+void
+pgq_broadcast_request_retry(void)
+{
+	if (shared != NULL)
+		pg_atomic_write_u32(&shared->needs_retry, 1);
+	else
+		retry_after_boot = true;
+}
+
+/* Record whether a change is being tested on this member.  The caller holds AutoFileLock. */
+void
+pgq_broadcast_set_canary_active(bool active)
+{
+	shared->canary_active = active;
+}
+
+/* Return true in a retry that would revert a running test.  The caller holds AutoFileLock. */
+bool
+pgq_broadcast_retry_must_wait(void)
+{
+	return is_retry_worker && shared->canary_active;
+}
+
+/* Start the retry worker if it is due.  The quorum worker calls this about once a second. */
+void
+pgq_broadcast_launch_retry_if_due(void)
+{
+	static const PgqBgworkerSpec spec = {"pg_quorum settings", "pgq_broadcast_retry_main",
+		BgWorkerStart_PostmasterStart, false, 0};
+	static BackgroundWorkerHandle *handle = NULL;
+	static uint64 started_at = 0;
+	uint64		delay = pg_atomic_read_u64(&shared->retry_delay_us);
+
+	if (pg_atomic_read_u32(&shared->needs_retry) == 0 || pgq_now_mono() < started_at + delay ||
+		pgq_bgworker_is_running(&handle) || !pgq_bgworker_start(&spec, &handle))
+		return;
+	started_at = pgq_now_mono();
+	delay = Max(delay + delay / 4, RETRY_MIN_US);
+	pg_atomic_write_u64(&shared->retry_delay_us, Min(delay, RETRY_MAX_US));
+}
+
+/* Main function of the retry worker, which makes one attempt. */
+void
+pgq_broadcast_retry_main(Datum arg)
+{
+	pgq_bgworker_handle_signals(die);
+	CreateAuxProcessResourceOwner();	/* for the hash functions of a secret rotation */
+	is_retry_worker = true;
+	store_and_apply_payload("", InvalidXLogRecPtr, false);
 }
 
 /*
@@ -402,7 +548,8 @@ pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end)
 	if (text == NULL || saved_end <= end)
 		return;
 	text = psprintf("%s\n%X/%X\n%s", source, LSN_FORMAT_ARGS(end), text);
-	(void) pgq_file_replace(PGQ_BROADCAST_FILE, text, strlen(text));
+	if (!pgq_file_try_replace(PGQ_BROADCAST_FILE, text, strlen(text)))
+		pgq_file_fail("write file", PGQ_BROADCAST_FILE);
 }
 
 /*
@@ -420,23 +567,11 @@ pgq_broadcast_wal_log_last_payload_again(void)
 
 	StartTransactionCommand();
 	pgq_broadcast_lock();
+	require_saved_payload();
 	contents = pgq_broadcast_last_payload();
 	if (contents != NULL)
 		XLogFlush(insert_broadcast_record(REPEATED_MAGIC, contents));
 	CommitTransactionCommand();
-}
-
-/*
- * Return true if "payload" equals the cluster-wide configuration that is already saved on this
- * server.  The caller then skips a record that only repeats it, because applying it again would
- * undo changes that the administrator has since made by hand.
- */
-static bool
-equals_last_payload(const char *payload)
-{
-	char	   *contents = pgq_broadcast_last_payload();
-
-	return contents != NULL && strcmp(contents, payload) == 0;
 }
 
 /*
@@ -451,9 +586,8 @@ pgq_broadcast_redo(XLogReaderState *record)
 	uint32		length = XLogRecGetDataLen(record);
 
 	if (!pgq_noop_match(record, PGQ_BROADCAST_MAGIC, PGQ_MAGIC_SIZE + 1) ||
-		length > PGQ_MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0' ||
-		(data[PGQ_MAGIC_SIZE - 1] == REPEATED_MAGIC[PGQ_MAGIC_SIZE - 1] &&
-		 equals_last_payload(data + PGQ_MAGIC_SIZE)))
+		length > PGQ_MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0')
 		return;
-	store_and_apply_payload(data + PGQ_MAGIC_SIZE, record->EndRecPtr);
+	store_and_apply_payload(data + PGQ_MAGIC_SIZE, record->EndRecPtr,
+							data[PGQ_MAGIC_SIZE - 1] == REPEATED_MAGIC[PGQ_MAGIC_SIZE - 1]);
 }

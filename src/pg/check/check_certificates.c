@@ -209,7 +209,7 @@ check_member_connections(PgqReportFinding report, bool is_encrypted)
 	pgq_conninfo_get_value(pgq_conninfo, "gssencmode", gss_mode, sizeof(gss_mode));
 	always_verifies = strncmp(mode, "verify-", strlen("verify-")) == 0 ||
 		strcmp(root_file, "system") == 0 || strcmp(gss_mode, "require") == 0;
-	if (always_verifies || (strcmp(mode, "require") == 0 && pgq_file_exists(root_file)))
+	if (always_verifies || (strcmp(mode, "require") == 0 && pgq_file_is_visible(root_file)))
 		report("ok", NULL, NULL, "connections to other members are encrypted and verified");
 	else if (strcmp(mode, "require") != 0)
 		report("warning", "quorum.conninfo does not require TLS.",
@@ -234,7 +234,7 @@ check_member_connections(PgqReportFinding report, bool is_encrypted)
 static void
 check_key_is_not_in_backups(PgqReportFinding report, const char *path, const char *setting)
 {
-	if (path[0] == '\0' || strstr(path, PGQ_KEY_DIR "/") != NULL || !pgq_file_exists(path) ||
+	if (path[0] == '\0' || strstr(path, PGQ_KEY_DIR "/") != NULL || !pgq_file_is_visible(path) ||
 		!(is_absolute_path(path) ? path_is_prefix_of_path(DataDir, path) :
 		  path_is_relative_and_below_cwd(path)))
 		return;

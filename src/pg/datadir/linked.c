@@ -60,6 +60,8 @@ pgq_linked_possible(char *why)
 
 	if (pgq_linked_read(".", &ours))
 		return true;
+	if (!ours.overflow)
+		return pgq_because(why, "its tablespace and WAL links could not be read");
 	return pgq_because(why, "it has more than %d tablespaces, or long paths", PGQ_LINKED_MAX);
 }
 
@@ -124,7 +126,8 @@ has_place(const PgqLink *leader_link, char *why)
 	if (mkdir(leader_link->path, pg_dir_create_mode) != 0 && errno != EEXIST)
 		return pgq_because(why, "tablespace %s belongs at \"%.80s\", which cannot be created: %s",
 						   leader_link->name, leader_link->path, strerror(errno));
-	if (is_in(leader_link->path, TABLESPACE_VERSION_DIRECTORY))
+	if ((access(leader_link->path, X_OK) == 0 || errno != EACCES) &&
+		is_in(leader_link->path, TABLESPACE_VERSION_DIRECTORY))
 		return pgq_because(why, "tablespace %s belongs at \"%.80s\", which contains other data",
 						   leader_link->name, leader_link->path);
 	return true;
@@ -205,7 +208,7 @@ pgq_linked_clear(const PgqLinks *theirs)
 		if (pgq_linked_find(&list, theirs->entries[i].name) == NULL)
 			(void) clear_place(theirs->entries[i].path);
 	}
-	if (cleared && access(PGQ_PARKED_DATA "/" PGQ_TABLESPACES, F_OK) == 0 &&
+	if (cleared && pgq_file_exists(PGQ_PARKED_DATA "/" PGQ_TABLESPACES) &&
 		pgq_linked_read(PGQ_PARKED_DATA, &list))
 	{
 		for (int i = 0; cleared && i < list.count; i++)
@@ -248,7 +251,7 @@ has_room(const PgqLink *link)
 	int64		size;
 
 	snprintf(data, sizeof(data), "%s/" TABLESPACE_VERSION_DIRECTORY, link->path);
-	if (is_wal(link) || access(data, F_OK) != 0)
+	if (is_wal(link) || !pgq_file_exists(data))
 		return true;
 	size = pgq_file_size(data);
 	return pgq_file_room(link->path) >= size + size / 5;
@@ -293,7 +296,7 @@ pgq_linked_place(void)
 		return true;
 
 	/* on its way back, or back already */
-	if (access(PGQ_PARKED_DATA "/" PGQ_TABLESPACES, F_OK) != 0)
+	if (!pgq_file_exists(PGQ_PARKED_DATA "/" PGQ_TABLESPACES))
 		return true;
 	placed = pgq_linked_read(PGQ_PARKED_DATA, &list);
 	for (int i = 0; placed && i < list.count; i++)
@@ -325,9 +328,9 @@ place_tablespace(const char *path)
 	snprintf(copy, sizeof(copy), "%s/" TABLESPACE_VERSION_DIRECTORY, new_dir);
 	snprintf(data, sizeof(data), "%s/" TABLESPACE_VERSION_DIRECTORY, path);
 	snprintf(old, sizeof(old), "%s/" OLD_DIR, path);
-	if (access(copy, F_OK) == 0)
+	if (pgq_file_exists(copy))
 	{
-		if (access(data, F_OK) == 0 && !rename_entry(data, old))
+		if (pgq_file_exists(data) && !rename_entry(data, old))
 			return false;
 		if (!rename_entry(copy, data))
 			return false;
@@ -346,13 +349,13 @@ place_wal(const char *path)
 	snprintf(copy, sizeof(copy), "%s/" NEW_DIR, path);
 	snprintf(old, sizeof(old), "%s/" OLD_DIR, path);
 	snprintf(in, sizeof(in), "%s/" IN_DIR, path);
-	if (access(copy, F_OK) == 0)
+	if (pgq_file_exists(copy))
 	{
 		if ((mkdir(old, pg_dir_create_mode) != 0 && errno != EEXIST) || !move_wal(path, old) ||
 			!pgq_directory_sync(path) || !rename_entry(copy, in) || !pgq_directory_sync(path))
 			return pgq_file_complain("move aside the WAL in", path);
 	}
-	if (access(in, F_OK) == 0 &&
+	if (pgq_file_exists(in) &&
 		(!move_wal(in, path) || !pgq_directory_sync(path) || !pgq_file_remove(in)))
 		return pgq_file_complain("move the WAL into", path);
 	return true;

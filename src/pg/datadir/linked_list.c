@@ -69,14 +69,11 @@ static bool
 add_link(PgqLinks *list, const char *name, const char *link)
 {
 	char		path[MAXPGPATH];
-	struct stat status;
 	ssize_t		length;
 
-	if (lstat(link, &status) != 0 || !S_ISLNK(status.st_mode))
-		return true;
 	length = readlink(link, path, sizeof(path) - 1);
 	if (length < 0)
-		return pgq_file_complain("read symbolic link", link);
+		return errno == EINVAL || errno == ENOENT || pgq_file_complain("read symbolic link", link);
 	path[length] = '\0';
 	pgq_linked_add(list, name, path);
 	return true;
@@ -155,7 +152,7 @@ pgq_linked_read_note(PgqLinks *list)
 bool
 pgq_linked_is_noted(void)
 {
-	return access(NOTE_FILE, F_OK) == 0;
+	return pgq_file_exists(NOTE_FILE);
 }
 
 void

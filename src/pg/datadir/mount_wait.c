@@ -98,7 +98,7 @@ save_temp_only_tablespace_list(void)
 	(void) unlink(TEMP_ONLY_FILE);
 	if (access("pg_quorum", F_OK) != 0)
 		return;
-	foreach_dir_entry(entry, TABLESPACES)
+	foreach_readable_dir_entry(entry, TABLESPACES)
 	{
 		if (!isdigit((unsigned char) entry->d_name[0]) ||
 			tablespace_has_permanent_files(entry->d_name))
@@ -299,9 +299,10 @@ find_unmounted_link(void)
 {
 	static PgqLinks list;
 
-	if (!pgq_parking_in_place() || pgq_linked_is_noted() || pgq_file_exists(TABLESPACE_MAP) ||
-		!pgq_linked_read(".", &list))
+	if (!pgq_parking_in_place() || pgq_linked_is_noted() || pgq_file_exists(TABLESPACE_MAP))
 		return NULL;
+	if (!pgq_linked_read(".", &list) && !list.overflow)
+		pgq_file_fail("read the links in", DataDir);
 	for (int i = 0; i < list.count; i++)
 	{
 		if (!link_target_has_data(&list.entries[i]) &&
@@ -320,9 +321,9 @@ link_target_has_data(const PgqLink *link)
 	if (strcmp(link->name, XLOGDIR) != 0)
 	{
 		snprintf(data, sizeof(data), "%s/" TABLESPACE_VERSION_DIRECTORY, link->path);
-		return pgq_file_exists(data);
+		return pgq_file_is_visible(data);
 	}
-	foreach_dir_entry(entry, XLOGDIR)
+	foreach_readable_dir_entry(entry, XLOGDIR)
 	{
 		if (IsXLogFileName(entry->d_name))
 			return true;

@@ -258,15 +258,12 @@ save(const char *directory, XLogRecPtr from, XLogRecPtr to)
 bool
 pgq_parking_has_wal(void)
 {
-	DIR		   *dir = opendir(PGQ_PARKED_WAL);
-	struct dirent *entry;
-	bool		found = false;
-
-	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
-		found = IsXLogFileName(entry->d_name);
-	if (dir != NULL)
-		closedir(dir);
-	return found;
+	foreach_dir_entry(entry, PGQ_PARKED_WAL)
+	{
+		if (IsXLogFileName(entry->d_name))
+			return true;
+	}
+	return false;
 }
 
 bool
@@ -405,8 +402,8 @@ make_absolute(const char *path)
 	char		absolute[PATH_MAX];
 	ssize_t		length = readlink(path, target, sizeof(target) - 1);
 
-	if (length <= 0 || target[0] == '/')
-		return true;
+	if (length < 0 || target[0] == '/')
+		return length > 0 || errno == EINVAL;
 	(void) unlink(PARKED_LINK);
 	return realpath(path, absolute) != NULL && symlink(absolute, PARKED_LINK) == 0 &&
 		rename(PARKED_LINK, path) == 0;
@@ -440,19 +437,16 @@ static bool
 has_data(const char *global)
 {
 	char		path[MAXPGPATH];
-	DIR		   *dir;
-	struct dirent *entry;
-	bool		found = false;
 
 	snprintf(path, sizeof(path), "%s/" GLOBAL_MARK, global);
 	if (pgq_file_exists(path))
 		return true;
 
 	/* A damaged member may lack that file.  Our stub has no relation file either. */
-	dir = opendir(global);
-	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
-		found = isdigit((unsigned char) entry->d_name[0]);
-	if (dir != NULL)
-		closedir(dir);
-	return found;
+	foreach_dir_entry(entry, global)
+	{
+		if (isdigit((unsigned char) entry->d_name[0]))
+			return true;
+	}
+	return false;
 }

@@ -92,7 +92,7 @@ test_data_directory(char *problem)
 	bool		usable = test_startup_files(problem);
 
 	for (int i = 0; usable && i < (int) lengthof(misleading_files); i++)
-		usable = !pgq_file_exists(misleading_files[i]) ||
+		usable = !pgq_file_is_visible(misleading_files[i]) ||
 			pgq_because(problem, "the data directory contains a file \"%s\"", misleading_files[i]);
 	for (int i = 0; usable && i < (int) lengthof(others); i++)
 		usable = test_directory(others[i], problem);

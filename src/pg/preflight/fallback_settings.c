@@ -67,7 +67,7 @@ static int	health_timeout_s = 0;
 
 /*
  * Read the fallback file, allocating in the current memory context.  Returns false if it is missing
- * or its first line is invalid.  Incomplete setting lines are ignored.
+ * or its first line is invalid.  Incomplete setting lines are ignored.  Raises read errors.
  */
 static bool
 read_fallback_file(FallbackFile *saved)
@@ -77,8 +77,11 @@ read_fallback_file(FallbackFile *saved)
 	int			lowers_limits = 0;
 	int			state = FALLBACK_NONE;
 	bool		found;
+	bool		failed;
 
 	memset(saved, 0, sizeof(*saved));
+	if (file == NULL && errno != ENOENT)
+		pgq_file_fail("open file", FALLBACK_FILE);
 	if (file == NULL)
 		return false;
 	found = fgets(line, sizeof(line), file) != NULL &&
@@ -103,7 +106,10 @@ read_fallback_file(FallbackFile *saved)
 		setting->next = saved->saved_settings;
 		saved->saved_settings = setting;
 	}
+	failed = ferror(file);
 	FreeFile(file);
+	if (failed)
+		pgq_file_fail("read file", FALLBACK_FILE);
 	return found;
 }
 

@@ -212,7 +212,8 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 	SSL_CTX    *context;
 	const char *rejected;
 
-	if (!pgq_config_get_next_start_bool(settings, "ssl", pgq_file_exists(PGQ_KEY_DIR_SERVER_PEM)) ||
+	if (!pgq_config_get_next_start_bool(settings, "ssl",
+										pgq_file_is_visible(PGQ_KEY_DIR_SERVER_PEM)) ||
 		pgq_config_get_next_start_bool(settings, "ssl_sni", false) ||
 		(context = SSL_CTX_new(TLS_method())) == NULL)
 		return true;

@@ -283,9 +283,9 @@ check_log_file_writable(const ConfigVariable *settings, char *problem)
 	snprintf(path, sizeof(path), "%s/%s", directory, name);
 	if (access(path, W_OK) == 0)
 		return true;
-	if (pgq_file_exists(path))
+	if (pgq_file_is_visible(path))
 		return pgq_because(problem, "the log file would be \"%.80s\": %s", path, strerror(EACCES));
-	if (!pgq_file_exists(directory))
+	if (!pgq_file_is_visible(directory))
 		strlcpy(path, directory, sizeof(path));
 	get_parent_directory(path);
 	return access(path[0] != '\0' ? path : ".", W_OK | X_OK) == 0 ||

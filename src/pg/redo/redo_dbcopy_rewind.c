@@ -31,10 +31,10 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
+#include "base/files.h"
 #include "base/log_event_watch.h"
 #include "datadir/rejoin_data_files.h"
 #include "redo.h"
-#include "shared/directory_scan.h"
 #include "wal/controlfile.h"
 
 /*
@@ -118,13 +118,15 @@ can_keep_existing_copy(XLogReaderState *record)
 		(const xl_dbase_create_file_copy_rec *) XLogRecGetData(record);
 	char	   *path = GetDatabasePath(copy->db_id, copy->tablespace_id);
 	char	   *source = GetDatabasePath(copy->src_db_id, copy->src_tablespace_id);
-	bool		target_exists = access(path, F_OK) == 0;
-	bool		source_gone = access(psprintf("%s/PG_VERSION", source), F_OK) != 0;
+	bool		target_exists = pgq_file_exists(path);
+	bool		source_gone = !pgq_file_exists(psprintf("%s/PG_VERSION", source));
 	bool		placed;
 	bool		rewound;
 	PgqJournal	journal;
 
-	placed = pgq_journal_read(&journal) && journal.phase == PGQ_REJOIN_PLACED;
+	if (!pgq_journal_read(&journal))
+		pgq_file_fail("read the journal in", PGQ_REJOIN_DIR);
+	placed = journal.phase == PGQ_REJOIN_PLACED;
 	rewound = placed && !journal.cloned;
 	if (!target_exists || (!source_gone && !rewound))
 		return false;

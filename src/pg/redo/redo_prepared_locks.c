@@ -87,7 +87,7 @@ pgq_redo_prepared_max_locks(void)
 	ListCell   *cell;
 
 	/* A restartpoint moves the state into a file, whose name ends with the XID. */
-	foreach_dir_entry(entry, TWOPHASE_DIR)
+	foreach_readable_dir_entry(entry, TWOPHASE_DIR)
 	{
 		struct stat status;
 

@@ -128,10 +128,10 @@ relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
 	char	   *relocated = psprintf("%s/" RELOCATED_TABLESPACES_DIR "/%u", DataDir, create->ts_id);
 	char		path[MAXPGPATH];
 
-	if (access(link, F_OK) != 0)
+	if (!pgq_file_exists(psprintf("%s/.", link)))
 	{
 		if (!ArchiveRecoveryRequested ||
-			(!pgq_shared->is_undo_copy && access(version_dir, F_OK) != 0))
+			(!pgq_shared->is_undo_copy && access(version_dir, F_OK) != 0 && errno == ENOENT))
 			return;
 		strlcpy(path, relocated, sizeof(path));
 		(void) unlink(link);

@@ -130,7 +130,7 @@ pgq_read_parked_backup_label(PgqBackupLabel *label)
 	uint32		start[2];
 	uint32		checkpoint[2];
 
-	(void) pgq_file_read(PGQ_PARKED_DATA "/" BACKUP_LABEL_FILE, text, sizeof(text));
+	(void) pgq_file_read_if_exists(PGQ_PARKED_DATA "/" BACKUP_LABEL_FILE, text, sizeof(text));
 	if (sscanf(text, "START WAL LOCATION: %X/%X (file %8X%*s CHECKPOINT LOCATION: %X/%X",
 			   &start[0], &start[1], &label->tli, &checkpoint[0], &checkpoint[1]) != 5)
 		return false;

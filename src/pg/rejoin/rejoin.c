@@ -101,7 +101,7 @@ pgq_rejoin_boot(void)
 	bool		whole;
 
 	if (!pgq_journal_read(&journal))
-		refuse_to_start("the progress file of a rewind is damaged");
+		refuse_to_start("the progress file of a rewind is damaged or cannot be read");
 	pgq_log_watch_register(PGQ_LOG_EVENT_UNRECOVERABLE, on_no_recovery);
 	if (!found_written_alone(&journal, &hard) && !is_under_way(&journal))
 		return;
@@ -625,7 +625,8 @@ place(const PgqJournal *journal)
 		pgq_rollback_keep(journal);
 	if (journal->cloned)
 	{
-		(void) pgq_damage_clear_all();
+		if (!pgq_damage_clear_all())
+			pgq_file_fail("remove the records of damage in", "pg_quorum");
 		pgq_clone_report_result_to_operator(NULL);
 	}
 

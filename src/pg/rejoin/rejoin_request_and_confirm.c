@@ -360,12 +360,8 @@ pgq_rejoin_awaits_verification(void)
 	 * A false result can be cached: the journal enters PGQ_REJOIN_PLACED only during server
 	 * startup.
 	 */
-	if (known < 0)
-		known = pgq_journal_read(&journal) && journal.phase == PGQ_REJOIN_PLACED;
-	if (known > 0 && !pgq_journal_read(&journal))
-		known = 0;
-	if (known > 0 && journal.phase != PGQ_REJOIN_PLACED)
-		known = 0;
+	if (known != 0 && pgq_journal_read(&journal))
+		known = journal.phase == PGQ_REJOIN_PLACED;
 	return known > 0;
 }
 

@@ -10,6 +10,7 @@
 #include "utils/timestamp.h"
 
 #include "base/files.h"
+#include "base/try_catch.h"
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
 #include "rewind_hint_bits.h"
@@ -26,6 +27,21 @@ static bool ends_on_timeline(TimeLineID tli, PgqRewindResult *told);
 static void note_line(const char *line, void *arg);
 static void note_missing(const char *error, char *name);
 
+typedef struct HintCheck
+{
+	const PgqJournal *journal;
+	PgqRewindResult *told;
+} HintCheck;
+
+static void
+check_hints(void *argument)
+{
+	HintCheck  *check = argument;
+
+	if (!pgq_rewind_undoes_all_hints(check->journal, check->told->error))
+		check->told->permanent_failure = true;
+}
+
 bool
 pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewindResult *told)
 {
@@ -33,11 +49,15 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 	const char *arguments[] = {"--no-ensure-shutdown", "--no-sync", "--progress",
 	"-D", PGQ_PARKED_DATA, "--source-server", source.conninfo.text, NULL};
 	TimestampTz start = GetCurrentTimestamp();
+	const ErrorData *error = pgq_try_catch(check_hints, &(HintCheck) {journal, told});
 	bool		succeeded;
 
-	if (!pgq_rewind_undoes_all_hints(journal, told->error))
+	/* A read error counts as a failed attempt, so that a lasting one leads to a clone. */
+	if (error != NULL)
+		strlcpy(told->error, error->message, sizeof(told->error));
+	if (error != NULL || told->permanent_failure)
 	{
-		told->connected = told->permanent_failure = true;	/* the source is not at fault */
+		told->connected = true; /* the source is not at fault */
 		return false;
 	}
 	pgq_rewind_patch_target_timeline();

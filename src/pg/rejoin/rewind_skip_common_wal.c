@@ -19,6 +19,7 @@
 
 #include "access/xlog.h"
 
+#include "base/files.h"
 #include "rejoin.h"
 
 #define PARKED_XLOGDIR	PGQ_PARKED_DATA "/" XLOGDIR
@@ -48,7 +49,7 @@ pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal, PgqSource *sou
 	pgq_rewind_relink_saved_common_wal();
 	dir = opendir(PARKED_XLOGDIR);
 	linked = dir != NULL;
-	while (linked && (entry = readdir(dir)) != NULL)
+	while (linked && (errno = 0, entry = readdir(dir)) != NULL)
 	{
 		char		link_name[MAXPGPATH];
 		TimeLineID	tli;
@@ -61,6 +62,7 @@ pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal, PgqSource *sou
 		linked = segno >= first_copied ||
 			linkat(dirfd(dir), entry->d_name, dirfd(dir), link_name, 0) == 0;
 	}
+	linked = linked && errno == 0;
 	if (dir != NULL)
 		closedir(dir);
 	if (!linked || !pgq_conninfo_get_value(source->conninfo.text, "options", options, sizeof(options)))
@@ -77,11 +79,9 @@ pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal, PgqSource *sou
 void
 pgq_rewind_relink_saved_common_wal(void)
 {
-	DIR		   *dir = opendir(PARKED_XLOGDIR);
-	struct dirent *entry;
-
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, PARKED_XLOGDIR)
 	{
+		DIR		   *dir = entry_dir;
 		struct stat status;
 		const char *name;
 
@@ -97,15 +97,7 @@ pgq_rewind_relink_saved_common_wal(void)
 			status.st_size != wal_segment_size)
 			(void) unlinkat(dirfd(dir), name, 0);
 		else if (linkat(dirfd(dir), entry->d_name, dirfd(dir), name, 0) != 0 && errno != EEXIST)
-			ereport(LOG,
-					(errcode_for_file_access(),
-					 errmsg("quorum: could not put WAL segment \"%s\" back after pg_rewind: %m",
-							name),
-					 errdetail("The segment was saved under another name while pg_rewind ran. "
-							   "If recovery needs the segment, this member will request it "
-							   "from the other members or the archive.")));
+			pgq_file_fail("put back WAL segment", name);
 		(void) unlinkat(dirfd(dir), entry->d_name, 0);
 	}
-	if (dir != NULL)
-		closedir(dir);
 }

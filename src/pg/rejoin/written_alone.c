@@ -29,6 +29,7 @@
 #include "storage/fd.h"
 #include "utils/timestamp.h"
 
+#include "base/files.h"
 #include "rejoin.h"
 #include "wal/controlfile.h"
 #include "wal/walfiles.h"
@@ -108,7 +109,7 @@ static bool
 was_primary(const ControlFileData *control)
 {
 	return (control->state == DB_SHUTDOWNED || control->state == DB_SHUTDOWNING ||
-			control->state == DB_IN_PRODUCTION) && access(BACKUP_LABEL_FILE, F_OK) != 0;
+			control->state == DB_IN_PRODUCTION) && !pgq_file_exists(BACKUP_LABEL_FILE);
 }
 
 /* As initdb and pg_resetwal write it, at the beginning of a segment. */
@@ -117,18 +118,16 @@ follows_nothing(const ControlFileData *control)
 {
 	uint32		offset = XLogSegmentOffset(control->checkPoint, wal_segment_size);
 	char		path[MAXPGPATH];
+	char		start[SizeOfXLogLongPHD + SizeOfXLogRecord + 1];
 	XLogRecord	record;
 	XLogSegNo	segno;
-	bool		read;
-	int			fd;
 
 	if (offset != SizeOfXLogLongPHD)
 		return false;
 	XLByteToSeg(control->checkPoint, segno, wal_segment_size);
 	XLogFilePath(path, control->checkPointCopy.ThisTimeLineID, segno, wal_segment_size);
-	fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
-	read = fd >= 0 && pread(fd, &record, SizeOfXLogRecord, offset) == (ssize_t) SizeOfXLogRecord;
-	if (fd >= 0)
-		close(fd);
-	return read && record.xl_rmid == RM_XLOG_ID && record.xl_prev == InvalidXLogRecPtr;
+	if (pgq_file_read_if_exists(path, start, sizeof(start)) != sizeof(start) - 1)
+		return false;
+	memcpy(&record, start + offset, SizeOfXLogRecord);
+	return record.xl_rmid == RM_XLOG_ID && record.xl_prev == InvalidXLogRecPtr;
 }

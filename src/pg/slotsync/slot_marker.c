@@ -57,7 +57,7 @@ has_marker_file(const char *name, const char *marker, bool cached)
 	struct stat status;
 
 	snprintf(path, sizeof(path), SLOT_DIR "/%s/%s", name, marker);
-	return (cached ? pgq_cached_stat(path, &status) : stat(path, &status)) == 0;
+	return cached ? pgq_cached_stat(path, &status) == 0 : pgq_file_exists(path);
 }
 
 /* Create an empty marker file in the slot's directory.  Returns false on failure. */
@@ -103,7 +103,7 @@ pgq_slot_marker_read(const char *name, SlotMarker *marker)
 	bool		exists;
 
 	snprintf(path, sizeof(path), SLOT_DIR "/%s/" LEADER_MARKER, name);
-	exists = pgq_file_read(path, text, sizeof(text)) >= 0;
+	exists = pgq_file_read_if_exists(path, text, sizeof(text)) >= 0;
 	*marker = sscanf(text, MARKER_FORMAT, &id, &tli, &lsn) == 3 ?
 		(SlotMarker) {id, tli, lsn} : (SlotMarker) {0};
 	return exists;
@@ -195,18 +195,19 @@ discard_copy_if_it_prevents_startup(const char *name)
 static void
 mark_existing_slots_at_boot(void)
 {
-	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(SLOT_DIR) : NULL;
-	struct dirent *entry;
 	ControlFileData control;
-	bool		all_marked = directory != NULL;
+	bool		all_marked = true;
+
+	if (!pgq_file_exists("pg_quorum"))
+		return;
 
 	/* Until the first checkpoint after a promotion, only minRecoveryPointTLI is current. */
-	if (directory != NULL && pgq_controlfile_read(DataDir, &control) &&
+	if (pgq_controlfile_read(DataDir, &control) &&
 		(control.state == DB_IN_PRODUCTION || control.state == DB_SHUTDOWNING ||
-		 control.state == DB_SHUTDOWNED) && access("backup_label", F_OK) != 0)
+		 control.state == DB_SHUTDOWNED) && !pgq_file_exists("backup_label"))
 		shared->led_before_boot =
 			Max(control.checkPointCopy.ThisTimeLineID, control.minRecoveryPointTLI);
-	while (directory != NULL && (entry = readdir(directory)) != NULL)
+	foreach_dir_entry(entry, SLOT_DIR)
 	{
 		if (strchr(entry->d_name, '.') != NULL ||
 			pgq_slot_name_to_node_id(entry->d_name) != QUORUM_NO_NODE)
@@ -214,8 +215,6 @@ mark_existing_slots_at_boot(void)
 		all_marked &= mark_slot_at_boot(entry->d_name);
 		discard_copy_if_it_prevents_startup(entry->d_name);
 	}
-	if (directory != NULL)
-		closedir(directory);
 	pg_atomic_write_u32(&shared->boot_slots_marked, all_marked ? 1 : 0);
 }
 

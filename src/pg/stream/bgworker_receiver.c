@@ -112,7 +112,7 @@ open_segment(TimeLineID tli, XLogRecPtr lsn)
 	Assert(LWLockHeldByMe(ControlFileLock));
 	XLogFilePath(path, tli, lsn / wal_segment_size, wal_segment_size);
 	if (XLogSegmentOffset(lsn, wal_segment_size) == 0 &&
-		(stat(path, &status) != 0 || status.st_size != wal_segment_size))
+		(stat(path, &status) != 0 ? errno == ENOENT : status.st_size != wal_segment_size))
 		create_segment(path);
 	segment_fd = BasicOpenFile(path, O_RDWR | PG_BINARY);
 	if (segment_fd < 0)

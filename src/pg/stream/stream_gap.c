@@ -33,6 +33,7 @@
 #include "replication/walreceiver.h"
 #include "storage/ipc.h"
 
+#include "base/files.h"
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "stream.h"
@@ -134,7 +135,7 @@ note_new(TimeLineID tli, XLogRecPtr lsn)
 
 	XLByteToSeg(lsn, segment, wal_segment_size);
 	XLogFilePath(path, tli, segment, wal_segment_size);
-	if ((first == 0 || tli < first) && access(path, F_OK) != 0)
+	if ((first == 0 || tli < first) && !pgq_file_exists(path))
 	{
 		first = tli;
 		pg_atomic_write_u32(&pgq_shared->first_new_tli, first);

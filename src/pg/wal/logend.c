@@ -36,6 +36,7 @@ typedef struct Tail
 	PgqWalPages pages;
 	XLogRecPtr	end;
 	bool		beyond;			/* the reader asked for bytes that never came */
+	bool		read_failed;
 } Tail;
 
 static XLogRecPtr find_incomplete_record(Tail *tail, XLogRecPtr from);
@@ -86,7 +87,7 @@ pgq_logend_find_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end)
 
 	if (pgq_timeline_load(&history, tli))
 	{
-		Tail		tail = {{&history, history.count - 1, -1, 0}, end, false};
+		Tail		tail = {{&history, history.count - 1, -1, 0}, end, false, false};
 
 		found = find_incomplete_record(&tail, from);
 		pgq_walread_close(&tail.pages);
@@ -129,7 +130,7 @@ find_incomplete_record(Tail *tail, XLogRecPtr from)
 	incomplete = from < tail->end && tail->beyond &&
 		!has_record_behind(reader, pgq_wal_skip_page_header(from), tail->end);
 	XLogReaderFree(reader);
-	return incomplete ? from : InvalidXLogRecPtr;
+	return incomplete && !tail->read_failed ? from : InvalidXLogRecPtr;
 }
 
 /*
@@ -167,7 +168,6 @@ read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr recor
 		return XLREAD_FAIL;
 	}
 	length = (int) Min(tail->end - page, XLOG_BLCKSZ);
-	if (!pgq_walread_page(&tail->pages, page, buffer, length))
-		return XLREAD_FAIL;
-	return length;
+	tail->read_failed |= !pgq_walread_try_page(&tail->pages, page, buffer, length);
+	return tail->read_failed ? XLREAD_FAIL : length;
 }

@@ -29,7 +29,7 @@ pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_neede
 {
 	int			removed = 0;
 
-	foreach_dir_entry(entry, XLOGDIR)
+	foreach_readable_dir_entry(entry, XLOGDIR)
 	{
 		char		path[MAXPGPATH];
 		TimeLineID	tli;

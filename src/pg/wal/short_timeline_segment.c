@@ -24,6 +24,7 @@
 #include "access/xlogrecovery.h"
 #include "storage/fd.h"
 
+#include "base/files.h"
 #include "short_timeline_segment.h"
 #include "timeline.h"
 #include "walcopy.h"
@@ -37,8 +38,8 @@ static bool copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLo
 
 /*
  * Ensure that each timeline in our history that began and ended within one segment has a complete
- * file of that segment (rule P8).  Called in the startup process before a promotion.  Failures are
- * logged.
+ * file of that segment (rule P8).  Called in the startup process before a promotion.  A failed
+ * read raises an error, and a failed write is logged.
  *
  * A missing file is copied from the next timeline's file, which may itself be missing at first.  We
  * therefore go from the newest timeline to the oldest.
@@ -93,7 +94,7 @@ has_segment(TimeLineID tli, XLogRecPtr end)
 
 	XLByteToSeg(end, segno, wal_segment_size);
 	XLogFilePath(path, tli, segno, wal_segment_size);
-	return access(path, F_OK) == 0;
+	return pgq_file_exists(path);
 }
 
 /*
@@ -119,17 +120,18 @@ read_bytes_before(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length)
 	char		path[MAXPGPATH];
 	XLogSegNo	segno;
 	int			fd;
-	bool		got;
+	ssize_t		got;
 
 	XLByteToSeg(end, segno, wal_segment_size);
 	XLogFilePath(path, tli, segno, wal_segment_size);
-	fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
+	fd = pgq_file_open_if_exists(path, O_RDONLY);
 	if (fd < 0)
 		return false;
-	got = pread(fd, bytes, length, XLogSegmentOffset(end, wal_segment_size) - length) ==
-		(ssize_t) length;
+	got = pread(fd, bytes, length, XLogSegmentOffset(end, wal_segment_size) - length);
+	if (got < 0)
+		pgq_file_fail("read file", path);
 	close(fd);
-	return got;
+	return got == (ssize_t) length;
 }
 
 static bool

@@ -39,7 +39,7 @@ static bool
 read_bytes(Scan *scan, XLogRecPtr page, void *buffer, int length)
 {
 	CHECK_FOR_INTERRUPTS();
-	if (pgq_walread_page(&scan->pages, page, buffer, length))
+	if (pgq_walread_try_page(&scan->pages, page, buffer, length))
 		return true;
 	if (scan->pages.fd >= 0 || errno != ENOENT)
 		scan->read_failed = true;

@@ -4,7 +4,8 @@
  *
  * Not readTimeLineHistory() of the server: that one allocates, and ends the
  * process when a file is damaged; the worker must survive both.  Here a file that
- * cannot be understood is simply not loaded (S9: when in doubt, less).
+ * cannot be understood is simply not loaded (S9: when in doubt, less).  A failed system call
+ * raises an error.
  *
  * Rules: V4 (bytes are never claimed for a timeline that has none of them), R15
  * (a placeholder is a file without a parent), H121 (of any length).
@@ -19,6 +20,7 @@
 #include "storage/fd.h"
 #include "utils/memutils.h"
 
+#include "base/files.h"
 #include "timeline.h"
 
 /*
@@ -253,34 +255,33 @@ pgq_history_file_read(const char *path, size_t *length)
 	struct stat st;
 	char	   *text = NULL;
 	ssize_t		got;
-	int			fd;
 
-	fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
-	if (fd < 0)
+	if (stat(path, &st) != 0)
+	{
+		if (errno != ENOENT)
+			pgq_file_fail("stat file", path);
 		return NULL;
-
-	if (fstat(fd, &st) == 0 && st.st_size > HISTORY_BYTES_MAX)
+	}
+	if (st.st_size > HISTORY_BYTES_MAX)
 		ereport(LOG,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("quorum: timeline history file \"%s\" has %lld bytes, but at most %lld are supported",
 						path, (long long) st.st_size, (long long) HISTORY_BYTES_MAX),
 				 errdetail("The file is treated as unreadable.")));
 	else
-		text = malloc(st.st_size + 1);
-	if (text != NULL)
 	{
-		got = read(fd, text, st.st_size);
-		if (got != st.st_size)
+		/* One byte more than expected reveals a file that was replaced meanwhile. */
+		text = malloc(st.st_size + 2);
+		errno = text == NULL ? ENOMEM : EAGAIN;
+		got = text == NULL ? -1 : pgq_file_read(path, text, st.st_size + 2);
+		if (got < 0 || got > st.st_size)
 		{
 			free(text);
-			text = NULL;
+			if (errno != ENOENT)
+				pgq_file_fail("read file", path);
+			return NULL;
 		}
-		else
-		{
-			text[got] = '\0';
-			*length = got;
-		}
+		*length = got;
 	}
-	close(fd);
 	return text;
 }

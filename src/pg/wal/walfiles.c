@@ -4,7 +4,7 @@
  *
  * It does not read what a history says about positions (timeline.c) or a segment holds
  * (walcopy.c), and does not decide when a promotion happens (promote.c).  What the
- * postmaster calls works there: plain system calls, no ERROR.
+ * postmaster calls works there: plain system calls.  A failed read raises an error.
  *
  * Rules: R15 (form of a placeholder), R16 (what may be deleted, and what never),
  * V6, H41 (no gaps on a leader), H121 (there may be thousands).
@@ -58,7 +58,8 @@ pgq_walfiles_newest(bool real_only)
 	TimelineList list = {0};
 	TimeLineID	newest = 1;
 
-	(void) list_files(WALFILE_HISTORY, &list);
+	if (!list_files(WALFILE_HISTORY, &list))
+		pgq_file_fail("read directory", XLOGDIR);
 	while (list.count > 0 && real_only && pgq_walfiles_is_placeholder(list.tlis[list.count - 1]))
 		list.count--;
 	if (list.count > 0)
@@ -68,7 +69,7 @@ pgq_walfiles_newest(bool real_only)
 }
 
 /*
- * A file that cannot be read or understood is no placeholder: it must not be deleted as one.  A
+ * A file that cannot be understood is no placeholder: it must not be deleted as one.  A
  * history is as long as the cluster is old, and there is one for each term: only a short one is
  * read to its end.
  */
@@ -78,18 +79,12 @@ pgq_walfiles_is_placeholder(TimeLineID tli)
 	PgqTimelines history = {0};
 	char		path[MAXPGPATH];
 	char		text[1024];
-	ssize_t		length = -1;
+	ssize_t		length;
 	bool		placeholder;
-	int			fd;
 
 	TLHistoryFilePath(path, tli);
-	fd = tli > 1 ? BasicOpenFile(path, O_RDONLY | PG_BINARY) : -1;
-	if (fd >= 0)
-	{
-		length = read(fd, text, sizeof(text));
-		close(fd);
-	}
-	placeholder = length >= 0 && length < (ssize_t) sizeof(text) &&
+	length = tli > 1 ? pgq_file_read_if_exists(path, text, sizeof(text)) : -1;
+	placeholder = length >= 0 && length < (ssize_t) sizeof(text) - 1 &&
 		pgq_timeline_parse(&history, tli, text, length) && !pgq_timeline_has_parent(&history);
 	free(history.parts);
 	return placeholder;
@@ -184,33 +179,19 @@ pgq_walfiles_forget_above(TimeLineID keep)
 	(void) pgq_directory_sync(XLOGDIR);
 }
 
-/* False when the directory could not be read to its end or memory ran out: then know nothing. */
+/* False when memory ran out: then know nothing. */
 static bool
 list_files(WalFileKind kind, TimelineList *list)
 {
-	DIR		   *dir = opendir(XLOGDIR);
-	struct dirent *entry;
-	bool		complete = true;
-
-	if (dir == NULL)
-	{
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not open directory \"%s\": %m", XLOGDIR)));
-		return false;
-	}
-	while (complete && (errno = 0, entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, XLOGDIR)
 	{
 		TimeLineID	tli;
 
-		if (classify(entry->d_name, &tli) == kind)
-			complete = list_add(list, tli);
+		if (classify(entry->d_name, &tli) == kind && !list_add(list, tli))
+			return false;
 	}
-	if (errno != 0)
-		complete = false;
-	closedir(dir);
 	list_order(list);
-	return complete;
+	return true;
 }
 
 static WalFileKind
@@ -302,12 +283,7 @@ remove_history(TimeLineID tli, const char *why)
 static void
 remove_from(const char *directory, TimeLineID keep)
 {
-	DIR		   *dir = opendir(directory);
-	struct dirent *entry;
-
-	if (dir == NULL)
-		return;
-	while ((entry = readdir(dir)) != NULL)
+	foreach_dir_entry(entry, directory)
 	{
 		char		path[MAXPGPATH];
 		char		name[MAXPGPATH];
@@ -330,7 +306,6 @@ remove_from(const char *directory, TimeLineID keep)
 					(errcode_for_file_access(),
 					 errmsg("could not remove file \"%s\": %m", path)));
 	}
-	closedir(dir);
 }
 
 /*

@@ -74,7 +74,7 @@ pgq_archive_load_progress(void)
 	PgqArchiveProgress archived = {0};
 	char		text[256];
 	uint32		lsn[10] = {0};
-	ssize_t		length = pgq_file_read(ARCHIVED_FILE, text, sizeof(text));
+	ssize_t		length = pgq_file_read_if_exists(ARCHIVED_FILE, text, sizeof(text));
 
 	/*
 	 * The file is not synced, so it may be damaged after a power failure.  The progress is then

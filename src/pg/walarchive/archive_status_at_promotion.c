@@ -43,7 +43,7 @@ static XLogRecPtr find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, 
 /*
  * Mark the segments that the archive may lack as ready, and all others as done.  If some unarchived
  * WAL is missing locally, record the gap so that it is fetched from other members.  Called in the
- * startup process, right before the new timeline is created.
+ * startup process, right before the new timeline is created.  Raises an error on failure.
  */
 void
 pgq_archive_rebuild_status_files(void)
@@ -97,15 +97,10 @@ static void
 update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived,
 					XLogRecPtr from, XLogRecPtr end)
 {
-	DIR		   *dir = opendir(XLOGDIR);
+	DIR		   *dir = AllocateDir(XLOGDIR);
 	struct dirent *entry;
 
-	if (dir == NULL)
-	{
-		(void) pgq_file_complain("open directory", XLOGDIR);
-		return;
-	}
-	while ((entry = readdir(dir)) != NULL)
+	while ((entry = ReadDir(dir, XLOGDIR)) != NULL)
 	{
 		if (IsTLHistoryFileName(entry->d_name) &&
 			pgq_archive_get_file_status(entry->d_name) == PGQ_ARCHIVE_STATUS_READY)
@@ -113,7 +108,7 @@ update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archi
 		else if (IsXLogFileName(entry->d_name))
 			update_segment_status(history, entry->d_name, archived, from, end);
 	}
-	closedir(dir);
+	FreeDir(dir);
 }
 
 /*
@@ -166,7 +161,7 @@ find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
 		char		path[MAXPGPATH];
 
 		snprintf(path, sizeof(path), XLOGDIR "/%s", name);
-		if (access(path, F_OK) == 0)
+		if (pgq_file_exists(path))
 			break;
 	}
 	return segno * wal_segment_size;
@@ -182,10 +177,10 @@ pgq_archive_get_file_status(const char *name)
 
 	/* The archiver renames .ready to .done, so checking in this order cannot miss both. */
 	StatusFilePath(path, name, ".ready");
-	if (access(path, F_OK) == 0)
+	if (pgq_file_exists(path))
 		return PGQ_ARCHIVE_STATUS_READY;
 	StatusFilePath(path, name, ".done");
-	return access(path, F_OK) == 0 ? PGQ_ARCHIVE_STATUS_DONE : PGQ_ARCHIVE_STATUS_NONE;
+	return pgq_file_exists(path) ? PGQ_ARCHIVE_STATUS_DONE : PGQ_ARCHIVE_STATUS_NONE;
 }
 
 /*
@@ -220,7 +215,7 @@ pgq_archive_first_ready_segment(XLogSegNo *segno)
 }
 
 /*
- * Create or remove the status files of the named WAL file.  Failures are logged.
+ * Create or remove the status files of the named WAL file.  Raises an error on failure.
  *
  * The change is not synced, to keep promotions fast.  If it is lost in a crash, the status is
  * rebuilt or the file is archived again.
@@ -236,20 +231,25 @@ pgq_archive_set_file_status(const char *name, PgqArchiveStatus status)
 		StatusFilePath(path, name, ".done");
 		fd = BasicOpenFile(path, O_WRONLY | O_CREAT | PG_BINARY);
 		if (fd < 0)
-			(void) pgq_file_complain("create file", path);
-		else
-			close(fd);
+			pgq_file_fail("create file", path);
+		close(fd);
 	}
 	StatusFilePath(path, name, status == PGQ_ARCHIVE_STATUS_READY ? ".done" : ".ready");
 	if (unlink(path) != 0 && errno != ENOENT)
-		(void) pgq_file_complain("remove file", path);
+		pgq_file_fail("remove file", path);
 	if (status == PGQ_ARCHIVE_STATUS_NONE)
 	{
 		StatusFilePath(path, name, ".done");
 		(void) unlink(path);
 	}
 	if (status == PGQ_ARCHIVE_STATUS_READY)
-		XLogArchiveNotify(name);
+	{
+		XLogArchiveNotify(name);	/* only logs a failure */
+		if (pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_NONE)
+			ereport(ERROR,
+					(errcode(ERRCODE_IO_ERROR),
+					 errmsg("quorum: could not mark file \"%s\" for archiving", name)));
+	}
 }
 
 /*

@@ -53,7 +53,7 @@ static void trim_history_file(const char *name);
 /*
  * Ensure that timeline tli's history file in pg_wal has the contents that the leader of timeline
  * leader_tli must archive, rewriting it if necessary.  Returns false if there is no file to
- * archive, or if it could not be written; a write failure is logged.
+ * archive.  Raises an error if a file cannot be read or written.
  */
 bool
 pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli)
@@ -86,9 +86,10 @@ pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli
 		 */
 		if (length == 0)
 			prepared = existing != NULL;
-		else if (existing == NULL || existing_length != length ||
-				 memcmp(existing, expected, length) != 0)
-			prepared = pgq_file_replace(path, expected, length);
+		else if ((existing == NULL || existing_length != length ||
+				  memcmp(existing, expected, length) != 0) &&
+				 !pgq_file_try_replace(path, expected, length))
+			pgq_file_fail("write file", path);
 	}
 	free(history.parts);
 	free(text);
@@ -136,7 +137,7 @@ pgq_archive_blank_out_old_history_files(void)
 	DIR		   *directory = AllocateDir(XLOGDIR);
 	struct dirent *entry;
 
-	while ((entry = ReadDirExtended(directory, XLOGDIR, LOG)) != NULL)
+	while ((entry = ReadDir(directory, XLOGDIR)) != NULL)
 	{
 		if (IsTLHistoryFileName(entry->d_name) &&
 			strtoul(entry->d_name, NULL, 16) < end &&
@@ -161,7 +162,7 @@ oldest_timeline_with_wal(void)
 	TimeLineID	tli;
 	XLogSegNo	segno;
 
-	while ((entry = ReadDirExtended(directory, XLOGDIR, LOG)) != NULL)
+	while ((entry = ReadDir(directory, XLOGDIR)) != NULL)
 	{
 		if (IsXLogFileName(entry->d_name) &&
 			(oldest[0] == '\0' || strcmp(entry->d_name, oldest) < 0))

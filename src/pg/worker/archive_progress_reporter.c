@@ -294,7 +294,7 @@ wal_file_exists(const char *name)
 	char		path[MAXPGPATH];
 
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
-	return access(path, F_OK) == 0;
+	return pgq_file_exists(path);
 }
 
 /*
