@@ -144,6 +144,12 @@ fi
 
 [ -z "${SHELLS:-}" ] || have_tool zsh || need zsh
 
+if [ -n "${COVERAGE:-}" ]; then
+	have_tool clang || need clang
+	have_tool llvm-cov && have_tool llvm-profdata || need llvm
+	have_tool clang && ls "$(clang -print-resource-dir)"/lib/*/libclang_rt.profile* >/dev/null 2>&1 || need libclang-rt-dev
+fi
+
 if [ -n "${LINT:-}" ]; then
 	have_tool clang-tidy || need clang-tidy
 	have_tool perlcritic || need libperl-critic-perl
