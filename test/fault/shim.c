@@ -20,16 +20,24 @@
  * what its host would not have had on its disk (TorturePower.pm).  It may be too little, as a
  * disk may keep more than it was told to: what is written while an fsync runs, zeros that fill
  * a new segment, names that come or go without a rename.
+ *
+ * With QUORUM_CALL_FAULTS, single file operations of pg_quorum fail; see call_fails().
  */
+#undef _FORTIFY_SOURCE			/* it defines some of the functions that we replace */
 #include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
+#include <execinfo.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
+#include <link.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdio_ext.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -83,6 +91,8 @@ static int	(*real_rename) (const char *, const char *);
 static ssize_t (*real_write) (int, const void *, size_t);
 static ssize_t (*real_pwrite) (int, const void *, size_t, off_t);
 
+static const char *calls_dir;
+static bool is_own_program;
 static const char *undo_dir;
 static int64_t always_us;		/* that every fsync of WAL and state takes */
 
@@ -105,6 +115,13 @@ shim_init(void)
 	/* a copy: a server writes what it calls itself over its environment */
 	undo_dir = getenv("QUORUM_UNDO");
 	undo_dir = undo_dir == NULL ? NULL : strdup(undo_dir);
+	if (getenv("QUORUM_CALL_FAULTS") != NULL)
+	{
+		(void) backtrace(&map, 1);	/* loads the unwinder, which a signal handler must not do */
+		is_own_program = strncmp(program_invocation_short_name, "pg_quorum", 9) == 0;
+		if (is_own_program || strcmp(program_invocation_short_name, "postgres") == 0)
+			calls_dir = strdup(getenv("QUORUM_CALL_FAULTS"));
+	}
 	if (getenv("QUORUM_FSYNC_MS") != NULL)
 		always_us = atoll(getenv("QUORUM_FSYNC_MS")) * 1000;
 	if (path == NULL || (fd = open(path, O_RDONLY | O_CLOEXEC)) < 0)
@@ -114,6 +131,194 @@ shim_init(void)
 		faults = map;
 	close(fd);
 }
+
+/* ---- single calls ----------------------------------------------------------------------- */
+
+#if __GLIBC_PREREQ(2, 35)		/* for _dl_find_object() */
+
+#define OWN_FRAMES		4		/* return addresses in pg_quorum that identify a call site */
+#define FOREIGN_FRAMES	7		/* of this file and of PostgreSQL, between pg_quorum and the call */
+
+/* Print the innermost return addresses in pg_quorum.  Returns false if the call is not its own. */
+static bool
+describe_callers(char *text)
+{
+	void	   *stack[FOREIGN_FRAMES + 2 * OWN_FRAMES];
+	int			depth = backtrace(stack, FOREIGN_FRAMES + 2 * OWN_FRAMES);
+	int			own = 0;
+
+	for (int i = 0; i < depth && own < OWN_FRAMES && (own > 0 || i < FOREIGN_FRAMES); i++)
+	{
+		struct dl_find_object object;
+		const char *module;
+
+		if (_dl_find_object(stack[i], &object) != 0)
+			break;
+		module = object.dlfo_link_map->l_name;
+		if (module[0] != '\0' ? strstr(module, "/pg_quorum.so") == NULL : !is_own_program)
+			continue;
+		if (own++ == 0)
+			text = stpcpy(text, is_own_program ? program_invocation_short_name : "pg_quorum.so");
+		text += sprintf(text, " %lx", (uintptr_t) stack[i] - object.dlfo_link_map->l_addr - 1);
+	}
+	return own > 0;
+}
+
+/* Print the file's name with "N" for each number.  Returns false if it is not on a disk. */
+static bool
+describe_file(const char *path, int fd, char *text)
+{
+	char		target[PATH_MAX] = "";
+
+	if (path == NULL)
+	{
+		sprintf(text, "/proc/self/fd/%d", fd);
+		if (fd <= STDERR_FILENO || readlink(text, target, sizeof(target) - 1) < 0 || *target != '/')
+			return false;
+		path = target;
+	}
+	if (fnmatch("/@(proc|sys|usr)?(/*)", path, FNM_EXTMATCH) == 0)
+		return false;
+	path = strrchr(path, '/') != NULL ? strrchr(path, '/') + 1 : path;
+	for (int i = 0; *path != '\0' && i < NAME_MAX; i++)
+	{
+		size_t		digits = *path <= '9' ? strspn(path, "0123456789ABCDEF") : 0;
+
+		*text++ = digits > 0 ? 'N' : *path;
+		path += digits > 0 ? digits : 1;
+	}
+	*text = '\0';
+	return true;
+}
+
+/* Record a site as the target of a symbolic link.  Returns false if it is in that list already. */
+static bool
+record_site(const char *list, const char *site)
+{
+	char		path[PATH_MAX];
+	uint64_t	hash = 0;
+
+	for (const char *c = site; *c != '\0'; c++)
+		hash = (hash ^ (uint8_t) *c) * UINT64_C(0x100000001b3);
+	snprintf(path, sizeof(path), "%s/%s.%llx", calls_dir, list, (unsigned long long) hash);
+	return symlink(site, path) == 0;
+}
+
+/*
+ * Return true, with errno set, if this call on a path or descriptor is to fail.
+ *
+ * A call site is the text "CALL FILE MODULE ADDRESS...".  QuorumCallFaults.pm creates the symbolic
+ * link "rule" in calls_dir, with the target "ERRNO LASTING PATTERN".  Each site that matches the
+ * pattern fails once, or always if LASTING is 1.  With ERRNO 0, all sites are recorded instead.
+ */
+static bool
+call_fails(const char *call, const char *path, int fd)
+{
+	static __thread bool inside = false;
+	char		rule[512] = "";
+	char		site[PATH_MAX];
+	char		file[NAME_MAX + 1];
+	char		callers[NAME_MAX + 128];
+	int			saved_errno = errno;
+	int			error = 0;
+	int			lasting;
+	int			pattern;
+	bool		fails = false;
+
+	if (calls_dir == NULL || inside)
+		return false;
+	inside = true;
+	snprintf(site, sizeof(site), "%s/rule", calls_dir);
+	if (readlink(site, rule, sizeof(rule) - 1) > 0 &&
+		sscanf(rule, "%d %d %n", &error, &lasting, &pattern) == 2 &&
+		(error == 0 || strncmp(rule + pattern, call, strlen(call)) == 0) &&
+		describe_callers(callers) && describe_file(path, fd, file))
+	{
+		snprintf(site, sizeof(site), "%s %s %s", call, file, callers);
+		if (error == 0)
+			(void) record_site("seen", site);
+		else if (fnmatch(rule + pattern, site, 0) == 0)
+			fails = record_site("failed", site) || lasting;
+	}
+	inside = false;
+	errno = fails ? error : saved_errno;
+	return fails;
+}
+
+#define REAL(f) ({ static __typeof__(f) *real; real ? real : (real = dlsym(RTLD_NEXT, #f)); })
+#define WRAP(type, f, parameters, arguments, call, path, fd, failure) \
+	type f parameters { return call_fails(call, path, fd) ? failure : REAL(f) arguments; }
+#define MODE ({ va_list v; va_start(v, flags); int mode = va_arg(v, int); va_end(v); mode; })
+#define OPEN (flags & O_CREAT ? "create" : "open")
+
+typedef const char *Path;
+
+WRAP(int, open, (Path p, int flags,...), (p, flags, MODE), OPEN, p, -1, -1)
+WRAP(FILE *, fopen, (Path p, Path m), (p, m), *m == 'r' ? "open" : "create", p, -1, NULL)
+WRAP(ssize_t, read, (int fd, void *b, size_t n), (fd, b, n), "read", NULL, fd, -1)
+WRAP(ssize_t, readlink, (Path p, char *b, size_t n), (p, b, n), "readlink", p, -1, -1)
+WRAP(ssize_t, copy_file_range, (int a, off64_t *x, int b, off64_t *y, size_t n, unsigned flags),
+	 (a, x, b, y, n, flags), "write", NULL, b, -1)
+WRAP(int, ftruncate, (int fd, off_t n), (fd, n), "truncate", NULL, fd, -1)
+WRAP(int, link, (Path a, Path b), (a, b), "link", b, -1, -1)
+WRAP(int, linkat, (int d, Path a, int e, Path b, int f), (d, a, e, b, f), "link", b, -1, -1)
+WRAP(int, symlink, (Path a, Path b), (a, b), "link", b, -1, -1)
+WRAP(int, unlink, (Path p), (p), "unlink", p, -1, -1)
+WRAP(int, mkdir, (Path p, mode_t m), (p, m), "mkdir", p, -1, -1)
+WRAP(int, stat, (Path p, struct stat *s), (p, s), "stat", p, -1, -1)
+WRAP(int, lstat, (Path p, struct stat *s), (p, s), "stat", p, -1, -1)
+WRAP(int, statx, (int d, Path p, int f, unsigned m, struct statx *s), (d, p, f, m, s), "stat",
+	 *p != '\0' ? p : NULL, d, -1)
+WRAP(int, access, (Path p, int m), (p, m), "stat", p, -1, -1)
+WRAP(DIR *, opendir, (Path p), (p), "opendir", p, -1, NULL)
+WRAP(struct dirent *, readdir, (DIR *d), (d), "readdir", NULL, dirfd(d), NULL)
+
+/* Only a file that was open for writing can report an error here.  It is closed all the same. */
+int
+close(int fd)
+{
+	bool		fails = calls_dir != NULL && (fcntl(fd, F_GETFL) & O_ACCMODE) != O_RDONLY &&
+		call_fails("close", NULL, fd);
+
+	return REAL(close) (fd) != 0 || fails ? -1 : 0;
+}
+
+/* A stream fails only where it would ask the kernel. */
+static bool
+stream_read_fails(FILE *file)
+{
+	if (file->_IO_read_ptr < file->_IO_read_end || feof(file) ||
+		!call_fails("read", NULL, file->_fileno))
+		return false;
+	file->_flags |= _IO_ERR_SEEN;
+	return true;
+}
+
+char *
+fgets(char *buffer, int size, FILE *file)
+{
+	return stream_read_fails(file) ? NULL : REAL(fgets) (buffer, size, file);
+}
+
+size_t
+fread(void *buffer, size_t size, size_t count, FILE *file)
+{
+	return stream_read_fails(file) ? 0 : REAL(fread) (buffer, size, count, file);
+}
+
+int
+fclose(FILE *file)
+{
+	bool		fails = __fpending(file) > 0 && call_fails("write", NULL, file->_fileno);
+
+	if (fails)
+		__fpurge(file);
+	return REAL(fclose) (file) != 0 || fails ? EOF : 0;
+}
+
+#else
+#define call_fails(call, path, fd) false
+#endif
 
 /* ---- clocks ----------------------------------------------------------------------------- */
 
@@ -344,6 +549,8 @@ write(int fd, const void *buffer, size_t length)
 {
 	if (real_write == NULL)
 		*(void **) &real_write = dlsym(RTLD_NEXT, "write");
+	if (call_fails("write", NULL, fd))
+		return -1;
 	remember_bytes(fd, length, -1);
 	return real_write(fd, buffer, length);
 }
@@ -362,12 +569,14 @@ pread(int fd, void *buffer, size_t length, off_t offset)
 	}
 	if (faults != NULL && faults->replay_us > 0 && in_recovery != NULL && *in_recovery)
 		usleep((useconds_t) faults->replay_us);
-	return real_pread(fd, buffer, length, offset);
+	return call_fails("read", NULL, fd) ? -1 : real_pread(fd, buffer, length, offset);
 }
 
 ssize_t
 pwrite(int fd, const void *buffer, size_t length, off_t offset)
 {
+	if (call_fails("write", NULL, fd))
+		return -1;
 	remember_bytes(fd, length, offset);
 	return real_pwrite(fd, buffer, length, offset);
 }
@@ -424,6 +633,8 @@ remember_rename(const char *from, const char *to)
 int
 rename(const char *from, const char *to)
 {
+	if (call_fails("rename", to, -1))
+		return -1;
 	remember_rename(from, to);
 	return real_rename(from, to);
 }
@@ -470,6 +681,8 @@ fault_of(int fd)
 {
 	int			error;
 
+	if (call_fails("fsync", NULL, fd))
+		return errno;
 	if (always_us > 0 && (place_of(fd) & (PLACE_WAL | PLACE_STATE)) != 0)
 		pause_us(always_us);
 	if (faults == NULL || faults->places == 0 || (place_of(fd) & faults->places) == 0)
