@@ -64,10 +64,6 @@ extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event) pg_attrib
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
 extern void pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record);
-extern void pgq_broadcast_request_retry(void);
-extern void pgq_broadcast_set_canary_active(bool active);
-extern bool pgq_broadcast_retry_must_wait(void);
-extern void pgq_broadcast_launch_retry_if_due(void);
 extern PGDLLEXPORT void pgq_broadcast_retry_main(Datum arg);
 
 extern void pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end);
@@ -100,5 +96,17 @@ extern const char *pgq_broadcast_parse_header(char **contents, XLogRecPtr *end);
 
 extern char *pgq_broadcast_last_payload(void);
 extern List *pgq_broadcast_last_items(void);
+
+/* ---- broadcast_retry.c ---- */
+
+extern const struct PgqBlock pgq_broadcast_retry_block;
+extern bool pgq_am_broadcast_retry_worker;
+
+extern void pgq_broadcast_request_retry(void);
+extern bool pgq_broadcast_retry_is_requested(void);
+extern void pgq_broadcast_cancel_retry(void);
+extern void pgq_broadcast_set_canary_active(bool active);
+extern bool pgq_broadcast_retry_must_wait(void);
+extern void pgq_broadcast_launch_retry_if_due(void);
 
 #endif							/* PGQ_BROADCAST_H */

@@ -41,7 +41,6 @@
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
-#include "storage/ipc.h"
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -87,23 +86,15 @@ static const char *const item_queries[] = {
 	" WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()",
 };
 
-#define RETRY_MIN_US	UINT64CONST(1000000)
-#define RETRY_MAX_US	(300 * RETRY_MIN_US)
-
 /* The LWLock of this block protects the unsaved payload and PGQ_BROADCAST_FILE. */
 typedef struct BroadcastShared
 {
-	pg_atomic_uint32 needs_retry;
-	pg_atomic_uint64 retry_delay_us;	/* grows with each retry of one payload */
-	bool		canary_active;	/* a change is being tested here; protected by AutoFileLock */
 	pg_atomic_uint64 unsaved_end;	/* end LSN of the record with "unsaved", or 0 */
 	bool		unsaved_is_repeated;	/* that record has REPEATED_MAGIC */
 	char		unsaved[PGQ_BROADCAST_PAYLOAD_SIZE];
 } BroadcastShared;
 
 static BroadcastShared *shared = NULL;
-static bool retry_after_boot = false;	/* needs_retry, while the postmaster has no shared memory */
-static bool is_retry_worker = false;
 static bool tables_changed = false;	/* the current transaction has changed the tables */
 static char *pending_payload = NULL;	/* written to WAL at pre-commit, applied at commit */
 static XLogRecPtr pending_end_lsn;
@@ -114,13 +105,6 @@ static bool server_is_member(void);
 static void apply_payload(const char *payload, const char *previous_payload, const char *source);
 static void store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated);
 static void require_saved_payload(void);
-
-/* A pending retry must survive a crash restart. */
-static void
-remember_retry(int code, Datum arg)
-{
-	retry_after_boot = pg_atomic_read_u32(&shared->needs_retry) != 0;
-}
 
 /*
  * Initialize the state that depends on the cluster-wide configuration.  Called in the postmaster
@@ -135,8 +119,6 @@ void
 pgq_broadcast_revert_canary_and_load_payload(void)
 {
 	pgq_shared->boot_nonce = pgq_fallback_boot_nonce_with_revert_tag(pgq_shared->boot_nonce);
-	pg_atomic_write_u32(&shared->needs_retry, retry_after_boot);
-	on_shmem_exit(remember_retry, (Datum) 0);
 	pgq_features_apply_broadcast(NULL, NULL, NULL);
 	pgq_features_init_shmem_from_broadcast(pgq_broadcast_last_items());
 }
@@ -155,6 +137,7 @@ pgq_broadcast_init_and_apply_saved_payload(void)
 	XLogRecPtr	end;
 
 	pgq_shmem_register_block(&block);
+	pgq_shmem_register_block(&pgq_broadcast_retry_block);
 	contents = pgq_text_file_read(PGQ_BROADCAST_FILE);
 	if (contents == NULL)
 		return;
@@ -350,7 +333,7 @@ apply_payload(const char *payload, const char *previous_payload, const char *sou
 
 	pgq_features_apply_broadcast(payload, initial_payload != NULL ? initial_payload :
 								 previous_payload, source);
-	if (shared != NULL ? pg_atomic_read_u32(&shared->needs_retry) == 0 : !retry_after_boot)
+	if (!pgq_broadcast_retry_is_requested())
 		(void) unlink(INITIAL_PAYLOAD_FILE);
 }
 
@@ -384,9 +367,9 @@ store_and_apply_callback(void *argument)
 	if (is_new && !pgq_file_try_replace(PGQ_BROADCAST_FILE, contents, strlen(contents)))
 		pgq_file_fail("write file", PGQ_BROADCAST_FILE);
 	pg_atomic_write_u64(&shared->unsaved_end, 0);
-	if (applies && (is_new || is_retry_worker))
+	if (applies && (is_new || pgq_am_broadcast_retry_worker))
 	{
-		pg_atomic_write_u32(&shared->needs_retry, 0);
+		pgq_broadcast_cancel_retry();
 		apply_payload(is_new ? shared->unsaved : previous, previous, source);
 	}
 }
@@ -433,7 +416,6 @@ store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated)
 		strlcpy(shared->unsaved, payload, sizeof(shared->unsaved));
 		shared->unsaved_is_repeated = is_repeated;
 		pg_atomic_write_u64(&shared->unsaved_end, end);
-		pg_atomic_write_u64(&shared->retry_delay_us, 0);
 	}
 	if ((error = try_store_and_apply()) != NULL)
 		ereport(WARNING,
@@ -479,55 +461,13 @@ pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record)
 		pgq_redo_wait_until_done(save_unsaved_payload, NULL);
 }
 
-/* Have the configuration applied again later.  Can be called in any process. */
-void
-pgq_broadcast_request_retry(void)
-{
-	if (shared != NULL)
-		pg_atomic_write_u32(&shared->needs_retry, 1);
-	else
-		retry_after_boot = true;
-}
-
-/* Record whether a change is being tested on this member.  The caller holds AutoFileLock. */
-void
-pgq_broadcast_set_canary_active(bool active)
-{
-	shared->canary_active = active;
-}
-
-/* Return true in a retry that would revert a running test.  The caller holds AutoFileLock. */
-bool
-pgq_broadcast_retry_must_wait(void)
-{
-	return is_retry_worker && shared->canary_active;
-}
-
-/* Start the retry worker if it is due.  The quorum worker calls this about once a second. */
-void
-pgq_broadcast_launch_retry_if_due(void)
-{
-	static const PgqBgworkerSpec spec = {"pg_quorum settings", "pgq_broadcast_retry_main",
-		BgWorkerStart_PostmasterStart, false, 0};
-	static BackgroundWorkerHandle *handle = NULL;
-	static uint64 started_at = 0;
-	uint64		delay = pg_atomic_read_u64(&shared->retry_delay_us);
-
-	if (pg_atomic_read_u32(&shared->needs_retry) == 0 || pgq_now_mono() < started_at + delay ||
-		pgq_bgworker_is_running(&handle) || !pgq_bgworker_start(&spec, &handle))
-		return;
-	started_at = pgq_now_mono();
-	delay = Max(delay + delay / 4, RETRY_MIN_US);
-	pg_atomic_write_u64(&shared->retry_delay_us, Min(delay, RETRY_MAX_US));
-}
-
 /* Main function of the retry worker, which makes one attempt. */
 void
 pgq_broadcast_retry_main(Datum arg)
 {
 	pgq_bgworker_handle_signals(die);
 	CreateAuxProcessResourceOwner();	/* for the hash functions of a secret rotation */
-	is_retry_worker = true;
+	pgq_am_broadcast_retry_worker = true;
 	store_and_apply_payload("", InvalidXLogRecPtr, false);
 }
 
