@@ -317,6 +317,7 @@ extern int	http_find_recent_leader_changes(const HttpSnapshot *snapshot, HttpFai
 											int limit);
 
 extern bool http_is_leader_change_event(const HttpEvent *event);
+extern bool http_ends_leader_change(const HttpEvent *event);
 extern const char *http_describe_event_detail(const char *event, const char *detail);
 
 /* ---- http_status_json.c -------------------------------------------------------- */

@@ -55,6 +55,17 @@ http_is_leader_change_event(const HttpEvent *event)
 }
 
 /*
+ * Return true if the event completes or abandons a change of leader.
+ */
+bool
+http_ends_leader_change(const HttpEvent *event)
+{
+	int			step = find_failover_step(event);
+
+	return step >= 0 && steps[step].ends;
+}
+
+/*
  * Return the detail of a history event, in other words if its stored value would mislead.
  */
 const char *

@@ -22,6 +22,7 @@
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
 
 #define CHECK_STALE_US		(5 * INT64_C(60000000))
+#define DRILL_EFFECT_US		(2 * INT64_C(60000000))	/* a later change has another cause */
 #define FAILOVERS_SHOWN		5
 #define FAILOVERS_EXPANDED	2
 #define LAG_WARNING_BYTES	(16 * 1024 * 1024)	/* highlight the lag bar from this size on */
@@ -361,6 +362,27 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 }
 
 /*
+ * Return the fault of the drill that caused a change of leader, or NULL.  A standby learns of a
+ * drill by replay, so that event can also follow the loss of the leader.
+ */
+static const char *
+find_drill(const HttpSnapshot *snapshot, const HttpFailover *failover)
+{
+	for (int i = failover->last - 1; i >= 0; i--)
+	{
+		const HttpEvent *event = &snapshot->events[i];
+
+		if (snapshot->events[failover->first].at - event->at > DRILL_EFFECT_US)
+			break;
+		if (strcmp(event->event, "drill") == 0)
+			return event->detail;
+		if (http_ends_leader_change(event))
+			break;
+	}
+	return NULL;
+}
+
+/*
  * Append the description of one change of leader.  The total duration is shown only if this node
  * became the leader.  On any other node, the events do not show how long there was no leader: the
  * node might have been down, and have started to follow much later.
@@ -370,8 +392,16 @@ add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuf
 {
 	const HttpEvent *first = &snapshot->events[failover->first];
 	const HttpEvent *last = &snapshot->events[failover->last];
+	const char *drill = find_drill(snapshot, failover);
 
-	http_buf_append(body, "<div class=\"failover\">\n<p><strong>");
+	http_buf_append(body, "<div class=\"failover\">\n<p>");
+	if (drill != NULL)
+	{
+		http_buf_append(body, "Drill (");
+		http_buf_append_html_escaped(body, drill);
+		http_buf_append(body, "): ");
+	}
+	http_buf_append(body, "<strong>");
 	http_buf_append_html_escaped(body, failover->took_over ? snapshot->name : last->node);
 	if (failover->took_over)
 	{

@@ -282,7 +282,7 @@ add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
 	strlcpy(event->event, entry->event, sizeof(event->event));
 	strlcpy(event->node, entry->node, sizeof(event->node));
 	strlcpy(event->detail, entry->detail, sizeof(event->detail));
-	ring->count += http_is_leader_change_event(event);
+	ring->count += http_is_leader_change_event(event) || strcmp(event->event, "drill") == 0;
 }
 
 /*
