@@ -407,6 +407,22 @@ systemd_control_unit(const char *action, const char *unit)
 		ask_program(arguments, NULL);
 }
 
+/* Add the end of a unit's journal to an error.  Returns false if this user cannot read any. */
+bool
+systemd_quote_journal(const char *unit)
+{
+	const char *arguments[] = {"/usr/bin/env", "journalctl", "--quiet", "--no-pager", "--lines=20",
+	"--unit", unit, NULL};
+	SimpleStringList lines = {0};
+
+	if (!hear_program(arguments, collect_line, &lines) || lines.head == NULL)
+		return false;
+	pg_log_error_detail("The journal of the unit ends with:");
+	for (SimpleStringListCell *line = lines.head; line != NULL; line = line->next)
+		fprintf(stderr, "  %s\n", line->val);
+	return true;
+}
+
 /* ---- restart after a crash ---- */
 
 /* Return true if systemd reports that it does not restart the unit after a crash. */

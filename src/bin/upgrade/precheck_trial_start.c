@@ -166,22 +166,6 @@ read_startup_failure_reason(const char *log)
 }
 
 /*
- * Start a server.  On failure, print the reason from its server.log and return false.
- */
-bool
-start_server_reporting_failure(const LocalServer *server)
-{
-	char	   *reason;
-
-	if (server_start(server))
-		return true;
-	reason = read_startup_failure_reason(path_join(server->directory, "server.log"));
-	if (reason != NULL)
-		pg_log_error_detail("The server reported: %s", reason);
-	return false;
-}
-
-/*
  * Configure the test server to run next to the old one: no TCP connections, little shared memory,
  * and untranslated messages on stderr.
  */

@@ -160,7 +160,6 @@ extern void copy_auth_include_files(const char *from, const char *to);
 extern bool new_server_write_config(const UpgradeState *upgrade, const char *directory);
 
 /* precheck_trial_start.c */
-extern bool start_server_reporting_failure(const LocalServer *server);
 
 /* bootstrap_and_subscribe.c */
 extern bool new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade);
