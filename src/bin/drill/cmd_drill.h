@@ -28,6 +28,22 @@ typedef enum DrillFault
 /* Names of the faults, as accepted by --fault and by quorum.drill(). */
 extern const char *const drill_fault_names[DRILL_FAULTS];
 
+#define DRILL_LIST_MAX	32
+
+typedef struct DrillFaults
+{
+	DrillFault	list[DRILL_LIST_MAX];
+	int			count;
+} DrillFaults;
+
+/* What a passed drill does not prove. */
+#define DRILL_CAVEAT \
+	"These pauses are the cluster's. An application can wait longer, depending on its timeouts."
+
+/* ---- cmd_drill.c ---- */
+
+extern bool drill_option_set_faults(const Option *option, char *value);
+
 /* ---- drill_prerequisites.c ---- */
 
 extern bool drill_check_prerequisites(const Survey *survey, const DrillFault *faults,
@@ -57,6 +73,7 @@ typedef struct DrillLog
 	bool		stop;			/* set by the main process to stop the writer */
 	int			unknown;		/* INSERTs whose outcome is unknown */
 	int			refused;		/* INSERTs that failed with an ERROR */
+	char		error[256];		/* the last error of the initial leader; always terminated */
 	int64		next_id;
 	DrillAck	acks[DRILL_ACKS_MAX];
 } DrillLog;
@@ -131,11 +148,16 @@ typedef struct Drill
 {
 	const Survey *initial_survey;	/* the cluster at the start of the drill */
 	int			wait_seconds;	/* time limit for the cluster to become healthy */
+	bool		wait_expired;	/* that limit was reached, and is not granted again */
 	DrillWriter writer;
 	DrillVictim victim;
 	int64		next_id;
 	int64		table_rows;		/* rows in the table after the previous round */
 } Drill;
+
+extern bool drill_send_fault(PGconn *conn, DrillFault fault);
+extern bool drill_fault_was_rejected(PGconn *conn);
+extern bool drill_cluster_has_recovered(const Survey *survey, const char *old);
 
 extern bool drill_inject_fault_and_measure(Drill *drill, DrillFault fault, DrillRound *round);
 

@@ -176,7 +176,7 @@ append_page_header(PQExpBuffer page, const DrillReport *report)
 	appendPQExpBuffer(page, "<header>\n<h1>Failover drill: <span class=\"%s\">%s</span></h1>\n<p>",
 					  report->passed ? "ok" : "error", word);
 	append_html_escaped(page, report->summary);
-	appendPQExpBufferStr(page, ".</p>\n<p class=\"quiet\">");
+	appendPQExpBufferStr(page, ".</p>\n<p>" DRILL_CAVEAT "</p>\n<p class=\"quiet\">");
 	append_utc_time(page, report->started_at);
 	appendPQExpBufferStr(page, " to ");
 	append_utc_time(page, report->ended_at);

@@ -8,13 +8,12 @@
  */
 #include "cmd_drill.h"
 
-#include <signal.h>
-#include <sys/shm.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "bin/host/member_config_files.h"
 #include "bin/host/local_server_control.h"
+#include "bin/host/server_startup.h"
 #include "bin/base/file_io.h"
 #include "bin/cluster/member_survey.h"
 
@@ -22,23 +21,14 @@
 															 * server */
 #define WARN_OPERATOR_AFTER_US	(15 * INT64CONST(1000000))	/* after this downtime, ask for a manual
 															 * start */
-#define PID_LINES				7
 
-/* Read the postmaster's PID and shared memory ID from postmaster.pid.  Returns false on failure. */
-static bool
-read_pid_file(const char *directory, pid_t *postmaster, int *segment)
+/* Return the process ID in postmaster.pid, or 0 if that file cannot be read. */
+static pid_t
+read_postmaster_pid(const char *directory)
 {
-	char	   *text = file_read_if_possible(psprintf("%s/postmaster.pid", directory));
-	char	   *line = NULL;
+	const char *text = file_read_if_possible(psprintf("%s/postmaster.pid", directory));
 
-	*segment = -1;
-	for (int number = 1; text != NULL && number <= PID_LINES; number++)
-	{
-		line = strsep(&text, "\n");
-		if (number == 1)
-			*postmaster = atoi(line);
-	}
-	return line != NULL && sscanf(line, "%*u %d", segment) == 1 && *postmaster > 0;
+	return text != NULL ? atoi(text) : 0;
 }
 
 static bool
@@ -82,7 +72,7 @@ drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 	 * The same path may exist on several hosts.  The server is local only if our backend is a child
 	 * of the postmaster in the local postmaster.pid.  Root must not rely on that file.
 	 */
-	if (geteuid() == 0 || !read_pid_file(server.directory, &victim->postmaster, &victim->shmid) ||
+	if (geteuid() == 0 || (victim->postmaster = read_postmaster_pid(server.directory)) <= 0 ||
 		process_parent(PQbackendPID(conn)) != victim->postmaster)
 		return;
 	find_config_directory(&server);
@@ -91,6 +81,7 @@ drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 		return;
 	server.log = log_path_of_postmaster(victim->postmaster);
 	victim->server = server;
+	victim->shmid = startup_old_segment(server.directory);
 	victim->unit_restarts = victim->unit != NULL && unit_restarts_automatically(victim->unit);
 	victim->supervised = process_parent(victim->postmaster) > 1;
 }
@@ -99,11 +90,9 @@ drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 static bool
 new_postmaster_is_running(const DrillVictim *victim)
 {
-	pid_t		postmaster = 0;
-	int			segment;
+	pid_t		postmaster = read_postmaster_pid(victim->server.directory);
 
-	(void) read_pid_file(victim->server.directory, &postmaster, &segment);
-	return postmaster > 0 && postmaster != victim->postmaster && kill(postmaster, 0) == 0;
+	return postmaster != victim->postmaster && process_is_alive(postmaster);
 }
 
 /*
@@ -113,10 +102,7 @@ new_postmaster_is_running(const DrillVictim *victim)
 static bool
 old_processes_have_exited(const DrillVictim *victim)
 {
-	struct shmid_ds segment;
-
-	return kill(victim->postmaster, 0) != 0 &&
-		(shmctl(victim->shmid, IPC_STAT, &segment) != 0 || segment.shm_nattch == 0);
+	return !process_is_alive(victim->postmaster) && !startup_segment_is_in_use(victim->shmid);
 }
 
 static void
