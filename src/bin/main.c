@@ -23,6 +23,7 @@ typedef struct Subcommand
 
 static const Subcommand subcommands[] = {
 	{"Create a cluster:", NULL, NULL},
+	{"sandbox", cmd_sandbox, "run a command, or your shell, against a temporary cluster"},
 	{"up", cmd_up, "start this member; first create or join the cluster if necessary"},
 	{"init", cmd_init, "create a one-member cluster from a running server or an empty directory"},
 	{"join", cmd_join, "add a member on this host, with a copy of the cluster's data"},

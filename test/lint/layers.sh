@@ -20,7 +20,7 @@ library='core http net shared
 	features/prewarm features/proxy
 	pg'
 command='core http net shared bin/base bin/host bin/cluster bin
-	bin/settings bin/member bin/restore bin/undo bin/upgrade bin/drill bin/hold bin/takeover bin/up bin/uninstall
+	bin/settings bin/member bin/restore bin/undo bin/upgrade bin/drill bin/hold bin/takeover bin/up bin/uninstall bin/sandbox
 	bin/main.c'
 witness='core http net shared bin/base witness'
 
