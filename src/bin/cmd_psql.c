@@ -110,8 +110,9 @@ cmd_psql(int argc, char **argv)
 		END_OF_OPTIONS
 	};
 
-	append_argument(&arguments, program("psql"));
+	append_argument(&arguments, NULL);
 	read_options(argc, argv, options, help, 2);
+	arguments.list[0] = program("psql");	/* --help works without it */
 	if (optind < argc && common.dbname == NULL)
 		common.dbname = argv[optind++];
 	if (optind < argc && common.username == NULL)
