@@ -68,7 +68,8 @@ startup_remove_locks_of_zombie(const LocalServer *server)
 		return;
 	others = server_setting(server, "unix_socket_directories");
 	for (const char *at = first; at != NULL; at = others != NULL ? next_name(&others) : NULL)
-		remove_lock_of_process(psprintf("%s/.s.PGSQL.%s.lock", resolve_in_directory(server->directory, at), port), pid);
+		remove_lock_of_process(psprintf("%s/.s.PGSQL.%s.lock",
+										resolve_in_directory(server->directory, at), port), pid);
 	remove_lock_of_process(psprintf("%s/postmaster.pid", server->directory), pid);
 }
 
@@ -82,10 +83,10 @@ startup_log_mark(const char *path)
 }
 
 /*
- * Print the last lines after the mark, and return false if there are none.  They are not selected
- * by severity, which may be translated: the cause often precedes the FATAL message as a LOG line.
+ * Print the last lines after the mark.  They are not selected by severity, which may be
+ * translated: the cause often precedes the FATAL message as a LOG line.
  */
-static bool
+static void
 quote_last_lines(const StartupLog *log)
 {
 	char		text[QUOTED_BYTES + 1] = "";
@@ -96,32 +97,31 @@ quote_last_lines(const StartupLog *log)
 
 	if (stat(log->path, &status) != 0 || !S_ISREG(status.st_mode) || status.st_mtime < log->since ||
 		(file = fopen(log->path, "r")) == NULL)
-		return false;
+		return;
 	(void) fseeko(file, Max(log->offset, status.st_size - QUOTED_BYTES), SEEK_SET);
 	start = text + fread(text, 1, QUOTED_BYTES, file);
 	fclose(file);
 	if (start == text)
-		return false;
+		return;
 	while (start > text && (start[-1] != '\n' || ++lines <= QUOTED_LINES))
 		start--;
 	pg_log_error_detail("The server log \"%s\" ends with:", log->path);
 	while (start != NULL && *start != '\0')
 		fprintf(stderr, "  %s\n", strsep(&start, "\n"));
-	return true;
 }
 
 /*
  * Add to an error what the server in "directory" has logged since the mark, also through its
- * logging collector.  Returns false if nothing was found.
+ * logging collector.
  */
-bool
+void
 startup_log_quote(const StartupLog *log, const char *directory)
 {
 	char	   *files = file_read_if_possible(psprintf("%s/current_logfiles", directory));
 	const char *collected = files != NULL ? strchr(strsep(&files, "\n"), ' ') : NULL;
-	bool		found = quote_last_lines(log);
 
+	quote_last_lines(log);
 	if (collected != NULL)
-		found |= quote_last_lines(&(StartupLog) {resolve_in_directory(directory, collected + 1), 0, log->since});
-	return found;
+		quote_last_lines(&(StartupLog) {.path = resolve_in_directory(directory, collected + 1),
+						 .since = log->since});
 }

@@ -20,6 +20,6 @@ extern bool startup_segment_is_in_use(int segment);
 extern void startup_remove_locks_of_zombie(const LocalServer *server);
 
 extern StartupLog startup_log_mark(const char *path);
-extern bool startup_log_quote(const StartupLog *log, const char *directory);
+extern void startup_log_quote(const StartupLog *log, const char *directory);
 
 #endif							/* PGQ_SERVER_STARTUP_H */

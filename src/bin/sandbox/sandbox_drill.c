@@ -90,7 +90,8 @@ cause_fault(const Survey *before, DrillFault fault, int64 started_at, FaultList 
 					  drill_fault_names[fault], before->leader->name);
 	if (after != NULL)
 	{
-		const char *pause = query_value(after->leader->endpoint->conn, pause_sql, 1, &before->term, DRILL_QUERY_TIMEOUT_MS);
+		const char *pause = query_value(after->leader->endpoint->conn, pause_sql, 1,
+										&before->term, DRILL_QUERY_TIMEOUT_MS);
 
 		appendPQExpBuffer(list->text, ": %s took over", after->leader->name);
 		if (pause != NULL && atoll(pause) > 0)
@@ -120,14 +121,15 @@ repeat_faults(const Sandbox *sandbox)
 	(void) signal(SIGTERM, note_termination);
 	while (healthy && !sandbox->progress->command_ended)
 	{
+		DrillFault	fault = faults->list[list.count % faults->count];
 		Retry		calm = retry_for(CALM_MS, SANDBOX_POLL_MS);
 		Survey	   *survey;
 
 		while (retry_next(&calm) && !sandbox->progress->command_ended)
 			continue;
 		survey = await_health("recover", 0, NULL);
-		healthy = survey != NULL && (sandbox->progress->command_ended ||
-									 cause_fault(survey, faults->list[list.count % faults->count], started_at, &list));
+		healthy = survey != NULL &&
+			(sandbox->progress->command_ended || cause_fault(survey, fault, started_at, &list));
 		if (survey != NULL)
 			survey_free(survey);
 	}
@@ -154,7 +156,8 @@ sandbox_drill_run(const Sandbox *sandbox)
 		sandbox_wait_for(&sandbox->progress->joined[i]);
 	survey = await_health("become healthy", 0, NULL);
 	if (survey == NULL ||
-		(sandbox->faults.count > 0 && !drill_check_prerequisites(survey, sandbox->faults.list, sandbox->faults.count)))
+		(sandbox->faults.count > 0 &&
+		 !drill_check_prerequisites(survey, sandbox->faults.list, sandbox->faults.count)))
 		return false;
 	survey_free(survey);
 	sandbox->progress->ready = true;

@@ -161,7 +161,8 @@ wait_for_end(Keeper *keeper)
 {
 	int			stop_signal;
 
-	while ((keeper->command != 0 || (keeper->drill != 0 && keeper->command_code != EXIT_INTERRUPTED)) &&
+	while ((keeper->command != 0 || keeper->drill != 0) &&
+		   keeper->command_code != EXIT_INTERRUPTED &&
 		   !keeper->failed && progress->stop_signal == 0 && getppid() == keeper->parent)
 	{
 		sleep_ms(SANDBOX_POLL_MS);
@@ -170,9 +171,11 @@ wait_for_end(Keeper *keeper)
 	stop_signal = progress->stop_signal;
 	if (stop_signal != 0 && keeper->command != 0)
 	{
+		Retry		retry = retry_for(GRACE_MS, SANDBOX_POLL_MS);
+
 		/* The command may need the cluster for its own cleanup. */
 		(void) kill(keeper->command, stop_signal);
-		for (Retry retry = retry_for(GRACE_MS, SANDBOX_POLL_MS); keeper->command != 0 && retry_next(&retry);)
+		while (keeper->command != 0 && retry_next(&retry))
 			collect_from_children(keeper);
 		if (keeper->command != 0)
 			(void) kill(keeper->command, SIGKILL);
@@ -248,13 +251,14 @@ keeper_main(const Sandbox *sandbox, pid_t parent)
 int
 sandbox_run(const Sandbox *sandbox)
 {
+	struct sigaction note = {.sa_sigaction = note_stop_signal, .sa_flags = SA_SIGINFO | SA_RESTART};
 	pid_t		self = getpid();
 	pid_t		keeper;
 	int			status = W_EXITCODE(EXIT_DEGRADED, 0);
 
 	progress = sandbox->progress;
 	(void) signal(SIGCHLD, SIG_DFL);
-	set_stop_action((struct sigaction) {.sa_sigaction = note_stop_signal, .sa_flags = SA_SIGINFO | SA_RESTART});
+	set_stop_action(note);
 	(void) prctl(PR_SET_CHILD_SUBREAPER, 1);
 	keeper = interrupted() ? -1 : fork();
 	if (keeper == 0)

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "bin/cluster/member_survey.h"
+#include "bin/host/server_startup.h"
 #include "bin/member/inherit_attributes.h"
 
 #define PACKAGE_DIRECTORY	"/var/lib/pg_quorum"	/* see witness/pg_quorum-witness.service */
@@ -80,9 +81,8 @@ up_witness_configure(const Up *up)
 
 /* Start the witness as a daemon that logs to a file. */
 static void
-start_in_background(const Up *up)
+start_in_background(const Up *up, const char *log)
 {
-	const char *log = up->setup.server.log != NULL ? up->setup.server.log : up_path(up, "witness.log");
 	pid_t		pid = up_fork();
 	int			fd;
 
@@ -105,21 +105,26 @@ bool
 up_witness_start(const Up *up)
 {
 	const char *unit = up->setup.server.unit;
+	StartupLog	log = startup_log_mark(up->setup.server.log != NULL ? up->setup.server.log :
+									   up_path(up, "witness.log"));
 	int64		deadline = monotonic_ms() + START_MS;
 
 	if (unit == NULL && strcmp(up->setup.server.directory, PACKAGE_DIRECTORY) == 0 &&
 		access("/run/systemd/system", F_OK) == 0)
 		unit = PACKAGE_UNIT;
 	if (unit == NULL)
-		start_in_background(up);
+		start_in_background(up, log.path);
 	else if (!systemd_control_unit("start", unit))
 		return refuse("could not start systemd unit \"%s\"", "Starting the unit of the witness requires root "
 															 "privileges. Run the same command as root.", unit);
 	while (!up_witness_is_running(up) && !interrupted() && monotonic_ms() < deadline)
 		up_sleep(10);
-	return up_witness_is_running(up) ||
-		refuse("the witness has not started", "See witness.log in the witness's directory, or the "
-											  "systemd journal.");
+	if (up_witness_is_running(up))
+		return true;
+	pg_log_error("the witness has not started");
+	startup_log_quote(&log, up->setup.server.directory);
+	pg_log_error_hint("See witness.log in the witness's directory, or the systemd journal.");
+	return false;
 }
 
 static bool
