@@ -612,6 +612,36 @@ test_failovers(void)
 	test_claim(http_find_recent_leader_changes(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
 }
 
+/* Return how many changes of leader the page marks as drills, given these events. */
+static int
+count_drills(const char *events, int64_t interval_us)
+{
+	int			count = 0;
+	int			length;
+
+	fill(1, "a");
+	for (int i = 0; sscanf(events, "%20s%n", snapshot.events[i].event, &length) == 1; i++)
+	{
+		snapshot.events[i].at = i * interval_us;
+		snapshot.event_count = i + 1;
+		events += length;
+	}
+	(void) ask("GET", "/status");
+	for (const char *at = answered; (at = strstr(at, "Drill (")) != NULL; at++)
+		count++;
+	return count;
+}
+
+static void
+test_drills(void)
+{
+	test_claim(count_drills("drill leader_lost following leader_lost gate_open", 1) == 1,
+			   "the page marks a drill, but not the next failure");
+	test_claim(count_drills("leader_lost drill gate_open", 1) == 1, "... also if the drill is replayed late");
+	test_claim(count_drills("drill hand_over hand_over_failed stepped_down following", 1) == 0 &&
+			   count_drills("drill leader_lost following", 600000000) == 0, "... but not a drill without effect");
+}
+
 static void
 test_remaining_voters(void)
 {
@@ -641,5 +671,6 @@ main(void)
 	test_problem_kinds();
 	test_findings();
 	test_failovers();
+	test_drills();
 	return test_done();
 }
