@@ -144,7 +144,7 @@ sub run_all_subcommands
 			'--wait=1'
 		],
 		[ 'join', place(5), @settings, "\@$token" ]);
-	my %tried = map { $_->[0] => 1 } @commands;
+	my %tried = map { $_->[0] => 1 } @commands, ['sandbox'];    # a sandbox uses no existing cluster
 	my (@runs, @wrong);
 
 	is(join(' ', grep { !$tried{$_} } (run_it('pg_quorum', '--help'))[1] =~ /^  ([a-z]+) {2,}[a-z]/mg),
