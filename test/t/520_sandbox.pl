@@ -13,6 +13,7 @@ for my $case ([ '--drill=kill,flood', 'unknown fault "flood"' ], [ '--set=Port=1
 {
 	like(join('|', command('sandbox', $case->[0], 'true')), qr/^4\|\|.*\Q$case->[1]/, "$case->[0] is rejected");
 }
+like((command(qw(sandbox --set=fsync=off true)))[2], qr/cannot run with this value of "fsync"/, 'so is fsync=off');
 my $broken = QuorumSandbox->start('--set=shared_buffers=lots');
 is($broken->finish, 1, 'a server that cannot start fails the sandbox');
 like($broken->{err}, qr/invalid value for parameter "shared_buffers"/, '... with the reason from its log');
