@@ -165,3 +165,32 @@ connect_start(const ConnSpec *spec, const char *const overrides[][2], int count)
 	}
 	return connect_with_defaults(PQconnectStart, options.text);
 }
+
+/*
+ * Return the settings that every session of the command overrides, because a value of the server,
+ * database or role could end the session, reject its statements, or make it call a user's function.
+ *
+ * "format" is applied to each name and value.  The values are escaped for startup options and for
+ * E'' strings.  "conn" gives the server's version; if it is NULL, the result suits all versions.
+ */
+char *
+session_overrides(const char *format, const PGconn *conn)
+{
+	static const char *const settings[][2] = {
+		{"search_path", ""},
+		{"standard_conforming_strings", "on"},
+		{"default_transaction_isolation", "read\\ committed"},
+		{"default_transaction_read_only", "off"},
+		{"statement_timeout", "0"},
+		{"idle_session_timeout", "0"},
+		{"idle_in_transaction_session_timeout", "0"}
+	};
+	PQExpBufferData text;
+
+	initPQExpBuffer(&text);
+	for (size_t i = 0; i < lengthof(settings); i++)
+		appendPQExpBuffer(&text, format, settings[i][0], settings[i][1]);
+	if (PQserverVersion(conn) >= 170000)
+		appendPQExpBuffer(&text, format, "transaction_timeout", "0");
+	return text.data;
+}

@@ -123,8 +123,6 @@ make_directory(Setup *setup, const CommonOptions *common)
 {
 	bool		begun = access(mark_of(setup), F_OK) == 0;
 	int			port = DEF_PGPORT;
-	char	   *host;
-	char	   *running;
 
 	if (setup->host == NULL)
 		return refuse("the address of this member is not known",
@@ -135,7 +133,7 @@ make_directory(Setup *setup, const CommonOptions *common)
 		return refuse("directory \"%s\" is not empty",
 					  "To turn an existing server into a cluster, start it and omit --initdb.",
 					  setup->server.directory);
-	if (begun && server_address(setup->server.directory, &host, &running))
+	if (begun && server_is_running(setup->server.directory))
 		return true;
 	if ((common->port != NULL && !port_option(common->port, &port)) || !check_ports(setup, port) ||
 		(!begun && !run_initdb(setup)))

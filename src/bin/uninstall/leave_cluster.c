@@ -103,11 +103,13 @@ connect_as_member(const Uninstall *uninstall, const char *database)
 
 	/* The server would repeat the warning of plan_standby_removals(). */
 	pgq_conninfo_add(&builder, "options",
-					 SAFE_SESSION_OPTIONS " -c quorum.connect_to=here -c client_min_messages=error");
+					 psprintf("%s -c quorum.connect_to=here -c client_min_messages=error", SAFE_SESSION_OPTIONS));
 	pgq_conninfo_add(&builder, "target_session_attrs", "primary");
 	libpq_env_hide();
 	conn = connect_with(builder.text, NULL);
 	libpq_env_restore();
+	if (PQstatus(conn) == CONNECTION_OK)
+		(void) session_apply_overrides(conn, STATEMENT_TIMEOUT_MS);
 	return conn;
 }
 

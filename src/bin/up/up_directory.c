@@ -128,34 +128,13 @@ up_directory_prepare_and_lock(const Up *up)
 }
 
 /*
- * Return the process ID in postmaster.pid, or 0 if that process is no server of this directory.
- * In a new container the number often belongs to another process, or to this one.
- */
-static int
-find_postmaster(const Up *up)
-{
-	const char *line = pid_file_line(up->setup.server.directory, 1);
-	int			pid = line != NULL ? abs(atoi(line)) : 0;
-	const char *name = pid > 0 ? file_read_if_possible(psprintf("/proc/%d/comm", pid)) : NULL;
-	struct stat own;
-	struct stat its;
-
-	if (name == NULL || strncmp(name, "post", 4) != 0)
-		return 0;
-	if (stat(up->setup.server.directory, &own) != 0)
-		pgq_file_fail("access", up->setup.server.directory);
-	if (stat(psprintf("/proc/%d/cwd", pid), &its) != 0)
-		return errno != ENOENT && kill(pid, 0) == 0 ? pid : 0;
-	return own.st_dev == its.st_dev && own.st_ino == its.st_ino ? pid : 0;
-}
-
-/*
  * Return true if the server or witness of the directory is running.
  */
 bool
 up_server_is_running(const Up *up)
 {
-	return up->self.is_witness ? up_witness_is_running(up) : find_postmaster(up) != 0;
+	return up->self.is_witness ? up_witness_is_running(up) :
+		server_is_running(up->setup.server.directory);
 }
 
 /* Output callback for "pg_quorum_witness --members": store the name of the member. */
@@ -315,10 +294,10 @@ up_directory_prepare_start(const Up *up)
 	static const char *const private[] = {".", PGQ_KEY_DIR, PGQ_KEY_DIR_SECRET,
 	PGQ_KEY_DIR_PASSFILE, PGQ_KEY_DIR_SERVER_PEM, PGQ_PLAIN_SECRET, PGQ_PLAIN_PASSFILE};
 	struct stat status;
-	char	   *host;
-	char	   *port;
+	const char *pid = pid_file_line(up->setup.server.directory, 1);
 
-	if (server_address(up->setup.server.directory, &host, &port) && find_postmaster(up) == 0)
+	if (pid != NULL && atoi(pid) > 0 && (kill(atoi(pid), 0) == 0 || errno == EPERM) &&
+		!up_server_is_running(up))
 		(void) unlink(up_path(up, "postmaster.pid"));
 	for (size_t i = 0; i < lengthof(private); i++)
 	{

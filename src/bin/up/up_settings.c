@@ -194,7 +194,7 @@ connect_as_superuser(const Up *up)
 	PGconn	   *conn = NULL;
 
 	libpq_env_hide();
-	if (up_server_is_running(up) && server_address(up->setup.server.directory, &host, &port))
+	if (server_address(up->setup.server.directory, &host, &port))
 		conn = connect_with("connect_timeout=10", "host", host, "port", port,
 							"user", up->setup.superuser, "dbname", up->setup.dbname, NULL);
 	libpq_env_restore();

@@ -157,7 +157,7 @@ detect_old_config_directory(UpgradeState *upgrade)
 static void
 reuse_old_member_address(UpgradeState *upgrade)
 {
-	char	   *address = sql_get_value(upgrade->local_member->endpoint->conn, "SHOW quorum.address");
+	char	   *address = sql_get_value_or_exit(upgrade->local_member->endpoint->conn, "SHOW quorum.address");
 	char	   *host;
 
 	upgrade->port = atoi(upgrade->local_member->pg_port);
@@ -202,15 +202,15 @@ upgrade_lock_and_init_state(UpgradeState *upgrade)
 	if (!find_local_member(upgrade))
 		return false;
 	detect_old_config_directory(upgrade);
-	superuser_setting = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
-	if (superuser_setting == NULL || strcmp(superuser_setting, "on") != 0)
+	superuser_setting = sql_get_value_or_exit(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
+	if (strcmp(superuser_setting, "on") != 0)
 	{
 		pg_log_error("role \"%s\" is not a superuser", PQuser(upgrade->env.leader));
 		pg_log_error_hint("Connect as a superuser with -U.");
 		return false;
 	}
-	upgrade->bootstrap_superuser = sql_get_value(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
-												 " WHERE oid = 10");
+	upgrade->bootstrap_superuser = sql_get_value_or_exit(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
+														 " WHERE oid = 10");
 	upgrade->database = PQdb(upgrade->env.leader);
 	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
 	upgrade->clone.server.directory = path_join(upgrade->work_dir, "copy");

@@ -230,7 +230,7 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 												   &upgrade->env.icu_version_differs);
 		PQfinish(conn);
 	}
-	if (server_address(directory, &host, &port))
+	if (server_is_running(directory))
 		(void) hear_program(stop, NULL, NULL);
 	return reason;
 }

@@ -144,7 +144,7 @@ upgrade_role_connect_local(const UpgradeState *upgrade)
 	PGconn	   *conn =
 		connect_with(upgrade_role_local_conninfo(upgrade), "password", upgrade->password, NULL);
 
-	if (PQstatus(conn) == CONNECTION_OK && sql_exec(conn, "SET search_path = ''"))
+	if (PQstatus(conn) == CONNECTION_OK && session_apply_overrides(conn, STATEMENT_TIMEOUT_MS))
 		return conn;
 	pg_log_error("%s", PQerrorMessage(conn));
 	PQfinish(conn);
@@ -190,17 +190,16 @@ upgrade_role_remove_password_file(const UpgradeState *upgrade)
 static bool
 configure_role_in_database(PGconn *leader, const char *database)
 {
-	static const char *const settings[] = {"default_transaction_read_only = off", "role = none",
-	"search_path = ''", "statement_timeout = 0"};
+	char	   *settings = psprintf("%srole = none", session_overrides("%s = E'%s';", leader));
 	char	   *name = escape_identifier(leader, database);
 
 	if (PQserverVersion(leader) >= 170000 &&
 		!sql_exec(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET event_triggers = off", name)))
 		return false;
-	for (size_t i = 0; i < lengthof(settings); i++)
+	while (settings != NULL)
 	{
 		if (!sql_exec(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET %s", name,
-									   settings[i])))
+									   strsep(&settings, ";"))))
 			return false;
 	}
 	/* CONNECT may have been revoked from PUBLIC. */
@@ -262,7 +261,7 @@ record_copy_location(const UpgradeState *upgrade)
 char *
 find_other_copy_location(const UpgradeState *upgrade)
 {
-	char	   *location = sql_get_value(upgrade->env.leader, "SELECT " COPY_LOCATION_SQL);
+	char	   *location = sql_get_value_or_exit(upgrade->env.leader, "SELECT " COPY_LOCATION_SQL);
 
 	if (location == NULL ||
 		(!upgrade->env.in_place && strcmp(location, describe_copy_location(upgrade)) == 0))
@@ -296,8 +295,8 @@ mark_other_cluster_abandoned(const UpgradeState *upgrade)
 char *
 get_abandoned_cluster_comment(const UpgradeState *upgrade)
 {
-	return sql_get_value(upgrade->env.leader, "SELECT place FROM " COPY_LOCATION_SQL " AS p (place)"
-						 " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') > 0");
+	return sql_get_value_or_exit(upgrade->env.leader, "SELECT place FROM " COPY_LOCATION_SQL " AS p (place)"
+								 " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') > 0");
 }
 
 /*
@@ -475,8 +474,8 @@ upgrade_role_create_and_ensure_access(UpgradeState *upgrade)
 bool
 upgrade_role_exists(const UpgradeState *upgrade)
 {
-	return sql_get_value(upgrade->env.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
-						 UPGRADE_NAME "'") != NULL;
+	return sql_get_value_or_exit(upgrade->env.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
+								 UPGRADE_NAME "'") != NULL;
 }
 
 /*

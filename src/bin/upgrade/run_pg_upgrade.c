@@ -175,22 +175,22 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	/* The files may have a higher value than the running server, if a restart is pending. */
 	for (size_t i = 0; i < lengthof(names); i++)
 		settings_add(settings, names[i],
-					 sql_get_value(upgrade->env.leader,
-								   psprintf("SELECT greatest(current_setting('%s')::int4, (SELECT value::int4"
-											" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$')) + %d",
-											names[i], configured_settings_sql, names[i], more)));
+					 sql_get_value_or_exit(upgrade->env.leader,
+										   psprintf("SELECT greatest(current_setting('%s')::int4, (SELECT value::int4"
+													" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$')) + %d",
+													names[i], configured_settings_sql, names[i], more)));
 	slots = !new_version_has_setting(&upgrade->env, "autovacuum_worker_slots") ? NULL :
-		sql_get_value(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
-					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
+		sql_get_value_or_exit(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
+							  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
 	if (slots != NULL)			/* autovacuum_max_workers exceeds autovacuum_worker_slots */
 		settings_add(settings, "autovacuum_worker_slots", slots);
 	if (new_version_has_setting(&upgrade->env, "max_active_replication_origins"))
 		settings_add(settings, "max_active_replication_origins",
-					 sql_get_value(upgrade->env.leader,
-								   psprintf("SELECT greatest(pg_catalog.current_setting("
-											"'max_active_replication_origins', true)::int4,"
-											" %d + pg_catalog.count(*)) FROM pg_catalog.pg_subscription",
-											upgrade->database_count + 10)));
+					 sql_get_value_or_exit(upgrade->env.leader,
+										   psprintf("SELECT greatest(pg_catalog.current_setting("
+													"'max_active_replication_origins', true)::int4,"
+													" %d + pg_catalog.count(*)) FROM pg_catalog.pg_subscription",
+													upgrade->database_count + 10)));
 	row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
 	if (row != NULL && new_version_has_setting(&upgrade->env, "output_plugin_libraries"))
 		settings_add(settings, "output_plugin_libraries", pg_strdup(result_field(row, 0, "plugins")));
