@@ -251,7 +251,7 @@ for my $layout (qw(packaged plain))
 		is($rc, 0, "$layout: n$number joins") or BAIL_OUT($output);
 		like(
 			$output,
-			qr/^taken from the leader, in \S+: .*archive_mode.*^kept as set on this host: work_mem$/ms,
+			qr/^taken from the leader, in \S+: .*archive_mode.*^differs from the leader: [^\n]*work_mem/ms,
 			'... and prints what it has taken and kept') if $number == $tuned;
 	}
 	unlike(

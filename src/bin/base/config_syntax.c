@@ -178,6 +178,8 @@ config_join_continued_lines(const char *text)
 {
 	char	   *joined = pg_strdup(text);
 
+	for (char *at = joined; (at = strstr(at, "\\\r\n")) != NULL;)
+		memmove(at, at + 3, strlen(at + 3) + 1);
 	for (char *at = strstr(joined, "\\\n"); at != NULL; at = strstr(at, "\\\n"))
 		memmove(at, at + 2, strlen(at + 2) + 1);
 	return joined;
@@ -202,8 +204,8 @@ config_hba_rule_has_typographic_quote(const char *rule)
 }
 
 /* Return the rule without its comment, with one space between fields and none after a comma. */
-static char *
-canonicalize_hba_rule(const char *rule)
+char *
+config_hba_canonical_rule(const char *rule)
 {
 	char	   *result = pg_malloc0(strlen(rule) + 1);
 	size_t		length = 0;
@@ -220,24 +222,14 @@ canonicalize_hba_rule(const char *rule)
 	return result;
 }
 
-/* Return true if a line of pg_hba.conf or pg_ident.conf includes a file, or has an @file. */
-bool
-config_hba_line_refers_to_file(const char *line)
-{
-	const char *rule = canonicalize_hba_rule(line);
-
-	return strncmp(rule, "include", strlen("include")) == 0 || strstr(rule, " @") != NULL ||
-		strstr(rule, ",@") != NULL;
-}
-
 /*
  * Return true if two lines of pg_hba.conf differ at most in whitespace and comments.
  */
 bool
 config_hba_rules_equal(const char *one, const char *other)
 {
-	char	   *first = canonicalize_hba_rule(one);
-	char	   *second = canonicalize_hba_rule(other);
+	char	   *first = config_hba_canonical_rule(one);
+	char	   *second = config_hba_canonical_rule(other);
 	bool		equal = strcmp(first, second) == 0;
 
 	pg_free(first);

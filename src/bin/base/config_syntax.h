@@ -13,7 +13,7 @@ extern const char *config_parse_setting(const char *line, bool in_file, char **n
 extern char *config_join_continued_lines(const char *text);
 extern char *config_trim(const char *text);
 extern bool config_hba_rule_has_typographic_quote(const char *rule);
-extern bool config_hba_line_refers_to_file(const char *line);
+extern char *config_hba_canonical_rule(const char *rule);
 extern bool config_hba_rules_equal(const char *one, const char *other);
 
 #endif							/* PGQ_CONFIG_SYNTAX_H */

@@ -8,6 +8,8 @@
  */
 #include "compare_config.h"
 
+#include "bin/host/member_config_files.h"
+
 /* The members on which a value must be the same. */
 typedef enum Scope
 {
@@ -92,6 +94,8 @@ build_settings_query(void)
 		appendPQExpBuffer(sql, "(%s), ", comparisons[i].sql != NULL ? comparisons[i].sql :
 						  psprintf("SELECT value FROM s WHERE name = '%s'", comparisons[i].name));
 	appendPQExpBufferStr(sql, "pg_catalog.current_setting('quorum.http_address', true) AS http,"
+						 " (SELECT value !~ 'snakeoil|" PGQ_KEY_DIR_SERVER_PEM "' AND pg_catalog.current_setting('ssl')::bool"
+						 " FROM s WHERE name = 'ssl_cert_file') AS own_certificate,"
 						 " pg_catalog.has_table_privilege('pg_catalog.pg_ident_file_mappings', 'SELECT') AND"
 						 " pg_catalog.has_function_privilege('pg_catalog.pg_ident_file_mappings()', 'EXECUTE')"
 						 " AS reads_mappings");
@@ -156,6 +160,24 @@ check_http_ports(const Survey *survey, PGresult *const *rows, CheckCounts *repor
 	if (with != NULL && without != NULL)
 		WARN(report, "quorum.http_address is set on %s, but not on %s - a load balancer cannot "
 					 "find a leader that has no HTTP port; set it on every member", with, without);
+}
+
+/* Warn if only some voters have a certificate that the user has installed. */
+static void
+check_certificates(const Survey *survey, PGresult *const *rows, CheckCounts *report)
+{
+	const char *names[2] = {NULL, NULL};	/* without and with one */
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const char *own = result_field(rows[i], 0, "own_certificate");
+
+		if (own != NULL && strcmp(survey->members[i].kind, "voter") == 0)
+			names[is_true(own)] = append_name(names[is_true(own)], survey->members[i].name);
+	}
+	if (names[false] != NULL && names[true] != NULL)
+		WARN(report, "clients that verify the certificate of %s will reject %s - install your "
+					 "certificate on every voter, and set ssl_cert_file and ssl_key_file", names[true], names[false]);
 }
 
 /*
@@ -241,5 +263,6 @@ compare_member_config(const Survey *survey, PGconn *const *conns, CheckCounts *r
 	for (int i = 0; i < (int) lengthof(comparisons); i++)
 		compare_column(survey, rows, i, report);
 	check_http_ports(survey, rows, report);
+	check_certificates(survey, rows, report);
 	check_ident_files(survey, conns, rows, report);
 }

@@ -68,7 +68,7 @@ config_system_value(const char *directory, const char *name)
 	return value_in(psprintf("%s/postgresql.auto.conf", directory), name);
 }
 
-/* Return true if both paths exist and lead to the same directory. */
+/* Return true if both paths exist and lead to the same directory or file. */
 bool
 is_same_directory(const char *a, const char *b)
 {
@@ -79,20 +79,18 @@ is_same_directory(const char *a, const char *b)
 		of_a.st_dev == of_b.st_dev && of_a.st_ino == of_b.st_ino;
 }
 
-void
-find_config_directory(LocalServer *server)
+char *
+debian_find_cluster(const char *directory)
 {
 	const char *root = getenv("PG_CLUSTER_CONF_ROOT");	/* as in postgresql-common */
 	char	   *of_version = psprintf("%s/%d", root != NULL ? root : "/etc/postgresql",
 									  PG_VERSION_NUM / 10000);
 	DIR		   *dir;
 	struct dirent *entry;
+	char	   *found = NULL;
 
-	if (server->config_directory != NULL || server->directory == NULL ||
-		access(psprintf("%s/postgresql.conf", server->directory), F_OK) == 0)
-		return;
 	dir = opendir(of_version);
-	while (dir != NULL && server->config_directory == NULL && (entry = readdir(dir)) != NULL)
+	while (dir != NULL && found == NULL && (entry = readdir(dir)) != NULL)
 	{
 		char	   *config = psprintf("%s/%s", of_version, entry->d_name);
 		char	   *data;
@@ -101,9 +99,10 @@ find_config_directory(LocalServer *server)
 			access(psprintf("%s/postgresql.conf", config), R_OK) != 0)
 			continue;
 		data = config_value(config, "data_directory");
-		if (data != NULL && is_same_directory(data, server->directory))
-			server->config_directory = config;
+		if (data != NULL && is_same_directory(data, directory))
+			found = config;
 	}
 	if (dir != NULL)
 		closedir(dir);
+	return found;
 }

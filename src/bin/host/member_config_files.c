@@ -21,6 +21,8 @@
 #include "bin/base/parallel_query.h"
 #include "http/http.h"
 
+static const char *advised_rules = "";	/* printed, because pg_hba.conf is read-only */
+
 /*
  * Append a setting to the list, without copying the strings.  Exits if the list is full.
  */
@@ -226,9 +228,9 @@ conf_append_settings(PQExpBuffer text, const Settings *settings)
 		{
 			if (*c == '\'')
 				appendPQExpBufferChar(text, '\'');
-			else if (*c == '\\')
+			else if (*c == '\\' || *c == '\n')
 				appendPQExpBufferChar(text, '\\');
-			appendPQExpBufferChar(text, *c == '\n' ? ' ' : *c);
+			appendPQExpBufferChar(text, *c == '\n' ? 'n' : *c);
 		}
 		appendPQExpBufferStr(text, "'\n");
 	}
@@ -276,6 +278,15 @@ conf_update_file(const char *path, const char *const *drop, const Settings *sett
 	destroyPQExpBuffer(text);
 }
 
+/* Return the path of INHERITED_CONF: beside postgresql.conf, or else in the data directory. */
+char *
+conf_inherited_path(const LocalServer *server)
+{
+	const char *directory = parent_directory(server_config_file(server));
+
+	return psprintf("%s/" INHERITED_CONF, access(directory, W_OK) == 0 ? directory : server->directory);
+}
+
 /*
  * Create minimal postgresql.conf, pg_hba.conf and pg_ident.conf files where they are missing.
  * Debian keeps these files outside the data directory, so a backup of such a server lacks them.
@@ -291,8 +302,8 @@ conf_create_missing_files(const char *directory)
 		file_write_durably_or_exit(conf, "# More settings of this server are in postgresql.auto.conf.\n");
 	if (!file_exists(ident))
 		file_write_durably_or_exit(ident, "");
-	if (!file_exists(hba))
-		file_write_durably_or_exit(hba, "local all all peer\nlocal replication all peer\n");
+	if (access(hba, F_OK) != 0)
+		file_write_durably_or_exit(hba, MINIMAL_HBA_RULES);
 }
 
 /* ---- secrets ---- */
@@ -552,6 +563,41 @@ format_member_rules(const char *type, bool proxy, const char *user, const char *
 					type, hba_quote_name(dbname), hba_quote_name(user), address);
 }
 
+/* Return the text of a pg_hba.conf, with the rules that the user was already told to add. */
+static const char *
+read_rules_and_advice(const char *path)
+{
+	const char *text = file_read_text_if_exists(path);
+
+	return psprintf("%s%s", advised_rules, text != NULL ? text : "");
+}
+
+/*
+ * Put rules at the top of the pg_hba.conf at "path", because the first matching rule wins.  If the
+ * file is read-only, or says that a tool maintains it, print them for the user to add.  Returns true
+ * if the file was changed.
+ */
+bool
+hba_prepend_member_rules(const char *path, const char *rules)
+{
+	const char *old = file_read_text_if_exists(path);
+	bool		is_writable = old == NULL || access(path, W_OK) == 0;
+
+	if (rules[0] == '\0')
+		return false;
+	if (is_writable)
+		file_write_durably_or_exit(path, psprintf(HBA_MEMBERS_COMMENT "\n%s%s", rules, old != NULL ? old : ""));
+	else
+		advised_rules = psprintf("%s%s", rules, advised_rules);
+	if (!is_writable || (old != NULL && (strcasestr(old, " managed") || strcasestr(old, "do not edit"))))
+	{
+		pg_log_warning("the members need rules in \"%s\", which is %s", path,
+					   is_writable ? "managed by another tool" : "read-only");
+		pg_log_warning_hint("Add these lines at the top of the file's source, and reload the server:\n%s", rules);
+	}
+	return is_writable;
+}
+
 #define CLEAR_TEXT_REJECTIONS \
 	"hostnossl replication " REPLICATION_ROLE " all reject\n" \
 	"hostnossl all " REPLICATION_ROLE " all reject\n" \
@@ -564,11 +610,8 @@ format_member_rules(const char *type, bool proxy, const char *user, const char *
 void
 hba_reject_members_without_tls(const char *path)
 {
-	const char *old = file_read_text_if_exists(path);
-
-	if (!contains_whole_lines(old, CLEAR_TEXT_REJECTIONS))
-		file_write_durably_or_exit(path, psprintf(HBA_MEMBERS_COMMENT "\n" CLEAR_TEXT_REJECTIONS "%s",
-												  old != NULL ? old : ""));
+	if (!contains_whole_lines(read_rules_and_advice(path), CLEAR_TEXT_REJECTIONS))
+		(void) hba_prepend_member_rules(path, CLEAR_TEXT_REJECTIONS);
 }
 
 /*
@@ -582,7 +625,7 @@ bool
 hba_allow_members(const char *path, const char *user, const char *dbname,
 				  const char *const *networks, int count)
 {
-	char	   *old = file_read_text_if_exists(path);
+	const char *old = read_rules_and_advice(path);
 	PQExpBuffer text = createPQExpBuffer();
 	bool		tls_only = contains_whole_lines(old, CLEAR_TEXT_REJECTIONS) ||
 		(contains_whole_lines(old, psprintf("hostssl replication %s ", hba_quote_name(user))) &&
@@ -598,20 +641,9 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
 		if (contains_whole_lines(old, plain) || contains_whole_lines(old, tls) ||
 			contains_whole_lines(text->data, lines))
 			continue;
-		if (text->len == 0)
-			appendPQExpBufferStr(text, HBA_MEMBERS_COMMENT "\n");
 		appendPQExpBufferStr(text, lines);
 	}
-	if (text->len > 0)
-	{
-		/* Put the new rules at the top, because the first matching rule wins. */
-		appendPQExpBufferStr(text, old != NULL ? old : "");
-		file_write_durably_or_exit(path, text->data);
-		destroyPQExpBuffer(text);
-		return true;
-	}
-	destroyPQExpBuffer(text);
-	return false;
+	return hba_prepend_member_rules(path, text->data);
 }
 
 /*

@@ -29,6 +29,11 @@
 #define READ_DATA_FILE_FUNCTIONS \
 	"quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean)"
 
+#define MINIMAL_HBA_RULES	"local all all peer\nlocal replication all peer\n"
+
+/* The file with the leader's settings, which postgresql.conf of a joined member may include. */
+#define INHERITED_CONF	"postgresql.inherited.conf"
+
 #define SETTINGS_MAX	512	/* enough for a complete postgresql.conf */
 
 /* A list of configuration settings, as name/value pairs.  The strings are not copied. */
@@ -55,6 +60,7 @@ extern char *conf_text_without_settings(const char *text, const char *const *nam
 extern void conf_append_settings(PQExpBuffer text, const Settings *settings);
 extern void conf_update_file(const char *path, const char *const *drop, const Settings *settings);
 
+extern char *conf_inherited_path(const LocalServer *server);
 extern void conf_create_missing_files(const char *directory);
 
 extern char *random_hex(int bytes);
@@ -70,6 +76,7 @@ extern void passfile_write(const char *directory, const char *name, const char *
 
 extern char *read_database_list(const char *directory);
 
+extern bool hba_prepend_member_rules(const char *path, const char *rules);
 extern void hba_reject_members_without_tls(const char *path);
 extern bool hba_allow_members(const char *path, const char *user, const char *dbname,
 							  const char *const *networks, int count);

@@ -372,7 +372,9 @@ find_server_unit(const LocalServer *server)
 	systemd_load_server_units();
 	for (const ServerUnit *unit = server_units; unit != NULL; unit = unit->next)
 	{
-		if (unit->directory != NULL && is_same_directory(unit->directory, server->directory) &&
+		if (unit->directory != NULL &&
+			(is_same_directory(unit->directory, server->directory) ||
+			 is_same_directory(unit->directory, parent_directory(server_config_file(server)))) &&
 			is_same_directory(unit->bindir, server->bindir != NULL ? server->bindir : bindir))
 			return unit->name;
 	}

@@ -12,6 +12,9 @@
 
 #define TABLESPACES_MAX 64
 
+/* Turns a line that a package has generated into a comment. */
+#define REPLACED_PREFIX "# replaced by pg_quorum join: "
+
 /*
  * Location of a tablespace on the leader and on this host.  "name" is NULL for a
  * --tablespace-mapping that matches none of the leader's tablespaces.
@@ -50,7 +53,9 @@ typedef struct Clone
 	bool		disk_full;		/* the last base backup failed because a disk on this host was
 								 * full */
 	bool		restored;		/* --restored: a backup tool has filled the data directory */
-	bool		has_own_config;	/* its configuration files are not those of a fresh copy */
+	bool		stays_running;	/* a failed join must not stop the server */
+	bool		is_unused[CONFIG_FILES];	/* the source ignores that file in its data directory */
+	const char *listen_addresses;	/* the leader's, translated to this host; NULL if impossible */
 	Settings	leader_settings;	/* the leader's values of settings that all members must
 									 * share */
 	Settings	extra;			/* settings given with --set */
@@ -67,13 +72,25 @@ extern bool clone_write_config_and_credentials(const Clone *clone, const Token *
 extern void clone_remove_join_marker(const Clone *clone);
 
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
+extern bool clone_find_unused_files(Clone *clone, PGconn *source);
+extern void clone_set_aside_file(const char *path);
+
+/* ---- join_rollback.c ---- */
+
+extern void join_rollback_save(const Clone *clone, const char *path);
+
+/* ---- leader_rules.c ---- */
+
+extern void leader_rules_write(const Clone *clone, ConfigFile file, const char *path);
 
 /* ---- leader_config.c ---- */
 
-extern bool leader_config_read(const Clone *clone, PGconn *conn);
+extern bool leader_config_read(PGconn *conn);
+extern bool leader_config_locate(Clone *clone, PGconn *conn);
 extern bool leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited);
 extern bool leader_config_write_settings(const Clone *clone, Settings *settings);
-extern void leader_config_write_rules(const Clone *clone, const char *source, const char *path);
+extern void leader_config_print_differences(const Clone *clone);
+extern const char *leader_config_rules(const char *source);
 extern bool clone_config_sets(const Clone *clone, const char *name);
 
 /* ---- join_tls_files.c ---- */

@@ -211,7 +211,7 @@ find_directory(Setup *setup, PGconn *conn)
 	if (directory != NULL && access(directory, W_OK) == 0 && server_is_local(conn, directory))
 	{
 		setup->server.directory = pg_strdup(directory);
-		find_config_directory(&setup->server);
+		server_locate_config(&setup->server, conn);
 	}
 	else
 		setup->server.directory = NULL;

@@ -1,17 +1,16 @@
 /*
  * leader_config.c
- *	  Give a new member the leader's settings and access rules, wherever either keeps its files.
+ *	  Give a new member the leader's settings, by the rule in docs/settings.md.
  *
- * A base backup lacks the files outside the data directory, and a Debian cluster ignores those
- * inside it.  We write the leader's settings at the top of the member's postgresql.conf, so that
- * all other lines take precedence, and disable the lines that a package has generated for them.
- * What the administrator of this host has set is kept.
+ * No line that a user wrote is changed.  The leader's values that the member's files lack go into
+ * INHERITED_CONF, which the first line of postgresql.conf includes.  Only the lines that a package
+ * has generated give way to them.  An existing standby gets just what all members must share.
  */
 #include "clone_by_basebackup.h"
 
 #include <fnmatch.h>
+#include <grp.h>
 #include <sys/mman.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -20,37 +19,29 @@
 #include "bin/host/member_config_files.h"
 #include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
-#include "net/messages_matched_by_cli.h"
+#include "shared/local_address.h"
 
 #define SQLSTATE_UNDEFINED_FUNCTION "42883"
 #define SQLSTATE_UNDEFINED_TABLE "42P01"
 #define SQLSTATE_INSUFFICIENT_PRIVILEGE "42501"
 #define INCLUDE_DEPTH_MAX	10	/* as in PostgreSQL */
-#define DISABLED			"# disabled by pg_quorum join: "
 
-/* Patterns for the settings that describe one host, or its role as a standby. */
-static const char *const host_settings[] = {
-	"port", "listen_addresses", "unix_socket_directories", "unix_socket_group", "cluster_name",
-	"bonjour_name", "data_directory", "config_file", "hba_file", "ident_file", "external_pid_file",
-	"ssl_cert_file", "ssl_key_file", "ssl_passphrase_command*", "primary_*", "recovery_target*",
-	"recovery_min_apply_delay", "restore_command", "promote_trigger_file",
-	"synchronous_standby_names", "quorum.node_name", "quorum.address", "quorum.secret_file",
-	"quorum.priority", "quorum.http_address", "quorum.replay_delay", "quorum.serve_reads", NULL
-};
+/*
+ * The settings that are specific to a host, as fnmatch() patterns.  The join replaces the first
+ * kind.  The second kind is never taken from another host, and the third only if it is usable here.
+ */
+#define IDENTITY_SETTINGS "port|primary_*|recovery_target*|promote_trigger_file|data_directory|" \
+	"synchronous_standby_names|quorum.node_name|quorum.address|quorum.secret_file|quorum.replay_delay"
+#define HOST_SETTINGS "listen_addresses|cluster_name|bonjour_name|config_file|hba_file|ident_file|" \
+	"external_pid_file|recovery_min_apply_delay|restore_command|hot_standby|quorum.priority|" \
+	"quorum.http_address|quorum.serve_reads"
+#define PATH_SETTINGS "unix_socket_directories|log_directory|ssl_cert_file|ssl_key_file"
 
-/* Patterns for the lines that initdb and pg_createcluster write, with one space between fields. */
-static const char *const generated_settings[] = {
-	"max_connections 100", "shared_buffers 128MB", "dynamic_shared_memory_type posix",
-	"max_wal_size 1GB", "min_wal_size 80MB", "autovacuum_worker_slots 16", "log_timezone *",
-	"timezone *", "datestyle iso, *", "lc_*", "default_text_search_config pg_catalog.*",
-	"log_line_prefix %m \\[%p] %q%u@%d ", NULL
-};
-static const char *const generated_rules[] = {
-	"local all postgres peer", "local all all peer", "local replication all peer",
-	"host all all 127.0.0.1/32 scram-sha-256", "host all all ::1/128 scram-sha-256",
-	"host replication all 127.0.0.1/32 scram-sha-256", "host replication all ::1/128 scram-sha-256",
-	NULL
-};
+/* The lines that initdb and pg_createcluster write on every host, as name and value. */
+#define GENERATED_LINES "max_connections 100|shared_buffers 128MB|dynamic_shared_memory_type posix|" \
+	"max_wal_size 1GB|min_wal_size 80MB|autovacuum_worker_slots 16|*timezone *UTC|*timezone GMT|" \
+	"datestyle iso, mdy|default_text_search_config pg_catalog.english|ssl_* *ssl-cert-snakeoil*|" \
+	"log_line_prefix %m ?%p? %q%u@%d "
 
 /* Every member applies the cluster-wide settings itself.  An empty value is returned as NULL. */
 static const char configuration_sql[] =
@@ -58,41 +49,47 @@ static const char configuration_sql[] =
 " THEN 'cluster' ELSE source END AS source, name, coalesce(value, '') AS value, in_backup"
 " FROM quorum.get_configuration()";
 
-/*
- * The substitute if the extension is older than 1.7, or our role may not call that function.  $1 is
- * false if we use the copied files.
- */
+/* The substitute if the extension is older than 1.7, or our role may not call that function. */
 static const char old_configuration_sql[] =
-"SELECT 'file' AS source, name, reset_val AS value, false AS in_backup FROM pg_settings"
-" WHERE source = 'command line' OR sourcefile !~ '/postgresql.auto.conf$'"
-" AND ($1 OR NOT starts_with(sourcefile, current_setting('data_directory') || '/'))";
+"SELECT 'file' AS source, name, reset_val AS value,"
+" starts_with(sourcefile, current_setting('data_directory') || '/') AS in_backup FROM pg_settings"
+" WHERE source = 'command line' OR sourcefile !~ '/postgresql.auto.conf$'";
 
 /* What we have read from the leader.  Each list has only the last value of a setting. */
 static struct
 {
 	PGresult   *rows;
 	bool		is_complete;	/* the rows are those of configuration_sql */
-	Settings	files;			/* all but postgresql.auto.conf */
+	bool		has_own_certificate;	/* one that clients could verify */
+	Settings	files;			/* postgresql.conf and the files that it includes */
 	Settings	altered;		/* by ALTER SYSTEM */
+	Settings	cluster_wide;
+	Settings	command_line;
 	Settings	effective;
 	Settings	in_backup;
 }			leader;
 
-/* The contents of the new member's configuration files, except for postgresql.auto.conf. */
+/* The contents of a configuration file of the new member, and of those that it includes. */
 typedef struct HostConfig
 {
-	bool		is_own;			/* no fresh copy; the administrator may have edited them */
-	Settings	own;			/* to be kept */
-	Settings	replaceable;	/* generated or copied lines of postgresql.conf */
-	PQExpBuffer text;			/* postgresql.conf, with the obsolete lines disabled */
+	Settings	effective;
+	Settings	own;			/* neither generated nor inherited */
+	PQExpBuffer lines;			/* each "\nname value\n" that stays, even if it is overridden */
+	PQExpBuffer text;			/* the file, without the generated lines that the leader replaces */
+	bool		inherits;		/* it includes INHERITED_CONF */
+	const char *missing;		/* an included file that the server could not read, or NULL */
 } HostConfig;
 
+/* Return true if the text matches one of the patterns, which are separated by "|". */
 static bool
-matches(const char *const *patterns, const char *text)
+matches(const char *patterns, const char *text)
 {
-	while (*patterns != NULL && fnmatch(*patterns, text, FNM_CASEFOLD) != 0)
-		patterns++;
-	return *patterns != NULL;
+	char	   *rest = pg_strdup(patterns);
+
+	while (rest != NULL)
+		if (fnmatch(strsep(&rest, "|"), text, FNM_CASEFOLD) == 0)
+			return true;
+	return false;
 }
 
 static bool
@@ -101,23 +98,47 @@ is_same_value(const char *one, const char *other)
 	return one != NULL && other != NULL && strcmp(one, other) == 0;
 }
 
-/* Return true for an absolute path that does not exist here, and that the copy cannot create. */
+/* Return true for an absolute path that cannot be read here, and that the copy cannot create. */
 static bool
 is_missing(const Clone *clone, const char *path)
 {
 	return is_absolute_path(path) && !path_is_prefix_of_path(clone->server.directory, path) &&
-		access(path, F_OK) != 0;
+		access(path, R_OK) != 0;
+}
+
+/* Return true if this value of the leader suits the new member. */
+static bool
+is_inheritable(const Clone *clone, const char *name, const char *value)
+{
+	/* The server creates this directory if it can. */
+	if (matches("log_directory", name) && access(parent_directory(value), W_OK) == 0)
+		value = "";
+
+	/* A certificate is useless without its key.  In the data directory, both are the leader's. */
+	if (matches("ssl_cert_file|ssl_key_file", name) && is_absolute_path(value))
+		value = psprintf("\"%s\", \"%s\", \"%s\"", value, clone->leader_cert_file, clone->leader_key_file);
+	for (const char *path; matches(PATH_SETTINGS, name) && (path = next_name(&value)) != NULL;)
+		if (is_missing(clone, path) || (matches("ssl_*", name) && path_is_prefix_of_path(clone->leader_directory, path)))
+			return false;
+	if (matches("unix_socket_group", name) && value[0] != '\0')
+		return getgrnam(value) != NULL;
+	return !matches(IDENTITY_SETTINGS "|" HOST_SETTINGS, name) &&
+		(!clone_is_existing_standby(clone) || matches("quorum.*", name) ||
+		 (matches("ssl", name) && is_same_value(settings_get(&leader.altered, name), "on")));
 }
 
 static bool
-is_host_setting(const Clone *clone, const char *name, const char *value)
+is_own_certificate(const char *path)
 {
-	static const char *const log_location[] = {"logging_collector", "log_destination", "log_directory",
-	"log_filename", NULL};
+	return path != NULL && !is_snakeoil_certificate(path) && strcmp(path, PGQ_KEY_DIR_SERVER_PEM) != 0;
+}
 
-	return matches(host_settings, name) ||
-		(matches(log_location, name) && clone_is_existing_standby(clone)) ||
-		(pg_strcasecmp(name, "log_directory") == 0 && is_missing(clone, value));
+/* Return true if the new member's postgresql.conf comes with the copy of another member. */
+static bool
+is_copied(const Clone *clone)
+{
+	return !clone->restored && !clone_is_existing_standby(clone) &&
+		path_is_prefix_of_path(clone->server.directory, server_config_file(&clone->server));
 }
 
 /*
@@ -125,17 +146,15 @@ is_host_setting(const Clone *clone, const char *name, const char *value)
  * error is logged only if there is nothing to keep.
  */
 bool
-leader_config_read(const Clone *clone, PGconn *conn)
+leader_config_read(PGconn *conn)
 {
-	const char *has_own_files = clone->server.config_directory != NULL ? "true" : "false";
 	PGresult   *rows = query(conn, configuration_sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	bool		is_complete = !has_sqlstate(rows, SQLSTATE_UNDEFINED_FUNCTION) &&
 		!has_sqlstate(rows, SQLSTATE_UNDEFINED_TABLE) &&
 		!has_sqlstate(rows, SQLSTATE_INSUFFICIENT_PRIVILEGE);
 
 	if (!is_complete)
-		rows = query(conn, old_configuration_sql, 1, &has_own_files, STATEMENT_TIMEOUT_MS, NULL,
-					 NULL);
+		rows = query(conn, old_configuration_sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
 	{
 		if (leader.rows == NULL && rows != NULL)
@@ -145,6 +164,8 @@ leader_config_read(const Clone *clone, PGconn *conn)
 	memset(&leader, 0, sizeof(leader));
 	leader.rows = rows;
 	leader.is_complete = is_complete;
+	leader.has_own_certificate =
+		is_own_certificate(sql_get_value(conn, "SELECT current_setting('ssl_cert_file') WHERE current_setting('ssl')::bool"));
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		const char *source = result_field(rows, i, "source");
@@ -154,10 +175,64 @@ leader_config_read(const Clone *clone, PGconn *conn)
 		if (name == NULL || value == NULL)
 			continue;
 		settings_put(&leader.effective, name, value);
-		if (strcmp(source, "cluster") != 0)
-			settings_put(strcmp(source, "auto") == 0 ? &leader.altered : &leader.files, name, value);
+		settings_put(matches("auto", source) ? &leader.altered : matches("file", source) ? &leader.files :
+					 matches("cluster", source) ? &leader.cluster_wide : &leader.command_line, name, value);
 		if (is_true(result_field(rows, i, "in_backup")))
 			settings_put(&leader.in_backup, name, value);
+	}
+	return true;
+}
+
+/* Return the lines of the leader's rows whose source begins with this word. */
+const char *
+leader_config_rules(const char *source)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	for (int i = 0; i < PQntuples(leader.rows); i++)
+		if (strncmp(result_field(leader.rows, i, "source"), source, strlen(source)) == 0)
+			appendPQExpBuffer(text, "%s\n", result_field(leader.rows, i, "value"));
+	return text->data;
+}
+
+/*
+ * If nothing on this host has told where its configuration is, assume that its service resembles
+ * the leader's: use the files that exist here under the same paths, unless they belong to another
+ * server.  Logs an error and returns false on failure.
+ */
+bool
+leader_config_locate(Clone *clone, PGconn *conn)
+{
+	LocalServer *server = &clone->server;
+
+	if (server->config_directory != NULL || server->files[MAIN_FILE] != NULL ||
+		clone_is_existing_standby(clone) || pgq_is_local_address(PQhostaddr(conn), false))
+		return true;
+	for (int i = 0; i < CONFIG_FILES; i++)
+	{
+		const char *path = sql_get_value(conn, psprintf("SHOW %s", config_file_settings[i]));
+		const char *data = "/";
+
+		if (path == NULL)
+			return false;
+		if (path_is_prefix_of_path(clone->leader_directory, path) ||
+			(server->files[MAIN_FILE] != NULL ? clone_config_sets(clone, config_file_settings[i]) :
+			 is_same_value(path, settings_get(&leader.files, config_file_settings[i]))))
+			continue;
+		if (i == MAIN_FILE)
+			data = setting_with_options(data, psprintf("\"--config_file=%s\"", path), "data_directory");
+		if (access(path, R_OK) == 0 && data != NULL &&
+			(strcmp(data, "/") == 0 || strcmp(data, server->directory) == 0 || is_same_directory(data, server->directory)))
+		{
+			printf("using %s, as the leader does\n", server->files[i] = path);
+			continue;
+		}
+		if (i == IDENT_FILE)
+			break;				/* a server starts without that file */
+		pg_log_warning("the leader uses \"%s\", but this member will use a file in its data directory", path);
+		pg_log_warning_detail("On this host, that file is missing, is not valid, or names another data directory.");
+		pg_log_warning_hint("If the service of this host reads other files, name their directory with --config-dir.");
+		break;
 	}
 	return true;
 }
@@ -166,91 +241,105 @@ leader_config_read(const Clone *clone, PGconn *conn)
 
 static void read_host_file(const Clone *clone, const char *path, int depth, HostConfig *host);
 
-/* Read the files that an include directive names.  Returns false if the server would miss them. */
-static bool
-read_included(const Clone *clone, const char *from, const char *directive, const char *target,
-			  int depth, HostConfig *host)
+/* Read the files that an include directive names. */
+static void
+read_included(const Clone *clone, const char *directive, const char *path, int depth, HostConfig *host)
 {
-	char	   *path = pg_strdup(from);
 	char	  **names;
+	size_t		count = 0;
 
-	get_parent_directory(path);
-	path = resolve_in_directory(path, target);
-	if (access(path, F_OK) != 0)
-		return pg_strcasecmp(directive, "include_if_exists") == 0;
-	if (pg_strcasecmp(directive, "include_dir") != 0)
+	if (matches("*/" INHERITED_CONF, path))
+		host->inherits = true;
+	else if (access(path, R_OK) != 0)
+	{
+		if (!matches("include_if_exists", directive))
+			host->missing = path;
+		return;
+	}
+	if (!matches("include_dir", directive))
 		read_host_file(clone, path, depth + 1, host);
 	else if ((names = pgfnames(path)) != NULL)
 	{
-		size_t		count = 0;
-
 		while (names[count] != NULL)
 			count++;
 		qsort(names, count, sizeof(char *), pg_qsort_strcmp);
 		for (size_t i = 0; i < count; i++)
-			if (fnmatch("*.conf", names[i], FNM_PERIOD) == 0)
-				read_host_file(clone, psprintf("%s/%s", path, names[i]), depth + 1, host);
+		{
+			const char *file = psprintf("%s/%s", path, names[i]);
+
+			if (fnmatch("*.conf", names[i], FNM_PERIOD) == 0 && pg_check_dir(file) <= 0)
+				read_host_file(clone, file, depth + 1, host);
+		}
 	}
-	return true;
 }
 
-/* Add a line of postgresql.conf to *host.  Returns false if the line has to be disabled. */
+/*
+ * Return true if a line of the postgresql.conf in "directory" is as initdb wrote it.  initdb takes
+ * the time zone of the host and one locale for everything, from which two more settings follow.
+ */
 static bool
-add_main_setting(const Clone *clone, const char *name, const char *value, HostConfig *host)
+is_generated(const char *directory, const char *name, const char *value)
 {
-	static const char *const locations[] = {"data_directory", "hba_file", "ident_file", NULL};
-	const char *wanted = settings_get(&leader.files, name);
+	const char *zone = getenv("TZ") != NULL ? getenv("TZ") : realpath("/etc/localtime", NULL);
+	const char *locale = config_value(directory, matches("lc_numeric", name) ? "lc_messages" : "lc_numeric");
 
-	if (!host->is_own && matches(locations, name) &&
-		!path_is_prefix_of_path(clone->server.directory, value) &&
-		(is_missing(clone, value) || path_is_prefix_of_path(clone->leader_directory, value)))
-		return false;
-	if (matches(host_settings, name) ||
-		(host->is_own && (settings_get(&host->replaceable, name) != NULL ||
-						  !matches(generated_settings, psprintf("%s %s", name, value)))))
-	{
-		settings_put(&host->own, name, value);
-		return true;
-	}
-	settings_put(&host->replaceable, name, value);
-	return wanted != NULL ? strcmp(wanted, value) == 0 : !leader.is_complete;
+	return matches(GENERATED_LINES, psprintf("%s %s", name, value)) ||
+		(matches("*timezone", name) && zone != NULL && matches(psprintf("*%s", value), zone)) ||
+		(matches("lc_*", name) && is_same_value(value, locale)) ||
+		(matches("datestyle|default_text_search_config", name) && matches("iso, *|pg_catalog.*", value) &&
+		 locale != NULL && !matches("C|C.*|en_US*", locale));
 }
 
 static void
 read_host_file(const Clone *clone, const char *path, int depth, HostConfig *host)
 {
-	static const char *const directives[] = {"include", "include_dir", "include_if_exists", NULL};
-	char	   *text = depth <= INCLUDE_DEPTH_MAX ? file_read_if_possible(path) : NULL;
+	char	   *text = depth <= INCLUDE_DEPTH_MAX ? file_read_text_if_exists(path) : NULL;
+	const char *sample_end = text != NULL && depth == 0 ? strstr(text, "\n# CUSTOMIZED OPTIONS") : NULL;
 	char	   *line;
 
 	while ((line = strsep(&text, "\n")) != NULL && (text != NULL || line[0] != '\0'))
 	{
 		char	   *name;
 		char	   *value;
+		bool		is_setting = config_parse_setting(line, true, &name, &value) == NULL;
 		bool		stays = true;
 
-		if (config_parse_setting(line, true, &name, &value) != NULL)
-			name = NULL;
-		else if (matches(directives, name))
-			stays = read_included(clone, path, name, value, depth, host) ||
-				clone->server.config_directory != NULL;
-		else if (depth == 0)
-			stays = add_main_setting(clone, name, value, host);
-		else
-			settings_put(&host->own, name, value);
+		if (is_setting && matches("include|include_dir|include_if_exists", name))
+			read_included(clone, name, resolve_in_directory(parent_directory(path), value), depth, host);
+		else if (is_setting)
+		{
+			const char *wanted = settings_get(&leader.command_line, name);
+
+			wanted = wanted != NULL ? wanted : settings_get(&leader.files, name);
+			settings_put(&host->effective, name, value);
+			if (matches("*/" INHERITED_CONF, path))
+				continue;
+			if (sample_end == NULL || line > sample_end || !is_generated(parent_directory(path), name, value))
+				settings_put(&host->own, name, value);
+			else if (wanted == NULL)
+				stays = !leader.is_complete || (matches("ssl_*", name) && !leader.has_own_certificate);
+			else
+				stays = strcmp(wanted, value) == 0 || !is_inheritable(clone, name, wanted);
+			if (stays)
+				appendPQExpBuffer(host->lines, "\n%s %s\n", name, value);
+		}
 		if (depth == 0)
-			appendPQExpBuffer(host->text, "%s%s\n", stays ? "" : DISABLED, line);
+			appendPQExpBuffer(host->text, "%s%s\n", stays ? "" : REPLACED_PREFIX, line);
 	}
 }
 
+/* Read postgresql.conf, postgresql.auto.conf or both. */
 static HostConfig *
-read_host_config(const Clone *clone, const char *path)
+read_host_config(const Clone *clone, bool main_file, bool auto_file)
 {
 	HostConfig *host = pg_malloc0(sizeof(HostConfig));
 
-	host->is_own = clone->has_own_config;
+	host->lines = createPQExpBuffer();
 	host->text = createPQExpBuffer();
-	read_host_file(clone, path, 0, host);
+	if (main_file)
+		read_host_file(clone, server_config_file(&clone->server), 0, host);
+	if (auto_file)
+		read_host_file(clone, psprintf("%s/postgresql.auto.conf", clone->server.directory), 1, host);
 	return host;
 }
 
@@ -258,10 +347,7 @@ read_host_config(const Clone *clone, const char *path)
 bool
 clone_config_sets(const Clone *clone, const char *name)
 {
-	const HostConfig *host = read_host_config(clone, server_config_file(&clone->server));
-
-	return settings_get(&host->own, name) != NULL ||
-		config_system_value(clone->server.directory, name) != NULL;
+	return settings_get(&read_host_config(clone, true, true)->effective, name) != NULL;
 }
 
 /* ---- checks before the copy ---- */
@@ -279,13 +365,13 @@ refuse_value(const char *name, const char *value, const char *problem)
 static bool
 check_paths(const Clone *clone, const Settings *settings, bool uses_ssl)
 {
-	static const char *const ssl_files[] = {"ssl_ca_file", "ssl_crl_file", "ssl_cert_file", "ssl_key_file", NULL};
 	const char *sockets = settings_get(settings, "unix_socket_directories");
 
 	for (int i = 0; uses_ssl && !is_snakeoil_certificate(settings_get(settings, "ssl_cert_file")) &&
 		 i < settings->count; i++)
 	{
-		if (matches(ssl_files, settings->names[i]) && is_missing(clone, settings->values[i]))
+		if (matches("ssl_c*_file|ssl_key_file", settings->names[i]) &&
+			is_missing(clone, settings->values[i]))
 			return refuse_value(settings->names[i], settings->values[i], "The file does not exist.");
 	}
 	for (char *directory; sockets != NULL && (directory = next_name(&sockets)) != NULL;)
@@ -363,30 +449,22 @@ check_values(const Settings *settings)
 bool
 leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited)
 {
-	static const char *const copied_paths[] = {"ssl_*_file", "unix_socket_directories", NULL};
-	const char *path = clone->has_own_config ? server_config_file(&clone->server) : "";
-	const HostConfig *host = read_host_config(clone, path);
-	char	   *ignored;
+	bool		will_copy = is_copied(clone) && !clone_has_join_marker(clone);
+	const HostConfig *host = read_host_config(clone, !will_copy, clone->restored);
 
 	for (int i = 0; i < leader.effective.count; i++)
 	{
 		const char *name = leader.effective.names[i];
 		const char *value = leader.effective.values[i];
-		bool		is_copied = !clone->has_own_config && matches(copied_paths, name) &&
+		bool		is_in_copy = will_copy && matches("ssl_*_file|unix_socket_directories", name) &&
 			is_same_value(settings_get(&leader.in_backup, name), value);
-		const char *altered =
-			clone->restored ? config_system_value(clone->server.directory, name) : NULL;
-
-		/* An existing standby keeps what ALTER SYSTEM has set there. */
-		if (altered != NULL && strcmp(altered, value) != 0)
-			continue;
 
 		/* The limit for max_stack_depth is that of the service, which we do not know. */
 		if (settings_get(&host->own, name) == NULL && settings_get(&clone->extra, name) == NULL &&
-			(is_copied || !is_host_setting(clone, name, value)) && pg_strcasecmp(name, "max_stack_depth") != 0)
+			(is_in_copy || is_inheritable(clone, name, value)) && !matches("max_stack_depth", name))
 			settings_add(inherited, name, value);
 	}
-	return server_address(clone->server.directory, &ignored, &ignored) ||
+	return server_is_running(clone->server.directory) ||
 		(check_paths(clone, inherited, is_true(sql_get_value(conn, "SELECT current_setting('ssl')::bool"))) &&
 		 check_values(inherited));
 }
@@ -401,257 +479,190 @@ print_names(const char *title, const Settings *settings)
 		printf("%s%s%s", i == 0 ? title : ", ", settings->names[i], i + 1 == settings->count ? "\n" : "");
 }
 
-/* Do in postgresql.auto.conf what ALTER SYSTEM has done on the leader, except to own settings. */
-static void
-inherit_altered(const Clone *clone, const HostConfig *host, Settings *kept, Settings *settings)
+/* Return true if a copied file names a location that is missing here, or is the leader's own. */
+static bool
+is_foreign_location(const Clone *clone, const char *path)
 {
-	const char *dropped[SETTINGS_MAX + 1] = {NULL};
-	Settings	added = {0};
-	bool		is_conf_writable = access(server_config_file(&clone->server), W_OK) == 0;
-	int			count = 0;
-
-	for (int i = 0; i < leader.altered.count; i++)
-	{
-		const char *name = leader.altered.names[i];
-		const char *value = leader.altered.values[i];
-		const char *own = host->is_own ? settings_get(&host->own, name) : NULL;
-
-		if (is_host_setting(clone, name, value) ||
-			settings_get(&clone->leader_settings, name) != NULL)
-			continue;
-
-		/* Without a Debian cluster, the own files may be a copy that the leader overrides too. */
-		if (own != NULL && clone->server.config_directory != NULL && !clone->restored &&
-			!is_same_value(own, settings_get(&leader.files, name)))
-		{
-			dropped[count++] = name;
-			settings_put(kept, name, own);
-		}
-		else if (config_system_value(clone->server.directory, name) == NULL &&
-				 (own == NULL || is_same_value(own, settings_get(&leader.files, name))))
-			settings_add(&added, name, value);
-	}
-	conf_update_file(psprintf("%s/postgresql.auto.conf", clone->server.directory), dropped, &added);
-	print_names("taken from the leader, in postgresql.auto.conf: ", &added);
-
-	/* The values that all members must share outrank the files, but only if those differ. */
-	for (int i = 0; i < clone->leader_settings.count; i++)
-	{
-		const char *name = clone->leader_settings.names[i];
-		const char *here = config_system_value(clone->server.directory, name);
-
-		if (here == NULL && (here = settings_get(&host->own, name)) == NULL)
-			here = settings_get(&leader.files, name);
-		if (!is_conf_writable || matches(host_settings, name) ||
-			!is_same_value(here, clone->leader_settings.values[i]))
-			settings_add(settings, name, clone->leader_settings.values[i]);
-	}
-}
-
-/* Name the settings that may contain a password, if every user can read the file. */
-static void
-print_exposed_names(const char *path, const Settings *taken)
-{
-	static const char *const confidential[] = {"*_command", "*.*", NULL};
-	Settings	exposed = {0};
-	struct stat status;
-
-	if (stat(path, &status) != 0 || (status.st_mode & S_IROTH) == 0)
-		return;
-	for (int i = 0; i < taken->count; i++)
-	{
-		if (matches(confidential, taken->names[i]))
-			settings_add(&exposed, taken->names[i], taken->values[i]);
-	}
-	print_names("every user can read that file, so move these if they contain secrets: ", &exposed);
+	return path != NULL && !path_is_prefix_of_path(clone->server.directory, path) &&
+		(is_missing(clone, path) || path_is_prefix_of_path(clone->leader_directory, path));
 }
 
 /*
- * Write the leader's settings to the new member's files, and print their names.  Adds those to
- * *settings that the caller has to write to postgresql.auto.conf.  Returns true if postgresql.conf
- * has changed.
+ * Write the leader's values that the member's files lack to INHERITED_CONF, and include that file.
+ * Returns true if a file has changed.
+ */
+static bool
+write_inherited_file(const Clone *clone)
+{
+	const char *path = server_config_file(&clone->server);
+	const char *inherited = conf_inherited_path(&clone->server);
+	const HostConfig *host = read_host_config(clone, true, false);
+	const char *data = settings_get(&host->effective, "data_directory");
+	PQExpBuffer text = createPQExpBuffer();
+	Settings	taken = {0};
+	bool		is_intact_copy;
+
+	if (path_is_prefix_of_path(clone->server.directory, path) &&
+		(host->missing != NULL || (data != NULL && !is_same_directory(data, clone->server.directory))))
+	{
+		printf("the copied postgresql.conf is not used, because it names %s\n", host->missing ? host->missing : data);
+		clone_set_aside_file(path);
+		host = read_host_config(clone, true, false);
+	}
+	is_intact_copy = is_copied(clone) && host->text->len > 0 && !host->inherits;
+	for (int i = 0; i < PQntuples(leader.rows); i++)
+	{
+		const char *name = result_field(leader.rows, i, "name");
+		const char *value = result_field(leader.rows, i, "value");
+
+		/* A value that the host has too would come back when its line is deleted. */
+		if (matches(is_intact_copy ? "file" : "file|command line", result_field(leader.rows, i, "source")) &&
+			is_inheritable(clone, name, value) && !strstr(host->lines->data, psprintf("\n%s %s\n", name, value)) &&
+			!(is_intact_copy && (is_true(result_field(leader.rows, i, "in_backup")) || settings_get(&host->own, name))))
+			settings_put(&taken, name, value);
+	}
+	if (access(path, W_OK) != 0 && errno != ENOENT)
+	{
+		print_names(psprintf("not taken from the leader, because %s is read-only: ", path), &taken);
+		return false;
+	}
+	appendPQExpBufferStr(text, "# The leader's settings, written by pg_quorum join.  postgresql.conf overrides them.\n");
+	conf_append_settings(text, &taken);
+	if (host->inherits ? is_same_value(text->data, file_read_text_if_exists(inherited)) :
+		taken.count == 0 && (is_intact_copy || is_same_value(host->text->data, file_read_text_if_exists(path))))
+		return false;
+	join_rollback_save(clone, inherited);
+	join_rollback_save(clone, path);
+
+	/* A backup tool may read the data directory as a member of its group. */
+	if (path_is_prefix_of_path(clone->server.directory, inherited))
+		file_write_durably_or_exit(inherited, text->data);
+	else
+		file_write_secret(inherited, text->data);
+	resetPQExpBuffer(text);
+	conf_append_settings(text, &(Settings) {{"include"},
+		{is_same_directory(parent_directory(path), parent_directory(inherited)) ? INHERITED_CONF : inherited}, !host->inherits});
+	file_write_durably_or_exit(path, psprintf("%s%s", text->data, host->text->data));
+	print_names(psprintf("taken from the leader, in %s: ", inherited), &taken);
+	return true;
+}
+
+/* Remove the lines from postgresql.auto.conf that belong to another server or role. */
+static void
+clean_auto_file(const Clone *clone)
+{
+	const Settings *old = &read_host_config(clone, false, true)->effective;
+	const char *dropped[SETTINGS_MAX + 1] = {NULL};
+	bool		is_standby = clone_is_existing_standby(clone);
+	int			count = 0;
+
+	for (int i = 0; i < old->count; i++)
+	{
+		const char *name = old->names[i];
+
+		/* A restored backup may need archived WAL that the leader no longer has. */
+		if (is_standby ? matches(IDENTITY_SETTINGS, name) :
+			matches(IDENTITY_SETTINGS "|" HOST_SETTINGS, name) ? !clone->restored || !matches("restore_command", name) :
+			!clone->restored && leader.is_complete && settings_get(&leader.cluster_wide, name) == NULL)
+			dropped[count++] = name;
+	}
+	conf_update_file(psprintf("%s/postgresql.auto.conf", clone->server.directory), dropped, &(Settings) {0});
+}
+
+/* Add the leader's values that have to outrank the member's files, as they do on the leader. */
+static void
+add_overriding_settings(const Clone *clone, const HostConfig *host, Settings *settings)
+{
+	const Settings *kept = &read_host_config(clone, false, true)->effective;
+
+	for (int i = 0; i < leader.effective.count; i++)
+	{
+		const char *name = leader.effective.names[i];
+		const char *value = leader.effective.values[i];
+		const char *own = is_copied(clone) ? NULL : settings_get(&host->own, name);
+		bool		outranks = settings_get(&leader.command_line, name) != NULL ||
+			(clone_is_existing_standby(clone) && settings_get(&leader.cluster_wide, name) == NULL);
+
+		/* The host's own line wins, unless it is the same line that the leader overrides. */
+		if ((settings_get(&leader.altered, name) != NULL ||
+			 (outranks && !is_same_value(value, settings_get(&host->effective, name)))) &&
+			is_inheritable(clone, name, value) && settings_get(kept, name) == NULL &&
+			(own == NULL || is_same_value(own, settings_get(&leader.files, name))))
+			settings_put(settings, name, value);
+	}
+	for (int i = 0; i < clone->leader_settings.count; i++)
+	{
+		const char *name = clone->leader_settings.names[i];
+		const char *here = settings_get(settings, name);
+
+		here = here != NULL ? here : settings_get(&host->effective, name);
+		if (strcmp(here != NULL ? here : "", clone->leader_settings.values[i]) != 0)
+			settings_put(settings, name, clone->leader_settings.values[i]);
+	}
+}
+
+/*
+ * Write the leader's settings to the new member's files.  Adds those to *settings that the caller
+ * has to write to postgresql.auto.conf.  Returns true if another file has changed.
  */
 bool
 leader_config_write_settings(const Clone *clone, Settings *settings)
 {
-	const char *path = server_config_file(&clone->server);
-	const HostConfig *host = read_host_config(clone, path);
-	PQExpBuffer text = createPQExpBuffer();
-	Settings	taken = {0};
-	Settings	kept = {0};
-	Settings	left_out = {0};
-	bool		changed;
+	bool		is_standby = clone_is_existing_standby(clone);
+	bool		is_own = is_standby || !path_is_prefix_of_path(clone->server.directory, server_config_file(&clone->server));
+	bool		changed = !is_standby && write_inherited_file(clone);
+	const HostConfig *host;
+	const char *listen;
 
-	for (int i = 0; i < leader.files.count; i++)
-	{
-		const char *name = leader.files.names[i];
-		const char *value = leader.files.values[i];
-		const char *own = settings_get(&host->own, name);
+	clean_auto_file(clone);
+	host = read_host_config(clone, true, true);
+	add_overriding_settings(clone, host, settings);
+	for (int i = HBA_FILE; i < CONFIG_FILES && !is_own; i++)
+		if (is_foreign_location(clone, settings_get(&host->effective, config_file_settings[i])))
+			settings_add(settings, config_file_settings[i], resolve_in_directory(clone->server.directory, config_file_names[i]));
 
-		if (is_same_value(own != NULL ? own : settings_get(&host->replaceable, name), value))
-			continue;
-		if (is_host_setting(clone, name, value))
-			settings_add(&left_out, name, value);
-		else if (own == NULL || settings_get(&clone->leader_settings, name) == NULL)
-			settings_add(own == NULL ? &taken : &kept, name, value);
-	}
-	if (taken.count > 0)
-		appendPQExpBufferStr(text, "# Taken from the leader by pg_quorum join.  Later lines take precedence.\n");
-	conf_append_settings(text, &taken);
-	appendPQExpBuffer(text, "%s%s", taken.count > 0 ? "\n" : "", host->text->data);
-	changed = !is_same_value(text->data, file_read_text_if_exists(path));
-	if (changed && access(path, W_OK) != 0 && errno != ENOENT)
+	/* The host's own list stays, unless it excludes other hosts or is a copy of the leader's. */
+	listen = settings_get(&host->effective, "listen_addresses");
+	if (settings_get(&clone->extra, "listen_addresses") != NULL || is_same_value(listen, clone->listen_addresses) ||
+		(is_own && listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost") == NULL &&
+		 (clone->listen_addresses == NULL || is_loopback_host(clone->host) ||
+		  !is_same_value(listen, settings_get(&leader.effective, "listen_addresses")))))
+		return changed;
+	settings_add(settings, "listen_addresses", clone->listen_addresses != NULL ? clone->listen_addresses : "*");
+	if (clone->listen_addresses == NULL)
 	{
-		print_names(psprintf("not taken from the leader, because %s is read-only: ", path), &taken);
-		changed = false;
+		pg_log_warning("this member will listen on all addresses, unlike the leader");
+		pg_log_warning_detail("An entry of the leader's listen_addresses has no known equivalent on this host.");
+		pg_log_warning_hint("Set listen_addresses with ALTER SYSTEM, and restart the server.");
 	}
-	else if (changed)
-	{
-		file_write_durably_or_exit(path, text->data);
-		print_names(psprintf("taken from the leader, in %s: ", path), &taken);
-		print_exposed_names(path, &taken);
-	}
-	inherit_altered(clone, host, &kept, settings);
-	print_names("kept as set on this host: ", &kept);
-	print_names("left out as specific to a host: ", &left_out);
 	return changed;
 }
 
-/* Return the first row of that source from "start" on that equals "line" (NULL = any), or -1. */
-static int
-find_rule(const char *source, const char *line, int start)
-{
-	for (int i = start; i < PQntuples(leader.rows); i++)
-	{
-		if (strcmp(result_field(leader.rows, i, "source"), source) == 0 &&
-			(line == NULL || config_hba_rules_equal(result_field(leader.rows, i, "value"), line)))
-			return i;
-	}
-	return -1;
-}
-
-/* Append the leader's lines before row "end" that are not marked in "present", and mark them. */
-static int
-append_missing_rules(PQExpBuffer text, const char *source, bool *present, int end)
-{
-	int			count = 0;
-
-	for (int i = -1; (i = find_rule(source, NULL, i + 1)) >= 0 && i < end; present[i] = true)
-	{
-		if (!present[i])
-			appendPQExpBuffer(text, "%s\n", result_field(leader.rows, i, "value"));
-		count += !present[i];
-	}
-	return count;
-}
-
-/* Mark the leader's lines that are in "text".  Returns false at a line that refers to a file. */
-static bool
-mark_present_rules(const char *source, const char *text, bool allow_files, bool *present)
-{
-	char	   *rest = pg_strdup(text);
-	char	   *line;
-
-	while ((line = strsep(&rest, "\n")) != NULL)
-	{
-		if (!allow_files && config_hba_line_refers_to_file(line))
-			return false;
-		for (int i = -1; !config_line_is_empty(line) && (i = find_rule(source, line, i + 1)) >= 0;)
-			present[i] = true;
-	}
-	return true;
-}
-
-/* Append the missing rules for the members' own roles, which no rule of this host may shadow. */
-static int
-append_member_rules(PQExpBuffer text, bool *present)
-{
-	int			count = 0;
-
-	for (int i = -1; (i = find_rule("hba", NULL, i + 1)) >= 0;)
-	{
-		const char *rule = result_field(leader.rows, i, "value");
-
-		if (present[i] ||
-			(strstr(rule, " " REPLICATION_ROLE " ") == NULL && strstr(rule, PROXY_ROLE) == NULL))
-			continue;
-		appendPQExpBuffer(text, "%s\n", rule);
-		present[i] = true;
-		count++;
-	}
-	return count;
-}
-
-static bool
-is_generated_rule(const char *line)
-{
-	for (int i = 0; generated_rules[i] != NULL; i++)
-		if (config_hba_rules_equal(line, generated_rules[i]))
-			return true;
-	return false;
-}
-
-/*
- * Add the leader's lines to the pg_hba.conf or pg_ident.conf at "path"; "source" is "hba" or
- * "ident".  The first matching rule wins, so each one goes before the next line that both files
- * have.  Lines that the leader lacks are disabled if they were generated, or are an outdated copy.
- */
+/* Print the settings in which the finished configuration differs from the leader's. */
 void
-leader_config_write_rules(const Clone *clone, const char *source, const char *path)
+leader_config_print_differences(const Clone *clone)
 {
-	const char *old = file_read_text_if_exists(path);
-	char	   *rest = config_join_continued_lines(old != NULL ? old : "");
-	const char *block = strstr(rest, PGQ_HBA_BEGIN);
-	char	   *lines = block != NULL ? pnstrdup(rest, block - rest) : rest;
-	bool	   *present = pg_malloc0(PQntuples(leader.rows) + 1);
-	PQExpBuffer text = createPQExpBuffer();
-	bool		is_copy = !clone->has_own_config &&
-		path_is_prefix_of_path(clone->server.directory, path);
-	const char *leader_path = settings_get(&leader.effective, psprintf("%s_file", source));
-	bool		is_outdated = is_copy && leader_path != NULL && strcmp(leader_path, path) != 0;
-	int			taken = 0;
-	int			disabled = 0;
-	char	   *line;
+	const Settings *here = &read_host_config(clone, true, true)->effective;
+	const char *certificate = settings_get(here, "ssl_cert_file");
+	Settings	differing = {0};
 
-	if (find_rule(source, NULL, 0) < 0)
+	for (int i = 0; leader.is_complete && i < leader.effective.count + here->count; i++)
 	{
-		if (!leader.is_complete && clone->server.config_directory != NULL &&
-			strcmp(source, "hba") == 0)
-			printf("not taken from the leader, because quorum.get_configuration() is not available: "
-				   "pg_hba.conf, pg_ident.conf\n");
-		return;
-	}
-	for (int i = -1; is_copy && (i = find_rule(source, NULL, i + 1)) >= 0;)
-		is_outdated |= !is_true(result_field(leader.rows, i, "in_backup"));
+		const char *name = i < here->count ? here->names[i] : leader.effective.names[i - here->count];
 
-	/* We do not know which rules the other files have.  "pg_quorum check" compares them. */
-	if (!mark_present_rules(source, lines, is_outdated, present))
-	{
-		if (!is_copy)
-			printf("kept as set on this host: %s, which includes other files\n", path);
-		return;
+		if (!matches(IDENTITY_SETTINGS, name) && settings_get(&leader.cluster_wide, name) == NULL &&
+			!is_same_value(settings_get(here, name), settings_get(&clone->leader_settings, name)) &&
+			!is_same_value(settings_get(here, name), settings_get(&leader.effective, name)))
+			settings_put(&differing, name, "");
 	}
-	if (block != NULL && strstr(block, PGQ_HBA_END) != NULL)
-		(void) mark_present_rules(source, strstr(block, PGQ_HBA_END), true, present);
-	if (strcmp(source, "hba") == 0 && !is_copy)
-		taken = append_member_rules(text, present);
-	for (rest = lines; (line = strsep(&rest, "\n")) != NULL && (rest != NULL || line[0] != '\0');)
+	print_names("differs from the leader: ", &differing);
+	if (!leader.is_complete)
+		printf("the leader's access rules are not known, because quorum.get_configuration() is not available\n");
+	if (leader.has_own_certificate && !is_own_certificate(certificate) &&
+		(certificate != NULL || !exists_in_directory(clone->server.directory, PGQ_DEFAULT_CERT_FILE)))
 	{
-		int			row = config_line_is_empty(line) ? 0 : find_rule(source, line, 0);
-		bool		is_obsolete = row < 0 && (is_outdated || is_generated_rule(line));
-
-		taken += append_missing_rules(text, source, present, row);
-		disabled += is_obsolete;
-		appendPQExpBuffer(text, "%s%s\n", is_obsolete ? DISABLED : "", line);
+		pg_log_warning("clients that verify the leader's certificate will reject this member");
+		pg_log_warning_detail("The leader presents \"%s\", but this member has only a generated certificate.", clone->leader_cert_file);
+		pg_log_warning_hint("Install a certificate, set ssl_cert_file and ssl_key_file with ALTER SYSTEM, and reload the server.");
 	}
-	taken += append_missing_rules(text, source, present, PQntuples(leader.rows));
-	if (taken + disabled == 0)
-		return;
-	if (!is_copy && old != NULL && access(path, W_OK) != 0)
-	{
-		printf("not taken from the leader, because %s is read-only: %d line%s\n", path, taken, taken == 1 ? "" : "s");
-		return;
-	}
-	file_write_durably_or_exit(path, psprintf("%s%s", text->data, block != NULL ? block : ""));
-	printf("taken from the leader, in %s: %d line%s\n", path, taken, taken == 1 ? "" : "s");
 }

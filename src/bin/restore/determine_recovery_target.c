@@ -78,8 +78,7 @@ restore_get_configured_setting(const Restore *restore, const char *setting)
 	const LocalServer *server = &restore->setup.server;
 	char	   *value = "";
 	const char *arguments[8 + 2 * TARGET_NONE] = {program("postgres"), "-D", server->directory,
-		"-C", setting, "-c", psprintf("config_file=%s/postgresql.conf",
-	server->config_directory != NULL ? server->config_directory : server->directory)};
+	"-C", setting, "-c", psprintf("config_file=%s", server_config_file(server))};
 
 	for (int i = 0; i < TARGET_NONE && !is_recovery_target_setting(setting); i++)
 	{

@@ -50,7 +50,7 @@ plain_config_check(const Uninstall *uninstall)
 
 	if (server_setting(&uninstall->server, "hba_file") == NULL)
 		return refuse("the configuration files of this server cannot be read",
-					  "Correct the errors that pg_file_settings shows, or use --config-dir.");
+					  "Correct the errors that pg_file_settings shows.");
 	if (uninstall->library_loaded &&
 		is_true(sql_get_value(uninstall->local, "SELECT source = 'command line' FROM pg_settings"
 							  " WHERE name = '" LIBRARIES_SETTING "'")))
@@ -83,22 +83,35 @@ update_auto_conf(const Uninstall *uninstall, const char *const *drop, const Sett
 	conf_update_file(path, drop, settings);
 }
 
+/* Return the list in one spelling, so that two of them can be compared. */
+static const char *
+canonical_list(const char *list)
+{
+	const char *result = "";
+
+	for (const char *name; list != NULL && (name = next_name(&list)) != NULL;)
+		result = psprintf("%s\n%s", result, name);
+	return result;
+}
+
 /*
- * Give a setting its default value, the empty string.  We remove it from postgresql.auto.conf,
- * unless that would expose a value in postgresql.conf.
+ * Give a setting a value.  If the other files have that value, we remove the setting from
+ * postgresql.auto.conf, where it would hide their later edits.
  */
 static void
-clear_setting(const Uninstall *uninstall, const char *name)
+set_or_release(const Uninstall *uninstall, const char *name, const char *value)
 {
 	const char *const drop[] = {name, NULL};
+	const char *other = sql_get_value_or_exit(uninstall->local,
+											  psprintf("SELECT setting FROM pg_file_settings WHERE lower(name) = '%s'"
+													   " AND sourcefile !~ '/" AUTO_CONF_FILE "$' ORDER BY seqno DESC", name));
 	Settings	settings = {0};
 
+	if (strcmp(canonical_list(other), canonical_list(value)) != 0)
+		settings_add(&settings, name, value);
 	update_auto_conf(uninstall, drop, &settings);
-	if (server_setting(&uninstall->server, name) == NULL)
-		return;
-	settings_add(&settings, name, "");
-	update_auto_conf(uninstall, NULL, &settings);
-	printf("%s = '' in " AUTO_CONF_FILE " overrides the value in postgresql.conf\n", name);
+	if (settings.count > 0 && other != NULL)
+		printf("%s = '%s' in " AUTO_CONF_FILE " overrides the value in postgresql.conf\n", name, value);
 }
 
 /* ---- before the restart ---- */
@@ -188,7 +201,6 @@ remove_from_preload_libraries(const Uninstall *uninstall)
 {
 	const char *list = server_setting(&uninstall->server, LIBRARIES_SETTING);
 	PQExpBuffer kept = createPQExpBuffer();
-	Settings	settings = {0};
 	bool		found = false;
 	char	   *name;
 
@@ -201,13 +213,8 @@ remove_from_preload_libraries(const Uninstall *uninstall)
 		else
 			appendPQExpBuffer(kept, strchr(name, ',') ? "%s\"%s\"" : "%s%s", kept->len > 0 ? ", " : "", name);
 	}
-	if (!found)
-		return;
-	settings_add(&settings, LIBRARIES_SETTING, kept->data);
-	if (kept->len > 0)
-		update_auto_conf(uninstall, NULL, &settings);
-	else
-		clear_setting(uninstall, LIBRARIES_SETTING);
+	if (found)
+		set_or_release(uninstall, LIBRARIES_SETTING, kept->data);
 }
 
 /*
@@ -238,13 +245,14 @@ starts_with(const char *line, const char *prefix)
 }
 
 static void
-remove_quorum_settings(const Uninstall *uninstall)
+remove_quorum_settings(const char *path)
 {
-	const char *path = resolve_in_directory(uninstall->server.directory, AUTO_CONF_FILE);
 	char	   *rest = file_read_text_if_exists(path);
 	PQExpBuffer text = createPQExpBuffer();
 	char	   *line;
 
+	if (rest == NULL)
+		return;
 	while ((line = strsep(&rest, "\n")) != NULL)
 	{
 		if (!starts_with(line, "quorum."))
@@ -289,6 +297,7 @@ append_plain_rules(PQExpBuffer text, char *rest, bool keep_role)
 void
 plain_config_clean_up(const Uninstall *uninstall)
 {
+	static const char *const written[] = {"port", "listen_addresses", "synchronized_standby_slots"};
 	const char *path = uninstall_current_setting(uninstall, "hba_file");
 	const char *rules = file_read_text_if_exists(path);
 	PQExpBuffer text = createPQExpBuffer();
@@ -297,10 +306,23 @@ plain_config_clean_up(const Uninstall *uninstall)
 	append_plain_rules(text, rules != NULL ? pg_strdup(rules) : NULL,
 					   uninstall->keep_role || !uninstall->is_primary);
 	if (rules != NULL && strcmp(rules, text->data) != 0)
-		file_write_durably_or_exit(path, text->data);
+	{
+		if (access(path, W_OK) == 0)
+			file_write_durably_or_exit(path, text->data);
+		else
+			printf("%s is read-only, and keeps the rules for the members' roles\n", path);
+	}
 
 	/* A server that never was a member has its own value. */
-	if (file_exists("pg_quorum/state"))
-		clear_setting(uninstall, "synchronous_standby_names");
-	remove_quorum_settings(uninstall);
+	if (access("pg_quorum/state", F_OK) == 0)
+		set_or_release(uninstall, "synchronous_standby_names", "");
+	for (size_t i = 0; i < lengthof(written); i++)
+	{
+		const char *value = config_system_value(uninstall->server.directory, written[i]);
+
+		if (value != NULL)
+			set_or_release(uninstall, written[i], value);
+	}
+	remove_quorum_settings(resolve_in_directory(uninstall->server.directory, AUTO_CONF_FILE));
+	remove_quorum_settings(conf_inherited_path(&uninstall->server));
 }

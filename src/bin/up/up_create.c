@@ -154,7 +154,8 @@ static void
 configure_first_member(const Up *up, Setup *setup)
 {
 	const char *directory = setup->server.directory;
-	const char *config_directory = setup->server.config_directory;
+	const char *config_directory = setup->server.files[MAIN_FILE] != NULL ?
+		parent_directory(setup->server.files[MAIN_FILE]) : setup->server.config_directory;
 	const char *nodes = "";
 
 	key_directory_create(directory);
@@ -198,11 +199,9 @@ static bool
 start_private_server(const Up *up, const Setup *setup)
 {
 	const char *socket_name = psprintf("@pg_quorum-%s", random_hex(8));
-	const char *config = setup->server.config_directory;
 	const char *options = psprintf("-c listen_addresses= -c quorum.http_address= -c logging_collector=off"
-								   " -c unix_socket_directories=%s%s%s", socket_name,
-								   config != NULL ? " -c config_file=" : "",
-								   config != NULL ? shell_quote_word(psprintf("%s/postgresql.conf", config)) : "");
+								   " -c unix_socket_directories=%s%s", socket_name,
+								   server_config_options(&setup->server, (const char *[CONFIG_FILES]) {NULL}));
 	const char *arguments[] = {program("pg_ctl"), "start", "-D", setup->server.directory, "-l",
 	up_path(up, LOG_FILE), "-w", "-t", "300", "-s", "-o", options, NULL};
 	const char *log;

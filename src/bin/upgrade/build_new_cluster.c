@@ -136,23 +136,6 @@ find_local_member(UpgradeState *upgrade)
 	return false;
 }
 
-/*
- * Find the old server's configuration directory if it is outside the data directory, as on Debian.
- * The new server copies authentication rules and certificate settings from there.
- */
-static void
-detect_old_config_directory(UpgradeState *upgrade)
-{
-	LocalServer *server = &upgrade->env.old_server;
-	char	   *file = exists_in_directory(server->directory, "postgresql.conf") ? NULL :
-		sql_get_value(upgrade->local_member->endpoint->conn, "SHOW config_file");
-
-	if (file == NULL)
-		return;
-	*strrchr(file, '/') = '\0';
-	server->config_directory = file;
-}
-
 /* For --in-place, keep the old port and quorum address, so that clients find the new server. */
 static void
 reuse_old_member_address(UpgradeState *upgrade)
@@ -201,7 +184,7 @@ upgrade_lock_and_init_state(UpgradeState *upgrade)
 	upgrade->survey = survey_collect(&lookup);
 	if (!find_local_member(upgrade))
 		return false;
-	detect_old_config_directory(upgrade);
+	server_locate_config(&upgrade->env.old_server, upgrade->local_member->endpoint->conn);
 	superuser_setting = sql_get_value_or_exit(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
 	if (strcmp(superuser_setting, "on") != 0)
 	{

@@ -400,7 +400,9 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	}
 	settings.count = 0;
 	settings_add(&settings, "port", psprintf("%d", upgrade->port));
-	if (!upgrade->env.in_place)
+	/* At the member's own address, the inherited list is right, and "*" would open more. */
+	if (!upgrade->env.in_place &&
+		(upgrade->local_member == NULL || strcmp(upgrade->host, upgrade->local_member->host) != 0))
 		settings_add(&settings, "listen_addresses", listen_addresses_override_for_host(upgrade->host, ""));
 	settings_add(&settings, "quorum.node_name", upgrade->member_name);
 	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));

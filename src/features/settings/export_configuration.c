@@ -10,12 +10,17 @@
 
 #include <sys/stat.h>
 
+#include "catalog/pg_proc.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
+#include "utils/acl.h"
+#include "utils/fmgroids.h"
 
 #include "base/compat.h"
 #include "base/config_file.h"
+#include "base/conninfo.h"
 #include "base/files.h"
+#include "base/guc.h"
 #include "settings.h"
 #include "sql/sql.h"
 
@@ -89,21 +94,20 @@ expanded_line(const TokenizedAuthLine *line)
 }
 
 /*
- * Emit the lines of pg_hba.conf or pg_ident.conf, except for the cluster-wide rules, which every
- * member applies itself.  Raises an error for a rule with which no server would start.
+ * Emit the lines in "text", a part of the pg_hba.conf or pg_ident.conf at "path", with included
+ * files resolved.  Raises an error for a rule with which no server would start.
  */
 static void
-emit_auth_file(FunctionCallInfo fcinfo, const char *path, bool is_hba)
+emit_auth_lines(FunctionCallInfo fcinfo, const char *path, char *text, bool is_hba)
 {
-	char	   *text = pgq_text_file_read(path);
-	FILE	   *file = text != NULL ? pgq_hba_open(path) : NULL;
+	FILE	   *file = pgq_hba_open(path);
 	FILE	   *stream;
 	List	   *lines = NIL;
 	ListCell   *cell;
 
 	if (file == NULL)
 		return;
-	text = psprintf("%s\n", pgq_hba_without_managed_block(text));
+	text = psprintf("%s\n", text);
 	stream = fmemopen(text, strlen(text), "r");
 	if (stream == NULL)
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
@@ -128,8 +132,49 @@ emit_auth_file(FunctionCallInfo fcinfo, const char *path, bool is_hba)
 }
 
 /*
+ * Emit pg_hba.conf or pg_ident.conf as written, and line by line for a host that lacks the included
+ * files.  The cluster-wide rules get a source of their own, because every member maintains them.
+ */
+static void
+emit_auth_file(FunctionCallInfo fcinfo, const char *path, bool is_hba)
+{
+	char	   *text = pgq_text_file_read(path);
+	char	   *begin;
+	char	   *end;
+
+	if (text == NULL)
+		return;
+	emit(fcinfo, is_hba ? "raw hba" : "raw ident", NULL, text, path);
+	pgq_hba_locate_managed_block(text, &begin, &end);
+	emit_auth_lines(fcinfo, path, pnstrdup(text, begin - text), is_hba);
+	if (begin == end)
+		return;
+	emit(fcinfo, "hba block", NULL, pnstrdup(begin, end - begin), path);
+
+	/* Blank out what was emitted, so that errors have the right line numbers. */
+	for (char *c = text; c < end; c++)
+		*c = *c == '\n' ? '\n' : ' ';
+	emit_auth_lines(fcinfo, path, text, is_hba);
+}
+
+/* Return true for the members' role, and for a role to which PostgreSQL shows all these files. */
+static bool
+may_read_configuration(void)
+{
+	static const Oid readers[] = {F_PG_SHOW_ALL_FILE_SETTINGS, F_PG_HBA_FILE_RULES, F_PG_IDENT_FILE_MAPPINGS};
+	char		user[NAMEDATALEN];
+	bool		is_shown = true;
+
+	for (size_t i = 0; i < lengthof(readers); i++)
+		is_shown &= pgq_function_aclcheck(readers[i], GetUserId(), ACL_EXECUTE) == ACLCHECK_OK;
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	return has_rolreplication(GetUserId()) &&
+		(is_shown || strcmp(user, GetUserNameFromId(GetUserId(), false)) == 0);
+}
+
+/*
  * Return this server's settings in the order in which it applies them, then its access rules and
- * user name mappings.  They may contain passwords, so the caller must be allowed to take a backup.
+ * user name mappings.  They may contain passwords, which not even a base backup need have.
  */
 Datum
 pgq_get_configuration(PG_FUNCTION_ARGS)
@@ -138,11 +183,12 @@ pgq_get_configuration(PG_FUNCTION_ARGS)
 	int			count;
 	struct config_generic **all = pgq_all_settings(&count);
 
-	if (!superuser() && !has_rolreplication(GetUserId()))
+	if (!superuser() && !may_read_configuration())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to read the configuration files"),
-				 errdetail("Only roles with the REPLICATION attribute may read them.")));
+				 errdetail("Only the members' role may read them, and a role with the REPLICATION attribute that "
+						   "may read pg_file_settings, pg_hba_file_rules and pg_ident_file_mappings.")));
 	InitMaterializedSRF(fcinfo, 0);
 	for (const ConfigVariable *item = pgq_config_read_files(); item != NULL; item = item->next)
 	{

@@ -277,11 +277,14 @@ replace_managed_block(const char *text, const char *rules, const char *file)
 	return result.data;
 }
 
-/* Return a copy of the pg_hba.conf text without the cluster-wide rules. */
-char *
-pgq_hba_without_managed_block(const char *text)
+/* Find the block of cluster-wide rules in the text.  If it has none, both results are its end. */
+void
+pgq_hba_locate_managed_block(char *text, char **begin, char **end)
 {
-	return replace_managed_block(text, "", NULL);
+	if (find_managed_block(text, begin, end))
+		*end = next_line(*end);
+	else
+		*begin = *end = text + strlen(text);
 }
 
 /* Raise an error saying that the cluster-wide rules cannot be written to this file. */
@@ -367,6 +370,8 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	char	   *rules = join_rules(settings);
 	const char *included = PGQ_HBA_INCLUDES ? pgq_text_file_read(RULES_FILE) : NULL;
 	const char *text;
+	char	   *begin;
+	char	   *end;
 	bool		changed;
 
 	Assert(!IsUnderPostmaster || LWLockHeldByMeInMode(AutoFileLock, LW_EXCLUSIVE));
@@ -380,7 +385,13 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 			return false;
 		rules = included != NULL ? pstrdup(included) : rules;
 	}
-	text = replace_managed_block(contents, rules, RULES_FILE);
+
+	/* A new member's block stays where the leader has it, because the order of rules matters. */
+	pgq_hba_locate_managed_block(contents, &begin, &end);
+	if ((join_rules(written)[0] != '\0' && !pgq_hba_rules_equal(settings, written)) ||
+		find_line(end, PGQ_HBA_BEGIN) != NULL || find_line(end, PGQ_HBA_END) != NULL)
+		end += strlen(end);
+	text = psprintf("%s%s", replace_managed_block(pnstrdup(contents, end - contents), rules, RULES_FILE), end);
 	changed = PGQ_HBA_INCLUDES && strcmp(included != NULL ? included : "", rules) != 0;
 	if (!changed && strcmp(text, contents) == 0)
 		return false;

@@ -67,7 +67,7 @@ extern bool pgq_member_has_pending_restart(const QuorumMember *member);
 
 extern bool pgq_hba_has_file_reference(const char *rule);
 
-extern char *pgq_hba_without_managed_block(const char *text);
+extern void pgq_hba_locate_managed_block(char *text, char **begin, char **end);
 
 extern void pgq_hba_validate_rule(const char *rule);
 
