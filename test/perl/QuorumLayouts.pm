@@ -189,8 +189,18 @@ sub _start_plain_servers
 	return is(_ask(1, 'SELECT count(*) FROM last_commit'), 0, 'the promoted standby has the last commit');
 }
 
+# Let a host that resembles the leader neither in its files nor in its address begin to join.
+sub _test_warnings
+{
+	my (undef, undef, $warnings) = run_it(_on(3), qw(pg_quorum join --address=10.66.0.33 --set=ssl_ca_file=absent -D),
+		"$data.other", '--name=other', "\@$base/token");
+	like($warnings, qr/but this member will use a file in its data directory/, 'join reports an unknown location');
+	return like($warnings, qr/this member will listen on all addresses, unlike the leader/, '... and address');
+}
+
 sub _join_hosts
 {
+	_test_warnings() if $layout eq 'environment';
 	_halt(4);
 	for my $host ($etc eq $data ? 4 : (2, 4))
 	{

@@ -18,10 +18,10 @@ sub rules_of
 command_or_bail('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token");
 command_or_bail('hba', 'add', '-D', directory(1), 'host shop former all reject');
 append_to_file("$etc/roles", "anna\n");
-append_to_file("$etc/import.conf", "work_mem = 9MB\n");
+append_to_file("$etc/import.conf", "work_mem = 9MB\napp.text = 'a\\nb'\n");
 add(1, 'pg_hba.conf', "host shop \@$etc/roles all scram-sha-256\n");
 add(1, 'postgresql.conf', "work_mem = 7MB\ninclude '$etc/import.conf'\n");
-add(1, 'postgresql.auto.conf', "cluster_name = 'first'\napp.text = 'a\\nb'\n");
+add(1, 'postgresql.auto.conf', "cluster_name = 'first'\n");
 
 # ---- a copy whose included files exist ----
 
@@ -29,7 +29,6 @@ like(join_as(2), qr/^differs from the leader: cluster_name$/m, 'join prints what
 is(file_of(2, 'postgresql.conf'), file_of(1, 'postgresql.conf'), 'a copy keeps its overridden lines and includes');
 like(file_of(2, 'pg_hba.conf'), qr/^host shop \@/m, '... and its reference to a file');
 is_eventually(sub { rules_of(2) }, 'former anna', '... and the place of the cluster-wide rules');
-is(ask(2, 'SHOW app.text'), "a\nb", 'a value keeps its line break');
 
 # ---- a copy of a standby that lacks them, because a base backup skips symbolic links ----
 
@@ -39,9 +38,10 @@ add(2, 'pg_hba.conf', "host other \@roles all reject\n");
 ask(2, 'ALTER SYSTEM SET temp_buffers = 2000');
 symlink "$etc/roles", directory(1) . '/roles';
 add(1, 'pg_hba.conf', "host shop \@roles all reject\n");
-wait_until('a healthy cluster', sub { (command_output('status', '-D', directory(1)))[0] == 0 });
+wait_until('n2 streams', sub { (command_output('status', '-D', directory(1)))[1] =~ / streams / });
 like(join_as(3), qr/^copying n2.*^the copied postgresql.conf is not used/ms, 'an incomplete copy is not used');
 is(ask(3, 'SHOW work_mem'), '9MB', '... and the member has the settings of the leader');
+is(ask(3, 'SHOW app.text'), "a\nb", '... also one with a line break');
 is(ask(3, 'SHOW temp_buffers'), '8MB', '... and none that ALTER SYSTEM has set on the standby');
 is_eventually(sub { rules_of(3) }, 'former anna anna', '... and the rules of the leader, in their order');
 
@@ -90,14 +90,14 @@ add($leader, 'postgresql.conf', "ssl_cert_file = 'own.pem'\nssl_key_file = 'own.
 pg_ctl($leader, 'reload');
 like_eventually(\&findings, qr/clients that verify the certificate of n$leader will reject n\d, n\d/,
 	'check reports voters without a certificate');
-like(join_as(4, '--kind=learner'), qr/warning: clients that verify .* will reject this member/, '... and so does join');
+like(join_as(4, '--kind=learner'), qr/warning: clients that verify the leader's certificate will reject this member/, '... and so does join');
 
 # ---- a read-only pg_hba.conf ----
 
 $rules = file_of($leader, 'pg_hba.conf');
 chmod 0400, directory($leader) . '/pg_hba.conf';
 like(command_or_bail('init', '-D', directory($leader), '--allow=127.0.8.0/24', '--yes'),
-	qr/read-only.*^hostssl replication quorum_replicator 127.0.8.0\/24 /ms, 'init prints the rules for a read-only file');
+	qr/the members need rules in \S+ which is read-only.*^hostssl replication quorum_replicator 127.0.8.0\/24 /ms, 'init prints the rules for a read-only file');
 is(file_of($leader, 'pg_hba.conf'), $rules, '... and leaves it alone');
 
 done_testing();

@@ -9,6 +9,7 @@
 
 #include <unistd.h>
 
+#include "common/string.h"
 #include "bin/base/file_io.h"
 #include "bin/base/parallel_query.h"
 
@@ -42,7 +43,8 @@ setting_with_options(const char *directory, const char *recorded, const char *se
 	{
 		const char *next = strstr(++start, "\" \"");
 
-		arguments[i] = pnstrdup(start, Max((next != NULL ? next : strrchr(recorded, '"')) - start, 0));
+		arguments[i] =
+			pnstrdup(start, Max((next != NULL ? next : strrchr(recorded, '"')) - start, 0));
 		start = next != NULL ? next + 2 : NULL;
 	}
 	return ask_program(arguments, &value) ? value : NULL;
@@ -82,7 +84,7 @@ server_locate_config(LocalServer *server, PGconn *conn)
 		return;
 	if (given == NULL)
 		server->config_directory = debian_find_cluster(server->directory);
-	else if (atoi(last_dir_separator(psprintf("/%s", parent_directory(given))) + 1) != PG_VERSION_NUM / 10000)
+	else if (!pg_str_endswith(parent_directory(given), "/" PG_MAJORVERSION))
 	{
 		/* --config-dir names no Debian cluster, so it means what "postgres -D" means. */
 		server->config_directory = NULL;

@@ -214,10 +214,11 @@ conf_text_without_settings(const char *text, const char *const *names)
 }
 
 /*
- * Append the settings to "text" as quoted configuration file lines.
+ * Append the settings to "text" as quoted configuration file lines, with "newline" in place of each
+ * line break in a value.
  */
 void
-conf_append_settings(PQExpBuffer text, const Settings *settings)
+conf_append_escaped(PQExpBuffer text, const Settings *settings, const char *newline)
 {
 	if (text->len > 0 && text->data[text->len - 1] != '\n')
 		appendPQExpBufferChar(text, '\n');
@@ -226,14 +227,22 @@ conf_append_settings(PQExpBuffer text, const Settings *settings)
 		appendPQExpBuffer(text, "%s = '", settings->names[i]);
 		for (const char *c = settings->values[i]; *c != '\0'; c++)
 		{
-			if (*c == '\'')
-				appendPQExpBufferChar(text, '\'');
-			else if (*c == '\\' || *c == '\n')
-				appendPQExpBufferChar(text, '\\');
-			appendPQExpBufferChar(text, *c == '\n' ? 'n' : *c);
+			if (*c == '\'' || *c == '\\')
+				appendPQExpBufferChar(text, *c);
+			appendPQExpBufferStr(text, *c == '\n' ? newline : (char[]) {*c, '\0'});
 		}
 		appendPQExpBufferStr(text, "'\n");
 	}
+}
+
+/*
+ * Append the settings as lines that also suit postgresql.auto.conf.  A line break becomes a space,
+ * because the next ALTER SYSTEM would write it back unescaped, and so break the file.
+ */
+void
+conf_append_settings(PQExpBuffer text, const Settings *settings)
+{
+	conf_append_escaped(text, settings, " ");
 }
 
 /* Return a copy of the list that has only the last value of each setting, which takes effect. */
@@ -284,7 +293,8 @@ conf_inherited_path(const LocalServer *server)
 {
 	const char *directory = parent_directory(server_config_file(server));
 
-	return psprintf("%s/" INHERITED_CONF, access(directory, W_OK) == 0 ? directory : server->directory);
+	return psprintf("%s/" INHERITED_CONF,
+					access(directory, W_OK) == 0 ? directory : server->directory);
 }
 
 /*
@@ -574,8 +584,8 @@ read_rules_and_advice(const char *path)
 
 /*
  * Put rules at the top of the pg_hba.conf at "path", because the first matching rule wins.  If the
- * file is read-only, or says that a tool maintains it, print them for the user to add.  Returns true
- * if the file was changed.
+ * file is read-only, or says that a tool maintains it, print them for the user to add.  Returns
+ * true if the file was changed.
  */
 bool
 hba_prepend_member_rules(const char *path, const char *rules)
@@ -586,7 +596,8 @@ hba_prepend_member_rules(const char *path, const char *rules)
 	if (rules[0] == '\0')
 		return false;
 	if (is_writable)
-		file_write_durably_or_exit(path, psprintf(HBA_MEMBERS_COMMENT "\n%s%s", rules, old != NULL ? old : ""));
+		file_write_durably_or_exit(path,
+								   psprintf(HBA_MEMBERS_COMMENT "\n%s%s", rules, old != NULL ? old : ""));
 	else
 		advised_rules = psprintf("%s%s", rules, advised_rules);
 	if (!is_writable || (old != NULL && (strcasestr(old, " managed") || strcasestr(old, "do not edit"))))

@@ -57,6 +57,7 @@ extern bool option_set_http_address(const Option *option, char *value);
 extern bool check_no_newline(const char *what, const char *value);
 
 extern char *conf_text_without_settings(const char *text, const char *const *names);
+extern void conf_append_escaped(PQExpBuffer text, const Settings *settings, const char *newline);
 extern void conf_append_settings(PQExpBuffer text, const Settings *settings);
 extern void conf_update_file(const char *path, const char *const *drop, const Settings *settings);
 

@@ -54,7 +54,8 @@ join_rollback_save(const Clone *clone, const char *path)
 {
 	settings_add(&originals, path, file_read_text_if_exists(path));
 	if (joining == NULL && !server_is_running(clone->server.directory) &&
-		(clone_is_existing_standby(clone) || !path_is_prefix_of_path(clone->server.directory, path)))
+		(clone_is_existing_standby(clone) ||
+		 !path_is_prefix_of_path(clone->server.directory, path)))
 	{
 		joining = clone;
 		owner = getpid();

@@ -85,7 +85,8 @@ install_file(const Clone *clone, const char *path)
 	char	   *parent;
 	char	   *text;
 
-	if (path != NULL && is_absolute_path(path) && path_is_prefix_of_path(clone->server.directory, path))
+	if (path != NULL && is_absolute_path(path) &&
+		path_is_prefix_of_path(clone->server.directory, path))
 		return access(path, R_OK) == 0;
 	if (target == NULL || access(target, F_OK) == 0)
 		return true;

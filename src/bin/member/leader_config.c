@@ -118,7 +118,8 @@ is_inheritable(const Clone *clone, const char *name, const char *value)
 	if (matches("ssl_cert_file|ssl_key_file", name) && is_absolute_path(value))
 		value = psprintf("\"%s\", \"%s\", \"%s\"", value, clone->leader_cert_file, clone->leader_key_file);
 	for (const char *path; matches(PATH_SETTINGS, name) && (path = next_name(&value)) != NULL;)
-		if (is_missing(clone, path) || (matches("ssl_*", name) && path_is_prefix_of_path(clone->leader_directory, path)))
+		if (is_missing(clone, path) ||
+			(matches("ssl_*", name) && path_is_prefix_of_path(clone->leader_directory, path)))
 			return false;
 	if (matches("unix_socket_group", name) && value[0] != '\0')
 		return getgrnam(value) != NULL;
@@ -130,7 +131,8 @@ is_inheritable(const Clone *clone, const char *name, const char *value)
 static bool
 is_own_certificate(const char *path)
 {
-	return path != NULL && !is_snakeoil_certificate(path) && strcmp(path, PGQ_KEY_DIR_SERVER_PEM) != 0;
+	return path != NULL && !is_snakeoil_certificate(path) &&
+		strcmp(path, PGQ_KEY_DIR_SERVER_PEM) != 0;
 }
 
 /* Return true if the new member's postgresql.conf comes with the copy of another member. */
@@ -176,7 +178,8 @@ leader_config_read(PGconn *conn)
 			continue;
 		settings_put(&leader.effective, name, value);
 		settings_put(matches("auto", source) ? &leader.altered : matches("file", source) ? &leader.files :
-					 matches("cluster", source) ? &leader.cluster_wide : &leader.command_line, name, value);
+					 matches("cluster", source) ? &leader.cluster_wide : &leader.command_line, name,
+					 value);
 		if (is_true(result_field(rows, i, "in_backup")))
 			settings_put(&leader.in_backup, name, value);
 	}
@@ -222,7 +225,8 @@ leader_config_locate(Clone *clone, PGconn *conn)
 		if (i == MAIN_FILE)
 			data = setting_with_options(data, psprintf("\"--config_file=%s\"", path), "data_directory");
 		if (access(path, R_OK) == 0 && data != NULL &&
-			(strcmp(data, "/") == 0 || strcmp(data, server->directory) == 0 || is_same_directory(data, server->directory)))
+			(strcmp(data, "/") == 0 || strcmp(data, server->directory) == 0 ||
+			 is_same_directory(data, server->directory)))
 		{
 			printf("using %s, as the leader does\n", server->files[i] = path);
 			continue;
@@ -243,7 +247,8 @@ static void read_host_file(const Clone *clone, const char *path, int depth, Host
 
 /* Read the files that an include directive names. */
 static void
-read_included(const Clone *clone, const char *directive, const char *path, int depth, HostConfig *host)
+read_included(const Clone *clone, const char *directive, const char *path, int depth,
+			  HostConfig *host)
 {
 	char	  **names;
 	size_t		count = 0;
@@ -305,7 +310,8 @@ read_host_file(const Clone *clone, const char *path, int depth, HostConfig *host
 		bool		stays = true;
 
 		if (is_setting && matches("include|include_dir|include_if_exists", name))
-			read_included(clone, name, resolve_in_directory(parent_directory(path), value), depth, host);
+			read_included(clone, name, resolve_in_directory(parent_directory(path), value), depth,
+						  host);
 		else if (is_setting)
 		{
 			const char *wanted = settings_get(&leader.command_line, name);
@@ -314,7 +320,8 @@ read_host_file(const Clone *clone, const char *path, int depth, HostConfig *host
 			settings_put(&host->effective, name, value);
 			if (matches("*/" INHERITED_CONF, path))
 				continue;
-			if (sample_end == NULL || line > sample_end || !is_generated(parent_directory(path), name, value))
+			if (sample_end == NULL || line > sample_end ||
+				!is_generated(parent_directory(path), name, value))
 				settings_put(&host->own, name, value);
 			else if (wanted == NULL)
 				stays = !leader.is_complete || (matches("ssl_*", name) && !leader.has_own_certificate);
@@ -500,10 +507,13 @@ write_inherited_file(const Clone *clone)
 	const char *data = settings_get(&host->effective, "data_directory");
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	taken = {0};
+	Settings	include = {0};
+	bool		is_beside = is_same_directory(parent_directory(path), parent_directory(inherited));
 	bool		is_intact_copy;
 
 	if (path_is_prefix_of_path(clone->server.directory, path) &&
-		(host->missing != NULL || (data != NULL && !is_same_directory(data, clone->server.directory))))
+		(host->missing != NULL ||
+		 (data != NULL && !is_same_directory(data, clone->server.directory))))
 	{
 		printf("the copied postgresql.conf is not used, because it names %s\n", host->missing ? host->missing : data);
 		clone_set_aside_file(path);
@@ -517,8 +527,10 @@ write_inherited_file(const Clone *clone)
 
 		/* A value that the host has too would come back when its line is deleted. */
 		if (matches(is_intact_copy ? "file" : "file|command line", result_field(leader.rows, i, "source")) &&
-			is_inheritable(clone, name, value) && !strstr(host->lines->data, psprintf("\n%s %s\n", name, value)) &&
-			!(is_intact_copy && (is_true(result_field(leader.rows, i, "in_backup")) || settings_get(&host->own, name))))
+			is_inheritable(clone, name, value) &&
+			!strstr(host->lines->data, psprintf("\n%s %s\n", name, value)) &&
+			!(is_intact_copy &&
+			  (is_true(result_field(leader.rows, i, "in_backup")) || settings_get(&host->own, name))))
 			settings_put(&taken, name, value);
 	}
 	if (access(path, W_OK) != 0 && errno != ENOENT)
@@ -527,9 +539,10 @@ write_inherited_file(const Clone *clone)
 		return false;
 	}
 	appendPQExpBufferStr(text, "# The leader's settings, written by pg_quorum join.  postgresql.conf overrides them.\n");
-	conf_append_settings(text, &taken);
+	conf_append_escaped(text, &taken, "\\n");
 	if (host->inherits ? is_same_value(text->data, file_read_text_if_exists(inherited)) :
-		taken.count == 0 && (is_intact_copy || is_same_value(host->text->data, file_read_text_if_exists(path))))
+		taken.count == 0 &&
+		(is_intact_copy || is_same_value(host->text->data, file_read_text_if_exists(path))))
 		return false;
 	join_rollback_save(clone, inherited);
 	join_rollback_save(clone, path);
@@ -540,8 +553,9 @@ write_inherited_file(const Clone *clone)
 	else
 		file_write_secret(inherited, text->data);
 	resetPQExpBuffer(text);
-	conf_append_settings(text, &(Settings) {{"include"},
-		{is_same_directory(parent_directory(path), parent_directory(inherited)) ? INHERITED_CONF : inherited}, !host->inherits});
+	if (!host->inherits)
+		settings_add(&include, "include", is_beside ? INHERITED_CONF : inherited);
+	conf_append_settings(text, &include);
 	file_write_durably_or_exit(path, psprintf("%s%s", text->data, host->text->data));
 	print_names(psprintf("taken from the leader, in %s: ", inherited), &taken);
 	return true;
@@ -561,9 +575,12 @@ clean_auto_file(const Clone *clone)
 		const char *name = old->names[i];
 
 		/* A restored backup may need archived WAL that the leader no longer has. */
-		if (is_standby ? matches(IDENTITY_SETTINGS, name) :
-			matches(IDENTITY_SETTINGS "|" HOST_SETTINGS, name) ? !clone->restored || !matches("restore_command", name) :
-			!clone->restored && leader.is_complete && settings_get(&leader.cluster_wide, name) == NULL)
+		bool		is_own = is_standby || (clone->restored && matches("restore_command", name));
+		bool		is_rebuilt = !clone->restored && leader.is_complete &&
+			settings_get(&leader.cluster_wide, name) == NULL;
+
+		if (matches(IDENTITY_SETTINGS, name) ||
+			(!is_own && (is_rebuilt || matches(HOST_SETTINGS, name))))
 			dropped[count++] = name;
 	}
 	conf_update_file(psprintf("%s/postgresql.auto.conf", clone->server.directory), dropped, &(Settings) {0});
@@ -609,7 +626,8 @@ bool
 leader_config_write_settings(const Clone *clone, Settings *settings)
 {
 	bool		is_standby = clone_is_existing_standby(clone);
-	bool		is_own = is_standby || !path_is_prefix_of_path(clone->server.directory, server_config_file(&clone->server));
+	bool		is_own = is_standby ||
+		!path_is_prefix_of_path(clone->server.directory, server_config_file(&clone->server));
 	bool		changed = !is_standby && write_inherited_file(clone);
 	const HostConfig *host;
 	const char *listen;
@@ -619,12 +637,14 @@ leader_config_write_settings(const Clone *clone, Settings *settings)
 	add_overriding_settings(clone, host, settings);
 	for (int i = HBA_FILE; i < CONFIG_FILES && !is_own; i++)
 		if (is_foreign_location(clone, settings_get(&host->effective, config_file_settings[i])))
-			settings_add(settings, config_file_settings[i], resolve_in_directory(clone->server.directory, config_file_names[i]));
+			settings_add(settings, config_file_settings[i],
+						 resolve_in_directory(clone->server.directory, config_file_names[i]));
 
 	/* The host's own list stays, unless it excludes other hosts or is a copy of the leader's. */
 	listen = settings_get(&host->effective, "listen_addresses");
 	if (settings_get(&clone->extra, "listen_addresses") != NULL || is_same_value(listen, clone->listen_addresses) ||
-		(is_own && listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost") == NULL &&
+		(is_own &&
+		 listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost") == NULL &&
 		 (clone->listen_addresses == NULL || is_loopback_host(clone->host) ||
 		  !is_same_value(listen, settings_get(&leader.effective, "listen_addresses")))))
 		return changed;
@@ -648,7 +668,8 @@ leader_config_print_differences(const Clone *clone)
 
 	for (int i = 0; leader.is_complete && i < leader.effective.count + here->count; i++)
 	{
-		const char *name = i < here->count ? here->names[i] : leader.effective.names[i - here->count];
+		const char *name = i < here->count ? here->names[i] :
+			leader.effective.names[i - here->count];
 
 		if (!matches(IDENTITY_SETTINGS, name) && settings_get(&leader.cluster_wide, name) == NULL &&
 			!is_same_value(settings_get(here, name), settings_get(&clone->leader_settings, name)) &&
@@ -659,7 +680,8 @@ leader_config_print_differences(const Clone *clone)
 	if (!leader.is_complete)
 		printf("the leader's access rules are not known, because quorum.get_configuration() is not available\n");
 	if (leader.has_own_certificate && !is_own_certificate(certificate) &&
-		(certificate != NULL || !exists_in_directory(clone->server.directory, PGQ_DEFAULT_CERT_FILE)))
+		(certificate != NULL ||
+		 !exists_in_directory(clone->server.directory, PGQ_DEFAULT_CERT_FILE)))
 	{
 		pg_log_warning("clients that verify the leader's certificate will reject this member");
 		pg_log_warning_detail("The leader presents \"%s\", but this member has only a generated certificate.", clone->leader_cert_file);

@@ -75,7 +75,8 @@ missing_rules(const char *text, const char *present)
 
 	present = psprintf("%s%s", canonical_rules(present, true), canonical_rules(present, false));
 	for (const char *rule; (rule = next_rule(&text)) != NULL;)
-		if (config_line_is_empty(rule) || !strstr(present, psprintf("\n%s\n", config_hba_canonical_rule(rule))))
+		if (config_line_is_empty(rule) ||
+			!strstr(present, psprintf("\n%s\n", config_hba_canonical_rule(rule))))
 			appendPQExpBuffer(result, "%s\n", rule);
 	return result->data;
 }
@@ -120,8 +121,8 @@ is_generated_rule(const char *line, const char *text)
 }
 
 /*
- * Return "text" with the rules in "wanted" at the place of its first generated rule, and without the
- * others.  If it has none, they are appended if "appends" is true.  Otherwise returns NULL.
+ * Return "text" with the rules in "wanted" at the place of its first generated rule, and without
+ * the others.  If it has none, they are appended if "appends" is true.  Otherwise returns NULL.
  */
 static const char *
 replace_generated_rules(const char *text, const char *wanted, bool appends)
@@ -141,8 +142,9 @@ replace_generated_rules(const char *text, const char *wanted, bool appends)
 		appendPQExpBuffer(parts[found], "%s%s\n", is_generated ? REPLACED_PREFIX : "", line);
 	}
 
-	/* The server appends the cluster-wide rules, so they need a place only if other lines follow. */
-	if (strstr(text, PGQ_HBA_BEGIN) != NULL || end == NULL || canonical_rules(end, false)[0] == '\0')
+	/* The server appends the cluster-wide rules, so they need a place only if lines follow. */
+	if (strstr(text, PGQ_HBA_BEGIN) != NULL || end == NULL ||
+		canonical_rules(end, false)[0] == '\0')
 		wanted = without_cluster_rules(wanted);
 
 	/* Do not repeat the rules that the administrator has appended on both hosts. */
@@ -151,19 +153,22 @@ replace_generated_rules(const char *text, const char *wanted, bool appends)
 	if (strlen(tail) <= strlen(all) && strcmp(all + strlen(all) - strlen(tail), tail) == 0)
 		wanted = missing_rules(wanted, parts[1]->data);
 	return !found && !appends ? NULL : psprintf("%s" TAKEN_COMMENT "\n%s%s", parts[0]->data,
-												missing_rules(wanted, parts[0]->data), parts[1]->data);
+												missing_rules(wanted, parts[0]->data),
+												parts[1]->data);
 }
 
 /*
- * Complete the new member's HBA_FILE or IDENT_FILE at "path", and report if it then differs from the
- * leader's.  The rules may contain passwords, so they are not printed.
+ * Complete the new member's HBA_FILE or IDENT_FILE at "path", and report if it then differs from
+ * the leader's.  The rules may contain passwords, so they are not printed.
  */
 void
 leader_rules_write(const Clone *clone, ConfigFile file, const char *path)
 {
 	const char *expanded = leader_config_rules(file == HBA_FILE ? "hba" : "ident");
-	const char *written = config_join_continued_lines(leader_config_rules(file == HBA_FILE ? "raw hba" : "raw ident"));
-	const char *wanted = written[0] != '\0' && has_referenced_files(written, path) ? written : expanded;
+	const char *written =
+		config_join_continued_lines(leader_config_rules(file == HBA_FILE ? "raw hba" : "raw ident"));
+	const char *wanted = written[0] != '\0' && has_referenced_files(written, path) ? written :
+		expanded;
 	const char *text = file_read_text_if_exists(path);
 	bool		is_standby = clone_is_existing_standby(clone);
 	bool		is_copy = !is_standby && path_is_prefix_of_path(clone->server.directory, path);
@@ -177,16 +182,19 @@ leader_rules_write(const Clone *clone, ConfigFile file, const char *path)
 	}
 	join_rollback_save(clone, path);
 	if (text == NULL)
-		file_write_durably_or_exit(path, wanted[0] != '\0' || file == IDENT_FILE ? wanted : MINIMAL_HBA_RULES);
+		file_write_durably_or_exit(path, wanted[0] != '\0' || file == IDENT_FILE ? wanted :
+								   MINIMAL_HBA_RULES);
 	else if (file == HBA_FILE)
 		(void) hba_prepend_member_rules(path, missing_rules(canonical_rules(wanted, true), text));
 	text = file_read_text_if_exists(path);
-	if (expanded[0] == '\0' || strcmp(canonical_rules(text, false), canonical_rules(wanted, false)) == 0)
+	if (expanded[0] == '\0' ||
+		strcmp(canonical_rules(text, false), canonical_rules(wanted, false)) == 0)
 		return;
 
 	/* The order of user name mappings does not matter. */
 	if (!is_standby && (!is_copy || clone->restored) && strstr(text, TAKEN_COMMENT) == NULL)
-		changed = replace_generated_rules(text, wanted, file == IDENT_FILE || canonical_rules(text, false)[0] == '\0');
+		changed = replace_generated_rules(text, wanted, file == IDENT_FILE ||
+										  canonical_rules(text, false)[0] == '\0');
 	if (changed != NULL && access(path, W_OK) == 0 &&
 		((!strstr(wanted, "ldapbindpasswd") && !strstr(wanted, "radiussecret")) || is_copy ||
 		 chmod(path, S_IRUSR | S_IWUSR) == 0))

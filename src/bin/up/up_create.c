@@ -201,7 +201,8 @@ start_private_server(const Up *up, const Setup *setup)
 	const char *socket_name = psprintf("@pg_quorum-%s", random_hex(8));
 	const char *options = psprintf("-c listen_addresses= -c quorum.http_address= -c logging_collector=off"
 								   " -c unix_socket_directories=%s%s", socket_name,
-								   server_config_options(&setup->server, (const char *[CONFIG_FILES]) {NULL}));
+								   server_config_options(&setup->server,
+														 (const char *[CONFIG_FILES]) {NULL}));
 	const char *arguments[] = {program("pg_ctl"), "start", "-D", setup->server.directory, "-l",
 	up_path(up, LOG_FILE), "-w", "-t", "300", "-s", "-o", options, NULL};
 	const char *log;

@@ -178,7 +178,8 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 					 sql_get_value_or_exit(upgrade->env.leader,
 										   psprintf("SELECT greatest(current_setting('%s')::int4, (SELECT value::int4"
 													" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$')) + %d",
-													names[i], configured_settings_sql, names[i], more)));
+													names[i], configured_settings_sql, names[i],
+													more)));
 	slots = !new_version_has_setting(&upgrade->env, "autovacuum_worker_slots") ? NULL :
 		sql_get_value_or_exit(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 							  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");

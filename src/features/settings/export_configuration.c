@@ -161,7 +161,8 @@ emit_auth_file(FunctionCallInfo fcinfo, const char *path, bool is_hba)
 static bool
 may_read_configuration(void)
 {
-	static const Oid readers[] = {F_PG_SHOW_ALL_FILE_SETTINGS, F_PG_HBA_FILE_RULES, F_PG_IDENT_FILE_MAPPINGS};
+	static const Oid readers[] = {F_PG_SHOW_ALL_FILE_SETTINGS, F_PG_HBA_FILE_RULES,
+		F_PG_IDENT_FILE_MAPPINGS};
 	char		user[NAMEDATALEN];
 	bool		is_shown = true;
 

@@ -391,7 +391,8 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	if ((join_rules(written)[0] != '\0' && !pgq_hba_rules_equal(settings, written)) ||
 		find_line(end, PGQ_HBA_BEGIN) != NULL || find_line(end, PGQ_HBA_END) != NULL)
 		end += strlen(end);
-	text = psprintf("%s%s", replace_managed_block(pnstrdup(contents, end - contents), rules, RULES_FILE), end);
+	text = psprintf("%s%s", replace_managed_block(pnstrdup(contents, end - contents), rules,
+												  RULES_FILE), end);
 	changed = PGQ_HBA_INCLUDES && strcmp(included != NULL ? included : "", rules) != 0;
 	if (!changed && strcmp(text, contents) == 0)
 		return false;
