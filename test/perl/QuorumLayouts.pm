@@ -28,6 +28,7 @@ wal_keep_size = 64MB
 shared_preload_libraries = 'pg_stat_statements'
 ssl = on
 END
+$settings .= "synchronized_standby_slots = 'old_standby'\n" if $version >= 17;
 
 sub _must { my (@command) = @_; my ($rc, @out) = run_it(@command); return $rc ? die "@command: @out\n" : $out[0] }
 sub _enter { my ($host) = @_; return (qw(nsenter --net --mount --target), $holder{$host}{KIDS}[0]{PID}) }
@@ -54,8 +55,10 @@ sub _create_hosts
 		_must(qw(ip link add), "h$host", qw(up master hub type veth peer name e0 netns), $holder{$host}{KIDS}[0]{PID});
 		_must(\"link set lo up\nlink set e0 up\naddr add 10.66.0.$host/24 dev e0\naddr add 10.77.0.$host/24 dev e0\n",
 			_enter($host), qw(ip -b -));
-		_must(@new, '-CA', "$base/ca.crt", '-CAkey', "$base/ca.key", qw(-subj /CN=db.test),
-			'-keyout', "$base/$host/tls/key", '-out', "$base/$host/tls/crt");
+		_must(
+			@new, '-CA', "$base/ca.crt", '-CAkey',
+			"$base/ca.key", qw(-subj /CN=db.test), '-keyout', "$base/$host/tls/key",
+			'-out', "$base/$host/tls/crt");
 	}
 	return;
 }
@@ -109,7 +112,8 @@ sub _seen_by_clients
 
 	for my $login ("user=app hostaddr=10.66.0.$host", "user=former hostaddr=10.66.0.$host", "hostaddr=10.77.0.$host")
 	{
-		my (undef, $out, $err) = run_it(qw(psql -XAtw -c), $sql,
+		my (undef, $out, $err) = run_it(qw(psql -XAtw -c),
+			$sql,
 			"host=db.test port=5432 dbname=postgres password=x sslmode=verify-full sslrootcert=$base/ca.crt $login");
 		$seen .= $out . ($err =~ s/.*(rejects|refused).*/$1\n/sr);
 	}
@@ -126,7 +130,8 @@ sub _install
 	_must(_on($host), 'initdb', @initdb, '-D', $data) if $host == 1 && $layout !~ /debian/;
 	if ($layout =~ /debian/)
 	{
-		_must(_on($host), qw(pg_createcluster -p 5432 -d), $data, '-s', $root, '-l', "$root/log", $version, qw(main -- -N -k));
+		_must(_on($host), qw(pg_createcluster -p 5432 -d),
+			$data, '-s', $root, '-l', "$root/log", $version, qw(main -- -N -k));
 		append_to_file(_file($host, "$data/postgresql.conf"), "# unused\n") if $layout eq 'debian over initdb';
 	}
 	elsif ($etc ne $data)
@@ -145,7 +150,8 @@ sub _configure
 		  . "ssl_cert_file = '$root/tls/crt'\nssl_key_file = '$root/tls/key'\ninclude 'private.conf'\n");
 	_append($host, 'private.conf', "app.key = 'hush'\n");
 	chmod 0600, _file($host, "$etc/private.conf");
-	return _append($host, 'pg_hba.conf', "local all all peer\nhost all \@$root/etc/rejected all reject\n"
+	return _append($host, 'pg_hba.conf',
+			"local all all peer\nhost all \@$root/etc/rejected all reject\n"
 		  . "host all all all scram-sha-256\nhost replication all 10.66.0.0/24 trust\n");
 }
 
@@ -182,7 +188,8 @@ sub _start_plain_servers
 	_append(2, 'postgresql.conf', "listen_addresses = '10.66.0.2'\n");
 	_boot(2);
 	_start_standby($_, 2) for 1, 4;
-	wait_until('both stream', sub { _ask(2, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
+	wait_until('both stream',
+		sub { _ask(2, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
 	_ask(2, 'CREATE TABLE last_commit ()');
 	_halt(2);
 	_ask(1, 'SELECT pg_promote()');
@@ -225,7 +232,7 @@ sub _join_hosts
 sub test_layout
 {
 	($layout) = @_;
-  SKIP:
+	SKIP:
 	{
 		skip 'pg_createcluster cannot create servers of this installation', 1
 		  if $layout =~ /debian/
@@ -236,8 +243,12 @@ sub test_layout
 		_start_plain_servers();
 		my $plain = _seen_by_clients(1);
 		is($plain, "Asia/Tokyo 5min on true %p 16MB hush\nrejects\nrefused\n", "$layout: the plain server");
-		like(_quorum(1, qw(init --name=n1 --address=10.66.0.1 --allow=10.66.0.0/24 --yes --restart),
-				"--token-file=$base/token", '--set=quorum.lease_duration=' . QuorumLease::ms()), qr/exit 0\z/, 'init');
+		like(
+			_quorum(
+				1, qw(init --name=n1 --address=10.66.0.1 --allow=10.66.0.0/24 --yes --restart),
+				"--token-file=$base/token", '--set=quorum.lease_duration=' . QuorumLease::ms()),
+			qr/exit 0\z/,
+			'init');
 		_join_hosts();
 		for my $host (2 .. 4)
 		{
@@ -246,12 +257,18 @@ sub test_layout
 			_boot($host);
 			_wait_for_health();
 			is(_seen_by_clients($host), $plain, "started by its service, n$host is like the plain server");
+			is(_ask($host, q{SELECT count(*) FROM pg_settings WHERE setting = 'old_standby'}),
+				0, '... without the old slot');
 			is(_ask($host, 'SHOW wal_keep_size'), '80MB', '... and an edit has taken effect');
 			like(_text($host, 'pg_hba.conf'), qr/^host all \@\S+rejected all/m, '... and it reads the list of roles');
 		}
 
 		_halt(1, '--mode=immediate');
-		my $leader = wait_until('a commit', sub { (grep { _ask($_, 'INSERT INTO t VALUES (1) RETURNING n') } 2, 4)[0] });
+		my $leader = wait_until(
+			'a commit',
+			sub {
+				(grep { _ask($_, 'INSERT INTO t VALUES (1) RETURNING n') } 2, 4)[0];
+			});
 		is(_seen_by_clients($leader), $plain, 'so is the next leader');
 		_boot(1);
 		_wait_for_health();
@@ -260,7 +277,8 @@ sub test_layout
 		{
 			like(_quorum($host, qw(uninstall --yes)), qr/exit 0\z/, "n$host is uninstalled");
 			is(_seen_by_clients($host), $plain, '... and is like the plain server');
-			unlike(slurp_file(_file($host, "$data/postgresql.auto.conf")), qr/preload/, '... with its own list of libraries');
+			unlike(slurp_file(_file($host, "$data/postgresql.auto.conf")),
+				qr/preload/, '... with its own list of libraries');
 		}
 		_halt($_, '--mode=immediate') for 1 .. 4;
 		_must('rm', '-rf', "$base/token", glob("$base/[1-4]/{data*,etc,log}"));

@@ -172,7 +172,8 @@ sub join_cluster
 sub warnings
 {
 	my (undef, $output) = command_output('check', '-D', directory(1));
-	return join '', grep { !/certificates .* not verified|clients that verify|private key/ } $output =~ /^((?:WARN|FAIL) .*\n)/mg;
+	return join '',
+	  grep { !/certificates .* not verified|clients that verify|private key/ } $output =~ /^((?:WARN|FAIL) .*\n)/mg;
 }
 
 # ---- the control ----

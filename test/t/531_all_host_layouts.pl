@@ -5,6 +5,7 @@ use QuorumSites;
 use QuorumTest;
 use QuorumLayouts;
 
-QuorumLayouts::test_layout($_) for 'outside primary', 'options', 'environment', 'debian over initdb', 'directory', 'data directory';
+QuorumLayouts::test_layout($_)
+  for 'outside primary', 'options', 'environment', 'debian over initdb', 'directory', 'data directory';
 
 done_testing();

@@ -45,16 +45,21 @@ is(ask(3, 'SHOW app.text'), "a\nb", '... also one with a line break');
 is(ask(3, 'SHOW temp_buffers'), '8MB', '... and none that ALTER SYSTEM has set on the standby');
 is_eventually(sub { rules_of(3) }, 'former anna anna', '... and the rules of the leader, in their order');
 
-# ---- postmaster.pid names another user's process, or one that is no server ----
+# ---- postmaster.pid names another user's process, one that is no server, or a zombie ----
 
 pg_ctl(3, 'stop');
-for my $pid (1, $$)
+my $zombie = open(my $pipe, '-|', qw(postgres --version)) or die "postgres: $!\n";
+wait_until('a zombie', sub { slurp_file("/proc/$zombie/stat") =~ /\) Z / });
+for my $pid (1, $$, $zombie)
 {
 	add(3, 'postmaster.pid', "$pid\n" . directory(3) . "\n0\n$port{3}[0]\n$sockets\n127.0.0.1\n");
-	like((command_output('uninstall', '--dry-run', '-D', directory(3)))[1], qr/no server is running/,
-		'a reused process ID is no running server');
+	like(
+		(command_output('uninstall', '--dry-run', '-D', directory(3)))[1],
+		qr/no server is running/,
+		'a stale process ID is no running server');
 	unlink directory(3) . '/postmaster.pid';
 }
+close $pipe;
 command_or_bail('rejoin', '--clone', '--yes', '-D', directory(3));
 is_eventually(sub { ask(3, 'SHOW work_mem') }, '9MB', 'the inherited settings survive a clone');
 
@@ -65,7 +70,8 @@ my $read = 'SELECT count(*) > 0 FROM quorum.get_configuration()';
 ask($leader, 'CREATE ROLE backup REPLICATION IN ROLE pg_monitor');
 is(ask($leader, "SET ROLE backup; $read"), undef, 'a backup role cannot read the configuration');
 is(ask($leader, "SET ROLE quorum_replicator; $read"), 't', "... but the members' role can");
-ask($leader, 'GRANT EXECUTE ON FUNCTION pg_show_all_file_settings, pg_hba_file_rules, pg_ident_file_mappings TO backup');
+ask($leader,
+	'GRANT EXECUTE ON FUNCTION pg_show_all_file_settings, pg_hba_file_rules, pg_ident_file_mappings TO backup');
 is(ask($leader, "SET ROLE backup; $read"), 't', '... and so can a role to which PostgreSQL shows the files');
 
 # ---- check ----
@@ -81,23 +87,36 @@ for (
 	my ($first, $expected) = @$_;
 	truncate directory(2) . '/pg_hba.conf', 0;
 	add(2, 'pg_hba.conf', $first . $rules);
-	is(0 + (findings() =~ /role quorum_replicator can log in to n2 without TLS/), $expected,
-		$expected ? 'check reports a login without TLS' : '... unless earlier rules reject it');
+	is(0 + (findings() =~ /role quorum_replicator can log in to n2 without TLS/),
+		$expected, $expected ? 'check reports a login without TLS' : '... unless earlier rules reject it');
 }
 add($leader, 'own.pem', file_of($leader, 'pgsql_tmp.quorum/server.pem'));
 chmod 0600, directory($leader) . '/own.pem';
 add($leader, 'postgresql.conf', "ssl_cert_file = 'own.pem'\nssl_key_file = 'own.pem'\n");
 pg_ctl($leader, 'reload');
-like_eventually(\&findings, qr/clients that verify the certificate of n$leader will reject n\d, n\d/,
+like_eventually(
+	\&findings,
+	qr/clients that verify the certificate of n$leader will reject n\d, n\d/,
 	'check reports voters without a certificate');
-like(join_as(4, '--kind=learner'), qr/warning: clients that verify the leader's certificate will reject this member/, '... and so does join');
+like(
+	join_as(4, '--kind=learner'),
+	qr/warning: clients that verify the leader's certificate will reject this member/,
+	'... and so does join');
 
 # ---- a read-only pg_hba.conf ----
 
 $rules = file_of($leader, 'pg_hba.conf');
 chmod 0400, directory($leader) . '/pg_hba.conf';
-like(command_or_bail('init', '-D', directory($leader), '--allow=127.0.8.0/24', '--yes'),
-	qr/the members need rules in \S+ which is read-only.*^hostssl replication quorum_replicator 127.0.8.0\/24 /ms, 'init prints the rules for a read-only file');
+like(
+	command_or_bail('init', '-D', directory($leader), '--allow=127.0.8.0/24', '--yes'),
+	qr/the members need rules in \S+ which is read-only.*^hostssl replication quorum_replicator 127.0.8.0\/24 /ms,
+	'init prints the rules for a read-only file');
 is(file_of($leader, 'pg_hba.conf'), $rules, '... and leaves it alone');
+
+# ---- timeouts of sessions ----
+
+ask($leader, 'ALTER ROLE CURRENT_USER SET idle_session_timeout = 1');
+is((command_output('uninstall', '--dry-run', '-D', directory($leader)))[0],
+	0, 'an idle session of the command stays open');
 
 done_testing();
