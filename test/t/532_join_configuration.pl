@@ -15,13 +15,13 @@ sub rules_of
 	return ask($number, q{SELECT string_agg(user_name[1], ' ') FROM pg_hba_file_rules WHERE database = '{shop}'});
 }
 
-command_or_bail('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token");
+command_or_bail('init', '--initdb', place(1), @settings, '--set=cluster_name=first', '--allow=127.0.0.1/32',
+	"--token-file=$token");
 command_or_bail('hba', 'add', '-D', directory(1), 'host shop former all reject');
 append_to_file("$etc/roles", "anna\n");
 append_to_file("$etc/import.conf", "work_mem = 9MB\napp.text = 'a\\nb'\n");
 add(1, 'pg_hba.conf', "host shop \@$etc/roles all scram-sha-256\n");
 add(1, 'postgresql.conf', "work_mem = 7MB\ninclude '$etc/import.conf'\n");
-add(1, 'postgresql.auto.conf', "cluster_name = 'first'\n");
 
 # ---- a copy whose included files exist ----
 
