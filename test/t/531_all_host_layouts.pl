@@ -6,6 +6,6 @@ use QuorumTest;
 use QuorumLayouts;
 
 QuorumLayouts::test_layout($_)
-  for 'outside primary', 'options', 'environment', 'debian over initdb', 'directory', 'data directory';
+  for 'environment', 'debian over initdb', 'data directory', 'directory', 'options', 'outside primary';
 
 done_testing();

@@ -207,9 +207,13 @@ bool
 leader_config_locate(Clone *clone, PGconn *conn)
 {
 	LocalServer *server = &clone->server;
+	const char *recorded = !clone_is_existing_standby(clone) ? NULL :
+		file_read_text_if_exists(psprintf("%s/postmaster.opts", server->directory));
 
+	/* A standby's last command line has told, unless it relied on PGDATA. */
 	if (server->config_directory != NULL || server->files[MAIN_FILE] != NULL ||
-		clone_is_existing_standby(clone) || pgq_is_local_address(PQhostaddr(conn), false))
+		(recorded != NULL && matches("*\"-D*|*config?file=*", recorded)) ||
+		pgq_is_local_address(PQhostaddr(conn), false))
 		return true;
 	for (int i = 0; i < CONFIG_FILES; i++)
 	{
@@ -225,8 +229,8 @@ leader_config_locate(Clone *clone, PGconn *conn)
 		if (i == MAIN_FILE)
 			data = setting_with_options(data, psprintf("\"--config_file=%s\"", path), "data_directory");
 		if (access(path, R_OK) == 0 && data != NULL &&
-			(strcmp(data, "/") == 0 || strcmp(data, server->directory) == 0 ||
-			 is_same_directory(data, server->directory)))
+			((strcmp(data, "/") == 0 && (recorded == NULL || server->files[MAIN_FILE] != NULL)) ||
+			 strcmp(data, server->directory) == 0 || is_same_directory(data, server->directory)))
 		{
 			printf("using %s, as the leader does\n", server->files[i] = path);
 			continue;
