@@ -33,6 +33,17 @@ file_exists(const char *path)
 	return false;
 }
 
+/* Return true if the path exists and permits this mode of access().  Exits if that is not known. */
+bool
+file_permits(const char *path, int mode)
+{
+	if (access(path, mode) == 0)
+		return true;
+	if (errno != ENOENT && errno != ENOTDIR && errno != EACCES && errno != EPERM && errno != EROFS)
+		pgq_file_fail("access", path);
+	return false;
+}
+
 /*
  * Return true if "directory/name" exists.  An empty name tests the directory itself.
  */

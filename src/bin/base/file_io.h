@@ -8,6 +8,7 @@
 #include "cli_common.h"
 
 extern bool file_exists(const char *path);
+extern bool file_permits(const char *path, int mode);
 extern bool exists_in_directory(const char *directory, const char *name);
 
 extern char *file_read_text_if_exists(const char *path);

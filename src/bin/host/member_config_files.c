@@ -294,7 +294,7 @@ conf_inherited_path(const LocalServer *server)
 	const char *directory = parent_directory(server_config_file(server));
 
 	return psprintf("%s/" INHERITED_CONF,
-					access(directory, W_OK) == 0 ? directory : server->directory);
+					file_permits(directory, W_OK) ? directory : server->directory);
 }
 
 /*
@@ -312,7 +312,7 @@ conf_create_missing_files(const char *directory)
 		file_write_durably_or_exit(conf, "# More settings of this server are in postgresql.auto.conf.\n");
 	if (!file_exists(ident))
 		file_write_durably_or_exit(ident, "");
-	if (access(hba, F_OK) != 0)
+	if (!file_exists(hba))
 		file_write_durably_or_exit(hba, MINIMAL_HBA_RULES);
 }
 
@@ -591,7 +591,7 @@ bool
 hba_prepend_member_rules(const char *path, const char *rules)
 {
 	const char *old = file_read_text_if_exists(path);
-	bool		is_writable = old == NULL || access(path, W_OK) == 0;
+	bool		is_writable = old == NULL || file_permits(path, W_OK);
 
 	if (rules[0] == '\0')
 		return false;

@@ -87,8 +87,8 @@ install_file(const Clone *clone, const char *path)
 
 	if (path != NULL && is_absolute_path(path) &&
 		path_is_prefix_of_path(clone->server.directory, path))
-		return access(path, R_OK) == 0;
-	if (target == NULL || access(target, F_OK) == 0)
+		return file_permits(path, R_OK);
+	if (target == NULL || file_exists(target))
 		return true;
 	text = file_read_if_possible(path);
 	if (text == NULL)

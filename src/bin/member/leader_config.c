@@ -8,6 +8,7 @@
  */
 #include "clone_by_basebackup.h"
 
+#include <dirent.h>
 #include <fnmatch.h>
 #include <grp.h>
 #include <sys/mman.h>
@@ -103,7 +104,7 @@ static bool
 is_missing(const Clone *clone, const char *path)
 {
 	return is_absolute_path(path) && !path_is_prefix_of_path(clone->server.directory, path) &&
-		access(path, R_OK) != 0;
+		!file_permits(path, R_OK);
 }
 
 /* Return true if this value of the leader suits the new member. */
@@ -111,7 +112,7 @@ static bool
 is_inheritable(const Clone *clone, const char *name, const char *value)
 {
 	/* The server creates this directory if it can. */
-	if (matches("log_directory", name) && access(parent_directory(value), W_OK) == 0)
+	if (matches("log_directory", name) && file_permits(parent_directory(value), W_OK))
 		value = "";
 
 	/* A certificate is useless without its key.  In the data directory, both are the leader's. */
@@ -228,7 +229,7 @@ leader_config_locate(Clone *clone, PGconn *conn)
 			continue;
 		if (i == MAIN_FILE)
 			data = setting_with_options(data, psprintf("\"--config_file=%s\"", path), "data_directory");
-		if (access(path, R_OK) == 0 && data != NULL &&
+		if (file_permits(path, R_OK) && data != NULL &&
 			((strcmp(data, "/") == 0 && (recorded == NULL || server->files[MAIN_FILE] != NULL)) ||
 			 strcmp(data, server->directory) == 0 || is_same_directory(data, server->directory)))
 		{
@@ -249,17 +250,24 @@ leader_config_locate(Clone *clone, PGconn *conn)
 
 static void read_host_file(const Clone *clone, const char *path, int depth, HostConfig *host);
 
+/* Unlike alphasort(), ignore the locale, as PostgreSQL does. */
+static int
+compare_names(const struct dirent **one, const struct dirent **other)
+{
+	return strcmp((*one)->d_name, (*other)->d_name);
+}
+
 /* Read the files that an include directive names. */
 static void
 read_included(const Clone *clone, const char *directive, const char *path, int depth,
 			  HostConfig *host)
 {
-	char	  **names;
-	size_t		count = 0;
+	struct dirent **entries = NULL;
+	int			count = 0;
 
 	if (matches("*/" INHERITED_CONF, path))
 		host->inherits = true;
-	else if (access(path, R_OK) != 0)
+	else if (!file_permits(path, R_OK))
 	{
 		if (!matches("include_if_exists", directive))
 			host->missing = path;
@@ -267,18 +275,14 @@ read_included(const Clone *clone, const char *directive, const char *path, int d
 	}
 	if (!matches("include_dir", directive))
 		read_host_file(clone, path, depth + 1, host);
-	else if ((names = pgfnames(path)) != NULL)
+	else if ((count = scandir(path, &entries, NULL, compare_names)) < 0)
+		pg_fatal("could not read directory \"%s\": %m", path);
+	for (int i = 0; i < count; i++)
 	{
-		while (names[count] != NULL)
-			count++;
-		qsort(names, count, sizeof(char *), pg_qsort_strcmp);
-		for (size_t i = 0; i < count; i++)
-		{
-			const char *file = psprintf("%s/%s", path, names[i]);
+		const char *file = psprintf("%s/%s", path, entries[i]->d_name);
 
-			if (fnmatch("*.conf", names[i], FNM_PERIOD) == 0 && pg_check_dir(file) <= 0)
-				read_host_file(clone, file, depth + 1, host);
-		}
+		if (fnmatch("*.conf", entries[i]->d_name, FNM_PERIOD) == 0 && pg_check_dir(file) <= 0)
+			read_host_file(clone, file, depth + 1, host);
 	}
 }
 
@@ -537,7 +541,7 @@ write_inherited_file(const Clone *clone)
 			  (is_true(result_field(leader.rows, i, "in_backup")) || settings_get(&host->own, name))))
 			settings_put(&taken, name, value);
 	}
-	if (access(path, W_OK) != 0 && errno != ENOENT)
+	if (file_exists(path) && !file_permits(path, W_OK))
 	{
 		print_names(psprintf("not taken from the leader, because %s is read-only: ", path), &taken);
 		return false;

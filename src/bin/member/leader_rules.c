@@ -98,7 +98,7 @@ has_referenced_files(const char *text, const char *path)
 			if (quoted || strchr(" ,", *at) == NULL || (at[1] != '@' && !includes))
 				continue;
 			name = *name == '"' ? pnstrdup(name + 1, strcspn(name + 1, "\"")) : pnstrdup(name, strcspn(name, " ,"));
-			if (access(resolve_in_directory(parent_directory(path), name), R_OK) != 0)
+			if (!file_permits(resolve_in_directory(parent_directory(path), name), R_OK))
 				return false;
 		}
 	}
@@ -195,7 +195,7 @@ leader_rules_write(const Clone *clone, ConfigFile file, const char *path)
 	if (!is_standby && (!is_copy || clone->restored) && strstr(text, TAKEN_COMMENT) == NULL)
 		changed = replace_generated_rules(text, wanted, file == IDENT_FILE ||
 										  canonical_rules(text, false)[0] == '\0');
-	if (changed != NULL && access(path, W_OK) == 0 &&
+	if (changed != NULL && file_permits(path, W_OK) &&
 		((!strstr(wanted, "ldapbindpasswd") && !strstr(wanted, "radiussecret")) || is_copy ||
 		 chmod(path, S_IRUSR | S_IWUSR) == 0))
 	{

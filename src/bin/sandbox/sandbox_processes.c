@@ -196,7 +196,7 @@ terminate_descendants(void)
 
 	while (waitpid(-1, NULL, WNOHANG) >= 0 && monotonic_ms() < kill_at + GRACE_MS)
 	{
-		foreach_dir_entry(entry, "/proc")
+		foreach_readable_dir_entry(entry, "/proc")
 		{
 			pid_t		pid = atoi(entry->d_name);
 

@@ -307,14 +307,14 @@ plain_config_clean_up(const Uninstall *uninstall)
 					   uninstall->keep_role || !uninstall->is_primary);
 	if (rules != NULL && strcmp(rules, text->data) != 0)
 	{
-		if (access(path, W_OK) == 0)
+		if (file_permits(path, W_OK))
 			file_write_durably_or_exit(path, text->data);
 		else
 			printf("%s is read-only, and keeps the rules for the members' roles\n", path);
 	}
 
 	/* A server that never was a member has its own value. */
-	if (access("pg_quorum/state", F_OK) == 0)
+	if (file_exists("pg_quorum/state"))
 		set_or_release(uninstall, "synchronous_standby_names", "");
 	for (size_t i = 0; i < lengthof(written); i++)
 	{
