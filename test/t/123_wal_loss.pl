@@ -30,7 +30,8 @@ sub has_healed
 	$cluster->wait_for_health;
 	for my $node ($cluster->nodes)
 	{
-		is_eventually(sub { $cluster->ask($node, 'SELECT count(*) FROM t') }, $commits, "$name, on $node->{quorum_name}");
+		is_eventually(sub { $cluster->ask($node, 'SELECT count(*) FROM t') },
+			$commits, "$name, on $node->{quorum_name}");
 	}
 
 	# A later checkpoint would make recovery skip the damage.
@@ -93,8 +94,10 @@ sub elect_without_commit
 	$cluster->start($_) for $leader, $behind;
 	is($cluster->on_leader('SELECT count(*) FROM t'), $commits - 1, 'without ack_floor, the new leader lacks a commit');
 	$cluster->start($intact);
-	like_eventually(sub { output_of('status', $behind) },
-		qr/degraded.* ! $intact->{quorum_name} $kept/s, 'status names the member that has it');
+	like_eventually(
+		sub { output_of('status', $behind) },
+		qr/degraded.* ! $intact->{quorum_name} $kept/s,
+		'status names the member that has it');
 	return $intact;
 }
 
@@ -103,7 +106,10 @@ my ($leader, $standby, $behind) = has_healed('the table is empty');
 
 # ---- an idle member ----
 
-sub observe { return join ' ', (Time::HiRes::stat(floor_file($leader)))[9], $cluster->on_leader('SELECT pg_current_wal_lsn()') }
+sub observe
+{
+	return join ' ', (Time::HiRes::stat(floor_file($leader)))[9], $cluster->on_leader('SELECT pg_current_wal_lsn()');
+}
 $cluster->wait_until(
 	'a second without a write',
 	sub {
@@ -117,17 +123,22 @@ pass('an idle member does not write ack_floor');
 # Without the WAL writer, the flushed WAL ends at a segment boundary, inside the large record.
 $cluster->kill_all($behind);
 QuorumProcesses::suspend(($cluster->process($leader, qr/walwriter/))[0]);
-my ($lsn, $place) = commit_row($leader, q{DO $$BEGIN PERFORM pg_logical_emit_message(false, 'x', repeat('x', 2500000)); END$$});
+my ($lsn, $place) =
+  commit_row($leader, q{DO $$BEGIN PERFORM pg_logical_emit_message(false, 'x', repeat('x', 2500000)); END$$});
 wait_until_saved('floor_lsn', $lsn, $leader, $standby);
 crash($leader, $standby);
 damage($leader, $place, 'zeroed');
 starts_with_alarm($leader, 'a former leader notices a zeroed page');
 $cluster->start($behind);
-like_eventually(sub { $cluster->ask($behind, 'SELECT reason FROM quorum.status') },
-	qr/too many of the reachable voters have lost WAL/, 'it elects no leader with the member that is behind');
+like_eventually(
+	sub { $cluster->ask($behind, 'SELECT reason FROM quorum.status') },
+	qr/too many of the reachable voters have lost WAL/,
+	'it elects no leader with the member that is behind');
 $cluster->start($standby);
-like_eventually(sub { $cluster->log_since($leader, 0) },
-	qr/this member was cloned/, 'it is cloned, because its pages may be ahead of its WAL');
+like_eventually(
+	sub { $cluster->log_since($leader, 0) },
+	qr/this member was cloned/,
+	'it is cloned, because its pages may be ahead of its WAL');
 unlike($cluster->log_since($_, 0), $alarm, "the intact WAL of $_->{quorum_name} raises no alarm") for $standby, $behind;
 ($leader, $standby, $behind) = has_healed('no commit is lost');
 
@@ -165,7 +176,8 @@ follow_advice('kept-commits', $problem, solved => sub { output_of('status', $int
 $intact = elect_without_commit(has_healed('the operator can give the commit up'));
 my @others = grep { $_ != $intact } $cluster->nodes;
 crash(@others);
-$cluster->wait_until('a forced leader', sub { defined $cluster->ask($intact, "SELECT quorum.force('$intact->{quorum_name}')") });
+$cluster->wait_until('a forced leader',
+	sub { defined $cluster->ask($intact, "SELECT quorum.force('$intact->{quorum_name}')") });
 $cluster->start_without_waiting($_) for @others;
 ($leader, $standby, $behind) = has_healed('the operator can also keep it');
 
