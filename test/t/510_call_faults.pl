@@ -1,6 +1,6 @@
 # Test that a failed system call is not taken for an answer, and that the member recovers without an operator.
 #
-# Each trial lets every matching call site fail once.  511_call_fault_sweep.pl tries the other sites.
+# Every matching call site fails once.  511_call_fault_sweep.pl tries the other sites.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -17,13 +17,32 @@ sub survives
 	return is($problem || (@failed ? '' : 'no call has failed'), '', $name);
 }
 
-survives('settings', 'open postgresql.auto.conf *', 'an unreadable postgresql.auto.conf keeps its settings');
+# Use a trial for each site, where a second failure would hide the effect of the first.
+sub survives_each
+{
+	my ($scenario, $call, $name) = @_;
+	my @sites = grep { /^\Q$call\E / } QuorumCallFaults::list_sites($scenario);
+	my ($problem, $reached) = ('', 0);
+
+	note scalar(@sites) . " sites: $call";
+	for my $site (@sites)
+	{
+		($problem, my @failed) = QuorumCallFaults::trial($scenario, $site);
+		last if $problem;
+		$reached += @failed;
+	}
+
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	return is($problem || ($reached ? '' : 'no call has failed'), '', $name);
+}
+
+survives_each('settings', 'open postgresql.auto.conf', 'an unreadable postgresql.auto.conf keeps its settings');
 survives('settings', 'open pg_hba.conf *', 'an access rule is removed once pg_hba.conf can be read');
 survives('settings', 'write quorum_settings* *', 'a change is applied once it can be saved');
-survives('start', 'read N *', 'a read error at a start removes no WAL');
+survives_each('start', 'read N', 'a read error at a start removes no WAL');
 survives('start', 'read state *', 'a member takes part once its state can be read');
 survives('promotion', 'opendir pg_wal *', 'a promotion that cannot list pg_wal leaves no gap in the archive');
-survives('rewind', 'stat backup_label *', 'a rewind keeps its backup_label');
+survives_each('rewind', 'stat backup_label', 'a rewind keeps its backup_label');
 survives('rotation', 'read pgpass *', 'a read error keeps the other lines of the password file');
 
 survives(
