@@ -33,6 +33,20 @@ take_buffer(void)
 
 static char *file;				/* contents of the simulated file; NULL = it does not exist */
 
+bool
+file_exists(const char *path)
+{
+	(void) path;
+	return file != NULL;
+}
+
+bool
+file_permits(const char *path, int mode)
+{
+	(void) mode;
+	return file_exists(path);
+}
+
 char *
 file_read_text_if_exists(const char *path)
 {
