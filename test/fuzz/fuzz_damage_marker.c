@@ -17,6 +17,27 @@
 #include "../../src/pg/base/damage_marker_files.c"	/* NOLINT(bugprone-suspicious-include) */
 
 int			MyProcPid;
+bool		IsUnderPostmaster;
+
+/* These three are only linked: errstart() ends the run at an error. */
+int
+errcode_for_file_access(void)
+{
+	abort();
+}
+
+int
+errmsg(const char *fmt,...)
+{
+	(void) fmt;
+	abort();
+}
+
+void
+errfinish(const char *filename, int lineno, const char *funcname)
+{
+	fuzz_failed(funcname, filename, lineno);
+}
 
 int
 pgq_host_open(const char *path, int flags)
