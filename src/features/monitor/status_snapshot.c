@@ -401,16 +401,16 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 Datum
 pgq_cluster_health(PG_FUNCTION_ARGS)
 {
-	static HttpSnapshot snapshot;
-	static HttpHealthReport report;
+	HttpSnapshot *snapshot = palloc0(sizeof(HttpSnapshot));
+	HttpHealthReport *report = palloc0(sizeof(HttpHealthReport));
 	HttpLiveStatus live = {.serves = pgq_gate_is_open_with_valid_lease()};
 
-	snapshot.is_member = pgq_sql_view(&snapshot.view);
-	if (!snapshot.is_member)
+	snapshot->is_member = pgq_sql_view(&snapshot->view);
+	if (!snapshot->is_member)
 		PG_RETURN_NULL();
-	collect_health_input(&snapshot);
-	collect_status_reasons(&snapshot);
-	http_build_health_report(&snapshot, &live, &report);
-	PG_RETURN_TEXT_P(cstring_to_text(report.health == HTTP_HEALTHY ? "healthy" :
-									 report.health == HTTP_DEGRADED ? "degraded" : "down"));
+	collect_health_input(snapshot);
+	collect_status_reasons(snapshot);
+	http_build_health_report(snapshot, &live, report);
+	PG_RETURN_TEXT_P(cstring_to_text(report->health == HTTP_HEALTHY ? "healthy" :
+									 report->health == HTTP_DEGRADED ? "degraded" : "down"));
 }
