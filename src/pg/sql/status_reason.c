@@ -364,6 +364,21 @@ describe_rejected_secret(const QuorumView *view, char *buffer)
 	}
 }
 
+/* A wrong address explains why no leader is known, so report it before missing voters. */
+static void
+describe_election_obstacle(const QuorumView *view, char *buffer)
+{
+	if (view->leader == QUORUM_NO_NODE)
+		describe_address_mismatch(view, buffer);
+	if (buffer[0] == '\0')
+		describe_missing_voters(view, buffer);
+	if (buffer[0] == '\0' && pgq_damage_get_degraded_flags() == 0)
+		describe_awaited_replay(view, buffer);
+	if (buffer[0] == '\0' && view->outlook.wal_lost)
+		snprintf(buffer, QUORUM_REASON_SIZE, "%.80s%s" PGQ_WAL_LOST_TEXT,
+				 view->not_electable, !view->electable ? "; " : "");
+}
+
 /* That a learner cannot be elected is normal, and must not hide these problems. */
 static void
 describe_learner_problem(const QuorumView *view, const QuorumMemberView *self, char *buffer)
@@ -406,15 +421,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		view->outlook.reachable >= view->outlook.needed)
 		return describe_manual_failover(view, buffer);
 	describe_duplicated_member(view, buffer);
-	/* A wrong address explains why no leader is known, so report it before missing voters. */
-	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
-		describe_address_mismatch(view, buffer);
 	if (buffer[0] == '\0')
-		describe_missing_voters(view, buffer);
-	if (buffer[0] == '\0' && pgq_damage_get_degraded_flags() == 0)
-		describe_awaited_replay(view, buffer);
-	if (buffer[0] == '\0' && view->outlook.wal_lost)
-		snprintf(buffer, QUORUM_REASON_SIZE, "%.80s%s" PGQ_WAL_LOST_TEXT, view->not_electable, view->electable ? "" : "; ");
+		describe_election_obstacle(view, buffer);
 	if (buffer[0] != '\0')
 		return buffer;
 
