@@ -53,11 +53,11 @@ check libpgport '
 	canonicalize_path escape_single_quotes_ascii first_dir_separator get_home_path get_parent_directory get_pkglib_path
 	get_progname last_dir_separator path_is_prefix_of_path path_is_relative_and_below_cwd pg_check_dir pg_comp_crc32c pg_fprintf pg_mkdir_p pg_printf pg_qsort pg_qsort_strcmp pg_set_noblock pg_snprintf pg_sprintf
 	pg_strcasecmp pg_strerror pg_strncasecmp pg_strong_random pg_tolower pg_usleep pg_vprintf pg_vsnprintf
-	strlcat strlcpy'
+	pg_popcount64 strlcat strlcpy'
 
 # Only the extension calls add_size and mul_size, and the server always provides them.
 check libpgcommon '
-	fsync_fname pgfnames_cleanup rmtree wait_result_to_str
+	fsync_fname pg_str_endswith pgfnames_cleanup rmtree wait_result_to_str
 	GetDatabasePath add_size mul_size BuildRestoreCommand __pg_log_level appendBinaryStringInfo appendStringInfo appendStringInfoChar appendStringInfoString
 	durable_rename enlargeStringInfo find_my_exec forkNames fsync_parent_path get_controlfile get_user_name get_user_name_or_exit hash_bytes hash_bytes_extended initStringInfo palloc palloc0 pfree repalloc
 	pg_b64_dec_len pg_b64_decode pg_b64_enc_len pg_b64_encode pg_dir_create_mode pg_file_create_mode

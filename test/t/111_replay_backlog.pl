@@ -57,7 +57,7 @@ is($cluster->ask($leader, "SELECT quorum.switchover('$name', '60s')", timeout =>
 $cluster->wait_for_leader(not => $leader);
 like(
 	slurp_file($slow->logfile, $log_start),
-	qr/resuming WAL replay, which was paused.*leader \S+ .*lost/s,
+	qr/resuming WAL replay, which was paused.*leader \S+ .*has handed over/s,
 	'the target resumes replay while the old leader still leads');
 
 # ---- a failover, with recycled segments ----

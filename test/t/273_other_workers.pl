@@ -106,7 +106,7 @@ for my $start ('starts when', 'polls until')
 is("@messages", 'Z Z', 'workers are sent no position of their commit');
 like_eventually(
 	sub { slurp_file($leader->logfile) },
-	qr/quorum: gate open.*has read its progress/s,
+	qr/quorum: now accepting writes.*has read its progress/s,
 	'an apply worker starts only when a quorum has the WAL of earlier terms');
 
 # After this switchover, the gate opens only when the old leader has restarted, so the workers wait again.
