@@ -40,6 +40,13 @@ pgq_replay_batching_suspend(void)
 	pg_atomic_write_u64(suspended_until, pgq_now_mono() + SUSPEND_US);
 }
 
+/* Return true if a session has recently waited for replay, here or on the leader. */
+bool
+pgq_replay_batching_is_suspended(uint64 now)
+{
+	return now < pg_atomic_read_u64(suspended_until);
+}
+
 /* Return true if the record is a commit that waits for its replay (remote_apply). */
 static bool
 waits_for_apply(XLogReaderState *record)
@@ -67,14 +74,14 @@ pgq_replay_batching_after_xact_redo(XLogReaderState *record)
 
 	if (!pgq_is_member())
 		return;
-	if (!pgq_optimize_recovery)
-		return;
 	if (waits_for_apply(record))
 		pgq_replay_batching_suspend();
+	if (!pgq_optimize_recovery)
+		return;
 	if (record->EndRecPtr != GetWalRcvFlushRecPtr(NULL, NULL))
 		return;
 	now = pgq_now_mono();
-	if (now < caught_up_at + BATCH_US && now >= pg_atomic_read_u64(suspended_until))
+	if (now < caught_up_at + BATCH_US && !pgq_replay_batching_is_suspended(now))
 	{
 		pgstat_report_wait_start(PG_WAIT_EXTENSION);
 		pg_usleep(BATCH_US);

@@ -13,6 +13,7 @@
 
 extern const PgqBlock pgq_replay_batching_block;
 extern void pgq_replay_batching_suspend(void);
+extern bool pgq_replay_batching_is_suspended(uint64 now);
 extern void pgq_replay_batching_after_xact_redo(XLogReaderState *record);
 
 #endif							/* PGQ_REPLAY_BATCHING_H */

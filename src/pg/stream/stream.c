@@ -65,6 +65,7 @@
 #define START_RETRIES		5
 #define START_RETRY_MS		25		/* first pause, doubled each time */
 
+#define REPLY_WRITE_OFFSET	1
 #define REPLY_FLUSH_OFFSET	9		/* 'r', write, flush, apply: int64 each, then the rest */
 #define REPLY_POSITIONS_END 25
 #define REPLY_SIZE_MAX		128
@@ -84,6 +85,7 @@ static struct
 	char	   *history_file;	/* its text, until PostgreSQL asks for it; NULL if none */
 	int			history_length;
 	XLogRecPtr	claimed;		/* the message that is being written ends here */
+	bool		drained;		/* the last receive found no message, so none awaits a reply */
 	bool		parted;			/* from its leader: this process goes over to the next one */
 	bool		asking;			/* the source has not answered yet whether it streams */
 	QuorumWalPos left;			/* where it did, until PostgreSQL knows of the next one */
@@ -329,6 +331,7 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		*wait_fd = pgq_stream_always_readable_fd();
 		return 0;
 	}
+	stream.drained = length == 0;
 	if (length > WAL_HEADER_SIZE && (*buffer)[0] == 'w')
 	{
 		XLogRecPtr	start = reply_position(*buffer, WAL_START_OFFSET);
@@ -371,7 +374,9 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 	if (flush < stream.claimed && pgq_follow_stop_reason(stream.term) != NULL)
 		return;					/* P2: the rest of a message that was claimed is written first */
 	stream_leave_if_told();
-	(real_functions->walrcv_send) (conn, reply, nbytes);
+	if (pgq_ack_filter_update(reply_position(reply, REPLY_FLUSH_OFFSET),
+							  stream.drained && reply_position(reply, REPLY_WRITE_OFFSET) > flush))
+		(real_functions->walrcv_send) (conn, reply, nbytes);
 }
 
 static uint64

@@ -17,6 +17,7 @@
 #include "miscadmin.h"
 
 #include "base/shmem.h"
+#include "redo/replay_batching.h"
 #include "stream.h"
 #include "wal/consistent.h"
 #include "wal/walread.h"
@@ -29,6 +30,10 @@
  * for its report.  Later ones travel with the heartbeats.
  */
 #define EAGER_ACKS	4
+
+/* A status update may be omitted only if the last flush was this fast, and this recent. */
+#define FAST_FLUSH_US	1000
+#define RECENT_FLUSH_US	10000
 
 static int	acks;				/* acknowledgements of new positions on this stream */
 
@@ -177,4 +182,29 @@ pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
 		acks++;
 		pgq_shmem_wake_worker();
 	}
+}
+
+/*
+ * Note a status update that reports the flush position "acked", and return false if it should be
+ * omitted.  flush_follows says that the walreceiver sends it unasked, between a write and its flush.
+ *
+ * Such an update releases no commit, but wakes the walsender.  Its write position is informative
+ * only if the flush takes long, so we omit it in a rapid stream on a fast disk.  It also has the
+ * replay position, and is therefore sent while sessions wait for replay.
+ */
+bool
+pgq_ack_filter_update(XLogRecPtr acked, bool flush_follows)
+{
+	static XLogRecPtr last_acked;
+	static uint64 flush_began;
+	static uint64 omit_until;
+	uint64		now = pgq_now_mono();
+	bool		is_new = acked != last_acked;
+
+	last_acked = acked;
+	if (is_new)
+		omit_until = now < flush_began + FAST_FLUSH_US ? now + RECENT_FLUSH_US : 0;
+	if (flush_follows)
+		flush_began = now;
+	return is_new || !flush_follows || now >= omit_until || pgq_replay_batching_is_suspended(now);
 }

@@ -18,4 +18,6 @@ extern bool pgq_ack_is_allowed(TimeLineID tli, QuorumTerm term);
 
 extern void pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush);
 
+extern bool pgq_ack_filter_update(XLogRecPtr acked, bool flush_follows);
+
 #endif							/* PGQ_WAL_ACK_H */
