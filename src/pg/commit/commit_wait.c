@@ -30,6 +30,7 @@
 #include "tcop/dest.h"
 #include "tcop/tcopprot.h"
 #include "utils/timeout.h"
+#include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
 #include "commit_wait.h"
@@ -62,6 +63,7 @@ typedef struct HeldSignal
 	struct sigaction real;		/* what stood there before */
 	volatile sig_atomic_t came; /* while signals were held */
 	siginfo_t	info;			/* when it came */
+	uint64		came_at;		/* boot clock at the first one that is held */
 } HeldSignal;
 
 static HeldSignal cancel = {.number = SIGINT};
@@ -83,11 +85,14 @@ on_signal(int number, siginfo_t *info, void *context)
 {
 	HeldSignal *signal = number == SIGTERM ? &terminate : &cancel;
 
-	if (!holding)
+	/* A wait for a heavyweight lock precedes the commit record, and may still be canceled. */
+	if (!holding || MyProc->waitStatus == PROC_WAIT_STATUS_WAITING)
 	{
 		hand_on(signal, info, context);
 		return;
 	}
+	if (!signal->came)
+		signal->came_at = pgq_now_boot();
 	signal->info = *info;
 	signal->came = 1;
 }
@@ -158,6 +163,7 @@ pgq_held_signals_terminate(void)
 /* ---------------------------------------------------------------------------------------------- */
 
 #define WATCH_INTERVAL_MS		200 /* between two looks at the lease during PostgreSQL's wait */
+#define FIRST_WATCH_MAX_US		UINT64CONST(1000000)
 #define TERMINATE_LIMIT_US		(10 * INT64CONST(1000000))	/* then the client goes */
 #define WAIT_MS_MAX				20	/* longest nap in our own wait */
 #define SHUTDOWN_LIMIT_US		(5 * INT64CONST(1000000))	/* then a worker gives up */
@@ -168,8 +174,7 @@ typedef struct CommitWait
 	uint64		fence_term;		/* in force before the commit record */
 	bool		shielded;		/* cancel and terminate are held back, the watch runs */
 	bool		client_gone;	/* its connection was cut */
-	uint64		terminate_seen; /* boot clock when a held terminate was first seen; 0 = none */
-	uint64		shutdown_seen;	/* likewise for the exit of the quorum worker */
+	uint64		shutdown_seen;	/* boot clock when the exit of the quorum worker was seen */
 } CommitWait;
 
 static CommitWait commit_wait;
@@ -207,11 +212,15 @@ pgq_commit_wait_end(void)
 
 /*
  * R23.  A timer keeps an eye on the lease meanwhile, for PostgreSQL's wait has no other way out.
+ *
+ * PostgreSQL leaves the kernel's timer running after the commit, so a busy session is woken once for
+ * each initial delay.  The first check therefore waits for the end of the lease, but for no more than
+ * a second, because the leader may resign earlier.
  */
 static void
 hold_signals(void)
 {
-	EnableTimeoutParams watch = {.type = TMPARAM_EVERY,.delay_ms = WATCH_INTERVAL_MS};
+	uint64		lease_us = pgq_gate_lease_remaining_us();
 
 	Assert(!commit_wait.shielded);
 	if (watch_timeout == MAX_TIMEOUTS)
@@ -222,8 +231,10 @@ hold_signals(void)
 
 	/* what came just before would end that wait; here it can still end the transaction */
 	CHECK_FOR_INTERRUPTS();
-	watch.id = watch_timeout;
-	enable_timeouts(&watch, 1);
+	enable_timeout_every(watch_timeout,
+						 GetCurrentTimestamp() + Max(Min(lease_us, FIRST_WATCH_MAX_US),
+													 WATCH_INTERVAL_MS * UINT64CONST(1000)),
+						 WATCH_INTERVAL_MS);
 }
 
 /*
@@ -252,11 +263,7 @@ watch_commit(void)
 		}
 		return;
 	}
-	if (!pgq_held_signals_terminate())
-		return;
-	if (commit_wait.terminate_seen == 0)
-		commit_wait.terminate_seen = pgq_now_boot();
-	else if (pgq_now_boot() - commit_wait.terminate_seen > TERMINATE_LIMIT_US)
+	if (pgq_held_signals_terminate() && pgq_now_boot() - terminate.came_at > TERMINATE_LIMIT_US)
 		let_client_go("terminated while it waited");
 }
 
