@@ -12,6 +12,9 @@
  */
 #include "postgres.h"
 
+#include <poll.h>
+
+#include "postmaster/postmaster.h"
 #include "storage/pmsignal.h"
 
 #include "commit_gate_and_lease.h"
@@ -33,6 +36,22 @@ pgq_gate_is_open_with_valid_lease(void)
 	return pgq_gate_is_open() &&
 		pgq_now_boot() < pg_atomic_read_u64(&pgq_shared->lease_until) &&
 		PostmasterIsAlive();
+}
+
+/*
+ * Bring PostmasterIsAlive() up to date.  Call between a read and its check of the lease.
+ *
+ * When the postmaster dies, its pipe closes, and waiting commits become visible without a quorum.
+ * PostmasterIsAlive() relies on a signal that can arrive milliseconds later.  We poll before
+ * PostgreSQL reads the pipe, because read() takes a kernel lock that all backends share.
+ */
+void
+pgq_gate_poll_postmaster(void)
+{
+	struct pollfd watched = {.fd = postmaster_alive_fds[POSTMASTER_FD_WATCH],.events = POLLIN};
+
+	if (pgq_is_member() && pgq_gate_is_open() && poll(&watched, 1, 0) != 0)
+		(void) PostmasterIsAliveInternal();
 }
 
 /*

@@ -11,6 +11,8 @@
 
 extern PGDLLEXPORT bool pgq_gate_is_open_with_valid_lease(void) pg_attribute_hot;
 
+extern void pgq_gate_poll_postmaster(void) pg_attribute_hot;
+
 extern const char *pgq_gate_refusal_reason(void);
 
 /*

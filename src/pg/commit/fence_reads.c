@@ -117,6 +117,8 @@ pgq_fence_check_read(void)
 void
 pgq_fence_confirm_read(void)
 {
+	if (is_top_level())
+		pgq_gate_poll_postmaster();
 	pgq_fence_check_read();
 	if (is_client() && depth == 0 && pgq_read_level_waits() &&
 		!pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease))
@@ -156,11 +158,22 @@ pgq_fence_fail_query(const QueryDesc *query, bool judged, MemoryContext caller)
 		pgq_fence_judge_error(caller, writes(query->plannedstmt));
 }
 
+/* A write that returns no rows is confirmed by its commit. */
+static inline bool
+returns_answer(const PlannedStmt *pstmt)
+{
+	return pstmt->commandType == CMD_SELECT || pstmt->hasReturning || !pgq_fence_writes();
+}
+
 void
 pgq_fence_end_query(const QueryDesc *query)
 {
 	PlannedStmt *pstmt = query->plannedstmt;
 
+	if (is_top_level() && returns_answer(pstmt))
+		pgq_gate_poll_postmaster();
+
+	/* Also after a nested query, because its function can pass rows on in a notice. */
 	check_query(pstmt);
 	if (depth == 0 && pgq_read_level_waits())
 		confirm_query(pstmt);
@@ -169,10 +182,7 @@ pgq_fence_end_query(const QueryDesc *query)
 	if (!is_top_level() || ActivePortal == NULL || ActivePortal->status != PORTAL_ACTIVE)
 		return;
 
-	/* A write that returns no rows leaves the wait to its commit. */
-	if (query != confirmed_query &&
-		(pstmt->commandType == CMD_SELECT || pstmt->hasReturning || !pgq_fence_writes()) &&
-		!await_subscriptions(pstmt))
+	if (query != confirmed_query && returns_answer(pstmt) && !await_subscriptions(pstmt))
 		refuse_unconfirmed("read");
 	confirmed_query = pgq_read_level_is_local() ? NULL : query;
 }
@@ -277,6 +287,7 @@ pgq_fence_judge_error(MemoryContext context, bool write)
 	if (!is_client() || (!write && pgq_read_level_is_local()) || RecoveryInProgress() ||
 		ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_OPERATOR_INTERVENTION)
 		return;
+	pgq_gate_poll_postmaster();
 	error_is_judged = is_top_level();
 	if (error_is_judged)
 		LWLockReleaseAll();		/* as the abort is about to; the wait takes locks of its own */
