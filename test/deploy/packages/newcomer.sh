@@ -46,9 +46,12 @@ reached 'first failover'
 block README.md 'sudo make test' | sed 's/$/ ONLY="sql 010"/' | as_reader
 reached 'some of the tests'
 
-block README.md 'sudo -iu postgres' | grep -v 'sudo -iu' | as_reader
+# The sandbox's shell reads the query from its standard input.
+block README.md 'quorum.lag()' >/tmp/lag
+{ block README.md 'sudo make install'; block README.md 'pg_quorum sandbox' | sed 's,$, </tmp/lag,'; } | as_reader
 test -z "$(find $clone ! -user reader)"
-block README.md 'pg_quorum init' | as_postgres
+reached 'a sandbox'
+block docs/quickstart.md 'pg_quorum init' | as_postgres
 reached 'three servers'
 
 block docs/quickstart.md 'CREATE ROLE app' | as_postgres
