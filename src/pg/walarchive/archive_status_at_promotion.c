@@ -141,7 +141,16 @@ update_segment_status(const PgqTimelines *history, const char *name,
 		correct = PGQ_ARCHIVE_STATUS_READY;
 	if (XLogArchivingAlways() && current == PGQ_ARCHIVE_STATUS_DONE)
 		correct = current;
-	if (current != correct)
+
+	/*
+	 * A wrong status must fail the promotion.  A missing one need not: the segment is retained, and
+	 * archive_progress_reporter.c marks it later.  PostgreSQL's functions only log a failure.
+	 */
+	if (current == PGQ_ARCHIVE_STATUS_NONE && correct == PGQ_ARCHIVE_STATUS_READY)
+		XLogArchiveNotify(name);
+	else if (current == PGQ_ARCHIVE_STATUS_NONE)
+		XLogArchiveForceDone(name);
+	else if (current != correct)
 		pgq_archive_set_file_status(name, correct);
 }
 

@@ -259,9 +259,8 @@ start_watching_timeline(TimeLineID tli)
 	watch.repair_progress_at = pgq_now_mono();
 	watch.hole_start_fetch_at = 0;
 	watch.hole_end_fetch_at = 0;
-	if (RecoveryInProgress())
-		mark_timeline_end_segments_done();
-	else if (archived->histories_tli < tli)
+	mark_timeline_end_segments_done();
+	if (!RecoveryInProgress() && archived->histories_tli < tli)
 		queue_partial_segment();
 	return true;
 }
@@ -269,7 +268,7 @@ start_watching_timeline(TimeLineID tli)
 /*
  * Mark the last segment of each earlier timeline as archived.  Such a segment is incomplete, but a
  * standby with archive_mode = always would otherwise archive it like a complete one before removing
- * it (see archive_status_at_promotion.c).
+ * it.  So would a leader whose promotion could not mark it (see archive_status_at_promotion.c).
  */
 static void
 mark_timeline_end_segments_done(void)
@@ -569,10 +568,11 @@ advance_archived_lsn(void)
 
 		/*
 		 * A segment with neither a status file nor a WAL file was removed, which implies that it
-		 * was archived.
+		 * was archived.  If only the status file is missing, it could not be created.
 		 */
-		if (mark == PGQ_ARCHIVE_STATUS_READY ||
-			(mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name)))
+		if (mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name))
+			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
+		if (mark == PGQ_ARCHIVE_STATUS_READY)
 			break;
 		if (mark == PGQ_ARCHIVE_STATUS_NONE && is_in_hole(segno * wal_segment_size) &&
 			pgq_now_mono() < watch.repair_progress_at + HOLE_RETENTION_US)
