@@ -25,7 +25,8 @@
  *
  * A payload stays in shared memory until it is in the file.  After any failure, a background worker
  * saves and applies it again.  Replay passes no checkpoint while a payload is unsaved, because a
- * restart would then lose it.
+ * restart would then lose it.  A leader's checkpoints cannot wait, so the postmaster makes a last
+ * attempt before it discards shared memory.
  *
  * An LWLock protects the payload file.  Changes are serialized by pgq_broadcast_lock().
  */
@@ -41,6 +42,7 @@
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -69,6 +71,7 @@
 #define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
 #define REPEATED_MAGIC			PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members
 														 * that missed it */
+#define FILE_FORMAT				"%s\n%X/%X\n%s" /* member name, end LSN, payload */
 #define LOCK_NAME				"pg_quorum broadcast"
 
 /*
@@ -105,6 +108,7 @@ static bool server_is_member(void);
 static void apply_payload(const char *payload, const char *previous_payload, const char *source);
 static void store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated);
 static void require_saved_payload(void);
+static void init_shared(void);
 
 /*
  * Initialize the state that depends on the cluster-wide configuration.  Called in the postmaster
@@ -131,7 +135,7 @@ void
 pgq_broadcast_init_and_apply_saved_payload(void)
 {
 	static const PgqBlock block =
-		{LOCK_NAME, &shared, sizeof(*shared), 0, NULL};
+		{LOCK_NAME, &shared, sizeof(*shared), 0, init_shared};
 	char	   *contents;
 	const char *source;
 	XLogRecPtr	end;
@@ -354,7 +358,7 @@ store_and_apply_callback(void *argument)
 	char	   *previous = pgq_text_file_read(PGQ_BROADCAST_FILE);
 	const char *source = previous != NULL ? pgq_broadcast_parse_header(&previous, &previous_end) :
 		local_name;
-	char	   *contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source,
+	char	   *contents = psprintf(FILE_FORMAT, applies ? local_name : source,
 									LSN_FORMAT_ARGS(end), shared->unsaved);
 	bool		is_new = end > previous_end &&
 		!(shared->unsaved_is_repeated && previous && strcmp(previous, shared->unsaved) == 0);
@@ -372,6 +376,35 @@ store_and_apply_callback(void *argument)
 		pgq_broadcast_cancel_retry();
 		apply_payload(is_new ? shared->unsaved : previous, previous, source);
 	}
+}
+
+/*
+ * Exit callback of the postmaster: save an unsaved payload, which the next start applies.  No child
+ * process is left, so we need no lock.  An error would be fatal here.
+ */
+static void
+save_at_exit(int code, Datum arg)
+{
+	XLogRecPtr	end = pg_atomic_read_u64(&shared->unsaved_end);
+	XLogRecPtr	saved_end = 0;
+	char	   *text;
+
+	if (MyProcPid != PostmasterPid || end == 0 || !pgq_is_member())
+		return;
+	if ((text = pgq_text_file_read_extended(PGQ_BROADCAST_FILE, LOG)) != NULL)
+		(void) pgq_broadcast_parse_header(&text, &saved_end);
+	else if (pgq_file_is_visible(PGQ_BROADCAST_FILE) || errno != ENOENT)
+		return;
+	text = psprintf(FILE_FORMAT, GetConfigOption("quorum.node_name", false, false),
+					LSN_FORMAT_ARGS(end), shared->unsaved);
+	if (end > saved_end)
+		(void) pgq_file_replace(PGQ_BROADCAST_FILE, text, strlen(text));
+}
+
+static void
+init_shared(void)
+{
+	on_shmem_exit(save_at_exit, (Datum) 0);
 }
 
 /*
@@ -413,9 +446,11 @@ store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated)
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
 	if (end > pg_atomic_read_u64(&shared->unsaved_end))
 	{
+		/* After a crash, save_at_exit() must not find a partial copy. */
+		(void) pg_atomic_exchange_u64(&shared->unsaved_end, 0);
 		strlcpy(shared->unsaved, payload, sizeof(shared->unsaved));
 		shared->unsaved_is_repeated = is_repeated;
-		pg_atomic_write_u64(&shared->unsaved_end, end);
+		(void) pg_atomic_exchange_u64(&shared->unsaved_end, end);
 	}
 	if ((error = try_store_and_apply()) != NULL)
 		ereport(WARNING,
@@ -487,7 +522,7 @@ pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end)
 
 	if (text == NULL || saved_end <= end)
 		return;
-	text = psprintf("%s\n%X/%X\n%s", source, LSN_FORMAT_ARGS(end), text);
+	text = psprintf(FILE_FORMAT, source, LSN_FORMAT_ARGS(end), text);
 	if (!pgq_file_try_replace(PGQ_BROADCAST_FILE, text, strlen(text)))
 		pgq_file_fail("write file", PGQ_BROADCAST_FILE);
 }
