@@ -474,7 +474,7 @@ sub upgrade_targets
 {
 	my @programs = grep { $ENV{OLD} || !/^276_/ } selected_programs();    # 276 runs a release only with OLD
 	my @lines = map { QuorumNodes::read_lines("test/t/$_.pl") } @programs;
-	return List::Util::uniq(map { /QuorumUpgrade/ ? 'next' : m{build/(next|released|older)} } @lines);
+	return List::Util::uniq(map { /QuorumUpgrade/ ? 'next' : /\blast_release\(/ ? 'last-release' : m{build/(next|released|older)} } @lines);
 }
 
 # Build and install with what every suite on servers needs.

@@ -7,10 +7,14 @@ use strict;
 use warnings;
 
 use Exporter 'import';
+use FindBin;
+use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use Symbol ();
 use Test::More;
 
-our @EXPORT = qw(%dir $old_path installation replace_library works kill_leader switch_to extension rows);
+our @EXPORT = qw(%dir $old_path installation install_package last_release version_of replace_library works kill_leader
+  switch_to extension rows start_writer);
 
 our %dir = map { chomp(my $value = `pg_config --$_`); $_ => $value } qw(bindir pkglibdir sharedir);
 our $old_path = $dir{bindir} =~ s{/bin$}{}r;
@@ -35,6 +39,66 @@ sub installation
 	  if `$root$dir{bindir}/pg_config --pkglibdir` eq "$dir{pkglibdir}\n";
 	system('cp', $its_library, "$root$dir{pkglibdir}/pg_quorum.so") == 0 or die;
 	return $root;
+}
+
+# Return the version in the control file of this directory.
+sub version_of { return slurp_file("$_[0]/pg_quorum.control") =~ /^default_version = '(.*)'/m }
+
+# Return the directory with the library, programs and SQL scripts of the last release, and its version.
+sub last_release
+{
+	my %directory = map { (version_of($_))[0] => $_ }
+	  grep { -x "$_/pg_quorum" } glob("$FindBin::RealBin/../../{,build/}released/*");
+	my ($version) = sort { version->parse("v$b") <=> version->parse("v$a") } keys %directory;
+
+	plan skip_all => 'the last release was not built: make last-release, in a clone with its history' if !$version;
+	return ($directory{$version}, $version);
+}
+
+# Install the release in $released, or otherwise this build, below $root.  As with a package manager, running
+# processes keep the old files.
+sub install_package
+{
+	my ($root, $released) = @_;
+	my %files = (
+		$dir{bindir} => 'pg_quorum{,_witness}',
+		$dir{pkglibdir} => 'pg_quorum.so',
+		"$dir{sharedir}/extension" => 'pg_quorum*.{control,sql}');
+
+	for my $directory (keys %files)
+	{
+		unlink glob("$root$directory/$files{$directory}");
+		system_or_bail('cp', glob(($released // $directory) . "/$files{$directory}"), "$root$directory");
+	}
+	return;
+}
+
+# Start a client that inserts rows on whichever member leads.  Returns a function that stops it and checks its rows.
+sub start_writer
+{
+	my ($cluster) = @_;
+	my ($program) = grep { -x } map { "$FindBin::RealBin/../../$_" } qw(writer build/drill/writer);
+	my $output = PostgreSQL::Test::Utils::tempdir() . '/writer';
+	my $input = Symbol::gensym();
+	my $servers = join ',', map { '127.0.0.1:' . $_->port } $cluster->nodes;
+
+	$cluster->leader->safe_psql('postgres',
+		'CREATE TABLE drill (id bigint); CREATE ROLE app LOGIN; GRANT INSERT ON drill TO app');
+	my $writer = IPC::Run::start([ $program, $servers, 'app', 50, 1 ], '<pipe', $input, '>', $output);
+	my $acknowledged = sub { my @ids = slurp_file($output) =~ /^A \S+ \d+ (\d+)\n/mg; return @ids };
+
+	$cluster->wait_until('the client writes', sub { scalar $acknowledged->() });
+	return sub {
+		my $count = $acknowledged->();
+
+		$cluster->wait_until('the client still writes', sub { $acknowledged->() > $count });
+		close $input;
+		$writer->finish;
+		my %present = map { $_ => 1 } split /\n/,
+		  $cluster->wait_for_leader->safe_psql('postgres', 'SELECT id FROM drill');
+		is_deeply([ grep { !$present{$_} } $acknowledged->() ],
+			[], 'the upgrade has lost no row of a concurrent client');
+	};
 }
 
 sub replace_library

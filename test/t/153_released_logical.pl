@@ -1,27 +1,13 @@
-# Test the documented update from release 1.6 on a cluster that is both a subscriber and a publisher.  Rows keep flowing
-# from an outside server through the cluster, and back into another database of that server.
+# Test the documented update from the last release on a cluster that is both a subscriber and a publisher.  Rows keep
+# flowing from an outside server through the cluster, and back into another database of that server.
 
 use QuorumTest;
-use FindBin;
 use QuorumUpgrade;
 
-my ($released) =
-  grep { -e "$_/pg_quorum.so" } map { "$FindBin::RealBin/../../$_/6a424610" } qw(released build/released);
-plan skip_all => 'release 1.6 was not built: make released, in a clone with its history' if !$released;
+my ($released, $old_version) = last_release();
+my $root = installation('released_logical', "$released/pg_quorum.so");
 
-my $root = installation('logical_1.6', "$released/pg_quorum.so");
-
-# Replace the files as a package manager does, so that running servers keep the old library.
-sub install
-{
-	my ($library_dir, $script_dir) = @_;
-
-	unlink "$root$dir{pkglibdir}/pg_quorum.so", glob("$root$dir{sharedir}/extension/pg_quorum*");
-	system_or_bail('cp', "$library_dir/pg_quorum.so", "$root$dir{pkglibdir}");
-	return system_or_bail('cp', glob("$script_dir/pg_quorum*.{control,sql}"), "$root$dir{sharedir}/extension");
-}
-
-install($released, $released);
+install_package($root, $released);
 my $cluster = do
 {
 	local $ENV{PATH} = "$root$old_path/bin:$ENV{PATH}";
@@ -56,13 +42,13 @@ sub rows_flow
 	return is_eventually(sub { $outside->safe_psql('sink', "SELECT max(id) > $id FROM feed") }, 't', $name);
 }
 
-like($cluster->on($_, 'SELECT quorum.library_version()'), qr/^1\.6\b/, "$_->{quorum_name} runs 1.6")
+like($cluster->on($_, 'SELECT quorum.library_version()'), qr/^\Q$old_version\E\b/, "$_->{quorum_name} runs $old_version")
   for $cluster->nodes;
-rows_flow('rows flow through release 1.6');
+rows_flow("rows flow through release $old_version");
 
-install($dir{pkglibdir}, "$dir{sharedir}/extension");
+install_package($root);
 command_ok([ qw(pg_quorum restart --all --yes -d), $leader->connstr('postgres') ], 'the members restart one by one');
-my ($version) = slurp_file("$dir{sharedir}/extension/pg_quorum.control") =~ /^default_version = '(.*)'/m;
+my ($version) = version_of("$dir{sharedir}/extension");
 like($cluster->on($_, 'SELECT quorum.library_version()'), qr/^\Q$version\E\b/, "$_->{quorum_name} runs $version")
   for $cluster->nodes;
 $leader = $cluster->wait_for_leader;
