@@ -42,7 +42,8 @@ sub rows_flow
 	return is_eventually(sub { $outside->safe_psql('sink', "SELECT max(id) > $id FROM feed") }, 't', $name);
 }
 
-like($cluster->on($_, 'SELECT quorum.library_version()'), qr/^\Q$old_version\E\b/, "$_->{quorum_name} runs $old_version")
+like($cluster->on($_, 'SELECT quorum.library_version()'),
+	qr/^\Q$old_version\E\b/, "$_->{quorum_name} runs $old_version")
   for $cluster->nodes;
 rows_flow("rows flow through release $old_version");
 

@@ -106,7 +106,10 @@ subtest 'the leader loses WAL, and its successor is damaged' => sub {
 	ok($cluster->wait_for_followers, '... and acknowledges commits');
 
 	rename "$archive/table", $file or die "$file: $!";
-	like_eventually(sub { $cluster->log_since($leader, $offset) }, qr/member was cloned/, 'the clone follows the repair');
+	like_eventually(
+		sub { $cluster->log_since($leader, $offset) },
+		qr/member was cloned/,
+		'the clone follows the repair');
 	is($cluster->on($_, 'SELECT count(*) FROM t'), 1, "$_->{quorum_name} has the commit") for settle();
 };
 
