@@ -357,11 +357,12 @@ sub run_patroni
 
 sub print_results
 {
-	print "\n| Gap in ms | Rounds | Median | Min | Max | 95 % interval of the median |\n|---|---|---|---|---|---|\n";
+	print "\n| Gap in ms | Rounds | Median | 90th percentile | Min | Max | 95 % interval of the median |\n|---|---|---|---|---|---|---|\n";
 	for my $series (@series)
 	{
 		my $gaps = $gaps{ $series->[0] } // next;
-		printf "| %s | %d | %.0f | %.0f | %.0f | %.0f to %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps),
+		printf "| %s | %d | %.0f | %.0f | %.0f | %.0f | %.0f to %.0f |\n", $series->[1], scalar @$gaps, median(@$gaps),
+		  (sort { $a <=> $b } @$gaps)[ ceil(0.9 * @$gaps) - 1 ],
 		  min(@$gaps), max(@$gaps),
 		  (with_interval(@$gaps))[ 1, 2 ];
 	}

@@ -85,6 +85,20 @@ ok( $cluster->wait_until(
 			  && $cluster->log_since($leader, $log_start) =~ /sending WAL to a standby with a replay backlog first/;
 		}),
 	'a standby with a backlog receives WAL first only after a wait for the other one');
+my @limits_us;
+ok( $cluster->wait_until(
+		'a wait with a longer limit',
+		sub {
+			$leader->safe_psql('postgres', "$commit;" x 30);
+			QuorumProcesses::suspend($receiver);
+			$log_start = $cluster->log_size($leader);
+			$leader->safe_psql('postgres', "$commit;" x 30);
+			@limits_us = $cluster->log_since($leader, $log_start) =~ /backlog first, with a limit of (\d+) us/g;
+			kill 'CONT', $receiver;
+			return grep { $_ > 2000 } @limits_us;
+		}),
+	'a standby that has been prompt is awaited for longer');
+is(scalar(grep { $_ > 2000 } @limits_us), 1, '... but only once when it stalls');
 $cluster->wait_for_replay($current);
 
 my $wal = $current->data_dir . '/pg_wal';

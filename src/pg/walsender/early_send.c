@@ -395,7 +395,8 @@ send_unflushed_wal(void)
 	sent_upto = end;
 	if (timed_flush_lsn == InvalidXLogRecPtr && !delayed)
 	{
-		timed_flush_lsn = end;
+		/* The later records may belong to open transactions, which do not flush them. */
+		timed_flush_lsn = seen_announcement + 1;
 		INSTR_TIME_SET_CURRENT(timed_flush_start);
 	}
 }
@@ -408,7 +409,7 @@ try_send_early(void)
 		MyWalSnd->state == WALSNDSTATE_STREAMING && !RecoveryInProgress() &&
 		pg_atomic_read_u32(&pgq_shared->early_send.paused) == 0 &&
 		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 &&
-		is_synchronous_standby();
+		is_synchronous_standby() && !pgq_send_order_other_is_prompt();
 
 	set_latch_registered(allowed);
 	if (!allowed || real_methods->is_send_pending())
@@ -416,7 +417,16 @@ try_send_early(void)
 	finish_flush_timing();
 	if (sent_upto < MyWalSnd->sentPtr)
 		sent_upto = MyWalSnd->sentPtr;
-	if (!wait_for_announced_commit() || !pgq_wal_try_begin_early_send())
+	if (!wait_for_announced_commit())
+		return;
+
+	/* On a fast disk or a busy host, the commit is often flushed before we get to run. */
+	if (GetFlushRecPtr(NULL) > seen_announcement)
+	{
+		record_flush_duration(0);
+		return;
+	}
+	if (!pgq_wal_try_begin_early_send())
 		return;
 	sending_unflushed = true;
 	send_unflushed_wal();

@@ -7,8 +7,10 @@
  * its walsender sends WAL only after a standby without a backlog has flushed it (rule E18).
  *
  * This must not make commits slow, however distant or slow the other standby is.  So the order
- * applies only if the standbys without a backlog suffice for a commit, and no WAL is held back for
- * longer than WAIT_LIMIT_US.
+ * applies only if the standbys without a backlog suffice for a commit, and WAL is held back for
+ * WAIT_LIMIT_US at most on average.  On a busy host, even a near standby often needs longer.  Time
+ * that one wait leaves unused is therefore added to the next limit, up to SPARE_MAX_US.  A distant
+ * or slow standby saves no time, and one that stalls uses it up in a single wait.
  *
  * Runs in the walsenders of members, called from early_send.c.
  */
@@ -25,7 +27,10 @@
 #include "send_order.h"
 
 #define WAIT_LIMIT_US	UINT64CONST(1800)
+#define SPARE_MAX_US	UINT64CONST(18000)
 #define POLL_US			UINT64CONST(300)
+
+static uint64 spare_us = 0;		/* how much of its limit the last wait did not use */
 
 static bool
 has_backlog(const WalSnd *walsnd)
@@ -61,6 +66,16 @@ count_ready_standbys(XLogRecPtr *sent, XLogRecPtr *flushed)
 }
 
 /*
+ * Return true if the order applies, and the other standby has flushed the last WAL in time.  Our
+ * standby then needs no unflushed WAL, which the other one may not be sent until the next commit.
+ */
+bool
+pgq_send_order_other_is_prompt(void)
+{
+	return spare_us > 0;
+}
+
+/*
  * If this walsender's standby has a backlog, wait until one without a backlog has flushed the WAL
  * from "start" to "end", which we are about to send.  If that standby has not even flushed the WAL
  * before "start", wait only until it was sent this WAL.  Returns true if the order applies.
@@ -74,6 +89,9 @@ pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end)
 	XLogRecPtr	sent;
 	XLogRecPtr	flushed;
 	int			need;
+	uint64		limit_us = WAIT_LIMIT_US + spare_us;
+
+	spare_us = 0;
 
 	/* Only this process changes these fields. */
 	if (MyWalSnd->sync_standby_priority == 0 || !has_backlog(MyWalSnd) || RecoveryInProgress())
@@ -86,22 +104,31 @@ pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end)
 	if (end > due_lsn)
 	{
 		due_lsn = Max(end, GetFlushRecPtr(NULL));
-		deadline = pgq_now_mono() + WAIT_LIMIT_US;
+		deadline = pgq_now_mono() + limit_us;
 	}
-	for (;;)
+	for (uint64 now = pgq_now_mono();;)
 	{
-		uint64		now = pgq_now_mono();
+		int			ready = count_ready_standbys(&sent, &flushed);
 
-		/* The other walsenders exit too, so only this standby would receive the WAL. */
-		if (!PostmasterIsAlive())
+		/*
+		 * The other walsenders exit too, so only this standby would receive the WAL.  They watch
+		 * a pipe, which closes milliseconds before the signal that PostmasterIsAlive() relies on.
+		 */
+		if (!PostmasterIsAliveInternal())
 			proc_exit(1);
-		if (count_ready_standbys(&sent, &flushed) < need)
+		if (ready < need)
 			return false;
+
+		/* The last sleep is not counted: it may have lasted long after the flush. */
+		if (flushed >= end && now < deadline)
+			spare_us = Min(deadline - now, SPARE_MAX_US);
 		if (flushed >= end || (flushed < start && sent >= end))
 			return true;
+		now = pgq_now_mono();
 		if (now >= deadline)
 		{
-			elog(DEBUG1, "sending WAL to a standby with a replay backlog first");
+			elog(DEBUG1, "sending WAL to a standby with a replay backlog first, with a limit of %d us",
+				 (int) limit_us);
 			return true;
 		}
 		pg_usleep(Min(POLL_US, deadline - now));

@@ -9,6 +9,7 @@
 
 #include "access/xlogdefs.h"
 
+extern bool pgq_send_order_other_is_prompt(void);
 extern bool pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end);
 
 #endif							/* PGQ_SEND_ORDER_H */
