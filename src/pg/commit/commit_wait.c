@@ -213,9 +213,9 @@ pgq_commit_wait_end(void)
 /*
  * R23.  A timer keeps an eye on the lease meanwhile, for PostgreSQL's wait has no other way out.
  *
- * PostgreSQL leaves the kernel's timer running after the commit, so a busy session is woken once for
- * each initial delay.  The first check therefore waits for the end of the lease, but for no more than
- * a second, because the leader may resign earlier.
+ * PostgreSQL leaves the kernel's timer running after the commit, so a busy session is woken once
+ * for each initial delay.  The first check therefore waits for the end of the lease, but for no
+ * more than a second, because the leader may resign earlier.
  */
 static void
 hold_signals(void)

@@ -56,7 +56,7 @@
 /* A Begin message has 'B' and an LSN before the time of the commit. */
 #define BEGIN_TIME_OFFSET		(XLOGDATA_HEADER_SIZE + 9)
 
-/* If the publisher sends a transaction this long after its commit, the next one is awaited briefly. */
+/* A publisher that sends a transaction this long after its commit is catching up. */
 #define CATCH_UP_AGE_US			USECS_PER_SEC
 #define CATCH_UP_WAIT_MS		5
 

@@ -186,7 +186,7 @@ pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
 
 /*
  * Note a status update that reports the flush position "acked", and return false if it should be
- * omitted.  flush_follows says that the walreceiver sends it unasked, between a write and its flush.
+ * omitted.  flush_follows says that it is unrequested, and comes between a write and its flush.
  *
  * Such an update releases no commit, but wakes the walsender.  Its write position is informative
  * only if the flush takes long, so we omit it in a rapid stream on a fast disk.  It also has the
