@@ -60,6 +60,15 @@ check_no_newline(const char *what, const char *value)
 	return strpbrk(value, "\r\n") == NULL;
 }
 
+const char *
+settings_get(const Settings *settings, const char *name)
+{
+	for (int i = settings->count - 1; i >= 0; i--)
+		if (pg_strcasecmp(settings->names[i], name) == 0)
+			return settings->values[i];
+	return NULL;
+}
+
 void
 settings_add(Settings *settings, const char *name, const char *value)
 {

@@ -6,38 +6,12 @@
  */
 #include "local_server_control.h"
 
-#include <ctype.h>
-#include <dirent.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "bin/base/config_syntax.h"
 #include "bin/base/file_io.h"
-
-/* The value of "name = 'value'  # comment"; NULL when the line sets something else. */
-static char *
-line_value(const char *line, const char *name)
-{
-	size_t		length = strlen(name);
-	const char *end;
-
-	line += strspn(line, " \t");
-	if (pg_strncasecmp(line, name, length) != 0)
-		return NULL;
-	line += length;
-	if (*line != '=' && !isspace((unsigned char) *line))
-		return NULL;
-	line += strspn(line, " \t");
-	if (*line == '=')
-		line++;
-	line += strspn(line, " \t");
-	if (*line == '\'')
-	{
-		end = strchr(++line, '\'');
-		return end != NULL ? pnstrdup(line, end - line) : NULL;
-	}
-	length = strcspn(line, " \t#\r");
-	return length > 0 ? pnstrdup(line, length) : NULL;
-}
+#include "shared/directory_scan.h"
 
 static char *
 value_in(const char *path, const char *name)
@@ -48,9 +22,11 @@ value_in(const char *path, const char *name)
 
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL)
 	{
-		char	   *found = line_value(line, name);
+		char	   *setting;
+		char	   *found;
 
-		if (found != NULL)
+		if (config_parse_setting(line, true, &setting, &found) == NULL &&
+			pg_strcasecmp(setting, name) == 0)
 			value = found;
 	}
 	return value;
@@ -85,12 +61,8 @@ debian_find_cluster(const char *directory)
 	const char *root = getenv("PG_CLUSTER_CONF_ROOT");	/* as in postgresql-common */
 	char	   *of_version = psprintf("%s/%d", root != NULL ? root : "/etc/postgresql",
 									  PG_VERSION_NUM / 10000);
-	DIR		   *dir;
-	struct dirent *entry;
-	char	   *found = NULL;
 
-	dir = opendir(of_version);
-	while (dir != NULL && found == NULL && (entry = readdir(dir)) != NULL)
+	foreach_readable_dir_entry(entry, of_version)
 	{
 		char	   *config = psprintf("%s/%s", of_version, entry->d_name);
 		char	   *data;
@@ -100,9 +72,7 @@ debian_find_cluster(const char *directory)
 			continue;
 		data = config_value(config, "data_directory");
 		if (data != NULL && is_same_directory(data, directory))
-			found = config;
+			return config;
 	}
-	if (dir != NULL)
-		closedir(dir);
-	return found;
+	return NULL;
 }

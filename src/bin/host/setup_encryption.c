@@ -37,10 +37,9 @@ exists_in_data_directory(const Setup *setup, const char *path)
 const char *
 setup_given_value(const Setup *setup, const char *name, const char *otherwise)
 {
-	for (int i = setup->extra.count - 1; i >= 0; i--)
-		if (pg_strcasecmp(setup->extra.names[i], name) == 0)
-			return setup->extra.values[i];
-	return otherwise;
+	const char *value = settings_get(&setup->extra, name);
+
+	return value != NULL ? value : otherwise;
 }
 
 /*

@@ -113,14 +113,9 @@ restore_get_original_setting(const Restore *restore, const char *setting)
 const char *
 restore_get_effective_setting(const Restore *restore, const char *setting)
 {
-	const Settings *extra = &restore->setup.extra;
+	const char *value = settings_get(&restore->setup.extra, setting);
 
-	for (int i = extra->count - 1; i >= 0; i--)
-	{
-		if (pg_strcasecmp(extra->names[i], setting) == 0)
-			return extra->values[i];
-	}
-	return restore_get_configured_setting(restore, setting);
+	return value != NULL ? value : restore_get_configured_setting(restore, setting);
 }
 
 static const char *

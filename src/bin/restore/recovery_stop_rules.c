@@ -69,18 +69,6 @@ target_setting_for_argument(const char *until)
 
 /* ---- resolving the target ---- */
 
-/* Return the last value given for a setting, or NULL if there is none. */
-static const char *
-get_requested_value(const Settings *requested, const char *name)
-{
-	for (int i = requested->count - 1; i >= 0; i--)
-	{
-		if (pg_strcasecmp(requested->names[i], name) == 0)
-			return requested->values[i];
-	}
-	return NULL;
-}
-
 /*
  * Return true if PostgreSQL would parse the value as boolean false.  Like parse_bool(), we accept
  * any unambiguous prefix.
@@ -131,16 +119,16 @@ bool
 target_resolve(RecoveryTarget *target, const Settings *requested,
 			   const char *(*read) (const char *name, void *arg), void *arg)
 {
-	const char *inclusive = get_requested_value(requested, "recovery_target_inclusive");
+	const char *inclusive = settings_get(requested, "recovery_target_inclusive");
 	bool		replaced = false;
 
 	*target = (RecoveryTarget) {.kind = TARGET_NONE, .value = ""};
 	for (int kind = 0; kind < TARGET_NONE; kind++)
-		replaced |= get_requested_value(requested, recovery_target_settings[kind]) != NULL;
+		replaced |= settings_get(requested, recovery_target_settings[kind]) != NULL;
 	for (int kind = 0; kind < TARGET_NONE; kind++)
 	{
 		const char *value = replaced ?
-			get_requested_value(requested, recovery_target_settings[kind]) :
+			settings_get(requested, recovery_target_settings[kind]) :
 			read(recovery_target_settings[kind], arg);
 
 		if (value == NULL || value[0] == '\0')
@@ -154,7 +142,7 @@ target_resolve(RecoveryTarget *target, const Settings *requested,
 	}
 	target->exclusive = is_false_value(inclusive != NULL ? inclusive :
 									   read("recovery_target_inclusive", arg));
-	target->timeline = get_requested_value(requested, "recovery_target_timeline");
+	target->timeline = settings_get(requested, "recovery_target_timeline");
 	if (target->timeline == NULL)
 		target->timeline = read("recovery_target_timeline", arg);
 	return parse_target_value(target);

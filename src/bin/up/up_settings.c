@@ -229,12 +229,9 @@ check_new_conninfo(const Up *up, const Settings *changes)
 {
 	static Observation seen;
 
-	for (int i = 0; up->secret != NULL && i < changes->count; i++)
-	{
-		if (pg_strcasecmp(changes->names[i], "quorum.conninfo") == 0 &&
-			setup_given_value(&up->setup, "quorum.conninfo", NULL) != NULL)
-			up_observe_leader_briefly(up, up->setup.name, &seen);
-	}
+	if (up->secret != NULL && settings_get(changes, "quorum.conninfo") != NULL &&
+		settings_get(&up->setup.extra, "quorum.conninfo") != NULL)
+		up_observe_leader_briefly(up, up->setup.name, &seen);
 	return !seen.certificate_failed ||
 		refuse("could not connect with the declared quorum.conninfo to %s",
 			   "Install the certificates on all members first, and declare quorum.conninfo afterwards.",
