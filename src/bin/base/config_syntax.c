@@ -236,3 +236,20 @@ config_hba_rules_equal(const char *one, const char *other)
 	pg_free(second);
 	return equal;
 }
+
+/* ---- quoting ---- */
+
+/* Return a copy of the text with "escape" before each character that occurs in "special". */
+char *
+config_escape(const char *text, const char *special, char escape)
+{
+	char	   *result = pg_malloc0(2 * strlen(text) + 1);
+
+	for (char *to = result; *text != '\0'; text++)
+	{
+		if (strchr(special, *text) != NULL)
+			*to++ = escape;
+		*to++ = *text;
+	}
+	return result;
+}

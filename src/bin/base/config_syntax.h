@@ -16,4 +16,6 @@ extern bool config_hba_rule_has_typographic_quote(const char *rule);
 extern char *config_hba_canonical_rule(const char *rule);
 extern bool config_hba_rules_equal(const char *one, const char *other);
 
+extern char *config_escape(const char *text, const char *special, char escape);
+
 #endif							/* PGQ_CONFIG_SYNTAX_H */

@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "bin/base/config_syntax.h"
 #include "http/http.h"
 
 #define LEADER_PORT			5000	/* ports on which the load balancer listens */
@@ -131,31 +132,14 @@ append_percent_encoded(PQExpBuffer text, const char *value)
 }
 
 /*
- * Append the value between two "quote" characters, putting "escape" before each character that
- * occurs in "escaped".
- */
-static void
-append_escaped(PQExpBuffer text, char quote, const char *value, const char *escaped, char escape)
-{
-	appendPQExpBufferChar(text, quote);
-	for (; *value != '\0'; value++)
-	{
-		if (strchr(escaped, *value) != NULL)
-			appendPQExpBufferChar(text, escape);
-		appendPQExpBufferChar(text, *value);
-	}
-	appendPQExpBufferChar(text, quote);
-}
-
-/*
  * Append keyword='value' to a libpq connection string, with escaping, and with a space before it
  * unless the buffer is empty.
  */
 void
 append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value)
 {
-	appendPQExpBuffer(text, "%s%s=", text->len > 0 ? " " : "", keyword);
-	append_escaped(text, '\'', value, "'\\", '\\');
+	appendPQExpBuffer(text, "%s%s='%s'", text->len > 0 ? " " : "", keyword,
+					  config_escape(value, "'\\", '\\'));
 }
 
 /* Append the value as a quoted JSON string.  Bytes that are not valid UTF-8 become "?". */
@@ -377,10 +361,10 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 	if (strspn(target->database, UNQUOTED_NAME_CHARS) == strlen(target->database))
 		appendPQExpBufferStr(text, target->database);
 	else
-		append_escaped(text, '"', target->database, "\"", '"');
+		appendPQExpBuffer(text, "\"%s\"", config_escape(target->database, "\"", '"'));
 	appendPQExpBuffer(text, " = host=127.0.0.1 port=%d dbname=",
 					  target->read_only ? READERS_PORT : LEADER_PORT);
-	append_escaped(text, '\'', target->database, "'", '\'');
+	appendPQExpBuffer(text, "'%s'", config_escape(target->database, "'", '\''));
 	appendPQExpBuffer(text, "\n\n[pgbouncer]\n"
 					  "server_login_retry = 0.1\nserver_connect_timeout = %d\nquery_wait_timeout = %d",
 					  Max(3, target->lease_ms / 1000 + 1), outlast_lease_ms(target, 30000) / 1000);

@@ -339,15 +339,7 @@ random_hex(int bytes)
 static char *
 passfile_escape_field(const char *value)
 {
-	PQExpBuffer text = createPQExpBuffer();
-
-	for (; *value != '\0'; value++)
-	{
-		if (*value == ':' || *value == '\\')
-			appendPQExpBufferChar(text, '\\');
-		appendPQExpBufferChar(text, *value);
-	}
-	return text->data;
+	return config_escape(value, ":\\", '\\');
 }
 
 /*
@@ -526,7 +518,6 @@ hba_quote_name(const char *name)
 	"samegroup"};
 	bool		plain = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == strlen(name);
 	PQExpBuffer value = createPQExpBuffer();
-	PQExpBuffer text = createPQExpBuffer();
 
 	for (size_t i = 0; i < lengthof(keywords); i++)
 		plain &= strcmp(name, keywords[i]) != 0;
@@ -536,11 +527,7 @@ hba_quote_name(const char *name)
 		append_exact_match_regex(value, name);
 	else
 		appendPQExpBufferStr(value, name);
-	appendPQExpBufferChar(text, '"');
-	for (const char *c = value->data; *c != '\0'; c++)
-		appendPQExpBuffer(text, *c == '"' ? "\"\"" : "%c", *c);
-	appendPQExpBufferChar(text, '"');
-	return text->data;
+	return psprintf("\"%s\"", config_escape(value->data, "\"", '"'));
 }
 
 /*

@@ -8,6 +8,7 @@
  */
 #include "settings_hba_restart.h"
 
+#include "bin/base/config_syntax.h"
 #include "bin/base/file_io.h"
 
 /*
@@ -300,16 +301,7 @@ build_array_literal(const char *const *values, int count)
 
 	appendPQExpBufferChar(text, '{');
 	for (int i = 0; i < count; i++)
-	{
-		appendPQExpBufferStr(text, i > 0 ? ",\"" : "\"");
-		for (const char *c = values[i]; *c != '\0'; c++)
-		{
-			if (*c == '"' || *c == '\\')
-				appendPQExpBufferChar(text, '\\');
-			appendPQExpBufferChar(text, *c);
-		}
-		appendPQExpBufferChar(text, '"');
-	}
+		appendPQExpBuffer(text, "%s\"%s\"", i > 0 ? "," : "", config_escape(values[i], "\"\\", '\\'));
 	appendPQExpBufferChar(text, '}');
 	return text->data;
 }

@@ -287,18 +287,6 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 
 /* ---- starting a rolling restart ---- */
 
-static char *
-build_name_array_literal(const RestartRequest *restart)
-{
-	PQExpBuffer text = createPQExpBuffer();
-
-	/* No quoting is needed: member names contain only lowercase letters, digits, "_" and "-". */
-	for (int i = 0; i < restart->count; i++)
-		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "{", restart->names[i]);
-	appendPQExpBufferChar(text, '}');
-	return text->data;
-}
-
 /* Return true if the restart includes the leader, and another voter would take over from it. */
 static bool
 changes_leader(const Survey *survey, const RestartRequest *restart)
@@ -337,7 +325,7 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey,
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
-	const char *values[] = {build_name_array_literal(restart),
+	const char *values[] = {build_array_literal(restart->names, restart->count),
 		restart->seconds > 0 ? psprintf("%d seconds", restart->seconds) : "5 minutes"};
 	PGresult   *result = NULL;
 
