@@ -213,36 +213,36 @@ conf_text_without_settings(const char *text, const char *const *names)
 	return kept->data;
 }
 
-/*
- * Append the settings to "text" as quoted configuration file lines, with "newline" in place of each
- * line break in a value.
- */
+/* Append a quoted configuration file line, with "newline" in place of each line break. */
 void
-conf_append_escaped(PQExpBuffer text, const Settings *settings, const char *newline)
+conf_append_line(PQExpBuffer text, const char *name, const char *value, const char *newline)
 {
-	if (text->len > 0 && text->data[text->len - 1] != '\n')
-		appendPQExpBufferChar(text, '\n');
-	for (int i = 0; i < settings->count; i++)
+	appendPQExpBuffer(text, "%s = '", name);
+	for (const char *c = value; *c != '\0'; c++)
 	{
-		appendPQExpBuffer(text, "%s = '", settings->names[i]);
-		for (const char *c = settings->values[i]; *c != '\0'; c++)
-		{
-			if (*c == '\'' || *c == '\\')
-				appendPQExpBufferChar(text, *c);
-			appendPQExpBufferStr(text, *c == '\n' ? newline : (char[]) {*c, '\0'});
-		}
-		appendPQExpBufferStr(text, "'\n");
+		if (*c == '\'' || *c == '\\')
+			appendPQExpBufferChar(text, *c);
+		appendPQExpBufferStr(text, *c == '\n' ? newline : (char[]) {*c, '\0'});
 	}
+	appendPQExpBufferStr(text, "'\n");
 }
 
 /*
- * Append the settings as lines that also suit postgresql.auto.conf.  A line break becomes a space,
- * because the next ALTER SYSTEM would write it back unescaped, and so break the file.
+ * Return "old" followed by the settings, as lines that also suit postgresql.auto.conf.  A line
+ * break becomes a space, because the next ALTER SYSTEM would write it back unescaped, and so break
+ * the file.
  */
-void
-conf_append_settings(PQExpBuffer text, const Settings *settings)
+char *
+conf_text_with_settings(const char *old, const Settings *settings)
 {
-	conf_append_escaped(text, settings, " ");
+	PQExpBuffer text = createPQExpBuffer();
+
+	appendPQExpBufferStr(text, old);
+	if (text->len > 0 && text->data[text->len - 1] != '\n')
+		appendPQExpBufferChar(text, '\n');
+	for (int i = 0; i < settings->count; i++)
+		conf_append_line(text, settings->names[i], settings->values[i], " ");
+	return text->data;
 }
 
 /* Return a copy of the list that has only the last value of each setting, which takes effect. */
@@ -272,7 +272,6 @@ void
 conf_update_file(const char *path, const char *const *drop, const Settings *settings)
 {
 	const char *names[lengthof(settings->names) + 1];
-	PQExpBuffer text = createPQExpBuffer();
 	char	   *old = file_read_text_if_exists(path);
 	Settings	effective = settings_without_overridden(settings);
 
@@ -280,11 +279,8 @@ conf_update_file(const char *path, const char *const *drop, const Settings *sett
 		old = conf_text_without_settings(old, drop);
 	memcpy(names, settings->names, sizeof(settings->names));
 	names[settings->count] = NULL;
-	if (old != NULL)
-		appendPQExpBufferStr(text, conf_text_without_settings(old, names));
-	conf_append_settings(text, &effective);
-	file_write_durably_or_exit(path, text->data);
-	destroyPQExpBuffer(text);
+	old = conf_text_without_settings(old, names);
+	file_write_durably_or_exit(path, conf_text_with_settings(old, &effective));
 }
 
 /* Return the path of INHERITED_CONF: beside postgresql.conf, or else in the data directory. */
@@ -314,6 +310,23 @@ conf_create_missing_files(const char *directory)
 		file_write_durably_or_exit(ident, "");
 	if (!file_exists(hba))
 		file_write_durably_or_exit(hba, MINIMAL_HBA_RULES);
+}
+
+/*
+ * Replace the configuration of a temporary server by "settings", to which we add those that make it
+ * listen only on a Unix socket that is accessible to its owner alone.
+ */
+void
+conf_write_for_private_server(const char *directory, const char *socket_dir, Settings *settings)
+{
+	settings_add(settings, "listen_addresses", "");
+	settings_add(settings, "port", DEF_PGPORT_STR); /* otherwise $PGPORT would apply */
+	settings_add(settings, "unix_socket_directories", socket_dir);
+	settings_add(settings, "unix_socket_permissions", "0700");
+	file_write_durably_or_exit(psprintf("%s/postgresql.conf", directory), conf_text_with_settings("", settings));
+	file_write_durably_or_exit(psprintf("%s/postgresql.auto.conf", directory), "");
+	file_write_durably_or_exit(psprintf("%s/pg_hba.conf", directory), "local all all trust\n");
+	file_write_durably_or_exit(psprintf("%s/pg_ident.conf", directory), "");
 }
 
 /* ---- secrets ---- */

@@ -57,12 +57,15 @@ extern bool option_set_http_address(const Option *option, char *value);
 extern bool check_no_newline(const char *what, const char *value);
 
 extern char *conf_text_without_settings(const char *text, const char *const *names);
-extern void conf_append_escaped(PQExpBuffer text, const Settings *settings, const char *newline);
-extern void conf_append_settings(PQExpBuffer text, const Settings *settings);
+extern char *conf_text_with_settings(const char *old, const Settings *settings);
+extern void conf_append_line(PQExpBuffer text, const char *name, const char *value,
+							 const char *newline);
 extern void conf_update_file(const char *path, const char *const *drop, const Settings *settings);
 
 extern char *conf_inherited_path(const LocalServer *server);
 extern void conf_create_missing_files(const char *directory);
+extern void conf_write_for_private_server(const char *directory, const char *socket_dir,
+										  Settings *settings);
 
 extern char *random_hex(int bytes);
 extern bool directory_is_empty(const char *path);

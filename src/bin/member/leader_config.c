@@ -430,14 +430,13 @@ can_map(size_t size, int flags)
 static bool
 check_values(const Settings *settings)
 {
-	PQExpBuffer text = createPQExpBuffer();
+	const char *text = conf_text_with_settings("", settings);
 	int			fd = memfd_create("pg_quorum", 0);
 	const char *blocks;
 	const char *huge_pages;
 	size_t		size;
 
-	conf_append_settings(text, settings);
-	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t) text->len)
+	if (fd < 0 || write(fd, text, strlen(text)) != (ssize_t) strlen(text))
 		pg_fatal("could not write the leader's settings to a file in memory: %m");
 	blocks = parse_with_postgres(fd, "shared_buffers");
 	huge_pages = blocks != NULL ? parse_with_postgres(fd, "huge_pages") : NULL;
@@ -515,7 +514,6 @@ write_inherited_file(const Clone *clone)
 	const char *data = settings_get(&host->effective, "data_directory");
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	taken = {0};
-	Settings	include = {0};
 	bool		is_beside = is_same_directory(parent_directory(path), parent_directory(inherited));
 	bool		is_intact_copy;
 
@@ -547,7 +545,8 @@ write_inherited_file(const Clone *clone)
 		return false;
 	}
 	appendPQExpBufferStr(text, "# The leader's settings, written by pg_quorum join.  postgresql.conf overrides them.\n");
-	conf_append_escaped(text, &taken, "\\n");
+	for (int i = 0; i < taken.count; i++)
+		conf_append_line(text, taken.names[i], taken.values[i], "\\n");
 	if (host->inherits ? is_same_value(text->data, file_read_text_if_exists(inherited)) :
 		taken.count == 0 &&
 		(is_intact_copy || is_same_value(host->text->data, file_read_text_if_exists(path))))
@@ -562,8 +561,7 @@ write_inherited_file(const Clone *clone)
 		file_write_secret(inherited, text->data);
 	resetPQExpBuffer(text);
 	if (!host->inherits)
-		settings_add(&include, "include", is_beside ? INHERITED_CONF : inherited);
-	conf_append_settings(text, &include);
+		conf_append_line(text, "include", is_beside ? INHERITED_CONF : inherited, " ");
 	file_write_durably_or_exit(path, psprintf("%s%s", text->data, host->text->data));
 	print_names(psprintf("taken from the leader, in %s: ", inherited), &taken);
 	return true;

@@ -81,12 +81,8 @@ up_complete_settings(Up *up)
 void
 up_record_declaration(const Up *up)
 {
-	PQExpBuffer text = createPQExpBuffer();
-
-	conf_append_settings(text, &up->setup.extra);
 	key_directory_create(up->setup.server.directory);
-	file_write_secret(up_path(up, RECORD_FILE), text->data);
-	destroyPQExpBuffer(text);
+	file_write_secret(up_path(up, RECORD_FILE), conf_text_with_settings("", &up->setup.extra));
 	declared_secret_record_path(up->setup.server.directory, up->secret_file);
 }
 

@@ -173,7 +173,6 @@ static void
 isolate_test_server(const char *directory, const char *sockets)
 {
 	char	   *path = path_join(directory, "postgresql.auto.conf");
-	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
 
 	settings_add(&settings, "listen_addresses", "");
@@ -185,10 +184,7 @@ isolate_test_server(const char *directory, const char *sockets)
 	settings_add(&settings, "log_destination", "stderr");
 	settings_add(&settings, "log_min_messages", "warning");
 	settings_add(&settings, "lc_messages", "C");
-	appendPQExpBufferStr(text, file_read_text_if_exists(path));
-	conf_append_settings(text, &settings);
-	file_write_secret(path, text->data);
-	destroyPQExpBuffer(text);
+	file_write_secret(path, conf_text_with_settings(file_read_text_if_exists(path), &settings));
 }
 
 /*

@@ -236,14 +236,11 @@ static void
 write_settings_file(const char *directory, const PGresult *rows)
 {
 	PQExpBuffer text = createPQExpBuffer();
-	Settings	one;
 
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		one.count = 0;
-		settings_add(&one, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
-		if (strchr(one.values[0], '\n') == NULL)
-			conf_append_settings(text, &one);
+		if (strchr(PQgetvalue(rows, i, 1), '\n') == NULL)
+			conf_append_line(text, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1), " ");
 	}
 	file_write_secret(psprintf("%s/postgresql.conf", directory), text->data);
 	destroyPQExpBuffer(text);

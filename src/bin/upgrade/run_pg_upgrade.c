@@ -391,15 +391,9 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 		return false;
 	/* An inherited unix_socket_directories comes later, and replaces this one. */
 	if (host[0] == '/')
-		settings_add(&settings, "unix_socket_directories", host);
-	conf_append_settings(text, &settings);
+		conf_append_line(text, "unix_socket_directories", host, " ");
 	for (int i = 0; i < PQntuples(rows); i++)
-	{
-		settings.count = 0;
-		settings_add(&settings, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
-		conf_append_settings(text, &settings);
-	}
-	settings.count = 0;
+		conf_append_line(text, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1), " ");
 	settings_add(&settings, "port", psprintf("%d", upgrade->port));
 	/* At the member's own address, the inherited list is right, and "*" would open more. */
 	if (!upgrade->env.in_place &&
@@ -415,8 +409,8 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	setup_choose_secret(&setup, "");
 	if (setup.encrypted)
 		settings_add(&settings, "quorum.secret_file", setup.secret_file);
-	conf_append_settings(text, &settings);
-	file_write_durably_or_exit(path_join(directory, "postgresql.auto.conf"), text->data);
+	file_write_durably_or_exit(path_join(directory, "postgresql.auto.conf"),
+							   conf_text_with_settings(text->data, &settings));
 	copy_auth_config_files(upgrade, directory);
 	setup_secrets(&setup);
 	if (!upgrade->env.in_place)
