@@ -7,6 +7,7 @@
  */
 #include "local_server_control.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/string.h"
@@ -26,6 +27,16 @@ parent_directory(const char *path)
 
 	get_parent_directory(parent);
 	return parent;
+}
+
+/* Create the missing directories above a file.  Exits on failure. */
+void
+create_parent_directory(const char *path)
+{
+	char	   *parent = parent_directory(path);
+
+	if (pg_mkdir_p(parent, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", parent);
 }
 
 /*

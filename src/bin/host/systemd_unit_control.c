@@ -365,10 +365,8 @@ systemd_load_server_units(void)
 static const char *
 find_server_unit(const LocalServer *server)
 {
-	char		bindir[MAXPGPATH];
+	const char *bindir = parent_directory(program_path);
 
-	strlcpy(bindir, program_path, sizeof(bindir));
-	get_parent_directory(bindir);
 	systemd_load_server_units();
 	for (const ServerUnit *unit = server_units; unit != NULL; unit = unit->next)
 	{

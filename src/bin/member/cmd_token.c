@@ -12,6 +12,7 @@
 
 #include "bin/base/cli_common.h"
 #include "bin/base/token.h"
+#include "bin/host/member_keys.h"
 #include "net/secret_keys.h"
 
 #define DATA_DIRECTORY_SQL	"SELECT pg_catalog.current_setting('data_directory')"
@@ -66,11 +67,9 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 
 	if (rows == NULL)
 		return false;
-	file = result_field(rows, 0, "f");
 	if (directory == NULL)
 		directory = result_field(rows, 0, "d");
-	if (file[0] != '/')
-		file = psprintf("%s/%s", directory, file);
+	file = resolve_in_directory(directory, result_field(rows, 0, "f"));
 	token->secret = server_is_local(conn, directory) ? file_read_text_if_exists(file) : NULL;
 
 	/*
@@ -161,8 +160,7 @@ suggested_join_options(const char *directory)
 {
 	LocalServer server = {.directory = directory};
 
-	if (directory != NULL)
-		find_config_directory(&server);
+	find_config_directory(&server);
 	return server.config_directory != NULL ? " --overwrite --allow=NETWORK" : "";
 }
 

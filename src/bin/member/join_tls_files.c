@@ -9,7 +9,6 @@
  */
 #include "clone_by_basebackup.h"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bin/base/parallel_query.h"
@@ -82,7 +81,6 @@ install_file(const Clone *clone, const char *path)
 {
 	char	   *target =
 		is_user_file(path) ? resolve_in_directory(clone->server.directory, path) : NULL;
-	char	   *parent;
 	char	   *text;
 
 	if (path != NULL && is_absolute_path(path) &&
@@ -93,10 +91,7 @@ install_file(const Clone *clone, const char *path)
 	text = file_read_if_possible(path);
 	if (text == NULL)
 		return false;
-	parent = pg_strdup(target);
-	get_parent_directory(parent);
-	if (pg_mkdir_p(parent, S_IRWXU) != 0 && errno != EEXIST)
-		pg_fatal("could not create directory \"%s\": %m", parent);
+	create_parent_directory(target);
 	file_write_secret(target, text);
 	printf("using \"%s\" from the current directory\n", path);
 	return true;

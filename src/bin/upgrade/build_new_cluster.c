@@ -99,11 +99,8 @@ create_socket_dir(UpgradeState *upgrade)
 void
 upgrade_create_work_dir(UpgradeState *upgrade)
 {
-	char	   *parent = pg_strdup(upgrade->work_dir);
-
 	/* Debian creates the per-version parent directory only with that version's first server. */
-	get_parent_directory(parent);
-	(void) pg_mkdir_p(parent, S_IRWXU);
+	(void) pg_mkdir_p(parent_directory(upgrade->work_dir), S_IRWXU);
 	if (mkdir(upgrade->work_dir, S_IRWXU) != 0 && errno != EEXIST)
 		pg_fatal("could not create directory \"%s\": %m", upgrade->work_dir);
 	if (!exists_in_directory(upgrade->work_dir, UPGRADE_MARKER_FILE))

@@ -478,11 +478,10 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 	char	   *port;
 	char	   *empty = psprintf("%s/new", directory);
 	const char *session_options = no_triggers_session_options(PQserverVersion(env->leader) / 10000);
-	char	   *old_bindir = pg_strdup(program("postgres"));
+	char	   *old_bindir = parent_directory(program("postgres"));
 	PGresult   *row;
 	char	   *error;
 
-	*strrchr(old_bindir, '/') = '\0';
 	if (!server_address(env->old_server.directory, &host, &port))
 	{
 		WARN(&env->report, "pg_upgrade --check was not run: no server is running in \"%s\"",

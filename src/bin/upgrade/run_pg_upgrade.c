@@ -198,17 +198,6 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	PQclear(row);
 }
 
-/* Create the directories that will contain the file "name", a path relative to "directory". */
-static void
-create_parent_directory(const char *directory, const char *name)
-{
-	char	   *parent = path_join(directory, name);
-
-	get_parent_directory(parent);
-	if (pg_mkdir_p(parent, S_IRWXU) != 0 && errno != EEXIST)
-		pg_fatal("could not create directory \"%s\": %m", parent);
-}
-
 /*
  * Add the old server's SSL and Kerberos file settings.  Files with a relative path are copied into
  * the new data directory; the setting is omitted if such a file cannot be read.  The new cluster
@@ -231,7 +220,7 @@ copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Se
 			file_read_if_possible(path_join(upgrade->env.old_server.directory, value));
 		if (text != NULL)
 		{
-			create_parent_directory(directory, value);
+			create_parent_directory(path_join(directory, value));
 			file_write_secret(path_join(directory, value), text);
 		}
 		if (value[0] == '/' || text != NULL)
@@ -268,7 +257,7 @@ copy_referenced_file(const char *source_dir, const char *directory, const char *
 	if (name[0] == '\0' || name[0] == '/' || access(arguments[2], R_OK) != 0 ||
 		file_exists(arguments[3]))
 		return;
-	create_parent_directory(directory, name);
+	create_parent_directory(path_join(directory, name));
 	text = run_program(arguments, NULL, NULL) ? file_read_if_possible(arguments[3]) : NULL;
 	if (text != NULL)
 		copy_referenced_files(source_dir, directory, text);
@@ -305,11 +294,9 @@ copy_referenced_files(const char *source_dir, const char *directory, const char 
 void
 copy_auth_include_files(const char *from, const char *to)
 {
-	static const char *const files[] = {"pg_hba.conf", "pg_ident.conf"};
-
-	for (size_t i = 0; i < lengthof(files); i++)
+	for (int i = HBA_FILE; i < CONFIG_FILES; i++)
 	{
-		char	   *text = file_read_if_possible(path_join(to, files[i]));
+		char	   *text = file_read_if_possible(path_join(to, config_file_names[i]));
 
 		if (text != NULL)
 			copy_referenced_files(from, to, text);
@@ -352,20 +339,15 @@ inline_cluster_hba_rules(const char *text)
 static void
 copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 {
-	const char *const names[] = {"hba_file", "ident_file"};
-	const char *const files[] = {"pg_hba.conf", "pg_ident.conf"};
-
-	for (size_t i = 0; i < lengthof(names); i++)
+	for (int i = HBA_FILE; i < CONFIG_FILES; i++)
 	{
-		const char *path = server_setting(&upgrade->env.old_server, names[i]);
+		const char *path = server_setting(&upgrade->env.old_server, config_file_settings[i]);
 		char	   *text = path != NULL ? file_read_if_possible(path) : NULL;
-		char	   *source_dir = pg_strdup(path != NULL ? path : "");
 
-		file_write_durably_or_exit(path_join(directory, files[i]),
+		file_write_durably_or_exit(path_join(directory, config_file_names[i]),
 								   text != NULL ? inline_cluster_hba_rules(text) : "");
-		get_parent_directory(source_dir);
 		if (text != NULL)
-			copy_referenced_files(source_dir, directory, text);
+			copy_referenced_files(parent_directory(path), directory, text);
 	}
 	hba_add_peer_map_for_os_user(directory, upgrade->bootstrap_superuser);
 }
