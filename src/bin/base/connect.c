@@ -194,3 +194,19 @@ session_overrides(const char *format, const PGconn *conn)
 		appendPQExpBuffer(&text, format, "transaction_timeout", "0");
 	return text.data;
 }
+
+/*
+ * Set an environment variable, or unset it if value is NULL.  Returns a copy of the previous value,
+ * or NULL.
+ */
+char *
+swap_env_variable(const char *name, const char *value)
+{
+	char	   *before = getenv(name) != NULL ? pg_strdup(getenv(name)) : NULL;
+
+	if (value != NULL)
+		setenv(name, value, 1);
+	else
+		unsetenv(name);
+	return before;
+}

@@ -211,11 +211,9 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 	char	   *conninfo = server_setting(server, "quorum.conninfo");
 	char	   *password = passfile_read_password(server->directory, REPLICATION_ROLE);
 	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
-	bool		known = password != NULL;
+	bool		known = password != NULL ||
+		is_same_value(conninfo_get_option(conninfo, "user"), REPLICATION_ROLE);
 
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-		known |= strcmp(o->keyword, "user") == 0 && o->val != NULL &&
-			strcmp(o->val, REPLICATION_ROLE) == 0;
 	if (known)
 		spec_ignore_environment(spec);
 	for (PQconninfoOption *o = options; known && o != NULL && o->keyword != NULL; o++)

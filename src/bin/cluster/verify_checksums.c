@@ -232,14 +232,6 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 	endpoints_disconnect_and_clear(&endpoints);
 }
 
-static void
-set_replication_option(ConnSpec *spec, const char *value)
-{
-	connspec_set_option(spec, "replication", value);
-	if (spec->fallback != NULL)
-		connspec_set_option(spec->fallback, "replication", value);
-}
-
 /*
  * Verify the checksums on one member after the other, each reading at most rate_kb kilobytes per
  * second, and print one result for each.  Progress goes to stderr.  Returns early on interrupt.
@@ -247,7 +239,7 @@ set_replication_option(ConnSpec *spec, const char *value)
 void
 verify_checksums(const Survey *survey, int rate_kb, CheckCounts *report)
 {
-	set_replication_option(survey->spec, "true");
+	connspec_set_replication(survey->spec, "true");
 	if (survey->leader != NULL)
 		verify_member(survey, survey->leader, rate_kb, report);
 	for (int i = 0; i < survey->count; i++)
@@ -255,5 +247,5 @@ verify_checksums(const Survey *survey, int rate_kb, CheckCounts *report)
 		if (&survey->members[i] != survey->leader)
 			verify_member(survey, &survey->members[i], rate_kb, report);
 	}
-	set_replication_option(survey->spec, NULL);
+	connspec_set_replication(survey->spec, NULL);
 }

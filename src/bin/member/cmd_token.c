@@ -63,7 +63,6 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 									 " pg_catalog.current_setting('data_directory') AS d",
 									 0, NULL, 10000);
 	const char *file;
-	PQconninfoOption *options;
 
 	if (rows == NULL)
 		return false;
@@ -87,14 +86,8 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 	token->conninfo = pg_strdup(result_field(rows, 0, "c"));
 	if (access(psprintf("%s/" PGQ_KEY_DIR_UNVERIFIED, directory), F_OK) == 0)
 		token->unverified = "yes";
-	options = PQconninfoParse(token->conninfo, NULL);
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-	{
-		if (strcmp(o->keyword, "user") == 0 && o->val != NULL)
-			token->user = pg_strdup(o->val);
-		if (strcmp(o->keyword, "password") == 0 && o->val != NULL)
-			token->password = pg_strdup(o->val);
-	}
+	token->user = conninfo_get_option(token->conninfo, "user");
+	token->password = conninfo_get_option(token->conninfo, "password");
 	if (token->user == NULL)
 		token->user = pg_strdup(PQuser(conn));
 	if (token->password == NULL)

@@ -93,12 +93,6 @@ matches(const char *patterns, const char *text)
 	return false;
 }
 
-static bool
-is_same_value(const char *one, const char *other)
-{
-	return one != NULL && other != NULL && strcmp(one, other) == 0;
-}
-
 /* Return true for an absolute path that cannot be read here, and that the copy cannot create. */
 static bool
 is_missing(const Clone *clone, const char *path)

@@ -28,15 +28,9 @@
 #define LIBRARIES_SETTING	"shared_preload_libraries"
 
 static bool
-is_set_to(const char *value, const char *expected)
-{
-	return value != NULL && strcmp(value, expected) == 0;
-}
-
-static bool
 uses_cluster_certificate(const Uninstall *uninstall)
 {
-	return is_set_to(uninstall_current_setting(uninstall, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) &&
+	return is_same_value(uninstall_current_setting(uninstall, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) &&
 		file_exists(PGQ_KEY_DIR_SERVER_PEM);
 }
 
@@ -57,7 +51,7 @@ plain_config_check(const Uninstall *uninstall)
 		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
 					  "Move the setting to postgresql.conf, and restart the server.");
 	if (certificate != NULL && uses_cluster_certificate(uninstall) &&
-		!is_set_to(file_read_if_possible(PGQ_KEY_DIR_SERVER_PEM), certificate))
+		!is_same_value(file_read_if_possible(PGQ_KEY_DIR_SERVER_PEM), certificate))
 		return refuse("file \"%s/" SERVER_CERTIFICATE "\" already exists",
 					  "Rename the file. The command needs this path to store the server's current certificate.",
 					  uninstall->server.directory);
@@ -126,8 +120,8 @@ add_tls_settings(const Uninstall *uninstall, Settings *settings)
 		settings_add(settings, "ssl_cert_file", SERVER_CERTIFICATE);
 		settings_add(settings, "ssl_key_file", SERVER_CERTIFICATE);
 	}
-	if (is_set_to(uninstall_current_setting(uninstall, "ssl"), "on") &&
-		!is_set_to(server_setting(&uninstall->server, "ssl"), "on"))
+	if (is_same_value(uninstall_current_setting(uninstall, "ssl"), "on") &&
+		!is_same_value(server_setting(&uninstall->server, "ssl"), "on"))
 		settings_add(settings, "ssl", "on");
 }
 
@@ -145,9 +139,9 @@ build_primary_conninfo(const Uninstall *uninstall)
 	{
 		const char *value = o->val;
 
-		if (is_set_to(value, PGQ_KEY_DIR_PASSFILE) || is_set_to(value, PGQ_PLAIN_PASSFILE))
+		if (is_same_value(value, PGQ_KEY_DIR_PASSFILE) || is_same_value(value, PGQ_PLAIN_PASSFILE))
 			value = copy_secret(uninstall, value, STANDBY_PASSFILE) ? STANDBY_PASSFILE : NULL;
-		else if (is_set_to(value, PGQ_KEY_DIR_ROOT_CERT))
+		else if (is_same_value(value, PGQ_KEY_DIR_ROOT_CERT))
 			value = copy_secret(uninstall, value, STANDBY_ROOT_CERT) ? STANDBY_ROOT_CERT : NULL;
 		if (value != NULL)
 			append_conninfo_keyword(text, o->keyword, value);
@@ -208,7 +202,7 @@ remove_from_preload_libraries(const Uninstall *uninstall)
 	{
 		const char *file = last_dir_separator(name) != NULL ? last_dir_separator(name) + 1 : name;
 
-		if (is_set_to(file, "pg_quorum") || is_set_to(file, "pg_quorum.so"))
+		if (is_same_value(file, "pg_quorum") || is_same_value(file, "pg_quorum.so"))
 			found = true;
 		else
 			appendPQExpBuffer(kept, strchr(name, ',') ? "%s\"%s\"" : "%s%s", kept->len > 0 ? ", " : "", name);
@@ -226,7 +220,7 @@ plain_config_prepare_restart(const Uninstall *uninstall)
 {
 	static const char *const certificate_settings[] = {"ssl_cert_file", "ssl_key_file", NULL};
 	bool		names_cluster_certificate =
-		is_set_to(config_system_value(uninstall->server.directory, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM);
+		is_same_value(config_system_value(uninstall->server.directory, "ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM);
 	Settings	settings = {0};
 
 	add_tls_settings(uninstall, &settings);

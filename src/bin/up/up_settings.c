@@ -241,17 +241,14 @@ write_settings(const Up *up, const Settings *changes, const char *const *dropped
 	const char *path = up_path(up, AUTO_CONF);
 	const char *before = file_read_text_if_exists(path);
 	PGconn	   *conn;
-	const char *is_superuser;
 	bool		works;
 
 	settings_warn_about_unknown(changes, NULL);
 	if (!up_try_settings(up, changes, dropped) || !check_new_conninfo(up, changes))
 		return false;
 	conn = connect_as_superuser(up);
-	is_superuser = PQparameterStatus(conn, "is_superuser");
 	conf_update_file(path, dropped, changes);
-	works = is_superuser == NULL || strcmp(is_superuser, "on") != 0 ||
-		reload_and_test_session(up, conn);
+	works = !is_superuser(conn) || reload_and_test_session(up, conn);
 	PQfinish(conn);
 	if (!works)
 	{

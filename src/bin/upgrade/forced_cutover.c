@@ -25,20 +25,10 @@ static void
 collect_lost_server_endpoints(const UpgradeState *upgrade, Endpoints *servers)
 {
 	char	   *source = sql_get_value(upgrade->env.leader, "SELECT s.subconninfo " FROM_UPGRADE_SUBSCRIPTIONS " LIMIT 1");
-	PQconninfoOption *options = source != NULL ? PQconninfoParse(source, NULL) : NULL;
-	const char *hosts = NULL;
-	const char *ports = NULL;
+	const char *hosts = conninfo_get_option(source, "host");
 
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-	{
-		if (strcmp(o->keyword, "host") == 0)
-			hosts = o->val;
-		else if (strcmp(o->keyword, "port") == 0)
-			ports = o->val;
-	}
 	if (hosts != NULL)
-		endpoints_add(servers, hosts, ports);
-	PQconninfoFree(options);
+		endpoints_add(servers, hosts, conninfo_get_option(source, "port"));
 	for (int i = 0; i < upgrade->survey->count; i++)
 	{
 		const Member *member = &upgrade->survey->members[i];

@@ -392,9 +392,7 @@ run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const Ca
 static void
 report_inaccessible_database(UpgradeEnv *env, const char *database)
 {
-	const char *superuser_setting = PQparameterStatus(env->leader, "is_superuser");
-
-	if (superuser_setting != NULL && strcmp(superuser_setting, "on") == 0)
+	if (is_superuser(env->leader))
 		FAIL(&env->report, "%s: the leader accepts no superuser connection to this database from this host",
 			 database);
 	else
