@@ -196,13 +196,11 @@ member_has_more_wal(const Member *one, const Member *other)
 static const char *
 query_data_directory(const Survey *survey, const Member *member)
 {
-	PGresult   *result = member->endpoint == NULL ? NULL :
-		query(member->endpoint->conn, "SELECT setting FROM pg_catalog.pg_settings"
-			  " WHERE name OPERATOR(pg_catalog.=) 'data_directory'", 0, NULL,
-			  survey->spec->timeout_ms, NULL, NULL);
+	const char *directory =
+		query_value_if_possible(member->endpoint, "SELECT setting FROM pg_catalog.pg_settings"
+								" WHERE name OPERATOR(pg_catalog.=) 'data_directory'", survey->spec->timeout_ms);
 
-	return result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1 ?
-		result_field(result, 0, "setting") : "DIRECTORY";
+	return directory != NULL ? directory : "DIRECTORY";
 }
 
 /*

@@ -240,14 +240,8 @@ member_get_status_view_column(const Member *member, const char *column)
 bool
 member_query_is_delayed(const Survey *survey, const Member *member)
 {
-	PGresult   *result = member->endpoint == NULL ? NULL :
-		query(member->endpoint->conn, "SELECT delay FROM quorum.get_late()", 0, NULL,
-			  survey->spec->timeout_ms, NULL, NULL);
-	bool		delayed = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
-		PQntuples(result) > 0;
-
-	PQclear(result);
-	return delayed;
+	return is_true(query_value_if_possible(member->endpoint, "SELECT true FROM quorum.get_late()",
+										   survey->spec->timeout_ms));
 }
 
 /*

@@ -20,14 +20,10 @@
 static bool
 is_damaged(const Member *member)
 {
-	PGresult   *files = query(member->endpoint->conn,
-							  "SELECT FROM pg_catalog.pg_ls_dir('pg_quorum', true, false) AS name"
-							  " WHERE name OPERATOR(pg_catalog.~) '^pgsql_tmp[.]damage[.][^.]+$'",
-							  0, NULL, 10000, NULL, NULL);
-	bool		damaged = files != NULL && PQntuples(files) > 0;
-
-	PQclear(files);
-	return damaged;
+	return query_value_if_possible(member->endpoint,
+								   "SELECT name FROM pg_catalog.pg_ls_dir('pg_quorum', true, false) AS name"
+								   " WHERE name OPERATOR(pg_catalog.~) '^pgsql_tmp[.]damage[.][^.]+$'",
+								   10000) != NULL;
 }
 
 /* Return why this standby cannot be cloned, as text for the user, or NULL if it can. */

@@ -28,8 +28,7 @@ is_future_voter(const Survey *survey, const Member *member)
 	PGresult   *result = query(survey->leader->endpoint->conn, "SELECT becomes = 'voter' AS votes"
 							   " FROM quorum.get_learners() WHERE node_id = $1::int4", 1, values,
 							   survey->spec->timeout_ms, NULL, NULL);
-	bool		votes = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
-		PQntuples(result) > 0 && is_true(result_field(result, 0, "votes"));
+	bool		votes = is_true(result_field(result, 0, "votes"));
 
 	PQclear(result);
 	return votes;

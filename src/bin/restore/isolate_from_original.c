@@ -187,18 +187,13 @@ static bool
 override_cluster_setting(PGconn *conn, const char *name, const char *value)
 {
 	const char *values[] = {name, value};
-	PGresult   *own = query_checked(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
-									" WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
-									1, values, STATEMENT_TIMEOUT_MS);
-	PGresult   *common = own == NULL ? NULL :
-		query_checked(conn, "SELECT quorum.settings_set(name, $2) FROM quorum.setting_values"
+
+	return query_command(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
+						 " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
+						 1, values, STATEMENT_TIMEOUT_MS) &&
+		query_command(conn, "SELECT quorum.settings_set(name, $2) FROM quorum.setting_values"
 					  " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member = ''"
 					  " AND value IS DISTINCT FROM $2", 2, values, STATEMENT_TIMEOUT_MS);
-	bool		done = common != NULL;
-
-	PQclear(own);
-	PQclear(common);
-	return done;
 }
 
 /*

@@ -83,8 +83,7 @@ query_leader_flush_lsn(const Survey *survey)
 	PGresult   *result = survey->leader == NULL || survey->leader->endpoint == NULL ? NULL :
 		query_quietly(survey->leader->endpoint->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn",
 					  survey->spec->timeout_ms);
-	bool		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
-	uint64		end = ok ? parse_lsn(result_field(result, 0, "lsn")) : 0;
+	uint64		end = parse_lsn(result_field(result, 0, "lsn"));
 
 	PQclear(result);
 	return end;
@@ -182,23 +181,19 @@ deliver_secret(const CommonOptions *common, const Survey *survey)
 static char *
 find_joining_host(const Survey *survey)
 {
-	char	   *joining = NULL;
-
-	for (int i = 0; i < survey->count && joining == NULL; i++)
+	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		PGresult   *result = member->endpoint == NULL ? NULL :
-			query(member->endpoint->conn, "SELECT pg_catalog.concat_ws(', ', a.client_addr, 'process ' || a.pid) AS client"
-				  " FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_activity a"
-				  " ON a.pid = s.active_pid WHERE s.slot_name ~ '^pg_quorum_join_' AND s.temporary", 0, NULL,
-				  survey->spec->timeout_ms, NULL, NULL);
+		const char *client =
+			query_value_if_possible(member->endpoint, "SELECT pg_catalog.concat_ws(', ', a.client_addr, 'process ' || a.pid)"
+									" FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_activity a"
+									" ON a.pid = s.active_pid WHERE s.slot_name ~ '^pg_quorum_join_' AND s.temporary",
+									survey->spec->timeout_ms);
 
-		if (result != NULL && PQntuples(result) > 0)
-			joining = psprintf("a new member (%s) that is still copying its data from %s", result_field(result, 0, "client"),
-							   member->name);
-		PQclear(result);
+		if (client != NULL)
+			return psprintf("a new member (%s) that is still copying its data from %s", client, member->name);
 	}
-	return joining;
+	return NULL;
 }
 
 /*
@@ -334,14 +329,8 @@ start_rotation_to_secret(const CommonOptions *common, const char *secret, int ti
 bool
 cluster_is_encrypted(const Survey *survey)
 {
-	PGresult   *result = survey->reference == NULL ? NULL :
-		query(survey->reference->conn, "SELECT quorum.is_encrypted()", 0, NULL,
-			  survey->spec->timeout_ms, NULL, NULL);
-	bool		encrypted = PQresultStatus(result) == PGRES_TUPLES_OK &&
-		is_true(PQgetvalue(result, 0, 0));
-
-	PQclear(result);
-	return encrypted;
+	return is_true(query_value_if_possible(survey->reference, "SELECT quorum.is_encrypted()",
+										   survey->spec->timeout_ms));
 }
 
 /* If the cluster has a witness but no encryption, warn that only the password will change. */

@@ -23,13 +23,9 @@
 bool
 extension_lacks_rolling_restart(const Survey *survey)
 {
-	PGresult   *result = query_checked(survey->reference->conn,
-									   "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
-									   0, NULL, survey->spec->timeout_ms);
-	bool		due = result != NULL && is_true(result_field(result, 0, "due"));
-
-	PQclear(result);
-	return due;
+	return is_true(query_value(survey->reference->conn,
+							   "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL",
+							   0, NULL, survey->spec->timeout_ms));
 }
 
 /*
@@ -38,13 +34,11 @@ extension_lacks_rolling_restart(const Survey *survey)
 static const char *
 query_library_version(const Member *member, int timeout_ms)
 {
-	PGresult   *result = member->endpoint == NULL ? NULL :
-		query_checked(member->endpoint->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
-					  0, NULL, timeout_ms);
-	char	   *version = pg_strdup(result != NULL ? result_field(result, 0, "version") : "?");
+	const char *version = member->endpoint == NULL ? NULL :
+		query_value(member->endpoint->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1)",
+					0, NULL, timeout_ms);
 
-	PQclear(result);
-	return version;
+	return version != NULL ? version : "?";
 }
 
 /*
@@ -235,13 +229,10 @@ update_extension_in_database(const char *conninfo, const char *database, int tim
 	done = result != NULL;
 	if (version != NULL && strcmp(version, PGQ_VERSION) != 0)
 	{
-		PGresult   *update = query_checked(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
-										   timeout_ms * 10);
-
-		done = update != NULL;
+		done = query_command(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
+							 timeout_ms * 10);
 		if (done)
 			printf("database %s: extension pg_quorum updated from %s to %s\n", database, version, PGQ_VERSION);
-		PQclear(update);
 	}
 	PQclear(result);
 	PQfinish(conn);

@@ -77,11 +77,9 @@ report_unreachable_learners(const Survey *survey)
 static double
 query_replay_lsn(const Member *member)
 {
-	PGresult   *result = sql_get_rows(member->endpoint->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0' AS lsn");
-	double		lsn = result_field(result, 0, "lsn") != NULL ? atof(result_field(result, 0, "lsn")) : 0;
+	const char *lsn = sql_get_value(member->endpoint->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0'");
 
-	PQclear(result);
-	return lsn;
+	return lsn != NULL ? atof(lsn) : 0;
 }
 
 /*

@@ -94,15 +94,9 @@ copy_from_source(const TableCopy *copy, const char *source)
 	if (!begin_copy(copy->from, psprintf("COPY %s TO STDOUT", source), PGRES_COPY_OUT) ||
 		!stream_copy_data(copy))
 		return false;
-	result = PQgetResult(copy->from);
-	done = PQresultStatus(result) == PGRES_COMMAND_OK;
-	if (!done)
-		report_sql_error(result);
-	while (result != NULL)
-	{
+	done = result_check_and_clear(PQgetResult(copy->from));
+	while ((result = PQgetResult(copy->from)) != NULL)
 		PQclear(result);
-		result = PQgetResult(copy->from);
-	}
 	return done;
 }
 

@@ -47,13 +47,9 @@ set_table_unlogged_if_published(TableCopy *copy)
 bool
 set_published_table_logged_again(const TableCopy *copy)
 {
-	PGresult   *result;
-
-	if (!copy->is_published)
-		return true;
-	result = query_checked(copy->to, psprintf("ALTER TABLE %s SET LOGGED", copy->target), 0, NULL, LONG_STATEMENT_MS);
-	PQclear(result);
-	return result != NULL;
+	return !copy->is_published ||
+		query_command(copy->to, psprintf("ALTER TABLE %s SET LOGGED", copy->target), 0, NULL,
+					  LONG_STATEMENT_MS);
 }
 
 /*

@@ -130,14 +130,8 @@ up_witness_start(const Up *up)
 static bool
 change_membership(PGconn *leader, const char *sql, int count, const char *const *values)
 {
-	PGresult   *result = change_membership_with_retry(leader, sql, count, values, CHANGE_SECONDS,
-													  NULL);
-	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
-
-	if (!done && result != NULL)
-		report_sql_error(result);
-	PQclear(result);
-	return done;
+	return result_check_and_clear(change_membership_with_retry(leader, sql, count, values,
+															   CHANGE_SECONDS, NULL));
 }
 
 /*

@@ -113,14 +113,8 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 bool
 cluster_change_state(PGconn *leader, const char *sql)
 {
-	PGresult   *result = query_retry_if_busy(leader, sql, 0, NULL, BUSY_LEADER_WAIT_MS,
-											 STATEMENT_TIMEOUT_MS, NULL);
-	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
-
-	if (result != NULL && !done)
-		report_sql_error(result);
-	PQclear(result);
-	return done;
+	return result_check_and_clear(query_retry_if_busy(leader, sql, 0, NULL, BUSY_LEADER_WAIT_MS,
+													  STATEMENT_TIMEOUT_MS, NULL));
 }
 
 /*
