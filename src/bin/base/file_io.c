@@ -277,3 +277,19 @@ file_write_secret(const char *path, const char *text)
 		pg_fatal("could not write \"%s\": %m", path);
 	free(real);
 }
+
+/*
+ * Return true if "matches" accepts the name of every entry in the directory, or if the directory
+ * does not exist.
+ */
+bool
+directory_has_only(const char *directory, bool (*matches) (const char *name))
+{
+	foreach_dir_entry(entry, directory)
+	{
+		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
+			!matches(entry->d_name))
+			return false;
+	}
+	return true;
+}

@@ -161,6 +161,15 @@ option_set_http_address(const Option *option, char *value)
 }
 
 /*
+ * Option handler for --from: store a restore_command at option->target.
+ */
+bool
+option_set_restore_command(const Option *option, char *value)
+{
+	return option_set_string(option, value) && check_no_newline("restore_command", value);
+}
+
+/*
  * Return true if the value has no newline, which PostgreSQL's configuration files cannot represent.
  * Otherwise log an error that names the value as "what", and return false.
  */

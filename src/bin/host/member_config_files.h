@@ -52,6 +52,7 @@ extern void settings_add_from_file_text(Settings *settings, char *text, const ch
 extern Settings settings_without_overridden(const Settings *settings);
 extern void settings_warn_about_unknown(const Settings *settings, PGconn *conn);
 extern bool option_add_setting(const Option *option, char *value);
+extern bool option_set_restore_command(const Option *option, char *value);
 extern bool option_set_http_address(const Option *option, char *value);
 
 extern bool check_no_newline(const char *what, const char *value);

@@ -125,7 +125,7 @@ survey_for_running_duplicate(const CommonOptions *common, const StoredMembership
 	{
 		Survey	   *survey = survey_collect_with_hosts(common, stored->hosts, stored->ports);
 
-		*duplicate = survey->reference != NULL ? survey_find_member(survey, stored->name) : NULL;
+		*duplicate = survey_find_member(survey, stored->name);
 		if (*duplicate != NULL && !(*duplicate)->reachable)
 			*duplicate = NULL;
 		if (*duplicate == NULL || interrupted() || monotonic_ms() >= deadline)
@@ -306,8 +306,7 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 	for (Retry retry = retry_for(RESTART_TIMEOUT_MS, 200); retry_next(&retry);)
 	{
 		Survey	   *survey = survey_collect_with_hosts(common, stored->hosts, stored->ports);
-		const Member *self = survey->reference != NULL ?
-			survey_find_member(survey, stored->name) : NULL;
+		const Member *self = survey_find_member(survey, stored->name);
 
 		if (self != NULL && self->endpoint != NULL)
 		{

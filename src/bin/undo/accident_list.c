@@ -70,6 +70,17 @@ get_database_connection(const Undo *undo, ConnCache *last, const char *database)
 	return last->conn;
 }
 
+/* Format seconds since 1970 in the local time zone, as a malloc'd string. */
+static const char *
+format_local_time(double at)
+{
+	time_t		seconds = (time_t) at;
+	char		text[32];
+
+	strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", localtime(&seconds));
+	return pg_strdup(text);
+}
+
 /*
  * Print one line of "pg_quorum undo --list".  The time is in the local time zone, which is how
  * --before reads it.  Control characters in the table name are replaced, because a newline could
@@ -78,8 +89,7 @@ get_database_connection(const Undo *undo, ConnCache *last, const char *database)
 static void
 print_row(const PGresult *result, int row, const char *rows, const char *table)
 {
-	time_t		at = (time_t) atof(result_field(result, row, "at"));
-	char		text[32];
+	const char *text = format_local_time(atof(result_field(result, row, "at")));
 	char	   *name = pg_strdup(table);
 
 	for (char *c = name; *c != '\0'; c++)
@@ -87,7 +97,6 @@ print_row(const PGresult *result, int row, const char *rows, const char *table)
 		if (iscntrl((unsigned char) *c))
 			*c = '?';
 	}
-	strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", localtime(&at));
 	printf(" %s  %-11s  %-13s  %10s  %s\n", text, result_field(result, row, "xid"),
 		   result_field(result, row, "what"), rows != NULL ? rows : "", name);
 	free(name);
@@ -198,17 +207,6 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
 				  UNKNOWN_TABLE : psprintf("(a table in database %s)", result_field(result, row, "datname")));
 	}
 	PQclear(found);
-}
-
-/* Format seconds since 1970 in the local time zone, as a malloc'd string. */
-static const char *
-format_local_time(double at)
-{
-	time_t		seconds = (time_t) at;
-	char		text[32];
-
-	strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", localtime(&seconds));
-	return pg_strdup(text);
 }
 
 /*

@@ -295,12 +295,6 @@ undo_from_delayed_standbys(Undo *undo)
 	return code == UNDO_TRY_NEXT_STANDBY ? EXIT_DEGRADED : code;
 }
 
-static bool
-parse_from_option(const Option *option, char *value)
-{
-	return option_set_string(option, value) && check_no_newline("restore_command", value);
-}
-
 /*
  * Run "pg_quorum undo" and return its exit code.
  */
@@ -318,7 +312,7 @@ cmd_undo(int argc, char **argv)
 		TEXT("before", 0, &undo.before),
 		TEXT("as", 0, &undo.as),
 		DIRECTORY("restored", 0, &undo.restored.directory),
-		CUSTOM_OPTION("from", 0, parse_from_option, &undo.restore_command),
+		CUSTOM_OPTION("from", 0, option_set_restore_command, &undo.restore_command),
 		COMMON_OPTIONS(&undo.common),
 		END_OF_OPTIONS
 	};

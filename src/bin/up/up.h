@@ -66,7 +66,6 @@ extern int	up_run(const Up *up);
 extern char *up_path(const Up *up, const char *name);
 extern bool up_directory_prepare_and_lock(const Up *up);
 extern DirectoryState up_directory_classify(const Up *up, char **member_name);
-extern bool up_directory_has_only(const Up *up, bool (*matches) (const char *name));
 extern bool up_directory_is_empty(const Up *up);
 extern void up_directory_remove_leftover_keys(const Up *up);
 extern bool up_directory_has_own_address(const Up *up);

@@ -85,7 +85,7 @@ is_unused_creation(const Up *up)
 	const char *identifier = file_read_if_possible(up_path(up, IDENTIFIER_FILE));
 
 	if (identifier == NULL)
-		return up_directory_has_only(up, is_creating_marker);
+		return directory_has_only(directory, is_creating_marker);
 	if (exists_in_directory(directory, "global/pg_control") &&
 		strcmp(read_system_identifier(directory), identifier) != 0)
 		return false;

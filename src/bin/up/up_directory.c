@@ -16,7 +16,6 @@
 #include "bin/member/interrupted_clone_cleanup.h"
 #include "bin/member/target_directories.h"
 #include "common/file_perm.h"
-#include "shared/directory_scan.h"
 
 #define LOCK_WAIT_MS	10000	/* the children of a killed run need a moment to exit */
 
@@ -27,21 +26,6 @@ char *
 up_path(const Up *up, const char *name)
 {
 	return psprintf("%s/%s", up->setup.server.directory, name);
-}
-
-/*
- * Return true if "matches" accepts each entry of the directory.  Exits if it cannot be read.
- */
-bool
-up_directory_has_only(const Up *up, bool (*matches) (const char *name))
-{
-	foreach_dir_entry(entry, up->setup.server.directory)
-	{
-		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
-			!matches(entry->d_name))
-			return false;
-	}
-	return true;
 }
 
 /* A running server of release 1.5 recreates its key directory when its volume is emptied. */
@@ -63,7 +47,7 @@ has_only_key_directory(const Up *up)
 	struct stat status;
 
 	return lstat(up_path(up, PGQ_KEY_DIR), &status) == 0 && S_ISDIR(status.st_mode) &&
-		up_directory_has_only(up, is_key_directory);
+		directory_has_only(up->setup.server.directory, is_key_directory);
 }
 
 /*
@@ -119,7 +103,7 @@ up_directory_prepare_and_lock(const Up *up)
 	 * initdb and pg_basebackup reject lost+found.  rmdir() fails if it has any contents, and fsck
 	 * creates it again when it is needed.
 	 */
-	if (up_directory_has_only(up, can_remain_on_empty_volume))
+	if (directory_has_only(directory, can_remain_on_empty_volume))
 	{
 		(void) rmdir(up_path(up, "lost+found"));
 		(void) fchmod(fd, PG_DIR_MODE_OWNER);
@@ -189,7 +173,7 @@ has_partial_copy(const Up *up)
 	if (label != NULL && label[0] != '\0')
 		return clone_is_own_backup_label(make_clone(up), label);
 	return clone_lock_file_exists(make_clone(up)) &&
-		up_directory_has_only(up, is_written_before_label);
+		directory_has_only(up->setup.server.directory, is_written_before_label);
 }
 
 /*
@@ -209,7 +193,7 @@ up_directory_classify(const Up *up, char **member_name)
 	if (has_own_state(up, member_name))
 		return joining ? DIRECTORY_INVITED : DIRECTORY_MEMBER;
 	if (up->self.is_witness)
-		return up_directory_has_only(up, up_witness_is_own_file) &&
+		return directory_has_only(directory, up_witness_is_own_file) &&
 			!exists_in_directory(directory, "pg_quorum/state") ? DIRECTORY_EMPTY : DIRECTORY_FOREIGN;
 	if (joining && !exists_in_directory(directory, "pg_quorum/state"))
 		return DIRECTORY_COPIED;

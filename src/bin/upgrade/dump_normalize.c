@@ -276,12 +276,6 @@ normalize_object(char *object)
 
 /* ---- splitting a dump into objects ---- */
 
-static int
-compare_strings(const void *a, const void *b)
-{
-	return strcmp(*(char *const *) a, *(char *const *) b);
-}
-
 /*
  * Split a plain-text schema dump into objects, and return their normalized texts in sorted order.
  * The input is modified.  The caller frees the array and its strings.
@@ -311,6 +305,6 @@ dump_split_into_normalized_objects(char *dump)
 		}
 		objects.texts[objects.count++] = text;
 	}
-	qsort(objects.texts, objects.count, sizeof(char *), compare_strings);
+	qsort(objects.texts, objects.count, sizeof(char *), pg_qsort_strcmp);
 	return objects;
 }
