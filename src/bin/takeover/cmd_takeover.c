@@ -331,10 +331,7 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	print_split_brain_risk(survey, found);
 	answer = admin->yes ? NULL : ask_text("To continue, type the name of the site: ", true);
 	if (!admin->yes && (answer == NULL || strcmp(answer, admin->site) != 0))
-	{
-		pg_log_error("not confirmed, nothing was changed");
-		return EXIT_DEGRADED;
-	}
+		return refuse_exit("not confirmed, nothing was changed", NULL);
 	if (admin_call_function(session, "SELECT quorum.takeover($1)", 1, values, 70000, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf("%s is now the leader and accepts writes; the other members of site %s will vote when "
@@ -358,11 +355,8 @@ cmd_takeover(int argc, char **argv)
 
 	read_options(argc, argv, options, help, 0);
 	if (admin.site == NULL)
-	{
-		pg_log_error("no site given");
-		pg_log_error_hint("Use --site=SITE to name the site that takes over.");
-		return usage_error("takeover");
-	}
+		return refuse_usage("takeover", "no site given",
+							"Use --site=SITE to name the site that takes over.");
 	survey = survey_collect_or_exit(&admin.common);
 	for (int i = 0; i < survey->count; i++)
 		members += is_data_member_at_site(&survey->members[i], admin.site);

@@ -320,24 +320,16 @@ cmd_undo(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	wanted = (undo.table != NULL) + (undo.schema != NULL) + (undo.query != NULL);
 	if (undo.list ? wanted != 0 || undo.before != NULL : wanted != 1 || undo.before == NULL)
-	{
-		pg_log_error("invalid combination of options");
-		pg_log_error_hint("To list changes, use --list. To recover rows, use --before instead, with "
-						  "exactly one of --table, --schema and --query.");
-		return usage_error(argv[0]);
-	}
+		return refuse_usage(argv[0], "invalid combination of options",
+							"To list changes, use --list. To recover rows, use --before instead, with "
+							"exactly one of --table, --schema and --query.");
 	if (undo.query != NULL && undo.as == NULL)
-	{
-		pg_log_error("--query needs a name for the new table");
-		pg_log_error_hint("Use --as=SCHEMA.TABLE.");
-		return usage_error(argv[0]);
-	}
+		return refuse_usage(argv[0], "--query needs a name for the new table",
+							"Use --as=SCHEMA.TABLE.");
 	if (undo.rows[0] == '\0' || strspn(undo.rows, "0123456789") != strlen(undo.rows) ||
 		strlen(undo.rows) > 18)
-	{
-		pg_log_error("invalid value \"%s\" for --rows: a whole number is required", undo.rows);
-		return usage_error(argv[0]);
-	}
+		return refuse_usage(argv[0], "invalid value \"%s\" for --rows: a whole number is required",
+							NULL, undo.rows);
 	return undo.restored.directory != NULL ? undo_from_backup(&undo) :
 		undo_from_delayed_standbys(&undo);
 }

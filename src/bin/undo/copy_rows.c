@@ -68,16 +68,10 @@ stream_copy_data(const TableCopy *copy)
 		if (length == -1)
 			return true;
 		if (length < -1 || (length > 0 && PQputCopyData(copy->to, row, length) != 1))
-		{
-			pg_log_error("%s", PQerrorMessage(length > 0 ? copy->to : copy->from));
-			return false;
-		}
+			return refuse("%s", NULL, PQerrorMessage(length > 0 ? copy->to : copy->from));
 		PQfreemem(row);
 		if (length == 0 && poll(&fd, 1, 1000) > 0 && !PQconsumeInput(copy->from))
-		{
-			pg_log_error("%s", PQerrorMessage(copy->from));
-			return false;
-		}
+			return refuse("%s", NULL, PQerrorMessage(copy->from));
 	}
 }
 

@@ -184,11 +184,9 @@ upgrade_lock_and_init_state(UpgradeState *upgrade)
 	server_locate_config(&upgrade->env.old_server, upgrade->local_member->endpoint->conn);
 	superuser_setting = sql_get_value_or_exit(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
 	if (strcmp(superuser_setting, "on") != 0)
-	{
-		pg_log_error("role \"%s\" is not a superuser", PQuser(upgrade->env.leader));
-		pg_log_error_hint("Connect as a superuser with -U.");
-		return false;
-	}
+		return refuse("role \"%s\" is not a superuser",
+					  "Connect as a superuser with -U.",
+					  PQuser(upgrade->env.leader));
 	upgrade->bootstrap_superuser = sql_get_value_or_exit(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
 														 " WHERE oid = 10");
 	upgrade->database = PQdb(upgrade->env.leader);

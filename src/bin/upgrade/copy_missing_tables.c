@@ -209,11 +209,9 @@ table_sync_wait(PGconn *to, int timeout_ms)
 		if (table == NULL)
 			return PQstatus(to) == CONNECTION_OK;
 		if (monotonic_ms() >= deadline)
-		{
-			pg_log_error("database \"%s\": table %s is still being copied", PQdb(to), table);
-			pg_log_error_hint("Run the command again when the table has been copied.");
-			return false;
-		}
+			return refuse("database \"%s\": table %s is still being copied",
+						  "Run the command again when the table has been copied.",
+						  PQdb(to), table);
 		free(table);
 		pg_usleep(POLL_INTERVAL_US);
 	}

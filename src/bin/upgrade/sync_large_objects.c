@@ -93,11 +93,9 @@ sync_large_objects(PGconn *from, PGconn *to)
 	bool		done;
 
 	if (sql_get_value(from, TOO_MANY_LARGE_OBJECTS_SQL) != NULL)
-	{
-		pg_log_error("database \"%s\" has too many large objects to copy during the cutover, while clients wait", PQdb(from));
-		pg_log_error_hint("Cancel this upgrade with --remove, then upgrade with --in-place.");
-		return false;
-	}
+		return refuse("database \"%s\" has too many large objects to copy during the cutover, while clients wait",
+					  "Cancel this upgrade with --remove, then upgrade with --in-place.",
+					  PQdb(from));
 	rows = find_differing_large_objects(from, to);
 	done = rows != NULL;
 	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
