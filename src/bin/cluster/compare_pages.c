@@ -222,7 +222,6 @@ compare_member(Comparison *comparison, CheckCounts *report)
 {
 	const char *name = comparison->subject->name;
 
-	fflush(stdout);
 	if (list_files(comparison) && list_empty_ranges(comparison))
 		(void) wait_for_replay(comparison);
 	for (int i = 0; i < comparison->member_count; i++)

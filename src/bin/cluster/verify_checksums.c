@@ -211,7 +211,6 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 		FAIL(report, "the checksums of %s could not be verified: its port is not known", member->name);
 		return;
 	}
-	fflush(stdout);
 	endpoints_add(&endpoints, member->host, member->pg_port);
 	endpoints_connect_and_query_all(&endpoints, survey->spec, "SHOW data_checksums");
 	run.conn = endpoint->conn;

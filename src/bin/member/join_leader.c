@@ -166,7 +166,6 @@ join_leader_run_step(Join *join, JoinStep step, int grace_ms)
 						  psprintf("Run \"%s\" to see why the leader changes.", command_line_for_hint("history")),
 						  changes);
 		printf("lost the leader %s; continuing when the cluster has a leader\n", current->leader->name);
-		fflush(stdout);
 		(void) join_leader_connect(join);
 	}
 }

@@ -304,7 +304,6 @@ change_rules(const CommonOptions *common, const Survey *survey, HbaChange *chang
 		printf("removed %d rule%s\n", change->count, change->count == 1 ? "" : "s");
 	else if (!changed)
 		printf("nothing changed: the rule%s already in place\n", change->count == 1 ? " was" : "s were");
-	fflush(stdout);
 	warn_hidden_rules(survey, &after, change);
 	return code;
 }
@@ -317,7 +316,6 @@ list_rules(const Survey *survey)
 
 	member_settings_poll_until_converged(survey, &rules_query, 0, &states);
 	code = print_rules(survey, &states);
-	fflush(stdout);
 	warn_hidden_rules(survey, &states, &(HbaChange) {.count = 0});
 	return code;
 }

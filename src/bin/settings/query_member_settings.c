@@ -284,7 +284,6 @@ member_settings_poll_until_converged(const Survey *survey, const MemberValuesQue
 		if (behind != NULL && !announced && monotonic_ms() >= deadline)
 		{
 			printf("waiting for \"%s\" to replay the change\n", behind);
-			fflush(stdout);
 			announced = true;
 		}
 		pg_usleep((announced ? 250 : 50) * 1000);

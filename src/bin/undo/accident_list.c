@@ -234,7 +234,6 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 	else if (nothing && ends != NULL)
 		printf("%s in the WAL that \"%s\" has not replayed, up to %s\n", none, undo->source_name,
 			   format_local_time(atof(ends)));
-	fflush(stdout);
 	if (!complete && ends != NULL)
 		pg_log_warning("\"%s\" has no WAL after %s, so later changes are not listed", undo->source_name,
 					   format_local_time(atof(ends)));

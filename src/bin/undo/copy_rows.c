@@ -145,6 +145,5 @@ undo_copy_rows(TableCopy *copy)
 
 	if (done)
 		printf("%s has %s rows\n", copy->target, rows);
-	fflush(stdout);
 	return done;
 }
