@@ -215,6 +215,12 @@ sub _join_hosts
 		like(_join($host, '--set=ssl_ca_file=absent'), qr/as they were before.*exit 1\z/s, "n$host fails to start");
 		is_deeply(_configuration_of($host), $before, '... and its files are restored');
 	}
+
+	# Like a host's own name on Debian, this one resolves to a loopback address.
+	like(
+		_join(2, '--set=ssl_ca_file=absent', '--address=LOCALHOST'),
+		qr/will listen on all addresses/,
+		'a name that other hosts cannot reach is no address to listen on');
 	my $standby = _text(4, 'postgresql.conf');
 	_append(3, 'postgresql.conf', "work_mem = 11MB\n") if $etc ne $data;
 	my %output = map { $_ => _join($_, $_ == 3 ? '--kind=learner' : ()) } 2 .. 4;
