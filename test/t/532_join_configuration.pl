@@ -63,6 +63,15 @@ close $pipe;
 command_or_bail('rejoin', '--clone', '--yes', '-D', directory(3));
 is_eventually(sub { ask(3, 'SHOW work_mem') }, '9MB', 'the inherited settings survive a clone');
 
+# ---- a directory that this user cannot enter ----
+
+mkdir "$etc/closed", 0;
+like(
+	(command_output('join', '-D', "$etc/closed", '--restored', "\@$token"))[1],
+	qr/the address of this member is not known/,
+	'the search for the default port does not preempt the checks of join');
+rmdir "$etc/closed";
+
 # ---- secrets ----
 
 my $leader = leader();

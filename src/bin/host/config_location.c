@@ -105,7 +105,8 @@ server_locate_config(LocalServer *server, PGconn *conn)
 			pg_fatal("directory \"%s\" of --config-dir has no valid postgresql.conf", given);
 	}
 	if (given == NULL && conn == NULL && geteuid() != 0 &&
-		(server->config_directory == NULL || exists_in_directory(server->directory, "postgresql.conf")))
+		(server->config_directory == NULL ||
+		 file_permits(psprintf("%s/postgresql.conf", server->directory), F_OK)))
 		recorded = file_read_if_possible(psprintf("%s/postmaster.opts", server->directory));
 
 	/* The usual command line needs no program.  That of a copy may lead to another server. */
