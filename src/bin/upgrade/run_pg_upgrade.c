@@ -377,9 +377,7 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	for (int i = 0; i < PQntuples(rows); i++)
 		conf_append_line(text, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1), " ");
 	settings_add(&settings, "port", psprintf("%d", upgrade->port));
-	/* At the member's own address, the inherited list is right, and "*" would open more. */
-	if (!upgrade->env.in_place &&
-		(upgrade->local_member == NULL || strcmp(upgrade->host, upgrade->local_member->host) != 0))
+	if (!upgrade->env.in_place)
 		settings_add(&settings, "listen_addresses", listen_addresses_override_for_host(upgrade->host, ""));
 	settings_add(&settings, "quorum.node_name", upgrade->member_name);
 	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));
