@@ -95,11 +95,7 @@ fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth 
 static bool
 has_unreadable_state(const Member *member)
 {
-	const Endpoint *e = member->failed_endpoint;
-	const char *membership = e != NULL && e->error == NULL ?
-		result_field(e->results[0], 0, "membership") : NULL;
-
-	return membership != NULL && strcmp(membership, "state unreadable") == 0;
+	return is_same_value(endpoint_status_field(member->failed_endpoint, "membership"), "state unreadable");
 }
 
 /*

@@ -34,7 +34,7 @@ static const char status_sql[] =
  * Return a column of the server's own status row, or NULL if the value is null or the server did
  * not respond.
  */
-static const char *
+const char *
 endpoint_status_field(const Endpoint *e, const char *column)
 {
 	return e != NULL && e->error == NULL ? result_field(e->results[0], 0, column) : NULL;
@@ -43,19 +43,14 @@ endpoint_status_field(const Endpoint *e, const char *column)
 static bool
 is_member(const Endpoint *e)
 {
-	const char *membership = endpoint_status_field(e, "membership");
-
-	return membership != NULL && strcmp(membership, "member") == 0;
+	return is_same_value(endpoint_status_field(e, "membership"), "member");
 }
 
 static bool
 is_writable_leader(const Endpoint *e)
 {
-	const char *role = endpoint_status_field(e, "role");
-	const char *gate = endpoint_status_field(e, "gate");
-
-	return is_member(e) && role != NULL && strcmp(role, "leader") == 0 &&
-		gate != NULL && strcmp(gate, "open") == 0;
+	return is_member(e) && is_same_value(endpoint_status_field(e, "role"), "leader") &&
+		is_same_value(endpoint_status_field(e, "gate"), "open");
 }
 
 static const char *
@@ -307,9 +302,7 @@ member_state_text(const Member *member)
 static bool
 status_field_equals(const Member *member, const char *column, const char *value)
 {
-	const char *found = member_get_status_view_column(member, column);
-
-	return found != NULL && strcmp(found, value) == 0;
+	return is_same_value(member_get_status_view_column(member, column), value);
 }
 
 /*

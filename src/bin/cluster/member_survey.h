@@ -124,6 +124,7 @@ extern bool survey_members_support_proxy(const Survey *survey);
 
 extern const char *member_get_members_view_column(const Member *member, const char *column);
 extern const char *member_get_lag_seconds(const Member *member);
+extern const char *endpoint_status_field(const Endpoint *e, const char *column);
 extern const char *member_get_status_view_column(const Member *member, const char *column);
 
 extern bool member_query_is_delayed(const Survey *survey, const Member *member);

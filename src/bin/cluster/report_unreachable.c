@@ -7,13 +7,6 @@
  */
 #include "member_survey.h"
 
-/* Return a column of the status row of a server that has responded. */
-static const char *
-get_status_field(const Endpoint *e, const char *column)
-{
-	return result_field(e->results[0], 0, column);
-}
-
 /*
  * Return a hint for a server that responds but is not a member.  Its membership is, for example,
  * "none", "misconfigured" or "not preloaded".
@@ -21,7 +14,7 @@ get_status_field(const Endpoint *e, const char *column)
 static const char *
 hint_for_non_member(const Survey *survey, const Endpoint *e)
 {
-	const char *membership = get_status_field(e, "membership");
+	const char *membership = endpoint_status_field(e, "membership");
 
 	if (strcmp(membership, "not preloaded") == 0)
 		return "Add pg_quorum to shared_preload_libraries of that server, and restart it.";
@@ -73,9 +66,9 @@ survey_report_unreachable(const Survey *survey)
 		if (e->error != NULL)
 			pg_log_error_detail("%s: %s", endpoint_name(e), e->error);
 		else
-			pg_log_error_detail("%s: %s%s%s", endpoint_name(e), get_status_field(e, "membership"),
-								get_status_field(e, "reason") ? ", " : "",
-								get_status_field(e, "reason") ? get_status_field(e, "reason") : "");
+			pg_log_error_detail("%s: %s%s%s", endpoint_name(e), endpoint_status_field(e, "membership"),
+								endpoint_status_field(e, "reason") ? ", " : "",
+								endpoint_status_field(e, "reason") ? endpoint_status_field(e, "reason") : "");
 	}
 	pg_log_error_hint("%s", hint_for_unreachable_cluster(survey));
 }

@@ -44,9 +44,7 @@ conninfo_requires_tls(const char *conninfo)
 bool
 conninfo_uses_cluster_root(const char *conninfo)
 {
-	const char *path = conninfo_get_option(conninfo, "sslrootcert");
-
-	return path != NULL && strcmp(path, PGQ_KEY_DIR_ROOT_CERT) == 0;
+	return is_same_value(conninfo_get_option(conninfo, "sslrootcert"), PGQ_KEY_DIR_ROOT_CERT);
 }
 
 static void

@@ -291,9 +291,7 @@ check_leaderless_rejoin_allowed(const Survey *survey, bool yes)
 static bool
 reports_foreign_copy(const Endpoint *e)
 {
-	const char *membership = e->error == NULL ? result_field(e->results[0], 0, "membership") : NULL;
-
-	return membership != NULL && strcmp(membership, "foreign copy") == 0;
+	return is_same_value(endpoint_status_field(e, "membership"), "foreign copy");
 }
 
 /*

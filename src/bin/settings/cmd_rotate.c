@@ -48,22 +48,12 @@ COMMON_HELP
 static int
 query_rotation_step(const Member *member, int timeout_ms)
 {
-	PGresult   *result;
-	const char *step;
-	int			number;
+	PGresult   *result = member->endpoint == NULL ? NULL :
+		query_quietly(member->endpoint->conn, "SELECT quorum.get_rotation_step()", timeout_ms);
+	int			step = PQntuples(result) == 1 ? atoi(PQgetvalue(result, 0, 0)) : -1;
 
-	if (member->endpoint == NULL)
-		return -1;
-	result = query_quietly(member->endpoint->conn, "SELECT quorum.get_rotation_step() AS step", timeout_ms);
-	if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
-	{
-		PQclear(result);
-		return -1;
-	}
-	step = result_field(result, 0, "step");
-	number = step != NULL ? atoi(step) : 0;
 	PQclear(result);
-	return number;
+	return step;
 }
 
 /* Parse an LSN in "%X/%X" form.  Returns 0 for NULL or invalid input. */

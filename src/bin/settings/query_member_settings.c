@@ -20,7 +20,7 @@
 static bool
 nullable_strings_equal(const char *one, const char *other)
 {
-	return one == other || (one != NULL && other != NULL && strcmp(one, other) == 0);
+	return one == other || is_same_value(one, other);
 }
 
 /*
