@@ -10,9 +10,7 @@
 #include "member_config_files.h"
 
 #include <ctype.h>
-#include <fcntl.h>
 #include <sys/random.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/username.h"

@@ -8,8 +8,6 @@
  */
 #include "setup.h"
 
-#include <unistd.h>
-
 #include "member_keys.h"
 #include "shared/peer_release.h"
 

@@ -13,7 +13,6 @@
 #include "postgres_fe.h"
 
 #include <errno.h>
-#include <unistd.h>
 
 #include "restore.h"
 #include "shared/local_address.h"

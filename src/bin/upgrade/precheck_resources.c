@@ -4,7 +4,6 @@
  */
 #include "postgres_fe.h"
 
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 

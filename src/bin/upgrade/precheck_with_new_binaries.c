@@ -9,7 +9,6 @@
  */
 #include "prechecks_and_shared_sql.h"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bin/cluster/leader_connection.h"

@@ -8,7 +8,6 @@
  */
 #include "upgrade.h"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/username.h"
