@@ -345,7 +345,9 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 		quorum_step_down(node, update, QUORUM_LOSS_RESIGNED, QUORUM_RESIGN_HANDED_OVER);
 		return;
 	}
-	if (node->now.mono < transfer->give_up_at)
+
+	/* A silent target must not stop commits for longer than any other silent member (Y4). */
+	if (node->now.mono < transfer->give_up_at && peer != NULL && quorum_peer_is_here(node, peer))
 		return;
 	give_up(node, update,
 			lacks_slots ? QUORUM_REFUSAL_TARGET_SLOTS : QUORUM_REFUSAL_TARGET_TIMEOUT);

@@ -357,6 +357,22 @@ resting(void)
 			   "... and its sessions stay");
 }
 
+/* The target has been silent for most of a lease when the gate closes. */
+static void
+target_is_frozen(void)
+{
+	test_host_init(&host, 3);
+	lead_with(true);
+	(void) test_tick_at(&host, host.now.mono + LEASE * 3 / 4);
+	acknowledge(3);
+	request(QUORUM_ADMIN_SWITCHOVER, 1);
+	(void) test_tick_at(&host, host.now.mono + LEASE / 4);
+	test_claim(!host.view.gate_open, "T2: the leader waits for a target that was heard within a lease");
+	(void) test_tick_at(&host, host.now.mono + MS);
+	test_claim(host.view.gate_open && !host.view.hold_wal && host.view.outcome.failed,
+			   "T2: it resumes service when the target has been silent for a lease");
+}
+
 /* Report a new port for node 3, and return true if the leader updates the member set. */
 static bool
 adopts_new_port(void)
@@ -490,6 +506,7 @@ int
 main(void)
 {
 	resting();
+	target_is_frozen();
 	switchover_during_repair();
 	membership_during_handover();
 	stopping();
