@@ -15,6 +15,7 @@ static struct
 	uint16_t	unreached;
 	bool		old_release;
 	bool		reports_libraries;
+	bool		being_cloned;
 	QuorumLsn	flush;
 	QuorumLsn	written;
 }			others[4];
@@ -33,6 +34,10 @@ they_answer(void)
 		ack.refused_by = others[id].refused_by;
 		ack.unreached = others[id].unreached;
 		ack.position.lsn = others[id].written != 0 ? others[id].written : others[id].flush;
+		ack.replay_lsn = 1090;
+		ack.recovering = others[id].being_cloned;
+		if (ack.recovering)
+			ack.position = (QuorumWalPos) {0, 0};
 		(void) test_message(&host, &ack);
 	}
 }
@@ -513,6 +518,54 @@ libraries_are_missing(void)
 	test_claim(host.node.leading.failing_since != 0, "... but one that lacks fewer is a better leader");
 }
 
+/* Node 1 leads and lacks a library.  Node 3 has that library, and reports these flags. */
+static void
+lead_without_library(QuorumDegradation flags)
+{
+	serving_leader();
+	host.facts.lacks = QUORUM_DEGRADED_ONE_LIBRARY;
+	others[3].lacks = flags;
+	others[3].reports_libraries = true;
+}
+
+static bool
+finds_better_leader(void)
+{
+	they_answer();
+	(void) test_facts(&host);
+	(void) leads_for(1);
+	return host.node.leading.failing_since != 0;
+}
+
+static void
+library_handover_is_optional(void)
+{
+	lead_without_library(QUORUM_DEGRADED_LIMIT);
+	test_claim(!finds_better_leader(), "E14: a missing library is not traded for a read-only leader");
+	lead_without_library(QUORUM_DEGRADED_SETTINGS);
+	test_claim(!finds_better_leader(), "... nor for a lower wal_level");
+	lead_without_library(QUORUM_DEGRADED_DAMAGE);
+	test_claim(!finds_better_leader(), "... nor for damage");
+	host.facts.lacks |= QUORUM_DEGRADED_DAMAGE;
+	others[2].lacks = QUORUM_DEGRADED_DAMAGE;
+	test_claim(finds_better_leader(), "... unless all members have that damage");
+
+	lead_without_library(0);
+	host.facts.position.lsn = others[3].flush = 100 * 1024 * 1024;
+	test_claim(!finds_better_leader(), "T14: a handover for a library waits for replay");
+
+	lead_without_library(0);
+	others[2].being_cloned = true;
+	test_claim(!finds_better_leader(), "T13: it waits for a clone");
+	others[2].being_cloned = false;
+	test_claim(finds_better_leader(), "... until that has ended");
+
+	lead_without_library(QUORUM_DEGRADED_SETTINGS | 2 * QUORUM_DEGRADED_ONE_LIBRARY);
+	others[2].lacks = QUORUM_DEGRADED_DAMAGE;
+	host.facts.lacks |= QUORUM_DEGRADED_DAMAGE;
+	test_claim(finds_better_leader(), "G10: a damaged leader accepts a target that lacks more libraries");
+}
+
 int
 main(void)
 {
@@ -529,5 +582,6 @@ main(void)
 	damaged_leader();
 	replays_after_restart();
 	libraries_are_missing();
+	library_handover_is_optional();
 	return test_done();
 }
