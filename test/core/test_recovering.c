@@ -113,6 +113,17 @@ is_blocked_after(QuorumNodeId from, bool recovering, bool votes)
 	return host.view.outlook.wal_lost;
 }
 
+/* Node 1 has lost WAL, node 2 is intact, and node 3 is a witness. */
+static bool
+is_blocked_beside_witness(bool second_is_left_out)
+{
+	boots_with(1999);
+	host.node.hard.members.members[2].kind = QUORUM_WITNESS;
+	host.node.hard.members.members[1].left_out = second_is_left_out;
+	(void) is_blocked_after(2, false, false);
+	return is_blocked_after(3, false, false);
+}
+
 static void
 loss_is_reported(void)
 {
@@ -122,6 +133,8 @@ loss_is_reported(void)
 	test_claim(!is_blocked_after(3, false, false), "two can");
 	test_claim(!is_blocked_after(3, true, true), "also if one of them is being rewound");
 	test_claim(is_blocked_after(3, true, false), "but not if it has lost WAL too");
+	test_claim(!is_blocked_beside_witness(false), "an intact voter and a witness can elect a leader");
+	test_claim(is_blocked_beside_witness(true), "but not if that voter was left out of the sync set");
 
 	test_host_init(&host, 3);
 	host.node.hard.ack_floor = (QuorumWalPos) {1, 2000};
