@@ -421,7 +421,8 @@ init_running(Setup *setup, const CommonOptions *common)
 		warn_of_hba(conn);
 	if (setup->server.directory != NULL)
 	{
-		(void) systemd_enable_restart(&setup->server);
+		if (!setup->server.sandboxed)
+			(void) systemd_enable_restart(&setup->server);
 		(void) unlink(mark_of(setup));
 	}
 	return print_join_line(conn, setup->server.directory, setup->token_file) ?

@@ -19,6 +19,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -209,6 +210,27 @@ terminate_descendants(void)
 	}
 }
 
+/* Deleting synced files mostly waits for the disk, so one process deletes those of each member. */
+static void
+empty_directory(const Sandbox *sandbox)
+{
+	pid_t		pids[SANDBOX_MEMBERS] = {0};
+	struct stat status;
+
+	for (int i = 0; i < SANDBOX_MEMBERS; i++)
+	{
+		const char *path = sandbox->members[i].directory;
+
+		/* rmtree() would follow a symbolic link in its argument. */
+		if (lstat(path, &status) == 0 && S_ISDIR(status.st_mode) && (pids[i] = fork()) == 0)
+			_exit(rmtree(path, true) ? EXIT_FINE : EXIT_DEGRADED);
+	}
+	for (int i = 0; i < SANDBOX_MEMBERS; i++)
+		if (pids[i] > 0)
+			(void) waitpid(pids[i], NULL, 0);
+	(void) rmtree(sandbox->directory, false);
+}
+
 /* Remove what the stopped members have left.  Returns false after logging an error. */
 static bool
 remove_files(const Sandbox *sandbox)
@@ -222,7 +244,7 @@ remove_files(const Sandbox *sandbox)
 	if (sandbox->keep)
 		pg_log_info("the data and logs of the stopped servers are in \"%s\"", sandbox->directory);
 	else
-		(void) rmtree(sandbox->directory, false);
+		empty_directory(sandbox);
 	if (is_root)
 		switch_effective_user(NULL);
 	return sandbox->keep || rmdir(sandbox->directory) == 0 || errno == ENOENT ||
