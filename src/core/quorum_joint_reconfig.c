@@ -69,6 +69,10 @@ quorum_publish_member_set(QuorumNode *node, QuorumUpdate *update, const QuorumMe
 	quorum_peers_adopt_set(node, &stamped);
 	node->hard_dirty = true;
 	node->change.step = QUORUM_CHANGE_WAIT_SET;
+
+	/* The change ends only when the new voters back the lease, which takes a heartbeat. */
+	if (!quorum_lease_is_of_this_set(node))
+		quorum_confirm_soon(node);
 	if (removed_id != QUORUM_NO_NODE)
 		send_member_set(node, update, removed_id);
 	for (int i = 0; update != NULL && i < stamped.count; i++)

@@ -70,6 +70,16 @@ quorum_init(QuorumNode *node, const QuorumConfig *config, const QuorumHardState 
 	quorum_check_state(node);
 }
 
+/* Return true if the leader waits for our WAL position, to open its gate or to make us a voter. */
+static bool
+is_flush_awaited(const QuorumNode *node)
+{
+	int			self = quorum_members_find(&node->hard.members, node->hard.node_id);
+
+	return !node->following.gate_open ||
+		(self >= 0 && node->hard.members.members[self].becomes == QUORUM_VOTER);
+}
+
 static void
 on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 {
@@ -93,7 +103,7 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 	if (node->role == QUORUM_ROLE_FOLLOWER && node->leader != QUORUM_NO_NODE &&
 		facts->stream_term == node->hard.term &&
 		(acked_before != facts->stream_term ||
-		 (!node->following.gate_open && facts->stream_flush > node->reported_flush)))
+		 (facts->stream_flush > node->reported_flush && is_flush_awaited(node))))
 	{
 		/* The leader's gate may wait for exactly this. */
 		quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
@@ -112,6 +122,26 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 			quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
 	}
 	node->diverged_noted = facts->diverged;
+}
+
+/*
+ * Messages to a peer without a connection are dropped.  A member that is being added has thus
+ * missed its invitation or, after the restart that follows it, the heartbeats.
+ */
+static void
+on_peer_connected(QuorumNode *node, QuorumUpdate *update, QuorumNodeId id)
+{
+	const QuorumMember *member;
+
+	if (quorum_peer_find(node, id) == NULL)
+		return;
+	quorum_emit_ack(node, update, QUORUM_MSG_STATUS, id, 0);
+	member = &node->hard.members.members[quorum_members_find(&node->hard.members, id)];
+	if (node->role == QUORUM_ROLE_LEADER && !quorum_member_joined(member))
+	{
+		node->leading.invite_at = node->now.mono;
+		quorum_confirm_soon(node);
+	}
 }
 
 /* A newer set travels to whoever shows an older one, whatever the roles. */
@@ -261,8 +291,7 @@ dispatch(QuorumNode *node, QuorumUpdate *update, const QuorumEvent *event)
 			on_facts(node, update, &event->u.facts);
 			break;
 		case QUORUM_EVENT_PEER_CONNECTED:
-			if (quorum_peer_find(node, event->peer) != NULL)
-				quorum_emit_ack(node, update, QUORUM_MSG_STATUS, event->peer, 0);
+			on_peer_connected(node, update, event->peer);
 			break;
 		case QUORUM_EVENT_PEER_LOST:
 			on_peer_lost(node, quorum_peer_find(node, event->peer));

@@ -63,6 +63,45 @@ enters_sync_set(int round_trip, int wal_lag)
 	return false;
 }
 
+/* Return true if the leader sends a heartbeat together with the set that makes node 3 a voter. */
+static bool
+renews_lease_for_new_set(void)
+{
+	for (int beat = 0; beat < 4; beat++)
+	{
+		(void) test_tick_at(&host, host.now.mono + LEASE / 4);
+		acknowledge(2, START_LSN, host.now.boot);
+		if (beat == 0)
+			acknowledge(4, 0, host.now.boot);
+	}
+	(void) test_tick_at(&host, host.now.mono + MS);
+	acknowledge(3, START_LSN, 0);
+	if (!quorum_members_is_in(&host.node.hard.members, 3))
+		(void) test_facts(&host);
+	return quorum_members_is_in(&host.node.hard.members, 3) && test_sent(&host, QUORUM_MSG_HEARTBEAT) != NULL;
+}
+
+/* Return true if a learner reports more flushed WAL without waiting for a heartbeat. */
+static bool
+reports_flush_at_once(bool becomes_voter)
+{
+	QuorumMessage beat;
+
+	test_host_init(&host, 3);
+	host.node.hard.members.members[0].kind = QUORUM_LEARNER;
+	host.node.hard.members.members[0].becomes = becomes_voter ? QUORUM_VOTER : 0;
+	beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
+	beat.gate_open = true;
+	(void) test_message(&host, &beat);
+	host.facts.stream_term = 1;
+	for (int i = 0; i < 2; i++)
+	{
+		host.facts.stream_flush = host.facts.position.lsn += BYTES_PER_STEP;
+		(void) test_facts(&host);
+	}
+	return test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK) != NULL;
+}
+
 int
 main(void)
 {
@@ -77,5 +116,9 @@ main(void)
 	start_leader(true);
 	test_claim(!enters_sync_set(STEPS, 300) && host.node.leading.caught_up_lsn > START_LSN + STEPS / 2 * BYTES_PER_STEP,
 			   "rounds end although the learner acknowledges no heartbeat");
+	start_leader(true);
+	test_claim(renews_lease_for_new_set(), "a change that needs a new lease does not wait for the next heartbeat");
+	test_claim(reports_flush_at_once(true), "a learner that is to become a voter reports its progress at once");
+	test_claim(!reports_flush_at_once(false), "a read replica does not");
 	return test_done();
 }

@@ -571,6 +571,25 @@ witnesses(void)
 	test_claim(refused(admin, "fewer witnesses"), "not more witnesses than make sense");
 }
 
+static void
+new_member_connects(void)
+{
+	QuorumAdmin admin = request(QUORUM_ADMIN_ADD_MEMBER, "n4");
+
+	lead();
+	admin.kind = QUORUM_VOTER;
+	admin.quorum_port = 7000;
+	snprintf(admin.host, sizeof(admin.host), "h4");
+	(void) ask(admin);
+	acknowledge();
+	wait_us(MS);
+	(void) test_peer(&host, QUORUM_EVENT_PEER_CONNECTED, 2);
+	test_claim(host.sent_count == 1, "an established member that connects gets only a status");
+	(void) test_peer(&host, QUORUM_EVENT_PEER_CONNECTED, member(4)->id);
+	test_claim(test_sent(&host, QUORUM_MSG_INVITE) != NULL, "a new member is invited as soon as it connects");
+	test_claim(test_sent(&host, QUORUM_MSG_HEARTBEAT) != NULL, "... and learns of its leader");
+}
+
 int
 main(void)
 {
@@ -587,5 +606,6 @@ main(void)
 	addresses();
 	addresses_without_leader();
 	witnesses();
+	new_member_connects();
 	return test_done();
 }
