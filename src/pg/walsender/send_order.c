@@ -120,15 +120,21 @@ pgq_send_order_await_other_standby(XLogRecPtr start, XLogRecPtr end)
 			return false;
 
 		/* The last sleep is not counted: it may have lasted long after the flush. */
-		if (flushed >= end && now < deadline)
+		if (flushed >= end && spare_us == 0 && now < deadline)
 			spare_us = Min(deadline - now, SPARE_MAX_US);
-		if (flushed >= end || (flushed < start && sent >= end))
+
+		/*
+		 * With equal WAL, either standby can win, so also wait until the other one was sent more.
+		 * No commit waits meanwhile.
+		 */
+		if (flushed >= end ? Max(sent, flushed) > end : flushed < start && sent >= end)
 			return true;
 		now = pgq_now_mono();
 		if (now >= deadline)
 		{
-			elog(DEBUG1, "sending WAL to a standby with a replay backlog first, with a limit of %d us",
-				 (int) limit_us);
+			if (flushed < end)
+				elog(DEBUG1, "sending WAL to a standby with a replay backlog first, with a limit of %d us",
+					 (int) limit_us);
 			return true;
 		}
 		pg_usleep(Min(POLL_US, deadline - now));
