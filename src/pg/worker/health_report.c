@@ -238,6 +238,10 @@ schedule_tests(QuorumFacts *facts)
 	if ((suspected & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_FILES)) != 0 ||
 		pg_atomic_exchange_u32(&pgq_health_shared->probe_wanted, 0) != 0)
 		pgq_health_probe_schedule_soon();
+
+	/* Without catalog access, assume that we lack the same libraries as the leader (rule E14). */
+	if (!EnableHotStandby)
+		facts->lacks |= leader_faults & QUORUM_DEGRADED_LIBRARIES;
 	facts->tested_for = test_for_leader_faults(facts, leader_faults);
 	facts->collation_unconfirmed = !has_confirmed_collation_mismatch(view, facts) ||
 		(pgq_damage_get_degraded_flags() & QUORUM_DEGRADED_COLLATION) == 0;
