@@ -50,15 +50,7 @@
 #define REPLY_SIZE			34
 
 /* XLogData has 'w', two LSNs and the time before the logical replication message. */
-#define XLOGDATA_TIME_OFFSET	17
 #define XLOGDATA_HEADER_SIZE	25
-
-/* A Begin message has 'B' and an LSN before the time of the commit. */
-#define BEGIN_TIME_OFFSET		(XLOGDATA_HEADER_SIZE + 9)
-
-/* A publisher that sends a transaction this long after its commit is catching up. */
-#define CATCH_UP_AGE_US			USECS_PER_SEC
-#define CATCH_UP_WAIT_MS		5
 
 /* A position of the publisher, and the local WAL that contains the changes up to it. */
 typedef struct Report
@@ -82,19 +74,9 @@ static uint64 oldest_since;
 
 static bool is_idle = false;	/* the last attempt to receive found no message */
 static bool has_committed;		/* a transaction has ended since the worker was last idle */
-static bool publisher_is_behind;
 
 static TimeoutId timer;
 static int	timer_ms = 0;		/* 0 while the timer is off */
-
-static uint64
-read_uint64(const char *field)
-{
-	uint64		value;
-
-	memcpy(&value, field, sizeof(value));
-	return pg_ntoh64(value);
-}
 
 static void
 build_reply(char *reply, bool wants_answer)
@@ -204,9 +186,9 @@ send_confirmed(WalReceiverConn *conn, const char *buffer, int nbytes)
 	}
 	if (nbytes != REPLY_SIZE)
 		elog(ERROR, "unexpected size %d of a standby status update", nbytes);
-	flush = read_uint64(buffer + REPLY_FLUSH_OFFSET);
-	if (flush > newest.remote_lsn)
-		newest = (Report) {flush, GetFlushRecPtr(NULL)};
+	memcpy(&flush, buffer + REPLY_FLUSH_OFFSET, sizeof(flush));
+	if (pg_ntoh64(flush) > newest.remote_lsn)
+		newest = (Report) {pg_ntoh64(flush), GetFlushRecPtr(NULL)};
 	(void) advance_confirmed_lsn();
 	update_timer();
 	build_reply(reply, buffer[REPLY_SIZE - 1] != 0);
@@ -237,25 +219,6 @@ end_message(void)
 	pgq_fence_end_applied_two_phase();
 }
 
-/*
- * Receive a message.  While the publisher is catching up, a short gap in its stream does not count
- * as idle, which would cost a flush and a round trip to the standbys.
- */
-static int
-receive_message(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
-{
-	int			length = (real_functions->walrcv_receive) (conn, buffer, wait_fd);
-
-	if (length == 0 && has_committed && publisher_is_behind &&
-		poll(&(struct pollfd) {.fd = *wait_fd,.events = POLLIN}, 1, CATCH_UP_WAIT_MS) == 1)
-		length = (real_functions->walrcv_receive) (conn, buffer, wait_fd);
-	if (length >= BEGIN_TIME_OFFSET + (int) sizeof(uint64) && (*buffer)[0] == 'w' &&
-		(*buffer)[XLOGDATA_HEADER_SIZE] == LOGICAL_REP_MSG_BEGIN)
-		publisher_is_behind = read_uint64(*buffer + XLOGDATA_TIME_OFFSET) >
-			read_uint64(*buffer + BEGIN_TIME_OFFSET) + CATCH_UP_AGE_US;
-	return length;
-}
-
 /* Wrapper for walrcv_receive(): send a report that has become safe, and watch for commits. */
 static int
 receive_and_confirm(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
@@ -266,7 +229,7 @@ receive_and_confirm(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	if (!pgq_is_member())
 		return (real_functions->walrcv_receive) (conn, buffer, wait_fd);
 	end_message();
-	length = receive_message(conn, buffer, wait_fd);
+	length = (real_functions->walrcv_receive) (conn, buffer, wait_fd);
 	if (length < 0)
 		return length;
 	if (advance_confirmed_lsn())
