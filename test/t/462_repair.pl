@@ -357,12 +357,16 @@ has_all_rows($former, '... with all rows');
 # ---- a diverged member whose leader is damaged ----
 
 # After the failover, a restartpoint would make the standby a source for the rewind.  A checkpointer that has skipped a
-# restartpoint tries again every 15 s, so let each standby complete one now.
-$leader->safe_psql('postgres', 'CHECKPOINT');
-for my $node ($cluster->followers)
+# restartpoint tries again every 15 s, so let each standby complete one now.  Ours is skipped if such an attempt has
+# just preceded it, which cannot happen twice in a row.
+for (1 .. 2)
 {
-	$cluster->wait_for_replay($node);
-	$node->safe_psql('postgres', 'CHECKPOINT');
+	$leader->safe_psql('postgres', 'CHECKPOINT');
+	for my $node ($cluster->followers)
+	{
+		$cluster->wait_for_replay($node);
+		$node->safe_psql('postgres', 'CHECKPOINT');
+	}
 }
 
 my $diverged = $leader;
