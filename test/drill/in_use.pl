@@ -357,7 +357,8 @@ sub run_patroni
 
 sub print_results
 {
-	print "\n| Gap in ms | Rounds | Median | 90th percentile | Min | Max | 95 % interval of the median |\n|---|---|---|---|---|---|---|\n";
+	print
+	  "\n| Gap in ms | Rounds | Median | 90th percentile | Min | Max | 95 % interval of the median |\n|---|---|---|---|---|---|---|\n";
 	for my $series (@series)
 	{
 		my $gaps = $gaps{ $series->[0] } // next;

@@ -69,7 +69,8 @@ is(is_replay_batched('on', 2), 'f', '... unless quorum.optimize_recovery is off'
 
 # ---- status updates ----
 
-my ($sender) = $cluster->ask($leader, 'SELECT active_pid FROM pg_replication_slots WHERE slot_name = '
+my ($sender) = $cluster->ask($leader,
+	'SELECT active_pid FROM pg_replication_slots WHERE slot_name = '
 	  . $cluster->ask($standby, q{SELECT quote_literal(slot_name) FROM pg_stat_wal_receiver}));
 for my $node ($leader, $standby)
 {
@@ -88,11 +89,16 @@ sub omitted_updates
 	my $commits = q{DO $$ BEGIN FOR i IN 1..100 LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$};
 	my $standby_start = $cluster->log_size($standby);
 	my $first = $leader->safe_psql('postgres',
-		"SET synchronous_commit = $synchronous_commit; INSERT INTO t DEFAULT VALUES; SELECT pg_current_wal_lsn(); $commits");
+		"SET synchronous_commit = $synchronous_commit; INSERT INTO t DEFAULT VALUES; SELECT pg_current_wal_lsn(); $commits"
+	);
 	my $end = $leader->lsn('flush');
 
-	wait_for_sql($cluster, $leader, 'the last update', "replay_lsn >= '$end' FROM pg_stat_replication WHERE pid = $sender");
-	my %received = map { $_ => 1 } $cluster->log_since($leader, $start) =~ /\[$sender\].*DEBUG: +(write \S+ flush \S+)/g;
+	wait_for_sql(
+		$cluster, $leader,
+		'the last update',
+		"replay_lsn >= '$end' FROM pg_stat_replication WHERE pid = $sender");
+	my %received =
+	  map { $_ => 1 } $cluster->log_since($leader, $start) =~ /\[$sender\].*DEBUG: +(write \S+ flush \S+)/g;
 	my @updates = map { [/(\w+\/\w+)/g] } $cluster->log_since($standby, $standby_start) =~ /sending (write .*)/g;
 	my $number = sub { hex $_[0] =~ s{^0/}{}r };
 
