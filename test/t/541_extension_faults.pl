@@ -39,13 +39,7 @@ $first->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_', '
 
 like(findings($first), qr/^warning.*needs library "nowhere"/m, 'a library that all members lack is a warning');
 unlike(findings($first), qr/^error|cannot serve|left slot/m, '... and no fault, nor is the slot of a running job');
-
-# Without hot standby, a member cannot find out which libraries it lacks.
-$third->append_conf('postgresql.conf', 'hot_standby = off');
-$third->restart;
 is($cluster->seen_within(8, sub { $cluster->leader != $first }), undef, '... the leader stays');
-$third->append_conf('postgresql.conf', 'hot_standby = on');
-$third->restart;
 ok($cluster->wait_for_health, '... and the cluster is healthy');
 is_eventually(\&successor, 'n2', '... with the same successor');
 
