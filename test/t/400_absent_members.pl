@@ -193,6 +193,12 @@ my $checkpoints = () = $cluster->log_since($leader, $log) =~ /checkpoint startin
 cmp_ok($checkpoints, '<', 3, '... and the leader does not make one checkpoint after the other for WAL that stays');
 archive_with('true');
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (5); SELECT pg_switch_wal()');    # wakes the archiver
+
+# A checkpoint during the archiving leaves a few segments, which count as free space.  Unlike a real disk, this one
+# never fills further, so the leader would have no reason to act.
+$cluster->wait_until('the archiver',
+	sub { ask($leader, q{SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'}) eq '0' });
+$leader->safe_psql('postgres', 'CHECKPOINT');
 ok(comes(sub { slot($leader, 'backup') eq 'lost' }), '... otherwise it is not kept until the disk is full');
 ok( $cluster->wait_for_log(
 		$leader,
