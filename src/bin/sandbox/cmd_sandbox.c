@@ -171,7 +171,7 @@ set_client_environment(const Sandbox *sandbox)
 int
 cmd_sandbox(int argc, char **argv)
 {
-	static Sandbox sandbox = {.members = {{"alpha"}, {"beta"}, {"gamma"}}};
+	static Sandbox sandbox = {.members = {{.name = "alpha"}, {.name = "beta"}, {.name = "gamma"}}};
 	const Option options[] = {
 		{"drill", 0, required_argument | OPTION_ONLY_ONCE, drill_option_set_faults, &sandbox.faults},
 		REPEATABLE("set", 0, option_add_sandbox_setting, &sandbox.settings),
