@@ -35,6 +35,18 @@ quorum_round_length(const QuorumNode *node)
 	return clamp(node->config.heartbeat_us, QUORUM_ROUND_MIN_US, QUORUM_ROUND_MAX_US);
 }
 
+/* E11: return the length of a round after this many doublings, which end at half a lease. */
+static QuorumTime
+extended_round_length(const QuorumNode *node, int doublings)
+{
+	QuorumTime	length = quorum_round_length(node);
+	QuorumTime	longest = node->config.lease_us / 2;
+
+	for (int i = 0; i < doublings && length < longest; i++)
+		length = clamp(2 * length, length, longest);
+	return length;
+}
+
 /*
  * E11: over slow links an answer takes longer than a round.  One that comes too late makes the
  * next round twice as long; where nobody answers rounds stay short, for whoever comes back.
@@ -42,11 +54,7 @@ quorum_round_length(const QuorumNode *node)
 QuorumTime
 quorum_pre_vote_round_length(const QuorumNode *node)
 {
-	QuorumTime	length = quorum_round_length(node);
-
-	for (int i = 0; i < node->standing.late && 4 * length <= node->config.lease_us; i++)
-		length *= 2;
-	return length;
+	return extended_round_length(node, node->standing.late);
 }
 
 /*
@@ -57,12 +65,7 @@ quorum_pre_vote_round_length(const QuorumNode *node)
 QuorumTime
 quorum_vote_round_length(const QuorumNode *node)
 {
-	QuorumTime	length = quorum_round_length(node);
-	QuorumTime	longest = node->config.lease_us / 2;
-
-	for (int i = 0; i < node->standing.lost_votes && 2 * length <= longest; i++)
-		length *= 2;
-	return length;
+	return extended_round_length(node, node->standing.lost_votes);
 }
 
 /* Whom an operator forces to lead alone may be beyond that: nobody else could help. */

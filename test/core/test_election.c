@@ -193,7 +193,7 @@ slow_votes(void)
 		rounds[i] = round_without_votes();
 	test_claim(rounds[0] > 0 && rounds[1] == 2 * rounds[0] && rounds[2] == 4 * rounds[0],
 			   "a round that was lost makes the next one twice as long (E11)");
-	test_claim(rounds[5] > LEASE / 4 && rounds[5] <= LEASE / 2, "up to half a lease");
+	test_claim(rounds[5] == LEASE / 2, "up to half a lease");
 	beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, host.node.hard.term + 1);
 	beat.lease_us = LEASE;
 	(void) test_message(&host, &beat);
@@ -242,6 +242,14 @@ slow_links(void)
 	test_until_it_asks(&host);
 	test_claim(host.node.standing.round_ends_at - host.now.mono == 2 * length,
 			   "an answer that comes too late makes the next round longer (E11)");
+	for (int i = 0; i < 5; i++)
+	{
+		(void) test_tick_at(&host, host.node.standing.round_ends_at);
+		(void) test_vote(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, host.node.hard.term + 1);
+		test_until_it_asks(&host);
+	}
+	test_claim(host.node.standing.round_ends_at - host.now.mono == LEASE / 2,
+			   "late answers extend a pre-vote round to half a lease");
 }
 
 /* E13 */
