@@ -238,6 +238,7 @@ check_new_set(Sim *sim, const SimNode *node, const QuorumView *view, const SimSe
 	if (view->term >= sim->oracle.newest_term)
 	{
 		sim->oracle.newest_term = view->term;
+		sim->oracle.newest_leader = node->index;
 		sim->oracle.newest_members = set->members;
 		check_undone(sim, node, set->members);
 	}

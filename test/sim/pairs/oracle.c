@@ -77,6 +77,19 @@ would_flush(const Sim *sim, const SimNode *standby, const SimNode *leader, bool 
 }
 
 /*
+ * Return true if the winner of the last election is replaying records that this node lacks.  A
+ * witness would elect this node, but those records may have been acknowledged (E21).
+ */
+static bool
+lacks_wal_of_winner(const Sim *sim, const SimNode *node)
+{
+	const SimNode *winner = &sim->nodes[sim->oracle.newest_leader];
+
+	return sim->options.witnesses > 0 && !winner->retired && has_slow_backlog(winner) &&
+		quorum_walpos_compare(wal_end(node), wal_end(winner)) < 0;
+}
+
+/*
  * Return true if the node could lead and commit.  It needs all acknowledged commits, a connected
  * majority, and enough standbys, of which a witness can replace one.  Unless it leads already, the
  * majority must also vote for it.
@@ -92,7 +105,8 @@ could_serve(const Sim *sim, const SimNode *node, const SimSet *set, int assumpti
 	if (!oracle_accepts_clients(node) || node->disk_recovering || node->wants_clone ||
 		!is_in_sync_set(set, node) || !sim_log_holds(&node->log, UINT64_MAX, &sim->oracle.tip))
 		return false;
-	if ((assumptions & ORACLE_NO_REPLAY) != 0 && has_slow_backlog(node))
+	if ((assumptions & ORACLE_NO_REPLAY) != 0 &&
+		(has_slow_backlog(node) || lacks_wal_of_winner(sim, node)))
 		return false;
 	for (int i = 0; i < sim->options.nodes; i++)
 	{
