@@ -107,7 +107,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
 	ack->copy = node->facts.copy;
 	ack->trial = node->now.mono < node->following.won_trial_until;
-	ack->failed_leaders = ack->trial ? node->following.failed_leaders : 0;
+	ack->failed_leaders = node->following.failed_leaders;
 	if (node->leader == to && node->order.term == node->hard.term)
 		ack->ordered = node->order.successor;
 

@@ -148,6 +148,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 	if (message->type == QUORUM_MSG_HEARTBEAT_ACK || message->type == QUORUM_MSG_STATUS)
 	{
 		peer->replay_lsn = message->replay_lsn;
+		peer->received_lsn = peer->position.lsn;
 		peer->priority = message->priority;
 		peer->pg_port = message->pg_port;
 		peer->recovering = message->recovering;

@@ -229,7 +229,7 @@ quorum_candidate(const QuorumNode *node, int index)
 	if (peer->id != node->hard.node_id)
 		return (QuorumCandidate) {peer->id, peer->priority, peer->position,
 			quorum_member_health_problem_flags(node, index),
-			quorum_replay_backlog_class(peer->position.lsn, peer->replay_lsn)};
+			quorum_replay_backlog_class(peer->received_lsn, peer->replay_lsn)};
 	if (!quorum_walpos_known(position))
 	{
 		position = node->facts.position;
@@ -303,8 +303,10 @@ static QuorumTime
 time_to_yield(const QuorumNode *node)
 {
 	const QuorumMemberSet *set = &node->hard.members;
-	QuorumCandidate own = quorum_candidate(node, quorum_members_find(set, node->hard.node_id));
+	int			self = quorum_members_find(set, node->hard.node_id);
+	QuorumCandidate own = quorum_candidate(node, self);
 	QuorumTime	time = 0;
+	QuorumTime	replay_us = 0;
 
 	for (int i = 0; i < set->count; i++)
 	{
@@ -315,9 +317,15 @@ time_to_yield(const QuorumNode *node)
 		if ((own.lacks & ~other.lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0)
 			return node->config.lease_us / 2;
 		if (other.backlog < own.backlog)
+		{
 			time = quorum_round_length(node);
+			if (other.id != node->standing.lost_leader)
+				replay_us = quorum_replay_estimate(node, self).time_us;
+		}
 	}
-	return time;
+
+	/* Replay continues meanwhile, so a long one leaves the other member time for a second round. */
+	return clamp(replay_us, time, node->config.lease_us / 2);
 }
 
 static QuorumTime

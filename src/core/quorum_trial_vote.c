@@ -61,8 +61,8 @@ quorum_trial_seek_successor(QuorumNode *node, QuorumDegradation unfit)
 }
 
 /*
- * Store the result of a standby's trial on the leader.  A winner also reports its count of unusable
- * leaders (rule G8), which this node has lost if it was one of them and has restarted since.
+ * Store the result of a standby's trial on the leader.  Every member also reports its count of
+ * unusable leaders (rule G8), which this node has lost if it has restarted since.
  */
 void
 quorum_trial_on_ack(QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)

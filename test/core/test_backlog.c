@@ -284,6 +284,41 @@ test_incomplete_record(void)
 			   "E19: a request includes the incomplete record, which older voters count");
 }
 
+/*
+ * Node 1 replays 100 MB at this speed when its leader, node 3, falls silent.  Node 2 has reported
+ * "other_backlog", and then a later WAL position in a vote message.  Returns how long node 1 waits
+ * before it starts an election.
+ */
+static QuorumTime
+time_yielded(uint64_t bytes_per_s, uint64_t other_backlog)
+{
+	QuorumMessage message;
+
+	start_with_backlog(100 * MB, QUORUM_VOTER);
+	host.node.peers[0].replay.average_speed = bytes_per_s;
+	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	message.gossip_count = 1;
+	message.gossip[0].id = 2;
+	message.gossip[0].position = (QuorumWalPos) {1, WAL_END - 100 * MB};
+	message.gossip[0].replay_lsn = WAL_END - 100 * MB - other_backlog;
+	(void) test_message(&host, &message);
+	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, 1);
+	message.position.lsn = WAL_END;
+	(void) test_message(&host, &message);
+	(void) test_tick_at(&host, host.node.promise_until);
+	return host.node.standing.election_at - host.now.mono;
+}
+
+static void
+test_yielding(void)
+{
+	test_claim(time_yielded(MB, 0) / (100 * MS) == LEASE / 2 / (100 * MS),
+			   "E15: a member with a long replay yields for half a lease");
+	test_claim(time_yielded(200 * MB, 0) / (100 * MS) == 5, "E15: ... but no longer than its replay takes");
+	test_claim(time_yielded(0, 0) < LEASE / 5, "E15: ... and for one round if its speed is not known");
+	test_claim(time_yielded(MB, 100 * MB) < LEASE / 5, "E15: ... or if only the lost leader had less to replay");
+}
+
 /* Return a reply of node 2, which has the same WAL and no backlog, and has won a trial vote. */
 static QuorumMessage
 ready_to_serve(void)
@@ -325,6 +360,8 @@ test_giving_way(void)
 
 	start_with_backlog(100 * MB, QUORUM_VOTER);
 	test_claim(gives_way(ready_to_serve()), "E21: an elected member with a long replay gives way");
+	test_claim(host.node.standing.election_at > host.now.mono + LEASE,
+			   "E21: it waits out the promise of a successor that has missed the resignation");
 	test_claim(!gives_way(ready_to_serve()), "E21: it stays if it is then elected again");
 	start_with_backlog(100 * MB, QUORUM_WITNESS);
 	test_claim(gives_way(ready_to_serve()), "E21: it also gives way beside a witness");
@@ -436,6 +473,7 @@ main(void)
 	test_handover_without_session();
 	test_estimate();
 	test_incomplete_record();
+	test_yielding();
 	test_giving_way();
 	test_unblocking();
 	test_remote_apply();

@@ -76,6 +76,14 @@ standby_runs_trial(void)
 	heartbeat(true);
 	test_claim(test_sent(&host, QUORUM_MSG_PRE_VOTE_REQUEST) == NULL,
 			   "a standby that could not be a candidate runs no trial");
+	host.node.failed_leaders = 2;
+	host.node.failed_at = host.now.mono;
+	heartbeat(true);
+	test_claim(test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK)->failed_leaders == 2,
+			   "G8: it still reports its count, which the other members may have lost");
+	heartbeat(false);
+	test_claim(test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK)->failed_leaders == 0,
+			   "G8: ... but only to a leader that seeks a successor");
 }
 
 /* Return true if this node grants a trial vote to node 2, whose WAL ends at "lsn". */

@@ -107,7 +107,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	peer->clock = peer->clock_offset = 0;
 	peer->priority = 0;
 	peer->read_obstacle = 0;
-	peer->replay_lsn = peer->replay_max = 0;
+	peer->replay_lsn = peer->received_lsn = peer->replay_max = 0;
 	peer->replayed_at = 0;
 	peer->gossip_heard_at = 0;
 	peer->reply_retry_at = 0;
@@ -248,6 +248,7 @@ canon_node(QuorumNode *node)
 	node->standing.late = 0;
 	node->standing.followable = node->standing.told_replay = false;
 	node->following.seeks_successor = false;
+	node->following.failed_leaders = 0;
 	node->standing.lost_at = 0;
 	node->standing.lost_leader = QUORUM_NO_NODE;
 	node->standing.successor = node->standing.expected = QUORUM_NO_NODE;

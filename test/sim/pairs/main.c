@@ -21,7 +21,7 @@ typedef struct Served
 } Served;
 
 static const char *const result_names[RESULT_KINDS] = {
-	"serves", "none-can", "outvoted", "known-churn", "STALL", "MISELECTED", "CHURN", "BROKEN"
+	"serves", "none-can", "outvoted", "STALL", "MISELECTED", "CHURN", "BROKEN"
 };
 
 static Cluster cluster;
@@ -135,32 +135,18 @@ fault_named(const char *name)
 	exit(SIM_USAGE);
 }
 
-/*
- * Return true for the one pair whose churn is accepted.  No member can serve under it.  If messages
- * are lost, the members can restart before they hear the back-off count, which is not stored (G8).
- */
-static bool
-is_known_to_churn(Pair pair)
-{
-	return cluster.options.nodes == 3 && cluster.options.witnesses == 0 &&
-		cluster.options.loss_ppm > 0 && pair.gap == GAP &&
-		strcmp(pair.first->name, "wal:B-C") == 0 && strcmp(pair.second->name, "hung:A") == 0;
-}
-
 static void
 run_and_count(Pair pair)
 {
 	Outcome		outcome;
 
 	pair_run(&cluster, &pair, &outcome);
-	if (outcome.result == RESULT_CHURN && is_known_to_churn(pair))
-		outcome.result = RESULT_KNOWN_CHURN;
 	counts[outcome.result]++;
 	if (outcome.result == RESULT_SERVES && !outcome.needed_copy)
 		served[served_count++] = (Served) {pair, outcome.pause};
 	else if (outcome.pause - cluster.copy_time > longest_beside_copy)
 		longest_beside_copy = outcome.pause - cluster.copy_time;
-	if (outcome.result >= RESULT_KNOWN_CHURN || verbose)
+	if (outcome.result >= RESULT_STALL || verbose)
 		printf("%-8s %s %d %s%s%s  %s\n", result_names[outcome.result], pair.first->name, pair.gap,
 			   pair.second->name, pair.manual ? " --manual" : "", pair.absent ? " --absent" : "",
 			   outcome.detail);

@@ -68,7 +68,6 @@ typedef enum Result
 	RESULT_SERVES,				/* commits resumed in time */
 	RESULT_NONE_CAN,			/* no member could lead and commit */
 	RESULT_OUTVOTED,			/* a voter's unacknowledged WAL prevents the election (E3) */
-	RESULT_KNOWN_CHURN,			/* the one accepted case of RESULT_CHURN (G8) */
 	RESULT_STALL,				/* first failure: no commits, although a member could lead */
 	RESULT_MISELECTED,			/* a member that is known to serve no streams was elected */
 	RESULT_CHURN,				/* no member can serve, but the term keeps rising */
