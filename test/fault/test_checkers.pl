@@ -591,4 +591,30 @@ sub findings_without_slot
 is_deeply(findings_without_slot(60), [], 'tools: a new logical slot may take a minute');
 is_deeply(findings_without_slot(400), ['the logical slot could not be created again for 300 s'], 'tools: one that takes too long is reported once');
 
+# A cluster whose server n1 reports no lost slot, and then leads on the timeline "next_timeline".
+package UnreportingCluster
+{
+	our @ISA = ('SilentCluster');
+
+	sub ask { return '' }
+	sub retry { my (undef, undef, $code) = @_; return $code->() }
+	sub leader { my ($self) = @_; $self->{timeline} = $self->{next_timeline}; return $self->{n1} }
+	sub standbys { return }
+	sub needs_operator { my ($self, $is_documented, $kind, undef, $text) = @_; return $is_documented || $self->find($kind, $text) }
+}
+
+sub findings_of_unreported_loss
+{
+	my ($next_timeline) = @_;
+	my $cluster = bless { conninfo => '', found => [], n1 => { name => 'n1' }, timeline => 2, next_timeline => $next_timeline }, 'UnreportingCluster';
+	my $streams = ToolsStreams->new($cluster);
+	my ($consumer) = grep { $_->{kind} eq 'logical' } @{ $streams->{tools} };
+
+	$consumer->{complete_at} = time();
+	$streams->replace_slot($consumer, $cluster->{n1}, 0);
+	return $cluster->{found};
+}
+is_deeply(findings_of_unreported_loss(2), ['missing on n1, and quorum.check() does not report it'], 'tools: a leader must report a lost slot');
+is_deeply(findings_of_unreported_loss(4), [], 'tools: ... but an answer from between two of its terms proves nothing');
+
 done_testing();

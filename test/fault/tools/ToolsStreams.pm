@@ -262,6 +262,7 @@ sub replace_slot
 	if (!$tool->{replacing})
 	{
 		my $finding;
+		my $timeline = $cluster->{timeline};
 		my $is_reported = $exists || !$is_logical || $cluster->retry(
 			10,
 			sub {
@@ -269,10 +270,10 @@ sub replace_slot
 					qq{SELECT what FROM quorum.check() WHERE severity = 'error' AND what LIKE '%"$tool->{slot}"%'}, 10);
 			});
 
-		# Retry if the leader has changed or did not respond.  After three unanswered queries, count the loss
-		# as unreported.
-		return
-		  if !$is_reported && (($cluster->leader // 0) != $leader || (!defined $finding && ++$tool->{unanswered} < 3));
+		# Retry if the term has ended: even a server that leads again may have answered as a standby.  Also retry
+		# if the leader did not respond.  After three unanswered queries, count the loss as unreported.
+		return if !$is_reported && (!$cluster->leader || $cluster->{timeline} != $timeline);
+		return if !$is_reported && !defined $finding && ++$tool->{unanswered} < 3;
 		delete $tool->{unanswered};
 		$cluster->needs_operator(
 			$is_reported && $self->leader_lacked_slot($tool),
