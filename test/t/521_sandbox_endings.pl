@@ -36,10 +36,19 @@ like(
 	qr/^2\|\|.*kill of alpha.*the command ended before the fault "freeze"/s,
 	'a client that does not reconnect fails');
 
-my $stuck = QuorumSandbox->start('--drill=kill', '--keep')->ready;
-append_to_file("$stuck->{directory}/$_/postgresql.conf", "nonsense\n") for qw(alpha beta gamma);
+# The fault must be one that only a start reveals.  A readiness test could find any other before the kill, and the
+# drill does not kill the leader of a degraded cluster.
+my $library = PostgreSQL::Test::Utils::tempdir_short() . '/extra.so';
+symlink((run_command([qw(pg_config --pkglibdir)]))[0] . '/pgoutput.so', $library)
+  or die "could not create $library: $!";
+my $stuck = QuorumSandbox->start('--drill=kill', '--keep', "--set=shared_preload_libraries=$library")->ready;
+append_to_file("$library.new", "nonsense\n");
+rename "$library.new", $library or die "could not replace $library: $!";
 is($stuck->finish, 1, 'a cluster that does not recover ends the command');
-like($stuck->{err}, qr/did not start.*syntax error.*the cluster did not recover/s, '... with the reason');
+like(
+	$stuck->{err},
+	qr/did not start.*could not load library "\Q$library\E".*the cluster did not recover/s,
+	'... with the reason');
 is($stuck->remains, $stuck->{directory}, '--keep leaves the files, but no process');
 
 done_testing();
