@@ -8,6 +8,7 @@ package Rejoins;
 use strict;
 use warnings;
 use QuorumNodes;
+use QuorumProcesses;
 use Time::HiRes qw(time sleep);
 
 my $limit_s = 900;
@@ -67,7 +68,7 @@ sub kill_diverged
 	my $servers = $self->{servers};
 	my @walsenders = split /\n/, $servers->query($leader, 'SELECT pid FROM pg_stat_replication');
 
-	kill 'STOP', @walsenders;
+	QuorumProcesses::suspend(@walsenders);
 	QuorumNodes::run_server(
 		{ log => "$leader->{log}.diverge" },
 		$servers->bin('psql'),
