@@ -36,8 +36,8 @@ like(
 	qr/^2\|\|.*kill of alpha.*the command ended before the fault "freeze"/s,
 	'a client that does not reconnect fails');
 
-# The fault must be one that only a start reveals.  A readiness test could find any other before the kill, and the
-# drill does not kill the leader of a degraded cluster.
+# Break a preloaded library, so that the killed leader cannot restart.  Readiness tests load no library.  If one of
+# them found the problem, the cluster would be degraded, and the drill would not kill the leader.
 my $library = PostgreSQL::Test::Utils::tempdir_short() . '/extra.so';
 symlink((run_command([qw(pg_config --pkglibdir)]))[0] . '/pgoutput.so', $library)
   or die "could not create $library: $!";
