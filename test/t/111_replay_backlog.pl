@@ -106,13 +106,36 @@ my $segment = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_
 my @future = map { substr($segment, 8, 8) . sprintf('%08X', hex(substr($segment, 16)) + $_) } 30 .. 32;
 copy("$wal/$segment", "$wal/" . substr($segment, 0, 8) . $_) or die "copy: $!" for @future;
 
-$cluster->kill_all($leader);
-$leader = $cluster->wait_for_leader(not => $leader);
+my $killed = $leader;
+$cluster->kill_all($killed);
+$leader = $cluster->wait_for_leader(not => $killed);
 my ($log_of_slow) = slurp_file($slow->logfile) =~ /.*(leader \S+ .*lost.*)/s;
 unlike($log_of_slow, qr/pre-vote for term/, 'after a failure the standby with a backlog does not stand');
 is($leader->name, $current->name, 'the other one is elected');
 my $timeline = substr($leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_insert_lsn())'), 0, 8);
 is(scalar(grep { -e "$wal/$timeline$_" } @future), 3, 'its recycled segments belong to the new timeline');
 is(scalar(map { glob "$wal/archive_status/????????$_.*" } @future), 0, 'and none counts as archived');
+
+# ---- a resignation, with WAL that the better standby has received since the last heartbeat ----
+
+$cluster->start($killed);
+$current = $killed;
+fall_behind($leader, $slow);
+($receiver) = $cluster->process($current, qr/walreceiver/);
+QuorumProcesses::suspend($receiver);
+my $end = $leader->safe_psql('postgres', $commit);
+$cluster->wait_until(
+	'the lagging standby has reported the commit',
+	sub {
+		return $cluster->ask($current,
+			"SELECT count(*) FROM quorum.members WHERE role <> 'leader' AND flush_lsn >= '$end'");
+	});
+kill 'CONT', $receiver;
+$cluster->wait_for_replay($current);
+$log_start = $cluster->log_size($slow);
+$cluster->kill_postmaster($leader);
+is($cluster->wait_for_leader(not => $leader)->name,
+	$current->name, 'with equal WAL, the standby without a backlog wins');
+unlike($cluster->log_since($slow, $log_start), qr/pre-vote for term/, '... and its first pre-vote is granted');
 
 done_testing();
