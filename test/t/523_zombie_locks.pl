@@ -24,7 +24,11 @@ sub have_exited
 
 QuorumProcesses::suspend($checkpointer);
 kill 'KILL', $postmaster;
-wait_until('the postmaster is a zombie', sub { have_exited($postmaster) });
+wait_until(
+	'only the checkpointer runs',
+	sub {
+		have_exited($postmaster, grep { $_ != $checkpointer } @processes);
+	});
 like(
 	(command_output(@init))[1],
 	qr/lock file "postmaster.pid" already exists/,
