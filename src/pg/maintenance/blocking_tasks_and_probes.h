@@ -37,6 +37,8 @@ extern void pgq_maintenance_probe_everywhere_soon(void);
 
 extern void pgq_maintenance_ignore_next_reload(void);
 
+extern void pgq_maintenance_on_reload(void);
+
 extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
 /* ---- local_probe.c --------------------------------------------------------------------- */

@@ -15,7 +15,6 @@
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "utils/snapmgr.h"
-#include "utils/timestamp.h"
 
 #include "base/background_worker.h"
 #include "base/database_list_file.h"
@@ -198,18 +197,16 @@ pgq_maintenance_ignore_next_reload(void)
 	ignore_next_reload = true;
 }
 
-/* Return true if this process has reloaded the configuration since the previous call. */
-static bool
-was_reloaded(void)
+/*
+ * Start a probe, unless the quorum worker has requested this reload itself.  Called after each of
+ * its reloads, so that one of its own does not hide a user's reload just before or after it.
+ */
+void
+pgq_maintenance_on_reload(void)
 {
-	static TimestampTz seen = 0;
-	bool		is_new = seen != 0 && seen != PgReloadTime;
-
-	seen = PgReloadTime;
-	if (!is_new || !ignore_next_reload)
-		return is_new;
+	if (!ignore_next_reload)
+		pgq_maintenance_probe_soon();
 	ignore_next_reload = false;
-	return false;
 }
 
 /*
@@ -237,8 +234,6 @@ due_probe_tasks(void)
 	else if (failing_since == 0)
 		failing_since = last_at;
 	LWLockRelease(pgq_shared->lock);
-	if (was_reloaded())
-		tasks |= PGQ_TASK_PROBE_ALL;
 	if (last_at == 0)
 		due_at = first_call_at + FIRST_PROBE_DELAY_US;
 	else if (failing_since == 0)
