@@ -78,6 +78,24 @@ sub suspend
 	return kill 'STOP', @pids;
 }
 
+# Suspend the walsenders of a leader when they have sent only complete records.  $ask runs a statement there.  Once
+# its WAL is deleted, the leader could not prove that the standbys had only a part of a record, and would keep its
+# data (W15).  Such a part ends at a page boundary.
+sub suspend_streams_between_records
+{
+	my ($ask) = @_;
+	my @senders = split /\n/, $ask->('SELECT pid FROM pg_stat_replication');
+
+	for (1 .. 100)
+	{
+		$ask->(q{SELECT pg_logical_emit_message(true, 'test', 'flush')});
+		suspend(@senders);
+		return if $ask->(q{SELECT bool_and((sent_lsn - '0/0') % 8192 <> 0) FROM pg_stat_replication}) =~ /^t/;
+		kill 'CONT', @senders;
+	}
+	die "the streams never end with a complete record\n";
+}
+
 sub _can_run { my ($pid) = @_; return file($pid, 'stat') =~ /\) [RSD] / }
 
 sub _suspend_if_waiting
