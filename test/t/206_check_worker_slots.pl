@@ -87,6 +87,8 @@ $cluster->on($leader, 'SELECT pg_sleep(1.5)');
 release_slots();
 is(findings(), '', 'the inspection waits for a slot');
 
+# A process logs a shortage only once in a while, and the first check may have met this one already.
+$checker = $cluster->session($leader);
 hold_slots($free_slots);
 start_check('client backend', 'errand');
 release_slots();
