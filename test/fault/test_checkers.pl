@@ -505,6 +505,7 @@ my %log_line = (
 	cloned => 'cloning from n2 (member ID 2), which is the leader in election term 4',
 	rewound => 'pg_rewind took 0.3 s',
 	leads => 'promoted to timeline 4',
+	led => 'now accepting writes in term 3',
 	released => 'disk space is low: no longer retaining WAL for replication slot "s"',
 	freed => 'enough disk space is free again',
 	ready => 'the copy of logical replication slot "s" is ready',
@@ -523,6 +524,7 @@ ok(!lacked('physical', 0, 'a leads', 'b leads'), 'slots: a leader change explain
 ok(!lacked('physical', 0, 'a cloned', 'b leads'), 'slots: nor does the clone of a member that has not led');
 ok(!lacked('physical', 0, 'b leads', 'a released'), 'slots: nor a full disk on a standby');
 ok(lacked('physical', 0, 'b leads', 'b released'), 'slots: a full disk on the leader does');
+ok(lacked('physical', 0, 'b leads', 'a led', 'b released'), 'slots: even if the log of its predecessor is read later');
 ok(lacked('physical', 0, 'a cloned', 'a leads', 'b leads'), 'slots: so does a cloned leader');
 ok(!lacked('physical', 2, 'a cloned', 'a leads'), 'slots: unless the tool has caught up since the clone');
 ok(lacked('physical', 2, 'a released', 'a freed', 'a leads'), 'slots: a released copy is created again only when the disk has space');

@@ -181,7 +181,7 @@ my @log_events = (
 		  qr/(?:no longer retaining WAL for replication slot|invalidating (?:obsolete replication )?slot) "(\w+)"/
 	],
 	[ 'ready %s' => qr/quorum: the copy of logical replication slot "(\w+)" is ready/ ],
-	[ leads => qr/quorum: promoted to timeline |quorum: now accepting writes in term / ],
+	[ 'leads %s' => qr/quorum: (?:promoted to timeline|now accepting writes in term) (\d+)/ ],
 	[ 'handed over %s' => qr/quorum: resigned from term (\d+): handed over/ ],
 	[ archive_gap => qr/quorum: WAL from .* is missing on this server, and may not be in the archive/ ]);
 
@@ -209,11 +209,15 @@ sub leader_lacked_slot
 	my ($events, $slot, $kind, $since) = @_;
 	my $low_disk_seconds = 60;    # how long after discarding a slot's WAL low disk space explains its loss
 	my (%lacks, %explained_until, $leader);
+	my $latest_term = 0;
 
 	for my $event (@$events)
 	{
 		my ($server, $what) = @$event{qw(server what)};
-		$leader = $server if $what eq 'leads';
+		my ($term) = $what =~ /^leads (\d+)$/;
+
+		# The logs are read one after another, so an earlier leader may be listed later.
+		($leader, $latest_term) = ($server, $term) if $term && $term >= $latest_term;
 		$lacks{$server} = 0 if $what eq "ready $slot";
 		my $has_lost_it = $what =~ /^(?:cloned|rewound|disk_full|released \Q$slot\E)$/;
 		$explained_until{$server} = $event->{at} + $low_disk_seconds if $what eq "released $slot";
@@ -224,7 +228,7 @@ sub leader_lacked_slot
 		return 1
 		  if $lacks{$server}
 		  && $event->{at} >= $since
-		  && ($what eq 'leads' || $what eq "released $slot" && $server eq ($leader // ''));
+		  && ($term || $what eq "released $slot" && $server eq ($leader // ''));
 	}
 	return 0;
 }

@@ -131,7 +131,8 @@ EOQ
 		next if ($self->ask($server, 'SELECT pg_is_in_recovery()', 1) // '') ne 'f';
 		my ($timeline, $flushed, $size, $version, $history) = split /\|/, $self->ask($server, $sql) // '', 5 or next;
 		next if hex($timeline) < ($self->{timeline} // 0);
-		push @{ $self->{events} }, { at => time(), server => $server->{name}, what => 'leads' } if !$self->{leader};
+		push @{ $self->{events} }, { at => time(), server => $server->{name}, what => 'leads ' . hex $timeline }
+		  if !$self->{leader};
 		@$self{qw(leader timeline flushed segment_size version)} =
 		  ($server, hex $timeline, ToolsCheck::parse_lsn($flushed), $size, $version);
 		$self->{history} = ToolsCheck::parse_history($self->{timeline}, $history);
