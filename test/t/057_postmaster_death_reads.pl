@@ -42,6 +42,9 @@ append_to_file($leader->data_dir . '/no_signal', '');
 ($sessions{$_} //= $cluster->session($leader))->ask('SELECT 1') for keys %reads;
 unlink $leader->data_dir . '/no_signal';
 
+# A session that waits for another one to read a catalog page would also notice the pipe, and exit without a message.
+$_->ask('SELECT word FROM t') for values %sessions;
+
 my $worker = $cluster->ask($leader, 'SELECT worker_pid FROM quorum.status');
 $sessions{$_}->send($reads{$_}) for keys %reads;
 my $running = q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ~ 'read_[l]ater'};
