@@ -313,6 +313,16 @@ archive_fetch_segment(Archive *archive, uint64 segment)
 }
 
 /*
+ * Return true if pg_wal has a valid copy of the segment and the archive has none.
+ */
+bool
+archive_segment_only_in_pg_wal(Archive *archive, uint64 segment)
+{
+	archive->last_fetched[0] = '\0';
+	return archive_fetch_segment(archive, segment) && archive->last_fetched[0] == '\0';
+}
+
+/*
  * Fetch a segment of the given timeline, which need not be one that recovery follows.  Returns
  * false if it is absent or invalid.  The file is stored as by archive_fetch_segment().
  */

@@ -54,6 +54,7 @@ extern uint64 archive_segment_number(const Archive *archive, const char *name);
 extern bool archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn);
 
 extern bool archive_fetch_segment(Archive *archive, uint64 segment);
+extern bool archive_segment_only_in_pg_wal(Archive *archive, uint64 segment);
 extern bool archive_fetch_segment_of_timeline(Archive *archive, uint32 timeline, uint64 segment);
 
 extern bool archive_check_reachable(Archive *archive);

@@ -508,17 +508,37 @@ archive_predict_recovery_end(const char *directory, const char *restore_command,
 /* ---- checking the point at which recovery ran out of WAL ---- */
 
 /*
+ * Return true if the scan has found records that recovery has not read.  last_fetched is the last
+ * segment that restore_command fetched for recovery, and last_missing names the last one that it
+ * failed to fetch, or is NULL.
+ *
+ * After a failed fetch, recovery reads the segment from pg_wal, where a backup tool may have put
+ * it.  That copy can be incomplete, so it counts as read only if the archive has no other.
+ */
+static bool
+has_unread_records(Archive *archive, uint64 last_fetched, const char *last_missing)
+{
+	uint64		last_scanned = archive->last_record_lsn / archive->segment_size;
+	uint64		missing = last_missing != NULL ? archive_segment_number(archive, last_missing) : 0;
+
+	if (last_scanned <= last_fetched)
+		return false;
+	return last_scanned > missing || !archive_segment_only_in_pg_wal(archive, missing);
+}
+
+/*
  * Check whether the point where a recovery without a target ran out of WAL is really the end of the
  * archive.  Fills in *found; fails like archive_predict_recovery_end().
  *
  * "name" is the segment that restore_command could not fetch, or NULL to check the first segment
  * that the backup needs.  If already_replayed is true, "name" was fetched and recovery ended in or
- * after it.  The scan starts only a few segments earlier, which is enough to find the last commit.
+ * after it; last_missing is then the last segment that restore_command could not fetch, or NULL.
+ * The scan starts only a few segments before "name", which is enough to find the last commit.
  */
 bool
 archive_verify_end_of_wal(const char *directory, const char *restore_command,
 						  const BackupInfo *backup, const RecoveryTarget *target, const char *name,
-						  bool already_replayed, ArchiveScanResult *found)
+						  bool already_replayed, const char *last_missing, ArchiveScanResult *found)
 {
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;
@@ -552,7 +572,7 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 		 * recovery fetched must then have differed from the one that we just read.
 		 */
 		found->stopped_early = already_replayed && name != NULL && found->missing_count == 0 &&
-			archive.last_record_lsn / archive.segment_size > segment;
+			has_unread_records(&archive, segment, last_missing);
 		if (found->stopped_early)
 		{
 			found->missing_count = 1;

@@ -153,7 +153,7 @@ extern bool archive_predict_recovery_end(const char *directory, const char *rest
 extern bool archive_verify_end_of_wal(const char *directory, const char *restore_command,
 									  const BackupInfo *backup, const RecoveryTarget *target,
 									  const char *name, bool already_replayed,
-									  ArchiveScanResult *found);
+									  const char *last_missing, ArchiveScanResult *found);
 
 extern bool archive_copy_to_pg_wal(const char *directory, const char *restore_command,
 								   const BackupInfo *backup, ArchiveScanResult *found);
