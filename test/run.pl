@@ -208,7 +208,7 @@ sub tap
 		while (@waiting && ($running->parsers < $jobs || ($show_logs && $jobs > 1 && $running->parsers < $jobs_most && has_room())))
 		{
 			my ($name, @command) = @{ shift @waiting };
-			my $suite = { name => $name, begin => time(), ok => 0, bad => 0, skip => 0, said => [], shown => [] };
+			my $suite = { name => $name, begin => time(), ok => 0, bad => 0, skip => 0, said => [], shown => [], diagnostics_left => 0 };
 			$running->add(TAP::Parser->new({ exec => \@command, merge => 1 }), $suite);
 		}
 		my ($parser, $suite, $result) = $running->next;
@@ -227,7 +227,11 @@ sub tap_line
 	push @{ $suite->{shown} }, $1 if $result->is_comment && $result->comment =~ /^figure: (.*)/;
 	$suite->{cpu} = $1 if $result->is_comment && $result->comment =~ /^cpu: ([\d.]+)$/;
 	$suite->{hung} = $1 if $result->is_comment && $result->comment =~ /^hung: (.*)/;
+	push @{ $suite->{shown} }, $result->raw if !$result->is_test && $suite->{diagnostics_left}-- > 0;
 	return if !$result->is_test;
+
+	# Always show the first diagnostics of a failed check: tap_end() prints only the end of the output.
+	$suite->{diagnostics_left} = $result->is_ok ? 0 : 12;
 	if ($result->has_skip) { $suite->{skip}++; push @{ $suite->{shown} }, 'skipped: ' . $result->explanation }
 	elsif ($result->is_ok) { $suite->{ok}++ }
 	else { $suite->{bad}++; push @{ $suite->{shown} }, $result->raw }
