@@ -43,6 +43,7 @@ sub change_rules
 	my $file = "$node->{dir}/pg_hba.conf";
 	my $text = join '', map { "$_\n" } QuorumNodes::read_lines($file);
 	return if $text eq '';
+	unlink "$node->{disk}/filler" if $node->{disk};    # end the fault full_disk, because the new file needs space
 	QuorumNodes::write_file("$file.new", '>', $how->($text));
 	rename "$file.new", $file or die "$file: $!\n";
 	my $pid = $self->alive($node);
