@@ -139,7 +139,8 @@ sub stay_away
 	return if $self->{away} || $self->{reviving}{ $node->{name} } || $self->somebody_is_out || !$self->alive($node);
 	my $seconds = $self->between(20, 60);
 	my $bulk = $self->{cluster}->start_bulk(40, create_first => 1);
-	$self->{away} = $self->{reviving}{ $node->{name} } = 1;
+	$self->{away} = $bulk;
+	$self->{reviving}{ $node->{name} } = 1;
 	$self->{cluster}->signal_all($node, 'KILL');
 	$self->later($seconds, "$node->{name} is back", sub {
 		kill 'KILL', -$bulk;

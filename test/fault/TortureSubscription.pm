@@ -84,6 +84,15 @@ sub repeat
 	return POSIX::_exit(0);
 }
 
+sub stop_load
+{
+	my ($self) = @_;
+
+	QuorumNodes::write_file("$self->{workspace}/publisher.stop", '>', '');
+	waitpid($_, 0) for splice @{ $self->{pids} };
+	return;
+}
+
 sub publish
 {
 	my ($self, $round) = @_;
@@ -133,8 +142,7 @@ sub finish
 	my ($cluster, $servers, $publisher) = @$self{qw(cluster servers publisher)};
 	my $until = time() + $catch_up_limit;
 
-	QuorumNodes::write_file("$self->{workspace}/publisher.stop", '>', '');
-	waitpid($_, 0) for @{ $self->{pids} };
+	$self->stop_load;
 	my @findings = map { [ 'publisher', $_ ] } QuorumNodes::read_lines("$self->{workspace}/publisher.errors");
 	my $expected = $servers->query($publisher, $checksum);
 	my $end = $servers->query($publisher, 'SELECT pg_current_wal_lsn()');

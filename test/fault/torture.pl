@@ -280,6 +280,7 @@ my $fine = eval {
 	printf "every member is whole %.1f s after the last fault\n", time() - $healthy_at;
 	stop_clients();
 	$cluster->stop_bulk($bulk_pid, $leader) if $bulk_pid;
+	undef $bulk_pid;
 	TortureJudge::settle($cluster, $leader);
 	my @of_subscription = $subscription->finish($leader);
 	decide($leader);
@@ -315,6 +316,8 @@ if ($check)
 else
 {
 	eval { stop_clients() };
+	$subscription->stop_load if $subscription;    # close_workspace() waits for every forked child
+	kill 'KILL', map { -$_ } grep { defined } $bulk_pid, $nemesis->{away};
 	print "nobody served: $_\n" for @{ $nemesis->{gaps} // [] };
 	print "$_->[0]: $_->[1]\n" for $tools ? $tools->findings : ();
 	print map { $cluster->log_tail($_, 30) } grep { -e $_->{log} } $cluster->nodes;
