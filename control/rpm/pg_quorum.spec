@@ -30,7 +30,7 @@ elects the standby with the most WAL, and that server is promoted. No agent
 runs beside the servers.}
 
 Name:           pg_quorum
-Version:        1.8.0
+Version:        1.9.0
 Release:        1%{?dist}
 Summary:        High availability built into PostgreSQL
 License:        PostgreSQL
@@ -146,6 +146,9 @@ getent passwd postgres >/dev/null ||
 %{_unitdir}/pg_quorum-witness.service
 
 %changelog
+* Mon Jan 04 2027 The pg_quorum developers <pg_quorum@example.org> - 1.9.0-1
+- Release 1.9.
+
 * Sat Jan 02 2027 The pg_quorum developers <pg_quorum@example.org> - 1.8.0-1
 - Release 1.8.
 

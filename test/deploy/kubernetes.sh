@@ -389,7 +389,7 @@ step_certificate()
 
 step_extension()
 {
-	follow image.tag=1.8-pg15-2
+	follow image.tag=1.9-pg15-2
 	verify 3
 	follow LEADER=
 	follow 'CREATE EXTENSION'

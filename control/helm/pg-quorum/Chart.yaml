@@ -2,7 +2,7 @@ apiVersion: v2
 name: pg-quorum
 description: PostgreSQL with automatic failover, without an operator
 type: application
-version: 1.8.0
-appVersion: "1.8"
+version: 1.9.0
+appVersion: "1.9"
 kubeVersion: ">=1.27.0-0"
 keywords: [postgresql, database, high-availability]
