@@ -126,10 +126,23 @@ EOQ
 		$self->end_replacement($tool) if $tool->{replacing};    # the slot was created, but the reply was lost
 		$self->track_progress($tool, ToolsCheck::parse_lsn($position), $now, $elapsed);
 		next if $tool->{pid};
+		$self->note_start_at_slot($tool) if $tool->{kind} eq 'physical';
 		$tool->{pid} = $cluster->spawn("$tool->{slot}.out", @{ $tool->{command} });
 		$tool->{timeline} = $timeline;
 	}
 	return $leader;
+}
+
+# Without segments in its directory, pg_receivewal starts at its slot, and reports no error about earlier WAL.  If that slot
+# is a replacement, the backups from before its creation can have a gap.
+sub note_start_at_slot
+{
+	my ($self, $tool) = @_;
+	my $known_gap = (QuorumNodes::read_lines('received.gap'))[0] // 0;
+
+	QuorumNodes::write_file('received.gap', '>', "$tool->{replaced_at}\n")
+	  if ($tool->{replaced_at} // 0) > $known_gap && all { /\.history$/ } $self->{cluster}->files_in('received');
+	return;
 }
 
 # Maintain "complete_at", a time up to which the tool has everything, and report a tool that makes no progress.
@@ -305,6 +318,7 @@ sub end_replacement
 
 	$self->{gaps}[-1][1] = time() if $tool->{kind} eq 'logical';
 	delete $tool->{replacing};
+	$tool->{replaced_at} = time();
 
 	# The standbys have no copies of the new slot yet.
 	push @{ $cluster->{events} },
