@@ -70,7 +70,7 @@ typedef enum Result
 	RESULT_OUTVOTED,			/* a voter's unacknowledged WAL prevents the election (E3) */
 	RESULT_STALL,				/* first failure: no commits, although a member could lead */
 	RESULT_MISELECTED,			/* a member that is known to serve no streams was elected */
-	RESULT_CHURN,				/* no member can serve, but the term keeps rising */
+	RESULT_CHURN,				/* no member can serve, but the leader keeps changing */
 	RESULT_BROKEN,				/* a check of the simulator has failed */
 	RESULT_KINDS
 } Result;

@@ -12,12 +12,9 @@
 #define PATIENCE	(10 * SIM_SECOND)	/* interval at which an outage is examined */
 #define STEADY		(25 * SIM_SECOND)	/* resumed commits must continue for this long */
 
-/*
- * If commits do not resume, the term may rise at most TERMS_MAX times within WATCH.  With lost
- * messages, one election can use three terms.
- */
+/* If commits do not resume, the leader may change at most CHANGES_MAX times within WATCH (G2, G8). */
 #define WATCH		(120 * SIM_SECOND)
-#define TERMS_MAX	4
+#define CHANGES_MAX	2
 
 /* Run for a step.  Returns true if a leader that accepts clients has acknowledged a commit lately. */
 static bool
@@ -65,24 +62,31 @@ letter_of_leader(const Cluster *cluster)
 	return '-';
 }
 
-static void
-judge_stall(const Cluster *cluster, QuorumTerm term_at_bound, Outcome *outcome)
+/* With lost messages, one change can take several terms, and its winner may have to be elected again. */
+static int
+count_leader_changes(const Sim *sim)
 {
-	QuorumTerm	late_terms = cluster->sim->oracle.newest_term - term_at_bound;
+	return sim->oracle.elections - sim->oracle.later_term_resignations;
+}
+
+static void
+judge_stall(const Cluster *cluster, int changes_at_bound, Outcome *outcome)
+{
+	int			late_changes = count_leader_changes(cluster->sim) - changes_at_bound;
 	char		could = oracle_who_could_serve(cluster, ORACLE_COMPARE_WAL);
 
 	if (could != 0)
 		outcome->result = RESULT_STALL;
-	else if (late_terms > TERMS_MAX)
+	else if (late_changes > CHANGES_MAX)
 		outcome->result = RESULT_CHURN;
 	else
 	{
 		could = oracle_who_could_serve(cluster, 0);
 		outcome->result = could != 0 ? RESULT_OUTVOTED : RESULT_NONE_CAN;
 	}
-	snprintf(outcome->detail, sizeof(outcome->detail), "could=%c leader=%c term=%u late_terms=%u",
+	snprintf(outcome->detail, sizeof(outcome->detail), "could=%c leader=%c term=%u late_changes=%d",
 			 could != 0 ? could : '-', letter_of_leader(cluster), cluster->sim->oracle.newest_term,
-			 late_terms);
+			 late_changes);
 }
 
 /* Return true if no member could serve without a copy, or if a rewind is running (G12). */
@@ -156,7 +160,7 @@ watch_commits(Cluster *cluster, int copies, uint32_t known_unfollowable, Outcome
 	SimTime		deadline = began + BOUND;
 	SimTime		failed_at = began;
 	QuorumTerm	first_term = sim->oracle.newest_term;
-	QuorumTerm	term_at_bound = 0;
+	int			changes_at_bound = 0;
 	char		could_before_election = 0;
 
 	while (sim->now < deadline + WATCH)
@@ -176,7 +180,7 @@ watch_commits(Cluster *cluster, int copies, uint32_t known_unfollowable, Outcome
 			outcome->needed_copy = true;
 		}
 		if (sim->now <= deadline)
-			term_at_bound = sim->oracle.newest_term;
+			changes_at_bound = count_leader_changes(sim);
 		if (sim->now - failed_at >= STEADY && failed_at <= deadline)
 		{
 			outcome->result = RESULT_SERVES;
@@ -186,7 +190,7 @@ watch_commits(Cluster *cluster, int copies, uint32_t known_unfollowable, Outcome
 			return;
 		}
 	}
-	judge_stall(cluster, term_at_bound, outcome);
+	judge_stall(cluster, changes_at_bound, outcome);
 	if (outcome->result == RESULT_OUTVOTED && could_before_election != 0 &&
 		sim_leader(sim) != NULL && (known_unfollowable >> sim_leader(sim)->index & 1) != 0)
 		outcome->result = RESULT_MISELECTED;
