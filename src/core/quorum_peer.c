@@ -126,6 +126,10 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->later_term_since = node->now.mono;
 	peer->set_id = message->set_id;
 	peer->log_read = quorum_walpos_known(message->position);
+
+	/* Q10: not every message has a replay position, and the last one may be in discarded WAL. */
+	if (peer->log_read && message->position.tli != peer->position.tli)
+		peer->replay_lsn = 0;
 	if (peer->log_read)
 		peer->position = message->position;
 

@@ -115,6 +115,10 @@ test_earlier_timeline(void)
 	lead();
 	replayed(3, 1, 5000);
 	test_claim(reports(3, UNKNOWN, UNKNOWN), "a position on an earlier timeline is not compared");
+	ack = test_from(&host, 3, QUORUM_MSG_PRE_VOTE_REQUEST, 2);
+	ack.position = (QuorumWalPos) {2, 1050};
+	(void) test_message(&host, &ack);
+	test_claim(reports(3, UNKNOWN, UNKNOWN), "... even if a message without a replay position then has the new timeline");
 	ack = reply(3, 1, 900);
 	ack.source = 1;
 	(void) test_message(&host, &ack);
