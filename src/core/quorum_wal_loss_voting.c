@@ -58,18 +58,22 @@ quorum_wal_position_for_voting(const QuorumNode *node)
  * before the rewind (rule W7).  It can then vote with its real WAL position again.
  *
  * Until then it votes with the old position.  That covers everything that it ever acknowledged,
- * because a node acknowledges nothing until it is consistent (rule W4).  Afterwards its new WAL
- * covers all that too, because it comes from a later leader, which has all commits.  The test also
- * succeeds if the rewind failed before it changed anything.
+ * because a node acknowledges nothing until it is consistent (rules W4 and W16).  Afterwards its
+ * new WAL covers all that too, because it comes from a later leader, which has all commits.  The
+ * test also succeeds if the rewind failed before it changed anything.
  *
- * While streaming, we count only replayed WAL, which is known to be flushed.  WAL that is merely
- * written could be lost in a power failure.
+ * While streaming, we count only WAL that is known to be flushed.  WAL that is merely written could
+ * be lost in a power failure.
  */
 static bool
-is_caught_up_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
+is_caught_up_after_rewind(const QuorumNode *node)
 {
+	QuorumWalPos flushed = {node->facts.replay_tli, node->facts.replay_lsn};
+
+	if (quorum_walpos_compare(node->facts.acked_record_end, flushed) > 0)
+		flushed = node->facts.acked_record_end;
 	return quorum_walpos_known(node->hard.votes_by) && node->facts.consistent &&
-		quorum_walpos_compare(node->facts.streaming ? replayed : node->facts.position,
+		quorum_walpos_compare(node->facts.streaming ? flushed : node->facts.position,
 							  node->hard.votes_by) >= 0;
 }
 
@@ -142,19 +146,20 @@ advance_ack_floor(QuorumNode *node)
  * Set or clear hard.recovering, which says that this node has lost WAL and has not caught up yet.
  *
  * The flag stays set while a rewind is pending: the rewind will remove WAL at the next restart,
- * even if that WAL matches a new leader's history by then (rule W2).
+ * even if that WAL matches a new leader's history by then (rule W2).  A failed replay of rewound
+ * data makes a clone pending without any request of ours, and sets the flag again (rule W16).
  */
 static void
 update_recovering_state(QuorumNode *node, QuorumUpdate *update)
 {
-	QuorumWalPos replayed = {node->facts.replay_tli, node->facts.replay_lsn};
-
 	if (node->facts.phase != QUORUM_PHASE_STANDBY ||
 		!quorum_walpos_known(node->facts.position))
 		return;
 	detect_wal_loss_at_boot(node, update);
+	if (node->facts.rewind_begun && !node->hard.recovering)
+		set_recovering(node, node->facts.position);
 	if (node->hard.recovering && !node->rewind_awaited && !node->facts.rewind_begun &&
-		(is_caught_up_after_rewind(node, replayed) || is_caught_up_after_loss(node)))
+		(is_caught_up_after_rewind(node) || is_caught_up_after_loss(node)))
 	{
 		clear_recovering(node);
 		node->hard.ack_floor = node->facts.acked_record_end;

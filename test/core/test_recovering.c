@@ -369,6 +369,27 @@ votes_by_its_old_end(void)
 			   "consistent, on the timeline of a later leader, it is whole again");
 }
 
+/* W16 */
+static void
+acknowledges_during_replay(void)
+{
+	boots_with(2000);
+	is_let_go();
+	only_deputy_runs();
+	host.facts.position = (QuorumWalPos) {2, 3000};
+	host.facts.acked_record_end = (QuorumWalPos) {2, 2900};
+	host.facts.replay_tli = 1;
+	host.facts.replay_lsn = 1000;
+	host.facts.streaming = host.facts.consistent = true;
+	(void) test_facts(&host);
+	test_claim(!host.disk.recovering, "flushed WAL removes the claim, however far replay is behind (W16)");
+
+	host.facts.rewind_begun = true;
+	(void) test_facts(&host);
+	test_claim(host.disk.recovering && host.disk.votes_by.tli == 2 && host.disk.votes_by.lsn == 3000,
+			   "after a failed replay, the end of its WAL is the new claim (W16)");
+}
+
 static void
 lost_for_good(void)
 {
@@ -392,6 +413,7 @@ main(void)
 	not_begun();
 	follows_another();
 	votes_by_its_old_end();
+	acknowledges_during_replay();
 	lost_for_good();
 	return test_done();
 }

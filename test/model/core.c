@@ -484,6 +484,9 @@ dispatch(CoreEvent event, uint32_t param)
 		case CORE_BOOT_LOST:
 			boot(event == CORE_BOOT_LOST);
 			break;
+		case CORE_UNUSABLE:
+			local.disk.recovering = true;
+			break;
 		case CORE_AGE:
 			canon_age(&local, param);
 			break;

@@ -175,7 +175,7 @@ commit_with_rewound_standby(World *world)
 		do_it(world, DO_FIRE, 1, 0);
 	}
 	do_it(world, DO_RESTART, 0, 1);
-	do_it(world, scope.broken == BREAK_SCAN_REWOUND ? DO_SCAN : DO_READ_LOG, 0, 0);
+	do_it(world, DO_SCAN, 0, 0);
 	do_it(world, DO_HELLO, 0, 1);
 	do_it(world, DO_FIRE, 1, 0);
 	world->commits = 1;

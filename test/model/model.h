@@ -47,7 +47,7 @@ typedef enum Break
 	BREAK_SCAN_SHORT,			/* a read error counts as the end of the WAL (P13) */
 	BREAK_SCAN_UNSYNCED,		/* verified WAL is not synced (P13) */
 	BREAK_SCAN_HIDDEN,			/* a record after a torn one is overlooked (P13) */
-	BREAK_SCAN_REWOUND,			/* a rewound node counts before it has replayed (P13) */
+	BREAK_SCAN_REWOUND,			/* a rewound node acknowledges, and keeps its claim (W16) */
 	BREAK_TAIL_LONG,			/* a complete record is taken for a part of the next one (E19) */
 	BREAK_KINDS
 } Break;
@@ -221,7 +221,7 @@ typedef enum CoreEvent
 {
 	CORE_FACTS, CORE_FIRE, CORE_GIVE_UP, CORE_MESSAGE, CORE_CONNECTED, CORE_DEAD,
 	CORE_RESTARTED, CORE_CLOSING, CORE_STOPPING, CORE_ADMIN, CORE_SWITCH, CORE_DIE, CORE_BOOT,
-	CORE_BOOT_LOST, CORE_AGE
+	CORE_BOOT_LOST, CORE_UNUSABLE, CORE_AGE
 } CoreEvent;
 
 typedef struct Step

@@ -47,7 +47,7 @@ world_facts(const World *world, int node)
 	FactsKey	key = {.key = 0};
 
 	key.f.set = pg->doomed && pg->rewind != 0 ? FACTS_SET | FACTS_REWIND : FACTS_SET;
-	if (log_holds(pg->log, pg->needs))
+	if (log_holds(pg->log, pg->needs) && !(pg->replaying && scope.broken == BREAK_SCAN_REWOUND))
 		key.f.set |= FACTS_CONSISTENT;
 	if (pg->told != TOLD_NOTHING)
 		key.f.set |= FACTS_STOPPING;
@@ -402,7 +402,6 @@ static void
 may_replay(const World *world, List *list, int node)
 {
 	const Pg   *pg = world_pg(world, node);
-	bool		is_intact = !core_shared(world->core[node])->recovering && log_holds(pg->log, pg->needs);
 
 	if (pg->phase != PG_STARTING && !pg->replaying)
 		return;
@@ -412,7 +411,7 @@ may_replay(const World *world, List *list, int node)
 		if (source != node && log_tli(world_pg(world, source)->log) == core_shared(world->core[node])->term)
 			may(list, DO_REPLAY_FAILS, node, source);
 	}
-	if (scope.scans != 0 && !pg->replaying && (is_intact || scope.broken == BREAK_SCAN_REWOUND))
+	if (scope.scans != 0 && !pg->replaying)
 		may(list, DO_SCAN, node, 0);
 }
 

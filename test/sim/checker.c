@@ -332,6 +332,8 @@ sim_check_ack_sent(Sim *sim, SimNode *node)
 	const SimNode *source = &sim->nodes[stream->source];
 
 	sim->oracle.acked_top[node->index] = sim_log_end(&node->log);
+	if (quorum_walpos_known(node->needs))
+		sim_fail(sim, SIM_SAFETY, "W16: node %u acknowledges WAL, and could not be promoted with it", node->id);
 	if (sim->oracle.granted[node->index] > stream->term)
 		sim_fail(sim, SIM_SAFETY, "S2: node %u acknowledges WAL of term %u after a vote in term %u",
 				 node->id, stream->term, sim->oracle.granted[node->index]);

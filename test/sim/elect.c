@@ -52,6 +52,13 @@ is_whole(const SimNode *node)
 												   node->disk_votes_by) >= 0);
 }
 
+/* W16: a replay of rewound data may fail at any moment, and a claim that is still stored then counts. */
+static bool
+votes_by_its_wal(const SimNode *node)
+{
+	return is_whole(node) && !(node->unproven && quorum_walpos_known(node->disk_votes_by));
+}
+
 /* W7: who recovers votes by what its log was; without such a claim, for nobody. */
 static bool
 recovering_votes_for(const SimNode *node, const SimNode *candidate)
@@ -77,7 +84,7 @@ sim_check_outvoted(Sim *sim, const SimCommit *commit)
 	{
 		const SimNode *node = &sim->nodes[i];
 
-		if (node->state_size > 0 && is_whole(node) &&
+		if (node->state_size > 0 && votes_by_its_wal(node) &&
 			!sim_log_holds(&node->log, node->log.flush, commit))
 			lacking |= UINT32_C(1) << i;
 	}
@@ -94,7 +101,7 @@ sim_check_outvoted(Sim *sim, const SimCommit *commit)
 			const SimNode *voter = &sim->nodes[j];
 
 			if (((lacking >> j & 1) != 0 ||
-				 (voter->state_size > 0 && !is_whole(voter) &&
+				 (voter->state_size > 0 && !votes_by_its_wal(voter) &&
 				  recovering_votes_for(voter, node))) &&
 				quorum_set_id_compare(voter->disk_set.id, set->id) <= 0)
 				votes |= UINT32_C(1) << j;
