@@ -1,12 +1,11 @@
 # A restarted member votes and acknowledges as soon as it has verified its WAL, but cannot lead before
-# it has replayed it.  In any doubt it waits for replay (rules P13 and P14).
+# it has replayed it.  In any doubt it waits for replay (rules P13, P14 and W16).
 
 use QuorumTest;
 use FindBin ();
 use lib "$FindBin::RealBin/../fault";
 use QuorumBacklog;
 use QuorumPreload;
-use QuorumState;
 use TorturePower;
 
 my ($segment, $page) = (2**20, 8192);
@@ -314,20 +313,9 @@ hold_at(join ' ', $begin + 50 * $page, ($cluster->process($slow, qr/startup/))[0
 $offset = $cluster->log_size($slow);
 $slow->append_conf('postgresql.conf', 'quorum.auto_rewind = on');
 $slow->reload;
-$cluster->wait_for_log($slow, qr/pg_rewind took.*redo starts/s, $offset);
-ok(!$cluster->seen_within(4, sub { $cluster->log_since($slow, $offset) =~ $verdict }),
-	'a recovering member does not verify its WAL');
-
-# Data that an operator has copied need not be marked as recovering.
-$cluster->kill_all($slow);
-my $claim = pack 'L< Q<', @{ QuorumState::of($slow)->{votes_by} };
-QuorumState::change(
-	$slow,
-	sub {
-		substr($_[0], 70 + unpack('x68 S<', $_[0]) + 4 + 54, 1, "\0");
-		substr($_[0], rindex($_[0], $claim), length $claim, "\0" x length $claim);
-	});
-like(restart_held(), qr/have not been consistent since/, 'copied data do not count before they are consistent');
+like(log_until($verdict), qr/pg_rewind took.*$verified/s, 'a rewound member verifies its WAL too');
+$cluster->wait_for_followers;
+unlike(log_until($verdict), qr/consistent recovery state reached/, '... and acknowledges before it is consistent');
 release_replay($slow);
 is_on_all_members($cluster, 'the rewound member has every row');
 

@@ -64,6 +64,7 @@ static PgqCloneSources standbys;
 static bool leader_is_unusable = false;
 
 static bool is_under_way(const PgqJournal *journal);
+static void mark_recovering_without_claim(QuorumHardState *hard);
 static bool found_written_alone(PgqJournal *journal, QuorumHardState *hard);
 static void on_no_recovery(const char *message);
 static void carry_out(PgqJournal *journal, QuorumHardState *hard);
@@ -123,6 +124,8 @@ pgq_rejoin_boot(void)
 	on_proc_exit(remove_socket_locks, 0);
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
 		refuse_to_start("the lock file of the rewind could not be locked");
+	if (journal.phase == PGQ_REJOIN_NEEDS_CLONE && !hard.recovering)
+		mark_recovering_without_claim(&hard);	/* W16 */
 	if (journal.phase != PGQ_REJOIN_PLACED)
 		pgq_deputy_start();
 	pgq_rejoin_peer_watch_leader(&journal);
@@ -137,6 +140,16 @@ is_under_way(const PgqJournal *journal)
 {
 	return journal->phase != PGQ_REJOIN_NONE && journal->phase != PGQ_REJOIN_FAILED &&
 		journal->phase != PGQ_REJOIN_HOPELESS;
+}
+
+/* For a member that does not know what it has acknowledged (W7). */
+static void
+mark_recovering_without_claim(QuorumHardState *hard)
+{
+	hard->recovering = true;
+	hard->votes_by = (QuorumWalPos) {0, 0};
+	if (!pgq_state_write(hard))
+		refuse_to_start("its state file could not be written");
 }
 
 /*
@@ -163,10 +176,7 @@ found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 		pgq_linked_clean();
 		pgq_parking_clean();
 	}
-	hard->recovering = true;
-	hard->votes_by = (QuorumWalPos) {0, 0}; /* nobody knows what it has lost (W7) */
-	if (!pgq_state_write(hard))
-		refuse_to_start("its state file could not be written");
+	mark_recovering_without_claim(hard);
 	if (!pgq_journal_write(journal))
 		refuse_to_start("the progress file of the rewind could not be written");
 	return true;
@@ -193,6 +203,7 @@ on_no_recovery(const char *message)
 	}
 	if (journal.cloned && !pgq_clone_mark_source_bad_and_may_retry(&journal, message))
 		return;
+	pgq_rejoin_store_claim();
 	journal.phase = PGQ_REJOIN_NEEDS_CLONE;
 	strlcpy(journal.reason, message, sizeof(journal.reason));
 	if (pgq_journal_write(&journal))

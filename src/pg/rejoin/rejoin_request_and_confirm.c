@@ -28,6 +28,7 @@
 #include "datadir/rejoin_data_files.h"
 #include "preflight/preflight.h"
 #include "rejoin.h"
+#include "wal/consistent.h"
 #include "wal/timeline.h"
 
 #define ATTEMPTS_MAX			3	/* failed rewinds in one term before we clone instead */
@@ -40,9 +41,10 @@
 #define PROBE_INTERVAL_MAX_US	UINT64CONST(16000000)
 #define CLONE_RETRY_MS			20000	/* delay before a clone; doubled after each failure */
 #define MAX_RETRY_MS			3600000	/* longest delay, used if no clone is possible */
+#define CLAIM_WAIT_MS			5000
+#define CLAIM_POLL_MS			10
 #define LIST_WAIT_US			UINT64CONST(60000000)
 
-static bool rewind_flagged = false;
 static bool requested = false;
 static uint64 probe_until = 0;	/* monotonic time until which the source is probed */
 
@@ -64,8 +66,7 @@ static void write_history_at_exit(int code, Datum arg);
 static void write_history_entry(void);
 
 /*
- * Set or clear the flag, locally and in shared memory, that says that the next start may rewind and
- * so discard WAL.
+ * Set or clear the flag that says that the next start may rewind and so discard WAL.
  *
  * While the flag is set, this member acknowledges no WAL.  It must be set before the member can
  * start to follow another leader.  Otherwise the rewind could discard WAL that was acknowledged to
@@ -74,7 +75,6 @@ static void write_history_entry(void);
 static void
 set_rewind_flag(bool value)
 {
-	rewind_flagged = value;
 	pg_atomic_write_u32(&pgq_shared->rewind_begun, value);
 }
 
@@ -183,13 +183,20 @@ pgq_rejoin_can_rewind(char *reason)
 }
 
 /*
- * Return true if this quorum worker has requested a rewind or clone, so that the next start may
- * discard WAL.
+ * Stop acknowledging, and wait a limited time until the quorum worker has stored the end of the WAL
+ * as this member's claim (rule W16).  Called in the startup process, if copied data are unusable.
  */
-bool
-pgq_rejoin_is_requested(void)
+void
+pgq_rejoin_store_claim(void)
 {
-	return rewind_flagged;
+	set_rewind_flag(true);
+	pg_memory_barrier();
+	for (int ms = 0; ms < CLAIM_WAIT_MS && pg_atomic_read_u32(&pgq_shared->local_wal_read) != 0 &&
+		 pg_atomic_read_u32(&pgq_shared->has_no_claim) != 0; ms += CLAIM_POLL_MS)
+	{
+		pgq_shmem_wake_worker();
+		pg_usleep(CLAIM_POLL_MS * 1000L);
+	}
 }
 
 /*
@@ -369,8 +376,8 @@ pgq_rejoin_awaits_verification(void)
  * Declare a rewind or clone successful: remove the journal and working files, log the success, and
  * queue an entry for quorum.history.
  *
- * The quorum worker calls this when the member acknowledges WAL of the current term, which implies
- * that recovery is consistent, or when the member has started to accept commits as the leader.
+ * The quorum worker calls this when the member acknowledges WAL of the current term, or has started
+ * to accept commits as the leader.  Does nothing until recovery is consistent (rule W16).
  */
 void
 pgq_rejoin_mark_success_and_clean_up(QuorumTerm term)
@@ -379,7 +386,8 @@ pgq_rejoin_mark_success_and_clean_up(QuorumTerm term)
 	long		seconds;
 	int			microseconds;
 
-	if (!pgq_rejoin_awaits_verification() || !pgq_journal_read(&journal))
+	if (!pgq_rejoin_awaits_verification() || (RecoveryInProgress() && !pgq_data_consistent()) ||
+		!pgq_journal_read(&journal))
 		return;
 	TimestampDifference(journal.requested_at, GetCurrentTimestamp(), &seconds, &microseconds);
 	pgq_parking_clean();

@@ -573,7 +573,8 @@ stream_claim(XLogRecPtr end)
 {
 	QuorumWalPos claim = {pgq_timeline_of(&stream.history, end), end};
 
-	if (!pgq_data_consistent() || !pgq_stream_gap_closed())
+	if ((pgq_shared->stream.acked_end.tli == 0 && !pgq_data_consistent()) ||
+		!pgq_stream_gap_closed())
 		claim.tli = 0;			/* counts no more than an ack would */
 	if (!pgq_follow_record_wal_end_unless_fenced(claim, stream.term))
 		stream_leave_if_told();

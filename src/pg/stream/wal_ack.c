@@ -119,6 +119,17 @@ pgq_ack_note_message(const char *wal, XLogRecPtr start, int length)
 }
 
 /*
+ * Return true if the backlog receiver may acknowledge before recovery is consistent.  The position
+ * in the report is set only when the flushed WAL suffices for that (rules P13 and W16).
+ */
+static bool
+may_ack_ahead_of_replay(void)
+{
+	return !AmWalReceiverProcess() && pgq_shared->stream.acked_end.tli != 0 &&
+		pg_atomic_read_u32(&pgq_shared->has_no_claim) != 0;
+}
+
+/*
  * Return true if the flush position of a stream of timeline tli may be reported to the leader of
  * "term".  Exits the process if the fsync settings have changed since it opened its file.
  */
@@ -130,9 +141,7 @@ pgq_ack_is_allowed(TimeLineID tli, QuorumTerm term)
 		return false;
 	if (tli != term)			/* S3: not the leader's own timeline yet */
 		return false;
-
-	/* W4.  The backlog receiver runs only if the flushed WAL reaches minRecoveryPoint (P13). */
-	if (AmWalReceiverProcess() && !pgq_data_consistent())
+	if (!may_ack_ahead_of_replay() && !pgq_data_consistent())	/* W4 */
 		return false;
 	if (pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0) /* W2 */
 		return false;
@@ -152,6 +161,35 @@ advance_position(QuorumWalPos *position, QuorumWalPos to)
 		*position = to;
 }
 
+/* Return the end of the last complete record before "flush".  Its LSN is invalid if unknown. */
+static QuorumWalPos
+last_flushed_record(const PgqTimelines *history, XLogRecPtr flush)
+{
+	XLogRecPtr	end = !pgq_wal_is_page_start(flush) ? flush :
+		record_end <= flush ? record_end : previous_record_end;
+
+	return (QuorumWalPos) {pgq_timeline_of(history, end), end <= flush ? end : InvalidXLogRecPtr};
+}
+
+/*
+ * Note a flush of the backlog receiver.  Once copied data have all WAL that they need, publish the
+ * position as if it were acknowledged, so that the quorum worker can remove the claim (rule W16).
+ */
+void
+pgq_ack_note_flush(const PgqTimelines *history, XLogRecPtr flush)
+{
+	PgqStreamReport *report = &pgq_shared->stream;
+	QuorumWalPos complete = last_flushed_record(history, flush);
+
+	if (report->needed.tli == 0 || complete.lsn < report->needed.lsn || may_ack_ahead_of_replay())
+		return;
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	advance_position(&report->acked_end, complete);
+	advance_position(&report->acked_record_end, complete);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	pgq_shmem_wake_worker();
+}
+
 /*
  * Record that "flush" is about to be acknowledged to the leader of "term", which has this history.
  *
@@ -162,10 +200,8 @@ void
 pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
-	XLogRecPtr	complete = !pgq_wal_is_page_start(flush) ? flush :
-		record_end <= flush ? record_end : previous_record_end;
 	QuorumWalPos acked = {pgq_timeline_of(history, flush), flush};
-	QuorumWalPos acked_record = {pgq_timeline_of(history, complete), complete};
+	QuorumWalPos acked_record = last_flushed_record(history, flush);
 	bool		advanced;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -173,7 +209,7 @@ pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
 	report->acking_term = term;
 	report->acked_flush = flush;
 	advance_position(&report->acked_end, acked);
-	if (complete != InvalidXLogRecPtr && complete <= flush)
+	if (acked_record.lsn != InvalidXLogRecPtr)
 		advance_position(&report->acked_record_end, acked_record);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 

@@ -14,6 +14,8 @@ extern void pgq_ack_begin_stream(void);
 
 extern void pgq_ack_note_message(const char *wal, XLogRecPtr start, int length);
 
+extern void pgq_ack_note_flush(const PgqTimelines *history, XLogRecPtr flush);
+
 extern bool pgq_ack_is_allowed(TimeLineID tli, QuorumTerm term);
 
 extern void pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush);

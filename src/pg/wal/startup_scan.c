@@ -8,6 +8,9 @@
  * The result must be exactly the position at which recovery will request a stream.  The scan
  * therefore handles only the ordinary case.  Anything else is left to recovery (rule P4).
  *
+ * For rewound or cloned data, the scan also finds how much WAL they need to become consistent.  A
+ * rewind usually has not copied all of that (rule W16).
+ *
  * Runs in the backlog receiver while the startup process replays.  No process writes WAL meanwhile.
  */
 #include "postgres.h"
@@ -17,6 +20,7 @@
 #include "access/xlog_internal.h"
 #include "access/xlogreader.h"
 #include "access/xlogrecovery.h"
+#include "commands/dbcommands_xlog.h"
 #include "miscadmin.h"
 #include "storage/lwlock.h"
 
@@ -33,6 +37,9 @@ typedef struct Scan
 	PgqWalPages pages;
 	XLogRecPtr	last_page;		/* highest page that the reader has requested */
 	bool		read_failed;	/* an existing file could not be read, or is truncated */
+	XLogRecPtr	backup_start;	/* valid if the data were copied, and are not consistent yet */
+	QuorumWalPos backup_end;	/* where they become consistent; zero if that is not known */
+	bool		copies_database;	/* a record copies a database file by file */
 } Scan;
 
 static bool
@@ -56,6 +63,21 @@ read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr recor
 	return read_bytes(scan, page, buffer, XLOG_BLCKSZ) ? XLOG_BLCKSZ : XLREAD_FAIL;
 }
 
+/* Note what the record that was just read, which ends at "end", means for copied data. */
+static void
+note_record_of_copy(XLogReaderState *reader, QuorumWalPos end)
+{
+	Scan	   *scan = reader->private_data;
+	uint8		info = XLogRecGetInfo(reader) & ~XLR_INFO_MASK;
+
+	if (XLogRecGetRmid(reader) == RM_XLOG_ID && info == XLOG_BACKUP_END &&
+		memcmp(XLogRecGetData(reader), &scan->backup_start, sizeof(XLogRecPtr)) == 0 &&
+		end.lsn > scan->backup_end.lsn)
+		scan->backup_end = end;
+	else if (XLogRecGetRmid(reader) == RM_DBASE_ID && info == XLOG_DBASE_CREATE_FILE_COPY)
+		scan->copies_database = true;
+}
+
 /*
  * Advance *end over all valid records.  Its timeline changes only with a record that says so.  The
  * history does not suffice: if a file is missing, we read the parent past its switch point.
@@ -63,6 +85,7 @@ read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr recor
 static void
 read_records(XLogReaderState *reader, const PgqTimelines *history, QuorumWalPos *end)
 {
+	Scan	   *scan = reader->private_data;
 	char	   *error;
 
 	XLogBeginRead(reader, pgq_wal_skip_page_header(end->lsn));
@@ -76,6 +99,8 @@ read_records(XLogReaderState *reader, const PgqTimelines *history, QuorumWalPos 
 		else if (XLogRecGetRmid(reader) == RM_XLOG_ID && info == XLOG_CHECKPOINT_SHUTDOWN)
 			end->tli = ((CheckPoint *) XLogRecGetData(reader))->ThisTimeLineID;
 		end->lsn = reader->EndRecPtr;
+		if (scan->backup_start != InvalidXLogRecPtr)
+			note_record_of_copy(reader, *end);
 	}
 }
 
@@ -128,10 +153,18 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
 	/* A restartpoint may then have removed the file that we were about to read. */
 	if (end.lsn < GetCurrentReplayRecPtr(NULL))
 		return "Replay has overtaken the verification.";
-	if (end.lsn < control->minRecoveryPoint)
+	if (scan->backup_start != InvalidXLogRecPtr && scan->backup_end.tli == 0)
+		return "The data were copied, and the WAL ends before the end of that backup.";
+	if (scan->copies_database)
+		return "The data were copied, and may be unusable because a database was created or moved.";
+	if (Max(end.lsn, scan->backup_end.lsn) < control->minRecoveryPoint)
 		return "WAL that the data files depend on is missing or damaged.";
 	if (end.tli != pgq_walfiles_newest(false))
 		return "The WAL ends before the newest timeline.";
+
+	/* The source has continued this WAL, so the stream repeats whatever follows here. */
+	if (end.lsn < scan->backup_end.lsn && !scan->read_failed)
+		return NULL;
 
 	/* Only the walreceiver can make recovery abandon such a record (rule P5). */
 	if (scan->last_page / wal_segment_size > end.lsn / wal_segment_size)
@@ -145,11 +178,14 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
  * Verify the WAL from the last restartpoint on, and set *end to the end of its last valid record.
  * Returns NULL on success.  Otherwise returns the reason why only recovery can find the end.
  *
+ * If the data were copied, *needed receives the position at which they become consistent, which may
+ * be after *end.  It is zero if they have been consistent since.
+ *
  * Redo must have begun.  Before that, PostgreSQL has not copied a backup label into pg_control, nor
  * checked that the checkpoint and minRecoveryPoint are in the history of its target timeline.
  */
 const char *
-pgq_startup_scan(QuorumWalPos *end)
+pgq_startup_scan(QuorumWalPos *end, QuorumWalPos *needed)
 {
 	static PgqTimelines history;
 	Scan		scan = {.pages = {&history, 0, -1, 0}};
@@ -164,8 +200,11 @@ pgq_startup_scan(QuorumWalPos *end)
 	LWLockRelease(ControlFileLock);
 	if (!is_valid)
 		return "The control file could not be read.";
-	if (control.backupStartPoint != InvalidXLogRecPtr)
-		return "The data were copied, and have not been consistent since.";
+
+	/* A rewind counts as a backup of a standby.  That of a primary ends with a record instead. */
+	scan.backup_start = control.backupStartPoint;
+	if (control.backupEndPoint != InvalidXLogRecPtr)
+		scan.backup_end = (QuorumWalPos) {control.minRecoveryPointTLI, control.minRecoveryPoint};
 	*end = (QuorumWalPos) {control.checkPointCopy.ThisTimeLineID, control.checkPointCopy.redo};
 	if (!pgq_timeline_load(&history, findNewestTimeLine(end->tli)))
 		return "The timeline history could not be read.";
@@ -177,6 +216,7 @@ pgq_startup_scan(QuorumWalPos *end)
 	reader->system_identifier = GetSystemIdentifier();
 	read_records(reader, &history, end);
 	doubt = check_end(reader, *end, &control);
+	*needed = scan.backup_end;
 	XLogReaderFree(reader);
 	pgq_walread_close(&scan.pages);
 	return doubt;

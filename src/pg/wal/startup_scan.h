@@ -9,6 +9,6 @@
 
 #include "core/quorum_types.h"
 
-extern const char *pgq_startup_scan(QuorumWalPos *end);
+extern const char *pgq_startup_scan(QuorumWalPos *end, QuorumWalPos *needed);
 
 #endif							/* PGQ_STARTUP_SCAN_H */

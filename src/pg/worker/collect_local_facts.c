@@ -270,13 +270,15 @@ switchover_would_disrupt_work(void)
  * Fill in the facts about a standby's consistency and replay delay.
  *
  * A standby that has received or acknowledged WAL counts as consistent at once, whatever is on disk
- * at the moment (rule W7).  A delayed standby reports its received position as replayed, so that no
- * member waits for its replay or retains WAL that it already has.
+ * at the moment (rule W7), unless it receives WAL that its copied data still need (rule W16).  A
+ * delayed standby reports its received position as replayed, so that no member waits for its replay
+ * or retains WAL that it already has.
  */
 static void
 collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 {
-	facts->consistent = report->acked_end.tli != 0 || report->written.tli != 0 ||
+	facts->consistent = report->acked_end.tli != 0 ||
+		(report->written.tli != 0 && report->needed.tli == 0) ||
 		pgq_data_consistent();
 	facts->lacked_checkpoint = report->lacked_checkpoint;
 	facts->late = pgq_shared->is_delayed;
@@ -397,10 +399,12 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	PgqStreamReport report;
 	bool		wal_is_read;
 
-	/* Like the fence, this stops acknowledgements, and must be read before the WAL positions. */
+	/* Like the fence, these stop acknowledgements, and must be read before the WAL positions. */
 	bool		clone_requested = pg_atomic_read_u32(&pgq_shared->clone_requested) != 0;
+	bool		rewind_begun = pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0;
 
 	memset(facts, 0, sizeof(*facts));
+	facts->rewind_begun = rewind_begun;
 
 	/* The last step of a handover must see a slot that was created a moment before (rule T8). */
 	facts->slots = pgq_wal_writes_are_blocked() ? pgq_failover_slots_hash() :
