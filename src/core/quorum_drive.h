@@ -20,7 +20,7 @@ typedef struct QuorumDriverOps
 	bool		(*fence) (void *arg, const QuorumFence *fence);
 	/* the local facts, read after the fence: fills now and u.facts */
 	bool		(*read_facts) (void *arg, QuorumEvent *event);
-	/* durable when it returns */
+	/* durable when it returns; a host that can lead sets QuorumNode.write_us */
 	bool		(*persist) (void *arg, const QuorumHardState *hard);
 	/* queue for the network; loss is allowed, so never false for a dead peer */
 	bool		(*send) (void *arg, const QuorumMessage *message);

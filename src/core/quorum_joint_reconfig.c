@@ -33,7 +33,8 @@ quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next)
 	node->change.next = *next;
 	node->change.step = QUORUM_CHANGE_WAIT_LSN;
 	node->change.lsn = 0;
-	node->change.give_up_at = node->now.mono + CHANGE_TIMEOUT_LEASES * node->config.lease_us;
+	node->change.give_up_at = node->now.mono + CHANGE_TIMEOUT_LEASES * node->config.lease_us +
+		quorum_write_allowance(node);
 }
 
 static void

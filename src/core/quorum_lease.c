@@ -25,6 +25,28 @@
 /* What a check may lag behind the clock read: scheduling between check and effect. */
 #define QUORUM_LEASE_MARGIN_US	1000
 
+/* See quorum_write_allowance().  A disk that has hung once must not delay everything after it. */
+#define ALLOWED_WRITES			4
+#define WRITE_MAX_LEASES		2
+
+/*
+ * Return the time to add to a timeout that spans durable writes (rule D3).  It covers a write on
+ * this node, one on another member, and as much again, because that disk may be slower.  A new
+ * leader also knows from its election how long the voters need.
+ *
+ * No lease or promise is ever extended by this time.
+ */
+QuorumTime
+quorum_write_allowance(const QuorumNode *node)
+{
+	QuorumTime	limit = WRITE_MAX_LEASES * node->config.lease_us;
+	QuorumTime	write_us = node->write_us;
+
+	if (!node->leading.opened && node->leading.vote_us > write_us)
+		write_us = node->leading.vote_us;
+	return ALLOWED_WRITES * (write_us < limit ? write_us : limit);
+}
+
 bool
 quorum_promise_active(const QuorumNode *node)
 {
@@ -85,6 +107,14 @@ quorum_lease_renew(QuorumNode *node)
 	if (node->leading.lease_until != 0 && node->now.boot >= node->leading.lease_until &&
 		quorum_members_majority(&node->hard.members) > 1)
 		return;
+
+	/*
+	 * No heartbeat is sent or answered during a write.  If the writes that precede the opening of
+	 * the gate could outlast the first lease, take it from a heartbeat that is sent after them.
+	 */
+	if (node->leading.lease_until == 0 && end <= node->now.boot + quorum_write_allowance(node) &&
+		quorum_lease_confirmed_at(node) <= node->leading.writing_at)
+		return;
 	if (end > node->leading.lease_until)
 		node->leading.lease_until = end;
 }
@@ -121,13 +151,22 @@ quorum_lease_valid(const QuorumNode *node)
 	return node->role == QUORUM_ROLE_LEADER && node->now.boot < node->leading.lease_until;
 }
 
-bool
-quorum_lease_lapsed(const QuorumNode *node)
+/*
+ * Return the time, on the mono clock, at which a leader must resign: when its lease ends or, if it
+ * has had none yet, when a majority has not answered for a lease and the time that writes take.
+ */
+QuorumTime
+quorum_lease_lapse_at(const QuorumNode *node)
 {
+	QuorumTime	boot_to_mono = node->now.mono - node->now.boot;
+	QuorumTime	due = node->leading.elected_at + node->config.lease_us;
+	QuorumTime	promised;
+
 	quorum_assert(node->role == QUORUM_ROLE_LEADER);
 	if (node->leading.lease_until != 0)
-		return node->now.boot >= node->leading.lease_until;
-	return node->now.mono >= node->leading.elected_at + node->config.lease_us;
+		return node->leading.lease_until + boot_to_mono;
+	promised = promised_until(node) + boot_to_mono;
+	return (promised > due ? promised : due) + quorum_write_allowance(node);
 }
 
 void

@@ -31,7 +31,8 @@ bool
 quorum_rewind_under_way(const QuorumNode *node)
 {
 	return node->leading.rewinding != QUORUM_NO_NODE &&
-		node->now.boot - node->leading.rewind_sent < 2 * node->config.lease_us;
+		node->now.boot - node->leading.rewind_sent <
+		2 * node->config.lease_us + quorum_write_allowance(node);
 }
 
 static bool
@@ -59,7 +60,7 @@ gone_for_long(const QuorumNode *node, const QuorumPeer *peer)
 		peer->heard_at : peer->recovering_since;
 
 	return node->now.mono - since > (peer->deputy ? QUORUM_DEPUTY_LEASES : QUORUM_REWIND_LEASES) *
-		node->config.lease_us;
+		node->config.lease_us + quorum_write_allowance(node);
 }
 
 /*

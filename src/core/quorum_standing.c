@@ -419,6 +419,7 @@ quorum_standing_over(QuorumNode *node)
 	node->standing.probe_at = QUORUM_NEVER;
 	node->standing.election_at = QUORUM_NEVER;
 	node->standing.round_ends_at = QUORUM_NEVER;
+	node->standing.awaits_other = false;
 	node->standing.unfit_since = 0;
 	node->standing.distrust_until = 0;
 	node->standing.followable = false;

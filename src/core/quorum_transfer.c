@@ -341,7 +341,7 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 	{
 		quorum_outcome_done(node, transfer->target);
 		node->handed_over = node->hard.term;
-		node->linger_until = node->now.mono + QUORUM_LINGER_US;
+		node->linger_until = node->now.mono + QUORUM_LINGER_US + quorum_write_allowance(node);
 		quorum_step_down(node, update, QUORUM_LOSS_RESIGNED, QUORUM_RESIGN_HANDED_OVER);
 		return;
 	}

@@ -42,6 +42,9 @@ extern PgqMembership pgq_state_verify(char *why);
  */
 extern void pgq_state_read_members(QuorumMemberSet *members);
 
+/* The number of syncs in pgq_state_write(). */
+#define PGQ_STATE_WRITE_SYNCS	2
+
 /*
  * Make it durable: temp file, fsync, rename, fsync of the directory; the previous
  * generation stays beside it.  False when anything failed: the caller takes the node out.

@@ -170,14 +170,33 @@ losses(void)
 			   "what it sent before and comes after is no heartbeat of a leader (L4)");
 }
 
-/* How long it waits for votes that do not come, in this and the next rounds. */
-static QuorumTime
-round_without_votes(void)
+static void
+become_candidate(int voters)
 {
-	for (int i = 0; i < 200 && host.node.role != QUORUM_ROLE_PRE_CANDIDATE; i++)
-		(void) test_tick_at(&host, quorum_next_deadline(&host.node));
-	(void) test_vote(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, host.node.hard.term + 1);
-	return host.node.role == QUORUM_ROLE_CANDIDATE ? host.node.standing.round_ends_at - host.now.mono : 0;
+	test_host_init(&host, voters);
+	test_until_it_asks(&host);
+	for (QuorumNodeId id = 2; host.node.role == QUORUM_ROLE_PRE_CANDIDATE; id++)
+		(void) test_vote(&host, id, QUORUM_MSG_PRE_VOTE_REPLY, host.node.hard.term + 1);
+}
+
+/* Let the current round end, and return how long that took. */
+static QuorumTime
+end_round(void)
+{
+	QuorumTime	start = host.now.mono;
+
+	(void) test_tick_at(&host, quorum_next_deadline(&host.node));
+	return host.now.mono - start;
+}
+
+static void
+refuse_vote(QuorumNodeId voter, QuorumVerdict verdict)
+{
+	QuorumMessage reply = test_from(&host, voter, QUORUM_MSG_VOTE_REPLY, host.node.hard.term);
+
+	reply.proposed_term = host.node.hard.term;
+	reply.verdict = verdict;
+	(void) test_message(&host, &reply);
 }
 
 /* Votes are on disks that take their time. */
@@ -185,20 +204,104 @@ static void
 slow_votes(void)
 {
 	QuorumTime	rounds[6];
+	QuorumTime	start;
 	QuorumMessage beat;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	become_candidate(3);
+	start = host.now.mono;
 	for (int i = 0; i < 6; i++)
-		rounds[i] = round_without_votes();
+		rounds[i] = end_round();
 	test_claim(rounds[0] > 0 && rounds[1] == 2 * rounds[0] && rounds[2] == 4 * rounds[0],
 			   "a round that was lost makes the next one twice as long (E11)");
 	test_claim(rounds[5] == LEASE / 2, "up to half a lease");
+	test_claim(host.node.hard.term == 2 && test_sent(&host, QUORUM_MSG_VOTE_REQUEST) != NULL,
+			   "the candidate repeats its request in the same term");
+	while (host.node.role == QUORUM_ROLE_CANDIDATE && host.now.mono < start + 20 * LEASE)
+		(void) end_round();
+	test_claim(host.now.mono <= start + 11 * LEASE, "... for ten leases");
 	beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, host.node.hard.term + 1);
 	beat.lease_us = LEASE;
 	(void) test_message(&host, &beat);
 	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 2);
-	test_claim(round_without_votes() == rounds[0], "until somebody has led");
+	test_until_it_asks(&host);
+	(void) test_vote(&host, 3, QUORUM_MSG_PRE_VOTE_REPLY, host.node.hard.term + 1);
+	test_claim(end_round() == rounds[0], "rounds are short again when a member has led");
+
+	become_candidate(3);
+	refuse_vote(2, QUORUM_REFUSED_NOT_READY);
+	(void) end_round();
+	test_claim(host.sent_count == 2, "a voter that was not ready is asked again");
+	refuse_vote(2, QUORUM_REFUSED_BEHIND);
+	(void) end_round();
+	test_claim(host.sent_count == 1 && host.sent[0].to == 3, "one that has more WAL is not");
+
+	become_candidate(3);
+	host.node.write_us = LEASE / 2;
+	refuse_vote(2, QUORUM_REFUSED_TERM);
+	test_claim(end_round() == 2 * LEASE, "a round allows for four writes (D3)");
+	test_claim(host.node.role == QUORUM_ROLE_FOLLOWER, "split votes end the candidacy");
+
+	become_candidate(3);
+	host.node.write_us = 1000 * LEASE;
+	test_claim(end_round() == 8 * LEASE, "a write counts as two leases at most");
+}
+
+/* D3: a voter whose disk needs half a lease for a write. */
+static void
+slow_voter(void)
+{
+	QuorumMessage request;
+	QuorumTime	start;
+
+	test_host_init(&host, 3);
+	(void) test_facts(&host);
+	host.node.write_us = LEASE / 2;
+	request = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
+	request.proposed_term = 2;
+	(void) test_answer(&host, &request);
+	start = host.now.mono;
+	test_claim(test_answer(&host, &request) == QUORUM_GRANTED && strchr(host.calls, 'P') == NULL,
+			   "a repeated request for a vote needs no write");
+	test_until_it_asks(&host);
+	test_claim(host.now.mono > start + 2 * LEASE, "a voter allows its candidate the time for writes");
+
+	test_boot(&host, &host.disk);
+	(void) test_facts(&host);
+	test_claim(test_answer(&host, &request) == QUORUM_GRANTED && strchr(host.calls, 'P') != NULL,
+			   "a vote that was read at startup is written again, because it may not be durable");
+}
+
+/* D3: a new leader whose disk needs half a lease for a write. */
+static void
+slow_first_lease(void)
+{
+	QuorumMessage ack;
+	QuorumTime	start;
+
+	test_host_init(&host, 3);
+	host.node.write_us = LEASE / 2;
+	test_become_leader(&host);
+	start = host.now.mono;
+	while (host.node.role == QUORUM_ROLE_LEADER)
+		(void) end_round();
+	test_claim(host.now.mono == start + 3 * LEASE,
+			   "a new leader waits for its first reply for a lease and the time for writes");
+
+	test_host_init(&host, 3);
+	host.node.write_us = LEASE / 2;
+	test_become_leader(&host);
+	ack = test_ack(&host, 2, 2, 0);
+	(void) test_message(&host, &ack);
+	test_claim(host.view.lease_until_boot == 0, "it takes no lease that its next writes could outlast");
+	test_be_primary(&host, 2000);
+	(void) end_round();
+	start = host.now.boot;
+	ack = test_ack(&host, 2, 2, 2000);
+	(void) test_message(&host, &ack);
+	test_claim(host.view.gate_open && host.view.lease_until_boot < start + LEASE,
+			   "after them, it takes a lease of the usual length (L1)");
+	(void) test_tick_at(&host, host.now.mono + LEASE);
+	test_claim(host.node.role != QUORUM_ROLE_LEADER, "... which a slow disk does not extend");
 }
 
 static void
@@ -274,6 +377,8 @@ main(void)
 	winning();
 	losses();
 	slow_votes();
+	slow_voter();
+	slow_first_lease();
 	rewinding();
 	slow_links();
 	timeline_that_nobody_leads();

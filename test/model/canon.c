@@ -112,6 +112,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	peer->gossip_heard_at = 0;
 	peer->reply_retry_at = 0;
 	peer->doubt_at = 0;
+	peer->verdict = 0;
 
 	/* E7, G2 and what rests on 30 leases: never in a world of a few leases; G1: no disk is slow. */
 	if (scope.stops == 0)
@@ -227,6 +228,9 @@ canon_node(QuorumNode *node)
 	if (node->pending_vote.candidate == 0)
 		memset(&node->pending_vote, 0, sizeof(node->pending_vote));
 	node->standing.lost_rounds = 0;
+	node->standing.stood_at = 0;	/* a repeated request for votes is a duplicate message */
+	node->standing.awaits_other = false;
+	node->leading.vote_us = node->leading.writing_at = 0;
 	node->following_noted = 0;
 	node->unaccepted_until = 0;
 	node->diverged_noted = false;

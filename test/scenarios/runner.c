@@ -341,6 +341,11 @@ node_command(Scenario *scenario, const char *word, SimNode *node, SimTime time)
 		lag(sim, node, false);
 	else if (strcmp(word, "throttle") == 0)
 		node->receive_limit = THROTTLE_BYTES;
+	else if (strcmp(word, "slow-disk") == 0 && time > 0)
+	{
+		sim->options.slow_disks |= UINT32_C(1) << node->index;
+		sim->options.slow_sync = time;
+	}
 	else if (strcmp(word, "busy") == 0 && time > 0)
 		node->works_until = sim->now + time;
 	else if (strcmp(word, "freeze") == 0 && time > 0)

@@ -10,12 +10,26 @@
 
 #include <string.h>
 
+static SimTime
+lasting_delay(const Sim *sim, const SimNode *node)
+{
+	return (sim->options.slow_disks >> node->index & 1) != 0 ? sim->options.slow_sync : 0;
+}
+
 SimTime
 sim_fsync_time(Sim *sim, const SimNode *node)
 {
 	SimTime		time = sim_draw(sim, sim->options.fsync);
 
-	return node->disk_slow ? time * 20 + sim->options.lease / 4 : time;
+	return (node->disk_slow ? time * 20 + sim->options.lease / 4 : time) + lasting_delay(sim, node);
+}
+
+/* A server times its writes of ack_floor, which occur only while there is a leader. */
+void
+sim_disk_measure(const Sim *sim, SimNode *node)
+{
+	if (!node->witness && node->core.leader != QUORUM_NO_NODE && lasting_delay(sim, node) > 0)
+		node->core.write_us = 2 * lasting_delay(sim, node);
 }
 
 void
@@ -36,9 +50,11 @@ sim_disk_write(Sim *sim, SimNode *node, const QuorumHardState *hard)
 	bool		crash = sim_chance(sim, sim->options.crash_ppm);
 	bool		arrives = !crash || sim_chance(sim, 500000);
 
-	node->busy += sim_fsync_time(sim, node);
+	/* The file and its directory are synced. */
+	node->busy += sim_fsync_time(sim, node) + lasting_delay(sim, node);
 	if (sim->options.slow_vote.max > 0 && node->core.leader == QUORUM_NO_NODE)
 		node->busy += sim_draw(sim, sim->options.slow_vote);
+	node->core.write_us = node->busy;
 	if (sim->options.broken == SIM_BREAK_PERSIST && sim_chance(sim, 200000))
 	{
 		arrives = false;

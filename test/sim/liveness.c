@@ -5,13 +5,16 @@
 #include "quorum_members.h"
 #include "sim.h"
 
+/* The syncs in series of an election, with those of a member that is left out or rewound. */
+#define ELECTION_SYNCS	20
+
 /* How long after healing clients may have to wait, for good (docs/internals/simulator.md). */
 SimTime
 sim_liveness_bound(const SimOptions *options)
 {
 	return options->boot.max + options->restart.max + 4 * options->lease +
 		2 * options->promote.max + 2 * options->rewind.max + options->promotion_limit +
-		2 * SIM_SECOND;
+		ELECTION_SYNCS * options->slow_sync + 2 * SIM_SECOND;
 }
 
 /*
@@ -35,7 +38,7 @@ lengthen_promotions(Sim *sim)
 	}
 }
 
-/* Everything that can be repaired is repaired; no more faults. */
+/* Everything is repaired, except the disks that stay slow; no more faults. */
 void
 sim_heal(Sim *sim)
 {
@@ -129,7 +132,7 @@ check_followers(Sim *sim)
 	{
 		const SimNode *node = &sim->nodes[i];
 		SimTime		bound = options->boot.max + 2 * options->rewind.max + 2 * options->lease +
-			SIM_SECOND;
+			ELECTION_SYNCS * options->slow_sync + SIM_SECOND;
 
 		if (node->core.hard.term > leader->core.hard.term)
 			bound += 6 * options->lease;
@@ -151,7 +154,7 @@ sim_election_bound(const SimOptions *options)
 	SimTime		later_term = options->strict ? 6 * options->lease : 0;
 
 	return options->boot.max + 2 * options->lease + 2 * options->promote.max +
-		options->rewind.max + later_term + SIM_SECOND;
+		options->rewind.max + later_term + ELECTION_SYNCS * options->slow_sync + SIM_SECOND;
 }
 
 /*

@@ -40,6 +40,8 @@ draw_faults(SimOptions *options, QuorumRandom *random)
 	options->fault_every = between(random, 1, 3) == 1 ? 0 : between(random, 3, 20) * SIM_SECOND;
 	options->loss_ppm = options->slow_ppm = options->duplicate_ppm = options->crash_ppm = 0;
 	options->stream_slow_ppm = options->promotion_crash_ppm = 0;
+	options->slow_disks = 0;
+	options->slow_sync = 0;
 	options->async_ppm = 0;
 }
 

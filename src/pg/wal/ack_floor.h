@@ -19,6 +19,7 @@ extern bool pgq_ack_floor_load(QuorumHardState *hard);
 extern void pgq_ack_floor_rebase(const QuorumHardState *hard);
 extern void pgq_ack_floor_update(QuorumWalPos floor, QuorumWalPos confirmed, bool is_primary);
 extern bool pgq_ack_floor_save(void);
+extern QuorumTime pgq_ack_floor_take_sync_time(void);
 extern bool pgq_ack_floor_is_on_own_timeline(void);
 extern XLogRecPtr pgq_ack_floor_of_primary(XLogRecPtr flush);
 

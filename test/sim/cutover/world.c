@@ -108,6 +108,8 @@ start(Cutover *cutover, int number)
 	options.heal_at = cutover->heal_at;
 	options.async_ppm = 0;
 	options.max_lag = 0;
+	options.slow_disks = 0;		/* the time limits of the simulated command are fixed */
+	options.slow_sync = 0;
 	if (options.commit_every < 20 * SIM_MS)
 		options.commit_every = 20 * SIM_MS;
 	if (options.fault_every < SIM_SECOND)
