@@ -60,6 +60,24 @@ has_too_few_followers(const QuorumNode *node, int index)
 }
 
 /*
+ * Return true if this follower could not stream from the given member, and commits would need it
+ * without the lost leader.  That leader may have failed before it could pass the finding on.
+ */
+bool
+quorum_found_member_unfollowable(const QuorumNode *node, QuorumNodeId id)
+{
+	uint16_t	refused = quorum_member_mask(node, node->facts.refused_by,
+											 node->facts.refused_count);
+	QuorumSyncRule rule;
+	int			others = 0;
+
+	quorum_members_sync_rule(&node->hard.members, id, &rule);
+	for (int i = 0; i < rule.count; i++)
+		others += rule.ids[i] != node->hard.node_id && rule.ids[i] != node->standing.lost_leader;
+	return (refused & quorum_member_mask(node, &id, 1)) != 0 && others < rule.need;
+}
+
+/*
  * Return true if the member does not have all of this leader's logical slots (rule T8).  Releases
  * up to 1.2 do not report their slots, and count as having none.
  */

@@ -282,9 +282,30 @@ gets_pre_vote(QuorumNodeId candidate, QuorumLsn ahead, int leases)
 	return test_answer(&host, &request) == QUORUM_GRANTED;
 }
 
+/* This node finds that it cannot stream from node 2, and loses its leader before it can report that. */
+static void
+lose_leader_after_own_probe(int voters)
+{
+	QuorumMessage beat;
+
+	test_host_init(&host, voters);
+	(void) test_facts(&host);
+	beat = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	(void) test_message(&host, &beat);
+	host.facts.refused_by[host.facts.refused_count++] = 2;
+	(void) test_facts(&host);
+	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 3);
+}
+
 static void
 unfollowable_candidate(void)
 {
+	lose_leader_after_own_probe(3);
+	test_claim(!gets_pre_vote(2, 0, 0), "E20: a voter acts on its own probe, which no leader has passed on");
+	test_claim(gets_pre_vote(3, 0, 0), "... and grants a pre-vote to another member");
+	lose_leader_after_own_probe(5);
+	test_claim(gets_pre_vote(2, 0, 0), "... or if enough other members can follow");
+
 	lose_leader_of_unfollowable(3, 0, QUORUM_NO_NODE);
 	test_claim(!gets_pre_vote(2, 0, 20),
 			   "E20: a member that could serve refuses a pre-vote to one that nobody can follow");

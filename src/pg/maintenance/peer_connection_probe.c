@@ -415,6 +415,7 @@ publish_probe_result(const PgqProbeResult *result)
 	}
 	pgq_shared->probe_result = *result;
 	LWLockRelease(pgq_shared->lock);
+	pgq_shmem_wake_worker();	/* the next election must know the result (rule E20) */
 	for (int i = 0; i < result->count; i++)
 	{
 		const PgqProbeFailure *failure = &result->failures[i];
