@@ -45,7 +45,7 @@ const char *
 pgq_damage_kind_name(PgqDamageKind kind)
 {
 	static const char *const names[PGQ_DAMAGE_KIND_COUNT] = {
-		"page", "wal", "copy", "recovery", "database_file", "startup_file", "collation"
+		"page", "wal", "copy", "recovery", "database_file", "startup_file", "collation", "pages_ahead"
 	};
 
 	return names[kind];

@@ -32,6 +32,7 @@ typedef enum PgqDamageKind
 	PGQ_DAMAGE_DATABASE_FILE,	/* "database_file": a file of a database is missing */
 	PGQ_DAMAGE_STARTUP_FILE,	/* "startup_file": a file needed to start is unreadable */
 	PGQ_DAMAGE_COLLATION,		/* "collation": indexes were built with another library version */
+	PGQ_DAMAGE_PAGES_AHEAD,		/* "pages_ahead": data pages may reflect WAL that was lost */
 	PGQ_DAMAGE_KIND_COUNT
 } PgqDamageKind;
 

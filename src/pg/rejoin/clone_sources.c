@@ -25,7 +25,7 @@
 /* Evidence that a copy of the member's data files would inherit, or fail on. */
 #define DATA_FILE_DAMAGE \
 	(PGQ_DAMAGE_BIT(PGQ_DAMAGE_PAGE) | PGQ_DAMAGE_BIT(PGQ_DAMAGE_COPY) | \
-	 PGQ_DAMAGE_BIT(PGQ_DAMAGE_DATABASE_FILE))
+	 PGQ_DAMAGE_BIT(PGQ_DAMAGE_DATABASE_FILE) | PGQ_DAMAGE_BIT(PGQ_DAMAGE_PAGES_AHEAD))
 #define ANY_DAMAGE	PG_UINT32_MAX
 
 #define STANDBY_SQL \
@@ -211,17 +211,33 @@ move_to_end(PgqCloneSources *sources, QuorumNodeId id)
 	}
 }
 
+static bool
+leader_has_damage(const PgqJournal *journal, uint32 kinds)
+{
+	PgqSource	source = {0};
+
+	return pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+										 journal->source_port) &&
+		has_damage(&source, kinds);
+}
+
 /*
  * Return true if the leader named in the journal has recorded damage in its data files.
  */
 bool
 pgq_clone_leader_is_damaged(const PgqJournal *journal)
 {
-	PgqSource	source = {0};
+	return leader_has_damage(journal, DATA_FILE_DAMAGE);
+}
 
-	return pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
-										 journal->source_port) &&
-		has_damage(&source, DATA_FILE_DAMAGE);
+/*
+ * Return true if that leader's pages may be ahead of its WAL (rule P16).  Such a leader is never a
+ * source, because no test would find the damage in the copy.
+ */
+bool
+pgq_clone_leader_has_pages_ahead(const PgqJournal *journal)
+{
+	return leader_has_damage(journal, PGQ_DAMAGE_BIT(PGQ_DAMAGE_PAGES_AHEAD));
 }
 
 /*
@@ -247,7 +263,8 @@ pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
 	add_standbys(journal, hard, false, NULL, sources);
 	for (int i = 0; i < journal->unusable_count; i++)
 		move_to_end(sources, journal->unusable_sources[i]);
-	if (leader >= 0 && damaged && journal->phase == PGQ_REJOIN_NEEDS_CLONE)
+	if (leader >= 0 && damaged && journal->phase == PGQ_REJOIN_NEEDS_CLONE &&
+		!pgq_clone_leader_has_pages_ahead(journal))
 		sources->members[sources->count++] = &hard->members.members[leader];
 	return sources->count > 0 ||
 		pgq_because(why, "the leader %s is damaged, and no undamaged standby can be copied",

@@ -430,7 +430,8 @@ must_avoid_leader(const PgqJournal *journal, const QuorumHardState *hard)
 	char		why[QUORUM_REASON_SIZE];
 
 	return pgq_clone_leader_is_damaged(journal) &&
-		pgq_clone_list_sources(journal, hard, &sources, why);
+		(pgq_clone_leader_has_pages_ahead(journal) ||
+		 pgq_clone_list_sources(journal, hard, &sources, why));
 }
 
 /* Set "standbys" and "leader_is_unusable".  Returns false if no member can be read. */
