@@ -38,10 +38,10 @@ check_questions(const PgqTimelines *history, TimeLineID tli)
 		XLogRecPtr	end = history->parts[i].end;
 
 		fuzz_require(pgq_timeline_has(history, history->parts[i].tli));
-		fuzz_require(pgq_timeline_contains(history, history->parts[i].tli, end));
+		fuzz_require(pgq_timeline_contains_ours(history, history->parts[i].tli, end));
 		if (end != InvalidXLogRecPtr && end < PG_UINT64_MAX)
 		{
-			fuzz_require(!pgq_timeline_contains(history, history->parts[i].tli, end + 1));
+			fuzz_require(!pgq_timeline_contains_ours(history, history->parts[i].tli, end + 1));
 			fuzz_require(pgq_timeline_of(history, end + 1) > history->parts[i].tli);
 		}
 	}

@@ -193,6 +193,7 @@ pgq_position_token_get_visibility(const PgqPosition *position)
 	TimeLineID	tli;
 	XLogRecPtr	end;
 	uint32		local_hash;
+	const PgqTimelinePart *part;
 
 	if (cluster != 0 && cluster != position->cluster)
 		return PGQ_POSITION_OTHER_CLUSTER;
@@ -206,7 +207,8 @@ pgq_position_token_get_visibility(const PgqPosition *position)
 	if (cluster == 0 || position->tli > tli || !load_timeline_history(tli))
 		return PGQ_POSITION_PENDING;
 	local_hash = timeline_branch_hash(position->tli);
-	if (pgq_timeline_contains(&history, position->tli, position->lsn) &&
+	part = pgq_timeline_find(&history, position->tli);
+	if (part != NULL && (part->end == InvalidXLogRecPtr || position->lsn <= part->end) &&
 		(local_hash == 0 || position->branch_hash == 0 || local_hash == position->branch_hash))
 		return position->lsn <= end ? PGQ_POSITION_VISIBLE : PGQ_POSITION_PENDING;
 	return is_history_confirmed(end) ? PGQ_POSITION_LOST : PGQ_POSITION_PENDING;

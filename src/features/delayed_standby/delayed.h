@@ -137,9 +137,6 @@ extern XLogSegNo pgq_delayed_last_contiguous_segment(const PgqTimelines *history
 
 extern QuorumWalPos pgq_delayed_find_wal_end(void);
 
-extern QuorumWalPos pgq_delayed_find_fork_point(const PgqTimelines *history,
-												const PgqTimelines *local, XLogRecPtr end);
-
 extern void pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWalPos end);
 
 /* ---- delayed_wal_reader.c ------------------------------------------------------------- */

@@ -121,12 +121,14 @@ discard_diverged_wal(void)
 	QuorumWalPos common;
 
 	if (!pgq_timeline_load(&local, pgq_walfiles_newest(true)) ||
-		pgq_timeline_contains(&stream.history, pgq_timeline_of(&local, end), end))
+		pgq_timeline_contains_ours(&stream.history, pgq_timeline_of(&local, end), end))
 		return;
 	if (pgq_stream_keep_confirmed_wal(&stream.history, stream.term,
 									  (QuorumWalPos) {pgq_timeline_of(&local, end), end}))
 		ereport(ERROR, (errmsg("the WAL of this member has diverged from that of the leader")));
-	common = pgq_delayed_find_fork_point(&stream.history, &local, end);
+	common = pgq_timeline_fork_point(&local, end, &stream.history);
+	if (common.lsn < GetXLogReplayRecPtr(NULL))
+		return;
 	pgq_broadcast_clamp_saved_payload_lsn(common.lsn);	/* first, so that a failure is retried */
 	pg_atomic_write_u64(&pgq_delayed->received_lsn, common.lsn);
 	pgq_delayed_discard_wal_after(&stream.history, common);

@@ -149,35 +149,30 @@ zero_segment_after(TimeLineID tli, XLogRecPtr end)
 }
 
 /*
- * Return true if the segment lies outside the leader's history: it starts after its timeline ended,
- * or its timeline is unknown to the leader and newer than the one being replayed.
+ * Return true if the segment lies outside the leader's history: its timeline follows the last
+ * common one, even if the leader has one with that ID, or it starts after its timeline ended.
  */
 static bool
-is_diverged_segment(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno,
-					TimeLineID replayed)
+is_diverged_segment(const PgqTimelines *history, TimeLineID common, TimeLineID tli, XLogSegNo segno)
 {
-	for (int i = 0; i < history->count; i++)
-	{
-		const PgqTimelinePart *part = &history->parts[i];
+	const PgqTimelinePart *part = pgq_timeline_find(history, tli);
 
-		if (part->tli == tli)
-			return part->end != InvalidXLogRecPtr && segno * wal_segment_size >= part->end;
-	}
-	return tli > replayed;
+	return tli > common ||
+		(part != NULL && part->end != InvalidXLogRecPtr && segno * wal_segment_size >= part->end);
 }
 
 /*
- * Remove the unreplayed segments and the history files that are not part of the leader's history.
+ * Remove the unreplayed segments that are not part of the leader's history, and the history files
+ * of the timelines after "common".
  */
 static void
-remove_diverged_files(const PgqTimelines *history)
+remove_diverged_files(const PgqTimelines *history, TimeLineID common)
 {
 	DIR		   *directory = AllocateDir(XLOGDIR);
 	struct dirent *entry;
-	TimeLineID	replayed;
 	XLogSegNo	first;
 
-	XLByteToSeg(GetXLogReplayRecPtr(&replayed), first, wal_segment_size);
+	XLByteToSeg(GetXLogReplayRecPtr(NULL), first, wal_segment_size);
 	while ((entry = ReadDir(directory, XLOGDIR)) != NULL)
 	{
 		char		path[MAXPGPATH];
@@ -187,9 +182,9 @@ remove_diverged_files(const PgqTimelines *history)
 		if (IsXLogFileName(entry->d_name))
 			XLogFromFileName(entry->d_name, &tli, &segno, wal_segment_size);
 		else if (!IsTLHistoryFileName(entry->d_name) || sscanf(entry->d_name, "%8X", &tli) != 1 ||
-				 pgq_timeline_has(history, tli))
+				 tli <= common)
 			continue;
-		if (segno < first || !is_diverged_segment(history, tli, segno, replayed))
+		if (segno < first || !is_diverged_segment(history, common, tli, segno))
 			continue;
 		snprintf(path, sizeof(path), XLOGDIR "/%s", entry->d_name);
 		if (unlink(path) != 0)
@@ -201,35 +196,12 @@ remove_diverged_files(const PgqTimelines *history)
 }
 
 /*
- * Return the last WAL position that the local WAL, which has history "local" and ends at "end", has
- * in common with the leader's "history".  Returns {0, 0} if they share no timeline.
- */
-QuorumWalPos
-pgq_delayed_find_fork_point(const PgqTimelines *history, const PgqTimelines *local, XLogRecPtr end)
-{
-	for (int i = local->count - 1; i >= 0; i--)
-	{
-		XLogRecPtr	local_end = i + 1 < local->count ? Min(local->parts[i].end, end) : end;
-
-		for (int j = 0; j < history->count; j++)
-		{
-			XLogRecPtr	leader_end = history->parts[j].end;
-
-			if (history->parts[j].tli == local->parts[i].tli && local->parts[i].begin < local_end)
-				return (QuorumWalPos) {local->parts[i].tli,
-				leader_end == InvalidXLogRecPtr ? local_end : Min(local_end, leader_end)};
-		}
-	}
-	return (QuorumWalPos) {0, InvalidXLogRecPtr};
-}
-
-/*
  * Remove the local WAL after the fork point "end", and the history files of timelines that the
  * leader does not have.  Raises an ERROR on failure.
  */
 void
 pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWalPos end)
 {
-	remove_diverged_files(history);
+	remove_diverged_files(history, end.tli);
 	zero_segment_after(end.tli, end.lsn);
 }

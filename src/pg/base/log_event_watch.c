@@ -49,6 +49,8 @@ static const LogPattern patterns[] = {
 	/* logged before any file of the new timeline is written (hazard V8) */
 	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, PGQ_PROMOTION_MESSAGE},
 
+	{PGQ_LOG_EVENT_TIMELINE_CREATED, STARTUP, LOG, "archive recovery complete"},
+
 	{PGQ_LOG_EVENT_STANDBY_MODE, STARTUP, LOG, "entering standby mode"},
 	{PGQ_LOG_EVENT_REDO_START, STARTUP, LOG, "redo starts at"},
 

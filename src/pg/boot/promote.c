@@ -179,7 +179,7 @@ pgq_promote_possible(QuorumWalPos log_end, char *why)
 	else
 	{
 		begin = history.parts[history.count - 1].begin;
-		possible = pgq_timeline_contains(&history, log_end.tli, log_end.lsn) &&
+		possible = pgq_timeline_contains_ours(&history, log_end.tli, log_end.lsn) &&
 			begin <= log_end.lsn;
 		if (!possible)
 			snprintf(why, QUORUM_REASON_SIZE,
@@ -325,6 +325,7 @@ guard_check(TimeLineID tli)
 		detach_recovery_end_command();
 		if (pgq_optimize_recovery)
 			pgq_recycled_segments_move_to_timeline(tli);
+		pgq_timeline_tag_after_creation(tli);
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;
 	}

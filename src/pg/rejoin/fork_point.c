@@ -11,11 +11,13 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 
+#include "base/files.h"
 #include "rejoin.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 
 static PgqTimelines leader_history;
+static PgqTimelines local_history;
 
 /*
  * Set journal->fork to the last WAL position that this member has in common with the leader.
@@ -28,14 +30,27 @@ static PgqTimelines leader_history;
 bool
 pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
 {
-	static PgqTimelines local_history;
-
 	strlcpy(reason, "the timeline histories of the two servers cannot be compared", QUORUM_REASON_SIZE);
 	if (!pgq_timeline_parse(&leader_history, journal->term, history_text, strlen(history_text)) ||
 		!pgq_timeline_load(&local_history, journal->end.tli))
 		return false;
 	journal->fork = pgq_timeline_fork_point(&local_history, journal->end.lsn, &leader_history);
 	return journal->fork.tli != 0;
+}
+
+/*
+ * Return true if pg_rewind would find the fork point.  It does not if only the tags of the next
+ * timelines differ; "reason" is then set.  Call pgq_fork_point_find() first.
+ */
+bool
+pgq_fork_point_is_visible_to_rewind(const PgqJournal *journal, char *reason)
+{
+	TimeLineID	next = pgq_timeline_of(&local_history, journal->fork.lsn + 1);
+	const PgqTimelinePart *theirs = pgq_timeline_find(&leader_history, next);
+
+	return next == journal->fork.tli || theirs == NULL || theirs->begin != journal->fork.lsn ||
+		pgq_timeline_contains_ours(&leader_history, next, InvalidXLogRecPtr) ||
+		pgq_because(reason, "the leader has written another timeline %u from the same position", next);
 }
 
 /*

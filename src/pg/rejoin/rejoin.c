@@ -397,6 +397,7 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 			pgq_journal_record_unreachable(journal);
 	}
 	else if (!pgq_fork_point_find(journal, source_history.data, why) ||
+			 !pgq_fork_point_is_visible_to_rewind(journal, why) ||
 			 !pgq_linked_fits(&tablespaces, why))
 		phase = PGQ_REJOIN_HOPELESS;
 	else if (!choose_sources(journal, hard, why))

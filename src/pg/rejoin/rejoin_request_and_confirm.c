@@ -25,9 +25,11 @@
 #include "base/files.h"
 #include "base/history.h"
 #include "base/program.h"
+#include "core/quorum_walpos.h"
 #include "datadir/rejoin_data_files.h"
 #include "preflight/preflight.h"
 #include "rejoin.h"
+#include "wal/ack_floor.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 
@@ -47,6 +49,8 @@
 
 static bool requested = false;
 static uint64 probe_until = 0;	/* monotonic time until which the source is probed */
+static bool confirmed_before_fork = false;	/* the saved position of the quorum was on the discarded
+											 * WAL's timeline, but not in that WAL */
 
 /* A completed rewind or clone that has not been written to quorum.history yet. */
 static struct
@@ -373,6 +377,24 @@ pgq_rejoin_awaits_verification(void)
 }
 
 /*
+ * After a rewind or clone, compare the saved position of the quorum (rule W15) with the fork point,
+ * and forget it if it lies in the discarded WAL.  Called by the quorum worker at its start.
+ */
+void
+pgq_rejoin_review_confirmed_position(void)
+{
+	QuorumWalPos confirmed = pgq_ack_floor_confirmed();
+	PgqJournal	journal;
+
+	if (!pgq_journal_read(&journal) || journal.phase != PGQ_REJOIN_PLACED)
+		return;
+	if (quorum_walpos_compare(confirmed, journal.fork) <= 0)
+		confirmed_before_fork = confirmed.tli == journal.end.tli;
+	else if (confirmed.tli <= journal.end.tli || journal.end.tli == 0)
+		pgq_ack_floor_forget_confirmed();
+}
+
+/*
  * Declare a rewind or clone successful: remove the journal and working files, log the success, and
  * queue an entry for quorum.history.
  *
@@ -436,7 +458,7 @@ write_history_at_exit(int code, Datum arg)
 
 /* Return true if no operator has decided that the diverged WAL was to be discarded (rule W15). */
 static bool
-discarded_only_unconfirmed_wal(const PgqJournal *journal)
+was_discarded_automatically(const PgqJournal *journal)
 {
 	static PgqTimelines history;
 
@@ -455,8 +477,9 @@ write_history_entry(void)
 {
 	static PgqRollback rollback;
 	const PgqJournal *journal = &pending_history.journal;
-	bool		unconfirmed = discarded_only_unconfirmed_wal(journal);
-	const char *verb = unconfirmed ? "discarded" : "lost";
+	bool		automatic = was_discarded_automatically(journal);
+	bool		unconfirmed = automatic && confirmed_before_fork;
+	const char *verb = automatic ? "discarded" : "lost";
 	char		lost[PGQ_HISTORY_DETAIL_SIZE];
 	char		id[PGQ_ROLLBACK_ID_SIZE];
 

@@ -230,7 +230,7 @@ pgq_receiver_run(PgqReceiver *receiver, void (*follow) (void))
 	pgq_shared->stream.connected = false;
 	pgq_shared->stream.in_libpq = false;
 	pgq_shared->stream.acking_term = 0;
-	if (message != NULL)
+	if (message != NULL && pgq_shared->stream.keeping_term == 0)
 		strlcpy(pgq_shared->stream.reason, message, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	pgq_shmem_wake_worker();

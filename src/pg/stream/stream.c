@@ -544,8 +544,8 @@ stream_skip_local_wal(XLogRecPtr start)
 static PgqStreamStart
 stream_start(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 {
-	int			retries = pgq_timeline_contains(&stream.history, stream.tli, options->startpoint) ?
-		START_RETRIES : 0;
+	int			retries = pgq_timeline_contains_ours(&stream.history, stream.tli,
+													 options->startpoint) ? START_RETRIES : 0;
 
 	for (int i = 0;; i++)
 	{

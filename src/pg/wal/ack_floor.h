@@ -18,6 +18,7 @@ extern const PgqBlock pgq_ack_floor_block;
 extern bool pgq_ack_floor_load(QuorumHardState *hard);
 extern void pgq_ack_floor_rebase(const QuorumHardState *hard);
 extern void pgq_ack_floor_update(QuorumWalPos floor, QuorumWalPos confirmed, bool is_primary);
+extern void pgq_ack_floor_forget_confirmed(void);
 extern bool pgq_ack_floor_save(void);
 extern QuorumTime pgq_ack_floor_take_sync_time(void);
 extern bool pgq_ack_floor_is_on_own_timeline(void);

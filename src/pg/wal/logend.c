@@ -62,7 +62,7 @@ pgq_logend_reached(void)
 
 	/* a timeline of which a byte was acknowledged begins where recovery has been */
 	reached = pgq_timeline_load(&history, said.tli) &&
-		pgq_timeline_contains(&history, tli, replayed);
+		pgq_timeline_contains_ours(&history, tli, replayed);
 	if (reached && said.lsn > replayed)
 		reached = pgq_logend_find_incomplete(said.tli, replayed, said.lsn) == replayed;
 	free(history.parts);

@@ -29,8 +29,9 @@
  */
 #define HISTORY_BYTES_MAX	((off_t) MaxAllocSize - 1)
 
-static bool history_add(PgqTimelines *history, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end);
-static bool history_parse_line(PgqTimelines *history, TimeLineID target, const char *line);
+static bool history_add(PgqTimelines *history, PgqTimelinePart part);
+static bool history_parse_line(PgqTimelines *history, TimeLineID target, const char *line,
+							   uint64 *tag);
 static void history_clip(PgqTimelines *history, XLogRecPtr end);
 
 bool
@@ -38,6 +39,7 @@ pgq_timeline_parse(PgqTimelines *history, TimeLineID tli, const char *text, size
 {
 	const char *end = text + length;
 	XLogRecPtr	begin;
+	uint64		tag = 0;
 
 	history->count = 0;
 	while (text < end)
@@ -50,7 +52,7 @@ pgq_timeline_parse(PgqTimelines *history, TimeLineID tli, const char *text, size
 		/* not strlcpy(): it looks for a NUL, and the text has none */
 		memcpy(line, text, kept);
 		line[kept] = '\0';
-		if (!history_parse_line(history, tli, line))
+		if (!history_parse_line(history, tli, line, &tag))
 		{
 			history->count = 0;
 			return false;
@@ -59,7 +61,7 @@ pgq_timeline_parse(PgqTimelines *history, TimeLineID tli, const char *text, size
 	}
 
 	begin = history->count > 0 ? history->parts[history->count - 1].end : InvalidXLogRecPtr;
-	return history_add(history, tli, begin, InvalidXLogRecPtr);
+	return history_add(history, (PgqTimelinePart) {tli, begin, InvalidXLogRecPtr, tag});
 }
 
 bool
@@ -89,32 +91,32 @@ pgq_timeline_load_from(PgqTimelines *history, const char *directory, TimeLineID 
 	return parsed;
 }
 
-bool
-pgq_timeline_contains(const PgqTimelines *history, TimeLineID tli, XLogRecPtr lsn)
+const PgqTimelinePart *
+pgq_timeline_find(const PgqTimelines *history, TimeLineID tli)
 {
 	for (int i = 0; i < history->count; i++)
 	{
-		const PgqTimelinePart *part = &history->parts[i];
-
-		if (part->tli == tli)
-			return part->end == InvalidXLogRecPtr || lsn <= part->end;
+		if (history->parts[i].tli == tli)
+			return &history->parts[i];
 	}
-	return false;
+	return NULL;
 }
 
 /* A part that ends where it begins was clipped: its begin is not that of the timeline. */
 static bool
 is_same_part(const PgqTimelinePart *a, const PgqTimelinePart *b)
 {
-	return a->tli == b->tli && (a->begin == b->begin || a->begin == a->end || b->begin == b->end);
+	return a->tli == b->tli && (a->tag == b->tag || a->tag == 0 || b->tag == 0) &&
+		(a->begin == b->begin || a->begin == a->end || b->begin == b->end);
 }
 
 bool
 pgq_timeline_contains_ours(const PgqTimelines *history, TimeLineID tli, XLogRecPtr lsn)
 {
 	static PgqTimelines ours;
+	const PgqTimelinePart *part = pgq_timeline_find(history, tli);
 
-	if (!pgq_timeline_contains(history, tli, lsn))
+	if (part == NULL || (part->end != InvalidXLogRecPtr && lsn > part->end))
 		return false;
 
 	/* without its file, or with a placeholder, the number has to do */
@@ -126,17 +128,6 @@ pgq_timeline_contains_ours(const PgqTimelines *history, TimeLineID tli, XLogRecP
 			return false;
 	}
 	return true;
-}
-
-bool
-pgq_timeline_has(const PgqTimelines *history, TimeLineID tli)
-{
-	for (int i = 0; i < history->count; i++)
-	{
-		if (history->parts[i].tli == tli)
-			return true;
-	}
-	return false;
 }
 
 bool
@@ -157,14 +148,14 @@ pgq_timeline_fork_point(const PgqTimelines *local, XLogRecPtr end, const PgqTime
 
 	for (int i = 0; i < other->count && i < local->count; i++)
 	{
-		XLogRecPtr	local_end = i + 1 < local->count ? local->parts[i].end : end;
+		XLogRecPtr	local_end = i + 1 < local->count ? Min(local->parts[i].end, end) : end;
 
-		if (other->parts[i].tli != local->parts[i].tli)
+		if (!is_same_part(&other->parts[i], &local->parts[i]))
 			break;
 		fork.tli = local->parts[i].tli;
 		fork.lsn = other->parts[i].end != InvalidXLogRecPtr ?
 			Min(local_end, other->parts[i].end) : local_end;
-		if (local_end != other->parts[i].end)
+		if (local_end != other->parts[i].end || local_end == end)
 			break;
 	}
 	return fork;
@@ -183,7 +174,7 @@ pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn)
 }
 
 static bool
-history_add(PgqTimelines *history, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end)
+history_add(PgqTimelines *history, PgqTimelinePart part)
 {
 	if (history->count == history->capacity)
 	{
@@ -198,17 +189,28 @@ history_add(PgqTimelines *history, TimeLineID tli, XLogRecPtr begin, XLogRecPtr 
 		history->parts = parts;
 		history->capacity = room;
 	}
-	history->parts[history->count].tli = tli;
-	history->parts[history->count].begin = begin;
-	history->parts[history->count].end = end;
-	history->count++;
+	history->parts[history->count++] = part;
 	return true;
 }
 
-/* As readTimeLineHistory(): "<parent timeline> <switchpoint> <reason>", blank, or a comment. */
-static bool
-history_parse_line(PgqTimelines *history, TimeLineID target, const char *line)
+/* Return the tag in a line of a history file, or 0 if it has no complete one. */
+static uint64
+parse_tag(const char *line)
 {
+	const char *found = strstr(line, "\t" PGQ_TIMELINE_TAG_PREFIX);
+	const char *digits = found != NULL ? found + strlen("\t" PGQ_TIMELINE_TAG_PREFIX) : "";
+
+	return strspn(digits, "0123456789abcdef") == 16 && digits[16] == ')' ? strtoull(digits, NULL, 16) : 0;
+}
+
+/*
+ * As readTimeLineHistory(): "<parent timeline> <switchpoint> <reason>", blank, or a comment.  *tag
+ * is that of the parent timeline, and becomes that of the one which begins at the switch point.
+ */
+static bool
+history_parse_line(PgqTimelines *history, TimeLineID target, const char *line, uint64 *tag)
+{
+	uint64		parent_tag = *tag;
 	const PgqTimelinePart *last;
 	uint32		tli;
 	uint32		high;
@@ -232,7 +234,8 @@ history_parse_line(PgqTimelines *history, TimeLineID target, const char *line)
 		return false;			/* would be a part without an end: it has no other use */
 	if (end < begin)
 		history_clip(history, begin = end);
-	return history_add(history, tli, begin, end);
+	*tag = parse_tag(line);
+	return history_add(history, (PgqTimelinePart) {tli, begin, end, parent_tag});
 }
 
 /*

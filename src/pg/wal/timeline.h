@@ -14,6 +14,9 @@
 
 #include "core/quorum_types.h"
 
+/* In a history file, this precedes the 16 hexadecimal digits of a tag, and ")" follows them. */
+#define PGQ_TIMELINE_TAG_PREFIX	"promotion ("
+
 /*
  * The LSN range that one timeline contributes to a history.  For the newest timeline, end is
  * InvalidXLogRecPtr.
@@ -23,6 +26,7 @@ typedef struct PgqTimelinePart
 	TimeLineID	tli;
 	XLogRecPtr	begin;
 	XLogRecPtr	end;
+	uint64		tag;			/* tells timelines with the same ID and begin apart; 0 if none */
 } PgqTimelinePart;
 
 /*
@@ -61,19 +65,18 @@ extern bool pgq_timeline_load(PgqTimelines *history, TimeLineID tli);
  */
 extern bool pgq_timeline_load_from(PgqTimelines *history, const char *directory, TimeLineID tli);
 
-/* Return true if WAL that ends at (tli, lsn) is a prefix of this history. */
-extern bool pgq_timeline_contains(const PgqTimelines *history, TimeLineID tli, XLogRecPtr lsn);
+/*
+ * Return the part of timeline tli in this history, or NULL.  This compares only the timeline ID.
+ * For a position in the local WAL, use pgq_timeline_contains_ours().
+ */
+extern const PgqTimelinePart *pgq_timeline_find(const PgqTimelines *history, TimeLineID tli);
 
 /*
- * Return true if the local WAL, which ends at (tli, lsn), is a prefix of this history.  Unlike
- * pgq_timeline_contains(), this also compares the switch points with the local history file.
- * Timeline IDs alone are not enough, because after a forced promotion two leaders on opposite sides
- * of a network partition may have used the same term (rule F10).
+ * Return true if the local WAL up to (tli, lsn) is a prefix of this history.  This compares the
+ * switch points and tags with the local history file, because two leaders may have used one
+ * timeline ID: after a forced promotion (rule F10), or after members were reset to a snapshot.
  */
 extern bool pgq_timeline_contains_ours(const PgqTimelines *history, TimeLineID tli, XLogRecPtr lsn);
-
-/* Return true if tli is the newest timeline of this history or one of its ancestors. */
-extern bool pgq_timeline_has(const PgqTimelines *history, TimeLineID tli);
 
 /*
  * Return true if the timeline IDs after "tli" make a jump, as they do when an operator has chosen a
@@ -87,6 +90,13 @@ extern QuorumWalPos pgq_timeline_fork_point(const PgqTimelines *local, XLogRecPt
 
 /* Return the timeline that the byte at lsn - 1 belongs to, or 0 if the history is empty. */
 extern TimeLineID pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn);
+
+/* Return true if tli is the newest timeline of this history or one of its ancestors. */
+static inline bool
+pgq_timeline_has(const PgqTimelines *history, TimeLineID tli)
+{
+	return pgq_timeline_find(history, tli) != NULL;
+}
 
 /*
  * Return true if the history names a parent timeline.  That is false for a placeholder history
