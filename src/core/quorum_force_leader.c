@@ -9,8 +9,8 @@
 
 /*
  * Return why this node cannot be forced to become leader, or QUORUM_REFUSAL_NONE if it can.  A
- * non-voting member (learner) can be forced only if site_takeover is true, that is, when a remote
- * site replaces the site of the voters.
+ * learner may have the best copy of the data, so it can be forced too.  One at a remote site needs
+ * site_takeover, because its site then replaces that of the voters (rule M12).
  */
 static QuorumRefusal
 check_force_allowed(const QuorumNode *node, bool site_takeover)
@@ -23,8 +23,11 @@ check_force_allowed(const QuorumNode *node, bool site_takeover)
 		(quorum_is_removed(node) && node->removed_by.term <= node->hard.term))
 		return QUORUM_REFUSAL_REMOVED;
 	if (quorum_is_witness(node) ||
-		(!site_takeover && node->hard.members.members[self].kind != QUORUM_VOTER))
+		(!site_takeover && node->hard.members.members[self].kind != QUORUM_VOTER &&
+		 quorum_has_voters_at_other_site(node)))
 		return QUORUM_REFUSAL_NO_DATA_VOTER;
+	if (node->facts.late)
+		return QUORUM_REFUSAL_DELAYED_STANDBY;
 	if (node->leader != QUORUM_NO_NODE)
 		return QUORUM_REFUSAL_FOLLOWS;
 	if (quorum_leader_may_have_lease(node))
@@ -116,6 +119,7 @@ quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeov
 
 	if (refusal != QUORUM_REFUSAL_NONE)
 	{
+		node->outcome.in_the_way = node->hard.node_id;
 		quorum_outcome_failed(node, refusal);
 		return;
 	}

@@ -368,7 +368,9 @@ propose_change(QuorumNode *node, QuorumUpdate *update)
 			quorum_publish_member_set(node, update, &next);
 			return;
 		}
+		/* M5: commits would otherwise wait while a damaged member is cloned. */
 		if (member->kind == QUORUM_LEARNER && member->becomes == QUORUM_VOTER &&
+			(peer->lacks & ~node->facts.lacks & QUORUM_DEGRADED_DAMAGE) == 0 &&
 			!peer->recovering && peer->stream_term == node->hard.term &&
 			node->leading.caught_up_lsn != 0 && peer->stream_flush >= node->leading.caught_up_lsn &&
 			quorum_peer_is_here(node, peer))

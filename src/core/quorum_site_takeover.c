@@ -91,7 +91,8 @@ quorum_takeover_record_voter_reply(QuorumNode *node, const QuorumMessage *reply)
 
 /*
  * Return true if this node and the voters that have replied could elect a leader.  A regular
- * election is then preferable, because it loses no commits.
+ * election is then preferable, because it loses no commits.  A voter that has lost an unknown
+ * amount of WAL does not vote (rule S8).
  */
 static bool
 responders_can_elect(const QuorumNode *node)
@@ -103,6 +104,7 @@ responders_can_elect(const QuorumNode *node)
 	for (int i = 0; i < set->count; i++)
 	{
 		if (!quorum_members_votes(set, node->peers[i].id) ||
+			(node->peers[i].recovering && !node->peers[i].votes) ||
 			!(node->peers[i].answered || node->peers[i].id == node->hard.node_id))
 			continue;
 		votes++;

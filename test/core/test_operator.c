@@ -299,7 +299,14 @@ force(void)
 	test_claim(host.node.leader == 2, "the promise runs");
 	wait_us(LEASE);
 	member(1)->kind = QUORUM_LEARNER;
-	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "not a voter"), "nor who has no vote");
+	strcpy(member(1)->site, "west");
+	strcpy(member(2)->site, "east");
+	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "not a voter"), "nor a learner at another site");
+	member(1)->site[0] = member(2)->site[0] = '\0';
+	host.facts.late = true;
+	(void) test_facts(&host);
+	test_claim(refused(request(QUORUM_ADMIN_FORCE, ""), "delayed standby"), "nor a delayed standby");
+	host.facts.late = false;
 	member(1)->kind = QUORUM_VOTER;
 	host.facts.fsync_off = true;
 	(void) test_facts(&host);
@@ -340,6 +347,17 @@ force(void)
 	(void) test_message(&host, &beat);
 	test_claim(host.node.role == QUORUM_ROLE_FOLLOWER,
 			   "but for one in a term beyond that: of two leaders one gives way (F2, F5)");
+}
+
+static void
+force_learner(void)
+{
+	follow_paused();
+	wait_us(2 * LEASE);
+	member(1)->kind = QUORUM_LEARNER;
+	test_claim(ask(request(QUORUM_ADMIN_FORCE, "")) == NULL && host.node.role == QUORUM_ROLE_LEADER &&
+			   member(1)->kind == QUORUM_VOTER && member(2)->becomes == QUORUM_VOTER,
+			   "a learner at the site of the voters can be forced, and they regain their votes (F1)");
 }
 
 /* On either side of a cut an operator decides, one of them in a later term than the other. */
@@ -599,6 +617,7 @@ main(void)
 	who_stands_in_a_pause();
 	resume_without_a_leader();
 	force();
+	force_learner();
 	force_two();
 	force_waits_for_promises();
 	kinds();
