@@ -3,6 +3,7 @@
  *	  pg_quorum pause, resume, set, force: what only an operator decides.
  */
 #include "bin/cluster/admin_function_call.h"
+#include "bin/cluster/best_copy.h"
 
 #define ANSWER_MS 20000
 #define PAUSE_MAX_S 86400
@@ -39,7 +40,7 @@ COMMON_HELP;
 static const char force_help[] =
 "pg_quorum force: make a member the leader without a majority. Data may be lost.\n\n"
 "Usage:\n  pg_quorum force NAME [connection options]\n\n"
-"Use this only if most voters are permanently lost. The command shows what may be lost, and\n"
+"Use this only if most voters or their WAL are lost. The command shows what may be lost, and\n"
 "asks you to confirm by typing the member's name. Members that return follow the new leader,\n"
 "and vote again when they have caught up.\n\n"
 "Exit codes: 0 success, 1 refused or failed, 3 no member reachable, 4 invalid options.\n\n"
@@ -272,7 +273,7 @@ force(const AdminOptions *admin, const Survey *survey)
 	if (survey->leader != NULL)
 		return refuse_exit("\"%s\" is already the leader, so there is nothing to force",
 						   psprintf("To change the leader, use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
-	if (survey->voters_reachable >= survey->quorum)
+	if (survey->voters_reachable >= survey->quorum && !survey->lost_wal)
 		pg_log_warning("%d of %d voters are reachable, which is enough to elect a leader; before you confirm, run "
 					   "\"%s\" to see why none is elected",
 					   survey->voters_reachable, survey->voters, command_line_for_hint("check"));
@@ -280,6 +281,7 @@ force(const AdminOptions *admin, const Survey *survey)
 													psprintf("force %s", chosen->name));
 	if (session == NULL)
 		return EXIT_DEGRADED;
+	best_copy_warn_unless_chosen(survey, chosen);
 	tell_what_may_be_lost(survey, chosen);
 	answer = ask_text("To continue, type the name of the member: ", true);
 	if (answer == NULL || strcmp(answer, chosen->name) != 0)
@@ -287,6 +289,9 @@ force(const AdminOptions *admin, const Survey *survey)
 	if (admin_call_function(session, "SELECT quorum.force($1)", 1, values, 70000, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf("%s is now the leader and accepts writes; the other members do not vote until they have caught up\n", chosen->name);
+	if (strcmp(chosen->kind, "learner") == 0)
+		printf("%s stays a voter; to change that, switch over and run \"%s\"\n", chosen->name,
+			   command_line_for_hint(psprintf("set %s --kind=learner", chosen->name)));
 	return EXIT_FINE;
 }
 

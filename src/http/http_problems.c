@@ -22,6 +22,8 @@
 
 #define OWN_REASON		"{member}: {detail}"
 #define CLONE_ADVICE	"replace all of its data with a copy of a sound member. Run on its host:"
+#define SILENT_LEADER	"{member} is the leader, but does not answer queries from this host: {detail}"
+#define RESTART_ADVICE	"If it does not answer on its own host either, restart it: kill its postmaster with SIGKILL, and start the server."
 
 /* A failed test of something that a failover or a rejoin needs.  The cause follows "words". */
 /* advice: failed-probe */
@@ -49,9 +51,14 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_SESSION_ERROR] = {HTTP_FAILURE, .text = "{member} rejects our session: {detail}",
 		.advice = "Its server log shows the cause."},
 	[HTTP_PROBLEM_LEADER_SILENT] = {HTTP_FAILURE,
-		.text = "{member} is the leader, but does not answer queries from this host: {detail}",
+		.text = SILENT_LEADER,
 		.advice = "If clients get no answer either, switch over to another member:",
 		.command = "pg_quorum switchover"},
+	[HTTP_PROBLEM_NEEDED_LEADER_SILENT] = {HTTP_FAILURE, .text = SILENT_LEADER,
+		.advice = "The other members could not commit without it. " RESTART_ADVICE},
+	[HTTP_PROBLEM_MEMBER_SILENT] = {HTTP_FAILURE,
+		.text = "{member} is running, but does not answer queries from this host: {detail}",
+		.advice = RESTART_ADVICE},
 	[HTTP_PROBLEM_UNELECTABLE] = {HTTP_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}"},
 	[HTTP_PROBLEM_NO_WAL] = {HTTP_FAILURE, .text = "{member} " PGQ_NO_WAL_TEXT "{: detail}",
 		.advice = "Its server log shows the cause."},
@@ -146,6 +153,10 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_SITE_LOST] = {HTTP_FAILURE, .text = "{detail}",
 		.advice = "Commits that have not reached that site will be lost. Run on the host of {member}:",
 		.command = "pg_quorum takeover --site={argument}", .on_member = true},
+	[HTTP_PROBLEM_NO_BEST_COPY] = {HTTP_FAILURE,
+		.text = "if no other voter can be started, you must choose a leader, but none of the following is known to have the best copy",
+		.advice = "See \"Disaster recovery\" in the manual. On the host of the member that you choose, run \"pg_quorum force NAME -D DIRECTORY\"."},
+	[HTTP_PROBLEM_COPY] = {HTTP_FAILURE, .text = "{member} {detail}"},
 };
 
 /* Append up to "length" bytes of text to a string, as far as they fit. */

@@ -9,6 +9,7 @@
  */
 #include "member_survey.h"
 
+#include "best_copy.h"
 #include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
 
@@ -54,6 +55,23 @@ rejects_only_us(const Member *member)
 							strcmp(code, "42501") == 0 || strcmp(code, "3D000") == 0);
 }
 
+/* Return true if the voters other than the leader could elect one of them, and commit. */
+static bool
+can_commit_without_leader(const Survey *survey)
+{
+	int			votes = 0;
+
+	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
+	{
+		if (m != survey->leader && strcmp(m->kind, "learner") != 0 && m->reachable &&
+			!m->port_closed && !is_true(member_get_members_view_column(m, "left_out")) &&
+			(member_is_witness(m) || m->streaming ||
+			 is_true(member_get_members_view_column(m, "electable"))))
+			votes++;
+	}
+	return votes >= survey->quorum;
+}
+
 /*
  * Report why our session on the member failed, if that says something about its health.
  *
@@ -85,7 +103,10 @@ fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth 
 	else if (strcmp(code, "XX000") == 0 || ((lacks_object || rejects_member) && is_current))
 		info->session_error_kind = HTTP_PROBLEM_SESSION_ERROR;
 	else if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
-		info->session_error_kind = HTTP_PROBLEM_LEADER_SILENT;
+		info->session_error_kind = can_commit_without_leader(survey) ?
+			HTTP_PROBLEM_LEADER_SILENT : HTTP_PROBLEM_NEEDED_LEADER_SILENT;
+	else if (survey->leader == NULL && e != NULL && e->hangs)
+		info->session_error_kind = HTTP_PROBLEM_MEMBER_SILENT;
 	else
 		return;
 	info->session_error = member->error != NULL ? member->error : "its port is not known";
@@ -167,25 +188,6 @@ fill_successor_health(const Survey *survey, HttpCluster *cluster)
 /* ---- advice when there is no leader ---- */
 
 /*
- * Return true if the WAL of "one" ends after that of "other", comparing timelines first and then
- * LSNs.  An unknown value counts as zero.
- */
-bool
-member_has_more_wal(const Member *one, const Member *other)
-{
-	uint32		a[2] = {0};
-	uint32		b[2] = {0};
-	int			timelines = (one->timeline != NULL ? atoi(one->timeline) : 0) -
-		(other->timeline != NULL ? atoi(other->timeline) : 0);
-
-	if (timelines != 0)
-		return timelines > 0;
-	(void) (one->lsn != NULL && sscanf(one->lsn, "%X/%X", &a[0], &a[1]));
-	(void) (other->lsn != NULL && sscanf(other->lsn, "%X/%X", &b[0], &b[1]));
-	return a[0] != b[0] ? a[0] > b[0] : a[1] > b[1];
-}
-
-/*
  * Return the member's data directory.  If the member does not respond, or we lack the privilege to
  * read the setting, return the placeholder DIRECTORY.
  */
@@ -230,36 +232,6 @@ survey_problem_command(const Survey *survey, const HttpProblem *problem)
 }
 
 /*
- * Suggest "pg_quorum takeover", which moves the leadership to another site (data center).  Called
- * when no voter responds.  All voters are at one site, so we look for a responding learner at
- * another site that is not a delayed standby.
- */
-static void
-advise_takeover(Survey *survey)
-{
-	const char *voter_site = NULL;
-
-	for (int i = 0; i < survey->count; i++)
-		if (strcmp(survey->members[i].kind, "voter") == 0)
-			voter_site = member_get_members_view_column(&survey->members[i], "site");
-	for (int i = 0; i < survey->count && voter_site != NULL; i++)
-	{
-		const Member *member = &survey->members[i];
-		const char *site = member_get_members_view_column(member, "site");
-		HttpProblem *problem;
-
-		if (member->endpoint == NULL || strcmp(member->kind, "learner") != 0 || site == NULL ||
-			strcmp(site, voter_site) == 0 || member_query_is_delayed(survey, member))
-			continue;
-		problem = http_report_add(&survey->health, HTTP_PROBLEM_SITE_LOST, member->name,
-								  psprintf("if site %s is permanently lost, site %s can take over",
-										   voter_site, site));
-		strlcpy(problem->argument, shell_quote_word(site), sizeof(problem->argument));
-		return;
-	}
-}
-
-/*
  * Return true if the voters that do not respond could have a leader among them.  A voter counts
  * unless its host has refused our connection, or it is a witness that a responding member hears.
  */
@@ -294,52 +266,12 @@ is_majority_down(const Survey *survey, HttpProblemKind own_problem)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		const Endpoint *e = member->failed_endpoint;
 
-		if (strcmp(member->kind, "learner") != 0 &&
-			(member->reachable || member->denied ||
-			 (e != NULL && (e->result_count > 0 || e->sqlstate[0] != '\0'))))
+		if (strcmp(member->kind, "learner") != 0 && member_is_running(member))
 			running++;
 	}
 	return running < survey->quorum && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER &&
 		own_problem != HTTP_PROBLEM_PAUSED;
-}
-
-/*
- * Suggest forcing the responding voter with the most WAL to become the leader, and mention it if an
- * unreachable voter is known to have had more.  If no voter responds, suggest a site takeover
- * instead.  Forcing is not suggested if another leader may be serving.
- */
-static void
-advise_force(Survey *survey, HttpProblemKind kind)
-{
-	const Member *best = NULL;
-	const Member *lost = NULL;
-	const char *loss = kind == HTTP_PROBLEM_WAL_LOST ? "commits that it lacks will be lost" :
-		"commits that only they have will be lost";
-
-	for (int i = 0; i < survey->count; i++)
-	{
-		const Member *member = &survey->members[i];
-
-		if (strcmp(member->kind, "voter") != 0)
-			continue;
-		if (member->endpoint != NULL && (best == NULL || member_has_more_wal(member, best)))
-			best = member;
-		if (member->endpoint == NULL && (lost == NULL || member_has_more_wal(member, lost)))
-			lost = member;
-	}
-	if (best == NULL)
-	{
-		advise_takeover(survey);
-		return;
-	}
-	if (survey->isolated)
-		return;
-	if (lost != NULL && member_has_more_wal(lost, best))
-		loss = psprintf("commits after %s will be lost (%s had WAL up to %s)",
-						best->lsn ? best->lsn : "its WAL", lost->name, lost->lsn ? lost->lsn : "more");
-	http_report_add(&survey->health, kind, best->name, loss);
 }
 
 /* Link a problem to the member that it concerns, and supply what its command needs to know. */
@@ -370,22 +302,24 @@ strip_fractional_seconds(const char *timestamp)
 
 /*
  * Return the reason that the reference member reports, or else that of a member that waits for an
- * operator.  A member that was down during the pre-vote (rule E17) may not know of that wait.
+ * operator.  A member that was down during the pre-vote (rule E17) may not know of that wait.  A
+ * report of lost WAL comes first, because a learner may not know of it.
  */
 static const char *
 find_no_leader_reason(const Survey *survey)
 {
 	const char *reason = result_field(survey->reference->results[0], 0, "reason");
 
-	if (reason != NULL && reason[0] != '\0')
-		return reason;
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
+		HttpProblemKind kind = member->endpoint == NULL ? HTTP_PROBLEM_OTHER :
+			http_problem_kind_of_reason(member->reason);
 
-		if (member->endpoint != NULL &&
-			http_problem_kind_of_reason(member->reason) == HTTP_PROBLEM_AWAITS_FAILOVER)
+		if (kind == HTTP_PROBLEM_WAL_LOST && http_problem_kind_of_reason(reason) != kind)
 			return member->reason;
+		if (kind == HTTP_PROBLEM_AWAITS_FAILOVER && (reason == NULL || reason[0] == '\0'))
+			reason = member->reason;
 	}
 	return reason;
 }
@@ -430,6 +364,7 @@ survey_evaluate_health(Survey *survey)
 		cluster.no_leader_reason = reason;
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
+	survey->lost_wal = own_problem == HTTP_PROBLEM_WAL_LOST;
 	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
 		could_others_have_leader(survey) && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER &&
 		own_problem != HTTP_PROBLEM_WAL_LOST;
@@ -444,9 +379,9 @@ survey_evaluate_health(Survey *survey)
 		http_problem_kind_of_reason(survey->leader->reason) == HTTP_PROBLEM_STANDBY_CLUSTER)
 		http_report_add(health, HTTP_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
 	if (survey->leader == NULL && survey->removed == NULL && is_majority_down(survey, own_problem))
-		advise_force(survey, HTTP_PROBLEM_MAJORITY_LOST);
+		best_copy_advise(survey, HTTP_PROBLEM_MAJORITY_LOST);
 	else if (survey->leader == NULL && own_problem == HTTP_PROBLEM_WAL_LOST)
-		advise_force(survey, own_problem);
+		best_copy_advise(survey, own_problem);
 	survey->code = health->health == HTTP_HEALTHY ? EXIT_FINE :
 		health->health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
 }

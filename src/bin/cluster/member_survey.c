@@ -14,6 +14,8 @@
 #include "bin/base/file_io.h"
 #include "http/http_reason_texts.h"
 
+#define DAMAGE_QUERY_MS 10000
+
 /*
  * Query sent to every server.  It yields two results: the server's own status (one row), and its
  * view of all members.
@@ -263,6 +265,34 @@ member_is_witness(const Member *member)
 	return strcmp(member->kind, "witness") == 0 ||
 		(strcmp(member->kind, "learner") == 0 && member->endpoint == NULL && member->reachable &&
 		 member->pg_port == NULL);
+}
+
+/*
+ * Return true if another member hears this one, or a server at its address has answered us at all.
+ */
+bool
+member_is_running(const Member *member)
+{
+	const Endpoint *e = member->failed_endpoint;
+
+	return member->reachable || member->denied ||
+		(e != NULL && (e->result_count > 0 || e->sqlstate[0] != '\0'));
+}
+
+/*
+ * Query the member for the kinds of damage that it has recorded; see
+ * src/pg/base/damage_marker_files.h.  Returns them as a list for the user, which is empty if there
+ * are none, or NULL if the query fails.  A file name with a further suffix is a temporary file,
+ * which a killed process may have left behind.
+ */
+const char *
+member_query_damage(const Survey *survey, const Member *member)
+{
+	return query_value_if_possible(member->endpoint,
+								   "SELECT coalesce(pg_catalog.string_agg(pg_catalog.split_part(name, '.', 3), ', ' ORDER BY name), '')"
+								   " FROM pg_catalog.pg_ls_dir('pg_quorum', true, false) AS name"
+								   " WHERE name OPERATOR(pg_catalog.~) '^pgsql_tmp[.]damage[.][a-z_]+$'",
+								   Max(survey->spec->timeout_ms, DAMAGE_QUERY_MS));
 }
 
 /*

@@ -62,6 +62,7 @@ typedef struct Survey
 								 * the leader itself did not respond */
 	const char *removed;		/* name of the member that was asked, if it has been removed */
 	bool		isolated;		/* we know no leader, but the voters out of reach could have one */
+	bool		lost_wal;		/* too many voters have lost WAL to elect a leader */
 	bool		in_transition;	/* a member's port is closed, but the leader has not noticed yet */
 	const char *term;
 	const char *paused_until;	/* end of the failover pause; NULL if not paused */
@@ -79,8 +80,6 @@ typedef struct Survey
 extern void survey_evaluate_health(Survey *survey);
 
 extern void survey_reevaluate_requiring_streaming(Survey *survey);
-
-extern bool member_has_more_wal(const Member *one, const Member *other);
 
 extern const char *survey_format_command_with_datadir(const Survey *survey, const Member *member,
 													  const char *command);
@@ -131,6 +130,9 @@ extern bool member_query_is_delayed(const Survey *survey, const Member *member);
 
 extern bool member_is_delayed(const Member *member);
 extern bool member_is_witness(const Member *member);
+extern bool member_is_running(const Member *member);
+
+extern const char *member_query_damage(const Survey *survey, const Member *member);
 
 extern bool member_is_delayed_and_rejects_password(const Member *member);
 

@@ -11,20 +11,8 @@
  */
 #include "join.h"
 
+#include "bin/cluster/best_copy.h"
 #include "core/quorum_upstream.h"
-
-/*
- * Return true if the member has recorded evidence of damage; see src/pg/base/damage_marker_files.h.
- * A name with a further suffix is a temporary file, which a killed process may have left behind.
- */
-static bool
-is_damaged(const Member *member)
-{
-	return query_value_if_possible(member->endpoint,
-								   "SELECT name FROM pg_catalog.pg_ls_dir('pg_quorum', true, false) AS name"
-								   " WHERE name OPERATOR(pg_catalog.~) '^pgsql_tmp[.]damage[.][^.]+$'",
-								   10000) != NULL;
-}
 
 /* Return why this standby cannot be cloned, as text for the user, or NULL if it can. */
 static const char *
@@ -42,7 +30,7 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 		return "it is a delayed standby";
 	if (atoll(lag) > (long long) QUORUM_UPSTREAM_MAX_LAG_BYTES)
 		return psprintf("it is %lld MB behind", atoll(lag) / (1024 * 1024));
-	return is_damaged(member) ? "it is damaged" : NULL;
+	return member_is_damaged(survey, member) ? "it is damaged" : NULL;
 }
 
 /* Return true if the member is at the site that the new member will be at. */
@@ -106,6 +94,20 @@ add_standbys(const Join *join, const Survey *survey, bool same_site, const Membe
 }
 
 /*
+ * Log an error and return false if the leader's pages may be ahead of its WAL (rule P16).  No test
+ * would find that damage in a copy.
+ */
+bool
+join_check_leader_can_be_copied(const Survey *survey)
+{
+	const char *damage = member_query_damage(survey, survey->leader);
+
+	return damage == NULL || strstr(damage, "pages_ahead") == NULL ||
+		refuse("the leader \"%s\" has lost WAL, so a copy of its data may be corrupt",
+			   "Repair it first; see \"Voters have lost WAL\" in the manual.", survey->leader->name);
+}
+
+/*
  * Fill "sources" (MEMBERS_MAX entries) with the members to clone, best first, and return their
  * number.  The leader is always among them.  It comes after the best standby at the new member's
  * site, or last if it is damaged.
@@ -115,7 +117,7 @@ join_list_clone_sources(const Join *join, const Survey *survey, const Member **s
 {
 	int			nearby = add_standbys(join, survey, true, sources, 0);
 	int			count = add_standbys(join, survey, false, sources, nearby);
-	int			at = is_damaged(survey->leader) ? count : Min(nearby, 1);
+	int			at = member_is_damaged(survey, survey->leader) ? count : Min(nearby, 1);
 
 	for (int i = count; i > at; i--)
 		sources[i] = sources[i - 1];

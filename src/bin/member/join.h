@@ -66,6 +66,8 @@ extern void join_log_check_warnings_for_topic(const Join *join, const char *topi
 
 extern bool join_is_at_leader_site(const Join *join, const Survey *survey);
 
+extern bool join_check_leader_can_be_copied(const Survey *survey);
+
 extern int	join_list_clone_sources(const Join *join, const Survey *survey, const Member **sources);
 
 extern bool join_has_same_address(const Join *join, const Member *member);

@@ -11,6 +11,7 @@
  * operator the possible data loss and the risk of split brain.
  */
 #include "bin/cluster/admin_function_call.h"
+#include "bin/cluster/best_copy.h"
 #include "bin/host/setup.h"
 #include "bin/member/inherit_attributes.h"
 
@@ -62,7 +63,8 @@ choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
 			delayed = member;
 		else if (best == NULL ||
 				 (voters_first && votes != (strcmp(best->kind, "voter") == 0) ? votes :
-				  member_has_more_wal(member, best)))
+				  member_has_more_wal(member, best) ||
+				  (!member_has_more_wal(best, member) && member_is_damaged(survey, best))))
 			best = member;
 	}
 	if (best == NULL && delayed != NULL)
@@ -325,6 +327,7 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 								" FROM quorum.check_takeover($1)", 1, values, 20000, &lost);
 	if (found == NULL)
 		return EXIT_DEGRADED;
+	best_copy_warn_unless_chosen(survey, next);
 	printf("%s would become the leader, with WAL up to %s on timeline %s\n", next->name,
 		   next->lsn ? next->lsn : "?", next->timeline ? next->timeline : "?");
 	print_data_loss_estimate(found, next);

@@ -22,7 +22,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bin/cluster/member_survey.h"
+#include "bin/cluster/best_copy.h"
 #include "bin/host/declared_secret.h"
 #include "net/forming_marker.h"
 #include "net/transport_tls.h"
@@ -368,7 +368,7 @@ has_forming_marker(const Endpoint *server)
 static void
 examine_leaderless_cluster(const Up *up, const Survey *survey, Observation *seen)
 {
-	const Member *best = NULL;
+	const Member *best;
 
 	if (survey->count > 0 && !is_majority_lost(up, survey, seen))
 		return;
@@ -381,11 +381,11 @@ examine_leaderless_cluster(const Up *up, const Survey *survey, Observation *seen
 	/* "pg_quorum force" cannot connect to a member that still rejects clients. */
 	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
 	{
-		if (m->endpoint != NULL && strcmp(m->kind, "voter") == 0 &&
-			!has_forming_marker(m->endpoint) && (best == NULL || member_has_more_wal(m, best)))
-			best = m;
+		if (m->endpoint != NULL && strcmp(m->kind, "voter") == 0 && !has_forming_marker(m->endpoint))
+			seen->must_start_over = false;
 	}
-	if (best == NULL)
+	best = best_copy_to_force(survey);
+	if (best == NULL || has_forming_marker(best->endpoint))
 		return;
 	seen->must_start_over = false;
 	strlcpy(seen->force_member, best->name, sizeof(seen->force_member));
