@@ -161,6 +161,20 @@ QuorumWalDamage::apply(floor_file($standby), 40, 'changed');
 starts_with_alarm($standby, 'a damaged ack_floor is not taken for a low one');
 ($leader, $standby, $behind) = has_healed('that needs no operator');
 
+# ---- a rewind without a record of the quorum's position ----
+
+my @sessions = $cluster->write_alone($leader, 'INSERT INTO t VALUES (NULL)');
+crash($leader);
+unlink floor_file($leader) or die "unlink: $!";
+$cluster->wait_for_leader;
+my $offset = $cluster->log_size($leader);
+$cluster->start_without_waiting($leader);
+like_eventually(
+	sub { $cluster->log_since($leader, $offset) },
+	qr/was rewound from .*: discarded 1 commit,/,
+	'without that record, a discarded commit is not called unconfirmed');
+($leader, $standby, $behind) = has_healed('the other commits remain');
+
 # ---- the second defence ----
 
 my $intact = elect_without_commit($leader, $standby, $behind);
@@ -196,6 +210,7 @@ $cluster->wait_until(
 	});
 $problem = $cluster->wait_until('the advice', sub { problem_in(output_of('status', $leader), qr/can be forced/) });
 my ($chosen) = $problem =~ /pg_quorum force (\S+)/;
+isnt($chosen, $leader->{quorum_name}, 'status does not name the damaged leader');
 $commits--;
 follow_advice('wal-lost', $problem, input => "$chosen\n", solved => sub { output_of('status', $leader) =~ /healthy/ });
 has_healed('the earlier commits remain');
