@@ -49,8 +49,8 @@
 
 static bool requested = false;
 static uint64 probe_until = 0;	/* monotonic time until which the source is probed */
-static bool confirmed_before_fork = false;	/* the saved position of the quorum was on the discarded
-											 * WAL's timeline, but not in that WAL */
+static bool knew_quorum_position = false;	/* rule W15 had a position on the last discarded
+											 * timeline, and has thus tested the discarded WAL */
 
 /* A completed rewind or clone that has not been written to quorum.history yet. */
 static struct
@@ -388,9 +388,9 @@ pgq_rejoin_review_confirmed_position(void)
 
 	if (!pgq_journal_read(&journal) || journal.phase != PGQ_REJOIN_PLACED)
 		return;
-	if (quorum_walpos_compare(confirmed, journal.fork) <= 0)
-		confirmed_before_fork = confirmed.tli == journal.end.tli;
-	else if (confirmed.tli <= journal.end.tli || journal.end.tli == 0)
+	knew_quorum_position = confirmed.tli == journal.end.tli;
+	if (quorum_walpos_compare(confirmed, journal.fork) > 0 &&
+		(confirmed.tli <= journal.end.tli || journal.end.tli == 0))
 		pgq_ack_floor_forget_confirmed();
 }
 
@@ -478,7 +478,7 @@ write_history_entry(void)
 	static PgqRollback rollback;
 	const PgqJournal *journal = &pending_history.journal;
 	bool		automatic = was_discarded_automatically(journal);
-	bool		unconfirmed = automatic && confirmed_before_fork;
+	bool		unconfirmed = automatic && knew_quorum_position;
 	const char *verb = automatic ? "discarded" : "lost";
 	char		lost[PGQ_HISTORY_DETAIL_SIZE];
 	char		id[PGQ_ROLLBACK_ID_SIZE];
