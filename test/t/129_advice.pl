@@ -23,20 +23,15 @@ sub output_of
 	return $output;
 }
 
+sub token { return (output_of(1, 'token') =~ /^\s*(pgq\S+)$/m)[0] }
+
 sub output_of_join
 {
-	my ($token) = output_of(1, 'token') =~ /^\s*(pgq\S+)$/m;
 	my $port = PostgreSQL::Test::Cluster::get_free_port();
 
 	IPC::Run::run(
-		[
-			'pg_quorum', 'join', '-D', node(1)->basedir . '/new',
-			'--name=new', "--address=127.0.0.1:$port", $token // output_of(1, 'token')
-		],
-		'<',
-		\undef,
-		'>&',
-		\my $output);
+		[ 'pg_quorum', 'join', '-D', node(1)->basedir . '/new', '--name=new', "--address=127.0.0.1:$port", token() ],
+		'<', \undef, '>&', \my $output);
 	return $output;
 }
 
@@ -212,6 +207,19 @@ sub choose
 		solved => \&has_leader);
 }
 
+# Run the part of a hint of quorum.check() that the pattern captures, within the format.
+sub follow_hint
+{
+	my ($pattern, $format) = @_;
+	my $command = $cluster->wait_until("a hint like $pattern",
+		sub { ($cluster->on_leader('SELECT hint FROM quorum.check()') =~ $pattern)[0] });
+
+	return follow_advice(
+		$command, sprintf($format, $command),
+		sql => sub { $cluster->ask($cluster->leader, $_[0]) },
+		solved => \&has_leader);
+}
+
 sub forceable { my ($number) = @_; return qr/n$number can be forced/ }
 
 my @situations = (
@@ -222,11 +230,14 @@ my @situations = (
 			node(1)->append_conf('postgresql.conf', 'quorum.auto_rewind = off');
 			lose_wal(commit_on(1, 2));
 			await_problem(2, forceable(2));
-			unlike(follow('wal-lost', 1, forceable(2), input => "n2\n"), qr/warning/, 'force has no objection');
+			my $said = follow('wal-lost', 1, forceable(2), input => "n2\n");
+			unlike($said, qr/warning/, 'force has no objection');
 			commit_on(1, 2);
 			ok(!$cluster->seen_within(2, sub { kind_of(1) eq 'voter' }), 'commits will not wait for the clone');
 			follow('damage', 2, qr/n1: files are missing or damaged/);
 			is_eventually(sub { kind_of(1) }, 'voter', 'the repaired member votes again');
+			$cluster->let_lead(node(1));
+			follow_advice('wal-lost', $said, solved => sub { kind_of(2) eq 'learner' });
 		}
 	],
 	[
@@ -447,19 +458,44 @@ my @situations = (
 		}
 	],
 	[
-		'a standby is lost',
+		'the leader has a damaged page',
 		'voter voter voter',
 		sub {
-			my $name = 'remove';
-
+			commit_on(1, 2, 3);
+			damage_page(1);
+			follow('damage', 2, qr/n1: files are missing or damaged/);
+		}
+	],
+	[
+		'a standby cannot read its state file',
+		'voter voter voter',
+		sub {
+			commit_on(1, 2, 3);
+			node(3)->stop;
+			truncate node(3)->data_dir . '/pg_quorum/state', 10 or die "truncate: $!";
+			start(3);
+			my ($problem) = await_problem(1, qr/n3 cannot read its state file/);
+			node(3)->stop;
+			append_to_file(node(3)->basedir . '/token', token());
+			follow_advice(
+				'state-unreadable', $problem,
+				cwd => node(3)->basedir,
+				with => { DIRECTORY => node(3)->data_dir },
+				solved => sub { kind_of(3) eq 'voter' });
+		}
+	],
+	[
+		'a standby is lost, and has an unused slot',
+		'voter voter voter',
+		sub {
 			lose(3);
 			commit_on(1, 2);
-			my $hint = $cluster->wait_until('the hint',
-				sub { $cluster->on_leader(q{SELECT hint FROM quorum.check() WHERE hint ~ 'pg_quorum remove n3'}) });
-			follow_advice(
-				$name, $hint =~ s/(pg_quorum remove \S+ -D \S+).*/$1/sr,
-				with => { remove => 'remove --yes' },
-				solved => sub { kind_of(3) eq '' });
+			$cluster->on_leader(q{SELECT pg_create_physical_replication_slot('unused', true)});
+			follow_hint(qr/(pg_drop_replication_slot\('unused'\))/, 'SELECT %s');
+			is($cluster->on_leader(q{SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'unused'}),
+				0, 'the slot is gone');
+			follow_hint(qr/(pg_quorum remove n3 -D [\w\/.-]+)/, '%s --yes');
+			is(kind_of(3), '', 'the member is gone');
 		}
 	],
 	[
