@@ -23,31 +23,38 @@ my $leader = $cluster->leader;
 # A session that sleeps would notice the pipe.
 $leader->safe_psql('postgres', <<'SQL');
 CREATE TABLE t (word text);
+CREATE TABLE copied (word text);
 CREATE FUNCTION read_later() RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
-	WHILE pg_stat_file('read_now', true) IS NULL AND clock_timestamp() < now() + '2 min' LOOP END LOOP;
+	RAISE DEBUG '%', pause();
 	RETURN (SELECT word FROM t);
+END $$;
+CREATE FUNCTION announce(word text) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE NOTICE '%', word; RETURN word; END $$;
+CREATE FUNCTION pause() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	WHILE pg_stat_file('read_now', true) IS NULL AND clock_timestamp() < now() + '2 min' LOOP END LOOP;
 END $$
 SQL
 my %reads = (
 	'a query' => 'SELECT read_later()',
 	'an error' => 'SELECT read_later()::int',
 	'a DO block' => 'DO $$ BEGIN PERFORM read_later(); END $$',
-	'a notice' => q{DO $$ BEGIN RAISE NOTICE '%', read_later(); END $$});
+	'a notice' => q{DO $$ BEGIN RAISE NOTICE '%', read_later(); END $$},
+	'a notice of a running query' => 'DO $$ BEGIN RAISE DEBUG $x$%$x$, pause(); PERFORM announce(word) FROM t; END $$',
+	'a nested write' => q{DO $$ DECLARE w text := pause(); BEGIN
+		INSERT INTO copied SELECT word FROM t RETURNING word INTO w; RAISE NOTICE '%', w; END $$});
 
-# A notice leaves before its statement ends, so only the check of the nested query can stop it.
-my %sessions = ('a notice' => $cluster->session($leader));
-$sessions{'a notice'}->ask('SELECT 1');
 append_to_file($leader->data_dir . '/no_signal', '');
-($sessions{$_} //= $cluster->session($leader))->ask('SELECT 1') for keys %reads;
+my %sessions = map { $_ => $cluster->session($leader) } keys %reads;
+$_->ask('SELECT 1') for values %sessions;
 unlink $leader->data_dir . '/no_signal';
 
 # A session that waits for another one to read a catalog page would also notice the pipe, and exit without a message.
-$_->ask('SELECT word FROM t') for values %sessions;
+$_->ask('SELECT announce(word) FROM t, LATERAL (SELECT FROM copied) c') for values %sessions;
 
 my $worker = $cluster->ask($leader, 'SELECT worker_pid FROM quorum.status');
 $sessions{$_}->send($reads{$_}) for keys %reads;
-my $running = q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ~ 'read_[l]ater'};
+my $running = q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ~ 'read_[l]ater|[p]ause'};
 $cluster->wait_until('the readers run', sub { $cluster->ask($leader, $running) == keys %reads });
 my ($writer) = $cluster->write_alone($leader, q{INSERT INTO t VALUES ('unconfirmed')});
 my @processes = $cluster->processes($leader);
@@ -63,9 +70,9 @@ append_to_file($leader->data_dir . '/read_now', '');
 for my $kind (sort keys %reads)
 {
 	$sessions{$kind}->finished(30);
-	like($sessions{$kind}->error, qr/read refused/, "the read is refused: $kind");
+	like($sessions{$kind}->error, qr/(?:read|write) refused/, "the read is refused: $kind");
+	unlike($sessions{$kind}->error, qr/unconfirmed/, "the client does not get the row: $kind");
 }
-unlike($sessions{'a notice'}->error, qr/unconfirmed/, 'no notice has the row');
 
 kill 'CONT', @processes;
 $cluster->wait_until(

@@ -12,14 +12,60 @@
  */
 #include "postgres.h"
 
-#include <poll.h>
+#include <linux/futex.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
-#include "postmaster/postmaster.h"
+#include "miscadmin.h"
 #include "storage/pmsignal.h"
 
 #include "commit_gate_and_lease.h"
 
+/* A robust futex, together with the list through which the kernel finds it. */
+typedef struct RobustFutex
+{
+	struct robust_list_head head;
+	struct robust_list entry;
+	volatile uint32 owner;		/* PID of the holder, or FUTEX_OWNER_DIED */
+} RobustFutex;
+
 static uint64 published_lease;	/* quorum worker only: last lease end it stored; 0 if none */
+static const RobustFutex *postmaster_futex = NULL;	/* NULL if the kernel has no robust futexes */
+
+/*
+ * Make the postmaster hold a robust futex for the rest of its life.  Called from _PG_init().
+ *
+ * When the postmaster dies, its pipe closes, and waiting commits become visible without a quorum.
+ * PostmasterIsAlive() relies on a signal that can arrive milliseconds later.  Linux marks a robust
+ * futex before it closes any file, so a backend that sees such a commit also sees the mark.
+ *
+ * The futex is not in the server's shared memory, which the postmaster unmaps before it exits.
+ */
+void
+pgq_gate_hold_postmaster_futex(void)
+{
+	RobustFutex *futex = mmap(NULL, sizeof(*futex), PROT_READ | PROT_WRITE,
+							  MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+
+	if (futex == MAP_FAILED)
+		return;
+	futex->owner = getpid();
+	futex->entry.next = &futex->head.list;
+	futex->head.list.next = &futex->entry;
+	futex->head.futex_offset = offsetof(RobustFutex, owner) - offsetof(RobustFutex, entry);
+	if (syscall(SYS_set_robust_list, &futex->head, sizeof(futex->head)) == 0)
+		postmaster_futex = futex;
+}
+
+/* Like PostmasterIsAlive(), but never out of date.  Without the futex, it reads the pipe. */
+static inline bool
+postmaster_is_alive(void)
+{
+	if (unlikely(postmaster_futex == NULL))
+		return !IsUnderPostmaster || PostmasterIsAliveInternal();
+	return (postmaster_futex->owner & FUTEX_OWNER_DIED) == 0 && PostmasterIsAlive();
+}
 
 /*
  * Return true if this primary may serve clients: the quorum worker has allowed commits (opened the
@@ -35,23 +81,18 @@ pgq_gate_is_open_with_valid_lease(void)
 		return true;
 	return pgq_gate_is_open() &&
 		pgq_now_boot() < pg_atomic_read_u64(&pgq_shared->lease_until) &&
-		PostmasterIsAlive();
+		postmaster_is_alive();
 }
 
 /*
- * Bring PostmasterIsAlive() up to date.  Call between a read and its check of the lease.
- *
- * When the postmaster dies, its pipe closes, and waiting commits become visible without a quorum.
- * PostmasterIsAlive() relies on a signal that can arrive milliseconds later.  We poll before
- * PostgreSQL reads the pipe, because read() takes a kernel lock that all backends share.
+ * Like pgq_gate_is_open_with_valid_lease() on a member, but without the cost of reading the clock.
+ * If this is true, no commit has stopped waiting for the quorum so far.
  */
-void
-pgq_gate_poll_postmaster(void)
+bool
+pgq_gate_is_open_with_unrevoked_lease(void)
 {
-	struct pollfd watched = {.fd = postmaster_alive_fds[POSTMASTER_FD_WATCH],.events = POLLIN};
-
-	if (pgq_is_member() && pgq_gate_is_open() && poll(&watched, 1, 0) != 0)
-		(void) PostmasterIsAliveInternal();
+	return pgq_gate_is_open() && pg_atomic_read_u64(&pgq_shared->lease_until) != 0 &&
+		postmaster_is_alive();
 }
 
 /*
@@ -60,7 +101,7 @@ pgq_gate_poll_postmaster(void)
 const char *
 pgq_gate_refusal_reason(void)
 {
-	if (!PostmasterIsAlive())
+	if (!postmaster_is_alive())
 		return "The postmaster of this server has exited.";
 	if (pgq_is_member() && !pgq_gate_is_open())
 		return "This server is not, or not yet, the leader of the current term.";
@@ -94,7 +135,7 @@ pgq_gate_revoke_lease_if_expired(void)
 {
 	uint64		until = pg_atomic_read_u64(&pgq_shared->lease_until);
 
-	if (!PostmasterIsAlive())
+	if (!postmaster_is_alive())
 		return true;
 	while (until != 0)
 	{

@@ -11,7 +11,9 @@
 
 extern PGDLLEXPORT bool pgq_gate_is_open_with_valid_lease(void) pg_attribute_hot;
 
-extern void pgq_gate_poll_postmaster(void) pg_attribute_hot;
+extern bool pgq_gate_is_open_with_unrevoked_lease(void) pg_attribute_hot;
+
+extern void pgq_gate_hold_postmaster_futex(void);
 
 extern const char *pgq_gate_refusal_reason(void);
 

@@ -117,8 +117,6 @@ pgq_fence_check_read(void)
 void
 pgq_fence_confirm_read(void)
 {
-	if (is_top_level())
-		pgq_gate_poll_postmaster();
 	pgq_fence_check_read();
 	if (is_client() && depth == 0 && pgq_read_level_waits() &&
 		!pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease))
@@ -169,9 +167,6 @@ void
 pgq_fence_end_query(const QueryDesc *query)
 {
 	PlannedStmt *pstmt = query->plannedstmt;
-
-	if (is_top_level() && returns_answer(pstmt))
-		pgq_gate_poll_postmaster();
 
 	/* Also after a nested query, because its function can pass rows on in a notice. */
 	check_query(pstmt);
@@ -268,11 +263,14 @@ is_request(PlannedStmt *pstmt)
 		pgq_fence_shows_only_status(pstmt);
 }
 
-/* What is written without a lease would have to be rewound, so a write looks at it before, too. */
+/*
+ * What is written without a lease would have to be rewound, so a write looks at it before, too.
+ * A read can send rows and notices before it ends, so its snapshot must show no abandoned commit.
+ */
 static bool
 may_begin(const PlannedStmt *pstmt)
 {
-	if (!writes(pstmt) && pgq_shared != NULL && pgq_gate_is_open())
+	if (!writes(pstmt) && pgq_shared != NULL && pgq_gate_is_open_with_unrevoked_lease())
 		return true;
 	return pgq_gate_is_open_with_valid_lease();
 }
@@ -287,7 +285,6 @@ pgq_fence_judge_error(MemoryContext context, bool write)
 	if (!is_client() || (!write && pgq_read_level_is_local()) || RecoveryInProgress() ||
 		ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_OPERATOR_INTERVENTION)
 		return;
-	pgq_gate_poll_postmaster();
 	error_is_judged = is_top_level();
 	if (error_is_judged)
 		LWLockReleaseAll();		/* as the abort is about to; the wait takes locks of its own */
