@@ -82,12 +82,24 @@ archive_fetch_file(Archive *archive, const char *name, const char *work_name)
 {
 	char	   *destination = archive_work_path(archive, work_name);
 
+	(void) unlink(destination);
+	if (archive->replayed_segment != NULL && strcmp(name, archive->replayed_segment) == 0 &&
+		link(psprintf("%s/" REPLAYED_SEGMENT_FILE, archive->directory), destination) == 0)
+		return true;
 	if (run_restore_command(archive, name, destination))
 	{
 		strlcpy(archive->last_fetched, name, sizeof(archive->last_fetched));
 		return true;
 	}
 	return !archive->failed && link(psprintf("%s/pg_wal/%s", archive->directory, name), destination) == 0;
+}
+
+/* Return true if pg_wal has the file and restore_command does not return it. */
+bool
+archive_file_only_in_pg_wal(Archive *archive, const char *name)
+{
+	return file_exists(psprintf("%s/pg_wal/%s", archive->directory, name)) &&
+		!run_restore_command(archive, name, archive_work_path(archive, "again"));
 }
 
 /* Return true unless the user has chosen a timeline. */

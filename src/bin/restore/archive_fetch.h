@@ -34,6 +34,7 @@ typedef struct Archive
 	bool		consistency_known;	/* the target has been reached and found->consistent is final */
 	bool		failed;			/* a fatal error was logged, e.g.  restore_command cannot be run */
 	char		last_fetched[64];	/* last file that restore_command fetched successfully */
+	const char *replayed_segment;	/* name for which to read REPLAYED_SEGMENT_FILE, or NULL */
 	bool		records_after_damage;	/* the damaged segment has more records after the damage */
 	bool		segment_invalid;	/* the last segment requested exists but is not valid */
 	bool		segment_wrong_size;	/* the last segment requested has the wrong size, which makes
@@ -43,6 +44,7 @@ typedef struct Archive
 extern char *archive_work_path(const Archive *archive, const char *name);
 
 extern bool archive_fetch_file(Archive *archive, const char *name, const char *work_name);
+extern bool archive_file_only_in_pg_wal(Archive *archive, const char *name);
 
 extern bool archive_follows_latest_timeline(const Archive *archive);
 

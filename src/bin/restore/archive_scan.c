@@ -377,6 +377,22 @@ scan_for_skewed_commits(Archive *archive, uint64 first)
 }
 
 /*
+ * Record that the valid WAL ends inside this segment, unless only the backup's pg_wal has it.  An
+ * archived segment ends with a switch record or at its last byte.  But restore_command may also
+ * return partial segments, so this is no proof of damage.
+ */
+static void
+record_incomplete_segment(Archive *archive, uint64 segment)
+{
+	ArchiveScanResult *found = archive->found;
+	char	   *name =
+		archive_segment_name(archive, archive->history[archive->history_index].timeline, segment);
+
+	if (!archive_file_only_in_pg_wal(archive, name))
+		strlcpy(found->incomplete_segment, name, sizeof(found->incomplete_segment));
+}
+
+/*
  * Fetch and scan segments from "first" until we reach the target or the WAL ends.  If it ends,
  * check whether that is due to a gap.
  */
@@ -411,6 +427,8 @@ scan_segments(Archive *archive, uint64 first)
 		scan_for_skewed_commits(archive, segment);
 	if (archive->target_reached || archive->failed || archive->found->unreachable)
 		return;
+	if (bad_segment != NO_SEGMENT || archive->segment_invalid)
+		record_incomplete_segment(archive, Min(bad_segment, segment));
 	if (bad_segment != NO_SEGMENT)
 	{
 		/* The flag describes a later file, which in a pg_wal directory is a recycled segment. */
@@ -509,11 +527,13 @@ archive_predict_recovery_end(const char *directory, const char *restore_command,
 
 /*
  * Return true if the scan has found records that recovery has not read.  last_fetched is the last
- * segment that restore_command fetched for recovery, and last_missing names the last one that it
+ * segment that restore_command fetched for recovery, and last_missing names the latest one that it
  * failed to fetch, or is NULL.
  *
  * After a failed fetch, recovery reads the segment from pg_wal, where a backup tool may have put
  * it.  That copy can be incomplete, so it counts as read only if the archive has no other.
+ *
+ * Recovery that has read a complete segment to its end requests the next one.
  */
 static bool
 has_unread_records(Archive *archive, uint64 last_fetched, const char *last_missing)
@@ -522,8 +542,29 @@ has_unread_records(Archive *archive, uint64 last_fetched, const char *last_missi
 	uint64		missing = last_missing != NULL ? archive_segment_number(archive, last_missing) : 0;
 
 	if (last_scanned <= last_fetched)
-		return false;
+		return last_scanned == last_fetched && missing <= last_fetched &&
+			archive->found->incomplete_segment[0] == '\0';
 	return last_scanned > missing || !archive_segment_only_in_pg_wal(archive, missing);
+}
+
+/*
+ * If the archive's last segment is incomplete, recovery's requests do not show how far it got.  In
+ * that case scan again from segment "first", with the copy of segment "name" that recovery has
+ * read, and return true if that copy is damaged.  archive->found then has its last commit.
+ *
+ * A copy that is merely shorter is no error, because a partial segment may still grow.
+ */
+static bool
+is_replayed_copy_damaged(Archive *archive, uint64 first, const char *name)
+{
+	if (archive->found->incomplete_segment[0] == '\0')
+		return false;
+	archive->replayed_segment = name;
+	archive->history_index = 0;
+	archive->last_record_lsn = 0;
+	archive->found->last_commit_time[0] = '\0';
+	scan_segments(archive, first);
+	return archive->found->damaged;
 }
 
 /*
@@ -557,8 +598,9 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 		archive_fetch_segment(&archive, segment);
 	if (opened && !found->segment_available && !archive.failed)
 	{
+		first = segment - Min(segment - first, BATCH_SEGMENTS);
 		archive.history_index = 0;
-		scan_segments(&archive, segment - Min(segment - first, BATCH_SEGMENTS));
+		scan_segments(&archive, first);
 		found->timeline = archive.history[archive.history_index].timeline;
 		found->consistent = is_consistent_at(&archive, found->end_lsn);
 		found->target_reached = true;
@@ -568,11 +610,12 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 			found->end_lsn > segment * archive.segment_size;
 
 		/*
-		 * Recovery ended early if the archive has valid WAL in later segments.  The file that
+		 * Recovery ended early if the archive has valid WAL that it has not read.  The file that
 		 * recovery fetched must then have differed from the one that we just read.
 		 */
 		found->stopped_early = already_replayed && name != NULL && found->missing_count == 0 &&
-			has_unread_records(&archive, segment, last_missing);
+			(has_unread_records(&archive, segment, last_missing) ||
+			 is_replayed_copy_damaged(&archive, first, name));
 		if (found->stopped_early)
 		{
 			found->missing_count = 1;

@@ -115,6 +115,8 @@ typedef struct ArchiveScanResult
 	bool		damaged;		/* missing_segment exists but is corrupt */
 	bool		stopped_early;	/* recovery ended in missing_segment although the archive has no gap
 								 * there */
+	char		incomplete_segment[64];	/* the archive's last segment, if the valid WAL ends inside
+										 * it; "" = none */
 	bool		unreachable;	/* restore_command now fails for a file that it fetched before */
 	bool		nothing_fetched;	/* restore_command has never fetched a file */
 	bool		segment_available;	/* archive_verify_end_of_wal(): the requested segment is in the
@@ -149,6 +151,12 @@ extern bool archive_predict_recovery_end(const char *directory, const char *rest
  * for recovery.
  */
 #define LAST_SEGMENT_FILE "pg_quorum.segment"
+
+/*
+ * Hard link to the copy of that segment that recovery has replayed.  At its end, recovery fetches
+ * the segment of the last record again, and replaces that copy in pg_wal.
+ */
+#define REPLAYED_SEGMENT_FILE "pg_wal/pgsql_tmp.replayed"
 
 extern bool archive_verify_end_of_wal(const char *directory, const char *restore_command,
 									  const BackupInfo *backup, const RecoveryTarget *target,
