@@ -120,6 +120,7 @@ void
 pgq_features_before_promote(void)
 {
 	pgq_clock_save_replayed_upper_bound();
+	pgq_broadcast_save_before_promotion();
 }
 
 /*

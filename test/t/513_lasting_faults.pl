@@ -48,6 +48,80 @@ subtest 'the leader stops before it retries to save a cluster-wide change' => su
 	$standby->start;
 };
 
+# Directories in the place of its temporary files keep a server from saving a cluster-wide change, but not from checkpoints.
+sub obstacles
+{
+	my ($node) = @_;
+	return map { $node->data_dir . "/pg_logical/quorum_settings.tmp$_" } 0 .. 30;
+}
+
+sub work_mem_becomes
+{
+	my ($value, $name) = @_;
+
+	settle();
+	is_eventually(
+		sub {
+			join ' ', map { $cluster->on($_, 'SHOW work_mem') } $cluster->leader, $cluster->followers;
+		},
+		"$value $value",
+		$name);
+	return;
+}
+
+# Kill the leader after a checkpoint, and have it elected again while the other server is down.
+sub lead_again_after_checkpoint
+{
+	my ($leader, $other) = @_;
+
+	like($cluster->log_since($leader), qr/could not apply the cluster-wide configuration/, 'the change is unsaved');
+	$leader->safe_psql('postgres', 'CHECKPOINT');
+	$cluster->kill_all($leader);
+	rmdir for obstacles($leader);
+	$cluster->start_without_waiting($leader);
+	is_eventually(sub { $cluster->on($leader, 'SELECT quorum.is_leader()') }, 't', 'the same server leads again');
+	$cluster->start_without_waiting($other);
+	return;
+}
+
+subtest 'the leader is killed with an unsaved change' => sub {
+	my ($leader, $standby) = settle();
+
+	mkdir for obstacles($leader);
+	$leader->safe_psql('postgres', q{SELECT quorum.settings_set('work_mem', '7MB')});
+	$cluster->kill_all($standby);
+	$leader->safe_psql('postgres', 'CREATE TABLE standby_is_left_out ()');
+	lead_again_after_checkpoint($leader, $standby);
+	work_mem_becomes('7MB', 'a former leader undoes no change');
+};
+
+subtest 'a standby is promoted with an unsaved change' => sub {
+	my ($leader, $standby) = settle();
+
+	mkdir for obstacles($standby);
+	$leader->safe_psql('postgres', q{SELECT quorum.settings_set('work_mem', '8MB')});
+	$cluster->kill_all($leader);
+	$cluster->wait_for_leader(not => $leader);
+	lead_again_after_checkpoint($standby, $leader);
+	work_mem_becomes('8MB', 'a promoted standby undoes no change');
+};
+
+subtest 'a change does not reach the cluster' => sub {
+	my ($leader, $standby) = settle();
+
+	chmod 0500, $leader->data_dir . '/pg_quorum';
+	my (undef, undef, $error) = $leader->psql('postgres', q{SELECT quorum.settings_set('work_mem', '9MB')});
+	chmod 0700, $leader->data_dir . '/pg_quorum';
+	like($error, qr/could not save the change of the cluster-wide/, 'a change that a crash could undo is rejected');
+	work_mem_becomes('8MB', '... and has no effect');
+
+	my ($writer) = $cluster->write_alone($leader, q{SELECT quorum.settings_set('work_mem', '10MB')});
+	$cluster->kill_all($leader);
+	$cluster->wait_for_leader(not => $leader);
+	$cluster->start_without_waiting($leader);
+	work_mem_becomes('8MB', 'a change that a failover has discarded does not return');
+};
+
 subtest 'the quorum worker restarts after lost WAL was streamed again' => sub {
 	my (undef, $standby) = settle();
 

@@ -63,7 +63,9 @@ extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event) pg_attrib
 
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
+extern void pgq_broadcast_require_saved_payload(void);
 extern void pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record);
+extern void pgq_broadcast_save_before_promotion(void);
 extern PGDLLEXPORT void pgq_broadcast_retry_main(Datum arg);
 
 extern void pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end);

@@ -25,8 +25,9 @@
  *
  * A payload stays in shared memory until it is in the file.  After any failure, a background worker
  * saves and applies it again.  Replay passes no checkpoint while a payload is unsaved, because a
- * restart would then lose it.  A leader's checkpoints cannot wait, so the postmaster makes a last
- * attempt before it discards shared memory.
+ * restart would then lose it.  A leader's checkpoints cannot wait, so a leader first writes the
+ * payload to PENDING_PAYLOAD_FILE, where the next start finds it.  The postmaster also makes a last
+ * attempt before it discards shared memory, because a delayed standby receives a record only once.
  *
  * An LWLock protects the payload file.  Changes are serialized by pgq_broadcast_lock().
  */
@@ -42,6 +43,7 @@
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "storage/fd.h"
 #include "storage/ipc.h"
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
@@ -68,6 +70,12 @@
  * server has become a member.
  */
 #define INITIAL_PAYLOAD_FILE	"pg_logical/quorum_given"
+
+/*
+ * File with a payload that PGQ_BROADCAST_FILE may still lack, in the same format.  Its LSN need
+ * only exceed that of the previous payload.
+ */
+#define PENDING_PAYLOAD_FILE	"pg_quorum/pgsql_tmp.broadcast"
 #define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
 #define REPEATED_MAGIC			PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members
 														 * that missed it */
@@ -107,7 +115,7 @@ static XLogRecPtr insert_broadcast_record(const char *magic, const char *payload
 static bool server_is_member(void);
 static void apply_payload(const char *payload, const char *previous_payload, const char *source);
 static void store_and_apply_payload(const char *payload, XLogRecPtr end, bool is_repeated);
-static void require_saved_payload(void);
+static void require_pending_file(const char *payload);
 static void init_shared(void);
 
 /*
@@ -164,7 +172,7 @@ pgq_broadcast_mark_xact_changes_config(void)
 	pgq_broadcast_require_home_database();
 	if (tables_changed)
 		return;
-	require_saved_payload();
+	pgq_broadcast_require_saved_payload();
 	tables_changed = true;
 	pgq_broadcast_restore_missing_rows();
 }
@@ -192,10 +200,12 @@ pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			pgq_broadcast_lock();
+			pgq_broadcast_require_saved_payload();
 			pending_payload = build_payload_from_tables();
 			pgq_features_validate_broadcast(pending_payload);
 			pgq_fence_wait_early();
 			HOLD_INTERRUPTS();
+			require_pending_file(pending_payload);
 			pending_end_lsn = insert_broadcast_record(RECORD_MAGIC, pending_payload);
 			break;
 		case XACT_EVENT_COMMIT:
@@ -370,6 +380,8 @@ store_and_apply_callback(void *argument)
 	/* If only the final fsync fails, the next attempt finds the file, and the retry applies it. */
 	if (is_new && !pgq_file_try_replace(PGQ_BROADCAST_FILE, contents, strlen(contents)))
 		pgq_file_fail("write file", PGQ_BROADCAST_FILE);
+	if (end != InvalidXLogRecPtr)
+		(void) unlink(PENDING_PAYLOAD_FILE);
 	pg_atomic_write_u64(&shared->unsaved_end, 0);
 	if (applies && (is_new || pgq_am_broadcast_retry_worker))
 	{
@@ -401,10 +413,57 @@ save_at_exit(int code, Datum arg)
 		(void) pgq_file_replace(PGQ_BROADCAST_FILE, text, strlen(text));
 }
 
+/* Make the contents of PENDING_PAYLOAD_FILE the unsaved payload, unless the data were replaced. */
 static void
 init_shared(void)
 {
+	char	   *text = pgq_text_file_read(PENDING_PAYLOAD_FILE);
+	XLogRecPtr	end;
+
 	on_shmem_exit(save_at_exit, (Datum) 0);
+	if (text == NULL)
+		return;
+	(void) pgq_broadcast_parse_header(&text, &end);
+	if (text == NULL || pgq_file_exists(BACKUP_LABEL_FILE))
+	{
+		(void) durable_unlink(PENDING_PAYLOAD_FILE, FATAL);
+		return;
+	}
+	strlcpy(shared->unsaved, text, sizeof(shared->unsaved));
+	pg_atomic_write_u64(&shared->unsaved_end, end);
+	pgq_broadcast_request_retry();
+}
+
+/* Write PENDING_PAYLOAD_FILE.  On failure, describe the problem and return false. */
+static bool
+write_pending_file(const char *payload, XLogRecPtr end, char *problem)
+{
+	char	   *text = psprintf(FILE_FORMAT, "", LSN_FORMAT_ARGS(end), payload);
+	bool		written = pgq_file_try_replace(PENDING_PAYLOAD_FILE, text, strlen(text)) ||
+		pgq_because(problem, "could not write file \"%s\": %s", PENDING_PAYLOAD_FILE, strerror(errno));
+
+	pfree(text);
+	return written;
+}
+
+/* On the leader, store a payload before its record is written, or else reject the change. */
+static void
+require_pending_file(const char *payload)
+{
+	char		problem[QUORUM_REASON_SIZE];
+	char	   *saved = pgq_text_file_read(PGQ_BROADCAST_FILE);
+	XLogRecPtr	saved_end = 0;
+
+	if (saved != NULL)
+		(void) pgq_broadcast_parse_header(&saved, &saved_end);
+	if (!pgq_is_member() || write_pending_file(payload, saved_end + 1, problem))
+		return;
+	(void) unlink(PENDING_PAYLOAD_FILE);	/* only the last fsync may have failed */
+	ereport(ERROR,
+			(errcode(ERRCODE_IO_ERROR),
+			 errmsg("could not save the change of the cluster-wide configuration"),
+			 errdetail("%s.", problem),
+			 errhint("Correct the problem on the leader, or switch over. Then repeat the change.")));
 }
 
 /*
@@ -473,9 +532,12 @@ save_unsaved_payload(const void *arg, char *problem)
 	return error == NULL || pgq_because(problem, "%s", error->message);
 }
 
-/* A leader that builds on an outdated file would undo the last change on all members. */
-static void
-require_saved_payload(void)
+/*
+ * Save an unsaved payload, or raise an error.  A leader that builds on an outdated file would undo
+ * the last change on all members.
+ */
+void
+pgq_broadcast_require_saved_payload(void)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
@@ -494,6 +556,27 @@ pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record)
 
 	if (info == XLOG_CHECKPOINT_ONLINE || info == XLOG_CHECKPOINT_SHUTDOWN)
 		pgq_redo_wait_until_done(save_unsaved_payload, NULL);
+}
+
+/* Return true if the last payload is in one of the two files.  Otherwise describe the problem. */
+static bool
+write_unsaved_to_pending_file(const void *arg, char *problem)
+{
+	bool		written;
+
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	written = pg_atomic_read_u64(&shared->unsaved_end) == 0 ||
+		write_pending_file(shared->unsaved, pg_atomic_read_u64(&shared->unsaved_end), problem);
+	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+	return written;
+}
+
+/* Before a promotion, wait until the last payload would survive a checkpoint and a crash. */
+void
+pgq_broadcast_save_before_promotion(void)
+{
+	if (pg_atomic_read_u64(&shared->unsaved_end) != 0)
+		pgq_redo_wait_until_done(write_unsaved_to_pending_file, NULL);
 }
 
 /* Main function of the retry worker, which makes one attempt. */
@@ -542,7 +625,7 @@ pgq_broadcast_wal_log_last_payload_again(void)
 
 	StartTransactionCommand();
 	pgq_broadcast_lock();
-	require_saved_payload();
+	pgq_broadcast_require_saved_payload();
 	contents = pgq_broadcast_last_payload();
 	if (contents != NULL)
 		XLogFlush(insert_broadcast_record(REPEATED_MAGIC, contents));

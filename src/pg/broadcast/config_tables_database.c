@@ -184,6 +184,7 @@ for_each_missing_item(void (*callback) (const PgqBroadcastItem *item))
 	bool		missing = false;
 
 	LockSharedObject(ExtensionRelationId, InvalidOid, 0, ShareLock);
+	pgq_broadcast_require_saved_payload();
 	foreach(cell, pgq_broadcast_last_items())
 	{
 		if (!is_missing_from_tables(lfirst(cell)))
