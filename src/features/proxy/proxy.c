@@ -277,7 +277,7 @@ intercept_password_request(char type, const char *body, size_t size)
 }
 
 /*
- * Make all backends call intercept_password_request().  Called from _PG_init() in the postmaster.
+ * Make all backends call intercept_password_request().  Called in the postmaster.
  */
 void
 pgq_proxy_install_login_interception(void)
