@@ -47,7 +47,7 @@ typedef enum Break
 	BREAK_SCAN_SHORT,			/* a read error counts as the end of the WAL (P13) */
 	BREAK_SCAN_UNSYNCED,		/* verified WAL is not synced (P13) */
 	BREAK_SCAN_HIDDEN,			/* a record after a torn one is overlooked (P13) */
-	BREAK_SCAN_REWOUND,			/* a rewound node acknowledges, and keeps its claim (W16) */
+	BREAK_SCAN_REWOUND,			/* a node is not recovering after a failed replay (W16) */
 	BREAK_TAIL_LONG,			/* a complete record is taken for a part of the next one (E19) */
 	BREAK_KINDS
 } Break;

@@ -47,7 +47,7 @@ world_facts(const World *world, int node)
 	FactsKey	key = {.key = 0};
 
 	key.f.set = pg->doomed && pg->rewind != 0 ? FACTS_SET | FACTS_REWIND : FACTS_SET;
-	if (log_holds(pg->log, pg->needs) && !(pg->replaying && scope.broken == BREAK_SCAN_REWOUND))
+	if (log_holds(pg->log, pg->needs))
 		key.f.set |= FACTS_CONSISTENT;
 	if (pg->told != TOLD_NOTHING)
 		key.f.set |= FACTS_STOPPING;
