@@ -1,6 +1,6 @@
 # Test a rewind while clients occupy all connections of the new leader.  The rewind must use a slot reserved for
 # superusers, ignoring database and role connection limits, or else wait for a free slot.  It must not fall back
-# to a clone.
+# to a clone.  Nor must a login trigger keep it from connecting.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -113,5 +113,46 @@ is($rc, 0, 'the clients leave') or diag($err);
 streams($old);
 like(log_of($old, $offset), qr/pg_rewind: Done/, 'then it is rewound');
 unlike(log_of($old, $offset), qr/quorum: cloning/, 'it never copied all data');
+
+# ---- a login trigger whose commit would wait for the member that logs in (rule J16) ---------
+
+SKIP:
+{
+	skip 'login triggers need PostgreSQL 17', 6 if ask($new, 'SHOW server_version_num') < 170_000;
+
+	ask($new, <<'SQL');
+CREATE TABLE logins (who text);
+CREATE FUNCTION note_login() RETURNS event_trigger SECURITY DEFINER LANGUAGE plpgsql AS
+	'BEGIN IF NOT pg_is_in_recovery() THEN INSERT INTO public.logins VALUES (session_user); END IF; END';
+CREATE EVENT TRIGGER note_login ON login EXECUTE FUNCTION note_login();
+ALTER EVENT TRIGGER note_login ENABLE ALWAYS
+SQL
+	my $logins_by = sub {
+		my @count = (
+			'psql', '-XAtqw', '-d',
+			"$superuser port=$port{$new}[0] dbname=postgres application_name=pg_quorum",
+			'-c', 'SELECT count(*) FROM logins');
+		my $before = (run_it(@count))[1];
+		my ($code, undef, $error) = run_it(@_);
+		return $code == 0 ? (run_it(@count))[1] - $before : $error;
+	};
+	my $psql = sub { return $logins_by->('psql', '-XAtqw', '-d', "$_[1] port=$port{ $_[0] }[0] dbname=postgres", '-c', '') };
+
+	is($psql->($new, $superuser), 1, 'a superuser fires a login trigger');
+	is($psql->($new, "$app application_name=pg_quorum"), 1, 'so does an ordinary role that poses as pg_quorum');
+	is($psql->($old, "$app application_name=pg_quorum options=-cquorum.connect_to=leader"),
+		1, '... also in a forwarded session');
+	is($logins_by->('pg_quorum', 'history', '-D', directory($new)), 0, 'the command fires none');
+
+	local $ENV{PGAPPNAME} = 'pg_quorum';    # the sessions of this test must not wait either
+	$old = lose_leader();
+	$new = leader($old);
+	kill_node(grep { $_ != $old && $_ != $new } 1 .. 3);
+	$offset = -s directory($old) . '/server.log';
+	start($old);
+	streams($old);
+	like(log_of($old, $offset), qr/pg_rewind: Done/, 'a member is rewound although commits wait for it');
+	is(ask($new, "SELECT count(*) FROM logins WHERE who = 'quorum_replicator'"), 0, '... and fires no trigger');
+}
 
 done_testing();

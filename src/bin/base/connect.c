@@ -110,6 +110,9 @@ connect_with_defaults(PGconn *(*libpq_connect) (const char *conninfo), const cha
 		pgq_conninfo_init(&defaults, "", NULL, NULL);
 		add_option(&defaults, "connect_timeout", getenv("PGCONNECT_TIMEOUT"));
 	}
+
+	/* The server recognizes our sessions by this name, and fires no event trigger in them. */
+	add_option(&defaults, "fallback_application_name", "pg_quorum command");
 	text = psprintf("%s %s", defaults.text, conninfo);
 	conn = libpq_connect(text);
 	remember_connection(conn);

@@ -36,6 +36,11 @@ extern bool pgq_forming_has_ended(void);
 extern void pgq_forming_end(void);
 extern void pgq_reject_client_while_forming(const char *user_name) pg_attribute_hot;
 
+/* ---- own_session.c ------------------------------------------------------ */
+
+extern bool pgq_own_session_has_name(const char *application) pg_attribute_hot;
+extern void pgq_own_session_disable_triggers(const struct Port *port) pg_attribute_hot;
+
 /* ---- protect_role.c ----------------------------------------------------- */
 
 extern void pgq_reject_breaking_replication_role(Oid role);

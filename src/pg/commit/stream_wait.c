@@ -24,8 +24,8 @@
 #include "replication/walsender_private.h"
 #include "storage/ipc.h"
 
+#include "auth/auth.h"
 #include "base/guc.h"
-#include "base/program.h"
 #include "base/server_layout.h"
 #include "base/slot_name.h"
 #include "confirmed_wal.h"
@@ -228,14 +228,6 @@ remember_acknowledged_wal(int code, Datum arg)
 		pgq_confirmed_wal_remember_current();
 }
 
-/* Return true if the application_name is "pg_quorum" or "pg_quorum PURPOSE". */
-static bool
-is_own_program(const char *application)
-{
-	return strcmp(application, PGQ_PROGRAM_NAME) == 0 ||
-		strncmp(application, PGQ_PROGRAM_NAME " ", sizeof(PGQ_PROGRAM_NAME)) == 0;
-}
-
 /*
  * Set up this walsender for its kind of client.  The quorum depends on the streams of members and
  * on what their programs fetch, so those have our timeouts and never wait.  A base backup must be
@@ -250,7 +242,8 @@ pgq_stream_wait_install(const char *application)
 
 	if (application == NULL)
 		application = "";
-	if (pgq_slot_name_to_node_id(application) != QUORUM_NO_NODE || is_own_program(application))
+	if (pgq_slot_name_to_node_id(application) != QUORUM_NO_NODE ||
+		pgq_own_session_has_name(application))
 	{
 		if (!am_db_walsender)
 			pgq_guc_override_stream_timeouts();

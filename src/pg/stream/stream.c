@@ -42,6 +42,7 @@
 #include "backlog_receiver.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/program.h"
 #include "base/server_layout.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
@@ -157,7 +158,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		char	   *to_leader;
 
 		pgq_builtin_slotsync_wait_until_needed();
-		to_leader = pgq_conninfo_for_leader_database(appname);
+		to_leader = pgq_conninfo_for_leader_database(psprintf(PGQ_PROGRAM_NAME " %s", appname));
 		if (to_leader != NULL)
 			return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(to_leader));
 		*err = pstrdup("this member knows no leader to follow");

@@ -1,0 +1,53 @@
+/*
+ * own_session.c
+ *	  Keep users' event triggers out of the sessions of pg_quorum itself.
+ *
+ * A login trigger that writes must commit before its session can begin.  If that commit waits for
+ * the member that is logging in for its rewind, the cluster never commits again.  A trigger that
+ * fails or hangs would likewise stop probes and the command (rule J16).
+ *
+ * The server decides this, because only a superuser could turn the triggers off in the connection
+ * options.  Runs in a starting backend.  Login triggers exist from PostgreSQL 17 on.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/guc.h"
+
+#include "auth.h"
+#include "base/program.h"
+
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
+#undef ENABLE_GSS
+#include "libpq/auth.h"
+
+/*
+ * Return true if the application_name, which may be NULL, is "pg_quorum" or "pg_quorum PURPOSE".
+ * Any client can choose such a name, so it grants nothing by itself.
+ */
+bool
+pgq_own_session_has_name(const char *application)
+{
+	return application != NULL &&
+		(strcmp(application, PGQ_PROGRAM_NAME) == 0 ||
+		 strncmp(application, PGQ_PROGRAM_NAME " ", sizeof(PGQ_PROGRAM_NAME)) == 0);
+}
+
+/*
+ * Turn event triggers off if this is a session of pg_quorum, and its role is a superuser or has
+ * REPLICATION.  Such a role can read all data without firing any trigger anyway.  Called after the
+ * authentication of a session that was not forwarded.
+ */
+void
+pgq_own_session_disable_triggers(const struct Port *port)
+{
+	Oid			role;
+
+	if (!pgq_own_session_has_name(port->application_name) ||
+		GetConfigOption("event_triggers", true, false) == NULL)
+		return;
+	role = get_role_oid(port->user_name, true);
+	if (superuser_arg(role) || has_rolreplication(role))
+		SetConfigOption("event_triggers", "off", PGC_SUSET, PGC_S_OVERRIDE);
+}
