@@ -5,7 +5,7 @@ use QuorumAdvice;
 use QuorumByCommand;
 use QuorumUp;
 use IO::Socket::INET;
-use File::Path qw(make_path);
+use File::Path qw(make_path remove_tree);
 
 my $http = PostgreSQL::Test::Cluster::get_free_port();
 my $permit = '--create-before=2999-01-01T00:00:00+01:00';
@@ -139,14 +139,27 @@ is(ask(2, 'SHOW max_worker_processes'), '16', 'parallel queries leave worker slo
 
 # ---- lost volumes ----
 
+# The server stops long before PostgreSQL would notice, which takes up to a minute.
+unlink map { directory(1) . "/$_" } qw(PG_VERSION global/pg_control);
+remove_tree(directory(1), { keep_root => 1, error => \my $errors });
+is_eventually(sub { up_has_ended(1) ? 'stopped' : 'running' }, 'stopped', 'a server stops when its volume is emptied');
+like(up_output(1), qr/immediate shutdown because the data directory was deleted/, '... and logs the reason');
+ok(!-e directory(1) . '/pg_quorum/state', '... and writes no state file');
+
 lose_volume(1);
 up_start(1, @first, $permit, "--secret-file=$token.other");
 ok(up_wait_for(1, qr/If this error persists, check --secret-file/), 'a host with another secret is told to check it');
 up_kill(1);
 
-# A server of release 1.5 recreates its key directory on a volume that is emptied while it runs.
-make_path(directory(1) . '/lost+found', directory(1) . '/pgsql_tmp.quorum');
-append_to_file(directory(1) . '/pgsql_tmp.quorum/server.pem', "outdated\n");
+# Replay, and servers of releases 1.5 and 1.8, write to a volume that is emptied while they run.
+make_path(map { directory(1) . "/$_" } qw(lost+found pgsql_tmp.quorum pg_quorum base/5));
+append_to_file(directory(1) . "/$_", "outdated\n") for qw(pgsql_tmp.quorum/server.pem pg_quorum/state base/5/16384);
+for my $data (qw(base/5/PG_VERSION pg_quorum/pgsql_tmp.rewind))
+{
+	make_path(directory(1) . "/$data");
+	up_start(1, @first, $permit);
+	ok(up_finish(1) == 1 && rmdir directory(1) . "/$data", "a directory with $data is not emptied");
+}
 up_start(1, @first, $permit);
 ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1),
 	'the first server is replaced, not created again');

@@ -67,7 +67,7 @@ extern char *up_path(const Up *up, const char *name);
 extern bool up_directory_prepare_and_lock(const Up *up);
 extern DirectoryState up_directory_classify(const Up *up, char **member_name);
 extern bool up_directory_is_empty(const Up *up);
-extern void up_directory_remove_leftover_keys(const Up *up);
+extern void up_directory_remove_leftovers(const Up *up);
 extern bool up_directory_has_own_address(const Up *up);
 extern bool up_directory_is_moved_member(const Up *up);
 extern bool up_directory_report_foreign(const Up *up);

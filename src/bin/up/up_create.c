@@ -302,7 +302,7 @@ up_create_cluster(const Up *up)
 	const char *marker = up_path(up, PGQ_CREATING_MARKER_DIR);
 	pid_t		pid;
 
-	up_directory_remove_leftover_keys(up);
+	up_directory_remove_leftovers(up);
 
 	/* The marker permits the removal of everything, so check once more. */
 	if (!directory_is_empty(up->setup.server.directory))

@@ -16,6 +16,7 @@
 #include "bin/member/interrupted_clone_cleanup.h"
 #include "bin/member/target_directories.h"
 #include "common/file_perm.h"
+#include "shared/directory_scan.h"
 
 #define LOCK_WAIT_MS	10000	/* the children of a killed run need a moment to exit */
 
@@ -28,46 +29,78 @@ up_path(const Up *up, const char *name)
 	return psprintf("%s/%s", up->setup.server.directory, name);
 }
 
-/* A running server of release 1.5 recreates its key directory when its volume is emptied. */
+/*
+ * Directories that a running server may create again after its volume has been emptied.  Replay
+ * does that until the server has stopped, and releases 1.5 and 1.8 also write their own files.
+ */
+static const char *const leftovers[] = {PGQ_KEY_DIR, "pg_quorum", "base"};
+
+static bool
+is_leftover(const char *name)
+{
+	for (size_t i = 0; i < lengthof(leftovers); i++)
+		if (strcmp(name, leftovers[i]) == 0)
+			return true;
+	return false;
+}
+
 static bool
 can_remain_on_empty_volume(const char *name)
 {
-	return strcmp(name, "lost+found") == 0 || strcmp(name, PGQ_KEY_DIR) == 0;
+	return strcmp(name, "lost+found") == 0 || is_leftover(name);
 }
 
+/* Return true if one of the leftovers is a link or file, or holds more than a server recreates. */
 static bool
-is_key_directory(const char *name)
-{
-	return strcmp(name, PGQ_KEY_DIR) == 0;
-}
-
-static bool
-has_only_key_directory(const Up *up)
+leftovers_may_have_data(const Up *up)
 {
 	struct stat status;
 
-	return lstat(up_path(up, PGQ_KEY_DIR), &status) == 0 && S_ISDIR(status.st_mode) &&
-		directory_has_only(up->setup.server.directory, is_key_directory);
+	for (size_t i = 0; i < lengthof(leftovers); i++)
+		if (lstat(up_path(up, leftovers[i]), &status) == 0 ? !S_ISDIR(status.st_mode) : errno != ENOENT)
+			return true;
+
+	/* A subdirectory holds data that were moved aside for a rewind, or the WAL that it has saved. */
+	foreach_dir_entry(entry, up_path(up, "pg_quorum"))
+		if (entry->d_name[0] != '.' &&
+			(lstat(up_path(up, psprintf("pg_quorum/%s", entry->d_name)), &status) != 0 ||
+			 !S_ISREG(status.st_mode)))
+			return true;
+
+	/* Replay creates only files of relations. */
+	foreach_dir_entry(entry, up_path(up, "base"))
+		if (entry->d_name[0] != '.' &&
+			(lstat(up_path(up, psprintf("base/%s/PG_VERSION", entry->d_name)), &status) == 0 ||
+			 errno != ENOENT))
+			return true;
+	return false;
 }
 
 /*
- * Return true if the directory is empty, or contains nothing except a key directory.
+ * Return true if the directory is empty, or has only the leftovers of a deleted data directory.
+ * The state file of a witness is all of its data, and so is no leftover.
  */
 bool
 up_directory_is_empty(const Up *up)
 {
-	return directory_is_empty(up->setup.server.directory) || has_only_key_directory(up);
+	const char *directory = up->setup.server.directory;
+
+	return directory_has_only(directory, is_leftover) && !leftovers_may_have_data(up) &&
+		!(up->self.is_witness && exists_in_directory(directory, "pg_quorum/state"));
 }
 
 /*
- * Remove a key directory that is the only entry.  Call this just before the directory is filled:
- * while the command waits, the entry may be the beginning of a backup that is being restored.
+ * Remove the leftovers if there is nothing else.  Call this just before the directory is filled:
+ * while the command waits, they may be the beginning of a backup that is being restored.
  */
 void
-up_directory_remove_leftover_keys(const Up *up)
+up_directory_remove_leftovers(const Up *up)
 {
-	if (has_only_key_directory(up))
-		(void) rmtree(up_path(up, PGQ_KEY_DIR), true);
+	if (!up_directory_is_empty(up))
+		return;
+	for (size_t i = 0; i < lengthof(leftovers); i++)
+		if (exists_in_directory(up->setup.server.directory, leftovers[i]))
+			(void) rmtree(up_path(up, leftovers[i]), true);
 }
 
 /*

@@ -232,7 +232,7 @@ try_to_join(const Up *up, bool replace, bool is_running)
 
 	/* No question may be asked: a member that is running is never removed. */
 	(void) dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
-	up_directory_remove_leftover_keys(up);
+	up_directory_remove_leftovers(up);
 	if (up->self.is_witness)
 		code = up_witness_join(up, replace) ? EXIT_FINE : EXIT_DEGRADED;
 	else

@@ -4,7 +4,8 @@
  *
  * PostgreSQL loads its certificate only at a reload, and tools that renew certificates often cannot
  * request one, so we do.  The other files matter at the next connection or start.  When one of them
- * changes, we have the probe test it while the member is still running.
+ * changes, we have the probe test it while the member is still running.  If the whole data
+ * directory is deleted, we stop the server.
  *
  * A change counts once the files have stayed the same for a second, so that we see a certificate
  * together with its key.  Runs in the quorum worker, which gets the status from stat_cache.c.
@@ -13,13 +14,16 @@
 
 #include <signal.h>
 
+#include "access/xlog_internal.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "utils/guc.h"
 
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/stat_cache.h"
+#include "commit/commit_gate_and_lease.h"
 #include "maintenance/blocking_tasks_and_probes.h"
 #include "shared/key_directory.h"
 #include "worker.h"
@@ -121,6 +125,35 @@ pgq_file_watch_reset(void)
 		needed_files.handled = hash_status(&needed_files, stat);
 }
 
+static bool
+is_missing(const char *path, int (*get_status) (const char *, struct stat *))
+{
+	struct stat file;
+
+	return get_status(path, &file) != 0 && errno == ENOENT;
+}
+
+/*
+ * Shut the server down and exit if its data directory has been deleted or emptied.  PostgreSQL does
+ * the same, but may take a minute to notice.  Meanwhile it would reject all logins with an error
+ * after which libpq tries no other host, and our files would make the directory look like a member.
+ */
+void
+pgq_file_watch_stop_if_data_is_deleted(void)
+{
+	if (!is_missing("PG_VERSION", stat) || !is_missing(XLOG_CONTROL_FILE, stat))
+		return;
+	pgq_gate_close_and_revoke_lease();
+	ereport(WARNING,
+			(errcode(ERRCODE_UNDEFINED_FILE),
+			 errmsg("quorum: performing immediate shutdown because the data directory was deleted"),
+			 errdetail("Files \"PG_VERSION\" and \"%s\" are missing in \"%s\".",
+					   XLOG_CONTROL_FILE, DataDir),
+			 errhint("Run \"pg_quorum status\" on another member for the ways to continue.")));
+	(void) kill(PostmasterPid, SIGQUIT);
+	proc_exit(0);
+}
+
 /*
  * Act on the files that have changed.  Called about once a second.  The cluster's own certificates
  * follow from the secret in memory, so they are simply written again.
@@ -128,6 +161,8 @@ pgq_file_watch_reset(void)
 void
 pgq_file_watch_poll(void)
 {
+	if (is_missing("PG_VERSION", pgq_cached_stat))
+		pgq_file_watch_stop_if_data_is_deleted();
 	if (poll_group(&ssl_files))
 	{
 		ereport(LOG, (errmsg("quorum: reloading the configuration because an SSL file has changed")));
