@@ -129,14 +129,14 @@ ALTER EVENT TRIGGER note_login ENABLE ALWAYS
 SQL
 	my $logins_by = sub {
 		my @count = (
-			'psql', '-XAtqw', '-d',
-			"$superuser port=$port{$new}[0] dbname=postgres application_name=pg_quorum",
+			'psql', '-XAtqw', '-d', "$superuser port=$port{$new}[0] dbname=postgres application_name=pg_quorum",
 			'-c', 'SELECT count(*) FROM logins');
 		my $before = (run_it(@count))[1];
 		my ($code, undef, $error) = run_it(@_);
 		return $code == 0 ? (run_it(@count))[1] - $before : $error;
 	};
-	my $psql = sub { return $logins_by->('psql', '-XAtqw', '-d', "$_[1] port=$port{ $_[0] }[0] dbname=postgres", '-c', '') };
+	my $psql =
+	  sub { return $logins_by->('psql', '-XAtqw', '-d', "$_[1] port=$port{ $_[0] }[0] dbname=postgres", '-c', '') };
 
 	is($psql->($new, $superuser), 1, 'a superuser fires a login trigger');
 	is($psql->($new, "$app application_name=pg_quorum"), 1, 'so does an ordinary role that poses as pg_quorum');

@@ -57,10 +57,11 @@ leftovers_may_have_data(const Up *up)
 	struct stat status;
 
 	for (size_t i = 0; i < lengthof(leftovers); i++)
-		if (lstat(up_path(up, leftovers[i]), &status) == 0 ? !S_ISDIR(status.st_mode) : errno != ENOENT)
+		if (lstat(up_path(up, leftovers[i]), &status) == 0 ?
+			!S_ISDIR(status.st_mode) : errno != ENOENT)
 			return true;
 
-	/* A subdirectory holds data that were moved aside for a rewind, or the WAL that it has saved. */
+	/* A subdirectory has data that were moved aside for a rewind, or the WAL that it saved. */
 	foreach_dir_entry(entry, up_path(up, "pg_quorum"))
 		if (entry->d_name[0] != '.' &&
 			(lstat(up_path(up, psprintf("pg_quorum/%s", entry->d_name)), &status) != 0 ||
